@@ -35,10 +35,10 @@ func (b *process) status() *mgmt.BrickStatus {
 	r := &mgmt.BrickStatus{PID: os.Getpid(), Volume: b.cfg.Volume,
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}
-	r.Used, r.Limit = posix.Usage(b.xlators.posix)
+	r.Used, r.Limit = posix.Usage(b.stack.Posix)
 	r.Traffic.Uptime = time.Since(b.started)
-	r.Traffic.Read, r.Traffic.Written = b.xlators.stats.Bytes()
-	for _, s := range b.xlators.stats.Samples() {
+	r.Traffic.Read, r.Traffic.Written = b.stack.Stats.Bytes()
+	for _, s := range b.stack.Stats.Samples() {
 		r.Traffic.Operations += s.Count
 	}
 	if r.Serving {

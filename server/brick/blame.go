@@ -34,13 +34,13 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 	}
 	r := &mgmt.BlameReport{Inodes: []mgmt.Blame{}}
 	err := b.addBlamed(ctx, r, fop.IndexPending, q)
-	if err == nil && b.xlators.geometry.Valid() { // disputed fragments are only dirty
+	if err == nil && b.stack.Geometry.Valid() { // disputed fragments are only dirty
 		err = b.addBlamed(ctx, r, fop.IndexDirty, q)
 	}
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, fmt.Errorf("the brick's index cannot be read: %w", err)
 	}
-	if found := posix.ScrubberOf(b.xlators.posix).Report(); found != nil {
+	if found := posix.ScrubberOf(b.stack.Posix).Report(); found != nil {
 		for _, f := range found.Files {
 			if !f.Lost && len(r.Corrupt) < maxBlamed {
 				r.Corrupt = append(r.Corrupt, f.GFID.String())
@@ -52,7 +52,7 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 
 // addBlamed adds the inodes of one index to r.
 func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.GFID, q *mgmt.BlameAsk) error {
-	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: index})
+	o, err := b.stack.Base.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: index})
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ var errEnough = errors.New("enough")
 // blamed returns which of bricks this one blames for an inode. A mark that cannot be read counts as blame.
 // unfilled are those that may lack any name in a directory, which blame for both its entries and its data says.
 func (b *process) blamed(ctx context.Context, g fop.GFID, bricks []string) (out, unfilled []string, err error) {
-	x, err := b.below.Getxattr(ctx, &fop.GetxattrReq{Req: asDaemon, GFID: g, Internal: true})
+	x, err := b.stack.Base.Getxattr(ctx, &fop.GetxattrReq{Req: asDaemon, GFID: g, Internal: true})
 	if fop.IsGone(err) {
 		return nil, nil, nil
 	}
@@ -123,7 +123,7 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 	if err := b.addMark(ctx, fop.RootGFID, changelog.KeyPrefix+id, mark); err != nil {
 		return fmt.Errorf("cannot mark the brick for healing: %w", err)
 	}
-	o, err := b.below.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.RootGFID})
+	o, err := b.stack.Base.Opendir(ctx, &fop.OpendirReq{Req: asDaemon, GFID: fop.RootGFID})
 	if err == nil {
 		_, err = o.Dir.Fsync(ctx, &fop.FsyncReq{Req: asDaemon})
 		err = errors.Join(err, o.Dir.Close())
@@ -151,7 +151,7 @@ func (b *process) paths(_ context.Context, q *mgmt.PathsAsk) (map[string]string,
 
 // addMark adds to the counters under one key of an inode.
 func (b *process) addMark(ctx context.Context, g fop.GFID, key string, c changes.Counters) error {
-	_, err := b.below.Xattrop(ctx, &fop.XattropReq{Req: asDaemon, GFID: g, Op: fop.XattropAdd32,
+	_, err := b.stack.Base.Xattrop(ctx, &fop.XattropReq{Req: asDaemon, GFID: g, Op: fop.XattropAdd32,
 		Deltas: []fop.Xattr{{Name: key, Value: c.Bytes()}}})
 	return err
 }

@@ -23,21 +23,15 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/admission"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/xlators/barrier"
-	"github.com/gofs/gofs/xlators/graph"
-	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/quarantine"
-	"github.com/gofs/gofs/xlators/regions"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -102,7 +96,6 @@ func Run(ctx context.Context, cfg Config) error {
 		identity: identity.DaemonSource(cfg.Daemon),
 		suspect:  make(chan struct{}, 1),
 		visits:   newVisits(cfg.Daemon, cfg.Log),
-		xlators:  translators{stats: iostats.NewStats()},
 		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner),
 			shared: cfg.Shared}}
 	if err := b.rollback.check(); err != nil {
@@ -112,32 +105,24 @@ func Run(ctx context.Context, cfg Config) error {
 	defer store.close()
 	records := store.read() // now, because posix deletes the file when it starts
 	holders := newHolderFiles(cfg.Path, cfg.Log)
-	b.xlators.holders, b.xlators.inheritedHolders = holders, holders.read() // likewise
-	top, err := graph.Build(inner, b.xlators.types(), cfg.Log)
+	inherited := holders.read() // likewise
+	b.stack, err = stack.Open(inner, stack.Config{Log: cfg.Log, Holders: holders, InheritedHolders: inherited})
 	if err != nil {
 		return err
 	}
 	if b.marker, err = newCrashMarker(cfg.Path); err != nil {
-		return errors.Join(err, top.Close())
+		return errors.Join(err, b.stack.Base.Close())
 	}
-	if crashed, _ := b.marker.crashed(); crashed {
-		records = nil
-	}
-	b.below = top
-	least := int64(regions.Large)
-	if b.xlators.arbiter {
-		least = 0
-	}
-	b.xlators.journal = journal.Over(guard.Over(top), store, records)
-	b.xlators.barrier = barrier.Over(regions.Over(b.xlators.journal, least))
+	restart := b.marker.restart(opts.copies, cfg.Log)
+	restart.Journal, restart.Records = store, records
+	top := b.stack.Finish(restart)
 	b.snapshots, b.timeline = newSnapshots(b), opts.snapshots.timeline
 	b.setOptions(opts)
 	b.inheritNameless(ctx, opts.copies, brickID(inner))
-	b.quarantine, err = b.marker.begin(b.xlators.barrier, opts.copies, cfg.Log)
-	if err != nil {
-		return errors.Join(err, b.xlators.barrier.Close())
+	if err := b.marker.begin(b.stack.Quarantine, cfg.Log); err != nil {
+		return errors.Join(err, top.Close())
 	}
-	return b.serve(ctx, ln, b.quarantine)
+	return b.serve(ctx, ln, top)
 }
 
 // lock locks the pid file, until it is closed.
@@ -238,15 +223,13 @@ type process struct {
 	port        int
 	socket      string // for clients on this machine; "": none
 	started     time.Time
-	xlators     translators
-	below       xlator.Xlator // the barrier
+	stack       *stack.Stack
 	rollback    rollbackCheck
 	marker      *crashMarker
 	hosts       hosts
 	identity    *identity.Source
 	visits      *visits
 	jobs        *jobs
-	quarantine  *quarantine.Quarantine // the top of what is served
 	srv         *server.Server
 	snapshots   *snapshots
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
@@ -267,7 +250,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
 		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited,
-		Disk: b.xlators.posix, Identity: b.identity.Self, Memory: b.cfg.memory,
+		Disk: b.stack.Posix, Identity: b.identity.Self, Memory: b.cfg.memory,
 		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
 	top.Watch(b.event)
 	var wg sync.WaitGroup
@@ -316,7 +299,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		wg.Go(func() { b.visits.run(ctx) })
 		wg.Go(func() { b.endNamelessGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })
-		wg.Go(func() { endQuarantine(ctx, b.quarantine, b.cfg.Log) })
+		wg.Go(func() { endQuarantine(ctx, b.stack.Quarantine, b.cfg.Log) })
 		b.cfg.Log.Info("the brick is online",
 			"vol", b.cfg.Volume, "brick", b.cfg.Path, "port", b.port, "pid", os.Getpid())
 	} else {
@@ -324,13 +307,13 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	}
 	<-ctx.Done()
 	ln.Close()
-	posix.BeginStop(b.xlators.posix)
+	posix.BeginStop(b.stack.Posix)
 	b.srv.Close()
 	wg.Wait()
 	b.jobs.wait()
 	err = top.Close()
 	if err == nil && len(fail) == 0 { // a disk that has failed may have lost writes, even if it can be synced now
-		if err := stopInOrder(b.marker, b.quarantine); err != nil {
+		if err := stopInOrder(b.marker, b.stack.Quarantine); err != nil {
 			b.cfg.Log.Warn("cannot record a clean shutdown; the next start may be treated as recovery from "+
 				"a power loss", "error", err)
 		}

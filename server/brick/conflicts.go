@@ -14,10 +14,10 @@ import (
 
 // conflicts answers mgmt.AskConflicts.
 func (b *process) conflicts(ctx context.Context, _ *mgmt.None) (*mgmt.Conflicts, error) {
-	if b.xlators.index == nil {
+	if b.stack.Index == nil {
 		return &mgmt.Conflicts{}, nil
 	}
-	names, more := b.xlators.index.Conflicts(ctx, mgmt.MaxConflicts)
+	names, more := b.stack.Index.Conflicts(ctx, mgmt.MaxConflicts)
 	r := &mgmt.Conflicts{More: more}
 	for _, l := range names {
 		r.Files = append(r.Files, describeConflict(pathOf(b.cfg.Path, l.Parent), l.Name))

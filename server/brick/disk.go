@@ -22,7 +22,7 @@ func (b *process) watchDisk(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-b.suspect:
-			if err := posix.CheckDisk(b.xlators.posix); err != nil {
+			if err := posix.CheckDisk(b.stack.Posix); err != nil {
 				return fmt.Errorf(mgmt.DiskFailed+": %w", err)
 			}
 		}
@@ -49,7 +49,7 @@ func (b *process) whyDown(sawError bool) string {
 	if _, err := unix.Getxattr(b.cfg.Path, fop.GFIDXattr, nil); err == nil && !sawError {
 		return ""
 	}
-	if err := posix.CheckDisk(b.xlators.posix); err != nil {
+	if err := posix.CheckDisk(b.stack.Posix); err != nil {
 		b.suspectDisk()
 		return mgmt.DiskFailed + ": " + err.Error()
 	}

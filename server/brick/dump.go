@@ -36,7 +36,7 @@ func (b *process) view(_ context.Context, q *mgmt.ViewAsk) (*mgmt.BrickView, err
 }
 
 func (b *process) inodes() *mgmt.Inodes {
-	t, _ := posix.InodeTableOf(b.xlators.posix, maxShown)
+	t, _ := posix.InodeTableOf(b.stack.Posix, maxShown)
 	r := &mgmt.Inodes{Limit: t.Limit, Active: t.Active, LRU: t.Idle, List: []mgmt.InodeInfo{}}
 	for _, in := range t.Open {
 		r.List = append(r.List, mgmt.InodeInfo{GFID: in.GFID.String(), Refs: in.Refs, Open: in.Open,
@@ -107,7 +107,7 @@ func (b *process) dump(parts []string) (string, error) {
 			st := b.status()
 			d.Put("serving", st.Serving)
 			d.Put("reason", st.Reason)
-			d.Stats(b.cfg.Path, b.xlators.stats)
+			d.Stats(b.cfg.Path, b.stack.Stats)
 			b.dumpLocks(d)
 		}
 		if d.Wants("fd") {
@@ -161,7 +161,7 @@ func (b *process) dumpFDs(d *inspect.Dump) {
 }
 
 func (b *process) dumpInodes(d *inspect.Dump) {
-	t, _ := posix.InodeTableOf(b.xlators.posix, 1<<20)
+	t, _ := posix.InodeTableOf(b.stack.Posix, 1<<20)
 	d.Section("xlator.storage.posix.itable")
 	d.Put("lru_limit", t.Limit)
 	d.Put("active_size", t.Active)
@@ -174,15 +174,15 @@ func (b *process) dumpInodes(d *inspect.Dump) {
 
 // dumpLocks writes every lock, inode by inode.
 func (b *process) dumpLocks(d *inspect.Dump) {
-	if b.xlators.locks == nil {
+	if b.stack.Locks == nil {
 		return
 	}
 	clients := map[uint64]string{}
 	for _, c := range b.srv.Clients() {
 		clients[c.Client] = c.Addr
 	}
-	for _, in := range b.xlators.locks.Dump() {
-		d.Section("xlator.features.locks.%s.inode", b.xlators.locksName)
+	for _, in := range b.stack.Locks.Dump() {
+		d.Section("xlator.features.locks.%s.inode", b.stack.LocksName)
 		d.Put("gfid", in.GFID)
 		d.Put("path", pathOf(b.cfg.Path, in.GFID))
 		for i, k := range in.Locks {

@@ -36,7 +36,7 @@ func (b *process) inheritNameless(ctx context.Context, copies bool, id string) {
 // blameNameless has each of those files blame the brick with this id. false: some could not be marked, and look good.
 func (b *process) blameNameless(ctx context.Context, id string) bool {
 	blame := changes.Counters{changes.Data: changelog.Restarted, changes.Metadata: changelog.Restarted}
-	for _, g := range posix.InheritedNameless(b.xlators.posix) {
+	for _, g := range posix.InheritedNameless(b.stack.Posix) {
 		if id == "" || b.addMark(ctx, g, changelog.KeyPrefix+withoutDisk(id), blame) != nil {
 			return false
 		}
@@ -57,7 +57,7 @@ func (b *process) endNamelessGrace(ctx context.Context) {
 // They would count as pending until the next healer comes by. So they are taken from the index, as that one does it: by
 // adding zero to their marks.
 func (b *process) dropNameless(ctx context.Context) {
-	for _, g := range posix.ReleaseNameless(b.xlators.posix) {
+	for _, g := range posix.ReleaseNameless(b.stack.Posix) {
 		b.addMark(ctx, g, changelog.DirtyKey, changes.Counters{}) // it only tidies up
 	}
 }
@@ -77,7 +77,7 @@ func (b *process) unlinked(ctx context.Context, _ *mgmt.None) (files []mgmt.Unli
 		if err != nil || len(files) == maxUnlinked {
 			continue
 		}
-		r, err := b.xlators.posix.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.LinktoXattr}})
+		r, err := b.stack.Posix.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.LinktoXattr}})
 		if fop.IsGone(err) {
 			continue
 		} else if err != nil {
@@ -87,7 +87,7 @@ func (b *process) unlinked(ctx context.Context, _ *mgmt.None) (files []mgmt.Unli
 			continue
 		}
 		f := mgmt.UnlinkedFile{Path: "<gfid:" + g.String() + ">"}
-		for _, l := range xlator.LinksOn(ctx, b.xlators.posix, asDaemon.Caller, g) {
+		for _, l := range xlator.LinksOn(ctx, b.stack.Posix, asDaemon.Caller, g) {
 			f.Path = shownPath(pathOf(b.cfg.Path, l.Parent), l.Name)
 		}
 		for _, c := range conns {

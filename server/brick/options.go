@@ -33,11 +33,11 @@ type options struct {
 }
 
 func (b *process) setOptions(opts options) {
-	posix.SetLimit(b.xlators.posix, opts.limit)
-	if err := posix.SetChecksums(b.xlators.posix, opts.checksums); err != nil {
+	posix.SetLimit(b.stack.Posix, opts.limit)
+	if err := posix.SetChecksums(b.stack.Posix, opts.checksums); err != nil {
 		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)
 	}
-	if err := posix.SetQuota(b.xlators.posix, opts.posix); err != nil {
+	if err := posix.SetQuota(b.stack.Posix, opts.posix); err != nil {
 		b.cfg.Log.Error("cannot apply the new quotas", "error", err)
 	}
 	b.snapshots.setOptions(opts.snapshots)

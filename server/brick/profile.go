@@ -16,10 +16,10 @@ import (
 // profile returns the counters of the brick's fops, or clears them.
 func (b *process) profile(_ context.Context, q *mgmt.ProfileAsk) (*mgmt.ProfileReport, error) {
 	if q.Clear {
-		b.xlators.stats.Clear()
+		b.stack.Stats.Clear()
 		return &mgmt.ProfileReport{Cleared: true}, nil
 	}
-	all, interval, number := b.xlators.stats.Profile(!q.Peek)
+	all, interval, number := b.stack.Stats.Profile(!q.Peek)
 	return &mgmt.ProfileReport{Cumulative: profileOf(&all), Interval: profileOf(&interval), Number: number}, nil
 }
 
@@ -44,7 +44,7 @@ const maxList = 100
 
 // top ranks files, and measures the disk if that is asked for.
 func (b *process) top(ctx context.Context, q *mgmt.TopAsk) (*mgmt.TopReport, error) {
-	s := b.xlators.stats
+	s := b.stack.Stats
 	if q.Kind == mgmt.TopClear {
 		s.ClearTop()
 		return &mgmt.TopReport{Files: []mgmt.TopFile{}, Cleared: true}, nil

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/xlators/quarantine"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 const (
@@ -19,30 +19,31 @@ const (
 	longestQuarantine = 15 * time.Minute
 )
 
-// begin puts a translator over top that keeps the brick in quarantine if its machine lost power, and records that the
-// brick serves. A brick without copies has no other bricks that could blame it, and is never in quarantine.
+// restart tells the graph how the brick last stopped. A brick without copies has no other bricks that could blame it,
+// and is never in quarantine.
+func (m *crashMarker) restart(copies bool, log *slog.Logger) stack.Restart {
+	crashed, _ := m.crashed()
+	return stack.Restart{LostPower: crashed, Redundant: copies, Confirmed: func() error { return m.writeOrWarn(log) }}
+}
+
+// begin records that the brick serves, unless it is in quarantine.
 //
 // The old record stays until the brick is confirmed. If the machine loses power again before, the brick may have
 // forgotten as much as now.
-func (m *crashMarker) begin(top xlator.Xlator, copies bool, log *slog.Logger) (*quarantine.Quarantine, error) {
+func (m *crashMarker) begin(q *quarantine.Quarantine, log *slog.Logger) error {
 	crashed, recorded := m.crashed()
 	if err := m.numberCrash(crashed); err != nil {
 		log.Warn("cannot keep a record of the last power loss; a client that was offline then may not learn of it",
 			"brick", m.dir, "error", err)
 	}
-	active := crashed && copies
-	write := func() error { return m.writeOrWarn(log) }
-	if !active && !recorded {
-		if err := write(); err != nil {
-			return nil, err
-		}
-	}
-	if active {
+	if q.Active() {
 		log.Warn("the machine lost power while the brick was running, or its disk was unmounted; the other bricks "+
 			"must mark what it may have lost for healing before clients are admitted", "brick", m.dir,
 			"timeout", quarantineFor)
+	} else if !recorded {
+		return m.writeOrWarn(log)
 	}
-	return quarantine.Over(top, active, write), nil
+	return nil
 }
 
 // writeOrWarn is write, but a full disk keeps no brick from serving: only its clients can make room.
@@ -98,7 +99,7 @@ func endQuarantine(ctx context.Context, q *quarantine.Quarantine, log *slog.Logg
 
 // whyQuarantined is what clients and people are told meanwhile; "": the brick is not in quarantine.
 func (b *process) whyQuarantined() string {
-	if b.quarantine == nil || !b.quarantine.Active() {
+	if !b.stack.Quarantine.Active() {
 		return ""
 	}
 	return fmt.Sprintf("the brick's machine lost power; clients will be admitted once the other bricks have marked "+

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
@@ -35,11 +36,24 @@ func confirm(x xlator.Xlator) error {
 	return err
 }
 
+// beginInMemory starts a brick in memory with the marker m.
+func beginInMemory(t *testing.T, m *crashMarker, copies bool) (*quarantine.Quarantine, error) {
+	t.Helper()
+	s, err := stack.Open("volume v\ntype storage/posix\nend-volume\n",
+		stack.Config{Substitutes: map[string]xlator.New{"storage/posix": mem.New}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := slog.New(slog.DiscardHandler)
+	s.Finish(m.restart(copies, log))
+	return s.Quarantine, m.begin(s.Quarantine, log)
+}
+
 // startUnder is the start of a process that serves dir under a mount.
 func startUnder(t *testing.T, dir, mount string, copies bool) (*crashMarker, *quarantine.Quarantine) {
 	t.Helper()
 	p := &crashMarker{dir: dir, now: mount + "\n"}
-	s, err := p.begin(newMem(t), copies, slog.New(slog.DiscardHandler))
+	s, err := beginInMemory(t, p, copies)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,13 +112,13 @@ func TestMarkerCannotBeWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := &crashMarker{dir: dir, now: "1\n"}
-	if _, err := p.begin(newMem(t), true, slog.New(slog.DiscardHandler)); err == nil {
+	if _, err := beginInMemory(t, p, true); err == nil {
 		t.Error("it would serve without a record")
 	}
 	if err := os.WriteFile(p.file(), []byte("0\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, err := p.begin(newMem(t), true, slog.New(slog.DiscardHandler))
+	s, err := beginInMemory(t, p, true)
 	if err != nil || !s.Active() {
 		t.Fatalf("quarantined %v, %v", s.Active(), err)
 	}

@@ -11,7 +11,7 @@ import (
 
 // quota answers mgmt.AskQuota.
 func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, error) {
-	s := posix.Quota(b.xlators.posix, q.Recount)
+	s := posix.Quota(b.stack.Posix, q.Recount)
 	r := &mgmt.BrickQuota{Version: s.Version, Obeyed: s.Obeyed, Estimated: s.Estimated, Scanning: s.Scanning,
 		Progress: s.Progress, Dirs: map[string]mgmt.DirUsage{}}
 	if s.Failure != nil {
@@ -30,7 +30,7 @@ func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, 
 
 // directory answers mgmt.AskDirectory. It looks through the whole graph, which recalls a mkdir that is still buffered.
 func (b *process) directory(ctx context.Context, q *mgmt.NameReq) (string, error) {
-	a, err := resolve(ctx, b.below, q.Name)
+	a, err := resolve(ctx, b.stack.Base, q.Name)
 	switch {
 	case fop.IsGone(err) || a.GFID == fop.ShardDir:
 		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}

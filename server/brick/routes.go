@@ -66,13 +66,13 @@ const barrierTime = 120 * time.Second
 func (b *process) setBarrier(ctx context.Context, q *mgmt.BarrierAsk) error {
 	hold := func(d time.Duration) {
 		b.barrierEnds.Set(time.Now().Add(d))
-		if b.xlators.upcall != nil {
-			b.xlators.upcall.HoldEarly(ctx, d)
+		if b.stack.Upcall != nil {
+			b.stack.Upcall.HoldEarly(ctx, d)
 		}
 	}
 	if !q.Up {
 		hold(0)
-		err := b.xlators.barrier.Disable()
+		err := b.stack.Barrier.Disable()
 		if errors.Is(err, barrier.ErrDown) {
 			err = mgmt.Errorf("Failed to reconfigure barrier.")
 		}
@@ -83,7 +83,7 @@ func (b *process) setBarrier(ctx context.Context, q *mgmt.BarrierAsk) error {
 		d = min(time.Duration(q.Seconds*float64(time.Second)), time.Hour)
 	}
 	hold(d)
-	err := b.xlators.barrier.Enable(d)
+	err := b.stack.Barrier.Enable(d)
 	if errors.Is(err, barrier.ErrUp) {
 		err = mgmt.Errorf("Failed to reconfigure barrier.")
 	}
@@ -101,10 +101,10 @@ const (
 // that does not is disconnected: else it would go on as if it still held the lock.
 func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearReport, error) {
 	kind := map[string]locks.Kind{"inode": locks.Inode, "entry": locks.Entry, "posix": locks.Posix}[q.Kind]
-	if kind == 0 || b.xlators.locks == nil {
+	if kind == 0 || b.stack.Locks == nil {
 		return nil, &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("unknown lock kind %q", q.Kind)}
 	}
-	a, err := resolve(ctx, b.xlators.posix, q.Path)
+	a, err := resolve(ctx, b.stack.Posix, q.Path)
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}
 	}
@@ -113,19 +113,19 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 	}
 	which := &locks.ClearReq{GFID: a.GFID, Kind: kind, Granted: q.Granted, Blocked: q.Blocked,
 		Ranged: q.Ranged, Start: q.Start, Len: q.Len, Named: q.Named, Name: q.Name}
-	count, left := b.xlators.locks.Recall(which)
+	count, left := b.stack.Locks.Recall(which)
 	for end := time.Now().Add(recallTimeout); left() > 0 && time.Now().Before(end) && ctx.Err() == nil; {
 		time.Sleep(recallPoll)
 	}
 	given := count - left()
-	c := b.xlators.locks.Clear(which)
+	c := b.stack.Locks.Clear(which)
 	c.Granted += given
 	if c.Granted+c.Blocked > 0 {
 		b.cfg.Log.Warn("locks were cleared", "vol", b.cfg.Volume, "brick", b.cfg.Path, "gfid", a.GFID, "kind", q.Kind,
 			"granted", c.Granted, "blocked", c.Blocked)
 	}
 	b.srv.Disconnect(c.Holders, "its locks were cleared")
-	return &mgmt.ClearReport{Xlator: b.xlators.locksName, Granted: c.Granted, Blocked: c.Blocked}, nil
+	return &mgmt.ClearReport{Xlator: b.stack.LocksName, Granted: c.Granted, Blocked: c.Blocked}, nil
 }
 
 // resolve returns the inode at a path from the volume's root.
@@ -150,7 +150,7 @@ func resolve(ctx context.Context, x xlator.Xlator, path string) (fop.Iatt, error
 
 // metrics are the counters of this process.
 func (b *process) metrics() *mgmt.ProcessMetrics {
-	s := b.xlators.stats
+	s := b.stack.Stats
 	m := &mgmt.ProcessMetrics{Volume: b.cfg.Volume, Brick: b.cfg.Path, Started: b.started, Fops: inspect.Fops(s),
 		Memory: inspect.Memory(), CPU: inspect.CPU(), PID: syscall.Getpid()}
 	m.Serving = b.status().Serving
@@ -162,8 +162,8 @@ func (b *process) metrics() *mgmt.ProcessMetrics {
 		m.Sent += c.BytesOut
 		m.InFlight += c.InFlight
 	}
-	if b.xlators.locks != nil {
-		for _, in := range b.xlators.locks.Dump() {
+	if b.stack.Locks != nil {
+		for _, in := range b.stack.Locks.Dump() {
 			for _, k := range in.Locks {
 				if k.Blocked.IsZero() {
 					m.Locks++

@@ -42,10 +42,10 @@ type scrub struct {
 // scrub is the jobFunc of mgmt.JobScrub. Its progress counts the files with corrupt blocks as Failed, and those that
 // could not be checked as Skipped. Its cursor is GFID/OFFSET.
 func (b *process) scrub(ctx context.Context, p *part) error {
-	if b.xlators.arbiter {
+	if b.stack.Arbiter {
 		return nil
 	}
-	s := &scrub{b: b, files: posix.ScrubberOf(b.xlators.posix), part: p}
+	s := &scrub{b: b, files: posix.ScrubberOf(b.stack.Posix), part: p}
 	p.update(func(p *mgmt.RebalanceProgress) {
 		g, off, _ := strings.Cut(p.Cursor, "/")
 		s.from, _ = fop.ParseGFID(g) // zero at first
@@ -63,7 +63,7 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 		s.files.Sweep(byte(first))
 		err = s.remaining(byte(first), func(g fop.GFID, off int64, _ uint64) error { return s.file(ctx, g, off) })
 	}
-	if err != nil || b.xlators.snapshots == nil {
+	if err != nil || b.stack.Snapshots == nil {
 		return err
 	}
 	return s.oldVersions(ctx)
@@ -72,7 +72,7 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 // oldVersions scrubs what the brick keeps for snapshots. A run that is interrupted here repeats only this part.
 func (s *scrub) oldVersions(ctx context.Context) error {
 	last := fop.GFID(bytes.Repeat([]byte{0xff}, len(fop.GFID{})))
-	rotten, skipped, err := s.b.xlators.snapshots.Scrub(ctx, func(n int64) error {
+	rotten, skipped, err := s.b.stack.Snapshots.Scrub(ctx, func(n int64) error {
 		return s.advance(ctx, last, -1, uint64(n), func(p *mgmt.RebalanceProgress) { p.Bytes += uint64(n) })
 	})
 	if err == nil {
@@ -169,7 +169,7 @@ func (p *pace) rest(ctx context.Context, mode string) error {
 
 // scrubUrgent scrubs the files that should not wait for the next job, until ctx ends.
 func (b *process) scrubUrgent(ctx context.Context) {
-	files, pace := posix.ScrubberOf(b.xlators.posix), pace{busy: b.srv.Busy, since: time.Now()}
+	files, pace := posix.ScrubberOf(b.stack.Posix), pace{busy: b.srv.Busy, since: time.Now()}
 	for {
 		idle := time.Now()
 		select {
@@ -187,7 +187,7 @@ func (b *process) shownPathOf(g fop.GFID) string { return shownPath(path.Split(p
 
 // rot answers mgmt.AskRot.
 func (b *process) rot(ctx context.Context, q *mgmt.RotAsk) (*mgmt.Rot, error) {
-	found := posix.ScrubberOf(b.xlators.posix).Report()
+	found := posix.ScrubberOf(b.stack.Posix).Report()
 	if found == nil {
 		return &mgmt.Rot{Off: true}, nil
 	}
@@ -205,7 +205,7 @@ func (b *process) rot(ctx context.Context, q *mgmt.RotAsk) (*mgmt.Rot, error) {
 			waiting = append(waiting, f)
 		}
 	}
-	if store := b.xlators.snapshots; store != nil {
+	if store := b.stack.Snapshots; store != nil {
 		for _, name := range store.Rotten(ctx) {
 			r.InSnapshots = append(r.InSnapshots, shownPath(path.Split(name)))
 		}

@@ -21,14 +21,14 @@ func (s *snapshots) survey(ctx context.Context, _ *snap.Step) ([]string, error) 
 	if why := s.b.whyQuarantined(); why != "" {
 		return nil, mgmt.Errorf("%s", why)
 	}
-	if err := s.b.xlators.index.SurveyBlame(ctx); err != nil {
+	if err := s.b.stack.Index.SurveyBlame(ctx); err != nil {
 		return nil, err
 	}
 	return s.blamed()
 }
 
 func (s *snapshots) blamed() ([]string, error) {
-	keys := s.b.xlators.index.SurveyedBlame()
+	keys := s.b.stack.Index.SurveyedBlame()
 	if slices.Contains(keys, fop.AllBlamed) {
 		return nil, errors.New("the brick does not know yet which bricks need healing")
 	}
@@ -39,10 +39,10 @@ func (s *snapshots) blamed() ([]string, error) {
 }
 
 func (s *snapshots) blames(ctx context.Context, _ *snap.Step) (list snap.BlameList, err error) {
-	list.Inodes, list.More, err = s.b.xlators.index.Blames(ctx, snap.MostBlames)
+	list.Inodes, list.More, err = s.b.stack.Index.Blames(ctx, snap.MostBlames)
 	for g, keys := range list.Inodes {
 		// An inode that cannot be looked up may be a directory too.
-		r, err := s.b.xlators.index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g})
+		r, err := s.b.stack.Index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g})
 		if err != nil || r.Iatt.IsDir() {
 			list.Dirs = append(list.Dirs, g)
 		}
@@ -54,7 +54,7 @@ func (s *snapshots) blames(ctx context.Context, _ *snap.Step) (list snap.BlameLi
 }
 
 func (s *snapshots) gather(ctx context.Context, _ *snap.Step) (bool, error) {
-	return s.b.xlators.upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
+	return s.b.stack.Upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
 }
 
 // pause goes on without a mount that does not answer. Its changes are then cut off as if it had crashed.
@@ -66,15 +66,15 @@ func (s *snapshots) pause(ctx context.Context, _ *snap.Step) (bool, error) {
 
 func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err error) {
 	drained := make(chan struct{})
-	s.b.xlators.gate.Hold(q.ID, snap.HoldTime, func() { close(drained) })
+	s.b.stack.Gate.Hold(q.ID, snap.HoldTime, func() { close(drained) })
 	select {
 	case <-drained:
 	case <-time.After(snap.Patience):
-		s.b.xlators.gate.Thaw(q.ID)
+		s.b.stack.Gate.Thaw(q.ID)
 		return f, fmt.Errorf("a change has been waiting for its disk for more than %v", snap.Patience)
 	}
 	f.Epochs = map[fop.Epoch]snap.Epoch{}
-	for _, e := range s.b.xlators.journal.Epochs() {
+	for _, e := range s.b.stack.Journal.Epochs() {
 		ops := map[uint64]snap.Operation{}
 		for _, r := range e.Records {
 			ops[r.Seq] = snap.Operation{Targets: r.Targets, Progress: r.Progress}
@@ -86,14 +86,14 @@ func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err 
 }
 
 func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {
-	x := &s.b.xlators
-	if !x.gate.Pin(q.ID) {
+	x := s.b.stack
+	if !x.Gate.Pin(q.ID) {
 		err = errors.New("it did not stay frozen until all other bricks were")
 	} else if q.Keep {
 		err = s.begun(q.ID, s.store.Take(q.ID, q.Split...))
 	}
-	x.gate.Thaw(q.ID)
-	x.upcall.HoldEarly(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
+	x.Gate.Thaw(q.ID)
+	x.Upcall.HoldEarly(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
 	s.b.srv.Resume()
 	return err
 }

@@ -23,7 +23,6 @@ import (
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/fragment"
-	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix/checksum"
 	"github.com/gofs/gofs/xlators/snapshot"
@@ -70,7 +69,7 @@ type snapshots struct {
 }
 
 func newSnapshots(b *process) *snapshots {
-	return &snapshots{b: b, store: b.xlators.snapshots, changed: make(chan struct{}, 1),
+	return &snapshots{b: b, store: b.stack.Snapshots, changed: make(chan struct{}, 1),
 		views: map[fop.SnapshotID]*snapshotView{}, fresh: map[fop.SnapshotID]bool{}}
 }
 
@@ -175,7 +174,7 @@ func (s *snapshots) view(id fop.SnapshotID) (_ *snapshotView, err error) {
 	v, log := &snapshotView{}, s.b.cfg.Log.With("snapshot", id)
 	v.served.Store(slices.Contains(s.opts.served, id))
 	v.clients, v.internal = snapshot.NewView(s.store, id, v.served.Load), snapshot.NewView(s.store, id, nil)
-	if g := s.b.xlators.geometry; g.Valid() {
+	if g := s.b.stack.Geometry; g.Valid() {
 		readLog := func(g fop.GFID, b []byte, off int64) error { return s.store.ReadLog(id, g, b, off) }
 		v.fragments = fragment.NewReadOnly(v.internal, g, readLog, log)
 		v.clients, v.internal = fragment.NewReadOnly(v.clients, g, readLog, log), v.fragments
@@ -274,7 +273,7 @@ func (s *snapshots) describe(ctx context.Context, id fop.SnapshotID, g fop.GFID,
 	in, err := s.store.Inode(ctx, id, g)
 	if err != nil {
 		return snap.Inode{}, err
-	} else if in.Type != fop.TypeReg || !s.b.xlators.geometry.Valid() {
+	} else if in.Type != fop.TypeReg || !s.b.stack.Geometry.Valid() {
 		return snap.Inode{InodeState: *in}, nil
 	}
 	v, err := s.view(id)
@@ -337,28 +336,4 @@ func (s *snapshots) begun(id fop.SnapshotID, err error) error {
 	s.fresh[id] = err == nil
 	s.wake() // it may have been deleted already
 	return err
-}
-
-// savedLogs are redo logs whose changes are frozen and saved for snapshots, like those of the brick's files.
-type savedLogs struct {
-	fragment.Logs
-	gate  *freeze.Gate
-	store *snapshot.Store
-}
-
-func (l savedLogs) change(g fop.GFID, off int64, do func() error) error {
-	l.gate.Enter()
-	defer l.gate.Leave()
-	if err := l.store.BeforeLogChange(g, off); err != nil {
-		return err
-	}
-	return do()
-}
-
-func (l savedLogs) WriteAt(g fop.GFID, b []byte, off int64) error {
-	return l.change(g, off, func() error { return l.Logs.WriteAt(g, b, off) })
-}
-
-func (l savedLogs) Truncate(g fop.GFID, size int64) error {
-	return l.change(g, size, func() error { return l.Logs.Truncate(g, size) })
 }

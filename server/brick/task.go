@@ -16,9 +16,9 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -37,12 +37,12 @@ func RunTask(ctx context.Context, t *snap.Task, report func(snap.Progress)) (err
 	if err := target.open(ctx); err != nil {
 		return err
 	}
-	defer target.top.Close()
+	defer target.Base.Close()
 	target.wanted.kept = append(target.wanted.kept, t.Undo)
-	if err := target.wanted.prune(ctx, target.snapshots); err != nil {
+	if err := target.wanted.prune(ctx, target.Snapshots); err != nil {
 		return err
 	}
-	b := &snapshot.Builder{Source: target.snapshots, ID: t.ID, Target: target.snapshots, Top: target.top}
+	b := &snapshot.Builder{Source: target.Snapshots, ID: t.ID, Target: target.Snapshots, Top: target.Base}
 	switch {
 	case t.Kind == snap.CheckRestore:
 		return b.CheckRestore(ctx, !t.Force)
@@ -52,7 +52,7 @@ func RunTask(ctx context.Context, t *snap.Task, report func(snap.Progress)) (err
 		return fmt.Errorf("unknown task %q", t.Kind)
 	}
 	// Open files and unfinished operations belong to the state that is being abandoned.
-	posix.ReleaseNameless(target.posix)
+	posix.ReleaseNameless(target.Posix)
 	if err := target.keepPresent(ctx, t.Undo); err != nil {
 		return err
 	}
@@ -70,10 +70,9 @@ func RunTask(ctx context.Context, t *snap.Task, report func(snap.Progress)) (err
 
 // An idleBrick is a brick without clients. Its graph ends with the heal index, and so shows fragments as they are.
 type idleBrick struct {
-	translators
+	*stack.Stack         // nil until open
 	volfile, volume, dir string
 	wanted               snapshotOptions
-	top                  xlator.Xlator
 }
 
 func describeIdle(text string) (*idleBrick, error) {
@@ -102,7 +101,7 @@ func (b *idleBrick) open(ctx context.Context) (err error) {
 	defer journal.close()
 	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		records := journal.read() // posix deletes the file, which the brick's next process needs
-		if b.top, err = graph.Build(b.volfile, b.types(), log); err == nil {
+		if b.Stack, err = stack.Open(b.volfile, stack.Config{}); err == nil {
 			journal.Replace(records)
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
@@ -115,18 +114,18 @@ func (b *idleBrick) open(ctx context.Context) (err error) {
 // keepPresent makes the brick's state the snapshot undo, unless that is 0 or an earlier attempt has done so. It is not
 // one of the volume's, so the brick deletes it when it next starts.
 func (b *idleBrick) keepPresent(ctx context.Context, undo fop.SnapshotID) error {
-	if undo == 0 || slices.Contains(b.snapshots.IDs(), undo) {
+	if undo == 0 || slices.Contains(b.Snapshots.IDs(), undo) {
 		return nil
 	}
 	b.copyJournal(fop.JournalFile, journalBeforeRestore)
-	if err := b.snapshots.Take(undo, snapshot.EveryInode()); err != nil {
+	if err := b.Snapshots.Take(undo, snapshot.EveryInode()); err != nil {
 		return err
 	}
-	return xlator.SyncFS(ctx, b.top, asDaemon)
+	return xlator.SyncFS(ctx, b.Base, asDaemon)
 }
 
 func (b *idleBrick) cancelRestore(ctx context.Context, builder *snapshot.Builder, undo fop.SnapshotID) error {
-	if !slices.Contains(b.snapshots.IDs(), undo) {
+	if !slices.Contains(b.Snapshots.IDs(), undo) {
 		return nil
 	}
 	builder.ID = undo
@@ -134,7 +133,7 @@ func (b *idleBrick) cancelRestore(ctx context.Context, builder *snapshot.Builder
 		return err
 	}
 	b.copyJournal(journalBeforeRestore, fop.JournalFile)
-	return xlator.SyncFS(ctx, b.top, asDaemon)
+	return xlator.SyncFS(ctx, b.Base, asDaemon)
 }
 
 // journalBeforeRestore keeps the namespace journal that belongs to the snapshot of keepPresent.
@@ -155,8 +154,8 @@ func (b *idleBrick) finish(ctx context.Context, empty []string) error {
 		q.Deltas = append(q.Deltas, fop.Xattr{Name: fop.MarkPrefix + id,
 			Value: changes.One(changes.Data, changes.Metadata, changes.Entry).Bytes()})
 	}
-	_, err := b.top.Xattrop(ctx, q)
-	return cmp.Or(err, xlator.SyncFS(ctx, b.top, asDaemon))
+	_, err := b.Base.Xattrop(ctx, q)
+	return cmp.Or(err, xlator.SyncFS(ctx, b.Base, asDaemon))
 }
 
 func (b *idleBrick) hidden(name string) string { return filepath.Join(b.dir, fop.HiddenDir, name) }
@@ -177,15 +176,15 @@ func (b *idleBrick) clone(ctx context.Context, t *snap.Task, report func(snap.Pr
 	} else if err := from.open(ctx); err != nil {
 		return err
 	} else {
-		defer from.top.Close()
-		source.Source = from.snapshots
+		defer from.Base.Close()
+		source.Source = from.Snapshots
 	}
 	if err := cmp.Or(os.MkdirAll(b.hidden(snap.CloningMarker), 0o700), b.open(ctx)); err != nil {
 		return err
 	}
-	defer b.top.Close()
+	defer b.Base.Close()
 	done, reported := snap.Progress{}, time.Now()
-	builder := &snapshot.Builder{Source: source, ID: t.ID, Target: b.snapshots, Top: b.top,
+	builder := &snapshot.Builder{Source: source, ID: t.ID, Target: b.Snapshots, Top: b.Base,
 		Built: func(in *fop.InodeState) {
 			if done.Files, done.Bytes = done.Files+1, done.Bytes+in.Blocks*512; time.Since(reported) > time.Second {
 				report(done)

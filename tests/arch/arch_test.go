@@ -87,6 +87,7 @@ var laws = []law{
 	{of: "server/web", not: "...",
 		unless: "protocol/mgmt protocol/rest protocol/strangers server/mgmt/store server/mgmt/audit",
 		why:    "the API reaches the daemon through the methods that the command line uses"},
+	{of: "server/brick/stack", not: "server/... protocol/...", why: "tests run it without a process or a network"},
 	{of: "server/metrics", not: "...", unless: "protocol/mgmt", why: "it shows values; others gather them"},
 
 	{of: "server/mgmt/store", not: "...", unless: "internal/durable",
@@ -107,7 +108,8 @@ var laws = []law{
 	{of: "server/mgmt/bricks", not: "server/mgmt/volumes",
 		why: "a node's bricks follow the configuration, not commands"},
 	{of: "server/mgmt/...",
-		not:    "server/brick xlators/... afr/... dht/... client/... protocol/wire protocol/server protocol/client",
+		not: "server/brick/... xlators/... afr/... dht/... client/... " +
+			"protocol/wire protocol/server protocol/client",
 		unless: "xlators/fop", why: "the daemon starts bricks; it is not one"},
 	{of: "server/...", not: "client/... cmd/...", why: "a server does not mount"},
 	{of: "client/...", not: "server/... cmd/...", why: "a mount does not serve"},
