@@ -8,18 +8,12 @@
 //
 // Invariant: no answer is held for longer than the time that Enable was given.
 //
-// Volfile:
-//
-//	volume v-barrier
-//	    type features/barrier
-//	    subvolumes v-io-stats
-//	end-volume
+// It is in no volfile: server/brick/stack puts it into every brick's graph.
 package barrier
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -49,15 +43,7 @@ type gate struct {
 	timer *time.Timer
 }
 
-// New makes a barrier over one subvolume. It is down.
-func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	if len(subvols) != 1 {
-		return nil, fmt.Errorf("features/barrier %s: needs one subvolume, has %d", env.Name, len(subvols))
-	}
-	return Over(subvols[0]), nil
-}
-
-// Over makes a barrier over child.
+// Over makes a barrier over child. It is down.
 func Over(child xlator.Xlator) *Barrier { return &Barrier{Pass: xlator.Pass{Child: child}} }
 
 // Enable raises the barrier for at most d.

@@ -18,11 +18,7 @@ func open(t *testing.T) xlator.Xlator {
 	if err != nil {
 		t.Fatal(err)
 	}
-	x, err := New(xlator.Env{}, nil, []xlator.Xlator{m})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return x
+	return Over(m)
 }
 
 func TestConformance(t *testing.T) {
