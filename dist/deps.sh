@@ -31,7 +31,7 @@ dbench           dbench                   dbench                         test
 debootstrap      debootstrap              debootstrap                    test-all
 exportfs         nfs-kernel-server        nfs-utils                      test-all
 ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all
-gcc              gcc                      gcc                            test-all,model
+gcc              gcc                      gcc                            test,model
 keepalived       keepalived               keepalived                     test-all
 linux.uml        user-mode-linux          -                              test-all
 lvm              lvm2                     lvm2                           test-all
@@ -43,10 +43,10 @@ qemu-img         qemu-utils               qemu-img                       test-al
 rpm              rpm                      rpm                            test-all
 smbclient        smbclient                samba-client                   test-all
 smbd             samba                    samba                          test-all
-spin             spin                     -                              test-all,model
+spin             spin                     -                              test,model
 systemd-analyze  systemd                  systemd                        test-all
 thin_check       thin-provisioning-tools  device-mapper-persistent-data  test-all
-/usr/include/stdio.h                       libc6-dev        glibc-devel  test-all,model
+/usr/include/stdio.h                       libc6-dev        glibc-devel  test,model
 /usr/lib/*/ganesha/libfsalvfs.so           nfs-ganesha-vfs  -            test-all
 /usr/lib/*/ganesha/libfsalgluster.so       nfs-ganesha-gluster  -        test-all
 /usr/lib/*/qemu/block-gluster.so           qemu-block-extra     -        test-all

@@ -6,6 +6,7 @@
 //
 // The application must always read its last synced write, and a file that it has deleted must stay deleted.
 //
+// quick: -DFAULTS=1
 // check: -DFAULTS=2
 // refute: -DWITHOUT_FENCE
 // refute: -DWITHOUT_FINAL_COPY

@@ -9,7 +9,18 @@
 // The pending counters are abstracted to stale[], and the healer is left out. So are the Done watermark, which needs
 // several operations, and forgetting; TestRandomInterruptions in cluster/names covers those.
 //
+// With DEGRADED the rename deletes the only good copy of G, so it is prepared first, and is final (fop.Stamp). With
+// FAILING, brick 0 may crash or get a disk error in the middle of it. With DISPERSED the set is 2+1. Decide's rule for
+// dispersed sets has no counter-example here, because with three bricks it applies only to operations that are final.
+//
+// The model assumes that a brick does not refuse to replay a tentative operation that another brick accepts.
+// LONE_REFUSAL drops this assumption, and shows the gap that docs/known-issues.md describes.
+//
+// quick: -DDEGRADED -DFAILING -DONE_RECOVERY
 // check: -DHEALTHY
+// check: -DHEALTHY -DFAILING
+// check: -DDEGRADED -DFAILING
+// check: -DDEGRADED -DDISPERSED
 // check: -DDEGRADED
 // check: -DPOWER
 // refute: -DHEALTHY -DWITHOUT_RECORD
@@ -21,9 +32,25 @@
 // refute: -DHEALTHY -DWITHOUT_REPLAY
 // refute: -DHEALTHY -DWITHOUT_STALE_MARK
 // refute: -DDEGRADED -DWITHOUT_PREPARE
+// refute: -DDEGRADED -DWITHOUT_FINAL
+// refute: -DDEGRADED -DFAILING -DWITHOUT_DOUBT
+// refute: -DDEGRADED -DLONE_REFUSAL
 // refute: -DPOWER -DWITHOUT_QUARANTINE
 
-mtype = { F, G, N, PREPARED, APPLIED, REFUSED, COMMIT, ABORT, UNKNOWN };
+mtype = { F, G, N };
+mtype = { PREPARED, STARTED, APPLIED, REFUSED, OVERRULED, APPARENT }; // fop.Progress
+// Verdicts. TENTATIVE commits an operation that no brick is known to have applied.
+mtype = { COMMIT, TENTATIVE, ABORT, UNKNOWN };
+
+#ifndef DISPERSED
+#define DISPERSED 0
+#endif
+#ifndef LONE_REFUSAL
+#define LONE_REFUSAL 0
+#endif
+#ifndef ONE_RECOVERY
+#define ONE_RECOVERY 0 // 1: only the first client recovers
+#endif
 
 // Sets of bricks are bit masks.
 #define ALL 7
@@ -42,10 +69,12 @@ mtype x[3] = F, y[3] = G, record[3], proposed[3], verdict[3];
 byte stale[2] = ALL - TARGETS; // by directory
 byte promised[3], accepted[3];
 byte locked = ALL;             // the writer is connected, and holds the locks of both names
+byte refusing;                 // these have refused the rename
 byte sealed, forgetful, quarantined;
 
 // The clients as proposers. Client c uses ballot c+1.
-byte heard[2], granted[2], acceptors[2], sawApplied[2], sawPrepared[2], sawRefused[2], sawBlank[2], highest[2];
+byte heard[2], granted[2], acceptors[2], highest[2];
+byte sawApplied[2], sawPrepared[2], sawDoubtful[2], sawRefused[2], sawBlank[2];
 mtype value[2];
 bool proposing[2];
 
@@ -61,7 +90,8 @@ inline observe(o) {
 
 inline rename(i) { y[i] = x[i]; x[i] = 0 }
 
-inline markStale(i) {
+inline overrule(i) {
+	record[i] = OVERRULED;
 #ifndef WITHOUT_STALE_MARK
 	stale[0] = stale[0] | BIT(i); stale[1] = stale[1] | BIT(i)
 #else
@@ -78,12 +108,22 @@ inline markStale(i) {
 #endif
 
 #if defined(DEGRADED) && !defined(WITHOUT_PREPARE)
-#define MAY_APPLY(i) (record[i] == PREPARED && QUORUM(COUNT(PREPARED) | COUNT(APPLIED)))
+#define MAY_APPLY(i) (record[i] == PREPARED && !HAS(refusing, i) && QUORUM(ALL & ~COUNT(0)))
 #define MAY_PREPARE(i) (record[i] == 0)
 #else
 #define MAY_APPLY(i) (record[i] == 0 && x[i] == F)
 #define MAY_PREPARE(i) false
 #endif
+
+// A brick that refuses a final operation keeps it prepared.
+inline refuse(i) {
+	refusing = refusing | BIT(i);
+#ifdef WITHOUT_FINAL
+	record[i] = REFUSED
+#else
+	record[i] = (record[i] == PREPARED -> PREPARED : REFUSED)
+#endif
+}
 
 inline seal(c, i) {
 	sealed = sealed | BIT(i);
@@ -98,6 +138,9 @@ inline seal(c, i) {
 	:: record[i] == APPLIED -> sawApplied[c] = 1
 #endif
 	:: record[i] == PREPARED -> sawPrepared[c] = 1
+#ifndef WITHOUT_DOUBT
+	:: record[i] == STARTED || record[i] == APPARENT -> sawDoubtful[c] = 1
+#endif
 	:: record[i] == REFUSED -> sawRefused[c] = sawRefused[c] | BIT(i)
 	:: else
 	fi;
@@ -111,37 +154,49 @@ inline seal(c, i) {
 }
 
 #define SILENT(c) (ALL & ~heard[c] | sawBlank[c])
+#define IRREVERSIBLE(c) (DISPERSED && sawApplied[c] && !QUORUM(sawRefused[c]))
+#define POSSIBLE(c) (QUORUM(TARGETS & ~sawRefused[c]) || IRREVERSIBLE(c))
+#define IN_DOUBT(c) ((TARGETS & SILENT(c)) && (sawPrepared[c] || sawDoubtful[c]) || sawDoubtful[c] && !sawRefused[c])
 
-// names.Decide.
+// names.Decide. TestModelDecidesAsTheCode compares the two.
 inline decide(c) {
 	if
 	:: value[c] != 0
 	:: else ->
 		if
-		:: QUORUM(TARGETS & ~sawRefused[c]) && (sawApplied[c] || sawPrepared[c] && (TARGETS & SILENT(c))) ->
-			value[c] = COMMIT
+		:: POSSIBLE(c) && sawApplied[c] -> value[c] = COMMIT
+		:: POSSIBLE(c) && !sawApplied[c] && IN_DOUBT(c) -> value[c] = TENTATIVE
 		:: else -> value[c] = (QUORUM(SILENT(c)) -> UNKNOWN : ABORT)
 		fi
 	fi;
 	proposing[c] = true;
 	heard[c] = 0; granted[c] = 0; highest[c] = 0;
-	sawApplied[c] = 0; sawPrepared[c] = 0; sawRefused[c] = 0; sawBlank[c] = 0
+	sawApplied[c] = 0; sawPrepared[c] = 0; sawDoubtful[c] = 0; sawRefused[c] = 0; sawBlank[c] = 0
 }
 
-// The brick carries out a verdict. A disk that refused the rename refuses the replay too.
+#define IN_EFFECT(i) (record[i] == APPLIED || record[i] == APPARENT)
+
+// The brick carries out a verdict, as in xlators/journal/follow.go.
 inline follow(i, v) {
 	verdict[i] = v;
 	sealed = sealed | BIT(i);
 	promised[i] = 0; accepted[i] = 0; proposed[i] = 0;
 	if
-	:: v != UNKNOWN -> observe(v)
+	:: v != UNKNOWN -> observe((v == ABORT -> ABORT : COMMIT))
 	:: else
 	fi;
 	if
-	:: v == COMMIT && record[i] == REFUSED || v == ABORT && record[i] == APPLIED -> markStale(i)
+	:: v == ABORT && (IN_EFFECT(i) || record[i] == STARTED) -> overrule(i)
+	:: (v == COMMIT || v == TENTATIVE) && HAS(TARGETS & ~forgetful, i) && !IN_EFFECT(i) ->
+		if
+		:: record[i] == STARTED || HAS(refusing, i) && v == COMMIT -> overrule(i)
+		:: HAS(refusing, i) && v == TENTATIVE && LONE_REFUSAL -> record[i] = REFUSED
+		:: else ->
 #ifndef WITHOUT_REPLAY
-	:: v == COMMIT && HAS(TARGETS & ~forgetful, i) && (record[i] == 0 || record[i] == PREPARED) -> rename(i)
+			rename(i);
 #endif
+			record[i] = APPLIED
+		fi
 	:: else
 	fi;
 #ifdef DEGRADED
@@ -164,7 +219,7 @@ inline follow(i, v) {
 #define UP(i) !HAS(quarantined, i)
 
 #define RECOVERY(c, i) \
-	:: d_step { UP(i) && !proposing[c] && !HAS(heard[c], i) -> seal(c, i) } \
+	:: d_step { UP(i) && !(c && ONE_RECOVERY) && !proposing[c] && !HAS(heard[c], i) -> seal(c, i) } \
 	:: d_step { UP(i) && proposing[c] && verdict[i] == 0 && !HAS(acceptors[c], i) && ACCEPTS(c, i) -> \
 		accepted[i] = c + 1; proposed[i] = value[c]; acceptors[c] = acceptors[c] | BIT(i) } \
 	:: d_step { UP(i) && CHOSEN(c) && verdict[i] == 0 -> follow(i, value[c]) }
@@ -172,7 +227,7 @@ inline follow(i, v) {
 #define BRICK(i) \
 	:: d_step { OPEN(i) && MAY_PREPARE(i) -> record[i] = PREPARED } \
 	:: d_step { OPEN(i) && MAY_APPLY(i) -> rename(i); record[i] = APPLIED } \
-	:: d_step { OPEN(i) && MAY_APPLY(i) && record[i] == 0 && REFUSALS -> record[i] = REFUSED } \
+	:: d_step { OPEN(i) && MAY_APPLY(i) && REFUSALS -> refuse(i) } \
 	:: d_step { HAS(locked, i) -> locked = locked & ~BIT(i); sealed = sealed | BIT(i) } \
 	RECOVERY(0, i) RECOVERY(1, i)
 
@@ -218,6 +273,37 @@ inline losePower() {
 #endif
 }
 
+#ifdef DECISIONS
+// Instead of a search, print the decision for every combination of reports: three reports and a verdict on each line.
+#define REPORTS 11
+
+inline report(i, k) {
+	record[i] = 0; accepted[i] = 0;
+	if
+	:: k == 0 -> printf("silent")
+	:: k == 1 -> printf("forgetful"); forgetful = forgetful | BIT(i)
+	:: k == 2 -> printf("none")
+	:: k == 3 -> printf("abort@1"); accepted[i] = 1; proposed[i] = ABORT
+	:: k == 4 -> printf("commit@2"); accepted[i] = 2; proposed[i] = COMMIT
+	:: else -> record[i] = APPARENT + k - 5; printm(record[i]) // Spin numbers a list from its end
+	fi;
+	printf(" ");
+	if
+	:: k != 0 -> seal(0, i)
+	:: else
+	fi
+}
+
+init {
+	short n;
+	for (n : 0 .. REPORTS * REPORTS * REPORTS - 1) {
+		forgetful = 0; value[0] = 0;
+		report(0, n % REPORTS); report(1, n / REPORTS % REPORTS); report(2, n / REPORTS / REPORTS);
+		decide(0);
+		printf("-> %e\n", value[0])
+	}
+}
+#else
 active proctype system() {
 end:
 	do
@@ -226,9 +312,17 @@ end:
 	:: d_step { QUORUM(granted[0]) -> decide(0) }
 	:: d_step { QUORUM(granted[1]) -> decide(1) }
 	:: d_step { QUORUM(COUNT(APPLIED)) -> observe(COMMIT) } // the writer may acknowledge the rename
+#ifdef FAILING
+	:: d_step { OPEN(0) && MAY_APPLY(0) -> record[0] = STARTED }
+	:: d_step { OPEN(0) && MAY_APPLY(0) -> rename(0); record[0] = STARTED }
+	// The brick looks at its disk, if that answers.
+	:: d_step { record[0] == STARTED && HAS(sealed, 0) && verdict[0] == 0 ->
+		record[0] = (x[0] == F -> PREPARED : APPARENT) }
+#endif
 #ifdef POWER
 	:: d_step { !forgetful -> losePower() }
 	:: d_step { quarantined && verdict[1] != 0 && verdict[2] != 0 -> quarantined = 0 } // heal.Confirm
 #endif
 	od
 }
+#endif

@@ -7,7 +7,7 @@
 //
 // The new name hashes to set 0. The old name and the data are on set D, and the victim is on set R.
 //
-// check: -DD=1 -DR=0 -DFREE
+// quick: -DD=1 -DR=0 -DFREE
 // check: -DD=1 -DR=0
 // check: -DD=0 -DR=1
 // check: -DD=1 -DR=2

@@ -4,7 +4,7 @@
 //
 // The copies that nobody blames must have all acknowledged appends in the same order, and a quorum of them must remain.
 //
-// check:
+// quick:
 // refute: -DNO_BREAK_ON_DISCONNECT
 // refute: -DNO_BREAK_ON_BLAME
 // refute: -DJOIN_ANY_QUORUM
