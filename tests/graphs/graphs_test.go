@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -21,53 +20,43 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
-	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
-	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
-	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/shard"
-	"github.com/gofs/gofs/xlators/snapshot"
-	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
-// disk is an XFS filesystem in memory that holds all bricks.
-var disk string
-
-func TestMain(m *testing.M) {
+// newDisk mounts an XFS filesystem in memory until the test ends. Discarding it is much cheaper than removing the
+// hundreds of directories that each brick has.
+func newDisk(t *testing.T) string {
+	t.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "gofs-graphs")
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+		t.Fatal(err)
 	}
-	disk = filepath.Join(dir, "xfs")
-	code := 1
-	out, err := exec.Command("sh", "-ec",
-		`truncate -s 1G "$1/img"; mkfs.xfs -q "$1/img"; mkdir "$1/xfs"; mount -o loop "$1/img" "$1/xfs"`, "sh", dir).CombinedOutput()
-	if err != nil {
-		fmt.Fprintf(os.Stderr, "bricks need a loop device with XFS: %v\n%s", err, out)
-	} else {
-		code = m.Run()
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	const script = `truncate -s 2G "$1/img"; mkfs.xfs -q "$1/img"; mkdir "$1/xfs"; mount -o loop "$1/img" "$1/xfs"`
+	if out, err := exec.Command("sh", "-ec", script, "sh", dir).CombinedOutput(); err != nil {
+		t.Fatalf("bricks need a loop device with XFS: %v\n%s", err, out)
+	}
+	disk := filepath.Join(dir, "xfs")
+	t.Cleanup(func() {
 		if err := unix.Unmount(disk, 0); err != nil {
-			fmt.Fprintln(os.Stderr, "unmount", disk, err)
-			code = 1
+			t.Errorf("cannot unmount %s: %v", disk, err)
 		}
-	}
-	os.RemoveAll(dir)
-	os.Exit(code)
+	})
+	return disk
 }
 
 // open starts a volume of n bricks and returns a client's view of it.
-func open(t *testing.T, n int, v volgen.Volume) xlator.Xlator {
+func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 	t.Helper()
 	v.Name, v.ID = "v", fop.NewGFID().String()
 	ports := map[string]int{}
@@ -75,7 +64,6 @@ func open(t *testing.T, n int, v volgen.Volume) xlator.Xlator {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { os.RemoveAll(root) })
 	for i := range n {
 		dir := filepath.Join(root, fmt.Sprint("b", i))
 		v.Bricks = append(v.Bricks, volgen.Brick{ID: fmt.Sprintf("v-client-%d", i), Host: "127.0.0.1", Path: dir})
@@ -88,7 +76,8 @@ func open(t *testing.T, n int, v volgen.Volume) xlator.Xlator {
 	}
 	types := map[string]xlator.New{"protocol/client": client.New(resolve, nil), "cluster/replicate": afr.New,
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
-		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New}
+		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New,
+		"cluster/disperse": afr.NewDisperse}
 	top, err := graph.Build(volgen.ClientGraph(&v).String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -143,16 +132,11 @@ func startBrick(t *testing.T, v *volgen.Volume, i int) int {
 	if err := unix.Setxattr(path, "trusted.glusterfs.volume-id", id[:], 0); err != nil {
 		t.Fatalf("bricks need trusted xattrs, and so root: %v", err)
 	}
-	g := volgen.BrickGraph(v, i)
-	g.Nodes = withoutServer(g.Nodes)
-	types := map[string]xlator.New{"storage/posix": posix.New, "features/arbiter": arbiter.New,
-		"features/snapshot": snapshot.New,
-		"features/index":    index.New, "features/upcall": upcall.New, "features/locks": locks.New,
-		"debug/io-stats": iostats.New}
-	top, err := graph.Build(g.String(), types, slog.New(slog.DiscardHandler))
+	brick, err := stack.Open(volgen.BrickGraph(v, i).String(), stack.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
+	top := brick.Finish(stack.Restart{})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -171,22 +155,13 @@ func startBrick(t *testing.T, v *volgen.Volume, i int) int {
 	return l.Addr().(*net.TCPAddr).Port
 }
 
-func withoutServer(nodes []*volfile.Node) []*volfile.Node {
-	var out []*volfile.Node
-	for _, n := range nodes {
-		if !strings.HasPrefix(n.Type, "protocol/") {
-			out = append(out, n)
-		}
-	}
-	return out
-}
-
 // without is what a volume does not let users do: layers keep their own xattrs, and
 // several subvolumes cannot exchange names in one step.
 // Hidden names answer ENOENT to some removals, where a brick says EPERM.
 var without = []xlatortest.Feature{xlatortest.Xattrop, xlatortest.InternalXattr, xlatortest.HiddenNames}
 
 func TestConformance(t *testing.T) {
+	checksums := map[string]string{volgen.Bitrot: "on"}
 	for name, c := range map[string]struct {
 		bricks  int
 		v       volgen.Volume
@@ -195,7 +170,9 @@ func TestConformance(t *testing.T) {
 		"distribute 1": {1, volgen.Volume{}, nil},
 		"distribute 3": {3, volgen.Volume{}, []xlatortest.Feature{xlatortest.Exchange,
 			xlatortest.ParentIatts}},
-		"replica 3": {3, volgen.Volume{Replica: 3}, nil},
+		"replica 3": {3, volgen.Volume{Replica: 3, Options: checksums}, nil},
+		"dispersed": {3, volgen.Volume{Replica: 3, Redundancy: 1, Options: checksums},
+			[]xlatortest.Feature{xlatortest.Checksums}},
 		"sharded": {4, volgen.Volume{Replica: 2, Sharded: true, Options: map[string]string{"features.shard": "on",
 			"features.shard-block-size": "64KB"}}, []xlatortest.Feature{xlatortest.Exchange, xlatortest.ParentIatts,
 			xlatortest.CopyRange, xlatortest.Checksums}},
@@ -206,7 +183,8 @@ func TestConformance(t *testing.T) {
 			xlatortest.ParentIatts}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			xlatortest.Run(t, func(t *testing.T) xlator.Xlator { return open(t, c.bricks, c.v) },
+			disk := newDisk(t)
+			xlatortest.Run(t, func(t *testing.T) xlator.Xlator { return open(t, disk, c.bricks, c.v) },
 				append(c.without, without...)...)
 		})
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -81,11 +80,7 @@ func (l *locker) lock(typ fop.LkType) error {
 func lockers(t *testing.T) (a, b *locker) {
 	t.Helper()
 	v := volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Replica: 3, Options: map[string]string{}}
-	root, err := os.MkdirTemp(disk, "volume")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(root) })
+	root := newDisk(t)
 	for i := range 3 {
 		v.Bricks = append(v.Bricks, volgen.Brick{ID: fmt.Sprintf("v-client-%d", i), Host: "127.0.0.1",
 			Path: filepath.Join(root, fmt.Sprint("b", i))})

@@ -10,12 +10,11 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/client"
-	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/writebehind"
@@ -35,7 +34,6 @@ func TestAcceptedOptionsBuildGraphs(t *testing.T) {
 		"cluster/distribute": dht.New, "performance/md-cache": mdcache.New,
 		"performance/write-behind": writebehind.New, "features/shard": shard.New,
 		"debug/io-stats": iostats.New, "features/read-only": readonly.New}
-	bricks := map[string]xlator.New{"storage/posix": posix.New}
 	log := slog.New(slog.DiscardHandler)
 	for _, key := range volgen.Settable() {
 		for _, value := range values {
@@ -57,7 +55,7 @@ func TestAcceptedOptionsBuildGraphs(t *testing.T) {
 				continue
 			}
 			top.Close()
-			if err := brickTakes(&v, bricks, log); err != nil {
+			if err := brickTakes(&v); err != nil {
 				t.Errorf("%s=%s: a brick cannot use it: %v", key, value, err)
 			}
 		}
@@ -66,11 +64,10 @@ func TestAcceptedOptionsBuildGraphs(t *testing.T) {
 
 // brickTakes builds a brick's graph of v on a directory that does not exist: that is what
 // it is to fail for.
-func brickTakes(v *volgen.Volume, types map[string]xlator.New, log *slog.Logger) error {
-	disk := &volfile.Graph{Nodes: volgen.BrickGraph(v, 0).Nodes[:1]} // it has the options
-	top, err := graph.Build(disk.String(), types, log)
+func brickTakes(v *volgen.Volume) error {
+	brick, err := stack.Open(volgen.BrickGraph(v, 0).String(), stack.Config{})
 	if err == nil {
-		return top.Close()
+		return brick.Base.Close()
 	}
 	if strings.Contains(err.Error(), "brick directory /nosuch/v-client-0 does not exist") {
 		return nil
