@@ -7,8 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -19,18 +17,13 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
-	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/snapshot"
-	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -49,15 +42,9 @@ func realVolume(t *testing.T, n int) func() xlator.Xlator {
 		must(t, os.MkdirAll(b.Path+"/.glusterfs", 0o755))
 		id, _ := fop.ParseGFID(v.ID)
 		must(t, unix.Setxattr(b.Path, "trusted.glusterfs.volume-id", id[:], 0))
-		g := volgen.BrickGraph(&v, i)
-		g.Nodes = slices.DeleteFunc(g.Nodes, func(n *volfile.Node) bool {
-			return strings.HasPrefix(n.Type, "protocol/")
-		})
-		top, err := graph.Build(g.String(), map[string]xlator.New{"storage/posix": posix.New,
-			"features/snapshot": snapshot.New,
-			"features/index":    index.New,
-			"features/upcall":   upcall.New, "features/locks": locks.New, "debug/io-stats": iostats.New}, quiet())
+		brick, err := stack.Open(volgen.BrickGraph(&v, i).String(), stack.Config{})
 		must(t, err)
+		top := brick.Finish(stack.Restart{})
 		l := listen(t)
 		s := server.New(top, server.Config{VolumeID: v.ID, Volume: v.Name, Brick: b.Path})
 		go s.Serve(context.Background(), l)
