@@ -22,15 +22,13 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/xlators/arbiter"
+	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/index"
-	"github.com/gofs/gofs/xlators/journal"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/regions"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -97,24 +95,26 @@ func diskInMemory(t *testing.T) string {
 
 // start makes the graph of brick i.
 func (r *rig) start(i int) {
-	must := func(x xlator.Xlator, err error) xlator.Xlator {
-		if err != nil {
-			r.t.Fatal(err)
-		}
-		return x
+	v := volgen.Volume{Name: "v", Replica: len(r.dirs),
+		Options: map[string]string{"storage.health-check-interval": "0"}}
+	if r.arbiter {
+		v.Arbiter = 1
 	}
-	x := must(posix.New(xlator.Env{}, xlator.Options{"directory": r.dirs[i], "health-check-interval": "0"}, nil))
-	if r.arbiter && i == len(r.dirs)-1 {
-		x = must(arbiter.New(xlator.Env{}, nil, []xlator.Xlator{x}))
+	for _, dir := range r.dirs {
+		v.Bricks = append(v.Bricks, volgen.Brick{Path: dir})
 	}
-	x = must(index.New(xlator.Env{}, xlator.Options{"index-base": r.dirs[i] + "/.glusterfs/indices",
-		"xattrop-pending-watchlist": "trusted.afr.v-", "xattrop-dirty-watchlist": "trusted.afr.dirty"},
-		[]xlator.Xlator{x}))
-	least := int64(regions.Large)
-	if r.arbiter && i == len(r.dirs)-1 {
-		least = 0
+	g := volgen.BrickGraph(&v, i)
+	for _, n := range g.Nodes { // neither the volume nor its bricks have IDs
+		n.Options = slices.DeleteFunc(n.Options, func(o volfile.Option) bool { return o.Value == "" })
 	}
-	r.bricks[i] = regions.Over(journal.Over(must(locks.New(xlator.Env{}, nil, []xlator.Xlator{x})), nil, nil), least)
+	// The tests change single bricks without leaving marks. With upcall's promises, a client would ask only one brick.
+	substitutes := map[string]xlator.New{"features/upcall": stack.Omit}
+	brick, err := stack.Open(g.String(), stack.Config{Substitutes: substitutes})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.bricks[i] = brick.Finish(stack.Restart{})
+	posix.ReleaseNameless(brick.Posix)
 }
 
 // connect makes connections to all bricks.
