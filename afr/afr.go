@@ -48,7 +48,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 	"weak"
 
 	"github.com/gofs/gofs/afr/read"
@@ -58,6 +57,7 @@ import (
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/ec"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -99,7 +99,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 
 // newSet creates a replica set, or with a codec the replicated part of a dispersed set.
 func newSet(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator, codec *ec.Codec) (*replicate, error) {
-	postOpDelay, err := opts.Seconds("post-op-delay-secs", time.Second)
+	postOpDelay, err := opts.Seconds("post-op-delay-secs", timeouts.LeaseIdle)
 	if err != nil {
 		return nil, err
 	}

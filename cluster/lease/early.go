@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -36,10 +37,6 @@ const (
 	earlyOver // being recalled; unsent may not have drained
 	earlyDone // the bricks have everything
 )
-
-// earlyAgain is how long we wait before asking for a delegation again. Bricks refuse one for that long after another
-// client has accessed the inode.
-const earlyAgain = 2*time.Second + 100*time.Millisecond
 
 // holds reports whether the delegation is valid. It turns false before the layers above get the recall, or a reply in
 // between would grant it again with nothing left to end it (TestReplyDuringYield).
@@ -85,7 +82,7 @@ func (t *Table) MayAnswerEarly(l *Lease, wanted bool) bool {
 	if !l.Alike(t.group.View()) || !l.mayDelegate() {
 		return false
 	}
-	if wanted && !e.mayHaveUnsent() && (e == nil || time.Since(e.since) > earlyAgain) {
+	if wanted && !e.mayHaveUnsent() && (e == nil || time.Since(e.since) > timeouts.DelegationRetry) {
 		again := &early{since: time.Now()}
 		if l.early.CompareAndSwap(e, again) {
 			t.group.Tasks.Go(func() { t.askEarly(l, e, again) })

@@ -157,7 +157,7 @@ func (c idleLease) ifUnused(f func()) bool {
 }
 
 // settleIdle recalls the leases' write delegations and waits for write-back. It skips leases that are in use again, or
-// an application resuming after a pause would lose write-back for up to earlyAgain.
+// an application resuming after a pause would lose write-back for up to timeouts.DelegationRetry.
 //
 // Write-back may need any of these leases, and would deadlock on a half-released one. So none is released until
 // settleIdle returns (TestSweepBesideEarlyChange).

@@ -7,6 +7,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -27,9 +28,6 @@ type regions struct {
 	// then differ outside the tracked ranges.
 	anywhere bool
 }
-
-// syncEvery is how often the changes under a lease in use are made durable.
-const syncEvery = time.Minute
 
 // noteBlame records that the children in by have blamed those in missed for data.
 func (r *regions) noteBlame(by, missed set) {
@@ -91,10 +89,10 @@ func (r *regions) keepSyncing() {
 	r.syncing = fop.Spans{}
 }
 
-// syncRegions starts syncing an unused lease's ranges, if syncEvery has passed. in.mu is held.
+// syncRegions starts syncing an unused lease's ranges, if timeouts.LeaseSync has passed. in.mu is held.
 func (t *Table) syncRegions(l *Lease) {
 	r := &l.regions
-	if l.lastUse.Sub(r.synced) < syncEvery || len(r.changed.All()) == 0 || len(r.syncing.All()) > 0 {
+	if l.lastUse.Sub(r.synced) < timeouts.LeaseSync || len(r.changed.All()) == 0 || len(r.syncing.All()) > 0 {
 		return
 	}
 	r.synced = l.lastUse

@@ -5,12 +5,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // FreshFor is how long marks may be cached without a lease. Bricks recall them if they change sooner.
-const FreshFor = fop.PromiseTime
+const FreshFor = timeouts.Promise
 
 // Cleanliness caches the fact that the set is clean: all bricks are online, and no copy is blamed. While that holds,
 // any one brick can answer for the set.

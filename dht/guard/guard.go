@@ -35,6 +35,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -77,10 +78,6 @@ func Over(child xlator.Xlator) *Guard {
 
 // own is the header of the guard's internal requests.
 var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
-
-// openAgain is how long clients may take to reopen their files and directories after the brick has restarted. Until
-// then anything may be open.
-const openAgain = 10 * time.Second
 
 // hasMoved reports whether an inode is fenced: frozen for a migration, a linkto file, or an uncommitted copy.
 func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {
@@ -486,7 +483,7 @@ func (c control) InUse(_ context.Context, q *fop.InodeReq) (*fop.Answer, error) 
 	c.x.mu.Lock()
 	defer c.x.mu.Unlock()
 	open := c.x.dirs[q.GFID] > 0 || c.x.open[q.GFID] != nil
-	return &fop.Answer{Yes: open || time.Since(c.x.started) < openAgain}, nil
+	return &fop.Answer{Yes: open || time.Since(c.x.started) < timeouts.Reopen}, nil
 }
 
 func (c control) TrackWrites(ctx context.Context, q *fop.TrackReq) (*fop.TrackReply, error) {

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -59,7 +60,7 @@ func (b *Book) SetLimits(version uint64, limits map[fop.GFID]fop.Space) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if version != b.version {
-		b.version, b.limits, b.obeyed = version, limits, b.renewed.Add(fop.QuotaTime)
+		b.version, b.limits, b.obeyed = version, limits, b.renewed.Add(timeouts.Quota)
 		b.scopesChanged()
 	}
 }

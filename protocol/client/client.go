@@ -52,6 +52,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
@@ -59,9 +60,6 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
-
-// DefaultPingTimeout is after how long a silent brick is taken for dead.
-const DefaultPingTimeout = 5 * time.Second
 
 // A Place is where a brick listens on its host.
 type Place struct {
@@ -160,14 +158,14 @@ func NewDialer(dial Dialer) xlator.New {
 		if len(subvols) > 0 {
 			return nil, fmt.Errorf("%s: protocol/client takes no subvolumes", env.Name)
 		}
-		timeout, err := opts.Seconds("ping-timeout", DefaultPingTimeout)
+		timeout, err := opts.Seconds("ping-timeout", timeouts.Ping)
 		if err != nil {
 			return nil, err
 		}
 		if timeout <= 0 {
 			return nil, fmt.Errorf("%s: option ping-timeout must be above 0", env.Name)
 		}
-		frames, err := opts.Seconds("frame-timeout", DefaultFrameTimeout)
+		frames, err := opts.Seconds("frame-timeout", timeouts.Frame)
 		if err != nil {
 			return nil, err
 		}
@@ -247,7 +245,7 @@ type client struct {
 	host        string
 	hello       wire.Hello
 	pingTimeout time.Duration
-	// frameTimeout: see DefaultFrameTimeout; 0: no brick is slow.
+	// frameTimeout: see timeouts.Frame; 0: no brick is slow.
 	frameTimeout time.Duration
 	followed     atomic.Bool // another process is expected to go on as this client
 	ejected      atomic.Bool // the brick must write to its disk before it is used again

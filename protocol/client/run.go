@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
@@ -18,7 +19,6 @@ import (
 
 const (
 	firstBackoff = 50 * time.Millisecond
-	maxBackoff   = time.Second
 	// soon is the pause when the brick refuses clients for a moment only.
 	soon = 100 * time.Millisecond
 	// reopening bounds how many handles are opened again at once.
@@ -38,7 +38,7 @@ func (c *client) run(ctx context.Context) {
 			began := time.Now()
 			crashes.Note(c.env.Name, s.crash)
 			err = c.serve(ctx, s)
-			if time.Since(began) > maxBackoff {
+			if time.Since(began) > timeouts.Reconnect {
 				backoff = firstBackoff
 			}
 			said = ""
@@ -62,7 +62,7 @@ func (c *client) run(ctx context.Context) {
 			return
 		case <-time.After(backoff):
 		}
-		backoff = min(2*backoff, maxBackoff)
+		backoff = min(2*backoff, timeouts.Reconnect)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -284,7 +285,7 @@ func (s *session) fail() {
 // watch keeps the connection alive and ends it if the brick is silent, until the
 // reader has stopped.
 func (s *session) watch() {
-	interval := min(time.Second, s.c.pingTimeout/3)
+	interval := min(timeouts.Heartbeat, s.c.pingTimeout/3)
 	check := min(interval, s.c.pingTimeout/10) // so that silence lasts little longer than it may
 	tick := time.NewTicker(check)
 	defer tick.Stop()

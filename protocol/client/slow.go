@@ -13,10 +13,6 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// DefaultFrameTimeout is how long a brick may take for an answer before it counts as slow.
-// GlusterFS waits half an hour; its clients stand still as long as a disk hangs.
-const DefaultFrameTimeout = 10 * time.Second
-
 // longer is how many times the frame-timeout what waits for much of a disk may take.
 const longer = 6
 

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
@@ -452,16 +453,12 @@ func (c *conn) upcall(e *xlator.Event) {
 	c.w.Post(wire.Header{Kind: wire.KindEvent}, head)
 }
 
-// calledTimeout is Config.IdleTimeout for a client that another one waits for. It has given up this server after 5 s,
-// and the other one takes this server for slow after 10 s.
-const calledTimeout = 6 * time.Second
-
 // beat is called every second.
 func (c *conn) beat(now time.Time) {
 	cfg := &c.s.cfg
 	idle, limit := c.r.Idle(now), cfg.IdleTimeout
 	if c.called.Get().After(now.Add(-idle)) {
-		limit = min(limit, calledTimeout)
+		limit = min(limit, timeouts.SilentHolder)
 	}
 	if idle > limit && !c.full.Load() {
 		c.abort(fmt.Errorf("the client was silent for %v", limit))
@@ -477,7 +474,7 @@ func (c *conn) beat(now time.Time) {
 		c.abort(fmt.Errorf("the client did not finish a frame within %v", cfg.FrameTimeout))
 		return
 	}
-	if c.w.Idle(now) > time.Second/2 {
+	if c.w.Idle(now) > timeouts.Heartbeat/2 {
 		c.w.Post(wire.Header{Kind: wire.KindPing}, c.s.pool.Get(wire.HeaderSize))
 	}
 }

@@ -36,6 +36,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/machines"
@@ -76,7 +77,7 @@ type Config struct {
 	MaxBytes         int           // per connection, in requests and again in read buffers; default 64 MiB
 	MaxConns         int           // default 8192
 	HandshakeTimeout time.Duration // default 10 s
-	// IdleTimeout is after how long a silent client is dropped; default 10 s. See also calledTimeout.
+	// IdleTimeout is after how long a silent client is dropped; default 10 s. See also timeouts.SilentHolder.
 	IdleTimeout  time.Duration
 	FrameTimeout time.Duration // for each part of a frame; default 60 s
 	// Crash is wire.HelloReply.Crash.
@@ -88,7 +89,7 @@ func (c *Config) defaults() {
 	c.MaxBytes = cmp.Or(c.MaxBytes, 64<<20)
 	c.MaxConns = cmp.Or(c.MaxConns, 8192)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 10*time.Second)
-	c.IdleTimeout = cmp.Or(c.IdleTimeout, 10*time.Second)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, timeouts.SilentClient)
 	c.FrameTimeout = cmp.Or(c.FrameTimeout, 60*time.Second)
 	if c.Memory == nil {
 		c.Memory = NewMemory(DefaultMemory)
@@ -320,7 +321,7 @@ func (s *Server) event(e xlator.Event) {
 
 // heartbeat tells idle clients that the brick is alive, and drops dead ones.
 func (s *Server) heartbeat() {
-	tick := time.NewTicker(min(time.Second, s.cfg.IdleTimeout/3, s.cfg.FrameTimeout/3))
+	tick := time.NewTicker(min(timeouts.Heartbeat, s.cfg.IdleTimeout/3, s.cfg.FrameTimeout/3))
 	defer tick.Stop()
 	for {
 		select {

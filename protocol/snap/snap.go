@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -62,8 +63,8 @@ func (m Method[Q, R]) Ask(ctx context.Context, c *mgmt.Client, q Q) (R, error) {
 const (
 	// Patience is how long a brick waits for the changes in flight, first in the mounts and then in itself.
 	Patience = 2 * time.Second
-	// HoldTime is when mounts and bricks resume by themselves. After 10 s, clients would give a brick up.
-	HoldTime = 8 * time.Second
+	// HoldTime is when mounts and bricks resume by themselves.
+	HoldTime = timeouts.SnapshotHold
 
 	brief, long = Patience + time.Second, time.Hour
 )

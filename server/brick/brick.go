@@ -23,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -198,9 +199,21 @@ func split(text string) (inner string, opts options, err error) {
 	for _, o := range g.Nodes[0].Options {
 		opts.posix[o.Key] = o.Value
 	}
+	opts.ping = clientTimeout(top, "ping-timeout", timeouts.Ping)
+	opts.leaseIdle = clientTimeout(top, "post-op-delay-secs", timeouts.LeaseIdle)
 	_, opts.copies = top.Get("replica")
 	opts.level, _ = g.Top().Get("log-level")
 	return g.String(), opts, nil
+}
+
+// clientTimeout returns the value of an option that is meant for clients, or def. An invalid one keeps them from
+// loading their graph, and need not stop the brick too.
+func clientTimeout(n *volfile.Node, key string, def time.Duration) time.Duration {
+	text, _ := n.Get(key)
+	if d, ok := xlator.ParseSeconds(text); ok {
+		return d
+	}
+	return def
 }
 
 // brickID returns the brick-id in a brick's volfile, "" if it has none.

@@ -11,16 +11,13 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
-
-// namelessGrace is how long files without a name that the last process has left wait for their clients. These try to
-// connect once in a second.
-const namelessGrace = 10 * time.Second
 
 // inheritNameless decides about the files without a name that the last process has left, before clients come.
 //
@@ -47,7 +44,7 @@ func (b *process) blameNameless(ctx context.Context, id string) bool {
 // endNamelessGrace calls dropNameless when the grace period is over, unless ctx ends before.
 func (b *process) endNamelessGrace(ctx context.Context) {
 	select {
-	case <-time.After(namelessGrace):
+	case <-time.After(timeouts.Reopen):
 		b.dropNameless(ctx)
 	case <-ctx.Done():
 	}

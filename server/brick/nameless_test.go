@@ -29,7 +29,7 @@ func TestNamelessBlamesItself(t *testing.T) {
 		if err := unix.Setxattr(left, "trusted.gfid", g[:], 0); err != nil {
 			t.Fatal(err)
 		}
-		f, err := os.Open(left) // to see it after namelessGrace, too
+		f, err := os.Open(left) // to see it after timeouts.Reopen, too
 		if err != nil {
 			t.Fatal(err)
 		}

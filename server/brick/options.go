@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -27,12 +28,18 @@ type options struct {
 	graph  uint64 // a client with an older graph lacks bricks, and is refused
 	copies bool   // the volume is replicated; read at the start only
 
+	ping, leaseIdle time.Duration // the clients' timeouts.Ping and timeouts.LeaseIdle
+
 	checksums bool
 	posix     xlator.Options // those about quotas apply at once
 	snapshots snapshotOptions
 }
 
 func (b *process) setOptions(opts options) {
+	if b.stack.Upcall != nil {
+		b.stack.Upcall.SetPingTimeout(opts.ping)
+	}
+	posix.SetLeaseIdle(b.stack.Posix, opts.leaseIdle)
 	posix.SetLimit(b.stack.Posix, opts.limit)
 	if err := posix.SetChecksums(b.stack.Posix, opts.checksums); err != nil {
 		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)

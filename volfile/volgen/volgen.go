@@ -170,6 +170,13 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	if v.replicated() {
 		server.Set("replica", strconv.Itoa(v.Replica))
 	}
+	// The brick's timeouts follow these two of the clients (internal/timeouts).
+	if value, ok := v.Options["network.ping-timeout"]; ok {
+		server.Set("ping-timeout", value)
+	}
+	if value, ok := v.Options["cluster.post-op-delay-secs"]; ok {
+		server.Set("post-op-delay-secs", value)
+	}
 	setGraph(v, server)
 	setSnapshots(v, b, server)
 	server.Options = append(server.Options, Access(v).Options...)

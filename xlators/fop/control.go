@@ -2,12 +2,7 @@ package fop
 
 import (
 	"cmp"
-	"time"
 )
-
-// PromiseTime is for how long, from its beginning, a client may rely on marks that it has read with a promise. It is
-// the kernel's own attribute timeout.
-const PromiseTime = time.Second
 
 // InodeReq is a request that only names an inode.
 type InodeReq struct {
@@ -109,7 +104,7 @@ type TrackReply struct {
 // PendingReq asks how many inodes need healing.
 type PendingReq struct {
 	Req
-	// Promise has the brick call back, for PromiseTime, before the count rises above zero.
+	// Promise has the brick call back, for timeouts.Promise, before the count rises above zero.
 	Promise bool
 }
 

@@ -1,7 +1,5 @@
 package fop
 
-import "time"
-
 // LookupReq resolves a name in a directory, or a GFID alone (Name == "").
 //
 // Errors: ENOENT no such name; ESTALE no such GFID (or parent GFID);
@@ -14,7 +12,7 @@ type LookupReq struct {
 	// Want names xattrs to return if they exist. Internal names (trusted.afr.*,
 	// trusted.glusterfs.dht*) are allowed here and nowhere else but in Getxattr.
 	Want []string
-	// Promise: the client relies on the marks among Want for fop.PromiseTime. The brick calls back (xlator.Invalidate)
+	// Promise: the client relies on the marks among Want for timeouts.Promise. The brick calls back (xlator.Invalidate)
 	// before it acknowledges a change of them.
 	Promise bool
 	// Content asks for all content of a regular file of at most so many bytes.
@@ -33,13 +31,9 @@ type LookupReply struct {
 	// no data.
 	Content    []byte
 	HasContent bool
-	// NameKept says that the name may be cached for NameTime, unless its inode is recalled sooner.
+	// NameKept says that the name may be cached for timeouts.NamePromise, unless its inode is recalled sooner.
 	NameKept bool
 }
-
-// NameTime is how long a brick grants no write delegation on a directory after it has recalled a read delegation on it,
-// or has set LookupReply.NameKept. During that time no name disappears from it without a recall of that name's inode.
-const NameTime = 10 * time.Second
 
 // CreateReq makes a regular file and opens it (O_CREAT; with O_EXCL semantics
 // always: an existing name is EEXIST, and the layers above open that instead).

@@ -2,12 +2,9 @@ package fop
 
 import (
 	"slices"
-	"time"
 )
 
 const (
-	// QuotaTime is how long a client may rely on the limits in a QuotaReply, counted from its request.
-	QuotaTime = 2 * time.Second
 	// MaxQuotas is how many directories of a volume can have limits.
 	MaxQuotas = 10000
 	// QuotaPrefix begins the names of the xattrs in which GlusterFS stores limits and counts.

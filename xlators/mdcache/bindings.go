@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -12,7 +13,7 @@ import (
 // the inode that it refers to, and so recalls that inode as well.
 //
 // The exception is a client with a write delegation, which acknowledges an unlink before any brick hears of it. Bricks
-// therefore promise to grant none on the directory for fop.NameTime, and a binding expires before that.
+// therefore promise to grant none on the directory for timeouts.NamePromise, and a binding expires before that.
 
 // A binding is a name that is cached on the strength of its inode's read delegation rather than its directory's.
 type binding struct {
@@ -23,7 +24,7 @@ type binding struct {
 
 // expired allows for the delay of a recall, and consults both clocks because the monotonic one stops during suspend.
 func (b binding) expired(now time.Time) bool {
-	return max(now.Sub(b.began), now.Sub(b.began.Round(0))) > fop.NameTime-2*fop.PromiseTime
+	return max(now.Sub(b.began), now.Sub(b.began.Round(0))) > timeouts.NameBinding
 }
 
 // bound returns the inode that a name in dir is known to refer to, or zero. mu is held.

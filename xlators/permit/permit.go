@@ -25,6 +25,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -55,10 +56,6 @@ func (r *Rights) equal(o *Rights) bool {
 	return r.Server == o.Server && r.ReadOnly == o.ReadOnly && slices.Equal(r.Dirs, o.Dirs) && r.Squash == o.Squash &&
 		r.AnonUID == o.AnonUID && r.AnonGID == o.AnonGID
 }
-
-// Notice is how long a connected client without limits has before its first ones hold. Its programs may have been told
-// of changes that it has not sent yet, which would be lost.
-const Notice = 2 * time.Second
 
 // A View is a brick as one client may use it. All methods may be called concurrently.
 type View struct {
@@ -93,14 +90,14 @@ func OverSnapshot(snapshot, live xlator.Xlator, r Rights) *View {
 	return v
 }
 
-// Set changes the rights, also for files that are open. See Notice.
+// Set changes the rights, also for files that are open. See timeouts.RightsNotice.
 func (v *View) Set(r Rights) {
 	if v.terms.Load().equal(&r) {
 		return
 	}
 	next := &terms{Rights: r}
 	if now := v.now(); !now.limited() && r.limited() {
-		next.before, next.begin = now, time.Now().Add(Notice)
+		next.before, next.begin = now, time.Now().Add(timeouts.RightsNotice)
 	}
 	v.terms.Store(next)
 }

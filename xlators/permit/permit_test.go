@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -51,7 +52,7 @@ func TestRightsChange(t *testing.T) {
 		}
 		v.Set(Rights{ReadOnly: true})
 		write("at once", nil)
-		time.Sleep(Notice)
+		time.Sleep(timeouts.RightsNotice)
 		write("read-only", syscall.EROFS)
 		v.Set(Rights{Squash: SquashRoot, AnonUID: 5})
 		write("squashed", syscall.EACCES)

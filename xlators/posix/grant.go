@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -36,8 +37,6 @@ const (
 	// pinBelow is the number of free inodes below which the backing includes inodes, which are slow to allocate. Grants
 	// are renewed every second, and nobody creates this many files in between.
 	pinBelow = 1 << 17
-	// recallTime is how long clients get to return their grants. They hear of a recall when they next renew.
-	recallTime = 3 * time.Second
 )
 
 // A resource is something that a brick can run out of.
@@ -160,7 +159,7 @@ func (b *brick) offer(want fop.Space, had amounts) (offer fop.Space, pin bool) {
 		offer.Inodes = min(offer.Inodes, (ungranted+had[diskInodes]-spareInodes)/grantShare/nodeInodes)
 		pin = ungranted < pinBelow
 	}
-	if offer.Inodes <= 0 || time.Since(g.recalled.Get()) < 2*recallTime {
+	if offer.Inodes <= 0 || time.Since(g.recalled.Get()) < 2*timeouts.GrantRecall {
 		return fop.Space{}, pin
 	}
 	return offer, pin
@@ -196,13 +195,13 @@ func (g *grants) recall(r resource, n int64) (retry bool) {
 	if total < n {
 		return false
 	}
-	if time.Since(g.recalled.Get()) >= 2*recallTime {
+	if time.Since(g.recalled.Get()) >= 2*timeouts.GrantRecall {
 		g.recalled.Set(time.Now())
 	}
-	if time.Since(g.recalled.Get()) >= recallTime {
+	if time.Since(g.recalled.Get()) >= timeouts.GrantRecall {
 		return false
 	}
-	time.Sleep(recallTime / 300)
+	time.Sleep(timeouts.GrantRecall / 300)
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -17,14 +18,21 @@ import (
 // all is durable, and leave a damaged copy without a mark. So after a failure every Release with Sync fails for a
 // while, and each client blames this brick for what it has changed.
 
-// failedSyncFor is how long. It is more than a lease lasts without a sync.
-const failedSyncFor = 2 * time.Minute
+// SetLeaseIdle tells a translator that New made how long the volume's clients keep an unused lease without syncing, if
+// that is not timeouts.LeaseIdle. It may be called at any time.
+func SetLeaseIdle(x xlator.Xlator, d time.Duration) {
+	if b, ok := x.(*brick); ok {
+		b.syncs.leaseIdle.Store(int64(d))
+	}
+}
 
 // syncs is what a brick knows of its syncs. The zero value is ready.
 type syncs struct {
 	all    sync.Mutex    // held during syncfs(2) until its error is noted: else another one could succeed in between
 	begun  atomic.Uint64 // how many of these have begun; written with all held
 	failed atomic.Pointer[failedSync]
+
+	leaseIdle atomic.Int64 // a time.Duration
 }
 
 type failedSync struct {
@@ -40,9 +48,9 @@ func (s *syncs) note(err error) error {
 	return err
 }
 
-// recentError is the error of a sync that has failed within failedSyncFor.
+// recentError is the error of a sync that has failed within timeouts.SyncFailure.
 func (s *syncs) recentError() error {
-	if f := s.failed.Load(); f != nil && time.Since(f.at) < failedSyncFor {
+	if f := s.failed.Load(); f != nil && time.Since(f.at) < timeouts.SyncFailure(time.Duration(s.leaseIdle.Load())) {
 		return f.err
 	}
 	return nil

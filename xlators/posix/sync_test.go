@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -217,4 +218,16 @@ func TestNewFileWithoutDirectIO(t *testing.T) {
 		t.Fatal(err)
 	}
 	unix.Close(fd)
+}
+
+// A client that keeps an idle lease for ten minutes syncs only then, and must still hear of a failure.
+func TestSyncFailureOutlastsIdleLease(t *testing.T) {
+	b := &brick{}
+	b.syncs.failed.Store(&failedSync{syscall.EIO, time.Now().Add(-10 * time.Minute)})
+	if err := b.syncs.recentError(); err != nil {
+		t.Errorf("by default, syncs still fail after ten minutes: %v", err)
+	}
+	if SetLeaseIdle(b, 10*time.Minute); b.syncs.recentError() == nil {
+		t.Error("the failure is forgotten before the client syncs")
+	}
 }

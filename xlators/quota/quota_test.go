@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -118,7 +119,7 @@ func TestFileThatAnotherClientHasMoved(t *testing.T) {
 	r.want(0)(r.brick.Rename(ctx, move(limited, "f", root, "f", 0)))
 	r.want(0)(f.Writev(ctx, upTo(50)))
 	r.want(0)(r.brick.Rename(ctx, move(root, "f", limited, "f", 0)))
-	time.Sleep(fop.QuotaTime)
+	time.Sleep(timeouts.Quota)
 	r.want(syscall.EDQUOT)(f.Writev(ctx, upTo(51)))
 }
 

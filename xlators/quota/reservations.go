@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -24,8 +25,6 @@ import (
 //  2. A change stays in the reservation until the bricks have it, so it is always counted as one or the other.
 
 const (
-	// renewEvery is the longest interval between renewals, and so how soon an unused reservation is returned.
-	renewEvery = fop.QuotaTime / 4
 	// idleTime is how long after its last change a client keeps its knowledge current.
 	idleTime = 5 * time.Second
 	// patience is how long a change waits for space that is reserved but not used.
@@ -76,7 +75,7 @@ func (a *account) propose(need fop.Space) fop.Space {
 	room, ahead := a.unreserved(), fop.Space{}
 	if !room.Covers(need) {
 		need = fop.Space{}
-	} else if room = room.Minus(need); time.Since(a.lastUse) < renewEvery {
+	} else if room = room.Minus(need); time.Since(a.lastUse) < timeouts.QuotaRenewal {
 		ahead.Bytes = min(max(min(minBytes, room.Bytes/startShare), growth*a.spent.Bytes), room.Bytes/share)
 		ahead.Inodes = min(max(min(minInodes, room.Inodes/startShare), growth*a.spent.Inodes), room.Inodes/share)
 	}
@@ -165,7 +164,7 @@ func (r *reservations) keepRenewing(ctx context.Context) {
 		}
 		if r.isNeeded(w) {
 			if tick = nil; r.renew(ctx, w) || time.Since(r.lastUse.Get()) < idleTime {
-				tick = time.After(renewEvery)
+				tick = time.After(timeouts.QuotaRenewal)
 			}
 		}
 		if w.done != nil {
@@ -177,7 +176,7 @@ func (r *reservations) keepRenewing(ctx context.Context) {
 // isNeeded fulfils a request if the renewal before it has made that possible, and otherwise reports true.
 func (r *reservations) isNeeded(w *renewal) bool {
 	if w.need == (fop.Space{}) {
-		return w.done == nil || w.limits != nil || time.Since(r.renewed.Get()) >= fop.QuotaTime
+		return w.done == nil || w.limits != nil || time.Since(r.renewed.Get()) >= timeouts.Quota
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -256,10 +255,10 @@ func (r *reservations) await(ctx context.Context, limits []fop.GFID, need fop.Sp
 	}
 }
 
-// keepCurrent makes sure that the cached scopes and limits are at most fop.QuotaTime old.
+// keepCurrent makes sure that the cached scopes and limits are at most timeouts.Quota old.
 func (r *reservations) keepCurrent(ctx context.Context) (err error) {
 	now := time.Now()
-	if r.lastUse.Set(now); now.Sub(r.renewed.Get()) >= fop.QuotaTime {
+	if r.lastUse.Set(now); now.Sub(r.renewed.Get()) >= timeouts.Quota {
 		_, err = r.await(ctx, nil, fop.Space{})
 	}
 	return err
@@ -303,7 +302,7 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 			return nil, syscall.EDQUOT
 		default: // at random, so that two clients do not keep getting in each other's way
 			time.Sleep(pause/2 + rand.N(pause))
-			pause = min(2*pause, renewEvery/4)
+			pause = min(2*pause, timeouts.QuotaRenewal/4)
 		}
 	}
 }

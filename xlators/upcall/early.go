@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -18,8 +19,8 @@ import (
 // (fop.InodelkReq.Early). They have locks on the inode.
 //
 // What always holds: another client sees the inode only after that client was called back (xlator.Yield), and has
-// acknowledged that everything is here, or was silent for earlyPatience. By then it has given up this brick, and
-// answers early no more.
+// acknowledged that everything is here, or was silent for timeouts.WriteRecall. In the second case clients consult
+// the other bricks too, until the holder must have given up this one (timeouts.Distrust).
 //
 // Example: a client has lost this brick, but not the others, and does not know it yet. Its program wrote. Another
 // client would read the old content here. So it waits until the first one has blamed this brick, or is disconnected.
@@ -36,11 +37,8 @@ type early struct {
 	held     xlator.Instant // until when no client may begin to answer early
 	// warnedUntil is until when a client that was lost may have changes that it has not blamed this brick for yet.
 	warnedUntil xlator.Instant
+	ping        atomic.Int64 // a time.Duration; see SetPingTimeout
 }
-
-// earlyPatience is how long a client is waited for that may answer early. Mostly its silence ends that before: after 5
-// s it has given up a brick that does not answer, after 7 s the brick disconnects it (protocol/server).
-const earlyPatience = 12 * time.Second
 
 func (e *early) init() {
 	e.of, e.calling, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
@@ -152,9 +150,13 @@ func (e *early) has(client uint64) bool {
 // other bricks, so that old answers come from this one (replica 2, seed 17009182). So all clients are told, before
 // they get any such answer. They ask all bricks then, and the others still wait.
 func (x *Upcall) warn() {
-	x.early.warnedUntil.Set(time.Now().Add(earlyPatience))
+	x.early.warnedUntil.Set(time.Now().Add(timeouts.Distrust(time.Duration(x.early.ping.Load()))))
 	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
 }
+
+// SetPingTimeout says how long the volume's clients take to give up a silent brick, if that is not timeouts.Ping. It
+// may be called at any time, and applies to the write delegations that are revoked from then on.
+func (x *Upcall) SetPingTimeout(d time.Duration) { x.early.ping.Store(int64(d)) }
 
 // grantEarly lets the client of a request answer early about g, as it has just got the lock. It does not if other
 // clients wanted to see g a moment ago: each look would call it back.
@@ -228,7 +230,7 @@ func (k *keepers) wasCalled(g fop.GFID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	at, called := k.called[g]
-	return called && time.Since(at) < calledFor
+	return called && time.Since(at) < timeouts.Contended
 }
 
 // noteCall notes that a client is called back about g now.

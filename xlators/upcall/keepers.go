@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -23,7 +24,7 @@ import (
 //     of the changes, and the unlocking as their end. So keepers have forgotten what they read before any replica is
 //     changed. Else one client could see a change, and another one not yet.
 //  4. A keeper that does not acknowledge is waited for as long as it may rely on a brick that it does not hear of
-//     (fop.PromiseTime). After that Upcall.breaks tells it that it has missed something.
+//     (timeouts.Promise). After that Upcall.breaks tells it that it has missed something.
 //  5. Clients do not say what they have forgotten. So a table that is full is emptied, after all were told (makeRoom).
 type keepers struct {
 	mu sync.Mutex
@@ -36,7 +37,7 @@ type keepers struct {
 	// called are inodes of which keepers were called back lately. Guarded by mu. Clients that take turns with an inode
 	// would otherwise call each other back each time.
 	called map[fop.GFID]time.Time
-	// named has the time of the last promise about a directory's names (fop.NameTime). Guarded by mu.
+	// named has the time of the last promise about a directory's names (timeouts.NamePromise). Guarded by mu.
 	named     map[fop.GFID]time.Time
 	clearedAt time.Time // guarded by mu; when old entries were last removed from called
 	// emptyAt is when a table that was full may be emptied; zero: it was not full. Until then keepers are still called
@@ -66,11 +67,7 @@ func find(of []keeper, client uint64) int {
 const (
 	// mostKept bounds the inodes that have keepers.
 	mostKept = 1 << 19
-	// emptyAfter is how long keepers may rely on a table that is full. They need fop.PromiseTime to hear of a break.
-	emptyAfter = 2 * fop.PromiseTime
-	// calledFor is how long an inode has no keepers after they were called back.
-	calledFor = 2 * time.Second
-	// mostCalled is the size of keepers.called from which entries older than calledFor are removed.
+	// mostCalled is the size of keepers.called from which entries older than timeouts.Contended are removed.
 	mostCalled = 1 << 12
 )
 
@@ -81,14 +78,14 @@ func (k *keepers) init() {
 }
 
 // makeRoom empties a table that is full, in two steps. Else one search of a large tree would end all keeping for good.
-// The first step returns the keepers, which have to be told that all their promises end. A call after emptyAfter does
-// the second.
+// The first step returns the keepers, which have to be told that all their promises end. A call after
+// timeouts.ReadRevocation does the second.
 func (k *keepers) makeRoom() (toTell []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	switch {
 	case k.emptyAt.IsZero() && len(k.of) >= k.most:
-		k.emptyAt = time.Now().Add(emptyAfter)
+		k.emptyAt = time.Now().Add(timeouts.ReadRevocation)
 		return slices.Sorted(maps.Keys(k.kept))
 	case !k.emptyAt.IsZero() && time.Now().After(k.emptyAt):
 		k.changes.Add(1)
@@ -109,7 +106,7 @@ func (k *keepers) add(g fop.GFID, client uint64) {
 		!k.emptyAt.IsZero() {
 		return
 	}
-	if at, called := k.called[g]; called && time.Since(at) < calledFor {
+	if at, called := k.called[g]; called && time.Since(at) < timeouts.Contended {
 		return
 	}
 	k.remove(g, client) // the change that called it back was given up
@@ -199,19 +196,20 @@ func (k *keepers) dismiss(g fop.GFID, clients []uint64) {
 // call notes that clients are called back about g now. mu is held.
 func (k *keepers) call(g fop.GFID) { k.called[g] = k.expire() }
 
-// expire removes old entries from called and named, at most once in calledFor, and returns the time. mu is held.
+// expire removes old entries from called and named, at most once in timeouts.Contended, and returns the time. mu is
+// held.
 func (k *keepers) expire() time.Time {
 	now := time.Now()
-	if max(len(k.called), len(k.named)) >= mostCalled && now.Sub(k.clearedAt) >= calledFor {
-		maps.DeleteFunc(k.called, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= calledFor })
-		maps.DeleteFunc(k.named, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= fop.NameTime })
+	if max(len(k.called), len(k.named)) >= mostCalled && now.Sub(k.clearedAt) >= timeouts.Contended {
+		maps.DeleteFunc(k.called, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= timeouts.Contended })
+		maps.DeleteFunc(k.named, func(_ fop.GFID, at time.Time) bool { return now.Sub(at) >= timeouts.NamePromise })
 		k.clearedAt = now
 	}
 	return now
 }
 
-// promiseNames makes the promise of fop.NameTime for a lookup in dir. A client that has a read delegation on dir gets
-// it with the recall instead, so that its own lookups do not cost it a write delegation.
+// promiseNames makes the promise of timeouts.NamePromise for a lookup in dir. A client that has a read delegation on
+// dir gets it with the recall instead, so that its own lookups do not cost it a write delegation.
 func (k *keepers) promiseNames(dir fop.GFID, client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -227,7 +225,7 @@ func (k *keepers) namesPromised(g fop.GFID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	at, promised := k.named[g]
-	return promised && time.Since(at) < fop.NameTime
+	return promised && time.Since(at) < timeouts.NamePromise
 }
 
 // end ends one change of client's that begin began.

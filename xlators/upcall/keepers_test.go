@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -69,7 +70,7 @@ func TestSecondChangeWaits(t *testing.T) {
 			if w.chmod(second); time.Since(begin) == 0 {
 				t.Errorf("client %d does not wait for the keeper", second)
 			}
-			time.Sleep(fop.PromiseTime)
+			time.Sleep(timeouts.Promise)
 			begin = time.Now()
 			if w.chmod(second); time.Since(begin) != 0 {
 				t.Errorf("client %d waits for a keeper that was given up", second)
@@ -110,7 +111,7 @@ func TestEarlyAgainBeforeAck(t *testing.T) {
 		ask(1)
 		go w.x.Stat(ctx, &fop.StatReq{Req: by(2), GFID: w.gfid})
 		e := <-yields
-		time.Sleep(2 * calledFor)
+		time.Sleep(2 * timeouts.Contended)
 		granted := ask(0)
 		must(w.x.Brick().Ack(ctx, &fop.AckReq{Req: by(1), Callback: e.Callback}))
 		synctest.Wait()
@@ -195,7 +196,7 @@ func TestFullTable(t *testing.T) {
 		if w.chmod(1); !slices.Equal(told, []fop.GFID{{}, w.gfid}) {
 			t.Errorf("the client is called back for %v, want all, and the inode that it may still rely on", told)
 		}
-		if time.Sleep(emptyAfter); !keeps(fop.RootGFID) {
+		if time.Sleep(timeouts.ReadRevocation); !keeps(fop.RootGFID) {
 			t.Error("nothing can be kept any more")
 		}
 	})

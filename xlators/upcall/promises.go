@@ -4,13 +4,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // anyInode is the key of promises that no inode at all is pending, and of changes of inodes that are not known.
 var anyInode = fop.GFID{0: 0xff, 15: 0xff}
 
-// promises has, by inode, the clients that rely on what they read. A promise is kept for fop.PromiseTime at least and
+// promises has, by inode, the clients that rely on what they read. A promise is kept for timeouts.Promise at least and
 // twice that at most. The zero value is ready to use.
 type promises struct {
 	recent, older map[fop.GFID][]promise // since turned, and of the time before
@@ -36,9 +37,9 @@ func (p *promises) add(g fop.GFID, client, blames uint64) {
 // turn forgets promises that have ended.
 func (p *promises) turn(now time.Time) {
 	switch age := now.Sub(p.turned); {
-	case p.recent == nil || age >= 2*fop.PromiseTime:
+	case p.recent == nil || age >= 2*timeouts.Promise:
 		p.recent, p.older = map[fop.GFID][]promise{}, nil
-	case age >= fop.PromiseTime:
+	case age >= timeouts.Promise:
 		p.recent, p.older = map[fop.GFID][]promise{}, p.recent
 	default:
 		return

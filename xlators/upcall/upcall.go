@@ -32,6 +32,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -281,9 +282,9 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, early bool) bo
 	for _, c := range callbacks {
 		x.w.Tell(xlator.Event{Kind: c.kind, GFID: c.gfid, Client: c.client, Callback: c.number})
 	}
-	patience := fop.PromiseTime
+	patience := timeouts.Promise
 	if early {
-		patience = earlyPatience
+		patience = timeouts.WriteRecall
 	}
 	late := time.NewTimer(patience)
 	defer late.Stop()

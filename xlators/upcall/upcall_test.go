@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -106,7 +107,7 @@ func TestBlameWaits(t *testing.T) {
 		"at another inode":        {func(w *world) { w.look(fop.LookupReq{GFID: fop.RootGFID}) }, false},
 		"long ago": {func(w *world) {
 			w.look(fop.LookupReq{GFID: w.gfid})
-			time.Sleep(2 * fop.PromiseTime)
+			time.Sleep(2 * timeouts.Promise)
 		}, false},
 		"only for the number": {func(w *world) { w.askPending(false) }, false},
 	}
@@ -116,7 +117,7 @@ func TestBlameWaits(t *testing.T) {
 				w := newWorld(t)
 				l.look(w)
 				took, err := w.blame(t.Context(), 1)
-				if err != nil || took > 0 != l.told || took > fop.PromiseTime || len(w.told) > 0 != l.told {
+				if err != nil || took > 0 != l.told || took > timeouts.Promise || len(w.told) > 0 != l.told {
 					t.Errorf("the blame took %v, %v; client 2 was told %v", took, err, w.told)
 				}
 			})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -15,8 +16,6 @@ const (
 	// baseBytes and baseInodes are what the client asks for on top of twice its backlog.
 	baseBytes  = 32 << 20
 	baseInodes = 1024
-	// renewEvery is the longest interval between renewals, which is also how the client learns of a recall.
-	renewEvery = time.Second
 	// idleTime is how long an unused grant is kept.
 	idleTime = 10 * time.Second
 )
@@ -105,7 +104,7 @@ func (b *writeBehind) keepGrant(ctx context.Context, wake <-chan struct{}) {
 	for want := (fop.Space{}); b.renew(ctx, &want); {
 		select {
 		case <-wake:
-		case <-time.After(renewEvery):
+		case <-time.After(timeouts.GrantRenewal):
 		case <-ctx.Done():
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -52,7 +53,7 @@ func TestLifeOfGrant(t *testing.T) {
 			b.mu.Lock()
 			got := b.room.take(b, fop.Space{Bytes: 1})
 			b.mu.Unlock()
-			if time.Sleep(2 * renewEvery); got != want {
+			if time.Sleep(2 * timeouts.GrantRenewal); got != want {
 				t.Errorf("%s: buffered is %v, want %v", when, got, want)
 			}
 		}
@@ -80,7 +81,7 @@ func TestLifeOfGrant(t *testing.T) {
 		bricks.mu.Lock()
 		bricks.most = fop.Space{}
 		bricks.mu.Unlock()
-		holds("after a recall", 2*renewEvery, 0)
+		holds("after a recall", 2*timeouts.GrantRenewal, 0)
 		fits("after a recall", false)
 	})
 }

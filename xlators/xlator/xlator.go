@@ -181,7 +181,7 @@ type Event struct {
 	// Join says that the waiter of a Contention would share the lock, and Shared that ours is shared already but is in
 	// its way all the same.
 	Join, Shared bool
-	// KeepNames says that a Recall comes from a brick, and so with the promise that fop.NameTime describes.
+	// KeepNames says that a Recall comes from a brick, and so with the promise that timeouts.NamePromise describes.
 	KeepNames bool
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64

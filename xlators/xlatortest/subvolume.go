@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -371,7 +372,7 @@ func testRecall(a, b *user) {
 	var forgotten atomic.Bool
 	a.sub.Watch(func(e xlator.Event) {
 		if e.Kind == xlator.Recall && e.GFID == g {
-			e.Before.Go(func() { time.Sleep(fop.PromiseTime / 10); forgotten.Store(true) })
+			e.Before.Go(func() { time.Sleep(timeouts.Promise / 10); forgotten.Store(true) })
 		}
 	})
 	q := &fop.LookupReq{Req: a.req(), GFID: g}
@@ -412,7 +413,7 @@ func testYield(a, b *user) {
 		send.Do(func() {
 			e.Before.Go(func() {
 				defer close(sent)
-				time.Sleep(fop.PromiseTime / 10)
+				time.Sleep(timeouts.Promise / 10)
 				a.sub.Mkdir(xlator.Answered(), buffered)
 			})
 		})

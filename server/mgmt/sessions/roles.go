@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
@@ -75,13 +76,10 @@ func (ss *Sessions) inspect(ctx context.Context, v *store.Volume) (_ *snapshots.
 	return t, len(names) > 0, err
 }
 
-// notice is a little more than the time that bricks give mounts to send their buffered changes (permit.Notice).
-const notice = 3 * time.Second
-
 // preserve ends the role Demoting. It keeps the volume's files in a snapshot that only a user will delete.
 func (e end) preserve(ctx context.Context, kind string, next store.Role, r *mgmt.GeoReply) (end, error) {
 	e.announce(ctx)
-	sleep.For(ctx, notice)
+	sleep.For(ctx, timeouts.Demotion)
 	t, hasFiles, err := e.inspect(ctx, e.v)
 	if err != nil {
 		return e, err
