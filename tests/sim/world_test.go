@@ -11,18 +11,13 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr"
-	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/ec"
-	"github.com/gofs/gofs/xlators/arbiter"
+	"github.com/gofs/gofs/server/brick/stack"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/fragment"
-	namespace "github.com/gofs/gofs/xlators/journal"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/quarantine"
-	"github.com/gofs/gofs/xlators/regions"
-	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -72,43 +67,48 @@ func newBrick(t testing.TB, isArbiter bool, opts xlator.Options) *brick {
 
 // start begins a process over what is on the disk.
 func (b *brick) start(j *journal, isSuspect bool) error {
-	disk, err := faults.New(xlator.Env{}, nil, []xlator.Xlator{j})
+	b.journal = j
+	s, err := stack.Open(b.volfile(), stack.Config{Substitutes: b.substitutes(), LargeFile: shortFile})
 	if err != nil {
 		return err
 	}
-	b.journal, b.disk = j, disk.(*faults.Faults)
-	b.index = newIndex(j, b.disk)
-	if isSuspect {
-		b.records = nil
-	}
-	var x xlator.Xlator = b.index
-	if b.codec != nil {
-		if x, err = fragment.Over(x, b.codec.Geometry, j.logs, nil); err != nil {
-			return err
-		}
-	}
-	if b.arbiter {
-		if x, err = arbiter.New(xlator.Env{}, nil, []xlator.Xlator{x}); err != nil {
-			return err
-		}
-	}
-	if x, err = upcall.New(xlator.Env{}, xlator.Options{"xattrop-pending-watchlist": "trusted.afr.v-"},
-		[]xlator.Xlator{x}); err != nil {
-		return err
-	}
-	if x, err = locks.New(xlator.Env{}, nil, []xlator.Xlator{x}); err != nil {
-		return err
-	}
-	x = namespace.Over(guard.Over(x), &b.records, b.records)
-	least := int64(shortFile)
-	if b.arbiter {
-		least = 0
-	}
-	b.Xlator = quarantine.Over(regions.Over(x, least), isSuspect, func() error { return nil })
+	b.Xlator = s.Finish(stack.Restart{Journal: &b.records, Records: b.records, LostPower: isSuspect, Redundant: true,
+		Confirmed: func() error { return nil }})
 	for _, f := range b.watchers {
 		b.Xlator.Watch(f)
 	}
 	return nil
+}
+
+// volfile returns what the daemon would generate for a brick of this kind.
+func (b *brick) volfile() string {
+	v := volgen.Volume{Name: "v", Replica: 3}
+	if b.arbiter {
+		v.Arbiter = 1
+	} else if b.codec != nil {
+		v.Replica, v.Redundancy = b.codec.Bricks, b.codec.Bricks-b.codec.Data
+	}
+	v.ID, v.Bricks = fop.RootGFID.String(), slices.Repeat([]volgen.Brick{{ID: "brick", Path: "/brick"}}, v.Replica)
+	return volgen.BrickGraph(&v, v.Replica-1).String()
+}
+
+// substitutes replaces the translators that need a real disk. docs/simulation.md lists them.
+func (b *brick) substitutes() map[string]xlator.New {
+	return map[string]xlator.New{
+		"storage/posix": func(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {
+			disk, err := faults.New(env, nil, []xlator.Xlator{b.journal})
+			b.disk, _ = disk.(*faults.Faults)
+			return disk, err
+		},
+		"features/snapshot": stack.Omit,
+		"features/index": func(_ xlator.Env, _ xlator.Options, below []xlator.Xlator) (xlator.Xlator, error) {
+			b.index = newIndex(b.journal, below[0])
+			return b.index, nil
+		},
+		"features/fragment": func(env xlator.Env, _ xlator.Options, below []xlator.Xlator) (xlator.Xlator, error) {
+			return fragment.Over(below[0], b.codec.Geometry, b.journal.logs, env.Log)
+		},
+	}
 }
 
 // Watch lasts longer than the process.
