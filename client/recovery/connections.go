@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -58,7 +59,7 @@ func (c *Connections) now() connectivity {
 }
 
 // reconnectTime is how far apart the bricks may be reconnected when the network has come back.
-const reconnectTime = 1100 * time.Millisecond
+const reconnectTime = timeouts.Reconnect + 100*time.Millisecond
 
 // awaitStragglers waits for the remaining bricks right after an outage. Work that resumed without them would have to be
 // healed, and listings would lack their files.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -27,17 +28,23 @@ type options struct {
 	graph  uint64 // a client with an older graph lacks bricks, and is refused
 	copies bool   // the volume is replicated; read at the start only
 
+	ping, leaseIdle time.Duration // the clients' timeouts.Ping and timeouts.LeaseIdle
+
 	checksums bool
 	posix     xlator.Options // those about quotas apply at once
 	snapshots snapshotOptions
 }
 
 func (b *process) setOptions(opts options) {
-	posix.SetLimit(b.xlators.posix, opts.limit)
-	if err := posix.SetChecksums(b.xlators.posix, opts.checksums); err != nil {
+	if b.stack.Upcall != nil {
+		b.stack.Upcall.SetPingTimeout(opts.ping)
+	}
+	posix.SetLeaseIdle(b.stack.Posix, opts.leaseIdle)
+	posix.SetLimit(b.stack.Posix, opts.limit)
+	if err := posix.SetChecksums(b.stack.Posix, opts.checksums); err != nil {
 		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)
 	}
-	if err := posix.SetQuota(b.xlators.posix, opts.posix); err != nil {
+	if err := posix.SetQuota(b.stack.Posix, opts.posix); err != nil {
 		b.cfg.Log.Error("cannot apply the new quotas", "error", err)
 	}
 	b.snapshots.setOptions(opts.snapshots)
