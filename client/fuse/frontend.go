@@ -54,4 +54,4 @@ func (f frontEnd) CheckLocks(g fop.GFID) error {
 }
 
 // MayBeSubject reports whether the kernel has an inode in its cache, as it does any that is being removed or renamed.
-func (f frontEnd) MayBeSubject(_ uint64, g fop.GFID) bool { return f.b.invalidateAttrs(g.Head()) }
+func (f frontEnd) MayBeSubject(g fop.GFID) bool { return f.b.invalidateAttrs(g.Head()) }

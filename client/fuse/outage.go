@@ -127,6 +127,8 @@ func kindOf(h *gofuse.InHeader) recovery.RequestKind {
 	switch {
 	case h.Opcode == opSyncfs || h.Opcode == opDestroy:
 		return recovery.Barrier
+	case h.Opcode == opSetlkw:
+		return recovery.LockWait
 	case h.Opcode == opWrite && (*gofuse.WriteIn)(unsafe.Pointer(h)).WriteFlags&gofuse.WRITE_CACHE != 0:
 		return recovery.CacheFlush
 	}

@@ -61,9 +61,12 @@ func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 		q.Later = c.laterWrite(h.Inode, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
 			q.Data)
 	}
+	rollbacks := c.rollbacks.Load()
 	r, err := h.File.Writev(ctx, q)
 	if err == nil && (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
-		c.unsynced.add(h.Inode.gfid)
+		if c.unsynced.add(h.Inode.gfid); c.rollbacks.Load() != rollbacks { // it may have missed this write
+			c.reportRollback(h.Inode.gfid)
+		}
 	}
 	return r, err
 }

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -41,6 +42,8 @@ const (
 	// CacheFlush is a write that the front end has acknowledged from a cache of its own. It does not time out, unless
 	// Options.OutageTimeout is 0.
 	CacheFlush
+	// LockWait is a wait for a lock. It may last through several outages, and each of them has its own timeout.
+	LockWait
 )
 
 // A Pacer decides whether and when one request is attempted again. It is used by one goroutine.
@@ -48,6 +51,7 @@ type Pacer struct {
 	c         *Client
 	before    connectivity  // when the latest attempt began
 	wait      time.Duration // the length of the next pause; 0: there has been none
+	resumed   time.Time     // when the latest pause ended
 	deadline  time.Time
 	hopeless  bool // another request had timed out in this outage already
 	mayBeDone bool
@@ -61,7 +65,8 @@ func (c *Client) NewPacer() Pacer { return Pacer{c: c, before: c.opts.Connection
 func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) error {
 	c := p.c
 	fenced, now := fop.IsFenced(failure), c.opts.Connections.now()
-	if p.wait == 0 {
+	hadQuorum := kind == LockWait && time.Since(p.resumed) > timeouts.Frame // without one it would have failed sooner
+	if p.wait == 0 || hadQuorum {
 		p.wait, p.deadline = shortestPause, time.Now().Add(c.opts.OutageTimeout)
 		p.hopeless = c.expired.Load() == now.changes+1
 	}
@@ -86,7 +91,7 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	case <-time.After(p.wait):
 	}
 	c.opts.Connections.awaitStragglers()
-	p.before, p.wait = c.opts.Connections.now(), min(2*p.wait, longestPause)
+	p.before, p.resumed, p.wait = c.opts.Connections.now(), time.Now(), min(2*p.wait, longestPause)
 	return nil
 }
 

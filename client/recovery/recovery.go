@@ -76,8 +76,9 @@ type FrontEnd interface {
 	// CheckLocks is xlator.CheckLocks for all open files through which programs have locked an inode.
 	CheckLocks(fop.GFID) error
 
-	// MayBeSubject reports whether g can be the inode that an unlink, rmdir or rename was made for.
-	MayBeSubject(request uint64, g fop.GFID) bool
+	// MayBeSubject reports whether g can be the inode that an unlink, rmdir or rename was made for. It is asked only
+	// if Attempt.Subject is zero.
+	MayBeSubject(g fop.GFID) bool
 }
 
 // A Client keeps track of one client's changes until they are durable. It is safe for concurrent use.
@@ -99,6 +100,7 @@ type Client struct {
 	unsynced unsyncedList
 	// synced and syncedLosses are FrontEnd.Changes as of the last syncBricks, and losses.count as of the last SyncFS.
 	synced, syncedLosses atomic.Uint64
+	rollbacks            atomic.Uint64 // how many there have been
 	// expired is connectivity.changes plus one when a request last timed out.
 	expired atomic.Uint64
 
@@ -131,11 +133,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 		c.losses.add(g, errno)
 	}
 	c.memory.watchCrashes(func() { c.rolledBack(isInherited) })
-	top.Watch(func(e xlator.Event) {
-		if e.Kind == xlator.Rollback {
-			c.rolledBack(anyInode)
-		}
-	})
+	top.Watch(c.event)
 	c.wg.Go(c.keepSyncing)
 	c.wg.Go(c.keepReplaying)
 	return c

@@ -33,6 +33,8 @@ type Attempt struct {
 	Request uint64
 	// Repeated says that an earlier attempt, perhaps by an earlier process, may have taken effect.
 	Repeated bool
+	// Subject is the inode whose name an unlink, rmdir or rename takes away, or zero if the front end cannot tell.
+	Subject fop.GFID
 }
 
 // ErrAlreadyDone is the result of a Create or Write that an earlier attempt has carried out. It is never wrapped.
@@ -86,7 +88,12 @@ func (o *operation) takenAgain(at fop.Link) (bool, error) {
 		return false, nil
 	}
 	iatt, err := o.lookup(at)
-	return err == nil && !o.c.front.MayBeSubject(o.Request, iatt.GFID), unlessGone(err)
+	return err == nil && !o.mayBeSubject(iatt.GFID), unlessGone(err)
+}
+
+// mayBeSubject reports whether g can be the inode that the request was made for.
+func (o *operation) mayBeSubject(g fop.GFID) bool {
+	return o.Subject == g || o.Subject.IsZero() && o.c.front.MayBeSubject(g)
 }
 
 // NoteSource records which inode a paused rename is about, unless that is known already. source returns zero if it
@@ -111,10 +118,11 @@ func (o *operation) renamedBefore(from, to fop.Link) (done bool, err error) {
 	switch err := cmp.Or(unlessGone(sourceErr), unlessGone(targetErr)); {
 	case err != nil:
 		return false, err
-	case sourceErr != nil || !o.c.front.MayBeSubject(o.Request, source.GFID):
+	case sourceErr != nil || !o.mayBeSubject(source.GFID):
 		// The file has left its old name. If it is not at the new one, another client may have claimed it, and
 		// programs that share a queue in this way rely on only one of them succeeding.
-		if was, known := o.c.memory.exchange(o.Request); known && was[0] != target.GFID {
+		noted, _ := o.c.memory.exchange(o.Request)
+		if subject := cmp.Or(o.Subject, noted[0]); !subject.IsZero() && subject != target.GFID {
 			return false, syscall.ENOENT
 		}
 		return true, targetErr

@@ -29,12 +29,24 @@ const syncPeriod = time.Minute
 // syncsAtOnce is how many inodes are synced in parallel.
 const syncsAtOnce = 32
 
+// event is told by the graph, and does not block.
+func (c *Client) event(e xlator.Event) {
+	if e.Kind == xlator.Rollback {
+		c.rollbacks.Add(1)
+		c.rolledBack(anyInode)
+	}
+}
+
 // rolledBack reports the unsynced inodes that match as having lost a change. It does not block.
 func (c *Client) rolledBack(matches func(unsyncedInode) bool) {
-	affected, last := c.unsynced.find(matches)
-	if len(affected) == 0 {
-		return
+	if affected, last := c.unsynced.find(matches); len(affected) > 0 {
+		c.reportRollback(affected...)
+		c.unsynced.remove(last, affected...)
 	}
+}
+
+// reportRollback logs unsynced inodes, and records a loss for each.
+func (c *Client) reportRollback(affected ...fop.GFID) {
 	c.losses.add(fop.GFID{}, syscall.EIO) // for syncfs
 	for _, g := range affected {
 		if g.IsZero() {
@@ -46,7 +58,6 @@ func (c *Client) rolledBack(matches func(unsyncedInode) bool) {
 			"path", lastPath(cmp.Or(c.front.Inode(g).lastName(), u.name)), "gfid", g.String())
 		c.lose(&unsentChange{GFID: g}, syscall.EIO)
 	}
-	c.unsynced.remove(last, affected...)
 }
 
 // lastPath returns the path that a name and the lastName of its ancestors make up.

@@ -94,3 +94,23 @@ func TestRollbackOfRepeatedAppend(t *testing.T) {
 		t.Errorf("append: %v; after the power failure: %v, want EIO", err, loss)
 	}
 }
+
+// forgetfulFile has a rollback between the bricks' reply to a write and its return.
+type forgetfulFile struct {
+	xlator.File
+	c *Client
+}
+
+func (f forgetfulFile) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	f.c.event(xlator.Event{Kind: xlator.Rollback})
+	return &fop.WritevReply{N: len(q.Data)}, nil
+}
+
+func TestRollbackOvertakesWrite(t *testing.T) {
+	s := newSite(t)
+	h := &Handle{Inode: s.file(s.a, "f"), File: forgetfulFile{c: s.c}, Flags: syscall.O_WRONLY}
+	_, err := s.c.Write(background, Attempt{}, h, &fop.WritevReq{Req: anyone(), Data: []byte("x")}, WriteMode{})
+	if s.ok(err); s.c.TakeLoss(h) != syscall.EIO {
+		t.Error("the write is not reported as lost")
+	}
+}

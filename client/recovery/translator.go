@@ -64,21 +64,22 @@ func (t *translator) persist(ctx context.Context, kind RequestKind, attempt func
 	}
 }
 
-// current returns c, or a copy with the present time if there has been a pause since c.Time. Other clients may have
-// changed the same file meanwhile. A change with an older time would leave the mtime as it is, and they would miss it.
+// current returns c, or an updated copy if there has been a pause since c.Time. Other clients may have changed the same
+// file meanwhile. A change with the old time would leave the mtime as it is, so that they would miss it. And the front
+// end's check of the user's permissions is out of date, so the bricks have to repeat it.
 func (t *translator) current(c *fop.Caller) *fop.Caller {
 	if c == nil || c.Time == fop.Unnoticed || !c.Time.Before(fop.TimeOf(t.resumed.Get())) {
 		return c
 	}
 	now := *c
-	now.Time = fop.TimeOf(time.Now())
+	now.Time, now.Check = fop.TimeOf(time.Now()), true
 	return &now
 }
 
 // once is persist for a fop about the inode g. Each attempt is admitted first, and gets its own copy of q.
 func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID, q P,
 	do func(context.Context, Attempt, P) (*R, error)) (r *R, err error) {
-	err = t.persist(ctx, Ordinary, func(a Attempt) (err error) {
+	err = t.persist(ctx, kindOf(q), func(a Attempt) (err error) {
 		h := *q.Header()
 		h.Caller, h.Later, h.Delegate, h.Fence = t.current(h.Caller), nil, false, t.c.journal.fenceFor(g.Head())
 		if err = t.admit(g, q); err == nil {
@@ -96,6 +97,14 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 func retry[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID, q P,
 	do func(context.Context, P) (*R, error)) (*R, error) {
 	return once(ctx, t, g, q, func(ctx context.Context, _ Attempt, q P) (*R, error) { return do(ctx, q) })
+}
+
+// kindOf classifies the request q.
+func kindOf(q any) RequestKind {
+	if lk, ok := q.(*fop.LkReq); ok && lk.Cmd == fop.LkWait {
+		return LockWait
+	}
+	return Ordinary
 }
 
 // admit is Client.Admit for the request q about g.
@@ -166,10 +175,7 @@ func onSubject[Q, R any, P request[Q]](ctx context.Context, t *translator, dir f
 	do func(context.Context, Attempt, P) (*R, error)) (*R, error) {
 	defer t.drop(t.table.hold(subject.GFID, subject))
 	return once(ctx, t, dir, q, func(ctx context.Context, a Attempt, q P) (*R, error) {
-		if a.Repeated {
-			t.table.subjects.Store(a.Request, subject.GFID)
-			defer t.table.subjects.Delete(a.Request)
-		}
+		a.Subject = subject.GFID
 		return do(ctx, a, q)
 	})
 }
@@ -213,13 +219,7 @@ func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 	if isSame { // it changes nothing, but a repetition or the replay would take it for half done, and remove a name
 		return retry(ctx, t, q.OldParent, q, t.Child.Rename)
 	}
-	return onSubject(ctx, t, q.OldParent, &source, q,
-		func(ctx context.Context, a Attempt, q *fop.RenameReq) (*fop.RenameReply, error) {
-			if a.Repeated && q.Flags&fop.RenameExchange == 0 {
-				t.c.NoteSource(a, func() fop.GFID { return source.GFID })
-			}
-			return t.c.Rename(ctx, a, q)
-		})
+	return onSubject(ctx, t, q.OldParent, &source, q, t.c.Rename)
 }
 
 func (t *translator) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {

@@ -93,21 +93,26 @@ func (f *openFile) write(ctx context.Context, a Attempt, q *fop.WritevReq) (*fop
 	if q.More = nil; mode.Append { // the journal takes one piece at a time
 		q.Off = f.n.appendsAt
 	}
+	if mode.Append && a.Repeated {
+		r, err := f.t.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: f.n.gfid})
+		if err != nil {
+			return nil, err
+		} else if int64(r.Iatt.Size) < f.n.appendsAt { // it was truncated, so the record could be anywhere
+			return nil, ErrAlreadyDone
+		}
+	}
 	return f.t.c.Write(ctx, a, &f.Handle, q, mode)
 }
 
-// findEnd sets heldInode.appendsAt before an append.
+// findEnd sets heldInode.appendsAt before an append. It asks the graph each time, because another client may have
+// truncated the file.
 func (f *openFile) findEnd(ctx context.Context, caller *fop.Caller) error {
-	known := f.n.Newest()
-	if !known.Known() {
-		r, err := f.t.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: caller}, GFID: f.n.gfid})
-		if err != nil {
-			return err
-		}
-		known = r.Iatt
+	f.n.learn(&fop.Iatt{})
+	r, err := f.t.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: caller}, GFID: f.n.gfid})
+	if err == nil {
+		f.n.appendsAt = int64(r.Iatt.Size)
 	}
-	f.n.appendsAt = int64(known.Size)
-	return nil
+	return err
 }
 
 func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {

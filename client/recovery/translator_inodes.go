@@ -16,7 +16,6 @@ import (
 // renamed, so it needs no Forget to stay small.
 type inodeTable struct {
 	requests atomic.Uint64 // numbers requests and open files
-	subjects sync.Map      // the GFID that MayBeSubject accepts, by request number
 	locks    fop.LockTable // of programs
 
 	mu       sync.RWMutex // guards the fields below, and heldInode.holds and files
@@ -154,7 +153,4 @@ func (t *inodeTable) CheckLocks(g fop.GFID) (first error) {
 	return first
 }
 
-func (t *inodeTable) MayBeSubject(request uint64, g fop.GFID) bool {
-	subject, _ := t.subjects.Load(request)
-	return subject == g
-}
+func (t *inodeTable) MayBeSubject(g fop.GFID) bool { return t.find(g) != nil }

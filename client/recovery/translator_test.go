@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
@@ -223,6 +224,61 @@ func TestInterruptedAppend(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Another client truncates the file, so the record lands before the end that we knew.
+func TestAppendAfterTruncationIsNotDoubled(t *testing.T) {
+	for _, atLastMoment := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newLinkedSite(t, 2*outage)
+			s.another(s.f, "old")
+			f := s.open(syscall.O_APPEND)
+			truncate := func() { s.top.Truncate(background, &fop.TruncateReq{Req: anyone(), GFID: s.f.gfid}) }
+			if s.link.arrives = true; atLastMoment {
+				s.link.meanwhile = func() { truncate(); s.another(s.f, "x") } // as if it had overtaken the append
+			} else {
+				truncate()
+			}
+			_, err := f.Writev(background, &fop.WritevReq{Req: anyone(), Data: []byte("x")})
+			if got := s.contentOf(s.a, "f"); got != "x" {
+				t.Errorf("at the last moment %v: the append returned %v, and the file has %q", atLastMoment, err, got)
+			}
+		})
+	}
+}
+
+// open opens f for writing, until the test ends.
+func (s *linkedSite) open(flags uint32) xlator.File {
+	r, err := s.x.Open(background, &fop.OpenReq{Req: anyone(), GFID: s.f.gfid, Flags: syscall.O_WRONLY | flags})
+	s.ok(err)
+	s.t.Cleanup(func() { r.File.Close() })
+	return r.File
+}
+
+// The front end has allowed an unlink, but the user loses that right while it is paused.
+func TestPausedChangeIsCheckedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLinkedSite(t, 2*outage)
+		s.link.Xlator = permit.Over(s.top, s.top, permit.Rights{}) // only root may write to a
+		q := &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"}
+		q.Caller.UID, q.Caller.GID, q.Caller.PID, q.Caller.Mount = 9, 9, 1, 1
+		if _, err := s.x.Unlink(background, q); err != syscall.EACCES {
+			t.Errorf("unlink: %v, want EACCES", err)
+		}
+	})
+}
+
+// A program waits for a lock through two short outages, an hour apart.
+func TestLockWaitMeetsSecondOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pacer := newLinkedSite(t, outage).x.(*translator).c.NewPacer()
+		for i := range 2 {
+			time.Sleep(time.Hour)
+			if err := pacer.Pause(background, LockWait, syscall.ENOTCONN); err != nil {
+				t.Fatalf("outage %d: %v", i+1, err)
+			}
+		}
+	})
 }
 
 func TestPausedChangeHasLaterTime(t *testing.T) {
