@@ -42,6 +42,8 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	class := changes.Metadata
 	if fop.IsRealName(q.Name) {
 		class = changes.Entry
+	} else if q.Name == fop.ReceiptsXattr {
+		class = changes.Data
 	}
 	return read.From(ctx, r.reader, &q.Req, q.GFID, class, func(i int) (*fop.GetxattrReply, error) {
 		return r.group.Children[i].Getxattr(ctx, q)

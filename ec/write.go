@@ -104,7 +104,7 @@ func (u *Update) Free() {
 // Plan widens an edit to whole stripes and encodes it. It calls read, concurrently, for the current contents of each
 // stripe that the edit covers only in part, and fails if that does.
 func (w *Writer) Plan(e Edit, read func(stripe []byte, off int64) error) (*Update, error) {
-	u := &Update{Change: fop.Change{Prev: w.Version.Number, Rewind: !w.advanced,
+	u := &Update{Change: fop.Change{Prev: w.Version.Number, PrevSize: w.Version.Size, Rewind: !w.advanced,
 		Next: fop.Version{Number: NextNumber(w.Version.Number, !w.advanced), Size: e.Size}}}
 	if e.Allocate.Off < e.Allocate.End {
 		u.Allocate = fop.Span{Off: w.Down(e.Allocate.Off), End: w.Up(e.Allocate.End)}

@@ -16,6 +16,8 @@ type copies struct {
 	iatt    []fop.Iatt // by child
 	missing set        // these say that there is no such inode
 	broken  string     // which marks cannot be read (those of m.Unread), and why
+
+	receipts [quorum.MaxBricks][]byte // each child's fop.ReceiptsXattr
 }
 
 // newCopies returns copies of which nothing is known yet.
@@ -51,6 +53,7 @@ func (h *Healer) row(c *copies, i int, xs []fop.Xattr) {
 	if c.iatt[i].Type == fop.TypeReg {
 		c.m.Stores = h.stores() // for other types the arbiter has a full copy
 	}
+	c.receipts[i], _ = fop.XattrOf(xs, fop.ReceiptsXattr)
 	err := c.m.Enter(i, h.Keys, func(key string) ([]byte, bool) { return fop.XattrOf(xs, key) })
 	if err != nil {
 		c.broken = fmt.Sprintf("cannot read the pending counters on %s: %v", h.Names[i], err)

@@ -58,6 +58,7 @@ func (j *job) data(ctx context.Context, l *lock, c *copies, done repair) error {
 		j.recordAndUnlock(ctx, l, done)
 		return nil
 	}
+	t.prepareReceipts(ctx, l, c)
 	if t.size <= j.h.Short {
 		return t.copySmall(ctx, l, c, done)
 	}
@@ -67,7 +68,7 @@ func (j *job) data(ctx context.Context, l *lock, c *copies, done repair) error {
 // copySmall heals a small file entirely under l, and releases it.
 func (t *transfer) copySmall(ctx context.Context, l *lock, c *copies, done repair) error {
 	t.copyRange(ctx, l, 0, t.size)
-	done.changed |= t.finish(ctx, l)
+	done.changed |= t.finish(ctx, l, c)
 	done.merge(t.marksAfter(c))
 	t.j.recordAndUnlock(ctx, l, done)
 	return ctx.Err()
@@ -464,15 +465,15 @@ func (t *transfer) conclude(ctx context.Context, c *copies) error {
 		return nil
 	}
 	t.dropOtherSizes(now, t.to)
-	done := repair{changed: t.finish(ctx, l)}
+	done := repair{changed: t.finish(ctx, l, now)}
 	done.merge(t.marksAfter(c))
 	t.j.recordAndUnlock(ctx, l, done)
 	return nil
 }
 
-// finish gives the sinks the source's size and times, under a lock that covers the whole
-// file, and returns the sinks that it left equal.
-func (t *transfer) finish(ctx context.Context, l *lock) set {
+// finish gives the sinks the source's size, receipts and times, and returns the sinks that it left equal. l covers the
+// whole file, and c was read under it.
+func (t *transfer) finish(ctx context.Context, l *lock, c *copies) set {
 	r, err := t.j.h.children[t.from].Stat(ctx, &fop.StatReq{Req: l.Req(t.from), GFID: t.j.gfid})
 	if err != nil {
 		t.lose(t.from, "reading attributes", err)
@@ -483,6 +484,7 @@ func (t *transfer) finish(ctx context.Context, l *lock) set {
 			t.lose(i, "truncating", err)
 		}
 	}
+	t.copyReceipts(ctx, l, c)
 	t.reserve(ctx, l, &r.Iatt)
 	t.restoreCapabilities(ctx, l, &r.Iatt)
 	ok := t.j.times(ctx, l, t.to, &r.Iatt)

@@ -477,6 +477,7 @@ func (r *rebuild) conclude(ctx context.Context) repair {
 		return repair{}
 	}
 	source := &r.c.iatt[r.from]
+	r.copyReceipts(ctx, r.l, r.c)
 	r.restoreCapabilities(ctx, r.l, source)
 	equal := r.tell(ctx, durable, fop.FragmentCommit) | r.tell(ctx, r.to, fop.FragmentFinish)
 	if equal = r.j.times(ctx, r.l, equal, source) & r.c.m.Replied; !r.j.h.Quorum.Met(equal) {

@@ -40,7 +40,7 @@ type Healer struct {
 	Config
 	*healing.Bricks
 	children []xlator.Xlator
-	want     []string // the keys and the dirty key
+	want     []string // the xattrs that a look reads
 	owners   atomic.Uint64
 	// furthestConfirmed is the most inodes that any attempt at the current confirmation has handled.
 	furthestConfirmed atomic.Int64
@@ -59,7 +59,7 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if h.NewOwner == nil {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }
 	}
-	h.want = append(append(h.want, cfg.Keys...), changelog.DirtyKey, fop.GenerationXattr)
+	h.want = append(append(h.want, cfg.Keys...), changelog.DirtyKey, fop.GenerationXattr, fop.ReceiptsXattr)
 	if cfg.Codec != nil {
 		h.want = append(h.want, changelog.VersionKeys()...)
 	}

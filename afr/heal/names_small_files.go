@@ -322,6 +322,9 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			Mark:   []fop.Xattr{{Name: d.h.Keys[i], Value: d.h.blameOfNew(i, fop.TypeReg).Bytes()}},
 			Copy:   &fop.Copy{Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
 		q.Caller = maker(a)
+		if receipts := n.c.receipts[n.from]; len(receipts) > 0 && i != d.h.Arbiter {
+			q.Xattrs = append(slices.Clip(q.Xattrs), fop.Xattr{Name: fop.ReceiptsXattr, Value: receipts})
+		}
 		if d.h.Codec != nil {
 			q.Copy.Content = d.h.Codec.Split(n.content, only(i))[i]
 		} else if i != d.h.Arbiter {

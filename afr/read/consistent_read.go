@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
@@ -64,7 +65,8 @@ func (r *Reader) fromReadable(ctx context.Context, q *fop.LookupReq, s *Survey) 
 	if a.IsDir() {
 		a.Nlink = out.Iatt.Nlink // it follows the names
 	}
-	out.Iatt, out.Xattrs = a, m.Xattrs
+	xattrs := slices.DeleteFunc(slices.Clone(m.Xattrs), func(x fop.Xattr) bool { return x.Name == fop.ReceiptsXattr })
+	out.Iatt, out.Xattrs = a, append(xattrs, fop.ReceiptsOf(out.Xattrs)...)
 	return out, nil
 }
 

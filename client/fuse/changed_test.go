@@ -10,6 +10,7 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/xlators/appends"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -50,7 +51,7 @@ func newSite(t *testing.T) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &site{t: t, top: &statCounter{Xlator: brick}}
+	s := &site{t: t, top: &statCounter{Xlator: appends.Over(brick)}}
 	opts := DefaultOptions()
 	opts.OutageTimeout = 0
 	s.b = New(&testGraph{Pass: xlator.Pass{Child: s.top}}, opts)

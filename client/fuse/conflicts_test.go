@@ -203,8 +203,8 @@ func TestReplayOfEqualRecords(t *testing.T) {
 	fh := s.openAs(n, flags, 2)
 	s.another(n, "of another client;")
 	for i := range uint64(3) {
-		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: header(n), Fh: fh, Flags: flags, Offset: 3 * i},
-			[]byte("ok;"))
+		h := gofuse.InHeader{NodeId: n.id, Unique: 1 + i}
+		_, st := s.b.Write(nil, &gofuse.WriteIn{InHeader: h, Fh: fh, Flags: flags, Offset: 3 * i}, []byte("ok;"))
 		s.ok(st)
 		if h := s.b.file(fh); i == 0 {
 			h.File = neverSends{h.File, n, s.b.graph()}

@@ -230,9 +230,6 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		recovery.WriteMode{Append: appends, Unbuffered: in.Flags&syscall.O_DIRECT != 0 || h.lostLock.Load()})
 	if err != nil {
 		b.end(h.node, c, nil)
-		if err == recovery.ErrAlreadyDone {
-			return uint32(len(data)), gofuse.OK
-		}
 		return 0, status(err)
 	}
 	if err := b.afterWrite(h.node, in, &r.Post); err != nil {

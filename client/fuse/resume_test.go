@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/xlators/appends"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
@@ -73,7 +74,7 @@ func newSurvivor(t *testing.T) *survivor {
 	if err != nil {
 		t.Fatal(err)
 	}
-	top, err := locks.New(env, nil, []xlator.Xlator{bottom})
+	top, err := locks.New(env, nil, []xlator.Xlator{appends.Over(bottom)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,7 +110,7 @@ func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
 		r.logConflict(r.path(p), at)
 		r.c.lose(&p.unsentChange, syscall.EIO) // a program must not go on as if the file had its data
 	}
-	return r.writeTo(r.diverted[p.GFID], batch, 0)
+	return r.writeTo(r.diverted[p.GFID], batch)
 }
 
 // linkOf returns a name of the inode g, whose Inode n may be nil. It prefers the name that programs have used, which is

@@ -100,11 +100,6 @@ func TestConflicts(t *testing.T) {
 			s.top.Open(background, &fop.OpenReq{Req: anyone(), GFID: f.gfid})
 			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
 		}, "a/f!=ours"},
-		{"appends, of which one has arrived", func(s *site, f *Inode) {
-			s.leave(unsentChange{Kind: unsentAppend}, f.gfid, "x;")
-			s.leave(unsentChange{Kind: unsentAppend, Off: 2}, f.gfid, "x;")
-			s.another(f, "x;theirs;")
-		}, "a/f=x;theirs;x;"},
 		{"a conflict spares other files", func(s *site, f *Inode) {
 			lock := s.file(s.a, "lock")
 			s.file(s.a, "state")

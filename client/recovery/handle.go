@@ -20,8 +20,8 @@ type Handle struct {
 
 	// The numbers of the last loss that it need not tell of, and of the last that a close has told (losses.go).
 	knownLoss, closedWithLoss atomic.Uint64
-	// appendsAt is the size that the file had before the first attempt at the latest append.
-	appendsAt atomic.Int64
+	// appendedAt is when this process last began an append, in Unix seconds, or 0.
+	appendedAt atomic.Int64
 }
 
 // Opened is called when a program has opened a file. It will not hear of losses that were reported before.
@@ -40,35 +40,37 @@ type WriteMode struct {
 	Unbuffered bool // it has to wait for the bricks
 }
 
-// Write writes q.Data; q.More must be empty. It returns ErrAlreadyDone for an append that has arrived before. Only one
-// append at a time may be under way through h, including its pauses.
+// Write writes q.Data; q.More must be empty. An append has at most 1 MiB, and may fail with ErrOutcomeUnknown. Only one
+// at a time may be under way for a file, including its pauses.
 func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
 	mode WriteMode) (*fop.WritevReply, error) {
-	kind, off, known := unsentWrite, q.Off, h.Inode.attrs.Newest()
-	if mode.Append { // the caller's offset may be old, and an earlier, equal record would be mistaken for this one
-		if !a.Repeated {
-			h.appendsAt.Store(int64(known.Size))
-		}
-		kind, off = unsentAppend, max(off, h.appendsAt.Load())
-	}
-	if mode.Append && a.Repeated {
-		if done, err := c.appendedBefore(h.Inode.gfid, off, q.Data); done > 0 || err != nil {
-			c.unsynced.add(h.Inode.gfid)
-			return nil, cmp.Or(err, ErrAlreadyDone)
-		}
-	}
-	if !mode.Unbuffered {
-		q.Later = c.laterWrite(h.Inode, &unsentChange{Kind: kind, Time: q.Caller.Time, Off: off, Mtime: known.Mtime},
-			q.Data)
-	}
 	rollbacks := c.rollbacks.Load()
-	r, err := h.File.Writev(ctx, q)
+	r, err := c.write(ctx, a, h, q, mode)
 	if err == nil && (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
 		if c.unsynced.add(h.Inode.gfid); c.rollbacks.Load() != rollbacks { // it may have missed this write
 			c.reportRollback(h.Inode.gfid)
 		}
 	}
 	return r, err
+}
+
+// write is Write without the bookkeeping for rollbacks.
+func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
+	mode WriteMode) (*fop.WritevReply, error) {
+	if mode.Append && a.Repeated {
+		return c.appendAgain(ctx, a, h, q)
+	}
+	known := h.Inode.attrs.Newest()
+	u := &unsentChange{Kind: unsentWrite, Time: q.Caller.Time, Off: q.Off, Mtime: known.Mtime}
+	if mode.Append {
+		h.appendedAt.Store(q.Caller.Time.Sec)
+		q.Append = c.appendID(a.Request, len(q.Data))
+		u.Kind, u.Request, u.Off = unsentAppend, a.Request, max(q.Off, int64(known.Size))
+	}
+	if !mode.Unbuffered {
+		q.Later = c.laterWrite(h.Inode, u, q.Data)
+	}
+	return h.File.Writev(ctx, q)
 }
 
 // Fsync makes a file durable, or fails with the error of TakeLoss.

@@ -240,6 +240,9 @@ func (m *Memory) Name() string {
 	return name.String()
 }
 
+// secret is like Name, but no other client learns it.
+func (m *Memory) secret() fop.GFID { return m.gfid(math.MaxUint64 - 1) }
+
 // NextGraph numbers the graphs of a process. The next process's first graph has the number of this one's last, and so
 // reclaims what is open on it. What is still open on an older graph is lost for the next process.
 func (m *Memory) NextGraph() uint64 {

@@ -28,7 +28,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// maxIO is how many bytes the Client reads, or merges into one write, at a time.
+// maxIO is how many bytes the Client appends, or merges into one write, at a time.
 const maxIO = 1 << 20
 
 // Options configure a Client. All of them may be zero.
@@ -94,7 +94,8 @@ type Client struct {
 	opts  Options
 	log   *slog.Logger
 
-	memory   *Memory // Options.Memory, or a private one
+	memory   *Memory  // Options.Memory, or a private one
+	secret   fop.GFID // identifies this client to the bricks, in all processes that share memory
 	journal  journal
 	losses   losses
 	unsynced unsyncedList
@@ -126,6 +127,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 		c.memory = privateMemory()
 	}
 	c.inUse, c.endUse = context.WithCancel(inUse)
+	c.secret = c.memory.secret()
 	c.journal.init()
 	c.unsynced.init(c.memory)
 	c.losses.memory = c.memory

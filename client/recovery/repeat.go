@@ -11,8 +11,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// The bricks keep no record of the requests that they have carried out. So after a lost reply, the next attempt has to
-// look for traces of the earlier one. This file has all the recipes for that, other than those of the replay.
+// The bricks keep no record of a namespace operation once it is complete. So after a lost reply, the next attempt goes
+// by the GFIDs that its names lead to. This file has all the recipes for that, other than those of the replay.
 //
 // Most requests can be done twice. These cannot, and TestNamesChangedOnce and TestResent make each of them twice:
 //
@@ -24,7 +24,7 @@ import (
 //	rename with RENAME_WHITEOUT     the whiteout's GFID tells how far the earlier attempt came (renameWhiteout)
 //	setxattr with XATTR_CREATE      EEXIST is a success if the value is the same (setBefore)
 //	removexattr                     ENODATA is a success (unlessRemovedBefore)
-//	write to the end of a file      the data is looked for first (appendedBefore)
+//	write to the end of a file      the bricks have a receipt (appends.go)
 
 // An Attempt is one try at a request that cannot simply be carried out twice.
 type Attempt struct {
@@ -37,7 +37,7 @@ type Attempt struct {
 	Subject fop.GFID
 }
 
-// ErrAlreadyDone is the result of a Create or Write that an earlier attempt has carried out. It is never wrapped.
+// ErrAlreadyDone is the result of a Create that an earlier attempt has carried out. It is never wrapped.
 var ErrAlreadyDone = fmt.Errorf("an earlier attempt has taken effect: %w", syscall.EALREADY)
 
 // NewGFID returns the GFID for what a request creates, which is the same in all its attempts.
@@ -203,41 +203,4 @@ func (o *operation) setBefore(q *fop.SetxattrReq, err error) error {
 		}
 	}
 	return nil
-}
-
-// appendedBefore returns how many of some consecutive records an earlier attempt has appended to the file g. They are
-// then at end, where the file ended as far as we knew, or beyond it if other machines append too. If another machine
-// has appended the very same bytes in the meantime, they are mistaken for ours.
-func (c *Client) appendedBefore(g fop.GFID, end int64, records ...[]byte) (done int, err error) {
-	q := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}
-	// The attempt may have reached some replicas only, and what we read has to be what healing will keep.
-	_, err = c.top.Decide(background, &fop.DecideReq{Req: q, GFID: g, What: fop.DecideAttributes})
-	if fop.IsDown(err) {
-		return 0, err
-	}
-	r, err := c.top.Open(background, &fop.OpenReq{Req: q, GFID: g})
-	if err != nil {
-		return 0, unlessGone(err)
-	}
-	defer r.File.Close()
-	size := maxIO + max(maxIO, len(records[0])) // a longer record is never batched
-	buf, kept := make([]byte, size), 0          // the kept bytes may be the beginning of a record
-	for {
-		got, err := r.File.Readv(background, &fop.ReadvReq{Req: q, Off: end, Buf: buf[kept:][:maxIO]})
-		if err != nil || got.N == 0 {
-			return done, err
-		}
-		rest := buf[:kept+got.N]
-		for {
-			_, after, found := bytes.Cut(rest, records[done])
-			if !found {
-				break
-			}
-			if rest, done = after, done+1; done == len(records) {
-				return done, nil
-			}
-		}
-		end += int64(got.N)
-		kept = copy(buf, rest[max(0, len(rest)-len(records[done])+1):])
-	}
 }

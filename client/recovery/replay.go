@@ -32,8 +32,9 @@ type replay struct {
 
 	// What follows is valid for one pass.
 
-	decided map[fop.GFID]bool      // directories on whose names the replicas have agreed
-	found   map[fop.GFID]*fop.Iatt // inodes as they were before the pass changed them
+	decided map[fop.GFID]bool       // directories on whose names the replicas have agreed
+	found   map[fop.GFID]*fop.Iatt  // inodes as they were before the pass changed them
+	appends map[fop.GFID][]*pending // each file's retained appends, in order
 }
 
 // named is an inode under one of its names.
@@ -79,7 +80,11 @@ func (r *replay) pass() bool {
 		return true
 	}
 	r.decided, r.found = map[fop.GFID]bool{}, map[fop.GFID]*fop.Iatt{}
+	r.appends = map[fop.GFID][]*pending{}
 	for _, p := range changes {
+		if p.Kind == unsentAppend {
+			r.appends[p.GFID] = append(r.appends[p.GFID], p)
+		}
 		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
 		if p.Kind != unsentSetattr {
 			r.newest[p.GFID] = r.newest[p.GFID].Later(p.Mtime)
@@ -399,13 +404,9 @@ func (r *replay) write(batch []*pending) error {
 	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.isChanged(a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
-		return r.writeTo(p.GFID, batch, 0)
+		return r.writeTo(p.GFID, batch)
 	}
-	done, err := r.c.appendedBefore(p.GFID, p.Off, r.records(batch)...)
-	if err != nil || done == len(batch) {
-		return err
-	}
-	return r.writeTo(p.GFID, batch[done:], syscall.O_APPEND)
+	return r.appendRest(batch, a)
 }
 
 // hasLostLock reports whether p may have been made under a lock that another program has had since, or has now. It must
@@ -429,15 +430,19 @@ func (r *replay) records(batch []*pending) (all [][]byte) {
 	return all
 }
 
-// writeTo writes a batch to the file g, which it opens with the given flags.
-func (r *replay) writeTo(g fop.GFID, batch []*pending, flags uint32) error {
-	q := batch[len(batch)-1].req()
-	o, err := r.c.top.Open(background, &fop.OpenReq{Req: q, GFID: g, Flags: syscall.O_WRONLY | flags})
+// writeTo writes a batch to the file g, at its offset.
+func (r *replay) writeTo(g fop.GFID, batch []*pending) error {
+	return r.writeFile(g, 0,
+		&fop.WritevReq{Req: batch[len(batch)-1].req(), Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
+}
+
+// writeFile opens the file g with the given flags for one write.
+func (r *replay) writeFile(g fop.GFID, flags uint32, q *fop.WritevReq) error {
+	o, err := r.c.top.Open(background, &fop.OpenReq{Req: q.Req, GFID: g, Flags: syscall.O_WRONLY | flags})
 	if err != nil {
 		return err
 	}
 	defer o.File.Close()
-	_, err = xlator.WriteAll(background, o.File,
-		&fop.WritevReq{Req: q, Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
+	_, err = xlator.WriteAll(background, o.File, q)
 	return err
 }

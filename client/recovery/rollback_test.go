@@ -86,11 +86,11 @@ func TestDiskFailureReachesSyncFS(t *testing.T) {
 func TestRollbackOfRepeatedAppend(t *testing.T) {
 	s := newSite(t)
 	h := &Handle{Inode: s.file(s.a, "log"), Flags: syscall.O_WRONLY}
-	s.another(h.Inode, "record") // as the first attempt did
+	s.appended(h.Inode, s.c.appendID(1, 6), "record") // as the first attempt did
 	q := &fop.WritevReq{Req: anyone(), Data: []byte("record")}
-	_, err := s.c.Write(background, Attempt{Repeated: true}, h, q, WriteMode{Append: true})
+	_, err := s.c.Write(background, Attempt{Request: 1, Repeated: true}, h, q, WriteMode{Append: true})
 	s.c.rolledBack(anyInode)
-	if loss := s.c.TakeLoss(h); err != ErrAlreadyDone || loss != syscall.EIO {
+	if loss := s.c.TakeLoss(h); err != nil || loss != syscall.EIO {
 		t.Errorf("append: %v; after the power failure: %v, want EIO", err, loss)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/appends"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -22,9 +23,9 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	brick, err := mem.New(xlator.Env{Name: "m"}, nil, nil)
-	s := &site{t: t, top: brick}
+	s := &site{t: t, top: appends.Over(brick)}
 	s.ok(err)
-	s.c = New(background, brick, s, Options{})
+	s.c = New(background, s.top, s, Options{})
 	t.Cleanup(func() { s.c.Close(); brick.Close() })
 	root := &Inode{gfid: fop.RootGFID}
 	s.a, s.z = s.mkdir(root, "a"), s.mkdir(root, "z")

@@ -15,7 +15,7 @@ import (
 // outlives the process.
 //
 //   - A paused fop fails with EINTR when its context ends, and with ENOTCONN at the timeout. Its outcome is then
-//     unknown. The same goes for an unbuffered append that may have arrived before the outage.
+//     unknown. In rare cases an append fails with ErrOutcomeUnknown.
 //   - An unlock reports a lost write with that write's error, and takes effect all the same.
 //   - Callers set Caller.Time, which a pause advances, and call Flush before they close a file. Their Later, Delegate
 //     and Fence are ignored.
@@ -231,7 +231,11 @@ func (t *translator) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, 
 }
 
 func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	return retry(ctx, t, q.GFID, q, t.c.Setattr)
+	r, err := retry(ctx, t, q.GFID, q, t.c.Setattr)
+	if err == nil {
+		t.table.find(q.GFID).learn(&r.Post)
+	}
+	return r, err
 }
 
 func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {

@@ -3,7 +3,6 @@ package recovery
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -54,28 +53,34 @@ func (f *openFile) isAppend(q *fop.WritevReq) bool {
 	return f.Flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0
 }
 
-var errAppendInDoubt = fmt.Errorf("an interrupted append may or may not have taken effect: %w",
-	syscall.ENOTCONN)
-
-// Writev makes one append to a file at a time. After a lost reply, the record is looked for beyond the size that the
-// file had before, so that has to be known. If it is not there, it is sent again. If it is, it may be another client's
-// identical record, so we say that the outcome is unknown.
+// Writev makes one append to a file at a time. One of more than maxIO bytes is made in parts, as by the kernel, and
+// other clients' appends can come between them.
 func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
-	if f.isAppend(q) {
-		select {
-		case f.n.appending <- struct{}{}:
-			defer func() { <-f.n.appending }()
-		case <-ctx.Done():
-			return nil, syscall.EINTR
-		}
-		if err := f.findEnd(ctx, q.Caller); err != nil {
+	if !f.isAppend(q) {
+		return f.writeOnce(ctx, q)
+	}
+	select {
+	case f.n.appending <- struct{}{}:
+		defer func() { <-f.n.appending }()
+	case <-ctx.Done():
+		return nil, syscall.EINTR
+	}
+	for all, part := (&fop.WritevReply{}), *q; ; {
+		part.Off, part.Data = 0, q.Data[all.N:min(all.N+maxIO, len(q.Data))]
+		r, err := f.writeOnce(ctx, &part)
+		if err != nil {
 			return nil, err
 		}
+		all.N, all.Pre, all.Post = all.N+r.N, cmp.Or(all.Pre, r.Pre), r.Post
+		if r.N < maxIO || all.N == len(q.Data) {
+			return all, nil
+		}
 	}
+}
+
+// writeOnce is Writev for a single request.
+func (f *openFile) writeOnce(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	r, err := once(ctx, f.t, f.n.gfid, q, f.write)
-	if err == ErrAlreadyDone {
-		err = errAppendInDoubt
-	}
 	if err != nil {
 		f.n.learn(&fop.Iatt{})
 		return nil, err
@@ -90,29 +95,8 @@ func (f *openFile) write(ctx context.Context, a Attempt, q *fop.WritevReq) (*fop
 		return nil, err
 	}
 	mode := WriteMode{Append: f.isAppend(q), Unbuffered: f.Flags&syscall.O_DIRECT != 0 || f.lostLock.Load()}
-	if q.More = nil; mode.Append { // the journal takes one piece at a time
-		q.Off = f.n.appendsAt
-	}
-	if mode.Append && a.Repeated {
-		r, err := f.t.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: f.n.gfid})
-		if err != nil {
-			return nil, err
-		} else if int64(r.Iatt.Size) < f.n.appendsAt { // it was truncated, so the record could be anywhere
-			return nil, ErrAlreadyDone
-		}
-	}
+	q.More = nil // the journal takes one piece at a time
 	return f.t.c.Write(ctx, a, &f.Handle, q, mode)
-}
-
-// findEnd sets heldInode.appendsAt before an append. It asks the graph each time, because another client may have
-// truncated the file.
-func (f *openFile) findEnd(ctx context.Context, caller *fop.Caller) error {
-	f.n.learn(&fop.Iatt{})
-	r, err := f.t.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: caller}, GFID: f.n.gfid})
-	if err == nil {
-		f.n.appendsAt = int64(r.Iatt.Size)
-	}
-	return err
 }
 
 func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {

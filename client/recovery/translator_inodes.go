@@ -29,7 +29,6 @@ type heldInode struct {
 	holds     int
 	files     []*openFile
 	appending chan struct{} // has a token during an append, which may pause
-	appendsAt int64         // the size before that append; guarded by appending
 	locked    atomic.Bool   // a program has asked for a lock on it
 
 	mu   sync.Mutex

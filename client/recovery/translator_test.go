@@ -211,13 +211,13 @@ func TestInterruptedAppend(t *testing.T) {
 		content                 string
 	}{
 		"request lost":               {false, false, nil, "111"},
-		"reply lost":                 {true, false, errAppendInDoubt, "11"},
-		"another's identical record": {false, true, errAppendInDoubt, "11"},
+		"reply lost":                 {true, false, nil, "111"},
+		"another's identical record": {false, true, nil, "11111"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newLinkedSite(t, 2*outage)
 			if s.link.arrives = c.arrives; c.anotherAppends {
-				s.link.meanwhile = func() { s.another(s.f, "11") }
+				s.link.meanwhile = func() { s.another(s.f, s.contentOf(s.a, "f")+"1") }
 			}
 			if err := s.appendOnes(2); err != c.err || s.contentOf(s.a, "f") != c.content {
 				t.Errorf("%s: %v and %q, want %v and %q", name, err, s.contentOf(s.a, "f"), c.err, c.content)

@@ -14,6 +14,9 @@ import (
 //
 //	0  entryUnsent or entrySent    8  unsentChange
 //	4  length of the entry      8+unsentSize  data of a write, or a name
+//
+// Its last 64 bytes are a trailer, with the fields of unsentChange that come after Length. An entry without space for
+// one is from an older version, and these fields are then zero.
 
 const (
 	unsentAt    = memoryHead + memoryRecords*recordSize
@@ -28,7 +31,7 @@ const (
 )
 
 // unsentChange is a change as it is in the ring. The next process may be another version of gofs, so its layout never
-// changes: what needs other fields gets a kind, and a layout, of its own.
+// changes: new fields go at the end, into the trailer.
 type unsentChange struct {
 	Kind unsentKind
 	GFID fop.GFID
@@ -42,6 +45,8 @@ type unsentChange struct {
 	Parent    fop.GFID // of a name
 	NewParent fop.GFID // of a rename
 	Length    uint32   // of the data; set by noteUnsent
+
+	Request uint64 // Attempt.Request of an append
 }
 
 type unsentKind uint8
@@ -67,7 +72,8 @@ func (k unsentKind) writes() bool { return k == unsentWrite || k == unsentAppend
 // hasContent reports whether a file is incomplete without such a change.
 func (k unsentKind) hasContent() bool { return k.writes() || k == unsentCreate }
 
-var unsentSize = binary.Size(unsentChange{})
+// unsentSize is the size of an unsentChange up to and including Length, and trailerSize the space for the rest.
+const unsentSize, trailerSize = 113, unsentAlign
 
 // appendTo appends what binary.Append would, in the machine's byte order. binary.Append would make each write
 // of a program pay for reflection.
@@ -83,7 +89,7 @@ func (c *unsentChange) appendTo(b []byte) []byte {
 	}
 	b = appendTime(appendTime(b, c.Atime), c.Mtime)
 	b = append(append(b, c.Parent[:]...), c.NewParent[:]...)
-	return order.AppendUint32(b, c.Length)
+	return order.AppendUint64(order.AppendUint32(b, c.Length), c.Request)
 }
 
 // noteUnsent records a change, and returns its place. false: there is no room.
@@ -104,7 +110,7 @@ func (m *Memory) noteUnsent(c *unsentChange, data []byte) (at int, ok bool) {
 		order.PutUint64(m.data[unsentAt+8:], 0)
 		order.PutUint64(m.data[unsentAt:], 0)
 	}
-	n := uint64(8+unsentSize+len(data)+unsentAlign-1) / unsentAlign * unsentAlign
+	n := uint64(8+unsentSize+len(data)+trailerSize+unsentAlign-1) / unsentAlign * unsentAlign
 	if rest := ringSize - put%ringSize; rest < n { // it goes to the beginning
 		if put+rest+n > taken+ringSize {
 			return 0, false
@@ -121,7 +127,10 @@ func (m *Memory) noteUnsent(c *unsentChange, data []byte) (at int, ok bool) {
 	order.PutUint32(ring[at+4:], uint32(n))
 	entry := *c
 	entry.Length = uint32(len(data))
-	entry.appendTo(ring[at+8 : at+8])
+	var fields [unsentSize + trailerSize]byte
+	entry.appendTo(fields[:0])
+	copy(ring[at+8:], fields[:unsentSize])
+	copy(ring[at+int(n)-trailerSize:], fields[unsentSize:])
 	copy(ring[at+8+unsentSize:], data)
 	order.PutUint64(m.data[unsentAt+8:], put+n) // last: now it is there
 	return at, true
@@ -163,14 +172,26 @@ func (m *Memory) unsent(f func(c *unsentChange, data []byte, at int)) (ok bool) 
 		if order.Uint32(ring[at:]) != entryUnsent {
 			continue
 		}
-		var c unsentChange
 		entry := ring[at+8 : at+n]
-		if _, err := binary.Decode(entry, order, &c); err != nil || int(c.Length) > len(entry)-unsentSize {
+		c, ok := parseUnsent(entry)
+		if !ok {
 			return false
 		}
 		f(&c, entry[unsentSize:unsentSize+int(c.Length)], int(at))
 	}
 	return true
+}
+
+// parseUnsent decodes an entry from its ninth byte on, and reports whether it is well-formed.
+func parseUnsent(entry []byte) (c unsentChange, ok bool) {
+	var fields [unsentSize + trailerSize]byte
+	copy(fields[:unsentSize], entry)
+	spare := int64(len(entry)-unsentSize) - int64(binary.NativeEndian.Uint32(fields[unsentSize-4:]))
+	if spare >= trailerSize {
+		copy(fields[unsentSize:], entry[len(entry)-trailerSize:])
+	}
+	_, err := binary.Decode(fields[:], binary.NativeEndian, &c)
+	return c, err == nil && spare >= 0
 }
 
 // HasUnsent reports whether the previous process has left changes to send. No Client may be using m yet.

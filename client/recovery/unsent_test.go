@@ -154,7 +154,7 @@ func TestUnsentRenameIsDecided(t *testing.T) {
 
 // The next process reads a change with package binary, whichever of its fields are set.
 func TestUnsentLayout(t *testing.T) {
-	want := make([]byte, unsentSize)
+	want := make([]byte, binary.Size(unsentChange{}))
 	for i := range want {
 		want[i] = byte(i + 1)
 	}

@@ -35,9 +35,10 @@ type Volume struct {
 type File struct {
 	// Iatt holds the attributes as applications see them. Freeze brings them up to date.
 	fop.Iatt
-	Links   []fop.Link // all of its names, sorted
-	Content []byte     // read by Freeze in a batch of small files
-	State   State
+	Links    []fop.Link  // all of its names, sorted
+	Content  []byte      // read by Freeze in a batch of small files
+	Receipts []fop.Xattr // of appends, read by Freeze from the same replica as the size
+	State    State
 	// Err is the first failure. Later steps skip the file, except that Conclude cleans up after it.
 	Err error
 

@@ -130,6 +130,7 @@ func (b *Batch) reread(ctx context.Context) {
 		qs := []any{&fop.LinksReq{Req: subvols.Unnoticed(), GFID: f.GFID}}
 		for _, l := range f.Links {
 			q := ByName(l)
+			q.Want = append(slices.Clip(q.Want), fop.ReceiptsXattr)
 			if b.Small {
 				q.Content = SmallSize
 			}
@@ -148,7 +149,7 @@ func (b *Batch) reread(ctx context.Context) {
 				b.Small && (!r.HasContent || uint64(len(r.Content)) != r.Iatt.Size) { // a lost file may look empty
 				return syscall.EAGAIN
 			}
-			f.Iatt, f.Content = r.Iatt, r.Content
+			f.Iatt, f.Content, f.Receipts = r.Iatt, r.Content, fop.ReceiptsOf(r.Xattrs)
 		}
 		// The link count may come from a replica that has missed a link.
 		others, err := b.Vol.confirm(ctx, b.From, f.GFID, f.Without(got[0].Reply.(*fop.LinksReply).Links))

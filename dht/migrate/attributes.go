@@ -44,7 +44,7 @@ func (j *job) copyAttributes(ctx context.Context, f *handover.File) error {
 		}
 	}
 	_, err = target.Setxattr(ctx, &fop.SetxattrReq{Req: f.Binding(j.To), GFID: f.GFID, Internal: true,
-		Xattrs: append(migratingXattrs(want), j.Arrival(f))})
+		Xattrs: append(slices.Concat(migratingXattrs(want), f.Receipts), j.Arrival(f))})
 	return err
 }
 

@@ -3,6 +3,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/dht/handover"
@@ -218,7 +219,7 @@ func (j *job) createSmall(ctx context.Context) {
 	create := func(f *handover.File) []any {
 		q := &fop.MknodReq{Req: f.Binding(j.To), Parent: f.Links[0].Parent, Name: f.Links[0].Name, GFID: f.GFID,
 			Type: fop.TypeReg, Mode: syscall.S_ISVTX,
-			Xattrs: append([]fop.Xattr{j.Vol.LinktoXattr(j.From), j.Arrival(f)}, xattrs[f]...),
+			Xattrs: slices.Concat([]fop.Xattr{j.Vol.LinktoXattr(j.From), j.Arrival(f)}, xattrs[f], f.Receipts),
 			Copy:   &fop.Copy{Content: f.Content, Atime: f.Atime, Mtime: f.Mtime, Ctime: f.Ctime}}
 		q.Caller.UID, q.Caller.GID = f.UID, f.GID
 		return []any{q}

@@ -16,6 +16,7 @@ func (m *message) change(c *fop.Change) {
 	signed(m, 7, &c.Allocate.Off)
 	signed(m, 8, &c.Allocate.End)
 	m.spans(9, &c.Writes)
+	signed(m, 10, &c.PrevSize)
 }
 
 func fragmentReq(m *message, q *fop.FragmentReq) {

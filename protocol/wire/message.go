@@ -444,6 +444,11 @@ func (m *message) req(q *fop.Req) {
 		number(m, 15, &q.Hash.Version)
 		optional(m, 20, &q.Stamp, func(s *fop.Stamp) { stamp(m, s) })
 		m.flag(21, &q.Recovers)
+		optional(m, 22, &q.Append, func(id *fop.AppendID) {
+			m.gfid(1, &id.Client)
+			number(m, 2, &id.Number)
+			signed(m, 3, &id.Length)
+		})
 	})
 }
 

@@ -96,8 +96,9 @@ func (v Version) Xattrs(metadata uint64) []Xattr {
 // A Change takes a fragment from one version to the next, atomically. It travels in a WritevReq, whose Data is the
 // brick's share of Writes. All spans consist of whole stripes.
 type Change struct {
-	Prev uint64
-	Next Version // a healer that fills in a fragment leaves the version as it is
+	Prev     uint64
+	PrevSize int64   // of the file, in version Prev; healers leave it out
+	Next     Version // a healer that fills in a fragment leaves the version as it is
 	// Rewind discards any versions after Prev. Otherwise Prev has to be the newest.
 	Rewind   bool
 	Zero     Span   // becomes a hole first; for a file that shrinks, exactly the stripes that it loses

@@ -56,6 +56,9 @@ type Req struct {
 	Binding bool
 	// Stamp, if set, has the brick record a namespace operation in its journal.
 	Stamp *Stamp
+	// Append, if set, has the brick keep a receipt. It comes with the request that makes an append part of its file: a
+	// Writev, a Mknod with content, or the Setxattr of a sharded file's size. A Truncate with it undoes that append.
+	Append *AppendID
 	// Recovers says that the sender of a Lookup, Opendir or lock request handles ErrRecover.
 	Recovers bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.

@@ -48,3 +48,11 @@ func (a *Iatt) ShardSizes() (shard, file uint64) {
 	}
 	return 0, 0
 }
+
+// ShardedSize returns the file size in the ShardSizeXattr among xs, and whether there is a valid one.
+func ShardedSize(xs []Xattr) (uint64, bool) {
+	if value, _ := XattrOf(xs, ShardSizeXattr); len(value) == 32 {
+		return binary.BigEndian.Uint64(value), true
+	}
+	return 0, false
+}

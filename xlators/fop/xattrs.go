@@ -34,6 +34,7 @@ var internalXattrs = [...]struct {
 	{GenerationXattr, "", XattrClientState | XattrCached},
 	{AdoptedXattr, "", XattrClientState},
 	{ShardPrefix + "*", "", XattrCached},
+	{ReceiptsXattr, "", XattrCached | XattrPerBrick},                                      // healed as data
 	{FragmentXattr, "", XattrClientState | XattrCached | XattrPerBrick | XattrUnservable}, // outside a dispersed set
 	{"trusted.ec.*", "", XattrClientState | XattrCached | XattrPerBrick},
 

@@ -55,7 +55,7 @@ func (c *check) givesACL(mode uint32, xattrs []fop.Xattr) {
 
 // setsXattr: the request sets or removes an xattr of g. The brick itself refuses internal names to programs.
 func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
-	if name == fop.ShardSizeXattr { // no more than a truncation could do
+	if name == fop.ShardSizeXattr || name == fop.ShardReceiptsXattr { // no more than a truncation could do
 		c.writes(g)
 		return
 	}
@@ -89,6 +89,7 @@ func (c *check) readable(g fop.GFID, xs []fop.Xattr) []fop.Xattr {
 func (c *check) getsXattr(g fop.GFID, name string) {
 	switch {
 	case fop.XattrIs(name, fop.XattrClientState), isACL(name), strings.HasPrefix(name, "security."):
+	case fop.IsReceipts(name): // a user may append to a file without being allowed to read it
 	case strings.HasPrefix(name, "trusted.") && !fop.IsVirtual(name):
 		c.uses(g)
 		c.require(c.free || c.user.root, syscall.ENODATA)

@@ -312,11 +312,11 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*ino
 	}
 	in.mu.Lock()
 	b.load(in)
-	if in.dirty && in.hasMd { // f may make the table read the disk's times again
+	err = f(in)
+	if in.dirty && in.hasMd && !in.loaded { // the disk's times are about to be read again
 		in.dirty = false
 		_ = b.setx(in, fop.TimesXattr, in.md.encode(), 0)
 	}
-	err = f(in)
 	in.xattrsMeasured = false
 	in.mu.Unlock()
 	if err != nil {

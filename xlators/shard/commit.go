@@ -71,7 +71,7 @@ func (c *change) commit(ctx context.Context, next record) (fop.Iatt, error) {
 	covered := overwrite && cs.covered >= number // by the commit of a concurrent change
 	c.mu.Unlock()
 	if !covered {
-		if err := c.send(ctx, next); err != nil {
+		if err := c.send(ctx, next, c.req.Append); err != nil {
 			return fop.Iatt{}, err
 		}
 	}
@@ -98,7 +98,7 @@ func (in *inode) flush() {
 	in.mu.Lock()
 	deferred, rec, modified := in.commits.deferred, in.record, in.commits.modified
 	in.mu.Unlock()
-	if !deferred || in.send(xlator.Answered(), rec) == nil {
+	if !deferred || in.send(xlator.Answered(), rec, nil) == nil {
 		return
 	}
 	// The lock may be lost, but the mtime can be advanced without it.
@@ -112,11 +112,12 @@ func (in *inode) flush() {
 	in.commits.deferred = false
 }
 
-// send commits all changes so far, with the size and stamp of next. committing is held.
-func (in *inode) send(ctx context.Context, next record) error {
+// send commits all changes so far, with the size and stamp of next. id is nil unless that completes an append.
+// committing is held.
+func (in *inode) send(ctx context.Context, next record, id *fop.AppendID) error {
 	cs := &in.commits
 	in.mu.Lock()
-	h := fop.Req{Caller: &fop.Caller{Time: cs.modified}, Keep: cs.keep, Guards: in.guards}
+	h := fop.Req{Caller: &fop.Caller{Time: cs.modified}, Keep: cs.keep, Guards: in.guards, Append: id}
 	holds, changes, recalls := in.holds(), cs.changes, cs.recalls
 	if next.blocks = in.record.blocks; cs.deferred || cs.delegated {
 		ctx = xlator.Answered() // a recall may come to wait for this commit
@@ -135,11 +136,11 @@ func (in *inode) send(ctx context.Context, next record) error {
 	return nil
 }
 
-// store writes a record to the base file, with the time of h as the mtime. committing is held.
-func (in *inode) store(ctx context.Context, h fop.Req, next record) error {
+// store writes a record and more xattrs to the base file, with the time of h as the mtime. committing is held.
+func (in *inode) store(ctx context.Context, h fop.Req, next record, more ...fop.Xattr) error {
 	h.Delegate = true
 	r, err := in.s.Child.Setxattr(ctx, &fop.SetxattrReq{Req: h, GFID: in.gfid, Internal: true, Modifies: true,
-		Xattrs: []fop.Xattr{next.sizeXattr()}})
+		Xattrs: append(more, next.sizeXattr())})
 
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -126,7 +126,7 @@ func (c *change) lock(ctx context.Context) error {
 func (c *change) load(ctx context.Context) error {
 	c.committing.Acquire(context.Background(), 1) // a flush may still be running under the old lock
 	defer c.committing.Release(1)
-	rec, base, err := c.stat(ctx, &c.req)
+	rec, base, receipts, err := c.statWithReceipts(ctx, &c.req)
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (c *change) load(ctx context.Context) error {
 		return nil
 	}
 	rec.stamp = newStamp()
-	return c.store(ctx, unnoticed(&c.req), rec)
+	return c.store(ctx, unnoticed(&c.req), rec, receipts...)
 }
 
 // keep holds the lock until it is idle or wanted, and then releases it and its reference to the inode.

@@ -156,6 +156,7 @@ func (c *change) write(ctx context.Context, base xlator.File, pieces []fop.Piece
 // abort ends a change that has failed with err, perhaps after changing some shards. The file keeps its size, but gets a
 // new mtime if possible, so that other clients drop what they have cached.
 func (c *change) abort(ctx context.Context, err error) error {
+	c.req.Append = nil
 	c.commit(ctx, c.was)
 	return c.failed(&fop.HalfDone{Why: err})
 }

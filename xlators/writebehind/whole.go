@@ -18,12 +18,17 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 		return nil, 0
 	}
 	var content []byte
+	appended := &fop.AppendID{}
 	appends := first.file.flags&syscall.O_APPEND != 0
 	for i, c := range in.queue[1:] {
 		switch {
 		case c.closes == first.file:
-			return asNode(first.create, &c.iatt, content), i + 2
+			if q = asNode(first.create, &c.iatt, content); len(content) > 0 {
+				q.Append = appended
+			}
+			return q, i + 2
 		case c.write != nil && c.write.file == first.file:
+			appended = appended.Then(c.write.q.Append)
 			for _, p := range c.write.pieces() {
 				if appends {
 					p.Off = int64(len(content))

@@ -72,7 +72,7 @@ func (last *change) joinWrite(c *change) bool {
 	default:
 		return false
 	}
-	old.Caller = q.Caller
+	old.Caller, old.Append = q.Caller, old.Append.Then(q.Append)
 	last.bytes += size
 	return true
 }

@@ -1,10 +1,10 @@
 // Package stack builds a brick's whole graph, for the brick process and for tests alike. From the top down:
 //
 //	quarantine → barrier → regions → journal → guard →
-//	io-stats → locks → upcall → (fragment) → index → (arbiter) → freeze → snapshot → posix
+//	io-stats → locks → upcall → appends → (fragment) → index → (arbiter) → freeze → snapshot → posix
 //
-// Open builds the second line, which the volfile describes except for freeze. Finish adds the first. These are two
-// steps because Finish must know how the brick last stopped, which is certain only once posix has locked the brick.
+// Open builds the second line, which the volfile describes except for appends and freeze. Finish adds the first. These
+// are two steps because Finish must know how the brick last stopped, which is certain only once posix has locked it.
 package stack
 
 import (
@@ -14,6 +14,7 @@ import (
 	"maps"
 
 	"github.com/gofs/gofs/dht/guard"
+	"github.com/gofs/gofs/xlators/appends"
 	"github.com/gofs/gofs/xlators/arbiter"
 	"github.com/gofs/gofs/xlators/barrier"
 	"github.com/gofs/gofs/xlators/fop"
@@ -78,7 +79,8 @@ type Stack struct {
 	Snapshots *snapshot.Store
 	Posix     xlator.Xlator
 
-	largeFile int64
+	largeFile  int64
+	hasAppends bool
 }
 
 // Open builds the translators of a brick's volfile. It skips protocol/server, since serving is up to the caller, who
@@ -101,7 +103,7 @@ func Open(volfile string, cfg Config) (_ *Stack, err error) {
 	maps.Copy(types, cfg.Substitutes)
 	for typ, create := range types {
 		types[typ] = func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-			x, err := create(env, opts, subvols)
+			x, err := create(env, opts, s.below(typ, subvols))
 			if err != nil {
 				return nil, err
 			}
@@ -115,6 +117,16 @@ func Open(volfile string, cfg Config) (_ *Stack, err error) {
 		s.Stats = iostats.NewStats()
 	}
 	return s, nil
+}
+
+// below returns what a new translator of the volfile is stacked on. The appends translator goes below upcall, or below
+// locks if there is no upcall.
+func (s *Stack) below(typ string, subvols []xlator.Xlator) []xlator.Xlator {
+	if s.hasAppends || len(subvols) != 1 || typ != "features/upcall" && typ != "features/locks" {
+		return subvols
+	}
+	s.hasAppends = true
+	return []xlator.Xlator{appends.Over(subvols[0])}
 }
 
 // add notes a new translator of the volfile, and returns what the next one is stacked on.
