@@ -86,12 +86,13 @@ func simFor(t *testing.T, sc scenario.Scenario) *sim {
 // expectFaults tells the checks which errors the steps can explain. The fewer faults, the stricter the checks.
 func (s *sim) expectFaults(steps []scenario.Step) {
 	victims, crashes := map[scenario.Word]bool{}, map[int]bool{}
-	clientFails := false
+	clientFails, allCrash := false, false
 	for _, st := range steps {
 		actor := st.Actor.Kind()
 		s.conf.moves = s.conf.moves || actor == "mover"
 		s.errors = s.errors || st.Verb == "disk-full" || st.Verb == "disk-error"
-		clientFails = clientFails || actor == "client"
+		clientFails = clientFails || actor == "client" || actor == "pool"
+		allCrash = allCrash || actor == "pool"
 		if actor == "brick" {
 			victims[st.Actor] = true
 			crashes[st.Actor.Number()] = crashes[st.Actor.Number()] || st.Verb == "crash"
@@ -102,7 +103,7 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 	s.calm = len(victims) == 0 && !clientFails
 	s.spared = s.quorum() && len(victims) <= 1
 	for i, b := range s.bricks {
-		b.journal.steady = s.conf.distributed() && !crashes[i] // keeping a journal is expensive
+		b.journal.steady = s.conf.distributed() && !crashes[i] && !allCrash // keeping a journal is expensive
 	}
 }
 
@@ -111,6 +112,8 @@ func (s *sim) runConcurrent(sc scenario.Scenario) {
 	s.expectFaults(sc.Steps)
 	if s.sharded = sc.Sharded(); s.sharded {
 		s.prepareWriters(sc.Clients())
+	} else if sc.HasApps() {
+		s.prepareApps(sc)
 	} else {
 		s.prepare(sc.Clients())
 	}
@@ -145,6 +148,8 @@ func (s *sim) runConcurrent(sc scenario.Scenario) {
 			actors.Go(func() { follow(s.sharers[i].perform); s.sharers[i].closeAll() })
 		case "writer":
 			actors.Go(func() { follow(s.writers[i].perform); s.writers[i].closeAll() })
+		case "app":
+			actors.Go(func() { follow(s.apps[i].perform) })
 		case "healer":
 			actors.Go(func() { follow(func(scenario.Step) { s.healPending(healers[i]) }) })
 		default:

@@ -27,6 +27,9 @@ type copied struct {
 // finish ends the run: no client works any more, and all bricks are there. It checks what
 // clients see and what bricks hold.
 func (s *sim) finish() {
+	for _, a := range s.apps {
+		a.exit()
+	}
 	time.Sleep(5 * time.Second)
 	for _, c := range s.clients {
 		if err := c.Close(); err != nil {
@@ -39,6 +42,10 @@ func (s *sim) finish() {
 	s.checkLocks()
 	if s.sharded {
 		s.finishWriters()
+		return
+	}
+	if s.apps != nil {
+		s.finishApps()
 		return
 	}
 	if s.conf.distributed() {

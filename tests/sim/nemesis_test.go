@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -33,6 +35,8 @@ func (n *nemesis) start(st scenario.Step) {
 			n.failBrick(st.Actor.Number(), st)
 		case "client":
 			n.failClient(n.s.clients[st.Actor.Number()], st)
+		case "pool":
+			n.crashAll(st)
 		case "mover":
 			n.move(st)
 		}
@@ -56,6 +60,13 @@ func (n *nemesis) failClient(c *client, st scenario.Step) {
 		c.crash()
 		return
 	}
+	if st.Verb == "cut" {
+		if st.Has("lossy") {
+			n.loseNextReply(c)
+		}
+		n.disconnect(st.Args[0].Duration(), c.links...)
+		return
+	}
 	l, d := c.links[st.Args[0].Number()], st.Args[1].Duration()
 	if st.Verb == "disconnect" {
 		n.disconnect(d, l)
@@ -64,6 +75,26 @@ func (n *nemesis) failClient(c *client, st scenario.Step) {
 	l.misbehave(n.slowLink(l, st))
 	time.Sleep(d)
 	l.misbehave(nil)
+}
+
+// loseNextReply returns when the client's next change has had time to reach the bricks, whose replies to it never
+// arrive. It gives up if there is no change for a while.
+func (n *nemesis) loseNextReply(c *client) {
+	changes := []fop.Fop{fop.OpWritev, fop.OpCreate, fop.OpMkdir, fop.OpUnlink, fop.OpRename}
+	waiting, found := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer found()
+	for _, l := range c.links {
+		defer l.misbehave(nil)
+		l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+			if slices.Contains(changes, op) {
+				a.Late = make(chan struct{})
+				found()
+			}
+			return a
+		})
+	}
+	<-waiting.Done()
+	time.Sleep(n.s.latency * 3 / 2) // three requests in four are quicker
 }
 
 func (n *nemesis) failBrick(i int, st scenario.Step) {
@@ -133,34 +164,86 @@ func (n *nemesis) crash(i int, st scenario.Step) {
 		return
 	}
 	defer n.crashing.Store(false)
-	b, own, power := s.bricks[i], s.clinks[i], st.Has("power-loss")
+	own := s.clinks[i]
 	own.hold()
 	s.cutOff(i, own)
 	time.Sleep(st.Args[0].Duration())
-	j, err := b.journal.afterLoss(s.randomFor(st.At), !power)
+	n.restart(i, st, s.randomFor(st.At))
+	own.release()
+	n.confirm(i)
+	s.reconnect()
+	n.awaitHealed(i)
+}
+
+// crashAll is crash for all bricks at the same moment.
+func (n *nemesis) crashAll(st scenario.Step) {
+	s := n.s
+	if n.crashing.Swap(true) {
+		s.logf("skipped: the previous crash is not healed yet")
+		return
+	}
+	defer n.crashing.Store(false)
+	s.mu.Lock()
+	links := slices.DeleteFunc(slices.Clone(s.links), func(l *link) bool { return slices.Contains(s.clinks, l) })
+	s.mu.Unlock()
+	holders := make([]holderList, len(s.bricks))
+	for i, b := range s.bricks {
+		holders[i] = slices.Clone(b.holders) // a dead brick does not see its connections end
+	}
+	for _, l := range slices.Concat(links, s.clinks) {
+		l.hold()
+	}
+	for i, b := range s.bricks {
+		b.holders, b.journal.marksFirst = holders[i], true
+		n.restart(i, st, s.randomFor(st.At, i))
+		s.clinks[i].release()
+	}
+	for i := range s.bricks {
+		n.confirm(i)
+	}
+	time.Sleep(st.Args[0].Duration())
+	for _, l := range links {
+		l.release()
+	}
+	for i := range s.bricks {
+		n.awaitHealed(i)
+	}
+}
+
+// restart starts a new process of brick i, to which nobody is connected, on what the crash has left.
+func (n *nemesis) restart(i int, crash scenario.Step, rng *rand.Rand) {
+	b, power := n.s.bricks[i], crash.Has("power-loss")
+	if power {
+		n.s.powerLosses.Add(1)
+	}
+	j, err := b.journal.afterLoss(rng, !power)
 	if err == nil {
-		s.logf("brick %d is back with %d of %d changes", i, len(j.log), len(b.journal.log))
+		n.s.logf("brick %d is back with %d of %d changes", i, len(j.log), len(b.journal.log))
 		err = b.start(j, power)
 	}
 	if err != nil {
-		s.fail("brick %d: %v", i, err)
-		return
+		n.s.fail("brick %d: %v", i, err)
 	}
-	own.release()
+}
+
+// confirm ends the quarantine of brick i, as its heal daemon would.
+func (n *nemesis) confirm(i int) {
 	for {
-		was, err := s.confirmerOf(i).Confirm(ctx, i%s.conf.replicas())
-		s.logf("brick %d was quarantined %v: %v", i, was, err)
-		if err == nil {
-			break
+		was, err := n.s.confirmerOf(i).Confirm(ctx, i%n.s.conf.replicas())
+		if n.s.logf("brick %d was quarantined %v: %v", i, was, err); err == nil {
+			return
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
-	s.reconnect()
-	for s.blamed(i) {
+}
+
+// awaitHealed heals until brick i is not blamed any more, or the scenario is over.
+func (n *nemesis) awaitHealed(i int) {
+	for n.s.blamed(i) {
 		if time.Sleep(300 * time.Millisecond); n.ending.Load() {
 			return
 		}
-		s.healPending(s.confirmerOf(i))
+		n.s.healPending(n.s.confirmerOf(i))
 	}
 }
 

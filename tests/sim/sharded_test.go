@@ -60,7 +60,7 @@ func (s *shardScene) stat(c *client) fop.Iatt {
 }
 
 func (s *shardScene) read(f xlator.File) string {
-	data, err := readSharded(f)
+	data, err := readOpen(f)
 	s.ok(data, err)
 	return string(data)
 }

@@ -73,7 +73,9 @@ type sim struct {
 	clinks          []*link        // of the confirmers, by brick
 	laterConfirmers []*heal.Healer // those of the sets after the first
 	writers         []*writer
-	sharded         bool // clients create sharded files
+	apps            []*app
+	powerLosses     atomic.Int64 // how often a brick has restarted after one
+	sharded         bool         // clients create sharded files
 	sharers         []*sharer
 	files           []fop.GFID // that all clients change; the last is the log
 	record          *record

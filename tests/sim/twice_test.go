@@ -111,12 +111,8 @@ func readFile(x xlator.Xlator, g fop.GFID) (string, error) {
 		return "", err
 	}
 	defer r.File.Close()
-	buf := make([]byte, 100)
-	n, err := r.File.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf})
-	if err != nil {
-		return "", err
-	}
-	return string(buf[:n.N]), nil
+	data, err := readOpen(r.File)
+	return string(data), err
 }
 
 // A brick loses its power right after it blamed another one that had lost it before.

@@ -34,6 +34,17 @@ type brick struct {
 	arbiter       bool
 	codec         *ec.Codec // nil unless it stores fragments
 	watchers      []func(xlator.Event)
+	holders       holderList
+	powerLosses   atomic.Uint64 // its crash number (xlator.Crashes)
+}
+
+// A holderList is a locks.HolderList in memory.
+type holderList []uint64
+
+func (h *holderList) Add(mount uint64) { *h = append(*h, mount) }
+
+func (h *holderList) Remove(mount uint64) {
+	*h = slices.DeleteFunc(*h, func(m uint64) bool { return m == mount })
 }
 
 // records stores a brick's namespace journal, which survives a crash of the process but not a power failure.
@@ -67,8 +78,12 @@ func newBrick(t testing.TB, isArbiter bool, opts xlator.Options) *brick {
 
 // start begins a process over what is on the disk.
 func (b *brick) start(j *journal, isSuspect bool) error {
-	b.journal = j
-	s, err := stack.Open(b.volfile(), stack.Config{Substitutes: b.substitutes(), LargeFile: shortFile})
+	inherited := b.holders
+	if b.journal, b.holders = j, nil; isSuspect {
+		b.powerLosses.Add(1)
+	}
+	s, err := stack.Open(b.volfile(), stack.Config{Substitutes: b.substitutes(), LargeFile: shortFile,
+		Holders: &b.holders, InheritedHolders: inherited})
 	if err != nil {
 		return err
 	}
@@ -130,6 +145,9 @@ type link struct {
 	bad  bool // guarded by mu: it misbehaves
 	news int  // guarded by mu: counts changes of these
 
+	crashes   xlator.Crashes
+	rollbacks xlator.Watchers
+
 	dice     *dice        // for latencies
 	messages atomic.Int64 // that were sent to the brick
 }
@@ -143,6 +161,8 @@ func (s *sim) newLink(name string, b *brick, client uint64) *link {
 	l := &link{Faults: f.(*faults.Faults), sim: s, name: name, brick: b, latency: s.latency,
 		dice: s.newDice(min(client, firstMover), slices.Index(s.bricks, b))} // the same for all movers of a scenario
 	l.SetClient(client)
+	l.crashes.Watch(name, &l.rollbacks)
+	l.crashes.Note(name, b.powerLosses.Load())
 	l.misbehave(nil)
 	s.mu.Lock()
 	s.links = append(s.links, l)
@@ -212,6 +232,12 @@ func (l *link) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 	return xlator.Batch(ctx, l.Faults, qs)
 }
 
+// Watch also tells f when the link finds that its brick has lost power.
+func (l *link) Watch(f func(xlator.Event)) {
+	l.rollbacks.Add(f)
+	l.Faults.Watch(f)
+}
+
 // sent returns how many messages were sent to the brick.
 func (l *link) sent() int { return int(l.messages.Load()) }
 
@@ -229,6 +255,7 @@ func (l *link) release() {
 	defer l.mu.Unlock()
 	l.news++
 	if l.held--; l.held == 0 {
+		l.crashes.Note(l.name, l.brick.powerLosses.Load())
 		l.SetDown(false)
 	}
 }
@@ -241,21 +268,15 @@ type client struct {
 	id      int
 	links   []*link
 
-	mu   sync.Mutex
-	dead bool // guarded by mu
+	alive context.Context // ends when it crashes
+	die   context.CancelFunc
 }
 
-func (c *client) isDead() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.dead
-}
+func (c *client) isDead() bool { return c.alive.Err() != nil }
 
 // crash ends the client as a power failure would.
 func (c *client) crash() {
-	c.mu.Lock()
-	c.dead = true
-	c.mu.Unlock()
+	c.die()
 	for _, l := range c.links {
 		l.hold()
 	}
@@ -273,6 +294,7 @@ func (s *sim) connect(id int) *client { return s.connectWith(id, xlator.Options{
 // connectWith connects a client with options of its distribute translator.
 func (s *sim) connectWith(id int, opts xlator.Options) *client {
 	c := &client{id: id}
+	c.alive, c.die = context.WithCancel(ctx)
 	var sets []xlator.Xlator
 	var subs []xlator.Xlator
 	var keys []string

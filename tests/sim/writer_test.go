@@ -222,7 +222,7 @@ func (w *writer) replace() error {
 	return err
 }
 
-func readSharded(f xlator.File) ([]byte, error) {
+func readOpen(f xlator.File) ([]byte, error) {
 	buf := make([]byte, 8<<10)
 	r, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf})
 	if err != nil {
@@ -236,7 +236,7 @@ func (w *writer) checkImage() error {
 	if err != nil {
 		return err
 	}
-	data, err := readSharded(w.files[imageFile])
+	data, err := readOpen(w.files[imageFile])
 	if err == nil && (!slices.Contains(w.m.sizes, len(data)) || !slices.Contains(w.m.sizes, int(r.Iatt.Size))) {
 		w.s.fail("the image has size %d and %d bytes, want one of %v", r.Iatt.Size, len(data), w.m.sizes)
 	}
@@ -268,7 +268,7 @@ func (s *sim) finishWriters() {
 }
 
 func (w *writer) checkLog() error {
-	data, err := readSharded(w.files[logFile])
+	data, err := readOpen(w.files[logFile])
 	for record := range strings.Lines(string(data)) {
 		if _, ok := w.m.records[record]; !ok {
 			return fmt.Errorf("the log has the torn or repeated record %q", record)
@@ -284,7 +284,7 @@ func (w *writer) checkLog() error {
 }
 
 func (w *writer) checkFilled() error {
-	data, err := readSharded(w.files[filledFile])
+	data, err := readOpen(w.files[filledFile])
 	for _, s := range w.m.filled.All() {
 		if err == nil && (len(data) < int(s.End) || len(data) > w.m.mostFilled || slices.Min(data[s.Off:s.End]) == 0) {
 			return fmt.Errorf("the filled file is %v, want ones in %v and at most %d bytes", data, s, w.m.mostFilled)

@@ -55,7 +55,8 @@ type Faults struct {
 	w     xlator.Watchers
 	timer atomic.Pointer[time.Timer] // one that has expired, or nil
 
-	linkMu sync.Mutex // serialises SetDown
+	linkMu sync.Mutex    // serialises SetDown
+	locks  fop.LockTable // those of programs, which the next connection reclaims
 
 	mu      sync.Mutex
 	rule    Rule              // guarded by mu; nil: nothing fails
@@ -112,7 +113,8 @@ func (x *Faults) SetRule(r Rule) {
 }
 
 // SetClient makes this translator stand for client's connection, as protocol/client and protocol/server do together.
-// Fops carry Caller.Client, locks are bound to a session, and SetDown(true) disconnects.
+// Fops carry Caller.Client, locks are bound to a session, and SetDown(true) disconnects. The grace period
+// has no length, so the locks of programs lapse at once.
 func (x *Faults) SetClient(client uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -159,10 +161,11 @@ func (x *Faults) SetDown(down bool) {
 	x.mu.Lock()
 	open := x.open()
 	x.mu.Unlock()
+	x.Child.Disconnect(context.Background(), &fop.DisconnectReq{Client: x.client, Programs: fop.KeepProgramLocks})
 	for _, h := range open {
 		h.lost()
 	}
-	x.Child.Disconnect(context.Background(), &fop.DisconnectReq{Client: x.client})
+	x.Child.Disconnect(context.Background(), &fop.DisconnectReq{Client: x.client, Programs: fop.DropLostLocks})
 }
 
 // open lists the handles of a connection in the order of their making, so that what
@@ -323,7 +326,7 @@ func enterSession[Q any](x *Faults, q *Q) (*Q, uint64, *conn, error) {
 	if req.Caller != nil {
 		copied.caller = *req.Caller
 	}
-	copied.caller.Client = client
+	copied.caller.Client, copied.caller.Mount = client, client
 	req.Caller = &copied.caller
 	return &copied.q, session, c, nil
 }

@@ -17,7 +17,7 @@ type file struct {
 
 	mu     sync.Mutex
 	child  xlator.File // guarded by mu; nil while the connection is lost, and when closed
-	broken bool        // guarded by mu: it could not be opened again
+	broken bool        // guarded by mu: it could not be opened again, or has lost a lock
 	closed bool        // guarded by mu
 }
 
@@ -39,6 +39,13 @@ func (x *Faults) forget(h handle) {
 	delete(x.handles, h)
 }
 
+// number identifies an open file in Faults.locks.
+func (f *file) number() uint64 {
+	f.x.mu.Lock()
+	defer f.x.mu.Unlock()
+	return f.x.handles[f]
+}
+
 func (f *file) lost() {
 	f.mu.Lock()
 	c := f.child
@@ -49,10 +56,16 @@ func (f *file) lost() {
 	}
 }
 
+// reopen opens the file over a new connection and reclaims its locks, as protocol/client does.
 func (f *file) reopen() {
-	r, err := f.x.Child.Open(context.Background(), &fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator,
-		Client: f.x.client}},
-		GFID: f.gfid, Flags: f.flags})
+	ctx, own := context.Background(), &fop.Caller{Role: fop.Translator, Client: f.x.client, Mount: f.x.client}
+	r, err := f.x.Child.Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: own}, GFID: f.gfid, Flags: f.flags})
+	if err == nil {
+		if err = xlator.ReclaimLocks(ctx, lockingAs{r.File, own}, f.x.locks.Of(f.gfid, f.number())); err != nil {
+			f.x.locks.Close(f.gfid, f.number())
+			r.File.Close()
+		}
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
@@ -63,6 +76,16 @@ func (f *file) reopen() {
 	default:
 		f.child = r.File
 	}
+}
+
+// lockingAs is a file whose lock requests all have one caller.
+type lockingAs struct {
+	xlator.File
+	caller *fop.Caller
+}
+
+func (f lockingAs) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	return f.File.Lk(ctx, fop.With(q, fop.Req{Caller: f.caller}))
 }
 
 // current returns the child's file. EBADFD: it was lost in a reconnect.
@@ -104,6 +127,7 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 }
 
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
+	f.x.locks.Flush(f.gfid, q.Owner)
 	return onFile(f, fop.OpFlush, xlator.File.Flush, ctx, q)
 }
 
@@ -116,7 +140,11 @@ func (f *file) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error)
 }
 
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	return onFile(f, fop.OpLk, xlator.File.Lk, ctx, q)
+	r, err := onFile(f, fop.OpLk, xlator.File.Lk, ctx, q)
+	if q.Cmd != fop.LkGet && (err == nil || q.Type == fop.LkUnlock && fop.IsDown(err)) {
+		f.x.locks.Record(f.gfid, f.number(), q)
+	}
+	return r, err
 }
 
 func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.RchecksumReply, error) {
@@ -139,6 +167,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 }
 
 func (f *file) Close() error {
+	f.x.locks.Close(f.gfid, f.number())
 	f.x.forget(f)
 	f.mu.Lock()
 	c := f.child

@@ -18,7 +18,7 @@ type file struct {
 	// resent says that the caller will create the file itself if its buffered creation fails (see fop.Fence).
 	resent bool
 
-	mu     sync.Mutex  // guards the fields below, and is held while the file is reopened
+	mu     sync.Mutex  // guards the fields below
 	child  xlator.File // nil while the creation is buffered, or after it has failed
 	failed error       // why there is no child
 }
@@ -36,16 +36,32 @@ func (f *file) opened(ctx context.Context, q *fop.Req) (xlator.File, error) {
 		return nil, err
 	}
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.child == nil && f.resent && !xlator.IsAnswered(ctx) { // an open may heal, which waits for the queue
-		var r *xlator.OpenReply
-		r, f.failed = f.b.Child.Open(ctx,
-			&fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: f.gfid, Flags: f.flags})
-		if f.failed == nil {
-			f.child = r.File
-		}
+	child, failed := f.child, f.failed
+	f.mu.Unlock()
+	if child == nil && f.resent && !xlator.IsAnswered(ctx) { // an open may heal, which waits for the queue
+		return f.reopen(ctx)
 	}
-	return f.child, f.failed
+	return child, failed
+}
+
+// reopen opens a file that the caller has created after its buffered creation failed. Of concurrent calls, the first
+// to succeed provides the file for all.
+func (f *file) reopen(ctx context.Context) (xlator.File, error) {
+	r, err := f.b.Child.Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: f.gfid, Flags: f.flags})
+	if err != nil {
+		return nil, err
+	}
+	f.mu.Lock()
+	first := f.child
+	if first == nil {
+		f.child, f.failed = r.File, nil
+	}
+	f.mu.Unlock()
+	if first == nil {
+		return r.File, nil
+	}
+	r.File.Close()
+	return first, nil
 }
 
 // there is opened, once the bricks have all buffered changes of the file.

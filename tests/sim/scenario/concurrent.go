@@ -28,15 +28,16 @@ func (g *generator) concurrent(rebalanced bool) {
 	if g.profile.sharded {
 		g.sc.SmallBrick = false
 		g.writers()
+	} else if g.profile.apps {
+		g.apps()
 	} else {
 		g.owners(rebalanced)
 		g.sharers()
 	}
-	if !g.profile.calm {
-		g.faults()
-	}
-	if !g.profile.calm && v.Sets == 1 {
-		g.orderlyStops()
+	if !g.profile.calm && !g.profile.blackout {
+		if g.faults(); v.Sets == 1 {
+			g.orderlyStops()
+		}
 	}
 	if v.Replicas > 1 && g.oneIn(2) {
 		g.healers()
@@ -85,7 +86,7 @@ func lasting(d time.Duration) string {
 }
 
 func (g *generator) faults() {
-	disksFail := g.profile.moreFops || g.oneIn(2)
+	disksFail := g.profile.moreFops || g.oneIn(2) && !g.profile.apps
 	survivor := g.IntN(g.clients)
 	for at := g.begin + g.paced(2*time.Second); at < g.end; at += g.paced(2 * time.Second) {
 		brick, c := g.victim(), g.IntN(g.clients)

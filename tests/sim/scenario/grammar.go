@@ -72,7 +72,19 @@ var verbs = map[string]map[string]string{
 		"replace":  "",
 		"purge":    "",
 	},
+	"app": {
+		"append":  "[identical] [fsync]",
+		"write":   "BLOCK [shared] [fsync]",
+		"save":    "",
+		"remove":  "",
+		"archive": "DAY",
+		"draw":    "DURATION [flock] [fsync]",
+		"move":    "BOX [into=BOX]",
+		"syncfs":  "",
+	},
+	"pool": {"crash": "DURATION [power-loss]"},
 	"client": {
+		"cut":        "DURATION [lossy]",
 		"disconnect": "BRICK DURATION",
 		"slow-link":  "BRICK DURATION [lossy]",
 		"crash":      "",
@@ -117,8 +129,8 @@ var syntaxes = map[string]syntax{
 	"BOOL":    like(`yes|no`, "yes or no"),
 
 	"TIME": like(`\d{1,3}(\.\d{1,6})?`, "a setting, or a time in seconds such as 1.25"),
-	"ACTOR": like(`owner[0-5]|(sharer|writer|client|healer)[0-2]|brick\d|mover`,
-		"owner0-5, sharer0-2, writer0-2, client0-2, healer0-2, a brick or mover"),
+	"ACTOR": like(`owner[0-5]|(sharer|writer|app|client|healer)[0-2]|brick\d|pool|mover`,
+		"owner0-5, sharer0-2, writer0-2, app0-2, client0-2, healer0-2, a brick, pool or mover"),
 	"BRICK":    like(`brick\d`, "a brick such as brick0"),
 	"BRICKS":   like(`brick\d(,brick\d)*`, "bricks such as brick0,brick2"),
 	"SET":      like(`set\d`, "a replica set such as set0"),
@@ -127,6 +139,10 @@ var syntaxes = map[string]syntax{
 	"LENGTH":   like(`[1-9]\d?`, "a number from 1 to 99"),
 	"OFFSET":   like(`\d{1,3}`, "a number below 1000"),
 	"MODE":     like(`[0-7]{1,3}`, "an octal mode such as 644"),
+
+	"BLOCK": like(`[0-3]`, "a number from 0 to 3"),
+	"DAY":   like(`day\d{1,2}`, "a directory such as day7"),
+	"BOX":   like(`box[0-2]`, "box0, box1 or box2"),
 
 	"FD":           like(`fd\d+`, "a descriptor such as fd1"),
 	"TOP":          like(`/|/shared[01]`, "/, /shared0 or /shared1"),

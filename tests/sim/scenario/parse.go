@@ -169,9 +169,11 @@ func (sc *Scenario) checkActor(s Step) error {
 	case kind == "writer" && (sc.Volume.Sets == 1 || sc.has("owner") || sc.has("sharer")),
 		(kind == "owner" || kind == "sharer") && sc.Sharded():
 		return errors.New("writers need a volume with more than one set, and without owners or sharers")
+	case sc.HasApps() && (sc.has("owner") || sc.has("sharer") || sc.Sharded()):
+		return errors.New("apps need a volume without owners, sharers or writers")
 	case kind == "mover" && sc.Volume.Sets == 1:
 		return errors.New("a mover needs a volume with more than one set")
-	case (kind == "healer" || kind == "brick" && s.Verb == "crash") && sc.Volume.Replicas == 1:
+	case (kind == "healer" || kind == "pool" || kind == "brick" && s.Verb == "crash") && sc.Volume.Replicas == 1:
 		return fmt.Errorf("%s %s needs a replicated volume", s.Actor, s.Verb)
 	case kind == "owner" && s.Verb != "read" && s.Verb != "stat" && s.Verb != "lookup":
 		for _, path := range s.Args {

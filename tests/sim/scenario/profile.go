@@ -23,6 +23,8 @@ type Profile struct {
 	crashes  bool     // bricks of distributed volumes crash too, which is expensive to simulate
 	rough    bool     // faults are shorter and more frequent, and movers lose their connections
 	sharded  bool     // writers use sharded files, instead of owners and sharers
+	apps     bool     // apps run above client/recovery, instead of owners and sharers, and there are outages
+	blackout bool     // in those outages all bricks lose power, and there are no other faults
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -48,6 +50,7 @@ func Profiles() []Profile {
 	all := slices.Concat(replicated, []kind{{Volume{3, 1, false, 0}, false}, {Volume{3, 1, false, 0}, true}})
 	dispersed := []kind{{Volume{1, 3, false, 1}, false}, {Volume{1, 6, false, 2}, false},
 		{Volume{2, 3, false, 1}, true}}
+	promising := slices.DeleteFunc(slices.Concat(replicated, dispersed), func(k kind) bool { return k.Replicas == 2 })
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
 	return []Profile{
 		{Name: "default", Workload: Concurrent, kinds: all, caches: []string{CacheWriteBack}},
@@ -67,6 +70,8 @@ func Profiles() []Profile {
 			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return k.Sets == 1 })},
 		{Name: "sharded-dispersed", Workload: Concurrent, caches: mixed, sharded: true, rough: true,
 			kinds: []kind{{Volume{2, 3, false, 1}, false}, {Volume{2, 3, false, 1}, true}}},
+		{Name: "promises", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, crashes: true},
+		{Name: "promises-power", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, blackout: true},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},

@@ -143,14 +143,14 @@ func (w Word) Owners() (all []int) {
 	return all
 }
 
-// Clients returns how many clients the steps need. Client n runs sharer n, writer n and owners 2n and 2n+1.
+// Clients returns how many clients the steps need. Client n runs sharer n, writer n, app n and owners 2n and 2n+1.
 func (sc Scenario) Clients() int {
 	last := 0
 	for _, s := range sc.Steps {
 		switch s.Actor.Kind() {
 		case "owner":
 			last = max(last, s.Actor.Number()/2)
-		case "sharer", "writer", "client":
+		case "sharer", "writer", "app", "client":
 			last = max(last, s.Actor.Number())
 		}
 	}
