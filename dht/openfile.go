@@ -194,7 +194,9 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 		case fop.IsHalfDone(err) && !fop.IsFull(err) && f.appends(q):
 			return r, syscall.ENOTCONN // the outcome is unknown, and a retry could append twice
 		// A handle with locks is not reopened, because the application must learn that they are lost.
-		case isLost(err) && try < subvols.CopyTries && len(f.d.locks.heldThrough(f)) == 0:
+		case isLost(err) && len(f.d.locks.heldThrough(f)) > 0:
+			return r, syscall.EBADFD
+		case isLost(err) && try < subvols.CopyTries:
 			// Either a migration kept the file from being reopened after a reconnect, or some replicas have dropped it
 			// since it migrated.
 		case !fop.IsMoved(err):
