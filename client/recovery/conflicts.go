@@ -13,6 +13,7 @@ import (
 // synced and read by others. Ours is kept under a fop.ConflictName, and the log names both paths (TestConflicts).
 //
 //	our change             the other client has      outcome
+//	mkdir                  created it too            the two directories merge (merge.go)
 //	create, mkdir, rename  used the name             ours gets a conflict name in the same directory
 //	create, mkdir, rename  removed the directory     ours gets a conflict name in lost+found
 //	write                  changed the file          our writes go to a conflict file, at their offsets
@@ -64,6 +65,15 @@ func (r *replay) lostAndFound(p *pending) (fop.GFID, error) {
 // noteDisplaced records that p's inode has got the name at instead of want.
 func (r *replay) noteDisplaced(p *pending, want, at fop.Link) {
 	r.displaced[named{want, p.GFID}] = at
+	if p.Kind == unsentMkdir && at.Parent == want.Parent {
+		r.unmerged = append(r.unmerged, p)
+	} else {
+		r.reportConflict(want, at)
+	}
+}
+
+// reportConflict tells the log and programs that an inode stays under the name at instead of want.
+func (r *replay) reportConflict(want, at fop.Link) {
 	r.logConflict(r.pathOfLink(want), at)
 	r.c.losses.add(want.Parent, syscall.EIO) // an fsync of the directory must not vouch for the name
 	r.c.front.Discard(want.Parent)

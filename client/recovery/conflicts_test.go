@@ -48,6 +48,11 @@ func TestConflicts(t *testing.T) {
 	rename := func(s *site, g fop.GFID, names string) {
 		s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, g, names)
 	}
+	leaveDir := func(s *site, parent fop.GFID, name string, mode uint32) fop.GFID {
+		d := fop.NewGFID()
+		s.leave(unsentChange{Kind: unsentMkdir, Parent: parent, Mode: mode}, d, name)
+		return d
+	}
 	for _, c := range []struct {
 		name string
 		do   func(s *site, f *Inode)
@@ -66,12 +71,26 @@ func TestConflicts(t *testing.T) {
 			rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f")
 			s.another(f, "theirs")
 		}, "a/f!=ours a/f=theirs"},
-		{"both make a directory", func(s *site, f *Inode) {
-			d := fop.NewGFID()
-			s.leave(unsentChange{Kind: unsentMkdir, Parent: s.a.gfid, Mode: 0o755}, d, "d")
+		{"both create a directory", func(s *site, f *Inode) {
+			d := leaveDir(s, s.a.gfid, "d", 0o755)
 			s.leaveFile(d, "n")
+			s.leaveFile(d, "both")
+			s.leaveFile(leaveDir(s, d, "sub", 0o755), "n")
+			s.leaveFile(leaveDir(s, d, "own", 0o755), "n")
+			other := s.mkdir(s.a, "d")
+			s.another(s.file(other, "both"), "theirs")
+			s.another(s.file(s.mkdir(other, "sub"), "t"), "theirs")
+		}, "a/d/both!=ours a/d/both=theirs a/d/n=ours a/d/own/n=ours a/d/sub/n=ours a/d/sub/t=theirs a/f="},
+		{"both create a directory, and ours is private", func(s *site, f *Inode) {
+			s.leaveFile(leaveDir(s, s.a.gfid, "d", 0o700), "n")
 			s.mkdir(s.a, "d")
 		}, "a/d!/n=ours a/f="},
+		{"both create a directory, and we rename ours", func(s *site, f *Inode) {
+			d := leaveDir(s, s.a.gfid, "d", 0o755)
+			s.leaveFile(d, "n")
+			rename(s, d, "d/e")
+			s.another(s.file(s.mkdir(s.a, "d"), "t"), "theirs")
+		}, "a/d/t=theirs a/e/n=ours a/f="},
 		{"directory removed", func(s *site, f *Inode) {
 			s.leaveFile(s.z.gfid, "n")
 			s.top.Rmdir(background, &fop.RmdirReq{Req: anyone(), Parent: fop.RootGFID, Name: "z"})

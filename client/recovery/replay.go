@@ -29,6 +29,7 @@ type replay struct {
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
+	unmerged    []*pending            // see awaitsMerge
 
 	// What follows is valid for one pass.
 
@@ -86,7 +87,7 @@ func (r *replay) pass() bool {
 		}
 		r.unlinked[p.GFID] = r.unlinked[p.GFID] || p.Kind == unsentUnlink
 	}
-	for _, batch := range batches(changes) {
+	for _, batch := range batches(slices.DeleteFunc(changes, r.awaitsMerge)) {
 		p := batch[0]
 		err := left.onChange(p)
 		if err == nil {
@@ -105,6 +106,7 @@ func (r *replay) pass() bool {
 				"reason", err)
 		}
 	}
+	r.mergeAll(left)
 	done := r.c.journal.endPass(left)
 	if done && len(r.logged) > 0 {
 		r.c.log.Info("no change is waiting for the bricks any more")
@@ -136,8 +138,8 @@ func batches(changes []*pending) (all [][]*pending) {
 	return all
 }
 
-// try sends a batch. If it returns nil, the batch has left the journal, possibly as a loss. Otherwise it returns what
-// the batch is waiting for.
+// try sends a batch. If it returns nil, the batch has left the journal, possibly as a loss, or awaitsMerge. Otherwise
+// it returns what the batch is waiting for.
 func (r *replay) try(batch []*pending) error {
 	p := batch[0]
 	err := r.failed[p.GFID] // after a gap, further changes would damage the file
@@ -163,7 +165,7 @@ func (r *replay) try(batch []*pending) error {
 			r.c.unsynced.addAttrs(g)
 		}
 	}
-	for _, p := range batch {
+	for _, p := range slices.DeleteFunc(batch, r.awaitsMerge) {
 		r.c.finished(p)
 	}
 	return nil

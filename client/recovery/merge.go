@@ -1,0 +1,135 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// Two clients that both run "mkdir -p day" during an outage mean the same directory. The replay first creates ours
+// under a conflict name, so that all later changes find it by its GFID, and can still rename or remove it. When they
+// are done, it moves our entries into the other client's directory, and removes ours (TestConflicts).
+//
+// The mkdir stays in the journal until then, so no program sees half a merge, and another process can finish it.
+// Afterwards our GFID is stale, like that of any directory which another client has removed: paths work, but a program
+// whose working directory it was gets errors.
+//
+// Directories with different owners or modes are not merged, since that could hand files to other users.
+
+// awaitsMerge reports whether p is a mkdir that has got a conflict name for the time being.
+func (r *replay) awaitsMerge(p *pending) bool { return slices.Contains(r.unmerged, p) }
+
+// mergeAll ends a pass. It adds the merges that have to wait to left.
+func (r *replay) mergeAll(left *holds) {
+	var waiting error // a change that is left may need one of our directories
+	if len(left.inodes) > 0 {
+		waiting = cmp.Or(left.content, fop.ErrFenced)
+	}
+	r.unmerged = slices.DeleteFunc(r.unmerged, func(p *pending) bool {
+		err := waiting
+		if err == nil {
+			err = r.merge(p)
+		}
+		if err != nil {
+			left.add(p, err)
+			return false
+		}
+		r.c.finished(p)
+		return true
+	})
+}
+
+// merge merges the directory that p has created, or else reports it as a conflict. It fails only during an outage.
+func (r *replay) merge(p *pending) error {
+	want := p.links()[0]
+	at, ours, err := r.source(p)
+	if ours.GFID == p.GFID { // otherwise a later change has renamed or removed it
+		err = r.mergeEntry(p, at, want)
+	}
+	if err != nil && !fop.IsDown(err) {
+		r.reportConflict(want, at)
+		return nil
+	}
+	return err
+}
+
+// mergeEntry moves one of our inodes to the name want. If that is taken, it merges two directories, and gives anything
+// else a conflict name.
+func (r *replay) mergeEntry(p *pending, from, want fop.Link) error {
+	ours, oursErr := r.lookup(p, from)
+	theirs, err := r.lookup(p, want)
+	if err = cmp.Or(oursErr, err); err != nil || ours.GFID.IsZero() {
+		return err
+	}
+	defer r.noteMerged(ours.GFID, from.Parent, want.Parent)
+	switch {
+	case theirs.GFID.IsZero():
+		return r.move(p, from, want)
+	case theirs.GFID == ours.GFID: // an interrupted move across subvolumes has left both names
+		_, err = r.c.top.Unlink(background,
+			&fop.UnlinkReq{Req: p.req(), Parent: from.Parent, Name: from.Name, GFID: ours.GFID})
+		return err
+	case ours.IsDir() && theirs.IsDir() && ours.UID == theirs.UID && ours.GID == theirs.GID && ours.Mode == theirs.Mode:
+		r.c.log.Warn("another client created the same directory while this one was disconnected; merging the two",
+			"path", r.pathOfLink(want))
+		return r.mergeDirectory(p, from, ours.GFID, theirs.GFID)
+	}
+	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, ours.GFID)}
+	if r.reportConflict(want, aside); aside == from {
+		return nil
+	}
+	return r.move(p, from, aside)
+}
+
+// mergeDirectory empties the directory ours, whose name is at, into theirs, and removes it.
+func (r *replay) mergeDirectory(p *pending, at fop.Link, ours, theirs fop.GFID) error {
+	names, err := r.namesIn(p, ours)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		from, want := fop.Link{Parent: ours, Name: name}, fop.Link{Parent: theirs, Name: name}
+		if err = r.mergeEntry(p, from, want); fop.Errno(err) == syscall.EEXIST { // the other client is still at work
+			err = r.mergeEntry(p, from, want)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err = r.c.top.Rmdir(background, &fop.RmdirReq{Req: p.req(), Parent: at.Parent, Name: at.Name, GFID: ours})
+	return err
+}
+
+// namesIn lists a directory that the replay has filled, so the size of the journal bounds the result.
+func (r *replay) namesIn(p *pending, dir fop.GFID) (names []string, err error) {
+	o, err := r.c.top.Opendir(background, &fop.OpendirReq{Req: p.req(), GFID: dir})
+	if err != nil {
+		return nil, err
+	}
+	defer o.Dir.Close()
+	err = xlator.ListAll(background, o.Dir, fop.ReaddirpReq{Req: p.req(), Size: 64 << 10}, func(es []fop.Dirent) error {
+		for _, e := range es {
+			names = append(names, e.Name)
+		}
+		return nil
+	})
+	return names, err
+}
+
+// move renames without replacing anything.
+func (r *replay) move(p *pending, from, to fop.Link) error {
+	_, err := r.c.top.Rename(background, &fop.RenameReq{Req: p.req(), OldParent: from.Parent, OldName: from.Name,
+		NewParent: to.Parent, NewName: to.Name, Flags: fop.RenameNoReplace})
+	return err
+}
+
+// noteMerged is called with the inodes that a step of a merge may have changed.
+func (r *replay) noteMerged(inodes ...fop.GFID) {
+	for _, g := range inodes {
+		r.c.front.Discard(g)
+		r.c.unsynced.addAttrs(g)
+	}
+}
