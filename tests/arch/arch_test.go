@@ -117,7 +117,7 @@ var laws = []law{
 		why: "a server may be a client of a volume, but does not mount"},
 	{of: "client/volume", not: "client/...", unless: "client/recovery",
 		why: "every front end builds on it, also those without FUSE"},
-	{of: "client/recovery", not: "...", unless: "xlators/fop xlators/xlator internal/timeouts",
+	{of: "client/recovery", not: "...", unless: "xlators/fop xlators/xlator internal/receipt internal/timeouts",
 		why: "it works between any front end and any graph"},
 	{of: "client/...", not: "server/... cmd/...", why: "a mount does not serve"},
 	{of: "afr/... dht/... xlators/... protocol/... server/... client/... volfile/...", not: "tests/...",
