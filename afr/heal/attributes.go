@@ -266,8 +266,10 @@ func (j *job) attrTimes(ctx context.Context, l *lock, c *copies, from int, equal
 	return equal, changed, nil
 }
 
-// sameTimes compares mtime and ctime. It ignores atime, which a read updates on one copy only.
-func sameTimes(a, b *fop.Iatt) bool { return a.Mtime == b.Mtime && a.Ctime == b.Ctime }
+// sameTimes compares mtime, ctime and writer stamp. It ignores atime, which a read updates on one copy only.
+func sameTimes(a, b *fop.Iatt) bool {
+	return a.Mtime == b.Mtime && a.Ctime == b.Ctime && a.Writer == b.Writer
+}
 
 // replicated drops the per-brick xattrs from xs and sorts the rest.
 func replicated(xs []fop.Xattr) []fop.Xattr {

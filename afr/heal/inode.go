@@ -258,7 +258,7 @@ func (j *job) times(ctx context.Context, l *lock, to set, from *fop.Iatt) (ok se
 	got := on(to, func(i int) (*fop.InodeReply, error) {
 		return j.h.children[i].Setattr(ctx, &fop.SetattrReq{Req: l.Req(i), GFID: j.gfid,
 			Valid: fop.SetAtime | fop.SetMtime | fop.SetCtime,
-			Atime: from.Atime, Mtime: from.Mtime, Ctime: from.Ctime})
+			Atime: from.Atime, Mtime: from.Mtime, Ctime: from.Ctime, Writer: from.Writer})
 	})
 	for i := range to.Each {
 		if got[i].Err == nil {

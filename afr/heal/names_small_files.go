@@ -320,7 +320,7 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			Mode:   a.Mode,
 			Xattrs: n.xattrs,
 			Mark:   []fop.Xattr{{Name: d.h.Keys[i], Value: d.h.blameOfNew(i, fop.TypeReg).Bytes()}},
-			Copy:   &fop.Copy{Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
+			Copy:   &fop.Copy{Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime, Writer: a.Writer}}
 		q.Caller = maker(a)
 		if receipts := n.c.receipts[n.from]; len(receipts) > 0 && i != d.h.Arbiter {
 			q.Xattrs = append(slices.Clip(q.Xattrs), fop.Xattr{Name: fop.ReceiptsXattr, Value: receipts})

@@ -60,7 +60,7 @@ func (r *Reader) fromReadable(ctx context.Context, q *fop.LookupReq, s *Survey) 
 		return nil, err
 	}
 	a := m.Iatt
-	a.Size, a.Blocks, a.Blksize = out.Iatt.Size, out.Iatt.Blocks, out.Iatt.Blksize
+	a.Size, a.Blocks, a.Blksize, a.Writer = out.Iatt.Size, out.Iatt.Blocks, out.Iatt.Blksize, out.Iatt.Writer
 	a.Mtime, a.Ctime = a.Mtime.Later(out.Iatt.Mtime), a.Ctime.Later(out.Iatt.Ctime) // both may have been changed
 	if a.IsDir() {
 		a.Nlink = out.Iatt.Nlink // it follows the names

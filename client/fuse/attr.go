@@ -166,7 +166,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 				return status(err)
 			}
 			// The right to write was had when the file was opened.
-			t.Caller = &fop.Caller{PID: in.Pid, Time: t.Caller.Time}
+			t.Caller = &fop.Caller{PID: in.Pid, Time: t.Caller.Time, Writer: t.Caller.Writer}
 		}
 		r, err := b.top.Truncate(background, t)
 		b.client.AttrsChanged(n.gfid)
@@ -290,8 +290,8 @@ func (b *Bridge) reduceMode(n *node, a *fop.Iatt, mode uint32) error {
 	if mode == a.Mode {
 		return nil
 	}
-	q := &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}}, GFID: n.gfid,
-		Valid: fop.SetMode, Mode: mode}
+	by := b.client.Header(&fop.Caller{Time: fop.TimeOf(time.Now())}, n.gfid.Head()).Caller
+	q := &fop.SetattrReq{Req: fop.Req{Caller: by}, GFID: n.gfid, Valid: fop.SetMode, Mode: mode}
 	r, err := b.top.Setattr(background, q)
 	b.client.AttrsChanged(n.gfid)
 	if err != nil {

@@ -114,7 +114,7 @@ func (r *replay) appendRest(batch []*pending, a *fop.Iatt) error {
 		return err
 	}
 	last := batch[len(batch)-1]
-	q := &fop.WritevReq{Req: last.req(), Off: batch[0].Off, Data: data}
+	q := &fop.WritevReq{Req: r.signed(last, last.GFID), Off: batch[0].Off, Data: data}
 	q.Append = r.c.appendID(last.Request, len(data))
 	return r.writeFile(last.GFID, syscall.O_APPEND, q)
 }

@@ -28,11 +28,6 @@ import (
 // enter it, because we no longer know who was allowed into the original.
 const lostAndFound = "lost+found"
 
-// isChanged reports whether another client has changed an inode since this one last did. Any change counts as one of
-// the content, because programs such as "cp -p" set the mtime back. It compares timestamps, so it misses a client whose
-// clock is behind by more than the time it waited for our delegation to be revoked.
-func (r *replay) isChanged(a *fop.Iatt) bool { return r.newest[a.GFID].Before(a.Ctime) }
-
 // placeFor returns the name that p's inode gets: the one that it wants, unless that is taken or its directory is gone.
 func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, error) {
 	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, p.GFID)}

@@ -24,6 +24,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/receipt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -96,6 +97,7 @@ type Client struct {
 
 	memory   *Memory  // Options.Memory, or a private one
 	secret   fop.GFID // identifies this client to the bricks, in all processes that share memory
+	writer   uint32   // its fop.Caller.Writer, likewise; it is odd
 	journal  journal
 	losses   losses
 	unsynced unsyncedList
@@ -128,6 +130,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 	}
 	c.inUse, c.endUse = context.WithCancel(inUse)
 	c.secret = c.memory.secret()
+	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
 	c.journal.init()
 	c.unsynced.init(c.memory)
 	c.losses.memory = c.memory
@@ -173,7 +176,8 @@ func (c *Client) AdmitListing(head uint64) error {
 }
 
 // Header returns the header for one attempt at a request about the inode with this GFID.Head. Its fence stops the
-// request if a buffered change fails after Admit.
+// request if a buffered change fails after Admit. It sets caller.Writer.
 func (c *Client) Header(caller *fop.Caller, head uint64) fop.Req {
+	caller.Writer = c.writer
 	return fop.Req{Caller: caller, Fence: c.journal.fenceFor(head)}
 }

@@ -90,6 +90,9 @@ func (r *replay) pass() bool {
 		if p.Kind != unsentSetattr {
 			r.newest[p.GFID] = r.newest[p.GFID].Later(p.Mtime)
 		}
+		if v := p.Victim; !v.GFID.IsZero() {
+			r.newest[v.GFID] = r.newest[v.GFID].Later(v.Ctime).Later(p.Mtime)
+		}
 		r.unlinked[p.GFID] = r.unlinked[p.GFID] || p.Kind == unsentUnlink
 	}
 	for _, batch := range batches(slices.DeleteFunc(changes, r.awaitsMerge)) {
@@ -250,13 +253,13 @@ func (r *replay) before(p *pending) (*fop.Iatt, error) {
 }
 
 func (r *replay) setattr(p *pending) error {
-	q := &fop.SetattrReq{Req: p.req(), GFID: cmp.Or(r.diverted[p.GFID], p.GFID), Valid: p.Valid, Mode: p.Mode,
+	q := &fop.SetattrReq{GFID: cmp.Or(r.diverted[p.GFID], p.GFID), Valid: p.Valid, Mode: p.Mode,
 		UID: p.UID, GID: p.GID, Atime: p.Atime, Mtime: p.Mtime}
 	if q.GFID == p.GFID {
 		switch a, err := r.before(p); {
 		case a == nil:
 			return err
-		case !r.isChanged(a):
+		case !r.hasOtherWriter(p, a):
 		case a.Mtime == a.Ctime: // another client has changed the content, which only supersedes our mtime
 			q.Valid &^= fop.SetMtime
 		default:
@@ -264,6 +267,7 @@ func (r *replay) setattr(p *pending) error {
 			return nil
 		}
 	}
+	q.Req = r.signed(p, q.GFID)
 	_, err := r.c.top.Setattr(background, q)
 	return unlessGone(err)
 }
@@ -332,7 +336,7 @@ func (r *replay) remove(p *pending) error {
 			return nil
 		}
 		return unlessGone(err)
-	case r.isChanged(&a):
+	case r.hasOtherWriter(p, &a):
 		r.superseded(p)
 		return nil
 	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
@@ -369,9 +373,8 @@ func (r *replay) rename(p *pending) error {
 	case r.lostContent[p.GFID] || r.isDiverted(p.GFID) || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
-		// The ctime decides, because a file that another client has put there can have any mtime. If an earlier change
-		// has failed, it may have been the one that saved the file which this one replaces.
-		taken = r.newest[p.GFID].Later(r.newest[over.GFID]).Before(over.Ctime) || over.IsDir() ||
+		// If an earlier change has failed, it may have been the one that saved the file which this one replaces.
+		taken = over.GFID != p.Victim.GFID || r.hasOtherWriter(p, &over) ||
 			r.failed[over.GFID] != nil || r.isDiverted(over.GFID) || len(r.lostContent) > 0
 		r.c.front.KeepOpen(over.GFID)
 	}
@@ -403,7 +406,7 @@ func (r *replay) write(batch []*pending) error {
 		return err
 	case a == nil && (r.unlinked[p.GFID] || p.inode != nil && p.inode.IsUnlinked()):
 		return nil
-	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.isChanged(a):
+	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.hasOtherWriter(p, a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
 		return r.writeTo(p.GFID, batch)
@@ -434,8 +437,8 @@ func (r *replay) records(batch []*pending) (all [][]byte) {
 
 // writeTo writes a batch to the file g, at its offset.
 func (r *replay) writeTo(g fop.GFID, batch []*pending) error {
-	return r.writeFile(g, 0,
-		&fop.WritevReq{Req: batch[len(batch)-1].req(), Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
+	q := r.signed(batch[len(batch)-1], g)
+	return r.writeFile(g, 0, &fop.WritevReq{Req: q, Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
 }
 
 // writeFile opens the file g with the given flags for one write.

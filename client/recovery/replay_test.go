@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -36,7 +37,19 @@ func (c *Client) sendUnsent() {
 // leave has a change of g answered, and left unsent.
 func (s *site) leave(c unsentChange, g fop.GFID, data string) {
 	c.Time = fop.TimeOf(time.Now())
+	if _, to, _ := strings.Cut(data, "/"); c.Kind == unsentRename {
+		c.Victim.GFID = s.replace(fop.Link{Parent: c.NewParent, Name: to}, g)
+	}
 	s.c.later(&c, []byte(data))(g)
+}
+
+// replace notes that a buffered rename gives g a name, and returns the file that had it, or zero.
+func (s *site) replace(to fop.Link, g fop.GFID) fop.GFID {
+	if was, ok := s.renamed.Swap(to, g); ok {
+		return was.(fop.GFID)
+	}
+	was, _ := newReplay(s.c).lookup(&pending{}, to)
+	return was.GFID
 }
 
 // contentOf returns what the brick has under a name; "none": there is no such name.

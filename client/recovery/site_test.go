@@ -14,11 +14,12 @@ import (
 
 // site is a Client over a brick in memory with two directories. It is also the front end, which has nothing open.
 type site struct {
-	t      *testing.T
-	c      *Client
-	top    xlator.Xlator
-	inodes sync.Map // *Inode by GFID
-	a, z   *Inode
+	t       *testing.T
+	c       *Client
+	top     xlator.Xlator
+	inodes  sync.Map // *Inode by GFID
+	renamed sync.Map // by Link, the GFID that a buffered rename has put there
+	a, z    *Inode
 }
 
 func newSite(t *testing.T) *site {

@@ -64,15 +64,17 @@ func (t *translator) persist(ctx context.Context, kind RequestKind, attempt func
 	}
 }
 
-// current returns c, or an updated copy if there has been a pause since c.Time. Other clients may have changed the same
-// file meanwhile. A change with the old time would leave the mtime as it is, so that they would miss it. And the front
-// end's check of the user's permissions is out of date, so the bricks have to repeat it.
+// current returns a copy of c with this client as the Writer, updated if there has been a pause since c.Time. Other
+// clients may have changed the same file meanwhile. A change with the old time would leave the mtime as it is, so that
+// they would miss it. And the front end's check of the user's permissions is out of date, so the bricks repeat it.
 func (t *translator) current(c *fop.Caller) *fop.Caller {
-	if c == nil || c.Time == fop.Unnoticed || !c.Time.Before(fop.TimeOf(t.resumed.Get())) {
+	if c == nil || c.Time == fop.Unnoticed {
 		return c
 	}
 	now := *c
-	now.Time, now.Check = fop.TimeOf(time.Now()), true
+	if now.Writer = t.c.writer; c.Time.Before(fop.TimeOf(t.resumed.Get())) {
+		now.Time, now.Check = fop.TimeOf(time.Now()), true
+	}
 	return &now
 }
 

@@ -47,6 +47,7 @@ type unsentChange struct {
 	Length    uint32   // of the data; set by noteUnsent
 
 	Request uint64 // Attempt.Request of an append
+	Victim  victim // of an unlink or rename
 }
 
 type unsentKind uint8
@@ -89,7 +90,8 @@ func (c *unsentChange) appendTo(b []byte) []byte {
 	}
 	b = appendTime(appendTime(b, c.Atime), c.Mtime)
 	b = append(append(b, c.Parent[:]...), c.NewParent[:]...)
-	return order.AppendUint64(order.AppendUint32(b, c.Length), c.Request)
+	b = order.AppendUint64(order.AppendUint32(b, c.Length), c.Request)
+	return appendTime(order.AppendUint64(append(b, c.Victim.GFID[:]...), uint64(c.Victim.Writer)), c.Victim.Ctime)
 }
 
 // noteUnsent records a change, and returns its place. false: there is no room.

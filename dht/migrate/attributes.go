@@ -18,7 +18,7 @@ func (j *job) copyAttributes(ctx context.Context, f *handover.File) error {
 	target := j.Vol.Subs[j.To]
 	if _, err := target.Setattr(ctx, &fop.SetattrReq{Req: f.On(j.To), GFID: f.GFID,
 		Valid: fop.SetUID | fop.SetGID | fop.SetAtime | fop.SetMtime | fop.SetCtime, UID: f.UID, GID: f.GID,
-		Atime: f.Atime, Mtime: f.Mtime, Ctime: f.Ctime}); err != nil {
+		Atime: f.Atime, Mtime: f.Mtime, Ctime: f.Ctime, Writer: f.Writer}); err != nil {
 		return err
 	}
 	want, err := j.xattrsOn(ctx, j.From, f)

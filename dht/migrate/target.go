@@ -220,7 +220,7 @@ func (j *job) createSmall(ctx context.Context) {
 		q := &fop.MknodReq{Req: f.Binding(j.To), Parent: f.Links[0].Parent, Name: f.Links[0].Name, GFID: f.GFID,
 			Type: fop.TypeReg, Mode: syscall.S_ISVTX,
 			Xattrs: slices.Concat([]fop.Xattr{j.Vol.LinktoXattr(j.From), j.Arrival(f)}, xattrs[f], f.Receipts),
-			Copy:   &fop.Copy{Content: f.Content, Atime: f.Atime, Mtime: f.Mtime, Ctime: f.Ctime}}
+			Copy:   &fop.Copy{Content: f.Content, Atime: f.Atime, Mtime: f.Mtime, Ctime: f.Ctime, Writer: f.Writer}}
 		q.Caller.UID, q.Caller.GID = f.UID, f.GID
 		return []any{q}
 	}

@@ -66,6 +66,7 @@ func mknodReq(m *message, q *fop.MknodReq) {
 		m.time(2, &c.Atime)
 		m.time(3, &c.Mtime)
 		m.time(4, &c.Ctime)
+		number(m, 5, &c.Writer)
 	})
 	optional(m, 12, &q.Lock, m.creatorLock)
 	m.flag(13, &q.Existing)

@@ -19,6 +19,7 @@ func setattrReq(m *message, q *fop.SetattrReq) {
 	m.time(7, &q.Atime)
 	m.time(8, &q.Mtime)
 	m.time(9, &q.Ctime)
+	number(m, 10, &q.Writer)
 }
 
 func truncateReq(m *message, q *fop.TruncateReq) {

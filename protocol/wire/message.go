@@ -449,6 +449,7 @@ func (m *message) req(q *fop.Req) {
 			number(m, 2, &id.Number)
 			signed(m, 3, &id.Length)
 		})
+		m.fixed32(23, &c.Writer)
 	})
 }
 
@@ -490,6 +491,7 @@ func (m *message) iatt(num protowire.Number, a *fop.Iatt) {
 			m.fixed32(protowire.Number(13+2*i), &t.Nsec)
 		}
 		m.text(18, &a.Sharding)
+		number(m, 19, &a.Writer)
 	})
 	if a.Type > 15 {
 		m.fail("iatt of type %d", a.Type)

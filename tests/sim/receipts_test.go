@@ -170,7 +170,7 @@ func TestAppendToNewFileTakesEffectOnce(t *testing.T) {
 					create()
 					time.Sleep(200 * time.Millisecond)
 				}
-				a.cutAt(func(q any) bool { _, is := q.(*fop.MknodReq); return is }, reached, create, s.healAll)
+				a.cutAt(isRequest[fop.MknodReq], reached, create, s.healAll)
 				if got, err := s.read(a.client, g); got != "xx" {
 					t.Errorf("bricks %03b, sharded %v: the file has %q: %v", reached, sharded, got, err)
 				}

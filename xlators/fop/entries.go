@@ -95,6 +95,7 @@ type MknodReq struct {
 type Copy struct {
 	Content             []byte // all of it
 	Atime, Mtime, Ctime Time
+	Writer              WriterStamp
 }
 
 // SymlinkReq makes a symbolic link to Target.

@@ -91,6 +91,7 @@ type Iatt struct {
 	Atime   Time
 	Mtime   Time
 	Ctime   Time
+	Writer  WriterStamp // healed and migrated with the times
 	// Sharding is empty unless the file is sharded (ShardingOf). Replica sets treat it as metadata, like the mode.
 	Sharding string
 }

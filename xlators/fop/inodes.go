@@ -34,15 +34,19 @@ const (
 // was resolved by the client. (Size: Truncate.)
 type SetattrReq struct {
 	Req
-	GFID  GFID
-	Valid SetattrValid
-	Mode  uint32
-	UID   uint32
-	GID   uint32
-	Atime Time
-	Mtime Time
-	Ctime Time
+	GFID   GFID
+	Valid  SetattrValid
+	Mode   uint32
+	UID    uint32
+	GID    uint32
+	Atime  Time
+	Mtime  Time
+	Ctime  Time
+	Writer WriterStamp // see CopiesTimes
 }
+
+// CopiesTimes reports whether the request gives an inode the times of another copy, and with them its Writer.
+func (q *SetattrReq) CopiesTimes() bool { return q.Valid&(SetMtime|SetCtime) == SetMtime|SetCtime }
 
 // Apply gives a the attributes that the request sets, but for the change time: that moves with each change.
 func (q *SetattrReq) Apply(a *Iatt) {

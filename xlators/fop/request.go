@@ -11,6 +11,8 @@ type Caller struct {
 	// Time is the client's clock when the fop was made; it becomes ctime/mtime/atime
 	// in trusted.glusterfs.mdata. Zero: the brick's own clock.
 	Time Time
+	// Writer is the client's random name in a WriterStamp, or 0. client/recovery sets it, and it grants nothing.
+	Writer uint32
 	// Client names the connection the fop came over; set by protocol/server, 0
 	// elsewhere. Lock ownership is (Client, LkOwner).
 	Client uint64
@@ -43,6 +45,8 @@ type Req struct {
 	// Later, if it is set, lets write-behind acknowledge the change before the bricks have it. No other translator uses
 	// it.
 	Later Later
+	// Deletes, if it is set, is called just before Later with the file that an Unlink or Rename is to delete.
+	Deletes func(*Iatt)
 	// Delegate asks for a write delegation although this change itself may not be buffered. It is not sent.
 	Delegate bool
 	// Acknowledged marks the replay of a change that an application was told has succeeded, so that no quota may refuse

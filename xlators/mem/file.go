@@ -55,7 +55,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 			return syscall.ENOSPC
 		}
 		in.data.writeAt(q.Data[:n], off)
-		in.touch(&q.Req, true)
+		in.touchBy(&q.Req, true)
 		return nil
 	})
 	if err != nil {
@@ -105,7 +105,7 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 		if q.Mode&(punchHole|zeroRange) != 0 {
 			in.data.zero(q.Off, end)
 		}
-		in.touch(&q.Req, true)
+		in.touchBy(&q.Req, true)
 		return nil
 	})
 }

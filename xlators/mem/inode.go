@@ -43,10 +43,13 @@ func (b *brick) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply
 		a := &in.iatt
 		q.Apply(a)
 		if q.Valid&fop.Accessed == 0 {
-			in.touch(&q.Req, false)
+			in.touchBy(&q.Req, false)
 		}
 		if q.Valid&fop.SetCtime != 0 {
 			a.Ctime = q.Ctime
+		}
+		if q.CopiesTimes() {
+			a.Writer = q.Writer
 		}
 		return nil
 	})
@@ -61,7 +64,7 @@ func (b *brick) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeRep
 			return syscall.EINVAL
 		}
 		in.data.resize(int64(q.Size))
-		in.touch(&q.Req, true)
+		in.touchBy(&q.Req, true)
 		return nil
 	})
 }
@@ -223,7 +226,7 @@ func (b *brick) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeRep
 		for _, x := range q.Xattrs {
 			in.xattrs.set(x.Name, x.Value)
 		}
-		in.touch(&q.Req, q.Modifies)
+		in.touchBy(&q.Req, q.Modifies)
 		return nil
 	})
 }
@@ -241,7 +244,7 @@ func (b *brick) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.In
 		for _, n := range q.Names {
 			in.xattrs.remove(n)
 		}
-		in.touch(&q.Req, false)
+		in.touchBy(&q.Req, false)
 		return nil
 	})
 }
@@ -347,7 +350,7 @@ func (b *brick) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	}
 	if q.Flags&syscall.O_TRUNC != 0 {
 		in.data.resize(0)
-		in.touch(&q.Req, true)
+		in.touchBy(&q.Req, true)
 	}
 	r := &xlator.OpenReply{File: b.openFile(in, q.Flags)}
 	r.Iatt = in.stat()

@@ -86,6 +86,13 @@ func (in *inode) touch(q *fop.Req, m bool) {
 	in.iatt.Ctime = in.iatt.Ctime.Later(t)
 }
 
+// touchBy is touch for a change that also stamps a regular file.
+func (in *inode) touchBy(q *fop.Req, m bool) {
+	if in.touch(q, m); in.iatt.Type == fop.TypeReg {
+		in.iatt.Writer = in.iatt.Writer.After(q.Caller)
+	}
+}
+
 // stat returns the attributes as a reply holds them.
 func (in *inode) stat() fop.Iatt {
 	a := in.iatt
@@ -303,7 +310,7 @@ func (b *brick) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, er
 		in.data.writeAt(q.Copy.Content, 0)
 		a := &in.iatt
 		a.Mode, a.UID, a.GID = q.Mode&07777, q.Caller.UID, q.Caller.GID
-		a.Atime, a.Mtime, a.Ctime = q.Copy.Atime, q.Copy.Mtime, q.Copy.Ctime
+		a.Atime, a.Mtime, a.Ctime, a.Writer = q.Copy.Atime, q.Copy.Mtime, q.Copy.Ctime, q.Copy.Writer
 		r.Iatt = in.stat()
 	}
 	return r, err

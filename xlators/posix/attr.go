@@ -78,7 +78,7 @@ func (b *brick) iatt(in *inode, st *unix.Statx_t) fop.Iatt {
 	defer in.mu.Unlock()
 	b.load(in)
 	if in.hasMd {
-		a.Atime, a.Mtime, a.Ctime = in.md.atime, in.md.mtime, in.md.ctime
+		a.Atime, a.Mtime, a.Ctime, a.Writer = in.md.atime, in.md.mtime, in.md.ctime, in.md.writer
 	}
 	if in.loaded && in.bare {
 		a.Flags |= fop.IattNoXattrs
@@ -138,6 +138,28 @@ func (b *brick) after(in *inode, which times, t fop.Time) fop.Iatt {
 		a = fop.Iatt{GFID: in.gfid, Type: in.typ} // removed meanwhile
 	}
 	return a
+}
+
+// afterChangeBy is after for a change of in's own data or attributes, as opposed to its names.
+func (b *brick) afterChangeBy(in *inode, which times, c *fop.Caller) fop.Iatt {
+	b.touchBy(in, which, c)
+	return b.after(in, 0, fop.Time{})
+}
+
+// touchBy is touch for a change that also stamps a regular file. A new stamp is written at once, since it must outlive
+// this process if the change does.
+func (b *brick) touchBy(in *inode, which times, c *fop.Caller) {
+	if b.touch(in, which, now(c)); which == 0 || in.typ != fop.TypeReg {
+		return
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if next := in.md.writer.After(c); next != in.md.writer {
+		in.md.writer = next
+		if b.setx(in, fop.TimesXattr, in.md.encode(), 0) == nil {
+			in.dirty = false
+		}
+	}
 }
 
 // touch moves times of in forward to t; they reach the disk later.

@@ -57,7 +57,7 @@ func (b *brick) adopt(p *inode, name string, st *unix.Statx_t) (fop.GFID, error)
 	if err := unix.Lremovexattr(path, fop.GFIDXattr); err != nil && err != syscall.ENODATA {
 		return g, err
 	}
-	md := mdata{timeOf(st.Ctime), timeOf(st.Mtime), timeOf(st.Atime)}
+	md := mdata{ctime: timeOf(st.Ctime), mtime: timeOf(st.Mtime), atime: timeOf(st.Atime)}
 	if err := unix.Lsetxattr(path, fop.TimesXattr, md.encode(), 0); err != nil {
 		return g, err
 	}

@@ -269,7 +269,7 @@ func (b *brick) isDirHandle(g fop.GFID) bool {
 	return errors.Is(err, syscall.ELOOP) || err == nil && has == g
 }
 
-func mdataAt(t fop.Time) mdata { return mdata{t, t, t} }
+func mdataAt(t fop.Time) mdata { return mdata{ctime: t, mtime: t, atime: t} }
 
 // openNew makes and opens a regular file.
 func openNew(at int, rel string, flags int, mode uint32) (int, error) {
@@ -293,7 +293,7 @@ func (b *brick) dress(in *inode, n *newNode) error {
 		if err := fill(n.fd, n.owner.mode, n.copy); err != nil {
 			return err
 		}
-		n.md = mdata{ctime: n.copy.Ctime, mtime: n.copy.Mtime, atime: n.copy.Atime}
+		n.md = mdata{ctime: n.copy.Ctime, mtime: n.copy.Mtime, atime: n.copy.Atime, writer: n.copy.Writer}
 	}
 	if b.gfid2path {
 		k, v := gfid2path(n.p.gfid, n.name)

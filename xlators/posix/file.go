@@ -117,7 +117,7 @@ func (f *file) opened(q *fop.OpenReq) (*xlator.OpenReply, error) {
 	var err error
 	if q.Flags&unix.O_TRUNC != 0 {
 		f.written(0)
-		a, err = f.after(timeC|timeM, now(q.Caller))
+		a, err = f.after(timeC|timeM, q.Caller)
 	} else {
 		a, err = f.attrs()
 	}
@@ -162,8 +162,8 @@ func (f *file) before() (fop.Iatt, error) {
 	return f.attrs()
 }
 
-func (f *file) after(which times, t fop.Time) (fop.Iatt, error) {
-	f.b.touch(f.in, which, t)
+func (f *file) after(which times, c *fop.Caller) (fop.Iatt, error) {
+	f.b.touchBy(f.in, which, c)
 	f.in.changed()
 	return f.attrs()
 }
@@ -251,7 +251,7 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 		f.in.changed()
 		return nil, err
 	}
-	post, err := f.after(timeC|timeM, now(q.Caller))
+	post, err := f.after(timeC|timeM, q.Caller)
 	if err != nil {
 		return nil, err
 	}
@@ -363,7 +363,7 @@ func (f *file) Fallocate(_ context.Context, q *fop.FallocateReq) (*fop.InodeRepl
 		f.in.changed()
 		return nil, err
 	}
-	post, err := f.after(timeC|timeM, now(q.Caller))
+	post, err := f.after(timeC|timeM, q.Caller)
 	if err != nil {
 		return nil, err
 	}
@@ -430,7 +430,7 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 		}
 		done += int64(n)
 	}
-	post, err := to.after(timeC|timeM, now(q.Caller))
+	post, err := to.after(timeC|timeM, q.Caller)
 	if err != nil {
 		return nil, err
 	}

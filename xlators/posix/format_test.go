@@ -258,7 +258,7 @@ func TestOnDisk(t *testing.T) {
 
 func mdataHex(c, m, a int64) string {
 	t := func(s int64) fop.Time { return fop.Time{Sec: s, Nsec: 7} }
-	return hex.EncodeToString((&mdata{t(c), t(m), t(a)}).encode())
+	return hex.EncodeToString((&mdata{t(c), t(m), t(a), 0}).encode())
 }
 
 func TestParked(t *testing.T) {

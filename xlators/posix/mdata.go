@@ -7,12 +7,15 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// mdataLen is the length of trusted.glusterfs.mdata: a version byte (1), flags (BE64,
-// 0), then ctime, mtime and atime, each seconds and nanoseconds as BE64.
+// mdataLen is the length of trusted.glusterfs.mdata: a version byte (1), the writer stamp (BE64; GlusterFS has unused
+// flags there), then ctime, mtime and atime, each seconds and nanoseconds as BE64.
 const mdataLen = 57
 
 // mdata are the times of an inode as its clients gave them.
-type mdata struct{ ctime, mtime, atime fop.Time }
+type mdata struct {
+	ctime, mtime, atime fop.Time
+	writer              fop.WriterStamp
+}
 
 // times says which times a fop changes.
 type times uint8
@@ -26,6 +29,7 @@ const (
 func (m *mdata) encode() []byte {
 	b := make([]byte, mdataLen)
 	b[0] = 1
+	binary.BigEndian.PutUint64(b[1:], uint64(m.writer))
 	for i, t := range [3]fop.Time{m.ctime, m.mtime, m.atime} {
 		binary.BigEndian.PutUint64(b[9+16*i:], uint64(t.Sec))
 		binary.BigEndian.PutUint64(b[17+16*i:], uint64(t.Nsec))
@@ -47,7 +51,7 @@ func decodeMdata(b []byte) (m mdata, ok bool) {
 		}
 		ts[i] = fop.Time{Sec: int64(binary.BigEndian.Uint64(b[9+16*i:])), Nsec: uint32(nsec)}
 	}
-	return mdata{ts[0], ts[1], ts[2]}, true
+	return mdata{ts[0], ts[1], ts[2], fop.WriterStamp(binary.BigEndian.Uint64(b[1:]))}, true
 }
 
 // merge moves the given times to t, but none back (see fop.MtimeAfter). It reports whether any moved.

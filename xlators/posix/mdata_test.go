@@ -47,3 +47,21 @@ func TestChosenTimesAreWrittenAtOnce(t *testing.T) {
 		t.Errorf("the disk has the mtime %v, %v; want %v", m.mtime, err, then)
 	}
 }
+
+// So is a new writer stamp, even if the writer's clock is too slow to move the times.
+func TestWriterStampIsWrittenAtOnce(t *testing.T) {
+	tier.Root(t)
+	dir := t.TempDir()
+	made, err := serve(t, dir).Create(t.Context(), &fop.CreateReq{Req: fop.Req{Caller: &fop.Caller{}},
+		Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(), Flags: unix.O_RDWR})
+	must(t, err)
+	defer made.File.Close()
+	slow := fop.Req{Caller: &fop.Caller{Writer: 7, Time: fop.Time{Sec: 1}}}
+	r, err := made.File.Writev(t.Context(), &fop.WritevReq{Req: slow, Data: []byte("x")})
+	must(t, err)
+	var buf [64]byte
+	n, err := unix.Lgetxattr(dir+"/f", fop.TimesXattr, buf[:])
+	if m, _ := decodeMdata(buf[:max(n, 0)]); m.writer.Writer() != 7 || r.Post.Writer != m.writer {
+		t.Errorf("the disk has the stamp %x (%v) and the reply %x, want writer 7", m.writer, err, r.Post.Writer)
+	}
+}

@@ -40,7 +40,7 @@ func (b *brick) Setattr(_ context.Context, q *fop.SetattrReq) (*fop.InodeReply, 
 	if q.Valid&(fop.SetCtime|fop.Accessed) != 0 || !b.hasMdata(in) && q.Valid&(fop.SetMode|fop.SetUID|fop.SetGID) == 0 {
 		which = 0 // a bare utimes begins no mdata
 	}
-	return &fop.InodeReply{Pre: pre, Post: b.after(in, which, now(q.Caller))}, nil
+	return &fop.InodeReply{Pre: pre, Post: b.afterChangeBy(in, which, q.Caller)}, nil
 }
 
 func (b *brick) hasMdata(in *inode) bool {
@@ -114,6 +114,9 @@ func (b *brick) utimes(in *inode, q *fop.SetattrReq) error {
 		b.beginMdata(in, timeC, q.Ctime)
 		in.md.ctime = q.Ctime
 	}
+	if q.CopiesTimes() {
+		in.md.writer = q.Writer
+	}
 	if in.hasMd {
 		if q.Valid&fop.SetAtime != 0 {
 			in.md.atime = q.Atime
@@ -151,7 +154,7 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 		return nil, err
 	}
 	b.recount(in, -1)
-	return &fop.InodeReply{Pre: pre, Post: b.after(in, timeC|timeM, now(q.Caller))}, nil
+	return &fop.InodeReply{Pre: pre, Post: b.afterChangeBy(in, timeC|timeM, q.Caller)}, nil
 }
 
 // Replace has fill give a regular file new contents of the given size, directly on the disk.

@@ -323,7 +323,7 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*ino
 		in.changed()
 		return nil, err
 	}
-	return &fop.InodeReply{Pre: pre, Post: b.after(in, which, now(c))}, nil
+	return &fop.InodeReply{Pre: pre, Post: b.afterChangeBy(in, which, c)}, nil
 }
 
 // hasFreeBlocks reports whether the disk is clearly not full. ext4 and btrfs also return ENOSPC for an xattr that they

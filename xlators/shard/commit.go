@@ -24,6 +24,7 @@ type commits struct {
 	deferred  bool      // an acknowledged change is not committed yet
 	modified  fop.Time  // of the latest change
 	keep      bool      // fop.Req.Keep of that change
+	writer    uint32    // and its fop.Caller.Writer
 	changes   uint64    // how many changes have reached their shards
 	covered   uint64    // how many of them are committed
 	last      time.Time // of the last commit
@@ -45,7 +46,8 @@ func (in *inode) endDeferring() bool {
 
 // commit ends a change that has left the file with the size and stamp of next, and returns the new attributes.
 func (c *change) commit(ctx context.Context, next record) (fop.Iatt, error) {
-	now := internal(&c.req).Caller.Time
+	by := internal(&c.req).Caller
+	now := by.Time
 	if now.IsZero() {
 		now = fop.TimeOf(time.Now())
 	}
@@ -55,7 +57,7 @@ func (c *change) commit(ctx context.Context, next record) (fop.Iatt, error) {
 		cs.modified = now
 	}
 	cs.changes++
-	cs.keep, c.lastUse = c.req.Keep, time.Now()
+	cs.keep, cs.writer, c.lastUse = c.req.Keep, by.Writer, time.Now()
 	number, overwrite := cs.changes, next == c.was
 	// The first blocks are committed at once, because programs take a file without blocks for one large hole.
 	if overwrite && cs.delegated && c.holds() && time.Since(cs.last) < commitEvery && c.was.blocks > 0 {
@@ -101,8 +103,10 @@ func (in *inode) flush() {
 	if !deferred || in.send(xlator.Answered(), rec, nil) == nil {
 		return
 	}
-	// The lock may be lost, but the mtime can be advanced without it.
-	_, err := in.s.Child.Setattr(xlator.Answered(), &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Time: modified}},
+	// The lock may be lost, but the mtime can be advanced without it. The writer stamp may be another
+	// client's by now, and has to stay.
+	own := &fop.Caller{Role: fop.Translator, Time: modified}
+	_, err := in.s.Child.Setattr(xlator.Answered(), &fop.SetattrReq{Req: fop.Req{Caller: own},
 		GFID: in.gfid, Valid: fop.SetMtime | fop.OnlyLater, Mtime: modified})
 	if err != nil && !fop.IsGone(err) {
 		in.s.log.Warn("the mtime of a sharded file may not show its last writes", "gfid", in.gfid, "error", err)
@@ -117,7 +121,7 @@ func (in *inode) flush() {
 func (in *inode) send(ctx context.Context, next record, id *fop.AppendID) error {
 	cs := &in.commits
 	in.mu.Lock()
-	h := fop.Req{Caller: &fop.Caller{Time: cs.modified}, Keep: cs.keep, Guards: in.guards, Append: id}
+	h := fop.Req{Caller: &fop.Caller{Time: cs.modified, Writer: cs.writer}, Keep: cs.keep, Guards: in.guards, Append: id}
 	holds, changes, recalls := in.holds(), cs.changes, cs.recalls
 	if next.blocks = in.record.blocks; cs.deferred || cs.delegated {
 		ctx = xlator.Answered() // a recall may come to wait for this commit

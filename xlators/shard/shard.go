@@ -199,7 +199,7 @@ func (s *sharder) Close() error {
 func internal(q *fop.Req) fop.Req {
 	c := &fop.Caller{}
 	if q.Caller != nil {
-		c.Time, c.Granted = q.Caller.Time, q.Caller.Granted
+		c.Time, c.Granted, c.Writer = q.Caller.Time, q.Caller.Granted, q.Caller.Writer
 	}
 	return fop.Req{Caller: c, Guards: q.Guards}
 }

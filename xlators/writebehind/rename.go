@@ -107,6 +107,9 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	if !b.room.take(b, cost) {
 		return nil
 	}
+	if q.Deletes != nil && !q.NameFree {
+		q.Deletes(&q.Over)
+	}
 	done := q.Later(q.Was.GFID)
 	if done == nil {
 		return nil

@@ -1,0 +1,43 @@
+package recovery
+
+import "github.com/gofs/gofs/xlators/fop"
+
+// A file's fop.WriterStamp tells the replay whether another client has changed it. docs/recovery.md has the argument.
+
+// A victim is the file that a buffered unlink or rename deletes, as it was when the program was answered. It is zero
+// for a rename to a free name.
+type victim struct {
+	GFID   fop.GFID
+	Writer fop.WriterStamp
+	Ctime  fop.Time
+}
+
+// note is the fop.Req.Deletes of such a change.
+func (v *victim) note(a *fop.Iatt) { *v = victim{a.GFID, a.Writer, a.Ctime} }
+
+// hasOtherWriter reports whether another client has changed the inode a since p was buffered.
+//
+// A write or a change of attributes is buffered only under a delegation that an earlier change has brought, so the
+// stamp was ours then. A victim may have had any stamp.
+//
+// Directories have no stamps, and neither have files that GlusterFS or an older client has written. For these, a ctime
+// beyond all that we have seen or given is still proof of a change.
+func (r *replay) hasOtherWriter(p *pending, a *fop.Iatt) bool {
+	switch {
+	case a.Writer.Writer() == r.c.writer:
+		return false
+	case a.Writer != 0 && a.Writer != p.Victim.Writer:
+		return true
+	}
+	return r.newest[a.GFID].Before(a.Ctime)
+}
+
+// signed returns the header with which p changes the file g. If another client has changed that, it must not get our
+// stamp back, or a later pass or process would miss the conflict.
+func (r *replay) signed(p *pending, g fop.GFID) fop.Req {
+	q := p.req()
+	if q.Caller.Writer = r.c.writer; r.found[g] != nil && r.hasOtherWriter(p, r.found[g]) {
+		q.Caller.Writer = r.c.writer ^ 2 // any other name but 0
+	}
+	return q
+}

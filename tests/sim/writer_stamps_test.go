@@ -1,0 +1,77 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A client is cut off with a buffered write. Another one, whose clock is ten minutes behind, may write to the file too,
+// while a brick is offline. Its write stays, and without it there is no conflict.
+func TestSlowClockWritesDuringOutage(t *testing.T) {
+	for _, want := range []string{"ours", "else"} {
+		eachOutage(t, want, func(s *sim, after func(string)) {
+			if s.early, s.keeps = true, true; !s.quorum() {
+				return // single bricks grant no delegations
+			}
+			a, b := s.newRival(0, 0), s.newRival(1, -10*time.Minute)
+			defer a.Close()
+			defer b.Close()
+			time.Sleep(15 * time.Second)
+			name, g := s.createOnFirstSet(a.client, "old")
+			a.put(g, 0, "old")
+			time.Sleep(300 * time.Millisecond)
+			a.cutAt(isRequest[fop.WritevReq], 0, func() { a.put(g, 0, "ours") }, func() {
+				if want != "ours" {
+					s.whileAway(b.client, 0, func() { b.put(g, 0, want) })
+				}
+				after(name)
+			})
+			if got, err := s.read(b.client, g); got != want {
+				s.t.Errorf("the file has %q, want %q: %v", got, want, err)
+			}
+		})
+	}
+}
+
+func isRequest[Q any](q any) bool { _, is := q.(*Q); return is }
+
+// A client is cut off while it deletes a file that another has written. The file stays if, and only if, that one writes
+// again, whichever way its clock is wrong.
+func TestWrongClockWritesToVictim(t *testing.T) {
+	for variant := range 8 {
+		renames, again, skew := variant&1 != 0, variant&2 != 0, time.Duration(variant&4*5-10)*time.Minute
+		t.Run(fmt.Sprint("renames ", renames, ", again ", again, ", ", skew), func(t *testing.T) {
+			script(t, kind("arbiter"), func(s *sim) {
+				s.early, s.keeps = true, true
+				a, b := s.newRival(0, 0), s.newRival(1, skew)
+				defer a.Close()
+				defer b.Close()
+				g := s.create(a.client, "f", "")
+				b.put(g, 0, "first")
+				time.Sleep(15 * time.Second)
+				for _, name := range []string{"x", "y", "new"} {
+					s.create(a.client, name, "for a grant of space")
+					time.Sleep(200 * time.Millisecond)
+					s.path(a.client, "f")
+					s.path(a.client, name)
+				}
+				is, command := isRequest[fop.UnlinkReq], "rm f"
+				if renames {
+					is, command = isRequest[fop.RenameReq], "mv new f"
+				}
+				a.cutAt(is, 0, func() { s.do(a.client, command) }, func() {
+					if again {
+						b.put(g, 0, "again")
+					}
+				})
+				r, err := b.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
+				if stays := err == nil && r.Iatt.GFID == g; stays != again {
+					s.t.Errorf("the file stays: %v (%v)", stays, err)
+				}
+			})
+		})
+	}
+}
