@@ -19,10 +19,11 @@ import (
 // An app is a program above client/recovery. Unlike the other programs of the simulation it learns nothing but the
 // results of its calls. It enters those into a ledger, which judges them by the promises (ledger_test.go).
 type app struct {
-	s      *sim
-	c      *client
-	ledger *ledger
-	files  map[string]xlator.File // by path; the logs and images stay open
+	s       *sim
+	c       *client
+	ledger  *ledger
+	nemesis *nemesis
+	files   map[string]xlator.File // by path; the logs and images stay open
 }
 
 // The files that all apps use. Each also has a directory of its own, with an "image" and a "state".
@@ -37,7 +38,7 @@ const (
 func (a *app) own(name string) string { return fmt.Sprintf("/app%d/%s", a.c.id, name) }
 
 // prepareApps is prepare for a scenario with apps.
-func (s *sim) prepareApps(sc scenario.Scenario) {
+func (s *sim) prepareApps(sc scenario.Scenario, n *nemesis) {
 	l := &ledger{s: s}
 	l.mayLose = s.errors || slices.ContainsFunc(sc.Steps, func(st scenario.Step) bool { return st.Has("power-loss") })
 	for id := range sc.Clients() {
@@ -47,7 +48,7 @@ func (s *sim) prepareApps(sc scenario.Scenario) {
 		}
 		c.Xlator = recovery.NewTranslator(c.Xlator, recovery.Options{Connections: connections,
 			OutageTimeout: recovery.DefaultOutageTimeout, Log: s.logger(fmt.Sprint("client ", id))})
-		s.clients, s.apps = append(s.clients, c), append(s.apps, &app{s, c, l, map[string]xlator.File{}})
+		s.clients, s.apps = append(s.clients, c), append(s.apps, &app{s, c, l, n, map[string]xlator.File{}})
 		time.Sleep(time.Duration(s.randomFor("mount", id).Int64N(int64(time.Millisecond))))
 	}
 	paths := []string{distinctLog, identicalLog, sharedImage, fcntlCounter, flockCounter}
@@ -114,6 +115,11 @@ func (a *app) do(st scenario.Step) error {
 			err = a.put(c.path, c.text)
 		}
 		return a.ledger.end(c, err)
+	case "cut":
+		st.Actor = scenario.Word(fmt.Sprint("client", a.c.id))
+		a.nemesis.start(st)
+		time.Sleep(time.Nanosecond)
+		return nil
 	case "draw":
 		return a.draw(st)
 	case "move":
@@ -154,17 +160,17 @@ func (a *app) resolve(p string, mkdir bool) (fop.GFID, error) {
 	if err != nil {
 		return dir, err
 	}
-	if mkdir {
-		q := &fop.MkdirReq{Req: req(), Parent: dir, Name: path.Base(p), GFID: fop.NewGFID(), Mode: 0o755}
-		if _, err := a.c.Mkdir(ctx, q); fop.Errno(err) != syscall.EEXIST {
-			return q.GFID, err
-		}
-	}
 	r, err := a.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: path.Base(p)})
-	if err != nil {
+	if err == nil {
+		return r.Iatt.GFID, nil
+	} else if !mkdir || fop.Errno(err) != syscall.ENOENT {
 		return dir, err
 	}
-	return r.Iatt.GFID, nil
+	q := &fop.MkdirReq{Req: req(), Parent: dir, Name: path.Base(p), GFID: fop.NewGFID(), Mode: 0o755}
+	if _, err := a.c.Mkdir(ctx, q); fop.Errno(err) != syscall.EEXIST {
+		return q.GFID, err
+	}
+	return a.resolve(p, false)
 }
 
 func (a *app) open(p string, flags uint32) (xlator.File, error) {
@@ -206,6 +212,7 @@ func (a *app) put(p, text string) error {
 	if err != nil {
 		return err
 	}
+	a.resolve(p, false) // as the kernel does; only a name that is known to be free is created with write-back
 	r, err := a.c.Create(ctx, &fop.CreateReq{Req: req(), Parent: dir, Name: path.Base(p), GFID: fop.NewGFID(),
 		Mode: 0o644, Flags: syscall.O_RDWR | syscall.O_EXCL})
 	if err != nil {
@@ -227,6 +234,7 @@ func (a *app) replace(p, text string) error {
 }
 
 func (a *app) rename(from, to string) error {
+	a.resolve(to, false) // see put
 	fromDir, fromErr := a.resolve(path.Dir(from), false)
 	toDir, err := a.resolve(path.Dir(to), false)
 	if err = cmp.Or(fromErr, err); err == nil {

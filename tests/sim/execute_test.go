@@ -91,7 +91,7 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 		actor := st.Actor.Kind()
 		s.conf.moves = s.conf.moves || actor == "mover"
 		s.errors = s.errors || st.Verb == "disk-full" || st.Verb == "disk-error"
-		clientFails = clientFails || actor == "client" || actor == "pool"
+		clientFails = clientFails || actor == "client" || actor == "pool" || st.Verb == "cut"
 		allCrash = allCrash || actor == "pool"
 		if actor == "brick" {
 			victims[st.Actor] = true
@@ -110,14 +110,14 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 // runConcurrent lets all actors follow their timetables, waits for the faults to end, and checks the volume.
 func (s *sim) runConcurrent(sc scenario.Scenario) {
 	s.expectFaults(sc.Steps)
+	n := &nemesis{s: s}
 	if s.sharded = sc.Sharded(); s.sharded {
 		s.prepareWriters(sc.Clients())
 	} else if sc.HasApps() {
-		s.prepareApps(sc)
+		s.prepareApps(sc, n)
 	} else {
 		s.prepare(sc.Clients())
 	}
-	n := &nemesis{s: s}
 	timetables := map[scenario.Word][]scenario.Step{}
 	for _, st := range sc.Steps {
 		timetables[st.Actor] = append(timetables[st.Actor], st)

@@ -34,12 +34,12 @@ func (g *generator) concurrent(rebalanced bool) {
 		g.owners(rebalanced)
 		g.sharers()
 	}
-	if !g.profile.calm && !g.profile.blackout {
+	if !g.profile.calm && !g.profile.outages {
 		if g.faults(); v.Sets == 1 {
 			g.orderlyStops()
 		}
 	}
-	if v.Replicas > 1 && g.oneIn(2) {
+	if v.Replicas > 1 && (g.oneIn(2) || g.profile.outages) {
 		g.healers()
 	}
 	if rebalanced {
@@ -159,6 +159,9 @@ func (g *generator) movers() {
 		g.add(at, "mover", "rebalance"+option(set < g.sc.Volume.Sets, fmt.Sprint("drain=set", set))+
 			option(g.oneIn(2), "batch"))
 		next := at + pass/4 + g.paced(time.Second)
+		if g.profile.apps { // a mover recalls all delegations
+			next += g.upTo(10 * time.Second)
+		}
 		if crash := at + g.upTo(lifetime); crash < next {
 			g.add(crash, "mover", "crash")
 		}

@@ -80,6 +80,7 @@ var verbs = map[string]map[string]string{
 		"archive": "DAY",
 		"draw":    "DURATION [flock] [fsync]",
 		"move":    "BOX [into=BOX]",
+		"cut":     "DURATION [lossy]",
 		"syncfs":  "",
 	},
 	"pool": {"crash": "DURATION [power-loss]"},
@@ -141,7 +142,7 @@ var syntaxes = map[string]syntax{
 	"MODE":     like(`[0-7]{1,3}`, "an octal mode such as 644"),
 
 	"BLOCK": like(`[0-3]`, "a number from 0 to 3"),
-	"DAY":   like(`day\d{1,2}`, "a directory such as day7"),
+	"DAY":   like(`day\d{1,4}`, "a directory such as day7"),
 	"BOX":   like(`box[0-2]`, "box0, box1 or box2"),
 
 	"FD":           like(`fd\d+`, "a descriptor such as fd1"),

@@ -24,7 +24,8 @@ type Profile struct {
 	rough    bool     // faults are shorter and more frequent, and movers lose their connections
 	sharded  bool     // writers use sharded files, instead of owners and sharers
 	apps     bool     // apps run above client/recovery, instead of owners and sharers, and there are outages
-	blackout bool     // in those outages all bricks lose power, and there are no other faults
+	outages  bool     // those are the only faults
+	blackout bool     // when all bricks crash, they lose power
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -51,9 +52,10 @@ func Profiles() []Profile {
 	dispersed := []kind{{Volume{1, 3, false, 1}, false}, {Volume{1, 6, false, 2}, false},
 		{Volume{2, 3, false, 1}, true}}
 	promising := slices.DeleteFunc(slices.Concat(replicated, dispersed), func(k kind) bool { return k.Replicas == 2 })
+	writeBack := []string{CacheWriteBack}
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
 	return []Profile{
-		{Name: "default", Workload: Concurrent, kinds: all, caches: []string{CacheWriteBack}},
+		{Name: "default", Workload: Concurrent, kinds: all, caches: writeBack},
 		{Name: "write-through", Workload: Concurrent, kinds: all, caches: []string{CacheNone, CacheRead}},
 		{Name: "calm", Workload: Concurrent, kinds: all, caches: mixed, calm: true},
 		{Name: "crashes", Workload: Concurrent, kinds: distributed(2), caches: mixed, crashes: true},
@@ -71,7 +73,9 @@ func Profiles() []Profile {
 		{Name: "sharded-dispersed", Workload: Concurrent, caches: mixed, sharded: true, rough: true,
 			kinds: []kind{{Volume{2, 3, false, 1}, false}, {Volume{2, 3, false, 1}, true}}},
 		{Name: "promises", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, crashes: true},
-		{Name: "promises-power", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, blackout: true},
+		{Name: "promises-cuts", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true},
+		{Name: "promises-power", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true,
+			blackout: true},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
