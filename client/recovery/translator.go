@@ -22,7 +22,7 @@ import (
 //   - After a lost reply, attributes in the reply may be unknown. A Link, Setxattr or Removexattr then succeeds if its
 //     result is there, even if it was there before.
 //   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
-//   - xlator.SyncFS is Client.SyncFS. The other fops of xlator.Cluster are passed on as they are.
+//   - xlator.SyncFS is Client.SyncFS, and Decide pauses. The other fops of xlator.Cluster are passed on as they are.
 //   - Close also closes child, and abandons retained changes, so sync first.
 func NewTranslator(child xlator.Xlator, opts Options) xlator.Xlator {
 	t := &translator{Pass: xlator.Pass{Child: child}}
@@ -254,6 +254,10 @@ func (t *translator) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, 
 
 func (t *translator) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
 	return retry(ctx, t, q.GFID, q, t.Child.Links)
+}
+
+func (t *translator) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	return retry(ctx, t, q.GFID, q, t.Child.Decide)
 }
 
 func (t *translator) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {

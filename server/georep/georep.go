@@ -25,10 +25,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/xlator"
 )
+
+// Recovery returns the options of the recovery translator that Run needs on top of its graph. A short pause is cheaper
+// than repeating the round, but a long outage should end it, so that the session's status says why nothing happens.
+func Recovery() recovery.Options {
+	return recovery.Options{WriteThrough: true, OutageTimeout: timeouts.Ping + timeouts.Reconnect}
+}
 
 // Run performs a task on the graph top. It closes stream, which leads to the other site, and leaves daemon open.
 func Run(ctx context.Context, t *geo.Task, top xlator.Xlator, stream io.ReadWriteCloser, daemon *mgmt.Client) error {

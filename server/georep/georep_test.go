@@ -18,10 +18,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -155,10 +157,57 @@ func attempt(ctx context.Context, t geo.Task, from, to xlator.Xlator, routes mgm
 	daemon := mgmt.NewMember(asks)
 	defer daemon.Close()
 	wg.Go(func() { mgmt.Serve(ctx, answers, routes, mgmt.Root, nil) })
-	wg.Go(func() { receive(ctx, &t, to, far) })
+	wg.Go(func() {
+		top := recovery.NewTranslator(keptOpen{to}, Recovery())
+		defer top.Close()
+		receive(ctx, &t, top, far)
+	})
 	s := newSender(&t, from, daemon)
 	err := s.run(ctx, near)
 	return s.report(), err
+}
+
+// keptOpen is a volume that outlasts the translators above it.
+type keptOpen struct{ xlator.Xlator }
+
+func (keptOpen) Close() error { return nil }
+
+// troubled returns a volume whose requests follow a rule.
+func troubled(v xlator.Xlator, rule faults.Rule) xlator.Xlator {
+	x := must(faults.New(xlator.Env{}, nil, []xlator.Xlator{v})).(*faults.Faults)
+	x.SetRule(rule)
+	return x
+}
+
+// One attempt is enough although the secondary loses requests and replies all the time.
+func TestRoundOutlastsOutages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, from, to := t.Context(), emptyVolume(), emptyVolume()
+		from.scramble(ctx, rand.New(rand.NewPCG(0, 1)), 150)
+		var requests atomic.Int64
+		flaky := troubled(to, func(fop.Fop, any) (a faults.Action) {
+			if n := requests.Add(1); n%13 == 0 {
+				a.Err, a.After = syscall.ENOTCONN, n%2 == 0
+			}
+			return a
+		})
+		must(attempt(ctx, geo.Task{Mode: geo.SendAll, Ticket: geo.Ticket{Epoch: 1}}, from, flaky, nil))
+		if !maps.Equal(from.state(ctx).inodes, to.state(ctx).inodes) {
+			t.Error("the secondary differs")
+		}
+	})
+}
+
+// A loss is reported to one sync only. If that is a bookmark's, the round must fail all the same.
+func TestFailedSyncIsNotRetried(t *testing.T) {
+	errno := syscall.EIO
+	r := receiver{volume: newVolume(troubled(emptyVolume(), func(fop.Fop, any) (a faults.Action) {
+		a.Err, errno = errno, 0
+		return a
+	}))}
+	if first, second := r.sync(t.Context()), r.sync(t.Context()); first == nil || second == nil {
+		t.Errorf("the syncs returned %v and %v, want two errors", first, second)
+	}
 }
 
 func TestInterruptedRounds(t *testing.T) {

@@ -9,8 +9,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -27,8 +25,9 @@ type receiver struct {
 	task    *geo.Task
 	trashAt fop.Link
 	decided *lru.Cache[fop.GFID, bool]
-	// lostPower says that the volume may have forgotten changes which the sender was told of.
-	lostPower atomic.Bool
+
+	syncing    sync.Mutex // held during a sync, and guards syncFailed
+	syncFailed error
 
 	// moving is held from looking at a name until it has been renamed, and guards trash.
 	moving sync.Mutex
@@ -51,7 +50,6 @@ func receive(ctx context.Context, t *geo.Task, top xlator.Xlator, stream io.Read
 	defer context.AfterFunc(ctx, func() { stream.Close() })()
 	r := &receiver{volume: newVolume(top), task: t, decided: newCache(nil),
 		trashAt: fop.Link{Parent: fop.RootGFID, Name: ".gofs-geo-" + t.Session}}
-	top.Watch(func(e xlator.Event) { r.lostPower.CompareAndSwap(false, e.Kind == xlator.Rollback) })
 
 	replies, last := make(chan *geo.Reply, inFlight), make(chan *geo.Reply)
 	var wg sync.WaitGroup
@@ -156,20 +154,18 @@ func (r *receiver) validate(q *geo.Request) error {
 
 var errMissing = errors.New("no such inode")
 
-// answer repeats a request for some seconds while bricks reconnect, which is cheaper than repeating the round.
+// answer performs a request. client/recovery has already waited out any outage. After another error we try once more,
+// and assume nothing about what an interrupted round has left.
 func (l *lane) answer(ctx context.Context, q *geo.Request) *geo.Reply {
-	l.retry = false
-	for pause := 100 * time.Millisecond; ; pause *= 3 {
+	for l.retry = false; ; l.retry = true {
 		reply := &geo.Reply{ID: q.ID}
 		err := l.perform(ctx, q, reply)
 		if reply.Missing = err == errMissing; err == nil || reply.Missing {
 			return reply
-		} else if pause > 5*time.Second || fop.IsFull(err) || ctx.Err() != nil || l.retry && !fop.IsDown(err) {
+		} else if l.retry || fop.IsFull(err) || fop.IsDown(err) || ctx.Err() != nil {
 			return &geo.Reply{ID: q.ID, Error: explain(err)}
 		}
 		l.closeFile()
-		l.retry = true
-		time.Sleep(pause)
 	}
 }
 
@@ -237,9 +233,15 @@ func (l *lane) decide(ctx context.Context, q fop.DecideReq) error {
 	return err
 }
 
+// sync makes all changes so far durable. A loss is reported only once, so after one failure all later calls fail too.
 func (r *receiver) sync(ctx context.Context) error {
-	if err := xlator.SyncFS(ctx, r, asRoot()); err != nil || !r.lostPower.Load() {
-		return err
+	r.syncing.Lock()
+	defer r.syncing.Unlock()
+	if r.syncFailed != nil {
+		return r.syncFailed
 	}
-	return fmt.Errorf("a brick has lost power, so the round has to be compared again: %w", syscall.EIO)
+	if err := xlator.SyncFS(ctx, r, asRoot()); err != nil {
+		r.syncFailed = fmt.Errorf("a brick may have lost changes, so the round has to be compared again: %w", err)
+	}
+	return r.syncFailed
 }

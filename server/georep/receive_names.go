@@ -84,8 +84,11 @@ func (l *lane) create(ctx context.Context, q *geo.Request, reply *geo.Reply) (er
 	if err != nil {
 		return err
 	}
-	l.decided.Add(q.GFID, true)
 	l.recent.Add(q.GFID, true)
+	if !made.Iatt.Known() || made.Iatt.Size < uint64(len(q.Data)) { // it was interrupted, so the sender has to compare
+		return nil
+	}
+	l.decided.Add(q.GFID, true)
 	if reply.Created = true; q.Seed {
 		return l.fillFromSeed(ctx, q)
 	} else if q.Type == fop.TypeDir || q.Size > int64(len(q.Data)) {
