@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -22,8 +23,8 @@ import (
 //
 // There is no timeout where it would lose acknowledged data: see RequestKind.
 
-// DefaultOutageTimeout is the usual Options.OutageTimeout. It is GlusterFS's default for network.ping-timeout.
-const DefaultOutageTimeout = 42 * time.Second
+// DefaultOutageTimeout is the usual Options.OutageTimeout.
+const DefaultOutageTimeout = timeouts.Outage
 
 // The time between two attempts doubles from the first of these to the second.
 const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
@@ -49,7 +50,8 @@ const (
 // A Pacer decides whether and when one request is attempted again. It is used by one goroutine.
 type Pacer struct {
 	c         *Client
-	before    connectivity  // when the latest attempt began
+	before    connectivity // when the latest attempt began
+	backoff   sleep.Backoff
 	wait      time.Duration // the length of the next pause; 0: there has been none
 	resumed   time.Time     // when the latest pause ended
 	deadline  time.Time
@@ -67,7 +69,8 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	fenced, now := fop.IsFenced(failure), c.opts.Connections.now()
 	hadQuorum := kind == LockWait && time.Since(p.resumed) > timeouts.Frame // without one it would have failed sooner
 	if p.wait == 0 || hadQuorum {
-		p.wait, p.deadline = shortestPause, time.Now().Add(c.opts.OutageTimeout)
+		p.backoff = sleep.Doubling(shortestPause, longestPause)
+		p.wait, p.deadline = p.backoff.NextBackOff(), time.Now().Add(c.opts.OutageTimeout)
 		p.hopeless = c.expired.Load() == now.changes+1
 	}
 	p.mayBeDone = p.mayBeDone || !fenced && (p.before.connected > 0 || p.before.changes != now.changes)
@@ -85,13 +88,11 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 		}
 		return syscall.ENOTCONN
 	}
-	select {
-	case <-ctx.Done():
+	if sleep.For(ctx, p.wait) != nil {
 		return syscall.EINTR
-	case <-time.After(p.wait):
 	}
 	c.opts.Connections.awaitStragglers()
-	p.before, p.resumed, p.wait = c.opts.Connections.now(), time.Now(), min(2*p.wait, longestPause)
+	p.before, p.resumed, p.wait = c.opts.Connections.now(), time.Now(), p.backoff.NextBackOff()
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -56,11 +57,11 @@ func (c *Client) keepReplaying() {
 			return
 		case <-c.journal.wake:
 		}
-		for r, pause := newReplay(c), shortestPause; !r.pass(); pause = min(2*pause, replayPause) {
+		for r, backoff := newReplay(c), sleep.Doubling(shortestPause, replayPause); !r.pass(); {
 			select {
 			case <-c.closed:
 				return
-			case <-time.After(pause):
+			case <-time.After(backoff.NextBackOff()):
 				c.opts.Connections.awaitStragglers()
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -132,13 +133,9 @@ func (c *Client) syncOwn() error {
 // retrySyncInherited calls syncInherited ever more rarely, until that succeeds or keepSyncing is just as quick. The
 // first pause lets the remaining bricks connect.
 func (c *Client) retrySyncInherited() {
-	for pause := reconnectTime; pause < syncPeriod; pause *= 2 {
-		select {
-		case <-c.inUse.Done():
-			return
-		case <-time.After(pause):
-		}
-		if c.syncInherited() == nil {
+	backoff := sleep.Doubling(reconnectTime, syncPeriod)
+	for pause := backoff.NextBackOff(); pause < syncPeriod; pause = backoff.NextBackOff() {
+		if sleep.For(c.inUse, pause) != nil || c.syncInherited() == nil {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -115,10 +116,11 @@ func (g *generation) endEarly() {
 // empty moves files until nothing uses an old generation. A file may be busy at the first try, or its bricks away.
 func (s *graphSwitch) empty(old *generation) {
 	defer s.older.Add(-1)
-	for pause := shortestPause; ; pause = min(2*pause, longestPause) {
+	backoff := sleep.Doubling(shortestPause, longestPause)
+	for {
 		s.moveFiles()
 		select {
-		case <-time.After(pause):
+		case <-time.After(backoff.NextBackOff()):
 		case <-old.unused:
 			return
 		case <-s.ctx.Done():

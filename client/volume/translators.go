@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/faults"
@@ -38,10 +39,6 @@ func Translators(toBrick xlator.New) map[string]xlator.New {
 	}
 }
 
-// grace is the grace period that this mount asks of bricks, in seconds. After a lost connection the network may come
-// back, or another process take the mount up.
-const grace = "5"
-
 // named makes clients that tell bricks of which mount they are. If another process can follow this one, bricks know its
 // clients by the same ids.
 func (v *Volume) named(make xlator.New) xlator.New {
@@ -53,7 +50,8 @@ func (v *Volume) named(make xlator.New) xlator.New {
 		opts = maps.Clone(opts)
 		opts["mount"], env.Crashes = v.name, &v.crashes
 		if memory != nil {
-			opts["grace"], opts["client-id"] = grace, fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
+			opts["grace"] = fmt.Sprint(timeouts.Grace.Seconds())
+			opts["client-id"] = fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
 		}
 		x, err := make(env, opts, subvols)
 		if err == nil {

@@ -7,11 +7,12 @@
 // Leases, turns and shard locks have no such times. They end with the connection, and bricks refuse changes that were
 // sent under them.
 //
-// Users can set three of the values, within GlusterFS's ranges:
+// Users can set four of the values, the first three within GlusterFS's ranges:
 //
 //	network.ping-timeout        Ping       Distrust follows it
 //	cluster.post-op-delay-secs  LeaseIdle  SyncFailure follows it
 //	network.frame-timeout       Frame      any value is safe, but a short one gives up bricks that are only waiting
+//	outage-timeout (mount)      Outage     any value is safe; beyond Orphan, unlinked open files give errors
 //
 // Clients and bricks of different releases work together, so a change here is a change of the protocol.
 package timeouts
@@ -83,6 +84,19 @@ const (
 // SyncFailure returns for how long a brick fails all syncs after one has failed. The kernel reports a lost write only
 // once, and its client must hear of it at its next sync. idle is the volume's LeaseIdle, at most 1e9 seconds.
 func SyncFailure(idle time.Duration) time.Duration { return 2 * (LeaseSync + max(idle-LeaseIdle, 0)) }
+
+// A client that has lost its connections.
+const (
+	// Grace is for how long a mount asks bricks to keep its open files and locks, in whole seconds. The network may
+	// come back, or another process take the mount over.
+	Grace = 5 * time.Second
+	// MaxGrace bounds what a client may ask for, and so how long a dead one keeps others from what it has locked.
+	MaxGrace = 30 * time.Second
+	// Outage is the default for how long a client pauses its programs. It is GlusterFS's default ping timeout.
+	Outage = 42 * time.Second
+	// Orphan is how long after the grace period an unlinked file stays open. Unlike a lock, that holds up nobody.
+	Orphan = time.Minute
+)
 
 // Restarts and changes of rights.
 const (

@@ -26,6 +26,10 @@ func TestOrder(t *testing.T) {
 	less(2*GrantRenewal, GrantRecall, "a write gets ENOSPC before idle clients have heard of a recall and answered")
 	less(2*QuotaRenewal, Quota, "one late renewal makes applications wait")
 
+	less(2*Reconnect, Grace, "one failed attempt to connect costs a mount its locks")
+	less(Grace, MaxGrace, "bricks keep locks for less time than mounts count on")
+	less(Outage, Orphan, "a program that was only paused loses its unlinked files")
+
 	less(Ping+Reconnect, Reopen, "an open file is deleted while its client's first attempt to connect times out")
 	less(RightsNotice, Demotion, "a demoted volume changes after its files were preserved")
 

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/local"
@@ -28,7 +29,7 @@ const (
 // run connects, waits for the connection's end and connects again, until ctx ends.
 func (c *client) run(ctx context.Context) {
 	defer close(c.stopped)
-	backoff := firstBackoff
+	backoff := sleep.Doubling(firstBackoff, timeouts.Reconnect)
 	said := ""
 	crashes := cmp.Or(c.env.Crashes, &xlator.Crashes{})
 	defer crashes.Watch(c.env.Name, &c.watchers)()
@@ -39,7 +40,7 @@ func (c *client) run(ctx context.Context) {
 			crashes.Note(c.env.Name, s.crash)
 			err = c.serve(ctx, s)
 			if time.Since(began) > timeouts.Reconnect {
-				backoff = firstBackoff
+				backoff.Reset()
 			}
 			said = ""
 		}
@@ -55,14 +56,11 @@ func (c *client) run(ctx context.Context) {
 			c.tell(0, xlator.Event{Kind: xlator.ChildDown, Reason: said, Refused: refused})
 		}
 		if errors.Is(err, syscall.EAGAIN) {
-			backoff = soon
+			backoff.Reset()
+			sleep.For(ctx, soon)
+		} else {
+			sleep.For(ctx, backoff.NextBackOff())
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(backoff):
-		}
-		backoff = min(2*backoff, timeouts.Reconnect)
 	}
 }
 

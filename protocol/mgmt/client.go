@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
 )
 
 // ErrConnection is in the chain of every error that is the connection's fault: the
@@ -305,7 +307,8 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 	}
 	w, last := &watched{volume: strings.TrimPrefix(volume, "/")}, ""
 	const least, most = 250 * time.Millisecond, 5 * time.Second
-	for wait, i := least, 0; ctx.Err() == nil; i++ {
+	backoff := sleep.Doubling(least, most)
+	for i := 0; ctx.Err() == nil; i++ {
 		addr := addrs[i%len(addrs)]
 		for _, at := range endpointsSoon(ctx, addr) {
 			dial := func(ctx context.Context) (*Client, error) { return dial(ctx, addr, at) }
@@ -317,7 +320,7 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 					last = ""
 					return true
 				}
-				wait = least
+				backoff.Reset()
 				return false
 			})
 			if ctx.Err() != nil {
@@ -327,11 +330,7 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 				down(err)
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
-		wait = min(2*wait, most)
+		sleep.For(ctx, backoff.NextBackOff())
 	}
 	return ctx.Err()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -14,9 +15,6 @@ import (
 // So a client may ask for a grace period (wire.Hello.Grace): its files and locks stay for that time. The client's next
 // connection gets the id of the lost one, opens the files again and takes the locks again: it reclaims them. When the
 // grace period ends, the other files are closed, and the other locks lapse (xlators/locks/reclaim.go).
-
-// maxGrace bounds how long a client that does not come back can keep others from what it has locked.
-const maxGrace = 30 * time.Second
 
 // reclaimable is what a client had when its connection was lost, until the grace period ends.
 type reclaimable struct {
@@ -31,7 +29,7 @@ func graceOf(c *conn) time.Duration {
 	if len(c.hello.ClientID) == 0 || c.hello.Snapshot != 0 {
 		return 0
 	}
-	return min(time.Duration(c.hello.Grace)*time.Second, maxGrace)
+	return min(time.Duration(c.hello.Grace)*time.Second, timeouts.MaxGrace)
 }
 
 // startGrace keeps a lost connection's files open if the client wants that, and may come again. It reports whether it
@@ -96,15 +94,11 @@ func (s *Server) endGrace(key string, r *reclaimable) {
 	s.disconnect(s.top, r.id, fop.DropLostLocks)
 	if hasOrphans {
 		select {
-		case <-time.After(orphanTime):
+		case <-time.After(timeouts.Orphan):
 		case <-s.ctx.Done():
 		}
 	}
 }
-
-// orphanTime is how long after the grace period a deleted file stays open for a client that is still away. Unlike a
-// lock it holds up nobody, so it can outlast the outage for which a mount pauses its programs by default.
-const orphanTime = time.Minute
 
 // isOrphan reports whether h is a file that has no name any more.
 func (s *Server) isOrphan(h *handle) bool {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -72,7 +73,8 @@ func (c *crawler) run(ctx context.Context) {
 	defer look.Stop()
 	always := time.NewTicker(c.every)
 	defer always.Stop()
-	rest, notBefore := leastRest, time.Now()
+	backoff := sleep.Doubling(leastRest, mostRest)
+	rest, notBefore := backoff.NextBackOff(), time.Now()
 	owed := false     // what is only dirty is not counted as pending, and may have been in use
 	var ask time.Time // when to ask whether the brick had files before it was one, and some are left to be gone through
 	first := true
@@ -117,10 +119,11 @@ func (c *crawler) run(ctx context.Context) {
 		}
 		switch {
 		case crawl.Healed > 0: // which may have been what others waited for
-			rest = leastRest
+			backoff.Reset()
+			rest = backoff.NextBackOff()
 			c.wake(false)
 		case left+crawl.Failed+crawl.SplitBrain > 0:
-			rest = min(2*rest, mostRest)
+			rest = backoff.NextBackOff()
 		}
 		notBefore = time.Now().Add(rest)
 	}

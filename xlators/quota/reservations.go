@@ -3,13 +3,13 @@ package quota
 import (
 	"cmp"
 	"context"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -287,7 +287,9 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 		return c, nil
 	}
 	var flushed time.Time
-	for pause := 2 * time.Millisecond; ; {
+	backoff := sleep.Doubling(2*time.Millisecond, timeouts.QuotaRenewal/4)
+	backoff.RandomizationFactor = 0.5 // or two clients would keep getting in each other's way
+	for {
 		if c, err := r.await(ctx, limits, need); c != nil || err != nil {
 			return c, err
 		}
@@ -300,9 +302,8 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 			flushed = time.Now()
 		case !mayFit || time.Since(flushed) > patience:
 			return nil, syscall.EDQUOT
-		default: // at random, so that two clients do not keep getting in each other's way
-			time.Sleep(pause/2 + rand.N(pause))
-			pause = min(2*pause, timeouts.QuotaRenewal/4)
+		default:
+			time.Sleep(backoff.NextBackOff())
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
 )
 
 // A supervision keeps one process running: a brick's, or the heal daemon's. One goroutine runs Supervisor.supervise.
@@ -77,7 +79,8 @@ func (k *supervision) set(s State) {
 // not wanted any more and has ended, or when the Supervisor closes.
 func (s *Supervisor) supervise(k *supervision) {
 	log := s.cfg.Log.With("vol", k.spec.Volume, "brick", k.spec.Path)
-	backoff := leastBackoff
+	backoff := sleep.Doubling(leastBackoff, mostBackoff)
+	pause := backoff.NextBackOff()
 	for s.ctx.Err() == nil {
 		p, err := s.find(&k.spec)
 		switch {
@@ -109,22 +112,23 @@ func (s *Supervisor) supervise(k *supervision) {
 				return
 			}
 			if time.Since(began) >= lastingFrom {
-				backoff = leastBackoff
+				backoff.Reset()
+				pause = backoff.NextBackOff()
 			}
 			if k.taken > 0 && k.isWanted() {
 				continue
 			}
 			now, _ := k.now()
 			if k.isWanted() {
-				log.Warn("the brick is not running; it will be restarted", "reason", now.Reason, "in", backoff)
+				log.Warn("the brick is not running; it will be restarted", "reason", now.Reason, "in", pause)
 			} else {
 				log.Info("the brick has stopped")
 			}
 		}
-		if (k.isWanted() || err != nil) && !s.pause(k, backoff) { // else a lasting error would fill the log
+		if (k.isWanted() || err != nil) && !s.pause(k, pause) { // else a lasting error would fill the log
 			return
 		}
-		backoff = min(2*backoff, mostBackoff)
+		pause = backoff.NextBackOff()
 	}
 }
 
@@ -227,7 +231,7 @@ func (k *supervision) ended(reason string, served bool) State {
 // awaitServing asks the brick until it says that it serves. It has all the time it needs: a
 // brick that repairs itself at start is not killed for that.
 func (s *Supervisor) awaitServing(ctx context.Context, k *supervision, p *process) {
-	wait := 5 * time.Millisecond
+	backoff := sleep.Doubling(5*time.Millisecond, time.Second)
 	for {
 		r, err := s.ask(ctx, &k.spec)
 		if ctx.Err() != nil {
@@ -248,11 +252,8 @@ func (s *Supervisor) awaitServing(ctx context.Context, k *supervision, p *proces
 			k.set(State{Online: true, PID: p.pid, Port: r.Port})
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, backoff.NextBackOff()) != nil {
 			return
-		case <-time.After(wait):
 		}
-		wait = min(2*wait, time.Second)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -25,7 +26,7 @@ type turn struct {
 	busy    atomic.Bool
 	saw     *store.Volume // after a success
 	next    time.Time
-	backoff time.Duration
+	backoff sleep.Backoff
 	said    string
 }
 
@@ -53,6 +54,9 @@ func (ss *Snapshots) Run(ctx context.Context) {
 			}
 			if current[v.ID] = turns[v.ID]; current[v.ID] == nil {
 				current[v.ID] = make([]turn, len(chores))
+				for i := range chores {
+					current[v.ID][i].backoff = sleep.Doubling(time.Second, 5*time.Minute)
+				}
 			}
 			for i, c := range chores {
 				t := &current[v.ID][i]
@@ -76,12 +80,13 @@ func (ss *Snapshots) perform(ctx context.Context, c chore, v *store.Volume, t *t
 	began := time.Now()
 	switch err := c.do(ctx, v); {
 	case err == nil:
-		t.saw, t.next, t.backoff, t.said = v, time.Now().Add(c.rest), 0, ""
+		t.saw, t.next, t.said = v, time.Now().Add(c.rest), ""
+		t.backoff.Reset()
 	case errors.Is(err, errLater): // finding that out can mean reading a large heal index
 		t.saw, t.next = nil, time.Now().Add(time.Second+4*min(time.Since(began), time.Minute))
 	default:
-		t.backoff = min(2*t.backoff+time.Second, 5*time.Minute)
-		if t.saw, t.next = nil, time.Now().Add(t.backoff); err.Error() != t.said && ctx.Err() == nil {
+		t.saw, t.next = nil, time.Now().Add(t.backoff.NextBackOff())
+		if err.Error() != t.said && ctx.Err() == nil {
 			t.said = err.Error()
 			ss.log.Warn("cannot "+c.name+"; will retry", "volume", v.Name, "error", err)
 		}
