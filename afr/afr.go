@@ -21,7 +21,6 @@
 // The work is divided as follows:
 //
 //	afr              the fops, and the transaction that changes all replicas (transaction.go)
-//	ec               the data path of a dispersed set, which is otherwise a replica set (dispersed.go)
 //	afr/read         finding a good copy and reading from it
 //	afr/heal         bringing stale copies up to date
 //	afr/changelog    deciding from the counters which copies are good; no I/O
@@ -29,6 +28,9 @@
 //	cluster/members  which bricks are online, and which of their answers counts
 //	cluster/lease    the locks and marks under which changes are made
 //	cluster/names    committing or aborting interrupted namespace operations
+//
+// A dispersed set (ec/disperse) uses all of this, with a data path of its own. data_path.go is what this package offers
+// to such a translator, and heal.Format what it requires of it.
 //
 // As in GlusterFS, the lock domain is the translator's name. An inodelk on 0..inf covers an inode's data and metadata,
 // and an entrylk without a name covers a whole directory. Clients that compete for an inode share that lock, and
@@ -50,13 +52,13 @@ import (
 	"sync"
 	"weak"
 
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/afr/read"
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -90,24 +92,24 @@ type replicaSet struct {
 
 // New creates a replicate translator, which is safe for concurrent use. It fails if the options are invalid.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	r, err := newSet(env, opts, subvols, nil)
+	r, err := newReplicate(env, opts, subvols, heal.WholeCopies())
 	if err != nil {
 		return nil, fmt.Errorf("cluster/replicate %s: %w", env.Name, err)
 	}
 	return r, nil
 }
 
-// newSet creates a replica set, or with a codec the replicated part of a dispersed set.
-func newSet(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator, codec *ec.Codec) (*replicate, error) {
+// newReplicate creates the translator for bricks that store contents in the given format.
+func newReplicate(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
+	format heal.Format) (*replicate, error) {
 	postOpDelay, err := opts.Seconds("post-op-delay-secs", timeouts.LeaseIdle)
 	if err != nil {
 		return nil, err
 	}
-	group, err := replicas.New(env, opts, subvols)
+	group, err := replicas.New(env, opts, subvols, format)
 	if err != nil {
 		return nil, err
 	}
-	group.Codec = codec
 	shared := &replicaSet{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
 	r := &replicate{replicaSet: shared, namespace: &namespace{shared}}
 	r.leases = r.reader.Leases

@@ -63,7 +63,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	with := *q
 	with.Flags &^= syscall.O_TRUNC
 	clean := r.leases.CleanFor(q.GFID, v)
-	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean && g.Codec == nil {
+	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean && g.Format.Needed() == 1 {
 		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, v.Up), v)
 		if err == nil && look.Outdated() {
 			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
@@ -72,7 +72,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		}
 	}
 	with.Want, with.Promise = slices.Concat(q.Want, g.Marks), true
-	if g.Codec == nil {
+	if g.Format.Needed() == 1 {
 		with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
 	}
 	answers := members.Ask(v.Up, func(i int) (*xlator.OpenReply, error) {
@@ -139,7 +139,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	out := &xlator.OpenReply{File: f}
 	out.Iatt, out.Xattrs = reply.Iatt, reply.Xattrs
 	if with.Content > 0 {
-		if content, agreeing := g.Codec.Whole(s.Replies[:]); agreeing == s.Present {
+		if content, ok := g.Format.Join(s.Replies[:], s.Present, s.Present.Lowest()); ok {
 			out.Content = content
 		}
 	}

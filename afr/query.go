@@ -325,10 +325,7 @@ func (r *replicate) pathinfo(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	if answers.OK() == 0 {
 		return nil, answers.Worst()
 	}
-	text := "(<REPLICATE:" + r.group.Name + ">"
-	if r.group.Quorum.Dispersed {
-		text = "(<EC:" + r.group.Name + ">"
-	}
+	text := "(<" + r.group.Format.Name() + ":" + r.group.Name + ">"
 	for _, a := range answers.Each {
 		if a.Err == nil {
 			text += " " + a.Reply.Text()

@@ -217,7 +217,7 @@ func (r *namespace) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link
 	}
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
 	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changes.Data, changes.Metadata) != 0)
-	plan.soleCopy = (g.Storing()&^marks.Blamed(changes.Data)).Len() == 1 || g.Quorum.Dispersed && plan.irreversible
+	plan.soleCopy = (g.Storing()&^marks.Blamed(changes.Data)).Len() == 1 || g.Format.Needed() > 1 && plan.irreversible
 	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
 		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
 		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},

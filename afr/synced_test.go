@@ -90,7 +90,7 @@ func strandWrite(t *testing.T, c *client) {
 
 // A quorum that lacks a change cannot make it durable, whether or not its lease has ended.
 func TestSyncFSWaitsForTheOnlyCopy(t *testing.T) {
-	for kind, want := range map[string]syscall.Errno{"arbiter": syscall.ENOTCONN, "2+1": syscall.ENOTCONN, "three": 0} {
+	for kind, want := range map[string]syscall.Errno{"arbiter": syscall.ENOTCONN, "three": 0} {
 		for _, pause := range []time.Duration{0, time.Minute} {
 			t.Run(kind+"/"+pause.String(), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -98,8 +98,6 @@ func TestSyncFSWaitsForTheOnlyCopy(t *testing.T) {
 					switch kind {
 					case "arbiter":
 						c = newBricks(t, 3).client(t, 1, xlator.Options{"arbiter-count": "1"})
-					case "2+1":
-						c = dispersedClient(t, 3, 1)
 					default:
 						c = newBricks(t, 3).client(t, 1, nil)
 					}

@@ -15,7 +15,8 @@ type Unsynced struct {
 	sets sync.Map // *lease.Unsynced, by the names of the set's bricks
 }
 
-// Sharing wraps New or NewDisperse, so that the translators for the same bricks share that knowledge.
+// Sharing wraps New or the constructor of a translator that embeds a Set, so that the translators for the same bricks
+// share that knowledge.
 func (u *Unsynced) Sharing(create xlator.New) xlator.New {
 	return func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 		x, err := create(env, opts, subvols)

@@ -2,6 +2,7 @@ package afr
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
@@ -87,4 +88,18 @@ func (n *newEntry) syncContent(ctx context.Context) error {
 		return &fop.HalfDone{Why: answers.Worst()}
 	}
 	return nil
+}
+
+// contentShares returns a function that gives brick i's copy of q its share of the content, which is nothing for an
+// arbiter. q may be nil.
+func (r *replicaSet) contentShares(q *fop.MknodReq) func(i int, q *fop.MknodReq) {
+	if !hasData(q) {
+		return func(int, *fop.MknodReq) {}
+	}
+	shares := r.group.Format.Split(q.Copy.Content, r.group.Storing())
+	xattrs := r.group.Format.Xattrs(int64(len(q.Copy.Content)), nil, 0)
+	return func(i int, q *fop.MknodReq) {
+		q.Copy = new(*q.Copy)
+		q.Copy.Content, q.Xattrs = shares[i], append(slices.Clip(q.Xattrs), xattrs...)
+	}
 }

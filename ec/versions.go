@@ -1,7 +1,7 @@
 // Package ec is the data path of a dispersed set, in which each brick stores one erasure-coded fragment of every file.
 //
-// Names and attributes are replicated on all bricks of such a set. Package afr therefore runs it like a replica set
-// whose quorum is the number of data fragments, K, and calls this package for what is different:
+// Names and attributes are replicated on all bricks of such a set. Package ec/disperse therefore runs it like a replica
+// set whose quorum is the number of data fragments, K, and calls this package for what is different:
 //
 //   - Choosing the version of a file from those that the bricks have (States.Choose).
 //   - Reading K fragments of one version and decoding them (Reader).

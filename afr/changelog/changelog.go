@@ -15,6 +15,7 @@ package changelog
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/quorum"
@@ -87,6 +88,15 @@ func (m *Matrix) Enter(i int, pending []string, value func(key string) ([]byte, 
 		m.enterVersions(i, value)
 	}
 	return err
+}
+
+// MarkKeys returns the names of all xattrs that Enter reads, given those of the pending counters.
+func MarkKeys(q quorum.Rule, pending []string) []string {
+	keys := append(slices.Clone(pending), DirtyKey, fop.GenerationXattr)
+	if q.Dispersed {
+		keys = append(keys, fop.FragmentXattr, fop.FragmentVersionXattr, fop.FragmentDirtyXattr)
+	}
+	return keys
 }
 
 // OfGeneration returns the children whose copy is of generation g.

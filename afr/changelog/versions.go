@@ -10,11 +10,6 @@ import (
 // and leaves a dirty mark of its own if some have not. After a takeover, a copy with a lower version therefore counts
 // as blamed, until the healer has turned that into counters.
 
-// VersionKeys returns the xattrs that a Matrix needs in a dispersed set, besides the counters.
-func VersionKeys() []string {
-	return []string{fop.FragmentXattr, fop.FragmentVersionXattr, fop.FragmentDirtyXattr}
-}
-
 // Versions is what GlusterFS has recorded about the copies of an inode in a dispersed set.
 type Versions struct {
 	Of    []fop.Pair // by child; nil in a replica set

@@ -245,8 +245,8 @@ func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changes.Class) bool {
 	if k == changes.Data {
 		witnesses &= h.stores()
 	}
-	if k == changes.Data && h.Quorum.Dispersed && c.typ() == fop.TypeReg {
-		return h.Quorum.Met(witnesses &^ m.Blamed(k)) // otherwise the file falls back to an older version
+	if k == changes.Data && c.typ() == fop.TypeReg { // with fewer, the file falls back to an older version
+		return (witnesses &^ m.Blamed(k)).Len() >= h.Format.Needed()
 	}
 	return witnesses&^m.Blamed(k) != 0
 }

@@ -97,6 +97,16 @@ func (c *copies) unlinked() (s set) {
 	return s
 }
 
+// disputed returns the copies that have the mark fop.Disputed.
+func (c *copies) disputed() (s set) {
+	for i := range c.m.Replied.Each {
+		if int32(c.m.Dirty[i][changes.Data]) >= fop.Disputed {
+			s |= only(i)
+		}
+	}
+	return s
+}
+
 // isUnlinked reports whether all copies are unlinked but open. Such an inode cannot be recreated elsewhere.
 func (c *copies) isUnlinked() bool { return c.m.Replied != 0 && c.unlinked() == c.m.Replied }
 

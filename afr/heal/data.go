@@ -28,7 +28,7 @@ type transfer struct {
 	to    set   // the sinks that have not failed; constant during copyRange
 	size  int64 // of the source
 	equal set   // copies that are right already, and the arbiter
-	peers set   // in a dispersed set, all sources that are open
+	peers set   // all sources that are open, if it takes several to read
 	// trusted are the copies whose blame the sinks inherit: the sources and the arbiter.
 	trusted set
 	old     [quorum.MaxBricks]int64 // the sinks' sizes before

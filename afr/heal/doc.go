@@ -30,7 +30,8 @@
 // # Files
 //
 // Only blocks that differ are copied (data.go, data_copy.go), and if the bricks know which ranges were missed, only
-// those are compared. Files above 1 MiB are healed under range locks, so that applications can keep writing.
+// those are compared. Files above 1 MiB are healed under range locks, so that applications can keep writing. Bricks
+// that store something other than whole copies are healed by their Format (format.go, transfer.go).
 //
 // # Directories
 //

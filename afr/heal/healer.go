@@ -8,7 +8,6 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -22,7 +21,7 @@ type Config struct {
 	Keys    []string // trusted.afr.<brick-id> of each child
 	Arbiter int      // index of the child that stores no data, or -1
 	Quorum  quorum.Rule
-	Codec   *ec.Codec // nil unless the set is dispersed
+	Format  Format // the default is WholeCopies
 	// Policy resolves split-brains automatically.
 	Policy Policy
 	// Short is the size up to which a file is healed, or a directory listed, under a single lock. The default is 1 MiB.
@@ -52,6 +51,9 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Format == nil {
+		cfg.Format = WholeCopies()
+	}
 	if cfg.Short == 0 {
 		cfg.Short = window
 	}
@@ -59,10 +61,7 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if h.NewOwner == nil {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }
 	}
-	h.want = append(append(h.want, cfg.Keys...), changelog.DirtyKey, fop.GenerationXattr)
-	if cfg.Codec != nil {
-		h.want = append(h.want, changelog.VersionKeys()...)
-	}
+	h.want = changelog.MarkKeys(cfg.Quorum, cfg.Keys)
 	return h
 }
 

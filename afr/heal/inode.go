@@ -161,7 +161,7 @@ func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 
 // attributesAndData heals what the lock of a whole inode guards: its attributes, and the data of a file.
 func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
-	if j.full && typ == fop.TypeReg && j.h.Codec == nil {
+	if j.full && typ == fop.TypeReg && j.h.hasWholeCopies() { // other shares are verified by Format.Heal
 		if ok, err := j.verifyData(ctx); !ok {
 			return err
 		}
@@ -194,10 +194,8 @@ func (j *job) attributesAndData(ctx context.Context, typ fop.FileType) error {
 	case err != nil:
 		l.Release(ctx)
 		return err
-	case typ == fop.TypeReg && j.h.Codec != nil:
-		return j.fragments(ctx, l, c, done)
 	case typ == fop.TypeReg:
-		return j.data(ctx, l, c, done)
+		return j.contents(ctx, l, c, done)
 	}
 	j.recordAndUnlock(ctx, l, done)
 	return nil

@@ -90,11 +90,11 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 		return Clean
 	case k == changes.Data && c.isLost():
 		return Split
-	case k == changes.Data && h.Codec != nil && disputed(c).Len() > h.Codec.Bricks-h.Codec.Data:
+	case k == changes.Data && !h.hasWholeCopies() && (h.all()&^c.disputed()).Len() < h.Format.Needed():
 		return Split
 	case active:
 		return Changing
-	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.Codec == nil):
+	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.hasWholeCopies()):
 		return Split
 	}
 	return Needs

@@ -10,7 +10,6 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -55,25 +54,7 @@ func (h *Healer) MarkLost(ctx context.Context, child int, survivors quorum.Set) 
 // blamed, it is merely being created or removed.
 func (h *Healer) lacksData(ctx context.Context, g fop.GFID, c *copies) bool {
 	blamed := c.m.Blamed(changes.Data) & (c.m.Replied | c.missing)
-	switch {
-	case c.typ() != fop.TypeReg || blamed&h.stores() == 0:
-		return false
-	case h.Codec == nil:
-		return c.m.Direct(changes.Data).Sources == 0
-	case h.Quorum.Met(c.m.Replied &^ blamed):
-		return false
-	}
-	_, holders := h.versions(ctx, g, c).Choose(c.m.Readable(changes.Data))
-	return holders == 0
-}
-
-// versions asks the bricks of a dispersed set what they have of a file, without a lock.
-func (h *Healer) versions(ctx context.Context, g fop.GFID, c *copies) *ec.States {
-	ask := func(i int, step fop.FragmentStep) (*fop.FragmentState, error) {
-		return h.children[i].Brick().Fragment(ctx,
-			&fop.FragmentReq{Req: fop.Req{Caller: healing.Caller()}, GFID: g, Step: step})
-	}
-	return ec.Query(h.Codec.Geometry, c.m.Replied|c.missing, ask)
+	return c.typ() == fop.TypeReg && blamed&h.stores() != 0 && !h.Format.HasLatest(ctx, h.file(g, c))
 }
 
 // markLost gives changelog.Lost to the copies of g that lack it, and enters that in c.
@@ -118,21 +99,11 @@ func (h *Healer) onlyOnArbiter(c *copies) bool {
 	return c.m.Replied != 0 && c.typ() == fop.TypeReg && h.stores()&^c.missing == 0
 }
 
-// hasTooFewFragments is onlyOnArbiter for a dispersed set. MarkLost does not find such a file if a disk died while
-// another was being rebuilt, since only its directory is pending then.
-func (h *Healer) hasTooFewFragments(ctx context.Context, g fop.GFID, c *copies) bool {
-	if h.Codec == nil || c.typ() != fop.TypeReg || h.unheard(c) != 0 || c.m.Replied.Len() >= h.Codec.Data {
-		return false
-	}
-	states := h.versions(ctx, g, c)
-	return states.Complete() && !states.Healable()
-}
-
 // keepReplacedFile overrules a vote for a lost file of which nothing is left, if a stale brick still has the file that
 // it replaced. To the user that is the older version, so it keeps the name and becomes the lost file. It returns true
 // if the name has to wait.
 func (n *nameHealing) keepReplacedFile(ctx context.Context) (mustWait bool) {
-	if n.decision.Type != fop.TypeReg || n.h.Codec != nil {
+	if n.decision.Type != fop.TypeReg || !n.h.hasWholeCopies() {
 		return false
 	}
 	for i := range (n.wrong() & n.h.stores()).Each {
@@ -163,21 +134,15 @@ func (n *nameHealing) keepReplacedFile(ctx context.Context) (mustWait bool) {
 // checkRemains refuses to resolve a lost file from source unless that yields an older version of it. force accepts
 // less, but never overwrites such a version with an empty copy.
 func (h *Healer) checkRemains(ctx context.Context, g fop.GFID, c *copies, source int, force bool) error {
-	empty := !h.withData(c).Has(source)
-	if h.Codec != nil {
-		v, _ := h.versions(ctx, g, c).Decodable()
-		empty = v.Size == 0
-	} else if empty && h.withData(c) != 0 {
-		return ErrEmptyCopy
-	}
+	err := h.Format.CheckOlder(ctx, h.file(g, c), source)
 	switch {
+	case err == ErrEmptyCopy:
 	case force:
+		return nil
 	case h.isShard(ctx, g, c):
 		return ErrLostShard
-	case empty:
-		return ErrNothingLeft
 	}
-	return nil
+	return err
 }
 
 // isShard reports whether an inode holds only a part of a file.

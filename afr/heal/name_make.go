@@ -40,7 +40,7 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	case !c.missing.Has(i):
 		n.dir.postpone("an inode was created or removed during the heal")
 		return false, nil
-	case n.h.onlyOnArbiter(c) || n.h.hasTooFewFragments(ctx, n.decision.GFID, c):
+	case c.typ() == fop.TypeReg && n.h.Format.IsBeyondRepair(ctx, n.h.file(n.decision.GFID, c)):
 		if n.dir.held.markLost(ctx, n.decision.GFID, c) != nil {
 			n.dir.postpone("a file whose data is gone could not be marked as lost")
 			return false, nil

@@ -39,7 +39,7 @@ type missingFile struct {
 	again   bool // some copy has the inode by now, and needs only the name
 	xattrs  []fop.Xattr
 	content []byte
-	looks   [quorum.MaxBricks]*fop.LookupReply // in a dispersed set, they have the fragments
+	looks   [quorum.MaxBricks]*fop.LookupReply // with the shares of the content
 }
 
 // makeMissingFiles creates the files that qualify as a missingFile, and returns the other names. After a failure the
@@ -223,7 +223,7 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		}
 		look := &fop.LookupReq{Req: d.held.Req(i), GFID: n.gfid, Want: d.h.want}
 		qs := []any{d.lockOf(i, n, fop.LockTry), look}
-		if i == n.from && n.sinks&d.h.stores() != 0 || d.h.Codec != nil {
+		if i == n.from && n.sinks&d.h.stores() != 0 || !d.h.hasWholeCopies() {
 			look.Content = smallFile
 		}
 		if i == n.from {
@@ -240,10 +240,7 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		if i != n.from || n.out {
 			return
 		}
-		r := got[1].Reply.(*fop.LookupReply)
-		n.content = r.Content
-		n.out = got[2].Err != nil || n.sinks&d.h.stores() != 0 && d.h.Codec == nil &&
-			(!r.HasContent || uint64(len(r.Content)) != r.Iatt.Size)
+		n.out = got[2].Err != nil
 		if !n.out {
 			n.xattrs = replicated(got[2].Reply.(*fop.GetxattrReply).Xattrs)
 		}
@@ -254,14 +251,21 @@ func (d *dirHealing) readFiles(ctx context.Context, ns []*missingFile) {
 		n.out = n.out || n.c.m.Replied != seen[n].m.Replied || !d.simple(n)
 		n.from = was
 		n.out = n.out || n.c.m.Blamed(changes.Data).Has(was)
-		if !n.out && d.h.Codec != nil {
-			n.decode(d.h.Codec)
+		if !n.out && n.sinks&d.h.stores() != 0 {
+			n.join(d.h.Format)
 		}
 		for _, x := range n.xattrs {
 			told += len(x.Name) + len(x.Value)
 		}
 		n.out = n.out || told > together/2 // with all content a message would be too long
 	}
+}
+
+// join gets the file's content from the shares that came with its lookups, or leaves the file out.
+func (n *missingFile) join(f Format) {
+	content, ok := f.Join(n.looks[:], n.c.m.Replied, n.from)
+	n.content, n.out = content, !ok
+	n.xattrs = append(n.xattrs, f.Xattrs(int64(len(content)), &n.c.m, n.from)...)
 }
 
 func (d *dirHealing) lockOf(i int, n *missingFile, cmd fop.LockCmd) *fop.InodelkReq {
@@ -322,11 +326,7 @@ func (d *dirHealing) writeFiles(ctx context.Context, sinks set, ns []*missingFil
 			Mark:   []fop.Xattr{{Name: d.h.Keys[i], Value: d.h.blameOfNew(i, fop.TypeReg).Bytes()}},
 			Copy:   &fop.Copy{Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
 		q.Caller = maker(a)
-		if d.h.Codec != nil {
-			q.Copy.Content = d.h.Codec.Split(n.content, only(i))[i]
-		} else if i != d.h.Arbiter {
-			q.Copy.Content = n.content
-		}
+		q.Copy.Content = d.h.Format.Split(n.content, only(i)&d.h.stores())[i]
 		return []any{q}
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
 		switch err := got[0].Err; {

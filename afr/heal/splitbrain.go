@@ -60,9 +60,9 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.Split
 	source, err := h.chosen(c, how)
 	switch {
-	case h.Codec != nil && how.How != LatestMtime:
+	case !h.hasWholeCopies() && how.How != LatestMtime:
 		return ErrNoWholeCopy
-	case h.Codec != nil && c.typ() == fop.TypeReg && c.m.Marked(changes.Data) && !meta:
+	case !h.hasWholeCopies() && c.typ() == fop.TypeReg && c.m.Marked(changes.Data) && !meta:
 		source = c.m.Replied.Lowest() // any will do, since versions decide
 	case !data && !meta && !entry:
 		return ErrNotSplit

@@ -154,7 +154,7 @@ func (j *job) recordVerdict(ctx context.Context, l *lock, c *copies, v *comparis
 			names = append(names, j.h.Names[i])
 		}
 		j.out.Finding = "the contents on " + strings.Join(names, ", ") + " differ from the majority and will be " +
-			"replaced; check that disk, which keeps the old bytes in " + evidenceDir
+			"replaced; check that disk, which keeps the old bytes in " + EvidenceDir
 		blame := j.h.blameDeltas(changes.Counters{changes.Data: outvotedCount}, v.among&^good)
 		err := l.addMarks(ctx, j.gfid, good, blame)
 		if err != nil {

@@ -39,7 +39,7 @@ func New(g *replicas.Group, postOpDelay time.Duration) *Reader {
 	r := &Reader{group: g}
 	r.Leases = lease.NewTable(g.Group, ledger{r}, postOpDelay)
 	r.Healer = heal.New(heal.Config{Name: g.Name, Names: g.Names, Keys: g.Keys, Arbiter: g.Arbiter, Quorum: g.Quorum,
-		NewOwner: r.Leases.NewOwner, Urgent: true, Codec: g.Codec, Log: g.Log}, g.Children)
+		NewOwner: r.Leases.NewOwner, Urgent: true, Format: g.Format, Log: g.Log}, g.Children)
 	r.wanted.init()
 	return r
 }

@@ -3,14 +3,13 @@ package replicas
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/afr/changelog"
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -22,17 +21,17 @@ type Group struct {
 	Keys []string
 	// Marks are the xattrs that tell whether a copy is good: Keys, the dirty mark and the generation.
 	Marks []string
-	// Codec is nil unless the set is dispersed.
-	Codec *ec.Codec
+	// Format says how the bricks store the contents of files.
+	Format heal.Format
 }
 
 // New creates the group of subvols from the options of a cluster/replicate translator.
-func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, error) {
+func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator, format heal.Format) (*Group, error) {
 	bricks, err := members.New(env, opts, subvols)
 	if err != nil {
 		return nil, err
 	}
-	g, n := &Group{Group: bricks}, len(subvols)
+	g, n := &Group{Group: bricks, Format: format}, len(subvols)
 	pending := g.Names
 	if s := opts.Str("afr-pending-xattr", ""); s != "" {
 		pending = strings.Split(s, ",")
@@ -43,10 +42,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	for _, p := range pending {
 		g.Keys = append(g.Keys, changelog.KeyPrefix+strings.TrimSpace(p))
 	}
-	g.Marks = append(slices.Clone(g.Keys), changelog.DirtyKey, fop.GenerationXattr)
-	if g.Quorum.Dispersed {
-		g.Marks = append(g.Marks, changelog.VersionKeys()...)
-	}
+	g.Marks = changelog.MarkKeys(g.Quorum, g.Keys)
 	return g, nil
 }
 

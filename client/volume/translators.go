@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/ec/disperse"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/faults"
@@ -26,7 +27,7 @@ func Translators(toBrick xlator.New) map[string]xlator.New {
 	return map[string]xlator.New{
 		"protocol/client":          toBrick,
 		"cluster/replicate":        afr.New,
-		"cluster/disperse":         afr.NewDisperse,
+		"cluster/disperse":         disperse.New,
 		"cluster/distribute":       dht.New,
 		"features/shard":           shard.New,
 		"performance/write-behind": writebehind.New,

@@ -12,6 +12,7 @@ import (
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/ec"
+	"github.com/gofs/gofs/ec/disperse"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -57,10 +58,11 @@ func NewEngine(n *volfile.Node, children []xlator.Xlator, log *slog.Logger) (Eng
 	}
 	if text, ok := n.Get("redundancy"); ok {
 		redundancy, _ := strconv.Atoi(text) // 0 is refused
-		if cfg.Codec, err = ec.NewCodec(len(children), redundancy); err != nil {
+		codec, err := ec.NewCodec(len(children), redundancy)
+		if err != nil {
 			return nil, fmt.Errorf("set %s: %w", n.Name, err)
 		}
-		cfg.Quorum = quorum.Dispersed(len(children), redundancy)
+		cfg.Format, cfg.Quorum = disperse.Format(codec), quorum.Dispersed(len(children), redundancy)
 	}
 	if policy, ok := n.Get("favorite-child-policy"); ok {
 		if cfg.Policy, err = heal.ParsePolicy(policy); err != nil {

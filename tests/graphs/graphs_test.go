@@ -18,6 +18,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/ec/disperse"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/brick/stack"
@@ -77,7 +78,7 @@ func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 	types := map[string]xlator.New{"protocol/client": client.New(resolve, nil), "cluster/replicate": afr.New,
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
 		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New,
-		"cluster/disperse": afr.NewDisperse}
+		"cluster/disperse": disperse.New}
 	top, err := graph.Build(volgen.ClientGraph(&v).String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

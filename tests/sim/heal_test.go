@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/ec/disperse"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -36,7 +37,10 @@ func (s *sim) healer(id uint64) *heal.Healer { return s.healerOf(0, id) }
 func (s *sim) healerOf(set int, id uint64) *heal.Healer {
 	n := s.conf.replicas()
 	cfg := heal.Config{Name: fmt.Sprint("v-replicate-", set), Arbiter: -1, Short: shortFile, Log: s.logger("healer"),
-		Quorum: s.quorumRule(), Codec: s.conf.codec()}
+		Quorum: s.quorumRule()}
+	if codec := s.conf.codec(); codec != nil {
+		cfg.Format = disperse.Format(codec)
+	}
 	if s.conf.arbiter {
 		cfg.Arbiter = n - 1
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/ec"
+	"github.com/gofs/gofs/ec/disperse"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/faults"
@@ -324,7 +325,7 @@ func (s *sim) replicate(c *client, set int, subs []xlator.Xlator, keys []string)
 	}
 	create := afr.New
 	if s.conf.redundancy > 0 {
-		create, opts["redundancy"] = afr.NewDisperse, fmt.Sprint(s.conf.redundancy)
+		create, opts["redundancy"] = disperse.New, fmt.Sprint(s.conf.redundancy)
 	}
 	x, err := create(xlator.Env{Name: fmt.Sprint("v-replicate-", set), Log: s.logger(fmt.Sprint("client ", c.id))},
 		opts, subs)

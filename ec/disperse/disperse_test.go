@@ -1,7 +1,9 @@
-package afr
+package disperse
 
 import (
+	"context"
 	"fmt"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +19,37 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
 )
+
+var ctx = context.Background()
+
+// without is what bricks in memory lack, and the counters that afr keeps to itself.
+var without = []xlatortest.Feature{xlatortest.DirectIO, xlatortest.HiddenNames, xlatortest.ACL, xlatortest.Xattrop,
+	xlatortest.InternalXattr}
+
+type client struct {
+	xlator.Xlator
+	links []*faults.Faults
+}
+
+func req() fop.Req { return fop.Req{Caller: &fop.Caller{UID: 7, GID: 8, PID: 9}} }
+
+func create(t *testing.T, x xlator.Xlator, name string) (xlator.File, fop.GFID) {
+	t.Helper()
+	g := fop.NewGFID()
+	r, err := x.Create(ctx, &fop.CreateReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: g, Mode: 0o644,
+		Flags: syscall.O_RDWR})
+	if err != nil {
+		t.Fatalf("Create(%s): %v", name, err)
+	}
+	return r.File, g
+}
+
+func write(t *testing.T, f xlator.File, off int64, s string) {
+	t.Helper()
+	if r, err := f.Writev(ctx, &fop.WritevReq{Req: req(), Off: off, Data: []byte(s)}); err != nil || r.N != len(s) {
+		t.Fatalf("Writev(%q) = %v, %v", s, r, err)
+	}
+}
 
 // dispersedClient returns the client of a new dispersed set.
 func dispersedClient(t *testing.T, bricks, redundancy int) *client {
@@ -36,7 +69,7 @@ func dispersedClient(t *testing.T, bricks, redundancy int) *client {
 		link.(*faults.Faults).SetClient(1)
 		links, c.links = append(links, link), append(c.links, link.(*faults.Faults))
 	}
-	c.Xlator = build(NewDisperse, links...)
+	c.Xlator = build(New, links...)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -74,7 +107,7 @@ func TestLostFragmentsHaveNoContent(t *testing.T) {
 			}
 			wantContent(true)
 			for i, link := range c.links {
-				mark := fop.Xattr{Name: changelog.KeyPrefix + c.Xlator.(*disperse).group.Names[i],
+				mark := fop.Xattr{Name: changelog.KeyPrefix + c.Xlator.(*disperse).Group().Names[i],
 					Value: changes.Counters{changes.Data: changelog.Lost}.Bytes()}
 				q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32, Deltas: []fop.Xattr{mark}}
 				if _, err := link.Xattrop(ctx, q); err != nil {
@@ -82,6 +115,30 @@ func TestLostFragmentsHaveNoContent(t *testing.T) {
 				}
 			}
 			wantContent(false)
+		})
+	}
+}
+
+// A quorum that lacks a change cannot make it durable, whether or not its lease has ended.
+func TestSyncFSWaitsForEnoughFragments(t *testing.T) {
+	for _, pause := range []time.Duration{0, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			c := dispersedClient(t, 3, 1)
+			f, _ := create(t, c, "f")
+			time.Sleep(time.Minute)
+			c.links[0].SetDown(true)
+			write(t, f, 0, "x")
+			c.links[1].SetDown(true)
+			c.links[0].SetDown(false)
+			f.Close()
+			time.Sleep(pause)
+			for i, want := range []syscall.Errno{syscall.ENOTCONN, 0, 0} { // offline, back, and offline again
+				c.links[1].SetDown(i != 1)
+				if err := xlator.SyncFS(ctx, c, req()); fop.Errno(err) != want {
+					t.Errorf("sync %d after %v: %v, want %v", i, pause, err, want)
+				}
+				time.Sleep(time.Minute)
+			}
 		})
 	}
 }

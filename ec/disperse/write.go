@@ -1,13 +1,12 @@
-package afr
+package disperse
 
 import (
 	"context"
-	"math"
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/ec"
@@ -23,7 +22,7 @@ const (
 	largeHole = 1 << 20
 )
 
-func (f *dispersedFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	pieces, total := []fop.Piece{{Off: q.Off, Data: q.Data[:min(len(q.Data), ec.MaxIO)]}}, len(q.Data)
 	for _, p := range q.More {
 		if total += len(p.Data); total > ec.MaxIO || len(pieces) == mostPieces {
@@ -32,7 +31,7 @@ func (f *dispersedFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.Writ
 		pieces = append(pieces, p)
 	}
 	reply, err := f.edit(ctx, &q.Req, q.Flags, func(size int64) (ec.Edit, error) {
-		if f.flags&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0 {
+		if f.Flags()&syscall.O_APPEND != 0 && q.Flags&fop.WriteInPlace == 0 {
 			pieces[0].Off = size
 		}
 		return f.codec.Write(size, pieces)
@@ -52,7 +51,7 @@ func (f *dispersedFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.Writ
 	return reply, nil
 }
 
-func (f *dispersedFile) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
+func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
 	return inodeReply(f.edit(ctx, &q.Req, 0, func(size int64) (ec.Edit, error) { return f.codec.Fallocate(size, q) }))
 }
 
@@ -65,7 +64,7 @@ func (d *disperse) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.Inode
 		return nil, err
 	}
 	defer o.File.Close()
-	return inodeReply(o.File.(*dispersedFile).edit(ctx, &q.Req, 0, func(size int64) (ec.Edit, error) {
+	return inodeReply(o.File.(*file).edit(ctx, &q.Req, 0, func(size int64) (ec.Edit, error) {
 		return d.codec.Truncate(size, int64(q.Size))
 	}))
 }
@@ -79,16 +78,15 @@ func inodeReply(a *fop.WritevReply, err error) (*fop.InodeReply, error) {
 
 // edit makes a new version of the file. describe is called under the lease, with the current size. Each version builds
 // on the one before, so a file has only one edit in flight.
-func (f *dispersedFile) edit(ctx context.Context, q *fop.Req, flags uint32,
+func (f *file) edit(ctx context.Context, q *fop.Req, flags uint32,
 	describe func(size int64) (ec.Edit, error)) (*fop.WritevReply, error) {
-	if f.flags&syscall.O_ACCMODE == syscall.O_RDONLY {
+	if f.Flags()&syscall.O_ACCMODE == syscall.O_RDONLY {
 		return nil, syscall.EBADF
 	}
+	syncs := (f.Flags()|flags)&syscall.O_DSYNC != 0
 	for tries, commitFirst := 0, false; ; tries++ {
-		t := &transaction{r: f.r, through: f.file, class: changes.Data, syncs: (f.flags|flags)&syscall.O_DSYNC != 0}
-		whole := lease.Range(0, math.MaxInt64)
-		reply, err := underLease(ctx, t, q, f.in.GFID(), whole, func() (*fop.WritevReply, error) {
-			e := &editing{dispersedFile: f, t: t, lease: t.leases[0], q: q, flags: flags}
+		reply, sent, err := f.Change(ctx, q, syncs, func(c afr.Change) (*fop.WritevReply, error) {
+			e := &editing{file: f, change: c, q: q, flags: flags}
 			if err := e.begin(ctx); err != nil {
 				return nil, err
 			}
@@ -100,7 +98,7 @@ func (f *dispersedFile) edit(ctx context.Context, q *fop.Req, flags uint32,
 		switch {
 		case fop.IsFull(err) && !fop.IsHalfDone(err) && !commitFirst: // the file's own log may be what takes the space
 			commitFirst = true
-		case err == nil || t.targets != 0 || xlator.IsAnswered(ctx) || !f.r.reader.Healed(ctx, err, tries):
+		case err == nil || sent || xlator.IsAnswered(ctx) || !f.copies.Healed(ctx, err, tries):
 			return reply, err
 		}
 	}
@@ -108,33 +106,32 @@ func (f *dispersedFile) edit(ctx context.Context, q *fop.Req, flags uint32,
 
 // An editing is one attempt at an edit, under the lease.
 type editing struct {
-	*dispersedFile
-	t     *transaction
-	lease *lease.Lease
-	q     *fop.Req
-	flags uint32
-	w     *ec.Writer
+	*file
+	change afr.Change
+	q      *fop.Req
+	flags  uint32
+	w      *ec.Writer
 }
 
 // begin finds out which version to build on, unless the previous edit under this lease has succeeded. That is all the
 // recovery that an interrupted write needs: bricks that have a later version discard it with the next change.
 func (e *editing) begin(ctx context.Context) error {
-	online, good := e.lease.Members(e.r.group.View()), e.lease.Good(changes.Data)
-	if e.w, _ = e.lease.TakeMemo().(*ec.Writer); e.w != nil {
+	online, good := e.change.Lease.Members(e.group.View()), e.change.Lease.Good(changes.Data)
+	if e.w, _ = e.change.Lease.TakeMemo().(*ec.Writer); e.w != nil {
 		return nil
 	}
-	states := e.query(ctx, online, e.lease.Session)
+	states := e.query(ctx, online, e.change.Lease.Session)
 	v, holders := states.Choose(good)
-	if up := e.r.group.View().Up; holders == 0 && up != online { // a brick outside the lease may have what is missing
+	if up := e.group.View().Up; holders == 0 && up != online { // a brick outside the lease may have what is missing
 		states = e.query(ctx, up, func(int) uint64 { return 0 })
 	}
 	switch {
 	case holders == 0 && !states.Healable():
 		return e.explain(ctx, &ec.Shortfall{Errs: states.Errs})
-	case !e.r.group.Quorum.Met(holders & good):
-		return &members.Unhealed{GFID: e.in.GFID(), Whole: true, Why: members.ErrDown}
+	case !e.group.Quorum.Met(holders & good):
+		return &members.Unhealed{GFID: e.GFID(), Whole: true, Why: members.ErrDown}
 	case online&good&^holders != 0:
-		e.lease.ChangedAnywhere() // they are about to be blamed, and lack more than this lease writes
+		e.change.Lease.ChangedAnywhere() // they are about to be blamed, and lack more than this lease writes
 	}
 	e.w = &ec.Writer{Codec: e.codec, Version: v, Holders: holders, Followers: states.Following(v)}
 	return nil
@@ -142,7 +139,7 @@ func (e *editing) begin(ctx context.Context) error {
 
 // apply sends the change in an ordinary transaction, in which the bricks without the previous version are blamed.
 func (e *editing) apply(ctx context.Context, describe func(size int64) (ec.Edit, error)) (*fop.WritevReply, error) {
-	w, t := e.w, e.t
+	w := e.w
 	edit, err := describe(w.Version.Size)
 	if err != nil {
 		return nil, err
@@ -156,27 +153,20 @@ func (e *editing) apply(ctx context.Context, describe func(size int64) (ec.Edit,
 	}
 	defer u.Free()
 	for _, s := range u.Spans() {
-		e.lease.Changed(s)
+		e.change.Lease.Changed(s)
 	}
-	t.excluded = e.r.group.All() &^ (w.Holders | w.Followers)
-	var answers members.Answers[*fop.WritevReply]
-	reply, err := run(ctx, t, e.q, func(ctx context.Context, to set,
-		header func(int) fop.Req) members.Answers[*fop.WritevReply] {
-		answers = onChildren(ctx, e.file, to, func(i int, c xlator.File) (*fop.WritevReply, error) {
-			return c.Writev(ctx,
-				&fop.WritevReq{Req: header(i), Flags: e.flags, Change: &u.Change, Data: u.Fragments[i]})
-		})
-		return answers
+	reply, answers, err := e.change.Write(ctx, w.Holders|w.Followers, func(i int) *fop.WritevReq {
+		return &fop.WritevReq{Flags: e.flags, Change: &u.Change, Data: u.Fragments[i]}
 	})
 	if err != nil {
 		return nil, e.rewind(ctx, answers, err)
 	}
-	w.Advance(u, t.done)
+	w.Advance(u, e.change.Done())
 	if u.Zero.End-u.Zero.Off >= largeHole || slices.ContainsFunc(answers.Results,
 		func(a xlator.Result[*fop.WritevReply]) bool { return a.Err == nil && a.Reply.Commit }) {
 		e.commit(ctx)
 	}
-	e.lease.SetMemo(w)
+	e.change.Lease.SetMemo(w)
 	return reply, nil
 }
 
@@ -192,7 +182,7 @@ func (e *editing) rewind(ctx context.Context, answers members.Answers[*fop.Write
 	switch left := reached &^ e.tell(ctx, reached, fop.FragmentRewind); {
 	case fop.Errno(err) == fop.ErrVersion:
 		return syscall.EIO
-	case fop.IsFull(err) && e.r.group.Quorum.Met(left):
+	case fop.IsFull(err) && e.group.Quorum.Met(left):
 		return &fop.HalfDone{Why: err}
 	}
 	return err
@@ -201,17 +191,14 @@ func (e *editing) rewind(ctx context.Context, answers members.Answers[*fop.Write
 // commit syncs the current version, and lets the bricks drop the earlier ones. If that fails they keep their logs, and
 // nothing is lost.
 func (e *editing) commit(ctx context.Context) {
-	t := &transaction{r: e.r, class: changes.Data, syncs: true, leases: e.t.leases,
-		excluded: e.r.group.All() &^ (e.w.Holders | e.w.Followers)}
-	sync := fop.SyncOf(fop.Req{Caller: members.Internal}, e.in.GFID())
-	if _, err := run(ctx, t, &sync.Req, sending(e.r.group, sync, xlator.Xlator.Release, nil)); err == nil {
-		e.tell(ctx, t.done&e.w.Holders, fop.FragmentCommit)
+	if done, err := e.change.Sync(ctx, e.w.Holders|e.w.Followers); err == nil {
+		e.tell(ctx, done&e.w.Holders, fop.FragmentCommit)
 	}
 }
 
 // tell sends a step for the writer's version, and returns the bricks that have taken it.
 func (e *editing) tell(ctx context.Context, to set, step fop.FragmentStep) set {
 	return members.Ask(to, func(i int) (*fop.FragmentState, error) {
-		return e.step(context.WithoutCancel(ctx), i, e.lease.Session(i), step, e.w.Version)
+		return e.step(context.WithoutCancel(ctx), i, e.change.Lease.Session(i), step, e.w.Version)
 	}).OK()
 }
