@@ -120,6 +120,30 @@ func TestOutgrow(t *testing.T) {
 	}
 }
 
+// A client can claim any need. That must not let it have a file copied back and forth.
+func TestFalseNeedMovesAFileOnce(t *testing.T) {
+	subs := newSmallSubs(t, "1024KB", "1088KB")
+	d := newDHT(t, subs)
+	_, g, f := fileOn(t, d, fop.RootGFID, 0, "f", 0)
+	if err := write(f, 0, strings.Repeat("x", 256<<10)); err != nil {
+		t.Fatal(err)
+	}
+	needs := []uint64{math.MaxInt64, math.MaxUint64}
+	for need := uint64(0); need < 1200<<10; need += 8 << 10 {
+		needs = append(needs, need)
+	}
+	var places []int
+	for _, need := range slices.Repeat(needs, 2) {
+		if err := d.mover().MakeRoom(ctx, g, need); err != nil && err != migrate.ErrFull {
+			t.Fatal(err)
+		}
+		places = append(places, holder(t, subs, g)...)
+	}
+	if places = slices.Compact(places); !slices.Equal(places, []int{0, 1}) {
+		t.Errorf("the file has been on subvolumes %v, want 0 and then 1", places)
+	}
+}
+
 // TestNoRoomAnywhere: a program gets ENOSPC if no subvolume has room. A locked file moves with its lock.
 func TestNoRoomAnywhere(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "1MB")
