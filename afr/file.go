@@ -183,12 +183,7 @@ func (f *file) on(ctx context.Context, i int) (xlator.File, error) {
 
 // openOn opens the inode that child i has now. The caller closes it, or enters it into f.files.
 func (f *file) openOn(ctx context.Context, i int) (xlator.File, error) {
-	rep, err := f.r.group.Children[i].Open(ctx, &fop.OpenReq{Req: fop.Req{Caller: members.Internal}, GFID: f.in.GFID(),
-		Flags: f.flags})
-	if err != nil {
-		return nil, err
-	}
-	return rep.File, nil
+	return xlator.Reopen(ctx, f.r.group.Children[i].Open, f.in.GFID(), f.flags, nil) // spreadLock brings the locks
 }
 
 // replace installs c as the file on child i and closes the previous one. If f has been closed meanwhile, it closes c

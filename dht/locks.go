@@ -153,11 +153,11 @@ func (f *openFile) bringLocks(ctx context.Context) {
 	if !ok || to < 0 || to == old.sub {
 		return
 	}
-	o, err := d.vol.Subs[to].Open(ctx, &fop.OpenReq{Req: own, GFID: f.gfid, Flags: f.flags})
+	file, err := xlator.Reopen(ctx, d.vol.Subs[to].Open, f.gfid, f.flags, nil)
 	if err != nil {
 		return
 	}
-	now := &openAt{File: o.File, sub: to, uses: 1}
+	now := &openAt{File: file, sub: to, uses: 1}
 	held := d.locks.heldThrough(f)
 	err = xlator.CopyLocks(ctx, old, now, held)
 	if err == nil && d.moves.AwaitMigration(ctx, &own, &locate.Migrating{From: old.sub, GFID: f.gfid}) != nil {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -48,9 +47,9 @@ func (o *openFiles) of(g fop.GFID) []*openFile {
 // this, since the file may have left and come back. The handles themselves are reopened on their next use.
 func (d *distribute) keepOpen(ctx context.Context, sub int, g fop.GFID) {
 	for _, f := range d.opened.of(g) {
-		r, err := d.vol.Subs[sub].Open(ctx, &fop.OpenReq{Req: subvols.OwnRequest(&fop.Req{}), GFID: g, Flags: f.flags})
+		file, err := xlator.Reopen(ctx, d.vol.Subs[sub].Open, g, f.flags, nil)
 		if err == nil { // otherwise only the old handle remains
-			f.keep(r.File)
+			f.keep(file)
 		}
 	}
 }

@@ -146,22 +146,19 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	if !f.isAt(left) {
 		return nil
 	}
-	own := subvols.OwnRequest(&fop.Req{}) // the program was allowed to open it
 	f.d.finder.ForgetPlace(f.gfid)
 	var sub int
-	r, err := locate.OnFile(ctx, f.d.finder, &own, f.gfid, func(i int) (*xlator.OpenReply, error) {
-		sub = i
-		return f.d.vol.Subs[i].Open(ctx, &fop.OpenReq{Req: own, GFID: f.gfid, Flags: f.flags})
-	})
+	open := func(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+		return locate.OnFile(ctx, f.d.finder, &q.Req, f.gfid, func(i int) (*xlator.OpenReply, error) {
+			sub = i
+			return f.d.vol.Subs[i].Open(ctx, q)
+		})
+	}
+	file, err := xlator.Reopen(ctx, open, f.gfid, f.flags, func() []fop.LkReq { return f.d.locks.heldThrough(f) })
 	if err != nil {
 		return err
 	}
-	now := &openAt{File: r.File, sub: sub, uses: 1}
-	if err := xlator.ReclaimLocks(ctx, now, f.d.locks.heldThrough(f)); err != nil {
-		f.release(now)
-		return err
-	}
-	f.release(f.replace(left, now))
+	f.release(f.replace(left, &openAt{File: file, sub: sub, uses: 1}))
 	return nil
 }
 

@@ -160,8 +160,8 @@ func (b *Bridge) reopen(number uint64) error {
 	n, held := b.nodes.ensure(l.GFID), b.client.Admit(l.GFID.Head())
 	// An inode that does not exist may still be waiting for the replay to create it.
 	isTooEarly := func(err error) bool { return fop.IsDown(err) || fop.IsGone(err) && held != nil }
-	q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}} // the program that opened it was let in
 	if l.IsDir {
+		q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}} // the program that opened it was let in
 		r, err := b.top.Opendir(background, &fop.OpendirReq{Req: q, GFID: l.GFID})
 		if isTooEarly(err) {
 			return cmp.Or(held, err)
@@ -170,7 +170,7 @@ func (b *Bridge) reopen(number uint64) error {
 			b.dirs.put(number, &dirHandle{node: n, dir: r.Dir})
 		}
 	} else {
-		f, err := b.reopenFile(q, n, l)
+		f, err := b.reopenFile(n, l)
 		if isTooEarly(err) {
 			return cmp.Or(held, err)
 		}
@@ -189,24 +189,20 @@ func (b *Bridge) reopen(number uint64) error {
 	return nil
 }
 
-// reopenFile opens a file and reclaims its locks.
-func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error) {
-	open := &fop.OpenReq{Req: q, GFID: l.GFID, Flags: b.openFlags(l.Flags)}
-	r, err := b.top.Open(background, open)
+// reopenFile opens a file and reclaims its locks. If one is lost, the file fails until its program has unlocked.
+func (b *Bridge) reopenFile(n *node, l *unopened) (xlator.File, error) {
+	var held []fop.LkReq // stays empty if the file cannot be opened
+	f, err := xlator.Reopen(background, b.top.Open, l.GFID, b.openFlags(l.Flags), func() []fop.LkReq {
+		held = b.locks.Of(l.GFID, l.Number)
+		return held
+	})
+	if err != nil && len(held) > 0 && !fop.IsDown(err) {
+		b.log.Warn("a lock on an open file was lost", "gfid", l.GFID.String(), "reason", err)
+		f, err = xlator.Reopen(background, b.top.Open, l.GFID, b.openFlags(l.Flags), nil)
+		f = &lostLocksFile{File: f, isHeld: func() bool { return len(b.locks.Of(l.GFID, l.Number)) > 0 }}
+	}
 	if err != nil {
 		return nil, err
-	}
-	held := b.locks.Of(l.GFID, l.Number)
-	if err := xlator.ReclaimLocks(background, r.File, held); err != nil {
-		r.File.Close()
-		if fop.IsDown(err) {
-			return nil, err
-		}
-		b.log.Warn("a lock on an open file was lost", "gfid", l.GFID.String(), "reason", err)
-		if r, err = b.top.Open(background, open); err != nil {
-			return nil, err
-		}
-		r.File = &lostLocksFile{File: r.File, isHeld: func() bool { return len(b.locks.Of(l.GFID, l.Number)) > 0 }}
 	}
 	for _, k := range held {
 		n.holds(lockHolder{uint64(k.Owner), k.Flock}, l.Number, &k)
@@ -214,7 +210,7 @@ func (b *Bridge) reopenFile(q fop.Req, n *node, l *unopened) (xlator.File, error
 			n.locked.Store(true)
 		}
 	}
-	return r.File, nil
+	return f, nil
 }
 
 // file returns an open file; nil: no open file has this number.

@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// reopener opens files again on a new graph. The bricks do not ask whether it may: the program's open was allowed.
+// reopener is the caller of the graph switch's own requests, whose permissions the bricks do not check.
 var reopener = fop.Caller{Role: fop.Translator}
 
 // openFile is an open file that follows the newest generation.
@@ -146,19 +146,15 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 // openOn opens the inode on another graph. If the volume has become read-only, what was
 // open for writing can be read on, and written again when it no longer is.
 func (f *openFile) openOn(ctx context.Context, top xlator.Xlator) (xlator.File, error) {
-	q := &fop.OpenReq{Req: fop.Req{Caller: &reopener}, GFID: f.gfid, Flags: f.flags}
-	r, err := top.Open(ctx, q)
-	if err == nil {
-		return r.File, nil
-	}
+	file, err := xlator.Reopen(ctx, top.Open, f.gfid, f.flags, nil) // moveTo brings the locks
 	if fop.Errno(err) != syscall.EROFS {
+		return file, err
+	}
+	reading := f.flags&^(syscall.O_ACCMODE|syscall.O_APPEND) | syscall.O_RDONLY
+	if file, err = xlator.Reopen(ctx, top.Open, f.gfid, reading, nil); err != nil {
 		return nil, err
 	}
-	q.Flags = f.flags&^(syscall.O_ACCMODE|syscall.O_APPEND) | syscall.O_RDONLY
-	if r, err = top.Open(ctx, q); err != nil {
-		return nil, err
-	}
-	return &readOnlyFile{xlator.PassFile{Child: r.File}}, nil
+	return &readOnlyFile{xlator.PassFile{Child: file}}, nil
 }
 
 // readOnlyFile is a file that was opened for writing on a volume that is read-only now.

@@ -14,7 +14,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// reopener is the caller for opening handles again. Their users had the permission when
+// reopener is the caller for opening directories again. Their users had the permission when
 // they opened them, and may have lost it since.
 var reopener = fop.Caller{Role: fop.Translator}
 
@@ -56,7 +56,7 @@ func (o *opened) restored(ctx context.Context, err error) {
 	if err == nil || ctx.Err() != nil || fop.IsDown(err) {
 		return
 	}
-	if fop.Errno(err) == syscall.ENOLCK {
+	if fop.Errno(err) == syscall.EBADFD {
 		err = errors.New("another program may have had its lock meanwhile")
 	}
 	o.c.env.Log.Warn("open file lost in a reconnect", "gfid", o.gfid.String(), "reason", err)
@@ -113,20 +113,31 @@ func (f *file) reopen(ctx context.Context, s *session) {
 		return
 	}
 	f.reads.Store(0)
-	q := &fop.OpenReq{Req: fop.Req{Caller: &reopener}, GFID: f.gfid, Flags: f.flags}
-	_, err := do(ctx, s, &wire.Open, q, transfer{handle: f.id})
-	for _, l := range f.c.locks.Of(f.gfid, f.id) {
-		if err != nil {
-			break
-		}
-		l.Caller, l.Cmd, l.Reclaim = &reopener, fop.LkSet, true
-		_, err = do(ctx, s, &wire.Lk, &l, transfer{handle: f.id})
-	}
+	held := func() []fop.LkReq { return f.c.locks.Of(f.gfid, f.id) }
+	_, err := xlator.Reopen(ctx, sessionFile{f, s}.open, f.gfid, f.flags, held)
 	if f.restored(ctx, err); f.broken.Load() != 0 { // locks that were taken again could never be given up
 		f.c.locks.Close(f.gfid, f.id)
 		s.closeHandle(f.id)
 	}
 }
+
+// A sessionFile is a file on a session that is not in use yet.
+type sessionFile struct {
+	*file
+	s *session
+}
+
+func (r sessionFile) open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	_, err := do(ctx, r.s, &wire.Open, q, transfer{handle: r.id})
+	return &xlator.OpenReply{File: r}, err
+}
+
+func (r sessionFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	return do(ctx, r.s, &wire.Lk, q, transfer{handle: r.id})
+}
+
+// Close leaves the handle to reopen. If only the session has failed, the brick has to keep the locks for the next one.
+func (sessionFile) Close() error { return nil }
 
 // Readv reads past a brick on this machine where it may (borrow.go).
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {

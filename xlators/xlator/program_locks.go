@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// ownRequest is the header of a lock request that a client makes on behalf of a program, whose open was allowed.
+// ownRequest is the header of a request that a client makes on behalf of a program, whose open was allowed.
 func ownRequest() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
 
 // CheckLocks returns nil if the locks that programs have taken through f are valid, EBADFD if one has been lost, and
@@ -18,6 +18,34 @@ func CheckLocks(ctx context.Context, f File) error {
 	q := &fop.LkReq{Req: ownRequest(), Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64, Check: true}
 	_, err := f.Lk(ctx, q)
 	return err
+}
+
+// Reopen opens a program's file again, and reclaims the locks that it holds through it. A client does that after a
+// reconnect, a migration, a graph switch or its own restart. These rules keep promise 3 (docs/promises.md):
+//
+//  1. The open has no effects and needs no permission. The program's own open, whose flags these are, has already
+//     created or truncated the file, and a chmod since then does not revoke it.
+//  2. A lock is reclaimed, never requested anew or waited for. That it is free proves nothing, since another program
+//     may have taken and released it. Only the bricks can tell (xlators/locks/reclaim.go).
+//  3. The caller gets the file with all of its locks, or no file. EBADFD means that a lock is lost, and the program's
+//     I/O must fail. ENOTCONN decides nothing, and the caller may try again.
+//
+// held is called once the file is open, so that a lock that was released meanwhile does not come back. If it is nil,
+// the locks are left to the caller, which has to use ReclaimLocks, or keep them valid elsewhere as CopyLocks does.
+func Reopen(ctx context.Context, open func(context.Context, *fop.OpenReq) (*OpenReply, error), g fop.GFID,
+	flags uint32, held func() []fop.LkReq) (File, error) {
+	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
+	r, err := open(ctx, &fop.OpenReq{Req: ownRequest(), GFID: g, Flags: flags})
+	if err != nil {
+		return nil, err
+	}
+	if held != nil {
+		if err := ReclaimLocks(ctx, r.File, held()); err != nil {
+			r.File.Close()
+			return nil, err
+		}
+	}
+	return r.File, nil
 }
 
 // ReclaimLocks takes programs' locks again through a file that has been reopened. It returns EBADFD if another program
