@@ -126,7 +126,7 @@ func (o *operation) makeName(at fop.Link, g fop.GFID, do func() (*fop.EntryReply
 // Unlink removes a name that is known to have existed, and may be buffered.
 func (c *Client) Unlink(ctx context.Context, a Attempt, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	u := &unsentChange{Kind: unsentUnlink, Time: q.Caller.Time, Parent: q.Parent}
-	q.Later, q.Deletes = c.later(u, []byte(q.Name)), u.Victim.note
+	c.laterDelete(&q.Req, u, q.Name)
 	return c.begin(ctx, a, &q.Req).removeName(fop.Link{Parent: q.Parent, Name: q.Name},
 		func() (*fop.RemoveReply, error) { return c.top.Unlink(ctx, q) })
 }
@@ -184,7 +184,7 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (*fop.
 		return nil, err
 	}
 	u := &unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.Parent, NewParent: to.Parent}
-	q.Later, q.Deletes = c.later(u, []byte(from.Name+"/"+to.Name)), u.Victim.note
+	c.laterDelete(&q.Req, u, from.Name+"/"+to.Name)
 	r, err := c.top.Rename(ctx, q)
 	c.unsynced.add(from.Parent)
 	c.unsynced.add(to.Parent)

@@ -12,8 +12,17 @@ type victim struct {
 	Ctime  fop.Time
 }
 
-// note is the fop.Req.Deletes of such a change.
-func (v *victim) note(a *fop.Iatt) { *v = victim{a.GFID, a.Writer, a.Ctime} }
+// laterDelete allows write-behind to buffer the unlink or rename q, and enters it into the journal with its victim.
+func (c *Client) laterDelete(q *fop.Req, u *unsentChange, names string) {
+	later, a := c.later(u, []byte(names)), &fop.Iatt{}
+	if later == nil {
+		return
+	}
+	q.Victim, q.Later = a, func(g fop.GFID) func(error) {
+		u.Victim = victim{a.GFID, a.Writer, a.Ctime}
+		return later(g)
+	}
+}
 
 // hasOtherWriter reports whether another client has changed the inode a since p was buffered.
 //

@@ -87,8 +87,6 @@ func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
 		return true
 	case st.Verb == "move": // another app may have been quicker
 		return errno == syscall.EINVAL || fop.IsGone(errno)
-	case st.Verb == "append": // its outcome is unknown
-		return errno == syscall.ENOTCONN
 	case st.Verb == "draw", st.Verb == "syncfs", st.Has("shared"): // a lost lock, or a conflict
 		return !a.s.calm && (errno == syscall.EIO || errno == syscall.EBADFD)
 	}

@@ -45,8 +45,9 @@ type Req struct {
 	// Later, if it is set, lets write-behind acknowledge the change before the bricks have it. No other translator uses
 	// it.
 	Later Later
-	// Deletes, if it is set, is called just before Later with the file that an Unlink or Rename is to delete.
-	Deletes func(*Iatt)
+	// Victim, if it is set, is where write-behind describes the file that an Unlink or Rename is to delete, before it
+	// calls Later. It is not sent.
+	Victim *Iatt
 	// Delegate asks for a write delegation although this change itself may not be buffered. It is not sent.
 	Delegate bool
 	// Acknowledged marks the replay of a change that an application was told has succeeded, so that no quota may refuse

@@ -121,7 +121,8 @@ func (in *inode) flush() {
 func (in *inode) send(ctx context.Context, next record, id *fop.AppendID) error {
 	cs := &in.commits
 	in.mu.Lock()
-	h := fop.Req{Caller: &fop.Caller{Time: cs.modified, Writer: cs.writer}, Keep: cs.keep, Guards: in.guards, Append: id}
+	h := fop.Req{Caller: &fop.Caller{Time: cs.modified, Writer: cs.writer}, Keep: cs.keep, Guards: in.guards,
+		Append: id}
 	holds, changes, recalls := in.holds(), cs.changes, cs.recalls
 	if next.blocks = in.record.blocks; cs.deferred || cs.delegated {
 		ctx = xlator.Answered() // a recall may come to wait for this commit

@@ -279,8 +279,8 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	if d == nil || waitsLong(b.content) {
 		return nil
 	}
-	if q.Deletes != nil {
-		q.Deletes(&q.Was)
+	if q.Victim != nil {
+		*q.Victim = q.Was
 	}
 	done := q.Later(q.Was.GFID)
 	if done == nil {

@@ -107,8 +107,8 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	if !b.room.take(b, cost) {
 		return nil
 	}
-	if q.Deletes != nil && !q.NameFree {
-		q.Deletes(&q.Over)
+	if q.Victim != nil && !q.NameFree {
+		*q.Victim = q.Over
 	}
 	done := q.Later(q.Was.GFID)
 	if done == nil {
