@@ -52,7 +52,7 @@ func (c *client) run(ctx context.Context) {
 			said = err.Error()
 			c.env.Log.Info("not connected to the brick", "host", c.host, "brick", c.hello.Brick, "reason", said)
 			// Also when it never was up: the translators above need not wait for it.
-			refused := errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EPROTONOSUPPORT) // the latter from 0.2
+			refused := errors.Is(err, syscall.EACCES)
 			c.tell(0, xlator.Event{Kind: xlator.ChildDown, Reason: said, Refused: refused})
 		}
 		if errors.Is(err, syscall.EAGAIN) {

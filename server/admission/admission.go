@@ -30,13 +30,12 @@ type Client struct {
 
 // Rules are those of one volume. They can be compared.
 type Rules struct {
-	// proofs: clients prove themselves where they can. Volumes of gofs 0.1 lack that: all count as servers.
+	// proofs: clients prove themselves where they can. A brick outside any pool has no keys, and trusts all it admits.
 	proofs bool
 	secure bool // server.ssl: each client has to prove itself, and to encrypt
 
 	allow, reject string // auth.allow and auth.reject
 	invited       string // see volgen.ParseInvited
-	servers       string // names and addresses of the volume's servers, where there are no proofs
 	detached      string // UUIDs of nodes that were detached, by commas
 
 	readOnly         bool
@@ -62,7 +61,7 @@ func Parse(server *volfile.Node) (Rules, error) {
 		return uint32(value)
 	}
 	r := Rules{secure: on("transport.socket.ssl-enabled"), allow: cmp.Or(opts["auth.allow"], "*"),
-		reject: opts["auth.reject"], invited: opts["invited"], servers: opts["servers"], detached: opts["detached"],
+		reject: opts["auth.reject"], invited: opts["invited"], detached: opts["detached"],
 		readOnly: on("read-only"), anonUID: id("anonuid"), anonGID: id("anongid")}
 	r.proofs = r.secure || on("proofs")
 	if on("all-squash") {
@@ -114,7 +113,7 @@ func (r *Rules) refusal(c *Client, host *remoteHost, rights *permit.Rights) stri
 		return "it matches auth.reject"
 	case r.secure && !c.Local && !c.Encrypted:
 		return "server.ssl is on, but the connection is not encrypted; turn on client.ssl as well"
-	case r.isServer(c, host):
+	case r.isServer(c):
 		rights.Server = true
 		return ""
 	case unknown != "": // the name may stand for this client
@@ -145,15 +144,8 @@ func (r *Rules) refusal(c *Client, host *remoteHost, rights *permit.Rights) stri
 }
 
 // isServer tells whether the client runs on a server of the pool.
-func (r *Rules) isServer(c *Client, host *remoteHost) bool {
-	if c.Local || c.Peer.Member && !slices.Contains(strings.Split(r.detached, ","), c.Peer.Name) {
-		return true
-	}
-	if r.proofs {
-		return false
-	}
-	byAddress, _ := host.in(r.servers)
-	return byAddress
+func (r *Rules) isServer(c *Client) bool {
+	return c.Local || c.Peer.Member && !slices.Contains(strings.Split(r.detached, ","), c.Peer.Name)
 }
 
 // dirsFor lists the directories that auth.allow opens to an address.

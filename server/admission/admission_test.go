@@ -23,7 +23,6 @@ func lookup(_ context.Context, _, host string) ([]netip.Addr, error) {
 	return []netip.Addr{netip.MustParseAddr("10.0.0.7"), netip.MustParseAddr("fd00::7")}, nil
 }
 
-// Volumes of gofs 0.1 go by addresses alone.
 func TestAddresses(t *testing.T) {
 	for _, c := range []struct {
 		allow, reject, client string
@@ -52,14 +51,8 @@ func TestAddresses(t *testing.T) {
 		// The unknown name may be this client's.
 		{"", "unknown", "10.0.0.7", false},
 		{"10.0.0.*", "unknown,10.0.0.1", "10.0.0.7", false},
-
-		// Servers of the volume, which heal it.
-		{"10.0.0.*", "", "192.0.2.1", true},
-		{"10.0.0.*", "", "192.0.2.2", false},
-		{"", "unknown", "192.0.2.1", true},
-		{"", "192.0.2.1", "192.0.2.1", false},
 	} {
-		a := Rules{allow: cmp.Or(c.allow, "*"), reject: c.reject, servers: "192.0.2.1,unknown"}
+		a := Rules{allow: cmp.Or(c.allow, "*"), reject: c.reject}
 		remote := &net.TCPAddr{IP: net.ParseIP(c.client), Port: 1000}
 		_, err := a.Judge(Client{Addr: remote}, lookup)
 		if (err == nil) != c.want || err != nil && !errors.Is(err, syscall.EACCES) {
@@ -70,7 +63,7 @@ func TestAddresses(t *testing.T) {
 
 // rulesOf are those of a new volume with some options set, as KEY=VALUE.
 func rulesOf(options string) (Rules, error) {
-	v := &volgen.Volume{Options: map[string]string{}, Detached: []string{"gone"},
+	v := &volgen.Volume{InPool: true, Options: map[string]string{}, Detached: []string{"gone"},
 		Bricks:  []volgen.Brick{{Host: "10.0.0.7"}},
 		Invited: []volgen.Invited{{Name: "a", Key: "whole"}, {Name: "b", Key: "part", Dir: "/x, y", ReadOnly: true}}}
 	for _, o := range volgen.Closed() {

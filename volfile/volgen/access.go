@@ -24,10 +24,6 @@ func IsAccess(key string) bool {
 		slices.ContainsFunc(acting, func(a spec) bool { return a.key == key && a.typ == "protocol/server" })
 }
 
-// Proves tells whether the volume's clients prove themselves to bricks. With client.ssl off they do, and then go on in
-// clear. Without the option the volume is of gofs 0.1, and admits clients by their address alone.
-func (v *Volume) Proves() bool { return v.Options["client.ssl"] != "" }
-
 func (v *Volume) squashes() bool {
 	return IsOn(v.Options["server.root-squash"]) || IsOn(v.Options["server.all-squash"])
 }
@@ -102,10 +98,8 @@ func (v *Volume) AllowsName(name string) bool {
 func Access(v *Volume) *volfile.Node {
 	n := &volfile.Node{Type: "protocol/server"}
 	apply(v, n, side{brick: true})
-	if v.Proves() {
+	if v.InPool {
 		n.Set("proofs", "on")
-	} else if _, ok := v.Options["auth.allow"]; ok {
-		n.Set("servers", v.hosts()) // are let in all the same
 	}
 	if IsOn(v.Options["features.read-only"]) {
 		n.Set("read-only", "on")
@@ -131,11 +125,6 @@ func checkAccess(v *Volume) error {
 	if IsOn(v.Options["server.ssl"]) && !IsOn(v.Options["client.ssl"]) {
 		return errors.New(
 			"with server.ssl on and client.ssl off, no client could mount the volume; set client.ssl first")
-	}
-	allow := v.Options["auth.allow"]
-	if !v.Proves() && (v.squashes() || allow == AllowNone || strings.Contains(allow, "(")) {
-		return errors.New(
-			"the bricks of this volume cannot distinguish servers from other machines yet; set client.ssl first")
 	}
 	return nil
 }

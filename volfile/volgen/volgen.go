@@ -19,6 +19,10 @@ import (
 
 // A Volume is what the graphs of a volume are made from.
 type Volume struct {
+	// InPool says that daemons run the volume, and give its processes keys. Clients then prove who they are, even if
+	// client.ssl is off and they go on without encryption.
+	InPool bool
+
 	Name    string
 	ID      string // canonical UUID
 	Bricks  []Brick
@@ -181,17 +185,6 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	setSnapshots(v, b, server)
 	server.Options = append(server.Options, Access(v).Options...)
 	return g
-}
-
-// hosts lists where the bricks are, each once.
-func (v *Volume) hosts() string {
-	var out []string
-	for _, b := range v.Bricks {
-		if !slices.Contains(out, b.Host) {
-			out = append(out, b.Host)
-		}
-	}
-	return strings.Join(out, ",")
 }
 
 // ClientGraph returns the graph of a mount of the volume.

@@ -158,7 +158,7 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string) error {
 	g, closing := volfiles.Definition(v), &store.SetOptions{Name: v.Name}
 	for _, o := range volgen.Closed() {
-		if g.Proves() && slices.Contains(keys, o[0]) {
+		if slices.Contains(keys, o[0]) {
 			keys = slices.DeleteFunc(keys, func(key string) bool { return key == o[0] })
 			closing.Options = append(closing.Options, store.Option{Key: o[0], Value: o[1]})
 			g.Options[o[0]] = o[1]
