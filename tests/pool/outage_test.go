@@ -147,7 +147,8 @@ func TestBarriers(t *testing.T) {
 }
 
 // TestConflictAfterOutage: a client acknowledges a new file while its link is down, and another client creates the same
-// name. Both versions are kept, and the log and gofs doctor name their paths.
+// name. Both versions are kept, and the log and gofs doctor name their paths. Nothing else is affected: a directory that
+// both have created is merged, and a file that only one has replaced is replaced.
 func TestConflictAfterOutage(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
@@ -163,12 +164,13 @@ func TestConflictAfterOutage(t *testing.T) {
 		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
 		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
 			for i in $(seq 60); do sleep 0.05; echo >$i; done
-			ip link set v100 down; echo ours >report`).CombinedOutput(); err != nil {
+			ls >/dev/null; ip link set v100 down; echo ours >report
+			mkdir day; echo ours >day/a; echo new >tmp; mv tmp 60; rm 59`).CombinedOutput(); err != nil {
 			return "the file was not buffered: " + string(out)
 		}
 		return ""
 	})
-	p.sh("echo theirs >%s/%s/report", other, dir)
+	p.sh("cd %s/%s && echo theirs >report && mkdir day && echo theirs >day/b", other, dir)
 	p.plugInClient()
 	var kept []string
 	p.eventually(time.Minute, func() string {
@@ -183,6 +185,16 @@ func TestConflictAfterOutage(t *testing.T) {
 		}
 		return ""
 	})
+	for _, mnt := range []string{p.mnt, other} {
+		p.eventually(time.Minute, func() string {
+			out, _ := in(t.Context(), p.name+"-sw", "bash", "-c",
+				"cd "+mnt+"/"+dir+" && echo day* 59* $(cat day/* 60)").CombinedOutput()
+			if string(out) != "day 59* ours theirs new\n" {
+				return fmt.Sprintf("%s has %q", mnt, out)
+			}
+			return ""
+		})
+	}
 	p.sh("grep 'path=/%s/report conflict-file=%s' %s/mnt.log", dir, strings.TrimPrefix(kept[1], other), p.dir)
 	p.doctorNamesConflict(strings.TrimPrefix(kept[1], other), "/"+dir+"/report")
 	p.sh("rm %s", kept[1])
