@@ -65,6 +65,9 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 				r.reader.Healed(ctx, &members.Unhealed{GFID: g, Whole: true, Why: members.ErrDown}, 0)
 				continue
 			}
+			if err == nil && q.IfLastWriter {
+				err = r.checkWriter(ctx, q, l, t.class)
+			}
 			if err == nil {
 				held, err = r.holdOnce(ctx, q, t.frozen)
 			}
@@ -84,6 +87,18 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 			return none, err
 		}
 	}
+}
+
+// checkWriter is fop.Req.CheckWriter for a copy that is good for class. Without one, it lets the transaction decide.
+func (r *replicaSet) checkWriter(ctx context.Context, q *fop.Req, l *lease.Lease, class changes.Class) (err error) {
+	for i := range (l.Good(class) & l.Members(r.group.View()) & r.group.Storing()).Each {
+		var stat *fop.StatReply
+		own := fop.Req{Caller: members.Internal, Session: l.Session(i)}
+		if stat, err = r.group.Children[i].Stat(ctx, &fop.StatReq{Req: own, GFID: l.GFID()}); err == nil {
+			return q.CheckWriter(stat.Iatt.Writer)
+		}
+	}
+	return err
 }
 
 // mustReconcile reports whether an interrupted change has left good copies with different metadata, in a set whose

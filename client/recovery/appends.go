@@ -88,6 +88,9 @@ func (c *Client) appendAgain(ctx context.Context, a Attempt, h *Handle, q *fop.W
 	if rest.Data, err = o.lacking(a.Request, q.Data, 0); err != nil {
 		return nil, err
 	}
+	if len(rest.Data) < len(q.Data) && h.rollbacks.Load() != c.rollbacks.Load() {
+		return nil, ErrOutcomeUnknown // a disk can keep the size and lose the data
+	}
 	r := &fop.WritevReply{}
 	if rest.Append = c.appendID(a.Request, len(rest.Data)); len(rest.Data) > 0 {
 		r, err = h.File.Writev(ctx, &rest)

@@ -22,6 +22,8 @@ type Handle struct {
 	knownLoss, closedWithLoss atomic.Uint64
 	// appendedAt is when this process last began an append, in Unix seconds, or 0.
 	appendedAt atomic.Int64
+	// rollbacks is what Client.rollbacks was then.
+	rollbacks atomic.Uint64
 }
 
 // Opened is called when a program has opened a file. It will not hear of losses that were reported before.
@@ -64,6 +66,7 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 	u := &unsentChange{Kind: unsentWrite, Time: q.Caller.Time, Off: q.Off, Mtime: known.Mtime}
 	if mode.Append {
 		h.appendedAt.Store(q.Caller.Time.Sec)
+		h.rollbacks.Store(c.rollbacks.Load())
 		q.Append = c.appendID(a.Request, len(q.Data))
 		u.Kind, u.Request, u.Off = unsentAppend, a.Request, max(q.Off, int64(known.Size))
 	}

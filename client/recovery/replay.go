@@ -153,7 +153,7 @@ func (r *replay) try(batch []*pending) error {
 	p := batch[0]
 	err := r.failed[p.GFID] // after a gap, further changes would damage the file
 	if err == nil || p.Kind.removesName() {
-		if err = r.send(batch); err != nil && r.isWorthWaiting(p, err) {
+		if err = r.sendChecked(batch); err != nil && r.isWorthWaiting(p, err) {
 			return err
 		}
 	}

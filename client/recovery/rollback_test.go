@@ -89,9 +89,13 @@ func TestRollbackOfRepeatedAppend(t *testing.T) {
 	s.appended(h.Inode, s.c.appendID(1, 6), "record") // as the first attempt did
 	q := &fop.WritevReq{Req: anyone(), Data: []byte("record")}
 	_, err := s.c.Write(background, Attempt{Request: 1, Repeated: true}, h, q, WriteMode{Append: true})
-	s.c.rolledBack(anyInode)
+	s.c.event(xlator.Event{Kind: xlator.Rollback})
 	if loss := s.c.TakeLoss(h); err != nil || loss != syscall.EIO {
 		t.Errorf("append: %v; after the power failure: %v, want EIO", err, loss)
+	}
+	_, err = s.c.Write(background, Attempt{Request: 1, Repeated: true}, h, q, WriteMode{Append: true})
+	if err != ErrOutcomeUnknown {
+		t.Errorf("a receipt from before the power failure gives %v", err)
 	}
 }
 

@@ -1,6 +1,10 @@
 package recovery
 
-import "github.com/gofs/gofs/xlators/fop"
+import (
+	"errors"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
 
 // A file's fop.WriterStamp tells the replay whether another client has changed it. docs/recovery.md has the argument.
 
@@ -44,9 +48,25 @@ func (r *replay) hasOtherWriter(p *pending, a *fop.Iatt) bool {
 // signed returns the header with which p changes the file g. If another client has changed that, it must not get our
 // stamp back, or a later pass or process would miss the conflict.
 func (r *replay) signed(p *pending, g fop.GFID) fop.Req {
-	q := p.req()
-	if q.Caller.Writer = r.c.writer; r.found[g] != nil && r.hasOtherWriter(p, r.found[g]) {
-		q.Caller.Writer = r.c.writer ^ 2 // any other name but 0
+	q, a := p.req(), r.found[g]
+	if a != nil && r.hasOtherWriter(p, a) {
+		q.Caller.Writer = r.c.otherWriter()
+	} else {
+		q.Caller.Writer, q.IfLastWriter = r.c.writer, a != nil
 	}
 	return q
+}
+
+// otherWriter returns a fop.Caller.Writer that is neither ours nor 0.
+func (c *Client) otherWriter() uint32 { return c.writer ^ 2 }
+
+// sendChecked is send, which it repeats as a conflict if another client has changed the file since the pass looked.
+func (r *replay) sendChecked(batch []*pending) error {
+	err := r.send(batch)
+	if !errors.Is(err, fop.ErrOtherWriter) {
+		return err
+	}
+	a := r.found[batch[0].GFID]
+	a.Writer = a.Writer.After(&fop.Caller{Writer: r.c.otherWriter()})
+	return r.send(batch)
 }

@@ -67,7 +67,8 @@ func halves() (out []half) {
 var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
-	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Victim", "Fence", "Binding",
+	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Victim", "IfLastWriter",
+		"Fence", "Binding",
 		"Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},

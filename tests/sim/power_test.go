@@ -18,7 +18,8 @@ import (
 // not durable. As on XFS: changes of names, attributes and xattrs are lost from some
 // moment on, in the order in which they were made; what was written to files is lost or
 // not, write by write; making one inode durable makes all of its writes durable, and the
-// changes of names and attributes up to its last one.
+// changes of names and attributes up to its last one. The size that an append gives a file
+// is journalled too, and so does not survive without the receipt that came before it.
 type journal struct {
 	xlator.Pass
 	stored
@@ -64,6 +65,7 @@ type noted struct {
 	inodes  []fop.GFID // that it is about
 	data    bool       // a write, as opposed to names and attributes
 	marks   bool       // an xattrop
+	receipt bool       // it stores the receipts of appends
 	durable bool
 }
 
@@ -107,7 +109,7 @@ func (j *journal) afterLoss(rng *rand.Rand, keepAll bool) (*journal, error) {
 	odds := rng.IntN(3) // of 2, that a write was on its way to the disk
 	unmarked := map[fop.GFID]bool{}
 	for i, c := range j.log {
-		if j.marksFirst && c.marks && i >= kept {
+		if (j.marksFirst && c.marks || c.receipt) && i >= kept {
 			unmarked[c.inodes[0]] = true
 		}
 		if keepAll || c.durable || !c.data && i < kept || c.data && rng.IntN(2) < odds && !unmarked[c.inodes[0]] {
@@ -174,7 +176,9 @@ func again[Q, R any](j *journal, do func(xlator.Xlator, context.Context, Q) (R, 
 	r, err := do(j.inodes, ctx, q)
 	if err == nil && !j.steady {
 		_, marks := any(q).(*fop.XattropReq)
-		j.note(noted{again: func(s stored) { do(s.inodes, ctx, q) }, inodes: slices.Clone(about), marks: marks})
+		set, _ := any(q).(*fop.SetxattrReq)
+		j.note(noted{again: func(s stored) { do(s.inodes, ctx, q) }, inodes: slices.Clone(about), marks: marks,
+			receipt: set != nil && fop.ReceiptsOf(set.Xattrs) != nil})
 	}
 	return r, err
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -72,6 +73,33 @@ func TestWrongClockWritesToVictim(t *testing.T) {
 					s.t.Errorf("the file stays: %v (%v)", stays, err)
 				}
 			})
+		})
+	}
+}
+
+// Another client writes after the replay has found the file unchanged, and before it has the lease.
+func TestWriteOvertakesReplay(t *testing.T) {
+	for _, sharded := range []bool{false, true} {
+		script(t, kind("arbiter"), func(s *sim) {
+			s.early, s.keeps, s.sharded = true, true, sharded
+			a, b := s.newRival(0, 0), s.newRival(1, 0)
+			defer a.Close()
+			defer b.Close()
+			time.Sleep(15 * time.Second)
+			g := s.create(a.client, "f", "old")
+			a.put(g, 0, "old")
+			time.Sleep(300 * time.Millisecond)
+			a.cutAt(isRequest[fop.WritevReq], 0, func() { a.put(g, 0, "ours") }, func() {
+				a.links[0].misbehave(func(_ fop.Fop, q any) (none faults.Action) {
+					if open, is := q.(*fop.OpenReq); is && open.Acknowledged && open.GFID == g {
+						b.put(g, 0, "else")
+					}
+					return none
+				})
+			})
+			if got, err := s.read(b.client, g); got != "else" {
+				s.t.Errorf("sharded %v: the file has %q: %v", sharded, got, err)
+			}
 		})
 	}
 }

@@ -53,6 +53,9 @@ type Req struct {
 	// Acknowledged marks the replay of a change that an application was told has succeeded, so that no quota may refuse
 	// it any more. It is not sent.
 	Acknowledged bool
+	// IfLastWriter makes a replica set refuse a change of data or attributes with ErrOtherWriter if, under the lease,
+	// the file has another client's WriterStamp. It is not sent.
+	IfLastWriter bool
 	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
 	Fence *Fence
 	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees

@@ -1,5 +1,10 @@
 package fop
 
+import (
+	"fmt"
+	"syscall"
+)
+
 // A WriterStamp says which client last changed a regular file's data or attributes (docs/recovery.md). The upper half
 // is its Caller.Writer. The lower half is the second of that change by its clock, so that the stamp also shows when the
 // same client has come back. Stamps of different clients have no order.
@@ -24,4 +29,15 @@ func (s WriterStamp) After(c *Caller) WriterStamp {
 		return max(s, next)
 	}
 	return next
+}
+
+// ErrOtherWriter refuses a request with Req.IfLastWriter, which has had no effect.
+var ErrOtherWriter = fmt.Errorf("another client has changed the file: %w", syscall.EBUSY)
+
+// CheckWriter returns ErrOtherWriter if IfLastWriter keeps q from changing a file with the stamp s.
+func (q *Req) CheckWriter(s WriterStamp) error {
+	if q.IfLastWriter && s != 0 && s.Writer() != q.Caller.Writer {
+		return ErrOtherWriter
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -70,7 +71,7 @@ func (f *file) begin(ctx context.Context, q *fop.Req, end int64) (*change, error
 	if err != nil {
 		return nil, err
 	}
-	if err := f.checkLocks(ctx); err != nil {
+	if err := cmp.Or(f.checkLocks(ctx), q.CheckWriter(c.pre.Writer)); err != nil {
 		c.finish()
 		return nil, err
 	}
