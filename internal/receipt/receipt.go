@@ -129,6 +129,7 @@ func Parse(b []byte) (l List) {
 	if len(b) == 0 {
 		return l
 	}
+	l.Receipts = make([]Receipt, 0, min(len(b)/16, MaxClients)+1)
 	ok := true
 	next := func() uint64 {
 		n, length := binary.Uvarint(b)

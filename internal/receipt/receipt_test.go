@@ -1,7 +1,7 @@
 package receipt
 
 import (
-	"reflect"
+	"slices"
 	"testing"
 )
 
@@ -9,7 +9,8 @@ func FuzzParse(f *testing.F) {
 	f.Add((&List{[]Receipt{{1 << 63, 2, 3, 4, 5, 6, true}}, 7}).Bytes())
 	f.Add([]byte{0, 1, 0xff})
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if l := Parse(b); !reflect.DeepEqual(l, Parse(l.Bytes())) {
+		l := Parse(b)
+		if again := Parse(l.Bytes()); l.Horizon != again.Horizon || !slices.Equal(l.Receipts, again.Receipts) {
 			t.Errorf("%+v changes when it is stored", l)
 		}
 	})

@@ -262,7 +262,7 @@ func (b *brick) unfitToServe(in *inode) bool {
 
 // cache remembers the value of a cachedName. in.mu is held.
 func (in *inode) cache(name string, v []byte) {
-	if len(v) <= 64 {
+	if len(v) <= 64 || fop.IsReceipts(name) && len(v) <= maxCachedReceipts {
 		v = append(make([]byte, 0, len(v)), v...)
 	} else {
 		v = nil

@@ -12,6 +12,9 @@ import (
 // Lookup implements xlator.Entries. An object that another program put on the brick is
 // adopted, and a missing handle made, on the way.
 func (b *brick) Lookup(_ context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	if readsReceipts(q) {
+		return b.readReceipts(q)
+	}
 	if q.Name == "" {
 		return b.lookupGFID(q)
 	}

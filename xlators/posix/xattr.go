@@ -167,6 +167,8 @@ func (b *brick) Setxattr(_ context.Context, q *fop.SetxattrReq) (*fop.InodeReply
 	which := timeC
 	if q.Modifies {
 		which |= timeM
+	} else if storesReceipts(q) {
+		which = 0
 	}
 	return b.changeXattrs(q.GFID, q.Caller, which, func(in *inode) error {
 		for _, x := range q.Xattrs {
@@ -322,6 +324,9 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*ino
 	if err != nil {
 		in.changed()
 		return nil, err
+	}
+	if which == 0 {
+		return &fop.InodeReply{Pre: pre, Post: pre}, nil
 	}
 	return &fop.InodeReply{Pre: pre, Post: b.afterChangeBy(in, which, c)}, nil
 }
