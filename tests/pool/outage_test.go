@@ -163,8 +163,8 @@ func TestConflictAfterOutage(t *testing.T) {
 		}
 		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
 		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
-			for i in $(seq 60); do sleep 0.05; echo >$i; done
-			ls >/dev/null; ip link set v100 down; echo ours >report
+			for i in $(seq 60); do sleep 0.05; echo >$i; mkdir sub$i; done
+			ip link set v100 down; echo ours >report
 			mkdir day; echo ours >day/a; echo new >tmp; mv tmp 60; rm 59`).CombinedOutput(); err != nil {
 			return "the file was not buffered: " + string(out)
 		}
