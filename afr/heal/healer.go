@@ -39,7 +39,7 @@ type Healer struct {
 	Config
 	*healing.Bricks
 	children []xlator.Xlator
-	want     []string // the keys and the dirty key
+	want     []string // the xattrs that a look reads
 	owners   atomic.Uint64
 	// furthestConfirmed is the most inodes that any attempt at the current confirmation has handled.
 	furthestConfirmed atomic.Int64
@@ -61,7 +61,7 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if h.NewOwner == nil {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }
 	}
-	h.want = changelog.MarkKeys(cfg.Quorum, cfg.Keys)
+	h.want = append(changelog.MarkKeys(cfg.Quorum, cfg.Keys), fop.ReceiptsXattr)
 	return h
 }
 

@@ -176,11 +176,12 @@ func (f File) IsTorn() bool {
 		func(d changes.Counters) bool { return int32(d[changes.Data]) >= torn })
 }
 
-// Conclude ends a transfer from sources. It restores the sinks' capabilities, and calls finish, which returns all
-// bricks that are now up to date. These get the times of Source. If they are a quorum, their marks are cleared when
-// Heal returns.
+// Conclude ends a transfer from sources. It restores the sinks' receipts and capabilities, and calls finish, which
+// returns all bricks that are now up to date. These get the times of Source. If they are a quorum, their marks are
+// cleared when Heal returns.
 func (t *Transfer) Conclude(ctx context.Context, sources quorum.Set, finish func() quorum.Set) {
 	source := &t.Iatt[t.from]
+	t.copyReceipts(ctx, t.whole, t.c)
 	t.restoreCapabilities(ctx, t.whole, source)
 	if equal := t.j.times(ctx, t.whole, finish(), source) & t.Marks.Replied; t.h.Quorum.Met(equal) {
 		t.done.merge(t.h.marksAfter(t.c, equal, sources, changes.Data))

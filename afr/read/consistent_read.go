@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
@@ -59,12 +60,13 @@ func (r *Reader) fromReadable(ctx context.Context, q *fop.LookupReq, s *Survey) 
 		return nil, err
 	}
 	a := m.Iatt
-	a.Size, a.Blocks, a.Blksize = out.Iatt.Size, out.Iatt.Blocks, out.Iatt.Blksize
+	a.Size, a.Blocks, a.Blksize, a.Writer = out.Iatt.Size, out.Iatt.Blocks, out.Iatt.Blksize, out.Iatt.Writer
 	a.Mtime, a.Ctime = a.Mtime.Later(out.Iatt.Mtime), a.Ctime.Later(out.Iatt.Ctime) // both may have been changed
 	if a.IsDir() {
 		a.Nlink = out.Iatt.Nlink // it follows the names
 	}
-	out.Iatt, out.Xattrs = a, m.Xattrs
+	xattrs := slices.DeleteFunc(slices.Clone(m.Xattrs), func(x fop.Xattr) bool { return x.Name == fop.ReceiptsXattr })
+	out.Iatt, out.Xattrs = a, append(xattrs, fop.ReceiptsOf(out.Xattrs)...)
 	return out, nil
 }
 

@@ -28,11 +28,6 @@ import (
 // enter it, because we no longer know who was allowed into the original.
 const lostAndFound = "lost+found"
 
-// isChanged reports whether another client has changed an inode since this one last did. Any change counts as one of
-// the content, because programs such as "cp -p" set the mtime back. It compares timestamps, so it misses a client whose
-// clock is behind by more than the time it waited for our delegation to be revoked.
-func (r *replay) isChanged(a *fop.Iatt) bool { return r.newest[a.GFID].Before(a.Ctime) }
-
 // placeFor returns the name that p's inode gets: the one that it wants, unless that is taken or its directory is gone.
 func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, error) {
 	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, p.GFID)}
@@ -120,7 +115,7 @@ func (r *replay) divert(batch []*pending, a *fop.Iatt) error {
 		r.logConflict(r.path(p), at)
 		r.c.lose(&p.unsentChange, syscall.EIO) // a program must not go on as if the file had its data
 	}
-	return r.writeTo(r.diverted[p.GFID], batch, 0)
+	return r.writeTo(r.diverted[p.GFID], batch)
 }
 
 // linkOf returns a name of the inode g, whose Inode n may be nil. It prefers the name that programs have used, which is

@@ -24,11 +24,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/receipt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// maxIO is how many bytes the Client reads, or merges into one write, at a time.
+// maxIO is how many bytes the Client appends, or merges into one write, at a time.
 const maxIO = 1 << 20
 
 // Options configure a Client. All of them may be zero.
@@ -94,7 +95,9 @@ type Client struct {
 	opts  Options
 	log   *slog.Logger
 
-	memory   *Memory // Options.Memory, or a private one
+	memory   *Memory  // Options.Memory, or a private one
+	secret   fop.GFID // identifies this client to the bricks, in all processes that share memory
+	writer   uint32   // its fop.Caller.Writer, likewise; it is odd
 	journal  journal
 	losses   losses
 	unsynced unsyncedList
@@ -126,6 +129,8 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 		c.memory = privateMemory()
 	}
 	c.inUse, c.endUse = context.WithCancel(inUse)
+	c.secret = c.memory.secret()
+	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
 	c.journal.init()
 	c.unsynced.init(c.memory)
 	c.losses.memory = c.memory
@@ -171,7 +176,8 @@ func (c *Client) AdmitListing(head uint64) error {
 }
 
 // Header returns the header for one attempt at a request about the inode with this GFID.Head. Its fence stops the
-// request if a buffered change fails after Admit.
+// request if a buffered change fails after Admit. It sets caller.Writer.
 func (c *Client) Header(caller *fop.Caller, head uint64) fop.Req {
+	caller.Writer = c.writer
 	return fop.Req{Caller: caller, Fence: c.journal.fenceFor(head)}
 }

@@ -34,8 +34,9 @@ type replay struct {
 
 	// What follows is valid for one pass.
 
-	decided map[fop.GFID]bool      // directories on whose names the replicas have agreed
-	found   map[fop.GFID]*fop.Iatt // inodes as they were before the pass changed them
+	decided map[fop.GFID]bool       // directories on whose names the replicas have agreed
+	found   map[fop.GFID]*fop.Iatt  // inodes as they were before the pass changed them
+	appends map[fop.GFID][]*pending // each file's retained appends, in order
 }
 
 // named is an inode under one of its names.
@@ -81,10 +82,17 @@ func (r *replay) pass() bool {
 		return true
 	}
 	r.decided, r.found = map[fop.GFID]bool{}, map[fop.GFID]*fop.Iatt{}
+	r.appends = map[fop.GFID][]*pending{}
 	for _, p := range changes {
+		if p.Kind == unsentAppend {
+			r.appends[p.GFID] = append(r.appends[p.GFID], p)
+		}
 		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
 		if p.Kind != unsentSetattr {
 			r.newest[p.GFID] = r.newest[p.GFID].Later(p.Mtime)
+		}
+		if v := p.Victim; !v.GFID.IsZero() {
+			r.newest[v.GFID] = r.newest[v.GFID].Later(v.Ctime).Later(p.Mtime)
 		}
 		r.unlinked[p.GFID] = r.unlinked[p.GFID] || p.Kind == unsentUnlink
 	}
@@ -145,7 +153,7 @@ func (r *replay) try(batch []*pending) error {
 	p := batch[0]
 	err := r.failed[p.GFID] // after a gap, further changes would damage the file
 	if err == nil || p.Kind.removesName() {
-		if err = r.send(batch); err != nil && r.isWorthWaiting(p, err) {
+		if err = r.sendChecked(batch); err != nil && r.isWorthWaiting(p, err) {
 			return err
 		}
 	}
@@ -246,13 +254,13 @@ func (r *replay) before(p *pending) (*fop.Iatt, error) {
 }
 
 func (r *replay) setattr(p *pending) error {
-	q := &fop.SetattrReq{Req: p.req(), GFID: cmp.Or(r.diverted[p.GFID], p.GFID), Valid: p.Valid, Mode: p.Mode,
+	q := &fop.SetattrReq{GFID: cmp.Or(r.diverted[p.GFID], p.GFID), Valid: p.Valid, Mode: p.Mode,
 		UID: p.UID, GID: p.GID, Atime: p.Atime, Mtime: p.Mtime}
 	if q.GFID == p.GFID {
 		switch a, err := r.before(p); {
 		case a == nil:
 			return err
-		case !r.isChanged(a):
+		case !r.hasOtherWriter(p, a):
 		case a.Mtime == a.Ctime: // another client has changed the content, which only supersedes our mtime
 			q.Valid &^= fop.SetMtime
 		default:
@@ -260,6 +268,7 @@ func (r *replay) setattr(p *pending) error {
 			return nil
 		}
 	}
+	q.Req = r.signed(p, q.GFID)
 	_, err := r.c.top.Setattr(background, q)
 	return unlessGone(err)
 }
@@ -328,7 +337,7 @@ func (r *replay) remove(p *pending) error {
 			return nil
 		}
 		return unlessGone(err)
-	case r.isChanged(&a):
+	case r.hasOtherWriter(p, &a):
 		r.superseded(p)
 		return nil
 	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
@@ -365,9 +374,8 @@ func (r *replay) rename(p *pending) error {
 	case r.lostContent[p.GFID] || r.isDiverted(p.GFID) || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
-		// The ctime decides, because a file that another client has put there can have any mtime. If an earlier change
-		// has failed, it may have been the one that saved the file which this one replaces.
-		taken = r.newest[p.GFID].Later(r.newest[over.GFID]).Before(over.Ctime) || over.IsDir() ||
+		// If an earlier change has failed, it may have been the one that saved the file which this one replaces.
+		taken = over.GFID != p.Victim.GFID || r.hasOtherWriter(p, &over) ||
 			r.failed[over.GFID] != nil || r.isDiverted(over.GFID) || len(r.lostContent) > 0
 		r.c.front.KeepOpen(over.GFID)
 	}
@@ -399,16 +407,12 @@ func (r *replay) write(batch []*pending) error {
 		return err
 	case a == nil && (r.unlinked[p.GFID] || p.inode != nil && p.inode.IsUnlinked()):
 		return nil
-	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.isChanged(a):
+	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.hasOtherWriter(p, a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
-		return r.writeTo(p.GFID, batch, 0)
+		return r.writeTo(p.GFID, batch)
 	}
-	done, err := r.c.appendedBefore(p.GFID, p.Off, r.records(batch)...)
-	if err != nil || done == len(batch) {
-		return err
-	}
-	return r.writeTo(p.GFID, batch[done:], syscall.O_APPEND)
+	return r.appendRest(batch, a)
 }
 
 // hasLostLock reports whether p may have been made under a lock that another program has had since, or has now. It must
@@ -432,15 +436,19 @@ func (r *replay) records(batch []*pending) (all [][]byte) {
 	return all
 }
 
-// writeTo writes a batch to the file g, which it opens with the given flags.
-func (r *replay) writeTo(g fop.GFID, batch []*pending, flags uint32) error {
-	q := batch[len(batch)-1].req()
-	o, err := r.c.top.Open(background, &fop.OpenReq{Req: q, GFID: g, Flags: syscall.O_WRONLY | flags})
+// writeTo writes a batch to the file g, at its offset.
+func (r *replay) writeTo(g fop.GFID, batch []*pending) error {
+	q := r.signed(batch[len(batch)-1], g)
+	return r.writeFile(g, 0, &fop.WritevReq{Req: q, Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
+}
+
+// writeFile opens the file g with the given flags for one write.
+func (r *replay) writeFile(g fop.GFID, flags uint32, q *fop.WritevReq) error {
+	o, err := r.c.top.Open(background, &fop.OpenReq{Req: q.Req, GFID: g, Flags: syscall.O_WRONLY | flags})
 	if err != nil {
 		return err
 	}
 	defer o.File.Close()
-	_, err = xlator.WriteAll(background, o.File,
-		&fop.WritevReq{Req: q, Off: batch[0].Off, Data: slices.Concat(r.records(batch)...)})
+	_, err = xlator.WriteAll(background, o.File, q)
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/appends"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -13,18 +14,19 @@ import (
 
 // site is a Client over a brick in memory with two directories. It is also the front end, which has nothing open.
 type site struct {
-	t      *testing.T
-	c      *Client
-	top    xlator.Xlator
-	inodes sync.Map // *Inode by GFID
-	a, z   *Inode
+	t       *testing.T
+	c       *Client
+	top     xlator.Xlator
+	inodes  sync.Map // *Inode by GFID
+	renamed sync.Map // by Link, the GFID that a buffered rename has put there
+	a, z    *Inode
 }
 
 func newSite(t *testing.T) *site {
 	brick, err := mem.New(xlator.Env{Name: "m"}, nil, nil)
-	s := &site{t: t, top: brick}
+	s := &site{t: t, top: appends.Over(brick)}
 	s.ok(err)
-	s.c = New(background, brick, s, Options{})
+	s.c = New(background, s.top, s, Options{})
 	t.Cleanup(func() { s.c.Close(); brick.Close() })
 	root := &Inode{gfid: fop.RootGFID}
 	s.a, s.z = s.mkdir(root, "a"), s.mkdir(root, "z")

@@ -15,7 +15,7 @@ import (
 // outlives the process.
 //
 //   - A paused fop fails with EINTR when its context ends, and with ENOTCONN at the timeout. Its outcome is then
-//     unknown. The same goes for an unbuffered append that may have arrived before the outage.
+//     unknown. In rare cases an append fails with ErrOutcomeUnknown.
 //   - An unlock reports a lost write with that write's error, and takes effect all the same.
 //   - Callers set Caller.Time, which a pause advances, and call Flush before they close a file. Their Later, Delegate
 //     and Fence are ignored.
@@ -64,15 +64,17 @@ func (t *translator) persist(ctx context.Context, kind RequestKind, attempt func
 	}
 }
 
-// current returns c, or an updated copy if there has been a pause since c.Time. Other clients may have changed the same
-// file meanwhile. A change with the old time would leave the mtime as it is, so that they would miss it. And the front
-// end's check of the user's permissions is out of date, so the bricks have to repeat it.
+// current returns a copy of c with this client as the Writer, updated if there has been a pause since c.Time. Other
+// clients may have changed the same file meanwhile. A change with the old time would leave the mtime as it is, so that
+// they would miss it. And the front end's check of the user's permissions is out of date, so the bricks repeat it.
 func (t *translator) current(c *fop.Caller) *fop.Caller {
-	if c == nil || c.Time == fop.Unnoticed || !c.Time.Before(fop.TimeOf(t.resumed.Get())) {
+	if c == nil || c.Time == fop.Unnoticed {
 		return c
 	}
 	now := *c
-	now.Time, now.Check = fop.TimeOf(time.Now()), true
+	if now.Writer = t.c.writer; c.Time.Before(fop.TimeOf(t.resumed.Get())) {
+		now.Time, now.Check = fop.TimeOf(time.Now()), true
+	}
 	return &now
 }
 
@@ -231,7 +233,11 @@ func (t *translator) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, 
 }
 
 func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	return retry(ctx, t, q.GFID, q, t.c.Setattr)
+	r, err := retry(ctx, t, q.GFID, q, t.c.Setattr)
+	if err == nil {
+		t.table.find(q.GFID).learn(&r.Post)
+	}
+	return r, err
 }
 
 func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {

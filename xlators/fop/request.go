@@ -11,6 +11,8 @@ type Caller struct {
 	// Time is the client's clock when the fop was made; it becomes ctime/mtime/atime
 	// in trusted.glusterfs.mdata. Zero: the brick's own clock.
 	Time Time
+	// Writer is the client's random name in a WriterStamp, or 0. client/recovery sets it, and it grants nothing.
+	Writer uint32
 	// Client names the connection the fop came over; set by protocol/server, 0
 	// elsewhere. Lock ownership is (Client, LkOwner).
 	Client uint64
@@ -43,11 +45,17 @@ type Req struct {
 	// Later, if it is set, lets write-behind acknowledge the change before the bricks have it. No other translator uses
 	// it.
 	Later Later
+	// Victim, if it is set, is where write-behind describes the file that an Unlink or Rename is to delete, before it
+	// calls Later. It is not sent.
+	Victim *Iatt
 	// Delegate asks for a write delegation although this change itself may not be buffered. It is not sent.
 	Delegate bool
 	// Acknowledged marks the replay of a change that an application was told has succeeded, so that no quota may refuse
 	// it any more. It is not sent.
 	Acknowledged bool
+	// IfLastWriter makes a replica set refuse a change of data or attributes with ErrOtherWriter if, under the lease,
+	// the file has another client's WriterStamp. It is not sent.
+	IfLastWriter bool
 	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
 	Fence *Fence
 	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
@@ -56,6 +64,9 @@ type Req struct {
 	Binding bool
 	// Stamp, if set, has the brick record a namespace operation in its journal.
 	Stamp *Stamp
+	// Append, if set, has the brick keep a receipt. It comes with the request that makes an append part of its file: a
+	// Writev, a Mknod with content, or the Setxattr of a sharded file's size. A Truncate with it undoes that append.
+	Append *AppendID
 	// Recovers says that the sender of a Lookup, Opendir or lock request handles ErrRecover.
 	Recovers bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.

@@ -312,18 +312,18 @@ func (b *brick) changeXattrs(g fop.GFID, c *fop.Caller, which times, f func(*ino
 	}
 	in.mu.Lock()
 	b.load(in)
-	if in.dirty && in.hasMd { // f may make the table read the disk's times again
+	err = f(in)
+	if in.dirty && in.hasMd && !in.loaded { // the disk's times are about to be read again
 		in.dirty = false
 		_ = b.setx(in, fop.TimesXattr, in.md.encode(), 0)
 	}
-	err = f(in)
 	in.xattrsMeasured = false
 	in.mu.Unlock()
 	if err != nil {
 		in.changed()
 		return nil, err
 	}
-	return &fop.InodeReply{Pre: pre, Post: b.after(in, which, now(c))}, nil
+	return &fop.InodeReply{Pre: pre, Post: b.afterChangeBy(in, which, c)}, nil
 }
 
 // hasFreeBlocks reports whether the disk is clearly not full. ext4 and btrfs also return ENOSPC for an xattr that they

@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -70,7 +71,7 @@ func (f *file) begin(ctx context.Context, q *fop.Req, end int64) (*change, error
 	if err != nil {
 		return nil, err
 	}
-	if err := f.checkLocks(ctx); err != nil {
+	if err := cmp.Or(f.checkLocks(ctx), q.CheckWriter(c.pre.Writer)); err != nil {
 		c.finish()
 		return nil, err
 	}
@@ -156,6 +157,7 @@ func (c *change) write(ctx context.Context, base xlator.File, pieces []fop.Piece
 // abort ends a change that has failed with err, perhaps after changing some shards. The file keeps its size, but gets a
 // new mtime if possible, so that other clients drop what they have cached.
 func (c *change) abort(ctx context.Context, err error) error {
+	c.req.Append = nil
 	c.commit(ctx, c.was)
 	return c.failed(&fop.HalfDone{Why: err})
 }

@@ -107,6 +107,9 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	if !b.room.take(b, cost) {
 		return nil
 	}
+	if q.Victim != nil && !q.NameFree {
+		*q.Victim = q.Over
+	}
 	done := q.Later(q.Was.GFID)
 	if done == nil {
 		return nil
