@@ -334,16 +334,10 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	h.File.Close()
 }
 
-// reqForData is req for a change of n's data. Bricks move no time back. So a machine whose clock is behind would leave
-// the file's times as they are, and other mounts would keep their old pages (dataVersion). Such a change gets the first
-// time that shows.
+// reqForData is req for a change of n's data.
 func (b *Bridge) reqForData(h *gofuse.InHeader, n *node) fop.Req {
-	q, known := b.req(h), n.Newest()
-	last := known.Mtime
-	if known.Ctime.Before(last) { // a program has set mtime into the future
-		last = known.Ctime
-	}
-	q.Caller.Time = q.Caller.Time.Later(fop.TimeOf(time.Unix(last.Sec, int64(last.Nsec)+1)))
+	q := b.req(h)
+	q.Caller.Time = recovery.TimeForData(q.Caller.Time, n.Newest())
 	return q
 }
 

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"time"
 
@@ -27,6 +28,9 @@ const DefaultOutageTimeout = 42 * time.Second
 
 // The time between two attempts doubles from the first of these to the second.
 const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
+
+// ErrRefused is the ENOTCONN of a client that the bricks no longer admit.
+var ErrRefused = fmt.Errorf("the servers refuse this client, whose access may have been revoked: %w", syscall.ENOTCONN)
 
 // IsTransient reports whether a request that has failed with err is to be paused.
 func IsTransient(err error) bool { return fop.IsDown(err) || fop.IsFenced(err) }
@@ -75,7 +79,7 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	case fenced && (c.journal.isFenced() || c.journal.holds.Load() == nil): // this may not be an outage at all
 	case fenced && kind == Barrier:
 	case now.refused && now.connected == 0:
-		return syscall.ENOTCONN
+		return ErrRefused
 	case c.opts.Hard || kind == CacheFlush && c.opts.OutageTimeout > 0:
 	case fenced && p.wait < longestPause: // the fence may have stopped it for another file's sake
 	case p.hopeless || time.Now().After(p.deadline):

@@ -50,6 +50,13 @@ type Options struct {
 	Hard          bool
 	Connections   *Connections
 
+	// FinishAttempts is for NewTranslator. With it, the end of a context interrupts only pauses and waits for locks, as
+	// a signal does on a mount, and not an attempt that is under way.
+	FinishAttempts bool
+	// SyncGivesUp is for NewTranslator too. With it, xlator.SyncFS times out like any other fop, and does not wait for
+	// free space. The retained changes stay.
+	SyncGivesUp bool
+
 	WriteThrough bool // no change is answered before the bricks have it
 	DirSync      bool // namespace operations are durable when they are answered
 	Sync         bool // both of these

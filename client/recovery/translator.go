@@ -23,6 +23,7 @@ import (
 //     result is there, even if it was there before.
 //   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
 //   - xlator.SyncFS is Client.SyncFS. The other fops of xlator.Cluster are passed on as they are.
+//   - Callers need not call Forget: the graph is told to forget inodes that have not been used for a while.
 //   - Close also closes child, and abandons retained changes, so sync first.
 func NewTranslator(child xlator.Xlator, opts Options) xlator.Xlator {
 	t := &translator{Pass: xlator.Pass{Child: child}}
@@ -79,9 +80,16 @@ func (t *translator) current(c *fop.Caller) *fop.Caller {
 // once is persist for a fop about the inode g. Each attempt is admitted first, and gets its own copy of q.
 func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID, q P,
 	do func(context.Context, Attempt, P) (*R, error)) (r *R, err error) {
-	err = t.persist(ctx, kindOf(q), func(a Attempt) (err error) {
+	n, wanted := t.touch(g), ctx
+	if t.c.opts.FinishAttempts && kindOf(q) != LockWait {
+		ctx = context.WithoutCancel(ctx)
+	}
+	err = t.persist(wanted, kindOf(q), func(a Attempt) (err error) {
 		h := *q.Header()
 		h.Caller, h.Later, h.Delegate, h.Fence = t.current(h.Caller), nil, false, t.c.journal.fenceFor(g.Head())
+		if changesData(q) && n != nil {
+			h.Caller = noticeable(h.Caller, n.Newest())
+		}
 		if err = t.admit(g, q); err == nil {
 			r, err = do(ctx, a, fop.With(q, h))
 		}
@@ -90,6 +98,7 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 	if err != nil {
 		return nil, err
 	}
+	t.noteName(n, q, r)
 	return r, nil
 }
 
@@ -184,6 +193,7 @@ func onSubject[Q, R any, P request[Q]](ctx context.Context, t *translator, dir f
 func (t *translator) drop(n *heldInode) {
 	if t.table.drop(n) {
 		t.c.Forget(&n.Inode)
+		t.Child.Forget(background, &fop.ForgetReq{Req: ownRequest(), GFIDs: []fop.GFID{n.gfid}})
 	}
 }
 
@@ -279,7 +289,7 @@ func (t *translator) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenRepl
 func (t *translator) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	r, err := retry(ctx, t, q.GFID, q, t.Child.Opendir)
 	if err == nil {
-		r.Dir = &openDir{r.Dir, t, q.GFID}
+		r.Dir = &openDir{r.Dir, t, q.GFID, t.table.hold(q.GFID, &r.Iatt)}
 	}
 	return r, err
 }
@@ -288,7 +298,16 @@ func (t *translator) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	if !q.SyncsAll() || q.EveryBrick {
 		return t.Child.Release(ctx, q)
 	}
-	return &fop.ReleaseReply{}, t.persist(ctx, Barrier, func(Attempt) error { return t.c.SyncFS() })
+	if !t.c.opts.SyncGivesUp {
+		return &fop.ReleaseReply{}, t.persist(ctx, Barrier, func(Attempt) error { return t.c.SyncFS() })
+	}
+	return &fop.ReleaseReply{}, t.persist(ctx, Ordinary, func(Attempt) error {
+		err := t.c.SyncFS()
+		if held := t.c.journal.holds.Load(); fop.IsFenced(err) && held != nil && fop.IsFull(held.content) {
+			return held.content
+		}
+		return err
+	})
 }
 
 // Watch also tells f, by an Invalidate, of each inode that has lost a change.

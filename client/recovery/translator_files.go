@@ -39,7 +39,11 @@ func (t *translator) newFile(child xlator.File, g fop.GFID, a *fop.Iatt, flags u
 func (f *openFile) hasLocks() bool { return len(f.t.table.locks.Of(f.n.gfid, f.number)) > 0 }
 
 func (f *openFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
-	return retry(ctx, f.t, f.n.gfid, q, f.File.Readv)
+	r, err := retry(ctx, f.t, f.n.gfid, q, f.File.Readv)
+	if err == nil && r.Iatt.Known() {
+		f.n.learn(&r.Iatt)
+	}
+	return r, err
 }
 
 func (f *openFile) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {
@@ -224,6 +228,12 @@ type openDir struct {
 	xlator.Dir
 	t    *translator
 	gfid fop.GFID
+	n    *heldInode
+}
+
+func (d *openDir) Close() error {
+	d.t.drop(d.n)
+	return d.Dir.Close()
 }
 
 // Readdirp leaves out the attributes of inodes that have retained changes.

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"container/list"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,14 +13,18 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// An inodeTable is the translator's FrontEnd. It has only the inodes that are open, or that are being removed or
-// renamed, so it needs no Forget to stay small.
+// recentInodes is how many inodes an inodeTable keeps only because they were used lately.
+const recentInodes = 1 << 15
+
+// An inodeTable is the translator's FrontEnd. It has the inodes that are open or are being removed or renamed, and the
+// most recently used ones, whose names it knows. So it stays small although no program says what it has forgotten.
 type inodeTable struct {
 	requests atomic.Uint64 // numbers requests and open files
 	locks    fop.LockTable // of programs
 
-	mu       sync.RWMutex // guards the fields below, and heldInode.holds and files
+	mu       sync.RWMutex // guards the fields below, and heldInode.holds, files and recent
 	inodes   map[fop.GFID]*heldInode
+	recent   list.List // of *heldInode, the latest first; being on it counts as one hold
 	watchers []func(xlator.Event)
 }
 
@@ -27,6 +32,7 @@ type inodeTable struct {
 type heldInode struct {
 	Inode
 	holds     int
+	recent    *list.Element // in inodeTable.recent, or nil
 	files     []*openFile
 	appending chan struct{} // has a token during an append, which may pause
 	appendsAt int64         // the size before that append; guarded by appending
@@ -61,21 +67,47 @@ func (n *heldInode) learn(a *fop.Iatt) {
 func (t *inodeTable) hold(g fop.GFID, a *fop.Iatt) *heldInode {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	n := t.enter(g)
+	n.holds++
+	n.learn(a)
+	return n
+}
+
+// enter returns the inode g, and adds it if necessary. mu is held.
+func (t *inodeTable) enter(g fop.GFID) *heldInode {
 	n := t.inodes[g]
 	if n == nil {
 		n = &heldInode{appending: make(chan struct{}, 1)}
 		n.Init(g, n)
 		t.inodes[g] = n
 	}
-	n.holds++
-	n.learn(a)
 	return n
+}
+
+// touch makes g the most recently used inode. If that pushes another one off the list, the caller has to drop it.
+func (t *inodeTable) touch(g fop.GFID) (n, evicted *heldInode) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if n = t.enter(g); n.recent != nil {
+		t.recent.MoveToFront(n.recent)
+		return n, nil
+	}
+	n.holds++
+	if n.recent = t.recent.PushFront(n); t.recent.Len() > recentInodes {
+		evicted = t.recent.Remove(t.recent.Back()).(*heldInode)
+		evicted.recent = nil
+	}
+	return n, evicted
 }
 
 // drop undoes hold, and reports whether n has left the table.
 func (t *inodeTable) drop(n *heldInode) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if n.recent != nil && n.IsUnlinked() {
+		t.recent.Remove(n.recent)
+		n.recent, n.holds = nil, n.holds-1
+	}
 	if n.holds--; n.holds == 0 {
 		delete(t.inodes, n.gfid)
 	}

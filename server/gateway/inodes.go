@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 )
 
 func (q *request) stat(ctx context.Context) error {
@@ -103,7 +104,7 @@ func (q *request) getACLText(ctx context.Context) error {
 		return err
 	}
 	name, mode := gluster.StoredACL(q.Name), uint16(q.out.Attr.Mode)
-	stored, err := aclsOf(ctx, q.view, &q.out.Attr, name)
+	stored, err := permit.ACLsOf(ctx, q.view, &q.out.Attr, name)
 	value, _ := fop.XattrOf(stored, name)
 	acl, ok := fop.ParseACL(value)
 	if !ok && name == fop.ACLAccess {

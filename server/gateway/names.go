@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -42,7 +43,7 @@ func (q *request) lookup(ctx context.Context) (err error) {
 		return err
 	}
 	q.out.Attr = r.Iatt
-	q.out.Xattrs, err = aclsOf(ctx, q.view, &r.Iatt, q.wantedACLs()...)
+	q.out.Xattrs, err = permit.ACLsOf(ctx, q.view, &r.Iatt, q.wantedACLs()...)
 	return err
 }
 
@@ -172,7 +173,7 @@ func (q *request) readdir(ctx context.Context, h *handle) error {
 		return err
 	}
 	for _, e := range r.Entries {
-		if e.Xattrs, err = aclsOf(ctx, q.view, &e.Iatt, q.wantedACLs()...); err != nil {
+		if e.Xattrs, err = permit.ACLsOf(ctx, q.view, &e.Iatt, q.wantedACLs()...); err != nil {
 			e.Iatt.Nlink = 0
 		}
 		q.out.Entries = append(q.out.Entries, e)

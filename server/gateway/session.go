@@ -34,7 +34,7 @@ type session struct {
 
 func newSession(ctx context.Context, v *volume, account *machines.Account, rights permit.Rights,
 	dir string) (*session, error) {
-	s := &session{volume: v, account: account, view: permit.Over(v.graph, cached{v.graph}, rights), root: fop.RootGFID,
+	s := &session{volume: v, account: account, view: permit.OverGraph(v.graph, rights), root: fop.RootGFID,
 		seed: maphash.MakeSeed(), handles: map[int64]*handle{}, locking: map[fop.GFID]int{},
 		waiting: map[*waiter]struct{}{}}
 	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
@@ -86,8 +86,6 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 func (s *session) show(a *fop.Iatt) {
 	if a.GFID == s.root {
 		a.GFID = fop.RootGFID
-	} else if !a.GFID.IsZero() {
-		s.volume.touch(a.GFID)
 	}
 }
 

@@ -2,15 +2,11 @@ package gateway
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A volume is the graph that a volume's clients share. It is closed when the last of them has gone.
@@ -20,9 +16,6 @@ type volume struct {
 
 	connecting sync.Mutex // guards graph until it is set
 	graph      Graph
-
-	mu            sync.Mutex // guards the fields below
-	recent, older map[fop.GFID]struct{}
 }
 
 // outageTimeout is how long a request waits for a quorum. A client that has maxRequests waiting gets no answer to its
@@ -34,7 +27,7 @@ func (g *Gateway) use(ctx context.Context, name string) (*volume, error) {
 	g.mu.Lock()
 	v := g.volumes[name]
 	if v == nil {
-		v = &volume{name: name, recent: map[fop.GFID]struct{}{}}
+		v = &volume{name: name}
 		g.volumes[name] = v
 	}
 	v.users++
@@ -67,56 +60,5 @@ func (g *Gateway) release(v *volume) {
 	}
 }
 
-// recentInodes is the size of each of the two generations of inodes that a graph is left to remember.
-const recentInodes = 16 << 10
-
-// touch notes that an inode is in use. Unlike a kernel, a GlusterFS client never says that it has forgotten one, so we
-// tell the graph to forget those that have not been used for a while.
-func (v *volume) touch(g fop.GFID) {
-	var unused map[fop.GFID]struct{}
-	v.mu.Lock()
-	v.recent[g] = struct{}{}
-	if delete(v.older, g); len(v.recent) == recentInodes {
-		unused, v.older, v.recent = v.older, v.recent, map[fop.GFID]struct{}{}
-	}
-	v.mu.Unlock()
-	if len(unused) > 0 {
-		v.graph.Forget(context.Background(), &fop.ForgetReq{Req: asGateway(), GFIDs: slices.Collect(maps.Keys(unused))})
-	}
-}
-
 // asGateway is the header of a request that is in no user's name.
 func asGateway() fop.Req { return fop.Req{Caller: &fop.Caller{}} }
-
-// cached answers the questions of permission checks in a way that the graph's cache can serve.
-type cached struct{ xlator.Xlator }
-
-func (c cached) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	r, err := c.Xlator.Lookup(ctx, &fop.LookupReq{Req: asGateway(), GFID: q.GFID, Parent: q.Parent, Name: q.Name})
-	if fop.IsGone(err) && q.Name == "" { // it may be open without a name
-		if s, e := c.Stat(ctx, &fop.StatReq{Req: asGateway(), GFID: q.GFID}); e == nil {
-			r, err = &fop.LookupReply{Iatt: s.Iatt}, nil
-		}
-	}
-	if err == nil {
-		r.Xattrs, err = aclsOf(ctx, c, &r.Iatt, fop.ACLAccess)
-	}
-	return r, err
-}
-
-// aclsOf returns those of the named ACLs that an inode has.
-func aclsOf(ctx context.Context, x xlator.Xlator, a *fop.Iatt, names ...string) (acls []fop.Xattr, err error) {
-	if a.Flags&fop.IattNoXattrs != 0 || a.Type == fop.TypeLink {
-		return nil, nil
-	}
-	for _, name := range names {
-		switch r, err := x.Getxattr(ctx, &fop.GetxattrReq{Req: asGateway(), GFID: a.GFID, Name: name}); fop.Errno(err) {
-		case 0:
-			acls = append(acls, r.Xattrs...)
-		case syscall.ENODATA, syscall.EOPNOTSUPP:
-		default:
-			return nil, err
-		}
-	}
-	return acls, nil
-}
