@@ -37,7 +37,7 @@ func (v *Volume) fetch(ctx context.Context) (string, error) {
 			return text, err
 		}
 		if round >= v.cfg.FetchAttempts && !time.Now().Before(v.deadline) {
-			return "", err
+			return "", cmp.Or(ctx.Err(), err)
 		}
 		if round == 1 {
 			v.log.Info("no server is responding yet, retrying", "volume", v.cfg.Volume, "until", v.deadline,

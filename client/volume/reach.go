@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -56,14 +57,15 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 			return gfid, nil
 		}
 		if why := conns.refusal(); why != "" && time.Since(begin) > stoppedTimeout {
-			return fop.GFID{}, errors.New(why)
+			return fop.GFID{}, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: why}
 		}
 		if down, stopped := v.bricks.down(clients); down && time.Since(begin) > stoppedTimeout && (stopped ||
 			time.Now().After(v.deadline)) {
 			cancel()
 		}
 		if last = err; fop.IsGone(err) && v.cfg.Subdir != "" {
-			return fop.GFID{}, fmt.Errorf("directory %s does not exist in volume %s", v.cfg.Subdir, v.cfg.Volume)
+			return fop.GFID{}, &mgmt.Error{Code: mgmt.CodeNoFile,
+				Message: fmt.Sprintf("directory %s does not exist in volume %s", v.cfg.Subdir, v.cfg.Volume)}
 		}
 	}
 }

@@ -90,8 +90,8 @@ func newVolume(cfg Config) *Volume {
 }
 
 // Connect fetches the volfile, builds the graph and waits until enough bricks answer. ctx bounds only these steps; the
-// Volume lasts until Close. A daemon's refusal is a *mgmt.Error; see also ErrUnreachable. After an error, no connection
-// or goroutine is left.
+// Volume lasts until Close. A daemon's refusal is a *mgmt.Error; see also ErrUnreachable. If ctx ends, the error is its
+// own. After an error, no connection or goroutine is left.
 func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	if cfg.Volfile == "" && (len(cfg.Servers) == 0 || cfg.Volume == "") {
 		return nil, errors.New("need a server and a volume, or a volfile that is not empty")
@@ -114,7 +114,9 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	graphs := newGraphSwitch(first, v.log)
 	v.Xlator = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
 	if v.root, err = v.reach(ctx, v.Xlator, v.first, text); err != nil {
-		v.Xlator.Close()
+		if v.Xlator.Close(); ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
 		v.log.Error("the volume cannot be reached", "volume", cfg.Volume, "reason", err)
 		return nil, unreachable{err}
 	}

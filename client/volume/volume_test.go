@@ -110,7 +110,7 @@ func TestConnectLeavesNoGoroutines(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	good.FrontEnd.OnSettings = func(Settings) { cancel() }
-	if _, err := Connect(ctx, good); !errors.Is(err, ErrUnreachable) {
+	if _, err := Connect(ctx, good); !errors.Is(err, context.Canceled) {
 		t.Fatalf("cancelled while waiting for the bricks: %v", err)
 	}
 	awaitNoGoroutines(t, before)
