@@ -1,0 +1,72 @@
+package gofs
+
+import (
+	"io/fs"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// typeModes has the type bits for each fop.FileType, and specialModes the modes for the bits 01000, 02000 and 04000.
+// Neither is modified.
+var (
+	typeModes = [16]fs.FileMode{fop.TypeUnknown: fs.ModeIrregular, fop.TypeDir: fs.ModeDir,
+		fop.TypeLink: fs.ModeSymlink, fop.TypeFifo: fs.ModeNamedPipe, fop.TypeSock: fs.ModeSocket,
+		fop.TypeBlk: fs.ModeDevice, fop.TypeChr: fs.ModeDevice | fs.ModeCharDevice}
+	specialModes = [...]fs.FileMode{fs.ModeSticky, fs.ModeSetgid, fs.ModeSetuid}
+)
+
+// modeBits returns what chmod(2) takes for a mode.
+func modeBits(mode fs.FileMode) uint32 {
+	bits := uint32(mode.Perm())
+	for i, special := range specialModes {
+		if mode&special != 0 {
+			bits |= 0o1000 << i
+		}
+	}
+	return bits
+}
+
+// fileInfo implements fs.FileInfo.
+type fileInfo struct {
+	name   string
+	device uint32
+	a      fop.Iatt
+}
+
+func (i *fileInfo) Name() string       { return i.name }
+func (i *fileInfo) Size() int64        { return int64(i.a.Size) }
+func (i *fileInfo) IsDir() bool        { return i.a.IsDir() }
+func (i *fileInfo) ModTime() time.Time { return time.Unix(i.a.Mtime.Sec, int64(i.a.Mtime.Nsec)) }
+func (i *fileInfo) String() string     { return fs.FormatFileInfo(i) }
+
+func (i *fileInfo) Mode() fs.FileMode {
+	mode := fs.FileMode(i.a.Mode).Perm() | typeModes[i.a.Type&15]
+	for k, special := range specialModes {
+		if i.a.Mode&(0o1000<<k) != 0 {
+			mode |= special
+		}
+	}
+	return mode
+}
+
+func (i *fileInfo) Sys() any {
+	a := &i.a
+	st := &syscall.Stat_t{Ino: a.GFID.Ino(), Mode: a.StMode(), Uid: a.UID, Gid: a.GID, Size: i.Size(),
+		Blocks: int64(a.Blocks), Blksize: maxIO, Atim: timespec(a.Atime), Mtim: timespec(a.Mtime),
+		Ctim: timespec(a.Ctime)}
+	assign(&st.Dev, i.device)
+	assign(&st.Rdev, a.Rdev)
+	assign(&st.Nlink, a.Nlink)
+	return st
+}
+
+func timespec(t fop.Time) (ts syscall.Timespec) {
+	assign(&ts.Sec, t.Sec)
+	assign(&ts.Nsec, t.Nsec)
+	return ts
+}
+
+// assign sets a field whose type depends on the architecture.
+func assign[F, V int32 | int64 | uint32 | uint64](field *F, value V) { *field = F(value) }
