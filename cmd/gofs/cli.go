@@ -230,7 +230,12 @@ func (c *cli) badOption(a string) int {
 // command finds and runs the command that words begin with.
 func (c *cli) command(ctx context.Context, words []string) int {
 	cmd, n, problem := lookup(commands(), words)
-	if cmd == nil {
+	if cmd == nil && words[0] == "fs" { // GlusterFS's usage would not help
+		if !c.suggestCommand(words) {
+			printCommands(c.stderr, fsCommands())
+		}
+		return 1
+	} else if cmd == nil {
 		fmt.Fprintf(c.stdout, "%s\n%s", problem, globalUsage)
 		c.suggestCommand(words)
 		return 1

@@ -31,7 +31,7 @@ func runComplete(ctx context.Context, words []string, out io.Writer) int {
 	if len(words) > 0 {
 		words, last = words[:len(words)-1], words[len(words)-1]
 	}
-	if len(words) == 0 || processCommand(words[0]) == nil {
+	if processCommandIn(words) == nil {
 		var status int
 		if words, status = c.options(words); status >= 0 {
 			return 0

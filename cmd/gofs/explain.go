@@ -12,6 +12,7 @@ type group string
 
 const (
 	groupRun       group = "Running and mounting"
+	groupFiles     group = "Files at gofs://SERVER/VOLUME/PATH, without a mount"
 	groupPool      group = "Servers"
 	groupVolumes   group = "Volumes"
 	groupBricks    group = "Bricks, healing and rebalancing"
@@ -25,8 +26,8 @@ const (
 
 // groups returns the groups in the order in which they are listed.
 func groups() []group {
-	return []group{groupRun, groupPool, groupVolumes, groupBricks, groupSnapshots, groupDevices, groupMonitor,
-		groupAccess, groupShell, groupInternal}
+	return []group{groupRun, groupFiles, groupPool, groupVolumes, groupBricks, groupSnapshots, groupDevices,
+		groupMonitor, groupAccess, groupShell, groupInternal}
 }
 
 // filter returns the commands that belong to the group, sorted by name.
@@ -93,7 +94,9 @@ func printCommands(w io.Writer, cmds []command) {
 		}
 		printRows(w, string(g), rows)
 	}
-	printRows(w, "Options", globalFlags())
+	if slices.ContainsFunc(cmds, func(cmd command) bool { return cmd.process == nil }) {
+		printRows(w, "Options", globalFlags())
+	}
 	if examples == nil {
 		examples = cmds[0].examples
 	}

@@ -105,7 +105,12 @@ func TestProcessExamplesParse(t *testing.T) {
 	for _, cmd := range processCommands() {
 		for _, example := range cmd.examples {
 			args := strings.Fields(strings.TrimPrefix(example, cmd.name()))
-			switch cmd.name() {
+			switch cmd.words[0] {
+			case "fs":
+				set := (&fsRun{verb: cmd.words[1]}).flags()
+				if flags, operands := flagsFirst(set, args); set.Parse(flags) != nil || len(operands) == 0 {
+					t.Errorf("gofs %s does not parse", example)
+				}
 			case "csi": // its parser is in another module
 			case "mount":
 				if o, err := mount.ParseHelperArgs(args); err != nil || len(o.Warnings) > 0 {

@@ -31,8 +31,8 @@ func run(args []string) int {
 		if args[1] == "__complete" {
 			return runComplete(ctx, args[2:], os.Stdout)
 		}
-		if cmd := processCommand(args[1]); cmd != nil && !wantsHelp(args[2:]) {
-			return cmd.process(ctx, args[2:])
+		if cmd := processCommandIn(args[1:]); cmd != nil && !wantsHelp(args[2:]) {
+			return cmd.process(ctx, args[1+len(cmd.words):])
 		}
 	}
 	c := &cli{program: filepath.Base(args[0]), stdin: newLines(os.Stdin), stdout: os.Stdout, stderr: os.Stderr}

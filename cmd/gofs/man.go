@@ -94,6 +94,12 @@ func gofsPage() string {
 				p.WriteString(".br\n")
 				p.text("Example: gofs " + example)
 			}
+			if g == groupFiles {
+				for _, f := range cmd.flags() {
+					p.WriteString(".br\n")
+					p.text(f.pattern + ": " + f.help)
+				}
+			}
 		}
 	}
 	p.section("OPTIONS")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/server/brick"
@@ -17,7 +18,7 @@ import (
 // processCommands returns the commands that start a process. They parse their own flags, must be the first argument
 // and cannot be abbreviated.
 func processCommands() []command {
-	return named([]command{
+	return append(named([]command{
 		{pattern: "daemon [FLAGS]",
 			help:  "run the management daemon, which every server needs",
 			group: groupRun, process: runDaemon,
@@ -71,13 +72,16 @@ func processCommands() []command {
 			},
 			examples: []string{"rebalance --daemon gofsd.socket --volfile-id data --job UUID " +
 				"--subvolumes data-replicate-0 --pid-file job.pid --socket job.socket --state-file job.json"}},
-	})
+	}), fsCommands()...)
 }
 
 // processCommand returns the process command with this name, or nil.
-func processCommand(name string) *command {
+func processCommand(name string) *command { return processCommandIn(strings.Fields(name)) }
+
+// processCommandIn returns the process command that args begin with, or nil.
+func processCommandIn(args []string) *command {
 	for _, cmd := range processCommands() {
-		if cmd.name() == name {
+		if len(args) >= len(cmd.words) && slices.Equal(cmd.words, args[:len(cmd.words)]) {
 			return &cmd
 		}
 	}
@@ -91,7 +95,8 @@ func describeFlags(set *flag.FlagSet) (out []form) {
 		if f.DefValue != "" && value != "" {
 			text += " (default: " + f.DefValue + ")"
 		}
-		out = append(out, form{strings.TrimSpace("--" + f.Name + " " + strings.ToUpper(value)), text})
+		dashes := "--"[:min(len(f.Name), 2)]
+		out = append(out, form{strings.TrimSpace(dashes + f.Name + " " + strings.ToUpper(value)), text})
 	})
 	return out
 }

@@ -22,7 +22,7 @@ func (c *cli) suggestCommand(words []string) bool {
 	if cmd, _, _ := lookup(commands(), words); cmd != nil || len(words) == 0 {
 		return false
 	}
-	if processCommand(words[0]) != nil {
+	if processCommandIn(words) != nil {
 		fmt.Fprintf(c.stderr, "Run 'gofs %s' from the system shell, with no options before '%[1]s'.\n", words[0])
 		return true
 	}

@@ -1,0 +1,220 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/term"
+
+	"github.com/gofs/gofs/client/fstool"
+	"github.com/gofs/gofs/internal/tuning"
+)
+
+// fsCommands returns the commands that work on files. Like a mount, they are clients of a volume, and need no daemon on
+// this machine.
+func fsCommands() []command {
+	const url = "gofs://s1/data"
+	cmds := named([]command{
+		{pattern: "fs cat [FLAGS] <URL>...", help: "print files",
+			examples: []string{"fs cat " + url + "/notes.txt"}},
+		{pattern: "fs cp [FLAGS] <SOURCE>... <DESTINATION>",
+			help: "copy files with their attributes; repeat it to resume",
+			examples: []string{"fs cp -r photos " + url + "/", "fs cp gofs://s1,s2,s3/data/notes.txt .",
+				"fs cp -r --progress " + url + "/photos/. /backup/photos"}},
+		{pattern: "fs du [FLAGS] <URL>...", help: "add up the sizes in a tree",
+			examples: []string{"fs du " + url + "/photos"}},
+		{pattern: "fs ls [FLAGS] <URL>...", help: "list directories",
+			examples: []string{"fs ls -l " + url, "fs ls --invite TOKEN " + url, "fs ls " + url + "/photos --json"}},
+		{pattern: "fs mkdir [FLAGS] <URL>...", help: "create directories",
+			examples: []string{"fs mkdir -p " + url + "/photos/2026"}},
+		{pattern: "fs mv [FLAGS] <URL>... <DESTINATION>", help: "rename or move files within a volume",
+			examples: []string{"fs mv " + url + "/notes.txt " + url + "/old/"}},
+		{pattern: "fs rm [FLAGS] <URL>...", help: "remove files and directories",
+			examples: []string{"fs rm -rf " + url + "/old"}},
+		{pattern: "fs stat [FLAGS] <URL>...", help: "show the attributes of files",
+			examples: []string{"fs stat " + url + "/notes.txt"}},
+	})
+	for i, cmd := range cmds {
+		verb := cmd.words[1]
+		cmds[i].group = groupFiles
+		cmds[i].flags = func() []form { return describeFlags((&fsRun{verb: verb}).flags()) }
+		cmds[i].process = func(ctx context.Context, args []string) int {
+			tuning.Collector(200, 144) // the journal's 64 MiB come on top
+			r := &fsRun{verb: verb, stdout: bufio.NewWriter(os.Stdout), stderr: os.Stderr}
+			r.terminal = term.IsTerminal(int(os.Stderr.Fd()))
+			return r.main(ctx, args)
+		}
+	}
+	return cmds
+}
+
+// An fsRun is one run of a command of fsCommands.
+type fsRun struct {
+	verb     string
+	stdout   *bufio.Writer
+	stderr   io.Writer
+	terminal bool // stderr is one
+	session  fstool.Session
+
+	json, long, recursive, force, parents, progress bool
+
+	printed int // how many results
+	status  int
+}
+
+func (r *fsRun) flags() *flag.FlagSet {
+	f, opts := flag.NewFlagSet("fs", flag.ContinueOnError), &r.session.Options
+	f.StringVar(&opts.Invitation, "invite", "", "the `token` from 'gofs client invite'; needed only once")
+	f.StringVar(&opts.Credential, "credential", "",
+		"the `file` with this client's key (default: ~/.config/gofs/client.json; for root, that of mounts)")
+	add := func(verbs string, value *bool, name, help string) {
+		if slices.Contains(strings.Fields(verbs), r.verb) {
+			f.BoolVar(value, name, *value, help)
+		}
+	}
+	r.progress = r.terminal && r.verb == "cp"
+	add("ls stat du", &r.json, "json", "print a JSON array")
+	add("ls", &r.long, "l", "also show mode, links, owner, group, size and mtime")
+	add("cp rm", &r.recursive, "r", "include directories and all that is in them")
+	add("cp", &r.recursive, "a", "the same as -r")
+	add("cp", &r.progress, "progress", "show the rate and the time left (default: on a terminal)")
+	add("rm", &r.force, "f", "ignore files that do not exist")
+	add("mkdir", &r.parents, "p", "create missing parents, and accept a directory that exists")
+	return f
+}
+
+// flagsFirst rearranges arguments for package flag, which knows neither "-rf" nor flags after an operand.
+func flagsFirst(set *flag.FlagSet, args []string) (flags, operands []string) {
+	for i := 0; i < len(args); i++ {
+		arg := args[i]
+		switch known := set.Lookup(strings.TrimLeft(arg, "-")); {
+		case arg == "--":
+			return flags, append(operands, args[i+1:]...)
+		case len(arg) < 2 || arg[0] != '-':
+			operands = append(operands, arg)
+		case known == nil && arg[1] != '-' && !strings.Contains(arg, "="):
+			for _, letter := range arg[1:] {
+				flags = append(flags, "-"+string(letter))
+			}
+		case known != nil && known.DefValue == "" && i+1 < len(args): // it takes a value
+			flags, i = append(flags, arg, args[i+1]), i+1
+		default:
+			flags = append(flags, arg)
+		}
+	}
+	return flags, operands
+}
+
+// main returns the exit status.
+func (r *fsRun) main(ctx context.Context, args []string) int {
+	name, set := "fs "+r.verb, r.flags()
+	flags, operands := flagsFirst(set, args)
+	if status := parseFlags(name, set, flags); status >= 0 {
+		return status
+	}
+	dest := ""
+	if last := len(operands) - 1; last >= 0 && (r.verb == "cp" || r.verb == "mv") {
+		operands, dest = operands[:last], operands[last]
+	}
+	if len(operands) == 0 {
+		fmt.Fprintf(r.stderr, "Usage: gofs %s\nA URL has the form gofs://SERVER/VOLUME/PATH.\n",
+			processCommand(name).pattern)
+		return 2
+	}
+	r.session.Warn = r.report
+	r.session.Options.Log = slog.New(aboutFiles{slog.NewTextHandler(r.stderr,
+		&slog.HandlerOptions{Level: slog.LevelError})})
+	if r.verb == "cp" {
+		r.report(r.copy(ctx, operands, dest))
+	} else {
+		r.each(ctx, operands, dest)
+	}
+	if err := cmp.Or(r.session.Close(ctx), r.stdout.Flush()); r.status == 0 || !errors.Is(err, context.Canceled) {
+		r.report(err)
+	}
+	return r.status
+}
+
+// aboutFiles passes on only the records that name a file, which has lost a change. Other errors reach the user anyway.
+type aboutFiles struct{ slog.Handler }
+
+func (h aboutFiles) WithAttrs([]slog.Attr) slog.Handler { return h }
+
+func (h aboutFiles) Handle(ctx context.Context, r slog.Record) error {
+	for a := range r.Attrs {
+		if a.Key == "path" {
+			return h.Handler.Handle(ctx, r)
+		}
+	}
+	return nil
+}
+
+// report prints an error, unless it is nil, and makes the command fail.
+func (r *fsRun) report(err error) {
+	if err != nil {
+		r.status = 1
+		r.stdout.Flush()
+		fmt.Fprintf(r.stderr, "%sgofs fs %s: %s\n", r.eraseLine(), r.verb, printable(err.Error()))
+	}
+}
+
+func (r *fsRun) copy(ctx context.Context, sources []string, dest string) error {
+	opts := fstool.CopyOptions{Recursive: r.recursive}
+	if r.progress {
+		opts.Progress = r.showProgress
+	}
+	return r.session.Copy(ctx, sources, dest, opts)
+}
+
+// each runs the command for one operand after the other, whether or not they fail.
+func (r *fsRun) each(ctx context.Context, urls []string, dest string) {
+	if len(urls) > 1 {
+		dest += "/." // it has to be a directory
+	}
+	if r.json {
+		r.stdout.WriteString("[")
+		defer r.stdout.WriteString("\n]\n")
+	}
+	for _, url := range urls {
+		if r.verb == "ls" && len(urls) > 1 && !r.json {
+			fmt.Fprintf(r.stdout, "%s:\n", url)
+		}
+		r.report(r.one(ctx, url, dest))
+	}
+}
+
+func (r *fsRun) one(ctx context.Context, url, dest string) error {
+	switch s := &r.session; r.verb {
+	case "cat":
+		return s.Cat(ctx, url, r.stdout)
+	case "ls":
+		return s.List(ctx, url, r.showListed)
+	case "mkdir":
+		return s.Mkdir(ctx, url, r.parents)
+	case "mv":
+		return s.Move(ctx, url, dest)
+	case "rm":
+		return s.Remove(ctx, url, r.recursive, r.force)
+	case "du":
+		u, err := s.Usage(ctx, url)
+		if u.URL != "" {
+			r.showUsage(u)
+		}
+		return err
+	default:
+		e, err := s.Stat(ctx, url)
+		if err == nil {
+			r.showStat(e)
+		}
+		return err
+	}
+}
