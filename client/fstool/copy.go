@@ -29,14 +29,14 @@ type CopyOptions struct {
 
 // A copier is one run of Copy.
 type copier struct {
-	ctx     context.Context
-	abort   context.CancelCauseFunc
-	buffers chan []byte   // has one for each file that may be begun
-	dirs    chan struct{} // has a token for each directory with a goroutine of its own
-	links   linkTable
-	meter   meter
-	top     tree   // the directory that has all copies, and in which hard links are made
-	root    fileID // the copy of the source that is being copied, if that is a directory
+	ctx   context.Context
+	abort context.CancelCauseFunc
+	files chan func(buf []byte) // to the workers
+	dirs  chan struct{}         // has a token for each directory with a goroutine of its own
+	links linkTable
+	meter meter
+	top   tree   // the directory that has all copies, and in which hard links are made
+	root  fileID // the copy of the source that is being copied, if that is a directory
 
 	mu       sync.Mutex // guards the fields below
 	warn     func(error)
@@ -53,13 +53,11 @@ type target struct {
 // Copy is "cp -a". The arguments are URLs or local paths. It returns nil only if all copies are complete and durable.
 // It carries on after a file has failed, unless the others would fail too, and it can be repeated (see file.go).
 func (s *Session) Copy(ctx context.Context, sources []string, dest string, opts CopyOptions) error {
-	c := &copier{warn: s.Warn, buffers: make(chan []byte, filesAtOnce), dirs: make(chan struct{}, dirsAtOnce)}
+	c := &copier{warn: s.Warn, files: make(chan func([]byte)), dirs: make(chan struct{}, dirsAtOnce)}
 	c.ctx, c.abort = context.WithCancelCause(ctx)
 	defer c.abort(nil)
 	defer c.links.close()
-	for range filesAtOnce {
-		c.buffers <- make([]byte, pieceSize)
-	}
+	defer c.startWorkers()()
 	to, err := s.destination(c.ctx, sources, dest)
 	if err != nil {
 		return err
@@ -207,15 +205,32 @@ func prepare(from, to node, marker string) error {
 	return cmp.Or(f.Sync(), f.Close())
 }
 
-// start copies a file or directory, in a goroutine of running if one is free. A file waits for that. A directory does
-// not, since those goroutines may all be its ancestors'.
+// startWorkers starts the goroutines that copy files. One for each file would spend much time growing its stack.
+func (c *copier) startWorkers() (stop func()) {
+	var workers sync.WaitGroup
+	for range filesAtOnce {
+		workers.Go(func() {
+			buf := make([]byte, pieceSize)
+			for work := range c.files {
+				work(buf)
+			}
+		})
+	}
+	return func() {
+		close(c.files)
+		workers.Wait()
+	}
+}
+
+// start begins a copy, and adds it to running. A file waits for a worker. A directory is copied on the spot if no
+// goroutine is free, since they may all be waiting for it.
 func (c *copier) start(running *sync.WaitGroup, from node, to target) {
 	if !from.info.IsDir() {
-		buf := <-c.buffers
-		running.Go(func() {
+		running.Add(1)
+		c.files <- func(buf []byte) {
+			defer running.Done()
 			c.report(from, to, c.copyEntry(from, to, buf))
-			c.buffers <- buf
-		})
+		}
 		return
 	}
 	free := c.dirs
