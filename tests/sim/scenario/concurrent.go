@@ -28,17 +28,18 @@ func (g *generator) concurrent(rebalanced bool) {
 	if g.profile.sharded {
 		g.sc.SmallBrick = false
 		g.writers()
+	} else if g.profile.apps {
+		g.apps()
 	} else {
 		g.owners(rebalanced)
 		g.sharers()
 	}
-	if !g.profile.calm {
-		g.faults()
+	if !g.profile.calm && !g.profile.outages {
+		if g.faults(); v.Sets == 1 {
+			g.orderlyStops()
+		}
 	}
-	if !g.profile.calm && v.Sets == 1 {
-		g.orderlyStops()
-	}
-	if v.Replicas > 1 && g.oneIn(2) {
+	if v.Replicas > 1 && (g.oneIn(2) || g.profile.outages) {
 		g.healers()
 	}
 	if rebalanced {
@@ -85,7 +86,7 @@ func lasting(d time.Duration) string {
 }
 
 func (g *generator) faults() {
-	disksFail := g.profile.moreFops || g.oneIn(2)
+	disksFail := g.profile.moreFops || g.oneIn(2) && !g.profile.apps
 	survivor := g.IntN(g.clients)
 	for at := g.begin + g.paced(2*time.Second); at < g.end; at += g.paced(2 * time.Second) {
 		brick, c := g.victim(), g.IntN(g.clients)
@@ -158,6 +159,9 @@ func (g *generator) movers() {
 		g.add(at, "mover", "rebalance"+option(set < g.sc.Volume.Sets, fmt.Sprint("drain=set", set))+
 			option(g.oneIn(2), "batch"))
 		next := at + pass/4 + g.paced(time.Second)
+		if g.profile.apps { // a mover recalls all delegations
+			next += g.upTo(10 * time.Second)
+		}
 		if crash := at + g.upTo(lifetime); crash < next {
 			g.add(crash, "mover", "crash")
 		}

@@ -23,6 +23,9 @@ type Profile struct {
 	crashes  bool     // bricks of distributed volumes crash too, which is expensive to simulate
 	rough    bool     // faults are shorter and more frequent, and movers lose their connections
 	sharded  bool     // writers use sharded files, instead of owners and sharers
+	apps     bool     // apps run above client/recovery, instead of owners and sharers, and there are outages
+	outages  bool     // those are the only faults
+	blackout bool     // when all bricks crash, they lose power
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -48,9 +51,11 @@ func Profiles() []Profile {
 	all := slices.Concat(replicated, []kind{{Volume{3, 1, false, 0}, false}, {Volume{3, 1, false, 0}, true}})
 	dispersed := []kind{{Volume{1, 3, false, 1}, false}, {Volume{1, 6, false, 2}, false},
 		{Volume{2, 3, false, 1}, true}}
+	promising := slices.DeleteFunc(slices.Concat(replicated, dispersed), func(k kind) bool { return k.Replicas == 2 })
+	writeBack := []string{CacheWriteBack}
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
 	return []Profile{
-		{Name: "default", Workload: Concurrent, kinds: all, caches: []string{CacheWriteBack}},
+		{Name: "default", Workload: Concurrent, kinds: all, caches: writeBack},
 		{Name: "write-through", Workload: Concurrent, kinds: all, caches: []string{CacheNone, CacheRead}},
 		{Name: "calm", Workload: Concurrent, kinds: all, caches: mixed, calm: true},
 		{Name: "crashes", Workload: Concurrent, kinds: distributed(2), caches: mixed, crashes: true},
@@ -67,6 +72,10 @@ func Profiles() []Profile {
 			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return k.Sets == 1 })},
 		{Name: "sharded-dispersed", Workload: Concurrent, caches: mixed, sharded: true, rough: true,
 			kinds: []kind{{Volume{2, 3, false, 1}, false}, {Volume{2, 3, false, 1}, true}}},
+		{Name: "promises", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, crashes: true},
+		{Name: "promises-cuts", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true},
+		{Name: "promises-power", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true,
+			blackout: true},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
