@@ -37,6 +37,8 @@ func (v *Volume) resolve(ctx context.Context, host, brick string) (client.Place,
 	switch {
 	case mgmt.ErrorCode(err) == 0 && err != nil:
 		return v.bricks.last(host+":"+brick, err)
+	case mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted: // or the daemon does not know the brick, so let the brick decide
+		return v.bricks.last(host+":"+brick, err)
 	case err != nil:
 		return client.Place{}, err
 	}
