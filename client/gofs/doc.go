@@ -66,6 +66,8 @@
 //	syscall.ENOSPC    the volume is full
 //	syscall.EDQUOT    a quota, or the volume's size, is used up
 //
+// Only root on a server is told that a volume does not exist; other clients are refused.
+//
 // After ErrUnreachable or a context's error, a change may or may not have taken effect.
 //
 // The package never exits or handles signals, logs only to [Options.Log], and has no goroutines after Volume.Close.

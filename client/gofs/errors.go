@@ -52,7 +52,8 @@ func explainDial(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("no connection to the volume yet: %w", ctx.Err())
 	case code == mgmt.CodeNotAdmitted:
-		return also{err, fs.ErrPermission}
+		return also{fmt.Errorf("%w (without a mount, pass a token as --invite or Options.Invitation)", err),
+			fs.ErrPermission}
 	case code == mgmt.CodeNoVolume, code == mgmt.CodeNoFile:
 		return also{err, fs.ErrNotExist}
 	}
