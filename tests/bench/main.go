@@ -174,7 +174,11 @@ func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) 
 		return err
 	}
 	defer s.stop()
-	for _, g := range groups {
+	all := groups
+	if g, ok := s.(*gofsSystem); ok && re.String() != "" && g.variant != "gateway" { // GlusterFS has nothing like it
+		all = slices.Concat(all, g.copyGroups())
+	}
+	for _, g := range all {
 		if !anyWanted(g.steps, re.MatchString) {
 			continue
 		}
