@@ -202,6 +202,11 @@ func haveEqualBytes(a, b file, buf []byte) bool {
 
 // copyData fills the empty file dst with as many bytes as src had when it was opened, except for its holes.
 func (c *copier) copyData(src, dst file, info fs.FileInfo, buf []byte, count *fileCount) error {
+	if info.Size() == 0 {
+		if n, _ := src.ReadAt(buf[:1], 0); n > 0 {
+			return errors.New("it has data although its size was 0; it is being written, or is generated as in /proc")
+		}
+	}
 	for off := int64(0); off < info.Size(); {
 		start, end, err := nextData(src, info, off)
 		if err != nil {

@@ -113,7 +113,7 @@ func TestCopyRefuses(t *testing.T) {
 	for line, text := range map[string]string{"@/a @/a/sub": "into itself", "a .": "into itself",
 		"@/a/f @/a": "same file", "a/f b/f @": "same name", "a/f @/x/": "no such directory", "a b @/x": "no such file",
 		"@/x .": "/v/x: no such file", "a @/a/f": "another type", "b/f link": "another type",
-		"a gofs:/s/v": "has the form"} {
+		"a gofs:/s/v": "has the form", "/proc/version @": "size was 0"} {
 		s.fails(text, s.cp(line))
 	}
 	s.fails("use -r", s.Copy(t.Context(), []string{"a"}, s.url, CopyOptions{}))

@@ -66,15 +66,17 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 	since := time.Now()
 	_, untroubled := os.Stat(t.dir + "/trouble")
 	var missing []event
-	for i := range t.clients {
-		if !chosen(i) || t.destroyed {
+	for i := range libraryClient + 1 {
+		if !chosen(machineOf(i)) || t.destroyed {
 			continue
 		}
 		for _, step := range []string{"sync", "overwrite", "save", "append"} {
-			missing = append(missing, event{Client: i, Step: step})
+			if step != "overwrite" || i != libraryClient {
+				missing = append(missing, event{Client: i, Step: step})
+			}
 		}
 		for _, c := range counters() {
-			if c.owner == i || untroubled == nil {
+			if c.owner == i || untroubled == nil && c.isUsedBy(i) {
 				missing = append(missing, event{Client: i, Step: "draw", Path: c.path()})
 			}
 		}
@@ -106,13 +108,14 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 func (t *trial) mayBeForgotten(e event) bool {
 	const writtenBack = time.Minute // by then Linux has written its page cache, and an outage has ended
 	return slices.ContainsFunc(t.forgot, func(f forgetting) bool {
-		return (f.client < 0 || f.client == e.Client) && f.at.After(e.Began) && f.at.Before(e.Ended.Add(writtenBack))
+		return (f.client < 0 || f.client == machineOf(e.Client)) && f.at.After(e.Began) &&
+			f.at.Before(e.Ended.Add(writtenBack))
 	})
 }
 
 // wasReported reports whether the client has since logged a change to this path as lost, or as kept in a conflict file.
 func (t *trial) wasReported(e event) bool {
-	log, _ := os.ReadFile(t.clients[e.Client].path("log/mount.log"))
+	log, _ := os.ReadFile(t.logOf(e.Client))
 	return slices.ContainsFunc(strings.Split(string(log), "\n"), func(line string) bool {
 		words := strings.Fields(line + " -")
 		at, _ := time.Parse("time="+time.RFC3339, words[0])
@@ -125,7 +128,7 @@ func (t *trial) wasReported(e event) bool {
 // once the same calls have succeeded again.
 func (t *trial) mayFail(e event, history []event) bool {
 	var last period
-	for _, hit := range t.clients[e.Client].hits {
+	for _, hit := range t.clients[machineOf(e.Client)].hits {
 		if hit.began.Before(e.Ended) {
 			last = hit
 		}

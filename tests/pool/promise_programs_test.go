@@ -27,12 +27,14 @@ const programsVariable = "GOFS_PROMISE_PROGRAMS"
 // programs are the settings of one client's programs.
 type programs struct {
 	Client   int
-	Boot     int    // how often the client has crashed before
-	Mount    string // the mount point
-	Dir      string // a local directory for the history, and for the files "trouble" and "stop"
-	Barriers bool   // syncfs reaches the mount
+	Boot     int              // how often the client has crashed before
+	Mount    string           // the mount point
+	Dir      string           // a local directory for the history, and for the files "trouble" and "stop"
+	Barriers bool             // syncfs reaches the mount
+	Library  *librarySettings // nil unless this is the libraryHost
 
 	history *os.File
+	files   files
 }
 
 // An event is one line of the history: a step that a program has finished, or something that the nemesis has done.
@@ -63,7 +65,7 @@ type wrongBytes struct{ error }
 
 // runPrograms is the main function of a client's programs. It returns the exit status.
 func runPrograms(settings string) int {
-	p := &programs{}
+	p := &programs{files: mountFiles{}}
 	err := json.Unmarshal([]byte(settings), p)
 	if err == nil {
 		p.history, err = os.OpenFile(p.Dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -79,6 +81,9 @@ func runPrograms(settings string) int {
 	}
 	for _, c := range counters() {
 		all.Go(func() { p.count(c) })
+	}
+	if p.Library != nil {
+		all.Go(p.useLibrary)
 	}
 	all.Wait()
 	return 0
@@ -132,14 +137,25 @@ func withFile(path string, flags int, do func(*os.File) error) error {
 	return errors.Join(do(f), f.Close())
 }
 
-// A keptFile stays open from one step to the next, until a step fails.
-type keptFile struct{ f *os.File }
+// withFile is the function of that name, for any client.
+func (p *programs) withFile(path string, flags int, do func(file) error) error {
+	f, err := p.files.open(path, flags)
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(f), f.Close())
+}
 
-func (k *keptFile) use(path string, do func(*os.File) error) (err error) {
+// A keptFile stays open from one step to the next, until a step fails.
+type keptFile struct{ f file }
+
+func (k *keptFile) use(from files, path string, do func(file) error) (err error) {
 	if k.f == nil {
-		if k.f, err = os.OpenFile(path, os.O_RDWR, 0); err != nil {
+		f, err := from.open(path, os.O_RDWR)
+		if err != nil {
 			return err
 		}
+		k.f = f
 	}
 	if err = do(k.f); err != nil {
 		k.f.Close()
@@ -148,7 +164,7 @@ func (k *keptFile) use(path string, do func(*os.File) error) (err error) {
 	return err
 }
 
-func writeAt(f *os.File, data []byte, off int) error {
+func writeAt(f file, data []byte, off int) error {
 	_, err := f.WriteAt(data, int64(off))
 	return err
 }
@@ -171,14 +187,14 @@ func (p *programs) writeSynced() {
 	for n := range p.numbers(0) {
 		name, whole := fmt.Sprintf("/synced/%d/%d", p.Client, n), p.Barriers && n%2 == 0
 		p.step("sync", name, &n, func(path string) error {
-			err := withFile(path, os.O_CREATE|os.O_WRONLY, func(f *os.File) error {
+			err := p.withFile(path, os.O_CREATE|os.O_WRONLY, func(f file) error {
 				for data, off := content(name, syncedSize), 0; off < syncedSize; off += syncedPiece {
 					if err := writeAt(f, data[off:off+syncedPiece], off); err != nil {
 						return err
 					}
 					time.Sleep(25 * time.Millisecond)
 				}
-				if err := os.Chtimes(path, syncedTime(n), syncedTime(n)); err != nil || whole {
+				if err := p.files.Chtimes(path, syncedTime(n), syncedTime(n)); err != nil || whole {
 					return err
 				}
 				return f.Sync()
@@ -186,9 +202,9 @@ func (p *programs) writeSynced() {
 			if err != nil {
 				return err
 			}
-			return withFile(filepath.Dir(path), os.O_RDONLY, func(dir *os.File) error {
+			return p.withFile(filepath.Dir(path), os.O_RDONLY, func(dir file) error {
 				if whole {
-					return unix.Syncfs(int(dir.Fd()))
+					return p.files.syncFS(dir)
 				}
 				return dir.Sync()
 			})
@@ -234,7 +250,7 @@ func (p *programs) writeImage() {
 	name := fmt.Sprint("/image", p.Client)
 	for n := range p.numbers(200 * time.Millisecond) {
 		if p.step("overwrite", name, &n, func(path string) error {
-			return image.use(path, func(f *os.File) error {
+			return image.use(p.files, path, func(f file) error {
 				for _, block := range blocksOfStep(n) {
 					data := bytes.Repeat(imageSector(block, n), page/sector)
 					if err := writeAt(f, data, block*imageStride); err != nil {
@@ -261,19 +277,19 @@ func (p *programs) writeUnsynced() {
 	for n := range p.numbers(700 * time.Millisecond) {
 		name := fmt.Sprintf("/unsynced/%d/%d", p.Client, n)
 		p.step("save", name, &n, func(path string) error {
-			return inOrder(func() error { return os.WriteFile(path+".tmp", content(name, unsyncedSize), 0o644) },
-				func() error { return os.Rename(path+".tmp", path) })
+			return inOrder(func() error { return p.files.WriteFile(path+".tmp", content(name, unsyncedSize), 0o644) },
+				func() error { return p.files.Rename(path+".tmp", path) })
 		})
 	}
 }
 
 func logRecord(client, n int) string { return fmt.Sprintf("%d %13d\n", client, n) }
 
-// appendToLog appends to a log that both clients share.
+// appendToLog appends to a log that all clients share.
 func (p *programs) appendToLog() {
 	for n := range p.numbers(700 * time.Millisecond) {
 		p.step("append", "/log", &n, func(path string) error {
-			return withFile(path, os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
+			return p.withFile(path, os.O_WRONLY|os.O_APPEND, func(f file) error {
 				_, err := f.WriteString(logRecord(p.Client, n))
 				return err
 			})
@@ -290,11 +306,16 @@ type counter struct {
 
 func (c counter) path() string { return fmt.Sprint("/counter-", c.kind, c.owner) }
 
+// isUsedBy reports whether a client ever draws from the counter. The library's rival is the other machine's mount.
+func (c counter) isUsedBy(client int) bool {
+	return client == c.owner || client != libraryClient && client != machineOf(c.owner)
+}
+
 func counters() (all []counter) {
 	for owner := range hitsClient.count() {
 		all = append(all, counter{"flock", owner}, counter{"fcntl", owner}, counter{"quick", owner})
 	}
-	return all
+	return append(all, counter{"fcntl", libraryClient}, counter{"quick", libraryClient})
 }
 
 // lock waits for the counter's lock, or releases it.
@@ -317,7 +338,7 @@ const numberSize = 16
 
 func numberText(n int) []byte { return fmt.Appendf(nil, "%15d\n", n) }
 
-func readNumber(f *os.File) (int, error) {
+func readNumber(f file) (int, error) {
 	text := make([]byte, numberSize)
 	if _, err := f.ReadAt(text, 0); err != nil {
 		return 0, err
@@ -331,7 +352,10 @@ func readNumber(f *os.File) (int, error) {
 
 // count draws numbers from a counter.
 func (p *programs) count(c counter) {
-	var file keptFile
+	if !c.isUsedBy(p.Client) {
+		return
+	}
+	var kept keptFile
 	for range p.numbers(50 * time.Millisecond) {
 		if c.owner != p.Client {
 			if time.Sleep(time.Second); !p.isSet("trouble") {
@@ -340,8 +364,8 @@ func (p *programs) count(c counter) {
 		}
 		var n int
 		p.step("draw", c.path(), &n, func(path string) error {
-			return file.use(path, func(f *os.File) error {
-				return inOrder(func() error { return c.lock(f, true) },
+			return kept.use(p.files, path, func(f file) error {
+				return inOrder(func() error { return p.files.lock(c, f, true) },
 					func() (err error) { n, err = readNumber(f); return err },
 					func() error {
 						if c.kind == "quick" {
@@ -352,7 +376,7 @@ func (p *programs) count(c counter) {
 						}
 						return inOrder(func() error { return writeAt(f, numberText(n+1), 0) }, f.Sync)
 					},
-					func() error { return c.lock(f, false) })
+					func() error { return p.files.lock(c, f, false) })
 			})
 		})
 	}
@@ -361,8 +385,8 @@ func (p *programs) count(c counter) {
 // movePeriod is the time between two rounds of moveDirectories. Rounds are numbered by the clients' common clock.
 const movePeriod = 3 * time.Second
 
-// moveDirectories has the two clients move two directories into each other at the same instant. At most one of them
-// can succeed, and the files in both directories must stay reachable.
+// moveDirectories has the clients move two directories into each other at the same instant. That can succeed in only
+// one direction, and the files in both directories must stay reachable.
 func (p *programs) moveDirectories() {
 	for range p.numbers(0) {
 		at := time.Now().Truncate(movePeriod).Add(movePeriod)
@@ -380,12 +404,12 @@ func (p *programs) moveDirectories() {
 		var err error
 		for _, path := range []string{"/b/d/y", "/b/d/e", "/a/c"} { // so that neither has to look anything up first
 			if err == nil {
-				_, err = os.Stat(p.Mount + name + path)
+				_, err = p.files.Stat(p.Mount + name + path)
 			}
 		}
 		if time.Sleep(time.Until(at)); err == nil {
-			move := [][2]string{{"/a", "/b/d/e/a"}, {"/b/d", "/a/c/d"}}[p.Client]
-			p.step("move", name, &round, func(dir string) error { return unix.Rename(dir+move[0], dir+move[1]) })
+			move := [][2]string{{"/a", "/b/d/e/a"}, {"/b/d", "/a/c/d"}, {"/b", "/a/c/b"}}[p.Client]
+			p.step("move", name, &round, func(dir string) error { return p.files.Rename(dir+move[0], dir+move[1]) })
 		}
 	}
 }

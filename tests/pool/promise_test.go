@@ -21,7 +21,8 @@ import (
 // The promise test checks the promises of docs/promises.md with real processes, in the manner of Jepsen. A trial:
 //
 //  1. builds the volume that a plan describes, on three servers (promise_plan_test.go);
-//  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go);
+//  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),
+//     and some more that use the Go library instead of a mount (promise_library_test.go);
 //  3. has a nemesis cause the plan's faults, which overlap (promise_faults_test.go);
 //  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
 //  5. compares the history with what a new mount finds (promise_checks_test.go).
@@ -218,7 +219,7 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 
 // createFiles creates and syncs what the programs expect to find.
 func (t *trial) createFiles(mount string) {
-	t.sh("cd %s && mkdir -p {synced,unsynced}/{0,1} moves chain archive && truncate -s %d image0 image1", mount,
+	t.sh("cd %s && mkdir -p {synced,unsynced}/{0,1,2} moves chain archive && truncate -s %d image0 image1", mount,
 		imageBlocks*imageStride)
 	files := map[string][]byte{"/log": nil}
 	for _, c := range counters() {
@@ -242,7 +243,7 @@ func (t *trial) startPrograms(i int) {
 	c := t.clients[i]
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
-		Barriers: bytes.Contains(log, []byte("barriers=true"))})
+		Barriers: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i)})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)

@@ -1,0 +1,131 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	library "github.com/gofs/gofs/client/gofs"
+)
+
+// Client 2 of the promise test uses the Go library. It runs on the machine of client 0, and so shares its faults.
+const libraryClient, libraryHost = 2, 0
+
+// machineOf returns the index in trial.clients of the machine on which a client runs.
+func machineOf(client int) int {
+	if client == libraryClient {
+		return libraryHost
+	}
+	return client
+}
+
+func (t *trial) logOf(client int) string {
+	if client == libraryClient {
+		return t.clients[libraryHost].path("log/library.log")
+	}
+	return t.clients[client].path("log/mount.log")
+}
+
+type librarySettings struct {
+	URL, Credential, Log string
+	WriteBack            bool
+}
+
+// libraryOn returns programs.Library for a machine.
+func (t *trial) libraryOn(machine int) *librarySettings {
+	if machine != libraryHost {
+		return nil
+	}
+	u := library.URL{Servers: []string{t.nodes[0].addr, t.nodes[1].addr, t.nodes[2].addr}, Volume: "vol"}
+	return &librarySettings{u.String(), t.clients[machine].path("credential"), t.logOf(libraryClient),
+		t.plan.has("write-back")}
+}
+
+// useLibrary runs the programs for promises 1 to 4 as the libraryClient.
+func (p programs) useLibrary() {
+	log, err := os.OpenFile(p.Library.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		panic(err)
+	}
+	opts := &library.Options{Credential: p.Library.Credential, WriteBack: p.Library.WriteBack,
+		Log: slog.New(slog.NewTextHandler(log, nil))}
+	var v *library.Volume
+	for range p.numbers(time.Second) { // as trial.mountOn does
+		if v, err = library.Dial(context.Background(), p.Library.URL, opts); err == nil {
+			break
+		}
+		fmt.Println(err)
+	}
+	p.Client, p.Mount, p.Barriers, p.files = libraryClient, "", true, libraryFiles{v}
+	var all sync.WaitGroup
+	for _, program := range []func(){p.writeSynced, p.writeUnsynced, p.appendToLog, p.moveDirectories} {
+		all.Go(program)
+	}
+	for _, c := range counters() {
+		all.Go(func() { p.count(c) })
+	}
+	all.Wait()
+	v.Sync() // the last episode may have left a loss to report
+	p.step("disconnect", "", new(0), func(string) error { return v.Close() })
+}
+
+// files is how a program reaches the volume.
+type files interface {
+	Stat(path string) (fs.FileInfo, error)
+	WriteFile(path string, data []byte, perm fs.FileMode) error
+	Chtimes(path string, atime, mtime time.Time) error
+	Rename(from, to string) error
+	open(path string, flags int) (file, error)
+	syncFS(dir file) error
+	lock(c counter, f file, take bool) error
+}
+
+type file interface {
+	io.ReaderAt
+	io.WriterAt
+	io.StringWriter
+	io.Closer
+	Sync() error
+}
+
+type mountFiles struct{}
+
+func (mountFiles) Stat(path string) (fs.FileInfo, error)     { return os.Stat(path) }
+func (mountFiles) Chtimes(path string, a, m time.Time) error { return os.Chtimes(path, a, m) }
+func (mountFiles) open(path string, flags int) (file, error) { return os.OpenFile(path, flags, 0o644) }
+func (mountFiles) syncFS(dir file) error                     { return unix.Syncfs(int(dir.(*os.File).Fd())) }
+func (mountFiles) lock(c counter, f file, take bool) error   { return c.lock(f.(*os.File), take) }
+
+// Rename is not os.Rename, whose lookup would spoil the timing of moveDirectories.
+func (mountFiles) Rename(from, to string) (err error) {
+	for err = unix.EINTR; err == unix.EINTR; {
+		err = unix.Rename(from, to)
+	}
+	return os.NewSyscallError("rename", err)
+}
+
+func (mountFiles) WriteFile(path string, data []byte, perm fs.FileMode) error {
+	return os.WriteFile(path, data, perm)
+}
+
+type libraryFiles struct{ *library.Volume }
+
+func (v libraryFiles) open(path string, flags int) (file, error) {
+	return v.OpenFile(path, flags, 0o644)
+}
+func (v libraryFiles) syncFS(file) error { return v.Sync() }
+
+func (libraryFiles) lock(c counter, f file, take bool) error {
+	l := library.Lock{Flock: c.kind == "flock"}
+	if take {
+		return f.(*library.File).Lock(l)
+	}
+	return f.(*library.File).Unlock(l)
+}
