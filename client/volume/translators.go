@@ -8,6 +8,8 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/ec/disperse"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/faults"
@@ -26,7 +28,7 @@ func Translators(toBrick xlator.New) map[string]xlator.New {
 	return map[string]xlator.New{
 		"protocol/client":          toBrick,
 		"cluster/replicate":        afr.New,
-		"cluster/disperse":         afr.NewDisperse,
+		"cluster/disperse":         disperse.New,
 		"cluster/distribute":       dht.New,
 		"features/shard":           shard.New,
 		"performance/write-behind": writebehind.New,
@@ -37,10 +39,6 @@ func Translators(toBrick xlator.New) map[string]xlator.New {
 		"debug/faults":             faults.New,
 	}
 }
-
-// grace is the grace period that this mount asks of bricks, in seconds. After a lost connection the network may come
-// back, or another process take the mount up.
-const grace = "5"
 
 // named makes clients that tell bricks of which mount they are. If another process can follow this one, bricks know its
 // clients by the same ids.
@@ -53,7 +51,8 @@ func (v *Volume) named(make xlator.New) xlator.New {
 		opts = maps.Clone(opts)
 		opts["mount"], env.Crashes = v.name, &v.crashes
 		if memory != nil {
-			opts["grace"], opts["client-id"] = grace, fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
+			opts["grace"] = fmt.Sprint(timeouts.Grace.Seconds())
+			opts["client-id"] = fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
 		}
 		x, err := make(env, opts, subvols)
 		if err == nil {
