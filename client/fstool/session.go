@@ -15,7 +15,7 @@ import (
 )
 
 // cacheBytes is small, because the commands use most files only once.
-const cacheBytes = 16 << 20
+const cacheBytes = 8 << 20
 
 // A Session runs commands, one at a time, and keeps their connections until Close. Files are named by URLs.
 type Session struct {

@@ -55,6 +55,9 @@ type Volume struct {
 	ctx  context.Context
 }
 
+// bufferBytes bounds the changes that have not been sent. They are in memory up to three times.
+const bufferBytes = 16 << 20
+
 // conn is what Dial makes.
 type conn struct {
 	url    string
@@ -107,7 +110,7 @@ func (c *conn) config(u URL, opts *Options) volume.Config {
 	return volume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
 		Subdir: strings.TrimRight(u.Path, "/"), Credential: credential, CacheBytes: opts.CacheBytes, Log: opts.Log,
 		Recovery: &recovery.Options{CloseWaits: &c.closeWaits, FinishAttempts: true, SyncGivesUp: true,
-			Hard:          opts.OutageTimeout < 0,
+			Hard: opts.OutageTimeout < 0, BufferBytes: bufferBytes,
 			OutageTimeout: cmp.Or(max(opts.OutageTimeout, 0), recovery.DefaultOutageTimeout)},
 		FrontEnd: volume.FrontEnd{CloseWaits: &c.closeWaits, Holds: c.isOpen, OnSettings: func(s volume.Settings) {
 			c.closeWaits.Store(!writeBack || s.WriteBack == "never" || s.StrictWriteOrdering)

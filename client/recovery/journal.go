@@ -37,6 +37,7 @@ type journal struct {
 	changes  list.List  // of *pending, oldest first
 	last     uint64     // the newest change's sequence number
 	retained int        // how many of changes are retained
+	bytes    int        // the sum of their weights
 }
 
 // pending is a change in the journal. Once it is retained, only the replay uses it.
@@ -162,6 +163,7 @@ func (j *journal) awaitBuffered(n *Inode) {
 // add appends a change. mu is held.
 func (j *journal) add(p *pending) {
 	j.last++
+	j.bytes += p.weight()
 	p.seq, p.element = j.last, j.changes.PushBack(p)
 }
 
@@ -188,6 +190,7 @@ func (c *Client) finished(p *pending) {
 // remove is finished with journal.mu held.
 func (c *Client) remove(p *pending) {
 	c.memory.noteSent(p.at)
+	c.journal.bytes -= p.weight()
 	c.journal.changes.Remove(p.element)
 	c.journal.settled.Broadcast()
 }

@@ -80,6 +80,7 @@ func (t *translator) current(c *fop.Caller) *fop.Caller {
 // once is persist for a fop about the inode g. Each attempt is admitted first, and gets its own copy of q.
 func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID, q P,
 	do func(context.Context, Attempt, P) (*R, error)) (r *R, err error) {
+	t.throttle(q)
 	n, wanted := t.touch(g), ctx
 	if t.c.opts.FinishAttempts && kindOf(q) != LockWait {
 		ctx = context.WithoutCancel(ctx)

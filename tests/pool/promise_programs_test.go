@@ -362,6 +362,9 @@ func (p *programs) count(c counter) {
 				continue
 			}
 		}
+		if p.Client == libraryClient { // to spare the processors
+			time.Sleep(200 * time.Millisecond)
+		}
 		var n int
 		p.step("draw", c.path(), &n, func(path string) error {
 			return kept.use(p.files, path, func(f file) error {
