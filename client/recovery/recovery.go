@@ -56,8 +56,8 @@ type Options struct {
 	// SyncGivesUp is for NewTranslator too. With it, xlator.SyncFS times out like any other fop, and does not wait for
 	// free space. The retained changes stay.
 	SyncGivesUp bool
-	// BufferBytes, for NewTranslator, is about how much may be buffered before creates and writes wait for the bricks to
-	// catch up. With 0, only write-behind's own limits apply.
+	// BufferBytes, for NewTranslator, is about how much may be buffered before creates and writes wait for the bricks.
+	// With 0, only write-behind's own limits apply.
 	BufferBytes int
 
 	WriteThrough bool // no change is answered before the bricks have it
