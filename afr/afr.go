@@ -143,9 +143,9 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		r.group.Tell(e)
 	case xlator.Invalidate:
 		r.invalidated(i, e)
-	case xlator.Recall, xlator.Yield:
-		before := append(r.leases.Yield(e.GFID), &sync.WaitGroup{}, &sync.WaitGroup{})
-		r.group.Tell(xlator.Event{Kind: xlator.Yield, GFID: e.GFID, Before: before[len(before)-1]})
+	case xlator.Recall, xlator.RecallWrite:
+		before := append(r.leases.RecallWrite(e.GFID), &sync.WaitGroup{}, &sync.WaitGroup{})
+		r.group.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: e.GFID, Before: before[len(before)-1]})
 		if e.Kind == xlator.Recall {
 			r.group.Tell(xlator.Event{Kind: xlator.Recall, GFID: e.GFID, KeepNames: true,
 				Before: before[len(before)-2]})
@@ -170,12 +170,12 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 	})
 }
 
-// Promised implements xlator.Delegator. Read delegations hold while all bricks are online and no copy is stale, because
+// DelegationTerm implements xlator.Delegator. Read delegations hold while all bricks are online and no copy is stale, because
 // every change then reaches the brick that we read from, which recalls them.
-func (r *replicate) Promised() (epoch uint64, now bool) {
+func (r *replicate) DelegationTerm() (term uint64, now bool) {
 	c := &r.group.Clean
-	epoch = c.Epoch()
-	return epoch, c.Now() && c.Epoch() == epoch // otherwise it may belong to the next epoch
+	term = c.Term()
+	return term, c.Now() && c.Term() == term // otherwise it may belong to the next epoch
 }
 
 // invalidated handles child i's notice that another client has blamed a brick for an inode. That client's change does

@@ -49,8 +49,8 @@ func (f File) Flags() uint32 { return f.flags }
 // ENOTCONN if too few of the bricks that hold one are online.
 func (f File) CheckLocks(ctx context.Context) error { return f.checkLocks(ctx) }
 
-// IsFenced reports whether the file has left the set, in which case a failed request q should return EREMCHG.
-func (f File) IsFenced(ctx context.Context, q *fop.Req) bool { return f.r.isFenced(ctx, q, f.GFID()) }
+// HasLeftSet reports whether the file has left the set, in which case a failed request q should return EREMCHG.
+func (f File) HasLeftSet(ctx context.Context, q *fop.Req) bool { return f.r.isFenced(ctx, q, f.GFID()) }
 
 // ReadOn sends q to brick i, after opening the file there if necessary.
 func (f File) ReadOn(ctx context.Context, i int, q *fop.ReadvReq) (*fop.ReadvReply, error) {

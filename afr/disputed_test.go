@@ -67,7 +67,7 @@ func TestChangeOfDisputedName(t *testing.T) {
 				defer c.Close()
 				dir := mkdir(t, c, "d")
 				missName(t, c, 2, dir)
-				bs.cutMkdir(t, &fop.MkdirReq{Req: req(), Parent: dir, Name: "x", GFID: fop.NewGFID(), Mode: 0o755},
+				bs.interruptMkdir(t, &fop.MkdirReq{Req: req(), Parent: dir, Name: "x", GFID: fop.NewGFID(), Mode: 0o755},
 					reached)
 				if err := change(c, dir); fop.IsDown(err) {
 					t.Errorf("%s, after mkdir came to brick %d: %v", what, reached, err)
@@ -88,7 +88,7 @@ func TestNameMadeAgainIsOnAllCopies(t *testing.T) {
 		c := bs.client(t, 1, nil)
 		defer c.Close()
 		q := &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "x", GFID: fop.NewGFID(), Mode: 0o755}
-		bs.cutMkdir(t, q, 1, 2)
+		bs.interruptMkdir(t, q, 1, 2)
 		if _, err := c.Mkdir(ctx, q); fop.Errno(err) != syscall.EEXIST || !bs.has(0, fop.RootGFID, "x") {
 			t.Errorf("mkdir: %v, want EEXIST; brick 0 has the name: %v", err, bs.has(0, fop.RootGFID, "x"))
 		}
@@ -97,7 +97,7 @@ func TestNameMadeAgainIsOnAllCopies(t *testing.T) {
 
 // Brick 1 is away, and a mount's process died when its change had come to one of the other two. These agree before the
 // next process makes the change again, although an inode that one of them lacks cannot be made there now.
-func TestRepeatedWhileBrickAway(t *testing.T) {
+func TestRepeatedWhileBrickOffline(t *testing.T) {
 	root := fop.RootGFID
 	cuts := map[string]func(b xlator.Xlator) error{ // by the name that is changed
 		"made": func(b xlator.Xlator) error {
@@ -128,7 +128,7 @@ func TestRepeatedWhileBrickAway(t *testing.T) {
 				if err := cut(bs[reached]); err != nil {
 					t.Fatal(err)
 				}
-				bs.cutMkdir(t, &fop.MkdirReq{Parent: root}) // only the marks
+				bs.interruptMkdir(t, &fop.MkdirReq{Parent: root}) // only the marks
 				_, err := c.Decide(ctx, &fop.DecideReq{Req: req(), GFID: root, Again: name, What: fop.DecideNames})
 				if a, b := bs.under(0, root, name), bs.under(2, root, name); err != nil || a != b {
 					t.Errorf("%s on brick %d: %v; the name leads to %v and %v", name, reached, err, a, b)
@@ -148,7 +148,7 @@ func TestRepeatedKeepsChangesOfOthers(t *testing.T) {
 		c := bs.client(t, 1, nil)
 		defer c.Close()
 		q := &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "x", GFID: fop.NewGFID(), Mode: 0o755}
-		bs.cutMkdir(t, q, 0, 1)
+		bs.interruptMkdir(t, q, 0, 1)
 		if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: q.GFID, Valid: fop.SetMode}); err != nil {
 			t.Fatal(err)
 		}
@@ -169,8 +169,8 @@ func (bs bricks) under(i int, dir fop.GFID, name string) (g fop.GFID) {
 	return g
 }
 
-// cutMkdir leaves what a client leaves that dies when its mkdir has come to some bricks.
-func (bs bricks) cutMkdir(t *testing.T, q *fop.MkdirReq, reached ...int) {
+// interruptMkdir leaves what a client leaves that dies when its mkdir has come to some bricks.
+func (bs bricks) interruptMkdir(t *testing.T, q *fop.MkdirReq, reached ...int) {
 	t.Helper()
 	var err error
 	for _, i := range reached {

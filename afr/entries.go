@@ -198,8 +198,8 @@ func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	r.blameInherited(ctx, t, q.GFID, wrong)
 	in.Opened(version)
 	r.leases.Adopt(l, blamed, wrong)
-	r.allowEarly(l, &q.Req, &reply.Iatt)
-	r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
+	r.allowWriteBack(l, &q.Req, &reply.Iatt)
+	r.allowWriteBack(held[0].lease, &q.Req, &reply.PostDir)
 	reply.File = f
 	return reply, nil
 }

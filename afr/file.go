@@ -71,7 +71,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 			return reply, err
 		}
 	}
-	with.Want, with.Promise = slices.Concat(q.Want, g.Marks), true
+	with.Want, with.WatchMarks = slices.Concat(q.Want, g.Marks), true
 	if g.Format.Needed() == 1 {
 		with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
 	}

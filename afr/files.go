@@ -153,7 +153,7 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 			blamed |= t.failed()
 		}
 		files[k].adopt(blamed, 0)
-		r.allowEarly(t.leases[0], &qs[k].Req, &reply.PostDir)
+		r.allowWriteBack(t.leases[0], &qs[k].Req, &reply.PostDir)
 	}
 	return c.change(ctx, r, &qs[0].Req)
 }
@@ -198,7 +198,7 @@ func (r *namespace) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (se
 		return &q
 	}
 	c.record = func(t *transaction, k int, reply *fop.RemoveReply) {
-		r.allowEarly(t.leases[0], &qs[k].Req, &reply.PostDir)
+		r.allowWriteBack(t.leases[0], &qs[k].Req, &reply.PostDir)
 	}
 	return c.change(ctx, r, &qs[0].Req)
 }

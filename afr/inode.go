@@ -74,7 +74,7 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 				t.leases = []*lease.Lease{l}
 				reply, err := do()
 				if err == nil {
-					r.allowEarly(l, q, left(reply))
+					r.allowWriteBack(l, q, left(reply))
 				}
 				return reply, err
 			}
@@ -106,14 +106,14 @@ func (r *replicaSet) checkBinding(l *lease.Lease, class changes.Class) error {
 	return fop.ErrDegraded
 }
 
-// allowEarly sets fop.IattEarly in a reply's attributes if the lease carries a write delegation, and clears it
+// allowWriteBack sets fop.IattWriteDelegated in a reply's attributes if the lease carries a write delegation, and clears it
 // otherwise.
-func (r *replicaSet) allowEarly(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
+func (r *replicaSet) allowWriteBack(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
 	if a == nil {
 		return
 	}
-	if a.Flags &^= fop.IattEarly; a.Known() && r.leases.MayAnswerEarly(l, q.WantsDelegation()) {
-		a.Flags |= fop.IattEarly
+	if a.Flags &^= fop.IattWriteDelegated; a.Known() && r.leases.MayBuffer(l, q.WantsDelegation()) {
+		a.Flags |= fop.IattWriteDelegated
 	}
 }
 

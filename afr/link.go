@@ -57,7 +57,7 @@ func (r *namespace) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	send := recorded(t, sending(r.group, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])
 	reply, err := run(ctx, t, &q.Req, withinLimits(t, send, undo, syscall.ENAMETOOLONG, syscall.EMLINK))
 	if err == nil {
-		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
+		r.allowWriteBack(held[0].lease, &q.Req, &reply.PostDir)
 	}
 	return reply, err
 }

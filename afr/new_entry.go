@@ -77,7 +77,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p pl
 	if err := n.syncContent(ctx); err != nil {
 		return nil, err
 	}
-	r.allowEarly(n.at.lease, n.req, &reply.PostDir)
+	r.allowWriteBack(n.at.lease, n.req, &reply.PostDir)
 	return reply, nil
 }
 

@@ -181,7 +181,7 @@ func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer,
 		return nil, err
 	}
 	defer r.leases.End(l, lease.Attributes())
-	return &fop.Answer{Yes: r.leases.MayAnswerEarly(l, true)}, nil
+	return &fop.Answer{Yes: r.leases.MayBuffer(l, true)}, nil
 }
 
 // Grant returns what every brick that is online has granted, or nothing if there is no quorum.
@@ -354,7 +354,7 @@ func (r *replicate) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsRe
 	if len(copies) == 0 {
 		return nil, answers.Worst()
 	}
-	least := *fop.LeastRoom(copies)
+	least := *fop.LeastFree(copies)
 	least.Copies = copies
 	return &least, nil
 }

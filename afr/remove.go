@@ -64,7 +64,7 @@ func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		again := target.notLast && (fop.Errno(err) == syscall.EBUSY || t.targets == 0 && fop.IsDown(err))
 		if !again || tries == 2 {
 			if err == nil {
-				r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
+				r.allowWriteBack(held[0].lease, &q.Req, &reply.PostDir)
 			}
 			if again && !q.NotLast && fop.Errno(err) == syscall.EBUSY { // the caller has not asked for that refusal
 				err = members.ErrDown
@@ -123,7 +123,7 @@ func (r *namespace) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	send := sending(r.group, q, xlator.Xlator.Rmdir, func(_ int, q *fop.RmdirReq) { q.GFID = dir })
 	reply, err := run(ctx, t, &q.Req, recorded(t, send, noAttributes[fop.RemoveReply]))
 	if err == nil {
-		r.allowEarly(held[0].lease, &q.Req, &reply.PostDir)
+		r.allowWriteBack(held[0].lease, &q.Req, &reply.PostDir)
 	}
 	return reply, err
 }

@@ -76,8 +76,8 @@ func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 	send := recorded(t, sending(r.group, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
 	reply, err = run(ctx, t, &q.Req, send)
 	if err == nil {
-		r.allowEarly(from.lease, &q.Req, &reply.PostOldDir)
-		r.allowEarly(to.lease, &q.Req, &reply.PostNewDir)
+		r.allowWriteBack(from.lease, &q.Req, &reply.PostOldDir)
+		r.allowWriteBack(to.lease, &q.Req, &reply.PostNewDir)
 	}
 	r.afterRemoval(err)
 	return reply, found, err

@@ -110,7 +110,7 @@ func (r *replicate) finalize(ctx context.Context, g fop.GFID, name string) error
 	switch err := r.reader.Healer.Resolve(ctx, g, heal.Resolution{How: heal.SourceChild, Child: child}); {
 	case errors.Is(err, heal.ErrNotSplit):
 		return syscall.EINVAL
-	case errors.Is(err, heal.ErrAway):
+	case errors.Is(err, heal.ErrOffline):
 		return members.ErrDown
 	case err != nil:
 		r.group.Log.Error("a split-brain was not resolved", "gfid", g, "source", name, "error", err)

@@ -162,8 +162,8 @@ func TestRmdirInVain(t *testing.T) {
 	}
 }
 
-// TestCopyCutShort: a client makes a directory's copy, and fails before the xattrs are there. The next one goes on.
-func TestCopyCutShort(t *testing.T) {
+// TestCopyInterrupted: a client makes a directory's copy, and fails before the xattrs are there. The next one goes on.
+func TestCopyInterrupted(t *testing.T) {
 	subs := []xlator.Xlator{tmpfsBrick(t), tmpfsBrick(t)}
 	d := newDHT(t, subs)
 	dir := dirs(t, d, fop.RootGFID, "dir")

@@ -169,9 +169,9 @@ func move1(x xlator.Xlator, dir fop.GFID, from, to string) error {
 	return err
 }
 
-// TestRenameCutShort: there is always one file under the new name, if there was one before, and always the renamed one
+// TestRenameInterrupted: there is always one file under the new name, if there was one before, and always the renamed one
 // under one of the names.
-func TestRenameCutShort(t *testing.T) {
+func TestRenameInterrupted(t *testing.T) {
 	for _, isDir := range []bool{false, true} {
 		for birth := range 6 { // names at which the files begin decide where their data is
 			for _, over := range []int{-1, 0, 1, 2, 3, 4, 5} {
@@ -207,8 +207,8 @@ func TestRenameCutShort(t *testing.T) {
 	}
 }
 
-// TestCutShort: other operations have happened, or not.
-func TestCutShort(t *testing.T) {
+// TestInterrupted: other operations have happened, or not.
+func TestInterrupted(t *testing.T) {
 	g := fop.NewGFID()
 	there, gone := tree{"old": g}, tree{}
 	for name, c := range map[string]struct {

@@ -45,10 +45,10 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 	for err == nil {
 		target := n.hashed
 		if regular {
-			target = vol.Place(n.hashed, vol.Room(ctx, q))
+			target = vol.Place(n.hashed, vol.Space(ctx, q))
 		}
 		if n.full {
-			if i := vol.Roomiest(vol.AskRoom(ctx, q), n.hashed, newFileRoom); i >= 0 {
+			if i := vol.MostFree(vol.AskSpace(ctx, q), n.hashed, newFileSpace); i >= 0 {
 				target = i
 			}
 		}
@@ -75,8 +75,8 @@ func (n *newName) findsFull(ctx context.Context, err error) bool {
 	return fop.Errno(found) == syscall.ENOENT // otherwise it failed after taking effect
 }
 
-// newFileRoom is the free space, in bytes, that a subvolume needs to take a file whose hashed subvolume has none.
-const newFileRoom = 1 << 20
+// newFileSpace is the free space, in bytes, that a subvolume needs to take a file whose hashed subvolume has none.
+const newFileSpace = 1 << 20
 
 // Mknod creates an inode. If a file with the GFID exists, that file gets another name instead.
 func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryReply, err error) {
@@ -202,7 +202,7 @@ func (d *distribute) showParent(named, pre, post *fop.Iatt) {
 		return
 	}
 	if post.Known() {
-		d.streaks.update(post.GFID, func(s *streak) { s.refused = post.Flags&fop.IattEarly == 0 })
+		d.streaks.update(post.GFID, func(s *streak) { s.refused = post.Flags&fop.IattWriteDelegated == 0 })
 	}
 	*pre, *post = fop.Iatt{}, post.Partial()
 	if !named.Known() || named.IsDir() {

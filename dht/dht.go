@@ -80,15 +80,15 @@ var _ xlator.Volume = (*distribute)(nil)
 
 func (*distribute) Brick() xlator.Brick { return nil }
 
-// Promised implements xlator.Delegator: all subvolumes must keep their promises.
-func (d *distribute) Promised() (epoch uint64, now bool) {
+// DelegationTerm implements xlator.Delegator: all subvolumes must keep their promises.
+func (d *distribute) DelegationTerm() (term uint64, now bool) {
 	now = true
 	for _, s := range d.vol.Subs {
-		e, still := s.Promised()
-		epoch += e
+		e, still := s.DelegationTerm()
+		term += e
 		now = now && still
 	}
-	return epoch, now
+	return term, now
 }
 
 // Watch reports whether any subvolume is online.

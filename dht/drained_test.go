@@ -121,7 +121,7 @@ func TestRemovedSubvolumeBringsNothingBack(t *testing.T) {
 }
 
 // A mkdir is cut short in a directory that the drain has not reached. Its only copy, on the leaving subvolume, counts.
-func TestMkdirCutShortOnLeavingSubvolume(t *testing.T) {
+func TestMkdirInterruptedOnLeavingSubvolume(t *testing.T) {
 	subs := newSubs(t, 2)
 	name, g := nameOn(newDHT(t, subs), fop.RootGFID, 1, "d"), fop.NewGFID()
 	_, err := subs[1].Mkdir(ctx, directory.CopyRequest(&fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: name,

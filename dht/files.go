@@ -25,11 +25,11 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 		}
 		return made
 	}
-	lay, room := d.tree.ArrangedLayout(qs[0].Parent), d.vol.Room(ctx, &qs[0].Req)
+	lay, space := d.tree.ArrangedLayout(qs[0].Parent), d.vol.Space(ctx, &qs[0].Req)
 	var b batches[*fop.MknodReq, *fop.EntryReply]
 	for _, q := range qs {
 		sub, h := d.atHashed(lay, q.Req, q.Name)
-		if sub >= 0 && d.vol.Place(sub, room) != sub {
+		if sub >= 0 && d.vol.Place(sub, space) != sub {
 			sub = -1
 		}
 		b.add(sub, fop.With(q, h))

@@ -87,7 +87,7 @@ func TestRenameIsAtomic(t *testing.T) {
 
 // A name is unlinked after an interrupted rename, on bricks that refuse to remove xattrs. A stale linkto file for the
 // name, as a mover may create, brings back neither of the files, although hard links keep both alive.
-func TestRemovedAfterCutRename(t *testing.T) {
+func TestRemovedAfterInterruptedRename(t *testing.T) {
 	root := fop.RootGFID
 	for _, where := range []string{"11", "01", "12"} {
 		eachStep(t, func(subs []xlator.Xlator, failing func(func(*linked))) {

@@ -216,7 +216,7 @@ func (u *unreachable) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.Lookup
 
 // As in TestSubvolumesRenamedAfterDeadMover, but the old subvolume is away when the file is to be removed or replaced.
 // Where that succeeds, the file does not come back with the subvolume.
-func TestOldCopyAwayAfterSubvolumesRenamed(t *testing.T) {
+func TestOldCopyOfflineAfterSubvolumesRenamed(t *testing.T) {
 	for how, remove := range map[string]func(d *distribute, dir fop.GFID, other, name string) error{
 		"unlink": func(d *distribute, dir fop.GFID, _, name string) error {
 			_, err := d.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: name})

@@ -24,12 +24,12 @@ type dir struct {
 	gfid fop.GFID
 	lay  layout.Layout
 
-	mu     sync.Mutex
-	dirs   []xlator.Dir // guarded by mu; nil where the subvolume could not be opened
-	failed error        // guarded by mu: why the listing ends with an error
-	absent []bool       // guarded by mu: subvolumes that were offline when the directory was opened
-	away   []bool       // guarded by mu: those that went offline during the listing
-	ledTo  []bool       // guarded by mu: subvolumes that linkto files point to
+	mu          sync.Mutex
+	dirs        []xlator.Dir // guarded by mu; nil where the subvolume could not be opened
+	failed      error        // guarded by mu: why the listing ends with an error
+	absent      []bool       // guarded by mu: subvolumes that were offline when the directory was opened
+	unreachable []bool       // guarded by mu: those that went offline during the listing
+	ledTo       []bool       // guarded by mu: subvolumes that linkto files point to
 	// listed maps the hashes of the names returned so far to their offsets, so that a file which migrates during the
 	// listing appears once. Guarded by mu.
 	listed map[uint64]uint64
@@ -79,7 +79,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 	}
 	x := &dir{d: d, gfid: q.GFID, lay: lay, dirs: make([]xlator.Dir, len(d.vol.Subs)), listed: map[uint64]uint64{},
 		seed: maphash.MakeSeed(), misplaced: map[string]struct{}{}, linktos: map[string]fop.GFID{},
-		absent: make([]bool, len(d.vol.Subs)), away: make([]bool, len(d.vol.Subs)),
+		absent: make([]bool, len(d.vol.Subs)), unreachable: make([]bool, len(d.vol.Subs)),
 		ledTo: make([]bool, len(d.vol.Subs))}
 	var iatt *fop.Iatt
 	down := false
@@ -115,7 +115,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 		return nil, syscall.ESTALE
 	}
 	subvols.ShowDir(iatt)
-	iatt.Flags &^= fop.IattKept // only one copy has granted the delegation
+	iatt.Flags &^= fop.IattReadDelegated // only one copy has granted the delegation
 	return &xlator.OpendirReply{Dir: x, Iatt: *iatt}, nil
 }
 
@@ -159,7 +159,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		clear(x.listed)
 		clear(x.misplaced)
 		clear(x.linktos)
-		clear(x.away)
+		clear(x.unreachable)
 		x.late, x.losses, x.resumed, x.unseen = nil, x.d.vol.Losses(), false, 0
 		x.openNewCopies(ctx, &q.Req)
 	} else if q.Off == afterMissing {
@@ -195,7 +195,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		}
 		done, err := x.list(ctx, &rest, i, off, part, out)
 		if fop.IsDown(err) {
-			x.away[i] = true
+			x.unreachable[i] = true
 			continue
 		}
 		if err != nil {
@@ -317,7 +317,7 @@ func (x *dir) listedElsewhere(name string, g fop.GFID) bool {
 // incomplete reports whether the listing may lack names. A subvolume that was offline from the start has none if no
 // linkto file points to it, and it has no range in either the initial or the current layout.
 func (x *dir) incomplete(ctx context.Context, q *fop.Req) bool {
-	if slices.Contains(x.away, true) {
+	if slices.Contains(x.unreachable, true) {
 		return true
 	}
 	if !slices.Contains(x.absent, true) {

@@ -36,6 +36,6 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		return nil, err
 	}
 	r.Xattrs = slices.DeleteFunc(r.Xattrs, func(x fop.Xattr) bool { return !slices.Contains(q.Want, x.Name) })
-	r.Parent.Flags &^= fop.IattKept // only one copy has granted the delegation
+	r.Parent.Flags &^= fop.IattReadDelegated // only one copy has granted the delegation
 	return r, nil
 }

@@ -128,8 +128,8 @@ func TestACLCalledOff(t *testing.T) {
 	}
 }
 
-// TestACLCutShort: wherever its mover dies, a file with an ACL keeps its mode, owner and time.
-func TestACLCutShort(t *testing.T) {
+// TestACLInterrupted: wherever its mover dies, a file with an ACL keeps its mode, owner and time.
+func TestACLInterrupted(t *testing.T) {
 	subs := diskSubs(t, nil)
 	d := newDHT(t, subs)
 	for left, dead := 0, true; dead; left++ {
@@ -151,8 +151,8 @@ func TestACLCutShort(t *testing.T) {
 	}
 }
 
-// TestReservedRoomMigrates: what a program has reserved by fallocate is reserved on the new subvolume, too.
-func TestReservedRoomMigrates(t *testing.T) {
+// TestReservedSpaceMigrates: what a program has reserved by fallocate is reserved on the new subvolume, too.
+func TestReservedSpaceMigrates(t *testing.T) {
 	d := newDHT(t, diskSubs(t, nil))
 	dir := dirs(t, d, fop.RootGFID, "dir")
 	name, g := misplacedWith(t, d, dir, 100)
@@ -204,8 +204,8 @@ func TestFullInTheMiddle(t *testing.T) {
 	}
 }
 
-// TestRoomReservedWhileCopied: what a program reserves while its file is copied is reserved on the new subvolume, too.
-func TestRoomReservedWhileCopied(t *testing.T) {
+// TestSpaceReservedWhileCopied: what a program reserves while its file is copied is reserved on the new subvolume, too.
+func TestSpaceReservedWhileCopied(t *testing.T) {
 	const size = 32 << 20
 	for when, is := range map[string]func(q any) bool{
 		"before the first round": func(q any) bool { _, ok := q.(*fop.OpenReq); return ok },
@@ -239,9 +239,9 @@ func TestRoomReservedWhileCopied(t *testing.T) {
 	}
 }
 
-// TestXattrsLeaveNoRoomForMarks: on ext4 all xattrs of a file share one block. If a mover's marks do not fit in, it
+// TestXattrsLeaveNoSpaceForMarks: on ext4 all xattrs of a file share one block. If a mover's marks do not fit in, it
 // says so, and the file stays whole.
-func TestXattrsLeaveNoRoomForMarks(t *testing.T) {
+func TestXattrsLeaveNoSpaceForMarks(t *testing.T) {
 	subs := diskSubs(t, nil)
 	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{"min-free-disk": "0%", "min-free-inodes": "0%"}, subs)
 	must(t, err)

@@ -11,9 +11,9 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// TestGlusterFSMigrationCutShort: a file that GlusterFS was moving when it died is there, once, with its content and
+// TestGlusterFSMigrationInterrupted: a file that GlusterFS was moving when it died is there, once, with its content and
 // mode, and can migrate. Each state is one that GlusterFS 10.3 leaves on the bricks.
-func TestGlusterFSMigrationCutShort(t *testing.T) {
+func TestGlusterFSMigrationInterrupted(t *testing.T) {
 	const mode, both = 0o640, syscall.S_ISVTX | syscall.S_ISGID
 	for _, c := range []struct {
 		name             string

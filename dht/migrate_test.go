@@ -198,9 +198,9 @@ func TestMigrateWhileWritten(t *testing.T) {
 	}
 }
 
-// TestMigrateCutShort: whenever the client that moves a file dies, the file is there with its content and attributes,
+// TestMigrateInterrupted: whenever the client that moves a file dies, the file is there with its content and attributes,
 // on one subvolume.
-func TestMigrateCutShort(t *testing.T) {
+func TestMigrateInterrupted(t *testing.T) {
 	for _, mode := range []uint32{0o640, 0o1000, 0o3755} {
 		for left := 0; ; left++ {
 			subs := newSubs(t, 3)
@@ -257,8 +257,8 @@ func TestMigrateCutShort(t *testing.T) {
 	}
 }
 
-// TestFixLayoutCutShort: names stay there, and can be made, whenever the client that changes a layout dies.
-func TestFixLayoutCutShort(t *testing.T) {
+// TestFixLayoutInterrupted: names stay there, and can be made, whenever the client that changes a layout dies.
+func TestFixLayoutInterrupted(t *testing.T) {
 	for left := 0; ; left++ {
 		subs := newSubs(t, 3)
 		small := newDHT(t, subs[:2])
@@ -346,8 +346,8 @@ func TestLeavingSubvolume(t *testing.T) {
 	}
 }
 
-// TestMigrateNodeCutShort: the same as TestMigrateCutShort, of what is no regular file.
-func TestMigrateNodeCutShort(t *testing.T) {
+// TestMigrateNodeInterrupted: the same as TestMigrateInterrupted, of what is no regular file.
+func TestMigrateNodeInterrupted(t *testing.T) {
 	for _, kind := range []fop.FileType{fop.TypeLink, fop.TypeFifo} {
 		for left := 0; ; left++ {
 			subs := newSubs(t, 3)
@@ -420,9 +420,9 @@ func groups(t *testing.T, d *distribute, dir fop.GFID) []migrate.Group {
 	return in.Misplaced
 }
 
-// TestMigrateSmallCutShort: whenever the client dies that moves small files together, each is there with its content
+// TestMigrateSmallInterrupted: whenever the client dies that moves small files together, each is there with its content
 // and attributes, on one subvolume.
-func TestMigrateSmallCutShort(t *testing.T) {
+func TestMigrateSmallInterrupted(t *testing.T) {
 	for left := 0; ; left++ {
 		subs := newSubs(t, 3)
 		user := newDHT(t, subs[:2])

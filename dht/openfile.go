@@ -162,8 +162,8 @@ func (f *openFile) follow(ctx context.Context, left *openAt) error {
 	return nil
 }
 
-// followIfAway follows a file that is known to have left a subvolume that is now offline, and so cannot redirect us.
-func (f *openFile) followIfAway(ctx context.Context) {
+// followIfOffline follows a file that is known to have left a subvolume that is now offline, and so cannot redirect us.
+func (f *openFile) followIfOffline(ctx context.Context) {
 	at := f.use()
 	defer f.release(at)
 	if f.d.vol.IsUp(at.sub) || len(f.d.locks.heldThrough(f)) > 0 { // a lost lock must be noticed
@@ -182,7 +182,7 @@ func isLost(err error) bool {
 // onOpen runs a fop on the file's current handle. If the file has migrated, it reopens the file and retries.
 func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, context.Context, Q) (R, error),
 	q Q) (R, error) {
-	f.followIfAway(ctx)
+	f.followIfOffline(ctx)
 	for try := 0; ; try++ {
 		at := f.use()
 		r, err := do(at.File, ctx, q)

@@ -34,14 +34,14 @@ func growing[R any](ctx context.Context, d *distribute, g fop.GFID, need int64, 
 	for try := 0; ; try++ {
 		r, err := do()
 		if !fop.IsFull(err) || fop.IsHalfDone(err) || d.vol.Single() || d.askMover == nil || xlator.IsAnswered(ctx) ||
-			try == growTries || !d.makeRoom(ctx, g, uint64(max(need, 0))) {
+			try == growTries || !d.makeSpace(ctx, g, uint64(max(need, 0))) {
 			return r, err
 		}
 	}
 }
 
-// makeRoom has a file moved if that can help, and reports whether the operation is worth repeating.
-func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool {
+// makeSpace has a file moved if that can help, and reports whether the operation is worth repeating.
+func (d *distribute) makeSpace(ctx context.Context, g fop.GFID, need uint64) bool {
 	select { // one at a time, since the first file may free enough space for the others
 	case d.growth <- struct{}{}:
 		defer func() { <-d.growth }()
@@ -57,7 +57,7 @@ func (d *distribute) makeRoom(ctx context.Context, g fop.GFID, need uint64) bool
 	if err != nil {
 		return false
 	}
-	if to := d.vol.RoomToGrow(ctx, from, &r.Iatt, need); to < 0 || to == from || r.Iatt.Nlink == 0 {
+	if to := d.vol.SpaceToGrow(ctx, from, &r.Iatt, need); to < 0 || to == from || r.Iatt.Nlink == 0 {
 		return to == from
 	}
 	if err := d.askMover(ctx, g, need); err != nil {

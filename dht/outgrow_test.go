@@ -134,7 +134,7 @@ func TestFalseNeedMovesAFileOnce(t *testing.T) {
 	}
 	var places []int
 	for _, need := range slices.Repeat(needs, 2) {
-		if err := d.mover().MakeRoom(ctx, g, need); err != nil && err != migrate.ErrFull {
+		if err := d.mover().MakeSpace(ctx, g, need); err != nil && err != migrate.ErrFull {
 			t.Fatal(err)
 		}
 		places = append(places, holder(t, subs, g)...)
@@ -144,8 +144,8 @@ func TestFalseNeedMovesAFileOnce(t *testing.T) {
 	}
 }
 
-// TestNoRoomAnywhere: a program gets ENOSPC if no subvolume has room. A locked file moves with its lock.
-func TestNoRoomAnywhere(t *testing.T) {
+// TestNoSpaceAnywhere: a program gets ENOSPC if no subvolume has room. A locked file moves with its lock.
+func TestNoSpaceAnywhere(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "1MB")
 	d := newDHT(t, subs)
 	dir := dirs(t, d, fop.RootGFID, "dir")
@@ -242,7 +242,7 @@ func TestOutgrowWhileRebalanced(t *testing.T) {
 			t.Error("the rebalance has moved a file that another client is moving")
 		}
 	})}
-	newMortal(t, above, 7, math.MaxInt).makeRoom(ctx, g, 2<<20)
+	newMortal(t, above, 7, math.MaxInt).makeSpace(ctx, g, 2<<20)
 	after := newDHT(t, subs)
 	if at := holder(t, subs, g); !slices.Equal(at, []int{1}) {
 		t.Errorf("the file is on subvolumes %v", at)
@@ -252,8 +252,8 @@ func TestOutgrowWhileRebalanced(t *testing.T) {
 	}
 }
 
-// TestDrainWhereRoomIs: files leave a subvolume that is being removed, although the one where some belong is full.
-func TestDrainWhereRoomIs(t *testing.T) {
+// TestDrainWhereSpaceIs: files leave a subvolume that is being removed, although the one where some belong is full.
+func TestDrainWhereSpaceIs(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "8MB", "8MB")
 	user := newDHT(t, subs)
 	dir := dirs(t, user, fop.RootGFID, "dir")
@@ -340,9 +340,9 @@ func TestCreateOnFull(t *testing.T) {
 	}
 }
 
-// TestOutgrowCutShort: whenever the client dies whose program has filled a subvolume, the file is there with all its
+// TestOutgrowInterrupted: whenever the client dies whose program has filled a subvolume, the file is there with all its
 // names, on one subvolume.
-func TestOutgrowCutShort(t *testing.T) {
+func TestOutgrowInterrupted(t *testing.T) {
 	for left := 0; ; left++ {
 		subs := newSmallSubs(t, "1MB", "4MB", "8MB")
 		user := newDHT(t, subs)
@@ -359,7 +359,7 @@ func TestOutgrowCutShort(t *testing.T) {
 			}
 		}
 		m := newMortal(t, subs, 7, left)
-		moved := m.makeRoom(ctx, g, 1<<20)
+		moved := m.makeSpace(ctx, g, 1<<20)
 		dead := m.die()
 		if !dead && !moved {
 			t.Error("it has not moved")
@@ -471,9 +471,9 @@ func renamedAway(t *testing.T, d *distribute, dir fop.GFID, content string) (str
 	return name, g, f
 }
 
-// TestRoomOfDeadMoversCopy: a mover dies at each step with a file that takes half of its new subvolume. What it has
+// TestSpaceOfDeadMoversCopy: a mover dies at each step with a file that takes half of its new subvolume. What it has
 // copied does not keep the next mover from moving the file.
-func TestRoomOfDeadMoversCopy(t *testing.T) {
+func TestSpaceOfDeadMoversCopy(t *testing.T) {
 	for left, dead := 0, true; dead; left++ {
 		synctest.Test(t, func(t *testing.T) {
 			subs := newSmallSubs(t, "2MB", "2MB")
@@ -540,7 +540,7 @@ func TestAbortedMoveLeavesNoLinkto(t *testing.T) {
 		}
 		return a
 	})
-	if err := c.mover().MakeRoom(ctx, g, 200000); err != migrate.ErrFull || writes == 0 {
+	if err := c.mover().MakeSpace(ctx, g, 200000); err != migrate.ErrFull || writes == 0 {
 		t.Fatalf("the move returns %v after %d writes", err, writes)
 	}
 	_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})

@@ -66,7 +66,7 @@ func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
 		for _, brick := range bricksOf(s) {
 			parts = append(parts, partOf(brick, max(bricksOn[brick.Disk], 1)))
 		}
-		if least := fop.LeastRoom(parts); sum == nil {
+		if least := fop.LeastFree(parts); sum == nil {
 			sum = least
 		} else {
 			addStatfs(sum, least)

@@ -15,9 +15,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// cutRenames has a rename of "old" over "new" stopped at each request, wherever the data of both files is. No client
+// interruptedRenames has a rename of "old" over "new" stopped at each request, wherever the data of both files is. No client
 // has looked at the names when then is called.
-func cutRenames(t *testing.T, then func(subs []xlator.Xlator, src fop.GFID)) {
+func interruptedRenames(t *testing.T, then func(subs []xlator.Xlator, src fop.GFID)) {
 	for birth := range 36 {
 		for left, dead := 0, true; dead && !t.Failed(); left++ {
 			subs := newSubs(t, 3)
@@ -43,7 +43,7 @@ func cutRenames(t *testing.T, then func(subs []xlator.Xlator, src fop.GFID)) {
 // Another file is renamed over the old name of a rename that was cut short. The new name keeps a file.
 func TestSecondRenameKeepsTheFirst(t *testing.T) {
 	for birth := range 3 {
-		cutRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
+		interruptedRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
 			d, other := newDHT(t, subs), fmt.Sprint("c", birth)
 			make1(t, d, fop.RootGFID, other, fop.NewGFID(), false)
 			if err := move1(d, fop.RootGFID, other, "old"); err != nil {
@@ -57,9 +57,9 @@ func TestSecondRenameKeepsTheFirst(t *testing.T) {
 }
 
 // A subvolume is drained after a rename was cut short. No data stays there, which would keep commit from it.
-func TestDrainAfterCutRename(t *testing.T) {
+func TestDrainAfterInterruptedRename(t *testing.T) {
 	for leaving := range 3 {
-		cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+		interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 			name := fmt.Sprint("v-dht-client-", leaving)
 			mover := drainer(t, subs, name)
 			if err := mover.tree.FixLayout(ctx, fop.RootGFID); err != nil {
@@ -100,7 +100,7 @@ func TestDrainAfterCutRename(t *testing.T) {
 // A rename that cannot be ended, as the disks are full, does not keep a mover from the other files.
 func TestStuckRenameIsTold(t *testing.T) {
 	stuck := 0
-	cutRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
+	interruptedRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
 		mover := newMortal(t, subs, 8, 0)
 		for _, l := range mover.links {
 			l.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
@@ -132,8 +132,8 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 }
 
 // A rename was cut short. Then a mover marks the file, and dies. Programs do not see the mark in the file's mode.
-func TestCutRenameOfMarkedFile(t *testing.T) {
-	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+func TestInterruptedRenameOfMarkedFile(t *testing.T) {
+	interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		d, from := newDHT(t, subs), holder(t, subs, src)[0]
 		if err := freezeAsOldMover(d, src, from, (from+1)%len(subs)); err != nil {
 			t.Fatal(err)
@@ -242,7 +242,7 @@ func (u *undecided) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, 
 
 // The commit of an interrupted rename is only on the replica that is read, and healing undoes it. The replaced file
 // must still be there then.
-func TestCutRenameOnOneReplica(t *testing.T) {
+func TestInterruptedRenameOnOneReplica(t *testing.T) {
 	subs := newSubs(t, 2)
 	c := connect(t, subs, 1)
 	old, _ := placeEntry(t, c.distribute, "old", "00")
@@ -263,8 +263,8 @@ func TestCutRenameOnOneReplica(t *testing.T) {
 
 // A rename over another file was cut short, and is tried again, in vain. The subvolume with the data has a stale linkto
 // file under the new name. That name keeps a file.
-func TestCutRenameFailsAgain(t *testing.T) {
-	cutRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
+func TestInterruptedRenameFailsAgain(t *testing.T) {
+	interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		m := newMortal(t, subs, 8, 1000)
 		data := holder(t, subs, src)[0]
 		subs[data].Mknod(ctx, &fop.MknodReq{Req: subvols.Unnoticed(), Parent: fop.RootGFID, Name: "new",
@@ -315,9 +315,9 @@ func TestLinkMeetsItsOwnName(t *testing.T) {
 
 // A lookup gives a file its name back, which a rename was about to replace. The file keeps its ctime: else the mount's
 // next process would take it for another client's, and give the rename up.
-func TestLookupAfterCutRenameKeepsCtime(t *testing.T) {
+func TestLookupAfterInterruptedRenameKeepsCtime(t *testing.T) {
 	const late = 4e9
-	cutRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
+	interruptedRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
 		d := newDHT(t, subs)
 		r, err := d.Lookup(ctx, &fop.LookupReq{Req: reqAt(late), Parent: fop.RootGFID, Name: "new"})
 		must(t, err)

@@ -30,7 +30,7 @@ var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", er
 //  3. They blame i for each listed inode of which one of them has a good copy.
 //  4. The blame is synced, and the quarantine ends.
 //
-// All other children must answer, since only one may know of a lost change; but see ConfirmWithoutAway.
+// All other children must answer, since only one may know of a lost change; but see ConfirmWithoutOffline.
 //
 // Children that lost power together are confirmed together, by the first one's healer. One that served alone would
 // blame the others, although it has lost just as much.
@@ -41,13 +41,13 @@ func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, false)
 }
 
-// ConfirmWithoutAway is Confirm without waiting for offline children, provided that the online ones all lost power and
+// ConfirmWithoutOffline is Confirm without waiting for offline children, provided that the online ones all lost power and
 // are a quorum of at least two.
-func (h *Healer) ConfirmWithoutAway(ctx context.Context, i int) (was bool, err error) {
+func (h *Healer) ConfirmWithoutOffline(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, true)
 }
 
-func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool, err error) {
+func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was bool, err error) {
 	present, forgetful, err := h.quarantined(ctx)
 	switch {
 	case !present.Has(i):
@@ -57,7 +57,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutAway bool) (was bool
 	case !h.Quorum.Met(present):
 		h.tell(ctx, i, fop.ExtendQuarantine)
 		return true, ErrAlone
-	case err != nil && (!withoutAway || forgetful != present || present.Len() == 1):
+	case err != nil && (!withoutOffline || forgetful != present || present.Len() == 1):
 		return true, err
 	case forgetful.Lowest() < i:
 		return true, errNotFirst

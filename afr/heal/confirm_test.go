@@ -147,7 +147,7 @@ func TestConfirmAfterBlackout(t *testing.T) {
 	r.hlinks[1].SetDown(true)
 	r.hlinks[2].SetDown(true)
 	asked := time.Now()
-	_, err := r.healer.ConfirmWithoutAway(ctx, 0)
+	_, err := r.healer.ConfirmWithoutOffline(ctx, 0)
 	if waitsAnew := quarantines[0].Waited() <= time.Since(asked); err != heal.ErrAlone || !waitsAnew {
 		t.Errorf("alone: %v; its wait has begun anew: %v", err, waitsAnew)
 	}
@@ -155,7 +155,7 @@ func TestConfirmAfterBlackout(t *testing.T) {
 	if _, err := r.healer.Confirm(ctx, 0); !errors.Is(err, syscall.ENOTCONN) || err == heal.ErrAlone {
 		t.Errorf("two, which wait for the third: %v", err)
 	}
-	if _, err := r.healer.ConfirmWithoutAway(ctx, 0); err != nil || quarantines[0].Active() || quarantines[1].Active() {
+	if _, err := r.healer.ConfirmWithoutOffline(ctx, 0); err != nil || quarantines[0].Active() || quarantines[1].Active() {
 		t.Errorf("two, without the third: %v", err)
 	}
 	if got := r.blamed(0, dirty); !slices.Equal(got, []int{1}) {

@@ -66,7 +66,7 @@ func TestMissedRanges(t *testing.T) {
 
 // Healing that comes by while the brick is away leaves what is known of the bytes that it missed, and the
 // marks as they are.
-func TestMissedRangesWhileAway(t *testing.T) {
+func TestMissedRangesWhileOffline(t *testing.T) {
 	for name, arbiter := range map[string]bool{"replica 3": false, "arbiter": true} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, 3, arbiter, nil)

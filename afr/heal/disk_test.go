@@ -94,8 +94,8 @@ func TestCapabilityOnNewDisks(t *testing.T) {
 	}
 }
 
-// TestReservedRoomIsHealed: a brick that has missed a fallocate gets the room.
-func TestReservedRoomIsHealed(t *testing.T) {
+// TestReservedSpaceIsHealed: a brick that has missed a fallocate gets the room.
+func TestReservedSpaceIsHealed(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "x")
 	r.without(0, func() {
@@ -229,9 +229,9 @@ func TestWrongCopyIsNotGood(t *testing.T) {
 	}
 }
 
-// TestXattrsTradeRoom: on ext4 all xattrs of an inode share one block. One has grown into the room that another one
+// TestXattrsTradeSpace: on ext4 all xattrs of an inode share one block. One has grown into the room that another one
 // has given up.
-func TestXattrsTradeRoom(t *testing.T) {
+func TestXattrsTradeSpace(t *testing.T) {
 	r := newRigOn(t, []string{t.TempDir(), t.TempDir(), t.TempDir()}, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "text")
 	r.setXattr(g, "user.b", make([]byte, 2500))

@@ -114,7 +114,7 @@ func (r *rig) start(i int) {
 		r.t.Fatal(err)
 	}
 	r.bricks[i] = brick.Finish(stack.Restart{})
-	posix.ReleaseNameless(brick.Posix)
+	posix.ReleaseUnlinked(brick.Posix)
 }
 
 // connect makes connections to all bricks.

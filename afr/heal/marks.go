@@ -40,9 +40,9 @@ type repair struct {
 // compares the whole file (xlators/regions).
 func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changes.Class) (r repair) {
 	r.equal = equal
-	away := h.unheard(c)
+	unreachable := h.unheard(c)
 	allEqual := c.m.Replied&^equal == 0
-	decided := allEqual && away == 0 ||
+	decided := allEqual && unreachable == 0 ||
 		!h.Quorum.Divides() && (allEqual || h.Quorum.Met(equal) && c.typ() != fop.TypeDir)
 	underWay := slices.ContainsFunc(classes, func(k changes.Class) bool { return c.unfinished(equal, k) })
 	for i := range c.m.Replied.Each {

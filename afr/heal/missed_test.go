@@ -371,9 +371,9 @@ func TestNoQuorumNoHealing(t *testing.T) {
 	}
 }
 
-// TestNamelessNeedsNothing: a program has a file open that was removed, and one brick was away when it was made. That
+// TestUnlinkedNeedsNothing: a program has a file open that was removed, and one brick was away when it was made. That
 // brick cannot get it. So healing leaves it and its directory alone, and does not tell of it again and again.
-func TestNamelessNeedsNothing(t *testing.T) {
+func TestUnlinkedNeedsNothing(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	var f fop.GFID
 	var open xlator.File

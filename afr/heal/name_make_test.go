@@ -35,8 +35,8 @@ func (r *rig) healWithout(i int) {
 	}
 }
 
-// cutUnlink removes a name of the root on one brick, as an unlink that was cut short does.
-func (r *rig) cutUnlink(brick int, name string) {
+// interruptedUnlink removes a name of the root on one brick, as an unlink that was cut short does.
+func (r *rig) interruptedUnlink(brick int, name string) {
 	r.t.Helper()
 	for i := range r.bricks {
 		r.mark(i, fop.RootGFID, changelog.DirtyKey, changes.One(changes.Entry))
@@ -53,7 +53,7 @@ func TestMakeFromAStaleCopy(t *testing.T) {
 			f := create(t, r.client, fop.RootGFID, "f", "old")
 			r.without(0, func() { write(t, r.client, f, 0, []byte("new")) })
 			r.unmount()
-			r.cutUnlink(2, "f")
+			r.interruptedUnlink(2, "f")
 			if name == "after" { // brick 1 is there when the copy is made, and away when it is filled
 				if o, err := r.healer.Inode(ctx, fop.RootGFID); err != nil || o.NamesMade != 1 {
 					t.Fatalf("healing the names: %+v, %v", o, err)
@@ -96,7 +96,7 @@ func TestMakeUnderALease(t *testing.T) {
 	if _, err := r.bricks[1].Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"}); err != nil {
 		t.Fatal(err)
 	}
-	r.cutUnlink(1, "f")
+	r.interruptedUnlink(1, "f")
 	for range 50 {
 		if o, err := r.healer.Compare(ctx, fop.RootGFID); err != nil || o.NamesMade > 0 && o.Kind <= healing.Healed {
 			break
@@ -122,7 +122,7 @@ func TestMakeFromTheArbiter(t *testing.T) {
 			f := create(t, r.client, fop.RootGFID, "f", "content")
 			r.unmount()
 			for _, i := range lost {
-				r.cutUnlink(i, "f")
+				r.interruptedUnlink(i, "f")
 			}
 			r.healWithout(0)
 			r.healAll()
@@ -205,9 +205,9 @@ func TestWantWaitsForClients(t *testing.T) {
 	}
 }
 
-// TestNamelessCopy: a file has migrated away, and a linkto file with its GFID is made. One brick has missed that, and
+// TestUnlinkedCopy: a file has migrated away, and a linkto file with its GFID is made. One brick has missed that, and
 // still has the old file without a name, as a program has it open. It gets the name, and what the others have.
-func TestNamelessCopy(t *testing.T) {
+func TestUnlinkedCopy(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "old")
 	r.unmount()

@@ -19,7 +19,7 @@ type outliving struct {
 }
 
 // Healing must not let a file live on with old content under a name whose unlink was cut short.
-func TestUndecidedNameOnACopyThatIsAway(t *testing.T) {
+func TestUndecidedNameOnACopyThatIsOffline(t *testing.T) {
 	for k := range 32 {
 		o := outliving{k&1 != 0, k&2 != 0, k&4 != 0, k&8 != 0, k&16 != 0}
 		t.Run(fmt.Sprintf("%+v", o), o.test)
@@ -55,8 +55,8 @@ func (o outliving) test(t *testing.T) {
 		order = []fop.GFID{two, fop.RootGFID, one}
 	}
 	// The directories come first: between them the file has no good copy, which healAll takes for a failure.
-	for _, away := range []bool{o.partly, false} {
-		r.hlinks[a].SetDown(away)
+	for _, unreachable := range []bool{o.partly, false} {
+		r.hlinks[a].SetDown(unreachable)
 		for _, g := range order {
 			if _, err := r.healer.Inode(ctx, g); err != nil {
 				t.Fatal(err)

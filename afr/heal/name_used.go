@@ -35,7 +35,7 @@ func (n *nameHealing) keepUsed(ctx context.Context) (mustWait bool) {
 				"parent", n.dir.gfid, "name", n.name, "gfid", s.GFID, "child", n.h.Names[i])
 			n.decision, n.removes = changelog.Decision{Seen: s, From: i}, false
 			return false
-		case n.dir.away() != 0:
+		case n.dir.unreachable() != 0:
 			n.dir.postpone("an offline brick has to tell whether an entry was deleted, or never fully created")
 			return true
 		}

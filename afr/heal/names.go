@@ -424,8 +424,8 @@ func (d *dirHealing) noteFirst(at fop.Link) {
 	}
 }
 
-// away returns the children that did not answer.
-func (d *dirHealing) away() set { return d.h.unheard(d.copies) }
+// unreachable returns the children that did not answer.
+func (d *dirHealing) unreachable() set { return d.h.unheard(d.copies) }
 
 // lose records an error from child i, which stays blamed.
 func (d *dirHealing) lose(i int, what string, err error) {

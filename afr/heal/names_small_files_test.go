@@ -28,20 +28,20 @@ func missFiles(t *testing.T, r *rig, i, n int) (dir fop.GFID) {
 // file and makes the sink durable once for all.
 func TestMissingFiles(t *testing.T) {
 	for _, c := range []struct {
-		name    string
-		away    int
-		arbiter bool
+		name        string
+		unreachable int
+		arbiter     bool
 	}{{"data", 1, true}, {"arbiter", 2, true}, {"replica 3", 0, false}} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, 3, c.arbiter, nil)
-			dir := missFiles(t, r, c.away, 40)
+			dir := missFiles(t, r, c.unreachable, 40)
 			var opens, syncs atomic.Int64
 			for i, l := range r.hlinks {
 				l.SetRule(func(op fop.Fop, q any) faults.Action {
 					if _, ok := q.(*fop.OpenReq); ok {
 						opens.Add(1)
 					}
-					if q, ok := q.(*fop.ReleaseReq); ok && q.Sync && i == c.away {
+					if q, ok := q.(*fop.ReleaseReq); ok && q.Sync && i == c.unreachable {
 						syncs.Add(1)
 					}
 					return faults.Action{}

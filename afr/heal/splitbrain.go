@@ -39,8 +39,8 @@ var (
 	// ErrNameConflict is for an inode that some brick lacks, which no choice among its copies can change.
 	ErrNameConflict = errors.New("not every brick has this file; if they have different files under its name, " +
 		"run this command for its directory, which chooses for all such names there")
-	// ErrAway means that a brick, which may have the good copy, is unreachable.
-	ErrAway = errors.New("all bricks of the replica set must be up")
+	// ErrOffline means that a brick, which may have the good copy, is unreachable.
+	ErrOffline = errors.New("all bricks of the replica set must be up")
 )
 
 // Resolve ends the split-brain of an inode, or of names in a directory (SourceChild), in
@@ -49,7 +49,7 @@ var (
 func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error {
 	c := h.lookUnlocked(ctx, g)
 	if h.unheard(c) != 0 {
-		return ErrAway
+		return ErrOffline
 	} else if c.missing != 0 && c.isLost() {
 		return ErrNotCreated
 	} else if c.missing != 0 {

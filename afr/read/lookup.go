@@ -106,7 +106,7 @@ func (r *Reader) SurveyFrozen(ctx context.Context, q *fop.LookupReq) (*Survey, e
 func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, at stage) (*Survey, error) {
 	look := r.group.BeginLook(v)
 	with := *q
-	with.Want, with.Promise = slices.Concat(q.Want, r.group.Marks), true
+	with.Want, with.WatchMarks = slices.Concat(q.Want, r.group.Marks), true
 	answers := members.Ask(v.Up, func(i int) (*fop.LookupReply, error) { return r.lookupOn(ctx, i, with) })
 	s := &Survey{}
 	var missing, answered set

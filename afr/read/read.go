@@ -58,19 +58,19 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class
 		return 0, members.ErrDown
 	}
 	if good, members, leased := r.Leases.Good(g, class, v); leased {
-		return r.unlessAway(good, members)
+		return r.unlessOffline(good, members)
 	}
 	if r.Leases.CleanFor(g, v) {
 		return v.Up, nil
 	}
 	if good, ok := r.Leases.RecentlyGood(g, class, v); ok {
-		return r.unlessAway(good, v.Up)
+		return r.unlessOffline(good, v.Up)
 	}
 	s, err := r.survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: g}, v, frozen)
 	if err != nil {
 		return 0, err
 	}
-	good, err := r.unlessAway(s.Marks.Readable(class), s.Marks.Replied)
+	good, err := r.unlessOffline(s.Marks.Readable(class), s.Marks.Replied)
 	if err != nil && s.partlyRemoved {
 		err = &partlyRemoved{err}
 	}
@@ -94,9 +94,9 @@ func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, 
 	return r.GoodCopies(ctx, g, class)
 }
 
-// unlessAway returns good, or ErrDown if it is empty and some child was not asked. That child may have a good copy, so
+// unlessOffline returns good, or ErrDown if it is empty and some child was not asked. That child may have a good copy, so
 // we cannot call it a split-brain.
-func (r *Reader) unlessAway(good, asked set) (set, error) {
+func (r *Reader) unlessOffline(good, asked set) (set, error) {
 	if good == 0 && asked != r.group.All() {
 		return 0, members.ErrDown
 	}

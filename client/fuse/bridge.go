@@ -1,7 +1,7 @@
 // Package fuse is the bridge from the kernel's FUSE requests to fops on a translator. It has tables of the inodes that
 // the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer.
 // Changes go through package recovery, which keeps the promises of write-back. The bridge repeats the requests that it
-// pauses (outage.go), and makes barriers of sync and umount (barrier.go).
+// pauses (outage.go), and makes barriers of sync and umount (fullsync.go).
 //
 // # Inode numbers and node ids
 //

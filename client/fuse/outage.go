@@ -126,7 +126,7 @@ func (d *device) execute(q, out []byte) (int, error) {
 func kindOf(h *gofuse.InHeader) recovery.RequestKind {
 	switch {
 	case h.Opcode == opSyncfs || h.Opcode == opDestroy:
-		return recovery.Barrier
+		return recovery.FullSync
 	case h.Opcode == opSetlkw:
 		return recovery.LockWait
 	case h.Opcode == opWrite && (*gofuse.WriteIn)(unsafe.Pointer(h)).WriteFlags&gofuse.WRITE_CACHE != 0:

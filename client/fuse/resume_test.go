@@ -402,7 +402,7 @@ func (f forgetfulFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, erro
 }
 
 // In a distributed volume the last process may have died in a rename, when the file had both names.
-func TestResentRenameCutShort(t *testing.T) {
+func TestResentRenameInterrupted(t *testing.T) {
 	s := newSite(t)
 	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
 	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})

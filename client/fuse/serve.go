@@ -25,9 +25,9 @@ type MountOptions struct {
 	// not added.
 	Flags uintptr
 
-	// Barriers asks for a mount that sync, syncfs and umount wait for. That is not possible everywhere, so check
-	// Mount.HasBarriers. The process must have called PinMountNamespace.
-	Barriers bool
+	// FullSync asks for a mount that sync, syncfs and umount wait for. That is not possible everywhere, so check
+	// Mount.HasFullSync. The process must have called PinMountNamespace.
+	FullSync bool
 
 	NoReaddirplus       bool
 	WritebackCache      bool // the kernel collects writes; they may be lost
@@ -86,8 +86,8 @@ func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 	source, flags := cmp.Or(o.Source, "gofs"), o.Flags|b.opts.SyncFlags()
 	var file *os.File
 	var err error
-	if o.Barriers {
-		if file, err = attachWithBarriers(dir, source, flags, options); err != nil {
+	if o.FullSync {
+		if file, err = attachWithFullSync(dir, source, flags, options); err != nil {
 			b.log.Info("sync and umount cannot be made to wait for this mount", "reason", err)
 		}
 	}
@@ -181,7 +181,7 @@ func raiseReadAhead(dir string) {
 		return
 	}
 	name := fmt.Sprintf("/sys/class/bdi/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
-	if hasBarriers(st.Dev) {
+	if hasFullSync(st.Dev) {
 		name += "-fuseblk"
 	}
 	os.WriteFile(name+"/read_ahead_kb", []byte("2048"), 0)

@@ -151,7 +151,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets = &p.squashes, &p.closeWaits, &p.manySets
 	at.Source, at.Flags = p.Source, p.Flags
-	at.Barriers = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
+	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)
 	defer b.Close()
 	p.bridge.Store(b)
@@ -167,7 +167,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 		}
 	})()
 	ended := p.prepareForShutdown(m.Dev(), log)
-	p.changeMode(log, func(w *writeBackMode) { w.mounted, w.barriers, w.scope = true, m.HasBarriers(), inScope() })
+	p.changeMode(log, func(w *writeBackMode) { w.mounted, w.fullSync, w.scope = true, m.HasFullSync(), inScope() })
 	log.Info("mounted", "source", p.Source, "mountpoint", p.MountPoint)
 	ready()
 	if p.supervised != nil {
@@ -250,7 +250,7 @@ type writeBackMode struct {
 	ofVolume string     // performance.write-back
 	strict   bool       // performance.strict-write-ordering, which overrides the mount's own option
 	mounted  bool
-	barriers bool // sync and umount wait for the mount
+	fullSync bool // sync and umount wait for the mount
 	scope    bool // a shutdown does too
 }
 
@@ -262,9 +262,9 @@ func (p *process) changeMode(log *slog.Logger, change func(*writeBackMode)) {
 	defer w.mu.Unlock()
 	change(w)
 	mode := cmp.Or(p.WriteBack, w.ofVolume, "auto")
-	p.closeWaits.Store(w.strict || mode != "always" && !(mode == "auto" && w.barriers && w.scope))
+	p.closeWaits.Store(w.strict || mode != "always" && !(mode == "auto" && w.fullSync && w.scope))
 	if w.mounted {
-		log.Info("write-back mode", "write-back", mode, "barriers", w.barriers, "systemd-scope", w.scope,
+		log.Info("write-back mode", "write-back", mode, "barriers", w.fullSync, "systemd-scope", w.scope,
 			"close-waits", p.closeWaits.Load())
 	}
 }

@@ -201,7 +201,7 @@ func (p *process) whileMounted(ctx context.Context) (wanted context.Context, sto
 			case <-wanted.Done():
 				return
 			case <-tick.C:
-				fuse.AnswerBarriers(p.supervised.device, p.supervised.memory)
+				fuse.AnswerFullSyncs(p.supervised.device, p.supervised.memory)
 			}
 		}
 		stop()

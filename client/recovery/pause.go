@@ -38,8 +38,8 @@ type RequestKind uint8
 const (
 	// Ordinary requests time out.
 	Ordinary RequestKind = iota
-	// Barrier is a call of SyncFS. It does not time out while it is waiting for the journal.
-	Barrier
+	// FullSync is a call of SyncFS. It does not time out while it is waiting for the journal.
+	FullSync
 	// CacheFlush is a write that the front end has acknowledged from a cache of its own. It does not time out, unless
 	// Options.OutageTimeout is 0.
 	CacheFlush
@@ -76,7 +76,7 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	p.mayBeDone = p.mayBeDone || !fenced && (p.before.connected > 0 || p.before.changes != now.changes)
 	switch {
 	case fenced && (c.journal.isFenced() || c.journal.holds.Load() == nil): // this may not be an outage at all
-	case fenced && kind == Barrier:
+	case fenced && kind == FullSync:
 	case now.refused && now.connected == 0:
 		return syscall.ENOTCONN
 	case c.opts.Hard || kind == CacheFlush && c.opts.OutageTimeout > 0:

@@ -292,7 +292,7 @@ func (t *translator) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	if !q.SyncsAll() || q.EveryBrick {
 		return t.Child.Release(ctx, q)
 	}
-	return &fop.ReleaseReply{}, t.persist(ctx, Barrier, func(Attempt) error { return t.c.SyncFS() })
+	return &fop.ReleaseReply{}, t.persist(ctx, FullSync, func(Attempt) error { return t.c.SyncFS() })
 }
 
 // Watch also tells f, by an Invalidate, of each inode that has lost a change.

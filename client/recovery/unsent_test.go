@@ -108,7 +108,7 @@ func FuzzUnsent(f *testing.F) {
 }
 
 // In a distributed volume the last process may have left a file that it renamed with both names.
-func TestUnsentRenameCutShort(t *testing.T) {
+func TestUnsentRenameInterrupted(t *testing.T) {
 	s := newSite(t)
 	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
 	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})

@@ -27,7 +27,7 @@ import (
 // Intercepts: everything.
 type graphSwitch struct {
 	watchers xlator.Watchers
-	cur      atomic.Pointer[generation]
+	cur      atomic.Pointer[instance]
 	closing  sync.WaitGroup // generations being closed
 	swapMu   sync.Mutex     // one replacement at a time
 	up       atomic.Bool    // what the newest generation told last
@@ -53,8 +53,8 @@ type graphSwitch struct {
 // lockStripes is how many inodes can change their locks, or move with them, without waiting for each other.
 const lockStripes = 64
 
-// generation is one graph.
-type generation struct {
+// instance is one graph.
+type instance struct {
 	s    *graphSwitch
 	top  xlator.Xlator
 	refs atomic.Int64 // fops, open files and directories, and 1 for being the newest
@@ -77,10 +77,10 @@ func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
 func (s *graphSwitch) install(top xlator.Xlator) {
 	s.swapMu.Lock()
 	defer s.swapMu.Unlock()
-	g := &generation{s: s, top: top, unused: make(chan struct{}), gone: make(chan struct{})}
+	g := &instance{s: s, top: top, unused: make(chan struct{}), gone: make(chan struct{})}
 	g.refs.Store(1)
 	if old := s.cur.Load(); old != nil {
-		old.endEarly()
+		old.endWriteBack()
 		s.older.Add(1)
 		s.replaced.Store(old, nil)
 	}
@@ -105,16 +105,16 @@ const (
 	shortestPause, longestPause = 10 * time.Millisecond, 30 * time.Second
 )
 
-// endEarly returns when the bricks have all that the generation has answered, and it answers nothing early any more.
+// endWriteBack returns when the bricks have all that the generation has answered, and it answers nothing early any more.
 // Else the next generation would not find a file that was just made.
-func (g *generation) endEarly() {
+func (g *instance) endWriteBack() {
 	ctx, cancel := context.WithTimeout(g.s.ctx, sendPatience)
 	defer cancel()
 	g.top.Release(ctx, &fop.ReleaseReq{Req: fop.Req{Caller: &reopener}, Delegations: true})
 }
 
 // empty moves files until nothing uses an old generation. A file may be busy at the first try, or its bricks away.
-func (s *graphSwitch) empty(old *generation) {
+func (s *graphSwitch) empty(old *instance) {
 	defer s.older.Add(-1)
 	backoff := sleep.Doubling(shortestPause, longestPause)
 	for {
@@ -151,7 +151,7 @@ func (s *graphSwitch) moveFiles() {
 }
 
 // use returns the newest generation with a reference to it.
-func (s *graphSwitch) use() *generation {
+func (s *graphSwitch) use() *instance {
 	for {
 		g := s.cur.Load()
 		if n := g.refs.Load(); n > 0 && g.refs.CompareAndSwap(n, n+1) {
@@ -164,7 +164,7 @@ func (s *graphSwitch) use() *generation {
 	}
 }
 
-func (g *generation) drop() {
+func (g *instance) drop() {
 	if g.refs.Add(-1) == 0 {
 		g.closed.Do(func() {
 			g.s.closing.Go(func() {
@@ -323,7 +323,7 @@ func (s *graphSwitch) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 	defer g.drop()
 	if q.SyncsAll() {
 		for old := range s.replaced.Range {
-			if old.(*generation).flush(ctx, q.Req); ctx.Err() != nil {
+			if old.(*instance).flush(ctx, q.Req); ctx.Err() != nil {
 				return nil, syscall.EINTR
 			}
 		}
@@ -334,7 +334,7 @@ func (s *graphSwitch) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 // flush waits until a replaced generation has sent its buffered changes, or ctx ends. Its bricks may have left the
 // volume, so only the newest generation decides whether the sync has succeeded. It learns through afr.Unsynced which
 // bricks it needs for that.
-func (g *generation) flush(ctx context.Context, q fop.Req) {
+func (g *instance) flush(ctx context.Context, q fop.Req) {
 	for n := g.refs.Load(); n > 0; n = g.refs.Load() {
 		if g.refs.CompareAndSwap(n, n+1) {
 			_ = xlator.SyncFS(ctx, g.top, q)

@@ -250,12 +250,12 @@ func TestDirectoriesLeave(t *testing.T) {
 	whole, half, unread := open(), open(), open()
 	_, ends := list(whole, 0, 100)
 	first, offs := list(half, 0, 50)
-	for generation := range 3 {
-		s.install(graph(uint64(generation * 30)))
+	for instance := range 3 {
+		s.install(graph(uint64(instance * 30)))
 		s.moving.Wait()
 		s.closing.Wait()
-		if int(closed.Load()) != generation+1 {
-			t.Fatalf("%d old graphs of %d are closed", closed.Load(), generation+1)
+		if int(closed.Load()) != instance+1 {
+			t.Fatalf("%d old graphs of %d are closed", closed.Load(), instance+1)
 		}
 		if names, _ := list(whole, ends[99], 100); len(names) != 0 {
 			t.Errorf("after the end there are %d names", len(names))

@@ -22,8 +22,8 @@ type openDir struct {
 	gfid fop.GFID
 
 	mu  sync.Mutex
-	dir xlator.Dir  // guarded by mu; nil: it is to be opened again
-	g   *generation // guarded by mu; where dir is open, with a reference
+	dir xlator.Dir // guarded by mu; nil: it is to be opened again
+	g   *instance  // guarded by mu; where dir is open, with a reference
 	// given are the entries since offset 0, in their order. Guarded by mu.
 	given []givenEntry
 	seed  maphash.Seed
@@ -50,7 +50,7 @@ type placedEntry struct {
 var _ xlator.Dir = (*openDir)(nil)
 
 // newOpenDir takes over the reference to g.
-func newOpenDir(g *generation, dir xlator.Dir, gfid fop.GFID) *openDir {
+func newOpenDir(g *instance, dir xlator.Dir, gfid fop.GFID) *openDir {
 	d := &openDir{s: g.s, gfid: gfid, dir: dir, g: g, seed: maphash.MakeSeed()}
 	g.s.filesMu.Lock()
 	g.s.dirs[d] = true

@@ -31,7 +31,7 @@ type openFile struct {
 
 // handle is a file open on one generation. It closes when the last fop on it is done.
 type handle struct {
-	g    *generation // with a reference
+	g    *instance // with a reference
 	file xlator.File
 	refs int // guarded by openFile.mu; 1 for being openFile.at
 
@@ -42,7 +42,7 @@ type handle struct {
 }
 
 // newHandle takes over a reference to g.
-func newHandle(g *generation, file xlator.File) *handle {
+func newHandle(g *instance, file xlator.File) *handle {
 	p := &handle{g: g, file: file, refs: 1}
 	p.current, p.leave = context.WithCancel(context.Background())
 	return p
@@ -52,7 +52,7 @@ var _ xlator.File = (*openFile)(nil)
 
 // newOpenFile takes over the reference to g. If that is not the newest generation any more
 // the file is moved, as the files were that had been open before.
-func newOpenFile(ctx context.Context, g *generation, file xlator.File, gfid fop.GFID, flags uint32) *openFile {
+func newOpenFile(ctx context.Context, g *instance, file xlator.File, gfid fop.GFID, flags uint32) *openFile {
 	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
 	f := &openFile{s: g.s, gfid: gfid, flags: flags, number: g.s.number.Add(1), at: newHandle(g, file)}
 	g.s.filesMu.Lock()
@@ -112,7 +112,7 @@ func (f *openFile) follow(ctx context.Context, retry bool) *handle {
 	return f.at
 }
 
-func (f *openFile) isUnlinked(ctx context.Context, on *generation) bool {
+func (f *openFile) isUnlinked(ctx context.Context, on *instance) bool {
 	r, err := on.top.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: &reopener}, GFID: f.gfid})
 	return err == nil && r.Iatt.Nlink == 0
 }

@@ -16,7 +16,7 @@ import (
 func (t *Table) acquire(ctx context.Context, q *fop.Req, in *Inode, class changes.Class, join bool) (*Lease, error) {
 	l := &Lease{in: in, entry: class == changes.Entry, owner: t.NewOwner(), lastUse: time.Now(), known: &knownNames{}}
 	l.regions.synced = l.lastUse
-	l.yields = in.yieldsNow()
+	l.recalls = in.recallsNow()
 	l.dirty = changes.One(class)
 	if class == changes.Data {
 		l.dirty = changes.One(changes.Data, changes.Metadata)
@@ -102,12 +102,12 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 			return members.LackedBy(l.in.gfid, granted, gone, why)
 		}
 		for i := range l.granted.Each {
-			if answers[i].Reply.Early {
-				l.grantedEarly |= quorum.Of(i)
+			if answers[i].Reply.WriteDelegation {
+				l.grantedDelegation |= quorum.Of(i)
 			}
 		}
 		if q.WantsDelegation() || !l.entry { // otherwise it was not refused, so a later change may ask at once
-			t.noteEarly(l, l.grantedEarly)
+			t.noteDelegation(l, l.grantedDelegation)
 		}
 		if l.entry {
 			return nil
@@ -172,20 +172,20 @@ func (l *Lease) noteGrants(answers lockAnswers) {
 
 // A lockRequest is an Inodelk or an Entrylk, depending on the lease that it is sent for.
 type lockRequest struct {
-	cmd   fop.LockCmd
-	owner fop.LkOwner
-	name  string
-	share fop.Share
-	mark  []fop.Xattr
-	want  []string
-	early bool
+	cmd        fop.LockCmd
+	owner      fop.LkOwner
+	name       string
+	share      fop.Share
+	mark       []fop.Xattr
+	want       []string
+	delegation bool
 }
 
 // grantRequest asks for the lease's lock, its dirty mark and the counters.
 func (t *Table) grantRequest(q *fop.Req, l *Lease, cmd fop.LockCmd, join bool) lockRequest {
 	r := lockRequest{cmd: cmd, owner: l.owner, name: l.name, share: fop.Share{Join: join}, want: t.ledger.Xattrs()}
 	if !l.dirty.IsZero() {
-		r.mark, r.early = []fop.Xattr{t.ledger.Dirty(l.dirty)}, q.WantsDelegation()
+		r.mark, r.delegation = []fop.Xattr{t.ledger.Dirty(l.dirty)}, q.WantsDelegation()
 	}
 	return r
 }
@@ -193,10 +193,10 @@ func (t *Table) grantRequest(q *fop.Req, l *Lease, cmd fop.LockCmd, join bool) l
 func (t *Table) send(ctx context.Context, l *Lease, i int, h fop.Req, r lockRequest) (*fop.LockReply, error) {
 	if l.entry {
 		return t.group.Children[i].Entrylk(ctx, &fop.EntrylkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
-			Owner: r.owner, Cmd: r.cmd, Name: r.name, Mark: r.mark, Want: r.want, Early: r.early, Share: r.share})
+			Owner: r.owner, Cmd: r.cmd, Name: r.name, Mark: r.mark, Want: r.want, WriteDelegation: r.delegation, Share: r.share})
 	}
 	return t.group.Children[i].Inodelk(ctx, &fop.InodelkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
-		Owner: r.owner, Cmd: r.cmd, Type: fop.LkWrite, Mark: r.mark, Want: r.want, Early: r.early, Share: r.share})
+		Owner: r.owner, Cmd: r.cmd, Type: fop.LkWrite, Mark: r.mark, Want: r.want, WriteDelegation: r.delegation, Share: r.share})
 }
 
 // errorsOf returns the errors, by child.

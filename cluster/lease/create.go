@@ -10,24 +10,24 @@ import (
 
 // ForNewFile prepares the lease for a new file, whose create request carries the lock and the mark. parent is the entry
 // lease on its directory, and early also asks for a write delegation. The caller must call Adopt or Abandon.
-func (t *Table) ForNewFile(in *Inode, parent *Lease, early bool) *Lease {
+func (t *Table) ForNewFile(in *Inode, parent *Lease, delegation bool) *Lease {
 	l := &Lease{
-		in:          in,
-		owner:       t.NewOwner(),
-		dirty:       changes.One(changes.Data, changes.Metadata),
-		connections: parent.connections,
-		askedEarly:  early,
-		lastUse:     time.Now(),
+		in:              in,
+		owner:           t.NewOwner(),
+		dirty:           changes.One(changes.Data, changes.Metadata),
+		connections:     parent.connections,
+		askedDelegation: delegation,
+		lastUse:         time.Now(),
 	}
 	l.regions.synced = l.lastUse
-	l.yields = in.yieldsNow()
+	l.recalls = in.recallsNow()
 	l.changed[changes.Data], l.changed[changes.Metadata] = true, true
 	return l
 }
 
 // Lock is the lock that the children grant with the new file.
 func (l *Lease) Lock(domain string) *fop.Lock {
-	return &fop.Lock{Domain: domain, Owner: l.owner, Early: l.askedEarly}
+	return &fop.Lock{Domain: domain, Owner: l.owner, WriteDelegation: l.askedDelegation}
 }
 
 // Dirty returns the mark to store with the new file.
@@ -39,8 +39,8 @@ func (t *Table) Dirty(l *Lease) fop.Xattr {
 func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 	l.granted |= quorum.Of(i)
 	l.session[i] = r.Session
-	if r.Iatt.Flags&fop.IattEarly != 0 {
-		l.grantedEarly |= quorum.Of(i)
+	if r.Iatt.Flags&fop.IattWriteDelegated != 0 {
+		l.grantedDelegation |= quorum.Of(i)
 	}
 }
 
@@ -52,8 +52,8 @@ func (t *Table) Adopt(l *Lease, blamed, wrong set) {
 	l.good = [3]set{good, good, good}
 	l.good[changes.Metadata] &^= wrong
 	l.blamed = [3]set{blamed, blamed, 0}
-	if l.askedEarly { // otherwise the first change that wants a delegation may ask at once
-		t.noteEarly(l, l.grantedEarly)
+	if l.askedDelegation { // otherwise the first change that wants a delegation may ask at once
+		t.noteDelegation(l, l.grantedDelegation)
 	}
 	s := &l.in.contents
 	l.in.mu.Lock()

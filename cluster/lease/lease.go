@@ -31,7 +31,7 @@
 //
 // A new file's lease comes with its creation, and goes straight from free to held. If the other client is content to
 // share the lease, it is converted and goes from releasing back to held (shared.go). An exclusive lease can also carry
-// a write delegation (early.go).
+// a write delegation (delegation.go).
 //
 // Lock order: Inode.mu, then the reaper's or a shard's. No mutex is held during a call to a child.
 package lease
@@ -65,10 +65,10 @@ type Lease struct {
 
 	// Set while the lease is acquired, and not changed after.
 	granted set // children that granted the lock
-	// grantedEarly are the children that also granted a write delegation.
-	grantedEarly set
-	askedEarly   bool   // for a new file: its creation asked for that
-	yields       uint64 // Inode.yields before the children were asked
+	// grantedDelegation are the children that also granted a write delegation.
+	grantedDelegation set
+	askedDelegation   bool   // for a new file: its creation asked for that
+	recalls           uint64 // Inode.recalls before the children were asked
 	// connections are from the View before locking. A child whose value has changed has lost the lock.
 	connections [quorum.MaxBricks]uint64
 	// session is the brick's own number for the connection on which it granted the lock. Changes have to name it.
@@ -77,8 +77,8 @@ type Lease struct {
 	lost    set    // children that lack an unlinked but open file
 	// alike is set if all copies were identical at the grant, with no marks but this lease's.
 	alike bool
-	// early is the write delegation, or nil if none was requested.
-	early atomic.Pointer[early]
+	// delegation is the write delegation, or nil if none was requested.
+	delegation atomic.Pointer[delegation]
 	// undecided is set for the classes in which the grant found an interrupted change.
 	undecided [3]bool
 
@@ -205,7 +205,7 @@ func (t *Table) LeaveToHealer(l *Lease) {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	l.keepDirty = true
-	t.afterYield(l, func() { l.end(toRelease) })
+	t.afterRecall(l, func() { l.end(toRelease) })
 }
 
 // mustRenew reports whether the lease must be reacquired before its next use, because another client wants it or a
@@ -214,7 +214,7 @@ func (l *Lease) mustRenew(v *members.View) bool {
 	if l.ending != toKeep {
 		return true
 	}
-	return l.misses(v) && !l.early.Load().mayHaveUnsent() // write-back has to drain first
+	return l.misses(v) && !l.delegation.Load().mayHaveUnsent() // write-back has to drain first
 }
 
 // misses reports whether an online brick has connected since the lease was granted.
@@ -348,7 +348,7 @@ func (t *Table) Contended(e xlator.Event) {
 		return
 	}
 	l := s.lease
-	t.afterYield(l, func() {
+	t.afterRecall(l, func() {
 		l.meet(d)
 		t.giveUpIfDue(s)
 	})
@@ -366,7 +366,7 @@ func (t *Table) Retire(ctx context.Context, g fop.GFID) error {
 	defer in.mu.Unlock()
 	for _, s := range []*slot{&in.contents, &in.names} {
 		for s.state != free {
-			if s.state == held && s.lease.early.Load().mayHaveUnsent() {
+			if s.state == held && s.lease.delegation.Load().mayHaveUnsent() {
 				if xlator.IsAnswered(ctx) { // the change would wait for itself
 					return members.ErrDown
 				}
@@ -426,7 +426,7 @@ func (s *slot) adopt(l *Lease) { s.hold(free, l) }
 
 func (s *slot) hold(from slotState, l *Lease) {
 	l.slot = s
-	l.missEarly()
+	l.dropRecalledDelegation()
 	s.move(from, held, l)
 }
 

@@ -21,7 +21,7 @@ func (in *Inode) BeginLockAtOnce() (end func()) {
 	if in.contents.state != held || in.locking.inOrder > 0 || in.locking.atOnce != nil {
 		return nil
 	}
-	e := in.contents.lease.early.Load()
+	e := in.contents.lease.delegation.Load()
 	if !e.holds() {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (in *Inode) OnRecall(f func()) bool {
 	if in.contents.state != held || in.contents.lease.ending != toKeep {
 		return false
 	}
-	e := in.contents.lease.early.Load()
+	e := in.contents.lease.delegation.Load()
 	if !e.holds() {
 		return false
 	}

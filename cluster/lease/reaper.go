@@ -103,7 +103,7 @@ func (t *Table) RenewAll() {
 	for _, s := range t.reaper.slots(func(*Lease) bool { return true }) {
 		s.in.mu.Lock()
 		if l := s.lease; s.state == held {
-			t.afterYield(l, func() { l.end(toRelease) })
+			t.afterRecall(l, func() { l.end(toRelease) })
 		}
 		s.in.mu.Unlock()
 	}
@@ -172,7 +172,7 @@ func (t *Table) settleIdle(idle []idleLease) {
 // sweep releases the leases that have been idle for the post-op delay or must be renewed. Syncing is slow, so it
 // happens first, while they are still usable. Those used meanwhile are kept.
 func (k *reaper) sweep(t *Table, now time.Time) {
-	t.yieldOutdated(t.group.View())
+	t.recallOutdated(t.group.View())
 	idle := k.idle(t, now.Add(-t.postOpDelay))
 	if len(idle) == 0 {
 		return

@@ -36,9 +36,9 @@ type Inode struct {
 	seen seen // guarded by mu
 	// opened is the last View.Version in which a quorum had this open inode, or 0 if no application here has opened it.
 	// See CleanFor. Guarded by mu.
-	opened uint64
-	yields uint64 // how often Table.Yield was called; guarded by mu
-	doubts uint64 // how often Table.Forget was called; guarded by mu
+	opened  uint64
+	recalls uint64 // how often Table.RecallWrite was called; guarded by mu
+	doubts  uint64 // how often Table.Forget was called; guarded by mu
 
 	locking lockRequests // guarded by mu
 

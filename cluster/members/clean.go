@@ -11,7 +11,7 @@ import (
 )
 
 // FreshFor is how long marks may be cached without a lease. Bricks recall them if they change sooner.
-const FreshFor = timeouts.Promise
+const FreshFor = timeouts.MarkWatch
 
 // Cleanliness caches the fact that the set is clean: all bricks are online, and no copy is blamed. While that holds,
 // any one brick can answer for the set.
@@ -66,8 +66,8 @@ func (c *Cleanliness) askAgain() {
 // Believe notes that the set is clean until then.
 func (c *Cleanliness) Believe(until time.Time) { c.until.Store(&until) }
 
-// Epoch changes whenever a recall may have been missed.
-func (c *Cleanliness) Epoch() uint64 { return c.ended.Load() }
+// Term changes whenever a recall may have been missed.
+func (c *Cleanliness) Term() uint64 { return c.ended.Load() }
 
 // Warned records that a brick has stopped waiting for the holder of a write delegation (xlators/upcall). Its answers
 // may now be stale, although no marks say so yet.
@@ -150,7 +150,7 @@ func (g *Group) pollClean() {
 // have been missed.
 func (g *Group) nothingPending(ctx context.Context) (breaks uint64, clean bool) {
 	answers := AskBricks(ctx, g, g.All(), xlator.Brick.Pending,
-		&fop.PendingReq{Req: fop.Req{Caller: Internal}, Promise: true})
+		&fop.PendingReq{Req: fop.Req{Caller: Internal}, WatchMarks: true})
 	for i, a := range answers.Each {
 		if a.Err != nil && !fop.IsDown(a.Err) && !g.Clean.unanswered.Swap(true) {
 			g.Log.Warn("a brick does not report whether heals are pending; "+

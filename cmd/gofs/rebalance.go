@@ -67,7 +67,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	} else if *outgrown == "" {
 		err = rebalance.Run(ctx, cfg)
 	} else if g, err = fop.ParseGFID(*outgrown); err == nil {
-		err = rebalance.MakeRoom(ctx, cfg, g, *need)
+		err = rebalance.MakeSpace(ctx, cfg, g, *need)
 	}
 	if err != nil {
 		cfg.Log.Error("the rebalance cannot run", "error", err)

@@ -227,7 +227,7 @@ func (c *controller) GetCapacity(ctx context.Context, q *csi.GetCapacityRequest)
 		return nil, err
 	}
 	if class.parent != "" {
-		return c.roomIn(ctx, class.parent)
+		return c.spaceIn(ctx, class.parent)
 	}
 	p := placed(class, q.AccessibleTopology)
 	query := url.Values{"replica": {fmt.Sprint(p.Replica)}, "arbiter": {fmt.Sprint(p.Arbiter)}, "tags": p.Tags,
@@ -239,8 +239,8 @@ func (c *controller) GetCapacity(ctx context.Context, q *csi.GetCapacityRequest)
 		MaximumVolumeSize: wrapperspb.Int64(int64(r.Size))}, err
 }
 
-// roomIn is the capacity for directories of a volume.
-func (c *controller) roomIn(ctx context.Context, volume string) (*csi.GetCapacityResponse, error) {
+// spaceIn is the capacity for directories of a volume.
+func (c *controller) spaceIn(ctx context.Context, volume string) (*csi.GetCapacityResponse, error) {
 	var h mgmt.Health
 	err := c.Pool.Do(ctx, http.MethodGet, "/v1/health", nil, &h)
 	r := &csi.GetCapacityResponse{}

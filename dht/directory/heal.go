@@ -54,7 +54,7 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 		t.Seen(ctx, &m.Reply.Iatt)
 	}
 	if slices.ContainsFunc(got, func(a xlator.Result[*fop.LookupReply]) bool { return a.Err != nil }) {
-		m.Reply.Iatt.Flags &^= fop.IattKept // a copy that appears later would not recall the delegation
+		m.Reply.Iatt.Flags &^= fop.IattReadDelegated // a copy that appears later would not recall the delegation
 	}
 	return m.Reply, nil
 }

@@ -18,7 +18,7 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	for i := range up {
 		up[i] = t.vol.IsUp(i)
 	}
-	able := t.vol.WithInodes(t.vol.Room(ctx, &q.Req), up)
+	able := t.vol.WithInodes(t.vol.Space(ctx, &q.Req), up)
 	lay := t.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, t.NewCommit(), able)
 	ups := t.vol.Ups.Load()
 	lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
@@ -39,7 +39,7 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	}
 	// The directory now exists, even if other copies cannot be created.
 	if t.vol.Arriving.Any() { // a copy that appears later would not recall the delegation
-		r.Iatt.Flags &^= fop.IattKept
+		r.Iatt.Flags &^= fop.IattReadDelegated
 	}
 	others := slices.Values(t.vol.WithCopies(hashed))
 	got := xlator.EachOf(len(t.vol.Subs), others, func(i int) (*fop.EntryReply, error) {
@@ -51,8 +51,8 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	})
 	mayBeThere := false // a mkdir that failed may have created a copy with a range
 	for i := range others {
-		if got[i].Err != nil || got[i].Reply.Iatt.Flags&fop.IattKept == 0 { // a delegation needs all copies
-			r.Iatt.Flags &^= fop.IattKept
+		if got[i].Err != nil || got[i].Reply.Iatt.Flags&fop.IattReadDelegated == 0 { // a delegation needs all copies
+			r.Iatt.Flags &^= fop.IattReadDelegated
 		}
 		switch err := got[i].Err; {
 		case err == nil:
@@ -127,7 +127,7 @@ func (t *Tree) NewLayout(ctx context.Context, q *fop.Req, g, parent fop.GFID, na
 	able []bool) layout.Layout {
 	var stats []*fop.StatfsReply
 	if t.weighted && !t.vol.Single() {
-		stats = t.vol.Room(ctx, q)
+		stats = t.vol.Space(ctx, q)
 	}
 	return layout.New(t.shares(stats, able), t.rotation(g, parent, name), t.spread, commit)
 }

@@ -74,7 +74,7 @@ func (t *Tree) Relieve(ctx context.Context, dir fop.GFID, name string) bool {
 	if err != nil || !t.vol.AllUp() {
 		return false
 	}
-	able := t.vol.WithInodes(t.vol.AskRoom(ctx, &own), t.vol.Stays)
+	able := t.vol.WithInodes(t.vol.AskSpace(ctx, &own), t.vol.Stays)
 	if able[hashed] || !t.vol.Stays[hashed] {
 		return false
 	}
@@ -89,8 +89,8 @@ func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, kno
 	var stats []*fop.StatfsReply
 	if t.weighted {
 		// With one size missing all would count as equal, and files would move back and forth.
-		if stats = t.vol.Room(ctx, own); len(stats) < len(t.vol.Subs) || slices.Contains(stats, nil) {
-			stats = t.vol.AskRoom(ctx, own)
+		if stats = t.vol.Space(ctx, own); len(stats) < len(t.vol.Subs) || slices.Contains(stats, nil) {
+			stats = t.vol.AskSpace(ctx, own)
 		}
 		if slices.Contains(stats, nil) {
 			return nil, syscall.ENOTCONN

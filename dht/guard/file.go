@@ -195,7 +195,7 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 // this, because it would wait while we hold the inode lock, which the delegation's holder may need.
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if q.Cmd != fop.LkGet && q.Type != fop.LkUnlock {
-		if err := f.x.awaitEarly(ctx, &q.Req, f.g); err != nil {
+		if err := f.x.awaitWriteBack(ctx, &q.Req, f.g); err != nil {
 			return nil, err
 		}
 	}

@@ -227,9 +227,9 @@ func (x *lateErrors) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Ino
 	return nil, syscall.EIO
 }
 
-// TestMarkFailsAfterTheDeed: programs are refused. Else the file would get back its old mode when the migration is
+// TestMarkFailsAfterTakingEffect: programs are refused. Else the file would get back its old mode when the migration is
 // ended, and lose a program's change (seed 156 of the rebalanced simulation).
-func TestMarkFailsAfterTheDeed(t *testing.T) {
+func TestMarkFailsAfterTakingEffect(t *testing.T) {
 	m, err := mem.New(xlator.Env{}, nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -382,7 +382,7 @@ func (x *waits) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 }
 
 // A healer sets a file's times while a write is on its way that was answered early (replica 2, seed 4225).
-func TestEarlyWriteGoesFirst(t *testing.T) {
+func TestBufferedWriteGoesFirst(t *testing.T) {
 	child := &waits{Pass: newGuard(t).Pass, t: t}
 	x := Over(child)
 	g, f := put(t, x)

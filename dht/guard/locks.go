@@ -74,9 +74,9 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	}
 }
 
-// awaitEarly recalls other clients' write delegations on g, and waits for their buffered changes. Those need the inode
+// awaitWriteBack recalls other clients' write delegations on g, and waits for their buffered changes. Those need the inode
 // lock, so the caller must not hold it. The error is EINTR if ctx ends.
-func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
+func (x *Guard) awaitWriteBack(ctx context.Context, h *fop.Req, g fop.GFID) error {
 	// Any other error means that no client can hold a delegation here.
 	if _, err := x.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *h, GFID: g,
 		Recall: true}); err == syscall.EINTR {
@@ -88,7 +88,7 @@ func (x *Guard) awaitEarly(ctx context.Context, h *fop.Req, g fop.GFID) error {
 // exclude recalls the write delegations on inode g, and then locks it exclusively for the request with header h. The
 // error is EINTR if ctx ends.
 func (x *Guard) exclude(ctx context.Context, h *fop.Req, g fop.GFID) (unlock func(), err error) {
-	if err := x.awaitEarly(ctx, h, g); err != nil {
+	if err := x.awaitWriteBack(ctx, h, g); err != nil {
 		return nil, err
 	}
 	l := x.locks.get(g)

@@ -57,8 +57,8 @@ func (j *job) xattrsTooLarge(ctx context.Context, f *handover.File) bool {
 	for _, x := range xs {
 		size += len(x.Name) + len(x.Value) + entryHeader
 	}
-	room := j.Vol.AskRoom(ctx, &j.own)[j.To]
-	return size >= halfBlock && room != nil && !j.Vol.FullWith(room, subvols.Occupied(&f.Iatt))
+	space := j.Vol.AskSpace(ctx, &j.own)[j.To]
+	return size >= halfBlock && space != nil && !j.Vol.FullWith(space, subvols.Occupied(&f.Iatt))
 }
 
 func (j *job) xattrsOn(ctx context.Context, sub int, f *handover.File) ([]fop.Xattr, error) {

@@ -20,8 +20,8 @@ type Contents struct {
 	// Misplaced are the files that belong on other subvolumes. A file with several names appears once.
 	Misplaced []Group
 	Bytes     uint64 // in the misplaced files
-	// Room is how many bytes all files take on the disks, and RoomToMove how many the misplaced ones do.
-	Room, RoomToMove uint64
+	// Room is how many bytes all files take on the disks, and SpaceToMove how many the misplaced ones do.
+	Space, SpaceToMove uint64
 	// Needless is how many linkto files are on another subvolume than their name's. Rearrange removes them.
 	Needless int
 	// Stuck has an error for each interrupted rename that cannot be recovered now. Misplaced may lack its file.
@@ -120,14 +120,14 @@ func (m *Mover) contents(ctx context.Context, own *fop.Req, dir fop.GFID, subvol
 			default:
 				links := uint64(max(e.Iatt.Nlink, 1))
 				out.Files++
-				out.Room += subvols.Occupied(&e.Iatt) / links
+				out.Space += subvols.Occupied(&e.Iatt) / links
 				if to := lay.Search(m.vol.Munger.Hash(e.Name)); to != i && to >= 0 {
 					if !listed[e.Iatt.GFID] {
 						away[to].Names = append(away[to].Names, e.Name)
 					}
 					listed[e.Iatt.GFID] = true
 					out.Bytes += e.Iatt.Size / links
-					out.RoomToMove += subvols.Occupied(&e.Iatt) / links
+					out.SpaceToMove += subvols.Occupied(&e.Iatt) / links
 					if e.Iatt.Nlink == 0 {
 						out.unsized[i] = append(out.unsized[i], e.Iatt.GFID)
 					}

@@ -28,8 +28,8 @@ const (
 	littleLeft = 4 << 20
 	// vainRounds is how many rounds may make no progress before the writers are made to wait.
 	vainRounds = 3
-	// littleRoom is the number of free bytes below which a subvolume is about to be full.
-	littleRoom = 64 << 20
+	// littleSpace is the number of free bytes below which a subvolume is about to be full.
+	littleSpace = 64 << 20
 	// leastWork is the cost of copying a small piece, expressed in bytes.
 	leastWork = 64 << 10
 )
@@ -102,20 +102,20 @@ func (c *stream) tryAhead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.copyAll(ctx, size, c.restWhileRoom(ctx)); err != nil {
+	if err := c.copyAll(ctx, size, c.restWhileSpace(ctx)); err != nil {
 		return err
 	}
 	return c.catchUp(ctx)
 }
 
-// restWhileRoom throttles the copy unless the source is nearly full, when a writer may be waiting for the file to move.
-func (c *stream) restWhileRoom(ctx context.Context) Rest {
+// restWhileSpace throttles the copy unless the source is nearly full, when a writer may be waiting for the file to move.
+func (c *stream) restWhileSpace(ctx context.Context) Rest {
 	if c.rest == nil {
 		return nil
 	}
 	return func(took time.Duration, bytes uint64) {
-		stats := c.Vol.Room(ctx, &c.own)
-		if c.From >= len(stats) || stats[c.From] == nil || subvols.Available(stats[c.From]) >= littleRoom {
+		stats := c.Vol.Space(ctx, &c.own)
+		if c.From >= len(stats) || stats[c.From] == nil || subvols.Available(stats[c.From]) >= littleSpace {
 			c.rest(took, bytes)
 		}
 	}

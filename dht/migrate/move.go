@@ -88,7 +88,7 @@ func (j *job) run(ctx context.Context, claim fop.LockCmd) {
 // and total size, and the names that it leaves to Migrate. The caller has called BeginMoves.
 func (m *Mover) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved int, size uint64, others []string) {
 	j := m.newJob(g.From, g.To)
-	if stats := m.vol.Room(ctx, &j.own); g.To < len(stats) && m.vol.Full(stats[g.To]) {
+	if stats := m.vol.Space(ctx, &j.own); g.To < len(stats) && m.vol.Full(stats[g.To]) {
 		return 0, 0, g.Names
 	}
 	for _, name := range g.Names {
@@ -147,9 +147,9 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 			return false, 0, err
 		}
 	}
-	if j.lacksRoom(ctx, f) {
+	if j.lacksSpace(ctx, f) {
 		j.discardLeftover(ctx, f)
-		j.To, j.displaced = m.vol.Roomiest(m.vol.Room(ctx, &j.own), from, subvols.Occupied(&f.Iatt)), true
+		j.To, j.displaced = m.vol.MostFree(m.vol.Space(ctx, &j.own), from, subvols.Occupied(&f.Iatt)), true
 		if m.vol.Stays[from] || j.To < 0 {
 			return false, 0, ErrFull
 		}
@@ -163,11 +163,11 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 	return true, size, nil
 }
 
-// MakeRoom moves file g to a subvolume where it can grow by need bytes, unless it can do so where it is. Linkto files
+// MakeSpace moves file g to a subvolume where it can grow by need bytes, unless it can do so where it is. Linkto files
 // then lead there from its names. The errors are those of Migrate.
-func (m *Mover) MakeRoom(ctx context.Context, g fop.GFID, need uint64) (err error) {
+func (m *Mover) MakeSpace(ctx context.Context, g fop.GFID, need uint64) (err error) {
 	for range growTries {
-		if err = m.makeRoom(ctx, g, need); err != ErrInUse && !fop.IsMoved(err) || ctx.Err() != nil {
+		if err = m.makeSpace(ctx, g, need); err != ErrInUse && !fop.IsMoved(err) || ctx.Err() != nil {
 			break
 		}
 		time.Sleep(growPause)
@@ -175,12 +175,12 @@ func (m *Mover) MakeRoom(ctx context.Context, g fop.GFID, need uint64) (err erro
 	return err
 }
 
-func (m *Mover) makeRoom(ctx context.Context, g fop.GFID, need uint64) error {
+func (m *Mover) makeSpace(ctx context.Context, g fop.GFID, need uint64) error {
 	f, from, err := m.find(ctx, handover.ByGFID(g))
 	if f == nil {
 		return cmp.Or[error](err, syscall.ESTALE)
 	}
-	j := m.newJob(from, m.vol.RoomToGrow(ctx, from, &f.Iatt, need), f)
+	j := m.newJob(from, m.vol.SpaceToGrow(ctx, from, &f.Iatt, need), f)
 	if j.To == from {
 		return nil
 	} else if j.To < 0 {
@@ -259,9 +259,9 @@ func (j *job) leftover(ctx context.Context, f *handover.File) uint64 {
 	return subvols.Occupied(&r.Iatt)
 }
 
-// lacksRoom reports whether the file would fill the target. A leftover copy does not count, as it will be overwritten.
-func (j *job) lacksRoom(ctx context.Context, f *handover.File) bool {
-	stats, need := j.Vol.Room(ctx, &j.own), subvols.Occupied(&f.Iatt)
+// lacksSpace reports whether the file would fill the target. A leftover copy does not count, as it will be overwritten.
+func (j *job) lacksSpace(ctx context.Context, f *handover.File) bool {
+	stats, need := j.Vol.Space(ctx, &j.own), subvols.Occupied(&f.Iatt)
 	return j.To < len(stats) && j.Vol.FullWith(stats[j.To], need) &&
 		j.Vol.FullWith(stats[j.To], need-min(need, j.leftover(ctx, f)))
 }

@@ -36,8 +36,8 @@ func Over(x xlator.Xlator) (*Mover, bool) {
 	return &Mover{v.Tree, v.Finder, v, make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs))}, true
 }
 
-// Away lists the subvolumes that are offline. No layout is changed without them.
-func (m *Mover) Away() (names []string) {
+// Offline lists the subvolumes that are offline. No layout is changed without them.
+func (m *Mover) Offline() (names []string) {
 	for i, name := range m.vol.Names {
 		if !m.vol.IsUp(i) {
 			names = append(names, name)
@@ -49,7 +49,7 @@ func (m *Mover) Away() (names []string) {
 // Used returns the inodes and bytes in use on the disks of these subvolumes, or zero if that is unknown.
 func (m *Mover) Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64) {
 	own := subvols.OwnRequest(&fop.Req{})
-	for i, s := range m.vol.AskRoom(ctx, &own) {
+	for i, s := range m.vol.AskSpace(ctx, &own) {
 		if s != nil && slices.Contains(subvolumes, m.vol.Names[i]) {
 			inodes += s.Files - min(s.Ffree, s.Files)
 			bytes += (s.Blocks - min(s.Bfree, s.Blocks)) * s.Frsize

@@ -24,8 +24,8 @@ type disks struct {
 // statfsEvery is the maximum age of the numbers that new files are placed by.
 const statfsEvery = 5 * time.Second
 
-// Room returns a recent statfs reply for each subvolume, or nil where there is none.
-func (v *Volume) Room(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
+// Space returns a recent statfs reply for each subvolume, or nil where there is none.
+func (v *Volume) Space(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	v.disks.mu.Lock()
 	if time.Since(v.disks.at) < statfsEvery {
 		defer v.disks.mu.Unlock()
@@ -33,11 +33,11 @@ func (v *Volume) Room(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	}
 	v.disks.at = time.Now() // concurrent callers use the old numbers
 	v.disks.mu.Unlock()
-	return v.AskRoom(ctx, q)
+	return v.AskSpace(ctx, q)
 }
 
-// AskRoom asks all subvolumes for their statfs numbers.
-func (v *Volume) AskRoom(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
+// AskSpace asks all subvolumes for their statfs numbers.
+func (v *Volume) AskSpace(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	stats := make([]*fop.StatfsReply, len(v.Subs))
 	for i, a := range xlator.Each(len(v.Subs), func(i int) (*fop.StatfsReply, error) {
 		return v.Subs[i].Statfs(ctx, &fop.StatfsReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID})
@@ -140,8 +140,8 @@ func Available(s *fop.StatfsReply) uint64 { return s.Bavail * max(s.Frsize, 1) }
 // Occupied returns the bytes that a file uses, not counting holes.
 func Occupied(a *fop.Iatt) uint64 { return min(a.Size, a.Blocks*512) }
 
-// Roomiest returns the subvolume other than from with the most free space, or -1 if none has n bytes.
-func (v *Volume) Roomiest(stats []*fop.StatfsReply, from int, n uint64) int {
+// MostFree returns the subvolume other than from with the most free space, or -1 if none has n bytes.
+func (v *Volume) MostFree(stats []*fop.StatfsReply, from int, n uint64) int {
 	best := -1
 	for i := range v.Except(from) {
 		s := stats[i]
@@ -155,12 +155,12 @@ func (v *Volume) Roomiest(stats []*fop.StatfsReply, from int, n uint64) int {
 	return best
 }
 
-// RoomToGrow returns a subvolume on which a file can grow by need bytes, preferably its own, or -1 if there is none.
+// SpaceToGrow returns a subvolume on which a file can grow by need bytes, preferably its own, or -1 if there is none.
 // Another one must also have an eighth of the file's size to spare, so that a growing log does not move all the time.
-func (v *Volume) RoomToGrow(ctx context.Context, own int, a *fop.Iatt, need uint64) int {
-	stats := v.AskRoom(ctx, new(Unnoticed()))
+func (v *Volume) SpaceToGrow(ctx context.Context, own int, a *fop.Iatt, need uint64) int {
+	stats := v.AskSpace(ctx, new(Unnoticed()))
 	if stats[own] != nil && Available(stats[own]) > need {
 		return own
 	}
-	return v.Roomiest(stats, own, Occupied(a)+Occupied(a)/8+min(need, math.MaxInt64))
+	return v.MostFree(stats, own, Occupied(a)+Occupied(a)/8+min(need, math.MaxInt64))
 }

@@ -219,7 +219,7 @@ func (f *file) onCurrent(ctx context.Context, q *fop.Req, read func(fop.Version,
 	for tries := 1; tries < unlockedTries && isShortfall(err); tries++ {
 		err = attempt()
 	}
-	if err != nil && f.IsFenced(ctx, q) {
+	if err != nil && f.HasLeftSet(ctx, q) {
 		return syscall.EREMCHG
 	}
 	if isShortfall(err) && !xlator.IsAnswered(ctx) {

@@ -62,9 +62,9 @@ func (b *Ballast) Retry(write func() error) error {
 	}
 }
 
-// MakeRoom releases pieces until a file of 512 KiB can be created, or none is left. It is for writes that cannot be
+// MakeSpace releases pieces until a file of 512 KiB can be created, or none is left. It is for writes that cannot be
 // retried. It tries to create such a file because statfs(2) does not say how much root can really allocate.
-func (b *Ballast) MakeRoom() {
+func (b *Ballast) MakeSpace() {
 	probe := filepath.Join(b.dir, "probe")
 	_ = b.Retry(func() error { return allocate(probe) }) // the caller's own writes report a disk that stays full
 	discard(probe)

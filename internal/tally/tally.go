@@ -30,24 +30,24 @@ const (
 type Book struct {
 	parentOnDisk func(dir fop.GFID) fop.GFID
 
-	mu       sync.Mutex // guards the fields below
-	live     *tree      // nil until the first scan has ended
-	next     *tree      // nil unless a scan is running
-	version  uint64
-	epoch    uint64
-	limits   map[fop.GFID]fop.Space
-	extra    map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first everything
-	unlinked map[fop.GFID]fop.Usage       // by limit, the deleted files that are still open; no scan finds them
-	clients  map[uint64][]fop.Reservation // by fop.Caller.Client
-	reserved map[fop.GFID]fop.Space       // the sum of clients
-	renewed  time.Time                    // when any client last renewed
-	obeyed   time.Time                    // from when no client relies on earlier limits
+	mu           sync.Mutex // guards the fields below
+	live         *tree      // nil until the first scan has ended
+	next         *tree      // nil unless a scan is running
+	version      uint64
+	scopeVersion uint64
+	limits       map[fop.GFID]fop.Space
+	extra        map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first everything
+	unlinked     map[fop.GFID]fop.Usage       // by limit, the deleted files that are still open; no scan finds them
+	clients      map[uint64][]fop.Reservation // by fop.Caller.Client
+	reserved     map[fop.GFID]fop.Space       // the sum of clients
+	renewed      time.Time                    // when any client last renewed
+	obeyed       time.Time                    // from when no client relies on earlier limits
 }
 
 // New returns a book that starts from the saved Totals of an earlier one, which may be nil. Until the first scan has
 // ended it calls parentOnDisk, which returns zero for a directory without a parent and must not use the book.
 func New(saved map[fop.GFID]fop.Usage, parentOnDisk func(dir fop.GFID) fop.GFID) *Book {
-	b := &Book{parentOnDisk: parentOnDisk, epoch: rand.Uint64(), extra: map[fop.GFID]fop.Usage{},
+	b := &Book{parentOnDisk: parentOnDisk, scopeVersion: rand.Uint64(), extra: map[fop.GFID]fop.Usage{},
 		unlinked: map[fop.GFID]fop.Usage{}, clients: map[uint64][]fop.Reservation{},
 		reserved: map[fop.GFID]fop.Space{}}
 	maps.Copy(b.extra, saved)
@@ -74,7 +74,7 @@ func (b *Book) Obeyed() bool {
 
 // scopesChanged is called when whole directories may have entered or left limits. mu is held.
 func (b *Book) scopesChanged() {
-	if b.epoch++; b.live != nil {
+	if b.scopeVersion++; b.live != nil {
 		clear(b.extra)
 		for parents, u := range b.live.eachLinked {
 			b.addExtra(parents, u)
@@ -134,7 +134,7 @@ func (b *Book) Change(g fop.GFID, from, to Charge, scanned bool) {
 	if crossed && to.Usage.Dirs > 0 {
 		b.scopesChanged()
 	} else if crossed {
-		b.epoch++
+		b.scopeVersion++
 	}
 }
 
@@ -222,7 +222,7 @@ func (b *Book) State() *fop.QuotaReply {
 }
 
 func (b *Book) state() *fop.QuotaReply {
-	return &fop.QuotaReply{Version: b.version, Epoch: b.epoch, Estimated: b.live == nil}
+	return &fop.QuotaReply{Version: b.version, ScopeVersion: b.scopeVersion, Estimated: b.live == nil}
 }
 
 // Describe answers a request about an existing inode, whose charge is c.

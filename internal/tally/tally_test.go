@@ -51,11 +51,11 @@ func TestLinkedFileCountsOnceInEachTree(t *testing.T) {
 
 func TestOnlyCrossingsChangeTheEpoch(t *testing.T) {
 	book := counted()
-	epoch := book.State().Epoch
-	if book.Change(file, fileIn(b), fileIn(a), true); book.State().Epoch != epoch {
+	scopeVersion := book.State().ScopeVersion
+	if book.Change(file, fileIn(b), fileIn(a), true); book.State().ScopeVersion != scopeVersion {
 		t.Error("a rename within a limit has changed it")
 	}
-	if book.Change(file, fileIn(a), fileIn(root), true); book.State().Epoch == epoch {
+	if book.Change(file, fileIn(a), fileIn(root), true); book.State().ScopeVersion == scopeVersion {
 		t.Error("a rename out of a limit has not")
 	}
 }

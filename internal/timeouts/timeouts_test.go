@@ -19,9 +19,9 @@ func TestOrder(t *testing.T) {
 	less(SilentHolder+Heartbeat, Frame, "a client gives up a brick that is only waiting for a silent holder")
 	less(SnapshotHold, Frame, "clients give up a brick that is frozen for a snapshot")
 
-	less(Promise, ReadRevocation, "a brick forgets a read delegation that is still in use")
+	less(MarkWatch, ReadRevocation, "a brick forgets a read delegation that is still in use")
 	less(Contended, DelegationRetry, "a client asks for a delegation while bricks still refuse it")
-	less(NameBinding+Promise, NamePromise, "after a late recall, a client caches a name that another has unlinked")
+	less(NameBinding+MarkWatch, NameGuarantee, "after a late recall, a client caches a name that another has unlinked")
 
 	less(2*GrantRenewal, GrantRecall, "a write gets ENOSPC before idle clients have heard of a recall and answered")
 	less(2*QuotaRenewal, Quota, "one late renewal makes applications wait")

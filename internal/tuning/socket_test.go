@@ -126,7 +126,7 @@ func TestDescriptors(t *testing.T) {
 
 // A writer that ran out of room goes on when there is some, however often that happens, and at whatever moment the
 // reader makes it.
-func TestRoom(t *testing.T) {
+func TestSpace(t *testing.T) {
 	both(t, func(t *testing.T, network string) {
 		here, there := pair(t, network)
 		const messages = 20000

@@ -93,7 +93,7 @@ func (u *unixConn) transmitOrAsk(ep uintptr) bool {
 		}
 		// The other end may have read between the two, and epoll does not tell of that if it had the socket on its list
 		// from the last time. Without this second attempt a brick stopped for ever in the middle of an answer
-		// (TestRoom, and TestKilledBrick in tests/cluster).
+		// (TestSpace, and TestKilledBrick in tests/cluster).
 		done = u.transmit(uintptr(u.fd))
 	}
 	if done && u.asked {

@@ -15,7 +15,7 @@ import (
 //
 // The brick's process does not see such reads. Five rules stand in for it:
 //
-//   - Only reads with fop.ReadvReq.Kept go past it: no other client changes or moves the file meanwhile.
+//   - Only reads with fop.ReadvReq.Cached go past it: no other client changes or moves the file meanwhile.
 //   - The brick may have made the file anew, or narrowed the client's rights. So it answers the first read after
 //     anything has happened to the file, and one in each second (approval).
 //   - A disk that hangs would hold the mount for ever. So what is not in the page cache is asked of the brick.
@@ -31,13 +31,13 @@ const (
 
 // An approval is the last read of an open file that the brick has answered.
 type approval struct {
-	kept  fop.Kept
+	kept  fop.Cached
 	asked time.Time
 }
 
 // covers reports whether q may go past the brick. a may be nil.
 func (a *approval) covers(q *fop.ReadvReq) bool {
-	return a != nil && a.kept == *q.Kept && time.Since(a.asked) < time.Second
+	return a != nil && a.kept == *q.Cached && time.Since(a.asked) < time.Second
 }
 
 // borrowed has the descriptors that a session has borrowed.
@@ -113,7 +113,7 @@ func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	l, has := b.fds[handle]
-	want := min(int64(len(q.Buf)), int64(q.Kept.Iatt.Size)-q.Off)
+	want := min(int64(len(q.Buf)), int64(q.Cached.Iatt.Size)-q.Off)
 	if !has || l.data < 0 || q.Off < 0 || want <= 0 {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	if err != nil || int64(n) != want || l.offer[1].Ino != 0 && !blocksum.Proves(l.sums, q.Off, q.Buf[:n]) {
 		return nil
 	}
-	return &fop.ReadvReply{N: n, Iatt: q.Kept.Iatt, Past: true}
+	return &fop.ReadvReply{N: n, Iatt: q.Cached.Iatt, Past: true}
 }
 
 // drop closes the descriptor of a handle, if it has one.

@@ -145,7 +145,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	if err != nil {
 		return nil, err
 	}
-	if q.Kept == nil || s.borrowed.lender == 0 {
+	if q.Cached == nil || s.borrowed.lender == 0 {
 		return f.read(ctx, s, q, false)
 	}
 	if f.approval.Load().covers(q) {
@@ -159,7 +159,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		f.approval.Store(nil)
 		return nil, err
 	}
-	if f.approval.Store(&approval{*q.Kept, asked}); lend {
+	if f.approval.Store(&approval{*q.Cached, asked}); lend {
 		s.borrowed.update(f.id, r)
 	}
 	return r, nil

@@ -260,7 +260,7 @@ func (s *session) event(msg *xlator.Buf) error {
 		return err
 	}
 	switch e.Kind {
-	case xlator.Contention, xlator.Invalidate, xlator.Recall, xlator.Yield:
+	case xlator.Contention, xlator.Invalidate, xlator.Recall, xlator.RecallWrite:
 		s.c.watchers.Tell(*e)
 	case xlator.Pause:
 		s.pause(e.Callback)

@@ -142,7 +142,7 @@ func TestCancelledCall(t *testing.T) {
 	}
 }
 
-func TestServerGoesAway(t *testing.T) {
+func TestServerGoesOffline(t *testing.T) {
 	c, conn := start(t, &fake{}, Root)
 	go conn.nc.Close()
 	if _, err := Portmap.Call(t.Context(), c, &NameReq{"/b"}); !errors.Is(err, ErrConnection) {

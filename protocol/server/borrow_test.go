@@ -32,7 +32,7 @@ func TestBorrowedDescriptor(t *testing.T) {
 			l, f, a := servedFile(t, realBrick(t), c.network, c.address, "0123456789")
 			q := &fop.ReadvReq{Req: lookup("").Req, Off: 7, Buf: make([]byte, 5)}
 			if c.kept {
-				q.Kept = &fop.Kept{Iatt: a}
+				q.Cached = &fop.Cached{Iatt: a}
 			}
 			past := false
 			for range 20 {
@@ -46,7 +46,7 @@ func TestBorrowedDescriptor(t *testing.T) {
 			if past != c.past {
 				t.Errorf("read past the brick: %v, want %v", past, c.past)
 			}
-			q.Kept = &fop.Kept{Iatt: a, Clock: 1}
+			q.Cached = &fop.Cached{Iatt: a, Clock: 1}
 			if r, err := f.Readv(t.Context(), q); err != nil || r.Past {
 				t.Errorf("the first read after a callback is not the brick's: %+v, %v", r, err)
 			}
@@ -75,7 +75,7 @@ func TestBorrowedReadsAreVerified(t *testing.T) {
 			t.Fatal(err)
 		}
 		posix.ScrubberOf(brick).File(a.GFID, 0, func(int64, int) error { return nil })
-		q.Kept = &fop.Kept{Iatt: a, Clock: uint64(clock)} // stands in for the approval's timeout
+		q.Cached = &fop.Cached{Iatt: a, Clock: uint64(clock)} // stands in for the approval's timeout
 		for try := 0; ; try++ {
 			if r, err := f.Readv(ctx, q); err != nil || try == 100 {
 				t.Fatalf("no read has gone past the brick: %v", err)

@@ -445,7 +445,7 @@ func (c *conn) bye(why string) {
 
 // upcall sends an event, without waiting.
 func (c *conn) upcall(e *xlator.Event) {
-	if e.Kind == xlator.Yield || e.Join {
+	if e.Kind == xlator.RecallWrite || e.Join {
 		c.called.Set(time.Now())
 	}
 	head := c.s.pool.Get(wire.HeaderSize)

@@ -306,7 +306,7 @@ func (s *Server) event(e xlator.Event) {
 				s.wg.Go(func() { c.bye(e.Reason) })
 			}
 		}
-	case xlator.Contention, xlator.Invalidate, xlator.Recall, xlator.Yield:
+	case xlator.Contention, xlator.Invalidate, xlator.Recall, xlator.RecallWrite:
 		if e.Client != 0 {
 			if c := s.conns[e.Client]; c != nil {
 				c.upcall(&e)

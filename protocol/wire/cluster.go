@@ -12,12 +12,12 @@ func xattropReq(m *message, q *fop.XattropReq) {
 	m.xattrs(4, &q.Deltas)
 	m.texts(5, &q.EntryCreate)
 	m.texts(6, &q.EntryDelete)
-	m.flag(7, &q.Early)
+	m.flag(7, &q.WriteDelegation)
 }
 
 func xattropReply(m *message, a *fop.XattropReply) {
 	m.xattrs(1, &a.Values)
-	m.flag(2, &a.Early)
+	m.flag(2, &a.WriteDelegation)
 }
 
 func inodelkReq(m *message, q *fop.InodelkReq) {
@@ -30,7 +30,7 @@ func inodelkReq(m *message, q *fop.InodelkReq) {
 	signed(m, 8, &q.Len)
 	m.xattrs(9, &q.Mark)
 	m.texts(10, &q.Want)
-	m.flag(11, &q.Early)
+	m.flag(11, &q.WriteDelegation)
 	m.share(12, &q.Share)
 }
 
@@ -42,14 +42,14 @@ func entrylkReq(m *message, q *fop.EntrylkReq) {
 	m.text(6, &q.Name)
 	m.xattrs(7, &q.Mark)
 	m.texts(8, &q.Want)
-	m.flag(9, &q.Early)
+	m.flag(9, &q.WriteDelegation)
 	m.share(10, &q.Share)
 }
 
 func lockReply(m *message, a *fop.LockReply) {
 	m.iatt(2, &a.Iatt)
 	m.xattrs(3, &a.Xattrs)
-	m.flag(4, &a.Early)
+	m.flag(4, &a.WriteDelegation)
 	m.sharing(5, &a.Sharing)
 	m.flag(6, &a.Alone)
 }

@@ -60,7 +60,7 @@ func trackReply(m *message, a *fop.TrackReply) {
 
 func pendingReq(m *message, q *fop.PendingReq) {
 	m.req(&q.Req)
-	m.flag(2, &q.Promise)
+	m.flag(2, &q.WatchMarks)
 }
 
 func pendingReply(m *message, a *fop.PendingReply) {

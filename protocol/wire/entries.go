@@ -9,7 +9,7 @@ func lookupReq(m *message, q *fop.LookupReq) {
 	m.gfid(4, &q.GFID)
 	m.texts(5, &q.Want)
 	number(m, 6, &q.Content)
-	m.flag(7, &q.Promise)
+	m.flag(7, &q.WatchMarks)
 }
 
 func lookupReply(m *message, a *fop.LookupReply) {
@@ -17,7 +17,7 @@ func lookupReply(m *message, a *fop.LookupReply) {
 	m.xattrs(3, &a.Xattrs)
 	m.flag(4, &a.HasContent)
 	m.bytes(5, &a.Content)
-	m.flag(6, &a.NameKept)
+	m.flag(6, &a.NameCacheable)
 }
 
 func createReq(m *message, q *fop.CreateReq) {
@@ -36,7 +36,7 @@ func createReq(m *message, q *fop.CreateReq) {
 func (m *message) creatorLock(l *fop.Lock) {
 	m.text(1, &l.Domain)
 	number(m, 2, &l.Owner)
-	m.flag(3, &l.Early)
+	m.flag(3, &l.WriteDelegation)
 }
 
 func mkdirReq(m *message, q *fop.MkdirReq) {

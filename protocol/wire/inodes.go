@@ -78,7 +78,7 @@ func openReq(m *message, q *fop.OpenReq) {
 	number(m, 3, &q.Flags)
 	m.texts(4, &q.Want)
 	number(m, 5, &q.Content)
-	m.flag(6, &q.Promise)
+	m.flag(6, &q.WatchMarks)
 }
 
 // The payload is the content, if the reply has it, even if it is empty.

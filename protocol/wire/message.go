@@ -436,7 +436,7 @@ func (m *message) req(q *fop.Req) {
 			m.take(n)
 			q.Hash = fop.NameHash{Known: true, Sum: uint32(x), Commit: uint32(x >> 32)}
 		}
-		m.flag(7, &q.Keep)
+		m.flag(7, &q.ReadDelegation)
 		m.flag(8, &c.Check)
 		m.flag(9, &c.Granted)
 		number(m, 10, &c.Role)

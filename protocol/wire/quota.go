@@ -17,7 +17,7 @@ func quotaReq(m *message, q *fop.QuotaReq) {
 
 func quotaReply(m *message, a *fop.QuotaReply) {
 	number(m, 1, &a.Version)
-	number(m, 2, &a.Epoch)
+	number(m, 2, &a.ScopeVersion)
 	m.flag(3, &a.Estimated)
 	m.flag(4, &a.Found)
 	list(m, 5, &a.Scope, func(dir *fop.GFID) { m.gfid(1, dir) })

@@ -119,7 +119,7 @@ func Run(ctx context.Context, cfg Config) error {
 	top := b.stack.Finish(restart)
 	b.snapshots, b.timeline = newSnapshots(b), opts.snapshots.timeline
 	b.setOptions(opts)
-	b.inheritNameless(ctx, opts.copies, brickID(inner))
+	b.inheritUnlinked(ctx, opts.copies, brickID(inner))
 	if err := b.marker.begin(b.stack.Quarantine, cfg.Log); err != nil {
 		return errors.Join(err, top.Close())
 	}
@@ -310,7 +310,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		wg.Go(func() { b.scrubUrgent(ctx) })
 		wg.Go(func() { b.snapshots.run(ctx) })
 		wg.Go(func() { b.visits.run(ctx) })
-		wg.Go(func() { b.endNamelessGrace(ctx) })
+		wg.Go(func() { b.endUnlinkedGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })
 		wg.Go(func() { endQuarantine(ctx, b.stack.Quarantine, b.cfg.Log) })
 		b.cfg.Log.Info("the brick is online",

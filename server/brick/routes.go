@@ -67,7 +67,7 @@ func (b *process) setBarrier(ctx context.Context, q *mgmt.BarrierAsk) error {
 	hold := func(d time.Duration) {
 		b.barrierEnds.Set(time.Now().Add(d))
 		if b.stack.Upcall != nil {
-			b.stack.Upcall.HoldEarly(ctx, d)
+			b.stack.Upcall.SuspendWriteBack(ctx, d)
 		}
 	}
 	if !q.Up {

@@ -54,7 +54,7 @@ func (s *snapshots) blames(ctx context.Context, _ *snap.Step) (list snap.BlameLi
 }
 
 func (s *snapshots) gather(ctx context.Context, _ *snap.Step) (bool, error) {
-	return s.b.stack.Upcall.HoldEarly(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
+	return s.b.stack.Upcall.SuspendWriteBack(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
 }
 
 // pause goes on without a mount that does not answer. Its changes are then cut off as if it had crashed.
@@ -93,7 +93,7 @@ func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {
 		err = s.begun(q.ID, s.store.Take(q.ID, q.Split...))
 	}
 	x.Gate.Thaw(q.ID)
-	x.Upcall.HoldEarly(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
+	x.Upcall.SuspendWriteBack(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
 	s.b.srv.Resume()
 	return err
 }

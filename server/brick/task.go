@@ -52,7 +52,7 @@ func RunTask(ctx context.Context, t *snap.Task, report func(snap.Progress)) (err
 		return fmt.Errorf("unknown task %q", t.Kind)
 	}
 	// Open files and unfinished operations belong to the state that is being abandoned.
-	posix.ReleaseNameless(target.Posix)
+	posix.ReleaseUnlinked(target.Posix)
 	if err := target.keepPresent(ctx, t.Undo); err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ func healthy() scene {
 	return scene{h, &h.Volumes[0], bricks}
 }
 
-func (s scene) away(i int) { s.Nodes[i].Answers, s.b[i].State = false, mgmt.BrickUnknown }
+func (s scene) unreachable(i int) { s.Nodes[i].Answers, s.b[i].State = false, mgmt.BrickUnknown }
 
 func (s scene) twoDown() { s.b[0].State, s.b[1].State = mgmt.BrickOffline, mgmt.BrickOffline }
 
@@ -49,9 +49,9 @@ func TestExamine(t *testing.T) {
 		{"an arbiter is not", "critical set-quorum, " + twoDown,
 			func(s scene) { s.twoDown(); s.v.QuorumType, s.b[2].Arbiter = "none", true }},
 		{"a node is named once", "warning node-away",
-			func(s scene) { s.away(1); s.Devices = []mgmt.Device{{NodeID: "b", Problem: "away"}} }},
+			func(s scene) { s.unreachable(1); s.Devices = []mgmt.Device{{NodeID: "b", Problem: "away"}} }},
 		{"two nodes", "critical set-quorum, critical pool-quorum, warning node-away, warning node-away",
-			func(s scene) { s.away(1); s.away(2); s.Quorum = false }},
+			func(s scene) { s.unreachable(1); s.unreachable(2); s.Quorum = false }},
 		{"worst first", "critical split-brain, warning clock, notice heal-pending",
 			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
 		{"only copy", "critical only-copy, warning brick-down", func(s scene) {
@@ -163,7 +163,7 @@ func TestDrainThatCannotBeCommitted(t *testing.T) {
 		"b:/v": "systemctl restart gofsd",
 	} {
 		s := healthy()
-		s.away(1)
+		s.unreachable(1)
 		s.Jobs = []mgmt.Job{{Volume: "v", Kind: "drain", Bricks: []string{leaving}, State: mgmt.RebalanceCompleted}}
 		Examine(s.Health)
 		if f := s.Findings[len(s.Findings)-1]; f.Check != "job-waits" || f.Remedies[0].Command != want {

@@ -36,15 +36,15 @@ func (e *exam) quorum() {
 	if e.Quorum {
 		return
 	}
-	var away []string
+	var unreachable []string
 	for _, n := range e.Nodes {
 		if n.Voter && !n.Answers {
-			away = append(away, n.Host)
+			unreachable = append(unreachable, n.Host)
 		}
 	}
 	remedies := []mgmt.Remedy{remedy("An election takes a few seconds; wait and check again", "gofs doctor")}
-	if away != nil {
-		remedies = []mgmt.Remedy{startDaemon(some(away)),
+	if unreachable != nil {
+		remedies = []mgmt.Remedy{startDaemon(some(unreachable)),
 			remedy("Only if they are permanently lost, never during a network partition "+
 				"(configuration changes that only they have will be lost)", "gofs cluster recover")}
 	}
@@ -64,7 +64,7 @@ func (e *exam) nodes() {
 	for i := range e.Nodes {
 		n := &e.Nodes[i]
 		if !n.Answers {
-			e.away(n, bricks[n.UUID])
+			e.unreachable(n, bricks[n.UUID])
 			continue
 		}
 		e.healer(n, slices.Compact(uncounted[n.UUID]))
@@ -100,7 +100,7 @@ func (e *exam) configuration(n *mgmt.NodeHealth) {
 	}
 }
 
-func (e *exam) away(n *mgmt.NodeHealth, bricks int) {
+func (e *exam) unreachable(n *mgmt.NodeHealth, bricks int) {
 	problem := "Node " + n.Host + " is not responding"
 	if since, err := time.Parse(time.RFC3339, n.Since); err == nil && !n.Connected {
 		problem = "Node " + n.Host + " has been offline since " + since.Format(time.DateTime+" MST")

@@ -33,10 +33,10 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 				remedy("Once that is fixed, it catches up", "gofs snapshot schedule list %s", v.Name))
 		}
 	}
-	makeRoom := remedy("Delete the oldest", "gofs snapshot delete %s", cmp.Or(s.Oldest, "SNAPSHOT"))
+	makeSpace := remedy("Delete the oldest", "gofs snapshot delete %s", cmp.Or(s.Oldest, "SNAPSHOT"))
 	if s.Count > 0 && s.Count >= s.HardLimit {
 		e.find(mgmt.Warning, "snapshot-limit", at,
-			fmt.Sprintf("Volume %s has reached its limit of %d snapshots.", v.Name, s.HardLimit), makeRoom)
+			fmt.Sprintf("Volume %s has reached its limit of %d snapshots.", v.Name, s.HardLimit), makeSpace)
 	}
 	full := slices.ContainsFunc(v.Sets, func(set mgmt.SetHealth) bool {
 		return slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool {
@@ -46,6 +46,6 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 	})
 	if s.Count+len(v.Sessions) > 0 && full {
 		e.find(mgmt.Warning, "snapshot-space", at, fmt.Sprintf("A disk of volume %s is nearly full, and deleting "+
-			"files frees no space while a snapshot has them.", v.Name), status, makeRoom)
+			"files frees no space while a snapshot has them.", v.Name), status, makeSpace)
 	}
 }

@@ -296,11 +296,11 @@ func (e *exam) jobs() {
 				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume))
 		case j.State == mgmt.RebalanceCompleted && j.Kind == string(mgmt.Drain):
 			commit := remedy("Remove the bricks", command+" commit", words...)
-			if away := e.hostsAway(j.Volume, j.Bricks); away != nil {
+			if unreachable := e.offlineHosts(j.Volume, j.Bricks); unreachable != nil {
 				commit.When = "Then remove the bricks"
 				e.find(mgmt.Notice, "job-waits", at,
-					job+" is complete, but files may be left on "+some(away)+", which cannot be reached.",
-					startDaemon(some(away)), commit,
+					job+" is complete, but files may be left on "+some(unreachable)+", which cannot be reached.",
+					startDaemon(some(unreachable)), commit,
 					remedy("Only if permanently lost (files that no other brick has will be lost)",
 						command+" force", words...))
 			} else {
@@ -310,9 +310,9 @@ func (e *exam) jobs() {
 	}
 }
 
-// hostsAway lists the nodes that have some of these bricks of a volume, and do not answer. Advice to commit a drain
+// offlineHosts lists the nodes that have some of these bricks of a volume, and do not answer. Advice to commit a drain
 // would lead to a refusal while one is away. A brick's state does not tell that: in a stopped volume all are stopped.
-func (e *exam) hostsAway(volume string, bricks []string) (hosts []string) {
+func (e *exam) offlineHosts(volume string, bricks []string) (hosts []string) {
 	for _, n := range e.Nodes {
 		if n.Answers {
 			continue

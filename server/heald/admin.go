@@ -201,7 +201,7 @@ func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Heale
 	}
 	for i, brick := range c.s.bricks { // a split-brain may show only with all copies
 		if up, _ := c.s.connected(i); !up {
-			return nil, fmt.Errorf("%w, and %s is not", heal.ErrAway, brick)
+			return nil, fmt.Errorf("%w, and %s is not", heal.ErrOffline, brick)
 		}
 	}
 	out := []mgmt.Healed{}

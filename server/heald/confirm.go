@@ -73,7 +73,7 @@ func (c *crawler) watchBrick(ctx context.Context) {
 // awaitBrick waits until the crawler's brick is connected, and confirms it if it is quarantined. It returns also when
 // ctx ends.
 func (c *crawler) awaitBrick(ctx context.Context) error {
-	if !c.away(ctx) {
+	if !c.unreachable(ctx) {
 		return nil
 	}
 	own, err := c.s.confirmer.dial(c.child)
@@ -81,7 +81,7 @@ func (c *crawler) awaitBrick(ctx context.Context) error {
 		return err
 	}
 	defer own.Close()
-	for c.away(ctx) {
+	for c.unreachable(ctx) {
 		if isQuarantined(ctx, own) {
 			if err := c.confirm(ctx, own); err != nil {
 				return err
@@ -91,8 +91,8 @@ func (c *crawler) awaitBrick(ctx context.Context) error {
 	return nil
 }
 
-// away waits a little, and tells whether the brick is still not connected.
-func (c *crawler) away(ctx context.Context) bool {
+// unreachable waits a little, and tells whether the brick is still not connected.
+func (c *crawler) unreachable(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false
@@ -144,18 +144,18 @@ func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 			said = err.Error()
 			log.Info("the brick is not confirmed yet", "reason", said)
 		}
-		if !c.away(ctx) {
+		if !c.unreachable(ctx) {
 			return nil
 		}
 	}
 }
 
-func confirmOnce(ctx context.Context, e Engine, child int, withoutAway bool) error {
+func confirmOnce(ctx context.Context, e Engine, child int, withoutOffline bool) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
 	confirm := e.Confirm
-	if withoutAway {
-		confirm = e.ConfirmWithoutAway
+	if withoutOffline {
+		confirm = e.ConfirmWithoutOffline
 	}
 	_, err := confirm(ctx, child)
 	return err

@@ -61,7 +61,7 @@ func (d *dark) Confirm(_ context.Context, child int) (bool, error) {
 	return true, nil
 }
 
-func (d *dark) ConfirmWithoutAway(ctx context.Context, child int) (bool, error) {
+func (d *dark) ConfirmWithoutOffline(ctx context.Context, child int) (bool, error) {
 	d.mu.Lock()
 	d.impatient++
 	d.mu.Unlock()
@@ -260,7 +260,7 @@ func TestCloseWhileConfirming(t *testing.T) {
 }
 
 // After a blackout the last brick is waited for from when a quorum is there, however long that took.
-func TestConfirmWithoutAway(t *testing.T) {
+func TestConfirmWithoutOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &dark{alone: true, noQuorum: true, running: true, quarantined: true}
 		s := newDarkSet(t, d)

@@ -419,7 +419,7 @@ func (c *crawler) directory(ctx context.Context, dir fop.GFID, yield func(fop.GF
 		if !fop.IsDown(err) || try == listTries {
 			return below, err
 		}
-		for c.away(ctx) {
+		for c.unreachable(ctx) {
 		}
 	}
 }

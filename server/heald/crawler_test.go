@@ -106,7 +106,7 @@ func (x *index) Confirm(context.Context, int) (bool, error) {
 	return false, errors.New("no brick should be confirmed")
 }
 
-func (x *index) ConfirmWithoutAway(ctx context.Context, child int) (bool, error) {
+func (x *index) ConfirmWithoutOffline(ctx context.Context, child int) (bool, error) {
 	return x.Confirm(ctx, child)
 }
 

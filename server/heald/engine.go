@@ -27,7 +27,7 @@ type Engine interface {
 	Resolve(ctx context.Context, g fop.GFID, how heal.Resolution) error
 	MarkLost(ctx context.Context, child int, survivors quorum.Set) error
 	Confirm(ctx context.Context, child int) (was bool, err error)
-	ConfirmWithoutAway(ctx context.Context, child int) (was bool, err error)
+	ConfirmWithoutOffline(ctx context.Context, child int) (was bool, err error)
 	Pending(ctx context.Context, child int, yield func(fop.GFID) error) error
 	Dirty(ctx context.Context, child int, yield func(fop.GFID) error) error
 	Recover(ctx context.Context, child int) error

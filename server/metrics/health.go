@@ -11,13 +11,13 @@ import (
 
 // What a node shows of the whole pool. Several nodes show the same, so that it is known while some are away.
 var (
-	poolQuorum = desc("pool_quorum", "Whether the pool's configuration can be changed from this node.")
-	poolNodes  = desc("pool_nodes", "Number of nodes in the pool.")
-	nodesAway  = desc("pool_nodes_away", "Number of nodes that this node cannot reach.")
-	findings   = desc("findings", "Number of problems reported by gofs doctor.", "severity", "check")
-	certEnd    = desc("certificate_end_time_seconds", "Expiry of the operator-supplied certificate, as Unix time.",
+	poolQuorum   = desc("pool_quorum", "Whether the pool's configuration can be changed from this node.")
+	poolNodes    = desc("pool_nodes", "Number of nodes in the pool.")
+	nodesOffline = desc("pool_nodes_away", "Number of nodes that this node cannot reach.")
+	findings     = desc("findings", "Number of problems reported by gofs doctor.", "severity", "check")
+	certEnd      = desc("certificate_end_time_seconds", "Expiry of the operator-supplied certificate, as Unix time.",
 		"file")
-	deviceRoom = desc("device_bytes", "Capacity of a device on this node for provisioning volumes, in bytes.",
+	deviceSpace = desc("device_bytes", "Capacity of a device on this node for provisioning volumes, in bytes.",
 		"device", "state")
 
 	healPending = desc("volume_heal_entries", "Entries waiting to be healed, not counting split-brains.", "volume")
@@ -52,15 +52,15 @@ var (
 // health shows the pool as the node with UUID self sees it.
 func (s sink) health(h *mgmt.Health, self string) {
 	s.gauge(poolQuorum, truth(h.Quorum))
-	away := 0.0
+	unreachable := 0.0
 	for _, n := range h.Nodes {
-		away += truth(!n.Answers)
+		unreachable += truth(!n.Answers)
 		if n.UUID == self && n.Certificate != nil {
 			s.gauge(certEnd, float64(n.Certificate.Ends.Unix()), n.Certificate.File)
 		}
 	}
 	s.gauge(poolNodes, float64(len(h.Nodes)))
-	s.gauge(nodesAway, away)
+	s.gauge(nodesOffline, unreachable)
 	counts := map[[2]string]float64{}
 	for _, f := range h.Findings {
 		counts[[2]string{string(f.Severity), f.Check}]++
@@ -70,8 +70,8 @@ func (s sink) health(h *mgmt.Health, self string) {
 	}
 	for _, d := range h.Devices {
 		if d.NodeID == self {
-			s.gauge(deviceRoom, float64(d.Size), d.Host+":"+d.Path, "total")
-			s.gauge(deviceRoom, float64(d.Free), d.Host+":"+d.Path, "free")
+			s.gauge(deviceSpace, float64(d.Size), d.Host+":"+d.Path, "total")
+			s.gauge(deviceSpace, float64(d.Free), d.Host+":"+d.Path, "free")
 		}
 	}
 	for i := range h.Volumes {

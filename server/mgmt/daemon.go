@@ -132,7 +132,7 @@ func Run(ctx context.Context, cfg Config) error {
 	defer local.Close()
 	// Raft cannot start without writing, and no brick starts without the daemon.
 	spare := ballast.New(filepath.Join(cfg.WorkDir, "ballast"), ballastPieces)
-	spare.MakeRoom()
+	spare.MakeSpace()
 	spare.Refill()
 	base := cfg.BrickPorts
 	if base == 0 {

@@ -639,7 +639,7 @@ func TestLostState(t *testing.T) {
 	wantPool(t, n[2], "1 voter; 2 voter; 3 voter")
 }
 
-func TestDetachedWhileAway(t *testing.T) {
+func TestDetachedWhileOffline(t *testing.T) {
 	n := testNodes(t, 6, 3)
 	mustProbe(t, n[0], n[1], n[2])
 	wantPool(t, n[0], "2 voter; 3 voter; 1 voter")

@@ -9,9 +9,9 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// MakeRoom moves a single file that has outgrown its subvolume to one where it can grow by need bytes. It uses only
+// MakeSpace moves a single file that has outgrown its subvolume to one where it can grow by need bytes. It uses only
 // Daemon, VolfileID, Types and Log of cfg, and may run alongside a rebalance.
-func MakeRoom(ctx context.Context, cfg Config, g fop.GFID, need uint64) error {
+func MakeSpace(ctx context.Context, cfg Config, g fop.GFID, need uint64) error {
 	text, err := cfg.volfile(ctx)
 	if err != nil {
 		return err
@@ -26,7 +26,7 @@ func MakeRoom(ctx context.Context, cfg Config, g fop.GFID, need uint64) error {
 	}
 	// A set is usable as soon as it has a quorum, but a set of two also needs the brick that is still connecting.
 	for begin := time.Now(); ; {
-		err := m.MakeRoom(ctx, g, need)
+		err := m.MakeSpace(ctx, g, need)
 		if !fop.IsDown(err) || time.Since(begin) > patience || sleep.For(ctx, connecting) != nil {
 			return err
 		}

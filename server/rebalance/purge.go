@@ -18,7 +18,7 @@ import (
 const stragglers = time.Second
 
 // PurgeShards makes one pass through the volume's queue of deleted and truncated sharded files. It uses the same fields
-// of cfg as MakeRoom.
+// of cfg as MakeSpace.
 func PurgeShards(ctx context.Context, cfg Config) error {
 	text, err := cfg.volfile(ctx)
 	if err != nil {

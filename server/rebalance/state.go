@@ -39,15 +39,15 @@ type share struct {
 	misplaced int // of those
 	tried     int // of the misplaced ones
 
-	room, roomToMove uint64 // as in migrate.Contents
-	roomSeen         uint64 // of room: what saved.RoomSeen has counted already
+	space, spaceToMove uint64 // as in migrate.Contents
+	spaceSeen          uint64 // of room: what saved.SpaceSeen has counted already
 }
 
 // beginShare notes that files of a directory are moved from now on.
 func (s *state) beginShare(in *migrate.Contents, misplaced int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.here = share{files: in.Files, misplaced: misplaced, room: in.Room, roomToMove: in.RoomToMove}
+	s.here = share{files: in.Files, misplaced: misplaced, space: in.Space, spaceToMove: in.SpaceToMove}
 }
 
 // countTried counts misplaced files of that directory that have moved, or could not.
@@ -71,9 +71,9 @@ type saved struct {
 	Before uint64 `json:"before"`
 	// Found is how many files this pass has looked at.
 	Found uint64 `json:"found"`
-	// Room is how many bytes the files take on the disks, and RoomSeen how many of these were looked at.
-	Room     uint64 `json:"room"`
-	RoomSeen uint64 `json:"roomSeen"`
+	// Space is how many bytes the files take on the disks, and SpaceSeen how many of these were looked at.
+	Space     uint64 `json:"room"`
+	SpaceSeen uint64 `json:"roomSeen"`
 	// Copying is the part of Took in which large files were copied.
 	Copying time.Duration `json:"copying"`
 	// Idle is how many passes in a row, before this one, have neither moved a file nor failed to.
@@ -203,7 +203,7 @@ func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
 func (s *state) countFound(in *migrate.Contents) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.saved.RoomSeen += in.Room - min(s.here.roomSeen, in.Room)
+	s.saved.SpaceSeen += in.Space - min(s.here.spaceSeen, in.Space)
 	s.here = share{}
 	s.saved.Found += uint64(in.Files)
 	s.saved.Scanned = max(s.saved.Scanned, s.saved.Found)

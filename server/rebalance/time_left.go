@@ -22,7 +22,7 @@ const (
 // An extent is how much there is to look at on a node's subvolumes. Zero means that it is not known.
 type extent struct {
 	files uint64
-	room  uint64 // bytes that they take on the disks
+	space uint64 // bytes that they take on the disks
 }
 
 // measure finds out how much there is to look at. The disks may hold other things, too, and tell nothing about one
@@ -32,7 +32,7 @@ func (w *walker) measure(ctx context.Context, top fop.GFID, names []string) (all
 		return all
 	}
 	if len(names) == 0 {
-		all.files, all.room = w.volume.Used(ctx, w.cfg.Subvolumes)
+		all.files, all.space = w.volume.Used(ctx, w.cfg.Subvolumes)
 	}
 	return all
 }
@@ -52,7 +52,7 @@ func (w *walker) countFew(ctx context.Context, top fop.GFID, topPath string) (al
 			return extent{}, false
 		}
 		all.files += uint64(in.Files)
-		all.room += in.Room
+		all.space += in.Space
 		for _, d := range in.Dirs {
 			dirs = append(dirs, directory{d.GFID, path.Join(dirs[i].path, d.Name)})
 		}
@@ -72,7 +72,7 @@ func (s *state) isMeasured() bool {
 func (s *state) setExtent(all extent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.saved.Total, s.saved.Room = all.files, all.room
+	s.saved.Total, s.saved.Space = all.files, all.space
 }
 
 // beginLarge counts the time as that of copying, until end is called. Else one image's hour would be expected again for
@@ -93,15 +93,15 @@ func (s *state) beginLarge() (end func()) {
 func (s *state) countCopied(bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h := &s.here; h.roomToMove > 0 {
-		seen := min(uint64(float64(bytes)*float64(h.room)/float64(h.roomToMove)), h.room-h.roomSeen)
-		h.roomSeen += seen
-		s.saved.RoomSeen += seen
+	if h := &s.here; h.spaceToMove > 0 {
+		seen := min(uint64(float64(bytes)*float64(h.space)/float64(h.spaceToMove)), h.space-h.spaceSeen)
+		h.spaceSeen += seen
+		s.saved.SpaceSeen += seen
 	}
 }
 
 // timeLeftLocked is how long the work will take, when so many files were looked at; 0: not known. mu is held.
 func (s *state) timeLeftLocked(scanned uint64) time.Duration {
 	v := &s.saved
-	return mgmt.TimeLeft(v.Copying, v.RoomSeen, v.Room) + mgmt.TimeLeft(v.Took-v.Copying, scanned, v.Total)
+	return mgmt.TimeLeft(v.Copying, v.SpaceSeen, v.Space) + mgmt.TimeLeft(v.Took-v.Copying, scanned, v.Total)
 }

@@ -33,7 +33,7 @@ type mover interface {
 	FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string)
 	NamesTwice(dir fop.GFID) []string
 	AtWork(ctx context.Context) bool
-	Away() []string
+	Offline() []string
 	Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64)
 }
 
@@ -96,16 +96,16 @@ func (w *walker) walk(ctx context.Context) error {
 func (w *walker) awaitAll(ctx context.Context) error {
 	begin := time.Now()
 	for {
-		away := w.volume.Away()
+		unreachable := w.volume.Offline()
 		w.state.count(func(p *mgmt.RebalanceProgress) {
-			if p.Waiting = ""; len(away) > 0 {
+			if p.Waiting = ""; len(unreachable) > 0 {
 				p.Waiting = "Its process is connecting to the bricks"
 			}
-			if len(away) > 0 && time.Since(begin) > patience {
-				p.Waiting = w.notConnected(away)
+			if len(unreachable) > 0 && time.Since(begin) > patience {
+				p.Waiting = w.notConnected(unreachable)
 			}
 		})
-		if len(away) == 0 {
+		if len(unreachable) == 0 {
 			return nil
 		}
 		if err := sleep.For(ctx, connecting); err != nil {
@@ -315,8 +315,8 @@ func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, d
 		}
 		w.state.count(func(p *mgmt.RebalanceProgress) {
 			p.Waiting = fmt.Sprintf("/%s cannot be rebalanced now: %v", path.Join(names...), err)
-			if away := w.volume.Away(); len(away) > 0 {
-				p.Waiting = w.notConnected(away)
+			if unreachable := w.volume.Offline(); len(unreachable) > 0 {
+				p.Waiting = w.notConnected(unreachable)
 			}
 		})
 		if err := sleep.For(ctx, patience); err != nil {

@@ -354,10 +354,10 @@ func TestProgressWithinDirectory(t *testing.T) {
 // A replica set without a quorum may have a brick with all files. So the advice is not to remove the set.
 func TestAdviceForLostBricks(t *testing.T) {
 	w := &walker{process: &process{cfg: Config{VolfileID: "v"}}}
-	for away, want := range map[string]string{"v-client-1": "remove-brick v v-client-1 force",
+	for unreachable, want := range map[string]string{"v-client-1": "remove-brick v v-client-1 force",
 		"v-replicate-1": "replace-brick v BRICK"} {
-		if got := w.notConnected([]string{away}); !strings.Contains(got, want) {
-			t.Errorf("without %s: %s; want %s", away, got, want)
+		if got := w.notConnected([]string{unreachable}); !strings.Contains(got, want) {
+			t.Errorf("without %s: %s; want %s", unreachable, got, want)
 		}
 	}
 }

@@ -84,8 +84,8 @@ func runReplicated(s system, steps []volumeStep, wanted func(string) bool, res *
 
 func brickDir(i int) string { return fmt.Sprintf("%s/b%d/brick", work, i) }
 
-// takeBrickAway kills the stale brick's process and unmounts its disk, so that it is not started again.
-func takeBrickAway(s replicated) error {
+// takeBrickOffline kills the stale brick's process and unmounts its disk, so that it is not started again.
+func takeBrickOffline(s replicated) error {
 	if err := killBrick(s, brickDir(staleBrick)); err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func sameTree(dir string) error {
 
 // missSmall makes files in n directories while the stale brick is away.
 func missSmall(s replicated, name string, n int) error {
-	if err := takeBrickAway(s); err != nil {
+	if err := takeBrickOffline(s); err != nil {
 		return err
 	}
 	return makeFiles(filepath.Join(s.dir(), name), n, nil)
@@ -242,7 +242,7 @@ func healBig(s replicated, row func(string, float64, string)) error {
 	if err := atRest(); err != nil {
 		return err
 	}
-	if err := takeBrickAway(s); err != nil {
+	if err := takeBrickOffline(s); err != nil {
 		return err
 	}
 	if err := changeBlocks(file); err != nil {

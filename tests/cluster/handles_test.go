@@ -88,9 +88,9 @@ func inode(t *testing.T, name string) uint64 {
 	return st.Ino
 }
 
-// TestNameless: a descriptor tells the attributes of its file until it is closed. That holds for one that cannot read
+// TestUnlinked: a descriptor tells the attributes of its file until it is closed. That holds for one that cannot read
 // (O_PATH), and after the file lost its last name, on this mount or another.
-func TestNameless(t *testing.T) {
+func TestUnlinked(t *testing.T) {
 	t.Parallel()
 	for _, lay := range []layout{arbiter, plain3} {
 		c := start(t, lay)

@@ -521,7 +521,7 @@ func (p *pool) notServing() string {
 }
 
 // A brick whose daemon is away may have mounts. Its volume is not deleted.
-func TestDeleteWhileDaemonIsAway(t *testing.T) {
+func TestDeleteWhileDaemonIsOffline(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 2)
 	p.probeAll()

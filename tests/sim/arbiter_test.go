@@ -256,8 +256,8 @@ func TestTimesOfDirectoryFromArbiter(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir d")
 		g := s.path(c, "d")
-		s.whileAway(c, 1, func() { s.setMtime(c, g, 77) })
-		s.whileAway(c, 0, func() { s.confirmer.Inode(ctx, g) })
+		s.whileOffline(c, 1, func() { s.setMtime(c, g, 77) })
+		s.whileOffline(c, 0, func() { s.confirmer.Inode(ctx, g) })
 		if mtime := s.copyOf(1, g).iatt.Mtime; mtime.Sec != 77 {
 			s.t.Errorf("brick 1 has the mtime %v", mtime)
 		}
@@ -271,7 +271,7 @@ func TestTimesOfDirectoryToArbiter(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir d")
 		g := s.path(c, "d")
-		s.whileAway(c, 2, func() { s.setMtime(c, g, 77) })
+		s.whileOffline(c, 2, func() { s.setMtime(c, g, 77) })
 		s.healAll()
 		if mtime := s.copyOf(2, g).iatt.Mtime; mtime.Sec != 77 {
 			s.t.Errorf("the arbiter has the mtime %v", mtime)

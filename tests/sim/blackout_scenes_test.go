@@ -119,7 +119,7 @@ func TestSparedBrickKeepsWhatItHas(t *testing.T) {
 		s.create(c, "f", "old")
 		s.create(c, "other", "1")
 		s.rest()
-		s.whileAway(c, 2, func() { s.do(c, "write other 2") })
+		s.whileOffline(c, 2, func() { s.do(c, "write other 2") })
 		s.rest()
 		s.do(c, "write f new")
 		want := s.tree(c)
@@ -268,8 +268,8 @@ func TestDirectorySyncedBetweenTurns(t *testing.T) {
 		s.create(c, "tmp", "new")
 		s.rest()
 		s.do(c, "touch a")
-		s.whileAway(c, 1, func() { s.fsync(c, fop.RootGFID) })
-		s.whileAway(c, 0, func() {
+		s.whileOffline(c, 1, func() { s.fsync(c, fop.RootGFID) })
+		s.whileOffline(c, 0, func() {
 			s.do(c, "mv tmp f")
 			want = s.tree(c)
 		})
@@ -286,7 +286,7 @@ func TestArbiterSpeaksForNames(t *testing.T) {
 		s.create(c, "f", "old")
 		s.create(c, "tmp", "new")
 		s.rest()
-		s.whileAway(c, 1, func() { s.do(c, "touch missed") })
+		s.whileOffline(c, 1, func() { s.do(c, "touch missed") })
 		s.rest()
 		c.links[1].hold()
 		s.do(c, "mv tmp f")
@@ -306,7 +306,7 @@ func TestOnlyEndOfMarkForgotten(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "old")
 		s.rest()
-		s.whileAway(c, 1, func() { s.write(c, g, "new") })
+		s.whileOffline(c, 1, func() { s.write(c, g, "new") })
 		s.loses(0, func() {})
 		c.links[2].hold()
 		if got, err := s.read(c, g); got != "new" {
@@ -356,8 +356,8 @@ func TestLoneArbiterBesideUnfitBricks(t *testing.T) {
 		s.create(c, "x", "1")
 		s.create(c, "y", "1")
 		s.rest()
-		s.whileAway(c, 0, func() { s.do(c, "write x 2") })
-		s.whileAway(c, 1, func() { s.do(c, "write y 2") })
+		s.whileOffline(c, 0, func() { s.do(c, "write x 2") })
+		s.whileOffline(c, 1, func() { s.do(c, "write y 2") })
 		s.rest()
 		s.do(c, "touch tmp", "write tmp new", "mv tmp f")
 		c.crash()
@@ -375,14 +375,14 @@ func TestNoWaitForBlamedBrick(t *testing.T) {
 		s.do(c, "touch x", "touch y", "touch z")
 		s.rest()
 		for i, name := range []string{"x", "y", "z"} {
-			s.whileAway(c, i, func() { s.do(c, "write "+name+" 2") })
+			s.whileOffline(c, i, func() { s.do(c, "write "+name+" 2") })
 		}
 		s.rest()
 		c.crash()
 		c.Close()
 		s.darken(0, 1)()
 		s.clinks[2].hold()
-		if _, err := s.confirmer.ConfirmWithoutAway(ctx, 0); err != nil {
+		if _, err := s.confirmer.ConfirmWithoutOffline(ctx, 0); err != nil {
 			t.Error(err)
 		}
 	})
@@ -447,7 +447,7 @@ func replaceAndForget(t *testing.T, want string, makeOld func(*sim, *client)) {
 		defer c.Close()
 		makeOld(s, c)
 		s.rest()
-		s.whileAway(c, 1, func() { s.do(c, "touch missed") })
+		s.whileOffline(c, 1, func() { s.do(c, "touch missed") })
 		s.rest()
 		c.links[1].hold()
 		s.do(c, "touch tmp", "write tmp new", "mv tmp f")

@@ -210,7 +210,7 @@ func (b *blackout) confirm() (serves bool) {
 		if brick == s.absent || i/s.conf.replicas() == waiting {
 			continue
 		}
-		_, err := s.confirmerOf(i).ConfirmWithoutAway(ctx, i%s.conf.replicas())
+		_, err := s.confirmerOf(i).ConfirmWithoutOffline(ctx, i%s.conf.replicas())
 		if err == heal.ErrAlone && s.absent != nil {
 			waiting = i / s.conf.replicas()
 		} else if err != nil {

@@ -26,7 +26,7 @@ func (s *sim) distribute(c *client, subs []xlator.Xlator, opts xlator.Options) x
 	}
 	newDHT := dht.WithMover(func(ctx context.Context, g fop.GFID, need uint64) error {
 		m, _ := migrate.Over(c.volume) // the server's mover shares the client's connections, and so its faults
-		return m.MakeRoom(ctx, g, need)
+		return m.MakeSpace(ctx, g, need)
 	})
 	x, err := newDHT(xlator.Env{Name: "v-dht", Log: s.logger(fmt.Sprint("client ", c.id))}, opts, subs)
 	if err == nil {

@@ -42,7 +42,7 @@ func damages() []damage {
 	cut := func(before []string) func(*sim, *client) {
 		return func(s *sim, m *client) {
 			s.do(m, before...)
-			s.cutRename(m, 2, 1, nil)
+			s.interruptedRename(m, 2, 1, nil)
 		}
 	}
 	fileStays := []string{"a a/x=text b", "a b b/y=text", "a a/x=text b b/y=text"}
@@ -145,11 +145,11 @@ func (f failure) during(links []*link, work func()) (happened bool) {
 	l := links[f.brick]
 	var sent atomic.Int64
 	var leaving sync.WaitGroup
-	goesAway := f.errno == syscall.ENOTCONN
+	goesOffline := f.errno == syscall.ENOTCONN
 	l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 		needsDisk := op != fop.OpInodelk && op != fop.OpEntrylk
-		if (needsDisk || goesAway) && sent.Add(1) == f.request {
-			if a.Err = f.errno; goesAway {
+		if (needsDisk || goesOffline) && sent.Add(1) == f.request {
+			if a.Err = f.errno; goesOffline {
 				leaving.Go(l.hold)
 			}
 		}
@@ -158,7 +158,7 @@ func (f failure) during(links []*link, work func()) (happened bool) {
 	work()
 	l.misbehave(nil)
 	leaving.Wait()
-	if happened = sent.Load() >= f.request; happened && goesAway {
+	if happened = sent.Load() >= f.request; happened && goesOffline {
 		l.release()
 	}
 	return happened

@@ -53,7 +53,7 @@ func TestPreviousGenerationIsSuperseded(t *testing.T) {
 func (s *sim) reuseBesideOldCopy(old string, interrupted bool) {
 	c, creator := s.connect(0), s.connect(1)
 	defer c.Close()
-	p := &earlyProgram{t: s.t, c: c}
+	p := &writeBackProgram{t: s.t, c: c}
 	s.do(c, "mkdir d")
 	g, at := s.create(c, "f", "text"), place{s.path(c, "d"), "new"}
 	closeOld := func() error { return nil }
@@ -63,7 +63,7 @@ func (s *sim) reuseBesideOldCopy(old string, interrupted bool) {
 		closeOld = f.File.Close
 		s.do(c, "rm f")
 	} else {
-		s.whileAway(c, 0, func() { s.do(c, "rm f") })
+		s.whileOffline(c, 0, func() { s.do(c, "rm f") })
 	}
 	time.Sleep(time.Minute) // the leases end
 	s.markAsMover(s.bricks[0], g, layout.MigratingXattr, []byte{0})
@@ -101,7 +101,7 @@ func TestGenerationGoesWhileLinked(t *testing.T) {
 			c, other, g := s.connect(0), s.connect(1), fop.NewGFID()
 			defer c.Close()
 			defer other.Close()
-			p := &earlyProgram{t: s.t, c: c}
+			p := &writeBackProgram{t: s.t, c: c}
 			s.do(c, "mkdir d")
 			at := place{s.path(c, "d"), "new"}
 			p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "old", g)))
@@ -170,7 +170,7 @@ func TestCommitOnOneBrickOfTwo(t *testing.T) {
 			})
 			m.Migrate(ctx, fop.RootGFID, name, nil)
 			if mover.Close(); offline {
-				s.whileAway(c, has, func() { s.read(c, g) }) // it cannot be decided yet
+				s.whileOffline(c, has, func() { s.read(c, g) }) // it cannot be decided yet
 			} else {
 				v := c.volume.(interface{ Handover() *handover.Volume }).Handover()
 				v.PointLinkto(ctx, new(asMover()), 1, g, []fop.Xattr{v.LinktoXattr(0)})

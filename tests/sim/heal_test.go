@@ -241,7 +241,7 @@ func TestUndecidedDirectoryGoesToVotersFirst(t *testing.T) {
 		script(t, configs[1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			g := s.cutMkdirBesideStale(c)
+			g := s.interruptMkdirBesideStale(c)
 			s.clinks[0].misbehave(refuse(fop.OpMkdir))
 			if !stored {
 				s.clinks[1].misbehave(refuse(fop.OpXattrop))
@@ -262,7 +262,7 @@ func TestSinkBesideFailingVoter(t *testing.T) {
 		script(t, conf, func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			s.cutMkdirBesideStale(c)
+			s.interruptMkdirBesideStale(c)
 			s.clinks[0].misbehave(refuse(fop.OpMkdir, fop.OpMknod))
 			c.links[0].misbehave(refuse(fop.OpMkdir, fop.OpMknod))
 			s.confirmer.Inode(ctx, fop.RootGFID)
@@ -275,12 +275,12 @@ func TestSinkBesideFailingVoter(t *testing.T) {
 // or no file could be removed to make room.
 func TestRemovalOnTwoFullDisks(t *testing.T) {
 	// With the second rule brick 1 refuses nothing before the undecided name.
-	for _, rule := range []faults.Rule{noRoom(false), refuse(fop.OpMkdir)} {
+	for _, rule := range []faults.Rule{noSpace(false), refuse(fop.OpMkdir)} {
 		script(t, configs[1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			s.do(c, "touch big")
-			s.cutMkdirBesideStale(c)
+			s.interruptMkdirBesideStale(c)
 			s.bricks[0].disk.SetRule(rule)
 			s.bricks[1].disk.SetRule(rule)
 			s.confirmer.Inode(ctx, fop.RootGFID)
@@ -289,8 +289,8 @@ func TestRemovalOnTwoFullDisks(t *testing.T) {
 	}
 }
 
-// cutMkdirBesideStale has brick 1 miss a name in the root, and makes the directory d on brick 2 alone.
-func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
+// interruptMkdirBesideStale has brick 1 miss a name in the root, and makes the directory d on brick 2 alone.
+func (s *sim) interruptMkdirBesideStale(c *client) fop.GFID {
 	g := fop.NewGFID()
 	c.links[1].hold()
 	s.do(c, "touch missed") // so brick 1 has no vote
@@ -338,8 +338,8 @@ func (s *sim) setMtime(x xlator.Xlator, g fop.GFID, sec int64) {
 	}
 }
 
-// whileAway runs f while brick i is away for the client and the healer, and lets the leases end.
-func (s *sim) whileAway(c *client, i int, f func()) {
+// whileOffline runs f while brick i is away for the client and the healer, and lets the leases end.
+func (s *sim) whileOffline(c *client, i int, f func()) {
 	for _, l := range []*link{c.links[i], s.clinks[i]} {
 		l.hold()
 		defer l.release()
@@ -356,7 +356,7 @@ func TestTimesBesideStaleCopy(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "text")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, stale, func() { s.do(c, "write f more") })
+		s.whileOffline(c, stale, func() { s.do(c, "write f more") })
 		s.leaveDirtyFor(g, changes.Metadata)
 		s.setMtime(s.clinks[with], g, 77)
 		time.Sleep(time.Second)
@@ -376,15 +376,15 @@ func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 			s.do(c, "mkdir d")
 			g := s.path(c, "d")
 			time.Sleep(time.Minute) // the leases end
-			s.whileAway(c, noName, func() { s.do(c, "touch d/f") })
+			s.whileOffline(c, noName, func() { s.do(c, "touch d/f") })
 			want := s.copyOf(third, g).iatt.Mtime
-			s.whileAway(c, noMode, func() {
+			s.whileOffline(c, noMode, func() {
 				if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode}); err != nil {
 					s.t.Fatal(err)
 				}
 			})
 			if healedByTwo {
-				s.whileAway(c, third, func() { s.confirmer.Inode(ctx, g) })
+				s.whileOffline(c, third, func() { s.confirmer.Inode(ctx, g) })
 			} else {
 				s.healAll()
 			}
@@ -430,7 +430,7 @@ func TestHealedArbiterHasTimes(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
-		s.whileAway(c, 2, func() { s.do(c, "touch f", "write f text") })
+		s.whileOffline(c, 2, func() { s.do(c, "touch f", "write f text") })
 		s.clinks[2].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
 			if m, is := q.(*fop.MknodReq); is && m.Copy != nil {
 				a.Err = syscall.EEXIST // so the healer makes it empty, as it does for single names
@@ -455,7 +455,7 @@ func TestFullDiskBesideMissedFile(t *testing.T) {
 		c := s.connect(0)
 		defer c.Close()
 		var g fop.GFID
-		s.whileAway(c, missed, func() { g = s.create(c, "f", "text") })
+		s.whileOffline(c, missed, func() { g = s.create(c, "f", "text") })
 		c.links[full].misbehave(func(op fop.Fop, q any) (a faults.Action) {
 			if l, ok := q.(*fop.InodelkReq); ok && l.Mark != nil {
 				a.Err = syscall.ENOSPC

@@ -37,7 +37,7 @@ func (f renamedFile) keepsOneName(t *testing.T, r roles, meanwhile func(s *sim, 
 		s.do(m, "mkdir a", "mkdir b")
 		s.do(m, f.before...)
 		dirs := [2]fop.GFID{s.path(m, "a"), s.path(m, "b")}
-		s.cutRename(m, r.absent, r.lacking, f.missed)
+		s.interruptedRename(m, r.absent, r.lacking, f.missed)
 		meanwhile(s, dirs)
 		s.healAll()
 		s.checkEqual(0)

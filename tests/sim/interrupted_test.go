@@ -72,7 +72,7 @@ func TestInterruptedOperationIsDecidedOnce(t *testing.T) {
 						s.rest()
 						s.dieDuring(command, reached, -1)
 						var seen string
-						s.whileAway(m, away, func() { seen = s.tree(m) })
+						s.whileOffline(m, away, func() { seen = s.tree(m) })
 						if seen != after && (seen != before || reached&^(1<<away) != 0) {
 							t.Errorf("the next client sees %s", seen)
 						}
@@ -123,11 +123,11 @@ func TestFilesOutliveAbortedRmdir(t *testing.T) {
 		s.rest()
 		s.dieDuring("rmdir p/d", 1<<first, -1)
 		s.healWithout(first, d)
-		s.whileAway(m, first, func() {
+		s.whileOffline(m, first, func() {
 			s.do(m, "touch p/d/f", "write p/d/f text")
 			s.setMtime(m, d, 1)
 		})
-		s.whileAway(m, second, func() { makeFile(m, p, "n") }) // it may have to wait for that brick
+		s.whileOffline(m, second, func() { makeFile(m, p, "n") }) // it may have to wait for that brick
 		s.healWithout(third, p)
 		s.wantInTree(m, "p/d/f=text")
 	})
@@ -148,7 +148,7 @@ func TestAbortedLinkRevivesNothing(t *testing.T) {
 		s.dieDuring("ln a/x b/y", 1<<stale, second)
 		s.doWithout(m, stale, "rm a/x")
 		for _, away := range []int{third, second} {
-			s.whileAway(m, away, func() {
+			s.whileOffline(m, away, func() {
 				if _, err := m.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: b, Name: "y"}); err == nil {
 					s.t.Errorf("without brick %d, the link exists", away)
 				}
@@ -176,7 +176,7 @@ func TestRefusalDoesNotAbortDeletionOfSoleCopy(t *testing.T) {
 			defer m.Close()
 			s.do(m, "touch x", "write x x", "touch y", "write y old")
 			s.rest()
-			s.whileAway(m, 1, func() {
+			s.whileOffline(m, 1, func() {
 				s.do(m, "write y new")
 				s.bricks[2].disk.SetRule(failWith(errno, fop.OpRename))
 				s.resolve(m, "mv x y")() // it fails, but may take effect

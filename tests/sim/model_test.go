@@ -393,8 +393,8 @@ func (in *inode) making(later fop.Later) fop.Later {
 	}
 }
 
-// wasMadeEarly reports whether the making of the inode was answered before the bricks had it.
-func (in *inode) wasMadeEarly() bool {
+// wasBuffered reports whether the making of the inode was answered before the bricks had it.
+func (in *inode) wasBuffered() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.unsent || in.sent != point{}

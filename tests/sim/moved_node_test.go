@@ -81,12 +81,12 @@ func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir d")
 		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)))
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, 0, func() { s.do(c, "rm l") })
-		c.links[1].misbehave(noRoom(false))
+		s.whileOffline(c, 0, func() { s.do(c, "rm l") })
+		c.links[1].misbehave(noSpace(false))
 		d := s.path(c, "d")
 		if _, err := c.Mknod(ctx, linktoRequest(d, "f", g)); err == nil {
 			t.Error("the linkto file was made")
@@ -106,9 +106,9 @@ func TestFileIsNotMadeOnDoubtedBrickAndArbiter(t *testing.T) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
 		s.do(c, "mkdir d")
-		time.Sleep(time.Minute)                                 // the leases end
-		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
-		c.links[0].misbehave(noRoom(false))
+		time.Sleep(time.Minute)                                    // the leases end
+		s.whileOffline(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		c.links[0].misbehave(noSpace(false))
 		c.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
 			if look, is := q.(*fop.LookupReq); is && look.GFID == g {
 				a.Err = syscall.EIO
@@ -136,8 +136,8 @@ func TestLookupOfReplacedFileBesideFailingDisk(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir d", "touch f")
 		g := s.path(c, "f")
-		time.Sleep(time.Minute)                                 // the leases end
-		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		time.Sleep(time.Minute)                                    // the leases end
+		s.whileOffline(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
 		s.bricks[0].Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o400})
 		answers := []syscall.Errno{syscall.ESTALE, syscall.EIO} // the bricks are asked one after the other
 		for _, l := range c.links[:2] {
@@ -206,12 +206,12 @@ func (s *sim) makeBesideBlamingInode(typ fop.FileType, full bool) {
 		s.t.Fatal(err)
 	}
 	time.Sleep(time.Minute) // the leases end
-	s.whileAway(c, 0, func() { s.do(c, "rm old/f") })
+	s.whileOffline(c, 0, func() { s.do(c, "rm old/f") })
 	s.blameFor(g, 0, 2, changes.Data, changes.Metadata)
 	if full {
-		c.links[1].misbehave(noRoom(false))
+		c.links[1].misbehave(noSpace(false))
 	} else {
-		s.whileAway(c, 1, func() { s.do(c, "touch new/missed") })
+		s.whileOffline(c, 1, func() { s.do(c, "touch new/missed") })
 	}
 	made := mknod("new")
 	if made != nil && !full {
@@ -233,7 +233,7 @@ func TestLinktoGoesBeforeItsSecondName(t *testing.T) {
 		c, other, g := s.connect(0), s.connect(1), fop.NewGFID()
 		defer c.Close()
 		defer other.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir old", "mkdir new")
 		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "old"), "f", g)))
 		time.Sleep(time.Minute) // the leases end

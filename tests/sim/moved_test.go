@@ -811,9 +811,9 @@ func TestTwoLinktosAtOnce(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir d")
-		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") })
+		s.whileOffline(c, 2, func() { s.do(c, "touch d/missed") })
 		var other sync.Once
 		c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 			if op == fop.OpMknod {
@@ -836,11 +836,11 @@ func TestContentMadeWhileLinktoGoes(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "old", g)))
 		s.do(c, "mkdir d")
-		time.Sleep(time.Minute)                                 // the leases end
-		s.whileAway(c, 0, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		time.Sleep(time.Minute)                                    // the leases end
+		s.whileOffline(c, 0, func() { s.do(c, "touch d/missed") }) // the set is not clean
 		remove := func(i int) {
 			s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: fop.RootGFID, Name: "old"})
 		}

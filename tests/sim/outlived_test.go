@@ -27,7 +27,7 @@ func allRoles() []roles {
 
 // renamedFile is distributed replica 3, seed 100038314.
 func (o roles) renamedFile(s *sim, m *client) {
-	s.cutRename(m, o.absent, o.lacking, []string{"touch a/x", "write a/x old"})
+	s.interruptedRename(m, o.absent, o.lacking, []string{"touch a/x", "write a/x old"})
 	s.doWithout(m, o.holder, "write a/x new", "rm a/x")
 }
 
@@ -38,12 +38,12 @@ func (o roles) onlyVoter(s *sim, m *client) {
 }
 
 func (o roles) replacedFile(s *sim, m *client) {
-	s.cutRename(m, o.absent, o.lacking, []string{"touch a/x", "write a/x old"})
+	s.interruptedRename(m, o.absent, o.lacking, []string{"touch a/x", "write a/x old"})
 	s.doWithout(m, o.holder, "write a/x new", "touch a/z", "mv a/z a/x")
 }
 
 func (o roles) renamedDirectory(s *sim, m *client) {
-	s.cutRename(m, o.absent, o.lacking, []string{"mkdir a/x", "touch a/x/f", "write a/x/f old"})
+	s.interruptedRename(m, o.absent, o.lacking, []string{"mkdir a/x", "touch a/x/f", "write a/x/f old"})
 	s.doWithout(m, o.holder, "write a/x/f new", "rm a/x/f", "rmdir a/x")
 }
 
@@ -57,7 +57,7 @@ func (o roles) openFile(s *sim, m *client) {
 		s.t.Fatal(err)
 	}
 	defer open.File.Close()
-	s.whileAway(m, o.absent, func() {
+	s.whileOffline(m, o.absent, func() {
 		s.do(m, "mv a/x b/y")
 		m.links[o.holder].misbehave(refuse(fop.OpUnlink))
 		if removeName(m, fop.Link{Parent: b, Name: "y"}, false) == nil {
@@ -70,7 +70,7 @@ func (o roles) openFile(s *sim, m *client) {
 		s.t.Fatal(err)
 	}
 	defer kept.File.Close()
-	s.whileAway(m, o.holder, func() {
+	s.whileOffline(m, o.holder, func() {
 		s.confirmer.Inode(ctx, a)
 		if _, err := open.File.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("new")}); err != nil {
 			s.t.Fatal(err)
@@ -107,7 +107,7 @@ func (s *sim) checkNothingOld(away int) {
 	m := s.connect(1)
 	defer m.Close()
 	if pending := s.pending(s.confirmer); away >= 0 {
-		s.whileAway(m, away, func() {
+		s.whileOffline(m, away, func() {
 			for range 3 {
 				for _, g := range pending {
 					s.confirmer.Inode(ctx, g)
@@ -152,7 +152,7 @@ func TestLinkLostWithPower(t *testing.T) {
 		s.loses(1, func() {})
 		m.links[2].release()
 		time.Sleep(10 * time.Second)
-		s.whileAway(m, 0, func() {
+		s.whileOffline(m, 0, func() {
 			s.setMtime(m, g, 1)
 			s.do(m, "rm a/x")
 		})

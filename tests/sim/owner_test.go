@@ -649,7 +649,7 @@ func (in *inode) told(since point, a *fop.Iatt) error {
 
 // lookup looks at a name of some owner, which may or may not be there.
 func (o *owner) lookup(x *owner, p place) (say, error) {
-	if o.c != x.c && !o.findsEarlyDir(p.dir) {
+	if o.c != x.c && !o.findsBufferedDir(p.dir) {
 		return say{}, nil
 	}
 	since := o.since(x)
@@ -658,15 +658,15 @@ func (o *owner) lookup(x *owner, p place) (say, error) {
 	return what, x.seen(p, since, r, err, o.s)
 }
 
-// findsEarlyDir looks a directory up by its name, if its mkdir was answered early. Bricks call its maker back for that
+// findsBufferedDir looks a directory up by its name, if its mkdir was answered early. Bricks call its maker back for that
 // name only. A lookup by a GFID from the model, which no other client could know, would miss new files in it.
 // It returns false if the directory was not found where it was made.
-func (o *owner) findsEarlyDir(dir fop.GFID) bool {
+func (o *owner) findsBufferedDir(dir fop.GFID) bool {
 	in := o.s.inode(dir)
-	if in == nil || !in.wasMadeEarly() {
+	if in == nil || !in.wasBuffered() {
 		return true
 	}
-	if !o.findsEarlyDir(in.madeAt.dir) {
+	if !o.findsBufferedDir(in.madeAt.dir) {
 		return false
 	}
 	r, err := o.c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: in.madeAt.dir, Name: in.madeAt.name})

@@ -21,7 +21,7 @@ func (s *sim) renameBackAndOn(c *client, stale, cut, old int, beforeCut func()) 
 	p, q, r := s.path(c, "p"), s.path(c, "q"), s.path(c, "r")
 	time.Sleep(time.Minute) // the leases end
 	beforeCut()
-	s.whileAway(c, stale, func() {
+	s.whileOffline(c, stale, func() {
 		s.do(c, "mv r/x q/x")
 		time.Sleep(time.Minute)
 		c.links[old].misbehave(refuse(fop.OpRename))
@@ -31,7 +31,7 @@ func (s *sim) renameBackAndOn(c *client, stale, cut, old int, beforeCut func()) 
 		}
 		c.links[old].misbehave(nil)
 	})
-	s.whileAway(c, old, func() { s.do(c, "mv r/x p/x") })
+	s.whileOffline(c, old, func() { s.do(c, "mv r/x p/x") })
 	return p, q
 }
 
@@ -61,7 +61,7 @@ func onlyVoterHasOldName(t *testing.T, refuses bool) {
 		c := s.connect(0)
 		defer c.Close()
 		p, q := s.renameBackAndOn(c, stale, cut, old, func() {
-			s.whileAway(c, cut, func() { s.do(c, "mkdir q/n", "rmdir q/n") })
+			s.whileOffline(c, cut, func() { s.do(c, "mkdir q/n", "rmdir q/n") })
 		})
 		if refuses {
 			s.clinks[stale].misbehave(refuse(fop.OpRename))
@@ -113,8 +113,8 @@ func (s *sim) leaveRename(q fop.RenameReq, bricks ...int) {
 	}
 }
 
-// cutRenameOn is leaveRename by paths, onto a directory that exists. That is dirty, too, if it is replaced.
-func (s *sim) cutRenameOn(c *client, from, to string, flags uint32, bricks ...int) {
+// interruptedRenameOn is leaveRename by paths, onto a directory that exists. That is dirty, too, if it is replaced.
+func (s *sim) interruptedRenameOn(c *client, from, to string, flags uint32, bricks ...int) {
 	s.t.Helper()
 	q := fop.RenameReq{Flags: flags}
 	q.OldParent, q.OldName = s.split(c, from)
@@ -147,9 +147,9 @@ func TestOldNameUsedAgain(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/x", "touch q/x/f", "write q/x/f text")
 		p := s.path(c, "p")
-		s.cutRenameOn(c, "q/x", "p/d", 0, with, stale)
-		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
-		s.whileAway(c, without, func() { s.do(c, "mkdir q/x") })
+		s.interruptedRenameOn(c, "q/x", "p/d", 0, with, stale)
+		s.whileOffline(c, stale, func() { s.do(c, "touch p/n") })
+		s.whileOffline(c, without, func() { s.do(c, "mkdir q/x") })
 		s.confirmer.Inode(ctx, p)
 		s.wantInTree(c, "=text")
 	})
@@ -161,8 +161,8 @@ func TestCutRenameOverEmptyDirectory(t *testing.T) {
 		c := s.connect(0)
 		defer c.Close()
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "touch p/x/f", "write p/x/f text")
-		s.cutRenameOn(c, "p/x", "p/d", 0, with, stale)
-		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+		s.interruptedRenameOn(c, "p/x", "p/d", 0, with, stale)
+		s.whileOffline(c, stale, func() { s.do(c, "touch p/n") })
 		s.confirmer.Inode(ctx, s.path(c, "p"))
 		s.wantInTree(c, "p/d ", "=text")
 	})
@@ -175,8 +175,8 @@ func TestCutExchangeOfDirectories(t *testing.T) {
 			c := s.connect(0)
 			defer c.Close()
 			s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f text", "mkdir p/x")
-			s.cutRenameOn(c, "p/d", "p/x", fop.RenameExchange, []int{second, stale}[:count]...)
-			s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+			s.interruptedRenameOn(c, "p/d", "p/x", fop.RenameExchange, []int{second, stale}[:count]...)
+			s.whileOffline(c, stale, func() { s.do(c, "touch p/n") })
 			s.wantInTree(c, "p/d ", "p/x ", "=text")
 		})
 	}
@@ -189,9 +189,9 @@ func TestFileMadeAfterCutExchange(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f one", "mkdir p/x")
 		p := s.path(c, "p")
-		s.cutRenameOn(c, "p/d", "p/x", fop.RenameExchange, with)
-		s.whileAway(c, with, func() { s.do(c, "touch p/x/g", "write p/x/g two") })
-		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+		s.interruptedRenameOn(c, "p/d", "p/x", fop.RenameExchange, with)
+		s.whileOffline(c, with, func() { s.do(c, "touch p/x/g", "write p/x/g two") })
+		s.whileOffline(c, stale, func() { s.do(c, "touch p/n") })
 		s.confirmer.Inode(ctx, p)
 		s.wantInTree(c, "=one", "=two")
 	})
@@ -204,8 +204,8 @@ func TestCutRenameOfUnlistableDirectory(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x", "touch p/x/f")
 		x := s.path(c, "p/x")
-		s.cutRenameOn(c, "p/x", "p/d", 0, with)
-		s.whileAway(c, stale, func() { s.do(c, "touch p/n") })
+		s.interruptedRenameOn(c, "p/x", "p/d", 0, with)
+		s.whileOffline(c, stale, func() { s.do(c, "touch p/n") })
 		s.clinks[with].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
 			if o, is := q.(*fop.OpendirReq); is && o.GFID == x {
 				a.Err = syscall.EIO
@@ -227,12 +227,12 @@ func TestCutRenameAndCutRmdir(t *testing.T) {
 			s.do(c, "mkdir p", "mkdir p/d", "touch p/d/f", "write p/d/f text", "mkdir q", "mkdir q/d")
 			p, q := s.path(c, "p"), s.path(c, "q")
 			time.Sleep(time.Minute) // the leases end
-			s.whileAway(c, stale, func() { s.do(c, missed...) })
+			s.whileOffline(c, stale, func() { s.do(c, missed...) })
 			s.dieDuring("mv p/d q/d", 1<<with, -1)
 			c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "p"})
 			time.Sleep(time.Minute)
 			want := "q/d "
-			s.whileAway(c, away, func() {
+			s.whileOffline(c, away, func() {
 				if _, err := c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: q, OldName: "d", NewParent: q,
 					NewName: "e"}); err == nil {
 					want = "q/e "

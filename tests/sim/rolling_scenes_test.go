@@ -40,12 +40,12 @@ func (e scene) playOn(s *sim, first, second int) {
 	}
 	do(e.before)
 	time.Sleep(time.Minute) // the leases end
-	s.whileAway(c, first, func() { do(e.withoutFirst) })
+	s.whileOffline(c, first, func() { do(e.withoutFirst) })
 	do(e.between)
-	s.whileAway(c, second, func() { do(e.withoutSecond) })
+	s.whileOffline(c, second, func() { do(e.withoutSecond) })
 	do(e.after)
 	if e.withoutThird != "" {
-		s.whileAway(c, 3-first-second, func() { do(e.withoutThird) })
+		s.whileOffline(c, 3-first-second, func() { do(e.withoutThird) })
 	}
 	time.Sleep(time.Minute)
 	s.healAll()
@@ -110,8 +110,8 @@ func TestCtimeOfMovedDirectory(t *testing.T) {
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q")
 		q, d := s.path(c, "q"), s.path(c, "p/d")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, first, func() { s.do(c, "mv p/d q/d") })
-		s.whileAway(c, second, func() {
+		s.whileOffline(c, first, func() { s.do(c, "mv p/d q/d") })
+		s.whileOffline(c, second, func() {
 			f := &fop.MknodReq{Req: req(), Parent: d, Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg}
 			if _, err := c.Mknod(ctx, f); err != nil {
 				s.t.Fatal(err)
@@ -142,7 +142,7 @@ func TestOldParentKeepsItsSource(t *testing.T) {
 			s.do(c, "mkdir p", "mkdir p/d", "mkdir q")
 			p, q := s.path(c, "p"), s.path(c, "q")
 			time.Sleep(time.Minute) // the leases end
-			s.whileAway(c, 0, func() { s.do(c, "mv p/d q/d") })
+			s.whileOffline(c, 0, func() { s.do(c, "mv p/d q/d") })
 			time.Sleep(time.Minute)
 			s.leaveDirty(p)
 			s.leaveDirty(q)
@@ -179,7 +179,7 @@ func TestHealingIsWaitedForOnce(t *testing.T) {
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "touch f")
 		p, f := s.path(c, "p"), s.path(c, "f")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, 0, func() { s.do(c, "mv p/d q/d") })
+		s.whileOffline(c, 0, func() { s.do(c, "mv p/d q/d") })
 		c.links[0].misbehave(refuse(fop.OpRename))
 		c.links[1].hold()
 		begin := time.Now() // of the simulation's clock
@@ -198,7 +198,7 @@ func TestRemovalBesideUnhealableName(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "touch p/f", "ln p/f q/f")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, 0, func() { s.do(c, "rm p/f", "mv p/d d") })
+		s.whileOffline(c, 0, func() { s.do(c, "rm p/f", "mv p/d d") })
 		c.links[0].misbehave(refuse(fop.OpRename, fop.OpUnlink))
 		begin := time.Now() // of the simulation's clock
 		if s.do(c, "rm q/f"); time.Since(begin) > 2*time.Second {
@@ -216,7 +216,7 @@ func TestGroupOfSymlinkInStaleDirectory(t *testing.T) {
 		s.do(c, "mkdir d")
 		d, g := s.path(c, "d"), fop.NewGFID()
 		var chown error
-		s.whileAway(c, first, func() {
+		s.whileOffline(c, first, func() {
 			_, chown = c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: d, Valid: fop.SetGID | fop.SetMode, GID: 100,
 				Mode: syscall.S_ISGID | 0o775})
 		})
@@ -241,9 +241,9 @@ func TestLinkCountWithDirectoryOnOneBrick(t *testing.T) {
 		s.do(c, "mkdir p", "touch f")
 		g := s.path(c, "f")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, first, func() { s.do(c, "mkdir p/d", "ln f p/d/g") })
+		s.whileOffline(c, first, func() { s.do(c, "mkdir p/d", "ln f p/d/g") })
 		time.Sleep(time.Minute)
-		s.whileAway(c, second, func() {
+		s.whileOffline(c, second, func() {
 			if r, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: g}); err != nil {
 				s.t.Error(err)
 			} else if r.Iatt.Nlink != 2 {

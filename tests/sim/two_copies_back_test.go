@@ -45,13 +45,13 @@ func TestEarlierInodeOnFailingDisk(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		mover := s.connect(0)
 		defer mover.Close()
-		p := &earlyProgram{t: s.t, c: mover}
+		p := &writeBackProgram{t: s.t, c: mover}
 		q := fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "old", GFID: fop.NewGFID(), Type: fop.TypeReg,
 			Mode: syscall.S_ISVTX}
 		p.check(mover.Mknod(ctx, &q))
 		s.setMtime(mover, q.GFID, 1)
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(mover, 1, func() { s.do(mover, "rm old") })
+		s.whileOffline(mover, 1, func() { s.do(mover, "rm old") })
 		mover.links[1].misbehave(func(op fop.Fop, l any) (a faults.Action) {
 			if op == fop.OpLookup && l.(*fop.LookupReq).GFID == q.GFID {
 				a.Err = syscall.EIO
@@ -73,7 +73,7 @@ func TestLeaseOnOldCopyAlone(t *testing.T) {
 		mover, c := s.connect(0), s.connect(1)
 		defer mover.Close()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: mover}
+		p := &writeBackProgram{t: s.t, c: mover}
 		g := s.create(mover, "f", "old")
 		kept, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
 		p.check(kept, err)
@@ -121,13 +121,13 @@ func TestOnlyLinktoIsNotBlamed(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir d")
 		time.Sleep(time.Minute) // the leases end
 		s.leaveDirty(fop.RootGFID)
 		p.check(s.bricks[1].Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)))
-		s.whileAway(c, 0, func() { s.create(c, "other", "so that the set is not clean") })
-		c.links[0].misbehave(noRoom(false))
+		s.whileOffline(c, 0, func() { s.create(c, "other", "so that the set is not clean") })
+		c.links[0].misbehave(noSpace(false))
 		d := s.path(c, "d")
 		p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
 		p.check(c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: d, Name: "f"}))
@@ -142,7 +142,7 @@ func TestChangeOfOldCopyOnFailingDisk(t *testing.T) {
 			c, mover := s.connect(0), s.connect(1)
 			defer c.Close()
 			defer mover.Close()
-			p := &earlyProgram{t: s.t, c: c}
+			p := &writeBackProgram{t: s.t, c: c}
 			g := s.create(c, "f", "text")
 			time.Sleep(time.Minute) // the leases end
 			if stale {

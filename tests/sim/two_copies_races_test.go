@@ -75,7 +75,7 @@ func TestConditionBesideCutXattr(t *testing.T) {
 				g := s.create(c, "f", "text")
 				time.Sleep(time.Minute) // the leases end
 				s.markAsMover(s.bricks[0], g, "user.x", []byte("old"))
-				(&earlyProgram{t: s.t, c: c}).check(change.do(c, g))
+				(&writeBackProgram{t: s.t, c: c}).check(change.do(c, g))
 				for i, b := range s.bricks {
 					s.wantBlameless(i, g)
 					r, err := b.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g, Want: []string{"user.x"}})
@@ -120,7 +120,7 @@ func TestLinktoMadeWhileFileArrives(t *testing.T) {
 		c, mover, g := s.connect(0), s.connect(1), fop.NewGFID()
 		defer c.Close()
 		defer mover.Close()
-		p := &earlyProgram{t: s.t, c: mover}
+		p := &writeBackProgram{t: s.t, c: mover}
 		s.do(c, "mkdir d")
 		d := s.path(c, "d")
 		time.Sleep(time.Minute) // the leases end
@@ -143,11 +143,11 @@ func TestLinktoBesideFileOnStaleDirectory(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir d", "mkdir e")
 		d, e := s.path(c, "d"), s.path(c, "e")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, 1, func() {
+		s.whileOffline(c, 1, func() {
 			p.check(c.Mknod(ctx, linktoRequest(d, "f", g)))
 			p.check(c.Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o644}))
 		})
@@ -219,7 +219,7 @@ func TestDirectoryGoesBesideCutName(t *testing.T) {
 				s.do(c, "mkdir p", "mkdir p/d", "mkdir p/x")
 				parent, d := s.path(c, "p"), s.path(c, "p/d")
 				time.Sleep(time.Minute) // the leases end
-				(&earlyProgram{t: s.t, c: c}).check(s.bricks[0].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: d,
+				(&writeBackProgram{t: s.t, c: c}).check(s.bricks[0].Mknod(ctx, &fop.MknodReq{Req: req(), Parent: d,
 					Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644}))
 				s.leaveDirty(d)
 				if _, err := remove(c, parent); fop.Errno(err) != syscall.ENOTEMPTY {
@@ -238,12 +238,12 @@ func TestNewCopyKnowsItsBlame(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		mover, g := s.connect(0), fop.NewGFID()
 		defer mover.Close()
-		p := &earlyProgram{t: s.t, c: mover}
+		p := &writeBackProgram{t: s.t, c: mover}
 		s.do(mover, "mkdir d", "mkdir e")
 		d := s.path(mover, "d")
 		p.check(mover.Mknod(ctx, linktoRequest(d, "old", g)))
-		time.Sleep(time.Minute)                                         // the leases end
-		s.whileAway(mover, 0, func() { s.do(mover, "touch e/missed") }) // the set is not clean
+		time.Sleep(time.Minute)                                            // the leases end
+		s.whileOffline(mover, 0, func() { s.do(mover, "touch e/missed") }) // the set is not clean
 		remove := func(i int) { s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: asMover(), Parent: d, Name: "old"}) }
 		remove(1)
 		s.blameFor(d, 1, 0, changes.Entry)

@@ -177,7 +177,7 @@ func TestFullBrickLosesRemovedFile(t *testing.T) {
 		c.links[0].hold()
 		s.do(c, "rm f")
 		time.Sleep(time.Minute)
-		s.clinks[0].misbehave(noRoom(true))
+		s.clinks[0].misbehave(noSpace(true))
 		if s.confirmer.Inode(ctx, fop.RootGFID); s.copyOf(0, g) != nil {
 			t.Error("the full brick keeps the file")
 		}
@@ -192,9 +192,9 @@ func TestStaleCopyKeptOpenOnFullBrick(t *testing.T) {
 		defer c.Close()
 		defer mover.Close()
 		g, f := s.openOnFirstBrick(c)
-		s.whileAway(mover, 0, func() { s.do(mover, "rm f") })
+		s.whileOffline(mover, 0, func() { s.do(mover, "rm f") })
 		time.Sleep(time.Minute)
-		s.clinks[0].misbehave(noRoom(true))
+		s.clinks[0].misbehave(noSpace(true))
 		s.confirmer.Inode(ctx, fop.RootGFID)
 		c.links[0].misbehave(func(op fop.Fop, q any) (a faults.Action) { // its own healer finds no room, either
 			if x, ok := q.(*fop.XattropReq); ok && x.GFID == g {
@@ -301,7 +301,7 @@ func TestContentBesideMissedLinkto(t *testing.T) {
 		defer mover.Close()
 		s.do(mover, "mkdir d")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(mover, 0, func() {
+		s.whileOffline(mover, 0, func() {
 			if _, err := mover.Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)); err != nil {
 				t.Fatal(err)
 			}
@@ -326,7 +326,7 @@ func TestLinktoBesideCutLinkto(t *testing.T) {
 		if _, err := s.bricks[1].Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)); err != nil {
 			t.Fatal(err)
 		}
-		s.whileAway(c, 0, func() { s.create(c, "other", "so that the set is not clean") })
+		s.whileOffline(c, 0, func() { s.create(c, "other", "so that the set is not clean") })
 		if _, err := c.Mknod(ctx, linktoRequest(s.path(c, "d"), "f", g)); err != nil {
 			t.Fatal(err)
 		}
@@ -454,7 +454,7 @@ func TestStickyFileRemovedFromStaleCopy(t *testing.T) {
 		}
 		chmod(0o1644)
 		s.rest()
-		s.whileAway(c, 0, func() { chmod(0o1600) })
+		s.whileOffline(c, 0, func() { chmod(0o1600) })
 		s.do(c, "rm f")
 		if s.named(0, place{fop.RootGFID, "f"}) {
 			t.Error("brick 0 keeps the name")
@@ -469,7 +469,7 @@ func TestHealedCopyOfMarkedFile(t *testing.T) {
 		c := s.connect(0)
 		defer c.Close()
 		var g fop.GFID
-		s.whileAway(c, 0, func() {
+		s.whileOffline(c, 0, func() {
 			g = s.create(c, "f", "")
 			if _, err := c.Setxattr(ctx, &fop.SetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
 				GFID: g, Internal: true, Xattrs: []fop.Xattr{{Name: layout.MigratingXattr,
@@ -490,7 +490,7 @@ func TestChangesBesideMarksOfDeadMover(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		g := s.create(c, "f", "old")
 		f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
 		p.check(f, err)
@@ -516,7 +516,7 @@ func TestBrickBlamedByHealerKnowsIt(t *testing.T) {
 				defer c.Close()
 				s.do(c, "mkdir p", "mkdir p/d", "mkdir q", "mkdir q/d")
 				p, q := s.path(c, "p"), s.path(c, "q")
-				s.cutRenameOn(c, "p/d", "q/d", 0, with)
+				s.interruptedRenameOn(c, "p/d", "q/d", 0, with)
 				s.blameFor(p, 1-with, with, changes.Entry)
 				var stored atomic.Int32
 				for _, l := range s.clinks {
@@ -543,7 +543,7 @@ func TestChmodBesideNotedMode(t *testing.T) {
 		c, other := s.connect(0), s.connect(1)
 		defer c.Close()
 		defer other.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		name, g := s.createOnFirstSet(c, "text")
 		time.Sleep(time.Minute) // the leases end
 		p.check(s.bricks[0].Setxattr(ctx, &fop.SetxattrReq{Req: asMover(), GFID: g, Internal: true, Xattrs: []fop.Xattr{
@@ -577,7 +577,7 @@ func TestMigrationNeedsBothBricks(t *testing.T) {
 func (s *sim) migrateLosingBrick(lost int, nth int32) bool {
 	c := s.connect(0)
 	defer c.Close()
-	p := &earlyProgram{t: s.t, c: c}
+	p := &writeBackProgram{t: s.t, c: c}
 	name, g := s.createOnFirstSet(c, "old")
 	f, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDWR})
 	p.check(f, err)

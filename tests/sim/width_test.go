@@ -12,11 +12,11 @@ import (
 
 // onWidths runs f with two clients and an idle directory, on 4 and on 16 replica sets. asked returns how many sets have
 // had a lookup or a lock request from the writer since it was last called.
-func onWidths(t *testing.T, f func(writer, other *earlyProgram, dir fop.GFID, asked func() int)) {
+func onWidths(t *testing.T, f func(writer, other *writeBackProgram, dir fop.GFID, asked func() int)) {
 	for _, sets := range []int{4, 16} {
 		script(t, config{name: "wide", bricks: 3 * sets, sets: sets}, func(s *sim) {
 			s.early, s.keeps, s.latency = true, true, 100*time.Microsecond
-			writer, other := &earlyProgram{t: s.t, c: s.connect(0)}, &earlyProgram{t: s.t, c: s.connect(1)}
+			writer, other := &writeBackProgram{t: s.t, c: s.connect(0)}, &writeBackProgram{t: s.t, c: s.connect(1)}
 			defer writer.c.Close()
 			defer other.c.Close()
 			plant(s.t, writer.c, 1, 0)
@@ -47,7 +47,7 @@ func onWidths(t *testing.T, f func(writer, other *earlyProgram, dir fop.GFID, as
 
 // Under a read delegation, a change of a file's name does not cost the cached attributes of its directory.
 func TestDirectoryStaysCachedOnWideVolume(t *testing.T) {
-	onWidths(t, func(p, other *earlyProgram, dir fop.GFID, asked func() int) {
+	onWidths(t, func(p, other *writeBackProgram, dir fop.GFID, asked func() int) {
 		done := func(r any, err error) {
 			p.t.Helper()
 			p.check(r, err)
@@ -67,7 +67,7 @@ func TestDirectoryStaysCachedOnWideVolume(t *testing.T) {
 
 // Clients that share a directory do not keep asking all sets for a write delegation.
 func TestSharedDirectoryOnWideVolume(t *testing.T) {
-	onWidths(t, func(p, other *earlyProgram, dir fop.GFID, asked func() int) {
+	onWidths(t, func(p, other *writeBackProgram, dir fop.GFID, asked func() int) {
 		for i := range 40 {
 			// Both use the same name, so that the writer always finds its set contended.
 			name := fmt.Sprint("f", i)

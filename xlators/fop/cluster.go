@@ -70,14 +70,14 @@ type XattropReq struct {
 	// first are added before the counters change, the others removed after that.
 	EntryCreate []string
 	EntryDelete []string
-	// Early comes with the mark of a lock: see InodelkReq.
-	Early bool
+	// WriteDelegation comes with the mark of a lock: see InodelkReq.
+	WriteDelegation bool
 }
 
 // XattropReply holds the new values, in the order of the request.
 type XattropReply struct {
-	Values []Xattr
-	Early  bool // what XattropReq.Early asked for is granted
+	Values          []Xattr
+	WriteDelegation bool // what XattropReq.WriteDelegation asked for is granted
 }
 
 // LockCmd is what an internal lock request wants.
@@ -109,9 +109,9 @@ type InodelkReq struct {
 	Mark []Xattr
 	// Want names xattrs to return with the grant, after Mark.
 	Want []string
-	// Early: while it has the lock, the client may answer programs before the bricks have what they change. So before
-	// another client sees the inode, the brick calls this one back (xlator.Yield).
-	Early bool
+	// WriteDelegation: while it has the lock, the client may answer programs before the bricks have what they change. So before
+	// another client sees the inode, the brick calls this one back (xlator.RecallWrite).
+	WriteDelegation bool
 	// Everywhere asks distribution for a lock that stays exclusive while the file migrates. It cannot be combined with
 	// the three fields above, and is not sent.
 	Everywhere bool
@@ -121,14 +121,14 @@ type InodelkReq struct {
 // EntrylkReq locks names in a directory in a domain. Name "": all names.
 type EntrylkReq struct {
 	Req
-	GFID   GFID // of the directory
-	Domain string
-	Owner  LkOwner
-	Cmd    LockCmd
-	Name   string
-	Mark   []Xattr
-	Want   []string
-	Early  bool // as in InodelkReq, about the names in the directory
+	GFID            GFID // of the directory
+	Domain          string
+	Owner           LkOwner
+	Cmd             LockCmd
+	Name            string
+	Mark            []Xattr
+	Want            []string
+	WriteDelegation bool // as in InodelkReq, about the names in the directory
 	Share
 }
 
@@ -141,10 +141,10 @@ type LockReply struct {
 	Lost *Fence
 	// Guards take the place of both for InodelkReq.Everywhere. They fail with ENOTCONN once the lock is lost.
 	Guards Guards
-	// Early: what InodelkReq.Early asked for is granted.
-	Early  bool
-	Iatt   Iatt
-	Xattrs []Xattr
+	// WriteDelegation: what InodelkReq.WriteDelegation asked for is granted.
+	WriteDelegation bool
+	Iatt            Iatt
+	Xattrs          []Xattr
 	// Sharing is the one that the lock or turn belongs to, and Alone says that nobody else takes part in it.
 	Sharing Sharing
 	Alone   bool

@@ -104,8 +104,8 @@ type TrackReply struct {
 // PendingReq asks how many inodes need healing.
 type PendingReq struct {
 	Req
-	// Promise has the brick call back, for timeouts.Promise, before the count rises above zero.
-	Promise bool
+	// WatchMarks has the brick call back, for timeouts.MarkWatch, before the count rises above zero.
+	WatchMarks bool
 }
 
 // PendingReply answers Pending.

@@ -12,9 +12,9 @@ type LookupReq struct {
 	// Want names xattrs to return if they exist. Internal names (trusted.afr.*,
 	// trusted.glusterfs.dht*) are allowed here and nowhere else but in Getxattr.
 	Want []string
-	// Promise: the client relies on the marks among Want for timeouts.Promise. The brick calls back (xlator.Invalidate)
+	// WatchMarks: the client relies on the marks among Want for timeouts.MarkWatch. The brick calls back (xlator.Invalidate)
 	// before it acknowledges a change of them.
-	Promise bool
+	WatchMarks bool
 	// Content asks for all content of a regular file of at most so many bytes.
 	Content uint32
 	// Thorough asks a set not to take one brick's word that the name does not exist, since a disk can lose a file
@@ -31,8 +31,8 @@ type LookupReply struct {
 	// no data.
 	Content    []byte
 	HasContent bool
-	// NameKept says that the name may be cached for timeouts.NamePromise, unless its inode is recalled sooner.
-	NameKept bool
+	// NameCacheable says that the name may be cached for timeouts.NameGuarantee, unless its inode is recalled sooner.
+	NameCacheable bool
 }
 
 // CreateReq makes a regular file and opens it (O_CREAT; with O_EXCL semantics

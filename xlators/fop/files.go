@@ -11,8 +11,8 @@ type OpenReq struct {
 	GFID  GFID
 	Flags uint32
 	// Want as in LookupReq: opening answers with attributes and marks.
-	Want    []string
-	Promise bool // as in LookupReq
+	Want       []string
+	WatchMarks bool // as in LookupReq
 	// Content asks for the first bytes of the file, at most so many, in the reply.
 	Content uint32
 }
@@ -39,20 +39,20 @@ type ReadvReq struct {
 	Req
 	Off int64
 	Buf []byte
-	// Kept, if it is set, lets the read go past the brick's process. The caller drops such a reply if it was called
+	// Cached, if it is set, lets the read go past the brick's process. The caller drops such a reply if it was called
 	// back meanwhile.
-	Kept *Kept
+	Cached *Cached
 	// Lend asks the brick for ReadvReply.Lent.
 	Lend bool
 	// Version selects a version of a fragment other than the newest.
 	Version *Version
 }
 
-// Kept is a file about which the bricks call back before another client changes it. Two are equal only if nothing has
+// Cached is a file about which the bricks call back before another client changes it. Two are equal only if nothing has
 // happened to the file between them: no change, no callback, no end of the bricks' promises.
-type Kept struct {
-	Iatt         Iatt
-	Epoch, Clock uint64 // of the keeper
+type Cached struct {
+	Iatt        Iatt
+	Term, Clock uint64 // of the keeper
 }
 
 // A Descriptor is a file that a brick's process has open, as root on the same machine can find it.

@@ -62,12 +62,12 @@ const (
 	// see (user.*, security.*, system.posix_acl_*, foreign trusted.*). It lets the
 	// mount answer getxattr without asking.
 	IattNoXattrs IattFlags = 1 << iota
-	// IattKept: the brick calls the client back (xlator.Recall) before another client changes the inode. See Req.Keep.
-	IattKept
-	// IattEarly: changes of the inode may be answered before the bricks have them (Req.Later), until an event of kind
-	// xlator.Yield is about it, or about everything. Other clients wait for that before they see the inode. For a
+	// IattReadDelegated: the brick calls the client back (xlator.Recall) before another client changes the inode. See Req.ReadDelegation.
+	IattReadDelegated
+	// IattWriteDelegated: changes of the inode may be answered before the bricks have them (Req.Later), until an event of kind
+	// xlator.RecallWrite is about it, or about everything. Other clients wait for that before they see the inode. For a
 	// directory that is about its names. Each brick grants it; a replica set passes it on if all its bricks do.
-	IattEarly
+	IattWriteDelegated
 	// IattPartial marks the result of Iatt.Partial. It is never sent.
 	IattPartial
 	// IattAssembled says that Size and Blocks of a sharded file cover all its shards. Bricks never set it.

@@ -127,8 +127,8 @@ type StatfsReply struct {
 	Copies []*StatfsReply
 }
 
-// LeastRoom returns the first of those with the fewest bytes available. There has to be one.
-func LeastRoom(stats []*StatfsReply) *StatfsReply {
+// LeastFree returns the first of those with the fewest bytes available. There has to be one.
+func LeastFree(stats []*StatfsReply) *StatfsReply {
 	return slices.MinFunc(stats, func(a, b *StatfsReply) int {
 		return cmp.Compare(a.Bavail*a.Frsize, b.Bavail*b.Frsize)
 	})

@@ -80,8 +80,8 @@ type Reservation struct {
 type QuotaReply struct {
 	// Version rises with every change of the volume's limits. It is 0 if quota is off.
 	Version uint64
-	// Epoch changes whenever the Scope of some inode may have changed.
-	Epoch uint64
+	// ScopeVersion changes whenever the Scope of some inode may have changed.
+	ScopeVersion uint64
 	// Estimated says that the usages are not exact, because a brick has not finished counting.
 	Estimated bool
 	// Partial says that a subvolume is offline and missing from the usages. It is not sent.
@@ -129,7 +129,7 @@ func combineQuota(replies, counted []*QuotaReply, combine func(u, v Usage) Usage
 	all, accounts := &QuotaReply{}, 0
 	for _, r := range replies {
 		all.Version, accounts = max(all.Version, r.Version), max(accounts, len(r.Accounts))
-		all.Epoch += r.Epoch
+		all.ScopeVersion += r.ScopeVersion
 		all.Found = all.Found || r.Found
 	}
 	all.Accounts = make([]QuotaAccount, accounts)

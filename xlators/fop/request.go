@@ -37,9 +37,9 @@ type Req struct {
 	// Session, when not 0, is the LockReply.Session of a lock under which this request is made. The request travels
 	// over that very connection. It fails with ENOTCONN once the connection is gone, because the lock went with it.
 	Session uint64
-	// Keep: the client keeps what the reply says of inodes, where the brick flags that (IattKept), until it is called
+	// ReadDelegation: the client keeps what the reply says of inodes, where the brick flags that (IattReadDelegated), until it is called
 	// back. It uses that without asking again.
-	Keep bool
+	ReadDelegation bool
 	// Later, if it is set, lets write-behind acknowledge the change before the bricks have it. No other translator uses
 	// it.
 	Later Later
@@ -144,9 +144,9 @@ func XattrOf(xs []Xattr, name string) ([]byte, bool) {
 // Lock asks that a new inode be created with an exclusive whole-file inodelk already granted. No other client knows the
 // inode yet, so this always succeeds.
 type Lock struct {
-	Domain string
-	Owner  LkOwner
-	Early  bool // as in InodelkReq; the reply's Iatt has IattEarly if it is granted
+	Domain          string
+	Owner           LkOwner
+	WriteDelegation bool // as in InodelkReq; the reply's Iatt has IattWriteDelegated if it is granted
 }
 
 // Empty answers the fops that return nothing but an error.

@@ -268,7 +268,7 @@ type control struct {
 func (x *Index) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
 
 func (c control) Pending(_ context.Context, q *fop.PendingReq) (*fop.PendingReply, error) {
-	if q.Promise { // no translator above has made the promise
+	if q.WatchMarks { // no translator above has made the promise
 		return nil, unix.ENODATA
 	}
 	return &fop.PendingReply{Count: uint64(c.x.sets[Pending].count())}, nil

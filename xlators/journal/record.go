@@ -44,7 +44,7 @@ func recordable(h fop.Req, client uint64) fop.Req {
 		*c = *h.Caller
 	}
 	c.Client, c.Groups, c.Granted = client, nil, false
-	h.Caller, h.Stamp, h.Session, h.Keep = c, nil, 0, false
+	h.Caller, h.Stamp, h.Session, h.ReadDelegation = c, nil, 0, false
 	return h
 }
 

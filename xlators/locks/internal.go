@@ -137,9 +137,9 @@ func (l *locks) tell(events []xlator.Event) {
 
 // grantWith is what a request wants done along with the grant; see fop.InodelkReq.
 type grantWith struct {
-	early bool
-	mark  []fop.Xattr
-	want  []string
+	delegate bool
+	mark     []fop.Xattr
+	want     []string
 }
 
 // request performs an Inodelk or Entrylk.
@@ -178,11 +178,11 @@ func (l *locks) request(ctx context.Context, q *fop.Req, g fop.GFID, cmd fop.Loc
 func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, with grantWith, out *fop.LockReply) error {
 	if len(with.mark) > 0 {
 		r, err := l.Child.Xattrop(ctx, &fop.XattropReq{Req: *q, GFID: g, Op: fop.XattropAdd32, Deltas: with.mark,
-			Early: with.early && out.Sharing.ID == 0})
+			WriteDelegation: with.delegate && out.Sharing.ID == 0})
 		if err != nil {
 			return err
 		}
-		out.Early = r.Early && l.mayAnswerEarly(q, g)
+		out.WriteDelegation = r.WriteDelegation && l.mayDelegate(q, g)
 	}
 	if with.want == nil {
 		return nil

@@ -31,7 +31,7 @@ const (
 )
 
 // An errand asks for something ahead, in order to remember it.
-type errand struct {
+type prefetch struct {
 	m    *memory
 	gfid fop.GFID
 	ask  func(*cache, fop.Req, fop.GFID)
@@ -39,18 +39,18 @@ type errand struct {
 }
 
 // send notes an errand for an inode in dir. mu is held.
-func (m *memory) send(dir, in *inode, ask func(*cache, fop.Req, fop.GFID)) *errand {
+func (m *memory) send(dir, in *inode, ask func(*cache, fop.Req, fop.GFID)) *prefetch {
 	if !in.ahead {
 		in.ahead = true
 		dir.unused++
 	}
-	in.errand = &errand{m, in.gfid, ask, make(chan struct{})}
-	return in.errand
+	in.prefetch = &prefetch{m, in.gfid, ask, make(chan struct{})}
+	return in.prefetch
 }
 
 // run runs errands for the program that made a request.
-func (c *cache) run(q fop.Req, errands []*errand) {
-	for _, e := range errands {
+func (c *cache) run(q fop.Req, prefetches []*prefetch) {
+	for _, e := range prefetches {
 		c.opening.Go(func() {
 			defer e.end()
 			e.ask(c, q, e.gfid)
@@ -58,11 +58,11 @@ func (c *cache) run(q fop.Req, errands []*errand) {
 	}
 }
 
-func (e *errand) end() {
+func (e *prefetch) end() {
 	e.m.mu.Lock()
 	defer e.m.mu.Unlock()
-	if in := e.m.peek(e.gfid); in != nil && in.errand == e {
-		in.errand = nil
+	if in := e.m.peek(e.gfid); in != nil && in.prefetch == e {
+		in.prefetch = nil
 	}
 	close(e.done)
 }
@@ -71,11 +71,11 @@ func (e *errand) end() {
 func (m *memory) await(g fop.GFID) bool {
 	m.mu.Lock()
 	in := m.peek(g)
-	if in == nil || in.errand == nil {
+	if in == nil || in.prefetch == nil {
 		m.mu.Unlock()
 		return false
 	}
-	done := in.errand.done
+	done := in.prefetch.done
 	m.mu.Unlock()
 	<-done
 	return true
@@ -99,7 +99,7 @@ func (m *memory) visit(in *inode, now time.Time) (above *inode, again bool) {
 // listed notes that a program has listed a directory. If it came from the one above, it will go on with those below,
 // then with those beside it, and so on up. If it reads files, it will read those in this one. The errands ask for the
 // next ones that are not known.
-func (m *memory) listed(t question, g fop.GFID, now time.Time) (errands []*errand) {
+func (m *memory) listed(t question, g fop.GFID, now time.Time) (prefetches []*prefetch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	in := m.peek(g)
@@ -108,15 +108,15 @@ func (m *memory) listed(t question, g fop.GFID, now time.Time) (errands []*erran
 	}
 	above, walks := m.visit(in, now)
 	if walks && above.reads > 0 {
-		errands = m.nextFiles(t, in)
+		prefetches = m.nextFiles(t, in)
 	}
 	dirs := 0
 	for range 100 { // what was above may be below by now
 		in.visited = now
 		for walks && len(in.below) > 0 && dirs < dirsAtOnce && in.unused < mostUnused {
 			d := m.get(in.below[0])
-			if in.below = in.below[1:]; d.list == nil && d.errand == nil {
-				errands = append(errands, m.send(in, d, (*cache).listAhead))
+			if in.below = in.below[1:]; d.list == nil && d.prefetch == nil {
+				prefetches = append(prefetches, m.send(in, d, (*cache).listAhead))
 				dirs++
 			}
 		}
@@ -124,12 +124,12 @@ func (m *memory) listed(t question, g fop.GFID, now time.Time) (errands []*erran
 			break
 		}
 	}
-	return errands
+	return prefetches
 }
 
 // reads notes that a program begins to read a file. If it has just read another one of the directory, it will go on
 // with the others there, and with those in the directories beside it.
-func (m *memory) reads(t question, g fop.GFID, now time.Time) []*errand {
+func (m *memory) reads(t question, g fop.GFID, now time.Time) []*prefetch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	in := m.peek(g)
@@ -151,36 +151,36 @@ func (m *memory) reads(t question, g fop.GFID, now time.Time) []*errand {
 }
 
 // nextFiles are errands for the next small files of a directory whose content is not known. mu is held.
-func (m *memory) nextFiles(t question, dir *inode) (errands []*errand) {
+func (m *memory) nextFiles(t question, dir *inode) (prefetches []*prefetch) {
 	if !dir.holds(t) {
 		return nil
 	}
-	for ; dir.fetched < len(dir.list) && len(errands) < filesAtOnce && dir.unused < mostUnused; dir.fetched++ {
+	for ; dir.fetched < len(dir.list) && len(prefetches) < filesAtOnce && dir.unused < mostUnused; dir.fetched++ {
 		f := m.peek(dir.list[dir.fetched].gfid)
 		if f.current(t) && f.iatt.Type == fop.TypeReg && f.iatt.Size <= contentWanted && f.content == nil &&
-			f.errand == nil {
-			errands = append(errands, m.send(dir, f, (*cache).readAhead))
+			f.prefetch == nil {
+			prefetches = append(prefetches, m.send(dir, f, (*cache).readAhead))
 		}
 	}
-	return errands
+	return prefetches
 }
 
 // lookedUp notes that the lookup of a file went to the bricks. A program that looks up several files of a directory,
 // as git status does, will probably want the others, so the errand lists it. If lookups go on all the same, each
 // further listing takes four times as many.
-func (m *memory) lookedUp(t question, parent fop.GFID) []*errand {
+func (m *memory) lookedUp(t question, parent fop.GFID) []*prefetch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.peek(parent)
-	if !dir.holds(t) || dir.errand != nil {
+	if !dir.holds(t) || dir.prefetch != nil {
 		return nil
 	}
 	if dir.lookups++; dir.lookups < max(dir.listAt, minLookups+int(dir.iatt.Size/bytesPerLookup)) {
 		return nil
 	}
 	dir.listAt = 4 * dir.lookups
-	dir.errand = &errand{m, parent, (*cache).listForLookups, make(chan struct{})}
-	return []*errand{dir.errand}
+	dir.prefetch = &prefetch{m, parent, (*cache).listForLookups, make(chan struct{})}
+	return []*prefetch{dir.prefetch}
 }
 
 // listForLookups lists a directory as if the program had.
@@ -218,7 +218,7 @@ func (c *cache) list(q fop.Req, g fop.GFID, limit int) {
 
 func (c *cache) readAhead(q fop.Req, g fop.GFID) {
 	t := c.ask(&q)
-	r, err := c.Child.Lookup(context.Background(), &fop.LookupReq{Req: t.keeping(q), GFID: g, Content: contentWanted})
+	r, err := c.Child.Lookup(context.Background(), &fop.LookupReq{Req: t.withDelegation(q), GFID: g, Content: contentWanted})
 	if err == nil && r.HasContent && uint64(len(r.Content)) == r.Iatt.Size {
 		c.learnContent(t, &r.Iatt, r.Content)
 	}

@@ -13,13 +13,13 @@ import (
 // the inode that it refers to, and so recalls that inode as well.
 //
 // The exception is a client with a write delegation, which acknowledges an unlink before any brick hears of it. Bricks
-// therefore promise to grant none on the directory for timeouts.NamePromise, and a binding expires before that.
+// therefore promise to grant none on the directory for timeouts.NameGuarantee, and a binding expires before that.
 
 // A binding is a name that is cached on the strength of its inode's read delegation rather than its directory's.
 type binding struct {
-	gfid      fop.GFID
-	at, epoch uint64 // of the question that it answered
-	began     time.Time
+	gfid     fop.GFID
+	at, term uint64 // of the question that it answered
+	began    time.Time
 }
 
 // expired allows for the delay of a recall, and consults both clocks because the monotonic one stops during suspend.
@@ -33,7 +33,7 @@ func (m *memory) bound(t question, dir *inode, name string) fop.GFID {
 	if !known {
 		return fop.GFID{}
 	}
-	if in := m.peek(b.gfid); in.holds(t) && b.epoch == t.epoch && in.recalled <= b.at && !b.expired(time.Now()) {
+	if in := m.peek(b.gfid); in.holds(t) && b.term == t.term && in.recalled <= b.at && !b.expired(time.Now()) {
 		return b.gfid
 	}
 	delete(dir.bindings, name)
@@ -48,7 +48,7 @@ func (m *memory) bind(t question, began time.Time, dir *inode, name string, g fo
 	if dir.bindings == nil || len(dir.bindings) > m.most/4 {
 		dir.bindings = map[string]binding{}
 	}
-	dir.bindings[name] = binding{g, t.at, t.epoch, began}
+	dir.bindings[name] = binding{g, t.at, t.term, began}
 	m.grow(1)
 }
 
@@ -57,11 +57,11 @@ func (m *memory) keepNames(dir *inode) {
 	now := time.Now()
 	maps.DeleteFunc(dir.bindings, func(_ string, b binding) bool { return b.expired(now) })
 	for name, g := range dir.names {
-		m.bind(question{at: m.clock, epoch: dir.epoch, keeps: dir.kept}, now, dir, name, g)
+		m.bind(question{at: m.clock, term: dir.term, cacheable: dir.delegated}, now, dir, name, g)
 	}
 }
 
-// learnBinding caches the answer to a lookup that has fop.LookupReply.NameKept.
+// learnBinding caches the answer to a lookup that has fop.LookupReply.NameCacheable.
 func (m *memory) learnBinding(t question, began time.Time, at fop.Link, g fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

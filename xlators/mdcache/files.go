@@ -45,10 +45,10 @@ func (t turn) giveUp() { <-t }
 func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	t := c.ask(&q.Req)
 	f := &file{c: c, gfid: q.GFID, flags: q.Flags, turn: newTurn()}
-	if t.keeps && q.Flags == syscall.O_RDONLY && len(q.Want) == 0 && !q.Promise {
+	if t.cacheable && q.Flags == syscall.O_RDONLY && len(q.Want) == 0 && !q.WatchMarks {
 		if a, ok := c.openLater(t, f); ok {
 			// The recall at the end of an epoch may just have missed f, and no brick would call back for it.
-			if epoch, _ := c.source.Promised(); epoch == t.epoch {
+			if term, _ := c.source.DelegationTerm(); term == t.term {
 				c.opening.Add(1)
 				f.due = time.AfterFunc(openWithin, func() {
 					defer c.opening.Done()
@@ -62,7 +62,7 @@ func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 			return c.Open(ctx, q)
 		}
 	}
-	r, err := c.Child.Open(ctx, fop.With(q, t.keeping(q.Req)))
+	r, err := c.Child.Open(ctx, fop.With(q, t.withDelegation(q.Req)))
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	if r == nil && f.c.await(f.gfid) {
 		r = f.c.read(t, f.gfid, q)
 	}
-	if q.Off == 0 && t.keeps {
+	if q.Off == 0 && t.cacheable {
 		f.c.run(q.Req, f.c.reads(t, f.gfid, time.Now()))
 	}
 	if r != nil {
@@ -204,31 +204,31 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		f.c.learnContent(t, &answer.Iatt, answer.Content)
 		return readFrom(answer.Content, &answer.Iatt, q), nil
 	}
-	return f.readKept(ctx, t, child, q)
+	return f.readCached(ctx, t, child, q)
 }
 
-// readKept reads with fop.ReadvReq.Kept, and once more without it if the file did not stay as it was. A read past
+// readCached reads with fop.ReadvReq.Cached, and once more without it if the file did not stay as it was. A read past
 // the brick calls no other client back, and would miss what that has written meanwhile.
-func (f *file) readKept(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
-	if kept := f.c.kept(t, f.gfid); kept.Iatt.Known() {
+func (f *file) readCached(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+	if delegated := f.c.delegated(t, f.gfid); delegated.Iatt.Known() {
 		with := *q
-		with.Kept = &kept
+		with.Cached = &delegated
 		r, err := child.Readv(ctx, &with)
-		if err != nil || !r.Past || f.c.kept(f.c.ask(&q.Req), f.gfid) == kept {
+		if err != nil || !r.Past || f.c.delegated(f.c.ask(&q.Req), f.gfid) == delegated {
 			return r, err
 		}
 	}
 	return child.Readv(ctx, q)
 }
 
-// kept returns how an inode is kept; zero: it is not.
-func (m *memory) kept(t question, g fop.GFID) fop.Kept {
+// delegated returns how an inode is kept; zero: it is not.
+func (m *memory) delegated(t question, g fop.GFID) fop.Cached {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if in := m.peek(g); in.current(t) {
-		return fop.Kept{Iatt: in.iatt, Epoch: in.epoch, Clock: max(in.recalled, in.changed)}
+		return fop.Cached{Iatt: in.iatt, Term: in.term, Clock: max(in.recalled, in.changed)}
 	}
-	return fop.Kept{}
+	return fop.Cached{}
 }
 
 // onFile does a fop on the open file that changes nothing.
@@ -272,7 +272,7 @@ func (f *file) beginData(q *fop.Req) *change {
 // changing does the fop that makes the change ch of an open file; post returns what it left of it.
 func changing[Q, R any, P request[Q]](f *file, q P, ch *change, do func(P) (*R, error), post func(*R) *fop.Iatt) (*R,
 	error) {
-	r, err := do(fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		f.c.end(*ch)
 		return nil, err

@@ -45,7 +45,7 @@ func (c *cache) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opendir
 
 func (c *cache) opendir(ctx context.Context, q *fop.OpendirReq) (*dir, fop.Iatt, error) {
 	t, d := c.ask(&q.Req), &dir{c: c, gfid: q.GFID, turn: newTurn()}
-	if t.keeps {
+	if t.cacheable {
 		if list, a := c.listing(t, q.GFID); list != nil {
 			return d, a, nil
 		}
@@ -54,7 +54,7 @@ func (c *cache) opendir(ctx context.Context, q *fop.OpendirReq) (*dir, fop.Iatt,
 			return d, a, nil
 		}
 	}
-	r, err := c.Child.Opendir(ctx, fop.With(q, t.keeping(q.Req)))
+	r, err := c.Child.Opendir(ctx, fop.With(q, t.withDelegation(q.Req)))
 	if err != nil {
 		return nil, fop.Iatt{}, err
 	}
@@ -99,8 +99,8 @@ func (d *dir) read(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	if r != nil || err != nil {
 		return r, err
 	}
-	r, err = child.Readdirp(ctx, fop.With(q, t.keeping(q.Req)))
-	if err == nil && t.keeps {
+	r, err = child.Readdirp(ctx, fop.With(q, t.withDelegation(q.Req)))
+	if err == nil && t.cacheable {
 		d.note(t, q, r)
 	}
 	return r, err
@@ -110,7 +110,7 @@ func (d *dir) read(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 func (d *dir) begin(ctx context.Context, t question, q *fop.ReaddirpReq) (xlator.Dir, *fop.ReaddirpReply, error) {
 	d.turn.take()
 	defer d.turn.giveUp()
-	if q.Off == 0 && t.keeps {
+	if q.Off == 0 && t.cacheable {
 		d.list, _ = d.c.listing(t, d.gfid)
 	} else if q.Off == 0 {
 		d.list = nil

@@ -4,7 +4,7 @@
 //
 // What a program that goes through a tree will want next is asked for ahead (ahead.go).
 //
-// The bricks call this client back before another client changes what it keeps (fop.Req.Keep). So what is answered is
+// The bricks call this client back before another client changes what it keeps (fop.Req.ReadDelegation). So what is answered is
 // never older than what a brick would say. Files that are opened for reading only are opened on the bricks when they
 // are first read: until then the kernel may have all that programs want.
 //
@@ -12,7 +12,7 @@
 //
 // Invariants:
 //
-//   - What is kept was flagged by a brick (fop.IattKept). No recall, and no change of this client, came since it was
+//   - What is kept was flagged by a brick (fop.IattReadDelegated). No recall, and no change of this client, came since it was
 //     asked for.
 //   - Nothing is answered from memory while a brick may have called back in vain (xlator.Delegator), or while this
 //     client is changing what was asked for. Another client may have seen the change already.
@@ -99,10 +99,10 @@ func (c *cache) event(e xlator.Event) {
 
 // A question is the moment at which a brick is asked. Its answer holds as of that moment.
 type question struct {
-	at    uint64 // on memory.clock
-	gains uint64 // memory.gains then
-	epoch uint64 // of the promises
-	keeps bool   // bricks call this client back
+	at        uint64 // on memory.clock
+	gains     uint64 // memory.gains then
+	term      uint64 // of the promises
+	cacheable bool   // bricks call this client back
 }
 
 // ask begins a question of a program's.
@@ -110,24 +110,24 @@ func (c *cache) ask(q *fop.Req) question {
 	if q.Caller == nil || q.Caller.Role != fop.Program {
 		return question{}
 	}
-	epoch, now := c.source.Promised()
+	term, now := c.source.DelegationTerm()
 	at, gains := c.now()
-	return question{at, gains, epoch, now}
+	return question{at, gains, term, now}
 }
 
-// keeping returns the header of a request with Keep, if what it answers can be kept.
-func (t question) keeping(q fop.Req) fop.Req {
-	q.Keep = t.keeps
+// withDelegation returns the header of a request with Keep, if what it answers can be kept.
+func (t question) withDelegation(q fop.Req) fop.Req {
+	q.ReadDelegation = t.cacheable
 	return q
 }
 
 // Lookup implements xlator.Xlator.
 func (c *cache) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	t := c.ask(&q.Req)
-	if t.keeps && len(q.Want) == 0 && q.Content == 0 && !q.Promise {
-		r, err := c.recollect(t, q)
+	if t.cacheable && len(q.Want) == 0 && q.Content == 0 && !q.WatchMarks {
+		r, err := c.lookupCached(t, q)
 		if r == nil && err == nil && c.await(cmp.Or(q.GFID, c.known(t, fop.Link{Parent: q.Parent, Name: q.Name}))) {
-			r, err = c.recollect(t, q)
+			r, err = c.lookupCached(t, q)
 		}
 		if r != nil || err != nil {
 			return r, err
@@ -138,20 +138,20 @@ func (c *cache) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply,
 
 // lookup asks the bricks, and remembers the answer.
 func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.LookupReply, error) {
-	if !t.keeps {
+	if !t.cacheable {
 		return c.Child.Lookup(ctx, q)
 	}
 	began := time.Now()
-	r, err := c.Child.Lookup(ctx, fop.With(q, t.keeping(q.Req)))
+	r, err := c.Child.Lookup(ctx, fop.With(q, t.withDelegation(q.Req)))
 	switch {
 	case err == nil:
 		c.learn(t, &r.Parent)
 		c.learn(t, &r.Iatt)
-		if r.Parent.Flags&fop.IattKept != 0 { // this very answer says that the directory is kept
+		if r.Parent.Flags&fop.IattReadDelegated != 0 { // this very answer says that the directory is kept
 			_, t.gains = c.now()
 		}
 		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
-		if r.NameKept && r.Iatt.Flags&fop.IattKept != 0 {
+		if r.NameCacheable && r.Iatt.Flags&fop.IattReadDelegated != 0 {
 			c.learnBinding(t, began, fop.Link{Parent: q.Parent, Name: q.Name}, r.Iatt.GFID)
 		}
 		if q.Name != "" && !r.Iatt.IsDir() {
@@ -166,13 +166,13 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 // Stat implements xlator.Xlator.
 func (c *cache) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
 	t := c.ask(&q.Req)
-	if !t.keeps {
+	if !t.cacheable {
 		return c.Child.Stat(ctx, q)
 	}
 	if a, ok := c.attributes(t, q.GFID); ok {
 		return &fop.StatReply{Iatt: a}, nil
 	}
-	r, err := c.Child.Stat(ctx, fop.With(q, t.keeping(q.Req)))
+	r, err := c.Child.Stat(ctx, fop.With(q, t.withDelegation(q.Req)))
 	if err == nil {
 		c.learn(t, &r.Iatt)
 	}
@@ -181,7 +181,7 @@ func (c *cache) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error
 
 // Getxattr knows of many inodes that they have no xattrs that programs may see.
 func (c *cache) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	if t := c.ask(&q.Req); t.keeps && !q.Internal && !fop.IsVirtual(q.Name) {
+	if t := c.ask(&q.Req); t.cacheable && !q.Internal && !fop.IsVirtual(q.Name) {
 		if a, ok := c.attributes(t, q.GFID); ok && a.Flags&fop.IattNoXattrs != 0 {
 			if q.Name == "" {
 				return &fop.GetxattrReply{}, nil
@@ -201,7 +201,7 @@ type request[Q any] interface {
 // onInode does the fop that makes the change ch of an inode.
 func onInode[Q any, P request[Q]](ctx context.Context, c *cache, q P, ch change,
 	do func(xlator.Xlator, context.Context, P) (*fop.InodeReply, error)) (*fop.InodeReply, error) {
-	r, err := do(c.Child, ctx, fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		c.end(ch)
 		return nil, err
@@ -228,13 +228,13 @@ func (c *cache) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.In
 	return onInode(ctx, c, q, c.begin(c.ask(&q.Req), q.GFID), xlator.Xlator.Removexattr)
 }
 
-// makes does a fop that gives the inode g a name.
-func makes[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop.GFID, name string, g fop.GFID,
+// creates does a fop that gives the inode g a name.
+func creates[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop.GFID, name string, g fop.GFID,
 	do func(xlator.Xlator, context.Context, P) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	ch := c.begin(c.ask(q.Header()), parent, g)
 	ch.made = g
 	c.beginNames(&ch, fop.Link{Parent: parent, Name: name})
-	r, err := do(c.Child, ctx, fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		c.endNames(ch)
 		c.end(ch)
@@ -252,7 +252,7 @@ func (c *cache) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 	var r *xlator.CreateReply
 	q = fop.With(q, q.Req)
 	q.NameFree = c.isFree(c.ask(&q.Req), fop.Link{Parent: q.Parent, Name: q.Name})
-	_, err := makes(ctx, c, q, q.Parent, q.Name, q.GFID, func(x xlator.Xlator, ctx context.Context,
+	_, err := creates(ctx, c, q, q.Parent, q.Name, q.GFID, func(x xlator.Xlator, ctx context.Context,
 		q *fop.CreateReq) (_ *fop.EntryReply, err error) {
 		if r, err = x.Create(ctx, q); err != nil {
 			return nil, err
@@ -269,19 +269,19 @@ func (c *cache) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 func (c *cache) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	q = fop.With(q, q.Req)
 	q.NameFree = c.isFree(c.ask(&q.Req), fop.Link{Parent: q.Parent, Name: q.Name})
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mkdir)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mkdir)
 }
 
 func (c *cache) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mknod)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mknod)
 }
 
 func (c *cache) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Symlink)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Symlink)
 }
 
 func (c *cache) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Link)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Link)
 }
 
 // removes does a fop that takes a name away.
@@ -294,7 +294,7 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 	t := c.ask(q.Header())
 	ch := c.begin(t, at.Parent, c.known(t, at))
 	c.beginNames(&ch, at)
-	r, err := do(c.Child, ctx, fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		c.endNames(ch)
 		c.end(ch)
@@ -312,7 +312,7 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
-	if t := c.ask(&q.Req); t.keeps {
+	if t := c.ask(&q.Req); t.cacheable {
 		q.Was, _ = c.attributes(t, c.known(t, at))
 	}
 	return removes(ctx, c, q, at, xlator.Xlator.Unlink)
@@ -321,7 +321,7 @@ func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
-	if t := c.ask(&q.Req); t.keeps {
+	if t := c.ask(&q.Req); t.cacheable {
 		q.Was = c.empty(t, c.known(t, at))
 	}
 	r, err := removes(ctx, c, q, at, xlator.Xlator.Rmdir)
@@ -344,7 +344,7 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 		return nil, err
 	}
 	t := c.ask(&q.Req)
-	if q = fop.With(q, q.Req); t.keeps {
+	if q = fop.With(q, q.Req); t.cacheable {
 		q.Was, _ = c.attributes(t, c.known(t, from))
 		q.Over, _ = c.attributes(t, c.known(t, to))
 		q.NameFree = c.isFree(t, to)
@@ -352,7 +352,7 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	over := c.known(t, to)
 	ch := c.begin(t, from.Parent, to.Parent, c.known(t, from), over)
 	c.beginNames(&ch, from, to)
-	r, err := c.Child.Rename(ctx, fop.With(q, ch.keeping(q.Req)))
+	r, err := c.Child.Rename(ctx, fop.With(q, ch.withDelegation(q.Req)))
 	switch {
 	case err != nil:
 		c.endNames(ch)

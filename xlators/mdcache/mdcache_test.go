@@ -27,7 +27,7 @@ type link struct {
 	asked atomic.Int64
 }
 
-func (l *link) Promised() (uint64, bool) { return 1, true }
+func (l *link) DelegationTerm() (uint64, bool) { return 1, true }
 
 func (*link) Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error) {
 	return &fop.QuotaReply{}, nil
@@ -424,11 +424,11 @@ type lender struct {
 }
 
 func (l *lender) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
-	if q.Kept == nil {
+	if q.Cached == nil {
 		return l.File.Readv(ctx, q)
 	}
 	l.meanwhile()
-	return &fop.ReadvReply{N: copy(q.Buf, "old"), Iatt: q.Kept.Iatt, Past: true}, nil
+	return &fop.ReadvReply{N: copy(q.Buf, "old"), Iatt: q.Cached.Iatt, Past: true}, nil
 }
 
 // What was read past the brick counts only if no other client has changed the file meanwhile.

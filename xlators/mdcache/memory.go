@@ -44,20 +44,20 @@ type memory struct {
 // inode is what is remembered of an inode. All of it is guarded by memory.mu.
 type inode struct {
 	gfid fop.GFID
-	// kept: the bricks call back before another client changes it. It counts in this epoch of their promises only.
-	kept     bool
-	epoch    uint64
-	gained   uint64 // memory.gains when it came to be kept
-	recalled uint64 // when, on memory.clock, it was called back last
-	changed  uint64 // when this client began or ended a change of it last
-	changing int    // changes of this client that are under way
-	iatt     fop.Iatt
-	files    map[*file]struct{} // open files that the bricks do not know yet
-	content  []byte             // all data of a small file; nil: it is not known
+	// delegated: the bricks call back before another client changes it. It counts in this epoch of their promises only.
+	delegated bool
+	term      uint64
+	gained    uint64 // memory.gains when it came to be kept
+	recalled  uint64 // when, on memory.clock, it was called back last
+	changed   uint64 // when this client began or ended a change of it last
+	changing  int    // changes of this client that are under way
+	iatt      fop.Iatt
+	files     map[*file]struct{} // open files that the bricks do not know yet
+	content   []byte             // all data of a small file; nil: it is not known
 
-	above  fop.GFID // the directory in which it was listed last
-	errand *errand  // what is asked for ahead; nil: nothing
-	ahead  bool     // something was asked for ahead, and no program has wanted it since
+	above    fop.GFID  // the directory in which it was listed last
+	prefetch *prefetch // what is asked for ahead; nil: nothing
+	ahead    bool      // something was asked for ahead, and no program has wanted it since
 
 	// Of a directory:
 
@@ -129,12 +129,12 @@ func (m *memory) grow(weight int) {
 
 // forget forgets all but changes and files that are under way.
 func (in *inode) forget() {
-	in.kept, in.iatt, in.content, in.names, in.whole, in.list = false, fop.Iatt{}, nil, nil, false, nil
+	in.delegated, in.iatt, in.content, in.names, in.whole, in.list = false, fop.Iatt{}, nil, nil, false, nil
 }
 
 // holds reports whether what is remembered of the inode may be used for t. mu is held.
 func (in *inode) holds(t question) bool {
-	return t.keeps && in != nil && in.kept && in.epoch == t.epoch
+	return t.cacheable && in != nil && in.delegated && in.term == t.term
 }
 
 // covers reports whether the inode was kept all the time since t was asked. Else another client may have changed it
@@ -182,7 +182,7 @@ func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
 
 // learn remembers what a brick answered to t of an inode.
 func (m *memory) learn(t question, a *fop.Iatt) {
-	if !t.keeps || a.Flags&fop.IattKept == 0 || a.Nlink == 0 {
+	if !t.cacheable || a.Flags&fop.IattReadDelegated == 0 || a.Nlink == 0 {
 		return
 	}
 	m.mu.Lock()
@@ -191,14 +191,14 @@ func (m *memory) learn(t question, a *fop.Iatt) {
 	if in.recalled > t.at {
 		return
 	}
-	if in.epoch != t.epoch {
+	if in.term != t.term {
 		in.forget()
 	}
-	if !in.kept {
+	if !in.delegated {
 		m.gains++
 		in.gained = m.gains
 	}
-	in.kept, in.epoch = true, t.epoch
+	in.delegated, in.term = true, t.term
 	if in.changing == 0 && in.changed <= t.at {
 		in.iatt = *a
 	}
@@ -244,8 +244,8 @@ func (m *memory) limitNames(dir *inode) {
 	}
 }
 
-// recollect answers a lookup from memory. No reply and no error: it cannot.
-func (m *memory) recollect(t question, q *fop.LookupReq) (*fop.LookupReply, error) {
+// lookupCached answers a lookup from memory. No reply and no error: it cannot.
+func (m *memory) lookupCached(t question, q *fop.LookupReq) (*fop.LookupReply, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &fop.LookupReply{}
@@ -386,9 +386,9 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 			continue
 		}
 		alone := in.changing == 0 && in.changed == ch.at && in.recalled <= ch.at
-		if ch.keeps && alone && a.GFID == ch.made && a.Flags&fop.IattKept != 0 && !in.holds(ch.question) {
+		if ch.cacheable && alone && a.GFID == ch.made && a.Flags&fop.IattReadDelegated != 0 && !in.holds(ch.question) {
 			in.forget()
-			in.kept, in.epoch = true, ch.epoch
+			in.delegated, in.term = true, ch.term
 		}
 		if in.iatt = (fop.Iatt{}); a.Nlink == 0 {
 			in.forget()

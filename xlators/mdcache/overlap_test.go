@@ -165,17 +165,17 @@ func TestLateAnswerToMkdir(t *testing.T) {
 	})
 }
 
-// endingEpoch has its epoch end right after it was first asked for.
-type endingEpoch struct {
+// endingTerm has its epoch end right after it was first asked for.
+type endingTerm struct {
 	xlator.Delegator
-	c     *cache
-	epoch uint64
+	c    *cache
+	term uint64
 }
 
-func (e *endingEpoch) Promised() (uint64, bool) {
-	was := e.epoch
+func (e *endingTerm) DelegationTerm() (uint64, bool) {
+	was := e.term
 	if was == 1 {
-		e.epoch++
+		e.term++
 		e.c.event(xlator.Event{Kind: xlator.Recall})
 	}
 	return was, true
@@ -186,7 +186,7 @@ func (e *endingEpoch) Promised() (uint64, bool) {
 func TestOpenWhileEpochEnds(t *testing.T) {
 	c, _ := connect(t, newBrick(t), 1)
 	g := mknod(t, c, "f")
-	c.source = &endingEpoch{c.source, c, 1}
+	c.source = &endingTerm{c.source, c, 1}
 	f := must(c.Open(t.Context(), &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDONLY})).File
 	defer f.Close()
 	if c.someUnopened() {

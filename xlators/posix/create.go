@@ -105,7 +105,7 @@ func (b *brick) makeNode(parent fop.GFID, n *newNode) (*inode, *fop.EntryReply, 
 		if n.copy != nil {
 			need.Bytes = wholeBlocks(uint64(len(n.copy.Content)))
 		}
-		if err := b.room(n.caller, need); err != nil {
+		if err := b.checkSpace(n.caller, need); err != nil {
 			return nil, nil, err
 		}
 		cost := amountsFor(need)[limitBytes]

@@ -235,7 +235,7 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	// A full disk still accepts overwrites, although these may need blocks too, for a hole or for copy-on-write.
 	if need := (fop.Space{Bytes: int64(len(q.Data))}); at+need.Bytes <= int64(pre.Size) {
 		f.b.drawIfFull(q.Caller, need)
-	} else if err := f.b.room(q.Caller, need); err != nil {
+	} else if err := f.b.checkSpace(q.Caller, need); err != nil {
 		return nil, err
 	}
 	claimed, err := f.claimRange(q.Caller, &pre, at, int64(len(q.Data)))
@@ -334,7 +334,7 @@ func (f *file) Fallocate(_ context.Context, q *fop.FallocateReq) (*fop.InodeRepl
 		return nil, syscall.EOPNOTSUPP
 	}
 	if q.Mode&punch == 0 {
-		if err := f.b.room(q.Caller, fop.Space{Bytes: min(q.Len, 1<<40)}); err != nil {
+		if err := f.b.checkSpace(q.Caller, fop.Space{Bytes: min(q.Len, 1<<40)}); err != nil {
 			return nil, err
 		}
 	}
@@ -397,7 +397,7 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 	if q.Off < 0 || q.DstOff < 0 || q.Len < 0 {
 		return nil, syscall.EINVAL
 	}
-	if err := f.b.room(q.Caller, fop.Space{Bytes: min(q.Len, 1<<30)}); err != nil {
+	if err := f.b.checkSpace(q.Caller, fop.Space{Bytes: min(q.Len, 1<<30)}); err != nil {
 		return nil, err
 	}
 	pre, err := to.before()

@@ -105,7 +105,7 @@ func (b *brick) grant(q *fop.GrantReq) fop.Space {
 		return fop.Space{}
 	}
 	// The extra blocks are freed by the first draw, because the marks of a change need space too.
-	defer g.trim(marksRoom)
+	defer g.trim(marksSpace)
 	had := g.held[client]
 	offer, pin := b.offer(bounded(q.Want), had)
 	kept, holds := amountsFor(bounded(q.Committed)), amountsFor(offer)
@@ -121,7 +121,7 @@ func (b *brick) grant(q *fop.GrantReq) fop.Space {
 		err = g.backing.growInodes(b.staging, g.total[diskInodes].Load())
 	}
 	if err == nil && offer != (fop.Space{}) {
-		err = g.backing.growBytes(b.staging, g.total[diskBytes].Load()+marksRoom)
+		err = g.backing.growBytes(b.staging, g.total[diskBytes].Load()+marksSpace)
 	}
 	if err != nil && !fop.IsFull(err) && !g.warned {
 		g.warned = true
@@ -210,7 +210,7 @@ func (g *grants) end(client uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.set(client, amounts{})
-	g.trim(marksRoom)
+	g.trim(marksSpace)
 }
 
 // close frees all backing. The brick is down by then, and grants no more.

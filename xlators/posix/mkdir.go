@@ -14,7 +14,7 @@ func (b *brick) Mkdir(_ context.Context, q *fop.MkdirReq) (*fop.EntryReply, erro
 	if q.GFID.IsZero() || q.GFID == fop.RootGFID {
 		return nil, syscall.EINVAL
 	}
-	if err := b.roomForDirectory(q); err != nil {
+	if err := b.checkSpaceForDirectory(q); err != nil {
 		return nil, err
 	}
 	if err := b.claim(q.Caller, block); err != nil {

@@ -44,8 +44,8 @@ type brick struct {
 	foreign   bool       // there were files before the directory was a brick
 	adopting  sync.Mutex // held while a foreign object gets its GFID: it may have several names
 
-	keepNameless bool      // option keep-nameless
-	inherited    []*inode  // pinned, and counted as open, until ReleaseNameless; set before the brick serves
+	keepUnlinked bool      // option keep-nameless
+	inherited    []*inode  // pinned, and counted as open, until ReleaseUnlinked; set before the brick serves
 	release      sync.Once // of inherited
 
 	pool  xlator.Pool // for listings
@@ -116,7 +116,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if b.reserve, err = parseReserve(opts.Str("reserve", "1")); err != nil {
 		return nil, err
 	}
-	if b.keepNameless, err = opts.Bool("keep-nameless", false); err != nil {
+	if b.keepUnlinked, err = opts.Bool("keep-nameless", false); err != nil {
 		return nil, err
 	}
 	b.dirty = dirtyList{b: b, m: map[*inode]struct{}{}}

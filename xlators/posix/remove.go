@@ -180,7 +180,7 @@ func (b *brick) discardParked(in *inode) {
 	b.charge(in, 0)
 	b.table.drop(in)
 	if b.ended.Load() {
-		return // the next start decides: see nameless.go
+		return // the next start decides: see unlinked.go
 	}
 	b.dropSums(in)
 	b.removed.Set(time.Now())

@@ -47,13 +47,13 @@ func parseReserve(s string) (reserve, error) {
 	return reserve{}, fmt.Errorf("option reserve: %q is neither a percentage nor a size", s)
 }
 
-// marksRoom is kept on any disk, in bytes. Without room for the marks of replication, nothing could be changed, not
+// marksSpace is kept on any disk, in bytes. Without room for the marks of replication, nothing could be changed, not
 // even to free room.
-const marksRoom = 2 << 20
+const marksSpace = 2 << 20
 
 // blocks is how many blocks of a disk are kept.
 func (r reserve) blocks(s *unix.Statfs_t) uint64 {
-	return uint64(r.share*float64(s.Blocks)) + max(r.bytes, marksRoom)/uint64(max(s.Frsize, 1))
+	return uint64(r.share*float64(s.Blocks)) + max(r.bytes, marksSpace)/uint64(max(s.Frsize, 1))
 }
 
 // statDisk returns the numbers of the brick's disk, and how many blocks may be taken while r is kept.
@@ -72,30 +72,32 @@ func (b *brick) statDisk(r reserve) (s unix.Statfs_t, free uint64, err error) {
 	return s, beyond(r, &s), nil
 }
 
-// room returns ENOSPC if a client's change would take from the reserve or from a grant other than its own. A healer may
-// take from the reserve, but not from marksRoom.
-func (b *brick) room(c *fop.Caller, need fop.Space) error { return b.roomBeyond(b.reserve, c, need) }
+// checkSpace returns ENOSPC if a client's change would take from the reserve or from a grant other than its own. A healer may
+// take from the reserve, but not from marksSpace.
+func (b *brick) checkSpace(c *fop.Caller, need fop.Space) error {
+	return b.checkSpaceBeyond(b.reserve, c, need)
+}
 
 // drawIfFull precedes the changes that are tried even on a full disk, such as a rename. A buffered one must not fail
 // there, so it draws on its grant.
 func (b *brick) drawIfFull(c *fop.Caller, need fop.Space) {
 	if c != nil && c.Granted {
-		_ = b.roomBeyond(reserve{}, c, need)
+		_ = b.checkSpaceBeyond(reserve{}, c, need)
 	}
 }
 
-// roomForDirectory is room for a Mkdir. A directory of a distributed volume must be on its name's hashed subvolume, and
+// checkSpaceForDirectory is room for a Mkdir. A directory of a distributed volume must be on its name's hashed subvolume, and
 // cannot go where room is. Programs would get ENOSPC while the volume has plenty. So it may take half of the reserve.
-func (b *brick) roomForDirectory(q *fop.MkdirReq) error {
+func (b *brick) checkSpaceForDirectory(q *fop.MkdirReq) error {
 	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends with one subvolume
 	if layout, ok := fop.XattrOf(q.Xattrs, fop.LayoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
-		return b.room(q.Caller, fop.Space{Inodes: 1})
+		return b.checkSpace(q.Caller, fop.Space{Inodes: 1})
 	}
-	return b.roomBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, fop.Space{Inodes: 1})
+	return b.checkSpaceBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, fop.Space{Inodes: 1})
 }
 
-// roomBeyond is room with the given reserve. It asks the filesystem every time, because others may be filling it.
-func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
+// checkSpaceBeyond is room with the given reserve. It asks the filesystem every time, because others may be filling it.
+func (b *brick) checkSpaceBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 	if exempt(c) {
 		kept = reserve{}
 	}
@@ -141,8 +143,8 @@ func (b *brick) roomBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 	}
 }
 
-// Room is room for a translator that stores files of its own on the brick's disk.
-func (b *brick) Room(c *fop.Caller, need fop.Space) error { return b.room(c, need) }
+// CheckSpace is room for a translator that stores files of its own on the brick's disk.
+func (b *brick) CheckSpace(c *fop.Caller, need fop.Space) error { return b.checkSpace(c, need) }
 
 // trimPreallocation has XFS free what it has speculatively allocated beyond the end of files. That is up to as much
 // again as a growing file has, and statfs counts it as used. XFS does the same before it returns ENOSPC itself.

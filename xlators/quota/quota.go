@@ -85,7 +85,7 @@ func (e *enforcer) charge(ctx context.Context, g fop.GFID, need fop.Space) (c *c
 			break
 		}
 		c, err = e.reservations.charge(ctx, s.limits, need)
-		if err != syscall.EDQUOT || s.generation == e.scopes.generation.Load() {
+		if err != syscall.EDQUOT || s.cacheVersion == e.scopes.cacheVersion.Load() {
 			break
 		}
 	}
@@ -282,10 +282,10 @@ func (e *enforcer) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRep
 
 // Lookup remembers the directory of a file, which saves asking the bricks for its scope.
 func (e *enforcer) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	generation := e.scopes.generation.Load()
+	cacheVersion := e.scopes.cacheVersion.Load()
 	r, err := e.Child.Lookup(ctx, q)
 	if err == nil && q.Name != "" && r.Iatt.Type == fop.TypeReg && r.Iatt.Nlink == 1 {
-		e.scopes.foundIn(r.Iatt.GFID, q.Parent, generation)
+		e.scopes.foundIn(r.Iatt.GFID, q.Parent, cacheVersion)
 	}
 	return r, err
 }

@@ -204,7 +204,7 @@ func (r *reservations) renew(ctx context.Context, w *renewal) (reserved bool) {
 	if w.err = err; err != nil {
 		return true
 	}
-	r.scopes.observe(reply.Epoch)
+	r.scopes.observe(reply.ScopeVersion)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -14,19 +14,19 @@ const maxCached = 1 << 17
 
 // A scope is the set of limits that cover an inode.
 type scope struct {
-	limits     []fop.GFID // the directories that have them, in ascending order; never modified
-	generation uint64     // of the cache in which this is valid, or 0 if the bricks do not have the inode
+	limits       []fop.GFID // the directories that have them, in ascending order; never modified
+	cacheVersion uint64     // of the cache in which this is valid, or 0 if the bricks do not have the inode
 }
 
-// scopes caches the scopes of inodes. Everything in it belongs to one fop.QuotaReply.Epoch.
+// scopes caches the scopes of inodes. Everything in it belongs to one fop.QuotaReply.ScopeVersion.
 type scopes struct {
-	bricks     xlator.Quotas
-	generation atomic.Uint64 // rises when the cache is reset; written with mu held
+	bricks       xlator.Quotas
+	cacheVersion atomic.Uint64 // rises when the cache is reset; written with mu held
 
-	mu     sync.Mutex // guards the fields below
-	epoch  uint64
-	limits map[fop.GFID][]fop.GFID
-	like   map[fop.GFID]fop.GFID // for a file, a directory with the same scope
+	mu           sync.Mutex // guards the fields below
+	scopeVersion uint64
+	limits       map[fop.GFID][]fop.GFID
+	like         map[fop.GFID]fop.GFID // for a file, a directory with the same scope
 }
 
 func newScopes(bricks xlator.Quotas) *scopes {
@@ -39,13 +39,13 @@ func newScopes(bricks xlator.Quotas) *scopes {
 func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
 	s.mu.Lock()
 	limits, cached := s.limits[g]
-	dir, generation := s.like[g], s.generation.Load()
+	dir, cacheVersion := s.like[g], s.cacheVersion.Load()
 	s.mu.Unlock()
 	if cached {
-		return scope{limits, generation}, nil
+		return scope{limits, cacheVersion}, nil
 	}
 	if !dir.IsZero() {
-		if same, err := s.of(ctx, dir); err != nil || same.generation == generation {
+		if same, err := s.of(ctx, dir); err != nil || same.cacheVersion == cacheVersion {
 			return same, err
 		}
 	}
@@ -53,8 +53,8 @@ func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
 	if err != nil || !r.Found { // the fop will fail as well
 		return scope{}, err
 	}
-	s.observe(r.Epoch)
-	found := scope{r.Scope, generation}
+	s.observe(r.ScopeVersion)
+	found := scope{r.Scope, cacheVersion}
 	s.inherit(g, found)
 	return found, nil
 }
@@ -63,16 +63,16 @@ func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
 func (s *scopes) inherit(g fop.GFID, from scope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if from.generation == s.generation.Load() {
+	if from.cacheVersion == s.cacheVersion.Load() {
 		remember(s.limits, g, from.limits)
 	}
 }
 
 // foundIn records that a file had its only name in dir during the given generation.
-func (s *scopes) foundIn(file, dir fop.GFID, generation uint64) {
+func (s *scopes) foundIn(file, dir fop.GFID, cacheVersion uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if generation == s.generation.Load() {
+	if cacheVersion == s.cacheVersion.Load() {
 		remember(s.like, file, dir)
 	}
 }
@@ -94,11 +94,11 @@ func (s *scopes) forget(gs []fop.GFID) {
 }
 
 // observe resets the cache if a reply belongs to another epoch.
-func (s *scopes) observe(epoch uint64) {
+func (s *scopes) observe(scopeVersion uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if epoch != s.epoch {
-		s.epoch = epoch
+	if scopeVersion != s.scopeVersion {
+		s.scopeVersion = scopeVersion
 		s.resetLocked()
 	}
 }
@@ -110,6 +110,6 @@ func (s *scopes) reset() {
 }
 
 func (s *scopes) resetLocked() {
-	s.generation.Add(1)
+	s.cacheVersion.Add(1)
 	s.limits, s.like = map[fop.GFID][]fop.GFID{}, map[fop.GFID]fop.GFID{}
 }

@@ -23,7 +23,7 @@ type commits struct {
 	recalls   uint64    // how often delegated was withdrawn, which may overtake the reply that grants it
 	deferred  bool      // an acknowledged change is not committed yet
 	modified  fop.Time  // of the latest change
-	keep      bool      // fop.Req.Keep of that change
+	keep      bool      // fop.Req.ReadDelegation of that change
 	changes   uint64    // how many changes have reached their shards
 	covered   uint64    // how many of them are committed
 	last      time.Time // of the last commit
@@ -55,7 +55,7 @@ func (c *change) commit(ctx context.Context, next record) (fop.Iatt, error) {
 		cs.modified = now
 	}
 	cs.changes++
-	cs.keep, c.lastUse = c.req.Keep, time.Now()
+	cs.keep, c.lastUse = c.req.ReadDelegation, time.Now()
 	number, overwrite := cs.changes, next == c.was
 	// The first blocks are committed at once, because programs take a file without blocks for one large hole.
 	if overwrite && cs.delegated && c.holds() && time.Since(cs.last) < commitEvery && c.was.blocks > 0 {
@@ -116,7 +116,7 @@ func (in *inode) flush() {
 func (in *inode) send(ctx context.Context, next record) error {
 	cs := &in.commits
 	in.mu.Lock()
-	h := fop.Req{Caller: &fop.Caller{Time: cs.modified}, Keep: cs.keep, Guards: in.guards}
+	h := fop.Req{Caller: &fop.Caller{Time: cs.modified}, ReadDelegation: cs.keep, Guards: in.guards}
 	holds, changes, recalls := in.holds(), cs.changes, cs.recalls
 	if next.blocks = in.record.blocks; cs.deferred || cs.delegated {
 		ctx = xlator.Answered() // a recall may come to wait for this commit
@@ -131,7 +131,7 @@ func (in *inode) send(ctx context.Context, next record) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	cs.covered, cs.last, cs.deferred = changes, time.Now(), cs.deferred && cs.changes > changes
-	cs.delegated = in.base.Flags&fop.IattEarly != 0 && cs.recalls == recalls
+	cs.delegated = in.base.Flags&fop.IattWriteDelegated != 0 && cs.recalls == recalls
 	return nil
 }
 

@@ -60,7 +60,7 @@ func (f *file) current(ctx context.Context, q *fop.Req) (record, fop.Iatt, error
 	holds, rec, a := in.holds(), in.record, in.attributes()
 	in.mu.Unlock()
 	if holds {
-		a.Flags &^= fop.IattEarly | fop.IattKept
+		a.Flags &^= fop.IattWriteDelegated | fop.IattReadDelegated
 		return rec, a, nil
 	}
 	rec, a, err := in.stat(ctx, q)
@@ -86,11 +86,11 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	if err := f.checkLocks(ctx); err != nil {
 		return nil, err
 	}
-	if q.Kept != nil {
-		if rec, ok := parseRecord(q.Kept.Iatt.Sharding); ok {
-			rec.size = int64(q.Kept.Iatt.Size) // it includes the writes that were buffered
-			n, _, err := f.read(ctx, q, rec, q.Kept)
-			return &fop.ReadvReply{N: n, Iatt: q.Kept.Iatt, Past: true}, err
+	if q.Cached != nil {
+		if rec, ok := parseRecord(q.Cached.Iatt.Sharding); ok {
+			rec.size = int64(q.Cached.Iatt.Size) // it includes the writes that were buffered
+			n, _, err := f.read(ctx, q, rec, q.Cached)
+			return &fop.ReadvReply{N: n, Iatt: q.Cached.Iatt, Past: true}, err
 		}
 	}
 	rec, a, err := f.current(ctx, &q.Req)
@@ -110,13 +110,13 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 
 // read fills q.Buf up to the size in rec, and reports whether any shard was missing or short. kept is the read
 // delegation for the base file, or nil.
-func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.Kept) (n int, holes bool, err error) {
+func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.Cached) (n int, holes bool, err error) {
 	f.in.observe(rec.stamp)
 	buf := q.Buf[:max(min(int64(len(q.Buf)), rec.size-q.Off), 0)]
 	for k, p := range rec.split(fop.Piece{Off: q.Off, Data: buf}) {
 		part, r := &fop.ReadvReq{Req: q.Req, Off: p.Off, Buf: p.Data}, &fop.ReadvReply{}
 		if k == 0 {
-			part.Kept = kept
+			part.Cached = kept
 			r, err = f.Child.Readv(ctx, part)
 		} else {
 			part.Req = internal(&q.Req)
@@ -137,16 +137,16 @@ func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.
 	return len(buf), holes, nil
 }
 
-// readShard reads from a shard. If the base file is kept, the read may bypass a local brick (fop.ReadvReq.Kept). That
+// readShard reads from a shard. If the base file is kept, the read may bypass a local brick (fop.ReadvReq.Cached). That
 // takes a delegation for the shard too, since migrating it does not recall the one for the base file.
-func (in *inode) readShard(ctx context.Context, h *handle, q fop.ReadvReq, base *fop.Kept) (*fop.ReadvReply, error) {
+func (in *inode) readShard(ctx context.Context, h *handle, q fop.ReadvReq, base *fop.Cached) (*fop.ReadvReply, error) {
 	if base == nil || h.writable {
 		return h.Readv(ctx, &q)
 	}
 	clock := func() uint64 { return base.Clock + in.s.recalls[h.gfid[15]].Load() }
-	if kept := in.keptShard(ctx, h, &q.Req, base.Epoch, clock()); kept.Iatt.Flags&fop.IattKept != 0 {
+	if kept := in.cachedShard(ctx, h, &q.Req, base.Term, clock()); kept.Iatt.Flags&fop.IattReadDelegated != 0 {
 		with := q
-		with.Kept = &kept
+		with.Cached = &kept
 		if r, err := h.Readv(ctx, &with); err != nil || !r.Past || clock() == kept.Clock {
 			return r, err
 		}
@@ -154,19 +154,19 @@ func (in *inode) readShard(ctx context.Context, h *handle, q fop.ReadvReq, base 
 	return h.Readv(ctx, &q)
 }
 
-// keptShard returns a shard's attributes at this epoch and clock, flagged if there is a read delegation for them. It
+// cachedShard returns a shard's attributes at this epoch and clock, flagged if there is a read delegation for them. It
 // asks for one only with the second read at the same clock, so a file that keeps changing costs no extra requests.
-func (in *inode) keptShard(ctx context.Context, h *handle, q *fop.Req, epoch, clock uint64) fop.Kept {
+func (in *inode) cachedShard(ctx context.Context, h *handle, q *fop.Req, term, clock uint64) fop.Cached {
 	in.mu.Lock()
 	kept := h.kept
 	in.mu.Unlock()
 	switch {
-	case kept.Epoch != epoch || kept.Clock != clock:
-		kept = fop.Kept{Epoch: epoch, Clock: clock}
+	case kept.Term != term || kept.Clock != clock:
+		kept = fop.Cached{Term: term, Clock: clock}
 	case kept.Iatt.Known():
 		return kept
 	default:
-		r, err := in.s.Child.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller, Keep: true}, GFID: h.gfid})
+		r, err := in.s.Child.Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: q.Caller, ReadDelegation: true}, GFID: h.gfid})
 		if err == nil {
 			kept.Iatt = r.Iatt
 		}

@@ -28,9 +28,9 @@ type handle struct {
 	writable bool
 
 	// The fields below are guarded by inode.mu.
-	refs   int      // one for each user, and one for being in handles.open
-	blocks int64    // what the file's block count includes for this shard
-	kept   fop.Kept // see inode.keptShard
+	refs   int        // one for each user, and one for being in handles.open
+	blocks int64      // what the file's block count includes for this shard
+	kept   fop.Cached // see inode.cachedShard
 }
 
 // An access says what a shard is opened for.

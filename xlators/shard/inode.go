@@ -97,7 +97,7 @@ func (s *sharder) show(as ...*fop.Iatt) {
 		if a.Sharding == "" {
 			continue
 		}
-		a.Flags = a.Flags&^fop.IattEarly | fop.IattAssembled // writes may be buffered only under our lock
+		a.Flags = a.Flags&^fop.IattWriteDelegated | fop.IattAssembled // writes may be buffered only under our lock
 		r, ok := parseRecord(a.Sharding)
 		if !ok {
 			continue
@@ -125,7 +125,7 @@ func (in *inode) attributes() fop.Iatt {
 	}
 	in.record.assemble(&a)
 	if in.yielding || !in.commits.delegated {
-		a.Flags &^= fop.IattEarly
+		a.Flags &^= fop.IattWriteDelegated
 	}
 	return a
 }

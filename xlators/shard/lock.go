@@ -71,7 +71,7 @@ func (c *change) join() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.req.Guards, c.was, c.pre, c.lastUse = c.guards, c.record, c.attributes(), time.Now()
-	c.pre.Flags &^= fop.IattEarly
+	c.pre.Flags &^= fop.IattWriteDelegated
 	return c.holds()
 }
 
@@ -163,7 +163,7 @@ func (in *inode) keep() {
 	in.yielding = true
 	in.mu.Unlock()
 	var buffered sync.WaitGroup
-	in.s.watchers.Tell(xlator.Event{Kind: xlator.Yield, GFID: in.gfid, Before: &buffered})
+	in.s.watchers.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: in.gfid, Before: &buffered})
 	buffered.Wait()
 
 	in.gate.Acquire(context.Background(), exclusive)

@@ -115,7 +115,7 @@ func (s *sharder) event(e xlator.Event) {
 		if in := s.find(e.GFID); in != nil {
 			signal(in.contended)
 		}
-	case e.Kind != xlator.Yield && e.Kind != xlator.Recall:
+	case e.Kind != xlator.RecallWrite && e.Kind != xlator.Recall:
 	case e.GFID.IsZero():
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -152,8 +152,8 @@ func (s *sharder) Watch(f func(xlator.Event)) {
 	s.Child.Watch(f)
 }
 
-// Promised implements xlator.Delegator.
-func (s *sharder) Promised() (epoch uint64, now bool) { return s.volume.Promised() }
+// DelegationTerm implements xlator.Delegator.
+func (s *sharder) DelegationTerm() (term uint64, now bool) { return s.volume.DelegationTerm() }
 
 // Delegate implements xlator.Delegator.
 func (s *sharder) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {

@@ -57,7 +57,7 @@ func open(t testing.TB, dir string) *Store {
 	opts := xlator.Options{"directory": dir, "keep-nameless": "on", "health-check-interval": "0"}
 	disk := must(posix.New(xlator.Env{}, opts, nil))
 	s := must(New(xlator.Env{}, opts, []xlator.Xlator{disk})).(*Store)
-	posix.ReleaseNameless(disk)
+	posix.ReleaseUnlinked(disk)
 	t.Cleanup(func() { s.Close() })
 	return s
 }

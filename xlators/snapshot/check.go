@@ -23,7 +23,7 @@ func (b *Builder) CheckRestore(ctx context.Context, undoable bool) error {
 		}
 		need.Inodes, need.Bytes, passing = need.Inodes+kept.Inodes, need.Bytes+kept.Bytes, max(passing, peak-kept.Bytes)
 	}
-	if need.Bytes += passing; err == nil && b.Target.disk.Room(own().Caller, need) != nil {
+	if need.Bytes += passing; err == nil && b.Target.disk.CheckSpace(own().Caller, need) != nil {
 		advice := "free some space or delete newer snapshots"
 		if undoable {
 			advice += ", or use force, which needs less but cannot be cancelled"

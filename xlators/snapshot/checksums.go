@@ -139,8 +139,8 @@ func (v *savedSums) recompute(off int64, n int) error {
 	return v.set(blocks.Off, sums)
 }
 
-// cutTo returns the checksums that some blocks would have if the file ended at length.
-func (v *savedSums) cutTo(length int64, blocks fop.Span) ([]uint32, error) {
+// truncatedTo returns the checksums that some blocks would have if the file ended at length.
+func (v *savedSums) truncatedTo(length int64, blocks fop.Span) ([]uint32, error) {
 	sums, err := v.get(blocks)
 	last := &sums[len(sums)-1]
 	if err == nil && length < min(v.length, blocks.End*blockSize) && *last != blocksum.Unknown {
@@ -202,7 +202,7 @@ func attachSums(f *os.File, length, known int64, get sumsFunc) error {
 func (s *Store) saveSums(f *os.File, g fop.GFID, length int64) {
 	err := attachSums(f, length, length, func(blocks fop.Span) ([]uint32, error) {
 		if n := blocks.End - blocks.Off; n > inlineBlocks {
-			if err := s.disk.Room(own().Caller, fop.Space{Bytes: 4 * n}); err != nil {
+			if err := s.disk.CheckSpace(own().Caller, fop.Space{Bytes: 4 * n}); err != nil {
 				return nil, err
 			}
 		}
@@ -225,7 +225,7 @@ func (s *Store) Checksums(_ context.Context, id fop.SnapshotID, g fop.GFID, leng
 		if f.Name() == s.livePath(g, fop.DataStream) {
 			return s.disk.Checksums(g, length, blocks)
 		} else if sums := sumsOf(f); sums != nil {
-			return sums.cutTo(length, blocks)
+			return sums.truncatedTo(length, blocks)
 		}
 		return nil, nil
 	})

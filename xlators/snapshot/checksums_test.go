@@ -101,7 +101,7 @@ func FuzzSavedChecksums(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		if v := decodeSums(file, binary.BigEndian.AppendUint32(slices.Clip(b), blocksum.CRC(0, b))); v != nil {
 			v.read(make([]byte, 50), 10)
-			v.cutTo(5000, fop.Span{End: 2})
+			v.truncatedTo(5000, fop.Span{End: 2})
 		}
 	})
 }

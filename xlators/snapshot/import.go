@@ -67,7 +67,7 @@ func (w *importing) add(ctx context.Context, q *fop.Import) error {
 	for _, p := range q.Pieces {
 		need.Bytes += int64(len(p.Data))
 	}
-	if err := s.disk.Room(&fop.Caller{}, need); err != nil {
+	if err := s.disk.CheckSpace(&fop.Caller{}, need); err != nil {
 		return err
 	}
 	for _, b := range q.Names {
@@ -201,7 +201,7 @@ func (w *importing) beginDraft(ctx context.Context, f *os.File, older *fop.Inode
 	s, length := w.Store, older.Length(fop.DataStream)
 	newer, err := s.Inode(ctx, w.Next, older.GFID)
 	if err == nil && !s.reflinks {
-		err = s.disk.Room(&fop.Caller{}, fop.Space{Bytes: int64(newer.Blocks) * 512})
+		err = s.disk.CheckSpace(&fop.Caller{}, fop.Space{Bytes: int64(newer.Blocks) * 512})
 	}
 	if err == nil {
 		err = fill(ctx, f, s, w.Next, newer, fop.DataStream)

@@ -54,7 +54,7 @@ func (s *Store) saveInode(ctx context.Context, by *fop.Caller, g fop.GFID, creat
 			v.has[of], err = path != "", cmp.Or(err, e)
 		}
 	case v.existed:
-		if err = s.roomForRecord(by); err == nil {
+		if err = s.checkSpaceForRecord(by); err == nil {
 			err = s.put(c[0].dir+inodeKey(g), encodeInode(in))
 		}
 	case creating:
@@ -81,13 +81,13 @@ func (s *Store) liveLengths(g fop.GFID) (lengths [fop.Streams]int64) {
 	return lengths
 }
 
-// roomForRecord lets records use the brick's reserve, but not the last of it, which replication needs for its marks.
+// checkSpaceForRecord lets records use the brick's reserve, but not the last of it, which replication needs for its marks.
 // A change that a client has already acknowledged may use even that.
-func (s *Store) roomForRecord(by *fop.Caller) error {
+func (s *Store) checkSpaceForRecord(by *fop.Caller) error {
 	if by != nil && by.Granted {
 		return nil
 	}
-	return s.disk.Room(own().Caller, fop.Space{Inodes: 1})
+	return s.disk.CheckSpace(own().Caller, fop.Space{Inodes: 1})
 }
 
 // refusal logs why a change cannot go ahead, and returns the error for the client.
@@ -121,7 +121,7 @@ func (s *Store) putCopy(ctx context.Context, by *fop.Caller, in layer, g fop.GFI
 	source := s.livePath(g, of)
 	err := unix.Lstat(source, &st)
 	if err == nil && !s.reflinks {
-		err = s.disk.Room(by, fop.Space{Bytes: min(length, st.Blocks*512), Inodes: 1})
+		err = s.disk.CheckSpace(by, fop.Space{Bytes: min(length, st.Blocks*512), Inodes: 1})
 	}
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func (s *Store) beforeChange(ctx context.Context, by *fop.Caller, g fop.GFID, of
 	// Overwriting shared blocks or a hole takes space, which the Disk expects only of buffered writes. It must not come
 	// from the reserve, without which we could neither save an inode nor restore a snapshot.
 	if writes > 0 && off != attributesOnly && (by == nil || !by.Granted) {
-		err, program := s.disk.Room(by, fop.Space{Bytes: writes}), by == nil || by.Role == fop.Program
+		err, program := s.disk.CheckSpace(by, fop.Space{Bytes: writes}), by == nil || by.Role == fop.Program
 		if err != nil && (s.reflinks && off < v.length[of] || program && hasHole(s.livePath(g, of), off, writes)) {
 			return s.refusal(g, err)
 		}

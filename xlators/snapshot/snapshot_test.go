@@ -218,7 +218,7 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-func TestSparseFileLeavesRoomForARestore(t *testing.T) {
+func TestSparseFileLeavesSpaceForARestore(t *testing.T) {
 	mnt := mkfs(t, "xfs")
 	s := open(t, mnt+"/b")
 	check(s.Take(1))

@@ -23,8 +23,8 @@ import (
 // A Disk is the translator below a Store, which must be the one that owns the brick's directory.
 type Disk interface {
 	xlator.Xlator
-	// Room returns ENOSPC if the caller may not take so much of the disk.
-	Room(*fop.Caller, fop.Space) error
+	// CheckSpace returns ENOSPC if the caller may not take so much of the disk.
+	CheckSpace(*fop.Caller, fop.Space) error
 	// Opens returns how many times a file is open.
 	Opens(fop.GFID) int
 	// Replace has fill give a file new contents of the given size, and updates what the Disk knows about them.

@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Fops that read make their client a keeper, and fops that change call the other keepers back. keepers.go has the
+// Fops that read make their client a keeper, and fops that change call the other keepers back. readers.go has the
 // table, and what always holds.
 
 // clientOf returns the client that makes a request; 0: the brick's own process does.
@@ -21,18 +21,18 @@ func clientOf(q *fop.Req) uint64 {
 	return q.Caller.Client
 }
 
-// keep makes the client of a request a keeper of g, if it asks for that. It returns keepers.changes afterwards.
-func (x *Upcall) keep(q *fop.Req, g fop.GFID) (before uint64) {
-	if q.Keep && !g.IsZero() {
-		x.endPromises(x.keepers.makeRoom())
-		x.keepers.add(g, clientOf(q))
+// grantRead makes the client of a request a keeper of g, if it asks for that. It returns readers.changes afterwards.
+func (x *Upcall) grantRead(q *fop.Req, g fop.GFID) (before uint64) {
+	if q.ReadDelegation && !g.IsZero() {
+		x.revokeReads(x.readers.evictIfFull())
+		x.readers.add(g, clientOf(q))
 	}
-	return x.keepers.changes.Load()
+	return x.readers.changes.Load()
 }
 
-// endPromises has clients forget all that they keep: they hear of the break when they next ask for promises. A client
+// revokeReads has clients forget all that they keep: they hear of the break when they next ask for promises. A client
 // that is idle does not ask, but may have files open that the brick does not know. The event has it open these here.
-func (x *Upcall) endPromises(clients []uint64) {
+func (x *Upcall) revokeReads(clients []uint64) {
 	if len(clients) == 0 {
 		return
 	}
@@ -44,37 +44,39 @@ func (x *Upcall) endPromises(clients []uint64) {
 	}
 }
 
-// keepFound is keep for an inode that was found with others, since keepers.changes was before, and is a. If it was
+// grantReadOnFound is keep for an inode that was found with others, since readers.changes was before, and is a. If it was
 // changed meanwhile, it is not flagged: the client asks again when it needs it.
-func (x *Upcall) keepFound(q *fop.Req, a *fop.Iatt, before uint64) {
-	if !q.Keep || !a.Known() || a.Nlink == 0 {
+func (x *Upcall) grantReadOnFound(q *fop.Req, a *fop.Iatt, before uint64) {
+	if !q.ReadDelegation || !a.Known() || a.Nlink == 0 {
 		return
 	}
-	x.keep(q, a.GFID)
-	x.toldSince(q, before, a)
+	x.grantRead(q, a.GFID)
+	x.flagDelegatedSince(q, before, a)
 }
 
-// told flags what the reply to a change says of inodes that the client keeps.
-func (x *Upcall) told(q *fop.Req, as ...*fop.Iatt) { x.toldSince(q, recalled-1, as...) }
+// flagDelegated flags what the reply to a change says of inodes that the client keeps.
+func (x *Upcall) flagDelegated(q *fop.Req, as ...*fop.Iatt) {
+	x.flagDelegatedSince(q, recalled-1, as...)
+}
 
-// toldSince is told for what was read after keepers.changes was before. Another request may have made the client a
+// flagDelegatedSince is told for what was read after readers.changes was before. Another request may have made the client a
 // keeper since: that does not count.
-func (x *Upcall) toldSince(q *fop.Req, before uint64, as ...*fop.Iatt) {
-	if !q.Keep {
+func (x *Upcall) flagDelegatedSince(q *fop.Req, before uint64, as ...*fop.Iatt) {
+	if !q.ReadDelegation {
 		return
 	}
 	for _, a := range as {
-		if a.Known() && x.keepers.has(a.GFID, clientOf(q), before) {
-			a.Flags |= fop.IattKept
+		if a.Known() && x.readers.has(a.GFID, clientOf(q), before) {
+			a.Flags |= fop.IattReadDelegated
 		}
 	}
 }
 
 // announce calls back the keepers of g before client changes it. end must follow, unless it fails.
 func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error {
-	callees := x.keepers.begin(g, client)
-	early := x.early.others(g, client)
-	for _, c := range early {
+	callees := x.readers.begin(g, client)
+	writers := x.writers.others(g, client)
+	for _, c := range writers {
 		if !slices.Contains(callees, c) {
 			callees = append(callees, c)
 		}
@@ -83,11 +85,11 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 		return nil
 	}
 	cs := x.callbacksTo(callees, xlator.Recall, g)
-	if !x.callToYield(ctx, cs, len(early) > 0) {
-		x.keepers.end(g, client)
+	if !x.recall(ctx, cs, len(writers) > 0) {
+		x.readers.end(g, client)
 		return syscall.EINTR
 	}
-	x.keepers.dismiss(g, callees)
+	x.readers.dismiss(g, callees)
 	return nil
 }
 
@@ -95,14 +97,14 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), gs ...fop.GFID) (R, error) {
 	client := clientOf(q)
 	for _, g := range gs {
-		if g.IsZero() || x.keepers.prepared(g, client) {
+		if g.IsZero() || x.readers.prepared(g, client) {
 			continue
 		}
 		if err := x.announce(ctx, client, g); err != nil {
 			var none R
 			return none, err
 		}
-		defer x.keepers.end(g, client)
+		defer x.readers.end(g, client)
 	}
 	return do()
 }
@@ -115,8 +117,8 @@ func changedNames[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (
 	for _, at := range names {
 		gs = append(gs, at.Parent)
 	}
-	if x.keepers.beginAlone(clientOf(q)) {
-		defer x.keepers.endAlone(clientOf(q))
+	if x.readers.beginAlone(clientOf(q)) {
+		defer x.readers.endAlone(clientOf(q))
 	} else {
 		for _, at := range names {
 			gs = append(gs, x.named(ctx, q, at))
@@ -135,78 +137,78 @@ func (x *Upcall) named(ctx context.Context, q *fop.Req, at fop.Link) fop.GFID {
 }
 
 func (x *Upcall) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
-	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+	if err := x.recallWriters(ctx, &q.Req, q.GFID); err != nil {
 		return nil, err
 	}
-	before := x.keep(&q.Req, q.GFID)
+	before := x.grantRead(&q.Req, q.GFID)
 	r, err := x.Child.Stat(ctx, q)
 	if err == nil {
-		x.toldSince(&q.Req, before, &r.Iatt)
+		x.flagDelegatedSince(&q.Req, before, &r.Iatt)
 	}
 	return r, err
 }
 
 // Create begins the changes of the new file, if it comes with a lock.
 func (x *Upcall) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	x.keep(&q.Req, q.GFID)
+	x.grantRead(&q.Req, q.GFID)
 	if q.Lock != nil {
-		x.keepers.begin(q.GFID, clientOf(&q.Req)) // no client knows it yet
-		defer x.keepers.end(q.GFID, clientOf(&q.Req))
+		x.readers.begin(q.GFID, clientOf(&q.Req)) // no client knows it yet
+		defer x.readers.end(q.GFID, clientOf(&q.Req))
 	}
 	r, err := changed(ctx, x, &q.Req, func() (*xlator.CreateReply, error) { return x.Child.Create(ctx, q) }, q.Parent)
 	if err != nil {
 		return nil, err
 	}
 	if q.Lock != nil {
-		x.keepers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
+		x.readers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
 	}
-	x.told(&q.Req, &r.Iatt, &r.PostDir)
-	if q.Lock != nil && q.Lock.Early && x.grantEarly(&q.Req, q.GFID) {
-		r.Iatt.Flags |= fop.IattEarly
+	x.flagDelegated(&q.Req, &r.Iatt, &r.PostDir)
+	if q.Lock != nil && q.Lock.WriteDelegation && x.grantWrite(&q.Req, q.GFID) {
+		r.Iatt.Flags |= fop.IattWriteDelegated
 	}
 	r.File = &file{xlator.PassFile{Child: r.File}, x, q.GFID}
 	return r, nil
 }
 
-// makes does a fop that makes the inode g, or gives it one more name.
-func (x *Upcall) makes(ctx context.Context, q *fop.Req, parent, g fop.GFID,
+// creates does a fop that makes the inode g, or gives it one more name.
+func (x *Upcall) creates(ctx context.Context, q *fop.Req, parent, g fop.GFID,
 	do func() (*fop.EntryReply, error)) (*fop.EntryReply, error) {
-	before := x.keep(q, g)
+	before := x.grantRead(q, g)
 	r, err := changed(ctx, x, q, do, parent, g)
 	if err == nil {
-		x.toldSince(q, before, &r.Iatt, &r.PostDir)
+		x.flagDelegatedSince(q, before, &r.Iatt, &r.PostDir)
 	}
 	return r, err
 }
 
 func (x *Upcall) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Mkdir(ctx, q) })
+	return x.creates(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Mkdir(ctx, q) })
 }
 
 func (x *Upcall) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) {
+	return x.creates(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) {
 		r, err := x.Child.Mknod(ctx, q)
 		if err == nil && q.Lock != nil {
-			x.keepers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
+			x.readers.countMarks(q.GFID, clientOf(&q.Req), leaseMarks(&q.Req, q.Mark))
 		}
 		return r, err
 	})
 }
 
 func (x *Upcall) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Symlink(ctx, q) })
+	return x.creates(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Symlink(ctx, q) })
 }
 
 func (x *Upcall) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	return x.makes(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Link(ctx, q) })
+	return x.creates(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Link(ctx, q) })
 }
 
 // unnamed ends the keeping of a file that has lost its last name. Else files that a client makes and removes would
-// add up to mostKept. A request without Keep may be a translator's own, of which the client's cache hears nothing.
+// add up to maxDelegated. A request without Keep may be a translator's own, of which the client's cache hears nothing.
 // Directories stay: distribution makes a copy again if another one cannot be removed, and the client keeps its names.
 func (x *Upcall) unnamed(q *fop.Req, a *fop.Iatt) {
-	if q.Keep && a.Known() && !a.IsDir() && a.Nlink == 0 {
-		x.keepers.dismiss(a.GFID, []uint64{clientOf(q)})
+	if q.ReadDelegation && a.Known() && !a.IsDir() && a.Nlink == 0 {
+		x.readers.dismiss(a.GFID, []uint64{clientOf(q)})
 	}
 }
 
@@ -215,7 +217,7 @@ func (x *Upcall) removes(ctx context.Context, q *fop.Req, parent fop.GFID, name 
 	do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
 	r, err := changedNames(ctx, x, q, do, fop.Link{Parent: parent, Name: name})
 	if err == nil {
-		x.told(q, &r.Iatt, &r.PostDir)
+		x.flagDelegated(q, &r.Iatt, &r.PostDir)
 		x.unnamed(q, &r.Iatt)
 	}
 	return r, err
@@ -233,7 +235,7 @@ func (x *Upcall) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply
 	r, err := changedNames(ctx, x, &q.Req, func() (*fop.RenameReply, error) { return x.Child.Rename(ctx, q) },
 		fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName})
 	if err == nil {
-		x.told(&q.Req, &r.Iatt, &r.PostOldDir, &r.PostNewDir, &r.Replaced)
+		x.flagDelegated(&q.Req, &r.Iatt, &r.PostOldDir, &r.PostNewDir, &r.Replaced)
 		x.unnamed(&q.Req, &r.Replaced)
 	}
 	return r, err
@@ -244,7 +246,7 @@ func (x *Upcall) inode(ctx context.Context, q *fop.Req, g fop.GFID,
 	do func() (*fop.InodeReply, error)) (*fop.InodeReply, error) {
 	r, err := changed(ctx, x, q, do, g)
 	if err == nil {
-		x.told(q, &r.Post)
+		x.flagDelegated(q, &r.Post)
 	}
 	return r, err
 }
@@ -281,8 +283,8 @@ func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 		if it := &q.Items[i]; !it.NoUnlock {
 			// An int may have 32 bits. A bad client's numbers must not wrap around, and count as marks that are added.
 			n := int64(min(leaseMarks(&q.Req, it.Undo), 0)) - int64(it.MarksLeft)
-			x.keepers.countMarks(it.GFID, clientOf(&q.Req), int(max(n, math.MinInt32)))
-			x.early.endAfterUnlock(it.GFID, clientOf(&q.Req), &x.keepers)
+			x.readers.countMarks(it.GFID, clientOf(&q.Req), int(max(n, math.MinInt32)))
+			x.writers.endAfterUnlock(it.GFID, clientOf(&q.Req), &x.readers)
 		}
 	}
 	return r, err
@@ -290,13 +292,13 @@ func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 
 // Opendir makes the client a keeper of the names, which it is about to list.
 func (x *Upcall) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
-	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+	if err := x.recallWriters(ctx, &q.Req, q.GFID); err != nil {
 		return nil, err
 	}
-	before := x.keep(&q.Req, q.GFID)
+	before := x.grantRead(&q.Req, q.GFID)
 	r, err := x.Child.Opendir(ctx, q)
 	if err == nil {
-		x.toldSince(&q.Req, before, &r.Iatt)
+		x.flagDelegatedSince(&q.Req, before, &r.Iatt)
 		r.Dir = &dir{r.Dir, x, q.GFID}
 	}
 	return r, err
@@ -311,17 +313,17 @@ type dir struct {
 
 // Readdirp makes the client a keeper of the inodes that it lists with attributes.
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
-	if err := d.x.see(ctx, &q.Req, d.gfid); err != nil {
+	if err := d.x.recallWriters(ctx, &q.Req, d.gfid); err != nil {
 		return nil, err
 	}
-	before := d.x.keepers.changes.Load()
-	s := d.x.early.beginSearch(clientOf(&q.Req))
+	before := d.x.readers.changes.Load()
+	s := d.x.writers.beginSearch(clientOf(&q.Req))
 	defer s.end()
 	r, err := d.Dir.Readdirp(ctx, q)
 	if err == nil && q.Plus {
 		s.hide(r.Entries)
 		for i := range r.Entries {
-			d.x.keepFound(&q.Req, &r.Entries[i].Iatt, before)
+			d.x.grantReadOnFound(&q.Req, &r.Entries[i].Iatt, before)
 		}
 	}
 	return r, err
@@ -337,7 +339,7 @@ type file struct {
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	r, err := changed(ctx, f.x, &q.Req, func() (*fop.WritevReply, error) { return f.Child.Writev(ctx, q) }, f.gfid)
 	if err == nil {
-		f.x.told(&q.Req, &r.Post)
+		f.x.flagDelegated(&q.Req, &r.Post)
 	}
 	return r, err
 }
@@ -356,7 +358,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 		return f.Child.CopyFileRange(ctx, q, d.Child)
 	}, d.gfid)
 	if err == nil {
-		f.x.told(&q.Req, &r.Post)
+		f.x.flagDelegated(&q.Req, &r.Post)
 	}
 	return r, err
 }

@@ -8,15 +8,15 @@ import "github.com/gofs/gofs/xlators/fop"
 // That change may have arrived before the search ends. Example: a listing reads the size of f, and waits for the disk
 // at the next name. Meanwhile a third client has the writer of f yield. So the search is told of each such arrival.
 type search struct {
-	early   *early
+	writers *writers
 	client  uint64
-	watched bool              // it is in early.searches
-	arrived map[fop.GFID]bool // guarded by early.mu; other clients have ceased to answer early about these
+	watched bool              // it is in writers.searches
+	arrived map[fop.GFID]bool // guarded by writers.mu; other clients have ceased to answer early about these
 }
 
 // beginSearch begins a search of client's. search.end must follow.
-func (e *early) beginSearch(client uint64) *search {
-	s := &search{early: e, client: client, watched: client != 0 && e.some.Load() > 0}
+func (e *writers) beginSearch(client uint64) *search {
+	s := &search{writers: e, client: client, watched: client != 0 && e.some.Load() > 0}
 	if s.watched {
 		e.mu.Lock()
 		defer e.mu.Unlock()
@@ -28,13 +28,13 @@ func (e *early) beginSearch(client uint64) *search {
 // end ends the search. Else it would be told of all later arrivals, and keep them.
 func (s *search) end() {
 	if s.watched {
-		s.early.mu.Lock()
-		defer s.early.mu.Unlock()
-		delete(s.early.searches, s)
+		s.writers.mu.Lock()
+		defer s.writers.mu.Unlock()
+		delete(s.writers.searches, s)
 	}
 }
 
-// noteArrived notes that all early changes of g by a client are here. early.mu is held.
+// noteArrived notes that all early changes of g by a client are here. writers.mu is held.
 func (s *search) noteArrived(g fop.GFID, by uint64) {
 	if by == s.client {
 		return
@@ -47,14 +47,14 @@ func (s *search) noteArrived(g fop.GFID, by uint64) {
 
 // mayBeOld reports whether what the search has read of g may lack a change that a program was told of.
 func (s *search) mayBeOld(g fop.GFID) bool {
-	if len(s.early.others(g, s.client)) > 0 { // first: an inode leaves these for arrived, never the other way
+	if len(s.writers.others(g, s.client)) > 0 { // first: an inode leaves these for arrived, never the other way
 		return true
 	}
 	if !s.watched {
 		return false
 	}
-	s.early.mu.Lock()
-	defer s.early.mu.Unlock()
+	s.writers.mu.Lock()
+	defer s.writers.mu.Unlock()
 	return s.arrived[g]
 }
 

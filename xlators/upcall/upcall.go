@@ -5,7 +5,7 @@
 // first client must not read the old content from that copy. So the brick notes each such read of marks as a promise.
 // It answers a blame only when all clients with a promise have acknowledged the callback, or the second is over.
 //
-// Clients also keep what they read of inodes, for as long as they like: keepers.go has the promise for that.
+// Clients also keep what they read of inodes, for as long as they like: readers.go has the promise for that.
 //
 // Intercepts: Lookup and Open with Promise; Brick.Pending, Ack and Delegated; Xattrop; for keepers
 // also all fops that read or change attributes, names or content.
@@ -43,19 +43,19 @@ type Upcall struct {
 	w       xlator.Watchers
 	watched string // prefix of the xattrs that blame copies
 
-	mu       sync.Mutex
-	promises promises             // guarded by mu
-	blames   uint64               // guarded by mu; how many there ever were
-	last     uint64               // guarded by mu; number of the last callback
-	unacked  map[uint64]*callback // guarded by mu; by number
-	breaks   uint64               // guarded by mu; how often a client may have missed that something has changed
+	mu      sync.Mutex
+	watches watches              // guarded by mu
+	blames  uint64               // guarded by mu; how many there ever were
+	last    uint64               // guarded by mu; number of the last callback
+	unacked map[uint64]*callback // guarded by mu; by number
+	breaks  uint64               // guarded by mu; how often a client may have missed that something has changed
 
-	keepers keepers
-	early   early
+	readers readers
+	writers writers
 }
 
 // A callback tells a client that an inode's marks have changed (xlator.Invalidate), or that another client is about to
-// change the inode (xlator.Recall) or to see it (xlator.Yield).
+// change the inode (xlator.Recall) or to see it (xlator.RecallWrite).
 type callback struct {
 	kind   xlator.EventKind
 	client uint64
@@ -72,8 +72,8 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	}
 	x := &Upcall{Pass: xlator.Pass{Child: subvols[0]}, watched: opts.Str("xattrop-pending-watchlist", ""),
 		unacked: map[uint64]*callback{}}
-	x.keepers.init()
-	x.early.init()
+	x.readers.init()
+	x.writers.init()
 	return x, nil
 }
 
@@ -86,18 +86,18 @@ func (x *Upcall) Watch(f func(xlator.Event)) {
 // Lookup implements xlator.Xlator. The inode of a name, and so of the promise, is known only afterwards. If a copy was
 // blamed meanwhile, the marks are read again.
 func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	if err := x.see(ctx, &q.Req, q.GFID, q.Parent); err != nil {
+	if err := x.recallWriters(ctx, &q.Req, q.GFID, q.Parent); err != nil {
 		return nil, err
 	}
-	x.keep(&q.Req, q.Parent)
-	before := x.keep(&q.Req, q.GFID)
+	x.grantRead(&q.Req, q.Parent)
+	before := x.grantRead(&q.Req, q.GFID)
 	r, err := x.lookupSettled(ctx, q)
 	if err == nil {
-		x.keepFound(&q.Req, &r.Iatt, before)
-		x.toldSince(&q.Req, before, &r.Parent)
+		x.grantReadOnFound(&q.Req, &r.Iatt, before)
+		x.flagDelegatedSince(&q.Req, before, &r.Parent)
 		client := clientOf(&q.Req)
-		r.NameKept = q.Name != "" && r.Iatt.Flags&fop.IattKept != 0 && x.keepers.promiseNames(q.Parent, client) &&
-			len(x.early.others(q.Parent, client)) == 0
+		r.NameCacheable = q.Name != "" && r.Iatt.Flags&fop.IattReadDelegated != 0 && x.readers.guaranteeNames(q.Parent, client) &&
+			len(x.writers.others(q.Parent, client)) == 0
 	}
 	return r, err
 }
@@ -105,32 +105,32 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 // lookupSettled looks up again, until no early change of the inode that it finds was on its way.
 func (x *Upcall) lookupSettled(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	for {
-		s := x.early.beginSearch(clientOf(&q.Req))
-		r, err := x.lookupPromised(ctx, q)
+		s := x.writers.beginSearch(clientOf(&q.Req))
+		r, err := x.lookupWatched(ctx, q)
 		old := err == nil && s.mayBeOld(r.Iatt.GFID)
 		s.end()
 		if !old {
 			return r, err
 		}
-		if err := x.see(ctx, &q.Req, r.Iatt.GFID); err != nil {
+		if err := x.recallWriters(ctx, &q.Req, r.Iatt.GFID); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// lookupPromised is Lookup without a thought for keepers, or for early answers.
-func (x *Upcall) lookupPromised(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	if !q.Promise {
+// lookupWatched is Lookup without a thought for keepers, or for early answers.
+func (x *Upcall) lookupWatched(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	if !q.WatchMarks {
 		return x.Child.Lookup(ctx, q)
 	}
 	for g := q.GFID; ; {
-		before := x.promise(q.Caller.Client, g)
+		before := x.watch(q.Caller.Client, g)
 		r, err := x.Child.Lookup(ctx, q)
 		if err != nil {
 			return nil, err
 		}
 		if found := r.Iatt.GFID; found != g {
-			if x.promise(q.Caller.Client, found) != before {
+			if x.watch(q.Caller.Client, found) != before {
 				g = found
 				continue
 			}
@@ -141,27 +141,27 @@ func (x *Upcall) lookupPromised(ctx context.Context, q *fop.LookupReq) (*fop.Loo
 
 // Open implements xlator.Xlator.
 func (x *Upcall) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	if err := x.see(ctx, &q.Req, q.GFID); err != nil {
+	if err := x.recallWriters(ctx, &q.Req, q.GFID); err != nil {
 		return nil, err
 	}
-	if q.Promise {
-		x.promise(q.Caller.Client, q.GFID)
+	if q.WatchMarks {
+		x.watch(q.Caller.Client, q.GFID)
 	}
-	before := x.keep(&q.Req, q.GFID)
+	before := x.grantRead(&q.Req, q.GFID)
 	r, err := x.Child.Open(ctx, q)
 	if err == nil {
-		x.toldSince(&q.Req, before, &r.Iatt)
+		x.flagDelegatedSince(&q.Req, before, &r.Iatt)
 		r.File = &file{xlator.PassFile{Child: r.File}, x, q.GFID}
 	}
 	return r, err
 }
 
-// promise notes a promise about g, unless that is zero, and returns how many blames there were.
-func (x *Upcall) promise(client uint64, g fop.GFID) uint64 {
+// watch notes a promise about g, unless that is zero, and returns how many blames there were.
+func (x *Upcall) watch(client uint64, g fop.GFID) uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !g.IsZero() {
-		x.promises.add(g, client, x.blames)
+		x.watches.add(g, client, x.blames)
 	}
 	return x.blames
 }
@@ -176,16 +176,16 @@ type control struct {
 func (x *Upcall) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
 
 func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingReply, error) {
-	if !q.Promise {
+	if !q.WatchMarks {
 		return c.Brick.Pending(ctx, q)
 	}
-	c.x.promise(q.Caller.Client, anyInode)
+	c.x.watch(q.Caller.Client, anyInode)
 	r, err := c.Brick.Pending(ctx, &fop.PendingReq{Req: q.Req})
 	if err == nil {
 		c.x.mu.Lock()
 		r.Breaks = c.x.blames + c.x.breaks
 		c.x.mu.Unlock()
-		if time.Now().Before(c.x.early.warnedUntil.Get()) {
+		if time.Now().Before(c.x.writers.warnedUntil.Get()) {
 			r.Count++
 		}
 	}
@@ -194,11 +194,11 @@ func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingRe
 
 func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answer, error) {
 	if q.Recall {
-		if err := c.x.see(ctx, &q.Req, q.GFID); err != nil {
+		if err := c.x.recallWriters(ctx, &q.Req, q.GFID); err != nil {
 			return nil, err
 		}
 	}
-	return &fop.Answer{Yes: len(c.x.early.others(q.GFID, clientOf(&q.Req))) > 0}, nil
+	return &fop.Answer{Yes: len(c.x.writers.others(q.GFID, clientOf(&q.Req))) > 0}, nil
 }
 
 func (c control) Ack(_ context.Context, q *fop.AckReq) (*fop.Empty, error) {
@@ -214,17 +214,17 @@ func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRe
 		if err := x.announce(ctx, client, q.GFID); err != nil {
 			return nil, err
 		}
-		defer x.keepers.end(q.GFID, client)
+		defer x.readers.end(q.GFID, client)
 	}
 	r, err := x.Child.Xattrop(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	x.keepers.countMarks(q.GFID, client, leaseMarks(&q.Req, q.Deltas))
-	if q.Early && x.keepers.announced(q.GFID, client) {
-		r.Early = x.grantEarly(&q.Req, q.GFID)
+	x.readers.countMarks(q.GFID, client, leaseMarks(&q.Req, q.Deltas))
+	if q.WriteDelegation && x.readers.announced(q.GFID, client) {
+		r.WriteDelegation = x.grantWrite(&q.Req, q.GFID)
 	}
-	if slices.ContainsFunc(q.Deltas, x.isBlame) && !x.callBack(ctx, q.GFID, client) {
+	if slices.ContainsFunc(q.Deltas, x.isBlame) && !x.invalidate(ctx, q.GFID, client) {
 		return nil, syscall.EINTR
 	}
 	return r, nil
@@ -266,15 +266,15 @@ func adds(d fop.Xattr) bool {
 	return false
 }
 
-// callBack tells all clients that rely on what they read of g, except the one that blames. It waits until each has
+// invalidate tells all clients that rely on what they read of g, except the one that blames. It waits until each has
 // acknowledged that, or its promise has ended. false: ctx ended before.
-func (x *Upcall) callBack(ctx context.Context, g fop.GFID, by uint64) bool {
+func (x *Upcall) invalidate(ctx context.Context, g fop.GFID, by uint64) bool {
 	return x.call(ctx, x.callbacks(g, by), false)
 }
 
-// call sends callbacks, and waits for their acknowledgements as callBack does. early: one of the clients may answer
+// call sends callbacks, and waits for their acknowledgements as invalidate does. early: one of the clients may answer
 // early, so they are waited for longer, and all clients are warned if that is in vain.
-func (x *Upcall) call(ctx context.Context, callbacks []*callback, early bool) bool {
+func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) bool {
 	if len(callbacks) == 0 {
 		return true
 	}
@@ -282,8 +282,8 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, early bool) bo
 	for _, c := range callbacks {
 		x.w.Tell(xlator.Event{Kind: c.kind, GFID: c.gfid, Client: c.client, Callback: c.number})
 	}
-	patience := timeouts.Promise
-	if early {
+	patience := timeouts.MarkWatch
+	if writers {
 		patience = timeouts.WriteRecall
 	}
 	late := time.NewTimer(patience)
@@ -295,7 +295,7 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, early bool) bo
 			x.mu.Lock()
 			x.breaks++
 			x.mu.Unlock()
-			if early {
+			if writers {
 				x.warn()
 			}
 			return true
@@ -312,7 +312,7 @@ func (x *Upcall) callbacks(g fop.GFID, by uint64) (cs []*callback) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.blames++
-	for _, client := range x.promises.clients(g) {
+	for _, client := range x.watches.clients(g) {
 		if client != by {
 			c := x.newCallback(xlator.Invalidate, client, g)
 			c.blame = x.blames
@@ -351,8 +351,8 @@ func (x *Upcall) ack(client, number uint64) {
 	}
 	delete(x.unacked, number)
 	if c.kind == xlator.Invalidate {
-		x.promises.remove(c.gfid, client, c.blame)
-		x.promises.remove(anyInode, client, c.blame)
+		x.watches.remove(c.gfid, client, c.blame)
+		x.watches.remove(anyInode, client, c.blame)
 	}
 	close(c.acked)
 }
@@ -363,11 +363,11 @@ func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Emp
 	if q.Programs == fop.DropLostLocks {
 		return x.Child.Disconnect(ctx, q)
 	}
-	if x.early.has(q.Client) {
+	if x.writers.has(q.Client) {
 		x.warn()
 	}
-	x.keepers.disconnect(q.Client)
-	x.early.disconnect(q.Client)
+	x.readers.disconnect(q.Client)
+	x.writers.disconnect(q.Client)
 	x.mu.Lock()
 	for number, c := range x.unacked {
 		if c.client == q.Client && c.kind != xlator.Invalidate {

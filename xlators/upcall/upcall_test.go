@@ -38,8 +38,8 @@ type world struct {
 	x    *Upcall
 	gfid fop.GFID
 
-	mu   sync.Mutex
-	told []xlator.Event // client 2; guarded by mu
+	mu            sync.Mutex
+	flagDelegated []xlator.Event // client 2; guarded by mu
 }
 
 func newWorld(t *testing.T) *world {
@@ -48,7 +48,7 @@ func newWorld(t *testing.T) *world {
 		if e.Client == 2 && e.Kind == xlator.Invalidate {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.told = append(w.told, e)
+			w.flagDelegated = append(w.flagDelegated, e)
 		}
 	})
 	_, err := w.x.Mkdir(t.Context(), &fop.MkdirReq{Req: by(1), Parent: fop.RootGFID, Name: "d", GFID: w.gfid,
@@ -63,15 +63,15 @@ func by(client uint64) fop.Req { return fop.Req{Caller: &fop.Caller{Client: clie
 
 func (w *world) look(q fop.LookupReq) {
 	w.t.Helper()
-	q.Req, q.Want, q.Promise = by(2), []string{"trusted.afr.v-client-0"}, true
+	q.Req, q.Want, q.WatchMarks = by(2), []string{"trusted.afr.v-client-0"}, true
 	if _, err := w.x.Lookup(w.t.Context(), &q); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) askPending(promise bool) {
+func (w *world) askPending(watch bool) {
 	w.t.Helper()
-	q := fop.PendingReq{Req: by(2), Promise: promise}
+	q := fop.PendingReq{Req: by(2), WatchMarks: watch}
 	if _, err := w.x.Brick().Pending(w.t.Context(), &q); err != nil && !errors.Is(err, syscall.ENODATA) {
 		w.t.Fatal(err)
 	}
@@ -98,8 +98,8 @@ func (w *world) blame(ctx context.Context, delta byte) (time.Duration, error) {
 // A client that relies on what it read is called back. The blame waits for it until its promise ends.
 func TestBlameWaits(t *testing.T) {
 	looks := map[string]struct {
-		look func(w *world)
-		told bool
+		look          func(w *world)
+		flagDelegated bool
 	}{
 		"at the inode":            {func(w *world) { w.look(fop.LookupReq{GFID: w.gfid}) }, true},
 		"at its name":             {func(w *world) { w.look(fop.LookupReq{Parent: fop.RootGFID, Name: "d"}) }, true},
@@ -107,7 +107,7 @@ func TestBlameWaits(t *testing.T) {
 		"at another inode":        {func(w *world) { w.look(fop.LookupReq{GFID: fop.RootGFID}) }, false},
 		"long ago": {func(w *world) {
 			w.look(fop.LookupReq{GFID: w.gfid})
-			time.Sleep(2 * timeouts.Promise)
+			time.Sleep(2 * timeouts.MarkWatch)
 		}, false},
 		"only for the number": {func(w *world) { w.askPending(false) }, false},
 	}
@@ -117,8 +117,8 @@ func TestBlameWaits(t *testing.T) {
 				w := newWorld(t)
 				l.look(w)
 				took, err := w.blame(t.Context(), 1)
-				if err != nil || took > 0 != l.told || took > timeouts.Promise || len(w.told) > 0 != l.told {
-					t.Errorf("the blame took %v, %v; client 2 was told %v", took, err, w.told)
+				if err != nil || took > 0 != l.flagDelegated || took > timeouts.MarkWatch || len(w.flagDelegated) > 0 != l.flagDelegated {
+					t.Errorf("the blame took %v, %v; client 2 was told %v", took, err, w.flagDelegated)
 				}
 			})
 		})
@@ -138,11 +138,11 @@ func TestAck(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		if len(w.told) != 2 {
-			t.Fatalf("client 2 was told %v", w.told)
+		if len(w.flagDelegated) != 2 {
+			t.Fatalf("client 2 was told %v", w.flagDelegated)
 		}
 		time.Sleep(time.Millisecond)
-		for _, e := range w.told {
+		for _, e := range w.flagDelegated {
 			w.ack(e)
 		}
 		for range 2 {
@@ -164,7 +164,7 @@ func TestLookAfterBlame(t *testing.T) {
 		go w.blame(t.Context(), 1)
 		synctest.Wait()
 		w.look(fop.LookupReq{GFID: w.gfid})
-		w.ack(w.told[0])
+		w.ack(w.flagDelegated[0])
 		if d, _ := w.blame(t.Context(), 1); d == 0 {
 			t.Error("the second look is forgotten")
 		}
@@ -188,7 +188,7 @@ func TestBlameEnds(t *testing.T) {
 }
 
 // A client that may answer its programs early is waited for before another one sees the inode, until it is lost.
-func TestLookWaitsForEarlyAnswers(t *testing.T) {
+func TestLookWaitsForBufferedChanges(t *testing.T) {
 	for _, ends := range []struct {
 		how string
 		do  func(w *world, yield xlator.Event)
@@ -205,14 +205,14 @@ func TestLookWaitsForEarlyAnswers(t *testing.T) {
 				w := newWorld(t)
 				yields := make(chan xlator.Event, 1)
 				w.x.Watch(func(e xlator.Event) {
-					if e.Kind == xlator.Yield && e.Client == 1 {
+					if e.Kind == xlator.RecallWrite && e.Client == 1 {
 						yields <- e
 					}
 				})
 				mark := fop.Xattr{Name: "trusted.afr.dirty", Value: []byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0}}
 				r, err := w.x.Xattrop(t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32,
-					Deltas: []fop.Xattr{mark}, Early: true})
-				if err != nil || !r.Early {
+					Deltas: []fop.Xattr{mark}, WriteDelegation: true})
+				if err != nil || !r.WriteDelegation {
 					t.Fatalf("no early answers: %+v, %v", r, err)
 				}
 				const silent = 8 * time.Second
@@ -235,14 +235,14 @@ func TestLookWaitsForEarlyAnswers(t *testing.T) {
 
 // A client has lost its connection, and is back under its old number. The end of its grace period takes nothing that it
 // keeps since.
-func TestKeeperOutlivesGrace(t *testing.T) {
+func TestReaderOutlivesGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, recalled := newWorld(t), false
 		w.x.Watch(func(e xlator.Event) { recalled = recalled || e.Kind == xlator.Recall && e.Client == 2 })
-		keep := by(2)
-		keep.Keep = true
+		grantRead := by(2)
+		grantRead.ReadDelegation = true
 		_, lost := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 2, Programs: fop.KeepProgramLocks})
-		_, kept := w.x.Stat(t.Context(), &fop.StatReq{Req: keep, GFID: w.gfid})
+		_, kept := w.x.Stat(t.Context(), &fop.StatReq{Req: grantRead, GFID: w.gfid})
 		_, ended := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 2, Programs: fop.DropLostLocks})
 		_, changed := w.x.Setattr(t.Context(), &fop.SetattrReq{Req: by(1), GFID: w.gfid, Valid: fop.SetMode})
 		if err := errors.Join(lost, kept, ended, changed); err != nil || !recalled {
@@ -264,8 +264,8 @@ func TestOrderlyEndIsNoWarning(t *testing.T) {
 	}
 	for _, mark := range [][]fop.Xattr{dirty(0, 0, 0, 1), dirty(0, 0, 0, 0)} {
 		r, err := w.x.Xattrop(t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32, Deltas: mark,
-			Early: true})
-		if err != nil || !r.Early {
+			WriteDelegation: true})
+		if err != nil || !r.WriteDelegation {
 			t.Fatalf("no early answers: %+v, %v", r, err)
 		}
 	}

@@ -9,18 +9,18 @@ import (
 
 // Mkdir implements xlator.Xlator.
 func (b *writeBehind) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	if r := b.mkdirEarly(q); r != nil {
+	if r := b.bufferMkdir(q); r != nil {
 		return r, nil
 	}
-	r, err := makesName(ctx, b, q, q.Parent, q.Name, b.Child.Mkdir)
+	r, err := createsName(ctx, b, q, q.Parent, q.Name, b.Child.Mkdir)
 	if err == nil {
-		b.learnMaking(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
+		b.learnCreation(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
 	}
 	return r, err
 }
 
-// mkdirEarly is createEarly for a Mkdir. All that is made in the new directory can be answered early, too.
-func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
+// bufferMkdir is bufferCreate for a Mkdir. All that is made in the new directory can be answered early, too.
+func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Mode&^0o777 != 0 {
 		return nil
 	}
@@ -30,7 +30,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
 	cost := fop.Space{Inodes: 1}
 	if d == nil || !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
-		!b.room.take(b, cost) {
+		!b.account.take(b, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -54,7 +54,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 		made.top = d
 	}
 	made.top.under++
-	c.kept = made.iatt.Flags&fop.IattKept != 0
+	c.cacheable = made.iatt.Flags&fop.IattReadDelegated != 0
 	b.delayNames(b.get(q.GFID), c, place{d, q.Name})
 	r := &fop.EntryReply{Iatt: made.iatt}
 	r.PreDir, r.PostDir = d.changed(q.Caller)
@@ -90,7 +90,7 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 
 // Rmdir waits for all names that were in the directory. If it is not known which one that is, these may be any.
 func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	if r := b.rmdirEarly(q); r != nil {
+	if r := b.bufferRmdir(q); r != nil {
 		return r, nil
 	}
 	if q.Was.Known() {
@@ -107,14 +107,14 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	return r, err
 }
 
-// rmdirEarly is createEarly for the Rmdir of a directory that is empty, and in which no other client can make a name
+// bufferRmdir is bufferCreate for the Rmdir of a directory that is empty, and in which no other client can make a name
 // before it has called back.
-func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
+func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d, goes := b.mayDelay(&q.Req, q.Parent, q.Name), b.dirs[q.Was.GFID]
-	if d == nil || goes == nil || !goes.early() {
+	if d == nil || goes == nil || !goes.delegated() {
 		return nil
 	}
 	inside := b.unsentNames(goes.gfid)
@@ -179,7 +179,7 @@ func (b *writeBehind) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 // drain is like finish, but returns EINTR as soon as ctx ends.
 func (b *writeBehind) drain(ctx context.Context) error {
 	sent := make(chan struct{})
-	b.makers.Go(func() {
+	b.senders.Go(func() {
 		defer close(sent)
 		b.finish()
 	})
@@ -194,8 +194,8 @@ func (b *writeBehind) drain(ctx context.Context) error {
 // Delegate implements xlator.Delegator, for a layer above that expects changes in the directory.
 func (b *writeBehind) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	at := b.now()
-	if early, err := b.volume.Delegate(ctx, q); err != nil || !early.Yes {
-		return early, err
+	if delegated, err := b.volume.Delegate(ctx, q); err != nil || !delegated.Yes {
+		return delegated, err
 	}
 	r, err := b.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
 	if err != nil {

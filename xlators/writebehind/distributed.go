@@ -24,18 +24,18 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 		return
 	}
 	parent := w.parent
-	if b.stillEarly(q, parent, w.of, post) || !q.WantsDelegation() {
+	if b.stillDelegated(q, parent, w.of, post) || !q.WantsDelegation() {
 		return
 	}
 	at = b.now()
-	early, err := b.volume.Delegate(ctx, &fop.InodeReq{Req: *q, GFID: parent})
-	if err != nil || !early.Yes {
+	delegated, err := b.volume.Delegate(ctx, &fop.InodeReq{Req: *q, GFID: parent})
+	if err != nil || !delegated.Yes {
 		return
 	}
 	b.await(parent)
 	if r, err := b.Child.Stat(ctx, &fop.StatReq{Req: *q, GFID: parent}); err == nil {
 		*post = r.Iatt
-		post.Flags |= fop.IattEarly
+		post.Flags |= fop.IattWriteDelegated
 		b.learnNames(at, post)
 	}
 }
@@ -47,18 +47,18 @@ func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if d := b.dirs[w.parent]; d != nil && (len(d.unsent) > 0 || d.sent > at || d.top != nil) {
-		early := post.Flags & fop.IattEarly
+		delegated := post.Flags & fop.IattWriteDelegated
 		d.iatt.Nlink += uint32(w.subdirs)
 		_, *post = d.changed(by)
-		post.Flags |= early
+		post.Flags |= delegated
 	} else if d == nil && b.lastTouch(w.parent) > at {
 		*post = fop.Iatt{}
 	}
 }
 
-// stillEarly reports whether a directory was early, and stays so: then post is set to its attributes. After a change of
+// stillDelegated reports whether a directory was early, and stays so: then post is set to its attributes. After a change of
 // a subdirectory's name its link count is not known, and early answers end.
-func (b *writeBehind) stillEarly(q *fop.Req, parent fop.GFID, of, post *fop.Iatt) bool {
+func (b *writeBehind) stillDelegated(q *fop.Req, parent fop.GFID, of, post *fop.Iatt) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !of.Known() || of.IsDir() {
@@ -67,7 +67,7 @@ func (b *writeBehind) stillEarly(q *fop.Req, parent fop.GFID, of, post *fop.Iatt
 		return false
 	}
 	d := b.dirs[parent]
-	if d == nil || !d.early() {
+	if d == nil || !d.delegated() {
 		return false
 	}
 	_, *post = d.changed(q.Caller)

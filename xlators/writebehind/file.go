@@ -87,7 +87,7 @@ const durable = syscall.O_SYNC | syscall.O_DSYNC
 // Writev implements xlator.File.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if q.Later == nil || (f.flags|q.Flags)&durable != 0 || q.Flags&fop.WriteInPlace != 0 || len(q.Data) == 0 ||
-		len(q.More) > 0 || !f.b.isEarly(f.gfid) {
+		len(q.More) > 0 || !f.b.isDelegated(f.gfid) {
 		return f.writeNow(ctx, q)
 	}
 	done := q.Later(f.gfid)
@@ -97,7 +97,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	w := newWrite(f, q)
 	c := &change{dones: []func(error){done}, write: w, make: w.make}
 	appends := f.flags&syscall.O_APPEND != 0
-	if pre, post, ok := f.b.answer(f.gfid, c, len(q.Data), func(a *fop.Iatt) bool {
+	if pre, post, ok := f.b.buffer(f.gfid, c, len(q.Data), func(a *fop.Iatt) bool {
 		return written(a, q, appends)
 	}); ok {
 		return &fop.WritevReply{N: len(q.Data), Pre: pre, Post: post}, nil

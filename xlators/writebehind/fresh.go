@@ -27,7 +27,9 @@ func (d *directory) unsentFresh() (cs []*change) {
 	return cs
 }
 
-// mayAnswerEarly reports whether the bricks call back before another client sees the inode. inode.early alone does not
+// mayBuffer reports whether the bricks call back before another client sees the inode. inode.delegated alone does not
 // tell that of a fresh file: once its directory was called back, no callback would wait for a further change. mu is
 // held.
-func (in *inode) mayAnswerEarly() bool { return in.early && (in.freshIn == nil || in.freshIn.early()) }
+func (in *inode) mayBuffer() bool {
+	return in.delegated && (in.freshIn == nil || in.freshIn.delegated())
+}

@@ -78,7 +78,7 @@ func (b *writeBehind) gather(c *change, p *pending) {
 	if g == nil {
 		g = &gathering{start: make(chan struct{}, 1)}
 		b.gatherings[at] = g
-		b.makers.Go(func() { b.doGathered(at, g) })
+		b.senders.Go(func() { b.doGathered(at, g) })
 	}
 	g.files = append(g.files, p)
 	if p.make != nil {

@@ -32,9 +32,9 @@ type inode struct {
 	waiters atomic.Int32 // how many wait for changes in queue; not guarded by mu
 	// gathered is where the file waits to be made with others, if it does. Not guarded by mu.
 	gathered atomic.Pointer[gathering]
-	// early: changes may be answered before the bricks have them. Then iatt has the inode's attributes.
-	early bool
-	iatt  fop.Iatt
+	// delegated: changes may be answered before the bricks have them. Then iatt has the inode's attributes.
+	delegated bool
+	iatt      fop.Iatt
 	// freshIn is the directory whose callback has to wait for queue, too (fresh.go); nil: there is none.
 	freshIn *directory
 	// guessed: programs may have been told of too many blocks since the queue was empty last. See written.
@@ -44,7 +44,7 @@ type inode struct {
 	changing int           // changes under way that are not answered early
 	queue    []*change     // which the bricks lack; the first is being made
 	bytes    int           // of data in queue
-	making   bool          // a goroutine is at work on queue
+	sending  bool          // a goroutine is at work on queue
 	begun    int           // so many at the head of queue are being made: nothing can join them any more
 	failed   error         // of a change, since the queue was empty last
 	wanted   chan struct{} // has something in it if a change in queue is waited for
@@ -52,24 +52,24 @@ type inode struct {
 
 // A change was answered before the bricks have it.
 type change struct {
-	in     *inode                                   // whose queue it is in
-	make   func(context.Context) (*fop.Iatt, error) // makes it on the bricks
-	done   chan struct{}                            // closed after that
-	dones  []func(error)                            // to be called before that: fop.Req.Later
-	write  *write                                   // nil: it is no write
-	attrs  *fop.SetattrReq                          // nil: it is no change of attributes
-	create *fop.CreateReq                           // nil: it makes no file
-	file   *file                                    // that it makes
-	closes *file                                    // that it closes
-	iatt   fop.Iatt                                 // with closes: the file as it is left
-	whole  *fop.MknodReq                            // with create: makes the file as the whole queue leaves it
-	ofName bool                                     // it changes a name
-	kept   bool                                     // the answer had IattKept
-	before []*change                                // in other queues, that have to be made before
-	always bool                                     // it is made even if one before it in the queue failed
-	err    error                                    // why it, or one before it, failed; set before done is closed
-	bytes  int
-	turn   int // see turnAfter; 0 for a change that waits for no other queue
+	in        *inode                                   // whose queue it is in
+	make      func(context.Context) (*fop.Iatt, error) // makes it on the bricks
+	done      chan struct{}                            // closed after that
+	dones     []func(error)                            // to be called before that: fop.Req.Later
+	write     *write                                   // nil: it is no write
+	attrs     *fop.SetattrReq                          // nil: it is no change of attributes
+	create    *fop.CreateReq                           // nil: it makes no file
+	file      *file                                    // that it makes
+	closes    *file                                    // that it closes
+	iatt      fop.Iatt                                 // with closes: the file as it is left
+	whole     *fop.MknodReq                            // with create: makes the file as the whole queue leaves it
+	ofName    bool                                     // it changes a name
+	cacheable bool                                     // the answer had IattReadDelegated
+	before    []*change                                // in other queues, that have to be made before
+	always    bool                                     // it is made even if one before it in the queue failed
+	err       error                                    // why it, or one before it, failed; set before done is closed
+	bytes     int
+	turn      int // see turnAfter; 0 for a change that waits for no other queue
 
 	// onlyCtime is set for a chown to the present owner, as sqlite does with each journal. A later write supersedes it.
 	onlyCtime bool
@@ -103,7 +103,7 @@ func (b *writeBehind) get(g fop.GFID) *inode {
 
 // put forgets an inode about which there is nothing to know. Others have to know that it was touched. mu is held.
 func (b *writeBehind) put(in *inode) {
-	if !in.early && in.changing == 0 && len(in.queue) == 0 && !in.making {
+	if !in.delegated && in.changing == 0 && len(in.queue) == 0 && !in.sending {
 		delete(b.inodes, in.gfid)
 		b.forget(in.gfid, in.touched)
 	}
@@ -124,9 +124,9 @@ func (b *writeBehind) forget(g fop.GFID, touched uint64) {
 // lastTouch returns when something that is not known any more was touched last. mu is held.
 func (b *writeBehind) lastTouch(g fop.GFID) uint64 { return max(b.ended, b.forgotten[g]) }
 
-// endEarly ends early answers about an inode. mu is held, and clock is now.
-func (b *writeBehind) endEarly(in *inode) {
-	in.early, in.touched = false, b.clock
+// endWriteBack ends early answers about an inode. mu is held, and clock is now.
+func (b *writeBehind) endWriteBack(in *inode) {
+	in.delegated, in.touched = false, b.clock
 	b.put(in)
 }
 
@@ -146,7 +146,7 @@ func (b *writeBehind) begin(g fop.GFID) uint64 {
 			defer b.mu.Unlock()
 			in := b.get(g)
 			b.clock++
-			in.early, in.touched = false, b.clock
+			in.delegated, in.touched = false, b.clock
 			in.changing++
 			if d := b.dirs[g]; d != nil {
 				b.endNames(d) // files may be made otherwise after this
@@ -220,7 +220,7 @@ func (b *writeBehind) coalesce(c *change) {
 	}
 }
 
-// end ends what begin began at that time. post is what it has left of the inode, nil if that is not known. IattEarly is
+// end ends what begin began at that time. post is what it has left of the inode, nil if that is not known. IattWriteDelegated is
 // taken from it: that is for this translator.
 func (b *writeBehind) end(g fop.GFID, at uint64, post *fop.Iatt) {
 	b.mu.Lock()
@@ -228,10 +228,10 @@ func (b *writeBehind) end(g fop.GFID, at uint64, post *fop.Iatt) {
 	in := b.get(g)
 	in.changing--
 	if post != nil {
-		early := post.Flags&fop.IattEarly != 0
-		if post.Flags &^= fop.IattEarly; early && in.changing == 0 && in.touched == at && post.Nlink > 0 &&
+		delegated := post.Flags&fop.IattWriteDelegated != 0
+		if post.Flags &^= fop.IattWriteDelegated; delegated && in.changing == 0 && in.touched == at && post.Nlink > 0 &&
 			post.Type == fop.TypeReg { // a directory changes with its names
-			in.early, in.iatt = true, *post
+			in.delegated, in.iatt = true, *post
 		}
 	}
 	b.put(in)
@@ -246,7 +246,7 @@ func (b *writeBehind) changed(at uint64, as ...*fop.Iatt) {
 		in := b.inodes[a.GFID]
 		old := in != nil || b.lastTouch(a.GFID) > at
 		if in != nil {
-			b.endEarly(in)
+			b.endWriteBack(in)
 		}
 		b.mu.Unlock()
 		if old && a.Type == fop.TypeReg && a.Nlink > 0 {
@@ -255,21 +255,21 @@ func (b *writeBehind) changed(at uint64, as ...*fop.Iatt) {
 	}
 }
 
-// isEarly reports whether changes of g may be answered early, for now.
-func (b *writeBehind) isEarly(g fop.GFID) bool {
+// isDelegated reports whether changes of g may be answered early, for now.
+func (b *writeBehind) isDelegated(g fop.GFID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in, d := b.inodes[g], b.dirs[g]
-	return in != nil && in.early || d != nil && d.top != nil
+	return in != nil && in.delegated || d != nil && d.top != nil
 }
 
-// answer answers a change of g early, if that is allowed: it puts c, with so many bytes of data, into the queue. say
+// buffer answers a change of g early, if that is allowed: it puts c, with so many bytes of data, into the queue. say
 // makes the attributes those after the change; false: it cannot tell.
-func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iatt) bool) (pre, post fop.Iatt, ok bool) {
+func (b *writeBehind) buffer(g fop.GFID, c *change, bytes int, say func(*fop.Iatt) bool) (pre, post fop.Iatt, ok bool) {
 	for {
 		b.mu.Lock()
 		in := b.inodes[g]
-		if in == nil || !in.mayAnswerEarly() || b.retired {
+		if in == nil || !in.mayBuffer() || b.retired {
 			b.mu.Unlock()
 			return pre, post, false
 		}
@@ -282,7 +282,7 @@ func (b *writeBehind) answer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 		pre, post = in.iatt, in.iatt
 		known := say(&post)
 		c.cost.Bytes = max(int64(bytes), int64(post.Blocks-pre.Blocks)*512)
-		if !known || !b.room.take(b, c.cost) {
+		if !known || !b.account.take(b, c.cost) {
 			b.mu.Unlock()
 			return pre, post, false
 		}
@@ -307,20 +307,20 @@ func (b *writeBehind) push(in *inode, c *change) {
 	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
 		in.hurry() // no more can join it
 	}
-	if !in.making {
-		in.making = true
-		b.makers.Go(func() { b.makeAll(in) })
+	if !in.sending {
+		in.sending = true
+		b.senders.Go(func() { b.sendAll(in) })
 	}
 }
 
-// makeAll makes the changes in the queue on the bricks, until there is none. If one fails, those after it would damage
+// sendAll makes the changes in the queue on the bricks, until there is none. If one fails, those after it would damage
 // what is there. So they fail, too. Example: a program writes a new file, and renames it over the old one. Without the
 // data, the old one stays. Names are removed, and files closed, in any case.
-func (b *writeBehind) makeAll(in *inode) {
+func (b *writeBehind) sendAll(in *inode) {
 	for {
 		b.mu.Lock()
 		if len(in.queue) == 0 {
-			in.making = false
+			in.sending = false
 			b.put(in)
 			b.mu.Unlock()
 			return
@@ -347,7 +347,7 @@ func (b *writeBehind) makeAll(in *inode) {
 		err := in.failed
 		b.mu.Unlock()
 
-		post, err := c.makeInOrder(err)
+		post, err := c.sendInOrder(err)
 		if err != nil {
 			b.lose(in, made, err)
 		}
@@ -365,21 +365,21 @@ func (b *writeBehind) makeAll(in *inode) {
 			}
 			c.before = nil // else a queue that is never empty would keep all changes that were ever in it
 		}
-		if len(in.queue) == 0 || post != nil && post.Flags&fop.IattEarly != 0 {
+		if len(in.queue) == 0 || post != nil && post.Flags&fop.IattWriteDelegated != 0 {
 			b.endFresh(in)
 		}
 		guessed := in.guessed && len(in.queue) == 0
 		in.guessed = in.guessed && !guessed
 		switch {
-		case !in.early || post != nil && post.Flags&fop.IattEarly == 0:
+		case !in.delegated || post != nil && post.Flags&fop.IattWriteDelegated == 0:
 			// Without a new touched, shows would believe a lookup that has overtaken this change.
 			b.clock++
-			in.early, in.touched = false, b.clock
+			in.delegated, in.touched = false, b.clock
 		case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):
 			in.iatt.Blocks = post.Blocks
 		}
 		b.mu.Unlock()
-		if err == nil && (guessed || c.kept && post.Flags&fop.IattKept == 0) { // what programs were told is not so
+		if err == nil && (guessed || c.cacheable && post.Flags&fop.IattReadDelegated == 0) { // what programs were told is not so
 			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid})
 		}
 		for _, c := range made {
@@ -390,8 +390,8 @@ func (b *writeBehind) makeAll(in *inode) {
 	}
 }
 
-// makeInOrder makes the change after those that it has to wait for. failed is the error of one before it in its queue.
-func (c *change) makeInOrder(failed error) (*fop.Iatt, error) {
+// sendInOrder makes the change after those that it has to wait for. failed is the error of one before it in its queue.
+func (c *change) sendInOrder(failed error) (*fop.Iatt, error) {
 	wait(c.before)
 	if failed != nil && !c.always {
 		return nil, failed
@@ -404,7 +404,7 @@ func (c *change) makeInOrder(failed error) (*fop.Iatt, error) {
 func (b *writeBehind) lose(in *inode, first []*change, err error) {
 	b.mu.Lock()
 	b.clock++
-	in.early, in.touched, in.failed = false, b.clock, err
+	in.delegated, in.touched, in.failed = false, b.clock, err
 	b.mu.Unlock()
 	b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid}) // what programs were told is not so
 	for _, c := range first {
@@ -452,7 +452,7 @@ func (b *writeBehind) attributes(g fop.GFID) (a fop.Iatt, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	in := b.inodes[g]
-	if in == nil || !in.early || len(in.queue) == 0 {
+	if in == nil || !in.delegated || len(in.queue) == 0 {
 		return a, false
 	}
 	return in.iatt, true
@@ -468,7 +468,7 @@ func (b *writeBehind) shows(at uint64, a *fop.Iatt, whole bool) bool {
 	switch {
 	case in == nil:
 		return b.lastTouch(a.GFID) <= at
-	case in.early && !whole:
+	case in.delegated && !whole:
 		if a.Known() && a.Nlink != 0 {
 			*a = in.iatt
 		}

@@ -30,7 +30,7 @@ func (m *masking) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, 
 	q.Mode = q.Mode&m.mask | m.force
 	r, err := m.Xlator.Mkdir(ctx, q)
 	if err == nil {
-		r.Iatt.Flags |= fop.IattKept | fop.IattNoXattrs
+		r.Iatt.Flags |= fop.IattReadDelegated | fop.IattNoXattrs
 		allow(&r.PostDir)
 	}
 	return r, err
@@ -71,8 +71,8 @@ func TestMasksOfBricks(t *testing.T) {
 		m := &masking{Xlator: newBrick(t), mask: 0o750, force: 0o040}
 		synctest.Test(t, func(t *testing.T) {
 			p, _ := newNamer(t, m, 0)
-			if m.check(p, 0o640, 0o640, 0o750, 0o640, 0o750, 0o740); p.early < 6 {
-				t.Errorf("%d answers were early", p.early)
+			if m.check(p, 0o640, 0o640, 0o750, 0o640, 0o750, 0o740); p.delegated < 6 {
+				t.Errorf("%d answers were early", p.delegated)
 			}
 			m.check(p, mode)
 		})

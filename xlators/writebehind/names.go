@@ -17,25 +17,25 @@ import (
 // sees its names; or it was made by this client, early, under a directory of that kind (top). Others can find it then
 // only through that one. The change itself is in the queue of the inode that is named.
 type directory struct {
-	gfid    fop.GFID
-	own     bool               // the bricks call back
-	top     *directory         // through which alone other clients find this one; nil: there is none
-	under   int                // how many directories have this one as their top
-	yielded uint64             // when, on writeBehind.clock, it ceased to be early last
-	sent    uint64             // when, on writeBehind.clock, the bricks got a change of unsent last
-	iatt    fop.Iatt           // as programs know it
-	unsent  map[string]*change // the last change of each name that the bricks lack
-	fresh   []*inode           // new files in it about which the bricks do not call back: see fresh.go
-	half    chan struct{}      // closed when there are half as many as may be; nil: no program waits for that
+	gfid     fop.GFID
+	own      bool               // the bricks call back
+	top      *directory         // through which alone other clients find this one; nil: there is none
+	under    int                // how many directories have this one as their top
+	recalled uint64             // when, on writeBehind.clock, it ceased to be early last
+	sent     uint64             // when, on writeBehind.clock, the bricks got a change of unsent last
+	iatt     fop.Iatt           // as programs know it
+	unsent   map[string]*change // the last change of each name that the bricks lack
+	fresh    []*inode           // new files in it about which the bricks do not call back: see fresh.go
+	half     chan struct{}      // closed when there are half as many as may be; nil: no program waits for that
 }
 
-func (d *directory) early() bool { return d.own || d.top != nil }
+func (d *directory) delegated() bool { return d.own || d.top != nil }
 
 // dir returns a directory, and begins to know it if need be. mu is held.
 func (b *writeBehind) dir(g fop.GFID) *directory {
 	d := b.dirs[g]
 	if d == nil {
-		d = &directory{gfid: g, yielded: b.lastTouch(g), unsent: map[string]*change{}}
+		d = &directory{gfid: g, recalled: b.lastTouch(g), unsent: map[string]*change{}}
 		b.dirs[g] = d
 	}
 	return d
@@ -66,7 +66,7 @@ func (b *writeBehind) noteUncovered(d *directory) {
 	}
 	unsent := b.allUnsent()
 	b.uncovered[d.gfid] = unsent
-	b.makers.Go(func() {
+	b.senders.Go(func() {
 		wait(unsent)
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -83,7 +83,7 @@ func (b *writeBehind) uncover(d *directory) {
 		d.top = nil
 	}
 	if !d.own {
-		d.yielded = b.clock
+		d.recalled = b.clock
 		b.putDir(d)
 	}
 }
@@ -91,23 +91,23 @@ func (b *writeBehind) uncover(d *directory) {
 // putDir forgets a directory about which there is nothing to know. An answer that is under way may lack the change that
 // was sent last: so the directory counts as touched then. mu is held.
 func (b *writeBehind) putDir(d *directory) {
-	if !d.early() && len(d.unsent) == 0 && len(d.fresh) == 0 {
+	if !d.delegated() && len(d.unsent) == 0 && len(d.fresh) == 0 {
 		delete(b.dirs, d.gfid)
-		b.forget(d.gfid, max(d.yielded, d.sent))
+		b.forget(d.gfid, max(d.recalled, d.sent))
 	}
 }
 
-// learnNames notes what a change of names, which began at that time, has left of their directory. IattEarly is taken
+// learnNames notes what a change of names, which began at that time, has left of their directory. IattWriteDelegated is taken
 // from it.
 func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
-	early := post.Flags&fop.IattEarly != 0
-	if post.Flags &^= fop.IattEarly; !early || !post.Known() {
+	delegated := post.Flags&fop.IattWriteDelegated != 0
+	if post.Flags &^= fop.IattWriteDelegated; !delegated || !post.Known() {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.dir(post.GFID)
-	if d.yielded > at {
+	if d.recalled > at {
 		b.putDir(d)
 		return
 	}
@@ -128,19 +128,19 @@ type sample struct {
 // covers reports whether the bricks are known to leave these permissions as they are.
 func (s *sample) covers(mode uint32) bool { return mode&^s.set == 0 && 0o777&^mode&^s.clear == 0 }
 
-// learnMaking notes how the bricks have made a file, or a directory: so they make the next ones.
-func (b *writeBehind) learnMaking(parent fop.GFID, mode uint32, by *fop.Caller, made *fop.Iatt) {
+// learnCreation notes how the bricks have made a file, or a directory: so they make the next ones.
+func (b *writeBehind) learnCreation(parent fop.GFID, mode uint32, by *fop.Caller, made *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.dirs[parent]
-	if d == nil || !d.early() {
+	if d == nil || !d.delegated() {
 		return
 	}
 	like := &b.like
 	if made.IsDir() {
 		like = &b.likeDir
 	}
-	const usual = fop.IattKept | fop.IattNoXattrs
+	const usual = fop.IattReadDelegated | fop.IattNoXattrs
 	if made.Flags&usual == usual && newInode(&d.iatt, made, made.GFID, mode, by) == *made {
 		*like = sample{*made, like.set | mode, like.clear | ^mode}
 	} else {
@@ -165,7 +165,7 @@ func newInode(dir, like *fop.Iatt, g fop.GFID, mode uint32, by *fop.Caller) fop.
 // mayDelay returns the directory if a change of a name may be answered early. mu is held.
 func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *directory {
 	d := b.dirs[parent]
-	if b.retired || q.Later == nil || d == nil || !d.early() || len(d.unsent) >= mostNames ||
+	if b.retired || q.Later == nil || d == nil || !d.delegated() || len(d.unsent) >= mostNames ||
 		d.iatt.Flags&fop.IattNoXattrs == 0 {
 		return nil
 	}
@@ -199,8 +199,8 @@ func (b *writeBehind) slowDown(parent fop.GFID) {
 	}
 }
 
-// createEarly answers a Create before the bricks do it. nil: that is not allowed.
-func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
+// bufferCreate answers a Create before the bricks do it. nil: that is not allowed.
+func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Flags&durable != 0 || q.Mode&^0o777 != 0 {
 		return nil
 	}
@@ -209,7 +209,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
 	cost := fop.Space{Inodes: 1}
-	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || !b.room.take(b, cost) {
+	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || !b.account.take(b, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -234,8 +234,8 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 		return &r.Iatt, nil
 	}
 	in := b.get(q.GFID)
-	in.early, in.iatt = true, newInode(&d.iatt, &b.like.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
-	c.kept = in.iatt.Flags&fop.IattKept != 0
+	in.delegated, in.iatt = true, newInode(&d.iatt, &b.like.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
+	c.cacheable = in.iatt.Flags&fop.IattReadDelegated != 0
 	b.delayNames(in, c, place{d, q.Name})
 	b.beginFresh(in, d)
 	r := &xlator.CreateReply{EntryReply: fop.EntryReply{Iatt: in.iatt}, File: f}
@@ -245,7 +245,7 @@ func (b *writeBehind) createEarly(q *fop.CreateReq) *xlator.CreateReply {
 
 // Unlink implements xlator.Xlator.
 func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	if r := b.unlinkEarly(q); r != nil {
+	if r := b.bufferUnlink(q); r != nil {
 		return r, nil
 	}
 	b.awaitName(q.Parent, q.Name)
@@ -267,8 +267,8 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	return r, err
 }
 
-// unlinkEarly is createEarly for an Unlink.
-func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
+// bufferUnlink is bufferCreate for an Unlink.
+func (b *writeBehind) bufferUnlink(q *fop.UnlinkReq) *fop.RemoveReply {
 	if !q.Was.Known() || q.Was.IsDir() || q.OnlyLinkto || q.NotLast {
 		return nil
 	}
@@ -294,7 +294,7 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 	}
 	in := b.get(q.Was.GFID)
 	b.clock++
-	in.early, in.touched = false, b.clock
+	in.delegated, in.touched = false, b.clock
 	b.delayNames(in, c, place{d, q.Name})
 	r := &fop.RemoveReply{Iatt: withoutName(q.Was, q.Caller)}
 	r.PreDir, r.PostDir = d.changed(q.Caller)
@@ -304,7 +304,7 @@ func (b *writeBehind) unlinkEarly(q *fop.UnlinkReq) *fop.RemoveReply {
 // withoutName returns the attributes of a file that loses a name.
 func withoutName(a fop.Iatt, by *fop.Caller) fop.Iatt {
 	a.Nlink--
-	a.Flags &^= fop.IattKept
+	a.Flags &^= fop.IattReadDelegated
 	changedAt(&a, by, false)
 	return a
 }
@@ -375,8 +375,8 @@ func (d *directory) changed(by *fop.Caller) (pre, post fop.Iatt) {
 	pre = d.iatt
 	changedAt(&d.iatt, by, true)
 	post = d.iatt
-	pre.Flags &^= fop.IattKept
-	post.Flags &^= fop.IattKept
+	pre.Flags &^= fop.IattReadDelegated
+	post.Flags &^= fop.IattReadDelegated
 	return pre, post
 }
 
@@ -421,8 +421,8 @@ func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 	return cs
 }
 
-// makesName does a fop that makes a name, when the bricks have what was changed of it before.
-func makesName[Q request](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
+// createsName does a fop that makes a name, when the bricks have what was changed of it before.
+func createsName[Q request](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
 	do func(context.Context, Q) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	b.awaitName(parent, name)
 	at := b.now()
@@ -434,17 +434,17 @@ func makesName[Q request](ctx context.Context, b *writeBehind, q Q, parent fop.G
 }
 
 func (b *writeBehind) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return makesName(ctx, b, q, q.Parent, q.Name, b.Child.Mknod)
+	return createsName(ctx, b, q, q.Parent, q.Name, b.Child.Mknod)
 }
 
 func (b *writeBehind) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return makesName(ctx, b, q, q.Parent, q.Name, b.Child.Symlink)
+	return createsName(ctx, b, q, q.Parent, q.Name, b.Child.Symlink)
 }
 
 // Link implements xlator.Xlator.
 func (b *writeBehind) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	inode := b.begin(q.GFID)
-	r, err := makesName(ctx, b, q, q.Parent, q.Name, b.Child.Link)
+	r, err := createsName(ctx, b, q, q.Parent, q.Name, b.Child.Link)
 	b.end(q.GFID, inode, nil)
 	return r, err
 }

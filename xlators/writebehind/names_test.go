@@ -16,13 +16,13 @@ import (
 // namesToo is replicas that lets changes of names be answered early, too.
 type namesToo struct{ *replicas }
 
-func allow(post *fop.Iatt) { post.Flags |= fop.IattEarly | fop.IattNoXattrs }
+func allow(post *fop.Iatt) { post.Flags |= fop.IattWriteDelegated | fop.IattNoXattrs }
 
 func (n namesToo) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	time.Sleep(n.delay)
 	r, err := n.replicas.Create(ctx, q)
 	if err == nil {
-		r.Iatt.Flags |= fop.IattKept | fop.IattNoXattrs
+		r.Iatt.Flags |= fop.IattReadDelegated | fop.IattNoXattrs
 		allow(&r.PostDir)
 	}
 	return r, err
@@ -32,7 +32,7 @@ func (n namesToo) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, 
 	time.Sleep(n.delay)
 	r, err := n.replicas.Mknod(ctx, q)
 	if err == nil {
-		r.Iatt.Flags |= fop.IattKept | fop.IattNoXattrs | fop.IattEarly
+		r.Iatt.Flags |= fop.IattReadDelegated | fop.IattNoXattrs | fop.IattWriteDelegated
 		allow(&r.PostDir)
 	}
 	return r, err
@@ -69,8 +69,8 @@ func TestNamesOfOpenFiles(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
-		if p.early < 20 || p.lost != nil {
-			t.Errorf("seed %d: %d answers were early, lost %v", seed, p.early, p.lost)
+		if p.delegated < 20 || p.lost != nil {
+			t.Errorf("seed %d: %d answers were early, lost %v", seed, p.delegated, p.lost)
 		}
 		for _, f := range p.files {
 			f.file.Close()
@@ -97,10 +97,10 @@ func TestLostDataReplacesNothing(t *testing.T) {
 	p.b.finish()
 	r.delay = 10 * time.Millisecond // so that the rename comes meanwhile
 	r.fails = syscall.EIO
-	early := p.early
+	delegated := p.delegated
 	p.write(p.files[1].file, 0, "text")
-	if err := p.rename("new", "old"); err != nil || p.early != early+2 {
-		t.Fatalf("%d answers were early, %v", p.early-early, err)
+	if err := p.rename("new", "old"); err != nil || p.delegated != delegated+2 {
+		t.Fatalf("%d answers were early, %v", p.delegated-delegated, err)
 	}
 	p.b.finish()
 	l, err := brick.Lookup(ctx, &fop.LookupReq{Req: p.req(), Parent: fop.RootGFID, Name: "old"})
@@ -196,7 +196,7 @@ func newNamer(t *testing.T, brick xlator.Xlator, seed uint64) (*namer, *replicas
 		t.Fatal(err)
 	}
 	b := x.(*writeBehind)
-	b.room = room{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
+	b.account = account{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
 	return &namer{user: user{t: t, b: b}, rng: rand.New(rand.NewPCG(seed, 1)), has: map[string]*named{}}, r
 }
 

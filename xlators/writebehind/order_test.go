@@ -131,7 +131,7 @@ func TestUnlinkFollowsChmod(t *testing.T) {
 			made.File.Close()
 			r.delay = time.Second
 			if _, err := b.Setattr(ctx, &fop.SetattrReq{Req: u.req(), GFID: made.Iatt.GFID, Valid: fop.SetMode,
-				Mode: 0o600}); err != nil || u.early == 0 {
+				Mode: 0o600}); err != nil || u.delegated == 0 {
 				t.Fatalf("the chmod was not answered early: %v", err)
 			}
 			q := &fop.UnlinkReq{Req: u.req(), Parent: fop.RootGFID, Name: "a"}

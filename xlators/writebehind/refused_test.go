@@ -7,7 +7,7 @@ import (
 )
 
 // A name that gofs keeps for itself is refused when the program asks for it, not lost afterwards.
-func TestOwnNamesAreNotEarly(t *testing.T) {
+func TestOwnNamesAreNotBuffered(t *testing.T) {
 	brick := newBrick(t)
 	synctest.Test(t, func(t *testing.T) {
 		p, _ := newNamer(t, brick, 0)
@@ -23,8 +23,8 @@ func TestOwnNamesAreNotEarly(t *testing.T) {
 		p.b.finish()
 		p.create("h")
 		for _, name := range []string{".gofs-dht-a", ".gofs-heal-a", ".gofs-names-are-missing"} { // for dht and afr
-			early := p.early
-			if p.create(name); p.early != early {
+			delegated := p.delegated
+			if p.create(name); p.delegated != delegated {
 				t.Errorf("%s was made early", name)
 			}
 		}

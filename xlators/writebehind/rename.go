@@ -11,7 +11,7 @@ import (
 // Rename implements xlator.Xlator. A file that takes another one's place has its content: if the rename is not in the
 // file's queue, it waits until the bricks have everything.
 func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	if r := b.renameEarly(q); r != nil {
+	if r := b.bufferRename(q); r != nil {
 		return r, nil
 	}
 	if !q.Was.Known() || q.Was.IsDir() || q.Flags&fop.RenameExchange != 0 {
@@ -25,7 +25,7 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 	if err == nil {
 		b.changed(at, &r.Iatt, &r.Replaced)
 		if q.Flags&fop.RenameExchange != 0 { // the other inode has a new ctime, and the reply does not say which it is
-			b.event(xlator.Event{Kind: xlator.Yield})
+			b.event(xlator.Event{Kind: xlator.RecallWrite})
 		}
 		if !r.Iatt.Known() || r.Iatt.IsDir() {
 			b.uncoverAll()
@@ -88,8 +88,8 @@ func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	return checkContent(content, q.Over.GFID)
 }
 
-// renameEarly is createEarly for a Rename of a file with one name, in one directory or between two.
-func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
+// bufferRename is bufferCreate for a Rename of a file with one name, in one directory or between two.
+func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	plain := func(a *fop.Iatt) bool { return a.Type == fop.TypeReg && a.Nlink == 1 }
 	if q.Flags != 0 || !plain(&q.Was) || !q.NameFree && !plain(&q.Over) || q.Over.GFID == q.Was.GFID {
 		return nil
@@ -104,7 +104,7 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 		return nil
 	}
 	cost := fop.Space{Inodes: 2} // the new name, and a linkto file
-	if !b.room.take(b, cost) {
+	if !b.account.take(b, cost) {
 		return nil
 	}
 	done := q.Later(q.Was.GFID)
@@ -120,7 +120,7 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 	c.before = slices.Clone(b.content)
 	b.clock++
 	in := b.get(q.Was.GFID)
-	in.early, in.touched = false, b.clock
+	in.delegated, in.touched = false, b.clock
 	if q.NameFree {
 		b.delayNames(in, c, place{from, q.OldName}, place{to, q.NewName})
 	} else {
@@ -129,14 +129,14 @@ func (b *writeBehind) renameEarly(q *fop.RenameReq) *fop.RenameReply {
 			c.before = append(c.before, last)
 		}
 		b.delayNames(in, c, place{from, q.OldName}, place{to, q.NewName})
-		over.early, over.touched = false, b.clock
+		over.delegated, over.touched = false, b.clock
 		b.push(over, after(c, over)) // a program that has it open sees that it lost its name
 	}
 	r := &fop.RenameReply{Iatt: q.Was}
 	r.PreOldDir, r.PostOldDir = from.changed(q.Caller)
 	r.PreNewDir, r.PostNewDir = to.changed(q.Caller)
 	changedAt(&r.Iatt, q.Caller, false)
-	if r.Iatt.Flags &^= fop.IattKept; !q.NameFree {
+	if r.Iatt.Flags &^= fop.IattReadDelegated; !q.NameFree {
 		r.Replaced = withoutName(q.Over, q.Caller)
 	}
 	return r

@@ -45,8 +45,8 @@ func TestBuffersStayWithTheirWrites(t *testing.T) {
 				t.Errorf("file %d does not have what was written to it: %v", k, err)
 			}
 		}
-		if u.early != writes {
-			t.Errorf("%d of %d writes were answered early", u.early, writes)
+		if u.delegated != writes {
+			t.Errorf("%d of %d writes were answered early", u.delegated, writes)
 		}
 	})
 }

@@ -2,12 +2,12 @@
 // directories that are made, removed or renamed. Without it, a program waits for the network at each.
 //
 // That is done only while no other client can see the difference. The client has the lock on the inode, or on the
-// directory's names, and the bricks call it back before another client sees either (fop.IattEarly). Then all changes
+// directory's names, and the bricks call it back before another client sees either (fop.IattWriteDelegated). Then all changes
 // come to the bricks first. Those of an inode come in the order in which programs made them. So a file that takes
 // another one's place has its content. Fsync waits for them.
 //
 // The mount is told when the bricks have a change, or why they never will (fop.Later). The bricks grant the space
-// for buffered changes in advance (room.go). docs/durability.md says what a crash can take.
+// for buffered changes in advance (grant.go). docs/durability.md says what a crash can take.
 //
 // A small file that is made, written and closed becomes one request (whole.go).
 //
@@ -45,9 +45,9 @@ import (
 // writeBehind is the translator.
 type writeBehind struct {
 	xlator.Pass
-	volume xlator.Volume // the child
-	room   room
-	pool   xlator.Pool // for the data of writes
+	volume  xlator.Volume // the child
+	account account
+	pool    xlator.Pool // for the data of writes
 
 	mu sync.Mutex
 	// clock counts what may end early answers: events, and changes that are made in time. Guarded by mu.
@@ -68,7 +68,7 @@ type writeBehind struct {
 	like, likeDir sample
 	watchers      xlator.Watchers
 	gatherings    map[gatherPlace]*gathering // guarded by mu
-	makers        sync.WaitGroup             // of changes
+	senders       sync.WaitGroup             // of changes
 }
 
 // New makes a write-behind translator over one subvolume, or returns that itself if option write-behind is off.
@@ -97,12 +97,12 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 
 var _ xlator.Delegator = (*writeBehind)(nil)
 
-// Promised implements xlator.Delegator.
-func (b *writeBehind) Promised() (epoch uint64, now bool) { return b.volume.Promised() }
+// DelegationTerm implements xlator.Delegator.
+func (b *writeBehind) DelegationTerm() (term uint64, now bool) { return b.volume.DelegationTerm() }
 
 // event ends early answers: about one inode, or about all since a brick came or went.
 func (b *writeBehind) event(e xlator.Event) {
-	if e.Kind != xlator.Yield && (e.Kind != xlator.Recall || !e.GFID.IsZero()) {
+	if e.Kind != xlator.RecallWrite && (e.Kind != xlator.Recall || !e.GFID.IsZero()) {
 		return
 	}
 	b.mu.Lock()
@@ -114,7 +114,7 @@ func (b *writeBehind) event(e xlator.Event) {
 			b.like, b.likeDir = sample{}, sample{}
 		}
 		for _, in := range b.inodes {
-			b.endEarly(in)
+			b.endWriteBack(in)
 		}
 		for _, d := range b.dirs {
 			b.noteUncovered(d) // first: endNames of a directory under it counts that one out
@@ -126,7 +126,7 @@ func (b *writeBehind) event(e xlator.Event) {
 	}
 	unsent := b.unsent(e.GFID)
 	if in := b.inodes[e.GFID]; in != nil {
-		b.endEarly(in)
+		b.endWriteBack(in)
 	}
 	if d := b.dirs[e.GFID]; d != nil {
 		unsent = append(unsent, d.unsentFresh()...)
@@ -149,7 +149,7 @@ func (b *writeBehind) Watch(f func(xlator.Event)) {
 
 // Create implements xlator.Xlator. Changes of the new file may be answered early at once.
 func (b *writeBehind) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	if r := b.createEarly(q); r != nil {
+	if r := b.bufferCreate(q); r != nil {
 		return r, nil
 	}
 	b.awaitName(q.Parent, q.Name)
@@ -161,14 +161,14 @@ func (b *writeBehind) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Cre
 	}
 	b.end(q.GFID, at, &r.Iatt)
 	b.namesChanged(ctx, &q.Req, at, waited{q.Parent, &r.Iatt, 0}, &r.PostDir)
-	b.learnMaking(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
+	b.learnCreation(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
 	r.File = &file{b: b, gfid: q.GFID, flags: q.Flags, child: r.File}
 	return r, nil
 }
 
 // Setattr implements xlator.Xlator.
 func (b *writeBehind) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	if q.Later == nil || !b.isEarly(q.GFID) {
+	if q.Later == nil || !b.isDelegated(q.GFID) {
 		return onInode(ctx, b, q, q.GFID, b.Child.Setattr)
 	}
 	done := q.Later(q.GFID)
@@ -185,7 +185,7 @@ func (b *writeBehind) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inod
 	}}
 	pre, post, ok := b.setattrDir(q, c)
 	if !ok {
-		pre, post, ok = b.answer(q.GFID, c, 0, func(a *fop.Iatt) bool { return setattr(a, q) })
+		pre, post, ok = b.buffer(q.GFID, c, 0, func(a *fop.Iatt) bool { return setattr(a, q) })
 	}
 	if ok {
 		return &fop.InodeReply{Pre: pre, Post: post}, nil
@@ -324,8 +324,8 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 func (b *writeBehind) Close() error {
 	b.finish()
 	b.mu.Lock()
-	b.room.close()
+	b.account.close()
 	b.mu.Unlock()
-	b.makers.Wait()
+	b.senders.Wait()
 	return b.Child.Close()
 }

@@ -38,7 +38,7 @@ func (r *replicas) Watch(f func(xlator.Event)) { r.w.Add(f) }
 func (r *replicas) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	a, err := r.Child.Create(ctx, q)
 	if err == nil {
-		a.Iatt.Flags |= fop.IattEarly
+		a.Iatt.Flags |= fop.IattWriteDelegated
 		a.File = &slowFile{xlator.PassFile{Child: a.File}, r}
 	}
 	return a, err
@@ -56,7 +56,7 @@ func (r *replicas) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeRe
 	time.Sleep(r.delay)
 	a, err := r.Child.Setattr(ctx, q)
 	if err == nil {
-		a.Post.Flags |= fop.IattEarly
+		a.Post.Flags |= fop.IattWriteDelegated
 	}
 	return a, err
 }
@@ -82,7 +82,7 @@ func (f *slowFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevRep
 	}
 	a, err := f.Child.Writev(ctx, q)
 	if err == nil {
-		a.Post.Flags |= fop.IattEarly
+		a.Post.Flags |= fop.IattWriteDelegated
 	}
 	return a, err
 }
@@ -110,7 +110,7 @@ func over(t *testing.T, brick xlator.Xlator) (*writeBehind, *replicas) {
 		t.Fatal(err)
 	}
 	b := x.(*writeBehind)
-	b.room = room{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
+	b.account = account{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
 	return b, r
 }
 
@@ -128,18 +128,18 @@ func TestConformance(t *testing.T) {
 
 // user is a program's request. Its time is a minute after the one before.
 type user struct {
-	fence fop.Fence // raised with lost; only the requests that a test gives it to have it
-	t     *testing.T
-	b     *writeBehind
-	clock int64
-	early int // answers
-	lost  error
+	fence     fop.Fence // raised with lost; only the requests that a test gives it to have it
+	t         *testing.T
+	b         *writeBehind
+	clock     int64
+	delegated int // answers
+	lost      error
 }
 
 func (u *user) req() fop.Req {
 	u.clock += 60
 	later := func(fop.GFID) func(error) {
-		u.early++
+		u.delegated++
 		return func(err error) {
 			if err != nil {
 				u.lost = err
@@ -212,8 +212,8 @@ func TestAnswersAreTrue(t *testing.T) {
 				t.Fatalf("seed %d: the answer to a %s was\n%+v, the brick has\n%+v", seed, what, post, r.Iatt)
 			}
 		}
-		if u.early < 10 || u.lost != nil {
-			t.Errorf("seed %d: %d of 30 answers were early, lost %v", seed, u.early, u.lost)
+		if u.delegated < 10 || u.lost != nil {
+			t.Errorf("seed %d: %d of 30 answers were early, lost %v", seed, u.delegated, u.lost)
 		}
 		f.Close()
 	}
@@ -233,8 +233,8 @@ func TestWritesTogether(t *testing.T) {
 			want += line
 			u.write(f, 0, line)
 		}
-		if took := time.Since(before); took > 5*time.Millisecond || u.early != 1000 {
-			t.Errorf("1,000 writes took %v, %d were answered early", took, u.early)
+		if took := time.Since(before); took > 5*time.Millisecond || u.delegated != 1000 {
+			t.Errorf("1,000 writes took %v, %d were answered early", took, u.delegated)
 		}
 		f.Close()
 		b.finish()
@@ -297,7 +297,7 @@ func TestSlowAndBroken(t *testing.T) {
 }
 
 // Before another client sees a file, the bricks have all of it. After that programs wait for the bricks.
-func TestYield(t *testing.T) {
+func TestRecallWrite(t *testing.T) {
 	brick := newBrick(t)
 	synctest.Test(t, func(t *testing.T) {
 		b, r := over(t, brick)
@@ -308,14 +308,14 @@ func TestYield(t *testing.T) {
 			u.write(f, int64(2*i), "ab")
 		}
 		var unsent sync.WaitGroup
-		r.w.Tell(xlator.Event{Kind: xlator.Yield, GFID: g, Before: &unsent})
+		r.w.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: g, Before: &unsent})
 		unsent.Wait()
 		if got := strings.Join(r.writes, ""); got != strings.Repeat("ab", 10) {
 			t.Errorf("the brick has %q", got)
 		}
-		early := u.early
+		delegated := u.delegated
 		u.write(f, 20, "now")
-		if last := r.writes[len(r.writes)-1]; last != "now" || u.early != early {
+		if last := r.writes[len(r.writes)-1]; last != "now" || u.delegated != delegated {
 			t.Errorf("a write after that was answered early")
 		}
 		f.Close()

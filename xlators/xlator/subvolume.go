@@ -19,14 +19,14 @@ import (
 
 // A Delegator passes on the delegations under which a client may cache inodes and buffer changes.
 //
-// It sets fop.IattKept only if a Recall event precedes every conflicting change, and fop.IattEarly only if all its
+// It sets fop.IattReadDelegated only if a Recall event precedes every conflicting change, and fop.IattWriteDelegated only if all its
 // bricks have granted that. Before another client sees such an inode it sends Yield, and waits for Event.Before.
 type Delegator interface {
 	Xlator
 	Quotas
-	// Promised reports whether recalls are being delivered now. The epoch changes whenever one may have been missed,
+	// DelegationTerm reports whether recalls are being delivered now. The epoch changes whenever one may have been missed,
 	// which voids everything cached before; a Recall without a GFID announces that. It sends no message.
-	Promised() (epoch uint64, now bool)
+	DelegationTerm() (term uint64, now bool)
 	// Delegate tries to obtain the write delegation for the names in a directory, and reports whether it has.
 	Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error)
 }
@@ -88,7 +88,7 @@ type remote struct {
 	Batcher
 }
 
-func (single) Promised() (epoch uint64, now bool) { return 0, false }
+func (single) DelegationTerm() (term uint64, now bool) { return 0, false }
 
 func (single) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil

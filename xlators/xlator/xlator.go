@@ -147,14 +147,14 @@ const (
 	// Invalidate: what is cached about GFID may be wrong. Another client changed it, or a brick was blamed for missing
 	// a change. From a brick, without a GFID: it has lost a client that answers early, and any answer may be old.
 	Invalidate
-	// Recall: another client is about to change GFID. What is kept of it (fop.Req.Keep) is to be forgotten. The brick
+	// Recall: another client is about to change GFID. What is kept of it (fop.Req.ReadDelegation) is to be forgotten. The brick
 	// waits for the acknowledgement of Callback, and with it for all that is added to Before. Without a GFID: all
 	// promises end (Delegator).
 	Recall
-	// Yield: another client is about to see GFID, or this client is about to give up its lock. Programs get no more
-	// early answers about it (fop.IattEarly). What they were told early has to come to the bricks first: that is added
+	// RecallWrite: another client is about to see GFID, or this client is about to give up its lock. Programs get no more
+	// early answers about it (fop.IattWriteDelegated). What they were told early has to come to the bricks first: that is added
 	// to Before.
-	Yield
+	RecallWrite
 	// ChildSlow: a request has been waiting for an answer for longer than a working brick
 	// takes. It is told again and again until the answer comes. See Ejector.
 	ChildSlow
@@ -181,7 +181,7 @@ type Event struct {
 	// Join says that the waiter of a Contention would share the lock, and Shared that ours is shared already but is in
 	// its way all the same.
 	Join, Shared bool
-	// KeepNames says that a Recall comes from a brick, and so with the promise that timeouts.NamePromise describes.
+	// KeepNames says that a Recall comes from a brick, and so with the promise that timeouts.NameGuarantee describes.
 	KeepNames bool
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64

@@ -19,7 +19,7 @@ var inodeTests = []test{
 // sameInode reports whether two replies say the same of an inode. What a brick promises may differ between them: a
 // client that has just connected gets its first promise at any moment.
 func sameInode(a, b fop.Iatt) bool {
-	const promises = fop.IattKept | fop.IattEarly
+	const promises = fop.IattReadDelegated | fop.IattWriteDelegated
 	a.Flags &^= promises
 	b.Flags &^= promises
 	return a == b

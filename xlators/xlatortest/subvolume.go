@@ -45,7 +45,7 @@ func RunSubvolume(t *testing.T, setup func(t *testing.T, test func(t *testing.T,
 		"a plain refusal has no effect":   testRefusals,
 		"frozen names do not change":      testFrozen,
 		"cached inodes are recalled":      testRecall,
-		"buffered changes come first":     testYield,
+		"buffered changes come first":     testRecallWrite,
 	} {
 		t.Run(name, func(t *testing.T) {
 			setup(t, func(t *testing.T, a, b Client) {
@@ -115,11 +115,11 @@ func stable[T comparable](u *user, read func() T) T {
 }
 
 // promised waits until the subvolume delivers recalls. Only a single brick may decline to.
-func (u *user) promised() (epoch uint64, now bool) {
+func (u *user) promised() (term uint64, now bool) {
 	for range 100 {
 		u.lookupErr(root, "anything")
-		if epoch, now = u.sub.Promised(); now {
-			return epoch, true
+		if term, now = u.sub.DelegationTerm(); now {
+			return term, true
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -365,35 +365,35 @@ func testFrozen(a, b *user) {
 func testRecall(a, b *user) {
 	g := b.file(root, "f", "data")
 	idle()
-	epoch, now := a.promised()
+	term, now := a.promised()
 	if !now {
 		return
 	}
 	var forgotten atomic.Bool
 	a.sub.Watch(func(e xlator.Event) {
 		if e.Kind == xlator.Recall && e.GFID == g {
-			e.Before.Go(func() { time.Sleep(timeouts.Promise / 10); forgotten.Store(true) })
+			e.Before.Go(func() { time.Sleep(timeouts.MarkWatch / 10); forgotten.Store(true) })
 		}
 	})
 	q := &fop.LookupReq{Req: a.req(), GFID: g}
-	q.Keep = true
-	if r, err := a.sub.Lookup(a.ctx(), q); err != nil || r.Iatt.Flags&fop.IattKept == 0 {
+	q.ReadDelegation = true
+	if r, err := a.sub.Lookup(a.ctx(), q); err != nil || r.Iatt.Flags&fop.IattReadDelegated == 0 {
 		a.Fatalf("an idle file may not be cached: %+v, %v", r, err)
 	}
 	if b.write(b.open(g, syscall.O_RDWR), 0, "x"); !forgotten.Load() {
 		b.Error("a write returned while another client still had the file cached")
 	}
 	a.sub.SetDown(0, true)
-	if _, now := a.sub.Promised(); now {
+	if _, now := a.sub.DelegationTerm(); now {
 		a.Error("recalls are promised although a brick is offline")
 	}
 	a.sub.SetDown(0, false)
-	if next, _ := a.promised(); next == epoch {
+	if next, _ := a.promised(); next == term {
 		a.Error("the epoch is the same after a reconnect")
 	}
 }
 
-func testYield(a, b *user) {
+func testRecallWrite(a, b *user) {
 	dir, other := a.mkdir(root, "d"), a.mkdir(root, "other")
 	idle()
 	_, now := a.promised()
@@ -407,13 +407,13 @@ func testYield(a, b *user) {
 	var send sync.Once
 	sent := make(chan struct{})
 	a.sub.Watch(func(e xlator.Event) {
-		if e.Kind != xlator.Yield || e.GFID != dir {
+		if e.Kind != xlator.RecallWrite || e.GFID != dir {
 			return
 		}
 		send.Do(func() {
 			e.Before.Go(func() {
 				defer close(sent)
-				time.Sleep(timeouts.Promise / 10)
+				time.Sleep(timeouts.MarkWatch / 10)
 				a.sub.Mkdir(xlator.Answered(), buffered)
 			})
 		})

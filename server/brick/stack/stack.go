@@ -84,7 +84,7 @@ type Stack struct {
 // Open builds the translators of a brick's volfile. It skips protocol/server, since serving is up to the caller, who
 // must either call Finish or close Base. The error matches syscall.EWOULDBLOCK if another process has the brick.
 //
-// Files that were unlinked but open when the last process ended stay until the caller calls posix.ReleaseNameless.
+// Files that were unlinked but open when the last process ended stay until the caller calls posix.ReleaseUnlinked.
 func Open(volfile string, cfg Config) (_ *Stack, err error) {
 	s := &Stack{largeFile: cmp.Or(cfg.LargeFile, regions.Large)}
 	types := map[string]xlator.New{

@@ -18,7 +18,7 @@ import (
 // AnswerTime, and counts as offline. If ctx ends first, the supervisor's last knowledge counts.
 func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickHealth, mounts []mgmt.Mount) {
 	for _, a := range b.Ask(ctx, v, mgmt.AskStatus.Question(v.Name, "", &mgmt.None{})) {
-		h := mgmt.BrickHealth{Brick: a.Brick, State: mgmt.BrickOffline, Room: RoomOf(a.Path)}
+		h := mgmt.BrickHealth{Brick: a.Brick, State: mgmt.BrickOffline, Room: SpaceOf(a.Path)}
 		h.Exposed = isExposed(a.Path)
 		online := false
 		end, limited := ctx.Deadline()
@@ -75,8 +75,8 @@ func mountsAmong(clients []mgmt.ClientInfo, volume string) (out []mgmt.Mount) {
 	return out
 }
 
-// RoomOf is the part of DiskOf that is cheap enough for thousands of bricks. It is zero if dir cannot be had.
-func RoomOf(dir string) mgmt.Room {
+// SpaceOf is the part of DiskOf that is cheap enough for thousands of bricks. It is zero if dir cannot be had.
+func SpaceOf(dir string) mgmt.Room {
 	var fs unix.Statfs_t
 	var st unix.Stat_t
 	if unix.Statfs(dir, &fs) != nil || unix.Stat(dir, &st) != nil {

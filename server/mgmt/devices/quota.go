@@ -18,12 +18,12 @@ import (
 // it. That bound lies above the brick's own: kernels count differently, and copies would refuse different writes.
 
 const (
-	// handleRoom is for .glusterfs, in bytes: on ext4 its directories take 256 MiB.
-	handleRoom = 320 << 20
+	// handleSpace is for .glusterfs, in bytes: on ext4 its directories take 256 MiB.
+	handleSpace = 320 << 20
 )
 
 // quotaOf is the kernel's bound for a brick, both in bytes.
-func quotaOf(size uint64) uint64 { return size + size/8 + handleRoom }
+func quotaOf(size uint64) uint64 { return size + size/8 + handleSpace }
 
 // dqblk and its requests, for projects, are those of linux/quota.h.
 type dqblk struct {

@@ -59,7 +59,7 @@ func (g *gatherer) report(ctx context.Context, q *mgmt.HealthReq) (*mgmt.NodeRep
 	}
 	r := *last
 	r.Time, r.Index = time.Now(), g.Pool.Index()
-	r.StateDisk = mgmt.StateDisk{Dir: g.StateDir, Room: bricks.RoomOf(g.StateDir)}
+	r.StateDisk = mgmt.StateDisk{Dir: g.StateDir, Room: bricks.SpaceOf(g.StateDir)}
 	return &r, nil
 }
 

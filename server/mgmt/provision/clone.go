@@ -55,7 +55,7 @@ func (p *Provisioner) clone(ctx context.Context, q *mgmt.CloneReq, n *store.Snap
 		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, nil
 	}
 	var postHooks func()
-	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) (err error) {
+	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) (err error) {
 		if err := p.copyBricks(ctx, source, n, v, r); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func checkClone(source *store.Volume, devices []mgmt.Device, size uint64) error 
 		}
 	}
 	more := max(size, source.Size()) - source.Size()
-	_, _, err := placement.Grow(devices, ruleOf(source), roomOf(source.Bricks), more)
+	_, _, err := placement.Grow(devices, ruleOf(source), spaceOf(source.Bricks), more)
 	return err
 }
 
@@ -132,7 +132,7 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 	if v.Sets, v.LastSet = source.Sets, source.LastSet; source.Provision != nil {
 		like := *source.Provision
 		like.Created, like.Source, like.CloneSize = v.Provision.Created, source.Name, max(q.Size, source.Size())
-		v.Provision, v.Bricks = &like, newBricks(s, v.Name, roomOf(source.Bricks)...)
+		v.Provision, v.Bricks = &like, newBricks(s, v.Name, spaceOf(source.Bricks)...)
 	} else {
 		v.Provision = nil
 		for _, b := range source.Bricks {

@@ -286,7 +286,7 @@ func (p *Provisioner) moveBrick(ctx context.Context, volume, brick string) error
 		return &store.Reservation{VolumeID: v.ID, Before: v.Bricks,
 			Bricks: newBricks(s, volume, placement.Brick{Device: id, Size: v.Bricks[i].Size})}, nil
 	}
-	return p.withRoom(ctx, volume, plan, func(r *store.Reservation) error {
+	return p.withSpace(ctx, volume, plan, func(r *store.Reservation) error {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot}); err != nil {
 			return err
 		}

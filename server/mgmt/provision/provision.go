@@ -90,9 +90,9 @@ func (p *Provisioner) cancel(ctx context.Context, r *store.Reservation) {
 // A planner says what a command has to reserve in state s; nil: nothing, the command has been carried out already.
 type planner func(s *store.State, devices []mgmt.Device) (*store.Reservation, error)
 
-// withRoom reserves what plan asks for the volume with this name, and calls use if there are new bricks. What use does
+// withSpace reserves what plan asks for the volume with this name, and calls use if there are new bricks. What use does
 // not give to the volume is discarded.
-func (p *Provisioner) withRoom(
+func (p *Provisioner) withSpace(
 	ctx context.Context, name string, plan planner, use func(*store.Reservation) error) error {
 
 	order := fop.NewGFID().String()

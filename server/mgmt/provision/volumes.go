@@ -127,7 +127,7 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
 	}
 	var postHooks func()
-	err = p.withRoom(ctx, v.Name, plan, func(r *store.Reservation) (err error) {
+	err = p.withSpace(ctx, v.Name, plan, func(r *store.Reservation) (err error) {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: q.GID}); err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 			return nil, err
 		}
 		staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
-		gains, added, err := placement.Grow(devices, ruleOf(v), roomOf(staying), cmp.Or(q.By, q.Size-v.Size()))
+		gains, added, err := placement.Grow(devices, ruleOf(v), spaceOf(staying), cmp.Or(q.By, q.Size-v.Size()))
 		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, added...)}
 		for i, gain := range gains {
 			if b := staying[i]; gain > 0 {
@@ -220,7 +220,7 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 		}
 		return r, err
 	}
-	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) error {
+	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) error {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: v.Provision.GID}); err != nil {
 			return err
 		}
@@ -241,8 +241,8 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 // leaves tells whether the set of b is being removed. Room that it gained would go with it.
 func leaves(b store.Brick) bool { return b.Stage == store.Leaving || b.Stage == store.Going }
 
-// roomOf is what bricks take.
-func roomOf(bricks []store.Brick) (out []placement.Brick) {
+// spaceOf is what bricks take.
+func spaceOf(bricks []store.Brick) (out []placement.Brick) {
 	for _, b := range bricks {
 		out = append(out, placement.Brick{Device: b.Device, Size: b.Size})
 	}

@@ -58,7 +58,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 			return nil, err
 		}
 	}
-	next, after, err := s.withRoom(v, c)
+	next, after, err := s.withSpace(v, c)
 	if err != nil {
 		return nil, err
 	}

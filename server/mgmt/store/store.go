@@ -70,7 +70,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, changed: make(chan struct{})}
 	s.saved.dir, s.saved.node = cfg.Dir, cfg.Node
 	s.shown.Store(s.saved.load(cfg.Log))
-	prepare := s.mendLog
+	prepare := s.repairLog
 	if cfg.OldLog {
 		prepare = s.setAside
 	}

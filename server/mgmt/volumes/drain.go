@@ -38,7 +38,7 @@ func (vs *Volumes) removeSubvolumes(
 	switch q.What {
 	case "start":
 		if err = vs.checkServing(ctx, v, leaving); err == nil {
-			err = vs.checkRoom(ctx, v, ids)
+			err = vs.checkSpace(ctx, v, ids)
 		}
 		if err == nil {
 			r.Job, err = vs.startJob(ctx, v, &store.Job{Kind: store.JobDrain, Leaving: ids})
@@ -195,11 +195,11 @@ func (vs *Volumes) checkServing(ctx context.Context, v *store.Volume, leaving []
 	return nil
 }
 
-// checkRoom refuses to drain bricks whose files do not fit on the others. What the disks say is enough to see that they
+// checkSpace refuses to drain bricks whose files do not fit on the others. What the disks say is enough to see that they
 // do. Only if not, the files are counted: a disk may hold other things, too.
-func (vs *Volumes) checkRoom(ctx context.Context, v *store.Volume, leaving []string) error {
+func (vs *Volumes) checkSpace(ctx context.Context, v *store.Volume, leaving []string) error {
 	disks := vs.disks(ctx, v)
-	room := roomFor(v, disks, leaving)
+	room := spaceFor(v, disks, leaving)
 	used := map[string]uint64{}
 	for id, d := range disks {
 		if d != nil {
@@ -251,8 +251,8 @@ func filesystemOf(b *store.Brick, disks map[string]*mgmt.Disk) filesystem {
 	return filesystem{b.Node, b.Path}
 }
 
-// roomFor is how much the subvolumes can take that stay. Bricks on one filesystem share its room.
-func roomFor(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string) (room uint64) {
+// spaceFor is how much the subvolumes can take that stay. Bricks on one filesystem share its room.
+func spaceFor(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string) (room uint64) {
 	counted := map[filesystem]bool{}
 	for first := 0; first < len(v.Bricks); first += v.Replica {
 		least, shared := uint64(math.MaxUint64), false

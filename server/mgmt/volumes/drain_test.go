@@ -34,7 +34,7 @@ func TestClientsAreWaitedForEachTime(t *testing.T) {
 
 // What is to be moved has to fit on the bricks that stay. A brick is written as node/device used+free/total; the total
 // counts only for what is kept free.
-func TestRoomForDrain(t *testing.T) {
+func TestSpaceForDrain(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		replica, arbiter int
@@ -71,7 +71,7 @@ func TestRoomForDrain(t *testing.T) {
 				leaving = append(leaving, b.ID)
 			}
 		}
-		if size, room := sizeOf(v, disks, leaving, used), roomFor(v, disks, leaving); size != c.size || room != c.room {
+		if size, room := sizeOf(v, disks, leaving, used), spaceFor(v, disks, leaving); size != c.size || room != c.room {
 			t.Errorf("%s: %d are to be moved, and %d are free; want %d and %d", c.name, size, room, c.size, c.room)
 		}
 	}

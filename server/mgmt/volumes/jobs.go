@@ -406,11 +406,11 @@ func (vs *Volumes) healing(ctx context.Context, v *store.Volume) *mgmt.Job {
 		return nil
 	}
 	j := &mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.RebalanceRuns}
-	var away []string
+	var unreachable []string
 	for _, b := range r.Bricks {
 		switch {
 		case !b.Connected:
-			away = append(away, b.Name())
+			unreachable = append(unreachable, b.Name())
 		case b.Info != nil: // each copy that is complete lists what the others lack
 			j.Total.Total = max(j.Total.Total, uint64(b.Info.Total))
 		}
@@ -418,8 +418,8 @@ func (vs *Volumes) healing(ctx context.Context, v *store.Volume) *mgmt.Job {
 	if j.Total.Total == 0 {
 		return nil
 	}
-	if away != nil {
-		j.State, j.Waiting = mgmt.RebalanceWaits, "these bricks are not connected: "+strings.Join(away, ", ")
+	if unreachable != nil {
+		j.State, j.Waiting = mgmt.RebalanceWaits, "these bricks are not connected: "+strings.Join(unreachable, ", ")
 	}
 	j.Total.State = j.State
 	return j

@@ -30,7 +30,7 @@ func (vs *Volumes) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusR
 	limit := bricks.StatusTime(q, len(names))
 	parts, errs := pool.Each(ctx, vs.pool, vs.pool.State().NodeIDs(), limit, mgmt.MemberStatus, q)
 	r := merge(vs.pool.State(), names, parts)
-	r.Away = vs.away(errs)
+	r.Away = vs.unreachable(errs)
 	if q.Brick != "" || q.Detail || q.View != "" {
 		return r, nil
 	}
@@ -44,8 +44,8 @@ func (vs *Volumes) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusR
 	return r, nil
 }
 
-// away lists the nodes among errs that were not reached, with since when.
-func (vs *Volumes) away(errs pool.Errors) (out []mgmt.Away) {
+// unreachable lists the nodes among errs that were not reached, with since when.
+func (vs *Volumes) unreachable(errs pool.Errors) (out []mgmt.Away) {
 	for _, id := range slices.Sorted(maps.Keys(errs)) {
 		if !errors.Is(errs[id], mgmt.ErrConnection) {
 			continue

@@ -1,0 +1,202 @@
+package lease
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// delegation is a write delegation: permission for the translators above to acknowledge changes before the bricks have them
+// (fop.IattWriteDelegated). It comes with a lease if all copies are identical and every brick promises to recall it before
+// another client sees the inode.
+//
+// Invariant: once it has been granted, the lock is released only after yield has returned and unsent has drained. So no
+// other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no
+// write-back, since it is released or shared as soon as its users finish.
+type delegation struct {
+	state    atomic.Int32   // an delegationState
+	ends     sync.Once      // done by yield
+	unsent   sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
+	since    time.Time      // when it was asked for
+	onRecall func()         // guarded by Inode.mu; see Inode.OnRecall
+}
+
+// An delegationState goes from delegationAsked to delegationGranted, delegationRecalled and delegationReturned, or from the first to the last.
+type delegationState = int32
+
+const (
+	delegationAsked delegationState = iota
+	delegationGranted
+	delegationRecalled // being recalled; unsent may not have drained
+	delegationReturned // the bricks have everything
+)
+
+// holds reports whether the delegation is valid. It turns false before the layers above get the recall, or a reply in
+// between would grant it again with nothing left to end it (TestReplyDuringYield).
+func (e *delegation) holds() bool { return e != nil && e.state.Load() == delegationGranted }
+
+// mayHaveUnsent reports whether the bricks may lack acknowledged changes.
+func (e *delegation) mayHaveUnsent() bool {
+	if e == nil {
+		return false
+	}
+	s := e.state.Load()
+	return s != delegationAsked && s != delegationReturned
+}
+
+// noteDelegation gives the lease a write delegation if all bricks have granted one.
+func (t *Table) noteDelegation(l *Lease, granted set) {
+	e := &delegation{since: time.Now()}
+	if l.alike && granted == t.group.All() {
+		e.state.Store(delegationGranted)
+	}
+	l.delegation.Store(e)
+}
+
+// dropRecalledDelegation drops a new lease's delegation if a recall has arrived meanwhile. A recall can overtake the reply that
+// grants the delegation, and the brick then no longer waits for this client. in.mu is held.
+func (l *Lease) dropRecalledDelegation() {
+	if l.recalls != l.in.recalls {
+		l.delegation.Store(&delegation{since: time.Now()})
+	}
+}
+
+// recallsNow is for Lease.recalls.
+func (in *Inode) recallsNow() uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.recalls
+}
+
+// MayBuffer reports whether the lease carries a write delegation. If it does not and one is wanted, it may ask the
+// bricks again in the background.
+func (t *Table) MayBuffer(l *Lease, wanted bool) bool {
+	e := l.delegation.Load()
+	if !l.Alike(t.group.View()) || !l.mayDelegate() {
+		return false
+	}
+	if wanted && !e.mayHaveUnsent() && (e == nil || time.Since(e.since) > timeouts.DelegationRetry) {
+		again := &delegation{since: time.Now()}
+		if l.delegation.CompareAndSwap(e, again) {
+			t.group.Tasks.Go(func() { t.askDelegation(l, e, again) })
+		}
+	}
+	return e.holds()
+}
+
+// askDelegation requests a new delegation after old has ended or was refused.
+func (t *Table) askDelegation(l *Lease, old, again *delegation) {
+	if old != nil {
+		old.unsent.Wait()
+	}
+	none := t.ledger.Dirty(changes.Counters{})
+	q := &fop.XattropReq{GFID: l.in.gfid, Op: fop.XattropAdd32, Deltas: []fop.Xattr{none}, WriteDelegation: true}
+	answers := members.Ask(t.group.All(), func(i int) (*fop.XattropReply, error) {
+		one := *q
+		one.Req = l.header(i)
+		return t.group.Children[i].Xattrop(context.Background(), &one)
+	})
+	for _, a := range answers.Each {
+		if a.Err != nil || !a.Reply.WriteDelegation {
+			return
+		}
+	}
+	again.state.CompareAndSwap(delegationAsked, delegationGranted)
+}
+
+// recall recalls the lease's write delegation from the layers above. The caller must wait for the result before
+// unlocking, and must not hold in.mu.
+func (t *Table) recall(l *Lease) *sync.WaitGroup {
+	e := l.delegation.Load()
+	if e == nil {
+		return &sync.WaitGroup{}
+	}
+	e.ends.Do(func() {
+		if !e.state.CompareAndSwap(delegationAsked, delegationReturned) {
+			l.in.mu.Lock() // or BeginLockAtOnce could add to unsent during a Wait
+			e.state.Store(delegationRecalled)
+			if e.onRecall != nil {
+				e.unsent.Go(e.onRecall)
+			}
+			l.in.mu.Unlock()
+			t.group.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: l.in.gfid, Before: &e.unsent})
+			t.group.Tasks.Go(func() {
+				e.unsent.Wait()
+				e.state.CompareAndSwap(delegationRecalled, delegationReturned)
+			})
+		}
+	})
+	return &e.unsent
+}
+
+// afterRecall calls f, which ends the use of a held lease, once write-back has drained. The lease stays usable until
+// then, because write-back needs it. in.mu is held, also when f runs.
+func (t *Table) afterRecall(l *Lease, f func()) {
+	if l.ending != toKeep || !l.delegation.Load().mayHaveUnsent() {
+		f()
+		return
+	}
+	t.group.Tasks.Go(func() {
+		t.settle(l)
+		l.in.mu.Lock()
+		defer l.in.mu.Unlock()
+		if s := l.slot; s == nil || s.lease == l {
+			f()
+		}
+	})
+}
+
+// settle recalls the lease's write delegation and waits for write-back to drain.
+func (t *Table) settle(l *Lease) {
+	t.recall(l).Wait()
+	if e := l.delegation.Load(); e != nil {
+		e.state.CompareAndSwap(delegationRecalled, delegationReturned)
+	}
+}
+
+// settleRequest ends a delegation that was requested or granted too late to be used for write-back, so that it cannot
+// take effect under a shared lease.
+func (t *Table) settleRequest(l *Lease) {
+	if e := l.delegation.Load(); e != nil && !e.state.CompareAndSwap(delegationAsked, delegationReturned) && e.holds() {
+		t.recall(l)
+	}
+}
+
+// RecallWrite recalls this client's write delegations on g. The results are done once write-back has drained.
+func (t *Table) RecallWrite(g fop.GFID) (unsent []*sync.WaitGroup) {
+	in := t.peek(g)
+	if in == nil {
+		return nil
+	}
+	in.mu.Lock()
+	leases := []*Lease{in.contents.lease, in.names.lease}
+	in.recalls++
+	in.mu.Unlock()
+	for _, l := range leases {
+		if l != nil {
+			unsent = append(unsent, t.recall(l))
+		}
+	}
+	return unsent
+}
+
+// recallOutdated recalls the delegations of leases that predate a brick's connection, so that they can be renewed.
+func (t *Table) recallOutdated(v *members.View) {
+	outdated := func(l *Lease) bool { return l.delegation.Load().holds() && l.misses(v) }
+	for _, s := range t.reaper.slots(outdated) {
+		s.in.mu.Lock()
+		l := s.lease
+		due := s.state == held && outdated(l)
+		s.in.mu.Unlock()
+		if due {
+			t.group.Tasks.Go(func() { t.settle(l) })
+		}
+	}
+}
