@@ -204,11 +204,11 @@ func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID,
 	lay layout.Layout) (out []string, needless []map[string]fop.GFID, err error) {
 	n := len(f.vol.Subs)
 	// By subvolume: the linkto files and directories that hash there, and the entries that belong elsewhere.
-	here, unreachable := make([]map[string]fop.GFID, n), make([]map[string]fop.GFID, n)
+	here, elsewhere := make([]map[string]fop.GFID, n), make([]map[string]fop.GFID, n)
 	needless = make([]map[string]fop.GFID, n)
 	hidden := make([][]string, n)
 	err = subvols.OnEach(f.vol.InLockOrder(), func(i int) error {
-		here[i], unreachable[i], needless[i] = map[string]fop.GFID{}, map[string]fop.GFID{}, map[string]fop.GFID{}
+		here[i], elsewhere[i], needless[i] = map[string]fop.GFID{}, map[string]fop.GFID{}, map[string]fop.GFID{}
 		return f.vol.EachEntry(ctx, q, i, g, func(e *fop.Dirent) {
 			link := subvols.IsLinkto(e)
 			switch at := lay.Search(f.vol.Munger.Hash(e.Name)); {
@@ -216,7 +216,7 @@ func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID,
 				hidden[i] = append(hidden[i], e.Name)
 			case e.Iatt.GFID.IsZero() || at != i && !f.vol.IsSurelyLinkto(ctx, q, i, g, e):
 				// A lookup assigns a missing GFID. A file that has just arrived still has the linkto xattr.
-				unreachable[i][e.Name] = e.Iatt.GFID
+				elsewhere[i][e.Name] = e.Iatt.GFID
 			case at != i:
 				needless[i][e.Name] = e.Iatt.GFID
 			case link || e.Iatt.IsDir():
@@ -226,7 +226,7 @@ func (f *Finder) misplaced(ctx context.Context, q *fop.Req, g fop.GFID,
 	})
 	parked := slices.Concat(hidden...)
 	for i := range n {
-		for name, file := range unreachable[i] {
+		for name, file := range elsewhere[i] {
 			if led, known := here[lay.Search(f.vol.Munger.Hash(name))][name]; !known || led != file {
 				out = append(out, name)
 			}
