@@ -6,18 +6,18 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// blockSize is the size of the blocks in which disks give room.
+// blockSize is the unit in which we assume that the bricks allocate space.
 const blockSize = 4096
 
-// The functions below say in advance what xlators/posix does to attributes. TestAnswersAreTrue compares the two.
+// The functions below predict how xlators/posix changes attributes. TestAnswersAreTrue compares the two.
 
-// safeSize is a size that a file can have on each brick's filesystem. Beyond it a write may fail with EFBIG.
+// safeSize is a file size that every brick's filesystem supports. Beyond it a write may fail with EFBIG.
 const safeSize = 1 << 40
 
-// written makes a the attributes after a write, as the bricks will have them. false: that cannot be told.
+// written applies a write to the attributes a. It returns false if the result cannot be predicted.
 //
-// It is not known where a file's holes are. Programs such as tar take too few blocks for missing data. So each write to
-// such a file counts as one into a hole, until the bricks have it.
+// We do not know where a sparse file's holes are, so every write counts as filling one until the bricks reply. Too high
+// a block count is the safe error: programs such as tar take a low one to mean that there is no data.
 func written(a *fop.Iatt, q *fop.WritevReq, appends bool) bool {
 	off := uint64(q.Off)
 	if appends {
@@ -34,7 +34,7 @@ func written(a *fop.Iatt, q *fop.WritevReq, appends bool) bool {
 	return true
 }
 
-// changedAt moves the times of a changed inode, as the bricks do: to the client's clock.
+// changedAt advances an inode's ctime, and with data its mtime, to the caller's clock, as the bricks do.
 func changedAt(a *fop.Iatt, c *fop.Caller, data bool) {
 	if data {
 		a.Mtime = fop.MtimeAfter(a.Ctime, a.Mtime, c.Time)
@@ -45,7 +45,7 @@ func changedAt(a *fop.Iatt, c *fop.Caller, data bool) {
 // simple are the attributes whose change has no effect on others.
 const simple = fop.SetMode | fop.SetUID | fop.SetGID | fop.SetAtime | fop.SetMtime
 
-// setattr makes a the attributes after q. false: that cannot be told.
+// setattr applies q to the attributes a. It returns false if the result cannot be predicted.
 func setattr(a *fop.Iatt, q *fop.SetattrReq) bool {
 	const special = syscall.S_ISUID | syscall.S_ISGID | syscall.S_ISVTX
 	if a.Type != fop.TypeReg && !a.IsDir() || q.Valid&^simple != 0 || (a.Mode|q.Mode)&special != 0 ||

@@ -1,12 +1,12 @@
 package writebehind
 
-// Another client that looks at a directory waits for all that the bricks lack of it, and of new directories under it.
-// After 12 s bricks let it go on, and it would see old names. So what is on its way is bounded, in number and in how
-// much of it has to go one after the other. Beyond a bound programs wait for the bricks.
+// Another client that accesses a directory waits for everything that is buffered in it and in its new subdirectories.
+// After timeouts.WriteRecall the bricks let it proceed, and it would see stale names. So we bound both the number of
+// buffered operations and the length of their dependency chains. At a bound, applications wait for the bricks.
 const (
-	// mostNames is of how many names in a directory the bricks may lack changes.
+	// mostNames is how many names in one directory may have unsent operations.
 	mostNames = 256
-	// mostNamesInAll is how many changes of names they may lack in all directories.
+	// mostNamesInAll bounds the unsent namespace operations of all directories together.
 	mostNamesInAll = 8 * mostNames
 	// mostTurns bounds change.turn. Each turn takes a round trip, and a rename in a distributed volume up to 13.
 	mostTurns = 64
@@ -14,8 +14,9 @@ const (
 	stepsInTurn = mostSteps / mostTurns
 )
 
-// turnAfter returns the length of the longest chain that ends with a change which waits for these. Example: tar unpacks
-// over an old tree. Each file waits for the unlink of its name, and each unlink for the file before. mu is held.
+// turnAfter returns the length of the longest dependency chain of a change that must follow those in before. Long
+// chains arise when tar unpacks over an old tree: each file waits for the unlink of its name, and each unlink for the
+// previous file's data. mu is held.
 func turnAfter(before []*change) (turn int) {
 	for _, last := range before {
 		turn = max(turn, last.in.turns())
@@ -23,8 +24,8 @@ func turnAfter(before []*change) (turn int) {
 	return turn + 1
 }
 
-// turns returns the length of the longest chain that ends with the inode's queue. Its writes go one after the other,
-// too: a chain of full queues would take minutes (TestLongQueuesInChain). mu is held.
+// turns returns the length of the longest chain that ends with the inode's queue. Its writes count because they are
+// sent sequentially too, and a chain of full queues would take minutes (TestLongQueuesInChain). mu is held.
 func (in *inode) turns() int {
 	waits, steps := 0, 0
 	for _, c := range in.queue {
@@ -38,5 +39,5 @@ func (in *inode) turns() int {
 	return waits + steps/stepsInTurn
 }
 
-// waitsLong reports whether a change that waits for these must not be answered early. mu is held.
+// waitsLong reports whether a change that follows those in before has too long a chain to be buffered. mu is held.
 func waitsLong(before []*change) bool { return turnAfter(before) > mostTurns }

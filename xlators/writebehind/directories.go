@@ -19,7 +19,8 @@ func (b *writeBehind) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryRep
 	return r, err
 }
 
-// bufferMkdir is bufferCreate for a Mkdir. All that is made in the new directory can be answered early, too.
+// bufferMkdir buffers a Mkdir, or returns nil if it must be synchronous. The parent's delegation also covers whatever
+// is created in the new directory.
 func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Mode&^0o777 != 0 {
 		return nil
@@ -63,8 +64,8 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	return r
 }
 
-// setattrDir puts a change of a new directory's attributes into its queue, after the changes of names in it. ok: that
-// is allowed, and pre and post are the directory before and after it.
+// setattrDir buffers an attribute change of a new directory, behind the namespace operations in it, and returns the
+// attributes before and after. ok is false if it cannot be buffered here.
 func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Iatt, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,7 +89,8 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	return pre, post, true
 }
 
-// Rmdir waits for all names that were in the directory. If it is not known which one that is, these may be any.
+// Rmdir implements xlator.Xlator. A synchronous one waits for the buffered operations in the directory, or for all
+// buffered changes if we do not know which directory the name refers to.
 func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if r := b.bufferRmdir(q); r != nil {
 		return r, nil
@@ -107,8 +109,8 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	return r, err
 }
 
-// bufferRmdir is bufferCreate for the Rmdir of a directory that is empty, and in which no other client can make a name
-// before it has called back.
+// bufferRmdir buffers an Rmdir, or returns nil if it must be synchronous. The directory must be known to be empty, and
+// be delegated as well as its parent, so that no other client can create a name in it.
 func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
@@ -146,7 +148,7 @@ func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	return r
 }
 
-// rmdir has the bricks remove a directory.
+// rmdir removes a directory on the bricks, and drops its delegation.
 func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	r, err := b.Child.Rmdir(ctx, q)
 	if err == nil {
@@ -203,7 +205,7 @@ func (b *writeBehind) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answe
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// A program that has begun meanwhile may have made these attributes old.
+	// An operation that started in the meantime may have made these attributes stale.
 	untouched := b.dirs[q.GFID] == nil && b.inodes[q.GFID] == nil && b.lastTouch(q.GFID) <= at
 	if untouched {
 		d := b.dir(q.GFID)

@@ -6,17 +6,18 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// In a distributed volume each subvolume has a copy of a directory. The reply to a change of names comes from one. It
-// tells neither the directory's attributes, nor whether the next change may be answered early. So both are asked for.
+// In a distributed volume every subvolume has a copy of each directory, but a namespace operation is answered by only
+// one. That reply gives neither the directory's attributes nor its delegation, so we request both separately.
 
-// waited is a change of a name that a program has waited for.
+// waited describes a namespace operation that was performed synchronously.
 type waited struct {
 	parent  fop.GFID
-	of      *fop.Iatt // the inode whose name it was
-	subdirs int       // how many more the parent has after it
+	of      *fop.Iatt // the inode that gained or lost the name
+	subdirs int       // the change in the parent's number of subdirectories
 }
 
-// namesChanged is learnNames after such a change. If post is not known, it is filled in where that can be done.
+// namesChanged updates the parent's state after a synchronous namespace operation that began at time at, and tries to
+// obtain its delegation. If the parent's attributes in post are unknown, it fills them in where possible.
 func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w waited, post *fop.Iatt) {
 	if post.Known() {
 		b.mergeWaited(q.Caller, at, w, post)
@@ -40,9 +41,9 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 	}
 }
 
-// mergeWaited makes post the directory as programs know it, where changes in it are answered early. The bricks' post
-// may lack those that were on their way since at, and directory.iatt lacks this one. Either would give programs a wrong
-// link count or an old mtime. If the directory was forgotten meanwhile, the reply goes without it, as in showsParent.
+// mergeWaited corrects post for a directory that also has buffered operations. The bricks' post may lack those that
+// were unsent since at, and directory.iatt lacks this one, so either alone would show a wrong link count or an old
+// mtime. If we have forgotten the directory in the meantime, post is cleared, as in showsParent.
 func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -56,8 +57,8 @@ func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop
 	}
 }
 
-// stillDelegated reports whether a directory was early, and stays so: then post is set to its attributes. After a change of
-// a subdirectory's name its link count is not known, and early answers end.
+// stillDelegated reports whether the parent remains delegated after an operation on the inode of, and if so sets post
+// to its attributes. An operation on a subdirectory leaves the link count unknown, and so ends write-back.
 func (b *writeBehind) stillDelegated(q *fop.Req, parent fop.GFID, of, post *fop.Iatt) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -64,13 +64,13 @@ func (f *file) reopen(ctx context.Context) (xlator.File, error) {
 	return first, nil
 }
 
-// there is opened, once the bricks have all buffered changes of the file.
+// there waits for the file's buffered changes, and returns the file on the bricks.
 func (f *file) there(ctx context.Context, q *fop.Req) (xlator.File, error) {
 	f.b.await(f.gfid)
 	return f.opened(ctx, q)
 }
 
-// onFile does a fop on the open file that changes nothing.
+// onFile performs a fop that does not modify the file, after its buffered changes.
 func onFile[Q request, R any](ctx context.Context, f *file, q Q,
 	do func(xlator.File, context.Context, Q) (R, error)) (R, error) {
 	child, err := f.there(ctx, q.Header())
@@ -81,7 +81,7 @@ func onFile[Q request, R any](ctx context.Context, f *file, q Q,
 	return do(child, ctx, q)
 }
 
-// durable are the flags of files whose writes are to be on disks when they return.
+// durable are the flags with which a write must be on disk when it returns.
 const durable = syscall.O_SYNC | syscall.O_DSYNC
 
 // Writev implements xlator.File.
@@ -103,11 +103,11 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		return &fop.WritevReply{N: len(q.Data), Pre: pre, Post: post}, nil
 	}
 	w.free()
-	done(nil) // the program hears of errors now
+	done(nil) // not buffered after all, so any error goes to the caller
 	return f.writeNow(ctx, q)
 }
 
-// writeNow writes when the bricks have all that was changed before.
+// writeNow writes synchronously, after the file's buffered changes.
 func (f *file) writeNow(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	var r *fop.WritevReply
 	err := f.changes(ctx, &q.Req, func(child xlator.File) (*fop.Iatt, error) {
@@ -121,7 +121,7 @@ func (f *file) writeNow(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply
 	return r, err
 }
 
-// changes does a fop on the open file that changes it, when the bricks have all that was changed before.
+// changes performs a synchronous change of the file, after its buffered ones. do returns the new attributes.
 func (f *file) changes(ctx context.Context, q *fop.Req, do func(child xlator.File) (*fop.Iatt, error)) error {
 	child, err := f.there(ctx, q)
 	if err != nil {
@@ -193,7 +193,7 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 	return onFile(ctx, f, q, xlator.File.Rchecksum)
 }
 
-// Close closes the file after the changes that were made through it.
+// Close closes the file, or queues that behind its buffered changes.
 func (f *file) Close() error {
 	f.b.mu.Lock()
 	in := f.b.inodes[f.gfid]
@@ -204,7 +204,7 @@ func (f *file) Close() error {
 	closing := func(context.Context) (*fop.Iatt, error) { return nil, f.close() }
 	f.b.push(in, &change{done: make(chan struct{}), closes: f, iatt: in.iatt, make: closing, always: true})
 	f.b.mu.Unlock()
-	in.hurry() // a new file can be made as it is
+	in.hurry() // a new file is now complete, and can be sent whole
 	return nil
 }
 

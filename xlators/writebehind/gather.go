@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// gatherTime is how long new files of a directory, or files that are removed from it, wait for the next one,
-	// gatherLongest how long for all, and gatherMost how many go together.
+	// gatherTime is how long a batch of creations or unlinks in one directory waits for the next file. gatherLongest
+	// bounds its total wait, and gatherMost its size.
 	gatherTime    = 5 * time.Millisecond
 	gatherLongest = 20 * gatherTime
 	gatherMost    = 64
 )
 
-// pending is a file that waits to be made, or removed.
+// pending is a creation or an unlink in a batch.
 type pending struct {
 	make   *fop.MknodReq
-	remove *fop.UnlinkReq // nil: the file is made
+	remove *fop.UnlinkReq // nil for a creation
 
 	// What follows is set when done is closed.
 
@@ -35,7 +35,7 @@ func (p *pending) header() *fop.Req {
 	return &p.make.Req
 }
 
-// place is the directory, and what is done there.
+// place returns the key of the batch that p belongs in.
 func (p *pending) place() gatherPlace {
 	if p.remove != nil {
 		return gatherPlace{p.remove.Parent, true}
@@ -48,14 +48,15 @@ type gatherPlace struct {
 	removes bool
 }
 
-// gathering are files of a directory that are going to be made, or removed, together.
+// A gathering is a batch of creations, or of unlinks, in one directory.
 type gathering struct {
 	files []*pending    // guarded by writeBehind.mu
 	bytes int           // of their content; guarded by writeBehind.mu
-	start chan struct{} // has something in it if they are to go now
+	start chan struct{} // signalled to send the batch without further delay
 }
 
-// together makes or removes a file, perhaps with others of its directory: soon, or at once if something waits for it.
+// together adds p to its directory's batch and waits for the result. The batch is sent after a short delay, or at once
+// if somebody is waiting for it.
 func (b *writeBehind) together(c *change, p *pending) (*fop.Iatt, error) {
 	if err := p.header().Fence.Err(); err != nil {
 		return nil, err
@@ -94,7 +95,7 @@ func (b *writeBehind) gather(c *change, p *pending) {
 	}
 }
 
-// gathered waits until no more files come, and returns those that did.
+// gathered waits until the batch stops growing or has to be sent, and returns its files.
 func (b *writeBehind) gathered(at gatherPlace, g *gathering) []*pending {
 	next, all := time.NewTicker(gatherTime), time.NewTimer(gatherLongest)
 	defer next.Stop()
@@ -123,9 +124,9 @@ func (b *writeBehind) gathered(at gatherPlace, g *gathering) []*pending {
 	}
 }
 
-// letJoin lets the files that are ready join a gathering. That goes at once if a file in it is waited for, and each
-// file comes on a goroutine of its own: each would go alone. Example: tar's files become ready together, when their
-// mkdir is done, and the directory's utimes already waits for them.
+// letJoin yields the processor while files that are ready keep joining an urgent batch. Each arrives on its own
+// goroutine, and would otherwise be sent alone. For example, tar's files all become ready when their mkdir completes,
+// and by then the directory's utimes is already waiting for them.
 func (b *writeBehind) letJoin(at gatherPlace, g *gathering) {
 	for before := 0; ; runtime.Gosched() {
 		b.mu.Lock()

@@ -11,62 +11,62 @@ import (
 )
 
 const (
-	// window is how many bytes of an inode the bricks may lack. A program that writes more waits.
+	// window is how many bytes may be buffered for one inode. An application that writes more blocks.
 	window = 4 << 20
-	// longest is how many changes of an inode they may lack.
+	// longest is the length of a queue at which writes and attribute changes block.
 	longest = 64
-	// lullTime is how long a change of attributes waits for others.
+	// lullTime is how long an attribute change waits for others to merge with.
 	lullTime = time.Millisecond
-	// smallWrite is up to how many bytes count as one.
+	// smallWrite is the size in bytes below which a write is worth delaying, or merging with a non-adjacent one.
 	smallWrite = 64 << 10
-	// most is how many bytes go in one write, and mostPieces to how many further places.
+	// most bounds the bytes of a merged write, and mostPieces its additional ranges.
 	most       = 1 << 20
 	mostPieces = 63
 	// mostSteps bounds the steps of a queue: each may cost a disk a seek, while another client waits.
 	mostSteps = 256
 )
 
-// inode is what is known of an inode. It is guarded by writeBehind.mu.
+// inode is the write-back state of an inode. It is guarded by writeBehind.mu.
 type inode struct {
 	gfid    fop.GFID
 	waiters atomic.Int32 // how many wait for changes in queue; not guarded by mu
-	// gathered is where the file waits to be made with others, if it does. Not guarded by mu.
+	// gathered is the batch in which the head of queue is waiting, if any. Not guarded by mu.
 	gathered atomic.Pointer[gathering]
-	// delegated: changes may be answered before the bricks have them. Then iatt has the inode's attributes.
+	// delegated says that changes may be buffered, and that iatt is valid.
 	delegated bool
 	iatt      fop.Iatt
-	// freshIn is the directory whose callback has to wait for queue, too (fresh.go); nil: there is none.
+	// freshIn is the directory whose recall must also wait for queue (fresh.go), or nil.
 	freshIn *directory
-	// guessed: programs may have been told of too many blocks since the queue was empty last. See written.
+	// guessed says that we may have reported too many blocks since the queue was last empty. See written.
 	guessed bool
-	// touched is when, on writeBehind.clock, early answers ended last, or a change came that was not answered early.
+	// touched is the time, on writeBehind.clock, when write-back last ended or a synchronous change last began.
 	touched  uint64
-	changing int           // changes under way that are not answered early
-	queue    []*change     // which the bricks lack; the first is being made
+	changing int           // synchronous changes in flight
+	queue    []*change     // buffered changes, oldest first
 	bytes    int           // of data in queue
-	sending  bool          // a goroutine is at work on queue
-	begun    int           // so many at the head of queue are being made: nothing can join them any more
-	failed   error         // of a change, since the queue was empty last
-	wanted   chan struct{} // has something in it if a change in queue is waited for
+	sending  bool          // sendAll is running
+	begun    int           // how many at the head of queue are in flight, and so closed to merging
+	failed   error         // set if a change has failed since the queue was last empty
+	wanted   chan struct{} // signalled to end a delay in sending
 }
 
-// A change was answered before the bricks have it.
+// A change is an entry in a queue: an operation that has been acknowledged, but that the bricks do not have yet.
 type change struct {
 	in        *inode                                   // whose queue it is in
-	make      func(context.Context) (*fop.Iatt, error) // makes it on the bricks
+	make      func(context.Context) (*fop.Iatt, error) // performs it on the bricks
 	done      chan struct{}                            // closed after that
-	dones     []func(error)                            // to be called before that: fop.Req.Later
-	write     *write                                   // nil: it is no write
-	attrs     *fop.SetattrReq                          // nil: it is no change of attributes
-	create    *fop.CreateReq                           // nil: it makes no file
-	file      *file                                    // that it makes
-	closes    *file                                    // that it closes
-	iatt      fop.Iatt                                 // with closes: the file as it is left
-	whole     *fop.MknodReq                            // with create: makes the file as the whole queue leaves it
-	ofName    bool                                     // it changes a name
-	cacheable bool                                     // the answer had IattReadDelegated
-	before    []*change                                // in other queues, that have to be made before
-	always    bool                                     // it is made even if one before it in the queue failed
+	dones     []func(error)                            // from fop.Req.Later; called before done is closed
+	write     *write                                   // set for a write
+	attrs     *fop.SetattrReq                          // set for an attribute change
+	create    *fop.CreateReq                           // set for the creation of a file
+	file      *file                                    // with create: the new file
+	closes    *file                                    // set for a close
+	iatt      fop.Iatt                                 // with closes: the file's final attributes
+	whole     *fop.MknodReq                            // with create: see inode.whole
+	ofName    bool                                     // it is a namespace operation
+	cacheable bool                                     // our reply had IattReadDelegated
+	before    []*change                                // changes in other queues that must complete first
+	always    bool                                     // it is sent even if an earlier one in the queue failed
 	err       error                                    // why it, or one before it, failed; set before done is closed
 	bytes     int
 	turn      int // see turnAfter; 0 for a change that waits for no other queue
@@ -77,13 +77,13 @@ type change struct {
 	cost fop.Space // what it has taken from the grant
 }
 
-// await is wait for one change.
+// await blocks until the change has completed or failed.
 func (c *change) await() { wait([]*change{c}) }
 
 // isSmallWrite is called with mu held.
 func (c *change) isSmallWrite() bool { return c.write != nil && c.bytes < smallWrite }
 
-// last returns the newest change that the bricks lack, nil if they have all.
+// last returns the newest buffered change, or nil.
 func (in *inode) last() *change {
 	if len(in.queue) == 0 {
 		return nil
@@ -91,7 +91,7 @@ func (in *inode) last() *change {
 	return in.queue[len(in.queue)-1]
 }
 
-// get returns the inode, and begins to know it if need be. mu is held.
+// get returns an inode's state, creating it if necessary. mu is held.
 func (b *writeBehind) get(g fop.GFID) *inode {
 	in := b.inodes[g]
 	if in == nil {
@@ -101,7 +101,7 @@ func (b *writeBehind) get(g fop.GFID) *inode {
 	return in
 }
 
-// put forgets an inode about which there is nothing to know. Others have to know that it was touched. mu is held.
+// put drops an inode's state if it is idle and not delegated, keeping only when it was touched. mu is held.
 func (b *writeBehind) put(in *inode) {
 	if !in.delegated && in.changing == 0 && len(in.queue) == 0 && !in.sending {
 		delete(b.inodes, in.gfid)
@@ -112,7 +112,7 @@ func (b *writeBehind) put(in *inode) {
 // mostForgotten bounds writeBehind.forgotten. Beyond it, all inodes count as touched.
 const mostForgotten = 1 << 14
 
-// forget notes when an inode, or directory, was touched that is not known any more. mu is held.
+// forget records when an inode or directory without state was last touched. mu is held.
 func (b *writeBehind) forget(g fop.GFID, touched uint64) {
 	if len(b.forgotten) >= mostForgotten {
 		b.ended = b.clock
@@ -121,10 +121,10 @@ func (b *writeBehind) forget(g fop.GFID, touched uint64) {
 	b.forgotten[g] = max(b.forgotten[g], touched)
 }
 
-// lastTouch returns when something that is not known any more was touched last. mu is held.
+// lastTouch returns the latest time at which an inode or directory without state may have been touched. mu is held.
 func (b *writeBehind) lastTouch(g fop.GFID) uint64 { return max(b.ended, b.forgotten[g]) }
 
-// endWriteBack ends early answers about an inode. mu is held, and clock is now.
+// endWriteBack stops buffering an inode's changes. The caller holds mu, and has advanced clock.
 func (b *writeBehind) endWriteBack(in *inode) {
 	in.delegated, in.touched = false, b.clock
 	b.put(in)
@@ -136,8 +136,8 @@ func (b *writeBehind) now() uint64 {
 	return b.clock
 }
 
-// begin waits until the bricks have all changes of g, and begins one that is not answered early. It returns the clock
-// at that time, which end wants.
+// begin starts a synchronous change of g: it waits until nothing is buffered for g, and suspends write-back. The caller
+// must pass the returned time to end.
 func (b *writeBehind) begin(g fop.GFID) uint64 {
 	for {
 		b.mu.Lock()
@@ -149,7 +149,7 @@ func (b *writeBehind) begin(g fop.GFID) uint64 {
 			in.delegated, in.touched = false, b.clock
 			in.changing++
 			if d := b.dirs[g]; d != nil {
-				b.endNames(d) // files may be made otherwise after this
+				b.endNames(d) // the change may affect what new files inherit
 			}
 			return in.touched
 		}
@@ -158,7 +158,7 @@ func (b *writeBehind) begin(g fop.GFID) uint64 {
 	}
 }
 
-// unsent returns changes after which the bricks have all that was changed of g until now. mu is held.
+// unsent returns the changes to wait for in order to flush g, including the operations on names in it. mu is held.
 func (b *writeBehind) unsent(g fop.GFID) []*change {
 	cs := b.unsentNames(g)
 	if in := b.inodes[g]; in != nil && in.last() != nil {
@@ -167,7 +167,7 @@ func (b *writeBehind) unsent(g fop.GFID) []*change {
 	return cs
 }
 
-// wait returns when the changes, and all before them in their queues, are made.
+// wait expedites the changes, and blocks until they and their predecessors have completed or failed.
 func wait(cs []*change) {
 	for _, c := range cs {
 		c.in.waiters.Add(1)
@@ -179,7 +179,7 @@ func wait(cs []*change) {
 	}
 }
 
-// hurry has the queue's next change made at once.
+// hurry ends any delay in sending the head of the queue.
 func (in *inode) hurry() {
 	select {
 	case in.wanted <- struct{}{}:
@@ -220,8 +220,9 @@ func (b *writeBehind) coalesce(c *change) {
 	}
 }
 
-// end ends what begin began at that time. post is what it has left of the inode, nil if that is not known. IattWriteDelegated is
-// taken from it: that is for this translator.
+// end finishes the synchronous change that began at time at. post holds the resulting attributes, or is nil. Write-back
+// resumes if they carry a write delegation and nothing has touched the inode since. The flag is removed from post,
+// because it is meant for this translator.
 func (b *writeBehind) end(g fop.GFID, at uint64, post *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -230,15 +231,16 @@ func (b *writeBehind) end(g fop.GFID, at uint64, post *fop.Iatt) {
 	if post != nil {
 		delegated := post.Flags&fop.IattWriteDelegated != 0
 		if post.Flags &^= fop.IattWriteDelegated; delegated && in.changing == 0 && in.touched == at && post.Nlink > 0 &&
-			post.Type == fop.TypeReg { // a directory changes with its names
+			post.Type == fop.TypeReg { // see learnNames for directories
 			in.delegated, in.iatt = true, *post
 		}
 	}
 	b.put(in)
 }
 
-// changed ends early answers about files that have got or lost a name. as are the bricks' answers to a fop that began
-// at that time. They may lack writes that were on their way, and md-cache would keep an old size: so it is called back.
+// changed ends write-back for files that have gained or lost a name in a fop that began at time at. Their attributes
+// as, from the bricks' reply, may lack buffered writes. If so, it sends md-cache a recall, to keep it from caching an
+// old size.
 func (b *writeBehind) changed(at uint64, as ...*fop.Iatt) {
 	for _, a := range as {
 		b.mu.Lock()
@@ -255,7 +257,7 @@ func (b *writeBehind) changed(at uint64, as ...*fop.Iatt) {
 	}
 }
 
-// isDelegated reports whether changes of g may be answered early, for now.
+// isDelegated reports whether it is worth trying to buffer a write or an attribute change of g.
 func (b *writeBehind) isDelegated(g fop.GFID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -263,8 +265,9 @@ func (b *writeBehind) isDelegated(g fop.GFID) bool {
 	return in != nil && in.delegated || d != nil && d.top != nil
 }
 
-// buffer answers a change of g early, if that is allowed: it puts c, with so many bytes of data, into the queue. say
-// makes the attributes those after the change; false: it cannot tell.
+// buffer queues the change c of g, which has the given bytes of data, and returns the attributes before and after it.
+// It blocks while the queue is full. say applies the change to the attributes, or returns false if it cannot predict
+// them. If ok is false, the caller must perform the change synchronously.
 func (b *writeBehind) buffer(g fop.GFID, c *change, bytes int, say func(*fop.Iatt) bool) (pre, post fop.Iatt, ok bool) {
 	for {
 		b.mu.Lock()
@@ -305,7 +308,7 @@ func (b *writeBehind) push(in *inode, c *change) {
 	c.in = in
 	b.noteContent(c)
 	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
-		in.hurry() // no more can join it
+		in.hurry() // nothing more can be merged into the first write
 	}
 	if !in.sending {
 		in.sending = true
@@ -313,9 +316,9 @@ func (b *writeBehind) push(in *inode, c *change) {
 	}
 }
 
-// sendAll makes the changes in the queue on the bricks, until there is none. If one fails, those after it would damage
-// what is there. So they fail, too. Example: a program writes a new file, and renames it over the old one. Without the
-// data, the old one stays. Names are removed, and files closed, in any case.
+// sendAll sends an inode's changes until its queue is empty. When one fails, so do those behind it, which could
+// otherwise do damage: a new file that has lost its data must not be renamed over the old one. Changes marked always,
+// such as unlinks and closes, are sent regardless.
 func (b *writeBehind) sendAll(in *inode) {
 	for {
 		b.mu.Lock()
@@ -363,7 +366,7 @@ func (b *writeBehind) sendAll(in *inode) {
 			if c.write != nil {
 				c.write.free()
 			}
-			c.before = nil // else a queue that is never empty would keep all changes that were ever in it
+			c.before = nil // or a queue that never empties would keep all its past changes alive
 		}
 		if len(in.queue) == 0 || post != nil && post.Flags&fop.IattWriteDelegated != 0 {
 			b.endFresh(in)
@@ -372,14 +375,14 @@ func (b *writeBehind) sendAll(in *inode) {
 		in.guessed = in.guessed && !guessed
 		switch {
 		case !in.delegated || post != nil && post.Flags&fop.IattWriteDelegated == 0:
-			// Without a new touched, shows would believe a lookup that has overtaken this change.
+			// Advance touched, or shows would trust a lookup that has overtaken this change.
 			b.clock++
 			in.delegated, in.touched = false, b.clock
 		case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):
 			in.iatt.Blocks = post.Blocks
 		}
 		b.mu.Unlock()
-		if err == nil && (guessed || c.cacheable && post.Flags&fop.IattReadDelegated == 0) { // what programs were told is not so
+		if err == nil && (guessed || c.cacheable && post.Flags&fop.IattReadDelegated == 0) { // we predicted wrongly
 			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid})
 		}
 		for _, c := range made {
@@ -390,7 +393,7 @@ func (b *writeBehind) sendAll(in *inode) {
 	}
 }
 
-// sendInOrder makes the change after those that it has to wait for. failed is the error of one before it in its queue.
+// sendInOrder waits for the change's dependencies and sends it. failed is the error of an earlier change in its queue.
 func (c *change) sendInOrder(failed error) (*fop.Iatt, error) {
 	wait(c.before)
 	if failed != nil && !c.always {
@@ -399,20 +402,20 @@ func (c *change) sendInOrder(failed error) (*fop.Iatt, error) {
 	return c.make(xlator.Answered())
 }
 
-// lose tells that the bricks will never have the first changes of a queue. These are still in it then. Else a rename
-// could come in between, which neither the queue nor the mount would keep from replacing another file.
+// lose reports that the first changes of a queue have failed. They must still be queued at this point. Otherwise a
+// rename could slip in while neither the queue nor the mount knows of the failure, and replace a good file.
 func (b *writeBehind) lose(in *inode, first []*change, err error) {
 	b.mu.Lock()
 	b.clock++
 	in.delegated, in.touched, in.failed = false, b.clock, err
 	b.mu.Unlock()
-	b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid}) // what programs were told is not so
+	b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid}) // md-cache has attributes that never came true
 	for _, c := range first {
 		c.tell(err)
 	}
 }
 
-// tell calls the change's dones, unless that was done before.
+// tell reports the outcome to the change's dones. Only the first call has an effect.
 func (c *change) tell(err error) {
 	for _, f := range c.dones {
 		f(err)
@@ -420,7 +423,7 @@ func (c *change) tell(err error) {
 	c.dones = nil
 }
 
-// await returns when the bricks have all changes of g that were answered until now.
+// await blocks until the changes that are now buffered for g have completed or failed.
 func (b *writeBehind) await(g fop.GFID) {
 	b.mu.Lock()
 	unsent := b.unsent(g)
@@ -447,7 +450,7 @@ func (b *writeBehind) allUnsent() (unsent []*change) {
 	return unsent
 }
 
-// attributes returns an inode's attributes, if no brick has to be asked.
+// attributes returns the predicted attributes of a delegated inode that has buffered changes.
 func (b *writeBehind) attributes(g fop.GFID) (a fop.Iatt, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -458,8 +461,8 @@ func (b *writeBehind) attributes(g fop.GFID) (a fop.Iatt, ok bool) {
 	return in.iatt, true
 }
 
-// shows makes attributes that a brick has told since at what programs know. false: they may be old, and so may the rest
-// of the answer. whole: there is such a rest.
+// shows applies buffered changes to the attributes a, which come from a request that began at time at. It returns false
+// if the reply may be stale. whole says that the reply also has xattrs or data, which cannot be corrected.
 func (b *writeBehind) shows(at uint64, a *fop.Iatt, whole bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -477,7 +480,7 @@ func (b *writeBehind) shows(at uint64, a *fop.Iatt, whole bool) bool {
 	return len(in.queue) == 0 && in.touched <= at
 }
 
-// join adds a change to the inode's last one, if that was not begun, and one request can make both. mu is held.
+// join merges c into the inode's last change, if that is not in flight and one request can do both. mu is held.
 func (b *writeBehind) join(in *inode, c *change) bool {
 	last := in.last()
 	if len(in.queue) == in.begun || !last.joinWrite(c) && !last.joinAttrs(c) {
@@ -488,12 +491,12 @@ func (b *writeBehind) join(in *inode, c *change) bool {
 	return true
 }
 
-// joinAttrs adds a change of attributes to one. Example: tar sets a file's times, its owner and its mode.
+// joinAttrs merges two attribute changes, as when tar sets a file's times, owner and mode.
 func (last *change) joinAttrs(c *change) bool {
 	if last.attrs == nil || c.attrs == nil {
 		return false
 	}
-	for _, b := range c.before { // else something could have to be made before that which waits for it
+	for _, b := range c.before { // a new dependency could form a cycle
 		if !slices.Contains(last.before, b) {
 			return false
 		}
@@ -508,7 +511,7 @@ func (last *change) joinAttrs(c *change) bool {
 	return true
 }
 
-// steps is how many writes and other changes a brick has to make for cs. mu is held.
+// steps returns how many separate operations a brick has to perform for cs. mu is held.
 func steps(cs []*change) int {
 	n := len(cs)
 	for _, c := range cs {

@@ -11,27 +11,27 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// directory is what is known of a directory in which names change. All of it is guarded by writeBehind.mu.
+// directory is the write-back state of a directory's entries. It is guarded by writeBehind.mu.
 //
-// Names may be changed before the bricks do it while the directory is early: the bricks call back before another client
-// sees its names; or it was made by this client, early, under a directory of that kind (top). Others can find it then
-// only through that one. The change itself is in the queue of the inode that is named.
+// Namespace operations may be buffered while the directory is delegated. Either it has a write delegation of its own,
+// or we buffered its creation below a directory that has one (top), through which other clients must pass to reach it.
+// Each operation is queued on the inode that the name refers to.
 type directory struct {
 	gfid     fop.GFID
-	own      bool               // the bricks call back
-	top      *directory         // through which alone other clients find this one; nil: there is none
+	own      bool               // it has its own write delegation
+	top      *directory         // the ancestor whose delegation covers it, or nil
 	under    int                // how many directories have this one as their top
-	recalled uint64             // when, on writeBehind.clock, it ceased to be early last
-	sent     uint64             // when, on writeBehind.clock, the bricks got a change of unsent last
-	iatt     fop.Iatt           // as programs know it
-	unsent   map[string]*change // the last change of each name that the bricks lack
-	fresh    []*inode           // new files in it about which the bricks do not call back: see fresh.go
-	half     chan struct{}      // closed when there are half as many as may be; nil: no program waits for that
+	recalled uint64             // when, on writeBehind.clock, it last ceased to be delegated
+	sent     uint64             // when, on writeBehind.clock, a buffered operation last completed
+	iatt     fop.Iatt           // as applications see it
+	unsent   map[string]*change // the latest buffered operation on each name
+	fresh    []*inode           // new files that rely on its delegation: see fresh.go
+	half     chan struct{}      // closed when unsent is down to half of mostNames; nil if nobody waits
 }
 
 func (d *directory) delegated() bool { return d.own || d.top != nil }
 
-// dir returns a directory, and begins to know it if need be. mu is held.
+// dir returns a directory's state, creating it if necessary. mu is held.
 func (b *writeBehind) dir(g fop.GFID) *directory {
 	d := b.dirs[g]
 	if d == nil {
@@ -41,7 +41,8 @@ func (b *writeBehind) dir(g fop.GFID) *directory {
 	return d
 }
 
-// endNames ends early answers about the names in a directory, and in those under it. mu is held, and clock is now.
+// endNames stops buffering namespace operations in a directory and in those that its delegation covers. The caller
+// holds mu, and has advanced clock.
 func (b *writeBehind) endNames(d *directory) {
 	if d.top != nil && len(d.unsent)+len(d.fresh) > 0 {
 		b.noteUncovered(d.top)
@@ -59,7 +60,8 @@ func (b *writeBehind) endNames(d *directory) {
 	}
 }
 
-// noteUncovered keeps in b.uncovered what the bricks may lack under a directory, until they have it. mu is held.
+// noteUncovered makes recalls of d wait for whatever is now buffered below it. We do not track which changes those are,
+// so it records all of them. mu is held.
 func (b *writeBehind) noteUncovered(d *directory) {
 	if d.under == 0 {
 		return
@@ -76,7 +78,7 @@ func (b *writeBehind) noteUncovered(d *directory) {
 	})
 }
 
-// uncover notes that a directory can be found through one that is not early. mu is held, and clock is now.
+// uncover records that no ancestor's delegation covers d any longer. The caller holds mu, and has advanced clock.
 func (b *writeBehind) uncover(d *directory) {
 	if d.top != nil {
 		d.top.under--
@@ -88,8 +90,8 @@ func (b *writeBehind) uncover(d *directory) {
 	}
 }
 
-// putDir forgets a directory about which there is nothing to know. An answer that is under way may lack the change that
-// was sent last: so the directory counts as touched then. mu is held.
+// putDir drops a directory's state if it is idle and not delegated. A reply in flight may lack the last operation that
+// was sent, so that counts as touching the directory. mu is held.
 func (b *writeBehind) putDir(d *directory) {
 	if !d.delegated() && len(d.unsent) == 0 && len(d.fresh) == 0 {
 		delete(b.dirs, d.gfid)
@@ -97,8 +99,8 @@ func (b *writeBehind) putDir(d *directory) {
 	}
 }
 
-// learnNames notes what a change of names, which began at that time, has left of their directory. IattWriteDelegated is taken
-// from it.
+// learnNames takes the write delegation, if any, out of a directory's attributes after a namespace operation that began
+// at time at. It ignores a delegation that has been recalled since.
 func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
 	delegated := post.Flags&fop.IattWriteDelegated != 0
 	if post.Flags &^= fop.IattWriteDelegated; !delegated || !post.Known() {
@@ -116,10 +118,12 @@ func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
 	}
 }
 
-// A sample is a file, or directory, that the bricks made as newInode said. In the zero value nothing is known.
+// A sample is a new file or directory whose attributes on the bricks were as newInode predicts. The zero value predicts
+// nothing.
 //
-// Bricks may take permissions away, or add some (storage.create-mask, storage.force-create-mode). An early answer would
-// tell the wrong mode then, and a file that goes in one request would keep it. So each bit has to be tried first.
+// Bricks may clear or set permission bits (storage.create-mask, storage.force-create-mode). A buffered creation would
+// then report the wrong mode, and a file that is sent whole would even keep it. So each bit must first have survived a
+// synchronous creation.
 type sample struct {
 	iatt       fop.Iatt
 	set, clear uint32 // the permissions that bricks have left set, and those that they have left clear
@@ -128,7 +132,7 @@ type sample struct {
 // covers reports whether the bricks are known to leave these permissions as they are.
 func (s *sample) covers(mode uint32) bool { return mode&^s.set == 0 && 0o777&^mode&^s.clear == 0 }
 
-// learnCreation notes how the bricks have made a file, or a directory: so they make the next ones.
+// learnCreation updates the sample from a synchronous creation, or discards it if the prediction would have been wrong.
 func (b *writeBehind) learnCreation(parent fop.GFID, mode uint32, by *fop.Caller, made *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -148,7 +152,7 @@ func (b *writeBehind) learnCreation(parent fop.GFID, mode uint32, by *fop.Caller
 	}
 }
 
-// newInode returns the attributes of a file, or directory, g that is made in dir, if the bricks make it as like.
+// newInode predicts the attributes of a new file or directory g in dir, from the sample like.
 func newInode(dir, like *fop.Iatt, g fop.GFID, mode uint32, by *fop.Caller) fop.Iatt {
 	a := *like
 	a.GFID, a.Mode, a.UID, a.GID = g, mode&0o777, by.UID, by.GID
@@ -162,7 +166,7 @@ func newInode(dir, like *fop.Iatt, g fop.GFID, mode uint32, by *fop.Caller) fop.
 	return a
 }
 
-// mayDelay returns the directory if a change of a name may be answered early. mu is held.
+// mayDelay returns the parent if an operation on the name may be buffered, and otherwise nil. mu is held.
 func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *directory {
 	d := b.dirs[parent]
 	if b.retired || q.Later == nil || d == nil || !d.delegated() || len(d.unsent) >= mostNames ||
@@ -175,13 +179,13 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *direct
 	return d
 }
 
-// mayBeReserved reports whether bricks, replication or distribution may refuse a name as one of their own. Lookups find
-// such a name free, so the change would be answered, and lost.
+// mayBeReserved reports whether a lower layer may refuse a name as reserved. Lookups find such a name free, so a
+// buffered operation on it would be acknowledged and then lost.
 func mayBeReserved(name string) bool {
 	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, fop.HiddenDir)
 }
 
-// slowDown returns when the bricks lack fewer changes of names in a directory than they may.
+// slowDown blocks while the directory has too many unsent namespace operations.
 func (b *writeBehind) slowDown(parent fop.GFID) {
 	for {
 		b.mu.Lock()
@@ -195,11 +199,11 @@ func (b *writeBehind) slowDown(parent fop.GFID) {
 		}
 		half := d.half
 		b.mu.Unlock()
-		<-half // without hurry: they go many at a time
+		<-half // without hurry, which would break up the batches
 	}
 }
 
-// bufferCreate answers a Create before the bricks do it. nil: that is not allowed.
+// bufferCreate buffers a Create, or returns nil if it must be synchronous.
 func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Flags&durable != 0 || q.Mode&^0o777 != 0 {
 		return nil
@@ -252,7 +256,8 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	if err := b.awaitContent(&q.Req, q.Was.GFID); err != nil {
 		return nil, err
 	}
-	// An early chmod would find no file, and be reported as lost. If it is not known which file goes, it may be any.
+	// A buffered chmod that arrived after the unlink would be reported as lost. If we do not know which file the name
+	// refers to, we wait for all of them.
 	if q.Was.Known() {
 		b.await(q.Was.GFID)
 	} else {
@@ -267,7 +272,7 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	return r, err
 }
 
-// bufferUnlink is bufferCreate for an Unlink.
+// bufferUnlink buffers an Unlink, or returns nil if it must be synchronous.
 func (b *writeBehind) bufferUnlink(q *fop.UnlinkReq) *fop.RemoveReply {
 	if !q.Was.Known() || q.Was.IsDir() || q.OnlyLinkto || q.NotLast {
 		return nil
@@ -284,7 +289,7 @@ func (b *writeBehind) bufferUnlink(q *fop.UnlinkReq) *fop.RemoveReply {
 		return nil
 	}
 	later := *q
-	later.GFID = q.Was.GFID // if a change before failed, another file may have the name
+	later.GFID = q.Was.GFID // if an earlier operation fails, another file may have the name
 	c := &change{dones: []func(error){done}, always: true, before: slices.Clone(b.content)}
 	c.make = func(context.Context) (*fop.Iatt, error) {
 		if err := checkContent(c.before, later.GFID); err != nil {
@@ -315,19 +320,19 @@ type place struct {
 	name string
 }
 
-// beforeName returns the changes that a change of a name has to wait for. Else it could come to the bricks before an
-// earlier change of that name, or before its directory. mu is held.
+// beforeName returns what an operation on a name must not overtake: the previous operation on that name, and the
+// directory's own queue. mu is held.
 func (b *writeBehind) beforeName(p place) (cs []*change) {
 	if last := p.in.unsent[p.name]; last != nil {
 		cs = append(cs, last)
 	}
-	if dir := b.inodes[p.in.gfid]; dir != nil && dir.last() != nil { // it may not be there yet
+	if dir := b.inodes[p.in.gfid]; dir != nil && dir.last() != nil { // its mkdir may still be buffered
 		cs = append(cs, dir.last())
 	}
 	return cs
 }
 
-// delayNames puts a change of names into the queue of the inode that it is about. mu is held.
+// delayNames queues the namespace operation c, which changes the names at, on the inode in. mu is held.
 func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
 	c.done, c.ofName = make(chan struct{}), true
 	for _, p := range at {
@@ -342,7 +347,8 @@ func (b *writeBehind) delayNames(in *inode, c *change, at ...place) {
 	b.push(in, c)
 }
 
-// namesSent ends what delayNames began. If the change failed, nothing holds that was told of the directories.
+// namesSent is called when a buffered namespace operation has ended. If it failed, write-back ends in its directories,
+// and md-cache is told to forget them.
 func (b *writeBehind) namesSent(c *change, at []place, err error) {
 	b.mu.Lock()
 	b.names--
@@ -369,8 +375,8 @@ func (b *writeBehind) namesSent(c *change, at []place, err error) {
 	}
 }
 
-// changed returns the directory's attributes before and after a program has changed a name in it. The size is that from
-// before. So the kernel may not keep them. mu is held.
+// changed advances the directory's times for a namespace operation, and returns its attributes before and after. We
+// cannot predict the size, so they are not marked as cacheable. mu is held.
 func (d *directory) changed(by *fop.Caller) (pre, post fop.Iatt) {
 	pre = d.iatt
 	changedAt(&d.iatt, by, true)
@@ -380,15 +386,15 @@ func (d *directory) changed(by *fop.Caller) (pre, post fop.Iatt) {
 	return pre, post
 }
 
-// addUnsentNames makes a directory's attributes, as a brick has told them, what programs know. The brick may lack
-// changes of names in it, even with the same ctime: a later change can come there first. mu is held.
+// addUnsentNames applies buffered namespace operations to a directory's attributes from a brick. The brick may lack
+// some even if its ctime equals ours, since operations on different names can arrive out of order. mu is held.
 func (b *writeBehind) addUnsentNames(a *fop.Iatt) {
 	if d := b.dirs[a.GFID]; d != nil && a.Known() && a.Nlink != 0 && !d.iatt.Ctime.Before(a.Ctime) {
 		a.Mtime, a.Ctime, a.Nlink = d.iatt.Mtime, d.iatt.Ctime, d.iatt.Nlink
 	}
 }
 
-// showsParent is shows for the directory in which a name was looked up. The answer goes without it if it may be old.
+// showsParent is like shows for the parent in a lookup's reply. It clears attributes that may be stale.
 func (b *writeBehind) showsParent(at uint64, a *fop.Iatt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -397,7 +403,7 @@ func (b *writeBehind) showsParent(at uint64, a *fop.Iatt) {
 	}
 }
 
-// awaitName returns when the bricks have all changes of a name, and its directory.
+// awaitName waits for the buffered operations on a name, and for its directory's own queue.
 func (b *writeBehind) awaitName(parent fop.GFID, name string) {
 	b.mu.Lock()
 	var unsent []*change
@@ -411,7 +417,7 @@ func (b *writeBehind) awaitName(parent fop.GFID, name string) {
 	wait(unsent)
 }
 
-// unsentNames returns the changes of names in g that the bricks lack. mu is held.
+// unsentNames returns the latest buffered operation on each name in g. mu is held.
 func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 	if d := b.dirs[g]; d != nil {
 		for _, name := range slices.Sorted(maps.Keys(d.unsent)) {
@@ -421,7 +427,7 @@ func (b *writeBehind) unsentNames(g fop.GFID) (cs []*change) {
 	return cs
 }
 
-// createsName does a fop that makes a name, when the bricks have what was changed of it before.
+// createsName performs a synchronous fop that creates a name, after the buffered operations on that name.
 func createsName[Q request](ctx context.Context, b *writeBehind, q Q, parent fop.GFID, name string,
 	do func(context.Context, Q) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	b.awaitName(parent, name)

@@ -9,12 +9,13 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Queues of different inodes go to the bricks side by side. After "cp a b; rm a" the removal could come there first,
-// and a client that dies then would leave neither file. So an unlink, a rename and a truncation wait for all content
-// that was answered before them. If some of that is lost, they are not made.
+// The queues of different inodes are sent concurrently. After "cp a b; rm a" the unlink could arrive first, and a
+// client crash at that moment would leave neither file. So unlinks, renames and truncations wait for all creations and
+// writes that were acknowledged before them. If one of those fails, an operation that would destroy data fails too.
 
-// contentLost returns the error of such a change; why is that of the content. EIO would send people to the disks, so
-// bricks that are away are told as such. Other errors would pass for the change's own: "rm -f" ignores ENOENT.
+// contentLost returns the error for such an operation, given that of the lost write. It is ENOTCONN if bricks were
+// offline, since EIO would make people suspect the disks. Anything else becomes EIO, so that it is not mistaken for the
+// operation's own error: "rm -f" ignores ENOENT.
 func contentLost(why error) error {
 	errno := syscall.EIO
 	if fop.IsDown(why) {
@@ -23,24 +24,24 @@ func contentLost(why error) error {
 	return fmt.Errorf("an earlier write to another file was lost: %w", errno)
 }
 
-// hasContent reports whether the change makes a file, or writes to one.
+// hasContent reports whether the change creates or writes a file.
 func (c *change) hasContent() bool { return c.create != nil || c.write != nil }
 
-// noteContent notes a change that was put into a queue. mu is held.
+// noteContent adds a newly queued creation or write to b.content. mu is held.
 func (b *writeBehind) noteContent(c *change) {
 	if c.hasContent() {
 		b.content = append(b.content, c)
 	}
 }
 
-// contentSent ends what noteContent began. mu is held.
+// contentSent removes it again. mu is held.
 func (b *writeBehind) contentSent(c *change) {
 	if c.hasContent() {
 		b.content = without(b.content, c)
 	}
 }
 
-// without takes c from the changes, if it is among them.
+// without removes c from cs, if it is there.
 func without(cs []*change, c *change) []*change {
 	if k := slices.Index(cs, c); k >= 0 {
 		return slices.Delete(cs, k, k+1)
@@ -48,8 +49,8 @@ func without(cs []*change, c *change) []*change {
 	return cs
 }
 
-// awaitContent returns when the bricks have all content that was answered until now, or never will. The error is as for
-// checkContent.
+// awaitContent waits for all creations and writes that are buffered now. It fails if q is fenced, or as checkContent
+// does.
 func (b *writeBehind) awaitContent(q *fop.Req, goes fop.GFID) error {
 	b.mu.Lock()
 	unsent := slices.Clone(b.content)
@@ -58,8 +59,8 @@ func (b *writeBehind) awaitContent(q *fop.Req, goes fop.GFID) error {
 	return cmp.Or(q.Fence.Err(), checkContent(unsent, goes))
 }
 
-// checkContent returns contentLost if one of some changes, which are done, has lost content. That of the file which
-// goes does not count.
+// checkContent returns contentLost if a creation or write among the finished changes cs has failed. It ignores the file
+// goes, which is the one being removed or truncated.
 func checkContent(cs []*change, goes fop.GFID) error {
 	for _, c := range cs {
 		if c.err != nil && c.hasContent() && c.in.gfid != goes {

@@ -8,14 +8,14 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Rename implements xlator.Xlator. A file that takes another one's place has its content: if the rename is not in the
-// file's queue, it waits until the bricks have everything.
+// Rename implements xlator.Xlator. A file must have its data before it replaces another, so a synchronous rename first
+// waits for all buffered changes.
 func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	if r := b.bufferRename(q); r != nil {
 		return r, nil
 	}
 	if !q.Was.Known() || q.Was.IsDir() || q.Flags&fop.RenameExchange != 0 {
-		b.uncoverAll() // other clients may find a directory at its new place before the answer is here
+		b.uncoverAll() // other clients may reach a directory at its new place before we get the reply
 	}
 	if err := b.finishFor(ctx, q); err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (b *writeBehind) Rename(ctx context.Context, q *fop.RenameReq) (*fop.Rename
 	return r, err
 }
 
-// subdirsAfterRename returns how many subdirectories the old and the new parent have more than before.
+// subdirsAfterRename returns the change in the number of subdirectories of the old and the new parent.
 func subdirsAfterRename(q *fop.RenameReq, r *fop.RenameReply) (inOld, inNew int) {
 	if moved := subdirs(&r.Iatt); q.Flags&fop.RenameExchange != 0 {
 		return subdirs(&q.Over) - moved, moved - subdirs(&q.Over)
@@ -58,8 +58,8 @@ func subdirs(a *fop.Iatt) int {
 	return 0
 }
 
-// finishFor is finish, before a file takes another one's place. The error is that of a change of the file that was lost
-// meanwhile: without its data it must not. Or it is as for checkContent.
+// finishFor waits for all buffered changes before a synchronous rename. It fails if a change of the renamed file was
+// lost meanwhile, and as checkContent does if the rename may replace a file.
 func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	b.mu.Lock()
 	unsent, content := b.allUnsent(), slices.Clone(b.content)
@@ -88,7 +88,7 @@ func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	return checkContent(content, q.Over.GFID)
 }
 
-// bufferRename is bufferCreate for a Rename of a file with one name, in one directory or between two.
+// bufferRename buffers a Rename, or returns nil if it must be synchronous. It handles only regular files with one link.
 func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	plain := func(a *fop.Iatt) bool { return a.Type == fop.TypeReg && a.Nlink == 1 }
 	if q.Flags != 0 || !plain(&q.Was) || !q.NameFree && !plain(&q.Over) || q.Over.GFID == q.Was.GFID {
@@ -112,8 +112,8 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 		return nil
 	}
 	later := *q
-	// With a free name nothing is lost. Without the rename, the next file that gets the old name would replace this
-	// one.
+	// A rename to a free name destroys nothing, so it is sent even after a failure. Otherwise the next file to get the
+	// old name would replace this one.
 	c := &change{dones: []func(error){done}, always: q.NameFree}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) { return b.renameAfter(ctx, &later, c.before) }
 	c.cost, later.Caller = cost, withGrant(q.Caller)
@@ -130,7 +130,7 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 		}
 		b.delayNames(in, c, place{from, q.OldName}, place{to, q.NewName})
 		over.delegated, over.touched = false, b.clock
-		b.push(over, after(c, over)) // a program that has it open sees that it lost its name
+		b.push(over, after(c, over)) // so that fstat on the replaced file waits for the rename
 	}
 	r := &fop.RenameReply{Iatt: q.Was}
 	r.PreOldDir, r.PostOldDir = from.changed(q.Caller)
@@ -142,14 +142,14 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	return r
 }
 
-// renameAfter makes a rename that was answered early, after the changes that it had to wait for.
+// renameAfter sends a buffered rename, once its dependencies in before have ended.
 func (b *writeBehind) renameAfter(ctx context.Context, q *fop.RenameReq, before []*change) (*fop.Iatt, error) {
 	if !q.NameFree {
 		if err := checkContent(before, q.Over.GFID); err != nil {
 			return nil, err
 		}
 	}
-	// A lost change may have left another file under the new name. Example: the first of "mv f f~; mv new f".
+	// A failed operation may have left another file under the new name, such as the first in "mv f f~; mv new f".
 	if slices.ContainsFunc(before, func(c *change) bool { return c.err != nil && c.ofName }) {
 		q.Flags = fop.RenameNoReplace
 	}
@@ -160,8 +160,8 @@ func (b *writeBehind) renameAfter(ctx context.Context, q *fop.RenameReq, before 
 	return &r.Iatt, nil
 }
 
-// after returns a change of in that does nothing but wait for another one, which belongs to two inodes. It does not
-// hurry that without need.
+// after returns an entry for in's queue that only waits for c, which affects in but is queued on another inode. It
+// expedites c only if somebody is waiting.
 func after(c *change, in *inode) *change {
 	return &change{done: make(chan struct{}), always: true, make: func(context.Context) (*fop.Iatt, error) {
 		if in.waiters.Load() == 0 {
@@ -175,8 +175,8 @@ func after(c *change, in *inode) *change {
 	}}
 }
 
-// uncoverAll is for a directory that comes to another place, with all that is under it. Other programs may have changes
-// on their way, and callbacks still have to wait for these (TestRenameOfOtherDirectory).
+// uncoverAll stops all directories from relying on an ancestor's delegation, because a rename may move them out from
+// under it. Recalls still wait for the changes that are already buffered (TestRenameOfOtherDirectory).
 func (b *writeBehind) uncoverAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -6,12 +6,12 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// mostWhole is up to which size a new file is sent in one request.
+// mostWhole is the size of the largest new file that is sent in one request.
 const mostWhole = 64 << 10
 
-// whole returns a request that makes a new file with all that was done to it, in place of the first n changes in its
-// queue: its creation, writes, changes of attributes, and its closing. So the bricks are asked once for a small file,
-// and no client finds it half written. nil: the queue is otherwise. mu is held.
+// whole returns a single request that replaces the first n changes in the queue: a small file's creation, writes,
+// attribute changes and close. That saves round trips, and no client can find the file half written. It returns nil if
+// the queue does not have that form. mu is held.
 func (in *inode) whole() (q *fop.MknodReq, n int) {
 	first := in.queue[0]
 	if first.create == nil {
@@ -42,10 +42,10 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 	return nil, 0
 }
 
-// asNode returns the request that makes the file which q makes, with the attributes a and this content.
+// asNode turns q into a request that creates the file with the attributes a and the given content.
 func asNode(q *fop.CreateReq, a *fop.Iatt, content []byte) *fop.MknodReq {
 	by := *q.Caller
-	by.UID, by.GID = a.UID, a.GID // its time stays: programs were told it as that of the directory
+	by.UID, by.GID = a.UID, a.GID // the time stays, since we have reported it as the directory's mtime
 	n := &fop.MknodReq{Req: q.Req, Parent: q.Parent, Name: q.Name, GFID: q.GFID, Type: fop.TypeReg, Mode: a.Mode,
 		Copy: &fop.Copy{Content: content, Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
 	n.Caller = &by

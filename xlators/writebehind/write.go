@@ -8,8 +8,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// write is data on its way. New memory for each would keep the garbage collector busy while a program writes a large
-// file. So the data is in buffers of writeBehind.pool.
+// write is a buffered write. Its data is in buffers from writeBehind.pool, which spares the garbage collector while an
+// application writes a large file.
 type write struct {
 	file *file
 	q    fop.WritevReq
@@ -17,7 +17,7 @@ type write struct {
 	more []*xlator.Buf // hold q.More
 }
 
-// newWrite copies a request, as its caller uses the memory again. q.More has to be empty.
+// newWrite copies a request, whose memory the caller will reuse. q.More must be empty.
 func newWrite(f *file, q *fop.WritevReq) *write {
 	w := &write{file: f, q: *q}
 	w.q.Caller = withGrant(q.Caller)
@@ -52,7 +52,7 @@ func (w *write) make(ctx context.Context) (*fop.Iatt, error) {
 	return &r.Post, nil
 }
 
-// joinWrite adds a write to the one before it: to its data if it begins where that ends, else as a piece.
+// joinWrite merges c into the preceding write: by extending its data if they are adjacent, and otherwise as a piece.
 func (last *change) joinWrite(c *change) bool {
 	if last.write == nil || c.write == nil || last.write.file != c.write.file {
 		return false
@@ -77,7 +77,7 @@ func (last *change) joinWrite(c *change) bool {
 	return true
 }
 
-// pieces are all that the write has, in their order.
+// pieces returns all ranges of the write, in the order in which they were written.
 func (w *write) pieces() []fop.Piece {
 	return append([]fop.Piece{{Off: w.q.Off, Data: w.q.Data}}, w.q.More...)
 }

@@ -1,26 +1,47 @@
-// Package writebehind answers programs before the bricks have a change: writes, changes of attributes, and files and
-// directories that are made, removed or renamed. Without it, a program waits for the network at each.
+// Package writebehind is the client's write-back cache. It acknowledges writes, attribute changes and namespace
+// operations from memory and sends them to the bricks afterwards, so that an application does not wait for a round trip
+// on every call. docs/durability.md says what a crash can lose.
 //
-// That is done only while no other client can see the difference. The client has the lock on the inode, or on the
-// directory's names, and the bricks call it back before another client sees either (fop.IattWriteDelegated). Then all changes
-// come to the bricks first. Those of an inode come in the order in which programs made them. So a file that takes
-// another one's place has its content. Fsync waits for them.
+// # The algorithm
 //
-// The mount is told when the bricks have a change, or why they never will (fop.Later). The bricks grant the space
-// for buffered changes in advance (grant.go). docs/durability.md says what a crash can take.
+//  1. The first change of a file or directory goes to the bricks synchronously. Its reply may carry a write delegation
+//     (fop.IattWriteDelegated), which the bricks will recall before another client can see the inode.
+//  2. Under that delegation a change is buffered: we predict the resulting attributes, append the change to the inode's
+//     queue, and reply. The caller must allow this with fop.Req.Later, through which it also learns the real outcome.
+//  3. One goroutine for each inode sends its queue, in order.
+//  4. A recall (xlator.RecallWrite) stops the buffering, and is acknowledged when the queue has drained.
+//  5. Whatever cannot be buffered or answered from memory, such as a read or an fsync, waits for the changes that are
+//     queued and is then passed on.
 //
-// A small file that is made, written and closed becomes one request (whole.go).
+// # Invariants
 //
-// Intercepts: all fops that change or show files.
-//
-// Invariants:
-//
-//   - The changes of an inode that the bricks lack are in its queue. The first is being made.
-//   - A fop that sees or changes the inode otherwise waits until the queue is empty.
-//   - Some callback waits for each queue: that of the inode, or of a directory above it (fresh.go, directory.top).
-//   - No unlink, rename or truncation overtakes the content of any file (order.go).
+//   - Every acknowledged change that the bricks lack is in its inode's queue, and only the head of a queue is in
+//     flight. A namespace operation is queued on the inode that the name refers to.
+//   - Some recall waits for each queue: that of the inode, or of a directory above it.
+//   - While an inode is delegated, inode.iatt holds its attributes as applications see them.
+//   - No unlink, rename or truncation overtakes the data of any file (order.go).
 //   - No request is passed on once its fop.Fence is raised (fenced.go).
-//   - While changes may be answered early, inode.iatt has the attributes as programs know them.
+//
+// # An example
+//
+// An editor saves f in a delegated directory: it creates f.tmp, writes it, closes it and renames it to f. All four
+// calls return at once, and join the new inode's queue. Now another client looks up f. The bricks hold that lookup and
+// recall the directory's delegation. We send the queue and acknowledge the recall, and the lookup finds the new file
+// with all its data. Had the write failed, the rename behind it would have failed too, leaving the old f in place.
+//
+// # Complications
+//
+//   - The bricks cannot recall an inode that they have not heard of. New files and directories rely on the delegation
+//     of the directory through which they can be reached (fresh.go, directory.top).
+//   - A buffered change must not fail for lack of space, so the bricks grant that in advance (grant.go).
+//   - A recall must finish before the bricks give up on it, so the backlog is bounded (bounds.go).
+//   - A recall can overtake the reply that grants a delegation, and a buffered change the reply to a lookup. A logical
+//     clock (writeBehind.clock) detects such stale replies.
+//   - In a distributed volume, a directory needs a delegation from every subvolume (distributed.go).
+//   - To save messages, writes are merged (write.go), a small new file becomes a single request (whole.go), and the
+//     creations or unlinks in a directory are batched (gather.go).
+//
+// Intercepts: all fops that change or read files.
 //
 // Lock order: writeBehind.mu is not held across calls to the child.
 //
@@ -50,25 +71,25 @@ type writeBehind struct {
 	pool    xlator.Pool // for the data of writes
 
 	mu sync.Mutex
-	// clock counts what may end early answers: events, and changes that are made in time. Guarded by mu.
+	// clock is a logical clock that ticks whenever a reply in flight may become stale, as with a recall or a
+	// synchronous change. Guarded by mu.
 	clock uint64
-	ended uint64 // guarded by mu: when, on clock, early answers about all inodes ended
-	// forgotten has when, on clock, inodes and directories were touched last that are in neither of the maps below.
-	// Guarded by mu.
+	ended uint64 // guarded by mu: the time on clock at which all inodes count as touched
+	// forgotten holds inode.touched for the inodes and directories that have left the maps below. Guarded by mu.
 	forgotten map[fop.GFID]uint64
-	inodes    map[fop.GFID]*inode     // guarded by mu; those about which something is known, or unsent
+	inodes    map[fop.GFID]*inode     // guarded by mu; those that are delegated or being changed
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
-	content   []*change               // guarded by mu: of all queues, those that hasContent, oldest first
-	names     int                     // guarded by mu: of all queues, how many change names
-	// uncovered has changes under directories that are not early any more. Other clients could find them through these,
-	// and have to wait for them, whichever brick they ask. Guarded by mu.
+	content   []*change               // guarded by mu: all queued creations and writes, oldest first
+	names     int                     // guarded by mu: the number of queued namespace operations
+	// uncovered holds the changes that may still be queued below a directory whose delegation has ended. Each brick
+	// sends its own recall of the directory, and every one must wait for them. Guarded by mu.
 	uncovered map[fop.GFID][]*change
 	retired   bool // guarded by mu: see fop.ReleaseReq.Delegations
-	// like is how the bricks make files, and likeDir how directories. Guarded by mu.
+	// like and likeDir predict the attributes of new files and new directories. Guarded by mu.
 	like, likeDir sample
 	watchers      xlator.Watchers
 	gatherings    map[gatherPlace]*gathering // guarded by mu
-	senders       sync.WaitGroup             // of changes
+	senders       sync.WaitGroup             // all background goroutines
 }
 
 // New makes a write-behind translator over one subvolume, or returns that itself if option write-behind is off.
@@ -100,7 +121,7 @@ var _ xlator.Delegator = (*writeBehind)(nil)
 // DelegationTerm implements xlator.Delegator.
 func (b *writeBehind) DelegationTerm() (term uint64, now bool) { return b.volume.DelegationTerm() }
 
-// event ends early answers: about one inode, or about all since a brick came or went.
+// event handles the recall of one write delegation, or of all when a brick has connected or disconnected.
 func (b *writeBehind) event(e xlator.Event) {
 	if e.Kind != xlator.RecallWrite && (e.Kind != xlator.Recall || !e.GFID.IsZero()) {
 		return
@@ -110,14 +131,14 @@ func (b *writeBehind) event(e xlator.Event) {
 	b.clock++
 	if e.GFID.IsZero() {
 		b.ended = b.clock
-		if e.Kind == xlator.Recall { // a brick that starts may have other masks
+		if e.Kind == xlator.Recall { // a restarted brick may have different creation masks
 			b.like, b.likeDir = sample{}, sample{}
 		}
 		for _, in := range b.inodes {
 			b.endWriteBack(in)
 		}
 		for _, d := range b.dirs {
-			b.noteUncovered(d) // first: endNames of a directory under it counts that one out
+			b.noteUncovered(d) // first, because endNames of a subdirectory lowers d.under
 		}
 		for _, d := range b.dirs {
 			b.endNames(d)
@@ -131,7 +152,7 @@ func (b *writeBehind) event(e xlator.Event) {
 	if d := b.dirs[e.GFID]; d != nil {
 		unsent = append(unsent, d.unsentFresh()...)
 		b.endNames(d)
-	} else { // an answer that allows early names may be on its way
+	} else { // a reply that grants the delegation may still be in flight
 		b.forget(e.GFID, b.clock)
 	}
 	for _, c := range append(unsent, b.uncovered[e.GFID]...) {
@@ -147,7 +168,7 @@ func (b *writeBehind) Watch(f func(xlator.Event)) {
 	b.Child.Watch(f)
 }
 
-// Create implements xlator.Xlator. Changes of the new file may be answered early at once.
+// Create implements xlator.Xlator. The new file may be delegated from the start.
 func (b *writeBehind) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if r := b.bufferCreate(q); r != nil {
 		return r, nil
@@ -175,7 +196,7 @@ func (b *writeBehind) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inod
 	if done == nil {
 		return onInode(ctx, b, q, q.GFID, b.Child.Setattr)
 	}
-	later := *q // the caller may use its request again
+	later := *q // the caller may reuse its request
 	c := &change{dones: []func(error){done}, attrs: &later, make: func(ctx context.Context) (*fop.Iatt, error) {
 		r, err := b.Child.Setattr(ctx, &later)
 		if err != nil {
@@ -190,11 +211,11 @@ func (b *writeBehind) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inod
 	if ok {
 		return &fop.InodeReply{Pre: pre, Post: post}, nil
 	}
-	done(nil) // the program hears of errors now
+	done(nil) // not buffered after all, so any error goes to the caller
 	return onInode(ctx, b, q, q.GFID, b.Child.Setattr)
 }
 
-// onInode does a fop that changes the inode g, when the bricks have all that was changed before.
+// onInode performs a synchronous change of the inode g, after its buffered changes.
 func onInode[Q any](ctx context.Context, b *writeBehind, q Q, g fop.GFID, do func(context.Context, Q) (*fop.InodeReply,
 	error)) (*fop.InodeReply, error) {
 	at := b.begin(g)
@@ -222,10 +243,11 @@ func (b *writeBehind) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*
 	return onInode(ctx, b, q, q.GFID, b.Child.Removexattr)
 }
 
-// Lookup implements xlator.Xlator. It asks again if the inode may have had changes on their way, but once for each. The
-// lookup itself may end early answers each time, by healing (distributed replica 3, seed 11007741).
+// Lookup implements xlator.Xlator. If the reply may lack buffered changes of the inode that it found, it waits for them
+// and asks again. It does so only once for each inode, because a lookup that heals can itself cause a recall every
+// time.
 func (b *writeBehind) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	var awaited fop.GFID // the bricks have what was answered of it before this lookup
+	var awaited fop.GFID // the inode whose queue we have already waited for
 	for {
 		at := b.now()
 		b.await(q.GFID)
@@ -252,7 +274,8 @@ func (b *writeBehind) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply,
 	return b.Child.Stat(ctx, q)
 }
 
-// Getxattr knows of most files that they have no xattrs that programs may see. The kernel may ask before each write.
+// Getxattr answers from memory if a file with buffered changes is known to have no visible xattrs. The kernel may ask
+// before every write, which would otherwise flush the queue each time.
 func (b *writeBehind) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	if a, ok := b.attributes(q.GFID); ok && a.Flags&fop.IattNoXattrs != 0 && !q.Internal && !fop.IsVirtual(q.Name) {
 		if q.Name == "" {
@@ -299,7 +322,8 @@ type dir struct {
 	gfid fop.GFID
 }
 
-// Readdirp tells of inodes as programs know them. Distribution gives attributes even if none were asked for.
+// Readdirp applies buffered changes to the attributes in a listing. It does so even without q.Plus, because dht returns
+// attributes anyway.
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.b.await(d.gfid)
 	at := d.b.now()
@@ -314,7 +338,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 	return r, err
 }
 
-// Fsync waits for the names in the directory.
+// Fsync first waits for the directory's buffered namespace operations.
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	d.b.await(d.gfid)
 	return unlessFenced(ctx, q, d.Dir.Fsync)
