@@ -10,10 +10,10 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Fops that read make their client a keeper, and fops that change call the other keepers back. readers.go has the
-// table, and what always holds.
+// Fops that read grant read delegations, and fops that modify recall those of other clients. readers.go has the table
+// and its invariants.
 
-// clientOf returns the client that makes a request; 0: the brick's own process does.
+// clientOf returns the client that sent a request, or 0 for the brick's own process.
 func clientOf(q *fop.Req) uint64 {
 	if q.Caller == nil {
 		return 0
@@ -21,7 +21,7 @@ func clientOf(q *fop.Req) uint64 {
 	return q.Caller.Client
 }
 
-// grantRead makes the client of a request a keeper of g, if it asks for that. It returns readers.changes afterwards.
+// grantRead tries to grant a read delegation on g, if q asks for one. It returns readers.changes afterwards.
 func (x *Upcall) grantRead(q *fop.Req, g fop.GFID) (before uint64) {
 	if q.ReadDelegation && !g.IsZero() {
 		x.revokeReads(x.readers.evictIfFull())
@@ -30,8 +30,8 @@ func (x *Upcall) grantRead(q *fop.Req, g fop.GFID) (before uint64) {
 	return x.readers.changes.Load()
 }
 
-// revokeReads has clients forget all that they keep: they hear of the break when they next ask for promises. A client
-// that is idle does not ask, but may have files open that the brick does not know. The event has it open these here.
+// revokeReads ends all read delegations of the clients. A busy client would notice that from Upcall.breaks when it next
+// calls Pending. An idle one does not call, but may have deferred opens, which the event makes it send.
 func (x *Upcall) revokeReads(clients []uint64) {
 	if len(clients) == 0 {
 		return
@@ -44,8 +44,8 @@ func (x *Upcall) revokeReads(clients []uint64) {
 	}
 }
 
-// grantReadOnFound is keep for an inode that was found with others, since readers.changes was before, and is a. If it was
-// changed meanwhile, it is not flagged: the client asks again when it needs it.
+// grantReadOnFound is grantRead for an inode whose attributes a have already been read, by a lookup or listing that
+// began when readers.changes was before. They are not flagged if they may have changed since.
 func (x *Upcall) grantReadOnFound(q *fop.Req, a *fop.Iatt, before uint64) {
 	if !q.ReadDelegation || !a.Known() || a.Nlink == 0 {
 		return
@@ -54,7 +54,7 @@ func (x *Upcall) grantReadOnFound(q *fop.Req, a *fop.Iatt, before uint64) {
 	x.flagDelegatedSince(q, before, a)
 }
 
-// flagDelegated flags what the reply to a change says of inodes that the client keeps.
+// flagDelegated sets fop.IattReadDelegated in the reply to a change, for the inodes that are delegated to its client.
 func (x *Upcall) flagDelegated(q *fop.Req, as ...*fop.Iatt) {
 	x.flagDelegatedSince(q, recalled-1, as...)
 }

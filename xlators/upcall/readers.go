@@ -12,60 +12,60 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A keeper is a client that keeps what it reads of an inode: its attributes, the names in a directory, that a name is
-// missing. It uses that without asking until the brick calls it back (xlator.Recall).
+// readers is the table of read delegations. A holder may cache an inode's attributes and data, and which names a
+// directory has or lacks, until the brick recalls the delegation (xlator.Recall).
 //
-// What always holds:
+// Invariants:
 //
-//  1. A client is noted as a keeper before it gets what it keeps.
-//  2. Before another client changes the inode, its keepers are called back, and have acknowledged that. No client
-//     becomes a keeper until the change is over.
-//  3. A replica set changes an inode under a lock, whose grant stores a dirty mark. That mark counts as the beginning
-//     of the changes, and the unlocking as their end. So keepers have forgotten what they read before any replica is
-//     changed. Else one client could see a change, and another one not yet.
-//  4. A keeper that does not acknowledge is waited for as long as it may rely on a brick that it does not hear of
-//     (timeouts.MarkWatch). After that Upcall.breaks tells it that it has missed something.
-//  5. Clients do not say what they have forgotten. So a table that is full is emptied, after all were told (evictIfFull).
+//  1. A delegation is recorded before the client gets the reply that it covers.
+//  2. Before a client changes an inode, the delegations of all others have been recalled and returned. They get no new
+//     ones until the change is over.
+//  3. A replica set changes an inode under a lock that comes with a dirty mark. The change counts as lasting from the
+//     mark to the unlock, so caches are invalidated before any replica changes. Otherwise one client could see a change
+//     while another still saw the old state.
+//  4. The brick waits for a silent holder as long as a client may rely on a silent brick (timeouts.MarkWatch). After
+//     that, Upcall.breaks tells the holder that it has missed a recall.
+//  5. Clients do not report what they evict. A full table is therefore emptied, after telling them all (evictIfFull).
 type readers struct {
 	mu sync.Mutex
-	of map[fop.GFID][]reader // guarded by mu; the keepers of inodes
-	// changing are the clients that change an inode, once for each change under way and for each dirty mark of their
-	// leases. Under anyInode are those that take a name from an inode which is not known. Guarded by mu.
+	of map[fop.GFID][]reader // guarded by mu; the holders, by inode
+	// changing lists the clients that are changing an inode, once for each change in progress and each dirty mark of
+	// their leases. Those under anyInode are removing a name whose inode was not looked up. Guarded by mu.
 	changing map[fop.GFID][]uint64
-	// kept counts the inodes of which each client is a keeper. Guarded by mu.
+	// kept counts each client's delegations. Guarded by mu.
 	kept map[uint64]int
-	// called are inodes of which keepers were called back lately. Guarded by mu. Clients that take turns with an inode
-	// would otherwise call each other back each time.
+	// called has the time of each inode's latest recall. It is not delegated again for timeouts.Contended, or clients
+	// that take turns with it would recall each other every time. Guarded by mu.
 	called map[fop.GFID]time.Time
-	// named has the time of the last promise about a directory's names (timeouts.NameGuarantee). Guarded by mu.
+	// named has the time of the latest guarantee for a directory's names (timeouts.NameGuarantee). Guarded by mu.
 	named     map[fop.GFID]time.Time
 	clearedAt time.Time // guarded by mu; when old entries were last removed from called
-	// emptyAt is when a table that was full may be emptied; zero: it was not full. Until then keepers are still called
-	// back, but nothing is flagged for them. Guarded by mu.
+	// emptyAt is when the full table may be emptied, or zero if it is not full. Until then delegations are still
+	// recalled, but no reply is flagged as delegated. Guarded by mu.
 	emptyAt time.Time
-	most    int // maxDelegated; tests have less
+	most    int // maxDelegated, except in tests
 	// changes counts beginnings and ends of changes.
 	changes atomic.Uint64
-	// alone is the latest run of changes that were all ended by one client's endAlone: the values of changes before
-	// and after it. That client knows of them, and may keep what it has read meanwhile. Guarded by mu.
+	// alone is the latest run of changes that were all ended by one client's endAlone: the values of changes before and
+	// after it. That client knows of them, and may cache what it has read meanwhile. Guarded by mu.
 	alone struct{ client, from, to uint64 }
 }
 
-// A keeper is called back for the changes that begin after readers.changes was since. What was read earlier may have
-// been changed without a callback.
+// A reader holds a delegation that began when readers.changes was since. What it read earlier may have changed without
+// a recall.
 type reader struct{ client, since uint64 }
 
-// recalled is reader.since of one that is called back, and has not acknowledged that. It may still use what it has
-// read, so further changes call it back, too.
+// recalled is reader.since while a recall is unacknowledged. The client may still be using its cache, so further
+// changes must recall it too.
 const recalled = math.MaxUint64
 
-// find returns where a client is among keepers, or -1.
+// find returns the index of client in of, or -1.
 func find(of []reader, client uint64) int {
 	return slices.IndexFunc(of, func(o reader) bool { return o.client == client })
 }
 
 const (
-	// maxDelegated bounds the inodes that have keepers.
+	// maxDelegated bounds the number of inodes with read delegations.
 	maxDelegated = 1 << 19
 	// mostCalled is the size of readers.called from which entries older than timeouts.Contended are removed.
 	mostCalled = 1 << 12
@@ -77,9 +77,9 @@ func (k *readers) init() {
 	k.named, k.most = map[fop.GFID]time.Time{}, maxDelegated
 }
 
-// evictIfFull empties a table that is full, in two steps. Else one search of a large tree would end all keeping for good.
-// The first step returns the keepers, which have to be told that all their promises end. A call after
-// timeouts.ReadRevocation does the second.
+// evictIfFull empties a full table, so that one walk of a large tree does not end caching for good. It takes two steps.
+// The first call returns the holders, whose delegations the caller must revoke. A call after timeouts.ReadRevocation
+// then clears the table.
 func (k *readers) evictIfFull() (toTell []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -94,7 +94,7 @@ func (k *readers) evictIfFull() (toTell []uint64) {
 	return nil
 }
 
-// add makes client a keeper of g, unless another client changes g.
+// add grants client a delegation on g, unless another client is changing g, g is contended, or the table is full.
 func (k *readers) add(g fop.GFID, client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -109,16 +109,16 @@ func (k *readers) add(g fop.GFID, client uint64) {
 	if at, called := k.called[g]; called && time.Since(at) < timeouts.Contended {
 		return
 	}
-	k.remove(g, client) // the change that called it back was given up
+	k.remove(g, client) // left by a recall whose change was abandoned
 	since := k.changes.Load()
-	if k.alone.client == client && k.alone.to == since { // else rm -r could keep none of its listings
+	if k.alone.client == client && k.alone.to == since { // otherwise rm -r could cache none of its listings
 		since = k.alone.from
 	}
 	k.of[g] = append(k.of[g], reader{client, since})
 	k.kept[client]++
 }
 
-// has reports whether client is a keeper of g, and was one when readers.changes was before.
+// has reports whether client has held a delegation on g ever since readers.changes was before.
 func (k *readers) has(g fop.GFID, client, before uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -126,8 +126,8 @@ func (k *readers) has(g fop.GFID, client, before uint64) bool {
 	return i >= 0 && k.of[g][i].since <= before && k.emptyAt.IsZero()
 }
 
-// beginAlone begins a change of anyInode, unless another client keeps anything. Until endAlone no other client
-// becomes a keeper: that one could keep the very inode that changes, and would get no call-back.
+// beginAlone begins a change of an unidentified inode, provided that no other client holds any delegation. None gets
+// one until endAlone, since it might be for the very inode that is changing.
 func (k *readers) beginAlone(client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -138,7 +138,7 @@ func (k *readers) beginAlone(client uint64) bool {
 	return true
 }
 
-// endAlone ends what beginAlone began. Other clients cannot keep what they have read before.
+// endAlone ends that change. What other clients have read in the meantime will not be flagged as delegated.
 func (k *readers) endAlone(client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -149,7 +149,7 @@ func (k *readers) endAlone(client uint64) {
 	k.alone.to = k.changes.Load()
 }
 
-// remove takes client from the keepers of g, if it is one. mu is held.
+// remove deletes client's delegation on g, if it has one. mu is held.
 func (k *readers) remove(g fop.GFID, client uint64) {
 	i := find(k.of[g], client)
 	if i < 0 {
@@ -163,8 +163,8 @@ func (k *readers) remove(g fop.GFID, client uint64) {
 	}
 }
 
-// begin notes that client is about to change g, and returns the others that keep something of it. Nothing is flagged
-// for them any more.
+// begin records that client is about to change g. It marks the other holders as recalled, and returns them for the
+// caller to notify.
 func (k *readers) begin(g fop.GFID, client uint64) (callees []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -184,7 +184,7 @@ func (k *readers) begin(g fop.GFID, client uint64) (callees []uint64) {
 	return callees
 }
 
-// dismiss removes keepers of g that rely on nothing of it any more.
+// dismiss deletes the clients' delegations on g.
 func (k *readers) dismiss(g fop.GFID, clients []uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -193,7 +193,7 @@ func (k *readers) dismiss(g fop.GFID, clients []uint64) {
 	}
 }
 
-// call notes that clients are called back about g now. mu is held.
+// call records the time of a recall of g. mu is held.
 func (k *readers) call(g fop.GFID) { k.called[g] = k.expire() }
 
 // expire removes old entries from called and named, at most once in timeouts.Contended, and returns the time. mu is
@@ -208,8 +208,8 @@ func (k *readers) expire() time.Time {
 	return now
 }
 
-// guaranteeNames makes the promise of timeouts.NameGuarantee for a lookup in dir. A client that has a read delegation on
-// dir gets it with the recall instead, so that its own lookups do not cost it a write delegation.
+// guaranteeNames gives the guarantee of timeouts.NameGuarantee for a lookup in dir. A client that has a read delegation
+// on dir gets it with the recall instead, so that its own lookups do not cost it a write delegation.
 func (k *readers) guaranteeNames(dir fop.GFID, client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -220,7 +220,7 @@ func (k *readers) guaranteeNames(dir fop.GFID, client uint64) bool {
 	return true
 }
 
-// namesGuaranteed reports whether clients may be relying on that promise, if g is a directory.
+// namesGuaranteed reports whether clients may be relying on that guarantee, if g is a directory.
 func (k *readers) namesGuaranteed(g fop.GFID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -235,7 +235,7 @@ func (k *readers) end(g fop.GFID, client uint64) {
 	k.endOne(g, client)
 }
 
-// endOne is end with mu held. false: there was no such change.
+// endOne is end with mu held. It returns false if there was no such change.
 func (k *readers) endOne(g fop.GFID, client uint64) bool {
 	k.changes.Add(1)
 	by := k.changing[g]
@@ -250,8 +250,8 @@ func (k *readers) endOne(g fop.GFID, client uint64) bool {
 	return i >= 0
 }
 
-// countMarks notes that client has added n dirty marks to g, or taken them away if n is negative. Each is a change that
-// lasts until then. It calls no keeper back: so a caller adds marks only between begin and end.
+// countMarks records that client has added n dirty marks to g, or removed some if n is negative. Each mark counts as a
+// change in progress. It recalls nothing, so marks may be added only between begin and end.
 func (k *readers) countMarks(g fop.GFID, client uint64, n int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -270,7 +270,7 @@ func (k *readers) announced(g fop.GFID, client uint64) bool {
 	return slices.Contains(k.changing[g], client)
 }
 
-// prepared is announced, and no keeper is waited for any more: nothing is left to be done before a change.
+// prepared reports whether client may change g at once: it has announced that, and no other holder is left.
 func (k *readers) prepared(g fop.GFID, client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -289,7 +289,7 @@ func (k *readers) disconnect(client uint64) {
 	forgetClient(k.changing, client)
 }
 
-// forgetClient takes a client away from all inodes that have it.
+// forgetClient removes a client from every list in of.
 func forgetClient(of map[fop.GFID][]uint64, client uint64) {
 	for g, cs := range of {
 		if !slices.Contains(cs, client) {

@@ -2,16 +2,17 @@ package upcall
 
 import "github.com/gofs/gofs/xlators/fop"
 
-// A search is a lookup or a listing. It learns only from the disk which inodes it is about, so it cannot call back
-// before it reads them. What it has read is old if an early change was on its way then.
+// A search is a lookup or listing in progress. It learns which inodes it concerns only by reading them, so it cannot
+// recall their write delegations first. Instead it checks afterwards whether changes may have been buffered.
 //
-// That change may have arrived before the search ends. Example: a listing reads the size of f, and waits for the disk
-// at the next name. Meanwhile a third client has the writer of f yield. So the search is told of each such arrival.
+// The table alone does not show that. Suppose a listing reads the size of f and then waits for the disk, while a third
+// client has f recalled and flushed. The size is stale, although f is no longer delegated. So a search is told of every
+// delegation that ends.
 type search struct {
 	writers *writers
 	client  uint64
 	watched bool              // it is in writers.searches
-	arrived map[fop.GFID]bool // guarded by writers.mu; other clients have ceased to answer early about these
+	arrived map[fop.GFID]bool // guarded by writers.mu; inodes whose delegation to another client has ended
 }
 
 // beginSearch begins a search of client's. search.end must follow.
@@ -25,7 +26,7 @@ func (e *writers) beginSearch(client uint64) *search {
 	return s
 }
 
-// end ends the search. Else it would be told of all later arrivals, and keep them.
+// end unregisters the search.
 func (s *search) end() {
 	if s.watched {
 		s.writers.mu.Lock()
@@ -34,7 +35,7 @@ func (s *search) end() {
 	}
 }
 
-// noteArrived notes that all early changes of g by a client are here. writers.mu is held.
+// noteArrived records that the write delegation of client by on g has ended. writers.mu is held.
 func (s *search) noteArrived(g fop.GFID, by uint64) {
 	if by == s.client {
 		return
@@ -45,9 +46,9 @@ func (s *search) noteArrived(g fop.GFID, by uint64) {
 	s.arrived[g] = true
 }
 
-// mayBeOld reports whether what the search has read of g may lack a change that a program was told of.
+// mayBeOld reports whether what the search has read of g may lack an acknowledged change.
 func (s *search) mayBeOld(g fop.GFID) bool {
-	if len(s.writers.others(g, s.client)) > 0 { // first: an inode leaves these for arrived, never the other way
+	if len(s.writers.others(g, s.client)) > 0 { // first, since an inode moves from the table to arrived
 		return true
 	}
 	if !s.watched {
@@ -58,8 +59,7 @@ func (s *search) mayBeOld(g fop.GFID) bool {
 	return s.arrived[g]
 }
 
-// hide takes away what a listing says of inodes that may be old, but for their type. A client that needs the rest looks
-// them up.
+// hide reduces attributes that may be stale to the GFID and type. A client that needs the rest looks them up.
 func (s *search) hide(entries []fop.Dirent) {
 	for i := range entries {
 		if a := &entries[i].Iatt; s.mayBeOld(a.GFID) {

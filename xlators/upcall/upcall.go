@@ -1,17 +1,23 @@
-// Package upcall keeps promises to clients: before what they read of copies becomes stale, the brick calls them back.
+// Package upcall keeps the clients' caches coherent. It is the brick's record of what each client relies on, and it
+// holds back a conflicting request until that client has acknowledged a callback, or a timeout has passed. A client can
+// hold three things:
 //
-// A client that has read the marks of an inode knows for a second which copies are good (members.FreshFor). Then
-// another client may blame a copy for missing a change, and tell its program that the change is done. From then on the
-// first client must not read the old content from that copy. So the brick notes each such read of marks as a promise.
-// It answers a blame only when all clients with a promise have acknowledged the callback, or the second is over.
+//   - A read delegation (readers.go) lets it cache an inode. It is recalled (xlator.Recall) before another client
+//     changes the inode.
+//   - A write delegation (writers.go) lets it buffer changes to an inode. It is recalled before another client changes
+//     the inode, or even reads it (xlator.RecallWrite).
+//   - A watch on an inode's marks (watches.go) lets it trust, for timeouts.MarkWatch, its knowledge of which copies are
+//     good. It is invalidated (xlator.Invalidate) before the brick acknowledges a blame.
 //
-// Clients also keep what they read of inodes, for as long as they like: readers.go has the promise for that.
+// For example, client A reads a file's marks and finds all copies good. Then a write of client B misses one brick, and
+// B blames that brick on the others. Once B's write has returned, A must not read the stale copy. So the bricks answer
+// B's blame only when A has acknowledged the invalidation, or its watch has expired.
 //
-// Intercepts: Lookup and Open with Promise; Brick.Pending, Ack and Delegated; Xattrop; for keepers
-// also all fops that read or change attributes, names or content.
+// Intercepts: all fops that read or change attributes, names or data; Xattrop; Brick.Pending, Ack and Delegated.
 //
-// Invariants: a promise is noted before the marks are read. A blame reads the promises after it was stored. So of a
-// read and a blame that overlap, either the read sees the blame or the blame sees the promise.
+// Invariants: a watch is registered before the marks are read, and a blame looks for watches after it has been stored.
+// So if the two overlap, either the read sees the blame or the blame sees the watch. The types readers and writers
+// state the invariants of delegations.
 //
 // Volfile:
 //
@@ -45,23 +51,23 @@ type Upcall struct {
 
 	mu      sync.Mutex
 	watches watches              // guarded by mu
-	blames  uint64               // guarded by mu; how many there ever were
+	blames  uint64               // guarded by mu; counts all blames so far
 	last    uint64               // guarded by mu; number of the last callback
 	unacked map[uint64]*callback // guarded by mu; by number
-	breaks  uint64               // guarded by mu; how often a client may have missed that something has changed
+	breaks  uint64               // guarded by mu; how often a client may have missed a callback
 
 	readers readers
 	writers writers
 }
 
 // A callback tells a client that an inode's marks have changed (xlator.Invalidate), or that another client is about to
-// change the inode (xlator.Recall) or to see it (xlator.RecallWrite).
+// change the inode (xlator.Recall) or to read it (xlator.RecallWrite).
 type callback struct {
 	kind   xlator.EventKind
 	client uint64
 	gfid   fop.GFID
 	number uint64
-	blame  uint64        // the value of Upcall.blames with the blame that it is about
+	blame  uint64        // for an Invalidate: Upcall.blames after the blame that caused it
 	acked  chan struct{} // closed when the client has acknowledged it
 }
 
@@ -83,8 +89,8 @@ func (x *Upcall) Watch(f func(xlator.Event)) {
 	x.Child.Watch(f)
 }
 
-// Lookup implements xlator.Xlator. The inode of a name, and so of the promise, is known only afterwards. If a copy was
-// blamed meanwhile, the marks are read again.
+// Lookup implements xlator.Xlator. It recalls other clients' write delegations on the parent and the inode, and grants
+// the read delegations and the watch that q asks for.
 func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	if err := x.recallWriters(ctx, &q.Req, q.GFID, q.Parent); err != nil {
 		return nil, err
@@ -102,7 +108,7 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	return r, err
 }
 
-// lookupSettled looks up again, until no early change of the inode that it finds was on its way.
+// lookupSettled repeats a lookup until the inode that it finds had no changes buffered by another client.
 func (x *Upcall) lookupSettled(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	for {
 		s := x.writers.beginSearch(clientOf(&q.Req))
@@ -118,7 +124,8 @@ func (x *Upcall) lookupSettled(ctx context.Context, q *fop.LookupReq) (*fop.Look
 	}
 }
 
-// lookupWatched is Lookup without a thought for keepers, or for early answers.
+// lookupWatched performs a lookup and registers its watch. With a lookup by name, the inode to watch is known only
+// afterwards, so the marks are read again if any copy was blamed in between.
 func (x *Upcall) lookupWatched(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	if !q.WatchMarks {
 		return x.Child.Lookup(ctx, q)
@@ -156,7 +163,7 @@ func (x *Upcall) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, e
 	return r, err
 }
 
-// watch notes a promise about g, unless that is zero, and returns how many blames there were.
+// watch registers a client's watch on g, unless g is zero, and returns Upcall.blames.
 func (x *Upcall) watch(client uint64, g fop.GFID) uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -206,7 +213,8 @@ func (c control) Ack(_ context.Context, q *fop.AckReq) (*fop.Empty, error) {
 	return &fop.Empty{}, nil
 }
 
-// Xattrop implements xlator.Cluster. A dirty mark announces changes, and blame has to be known to all who read.
+// Xattrop implements xlator.Cluster. A dirty mark announces changes, and so first recalls other clients' delegations. A
+// blame invalidates their watches.
 func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
 	client := clientOf(&q.Req)
 	marks := slices.ContainsFunc(q.Deltas, func(d fop.Xattr) bool { return isDirty(d) && adds(d) })
@@ -234,8 +242,9 @@ func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRe
 // from a bad client would cost memory.
 const mostMarks = 3
 
-// leaseMarks returns how many dirty marks of a lease the deltas add; negative: take away. A lease adds them in one
-// request or in several, and undoes all in one. A healer's do not count, as it takes away those of other clients.
+// leaseMarks returns how many of a lease's dirty marks the deltas add, or a negative number if they remove some. A
+// lease adds them in one or more requests, and removes them all in one. A healer's deltas do not count, because it
+// removes the marks of other clients.
 func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
 	if q.ByHealer() {
 		return 0
@@ -251,7 +260,7 @@ func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
 // isDirty reports whether a delta is of the mark that a replica set stores with the lock on an inode.
 func isDirty(d fop.Xattr) bool { return fop.XattrIs(d.Name, fop.XattrDirty) }
 
-// isBlame reports whether a delta says that a copy has missed something. Counters that are taken back are negative.
+// isBlame reports whether a delta raises a pending counter.
 func (x *Upcall) isBlame(d fop.Xattr) bool {
 	return x.watched != "" && strings.HasPrefix(d.Name, x.watched) && adds(d)
 }
@@ -266,14 +275,15 @@ func adds(d fop.Xattr) bool {
 	return false
 }
 
-// invalidate tells all clients that rely on what they read of g, except the one that blames. It waits until each has
-// acknowledged that, or its promise has ended. false: ctx ended before.
+// invalidate notifies all clients that watch g, except the blaming client by. It waits until each has acknowledged that
+// or its watch has expired, and returns false if ctx ends first.
 func (x *Upcall) invalidate(ctx context.Context, g fop.GFID, by uint64) bool {
 	return x.call(ctx, x.callbacks(g, by), false)
 }
 
-// call sends callbacks, and waits for their acknowledgements as invalidate does. early: one of the clients may answer
-// early, so they are waited for longer, and all clients are warned if that is in vain.
+// call sends callbacks and waits for their acknowledgements or a timeout. It returns false if ctx ends first. writers
+// says that some recipient has a write delegation to flush: the timeout is then longer, and all clients are warned if
+// it expires.
 func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) bool {
 	if len(callbacks) == 0 {
 		return true
@@ -299,15 +309,15 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) 
 				x.warn()
 			}
 			return true
-		case <-ctx.Done(): // the client that blames is gone
+		case <-ctx.Done(): // the requesting client is gone
 			return false
 		}
 	}
 	return true
 }
 
-// callbacks makes a callback for each client that relies on what it read of g. Its promises stay until it has
-// acknowledged, so that other blames wait for it, too.
+// callbacks counts a blame, and creates an Invalidate for each other client that watches g. The watches remain until
+// they are acknowledged, so that concurrent blames wait too.
 func (x *Upcall) callbacks(g fop.GFID, by uint64) (cs []*callback) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -322,7 +332,7 @@ func (x *Upcall) callbacks(g fop.GFID, by uint64) (cs []*callback) {
 	return cs
 }
 
-// callbacksTo makes a callback about g for each of the clients.
+// callbacksTo creates a callback about g for each of the clients.
 func (x *Upcall) callbacksTo(clients []uint64, kind xlator.EventKind, g fop.GFID) []*callback {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -333,7 +343,7 @@ func (x *Upcall) callbacksTo(clients []uint64, kind xlator.EventKind, g fop.GFID
 	return cs
 }
 
-// newCallback makes a callback that can be acknowledged from now on. mu is held.
+// newCallback creates a callback and registers it for acknowledgement. mu is held.
 func (x *Upcall) newCallback(kind xlator.EventKind, client uint64, g fop.GFID) *callback {
 	x.last++
 	c := &callback{kind: kind, client: client, gfid: g, number: x.last, acked: make(chan struct{})}
@@ -341,7 +351,7 @@ func (x *Upcall) newCallback(kind xlator.EventKind, client uint64, g fop.GFID) *
 	return c
 }
 
-// ack notes that a client relies on nothing that it read before a callback.
+// ack records a client's acknowledgement of a callback.
 func (x *Upcall) ack(client, number uint64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -357,8 +367,8 @@ func (x *Upcall) ack(client, number uint64) {
 	close(c.acked)
 }
 
-// Disconnect forgets a client: it keeps nothing any more, and acknowledges nothing. Exception: at the end of a grace
-// period the client may be back under its old number, and keep what it has read since.
+// Disconnect drops a client's delegations, and stops waiting for it to return them. The end of a grace period is
+// exempt, because the client may be back under its old number, with new delegations.
 func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
 	if q.Programs == fop.DropLostLocks {
 		return x.Child.Disconnect(ctx, q)

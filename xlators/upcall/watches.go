@@ -8,17 +8,17 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// anyInode is the key of promises that no inode at all is pending, and of changes of inodes that are not known.
+// anyInode is the key for a watch on all inodes, as Pending registers it, and for changes of unidentified inodes.
 var anyInode = fop.GFID{0: 0xff, 15: 0xff}
 
-// watches has, by inode, the clients that rely on what they read. A promise is kept for timeouts.MarkWatch at least and
-// twice that at most. The zero value is ready to use.
+// watches lists, by inode, the clients that rely on marks that they have read. It keeps a watch for at least
+// timeouts.MarkWatch. The zero value is ready to use.
 type watches struct {
-	recent, older map[fop.GFID][]watch // since turned, and of the time before
+	recent, older map[fop.GFID][]watch // registered since turned, and in the period before
 	turned        time.Time
 }
 
-// A promise is to a client that read marks, after so many blames.
+// A watch records that a client read marks when Upcall.blames had this value.
 type watch struct {
 	client uint64
 	blames uint64
@@ -34,7 +34,7 @@ func (p *watches) add(g fop.GFID, client, blames uint64) {
 	p.recent[g] = append(of, watch{client, blames})
 }
 
-// turn forgets promises that have ended.
+// turn drops expired watches.
 func (p *watches) turn(now time.Time) {
 	switch age := now.Sub(p.turned); {
 	case p.recent == nil || age >= 2*timeouts.MarkWatch:
@@ -47,7 +47,7 @@ func (p *watches) turn(now time.Time) {
 	p.turned = now
 }
 
-// clients lists the clients that rely on what they read of g, or on nothing being pending.
+// clients returns the clients that watch g or all inodes.
 func (p *watches) clients(g fop.GFID) (out []uint64) {
 	p.turn(time.Now())
 	for _, of := range [][]watch{p.recent[g], p.older[g], p.recent[anyInode], p.older[anyInode]} {
@@ -60,7 +60,7 @@ func (p *watches) clients(g fop.GFID) (out []uint64) {
 	return out
 }
 
-// remove forgets the promises to a client about g from before a blame.
+// remove drops a client's watches on g that predate the given blame.
 func (p *watches) remove(g fop.GFID, client, blame uint64) {
 	for _, m := range []map[fop.GFID][]watch{p.recent, p.older} {
 		if of := m[g]; of != nil {

@@ -15,27 +15,26 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// writers has, by inode, the clients that may answer their programs before this brick has what they change
-// (fop.InodelkReq.WriteDelegation). They have locks on the inode.
+// writers is the table of write delegations (fop.InodelkReq.WriteDelegation). Each holder also has a lock on the inode.
 //
-// What always holds: another client sees the inode only after that client was called back (xlator.RecallWrite), and has
-// acknowledged that everything is here, or was silent for timeouts.WriteRecall. In the second case clients consult
-// the other bricks too, until the holder must have given up this one (timeouts.Distrust).
+// Invariant: another client sees the inode only after the holder has acknowledged a recall (xlator.RecallWrite), which
+// means that its buffered changes have arrived, or has been silent for timeouts.WriteRecall. In the second case clients
+// consult the other bricks too, until the holder must have given up on this one (timeouts.Distrust).
 //
-// Example: a client has lost this brick, but not the others, and does not know it yet. Its program wrote. Another
-// client would read the old content here. So it waits until the first one has blamed this brick, or is disconnected.
-// After that this brick does not answer for its set for a while (warn).
+// For example, a holder has lost contact with this brick only, has not noticed yet, and buffers a write. Another client
+// would read old data here, so it has to wait until the recall times out or the holder is disconnected. For a while
+// after that, this brick does not answer on behalf of its set (see warn).
 type writers struct {
-	some atomic.Int64 // how many inodes there are
+	some atomic.Int64 // len(of), for reading without mu
 	mu   sync.Mutex
-	// of has a client once, however many leases it has on the inode. Guarded by mu.
+	// of lists the holders by inode, each once however many leases it has there. Guarded by mu.
 	of map[fop.GFID][]uint64
-	// calling counts the callbacks about each inode that are waited for. Guarded by mu.
+	// calling counts the outstanding recalls of each inode. Guarded by mu.
 	calling map[fop.GFID]int
-	// searches are under way, and began while there were inodes in of. Guarded by mu.
+	// searches are those in progress that began while some inode was delegated. Guarded by mu.
 	searches map[*search]bool
-	held     xlator.Instant // until when no client may begin to answer early
-	// warnedUntil is until when a client that was lost may have changes that it has not blamed this brick for yet.
+	held     xlator.Instant // no delegation is granted before this time
+	// warnedUntil is the time until which a lost holder may have changes that it has not yet blamed this brick for.
 	warnedUntil xlator.Instant
 	ping        atomic.Int64 // a time.Duration; see SetPingTimeout
 }
@@ -44,8 +43,8 @@ func (e *writers) init() {
 	e.of, e.calling, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
 }
 
-// begin lets client answer early about g. It does not while a callback about g is waited for: the acknowledgement
-// would end the new permission, too, and the client would not know.
+// begin grants client a write delegation on g. It refuses while a recall of g is outstanding, whose acknowledgement
+// would end the new delegation too, without the client knowing.
 func (e *writers) begin(g fop.GFID, client uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -70,18 +69,18 @@ func (e *writers) count(cs []*callback, n int) {
 	}
 }
 
-// end ends what begin began, since the client has yielded.
+// end removes a delegation that has been returned or revoked.
 func (e *writers) end(g fop.GFID, client uint64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.remove(g, client)
 }
 
-// endAfterUnlock ends what begin began, unless the client has another lease on g. A directory has one for its names,
-// and one for its attributes, and the brick does not know under which the client answers early. If the first unlock
-// ended that, other clients would see old names (TestWriteDelegationOutlastsOtherLease).
+// endAfterUnlock removes client's delegation on g, unless it still has another lease there. A directory has one lease
+// for its entries and one for its attributes, and the brick does not know which of them the client buffers under. If
+// the first unlock ended the delegation, others would see stale names (TestWriteDelegationOutlastsOtherLease).
 //
-// Lock order: mu, then readers.mu. So no lease begins between the check and the end.
+// Lock order: mu, then readers.mu. No delegation can therefore be granted between the check and the removal.
 func (e *writers) endAfterUnlock(g fop.GFID, client uint64, k *readers) {
 	if e.some.Load() == 0 {
 		return
@@ -93,7 +92,7 @@ func (e *writers) endAfterUnlock(g fop.GFID, client uint64, k *readers) {
 	}
 }
 
-// remove ends the callbacks to client about g. mu is held.
+// remove deletes client's delegation on g, and tells the searches in progress. mu is held.
 func (e *writers) remove(g fop.GFID, client uint64) {
 	if !slices.Contains(e.of[g], client) {
 		return
@@ -110,8 +109,8 @@ func (e *writers) remove(g fop.GFID, client uint64) {
 	e.some.Store(int64(len(e.of)))
 }
 
-// others returns the clients that may answer early about g, besides this one. Client 0 is the brick's own process,
-// which passes on nothing of what it sees.
+// others returns the holders of write delegations on g other than client. It returns none for client 0, the brick's own
+// process, which does not pass on what it reads.
 func (e *writers) others(g fop.GFID, client uint64) (cs []uint64) {
 	if e.some.Load() == 0 || client == 0 {
 		return nil
@@ -134,7 +133,7 @@ func (e *writers) disconnect(client uint64) {
 	e.some.Store(int64(len(e.of)))
 }
 
-// has reports whether a client may answer early about any inode.
+// has reports whether a client holds any write delegation.
 func (e *writers) has(client uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -146,9 +145,9 @@ func (e *writers) has(client uint64) bool {
 	return false
 }
 
-// warn is called before this brick gives up waiting for a client that answers early. That client may go on with the
-// other bricks, so that old answers come from this one (replica 2, seed 17009182). So all clients are told, before
-// they get any such answer. They ask all bricks then, and the others still wait.
+// warn is called before this brick revokes a write delegation. The holder may carry on with the other bricks, which
+// would make this one stale without any mark to show it. So all clients are told first. They then consult all bricks,
+// and the others still wait for the holder.
 func (x *Upcall) warn() {
 	x.writers.warnedUntil.Set(time.Now().Add(timeouts.Distrust(time.Duration(x.writers.ping.Load()))))
 	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
@@ -158,14 +157,14 @@ func (x *Upcall) warn() {
 // may be called at any time, and applies to the write delegations that are revoked from then on.
 func (x *Upcall) SetPingTimeout(d time.Duration) { x.writers.ping.Store(int64(d)) }
 
-// grantWrite lets the client of a request answer early about g, as it has just got the lock. It does not if other
-// clients wanted to see g a moment ago: each look would call it back.
+// grantWrite tries to grant a write delegation on g to a client that has just locked it. It refuses if g was recalled a
+// moment ago, since it would probably be recalled again.
 func (x *Upcall) grantWrite(q *fop.Req, g fop.GFID) bool {
 	client := clientOf(q)
 	if client == 0 || time.Now().Before(x.writers.held.Get()) || x.readers.wasRecalled(g) || x.namesCached(q, g) {
 		return false
 	}
-	// A lookup makes its promise and then looks for delegations, so of the two at least one sees the other.
+	// A lookup calls guaranteeNames and then looks for delegations, so of the two at least one sees the other.
 	return x.writers.begin(g, client) && !x.namesCached(q, g)
 }
 
@@ -178,8 +177,9 @@ func (x *Upcall) namesCached(q *fop.Req, g fop.GFID) bool {
 	return err != nil || r.Iatt.IsDir()
 }
 
-// SuspendWriteBack has all clients wait for this brick for so long; 0: they may answer early again. It returns when the brick
-// has all that programs were told of, unless it reports that the brick has just given up on a client.
+// SuspendWriteBack recalls all write delegations and grants none for the duration d. A d of 0 ends the suspension.
+// Otherwise the brick has every acknowledged change when it returns, unless gaveUp says that it has recently had to
+// revoke a delegation.
 func (x *Upcall) SuspendWriteBack(ctx context.Context, d time.Duration) (gaveUp bool) {
 	if x.writers.held.Set(time.Now().Add(d)); d == 0 {
 		return false
@@ -191,10 +191,11 @@ func (x *Upcall) SuspendWriteBack(ctx context.Context, d time.Duration) (gaveUp 
 	return time.Now().Before(x.writers.warnedUntil.Get())
 }
 
-// anyClient stands for one that no client is.
+// anyClient is a number that no client has, so that it conflicts with all of them.
 const anyClient = math.MaxUint64
 
-// recallWriters returns when the client of a request may see the inodes gs as they are here: nothing of them is on its way.
+// recallWriters recalls other clients' write delegations on the inodes gs, so that q can read them. It returns EINTR if
+// ctx ends first.
 func (x *Upcall) recallWriters(ctx context.Context, q *fop.Req, gs ...fop.GFID) error {
 	if x.writers.some.Load() == 0 {
 		return nil
@@ -212,7 +213,7 @@ func (x *Upcall) recallWriters(ctx context.Context, q *fop.Req, gs ...fop.GFID) 
 	return nil
 }
 
-// recall is call for callbacks after which their clients answer early no more.
+// recall sends callbacks as call does, and then removes their recipients' write delegations.
 func (x *Upcall) recall(ctx context.Context, cs []*callback, writers bool) bool {
 	x.writers.count(cs, 1)
 	defer x.writers.count(cs, -1)
@@ -225,7 +226,7 @@ func (x *Upcall) recall(ctx context.Context, cs []*callback, writers bool) bool 
 	return true
 }
 
-// wasRecalled reports whether clients were called back about g lately.
+// wasRecalled reports whether a delegation on g was recalled within timeouts.Contended.
 func (k *readers) wasRecalled(g fop.GFID) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -233,14 +234,14 @@ func (k *readers) wasRecalled(g fop.GFID) bool {
 	return called && time.Since(at) < timeouts.Contended
 }
 
-// noteRecall notes that a client is called back about g now.
+// noteRecall records that a delegation on g is being recalled.
 func (k *readers) noteRecall(g fop.GFID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.call(g)
 }
 
-// looks does a fop that reads the inode g.
+// looks performs a fop that reads g, after recalling other clients' write delegations.
 func looks[Q, R any](ctx context.Context, x *Upcall, q *fop.Req, g fop.GFID, do func(context.Context, Q) (R, error),
 	req Q) (R, error) {
 	if err := x.recallWriters(ctx, q, g); err != nil {
