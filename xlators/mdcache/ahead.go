@@ -7,16 +7,15 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A program that goes through a tree lists a directory, then those in it, and perhaps reads their files. Each would
-// cost a round trip to the bricks, one after the other. So the directories and small files that come next are asked for
-// while the program is busy with one before. A program that is faster waits for that answer.
+// An application that walks a tree lists a directory, then its subdirectories, and perhaps reads their files, at one
+// round trip each. So we prefetch the next directories and small files while it is busy with the current one. If it
+// catches up, it waits for the prefetch and does not send a request of its own.
 
 const (
-	// pause is how long a program may be busy with something else before it counts as a new visitor of a directory.
+	// pause is the idle time after which an access to a directory no longer counts as part of the same walk.
 	pause = 5 * time.Second
-	// mostUnused is how much is asked for ahead in a directory that no program has wanted yet. dirsAtOnce and
-	// filesAtOnce are how much for each that one wants. So a program that ends soon, or takes another order, has not
-	// caused much.
+	// mostUnused bounds a directory's prefetched inodes that no application has used yet, and dirsAtOnce and
+	// filesAtOnce the prefetches that one access starts. They limit the waste if a walk stops or takes another order.
 	mostUnused  = 64
 	dirsAtOnce  = 4
 	filesAtOnce = 16
@@ -30,7 +29,7 @@ const (
 	bytesPerLookup = 4096
 )
 
-// An errand asks for something ahead, in order to remember it.
+// A prefetch loads a listing or a small file into the cache in the background.
 type prefetch struct {
 	m    *memory
 	gfid fop.GFID
@@ -38,7 +37,7 @@ type prefetch struct {
 	done chan struct{}
 }
 
-// send notes an errand for an inode in dir. mu is held.
+// send registers a prefetch for an inode in dir. The caller must pass it to run. mu is held.
 func (m *memory) send(dir, in *inode, ask func(*cache, fop.Req, fop.GFID)) *prefetch {
 	if !in.ahead {
 		in.ahead = true
@@ -48,7 +47,7 @@ func (m *memory) send(dir, in *inode, ask func(*cache, fop.Req, fop.GFID)) *pref
 	return in.prefetch
 }
 
-// run runs errands for the program that made a request.
+// run starts prefetches on behalf of the caller of q.
 func (c *cache) run(q fop.Req, prefetches []*prefetch) {
 	for _, e := range prefetches {
 		c.opening.Go(func() {
@@ -67,7 +66,7 @@ func (e *prefetch) end() {
 	close(e.done)
 }
 
-// await waits for an inode's errand. It returns whether there was one.
+// await waits for an inode's prefetch, and reports whether there was one.
 func (m *memory) await(g fop.GFID) bool {
 	m.mu.Lock()
 	in := m.peek(g)
@@ -81,8 +80,8 @@ func (m *memory) await(g fop.GFID) bool {
 	return true
 }
 
-// visit notes that a program wants an inode, and returns the directory above, nil if that is not known. again: some
-// program was there just before. mu is held.
+// visit records an access to an inode, and returns its parent, or nil if that is unknown. again says that the parent
+// was visited recently. mu is held.
 func (m *memory) visit(in *inode, now time.Time) (above *inode, again bool) {
 	if above = m.peek(in.above); above == nil {
 		return nil, false
@@ -96,9 +95,9 @@ func (m *memory) visit(in *inode, now time.Time) (above *inode, again bool) {
 	return above, again
 }
 
-// listed notes that a program has listed a directory. If it came from the one above, it will go on with those below,
-// then with those beside it, and so on up. If it reads files, it will read those in this one. The errands ask for the
-// next ones that are not known.
+// listed records that an application has listed a directory, and returns what to prefetch. If it came from the parent,
+// we expect a depth-first walk: subdirectories, then siblings, and so on upwards. If it has been reading files, we
+// expect it to read these too.
 func (m *memory) listed(t question, g fop.GFID, now time.Time) (prefetches []*prefetch) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,7 +110,7 @@ func (m *memory) listed(t question, g fop.GFID, now time.Time) (prefetches []*pr
 		prefetches = m.nextFiles(t, in)
 	}
 	dirs := 0
-	for range 100 { // what was above may be below by now
+	for range 100 { // bounded, since renames can leave a cycle in above
 		in.visited = now
 		for walks && len(in.below) > 0 && dirs < dirsAtOnce && in.unused < mostUnused {
 			d := m.get(in.below[0])
@@ -127,8 +126,8 @@ func (m *memory) listed(t question, g fop.GFID, now time.Time) (prefetches []*pr
 	return prefetches
 }
 
-// reads notes that a program begins to read a file. If it has just read another one of the directory, it will go on
-// with the others there, and with those in the directories beside it.
+// reads records that an application starts to read a file, and returns what to prefetch. From the second file of a
+// directory on, we expect it to read the rest, and those of the sibling directories.
 func (m *memory) reads(t question, g fop.GFID, now time.Time) []*prefetch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,7 +149,7 @@ func (m *memory) reads(t question, g fop.GFID, now time.Time) []*prefetch {
 	return m.nextFiles(t, dir)
 }
 
-// nextFiles are errands for the next small files of a directory whose content is not known. mu is held.
+// nextFiles returns prefetches for a directory's next small files whose data is not cached. mu is held.
 func (m *memory) nextFiles(t question, dir *inode) (prefetches []*prefetch) {
 	if !dir.holds(t) {
 		return nil
@@ -165,9 +164,9 @@ func (m *memory) nextFiles(t question, dir *inode) (prefetches []*prefetch) {
 	return prefetches
 }
 
-// lookedUp notes that the lookup of a file went to the bricks. A program that looks up several files of a directory,
-// as git status does, will probably want the others, so the errand lists it. If lookups go on all the same, each
-// further listing takes four times as many.
+// lookedUp notes that the lookup of a file went to the bricks. A program that looks up several files of a directory, as
+// git status does, will probably want the others, so the prefetch lists it. If lookups go on all the same, each further
+// listing takes four times as many.
 func (m *memory) lookedUp(t question, parent fop.GFID) []*prefetch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -202,7 +201,7 @@ func (c *cache) list(q fop.Req, g fop.GFID, limit int) {
 	}
 	d, _, err := c.opendir(context.Background(), &fop.OpendirReq{Req: q, GFID: g})
 	if err != nil {
-		return // the program will see that
+		return // the application's own request will get the error
 	}
 	defer d.Close()
 	part := fop.ReaddirpReq{Req: q, Size: 128 << 10, Plus: true}

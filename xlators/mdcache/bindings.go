@@ -13,7 +13,7 @@ import (
 // the inode that it refers to, and so recalls that inode as well.
 //
 // The exception is a client with a write delegation, which acknowledges an unlink before any brick hears of it. Bricks
-// therefore promise to grant none on the directory for timeouts.NameGuarantee, and a binding expires before that.
+// therefore guarantee to grant none on the directory for timeouts.NameGuarantee, and a binding expires before that.
 
 // A binding is a name that is cached on the strength of its inode's read delegation rather than its directory's.
 type binding struct {

@@ -6,11 +6,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// contentWanted is up to which size a file's content is remembered. So much also comes along when a file is opened
-// since it is read.
+// contentWanted is the size of the largest file whose data is cached. It is also how much data we request with a
+// deferred open that a read has triggered.
 const contentWanted = 64 << 10
 
-// contentAfter returns the content of the only inode of a change that is over; nil: it is not known.
+// contentAfter returns a file's data after the completed change ch, or nil if that is unknown.
 func (ch *change) contentAfter(in *inode) []byte {
 	size := int64(in.iatt.Size)
 	switch {
@@ -47,16 +47,16 @@ func (m *memory) setContent(in *inode, content []byte) {
 	}
 }
 
-// learnContent remembers the content of a file that has these attributes, if nothing happened to it since t.
+// learnContent caches the data of the file with the attributes a, unless it was recalled or changed since t.
 func (m *memory) learnContent(t question, a *fop.Iatt, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if in := m.peek(a.GFID); in.current(t) && in.covers(t) && in.changed <= t.at && in.iatt.Size == a.Size {
-		m.setContent(in, slices.Clone(content)) // the rest of the answer can go
+		m.setContent(in, slices.Clone(content)) // a copy, so that the reply can be freed
 	}
 }
 
-// read reads from memory; nil: it cannot.
+// read serves a read from the cache, or returns nil on a miss.
 func (m *memory) read(t question, g fop.GFID, q *fop.ReadvReq) *fop.ReadvReply {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -10,44 +10,44 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// openPatience is how long the acknowledgement of a recall waits for a file to be opened. It may take longer if the
-// file is just migrating: the brick waits for the acknowledgement then, and the file stays.
+// openPatience is how long the acknowledgement of a recall waits for a deferred open. The open can take longer if the
+// file is migrating, but then the brick is itself waiting for the acknowledgement, and the file is not being deleted.
 const openPatience = 250 * time.Millisecond
 
-// openWithin is how long a file may stay open without the bricks knowing. Until then it depends on this client to
-// answer a recall in time, or another client's unlink takes the file away. Most files are closed much sooner.
+// openWithin is how long an open may be deferred. During that time the file survives another client's unlink only if we
+// answer the recall promptly. Most files are closed much sooner.
 const openWithin = 250 * time.Millisecond
 
-// opener is the caller for opening a file on the bricks: the program was allowed to open it.
+// opener is the caller of deferred opens, whose permissions have already been checked.
 var opener = fop.Caller{Role: fop.Translator}
 
-// file is an open file. The bricks may not know of it yet.
+// file is an open file, whose open on the bricks may be deferred.
 type file struct {
 	c     *cache
 	gfid  fop.GFID
 	flags uint32
 
 	turn   turn        // held while the file is opened on the bricks
-	child  xlator.File // guarded by turn; nil: it is not open there
+	child  xlator.File // guarded by turn; nil while the open is deferred
 	closed bool        // guarded by turn
-	// due opens it there after openWithin, and counts in memory.opening until then. It is nil if Open has done that.
+	// due sends a deferred open after openWithin, and counts in memory.opening until then. It is nil for other opens.
 	due *time.Timer
 }
 
-// A turn is held by one goroutine at a time. It is no mutex, since its holder waits for bricks.
+// A turn is a lock that may be held while waiting for the bricks.
 type turn chan struct{}
 
 func newTurn() turn    { return make(turn, 1) }
 func (t turn) take()   { t <- struct{}{} }
 func (t turn) giveUp() { <-t }
 
-// Open implements xlator.Xlator. A file that is only read is opened on the bricks when that is needed, or soon.
+// Open implements xlator.Xlator. A read-only open of a cached file is deferred until it is needed, or for openWithin.
 func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	t := c.ask(&q.Req)
 	f := &file{c: c, gfid: q.GFID, flags: q.Flags, turn: newTurn()}
 	if t.cacheable && q.Flags == syscall.O_RDONLY && len(q.Want) == 0 && !q.WatchMarks {
 		if a, ok := c.openLater(t, f); ok {
-			// The recall at the end of an epoch may just have missed f, and no brick would call back for it.
+			// The recall at the end of a term may just have missed f, and no further one would come.
 			if term, _ := c.source.DelegationTerm(); term == t.term {
 				c.opening.Add(1)
 				f.due = time.AfterFunc(openWithin, func() {
@@ -77,7 +77,7 @@ func (c *cache) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	return r, nil
 }
 
-// openLater notes that f is open, if the file's attributes are known and it is a regular one.
+// openLater registers a deferred open, provided that f is a cached regular file that is not losing a name.
 func (m *memory) openLater(t question, f *file) (fop.Iatt, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -93,8 +93,8 @@ func (m *memory) openLater(t question, f *file) (fop.Iatt, bool) {
 	return in.iatt, true
 }
 
-// loseName notes that this client is about to take a name from g, until done is called. A file that is opened meanwhile
-// would be gone when it is first read. So it is opened on the bricks at once. Zero: it may be any inode.
+// loseName records that this client is removing a name of g, or of an unknown inode if g is zero, until done is called.
+// Opens are not deferred meanwhile, because the file could be gone by the first read.
 func (m *memory) loseName(g fop.GFID) (done func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -108,7 +108,7 @@ func (m *memory) loseName(g fop.GFID) (done func()) {
 	}
 }
 
-// openNow notes that f is open on the bricks, or closed.
+// openNow unregisters a deferred open, because f has been opened on the bricks or closed.
 func (m *memory) openNow(f *file) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -120,14 +120,14 @@ func (m *memory) openNow(f *file) {
 	}
 }
 
-// someUnopened reports whether there are open files that the bricks do not know yet.
+// someUnopened reports whether any open is deferred.
 func (m *memory) someUnopened() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.waiting > 0
 }
 
-// unopened returns such files of an inode.
+// unopened returns an inode's deferred opens.
 func (m *memory) unopened(g fop.GFID) (files []*file) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -143,13 +143,13 @@ func (m *memory) unopened(g fop.GFID) (files []*file) {
 // openNamed could not tell that from other errors.
 var errClosed = fmt.Errorf("the file is closed: %w", syscall.EBADF)
 
-// opened returns the file as it is open on the bricks. It is opened there if need be.
+// opened returns the file on the bricks, and opens it there if necessary.
 func (f *file) opened(ctx context.Context) (xlator.File, error) {
 	child, _, err := f.openWith(ctx, 0)
 	return child, err
 }
 
-// openWith is opened. If the file was not open there, answer may have the content, of so many bytes at most.
+// openWith is like opened. If it has to open the file, answer may include up to content bytes of its data.
 func (f *file) openWith(ctx context.Context, content uint32) (child xlator.File, answer *fop.OpenAnswer, err error) {
 	f.turn.take()
 	defer f.turn.giveUp()
@@ -182,7 +182,7 @@ func (f *file) openSoon() {
 	}
 }
 
-// Readv gets a small file along with its opening.
+// Readv reads from the cache if it can. Otherwise a deferred open fetches a small file's data in the same request.
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	t := f.c.ask(&q.Req)
 	r := f.c.read(t, f.gfid, q)
@@ -207,8 +207,8 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	return f.readCached(ctx, t, child, q)
 }
 
-// readCached reads with fop.ReadvReq.Cached, and once more without it if the file did not stay as it was. A read past
-// the brick calls no other client back, and would miss what that has written meanwhile.
+// readCached reads with fop.ReadvReq.Cached, which may bypass a local brick. Such a read recalls no write delegation
+// and could miss another client's write, so it is repeated normally if the file was recalled or changed meanwhile.
 func (f *file) readCached(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	if delegated := f.c.delegated(t, f.gfid); delegated.Iatt.Known() {
 		with := *q
@@ -221,7 +221,7 @@ func (f *file) readCached(ctx context.Context, t question, child xlator.File, q 
 	return child.Readv(ctx, q)
 }
 
-// delegated returns how an inode is kept; zero: it is not.
+// delegated returns the cached state of g, or zero if it has none.
 func (m *memory) delegated(t question, g fop.GFID) fop.Cached {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -269,7 +269,7 @@ func (f *file) beginData(q *fop.Req) *change {
 	return &ch
 }
 
-// changing does the fop that makes the change ch of an open file; post returns what it left of it.
+// changing performs a fop that changes an open file, and ends ch. post extracts the new attributes from the reply.
 func changing[Q, R any, P request[Q]](f *file, q P, ch *change, do func(P) (*R, error), post func(*R) *fop.Iatt) (*R,
 	error) {
 	r, err := do(fop.With(q, ch.withDelegation(*q.Header())))

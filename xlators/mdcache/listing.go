@@ -12,20 +12,20 @@ import (
 // entry is a name in a listing.
 type entry struct {
 	name string
-	off  uint64 // the listing goes on after it from here
+	off  uint64 // the offset of the next entry
 	gfid fop.GFID
 	typ  fop.FileType
 }
 
-// dir is an open directory. It is listed from memory, or noted for the next time.
+// dir is an open directory. Its listing either comes from the cache, or is collected for it.
 type dir struct {
 	c    *cache
 	gfid fop.GFID
 
 	turn  turn       // held while the directory is opened on the bricks
 	child xlator.Dir // guarded by turn; nil: it is not open there
-	// list is what it is listed from since offset 0, and next the entry that follows what was given last. nil: the
-	// bricks list it. Guarded by turn.
+	// list is the cached listing in use since offset 0, or nil if entries come from the bricks. next is the index of
+	// the next entry to return. Guarded by turn.
 	list []entry
 	next int
 	// noted are the entries from the beginning on; nil if some may be missing. Guarded by turn.
@@ -63,8 +63,8 @@ func (c *cache) opendir(ctx context.Context, q *fop.OpendirReq) (*dir, fop.Iatt,
 	return d, r.Iatt, nil
 }
 
-// listing returns all entries of a directory, nil if they are not known. It is nil, too, if the attributes of many
-// files are not: the kernel would ask for these one by one, and a brick tells many at once.
+// listing returns a directory's cached entries, or nil. It also returns nil if many of the files have no cached
+// attributes, because the kernel would ask for those one by one, whereas a brick lists many at once.
 func (m *memory) listing(t question, g fop.GFID) ([]entry, fop.Iatt) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,7 +92,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 	return r, err
 }
 
-// read lists a part. A program that begins anew gets the names that are there now.
+// read returns part of the listing. Rewinding to offset 0 starts again with the current names.
 func (d *dir) read(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	t := d.c.ask(&q.Req)
 	child, r, err := d.begin(ctx, t, q)
@@ -168,7 +168,7 @@ func (d *dir) fromMemory(t question, q *fop.ReaddirpReq) *fop.ReaddirpReply {
 	return r
 }
 
-// note remembers what was listed, and all of it when that is complete.
+// note caches the attributes in part of a listing, and the listing itself once it is complete.
 func (d *dir) note(t question, q *fop.ReaddirpReq, r *fop.ReaddirpReply) {
 	for i := range r.Entries {
 		d.c.learn(t, &r.Entries[i].Iatt)

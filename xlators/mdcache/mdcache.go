@@ -1,25 +1,25 @@
-// Package mdcache answers programs from memory: attributes, names, names that are missing, listings, and the content of
-// small files. Without it, each look at a tree costs a message for each file, however often the tree was looked at
-// before.
+// Package mdcache is the client's read cache. It holds attributes, names (including negative entries), listings and the
+// data of small files, so that walking a tree again does not cost a round trip for every file.
 //
-// What a program that goes through a tree will want next is asked for ahead (ahead.go).
+// Requests ask the bricks for read delegations (fop.Req.ReadDelegation), and replies are cached if they carry one. The
+// bricks recall a delegation before another client changes the inode, so the cache is never older than the bricks. This
+// client's own changes update it as they pass through.
 //
-// The bricks call this client back before another client changes what it keeps (fop.Req.ReadDelegation). So what is answered is
-// never older than what a brick would say. Files that are opened for reading only are opened on the bricks when they
-// are first read: until then the kernel may have all that programs want.
+// The translator also prefetches for applications that walk a tree (ahead.go), and defers read-only opens, since the
+// kernel's page cache may have all that the application wants (files.go).
 //
-// Intercepts: every fop on names and inodes, and on open files and directories those that read or change them.
+// Intercepts: every fop on names and inodes, and those that read or change open files and directories.
 //
 // Invariants:
 //
-//   - What is kept was flagged by a brick (fop.IattReadDelegated). No recall, and no change of this client, came since it was
-//     asked for.
-//   - Nothing is answered from memory while a brick may have called back in vain (xlator.Delegator), or while this
-//     client is changing what was asked for. Another client may have seen the change already.
-//   - A file that is not open on the bricks yet is opened there before a recall of it is acknowledged. So it survives
-//     the removal of its last name.
+//   - A reply is cached only under a delegation (fop.IattReadDelegated), and only if neither a recall nor another
+//     change by this client has overlapped its request.
+//   - Nothing is served from the cache while recalls may be getting lost (xlator.Delegator), or while this client is
+//     changing it, since another client may already have seen that change.
+//   - A deferred open is sent before a recall of its file is acknowledged, so that the file survives the removal of its
+//     last name. The wait for that is bounded by openPatience.
 //
-// Lock order: memory.mu is not held across calls to the child. The turn of a file, or directory, is taken before it.
+// Lock order: memory.mu is not held across calls to the child. A file's or directory's turn is taken before it.
 //
 // Volfile:
 //
@@ -82,8 +82,7 @@ func (c *cache) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, er
 	return c.source.Quota(ctx, q)
 }
 
-// event forgets what another client is about to change. Files that are not open on the bricks yet are opened before the
-// bricks hear that.
+// event handles a recall: it invalidates the inode, and has the acknowledgement wait for its deferred opens.
 func (c *cache) event(e xlator.Event) {
 	if e.Kind != xlator.Recall {
 		return
@@ -97,15 +96,15 @@ func (c *cache) event(e xlator.Event) {
 	}
 }
 
-// A question is the moment at which a brick is asked. Its answer holds as of that moment.
+// A question records the state of the cache when a request began, so that we can tell if its reply is still valid.
 type question struct {
 	at        uint64 // on memory.clock
 	gains     uint64 // memory.gains then
-	term      uint64 // of the promises
-	cacheable bool   // bricks call this client back
+	term      uint64 // see xlator.Delegator
+	cacheable bool   // the request is an application's, and recalls are being delivered
 }
 
-// ask begins a question of a program's.
+// ask returns the question for a request that begins now. Only applications' requests use the cache.
 func (c *cache) ask(q *fop.Req) question {
 	if q.Caller == nil || q.Caller.Role != fop.Program {
 		return question{}
@@ -115,7 +114,7 @@ func (c *cache) ask(q *fop.Req) question {
 	return question{at, gains, term, now}
 }
 
-// withDelegation returns the header of a request with Keep, if what it answers can be kept.
+// withDelegation returns the header q, asking for read delegations if the reply could be cached.
 func (t question) withDelegation(q fop.Req) fop.Req {
 	q.ReadDelegation = t.cacheable
 	return q
@@ -136,7 +135,7 @@ func (c *cache) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply,
 	return c.lookup(ctx, t, q)
 }
 
-// lookup asks the bricks, and remembers the answer.
+// lookup asks the bricks, and caches the reply.
 func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.LookupReply, error) {
 	if !t.cacheable {
 		return c.Child.Lookup(ctx, q)
@@ -147,7 +146,7 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 	case err == nil:
 		c.learn(t, &r.Parent)
 		c.learn(t, &r.Iatt)
-		if r.Parent.Flags&fop.IattReadDelegated != 0 { // this very answer says that the directory is kept
+		if r.Parent.Flags&fop.IattReadDelegated != 0 { // the directory's delegation covers this very reply
 			_, t.gains = c.now()
 		}
 		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
@@ -179,7 +178,7 @@ func (c *cache) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error
 	return r, err
 }
 
-// Getxattr knows of many inodes that they have no xattrs that programs may see.
+// Getxattr answers from the cache if the inode is known to have no visible xattrs.
 func (c *cache) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	if t := c.ask(&q.Req); t.cacheable && !q.Internal && !fop.IsVirtual(q.Name) {
 		if a, ok := c.attributes(t, q.GFID); ok && a.Flags&fop.IattNoXattrs != 0 {
@@ -198,7 +197,7 @@ type request[Q any] interface {
 	Header() *fop.Req
 }
 
-// onInode does the fop that makes the change ch of an inode.
+// onInode performs a fop that changes one inode, and ends ch with its result.
 func onInode[Q any, P request[Q]](ctx context.Context, c *cache, q P, ch change,
 	do func(xlator.Xlator, context.Context, P) (*fop.InodeReply, error)) (*fop.InodeReply, error) {
 	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
@@ -228,7 +227,7 @@ func (c *cache) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.In
 	return onInode(ctx, c, q, c.begin(c.ask(&q.Req), q.GFID), xlator.Xlator.Removexattr)
 }
 
-// creates does a fop that gives the inode g a name.
+// creates performs a fop that creates or links the inode g.
 func creates[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop.GFID, name string, g fop.GFID,
 	do func(xlator.Xlator, context.Context, P) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	ch := c.begin(c.ask(q.Header()), parent, g)
@@ -284,7 +283,7 @@ func (c *cache) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, erro
 	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Link)
 }
 
-// removes does a fop that takes a name away.
+// removes performs a fop that removes a name.
 func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Link,
 	do func(xlator.Xlator, context.Context, P) (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
 	defer c.loseName(c.known(c.ask(q.Header()), at))()
@@ -333,8 +332,8 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 	return r, err
 }
 
-// Rename implements xlator.Xlator. An exchange leaves both names to be asked for. So does the rename of a file with
-// several names: if both are of the same file, nothing has happened.
+// Rename implements xlator.Xlator. An exchange invalidates both names. So does renaming a file with several links,
+// which does nothing if both names refer to that file.
 func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
 	if t := c.ask(&q.Req); !c.isFree(t, to) {
@@ -376,8 +375,9 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	return r, nil
 }
 
-// recallNamed forgets the inode that a name leads to. Else the second file of an exchange would keep its old ctime: the
-// reply does not say which it is. If another client has changed the name since, a brick has called back.
+// recallNamed invalidates the inode that a name refers to. The reply to an exchange does not identify the second file,
+// which would otherwise keep its old ctime. If another client has changed the name since, that has caused a recall
+// anyway.
 func (c *cache) recallNamed(ctx context.Context, q *fop.Req, at fop.Link) {
 	r, err := c.Child.Lookup(ctx, &fop.LookupReq{Req: *q, Parent: at.Parent, Name: at.Name})
 	if err != nil {
@@ -387,15 +387,15 @@ func (c *cache) recallNamed(ctx context.Context, q *fop.Req, at fop.Link) {
 	c.event(xlator.Event{Kind: xlator.Recall, GFID: r.Iatt.GFID})
 }
 
-// openNamed opens the inode that a name leads to on the bricks, if a program has it open, and no brick knows of that.
-// Otherwise it could be gone with the name. A file that is closed meanwhile may go.
+// openNamed sends the deferred opens of the file that a name refers to, so that it survives the removal of that name.
+// Files that are closed in the meantime are skipped.
 func (c *cache) openNamed(ctx context.Context, q *fop.Req, at fop.Link) error {
 	if !c.someUnopened() {
 		return nil
 	}
 	r, err := c.Lookup(ctx, &fop.LookupReq{Req: *q, Parent: at.Parent, Name: at.Name})
 	if err != nil {
-		return nil // the removal says why
+		return nil // the removal will report the error
 	}
 	for _, f := range c.unopened(r.Iatt.GFID) {
 		if _, err := f.opened(ctx); err != nil && !fop.IsGone(err) && !errors.Is(err, errClosed) {
@@ -405,7 +405,7 @@ func (c *cache) openNamed(ctx context.Context, q *fop.Req, at fop.Link) error {
 	return nil
 }
 
-// isName reports whether a directory can have a name.
+// isName reports whether name is valid as a directory entry.
 func isName(name string) bool {
 	return len(name) <= 255 && name != "." && name != ".." && !strings.ContainsAny(name, "/\x00")
 }

@@ -11,73 +11,74 @@ import (
 )
 
 const (
-	// weighed is about how many bytes a name or an entry of a listing takes: the unit of weights. Content weighs by its
-	// bytes.
+	// weighed is the unit of weight in bytes: roughly the memory that a name or a listing's entry takes.
 	weighed     = 200
 	inodeWeight = 2
-	// mostListed is how many names of one directory are remembered as a listing.
+	// mostListed is the number of entries in the longest listing that is cached.
 	mostListed = 1 << 16
 )
 
-// memory is what a cache remembers of inodes.
+// memory holds the cached inodes.
 type memory struct {
-	most int // the weight of all that is remembered
+	most int // the capacity, as a weight
 
 	mu sync.Mutex
-	// clock counts what may make answers stale: recalls, and this client's own changes. Guarded by mu.
+	// clock is a logical clock that ticks whenever a reply in flight may become stale: at recalls, and at this client's
+	// own changes. Guarded by mu.
 	clock uint64
-	// lost is when, on clock, that happened last to an inode that is not remembered. Guarded by mu.
+	// lost is the latest time on clock at which that may have happened to an uncached inode. Guarded by mu.
 	lost uint64
-	// gains counts how often an inode has come to be kept. Guarded by mu.
+	// gains counts the read delegations acquired. Guarded by mu.
 	gains uint64
-	// young has the inodes that were used since old was young. When it is full, old is forgotten. Guarded by mu.
+	// young and old approximate an LRU list. An inode moves to young when it is used. When young is full, it replaces
+	// old, which is evicted. Guarded by mu.
 	young, old map[fop.GFID]*inode
 	weight     int // guarded by mu: of young
-	waiting    int // guarded by mu: how many files are not open on the bricks yet
-	// losing counts, by inode, this client's fops that are taking a name from it. Zero: from one that is not known.
-	// Guarded by mu.
+	waiting    int // guarded by mu: the number of deferred opens
+	// losing counts, by inode, this client's fops that are removing one of its names. The zero GFID stands for unknown
+	// inodes. Guarded by mu.
 	losing map[fop.GFID]int
 
-	opening sync.WaitGroup // of such files, and errands
+	opening sync.WaitGroup // deferred opens and prefetches
 }
 
-// inode is what is remembered of an inode. All of it is guarded by memory.mu.
+// inode is a cache entry. It is guarded by memory.mu.
 type inode struct {
 	gfid fop.GFID
-	// delegated: the bricks call back before another client changes it. It counts in this epoch of their promises only.
+	// delegated says that we hold a read delegation, which is valid only during term.
 	delegated bool
 	term      uint64
-	gained    uint64 // memory.gains when it came to be kept
-	recalled  uint64 // when, on memory.clock, it was called back last
-	changed   uint64 // when this client began or ended a change of it last
+	gained    uint64 // memory.gains when the delegation was acquired
+	recalled  uint64 // when, on memory.clock, it was last recalled
+	changed   uint64 // when this client last began or ended a change of it
 	changing  int    // changes of this client that are under way
 	iatt      fop.Iatt
-	files     map[*file]struct{} // open files that the bricks do not know yet
-	content   []byte             // all data of a small file; nil: it is not known
+	files     map[*file]struct{} // deferred opens
+	content   []byte             // all data of a small file, or nil if unknown
 
 	above    fop.GFID  // the directory in which it was listed last
-	prefetch *prefetch // what is asked for ahead; nil: nothing
-	ahead    bool      // something was asked for ahead, and no program has wanted it since
+	prefetch *prefetch // the one in progress, or nil
+	ahead    bool      // it was prefetched, and has not been used since
 
 	// Of a directory:
 
-	names    map[string]fop.GFID // what names lead to; zero: they are missing
+	names    map[string]fop.GFID // a zero GFID is a negative entry
 	bindings map[string]binding  // names that outlast a recall of the directory
 	busy     map[string]int      // names that this client is changing
-	whole    bool                // names that are not in names are missing
-	list     []entry             // all entries, in order; nil: they are not known
+	whole    bool                // names is complete, so no other name exists
+	list     []entry             // all entries in order, or nil if unknown
 
 	// See ahead.go:
 
 	visited   time.Time  // when a program listed it, or what is under it, or read a file in it
-	unused    int        // how many inodes in it are ahead
+	unused    int        // how many of its inodes were prefetched and not used
 	below     []fop.GFID // directories in its last listing that were not listed ahead since
 	remaining []fop.GFID // directories in its last listing that were not removed since, in that order
 	leased    int        // how many of remaining were leased ahead
 	reads     int        // how many files programs have read in it, or in directories of it where they read several
 	lookups   int        // of files in it, that went to the bricks
 	listAt    int        // the value of lookups at which it is next listed ahead
-	fetched   int        // how far in the listing the content of files was asked for ahead
+	fetched   int        // the index in list up to which files were prefetched
 }
 
 func (m *memory) init() {
@@ -90,7 +91,7 @@ func (m *memory) now() (clock, gains uint64) {
 	return m.clock, m.gains
 }
 
-// peek returns what is remembered of g, nil if nothing is. mu is held.
+// peek returns the entry for g and marks it as used, or returns nil. mu is held.
 func (m *memory) peek(g fop.GFID) *inode {
 	if in := m.young[g]; in != nil {
 		return in
@@ -104,7 +105,7 @@ func (m *memory) peek(g fop.GFID) *inode {
 	return in
 }
 
-// get is peek, and begins to remember g. What happened to it before is not known. mu is held.
+// get is like peek, but creates a missing entry, which counts as recalled and changed at memory.lost. mu is held.
 func (m *memory) get(g fop.GFID) *inode {
 	in := m.peek(g)
 	if in == nil {
@@ -115,7 +116,7 @@ func (m *memory) get(g fop.GFID) *inode {
 	return in
 }
 
-// grow adds to what is remembered, and forgets what was not used for long. mu is held.
+// grow accounts for added weight. When young is full, it evicts the inodes in old that are not in use. mu is held.
 func (m *memory) grow(weight int) {
 	if m.weight += weight; m.weight < m.most/2 {
 		return
@@ -127,32 +128,32 @@ func (m *memory) grow(weight int) {
 	maps.Copy(m.old, forgotten)
 }
 
-// forget forgets all but changes and files that are under way.
+// forget drops the inode's delegation, and what was cached under it.
 func (in *inode) forget() {
 	in.delegated, in.iatt, in.content, in.names, in.whole, in.list = false, fop.Iatt{}, nil, nil, false, nil
 }
 
-// holds reports whether what is remembered of the inode may be used for t. mu is held.
+// holds reports whether the inode has a delegation that is valid for t. mu is held.
 func (in *inode) holds(t question) bool {
 	return t.cacheable && in != nil && in.delegated && in.term == t.term
 }
 
-// covers reports whether the inode was kept all the time since t was asked. Else another client may have changed it
-// after the answer, without a callback. mu is held.
+// covers reports whether the inode has been delegated without interruption since t. Otherwise another client may have
+// changed it after the reply, without a recall. mu is held.
 func (in *inode) covers(t question) bool {
 	return in.holds(t) && in.gained <= t.gains && in.recalled <= t.at
 }
 
-// current is holds for the attributes.
+// current reports whether the inode's cached attributes may be used for t.
 func (in *inode) current(t question) bool { return in.holds(t) && in.changing == 0 && in.iatt.Known() }
 
-// recall forgets an inode, or all if g is zero, and returns its files that the bricks do not know yet. keepNames is
-// xlator.Event.KeepNames.
+// recall invalidates an inode and returns its deferred opens. With a zero g it returns those of all inodes. keepNames
+// is xlator.Event.KeepNames.
 func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clock++
-	if g.IsZero() { // the epoch has ended, or will
+	if g.IsZero() { // the end of the term invalidates the entries
 		for _, of := range []map[fop.GFID]*inode{m.young, m.old} {
 			for _, in := range of {
 				for f := range in.files {
@@ -180,7 +181,7 @@ func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
 	return files
 }
 
-// learn remembers what a brick answered to t of an inode.
+// learn caches attributes from the reply to t, if they carry a delegation that has not been recalled since.
 func (m *memory) learn(t question, a *fop.Iatt) {
 	if !t.cacheable || a.Flags&fop.IattReadDelegated == 0 || a.Nlink == 0 {
 		return
@@ -204,7 +205,7 @@ func (m *memory) learn(t question, a *fop.Iatt) {
 	}
 }
 
-// learnName remembers what a name led to when t was asked; zero: it was missing.
+// learnName caches the result of the lookup t. A zero g means that the name does not exist.
 func (m *memory) learnName(t question, parent fop.GFID, name string, g fop.GFID) {
 	if name == "" {
 		return
@@ -234,8 +235,8 @@ func (m *memory) setName(dir *inode, name string, g fop.GFID) {
 	dir.names[name] = g
 }
 
-// limitNames forgets a directory with too many names, as if it were called back. One that is used all the time would
-// never be forgotten otherwise, and would crowd out all else. mu is held.
+// limitNames invalidates a directory with too many cached names, as a recall would. One that is in constant use would
+// otherwise never be evicted, and would crowd out everything else. mu is held.
 func (m *memory) limitNames(dir *inode) {
 	if len(dir.names) > m.most/4 {
 		m.clock++
@@ -244,7 +245,7 @@ func (m *memory) limitNames(dir *inode) {
 	}
 }
 
-// lookupCached answers a lookup from memory. No reply and no error: it cannot.
+// lookupCached serves a lookup from the cache. On a miss it returns neither a reply nor an error.
 func (m *memory) lookupCached(t question, q *fop.LookupReq) (*fop.LookupReply, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -287,7 +288,7 @@ func (m *memory) attributes(t question, g fop.GFID) (fop.Iatt, bool) {
 	return in.iatt, true
 }
 
-// known returns what a name leads to, zero if that is not known.
+// known returns the inode that a name is known to refer to, or zero.
 func (m *memory) known(t question, at fop.Link) fop.GFID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -330,14 +331,14 @@ type change struct {
 	question
 	inodes []fop.GFID
 	names  []fop.Link
-	made   fop.GFID // the inode that the fop makes, if it makes one
+	made   fop.GFID // the inode that the fop creates or links, if any
 	data   bool     // it changes the content of the only inode
 
-	write   *fop.WritevReq // by which it does that; nil: otherwise
+	write   *fop.WritevReq // set if it does so by a write
 	appends bool           // write has written at the end
 }
 
-// begin notes that a fop is about to change inodes. Zero GFIDs, and one that comes again, do not count.
+// begin records that a fop is about to change inodes. It skips zero and duplicate GFIDs.
 func (m *memory) begin(t question, gs ...fop.GFID) change {
 	ch := change{question: t, inodes: make([]fop.GFID, 0, len(gs))}
 	m.mu.Lock()
@@ -362,8 +363,8 @@ next:
 	return ch
 }
 
-// end notes that the fop is over. posts are what it left of the inodes that it says something about, also of others
-// than those in ch. What it does not tell has to be asked for.
+// end records that the fop is over. posts are the attributes in its reply, which may include inodes that are not in ch.
+// Those of ch's inodes that the reply does not describe lose their cached attributes.
 func (m *memory) end(ch change, posts ...*fop.Iatt) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -432,7 +433,7 @@ func (m *memory) beginNames(ch *change, names ...fop.Link) {
 	}
 }
 
-// endNames notes what the names lead to now, in their order. None: that is not known.
+// endNames records which inodes the names of ch now refer to, in order. Without to, it invalidates the names.
 func (m *memory) endNames(ch change, to ...fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -453,7 +454,7 @@ func (m *memory) endNames(ch change, to ...fop.GFID) {
 	}
 }
 
-// removed forgets the inodes of a change that took names away, but for the directories and moved. They may be gone.
+// removed invalidates the inodes that an unlink, rmdir or rename may have deleted: all in ch but the parents and moved.
 func (m *memory) removed(ch change, moved fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -465,8 +466,8 @@ func (m *memory) removed(ch change, moved fop.GFID) {
 	}
 }
 
-// madeDir notes that a directory which this client asked for at t has no names yet. The answer may come late, and other
-// clients have made names by then. So that counts only if it was kept all the time.
+// madeDir records that the directory created by t is empty. That requires an uninterrupted delegation, because other
+// clients may have created names in it before the reply arrived.
 func (m *memory) madeDir(t question, g fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -475,8 +476,8 @@ func (m *memory) madeDir(t question, g fop.GFID) {
 	}
 }
 
-// failed is called when a fop that takes a name away failed. If it may have happened nevertheless, any inode may have
-// lost a name.
+// failed handles the error of a fop that removes a name. If it may have taken effect nevertheless, any inode may have
+// lost a link, so all cached attributes are dropped.
 func (m *memory) failed(err error) {
 	switch fop.Errno(err) {
 	case syscall.ENOTCONN, syscall.EIO, syscall.ENOSPC, syscall.EDQUOT, syscall.EINTR:
