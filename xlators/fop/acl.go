@@ -11,8 +11,8 @@ const (
 	ACLDefault = "system.posix_acl_default"
 )
 
-// A file's SELinux label is the xattr Label for programs. Bricks keep it as StoredLabel, like GlusterFS
-// (features/selinux). What a disk has as Label was given to the file by the brick's kernel; programs never see that.
+// Applications see a file's SELinux label as the xattr Label, but bricks store it as StoredLabel, like GlusterFS
+// (features/selinux). A Label on the disk comes from the brick's own kernel, and is never shown.
 const (
 	Label       = "security.selinux"
 	StoredLabel = "trusted.glusterfs.selinux"
@@ -44,7 +44,7 @@ const (
 	aclEntrySize = 8
 )
 
-// ParseACL reads the value of an xattr; false: it is not an ACL.
+// ParseACL decodes the value of an xattr, and reports whether it is an ACL.
 func ParseACL(v []byte) (ACL, bool) {
 	if len(v) < aclHeader || (len(v)-aclHeader)%aclEntrySize != 0 || binary.LittleEndian.Uint32(v) != aclVersion {
 		return nil, false
@@ -63,7 +63,7 @@ func ParseACL(v []byte) (ACL, bool) {
 	return acl, true
 }
 
-// Bytes is what ParseACL reads.
+// Bytes encodes the ACL as the value of an xattr.
 func (a ACL) Bytes() []byte {
 	v := binary.LittleEndian.AppendUint32(make([]byte, 0, aclHeader+aclEntrySize*len(a)), aclVersion)
 	for _, e := range a {
@@ -96,7 +96,7 @@ func (c *Caller) InGroup(group uint32) bool {
 	return c.GID == group || slices.Contains(c.Groups, group)
 }
 
-// Permits is what acl(5) says of a user that does not own the file; group is the file's.
+// Permits applies the access check of acl(5) to a user who does not own the file. group is the file's group.
 func (a ACL) Permits(user *Caller, group uint32, want uint16) bool {
 	mask := uint16(7)
 	for _, e := range a {

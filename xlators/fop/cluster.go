@@ -17,7 +17,7 @@ const (
 //   - a sum beyond 2^32-1 stops there;
 //   - an old value of another length than delta is no counter, and stays as it is.
 //
-// Deltas from 2^31 on are negative and wrap around. So one delta takes away 2^31 at most.
+// Deltas from 2^31 on are negative and wrap around. So one delta subtracts 2^31 at most.
 func Sum32(old, delta []byte) []byte {
 	if old != nil && len(old) != len(delta) {
 		return append([]byte{}, old...)
@@ -35,7 +35,7 @@ func Sum32(old, delta []byte) []byte {
 	return sum
 }
 
-// Negated32 returns the delta that takes back this one.
+// Negated32 returns the delta that undoes this one.
 func Negated32(delta []byte) []byte {
 	back := make([]byte, len(delta))
 	for i := 0; i+4 <= len(delta); i += 4 {
@@ -44,8 +44,8 @@ func Negated32(delta []byte) []byte {
 	return back
 }
 
-// Wrap32 returns the sum of counters that may be negative: beyond either end it goes on at the other. An old value of
-// another length than delta stays as it is.
+// Wrap32 adds signed counters, wrapping around on overflow. An old value whose length differs from delta's is left
+// unchanged.
 func Wrap32(old, delta []byte) []byte {
 	if old != nil && len(old) != len(delta) {
 		return append([]byte{}, old...)
@@ -70,14 +70,15 @@ type XattropReq struct {
 	// first are added before the counters change, the others removed after that.
 	EntryCreate []string
 	EntryDelete []string
-	// WriteDelegation comes with the mark of a lock: see InodelkReq.
+	// WriteDelegation asks for one, as in InodelkReq. The client must have a lock's dirty mark on the inode, or add it
+	// here.
 	WriteDelegation bool
 }
 
 // XattropReply holds the new values, in the order of the request.
 type XattropReply struct {
 	Values          []Xattr
-	WriteDelegation bool // what XattropReq.WriteDelegation asked for is granted
+	WriteDelegation bool // the delegation is granted
 }
 
 // LockCmd is what an internal lock request wants.
@@ -109,8 +110,8 @@ type InodelkReq struct {
 	Mark []Xattr
 	// Want names xattrs to return with the grant, after Mark.
 	Want []string
-	// WriteDelegation: while it has the lock, the client may answer programs before the bricks have what they change. So before
-	// another client sees the inode, the brick calls this one back (xlator.RecallWrite).
+	// WriteDelegation asks for the right to buffer changes while the lock is held. The brick recalls it
+	// (xlator.RecallWrite) before another client sees the inode.
 	WriteDelegation bool
 	// Everywhere asks distribution for a lock that stays exclusive while the file migrates. It cannot be combined with
 	// the three fields above, and is not sent.
@@ -128,7 +129,7 @@ type EntrylkReq struct {
 	Name            string
 	Mark            []Xattr
 	Want            []string
-	WriteDelegation bool // as in InodelkReq, about the names in the directory
+	WriteDelegation bool // as in InodelkReq, for the directory's entries
 	Share
 }
 
@@ -141,7 +142,7 @@ type LockReply struct {
 	Lost *Fence
 	// Guards take the place of both for InodelkReq.Everywhere. They fail with ENOTCONN once the lock is lost.
 	Guards Guards
-	// WriteDelegation: what InodelkReq.WriteDelegation asked for is granted.
+	// WriteDelegation says that the requested delegation is granted.
 	WriteDelegation bool
 	Iatt            Iatt
 	Xattrs          []Xattr
@@ -166,9 +167,9 @@ type ReleaseItem struct {
 	MarksLeft uint32
 	// EntryDelete as in XattropReq.
 	EntryDelete []string
-	// Covers are the counters of data that were added under the lock against other bricks, by their pending keys.
-	// Missed is where data was changed under the lock. The bricks that these counters blame lack no more than that
-	// (xlators/regions). Missed without Covers adds to the regions that are known.
+	// Covers are the pending counters for data that were raised under the lock, and Missed the ranges that were changed
+	// under it. The bricks that these counters blame lack no more than those ranges (xlators/regions). Missed without
+	// Covers adds to the known regions.
 	Covers []Xattr
 	Missed []Span
 }
@@ -178,8 +179,8 @@ type ReleaseItem struct {
 type ReleaseReq struct {
 	Req
 	Sync bool
-	// Alone: with Sync, only the items' inodes are made durable, each for itself. Else a brick may sync its whole
-	// filesystem, which takes long while programs write large files there.
+	// Alone, with Sync, syncs only the items' inodes, one by one. Otherwise a brick may sync its whole filesystem,
+	// which is slow while applications are writing large files to it.
 	Alone bool
 	// Fsyncdir says that the request is an application's fsync of the directories in Items, which saves opening them.
 	// The brick first recalls other clients' write delegations, and fails if it lacks a directory. Nothing is unlocked.

@@ -104,14 +104,14 @@ type TrackReply struct {
 // PendingReq asks how many inodes need healing.
 type PendingReq struct {
 	Req
-	// WatchMarks has the brick call back, for timeouts.MarkWatch, before the count rises above zero.
+	// WatchMarks asks for an xlator.Invalidate before any blame is acknowledged within the next timeouts.MarkWatch.
 	WatchMarks bool
 }
 
 // PendingReply answers Pending.
 type PendingReply struct {
 	Count uint64
-	// Breaks counts how often a client may have missed a callback. It is set only with a promise.
+	// Breaks counts how often a client may have missed a callback. It is set only with PendingReq.WatchMarks.
 	Breaks uint64
 }
 

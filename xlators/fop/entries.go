@@ -12,10 +12,10 @@ type LookupReq struct {
 	// Want names xattrs to return if they exist. Internal names (trusted.afr.*,
 	// trusted.glusterfs.dht*) are allowed here and nowhere else but in Getxattr.
 	Want []string
-	// WatchMarks: the client relies on the marks among Want for timeouts.MarkWatch. The brick calls back (xlator.Invalidate)
-	// before it acknowledges a change of them.
+	// WatchMarks says that the client will rely on the marks among Want for timeouts.MarkWatch. During that time the
+	// brick sends it xlator.Invalidate before acknowledging another client's blame.
 	WatchMarks bool
-	// Content asks for all content of a regular file of at most so many bytes.
+	// Content asks for all data of a regular file, if it has at most this many bytes.
 	Content uint32
 	// Thorough asks a set not to take one brick's word that the name does not exist, since a disk can lose a file
 	// without leaving a mark. It is not sent to the bricks.
@@ -35,8 +35,8 @@ type LookupReply struct {
 	NameCacheable bool
 }
 
-// CreateReq makes a regular file and opens it (O_CREAT; with O_EXCL semantics
-// always: an existing name is EEXIST, and the layers above open that instead).
+// CreateReq creates a regular file and opens it (O_CREAT; with O_EXCL semantics always: an existing name is EEXIST, and
+// the layers above open that instead).
 type CreateReq struct {
 	Req
 	Parent GFID
@@ -54,7 +54,7 @@ type CreateReq struct {
 	NameFree bool
 }
 
-// MkdirReq makes a directory. EEXIST if the name exists.
+// MkdirReq creates a directory. EEXIST if the name exists.
 type MkdirReq struct {
 	Req
 	Parent GFID
@@ -68,8 +68,8 @@ type MkdirReq struct {
 	NameFree bool
 }
 
-// MknodReq makes a regular file, fifo, socket or device. If an inode with this GFID
-// exists on the brick already, the name becomes another link of it (but see Exclusive).
+// MknodReq creates a regular file, fifo, socket or device. If an inode with this GFID exists on the brick already, the
+// name becomes another link of it (but see Exclusive).
 type MknodReq struct {
 	Req
 	Parent GFID
@@ -97,7 +97,7 @@ type Copy struct {
 	Atime, Mtime, Ctime Time
 }
 
-// SymlinkReq makes a symbolic link to Target.
+// SymlinkReq creates a symbolic link to Target.
 type SymlinkReq struct {
 	Req
 	Parent GFID
@@ -136,7 +136,7 @@ type UnlinkReq struct {
 	OnlyLinkto bool
 	// NotLast: remove it only if the inode has other names here; EBUSY otherwise.
 	NotLast bool
-	// Was is what the client knows for sure that the name refers to, if it does. It is not sent.
+	// Was is the inode that the name refers to, if the client is certain of that. It is not sent.
 	Was Iatt
 }
 
@@ -175,8 +175,8 @@ type RenameReq struct {
 	NewParent GFID
 	NewName   string
 	Flags     uint32 // 0, RenameNoReplace or RenameExchange
-	// Was is what the client knows for sure that the old name refers to, if it does. Over is the same for the new name;
-	// NameFree: there is no such name. They are not sent.
+	// Was and Over are the inodes that the old and the new name refer to, if the client is certain of that. NameFree
+	// says that the new name does not exist. They are not sent.
 	Was, Over Iatt
 	NameFree  bool
 }

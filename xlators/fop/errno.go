@@ -33,7 +33,7 @@ func IsDown(err error) bool { return Errno(err) == syscall.ENOTCONN }
 var ErrDegraded = fmt.Errorf("a replica set without quorum needs all of its bricks online and healed for this: %w",
 	syscall.ENOTCONN)
 
-// IsFull reports whether err says that a brick has no room: on its disk (ENOSPC), or within its limit (EDQUOT).
+// IsFull reports whether err says that a brick is out of space, on its disk (ENOSPC) or within its limit (EDQUOT).
 func IsFull(err error) bool { return Errno(err) == syscall.ENOSPC || Errno(err) == syscall.EDQUOT }
 
 // IsMoved reports whether err says that what was asked for may be on another subvolume now (EREMCHG): the file
@@ -46,8 +46,8 @@ func IsGone(err error) bool {
 	return e == syscall.ENOENT || e == syscall.ESTALE
 }
 
-// Undecided is the error of a lookup of a name that no quorum of replicas has, but some replica does, of a change that
-// was cut short. Programs are told that it is not there. Healing may decide that it is.
+// Undecided is the error of a lookup whose name an interrupted operation has left on some replicas, but not on a
+// quorum. Applications are told that the name does not exist, but healing may yet decide that it does.
 type Undecided struct{ Why error }
 
 func (u *Undecided) Error() string { return "some replica has it: " + u.Why.Error() }
@@ -56,8 +56,8 @@ func (u *Undecided) Unwrap() error { return u.Why }
 // IsUndecided reports whether err is Undecided.
 func IsUndecided(err error) bool { return isA[*Undecided](err) }
 
-// HalfDone is the error of a change that some replicas may have made all the same. Others say that the inode has
-// moved, is not there, or has no room. The change must not be made again: an append would be there twice.
+// HalfDone is the error of a change that some replicas may have applied, while others report that the inode has moved
+// or is missing, or that they are full. The change must not be retried, since an append could be applied twice.
 type HalfDone struct{ Why error }
 
 func (h *HalfDone) Error() string {

@@ -18,7 +18,7 @@ type Fence struct{ raised atomic.Bool }
 // ErrFenced is the error of a request whose Fence is raised. Unlike ENOTCONN, it means that nothing was sent.
 var ErrFenced = fmt.Errorf("an earlier change has not reached the bricks yet: %w", syscall.ERESTART)
 
-// IsFenced reports whether err is ErrFenced.
+// IsFenced reports whether err is ErrFenced. It compares only the errno, and so is also true of ErrRecover.
 func IsFenced(err error) bool { return Errno(err) == syscall.ERESTART }
 
 // Raise raises the fence.

@@ -39,8 +39,8 @@ type ReadvReq struct {
 	Req
 	Off int64
 	Buf []byte
-	// Cached, if it is set, lets the read go past the brick's process. The caller drops such a reply if it was called
-	// back meanwhile.
+	// Cached, if set, lets the read bypass the process of a local brick. The caller must discard such a reply
+	// (ReadvReply.Past) if its delegation was recalled in the meantime.
 	Cached *Cached
 	// Lend asks the brick for ReadvReply.Lent.
 	Lend bool
@@ -48,11 +48,11 @@ type ReadvReq struct {
 	Version *Version
 }
 
-// Cached is a file about which the bricks call back before another client changes it. Two are equal only if nothing has
-// happened to the file between them: no change, no callback, no end of the bricks' promises.
+// Cached is the state of a file under a read delegation. Two values are equal only if there was no change, no recall
+// and no new term (xlator.Delegator) between them.
 type Cached struct {
 	Iatt        Iatt
-	Term, Clock uint64 // of the keeper
+	Term, Clock uint64 // of the cache that holds the delegation
 }
 
 // A Descriptor is a file that a brick's process has open, as root on the same machine can find it.
@@ -68,15 +68,15 @@ type ReadvReply struct {
 	Lent Descriptor // it has the bytes that Readv gives
 	// LentSums, if there is one, is the table of checksums against which reads from Lent have to be verified.
 	LentSums Descriptor
-	Past     bool // the read went past the brick; not on the wire
+	Past     bool // the read bypassed the brick; not sent
 	// Version is the number of the version that was read from a fragment.
 	Version uint64
 }
 
 // WritevReq writes Data at Off (O_APPEND: at the end, whatever Off says).
 //
-// ENOSPC: nothing was written. A brick whose disk becomes full half-way tells how much was. A replica set may not know:
-// HalfDone.
+// ENOSPC means that nothing was written. A brick whose disk fills up midway reports a short write. A replica set that
+// cannot tell how much was written returns HalfDone.
 type WritevReq struct {
 	Req
 	Off  int64
@@ -241,8 +241,8 @@ func (q *LkReq) IsInEffect(err error) bool {
 	return err == nil || q.Type == LkUnlock && (IsDown(err) || Errno(err) == syscall.EBADFD)
 }
 
-// Undo lists the requests that take a granted lock back, so that its owner has what it had before. What was held comes
-// first. Else another program could take it between the two.
+// Undo returns the requests that reverse a granted lock. Those that restore the owner's previous locks come first, so
+// that no other program can take them in between.
 func (q *LkReq) Undo(granted *LkReply) []LkReq {
 	to := func(typ LkType, start, end uint64) LkReq {
 		qq := *q
@@ -302,7 +302,7 @@ type ReaddirpReq struct {
 type ReaddirpReply struct {
 	Entries []Dirent
 	EOF     bool
-	// Resumed: a replica set lost the copy that was listed, and goes on with another one. The brick that was lost has
-	// forgotten that the directory is listed (xlator.Storage.InUse).
+	// Resumed says that a replica set has lost the copy that it was listing, and continues with another. The lost brick
+	// no longer knows that the directory is open (xlator.Storage.InUse).
 	Resumed bool
 }

@@ -4,6 +4,6 @@ package fop
 // name has not removed it.
 const AdoptedXattr = "trusted.glusterfs.gofs-adopted"
 
-// ForeignXattr (internal) is on the root of a brick that had files before the volume was made. A heal daemon removes it
-// when it has gone through all of them.
+// ForeignXattr (internal) is on the root of a brick that had files before the volume was created. A heal daemon removes
+// it when it has gone through all of them.
 const ForeignXattr = "trusted.glusterfs.gofs-foreign"

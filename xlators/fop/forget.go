@@ -1,7 +1,7 @@
 package fop
 
-// ForgetAttrs takes the attributes of the changed inode out of a reply. The copy that answered may have missed other
-// changes of it. Then its attributes are old, and the kernel would believe them.
+// ForgetAttrs removes the inode's attributes from a reply. It is for a reply from a copy that may have missed other
+// changes, whose stale attributes the kernel would cache.
 func (r *InodeReply) ForgetAttrs() { r.Pre, r.Post = Iatt{}, Iatt{} }
 
 // ForgetAttrs: see InodeReply.

@@ -31,8 +31,8 @@ type Time struct {
 	Nsec uint32
 }
 
-// Unnoticed is the time of a request that changes nothing for programs, such as one that moves a file. Else backup
-// programs would see new times of files and directories. No time moves back (MtimeAfter), so this one moves none.
+// Unnoticed is the time of a request that applications should not notice, such as a migration, after which backup
+// programs must not see new timestamps. Times never move back (MtimeAfter), so this one changes none.
 var Unnoticed = Time{Nsec: 1}
 
 // TimeOf converts t.
@@ -62,11 +62,12 @@ const (
 	// see (user.*, security.*, system.posix_acl_*, foreign trusted.*). It lets the
 	// mount answer getxattr without asking.
 	IattNoXattrs IattFlags = 1 << iota
-	// IattReadDelegated: the brick calls the client back (xlator.Recall) before another client changes the inode. See Req.ReadDelegation.
+	// IattReadDelegated grants a read delegation: the client may cache the inode, and gets xlator.Recall before another
+	// client changes it. See Req.ReadDelegation.
 	IattReadDelegated
-	// IattWriteDelegated: changes of the inode may be answered before the bricks have them (Req.Later), until an event of kind
-	// xlator.RecallWrite is about it, or about everything. Other clients wait for that before they see the inode. For a
-	// directory that is about its names. Each brick grants it; a replica set passes it on if all its bricks do.
+	// IattWriteDelegated grants a write delegation: the client may buffer changes (Req.Later) to the file, or to the
+	// directory's entries, until it gets xlator.RecallWrite for this inode or for all. Other clients wait for that
+	// recall before they see the inode. A replica set passes the flag on only if all its bricks grant it.
 	IattWriteDelegated
 	// IattPartial marks the result of Iatt.Partial. It is never sent.
 	IattPartial
@@ -95,7 +96,7 @@ type Iatt struct {
 	Sharding string
 }
 
-// HasHoles reports whether a file has fewer blocks than its size takes: a write within it may then need room.
+// HasHoles reports whether a file has fewer blocks than its size requires, so that even an overwrite may need space.
 func (a *Iatt) HasHoles() bool { return a.Blocks*512 < a.Size }
 
 // IsPlaceholder reports whether a is an empty file with the mode of a linkto file, which is meant to have no data.

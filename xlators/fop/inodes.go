@@ -108,7 +108,7 @@ type FindReq struct {
 // FindReply answers Find. Two inodes of a volume hardly ever share 8 bytes, but may.
 type FindReply struct{ GFIDs []GFID }
 
-// StatfsReq asks for the room in the filesystem.
+// StatfsReq asks for the size and free space of the filesystem.
 type StatfsReq struct {
 	Req
 	GFID GFID
@@ -120,14 +120,14 @@ type StatfsReply struct {
 	Blocks, Bfree, Bavail uint64
 	Files, Ffree, Favail  uint64
 	Namemax               uint64
-	// Disk is the same number for all bricks that take from the same room. 0: the brick's room is its own, or it is not
-	// known.
+	// Disk is the same number for all bricks that share their free space. It is 0 if the brick shares none, or that is
+	// unknown.
 	Disk uint64
 	// Copies are, from a replica set, the replies of its bricks that store data. They are not sent.
 	Copies []*StatfsReply
 }
 
-// LeastFree returns the first of those with the fewest bytes available. There has to be one.
+// LeastFree returns the first reply with the fewest bytes available. stats must not be empty.
 func LeastFree(stats []*StatfsReply) *StatfsReply {
 	return slices.MinFunc(stats, func(a, b *StatfsReply) int {
 		return cmp.Compare(a.Bavail*a.Frsize, b.Bavail*b.Frsize)
@@ -156,14 +156,14 @@ type SetxattrReq struct {
 	Internal bool
 	// Modifies says that the xattrs describe the file's content, so the mtime advances as it does with a write.
 	Modifies bool
-	// Frozen are names that bricks refuse to make or remove before or after the change; without Name: all of a
-	// directory. No client changes them meanwhile. Else replicas that have the change already would refuse what the
-	// others do, and be blamed. It is for the replica set, and not sent to bricks.
+	// Frozen are the names that bricks refuse to create or remove either before or after this change. A Link without a
+	// Name stands for a whole directory. The replica set blocks operations on them meanwhile, because replicas that
+	// already have the change would answer differently from the others, and be blamed. It is not sent.
 	Frozen []Link
 }
 
-// RemovexattrReq removes xattrs by name; ENODATA if one is missing. Not so if Internal: replicas that have had
-// different changes would give different answers, and none of them a quorum.
+// RemovexattrReq removes xattrs by name. A missing one gives ENODATA, except with Internal, where replicas with
+// different histories might otherwise fail to reach a quorum on the result.
 type RemovexattrReq struct {
 	Req
 	GFID     GFID

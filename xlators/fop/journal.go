@@ -12,6 +12,7 @@ const (
 	// ErrSealed is a brick's answer to an operation whose epoch is not open there. The operation had no effect.
 	ErrSealed = syscall.ECANCELED
 	// ErrRecover is a brick's answer to a lock or a lookup while it awaits the verdict on an epoch. See Req.Recovers.
+	// It has the same errno as ErrFenced, which never comes from a brick.
 	ErrRecover = syscall.ERESTART
 )
 
@@ -170,5 +171,5 @@ type JournalReq struct {
 type JournalReply struct {
 	Granted bool       // JournalSeal and JournalPropose: no other ballot was in the way
 	State   EpochState // JournalSeal and JournalDecide: the state afterwards
-	Epochs  []Epoch    // the listings; a long one is cut off
+	Epochs  []Epoch    // the listings; a long one is truncated
 }

@@ -37,8 +37,8 @@ type Req struct {
 	// Session, when not 0, is the LockReply.Session of a lock under which this request is made. The request travels
 	// over that very connection. It fails with ENOTCONN once the connection is gone, because the lock went with it.
 	Session uint64
-	// ReadDelegation: the client keeps what the reply says of inodes, where the brick flags that (IattReadDelegated), until it is called
-	// back. It uses that without asking again.
+	// ReadDelegation asks for read delegations on the inodes in the reply. The brick sets IattReadDelegated on those
+	// that it grants.
 	ReadDelegation bool
 	// Later, if it is set, lets write-behind acknowledge the change before the bricks have it. No other translator uses
 	// it.
@@ -90,16 +90,16 @@ func (q *Req) ByHealer() bool { return q.Caller != nil && q.Caller.Role == Heale
 // ByProgram reports whether a request is an application's, as opposed to one of gofs's own.
 func (q *Req) ByProgram() bool { return q.Caller == nil || q.Caller.Role == Program }
 
-// Later is called by a translator before it answers a change that the bricks do not have yet, with the inode that is
-// changed. What it returns is called once, perhaps before the answer: when the bricks have the change, with the reason
-// why they never will, or with nil if the bricks answer this one after all. nil: they have to.
+// Later is called by a translator that is about to buffer a change of the given inode. If it returns nil, the change
+// must be synchronous. Otherwise done is called exactly once, possibly before the fop returns: with nil when the bricks
+// have the change, with the error if it has failed, or with nil if it is not buffered after all.
 //
-// It does not wait, and calls no translator: it can be called with locks held.
+// It neither blocks nor calls a translator, so it may be called with locks held.
 type Later func(GFID) (done func(error))
 
-// NameHash is the hash by which a name belongs on a subvolume. The brick refuses a new name with EREMCHG if the
-// directory's range there does not have its hash, since another subvolume has got that part of the range. It does not
-// say either that such a name is not there.
+// NameHash is the hash by which dht chose a subvolume for a name. If the directory's range on the brick does not
+// include it, the client's layout is stale. The brick then returns EREMCHG rather than create the name or report it
+// missing.
 type NameHash struct {
 	Known  bool
 	Sum    uint32
@@ -146,7 +146,7 @@ func XattrOf(xs []Xattr, name string) ([]byte, bool) {
 type Lock struct {
 	Domain          string
 	Owner           LkOwner
-	WriteDelegation bool // as in InodelkReq; the reply's Iatt has IattWriteDelegated if it is granted
+	WriteDelegation bool // as in InodelkReq; granted by IattWriteDelegated in the reply
 }
 
 // Empty answers the fops that return nothing but an error.

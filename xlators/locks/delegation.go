@@ -7,15 +7,15 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A client that has answered changes of names early (fop.IattWriteDelegated) needs distribution's locks on these names to make
-// the changes. Another client that held such a lock, and looked at the directory, would wait for the changes: both
-// would wait for each other.
+// A client that has buffered namespace operations (fop.IattWriteDelegated) needs dht's locks on those names in order to
+// send them. If another client held such a lock and then read the directory, it would wait for the recall, and the two
+// would deadlock.
 //
-// So the two exclude each other. A lock on names is not kept while another client may answer early (acquireNames). And
-// no client may begin that while another one has such a lock (mayDelegate). Each side acts first and checks
-// afterwards: of two that overlap, one sees the other.
+// So entry locks and other clients' write delegations exclude each other. acquireNames does not keep a lock while there
+// is a delegation, and mayDelegate refuses a delegation while there is a lock. Each side acts first and checks
+// afterwards, so if they overlap, at least one sees the other.
 
-// acquireNames is acquire for a lock on names that comes without a mark. One with a mark calls other clients back.
+// acquireNames is acquire for an entry lock without a dirty mark. A mark would recall the delegations by itself.
 func (l *locks) acquireNames(ctx context.Context, q *fop.Req, g fop.GFID, k *lock, wait bool) error {
 	for {
 		if err := l.acquire(ctx, g, k, wait, 0); err != nil {
@@ -44,8 +44,8 @@ func (l *locks) mayDelegate(q *fop.Req, g fop.GFID) bool {
 	})
 }
 
-// Xattrop withholds the permission to answer early while another client has locked names in the directory. It
-// notes the marks that are added under a lock (marks.go).
+// Xattrop withholds a write delegation while another client has locked names in the directory. It notes the marks that
+// are added under a lock (marks.go).
 func (l *locks) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
 	l.noteLaterMark(q)
 	r, err := l.Child.Xattrop(ctx, q)

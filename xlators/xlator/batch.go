@@ -16,9 +16,9 @@ type Batcher interface {
 	Batch(ctx context.Context, qs []any) []Result[any]
 }
 
-// A FileMaker is a translator that can make, or remove, several files of one directory at once.
+// A FileMaker is a translator that can create or remove several files of one directory at once.
 type FileMaker interface {
-	// MakeFiles makes regular files with their content (fop.MknodReq.Copy), and answers each.
+	// MakeFiles creates regular files with their content (fop.MknodReq.Copy), and answers each.
 	MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply]
 	// RemoveFiles removes names of regular files, and answers each. A name that no longer refers to its file is left
 	// alone, but may be reported as removed.

@@ -7,7 +7,7 @@ import (
 )
 
 // An Instant is a time that goroutines share without a lock. Unix nanoseconds in an atomic.Int64 would follow the
-// machine's clock when that is set: connections would end, or promises last for hours. An Instant keeps the monotonic
+// machine's clock when that is set: connections would end, or watches last for hours. An Instant keeps the monotonic
 // reading of time.Now. Its zero value is not set.
 type Instant struct {
 	first atomic.Pointer[time.Time] // what it was set to first

@@ -36,7 +36,7 @@ func (p *Pool) Get(n int) *Buf {
 }
 
 // Append adds data to b, which may be nil. The built-in append would leave garbage each time b grows. Here a buffer
-// without room is freed, and a larger one returned.
+// that is too small is freed, and a larger one returned.
 func (p *Pool) Append(b *Buf, data []byte) *Buf {
 	if b == nil {
 		b = p.Get(len(data))

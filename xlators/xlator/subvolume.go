@@ -19,13 +19,14 @@ import (
 
 // A Delegator passes on the delegations under which a client may cache inodes and buffer changes.
 //
-// It sets fop.IattReadDelegated only if a Recall event precedes every conflicting change, and fop.IattWriteDelegated only if all its
-// bricks have granted that. Before another client sees such an inode it sends Yield, and waits for Event.Before.
+// It sets fop.IattReadDelegated only if a Recall event precedes every conflicting change, and fop.IattWriteDelegated
+// only if all its bricks have granted that. Before another client sees such an inode it sends RecallWrite, and waits
+// for Event.Before.
 type Delegator interface {
 	Xlator
 	Quotas
-	// DelegationTerm reports whether recalls are being delivered now. The epoch changes whenever one may have been missed,
-	// which voids everything cached before; a Recall without a GFID announces that. It sends no message.
+	// DelegationTerm reports whether recalls are being delivered now. The term changes whenever one may have been
+	// missed, which voids everything cached before; a Recall without a GFID announces that. It sends no message.
 	DelegationTerm() (term uint64, now bool)
 	// Delegate tries to obtain the write delegation for the names in a directory, and reports whether it has.
 	Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error)
@@ -40,7 +41,7 @@ type Volume interface {
 }
 
 // A Subvolume is a unit of distribution: one brick, or a set of bricks that behaves like one. Beyond its methods it
-// promises the following, which xlatortest.RunSubvolume checks:
+// guarantees the following, which xlatortest.RunSubvolume checks:
 //
 //   - A change that fails with EREMCHG or ENOSPC has had no effect, unless the error is fop.HalfDone.
 //   - A name that Lookup denies does not appear later by itself, unless the error is fop.Undecided. After Decide, all

@@ -12,8 +12,9 @@
 //     never nil when err is nil.
 //   - Errors wrap a syscall.Errno (fop.Errno finds it). ENOTCONN means that the brick was not reached, or that the
 //     connection went before it answered, and nothing else. The fop may have happened.
-//   - Cancellation: a cancelled ctx makes a waiting fop return EINTR soon. A layer that has to undo something (a mark,
-//     a lock) detaches with context.WithoutCancel until that is done. Only afr and performance layers do so.
+//   - Cancellation: a cancelled ctx makes a waiting fop return EINTR soon. Any layer that must finish or undo what it
+//     has begun (a mark, a lock, a change in several steps) detaches with context.WithoutCancel until that is done, so
+//     a cancelled fop may still take effect.
 //   - Buffers: WritevReq.Data, WritevReq.More and ReadvReq.Buf are not touched after the method returned.
 package xlator
 
@@ -144,16 +145,16 @@ const (
 	ChildDown
 	// Contention: another client waits for a lock on (GFID, Domain) that this one holds.
 	Contention
-	// Invalidate: what is cached about GFID may be wrong. Another client changed it, or a brick was blamed for missing
-	// a change. From a brick, without a GFID: it has lost a client that answers early, and any answer may be old.
+	// Invalidate: what is cached about GFID may be wrong, because another client has changed it or blamed a brick.
+	// Without a GFID it says that a brick has revoked a write delegation, so that any of its replies may be stale.
 	Invalidate
-	// Recall: another client is about to change GFID. What is kept of it (fop.Req.ReadDelegation) is to be forgotten. The brick
-	// waits for the acknowledgement of Callback, and with it for all that is added to Before. Without a GFID: all
-	// promises end (Delegator).
+	// Recall ends the read delegation on GFID (fop.Req.ReadDelegation), which another client is about to change. The
+	// brick waits for the acknowledgement of Callback, which in turn waits for Before. Without a GFID it ends the term,
+	// and with it all delegations (Delegator).
 	Recall
-	// RecallWrite: another client is about to see GFID, or this client is about to give up its lock. Programs get no more
-	// early answers about it (fop.IattWriteDelegated). What they were told early has to come to the bricks first: that is added
-	// to Before.
+	// RecallWrite ends the write delegation on GFID (fop.IattWriteDelegated), because another client is about to see
+	// the inode or this one is about to unlock it. The receiver stops buffering, and makes Before wait until its
+	// buffered changes have reached the bricks.
 	RecallWrite
 	// ChildSlow: a request has been waiting for an answer for longer than a working brick
 	// takes. It is told again and again until the answer comes. See Ejector.
@@ -181,13 +182,13 @@ type Event struct {
 	// Join says that the waiter of a Contention would share the lock, and Shared that ours is shared already but is in
 	// its way all the same.
 	Join, Shared bool
-	// KeepNames says that a Recall comes from a brick, and so with the promise that timeouts.NameGuarantee describes.
+	// KeepNames says that a Recall comes from a brick, and so with the guarantee that timeouts.NameGuarantee describes.
 	KeepNames bool
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64
 	// Callback is a number that the client acknowledges (xlator.Brick.Ack), or 0.
 	Callback uint64
-	Before   *sync.WaitGroup // Recall, Yield
+	Before   *sync.WaitGroup // for Recall and RecallWrite: what the acknowledgement waits for
 	Reason   string          // for logs
 }
 
