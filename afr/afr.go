@@ -170,12 +170,12 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 	})
 }
 
-// DelegationTerm implements xlator.Delegator. Read delegations hold while all bricks are online and no copy is stale, because
-// every change then reaches the brick that we read from, which recalls them.
+// DelegationTerm implements xlator.Delegator. Read delegations hold while all bricks are online and no copy is stale,
+// because every change then reaches the brick that we read from, which recalls them.
 func (r *replicate) DelegationTerm() (term uint64, now bool) {
 	c := &r.group.Clean
 	term = c.Term()
-	return term, c.Now() && c.Term() == term // otherwise it may belong to the next epoch
+	return term, c.Now() && c.Term() == term // otherwise it may belong to the next term
 }
 
 // invalidated handles child i's notice that another client has blamed a brick for an inode. That client's change does

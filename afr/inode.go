@@ -106,8 +106,8 @@ func (r *replicaSet) checkBinding(l *lease.Lease, class changes.Class) error {
 	return fop.ErrDegraded
 }
 
-// allowWriteBack sets fop.IattWriteDelegated in a reply's attributes if the lease carries a write delegation, and clears it
-// otherwise.
+// allowWriteBack sets fop.IattWriteDelegated in a reply's attributes if the lease carries a write delegation, and
+// clears it otherwise.
 func (r *replicaSet) allowWriteBack(l *lease.Lease, q *fop.Req, a *fop.Iatt) {
 	if a == nil {
 		return

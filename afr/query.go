@@ -107,7 +107,7 @@ func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.Deci
 }
 
 // mostAgreeOn reports whether a name leads to the same inode, or to none, on more than half of the replicas. Only good
-// copies of the leased directory count. One that disagrees could win the vote while another is away, so none may.
+// copies of the leased directory count. One that disagrees could win the vote while another is offline, so none may.
 func (r *replicate) mostAgreeOn(ctx context.Context, l *lease.Lease, name string) bool {
 	holders := r.holdersOf(ctx, l, name)
 	for _, with := range holders {

@@ -33,7 +33,7 @@ type distribute struct {
 	saidIncomplete atomic.Uint64
 }
 
-// New makes a distribute translator.
+// New creates a distribute translator.
 func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
 	d := &distribute{name: env.Name, growth: make(chan struct{}, 1)}
 	if err := d.configure(env, opts, subs); err != nil {
@@ -80,7 +80,7 @@ var _ xlator.Volume = (*distribute)(nil)
 
 func (*distribute) Brick() xlator.Brick { return nil }
 
-// DelegationTerm implements xlator.Delegator: all subvolumes must keep their promises.
+// DelegationTerm implements xlator.Delegator: all subvolumes must be delivering recalls.
 func (d *distribute) DelegationTerm() (term uint64, now bool) {
 	now = true
 	for _, s := range d.vol.Subs {

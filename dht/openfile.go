@@ -237,8 +237,8 @@ func (f *openFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply,
 	return onOpen(ctx, f, xlator.File.Readv, q)
 }
 
-// Writev continues a write that a full disk has cut short. A short append is not continued, since other appends could
-// come in between.
+// Writev continues after a short write to a full disk. A short append is not continued, since other appends could come
+// in between.
 func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	r, err := f.write(ctx, q)
 	for err == nil && r.N > 0 && r.N < len(q.Data) && !f.appends(q) {

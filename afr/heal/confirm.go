@@ -41,8 +41,8 @@ func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, false)
 }
 
-// ConfirmWithoutOffline is Confirm without waiting for offline children, provided that the online ones all lost power and
-// are a quorum of at least two.
+// ConfirmWithoutOffline is Confirm without waiting for offline children, provided that the online ones all lost power
+// and are a quorum of at least two.
 func (h *Healer) ConfirmWithoutOffline(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, true)
 }

@@ -60,7 +60,7 @@ func (h *Healer) row(c *copies, i int, xs []fop.Xattr) {
 // unheard returns the children that have not said whether they have the inode.
 func (h *Healer) unheard(c *copies) set { return h.all() &^ (c.m.Replied | c.missing) }
 
-// voters returns the copies of a directory that have missed no change of names.
+// voters returns the copies of a directory that have missed no namespace operation.
 func (c *copies) voters() set { return c.m.Direct(changes.Entry).Sources }
 
 // marked reports whether anything is marked: a child is blamed, or a copy is dirty.

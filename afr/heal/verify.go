@@ -228,7 +228,7 @@ func (n *nameHealing) undecidable() bool {
 	return n.dir.unmarked() && conflicting(inodes, len(n.h.children))
 }
 
-// unmarked reports whether a full heal is comparing the directory although no change of its names is pending.
+// unmarked reports whether a full heal is comparing the directory although no namespace operation in it is pending.
 func (d *dirHealing) unmarked() bool {
 	return d.job.full && !d.first.m.Marked(changes.Entry) && !d.first.m.Marked(changes.Data)
 }

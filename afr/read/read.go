@@ -94,8 +94,8 @@ func (r *Reader) goodAfterRemovers(ctx context.Context, q *fop.Req, g fop.GFID, 
 	return r.GoodCopies(ctx, g, class)
 }
 
-// unlessOffline returns good, or ErrDown if it is empty and some child was not asked. That child may have a good copy, so
-// we cannot call it a split-brain.
+// unlessOffline returns good, or ErrDown if it is empty and some child was not asked. That child may have a good copy,
+// so we cannot call it a split-brain.
 func (r *Reader) unlessOffline(good, asked set) (set, error) {
 	if good == 0 && asked != r.group.All() {
 		return 0, members.ErrDown
@@ -120,7 +120,8 @@ func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class c
 	return reply, err
 }
 
-// stillGood reports whether child i's copy is good after a read. It costs a round trip only if the promise has expired.
+// stillGood reports whether child i's copy is good after a read. It costs a round trip only if the watch on its marks
+// has expired.
 func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changes.Class, i int) bool {
 	if r.group.Clean.Now() {
 		return true

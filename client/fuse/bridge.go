@@ -1,7 +1,7 @@
 // Package fuse is the bridge from the kernel's FUSE requests to fops on a translator. It has tables of the inodes that
-// the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer.
-// Changes go through package recovery, which keeps the promises of write-back. The bridge repeats the requests that it
-// pauses (outage.go), and makes barriers of sync and umount (fullsync.go).
+// the kernel knows and of open files and directories, and decides for how long the kernel may keep an answer. Changes
+// go through package recovery, which keeps the promises of write-back. The bridge repeats the requests that it pauses
+// (outage.go), and makes sync and umount wait for the bricks (fullsync.go).
 //
 // # Inode numbers and node ids
 //
@@ -116,7 +116,7 @@ type Bridge struct {
 
 var _ gofuse.RawFileSystem = (*Bridge)(nil)
 
-// New makes a bridge to top, which stays the caller's to close after Bridge.Close.
+// New creates a bridge to top, which stays the caller's to close after Bridge.Close.
 func New(top xlator.Xlator, opts Options) *Bridge {
 	if opts.Root.IsZero() {
 		opts.Root = fop.RootGFID

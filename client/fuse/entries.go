@@ -89,7 +89,7 @@ type entry struct {
 	name string
 }
 
-// namesChanged is what a change of names did.
+// namesChanged is the result of a namespace operation.
 type namesChanged struct {
 	dirs [2]*fop.Iatt // what the directories are now, in the order of the names; nil: not known
 	// What the kernel was told of other inodes' links may not hold any more: of all files, of all directories.
@@ -142,7 +142,7 @@ func (b *Bridge) makeName(at entry, out *gofuse.EntryOut, do func() (*fop.EntryR
 	return gofuse.OK
 }
 
-// Mknod makes a file without opening it, a fifo, a socket or a device.
+// Mknod creates a file without opening it, a fifo, a socket or a device.
 func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *gofuse.EntryOut) gofuse.Status {
 	dir, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {
@@ -160,7 +160,7 @@ func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *
 	})
 }
 
-// Mkdir makes a directory.
+// Mkdir creates a directory.
 func (b *Bridge) Mkdir(_ <-chan struct{}, in *gofuse.MkdirIn, name string, out *gofuse.EntryOut) gofuse.Status {
 	dir, st := b.changing(&in.InHeader, in.NodeId)
 	if !st.Ok() {

@@ -119,7 +119,7 @@ func (n *node) needsNewLookup(pid uint32) bool {
 	return true
 }
 
-// flagMade is among a fileHandle's flags if the file was made with it. open(2) has no such flag.
+// flagMade is among a fileHandle's flags if the file was created with it. open(2) has no such flag.
 const flagMade = 1 << 31
 
 // goesPast reports whether writes go past the kernel's cache for a file that is opened with these flags, although its

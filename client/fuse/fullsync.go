@@ -18,7 +18,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// sync, syncfs and umount are barriers: they return when the bricks have everything that was acknowledged before.
+// sync, syncfs and umount are full syncs: they return when the bricks have everything that was acknowledged before.
 //
 // Linux tells a filesystem of type fuse about none of them, because it does not trust an unprivileged server with the
 // power to block them. It does tell one of type fuseblk, which needs a block device. So we mount an empty loop device
@@ -40,9 +40,10 @@ func (b *Bridge) destroy() error {
 // Drain is recovery.Client.Drain.
 func (b *Bridge) Drain() { b.client.Drain() }
 
-// AnswerFullSyncs stands in for a bridge while a process that is to resume a mount cannot reach the volume, and is to be
-// called periodically. If no change is waiting in memory, it answers the barriers among the device's requests, because
-// otherwise neither an unmount nor a sync of the whole machine could ever end. Other requests go back to the kernel.
+// AnswerFullSyncs stands in for a bridge while a process that is to resume a mount cannot reach the volume, and is to
+// be called periodically. If no change is waiting in memory, it answers the full syncs among the device's requests,
+// because otherwise neither an unmount nor a sync of the whole machine could ever end. Other requests go back to the
+// kernel.
 func AnswerFullSyncs(device *os.File, memory *recovery.Memory) {
 	raw, err := device.SyscallConn()
 	if err != nil || memory.HasUnsent() || !hasFullSync(memory.Dev()) {

@@ -138,8 +138,8 @@ func (n *node) touch() uint64 {
 // end is called after a change of n. post is what it left, if that is known. It is kept if no other change was made
 // since begin. Otherwise answers may have overtaken each other, and the kernel would be told of an older size.
 //
-// The kernel asks for a directory's attributes after each change of its names. If post is only partial, we add its
-// times to the cached attributes but do not extend their timeout, so other clients' changes show as soon as ever.
+// The kernel asks for a directory's attributes after each namespace operation in it. If post is only partial, we add
+// its times to the cached attributes but do not extend their timeout, so other clients' changes show as soon as ever.
 func (b *Bridge) end(n *node, c change, post *fop.Iatt) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -304,7 +304,7 @@ func (f lostFile) Rchecksum(context.Context, *fop.RchecksumReq) (*fop.RchecksumR
 }
 func (f lostFile) Close() error { return nil }
 
-// lostDir is a directory whose bricks are away.
+// lostDir is a directory whose bricks are offline.
 type lostDir struct{ err error }
 
 func (d lostDir) Readdirp(context.Context, *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {

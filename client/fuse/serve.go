@@ -139,9 +139,9 @@ func (m *Mount) Wait() (left bool) {
 // may go on.
 func (m *Mount) HandOver() { m.device.leave() }
 
-// Unmount detaches the filesystem: programs that have files open may go on with them;
-// Wait returns when they are done. It is not a barrier, because a process that is killed while it waits for its own
-// reply can never exit: use Bridge.Drain.
+// Unmount detaches the filesystem: programs that have files open may go on with them; Wait returns when they are done.
+// It is not a full sync, because a process that is killed while it waits for its own reply can never exit: use
+// Bridge.Drain.
 func (m *Mount) Unmount() error {
 	m.device.bridge.unmounting.Store(true)
 	return detach(m.dir, m.dev)

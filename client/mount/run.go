@@ -127,7 +127,7 @@ func (p *process) connect(ctx context.Context, log *slog.Logger) (*volume.Volume
 		log.Error("cannot read the volfile", "reason", err)
 		return nil, err
 	}
-	p.closeWaits.Store(true) // until we know whether the mount has barriers
+	p.closeWaits.Store(true) // until we know whether the mount has full sync
 	cfg.Log = log
 	cfg.FrontEnd = volume.FrontEnd{Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
 		OnSettings: func(s volume.Settings) { p.takeSettings(s, log) }}

@@ -64,7 +64,7 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 
 	var device *os.File // the kernel's end of the mount, once there is one
 	// The device must not stay in the socket, where PinMountNamespace would not cover it.
-	fuse.PinMountNamespace() // if it fails here, it does in the serving process too, which then mounts without barriers
+	fuse.PinMountNamespace() // if it fails here, it does in the serving process too, which then has no full sync
 	received := make(chan *os.File, 1)
 	go func() { received <- receiveFile(ours) }()
 	awaitDevice := sync.OnceValue(func() *os.File {

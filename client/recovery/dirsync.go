@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// syncedDirs makes each change of names durable before it is answered. The kernel leaves the mount options sync and
+// syncedDirs makes each namespace operation durable before it is answered. The kernel leaves the mount options sync and
 // dirsync to the filesystem.
 type syncedDirs struct{ xlator.Pass }
 

@@ -19,8 +19,8 @@ import (
 //	unlock        as close                                             as close
 //	rename        if it is not told, and is the renamed file's         yes
 //
-// Close alone does not use the error up: exec closes files, too, and ignores what it is answered. A lost change of a
-// name is also a loss of its directory, which fsync tells.
+// Close alone does not use the error up: exec closes files, too, and ignores what it is answered. A lost namespace
+// operation is also a loss of its directory, which fsync tells.
 
 // mostLosses bounds losses.byGFID. Beyond it the older half is forgotten; the log has each.
 const mostLosses = 1 << 16

@@ -60,7 +60,7 @@ const (
 	memoryMagic = 0x676f6673_00000001
 	memoryHead  = 4096
 	memoryGraph = 32 // where the number of the newest graph is
-	memoryTop   = 40 // where the number of records is that were ever used: to look at others would make them take room
+	memoryTop   = 40 // where the count of records ever used is: reading the others would allocate their memory
 	memoryFirst = 48 // where the handshake is
 	// memoryExchanges is where exchanges of names are: the request's number, and the GFIDs that the names had before
 	// it. 64 is more than a mount has under way.
@@ -95,14 +95,14 @@ type record struct {
 	lock   fop.LkReq
 }
 
-// NewMemory makes an empty file to be given to OpenMemory.
+// NewMemory creates an empty file to be given to OpenMemory.
 func NewMemory() (*os.File, error) {
 	fd, err := unix.MemfdCreate("gofs-mount", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("memfd_create: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "gofs-mount")
-	if err := f.Truncate(unsentRing + ringSize); err != nil { // without room until it is used
+	if err := f.Truncate(unsentRing + ringSize); err != nil { // takes no memory until it is used
 		f.Close()
 		return nil, err
 	}

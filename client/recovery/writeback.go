@@ -15,7 +15,7 @@ import (
 // exited successfully, nothing that happens to this machine or its network can lose its work, as on NFS.
 //
 // With write-back, close, changes of attributes and namespace operations are acknowledged from memory too. The journal
-// and the barriers make that as safe as a local disk.
+// and full syncs make that as safe as a local disk.
 
 // closeWaits reports which of the two modes is in force.
 func (c *Client) closeWaits() bool { return c.opts.CloseWaits != nil && c.opts.CloseWaits.Load() }

@@ -18,22 +18,22 @@ import (
 // graphSwitch is the translator above the graph: it replaces the graph while files are
 // open, when the volume's definition or options changed.
 //
-// New fops go to the newest generation. Open files move there at once, or at their next fop if that comes first: they
+// New fops go to the newest graph. Open files move there at once, or at their next fop if that comes first: they
 // are opened by their GFID, with the flags that they had, and take the locks of programs along (locks.go). An unlinked
-// file whose bricks have left the volume, or no longer form a quorum, stays on its old generation until it is closed.
-// Directories move even while programs list them (opendir.go). A generation is closed when nothing uses it any more;
+// file whose bricks have left the volume, or no longer form a quorum, stays on its old graph until it is closed.
+// Directories move even while programs list them (opendir.go). A graph is closed when nothing uses it any more;
 // new bricks wait for that before they join.
 //
 // Intercepts: everything.
 type graphSwitch struct {
 	watchers xlator.Watchers
 	cur      atomic.Pointer[instance]
-	closing  sync.WaitGroup // generations being closed
+	closing  sync.WaitGroup // graphs being closed
 	swapMu   sync.Mutex     // one replacement at a time
-	up       atomic.Bool    // what the newest generation told last
+	up       atomic.Bool    // what the newest graph told last
 
-	moving  sync.WaitGroup  // of open files to the newest generation
-	older   atomic.Int32    // generations that are still to be emptied so
+	moving  sync.WaitGroup  // of open files to the newest graph
+	older   atomic.Int32    // graphs that are still to be emptied so
 	ctx     context.Context // of the moving; ends with Close
 	stop    context.CancelFunc
 	filesMu sync.Mutex                      // taken before openFile.mu
@@ -43,7 +43,7 @@ type graphSwitch struct {
 
 	saidSharded xlator.Instant // when checkAssembled last logged
 
-	replaced sync.Map // the set of *generation that are no longer the newest, and not yet closed
+	replaced sync.Map // the set of *instance that are no longer the newest, and not yet closed
 
 	held        fop.LockTable             // the locks of programs, by the numbers of open files
 	number      atomic.Uint64             // the last open file's
@@ -73,7 +73,7 @@ func newGraphSwitch(top xlator.Xlator, log *slog.Logger) *graphSwitch {
 	return s
 }
 
-// install makes top the newest generation.
+// install makes top the newest graph.
 func (s *graphSwitch) install(top xlator.Xlator) {
 	s.swapMu.Lock()
 	defer s.swapMu.Unlock()
@@ -98,22 +98,22 @@ func (s *graphSwitch) install(top xlator.Xlator) {
 }
 
 const (
-	// sendPatience is how long a new graph waits for the changes that the old one has answered early. The old one may
-	// lack bricks that only the new one has.
+	// sendPatience is how long a new graph waits for the old one's buffered changes. The old one may lack bricks that
+	// only the new one has.
 	sendPatience = 10 * time.Second
-	// The pause between two tries to empty an old generation doubles from the first to the second.
+	// The pause between two tries to empty an old graph doubles from the first to the second.
 	shortestPause, longestPause = 10 * time.Millisecond, 30 * time.Second
 )
 
-// endWriteBack returns when the bricks have all that the generation has answered, and it answers nothing early any more.
-// Else the next generation would not find a file that was just made.
+// endWriteBack flushes the graph's buffered changes and stops it from buffering more. Otherwise the next graph would
+// not find a file that was just created.
 func (g *instance) endWriteBack() {
 	ctx, cancel := context.WithTimeout(g.s.ctx, sendPatience)
 	defer cancel()
 	g.top.Release(ctx, &fop.ReleaseReq{Req: fop.Req{Caller: &reopener}, Delegations: true})
 }
 
-// empty moves files until nothing uses an old generation. A file may be busy at the first try, or its bricks away.
+// empty moves files until nothing uses an old graph. A file may be busy at the first try, or its bricks offline.
 func (s *graphSwitch) empty(old *instance) {
 	defer s.older.Add(-1)
 	backoff := sleep.Doubling(shortestPause, longestPause)
@@ -129,7 +129,7 @@ func (s *graphSwitch) empty(old *instance) {
 	}
 }
 
-// moveFiles moves all open files and directories to the newest generation. Idle ones, too: the old generation is closed
+// moveFiles moves all open files and directories to the newest graph. Idle ones, too: the old graph is closed
 // only when nothing is open on it.
 func (s *graphSwitch) moveFiles() {
 	s.filesMu.Lock()
@@ -150,7 +150,7 @@ func (s *graphSwitch) moveFiles() {
 	}
 }
 
-// use returns the newest generation with a reference to it.
+// use returns the newest graph with a reference to it.
 func (s *graphSwitch) use() *instance {
 	for {
 		g := s.cur.Load()
@@ -177,7 +177,7 @@ func (g *instance) drop() {
 	}
 }
 
-// through performs a fop on the newest generation.
+// through performs a fop on the newest graph.
 func through[Q, R any](ctx context.Context, s *graphSwitch, f func(xlator.Xlator, context.Context, Q) (R, error),
 	q Q) (R, error) {
 	g := s.use()
@@ -186,7 +186,7 @@ func through[Q, R any](ctx context.Context, s *graphSwitch, f func(xlator.Xlator
 }
 
 // onInode is through for a fop that may come from an open file, such as fstat or ftruncate. If that file had to stay on
-// an older generation, the fop goes there.
+// an older graph, the fop goes there.
 func onInode[Q, R any](ctx context.Context, s *graphSwitch, gfid fop.GFID,
 	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
 	f := s.unmoved(gfid)
@@ -205,7 +205,7 @@ func onInode[Q, R any](ctx context.Context, s *graphSwitch, gfid fop.GFID,
 	return r, err
 }
 
-// unmoved returns an open file of the inode that is still on an older generation, or nil.
+// unmoved returns an open file of the inode that is still on an older graph, or nil.
 func (s *graphSwitch) unmoved(gfid fop.GFID) *openFile {
 	if s.older.Load() == 0 {
 		return nil
@@ -317,7 +317,7 @@ func (s *graphSwitch) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.Lock
 	return through(ctx, s, xlator.Xlator.Entrylk, q)
 }
 
-// Release includes the older generations in an xlator.SyncFS, because they may still have buffered changes.
+// Release includes the older graphs in an xlator.SyncFS, because they may still have buffered changes.
 func (s *graphSwitch) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	g := s.use()
 	defer g.drop()
@@ -331,8 +331,8 @@ func (s *graphSwitch) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 	return g.top.Release(ctx, q)
 }
 
-// flush waits until a replaced generation has sent its buffered changes, or ctx ends. Its bricks may have left the
-// volume, so only the newest generation decides whether the sync has succeeded. It learns through afr.Unsynced which
+// flush waits until a replaced graph has sent its buffered changes, or ctx ends. Its bricks may have left the
+// volume, so only the newest graph decides whether the sync has succeeded. It learns through afr.Unsynced which
 // bricks it needs for that.
 func (g *instance) flush(ctx context.Context, q fop.Req) {
 	for n := g.refs.Load(); n > 0; n = g.refs.Load() {
@@ -389,7 +389,7 @@ func (s *graphSwitch) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.O
 	return r, nil
 }
 
-// Watch tells f of the events of all generations.
+// Watch tells f of the events of all graphs.
 func (s *graphSwitch) Watch(f func(xlator.Event)) {
 	s.watchers.Add(f)
 	if s.up.Load() {
@@ -397,7 +397,7 @@ func (s *graphSwitch) Watch(f func(xlator.Event)) {
 	}
 }
 
-// Close closes the newest generation and waits for those before it.
+// Close closes the newest graph and waits for those before it.
 func (s *graphSwitch) Close() error {
 	s.stop()
 	s.moving.Wait()

@@ -18,7 +18,7 @@ import (
 const (
 	// DefaultCredential is the file in which a machine outside the pool keeps its key, and what it knows of pools.
 	DefaultCredential = "/var/lib/gofs/client.json"
-	// serverCredential is what a server shows while its daemon is away, as early in a boot.
+	// serverCredential is what a server shows while its daemon is down, as early in a boot.
 	serverCredential = "/var/lib/gofs/" + mgmt.ServerCredential
 )
 
@@ -93,7 +93,7 @@ func (v *Volume) dial(ctx context.Context, host, addr string) (*mgmt.Client, err
 	switch is {
 	case identity.Here:
 		if v.pool.daemonHere.CompareAndSwap(nil, &addr) {
-			v.self.Self(ctx) // to have it when the daemon is away
+			v.self.Self(ctx) // to have it when the daemon is down
 		}
 	case identity.OfThePool:
 		v.learnTrust(ctx, c, host)

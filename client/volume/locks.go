@@ -10,15 +10,15 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Locks of programs move with their files to the newest generation. Bricks know a mount by its name, and take the new
-// generation's lock for the one that is there. So no other client gets it in between.
+// Locks of programs move with their files to the newest graph. Bricks know a mount by its name, and take the new
+// graph's lock for the one that is there. So no other client gets it in between.
 //
-// A process may lock a file through one descriptor, and unlock it through another that is still on an older generation.
+// A process may lock a file through one descriptor, and unlock it through another that is still on an older graph.
 // If the lock were taken anew just then, it would stay for ever. So no lock of an inode changes while one of its files
 // moves: graphSwitch.changing.
 
 // changing returns the lock that is held for reading while a request changes locks of the inode, and for writing while
-// they are taken on another generation.
+// they are taken on another graph.
 func (s *graphSwitch) changing(gfid fop.GFID) *sync.RWMutex {
 	return &s.lockChanges[gfid[15]%lockStripes]
 }
@@ -27,7 +27,7 @@ func (s *graphSwitch) changing(gfid fop.GFID) *sync.RWMutex {
 // before, these know the locks. If not, they are copied from the handle that has them.
 //
 // If neither can vouch for them, they are lost. That is no error, since the file has to move all the same: the bricks
-// may never admit the old generation again.
+// may never admit the old graph again.
 func (f *openFile) takeLocks(ctx context.Context, from, to *handle) error {
 	held := f.s.held.Of(f.gfid, f.number)
 	if f.checkLocks() != nil || len(held) == 0 {

@@ -11,10 +11,10 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// openDir is an open directory. It leaves an old generation at once, and is opened again when it is used: many programs
+// openDir is an open directory. It leaves an old graph at once, and is opened again when it is used: many programs
 // have a directory open all the time, and read it once or never.
 //
-// Offsets mean nothing on another generation. A program that goes on there with an old one would get names twice, and
+// Offsets mean nothing on another graph. A program that goes on there with an old one would get names twice, and
 // miss others. Example: a database that copies a directory file by file asks for the end of the listing seconds after
 // its beginning. So the directory is then listed as a whole, and what was given keeps its place and offset.
 type openDir struct {
@@ -27,7 +27,7 @@ type openDir struct {
 	// given are the entries since offset 0, in their order. Guarded by mu.
 	given []givenEntry
 	seed  maphash.Seed
-	moved bool // guarded by mu: given is of another generation
+	moved bool // guarded by mu: given is of another graph
 	// whole is the listing with which the program goes on since it has moved; nil: it has not. Guarded by mu.
 	whole *wholeListing
 }
@@ -59,7 +59,7 @@ func newOpenDir(g *instance, dir xlator.Dir, gfid fop.GFID) *openDir {
 	return d
 }
 
-// leave closes the directory on an old generation.
+// leave closes the directory on an old graph.
 func (d *openDir) leave() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -148,11 +148,11 @@ func (d *openDir) note(off uint64, es []fop.Dirent) {
 	}
 }
 
-// freshOffsets are for names that were not given before the generation changed. Offsets of translators may be among
+// freshOffsets are for names that were not given before the graph changed. Offsets of translators may be among
 // them; those that were given are left out.
 const freshOffsets = 1 << 60
 
-// listWhole lists all names on the new generation.
+// listWhole lists all names on the new graph.
 func (d *openDir) listWhole(ctx context.Context, q *fop.ReaddirpReq) (*wholeListing, error) {
 	w := &wholeListing{placeOf: make(map[uint64]int, len(d.given))}
 	places := make(map[uint64]int, len(d.given)) // by name

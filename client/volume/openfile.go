@@ -13,7 +13,7 @@ import (
 // reopener is the caller of the graph switch's own requests, whose permissions the bricks do not check.
 var reopener = fop.Caller{Role: fop.Translator}
 
-// openFile is an open file that follows the newest generation.
+// openFile is an open file that follows the newest graph.
 type openFile struct {
 	s      *graphSwitch
 	gfid   fop.GFID
@@ -24,12 +24,12 @@ type openFile struct {
 
 	mu     sync.Mutex // guards the fields below
 	at     *handle    // where it is open
-	stays  bool       // the newest generation did not have it, so only move tries again, and fops do not
-	moving bool       // it is being opened on another generation
+	stays  bool       // the newest graph did not have it, so only move tries again, and fops do not
+	moving bool       // it is being opened on another graph
 	closed bool
 }
 
-// handle is a file open on one generation. It closes when the last fop on it is done.
+// handle is a file open on one graph. It closes when the last fop on it is done.
 type handle struct {
 	g    *instance // with a reference
 	file xlator.File
@@ -50,7 +50,7 @@ func newHandle(g *instance, file xlator.File) *handle {
 
 var _ xlator.File = (*openFile)(nil)
 
-// newOpenFile takes over the reference to g. If that is not the newest generation any more
+// newOpenFile takes over the reference to g. If that is not the newest graph any more
 // the file is moved, as the files were that had been open before.
 func newOpenFile(ctx context.Context, g *instance, file xlator.File, gfid fop.GFID, flags uint32) *openFile {
 	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
@@ -67,7 +67,7 @@ func newOpenFile(ctx context.Context, g *instance, file xlator.File, gfid fop.GF
 	return f
 }
 
-// move moves the file to the newest generation if it is still open.
+// move moves the file to the newest graph if it is still open.
 func (f *openFile) move(ctx context.Context) {
 	f.mu.Lock()
 	closed := f.closed
@@ -77,10 +77,10 @@ func (f *openFile) move(ctx context.Context) {
 	}
 }
 
-// use returns where the file is open, with a reference, after moving it to the newest generation if it can.
+// use returns where the file is open, with a reference, after moving it to the newest graph if it can.
 func (f *openFile) use(ctx context.Context) *handle { return f.follow(ctx, false) }
 
-// follow implements use. With retry, it also tries to move a file that the newest generation did not have before.
+// follow implements use. With retry, it also tries to move a file that the newest graph did not have before.
 func (f *openFile) follow(ctx context.Context, retry bool) *handle {
 	f.mu.Lock()
 	p := f.at
@@ -237,7 +237,7 @@ func (f *openFile) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, erro
 	})
 }
 
-// CopyFileRange copies on the bricks if both files are on the same generation.
+// CopyFileRange copies on the bricks if both files are on the same graph.
 func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply,
 	error) {
 	d, ok := dst.(*openFile)

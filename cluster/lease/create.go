@@ -9,7 +9,7 @@ import (
 )
 
 // ForNewFile prepares the lease for a new file, whose create request carries the lock and the mark. parent is the entry
-// lease on its directory, and early also asks for a write delegation. The caller must call Adopt or Abandon.
+// lease on its directory, and delegation also asks for a write delegation. The caller must call Adopt or Abandon.
 func (t *Table) ForNewFile(in *Inode, parent *Lease, delegation bool) *Lease {
 	l := &Lease{
 		in:              in,

@@ -13,22 +13,21 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// delegation is a write delegation: permission for the translators above to acknowledge changes before the bricks have them
-// (fop.IattWriteDelegated). It comes with a lease if all copies are identical and every brick promises to recall it before
-// another client sees the inode.
-//
-// Invariant: once it has been granted, the lock is released only after yield has returned and unsent has drained. So no
-// other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no
-// write-back, since it is released or shared as soon as its users finish.
+// delegation is a write delegation: permission for the translators above to acknowledge changes before the bricks have
+// them (fop.IattWriteDelegated). It comes with a lease if all copies are identical and every brick undertakes to recall
+// it before another client sees the inode.  Invariant: once it has been granted, the lock is released only after recall
+// has returned and unsent has drained. So no other client gets the lock between an acknowledgement and its write-back.
+// A lease that is ending allows no write-back, since it is released or shared as soon as its users finish.
 type delegation struct {
 	state    atomic.Int32   // an delegationState
-	ends     sync.Once      // done by yield
+	ends     sync.Once      // done by recall
 	unsent   sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
 	since    time.Time      // when it was asked for
 	onRecall func()         // guarded by Inode.mu; see Inode.OnRecall
 }
 
-// An delegationState goes from delegationAsked to delegationGranted, delegationRecalled and delegationReturned, or from the first to the last.
+// A delegationState goes from delegationAsked to delegationGranted, delegationRecalled and delegationReturned, or from
+// the first to the last.
 type delegationState = int32
 
 const (
@@ -60,8 +59,8 @@ func (t *Table) noteDelegation(l *Lease, granted set) {
 	l.delegation.Store(e)
 }
 
-// dropRecalledDelegation drops a new lease's delegation if a recall has arrived meanwhile. A recall can overtake the reply that
-// grants the delegation, and the brick then no longer waits for this client. in.mu is held.
+// dropRecalledDelegation drops a new lease's delegation if a recall has arrived meanwhile. A recall can overtake the
+// reply that grants the delegation, and the brick then no longer waits for this client. in.mu is held.
 func (l *Lease) dropRecalledDelegation() {
 	if l.recalls != l.in.recalls {
 		l.delegation.Store(&delegation{since: time.Now()})

@@ -47,7 +47,7 @@ func (c *Cleanliness) Now() bool {
 }
 
 // left returns how much longer the set counts as clean. The wall clock can be set back, and the monotonic clock stops
-// during suspend. Either could outlast the bricks' promise, so we use whichever expires first.
+// during suspend. Either could outlast our watch on the bricks, so we use whichever expires first.
 func (c *Cleanliness) left(now time.Time) time.Duration {
 	until := c.until.Load()
 	if until == nil {

@@ -41,7 +41,7 @@ func parseRebalance(args []string) (*mgmt.RebalanceReq, error) {
 	switch text := strings.Join(args, " "); text {
 	case "fix-layout start":
 		q.What = mgmt.OrderFixLayout
-	case "start force": // gofs looks whether there is room where files go, and not whether it is more than before
+	case "start force": // gofs only checks that files fit, not that the target has more free space
 		q.What = mgmt.OrderStart
 	case mgmt.OrderStart, mgmt.OrderStop, mgmt.OrderStatus, mgmt.OrderPause, mgmt.OrderResume:
 		q.What = text

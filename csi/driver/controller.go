@@ -74,7 +74,7 @@ func (c *controller) CreateVolume(ctx context.Context, q *csi.CreateVolumeReques
 	return &csi.CreateVolumeResponse{Volume: v}, nil
 }
 
-// createWhole makes the volume unless it exists, and checks that it is what was asked for.
+// createWhole creates the volume unless it exists, and checks that it is what was asked for.
 func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
 	name, required := cl.name(q.Name), q.CapacityRange.GetRequiredBytes()
 	source, _ := sourceOf(q)
@@ -99,7 +99,7 @@ func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest
 	return &csi.Volume{VolumeId: v.Name, CapacityBytes: int64(v.Size)}, nil
 }
 
-// provision makes an empty volume, or a clone.
+// provision creates an empty volume, or a clone.
 func (c *controller) provision(
 	ctx context.Context, name string, q *csi.CreateVolumeRequest, cl *class) (*mgmt.Volume, error) {
 

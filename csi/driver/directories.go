@@ -50,7 +50,7 @@ func (c *controller) sizeOf(ctx context.Context, h handle) (int64, error) {
 	return r.Limits[0].Bytes.Hard, nil
 }
 
-// createDirectory makes the directory and sets its limit, as far as an earlier attempt has not.
+// createDirectory creates the directory and sets its limit, as far as an earlier attempt has not.
 func (c *controller) createDirectory(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
 	if q.VolumeContentSource != nil || cl.options != nil {
 		return nil, invalid("a subdirectory of volume %s cannot be a clone or have options; use another StorageClass",

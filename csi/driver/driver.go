@@ -32,7 +32,7 @@ const zoneKey = "topology.kubernetes.io/zone"
 type Config struct {
 	Name, Version string
 	Mounter       string // the path of the mounter's socket
-	Topology      bool   // bricks are made in the zones that Kubernetes names
+	Topology      bool   // bricks are created in the zones that Kubernetes names
 	Log           *slog.Logger
 
 	Pool       *rest.Client // for the controller service; nil: the node service is served instead

@@ -34,7 +34,7 @@ import (
 var (
 	// Mount returns when the mount serves.
 	Mount = mgmt.Method[MountReq, mgmt.None]{Name: "mount", For: mgmt.Root}
-	// MakeDirectory makes a directory in a volume.
+	// MakeDirectory creates a directory in a volume.
 	MakeDirectory = mgmt.Method[DirectoryReq, mgmt.None]{Name: "make directory", For: mgmt.Root}
 	// RemoveDirectory removes it with all that it holds.
 	RemoveDirectory = mgmt.Method[DirectoryReq, mgmt.None]{Name: "remove directory", For: mgmt.Root}
@@ -198,7 +198,7 @@ func archiveDirectory(root *os.Root, q *DirectoryReq) error {
 	return syncTop(root)
 }
 
-// syncTop makes a change of names durable before Kubernetes hears of it.
+// syncTop makes a namespace operation durable before Kubernetes hears of it.
 func syncTop(root *os.Root) error {
 	top, err := root.Open(".")
 	if err != nil {

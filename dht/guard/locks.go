@@ -74,8 +74,8 @@ func (x *Guard) share(a, b fop.GFID) (unlock func()) {
 	}
 }
 
-// awaitWriteBack recalls other clients' write delegations on g, and waits for their buffered changes. Those need the inode
-// lock, so the caller must not hold it. The error is EINTR if ctx ends.
+// awaitWriteBack recalls other clients' write delegations on g, and waits for their buffered changes. Those need the
+// inode lock, so the caller must not hold it. The error is EINTR if ctx ends.
 func (x *Guard) awaitWriteBack(ctx context.Context, h *fop.Req, g fop.GFID) error {
 	// Any other error means that no client can hold a delegation here.
 	if _, err := x.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: *h, GFID: g,

@@ -20,7 +20,7 @@ type Contents struct {
 	// Misplaced are the files that belong on other subvolumes. A file with several names appears once.
 	Misplaced []Group
 	Bytes     uint64 // in the misplaced files
-	// Room is how many bytes all files take on the disks, and SpaceToMove how many the misplaced ones do.
+	// Space is how many bytes all files take on the disks, and SpaceToMove how many the misplaced ones do.
 	Space, SpaceToMove uint64
 	// Needless is how many linkto files are on another subvolume than their name's. Rearrange removes them.
 	Needless int

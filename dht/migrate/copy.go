@@ -108,7 +108,8 @@ func (c *stream) tryAhead(ctx context.Context) error {
 	return c.catchUp(ctx)
 }
 
-// restWhileSpace throttles the copy unless the source is nearly full, when a writer may be waiting for the file to move.
+// restWhileSpace throttles the copy unless the source is nearly full, when a writer may be waiting for the file to
+// move.
 func (c *stream) restWhileSpace(ctx context.Context) Rest {
 	if c.rest == nil {
 		return nil

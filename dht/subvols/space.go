@@ -118,8 +118,8 @@ func (v *Volume) FullWith(s *fop.StatfsReply, n uint64) bool {
 	return v.Full(&with)
 }
 
-// Place returns where the data of a new file goes: to its hashed subvolume, or to the
-// one with the most room if that is full.
+// Place returns where the data of a new file goes: to its hashed subvolume, or to the one with the most free space if
+// that is full.
 func (v *Volume) Place(hashed int, stats []*fop.StatfsReply) int {
 	if hashed >= len(stats) || !v.Full(stats[hashed]) {
 		return hashed

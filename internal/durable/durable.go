@@ -1,6 +1,6 @@
 // Package durable writes the small files in which processes keep their state.
 //
-// A loss of power may leave a file that was just written empty, cut short, or missing. WriteFile leaves the old content
+// A loss of power may leave a file that was just written empty, truncated, or missing. WriteFile leaves the old content
 // or the new one, whatever happens.
 package durable
 

@@ -74,7 +74,7 @@ func Write(dir, name string, parts []string, fill func(*Dump)) (string, error) {
 	return f.Name(), nil
 }
 
-// create makes a file that did not exist: two dumps within a second are two files.
+// create creates a file that did not exist: two dumps within a second are two files.
 func create(path string) (*os.File, error) {
 	for i := 0; ; i++ {
 		name := path

@@ -36,7 +36,7 @@ type Book struct {
 	version      uint64
 	scopeVersion uint64
 	limits       map[fop.GFID]fop.Space
-	extra        map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first everything
+	extra        map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first all
 	unlinked     map[fop.GFID]fop.Usage       // by limit, the deleted files that are still open; no scan finds them
 	clients      map[uint64][]fop.Reservation // by fop.Caller.Client
 	reserved     map[fop.GFID]fop.Space       // the sum of clients

@@ -44,7 +44,7 @@ func Distrust(ping time.Duration) time.Duration { return WriteRecall + max(ping-
 
 // Cached marks, read delegations and names.
 const (
-	// MarkWatch is how long a client may rely on marks that it has read with a promise, counted from its request. It is
+	// MarkWatch is how long a client may rely on marks that it has read with a watch, counted from its request. It is
 	// also how soon a client learns that it has missed a recall, and so how long a brick waits for a reader. It equals
 	// the kernel's attribute timeout.
 	MarkWatch = time.Second
@@ -54,10 +54,11 @@ const (
 	Contended = 2 * time.Second
 	// DelegationRetry is how long a client waits before it asks for a write delegation again.
 	DelegationRetry = Contended + 100*time.Millisecond
-	// NameGuarantee is how long a brick grants no write delegation on a directory after it has recalled a read delegation
-	// on it, or has set fop.LookupReply.NameCacheable. Meanwhile no name disappears from it without a recall of its inode.
+	// NameGuarantee is how long a brick grants no write delegation on a directory after it has recalled a read
+	// delegation on it, or has set fop.LookupReply.NameCacheable. Meanwhile no name disappears from it without a recall
+	// of its inode.
 	NameGuarantee = 10 * time.Second
-	// NameBinding is how long a client caches a name on the strength of that promise.
+	// NameBinding is how long a client caches a name on the strength of that guarantee.
 	NameBinding = NameGuarantee - 2*MarkWatch
 )
 

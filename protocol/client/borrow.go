@@ -108,7 +108,7 @@ func (b *borrowed) borrow(d fop.Descriptor) cachedFile {
 	return cachedFile(fd)
 }
 
-// read answers q, which has Kept; nil: the brick has to.
+// read serves q, which has Cached set, or returns nil if the brick has to.
 func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	b.mu.RLock()
 	defer b.mu.RUnlock()

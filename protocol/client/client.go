@@ -76,7 +76,7 @@ type Dialer func(ctx context.Context, host, brick string) (net.Conn, error)
 // An Identifier returns what this process shows to bricks. If that knows a pool, bricks have to prove to be of it.
 type Identifier func(ctx context.Context) (*identity.Self, error)
 
-// New makes the translator type protocol/client; resolve is asked before each connection, as a brick may come back on
+// New creates the translator type protocol/client; resolve is asked before each connection, as a brick may come back on
 // another port.
 func New(resolve Resolver, identify Identifier) xlator.New {
 	return func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {

@@ -18,7 +18,7 @@ import (
 )
 
 // A Source says what this process shows, each time that it connects. It remembers that: the daemon that vouches for the
-// process may be away.
+// process may be down.
 type Source struct {
 	get  func(context.Context) (*Self, error)
 	mu   sync.Mutex

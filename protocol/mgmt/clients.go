@@ -84,5 +84,5 @@ type Credential struct {
 	Trust
 }
 
-// ServerCredential is the file in a daemon's directory with a Credential for mounts that begin while it is away.
+// ServerCredential is the file in a daemon's directory with a Credential for mounts that begin while it is down.
 const ServerCredential = "credential.json"

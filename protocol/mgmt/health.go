@@ -45,7 +45,7 @@ type Severity string
 const (
 	Critical Severity = "critical" // programs or commands fail, or are about to
 	Warning  Severity = "warning"  // all works, and the next fault may end that
-	Notice   Severity = "notice"   // it mends itself, or may be meant so
+	Notice   Severity = "notice"   // it resolves itself, or may be intended
 )
 
 // A Finding is one thing that is wrong.
@@ -58,7 +58,7 @@ type Finding struct {
 	Remedies []Remedy `json:"remedies"`       // at least one, in the order in which to try them
 }
 
-// A Remedy is a command that mends something. Words in capitals in it are to be filled in.
+// A Remedy is a command that fixes something. Words in capitals in it are to be filled in.
 type Remedy struct {
 	When    string `json:"when"`
 	Command string `json:"command"`
@@ -240,7 +240,7 @@ type Traffic struct {
 	Operations uint64        `json:"operations"`
 }
 
-// Room is what the filesystem below a brick holds.
+// Room is the size and free space of a brick's filesystem.
 type Room struct {
 	Filesystem uint64 `json:"filesystem"` // tells those of one node apart
 	Total      uint64 `json:"total"`      // bytes

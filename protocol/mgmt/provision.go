@@ -1,6 +1,6 @@
 package mgmt
 
-// Commands about devices: the disks on which the pool makes bricks by itself.
+// Commands about devices: the disks on which the pool creates bricks by itself.
 var (
 	// DeviceAdd offers a directory or a raw disk. Code CodeExists: it is a device already.
 	DeviceAdd = Method[DeviceAddReq, *Device]{"device add", Root}
@@ -20,8 +20,8 @@ var (
 // Commands about provisioned volumes: those that have a size, and whose bricks the pool has chosen. Each may be given
 // again, also at the same time and on another node, and then has the same outcome.
 var (
-	// VolumeProvision makes a volume, and returns when it serves. A volume of that name, size and number of copies that
-	// exists is returned. Codes: CodeExists if it differs, CodeNoSpace, CodeBadRequest.
+	// VolumeProvision creates a volume, and returns when it serves. A volume of that name, size and number of copies
+	// that exists is returned. Codes: CodeExists if it differs, CodeNoSpace, CodeBadRequest.
 	VolumeProvision = Method[ProvisionReq, *Volume]{"volume provision", Root}
 	// VolumeExpand raises a volume's size; one that is as large already stays as it is. Codes: CodeNoVolume,
 	// CodeNoSpace, CodeBadRequest if it has no size.
@@ -29,7 +29,7 @@ var (
 	// VolumeDestroy stops a provisioned volume, forgets it and deletes its files. Codes: CodeNoVolume, CodeInUse,
 	// CodeBadRequest if its bricks were named by hand.
 	VolumeDestroy = Method[DestroyReq, None]{"volume destroy", Root}
-	// VolumeClone makes a volume with the files that another has at one moment, on the same devices. A clone of that
+	// VolumeClone creates a volume with the files that another has at one moment, on the same devices. A clone of that
 	// name, source and size that exists is returned. Codes: CodeNoVolume, CodeExists, CodeNoSpace, CodeBadRequest.
 	VolumeClone = Method[CloneReq, *Volume]{"volume clone", Root}
 	// VolumeCapacity tells the size of the largest volume that can be made.
@@ -75,7 +75,7 @@ type Device struct {
 	Zone   string            `json:"zone,omitempty"`
 	Tags   map[string]string `json:"tags,omitempty"` // its own and its node's
 	State  string            `json:"state"`
-	// Problem says why the device cannot be used now: its node is away, or its disk is not mounted. "": none.
+	// Problem says why the device cannot be used now: its node is offline, or its disk is not mounted. "": none.
 	Problem  string `json:"problem,omitempty"`
 	Size     uint64 `json:"size"`
 	Promised uint64 `json:"promised"` // to bricks, whether they use it or not

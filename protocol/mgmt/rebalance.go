@@ -51,7 +51,7 @@ type RebalanceProgress struct {
 	Bytes   uint64         `json:"bytes"`   // in them
 	Scanned uint64         `json:"scanned"` // files looked at
 	Failed  uint64         `json:"failed"`
-	Skipped uint64         `json:"skipped"` // in use, or no room where they belong
+	Skipped uint64         `json:"skipped"` // in use, or no space where they belong
 	Layouts uint64         `json:"layouts"` // directories that got new ranges
 	Took    time.Duration  `json:"took"`
 	// Left is how long it will take, as far as can be told; 0: not known.

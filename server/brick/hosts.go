@@ -10,7 +10,7 @@ import (
 )
 
 // hosts asks the daemon for the addresses of hosts: the brick cannot read the files that say where DNS is (confine.go).
-// It remembers the answers, since the daemon may be away.
+// It remembers the answers, since the daemon may be down.
 type hosts struct {
 	daemon string
 

@@ -73,7 +73,7 @@ func (b *process) watch(ctx context.Context) {
 			return false
 		}
 		b.setOptions(opts)
-		b.identity.Self(ctx) // to have it when a client comes while the daemon is away
+		b.identity.Self(ctx) // to have it when a client comes while the daemon is down
 		return false
 	}, nil)
 }

@@ -46,7 +46,7 @@ func (m *crashMarker) begin(q *quarantine.Quarantine, log *slog.Logger) error {
 	return nil
 }
 
-// writeOrWarn is write, but a full disk keeps no brick from serving: only its clients can make room.
+// writeOrWarn is write, but a full disk keeps no brick from serving: only its clients can free space.
 func (m *crashMarker) writeOrWarn(log *slog.Logger) error {
 	err := m.write()
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {

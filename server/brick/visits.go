@@ -12,7 +12,7 @@ import (
 )
 
 // visits tells the daemon, which keeps the audit trail, which mounts were let in or refused. Clients do not wait for
-// that, and the daemon may be away.
+// that, and the daemon may be down.
 type visits struct {
 	daemon string
 	queue  chan *mgmt.Visit

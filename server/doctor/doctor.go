@@ -1,8 +1,8 @@
-// Package doctor says what is wrong with a pool, and which command mends it. It is pure: facts in, findings out. The
+// Package doctor says what is wrong with a pool, and which command fixes it. It is pure: facts in, findings out. The
 // command gofs doctor, the web page and the metrics all show what Examine has found; server/mgmt/health gathers the
 // facts.
 //
-// One cause gives one finding. Example: a node that is away is named once, and not again for each of its bricks.
+// One cause gives one finding. Example: a node that is offline is named once, and not again for each of its bricks.
 package doctor
 
 import (

@@ -311,7 +311,8 @@ func (e *exam) jobs() {
 }
 
 // offlineHosts lists the nodes that have some of these bricks of a volume, and do not answer. Advice to commit a drain
-// would lead to a refusal while one is away. A brick's state does not tell that: in a stopped volume all are stopped.
+// would lead to a refusal while one is offline. A brick's state does not tell that: in a stopped volume all are
+// stopped.
 func (e *exam) offlineHosts(volume string, bricks []string) (hosts []string) {
 	for _, n := range e.Nodes {
 		if n.Answers {

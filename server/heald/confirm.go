@@ -13,11 +13,11 @@ import (
 )
 
 // A brick whose machine lost power is quarantined: it refuses all connections but those that come to confirm it
-// (heal.Confirm). The connections with which sets heal are refused, too, on all nodes. So such a brick is away for
+// (heal.Confirm). The connections with which sets heal are refused, too, on all nodes. So such a brick looks offline to
 // them, and never a source. A brick is confirmed over connections of its own, which are made only while the set's
 // connection to the brick of this node is down. The brick, not the healer, decides when the quarantine is over.
 
-// confirmEvery is how often a brick that is away is asked whether it is quarantined. Confirming it is tried again as
+// confirmEvery is how often a brick that is offline is asked whether it is quarantined. Confirming it is tried again as
 // often.
 const confirmEvery = 50 * time.Millisecond
 

@@ -15,7 +15,7 @@ import (
 
 func (c *crawler) dueFile() string { return filepath.Join(c.dir(), fop.HiddenDir, "gofs-heal-full") }
 
-// orderFull is volume heal full. A brick without room for the file is healed all the same.
+// orderFull is volume heal full. A brick without space for the file is healed all the same.
 func (c *crawler) orderFull() {
 	c.mu.Lock()
 	err := durable.WriteFile(c.dueFile(), nil, 0o600)

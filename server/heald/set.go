@@ -142,15 +142,15 @@ func (s *set) event(i int, e xlator.Event) {
 }
 
 const (
-	// stableAfter is how long a child has to be away before inodes are healed without it.
+	// stableAfter is how long a child has to be offline before inodes are healed without it.
 	stableAfter = 5 * time.Second
 	// stableLook is how often that is checked.
 	stableLook = 100 * time.Millisecond
 )
 
 // stable waits until all children are connected, or the same ones have been for a while. What is healed while a child
-// is away is held against that child. After this node was cut off, its connections come back one by one. false: ctx has
-// ended.
+// is offline is held against that child. After this node was cut off, its connections come back one by one. false: ctx
+// has ended.
 func (s *set) stable(ctx context.Context) bool {
 	for {
 		s.mu.Lock()

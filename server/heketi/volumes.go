@@ -39,7 +39,7 @@ type volumeRequest struct {
 	GID     int64    `json:"gid,omitempty"`
 	Options []string `json:"glustervolumeoptions,omitempty"` // "key value"
 	Block   bool     `json:"block,omitempty"`
-	// Snapshot asks for room beside the bricks. None is kept: a clone takes its own when it is made.
+	// Snapshot asks for space beside the bricks. None is reserved: a clone takes its own when it is created.
 	Snapshot struct {
 		Enable bool    `json:"enable"`
 		Factor float64 `json:"factor"`

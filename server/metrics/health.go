@@ -9,7 +9,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// What a node shows of the whole pool. Several nodes show the same, so that it is known while some are away.
+// What a node shows of the whole pool. Several nodes show the same, so that it is known while some are offline.
 var (
 	poolQuorum   = desc("pool_quorum", "Whether the pool's configuration can be changed from this node.")
 	poolNodes    = desc("pool_nodes", "Number of nodes in the pool.")
@@ -89,7 +89,7 @@ func (s sink) health(h *mgmt.Health, self string) {
 }
 
 // volumeHealth shows the sets that have a brick on this node: all sets on all nodes would be too many series. A set
-// without quorum is shown by all, as its own nodes may be away.
+// without quorum is shown by all, as its own nodes may be offline.
 func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
 	concerned, counted := false, false
 	for _, set := range v.Sets {

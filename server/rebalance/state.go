@@ -40,7 +40,7 @@ type share struct {
 	tried     int // of the misplaced ones
 
 	space, spaceToMove uint64 // as in migrate.Contents
-	spaceSeen          uint64 // of room: what saved.SpaceSeen has counted already
+	spaceSeen          uint64 // of space: what saved.SpaceSeen has counted already
 }
 
 // beginShare notes that files of a directory are moved from now on.

@@ -50,7 +50,7 @@ const (
 	passes = 3
 	// betweenPasses is the pause before files that were in use are tried again.
 	betweenPasses = 5 * time.Second
-	// patience is how long a subvolume that is away is waited for before each try.
+	// patience is how long a subvolume that is offline is waited for before each try.
 	patience = 2 * time.Second
 	// connecting is the pause between two looks whether all subvolumes are there, before the work begins.
 	connecting = 50 * time.Millisecond

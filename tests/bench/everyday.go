@@ -107,7 +107,7 @@ func commits(dir string, n int) error {
 for i in $(seq %d); do echo "insert into t(b) values('$i');"; done; } | sqlite3 db`, n))
 }
 
-// takeTurns has two clients make files in one directory, each of which the other one reads at once.
+// takeTurns has two clients create files in one directory, each of which the other one reads at once.
 func takeTurns(dirs []string) (float64, error) {
 	const n = 500
 	dir, second := dirs[0], dirs[1]

@@ -19,7 +19,7 @@ import (
 	"time"
 )
 
-// A replicated system has bricks that can be away, and heals what they missed.
+// A replicated system has bricks that can be offline, and heals what they missed.
 type replicated interface {
 	system
 	cli() string      // how its command line begins
@@ -30,7 +30,7 @@ type replicated interface {
 }
 
 const (
-	staleBrick = 1 // the brick that is away for a time: one with data
+	staleBrick = 1 // the brick that is offline for a time: one with data
 	healLimit  = 20 * time.Minute
 	// enoughHealing is after how long the small files that are healed are counted, if not all are.
 	enoughHealing = 3 * time.Minute
@@ -154,7 +154,7 @@ func sameTree(dir string) error {
 	return sh("diff -r %s/%s %s/%s", brickDir(0), dir, brickDir(staleBrick), dir)
 }
 
-// missSmall makes files in n directories while the stale brick is away.
+// missSmall creates files in n directories while the stale brick is offline.
 func missSmall(s replicated, name string, n int) error {
 	if err := takeBrickOffline(s); err != nil {
 		return err
@@ -162,7 +162,7 @@ func missSmall(s replicated, name string, n int) error {
 	return makeFiles(filepath.Join(s.dir(), name), n, nil)
 }
 
-// makeFiles makes files of 4 KiB, perDir in each of n directories, until stop is set.
+// makeFiles creates files of 4 KiB, perDir in each of n directories, until stop is set.
 func makeFiles(root string, n int, made *atomic.Int64, stop ...*atomic.Bool) error {
 	var wg sync.WaitGroup
 	errs := make([]error, threads)
@@ -327,7 +327,7 @@ func pidWith(s replicated, pieces []string) int {
 	return 0
 }
 
-// healBudget measures how fast files are made alone, before and after, and while others are
+// healBudget measures how fast files are created alone, before and after, and while others are
 // healed.
 func healBudget(s replicated, row func(string, float64, string)) error {
 	if s.name() != "gofs" {

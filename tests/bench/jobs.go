@@ -58,8 +58,8 @@ func fillLarge(size int) func(dir string) error {
 	}
 }
 
-// besideRebalance measures how fast files are made while others move, against before and after. fill makes those that
-// move. The volume has the same bricks in all three times.
+// besideRebalance measures how fast files are created while others move, against before and after. fill makes those
+// that move. The volume has the same bricks in all three times.
 func besideRebalance(fill func(dir string) error) func(replicated, func(string, float64, string)) error {
 	return func(s replicated, row func(string, float64, string)) error {
 		if s.name() != "gofs" {

@@ -30,7 +30,7 @@ var (
 
 type arbiter struct{ xlator.Pass }
 
-// New makes an arbiter over one subvolume.
+// New creates an arbiter over one subvolume.
 func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("features/arbiter %s: needs one subvolume, has %d", env.Name, len(subvols))

@@ -43,7 +43,7 @@ type gate struct {
 	timer *time.Timer
 }
 
-// Over makes a barrier over child. It is down.
+// Over creates a barrier over child. It is down.
 func Over(child xlator.Xlator) *Barrier { return &Barrier{Pass: xlator.Pass{Child: child}} }
 
 // Enable raises the barrier for at most d.

@@ -97,7 +97,7 @@ type handle interface {
 	reopen() // there is a new connection
 }
 
-// New makes a fault translator over one subvolume, without rules.
+// New creates a fault translator over one subvolume, without rules.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("debug/faults %s: needs one subvolume, has %d", env.Name, len(subvols))

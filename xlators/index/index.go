@@ -67,12 +67,12 @@ type Index struct {
 	sets      [sets]*linkSet
 	entries   *entrySet
 	conflicts *conflictSet
-	// ballast makes room for entries on a full disk. Without an entry nothing can be changed, not even deleted.
+	// ballast reserves space for entries on a full disk. Without an entry nothing can be changed, not even deleted.
 	ballast   *ballast.Ballast
 	surveying sync.Mutex // serializes SurveyBlame
 }
 
-// New makes an index over one subvolume. Without a watchlist nothing is listed there.
+// New creates an index over one subvolume. Without a watchlist nothing is listed there.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("features/index %s: needs one subvolume, has %d", env.Name, len(subvols))
@@ -184,7 +184,8 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 	return r, nil
 }
 
-// counterSize is the length of a watched xattr. From entryCounter on it counts changes of names (docs/disk-format.md).
+// counterSize is the length of a watched xattr. From entryCounter on it counts namespace operations
+// (docs/disk-format.md).
 const (
 	counterSize  = 12
 	entryCounter = 8
@@ -268,7 +269,7 @@ type control struct {
 func (x *Index) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
 
 func (c control) Pending(_ context.Context, q *fop.PendingReq) (*fop.PendingReply, error) {
-	if q.WatchMarks { // no translator above has made the promise
+	if q.WatchMarks { // no translator above has registered the watch
 		return nil, unix.ENODATA
 	}
 	return &fop.PendingReply{Count: uint64(c.x.sets[Pending].count())}, nil

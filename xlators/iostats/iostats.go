@@ -109,7 +109,7 @@ type ioStats struct {
 	*Stats
 }
 
-// New makes an io-stats translator over one subvolume, with counters of its own. Of gives
+// New creates an io-stats translator over one subvolume, with counters of its own. Of gives
 // access to them.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	return Into(NewStats())(env, opts, subvols)

@@ -68,7 +68,7 @@ func (in *inode) idle() bool {
 	return len(in.granted) == 0 && len(in.waiting) == 0 && in.posix.idle()
 }
 
-// New makes a locks translator over one subvolume. Its locks cannot be reclaimed from a later process.
+// New creates a locks translator over one subvolume. Its locks cannot be reclaimed from a later process.
 func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	return NewListing(env, subvols, nil, nil)
 }
@@ -117,7 +117,7 @@ func (l *locks) Watch(f func(xlator.Event)) {
 	l.Child.Watch(f)
 }
 
-// Create registers the lock before the child makes the inode. No other client knows the GFID yet, so nothing can
+// Create registers the lock before the child creates the inode. No other client knows the GFID yet, so nothing can
 // conflict.
 func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	held, err := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark)

@@ -50,7 +50,7 @@ type cache struct {
 	memory
 }
 
-// New makes an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
+// New creates an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
 // Option cache-bytes bounds what it remembers.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {

@@ -99,7 +99,7 @@ func (b *brick) free() uint64 {
 	return free
 }
 
-// room returns how far there is room for data of in that goes from off to end; mu is held.
+// room returns how far a write to in from off to end fits; mu is held.
 func (b *brick) room(in *inode, off, end int64) int64 {
 	if !b.full {
 		return end

@@ -48,7 +48,7 @@ type dirent struct {
 	in   *inode
 }
 
-// New makes an empty brick; it takes no subvolumes.
+// New creates an empty brick; it takes no subvolumes.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	b := &brick{inodes: map[fop.GFID]*inode{}, blocks: 1 << 20}
 	if s := opts.Str("size", ""); s != "" {

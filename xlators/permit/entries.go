@@ -57,7 +57,7 @@ func (c *check) links(g fop.GFID) {
 	}
 }
 
-// makes: the request makes the inode g in dir. If the brick has g already, that may become another name of it.
+// makes: the request creates the inode g in dir. If the brick has g already, that may become another name of it.
 func (c *check) makes(dir, g fop.GFID, xattrs, mark []fop.Xattr) {
 	c.changesNames(dir)
 	c.require(!isShardDir(g) || c.usesShards(), syscall.EACCES)

@@ -72,7 +72,7 @@ func (v *View) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkR
 	return then(&c, v.child.Readlink, q)
 }
 
-// Statfs implements xlator.Inodes: each client may know the room.
+// Statfs implements xlator.Inodes: any client may ask for the free space.
 func (v *View) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsReply, error) {
 	return v.child.Statfs(ctx, q)
 }

@@ -75,8 +75,8 @@ type terms struct {
 	inside insideCache
 }
 
-// Over makes a view of child, which stays the caller's to close. disk is asked for owners, modes and names: the lowest
-// translator, where such questions are not counted and call no other client back.
+// Over creates a view of child, which stays the caller's to close. disk is asked for owners, modes and names: the
+// lowest translator, where such questions are not counted and recall no delegations.
 func Over(child, disk xlator.Xlator, r Rights) *View {
 	v := &View{child: child, disk: disk}
 	v.terms.Store(&terms{Rights: r})

@@ -36,7 +36,7 @@ func (c *check) counts(g fop.GFID, deltas []fop.Xattr) {
 	}
 }
 
-// gives: the request makes an inode with this xattr.
+// gives: the request creates an inode with this xattr.
 func (c *check) gives(name string) {
 	c.require(c.terms.Server || !fop.XattrIs(name, fop.XattrServersOnly), syscall.EPERM)
 	if !fop.XattrIs(name, fop.XattrClientState) && !isACL(name) && !strings.HasPrefix(name, "user.") &&
@@ -45,7 +45,7 @@ func (c *check) gives(name string) {
 	}
 }
 
-// givesACL: the request makes a file with this mode and these xattrs. An ACL sets the mode, too, and a brick leaves
+// givesACL: the request creates a file with this mode and these xattrs. An ACL sets the mode, too, and a brick leaves
 // set-group-id then. So it could make a program that lends its directory's group, which the user is not in.
 func (c *check) givesACL(mode uint32, xattrs []fop.Xattr) {
 	if _, ok := fop.XattrOf(xattrs, fop.ACLAccess); ok && mode&syscall.S_ISGID != 0 {

@@ -291,7 +291,8 @@ func (b *brick) setx(in *inode, name string, v []byte, flags int) error {
 	return err
 }
 
-// setxOnce is the system call alone. Unlike setx it makes no room, so what makes room can call it without a loop.
+// setxOnce is the system call alone. Unlike setx it frees no space, so the code that does can call it without
+// recursion.
 func (b *brick) setxOnce(in *inode, name string, v []byte, flags int) error {
 	if in.fd >= 0 {
 		return unix.Fsetxattr(in.fd, name, v, flags)

@@ -125,7 +125,7 @@ func (b *brick) nameGFID(parent fop.GFID, name, path string, st *unix.Statx_t) (
 	return fop.NewGFID(), nil
 }
 
-// completeFile makes the handle of a non-directory.
+// completeFile creates the handle of a non-directory.
 func (b *brick) completeFile(p *inode, name string, g fop.GFID, st *unix.Statx_t) error {
 	unlock := b.gfids.lock(b.gfids.of(g))
 	defer unlock()
@@ -146,7 +146,7 @@ func (b *brick) completeFile(p *inode, name string, g fop.GFID, st *unix.Statx_t
 		if has, err := b.gfidAt(b.dot, rel); hst.Nlink > 1 && (err != nil || has == g) {
 			return duplicate(p, name, g)
 		}
-		if err := unix.Unlinkat(b.dot, rel, 0); err != nil { // a creation that was cut short, or a wrong handle
+		if err := unix.Unlinkat(b.dot, rel, 0); err != nil { // a creation that was interrupted, or a wrong handle
 			return err
 		}
 	}

@@ -99,7 +99,7 @@ func (b *brick) makeNode(parent fop.GFID, n *newNode) (*inode, *fop.EntryReply, 
 	if n.gfid.IsZero() || n.gfid == fop.RootGFID {
 		return nil, nil, syscall.EINVAL
 	}
-	// A linkto file is allowed on a full disk: the file itself is then made where there is room.
+	// A linkto file is allowed on a full disk: the file itself is then made where there is space.
 	if n.mode&07777 != syscall.S_ISVTX || n.copy != nil && len(n.copy.Content) > 0 {
 		need := fop.Space{Inodes: 1}
 		if n.copy != nil {
@@ -252,7 +252,7 @@ func (b *brick) makeObject(n *newNode, rel string) error {
 	if st.Nlink > 1 || b.isDirHandle(n.gfid) {
 		return errExists
 	}
-	if err := unix.Unlinkat(b.dot, rel, 0); err != nil { // a creation that was cut short
+	if err := unix.Unlinkat(b.dot, rel, 0); err != nil { // a creation that was interrupted
 		return err
 	}
 	return mknod()
@@ -275,7 +275,7 @@ func mdataAt(t fop.Time) mdata { return mdata{t, t, t} }
 func openNew(at int, rel string, flags int, mode uint32) (int, error) {
 	flags = flags&fileFlags | unix.O_CREAT | unix.O_EXCL | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	fd, err := unix.Openat(at, rel, flags, mode)
-	if err == syscall.EINVAL && flags&unix.O_DIRECT != 0 { // not every filesystem has it, and the file is made by then
+	if err == syscall.EINVAL && flags&unix.O_DIRECT != 0 { // not every filesystem has it, and the file exists by then
 		fd, err = unix.Openat(at, rel, flags&^(unix.O_DIRECT|unix.O_EXCL), mode)
 	}
 	return fd, err

@@ -10,7 +10,7 @@ import (
 )
 
 // diskOf returns fop.StatfsReply.Disk for a brick in dir: a hash of the running kernel's number, and the device's. A
-// project with a quota has room of its own, so its number is hashed, too. 0: it cannot be told.
+// project with a quota has space of its own, so its number is hashed, too. 0: it cannot be told.
 func diskOf(dir string) uint64 {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -96,12 +96,12 @@ func (b *brick) addPath(in *inode, parent fop.GFID, name string) error {
 	return nil
 }
 
-// fewPaths is how many recorded names of an inode are never given up for room.
+// fewPaths is how many recorded names of an inode are never dropped to free space.
 const fewPaths = 4
 
-// setxInPlaceOfPaths sets an xattr that has found no room, and gives up records of names for it. On ext4 all xattrs of
-// an inode share one block. Filled by names, it would have no room for marks, and the file could be neither changed nor
-// healed. If that does not help, the records stay.
+// setxInPlaceOfPaths sets an xattr that did not fit, by dropping recorded names. On ext4 all xattrs of an inode share
+// one block. Filled by names, it would have no space for marks, and the file could be neither changed nor healed. If
+// that does not help, the records stay.
 func (b *brick) setxInPlaceOfPaths(in *inode, name string, v []byte, flags int) error {
 	var err error = syscall.ENOSPC
 	var fs unix.Statfs_t

@@ -53,7 +53,7 @@ func (b *brick) Mkdir(_ context.Context, q *fop.MkdirReq) (*fop.EntryReply, erro
 	return &fop.EntryReply{Iatt: a, PreDir: pre, PostDir: b.after(p, timeC|timeM, t)}, nil
 }
 
-// makeDir makes the directory in staging, then moves it into place.
+// makeDir creates the directory in staging, then moves it into place.
 // errExists: there is a handle for its GFID.
 func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.Time) (in *inode, err error) {
 	unlock := b.gfids.lock(b.gfids.of(q.GFID))
@@ -144,7 +144,7 @@ func (b *brick) dressDir(q *fop.MkdirReq, tmp string, o *owner, acl []byte, t fo
 	return in, nil
 }
 
-// replaceDir makes the directory although there is a handle for its GFID, if that leads
+// replaceDir creates the directory although there is a handle for its GFID, if that leads
 // nowhere: EEXIST otherwise.
 func (b *brick) replaceDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.Time) (*inode, error) {
 	in, err := b.get(q.GFID)

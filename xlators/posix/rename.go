@@ -30,7 +30,7 @@ func (b *brick) Rename(_ context.Context, q *fop.RenameReq) (*fop.RenameReply, e
 	}
 }
 
-// errNewTarget: the new name was made during a rename. Creations do not hold the stripe of their name.
+// errNewTarget: the new name was created during a rename. Creations do not hold the stripe of their name.
 const errNewTarget = brickErr("the new name has appeared")
 
 func (b *brick) rename(q *fop.RenameReq) (*fop.RenameReply, error) {
@@ -131,7 +131,7 @@ func (b *brick) move(m *move) (replaced fop.Iatt, err error) {
 		return replaced, err
 	}
 	flags := uint(m.flags)
-	if m.target == nil { // an inode that was replaced unseen would keep its handle, and its room, for ever
+	if m.target == nil { // an inode that was replaced unseen would keep its handle, and its space, for ever
 		flags = unix.RENAME_NOREPLACE
 	}
 	if err := unix.Renameat2(m.from.fd, m.oldName, m.to.fd, m.newName, flags); err != nil {

@@ -16,17 +16,17 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// fullAgain is how long the disk must have had room before the log says again that it has none, in seconds.
+// fullAgain is how long the disk must have had space before the log says again that it has none, in seconds.
 const fullAgain = 60
 
-// removalTime is how long the disk's filesystem may take to give back the room of a removed file.
+// removalTime is how long the disk's filesystem may take to give back the space of a removed file.
 const removalTime = 200 * time.Millisecond
 
 // inodeReserve is how many of the last inodes, but at most 1 %, only buffered changes and healers may use. Otherwise
 // another client could take an inode between its release from a grant and its use.
 const inodeReserve = 256
 
-// reserve is the room that clients may not fill, so that the bricks can still write their marks. The zero value keeps
+// reserve is the space that clients may not fill, so that the bricks can still write their marks. The zero value keeps
 // none.
 type reserve struct {
 	share float64 // of the disk, 0..1
@@ -47,8 +47,8 @@ func parseReserve(s string) (reserve, error) {
 	return reserve{}, fmt.Errorf("option reserve: %q is neither a percentage nor a size", s)
 }
 
-// marksSpace is kept on any disk, in bytes. Without room for the marks of replication, nothing could be changed, not
-// even to free room.
+// marksSpace is kept on any disk, in bytes. Without space for the marks of replication, nothing could be changed, not
+// even to free space.
 const marksSpace = 2 << 20
 
 // blocks is how many blocks of a disk are kept.
@@ -72,8 +72,8 @@ func (b *brick) statDisk(r reserve) (s unix.Statfs_t, free uint64, err error) {
 	return s, beyond(r, &s), nil
 }
 
-// checkSpace returns ENOSPC if a client's change would take from the reserve or from a grant other than its own. A healer may
-// take from the reserve, but not from marksSpace.
+// checkSpace returns ENOSPC if a client's change would take from the reserve or from a grant other than its own. A
+// healer may take from the reserve, but not from marksSpace.
 func (b *brick) checkSpace(c *fop.Caller, need fop.Space) error {
 	return b.checkSpaceBeyond(b.reserve, c, need)
 }
@@ -86,8 +86,9 @@ func (b *brick) drawIfFull(c *fop.Caller, need fop.Space) {
 	}
 }
 
-// checkSpaceForDirectory is room for a Mkdir. A directory of a distributed volume must be on its name's hashed subvolume, and
-// cannot go where room is. Programs would get ENOSPC while the volume has plenty. So it may take half of the reserve.
+// checkSpaceForDirectory is checkSpace for a Mkdir. A directory of a distributed volume must be on its name's hashed
+// subvolume, and cannot go where there is space. Programs would get ENOSPC while the volume has plenty. So it may take
+// half of the reserve.
 func (b *brick) checkSpaceForDirectory(q *fop.MkdirReq) error {
 	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends with one subvolume
 	if layout, ok := fop.XattrOf(q.Xattrs, fop.LayoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
@@ -96,7 +97,8 @@ func (b *brick) checkSpaceForDirectory(q *fop.MkdirReq) error {
 	return b.checkSpaceBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, fop.Space{Inodes: 1})
 }
 
-// checkSpaceBeyond is room with the given reserve. It asks the filesystem every time, because others may be filling it.
+// checkSpaceBeyond is checkSpace with the given reserve. It asks the filesystem every time, because others may be
+// filling it.
 func (b *brick) checkSpaceBeyond(kept reserve, c *fop.Caller, need fop.Space) error {
 	if exempt(c) {
 		kept = reserve{}
@@ -143,7 +145,7 @@ func (b *brick) checkSpaceBeyond(kept reserve, c *fop.Caller, need fop.Space) er
 	}
 }
 
-// CheckSpace is room for a translator that stores files of its own on the brick's disk.
+// CheckSpace is checkSpace for a translator that stores files of its own on the brick's disk.
 func (b *brick) CheckSpace(c *fop.Caller, need fop.Space) error { return b.checkSpace(c, need) }
 
 // trimPreallocation has XFS free what it has speculatively allocated beyond the end of files. That is up to as much

@@ -97,7 +97,7 @@ func (b *brick) findOne(g fop.GFID, st *unix.Statx_t) (*inode, step, error) {
 		return nil, s, err
 	}
 	if st.Nlink < 2 {
-		return nil, step{}, syscall.ESTALE // a creation that was cut short
+		return nil, step{}, syscall.ESTALE // a creation that was interrupted
 	}
 	if err := b.proveHandle(g, rel); err != nil {
 		return nil, step{}, err

@@ -307,7 +307,7 @@ func (b *brick) stagedHandleLeadsTo(g fop.GFID) bool {
 	return err == nil && has == g
 }
 
-// emptyStaging removes directories whose creation was cut short, with their handles, and handles that did not reach
+// emptyStaging removes directories whose creation was interrupted, with their handles, and handles that did not reach
 // their place.
 func (b *brick) emptyStaging() error {
 	return eachName(b.staging, func(name string) error {

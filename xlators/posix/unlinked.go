@@ -63,8 +63,8 @@ func (b *brick) inheritParked() error {
 	})
 }
 
-// restoreParked makes what has that name in unlink/ a handle again, if its removal was cut short. Without one, a healer
-// would take the file for gone. It reports whether it has.
+// restoreParked makes what has that name in unlink/ a handle again, if its removal was interrupted. Without one, a
+// healer would take the file for gone. It reports whether it has.
 func (b *brick) restoreParked(name string) bool {
 	var st unix.Statx_t
 	g, err := b.gfidAt(b.parkDir, name)
@@ -73,7 +73,7 @@ func (b *brick) restoreParked(name string) bool {
 }
 
 // holdParked holds what has that name in unlink/, and reports whether it does. A file that still has a name is not
-// held: its removal was cut short. Nor is one whose GFID another inode has: it has migrated away and back.
+// held: its removal was interrupted. Nor is one whose GFID another inode has: it has migrated away and back.
 func (b *brick) holdParked(name string) bool {
 	var st, other unix.Statx_t
 	g, err := b.gfidAt(b.parkDir, name)

@@ -30,7 +30,7 @@ type Quarantine struct {
 	since  time.Time // guarded by mu; see Waited
 }
 
-// Over makes the translator over child. ended is called, once, when the quarantine ends; if it fails, the quarantine
+// Over creates the translator over child. ended is called, once, when the quarantine ends; if it fails, the quarantine
 // goes on.
 func Over(child xlator.Xlator, active bool, ended func() error) *Quarantine {
 	return &Quarantine{Pass: xlator.Pass{Child: child}, active: active, ended: ended, since: time.Now()}

@@ -40,8 +40,8 @@ type enforcer struct {
 	open map[fop.GFID]*openInode
 }
 
-// New makes a quota translator over one subvolume. With option deem-statfs, Statfs shows limits. Option truncate-delay
-// says how many seconds the bricks may take to notice that a file has shrunk.
+// New creates a quota translator over one subvolume. With option deem-statfs, Statfs shows limits. Option
+// truncate-delay says how many seconds the bricks may take to notice that a file has shrunk.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("features/quota %s: needs one subvolume, has %d", env.Name, len(subvols))

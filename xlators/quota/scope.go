@@ -68,7 +68,7 @@ func (s *scopes) inherit(g fop.GFID, from scope) {
 	}
 }
 
-// foundIn records that a file had its only name in dir during the given generation.
+// foundIn records that a file had its only name in dir in the given version of the cache.
 func (s *scopes) foundIn(file, dir fop.GFID, cacheVersion uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +93,7 @@ func (s *scopes) forget(gs []fop.GFID) {
 	}
 }
 
-// observe resets the cache if a reply belongs to another epoch.
+// observe resets the cache if a reply has another ScopeVersion.
 func (s *scopes) observe(scopeVersion uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

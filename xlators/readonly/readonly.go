@@ -25,7 +25,7 @@ var _ xlator.Xlator = (*readOnly)(nil)
 
 type readOnly struct{ xlator.Pass }
 
-// New makes a read-only view of one subvolume, or returns that itself if option read-only
+// New creates a read-only view of one subvolume, or returns that itself if option read-only
 // is off.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {

@@ -48,8 +48,8 @@ type Tracker struct {
 	spans int                       // guarded by mu; of all files
 }
 
-// Over makes the translator over child, for files of at least least bytes. That is Large, but 0 over an arbiter, which
-// does not know how large files are.
+// Over creates the translator over child, for files of at least least bytes. That is Large, but 0 over an arbiter,
+// which does not know how large files are.
 func Over(child xlator.Xlator, least int64) *Tracker {
 	return &Tracker{Pass: xlator.Pass{Child: child}, least: least, files: map[fop.GFID]*fop.Regions{}}
 }

@@ -154,7 +154,7 @@ func (in *inode) readShard(ctx context.Context, h *handle, q fop.ReadvReq, base 
 	return h.Readv(ctx, &q)
 }
 
-// cachedShard returns a shard's attributes at this epoch and clock, flagged if there is a read delegation for them. It
+// cachedShard returns a shard's attributes at this term and clock, flagged if there is a read delegation for them. It
 // asks for one only with the second read at the same clock, so a file that keeps changing costs no extra requests.
 func (in *inode) cachedShard(ctx context.Context, h *handle, q *fop.Req, term, clock uint64) fop.Cached {
 	in.mu.Lock()

@@ -27,8 +27,8 @@ type inode struct {
 	mu sync.Mutex // guards the fields below
 
 	// The lock (lock.go).
-	locked   bool       // it has a keeper, although it may have been lost
-	yielding bool       // the keeper is about to release it
+	locked   bool       // a goroutine looks after it, although it may have been lost
+	yielding bool       // that goroutine is about to release it
 	guards   fop.Guards // fail once it is lost
 	loaded   bool       // record was read under the lock, and no commit has failed since
 	lastUse  time.Time

@@ -60,7 +60,7 @@ type sharder struct {
 	enabled   atomic.Bool // new files are sharded
 	watchers  xlator.Watchers
 	closing   chan struct{}
-	tasks     sync.WaitGroup // the keepers of locks
+	tasks     sync.WaitGroup // the goroutines that hold locks
 
 	openShards atomic.Int64
 	// recalls counts the recalls of read delegations, by the last byte of the GFID.

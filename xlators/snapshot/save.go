@@ -81,8 +81,8 @@ func (s *Store) liveLengths(g fop.GFID) (lengths [fop.Streams]int64) {
 	return lengths
 }
 
-// checkSpaceForRecord lets records use the brick's reserve, but not the last of it, which replication needs for its marks.
-// A change that a client has already acknowledged may use even that.
+// checkSpaceForRecord lets records use the brick's reserve, but not the last of it, which replication needs for its
+// marks. A change that a client has already acknowledged may use even that.
 func (s *Store) checkSpaceForRecord(by *fop.Caller) error {
 	if by != nil && by.Granted {
 		return nil

@@ -177,7 +177,7 @@ func (*view) Release(_ context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, e
 
 func (v *view) Brick() xlator.Brick { return viewControl{disk: v.s.disk.Brick()} }
 
-// viewControl promises that nothing awaits healing, so that clients ask only one brick of a set.
+// viewControl reports that nothing awaits healing, so that clients ask only one brick of a set.
 type viewControl struct {
 	xlator.BareBrick
 	disk xlator.Brick

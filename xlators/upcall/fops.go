@@ -59,8 +59,8 @@ func (x *Upcall) flagDelegated(q *fop.Req, as ...*fop.Iatt) {
 	x.flagDelegatedSince(q, recalled-1, as...)
 }
 
-// flagDelegatedSince is told for what was read after readers.changes was before. Another request may have made the client a
-// keeper since: that does not count.
+// flagDelegatedSince is flagDelegated for attributes that were read after readers.changes was before. A delegation that
+// began later does not cover them.
 func (x *Upcall) flagDelegatedSince(q *fop.Req, before uint64, as ...*fop.Iatt) {
 	if !q.ReadDelegation {
 		return
@@ -72,7 +72,7 @@ func (x *Upcall) flagDelegatedSince(q *fop.Req, before uint64, as ...*fop.Iatt) 
 	}
 }
 
-// announce calls back the keepers of g before client changes it. end must follow, unless it fails.
+// announce recalls other clients' delegations on g before client changes it. If it succeeds, readers.end must follow.
 func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error {
 	callees := x.readers.begin(g, client)
 	writers := x.writers.others(g, client)
@@ -93,7 +93,7 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 	return nil
 }
 
-// changed does a fop that changes the inodes gs. Zero GFIDs do not count.
+// changed performs a fop that changes the inodes gs, after recalling their delegations. It skips zero GFIDs.
 func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), gs ...fop.GFID) (R, error) {
 	client := clientOf(q)
 	for _, g := range gs {
@@ -109,8 +109,8 @@ func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, er
 	return do()
 }
 
-// changedNames does a fop that changes directories, and the inodes that names in them lead to. These are looked up only
-// if another client may have to be called back.
+// changedNames is like changed for a fop that changes names, and so both their directories and the inodes that they
+// refer to. It looks the latter up only if another client holds any read delegation.
 func changedNames[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), names ...fop.Link) (R,
 	error) {
 	gs := make([]fop.GFID, 0, 4)
@@ -127,7 +127,7 @@ func changedNames[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (
 	return changed(ctx, x, q, do, gs...)
 }
 
-// named returns the inode that a name leads to; zero: there is none.
+// named returns the inode that a name refers to, or zero if the lookup fails.
 func (x *Upcall) named(ctx context.Context, q *fop.Req, at fop.Link) fop.GFID {
 	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: at.Parent, Name: at.Name})
 	if err != nil {
@@ -148,7 +148,7 @@ func (x *Upcall) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, erro
 	return r, err
 }
 
-// Create begins the changes of the new file, if it comes with a lock.
+// Create implements xlator.Xlator. A lock that comes with the new file announces changes, like any other lease.
 func (x *Upcall) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	x.grantRead(&q.Req, q.GFID)
 	if q.Lock != nil {
@@ -170,7 +170,7 @@ func (x *Upcall) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRe
 	return r, nil
 }
 
-// creates does a fop that makes the inode g, or gives it one more name.
+// creates performs a fop that creates or links the inode g.
 func (x *Upcall) creates(ctx context.Context, q *fop.Req, parent, g fop.GFID,
 	do func() (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	before := x.grantRead(q, g)
@@ -203,16 +203,17 @@ func (x *Upcall) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, err
 	return x.creates(ctx, &q.Req, q.Parent, q.GFID, func() (*fop.EntryReply, error) { return x.Child.Link(ctx, q) })
 }
 
-// unnamed ends the keeping of a file that has lost its last name. Else files that a client makes and removes would
-// add up to maxDelegated. A request without Keep may be a translator's own, of which the client's cache hears nothing.
-// Directories stay: distribution makes a copy again if another one cannot be removed, and the client keeps its names.
+// unnamed drops the client's read delegation on a file that has lost its last name, so that temporary files do not fill
+// the table. It does so only if q has ReadDelegation set, since other requests may have bypassed the client's cache.
+// Directories stay delegated: dht recreates a copy if it cannot remove another, and the client then goes on caching the
+// names.
 func (x *Upcall) unnamed(q *fop.Req, a *fop.Iatt) {
 	if q.ReadDelegation && a.Known() && !a.IsDir() && a.Nlink == 0 {
 		x.readers.dismiss(a.GFID, []uint64{clientOf(q)})
 	}
 }
 
-// removes does a fop that takes a name away.
+// removes performs a fop that removes a name.
 func (x *Upcall) removes(ctx context.Context, q *fop.Req, parent fop.GFID, name string,
 	do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
 	r, err := changedNames(ctx, x, q, do, fop.Link{Parent: parent, Name: name})
@@ -251,7 +252,7 @@ func (x *Upcall) inode(ctx context.Context, q *fop.Req, g fop.GFID,
 	return r, err
 }
 
-// Setattr calls no keeper back for an access time: each reader of a file would call all others back.
+// Setattr recalls nothing for an update of the access time, or every reader of a file would recall all the others.
 func (x *Upcall) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	if q.Valid == fop.SetAtime|fop.Accessed {
 		return x.Child.Setattr(ctx, q)
@@ -290,7 +291,7 @@ func (x *Upcall) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 	return r, err
 }
 
-// Opendir makes the client a keeper of the names, which it is about to list.
+// Opendir grants a read delegation on the directory, which the client is about to list.
 func (x *Upcall) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	if err := x.recallWriters(ctx, &q.Req, q.GFID); err != nil {
 		return nil, err
@@ -311,7 +312,7 @@ type dir struct {
 	gfid fop.GFID
 }
 
-// Readdirp makes the client a keeper of the inodes that it lists with attributes.
+// Readdirp grants read delegations on the inodes that it lists with attributes.
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	if err := d.x.recallWriters(ctx, &q.Req, d.gfid); err != nil {
 		return nil, err

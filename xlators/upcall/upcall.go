@@ -71,7 +71,7 @@ type callback struct {
 	acked  chan struct{} // closed when the client has acknowledged it
 }
 
-// New makes an upcall translator over one subvolume.
+// New creates an upcall translator over one subvolume.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("features/upcall %s: needs one subvolume, has %d", env.Name, len(subvols))

@@ -92,7 +92,7 @@ type writeBehind struct {
 	senders       sync.WaitGroup             // all background goroutines
 }
 
-// New makes a write-behind translator over one subvolume, or returns that itself if option write-behind is off.
+// New creates a write-behind translator over one subvolume, or returns that itself if option write-behind is off.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("performance/write-behind %s: needs one subvolume, has %d", env.Name, len(subvols))

@@ -207,5 +207,5 @@ type Env struct {
 	Crashes *Crashes
 }
 
-// New makes a translator. opts are those of its volfile stanza.
+// New creates a translator. opts are those of its volfile stanza.
 type New func(env Env, opts Options, subvols []Xlator) (Xlator, error)

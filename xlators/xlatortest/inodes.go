@@ -16,8 +16,8 @@ var inodeTests = []test{
 	{"forget", nil, (*fs).testForget},
 }
 
-// sameInode reports whether two replies say the same of an inode. What a brick promises may differ between them: a
-// client that has just connected gets its first promise at any moment.
+// sameInode reports whether two replies say the same of an inode. Delegations may differ between them: a client that
+// has just connected gets its first one at any moment.
 func sameInode(a, b fop.Iatt) bool {
 	const promises = fop.IattReadDelegated | fop.IattWriteDelegated
 	a.Flags &^= promises

@@ -28,7 +28,7 @@ type Client struct {
 	Intercept func(rule func(brick int, op fop.Fop) syscall.Errno)
 }
 
-// RunSubvolume checks the promises of xlator.Subvolume that its method signatures cannot express. For each subtest,
+// RunSubvolume checks the guarantees of xlator.Subvolume that its method signatures cannot express. For each subtest,
 // setup creates empty bricks and two clients inside a synctest bubble, calls test, and closes the clients.
 func RunSubvolume(t *testing.T, setup func(t *testing.T, test func(t *testing.T, a, b Client))) {
 	for name, test := range map[string]func(a, b *user){

@@ -147,7 +147,7 @@ func (s *fs) fails(err error, want syscall.Errno, what string) {
 
 var root = fop.RootGFID
 
-// mkdir makes a directory.
+// mkdir creates a directory.
 func (s *fs) mkdir(parent fop.GFID, name string) fop.GFID {
 	s.Helper()
 	g := fop.NewGFID()
@@ -156,7 +156,7 @@ func (s *fs) mkdir(parent fop.GFID, name string) fop.GFID {
 	return r.Iatt.GFID
 }
 
-// create makes a file and leaves it open.
+// create creates a file and leaves it open.
 func (s *fs) create(parent fop.GFID, name string) (fop.GFID, xlator.File) {
 	s.Helper()
 	r, err := s.x.Create(s.ctx(), s.createReq(parent, name))
@@ -170,7 +170,7 @@ func (s *fs) createReq(parent fop.GFID, name string) *fop.CreateReq {
 		Flags: syscall.O_RDWR}
 }
 
-// file makes a file with content and closes it.
+// file creates a file with content and closes it.
 func (s *fs) file(parent fop.GFID, name, content string) fop.GFID {
 	s.Helper()
 	r, err := s.x.Create(s.ctx(), s.createReq(parent, name))

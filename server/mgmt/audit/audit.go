@@ -123,7 +123,7 @@ func (t *Trail) List() ([]mgmt.AuditEntry, error) {
 		for lines.Scan() {
 			var e mgmt.AuditEntry
 			if json.Unmarshal(lines.Bytes(), &e) != nil {
-				continue // a loss of power has cut it short
+				continue // truncated by a power failure
 			}
 			if isChange(&e) {
 				changes = appendLatest(changes, e)

@@ -56,7 +56,7 @@ type Supervisor struct {
 	supervised map[string]*supervision // guarded by mu; by brick path
 }
 
-// New makes a Supervisor that wants no bricks yet.
+// New creates a Supervisor that wants no bricks yet.
 func New(cfg Config) *Supervisor {
 	ctx, cancel := context.WithCancel(context.Background()) // until Close
 	return &Supervisor{cfg: cfg, ctx: ctx, cancel: cancel, supervised: map[string]*supervision{}}

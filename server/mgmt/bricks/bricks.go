@@ -67,7 +67,7 @@ type Bricks struct {
 	waiting map[string]string // guarded by mu; why new bricks do not run yet, by path
 }
 
-// New makes the Bricks of a daemon, and adds to routes what it answers.
+// New creates the Bricks of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, log *slog.Logger) *Bricks {
 	b := &Bricks{pool: p, procs: procs, ports: ports, log: log, waiting: map[string]string{},
 		movers: make(chan struct{}, mostMovers)}

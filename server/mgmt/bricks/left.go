@@ -156,7 +156,7 @@ func (b *Bricks) eachEntry(
 	return nil
 }
 
-// hasRange tells whether clients make files in this copy of a directory.
+// hasRange tells whether clients create files in this copy of a directory.
 func hasRange(root, path string) bool {
 	v, err := xattr.LGet(filepath.Join(root, path), fop.LayoutXattr)
 	return err == nil && len(v) == 16 && binary.BigEndian.Uint64(v[8:]) != 0

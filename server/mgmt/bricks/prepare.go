@@ -27,7 +27,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A directory is made, checked and marked as a volume's brick before the volume is in the configuration. So whatever
+// A directory is created, checked and marked as a volume's brick before the volume is in the configuration. So whatever
 // can fail has failed before. If the command fails on another node, all nodes take back what they did.
 
 // testAttr is set on a brick's root, to see whether its filesystem has xattrs.
@@ -244,7 +244,7 @@ func (b *Bricks) undo(done []*prepared) {
 	}
 }
 
-// directory makes the brick's directory if it is missing and checks where it is.
+// directory creates the brick's directory if it is missing and checks where it is.
 func (p *prepared) directory(b *store.Brick, force bool) error {
 	err := os.Mkdir(b.Path, 0o755)
 	p.made = err == nil
@@ -356,7 +356,7 @@ func content(dir string) (string, error) {
 			name := e.Name()
 			if d == dir && (name == fop.HiddenDir || name == "lost+found") || d != dir &&
 				strings.HasPrefix(name, brickid.File) {
-				continue // perhaps left by a command that was cut short
+				continue // perhaps left by a command that was interrupted
 			}
 			return strings.TrimPrefix(filepath.Join(d, name), dir+"/"), nil
 		}

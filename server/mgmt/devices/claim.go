@@ -128,7 +128,7 @@ func (ds *Devices) checkFit(dir string) error {
 	return xattr.LRemove(dir, probe)
 }
 
-// checkAlone refuses a directory whose room others use too: what is promised there might not be there.
+// checkAlone refuses a directory whose space others use too: what is promised there might not be there.
 func (ds *Devices) checkAlone(dir string) error {
 	const override = "; choose an empty directory on a dedicated disk, or add 'force'"
 	entries, err := os.ReadDir(dir)

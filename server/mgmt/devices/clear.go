@@ -27,7 +27,7 @@ const servedDir = "staging"
 // errForeign: the directory at a discard's path is not what the state means.
 var errForeign = errors.New("cannot verify that it is the discarded brick")
 
-// clear removes a discarded brick, and gives its room back. A directory that is something else stays, as a stray.
+// clear removes a discarded brick, and gives its space back. A directory that is something else stays, as a stray.
 func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard) error {
 	done, ok := ds.take(x.Path)
 	if !ok {

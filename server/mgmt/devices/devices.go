@@ -47,7 +47,7 @@ type Devices struct {
 	clones map[string]*progress // guarded by mu; by the Order of their reservations
 }
 
-// New makes the Devices of a daemon, and adds to routes what it answers.
+// New creates the Devices of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, b *bricks.Bricks, mounts string, routes mgmt.Routes, log *slog.Logger) *Devices {
 	ds := &Devices{pool: p, bricks: b, mounts: mounts, log: log, busy: map[string]bool{}}
 	mgmt.MemberClaimDevice.Handle(routes, ds.claim)

@@ -127,7 +127,7 @@ func checkSource(v *store.Volume, dir string) error {
 	return nil
 }
 
-// makeRoot makes the empty directory of a brick, durably.
+// makeRoot creates the empty directory of a brick, durably.
 func makeRoot(b store.Brick, volumeID string, gid uint32) error {
 	dir := b.Path
 	id, err := fop.ParseGFID(volumeID)

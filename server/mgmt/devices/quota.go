@@ -14,7 +14,7 @@ import (
 )
 
 // A brick counts what it stores, but not xattrs and directory blocks, and it lets healers pass. One volume could so
-// take the room of others. Where the filesystem has project quota, each new brick is a project, and the kernel bounds
+// take the space of others. Where the filesystem has project quota, each new brick is a project, and the kernel bounds
 // it. That bound lies above the brick's own: kernels count differently, and copies would refuse different writes.
 
 const (

@@ -61,7 +61,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	defer cancel()
 	devices, err := mgmt.DeviceList.Here(surveying, g.Routes, &mgmt.None{})
 	wg.Wait()
-	if err := cmp.Or(ctx.Err(), err); err != nil { // after the end of ctx all nodes seem to be away
+	if err := cmp.Or(ctx.Err(), err); err != nil { // after the end of ctx all nodes seem to be offline
 		return nil, err
 	}
 	h.Quorum, h.Devices = g.Pool.Led(), append(h.Devices, devices...)

@@ -52,7 +52,7 @@ func (r *recent) get(ctx context.Context, fresh bool, look func() *mgmt.NodeRepo
 func (g *gatherer) report(ctx context.Context, q *mgmt.HealthReq) (*mgmt.NodeReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
-	// Other callers get this report too, so a caller that goes away must not cut it short.
+	// Other callers get this report too, so a caller that gives up must not interrupt it.
 	last, err := g.own.get(ctx, q.Fresh, func() *mgmt.NodeReport { return g.look(context.WithoutCancel(ctx)) })
 	if err != nil {
 		return nil, err

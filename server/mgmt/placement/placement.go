@@ -1,7 +1,7 @@
 // Package placement chooses the devices for the bricks of a volume. Everything here is a pure function.
 //
 // No two bricks of a replica set are on one node. They are in different zones where that is possible, and there on the
-// devices with the most room. A volume is one set if one is large enough. Else each set is as large as it can be.
+// devices with the most free space. A volume is one set if one is large enough. Else each set is as large as it can be.
 package placement
 
 import (
@@ -26,13 +26,13 @@ const (
 	arbiterTag = "arbiter"
 )
 
-// A Brick is room on a device.
+// A Brick is space on a device.
 type Brick struct {
 	Device string // its ID; "": the brick was named by hand
 	Size   uint64 // bytes
 }
 
-// A plan hands out the room of devices.
+// A plan hands out the space of devices.
 type plan struct {
 	mgmt.Placement
 	all    map[string]*mgmt.Device // by ID; copies, whose Free shrinks
@@ -69,13 +69,13 @@ func Place(devices []mgmt.Device, rule mgmt.Placement, size uint64) ([]Brick, er
 	return added, err
 }
 
-// Capacity is the largest size that Place finds room for.
+// Capacity is the largest size that Place finds space for.
 func Capacity(devices []mgmt.Device, rule mgmt.Placement) uint64 {
 	_, placed := newPlan(devices, rule).addSets(MostSize)
 	return placed
 }
 
-// Grow finds room for more bytes: gains are what each of bricks gets on its device, added are new sets for the rest.
+// Grow finds space for more bytes: gains are what each of bricks gets on its device, added are new sets for the rest.
 // A rest under LeastSize is rounded up. The error has code mgmt.CodeNoSpace.
 func Grow(
 	devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, more uint64) (gains []uint64, added []Brick, _ error) {
@@ -138,7 +138,7 @@ func (p *plan) share(i int, size uint64) uint64 {
 	return size
 }
 
-// canGain tells whether the devices of a set have room for n bytes more.
+// canGain tells whether the devices of a set have space for n bytes more.
 func (p *plan) canGain(set []Brick, n uint64) bool {
 	for i, b := range set {
 		if d := p.all[b.Device]; d != nil && d.Free < p.share(i, n) {
@@ -148,7 +148,7 @@ func (p *plan) canGain(set []Brick, n uint64) bool {
 	return true
 }
 
-// addSets takes room for new sets until they hold size bytes, or there is no more.
+// addSets takes space for new sets until they hold size bytes, or there is no more.
 func (p *plan) addSets(size uint64) (bricks []Brick, placed uint64) {
 	for sets := 0; sets < mostSets && placed < size; sets++ {
 		n := largest(max(size-placed, LeastSize), func(n uint64) bool { return p.set(n) != nil })
@@ -182,7 +182,7 @@ func (p *plan) set(size uint64) (best []*mgmt.Device) {
 	return best
 }
 
-// better compares two sets with an arbiter: more zones, a device meant for arbiters, more room for the copies.
+// better compares two sets with an arbiter: more zones, a device meant for arbiters, more space for the copies.
 func better(a, b []*mgmt.Device) bool {
 	rank := func(set []*mgmt.Device) []uint64 {
 		arbiter, meant := set[len(set)-1], uint64(0)
@@ -245,7 +245,7 @@ func distinct(devices []*mgmt.Device, key func(*mgmt.Device) string) int {
 	return len(seen)
 }
 
-// noSpace says why only found bytes of wanted have room.
+// noSpace says why only found bytes of wanted have space.
 func (p *plan) noSpace(wanted, found uint64) error {
 	var up []*mgmt.Device
 	for _, d := range p.all {

@@ -63,7 +63,7 @@ func (p *Pool) Check(c *store.Command) error {
 }
 
 // Spread is Commit for a change that the next command may rely on at any node. Example: a machine is let in, and mounts
-// at once. It waits a moment until the other nodes know the change. One that is away learns of it when it is back.
+// at once. It waits a moment until the other nodes know the change. One that is offline learns of it when it is back.
 func (p *Pool) Spread(ctx context.Context, c *store.Command) error {
 	index, err := p.Commit(ctx, c)
 	if err == nil {

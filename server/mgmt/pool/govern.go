@@ -13,7 +13,7 @@ import (
 // round is the longest pause between two looks at the pool.
 const round = time.Second
 
-// lostAfter is how long a voter may be away before another node takes its place.
+// lostAfter is how long a voter may be offline before another node takes its place.
 const lostAfter = time.Minute
 
 // Run is this node's part in keeping the pool together, until ctx ends. It looks for peers that are not connected. If

@@ -23,7 +23,7 @@ import (
 //  2. The leader takes the node out of Raft, and then appends a new secret to the log.
 //  3. Each daemon believes only that one from then on, and so do its bricks. Connections that stand go on.
 //
-// A node that was away has the old secret only. The others know it by its key, and send it the log.
+// A node that was offline has the old secret only. The others know it by its key, and send it the log.
 
 // secrets returns the pool's secrets, oldest first, with all that the log has brought.
 func (p *Pool) secrets() ([][]byte, error) {

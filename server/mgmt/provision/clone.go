@@ -33,8 +33,8 @@ func (p *Provisioner) cloneSnapshot(ctx context.Context, q *mgmt.CloneReq) (*mgm
 	return p.clone(ctx, &ofVolume, n)
 }
 
-// clone makes a volume from a snapshot of q.Source, or from its present state if n is nil. A clone that is to be larger
-// than its source is expanded when it exists.
+// clone creates a volume from a snapshot of q.Source, or from its present state if n is nil. A clone that is to be
+// larger than its source is expanded when it exists.
 func (p *Provisioner) clone(ctx context.Context, q *mgmt.CloneReq, n *store.Snapshot) (*mgmt.Volume, error) {
 	var source, v *store.Volume
 	plan := func(s *store.State, devices []mgmt.Device) (_ *store.Reservation, err error) {

@@ -1,8 +1,9 @@
 // Package provision carries out the commands about devices, and about volumes that are asked for by their size.
 //
-// A command that needs room takes three steps. It reserves bricks in the pool's state, where package placement has
-// found room. Their nodes make the directories (package devices). Then one entry of the log gives them to the volume.
-// A reservation whose command fails, or whose daemon dies, is cancelled, and the nodes remove what they have made.
+// A command that needs space takes three steps. It reserves bricks in the pool's state, where package placement has
+// found space. Their nodes create the directories (package devices). Then one entry of the log gives them to the
+// volume. A reservation whose command fails, or whose daemon dies, is cancelled, and the nodes remove what they have
+// made.
 package provision
 
 import (
@@ -43,7 +44,7 @@ type Provisioner struct {
 	orders    sync.Map // the Order of each reservation whose command is under way here
 }
 
-// New makes the Provisioner of a daemon, and adds to routes what it answers.
+// New creates the Provisioner of a daemon, and adds to routes what it answers.
 func New(nodes *pool.Pool, vs *volumes.Volumes, ss *snapshots.Snapshots, routes mgmt.Routes,
 	log *slog.Logger) *Provisioner {
 	p := &Provisioner{pool: nodes, volumes: vs, snapshots: ss, routes: routes, log: log}
@@ -62,7 +63,7 @@ func New(nodes *pool.Pool, vs *volumes.Volumes, ss *snapshots.Snapshots, routes 
 	return p
 }
 
-// Run cancels the reservations that no command works on, until ctx ends. The leader does so for nodes that are away.
+// Run cancels the reservations that no command works on, until ctx ends. The leader does so for nodes that are offline.
 // If such a node still works on one, its command is refused at the last step.
 func (p *Provisioner) Run(ctx context.Context) {
 	for {
@@ -99,7 +100,7 @@ func (p *Provisioner) withSpace(
 	p.orders.Store(order, true)
 	defer p.orders.Delete(order)
 	r, err := p.reserve(ctx, name, order, plan)
-	if mgmt.ErrorCode(err) == mgmt.CodeNoSpace { // the room of a volume that was just deleted may be on its way
+	if mgmt.ErrorCode(err) == mgmt.CodeNoSpace { // the space of a volume that was just deleted may be about to be freed
 		p.awaitCleared(ctx, func(store.Discard) bool { return true })
 		r, err = p.reserve(ctx, name, order, plan)
 	}
@@ -112,7 +113,7 @@ func (p *Provisioner) withSpace(
 	return err
 }
 
-// reserve waits for other commands about the volume. It plans again if another command was faster to take the room.
+// reserve waits for other commands about the volume. It plans again if another command was faster to take the space.
 func (p *Provisioner) reserve(ctx context.Context, name, order string, plan planner) (*store.Reservation, error) {
 	for {
 		if err := p.pool.CatchUp(ctx); err != nil {

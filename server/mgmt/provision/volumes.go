@@ -198,7 +198,7 @@ func (p *Provisioner) capacity(ctx context.Context, q *mgmt.Placement) (*mgmt.Ca
 	return &mgmt.CapacityReply{Size: placement.Capacity(describeDevices(p.pool.State(), surveys), rule)}, nil
 }
 
-// expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no room on the old ones.
+// expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no space on the old ones.
 func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volume, error) {
 	if (q.Size == 0) == (q.By == 0) || max(q.Size, q.By) > placement.MostSize {
 		return nil, mgmt.BadRequest("specify either the new size or the amount to add, up to %s",
@@ -238,7 +238,7 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 	return p.describe(ctx, q.Name)
 }
 
-// leaves tells whether the set of b is being removed. Room that it gained would go with it.
+// leaves tells whether the set of b is being removed. Space that it gained would go with it.
 func leaves(b store.Brick) bool { return b.Stage == store.Leaving || b.Stage == store.Going }
 
 // spaceOf is what bricks take.
@@ -279,7 +279,7 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 	return nil
 }
 
-// awaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their room.
+// awaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their space.
 func (p *Provisioner) awaitCleared(ctx context.Context, which func(store.Discard) bool) {
 	ctx, cancel := context.WithTimeout(ctx, diskTime)
 	defer cancel()

@@ -61,7 +61,7 @@ type Sessions struct {
 // mostParts bounds the workers that share a round.
 const mostParts = 8
 
-// New makes the Sessions of a daemon, and adds to routes what it answers.
+// New creates the Sessions of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, snaps *snapshots.Snapshots, routes mgmt.Routes, cfg Config) *Sessions {
 	ss := &Sessions{cfg: cfg, pool: p, snapshots: snaps, routes: routes}
 	mgmt.GeoControl.Handle(routes, ss.control)

@@ -39,7 +39,7 @@ type Snapshots struct {
 	restoring sync.Map // a *sync.Mutex for each brick's path, held while it is restored
 }
 
-// New makes the Snapshots of a daemon, and adds to routes what it answers.
+// New creates the Snapshots of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, b *bricks.Bricks, routes mgmt.Routes, log *slog.Logger) *Snapshots {
 	ss := &Snapshots{pool: p, bricks: b, log: log}
 	mgmt.SnapshotCreate.Handle(routes, ss.create)

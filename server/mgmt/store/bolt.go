@@ -37,7 +37,7 @@ func damaged(path string, why error) error {
 		"daemon and probe this node from one of them", errDamaged, path, why)
 }
 
-// openLog opens or makes the file. Another process that has it open is an error after a
+// openLog opens or creates the file. Another process that has it open is an error after a
 // second: two daemons on one workdir would be one too many.
 //
 // A damaged file is an error that says what to do.

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// A Device is a directory of a node in which the pool makes bricks by itself.
+// A Device is a directory of a node in which the pool creates bricks by itself.
 type Device struct {
 	ID   string `json:"id"`   // UUID; a file in Dir has it too
 	Node string `json:"node"` // UUID

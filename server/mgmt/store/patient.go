@@ -6,10 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// patient is a transport that hides from Raft that it failed to send the log to a node that is away. Raft counts such
-// failures, and after a dozen it waits up to ten seconds before it sends again. A node that was cut off for a while
-// would then lack the newest entries for as long after it is back. So a sending that fails returns only when the node
-// has answered a heartbeat, which Raft tries several times a second.
+// patient is a transport that hides from Raft that it failed to send the log to a node that is offline. Raft counts
+// such failures, and after a dozen it waits up to ten seconds before it sends again. A node that was cut off for a
+// while would then lack the newest entries for as long after it is back. So a sending that fails returns only when the
+// node has answered a heartbeat, which Raft tries several times a second.
 //
 // It must be released before Raft is shut down: the shutdown waits for all sendings.
 type patient struct {

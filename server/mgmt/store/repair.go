@@ -16,9 +16,9 @@ import (
 // currentTerm is where Raft keeps its term in the log's variables.
 const currentTerm = "CurrentTerm"
 
-// repairLog makes a damaged log anew from the saved state, if this node is alone. Otherwise a damaged file would keep the
-// daemon from starting, and an empty one would look like a node without volumes. A member of a pool must not do that:
-// it would forget what it has voted for. Raft does not run.
+// repairLog makes a damaged log anew from the saved state, if this node is alone. Otherwise a damaged file would keep
+// the daemon from starting, and an empty one would look like a node without volumes. A member of a pool must not do
+// that: it would forget what it has voted for. Raft does not run.
 func (s *Store) repairLog() error {
 	path := filepath.Join(s.cfg.Dir, LogName)
 	st, err := os.Stat(path)

@@ -7,7 +7,7 @@ import (
 )
 
 // A directory that the state did not know would be left behind by a daemon that dies. So a brick on a device is in the
-// state before its directory is made, and until it is removed. Its room is promised all that time:
+// state before its directory is created, and until it is removed. Its space is promised all that time:
 //
 //	Reserve → Reservation → CreateVolume, ChangeBricks → Volume → DeleteVolume → Discard → Cleared
 //	               └──────────────────── Cancel ────────────────────────────────────┘
@@ -34,7 +34,7 @@ func (v *Volume) Size() (size uint64) {
 	return size
 }
 
-// A Reservation keeps room, and a volume's name, for a command that is under way.
+// A Reservation holds space, and a volume's name, for a command that is under way.
 type Reservation struct {
 	Order    string `json:"order"` // names the command
 	Node     string `json:"node"`  // which carries it out
@@ -207,7 +207,7 @@ func (s *State) cleared(d *Discard) *State {
 	return next
 }
 
-// checkReserved refuses a new volume that would take the name or the room of another command.
+// checkReserved refuses a new volume that would take the name or the space of another command.
 func (s *State) checkReserved(v *Volume) error {
 	r := s.Reservations[v.Name]
 	switch {
@@ -226,7 +226,7 @@ func (s *State) checkReserved(v *Volume) error {
 	return nil
 }
 
-// checkOutsideDevices refuses a brick named by hand that would use room which is promised to others.
+// checkOutsideDevices refuses a brick named by hand that would use space which is promised to others.
 func (s *State) checkOutsideDevices(b Brick) error {
 	if d := s.deviceAt(b.Node, b.Path); d != nil {
 		return refuse("Brick %s is on device %s, which is managed by the pool; choose another directory", b.Name(),

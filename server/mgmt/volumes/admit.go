@@ -32,7 +32,7 @@ func (vs *Volumes) awaitAdmitted(ctx context.Context, name string) error {
 		if now == "" {
 			return nil
 		}
-		if why == "" || time.Now().Before(end) { // a try that the deadline cuts short would blame a brick's silence
+		if why == "" || time.Now().Before(end) { // an attempt that hits the deadline would report a brick as silent
 			why = now
 		}
 		select {
@@ -98,7 +98,7 @@ func (vs *Volumes) oldClients(ctx context.Context, v *store.Volume) (clients []s
 			}
 		}
 	}
-	// Bricks serve on while their daemon is away, and new ones cannot tell of clients that do not know them.
+	// Bricks serve on while their daemon is down, and new ones cannot tell of clients that do not know them.
 	if !heard && nextStage(v) == store.Arriving {
 		return nil, "New bricks cannot receive files until an existing brick reports its clients. None is " +
 			"responding; start them and their daemons"

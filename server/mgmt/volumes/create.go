@@ -18,8 +18,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// create makes a volume. The bricks' directories are marked as the volume's before it is in the configuration. Whatever
-// fails, they are left as they were.
+// create creates a volume. The bricks' directories are marked as the volume's before it is in the configuration.
+// Whatever fails, they are left as they were.
 func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeReply, error) {
 	if err := CheckName(q.Name); err != nil {
 		return nil, err

@@ -133,7 +133,7 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 		return nil
 	}
 	some := strings.Join(left[:min(3, len(left))], ", ")
-	if vs.healing(ctx, v) != nil { // a brick that was away has missed that files and hash ranges left it
+	if vs.healing(ctx, v) != nil { // a brick that was offline has missed that files and hash ranges left it
 		return mgmt.Errorf("Files are left on the bricks, such as %s, and not all bricks are healed. Try again when "+
 			"gofs volume heal %s info shows nothing", some, v.Name)
 	}
@@ -195,8 +195,8 @@ func (vs *Volumes) checkServing(ctx context.Context, v *store.Volume, leaving []
 	return nil
 }
 
-// checkSpace refuses to drain bricks whose files do not fit on the others. What the disks say is enough to see that they
-// do. Only if not, the files are counted: a disk may hold other things, too.
+// checkSpace refuses to drain bricks whose files do not fit on the others. What the disks say is enough to see that
+// they do. Only if not, the files are counted: a disk may hold other things, too.
 func (vs *Volumes) checkSpace(ctx context.Context, v *store.Volume, leaving []string) error {
 	disks := vs.disks(ctx, v)
 	room := spaceFor(v, disks, leaving)
@@ -251,7 +251,7 @@ func filesystemOf(b *store.Brick, disks map[string]*mgmt.Disk) filesystem {
 	return filesystem{b.Node, b.Path}
 }
 
-// spaceFor is how much the subvolumes can take that stay. Bricks on one filesystem share its room.
+// spaceFor is how much the subvolumes can take that stay. Bricks on one filesystem share its space.
 func spaceFor(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string) (room uint64) {
 	counted := map[filesystem]bool{}
 	for first := 0; first < len(v.Bricks); first += v.Replica {
@@ -296,7 +296,7 @@ func keptFree(v *store.Volume, total uint64) uint64 {
 }
 
 // sizeOf is how much has to be moved: the largest of the bricks of each subvolume that leaves. One that shares its
-// filesystem with a brick that stays needs no room, unless that is an arbiter: it takes no data.
+// filesystem with a brick that stays needs no space, unless that is an arbiter: it takes no data.
 func sizeOf(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string, sizes map[string]uint64) (sum uint64) {
 	stays := map[filesystem]bool{}
 	for i := range v.Bricks {

@@ -43,7 +43,7 @@ func (vs *Volumes) workersOf(j *store.Job) workers {
 }
 
 const (
-	// lostFor is how long a node may be away before other copies' nodes get its part. A daemon that is restarted is
+	// lostFor is how long a node may be offline before other copies' nodes get its part. A daemon that is restarted is
 	// back by then, and its processes have gone on.
 	lostFor = 10 * time.Second
 	// reportEvery is how often progress is recorded. That is for the day when the node does not answer any more.
@@ -108,7 +108,7 @@ func (vs *Volumes) lead(ctx context.Context, v *store.Volume, j *store.Job) {
 	}
 }
 
-// isLost tells whether a node has been away for long enough. A daemon that has just started has met no peer yet, and
+// isLost tells whether a node has been offline for long enough. A daemon that has just started has met no peer yet, and
 // counts from then on.
 func (vs *Volumes) isLost(node string) bool {
 	if vs.here(node) {

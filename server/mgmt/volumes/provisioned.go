@@ -58,7 +58,7 @@ func (vs *Volumes) AwaitLimits(ctx context.Context, name string) {
 }
 
 // CheckUnmounted returns an error with code mgmt.CodeInUse if a mount is connected to a brick of v, or may be:
-// bricks and mounts go on while daemons are away.
+// bricks and mounts go on while daemons are down.
 func (vs *Volumes) CheckUnmounted(ctx context.Context, v *store.Volume) error {
 	answered := false
 	err := vs.awaitBricks(ctx, v, func(_ int, st *mgmt.BrickStatus) error {

@@ -170,7 +170,7 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 		return "", refused("When destination brick is new, please use gofs volume replace-brick <volname> " +
 			"<src-brick> <dst-brick> commit force")
 	}
-	// It may still run where its node was away when it was stopped.
+	// It may still run where its node was offline when it was stopped.
 	gone := &mgmt.AwaitReq{Volume: c.v.Name, Index: vs.pool.Index(), Gone: true, Paths: []string{old.Path}}
 	warning, err = vs.await(ctx, []string{old.Node}, gone)
 	if err != nil {

@@ -52,8 +52,8 @@ func (vs *Volumes) unprepare(v *store.Volume, order string) {
 }
 
 // spread waits until the nodes of some bricks have heard of the change at index. Else one that has not could refuse the
-// next command, which uses a brick again: there it would still be another volume's. A node that is away is not waited
-// for.
+// next command, which uses a brick again: there it would still be another volume's. A node that is offline is not
+// waited for.
 func (vs *Volumes) spread(ctx context.Context, index uint64, bs ...store.Brick) {
 	nodes := vs.nodesOf(&store.Volume{Bricks: bs})
 	pool.Each(ctx, vs.pool, nodes, bricks.PrepareTime, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index})

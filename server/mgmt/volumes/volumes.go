@@ -46,7 +46,7 @@ type Volumes struct {
 	missed   map[string]time.Time
 }
 
-// New makes the Volumes of a daemon, and adds to routes what it answers.
+// New creates the Volumes of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log *slog.Logger) *Volumes {
 	vs := &Volumes{pool: p, bricks: b, routes: routes, runDir: runDir, log: log, reported: map[string]time.Time{},
 		missed: map[string]time.Time{}}

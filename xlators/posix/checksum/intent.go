@@ -32,7 +32,7 @@ func (f *File) intend(s fop.Span, overtakes bool) error {
 	return nil
 }
 
-// save writes the record, or removes it if there is no room. f.mu is held.
+// save writes the record, or removes it if there is no space. f.mu is held.
 func (f *File) save() error {
 	err := f.inode.SetRecord(f.encode(f.store.epoch))
 	if fop.IsFull(err) {
