@@ -26,7 +26,7 @@ type bricks []xlator.Xlator
 
 func newBricks(t *testing.T, n int) bricks { return newSizedBricks(t, make([]string, n)...) }
 
-// newSizedBricks makes bricks that have so much room; "": enough.
+// newSizedBricks makes bricks that have so much space; "": enough.
 func newSizedBricks(t *testing.T, sizes ...string) bricks {
 	var bs bricks
 	for i, size := range sizes {

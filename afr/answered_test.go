@@ -9,7 +9,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A change that was answered early does not wait for ever for a name that another client has locked on some bricks.
+// A change that was buffered does not wait for ever for a name that another client has locked on some bricks.
 func TestAnsweredLock(t *testing.T) {
 	for taken, want := range []syscall.Errno{0, 0, syscall.ENOTCONN} {
 		synctest.Test(t, func(t *testing.T) {

@@ -43,7 +43,7 @@ func TestRmdirWithTwoStaleReplicas(t *testing.T) {
 }
 
 // Each brick is up, and brick 2 is stale in a directory. A client died when its mkdir had come to one of the other two.
-// The next client is told what healing decides about the name, and not that bricks are away.
+// The next client is told what healing decides about the name, and not that bricks are offline.
 func TestChangeOfDisputedName(t *testing.T) {
 	changes := map[string]func(c *client, dir fop.GFID) error{
 		"mkdir": func(c *client, dir fop.GFID) error {
@@ -95,8 +95,8 @@ func TestNameMadeAgainIsOnAllCopies(t *testing.T) {
 	})
 }
 
-// Brick 1 is away, and a mount's process died when its change had come to one of the other two. These agree before the
-// next process makes the change again, although an inode that one of them lacks cannot be made there now.
+// Brick 1 is offline, and a mount's process died when its change had come to one of the other two. These agree before
+// the next process makes the change again, although an inode that one of them lacks cannot be made there now.
 func TestRepeatedWhileBrickOffline(t *testing.T) {
 	root := fop.RootGFID
 	cuts := map[string]func(b xlator.Xlator) error{ // by the name that is changed
@@ -141,7 +141,7 @@ func TestRepeatedWhileBrickOffline(t *testing.T) {
 	}
 }
 
-// A name that was cut short on two bricks stays if a client has changed its file there.
+// A name whose creation was interrupted on two bricks stays if a client has changed its file there.
 func TestRepeatedKeepsChangesOfOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)

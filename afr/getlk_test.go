@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// TestWhoHasALock asks for a lock that was taken while the first brick was away.
+// TestWhoHasALock asks for a lock that was taken while the first brick was offline.
 func TestWhoHasALock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)

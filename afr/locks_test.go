@@ -126,7 +126,7 @@ func TestRoundTripsOfLocks(t *testing.T) {
 	})
 }
 
-// Two programs try a free lock at the same time, and the first brick is away for one of them. One of them gets it.
+// Two programs try a free lock at the same time, and the first brick is offline for one of them. One of them gets it.
 func TestOneOfTwoGetsTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)
@@ -157,8 +157,8 @@ func TestOneOfTwoGetsTheLock(t *testing.T) {
 	})
 }
 
-// TestWaiterKeepsNoBrick: a lock is taken while the first brick is away. A program that waits for it must not keep that
-// brick meanwhile. The holder could not change its lock, and with F_SETLKW each would wait for the other.
+// TestWaiterKeepsNoBrick: a lock is taken while the first brick is offline. A program that waits for it must not keep
+// that brick meanwhile. The holder could not change its lock, and with F_SETLKW each would wait for the other.
 func TestWaiterKeepsNoBrick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)

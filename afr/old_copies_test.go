@@ -97,7 +97,7 @@ func TestFileComesBackUnseen(t *testing.T) {
 	})
 }
 
-// missUnlink removes a name in the root while brick 0 is away. The leases end before and afterwards.
+// missUnlink removes a name in the root while brick 0 is offline. The leases end before and afterwards.
 func missUnlink(t *testing.T, c *client, name string) {
 	t.Helper()
 	time.Sleep(3 * time.Second)
@@ -149,7 +149,7 @@ func TestLinkingMknodCreatesNoCopy(t *testing.T) {
 	})
 }
 
-// Brick 2 cannot say whether it has an earlier inode, and has none. The new one is taken back from the others, and
+// Brick 2 cannot say whether it has a previous generation, and has none. The new one is taken back from the others, and
 // stays there. If it blamed itself, no copy made from it would ever be good (replica 3, seed 31895).
 func TestNewCopyDoesNotBlameItself(t *testing.T) {
 	for _, op := range []fop.Fop{fop.OpMkdir, fop.OpMknod} {

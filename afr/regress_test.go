@@ -102,8 +102,8 @@ func TestRmdirAsksAGoodCopy(t *testing.T) {
 	})
 }
 
-// TestKnowledgeStaysWithADirectory: brick 0 missed that the directory became empty, and brick 1 is
-// away. Brick 0 would not let it go, and brick 2, which alone knows of that, must not either.
+// TestKnowledgeStaysWithADirectory: brick 0 missed that the directory became empty, and brick 1 is offline. Brick 0
+// would not let it go, and brick 2, which alone knows of that, must not either.
 func TestKnowledgeStaysWithADirectory(t *testing.T) {
 	for _, how := range []string{"rmdir", "rename over it"} {
 		t.Run(how, func(t *testing.T) {
@@ -256,7 +256,7 @@ func TestStaleNamesDoNotCount(t *testing.T) {
 	})
 }
 
-// TestLookDuringRemoval: brick 2 is away, and of the two others one has removed the file already.
+// TestLookDuringRemoval: brick 2 is offline, and of the two others one has removed the file already.
 func TestLookDuringRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)
@@ -293,7 +293,7 @@ func TestLookDuringRemoval(t *testing.T) {
 	})
 }
 
-// TestDoomedCopy: an unlink was done on brick 1 and refused by brick 0, while the arbiter was away. The file is
+// TestDoomedCopy: an unlink was done on brick 1 and refused by brick 0, while the arbiter was offline. The file is
 // open, so that brick 1 has it still, and loses it with the last close. A write that only brick 1 and the
 // arbiter take must not succeed.
 func TestDoomedCopy(t *testing.T) {
@@ -319,8 +319,8 @@ func TestDoomedCopy(t *testing.T) {
 	})
 }
 
-// TestRenameSparesTheOnlyContent: only brick 1 has all of the file that is to be replaced, and brick 0 does not do
-// the rename while the arbiter is away. Had brick 1 done it, the two others would outvote it, and keep a file without
+// TestRenameSparesTheOnlyContent: only brick 1 has all of the file that is to be replaced, and brick 0 does not do the
+// rename while the arbiter is offline. Had brick 1 done it, the two others would outvote it, and keep a file without
 // its content.
 func TestRenameSparesTheOnlyContent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -359,7 +359,7 @@ func TestRenameSparesTheOnlyContent(t *testing.T) {
 }
 
 // TestCreateOverLeftover: with two bricks and no quorum, a client died when only brick 1 had its file. Another one
-// creates the name: brick 1 would refuse, be blamed by brick 0, and blame that in turn when it is away.
+// creates the name: brick 1 would refuse, be blamed by brick 0, and blame that in turn when it is offline.
 func TestCreateOverLeftover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 2)
@@ -387,7 +387,7 @@ func TestCreateOverLeftover(t *testing.T) {
 }
 
 // TestHealedSinceTheLease: a client took a file's lease when brick 0 was still blamed, and goes on writing. Then
-// brick 0 is healed, and another brick goes away: the two that are left are good.
+// brick 0 is healed, and another brick goes offline: the two that are left are good.
 func TestHealedSinceTheLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)
@@ -411,8 +411,8 @@ func TestHealedSinceTheLease(t *testing.T) {
 	})
 }
 
-// TestAppendTakenBack: one replica has room for an append, and two have none, or for a part only. The program may
-// append it again when they have room: then it is there once.
+// TestAppendTakenBack: one replica has space for an append, and two have none, or for a part only. The program may
+// append it again when they have space: then it is there once.
 func TestAppendTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newSizedBricks(t, "", "4KB", "4KB")

@@ -45,7 +45,7 @@ func TestRemovedFileIsOpenedAgain(t *testing.T) {
 	})
 }
 
-// TestStaleCopyOutlastsItsBlame: a reader has a removed file open on brick 0, which is away while another client
+// TestStaleCopyOutlastsItsBlame: a reader has a removed file open on brick 0, which is offline while another client
 // writes. The reader looks at the file, and then the writer closes the good copies. The set is clean after that.
 func TestStaleCopyOutlastsItsBlame(t *testing.T) {
 	for name, look := range map[string]func(xlator.Xlator, fop.GFID) error{

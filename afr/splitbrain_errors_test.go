@@ -25,7 +25,7 @@ func (bs bricks) blameOn(t *testing.T, i, j int, g fop.GFID, classes ...changes.
 }
 
 // TestSplitBrainErrors: all copies of a file are blamed by the others, and all bricks are up. What needs the right copy
-// says EIO, not ENOTCONN, which would send the administrator to look for a brick that is away. All else works.
+// says EIO, not ENOTCONN, which would send the administrator to look for a brick that is offline. All else works.
 func TestSplitBrainErrors(t *testing.T) {
 	const works = syscall.Errno(0)
 	for _, set := range []struct {
@@ -131,8 +131,8 @@ func TestSplitBrainDoesNotLookEmpty(t *testing.T) {
 	}
 }
 
-// TestRenameBetweenStaleCopies: each brick was away while a name was made in one of two directories. No brick is right
-// about both, though all are up. They are healed, and then a file is moved from one to the other.
+// TestRenameBetweenStaleCopies: each brick was offline while a name was made in one of two directories. No brick is
+// right about both, though all are up. They are healed, and then a file is moved from one to the other.
 func TestRenameBetweenStaleCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 2)
@@ -165,8 +165,8 @@ func TestRenameBetweenStaleCopies(t *testing.T) {
 	})
 }
 
-// TestRenameOfDisputedName: a change was cut short, and one brick of three has another file under a name. A rename has
-// the name healed first, as a lookup has.
+// TestRenameOfDisputedName: a change was interrupted, and one brick of three has another file under a name. A rename
+// has the name healed first, as a lookup has.
 func TestRenameOfDisputedName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bs := newBricks(t, 3)

@@ -169,8 +169,8 @@ func move1(x xlator.Xlator, dir fop.GFID, from, to string) error {
 	return err
 }
 
-// TestRenameInterrupted: there is always one file under the new name, if there was one before, and always the renamed one
-// under one of the names.
+// TestRenameInterrupted: there is always one file under the new name, if there was one before, and always the renamed
+// one under one of the names.
 func TestRenameInterrupted(t *testing.T) {
 	for _, isDir := range []bool{false, true} {
 		for birth := range 6 { // names at which the files begin decide where their data is
@@ -249,7 +249,7 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// A directory's rename was cut short, so that copies with its files still have the old name. Another directory gets
+// A directory's rename was interrupted, so that copies with its files still have the old name. Another directory gets
 // that name, and the first one keeps its files.
 func TestRenameToAHalfFreeName(t *testing.T) {
 	for k := range 6 {

@@ -120,7 +120,8 @@ func TestRemovedSubvolumeBringsNothingBack(t *testing.T) {
 	}
 }
 
-// A mkdir is cut short in a directory that the drain has not reached. Its only copy, on the leaving subvolume, counts.
+// A mkdir is interrupted in a directory that the drain has not reached. Its only copy, on the leaving subvolume,
+// counts.
 func TestMkdirInterruptedOnLeavingSubvolume(t *testing.T) {
 	subs := newSubs(t, 2)
 	name, g := nameOn(newDHT(t, subs), fop.RootGFID, 1, "d"), fop.NewGFID()

@@ -17,7 +17,7 @@ func TestFilesTogether(t *testing.T) {
 	if err := write(large, 0, strings.Repeat("x", 95<<10)); err != nil {
 		t.Fatal(err)
 	}
-	d := newDHT(t, subs) // one that has not seen the room yet
+	d := newDHT(t, subs) // one that has not seen the free space yet
 	var makes []*fop.MknodReq
 	var removes []*fop.UnlinkReq
 	for k, prefix := range []string{"a", "b", "c", "d"} {

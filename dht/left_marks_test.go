@@ -105,7 +105,7 @@ func makeArrived(t *testing.T, sub xlator.Xlator, dir fop.GFID, name string, g f
 	must(t, err)
 }
 
-// A rename over a file with a dead mover's xattrs is cut short. Its data under a hidden name is no linkto file, and
+// A rename over a file with a dead mover's xattrs is interrupted. Its data under a hidden name is no linkto file, and
 // goes with the directory.
 func TestRmdirTakesReplacedFileWithMarks(t *testing.T) {
 	for left, dead := 0, true; dead; left++ {
@@ -153,7 +153,7 @@ func TestDrainAfterDeadMoverKeepsStickyBit(t *testing.T) {
 }
 
 // A mover dies, and then the volume gets or loses its replicas, so that all subvolumes have other names. The file is
-// still on one of them, and stays away when it is removed.
+// still on one of them, and does not come back once it is removed.
 func TestSubvolumesRenamedAfterDeadMover(t *testing.T) {
 	for _, typ := range []fop.FileType{fop.TypeReg, fop.TypeFifo} {
 		for left, dead := 0, true; dead; left++ {
@@ -201,7 +201,7 @@ func TestArrivedStickyFileIsFoundReadOnly(t *testing.T) {
 	must(t, err)
 }
 
-// unreachable is a subvolume that answers no lookup while it is away.
+// unreachable is a subvolume that answers no lookup while it is offline.
 type unreachable struct {
 	xlator.Pass
 	away bool
@@ -214,8 +214,8 @@ func (u *unreachable) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.Lookup
 	return u.Child.Lookup(ctx, q)
 }
 
-// As in TestSubvolumesRenamedAfterDeadMover, but the old subvolume is away when the file is to be removed or replaced.
-// Where that succeeds, the file does not come back with the subvolume.
+// As in TestSubvolumesRenamedAfterDeadMover, but the old subvolume is offline when the file is to be removed or
+// replaced. Where that succeeds, the file does not come back with the subvolume.
 func TestOldCopyOfflineAfterSubvolumesRenamed(t *testing.T) {
 	for how, remove := range map[string]func(d *distribute, dir fop.GFID, other, name string) error{
 		"unlink": func(d *distribute, dir fop.GFID, _, name string) error {

@@ -20,7 +20,7 @@ import (
 )
 
 // Migrations between bricks on a real disk. There an ACL changes the mode, a new owner takes capabilities away, and
-// room can be reserved. Bricks in memory know none of that.
+// space can be reserved. Bricks in memory know none of that.
 
 // diskSubs makes two bricks on a real disk.
 func diskSubs(t *testing.T, opts xlator.Options) (subs []xlator.Xlator) {

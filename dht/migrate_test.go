@@ -198,8 +198,8 @@ func TestMigrateWhileWritten(t *testing.T) {
 	}
 }
 
-// TestMigrateInterrupted: whenever the client that moves a file dies, the file is there with its content and attributes,
-// on one subvolume.
+// TestMigrateInterrupted: whenever the client that moves a file dies, the file is there with its content and
+// attributes, on one subvolume.
 func TestMigrateInterrupted(t *testing.T) {
 	for _, mode := range []uint32{0o640, 0o1000, 0o3755} {
 		for left := 0; ; left++ {

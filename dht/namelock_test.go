@@ -99,7 +99,7 @@ func TestDirectoryGoesWhileLayoutIsHeld(t *testing.T) {
 	}
 }
 
-// The copy that decides a directory's rename has another name, of a rename that was cut short. Another client holds
+// The copy that decides a directory's rename has another name, of a rename that was interrupted. Another client holds
 // that name for longer than healing waits. The program must not get EIO for that.
 func TestDecidingCopyUnderHeldName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

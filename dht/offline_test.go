@@ -22,7 +22,7 @@ type linked struct {
 	links []*faults.Faults
 }
 
-// connect makes a client that sees all subvolumes but those that are away.
+// connect makes a client that sees all subvolumes but those that are offline.
 func connect(t *testing.T, subs []xlator.Xlator, id uint64, away ...int) *linked {
 	t.Helper()
 	l := &linked{}
@@ -62,7 +62,7 @@ func placed(t *testing.T, x *linked, parent fop.GFID, name string) int {
 	return lay.Search(x.vol.Munger.Hash(name))
 }
 
-// TestOneSubvolumeOffline: while a subvolume is away, clients that knew it and clients that did not make files and
+// TestOneSubvolumeOffline: while a subvolume is offline, clients that knew it and clients that did not make files and
 // directories, all but those whose names belong there, and list what is there. When it is back it gets its copies,
 // equal to the others.
 func TestOneSubvolumeOffline(t *testing.T) {
@@ -258,7 +258,7 @@ func checkTimes(t *testing.T, x xlator.Xlator, want map[fop.GFID][2]fop.Time) {
 	}
 }
 
-// TestOneAfterTheOther: subvolumes are away one right after the other, as in an upgrade, and programs go on in a
+// TestOneAfterTheOther: subvolumes are offline one right after the other, as in an upgrade, and programs go on in a
 // directory that was made meanwhile, of which the first one has no copy when the second one goes.
 func TestOneAfterTheOther(t *testing.T) {
 	for first := range 3 {
@@ -307,7 +307,7 @@ func removeAll(t *testing.T, x xlator.Xlator, dir fop.GFID, made map[fop.GFID]tr
 }
 
 // A layout has a hole. A subvolume stops answering while a client waits for the lock to fill it. The program is told
-// that a subvolume is away, and not of an I/O error.
+// that a subvolume is offline, and not of an I/O error.
 func TestSubvolumeLostWhileHoleIsFilled(t *testing.T) {
 	subs := newSubs(t, 2)
 	first := newDHT(t, subs)

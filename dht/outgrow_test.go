@@ -22,7 +22,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// newSmallSubs makes bricks in memory with so much room.
+// newSmallSubs makes bricks in memory with so much space.
 func newSmallSubs(t *testing.T, sizes ...string) []xlator.Xlator {
 	t.Helper()
 	var subs []xlator.Xlator
@@ -71,8 +71,8 @@ func write(f xlator.File, off int, data string) error {
 	return nil
 }
 
-// TestOutgrow: a file that is appended to until its subvolume is full moves to the one with the most room. So does one
-// for which room is reserved. Programs on two clients notice nothing. A rebalance leaves the files there.
+// TestOutgrow: a file that is appended to until its subvolume is full moves to the one with the most free space. So
+// does one for which space is reserved. Programs on two clients notice nothing. A rebalance leaves the files there.
 func TestOutgrow(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "4MB", "8MB")
 	a, b := newDHT(t, subs), newDHT(t, subs)
@@ -144,7 +144,7 @@ func TestFalseNeedMovesAFileOnce(t *testing.T) {
 	}
 }
 
-// TestNoSpaceAnywhere: a program gets ENOSPC if no subvolume has room. A locked file moves with its lock.
+// TestNoSpaceAnywhere: a program gets ENOSPC if no subvolume has space. A locked file moves with its lock.
 func TestNoSpaceAnywhere(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "1MB")
 	d := newDHT(t, subs)
@@ -310,7 +310,7 @@ func TestDrainWhereSpaceIs(t *testing.T) {
 	}
 }
 
-// fullBrick has no room for what programs make.
+// fullBrick has no space for what programs make.
 type fullBrick struct {
 	xlator.Pass
 	is bool
@@ -323,7 +323,7 @@ func (b *fullBrick) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	return b.Child.Create(ctx, q)
 }
 
-// TestCreateOnFull: a file can be made although its hashed subvolume has no room at all, and all others little.
+// TestCreateOnFull: a file can be made although its hashed subvolume has no space at all, and all others little.
 func TestCreateOnFull(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "20MB")
 	full := &fullBrick{Pass: xlator.Pass{Child: subs[0]}}
@@ -382,7 +382,7 @@ func TestOutgrowInterrupted(t *testing.T) {
 	}
 }
 
-// TestNodesOnFull: symlinks and the like can be made although their hashed subvolume has no room at all.
+// TestNodesOnFull: symlinks and the like can be made although their hashed subvolume has no space at all.
 func TestNodesOnFull(t *testing.T) {
 	subs := []xlator.Xlator{diskSubs(t, xlator.Options{"reserve": "100%"})[0], diskSubs(t, nil)[0]}
 	d := newDHT(t, subs)
@@ -491,7 +491,7 @@ func TestSpaceOfDeadMoversCopy(t *testing.T) {
 }
 
 // TestDeadMoversCopyGoes: a mover dies at each step, and then programs fill the new subvolume. The next mover leaves
-// the file where it is, and gives the room of the copy back.
+// the file where it is, and gives the space of the copy back.
 func TestDeadMoversCopyGoes(t *testing.T) {
 	content, copies := strings.Repeat("x", 1<<20), 0
 	for left, dead := 0, true; dead; left++ {

@@ -46,8 +46,8 @@ func TestExchangeAcrossSubvolumes(t *testing.T) {
 	}
 }
 
-// A copy has missed a chmod, and does not answer just while the copies are evened out. A rename over the directory
-// must not begin: if it failed there, the copy with the old mode would be the only one.
+// A copy has missed a chmod, and does not answer just while the copies are reconciled. A rename over the directory must
+// not begin: if it failed there, the copy with the old mode would be the only one.
 func TestDirectoryWithCopyLeftOutIsNotReplaced(t *testing.T) {
 	c := connect(t, newSubs(t, 2), 1)
 	name := nameOn(c.distribute, fop.RootGFID, 0, "new")
@@ -74,7 +74,7 @@ func TestDirectoryWithCopyLeftOutIsNotReplaced(t *testing.T) {
 	}
 }
 
-// A rename over a file with two names was cut short: the name's linkto file is still the replaced file's. That file
+// A rename over a file with two names was interrupted: the name's linkto file is still the replaced file's. That file
 // migrates to the linkto file's subvolume. The name is still found.
 func TestMigrationKeepsLinktoOfRenamedFile(t *testing.T) {
 	subs, h := newSubs(t, 2), subvols.OwnRequest(new(req()))

@@ -15,8 +15,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// interruptedRenames has a rename of "old" over "new" stopped at each request, wherever the data of both files is. No client
-// has looked at the names when then is called.
+// interruptedRenames has a rename of "old" over "new" stopped at each request, wherever the data of both files is. No
+// client has looked at the names when then is called.
 func interruptedRenames(t *testing.T, then func(subs []xlator.Xlator, src fop.GFID)) {
 	for birth := range 36 {
 		for left, dead := 0, true; dead && !t.Failed(); left++ {
@@ -40,7 +40,7 @@ func interruptedRenames(t *testing.T, then func(subs []xlator.Xlator, src fop.GF
 	}
 }
 
-// Another file is renamed over the old name of a rename that was cut short. The new name keeps a file.
+// Another file is renamed over the old name of a rename that was interrupted. The new name keeps a file.
 func TestSecondRenameKeepsTheFirst(t *testing.T) {
 	for birth := range 3 {
 		interruptedRenames(t, func(subs []xlator.Xlator, _ fop.GFID) {
@@ -56,7 +56,7 @@ func TestSecondRenameKeepsTheFirst(t *testing.T) {
 	}
 }
 
-// A subvolume is drained after a rename was cut short. No data stays there, which would keep commit from it.
+// A subvolume is drained after a rename was interrupted. No data stays there, which would keep commit from it.
 func TestDrainAfterInterruptedRename(t *testing.T) {
 	for leaving := range 3 {
 		interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
@@ -131,7 +131,7 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 	return x.(*distribute)
 }
 
-// A rename was cut short. Then a mover marks the file, and dies. Programs do not see the mark in the file's mode.
+// A rename was interrupted. Then a mover marks the file, and dies. Programs do not see the mark in the file's mode.
 func TestInterruptedRenameOfMarkedFile(t *testing.T) {
 	interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		d, from := newDHT(t, subs), holder(t, subs, src)[0]
@@ -261,8 +261,8 @@ func TestInterruptedRenameOnOneReplica(t *testing.T) {
 	}
 }
 
-// A rename over another file was cut short, and is tried again, in vain. The subvolume with the data has a stale linkto
-// file under the new name. That name keeps a file.
+// A rename over another file was interrupted, and is tried again, in vain. The subvolume with the data has a stale
+// linkto file under the new name. That name keeps a file.
 func TestInterruptedRenameFailsAgain(t *testing.T) {
 	interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		m := newMortal(t, subs, 8, 1000)

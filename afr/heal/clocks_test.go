@@ -21,7 +21,7 @@ func at(d time.Duration) fop.Req {
 }
 
 // Clients whose clocks are an hour apart change files and directories while one brick after the
-// other is away: marks tell which copy is right, never times, and all copies end with the same times.
+// other is offline: marks tell which copy is right, never times, and all copies end with the same times.
 func TestClocksApart(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	clocks := []time.Duration{0, time.Hour, -time.Hour, 0}

@@ -99,7 +99,7 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-// A brick that is away may be the only one to know what was lost.
+// A brick that is offline may be the only one to know what was lost.
 func TestConfirmNeedsAll(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	dirty, quarantines := r.lostPower(1)

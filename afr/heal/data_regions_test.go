@@ -64,7 +64,7 @@ func TestMissedRanges(t *testing.T) {
 	}
 }
 
-// Healing that comes by while the brick is away leaves what is known of the bytes that it missed, and the
+// Healing that comes by while the brick is offline leaves what is known of the bytes that it missed, and the
 // marks as they are.
 func TestMissedRangesWhileOffline(t *testing.T) {
 	for name, arbiter := range map[string]bool{"replica 3": false, "arbiter": true} {

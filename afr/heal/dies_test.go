@@ -26,8 +26,8 @@ func (r *rig) dyingAfter(fops int64) (left *atomic.Int64) {
 	return left
 }
 
-// TestHealerDies: wherever healing ends, with any brick away from the healer, and whichever brick is lost after that:
-// what is read is what was acknowledged, or nothing.
+// TestHealerDies: wherever healing ends, with any brick unreachable for the healer, and whichever brick is lost after
+// that: what is read is what was acknowledged, or nothing.
 func TestHealerDies(t *testing.T) {
 	tier.Root(t)
 	for _, isArbiter := range []bool{false, true} {

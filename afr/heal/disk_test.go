@@ -94,7 +94,7 @@ func TestCapabilityOnNewDisks(t *testing.T) {
 	}
 }
 
-// TestReservedSpaceIsHealed: a brick that has missed a fallocate gets the room.
+// TestReservedSpaceIsHealed: a brick that has missed a fallocate gets the space.
 func TestReservedSpaceIsHealed(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "x")
@@ -166,7 +166,7 @@ func TestResetInherits(t *testing.T) {
 	}
 }
 
-// TestManyLinks: on ext4 all xattrs of an inode share one block, which its names fill. Marks find room all the same.
+// TestManyLinks: on ext4 all xattrs of an inode share one block, which its names fill. Marks find space all the same.
 func TestManyLinks(t *testing.T) {
 	tier.Root(t)
 	disk := t.TempDir()
@@ -229,7 +229,7 @@ func TestWrongCopyIsNotGood(t *testing.T) {
 	}
 }
 
-// TestXattrsTradeSpace: on ext4 all xattrs of an inode share one block. One has grown into the room that another one
+// TestXattrsTradeSpace: on ext4 all xattrs of an inode share one block. One has grown into the space that another one
 // has given up.
 func TestXattrsTradeSpace(t *testing.T) {
 	r := newRigOn(t, []string{t.TempDir(), t.TempDir(), t.TempDir()}, false, nil)

@@ -107,7 +107,7 @@ func (r *rig) start(i int) {
 	for _, n := range g.Nodes { // neither the volume nor its bricks have IDs
 		n.Options = slices.DeleteFunc(n.Options, func(o volfile.Option) bool { return o.Value == "" })
 	}
-	// The tests change single bricks without leaving marks. With upcall's promises, a client would ask only one brick.
+	// The tests change single bricks without leaving marks. With upcall's watches, a client would ask only one brick.
 	substitutes := map[string]xlator.New{"features/upcall": stack.Omit}
 	brick, err := stack.Open(g.String(), stack.Config{Substitutes: substitutes})
 	if err != nil {
@@ -199,7 +199,7 @@ func (r *rig) newHealer(id uint64, p heal.Policy) (*heal.Healer, []*faults.Fault
 	return heal.New(cfg, subs), links
 }
 
-// without does something while brick i is away from the client.
+// without does something while brick i is unreachable for the client.
 func (r *rig) without(i int, f func()) {
 	r.t.Helper()
 	r.remount()
@@ -490,7 +490,7 @@ func ok[R any](t *testing.T) func(R, error) {
 	}
 }
 
-// What is dirty is undone last: a brick that fails between two counters, as for want of room, still
+// What is dirty is undone last: a brick that fails between two counters, as for want of space, still
 // knows that something was under way.
 func TestDirtyLast(t *testing.T) {
 	r := newRig(t, 3, false, nil)

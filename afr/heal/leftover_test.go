@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// What changes of names leave behind that were cut short, and what comes of it.
+// What interrupted namespace operations leave behind, and what comes of it.
 
 // list returns what a program lists.
 func (r *rig) list(dir fop.GFID) (names []string) {
@@ -95,7 +95,7 @@ func TestRemovedFileStaysRemoved(t *testing.T) {
 	}
 }
 
-// TestRenameOverWhatIsLeft: a creation failed while brick 2 was away, and brick 1 has what is left of it.
+// TestRenameOverWhatIsLeft: a creation failed while brick 2 was offline, and brick 1 has what is left of it.
 func TestRenameOverWhatIsLeft(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	create(t, r.client, fop.RootGFID, "new", "content")
@@ -114,7 +114,7 @@ func TestRenameOverWhatIsLeft(t *testing.T) {
 }
 
 // TestExchangedDirectories: brick 1 has missed that two directories were exchanged, or has not done it when the
-// exchange was cut short. Then nobody blames it, and it is read from. It has both names after one healing.
+// exchange was interrupted. Then nobody blames it, and it is read from. It has both names after one healing.
 func TestExchangedDirectories(t *testing.T) {
 	for _, how := range []string{"missed", "cut short"} {
 		t.Run(how, func(t *testing.T) {
@@ -170,8 +170,8 @@ func TestHealersNames(t *testing.T) {
 	}
 }
 
-// TestNobodyLeftToJudge: bricks 0 and 1 blame each other, and brick 2, which is right about all names, goes
-// away while they are healed. What it would have kept must not be taken for removed.
+// TestNobodyLeftToJudge: bricks 0 and 1 blame each other, and brick 2, which is right about all names, goes offline
+// while they are healed. What it would have kept must not be taken for removed.
 func TestNobodyLeftToJudge(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	d := mkdir(t, r.client, fop.RootGFID, "d")
@@ -199,7 +199,7 @@ func TestNobodyLeftToJudge(t *testing.T) {
 	}
 }
 
-// TestListIsForgotten: names were recorded for a healing that was cut short, and no brick is blamed any
+// TestListIsForgotten: names were recorded for a healing that was interrupted, and no brick is blamed any
 // more. The next healing that compares the whole directory forgets them.
 func TestListIsForgotten(t *testing.T) {
 	r := newRig(t, 3, false, nil)

@@ -18,7 +18,7 @@ import (
 
 const root = "root"
 
-// A scene is something that happens before, and something while a brick is away.
+// A scene is something that happens before, and something while a brick is offline.
 type scene struct {
 	before func(t *testing.T, s *stage)
 	missed func(t *testing.T, s *stage)
@@ -336,7 +336,7 @@ func TestListedApart(t *testing.T) {
 	r.wantEqual()
 }
 
-// TestQuorumSuffices heals one brick while another is away, which keeps its blame.
+// TestQuorumSuffices heals one brick while another is offline, which keeps its blame.
 func TestQuorumSuffices(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "old")
@@ -371,8 +371,8 @@ func TestNoQuorumNoHealing(t *testing.T) {
 	}
 }
 
-// TestUnlinkedNeedsNothing: a program has a file open that was removed, and one brick was away when it was made. That
-// brick cannot get it. So healing leaves it and its directory alone, and does not tell of it again and again.
+// TestUnlinkedNeedsNothing: a program has a file open that was removed, and one brick was offline when it was made.
+// That brick cannot get it. So healing leaves it and its directory alone, and does not tell of it again and again.
 func TestUnlinkedNeedsNothing(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	var f fop.GFID

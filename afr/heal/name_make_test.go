@@ -22,7 +22,7 @@ func (r *rig) mark(brick int, g fop.GFID, key string, by changes.Counters, names
 	}
 }
 
-// healWithout heals what is pending once, while brick i is away from the healer.
+// healWithout heals what is pending once, while brick i is unreachable for the healer.
 func (r *rig) healWithout(i int) {
 	r.t.Helper()
 	gs := r.pending()
@@ -35,7 +35,7 @@ func (r *rig) healWithout(i int) {
 	}
 }
 
-// interruptedUnlink removes a name of the root on one brick, as an unlink that was cut short does.
+// interruptedUnlink removes a name of the root on one brick, as an unlink that was interrupted does.
 func (r *rig) interruptedUnlink(brick int, name string) {
 	r.t.Helper()
 	for i := range r.bricks {
@@ -114,7 +114,7 @@ func TestMakeUnderALease(t *testing.T) {
 }
 
 // A file that only the arbiter has left is not made again, empty, while a brick that may have
-// its content is away. Once all are there it goes: it was being removed.
+// its content is offline. Once all are there it goes: it was being removed.
 func TestMakeFromTheArbiter(t *testing.T) {
 	for name, lost := range map[string][]int{"it has": {1}, "it has not": {0, 1}} {
 		t.Run(name, func(t *testing.T) {
@@ -137,7 +137,7 @@ func TestMakeFromTheArbiter(t *testing.T) {
 }
 
 // TestOtherType: a symbolic link takes the place, and the GFID, of a linkto file that led to it, or the other way
-// round, while a brick is away. Healing finds that also if it compares all names (everything).
+// round, while a brick is offline. Healing finds that also if it compares all names (everything).
 func TestOtherType(t *testing.T) {
 	for i := range 4 {
 		migratesHere, everything := i%2 == 0, i/2 == 0
@@ -271,7 +271,7 @@ func TestNoGuessWithoutTheDecidingCopy(t *testing.T) {
 	}
 }
 
-// Brick 1 is stale, and still blames brick 0, which is away, for data and attributes. Brick 2 has lost the file. It
+// Brick 1 is stale, and still blames brick 0, which is offline, for data and attributes. Brick 2 has lost the file. It
 // does not get it from brick 1: these two would be a quorum.
 func TestOldBlameIsNoWitness(t *testing.T) {
 	r := newRig(t, 3, false, nil)
@@ -289,8 +289,8 @@ func TestOldBlameIsNoWitness(t *testing.T) {
 	}
 }
 
-// A link fails on brick 1, after the deed, while brick 0 is away. Brick 1 is stale. If the new name outlives the old
-// one, it has what was written.
+// A link fails on brick 1, after taking effect, while brick 0 is offline. Brick 1 is stale. If the new name outlives
+// the old one, it has what was written.
 func TestFailedLinkKeepsAGoodCopy(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	dir := mkdir(t, r.client, fop.RootGFID, "d")
@@ -307,8 +307,8 @@ func TestFailedLinkKeepsAGoodCopy(t *testing.T) {
 	r.wantContent(f, "new")
 }
 
-// Brick 2 alone has a second name of a file, whose unlink was cut short. It has also missed a write, and takes no part
-// when the first name goes. The file must not live on with its old content (distributed replica 3, seed 3240).
+// Brick 2 alone has a second name of a file, whose unlink was interrupted. It has also missed a write, and takes no
+// part when the first name goes. The file must not live on with its old content (distributed replica 3, seed 3240).
 func TestUndecidedNameOnAStaleCopy(t *testing.T) {
 	for how, remove := range map[string]func(r *rig){
 		"unlink": func(r *rig) { unlink(r.t, r.client, fop.RootGFID, "first") },

@@ -11,14 +11,14 @@ import (
 
 // An outliving is one way for a stale copy to outlive the good ones, and to be healed.
 type outliving struct {
-	arbiter       bool // the unlink that is cut short comes to an arbiter
+	arbiter       bool // the unlink that is interrupted comes to an arbiter
 	outdated      bool // the stale copy blames the brick that has missed the second name
 	withDirectory bool // the directory of the first name is removed, too
 	secondFirst   bool // healing begins at the second name
 	partly        bool // healing begins without the brick that has done the unlink
 }
 
-// Healing must not let a file live on with old content under a name whose unlink was cut short.
+// Healing must not let a file live on with old content under a name whose unlink was interrupted.
 func TestUndecidedNameOnACopyThatIsOffline(t *testing.T) {
 	for k := range 32 {
 		o := outliving{k&1 != 0, k&2 != 0, k&4 != 0, k&8 != 0, k&16 != 0}

@@ -124,7 +124,7 @@ func TestGapBesideOldBlame(t *testing.T) {
 }
 
 // Brick 1 has missed a write, and brick 2 a rename. Then an unlink comes to brick 0 only. The copy on brick 2 is the
-// last good one, and does not go with its stale name while brick 1 is away.
+// last good one, and does not go with its stale name while brick 1 is offline.
 func TestLastGoodCopyUnderAStaleName(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	from, to := mkdir(t, r.client, fop.RootGFID, "from"), mkdir(t, r.client, fop.RootGFID, "to")

@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// missFiles makes files in a directory while brick i is away.
+// missFiles makes files in a directory while brick i is offline.
 func missFiles(t *testing.T, r *rig, i, n int) (dir fop.GFID) {
 	t.Helper()
 	dir = mkdir(t, r.client, fop.RootGFID, "d")

@@ -86,7 +86,7 @@ func TestVeryManyMissedNames(t *testing.T) {
 
 // Files with large xattrs, as Samba makes them of streams, are healed too.
 func TestMissingFilesWithLargeXattrs(t *testing.T) {
-	t.Setenv("TMPDIR", "/dev/shm") // other disks of tests may have no room for such xattrs
+	t.Setenv("TMPDIR", "/dev/shm") // other disks of tests may have no space for such xattrs
 	r := newRig(t, 3, false, nil)
 	r.wire()
 	d := mkdir(t, r.client, fop.RootGFID, "d")

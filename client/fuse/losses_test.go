@@ -87,7 +87,7 @@ func TestFailedCloseUnlocks(t *testing.T) {
 	}
 }
 
-// loses answers changes of attributes early, and then refuses them.
+// loses buffers attribute changes, and then fails them.
 type loses struct {
 	xlator.Xlator
 	done func(error)

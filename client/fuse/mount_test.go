@@ -67,7 +67,7 @@ func TestCreateWhatVanishes(t *testing.T) {
 	must(os.OpenFile(v.dir+"/f", os.O_CREATE|os.O_RDWR, 0o644)).Close()
 }
 
-// TestGone is about bricks that go away under a mount and come back.
+// TestGone is about bricks that go offline under a mount and come back.
 func TestGone(t *testing.T) {
 	if writeback {
 		t.Skip("the kernel keeps what is written while the bricks are gone")

@@ -30,7 +30,7 @@ type survivor struct {
 	asked   uint64       // the number of the last request
 }
 
-// brick is one in memory that can be away.
+// brick is one in memory that can be offline.
 type brick struct {
 	xlator.Pass
 	away      atomic.Bool
@@ -259,7 +259,7 @@ func TestResent(t *testing.T) {
 	}
 }
 
-// TestReopenedLater: what was open when the process died is not lost, although its bricks are away when the next one
+// TestReopenedLater: what was open when the process died is not lost, although its bricks are offline when the next one
 // begins.
 func TestReopenedLater(t *testing.T) {
 	s := newSurvivor(t)

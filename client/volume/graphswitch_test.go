@@ -75,7 +75,7 @@ func (g *graphOn) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, 
 	return g.Pass.Open(ctx, q)
 }
 
-// Create has no room for a copy of what is gone.
+// Create has no space for a copy of what is gone.
 func (g *graphOn) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if q.GFID == g.gone {
 		return nil, syscall.ENOSPC

@@ -98,7 +98,7 @@ func delegatedFile(t *testing.T, s *graphSwitch) (f xlator.File, dir, g fop.GFID
 	return
 }
 
-// TestSwitchAfterBufferedCreate: the graph is replaced just after a create was answered early. The program goes on with
+// TestSwitchAfterBufferedCreate: the graph is replaced just after a create was buffered. The program goes on with
 // that file, and not with a copy of it.
 func TestSwitchAfterBufferedCreate(t *testing.T) {
 	for _, n := range []int{3, 6} {

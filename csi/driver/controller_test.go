@@ -37,7 +37,7 @@ func poolOf(t *testing.T, h http.HandlerFunc) *rest.Client {
 	return c
 }
 
-// The first request has made the clone, and was cut short before the clone had grown.
+// The first request has made the clone, and was interrupted before the clone had grown.
 func TestLargerCloneAskedAgain(t *testing.T) {
 	const asked = 2 * usualSize
 	c := &controller{Config: &Config{Name: "driver"}}

@@ -381,7 +381,7 @@ func (x *waits) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 	return x.Child.Getxattr(ctx, q)
 }
 
-// A healer sets a file's times while a write is on its way that was answered early (replica 2, seed 4225).
+// A healer sets a file's times while a buffered write is in flight (replica 2, seed 4225).
 func TestBufferedWriteGoesFirst(t *testing.T) {
 	child := &waits{Pass: newGuard(t).Pass, t: t}
 	x := Over(child)

@@ -26,7 +26,7 @@ func TestReadAndWrite(t *testing.T) {
 			t.Errorf("after writing %q: %q, %v", want, id, err)
 		}
 	}
-	// A file that was cut short says nothing, rather than that this is another brick.
+	// A truncated file says nothing, rather than that this is another brick.
 	if err := Write(dir, "v-client-10"); err != nil {
 		t.Fatal(err)
 	}

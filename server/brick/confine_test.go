@@ -148,7 +148,7 @@ func opensHandle(path string) error {
 	return unix.Close(fd)
 }
 
-// TestHostsWithoutDaemon: while the daemon is away, hosts have the addresses that it told last.
+// TestHostsWithoutDaemon: while the daemon is down, hosts have the addresses that it told last.
 func TestHostsWithoutDaemon(t *testing.T) {
 	known := []netip.Addr{netip.MustParseAddr("10.0.0.7")}
 	h := hosts{daemon: filepath.Join(t.TempDir(), "none"), last: map[string][]netip.Addr{"known": known}}

@@ -156,7 +156,7 @@ func TestOldCopyGoesOnlyAfterReset(t *testing.T) {
 	}
 }
 
-// The commit of a drain is refused while a node of its bricks is away. Other nodes do not matter.
+// The commit of a drain is refused while a node of its bricks is offline. Other nodes do not matter.
 func TestDrainThatCannotBeCommitted(t *testing.T) {
 	for leaving, want := range map[string]string{
 		"a:/v": "gofs volume remove-brick v a:/v commit",

@@ -23,9 +23,9 @@ type dark struct {
 	mu          sync.Mutex
 	running     bool // guarded by mu
 	quarantined bool // guarded by mu
-	alone       bool // guarded by mu; the other brick is away
-	noQuorum    bool // guarded by mu; so many are away that the rest is no quorum
-	impatient   int  // guarded by mu; attempts without the bricks that are away
+	alone       bool // guarded by mu; the other brick is offline
+	noQuorum    bool // guarded by mu; so many are offline that the rest is no quorum
+	impatient   int  // guarded by mu; attempts without the bricks that are offline
 	confirmed   int  // guarded by mu; attempts
 	visits      int  // guarded by mu; open connections of healers that confirm
 	early       bool // guarded by mu; a crawl began before the brick was let in

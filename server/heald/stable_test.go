@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// After bricks came or went nothing is healed without those that are away, before they had
+// After bricks came or went nothing is healed without those that are offline, before they had
 // time to come.
 func TestSettled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

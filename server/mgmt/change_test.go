@@ -633,7 +633,7 @@ func TestRaiseWhileSubvolumeArrives(t *testing.T) {
 	})
 }
 
-// A program that writes right after add-brick finds the new room: the command waits for the clients.
+// A program that writes right after add-brick finds the new space: the command waits for the clients.
 func TestAddWaitsForClientsOfSettledGraph(t *testing.T) {
 	n, a := changing(t, 155, 1, 0)
 	a.set(func() { a.graph = 100 })

@@ -75,7 +75,7 @@ func alone(t *testing.T, n *testNode) string {
 	return uuid
 }
 
-// A daemon starts and has everything, whichever of its state files was cut short.
+// A daemon starts and has everything, whichever of its state files was truncated.
 func TestDamagedStateFiles(t *testing.T) {
 	n := testNodes(t, 20, 1)[0]
 	uuid := alone(t, n)

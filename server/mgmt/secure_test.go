@@ -166,8 +166,8 @@ func TestFloodFromOneAddress(t *testing.T) {
 	}
 }
 
-// A detached server that has kept its files passes for no node, old or new. A node that was away meanwhile comes back,
-// and so does the detached one if it is invited.
+// A detached server that has kept its files passes for no node, old or new. A node that was offline meanwhile comes
+// back, and so does the detached one if it is invited.
 func TestDetachedIsShutOut(t *testing.T) {
 	n := testNodes(t, 66, 5)
 	a, away, gone := n[0], n[3], n[4]
@@ -189,7 +189,7 @@ func TestDetachedIsShutOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	renamed, _ := made.Self()
-	// A number of its old life would be refused whatever the secret. The node that was away may still let the first
+	// A number of its old life would be refused whatever the secret. The node that was offline may still let the first
 	// tries in, and remembers their number: a higher one than this would shut the real node out when it is probed.
 	nextLife := (kept.Boot>>32 + 1) << 32
 	away.start()

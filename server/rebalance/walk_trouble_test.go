@@ -93,7 +93,7 @@ func TestInodesUsedUp(t *testing.T) {
 	}
 }
 
-// TestDrainBesideFullSubvolume: a subvolume that stays has no inodes, and another one has room. All files go.
+// TestDrainBesideFullSubvolume: a subvolume that stays has no inodes, and another one has space. All files go.
 func TestDrainBesideFullSubvolume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		subs := subvolumes(t, 3)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestDistributedWithoutABrick: one of three distributed bricks is away. Programs make files and directories, and list
-// what is there. A backup that deletes what its source lacks deletes nothing.
+// TestDistributedWithoutABrick: one of three distributed bricks is offline. Programs make files and directories, and
+// list what is there. A backup that deletes what its source lacks deletes nothing.
 func TestDistributedWithoutABrick(t *testing.T) {
 	c := start(t, plain3)
 	m := c.mount("")

@@ -37,7 +37,7 @@ const (
 
 // TestBursts has programs take turns on two mounts, each in a tree of its own that has a twin on a local filesystem.
 //
-// TestModel changes mounts at each call and never pauses: its two mounts rarely answer early, and no lease is swept.
+// TestModel changes mounts at each call and never pauses: its two mounts rarely buffer changes, and no lease is swept.
 // Here a program stays on one mount for bursts of calls, and pauses for about as long as an idle lease lasts.
 func TestBursts(t *testing.T) {
 	t.Parallel()
@@ -302,7 +302,7 @@ func (w *turnTaker) paths() (dirs, files, all []string) {
 	return dirs, files, all
 }
 
-// choose returns one of the paths, often that of the last call: early answers meet each other then.
+// choose returns one of the paths, often that of the last call: buffered changes then interact.
 func (w *turnTaker) choose(of []string) string {
 	if len(of) > 0 && (w.rand.Intn(5) < 3 || !slices.Contains(of, w.last)) {
 		w.last = pick(w.rand, of...)

@@ -47,7 +47,7 @@ func (b *busyProgram) run(end *atomic.Bool) error {
 	return holds(b.dir+"/log", lines)
 }
 
-// changeNames makes each kind of change of names once, and leaves none of them.
+// changeNames makes each kind of namespace operation once, and leaves none of them.
 func (b *busyProgram) changeNames(n int) error {
 	name, content := fmt.Sprint(b.dir, "/", n), bytes.Repeat([]byte{byte(n)}, 5000)
 	return inTurn(

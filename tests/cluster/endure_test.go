@@ -146,7 +146,7 @@ func (e *endurance) hurtUntilEnded(status ...string) {
 			e.killDaemon()
 			e.startDaemon()
 		},
-		func() { // bricks change also while this one is away, or has not been healed
+		func() { // bricks change also while this one is offline, or has not been healed
 			e.whole() // a second brick of the set may not be lost before
 			e.killed = e.kill(e.faults.IntN(len(e.bricks)))
 		},

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestFullFrees: programs on a full volume get ENOSPC and no other error. All that frees room works, and the room can
+// TestFullFrees: programs on a full volume get ENOSPC and no other error. All that frees space works, and the space can
 // be used at once.
 func TestFullFrees(t *testing.T) {
 	t.Parallel()
@@ -52,7 +52,7 @@ func TestFullFrees(t *testing.T) {
 		os.Remove(m.path("new"))
 	}
 	fill()
-	for _, disk := range c.disks { // other programs take the room that the bricks keep for marks
+	for _, disk := range c.disks { // other programs take the space that the bricks keep for marks
 		c.sh("cd %s; dd if=/dev/zero of=others bs=4k; for i in $(seq 3000); do echo x >other$i || break; done; true",
 			disk)
 	}
@@ -76,8 +76,8 @@ func isErrno(err error, want syscall.Errno) bool {
 	return ok && e.Err == want
 }
 
-// TestOutgrowBrick: one brick's disk is nearly full, and the other has room. Files that grow move there. No program
-// gets an error, whether it appends, writes to a mapping, reserves room, or makes more files.
+// TestOutgrowBrick: one brick's disk is nearly full, and the other has space. Files that grow move there. No program
+// gets an error, whether it appends, writes to a mapping, reserves space, or makes more files.
 func TestOutgrowBrick(t *testing.T) {
 	t.Parallel()
 	lay := plain3

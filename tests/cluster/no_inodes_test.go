@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestNoInodes: the bricks have room, but hardly any inodes. Each file that a program has made is there.
+// TestNoInodes: the bricks have space, but hardly any inodes. Each file that a program has made is there.
 func TestNoInodes(t *testing.T) {
 	c := start(t, replica3)
 	m := c.mount("")

@@ -23,7 +23,7 @@ func TestMountSurvives(t *testing.T) {
 	t.Run("without a brick", func(t *testing.T) { mountSurvives(t, replica3, 1) })
 }
 
-// busyPrograms is how many programs work while the process is killed. With three, few requests were cut short between
+// busyPrograms is how many programs work while the process is killed. With three, few requests were interrupted between
 // two bricks, and faults showed in one run of hundreds.
 const busyPrograms = 40
 
@@ -120,9 +120,9 @@ func mountSurvives(t *testing.T, lay layout, away ...int) {
 	c.sh("cat %s/dir/1", m.dir)
 }
 
-// TestMountSurvivesTrouble: the process of a mount dies while a brick is away, and again after the volume's graph was
-// replaced under a lock. Files are open and locked as before when all is back. Then it dies while there are no servers,
-// and the filesystem is unmounted.
+// TestMountSurvivesTrouble: the process of a mount dies while a brick is offline, and again after the volume's graph
+// was replaced under a lock. Files are open and locked as before when all is back. Then it dies while there are no
+// servers, and the filesystem is unmounted.
 func TestMountSurvivesTrouble(t *testing.T) {
 	t.Parallel()
 	c := start(t, plain3)

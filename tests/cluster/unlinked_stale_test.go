@@ -40,8 +40,8 @@ func (c *cluster) othersLack(i int, pattern string) error {
 	return nil
 }
 
-// leaveStaleCopy returns a removed file that a program has open on one brick. That was away while another mount wrote
-// "new text" to it, and closed it. So the good copies have gone, and their blame with them.
+// leaveStaleCopy returns a removed file that a program has open on one brick. That was offline while another mount
+// wrote "new text" to it, and closed it. So the good copies have gone, and their blame with them.
 func (e *endurance) leaveStaleCopy() *os.File {
 	writer, reader := e.mount(""), e.mount("")
 	e.sh("printf 'old text' >%s && sync %[1]s", writer.path("f"))
@@ -94,7 +94,7 @@ func wantNoOldText(t *testing.T, f *os.File) {
 	}
 }
 
-// TestStaleUnlinkedCopyInNewGraph: a mount's new graph does not know that the brick was away. The copy has to tell.
+// TestStaleUnlinkedCopyInNewGraph: a mount's new graph does not know that the brick was offline. The copy has to tell.
 func TestStaleUnlinkedCopyInNewGraph(t *testing.T) {
 	t.Parallel()
 	lay := replica3

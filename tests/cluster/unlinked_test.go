@@ -24,7 +24,7 @@ func (m *mounted) unlinked() *os.File {
 }
 
 // TestUnlinkedFileOutlastsRestarts restarts one brick after the other, while a program writes to a file that it has
-// removed. A second such file is closed while a brick is away, and leaves nothing behind.
+// removed. A second such file is closed while a brick is offline, and leaves nothing behind.
 func TestUnlinkedFileOutlastsRestarts(t *testing.T) {
 	t.Parallel()
 	lay := arbiter

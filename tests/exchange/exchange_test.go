@@ -88,7 +88,7 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// TestRebalanced: one begins a rebalance, which is cut short in the middle of files; the other finishes it.
+// TestRebalanced: one begins a rebalance, which is interrupted in the middle of files; the other finishes it.
 func TestRebalanced(t *testing.T) {
 	t.Parallel()
 	for _, who := range []string{"gluster", "gofs"} {

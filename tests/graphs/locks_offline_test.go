@@ -30,7 +30,7 @@ func must(t *testing.T, err error) {
 // settle gives bricks time to notice that a connection has ended.
 func settle() { time.Sleep(200 * time.Millisecond) }
 
-// TestNoTwoHolders: a brick that was away when a lock was taken does not count as one that holds it.
+// TestNoTwoHolders: a brick that was offline when a lock was taken does not count as one that holds it.
 func TestNoTwoHolders(t *testing.T) {
 	a, b := lockers(t)
 	settle()
@@ -55,7 +55,7 @@ func TestNoTwoHolders(t *testing.T) {
 	}
 }
 
-// TestUnlockWithoutQuorum: a lock that was given up while all bricks were away does not come back.
+// TestUnlockWithoutQuorum: a lock that was given up while all bricks were offline does not come back.
 func TestUnlockWithoutQuorum(t *testing.T) {
 	a, b := lockers(t)
 	settle()
@@ -162,8 +162,8 @@ func TestUpgradeUndoneWithoutBrick(t *testing.T) {
 	}
 }
 
-// TestUnlockThroughAnotherFile: a process gives up its lock through a file that it opened while a brick was away. The
-// lock does not come back with the brick.
+// TestUnlockThroughAnotherFile: a process gives up its lock through a file that it opened while a brick was offline.
+// The lock does not come back with the brick.
 func TestUnlockThroughAnotherFile(t *testing.T) {
 	req := fop.Req{Caller: &fop.Caller{}}
 	for name, giveUp := range map[string]func(*locker) error{

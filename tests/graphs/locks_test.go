@@ -134,7 +134,7 @@ func lockers(t *testing.T) (a, b *locker) {
 	return open(syscall.O_CREAT | syscall.O_RDWR), open(syscall.O_RDWR)
 }
 
-// TestUnlockWithoutABrick: a program gives up a lock while a brick is away. When the brick is back, others
+// TestUnlockWithoutABrick: a program gives up a lock while a brick is offline. When the brick is back, others
 // can have the lock, although the file is still open.
 func TestUnlockWithoutABrick(t *testing.T) {
 	a, b := lockers(t)

@@ -133,7 +133,7 @@ func TestInvitedToAPart(t *testing.T) {
 }
 
 // A client with limits can neither heal nor make the directories above its own. It works all the same while a server is
-// away, when that comes back, and after the volume has grown.
+// offline, when that comes back, and after the volume has grown.
 func TestLimitedClientAtWork(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)

@@ -57,7 +57,7 @@ func (n *node) losePower() {
 	n.p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
 }
 
-// fill leaves no room on the disk of the node's brick.
+// fill leaves no space on the disk of the node's brick.
 func (n *node) fill() {
 	n.p.t.Helper()
 	f, err := os.Create(n.path("bricks/filler"))
@@ -77,7 +77,7 @@ func (n *node) fill() {
 }
 
 // TestStateDiskFull: a node whose disk with the state is full keeps nobody from changing the
-// configuration, and follows when there is room again.
+// configuration, and follows when there is space again.
 func TestStateDiskFull(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()

@@ -410,7 +410,7 @@ func TestThreeServersAndAClient(t *testing.T) {
 	p.nodes[2].showsBricks(3)
 }
 
-// getsCopy waits until the node's brick of vol has a file. A write may be answered early, and a new mount begins with a
+// getsCopy waits until the node's brick of vol has a file. A write may be buffered, and a new mount begins with a
 // quorum of the bricks.
 func (n *node) getsCopy(name, want string) {
 	n.p.t.Helper()

@@ -97,7 +97,7 @@ func (p *pool) healed(vol string) {
 	})
 }
 
-// drift compares the devices' directories, and the room that is promised there, with the volumes. "": they agree.
+// drift compares the devices' directories, and the space that is promised there, with the volumes. "": they agree.
 func (p *pool) drift() string {
 	volumes, err1 := call(p.nodes[0], mgmt.VolumeInfo, nil)
 	devices, err2 := call(p.nodes[0], mgmt.DeviceList, nil)
@@ -211,7 +211,7 @@ func TestProvisionRefusals(t *testing.T) {
 	p.eventually(time.Minute, p.drift)
 }
 
-// TestRequestsAtOnce: each node asks for the same four volumes, of which three have room.
+// TestRequestsAtOnce: each node asks for the same four volumes, of which three have space.
 func TestRequestsAtOnce(t *testing.T) {
 	p := withDevices(t, "3G")
 	var ids [4][3]string
@@ -396,7 +396,7 @@ func TestAbsentDiskAddedAgain(t *testing.T) {
 	n.refuses("No space", "volume create v size 1M none")
 }
 
-// TestExpandWhileSetLeaves: room that a leaving set got would go with it.
+// TestExpandWhileSetLeaves: space that a leaving set got would go with it.
 func TestExpandWhileSetLeaves(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
@@ -456,7 +456,7 @@ func randomRequest(n *node) (err error) {
 	return err
 }
 
-// TestDisksAgreeAfterFailures: daemons die in the middle of random requests. No brick and no room is left behind, and
+// TestDisksAgreeAfterFailures: daemons die in the middle of random requests. No brick and no space is left behind, and
 // each volume that exists serves.
 func TestDisksAgreeAfterFailures(t *testing.T) {
 	p := withDevices(t, "8G")
@@ -520,7 +520,7 @@ func (p *pool) notServing() string {
 	return ""
 }
 
-// A brick whose daemon is away may have mounts. Its volume is not deleted.
+// A brick whose daemon is down may have mounts. Its volume is not deleted.
 func TestDeleteWhileDaemonIsOffline(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 2)

@@ -68,7 +68,7 @@ func (s *sim) drain(set int, name string) {
 	}
 }
 
-// migrateWithoutFirst has a name of the root leave the first set while brick 0 is away. The mover dies before it
+// migrateWithoutFirst has a name of the root leave the first set while brick 0 is offline. The mover dies before it
 // empties the old copy. So brick 0 has missed attributes only, and takes writes.
 func (s *sim) migrateWithoutFirst(name string) {
 	mover, m := s.moverFrom(0)
@@ -116,8 +116,8 @@ func TestDiskFailsBesideOldCopy(t *testing.T) {
 	})
 }
 
-// A file has migrated away and back. Brick 0 has opened it anew after a reconnect, and the others have the earlier
-// inode open. The next write must not leave brick 0 with the only good copy (rebalanced arbiter, seed 456).
+// A file has migrated away and back. Brick 0 has opened it anew after a reconnect, and the others have the previous
+// generation open. The next write must not leave brick 0 with the only good copy (rebalanced arbiter, seed 456).
 func TestFileReopenedOnOneDataBrick(t *testing.T) {
 	for _, name := range []string{"rebalanced arbiter", "rebalanced replica 2"} {
 		script(t, kind(name), func(s *sim) {
@@ -140,8 +140,8 @@ func TestFileReopenedOnOneDataBrick(t *testing.T) {
 	}
 }
 
-// A write was cut short, and the disk of the copy that the healer takes for the source fails. The other copy has missed
-// nothing that was acknowledged, and programs can read it (rebalanced arbiter, seed 405).
+// A write was interrupted, and the disk of the copy that the healer takes for the source fails. The other copy has
+// missed nothing that was acknowledged, and programs can read it (rebalanced arbiter, seed 405).
 func TestSourceFailsBesideArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c := s.connect(0)
@@ -157,8 +157,8 @@ func TestSourceFailsBesideArbiter(t *testing.T) {
 	})
 }
 
-// A data brick has missed new times of a FIFO, and the other one is away. The arbiter has all that there is of such an
-// inode, so the healer takes its times.
+// A data brick has missed new times of a FIFO, and the other one is offline. The arbiter has all that there is of such
+// an inode, so the healer takes its times.
 func TestTimesOfNodeFromArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
@@ -175,8 +175,8 @@ func TestTimesOfNodeFromArbiter(t *testing.T) {
 	})
 }
 
-// A file has migrated away and back, so that the bricks have its earlier inode open. The disk of one data brick fails
-// at the next append. That comes to the file all the same (rebalanced arbiter, seeds 1380 and 1728).
+// A file has migrated away and back, so that the bricks have its previous generation open. The disk of one data brick
+// fails at the next append. That comes to the file all the same (rebalanced arbiter, seeds 1380 and 1728).
 func TestDiskFailsBesideEarlierInode(t *testing.T) {
 	script(t, kind("rebalanced arbiter"), func(s *sim) {
 		c := s.connect(0)
@@ -248,7 +248,7 @@ func TestBrickLostBesideOneOldCopy(t *testing.T) {
 	})
 }
 
-// A data brick has missed new times of a directory, and the other one is away. The healer takes the arbiter's times
+// A data brick has missed new times of a directory, and the other one is offline. The healer takes the arbiter's times
 // (rebalanced arbiter, seed 1798).
 func TestTimesOfDirectoryFromArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {

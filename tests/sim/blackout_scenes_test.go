@@ -245,7 +245,7 @@ func TestLookupFinishesMkdirDurably(t *testing.T) {
 	})
 }
 
-// With the option off, no change of names waits for a disk.
+// With the option off, no namespace operation waits for a disk.
 func TestWithoutEnsureDurability(t *testing.T) {
 	script(t, kind("distributed"), func(s *sim) {
 		c := s.connectWith(0, map[string]string{"ensure-durability": "off"})

@@ -39,7 +39,7 @@ type blackout struct {
 
 	// Bricks that fare otherwise than the rest; -1: there is none.
 
-	stale  int // was away for a while, and is not healed
+	stale  int // was offline for a while, and is not healed
 	first  int // loses power before the others, and the program goes on without it
 	spared int // keeps its power
 	late   int // comes back when the others were confirmed without it
@@ -125,7 +125,7 @@ func (b *blackout) run() {
 	b.check("after healing")
 	if s.conf.distributed() && !s.hasFailed() {
 		mover := b.connectMover(920 + b.rng.IntN(2))
-		s.rebalance(mover, nil) // a file stays whose cut rename is in a directory that comes later
+		s.rebalance(mover, nil) // a file stays whose interrupted rename is in a directory that comes later
 		if _, err := s.rebalance(mover, nil); err != nil {
 			s.fail("a rebalance after the blackout: %v", err)
 		}
@@ -188,7 +188,7 @@ func (b *blackout) losePower(i int, rng *rand.Rand) {
 	b.disks[i] = j
 }
 
-// restart starts the bricks. The late brick stays away.
+// restart starts the bricks. The late brick stays offline.
 func (b *blackout) restart() {
 	s := b.s
 	for i, j := range b.disks {

@@ -32,7 +32,7 @@ func (s *sim) distribute(c *client, subs []xlator.Xlator, opts xlator.Options) x
 	if err == nil {
 		_, err = x.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID})
 	}
-	if err != nil && (!s.conf.moves || c.id < 900) { // a mover may come while a brick is away
+	if err != nil && (!s.conf.moves || c.id < 900) { // a mover may come while a brick is offline
 		s.t.Fatal(err)
 	}
 	return x

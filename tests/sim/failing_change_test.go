@@ -43,7 +43,7 @@ func staleChanges() []staleChange {
 
 // A client could take a brick that fails for one that has nothing to say, as a healer could
 // (TestEachRequestOfHealingFails). The same commands without a failure tell what has to be there. The seed chooses the
-// kind of volume, the stale bricks, the one that is away during the command, and the GFIDs.
+// kind of volume, the stale bricks, the one that is offline during the command, and the GFIDs.
 func TestEachRequestOfChangeFails(t *testing.T) {
 	skipIfShort(t)
 	kinds := []string{"replica 3", "arbiter", "distributed", "distributed replica 3"}
@@ -67,7 +67,7 @@ func (c staleChange) test(t *testing.T, conf config, seed uint64) {
 	before := staleChange{missed: c.missed}.run(t, conf, seed, failure{})
 	after := c.run(t, conf, seed, failure{})
 	if fop.IsDown(after.err) {
-		return // the only good copy is away, and the client's many tries would take minutes
+		return // the only good copy is offline, and the client's many tries would take minutes
 	}
 	eachFailure(conf.bricks, func(f failure) bool {
 		got := c.run(t, conf, seed, f)
@@ -133,7 +133,7 @@ func (c staleChange) connect(s *sim, seed uint64) (*client, func() error) {
 	}
 }
 
-// withoutReplica runs work while brick k of each replica set is away, if there is such a brick.
+// withoutReplica runs work while brick k of each replica set is offline, if there is such a brick.
 func (s *sim) withoutReplica(m *client, k int, work func()) {
 	time.Sleep(10 * time.Second) // the leases end
 	for i := k; i < len(m.links) && s.conf.replicas() > max(k, 1); i += s.conf.replicas() {

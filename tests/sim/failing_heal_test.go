@@ -63,7 +63,7 @@ func damages() []damage {
 	}
 }
 
-// doWithout is do while a brick is away.
+// doWithout is do while a brick is offline.
 func (s *sim) doWithout(m *client, brick int, commands ...string) {
 	m.links[brick].hold()
 	s.do(m, commands...)
@@ -72,8 +72,8 @@ func (s *sim) doWithout(m *client, brick int, commands ...string) {
 }
 
 // A healer could take a brick that fails for one that has nothing to say. Seeds hit the one request that matters too
-// seldom. So here each request fails in turn: alone, as from a disk, or with all after it, as when the brick goes away.
-// The seed chooses the GFIDs, and so the order in which inodes are healed.
+// seldom. So here each request fails in turn: alone, as from a disk, or with all after it, as when the brick goes
+// offline. The seed chooses the GFIDs, and so the order in which inodes are healed.
 func TestEachRequestOfHealingFails(t *testing.T) {
 	skipIfShort(t)
 	for _, d := range damages() {
@@ -85,7 +85,7 @@ func TestEachRequestOfHealingFails(t *testing.T) {
 	}
 }
 
-// A failure is a brick's answer to one request. With ENOTCONN the brick is away from then on.
+// A failure is a brick's answer to one request. With ENOTCONN the brick is offline from then on.
 type failure struct {
 	brick   int
 	request int64 // counted from 1

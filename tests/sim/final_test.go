@@ -220,7 +220,7 @@ func isDir(copies []*copied) bool {
 }
 
 // noteDisputed notes the inodes that one good copy of a directory has, and another has under no name. Their removal or
-// their creation was cut short. Such a file may have no good copy, which checkInode would take for a split-brain.
+// their creation was interrupted. Such a file may have no good copy, which checkInode would take for a split-brain.
 func noteDisputed(copies []*copied, good quorum.Set, disputed map[fop.GFID]bool) {
 	for i := range good.Each {
 		for j := range (good &^ quorum.Of(i)).Each {

@@ -119,7 +119,7 @@ func TestGenerationGoesWhileLinked(t *testing.T) {
 	}
 }
 
-// A read is delayed until the bricks' promise to recall the client has expired, and then finds an empty copy.
+// A read is delayed until the client's watch on the marks has expired, and then finds an empty copy.
 func TestReadDelayedBeyondPromise(t *testing.T) {
 	for _, clean := range []bool{false, true} {
 		script(t, kind("replica 3"), func(s *sim) {

@@ -234,8 +234,8 @@ func TestOnlyCopyBlamesItself(t *testing.T) {
 }
 
 // A mkdir has come to brick 2 only, and brick 1 is stale. Healing fails to make the directory on brick 0. If brick 1
-// got it, programs could use it. Brick 0 would remove their files then, while brick 2 is away (distributed replica 3,
-// seed 2409). So brick 0 loses its vote first, or brick 1 waits if the blame cannot be stored.
+// got it, programs could use it. Brick 0 would remove their files then, while brick 2 is offline (distributed replica
+// 3, seed 2409). So brick 0 loses its vote first, or brick 1 waits if the blame cannot be stored.
 func TestUndecidedDirectoryGoesToVotersFirst(t *testing.T) {
 	for _, stored := range []bool{true, false} {
 		script(t, configs[1], func(s *sim) {
@@ -272,7 +272,7 @@ func TestSinkBesideFailingVoter(t *testing.T) {
 }
 
 // A mkdir has come to brick 2 only, brick 1 is stale, and the disks of bricks 0 and 1 are full. Brick 0 keeps its vote,
-// or no file could be removed to make room.
+// or no file could be removed to free space.
 func TestRemovalOnTwoFullDisks(t *testing.T) {
 	// With the second rule brick 1 refuses nothing before the undecided name.
 	for _, rule := range []faults.Rule{noSpace(false), refuse(fop.OpMkdir)} {
@@ -304,10 +304,10 @@ func (s *sim) interruptMkdirBesideStale(c *client) fop.GFID {
 	return g
 }
 
-// leaveDirty marks all copies of a directory, as a change of a name does that is cut short.
+// leaveDirty marks all copies of a directory, as an interrupted namespace operation does.
 func (s *sim) leaveDirty(g fop.GFID) { s.leaveDirtyFor(g, changes.Entry) }
 
-// leaveDirtyFor marks all copies of an inode, as a change of that class does that is cut short.
+// leaveDirtyFor marks all copies of an inode, as a change of that class does that is interrupted.
 func (s *sim) leaveDirtyFor(g fop.GFID, class changes.Class) {
 	s.t.Helper()
 	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(class).Bytes()}}
@@ -338,7 +338,7 @@ func (s *sim) setMtime(x xlator.Xlator, g fop.GFID, sec int64) {
 	}
 }
 
-// whileOffline runs f while brick i is away for the client and the healer, and lets the leases end.
+// whileOffline runs f while brick i is offline for the client and the healer, and lets the leases end.
 func (s *sim) whileOffline(c *client, i int, f func()) {
 	for _, l := range []*link{c.links[i], s.clinks[i]} {
 		l.hold()
@@ -367,7 +367,7 @@ func TestTimesBesideStaleCopy(t *testing.T) {
 }
 
 // In a rolling reboot one brick misses a new name in a directory, and then another one a chmod. The directory's mtime
-// stays that of the new name, or backup programs would miss it. That holds while the third brick is away, too.
+// stays that of the new name, or backup programs would miss it. That holds while the third brick is offline, too.
 func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 	for _, healedByTwo := range []bool{false, true} {
 		eachOrder(t, func(s *sim, noName, noMode, third int) {
@@ -445,7 +445,7 @@ func TestHealedArbiterHasTimes(t *testing.T) {
 	})
 }
 
-// One brick has missed that a file was made, and another one's disk has no room for a lock's mark. The first one is
+// One brick has missed that a file was made, and another one's disk has no space for a lock's mark. The first one is
 // healed, so that a program can change the file (rebalanced arbiter, seed 1000001226).
 func TestFullDiskBesideMissedFile(t *testing.T) {
 	eachOrder(t, func(s *sim, missed, full, third int) {

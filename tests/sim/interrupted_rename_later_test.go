@@ -91,7 +91,8 @@ func (s *sim) inTurn(m *client, bricks []int, commands ...string) {
 	}
 }
 
-// Bricks 0 and 1 keep stale names of a file that they have removed. Its cut rename over b/y is not finished for that.
+// Bricks 0 and 1 keep stale names of a file that they have removed. Its interrupted rename over b/y is not finished for
+// that.
 func TestRemovedFileReplacesNothing(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		m := s.connect(0)
@@ -119,7 +120,7 @@ func TestRemovedFileStaysAwayAfterLossOfPower(t *testing.T) {
 		s.crashAfterDelivery(dying)
 		s.loses(0, func() {})
 		s.rest()
-		s.do(m, "touch b/w") // brick 1 goes away with a dirty mark
+		s.do(m, "touch b/w") // brick 1 goes offline with a dirty mark
 
 		m.links[0].misbehave(refuse(fop.OpUnlink)) // else the client would heal a/x with its partner b
 		s.inTurn(m, []int{1}, "mv b/y c/z")
@@ -136,7 +137,7 @@ func TestLinksRemovedInRollingCrashes(t *testing.T) {
 		defer m.Close()
 		s.do(m, "mkdir a", "mkdir b", "mkdir c", "touch a/x", "ln a/x b/y", "ln a/x c/z")
 		s.rest()
-		s.do(m, "touch a/w") // brick 0 goes away with a dirty mark
+		s.do(m, "touch a/w") // brick 0 goes offline with a dirty mark
 		s.inTurn(m, []int{0, 1, 2, 2}, "rm a/x", "rm b/y", "rm c/z", "touch a/n")
 	})
 }

@@ -28,7 +28,7 @@ func renamedFiles() []renamedFile {
 	}
 }
 
-// keepsOneName cuts the rename short, and gives the directories a and b to meanwhile. After all healing, the file has
+// keepsOneName interrupts the rename, and gives the directories a and b to meanwhile. After all healing, the file has
 // to have one of the two names at least.
 func (f renamedFile) keepsOneName(t *testing.T, r roles, meanwhile func(s *sim, dirs [2]fop.GFID)) {
 	script(t, kind("replica 3"), func(s *sim) {
@@ -47,7 +47,7 @@ func (f renamedFile) keepsOneName(t *testing.T, r roles, meanwhile func(s *sim, 
 	})
 }
 
-// healWithout has the healer come to an inode while a brick is away. It may have to wait.
+// healWithout has the healer come to an inode while a brick is offline. It may have to wait.
 func (s *sim) healWithout(away int, g fop.GFID) {
 	s.clinks[away].hold()
 	defer s.clinks[away].release()
@@ -123,7 +123,7 @@ func TestDestinationIsRemoved(t *testing.T) {
 }
 
 // A client dies after a rename, and the bricks are rebooted in turn. Healing of a takes two votes in b. Programs go on
-// there when the last voter is away.
+// there when the last voter is offline.
 func TestRollingRebootAfterDeadRenamer(t *testing.T) {
 	eachOrder(t, func(s *sim, first, second, third int) {
 		dying, m := s.connect(0), s.connect(1)

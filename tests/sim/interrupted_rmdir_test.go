@@ -16,12 +16,12 @@ import (
 type halfRemoval struct {
 	from  string // what is renamed over p/d; "": it is an rmdir
 	stale bool   // brick 1 has missed a name in p before
-	away  bool   // brick 0 is away while the file is made
+	away  bool   // brick 0 is offline while the file is made
 	alive bool   // the client that makes the file has tried the removal itself, and two disks failed
 }
 
 // An rmdir, or a rename over a directory, has come to brick 0 only. A program makes a file in the directory, which
-// bricks 1 and 2 still have. Then brick 2 is away, and brick 1 misses a name in the parent. If the program was told
+// bricks 1 and 2 still have. Then brick 2 is offline, and brick 1 misses a name in the parent. If the program was told
 // that the file is made, it stays.
 func TestFileInDirectoryWhoseRemovalWasCut(t *testing.T) {
 	skipIfShort(t)
@@ -175,7 +175,7 @@ func TestRollingRebootLeavesParentAlone(t *testing.T) {
 	})
 }
 
-// A client hangs with the lease of a parent, and a brick is away. A program in a dirty directory below goes on.
+// A client hangs with the lease of a parent, and a brick is offline. A program in a dirty directory below goes on.
 func TestHungClientInParent(t *testing.T) {
 	script(t, configs[1], func(s *sim) {
 		c, hung := s.connect(0), s.connect(1)
@@ -207,13 +207,13 @@ func TestHungClientInParent(t *testing.T) {
 type unnoticedRemoval struct {
 	from     string // as in a halfRemoval
 	stale    int    // the brick that misses a name in the parent, or 0
-	away     int    // the brick that is away when the healer comes first, or 0
+	away     int    // the brick that is offline when the healer comes first, or 0
 	loseVote bool   // that brick is blamed in the parent meanwhile
 }
 
 // A directory's removal has come to brick 0 only, and a program makes a file in it. Its client does not decide the
-// directory's name: brick 0 is away, and a healer has taken the directory's dirty marks. Whichever bricks have a vote
-// on that name later, the file stays.
+// directory's name: brick 0 is offline, and a healer has taken the directory's dirty marks. Whichever bricks have a
+// vote on that name later, the file stays.
 func TestFileInDirectoryWhoseRemovalGoesUnnoticed(t *testing.T) {
 	skipIfShort(t)
 	for _, conf := range configs[1:3] {
@@ -273,7 +273,8 @@ func (u unnoticedRemoval) run(s *sim) {
 	}
 }
 
-// Two disks refuse to finish a cut rename while a program waits for that. They are not asked hundreds of times.
+// Two disks refuse to finish an interrupted rename while a program waits for that. They are not asked hundreds of
+// times.
 func TestRefusedHealingBacksOff(t *testing.T) {
 	script(t, configs[1], func(s *sim) {
 		c := s.connect(0)
@@ -292,8 +293,8 @@ func TestRefusedHealingBacksOff(t *testing.T) {
 	})
 }
 
-// removeBehindStale has p/d removed with all that is in it, while brick stale is away. That brick has the directory
-// with a name, and blames brick first for it: just as after a removal that was cut short on brick first.
+// removeBehindStale has p/d removed with all that is in it, while brick stale is offline. That brick has the directory
+// with a name, and blames brick first for it: just as after a removal that was interrupted on brick first.
 func (s *sim) removeBehindStale(c *client, first, stale int) {
 	s.do(c, "mkdir p", "mkdir p/d")
 	time.Sleep(time.Minute) // the leases end
@@ -332,7 +333,8 @@ func TestTreeRemovedInRollingReboot(t *testing.T) {
 	})
 }
 
-// A tree is removed while a brick is away. Another brick loses power, and forgets the last rmdir. The tree stays away.
+// A tree is removed while a brick is offline. Another brick loses power, and forgets the last rmdir. The tree does not
+// come back.
 func TestRemovedTreeAfterLossOfPower(t *testing.T) {
 	eachOrder(t, func(s *sim, first, second, third int) {
 		c := s.connect(0)
@@ -348,7 +350,7 @@ func TestRemovedTreeAfterLossOfPower(t *testing.T) {
 }
 
 // A stale brick blames one that has been healed since, and has missed a chmod. The third one alone knows that, while
-// the healed one is away. An rmdir fails on the stale brick: the mode stays (replica 3, seed 1000000853).
+// the healed one is offline. An rmdir fails on the stale brick: the mode stays (replica 3, seed 1000000853).
 func TestCutRmdirKeepsMode(t *testing.T) {
 	eachOrder(t, func(s *sim, healed, knowing, stale int) {
 		c := s.connect(0)

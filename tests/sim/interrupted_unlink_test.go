@@ -45,9 +45,9 @@ func TestNamelessCopyIsNoWitness(t *testing.T) {
 	})
 }
 
-// Brick 0 has missed the end of a migration, and refuses programs. Brick 1 has lost the name in an unlink that was cut
-// short. Brick 2 has the only good attributes, and is asked last. The next unlink does not say that the name is gone
-// (rebalanced replica 3, seed 3584).
+// Brick 0 has missed the end of a migration, and refuses programs. Brick 1 has lost the name in an unlink that was
+// interrupted. Brick 2 has the only good attributes, and is asked last. The next unlink does not say that the name is
+// gone (rebalanced replica 3, seed 3584).
 func TestUnlinkBesideMarkedReplica(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c := s.connect(0)

@@ -401,7 +401,7 @@ func (in *inode) wasBuffered() bool {
 }
 
 // unsentSince reports whether the bricks may not have had the inode at some time since p. Another client learns of it
-// from a name, and bricks call its maker back before that. Only owners here know its GFID earlier.
+// from a name, and bricks recall its creator's delegation before that. Only owners here know its GFID earlier.
 func (in *inode) unsentSince(p point) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

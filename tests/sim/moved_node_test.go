@@ -15,7 +15,8 @@ import (
 )
 
 // A node dies with its mover and a brick of each set. One of the other replicas has made the new inode, or removed the
-// old one, and the other has not. Programs read the file, and another mover ends the work, while the node stays away.
+// old one, and the other has not. Programs read the file, and another mover ends the work, while the node stays
+// offline.
 func TestNodeDiesWithMover(t *testing.T) {
 	for _, sets := range []string{"rebalanced replica 3", "rebalanced arbiter"} {
 		for k := range 8 {
@@ -28,7 +29,7 @@ func TestNodeDiesWithMover(t *testing.T) {
 }
 
 func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
-	time.Sleep(time.Minute) // on bricks that have just started, a stand-in takes the name (dht: retireNames)
+	time.Sleep(time.Minute) // on new brick processes, a placeholder takes the name (dht: retireNames)
 	c := s.connect(0)
 	defer c.Close()
 	name, g := s.createOnFirstSet(c, "text")
@@ -75,7 +76,7 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 	}
 }
 
-// Data brick 0 has missed that a linkto file went, and data brick 1 has no room. A new one with that GFID would have
+// Data brick 0 has missed that a linkto file went, and data brick 1 has no space. A new one with that GFID would have
 // its only good copy on the arbiter, and healing would remove it. So it is not made (rebalanced arbiter, seed 37578).
 func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
@@ -99,8 +100,8 @@ func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 	})
 }
 
-// One data brick cannot say whether it has an earlier inode, and the other one fails to make the file. The first would
-// be blamed from the beginning, and so no good copy would store data (rebalanced arbiter, seed 100012936).
+// One data brick cannot say whether it has a previous generation, and the other one fails to make the file. The first
+// would be blamed from the beginning, and so no good copy would store data (rebalanced arbiter, seed 100012936).
 func TestFileIsNotMadeOnDoubtedBrickAndArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()

@@ -52,8 +52,8 @@ func TestReadOfMovedFile(t *testing.T) {
 	})
 }
 
-// A file migrates back while the mover lacks a brick, which keeps the earlier inode. A client that has just read that
-// one is called back.
+// A file migrates back while the mover lacks a brick, which keeps the previous generation. A client that has just read
+// that one gets a callback.
 func TestBlameByNewInode(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c, mover := s.connect(0), s.connect(1)
@@ -244,7 +244,7 @@ func TestOldCopyOnOneReplica(t *testing.T) {
 		typ, keeps := []fop.FileType{fop.TypeReg, fop.TypeFifo}[k/6], k%3
 		removal := []fop.Fop{fop.OpUnlink, fop.OpRename}[k/3%2]
 		script(t, kind("rebalanced replica 3"), func(s *sim) {
-			if removal == fop.OpUnlink { // on bricks that have just started, a stand-in takes the name
+			if removal == fop.OpUnlink { // on newly started bricks, a linkto file with its own GFID takes the name
 				time.Sleep(time.Minute)
 			}
 			c := s.connect(0)
@@ -397,8 +397,9 @@ func (s *sim) blameFor(g fop.GFID, by, whom int, classes ...changes.Class) {
 	}
 }
 
-// A client has died while it put a file's linkto file in the place of a stand-in: one replica has done it. The file
-// migrates there, and keeps its name, whichever replica the mover reads (rebalanced replica 3, seed 47214).
+// A client has died while it put a file's linkto file in the place of one with a different GFID: one replica has done
+// it. The file migrates there, and keeps its name, whichever replica the mover reads (rebalanced replica 3, seed
+// 47214).
 func TestLinktoNamedOnOneReplica(t *testing.T) {
 	for renamed := 3; renamed < 6; renamed++ {
 		script(t, kind("rebalanced replica 3"), func(s *sim) {
@@ -428,7 +429,7 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 			if err := errors.Join(append(errs, err)...); err != nil {
 				t.Fatal(err)
 			}
-			entriesOf(t, mover, root) // it asks for the promises, and then reads from one replica
+			entriesOf(t, mover, root) // it registers its watches, and then reads from one replica
 			time.Sleep(100 * time.Millisecond)
 			m.Migrate(ctx, root, name, nil) // it may stay
 			mover.Close()
@@ -442,8 +443,8 @@ func TestLinktoNamedOnOneReplica(t *testing.T) {
 	}
 }
 
-// A linkto file gets a second name by mknod while the only good copy's replica is away. That replica misses a name, and
-// nothing of the inode: there is no split-brain (rebalanced replica 3, seed 26576).
+// A linkto file gets a second name by mknod while the only good copy's replica is offline. That replica misses a name,
+// and nothing of the inode: there is no split-brain (rebalanced replica 3, seed 26576).
 func TestSecondNameOfLinkto(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		mover := s.connect(0)
@@ -499,7 +500,7 @@ func TestLinkUnderWayWhileMarked(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)           // the leases end
-			entriesOf(t, mover, fop.RootGFID) // it asks for the promises, and then reads from one replica
+			entriesOf(t, mover, fop.RootGFID) // it registers its watches, and then reads from one replica
 			time.Sleep(100 * time.Millisecond)
 
 			c.links[late].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
@@ -534,7 +535,7 @@ func TestLinkUnderWayWhileMarked(t *testing.T) {
 	}
 }
 
-// A read is on its way to a copy when the others blame that one. The copy is an earlier inode with the file's GFID
+// A read is on its way to a copy when the others blame that one. The copy is a previous generation with the file's GFID
 // then, and empty. The program reads the file all the same (rebalanced replica 3, seed 23343).
 func TestCopyBlamedWhileRead(t *testing.T) {
 	reads := map[fop.Fop]func(s *sim, c *client, g fop.GFID) (string, error){
@@ -555,7 +556,7 @@ func TestCopyBlamedWhileRead(t *testing.T) {
 		},
 	}
 	for op, read := range reads {
-		// If the set is clean, the first blame of any file is the only one that the bricks call back for.
+		// If the set is clean, the first blame of any file is the only one that causes an invalidation.
 		for _, other := range []string{"never", "before", "meanwhile"} {
 			t.Run(fmt.Sprint(op, ", another file is blamed ", other), func(t *testing.T) {
 				script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
@@ -695,7 +696,7 @@ func TestTypeBesideOldBlame(t *testing.T) {
 	}
 }
 
-// Replica 1 makes a new file and is lost, replica 2 says that the name belongs elsewhere, and replica 0 is away. The
+// Replica 1 makes a new file and is lost, replica 2 says that the name belongs elsewhere, and replica 0 is offline. The
 // file may stay here. So distribution is not told to make it on another subvolume, too (rebalanced replica 3, seed
 // 1000013355).
 func TestNewFileLeftOnOneReplica(t *testing.T) {
@@ -772,8 +773,8 @@ func TestMoverDiesWhileCopyIsHealed(t *testing.T) {
 	}
 }
 
-// A file has migrated while a program has it open, and then its old subvolume goes away. The client has found the file
-// by its name since. The program goes on writing (rebalanced replica 3, seed 23035).
+// A file has migrated while a program has it open, and then its old subvolume goes offline. The client has found the
+// file by its name since. The program goes on writing (rebalanced replica 3, seed 23035).
 func TestOpenFileLeftLostSubvolume(t *testing.T) {
 	script(t, kind("rebalanced replica 3"), func(s *sim) {
 		c := s.connect(0)

@@ -13,7 +13,7 @@ import (
 )
 
 // TestMoversLeaveTimes: movers die at any of their requests, and no program changes anything. Lookups and healers end
-// what was cut short. All mtimes stay, or backups would copy everything again.
+// what was interrupted. All mtimes stay, or backups would copy everything again.
 //
 // GlusterFS has shown a directory with a new mtime after a mover of gofs was killed (tests/exchange).
 func TestMoversLeaveTimes(t *testing.T) {

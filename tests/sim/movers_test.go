@@ -242,10 +242,10 @@ type fickle struct {
 	s    *sim
 	prey [2]int
 	turn chan struct{} // a lock for what is below
-	held [2][]*link    // while they are away
+	held [2][]*link    // while they are offline
 }
 
-// set has those bricks away that have a bit in away.
+// set has those bricks offline that have a bit in away.
 func (f *fickle) set(away int) {
 	f.turn <- struct{}{}
 	defer func() { <-f.turn }()

@@ -11,11 +11,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// roles are the parts of three bricks in a change that is cut short.
+// roles are the parts of three bricks in a change that is interrupted.
 type roles struct {
 	holder  int // has the undecided name in the end
 	lacking int // has taken part in the change, and lacks that name
-	absent  int // was away
+	absent  int // was offline
 }
 
 func allRoles() []roles {
@@ -122,8 +122,8 @@ func (s *sim) checkNothingOld(away int) {
 	s.checkEqual(0)
 }
 
-// A linkto file leaves tombstones, and comes back with its GFID while one of these bricks is away. Of the names, some
-// belong on the other subvolume.
+// A linkto file leaves tombstones, and comes back with its GFID while one of these bricks is offline. Of the names,
+// some belong on the other subvolume.
 func TestOldTombstoneInRollingRestart(t *testing.T) {
 	for _, other := range []string{"a/y0", "a/y1", "a/y2", "a/y3"} {
 		script(t, kind("distributed replica 3"), func(s *sim) {

@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// TestBrickLostBeforeOthersAreHealed: one brick of three was away, and is back but not healed, when another one is
+// TestBrickLostBeforeOthersAreHealed: one brick of three was offline, and is back but not healed, when another one is
 // lost. Everything can be used all the same: what programs want is healed first.
 func TestBrickLostBeforeOthersAreHealed(t *testing.T) {
 	for _, c := range []struct {
@@ -59,7 +59,7 @@ func TestBrickLostBeforeOthersAreHealed(t *testing.T) {
 	}
 }
 
-// TestOneAfterAnother: of three bricks two are away one after the other, and the first one is not healed, or not
+// TestOneAfterAnother: of three bricks two are offline one after the other, and the first one is not healed, or not
 // wholly, before the other one goes. All that programs do succeeds: of each file there is a good copy among the two
 // that are there, and the other one is healed first.
 func TestOneAfterAnother(t *testing.T) {
@@ -73,7 +73,8 @@ func TestOneAfterAnother(t *testing.T) {
 				defer p.report()
 				p.work(m, 12)
 				for range 2 {
-					// a third one could leave two that each blame the other, and only the one that is away knows better
+					// a third one could leave two that each blame the other, and only the one that is offline knows
+					// better
 					for range 2 {
 						s.without(m, c.prey[p.rng.IntN(len(c.prey))], p.rng, func(i int) {
 							p.note("without brick ", i)
@@ -192,7 +193,7 @@ func (p *program) report() {
 	}
 }
 
-// without does something while brick i is away. Before and after it some inodes may be healed.
+// without does something while brick i is offline. Before and after it some inodes may be healed.
 func (s *sim) without(m *client, i int, rng *rand.Rand, f func(i int)) {
 	time.Sleep(time.Duration(rng.IntN(int(3 * time.Second))))
 	m.links[i].hold()

@@ -622,7 +622,7 @@ func (o *owner) stat(in *inode) (say, error) {
 	if err != nil {
 		return what, excuse(in, since, err)
 	}
-	// those copies may be away that saw the last change
+	// those copies may be offline that saw the last change
 	if in.typ == fop.TypeDir && o.s.conf.replicas() == 1 && !o.s.calm {
 		return what, nil
 	}
@@ -658,9 +658,9 @@ func (o *owner) lookup(x *owner, p place) (say, error) {
 	return what, x.seen(p, since, r, err, o.s)
 }
 
-// findsBufferedDir looks a directory up by its name, if its mkdir was answered early. Bricks call its maker back for that
-// name only. A lookup by a GFID from the model, which no other client could know, would miss new files in it.
-// It returns false if the directory was not found where it was made.
+// findsBufferedDir looks a directory up by its name, if its mkdir was buffered. Bricks recall its creator's
+// delegation for that name only. A lookup by a GFID from the model, which no other client could know, would miss new
+// files in it. It returns false if the directory was not found where it was made.
 func (o *owner) findsBufferedDir(dir fop.GFID) bool {
 	in := o.s.inode(dir)
 	if in == nil || !in.wasBuffered() {
@@ -724,7 +724,7 @@ func listAll(x xlator.Xlator, d fop.GFID, still string, between func()) (map[str
 			return nil, err
 		}
 		for _, e := range l.Entries {
-			if e.Name == ".gofs-names-are-missing" { // a subvolume is away
+			if e.Name == ".gofs-names-are-missing" { // a subvolume is offline
 				return nil, syscall.ENOTCONN
 			}
 			if _, twice := got[e.Name]; twice && strings.HasPrefix(e.Name, still) {

@@ -15,10 +15,10 @@ import (
 )
 
 // A journal notes what changes on a disk, so that a power failure can take away what was
-// not durable. As on XFS: changes of names, attributes and xattrs are lost from some
+// not durable. As on XFS: namespace operations, attributes and xattrs are lost from some
 // moment on, in the order in which they were made; what was written to files is lost or
 // not, write by write; making one inode durable makes all of its writes durable, and the
-// changes of names and attributes up to its last one.
+// namespace operations and attributes up to its last one.
 type journal struct {
 	xlator.Pass
 	stored

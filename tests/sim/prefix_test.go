@@ -90,7 +90,7 @@ func (m *mortal) leftPrefixOfEachFile() bool {
 	return !slices.ContainsFunc(m.syncedFiles, func(g fop.GFID) bool { return last.has(g) && !m.left.has(g) })
 }
 
-// warmUp lets the client learn how the bricks make files, and that it may answer early.
+// warmUp lets the client learn how the bricks make files, and that it may buffer changes.
 func (m *mortal) warmUp() {
 	time.Sleep(10 * time.Second) // both clients have looked at the root
 	m.record(snapshotOf(m.model))
@@ -155,7 +155,7 @@ func (m *mortal) changeBoth(what string, do func(x xlator.Xlator) error) {
 	m.change(what, func() error { return do(m.model) }, func() error { return do(m.c) })
 }
 
-// header lets the client answer early.
+// header lets the client buffer changes.
 func (m *mortal) header() fop.Req {
 	return reqLater(func(fop.GFID) func(error) { return func(error) {} })
 }

@@ -140,7 +140,7 @@ func (s *sim) wantInTree(c *client, parts ...string) {
 }
 
 // A rename over an empty directory has come to two bricks. One of them misses a name in the new parent. The third one
-// is away while the old name is used again. The renamed directory keeps its file.
+// is offline while the old name is used again. The renamed directory keeps its file.
 func TestOldNameUsedAgain(t *testing.T) {
 	eachOrder(t, func(s *sim, without, with, stale int) {
 		c := s.connect(0)
@@ -182,7 +182,7 @@ func TestCutExchangeOfDirectories(t *testing.T) {
 	}
 }
 
-// Such an exchange has come to one brick. While that is away, the empty directory gets a file. No file is lost.
+// Such an exchange has come to one brick. While that is offline, the empty directory gets a file. No file is lost.
 func TestFileMadeAfterCutExchange(t *testing.T) {
 	eachOrder(t, func(s *sim, with, _, stale int) {
 		c := s.connect(0)

@@ -111,7 +111,7 @@ func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
 }
 
 // TestRemovedFileStaysAway: each brick has missed another change of a file's name, and the last change has removed it.
-// So all bricks have the file under a wrong name, as after a rename that was cut short. It does not come back.
+// So all bricks have the file under a wrong name, as after a rename that was interrupted. It does not come back.
 func TestRemovedFileStaysAway(t *testing.T) { checkStaysRemoved(t, func(*sim, fop.GFID) {}) }
 
 // The same, but a brick cannot list what it has recorded when a directory is first healed (replica 3, seed 100028456).
@@ -183,7 +183,7 @@ func TestRemovedOpenFileStaysAway(t *testing.T) {
 	})
 }
 
-// interruptedRename runs the commands, and renames a/x to b/y, while one brick is away. The rename does not reach
+// interruptedRename runs the commands, and renames a/x to b/y, while one brick is offline. The rename does not reach
 // another brick, so the client cannot decide it.
 func (s *sim) interruptedRename(m *client, away, failing int, commands []string) {
 	time.Sleep(3 * time.Second)
@@ -204,7 +204,7 @@ func (s *sim) interruptedRename(m *client, away, failing int, commands []string)
 	m.links[away].release()
 }
 
-// decideByTwo heals one of the directories, or makes a name in it, while a brick is away. Either may fail.
+// decideByTwo heals one of the directories, or makes a name in it, while a brick is offline. Either may fail.
 func (s *sim) decideByTwo(m *client, dirs []fop.GFID, rng *rand.Rand) {
 	away, k := rng.IntN(3), rng.IntN(len(dirs))
 	for _, l := range []*link{s.clinks[away], m.links[away]} {
@@ -223,7 +223,7 @@ func (s *sim) decideByTwo(m *client, dirs []fop.GFID, rng *rand.Rand) {
 	time.Sleep(3 * time.Second)
 }
 
-// A rename over a file came to one of two replicas, and the third is away. While healing cannot decide the name, the
+// A rename over a file came to one of two replicas, and the third is offline. While healing cannot decide the name, the
 // program is told that a brick is missing, and not of a split-brain (rebalanced replica 3, seed 23759).
 func TestDisputedNameWithBrickAway(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
@@ -270,7 +270,7 @@ func TestGapBesideFailingDisk(t *testing.T) {
 	})
 }
 
-// A file has a second name on one replica only, where a rename was cut short. A lookup finds that name while another
+// A file has a second name on one replica only, where a rename was interrupted. A lookup finds that name while another
 // replica cannot say. The rename that is tried again does not succeed for that alone (rebalanced replica 3, seed 3385).
 func TestRenameOntoOwnUndecidedName(t *testing.T) {
 	script(t, configs[4], func(s *sim) {
@@ -345,7 +345,7 @@ func TestRenameOntoOwnNameBesideFailingDisk(t *testing.T) {
 }
 
 // A file's second name is on bricks 1 and 2 only, and brick 0 has a vote. A rename onto that name succeeds. The name
-// stays, also if it is healed while brick 2 is away.
+// stays, also if it is healed while brick 2 is offline.
 func TestRenameOntoOwnNameThatVoterLacks(t *testing.T) {
 	script(t, configs[4], func(s *sim) {
 		c, root := s.connect(0), fop.RootGFID
@@ -470,7 +470,7 @@ func TestRenameUndoneUnderLostLocks(t *testing.T) {
 }
 
 // A rename over a directory has come to brick 1 only. Healing of the new parent has finished it on brick 2, while brick
-// 0 was away. Brick 0 wins the vote in the old parent. The new name keeps a directory (distributed replica 3, seed
+// 0 was offline. Brick 0 wins the vote in the old parent. The new name keeps a directory (distributed replica 3, seed
 // 33814).
 func TestRenameThatQuorumHasIsNotUndone(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {

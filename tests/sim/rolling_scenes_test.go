@@ -125,15 +125,15 @@ func TestCtimeOfMovedDirectory(t *testing.T) {
 	})
 }
 
-// The second brick has missed nothing in the old parent of such a directory. That is usable while the third is away.
+// The second brick has missed nothing in the old parent of such a directory. That is usable while the third is offline.
 func TestOldParentInThirdTurn(t *testing.T) {
 	scene{before: "mkdir p, mkdir p/d, mkdir q", withoutFirst: "mv p/d q/d", between: "touch q/x",
 		withoutSecond: "touch q/y", withoutThird: "touch p/new", want: "p p/new q q/d q/x q/y"}.play(t)
 }
 
-// Brick 0 has missed the move of a directory, and brick 1 is away with the only good copy of its old parent. The healer
-// does not hear that brick 2 is blamed there: a disk fails, or the blame comes just before its lock. It must not blame
-// brick 1, or no copy is left that is right (replica 3, seed 100022475).
+// Brick 0 has missed the move of a directory, and brick 1 is offline with the only good copy of its old parent. The
+// healer does not hear that brick 2 is blamed there: a disk fails, or the blame comes just before its lock. It must not
+// blame brick 1, or no copy is left that is right (replica 3, seed 100022475).
 func TestOldParentKeepsItsSource(t *testing.T) {
 	for _, diskFails := range []bool{true, false} {
 		script(t, kind("replica 3"), func(s *sim) {
@@ -232,7 +232,7 @@ func TestGroupOfSymlinkInStaleDirectory(t *testing.T) {
 	})
 }
 
-// The first brick lacks a directory in which a file has a name, and the second one is away. That name counts
+// The first brick lacks a directory in which a file has a name, and the second one is offline. That name counts
 // (TestRollingReboot, replica 3, seed 405).
 func TestLinkCountWithDirectoryOnOneBrick(t *testing.T) {
 	eachOrder(t, func(s *sim, first, second, _ int) {

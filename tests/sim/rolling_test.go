@@ -17,9 +17,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// TestRollingReboot: bricks are away one after the other, and healing lags behind. A quorum is always there, and no
-// change is cut short. So the volume has to behave exactly like one disk: no error, and the same tree, times included.
-// TestReplication cannot ask for that, as its faults excuse many errors.
+// TestRollingReboot: bricks are offline one after the other, and healing lags behind. A quorum is always there, and no
+// change is interrupted. So the volume has to behave exactly like one disk: no error, and the same tree, times
+// included. TestReplication cannot ask for that, as its faults excuse many errors.
 func TestRollingReboot(t *testing.T) {
 	for _, conf := range configs {
 		if conf.replicas() == 1 || conf.name == "rebalanced replica 3" { // without movers: distributed replica 3
@@ -81,7 +81,7 @@ func (w *twins) reboot() {
 	w.compareAll()
 }
 
-// pickBricks returns the bricks that go away in turn, all of one set. Of each inode a good copy is always among the
+// pickBricks returns the bricks that go offline in turn, all of one set. Of each inode a good copy is always among the
 // others. So one data brick stays beside an arbiter, and one brick in a set of two. A dispersed set cannot have more
 // stale bricks than its redundancy.
 func (w *twins) pickBricks() []int {
@@ -95,7 +95,7 @@ func (w *twins) pickBricks() []int {
 	return []int{first + among[w.rng.IntN(len(among))], first + among[w.rng.IntN(len(among))]}
 }
 
-// without works while brick i is away. Some inodes may be healed meanwhile.
+// without works while brick i is offline. Some inodes may be healed meanwhile.
 func (w *twins) without(i int) {
 	w.pause()
 	w.note("# without brick %d", i)
@@ -306,7 +306,7 @@ func (w *twins) pickInodeChange(of treeName, h fop.Req, number int) (what string
 	}
 }
 
-// pickAllocation is pickChange for fallocate(2): it reserves room, writes zeros, or punches a hole.
+// pickAllocation is pickChange for fallocate(2): it reserves space, writes zeros, or punches a hole.
 func (w *twins) pickAllocation(of treeName, h fop.Req) (what string, change func(x xlator.Xlator) error) {
 	const keep, punch, zeros = unix.FALLOC_FL_KEEP_SIZE, unix.FALLOC_FL_PUNCH_HOLE, unix.FALLOC_FL_ZERO_RANGE
 	modes := []uint32{0, 0, keep, keep | punch, keep | punch, keep | punch, zeros, zeros | keep}

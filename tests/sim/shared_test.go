@@ -246,8 +246,8 @@ func (s *sharer) at(path scenario.Word) place {
 	return place{s.s.sharedDir("/shared0"), strings.TrimPrefix(string(path), "/shared0/")}
 }
 
-// outcome records what came of a change of a name: done, if it happened; refused, by what
-// the name was found to be; else perhaps done as well.
+// outcome records what came of a namespace operation: done, if it happened; refused, by what the name was found to be;
+// else perhaps done as well.
 func (s *sharer) outcome(register string, call int64, err error, done, perhaps touch,
 	refusals map[syscall.Errno]touch) error {
 	switch e := fop.Errno(err); e {

@@ -82,10 +82,10 @@ type sim struct {
 	locked          *lockedFile
 	shared          []fop.GFID // directories in which everybody works; the root is the first
 	calm            bool       // nothing goes wrong
-	keeps           bool       // clients answer from memory what bricks call back for
+	keeps           bool       // clients cache under read delegations
 	early           bool       // clients answer writes before the bricks have them
 	errors          bool       // disks fail
-	small           bool       // the first brick has room for a few files only: those that outgrow it move
+	small           bool       // the first brick has space for a few files only: those that outgrow it move
 	moverDied       atomic.Bool
 	spared          bool // a quorum of bricks of which nothing happens to any
 	start           time.Time

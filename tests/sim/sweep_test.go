@@ -14,8 +14,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// TestWorkBesideSweeps: programs pause, and come back just while their client gives up idle leases. Other clients
-// look or work now and then, and a brick may be away. A quorum is always there. So no change may fail or get stuck, and
+// TestWorkBesideSweeps: programs pause, and come back just while their client gives up idle leases. Other clients look
+// or work now and then, and a brick may be offline. A quorum is always there. So no change may fail or get stuck, and
 // all see the tree of the model.
 func TestWorkBesideSweeps(t *testing.T) {
 	for _, name := range []string{"arbiter", "distributed replica 3"} {
@@ -41,7 +41,7 @@ func (m *mortal) workBesideSweeps() {
 	m.warmUp()
 	m.clients = append(m.clients, m.s.connect(2))
 	sweeps, other := m.slowSweeps(), m.clients[2].Xlator
-	if m.rng.IntN(4) > 0 { // what a client remembers is called back, and then bricks allow no early answers for a while
+	if m.rng.IntN(4) > 0 { // a recall would prevent write delegations for a while
 		other = m.clients[2].volume
 	}
 	for range 8 {
@@ -63,7 +63,7 @@ func (m *mortal) workBesideSweeps() {
 		}
 		select {
 		case <-sweeps:
-		case <-time.After(10 * time.Second): // all leases were called back
+		case <-time.After(10 * time.Second): // all leases were recalled
 		}
 		m.burst()
 	}
@@ -87,7 +87,7 @@ func (m *mortal) slowSweeps() <-chan struct{} {
 }
 
 // enterNewDirectory makes a directory, and works there from now on. Half of them get a symlink first: the lease that
-// this takes allows no early answers, though the one above does.
+// this takes allows no write-back, though the one above does.
 func (m *mortal) enterNewDirectory() {
 	m.changeDir()
 	m.dir = m.newDirectory()
@@ -107,7 +107,7 @@ func (m *mortal) checkSeenBy(x xlator.Xlator) {
 }
 
 // glance has another client go to the current directory, and look at a name in it or at everything. The first look at
-// each directory calls the writer back, so that a walk through the whole tree finds little on its way.
+// each directory recalls the writer's delegation, so that a walk through the whole tree finds little on its way.
 func (m *mortal) glance(x xlator.Xlator) {
 	n, ok := m.pick()
 	if !ok || m.rng.IntN(3) == 0 {
@@ -148,8 +148,8 @@ func (m *mortal) loseBrick(other xlator.Xlator) {
 	m.s.healSet(i / m.s.conf.replicas())
 }
 
-// checkOwnDirectory compares what the writer itself knows of the current directory. That is made of early answers and
-// of the bricks'.
+// checkOwnDirectory compares what the writer itself knows of the current directory. That combines predicted attributes
+// with the bricks' replies.
 func (m *mortal) checkOwnDirectory() {
 	q := fop.StatReq{Req: req(), GFID: m.dir}
 	want, err := m.model.Stat(ctx, new(q))

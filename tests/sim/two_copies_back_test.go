@@ -115,8 +115,8 @@ func TestStaleCopyOutlivesGoodOne(t *testing.T) {
 	})
 }
 
-// Only brick 1 has a linkto file, whose making was cut short. It gets a second name there, and brick 0 has no room. The
-// only copy can be looked up (rebalanced replica 2, seed 1000002580).
+// Only brick 1 has a linkto file, whose creation was interrupted. It gets a second name there, and brick 0 has no
+// space. The only copy can be looked up (rebalanced replica 2, seed 1000002580).
 func TestOnlyLinktoIsNotBlamed(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()

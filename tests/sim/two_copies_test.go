@@ -128,8 +128,8 @@ func TestFileComesBackBesideOldCopy(t *testing.T) {
 	})
 }
 
-// Brick 0 has missed a directory. Distribution wants a copy of that in another place, after a rename that was cut
-// short. It is told that there is one, and no brick makes a second (rebalanced replica 2, seed 634).
+// Brick 0 has missed a directory. Distribution wants a copy of that in another place, after a rename that was
+// interrupted. It is told that there is one, and no brick makes a second (rebalanced replica 2, seed 634).
 func TestDirectoryMadeBesideMissedOne(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
@@ -167,7 +167,7 @@ func TestStaleFileIsReplacedOnBoth(t *testing.T) {
 	})
 }
 
-// Brick 0 has missed the removal of a file, and has no room for a mark. The healer removes the file all the same.
+// Brick 0 has missed the removal of a file, and has no space for a mark. The healer removes the file all the same.
 func TestFullBrickLosesRemovedFile(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
@@ -184,7 +184,7 @@ func TestFullBrickLosesRemovedFile(t *testing.T) {
 	})
 }
 
-// Brick 0 has missed an unlink, and has no room for the mark by which its open copy would blame itself. The copy
+// Brick 0 has missed an unlink, and has no space for the mark by which its open copy would blame itself. The copy
 // keeps its name while it is open, and goes afterwards (rebalanced replica 2, seeds 12072 and 12701).
 func TestStaleCopyKeptOpenOnFullBrick(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
@@ -196,7 +196,7 @@ func TestStaleCopyKeptOpenOnFullBrick(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.clinks[0].misbehave(noSpace(true))
 		s.confirmer.Inode(ctx, fop.RootGFID)
-		c.links[0].misbehave(func(op fop.Fop, q any) (a faults.Action) { // its own healer finds no room, either
+		c.links[0].misbehave(func(op fop.Fop, q any) (a faults.Action) { // its own healer finds no space, either
 			if x, ok := q.(*fop.XattropReq); ok && x.GFID == g {
 				a.Err = syscall.ENOSPC
 			}
@@ -263,7 +263,7 @@ func TestNamesBesideMarksOfMigration(t *testing.T) {
 	})
 }
 
-// Brick 0 was away while a mover changed the directory's layout, and marked the file. It makes a link that brick 1
+// Brick 0 was offline while a mover changed the directory's layout, and marked the file. It makes a link that brick 1
 // refuses. The program is sent on: brick 1 is not made to follow.
 func TestLinkOnCopyThatMissedMigration(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {

@@ -43,7 +43,7 @@ func TestListedBetweenChanges(t *testing.T) {
 	})
 }
 
-// The bricks make a waited change before an early one, and answer it after that.
+// The bricks apply a synchronous change before a buffered one, and answer it after that.
 func TestWaitedReplyIsLate(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: s.t, c: writer}
@@ -84,8 +84,8 @@ func TestExchangeOfEarlyFile(t *testing.T) {
 	})
 }
 
-// A listing is read on a brick before an early mkdir, and its answer comes after the mkdir's. The directory is not
-// early any more, as another client has looked at it.
+// A listing is read on a brick before a buffered mkdir, and its answer comes after the mkdir's. The directory is no
+// longer delegated, as another client has looked at it.
 func TestListingOutlastsDirectory(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: s.t, c: writer}
@@ -103,7 +103,7 @@ func TestListingOutlastsDirectory(t *testing.T) {
 		}
 		p.mkdir(top, "new", fop.NewGFID())
 		done := make(chan struct{})
-		go func() { // it calls the writer back
+		go func() { // it recalls the writer's delegation
 			defer close(done)
 			reader.volume.Stat(ctx, &fop.StatReq{Req: req(), GFID: top})
 		}()
@@ -114,7 +114,7 @@ func TestListingOutlastsDirectory(t *testing.T) {
 	})
 }
 
-// A file is emptied by an open while its writes are answered early.
+// A file is emptied by an open while its writes are buffered.
 func TestOpenTruncatesEarlyFile(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: s.t, c: writer}

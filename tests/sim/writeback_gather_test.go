@@ -34,7 +34,7 @@ func TestAwaitedFilesGoTogether(t *testing.T) {
 			w.unsent.Wait()
 			return writer.links[0].sent() - before
 		}
-		for _, name := range []string{"first", "second"} { // the bricks tell their room, and what new inodes are like
+		for _, name := range []string{"first", "second"} { // the bricks grant space, and show what new inodes are like
 			unpack(name)
 			time.Sleep(100 * time.Millisecond)
 		}

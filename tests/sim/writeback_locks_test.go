@@ -51,7 +51,7 @@ func (l *link) delayLocks(delay func(*fop.LkReq) time.Duration) {
 	})
 }
 
-// writeUntilBuffered writes to the file until that is answered early: other clients' looks are forgotten then.
+// writeUntilBuffered writes to the file until that is buffered: other clients' looks are forgotten then.
 func (f *delegatedFile) writeUntilBuffered() {
 	f.t.Helper()
 	for range 100 {
@@ -189,8 +189,8 @@ func TestRivalWaitsWithoutInodeLock(t *testing.T) {
 	})
 }
 
-// A signal comes while a brick calls the writer back for another program's conversion of a flock. The mount takes that
-// flock for given up, as after any interrupted conversion. So the bricks must not keep it.
+// A signal comes while a brick recalls the writer's delegation for another program's conversion of a flock. The mount
+// takes that flock for given up, as after any interrupted conversion. So the bricks must not keep it.
 func TestConversionInterruptedDuringCallback(t *testing.T) {
 	flock := func(ctx context.Context, f xlator.File, owner fop.LkOwner, cmd fop.LkCmd, typ fop.LkType) error {
 		_, err := f.Lk(ctx, &fop.LkReq{Req: req(), Cmd: cmd, Type: typ, Owner: owner, End: math.MaxInt64, Flock: true})

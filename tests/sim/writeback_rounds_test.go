@@ -52,7 +52,7 @@ func plant(t *testing.T, c *client, dirs, files int) {
 		}
 	}
 	time.Sleep(10 * time.Second)
-	entriesOf(t, c, fop.RootGFID) // a client that was idle asks for the promises again
+	entriesOf(t, c, fop.RootGFID) // a client that was idle renews its watches
 	time.Sleep(100 * time.Millisecond)
 }
 
@@ -148,7 +148,7 @@ func TestEarlyAnswersOutlastSweep(t *testing.T) {
 	})
 }
 
-// An writeBackProgram makes changes that may be answered early, each of which has to succeed.
+// A writeBackProgram makes changes that may be buffered, each of which has to succeed.
 type writeBackProgram struct {
 	t      *testing.T
 	c      *client
@@ -195,7 +195,7 @@ func (p *writeBackProgram) append(f xlator.File) {
 }
 
 // A program makes a file in a new directory while the leases of that and of its parent are about to go. The parent's
-// waits for the file, and the file needs the directory's. That one allows no early answers, as a symlink took it.
+// waits for the file, and the file needs the directory's. That one allows no write-back, as a symlink took it.
 func TestSweepBesideEarlyChange(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, _ *client) {
 		p := &writeBackProgram{t: t, c: writer}
@@ -268,7 +268,7 @@ func TestModeOfNewFileIsSeen(t *testing.T) {
 	})
 }
 
-// warm makes a directory in which the next changes of names are answered early.
+// warm makes a directory in which the next namespace operations are buffered.
 func (p *writeBackProgram) warm(name string) fop.GFID {
 	dir := fop.NewGFID()
 	p.mkdir(fop.RootGFID, name, dir)
@@ -406,8 +406,8 @@ func TestRenameOfOtherDirectory(t *testing.T) {
 	})
 }
 
-// A program makes a file just while its client tells that early answers end. After the lease has gone, another client
-// sees its next change at once.
+// A program makes a file just while its client is recalling its write delegation. After the lease has gone, another
+// client sees its next change at once.
 func TestReplyDuringYield(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: t, c: writer}
@@ -437,7 +437,7 @@ func TestReplyDuringYield(t *testing.T) {
 	})
 }
 
-// A program makes some changes in a directory that are answered early, and one that it waits for. Its client knows
+// A program makes some changes in a directory that are buffered, and one that it waits for. Its client knows
 // the same link count and mtime afterwards as another one.
 func TestDirectoryAfterWaitedChange(t *testing.T) {
 	symlink := func(p *writeBackProgram, dir fop.GFID) {

@@ -14,7 +14,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// An delegatedFile is a file that a client writes to, which counts its early answers.
+// A delegatedFile is a file that a client writes to, which counts its buffered writes.
 type delegatedFile struct {
 	t    *testing.T
 	c    *client
@@ -22,7 +22,7 @@ type delegatedFile struct {
 	file xlator.File
 	text string
 
-	early, done, lost atomic.Int64 // writes that were answered early; of these those that the bricks have, or will not
+	early, done, lost atomic.Int64 // writes that were buffered; of these those that the bricks have, or will not
 }
 
 func newDelegatedFile(t *testing.T, c *client, name string) *delegatedFile {
@@ -54,8 +54,8 @@ func (f *delegatedFile) write(text string) {
 	f.text += text
 }
 
-// writeBackScript runs a script with clients that answer writes early, over links that take 2 ms each way: on one
-// replica set, and on two.
+// writeBackScript runs a script with clients that buffer writes, over links that take 2 ms each way: on one replica
+// set, and on two.
 func writeBackScript(t *testing.T, f func(s *sim, writer, reader *client)) {
 	for _, kind := range []string{"replica 3", "distributed replica 3"} {
 		t.Log(kind)
@@ -153,7 +153,7 @@ func TestEarlyNamesAreSeen(t *testing.T) {
 			r.File.Close()
 		}
 		create(0)
-		time.Sleep(100 * time.Millisecond) // the bricks tell what room they have
+		time.Sleep(100 * time.Millisecond) // the bricks grant space
 		if _, err := writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}); err != nil {
 			t.Fatal(err)
 		}
@@ -396,7 +396,7 @@ func TestEarlyRemoval(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			before := time.Now()
 			w.removeTree(fop.RootGFID, "top", top)
-			// at first the client does not know yet what room the bricks have
+			// at first the client has no grant of space
 			if took := time.Since(before); try > 0 && took > dirs*15*time.Millisecond {
 				t.Errorf("removing a small tree took %v", took)
 			}
@@ -465,7 +465,7 @@ func TestEarlyMessages(t *testing.T) {
 				time.Sleep(400 * time.Microsecond)
 			}
 		}
-		make(3) // the bricks tell what room they have, and what new files are like
+		make(3) // the bricks grant space, and show what new files are like
 		time.Sleep(100 * time.Millisecond)
 		if _, err := writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID}); err != nil {
 			t.Fatal(err)
@@ -516,7 +516,7 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 		},
 	} {
 		for k := range 6 {
-			brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3] // promises end meanwhile
+			brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3] // watches expire meanwhile
 			script(t, configs[1], func(s *sim) {
 				s.early, s.keeps = true, true
 				writer, reader := s.connect(0), s.connect(1)

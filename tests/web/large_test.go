@@ -20,7 +20,7 @@ import (
 // markup is what a hostile client calls itself.
 const markup = "<img src=x onerror=alert(1)>"
 
-// largePool makes up the facts of 100 nodes with 1,000 volumes. One node is away, and one volume is rebalanced.
+// largePool makes up the facts of 100 nodes with 1,000 volumes. One node is offline, and one volume is rebalanced.
 func largePool() *mgmt.Health {
 	h := &mgmt.Health{Time: time.Now(), Quorum: true}
 	for i := range 100 {

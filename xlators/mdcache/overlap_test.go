@@ -28,8 +28,8 @@ func mknod(t *testing.T, x xlator.Xlator, name string) fop.GFID {
 		Type: fop.TypeReg, Mode: 0o644})).Iatt.GFID
 }
 
-// A listing begins while another client has the directory's lease, and ends when the directory is kept. No brick has
-// called back for what was removed in between.
+// A listing begins while another client has the directory's lease, and ends when the directory is delegated. No brick
+// has sent a recall for what was removed in between.
 func TestListingFromBeforeKeeping(t *testing.T) {
 	brick, ctx := newBrick(t), t.Context()
 	c, _ := connect(t, brick, 1)
@@ -165,7 +165,7 @@ func TestLateAnswerToMkdir(t *testing.T) {
 	})
 }
 
-// endingTerm has its epoch end right after it was first asked for.
+// endingTerm has its term end right after it was first asked for.
 type endingTerm struct {
 	xlator.Delegator
 	c    *cache
@@ -181,8 +181,8 @@ func (e *endingTerm) DelegationTerm() (uint64, bool) {
 	return was, true
 }
 
-// A program opens a file just when the bricks' promises end. No brick would call back before the file is removed, so
-// it is opened there at once.
+// A program opens a file just when the delegation term ends. No brick would send a recall before the file is removed,
+// so it is opened there at once.
 func TestOpenWhileEpochEnds(t *testing.T) {
 	c, _ := connect(t, newBrick(t), 1)
 	g := mknod(t, c, "f")

@@ -331,7 +331,7 @@ func TestChecksumsOnFullDisk(t *testing.T) {
 	})
 	s.restart("on")
 	command(t, "sh", "-c", `fallocate -l 1G "$0/a"; cat /dev/zero >"$0/b"; true`, mnt)
-	s.write(0, 0, 1<<20) // there is no room for its table
+	s.write(0, 0, 1<<20) // there is no space for its table
 	s.restart("on")
 	s.intact()
 }

@@ -91,7 +91,7 @@ func TestCountDoesNotDrift(t *testing.T) {
 	}
 }
 
-// A write in place through an appending file needs no room, as after fcntl(2) took O_APPEND away.
+// A write in place through an appending file needs no space, as after fcntl(2) took O_APPEND away.
 func TestInPlaceWhenFull(t *testing.T) {
 	b := serve(t, xfs(t)+"/b", "size-limit", fmt.Sprint(10*block))
 	ctx, program := t.Context(), fop.Req{Caller: &fop.Caller{}}

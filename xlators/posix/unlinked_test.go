@@ -12,7 +12,7 @@ import (
 )
 
 // Two files without a name are open when the process stops in order. The next one keeps that which a client opens
-// again, until it is closed. A third file's removal was cut short: it keeps its name.
+// again, until it is closed. A third file's removal was interrupted: it keeps its name.
 func TestUnlinkedFilesOutlastProcess(t *testing.T) {
 	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))

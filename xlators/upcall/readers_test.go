@@ -45,7 +45,8 @@ func (s *slow) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, 
 	return r, err
 }
 
-// An inode is read, then changed, and then another request makes the client its keeper. No callback will come for that.
+// An inode is read, then changed, and then another request gets the client a read delegation. No callback will come for
+// that.
 func TestReadBeforeKeeping(t *testing.T) {
 	w := newWorld(t)
 	w.x.Child = &slow{w.x.Child, func() {
@@ -58,7 +59,7 @@ func TestReadBeforeKeeping(t *testing.T) {
 	}
 }
 
-// A keeper has not acknowledged the callback for one change. It may not have heard of it, so a second one waits, too.
+// A reader has not acknowledged the callback for one change. It may not have heard of it, so a second one waits, too.
 func TestSecondChangeWaits(t *testing.T) {
 	for _, second := range []uint64{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
@@ -93,8 +94,8 @@ func TestRemovedFilesHaveNoReaders(t *testing.T) {
 	}
 }
 
-// A client takes long to yield, and asks to answer early again before its acknowledgement is here. If it may, the brick
-// must not take the acknowledgement for the end of that, too.
+// A client takes long to return a write delegation, and asks for a new one before its acknowledgement is here. If it
+// gets one, the brick must not take the acknowledgement for the end of that, too.
 func TestWriteDelegationAgainBeforeAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
@@ -124,7 +125,7 @@ func TestWriteDelegationAgainBeforeAck(t *testing.T) {
 	})
 }
 
-// mark has client 1 add dirty marks to the world's inode, as with a lock, and reports whether it may answer early.
+// mark has client 1 add dirty marks to the world's inode, as with a lock, and reports whether it may buffer changes.
 func (w *world) mark(data, metadata, entry int32) bool {
 	return must(w.x.Xattrop(w.t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32, WriteDelegation: true,
 		Deltas: dirty(data, metadata, entry)})).WriteDelegation
@@ -173,7 +174,8 @@ func TestMarksOfOneLeaseEndTogether(t *testing.T) {
 	}
 }
 
-// A client has read more inodes than the brick can note. Keeping goes on after that, and no old promise is relied on.
+// A client has read more inodes than the brick can note. Caching goes on after that, and no old delegation is relied
+// on.
 func TestFullTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

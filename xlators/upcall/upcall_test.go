@@ -95,7 +95,7 @@ func (w *world) blame(ctx context.Context, delta byte) (time.Duration, error) {
 	return time.Since(begin), err
 }
 
-// A client that relies on what it read is called back. The blame waits for it until its promise ends.
+// A client that watches an inode's marks gets an invalidation. The blame waits for it until its watch expires.
 func TestBlameWaits(t *testing.T) {
 	looks := map[string]struct {
 		look          func(w *world)
@@ -187,7 +187,7 @@ func TestBlameEnds(t *testing.T) {
 	})
 }
 
-// A client that may answer its programs early is waited for before another one sees the inode, until it is lost.
+// A client with a write delegation is waited for before another one sees the inode, until it is lost.
 func TestLookWaitsForBufferedChanges(t *testing.T) {
 	for _, ends := range []struct {
 		how string
@@ -251,7 +251,7 @@ func TestReaderOutlivesGrace(t *testing.T) {
 	})
 }
 
-// A client that has given its locks back leaves without a warning, also if it had asked twice to answer early.
+// A client that has given its locks back leaves without a warning, also if it had asked twice for a write delegation.
 func TestOrderlyEndIsNoWarning(t *testing.T) {
 	w := newWorld(t)
 	w.x.Watch(func(e xlator.Event) {

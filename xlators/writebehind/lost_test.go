@@ -53,7 +53,7 @@ func TestLostCopyKeepsOriginal(t *testing.T) {
 }
 
 // TestLostCopyTellsOfQuorum: the data of b is lost, and a stays. EIO would send people to the disks, so a program is
-// told if bricks are away. Other errors of b would mislead: after ENOENT "rm -f a" succeeds (arbiter, seed 47347).
+// told if bricks are offline. Other errors of b would mislead: after ENOENT "rm -f a" succeeds (arbiter, seed 47347).
 func TestLostCopyTellsOfQuorum(t *testing.T) {
 	for why, want := range map[syscall.Errno]syscall.Errno{syscall.ENOTCONN: syscall.ENOTCONN,
 		syscall.ENOSPC: syscall.EIO, syscall.ENOENT: syscall.EIO} {
@@ -72,7 +72,7 @@ func TestLostCopyTellsOfQuorum(t *testing.T) {
 					a := p.has["a"].iatt.GFID
 					err := drop(p, a)
 					p.b.finish()
-					if err == nil { // it was answered early, and is the last that was lost
+					if err == nil { // it was buffered, and is the last that was lost
 						err = p.lost
 					}
 					if fop.Errno(err) != want || there(p, brick, "a").GFID != a {
@@ -84,7 +84,7 @@ func TestLostCopyTellsOfQuorum(t *testing.T) {
 	}
 }
 
-// firstRenameFails is a brick that is away for the first rename.
+// firstRenameFails is a brick that is offline for the first rename.
 type firstRenameFails struct {
 	xlator.Xlator
 	failed bool

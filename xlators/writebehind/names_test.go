@@ -13,7 +13,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// namesToo is replicas that lets changes of names be answered early, too.
+// namesToo is replicas that lets namespace operations be buffered, too.
 type namesToo struct{ *replicas }
 
 func allow(post *fop.Iatt) { post.Flags |= fop.IattWriteDelegated | fop.IattNoXattrs }
@@ -158,7 +158,7 @@ func TestLostDataFailsRename(t *testing.T) {
 	p.write(f.file, 0, "text")
 	q := &fop.RenameReq{Req: p.req(), OldParent: fop.RootGFID, OldName: "new", NewParent: fop.RootGFID, NewName: "old",
 		Was: p.known(f)}
-	q.Later = nil // as where names are not answered early
+	q.Later = nil // as where namespace operations are not buffered
 	if _, err := p.b.Rename(ctx, q); err != syscall.EIO {
 		t.Errorf("the rename of a file without its data: %v", err)
 	}
@@ -187,7 +187,7 @@ func TestTimeOfDirectory(t *testing.T) {
 	})
 }
 
-// newNamer makes a program over a brick whose changes may all be answered early.
+// newNamer makes a program over a brick whose changes may all be buffered.
 func newNamer(t *testing.T, brick xlator.Xlator, seed uint64) (*namer, *replicas) {
 	t.Helper()
 	_, r := over(t, brick)

@@ -22,7 +22,7 @@ import (
 
 var ctx = context.Background()
 
-// replicas stands for a replica set over one brick, which lets changes be answered early. It can be slow, or broken.
+// replicas stands for a replica set over one brick, which lets changes be buffered. It can be slow, or broken.
 type replicas struct {
 	xlator.Pass
 	w     xlator.Watchers
@@ -169,7 +169,7 @@ func (u *user) write(f xlator.File, off int64, data string) fop.Iatt {
 	return r.Post
 }
 
-// Early answers say what the brick says when it has the changes.
+// The attributes predicted for buffered changes are those that the brick ends up with.
 func TestAnswersAreTrue(t *testing.T) {
 	brick := newBrick(t)
 	for seed := range uint64(50) {

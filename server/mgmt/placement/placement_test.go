@@ -55,7 +55,7 @@ func TestPlace(t *testing.T) {
 	}
 }
 
-// TestPromises: what Capacity says can be placed, within the devices' room and with the copies apart.
+// TestPromises: what Capacity says can be placed, within the devices' space and with the copies apart.
 func TestPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		draw := func(least, most int) int { return rapid.IntRange(least, most).Draw(t, "n") }

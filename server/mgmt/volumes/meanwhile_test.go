@@ -193,7 +193,7 @@ func TestThrottleOfEndedJob(t *testing.T) {
 	}
 }
 
-// A node is away at the commit of a drain. The refusal names 'force' only after the other bricks were found empty.
+// A node is offline at the commit of a drain. The refusal names 'force' only after the other bricks were found empty.
 func TestCommitWithoutNode(t *testing.T) {
 	s := newStand(t)
 	var left []string
