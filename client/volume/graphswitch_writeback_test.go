@@ -94,7 +94,7 @@ func delegatedFile(t *testing.T, s *graphSwitch) (f xlator.File, dir, g fop.GFID
 		r.File.Close()
 		time.Sleep(10 * time.Millisecond)
 	}
-	t.Fatal("nothing was answered early")
+	t.Fatal("nothing was buffered")
 	return
 }
 

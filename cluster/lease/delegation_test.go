@@ -47,7 +47,7 @@ func TestBufferedChangesBeforeLock(t *testing.T) {
 			"a brick has called back already":   func(s *slot) { table.RecallWrite(s.in.gfid) },
 		} {
 			if table.MayBuffer(hold(meanwhile), false) {
-				t.Errorf("programs are answered early though %s", what)
+				t.Errorf("changes are buffered though %s", what)
 			}
 		}
 
@@ -58,7 +58,7 @@ func TestBufferedChangesBeforeLock(t *testing.T) {
 		} {
 			l := hold(nothing)
 			if !table.MayBuffer(l, false) {
-				t.Fatal("programs are not answered early")
+				t.Fatal("changes are not buffered")
 			}
 			e := l.delegation.Load()
 			e.unsent.Add(1)

@@ -73,7 +73,7 @@ func simFor(t *testing.T, sc scenario.Scenario) *sim {
 		redundancy: v.Redundancy})
 	s.seed, s.latency, s.small = int64(sc.Seed), sc.Latency, sc.SmallBrick
 	s.keeps = sc.Cache != scenario.CacheNone
-	s.early = sc.Cache == scenario.CacheWriteBack
+	s.buffered = sc.Cache == scenario.CacheWriteBack
 	if s.small {
 		s.bricks[0] = newBrick(t, false, xlator.Options{"size": "12KB"})
 	}

@@ -74,7 +74,7 @@ func (s *sim) checkLocks() {
 		domain := fmt.Sprint("v-replicate-", i/s.conf.replicas())
 		for _, g := range gfids {
 			if a, err := b.Brick().Delegated(ctx, &fop.DelegatedReq{Req: r, GFID: g}); err == nil && a.Yes {
-				s.fail("brick %d still calls a client back about early answers of %s", i, short(g))
+				s.fail("brick %d still has a write delegation on %s", i, short(g))
 			}
 			for _, cmd := range []fop.LockCmd{fop.LockTry, fop.LockUnlock} {
 				if _, err := b.Inodelk(ctx, &fop.InodelkReq{Req: r, GFID: g, Domain: domain, Owner: 1,

@@ -75,7 +75,7 @@ func TestBlameByNewInode(t *testing.T) {
 		_, made := mover.Mknod(ctx, &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g,
 			Type: fop.TypeReg, Mode: 0o644})
 		if err := errors.Join(read, removed, made); err != nil || !told.Load() {
-			s.t.Errorf("the client was called back: %v; %v", told.Load(), err)
+			s.t.Errorf("the client got a callback: %v; %v", told.Load(), err)
 		}
 	})
 }

@@ -48,7 +48,7 @@ type mortal struct {
 type snapshot map[string]string
 
 func (s *sim) newMortal(seed uint64) *mortal {
-	s.early, s.keeps = true, true
+	s.buffered, s.keeps = true, true
 	s.latency = []time.Duration{50 * time.Microsecond, 2 * time.Millisecond}[seed%2]
 	w := s.newTwins(seed)
 	return &mortal{twins: w, c: w.clients[0], dir: fop.RootGFID}

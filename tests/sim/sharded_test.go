@@ -29,7 +29,7 @@ type shardScene struct {
 
 func shardScript(t *testing.T, run func(s *shardScene)) {
 	script(t, kind("distributed replica 3"), func(base *sim) {
-		base.sharded, base.keeps, base.early = true, true, true
+		base.sharded, base.keeps, base.buffered = true, true, true
 		s := &shardScene{sim: base, a: base.connect(0), b: base.connect(1)}
 		defer s.a.Close()
 		defer s.b.Close()

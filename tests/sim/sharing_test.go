@@ -300,7 +300,7 @@ func TestSharersSyncTogether(t *testing.T) {
 func TestReaderKeepsOtherNames(t *testing.T) {
 	for _, conf := range []string{"arbiter", "distributed replica 3"} {
 		script(t, kind(conf), func(s *sim) {
-			s.keeps, s.early = true, true
+			s.keeps, s.buffered = true, true
 			c := s.contend(2)
 			defer c.close()
 			writer, reader := c.clients[0], c.clients[1]

@@ -83,7 +83,7 @@ type sim struct {
 	shared          []fop.GFID // directories in which everybody works; the root is the first
 	calm            bool       // nothing goes wrong
 	keeps           bool       // clients cache under read delegations
-	early           bool       // clients answer writes before the bricks have them
+	buffered        bool       // clients use write-back
 	errors          bool       // disks fail
 	small           bool       // the first brick has space for a few files only: those that outgrow it move
 	moverDied       atomic.Bool

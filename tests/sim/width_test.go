@@ -15,7 +15,7 @@ import (
 func onWidths(t *testing.T, f func(writer, other *writeBackProgram, dir fop.GFID, asked func() int)) {
 	for _, sets := range []int{4, 16} {
 		script(t, config{name: "wide", bricks: 3 * sets, sets: sets}, func(s *sim) {
-			s.early, s.keeps, s.latency = true, true, 100*time.Microsecond
+			s.buffered, s.keeps, s.latency = true, true, 100*time.Microsecond
 			writer, other := &writeBackProgram{t: s.t, c: s.connect(0)}, &writeBackProgram{t: s.t, c: s.connect(1)}
 			defer writer.c.Close()
 			defer other.c.Close()

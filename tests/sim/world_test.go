@@ -316,7 +316,7 @@ func (s *sim) connectWith(id int, opts xlator.Options) *client {
 	if c.volume = c.Xlator; s.sharded && id < firstMover {
 		s.shardOver(c)
 	}
-	if s.early {
+	if s.buffered {
 		x, err := writebehind.New(xlator.Env{}, nil, []xlator.Xlator{c.Xlator})
 		if err != nil {
 			s.t.Fatal(err)
@@ -342,7 +342,7 @@ func (s *sim) replicate(c *client, set int, subs []xlator.Xlator, keys []string)
 	if s.conf.arbiter {
 		opts["arbiter-count"] = "1"
 	}
-	if s.early { // programs here come back to a file seldom
+	if s.buffered { // programs here come back to a file seldom
 		opts["post-op-delay-secs"] = "5"
 	}
 	create := afr.New

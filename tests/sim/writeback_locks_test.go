@@ -61,7 +61,7 @@ func (f *delegatedFile) writeUntilBuffered() {
 			return
 		}
 	}
-	f.t.Fatal("no write is answered early")
+	f.t.Fatal("no write is buffered")
 }
 
 // A program that writes to a file gets a lock on it in one round trip. sqlite takes six for each commit.

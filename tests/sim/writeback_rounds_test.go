@@ -31,7 +31,7 @@ func neverLost(t *testing.T) fop.Later {
 	return func(fop.GFID) func(error) {
 		return func(err error) {
 			if err != nil {
-				t.Errorf("an early answer was wrong: %v", err)
+				t.Errorf("a buffered change failed: %v", err)
 			}
 		}
 	}
@@ -216,7 +216,7 @@ func TestSweepBesideEarlyChange(t *testing.T) {
 		goOn := holdSweep(writer)
 		f := p.create(dir, "f", fop.NewGFID())
 		if goOn(); p.unsent.Load() == 0 {
-			t.Fatal("the file was not answered early")
+			t.Fatal("the file was not buffered")
 		}
 		time.Sleep(time.Minute)
 		if p.unsent.Load() > 0 {
@@ -257,7 +257,7 @@ func TestModeOfNewFileIsSeen(t *testing.T) {
 			p.create(dir, "b", g).Close()
 			p.check(writer.Setattr(ctx, &fop.SetattrReq{Req: p.req(), GFID: g, Valid: fop.SetMode, Mode: 0o755}))
 			if p.unsent.Load() != 2 {
-				t.Errorf("%d changes were answered early", p.unsent.Load())
+				t.Errorf("%d changes were buffered", p.unsent.Load())
 			}
 			time.Sleep(pause)
 			r, err := reader.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: "b"})
@@ -399,7 +399,7 @@ func TestRenameOfOtherDirectory(t *testing.T) {
 		renamed := p.beginRename(fop.RenameReq{OldParent: elsewhere, OldName: "d0", NewParent: elsewhere, NewName: "e"})
 		p.mkdir(top, "new", dir)
 		if waits(t, func() error { return p.create(dir, "f", fop.NewGFID()).Close() }) > 0 {
-			t.Error("the file was not answered early")
+			t.Error("the file was not buffered")
 		}
 		renamed()
 		s.path(reader, "top/new/f")

@@ -39,7 +39,7 @@ func (s *sim) disturbBuilder(writer, other *client) {
 	}
 	for n := 0; b.unsent.Load() < 8 && !s.hasFailed(); n++ {
 		if b.step(); n == 1000 {
-			s.fail("names are not answered early")
+			s.fail("names are not buffered")
 		}
 	}
 	var trouble sync.WaitGroup

@@ -22,7 +22,7 @@ type delegatedFile struct {
 	file xlator.File
 	text string
 
-	early, done, lost atomic.Int64 // writes that were buffered; of these those that the bricks have, or will not
+	buffered, done, lost atomic.Int64 // writes that were buffered; of these those that the bricks have, or will not
 }
 
 func newDelegatedFile(t *testing.T, c *client, name string) *delegatedFile {
@@ -37,7 +37,7 @@ func newDelegatedFile(t *testing.T, c *client, name string) *delegatedFile {
 }
 
 func (f *delegatedFile) later(fop.GFID) func(error) {
-	f.early.Add(1)
+	f.buffered.Add(1)
 	return func(err error) {
 		if f.done.Add(1); err != nil {
 			f.lost.Add(1)
@@ -67,7 +67,7 @@ func writeBackScript(t *testing.T, f func(s *sim, writer, reader *client)) {
 func writeBackScriptOn(t *testing.T, kindName string, f func(s *sim, writer, reader *client)) {
 	c := kind(kindName)
 	script(t, c, func(s *sim) {
-		s.early, s.keeps, s.latency = true, true, 2*time.Millisecond
+		s.buffered, s.keeps, s.latency = true, true, 2*time.Millisecond
 		writer, reader := s.connect(0), s.connect(1)
 		if c.distributed() {
 			time.Sleep(10 * time.Second) // both have looked at the root, and one has written its layout
@@ -88,12 +88,12 @@ func TestEarlyAnswersAreSeen(t *testing.T) {
 		f.write("the first one makes the client ask for the room on the bricks")
 		time.Sleep(100 * time.Millisecond)
 		for range 5 {
-			before, early := time.Now(), f.early.Load()
+			before, buffered := time.Now(), f.buffered.Load()
 			for range 50 {
 				f.write("piece ")
 			}
-			if took := time.Since(before); took > 20*time.Millisecond || f.early.Load() < early+45 {
-				t.Errorf("50 writes took %v, %d were answered early", took, f.early.Load()-early)
+			if took := time.Since(before); took > 20*time.Millisecond || f.buffered.Load() < buffered+45 {
+				t.Errorf("50 writes took %v, %d were buffered", took, f.buffered.Load()-buffered)
 			}
 			if got, err := contentOf(reader, f.gfid); err != nil || got != f.text {
 				t.Errorf("the other client reads %d bytes of %d: %v", len(got), len(f.text), err)
@@ -130,9 +130,9 @@ func TestEarlyNamesAreSeen(t *testing.T) {
 			Mode: 0o755}); err != nil {
 			t.Fatal(err)
 		}
-		var early atomic.Int64
+		var buffered atomic.Int64
 		later := func(g fop.GFID) func(error) {
-			early.Add(1)
+			buffered.Add(1)
 			return neverLost(t)(g)
 		}
 		name := func(i int) string { return fmt.Sprint("f", i) }
@@ -240,7 +240,7 @@ func (w *replacer) later(fop.GFID) func(error) {
 	return func(err error) {
 		defer w.unsent.Done()
 		if err != nil {
-			w.t.Errorf("an early answer was wrong: %v", err)
+			w.t.Errorf("a buffered change failed: %v", err)
 		}
 	}
 }
@@ -518,7 +518,7 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 		for k := range 6 {
 			brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3] // watches expire meanwhile
 			script(t, configs[1], func(s *sim) {
-				s.early, s.keeps = true, true
+				s.buffered, s.keeps = true, true
 				writer, reader := s.connect(0), s.connect(1)
 				defer writer.Close()
 				defer reader.Close()
@@ -529,11 +529,11 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 					reader.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID}) // it finds the set clean
 					time.Sleep(100 * time.Millisecond)
 				}
-				lost, early := after(silent+time.Second), f.early.Load()
+				lost, buffered := after(silent+time.Second), f.buffered.Load()
 				writer.links[brick].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: lost} })
 				time.AfterFunc(silent, writer.links[brick].hold)
-				if f.write("piece "); f.early.Load() == early {
-					t.Fatal("the write was not answered early")
+				if f.write("piece "); f.buffered.Load() == buffered {
+					t.Fatal("the write was not buffered")
 				}
 				if !sees(reader, f) {
 					t.Errorf("%s: another client does not see all after brick %d was silent for %v", name, brick,
@@ -550,7 +550,7 @@ func TestEarlyNameLostWhileListed(t *testing.T) {
 	for k := range 6 {
 		brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3]
 		script(t, configs[1], func(s *sim) {
-			s.early, s.keeps = true, true
+			s.buffered, s.keeps = true, true
 			writer, reader := s.connect(0), s.connect(1)
 			defer writer.Close()
 			defer reader.Close()
@@ -562,18 +562,18 @@ func TestEarlyNameLostWhileListed(t *testing.T) {
 				t.Fatal(made, err)
 			}
 			defer open.Dir.Close()
-			create := func(i int) (early bool) {
+			create := func(i int) (buffered bool) {
 				name := fmt.Sprint("f", i)
 				writer.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}) // as the kernel does
 				writer.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name})
-				later := func(g fop.GFID) func(error) { early = true; return neverLost(t)(g) }
+				later := func(g fop.GFID) func(error) { buffered = true; return neverLost(t)(g) }
 				r, err := writer.Create(ctx, &fop.CreateReq{Req: reqLater(later), Parent: dir, Name: name,
 					GFID: fop.GFID{0: 1, 15: byte(i)}, Mode: 0o644, Flags: syscall.O_RDWR})
 				if err != nil {
 					t.Fatal(err)
 				}
 				r.File.Close()
-				return early
+				return buffered
 			}
 			const files = 40
 			for i := range files {
@@ -585,7 +585,7 @@ func TestEarlyNameLostWhileListed(t *testing.T) {
 			writer.links[brick].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: lost} })
 			time.AfterFunc(silent, writer.links[brick].hold)
 			if !create(files) {
-				t.Fatal("the creation was not answered early")
+				t.Fatal("the creation was not buffered")
 			}
 			l, err := open.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 64 << 10})
 			if err != nil || !slices.ContainsFunc(l.Entries, func(e fop.Dirent) bool { return e.Name == "f40" }) {
@@ -602,7 +602,7 @@ func TestEarlyAnswersBrickLost(t *testing.T) {
 	for i := range 15 {
 		brick, delay := i%3, time.Duration(i/3)*time.Millisecond
 		script(t, configs[1], func(s *sim) {
-			s.early, s.keeps, s.latency = true, true, 2*time.Millisecond
+			s.buffered, s.keeps, s.latency = true, true, 2*time.Millisecond
 			writer, reader := s.connect(0), s.connect(1)
 			f := newDelegatedFile(t, writer, "f")
 			open, err := reader.Open(ctx, &fop.OpenReq{Req: req(), GFID: f.gfid})
@@ -614,10 +614,10 @@ func TestEarlyAnswersBrickLost(t *testing.T) {
 				f.write("and on ")
 				time.Sleep(100 * time.Millisecond)
 			}
-			early := f.early.Load()
+			buffered := f.buffered.Load()
 			f.write("piece ")
-			if f.early.Load() == early {
-				t.Fatal("the write was not answered early")
+			if f.buffered.Load() == buffered {
+				t.Fatal("the write was not buffered")
 			}
 			writer.links[brick].hold()
 			time.Sleep(delay)

@@ -120,7 +120,7 @@ func TestWriteDelegationAgainBeforeAck(t *testing.T) {
 			t.Error("the client answers early, and others do not wait for it")
 		}
 		if !ask(0) {
-			t.Error("the client may not answer early after the callback is over")
+			t.Error("the client gets no write delegation after the callback is over")
 		}
 	})
 }
@@ -149,7 +149,7 @@ func TestWriteDelegationOutlastsOtherLease(t *testing.T) {
 	w.mark(0, 1, 0)
 	w.x.writers.end(w.gfid, 1)
 	if !w.mark(0, 0, 0) {
-		t.Fatal("the client may not answer early again")
+		t.Fatal("the client gets no write delegation again")
 	}
 	healer := by(1)
 	healer.Caller.Role = fop.Healer
@@ -180,10 +180,10 @@ func TestFullTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.x.Child, w.x.readers.most = healed{w.x.Child}, 1
-		var flagDelegated []fop.GFID
+		var notified []fop.GFID
 		w.x.Watch(func(e xlator.Event) {
 			if e.Kind == xlator.Recall {
-				flagDelegated = append(flagDelegated, e.GFID)
+				notified = append(notified, e.GFID)
 			}
 		})
 		keeps := func(g fop.GFID) bool {
@@ -195,8 +195,8 @@ func TestFullTable(t *testing.T) {
 		if must(w.x.Brick().Pending(t.Context(), &fop.PendingReq{Req: by(2), WatchMarks: true})).Breaks == 0 {
 			t.Error("the client does not hear that its promises end")
 		}
-		if w.chmod(1); !slices.Equal(flagDelegated, []fop.GFID{{}, w.gfid}) {
-			t.Errorf("the client is called back for %v, want all, and the inode that it may still rely on", flagDelegated)
+		if w.chmod(1); !slices.Equal(notified, []fop.GFID{{}, w.gfid}) {
+			t.Errorf("the client got a callback for %v, want all, and the inode that it may still rely on", notified)
 		}
 		if time.Sleep(timeouts.ReadRevocation); !keeps(fop.RootGFID) {
 			t.Error("nothing can be kept any more")

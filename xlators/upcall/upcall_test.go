@@ -38,8 +38,8 @@ type world struct {
 	x    *Upcall
 	gfid fop.GFID
 
-	mu            sync.Mutex
-	flagDelegated []xlator.Event // client 2; guarded by mu
+	mu       sync.Mutex
+	notified []xlator.Event // client 2; guarded by mu
 }
 
 func newWorld(t *testing.T) *world {
@@ -48,7 +48,7 @@ func newWorld(t *testing.T) *world {
 		if e.Client == 2 && e.Kind == xlator.Invalidate {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.flagDelegated = append(w.flagDelegated, e)
+			w.notified = append(w.notified, e)
 		}
 	})
 	_, err := w.x.Mkdir(t.Context(), &fop.MkdirReq{Req: by(1), Parent: fop.RootGFID, Name: "d", GFID: w.gfid,
@@ -98,8 +98,8 @@ func (w *world) blame(ctx context.Context, delta byte) (time.Duration, error) {
 // A client that watches an inode's marks gets an invalidation. The blame waits for it until its watch expires.
 func TestBlameWaits(t *testing.T) {
 	looks := map[string]struct {
-		look          func(w *world)
-		flagDelegated bool
+		look     func(w *world)
+		notified bool
 	}{
 		"at the inode":            {func(w *world) { w.look(fop.LookupReq{GFID: w.gfid}) }, true},
 		"at its name":             {func(w *world) { w.look(fop.LookupReq{Parent: fop.RootGFID, Name: "d"}) }, true},
@@ -117,8 +117,8 @@ func TestBlameWaits(t *testing.T) {
 				w := newWorld(t)
 				l.look(w)
 				took, err := w.blame(t.Context(), 1)
-				if err != nil || took > 0 != l.flagDelegated || took > timeouts.MarkWatch || len(w.flagDelegated) > 0 != l.flagDelegated {
-					t.Errorf("the blame took %v, %v; client 2 was told %v", took, err, w.flagDelegated)
+				if err != nil || took > 0 != l.notified || took > timeouts.MarkWatch || len(w.notified) > 0 != l.notified {
+					t.Errorf("the blame took %v, %v; client 2 was told %v", took, err, w.notified)
 				}
 			})
 		})
@@ -138,11 +138,11 @@ func TestAck(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		if len(w.flagDelegated) != 2 {
-			t.Fatalf("client 2 was told %v", w.flagDelegated)
+		if len(w.notified) != 2 {
+			t.Fatalf("client 2 was told %v", w.notified)
 		}
 		time.Sleep(time.Millisecond)
-		for _, e := range w.flagDelegated {
+		for _, e := range w.notified {
 			w.ack(e)
 		}
 		for range 2 {
@@ -164,7 +164,7 @@ func TestLookAfterBlame(t *testing.T) {
 		go w.blame(t.Context(), 1)
 		synctest.Wait()
 		w.look(fop.LookupReq{GFID: w.gfid})
-		w.ack(w.flagDelegated[0])
+		w.ack(w.notified[0])
 		if d, _ := w.blame(t.Context(), 1); d == 0 {
 			t.Error("the second look is forgotten")
 		}
@@ -213,7 +213,7 @@ func TestLookWaitsForBufferedChanges(t *testing.T) {
 				r, err := w.x.Xattrop(t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32,
 					Deltas: []fop.Xattr{mark}, WriteDelegation: true})
 				if err != nil || !r.WriteDelegation {
-					t.Fatalf("no early answers: %+v, %v", r, err)
+					t.Fatalf("no write delegation: %+v, %v", r, err)
 				}
 				const silent = 8 * time.Second
 				go func() {
@@ -239,14 +239,14 @@ func TestReaderOutlivesGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, recalled := newWorld(t), false
 		w.x.Watch(func(e xlator.Event) { recalled = recalled || e.Kind == xlator.Recall && e.Client == 2 })
-		grantRead := by(2)
-		grantRead.ReadDelegation = true
+		caching := by(2)
+		caching.ReadDelegation = true
 		_, lost := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 2, Programs: fop.KeepProgramLocks})
-		_, kept := w.x.Stat(t.Context(), &fop.StatReq{Req: grantRead, GFID: w.gfid})
+		_, kept := w.x.Stat(t.Context(), &fop.StatReq{Req: caching, GFID: w.gfid})
 		_, ended := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 2, Programs: fop.DropLostLocks})
 		_, changed := w.x.Setattr(t.Context(), &fop.SetattrReq{Req: by(1), GFID: w.gfid, Valid: fop.SetMode})
 		if err := errors.Join(lost, kept, ended, changed); err != nil || !recalled {
-			t.Errorf("the client was called back: %v; %v", recalled, err)
+			t.Errorf("the client got a callback: %v; %v", recalled, err)
 		}
 	})
 }
@@ -266,7 +266,7 @@ func TestOrderlyEndIsNoWarning(t *testing.T) {
 		r, err := w.x.Xattrop(t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32, Deltas: mark,
 			WriteDelegation: true})
 		if err != nil || !r.WriteDelegation {
-			t.Fatalf("no early answers: %+v, %v", r, err)
+			t.Fatalf("no write delegation: %+v, %v", r, err)
 		}
 	}
 	_, released := w.x.Release(t.Context(), &fop.ReleaseReq{Req: by(1),

@@ -71,8 +71,8 @@ func TestMasksOfBricks(t *testing.T) {
 		m := &masking{Xlator: newBrick(t), mask: 0o750, force: 0o040}
 		synctest.Test(t, func(t *testing.T) {
 			p, _ := newNamer(t, m, 0)
-			if m.check(p, 0o640, 0o640, 0o750, 0o640, 0o750, 0o740); p.delegated < 6 {
-				t.Errorf("%d answers were early", p.delegated)
+			if m.check(p, 0o640, 0o640, 0o750, 0o640, 0o750, 0o740); p.buffered < 6 {
+				t.Errorf("%d changes were buffered", p.buffered)
 			}
 			m.check(p, mode)
 		})

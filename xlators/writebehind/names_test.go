@@ -69,8 +69,8 @@ func TestNamesOfOpenFiles(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
-		if p.delegated < 20 || p.lost != nil {
-			t.Errorf("seed %d: %d answers were early, lost %v", seed, p.delegated, p.lost)
+		if p.buffered < 20 || p.lost != nil {
+			t.Errorf("seed %d: %d changes were buffered, lost %v", seed, p.buffered, p.lost)
 		}
 		for _, f := range p.files {
 			f.file.Close()
@@ -97,10 +97,10 @@ func TestLostDataReplacesNothing(t *testing.T) {
 	p.b.finish()
 	r.delay = 10 * time.Millisecond // so that the rename comes meanwhile
 	r.fails = syscall.EIO
-	delegated := p.delegated
+	buffered := p.buffered
 	p.write(p.files[1].file, 0, "text")
-	if err := p.rename("new", "old"); err != nil || p.delegated != delegated+2 {
-		t.Fatalf("%d answers were early, %v", p.delegated-delegated, err)
+	if err := p.rename("new", "old"); err != nil || p.buffered != buffered+2 {
+		t.Fatalf("%d changes were buffered, %v", p.buffered-buffered, err)
 	}
 	p.b.finish()
 	l, err := brick.Lookup(ctx, &fop.LookupReq{Req: p.req(), Parent: fop.RootGFID, Name: "old"})

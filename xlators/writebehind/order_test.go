@@ -70,7 +70,7 @@ func TestMadeChangesAreFreed(t *testing.T) {
 		r.delay = time.Second
 		first := weak.Make(replace())
 		if first.Value() == nil {
-			t.Fatal("the rename was not answered early")
+			t.Fatal("the rename was not buffered")
 		}
 		for range 10 {
 			replace()
@@ -131,8 +131,8 @@ func TestUnlinkFollowsChmod(t *testing.T) {
 			made.File.Close()
 			r.delay = time.Second
 			if _, err := b.Setattr(ctx, &fop.SetattrReq{Req: u.req(), GFID: made.Iatt.GFID, Valid: fop.SetMode,
-				Mode: 0o600}); err != nil || u.delegated == 0 {
-				t.Fatalf("the chmod was not answered early: %v", err)
+				Mode: 0o600}); err != nil || u.buffered == 0 {
+				t.Fatalf("the chmod was not buffered: %v", err)
 			}
 			q := &fop.UnlinkReq{Req: u.req(), Parent: fop.RootGFID, Name: "a"}
 			if known {

@@ -23,8 +23,8 @@ func TestOwnNamesAreNotBuffered(t *testing.T) {
 		p.b.finish()
 		p.create("h")
 		for _, name := range []string{".gofs-dht-a", ".gofs-heal-a", ".gofs-names-are-missing"} { // for dht and afr
-			delegated := p.delegated
-			if p.create(name); p.delegated != delegated {
+			buffered := p.buffered
+			if p.create(name); p.buffered != buffered {
 				t.Errorf("%s was made early", name)
 			}
 		}

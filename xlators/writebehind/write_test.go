@@ -45,8 +45,8 @@ func TestBuffersStayWithTheirWrites(t *testing.T) {
 				t.Errorf("file %d does not have what was written to it: %v", k, err)
 			}
 		}
-		if u.delegated != writes {
-			t.Errorf("%d of %d writes were answered early", u.delegated, writes)
+		if u.buffered != writes {
+			t.Errorf("%d of %d writes were buffered", u.buffered, writes)
 		}
 	})
 }

@@ -128,18 +128,18 @@ func TestConformance(t *testing.T) {
 
 // user is a program's request. Its time is a minute after the one before.
 type user struct {
-	fence     fop.Fence // raised with lost; only the requests that a test gives it to have it
-	t         *testing.T
-	b         *writeBehind
-	clock     int64
-	delegated int // answers
-	lost      error
+	fence    fop.Fence // raised with lost; only the requests that a test gives it to have it
+	t        *testing.T
+	b        *writeBehind
+	clock    int64
+	buffered int // changes
+	lost     error
 }
 
 func (u *user) req() fop.Req {
 	u.clock += 60
 	later := func(fop.GFID) func(error) {
-		u.delegated++
+		u.buffered++
 		return func(err error) {
 			if err != nil {
 				u.lost = err
@@ -212,8 +212,8 @@ func TestAnswersAreTrue(t *testing.T) {
 				t.Fatalf("seed %d: the answer to a %s was\n%+v, the brick has\n%+v", seed, what, post, r.Iatt)
 			}
 		}
-		if u.delegated < 10 || u.lost != nil {
-			t.Errorf("seed %d: %d of 30 answers were early, lost %v", seed, u.delegated, u.lost)
+		if u.buffered < 10 || u.lost != nil {
+			t.Errorf("seed %d: %d of 30 changes were buffered, lost %v", seed, u.buffered, u.lost)
 		}
 		f.Close()
 	}
@@ -233,8 +233,8 @@ func TestWritesTogether(t *testing.T) {
 			want += line
 			u.write(f, 0, line)
 		}
-		if took := time.Since(before); took > 5*time.Millisecond || u.delegated != 1000 {
-			t.Errorf("1,000 writes took %v, %d were answered early", took, u.delegated)
+		if took := time.Since(before); took > 5*time.Millisecond || u.buffered != 1000 {
+			t.Errorf("1,000 writes took %v, %d were buffered", took, u.buffered)
 		}
 		f.Close()
 		b.finish()
@@ -313,10 +313,10 @@ func TestRecallWrite(t *testing.T) {
 		if got := strings.Join(r.writes, ""); got != strings.Repeat("ab", 10) {
 			t.Errorf("the brick has %q", got)
 		}
-		delegated := u.delegated
+		buffered := u.buffered
 		u.write(f, 20, "now")
-		if last := r.writes[len(r.writes)-1]; last != "now" || u.delegated != delegated {
-			t.Errorf("a write after that was answered early")
+		if last := r.writes[len(r.writes)-1]; last != "now" || u.buffered != buffered {
+			t.Errorf("a write after that was buffered")
 		}
 		f.Close()
 	})
