@@ -108,7 +108,8 @@ func TestOneSubvolumeOffline(t *testing.T) {
 }
 
 // createWhileOffline makes a name, and in a new directory one name for each subvolume.
-func createWhileOffline(t *testing.T, x *linked, away int, parent fop.GFID, name string, isDir bool, made map[fop.GFID]tree) {
+func createWhileOffline(t *testing.T, x *linked, away int, parent fop.GFID, name string, isDir bool,
+	made map[fop.GFID]tree) {
 	t.Helper()
 	g := fop.NewGFID()
 	var err error

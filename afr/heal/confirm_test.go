@@ -155,7 +155,8 @@ func TestConfirmAfterBlackout(t *testing.T) {
 	if _, err := r.healer.Confirm(ctx, 0); !errors.Is(err, syscall.ENOTCONN) || err == heal.ErrAlone {
 		t.Errorf("two, which wait for the third: %v", err)
 	}
-	if _, err := r.healer.ConfirmWithoutOffline(ctx, 0); err != nil || quarantines[0].Active() || quarantines[1].Active() {
+	if _, err := r.healer.ConfirmWithoutOffline(ctx, 0); err != nil || quarantines[0].Active() ||
+		quarantines[1].Active() {
 		t.Errorf("two, without the third: %v", err)
 	}
 	if got := r.blamed(0, dirty); !slices.Equal(got, []int{1}) {

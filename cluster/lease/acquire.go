@@ -193,10 +193,12 @@ func (t *Table) grantRequest(q *fop.Req, l *Lease, cmd fop.LockCmd, join bool) l
 func (t *Table) send(ctx context.Context, l *Lease, i int, h fop.Req, r lockRequest) (*fop.LockReply, error) {
 	if l.entry {
 		return t.group.Children[i].Entrylk(ctx, &fop.EntrylkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
-			Owner: r.owner, Cmd: r.cmd, Name: r.name, Mark: r.mark, Want: r.want, WriteDelegation: r.delegation, Share: r.share})
+			Owner: r.owner, Cmd: r.cmd, Name: r.name, Mark: r.mark, Want: r.want,
+			WriteDelegation: r.delegation, Share: r.share})
 	}
 	return t.group.Children[i].Inodelk(ctx, &fop.InodelkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
-		Owner: r.owner, Cmd: r.cmd, Type: fop.LkWrite, Mark: r.mark, Want: r.want, WriteDelegation: r.delegation, Share: r.share})
+		Owner: r.owner, Cmd: r.cmd, Type: fop.LkWrite, Mark: r.mark, Want: r.want,
+		WriteDelegation: r.delegation, Share: r.share})
 }
 
 // errorsOf returns the errors, by child.

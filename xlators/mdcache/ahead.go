@@ -217,7 +217,8 @@ func (c *cache) list(q fop.Req, g fop.GFID, limit int) {
 
 func (c *cache) readAhead(q fop.Req, g fop.GFID) {
 	t := c.ask(&q)
-	r, err := c.Child.Lookup(context.Background(), &fop.LookupReq{Req: t.withDelegation(q), GFID: g, Content: contentWanted})
+	r, err := c.Child.Lookup(context.Background(),
+		&fop.LookupReq{Req: t.withDelegation(q), GFID: g, Content: contentWanted})
 	if err == nil && r.HasContent && uint64(len(r.Content)) == r.Iatt.Size {
 		c.learnContent(t, &r.Iatt, r.Content)
 	}

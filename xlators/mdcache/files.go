@@ -209,7 +209,8 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 
 // readCached reads with fop.ReadvReq.Cached, which may bypass a local brick. Such a read recalls no write delegation
 // and could miss another client's write, so it is repeated normally if the file was recalled or changed meanwhile.
-func (f *file) readCached(ctx context.Context, t question, child xlator.File, q *fop.ReadvReq) (*fop.ReadvReply, error) {
+func (f *file) readCached(ctx context.Context, t question, child xlator.File,
+	q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	if delegated := f.c.delegated(t, f.gfid); delegated.Iatt.Known() {
 		with := *q
 		with.Cached = &delegated

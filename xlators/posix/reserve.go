@@ -94,7 +94,8 @@ func (b *brick) checkSpaceForDirectory(q *fop.MkdirReq) error {
 	if layout, ok := fop.XattrOf(q.Xattrs, fop.LayoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
 		return b.checkSpace(q.Caller, fop.Space{Inodes: 1})
 	}
-	return b.checkSpaceBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller, fop.Space{Inodes: 1})
+	return b.checkSpaceBeyond(reserve{share: b.reserve.share / 2, bytes: b.reserve.bytes / 2}, q.Caller,
+		fop.Space{Inodes: 1})
 }
 
 // checkSpaceBeyond is checkSpace with the given reserve. It asks the filesystem every time, because others may be

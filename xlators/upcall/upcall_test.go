@@ -117,7 +117,8 @@ func TestBlameWaits(t *testing.T) {
 				w := newWorld(t)
 				l.look(w)
 				took, err := w.blame(t.Context(), 1)
-				if err != nil || took > 0 != l.notified || took > timeouts.MarkWatch || len(w.notified) > 0 != l.notified {
+				if err != nil || took > 0 != l.notified || took > timeouts.MarkWatch ||
+					len(w.notified) > 0 != l.notified {
 					t.Errorf("the blame took %v, %v; client 2 was told %v", took, err, w.notified)
 				}
 			})

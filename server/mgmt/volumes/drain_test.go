@@ -71,7 +71,8 @@ func TestSpaceForDrain(t *testing.T) {
 				leaving = append(leaving, b.ID)
 			}
 		}
-		if size, room := sizeOf(v, disks, leaving, used), spaceFor(v, disks, leaving); size != c.size || room != c.room {
+		if size, room := sizeOf(v, disks, leaving, used), spaceFor(v, disks, leaving); size != c.size ||
+			room != c.room {
 			t.Errorf("%s: %d are to be moved, and %d are free; want %d and %d", c.name, size, room, c.size, c.room)
 		}
 	}
