@@ -1,0 +1,43 @@
+package arch
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// standardTerms pairs phrases that a newcomer would not understand with the usual term. It leaves out words such as
+// "room" and "promise", which are often ordinary English.
+var standardTerms = []struct{ avoid, use string }{
+	{`early answers?|answer(s|ed|ing)? early`, "buffered change, or write-back"},
+	{`keepers?`, "holder of a read delegation"},
+	{`call(s|ed)? back`, "recall"},
+	{`cut short`, "interrupted, or truncated"},
+	{`changes? of names`, "namespace operation"},
+	{`(brick|node|subvolume|daemon)s? (that )?(is|are|was|were) away`, "offline"},
+	{`mend(s|ed)?`, "fix"},
+	{`nameless (files?|cop(y|ies))`, "unlinked but open"},
+	{`even(s|ed) out`, "reconcile"},
+	{`after the deed`, "after taking effect"},
+	{`earlier inodes?`, "previous generation"},
+}
+
+// TestStandardTerms keeps those phrases out of comments and documents, also where a line break divides them.
+func TestStandardTerms(t *testing.T) {
+	names, text := files(t, ".go", ".md")
+	for _, name := range names {
+		said := text[name]
+		if strings.HasSuffix(name, ".go") {
+			said = strings.ReplaceAll(strings.Join(comment.FindAllString(said, -1), " "), "//", "")
+		}
+		text[name] = " " + strings.Join(strings.Fields(strings.ToLower(said)), " ")
+	}
+	for _, term := range standardTerms {
+		avoid := regexp.MustCompile(` (` + term.avoid + `)\b`)
+		for _, name := range names {
+			if found := avoid.FindStringSubmatch(text[name]); found != nil {
+				t.Errorf("%s says %q; the standard term is: %s", name, found[1], term.use)
+			}
+		}
+	}
+}
