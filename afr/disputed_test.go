@@ -68,8 +68,7 @@ func TestChangeOfDisputedName(t *testing.T) {
 				dir := mkdir(t, c, "d")
 				missName(t, c, 2, dir)
 				bs.interruptMkdir(t, &fop.MkdirReq{Req: req(), Parent: dir, Name: "x", GFID: fop.NewGFID(),
-					Mode: 0o755},
-					reached)
+					Mode: 0o755}, reached)
 				if err := change(c, dir); fop.IsDown(err) {
 					t.Errorf("%s, after mkdir came to brick %d: %v", what, reached, err)
 				}

@@ -147,8 +147,8 @@ func TestBarriers(t *testing.T) {
 }
 
 // TestConflictAfterOutage: a client acknowledges a new file while its link is down, and another client creates the same
-// name. Both versions are kept, and the log and gofs doctor name their paths. Nothing else is affected: a directory that
-// both have created is merged, and a file that only one has replaced is replaced.
+// name. Both versions are kept, and the log and gofs doctor name their paths. Nothing else is affected: a directory
+// that both have created is merged, and a file that only one has replaced is replaced.
 func TestConflictAfterOutage(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)

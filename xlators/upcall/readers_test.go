@@ -107,8 +107,8 @@ func TestWriteDelegationAgainBeforeAck(t *testing.T) {
 		})
 		ask := func(marks byte) bool {
 			return must(w.x.Xattrop(ctx, &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32,
-				WriteDelegation: true,
-				Deltas:          []fop.Xattr{{Name: "trusted.afr.dirty", Value: []byte{0, 0, 0, marks}}}})).WriteDelegation
+				Deltas:          []fop.Xattr{{Name: "trusted.afr.dirty", Value: []byte{0, 0, 0, marks}}},
+				WriteDelegation: true})).WriteDelegation
 		}
 		ask(1)
 		go w.x.Stat(ctx, &fop.StatReq{Req: by(2), GFID: w.gfid})
@@ -129,8 +129,7 @@ func TestWriteDelegationAgainBeforeAck(t *testing.T) {
 // mark has client 1 add dirty marks to the world's inode, as with a lock, and reports whether it may buffer changes.
 func (w *world) mark(data, metadata, entry int32) bool {
 	return must(w.x.Xattrop(w.t.Context(), &fop.XattropReq{Req: by(1), GFID: w.gfid, Op: fop.XattropAdd32,
-		WriteDelegation: true,
-		Deltas:          dirty(data, metadata, entry)})).WriteDelegation
+		WriteDelegation: true, Deltas: dirty(data, metadata, entry)})).WriteDelegation
 }
 
 // unlock undoes dirty marks of the world's inode.
@@ -171,8 +170,8 @@ func TestMarksOfOneLeaseEndTogether(t *testing.T) {
 	w.mark(0, 1, 0)
 	w.mark(1, 0, 0)
 	w.unlock(by(1), 1, 1, 0)
-	if r := must(w.x.Stat(t.Context(),
-		&fop.StatReq{Req: keeping(2), GFID: w.gfid})); r.Iatt.Flags&fop.IattReadDelegated == 0 {
+	r := must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid}))
+	if r.Iatt.Flags&fop.IattReadDelegated == 0 {
 		t.Error("the inode still counts as being changed")
 	}
 }
@@ -231,8 +230,8 @@ func TestMarkThatStays(t *testing.T) {
 	if w.x.writers.has(1) {
 		t.Fatal("other clients wait for one that has no lease")
 	}
-	if r := must(w.x.Stat(t.Context(),
-		&fop.StatReq{Req: keeping(2), GFID: w.gfid})); r.Iatt.Flags&fop.IattReadDelegated == 0 {
+	r := must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid}))
+	if r.Iatt.Flags&fop.IattReadDelegated == 0 {
 		t.Error("the inode still counts as being changed")
 	}
 }

@@ -103,8 +103,7 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		x.flagDelegatedSince(&q.Req, before, &r.Parent)
 		client := clientOf(&q.Req)
 		r.NameCacheable = q.Name != "" && r.Iatt.Flags&fop.IattReadDelegated != 0 &&
-			x.readers.guaranteeNames(q.Parent, client) &&
-			len(x.writers.others(q.Parent, client)) == 0
+			x.readers.guaranteeNames(q.Parent, client) && len(x.writers.others(q.Parent, client)) == 0
 	}
 	return r, err
 }
