@@ -22,7 +22,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// newSmallSubs makes bricks in memory with so much room.
+// newSmallSubs makes bricks in memory with so much space.
 func newSmallSubs(t *testing.T, sizes ...string) []xlator.Xlator {
 	t.Helper()
 	var subs []xlator.Xlator
@@ -71,8 +71,8 @@ func write(f xlator.File, off int, data string) error {
 	return nil
 }
 
-// TestOutgrow: a file that is appended to until its subvolume is full moves to the one with the most room. So does one
-// for which room is reserved. Programs on two clients notice nothing. A rebalance leaves the files there.
+// TestOutgrow: a file that is appended to until its subvolume is full moves to the one with the most free space. So
+// does one for which space is reserved. Programs on two clients notice nothing. A rebalance leaves the files there.
 func TestOutgrow(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "4MB", "8MB")
 	a, b := newDHT(t, subs), newDHT(t, subs)
@@ -134,7 +134,7 @@ func TestFalseNeedMovesAFileOnce(t *testing.T) {
 	}
 	var places []int
 	for _, need := range slices.Repeat(needs, 2) {
-		if err := d.mover().MakeRoom(ctx, g, need); err != nil && err != migrate.ErrFull {
+		if err := d.mover().MakeSpace(ctx, g, need); err != nil && err != migrate.ErrFull {
 			t.Fatal(err)
 		}
 		places = append(places, holder(t, subs, g)...)
@@ -144,8 +144,8 @@ func TestFalseNeedMovesAFileOnce(t *testing.T) {
 	}
 }
 
-// TestNoRoomAnywhere: a program gets ENOSPC if no subvolume has room. A locked file moves with its lock.
-func TestNoRoomAnywhere(t *testing.T) {
+// TestNoSpaceAnywhere: a program gets ENOSPC if no subvolume has space. A locked file moves with its lock.
+func TestNoSpaceAnywhere(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "1MB")
 	d := newDHT(t, subs)
 	dir := dirs(t, d, fop.RootGFID, "dir")
@@ -242,7 +242,7 @@ func TestOutgrowWhileRebalanced(t *testing.T) {
 			t.Error("the rebalance has moved a file that another client is moving")
 		}
 	})}
-	newMortal(t, above, 7, math.MaxInt).makeRoom(ctx, g, 2<<20)
+	newMortal(t, above, 7, math.MaxInt).makeSpace(ctx, g, 2<<20)
 	after := newDHT(t, subs)
 	if at := holder(t, subs, g); !slices.Equal(at, []int{1}) {
 		t.Errorf("the file is on subvolumes %v", at)
@@ -252,8 +252,8 @@ func TestOutgrowWhileRebalanced(t *testing.T) {
 	}
 }
 
-// TestDrainWhereRoomIs: files leave a subvolume that is being removed, although the one where some belong is full.
-func TestDrainWhereRoomIs(t *testing.T) {
+// TestDrainWhereSpaceIs: files leave a subvolume that is being removed, although the one where some belong is full.
+func TestDrainWhereSpaceIs(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "8MB", "8MB")
 	user := newDHT(t, subs)
 	dir := dirs(t, user, fop.RootGFID, "dir")
@@ -310,7 +310,7 @@ func TestDrainWhereRoomIs(t *testing.T) {
 	}
 }
 
-// fullBrick has no room for what programs make.
+// fullBrick has no space for what programs make.
 type fullBrick struct {
 	xlator.Pass
 	is bool
@@ -323,7 +323,7 @@ func (b *fullBrick) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	return b.Child.Create(ctx, q)
 }
 
-// TestCreateOnFull: a file can be made although its hashed subvolume has no room at all, and all others little.
+// TestCreateOnFull: a file can be made although its hashed subvolume has no space at all, and all others little.
 func TestCreateOnFull(t *testing.T) {
 	subs := newSmallSubs(t, "1MB", "20MB")
 	full := &fullBrick{Pass: xlator.Pass{Child: subs[0]}}
@@ -340,9 +340,9 @@ func TestCreateOnFull(t *testing.T) {
 	}
 }
 
-// TestOutgrowCutShort: whenever the client dies whose program has filled a subvolume, the file is there with all its
+// TestOutgrowInterrupted: whenever the client dies whose program has filled a subvolume, the file is there with all its
 // names, on one subvolume.
-func TestOutgrowCutShort(t *testing.T) {
+func TestOutgrowInterrupted(t *testing.T) {
 	for left := 0; ; left++ {
 		subs := newSmallSubs(t, "1MB", "4MB", "8MB")
 		user := newDHT(t, subs)
@@ -359,7 +359,7 @@ func TestOutgrowCutShort(t *testing.T) {
 			}
 		}
 		m := newMortal(t, subs, 7, left)
-		moved := m.makeRoom(ctx, g, 1<<20)
+		moved := m.makeSpace(ctx, g, 1<<20)
 		dead := m.die()
 		if !dead && !moved {
 			t.Error("it has not moved")
@@ -382,7 +382,7 @@ func TestOutgrowCutShort(t *testing.T) {
 	}
 }
 
-// TestNodesOnFull: symlinks and the like can be made although their hashed subvolume has no room at all.
+// TestNodesOnFull: symlinks and the like can be made although their hashed subvolume has no space at all.
 func TestNodesOnFull(t *testing.T) {
 	subs := []xlator.Xlator{diskSubs(t, xlator.Options{"reserve": "100%"})[0], diskSubs(t, nil)[0]}
 	d := newDHT(t, subs)
@@ -471,9 +471,9 @@ func renamedAway(t *testing.T, d *distribute, dir fop.GFID, content string) (str
 	return name, g, f
 }
 
-// TestRoomOfDeadMoversCopy: a mover dies at each step with a file that takes half of its new subvolume. What it has
+// TestSpaceOfDeadMoversCopy: a mover dies at each step with a file that takes half of its new subvolume. What it has
 // copied does not keep the next mover from moving the file.
-func TestRoomOfDeadMoversCopy(t *testing.T) {
+func TestSpaceOfDeadMoversCopy(t *testing.T) {
 	for left, dead := 0, true; dead; left++ {
 		synctest.Test(t, func(t *testing.T) {
 			subs := newSmallSubs(t, "2MB", "2MB")
@@ -491,7 +491,7 @@ func TestRoomOfDeadMoversCopy(t *testing.T) {
 }
 
 // TestDeadMoversCopyGoes: a mover dies at each step, and then programs fill the new subvolume. The next mover leaves
-// the file where it is, and gives the room of the copy back.
+// the file where it is, and gives the space of the copy back.
 func TestDeadMoversCopyGoes(t *testing.T) {
 	content, copies := strings.Repeat("x", 1<<20), 0
 	for left, dead := 0, true; dead; left++ {
@@ -540,7 +540,7 @@ func TestAbortedMoveLeavesNoLinkto(t *testing.T) {
 		}
 		return a
 	})
-	if err := c.mover().MakeRoom(ctx, g, 200000); err != migrate.ErrFull || writes == 0 {
+	if err := c.mover().MakeSpace(ctx, g, 200000); err != migrate.ErrFull || writes == 0 {
 		t.Fatalf("the move returns %v after %d writes", err, writes)
 	}
 	_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})

@@ -310,7 +310,7 @@ func (t *translator) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 		return t.Child.Release(ctx, q)
 	}
 	if !t.c.opts.SyncGivesUp {
-		return &fop.ReleaseReply{}, t.persist(ctx, Barrier, func(Attempt) error { return t.c.SyncFS() })
+		return &fop.ReleaseReply{}, t.persist(ctx, FullSync, func(Attempt) error { return t.c.SyncFS() })
 	}
 	return &fop.ReleaseReply{}, t.persist(ctx, Ordinary, func(Attempt) error {
 		err := t.c.SyncFS()

@@ -75,7 +75,7 @@ func (g *graphOn) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, 
 	return g.Pass.Open(ctx, q)
 }
 
-// Create has no room for a copy of what is gone.
+// Create has no space for a copy of what is gone.
 func (g *graphOn) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if q.GFID == g.gone {
 		return nil, syscall.ENOSPC
@@ -250,12 +250,12 @@ func TestDirectoriesLeave(t *testing.T) {
 	whole, half, unread := open(), open(), open()
 	_, ends := list(whole, 0, 100)
 	first, offs := list(half, 0, 50)
-	for generation := range 3 {
-		s.install(graph(uint64(generation * 30)))
+	for instance := range 3 {
+		s.install(graph(uint64(instance * 30)))
 		s.moving.Wait()
 		s.closing.Wait()
-		if int(closed.Load()) != generation+1 {
-			t.Fatalf("%d old graphs of %d are closed", closed.Load(), generation+1)
+		if int(closed.Load()) != instance+1 {
+			t.Fatalf("%d old graphs of %d are closed", closed.Load(), instance+1)
 		}
 		if names, _ := list(whole, ends[99], 100); len(names) != 0 {
 			t.Errorf("after the end there are %d names", len(names))

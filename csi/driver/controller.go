@@ -74,7 +74,7 @@ func (c *controller) CreateVolume(ctx context.Context, q *csi.CreateVolumeReques
 	return &csi.CreateVolumeResponse{Volume: v}, nil
 }
 
-// createWhole makes the volume unless it exists, and checks that it is what was asked for.
+// createWhole creates the volume unless it exists, and checks that it is what was asked for.
 func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest, cl *class) (*csi.Volume, error) {
 	name, required := cl.name(q.Name), q.CapacityRange.GetRequiredBytes()
 	source, _ := sourceOf(q)
@@ -99,7 +99,7 @@ func (c *controller) createWhole(ctx context.Context, q *csi.CreateVolumeRequest
 	return &csi.Volume{VolumeId: v.Name, CapacityBytes: int64(v.Size)}, nil
 }
 
-// provision makes an empty volume, or a clone.
+// provision creates an empty volume, or a clone.
 func (c *controller) provision(
 	ctx context.Context, name string, q *csi.CreateVolumeRequest, cl *class) (*mgmt.Volume, error) {
 
@@ -227,7 +227,7 @@ func (c *controller) GetCapacity(ctx context.Context, q *csi.GetCapacityRequest)
 		return nil, err
 	}
 	if class.parent != "" {
-		return c.roomIn(ctx, class.parent)
+		return c.spaceIn(ctx, class.parent)
 	}
 	p := placed(class, q.AccessibleTopology)
 	query := url.Values{"replica": {fmt.Sprint(p.Replica)}, "arbiter": {fmt.Sprint(p.Arbiter)}, "tags": p.Tags,
@@ -239,8 +239,8 @@ func (c *controller) GetCapacity(ctx context.Context, q *csi.GetCapacityRequest)
 		MaximumVolumeSize: wrapperspb.Int64(int64(r.Size))}, err
 }
 
-// roomIn is the capacity for directories of a volume.
-func (c *controller) roomIn(ctx context.Context, volume string) (*csi.GetCapacityResponse, error) {
+// spaceIn is the capacity for directories of a volume.
+func (c *controller) spaceIn(ctx context.Context, volume string) (*csi.GetCapacityResponse, error) {
 	var h mgmt.Health
 	err := c.Pool.Do(ctx, http.MethodGet, "/v1/health", nil, &h)
 	r := &csi.GetCapacityResponse{}

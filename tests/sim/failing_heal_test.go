@@ -42,7 +42,7 @@ func damages() []damage {
 	cut := func(before []string) func(*sim, *client) {
 		return func(s *sim, m *client) {
 			s.do(m, before...)
-			s.cutRename(m, 2, 1, nil)
+			s.interruptedRename(m, 2, 1, nil)
 		}
 	}
 	fileStays := []string{"a a/x=text b", "a b b/y=text", "a a/x=text b b/y=text"}
@@ -63,7 +63,7 @@ func damages() []damage {
 	}
 }
 
-// doWithout is do while a brick is away.
+// doWithout is do while a brick is offline.
 func (s *sim) doWithout(m *client, brick int, commands ...string) {
 	m.links[brick].hold()
 	s.do(m, commands...)
@@ -72,8 +72,8 @@ func (s *sim) doWithout(m *client, brick int, commands ...string) {
 }
 
 // A healer could take a brick that fails for one that has nothing to say. Seeds hit the one request that matters too
-// seldom. So here each request fails in turn: alone, as from a disk, or with all after it, as when the brick goes away.
-// The seed chooses the GFIDs, and so the order in which inodes are healed.
+// seldom. So here each request fails in turn: alone, as from a disk, or with all after it, as when the brick goes
+// offline. The seed chooses the GFIDs, and so the order in which inodes are healed.
 func TestEachRequestOfHealingFails(t *testing.T) {
 	skipIfShort(t)
 	for _, d := range damages() {
@@ -85,7 +85,7 @@ func TestEachRequestOfHealingFails(t *testing.T) {
 	}
 }
 
-// A failure is a brick's answer to one request. With ENOTCONN the brick is away from then on.
+// A failure is a brick's answer to one request. With ENOTCONN the brick is offline from then on.
 type failure struct {
 	brick   int
 	request int64 // counted from 1
@@ -145,11 +145,11 @@ func (f failure) during(links []*link, work func()) (happened bool) {
 	l := links[f.brick]
 	var sent atomic.Int64
 	var leaving sync.WaitGroup
-	goesAway := f.errno == syscall.ENOTCONN
+	goesOffline := f.errno == syscall.ENOTCONN
 	l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 		needsDisk := op != fop.OpInodelk && op != fop.OpEntrylk
-		if (needsDisk || goesAway) && sent.Add(1) == f.request {
-			if a.Err = f.errno; goesAway {
+		if (needsDisk || goesOffline) && sent.Add(1) == f.request {
+			if a.Err = f.errno; goesOffline {
 				leaving.Go(l.hold)
 			}
 		}
@@ -158,7 +158,7 @@ func (f failure) during(links []*link, work func()) (happened bool) {
 	work()
 	l.misbehave(nil)
 	leaving.Wait()
-	if happened = sent.Load() >= f.request; happened && goesAway {
+	if happened = sent.Load() >= f.request; happened && goesOffline {
 		l.release()
 	}
 	return happened

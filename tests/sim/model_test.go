@@ -393,15 +393,15 @@ func (in *inode) making(later fop.Later) fop.Later {
 	}
 }
 
-// wasMadeEarly reports whether the making of the inode was answered before the bricks had it.
-func (in *inode) wasMadeEarly() bool {
+// wasBuffered reports whether the making of the inode was answered before the bricks had it.
+func (in *inode) wasBuffered() bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.unsent || in.sent != point{}
 }
 
 // unsentSince reports whether the bricks may not have had the inode at some time since p. Another client learns of it
-// from a name, and bricks call its maker back before that. Only owners here know its GFID earlier.
+// from a name, and bricks recall its creator's delegation before that. Only owners here know its GFID earlier.
 func (in *inode) unsentSince(p point) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 )
 
 // A node dies with its mover and a brick of each set. One of the other replicas has made the new inode, or removed the
-// old one, and the other has not. Programs read the file, and another mover ends the work, while the node stays away.
+// old one, and the other has not. Programs read the file, and another mover ends the work, while the node stays
+// offline.
 func TestNodeDiesWithMover(t *testing.T) {
 	for _, sets := range []string{"rebalanced replica 3", "rebalanced arbiter"} {
 		for k := range 8 {
@@ -28,7 +29,7 @@ func TestNodeDiesWithMover(t *testing.T) {
 }
 
 func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
-	time.Sleep(time.Minute) // on bricks that have just started, a stand-in takes the name (dht: retireNames)
+	time.Sleep(time.Minute) // on new brick processes, a placeholder takes the name (dht: retireNames)
 	c := s.connect(0)
 	defer c.Close()
 	name, g := s.createOnFirstSet(c, "text")
@@ -75,18 +76,18 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 	}
 }
 
-// Data brick 0 has missed that a linkto file went, and data brick 1 has no room. A new one with that GFID would have
+// Data brick 0 has missed that a linkto file went, and data brick 1 has no space. A new one with that GFID would have
 // its only good copy on the arbiter, and healing would remove it. So it is not made (rebalanced arbiter, seed 37578).
 func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir d")
 		p.check(c.Mknod(ctx, linktoRequest(fop.RootGFID, "l", g)))
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, 0, func() { s.do(c, "rm l") })
-		c.links[1].misbehave(noRoom(false))
+		s.whileOffline(c, 0, func() { s.do(c, "rm l") })
+		c.links[1].misbehave(noSpace(false))
 		d := s.path(c, "d")
 		if _, err := c.Mknod(ctx, linktoRequest(d, "f", g)); err == nil {
 			t.Error("the linkto file was made")
@@ -99,16 +100,16 @@ func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 	})
 }
 
-// One data brick cannot say whether it has an earlier inode, and the other one fails to make the file. The first would
-// be blamed from the beginning, and so no good copy would store data (rebalanced arbiter, seed 100012936).
+// One data brick cannot say whether it has a previous generation, and the other one fails to make the file. The first
+// would be blamed from the beginning, and so no good copy would store data (rebalanced arbiter, seed 100012936).
 func TestFileIsNotMadeOnDoubtedBrickAndArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
 		s.do(c, "mkdir d")
-		time.Sleep(time.Minute)                                 // the leases end
-		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
-		c.links[0].misbehave(noRoom(false))
+		time.Sleep(time.Minute)                                    // the leases end
+		s.whileOffline(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		c.links[0].misbehave(noSpace(false))
 		c.links[1].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
 			if look, is := q.(*fop.LookupReq); is && look.GFID == g {
 				a.Err = syscall.EIO
@@ -136,8 +137,8 @@ func TestLookupOfReplacedFileBesideFailingDisk(t *testing.T) {
 		defer c.Close()
 		s.do(c, "mkdir d", "touch f")
 		g := s.path(c, "f")
-		time.Sleep(time.Minute)                                 // the leases end
-		s.whileAway(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
+		time.Sleep(time.Minute)                                    // the leases end
+		s.whileOffline(c, 2, func() { s.do(c, "touch d/missed") }) // the set is not clean
 		s.bricks[0].Setattr(ctx, &fop.SetattrReq{Req: asMover(), GFID: g, Valid: fop.SetMode, Mode: 0o400})
 		answers := []syscall.Errno{syscall.ESTALE, syscall.EIO} // the bricks are asked one after the other
 		for _, l := range c.links[:2] {
@@ -206,12 +207,12 @@ func (s *sim) makeBesideBlamingInode(typ fop.FileType, full bool) {
 		s.t.Fatal(err)
 	}
 	time.Sleep(time.Minute) // the leases end
-	s.whileAway(c, 0, func() { s.do(c, "rm old/f") })
+	s.whileOffline(c, 0, func() { s.do(c, "rm old/f") })
 	s.blameFor(g, 0, 2, changes.Data, changes.Metadata)
 	if full {
-		c.links[1].misbehave(noRoom(false))
+		c.links[1].misbehave(noSpace(false))
 	} else {
-		s.whileAway(c, 1, func() { s.do(c, "touch new/missed") })
+		s.whileOffline(c, 1, func() { s.do(c, "touch new/missed") })
 	}
 	made := mknod("new")
 	if made != nil && !full {
@@ -233,7 +234,7 @@ func TestLinktoGoesBeforeItsSecondName(t *testing.T) {
 		c, other, g := s.connect(0), s.connect(1), fop.NewGFID()
 		defer c.Close()
 		defer other.Close()
-		p := &earlyProgram{t: s.t, c: c}
+		p := &writeBackProgram{t: s.t, c: c}
 		s.do(c, "mkdir old", "mkdir new")
 		p.check(c.Mknod(ctx, linktoRequest(s.path(c, "old"), "f", g)))
 		time.Sleep(time.Minute) // the leases end

@@ -1,25 +1,25 @@
-// Package mdcache answers programs from memory: attributes, names, names that are missing, listings, and the content of
-// small files. Without it, each look at a tree costs a message for each file, however often the tree was looked at
-// before.
+// Package mdcache is the client's read cache. It holds attributes, names (including negative entries), listings and the
+// data of small files, so that walking a tree again does not cost a round trip for every file.
 //
-// What a program that goes through a tree will want next is asked for ahead (ahead.go).
+// Requests ask the bricks for read delegations (fop.Req.ReadDelegation), and replies are cached if they carry one. The
+// bricks recall a delegation before another client changes the inode, so the cache is never older than the bricks. This
+// client's own changes update it as they pass through.
 //
-// The bricks call this client back before another client changes what it keeps (fop.Req.Keep). So what is answered is
-// never older than what a brick would say. Files that are opened for reading only are opened on the bricks when they
-// are first read: until then the kernel may have all that programs want.
+// The translator also prefetches for applications that walk a tree (ahead.go), and defers read-only opens, since the
+// kernel's page cache may have all that the application wants (files.go).
 //
-// Intercepts: every fop on names and inodes, and on open files and directories those that read or change them.
+// Intercepts: every fop on names and inodes, and those that read or change open files and directories.
 //
 // Invariants:
 //
-//   - What is kept was flagged by a brick (fop.IattKept). No recall, and no change of this client, came since it was
-//     asked for.
-//   - Nothing is answered from memory while a brick may have called back in vain (xlator.Delegator), or while this
-//     client is changing what was asked for. Another client may have seen the change already.
-//   - A file that is not open on the bricks yet is opened there before a recall of it is acknowledged. So it survives
-//     the removal of its last name.
+//   - A reply is cached only under a delegation (fop.IattReadDelegated), and only if neither a recall nor another
+//     change by this client has overlapped its request.
+//   - Nothing is served from the cache while recalls may be getting lost (xlator.Delegator), or while this client is
+//     changing it, since another client may already have seen that change.
+//   - A deferred open is sent before a recall of its file is acknowledged, so that the file survives the removal of its
+//     last name. The wait for that is bounded by openPatience.
 //
-// Lock order: memory.mu is not held across calls to the child. The turn of a file, or directory, is taken before it.
+// Lock order: memory.mu is not held across calls to the child. A file's or directory's turn is taken before it.
 //
 // Volfile:
 //
@@ -50,7 +50,7 @@ type cache struct {
 	memory
 }
 
-// New makes an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
+// New creates an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
 // Option cache-bytes bounds what it remembers.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
@@ -82,8 +82,7 @@ func (c *cache) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, er
 	return c.source.Quota(ctx, q)
 }
 
-// event forgets what another client is about to change. Files that are not open on the bricks yet are opened before the
-// bricks hear that.
+// event handles a recall: it invalidates the inode, and has the acknowledgement wait for its deferred opens.
 func (c *cache) event(e xlator.Event) {
 	if e.Kind != xlator.Recall {
 		return
@@ -97,37 +96,37 @@ func (c *cache) event(e xlator.Event) {
 	}
 }
 
-// A question is the moment at which a brick is asked. Its answer holds as of that moment.
+// A question records the state of the cache when a request began, so that we can tell if its reply is still valid.
 type question struct {
-	at    uint64 // on memory.clock
-	gains uint64 // memory.gains then
-	epoch uint64 // of the promises
-	keeps bool   // bricks call this client back
+	at        uint64 // on memory.clock
+	gains     uint64 // memory.gains then
+	term      uint64 // see xlator.Delegator
+	cacheable bool   // the request is an application's, and recalls are being delivered
 }
 
-// ask begins a question of a program's.
+// ask returns the question for a request that begins now. Only applications' requests use the cache.
 func (c *cache) ask(q *fop.Req) question {
 	if q.Caller == nil || q.Caller.Role != fop.Program {
 		return question{}
 	}
-	epoch, now := c.source.Promised()
+	term, now := c.source.DelegationTerm()
 	at, gains := c.now()
-	return question{at, gains, epoch, now}
+	return question{at, gains, term, now}
 }
 
-// keeping returns the header of a request with Keep, if what it answers can be kept.
-func (t question) keeping(q fop.Req) fop.Req {
-	q.Keep = t.keeps
+// withDelegation returns the header q, asking for read delegations if the reply could be cached.
+func (t question) withDelegation(q fop.Req) fop.Req {
+	q.ReadDelegation = t.cacheable
 	return q
 }
 
 // Lookup implements xlator.Xlator.
 func (c *cache) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	t := c.ask(&q.Req)
-	if t.keeps && len(q.Want) == 0 && q.Content == 0 && !q.Promise {
-		r, err := c.recollect(t, q)
+	if t.cacheable && len(q.Want) == 0 && q.Content == 0 && !q.WatchMarks {
+		r, err := c.lookupCached(t, q)
 		if r == nil && err == nil && c.await(cmp.Or(q.GFID, c.known(t, fop.Link{Parent: q.Parent, Name: q.Name}))) {
-			r, err = c.recollect(t, q)
+			r, err = c.lookupCached(t, q)
 		}
 		if r != nil || err != nil {
 			return r, err
@@ -136,22 +135,22 @@ func (c *cache) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply,
 	return c.lookup(ctx, t, q)
 }
 
-// lookup asks the bricks, and remembers the answer.
+// lookup asks the bricks, and caches the reply.
 func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.LookupReply, error) {
-	if !t.keeps {
+	if !t.cacheable {
 		return c.Child.Lookup(ctx, q)
 	}
 	began := time.Now()
-	r, err := c.Child.Lookup(ctx, fop.With(q, t.keeping(q.Req)))
+	r, err := c.Child.Lookup(ctx, fop.With(q, t.withDelegation(q.Req)))
 	switch {
 	case err == nil:
 		c.learn(t, &r.Parent)
 		c.learn(t, &r.Iatt)
-		if r.Parent.Flags&fop.IattKept != 0 { // this very answer says that the directory is kept
+		if r.Parent.Flags&fop.IattReadDelegated != 0 { // the directory's delegation covers this very reply
 			_, t.gains = c.now()
 		}
 		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
-		if r.NameKept && r.Iatt.Flags&fop.IattKept != 0 {
+		if r.NameCacheable && r.Iatt.Flags&fop.IattReadDelegated != 0 {
 			c.learnBinding(t, began, fop.Link{Parent: q.Parent, Name: q.Name}, r.Iatt.GFID)
 		}
 		if q.Name != "" && !r.Iatt.IsDir() {
@@ -166,22 +165,22 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 // Stat implements xlator.Xlator.
 func (c *cache) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {
 	t := c.ask(&q.Req)
-	if !t.keeps {
+	if !t.cacheable {
 		return c.Child.Stat(ctx, q)
 	}
 	if a, ok := c.attributes(t, q.GFID); ok {
 		return &fop.StatReply{Iatt: a}, nil
 	}
-	r, err := c.Child.Stat(ctx, fop.With(q, t.keeping(q.Req)))
+	r, err := c.Child.Stat(ctx, fop.With(q, t.withDelegation(q.Req)))
 	if err == nil {
 		c.learn(t, &r.Iatt)
 	}
 	return r, err
 }
 
-// Getxattr knows of many inodes that they have no xattrs that programs may see.
+// Getxattr answers from the cache if the inode is known to have no visible xattrs.
 func (c *cache) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	if t := c.ask(&q.Req); t.keeps && !q.Internal && !fop.IsVirtual(q.Name) {
+	if t := c.ask(&q.Req); t.cacheable && !q.Internal && !fop.IsVirtual(q.Name) {
 		if a, ok := c.attributes(t, q.GFID); ok && a.Flags&fop.IattNoXattrs != 0 {
 			if q.Name == "" {
 				return &fop.GetxattrReply{}, nil
@@ -198,10 +197,10 @@ type request[Q any] interface {
 	Header() *fop.Req
 }
 
-// onInode does the fop that makes the change ch of an inode.
+// onInode performs a fop that changes one inode, and ends ch with its result.
 func onInode[Q any, P request[Q]](ctx context.Context, c *cache, q P, ch change,
 	do func(xlator.Xlator, context.Context, P) (*fop.InodeReply, error)) (*fop.InodeReply, error) {
-	r, err := do(c.Child, ctx, fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		c.end(ch)
 		return nil, err
@@ -228,13 +227,13 @@ func (c *cache) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.In
 	return onInode(ctx, c, q, c.begin(c.ask(&q.Req), q.GFID), xlator.Xlator.Removexattr)
 }
 
-// makes does a fop that gives the inode g a name.
-func makes[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop.GFID, name string, g fop.GFID,
+// creates performs a fop that creates or links the inode g.
+func creates[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop.GFID, name string, g fop.GFID,
 	do func(xlator.Xlator, context.Context, P) (*fop.EntryReply, error)) (*fop.EntryReply, error) {
 	ch := c.begin(c.ask(q.Header()), parent, g)
 	ch.made = g
 	c.beginNames(&ch, fop.Link{Parent: parent, Name: name})
-	r, err := do(c.Child, ctx, fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		c.endNames(ch)
 		c.end(ch)
@@ -252,7 +251,7 @@ func (c *cache) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 	var r *xlator.CreateReply
 	q = fop.With(q, q.Req)
 	q.NameFree = c.isFree(c.ask(&q.Req), fop.Link{Parent: q.Parent, Name: q.Name})
-	_, err := makes(ctx, c, q, q.Parent, q.Name, q.GFID, func(x xlator.Xlator, ctx context.Context,
+	_, err := creates(ctx, c, q, q.Parent, q.Name, q.GFID, func(x xlator.Xlator, ctx context.Context,
 		q *fop.CreateReq) (_ *fop.EntryReply, err error) {
 		if r, err = x.Create(ctx, q); err != nil {
 			return nil, err
@@ -269,22 +268,22 @@ func (c *cache) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRep
 func (c *cache) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	q = fop.With(q, q.Req)
 	q.NameFree = c.isFree(c.ask(&q.Req), fop.Link{Parent: q.Parent, Name: q.Name})
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mkdir)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mkdir)
 }
 
 func (c *cache) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mknod)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Mknod)
 }
 
 func (c *cache) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Symlink)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Symlink)
 }
 
 func (c *cache) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	return makes(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Link)
+	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Link)
 }
 
-// removes does a fop that takes a name away.
+// removes performs a fop that removes a name.
 func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Link,
 	do func(xlator.Xlator, context.Context, P) (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
 	defer c.loseName(c.known(c.ask(q.Header()), at))()
@@ -294,7 +293,7 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 	t := c.ask(q.Header())
 	ch := c.begin(t, at.Parent, c.known(t, at))
 	c.beginNames(&ch, at)
-	r, err := do(c.Child, ctx, fop.With(q, ch.keeping(*q.Header())))
+	r, err := do(c.Child, ctx, fop.With(q, ch.withDelegation(*q.Header())))
 	if err != nil {
 		c.endNames(ch)
 		c.end(ch)
@@ -312,7 +311,7 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
-	if t := c.ask(&q.Req); t.keeps {
+	if t := c.ask(&q.Req); t.cacheable {
 		q.Was, _ = c.attributes(t, c.known(t, at))
 	}
 	return removes(ctx, c, q, at, xlator.Xlator.Unlink)
@@ -321,7 +320,7 @@ func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
-	if t := c.ask(&q.Req); t.keeps {
+	if t := c.ask(&q.Req); t.cacheable {
 		q.Was = c.empty(t, c.known(t, at))
 	}
 	r, err := removes(ctx, c, q, at, xlator.Xlator.Rmdir)
@@ -333,8 +332,8 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 	return r, err
 }
 
-// Rename implements xlator.Xlator. An exchange leaves both names to be asked for. So does the rename of a file with
-// several names: if both are of the same file, nothing has happened.
+// Rename implements xlator.Xlator. An exchange invalidates both names. So does renaming a file with several links,
+// which does nothing if both names refer to that file.
 func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
 	if t := c.ask(&q.Req); !c.isFree(t, to) {
@@ -344,7 +343,7 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 		return nil, err
 	}
 	t := c.ask(&q.Req)
-	if q = fop.With(q, q.Req); t.keeps {
+	if q = fop.With(q, q.Req); t.cacheable {
 		q.Was, _ = c.attributes(t, c.known(t, from))
 		q.Over, _ = c.attributes(t, c.known(t, to))
 		q.NameFree = c.isFree(t, to)
@@ -352,7 +351,7 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	over := c.known(t, to)
 	ch := c.begin(t, from.Parent, to.Parent, c.known(t, from), over)
 	c.beginNames(&ch, from, to)
-	r, err := c.Child.Rename(ctx, fop.With(q, ch.keeping(q.Req)))
+	r, err := c.Child.Rename(ctx, fop.With(q, ch.withDelegation(q.Req)))
 	switch {
 	case err != nil:
 		c.endNames(ch)
@@ -376,8 +375,9 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	return r, nil
 }
 
-// recallNamed forgets the inode that a name leads to. Else the second file of an exchange would keep its old ctime: the
-// reply does not say which it is. If another client has changed the name since, a brick has called back.
+// recallNamed invalidates the inode that a name refers to. The reply to an exchange does not identify the second file,
+// which would otherwise keep its old ctime. If another client has changed the name since, that has caused a recall
+// anyway.
 func (c *cache) recallNamed(ctx context.Context, q *fop.Req, at fop.Link) {
 	r, err := c.Child.Lookup(ctx, &fop.LookupReq{Req: *q, Parent: at.Parent, Name: at.Name})
 	if err != nil {
@@ -387,15 +387,15 @@ func (c *cache) recallNamed(ctx context.Context, q *fop.Req, at fop.Link) {
 	c.event(xlator.Event{Kind: xlator.Recall, GFID: r.Iatt.GFID})
 }
 
-// openNamed opens the inode that a name leads to on the bricks, if a program has it open, and no brick knows of that.
-// Otherwise it could be gone with the name. A file that is closed meanwhile may go.
+// openNamed sends the deferred opens of the file that a name refers to, so that it survives the removal of that name.
+// Files that are closed in the meantime are skipped.
 func (c *cache) openNamed(ctx context.Context, q *fop.Req, at fop.Link) error {
 	if !c.someUnopened() {
 		return nil
 	}
 	r, err := c.Lookup(ctx, &fop.LookupReq{Req: *q, Parent: at.Parent, Name: at.Name})
 	if err != nil {
-		return nil // the removal says why
+		return nil // the removal will report the error
 	}
 	for _, f := range c.unopened(r.Iatt.GFID) {
 		if _, err := f.opened(ctx); err != nil && !fop.IsGone(err) && !errors.Is(err, errClosed) {
@@ -405,7 +405,7 @@ func (c *cache) openNamed(ctx context.Context, q *fop.Req, at fop.Link) error {
 	return nil
 }
 
-// isName reports whether a directory can have a name.
+// isName reports whether name is valid as a directory entry.
 func isName(name string) bool {
 	return len(name) <= 255 && name != "." && name != ".." && !strings.ContainsAny(name, "/\x00")
 }

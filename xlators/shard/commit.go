@@ -23,7 +23,7 @@ type commits struct {
 	recalls   uint64    // how often delegated was withdrawn, which may overtake the reply that grants it
 	deferred  bool      // an acknowledged change is not committed yet
 	modified  fop.Time  // of the latest change
-	keep      bool      // fop.Req.Keep of that change
+	keep      bool      // fop.Req.ReadDelegation of that change
 	writer    uint32    // and its fop.Caller.Writer
 	changes   uint64    // how many changes have reached their shards
 	covered   uint64    // how many of them are committed
@@ -57,7 +57,7 @@ func (c *change) commit(ctx context.Context, next record) (fop.Iatt, error) {
 		cs.modified = now
 	}
 	cs.changes++
-	cs.keep, cs.writer, c.lastUse = c.req.Keep, by.Writer, time.Now()
+	cs.keep, cs.writer, c.lastUse = c.req.ReadDelegation, by.Writer, time.Now()
 	number, overwrite := cs.changes, next == c.was
 	// The first blocks are committed at once, because programs take a file without blocks for one large hole.
 	if overwrite && cs.delegated && c.holds() && time.Since(cs.last) < commitEvery && c.was.blocks > 0 {
@@ -121,7 +121,7 @@ func (in *inode) flush() {
 func (in *inode) send(ctx context.Context, next record, id *fop.AppendID) error {
 	cs := &in.commits
 	in.mu.Lock()
-	h := fop.Req{Caller: &fop.Caller{Time: cs.modified, Writer: cs.writer}, Keep: cs.keep, Guards: in.guards,
+	h := fop.Req{Caller: &fop.Caller{Time: cs.modified, Writer: cs.writer}, ReadDelegation: cs.keep, Guards: in.guards,
 		Append: id}
 	holds, changes, recalls := in.holds(), cs.changes, cs.recalls
 	if next.blocks = in.record.blocks; cs.deferred || cs.delegated {
@@ -137,7 +137,7 @@ func (in *inode) send(ctx context.Context, next record, id *fop.AppendID) error 
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	cs.covered, cs.last, cs.deferred = changes, time.Now(), cs.deferred && cs.changes > changes
-	cs.delegated = in.base.Flags&fop.IattEarly != 0 && cs.recalls == recalls
+	cs.delegated = in.base.Flags&fop.IattWriteDelegated != 0 && cs.recalls == recalls
 	return nil
 }
 

@@ -27,8 +27,8 @@ type inode struct {
 	mu sync.Mutex // guards the fields below
 
 	// The lock (lock.go).
-	locked   bool       // it has a keeper, although it may have been lost
-	yielding bool       // the keeper is about to release it
+	locked   bool       // a goroutine looks after it, although it may have been lost
+	yielding bool       // that goroutine is about to release it
 	guards   fop.Guards // fail once it is lost
 	loaded   bool       // record was read under the lock, and no commit has failed since
 	lastUse  time.Time
@@ -97,7 +97,7 @@ func (s *sharder) show(as ...*fop.Iatt) {
 		if a.Sharding == "" {
 			continue
 		}
-		a.Flags = a.Flags&^fop.IattEarly | fop.IattAssembled // writes may be buffered only under our lock
+		a.Flags = a.Flags&^fop.IattWriteDelegated | fop.IattAssembled // writes may be buffered only under our lock
 		r, ok := parseRecord(a.Sharding)
 		if !ok {
 			continue
@@ -125,7 +125,7 @@ func (in *inode) attributes() fop.Iatt {
 	}
 	in.record.assemble(&a)
 	if in.yielding || !in.commits.delegated {
-		a.Flags &^= fop.IattEarly
+		a.Flags &^= fop.IattWriteDelegated
 	}
 	return a
 }

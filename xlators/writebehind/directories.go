@@ -9,18 +9,19 @@ import (
 
 // Mkdir implements xlator.Xlator.
 func (b *writeBehind) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	if r := b.mkdirEarly(q); r != nil {
+	if r := b.bufferMkdir(q); r != nil {
 		return r, nil
 	}
-	r, err := makesName(ctx, b, q, q.Parent, q.Name, b.Child.Mkdir)
+	r, err := createsName(ctx, b, q, q.Parent, q.Name, b.Child.Mkdir)
 	if err == nil {
-		b.learnMaking(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
+		b.learnCreation(q.Parent, q.Mode&^q.Umask, q.Caller, &r.Iatt)
 	}
 	return r, err
 }
 
-// mkdirEarly is createEarly for a Mkdir. All that is made in the new directory can be answered early, too.
-func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
+// bufferMkdir buffers a Mkdir, or returns nil if it must be synchronous. The parent's delegation also covers whatever
+// is created in the new directory.
+func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Mode&^0o777 != 0 {
 		return nil
 	}
@@ -30,7 +31,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
 	cost := fop.Space{Inodes: 1}
 	if d == nil || !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
-		!b.room.take(b, cost) {
+		!b.account.take(b, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -54,7 +55,7 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 		made.top = d
 	}
 	made.top.under++
-	c.kept = made.iatt.Flags&fop.IattKept != 0
+	c.cacheable = made.iatt.Flags&fop.IattReadDelegated != 0
 	b.delayNames(b.get(q.GFID), c, place{d, q.Name})
 	r := &fop.EntryReply{Iatt: made.iatt}
 	r.PreDir, r.PostDir = d.changed(q.Caller)
@@ -63,8 +64,8 @@ func (b *writeBehind) mkdirEarly(q *fop.MkdirReq) *fop.EntryReply {
 	return r
 }
 
-// setattrDir puts a change of a new directory's attributes into its queue, after the changes of names in it. ok: that
-// is allowed, and pre and post are the directory before and after it.
+// setattrDir buffers an attribute change of a new directory, behind the namespace operations in it, and returns the
+// attributes before and after. ok is false if it cannot be buffered here.
 func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Iatt, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,9 +89,10 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 	return pre, post, true
 }
 
-// Rmdir waits for all names that were in the directory. If it is not known which one that is, these may be any.
+// Rmdir implements xlator.Xlator. A synchronous one waits for the buffered operations in the directory, or for all
+// buffered changes if we do not know which directory the name refers to.
 func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	if r := b.rmdirEarly(q); r != nil {
+	if r := b.bufferRmdir(q); r != nil {
 		return r, nil
 	}
 	if q.Was.Known() {
@@ -107,14 +109,14 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 	return r, err
 }
 
-// rmdirEarly is createEarly for the Rmdir of a directory that is empty, and in which no other client can make a name
-// before it has called back.
-func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
+// bufferRmdir buffers an Rmdir, or returns nil if it must be synchronous. The directory must be known to be empty, and
+// be delegated as well as its parent, so that no other client can create a name in it.
+func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	b.slowDown(q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d, goes := b.mayDelay(&q.Req, q.Parent, q.Name), b.dirs[q.Was.GFID]
-	if d == nil || goes == nil || !goes.early() {
+	if d == nil || goes == nil || !goes.delegated() {
 		return nil
 	}
 	inside := b.unsentNames(goes.gfid)
@@ -146,7 +148,7 @@ func (b *writeBehind) rmdirEarly(q *fop.RmdirReq) *fop.RemoveReply {
 	return r
 }
 
-// rmdir has the bricks remove a directory.
+// rmdir removes a directory on the bricks, and drops its delegation.
 func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	r, err := b.Child.Rmdir(ctx, q)
 	if err == nil {
@@ -179,7 +181,7 @@ func (b *writeBehind) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 // drain is like finish, but returns EINTR as soon as ctx ends.
 func (b *writeBehind) drain(ctx context.Context) error {
 	sent := make(chan struct{})
-	b.makers.Go(func() {
+	b.senders.Go(func() {
 		defer close(sent)
 		b.finish()
 	})
@@ -194,8 +196,8 @@ func (b *writeBehind) drain(ctx context.Context) error {
 // Delegate implements xlator.Delegator, for a layer above that expects changes in the directory.
 func (b *writeBehind) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	at := b.now()
-	if early, err := b.volume.Delegate(ctx, q); err != nil || !early.Yes {
-		return early, err
+	if delegated, err := b.volume.Delegate(ctx, q); err != nil || !delegated.Yes {
+		return delegated, err
 	}
 	r, err := b.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
 	if err != nil {
@@ -203,7 +205,7 @@ func (b *writeBehind) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answe
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	// A program that has begun meanwhile may have made these attributes old.
+	// An operation that started in the meantime may have made these attributes stale.
 	untouched := b.dirs[q.GFID] == nil && b.inodes[q.GFID] == nil && b.lastTouch(q.GFID) <= at
 	if untouched {
 		d := b.dir(q.GFID)
