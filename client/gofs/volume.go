@@ -170,6 +170,7 @@ func (v *Volume) WithContext(ctx context.Context) *Volume {
 }
 
 // Sub returns the tree below a directory, as os.Root.OpenRoot does. It follows the directory if that is renamed.
+// Its calls fail with ESTALE once the directory has been removed, or merged with one of the same name after an outage.
 func (v *Volume) Sub(dir string) (sub *Volume, err error) {
 	err = v.onInode("sub", dir, follow, func(_ call, a *fop.Iatt) error {
 		if !a.IsDir() {
