@@ -13,6 +13,7 @@ import (
 type connections struct {
 	mu      sync.Mutex
 	up      map[string]bool // guarded by mu; the graph's bricks, by host:path
+	tried   map[string]bool // guarded by mu; those to which an attempt to connect has ended, either way
 	changed chan struct{}   // guarded by mu; closed at the next change
 	refused string          // guarded by mu; why a brick does not admit this client; "": none said so last
 }
@@ -25,7 +26,7 @@ func (c *connections) refusal() string {
 }
 
 func newConnections() *connections {
-	return &connections{up: map[string]bool{}, changed: make(chan struct{})}
+	return &connections{up: map[string]bool{}, tried: map[string]bool{}, changed: make(chan struct{})}
 }
 
 // watch makes translators with make whose state c follows.
@@ -39,17 +40,19 @@ func (c *connections) watch(make xlator.New) xlator.New {
 		c.set(brick, false)
 		x.Watch(func(e xlator.Event) {
 			if e.Kind == xlator.ChildUp || e.Kind == xlator.ChildDown {
+				c.noteAttempt(brick, &e)
 				c.set(brick, e.Kind == xlator.ChildUp)
-				c.setRefusal(&e)
 			}
 		})
 		return x, nil
 	}
 }
 
-func (c *connections) setRefusal(e *xlator.Event) {
+// noteAttempt records how an attempt to connect has ended.
+func (c *connections) noteAttempt(brick string, e *xlator.Event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.tried[brick] = true
 	if c.refused = ""; e.Refused {
 		c.refused = e.Reason
 	}
@@ -91,10 +94,22 @@ const catchingUp = 5 * time.Second
 // catchUp waits until c has the bricks that old has. A brick that a new graph lacks would miss the graph's changes, and
 // be blamed for them.
 func (c *connections) catchUp(ctx context.Context, old *connections) {
+	awaitBricks(ctx, func() (bool, <-chan struct{}) { return c.missing(old) })
+}
+
+// untried is like missing, for the bricks to which the first attempt to connect is still under way.
+func (c *connections) untried() (bool, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.tried) < len(c.up), c.changed
+}
+
+// awaitBricks waits, for at most catchingUp, until lacking returns false.
+func awaitBricks(ctx context.Context, lacking func() (bool, <-chan struct{})) {
 	ctx, cancel := context.WithTimeout(ctx, catchingUp)
 	defer cancel()
 	for {
-		missing, changed := c.missing(old)
+		missing, changed := lacking()
 		if !missing {
 			return
 		}

@@ -132,17 +132,9 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	return v, nil
 }
 
-// AwaitBricks waits until all bricks are connected, ctx ends or 5 s have passed. Connect needs only a quorum, and the
-// others would have to be healed of whatever is changed before they are there.
-func (v *Volume) AwaitBricks(ctx context.Context) {
-	all := newConnections()
-	v.first.mu.Lock()
-	for brick := range v.first.up {
-		all.up[brick] = true
-	}
-	v.first.mu.Unlock()
-	v.first.catchUp(ctx, all)
-}
+// AwaitBricks waits until each brick is connected or has turned out to be offline, ctx ends or 5 s have passed. Connect
+// needs only a quorum, and the others would have to be healed of whatever is changed before they are there.
+func (v *Volume) AwaitBricks(ctx context.Context) { awaitBricks(ctx, v.first.untried) }
 
 // VolumeID returns the volume's UUID.
 func (v *Volume) VolumeID() string { return v.volumeID }
