@@ -36,7 +36,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func emptyVolume() volume { return newVolume(must(mem.New(xlator.Env{}, nil, nil))) }
+func emptyVolume() volume { return volume{must(mem.New(xlator.Env{}, nil, nil))} }
 
 // A state is everything about a volume that has to be replicated.
 type state struct {
@@ -201,10 +201,10 @@ func TestRoundOutlastsOutages(t *testing.T) {
 // A loss is reported to one sync only. If that is a bookmark's, the round must fail all the same.
 func TestFailedSyncIsNotRetried(t *testing.T) {
 	errno := syscall.EIO
-	r := receiver{volume: newVolume(troubled(emptyVolume(), func(fop.Fop, any) (a faults.Action) {
+	r := receiver{volume: volume{troubled(emptyVolume(), func(fop.Fop, any) (a faults.Action) {
 		a.Err, errno = errno, 0
 		return a
-	}))}
+	})}}
 	if first, second := r.sync(t.Context()), r.sync(t.Context()); first == nil || second == nil {
 		t.Errorf("the syncs returned %v and %v, want two errors", first, second)
 	}

@@ -48,7 +48,7 @@ const lanes = 16
 func receive(ctx context.Context, t *geo.Task, top xlator.Xlator, stream io.ReadWriteCloser) error {
 	defer stream.Close()
 	defer context.AfterFunc(ctx, func() { stream.Close() })()
-	r := &receiver{volume: newVolume(top), task: t, decided: newCache(nil),
+	r := &receiver{volume: volume{top}, task: t, decided: newCache(),
 		trashAt: fop.Link{Parent: fop.RootGFID, Name: ".gofs-geo-" + t.Session}}
 
 	replies, last := make(chan *geo.Reply, inFlight), make(chan *geo.Reply)

@@ -84,7 +84,6 @@ func (l *lane) create(ctx context.Context, q *geo.Request, reply *geo.Reply) (er
 	if err != nil {
 		return err
 	}
-	l.recent.Add(q.GFID, true)
 	if !made.Iatt.Known() || made.Iatt.Size < uint64(len(q.Data)) { // it was interrupted, so the sender has to compare
 		return nil
 	}

@@ -51,8 +51,8 @@ type sender struct {
 }
 
 func newSender(t *geo.Task, top xlator.Xlator, daemon *mgmt.Client) *sender {
-	return &sender{task: t, src: newVolume(top), daemon: daemon, slots: semaphore.NewWeighted(inFlight),
-		bytes: semaphore.NewWeighted(window), placed: newCache(nil), created: map[fop.GFID]bool{},
+	return &sender{task: t, src: volume{top}, daemon: daemon, slots: semaphore.NewWeighted(inFlight),
+		bytes: semaphore.NewWeighted(window), placed: newCache(), created: map[fop.GFID]bool{},
 		large: map[fop.GFID]*fop.Spans{}}
 }
 
@@ -443,7 +443,6 @@ func (s *sender) sendFiles(ctx context.Context, files []geo.Copy) error {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			s.src.recent.Add(c.GFID, true)
 			a, err := s.src.Lookup(ctx, &fop.LookupReq{Req: asRoot(), GFID: c.GFID})
 			if err == nil {
 				err = s.sendInode(ctx, &a.Iatt, c)

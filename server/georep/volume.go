@@ -20,21 +20,11 @@ import (
 )
 
 // A volume has the ways of reading that senders and receivers share.
-type volume struct {
-	xlator.Xlator
-	// recent stands in for a kernel's inode cache: the translators remember an inode until they are told to forget it.
-	recent *lru.Cache[fop.GFID, bool]
-}
+type volume struct{ xlator.Xlator }
 
-func newVolume(top xlator.Xlator) volume {
-	return volume{top, newCache(func(g fop.GFID, _ bool) {
-		top.Forget(context.Background(), &fop.ForgetReq{Req: asRoot(), GFIDs: []fop.GFID{g}})
-	})}
-}
-
-// newCache returns a set of the inodes that were added last. evicted may be nil.
-func newCache(evicted func(fop.GFID, bool)) *lru.Cache[fop.GFID, bool] {
-	c, _ := lru.NewWithEvict(1<<15, evicted) // fails only for a size below 1
+// newCache returns a set of the inodes that were added last.
+func newCache() *lru.Cache[fop.GFID, bool] {
+	c, _ := lru.New[fop.GFID, bool](1 << 15) // fails only for a size below 1
 	return c
 }
 
@@ -57,7 +47,6 @@ func (v volume) find(ctx context.Context, q *fop.LookupReq) (fop.Iatt, error) {
 	} else if err != nil {
 		return fop.Iatt{}, err
 	}
-	v.recent.Add(r.Iatt.GFID, true)
 	return r.Iatt, nil
 }
 
@@ -99,7 +88,6 @@ func (v volume) list(ctx context.Context, dir fop.GFID, off uint64, f func([]fop
 	q := fop.ReaddirpReq{Req: asRoot(), Off: off, Size: 64 << 10, Plus: true}
 	return xlator.ListAll(ctx, o.Dir, q, func(page []fop.Dirent) (err error) {
 		for i := range page {
-			v.recent.Add(page[i].Iatt.GFID, true)
 			// This includes the entry that stands for those of an offline set, whose lookup fails.
 			if e := &page[i]; e.Iatt.Nlink == 0 {
 				if e.Iatt, err = v.named(ctx, fop.Link{Parent: dir, Name: e.Name}); err != nil {
