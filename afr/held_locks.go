@@ -31,7 +31,7 @@ func (f *file) checkLocks(ctx context.Context) error {
 	g := f.r.group
 	v := g.View()
 	if f.locksChecked.Load() != v.Version {
-		f.askHolders(ctx)
+		f.askHolders(context.WithoutCancel(ctx)) // later requests rely on the answers too
 		f.locksChecked.Store(v.Version)
 	}
 	if f.lockLost.Load() {

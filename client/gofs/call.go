@@ -105,7 +105,7 @@ func (v *Volume) do(do func(call) error) error {
 	})
 }
 
-// dirLocks serialize the changes of names in each directory, as the kernel does for a mount. Write-back decides from
+// dirLocks serialize the namespace operations in each directory, as a mount's kernel does. Write-back decides from
 // the cache whether a name is free or a directory empty, so two goroutines could otherwise both create the same name.
 // Without write-back the bricks decide, and a nil *dirLocks does nothing.
 type dirLocks struct {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -266,12 +267,11 @@ func (f *openFile) locate(c call, offset int64, whence int) (int64, error) {
 func (f *File) Truncate(size int64) error {
 	return f.do("truncate", func(c call) error {
 		o := f.open
-		err := o.checkIO(o.isWritable(), size, 0)
-		if err == nil && (o.locked.Load() || o.flocked.Load()) { // the request does not go through the open file
-			err = xlator.CheckLocks(c.ctx, o.file)
-		}
-		if err != nil {
+		if err := o.checkIO(o.isWritable(), size, 0); err != nil {
 			return err
+		}
+		if o.locked.Load() || o.flocked.Load() {
+			c.ctx = recovery.UnderLocks(c.ctx, o.file)
 		}
 		q := &fop.TruncateReq{Req: c.req(), GFID: o.gfid, Size: uint64(size)}
 		q.Caller = &fop.Caller{PID: q.Caller.PID, Time: q.Caller.Time} // the permission was checked at the open

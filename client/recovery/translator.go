@@ -254,8 +254,24 @@ func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	defer t.c.AttrsChanged(q.GFID)
 	defer t.table.Stale(q.GFID)
-	return retry(ctx, t, q.GFID, q, t.Child.Truncate)
+	locked, _ := ctx.Value(lockedKey{}).(xlator.File)
+	return retry(ctx, t, q.GFID, q, func(attempt context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+		if locked != nil {
+			if err := xlator.CheckLocks(ctx, locked); err != nil {
+				return nil, err
+			}
+		}
+		return t.Child.Truncate(attempt, q)
+	})
 }
+
+// UnderLocks returns the context for a Truncate that stands for ftruncate(2) on f, which has locks. The translator then
+// fails it with EBADFD if one of them is lost, even while it is paused.
+func UnderLocks(ctx context.Context, f xlator.File) context.Context {
+	return context.WithValue(ctx, lockedKey{}, f)
+}
+
+type lockedKey struct{}
 
 func (t *translator) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
 	return retry(ctx, t, q.GFID, q, t.Child.Readlink)

@@ -82,11 +82,8 @@ func (q *request) flush(ctx context.Context, h *handle) error {
 
 // ftruncate names no user, because the open descriptor is the permission, whatever the file's mode is by now.
 func (q *request) ftruncate(ctx context.Context, h *handle) error {
-	if err := q.checkLocks(ctx, h); err != nil {
-		return err
-	}
 	q.header.Caller.PID = 0
-	return q.truncate(ctx)
+	return q.truncate(q.underLocks(ctx, h))
 }
 
 func (q *request) fallocate(ctx context.Context, h *handle) error {

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // GlusterFS sends flock(2) as a POSIX lock on the whole file, whereas gofs keeps the two kinds apart as Linux does. We
@@ -82,15 +82,14 @@ func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error 
 	return cmp.Or(err, flockErr)
 }
 
-// checkLocks is for a change that does not go through the open file.
-func (q *request) checkLocks(ctx context.Context, h *handle) error {
+// underLocks returns the context for a truncation, which does not go through the open file.
+func (q *request) underLocks(ctx context.Context, h *handle) context.Context {
 	q.mu.Lock()
-	locks := h.locks
-	q.mu.Unlock()
-	if !locks {
-		return nil
+	defer q.mu.Unlock()
+	if !h.locks {
+		return ctx
 	}
-	return xlator.CheckLocks(ctx, h.file)
+	return recovery.UnderLocks(ctx, h.file)
 }
 
 // unlockAll releases an owner's locks on a file, as close(2) does.
