@@ -109,7 +109,7 @@ func (r *replicate) agreeEnough(ctx context.Context, l *lease.Lease, q *fop.Deci
 }
 
 // mostAgreeOn reports whether a name leads to the same inode, or to none, on more than half of the replicas. Only good
-// copies of the leased directory count. One that disagrees could win the vote while another is away, so none may.
+// copies of the leased directory count. One that disagrees could win the vote while another is offline, so none may.
 func (r *replicate) mostAgreeOn(ctx context.Context, l *lease.Lease, name string) bool {
 	holders := r.holdersOf(ctx, l, name)
 	for _, with := range holders {
@@ -183,7 +183,7 @@ func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer,
 		return nil, err
 	}
 	defer r.leases.End(l, lease.Attributes())
-	return &fop.Answer{Yes: r.leases.MayAnswerEarly(l, true)}, nil
+	return &fop.Answer{Yes: r.leases.MayBuffer(l, true)}, nil
 }
 
 // Grant returns what every brick that is online has granted, or nothing if there is no quorum.
@@ -356,7 +356,7 @@ func (r *replicate) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsRe
 	if len(copies) == 0 {
 		return nil, answers.Worst()
 	}
-	least := *fop.LeastRoom(copies)
+	least := *fop.LeastFree(copies)
 	least.Copies = copies
 	return &least, nil
 }

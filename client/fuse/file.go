@@ -119,7 +119,7 @@ func (n *node) needsNewLookup(pid uint32) bool {
 	return true
 }
 
-// flagMade is among a fileHandle's flags if the file was made with it. open(2) has no such flag.
+// flagMade is among a fileHandle's flags if the file was created with it. open(2) has no such flag.
 const flagMade = 1 << 31
 
 // goesPast reports whether writes go past the kernel's cache for a file that is opened with these flags, although its
@@ -331,16 +331,10 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	h.File.Close()
 }
 
-// reqForData is req for a change of n's data. Bricks move no time back. So a machine whose clock is behind would leave
-// the file's times as they are, and other mounts would keep their old pages (dataVersion). Such a change gets the first
-// time that shows.
+// reqForData is req for a change of n's data.
 func (b *Bridge) reqForData(h *gofuse.InHeader, n *node) fop.Req {
-	q, known := b.req(h), n.Newest()
-	last := known.Mtime
-	if known.Ctime.Before(last) { // a program has set mtime into the future
-		last = known.Ctime
-	}
-	q.Caller.Time = q.Caller.Time.Later(fop.TimeOf(time.Unix(last.Sec, int64(last.Nsec)+1)))
+	q := b.req(h)
+	q.Caller.Time = recovery.TimeForData(q.Caller.Time, n.Newest())
 	return q
 }
 

@@ -31,7 +31,7 @@ type survivor struct {
 	asked   uint64       // the number of the last request
 }
 
-// brick is one in memory that can be away.
+// brick is one in memory that can be offline.
 type brick struct {
 	xlator.Pass
 	away      atomic.Bool
@@ -260,7 +260,7 @@ func TestResent(t *testing.T) {
 	}
 }
 
-// TestReopenedLater: what was open when the process died is not lost, although its bricks are away when the next one
+// TestReopenedLater: what was open when the process died is not lost, although its bricks are offline when the next one
 // begins.
 func TestReopenedLater(t *testing.T) {
 	s := newSurvivor(t)
@@ -403,7 +403,7 @@ func (f forgetfulFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, erro
 }
 
 // In a distributed volume the last process may have died in a rename, when the file had both names.
-func TestResentRenameCutShort(t *testing.T) {
+func TestResentRenameInterrupted(t *testing.T) {
 	s := newSite(t)
 	file, q := s.file(s.a, "old"), fop.Req{Caller: &fop.Caller{}}
 	_, err := s.top.Link(background, &fop.LinkReq{Req: q, GFID: file.gfid, Parent: s.z.gfid, Name: "new"})

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"time"
 
@@ -29,6 +30,9 @@ const DefaultOutageTimeout = timeouts.Outage
 // The time between two attempts doubles from the first of these to the second.
 const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
 
+// ErrRefused is the ENOTCONN of a client that the bricks no longer admit.
+var ErrRefused = fmt.Errorf("the servers refuse this client, whose access may have been revoked: %w", syscall.ENOTCONN)
+
 // IsTransient reports whether a request that has failed with err is to be paused.
 func IsTransient(err error) bool { return fop.IsDown(err) || fop.IsFenced(err) }
 
@@ -38,8 +42,8 @@ type RequestKind uint8
 const (
 	// Ordinary requests time out.
 	Ordinary RequestKind = iota
-	// Barrier is a call of SyncFS. It does not time out while it is waiting for the journal.
-	Barrier
+	// FullSync is a call of SyncFS. It does not time out while it is waiting for the journal.
+	FullSync
 	// CacheFlush is a write that the front end has acknowledged from a cache of its own. It does not time out, unless
 	// Options.OutageTimeout is 0.
 	CacheFlush
@@ -76,9 +80,9 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	p.mayBeDone = p.mayBeDone || !fenced && (p.before.connected > 0 || p.before.changes != now.changes)
 	switch {
 	case fenced && (c.journal.isFenced() || c.journal.holds.Load() == nil): // this may not be an outage at all
-	case fenced && kind == Barrier:
+	case fenced && kind == FullSync:
 	case now.refused && now.connected == 0:
-		return syscall.ENOTCONN
+		return ErrRefused
 	case c.opts.Hard || kind == CacheFlush && c.opts.OutageTimeout > 0:
 	case fenced && p.wait < longestPause: // the fence may have stopped it for another file's sake
 	case p.hopeless || time.Now().After(p.deadline):

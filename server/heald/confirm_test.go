@@ -23,9 +23,9 @@ type dark struct {
 	mu          sync.Mutex
 	running     bool // guarded by mu
 	quarantined bool // guarded by mu
-	alone       bool // guarded by mu; the other brick is away
-	noQuorum    bool // guarded by mu; so many are away that the rest is no quorum
-	impatient   int  // guarded by mu; attempts without the bricks that are away
+	alone       bool // guarded by mu; the other brick is offline
+	noQuorum    bool // guarded by mu; so many are offline that the rest is no quorum
+	impatient   int  // guarded by mu; attempts without the bricks that are offline
 	confirmed   int  // guarded by mu; attempts
 	visits      int  // guarded by mu; open connections of healers that confirm
 	early       bool // guarded by mu; a crawl began before the brick was let in
@@ -61,7 +61,7 @@ func (d *dark) Confirm(_ context.Context, child int) (bool, error) {
 	return true, nil
 }
 
-func (d *dark) ConfirmWithoutAway(ctx context.Context, child int) (bool, error) {
+func (d *dark) ConfirmWithoutOffline(ctx context.Context, child int) (bool, error) {
 	d.mu.Lock()
 	d.impatient++
 	d.mu.Unlock()
@@ -260,7 +260,7 @@ func TestCloseWhileConfirming(t *testing.T) {
 }
 
 // After a blackout the last brick is waited for from when a quorum is there, however long that took.
-func TestConfirmWithoutAway(t *testing.T) {
+func TestConfirmWithoutOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &dark{alone: true, noQuorum: true, running: true, quarantined: true}
 		s := newDarkSet(t, d)

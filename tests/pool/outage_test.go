@@ -147,8 +147,8 @@ func TestBarriers(t *testing.T) {
 }
 
 // TestConflictAfterOutage: a client acknowledges a new file while its link is down, and another client creates the same
-// name. Both versions are kept, and the log and gofs doctor name their paths. Nothing else is affected: a directory that
-// both have created is merged, and a file that only one has replaced is replaced.
+// name. Both versions are kept, and the log and gofs doctor name their paths. Nothing else is affected: a directory
+// that both have created is merged, and a file that only one has replaced is replaced.
 func TestConflictAfterOutage(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
@@ -163,8 +163,8 @@ func TestConflictAfterOutage(t *testing.T) {
 		}
 		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
 		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
-			for i in $(seq 60); do sleep 0.05; echo >$i; done
-			ls >/dev/null; ip link set v100 down; echo ours >report
+			for i in $(seq 60); do sleep 0.05; echo >$i; mkdir sub$i; done
+			ip link set v100 down; echo ours >report
 			mkdir day; echo ours >day/a; echo new >tmp; mv tmp 60; rm 59`).CombinedOutput(); err != nil {
 			return "the file was not buffered: " + string(out)
 		}

@@ -234,14 +234,14 @@ func TestOnlyCopyBlamesItself(t *testing.T) {
 }
 
 // A mkdir has come to brick 2 only, and brick 1 is stale. Healing fails to make the directory on brick 0. If brick 1
-// got it, programs could use it. Brick 0 would remove their files then, while brick 2 is away (distributed replica 3,
-// seed 2409). So brick 0 loses its vote first, or brick 1 waits if the blame cannot be stored.
+// got it, programs could use it. Brick 0 would remove their files then, while brick 2 is offline (distributed replica
+// 3, seed 2409). So brick 0 loses its vote first, or brick 1 waits if the blame cannot be stored.
 func TestUndecidedDirectoryGoesToVotersFirst(t *testing.T) {
 	for _, stored := range []bool{true, false} {
 		script(t, configs[1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			g := s.cutMkdirBesideStale(c)
+			g := s.interruptMkdirBesideStale(c)
 			s.clinks[0].misbehave(refuse(fop.OpMkdir))
 			if !stored {
 				s.clinks[1].misbehave(refuse(fop.OpXattrop))
@@ -262,7 +262,7 @@ func TestSinkBesideFailingVoter(t *testing.T) {
 		script(t, conf, func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
-			s.cutMkdirBesideStale(c)
+			s.interruptMkdirBesideStale(c)
 			s.clinks[0].misbehave(refuse(fop.OpMkdir, fop.OpMknod))
 			c.links[0].misbehave(refuse(fop.OpMkdir, fop.OpMknod))
 			s.confirmer.Inode(ctx, fop.RootGFID)
@@ -272,15 +272,15 @@ func TestSinkBesideFailingVoter(t *testing.T) {
 }
 
 // A mkdir has come to brick 2 only, brick 1 is stale, and the disks of bricks 0 and 1 are full. Brick 0 keeps its vote,
-// or no file could be removed to make room.
+// or no file could be removed to free space.
 func TestRemovalOnTwoFullDisks(t *testing.T) {
 	// With the second rule brick 1 refuses nothing before the undecided name.
-	for _, rule := range []faults.Rule{noRoom(false), refuse(fop.OpMkdir)} {
+	for _, rule := range []faults.Rule{noSpace(false), refuse(fop.OpMkdir)} {
 		script(t, configs[1], func(s *sim) {
 			c := s.connect(0)
 			defer c.Close()
 			s.do(c, "touch big")
-			s.cutMkdirBesideStale(c)
+			s.interruptMkdirBesideStale(c)
 			s.bricks[0].disk.SetRule(rule)
 			s.bricks[1].disk.SetRule(rule)
 			s.confirmer.Inode(ctx, fop.RootGFID)
@@ -289,8 +289,8 @@ func TestRemovalOnTwoFullDisks(t *testing.T) {
 	}
 }
 
-// cutMkdirBesideStale has brick 1 miss a name in the root, and makes the directory d on brick 2 alone.
-func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
+// interruptMkdirBesideStale has brick 1 miss a name in the root, and makes the directory d on brick 2 alone.
+func (s *sim) interruptMkdirBesideStale(c *client) fop.GFID {
 	g := fop.NewGFID()
 	c.links[1].hold()
 	s.do(c, "touch missed") // so brick 1 has no vote
@@ -304,10 +304,10 @@ func (s *sim) cutMkdirBesideStale(c *client) fop.GFID {
 	return g
 }
 
-// leaveDirty marks all copies of a directory, as a change of a name does that is cut short.
+// leaveDirty marks all copies of a directory, as an interrupted namespace operation does.
 func (s *sim) leaveDirty(g fop.GFID) { s.leaveDirtyFor(g, changes.Entry) }
 
-// leaveDirtyFor marks all copies of an inode, as a change of that class does that is cut short.
+// leaveDirtyFor marks all copies of an inode, as a change of that class does that is interrupted.
 func (s *sim) leaveDirtyFor(g fop.GFID, class changes.Class) {
 	s.t.Helper()
 	dirty := []fop.Xattr{{Name: changelog.DirtyKey, Value: changes.One(class).Bytes()}}
@@ -338,8 +338,8 @@ func (s *sim) setMtime(x xlator.Xlator, g fop.GFID, sec int64) {
 	}
 }
 
-// whileAway runs f while brick i is away for the client and the healer, and lets the leases end.
-func (s *sim) whileAway(c *client, i int, f func()) {
+// whileOffline runs f while brick i is offline for the client and the healer, and lets the leases end.
+func (s *sim) whileOffline(c *client, i int, f func()) {
 	for _, l := range []*link{c.links[i], s.clinks[i]} {
 		l.hold()
 		defer l.release()
@@ -356,7 +356,7 @@ func TestTimesBesideStaleCopy(t *testing.T) {
 		defer c.Close()
 		g := s.create(c, "f", "text")
 		time.Sleep(time.Minute) // the leases end
-		s.whileAway(c, stale, func() { s.do(c, "write f more") })
+		s.whileOffline(c, stale, func() { s.do(c, "write f more") })
 		s.leaveDirtyFor(g, changes.Metadata)
 		s.setMtime(s.clinks[with], g, 77)
 		time.Sleep(time.Second)
@@ -367,7 +367,7 @@ func TestTimesBesideStaleCopy(t *testing.T) {
 }
 
 // In a rolling reboot one brick misses a new name in a directory, and then another one a chmod. The directory's mtime
-// stays that of the new name, or backup programs would miss it. That holds while the third brick is away, too.
+// stays that of the new name, or backup programs would miss it. That holds while the third brick is offline, too.
 func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 	for _, healedByTwo := range []bool{false, true} {
 		eachOrder(t, func(s *sim, noName, noMode, third int) {
@@ -376,15 +376,15 @@ func TestDirectoryTimeNeverGoesBack(t *testing.T) {
 			s.do(c, "mkdir d")
 			g := s.path(c, "d")
 			time.Sleep(time.Minute) // the leases end
-			s.whileAway(c, noName, func() { s.do(c, "touch d/f") })
+			s.whileOffline(c, noName, func() { s.do(c, "touch d/f") })
 			want := s.copyOf(third, g).iatt.Mtime
-			s.whileAway(c, noMode, func() {
+			s.whileOffline(c, noMode, func() {
 				if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode}); err != nil {
 					s.t.Fatal(err)
 				}
 			})
 			if healedByTwo {
-				s.whileAway(c, third, func() { s.confirmer.Inode(ctx, g) })
+				s.whileOffline(c, third, func() { s.confirmer.Inode(ctx, g) })
 			} else {
 				s.healAll()
 			}
@@ -430,7 +430,7 @@ func TestHealedArbiterHasTimes(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
-		s.whileAway(c, 2, func() { s.do(c, "touch f", "write f text") })
+		s.whileOffline(c, 2, func() { s.do(c, "touch f", "write f text") })
 		s.clinks[2].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
 			if m, is := q.(*fop.MknodReq); is && m.Copy != nil {
 				a.Err = syscall.EEXIST // so the healer makes it empty, as it does for single names
@@ -445,7 +445,7 @@ func TestHealedArbiterHasTimes(t *testing.T) {
 	})
 }
 
-// One brick has missed that a file was made, and another one's disk has no room for a lock's mark. The first one is
+// One brick has missed that a file was made, and another one's disk has no space for a lock's mark. The first one is
 // healed, so that a program can change the file (rebalanced arbiter, seed 1000001226).
 func TestFullDiskBesideMissedFile(t *testing.T) {
 	eachOrder(t, func(s *sim, missed, full, third int) {
@@ -455,7 +455,7 @@ func TestFullDiskBesideMissedFile(t *testing.T) {
 		c := s.connect(0)
 		defer c.Close()
 		var g fop.GFID
-		s.whileAway(c, missed, func() { g = s.create(c, "f", "text") })
+		s.whileOffline(c, missed, func() { g = s.create(c, "f", "text") })
 		c.links[full].misbehave(func(op fop.Fop, q any) (a faults.Action) {
 			if l, ok := q.(*fop.InodelkReq); ok && l.Mark != nil {
 				a.Err = syscall.ENOSPC

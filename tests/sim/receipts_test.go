@@ -68,7 +68,7 @@ func (r *rival) cutAt(is func(q any) bool, reached quorum.Set, work, meanwhile f
 	}
 	done := make(chan struct{}, 1)
 	go func() { work(); done <- struct{}{} }()
-	if time.Sleep(time.Second); !cut.Load() || r.links[0].sim.early && len(done) == 0 {
+	if time.Sleep(time.Second); !cut.Load() || r.links[0].sim.buffered && len(done) == 0 {
 		r.t.Errorf("the request was sent: %v, and acknowledged: %v", cut.Load(), len(done) > 0)
 	}
 	for _, l := range r.links {
@@ -123,7 +123,7 @@ func TestInterruptedAppendTakesEffectOnce(t *testing.T) {
 	for _, reached := range byTier([]quorum.Set{2}, []quorum.Set{0, 2, 5}, []quorum.Set{0, 1, 2, 3, 4, 5, 6, 7}) {
 		for _, buffered := range []bool{false, true} {
 			eachOutage(t, fmt.Sprintf("bricks %03b buffered %v", reached, buffered), func(s *sim, after func(string)) {
-				s.early, s.keeps = buffered && s.quorum(), buffered // single bricks grant no delegations
+				s.buffered, s.keeps = buffered && s.quorum(), buffered // single bricks grant no delegations
 				a, b := s.newRival(0, 0), s.newRival(1, -10*time.Minute)
 				defer a.Close()
 				defer b.Close()
@@ -148,7 +148,7 @@ func TestAppendToNewFileTakesEffectOnce(t *testing.T) {
 	for _, reached := range []quorum.Set{0, 1, 3, 5, 6, 7} {
 		for _, sharded := range []bool{false, true} {
 			script(t, kind("arbiter"), func(s *sim) {
-				s.early, s.keeps, s.sharded = true, true, sharded
+				s.buffered, s.keeps, s.sharded = true, true, sharded
 				a, dir, g := s.newRival(0, 0), fop.NewGFID(), fop.GFID{}
 				defer a.Close()
 				create := func() {

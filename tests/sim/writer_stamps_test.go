@@ -14,7 +14,7 @@ import (
 func TestSlowClockWritesDuringOutage(t *testing.T) {
 	for _, want := range []string{"ours", "else"} {
 		eachOutage(t, want, func(s *sim, after func(string)) {
-			if s.early, s.keeps = true, true; !s.quorum() {
+			if s.buffered, s.keeps = true, true; !s.quorum() {
 				return // single bricks grant no delegations
 			}
 			a, b := s.newRival(0, 0), s.newRival(1, -10*time.Minute)
@@ -26,7 +26,7 @@ func TestSlowClockWritesDuringOutage(t *testing.T) {
 			time.Sleep(300 * time.Millisecond)
 			a.cutAt(isRequest[fop.WritevReq], 0, func() { a.put(g, 0, "ours") }, func() {
 				if want != "ours" {
-					s.whileAway(b.client, 0, func() { b.put(g, 0, want) })
+					s.whileOffline(b.client, 0, func() { b.put(g, 0, want) })
 				}
 				after(name)
 			})
@@ -46,7 +46,7 @@ func TestWrongClockWritesToVictim(t *testing.T) {
 		renames, again, skew := variant&1 != 0, variant&2 != 0, time.Duration(variant&4*5-10)*time.Minute
 		t.Run(fmt.Sprint("renames ", renames, ", again ", again, ", ", skew), func(t *testing.T) {
 			script(t, kind("arbiter"), func(s *sim) {
-				s.early, s.keeps = true, true
+				s.buffered, s.keeps = true, true
 				a, b := s.newRival(0, 0), s.newRival(1, skew)
 				defer a.Close()
 				defer b.Close()
@@ -81,7 +81,7 @@ func TestWrongClockWritesToVictim(t *testing.T) {
 func TestWriteOvertakesReplay(t *testing.T) {
 	for _, sharded := range []bool{false, true} {
 		script(t, kind("arbiter"), func(s *sim) {
-			s.early, s.keeps, s.sharded = true, true, sharded
+			s.buffered, s.keeps, s.sharded = true, true, sharded
 			a, b := s.newRival(0, 0), s.newRival(1, 0)
 			defer a.Close()
 			defer b.Close()

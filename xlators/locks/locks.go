@@ -68,7 +68,7 @@ func (in *inode) idle() bool {
 	return len(in.granted) == 0 && len(in.waiting) == 0 && in.posix.idle()
 }
 
-// New makes a locks translator over one subvolume. Its locks cannot be reclaimed from a later process.
+// New creates a locks translator over one subvolume. Its locks cannot be reclaimed from a later process.
 func New(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	return NewListing(env, subvols, nil, nil)
 }
@@ -117,7 +117,7 @@ func (l *locks) Watch(f func(xlator.Event)) {
 	l.Child.Watch(f)
 }
 
-// Create registers the lock before the child makes the inode. No other client knows the GFID yet, so nothing can
+// Create registers the lock before the child creates the inode. No other client knows the GFID yet, so nothing can
 // conflict.
 func (l *locks) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	held, err := l.lockNew(&q.Req, q.GFID, q.Lock, q.Mark)
@@ -217,13 +217,13 @@ func (l *locks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply,
 	if q.Len > 0 && q.Start+q.Len-1 >= q.Start {
 		k.end = q.Start + q.Len - 1
 	}
-	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.Early, q.Mark, q.Want})
+	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.WriteDelegation, q.Mark, q.Want})
 }
 
 // Entrylk locks a name, or all names of a directory.
 func (l *locks) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: fop.LkWrite, entry: true, name: q.Name}
-	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.Early, q.Mark, q.Want})
+	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.WriteDelegation, q.Mark, q.Want})
 }
 
 func ownerOf(q *fop.Req, lk fop.LkOwner) owner {

@@ -127,7 +127,7 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
 	}
 	var postHooks func()
-	err = p.withRoom(ctx, v.Name, plan, func(r *store.Reservation) (err error) {
+	err = p.withSpace(ctx, v.Name, plan, func(r *store.Reservation) (err error) {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: q.GID}); err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func (p *Provisioner) capacity(ctx context.Context, q *mgmt.Placement) (*mgmt.Ca
 	return &mgmt.CapacityReply{Size: placement.Capacity(describeDevices(p.pool.State(), surveys), rule)}, nil
 }
 
-// expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no room on the old ones.
+// expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no space on the old ones.
 func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volume, error) {
 	if (q.Size == 0) == (q.By == 0) || max(q.Size, q.By) > placement.MostSize {
 		return nil, mgmt.BadRequest("specify either the new size or the amount to add, up to %s",
@@ -210,7 +210,7 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 			return nil, err
 		}
 		staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
-		gains, added, err := placement.Grow(devices, ruleOf(v), roomOf(staying), cmp.Or(q.By, q.Size-v.Size()))
+		gains, added, err := placement.Grow(devices, ruleOf(v), spaceOf(staying), cmp.Or(q.By, q.Size-v.Size()))
 		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, added...)}
 		for i, gain := range gains {
 			if b := staying[i]; gain > 0 {
@@ -220,7 +220,7 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 		}
 		return r, err
 	}
-	err := p.withRoom(ctx, q.Name, plan, func(r *store.Reservation) error {
+	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) error {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: v.Provision.GID}); err != nil {
 			return err
 		}
@@ -238,11 +238,11 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 	return p.describe(ctx, q.Name)
 }
 
-// leaves tells whether the set of b is being removed. Room that it gained would go with it.
+// leaves tells whether the set of b is being removed. Space that it gained would go with it.
 func leaves(b store.Brick) bool { return b.Stage == store.Leaving || b.Stage == store.Going }
 
-// roomOf is what bricks take.
-func roomOf(bricks []store.Brick) (out []placement.Brick) {
+// spaceOf is what bricks take.
+func spaceOf(bricks []store.Brick) (out []placement.Brick) {
 	for _, b := range bricks {
 		out = append(out, placement.Brick{Device: b.Device, Size: b.Size})
 	}
@@ -279,7 +279,7 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 	return nil
 }
 
-// awaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their room.
+// awaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their space.
 func (p *Provisioner) awaitCleared(ctx context.Context, which func(store.Discard) bool) {
 	ctx, cancel := context.WithTimeout(ctx, diskTime)
 	defer cancel()
