@@ -88,7 +88,7 @@ func New(resolve Resolver, identify Identifier) xlator.New {
 		if err != nil {
 			return nil, err
 		}
-		_, proves := opts["transport.socket.ssl-enabled"] // a volume without it may have bricks that know no TLS
+		_, proves := opts["transport.socket.ssl-enabled"] // bricks outside any pool have no keys
 		return NewDialer(func(ctx context.Context, host, brick string) (net.Conn, error) {
 			at := Place{Port: int(fixed)}
 			if at.Port == 0 {

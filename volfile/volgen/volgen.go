@@ -258,6 +258,9 @@ func addClient(g *volfile.Graph, v *Volume, i int) {
 		{Key: "ping-timeout", Value: "5"},
 	}})
 	setGraph(v, n)
+	if v.InPool && v.Options["client.ssl"] == "" { // with either value, the client proves who it is
+		n.Set("transport.socket.ssl-enabled", "off")
+	}
 	apply(v, n, side{})
 }
 

@@ -260,3 +260,13 @@ func FuzzCheck(f *testing.F) {
 		}
 	})
 }
+
+// A brick that wants proofs would take a server that offers none for a stranger.
+func TestPoolUsesProofsWithoutAnyOption(t *testing.T) {
+	v := volume(1, 1, 0, nil)
+	v.InPool = true
+	_, wanted := Access(v).Get("proofs")
+	if _, offered := ClientGraph(v).Nodes[0].Get("transport.socket.ssl-enabled"); !wanted || !offered {
+		t.Errorf("bricks want proofs: %v; clients offer them: %v", wanted, offered)
+	}
+}
