@@ -143,6 +143,12 @@ func TestOtherCommands(t *testing.T) {
 	}))
 }
 
+func TestMoveKeepsSourcesOfOneName(t *testing.T) {
+	s := newSite(t, "mkdir -p a/b; echo one >a/x; echo two >a/b/x")
+	s.ok(s.cp("a @"), s.Move(t.Context(), s.url+"/a/x", s.url))
+	s.fails("would overwrite", s.Move(t.Context(), s.url+"/a/b/x", s.url))
+}
+
 func TestLinkTableContinuesOnDisk(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	table := linkTable{bytes: linkBytes}

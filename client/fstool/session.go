@@ -24,6 +24,7 @@ type Session struct {
 	Warn func(error)
 
 	volumes map[string]*gofs.Volume // by the URL that was dialled
+	moved   map[string]bool         // the URLs of the files that Move has put into a directory
 }
 
 // Close makes the changes of volumes durable, and disconnects. No change counts as done before it has succeeded.
@@ -121,7 +122,8 @@ func (s *Session) Remove(ctx context.Context, url string, recursive, force bool)
 	})
 }
 
-// Move renames a file within its volume. If to is a directory, the file is moved into it.
+// Move renames a file within its volume. If to is a directory, the file is moved into it, but does not
+// replace one that this Session has moved there.
 func (s *Session) Move(ctx context.Context, from, to string) error {
 	apart := fmt.Errorf("cannot move %s to %s: both must be URLs with the same servers and volume; otherwise use "+
 		"'gofs fs cp -r', and then remove the source", from, to)
@@ -137,10 +139,18 @@ func (s *Session) Move(ctx context.Context, from, to string) error {
 		return cmp.Or(err, apart)
 	}
 	v = v.WithContext(ctx)
-	if _, err := v.Sub(newname); err == nil {
-		newname = below(newname, lastName(oldname))
+	if _, err := v.Sub(newname); err != nil {
+		return v.Rename(oldname, newname)
 	}
-	return v.Rename(oldname, newname)
+	name := lastName(oldname)
+	if s.moved[below(to, name)] {
+		return fmt.Errorf("%s would overwrite another source with the same name", from)
+	} else if s.moved == nil {
+		s.moved = map[string]bool{}
+	}
+	err = v.Rename(oldname, below(newname, name))
+	s.moved[below(to, name)] = err == nil
+	return err
 }
 
 // isURL reports whether an argument is meant as a URL, even a mistyped one, rather than as a local path.

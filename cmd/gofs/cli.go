@@ -234,7 +234,7 @@ func (c *cli) command(ctx context.Context, words []string) int {
 		if !c.suggestCommand(words) {
 			printCommands(c.stderr, fsCommands())
 		}
-		return 1
+		return 2
 	} else if cmd == nil {
 		fmt.Fprintf(c.stdout, "%s\n%s", problem, globalUsage)
 		c.suggestCommand(words)
