@@ -66,7 +66,7 @@
 //	syscall.ENOSPC    the volume is full
 //	syscall.EDQUOT    a quota, or the volume's size, is used up
 //
-// Only root on a server is told that a volume does not exist; other clients are refused.
+// For a volume that does not exist, a client to which the servers grant nothing gets fs.ErrPermission.
 //
 // After ErrUnreachable or a context's error, a change may or may not have taken effect.
 //

@@ -13,7 +13,8 @@ import (
 // two Files exclude each other even within one program, and goroutines that share a File do not. A new lock replaces
 // what the File held in that range.
 //
-// A lock outlasts the failure of a server. But if this client is cut off for about 10 s, another program can take it.
+// A lock outlasts the failure of a server. But another program can take it as soon as most servers have lost their
+// connections to this client: at once if those are reset, and otherwise after 6 to 10 s of silence.
 // Then writes that were still buffered go to a conflict file, and I/O through the File fails with ErrLockLost, except
 // for reads that the cache can serve. Close the File, and open and lock it anew.
 type Lock struct {

@@ -13,23 +13,27 @@ import (
 // under a conflict name, so that all later changes find it by its GFID, and can still rename or remove it. When they
 // are done, it moves our entries into the other client's directory, and removes ours (TestConflicts).
 //
-// The mkdir stays in the journal until then, so no program sees half a merge, and another process can finish it.
+// The mkdir stays in the journal until then, so programs wait for the merge, and another process can finish it. If the
+// bricks refuse a step, the rest stays under the conflict name and is reported.
+//
 // Afterwards our GFID is stale, like that of any directory which another client has removed: paths work, but a program
 // whose working directory it was gets errors.
 //
-// Directories with different owners or modes are not merged, since that could hand files to other users.
+// Directories with different owners, modes or ACLs are not merged, since that could hand files to other users.
 
 // awaitsMerge reports whether p is a mkdir that has got a conflict name for the time being.
 func (r *replay) awaitsMerge(p *pending) bool { return slices.Contains(r.unmerged, p) }
 
 // mergeAll ends a pass. It adds the merges that have to wait to left.
 func (r *replay) mergeAll(left *holds) {
-	var waiting error // a change that is left may need one of our directories
-	if len(left.inodes) > 0 {
-		waiting = cmp.Or(left.content, fop.ErrFenced)
+	waiting := map[fop.GFID]error{} // by directory: a change that is left needs it, or one below it
+	for dir := range r.parents {
+		for why := left.onListing(dir.Head()); why != nil && !dir.IsZero(); dir = r.parents[dir] {
+			waiting[dir] = why
+		}
 	}
 	r.unmerged = slices.DeleteFunc(r.unmerged, func(p *pending) bool {
-		err := waiting
+		err := waiting[p.GFID]
 		if err == nil {
 			err = r.merge(p)
 		}
@@ -72,16 +76,39 @@ func (r *replay) mergeEntry(p *pending, from, want fop.Link) error {
 		_, err = r.c.top.Unlink(background,
 			&fop.UnlinkReq{Req: p.req(), Parent: from.Parent, Name: from.Name, GFID: ours.GFID})
 		return err
-	case ours.IsDir() && theirs.IsDir() && ours.UID == theirs.UID && ours.GID == theirs.GID && ours.Mode == theirs.Mode:
+	}
+	if alike, err := r.areAlikeDirs(p, &ours, &theirs); err != nil {
+		return err
+	} else if alike {
 		r.c.log.Warn("another client created the same directory while this one was disconnected; merging the two",
 			"path", r.pathOfLink(want))
-		return r.mergeDirectory(p, from, ours.GFID, theirs.GFID)
+		if err = r.mergeDirectory(p, from, ours.GFID, theirs.GFID); err != nil && !fop.IsDown(err) {
+			r.c.losses.add(theirs.GFID, syscall.EIO) // programs take it for ours, and it lacks some of our names
+		}
+		return err
 	}
 	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, ours.GFID)}
 	if r.reportConflict(want, aside); aside == from {
 		return nil
 	}
 	return r.move(p, from, aside)
+}
+
+// areAlikeDirs reports whether a and b are directories that admit the same users.
+func (r *replay) areAlikeDirs(p *pending, a, b *fop.Iatt) (bool, error) {
+	if !a.IsDir() || !b.IsDir() || a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode {
+		return false, nil
+	}
+	var acls [2][]byte
+	for i, g := range []fop.GFID{a.GFID, b.GFID} {
+		x, err := r.c.top.Getxattr(background, &fop.GetxattrReq{Req: p.req(), GFID: g, Name: fop.ACLAccess})
+		if err == nil {
+			acls[i], _ = fop.XattrOf(x.Xattrs, fop.ACLAccess)
+		} else if e := fop.Errno(err); e != syscall.ENODATA && e != syscall.EOPNOTSUPP {
+			return false, err
+		}
+	}
+	return slices.Equal(acls[0], acls[1]), nil
 }
 
 // mergeDirectory empties the directory ours, whose name is at, into theirs, and removes it.

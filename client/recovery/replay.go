@@ -31,6 +31,7 @@ type replay struct {
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
 	unmerged    []*pending            // see awaitsMerge
+	parents     map[fop.GFID]fop.GFID // of the directories that retained changes create
 
 	// What follows is valid for one pass.
 
@@ -72,7 +73,7 @@ func (c *Client) keepReplaying() {
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, unlinked: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
-		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
+		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}, parents: map[fop.GFID]fop.GFID{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
@@ -86,6 +87,8 @@ func (r *replay) pass() bool {
 	for _, p := range changes {
 		if p.Kind == unsentAppend {
 			r.appends[p.GFID] = append(r.appends[p.GFID], p)
+		} else if p.Kind == unsentMkdir {
+			r.parents[p.GFID] = p.Parent
 		}
 		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
 		if p.Kind != unsentSetattr {

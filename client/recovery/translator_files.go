@@ -110,8 +110,10 @@ func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply,
 }
 
 func (f *openFile) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
-	defer f.resized()
-	return retry(ctx, f.t, f.n.gfid, q, f.File.Fallocate)
+	return retry(ctx, f.t, f.n.gfid, q, func(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
+		defer f.resized()
+		return f.File.Fallocate(ctx, q)
+	})
 }
 
 // resized is called after a change of the data other than a write.
@@ -126,11 +128,11 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
 	if !ok {
 		return nil, syscall.EXDEV
 	}
-	defer to.resized()
 	return retry(ctx, f.t, to.n.gfid, q, func(ctx context.Context, q *fop.CopyRangeReq) (*fop.CopyRangeReply, error) {
 		if err := f.t.c.Admit(f.n.gfid.Head()); err != nil {
 			return nil, err
 		}
+		defer to.resized()
 		return f.File.CopyFileRange(ctx, q, to.File)
 	})
 }

@@ -15,11 +15,13 @@ import (
 
 // delegation is a write delegation: permission for the translators above to acknowledge changes before the bricks have
 // them (fop.IattWriteDelegated). It comes with a lease if all copies are identical and every brick undertakes to recall
-// it before another client sees the inode.  Invariant: once it has been granted, the lock is released only after recall
-// has returned and unsent has drained. So no other client gets the lock between an acknowledgement and its write-back.
-// A lease that is ending allows no write-back, since it is released or shared as soon as its users finish.
+// it before another client sees the inode.
+//
+// Invariant: once it has been granted, the lock is released only after recall has returned and unsent has drained. So
+// no other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no
+// write-back, since it is released or shared as soon as its users finish.
 type delegation struct {
-	state    atomic.Int32   // an delegationState
+	state    atomic.Int32   // a delegationState
 	ends     sync.Once      // done by recall
 	unsent   sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
 	since    time.Time      // when it was asked for

@@ -315,7 +315,7 @@ func counters() (all []counter) {
 	for owner := range hitsClient.count() {
 		all = append(all, counter{"flock", owner}, counter{"fcntl", owner}, counter{"quick", owner})
 	}
-	return append(all, counter{"fcntl", libraryClient}, counter{"quick", libraryClient})
+	return append(all, counter{"flock", libraryClient}, counter{"quick", libraryClient})
 }
 
 // lock waits for the counter's lock, or releases it.

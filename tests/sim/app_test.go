@@ -83,7 +83,7 @@ func (a *app) perform(st scenario.Step) {
 // mayFail reports whether a step may fail with errno. An outage alone is no reason: it only pauses programs.
 func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
 	switch {
-	case a.ledger.mayLose:
+	case a.s.errors || a.s.powerLosses.Load() > 0:
 		return true
 	case st.Verb == "move": // another app may have been quicker
 		return errno == syscall.EINVAL || fop.IsGone(errno)

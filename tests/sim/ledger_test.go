@@ -128,8 +128,11 @@ func (l *ledger) drew(d draw) {
 }
 
 // checkDraws checks promise 3.
-func (l *ledger) checkDraws() {
+func (l *ledger) checkDraws(found map[string]string) {
 	for i, d := range l.draws {
+		if d.promise() > 0 && found[d.path] < blockOf(d.number) {
+			l.s.fail("promise %d: %s ends at %q, although %d was drawn", d.promise(), d.path, found[d.path], d.number)
+		}
 		for _, o := range l.draws[:i] {
 			if o.path == d.path && o.number == d.number && !o.mayPrecede(d) && !d.mayPrecede(o) {
 				l.s.fail("promise 3: app%d and app%d have both drawn %d from %s", o.app.c.id, d.app.c.id, d.number,
@@ -158,7 +161,7 @@ func (s *sim) finishApps() {
 			l.checkPlace(c, found)
 		}
 	}
-	l.checkDraws()
+	l.checkDraws(found)
 	l.checkBoxes(found)
 	if s.conf.distributed() {
 		s.checkParts(c)

@@ -102,7 +102,7 @@ func (b *brick) free() uint64 {
 	return free
 }
 
-// room returns how far a write to in from off to end fits; mu is held.
+// room returns how much of a write between off and end fits on the brick; mu is held.
 func (b *brick) room(in *inode, off, end int64) int64 {
 	if !b.full {
 		return end
