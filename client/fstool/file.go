@@ -70,6 +70,7 @@ func put(n node, aside bool, create func(name string) error) error {
 
 // link makes to another name of the copy that has the path first.
 func (c *copier) link(first string, to target) error {
+	to.dir.Remove(partialName(to.name)) // an interrupted run may have come to this name first
 	if to.info != nil {
 		copied := node{dir: c.top, name: first}
 		if err := copied.look(); err != nil || copied.info == nil {

@@ -99,6 +99,13 @@ func TestRepeatedCopyDoesNotNest(t *testing.T) {
 	s.sh("test -f b/a/f")
 }
 
+func TestRepeatedCopyOfLinksLeavesNoPartialFile(t *testing.T) {
+	s := newSite(t, "mkdir -p a to/a; seq 200000 >a/f; ln a/f a/g; cd to/a; touch "+
+		partialName("f")+" "+partialName("g"))
+	s.ok(s.cp("a to"))
+	s.wantEqual("a", "to/a")
+}
+
 func TestCopyStaysInDestination(t *testing.T) {
 	s := newSite(t, `mkdir -p a/d to/a outside; echo new | tee a/{f,g,d/f}; echo old >outside/f
 		cd to/a; ln -s ../../outside d; ln -s ../../outside/f f; ln ../../outside/f g; ln -s d/f `+partialName("g"))

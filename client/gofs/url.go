@@ -14,8 +14,8 @@ import (
 //
 //	gofs://SERVER[,SERVER...][:PORT]/VOLUME[/PATH]
 //
-// A server is a host name, an IPv4 address, or an IPv6 address in brackets. Any one server of the pool will do; the
-// others are asked if it is offline. The path is taken literally, so "%", "?" and "#" have no special meaning.
+// A server is a host name, an IPv4 address, or an IPv6 address in brackets. Any one server of the pool will do, but
+// only those in the URL are asked. The path is taken literally, so "%", "?" and "#" have no special meaning.
 type URL struct {
 	Servers []string // without brackets
 	Port    int      // of all servers; 0 means 24007

@@ -46,7 +46,7 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 			if fop.IsDown(last) && snapshotIn(text) != "" {
 				return fop.GFID{}, errors.New("too few bricks with the snapshot are online; see gofs snapshot status")
 			} else if fop.IsDown(last) {
-				return fop.GFID{}, errors.New("the volume is not started, or none of its bricks can be reached")
+				return fop.GFID{}, errors.New("the volume is not started, or too few of its bricks can be reached")
 			}
 			return fop.GFID{}, last
 		case <-up:
