@@ -107,7 +107,7 @@ type Client struct {
 
 	memory   *Memory  // Options.Memory, or a private one
 	secret   fop.GFID // identifies this client to the bricks, in all processes that share memory
-	writer   uint32   // its fop.Caller.Writer, likewise; it is odd
+	writer   uint32   // its name in writer stamps, likewise; it is odd
 	journal  journal
 	losses   losses
 	unsynced unsyncedList
@@ -188,6 +188,6 @@ func (c *Client) AdmitListing(head uint64) error {
 // Header returns the header for one attempt at a request about the inode with this GFID.Head. Its fence stops the
 // request if a buffered change fails after Admit. It sets caller.Writer.
 func (c *Client) Header(caller *fop.Caller, head uint64) fop.Req {
-	caller.Writer = c.writer
+	caller.Writer = fop.NewWriterStamp(c.writer)
 	return fop.Req{Caller: caller, Fence: c.journal.fenceFor(head)}
 }

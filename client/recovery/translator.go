@@ -73,7 +73,7 @@ func (t *translator) current(c *fop.Caller) *fop.Caller {
 		return c
 	}
 	now := *c
-	if now.Writer = t.c.writer; c.Time.Before(fop.TimeOf(t.resumed.Get())) {
+	if now.Writer = fop.NewWriterStamp(t.c.writer); c.Time.Before(fop.TimeOf(t.resumed.Get())) {
 		now.Time, now.Check = fop.TimeOf(time.Now()), true
 	}
 	return &now

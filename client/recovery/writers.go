@@ -52,13 +52,13 @@ func (r *replay) signed(p *pending, g fop.GFID) fop.Req {
 	if a != nil && r.hasOtherWriter(p, a) {
 		q.Caller.Writer = r.c.otherWriter()
 	} else {
-		q.Caller.Writer, q.IfLastWriter = r.c.writer, a != nil
+		q.Caller.Writer, q.IfLastWriter = fop.NewWriterStamp(r.c.writer), a != nil
 	}
 	return q
 }
 
-// otherWriter returns a fop.Caller.Writer that is neither ours nor 0.
-func (c *Client) otherWriter() uint32 { return c.writer ^ 2 }
+// otherWriter returns a stamp that is neither ours nor 0.
+func (c *Client) otherWriter() fop.WriterStamp { return fop.NewWriterStamp(c.writer ^ 2) }
 
 // sendChecked is send, which it repeats as a conflict if another client has changed the file since the pass looked.
 func (r *replay) sendChecked(batch []*pending) error {
@@ -66,7 +66,6 @@ func (r *replay) sendChecked(batch []*pending) error {
 	if !errors.Is(err, fop.ErrOtherWriter) {
 		return err
 	}
-	a := r.found[batch[0].GFID]
-	a.Writer = a.Writer.After(&fop.Caller{Writer: r.c.otherWriter()})
+	r.found[batch[0].GFID].Writer = r.c.otherWriter()
 	return r.send(batch)
 }

@@ -12,7 +12,7 @@ import (
 func TestReplayKeepsEvidenceOfConflict(t *testing.T) {
 	s := newSite(t)
 	f := s.file(s.a, "f")
-	slow := fop.Req{Caller: &fop.Caller{Writer: 2, Time: fop.Time{Sec: 1}}}
+	slow := fop.Req{Caller: &fop.Caller{Writer: fop.NewWriterStamp(2), Time: fop.Time{Sec: 1}}}
 	s.ok(newReplay(s.c).writeFile(f.gfid, 0, &fop.WritevReq{Req: slow, Data: []byte("theirs")}))
 	for _, kind := range []unsentKind{unsentAppend, unsentWrite} {
 		s.leave(unsentChange{Kind: kind, Request: 1}, f.gfid, "x")

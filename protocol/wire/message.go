@@ -449,7 +449,7 @@ func (m *message) req(q *fop.Req) {
 			number(m, 2, &id.Number)
 			signed(m, 3, &id.Length)
 		})
-		m.fixed32(23, &c.Writer)
+		number(m, 23, &c.Writer)
 	})
 }
 

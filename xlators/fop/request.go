@@ -11,8 +11,8 @@ type Caller struct {
 	// Time is the client's clock when the fop was made; it becomes ctime/mtime/atime
 	// in trusted.glusterfs.mdata. Zero: the brick's own clock.
 	Time Time
-	// Writer is the client's random name in a WriterStamp, or 0. client/recovery sets it, and it grants nothing.
-	Writer uint32
+	// Writer is the stamp that a change leaves on its file, or 0. client/recovery sets it, and it grants nothing.
+	Writer WriterStamp
 	// Client names the connection the fop came over; set by protocol/server, 0
 	// elsewhere. Lock ownership is (Client, LkOwner).
 	Client uint64

@@ -3,16 +3,23 @@ package fop
 import (
 	"fmt"
 	"syscall"
+	"time"
 )
 
 // A WriterStamp says which client last changed a regular file's data or attributes (docs/recovery.md). The upper half
-// is its Caller.Writer. The lower half is the second of that change by its clock, so that the stamp also shows when the
+// is its random name. The lower half is the second of that change by its clock, so that the stamp also shows when the
 // same client has come back. Stamps of different clients have no order.
 //
 // It is 0 if the file has not changed since it was created, or if the last client has not given its name.
 type WriterStamp uint64
 
-// Writer returns the Caller.Writer of the change.
+// NewWriterStamp returns the stamp for a change that the client with this name makes now. It does not go by
+// Caller.Time, which all but stands still for a file whose mtime is ahead of the client's clock.
+func NewWriterStamp(name uint32) WriterStamp {
+	return WriterStamp(name)<<32 | WriterStamp(uint32(time.Now().Unix()))
+}
+
+// Writer returns the client's name.
 func (s WriterStamp) Writer() uint32 { return uint32(s >> 32) }
 
 // After returns a file's stamp after a change by c, which may be nil. Replicas agree on it even if they get one
@@ -21,14 +28,10 @@ func (s WriterStamp) After(c *Caller) WriterStamp {
 	switch {
 	case c == nil || c.Role != Program || c.Time == Unnoticed:
 		return s
-	case c.Writer == 0:
-		return 0
+	case s.Writer() == c.Writer.Writer():
+		return max(s, c.Writer)
 	}
-	next := WriterStamp(c.Writer)<<32 | WriterStamp(uint32(c.Time.Sec))
-	if s.Writer() == c.Writer {
-		return max(s, next)
-	}
-	return next
+	return c.Writer
 }
 
 // ErrOtherWriter refuses a request with Req.IfLastWriter, which has had no effect.
@@ -36,7 +39,7 @@ var ErrOtherWriter = fmt.Errorf("another client has changed the file: %w", sysca
 
 // CheckWriter returns ErrOtherWriter if IfLastWriter keeps q from changing a file with the stamp s.
 func (q *Req) CheckWriter(s WriterStamp) error {
-	if q.IfLastWriter && s != 0 && s.Writer() != q.Caller.Writer {
+	if q.IfLastWriter && s != 0 && s.Writer() != q.Caller.Writer.Writer() {
 		return ErrOtherWriter
 	}
 	return nil

@@ -56,7 +56,7 @@ func TestWriterStampIsWrittenAtOnce(t *testing.T) {
 		Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(), Flags: unix.O_RDWR})
 	must(t, err)
 	defer made.File.Close()
-	slow := fop.Req{Caller: &fop.Caller{Writer: 7, Time: fop.Time{Sec: 1}}}
+	slow := fop.Req{Caller: &fop.Caller{Writer: fop.NewWriterStamp(7), Time: fop.Time{Sec: 1}}}
 	r, err := made.File.Writev(t.Context(), &fop.WritevReq{Req: slow, Data: []byte("x")})
 	must(t, err)
 	var buf [64]byte

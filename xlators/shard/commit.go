@@ -24,10 +24,11 @@ type commits struct {
 	deferred  bool      // an acknowledged change is not committed yet
 	modified  fop.Time  // of the latest change
 	keep      bool      // fop.Req.ReadDelegation of that change
-	writer    uint32    // and its fop.Caller.Writer
 	changes   uint64    // how many changes have reached their shards
 	covered   uint64    // how many of them are committed
 	last      time.Time // of the last commit
+
+	writer fop.WriterStamp // of the latest change
 }
 
 // touch gives attributes the times that the next commit will give them.
