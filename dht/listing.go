@@ -294,8 +294,12 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 		if _, ok := x.listed[maphash.String(x.seed, name)]; ok {
 			continue
 		}
-		r, err := x.d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: x.gfid, Name: name}, subvols.Operation{})
+		look := &fop.LookupReq{Req: q.Req, Parent: x.gfid, Name: name}
+		r, err := x.d.finder.Find(ctx, look, subvols.Operation{})
 		switch {
+		case fop.IsGone(err) && x.gfid == fop.ShardDir:
+			// The linkto file has outlived its file. An rmdir would remove it, but this directory stays for good.
+			x.d.finder.Find(ctx, look, subvols.Operation{Changing: true, Everywhere: true})
 		case fop.IsGone(err):
 		case err != nil:
 			return false

@@ -549,3 +549,23 @@ func TestAbortedMoveLeavesNoLinkto(t *testing.T) {
 		t.Errorf("the target still has %v", left)
 	}
 }
+
+// A file that moves twice leaves a placeholder on the subvolume in between if somebody may be listing its directory, as
+// bricks that have just started assume. No lookup or unlink comes by there.
+func TestListingRemovesPlaceholderOfDeletedShard(t *testing.T) {
+	subs := newSmallSubs(t, "100000", "2000000", "1000000")
+	c := connect(t, subs, 1)
+	_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: fop.ShardDir, Mode: 0o755})
+	must(t, err)
+	name, g, _ := fileOn(t, c.distribute, fop.ShardDir, 0, "f", 0)
+	must(t, c.mover().MakeSpace(ctx, g, 200000))
+	_, _, filler := fileOn(t, c.distribute, fop.RootGFID, 1, "g", 0)
+	must(t, write(filler, 0, strings.Repeat("x", 1800000)))
+	must(t, c.mover().MakeSpace(ctx, g, 400000))
+	_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.ShardDir, Name: name})
+	must(t, err)
+	list(t, c.distribute, fop.ShardDir)
+	if left := list(t, subs[1], fop.ShardDir); len(left) > 0 {
+		t.Errorf("the subvolume in between still has %v", left)
+	}
+}

@@ -144,6 +144,9 @@ func (p *purge) deleteShards(ctx context.Context) error {
 		}
 		return each(doomed, func(name string) error { return p.unlink(ctx, fop.ShardDir, name) })
 	})
+	if err == nil && len(dead) > 0 { // a listing removes what migrations have left of these shards on other sets
+		err = p.list(ctx, &p.req, fop.ShardDir, func([]string) error { return nil })
+	}
 	if err == nil {
 		err = sync() // nor may it bring shards back without their entry in the queue
 	}
