@@ -12,10 +12,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
+	"unicode/utf8"
 
 	"github.com/gofs/gofs/client/gofs"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // healKeepBoth ends a file's split-brain in favour of one brick, after the other versions were copied beside it. It
@@ -149,12 +152,23 @@ func (s *splitFile) keepOthers(source string) (kept []string, err error) {
 		if err := s.set("choice", choice); err != nil {
 			return kept, err
 		}
-		if err := s.copyBeside(s.base + "." + choice); err != nil {
-			return kept, fmt.Errorf("cannot save %s.%s: %w", s.name, choice, err)
+		name := keptName(s.base, choice)
+		shown := path.Join(s.name, "..", name)
+		if err := s.copyBeside(name); err != nil {
+			return kept, fmt.Errorf("cannot save %s: %w", shown, err)
 		}
-		kept = append(kept, s.name+"."+choice)
+		kept = append(kept, shown)
 	}
 	return kept, s.set("choice", "none")
+}
+
+// keptName returns base.choice. If that is too long for a name, base is shortened by whole characters.
+func keptName(base, choice string) string {
+	for base != "" && len(base)+1+len(choice) > syscall.NAME_MAX {
+		_, n := utf8.DecodeLastRuneInString(base)
+		base = base[:len(base)-n]
+	}
+	return base + "." + choice
 }
 
 // copyBeside copies the chosen version to a name that does not exist yet. An incomplete copy is removed.
@@ -172,7 +186,8 @@ func (s *splitFile) copyBeside(name string) error {
 	return err
 }
 
-// copyTo gives out the content, owner and permissions of the chosen version, and syncs it.
+// copyTo gives out the content and attributes of the chosen version, and syncs it. A rejected version of a program must
+// not stay privileged, so the copy gets neither set-ID bits nor capabilities.
 func (s *splitFile) copyTo(out *gofs.File) error {
 	in, err := s.dir.OpenFile(s.base, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
@@ -187,5 +202,39 @@ func (s *splitFile) copyTo(out *gofs.File) error {
 		return err
 	}
 	st := info.Sys().(*syscall.Stat_t)
-	return cmp.Or(out.Chown(int(st.Uid), int(st.Gid)), out.Chmod(info.Mode().Perm()), out.Sync())
+	if err := out.Chown(int(st.Uid), int(st.Gid)); err != nil {
+		return err
+	}
+	if err := copyXattrs(in, out); err != nil { // without its ACL, the mode could open the file to its whole group
+		return err
+	}
+	return cmp.Or(out.Chmod(info.Mode().Perm()), out.Chtimes(time.Unix(st.Atim.Unix()), info.ModTime()), out.Sync())
+}
+
+// copyXattrs removes the ACL that out may have inherited, and gives it the xattrs of in, except for capabilities.
+func copyXattrs(in, out *gofs.File) error {
+	inherited, err := out.ListXattr()
+	if slices.Contains(inherited, fop.ACLAccess) {
+		err = out.RemoveXattr(fop.ACLAccess)
+	}
+	if err != nil {
+		return err
+	}
+	attrs, err := in.ListXattr()
+	if err != nil {
+		return err
+	}
+	for _, attr := range slices.Backward(attrs) { // user.* first, since an ACL can take away the right to set it
+		if attr == "security.capability" {
+			continue
+		}
+		value, err := in.GetXattr(attr)
+		if err == nil {
+			err = out.SetXattr(attr, value)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot copy the xattr %s: %w", attr, err)
+		}
+	}
+	return nil
 }
