@@ -6,8 +6,10 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Condition is the health of one class of an inode. Greater values are worse.
@@ -28,6 +30,9 @@ type State struct {
 	Gone bool
 	// Lost is set if the data is in split-brain because its latest version went with a dead disk.
 	Lost bool
+	// WaitsFor is zero, or the directory in which a child that lacks the inode has another one under its name, or under
+	// that of an ancestor. The inode cannot be healed while that directory's Entry is Split.
+	WaitsFor fop.GFID
 	// Unheard are the children that were not reached, or have failed. Their marks are not in the conditions.
 	Unheard quorum.Set
 }
@@ -53,10 +58,11 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	if last := c.m.Replied.Len() == 1 && h.unheard(c) == 0; c.isUnlinked() && (last || c.waits()) {
 		return s, nil
 	}
+	s.WaitsFor = h.contestedAncestor(ctx, g, c)
 	s.Metadata = h.condition(c, changes.Metadata, active)
 	if s.Type == fop.TypeDir {
 		s.Entry = max(h.condition(c, changes.Entry, active), h.condition(c, changes.Data, active))
-		if s.Entry == Split { // names are merged; one that is in conflict shows in healing
+		if s.Entry == Split && !h.hasConflict(ctx, g, c) { // healing merges the names
 			s.Entry = Needs
 		}
 		return s, nil
@@ -108,6 +114,66 @@ func (h *Healer) allEmpty(c *copies, k changes.Class) bool {
 		}
 	}
 	return true
+}
+
+// contestedAncestor returns State.WaitsFor for g, whose copies are c. Of several hard links it follows only one.
+func (h *Healer) contestedAncestor(ctx context.Context, g fop.GFID, c *copies) fop.GFID {
+	for range maxDepth {
+		if c.missing == 0 || c.m.Replied == 0 || h.unheard(c) != 0 || 2*c.m.Replied.Len() > len(h.children) {
+			break
+		}
+		links := xlator.LinksOn(ctx, h.children[c.m.Replied.Lowest()], healing.Caller(), g)
+		if len(links) == 0 {
+			break
+		}
+		if g = links[0].Parent; h.isContested(ctx, g, links[0].Name) {
+			return g
+		}
+		c = h.lookUnlocked(ctx, g)
+	}
+	return fop.GFID{}
+}
+
+// hasConflict reports whether a directory, whose copies c blame each other, has a name that a merge cannot decide. It
+// returns false while a child is unreachable, since that one may break the tie.
+//
+// A name that only one child has changed is no conflict (changelog.NameVote). So if the indices are complete, the
+// directory need not be listed.
+func (h *Healer) hasConflict(ctx context.Context, g fop.GFID, c *copies) bool {
+	if h.unheard(c) != 0 {
+		return false
+	}
+	d := (&job{h: h, gfid: g, source: -1}).directory()
+	d.copies, d.direction = c, c.m.Direct(changes.Entry)
+	recorded, _ := d.recordedNames(ctx)
+	if d.complete != c.m.Replied {
+		names, _ := h.Conflicts(ctx, g) // after an error the directory is still listed as pending
+		return len(names) > 0
+	}
+	for _, name := range recorded {
+		changers := 0
+		for _, changed := range d.changes {
+			if changed[name] {
+				changers++
+			}
+		}
+		if changers > 1 && h.isContested(ctx, g, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// isContested reports whether the children have different inodes under a name, none of them on a majority.
+func (h *Healer) isContested(ctx context.Context, dir fop.GFID, name string) bool {
+	var inodes []fop.GFID
+	for _, child := range h.children {
+		r, err := child.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: healing.Caller()}, Parent: dir, Name: name})
+		if err == nil {
+			inodes = append(inodes, r.Iatt.GFID)
+		}
+	}
+	return conflicting(inodes, len(h.children))
 }
 
 // Conflicts returns the names of a directory under which copies have different inodes, none of them on a majority.

@@ -41,3 +41,35 @@ func TestInspectAtWork(t *testing.T) {
 		t.Error("nothing was at work")
 	}
 }
+
+// A name that both sides have created is a split-brain, even before a heal. One that a single side has replaced is not.
+func TestInspectNameConflict(t *testing.T) {
+	r := newRig(t, 2, false, nil)
+	split, merged := mkdir(t, r.client, fop.RootGFID, "split"), mkdir(t, r.client, fop.RootGFID, "merged")
+	create(t, r.client, merged, "0", "old")
+	create(t, r.client, merged, "1", "old")
+	var waiting []fop.GFID
+	for i := range 2 {
+		r.without(i, func() {
+			sub := mkdir(t, r.client, split, "sub")
+			waiting = append(waiting, sub, create(t, r.client, sub, "f", "x"), create(t, r.client, split, "f", "x"))
+			unlink(t, r.client, merged, fmt.Sprint(i))
+			create(t, r.client, merged, fmt.Sprint(i), "new")
+		})
+	}
+	for g, want := range map[fop.GFID]heal.Condition{split: heal.Split, merged: heal.Needs} {
+		if s, err := r.healer.Inspect(ctx, g); err != nil || s.Entry != want {
+			t.Errorf("Inspect = %+v, %v; want Entry %v", s, err, want)
+		}
+	}
+	for _, g := range waiting {
+		if s, err := r.healer.Inspect(ctx, g); err != nil || s.WaitsFor != split {
+			t.Errorf("Inspect = %+v, %v; want it to wait for %v", s, err, split)
+		}
+	}
+	if err := r.healer.Resolve(ctx, split, heal.Resolution{How: heal.SourceChild, Child: 1}); err != nil {
+		t.Fatal(err)
+	}
+	r.healAll()
+	r.wantEqual()
+}

@@ -59,6 +59,9 @@ type HealEntry struct {
 	Why     string `json:"why,omitempty"` // it is stuck; only in HealInfo.Problems
 	// Lost is set if its latest data went with a dead disk (in HealInfo.Problems), or would (in OnlyCopy).
 	Lost bool `json:"lost,omitempty"`
+	// Directory is set in HealInfo.Problems if a split-brain has to be resolved on a directory: the entry itself, or
+	// the one in which its name or an ancestor's is in conflict. It has the form of Path.
+	Directory string `json:"directory,omitempty"`
 	// ShardOf is the path of the file that a shard belongs to. It is not set for those that are merely pending.
 	ShardOf string `json:"shardOf,omitempty"`
 }

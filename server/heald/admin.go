@@ -138,8 +138,9 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	r := &mgmt.HealInfo{}
 	var splits []fop.GFID
 	seen := map[fop.GFID]bool{} // an inode may be in more than one list
+	splitDirs := map[fop.GFID]bool{}
 	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
-		worst := c.condition(ctx, g)
+		worst := c.condition(ctx, g, splitDirs)
 		if worst < heal.Needs || q.Split && worst != heal.Split || seen[g] {
 			return nil // healed meanwhile, or of no interest
 		}
@@ -173,13 +174,26 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 
 // condition returns how it stands with an inode in the brick's index. After an empty heal info the next server may be
 // stopped, with the only good copy. So an inode needs healing if this brick cannot show its marks.
-func (c *crawler) condition(ctx context.Context, g fop.GFID) heal.Condition {
+//
+// An inode that waits for a name in split-brain is in split-brain too. splitDirs caches which directories have any.
+func (c *crawler) condition(ctx context.Context, g fop.GFID, splitDirs map[fop.GFID]bool) heal.Condition {
 	look, err := c.s.engine.Inspect(ctx, g)
 	if err != nil || look.Unheard.Has(c.child) {
 		return max(look.Worst(), heal.Needs)
 	}
+	if _, known := splitDirs[look.WaitsFor]; !known && !look.WaitsFor.IsZero() {
+		dir, _ := c.s.engine.Inspect(ctx, look.WaitsFor) // after an error the inode is still listed as pending
+		splitDirs[look.WaitsFor] = dir.Entry == heal.Split
+	}
+	if splitDirs[look.WaitsFor] {
+		return heal.Split
+	}
 	return look.Worst()
 }
+
+// errNameDirectory keeps a command that names no file from deleting whole trees.
+var errNameDirectory = errors.New("the bricks have different files under one name in this directory; to delete " +
+	"those of the other bricks, add the directory's path to the command")
 
 // resolve ends split-brains: of one file, or of all that the index lists.
 func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Healed, error) {
@@ -205,8 +219,15 @@ func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Heale
 		}
 	}
 	out := []mgmt.Healed{}
+	refused := map[fop.GFID]bool{} // an inode may be in more than one list
 	err := c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
-		if look, err := c.s.engine.Inspect(ctx, g); err == nil && look.Worst() == heal.Split {
+		if refused[g] {
+			return nil
+		}
+		if look, err := c.s.engine.Inspect(ctx, g); err == nil && look.Entry == heal.Split {
+			refused[g] = true
+			out = append(out, healed(c.s.path(ctx, c.child, g), errNameDirectory))
+		} else if err == nil && look.Worst() == heal.Split {
 			out = append(out, healed("gfid:"+g.String(), c.s.engine.Resolve(ctx, g, way)))
 		}
 		return ctx.Err()

@@ -310,6 +310,9 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 	if r.Finding != "" {
 		c.s.log.Warn("a full heal found a problem", "path", c.s.path(ctx, c.child, g), "gfid", g, "problem", r.Finding)
 	}
+	if r.Kind == healing.Partly && c.waitsForSplit(ctx, g) {
+		r.Note(healing.SplitBrain, "its name, or that of a parent directory, is in split-brain")
+	}
 	c.count(t, g, r, err)
 	if full { // the walk comes to them
 		return nil

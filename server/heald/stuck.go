@@ -36,6 +36,18 @@ func (c *crawler) noteSetback(t *tally, g fop.GFID, r healing.Outcome, err error
 	}
 }
 
+// waitsForSplit reports whether g waits for a directory that the last crawl found in split-brain.
+func (c *crawler) waitsForSplit(ctx context.Context, g fop.GFID) bool {
+	c.mu.Lock()
+	splits := c.splits // it is replaced, never changed
+	c.mu.Unlock()
+	if len(splits) == 0 {
+		return false
+	}
+	state, err := c.s.engine.Inspect(ctx, g)
+	return err == nil && splits[state.WaitsFor]
+}
+
 // rememberSetbacks continues the series with those of a crawl that has ended. Waiting does not count as long as other
 // inodes are being healed, since one of them may be a parent directory. c.mu is held.
 func (c *crawler) rememberSetbacks(t *tally) {
@@ -70,8 +82,14 @@ func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splits []fo
 		slices.SortFunc(list, fop.GFID.Compare)
 		for _, g := range list[:min(len(list), mgmt.MaxProblems)] {
 			state, _ := c.s.engine.Inspect(ctx, g) // if this fails, the entry is listed all the same
-			r.Problems = append(r.Problems, mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
-				Split: k == 0, Lost: state.Lost, Why: setbacks[g].why})
+			p := mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
+				Split: k == 0, Lost: state.Lost, Why: setbacks[g].why}
+			if !state.WaitsFor.IsZero() {
+				p.Directory = c.s.path(ctx, c.child, state.WaitsFor)
+			} else if state.Type == fop.TypeDir {
+				p.Directory = p.Path
+			}
+			r.Problems = append(r.Problems, p)
 		}
 	}
 }
