@@ -43,7 +43,17 @@ func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) error {
 	}
 	// The copies are synced already. If this fails, a power failure can at worst bring the split-brain back.
 	defer v.Close()
+	listed, err := mgmt.VolumeHeal.Call(ctx, c.conn,
+		&mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: true, Split: true}})
+	if err != nil {
+		return c.healFailed(err)
+	}
 	s := &splitFile{name: file}
+	for _, b := range listed.Bricks {
+		if b.Connected {
+			s.listed = append(s.listed, b.Info.Entries...)
+		}
+	}
 	if err := s.begin(v, source); err != nil {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal, Message: err.Error()})
 	}
@@ -95,7 +105,8 @@ func clientOf(g *volfile.Graph, brick string) string {
 
 // splitFile is a file in split-brain.
 type splitFile struct {
-	name string // in the volume, as the user gave it
+	name   string           // in the volume, as the user gave it
+	listed []mgmt.HealEntry // the volume's entries in split-brain
 
 	// These are set by begin.
 	dir     *gofs.Volume
@@ -103,7 +114,13 @@ type splitFile struct {
 	choices []string
 }
 
-const splitAttr = "replica.split-brain-"
+const (
+	splitAttr = "replica.split-brain-"
+	shardDir  = "/" + fop.ShardDirName + "/"
+	// shardAdvice ends a refusal. A choice of version does not extend to a file's shards, which may be on other sets.
+	shardAdvice = "keep-both cannot save shards. Copy any that you need from the bricks' disks, then use " +
+		"source-brick on the file and on each of its shards that \"info split-brain\" lists, all from the same side"
+)
 
 func (s *splitFile) set(what, value string) error {
 	if err := s.dir.SetXattr(s.base, splitAttr+what, []byte(value)); err != nil {
@@ -121,12 +138,20 @@ func (s *splitFile) begin(v *gofs.Volume, source string) (err error) {
 		info, err = s.dir.Lstat(s.base)
 	}
 	switch {
+	case strings.HasPrefix(name, shardDir):
+		return fmt.Errorf("%s is a shard, and %s", s.name, shardAdvice)
+	case errors.Is(err, syscall.EIO):
+		return fmt.Errorf("Lookup failed on %s:%w. If the bricks have different files under this name, keep-both "+
+			"does not apply; use source-brick on the directory that gofs doctor names", s.name, syscall.EIO)
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("Lookup failed on %s:No such file or directory.", s.name)
 	case err != nil:
 		return fmt.Errorf("Lookup failed on %s:%w.", s.name, errors.Unwrap(err))
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("%s is not a regular file, so keep-both does not apply; use source-brick", s.name)
+	}
+	if shard := s.splitShard(info.Sys().(*syscall.Stat_t).Ino); shard != "" {
+		return fmt.Errorf("%s has a shard in split-brain (%s), and %s", s.name, shard, shardAdvice)
 	}
 	status, err := s.dir.GetXattr(s.base, splitAttr+"status")
 	if err != nil {
@@ -141,6 +166,18 @@ func (s *splitFile) begin(v *gofs.Volume, source string) (err error) {
 		return fmt.Errorf("%s: this brick has no copy to use as the source; choose one of: %s", s.name, list)
 	}
 	return nil
+}
+
+// splitShard returns the path of a listed shard of the file with that inode number, or "" if there is none.
+func (s *splitFile) splitShard(ino uint64) string {
+	for _, e := range s.listed {
+		name, isShard := strings.CutPrefix(e.Path, shardDir)
+		owner, _, _ := strings.Cut(name, ".")
+		if g, err := fop.ParseGFID(owner); isShard && err == nil && g.Ino() == ino {
+			return e.Path
+		}
+	}
+	return ""
 }
 
 // keepOthers copies all versions but source's beside the file, and returns their names.

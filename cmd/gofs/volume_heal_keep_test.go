@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/gofs"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/memvolume"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -88,6 +90,30 @@ func TestKeepBothShortensNames(t *testing.T) {
 		strings.Repeat("€", 85): strings.Repeat("€", 81)} {
 		if got := keptName(base, "v-client-1"); got != want+".v-client-1" {
 			t.Errorf("%q is kept as %q", base, got)
+		}
+	}
+}
+
+func TestKeepBothRefusesShards(t *testing.T) {
+	v, err := gofs.Dial(t.Context(), memvolume.New(t).NewLink().URL, &gofs.Options{Credential: t.TempDir() + "/key"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	if err := errors.Join(v.WriteFile("f", nil, 0o600), v.WriteFile("other", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	info, err := v.Stat("f")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var g fop.GFID
+	binary.BigEndian.PutUint64(g[8:], info.Sys().(*syscall.Stat_t).Ino)
+	shard := shardDir + g.String() + ".1"
+	for name, want := range map[string]string{"f": shardAdvice, shard: shardAdvice, "other": "not in split-brain"} {
+		s := &splitFile{name: name, listed: []mgmt.HealEntry{{Path: shard}}}
+		if err := s.begin(v, "v-client-0"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}
 }
