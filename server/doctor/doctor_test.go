@@ -200,3 +200,24 @@ func TestRemediesCanBePasted(t *testing.T) {
 		t.Errorf("the shell makes %q of %q: %v", out, path, err)
 	}
 }
+
+func TestSplitBrainRemedies(t *testing.T) {
+	file, name := mgmt.HealEntry{Split: true, Path: "/f"}, mgmt.HealEntry{Split: true, Path: "/d/x", Directory: "/d"}
+	for want, problems := range map[string][]mgmt.HealEntry{
+		"keep-both BRICK FILE":                               {file},
+		"source-brick BRICK FILE":                            {file, {Split: true, Path: "/.shard/g.1", ShardOf: "/f"}},
+		"source-brick BRICK DIRECTORY":                       {name},
+		"source-brick BRICK DIRECTORY, keep-both BRICK FILE": {name, file},
+	} {
+		s := healthy()
+		s.b[0].Heal = &mgmt.HealInfo{Total: len(problems), Split: len(problems), Problems: problems}
+		Examine(s.Health)
+		var got []string
+		for _, r := range s.Findings[0].Remedies[1:] {
+			got = append(got, strings.TrimPrefix(r.Command, "gofs volume heal v split-brain "))
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("doctor advises %q, want %q", got, want)
+		}
+	}
+}

@@ -217,12 +217,50 @@ func (e *exam) splitBrain(v *mgmt.VolumeHealth) {
 			remedy("Or make it readable again, although some of its bytes may be wrong",
 				"gofs volume heal %s split-brain latest-mtime FILE", v.Name))
 	} else {
-		remedies = append(remedies, remedy("Choose a version, and keep the other beside it",
-			"gofs volume heal %s split-brain keep-both BRICK FILE", v.Name))
+		remedies = append(remedies, chooseVersion(v)...)
 	}
 	e.find(mgmt.Critical, "split-brain", about{volume: v.Name},
 		fmt.Sprintf("Volume %s has %s in split-brain%s: applications get I/O errors on access.", v.Name,
 			count(v.Split, "entry", "entries"), examples(v, true)), remedies...)
+}
+
+// chooseVersion returns the commands that resolve a replicated volume's examples of split-brain. keep-both applies
+// neither to directories, nor to shards and their files.
+func chooseVersion(v *mgmt.VolumeHealth) (remedies []mgmt.Remedy) {
+	const command = "gofs volume heal %s split-brain "
+	var dirs, files, sharded []string
+	for _, set := range v.Sets {
+		for _, b := range set.Bricks {
+			for _, p := range cmp.Or(b.Heal, &mgmt.HealInfo{}).Problems {
+				switch {
+				case !p.Split:
+				case p.Directory != "":
+					dirs = append(dirs, fmt.Sprintf("%.200q", p.Directory))
+				case p.ShardOf != "":
+					sharded = append(sharded, p.ShardOf)
+				default:
+					files = append(files, p.Path)
+				}
+			}
+		}
+	}
+	if slices.Sort(dirs); dirs != nil {
+		remedies = append(remedies, remedy("Choose a brick for each directory ("+some(slices.Compact(dirs))+
+			"). Where a name is in conflict, this deletes the other brick's file or tree, so first copy that from "+
+			"its disk", command+"source-brick BRICK DIRECTORY", v.Name))
+	}
+	if sharded != nil {
+		remedies = append(remedies, remedy("Choose a version of a file and of each of its listed shards, all from "+
+			"the same side; the other is discarded", command+"source-brick BRICK FILE", v.Name))
+	}
+	when := "Choose a version, and keep the other beside it"
+	if remedies != nil || v.Split > mgmt.MaxProblems { // the examples may not show every kind
+		when = "If neither a file's directory nor any of its shards is listed, choose a version and keep the other"
+	}
+	if remedies == nil || slices.ContainsFunc(files, func(f string) bool { return !slices.Contains(sharded, f) }) {
+		remedies = append(remedies, remedy(when, command+"keep-both BRICK FILE", v.Name))
+	}
+	return remedies
 }
 
 func (e *exam) healing(v *mgmt.VolumeHealth) {
