@@ -12,10 +12,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
+	"unicode/utf8"
 
 	"github.com/gofs/gofs/client/gofs"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // healKeepBoth ends a file's split-brain in favour of one brick, after the other versions were copied beside it. It
@@ -40,7 +43,17 @@ func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) error {
 	}
 	// The copies are synced already. If this fails, a power failure can at worst bring the split-brain back.
 	defer v.Close()
+	listed, err := mgmt.VolumeHeal.Call(ctx, c.conn,
+		&mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: true, Split: true}})
+	if err != nil {
+		return c.healFailed(err)
+	}
 	s := &splitFile{name: file}
+	for _, b := range listed.Bricks {
+		if b.Connected {
+			s.listed = append(s.listed, b.Info.Entries...)
+		}
+	}
 	if err := s.begin(v, source); err != nil {
 		return c.healFailed(&mgmt.Error{Code: mgmt.CodeInternal, Message: err.Error()})
 	}
@@ -92,7 +105,8 @@ func clientOf(g *volfile.Graph, brick string) string {
 
 // splitFile is a file in split-brain.
 type splitFile struct {
-	name string // in the volume, as the user gave it
+	name   string           // in the volume, as the user gave it
+	listed []mgmt.HealEntry // the volume's entries in split-brain
 
 	// These are set by begin.
 	dir     *gofs.Volume
@@ -100,7 +114,13 @@ type splitFile struct {
 	choices []string
 }
 
-const splitAttr = "replica.split-brain-"
+const (
+	splitAttr = "replica.split-brain-"
+	shardDir  = "/" + fop.ShardDirName + "/"
+	// shardAdvice ends a refusal. A choice of version does not extend to a file's shards, which may be on other sets.
+	shardAdvice = "keep-both cannot save shards. Copy any that you need from the bricks' disks, then use " +
+		"source-brick on the file and on each of its shards that \"info split-brain\" lists, all from the same side"
+)
 
 func (s *splitFile) set(what, value string) error {
 	if err := s.dir.SetXattr(s.base, splitAttr+what, []byte(value)); err != nil {
@@ -118,12 +138,20 @@ func (s *splitFile) begin(v *gofs.Volume, source string) (err error) {
 		info, err = s.dir.Lstat(s.base)
 	}
 	switch {
+	case strings.HasPrefix(name, shardDir):
+		return fmt.Errorf("%s is a shard, and %s", s.name, shardAdvice)
+	case errors.Is(err, syscall.EIO):
+		return fmt.Errorf("Lookup failed on %s:%w. If the bricks have different files under this name, keep-both "+
+			"does not apply; use source-brick on the directory that gofs doctor names", s.name, syscall.EIO)
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("Lookup failed on %s:No such file or directory.", s.name)
 	case err != nil:
 		return fmt.Errorf("Lookup failed on %s:%w.", s.name, errors.Unwrap(err))
 	case !info.Mode().IsRegular():
 		return fmt.Errorf("%s is not a regular file, so keep-both does not apply; use source-brick", s.name)
+	}
+	if shard := s.splitShard(info.Sys().(*syscall.Stat_t).Ino); shard != "" {
+		return fmt.Errorf("%s has a shard in split-brain (%s), and %s", s.name, shard, shardAdvice)
 	}
 	status, err := s.dir.GetXattr(s.base, splitAttr+"status")
 	if err != nil {
@@ -140,6 +168,18 @@ func (s *splitFile) begin(v *gofs.Volume, source string) (err error) {
 	return nil
 }
 
+// splitShard returns the path of a listed shard of the file with that inode number, or "" if there is none.
+func (s *splitFile) splitShard(ino uint64) string {
+	for _, e := range s.listed {
+		name, isShard := strings.CutPrefix(e.Path, shardDir)
+		owner, _, _ := strings.Cut(name, ".")
+		if g, err := fop.ParseGFID(owner); isShard && err == nil && g.Ino() == ino {
+			return e.Path
+		}
+	}
+	return ""
+}
+
 // keepOthers copies all versions but source's beside the file, and returns their names.
 func (s *splitFile) keepOthers(source string) (kept []string, err error) {
 	for _, choice := range s.choices {
@@ -149,12 +189,23 @@ func (s *splitFile) keepOthers(source string) (kept []string, err error) {
 		if err := s.set("choice", choice); err != nil {
 			return kept, err
 		}
-		if err := s.copyBeside(s.base + "." + choice); err != nil {
-			return kept, fmt.Errorf("cannot save %s.%s: %w", s.name, choice, err)
+		name := keptName(s.base, choice)
+		shown := path.Join(s.name, "..", name)
+		if err := s.copyBeside(name); err != nil {
+			return kept, fmt.Errorf("cannot save %s: %w", shown, err)
 		}
-		kept = append(kept, s.name+"."+choice)
+		kept = append(kept, shown)
 	}
 	return kept, s.set("choice", "none")
+}
+
+// keptName returns base.choice. If that is too long for a name, base is shortened by whole characters.
+func keptName(base, choice string) string {
+	for base != "" && len(base)+1+len(choice) > syscall.NAME_MAX {
+		_, n := utf8.DecodeLastRuneInString(base)
+		base = base[:len(base)-n]
+	}
+	return base + "." + choice
 }
 
 // copyBeside copies the chosen version to a name that does not exist yet. An incomplete copy is removed.
@@ -172,7 +223,8 @@ func (s *splitFile) copyBeside(name string) error {
 	return err
 }
 
-// copyTo gives out the content, owner and permissions of the chosen version, and syncs it.
+// copyTo gives out the content and attributes of the chosen version, and syncs it. A rejected version of a program must
+// not stay privileged, so the copy gets neither set-ID bits nor capabilities.
 func (s *splitFile) copyTo(out *gofs.File) error {
 	in, err := s.dir.OpenFile(s.base, os.O_RDONLY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
@@ -187,5 +239,39 @@ func (s *splitFile) copyTo(out *gofs.File) error {
 		return err
 	}
 	st := info.Sys().(*syscall.Stat_t)
-	return cmp.Or(out.Chown(int(st.Uid), int(st.Gid)), out.Chmod(info.Mode().Perm()), out.Sync())
+	if err := out.Chown(int(st.Uid), int(st.Gid)); err != nil {
+		return err
+	}
+	if err := copyXattrs(in, out); err != nil { // without its ACL, the mode could open the file to its whole group
+		return err
+	}
+	return cmp.Or(out.Chmod(info.Mode().Perm()), out.Chtimes(time.Unix(st.Atim.Unix()), info.ModTime()), out.Sync())
+}
+
+// copyXattrs removes the ACL that out may have inherited, and gives it the xattrs of in, except for capabilities.
+func copyXattrs(in, out *gofs.File) error {
+	inherited, err := out.ListXattr()
+	if slices.Contains(inherited, fop.ACLAccess) {
+		err = out.RemoveXattr(fop.ACLAccess)
+	}
+	if err != nil {
+		return err
+	}
+	attrs, err := in.ListXattr()
+	if err != nil {
+		return err
+	}
+	for _, attr := range slices.Backward(attrs) { // user.* first, since an ACL can take away the right to set it
+		if attr == "security.capability" {
+			continue
+		}
+		value, err := in.GetXattr(attr)
+		if err == nil {
+			err = out.SetXattr(attr, value)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot copy the xattr %s: %w", attr, err)
+		}
+	}
+	return nil
 }
