@@ -171,7 +171,8 @@ func (r *namespace) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlat
 	}
 	return xlator.EachFile(qs, func(q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 		removed, err := r.Unlink(ctx, q)
-		if tried && fop.IsGone(err) { // removeTogether did it, on all bricks
+		// removeTogether may have done it. A caller that has sent an ID asks for the outcome.
+		if tried && fop.IsGone(err) && q.ID == nil {
 			return &fop.RemoveReply{}, nil
 		}
 		return removed, err

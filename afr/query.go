@@ -52,6 +52,9 @@ func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 
 // Decide implements xlator.Cluster.
 func (r *replicate) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	if q.What == fop.DecideOutcome {
+		return r.group.Recovery.Outcome(ctx, q)
+	}
 	if q.What != fop.DecideNames {
 		return r.decide(ctx, q, changes.Metadata)
 	}

@@ -128,10 +128,30 @@ func (d *distribute) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksRepl
 	return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.LinksReply, error) { return d.vol.Subs[i].Links(ctx, q) })
 }
 
+// outcome asks all subvolumes about a request, since the file or the layout may have moved since its commit point. It
+// is done if one says so, and not done if all say so.
+func (d *distribute) outcome(ctx context.Context, q *fop.DecideReq) (_ *fop.Answer, err error) {
+	all := &fop.Answer{Outcome: fop.OutcomeNotDone}
+	for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Decide, q) {
+		switch {
+		case a.Err != nil:
+			err = a.Err
+		case a.Reply.Outcome == fop.OutcomeDone:
+			return a.Reply, nil
+		case a.Reply.Outcome != fop.OutcomeNotDone && all.Outcome != fop.OutcomeUnrecorded:
+			all = a.Reply
+		}
+	}
+	return all, err
+}
+
 // Decide settles a directory's names on all subvolumes, or a file's attributes where its data is.
 func (d *distribute) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
 	if d.vol.Single() {
 		return d.vol.Subs[0].Decide(ctx, q)
+	}
+	if q.What == fop.DecideOutcome {
+		return d.outcome(ctx, q)
 	}
 	if q.What == fop.DecideNames {
 		return &fop.Answer{Yes: true}, d.vol.DecideNames(ctx, &q.Req, q.GFID, q.Again)

@@ -31,6 +31,9 @@ func (u *unlinking) run(ctx context.Context) (*fop.RemoveReply, error) {
 		switch {
 		case fop.IsHalfDone(err), fop.Errno(err) == syscall.EAGAIN:
 		case u.begunOn >= 0 && fop.IsGone(err) && u.absent:
+			if err := d.vol.CheckOwn(ctx, u.begunOn, &q.Req); err != nil {
+				return nil, err
+			}
 			return &fop.RemoveReply{Iatt: fop.Iatt{GFID: u.q.GFID}}, nil
 		case u.begunOn >= 0 && fop.IsGone(err):
 			// Healing could still bring the name back, so have the replicas agree and look once more.

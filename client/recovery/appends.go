@@ -14,8 +14,8 @@ import (
 // Each append carries a fop.AppendID, for which the bricks keep a receipt with the file. Before an append is sent
 // again, the receipt says how much of it has arrived. docs/recovery.md has the protocol.
 
-// ErrOutcomeUnknown is the EIO of an interrupted append that can neither be repeated nor be taken as done.
-var ErrOutcomeUnknown = fmt.Errorf("an interrupted append may have reached the file wholly, partly or not at all: %w",
+// ErrOutcomeUnknown is the EIO of an interrupted request that can neither be repeated nor be taken as done.
+var ErrOutcomeUnknown = fmt.Errorf("an interrupted request may have taken effect wholly, partly or not at all: %w",
 	syscall.EIO)
 
 // appendID returns the identity of an append of length bytes, which ends with the data of the given request.

@@ -21,7 +21,7 @@ import (
 //	write, append          had the file's lock       the same
 //	append                 written to the file       no conflict: ours follows
 //	unlink, rmdir          changed or added to it    ours is skipped
-//	rename                 moved or removed it       ours is skipped
+//	unlink, rmdir, rename  moved or removed it       ours is skipped
 //	chmod, chown, utimes   changed the attributes    ours is skipped
 
 // lostAndFound is the directory at the top of the mount for conflict files whose own directory is gone. Only root may
@@ -83,6 +83,11 @@ func (r *replay) logConflict(path string, at fop.Link) {
 func (r *replay) superseded(p *pending) {
 	r.c.log.Warn("conflict: another client changed the same file while this one was disconnected; "+
 		"our removal, rename or change of attributes was skipped", "path", r.path(p))
+	r.reportSkipped(p)
+}
+
+// reportSkipped keeps the caches, and an fsync of its directories, from vouching for p.
+func (r *replay) reportSkipped(p *pending) {
 	r.c.front.Discard(p.GFID)
 	for _, l := range p.links() {
 		r.c.losses.add(l.Parent, syscall.EIO)

@@ -12,6 +12,7 @@ import (
 	"os"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -27,7 +28,8 @@ import (
 //	0  magic                                     40   how many records were ever used
 //	8  length of the handshake                   48   the handshake
 //	16 key of GFIDs                              1024 exchanges of names
-//	32 number of the newest graph                4080 1 if a brick's crash is still to be handled
+//	32 number of the newest graph                4072 when it was created, in seconds since 1970
+//	                                             4080 1 if a brick's crash is still to be handled
 //	                                             4088 the filesystem's device number
 //
 // Records of recordSize bytes follow:
@@ -70,6 +72,8 @@ const (
 	recordSize      = 64
 	// memoryRecords bounds what is remembered; files and locks beyond it are lost with the process.
 	memoryRecords = 1 << 20
+	// memoryCreated is where the time of creation is.
+	memoryCreated = memoryHead - 24
 	// memoryCrashed is where a crash is noted until the function of watchCrashes has returned.
 	memoryCrashed = memoryHead - 16
 	// memoryDev is where the device number is.
@@ -145,6 +149,7 @@ func loadMemory(data []byte) (m *Memory, err error) {
 	switch binary.NativeEndian.Uint64(data) {
 	case 0:
 		rand.Read(data[16:32])
+		binary.NativeEndian.PutUint64(data[memoryCreated:], uint64(time.Now().Unix()))
 		binary.NativeEndian.PutUint64(data, memoryMagic)
 	case memoryMagic:
 	default:
@@ -242,6 +247,14 @@ func (m *Memory) Name() string {
 
 // secret is like Name, but no other client learns it.
 func (m *Memory) secret() fop.GFID { return m.gfid(math.MaxUint64 - 1) }
+
+// requester is like secret, but the clients that recover this one's operations learn it.
+func (m *Memory) requester() fop.GFID { return m.gfid(math.MaxUint64 - 2) }
+
+// created returns when the first process began, or zero if that was of a version that sent no fop.RequestID.
+func (m *Memory) created() fop.Time {
+	return fop.Time{Sec: int64(binary.NativeEndian.Uint64(m.data[memoryCreated:]))}
+}
 
 // NextGraph numbers the graphs of a process. The next process's first graph has the number of this one's last, and so
 // reclaims what is open on it. What is still open on an older graph is lost for the next process.

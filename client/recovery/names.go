@@ -18,10 +18,12 @@ type operation struct {
 	ctx    context.Context
 	caller *fop.Caller
 	fence  *fop.Fence
+	// unsettled says that prepare could not wait for the earlier attempts, so one may yet arrive.
+	unsettled bool
 }
 
 func (c *Client) begin(ctx context.Context, a Attempt, q *fop.Req) *operation {
-	return &operation{a, c, ctx, q.Caller, q.Fence}
+	return &operation{Attempt: a, c: c, ctx: ctx, caller: q.Caller, fence: q.Fence}
 }
 
 func (o *operation) header() fop.Req { return fop.Req{Caller: o.caller, Fence: o.fence} }
@@ -41,8 +43,8 @@ func (o *operation) prepare(names ...fop.Link) error {
 		if err := o.admitName(at); err != nil {
 			return err
 		}
-		if o.Repeated {
-			o.c.decideNames(at.Parent, at.Name)
+		if o.Repeated && !o.c.decideNames(at.Parent, at.Name) {
+			o.unsettled = true
 		}
 	}
 	return nil
@@ -102,12 +104,39 @@ func (c *Client) Symlink(ctx context.Context, a Attempt, q *fop.SymlinkReq) (*fo
 }
 
 // Link gives an inode another name.
-func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (*fop.EntryReply, error) {
+func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.EntryReply, err error) {
+	o, at := c.begin(ctx, a, &q.Req), fop.Link{Parent: q.Parent, Name: q.Name}
+	defer o.identify(&q.Req, q.Name)(&err)
 	if err := c.Admit(q.GFID.Head()); err != nil {
 		return nil, err
 	}
-	return c.begin(ctx, a, &q.Req).makeName(fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID,
-		func() (*fop.EntryReply, error) { return c.top.Link(ctx, q) })
+	if err := o.prepare(at); err != nil {
+		return nil, err
+	}
+	defer c.unsynced.add(at.Parent)
+	if o.earlier().isDone() {
+		return o.linked(at, q.GFID)
+	}
+	if r, err = c.top.Link(ctx, q); err == nil {
+		return r, nil
+	}
+	if r, err = o.madeBefore(at, q.GFID, err); err != nil {
+		return nil, err
+	}
+	return r, o.earlier().result(syscall.EEXIST, nil)
+}
+
+// linked returns the reply to a link of g that an earlier attempt has made. It fails if g has been deleted since,
+// because a front end needs its attributes.
+func (o *operation) linked(at fop.Link, g fop.GFID) (*fop.EntryReply, error) {
+	if iatt, err := o.lookup(at); unlessGone(err) != nil || iatt.GFID == g {
+		return &fop.EntryReply{Iatt: iatt}, err
+	}
+	r, err := o.c.top.Stat(o.ctx, &fop.StatReq{Req: o.header(), GFID: g})
+	if err != nil {
+		return nil, err
+	}
+	return &fop.EntryReply{Iatt: r.Iatt}, nil
 }
 
 // makeName performs a fop, do, that gives the inode g a name.
@@ -125,31 +154,36 @@ func (o *operation) makeName(at fop.Link, g fop.GFID, do func() (*fop.EntryReply
 
 // Unlink removes a name that is known to have existed, and may be buffered.
 func (c *Client) Unlink(ctx context.Context, a Attempt, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	u := &unsentChange{Kind: unsentUnlink, Time: q.Caller.Time, Parent: q.Parent}
+	u := &unsentChange{Kind: unsentUnlink, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent}
 	c.laterDelete(&q.Req, u, q.Name)
-	return c.begin(ctx, a, &q.Req).removeName(fop.Link{Parent: q.Parent, Name: q.Name},
+	return c.begin(ctx, a, &q.Req).removeName(&q.Req, fop.Link{Parent: q.Parent, Name: q.Name},
 		func() (*fop.RemoveReply, error) { return c.top.Unlink(ctx, q) })
 }
 
 // Rmdir removes a directory that is known to have existed, and may be buffered.
 func (c *Client) Rmdir(ctx context.Context, a Attempt, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	q.Later = c.later(&unsentChange{Kind: unsentRmdir, Time: q.Caller.Time, Parent: q.Parent}, []byte(q.Name))
-	return c.begin(ctx, a, &q.Req).removeName(fop.Link{Parent: q.Parent, Name: q.Name},
+	u := &unsentChange{Kind: unsentRmdir, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent}
+	q.Later = c.later(u, []byte(q.Name))
+	return c.begin(ctx, a, &q.Req).removeName(&q.Req, fop.Link{Parent: q.Parent, Name: q.Name},
 		func() (*fop.RemoveReply, error) { return c.top.Rmdir(ctx, q) })
 }
 
-// removeName performs a fop, do, that removes a name.
-func (o *operation) removeName(at fop.Link, do func() (*fop.RemoveReply, error)) (*fop.RemoveReply, error) {
+// removeName performs a fop, do, that has the header q and removes a name.
+func (o *operation) removeName(q *fop.Req, at fop.Link,
+	do func() (*fop.RemoveReply, error)) (_ *fop.RemoveReply, err error) {
+	defer o.identify(q, at.Name)(&err)
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	if done, err := o.takenAgain(at); done || err != nil {
+	defer o.c.unsynced.add(at.Parent)
+	if done, err := o.removedBefore(at); done || err != nil {
 		return &fop.RemoveReply{}, err
 	}
-	defer o.c.unsynced.add(at.Parent)
 	r, err := do()
-	if err != nil {
-		return &fop.RemoveReply{}, o.unlessRemovedBefore(err, syscall.ENOENT)
+	if fop.Errno(err) == syscall.ENOENT {
+		return &fop.RemoveReply{}, o.earlier().result(err, nil)
+	} else if err != nil {
+		return &fop.RemoveReply{}, err
 	}
 	o.c.lostName(&r.Iatt)
 	return r, nil
@@ -164,8 +198,9 @@ func (c *Client) lostName(a *fop.Iatt) {
 
 // Rename is renameat2(2), including RENAME_WHITEOUT, and may be buffered. It fails with the error of a lost change of
 // the file that no program has heard of. An attempt must not be Repeated if both names were of one file to begin with.
-func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (*fop.RenameReply, error) {
+func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fop.RenameReply, err error) {
 	o := c.begin(ctx, a, &q.Req)
+	defer o.identify(&q.Req, q.OldName)(&err)
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
 	done, err := false, o.prepare(from, to)
 	switch {
@@ -177,18 +212,24 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (*fop.
 	default:
 		done, err = o.renamedBefore(from, to)
 	}
-	if done || err != nil {
+	if err != nil {
 		return &fop.RenameReply{}, err
+	}
+	defer c.unsynced.add(from.Parent)
+	defer c.unsynced.add(to.Parent)
+	if done {
+		return &fop.RenameReply{}, nil
 	}
 	if err := o.lostSource(from); err != nil {
 		return nil, err
 	}
-	u := &unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.Parent, NewParent: to.Parent}
+	u := &unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.Parent, NewParent: to.Parent,
+		Request: a.Request}
 	c.laterDelete(&q.Req, u, from.Name+"/"+to.Name)
 	r, err := c.top.Rename(ctx, q)
-	c.unsynced.add(from.Parent)
-	c.unsynced.add(to.Parent)
-	if err != nil {
+	if fop.IsGone(err) && o.earlier().isDone() { // the original was still on its way to a single brick
+		return &fop.RenameReply{}, nil
+	} else if err != nil {
 		return nil, err
 	}
 	c.lostName(&r.Replaced)

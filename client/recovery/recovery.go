@@ -117,6 +117,9 @@ type Client struct {
 	// expired is connectivity.changes plus one when a request last timed out.
 	expired atomic.Uint64
 
+	requester   fop.GFID // its fop.RequestID.Client, in all processes that share memory
+	interrupted interruptions
+
 	inUse  context.Context // see New
 	endUse context.CancelFunc
 	closed chan struct{} // closed by Close
@@ -139,7 +142,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 		c.memory = privateMemory()
 	}
 	c.inUse, c.endUse = context.WithCancel(inUse)
-	c.secret = c.memory.secret()
+	c.secret, c.requester = c.memory.secret(), c.memory.requester()
 	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
 	c.journal.init()
 	c.unsynced.init(c.memory)

@@ -11,14 +11,14 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// The bricks keep no record of a namespace operation once it is complete. So after a lost reply, the next attempt goes
-// by the GFIDs that its names lead to. This file has all the recipes for that, other than those of the replay.
+// After a lost reply, the next attempt asks the bricks for the outcome (outcomes.go). Where they have none, it goes by
+// the GFIDs that its names lead to. This file has all the recipes for that, other than those of the replay.
 //
 // Most requests can be done twice. These cannot, and TestNamesChangedOnce and TestResent make each of them twice:
 //
 //	mknod, mkdir, symlink, create   the GFID is made from the request's number: EEXIST is a success if the name has it
 //	link                            the same, with the GFID of the file that gets the name
-//	unlink, rmdir                   ENOENT is a success, and a name that another client has used since (takenAgain)
+//	unlink, rmdir                   ENOENT is a success, and a name that another client has used since (removedBefore)
 //	rename                          what the two names refer to shows how far it came (renamedBefore)
 //	rename with RENAME_EXCHANGE     what the names were before is kept in Memory (exchangedBefore)
 //	rename with RENAME_WHITEOUT     the whiteout's GFID tells how far the earlier attempt came (renameWhiteout)
@@ -81,14 +81,18 @@ func (a Attempt) unlessRemovedBefore(err error, missing syscall.Errno) error {
 	return err
 }
 
-// takenAgain reports whether an earlier attempt has removed a name, and another client has used it since. Repeating the
-// request would remove the other client's file.
-func (o *operation) takenAgain(at fop.Link) (bool, error) {
-	if !o.Repeated {
+// removedBefore reports whether an earlier attempt has removed a name. Unless the bricks deny that, the request is not
+// repeated on another file that has the name now.
+func (o *operation) removedBefore(at fop.Link) (bool, error) {
+	earlier := o.earlier()
+	if earlier.outcome == fop.OutcomeNotDone && !o.unsettled {
 		return false, nil
 	}
-	iatt, err := o.lookup(at)
-	return err == nil && !o.mayBeSubject(iatt.GFID), unlessGone(err)
+	iatt, err := o.lookup(at) // this also removes a linkto file that is left
+	if earlier.isDone() || err == nil && !o.mayBeSubject(iatt.GFID) {
+		return true, earlier.result(syscall.ENOENT, nil)
+	}
+	return false, unlessGone(err)
 }
 
 // mayBeSubject reports whether g can be the inode that the request was made for.
@@ -113,19 +117,24 @@ func (o *operation) renamedBefore(from, to fop.Link) (done bool, err error) {
 	if !o.Repeated {
 		return false, nil
 	}
-	source, sourceErr := o.lookup(from)
+	earlier := o.earlier()
+	source, sourceErr := o.lookup(from) // the lookups also complete a rename that is past its commit point
 	target, targetErr := o.lookup(to)
 	switch err := cmp.Or(unlessGone(sourceErr), unlessGone(targetErr)); {
 	case err != nil:
 		return false, err
+	case earlier.isDone():
+		return true, nil
+	case earlier.outcome == fop.OutcomeNotDone && !o.unsettled && (sourceErr != nil || source.GFID != target.GFID):
+		return false, nil
 	case sourceErr != nil || !o.mayBeSubject(source.GFID):
 		// The file has left its old name. If it is not at the new one, another client may have claimed it, and
 		// programs that share a queue in this way rely on only one of them succeeding.
 		noted, _ := o.c.memory.exchange(o.Request)
 		if subject := cmp.Or(o.Subject, noted[0]); !subject.IsZero() && subject != target.GFID {
-			return false, syscall.ENOENT
+			targetErr = syscall.ENOENT
 		}
-		return true, targetErr
+		return true, earlier.result(syscall.ENOENT, targetErr)
 	case source.GFID == target.GFID && !source.IsDir():
 		// A rename across subvolumes was interrupted, and another one would leave both names. This cannot be what the
 		// program asked for, since Rename is not called for two names of one file.
@@ -138,6 +147,10 @@ func (o *operation) renamedBefore(from, to fop.Link) (done bool, err error) {
 // exchangedBefore reports whether an earlier attempt has exchanged two names. Both exist before and after it, so doing
 // it again would undo it. What they refer to before the exchange is therefore kept for the next attempt.
 func (o *operation) exchangedBefore(one, other fop.Link) (bool, error) {
+	earlier := o.earlier()
+	if earlier.isDone() {
+		return true, nil
+	}
 	first, err := o.lookup(one)
 	if err != nil {
 		return false, err
@@ -148,6 +161,9 @@ func (o *operation) exchangedBefore(one, other fop.Link) (bool, error) {
 	}
 	now := [2]fop.GFID{first.GFID, second.GFID}
 	if was, ok := o.c.memory.exchange(o.Request); ok {
+		if earlier.outcome == fop.OutcomeNotDone {
+			return false, nil
+		}
 		// Another client may have replaced one of the files since.
 		return now[0] == was[1] || now[1] == was[0], nil
 	}
@@ -176,8 +192,8 @@ func (o *operation) renameWhiteout(plain fop.RenameReq) (*fop.RenameReply, error
 	}
 	r, err := c.Rename(o.ctx, o.Attempt, &plain)
 	if err == nil {
-		r = &fop.RenameReply{Iatt: r.Iatt}                    // the directory changes once more
-		_, err = c.Rename(o.ctx, Attempt{Request: o.Request}, // it is known that no earlier attempt did this part
+		r = &fop.RenameReply{Iatt: r.Iatt}  // the directory changes once more
+		_, err = c.Rename(o.ctx, Attempt{}, // no earlier attempt did this part, and the ID stands for the first
 			&fop.RenameReq{Req: o.header(), OldParent: dir, OldName: name, NewParent: dir, NewName: plain.OldName})
 	} else if !IsTransient(err) {
 		c.top.Unlink(o.ctx, &fop.UnlinkReq{Req: q, Parent: dir, Name: name, GFID: g})

@@ -331,15 +331,22 @@ func (r *replay) source(p *pending) (fop.Link, fop.Iatt, error) {
 func (r *replay) remove(p *pending) error {
 	l, a, err := r.source(p)
 	switch {
-	case a.GFID != p.GFID:
+	case err != nil:
 		return err
+	case a.GFID != p.GFID:
+		return r.sourceGone(p, nil)
+	case p.Kind == unsentUnlink && r.earlier(p).isDone(): // another client has given the file this name again
+		return nil
 	case p.Kind == unsentRmdir:
-		_, err = r.c.top.Rmdir(background, &fop.RmdirReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+		_, err = r.c.top.Rmdir(background,
+			&fop.RmdirReq{Req: r.identified(p), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
 		if fop.Errno(err) == syscall.ENOTEMPTY {
 			r.superseded(p)
 			return nil
+		} else if fop.IsGone(err) {
+			return r.sourceGone(p, nil)
 		}
-		return unlessGone(err)
+		return err
 	case r.hasOtherWriter(p, &a):
 		r.superseded(p)
 		return nil
@@ -351,8 +358,12 @@ func (r *replay) remove(p *pending) error {
 }
 
 func (r *replay) unlink(p *pending, l fop.Link) error {
-	_, err := r.c.top.Unlink(background, &fop.UnlinkReq{Req: p.req(), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
-	return unlessGone(err)
+	_, err := r.c.top.Unlink(background,
+		&fop.UnlinkReq{Req: r.identified(p), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+	if fop.IsGone(err) {
+		return r.sourceGone(p, nil)
+	}
+	return err
 }
 
 func (r *replay) rename(p *pending) error {
@@ -366,11 +377,15 @@ func (r *replay) rename(p *pending) error {
 	switch {
 	case err != nil:
 		return err
-	case a.GFID != p.GFID:
-		if over.GFID != p.GFID { // otherwise an earlier attempt has renamed it
-			r.superseded(p)
+	case r.earlier(p).isDone():
+		if over.GFID != p.GFID {
+			r.findDisplaced(p, want)
 		}
 		return nil
+	case a.GFID != p.GFID && over.GFID == p.GFID:
+		return r.sourceGone(p, nil)
+	case a.GFID != p.GFID:
+		return r.sourceGone(p, syscall.ENOENT)
 	case over.GFID.IsZero():
 	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
 		return r.unlink(p, from)
@@ -386,12 +401,21 @@ func (r *replay) rename(p *pending) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.c.top.Rename(background, &fop.RenameReq{Req: p.req(), OldParent: from.Parent, OldName: from.Name,
+	_, err = r.c.top.Rename(background, &fop.RenameReq{Req: r.identified(p), OldParent: from.Parent, OldName: from.Name,
 		NewParent: to.Parent, NewName: to.Name})
 	if err == nil && to != want {
 		r.noteDisplaced(p, want, to)
 	}
 	return err
+}
+
+// findDisplaced reports the conflict if an earlier pass has renamed p's file to a conflict name instead of want.
+func (r *replay) findDisplaced(p *pending, want fop.Link) {
+	for _, l := range xlator.LinksOn(background, r.c.top, p.req().Caller, p.GFID) {
+		if l.Name == fop.ConflictName(want.Name, p.GFID) {
+			r.noteDisplaced(p, want, l)
+		}
+	}
 }
 
 // write replays a batch of writes or appends. Appends never conflict with other clients' changes to the content.

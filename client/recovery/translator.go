@@ -15,11 +15,11 @@ import (
 // outlives the process.
 //
 //   - A paused fop fails with EINTR when its context ends, and with ENOTCONN at the timeout. Its outcome is then
-//     unknown. In rare cases an append fails with ErrOutcomeUnknown.
+//     unknown. In rare cases an append, link, unlink, rmdir or rename fails with ErrOutcomeUnknown.
 //   - An unlock reports a lost write with that write's error, and takes effect all the same.
 //   - Callers set Caller.Time, which a pause advances, and call Flush before they close a file. Their Later, Delegate
 //     and Fence are ignored.
-//   - After a lost reply, attributes in the reply may be unknown. A Link, Setxattr or Removexattr then succeeds if its
+//   - After a lost reply, attributes in the reply may be unknown. A Setxattr or Removexattr then succeeds if its
 //     result is there, even if it was there before.
 //   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
 //   - xlator.SyncFS is Client.SyncFS, and Decide pauses. The other fops of xlator.Cluster are passed on as they are.

@@ -46,7 +46,7 @@ type unsentChange struct {
 	NewParent fop.GFID // of a rename
 	Length    uint32   // of the data; set by noteUnsent
 
-	Request uint64 // Attempt.Request of an append
+	Request uint64 // Attempt.Request of an append, unlink, rmdir or rename
 	Victim  victim // of an unlink or rename
 }
 

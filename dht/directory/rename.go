@@ -43,8 +43,9 @@ func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, has
 		return syscall.ENOTCONN
 	}
 	err := subvols.OnEach(slices.Collect(t.vol.Except(hashed)), func(i int) error {
-		_, err := t.vol.Subs[i].Rmdir(ctx, &fop.RmdirReq{Req: op.Locks.On(*q, i), Parent: at.Parent, Name: at.Name,
-			GFID: g})
+		h := op.Locks.On(*q, i)
+		h.ID = nil // this is not the commit point
+		_, err := t.vol.Subs[i].Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: at.Parent, Name: at.Name, GFID: g})
 		if err != nil {
 			return subvols.UnlessGone(err)
 		}
@@ -152,7 +153,7 @@ func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fo
 	}
 	now, e := t.vol.Subs[sub].Lookup(ctx, &fop.LookupReq{Req: own, Parent: q.NewParent, Name: q.NewName})
 	if e == nil && now.Iatt.GFID == g {
-		return &fop.RenameReply{Iatt: now.Iatt}, nil
+		return &fop.RenameReply{Iatt: now.Iatt}, t.vol.CheckOwn(ctx, sub, &q.Req)
 	}
 	return nil, cmp.Or(subvols.UnlessGone(e), err)
 }

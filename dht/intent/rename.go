@@ -180,5 +180,5 @@ func (n *Name) failed(ctx context.Context, q *fop.RenameReq, src *Entry, subs []
 	case hasOld:
 		return nil, fop.Errno(why)
 	}
-	return &fop.RenameReply{Iatt: file.Iatt}, nil
+	return &fop.RenameReply{Iatt: file.Iatt}, n.Vol.CheckOwn(ctx, src.Sub, &q.Req)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -146,6 +147,21 @@ func (v *Volume) LookupAll(ctx context.Context, q *fop.LookupReq) Lookups {
 		}
 		return r, err
 	})
+}
+
+// CheckOwn is for an interrupted unlink or rename q whose effect shows on subvolume i. It returns ENOENT if that is
+// another client's doing, and ENOTCONN if the bricks cannot tell.
+func (v *Volume) CheckOwn(ctx context.Context, i int, q *fop.Req) error {
+	if q.ID == nil {
+		return nil
+	}
+	switch a, err := v.Subs[i].Decide(ctx, &fop.DecideReq{Req: *q, What: fop.DecideOutcome, Began: q.Caller.Time}); {
+	case err != nil || a.Outcome == fop.OutcomeUnknown:
+		return syscall.ENOTCONN
+	case a.Outcome == fop.OutcomeNotDone:
+		return syscall.ENOENT
+	}
+	return nil
 }
 
 // DecideNames has the replicas of every subvolume agree on the names in directory g. again is fop.DecideReq.Again.

@@ -385,9 +385,8 @@ func (c *client) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, e
 	return call(ctx, c, &wire.Links, q)
 }
 
-// Decide has nothing to do, because a brick is a single copy.
-func (*client) Decide(context.Context, *fop.DecideReq) (*fop.Answer, error) {
-	return &fop.Answer{}, nil
+func (c *client) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
+	return xlator.DecideAlone(ctx, c.Brick(), q)
 }
 
 func (c *client) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {

@@ -68,6 +68,16 @@ func epochState(m *message, s *fop.EpochState) {
 	number(m, 8, &s.Accepted)
 	m.verdict(9, &s.Verdict)
 	m.flag(10, &s.Connected)
+	list(m, 11, &s.Histories, func(h *fop.History) {
+		m.gfid(1, &h.Client)
+		m.time(2, &h.Since)
+		m.time(3, &h.Used)
+		number(m, 4, &h.Floor)
+		list(m, 5, &h.Requests, func(r *fop.RequestOutcome) {
+			number(m, 1, &r.Number)
+			number(m, 2, &r.Outcome)
+		})
+	})
 }
 
 func journalReq(m *message, q *fop.JournalReq) {
@@ -84,4 +94,6 @@ func journalReply(m *message, a *fop.JournalReply) {
 	m.flag(1, &a.Granted)
 	m.nested(2, true, func() { epochState(m, &a.State) })
 	list(m, 3, &a.Epochs, func(e *fop.Epoch) { epoch(m, e) })
+	number(m, 4, &a.Outcome)
+	signed(m, 5, &a.Reach)
 }

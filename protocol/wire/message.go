@@ -450,6 +450,10 @@ func (m *message) req(q *fop.Req) {
 			signed(m, 3, &id.Length)
 		})
 		m.fixed32(23, &c.Writer)
+		optional(m, 24, &q.ID, func(id *fop.RequestID) {
+			m.gfid(1, &id.Client)
+			number(m, 2, &id.Number)
+		})
 	})
 }
 

@@ -65,6 +65,7 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
+	reflect.TypeFor[fop.Answer]():     {"Outcome"},
 	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
 	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Victim", "IfLastWriter",

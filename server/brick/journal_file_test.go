@@ -50,8 +50,8 @@ func TestJournalSurvivesRestartAndStaysSmall(t *testing.T) {
 		t.Errorf("after a restart: %+v", s)
 	}
 	step(t, j, fop.JournalReq{Step: fop.JournalForget})
-	if _, err := os.Stat(store.path); !os.IsNotExist(err) {
-		t.Errorf("without epochs, the file: %v", err)
+	if left := journal.Over(newMem(t), store, store.read()).Epochs(); len(left) > 0 {
+		t.Errorf("a forgotten epoch is back: %+v", left)
 	}
 }
 

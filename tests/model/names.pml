@@ -16,6 +16,9 @@
 // The model assumes that a brick does not refuse to replay a tentative operation that another brick accepts.
 // LONE_REFUSAL drops this assumption, and shows the gap that docs/known-issues.md describes.
 //
+// At any time the writer may ask two bricks for the outcome (docs/recovery.md). Its other attempts are not modelled:
+// each has an epoch of its own, and follows the answer that the one before was not done.
+//
 // quick: -DDEGRADED -DFAILING -DONE_RECOVERY
 // check: -DHEALTHY
 // check: -DHEALTHY -DFAILING
@@ -36,6 +39,9 @@
 // refute: -DDEGRADED -DFAILING -DWITHOUT_DOUBT
 // refute: -DDEGRADED -DLONE_REFUSAL
 // refute: -DPOWER -DWITHOUT_QUARANTINE
+// refute: -DHEALTHY -DWITHOUT_FINAL_OUTCOME
+// refute: -DHEALTHY -DWITHOUT_VERDICT_IN_HISTORY
+// refute: -DDEGRADED -DWITHOUT_QUORUM_DENYING
 
 mtype = { F, G, N };
 mtype = { PREPARED, STARTED, APPLIED, REFUSED, OVERRULED, APPARENT }; // fop.Progress
@@ -263,6 +269,32 @@ inline read(i) {
 	:: d_step { ADMITS(i) && ADMITS(j) && !created && !HAS(stale[0], i) && !HAS(stale[0], j) -> \
 		x[i] = N; x[j] = N; stale[0] = BIT(3 - i - j); created = true }
 
+// What a brick's history says: xlators/journal/outcomes.go. One that has lost its journal denies nothing.
+#ifdef WITHOUT_VERDICT_IN_HISTORY
+#define SAYS_DONE(i) (IN_EFFECT(i) || record[i] == OVERRULED)
+#else
+#define SAYS_DONE(i) (verdict[i] == COMMIT || verdict[i] == TENTATIVE && IN_EFFECT(i))
+#endif
+#define UNRECORDED(i) ((verdict[i] == TENTATIVE || verdict[i] == UNKNOWN) && record[i] != 0 && record[i] != REFUSED)
+#define DENIES(i) (!SAYS_DONE(i) && !UNRECORDED(i) && !HAS(forgetful, i))
+
+#ifdef WITHOUT_FINAL_OUTCOME
+#define ANSWERS(i) (UP(i) && !HAS(locked, i))
+#else
+#define ANSWERS(i) ADMITS(i)
+#endif
+
+// names.Recovery.Outcome. By N1, the writer learns the outcome that everybody else sees.
+#define ASK(i, j) \
+	:: d_step { ANSWERS(i) && SAYS_DONE(i) -> observe(COMMIT) } \
+	:: d_step { ANSWERS(i) && DENIES(i) && CONFIRMS(j) -> observe(ABORT) }
+
+#ifdef WITHOUT_QUORUM_DENYING
+#define CONFIRMS(j) true
+#else
+#define CONFIRMS(j) (ANSWERS(j) && DENIES(j))
+#endif
+
 // Brick 0 stands for any brick. It loses its journal, and is blamed in both directories before it serves again, so it
 // does not matter which changes reached its disk.
 inline losePower() {
@@ -309,6 +341,7 @@ end:
 	do
 	BRICK(0) BRICK(1) BRICK(2)
 	ACCESS(0, 1) ACCESS(0, 2) ACCESS(1, 2)
+	ASK(0, 1) ASK(1, 2) ASK(2, 0)
 	:: d_step { QUORUM(granted[0]) -> decide(0) }
 	:: d_step { QUORUM(granted[1]) -> decide(1) }
 	:: d_step { QUORUM(COUNT(APPLIED)) -> observe(COMMIT) } // the writer may acknowledge the rename

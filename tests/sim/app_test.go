@@ -58,6 +58,11 @@ func (s *sim) prepareApps(sc scenario.Scenario, n *nemesis) {
 	for i := range scenario.Boxes {
 		paths = append(paths, fmt.Sprintf("/box%d/content%d", i, i))
 	}
+	for _, st := range sc.Steps {
+		if st.Verb == "take" && !slices.Contains(paths, jobOf(st)) {
+			paths = append(paths, jobOf(st))
+		}
+	}
 	first := s.apps[0]
 	for _, p := range paths {
 		if err := first.put(p, ""); err != nil {
@@ -87,6 +92,8 @@ func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
 		return true
 	case st.Verb == "move": // another app may have been quicker
 		return errno == syscall.EINVAL || fop.IsGone(errno)
+	case st.Verb == "take": // likewise, and if the change was buffered, that is a conflict
+		return fop.IsGone(errno) || errno == syscall.EIO && a.s.buffered && !a.s.calm
 	case st.Verb == "draw", st.Verb == "syncfs", st.Has("shared"): // a lost lock, or a conflict
 		return !a.s.calm && (errno == syscall.EIO || errno == syscall.EBADFD)
 	}
@@ -120,6 +127,8 @@ func (a *app) do(st scenario.Step) error {
 		return nil
 	case "draw":
 		return a.draw(st)
+	case "take":
+		return a.ledger.tried(a, jobOf(st), a.take(jobOf(st), st.Has("unlink")))
 	case "move":
 		return a.move(string(st.Args[0]), string(st.Option("into")))
 	}
@@ -244,11 +253,45 @@ func (a *app) rename(from, to string) error {
 
 // remove is "rm -f".
 func (a *app) remove(p string) error {
+	err := a.unlink(p)
+	return either(fop.Errno(err) == syscall.ENOENT, nil, err)
+}
+
+func (a *app) unlink(p string) error {
 	dir, err := a.resolve(path.Dir(p), false)
 	if err == nil {
 		_, err = a.c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: dir, Name: path.Base(p)})
 	}
-	return either(fop.Errno(err) == syscall.ENOENT, nil, err)
+	return err
+}
+
+func jobOf(st scenario.Step) string { return "/queue/" + string(st.Args[0]) }
+
+// take competes for a file, in the way that docs/durability.md recommends.
+func (a *app) take(p string, unlink bool) (err error) {
+	if unlink {
+		err = a.unlink(p)
+	} else {
+		err = a.rename(p, p+".taken")
+	}
+	if err != nil {
+		return err
+	}
+	return a.syncDir(path.Dir(p))
+}
+
+func (a *app) syncDir(p string) error {
+	g, err := a.resolve(p, false)
+	if err != nil {
+		return err
+	}
+	r, err := a.c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: g})
+	if err != nil {
+		return err
+	}
+	defer r.Dir.Close()
+	_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: req()})
+	return err
 }
 
 // draw takes the next number from a counter, under a lock that it holds for a while.

@@ -19,7 +19,8 @@ import (
 //  1. A change that was synced is there, unless a later one has replaced it.
 //  2. So is one that was only acknowledged, unless its client has crashed or its loss was reported. None is there
 //     twice. Without a power failure or a disk error, not even a report excuses a loss outside the shared image.
-//  3. No number is drawn twice, unless a power loss has undone the first draw as item 2 allows.
+//  3. No number is drawn twice, unless a power loss has undone the first draw as item 2 allows. Each job is taken
+//     by exactly one of the apps that try.
 //  4. Each box is in the tree once, with its content, and all sets agree.
 type ledger struct {
 	s       *sim
@@ -28,6 +29,7 @@ type ledger struct {
 	mu     sync.Mutex
 	clock  int      // guarded by mu; advances when a claim begins or ends
 	claims []*claim // guarded by mu
+	bids   []bid    // guarded by mu
 	draws  []draw   // guarded by mu
 }
 
@@ -142,6 +144,37 @@ func (l *ledger) checkDraws(found map[string]string) {
 	}
 }
 
+// A bid is an app's attempt to take a job.
+type bid struct {
+	app *app
+	job string
+	won bool
+}
+
+// tried enters the result of a bid, and returns it.
+func (l *ledger) tried(a *app, job string, err error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.bids = append(l.bids, bid{a, job, err == nil})
+	return err
+}
+
+// checkJobs checks that each job has one winner. That may go unnoticed if it has crashed, or if bricks have failed.
+func (l *ledger) checkJobs(found map[string]string) {
+	winners, excused := map[string]int{}, map[string]bool{}
+	for _, b := range l.bids {
+		winners[b.job] += either(b.won, 1, 0)
+		excused[b.job] = excused[b.job] || l.mayLose || b.app.c.isDead()
+	}
+	for _, job := range slices.Sorted(maps.Keys(winners)) {
+		if n := winners[job]; n > 1 || n == 0 && !excused[job] {
+			l.s.fail("promise 3: %d apps have taken %s, want one", n, job)
+		} else if _, left := found[job]; left && n == 1 {
+			l.s.fail("promise 1: %s was taken, and is still there", job)
+		}
+	}
+}
+
 // finishApps heals the volume, and compares it with the ledger.
 func (s *sim) finishApps() {
 	for set := 0; set < s.conf.sets && s.conf.replicas() > 1; set++ {
@@ -162,6 +195,7 @@ func (s *sim) finishApps() {
 		}
 	}
 	l.checkDraws(found)
+	l.checkJobs(found)
 	l.checkBoxes(found)
 	if s.conf.distributed() {
 		s.checkParts(c)

@@ -11,7 +11,10 @@ type InodeReq struct {
 }
 
 // Answer is the reply to a yes-or-no question.
-type Answer struct{ Yes bool }
+type Answer struct {
+	Yes     bool
+	Outcome Outcome // for DecideOutcome
+}
 
 // LinksReq asks for the names of an inode.
 type LinksReq struct {
@@ -32,6 +35,9 @@ const (
 	DecideAttributes
 	// DecideMetadata covers owner, mode and xattrs only.
 	DecideMetadata
+	// DecideOutcome covers the request Req.ID rather than an inode. It fails with ENOTCONN if the bricks cannot tell
+	// now. Send DecideNames first, which waits for an attempt that is still on its way to a set.
+	DecideOutcome
 )
 
 // DecideReq asks replicas to settle the outcome of interrupted changes. It is never sent to a brick.
@@ -45,6 +51,8 @@ type DecideReq struct {
 	Only string
 	// Span is, for DecideAttributes, a short range of the file whose data has to be settled wherever it is stored.
 	Span Span
+	// Began is, for DecideOutcome, a time on this machine's clock before which the request was not attempted.
+	Began Time
 }
 
 // GrantReq asks for space for buffered changes. A request for nothing gives the previous grant back.

@@ -93,6 +93,24 @@ func (r *Record) Names() []Link {
 	return nil
 }
 
+// Header returns the header of the operation's request, or an empty one if it has none.
+func (r *Record) Header() *Req {
+	switch {
+	case r.Link != nil:
+		return &r.Link.Req
+	case r.Unlink != nil:
+		return &r.Unlink.Req
+	case r.Rmdir != nil:
+		return &r.Rmdir.Req
+	case r.Rename != nil:
+		return &r.Rename.Req
+	}
+	return &Req{}
+}
+
+// ID returns the identity of the operation's request, or nil.
+func (r *Record) ID() *RequestID { return r.Header().ID }
+
 // A Membership is what a brick learns when an epoch is opened on it.
 type Membership struct {
 	Self, Bricks uint32 // the brick's position in its set, and the size of the set
@@ -141,6 +159,8 @@ type EpochState struct {
 	Promised, Accepted uint64
 	Verdict            *Verdict
 	Connected          bool // the writer is still connected, and may yet ask for the verdict
+	// Histories is set only in the entries of a brick's store, and adds to those of earlier entries.
+	Histories []History
 }
 
 // A JournalStep is a message of the protocol. Each comment names the fields of JournalReq that the step uses.
@@ -154,6 +174,9 @@ const (
 	JournalForget                         // Epoch: no brick needs it any more
 	JournalSealed                         // Epoch: list the sealed epochs, starting after this one and wrapping around
 	JournalEnded                          // Epoch: likewise for all that are not open
+	// JournalOutcome asks about the request Req.ID, and seals the epochs that have a record of it. It fails with
+	// ErrRecover if a verdict could change the answer, and with ENOTCONN while the request is being carried out.
+	JournalOutcome
 )
 
 // JournalReq is a step of the protocol. Errors: EINVAL if it is malformed, ENOSPC if the brick has too many epochs.
@@ -172,4 +195,6 @@ type JournalReply struct {
 	Granted bool       // JournalSeal and JournalPropose: no other ballot was in the way
 	State   EpochState // JournalSeal and JournalDecide: the state afterwards
 	Epochs  []Epoch    // the listings; a long one is truncated
+	Outcome Outcome    // JournalOutcome
+	Reach   int64      // JournalOutcome: OutcomeNotDone covers so many nanoseconds of the past
 }

@@ -67,6 +67,9 @@ type Req struct {
 	// Append, if set, has the brick keep a receipt. It comes with the request that makes an append part of its file: a
 	// Writev, a Mknod with content, or the Setxattr of a sharded file's size. A Truncate with it undoes that append.
 	Append *AppendID
+	// ID, if set, has the brick keep the outcome of a Link, Unlink, Rmdir or Rename. If an operation takes several of
+	// these, none before its commit point may carry the ID.
+	ID *RequestID
 	// Recovers says that the sender of a Lookup, Opendir or lock request handles ErrRecover.
 	Recovers bool
 	// Hash is set where distribution chose the subvolume by the hash of the request's (new) name.

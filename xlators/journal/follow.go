@@ -82,6 +82,7 @@ func (j *Journal) follow(ctx context.Context, e *epoch) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.keepDecided(e)
 	j.advance(e, fop.EpochClosed)
 	return nil
 }

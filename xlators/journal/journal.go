@@ -16,8 +16,9 @@
 //  2. Once the brick has reported an epoch as sealed, only the verdict changes its operations.
 //  3. The names that a sealed epoch may have changed are not locked for anybody else until the epoch is closed
 //     (gate.go). Replaying an operation is therefore the same as receiving its request late.
+//  4. The outcome of an operation with a fop.RequestID outlasts its record, and is kept once it is final (outcomes.go).
 //
-// Intercepts: Journal; Link, Unlink, Rmdir and Rename with a stamp; Lookup, Opendir, Inodelk, Entrylk; Disconnect.
+// Intercepts: Journal, Decide; Link, Unlink, Rmdir, Rename; Lookup, Opendir, Inodelk, Entrylk; Disconnect.
 //
 // Volfile: none. The brick process puts it above the locks and above every translator that may refuse an operation on
 // one brick and allow it on another.
@@ -27,10 +28,12 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -58,14 +61,17 @@ type Journal struct {
 	unresolved atomic.Int64  // how many epochs are unresolved; written under mu
 	overruled  atomic.Uint64 // how often a directory was marked stale
 
-	mu     sync.Mutex // guards epochs, their fields and store; never held across a call to the child
-	epochs map[fop.Epoch]*epoch
-	store  Store
+	mu        sync.Mutex // guards the fields below and those of the epochs; never held across a call to the child
+	epochs    map[fop.Epoch]*epoch
+	store     Store
+	histories histories
+	alone     map[fop.RequestID]int // how many attempts without a stamp are in progress
 }
 
 type epoch struct {
 	fop.EpochState
 	client   uint64 // the writer's connection; 0 after a restart
+	machine  uint64 // its fop.Caller.Machine, likewise
 	applying int    // operations in progress; it rises only while the epoch is open
 	// exclusive is a lock on the epoch's names. The operations in progress hold it together, and after them it is held
 	// to inspect or replay one. It is a channel so that a client that has gone away does not keep waiting for it.
@@ -76,9 +82,11 @@ type epoch struct {
 // store, the journal lasts only as long as the process.
 func Over(child xlator.Xlator, store Store, entries []*fop.EpochState) *Journal {
 	j := &Journal{Pass: xlator.Pass{Child: child}, epochs: map[fop.Epoch]*epoch{}, store: store}
+	j.histories.byClient, j.alone = map[fop.GFID]*history{}, map[fop.RequestID]int{}
 	for _, entry := range entries {
 		j.load(entry)
 	}
+	j.histories.since = cmp.Or(j.histories.since, fop.TimeOf(time.Now()))
 	for _, e := range j.epochs {
 		e.Connected, e.Phase = false, max(e.Phase, fop.EpochSealed)
 		if e.isUnresolved() {
@@ -94,6 +102,9 @@ func Over(child xlator.Xlator, store Store, entries []*fop.EpochState) *Journal 
 // load reads one entry of the store. An entry with a phase is the whole state of an epoch, and one without a phase
 // updates its Done and its records.
 func (j *Journal) load(entry *fop.EpochState) {
+	for _, h := range entry.Histories {
+		j.histories.merge(h, 0)
+	}
 	switch e := j.epochs[entry.Epoch]; {
 	case entry.Phase >= fop.EpochForgotten, entry.Phase >= fop.EpochDecided && entry.Verdict == nil:
 		delete(j.epochs, entry.Epoch)
@@ -106,16 +117,18 @@ func (j *Journal) load(entry *fop.EpochState) {
 	}
 }
 
-// save writes an entry for a change that has been made in memory. mu is held.
+// save writes an entry for a change that has been made in memory, together with the new outcomes. mu is held.
 func (j *Journal) save(entry *fop.EpochState) {
-	if j.store != nil && (len(j.epochs) == 0 || !j.store.Append(entry)) {
+	entry.Histories, j.histories.unsaved = j.histories.unsaved, nil
+	saved := j.store == nil || j.store.Append(entry)
+	if entry.Histories = nil; !saved {
 		j.compact()
 	}
 }
 
 // compact replaces the store's entries by the current state. mu is held.
 func (j *Journal) compact() {
-	var all []*fop.EpochState
+	all := j.histories.entries()
 	for _, e := range j.epochs {
 		all = append(all, &e.EpochState)
 	}
@@ -238,10 +251,14 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 		}
 		if e != nil && e.Phase < fop.EpochDecided {
 			e.Verdict = q.Verdict
+			j.keepAgreed(e, q.Verdict.Done)
 			e.update(q.Verdict.Done)
 			j.advance(e, fop.EpochDecided)
 		}
 	case fop.JournalForget:
+		if e != nil && e.Phase < fop.EpochClosed { // only the writer does this
+			j.keepAgreed(e, math.MaxUint64)
+		}
 		if e != nil {
 			j.advance(e, fop.EpochForgotten)
 		}
@@ -249,6 +266,8 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 		reply.Epochs = j.list(q.Epoch, fop.EpochSealed)
 	case fop.JournalEnded:
 		reply.Epochs = j.list(q.Epoch, fop.EpochClosed)
+	case fop.JournalOutcome:
+		return nil, j.outcome(q.ID, reply)
 	default:
 		return nil, syscall.EINVAL
 	}
@@ -257,7 +276,8 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 
 // add creates the epoch that q opens or seals. mu is held.
 func (j *Journal) add(q *fop.JournalReq) (*epoch, error) {
-	e := &epoch{EpochState: fop.EpochState{Epoch: q.Epoch}, client: q.Caller.Client, exclusive: make(chan struct{}, 1)}
+	e := &epoch{EpochState: fop.EpochState{Epoch: q.Epoch}, client: q.Caller.Client, machine: q.Caller.Machine,
+		exclusive: make(chan struct{}, 1)}
 	open := 0
 	for _, other := range j.epochs {
 		if other.client == e.client && other.Phase == fop.EpochOpen {

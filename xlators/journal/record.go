@@ -48,10 +48,14 @@ func recordable(h fop.Req, client uint64) fop.Req {
 	return h
 }
 
-// record applies request q, which r describes, and keeps track of its progress if it has a stamp.
+// record applies request q, which r describes, and keeps track of its progress if it has a stamp or an ID.
 func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Record,
-	apply func(context.Context, *Q) (*R, error), q *Q) (*R, error) {
+	apply func(context.Context, *Q) (*R, error), q *Q) (_ *R, err error) {
 	if s == nil {
+		if r.ID() != nil {
+			end := j.beginAlone(r.Header())
+			defer func() { end(err) }()
+		}
 		return apply(ctx, q)
 	}
 	e, prepared, err := j.begin(s, r)
@@ -87,6 +91,7 @@ func (j *Journal) begin(s *fop.Stamp, r fop.Record) (e *epoch, prepared bool, er
 	if e = j.epochs[s.Epoch]; e == nil || e.Phase != fop.EpochOpen {
 		return nil, false, fop.ErrSealed
 	}
+	j.keepAgreed(e, s.Done)
 	if e.update(s.Done); s.Seq > e.Done+fop.MaxRecords {
 		j.advance(e, fop.EpochSealed)
 		return nil, false, fop.ErrSealed

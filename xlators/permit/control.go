@@ -151,7 +151,7 @@ const maxRestrictedBallot = 1024
 func (b control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalReply, error) {
 	c := b.v.check(ctx, &q.Req)
 	c.counters(q.Membership.Stale)
-	if c.terms.mayRecover() {
+	if c.terms.mayRecover() || q.Step == fop.JournalOutcome {
 		return then(&c, b.child.Journal, q)
 	}
 	c.require(q.Step < fop.JournalSealed && !c.terms.ReadOnly, syscall.EPERM)

@@ -21,7 +21,11 @@ func (g *generator) apps() {
 	g.end += 3 * pause
 	for c := range g.clients {
 		for at := g.begin + g.upTo(pause); at < g.end; at += g.upTo(pause) {
-			g.burst(at, c, pause > time.Second || g.oneIn(4))
+			if g.oneIn(8) {
+				g.contest(at, c)
+			} else {
+				g.burst(at, c, pause > time.Second || g.oneIn(4))
+			}
 		}
 	}
 }
@@ -49,6 +53,21 @@ func (g *generator) burst(at time.Duration, client int, outage bool) {
 	}
 	if outage {
 		g.add(at+g.upTo(pick(g, 10*g.sc.Latency, time.Second/2)), fmt.Sprint("app", (client+1)%g.clients), last)
+	}
+}
+
+// contest lets two apps take the same jobs, while an outage interrupts the first.
+func (g *generator) contest(at time.Duration, client int) {
+	d, later := lasting(g.upTo(time.Second)), at+g.upTo(pick(g, 50*g.sc.Latency, time.Second/2))
+	for k := range time.Duration(1 + g.IntN(3)) {
+		take := fmt.Sprint("take job", len(g.sc.Steps))
+		g.add(at, fmt.Sprint("app", client), take+option(g.oneIn(2), "unlink"))
+		g.add(later+k*time.Microsecond, fmt.Sprint("app", (client+1)%g.clients), take+option(g.oneIn(2), "unlink"))
+	}
+	if at += g.upTo(g.sc.Latency << (3 + g.IntN(4))); g.oneIn(4) {
+		g.add(at, "pool", "crash "+d+option(g.profile.blackout, "power-loss"))
+	} else {
+		g.add(at, fmt.Sprint("client", client), "cut "+d+option(g.oneIn(2), "lossy"))
 	}
 }
 

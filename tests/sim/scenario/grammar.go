@@ -79,6 +79,7 @@ var verbs = map[string]map[string]string{
 		"remove":  "",
 		"archive": "DAY",
 		"draw":    "DURATION [flock] [fsync]",
+		"take":    "JOB [unlink]",
 		"move":    "BOX [into=BOX]",
 		"cut":     "DURATION [lossy]",
 		"syncfs":  "",
@@ -142,6 +143,7 @@ var syntaxes = map[string]syntax{
 	"MODE":     like(`[0-7]{1,3}`, "an octal mode such as 644"),
 
 	"BLOCK": like(`[0-3]`, "a number from 0 to 3"),
+	"JOB":   like(`job\d{1,4}`, "a file such as job7"),
 	"DAY":   like(`day\d{1,4}`, "a directory such as day7"),
 	"BOX":   like(`box[0-2]`, "box0, box1 or box2"),
 

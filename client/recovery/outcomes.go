@@ -1,0 +1,139 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// Each link, unlink, rmdir and rename carries a fop.RequestID, under which the bricks keep its outcome. A repeated
+// attempt and the replay ask for that first. docs/recovery.md has the protocol.
+
+// requestID returns the identity of a request, or nil if it has no number.
+func (c *Client) requestID(request uint64) *fop.RequestID {
+	if request == 0 {
+		return nil
+	}
+	return &fop.RequestID{Client: c.requester, Number: request}
+}
+
+// An answer is what the bricks say about the earlier attempts at a request.
+type answer struct {
+	outcome fop.Outcome
+	err     error // why they cannot say now; the outcome is fop.OutcomeUnrecorded then
+}
+
+// ask returns the outcome of a request that was not attempted before began. Either is zero if the request comes from
+// a process that sent no IDs.
+func (c *Client) ask(ctx context.Context, request uint64, began fop.Time) answer {
+	if request == 0 || began == (fop.Time{}) {
+		return answer{}
+	}
+	h := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}, ID: c.requestID(request)}
+	r, err := c.top.Decide(ctx, &fop.DecideReq{Req: h, What: fop.DecideOutcome, Began: began})
+	if err != nil {
+		return answer{err: err}
+	}
+	return answer{outcome: r.Outcome}
+}
+
+func (a answer) isDone() bool { return a.outcome == fop.OutcomeDone }
+
+// result returns the result of a request whose work somebody has done: nil if that was an earlier attempt, and lost if
+// it was another client. byNames is the result if the bricks leave it to the names.
+func (a answer) result(lost, byNames error) error {
+	switch a.outcome {
+	case fop.OutcomeDone:
+		return nil
+	case fop.OutcomeNotDone:
+		return lost
+	case fop.OutcomeUnknown:
+		return ErrOutcomeUnknown
+	}
+	return cmp.Or(a.err, byNames)
+}
+
+// earlier asks for the outcome of the operation's earlier attempts, if there were any.
+func (o *operation) earlier() answer {
+	if !o.Repeated {
+		return answer{outcome: fop.OutcomeNotDone}
+	}
+	return o.c.ask(o.ctx, o.Request, cmp.Or(o.c.interrupted.began(o.Request), o.c.memory.created()))
+}
+
+// identify gives q the operation's ID. end must be called with the attempt's result.
+func (o *operation) identify(q *fop.Req, name string) (end func(*error)) {
+	q.ID = o.c.requestID(o.Request)
+	began := fop.TimeOf(time.Now())
+	return func(err *error) {
+		if IsTransient(*err) && !o.Repeated {
+			o.c.interrupted.add(o.Request, began)
+		} else if *err == ErrOutcomeUnknown {
+			o.c.log.Error(unknownOutcome+"; the call fails with EIO", "name", name)
+		}
+	}
+}
+
+const unknownOutcome = "the bricks no longer know whether this client or another one has changed a name"
+
+// interruptions remembers when the latest interrupted requests began. It is safe for concurrent use.
+type interruptions struct {
+	mu     sync.Mutex
+	latest []interruption // guarded by mu; oldest first
+}
+
+type interruption struct {
+	request uint64
+	began   fop.Time
+}
+
+const maxInterruptions = 1024
+
+// add notes the first attempt at a request that may have reached a brick.
+func (s *interruptions) add(request uint64, began fop.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.latest = slices.DeleteFunc(s.latest, func(i interruption) bool { return i.request == request })
+	s.latest = append(s.latest[max(0, len(s.latest)+1-maxInterruptions):], interruption{request, began})
+}
+
+// began returns what add has noted, or zero.
+func (s *interruptions) began(request uint64) fop.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if k := slices.IndexFunc(s.latest, func(i interruption) bool { return i.request == request }); k >= 0 {
+		return s.latest[k].began
+	}
+	return fop.Time{}
+}
+
+// identified returns the header of the request that carries out the unlink, rmdir or rename p.
+func (r *replay) identified(p *pending) fop.Req {
+	q := p.req()
+	q.ID = r.c.requestID(p.Request)
+	return q
+}
+
+// earlier asks whether the unlink, rmdir or rename p has taken effect.
+func (r *replay) earlier(p *pending) answer { return r.c.ask(background, p.Request, p.Time) }
+
+// sourceGone ends a change whose inode no longer has the name, and reports a conflict unless that was our own doing.
+// byNames is as for answer.result.
+func (r *replay) sourceGone(p *pending, byNames error) error {
+	switch err := r.earlier(p).result(syscall.ENOENT, byNames); {
+	case p.Kind != unsentRename && r.failed[p.GFID] != nil: // it may never have been created, which has been reported
+	case err == syscall.ENOENT:
+		r.superseded(p)
+	case err == ErrOutcomeUnknown:
+		r.c.log.Error(unknownOutcome+"; the next fsync of the directory fails", "path", r.path(p))
+		r.reportSkipped(p)
+	default:
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// hasID reports whether q is the commit point of a program's namespace operation.
+func hasID(q any) bool {
+	switch q.(type) {
+	case *fop.LinkReq, *fop.UnlinkReq, *fop.RmdirReq, *fop.RenameReq:
+		return q.(interface{ Header() *fop.Req }).Header().ID != nil
+	}
+	return false
+}
+
+// A contest is an operation that succeeds only once, and what makes it possible again.
+type contest struct {
+	name     string
+	do, undo func(*app) error
+}
+
+func contests() []contest {
+	rename := func(from, to string) func(*app) error { return func(a *app) error { return a.rename(from, to) } }
+	unlink := func(p string) func(*app) error { return func(a *app) error { return a.unlink(p) } }
+	return []contest{
+		{"rename", rename("/q/f", "/q/c"), rename("/q/c", "/q/f")},
+		{"unlink", unlink("/q/f"), func(a *app) error { return a.put("/q/f", "") }},
+		{"rename of a directory", rename("/q/d", "/e"), rename("/e", "/q/d")},
+		{"rmdir", func(a *app) error {
+			dir, _ := a.resolve("/q", false)
+			_, err := a.c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: dir, Name: "d"})
+			return err
+		}, func(a *app) error { _, err := a.resolve("/q/d", true); return err }},
+		{"link", func(a *app) error {
+			g, _ := a.resolve("/q/f", false)
+			_, err := a.c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: fop.RootGFID, Name: "l"})
+			return err
+		}, unlink("/l")},
+	}
+}
+
+// A client is cut off when its operation has reached some bricks, and another client attempts the same. Exactly one of
+// them succeeds. If that is the first, it does nothing more although the other has undone its work.
+func TestContestHasOneWinner(t *testing.T) {
+	for _, volume := range []string{"rebalanced", "rebalanced arbiter", "rebalanced disperse 2+1", "replica 3"} {
+		for _, reached := range byTier([]quorum.Set{0, 1}, []quorum.Set{0, 1, 7}, []quorum.Set{0, 1, 2, 4, 5, 6, 7}) {
+			for k, c := range contests() {
+				name := fmt.Sprintf("%s, %s, bricks %03b", volume, c.name, reached)
+				t.Run(name, func(t *testing.T) { script(t, kind(volume), func(s *sim) { c.run(s, reached) }) })
+				if volume != "replica 3" || k >= 2 {
+					continue
+				}
+				t.Run(name+", buffered", func(t *testing.T) {
+					script(t, kind(volume), func(s *sim) { s.buffered, s.keeps = true, true; c.run(s, reached) })
+				})
+			}
+		}
+	}
+}
+
+func (c contest) run(s *sim, reached quorum.Set) {
+	r := s.newRival(0, 0)
+	a, b := &app{c: r.client}, &app{c: s.newRival(1, 0).client}
+	defer a.c.Close()
+	defer b.c.Close()
+	time.Sleep(15 * time.Second) // for delegations
+	r.ok(a.resolve("/q/d", true))
+	for _, p := range []string{"/q/1", "/q/2", "/q/3", "/q/f"} {
+		r.ok(nil, a.put(p, ""))
+		time.Sleep(200 * time.Millisecond)
+	}
+	var first, second error
+	r.cutAt(hasID, reached, func() { first = c.do(a) }, func() {
+		if second = c.do(b); second != nil {
+			r.ok(nil, c.undo(b))
+		}
+		r.ok(nil, b.syncDir("/q"))
+	})
+	first = cmp.Or(first, a.syncDir("/q"))
+	lost := either(s.buffered, syscall.EIO, either(c.name == "link", syscall.EEXIST, syscall.ENOENT))
+	if fop.Errno(first) != either(second == nil, lost, 0) {
+		s.t.Errorf("the first client gets %v, and the second %v", first, second)
+	} else if second != nil {
+		r.ok(nil, c.do(b))
+	}
+}

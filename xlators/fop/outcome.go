@@ -1,0 +1,35 @@
+package fop
+
+// A RequestID identifies a program's link, unlink, rmdir or rename in all its attempts, so that the client can ask for
+// the outcome after a lost reply (docs/recovery.md). It is immutable.
+type RequestID struct {
+	Client GFID   // random, and not disclosed to clients with restricted rights
+	Number uint64 // higher for later requests, and never 0
+}
+
+// An Outcome is what a brick, a set or a volume knows about the attempts at a request.
+type Outcome uint8
+
+const (
+	// OutcomeUnrecorded leaves it to the names. The brick keeps no outcomes, or was killed during the request.
+	OutcomeUnrecorded Outcome = iota
+	OutcomeDone               // one has taken effect
+	OutcomeNotDone            // none has
+	OutcomeUnknown            // the record may have been lost
+)
+
+// A History has the outcomes of one client's latest requests on one brick. A request that it does not list has had no
+// effect there, provided that its number is above Floor and that it began after Since. Times are by the brick's clock.
+type History struct {
+	Client   GFID // zero stands for all clients without a history of their own
+	Since    Time
+	Used     Time // when the last outcome was added
+	Floor    uint64
+	Requests []RequestOutcome // oldest first
+}
+
+// A RequestOutcome is an entry in a History.
+type RequestOutcome struct {
+	Number  uint64
+	Outcome Outcome
+}

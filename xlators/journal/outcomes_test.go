@@ -1,0 +1,92 @@
+package journal
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// listStore is a Store that is read before the journal changes again.
+type listStore []*fop.EpochState
+
+func (s *listStore) Append(e *fop.EpochState) bool { *s = append(*s, new(*e)); return true }
+func (s *listStore) Replace(all []*fop.EpochState) { *s = all }
+
+// An outcome is kept once it is final, survives restarts, and becomes unknown if the journal is lost.
+func TestOutcomeOfRmdir(t *testing.T) {
+	for name, c := range map[string]struct {
+		end  fop.JournalReq // of the epoch; zero: the brick is alone
+		want fop.Outcome
+	}{
+		"alone":     {want: fop.OutcomeDone},
+		"agreed":    {fop.JournalReq{Step: fop.JournalForget}, fop.OutcomeDone},
+		"done":      {decision(fop.Verdict{Done: 1}), fop.OutcomeDone},
+		"committed": {decision(fop.Verdict{Commit: []fop.Record{{Seq: 1}}}), fop.OutcomeDone},
+		"aborted":   {decision(fop.Verdict{Complete: true}), fop.OutcomeNotDone},
+		"undecided": {decision(fop.Verdict{}), fop.OutcomeUnrecorded},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ok := func(_ any, err error) {
+				if t.Helper(); err != nil {
+					t.Fatal(name, ": ", err)
+				}
+			}
+			disk, err := mem.New(xlator.Env{Name: "m"}, nil, nil)
+			ok(disk, err)
+			defer disk.Close()
+			ctx, store := t.Context(), &listStore{}
+			j := Over(disk, store, nil)
+			h := fop.Req{Caller: &fop.Caller{}, ID: &fop.RequestID{Client: fop.NewGFID(), Number: 1}}
+			question := &fop.DecideReq{Req: h, What: fop.DecideOutcome, Began: fop.TimeOf(time.Now())}
+			ok(j.Mkdir(ctx, &fop.MkdirReq{Req: h, Parent: fop.RootGFID, Name: "d", GFID: fop.NewGFID()}))
+			if c.end.Step != 0 {
+				h.Stamp = &fop.Stamp{Seq: 1, Targets: 7}
+				ok(j.Brick().Journal(ctx,
+					&fop.JournalReq{Req: h, Step: fop.JournalOpen, Membership: fop.Membership{Bricks: 3, Members: 7}}))
+			}
+			ok(j.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: fop.RootGFID, Name: "d"}))
+			if c.end.Step != 0 {
+				if a, err := j.Decide(ctx, question); err != fop.ErrRecover {
+					t.Errorf("%s: before the verdict: %v, %v", name, a, err)
+				}
+				ok(j.Brick().Journal(ctx, &c.end))
+			}
+			for restarts, want := range []fop.Outcome{c.want, c.want, c.want, fop.OutcomeUnknown} {
+				if a, err := j.Decide(ctx, question); err != nil || a.Outcome != want {
+					t.Errorf("%s: after %d restarts: %v, %v, want %v", name, restarts, a, err, want)
+				}
+				if time.Sleep(time.Second); restarts == 2 {
+					*store = nil
+				}
+				j = Over(disk, store, *store)
+			}
+		})
+	}
+}
+
+func decision(v fop.Verdict) fop.JournalReq {
+	return fop.JournalReq{Step: fop.JournalDecide, Verdict: &v}
+}
+
+// What is dropped is never reported as not done, and a machine that makes up names displaces only its own.
+func TestHistoriesAreBounded(t *testing.T) {
+	hs, honest := histories{byClient: map[fop.GFID]*history{}}, fop.NewGFID()
+	for n := range uint64(maxHistory + 1) {
+		hs.set(&fop.RequestID{Client: honest, Number: 2*n + 1}, 1, fop.OutcomeDone)
+	}
+	for range maxWeight / historyWeight {
+		hs.set(&fop.RequestID{Client: fop.NewGFID(), Number: 1}, 2, fop.OutcomeDone)
+	}
+	if hs.weight > maxWeight || hs.since == (fop.Time{}) {
+		t.Errorf("the histories weigh %d, and are complete since %v", hs.weight, hs.since)
+	}
+	for n, want := range map[uint64]fop.Outcome{1: fop.OutcomeUnknown, 2: fop.OutcomeNotDone, 3: fop.OutcomeDone} {
+		if got, since := hs.get(&fop.RequestID{Client: honest, Number: n}); got != want || since != (fop.Time{}) {
+			t.Errorf("request %d has outcome %v since %v, want %v", n, got, since, want)
+		}
+	}
+}
