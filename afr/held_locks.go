@@ -31,7 +31,9 @@ func (f *file) checkLocks(ctx context.Context) error {
 	g := f.r.group
 	v := g.View()
 	if f.locksChecked.Load() != v.Version {
-		f.askHolders(context.WithoutCancel(ctx)) // later requests rely on the answers too
+		if f.askHolders(ctx); ctx.Err() != nil && f.hasLock() { // answers may be missing; the next request asks again
+			return syscall.EINTR
+		}
 		f.locksChecked.Store(v.Version)
 	}
 	if f.lockLost.Load() {

@@ -92,7 +92,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return reply, nil
 	}
 	w.narrow()
-	lost := q.Type == fop.LkUnlock && fop.Errno(f.checkLocks(ctx)) == syscall.EBADFD
+	lost := q.Type == fop.LkUnlock && fop.Errno(f.checkLocks(context.WithoutCancel(ctx))) == syscall.EBADFD
 	reply, err := f.lockOnBricks(ctx, q)
 	if lost {
 		return nil, syscall.EBADFD
