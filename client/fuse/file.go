@@ -359,7 +359,7 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		return status(err)
 	}
 	defer b.end(h.node, b.begin(h.node), nil)
-	defer b.client.DataChanged(h.node.gfid)
+	defer b.client.BeginChange().DataChanged(h.node.gfid)
 	_, err := h.File.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
 		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
@@ -400,13 +400,14 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 		return 0, status(err)
 	}
 	defer b.end(dst.node, b.begin(dst.node), nil)
+	change := b.client.BeginChange()
 	r, err := usable(src.File).CopyFileRange(background,
 		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
 			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.File))
 	if err != nil {
 		return 0, status(err)
 	}
-	b.client.DataChanged(dst.node.gfid)
+	change.DataChanged(dst.node.gfid)
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

@@ -96,7 +96,7 @@ func TestRollbackOfReplayedChange(t *testing.T) {
 // syncfs reports a power loss once, in whichever process of the mount.
 func TestRollbackOutlivesProcess(t *testing.T) {
 	s := newSurvivor(t)
-	s.client.DataChanged(fop.GFID{})
+	s.client.BeginChange().DataChanged(fop.GFID{})
 	s.graph().rollBack()
 	for _, want := range []syscall.Errno{syscall.EIO, 0} {
 		s.next()

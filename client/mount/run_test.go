@@ -266,8 +266,8 @@ func TestMountFails(t *testing.T) {
 			"Mounting glusterfs on " + dir + " failed. Volume nosuch does not exist."},
 		{"server down", "127.0.0.1:/demo", 1, "Mounting glusterfs on " + dir + " failed. 127.0.0.1 is not responding:"},
 		{"volume stopped", "127.0.0.1:/demo", stopped,
-			"Mount failed. The volume is not started, or too few of its bricks can be reached. Check the log file " + log +
-				" for more details."},
+			"Mount failed. The volume is not started, or too few of its bricks can be reached. Check the log file " +
+				log + " for more details."},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			code, stderr := helper(t, c.spec, dir, "-o", fmt.Sprintf("server-port=%d,log-file=%s", c.port, log))

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -85,6 +86,15 @@ func TestConflicts(t *testing.T) {
 			s.leaveFile(leaveDir(s, s.a.gfid, "d", 0o700), "n")
 			s.mkdir(s.a, "d")
 		}, "a/d!/n=ours a/f="},
+		{"both create a directory, and theirs has a default ACL", func(s *site, f *Inode) {
+			s.leaveFile(leaveDir(s, s.a.gfid, "d", 0o755), "n")
+			const rwx = "\x00\x07\x00\xff\xff\xff\xff"
+			acl := fop.Xattr{Name: fop.ACLDefault,
+				Value: []byte("\x02\x00\x00\x00\x01" + rwx + "\x04" + rwx + "\x20" + rwx)}
+			_, err := s.top.Setxattr(background,
+				&fop.SetxattrReq{Req: anyone(), GFID: s.mkdir(s.a, "d").gfid, Xattrs: []fop.Xattr{acl}})
+			s.ok(err)
+		}, "a/d!/n=ours a/f="},
 		{"both create a directory, and we rename ours", func(s *site, f *Inode) {
 			d := leaveDir(s, s.a.gfid, "d", 0o755)
 			s.leaveFile(d, "n")
@@ -149,5 +159,22 @@ func TestConflicts(t *testing.T) {
 				t.Errorf("the volume has %s, want %s", got, c.want)
 			}
 		})
+	}
+}
+
+// A merge keeps a subdirectory in which a create is waiting, even if an earlier process has replayed its mkdir.
+func TestMergeWaitsForChangesBelow(t *testing.T) {
+	s := newSite(t)
+	s.mkdir(s.mkdir(s.a, "theirs"), "sub")
+	sub, left := s.mkdir(s.mkdir(s.a, "ours"), "sub"), newHolds()
+	left.listings[sub.gfid.Head()] = syscall.ENOSPC
+	from, to := fop.Link{Parent: s.a.gfid, Name: "ours"}, fop.Link{Parent: s.a.gfid, Name: "theirs"}
+	if err := newReplay(s.c).mergeEntry(&pending{}, left, from, to); isRefusal(err) || !fop.IsFull(err) {
+		t.Fatalf("the merge returned %v, but should wait for free space", err)
+	}
+	s.file(sub, "x")
+	s.ok(newReplay(s.c).mergeEntry(&pending{}, newHolds(), from, to))
+	if got := strings.Join(s.tree(fop.RootGFID, ""), " "); got != "a/theirs/sub/x=" {
+		t.Errorf("the volume has %s", got)
 	}
 }

@@ -46,12 +46,10 @@ type WriteMode struct {
 // at a time may be under way for a file, including its pauses.
 func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
 	mode WriteMode) (*fop.WritevReply, error) {
-	rollbacks := c.rollbacks.Load()
+	change := c.BeginChange()
 	r, err := c.write(ctx, a, h, q, mode)
 	if err == nil && (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
-		if c.unsynced.add(h.Inode.gfid); c.rollbacks.Load() != rollbacks { // it may have missed this write
-			c.reportRollback(h.Inode.gfid)
-		}
+		change.DataChanged(h.Inode.gfid)
 	}
 	return r, err
 }

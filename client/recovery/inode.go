@@ -82,15 +82,9 @@ func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
 	return now.Later(fop.TimeOf(time.Unix(last.Sec, int64(last.Nsec)+1)))
 }
 
-// DataChanged lists a file as unsynced. The front end calls it after a change for which the Client has no method.
-func (c *Client) DataChanged(g fop.GFID) { c.unsynced.add(g) }
-
-// AttrsChanged is DataChanged for a change that fdatasync need not cover.
-func (c *Client) AttrsChanged(g fop.GFID) { c.unsynced.addAttrs(g) }
-
 // Setattr changes attributes, and may be buffered.
 func (c *Client) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	defer c.unsynced.addAttrs(q.GFID)
+	defer c.BeginChange().AttrsChanged(q.GFID)
 	q.Later = c.later(&unsentChange{Kind: unsentSetattr, Time: q.Caller.Time, Valid: q.Valid, Mode: q.Mode,
 		UID: q.UID, GID: q.GID, Atime: q.Atime, Mtime: q.Mtime}, nil)
 	return c.top.Setattr(ctx, q)
@@ -98,7 +92,7 @@ func (c *Client) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeRepl
 
 // Setxattr sets xattrs.
 func (c *Client) Setxattr(ctx context.Context, a Attempt, q *fop.SetxattrReq) (*fop.InodeReply, error) {
-	defer c.unsynced.addAttrs(q.GFID)
+	defer c.BeginChange().AttrsChanged(q.GFID)
 	r, err := c.top.Setxattr(ctx, q)
 	if err != nil {
 		return &fop.InodeReply{}, c.begin(ctx, a, &q.Req).setBefore(q, err)
@@ -108,7 +102,7 @@ func (c *Client) Setxattr(ctx context.Context, a Attempt, q *fop.SetxattrReq) (*
 
 // Removexattr removes xattrs.
 func (c *Client) Removexattr(ctx context.Context, a Attempt, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
-	defer c.unsynced.addAttrs(q.GFID)
+	defer c.BeginChange().AttrsChanged(q.GFID)
 	r, err := c.top.Removexattr(ctx, q)
 	if err != nil {
 		return &fop.InodeReply{}, a.unlessRemovedBefore(err, syscall.ENODATA)

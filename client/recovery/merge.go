@@ -2,6 +2,8 @@ package recovery
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 
@@ -26,18 +28,8 @@ func (r *replay) awaitsMerge(p *pending) bool { return slices.Contains(r.unmerge
 
 // mergeAll ends a pass. It adds the merges that have to wait to left.
 func (r *replay) mergeAll(left *holds) {
-	waiting := map[fop.GFID]error{} // by directory: a change that is left needs it, or one below it
-	for dir := range r.parents {
-		for why := left.onListing(dir.Head()); why != nil && !dir.IsZero(); dir = r.parents[dir] {
-			waiting[dir] = why
-		}
-	}
 	r.unmerged = slices.DeleteFunc(r.unmerged, func(p *pending) bool {
-		err := waiting[p.GFID]
-		if err == nil {
-			err = r.merge(p)
-		}
-		if err != nil {
+		if err := r.merge(p, left); err != nil {
 			left.add(p, err)
 			return false
 		}
@@ -46,14 +38,25 @@ func (r *replay) mergeAll(left *holds) {
 	})
 }
 
-// merge merges the directory that p has created, or else reports it as a conflict. It fails only during an outage.
-func (r *replay) merge(p *pending) error {
+// errMergeWaits wraps the reason why a change is left that needs one of the directories to be merged.
+var errMergeWaits = errors.New("the directory has a change that is waiting")
+
+// isRefusal reports whether err ends a merge for good.
+func isRefusal(err error) bool {
+	return err != nil && !fop.IsDown(err) && !errors.Is(err, errMergeWaits)
+}
+
+// merge merges the directory that p has created, or else reports it as a conflict. It fails only if it has to wait.
+func (r *replay) merge(p *pending, left *holds) error {
+	if err := left.onListing(p.GFID.Head()); err != nil {
+		return err
+	}
 	want := p.links()[0]
 	at, ours, err := r.source(p)
 	if ours.GFID == p.GFID { // otherwise a later change has renamed or removed it
-		err = r.mergeEntry(p, at, want)
+		err = r.mergeEntry(p, left, at, want)
 	}
-	if err != nil && !fop.IsDown(err) {
+	if isRefusal(err) {
 		r.reportConflict(want, at)
 		return nil
 	}
@@ -62,13 +65,13 @@ func (r *replay) merge(p *pending) error {
 
 // mergeEntry moves one of our inodes to the name want. If that is taken, it merges two directories, and gives anything
 // else a conflict name.
-func (r *replay) mergeEntry(p *pending, from, want fop.Link) error {
+func (r *replay) mergeEntry(p *pending, left *holds, from, want fop.Link) error {
 	ours, oursErr := r.lookup(p, from)
 	theirs, err := r.lookup(p, want)
 	if err = cmp.Or(oursErr, err); err != nil || ours.GFID.IsZero() {
 		return err
 	}
-	defer r.noteMerged(ours.GFID, from.Parent, want.Parent)
+	defer r.noteMerged(r.c.BeginChange(), ours.GFID, from.Parent, want.Parent)
 	switch {
 	case theirs.GFID.IsZero():
 		return r.move(p, from, want)
@@ -80,9 +83,10 @@ func (r *replay) mergeEntry(p *pending, from, want fop.Link) error {
 	if alike, err := r.areAlikeDirs(p, &ours, &theirs); err != nil {
 		return err
 	} else if alike {
-		r.c.log.Warn("another client created the same directory while this one was disconnected; merging the two",
-			"path", r.pathOfLink(want))
-		if err = r.mergeDirectory(p, from, ours.GFID, theirs.GFID); err != nil && !fop.IsDown(err) {
+		if err = r.mergeDirectory(p, left, from, ours.GFID, theirs.GFID); err == nil {
+			r.c.log.Warn("another client created the same directory while this one was disconnected; merged the two",
+				"path", r.pathOfLink(want))
+		} else if isRefusal(err) {
 			r.c.losses.add(theirs.GFID, syscall.EIO) // programs take it for ours, and it lacks some of our names
 		}
 		return err
@@ -99,28 +103,36 @@ func (r *replay) areAlikeDirs(p *pending, a, b *fop.Iatt) (bool, error) {
 	if !a.IsDir() || !b.IsDir() || a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode {
 		return false, nil
 	}
-	var acls [2][]byte
-	for i, g := range []fop.GFID{a.GFID, b.GFID} {
-		x, err := r.c.top.Getxattr(background, &fop.GetxattrReq{Req: p.req(), GFID: g, Name: fop.ACLAccess})
-		if err == nil {
-			acls[i], _ = fop.XattrOf(x.Xattrs, fop.ACLAccess)
-		} else if e := fop.Errno(err); e != syscall.ENODATA && e != syscall.EOPNOTSUPP {
-			return false, err
+	for _, name := range []string{fop.ACLAccess, fop.ACLDefault} {
+		var acls [2][]byte
+		for i, g := range []fop.GFID{a.GFID, b.GFID} {
+			x, err := r.c.top.Getxattr(background, &fop.GetxattrReq{Req: p.req(), GFID: g, Name: name})
+			if err == nil {
+				acls[i], _ = fop.XattrOf(x.Xattrs, name)
+			} else if e := fop.Errno(err); e != syscall.ENODATA && e != syscall.EOPNOTSUPP {
+				return false, err
+			}
+		}
+		if !slices.Equal(acls[0], acls[1]) {
+			return false, nil
 		}
 	}
-	return slices.Equal(acls[0], acls[1]), nil
+	return true, nil
 }
 
 // mergeDirectory empties the directory ours, whose name is at, into theirs, and removes it.
-func (r *replay) mergeDirectory(p *pending, at fop.Link, ours, theirs fop.GFID) error {
+func (r *replay) mergeDirectory(p *pending, left *holds, at fop.Link, ours, theirs fop.GFID) error {
+	if why := left.onListing(ours.Head()); why != nil {
+		return fmt.Errorf("%w: %w", errMergeWaits, why)
+	}
 	names, err := r.namesIn(p, ours)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
 		from, want := fop.Link{Parent: ours, Name: name}, fop.Link{Parent: theirs, Name: name}
-		if err = r.mergeEntry(p, from, want); fop.Errno(err) == syscall.EEXIST { // the other client is still at work
-			err = r.mergeEntry(p, from, want)
+		if err = r.mergeEntry(p, left, from, want); fop.Errno(err) == syscall.EEXIST { // the other client is at work
+			err = r.mergeEntry(p, left, from, want)
 		}
 		if err != nil {
 			return err
@@ -154,9 +166,9 @@ func (r *replay) move(p *pending, from, to fop.Link) error {
 }
 
 // noteMerged is called with the inodes that a step of a merge may have changed.
-func (r *replay) noteMerged(inodes ...fop.GFID) {
+func (r *replay) noteMerged(change Change, inodes ...fop.GFID) {
 	for _, g := range inodes {
 		r.c.front.Discard(g)
-		r.c.unsynced.addAttrs(g)
+		change.AttrsChanged(g)
 	}
 }

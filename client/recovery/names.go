@@ -70,7 +70,7 @@ func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (*xlat
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer c.unsynced.add(q.Parent)
+	defer c.BeginChange().DataChanged(q.Parent)
 	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
 		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
 	// Even if the create itself must wait, the first writes to the new file need not.
@@ -113,7 +113,7 @@ func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.En
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer c.unsynced.add(at.Parent)
+	defer c.BeginChange().DataChanged(at.Parent)
 	if o.earlier().isDone() {
 		return o.linked(at, q.GFID)
 	}
@@ -144,7 +144,7 @@ func (o *operation) makeName(at fop.Link, g fop.GFID, do func() (*fop.EntryReply
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer o.c.unsynced.add(at.Parent)
+	defer o.c.BeginChange().DataChanged(at.Parent)
 	r, err := do()
 	if err != nil {
 		return o.madeBefore(at, g, err)
@@ -175,7 +175,7 @@ func (o *operation) removeName(q *fop.Req, at fop.Link,
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer o.c.unsynced.add(at.Parent)
+	defer o.c.BeginChange().DataChanged(at.Parent)
 	if done, err := o.removedBefore(at); done || err != nil {
 		return &fop.RemoveReply{}, err
 	}
@@ -215,8 +215,8 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 	if err != nil {
 		return &fop.RenameReply{}, err
 	}
-	defer c.unsynced.add(from.Parent)
-	defer c.unsynced.add(to.Parent)
+	defer c.BeginChange().DataChanged(from.Parent)
+	defer c.BeginChange().DataChanged(to.Parent)
 	if done {
 		return &fop.RenameReply{}, nil
 	}

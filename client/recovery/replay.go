@@ -31,7 +31,6 @@ type replay struct {
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
 	unmerged    []*pending            // see awaitsMerge
-	parents     map[fop.GFID]fop.GFID // of the directories that retained changes create
 
 	// What follows is valid for one pass.
 
@@ -73,7 +72,7 @@ func (c *Client) keepReplaying() {
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, unlinked: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
-		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}, parents: map[fop.GFID]fop.GFID{}}
+		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
@@ -87,8 +86,6 @@ func (r *replay) pass() bool {
 	for _, p := range changes {
 		if p.Kind == unsentAppend {
 			r.appends[p.GFID] = append(r.appends[p.GFID], p)
-		} else if p.Kind == unsentMkdir {
-			r.parents[p.GFID] = p.Parent
 		}
 		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
 		if p.Kind != unsentSetattr {
@@ -153,7 +150,7 @@ func batches(changes []*pending) (all [][]*pending) {
 // try sends a batch. If it returns nil, the batch has left the journal, possibly as a loss, or awaitsMerge. Otherwise
 // it returns what the batch is waiting for.
 func (r *replay) try(batch []*pending) error {
-	p := batch[0]
+	p, change := batch[0], r.c.BeginChange()
 	err := r.failed[p.GFID] // after a gap, further changes would damage the file
 	if err == nil || p.Kind.removesName() {
 		if err = r.sendChecked(batch); err != nil && r.isWorthWaiting(p, err) {
@@ -174,7 +171,7 @@ func (r *replay) try(batch []*pending) error {
 	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
 		if !g.IsZero() {
 			r.c.front.Stale(g) // a listing from before the change may still be around
-			r.c.unsynced.addAttrs(g)
+			change.AttrsChanged(g)
 		}
 	}
 	for _, p := range slices.DeleteFunc(batch, r.awaitsMerge) {

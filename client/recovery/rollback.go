@@ -38,6 +38,34 @@ func (c *Client) event(e xlator.Event) {
 	}
 }
 
+// A Change is a request under way whose inodes become unsynced when it ends. A rollback may be reported between its
+// reply and that moment, and must not miss them (TestRollbackOvertakesChange).
+type Change struct {
+	c         *Client
+	rollbacks uint64 // Client.rollbacks before the request
+}
+
+// BeginChange precedes the request. A front end needs it only for a change for which the Client has no method.
+func (c *Client) BeginChange() Change { return Change{c, c.rollbacks.Load()} }
+
+// DataChanged follows the request, and lists a file's data or a directory's names as unsynced.
+func (ch Change) DataChanged(g fop.GFID) {
+	ch.c.unsynced.add(g)
+	ch.reportIfOvertaken(g)
+}
+
+// AttrsChanged is DataChanged for a change that fdatasync need not cover.
+func (ch Change) AttrsChanged(g fop.GFID) {
+	ch.c.unsynced.addAttrs(g)
+	ch.reportIfOvertaken(g)
+}
+
+func (ch Change) reportIfOvertaken(g fop.GFID) {
+	if ch.c.rollbacks.Load() != ch.rollbacks {
+		ch.c.reportRollback(g)
+	}
+}
+
 // rolledBack reports the unsynced inodes that match as having lost a change. It does not block.
 func (c *Client) rolledBack(matches func(unsyncedInode) bool) {
 	if affected, last := c.unsynced.find(matches); len(affected) > 0 {

@@ -70,7 +70,7 @@ func TestDiskFailureReachesSyncFS(t *testing.T) {
 				c := New(background, disk, s, Options{Memory: m})
 				defer c.Close()
 				c.Resume()
-				c.DataChanged(s.a.gfid)
+				c.BeginChange().DataChanged(s.a.gfid)
 				time.Sleep(tc.idle)
 				for i, want := range tc.want {
 					if err := c.SyncFS(); err != want {
@@ -116,5 +116,19 @@ func TestRollbackOvertakesWrite(t *testing.T) {
 	_, err := s.c.Write(background, Attempt{}, h, &fop.WritevReq{Req: anyone(), Data: []byte("x")}, WriteMode{})
 	if s.ok(err); s.c.TakeLoss(h) != syscall.EIO {
 		t.Error("the write is not reported as lost")
+	}
+}
+
+// A rollback between a change's reply and its listing is reported for that inode, and for no file changed afterwards.
+func TestRollbackOvertakesChange(t *testing.T) {
+	s := newSite(t)
+	overtaken := &Handle{Inode: s.file(s.a, "f"), Flags: syscall.O_WRONLY}
+	later := &Handle{Inode: s.file(s.a, "g"), Flags: syscall.O_WRONLY}
+	change := s.c.BeginChange()
+	s.c.event(xlator.Event{Kind: xlator.Rollback})
+	s.c.BeginChange().AttrsChanged(later.Inode.gfid)
+	change.AttrsChanged(overtaken.Inode.gfid)
+	if a, b := s.c.TakeLoss(overtaken), s.c.TakeLoss(later); a != syscall.EIO || b == syscall.EIO {
+		t.Errorf("the overtaken change reports %v, and the later one %v", a, b)
 	}
 }

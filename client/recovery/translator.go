@@ -94,11 +94,7 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 			h.Caller = noticeable(h.Caller, n.Newest())
 		}
 		if err = t.admit(g, q); err == nil {
-			rollbacks := t.c.rollbacks.Load()
 			r, err = do(ctx, a, fop.With(q, h))
-			if err == nil && kindOf(q) != LockWait && t.c.rollbacks.Load() != rollbacks {
-				t.c.rolledBack(anyInode) // the report may have come before the attempt listed its change as unsynced
-			}
 		}
 		return err
 	})
@@ -258,14 +254,17 @@ func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	defer t.table.Stale(q.GFID)
 	locked, _ := ctx.Value(lockedKey{}).(xlator.File)
-	return retry(ctx, t, q.GFID, q, func(attempt context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	if f, ok := locked.(*openFile); ok { // it would pause inside the attempt, whose time would then be out of date
+		locked = f.File
+	}
+	return retry(ctx, t, q.GFID, q, func(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 		if locked != nil {
 			if err := xlator.CheckLocks(ctx, locked); err != nil {
 				return nil, err
 			}
 		}
-		defer t.c.AttrsChanged(q.GFID)
-		return t.Child.Truncate(attempt, q)
+		defer t.c.BeginChange().AttrsChanged(q.GFID)
+		return t.Child.Truncate(ctx, q)
 	})
 }
 

@@ -111,15 +111,15 @@ func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply,
 
 func (f *openFile) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
 	return retry(ctx, f.t, f.n.gfid, q, func(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
-		defer f.resized()
+		defer f.resized(f.t.c.BeginChange())
 		return f.File.Fallocate(ctx, q)
 	})
 }
 
 // resized is called after a change of the data other than a write.
-func (f *openFile) resized() {
+func (f *openFile) resized(change Change) {
 	f.n.learn(&fop.Iatt{})
-	f.t.c.DataChanged(f.n.gfid)
+	change.DataChanged(f.n.gfid)
 }
 
 func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
@@ -132,7 +132,7 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
 		if err := f.t.c.Admit(f.n.gfid.Head()); err != nil {
 			return nil, err
 		}
-		defer to.resized()
+		defer to.resized(f.t.c.BeginChange())
 		return f.File.CopyFileRange(ctx, q, to.File)
 	})
 }
