@@ -162,15 +162,20 @@ func TestConflictAfterOutage(t *testing.T) {
 			time.Sleep(20 * time.Second) // nothing is buffered for 12 s after the bricks have revoked a delegation
 		}
 		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
+		d, err := os.OpenRoot(p.mnt + "/" + dir) // a path through the volume's root would need the bricks
+		if err != nil {
+			return err.Error()
+		}
+		defer d.Close()
 		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
 			for i in $(seq 60); do sleep 0.05; echo >$i; mkdir sub$i; done
 			ip link set v100 down`).CombinedOutput(); err != nil {
 			return string(out)
 		}
-		at := p.mnt + "/" + dir + "/" // the cache lasts for a second now, which is too short for starting programs
-		put := func(name, text string) error { return os.WriteFile(at+name, []byte(text), 0o644) }
-		if err := errors.Join(put("report", "ours\n"), os.Mkdir(at+"day", 0o777), put("day/a", "ours\n"),
-			put("tmp", "new\n"), os.Rename(at+"tmp", at+"60"), os.Remove(at+"59")); err != nil {
+		// The cache lasts for a second now, which is too short for starting programs.
+		put := func(name, text string) error { return d.WriteFile(name, []byte(text), 0o644) }
+		if err := errors.Join(put("report", "ours\n"), d.Mkdir("day", 0o777), put("day/a", "ours\n"),
+			put("tmp", "new\n"), d.Rename("tmp", "60"), d.Remove("59")); err != nil {
 			return "a change was not buffered: " + err.Error()
 		}
 		return ""
