@@ -211,6 +211,27 @@ func TestConflictAfterOutage(t *testing.T) {
 	p.doctorNamesNoConflict()
 }
 
+// TestOneClientTakesTheJob: a client removes or renames a file just as its link goes down, and another does the same.
+// When the first comes back, the names look as if its call had arrived.
+func TestOneClientTakesTheJob(t *testing.T) {
+	t.Parallel()
+	p := newPool(t, 3)
+	p.probeAll()
+	p.create("vol")
+	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=never")
+	other := p.mountOther("vol")
+	p.sh("cd %s && mkdir rm mv && sleep 3 && touch rm/job mv/job mv/taken && stat rm/* mv/* && "+
+		"ip -n %s-sw link set v100 down", p.mnt, p.name)
+	results := make(chan error, 2)
+	go func() { results <- syscall.Unlink(p.mnt + "/rm/job") }()
+	go func() { results <- syscall.Rename(p.mnt+"/mv/job", p.mnt+"/mv/taken") }()
+	p.sh("cd %s && sleep 7 && rm rm/job && mv mv/job mv/taken", other)
+	p.plugInClient()
+	if a, b := <-results, <-results; a != syscall.ENOENT || b != syscall.ENOENT {
+		t.Errorf("the calls returned %v and %v, but the other client has taken both jobs", a, b)
+	}
+}
+
 // TestConflictFilesAreTracked: on a volume without replication, gofs doctor follows a conflict file through a rename of
 // its directory, a drain of its brick and a restart.
 func TestConflictFilesAreTracked(t *testing.T) {
