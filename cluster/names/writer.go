@@ -1,6 +1,7 @@
 package names
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -150,9 +151,11 @@ func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 	}
 	failed := failing(res.Errs, targets, isError)
 	res.Aborted, res.Doubtful = true, targets&^failed
+	// A brick that has applied the operation has the inode, so it must not seem to agree that the inode is gone.
+	reasons := cmp.Or(failed&^failing(res.Errs, failed, fop.IsGone), failed)
 	for i := range res.Doubtful.Each {
 		if res.Errs[i] = syscall.ENOTCONN; q.Met(failed) { // one brick's reason may be that it is stale
-			res.Errs[i] = res.Errs[failed.Lowest()]
+			res.Errs[i] = res.Errs[reasons.Lowest()]
 		}
 	}
 }
