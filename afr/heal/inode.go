@@ -147,11 +147,14 @@ func (j *job) canBegin(ctx context.Context, c *copies) (bool, error) {
 // Distribution's locks do not count, since clients hold them while waiting for a heal.
 func (h *Healer) inUse(ctx context.Context, g fop.GFID) bool {
 	c := h.lookUnlocked(ctx, g)
-	if c.m.Replied == 0 || c.blamed() {
-		return false
-	}
+	return c.m.Replied != 0 && !c.blamed() && h.IsLocked(ctx, g, c.m.Replied)
+}
+
+// IsLocked reports whether one of the children in on says that a client holds one of this set's locks on g. Unlike a
+// lookup, the question recalls no delegation.
+func (h *Healer) IsLocked(ctx context.Context, g fop.GFID, on set) bool {
 	q := &fop.LockedReq{Req: fop.Req{Caller: healing.Caller()}, GFID: g, Domain: h.Name}
-	for _, a := range xlator.Wind(ctx, h.childrenIn(c.m.Replied), xlator.OfBrick(xlator.Brick.Locked), q) {
+	for _, a := range xlator.Wind(ctx, h.childrenIn(on), xlator.OfBrick(xlator.Brick.Locked), q) {
 		if a.Err == nil && a.Reply.Yes {
 			return true
 		}

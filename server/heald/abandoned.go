@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -51,6 +52,9 @@ func (c *crawler) watchAbandoned(ctx context.Context) {
 // abandoned reports whether no client is going to remove an inode from the dirty index. That includes an inode that no
 // longer exists, such as a new file that was removed again because the other bricks were full.
 func (c *crawler) abandoned(ctx context.Context, g fop.GFID) bool {
+	if c.s.engine.IsLocked(ctx, g, quorum.Of(c.child)) { // inspecting it would cost its writer the delegation
+		return false
+	}
 	look, err := c.s.engine.Inspect(ctx, g)
 	return err != nil || look.Gone || look.Unheard.Has(c.child) || look.Worst() >= heal.Needs
 }

@@ -6,7 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -16,6 +18,30 @@ func (x *index) Dirty(ctx context.Context, child int, yield func(fop.GFID) error
 		return nil
 	}
 	return x.Pending(ctx, child, yield)
+}
+
+func (*index) IsLocked(context.Context, fop.GFID, quorum.Set) bool { return false }
+
+// leased is an engine whose inodes are all locked by a client.
+type leased struct {
+	*index
+	t *testing.T
+}
+
+func (leased) IsLocked(context.Context, fop.GFID, quorum.Set) bool { return true }
+
+func (x leased) Inspect(context.Context, fop.GFID) (heal.State, error) {
+	x.t.Error("the inode was looked up, which recalls its delegation")
+	return heal.State{}, nil
+}
+
+// A file or directory is dirty for as long as a program keeps changing it. That must not interrupt write-back.
+func TestLeasedInodeIsLeftAlone(t *testing.T) {
+	x := &index{}
+	s := newTestSet(t, x)
+	if s.engine = (leased{x, t}); newCrawler(s, 0).abandoned(t.Context(), gfid(1)) {
+		t.Error("the inode counts as abandoned")
+	}
 }
 
 func (*dark) Dirty(context.Context, int, func(fop.GFID) error) error { return nil }

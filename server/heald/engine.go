@@ -24,6 +24,7 @@ type Engine interface {
 	Compare(ctx context.Context, g fop.GFID) (healing.Outcome, error)
 	Repair(ctx context.Context, child int, g fop.GFID) (healing.Outcome, error)
 	Inspect(ctx context.Context, g fop.GFID) (heal.State, error)
+	IsLocked(ctx context.Context, g fop.GFID, on quorum.Set) bool
 	Resolve(ctx context.Context, g fop.GFID, how heal.Resolution) error
 	MarkLost(ctx context.Context, child int, survivors quorum.Set) error
 	Confirm(ctx context.Context, child int) (was bool, err error)
