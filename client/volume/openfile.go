@@ -129,6 +129,7 @@ func (f *openFile) moveTo(ctx context.Context, now *handle) (left *handle) {
 	changing := f.s.changing(f.gfid)
 	changing.Lock()
 	defer changing.Unlock()
+	ctx = context.WithoutCancel(ctx) // an interrupted check would look like a lost lock, or hide one
 	if err := f.takeLocks(ctx, f.at, now); err != nil {
 		f.takeLocks(ctx, f.at, f.at) // otherwise closing now would release those that it did get
 		return now
