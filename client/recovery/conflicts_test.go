@@ -166,11 +166,15 @@ func TestConflicts(t *testing.T) {
 func TestMergeWaitsForChangesBelow(t *testing.T) {
 	s := newSite(t)
 	s.mkdir(s.mkdir(s.a, "theirs"), "sub")
-	sub, left := s.mkdir(s.mkdir(s.a, "ours"), "sub"), newHolds()
+	ours := s.mkdir(s.a, "ours")
+	sub, left := s.mkdir(ours, "sub"), newHolds()
 	left.listings[sub.gfid.Head()] = syscall.ENOSPC
 	from, to := fop.Link{Parent: s.a.gfid, Name: "ours"}, fop.Link{Parent: s.a.gfid, Name: "theirs"}
 	if err := newReplay(s.c).mergeEntry(&pending{}, left, from, to); isRefusal(err) || !fop.IsFull(err) {
 		t.Fatalf("the merge returned %v, but should wait for free space", err)
+	}
+	if left.onListing(ours.gfid.Head()) == nil {
+		t.Error("programs can list the half-merged directory")
 	}
 	s.file(sub, "x")
 	s.ok(newReplay(s.c).mergeEntry(&pending{}, newHolds(), from, to))

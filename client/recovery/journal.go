@@ -315,16 +315,22 @@ func newHolds() *holds {
 }
 
 func (h *holds) add(p *pending, why error) {
-	if !fop.IsFull(why) {
-		why = fop.ErrFenced
-	}
-	h.inodes[p.GFID.Head()] = why
+	why = h.addInode(p.GFID, why)
 	for _, l := range p.links() {
 		h.names[l], h.listings[l.Parent.Head()] = why, why
 	}
 	if p.Kind.hasContent() {
 		h.content = why
 	}
+}
+
+// addInode holds back the requests about g, and returns the error that they get.
+func (h *holds) addInode(g fop.GFID, why error) error {
+	if !fop.IsFull(why) {
+		why = fop.ErrFenced
+	}
+	h.inodes[g.Head()] = why
+	return why
 }
 
 func (h *holds) onInode(head uint64) error {

@@ -88,6 +88,8 @@ func (r *replay) mergeEntry(p *pending, left *holds, from, want fop.Link) error 
 				"path", r.pathOfLink(want))
 		} else if isRefusal(err) {
 			r.c.losses.add(theirs.GFID, syscall.EIO) // programs take it for ours, and it lacks some of our names
+		} else { // ours may be half empty
+			left.addInode(ours.GFID, err)
 		}
 		return err
 	}

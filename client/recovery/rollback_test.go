@@ -119,16 +119,31 @@ func TestRollbackOvertakesWrite(t *testing.T) {
 	}
 }
 
+// slowSetattr calls meanwhile between the reply to a Setattr and its return.
+type slowSetattr struct {
+	xlator.Xlator
+	meanwhile func()
+}
+
+func (x slowSetattr) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	defer x.meanwhile()
+	return x.Xlator.Setattr(ctx, q)
+}
+
 // A rollback between a change's reply and its listing is reported for that inode, and for no file changed afterwards.
 func TestRollbackOvertakesChange(t *testing.T) {
 	s := newSite(t)
 	overtaken := &Handle{Inode: s.file(s.a, "f"), Flags: syscall.O_WRONLY}
 	later := &Handle{Inode: s.file(s.a, "g"), Flags: syscall.O_WRONLY}
-	change := s.c.BeginChange()
-	s.c.event(xlator.Event{Kind: xlator.Rollback})
-	s.c.BeginChange().AttrsChanged(later.Inode.gfid)
-	change.AttrsChanged(overtaken.Inode.gfid)
-	if a, b := s.c.TakeLoss(overtaken), s.c.TakeLoss(later); a != syscall.EIO || b == syscall.EIO {
+	var c *Client
+	c = New(background, slowSetattr{s.top, func() {
+		c.event(xlator.Event{Kind: xlator.Rollback})
+		c.BeginChange().AttrsChanged(later.Inode.gfid)
+	}}, s, Options{})
+	defer c.Close()
+	_, err := c.Setattr(background, &fop.SetattrReq{Req: anyone(), GFID: overtaken.Inode.gfid, Valid: fop.SetMode})
+	s.ok(err)
+	if a, b := c.TakeLoss(overtaken), c.TakeLoss(later); a != syscall.EIO || b == syscall.EIO {
 		t.Errorf("the overtaken change reports %v, and the later one %v", a, b)
 	}
 }
