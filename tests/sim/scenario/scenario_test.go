@@ -46,7 +46,7 @@ func TestParseErrors(t *testing.T) {
 		{"volume 3x1\n1 healer0 heal", "needs a replicated volume"},
 		{v + "sede 4", `line 2: found "sede", want a setting, or a time`},
 		{v + "1 client0", "needs a time, an actor and a verb"},
-		{v + "1 client0 explode", `unknown verb "explode", want one of [crash disconnect slow-link]`},
+		{v + "1 client0 explode", `unknown verb "explode", want one of [crash cut disconnect slow-link]`},
 		{v + "1 brick0 offline", "DURATION is missing (usage: offline DURATION)"},
 		{v + "1 brick0 crash 1s hard", `unexpected "hard"`},
 		{v + "1 brick0 disk-full 1s one-in=0", "want a number from 1 to 99"},
