@@ -170,7 +170,7 @@ func TestMergeWaitsForChangesBelow(t *testing.T) {
 	sub, left := s.mkdir(ours, "sub"), newHolds()
 	left.listings[sub.gfid.Head()] = syscall.ENOSPC
 	from, to := fop.Link{Parent: s.a.gfid, Name: "ours"}, fop.Link{Parent: s.a.gfid, Name: "theirs"}
-	if err := newReplay(s.c).mergeEntry(&pending{}, left, from, to); isRefusal(err) || !fop.IsFull(err) {
+	if err := newReplay(s.c).mergeEntry(&pending{}, left, from, to); endsMerge(err) || !fop.IsFull(err) {
 		t.Fatalf("the merge returned %v, but should wait for free space", err)
 	}
 	if left.onListing(ours.gfid.Head()) == nil {

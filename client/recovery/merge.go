@@ -41,8 +41,8 @@ func (r *replay) mergeAll(left *holds) {
 // errMergeWaits wraps the reason why a change is left that needs one of the directories to be merged.
 var errMergeWaits = errors.New("the directory has a change that is waiting")
 
-// isRefusal reports whether err ends a merge for good.
-func isRefusal(err error) bool {
+// endsMerge reports whether err ends a merge for good.
+func endsMerge(err error) bool {
 	return err != nil && !fop.IsDown(err) && !errors.Is(err, errMergeWaits)
 }
 
@@ -56,7 +56,7 @@ func (r *replay) merge(p *pending, left *holds) error {
 	if ours.GFID == p.GFID { // otherwise a later change has renamed or removed it
 		err = r.mergeEntry(p, left, at, want)
 	}
-	if isRefusal(err) {
+	if endsMerge(err) {
 		r.reportConflict(want, at)
 		return nil
 	}
@@ -86,7 +86,7 @@ func (r *replay) mergeEntry(p *pending, left *holds, from, want fop.Link) error 
 		if err = r.mergeDirectory(p, left, from, ours.GFID, theirs.GFID); err == nil {
 			r.c.log.Warn("another client created the same directory while this one was disconnected; merged the two",
 				"path", r.pathOfLink(want))
-		} else if isRefusal(err) {
+		} else if endsMerge(err) {
 			r.c.losses.add(theirs.GFID, syscall.EIO) // programs take it for ours, and it lacks some of our names
 		} else { // ours may be half empty
 			left.addInode(ours.GFID, err)
