@@ -44,7 +44,7 @@ type brick struct {
 	foreign   bool       // there were files before the directory was a brick
 	adopting  sync.Mutex // held while a foreign object gets its GFID: it may have several names
 
-	keepUnlinked bool      // option keep-nameless
+	keepUnlinked bool      // option keep-unlinked
 	inherited    []*inode  // pinned, and counted as open, until ReleaseUnlinked; set before the brick serves
 	release      sync.Once // of inherited
 
@@ -116,7 +116,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if b.reserve, err = parseReserve(opts.Str("reserve", "1")); err != nil {
 		return nil, err
 	}
-	if b.keepUnlinked, err = opts.Bool("keep-nameless", false); err != nil {
+	if b.keepUnlinked, err = opts.Bool("keep-unlinked", false); err != nil {
 		return nil, err
 	}
 	b.dirty = dirtyList{b: b, m: map[*inode]struct{}{}}

@@ -10,7 +10,7 @@ import (
 )
 
 // A file without a name lives only while it is open, and no healer can bring it to a brick again. If each restart
-// removed it, a rolling restart would take a database's temporary files from under it. So with option keep-nameless
+// removed it, a rolling restart would take a database's temporary files from under it. So with option keep-unlinked
 // such files outlast the process, and the next one holds them until their clients have opened them again.
 
 // BeginStop is called before a process that ends closes its clients' files. Those without a name stay on the disk then.

@@ -33,7 +33,7 @@ func TestUnlinkedFilesOutlastProcess(t *testing.T) {
 	b.Close()
 	must(t, os.Rename(handlePath(b, named), b.dotPath+"/unlink/"+named.String()))
 
-	b = serve(t, b.dir, "keep-nameless", "on")
+	b = serve(t, b.dir, "keep-unlinked", "on")
 	r, err := b.Open(ctx, &fop.OpenReq{GFID: wanted})
 	must(t, err)
 	if gone := ReleaseUnlinked(b); !slices.Equal(gone, []fop.GFID{forgotten}) {

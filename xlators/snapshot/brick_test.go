@@ -54,7 +54,7 @@ func onEachFilesystem(t *testing.T, test func(t *testing.T, mnt string)) {
 
 func open(t testing.TB, dir string) *Store {
 	check(os.MkdirAll(dir, 0o755))
-	opts := xlator.Options{"directory": dir, "keep-nameless": "on", "health-check-interval": "0"}
+	opts := xlator.Options{"directory": dir, "keep-unlinked": "on", "health-check-interval": "0"}
 	disk := must(posix.New(xlator.Env{}, opts, nil))
 	s := must(New(xlator.Env{}, opts, []xlator.Xlator{disk})).(*Store)
 	posix.ReleaseUnlinked(disk)

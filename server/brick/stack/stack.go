@@ -173,7 +173,7 @@ func Omit(env xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xla
 
 // newPosix creates a posix translator that keeps unlinked files for the clients that had them open.
 func newPosix(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	own := xlator.Options{"keep-nameless": "on"}
+	own := xlator.Options{"keep-unlinked": "on"}
 	maps.Copy(own, opts)
 	return posix.New(env, own, subvols)
 }
