@@ -40,7 +40,7 @@ const (
 )
 
 // holds reports whether the delegation is valid. It turns false before the layers above get the recall, or a reply in
-// between would grant it again with nothing left to end it (TestReplyDuringYield).
+// between would grant it again with nothing left to end it (TestReplyDuringRecall).
 func (e *delegation) holds() bool { return e != nil && e.state.Load() == delegationGranted }
 
 // mayHaveUnsent reports whether the bricks may lack acknowledged changes.

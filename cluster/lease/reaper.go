@@ -160,7 +160,7 @@ func (c idleLease) ifUnused(f func()) bool {
 // an application resuming after a pause would lose write-back for up to timeouts.DelegationRetry.
 //
 // Write-back may need any of these leases, and would deadlock on a half-released one. So none is released until
-// settleIdle returns (TestSweepBesideEarlyChange).
+// settleIdle returns (TestSweepBesideBufferedChange).
 func (t *Table) settleIdle(idle []idleLease) {
 	for _, c := range idle {
 		if c.ifUnused(func() {}) {

@@ -177,7 +177,7 @@ func TestTimesOfNodeFromArbiter(t *testing.T) {
 
 // A file has migrated away and back, so that the bricks have its previous generation open. The disk of one data brick
 // fails at the next append. That comes to the file all the same (rebalanced arbiter, seeds 1380 and 1728).
-func TestDiskFailsBesideEarlierInode(t *testing.T) {
+func TestDiskFailsBesidePreviousGeneration(t *testing.T) {
 	script(t, kind("rebalanced arbiter"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()

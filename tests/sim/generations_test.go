@@ -120,7 +120,7 @@ func TestGenerationGoesWhileLinked(t *testing.T) {
 }
 
 // A read is delayed until the client's watch on the marks has expired, and then finds an empty copy.
-func TestReadDelayedBeyondPromise(t *testing.T) {
+func TestReadDelayedBeyondWatch(t *testing.T) {
 	for _, clean := range []bool{false, true} {
 		script(t, kind("replica 3"), func(s *sim) {
 			c := s.connect(0)

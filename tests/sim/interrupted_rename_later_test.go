@@ -62,7 +62,7 @@ func (a aftermath) run(s *sim) (tree string) {
 }
 
 // The rename cannot be finished: its new parent has been moved into the directory.
-func TestCutRenameIntoLaterChild(t *testing.T) {
+func TestInterruptedRenameIntoLaterChild(t *testing.T) {
 	skipIfShort(t)
 	for _, later := range [][]string{{"mv b a/x/b"}, {"mv b c/b", "mv c a/x/c"}, {"mv b a/x/b", "touch a/x/b/n"},
 		{"mv b a/x/b", "touch a/n"}} {
@@ -74,7 +74,7 @@ func TestCutRenameIntoLaterChild(t *testing.T) {
 }
 
 // Different bricks may decide the two names. The directory keeps one, and a failed rename does not remove its target.
-func TestCutRenameAndLaterChanges(t *testing.T) {
+func TestInterruptedRenameAndLaterChanges(t *testing.T) {
 	skipIfShort(t)
 	for _, later := range [][]string{{}, {"touch a/n"}, {"touch b/n"}, {"touch a/x/n"}, {"touch a/n", "touch b/n"}} {
 		eachAftermath(t, later, func(a aftermath, paths []string) bool {
@@ -109,7 +109,7 @@ func TestRemovedFileReplacesNothing(t *testing.T) {
 }
 
 // Each brick has a stale name of a removed file, brick 0 by a loss of power. The file is not taken for stranded.
-func TestRemovedFileStaysAwayAfterLossOfPower(t *testing.T) {
+func TestRemovedFileStaysRemovedAfterLossOfPower(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		m, dying := s.connect(0), s.connect(1)
 		defer m.Close()

@@ -55,7 +55,7 @@ func (s *sim) healWithout(away int, g fop.GFID) {
 }
 
 // Any two bricks heal one of the directories, and then any two the other one.
-func TestCutRenameKeepsOneName(t *testing.T) {
+func TestInterruptedRenameKeepsOneName(t *testing.T) {
 	skipIfShort(t)
 	for k := range 18 {
 		first, away := k/9, [2]int{k % 3, k / 3 % 3}

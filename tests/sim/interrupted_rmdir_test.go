@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A halfRemoval is a case of TestFileInDirectoryWhoseRemovalWasCut.
+// A halfRemoval is a case of TestFileInDirectoryWhoseRemovalWasInterrupted.
 type halfRemoval struct {
 	from  string // what is renamed over p/d; "": it is an rmdir
 	stale bool   // brick 1 has missed a name in p before
@@ -23,7 +23,7 @@ type halfRemoval struct {
 // An rmdir, or a rename over a directory, has come to brick 0 only. A program makes a file in the directory, which
 // bricks 1 and 2 still have. Then brick 2 is offline, and brick 1 misses a name in the parent. If the program was told
 // that the file is made, it stays.
-func TestFileInDirectoryWhoseRemovalWasCut(t *testing.T) {
+func TestFileInDirectoryWhoseRemovalWasInterrupted(t *testing.T) {
 	skipIfShort(t)
 	for _, conf := range configs[1:3] {
 		for _, from := range []string{"", "p/x", "q/x"} {
@@ -125,7 +125,7 @@ func makeFile(c *client, dir fop.GFID, name string) (fop.GFID, error) {
 
 // A rename over a directory has come to brick 0 only, whose disk is full then, and another brick is stale. Brick 0
 // grants no lease, and votes later. A file that a program is told of stays.
-func TestCutRemovalOnFullBrick(t *testing.T) {
+func TestInterruptedRemovalOnFullBrick(t *testing.T) {
 	for _, conf := range configs[1:3] {
 		for stale := 1; stale <= 2; stale++ {
 			script(t, conf, func(s *sim) {
@@ -351,7 +351,7 @@ func TestRemovedTreeAfterLossOfPower(t *testing.T) {
 
 // A stale brick blames one that has been healed since, and has missed a chmod. The third one alone knows that, while
 // the healed one is offline. An rmdir fails on the stale brick: the mode stays (replica 3, seed 1000000853).
-func TestCutRmdirKeepsMode(t *testing.T) {
+func TestInterruptedRmdirKeepsMode(t *testing.T) {
 	eachOrder(t, func(s *sim, healed, knowing, stale int) {
 		c := s.connect(0)
 		defer c.Close()

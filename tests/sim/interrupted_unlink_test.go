@@ -16,7 +16,7 @@ import (
 // An unlink has come to brick 2 only, which keeps the file while it is open. Brick 0 is stale, and brick 1 away. If
 // these two were healed, and brick 2 lost its copy, the others would blame each other (rebalanced replica 3, seed
 // 14441).
-func TestNamelessCopyIsNoWitness(t *testing.T) {
+func TestUnlinkedCopyIsNoWitness(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
@@ -79,7 +79,7 @@ func TestUnlinkBesideMarkedReplica(t *testing.T) {
 // Brick 2 is stale in the directory, and takes no part in an unlink. Brick 0 has missed a change of the file's
 // attributes, and has old blame of brick 2. The unlink comes to brick 1 only, which alone knew which of the two is
 // right. So the unlink has to be completed, even by those two.
-func TestCutUnlinkLeavesRivals(t *testing.T) {
+func TestInterruptedUnlinkLeavesRivals(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()

@@ -78,7 +78,7 @@ func (s *sim) nodeDiesWithMover(missed fop.Fop, lags int, small bool) {
 
 // Data brick 0 has missed that a linkto file went, and data brick 1 has no space. A new one with that GFID would have
 // its only good copy on the arbiter, and healing would remove it. So it is not made (rebalanced arbiter, seed 37578).
-func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
+func TestLinktoIsNotCreatedOnArbiterAlone(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
@@ -102,7 +102,7 @@ func TestLinktoIsNotMadeOnArbiterAlone(t *testing.T) {
 
 // One data brick cannot say whether it has a previous generation, and the other one fails to make the file. The first
 // would be blamed from the beginning, and so no good copy would store data (rebalanced arbiter, seed 100012936).
-func TestFileIsNotMadeOnDoubtedBrickAndArbiter(t *testing.T) {
+func TestFileIsNotCreatedOnDoubtedBrickAndArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()
@@ -183,7 +183,7 @@ func TestLinkToOwnNameIsNotHalfDone(t *testing.T) {
 
 // Brick 0 has missed that an inode went, and that inode blames brick 2. Brick 1 cannot make a new one with the GFID.
 // Made on the other two, it would have no good copy, and healing would remove it (rebalanced replica 3, 100029809).
-func TestEarlierInodeBlamesTheOnlyNewCopy(t *testing.T) {
+func TestPreviousGenerationBlamesTheOnlyNewCopy(t *testing.T) {
 	for _, typ := range []fop.FileType{fop.TypeReg, fop.TypeFifo} {
 		for _, full := range []bool{false, true} {
 			t.Run(fmt.Sprintf("type %d, full %t", typ, full), func(t *testing.T) {

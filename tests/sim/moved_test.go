@@ -82,7 +82,7 @@ func TestBlameByNewInode(t *testing.T) {
 
 // A brick has missed that a file migrated away, and keeps it without a name, since a program has it open. The brick
 // refuses a linkto file with that GFID. The others blame it at once, or a healer would make the old file theirs again.
-func TestLinktoBesideNamelessFile(t *testing.T) {
+func TestLinktoBesideUnlinkedFile(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c, mover := s.connect(0), s.connect(1)
 		defer c.Close()
@@ -833,7 +833,7 @@ func TestTwoLinktosAtOnce(t *testing.T) {
 // A mover makes a small file with its content, while an old linkto file with that GFID is being removed. Two bricks
 // have that when they are asked, and only brick 0 when the file is made. Its empty inode must not pass for a copy of
 // the file (rebalanced replica 3, seed 755).
-func TestContentMadeWhileLinktoGoes(t *testing.T) {
+func TestContentCreatedWhileLinktoGoes(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()

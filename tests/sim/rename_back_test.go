@@ -44,7 +44,7 @@ func (s *sim) wantRenamed(c *client) {
 }
 
 // The healer comes to q first. The acknowledged rename stays.
-func TestRenameAfterCutRenameBack(t *testing.T) {
+func TestRenameAfterInterruptedRenameBack(t *testing.T) {
 	eachOrder(t, func(s *sim, stale, cut, old int) {
 		c := s.connect(0)
 		defer c.Close()
@@ -156,7 +156,7 @@ func TestOldNameUsedAgain(t *testing.T) {
 }
 
 // The same within one directory, and the old name stays free. The directory does not get both names.
-func TestCutRenameOverEmptyDirectory(t *testing.T) {
+func TestInterruptedRenameOverEmptyDirectory(t *testing.T) {
 	eachOrder(t, func(s *sim, _, with, stale int) {
 		c := s.connect(0)
 		defer c.Close()
@@ -169,7 +169,7 @@ func TestCutRenameOverEmptyDirectory(t *testing.T) {
 }
 
 // An exchange of a full and an empty directory has come to one brick or two. Both directories stay.
-func TestCutExchangeOfDirectories(t *testing.T) {
+func TestInterruptedExchangeOfDirectories(t *testing.T) {
 	for count := 1; count <= 2; count++ {
 		eachOrder(t, func(s *sim, _, second, stale int) {
 			c := s.connect(0)
@@ -183,7 +183,7 @@ func TestCutExchangeOfDirectories(t *testing.T) {
 }
 
 // Such an exchange has come to one brick. While that is offline, the empty directory gets a file. No file is lost.
-func TestFileMadeAfterCutExchange(t *testing.T) {
+func TestFileCreatedAfterInterruptedExchange(t *testing.T) {
 	eachOrder(t, func(s *sim, with, _, stale int) {
 		c := s.connect(0)
 		defer c.Close()
@@ -198,7 +198,7 @@ func TestFileMadeAfterCutExchange(t *testing.T) {
 }
 
 // A rename over an empty directory has come to one brick, whose disk cannot list the renamed directory. Healing ends.
-func TestCutRenameOfUnlistableDirectory(t *testing.T) {
+func TestInterruptedRenameOfUnlistableDirectory(t *testing.T) {
 	eachOrder(t, func(s *sim, with, _, stale int) {
 		c := s.connect(0)
 		defer c.Close()
@@ -218,7 +218,7 @@ func TestCutRenameOfUnlistableDirectory(t *testing.T) {
 
 // A rename over an empty directory has come to one brick, and so has an rmdir of its old parent, which fails. That
 // parent does not count as removed. A later rename of the directory under the new name stays.
-func TestCutRenameAndCutRmdir(t *testing.T) {
+func TestInterruptedRenameAndInterruptedRmdir(t *testing.T) {
 	for _, missed := range [][]string{{"touch q/n"}, {"touch q/n", "touch n"}} {
 		script(t, kind("replica 3"), func(s *sim) { // one order only: the rename tries for a long time
 			const with, stale, away = 2, 1, 0

@@ -51,7 +51,7 @@ func TestRenameDecidedTwice(t *testing.T) {
 
 // A rename from a/x to b/y comes to brick 0 only. The others decide b, and make and remove another b/y. Then brick 0
 // decides a. What was renamed keeps a name (rebalanced replica 3, seed 1000005665).
-func TestNewNameOfCutRenameUsedAgain(t *testing.T) {
+func TestNewNameOfInterruptedRenameUsedAgain(t *testing.T) {
 	for _, scene := range [][]string{
 		{"touch a/x", "write a/x text"},
 		{"mkdir a/x", "touch a/x/f", "write a/x/f text"},
@@ -66,7 +66,7 @@ func TestNewNameOfCutRenameUsedAgain(t *testing.T) {
 	}
 }
 
-// useNewNameAgain is the course of TestNewNameOfCutRenameUsedAgain. blame is as for strand.
+// useNewNameAgain is the course of TestNewNameOfInterruptedRenameUsedAgain. blame is as for strand.
 func (s *sim) useNewNameAgain(m *client, blame func(a fop.GFID)) {
 	a := s.path(m, "a")
 	s.strand(m, blame)
@@ -93,7 +93,7 @@ func (s *sim) strand(m *client, blame func(a fop.GFID)) {
 	m.links[0].release()
 }
 
-// As in TestNewNameOfCutRenameUsedAgain, but old records also say that the bricks have missed changes of a/x. A
+// As in TestNewNameOfInterruptedRenameUsedAgain, but old records also say that the bricks have missed changes of a/x. A
 // directory that two bricks have was not removed, whatever these say (rebalanced replica 3, seed 1000005665).
 func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
 	script(t, configs[1], func(s *sim) {
@@ -110,12 +110,12 @@ func TestStrandedDirectoryBesideOldRecords(t *testing.T) {
 	})
 }
 
-// TestRemovedFileStaysAway: each brick has missed another change of a file's name, and the last change has removed it.
-// So all bricks have the file under a wrong name, as after a rename that was interrupted. It does not come back.
-func TestRemovedFileStaysAway(t *testing.T) { checkStaysRemoved(t, func(*sim, fop.GFID) {}) }
+// TestRemovedFileStaysRemoved: each brick has missed another change of a file's name, and the last change has removed
+// it. So all bricks have the file under a wrong name, as after a rename that was interrupted. It does not come back.
+func TestRemovedFileStaysRemoved(t *testing.T) { checkStaysRemoved(t, func(*sim, fop.GFID) {}) }
 
 // The same, but a brick cannot list what it has recorded when a directory is first healed (replica 3, seed 100028456).
-func TestRemovedFileStaysAwayBesideFailingDisk(t *testing.T) {
+func TestRemovedFileStaysRemovedBesideFailingDisk(t *testing.T) {
 	checkStaysRemoved(t, func(s *sim, a fop.GFID) {
 		s.clinks[2].misbehave(refuseMissedNames(a))
 		s.confirmer.Inode(ctx, a)
@@ -156,7 +156,7 @@ func (s *sim) removeAfterMissedRenames(m *client) {
 
 // Brick 1 has missed a rename of a file, and brick 2 its removal. Brick 0 still has it, since it is open. The file does
 // not come back, though brick 1 cannot say which names it has recorded (replica 3, seed 49109).
-func TestRemovedOpenFileStaysAway(t *testing.T) {
+func TestRemovedOpenFileStaysRemoved(t *testing.T) {
 	script(t, configs[1], func(s *sim) {
 		m := s.connect(0)
 		defer m.Close()
@@ -225,7 +225,7 @@ func (s *sim) decideByTwo(m *client, dirs []fop.GFID, rng *rand.Rand) {
 
 // A rename over a file came to one of two replicas, and the third is offline. While healing cannot decide the name, the
 // program is told that a brick is missing, and not of a split-brain (rebalanced replica 3, seed 23759).
-func TestDisputedNameWithBrickAway(t *testing.T) {
+func TestDisputedNameWithBrickOffline(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()

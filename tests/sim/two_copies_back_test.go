@@ -41,7 +41,7 @@ func TestChangeOfRemovedFileUnderLease(t *testing.T) {
 
 // Brick 1 has missed that a linkto file was removed. Its disk fails when a mover asks for that GFID, to use it again.
 // So mknod links the old inode there. Healing evens the two out (rebalanced replica 2, seed 33031).
-func TestEarlierInodeOnFailingDisk(t *testing.T) {
+func TestPreviousGenerationOnFailingDisk(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		mover := s.connect(0)
 		defer mover.Close()

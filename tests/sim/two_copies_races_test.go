@@ -51,7 +51,7 @@ func beforeMknod(c *client, f func()) {
 
 // A client has died when its xattr had come to brick 0 only. The next change depends on whether the xattr is there. It
 // comes to both bricks (rebalanced replica 2, seed 100003642).
-func TestConditionBesideCutXattr(t *testing.T) {
+func TestConditionBesideInterruptedXattr(t *testing.T) {
 	set := func(flags uint32) func(*client, fop.GFID) (any, error) {
 		return func(c *client, g fop.GFID) (any, error) {
 			return c.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Flags: flags,
@@ -93,7 +93,7 @@ func TestConditionBesideCutXattr(t *testing.T) {
 
 // A mover makes a small file with its content. Another client's linkto file with that GFID has just come to brick 0.
 // The file is made on neither brick (rebalanced replica 2, seed 100002956).
-func TestContentMadeWhileLinktoComes(t *testing.T) {
+func TestContentCreatedWhileLinktoComes(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		mover, g := s.connect(0), fop.NewGFID()
 		defer mover.Close()
@@ -115,7 +115,7 @@ func TestContentMadeWhileLinktoComes(t *testing.T) {
 
 // A client's linkto file is on its way while the file itself arrives, on brick 0 only. Brick 1 would make the linkto
 // file. Brick 0 has the only data, and is not blamed (rebalanced replica 2, seed 100003777).
-func TestLinktoMadeWhileFileArrives(t *testing.T) {
+func TestLinktoCreatedWhileFileArrives(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, mover, g := s.connect(0), s.connect(1), fop.NewGFID()
 		defer c.Close()
@@ -161,7 +161,7 @@ func TestLinktoBesideFileOnStaleDirectory(t *testing.T) {
 
 // A mover makes a FIFO or a symlink, while another client's linkto file with that GFID has come to brick 0 only. The
 // mover hears EEXIST. Else healing would put the empty linkto file in the place of a symlink that was acknowledged.
-func TestNodeMadeWhileLinktoComes(t *testing.T) {
+func TestNodeCreatedWhileLinktoComes(t *testing.T) {
 	for name, makeNode := range map[string]func(*client, fop.GFID) (*fop.EntryReply, error){
 		"fifo": func(c *client, g fop.GFID) (*fop.EntryReply, error) {
 			return c.Mknod(ctx, &fop.MknodReq{Req: asMover(), Parent: fop.RootGFID, Name: "n", GFID: g,
@@ -202,7 +202,7 @@ func TestNodeMadeWhileLinktoComes(t *testing.T) {
 
 // A client has died when its new name had come to brick 0 only. That directory is removed, or another is renamed over
 // it. The bricks agree on the name first: else brick 0 would refuse, and show the directory again when it serves alone.
-func TestDirectoryGoesBesideCutName(t *testing.T) {
+func TestDirectoryGoesBesideInterruptedName(t *testing.T) {
 	for name, remove := range map[string]func(c *client, parent fop.GFID) (any, error){
 		"rmdir": func(c *client, parent fop.GFID) (any, error) {
 			return c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: parent, Name: "d"})

@@ -130,7 +130,7 @@ func TestFileComesBackBesideOldCopy(t *testing.T) {
 
 // Brick 0 has missed a directory. Distribution wants a copy of that in another place, after a rename that was
 // interrupted. It is told that there is one, and no brick makes a second (rebalanced replica 2, seed 634).
-func TestDirectoryMadeBesideMissedOne(t *testing.T) {
+func TestDirectoryCreatedBesideMissedOne(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
@@ -316,7 +316,7 @@ func TestContentBesideMissedLinkto(t *testing.T) {
 
 // A mover has died while it made a linkto file, which only brick 1 has. Then the file gets a linkto file in another
 // directory. Brick 1 links its inode and brick 0 makes one: they are healed (rebalanced replica 2, seed 11462).
-func TestLinktoBesideCutLinkto(t *testing.T) {
+func TestLinktoBesideInterruptedLinkto(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, g := s.connect(0), fop.NewGFID()
 		defer c.Close()

@@ -66,7 +66,7 @@ func (s *sim) missChmod(c *client) xlator.File {
 }
 
 // Brick 0 has missed a chmod, and brick 1 the unlink. The copy without a name has all data, and goes on to get writes.
-func TestNamelessCopyThatMissedChmod(t *testing.T) {
+func TestUnlinkedCopyThatMissedChmod(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
@@ -79,7 +79,7 @@ func TestNamelessCopyThatMissedChmod(t *testing.T) {
 }
 
 // Brick 0 has missed a chmod, and brick 1 a write and the unlink. Only the copy without a name has all data.
-func TestOnlyNamelessCopyHasAllData(t *testing.T) {
+func TestOnlyUnlinkedCopyHasAllData(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
@@ -115,7 +115,7 @@ func (s *sim) healUnlinked(g fop.GFID) {
 }
 
 // Brick 1 has missed a write. Brick 0 restarts before that is healed, and still has the right copy.
-func TestRestartOfOnlyGoodNamelessCopy(t *testing.T) {
+func TestRestartOfOnlyGoodUnlinkedCopy(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
@@ -136,7 +136,7 @@ func TestRestartOfOnlyGoodNamelessCopy(t *testing.T) {
 }
 
 // Brick 0 has no copy, and brick 1 restarts. The arbiter knows that it has missed nothing.
-func TestRestartOfNamelessCopyBesideArbiter(t *testing.T) {
+func TestRestartOfUnlinkedCopyBesideArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()
@@ -160,7 +160,7 @@ func TestRestartOfNamelessCopyBesideArbiter(t *testing.T) {
 }
 
 // Each brick restarts, and is healed before the next.
-func TestRestartsOfNamelessCopies(t *testing.T) {
+func TestRestartsOfUnlinkedCopies(t *testing.T) {
 	for _, name := range []string{"replica 2", "replica 3", "arbiter"} {
 		script(t, kind(name), func(s *sim) {
 			c := s.connect(0)
@@ -195,7 +195,7 @@ func (s *sim) openWithoutSecond(c, maker *client, flags uint32) (fop.GFID, *xlat
 
 // Brick 0 has missed a write, and brick 1 the unlink. A program has the file open on brick 0 only. That copy is healed
 // without a name, as the good one goes with its own.
-func TestNamelessCopyThatMissedWrite(t *testing.T) {
+func TestUnlinkedCopyThatMissedWrite(t *testing.T) {
 	script(t, kind("replica 2"), func(s *sim) {
 		c, other := s.connect(0), s.connect(1)
 		defer c.Close()

@@ -68,7 +68,7 @@ func TestWaitedReplyIsLate(t *testing.T) {
 }
 
 // Two files are exchanged. The second one was written a moment ago.
-func TestExchangeOfEarlyFile(t *testing.T) {
+func TestExchangeOfBufferedFile(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: s.t, c: writer}
 		top, g := p.warm("top"), fop.NewGFID()
@@ -115,7 +115,7 @@ func TestListingOutlastsDirectory(t *testing.T) {
 }
 
 // A file is emptied by an open while its writes are buffered.
-func TestOpenTruncatesEarlyFile(t *testing.T) {
+func TestOpenTruncatesBufferedFile(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: s.t, c: writer}
 		top, g := p.warm("top"), fop.NewGFID()

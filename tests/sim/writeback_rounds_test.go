@@ -70,7 +70,7 @@ func entriesOf(t *testing.T, c *client, g fop.GFID) []fop.Dirent {
 	return r.Entries
 }
 
-func TestScatteredWritesAreEarly(t *testing.T) {
+func TestScatteredWritesAreBuffered(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, reader *client) {
 		f := newDelegatedFile(t, writer, "f")
 		defer f.file.Close()
@@ -92,7 +92,7 @@ func TestScatteredWritesAreEarly(t *testing.T) {
 	})
 }
 
-func TestRenamesAloneAreEarly(t *testing.T) {
+func TestRenamesAloneAreBuffered(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		plant(t, writer, 1, 50)
 		dir, waited := entriesOf(t, writer, fop.RootGFID)[0].Iatt.GFID, 0
@@ -131,7 +131,7 @@ func TestTreeIsLeasedAhead(t *testing.T) {
 }
 
 // A program comes back to a file while the bricks sync, as its lease is about to go. It does not wait for any write.
-func TestEarlyAnswersOutlastSweep(t *testing.T) {
+func TestBufferedChangesOutlastSweep(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, _ *client) {
 		f := newDelegatedFile(t, writer, "f")
 		defer f.file.Close()
@@ -196,7 +196,7 @@ func (p *writeBackProgram) append(f xlator.File) {
 
 // A program makes a file in a new directory while the leases of that and of its parent are about to go. The parent's
 // waits for the file, and the file needs the directory's. That one allows no write-back, as a symlink took it.
-func TestSweepBesideEarlyChange(t *testing.T) {
+func TestSweepBesideBufferedChange(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, _ *client) {
 		p := &writeBackProgram{t: t, c: writer}
 		parent, dir := fop.GFID{0: 9}, fop.GFID{0: 2} // a sweep goes by GFIDs
@@ -408,7 +408,7 @@ func TestRenameOfOtherDirectory(t *testing.T) {
 
 // A program makes a file just while its client is recalling its write delegation. After the lease has gone, another
 // client sees its next change at once.
-func TestReplyDuringYield(t *testing.T) {
+func TestReplyDuringRecall(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		p := &writeBackProgram{t: t, c: writer}
 		dir := p.warm("top")

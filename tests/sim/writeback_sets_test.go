@@ -20,7 +20,7 @@ import (
 // names, or a mover comes, or a brick is lost for a moment. No change is lost, and none of them waits for long.
 //
 // In TestReplication clients share their directories, and so most namespace operations are not buffered.
-func TestEarlyNamesDisturbed(t *testing.T) {
+func TestBufferedNamesDisturbed(t *testing.T) {
 	eachSeed(t, byTier(1, 20, 40), func(t *testing.T, seed uint64) {
 		writeBackScriptOn(t, "distributed replica 3", func(s *sim, writer, other *client) {
 			s.seed = int64(seed)

@@ -82,7 +82,7 @@ func writeBackScriptOn(t *testing.T, kindName string, f func(s *sim, writer, rea
 }
 
 // A program that writes small pieces does not wait for the bricks, and another client sees all of them.
-func TestEarlyAnswersAreSeen(t *testing.T) {
+func TestBufferedChangesAreSeen(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, reader *client) {
 		f := newDelegatedFile(t, writer, "f")
 		f.write("the first one makes the client ask for the room on the bricks")
@@ -122,7 +122,7 @@ func contentOf(c *client, g fop.GFID) (string, error) {
 
 // A program that makes and removes small files in a directory of its own does not wait for the bricks at each. Another
 // client that looks sees all that was done.
-func TestEarlyNamesAreSeen(t *testing.T) {
+func TestBufferedNamesAreSeen(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, reader *client) {
 		const files = 50
 		dir := fop.GFID{15: 99}
@@ -202,7 +202,7 @@ func TestEarlyNamesAreSeen(t *testing.T) {
 
 // A program replaces a file again and again, as editors do. It does not wait for the bricks, and another client finds
 // one whole version at any time, and the last one in the end.
-func TestEarlyReplacing(t *testing.T) {
+func TestBufferedReplacing(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, reader *client) {
 		w := &replacer{t: t, c: writer}
 		w.replace(0)
@@ -273,7 +273,7 @@ func (w *replacer) createIn(dir fop.GFID, name, text string) {
 
 // A program unpacks a tree: directories in directories, each with files, and sets the directories' times in the end. It
 // does not wait for the bricks, and another client finds all of it.
-func TestEarlyTree(t *testing.T) {
+func TestBufferedTree(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, reader *client) {
 		w := &replacer{t: t, c: writer}
 		number := byte(0)
@@ -387,7 +387,7 @@ func (w *replacer) removeTree(parent fop.GFID, name string, dir fop.GFID) {
 
 // A program removes a tree. It waits for the bricks at the first file of a directory at most. Another client finds
 // nothing afterwards.
-func TestEarlyRemoval(t *testing.T) {
+func TestBufferedRemoval(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, reader *client) {
 		w := &replacer{t: t, c: writer}
 		for try := range 3 {
@@ -450,7 +450,7 @@ func goThroughTree(t *testing.T, kind string) {
 }
 
 // A program that makes and removes small files in a directory of its own costs few messages.
-func TestEarlyMessages(t *testing.T) {
+func TestWriteBackCostsFewMessages(t *testing.T) {
 	writeBackScript(t, func(s *sim, writer, _ *client) {
 		w := &replacer{t: t, c: writer}
 		var dir fop.GFID
@@ -500,7 +500,7 @@ func TestEarlyMessages(t *testing.T) {
 
 // A client loses one brick while another client waits there for what the first one's program was told of. That one has
 // asked this brick alone, since the set was clean. It does not take the old answer.
-func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
+func TestBufferedChangesLostWhileAwaited(t *testing.T) {
 	for name, sees := range map[string]func(c *client, f *delegatedFile) bool{
 		"stat": func(c *client, f *delegatedFile) bool {
 			r, err := c.Stat(ctx, &fop.StatReq{Req: req(), GFID: f.gfid})
@@ -546,7 +546,7 @@ func TestEarlyAnswersLostWhileAwaited(t *testing.T) {
 }
 
 // The same for a listing: it has a name that the program of the other client was told of.
-func TestEarlyNameLostWhileListed(t *testing.T) {
+func TestBufferedNameLostWhileListed(t *testing.T) {
 	for k := range 6 {
 		brick, silent := k%3, []time.Duration{time.Second / 2, 6 * time.Second}[k/3]
 		script(t, configs[1], func(s *sim) {
@@ -598,7 +598,7 @@ func TestEarlyNameLostWhileListed(t *testing.T) {
 }
 
 // A client loses one brick while that lacks what its program was told of. No client reads the old data there.
-func TestEarlyAnswersBrickLost(t *testing.T) {
+func TestBufferedChangesBrickLost(t *testing.T) {
 	for i := range 15 {
 		brick, delay := i%3, time.Duration(i/3)*time.Millisecond
 		script(t, configs[1], func(s *sim) {
