@@ -209,7 +209,7 @@ func TestRepliesCountAllSubdirectories(t *testing.T) {
 }
 
 // A program gives a directory times before 1970. The reply has them.
-func TestTimesBeforeEpoch(t *testing.T) {
+func TestTimesBefore1970(t *testing.T) {
 	d, old := newDHT(t, newSubs(t, 3)), fop.Time{Sec: -1000}
 	r, err := d.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{PID: 9}}, GFID: fop.RootGFID,
 		Valid: fop.SetAtime | fop.SetMtime, Atime: old, Mtime: old})

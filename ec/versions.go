@@ -159,8 +159,8 @@ func (s *States) NeverWritten() bool {
 // NextNumber returns a number for the version after prev.
 //
 // A counter would not do. If a write reaches one brick, which then goes offline, the next client gives the same number
-// to a different write, and GlusterFS's format has no place for an epoch. So we use the time in nanoseconds. In case
-// this clock is behind, we also skip a random amount, which is large for a client's first change.
+// to a different write, and GlusterFS's format has no place for a ballot number. So we use the time in nanoseconds. In
+// case this clock is behind, we also skip a random amount, which is large for a client's first change.
 func NextNumber(prev uint64, first bool) uint64 {
 	random := uint64(fop.NewGeneration())
 	skip := random % (1 << 10)

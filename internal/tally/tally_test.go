@@ -49,7 +49,7 @@ func TestLinkedFileCountsOnceInEachTree(t *testing.T) {
 	wantUsage(t, book, root, fop.Usage{Bytes: 10, Files: 1, Dirs: 2})
 }
 
-func TestOnlyCrossingsChangeTheEpoch(t *testing.T) {
+func TestOnlyCrossingsChangeTheScopeVersion(t *testing.T) {
 	book := counted()
 	scopeVersion := book.State().ScopeVersion
 	if book.Change(file, fileIn(b), fileIn(a), true); book.State().ScopeVersion != scopeVersion {

@@ -183,7 +183,7 @@ func (e *endingTerm) DelegationTerm() (uint64, bool) {
 
 // A program opens a file just when the delegation term ends. No brick would send a recall before the file is removed,
 // so it is opened there at once.
-func TestOpenWhileEpochEnds(t *testing.T) {
+func TestOpenWhileTermEnds(t *testing.T) {
 	c, _ := connect(t, newBrick(t), 1)
 	g := mknod(t, c, "f")
 	c.source = &endingTerm{c.source, c, 1}

@@ -389,7 +389,7 @@ func testRecall(a, b *user) {
 	}
 	a.sub.SetDown(0, false)
 	if next, _ := a.promised(); next == term {
-		a.Error("the epoch is the same after a reconnect")
+		a.Error("the term is the same after a reconnect")
 	}
 }
 

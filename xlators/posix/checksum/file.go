@@ -156,7 +156,7 @@ func (f *File) load() error {
 	if err != nil {
 		return err
 	}
-	f.record, f.stored = decodeRecord(value, f.store.epoch)
+	f.record, f.stored = decodeRecord(value, f.store.incarnation)
 	if !f.stored || covers(&f.intent, one(endless-1)) {
 		f.size = size
 	}

@@ -23,7 +23,7 @@ const (
 
 // A record is the value of fop.ChecksumXattr. It is kept short so that a small file's fits into the inode:
 //
-//	4 bytes   the CRC-32C of the rest, with the epoch as its initial value
+//	4 bytes   the CRC-32C of the rest, with the incarnation as its initial value
 //	uvarints  the format (1), flags (1: hasTable, 2: incomplete), and the file's size in bytes
 //	uvarints  the number of ranges in the intent, and the first block and the end of each
 //	4 bytes   for each of the first blocks: its checksum
@@ -35,7 +35,7 @@ type record struct {
 	head       []uint32
 }
 
-func (r *record) encode(epoch uint32) []byte {
+func (r *record) encode(incarnation uint32) []byte {
 	b := append(make([]byte, 4, 32+4*len(r.head)), 1, 0)
 	if r.hasTable {
 		b[5] |= 1
@@ -47,12 +47,12 @@ func (r *record) encode(epoch uint32) []byte {
 	for _, sum := range r.head {
 		b = binary.BigEndian.AppendUint32(b, sum)
 	}
-	return seal(b, epoch)
+	return seal(b, incarnation)
 }
 
-// decodeRecord reports false if b is damaged or belongs to another epoch.
-func decodeRecord(b []byte, epoch uint32) (r record, ok bool) {
-	d := unseal(b, epoch)
+// decodeRecord reports false if b is damaged or belongs to another incarnation.
+func decodeRecord(b []byte, incarnation uint32) (r record, ok bool) {
+	d := unseal(b, incarnation)
 	format, flags := d.number(1), d.number(3)
 	r.hasTable, r.incomplete = flags&1 != 0, flags&2 != 0
 	r.size, r.intent = d.number(math.MaxInt64), d.spans(maxIntents)

@@ -22,7 +22,7 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("%+v comes back as %+v", r, again)
 		}
 		if _, ok := decodeRecord(b, 1); ok {
-			t.Error("a record of another epoch is accepted")
+			t.Error("a record of another incarnation is accepted")
 		}
 	})
 }

@@ -14,8 +14,10 @@
 //
 // # Invariants
 //
-//   - Outside its intent, a record of the present epoch describes the data that is on the disk (TestCrashIsNotRot).
-//   - A process that changes data without updating the checksums ends the epoch first (TestForeignChangesAreNotRot).
+//   - Outside its intent, a record of the present incarnation describes the data that is on the disk
+//     (TestCrashIsNotRot).
+//   - A process that changes data without updating the checksums ends the incarnation first
+//     (TestForeignChangesAreNotRot).
 //   - A block is corrupt if it contradicts its checksum, or if it has none and is on the damage list. So a corrupt
 //     block is listed durably before it loses its checksum (TestRotIsNotLaundered).
 //   - A repair that the checksums do not confirm saves the old bytes first (TestRepair).
@@ -48,7 +50,7 @@ import (
 )
 
 const (
-	// tablesDir has the tables, as EPOCH/XX/GFID.IDENTITY.
+	// tablesDir has the tables, as INCARNATION/XX/GFID.IDENTITY.
 	tablesDir = "gofs-checksums"
 	// settleEvery is how often changes are synced and their records written.
 	settleEvery = 10 * time.Second
@@ -67,10 +69,10 @@ type Config struct {
 
 // A Store has the checksums of one brick. It is safe for concurrent use.
 type Store struct {
-	cfg     Config
-	epoch   uint32
-	damage  *damageList
-	buffers xlator.Pool
+	cfg         Config
+	incarnation uint32
+	damage      *damageList
+	buffers     xlator.Pool
 
 	found, repaired atomic.Uint64 // blocks
 
@@ -83,22 +85,22 @@ type Store struct {
 	unsettled []*File    // pinned; their records are out of date or have an intent
 }
 
-// Open continues the epoch that it finds on the disk, or begins one in which no file has checksums yet.
+// Open continues the incarnation that it finds on the disk, or begins one in which no file has checksums yet.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, hurry: make(chan struct{}, 1)}
-	path := filepath.Join(cfg.Dir, fop.ChecksumEpochFile)
+	path := filepath.Join(cfg.Dir, fop.ChecksumIncarnationFile)
 	text, err := readSmall(path, 16)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	epoch, err := strconv.ParseUint(string(text), 10, 32)
-	if s.epoch = uint32(epoch); err != nil {
+	incarnation, err := strconv.ParseUint(string(text), 10, 32)
+	if s.incarnation = uint32(incarnation); err != nil {
 		cfg.Log.Info("starting without checksums; existing files get theirs when they are read or scrubbed")
-		s.epoch = rand.Uint32()
+		s.incarnation = rand.Uint32()
 		if err := Discard(cfg.Dir); err != nil {
 			return nil, err
 		}
-		if err := durable.WriteFile(path, fmt.Append(nil, s.epoch), 0o600); err != nil {
+		if err := durable.WriteFile(path, fmt.Append(nil, s.incarnation), 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -111,10 +113,10 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Discard ends the epoch of the brick with this .glusterfs, which invalidates all its checksums. It must succeed before
-// data is changed without a Store. Evidence is kept.
+// Discard ends the incarnation of the brick with this .glusterfs, which invalidates all its checksums. It must succeed
+// before data is changed without a Store. Evidence is kept.
 func Discard(dir string) error {
-	path := filepath.Join(dir, fop.ChecksumEpochFile)
+	path := filepath.Join(dir, fop.ChecksumIncarnationFile)
 	err := os.Remove(path)
 	if err == nil {
 		err = durable.SyncDir(filepath.Dir(path))
@@ -125,11 +127,11 @@ func Discard(dir string) error {
 	return os.RemoveAll(filepath.Join(dir, fop.RottenDir))
 }
 
-// Obsolete lists the directories with tables of past epochs, which may be deleted at any time. s may be nil.
+// Obsolete lists the directories with tables of past incarnations, which may be deleted at any time. s may be nil.
 func Obsolete(dir string, s *Store) (paths []string) {
 	entries, _ := os.ReadDir(filepath.Join(dir, tablesDir)) // the next start tries again
 	for _, e := range entries {
-		if s == nil || e.Name() != fmt.Sprint(s.epoch) {
+		if s == nil || e.Name() != fmt.Sprint(s.incarnation) {
 			paths = append(paths, filepath.Join(dir, tablesDir, e.Name()))
 		}
 	}
@@ -204,7 +206,7 @@ func (s *Store) enqueue(f *File) {
 
 // tableDir returns the directory with the tables of the GFIDs that begin with this byte.
 func (s *Store) tableDir(first byte) string {
-	return fmt.Sprintf("%s/%s/%d/%02x", s.cfg.Dir, tablesDir, s.epoch, first)
+	return fmt.Sprintf("%s/%s/%d/%02x", s.cfg.Dir, tablesDir, s.incarnation, first)
 }
 
 // Sweep deletes the tables that crashes have orphaned, among the GFIDs that begin with this byte. exists reports
