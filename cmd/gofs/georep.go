@@ -69,7 +69,8 @@ func performGeoTask(ctx context.Context, daemon *mgmt.Client, stream net.Conn) e
 	at := t.Local
 	graph, err := volume.Connect(ctx, volume.Config{Servers: []string{at.Server}, ServerPort: at.Port,
 		Volume: at.Volume, RunDir: at.RunDir, Top: at.Top, Log: log, Recovery: new(georep.Recovery()),
-		XlatorOptions: []volume.XlatorOption{{Pattern: "*-client-*", Key: "epoch", Value: fmt.Sprint(at.Epoch)}}})
+		XlatorOptions: []volume.XlatorOption{
+			{Pattern: "*-client-*", Key: "epoch", Value: fmt.Sprint(at.FencingToken)}}})
 	if err != nil {
 		if err = fmt.Errorf("%s:/%s: %w", at.Server, at.Volume, err); t.Mode == geo.Receive {
 			geo.Refuse(stream, err)

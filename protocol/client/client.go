@@ -189,7 +189,7 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
-		epoch, err := opts.Int("epoch", 0)
+		token, err := opts.Int("epoch", 0)
 		if err != nil {
 			return nil, err
 		}
@@ -203,7 +203,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Volume:     opts.Str("volume", opts.Str("volume-id", "")),
 				Brick:      opts.Str("remote-subvolume", ""),
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
-				Snapshot: uint64(snapshot), Timeline: uint64(timeline), Epoch: uint64(epoch),
+				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token),
 			},
 			handles: map[uint64]handle{},
 			stopped: make(chan struct{}),

@@ -25,7 +25,7 @@ var (
 	Pair = mgmt.Method[PairReq, Site]{Name: "geo-replication pair", For: mgmt.Anyone}
 	// Hello exchanges the states of the two ends.
 	Hello = mgmt.Method[Site, Site]{Name: "geo-replication hello", For: mgmt.Anyone}
-	// Begin starts an attempt at a round, and ends all earlier attempts. It returns the attempt's epoch.
+	// Begin starts an attempt at a round, and ends all earlier attempts. It returns the attempt's fencing token.
 	Begin = mgmt.Method[BeginReq, uint64]{Name: "geo-replication begin", For: mgmt.Anyone}
 	// Commit has the secondary take the snapshot that completes a round.
 	Commit = mgmt.Method[CommitReq, mgmt.None]{Name: "geo-replication commit", For: mgmt.Anyone}
@@ -54,19 +54,20 @@ type PairReq struct {
 // BeginReq names a round by its UUID, and the one that it is relative to. Without a Base, everything is compared.
 type BeginReq struct{ Round, Base string }
 
-// CommitReq is the request of Commit. Without an Epoch, it only says that the last round was still current at Time.
+// CommitReq is the request of Commit. Without a FencingToken, it only says that the last round was still current at
+// Time.
 type CommitReq struct {
-	Round string
-	Epoch uint64
-	Time  time.Time // when the primary had this state
-	Hold  string    // an earlier round that is being verified
+	Round        string
+	FencingToken uint64    `json:"Epoch"`
+	Time         time.Time // when the primary had this state
+	Hold         string    // an earlier round that is being verified
 }
 
-// A Ticket says what a stream is for: an attempt at a round or, without an Epoch, verifying a complete one. It is sent
-// in big-endian binary form.
+// A Ticket says what a stream is for: an attempt at a round or, without a FencingToken, verifying a complete one. It is
+// sent in big-endian binary form.
 type Ticket struct {
-	Round fop.GFID
-	Epoch uint64
+	Round        fop.GFID
+	FencingToken uint64
 }
 
 // What a worker asks the daemon that has started it, on file descriptor 3. Descriptor 4 leads to the
@@ -103,12 +104,12 @@ const (
 
 // A LocalVolume tells a worker how to reach the volume or snapshot at its own site.
 type LocalVolume struct {
-	Server string // the daemon's host
-	Port   int    // the daemon's port
-	RunDir string // the daemon's run directory
-	Volume string // a volume's name, or mgmt.SnapshotVolfile of a snapshot
-	Top    string // the translator at which the graph ends
-	Epoch  uint64 // the session's, which the worker presents to the bricks; at least 1
+	Server       string // the daemon's host
+	Port         int    // the daemon's port
+	RunDir       string // the daemon's run directory
+	Volume       string // a volume's name, or mgmt.SnapshotVolfile of a snapshot
+	Top          string // the translator at which the graph ends
+	FencingToken uint64 // the session's, which the worker presents to the bricks; at least 1
 }
 
 // A Task is the work of one worker process.

@@ -206,18 +206,18 @@ func (s *Server) Recheck(judge func(Origin, *wire.Hello) (permit.Rights, error))
 	}
 }
 
-// Fence cuts off the workers of earlier epochs, which Config.Auth must already refuse. It reports whether all of their
-// requests have ended.
-func (s *Server) Fence(epoch uint64) bool {
+// Fence cuts off the workers with lower fencing tokens, which Config.Auth must already refuse. It reports whether all
+// of their requests have ended.
+func (s *Server) Fence(token uint64) bool {
 	s.mu.Lock()
-	if s.epoch < epoch {
-		s.epoch = epoch
+	if s.fencingToken < token {
+		s.fencingToken = token
 		s.rules++
 	}
 	conns := slices.Collect(maps.Values(s.conns))
 	s.mu.Unlock()
 	for _, c := range conns {
-		if c.hello.IsFencedBy(epoch) {
+		if c.hello.IsFencedBy(token) {
 			c.bye("a later attempt of geo-replication has begun")
 			select {
 			case <-c.gone:

@@ -114,15 +114,15 @@ type Server struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu        sync.Mutex
-	closed    bool
-	rules     int    // counts the calls of Recheck
-	epoch     uint64 // guarded by mu; the highest one given to Fence
-	down      string // why clients are refused; "": they are not
-	listeners map[net.Listener]struct{}
-	raw       map[net.Conn]struct{} // all connections, before their handshake too
-	conns     map[uint64]*conn
-	clients   map[string]*conn // by Hello.ClientID
+	mu           sync.Mutex
+	closed       bool
+	rules        int    // counts the calls of Recheck
+	fencingToken uint64 // guarded by mu; the highest one given to Fence
+	down         string // why clients are refused; "": they are not
+	listeners    map[net.Listener]struct{}
+	raw          map[net.Conn]struct{} // all connections, before their handshake too
+	conns        map[uint64]*conn
+	clients      map[string]*conn // by Hello.ClientID
 	// reclaimable is what clients had whose connection was lost, by Hello.ClientID.
 	reclaimable map[string]*reclaimable
 }

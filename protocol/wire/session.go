@@ -19,14 +19,15 @@ type Hello struct {
 	// Snapshot, if not 0, asks for that snapshot instead of the live brick.
 	Snapshot uint64
 	Timeline uint64 // how often the volume has been restored to a snapshot
-	// Epoch, if not 0, marks a worker of geo-replication. On a server of the pool, it is exempt from squashing and
-	// from features.read-only. A live brick serves only the workers of the highest epoch that it has heard of.
-	Epoch uint64
+	// FencingToken, if not 0, marks a worker of geo-replication. On a server of the pool, it is exempt from squashing
+	// and from features.read-only. A live brick serves only the workers with the highest fencing token that it has
+	// heard of.
+	FencingToken uint64
 }
 
-// IsFencedBy reports whether the client could write, and belongs to an earlier epoch.
-func (h *Hello) IsFencedBy(epoch uint64) bool {
-	return h.Snapshot == 0 && h.Epoch != 0 && h.Epoch < epoch
+// IsFencedBy reports whether the client could write, and has a lower fencing token.
+func (h *Hello) IsFencedBy(token uint64) bool {
+	return h.Snapshot == 0 && h.FencingToken != 0 && h.FencingToken < token
 }
 
 // HelloReply is the answer; the frame's errno says whether the client was let in.
@@ -86,7 +87,7 @@ func hello(m *message, h *Hello) {
 	number(m, 13, &h.Mount)
 	number(m, 14, &h.Snapshot)
 	number(m, 15, &h.Timeline)
-	number(m, 16, &h.Epoch)
+	number(m, 16, &h.FencingToken)
 }
 
 func helloReply(m *message, h *HelloReply) {

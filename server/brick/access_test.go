@@ -41,16 +41,16 @@ func TestAccessOfConnected(t *testing.T) {
 }
 
 // Only the latest worker of geo-replication may write to a secondary.
-func TestEpochsFenceWorkers(t *testing.T) {
+func TestTokensFenceWorkers(t *testing.T) {
 	cfg := newConfig(t, map[string]string{"features.read-only": "on"})
 	run(t, cfg)
 	port := await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving }).Port
 	chmod := &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: fop.RootGFID, Valid: fop.SetMode, Mode: 0o700}
-	connect := func(epoch string, want syscall.Errno) chan bool {
-		x, news := come(t, port, xlator.Options{"mount": "m" + epoch, "epoch": epoch})
+	connect := func(token string, want syscall.Errno) chan bool {
+		x, news := come(t, port, xlator.Options{"mount": "m" + token, "epoch": token})
 		wantEvent(t, news, want != syscall.ENOTCONN)
 		if _, err := x.Setattr(t.Context(), chmod); fop.Errno(err) != want {
-			t.Errorf("epoch %s: %v, want %v", epoch, err, want)
+			t.Errorf("token %s: %v, want %v", token, err, want)
 		}
 		return news
 	}

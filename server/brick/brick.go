@@ -249,10 +249,10 @@ type process struct {
 	suspect     chan struct{}  // holds a token if the disk should be checked
 	barrierEnds xlator.Instant // until then, clients may not buffer changes
 
-	mu    sync.Mutex
-	opts  options // guarded by mu
-	epoch uint64  // guarded by mu; see wire.Hello
-	down  string  // guarded by mu; why it does not serve, "" if it does
+	mu           sync.Mutex
+	opts         options // guarded by mu
+	fencingToken uint64  // guarded by mu; see wire.Hello
+	down         string  // guarded by mu; why it does not serve, "" if it does
 }
 
 // serve serves top to clients until ctx ends and then takes everything down.

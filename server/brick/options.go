@@ -50,13 +50,13 @@ func (b *process) setOptions(opts options) {
 	b.snapshots.setOptions(opts.snapshots)
 	b.mu.Lock()
 	changed := b.opts.access != opts.access
-	b.opts, b.epoch = opts, max(b.epoch, opts.snapshots.epoch)
+	b.opts, b.fencingToken = opts, max(b.fencingToken, opts.snapshots.fencingToken)
 	b.mu.Unlock()
 	if changed && b.srv != nil {
 		b.srv.Recheck(b.judge)
 	}
-	if opts.snapshots.epoch != 0 && b.srv != nil {
-		b.srv.Fence(opts.snapshots.epoch)
+	if opts.snapshots.fencingToken != 0 && b.srv != nil {
+		b.srv.Fence(opts.snapshots.fencingToken)
 	}
 	if b.cfg.Level != nil {
 		level, _ := logfile.Level(strings.ToUpper(opts.level))
@@ -98,10 +98,10 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	if why := b.whyQuarantined(); err == nil && why != "" && !(hello.Confirms && rights.Server) {
 		return rights, fmt.Errorf("%s: %w", why, syscall.EAGAIN)
 	}
-	if err == nil && hello.Epoch != 0 && hello.Snapshot == 0 && !b.srv.Fence(hello.Epoch) {
+	if err == nil && hello.FencingToken != 0 && hello.Snapshot == 0 && !b.srv.Fence(hello.FencingToken) {
 		return rights, fmt.Errorf("an earlier worker of geo-replication is still at work: %w", syscall.EAGAIN)
 	}
-	if hello.Mount != 0 && hello.Epoch == 0 || !rights.Server { // healers and workers come all the time
+	if hello.Mount != 0 && hello.FencingToken == 0 || !rights.Server { // healers and workers come all the time
 		b.visits.add(b.cfg.Volume, from.Addr, opts.access.Invitation(from.Peer.Key), err)
 	}
 	return rights, err
@@ -123,15 +123,15 @@ func (b *process) judge(from server.Origin, hello *wire.Hello) (permit.Rights, e
 		lookup = net.DefaultResolver.LookupNetIP
 	}
 	rights, err := rules.Judge(admission.Client(from), lookup)
-	if err != nil || hello.Epoch == 0 {
+	if err != nil || hello.FencingToken == 0 {
 		return rights, err
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !rights.Server || hello.IsFencedBy(b.epoch) {
+	if !rights.Server || hello.IsFencedBy(b.fencingToken) {
 		return rights, fmt.Errorf("this is not the current worker of geo-replication: %w", syscall.EACCES)
 	} else if hello.Snapshot == 0 {
-		b.epoch = hello.Epoch // the volfile may not have it yet
+		b.fencingToken = hello.FencingToken // the volfile may not have it yet
 	}
 	return permit.Rights{Server: true}, nil
 }

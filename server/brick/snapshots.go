@@ -37,7 +37,7 @@ type snapshotOptions struct {
 	last   fop.SnapshotID
 	served []fop.SnapshotID // activated, and complete on this brick
 
-	timeline, epoch uint64 // see wire.Hello
+	timeline, fencingToken uint64 // see wire.Hello
 }
 
 func parseSnapshotOptions(server *volfile.Node) (o snapshotOptions, err error) {

@@ -23,8 +23,8 @@ func setSnapshots(v *Volume, b Brick, server *volfile.Node) {
 		list, _ := server.Get(key)
 		server.Set(key, strings.TrimSpace(fmt.Sprint(list, " ", id)))
 	}
-	if v.Epoch != 0 {
-		add("epoch", v.Epoch)
+	if v.FencingToken != 0 {
+		add("epoch", v.FencingToken)
 	}
 	if v.LastSnapshot != 0 {
 		add("last-snapshot", v.LastSnapshot)

@@ -50,8 +50,8 @@ type Volume struct {
 	LastSnapshot uint64
 	// Timeline counts the restores of snapshots. A brick refuses clients with another count.
 	Timeline uint64
-	// Epoch is the lowest one that bricks accept from a worker of geo-replication.
-	Epoch uint64
+	// FencingToken is the lowest one that bricks accept from a worker of geo-replication.
+	FencingToken uint64
 }
 
 // A Brick is one brick of a Volume.

@@ -182,14 +182,14 @@ func (c *coordinator) round(ctx context.Context, e end) error {
 		return err
 	}
 	begin := geo.BeginReq{Round: to.Round.ID, Base: cmp.Or(from, &store.Snapshot{}).Round.ID}
-	if w.Epoch, err = call(ctx, c.link, geo.Begin, begin); err != nil {
+	if w.FencingToken, err = call(ctx, c.link, geo.Begin, begin); err != nil {
 		return err
 	}
 	c.locked(func() { c.worker = w })
 	if err := c.send(ctx, w); err != nil {
 		return err
 	}
-	return c.commit(ctx, e, to, w.Epoch)
+	return c.commit(ctx, e, to, w.FencingToken)
 }
 
 // send runs the worker. An attempt that keeps going for a while is no longer a faulty one, however long it takes.
@@ -276,12 +276,12 @@ func (e end) newSender(ctx context.Context, from, to *store.Snapshot) (*worker, 
 	return w, nil
 }
 
-func (c *coordinator) commit(ctx context.Context, e end, n *store.Snapshot, epoch uint64) error {
+func (c *coordinator) commit(ctx context.Context, e end, n *store.Snapshot, token uint64) error {
 	e, err := e.current(ctx) // for Hold
 	if err = cmp.Or(err, c.connect(ctx, e)); err != nil {
 		return err
 	}
-	q := geo.CommitReq{Round: n.Round.ID, Epoch: epoch, Time: n.Round.Time, Hold: e.Hold}
+	q := geo.CommitReq{Round: n.Round.ID, FencingToken: token, Time: n.Round.Time, Hold: e.Hold}
 	if _, err := call(ctx, c.link, geo.Commit, q); err != nil {
 		return err
 	}

@@ -115,24 +115,24 @@ func nextAttempt(s *store.Session, q *geo.BeginReq) (store.Attempt, error) {
 
 var errOvertaken = mgmt.Errorf("another attempt has begun in the meantime")
 
-func (c caller) begin(ctx context.Context, q *geo.BeginReq) (epoch uint64, err error) {
+func (c caller) begin(ctx context.Context, q *geo.BeginReq) (token uint64, err error) {
 	_, err = c.update(ctx, func(e end, change *store.ChangeSession) (err error) {
 		if err := c.checkMaySend(e); err != nil {
 			return err
 		} else if !isUUID(q.Round) || e.v.Round(e.Session, q.Round) != nil {
 			return mgmt.BadRequest("the round's ID is malformed, or was used before")
 		}
-		change.Fence, epoch = true, e.v.Epoch+1
+		change.Fence, token = true, e.v.FencingToken+1
 		change.Receiving, err = nextAttempt(e.Session, q)
 		return err
 	})
-	return epoch, err
+	return token, err
 }
 
 // checkAttempt refuses all but the latest attempt.
-func (c caller) checkAttempt(e end, round string, epoch uint64) error {
+func (c caller) checkAttempt(e end, round string, token uint64) error {
 	err := c.checkMaySend(e)
-	if err == nil && (round == "" || round != e.Receiving.Round || epoch != e.v.Epoch) {
+	if err == nil && (round == "" || round != e.Receiving.Round || token != e.v.FencingToken) {
 		return errOvertaken
 	}
 	return err
@@ -147,9 +147,9 @@ func (c caller) commit(ctx context.Context, q *geo.CommitReq) error {
 	} else if q.Time.After(time.Now()) { // it would hide an outage
 		q.Time = time.Now()
 	}
-	if q.Time = q.Time.UTC(); q.Epoch == 0 {
+	if q.Time = q.Time.UTC(); q.FencingToken == 0 {
 		return c.confirm(ctx, q)
-	} else if err := c.checkAttempt(e, q.Round, q.Epoch); err != nil {
+	} else if err := c.checkAttempt(e, q.Round, q.FencingToken); err != nil {
 		return err
 	}
 	t, err := c.snapshots.Temporary(ctx, e.v.Name)
@@ -165,7 +165,7 @@ func (c caller) commit(ctx context.Context, q *geo.CommitReq) error {
 		change.Keep.Active, change.Fence = true, true
 		change.Drop = slices.DeleteFunc(expired(&change.Session, append(e.v.Rounds(e.Session), t.Snapshot)),
 			func(id uint64) bool { return slices.Contains(mounted, id) })
-		return c.checkAttempt(e, q.Round, q.Epoch)
+		return c.checkAttempt(e, q.Round, q.FencingToken)
 	})
 	return err
 }
@@ -189,8 +189,8 @@ func (c caller) receive(ctx context.Context, nc *tls.Conn) error {
 		return err
 	}
 	check := func(e end) error {
-		if w.Epoch != 0 {
-			return c.checkAttempt(e, w.Round.String(), w.Epoch)
+		if w.FencingToken != 0 {
+			return c.checkAttempt(e, w.Round.String(), w.FencingToken)
 		} else if e.v.Round(e.Session, w.Round.String()) == nil {
 			return errNoRound
 		}
@@ -208,7 +208,7 @@ func (c caller) receive(ctx context.Context, nc *tls.Conn) error {
 		return err
 	}
 	defer e.receiverSlots().Release(1)
-	if w.end, w.Resumed = e, e.Receiving.Resumed; w.Epoch == 0 {
+	if w.end, w.Resumed = e, e.Receiving.Resumed; w.FencingToken == 0 {
 		w.snapshot = e.v.Round(e.Session, w.Round.String())
 	}
 	if err := w.run(ctx, nc); ctx.Err() == nil {

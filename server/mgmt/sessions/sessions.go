@@ -5,7 +5,7 @@
 //
 //  1. The secondary says which round it has completed last, and whether it has begun another.
 //  2. The primary takes a snapshot, unless it still has that of the unfinished round.
-//  3. The secondary records the attempt, and raises its volume's epoch.
+//  3. The secondary records the attempt, and raises its volume's fencing token.
 //  4. Workers send the difference between the two rounds' snapshots, or compare everything if one is gone.
 //  5. The secondary takes a snapshot, which one entry in its log makes the last complete round.
 //
@@ -13,7 +13,7 @@
 //
 //   - A secondary without a recorded attempt is in the state of its last round, since bricks let nobody else write.
 //   - A difference is applied only to its base, or on top of attempts at that same difference.
-//   - Step 5 succeeds only within the epoch of step 3, and bricks serve only the latest epoch. A worker or a
+//   - Step 5 succeeds only with the fencing token of step 3, and bricks serve only the latest. A worker or a
 //     coordinator that was taken for dead can therefore do no harm.
 //   - Roles, retention and the decision to send change only by a command in the pool that they affect.
 package sessions

@@ -154,7 +154,7 @@ type ChangeSession struct {
 	// Session must have the Revision of the one that it replaces, or 0 if it is new.
 	Session
 	Delete bool `json:"delete,omitempty"`
-	// Fence raises Volume.Epoch.
+	// Fence raises Volume.FencingToken.
 	Fence bool `json:"fence,omitempty"`
 	// Keep makes a temporary snapshot permanent, with this Name, Description, Round and Active.
 	Keep *Snapshot `json:"keep,omitempty"`
@@ -181,7 +181,7 @@ func (s *State) changeSession(c *ChangeSession) (next *State, err error) {
 			v.Sessions = append(v.Sessions, &e)
 		}
 		if c.Fence {
-			v.Epoch++
+			v.FencingToken++
 		}
 		v.Snapshots = v.afterDrop(c)
 		if v.IsSecondary() && len(v.Sessions) > 1 {

@@ -152,8 +152,8 @@ type Volume struct {
 	Undo uint64 `json:"undo,omitempty"`
 
 	Sessions []*Session `json:"sessions,omitempty"` // of geo-replication; each immutable too
-	// Epoch rises with each attempt to receive a round. Bricks cut off the workers of earlier ones.
-	Epoch uint64 `json:"epoch,omitempty"`
+	// FencingToken rises with each attempt to receive a round. Bricks cut off the workers of earlier ones.
+	FencingToken uint64 `json:"epoch,omitempty"`
 }
 
 // SetNumbers are the numbers of the replica sets.

@@ -27,7 +27,7 @@ func Definition(v *store.Volume) *volgen.Volume {
 	for i := range v.Bricks {
 		g.Bricks = append(g.Bricks, Brick(&v.Bricks[i]))
 	}
-	g.LastSnapshot, g.Timeline, g.Epoch = v.LastSnapshot, v.Timeline, v.Epoch
+	g.LastSnapshot, g.Timeline, g.FencingToken = v.LastSnapshot, v.Timeline, v.FencingToken
 	for _, n := range v.Snapshots {
 		g.Snapshots = append(g.Snapshots, snapshotOf(v, n))
 	}
