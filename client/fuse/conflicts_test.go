@@ -69,7 +69,7 @@ func TestRetainedOutlastsOutage(t *testing.T) {
 		s.leaveFile(s.a.gfid, "f")
 		s.b.sendUnsent()
 		if !fop.IsFenced(s.b.client.SyncFS()) || !fop.IsFenced(s.b.destroy()) {
-			t.Errorf("%v: a barrier does not wait", errno)
+			t.Errorf("%v: a full sync does not wait", errno)
 		}
 		bricks.errno.Store(0)
 		if s.b.Drain(); s.contentOf(s.a, "f") != "ours" {

@@ -112,7 +112,7 @@ func newLoopDevice() (*os.File, error) {
 		return nil, err
 	}
 	defer control.Close()
-	backing, err := unix.MemfdCreate("gofs-barrier", unix.MFD_CLOEXEC)
+	backing, err := unix.MemfdCreate("gofs-full-sync", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// ListedAtOnce is the size of each of the two generations in listed.
+// ListedAtOnce is the size of each of the two halves of listed.
 const ListedAtOnce = 1 << 16
 
 // listed remembers the subvolumes of recently listed files. They cannot go into the inode table until they are used,

@@ -39,7 +39,7 @@ func TestDurabilityTable(t *testing.T) {
 	table := readTable(t)
 	var systems sync.WaitGroup // they are mostly idle, and t.Parallel would run only one per processor
 	for system, column := range map[string]string{"write-back": "gofs, write-back", "close-waits": "gofs, close waits",
-		"no-barriers": "gofs, close waits, no full sync", "gluster": "GlusterFS 10.3"} {
+		"no-full-sync": "gofs, close waits, no full sync", "gluster": "GlusterFS 10.3"} {
 		systems.Go(func() { t.Run(system, func(t *testing.T) { checkColumn(t, system, table[column]) }) })
 	}
 	systems.Wait()

@@ -129,8 +129,8 @@ func TestOutagePauses(t *testing.T) {
 	}
 }
 
-// TestBarriers: files are copied over a slow link, and the client is switched off right after a barrier.
-func TestBarriers(t *testing.T) {
+// TestFullSyncs: files are copied over a slow link, and the client is switched off right after a full sync.
+func TestFullSyncs(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
 	p.probeAll()
@@ -139,9 +139,9 @@ func TestBarriers(t *testing.T) {
 	p.sh("mkdir %s/local && cd %[1]s/local && head -c 2400000 /dev/urandom | split -b 8000", p.dir)
 	p.mountAsUnderSystemd()
 	// Plain sync waits for every filesystem of the machine, including those of other tests.
-	barriers := []string{"sync -f " + p.mnt, "umount -c " + p.mnt, "sync"}[:tier.Size(2, 3)]
-	for i, barrier := range barriers {
-		p.restartClientAfter(fmt.Sprintf("sleep 3 && cp -r %s/local %s/%d && %s", p.dir, p.mnt, i, barrier))
+	syncs := []string{"sync -f " + p.mnt, "umount -c " + p.mnt, "sync"}[:tier.Size(2, 3)]
+	for i, command := range syncs {
+		p.restartClientAfter(fmt.Sprintf("sleep 3 && cp -r %s/local %s/%d && %s", p.dir, p.mnt, i, command))
 		p.sh("diff -rq %s/local %s/%d", p.dir, p.mnt, i)
 	}
 }

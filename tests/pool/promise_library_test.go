@@ -63,7 +63,7 @@ func (p programs) useLibrary() {
 		}
 		fmt.Println(err)
 	}
-	p.Client, p.Mount, p.Barriers, p.files = libraryClient, "", true, libraryFiles{v}
+	p.Client, p.Mount, p.FullSync, p.files = libraryClient, "", true, libraryFiles{v}
 	var all sync.WaitGroup
 	for _, program := range []func(){p.writeSynced, p.writeUnsynced, p.appendToLog, p.moveDirectories} {
 		all.Go(program)

@@ -30,7 +30,7 @@ type programs struct {
 	Boot     int              // how often the client has crashed before
 	Mount    string           // the mount point
 	Dir      string           // a local directory for the history, and for the files "trouble" and "stop"
-	Barriers bool             // syncfs reaches the mount
+	FullSync bool             // syncfs reaches the mount
 	Library  *librarySettings // nil unless this is the libraryHost
 
 	history *os.File
@@ -185,7 +185,7 @@ func syncedTime(n int) time.Time { return time.Unix(1e9+int64(n), 0) }
 // writeSynced is "dd conv=fsync" and "cp -p; sync" in turn. A file takes seconds, so a fault finds it half written.
 func (p *programs) writeSynced() {
 	for n := range p.numbers(0) {
-		name, whole := fmt.Sprintf("/synced/%d/%d", p.Client, n), p.Barriers && n%2 == 0
+		name, whole := fmt.Sprintf("/synced/%d/%d", p.Client, n), p.FullSync && n%2 == 0
 		p.step("sync", name, &n, func(path string) error {
 			err := p.withFile(path, os.O_CREATE|os.O_WRONLY, func(f file) error {
 				for data, off := content(name, syncedSize), 0; off < syncedSize; off += syncedPiece {

@@ -243,7 +243,7 @@ func (t *trial) startPrograms(i int) {
 	c := t.clients[i]
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
-		Barriers: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i)})
+		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i)})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)

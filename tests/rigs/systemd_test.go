@@ -83,7 +83,7 @@ func (s *site) poweroff(t *testing.T) {
 	}{
 		{"plain", plain, "RequiresMountsFor=/mnt", true},
 		// Without a loop device, as on an older kernel, umount returns while the mount is still sending.
-		{"no-barriers", "rm /dev/loop-control; " + writeBack, "RequiresMountsFor=/mnt", true},
+		{"no-full-sync", "rm /dev/loop-control; " + writeBack, "RequiresMountsFor=/mnt", true},
 		// systemd tries to unmount while this service is still running, fails, and goes on.
 		{"busy", writeBack, "After=basic.target", true},
 		// Nothing stops this one before the network goes, as with the containers of a Kubernetes node.

@@ -33,7 +33,7 @@ func TestTimesBegin(t *testing.T) {
 }
 
 // Times that a program has set are with the kernel when it is answered, so that they survive the brick's process. On a
-// mount without barriers, sync(1) does not reach that process.
+// mount without full sync, sync(1) does not reach that process.
 func TestChosenTimesAreWrittenAtOnce(t *testing.T) {
 	tier.Root(t)
 	dir := t.TempDir()

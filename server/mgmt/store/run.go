@@ -178,7 +178,7 @@ func (s *Store) restart(member bool, change func() error) error {
 	return errors.Join(changing, s.start())
 }
 
-// setAside renames what belongs to the present pool, one generation of it.
+// setAside renames what belongs to the present pool. Only the latest such copy is kept.
 func (s *Store) setAside() error {
 	err := s.setFilesAside(LogName, "snapshots", "state.json")
 	if err != nil || s.cfg.SetAside == nil {
