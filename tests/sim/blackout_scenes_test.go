@@ -21,7 +21,7 @@ import (
 func (s *sim) rest() {
 	time.Sleep(time.Minute)
 	for _, b := range s.bricks {
-		b.journal.sync(fop.GFID{}, true)
+		b.fsJournal.sync(fop.GFID{}, true)
 	}
 }
 
@@ -36,7 +36,7 @@ func (s *sim) darken(bricks ...int) (reconnect func()) {
 				held = append(held, l)
 			}
 		}
-		j, err := s.bricks[i].journal.afterLoss(forgetful(), false)
+		j, err := s.bricks[i].fsJournal.afterLoss(forgetful(), false)
 		if err == nil {
 			err = s.bricks[i].start(j, s.conf.replicas() > 1)
 		}
@@ -144,7 +144,7 @@ func TestLongConfirmation(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
 		s.createMany(c, 200)
-		s.bricks[0].journal.sync(fop.GFID{}, true)
+		s.bricks[0].fsJournal.sync(fop.GFID{}, true)
 		c.crash()
 		c.Close()
 		s.darken(0, 1, 2)
@@ -394,7 +394,7 @@ func TestLongConfirmationTriedAgain(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
 		files := s.createMany(c, 400)
-		s.bricks[0].journal.sync(fop.GFID{}, true)
+		s.bricks[0].fsJournal.sync(fop.GFID{}, true)
 		c.crash()
 		c.Close()
 		s.darken(0, 1, 2)()
@@ -499,9 +499,9 @@ func TestBlackoutWithoutElection(t *testing.T) {
 			s.inTurn(c, []int{0, 1, 2}, "mkdir 0/n", "mkdir 1/n", "mkdir 2/n")
 			s.rest()
 			s.do(c, "mv a/x b/x")
-			s.bricks[first].journal.sync(fop.GFID{}, true)
+			s.bricks[first].fsJournal.sync(fop.GFID{}, true)
 			s.do(c, "mv b/x c/x")
-			s.bricks[second].journal.sync(fop.GFID{}, true)
+			s.bricks[second].fsJournal.sync(fop.GFID{}, true)
 			c.crash()
 			c.Close()
 			s.darken(0, 1, 2)

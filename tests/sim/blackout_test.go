@@ -33,9 +33,9 @@ type blackout struct {
 	s       *sim
 	rng     *rand.Rand
 	program *client
-	clients []*client   // the program's, and the movers'
-	dark    atomic.Bool // the power is gone: no answer counts any more
-	disks   []*journal  // by brick: what it has when it starts again
+	clients []*client    // the program's, and the movers'
+	dark    atomic.Bool  // the power is gone: no answer counts any more
+	disks   []*fsJournal // by brick: what it has when it starts again
 
 	// Bricks that fare otherwise than the rest; -1: there is none.
 
@@ -67,15 +67,15 @@ func (s *sim) newBlackout(seed uint64) *blackout {
 		names: map[fop.Link]fop.GFID{}, types: map[fop.GFID]fop.FileType{}, sure: map[fop.GFID]bool{},
 		contents: map[fop.GFID][]string{}, kept: map[fop.Link]bool{}, exact: map[fop.GFID]bool{}}
 	b.clients, b.top = []*client{b.program}, gfid(b.rng)
-	b.types[b.top], b.disks = fop.TypeDir, make([]*journal, len(s.bricks))
+	b.types[b.top], b.disks = fop.TypeDir, make([]*fsJournal, len(s.bricks))
 	b.castBricks()
 	if _, err := b.program.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "top", GFID: b.top,
 		Mode: 0o755}); err != nil {
 		s.t.Fatal(err)
 	}
 	for _, brick := range s.bricks {
-		brick.journal.sync(fop.GFID{}, true)
-		brick.journal.marksFirst = true
+		brick.fsJournal.sync(fop.GFID{}, true)
+		brick.fsJournal.marksFirst = true
 	}
 	return b
 }
@@ -178,7 +178,7 @@ func (b *blackout) workUntilDark() {
 
 // losePower notes what is on the disk of brick i now.
 func (b *blackout) losePower(i int, rng *rand.Rand) {
-	was := b.s.bricks[i].journal
+	was := b.s.bricks[i].fsJournal
 	j, err := was.afterLoss(rng, i == b.spared)
 	if err != nil {
 		b.s.t.Error(err)

@@ -173,7 +173,7 @@ func (m *image) dieDuring(reached quorum.Set, change func() error) {
 func (m *image) losePower(bricks quorum.Set) {
 	for i := range bricks.Each {
 		m.clinks[i].hold()
-		j, err := m.bricks[i].journal.afterLoss(m.rng, false)
+		j, err := m.bricks[i].fsJournal.afterLoss(m.rng, false)
 		m.must(err)
 		m.must(m.bricks[i].start(j, true))
 		m.clinks[i].release()
@@ -262,8 +262,8 @@ func (m *image) interruptCommit(disks quorum.Set) {
 
 func TestAppendsAreWrittenOnce(t *testing.T) {
 	withImage(t, 0, 1<<20, func(m *image) {
-		if m.must(m.put(1<<20, 1<<20)); m.bricks[0].journal.logs.written > 512 {
-			m.t.Errorf("%d bytes went into the log", m.bricks[0].journal.logs.written)
+		if m.must(m.put(1<<20, 1<<20)); m.bricks[0].fsJournal.logs.written > 512 {
+			m.t.Errorf("%d bytes went into the log", m.bricks[0].fsJournal.logs.written)
 		}
 	})
 }
@@ -286,7 +286,7 @@ func TestOnlyMissedStripesAreRebuilt(t *testing.T) {
 // cut truncates fragments behind their bricks' backs.
 func (m *image) cut(bricks quorum.Set) {
 	for i := range bricks.Each {
-		_, err := m.bricks[i].journal.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: m.g, Size: 700})
+		_, err := m.bricks[i].fsJournal.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: m.g, Size: 700})
 		m.must(err)
 	}
 }
@@ -450,7 +450,7 @@ func TestOutvotedFragmentWaitsForEvidence(t *testing.T) {
 
 // corrupt changes some bytes of a brick's fragment behind its back.
 func (m *image) corrupt(brick int) {
-	o, err := m.bricks[brick].journal.Open(ctx, &fop.OpenReq{Req: req(), GFID: m.g, Flags: syscall.O_RDWR})
+	o, err := m.bricks[brick].fsJournal.Open(ctx, &fop.OpenReq{Req: req(), GFID: m.g, Flags: syscall.O_RDWR})
 	m.must(err)
 	o.File.Writev(ctx, &fop.WritevReq{Req: req(), Off: 600, Data: []byte("rot")})
 	o.File.Close()

@@ -105,7 +105,7 @@ func (s *sim) checkParts(c *client) {
 }
 
 func (s *sim) layoutOn(i int, d fop.GFID) layout.Entry {
-	r, err := s.bricks[i].journal.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: d, Name: layout.Xattr,
+	r, err := s.bricks[i].fsJournal.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: d, Name: layout.Xattr,
 		Internal: true})
 	if err != nil {
 		return layout.Entry{Commit: layout.NoCommit}
@@ -132,7 +132,7 @@ func (s *sim) checkPart(g fop.GFID) {
 }
 
 func (s *sim) isLinkto(i int, g fop.GFID) bool {
-	r, err := s.bricks[i].journal.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true})
+	r, err := s.bricks[i].fsJournal.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true})
 	return err == nil && slices.ContainsFunc(r.Xattrs, func(x fop.Xattr) bool { return x.Name == layout.LinktoXattr })
 }
 
@@ -174,7 +174,7 @@ func emptyLayout(n int) layout.Layout {
 
 // named reports whether brick i has something under a name, be it a linkto file.
 func (s *sim) named(i int, p place) bool {
-	_, err := s.bricks[i].journal.inodes.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
+	_, err := s.bricks[i].fsJournal.inodes.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: p.dir, Name: p.name})
 	return err == nil
 }
 

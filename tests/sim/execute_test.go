@@ -103,7 +103,7 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 	s.calm = len(victims) == 0 && !clientFails
 	s.spared = s.quorum() && len(victims) <= 1
 	for i, b := range s.bricks {
-		b.journal.steady = s.conf.distributed() && !crashes[i] && !allCrash // keeping a journal is expensive
+		b.fsJournal.steady = s.conf.distributed() && !crashes[i] && !allCrash // keeping an fsJournal is expensive
 	}
 }
 

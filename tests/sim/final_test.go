@@ -96,7 +96,7 @@ func (s *sim) checkLocks() {
 
 // copyOf reads an inode from a brick; nil: it is not there.
 func (s *sim) copyOf(i int, g fop.GFID) *copied {
-	b := s.bricks[i].journal.inodes
+	b := s.bricks[i].fsJournal.inodes
 	l, err := b.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g})
 	if err != nil {
 		return nil

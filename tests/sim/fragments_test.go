@@ -67,8 +67,8 @@ func (l *redoLogs) Sync(gs []fop.GFID) error {
 	return nil
 }
 
-// afterLoss is journal.afterLoss for the logs. Each keeps a random part of its unsynced bytes, or goes back to what was
-// last synced, even if it has been deleted since.
+// afterLoss is fsJournal.afterLoss for the logs. Each keeps a random part of its unsynced bytes, or goes back to what
+// was last synced, even if it has been deleted since.
 func (l *redoLogs) afterLoss(rng *rand.Rand, keepAll bool) *redoLogs {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -163,7 +163,7 @@ func (s *sim) checkEqual(set int) {
 		}
 	}
 	for i := from; i < to; i++ {
-		for _, g := range s.bricks[i].journal.all() {
+		for _, g := range s.bricks[i].fsJournal.all() {
 			if !seen[g] {
 				s.show(g)
 				s.fail("after healing, brick %d keeps %s, which has no name", i, short(g))

@@ -17,14 +17,14 @@ import (
 // features/index does on a disk.
 type index struct {
 	xlator.Pass
-	disk *journal
+	disk *fsJournal
 
 	mu  sync.Mutex
 	has map[string]map[fop.GFID]bool // guarded by mu: by the name of a mark, the inodes where it may not be zero
 }
 
 // newIndex makes the index of a disk, over child.
-func newIndex(disk *journal, child xlator.Xlator) *index {
+func newIndex(disk *fsJournal, child xlator.Xlator) *index {
 	x := &index{Pass: xlator.Pass{Child: child}, disk: disk, has: map[string]map[fop.GFID]bool{}}
 	for _, g := range disk.all() {
 		if r, err := disk.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Internal: true}); err == nil {

@@ -41,8 +41,8 @@ type indexTwins struct {
 }
 
 func newIndexTwins(t *testing.T, seed uint64) *indexTwins {
-	newDisk := func() *journal {
-		disk, err := newJournal(nil)
+	newDisk := func() *fsJournal {
+		disk, err := newFSJournal(nil)
 		if err != nil {
 			t.Fatal(err)
 		}

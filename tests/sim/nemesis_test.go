@@ -194,7 +194,7 @@ func (n *nemesis) crashAll(st scenario.Step) {
 		l.hold()
 	}
 	for i, b := range s.bricks {
-		b.holders, b.journal.marksFirst = holders[i], true
+		b.holders, b.fsJournal.marksFirst = holders[i], true
 		n.restart(i, st, s.randomFor(st.At, i))
 		s.clinks[i].release()
 	}
@@ -216,9 +216,9 @@ func (n *nemesis) restart(i int, crash scenario.Step, rng *rand.Rand) {
 	if power {
 		n.s.powerLosses.Add(1)
 	}
-	j, err := b.journal.afterLoss(rng, !power)
+	j, err := b.fsJournal.afterLoss(rng, !power)
 	if err == nil {
-		n.s.logf("brick %d is back with %d of %d changes", i, len(j.log), len(b.journal.log))
+		n.s.logf("brick %d is back with %d of %d changes", i, len(j.log), len(b.fsJournal.log))
 		err = b.start(j, power)
 	}
 	if err != nil {

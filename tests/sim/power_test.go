@@ -14,13 +14,13 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A journal notes what changes on a disk, so that a power failure can take away what was
+// An fsJournal notes what changes on a disk, so that a power failure can take away what was
 // not durable. As on XFS: namespace operations, attributes and xattrs are lost from some
 // moment on, in the order in which they were made; what was written to files is lost or
 // not, write by write; making one inode durable makes all of its writes durable, and the
 // namespace operations and attributes up to its last one. The size that an append gives a file
 // is journalled too, and so does not survive without the receipt that came before it.
-type journal struct {
+type fsJournal struct {
 	xlator.Pass
 	stored
 	logs *redoLogs
@@ -69,9 +69,9 @@ type noted struct {
 	durable bool
 }
 
-// newJournal makes an empty disk; opts are those of package mem.
-func newJournal(opts xlator.Options) (*journal, error) {
-	j := &journal{stored: stored{missed: map[fop.GFID]map[string]bool{}, open: map[fop.GFID]xlator.File{}}}
+// newFSJournal makes an empty disk; opts are those of package mem.
+func newFSJournal(opts xlator.Options) (*fsJournal, error) {
+	j := &fsJournal{stored: stored{missed: map[fop.GFID]map[string]bool{}, open: map[fop.GFID]xlator.File{}}}
 	j.unsynced, j.logs = map[fop.GFID][]int{}, newRedoLogs()
 	var err error
 	if j.inodes, err = mem.New(xlator.Env{}, opts, nil); err != nil {
@@ -86,10 +86,10 @@ func newJournal(opts xlator.Options) (*journal, error) {
 }
 
 // afterLoss returns the disk as it is after a power failure. keepAll: only the process ended.
-func (j *journal) afterLoss(rng *rand.Rand, keepAll bool) (*journal, error) {
+func (j *fsJournal) afterLoss(rng *rand.Rand, keepAll bool) (*fsJournal, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	n, err := newJournal(nil)
+	n, err := newFSJournal(nil)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (j *journal) afterLoss(rng *rand.Rand, keepAll bool) (*journal, error) {
 }
 
 // all returns every inode that is on the disk.
-func (j *journal) all() (gs []fop.GFID) {
+func (j *fsJournal) all() (gs []fop.GFID) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	seen := map[fop.GFID]bool{}
@@ -144,7 +144,7 @@ func (j *journal) all() (gs []fop.GFID) {
 }
 
 // sync makes an inode durable, or everything.
-func (j *journal) sync(g fop.GFID, everything bool) {
+func (j *fsJournal) sync(g fop.GFID, everything bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	last := len(j.log) - 1
@@ -168,7 +168,7 @@ func (j *journal) sync(g fop.GFID, everything bool) {
 }
 
 // again makes a change, and notes how it is made again.
-func again[Q, R any](j *journal, do func(xlator.Xlator, context.Context, Q) (R, error), ctx context.Context, q Q,
+func again[Q, R any](j *fsJournal, do func(xlator.Xlator, context.Context, Q) (R, error), ctx context.Context, q Q,
 	h *fop.Req, about ...fop.GFID) (R, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -183,7 +183,7 @@ func again[Q, R any](j *journal, do func(xlator.Xlator, context.Context, Q) (R, 
 	return r, err
 }
 
-func (j *journal) note(c noted) {
+func (j *fsJournal) note(c noted) {
 	if j.steady {
 		return
 	}
@@ -202,7 +202,7 @@ func dated(h *fop.Req) {
 	}
 }
 
-func (j *journal) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+func (j *fsJournal) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	dated(&q.Req)
@@ -220,7 +220,7 @@ func (j *journal) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateR
 	return r, nil
 }
 
-func (j *journal) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+func (j *fsJournal) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if q.Flags&syscall.O_TRUNC != 0 {
 		if _, err := j.Truncate(ctx, &fop.TruncateReq{Req: q.Req, GFID: q.GFID}); err != nil {
 			return nil, err
@@ -233,11 +233,11 @@ func (j *journal) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, 
 	return r, err
 }
 
-func (j *journal) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+func (j *fsJournal) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
 	return again(j, xlator.Xlator.Mkdir, ctx, q, &q.Req, q.Parent, q.GFID)
 }
 
-func (j *journal) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+func (j *fsJournal) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	dated(&q.Req)
@@ -255,48 +255,48 @@ func (j *journal) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, 
 	return r, err
 }
 
-func (j *journal) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+func (j *fsJournal) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
 	return again(j, xlator.Xlator.Symlink, ctx, q, &q.Req, q.Parent, q.GFID)
 }
 
-func (j *journal) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+func (j *fsJournal) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	return again(j, xlator.Xlator.Link, ctx, q, &q.Req, q.Parent, q.GFID)
 }
 
-func (j *journal) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+func (j *fsJournal) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	return again(j, xlator.Xlator.Unlink, ctx, q, &q.Req, q.Parent)
 }
 
-func (j *journal) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+func (j *fsJournal) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	return again(j, xlator.Xlator.Rmdir, ctx, q, &q.Req, q.Parent)
 }
 
-func (j *journal) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+func (j *fsJournal) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	return again(j, xlator.Xlator.Rename, ctx, q, &q.Req, q.OldParent, q.NewParent)
 }
 
-func (j *journal) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+func (j *fsJournal) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	return again(j, xlator.Xlator.Setattr, ctx, q, &q.Req, q.GFID)
 }
 
-func (j *journal) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+func (j *fsJournal) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	return again(j, xlator.Xlator.Truncate, ctx, q, &q.Req, q.GFID)
 }
 
-func (j *journal) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+func (j *fsJournal) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
 	return again(j, xlator.Xlator.Setxattr, ctx, q, &q.Req, q.GFID)
 }
 
-func (j *journal) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+func (j *fsJournal) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
 	return again(j, xlator.Xlator.Removexattr, ctx, q, &q.Req, q.GFID)
 }
 
-func (j *journal) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
+func (j *fsJournal) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
 	return again(j, xlator.Xlator.Xattrop, ctx, q, &q.Req, q.GFID)
 }
 
 // Release is how clients make durable; index has taken the rest out of it.
-func (j *journal) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+func (j *fsJournal) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	if q.Sync {
 		for _, it := range q.Items {
 			j.sync(it.GFID, false)
@@ -309,7 +309,7 @@ func (j *journal) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseR
 }
 
 // miss notes in the index of a directory that names in it were missed, or not any more.
-func (j *journal) miss(g fop.GFID, names []string, add bool) {
+func (j *fsJournal) miss(g fop.GFID, names []string, add bool) {
 	if len(names) == 0 {
 		return
 	}
@@ -333,20 +333,20 @@ func (j *journal) miss(g fop.GFID, names []string, add bool) {
 }
 
 // dirs lists the directories in which names were missed, names those of one.
-func (j *journal) dirs() []fop.GFID {
+func (j *fsJournal) dirs() []fop.GFID {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.SortedFunc(maps.Keys(j.missed), fop.GFID.Compare)
 }
 
-func (j *journal) names(g fop.GFID) []string {
+func (j *fsJournal) names(g fop.GFID) []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Sorted(maps.Keys(j.missed[g]))
 }
 
 // forget drops what was noted about a directory that is gone.
-func (j *journal) forget(g fop.GFID) {
+func (j *fsJournal) forget(g fop.GFID) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	delete(j.missed, g)
@@ -356,7 +356,7 @@ func (j *journal) forget(g fop.GFID) {
 // journaled is an open file.
 type journaled struct {
 	xlator.File
-	j     *journal
+	j     *fsJournal
 	gfid  fop.GFID
 	flags uint32
 }
@@ -404,7 +404,7 @@ func (f *journaled) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply
 	return f.File.Fsync(ctx, q)
 }
 
-func (j *journal) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+func (j *fsJournal) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	r, err := j.inodes.Opendir(ctx, q)
 	if err == nil {
 		r.Dir = &journaledDir{Dir: r.Dir, j: j, gfid: q.GFID}
@@ -415,7 +415,7 @@ func (j *journal) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opend
 // journaledDir is an open directory.
 type journaledDir struct {
 	xlator.Dir
-	j    *journal
+	j    *fsJournal
 	gfid fop.GFID
 }
 

@@ -24,7 +24,7 @@ func TestRightCopyAfterPower(t *testing.T) {
 				s.clinks[i].hold()
 			}
 			for _, i := range []int{1, 2} {
-				j, err := s.bricks[i].journal.afterLoss(forgetful(), false)
+				j, err := s.bricks[i].fsJournal.afterLoss(forgetful(), false)
 				if err == nil {
 					err = s.bricks[i].start(j, true)
 				}

@@ -288,7 +288,7 @@ func TestShardThatOneBrickLostIsNoHole(t *testing.T) {
 			s.ok(s.put(s.f, 0, tenShards))
 			time.Sleep(5 * time.Second)
 			for n := range 10 {
-				s.bricks[lost].journal.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.ShardDir,
+				s.bricks[lost].fsJournal.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.ShardDir,
 					Name: fmt.Sprint(s.g, ".", n)})
 			}
 			if got := s.read(s.open(s.b, syscall.O_RDONLY)); got != tenShards {
@@ -360,7 +360,7 @@ func TestFsyncOfDirectoryThatASetLacks(t *testing.T) {
 		s.ok(o, err)
 		defer o.Dir.Close()
 		for _, b := range s.bricks[:3] {
-			s.ok(b.journal.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"}))
+			s.ok(b.fsJournal.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"}))
 		}
 		s.ok(o.Dir.Fsync(ctx, &fop.FsyncReq{Req: req()}))
 	})

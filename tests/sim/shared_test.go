@@ -401,10 +401,10 @@ func (s *sharer) noteHalfRemoved(p place, err error) {
 		return
 	}
 	look := func(b *brick, q fop.LookupReq) (*fop.LookupReply, error) {
-		b.journal.mu.Lock()
-		defer b.journal.mu.Unlock()
+		b.fsJournal.mu.Lock()
+		defer b.fsJournal.mu.Unlock()
 		q.Req = req()
-		return b.journal.inodes.Lookup(ctx, &q)
+		return b.fsJournal.inodes.Lookup(ctx, &q)
 	}
 	for _, b := range s.s.bricks {
 		found, err := look(b, fop.LookupReq{Parent: p.dir, Name: p.name})

@@ -113,7 +113,7 @@ func newSim(t *testing.T, c config) *sim {
 	for i := range c.bricks {
 		b := newBrick(t, c.isArbiter(i), nil)
 		if b.codec = c.codec(); b.codec != nil {
-			if err := b.start(b.journal, false); err != nil {
+			if err := b.start(b.fsJournal, false); err != nil {
 				t.Fatal(err)
 			}
 		}

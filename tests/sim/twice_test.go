@@ -35,7 +35,7 @@ func (s *sim) loses(i int, meanwhile func()) {
 	}
 	time.Sleep(time.Second)
 	meanwhile()
-	j, err := s.bricks[i].journal.afterLoss(forgetful(), false)
+	j, err := s.bricks[i].fsJournal.afterLoss(forgetful(), false)
 	if err == nil {
 		err = s.bricks[i].start(j, true)
 	}

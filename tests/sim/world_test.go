@@ -28,8 +28,8 @@ var ctx = context.Background()
 // A brick is what one server process has: a disk that may fail, and above it the rest.
 type brick struct {
 	xlator.Xlator // what connections lead to; replaced only while there are none
-	journal       *journal
-	disk          *faults.Faults // above the journal
+	fsJournal     *fsJournal
+	disk          *faults.Faults // above the fsJournal
 	index         *index
 	records       records
 	arbiter       bool
@@ -66,7 +66,7 @@ func (r *records) Replace(entries []*fop.EpochState) {
 }
 
 func newBrick(t testing.TB, isArbiter bool, opts xlator.Options) *brick {
-	j, err := newJournal(opts)
+	j, err := newFSJournal(opts)
 	b := &brick{arbiter: isArbiter}
 	if err == nil {
 		err = b.start(j, false)
@@ -78,9 +78,9 @@ func newBrick(t testing.TB, isArbiter bool, opts xlator.Options) *brick {
 }
 
 // start begins a process over what is on the disk.
-func (b *brick) start(j *journal, isSuspect bool) error {
+func (b *brick) start(j *fsJournal, isSuspect bool) error {
 	inherited := b.holders
-	if b.journal, b.holders = j, nil; isSuspect {
+	if b.fsJournal, b.holders = j, nil; isSuspect {
 		b.powerLosses.Add(1)
 	}
 	s, err := stack.Open(b.volfile(), stack.Config{Substitutes: b.substitutes(), LargeFile: shortFile,
@@ -112,17 +112,17 @@ func (b *brick) volfile() string {
 func (b *brick) substitutes() map[string]xlator.New {
 	return map[string]xlator.New{
 		"storage/posix": func(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {
-			disk, err := faults.New(env, nil, []xlator.Xlator{b.journal})
+			disk, err := faults.New(env, nil, []xlator.Xlator{b.fsJournal})
 			b.disk, _ = disk.(*faults.Faults)
 			return disk, err
 		},
 		"features/snapshot": stack.Omit,
 		"features/index": func(_ xlator.Env, _ xlator.Options, below []xlator.Xlator) (xlator.Xlator, error) {
-			b.index = newIndex(b.journal, below[0])
+			b.index = newIndex(b.fsJournal, below[0])
 			return b.index, nil
 		},
 		"features/fragment": func(env xlator.Env, _ xlator.Options, below []xlator.Xlator) (xlator.Xlator, error) {
-			return fragment.Over(below[0], b.codec.Geometry, b.journal.logs, env.Log)
+			return fragment.Over(below[0], b.codec.Geometry, b.fsJournal.logs, env.Log)
 		},
 	}
 }
