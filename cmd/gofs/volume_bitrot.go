@@ -84,7 +84,7 @@ func (c *cli) volumeBitrot(ctx context.Context, args []string) error {
 
 func scrubState(r *mgmt.BitrotStatus) string {
 	state, doing := "Active", "Idle"
-	if r.Paused || r.Scrub != nil && r.Scrub.State == mgmt.RebalancePaused {
+	if r.Paused || r.Scrub != nil && r.Scrub.State == mgmt.JobPaused {
 		state = volgen.ScrubPaused
 	} else if r.Scrub != nil && r.Scrub.Ended.IsZero() {
 		doing = "In Progress"

@@ -134,17 +134,17 @@ func stopText(process string) string {
 }
 
 // jobStatus is a state in GlusterFS's words and numbers. gofs alone can pause.
-func jobStatus(kind string, s mgmt.RebalanceState) (code int, text string) {
+func jobStatus(kind string, s mgmt.JobState) (code int, text string) {
 	switch s {
-	case mgmt.RebalanceRuns, mgmt.RebalanceWaits:
+	case mgmt.JobRuns, mgmt.JobWaits:
 		code, text = 1, "in progress"
-	case mgmt.RebalancePaused:
+	case mgmt.JobPaused:
 		code, text = 1, "paused"
 	case mgmt.JobStopped:
 		code, text = 2, "stopped"
-	case mgmt.RebalanceCompleted:
+	case mgmt.JobCompleted:
 		code, text = 3, "completed"
-	case mgmt.RebalanceFailed:
+	case mgmt.JobFailed:
 		code, text = 4, "failed"
 	}
 	if kind == string(mgmt.FixLayout) {
@@ -162,14 +162,14 @@ func (c *cli) printDryRun(j *mgmt.Job) {
 	if j.Kind != string(mgmt.FixLayout) {
 		moves = fmt.Sprintf("move %d of %d files (%s) and ", n.Files, n.Scanned, human(n.Bytes))
 	}
-	if j.State != mgmt.RebalanceCompleted {
+	if j.State != mgmt.JobCompleted {
 		_, status := jobStatus("", j.State)
 		fmt.Fprintf(c.stdout, "dry run %s: %d files scanned\n", status, n.Scanned)
 	} else {
 		fmt.Fprintf(c.stdout, "Nothing was changed. This would %sassign new hash ranges to %d directories.\n", moves,
 			n.Layouts)
 	}
-	if j.State == mgmt.RebalanceCompleted && n.Files > 0 {
+	if j.State == mgmt.JobCompleted && n.Files > 0 {
 		from := "at the speed of the last rebalance of this volume"
 		if !j.Measured {
 			from = "assuming 200 files and 50MB per second per node; no rebalance has been measured yet"
@@ -202,7 +202,7 @@ func (c *cli) printJob(j *mgmt.Job) {
 			fmt.Fprintf(c.stdout, "%40s %16d %13s %13d %13d %13d %20s %s\n", n.Host, n.Files, human(n.Bytes), n.Scanned,
 				failed, skipped, status, clock(n.Took))
 		}
-		if j.State == mgmt.RebalanceRuns {
+		if j.State == mgmt.JobRuns {
 			if j.Total.Left > 0 {
 				fmt.Fprintf(c.stdout, "Estimated time left for rebalance to complete : %s\n", clock(j.Total.Left))
 			} else {
@@ -217,7 +217,7 @@ func (c *cli) printJob(j *mgmt.Job) {
 // printRates prints on standard error how fast each node has been that is at work, and how long it will take.
 func (c *cli) printRates(j *mgmt.Job) {
 	for _, n := range j.Nodes {
-		if n.State != mgmt.RebalanceRuns || n.Files == 0 || n.Took < time.Second {
+		if n.State != mgmt.JobRuns || n.Files == 0 || n.Took < time.Second {
 			continue
 		}
 		left, seconds := "not known yet", n.Took.Seconds()
@@ -346,7 +346,7 @@ func (c *cli) watchJob(ctx context.Context, vol string) error {
 	default:
 		c.printReasons(j)
 	}
-	if j.State != mgmt.RebalanceCompleted {
+	if j.State != mgmt.JobCompleted {
 		return failure{1}
 	}
 	return nil
@@ -365,7 +365,7 @@ func (c *cli) awaitJob(ctx context.Context, j *mgmt.Job, show func(j *mgmt.Job))
 				j.Volume)
 		}
 		show(now)
-		if now.State == mgmt.RebalanceCompleted || now.State == mgmt.RebalanceFailed || now.State == mgmt.JobStopped {
+		if now.State == mgmt.JobCompleted || now.State == mgmt.JobFailed || now.State == mgmt.JobStopped {
 			return now, nil
 		}
 		select {
@@ -390,12 +390,12 @@ func (c *cli) printWatched(j, before *mgmt.Job) {
 	text := status + ":"
 	if j.Kind != string(mgmt.FixLayout) && !j.DryRun {
 		text += fmt.Sprintf(" %d files moved, %s,", n.Files, human(n.Bytes))
-		if before != nil && n.Bytes >= before.Total.Bytes && j.State == mgmt.RebalanceRuns {
+		if before != nil && n.Bytes >= before.Total.Bytes && j.State == mgmt.JobRuns {
 			text += fmt.Sprintf(" %s/s,", human((n.Bytes-before.Total.Bytes)/uint64(watching/time.Second)))
 		}
 	}
 	text += fmt.Sprintf(" %d", n.Scanned)
-	if n.Total > 0 && j.State != mgmt.RebalanceCompleted {
+	if n.Total > 0 && j.State != mgmt.JobCompleted {
 		text += fmt.Sprintf(" of about %d", max(n.Total, n.Scanned))
 	}
 	text += " scanned"

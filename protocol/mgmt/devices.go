@@ -17,7 +17,7 @@ var (
 	// MemberMakeBricks does one step for a node's reserved bricks.
 	MemberMakeBricks = Method[MakeReq, None]{"peer make bricks", Members}
 	// MemberClone tells how far a node is with the clone whose reservation has this order. No State: it makes none.
-	MemberClone = Method[NameReq, RebalanceProgress]{"peer clone", Members}
+	MemberClone = Method[NameReq, JobProgress]{"peer clone", Members}
 )
 
 // ClaimReq is DeviceAddReq for the device's node.

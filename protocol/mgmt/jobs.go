@@ -14,9 +14,9 @@ var (
 	JobControl = Method[JobReq, *Job]{"job control", Root}
 	// AskWork has a brick start or continue its part of a job, and returns its progress. The daemon repeats it every
 	// second. A brick that is no longer asked suspends the work, so a stopped job needs no message.
-	AskWork = Method[Work, *RebalanceProgress]{"work", Root}
+	AskWork = Method[Work, *JobProgress]{"work", Root}
 	// MemberParts asks a node how far its parts of a job are, by their numbers.
-	MemberParts = Method[PartsReq, map[int]*RebalanceProgress]{"peer parts", Members}
+	MemberParts = Method[PartsReq, map[int]*JobProgress]{"peer parts", Members}
 	// MemberLeft asks a node for names of files that its bricks still hold, and of directories that get new ones there.
 	MemberLeft = Method[LeftReq, []string]{"peer left", Members}
 	// MemberDirectory asks a node whether a path of a volume is a directory.
@@ -39,7 +39,7 @@ type Work struct {
 	Subject  string   `json:"subject,omitempty"`
 	Throttle Throttle `json:"throttle"`
 	// From is the progress that the pool has recorded. A brick that does not know the job continues from there.
-	From RebalanceProgress `json:"from"`
+	From JobProgress `json:"from"`
 }
 
 // RebalanceReq is volume rebalance.
@@ -81,8 +81,8 @@ type Job struct {
 	Ended  time.Time `json:"ended,omitzero"`
 	// Subject tells apart jobs of one kind that run side by side.
 	Subject string `json:"subject,omitempty"`
-	// State is one of RebalanceState, or JobStopped.
-	State RebalanceState `json:"state"`
+	// State is one of JobState, or JobStopped.
+	State JobState `json:"state"`
 	// Waiting says what the job waits for.
 	Waiting string `json:"waiting,omitempty"`
 	// Bricks are those that are drained, host:path.
@@ -113,7 +113,7 @@ func (j *Job) Moves() bool {
 }
 
 // JobStopped is the state of a job that was stopped before its end.
-const JobStopped RebalanceState = "stopped"
+const JobStopped JobState = "stopped"
 
 // JobNode is what one node has done of a job.
 type JobNode struct {
@@ -121,7 +121,7 @@ type JobNode struct {
 	NodeID string `json:"node,omitempty"`
 	// PassedTo names the nodes that took over this node's work when it was lost. Its own row counts as completed then.
 	PassedTo []string `json:"passedTo,omitempty"`
-	RebalanceProgress
+	JobProgress
 }
 
 // PartsReq names a volume's job.

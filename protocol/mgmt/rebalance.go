@@ -4,7 +4,7 @@ import "time"
 
 // AskRebalance is what the daemon asks a node's rebalance process of one volume.
 var (
-	AskRebalance = Method[None, *RebalanceProgress]{"rebalance", Root}
+	AskRebalance = Method[None, *JobProgress]{"rebalance", Root}
 	// AskThrottle changes how much the process may disturb programs.
 	AskThrottle = Method[Throttle, None]{"rebalance throttle", Root}
 )
@@ -31,29 +31,29 @@ type Throttle struct {
 	Paused         bool   `json:"paused"`
 }
 
-// RebalanceState is how far a rebalance process is.
-type RebalanceState string
+// JobState is how far a rebalance process is.
+type JobState string
 
 const (
-	RebalanceWaits     RebalanceState = "waits" // for what Waiting says
-	RebalanceRuns      RebalanceState = "runs"
-	RebalancePaused    RebalanceState = "paused"
-	RebalanceCompleted RebalanceState = "completed"
-	RebalanceFailed    RebalanceState = "failed" // for the reason in Error
+	JobWaits     JobState = "waits" // for what Waiting says
+	JobRuns      JobState = "runs"
+	JobPaused    JobState = "paused"
+	JobCompleted JobState = "completed"
+	JobFailed    JobState = "failed" // for the reason in Error
 )
 
-// RebalanceProgress is what one node's process has done of a job, also before it was last started. Jobs of
+// JobProgress is what one node's process has done of a job, also before it was last started. Jobs of
 // other kinds report in the same terms, with Files and Bytes counting what they have processed.
-type RebalanceProgress struct {
-	Job     string         `json:"job"` // its UUID
-	State   RebalanceState `json:"state"`
-	Files   uint64         `json:"files"`   // moved
-	Bytes   uint64         `json:"bytes"`   // in them
-	Scanned uint64         `json:"scanned"` // files looked at
-	Failed  uint64         `json:"failed"`
-	Skipped uint64         `json:"skipped"` // in use, or no space where they belong
-	Layouts uint64         `json:"layouts"` // directories that got new ranges
-	Took    time.Duration  `json:"took"`
+type JobProgress struct {
+	Job     string        `json:"job"` // its UUID
+	State   JobState      `json:"state"`
+	Files   uint64        `json:"files"`   // moved
+	Bytes   uint64        `json:"bytes"`   // in them
+	Scanned uint64        `json:"scanned"` // files looked at
+	Failed  uint64        `json:"failed"`
+	Skipped uint64        `json:"skipped"` // in use, or no space where they belong
+	Layouts uint64        `json:"layouts"` // directories that got new ranges
+	Took    time.Duration `json:"took"`
 	// Left is how long it will take, as far as can be told; 0: not known.
 	Left time.Duration `json:"left"`
 	// Total is how many files there are to look at on this node's bricks; 0: not known.
@@ -66,7 +66,7 @@ type RebalanceProgress struct {
 	Cursor string `json:"cursor,omitempty"`
 }
 
-// TimeLeft is RebalanceProgress.Left for work that goes on at its pace so far: done of all has taken so long. Both are
+// TimeLeft is JobProgress.Left for work that goes on at its pace so far: done of all has taken so long. Both are
 // in one unit, such as files or bytes. The result is 0 if nothing is done yet, or nothing is left.
 func TimeLeft(took time.Duration, done, all uint64) time.Duration {
 	if done == 0 || all <= done {

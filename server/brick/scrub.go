@@ -46,7 +46,7 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 		return nil
 	}
 	s := &scrub{b: b, files: posix.ScrubberOf(b.stack.Posix), part: p}
-	p.update(func(p *mgmt.RebalanceProgress) {
+	p.update(func(p *mgmt.JobProgress) {
 		g, off, _ := strings.Cut(p.Cursor, "/")
 		s.from, _ = fop.ParseGFID(g) // zero at first
 		s.fromOff, _ = strconv.ParseInt(off, 10, 64)
@@ -73,10 +73,10 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 func (s *scrub) oldVersions(ctx context.Context) error {
 	last := fop.GFID(bytes.Repeat([]byte{0xff}, len(fop.GFID{})))
 	rotten, skipped, err := s.b.stack.Snapshots.Scrub(ctx, func(n int64) error {
-		return s.advance(ctx, last, -1, uint64(n), func(p *mgmt.RebalanceProgress) { p.Bytes += uint64(n) })
+		return s.advance(ctx, last, -1, uint64(n), func(p *mgmt.JobProgress) { p.Bytes += uint64(n) })
 	})
 	if err == nil {
-		s.part.update(func(p *mgmt.RebalanceProgress) { p.Failed, p.Skipped = p.Failed+rotten, p.Skipped+skipped })
+		s.part.update(func(p *mgmt.JobProgress) { p.Failed, p.Skipped = p.Failed+rotten, p.Skipped+skipped })
 	}
 	return err
 }
@@ -105,14 +105,14 @@ func (s *scrub) estimate(ctx context.Context) (err error) {
 		})
 	}
 	s.total = s.total * (256 - start) / (first - start)
-	s.part.update(func(p *mgmt.RebalanceProgress) { p.Total = p.Scanned + files*(256-start)/(first-start) })
+	s.part.update(func(p *mgmt.JobProgress) { p.Total = p.Scanned + files*(256-start)/(first-start) })
 	return err
 }
 
 // file scrubs one file. Its error ends the run.
 func (s *scrub) file(ctx context.Context, g fop.GFID, off int64) error {
 	rotten, err := s.files.File(g, off, func(off int64, n int) error {
-		return s.advance(ctx, g, off, uint64(n), func(p *mgmt.RebalanceProgress) { p.Bytes += uint64(n) })
+		return s.advance(ctx, g, off, uint64(n), func(p *mgmt.JobProgress) { p.Bytes += uint64(n) })
 	})
 	if err != nil && (ctx.Err() != nil || errors.Is(err, posix.ErrNoChecksums) || fop.IsDown(err)) {
 		return err
@@ -121,7 +121,7 @@ func (s *scrub) file(ctx context.Context, g fop.GFID, off int64) error {
 	if skipped {
 		s.b.cfg.Log.Warn("cannot scrub a file", "path", s.b.shownPathOf(g), "gfid", g, "error", err)
 	}
-	return s.advance(ctx, g, -1, fileCost, func(p *mgmt.RebalanceProgress) {
+	return s.advance(ctx, g, -1, fileCost, func(p *mgmt.JobProgress) {
 		if p.Scanned++; skipped {
 			p.Skipped++
 		} else if err == nil {
@@ -135,10 +135,10 @@ func (s *scrub) file(ctx context.Context, g fop.GFID, off int64) error {
 
 // advance records a step, and rests as the throttle requires.
 func (s *scrub) advance(ctx context.Context, g fop.GFID, off int64, cost uint64,
-	count func(*mgmt.RebalanceProgress)) error {
+	count func(*mgmt.JobProgress)) error {
 
 	s.done += cost
-	throttle := s.part.update(func(p *mgmt.RebalanceProgress) {
+	throttle := s.part.update(func(p *mgmt.JobProgress) {
 		count(p)
 		p.Cursor, p.Left = fmt.Sprintf("%v/%d", g, off), mgmt.TimeLeft(time.Since(s.began), s.done, s.total)
 	})

@@ -38,7 +38,7 @@ type part struct {
 	subject string
 
 	mu       sync.Mutex // guards what follows
-	progress mgmt.RebalanceProgress
+	progress mgmt.JobProgress
 	throttle mgmt.Throttle
 	lease    *time.Timer // cancels the jobFunc when it fires; nil while that is not running
 	counted  time.Time   // how far progress.Took has been counted
@@ -56,7 +56,7 @@ func (js *jobs) wait() {
 }
 
 // work answers mgmt.AskWork.
-func (js *jobs) work(_ context.Context, q *mgmt.Work) (*mgmt.RebalanceProgress, error) {
+func (js *jobs) work(_ context.Context, q *mgmt.Work) (*mgmt.JobProgress, error) {
 	do := js.kinds[q.Kind]
 	if do == nil {
 		return nil, mgmt.Errorf("it does not know jobs of kind %s; restart it with a newer version of gofs", q.Kind)
@@ -77,7 +77,7 @@ func (js *jobs) work(_ context.Context, q *mgmt.Work) (*mgmt.RebalanceProgress, 
 			return &q.From, nil
 		}
 		p.progress = q.From
-		p.progress.Job, p.progress.State = q.Job, mgmt.RebalanceRuns
+		p.progress.Job, p.progress.State = q.Job, mgmt.JobRuns
 	}
 	p.throttle = q.Throttle
 	switch {
@@ -85,7 +85,7 @@ func (js *jobs) work(_ context.Context, q *mgmt.Work) (*mgmt.RebalanceProgress, 
 		p.lease.Reset(0)
 	case p.lease != nil:
 		p.lease.Reset(workLease)
-	case p.progress.State == mgmt.RebalanceRuns && !q.Throttle.Paused && js.ctx.Err() == nil:
+	case p.progress.State == mgmt.JobRuns && !q.Throttle.Paused && js.ctx.Err() == nil:
 		js.start(p, do)
 	}
 	p.countTime()
@@ -101,20 +101,20 @@ func (js *jobs) start(p *part, do jobFunc) {
 	js.wg.Go(func() {
 		defer cancel()
 		err := do(ctx, p)
-		p.update(func(progress *mgmt.RebalanceProgress) {
+		p.update(func(progress *mgmt.JobProgress) {
 			p.lease.Stop()
 			p.lease, progress.Left = nil, 0
 			if err == nil {
-				progress.State = mgmt.RebalanceCompleted
+				progress.State = mgmt.JobCompleted
 			} else if ctx.Err() == nil {
-				progress.State, progress.Error = mgmt.RebalanceFailed, err.Error()
+				progress.State, progress.Error = mgmt.JobFailed, err.Error()
 			}
 		})
 	})
 }
 
 // update lets a jobFunc read or change its progress, and returns the throttle that applies now.
-func (p *part) update(change func(*mgmt.RebalanceProgress)) mgmt.Throttle {
+func (p *part) update(change func(*mgmt.JobProgress)) mgmt.Throttle {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.countTime()

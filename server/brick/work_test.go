@@ -16,7 +16,7 @@ func TestPartRunsOnlyWhileAskedFor(t *testing.T) {
 		js := newJobs(t.Context(), map[string]jobFunc{"count": func(ctx context.Context, p *part) error {
 			running = true
 			defer func() { running = false }()
-			p.update(func(p *mgmt.RebalanceProgress) { p.Cursor += "+" })
+			p.update(func(p *mgmt.JobProgress) { p.Cursor += "+" })
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
@@ -24,10 +24,10 @@ func TestPartRunsOnlyWhileAskedFor(t *testing.T) {
 				return err
 			}
 		}})
-		q := &mgmt.Work{Job: "first", Kind: "count", From: mgmt.RebalanceProgress{Cursor: "recorded"}}
-		expect := func(when string, runs bool, state mgmt.RebalanceState, cursor string) {
+		q := &mgmt.Work{Job: "first", Kind: "count", From: mgmt.JobProgress{Cursor: "recorded"}}
+		expect := func(when string, runs bool, state mgmt.JobState, cursor string) {
 			t.Helper()
-			var p *mgmt.RebalanceProgress
+			var p *mgmt.JobProgress
 			for range 3 {
 				p, _ = js.work(t.Context(), q)
 				synctest.Wait()
@@ -36,16 +36,16 @@ func TestPartRunsOnlyWhileAskedFor(t *testing.T) {
 				t.Fatalf("%s: running is %v, with %+v", when, running, p)
 			}
 		}
-		expect("started", true, mgmt.RebalanceRuns, "recorded+")
+		expect("started", true, mgmt.JobRuns, "recorded+")
 		q.Throttle.Paused = true
-		expect("paused", false, mgmt.RebalanceRuns, "recorded+")
+		expect("paused", false, mgmt.JobRuns, "recorded+")
 		q.Throttle.Paused = false
-		expect("resumed", true, mgmt.RebalanceRuns, "recorded++")
+		expect("resumed", true, mgmt.JobRuns, "recorded++")
 		time.Sleep(2 * workLease)
-		expect("after the lease ended", true, mgmt.RebalanceRuns, "recorded+++")
+		expect("after the lease ended", true, mgmt.JobRuns, "recorded+++")
 		q.Job = "second"
-		expect("replaced", true, mgmt.RebalanceRuns, "recorded+")
+		expect("replaced", true, mgmt.JobRuns, "recorded+")
 		finish <- errors.New("broken")
-		expect("failed", false, mgmt.RebalanceFailed, "recorded+")
+		expect("failed", false, mgmt.JobFailed, "recorded+")
 	})
 }

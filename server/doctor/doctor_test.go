@@ -107,8 +107,8 @@ func TestExamine(t *testing.T) {
 		{"device", "warning device-unusable, notice device-strays",
 			func(s scene) { s.Devices = []mgmt.Device{{NodeID: "a", Problem: "gone", Strays: []string{"/x"}}} }},
 		{"jobs", "warning job-failed, notice job-waits", func(s scene) {
-			s.Jobs = []mgmt.Job{{Kind: "drain", Bricks: []string{"a:/%d"}, State: mgmt.RebalanceCompleted},
-				{Kind: "rebalance", State: mgmt.RebalanceFailed}, {Kind: "rebalance", State: mgmt.RebalanceCompleted}}
+			s.Jobs = []mgmt.Job{{Kind: "drain", Bricks: []string{"a:/%d"}, State: mgmt.JobCompleted},
+				{Kind: "rebalance", State: mgmt.JobFailed}, {Kind: "rebalance", State: mgmt.JobCompleted}}
 		}},
 	}
 	all := ""
@@ -164,7 +164,7 @@ func TestDrainThatCannotBeCommitted(t *testing.T) {
 	} {
 		s := healthy()
 		s.unreachable(1)
-		s.Jobs = []mgmt.Job{{Volume: "v", Kind: "drain", Bricks: []string{leaving}, State: mgmt.RebalanceCompleted}}
+		s.Jobs = []mgmt.Job{{Volume: "v", Kind: "drain", Bricks: []string{leaving}, State: mgmt.JobCompleted}}
 		Examine(s.Health)
 		if f := s.Findings[len(s.Findings)-1]; f.Check != "job-waits" || f.Remedies[0].Command != want {
 			t.Errorf("%s leaves: %+v, want first %q", leaving, f, want)

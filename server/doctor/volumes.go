@@ -297,11 +297,11 @@ func (e *exam) otherJob(j *mgmt.Job, called string) {
 	at, status := about{volume: j.Volume}, remedy("See the details", "gofs job list %s", j.Volume)
 	switch {
 	case j.Kind == mgmt.JobGeo: // see sessions
-	case j.State == mgmt.RebalanceFailed:
+	case j.State == mgmt.JobFailed:
 		e.find(mgmt.Warning, "job-failed", at, called+" did not complete: "+j.Total.Error+".", status)
-	case j.State == mgmt.RebalanceWaits && j.Waiting != "":
+	case j.State == mgmt.JobWaits && j.Waiting != "":
 		e.find(mgmt.Notice, "job-waits", at, called+" is waiting: "+j.Waiting+".", status)
-	case j.State == mgmt.RebalancePaused:
+	case j.State == mgmt.JobPaused:
 		e.find(mgmt.Notice, "job-waits", at, called+" is paused.",
 			remedy("Resume it", "gofs job resume %s %s", j.Volume, j.Title()))
 	}
@@ -324,15 +324,15 @@ func (e *exam) jobs() {
 			command += " fix-layout"
 		}
 		switch {
-		case j.State == mgmt.RebalanceFailed, j.State == mgmt.RebalanceCompleted && j.Total.Failed > 0:
+		case j.State == mgmt.JobFailed, j.State == mgmt.JobCompleted && j.Total.Failed > 0:
 			e.find(mgmt.Warning, "job-failed", at, job+" did not complete.", status,
 				remedy("Restart it", command+" start", words...))
-		case j.State == mgmt.RebalanceWaits:
+		case j.State == mgmt.JobWaits:
 			e.find(mgmt.Notice, "job-waits", at, job+" is waiting: "+j.Waiting+".", status)
-		case j.State == mgmt.RebalancePaused:
+		case j.State == mgmt.JobPaused:
 			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
 				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume))
-		case j.State == mgmt.RebalanceCompleted && j.Kind == string(mgmt.Drain):
+		case j.State == mgmt.JobCompleted && j.Kind == string(mgmt.Drain):
 			commit := remedy("Remove the bricks", command+" commit", words...)
 			if unreachable := e.offlineHosts(j.Volume, j.Bricks); unreachable != nil {
 				commit.When = "Then remove the bricks"

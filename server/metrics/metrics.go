@@ -44,7 +44,7 @@ type Volume struct {
 // A Job is what the node has done of a volume's rebalance, or of draining bricks.
 type Job struct {
 	Kind string
-	mgmt.RebalanceProgress
+	mgmt.JobProgress
 }
 
 // A Brick is a brick of the node.
@@ -209,7 +209,7 @@ func (s sink) volume(v *Volume) {
 }
 
 func (s sink) job(volume string, j *Job) {
-	runs := j.State == mgmt.RebalanceRuns || j.State == mgmt.RebalanceWaits || j.State == mgmt.RebalancePaused
+	runs := j.State == mgmt.JobRuns || j.State == mgmt.JobWaits || j.State == mgmt.JobPaused
 	s.gauge(jobRuns, truth(runs), volume, j.Kind)
 	for outcome, n := range map[string]uint64{"moved": j.Files, "failed": j.Failed, "skipped": j.Skipped,
 		"scanned": j.Scanned} {

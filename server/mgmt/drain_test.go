@@ -13,7 +13,7 @@ import (
 )
 
 // drained drains b's brick y, and waits until the job has ended as state.
-func drained(t *testing.T, m *movers, a, b *testNode, state mgmt.RebalanceState) {
+func drained(t *testing.T, m *movers, a, b *testNode, state mgmt.JobState) {
 	t.Helper()
 	m.set(func() { m.state[b.host] = state })
 	if _, err := a.removal("start", b.brick("y")); err != nil {
@@ -39,7 +39,7 @@ func (n *testNode) addForced(brick string) (r *mgmt.VolumeReply, err error) {
 // TestCommitLosesNothing: commit is refused while the brick has a file, whatever its name, or may get one.
 func TestCommitLosesNothing(t *testing.T) {
 	a, b := twoNodes(t, 141)
-	drained(t, newMovers(a, b), a, b, mgmt.RebalanceCompleted)
+	drained(t, newMovers(a, b), a, b, mgmt.JobCompleted)
 	dir := filepath.Join(b.dir, "y", "lost+found")
 	refused := func(err error, part string) {
 		t.Helper()
@@ -64,7 +64,7 @@ func TestCommitLosesNothing(t *testing.T) {
 // TestCommitAfterFailure: a drain that has failed has not seen all directories.
 func TestCommitAfterFailure(t *testing.T) {
 	a, b := twoNodes(t, 143)
-	drained(t, newMovers(a, b), a, b, mgmt.RebalanceFailed)
+	drained(t, newMovers(a, b), a, b, mgmt.JobFailed)
 	_, err := a.removal("commit", b.brick("y"))
 	wantRefusal(t, err, "migration has failed")
 }
@@ -73,7 +73,7 @@ func TestCommitAfterFailure(t *testing.T) {
 func TestLastBrickWhileOtherGoes(t *testing.T) {
 	a, b := twoNodes(t, 145)
 	m := newMovers(a, b)
-	drained(t, m, a, b, mgmt.RebalanceCompleted)
+	drained(t, m, a, b, mgmt.JobCompleted)
 	m.set(func() { m.older = []string{"old-client"} })
 	if _, err := a.removal("commit", b.brick("y")); err != nil {
 		t.Fatal(err)

@@ -149,7 +149,7 @@ func (d *daemon) writeJob(ctx context.Context, put func(key string, value any), 
 	switch {
 	case j == nil || j.DryRun:
 		j, status = &mgmt.Job{ID: fop.GFID{}.String()}, "not_started"
-	case j.State == mgmt.RebalanceCompleted || j.State == mgmt.RebalanceFailed || j.State == mgmt.JobStopped:
+	case j.State == mgmt.JobCompleted || j.State == mgmt.JobFailed || j.State == mgmt.JobStopped:
 		status = string(j.State)
 	}
 	put("rebalance.id", j.ID)

@@ -17,9 +17,9 @@ import (
 // movers play the rebalance processes of all nodes.
 type movers struct {
 	mu    sync.Mutex
-	older []string                       // guarded by mu; clients with an old list of bricks
-	state map[string]mgmt.RebalanceState // guarded by mu; by node, where it is not running
-	told  map[string]mgmt.Throttle       // guarded by mu; by node
+	older []string                 // guarded by mu; clients with an old list of bricks
+	state map[string]mgmt.JobState // guarded by mu; by node, where it is not running
+	told  map[string]mgmt.Throttle // guarded by mu; by node
 }
 
 func (m *movers) set(f func()) {
@@ -46,10 +46,10 @@ func (m *movers) move(n *testNode) {
 		case mgmt.AskRebalance.Name:
 			state := m.state[n.host]
 			if state == "" {
-				state = mgmt.RebalanceRuns
+				state = mgmt.JobRuns
 			}
 			job := strings.TrimPrefix(path, "rebalance-")
-			return json.Marshal(mgmt.RebalanceProgress{Job: job[:strings.LastIndexByte(job, '-')], State: state,
+			return json.Marshal(mgmt.JobProgress{Job: job[:strings.LastIndexByte(job, '-')], State: state,
 				Files: 5,
 				Bytes: 50})
 		}
@@ -58,7 +58,7 @@ func (m *movers) move(n *testNode) {
 }
 
 func newMovers(nodes ...*testNode) *movers {
-	m := &movers{state: map[string]mgmt.RebalanceState{}, told: map[string]mgmt.Throttle{}}
+	m := &movers{state: map[string]mgmt.JobState{}, told: map[string]mgmt.Throttle{}}
 	for _, n := range nodes {
 		m.move(n)
 	}
@@ -139,7 +139,7 @@ func TestGrowAndShrink(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if j.State != mgmt.RebalanceWaits || len(a.parts())+len(b.parts()) > 0 {
+	if j.State != mgmt.JobWaits || len(a.parts())+len(b.parts()) > 0 {
 		t.Errorf("files move while a client does not know the new brick: %+v", j)
 	}
 	if _, err := a.rebalance(mgmt.OrderStart); err == nil || err.Error() != "Rebalance on v is already started" {
@@ -161,7 +161,7 @@ func TestGrowAndShrink(t *testing.T) {
 	if _, err := b.rebalance(mgmt.OrderResume); err != nil {
 		t.Error(err)
 	}
-	m.set(func() { m.state[a.host] = mgmt.RebalanceCompleted })
+	m.set(func() { m.state[a.host] = mgmt.JobCompleted })
 	wantJob(t, a, "runs, runs 5, completed 5")
 	eventually(t, func() string {
 		if got := a.parts(); len(got) > 0 {
@@ -169,7 +169,7 @@ func TestGrowAndShrink(t *testing.T) {
 		}
 		return ""
 	})
-	m.set(func() { m.state[b.host] = mgmt.RebalanceCompleted })
+	m.set(func() { m.state[b.host] = mgmt.JobCompleted })
 	wantJob(t, a, "completed, completed 5, completed 5")
 
 	for name, text := range map[string]string{"left": "content", ".glusterfs/not": "x"} {
@@ -251,10 +251,10 @@ func TestPartOfLostNode(t *testing.T) {
 		}
 		return ""
 	})
-	m.set(func() { m.state[a.host], m.state[c.host] = mgmt.RebalanceCompleted, mgmt.RebalanceCompleted })
+	m.set(func() { m.state[a.host], m.state[c.host] = mgmt.JobCompleted, mgmt.JobCompleted })
 	eventually(t, func() string {
 		j, err := c.rebalance(mgmt.OrderStatus)
-		if err != nil || j.State != mgmt.RebalanceCompleted {
+		if err != nil || j.State != mgmt.JobCompleted {
 			return "it does not end"
 		}
 		return ""

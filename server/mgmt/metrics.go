@@ -117,7 +117,7 @@ func (d *daemon) ownPart(ctx context.Context, v *store.Volume) *metrics.Job {
 	}
 	for i := range j.Nodes {
 		if j.Nodes[i].NodeID == d.pool.Self() {
-			return &metrics.Job{Kind: j.Kind, RebalanceProgress: j.Nodes[i].RebalanceProgress}
+			return &metrics.Job{Kind: j.Kind, JobProgress: j.Nodes[i].JobProgress}
 		}
 	}
 	return nil

@@ -226,10 +226,10 @@ func (p *process) routes() mgmt.Routes {
 	mgmt.AskStatus.Handle(r, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
 		return &mgmt.BrickStatus{PID: os.Getpid(), Volume: p.cfg.VolfileID, Path: "rebalance", Serving: true}, nil
 	})
-	mgmt.AskRebalance.Handle(r, func(context.Context, *mgmt.None) (*mgmt.RebalanceProgress, error) {
+	mgmt.AskRebalance.Handle(r, func(context.Context, *mgmt.None) (*mgmt.JobProgress, error) {
 		now := p.state.progress()
-		if now.State == mgmt.RebalanceRuns && p.pace.isPaused() {
-			now.State = mgmt.RebalancePaused
+		if now.State == mgmt.JobRuns && p.pace.isPaused() {
+			now.State = mgmt.JobPaused
 		}
 		return now, nil
 	})

@@ -44,12 +44,12 @@ func running(t *testing.T, dir string, f func(*mgmt.Client)) {
 // A process that follows a paused one is paused before the daemon has told it so.
 func TestPauseOutlivesProcess(t *testing.T) {
 	dir := t.TempDir()
-	for _, want := range []mgmt.RebalanceState{mgmt.RebalanceRuns, mgmt.RebalancePaused, mgmt.RebalanceRuns} {
+	for _, want := range []mgmt.JobState{mgmt.JobRuns, mgmt.JobPaused, mgmt.JobRuns} {
 		running(t, dir, func(c *mgmt.Client) {
 			if p, err := mgmt.AskRebalance.Call(t.Context(), c, nil); err != nil || p.State != want {
 				t.Errorf("the process begins as %+v, %v; want %s", p, err, want)
 			}
-			other := &mgmt.Throttle{Paused: want == mgmt.RebalanceRuns}
+			other := &mgmt.Throttle{Paused: want == mgmt.JobRuns}
 			if err := mgmt.AskThrottle.Do(t.Context(), c, other); err != nil {
 				t.Error(err)
 			}

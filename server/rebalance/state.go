@@ -61,7 +61,7 @@ func (s *state) countTried(files int) {
 
 // saved is the state file.
 type saved struct {
-	mgmt.RebalanceProgress
+	mgmt.JobProgress
 	// At is the directory in which the walk is, as names from the root on. All before it is done: directories are
 	// walked in the order of their names. They are bytes, as JSON would spoil a name that is not UTF-8.
 	At [][]byte `json:"atBytes"`
@@ -100,8 +100,8 @@ func loadState(path, job string) (*state, error) {
 		}
 	}
 	s.saved.Job = job
-	if s.saved.State != mgmt.RebalanceCompleted {
-		s.saved.State, s.saved.Error = mgmt.RebalanceRuns, ""
+	if s.saved.State != mgmt.JobCompleted {
+		s.saved.State, s.saved.Error = mgmt.JobRuns, ""
 	}
 	return s, nil
 }
@@ -127,7 +127,7 @@ func (s *state) saveLocked() error {
 // countTimeLocked adds to Took what has passed; mu is held.
 func (s *state) countTimeLocked() {
 	now := time.Now()
-	if s.saved.State == mgmt.RebalanceRuns && !s.paused {
+	if s.saved.State == mgmt.JobRuns && !s.paused {
 		s.saved.Took += now.Sub(s.since)
 		if s.large > 0 {
 			s.saved.Copying += now.Sub(s.since)
@@ -192,10 +192,10 @@ func (s *state) position() (at []string, pass int) {
 }
 
 // count changes the counters.
-func (s *state) count(f func(p *mgmt.RebalanceProgress)) {
+func (s *state) count(f func(p *mgmt.JobProgress)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f(&s.saved.RebalanceProgress)
+	f(&s.saved.JobProgress)
 }
 
 // countFound counts files that were looked at. A sum of all passes would show more files than there are. So Scanned is
@@ -223,7 +223,7 @@ func (s *state) problem(path string, err error) {
 // remark remembers what a person should know about a file or directory, once.
 func (s *state) remark(path string, err error) {
 	line := fmt.Sprintf("%s: %v", path, err)
-	s.count(func(p *mgmt.RebalanceProgress) {
+	s.count(func(p *mgmt.JobProgress) {
 		if slices.Contains(p.Problems, line) {
 			return
 		}
@@ -268,11 +268,11 @@ func (s *state) isDrained() bool {
 	return s.isIdleLocked() && (s.saved.Pass > 0 && s.saved.Found == 0 || s.saved.Idle+1 >= passes)
 }
 
-func (s *state) complete() { s.end(mgmt.RebalanceCompleted, "") }
+func (s *state) complete() { s.end(mgmt.JobCompleted, "") }
 
-func (s *state) fail(err error) { s.end(mgmt.RebalanceFailed, err.Error()) }
+func (s *state) fail(err error) { s.end(mgmt.JobFailed, err.Error()) }
 
-func (s *state) end(as mgmt.RebalanceState, why string) {
+func (s *state) end(as mgmt.JobState, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.countTimeLocked()
@@ -283,20 +283,20 @@ func (s *state) end(as mgmt.RebalanceState, why string) {
 func (s *state) isOver() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.saved.State == mgmt.RebalanceCompleted
+	return s.saved.State == mgmt.JobCompleted
 }
 
 // progress is what the daemon is told.
-func (s *state) progress() *mgmt.RebalanceProgress {
+func (s *state) progress() *mgmt.JobProgress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.countTimeLocked()
-	p := s.saved.RebalanceProgress
+	p := s.saved.JobProgress
 	p.Problems = slices.Clone(p.Problems)
 	if h := s.here; h.misplaced > 0 {
 		p.Scanned = max(p.Scanned, s.saved.Found+uint64(h.files)*uint64(h.tried)/uint64(h.misplaced))
 	}
-	if p.State == mgmt.RebalanceRuns {
+	if p.State == mgmt.JobRuns {
 		p.Left = s.timeLeftLocked(p.Scanned)
 	}
 	return &p

@@ -82,7 +82,7 @@ func (w *walker) walk(ctx context.Context) error {
 			w.state.nextPass()
 			continue
 		}
-		w.state.count(func(p *mgmt.RebalanceProgress) {
+		w.state.count(func(p *mgmt.JobProgress) {
 			p.Waiting = fmt.Sprintf("%d files could not be moved yet, such as %s", files, last)
 		})
 		if err := sleep.For(ctx, betweenPasses); err != nil {
@@ -97,7 +97,7 @@ func (w *walker) awaitAll(ctx context.Context) error {
 	begin := time.Now()
 	for {
 		unreachable := w.volume.Offline()
-		w.state.count(func(p *mgmt.RebalanceProgress) {
+		w.state.count(func(p *mgmt.JobProgress) {
 			if p.Waiting = ""; len(unreachable) > 0 {
 				p.Waiting = "Its process is connecting to the bricks"
 			}
@@ -181,7 +181,7 @@ func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []st
 		w.state.remark("/"+path.Join(names...), err)
 		err = nil
 		if in == nil { // its own files have not moved; those below it still can
-			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ })
+			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ })
 			in, _ = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
 		}
 	}
@@ -236,7 +236,7 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*mi
 	}
 	if w.cfg.Kind != mgmt.FixLayout {
 		for _, err := range in.Stuck {
-			w.state.count(func(p *mgmt.RebalanceProgress) { p.Failed++ }) // else a drain would end without that file
+			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ }) // else a drain would end without that file
 			w.state.problem("/"+path.Join(names...), err)
 		}
 		w.moveFiles(ctx, dir, names, in)
@@ -267,7 +267,7 @@ func (w *walker) checkOnce(ctx context.Context, dir fop.GFID, name string) error
 
 // note counts what a rebalance of a directory would do.
 func (w *walker) note(in *migrate.Contents, relayout bool) {
-	w.state.count(func(p *mgmt.RebalanceProgress) {
+	w.state.count(func(p *mgmt.JobProgress) {
 		if relayout {
 			p.Layouts++
 		}
@@ -310,10 +310,10 @@ func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, d
 			return ctx.Err()
 		}
 		if e := fop.Errno(err); e != syscall.ENOTCONN && e != syscall.EAGAIN && e != syscall.EIO {
-			w.state.count(func(p *mgmt.RebalanceProgress) { p.Waiting = "" })
+			w.state.count(func(p *mgmt.JobProgress) { p.Waiting = "" })
 			return err
 		}
-		w.state.count(func(p *mgmt.RebalanceProgress) {
+		w.state.count(func(p *mgmt.JobProgress) {
 			p.Waiting = fmt.Sprintf("/%s cannot be rebalanced now: %v", path.Join(names...), err)
 			if unreachable := w.volume.Offline(); len(unreachable) > 0 {
 				p.Waiting = w.notConnected(unreachable)
@@ -377,7 +377,7 @@ func each[T any](ctx context.Context, atOnce int, items []T, f func(T)) {
 func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (others []string) {
 	begin := time.Now()
 	moved, size, others := w.volume.MigrateSmall(ctx, dir, g)
-	w.state.count(func(p *mgmt.RebalanceProgress) {
+	w.state.count(func(p *mgmt.JobProgress) {
 		p.Files += uint64(moved)
 		p.Bytes += size
 	})
@@ -410,7 +410,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	if !moved && err == nil {
 		err = w.checkOnce(ctx, dir, name)
 	}
-	w.state.count(func(p *mgmt.RebalanceProgress) {
+	w.state.count(func(p *mgmt.JobProgress) {
 		switch {
 		case moved:
 			p.Waiting = ""
@@ -435,7 +435,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 // awaitBricks pauses before another attempt to move a file to or from a degraded set, and shows the reason in the
 // status. It returns false if ctx ends.
 func (w *walker) awaitBricks(ctx context.Context, file string) bool {
-	w.state.count(func(p *mgmt.RebalanceProgress) {
+	w.state.count(func(p *mgmt.JobProgress) {
 		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
 			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
 	})

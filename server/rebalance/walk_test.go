@@ -158,7 +158,7 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 func TestCountsWithinDirectoryAreSaved(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state")
 	s := newProcess(t, file, mgmt.Drain).state
-	s.count(func(p *mgmt.RebalanceProgress) { p.Files = 64 })
+	s.count(func(p *mgmt.JobProgress) { p.Files = 64 })
 	s.countTried(64)
 	if got := newProcess(t, file, mgmt.Drain).state.progress().Files; got != 64 {
 		t.Errorf("the next process counts on from %d files, want 64", got)
@@ -264,7 +264,7 @@ func TestDryRun(t *testing.T) {
 	fill(t, volume(t, subs[:2], nil), fop.RootGFID, 2)
 	x := volume(t, subs, nil)
 	names := []string{"v-dht-client-0", "v-dht-client-1", "v-dht-client-2"}
-	run := func(dry bool, dir string) *mgmt.RebalanceProgress {
+	run := func(dry bool, dir string) *mgmt.JobProgress {
 		t.Helper()
 		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, names...)
 		p.cfg.DryRun, p.cfg.Directory = dry, dir
@@ -402,7 +402,7 @@ func TestAnotherJob(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.count(func(p *mgmt.RebalanceProgress) { p.Files = 5 })
+	s.count(func(p *mgmt.JobProgress) { p.Files = 5 })
 	if err := s.save(); err != nil {
 		t.Fatal(err)
 	}

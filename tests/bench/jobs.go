@@ -41,7 +41,7 @@ func (g *grown) awaitMoved(files uint64) (mgmt.Job, error) {
 	for begin := time.Now(); time.Since(begin) < enoughMoving; time.Sleep(100 * time.Millisecond) {
 		if j, err := g.job(); err != nil || j.Total.Files > files {
 			return j, err
-		} else if j.State != mgmt.RebalanceRuns && j.Waiting == "" && time.Since(begin) > 5*time.Second {
+		} else if j.State != mgmt.JobRuns && j.Waiting == "" && time.Since(begin) > 5*time.Second {
 			return j, fmt.Errorf("the job is %q after %d files", j.State, j.Total.Files)
 		}
 	}
@@ -93,7 +93,7 @@ func besideRebalance(fill func(dir string) error) func(replicated, func(string, 
 			return err
 		}
 		now, err := g.job()
-		if err != nil || now.State != mgmt.RebalanceRuns {
+		if err != nil || now.State != mgmt.JobRuns {
 			return cmp.Or(err, errors.New("the rebalance has ended before the programs did"))
 		}
 		if err := sh("%s volume rebalance g watch", g.cli()); err != nil {

@@ -45,7 +45,7 @@ func scrub(fill func(dir string) error, realDisk string) func(replicated, func(s
 			return err
 		}
 		var j mgmt.Job
-		for begin := time.Now(); j.State != mgmt.RebalanceCompleted; time.Sleep(time.Second) {
+		for begin := time.Now(); j.State != mgmt.JobCompleted; time.Sleep(time.Second) {
 			if j, err = g.job(); err != nil || time.Since(begin) > enoughHealing {
 				return cmp.Or(err, fmt.Errorf("the scrub has not completed: %+v", j))
 			}

@@ -57,7 +57,7 @@ func (c rotting) awaitScrub() {
 	c.t.Helper()
 	c.waitFor(3*time.Minute, func() error {
 		time.Sleep(300 * time.Millisecond)
-		if s, _ := c.rot(); s.Scrub == nil || s.Scrub.State != mgmt.RebalanceCompleted || s.Scrub.Total.Skipped > 0 {
+		if s, _ := c.rot(); s.Scrub == nil || s.Scrub.State != mgmt.JobCompleted || s.Scrub.Total.Skipped > 0 {
 			return fmt.Errorf("the scrub is %+v", s.Scrub)
 		}
 		return nil

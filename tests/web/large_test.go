@@ -47,9 +47,9 @@ func largePool() *mgmt.Health {
 		}
 		h.Volumes = append(h.Volumes, v)
 	}
-	progress := mgmt.RebalanceProgress{Files: 20500, Scanned: 61000, Total: 100000, Left: 25 * time.Minute}
-	h.Jobs = []mgmt.Job{{Volume: "claim-007", Kind: "rebalance", State: mgmt.RebalanceRuns,
-		Total: mgmt.JobNode{RebalanceProgress: progress}}}
+	progress := mgmt.JobProgress{Files: 20500, Scanned: 61000, Total: 100000, Left: 25 * time.Minute}
+	h.Jobs = []mgmt.Job{{Volume: "claim-007", Kind: "rebalance", State: mgmt.JobRuns,
+		Total: mgmt.JobNode{JobProgress: progress}}}
 	h.Volumes[8].Sessions = []mgmt.GeoSession{{Peer: "far::copy", Primary: true, Status: mgmt.GeoActive, Round: "1",
 		Synced: h.Time, Lag: 3 * time.Second}}
 	doctor.Examine(h)

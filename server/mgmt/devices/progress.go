@@ -22,8 +22,8 @@ func (p *progress) add(done snap.Progress) {
 	p.bytes.Add(done.Bytes)
 }
 
-func (p *progress) report(now time.Time) mgmt.RebalanceProgress {
-	r := mgmt.RebalanceProgress{State: mgmt.RebalanceRuns, Files: p.files.Load(), Bytes: p.bytes.Load(),
+func (p *progress) report(now time.Time) mgmt.JobProgress {
+	r := mgmt.JobProgress{State: mgmt.JobRuns, Files: p.files.Load(), Bytes: p.bytes.Load(),
 		Took: now.Sub(p.began)}
 	r.Left = mgmt.TimeLeft(r.Took, r.Bytes, p.total.Load())
 	return r
@@ -44,7 +44,7 @@ func (ds *Devices) progressOf(r *store.Reservation) *progress {
 }
 
 // cloneProgress answers mgmt.MemberClone.
-func (ds *Devices) cloneProgress(_ context.Context, q *mgmt.NameReq) (r mgmt.RebalanceProgress, _ error) {
+func (ds *Devices) cloneProgress(_ context.Context, q *mgmt.NameReq) (r mgmt.JobProgress, _ error) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	if p := ds.clones[q.Name]; p != nil {

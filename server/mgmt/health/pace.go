@@ -38,13 +38,13 @@ func (p *paces) healing(h *mgmt.Health) (out []mgmt.Job) {
 		if left <= 0 {
 			continue
 		}
-		j := mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.RebalanceRuns}
+		j := mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.JobRuns}
 		if !v.SelfHeal {
-			j.State, j.Waiting = mgmt.RebalanceWaits, "self-heal is disabled"
+			j.State, j.Waiting = mgmt.JobWaits, "self-heal is disabled"
 		} else if slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.Missing > 0 }) {
-			j.State, j.Waiting = mgmt.RebalanceWaits, "a brick is not online"
+			j.State, j.Waiting = mgmt.JobWaits, "a brick is not online"
 		} else if v.Stuck == left {
-			j.State, j.Waiting = mgmt.RebalanceWaits, "the remaining entries cannot be healed; see gofs doctor"
+			j.State, j.Waiting = mgmt.JobWaits, "the remaining entries cannot be healed; see gofs doctor"
 		}
 		top := before[v.Name]
 		if left >= top.entries || j.Waiting != "" {

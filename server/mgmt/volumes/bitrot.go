@@ -185,7 +185,7 @@ func (vs *Volumes) scheduleScrubs(ctx context.Context, now time.Time) {
 	for _, v := range active {
 		if j := vs.activeScrub(v); j != nil {
 			for _, n := range vs.describeJob(ctx, v, j).Nodes {
-				busy[n.NodeID] = busy[n.NodeID] || n.State == mgmt.RebalanceRuns || j.State == store.JobWaits
+				busy[n.NodeID] = busy[n.NodeID] || n.State == mgmt.JobRuns || j.State == store.JobWaits
 			}
 		}
 	}

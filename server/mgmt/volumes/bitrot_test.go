@@ -20,9 +20,9 @@ func TestNewVolumeHasChecksumsAndNeedsNoScrubYet(t *testing.T) {
 
 func TestScrubSchedule(t *testing.T) {
 	const day = 24 * time.Hour
-	s, brick, last := newStand(t), mgmt.RebalanceRuns, ""
-	mgmt.MemberParts.Handle(s.routes, func(context.Context, *mgmt.PartsReq) (map[int]*mgmt.RebalanceProgress, error) {
-		return map[int]*mgmt.RebalanceProgress{0: {State: brick}}, nil
+	s, brick, last := newStand(t), mgmt.JobRuns, ""
+	mgmt.MemberParts.Handle(s.routes, func(context.Context, *mgmt.PartsReq) (map[int]*mgmt.JobProgress, error) {
+		return map[int]*mgmt.JobProgress{0: {State: brick}}, nil
 	})
 	set := func(key, value string) {
 		s.must(&store.Command{SetOptions: &store.SetOptions{Name: "v",
@@ -42,7 +42,7 @@ func TestScrubSchedule(t *testing.T) {
 	set(volgen.Bitrot, "on")
 	starts("never scrubbed", 0, true)
 	starts("still reading", 15*day, false)
-	brick = mgmt.RebalanceWaits
+	brick = mgmt.JobWaits
 	starts("waiting for a brick", day, false)
 	starts("waiting until the next is due", 15*day, true)
 	s.order(store.ChangeJob{Job: last, Do: store.ReportJob, Progress: &store.Progress{Ended: true}})

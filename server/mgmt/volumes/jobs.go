@@ -143,8 +143,8 @@ func (vs *Volumes) stopJob(ctx context.Context, v *store.Volume, j *store.Job) (
 }
 
 // stopped is the state after a stop of what had this state.
-func stopped(s mgmt.RebalanceState) mgmt.RebalanceState {
-	if s == mgmt.RebalanceCompleted || s == mgmt.RebalanceFailed {
+func stopped(s mgmt.JobState) mgmt.JobState {
+	if s == mgmt.JobCompleted || s == mgmt.JobFailed {
 		return s
 	}
 	return mgmt.JobStopped
@@ -166,7 +166,7 @@ func (vs *Volumes) describeJob(ctx context.Context, v *store.Volume, j *store.Jo
 
 // summary is a job with what is known of its parts: live is what their processes say, by number.
 func (vs *Volumes) summary(
-	v *store.Volume, j *store.Job, live map[int]*mgmt.RebalanceProgress, waiting string) *mgmt.Job {
+	v *store.Volume, j *store.Job, live map[int]*mgmt.JobProgress, waiting string) *mgmt.Job {
 
 	out := &mgmt.Job{Volume: v.Name, ID: j.ID, Kind: j.Kind, Began: j.Began, Waiting: waiting, Directory: j.Directory,
 		DryRun: j.DryRun, Subject: j.Subject, Ended: j.Ended}
@@ -186,13 +186,13 @@ func (vs *Volumes) summary(
 			if j.Runs(i) && !vs.here(p.Node) {
 				progress.Waiting = "Node " + vs.pool.NameOf(p.Node) + " is not connected"
 				if p.Brick != "" { // no other node can take over
-					progress.State = mgmt.RebalanceWaits
+					progress.State = mgmt.JobWaits
 				}
 			}
 		}
-		add(&vs.nodeOf(out, p.Node).RebalanceProgress, progress)
+		add(&vs.nodeOf(out, p.Node).JobProgress, progress)
 	}
-	out.Total.State = mgmt.RebalanceCompleted
+	out.Total.State = mgmt.JobCompleted
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
 		for _, node := range j.PassedTo(n.NodeID) {
@@ -203,12 +203,12 @@ func (vs *Volumes) summary(
 			n.State = mgmt.JobStopped
 		case j.State == store.JobStopped:
 			n.State = stopped(n.State)
-		case j.Paused && !hasEnded(&n.RebalanceProgress), j.Paused && j.State == store.JobWaits:
-			n.State = mgmt.RebalancePaused
+		case j.Paused && !hasEnded(&n.JobProgress), j.Paused && j.State == store.JobWaits:
+			n.State = mgmt.JobPaused
 		case j.State == store.JobWaits, j.State == store.JobEnded && waiting != "":
-			n.State = mgmt.RebalanceWaits
+			n.State = mgmt.JobWaits
 		}
-		add(&out.Total.RebalanceProgress, &n.RebalanceProgress)
+		add(&out.Total.JobProgress, &n.JobProgress)
 	}
 	self := func(n mgmt.JobNode) bool { return n.NodeID == vs.pool.Self() }
 	if i := slices.IndexFunc(out.Nodes, self); i >= 0 { // it is the last one, as in the list of peers
@@ -259,9 +259,9 @@ func nameBricks(v *store.Volume, j *mgmt.Job) {
 		pairs = append(pairs, s.Name, strings.Join(names, " "))
 	}
 	text := strings.NewReplacer(pairs...)
-	nodes := []*mgmt.RebalanceProgress{&j.Total.RebalanceProgress}
+	nodes := []*mgmt.JobProgress{&j.Total.JobProgress}
 	for i := range j.Nodes {
-		nodes = append(nodes, &j.Nodes[i].RebalanceProgress)
+		nodes = append(nodes, &j.Nodes[i].JobProgress)
 	}
 	for _, n := range nodes {
 		n.Waiting, n.Error = text.Replace(n.Waiting), text.Replace(n.Error)
@@ -281,7 +281,7 @@ func (vs *Volumes) nodeOf(j *mgmt.Job, id string) *mgmt.JobNode {
 		if id == vs.pool.Self() {
 			n.Host = "localhost"
 		}
-		n.State = mgmt.RebalanceCompleted
+		n.State = mgmt.JobCompleted
 		j.Nodes = append(j.Nodes, n)
 	}
 	return &j.Nodes[i]
@@ -289,7 +289,7 @@ func (vs *Volumes) nodeOf(j *mgmt.Job, id string) *mgmt.JobNode {
 
 // lastKnown is what was reported of part i. Another node meets all files again that a passed part has not moved, so
 // they do not count here.
-func lastKnown(j *store.Job, i int) *mgmt.RebalanceProgress {
+func lastKnown(j *store.Job, i int) *mgmt.JobProgress {
 	p := j.Parts[i].Progress
 	if j.Parts[i].Passed {
 		p.Failed, p.Skipped, p.Problems = 0, 0, nil
@@ -297,24 +297,24 @@ func lastKnown(j *store.Job, i int) *mgmt.RebalanceProgress {
 			p.Files, p.Bytes, p.Scanned = 0, 0, 0
 		}
 	}
-	r := &mgmt.RebalanceProgress{Job: j.ID, State: mgmt.RebalanceRuns, Files: p.Files, Bytes: p.Bytes,
+	r := &mgmt.JobProgress{Job: j.ID, State: mgmt.JobRuns, Files: p.Files, Bytes: p.Bytes,
 		Scanned: p.Scanned, Failed: p.Failed, Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Error: p.Error,
 		Problems: p.Problems, Cursor: p.Cursor}
 	switch {
 	case p.Error != "":
-		r.State = mgmt.RebalanceFailed
+		r.State = mgmt.JobFailed
 	case p.Ended || j.Parts[i].Passed:
-		r.State = mgmt.RebalanceCompleted
+		r.State = mgmt.JobCompleted
 	}
 	return r
 }
 
 // worse orders states: what has several parts is in the highest of their states.
-var worse = []mgmt.RebalanceState{mgmt.RebalanceCompleted, mgmt.RebalanceFailed, mgmt.JobStopped,
-	mgmt.RebalancePaused, mgmt.RebalanceWaits, mgmt.RebalanceRuns}
+var worse = []mgmt.JobState{mgmt.JobCompleted, mgmt.JobFailed, mgmt.JobStopped,
+	mgmt.JobPaused, mgmt.JobWaits, mgmt.JobRuns}
 
 // add adds the progress of a part to a sum.
-func add(sum, p *mgmt.RebalanceProgress) {
+func add(sum, p *mgmt.JobProgress) {
 	if slices.Index(worse, p.State) > slices.Index(worse, sum.State) {
 		sum.State = p.State
 	}
@@ -334,31 +334,31 @@ func add(sum, p *mgmt.RebalanceProgress) {
 }
 
 // liveParts asks the nodes for the parts that they work on.
-func (vs *Volumes) liveParts(ctx context.Context, v *store.Volume, j *store.Job) map[int]*mgmt.RebalanceProgress {
+func (vs *Volumes) liveParts(ctx context.Context, v *store.Volume, j *store.Job) map[int]*mgmt.JobProgress {
 	var nodes []string
 	for i, p := range j.Parts {
 		if j.Runs(i) && !slices.Contains(nodes, p.Node) {
 			nodes = append(nodes, p.Node)
 		}
 	}
-	out := map[int]*mgmt.RebalanceProgress{}
+	out := map[int]*mgmt.JobProgress{}
 	q := &mgmt.PartsReq{Volume: v.Name, Job: j.ID}
 	answers, _ := pool.Each(ctx, vs.pool, nodes, pool.Attempt, mgmt.MemberParts, q)
 	for _, a := range answers {
 		maps.Copy(out, a)
 	}
 	// A node may know of a part that was passed to it since j.
-	maps.DeleteFunc(out, func(i int, _ *mgmt.RebalanceProgress) bool { return i >= len(j.Parts) })
+	maps.DeleteFunc(out, func(i int, _ *mgmt.JobProgress) bool { return i >= len(j.Parts) })
 	for _, p := range out {
 		if hasEnded(p) { // this is not recorded yet: who took it for the end would be refused the next job
-			p.State = mgmt.RebalanceRuns
+			p.State = mgmt.JobRuns
 		}
 	}
 	return out
 }
 
-func hasEnded(p *mgmt.RebalanceProgress) bool {
-	return p.State == mgmt.RebalanceCompleted || p.State == mgmt.RebalanceFailed
+func hasEnded(p *mgmt.JobProgress) bool {
+	return p.State == mgmt.JobCompleted || p.State == mgmt.JobFailed
 }
 
 // Rebalance describes the latest fix-layout, rebalance or drain of a volume. It returns nil if there is none.
@@ -405,7 +405,7 @@ func (vs *Volumes) healing(ctx context.Context, v *store.Volume) *mgmt.Job {
 	if err != nil {
 		return nil
 	}
-	j := &mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.RebalanceRuns}
+	j := &mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.JobRuns}
 	var unreachable []string
 	for _, b := range r.Bricks {
 		switch {
@@ -419,7 +419,7 @@ func (vs *Volumes) healing(ctx context.Context, v *store.Volume) *mgmt.Job {
 		return nil
 	}
 	if unreachable != nil {
-		j.State, j.Waiting = mgmt.RebalanceWaits, "these bricks are not connected: "+strings.Join(unreachable, ", ")
+		j.State, j.Waiting = mgmt.JobWaits, "these bricks are not connected: "+strings.Join(unreachable, ", ")
 	}
 	j.Total.State = j.State
 	return j

@@ -30,7 +30,7 @@ func TestEstimate(t *testing.T) {
 		{"large files, measured", ended(100, 1<<20, 10*time.Second), 50, 50 << 20, 1000 * time.Second, true},
 		{"the last one was a dry run, too", dry, 500, 0, 100 * time.Second, true},
 	} {
-		n := mgmt.JobNode{RebalanceProgress: mgmt.RebalanceProgress{Files: c.files, Bytes: c.bytes}}
+		n := mgmt.JobNode{JobProgress: mgmt.JobProgress{Files: c.files, Bytes: c.bytes}}
 		j := &mgmt.Job{Nodes: []mgmt.JobNode{n, n}}
 		j.Total.Files, j.Total.Bytes = 2*c.files, 2*c.bytes
 		if took, measured := estimate(j, c.before.Measured()); took != c.want || measured != c.measured {

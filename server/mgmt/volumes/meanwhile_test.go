@@ -72,9 +72,9 @@ func TestStopWhilePartIsPassed(t *testing.T) {
 	s := newStand(t)
 	s.drain()
 	s.order(store.ChangeJob{Do: store.BeginJob, Parts: []store.Part{{Node: s.pool.Self()}, {Node: "lost"}}})
-	mgmt.MemberParts.Handle(s.routes, func(context.Context, *mgmt.PartsReq) (map[int]*mgmt.RebalanceProgress, error) {
+	mgmt.MemberParts.Handle(s.routes, func(context.Context, *mgmt.PartsReq) (map[int]*mgmt.JobProgress, error) {
 		s.order(store.ChangeJob{Do: store.PassPart, Part: 1, Parts: []store.Part{{Node: s.pool.Self()}}})
-		return map[int]*mgmt.RebalanceProgress{0: {}, 2: {}}, nil
+		return map[int]*mgmt.JobProgress{0: {}, 2: {}}, nil
 	})
 	if _, err := s.stopJob(t.Context(), s.volume(), s.job()); err != nil || s.job().State != store.JobStopped {
 		t.Errorf("the job is %+v, %v", s.job(), err)

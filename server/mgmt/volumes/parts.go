@@ -26,7 +26,7 @@ type workers interface {
 	reassign(v *store.Volume, j *store.Job, p *store.Part) ([]store.Part, bool)
 	// drive passes the job's throttle on to part i, which is this node's, and returns its progress. If the part cannot
 	// be reached, it returns the last recorded progress with the reason in Waiting, and false.
-	drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool)
+	drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool)
 }
 
 // workersOf returns who does the work of a job. A new kind that runs in the bricks needs no code here, only an entry in
@@ -147,19 +147,19 @@ func (vs *Volumes) report(ctx context.Context, v *store.Volume, j *store.Job, i 
 const fewProblems = 3
 
 // recorded is what the configuration keeps of the progress of a part.
-func recorded(p *mgmt.RebalanceProgress) *store.Progress {
+func recorded(p *mgmt.JobProgress) *store.Progress {
 	now := &store.Progress{Ended: hasEnded(p), Files: p.Files, Bytes: p.Bytes, Scanned: p.Scanned, Failed: p.Failed,
 		Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Cursor: p.Cursor}
 	now.Problems = p.Problems[max(0, len(p.Problems)-fewProblems):]
-	if p.State == mgmt.RebalanceFailed {
+	if p.State == mgmt.JobFailed {
 		now.Error = cmp.Or(p.Error, "it failed")
 	}
 	return now
 }
 
 // partsHere answers mgmt.MemberParts.
-func (vs *Volumes) partsHere(ctx context.Context, q *mgmt.PartsReq) (map[int]*mgmt.RebalanceProgress, error) {
-	out := map[int]*mgmt.RebalanceProgress{}
+func (vs *Volumes) partsHere(ctx context.Context, q *mgmt.PartsReq) (map[int]*mgmt.JobProgress, error) {
+	out := map[int]*mgmt.JobProgress{}
 	s := vs.pool.State()
 	j := s.JobWithID(q.Volume, q.Job)
 	if j == nil {

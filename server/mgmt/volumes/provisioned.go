@@ -86,7 +86,7 @@ func (vs *Volumes) Clones(ctx context.Context) []mgmt.Job {
 		j := mgmt.Job{Volume: name, ID: r.Order, Kind: mgmt.JobClone}
 		for _, node := range nodes {
 			if p := parts[node]; p.State != "" && p.Left >= j.Total.Left {
-				j.State, j.Total.RebalanceProgress = p.State, p
+				j.State, j.Total.JobProgress = p.State, p
 			}
 		}
 		if j.State != "" {

@@ -82,7 +82,7 @@ func (m movers) reassign(v *store.Volume, _ *store.Job, p *store.Part) ([]store.
 	return parts, true
 }
 
-func (m movers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool) {
+func (m movers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
 	if _, err := bricks.AskPart(ctx, m.vs.bricks, j, i, mgmt.AskThrottle, new(bricks.Throttle(v, j))); err == nil {
 		p, err := bricks.AskPart(ctx, m.vs.bricks, j, i, mgmt.AskRebalance, &mgmt.None{})
 		if err == nil && p.Job == j.ID {
@@ -124,7 +124,7 @@ func brickOf(v *store.Volume, p *store.Part) string {
 	return ""
 }
 
-func (w brickWorkers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool) {
+func (w brickWorkers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
 	last, brick := lastKnown(j, i), brickOf(v, &j.Parts[i])
 	if brick == "" {
 		return last, false
@@ -133,7 +133,7 @@ func (w brickWorkers) drive(ctx context.Context, v *store.Volume, j *store.Job, 
 	answers := w.vs.bricks.Ask(ctx, v, mgmt.AskWork.Question(v.Name, brick, q))
 	p, err := mgmt.AskWork.Read(&answers[0])
 	if err != nil {
-		last.State, last.Waiting = mgmt.RebalanceWaits, "Brick "+brick+" is not available: "+err.Error()
+		last.State, last.Waiting = mgmt.JobWaits, "Brick "+brick+" is not available: "+err.Error()
 		return last, false
 	}
 	return p, true
@@ -160,13 +160,13 @@ func (c coordinators) reassign(v *store.Volume, j *store.Job, p *store.Part) ([]
 }
 
 // drive returns false because there is nothing to record: it is the secondary that knows where to resume.
-func (c coordinators) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool) {
+func (c coordinators) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
 	p := lastKnown(j, i)
 	round, _ := mgmt.MemberGeoProgress.Here(ctx, c.vs.routes, &mgmt.NameReq{Name: j.ID}) // it cannot fail
 	p.Files, p.Scanned, p.Bytes, p.Took = round.Files, round.Files, round.Sent, time.Since(j.Began)
 	for _, e := range v.Sessions {
 		if e.Peer == j.Subject && e.Problem != "" {
-			p.State, p.Waiting = mgmt.RebalanceWaits, e.Problem
+			p.State, p.Waiting = mgmt.JobWaits, e.Problem
 		}
 	}
 	return p, false
@@ -185,6 +185,6 @@ func (t treeCheckers) reassign(v *store.Volume, j *store.Job, p *store.Part) ([]
 	return t.divide(v, j), t.vs.isLost(p.Node)
 }
 
-func (t treeCheckers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.RebalanceProgress, bool) {
+func (t treeCheckers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
 	return movers{t.vs}.drive(ctx, v, j, i)
 }
