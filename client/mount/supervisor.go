@@ -19,6 +19,7 @@ import (
 
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -72,7 +73,8 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		return <-received
 	})
 	defer awaitDevice()
-	for pause := time.Duration(0); ; {
+	backoff := sleep.Doubling(100*time.Millisecond, maxPause)
+	for {
 		began := time.Now()
 		files := []*os.File{up, memory, theirs}
 		if device != nil {
@@ -94,14 +96,12 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		if code == handOver {
 			continue
 		}
-		if pause = min(max(2*pause, 100*time.Millisecond), maxPause); time.Since(began) > quickEnd {
+		pause := backoff.NextBackOff()
+		if time.Since(began) > quickEnd {
 			pause = 0
+			backoff.Reset()
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
+		if sleep.For(ctx, pause) != nil {
 			device.Close()
 			fuse.Unmount(o.MountPoint, memory)
 			return nil

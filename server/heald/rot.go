@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -15,8 +16,8 @@ func (c *crawler) rottenDir() string { return filepath.Join(c.dir(), fop.HiddenD
 
 // A retry says when a file that could not be repaired gets its next attempt.
 type retry struct {
-	at   time.Time
-	rest time.Duration
+	at      time.Time
+	backoff sleep.Backoff
 }
 
 // repairRot repairs the brick's corrupt blocks until ctx ends. It must not queue behind a crawl, which may itself be
@@ -40,13 +41,17 @@ func (c *crawler) repairRot(ctx context.Context) {
 		left := map[fop.GFID]retry{}
 		for _, e := range entries {
 			g, err := fop.ParseGFID(e.Name())
-			switch r := retries[g]; {
+			r, tried := retries[g]
+			if !tried {
+				r.backoff = sleep.Doubling(leastRest, mostRest)
+			}
+			switch {
 			case err != nil || ctx.Err() != nil:
 			case time.Now().Before(r.at):
 				left[g] = r
-			case !c.repair(ctx, g, r.rest == 0):
-				r.rest = min(max(2*r.rest, leastRest), mostRest)
-				left[g] = retry{time.Now().Add(r.rest), r.rest}
+			case !c.repair(ctx, g, !tried):
+				r.at = time.Now().Add(r.backoff.NextBackOff())
+				left[g] = r
 			}
 		}
 		retries = left

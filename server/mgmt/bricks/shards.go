@@ -10,6 +10,7 @@ import (
 
 	"github.com/pkg/xattr"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -24,8 +25,8 @@ const (
 // A purgeAttempt is the last time that this node worked on a volume's queue.
 type purgeAttempt struct {
 	queueChanged time.Time // as seen before the attempt
-	ended        time.Time
-	pause        time.Duration
+	retry        time.Time // when to try again if the queue stays the same; zero before the first attempt
+	backoff      sleep.Backoff
 }
 
 // PurgeShards has the shards of deleted files removed, until ctx ends. It starts a process for that whenever one of
@@ -63,15 +64,16 @@ func (b *Bricks) purgeIfDue(ctx context.Context, v *store.Volume, last purgeAtte
 		}
 	}
 	if !changed.Equal(last.queueChanged) {
-		last = purgeAttempt{}
+		last = purgeAttempt{queueChanged: changed, backoff: sleep.Doubling(queuePoll, longestPurgePause)}
 	}
-	if changed.IsZero() || time.Since(last.ended) < last.pause {
+	if changed.IsZero() || time.Now().Before(last.retry) {
 		return last
 	}
-	if err := b.procs.PurgeShards(ctx, v.Name); err != nil && ctx.Err() == nil && last.pause == 0 {
+	if err := b.procs.PurgeShards(ctx, v.Name); err != nil && ctx.Err() == nil && last.retry.IsZero() {
 		b.log.Warn("cannot delete the shards of removed files yet; will retry", "volume", v.Name, "error", err)
 	}
-	return purgeAttempt{changed, time.Now(), min(max(2*last.pause, queuePoll), longestPurgePause)}
+	last.retry = time.Now().Add(last.backoff.NextBackOff())
+	return last
 }
 
 // queueChanged returns when the queue on a brick was last modified, or the zero time if it is empty.
