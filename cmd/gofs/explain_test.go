@@ -16,6 +16,7 @@ import (
 	"github.com/gofs/gofs/server/heald"
 	daemon "github.com/gofs/gofs/server/mgmt"
 	"github.com/gofs/gofs/server/rebalance"
+	"github.com/gofs/gofs/server/shardpurge"
 )
 
 // runOffline runs a command line with no daemon to connect to.
@@ -101,6 +102,7 @@ func TestProcessExamplesParse(t *testing.T) {
 	sets["daemon"], _ = daemonFlags(new(daemon.Config))
 	sets["georep"] = georepFlags(new(bool))
 	sets["heald"], _, _ = healdFlags(new(heald.Config))
+	sets["purge-shards"], _, _ = purgeShardsFlags(new(shardpurge.Config))
 	sets["rebalance"], _, _, _ = rebalanceFlags(new(rebalance.Config))
 	for _, cmd := range processCommands() {
 		for _, example := range cmd.examples {

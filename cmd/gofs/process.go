@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/server/heald"
 	daemon "github.com/gofs/gofs/server/mgmt"
 	"github.com/gofs/gofs/server/rebalance"
+	"github.com/gofs/gofs/server/shardpurge"
 )
 
 // processCommands returns the commands that start a process. They parse their own flags, must be the first argument
@@ -63,6 +64,14 @@ func processCommands() []command {
 				return describeFlags(f)
 			},
 			examples: []string{"heald --daemon gofsd.socket --volfile-id ID --pid-file shd.pid --socket shd.socket"}},
+		{pattern: "purge-shards <FLAGS>",
+			help:  "delete the shards of removed files",
+			group: groupInternal, process: runPurgeShards,
+			flags: func() []form {
+				f, _, _ := purgeShardsFlags(new(shardpurge.Config))
+				return describeFlags(f)
+			},
+			examples: []string{"purge-shards --daemon gofsd.socket --volfile-id data"}},
 		{pattern: "rebalance <FLAGS>",
 			help:  "run a node's share of a rebalance (see 'volume rebalance')",
 			group: groupInternal, process: runRebalance,

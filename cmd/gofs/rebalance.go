@@ -41,12 +41,11 @@ func runRebalance(ctx context.Context, args []string) int {
 	f, port, subvolumes, logPath := rebalanceFlags(&cfg)
 	outgrown := f.String("outgrown", "", "move only the file with this `GFID`, to where it can grow")
 	need := f.Uint64("need", 0, "`bytes` by which that file is about to grow")
-	purge := f.Bool("purge-shards", false, "only delete the shards of removed files")
 	if status := parseFlags("rebalance", f, args); status >= 0 {
 		return status
 	}
 	noJob := cfg.PidFile == "" || cfg.Socket == "" || cfg.StateFile == "" || cfg.Job == "" || *subvolumes == ""
-	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" && !*purge {
+	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" {
 		return fail("rebalance",
 			errors.New("need --daemon, --volfile-id, --pid-file, --socket, --state-file, --job and "+
 				"--subvolumes: the daemon starts it; see gofs volume rebalance"))
@@ -62,9 +61,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	cfg.Types = volume.Translators(serverClient(cfg.Daemon, *port))
 	tuning.Data()
 	var g fop.GFID
-	if *purge {
-		err = rebalance.PurgeShards(ctx, cfg)
-	} else if *outgrown == "" {
+	if *outgrown == "" {
 		err = rebalance.Run(ctx, cfg)
 	} else if g, err = fop.ParseGFID(*outgrown); err == nil {
 		err = rebalance.MakeSpace(ctx, cfg, g, *need)

@@ -1,5 +1,5 @@
 // Package rebalance is the mover process. It performs one node's share of a rebalance or drain, or moves a single file
-// that has outgrown its brick. It also deletes the shards of removed files, and compares the sets' trees.
+// that has outgrown its brick. It also compares the sets' trees.
 //
 // In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
 // files up to date (walk.go). The processes of different nodes walk the volume concurrently.

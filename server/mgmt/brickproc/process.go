@@ -228,25 +228,25 @@ func (p *process) signal(sig syscall.Signal) error {
 	return sent
 }
 
-// moverGrace is how long a mover that is told to stop may take to clean up.
-const moverGrace = 10 * time.Second
+// cleanupGrace is how long a process of runOnce that is told to stop may take to clean up.
+const cleanupGrace = 10 * time.Second
 
 // MoveOutgrown runs a mover for one file that has to grow by need bytes, and waits for it. It stops when ctx ends.
 func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error {
-	return s.runMover(ctx, volume, "outgrown", "--outgrown="+gfid, "--need", strconv.FormatUint(need, 10))
+	return s.runOnce(ctx, "rebalance", volume, "outgrown", "--outgrown="+gfid, "--need", strconv.FormatUint(need, 10))
 }
 
 // PurgeShards runs a process that deletes the shards of removed files, and waits for it. It stops when ctx ends.
 func (s *Supervisor) PurgeShards(ctx context.Context, volume string) error {
-	return s.runMover(ctx, volume, "shards", "--purge-shards")
+	return s.runOnce(ctx, "purge-shards", volume, "shards")
 }
 
-// runMover runs gofs rebalance for a single task, after which its log is named.
-func (s *Supervisor) runMover(ctx context.Context, volume, task string, args ...string) error {
-	cmd := exec.CommandContext(ctx, s.cfg.Exe, "rebalance", "--daemon", s.cfg.Daemon, "--volfile-id", volume,
+// runOnce runs a command of gofs for a single task, after which its log is named.
+func (s *Supervisor) runOnce(ctx context.Context, command, volume, task string, args ...string) error {
+	cmd := exec.CommandContext(ctx, s.cfg.Exe, command, "--daemon", s.cfg.Daemon, "--volfile-id", volume,
 		"--port", strconv.Itoa(s.cfg.Port), "--log-file", filepath.Join(s.cfg.LogDir, volume+"-"+task+".log"))
 	cmd.Args = append(cmd.Args, args...)
-	cmd.Dir, cmd.WaitDelay = "/", moverGrace
+	cmd.Dir, cmd.WaitDelay = "/", cleanupGrace
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s (%w)", bytes.TrimSpace(out), err)

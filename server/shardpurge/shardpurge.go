@@ -1,26 +1,42 @@
-package rebalance
+// Package shardpurge is the process that deletes the shards of removed and truncated files (docs/sharding.md). A daemon
+// starts it when one of its bricks has an entry in the volume's queue, and waits for it.
+package shardpurge
 
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"time"
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// stragglers is how long PurgeShards waits for the last bricks to connect. Without them it would delete nothing.
+// stragglers is how long Run waits for the last bricks to connect. Without them it would delete nothing.
 const stragglers = time.Second
 
-// PurgeShards makes one pass through the volume's queue of deleted and truncated sharded files. It uses the same fields
-// of cfg as MakeSpace.
-func PurgeShards(ctx context.Context, cfg Config) error {
-	text, err := cfg.volfile(ctx)
+// Config says which volume to purge. All fields are required.
+type Config struct {
+	Daemon    string // the socket of the daemon that has the volfile
+	VolfileID string
+	Types     map[string]xlator.New // a client's translators
+	Log       *slog.Logger
+}
+
+// Run makes one pass through the volume's queue. What it cannot delete yet stays there for the next pass.
+func Run(ctx context.Context, cfg Config) error {
+	daemon, err := mgmt.Dial(ctx, cfg.Daemon)
+	if err != nil {
+		return err
+	}
+	text, err := daemon.Volfile(ctx, cfg.VolfileID)
+	daemon.Close()
 	if err != nil {
 		return err
 	}
@@ -40,6 +56,7 @@ func PurgeShards(ctx context.Context, cfg Config) error {
 	if sharder == nil {
 		return errors.New("the volume has no sharded files")
 	}
+	own := fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
 	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: own, GFID: fop.RootGFID}); err != nil { // waits for a quorum
 		return err
 	}
