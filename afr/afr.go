@@ -113,7 +113,7 @@ func newReplicate(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
 	shared := &replicaSet{group: group, reader: read.New(group, postOpDelay), writer: newWriter(group)}
 	r := &replicate{replicaSet: shared, namespace: &namespace{shared}}
 	r.leases = r.reader.Leases
-	r.grants.fences = map[uint64]weak.Pointer[fop.Fence]{}
+	r.grants.breakers = map[uint64]weak.Pointer[fop.Breaker]{}
 	r.spreader.start(&r.locked)
 	for i, c := range subvols {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })

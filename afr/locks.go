@@ -69,7 +69,7 @@ func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockC
 	moved := slices.ContainsFunc(errs, fop.IsMoved)
 	if g.Quorum.Met(have) && !(moved && g.Quorum.Divides()) {
 		out := *answers[have.Lowest()].Reply
-		out.Session, out.Lost = 0, r.grants.fence(g, ticket(v, have)) // several connections; none to bind to
+		out.Session, out.Lost = 0, r.grants.breaker(g, ticket(v, have)) // several connections; none to bind to
 		return &out, nil
 	}
 	release(answers)
@@ -140,37 +140,37 @@ func lockMost(ctx context.Context) locking {
 // view from before the request.
 func ticket(v *members.View, s set) uint64 { return v.Version<<quorum.MaxBricks | uint64(s) }
 
-// lockGrants has the fences of the locks that the set has granted (fop.LockReply.Lost). Locks with the same ticket
+// lockGrants has the breakers of the locks that the set has granted (fop.LockReply.Lost). Locks with the same ticket
 // share one, which is forgotten when nobody refers to it any more.
 type lockGrants struct {
-	mu     sync.Mutex
-	fences map[uint64]weak.Pointer[fop.Fence] // guarded by mu; by ticket
+	mu       sync.Mutex
+	breakers map[uint64]weak.Pointer[fop.Breaker] // guarded by mu; by ticket
 }
 
-// fence returns the fence for a lock that has just been granted.
-func (l *lockGrants) fence(g *replicas.Group, ticket uint64) *fop.Fence {
+// breaker returns the breaker for a lock that has just been granted.
+func (l *lockGrants) breaker(g *replicas.Group, ticket uint64) *fop.Breaker {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	f := l.fences[ticket].Value()
+	f := l.breakers[ticket].Value()
 	if f == nil {
-		f = &fop.Fence{}
-		l.fences[ticket] = weak.Make(f)
+		f = &fop.Breaker{}
+		l.breakers[ticket] = weak.Make(f)
 	}
 	if !holds(g, ticket) {
-		f.Raise()
+		f.Trip()
 	}
 	return f
 }
 
-// review raises the fences of lost locks. It is called after every change of the group's view.
+// review trips the breakers of lost locks. It is called after every change of the group's view.
 func (l *lockGrants) review(g *replicas.Group) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for ticket, p := range l.fences {
+	for ticket, p := range l.breakers {
 		if f := p.Value(); f == nil {
-			delete(l.fences, ticket)
+			delete(l.breakers, ticket)
 		} else if !holds(g, ticket) {
-			f.Raise()
+			f.Trip()
 		}
 	}
 }

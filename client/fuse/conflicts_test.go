@@ -68,7 +68,7 @@ func TestRetainedOutlastsOutage(t *testing.T) {
 		bricks := s.refuse(errno)
 		s.leaveFile(s.a.gfid, "f")
 		s.b.sendUnsent()
-		if !fop.IsFenced(s.b.client.SyncFS()) || !fop.IsFenced(s.b.destroy()) {
+		if !fop.IsHeldBack(s.b.client.SyncFS()) || !fop.IsHeldBack(s.b.destroy()) {
 			t.Errorf("%v: a full sync does not wait", errno)
 		}
 		bricks.errno.Store(0)
@@ -91,7 +91,7 @@ func TestFullDiskIsReportedToOpenFile(t *testing.T) {
 			s.ok(s.b.Flush(nil, &gofuse.FlushIn{InHeader: header(f), Fh: fh}))
 		}
 		s.b.sendUnsent()
-		retained, lost := fop.IsFenced(s.b.client.SyncFS()), s.b.isUntold(f)
+		retained, lost := fop.IsHeldBack(s.b.client.SyncFS()), s.b.isUntold(f)
 		if retained != closed || lost == closed {
 			t.Errorf("closed %v: retained %v, lost %v", closed, retained, lost)
 		}
@@ -114,7 +114,7 @@ func TestNothingOvertakes(t *testing.T) {
 		return status(s.b.admit(&gofuse.InHeader{NodeId: n.id, Opcode: opcode}))
 	}
 	for what, st := range map[string]gofuse.Status{
-		"an earlier request":         status(earlier.Fence.Err()),
+		"an earlier request":         status(earlier.Breaker.Err()),
 		"read":                       admit(written, opRead),
 		"utimes of the directory":    admit(s.z, opSetattr),
 		"readdir":                    admit(s.z, opReaddir),
@@ -124,7 +124,7 @@ func TestNothingOvertakes(t *testing.T) {
 		"rename": s.b.Rename(nil, &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.a.id}, "written",
 			"other"),
 	} {
-		if st != status(fop.ErrFenced) {
+		if st != status(fop.ErrHeldBack) {
 			t.Errorf("%s does not wait: %v", what, st)
 		}
 	}

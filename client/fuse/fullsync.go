@@ -31,7 +31,7 @@ func (b *Bridge) destroy() error {
 	if b.unmounting.Load() {
 		return nil
 	}
-	if err := b.client.SyncFS(); fop.IsFenced(err) {
+	if err := b.client.SyncFS(); fop.IsHeldBack(err) {
 		return err
 	}
 	return nil

@@ -99,7 +99,7 @@ func (g *testGraph) failBuffered() {
 
 func (b *Bridge) graph() *testGraph { return b.top.(*testGraph) }
 
-// awaitPass returns when the replay has tried each retained change, which ends the fence for all other inodes.
+// awaitPass returns when the replay has tried each retained change, which releases all other inodes.
 func (b *Bridge) awaitPass() {
 	for b.client.Admit(0) != nil {
 		time.Sleep(time.Millisecond)

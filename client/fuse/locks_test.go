@@ -57,7 +57,7 @@ func (h *holder) Close() error { return h.File.Close() }
 func (h *holder) replayed() string {
 	h.b.graph().failBuffered()
 	h.offline.Store(false)
-	for fop.IsFenced(h.b.client.SyncFS()) {
+	for fop.IsHeldBack(h.b.client.SyncFS()) {
 		time.Sleep(time.Millisecond)
 	}
 	return strings.Join(h.tree(h.a.gfid, ""), " ")
@@ -107,7 +107,7 @@ func TestLockStaysWithUnsentWrites(t *testing.T) {
 			h := newHolder(t, c.flags, c.flock)
 			h.b.leaveWrite(h.n, 0, "ours")
 			h.offline.Store(true)
-			if st := c.giveUp(h); !fop.IsFenced(syscall.Errno(st)) || len(h.b.locks.On(h.n.gfid)) == 0 {
+			if st := c.giveUp(h); !fop.IsHeldBack(syscall.Errno(st)) || len(h.b.locks.On(h.n.gfid)) == 0 {
 				t.Errorf("during the outage: %v, and the locks are %v", st, h.b.locks.On(h.n.gfid))
 			}
 			if got := h.replayed(); got != "f=ours" {

@@ -22,15 +22,15 @@ import (
 // Invariants:
 //
 //   - An outage never removes a change from the journal, however long it lasts (TestRetainedOutlastsOutage).
-//   - No request overtakes a retained change to the same inode or name (TestNothingOvertakes). The first failure raises
-//     the fence, which stops everything. After one pass of the replay we know exactly what is left, and only requests
+//   - No request overtakes a retained change to the same inode or name (TestNothingOvertakes). The first failure trips
+//     the breaker, which stops everything. After one pass of the replay we know exactly what is left, and only requests
 //     for those inodes and names are held back, so an offline replica set does not stop work on the others.
 //   - Nothing new is buffered while a change is retained.
 type journal struct {
-	fence  atomic.Pointer[fop.Fence] // the one that new requests get; written with mu held
-	holds  atomic.Pointer[holds]     // what the last pass has left; nil: nothing. Written with mu held
-	raised fop.Fence                 // always raised
-	wake   chan struct{}             // has a token when a change has been retained
+	breaker atomic.Pointer[fop.Breaker] // the one that new requests get; written with mu held
+	holds   atomic.Pointer[holds]       // what the last pass has left; nil: nothing. Written with mu held
+	tripped fop.Breaker                 // always tripped
+	wake    chan struct{}               // has a token when a change has been retained
 
 	mu       sync.Mutex // guards the fields below, and some of each Inode
 	settled  sync.Cond  // signalled when a change stops being buffered or retained
@@ -72,8 +72,8 @@ func (p *pending) links() []fop.Link {
 
 func (j *journal) init() {
 	j.settled.L, j.wake = &j.mu, make(chan struct{}, 1)
-	j.fence.Store(&fop.Fence{})
-	j.raised.Raise()
+	j.breaker.Store(&fop.Breaker{})
+	j.tripped.Trip()
 }
 
 func (c *Client) newPending(u *unsentChange, data []byte) *pending {
@@ -172,7 +172,7 @@ func (j *journal) retain(p *pending) {
 	p.retained = true
 	p.reportable = p.Kind.writes() && p.inode != nil && p.inode.flushed < p.seq
 	j.retained++
-	j.fence.Load().Raise()
+	j.breaker.Load().Trip()
 	j.settled.Broadcast()
 	select {
 	case j.wake <- struct{}{}:
@@ -235,28 +235,28 @@ func (j *journal) endPass(left *holds) bool {
 		left = nil
 	}
 	j.holds.Store(left)
-	if j.isFenced() {
-		j.fence.Store(&fop.Fence{})
+	if j.isTripped() {
+		j.breaker.Store(&fop.Breaker{})
 	}
 	return left == nil
 }
 
-// isFenced reports whether changes are retained that the replay has not tried yet.
-func (j *journal) isFenced() bool { return j.fence.Load().Err() != nil }
+// isTripped reports whether changes are retained that the replay has not tried yet.
+func (j *journal) isTripped() bool { return j.breaker.Load().Err() != nil }
 
-// fenceFor returns the fence for a request about an inode.
-func (j *journal) fenceFor(head uint64) *fop.Fence {
-	fence := j.fence.Load() // before holds, which endPass stores first
+// breakerFor returns the breaker for a request about an inode.
+func (j *journal) breakerFor(head uint64) *fop.Breaker {
+	breaker := j.breaker.Load() // before holds, which endPass stores first
 	if j.holds.Load().onInode(head) != nil {
-		return &j.raised
+		return &j.tripped
 	}
-	return fence
+	return breaker
 }
 
 // admit returns the reason why a request for an inode cannot go ahead yet, or nil. head is the first half of its GFID.
 func (j *journal) admit(head uint64) error {
-	if j.isFenced() {
-		return fop.ErrFenced
+	if j.isTripped() {
+		return fop.ErrHeldBack
 	}
 	return j.holds.Load().onInode(head)
 }
@@ -283,8 +283,8 @@ func (j *journal) unlocked(g fop.GFID) {
 	}
 }
 
-// await waits for the changes that are in the journal now. It returns ErrFenced if one of them is retained, since that
-// can take arbitrarily long.
+// await waits for the changes that are in the journal now. It returns ErrHeldBack if one of them is retained, since
+// that can take arbitrarily long.
 func (j *journal) await() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -294,13 +294,13 @@ func (j *journal) await() error {
 			return nil
 		}
 		if oldest.Value.(*pending).retained {
-			return fop.ErrFenced
+			return fop.ErrHeldBack
 		}
 	}
 }
 
 // holds are the inodes and names that have retained changes, each with the error that a request for it gets: ENOSPC or
-// EDQUOT if that is what the change is waiting for, and otherwise ErrFenced, which pauses the request. Inodes are
+// EDQUOT if that is what the change is waiting for, and otherwise ErrHeldBack, which pauses the request. Inodes are
 // identified by the first half of their GFID, because that is all that a front end may know after a restart. The
 // journal's holds are immutable, and a nil *holds is empty.
 type holds struct {
@@ -327,7 +327,7 @@ func (h *holds) add(p *pending, why error) {
 // addInode holds back the requests about g, and returns the error that they get.
 func (h *holds) addInode(g fop.GFID, why error) error {
 	if !fop.IsFull(why) {
-		why = fop.ErrFenced
+		why = fop.ErrHeldBack
 	}
 	h.inodes[g.Head()] = why
 	return why

@@ -14,19 +14,19 @@ import (
 // An operation is an Attempt that is under way, with what it takes to make further fops on its behalf.
 type operation struct {
 	Attempt
-	c      *Client
-	ctx    context.Context
-	caller *fop.Caller
-	fence  *fop.Fence
+	c       *Client
+	ctx     context.Context
+	caller  *fop.Caller
+	breaker *fop.Breaker
 	// unsettled says that prepare could not wait for the earlier attempts, so one may yet arrive.
 	unsettled bool
 }
 
 func (c *Client) begin(ctx context.Context, a Attempt, q *fop.Req) *operation {
-	return &operation{Attempt: a, c: c, ctx: ctx, caller: q.Caller, fence: q.Fence}
+	return &operation{Attempt: a, c: c, ctx: ctx, caller: q.Caller, breaker: q.Breaker}
 }
 
-func (o *operation) header() fop.Req { return fop.Req{Caller: o.caller, Fence: o.fence} }
+func (o *operation) header() fop.Req { return fop.Req{Caller: o.caller, Breaker: o.breaker} }
 
 // lookup returns what a name refers to.
 func (o *operation) lookup(at fop.Link) (fop.Iatt, error) {

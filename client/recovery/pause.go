@@ -34,7 +34,7 @@ const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
 var ErrRefused = fmt.Errorf("the servers refuse this client, whose access may have been revoked: %w", syscall.ENOTCONN)
 
 // IsTransient reports whether a request that has failed with err is to be paused.
-func IsTransient(err error) bool { return fop.IsDown(err) || fop.IsFenced(err) }
+func IsTransient(err error) bool { return fop.IsDown(err) || fop.IsHeldBack(err) }
 
 // A RequestKind says how long a request may be paused.
 type RequestKind uint8
@@ -70,21 +70,21 @@ func (c *Client) NewPacer() Pacer { return Pacer{c: c, before: c.opts.Connection
 // next attempt, and otherwise the error with which the request ends: ENOTCONN, or EINTR if ctx has ended.
 func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) error {
 	c := p.c
-	fenced, now := fop.IsFenced(failure), c.opts.Connections.now()
+	heldBack, now := fop.IsHeldBack(failure), c.opts.Connections.now()
 	hadQuorum := kind == LockWait && time.Since(p.resumed) > timeouts.Frame // without one it would have failed sooner
 	if p.wait == 0 || hadQuorum {
 		p.backoff = sleep.Doubling(shortestPause, longestPause)
 		p.wait, p.deadline = p.backoff.NextBackOff(), time.Now().Add(c.opts.OutageTimeout)
 		p.hopeless = c.expired.Load() == now.changes+1
 	}
-	p.mayBeDone = p.mayBeDone || !fenced && (p.before.connected > 0 || p.before.changes != now.changes)
+	p.mayBeDone = p.mayBeDone || !heldBack && (p.before.connected > 0 || p.before.changes != now.changes)
 	switch {
-	case fenced && (c.journal.isFenced() || c.journal.holds.Load() == nil): // this may not be an outage at all
-	case fenced && kind == FullSync:
+	case heldBack && (c.journal.isTripped() || c.journal.holds.Load() == nil): // this may be no outage
+	case heldBack && kind == FullSync:
 	case now.refused && now.connected == 0:
 		return ErrRefused
 	case c.opts.Hard || kind == CacheFlush && c.opts.OutageTimeout > 0:
-	case fenced && p.wait < longestPause: // the fence may have stopped it for another file's sake
+	case heldBack && p.wait < longestPause: // the breaker may have stopped it for another file's sake
 	case p.hopeless || time.Now().After(p.deadline):
 		if c.expired.Swap(now.changes+1) != now.changes+1 {
 			c.log.Error("the bricks are still unreachable; calls that need them now fail with ENOTCONN",

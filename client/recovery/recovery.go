@@ -179,7 +179,7 @@ func (c *Client) Close() {
 func (c *Client) Memory() *Memory { return c.memory }
 
 // Admit returns nil unless a request about an inode could overtake a retained change. The error is ENOSPC or EDQUOT if
-// that change is waiting for space, and otherwise fop.ErrFenced. head is the inode's GFID.Head.
+// that change is waiting for space, and otherwise fop.ErrHeldBack. head is the inode's GFID.Head.
 func (c *Client) Admit(head uint64) error { return c.journal.admit(head) }
 
 // AdmitListing is Admit for a request that depends on all names in a directory: a listing, an fsync, or a change of
@@ -188,9 +188,9 @@ func (c *Client) AdmitListing(head uint64) error {
 	return cmp.Or(c.journal.admit(head), c.journal.holds.Load().onListing(head))
 }
 
-// Header returns the header for one attempt at a request about the inode with this GFID.Head. Its fence stops the
+// Header returns the header for one attempt at a request about the inode with this GFID.Head. Its breaker stops the
 // request if a buffered change fails after Admit. It sets caller.Writer.
 func (c *Client) Header(caller *fop.Caller, head uint64) fop.Req {
 	caller.Writer = fop.NewWriterStamp(c.writer)
-	return fop.Req{Caller: caller, Fence: c.journal.fenceFor(head)}
+	return fop.Req{Caller: caller, Breaker: c.journal.breakerFor(head)}
 }

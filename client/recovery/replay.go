@@ -108,7 +108,7 @@ func (r *replay) pass() bool {
 		left.add(p, err)
 		if !r.logged[p.GFID] {
 			r.logged[p.GFID] = true
-			if fop.IsFenced(err) {
+			if fop.IsHeldBack(err) {
 				err = errors.New("it follows another change that is waiting")
 			}
 			r.c.log.Warn("a change cannot be sent yet; it is kept in memory until it can", "path", r.path(p),

@@ -23,7 +23,7 @@ func (c *Client) failBuffered() {
 
 // awaitPass returns when the replay has tried each retained change.
 func (c *Client) awaitPass() {
-	for c.journal.isFenced() {
+	for c.journal.isTripped() {
 		time.Sleep(time.Millisecond)
 	}
 }

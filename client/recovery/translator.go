@@ -18,7 +18,7 @@ import (
 //     unknown. In rare cases an append, link, unlink, rmdir or rename fails with ErrOutcomeUnknown.
 //   - An unlock reports a lost write with that write's error, and takes effect all the same.
 //   - Callers set Caller.Time, which a pause advances, and call Flush before they close a file. Their Later, Delegate
-//     and Fence are ignored.
+//     and Breaker are ignored.
 //   - After a lost reply, attributes in the reply may be unknown. A Setxattr or Removexattr then succeeds if its
 //     result is there, even if it was there before.
 //   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
@@ -89,7 +89,7 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 	}
 	err = t.persist(wanted, kindOf(q), func(a Attempt) (err error) {
 		h := *q.Header()
-		h.Caller, h.Later, h.Delegate, h.Fence = t.current(h.Caller), nil, false, t.c.journal.fenceFor(g.Head())
+		h.Caller, h.Later, h.Delegate, h.Breaker = t.current(h.Caller), nil, false, t.c.journal.breakerFor(g.Head())
 		if changesData(q) && n != nil {
 			h.Caller = noticeable(h.Caller, n.Newest())
 		}
@@ -333,7 +333,7 @@ func (t *translator) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	}
 	return &fop.ReleaseReply{}, t.persist(ctx, Ordinary, func(Attempt) error {
 		err := t.c.SyncFS()
-		if held := t.c.journal.holds.Load(); fop.IsFenced(err) && held != nil && fop.IsFull(held.content) {
+		if held := t.c.journal.holds.Load(); fop.IsHeldBack(err) && held != nil && fop.IsFull(held.content) {
 			return held.content
 		}
 		return err

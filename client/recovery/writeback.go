@@ -28,7 +28,7 @@ func (c *Client) mayBuffer(u *unsentChange) bool {
 	return u.Kind == unsentWrite || u.Kind == unsentAppend || !c.closeWaits()
 }
 
-// SyncFS makes everything durable that was acknowledged before, as syncfs(2) does. It fails with fop.ErrFenced while
+// SyncFS makes everything durable that was acknowledged before, as syncfs(2) does. It fails with fop.ErrHeldBack while
 // such a change is retained, and with EIO if any change has been lost since the last call.
 func (c *Client) SyncFS() error {
 	if err := c.journal.await(); err != nil {

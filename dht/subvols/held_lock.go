@@ -19,11 +19,11 @@ var ErrLockLost = fmt.Errorf("a lock was lost with its connection: %w", syscall.
 type HeldLock struct {
 	v   *Volume
 	sub int
-	// offline is raised when the subvolume goes offline.
-	offline *fop.Fence
-	// A brick identifies the grant by a session, and a replica set by a fence (fop.LockReply).
+	// offline is tripped when the subvolume goes offline.
+	offline *fop.Breaker
+	// A brick identifies the grant by a session, and a replica set by a breaker (fop.LockReply).
 	session uint64
-	lost    *fop.Fence
+	lost    *fop.Breaker
 }
 
 // BeforeLock is called before requesting a lock, so that any later disconnect counts. Call NoteGrant with the reply.

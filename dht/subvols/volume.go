@@ -49,9 +49,9 @@ type Volume struct {
 	downs             atomic.Uint64 // how often any subvolume went offline
 
 	mu      sync.Mutex
-	up      []bool       // guarded by mu
-	offline []*fop.Fence // guarded by mu; raised and replaced when a subvolume goes offline, which releases its locks
-	changed *fop.Fence   // guarded by mu; raised and replaced when any subvolume goes offline or comes online
+	up      []bool         // guarded by mu
+	offline []*fop.Breaker // guarded by mu; tripped and replaced when a subvolume goes offline, which releases its locks
+	changed *fop.Breaker   // guarded by mu; tripped and replaced when any subvolume goes offline or comes online
 }
 
 // New reads the options that concern subvolumes. Call Start before using the result.
@@ -61,13 +61,13 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		return nil, errors.New("needs at least one subvolume")
 	}
 	v = &Volume{Log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), Arriving: make(arrivals, n),
-		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n), changed: &fop.Fence{}}
+		Names: opts.SubvolumeNames(env.Name+"-client", n), up: make([]bool, n), changed: &fop.Breaker{}}
 	for _, x := range subs {
 		sub, err := xlator.As[xlator.Subvolume](x)
 		if err != nil {
 			return nil, err
 		}
-		v.Subs, v.offline = append(v.Subs, sub), append(v.offline, &fop.Fence{})
+		v.Subs, v.offline = append(v.Subs, sub), append(v.offline, &fop.Breaker{})
 	}
 	v.Inodes.init()
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
@@ -114,15 +114,15 @@ func (v *Volume) setUp(i int, up bool) bool {
 	defer v.mu.Unlock()
 	before := slices.Contains(v.up, true)
 	if v.up[i] != up {
-		v.changed.Raise()
-		v.changed = &fop.Fence{}
+		v.changed.Trip()
+		v.changed = &fop.Breaker{}
 	}
 	if v.up[i] = up; up {
 		v.Ups.Add(1)
 	} else {
 		v.downs.Add(1)
-		v.offline[i].Raise()
-		v.offline[i] = &fop.Fence{}
+		v.offline[i].Trip()
+		v.offline[i] = &fop.Breaker{}
 	}
 	return before != slices.Contains(v.up, true)
 }
@@ -224,8 +224,8 @@ func (v *Volume) IsUp(i int) bool {
 	return v.up[i]
 }
 
-// Online lists the online subvolumes in lock order, with a fence that is raised as soon as that list changes.
-func (v *Volume) Online() ([]int, *fop.Fence) {
+// Online lists the online subvolumes in lock order, with a breaker that is tripped as soon as that list changes.
+func (v *Volume) Online() ([]int, *fop.Breaker) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return slices.DeleteFunc(v.InLockOrder(), func(i int) bool { return !v.up[i] }), v.changed

@@ -69,7 +69,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
 	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Victim", "IfLastWriter",
-		"Fence", "Binding",
+		"Breaker", "Binding",
 		"Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},

@@ -137,9 +137,9 @@ type EntrylkReq struct {
 type LockReply struct {
 	// Session of the connection that holds the lock; see Req.Session.
 	Session uint64
-	// Lost takes the place of Session when a set of bricks grants the lock. The set raises it once it knows that fewer
+	// Lost takes the place of Session when a set of bricks grants the lock. The set trips it once it knows that fewer
 	// than a quorum still hold the lock.
-	Lost *Fence
+	Lost *Breaker
 	// Guards take the place of both for InodelkReq.Everywhere. They fail with ENOTCONN once the lock is lost.
 	Guards Guards
 	// WriteDelegation says that the requested delegation is granted.

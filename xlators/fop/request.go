@@ -56,8 +56,8 @@ type Req struct {
 	// IfLastWriter makes a replica set refuse a change of data or attributes with ErrOtherWriter if, under the lease,
 	// the file has another client's WriterStamp. It is not sent.
 	IfLastWriter bool
-	// Fence, if it is set, stops the request after a buffered change has failed. It is not sent.
-	Fence *Fence
+	// Breaker, if it is set, stops the request after a buffered change has failed. It is not sent.
+	Breaker *Breaker
 	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
 	// that. Where bricks may serve alone it takes all of them, and otherwise the request fails with ErrDegraded, after
 	// which a change may still have taken effect. It is not sent.

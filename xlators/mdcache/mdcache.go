@@ -154,7 +154,7 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 			c.learnBinding(t, began, fop.Link{Parent: q.Parent, Name: q.Name}, r.Iatt.GFID)
 		}
 		if q.Name != "" && !r.Iatt.IsDir() {
-			c.run(fop.Req{Caller: q.Caller, Fence: q.Fence}, c.lookedUp(t, q.Parent))
+			c.run(fop.Req{Caller: q.Caller, Breaker: q.Breaker}, c.lookedUp(t, q.Parent))
 		}
 	case fop.Errno(err) == syscall.ENOENT && !fop.IsUndecided(err):
 		c.learnName(t, q.Parent, q.Name, fop.GFID{})

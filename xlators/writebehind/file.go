@@ -15,7 +15,7 @@ type file struct {
 	gfid  fop.GFID
 	flags uint32
 
-	// resent says that the caller will create the file itself if its buffered creation fails (see fop.Fence).
+	// resent says that the caller will create the file itself if its buffered creation fails (see fop.Breaker).
 	resent bool
 
 	mu     sync.Mutex  // guards the fields below
@@ -32,7 +32,7 @@ func (f *file) created(child xlator.File, err error) {
 
 // opened returns the file on the bricks, for the request q.
 func (f *file) opened(ctx context.Context, q *fop.Req) (xlator.File, error) {
-	if err := q.Fence.Err(); err != nil {
+	if err := q.Breaker.Err(); err != nil {
 		return nil, err
 	}
 	f.mu.Lock()
@@ -129,7 +129,7 @@ func (f *file) changes(ctx context.Context, q *fop.Req, do func(child xlator.Fil
 	}
 	at := f.b.begin(f.gfid)
 	var post *fop.Iatt
-	if err = q.Fence.Err(); err == nil { // begin may have waited for newer changes
+	if err = q.Breaker.Err(); err == nil { // begin may have waited for newer changes
 		post, err = do(child)
 	}
 	f.b.end(f.gfid, at, post)

@@ -58,7 +58,7 @@ type gathering struct {
 // together adds p to its directory's batch and waits for the result. The batch is sent after a short delay, or at once
 // if somebody is waiting for it.
 func (b *writeBehind) together(c *change, p *pending) (*fop.Iatt, error) {
-	if err := p.header().Fence.Err(); err != nil {
+	if err := p.header().Breaker.Err(); err != nil {
 		return nil, err
 	}
 	p.done = make(chan struct{})

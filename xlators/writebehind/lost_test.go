@@ -142,7 +142,7 @@ func TestLossWhileRenameWaits(t *testing.T) {
 		}
 		q := &fop.RenameReq{Req: p.req(), OldParent: fop.RootGFID, OldName: "new", NewParent: fop.RootGFID,
 			NewName: "old", Was: p.has["new"].iatt, Over: p.has["old"].iatt}
-		q.Fence = &p.fence
+		q.Breaker = &p.breaker
 		later := q.Later
 		q.Later = func(g fop.GFID) func(error) { // as the mount does
 			if p.lost != nil {

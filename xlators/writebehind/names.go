@@ -220,7 +220,7 @@ func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	if done == nil {
 		return nil
 	}
-	later, f := *q, &file{b: b, gfid: q.GFID, flags: q.Flags, resent: q.Fence != nil, failed: syscall.EBADF}
+	later, f := *q, &file{b: b, gfid: q.GFID, flags: q.Flags, resent: q.Breaker != nil, failed: syscall.EBADF}
 	c := &change{dones: []func(error){done}, create: &later, file: f}
 	c.cost, later.Caller = cost, withGrant(q.Caller)
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {

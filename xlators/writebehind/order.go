@@ -49,14 +49,14 @@ func without(cs []*change, c *change) []*change {
 	return cs
 }
 
-// awaitContent waits for all creations and writes that are buffered now. It fails if q is fenced, or as checkContent
+// awaitContent waits for all creations and writes that are buffered now. It fails if q is held back, or as checkContent
 // does.
 func (b *writeBehind) awaitContent(q *fop.Req, goes fop.GFID) error {
 	b.mu.Lock()
 	unsent := slices.Clone(b.content)
 	b.mu.Unlock()
 	wait(unsent)
-	return cmp.Or(q.Fence.Err(), checkContent(unsent, goes))
+	return cmp.Or(q.Breaker.Err(), checkContent(unsent, goes))
 }
 
 // checkContent returns contentLost if a creation or write among the finished changes cs has failed. It ignores the file

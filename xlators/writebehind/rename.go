@@ -65,7 +65,7 @@ func (b *writeBehind) finishFor(ctx context.Context, q *fop.RenameReq) error {
 	unsent, content := b.allUnsent(), slices.Clone(b.content)
 	b.mu.Unlock()
 	wait(unsent)
-	if err := q.Fence.Err(); err != nil {
+	if err := q.Breaker.Err(); err != nil {
 		return err
 	}
 	lost := slices.DeleteFunc(unsent, func(c *change) bool { return c.err == nil })

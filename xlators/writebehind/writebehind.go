@@ -20,7 +20,7 @@
 //   - Some recall waits for each queue: that of the inode, or of a directory above it.
 //   - While an inode is delegated, inode.iatt holds its attributes as applications see them.
 //   - No unlink, rename or truncation overtakes the data of any file (order.go).
-//   - No request is passed on once its fop.Fence is raised (fenced.go).
+//   - No request is passed on once its fop.Breaker is tripped (breaker.go).
 //
 // # An example
 //
@@ -108,7 +108,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
 	}
-	b := &writeBehind{volume: volume, Pass: xlator.Pass{Child: &fenced{xlator.Pass{Child: subvols[0]}}},
+	b := &writeBehind{volume: volume, Pass: xlator.Pass{Child: &breakerCheck{xlator.Pass{Child: subvols[0]}}},
 		inodes: map[fop.GFID]*inode{}, dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
 	b.Child.Watch(b.followConnections)
@@ -327,7 +327,7 @@ type dir struct {
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.b.await(d.gfid)
 	at := d.b.now()
-	r, err := unlessFenced(ctx, q, d.Dir.Readdirp)
+	r, err := unlessTripped(ctx, q, d.Dir.Readdirp)
 	if err == nil {
 		for i := range r.Entries {
 			if a := &r.Entries[i].Iatt; !d.b.shows(at, a, false) {
@@ -341,7 +341,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 // Fsync first waits for the directory's buffered namespace operations.
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	d.b.await(d.gfid)
-	return unlessFenced(ctx, q, d.Dir.Fsync)
+	return unlessTripped(ctx, q, d.Dir.Fsync)
 }
 
 // Close waits until the bricks have everything.

@@ -128,7 +128,7 @@ func TestConformance(t *testing.T) {
 
 // user is a program's request. Its time is a minute after the one before.
 type user struct {
-	fence    fop.Fence // raised with lost; only the requests that a test gives it to have it
+	breaker  fop.Breaker // tripped with lost; only the requests that a test gives it to have it
 	t        *testing.T
 	b        *writeBehind
 	clock    int64
@@ -143,7 +143,7 @@ func (u *user) req() fop.Req {
 		return func(err error) {
 			if err != nil {
 				u.lost = err
-				u.fence.Raise()
+				u.breaker.Trip()
 			}
 		}
 	}

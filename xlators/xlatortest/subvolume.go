@@ -244,8 +244,8 @@ func testLostLock(a, b *user) {
 
 	// A lock on another subvolume is lost while the set is taking its own locks.
 	idle()
-	held = &fop.LockReply{Lost: &fop.Fence{}}
-	a.sub.Intercept(func(int, fop.Fop) syscall.Errno { held.Lost.Raise(); return 0 })
+	held = &fop.LockReply{Lost: &fop.Breaker{}}
+	a.sub.Intercept(func(int, fop.Fop) syscall.Errno { held.Lost.Trip(); return 0 })
 	if mkdir("late") == nil && a.sub.Bricks > 1 {
 		a.Error("the guards were not checked just before sending")
 	}
