@@ -9,7 +9,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A Mknod can create a file together with its content. The brick's journal may reach the disk before that content
+// A Mknod can create a file together with its content. The filesystem's journal may reach the disk before that content
 // does, so a power failure can leave the copy empty. Such a file therefore gets a lease and a dirty mark, like one from
 // Create, and the lease clears the mark once the data is durable.
 

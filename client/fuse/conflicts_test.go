@@ -61,7 +61,7 @@ func (r *refusing) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply,
 	return r.Xlator.Open(ctx, q)
 }
 
-// TestRetainedOutlastsOutage: a file stays in the journal beyond the outage timeout, and holds up full syncs.
+// TestRetainedOutlastsOutage: a file stays in the replay log beyond the outage timeout, and holds up full syncs.
 func TestRetainedOutlastsOutage(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.ENOTCONN, syscall.ENOSPC} {
 		s := newSite(t)

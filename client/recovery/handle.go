@@ -88,12 +88,12 @@ func (c *Client) Fsync(ctx context.Context, h *Handle, q *fop.FsyncReq) (*fop.In
 
 // awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or retained.
 func (c *Client) awaitWrites(h *Handle) {
-	if c.journal.hasBuffered(h.Inode) {
+	if c.replayLog.hasBuffered(h.Inode) {
 		// The request has the writes sent now. Its answer proves nothing, because after a change of the volume they may
 		// be queued in the previous graph.
 		q := c.Header(&fop.Caller{Time: fop.TimeOf(time.Now())}, h.Inode.gfid.Head())
 		h.File.Flush(background, &fop.FlushReq{Req: q, NoLocks: true}) // owner 0 has none
-		c.journal.awaitBuffered(h.Inode)
+		c.replayLog.awaitBuffered(h.Inode)
 	}
 }
 
@@ -110,7 +110,7 @@ func (c *Client) BeforeClose(h *Handle, locked bool) error {
 	if c.closeWaits() || locked {
 		c.awaitWrites(h)
 	}
-	return c.journal.closing(h.Inode)
+	return c.replayLog.closing(h.Inode)
 }
 
 // Released is called after the last close of an open file, before its locks are given up and h.File is closed. If it
@@ -118,6 +118,6 @@ func (c *Client) BeforeClose(h *Handle, locked bool) error {
 func (c *Client) Released(h *Handle, hasLocks bool) {
 	if c.losses.released(h); hasLocks {
 		c.awaitWrites(h)
-		c.journal.unlocked(h.Inode.gfid)
+		c.replayLog.unlocked(h.Inode.gfid)
 	}
 }

@@ -17,9 +17,9 @@ type Inode struct {
 	name     atomic.Pointer[entry] // see lastName
 	unlinked atomic.Bool
 
-	// journal.mu guards the rest.
+	// replayLog.mu guards the rest.
 
-	flushed  uint64        // journal.last when it was last closed
+	flushed  uint64        // replayLog.last when it was last closed
 	buffered int           // how many of its writes write-behind has
 	drained  chan struct{} // closed when buffered falls to 0; nil unless awaitWrites is waiting for that
 }

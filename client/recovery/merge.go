@@ -15,8 +15,8 @@ import (
 // under a conflict name, so that all later changes find it by its GFID, and can still rename or remove it. When they
 // are done, it moves our entries into the other client's directory, and removes ours (TestConflicts).
 //
-// The mkdir stays in the journal until then, so programs wait for the merge, and another process can finish it. If the
-// bricks refuse a step, the rest stays under the conflict name and is reported.
+// The mkdir stays in the replay log until then, so programs wait for the merge, and another process can finish it. If
+// the bricks refuse a step, the rest stays under the conflict name and is reported.
 //
 // Afterwards our GFID is stale, like that of any directory which another client has removed: paths work, but a program
 // whose working directory it was gets errors.
@@ -144,7 +144,7 @@ func (r *replay) mergeDirectory(p *pending, left *holds, at fop.Link, ours, thei
 	return err
 }
 
-// namesIn lists a directory that the replay has filled, so the size of the journal bounds the result.
+// namesIn lists a directory that the replay has filled, so the size of the replay log bounds the result.
 func (r *replay) namesIn(p *pending, dir fop.GFID) (names []string, err error) {
 	o, err := r.c.top.Opendir(background, &fop.OpendirReq{Req: p.req(), GFID: dir})
 	if err != nil {

@@ -52,7 +52,7 @@ func (o *operation) prepare(names ...fop.Link) error {
 
 // Lookup resolves a name. It fails like Admit if the name or its inode has a retained change.
 func (c *Client) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	held := c.journal.holds.Load()
+	held := c.replayLog.holds.Load()
 	if err := held.onName(fop.Link{Parent: q.Parent, Name: q.Name}); err != nil {
 		return nil, err
 	}

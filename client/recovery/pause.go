@@ -12,7 +12,7 @@ import (
 )
 
 // An outage pauses programs instead of failing them. A request that finds no quorum, or that must not overtake a
-// retained change (journal.go), is attempted again until it has a real answer. The bricks may have carried out an
+// retained change (replay_log.go), is attempted again until it has a real answer. The bricks may have carried out an
 // attempt whose reply was lost, so the next one looks for its effect first (repeat.go).
 //
 // A paused request ends with:
@@ -42,7 +42,7 @@ type RequestKind uint8
 const (
 	// Ordinary requests time out.
 	Ordinary RequestKind = iota
-	// FullSync is a call of SyncFS. It does not time out while it is waiting for the journal.
+	// FullSync is a call of SyncFS. It does not time out while it is waiting for the replay log.
 	FullSync
 	// CacheFlush is a write that the front end has acknowledged from a cache of its own. It does not time out, unless
 	// Options.OutageTimeout is 0.
@@ -79,7 +79,7 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	}
 	p.mayBeDone = p.mayBeDone || !heldBack && (p.before.connected > 0 || p.before.changes != now.changes)
 	switch {
-	case heldBack && (c.journal.isTripped() || c.journal.holds.Load() == nil): // this may be no outage
+	case heldBack && (c.replayLog.isTripped() || c.replayLog.holds.Load() == nil): // this may be no outage
 	case heldBack && kind == FullSync:
 	case now.refused && now.connected == 0:
 		return ErrRefused

@@ -2,8 +2,9 @@
 // the FUSE bridge, and a volume's graph, whose translators report an outage at once and keep nothing beyond it.
 // docs/durability.md describes what programs see.
 //
-//   - A change that write-behind buffers stays in a journal until a quorum has it (journal.go). If write-behind fails,
-//     the change is replayed (replay.go), kept in a conflict file (conflicts.go), or reported as lost (losses.go).
+//   - A change that write-behind buffers stays in a replay log until a quorum has it (replay_log.go). If write-behind
+//     fails, the change is replayed (replay.go), kept in a conflict file (conflicts.go), or reported as lost
+//     (losses.go).
 //   - From then on its inode is listed until it is synced, so that a power failure can be reported (rollback.go).
 //   - A request that meets an outage is paused (pause.go) and attempted again, but takes effect once (repeat.go).
 //   - All of this is kept in a Memory, from which another process can carry on (memory.go).
@@ -97,20 +98,20 @@ type FrontEnd interface {
 // Its fops differ from a translator's in that they may modify their requests. If an earlier attempt turns out to have
 // taken effect, the attributes in the reply may be unknown.
 //
-// Lock order: losses.mu, unsyncedList.mu and journal.mu before Memory.mu and the locks of FrontEnd.Inode. None is held
-// during a fop, so a Client can run under a virtual clock.
+// Lock order: losses.mu, unsyncedList.mu and replayLog.mu before Memory.mu and the locks of FrontEnd.Inode. None is
+// held during a fop, so a Client can run under a virtual clock.
 type Client struct {
 	top   xlator.Xlator
 	front FrontEnd
 	opts  Options
 	log   *slog.Logger
 
-	memory   *Memory  // Options.Memory, or a private one
-	secret   fop.GFID // identifies this client to the bricks, in all processes that share memory
-	writer   uint32   // its name in writer stamps, likewise; it is odd
-	journal  journal
-	losses   losses
-	unsynced unsyncedList
+	memory    *Memory  // Options.Memory, or a private one
+	secret    fop.GFID // identifies this client to the bricks, in all processes that share memory
+	writer    uint32   // its name in writer stamps, likewise; it is odd
+	replayLog replayLog
+	losses    losses
+	unsynced  unsyncedList
 	// synced and syncedLosses are FrontEnd.Changes as of the last syncBricks, and losses.count as of the last SyncFS.
 	synced, syncedLosses atomic.Uint64
 	rollbacks            atomic.Uint64 // how many there have been
@@ -144,7 +145,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 	c.inUse, c.endUse = context.WithCancel(inUse)
 	c.secret, c.requester = c.memory.secret(), c.memory.requester()
 	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
-	c.journal.init()
+	c.replayLog.init()
 	c.unsynced.init(c.memory)
 	c.losses.memory = c.memory
 	for g, errno := range c.memory.untold() {
@@ -160,7 +161,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 // Resume begins to replay and sync the changes that the previous process has left in Options.Memory. The front end
 // calls it before the first request, once it knows that process's open files and locks (Memory.Left).
 func (c *Client) Resume() {
-	c.inheritJournal()
+	c.inheritReplayLog()
 	c.wg.Go(c.retrySyncInherited)
 }
 
@@ -180,17 +181,17 @@ func (c *Client) Memory() *Memory { return c.memory }
 
 // Admit returns nil unless a request about an inode could overtake a retained change. The error is ENOSPC or EDQUOT if
 // that change is waiting for space, and otherwise fop.ErrHeldBack. head is the inode's GFID.Head.
-func (c *Client) Admit(head uint64) error { return c.journal.admit(head) }
+func (c *Client) Admit(head uint64) error { return c.replayLog.admit(head) }
 
 // AdmitListing is Admit for a request that depends on all names in a directory: a listing, an fsync, or a change of
 // attributes, whose mtime a replayed name would undo.
 func (c *Client) AdmitListing(head uint64) error {
-	return cmp.Or(c.journal.admit(head), c.journal.holds.Load().onListing(head))
+	return cmp.Or(c.replayLog.admit(head), c.replayLog.holds.Load().onListing(head))
 }
 
 // Header returns the header for one attempt at a request about the inode with this GFID.Head. Its breaker stops the
 // request if a buffered change fails after Admit. It sets caller.Writer.
 func (c *Client) Header(caller *fop.Caller, head uint64) fop.Req {
 	caller.Writer = fop.NewWriterStamp(c.writer)
-	return fop.Req{Caller: caller, Breaker: c.journal.breakerFor(head)}
+	return fop.Req{Caller: caller, Breaker: c.replayLog.breakerFor(head)}
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A replay sends the journal's retained changes to the bricks. It goes through them in order, again and again, and
+// A replay sends the replay log's retained changes to the bricks. It goes through them in order, again and again, and
 // skips those that depend on one that is still waiting. The bricks may have any of them already, since only the reply
 // may have been lost, so each step can safely be repeated.
 //
 // The bricks have revoked this client's delegations in the meantime, and other clients may have changed the same files.
 // Their changes stay, and ours are kept beside them (conflicts.go).
 //
-// A replay lasts until the journal is empty, and is used by one goroutine.
+// A replay lasts until the replay log is empty, and is used by one goroutine.
 type replay struct {
 	c           *Client
 	failed      map[fop.GFID]error    // inodes that have lost a change
@@ -56,7 +56,7 @@ func (c *Client) keepReplaying() {
 		select {
 		case <-c.closed:
 			return
-		case <-c.journal.wake:
+		case <-c.replayLog.wake:
 		}
 		for r, backoff := newReplay(c), sleep.Doubling(shortestPause, replayPause); !r.pass(); {
 			select {
@@ -77,7 +77,7 @@ func newReplay(c *Client) *replay {
 
 // pass tries each retained change once, and reports whether none is left.
 func (r *replay) pass() bool {
-	changes, left := r.c.journal.beginPass(), newHolds()
+	changes, left := r.c.replayLog.beginPass(), newHolds()
 	if len(changes) == 0 {
 		return true
 	}
@@ -116,7 +116,7 @@ func (r *replay) pass() bool {
 		}
 	}
 	r.mergeAll(left)
-	done := r.c.journal.endPass(left)
+	done := r.c.replayLog.endPass(left)
 	if done && len(r.logged) > 0 {
 		r.c.log.Info("no change is waiting for the bricks any more")
 	}
@@ -147,8 +147,8 @@ func batches(changes []*pending) (all [][]*pending) {
 	return all
 }
 
-// try sends a batch. If it returns nil, the batch has left the journal, possibly as a loss, or awaitsMerge. Otherwise
-// it returns what the batch is waiting for.
+// try sends a batch. If it returns nil, the batch has left the replay log, possibly as a loss, or awaitsMerge.
+// Otherwise it returns what the batch is waiting for.
 func (r *replay) try(batch []*pending) error {
 	p, change := batch[0], r.c.BeginChange()
 	err := r.failed[p.GFID] // after a gap, further changes would damage the file
@@ -180,7 +180,7 @@ func (r *replay) try(batch []*pending) error {
 	return nil
 }
 
-// isWorthWaiting decides whether a change that has failed with err stays in the journal. An outage is always waited
+// isWorthWaiting decides whether a change that has failed with err stays in the replay log. An outage is always waited
 // out. Another error goes to the program if it is still there to hear it. If not, we wait for free space as long as it
 // takes, and give anything else the time of an outage to go away.
 func (r *replay) isWorthWaiting(p *pending, err error) bool {
@@ -447,8 +447,8 @@ func (r *replay) hasLostLock(p *pending) (bool, error) {
 	} else if err != nil {
 		return false, err
 	}
-	r.c.journal.mu.Lock()
-	defer r.c.journal.mu.Unlock()
+	r.c.replayLog.mu.Lock()
+	defer r.c.replayLog.mu.Unlock()
 	return p.unlocked, nil
 }
 

@@ -13,17 +13,17 @@ import (
 
 // failBuffered has write-behind fail to send everything that it has buffered.
 func (c *Client) failBuffered() {
-	j := &c.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for e := j.changes.Front(); e != nil; e = e.Next() {
-		j.retain(e.Value.(*pending))
+	l := &c.replayLog
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for e := l.changes.Front(); e != nil; e = e.Next() {
+		l.retain(e.Value.(*pending))
 	}
 }
 
 // awaitPass returns when the replay has tried each retained change.
 func (c *Client) awaitPass() {
-	for c.journal.isTripped() {
+	for c.replayLog.isTripped() {
 		time.Sleep(time.Millisecond)
 	}
 }

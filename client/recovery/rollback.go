@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Bricks that lose power forget unsynced changes that have already left the journal. If no other brick has them, a
+// Bricks that lose power forget unsynced changes that have already left the replay log. If no other brick has them, a
 // program that was only paused meanwhile would carry on, and get success from close and fsync for a file with a hole in
 // it. So after such a rollback each inode on the unsyncedList counts as having lost a change (losses.go). We know
 // neither which changes had reached the disks nor which set a file is on, so some of them are in fact intact.

@@ -89,7 +89,7 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 	}
 	err = t.persist(wanted, kindOf(q), func(a Attempt) (err error) {
 		h := *q.Header()
-		h.Caller, h.Later, h.Delegate, h.Breaker = t.current(h.Caller), nil, false, t.c.journal.breakerFor(g.Head())
+		h.Caller, h.Later, h.Delegate, h.Breaker = t.current(h.Caller), nil, false, t.c.replayLog.breakerFor(g.Head())
 		if changesData(q) && n != nil {
 			h.Caller = noticeable(h.Caller, n.Newest())
 		}
@@ -333,7 +333,7 @@ func (t *translator) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	}
 	return &fop.ReleaseReply{}, t.persist(ctx, Ordinary, func(Attempt) error {
 		err := t.c.SyncFS()
-		if held := t.c.journal.holds.Load(); fop.IsHeldBack(err) && held != nil && fop.IsFull(held.content) {
+		if held := t.c.replayLog.holds.Load(); fop.IsHeldBack(err) && held != nil && fop.IsFull(held.content) {
 			return held.content
 		}
 		return err

@@ -99,7 +99,7 @@ func (f *openFile) write(ctx context.Context, a Attempt, q *fop.WritevReq) (*fop
 		return nil, err
 	}
 	mode := WriteMode{Append: f.isAppend(q), Unbuffered: f.Flags&syscall.O_DIRECT != 0 || f.lostLock.Load()}
-	q.More = nil // the journal takes one piece at a time
+	q.More = nil // the replay log takes one piece at a time
 	return f.t.c.Write(ctx, a, &f.Handle, q, mode)
 }
 

@@ -16,7 +16,7 @@ func (p *pending) weight() int {
 // throttle delays the request q while more than Options.BufferBytes are buffered. Creates stop at half of that, so that
 // the files that have been begun can be finished, and be sent in one piece. An outage ends the wait.
 func (t *translator) throttle(q any) {
-	limit, j := 0, &t.c.journal
+	limit, l := 0, &t.c.replayLog
 	switch q.(type) {
 	case *fop.CreateReq:
 		limit = t.c.opts.BufferBytes / 2
@@ -26,9 +26,9 @@ func (t *translator) throttle(q any) {
 	if limit == 0 {
 		return
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for j.bytes > limit && j.retained == 0 {
-		j.settled.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for l.bytes > limit && l.retained == 0 {
+		l.settled.Wait()
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// The changes in the journal (journal.go) are stored in Memory, so that the next process can replay them if this one
-// dies.
+// The changes in the replay log (replay_log.go) are stored in Memory, so that the next process can replay them if this
+// one dies.
 //
 // The changes are in a ring behind the records. It begins with two numbers of 8 bytes: how many bytes were ever taken
 // away from the ring, and how many were ever put into it. An entry is a multiple of 64 bytes:

@@ -145,7 +145,7 @@ func TestUnsentRenameIsDecided(t *testing.T) {
 	c := &unsentChange{Kind: unsentRename, GFID: file.gfid, Parent: s.a.gfid, NewParent: s.z.gfid}
 	s.c.memory.noteUnsent(c, []byte("oldest/old"))
 	s.c.memory.noteUnsent(c, []byte("old/new"))
-	s.c.inheritJournal()
+	s.c.inheritReplayLog()
 	s.c.awaitPass()
 	if want := []fop.GFID{s.a.gfid, s.z.gfid}; !slices.Equal(top.dirs, want) {
 		t.Errorf("names were decided in %v, want %v", top.dirs, want)
@@ -167,8 +167,8 @@ func TestUnsentLayout(t *testing.T) {
 	}
 }
 
-// The journal is bounded.
-func TestJournalIsBounded(t *testing.T) {
+// The replay log is bounded.
+func TestReplayLogIsBounded(t *testing.T) {
 	c, data := newSite(t).c, make([]byte, 1<<20)
 	write := func() func(error) { return c.later(&unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
 	var dones []func(error)

@@ -14,8 +14,8 @@ import (
 // returns once a quorum has them, and reports the error if it never will. So when a program has closed its files and
 // exited successfully, nothing that happens to this machine or its network can lose its work, as on NFS.
 //
-// With write-back, close, changes of attributes and namespace operations are acknowledged from memory too. The journal
-// and full syncs make that as safe as a local disk.
+// With write-back, close, changes of attributes and namespace operations are acknowledged from memory too. The replay
+// log and full syncs make that as safe as a local disk.
 
 // closeWaits reports which of the two modes is in force.
 func (c *Client) closeWaits() bool { return c.opts.CloseWaits != nil && c.opts.CloseWaits.Load() }
@@ -31,7 +31,7 @@ func (c *Client) mayBuffer(u *unsentChange) bool {
 // SyncFS makes everything durable that was acknowledged before, as syncfs(2) does. It fails with fop.ErrHeldBack while
 // such a change is retained, and with EIO if any change has been lost since the last call.
 func (c *Client) SyncFS() error {
-	if err := c.journal.await(); err != nil {
+	if err := c.replayLog.await(); err != nil {
 		return err
 	}
 	err := c.syncBricks()
@@ -48,7 +48,7 @@ func (c *Client) SyncFS() error {
 // Drain returns when the bricks have every change that was acknowledged, however long that takes. It is for the time
 // after an unmount that has not waited for them.
 func (c *Client) Drain() {
-	for logged := false; c.journal.await() != nil; time.Sleep(replayPause) {
+	for logged := false; c.replayLog.await() != nil; time.Sleep(replayPause) {
 		if !logged {
 			logged = true
 			c.log.Warn("unmounted, but staying until the remaining changes are sent; SIGKILL discards them")

@@ -16,7 +16,7 @@ type victim struct {
 	Ctime  fop.Time
 }
 
-// laterDelete allows write-behind to buffer the unlink or rename q, and enters it into the journal with its victim.
+// laterDelete allows write-behind to buffer the unlink or rename q, and enters it into the replay log with its victim.
 func (c *Client) laterDelete(q *fop.Req, u *unsentChange, names string) {
 	later, a := c.later(u, []byte(names)), &fop.Iatt{}
 	if later == nil {

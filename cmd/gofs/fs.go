@@ -48,7 +48,7 @@ func fsCommands() []command {
 		cmds[i].group = groupFiles
 		cmds[i].flags = func() []form { return describeFlags((&fsRun{verb: verb}).flags()) }
 		cmds[i].process = func(ctx context.Context, args []string) int {
-			tuning.Collector(200, 144) // the journal's 64 MiB come on top
+			tuning.Collector(200, 144) // the replay log's 64 MiB come on top
 			r := &fsRun{verb: verb, stdout: bufio.NewWriter(os.Stdout), stderr: os.Stderr}
 			r.terminal = term.IsTerminal(int(os.Stderr.Fd()))
 			return r.main(ctx, args)

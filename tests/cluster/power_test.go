@@ -135,8 +135,8 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// TestJournalWithoutData: a brick loses power when its journal has some new small files, but their data is not on its
-// disk. The empty copies are healed, whether or not the client survives.
+// TestJournalWithoutData: a brick loses power when its filesystem's journal has some new small files, but their data is
+// not on its disk. The empty copies are healed, whether or not the client survives.
 func TestJournalWithoutData(t *testing.T) {
 	for _, client := range []string{"survives", "dies"} {
 		t.Run(client, func(t *testing.T) {

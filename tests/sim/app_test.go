@@ -152,7 +152,7 @@ func (a *app) exit() {
 	}
 }
 
-// syncFS gives up on a client that has crashed, whose journal would keep it waiting forever.
+// syncFS gives up on a client that has crashed, whose replay log would keep it waiting forever.
 func (a *app) syncFS() error {
 	_, err := a.c.Release(a.c.alive, &fop.ReleaseReq{Req: req(), Sync: true})
 	return a.ledger.synced(a, "", err)

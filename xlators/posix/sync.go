@@ -85,8 +85,9 @@ func countsData(counters []byte) bool { return len(counters) >= 4 && !zero(count
 // syncMark makes the file's dirty mark durable, if that is new. It comes before data is changed from offset at
 // on; pre is the file as it is.
 //
-// Such a write may reach the disk before the journal does. If all bricks lost power then, their copies could differ
-// without a mark, and never be healed. A write at the end needs no sync: the new size is in the journal after the mark.
+// Such a write may reach the disk before the filesystem's journal. If all bricks lost power then, their copies could
+// differ without a mark, and never be healed. A write at the end needs no sync: the new size is in the journal after
+// the mark.
 func (f *file) syncMark(at int64, pre *fop.Iatt) error {
 	if at >= int64(pre.Size) || !f.in.markUnsynced.Load() {
 		return nil

@@ -7,8 +7,8 @@ import "github.com/gofs/gofs/xlators/fop"
 const intentGrain = 4 << 20 / blockSize
 
 // intend announces that blocks or their checksums are about to change. overtakes says that the change could reach the
-// disk before an xattr that is set now. A change of length cannot, since it goes through the same journal. f.mu is
-// held.
+// disk before an xattr that is set now. A change of length cannot, since it goes through the filesystem's journal too.
+// f.mu is held.
 func (f *File) intend(s fop.Span, overtakes bool) error {
 	f.store.enqueue(f)
 	f.touched.Add(widened(s, intentGrain))

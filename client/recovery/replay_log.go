@@ -11,8 +11,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// The journal has every change that was acknowledged to a program and has not reached a quorum of bricks, in the order
-// in which programs made them. Its data is in Memory (unsent.go), so it also outlives this process.
+// The replay log has every change that was acknowledged to a program and has not reached a quorum of bricks, in the
+// order in which programs made them. Its data is in Memory (unsent.go), so it also outlives this process.
 //
 //	state     begins                                               ends
 //	buffered  write-behind acknowledges the change (Client.later)  write-behind has sent it, or failed to
@@ -21,12 +21,12 @@ import (
 //
 // Invariants:
 //
-//   - An outage never removes a change from the journal, however long it lasts (TestRetainedOutlastsOutage).
+//   - An outage never removes a change from the replay log, however long it lasts (TestRetainedOutlastsOutage).
 //   - No request overtakes a retained change to the same inode or name (TestNothingOvertakes). The first failure trips
 //     the breaker, which stops everything. After one pass of the replay we know exactly what is left, and only requests
 //     for those inodes and names are held back, so an offline replica set does not stop work on the others.
 //   - Nothing new is buffered while a change is retained.
-type journal struct {
+type replayLog struct {
 	breaker atomic.Pointer[fop.Breaker] // the one that new requests get; written with mu held
 	holds   atomic.Pointer[holds]       // what the last pass has left; nil: nothing. Written with mu held
 	tripped fop.Breaker                 // always tripped
@@ -40,7 +40,7 @@ type journal struct {
 	bytes    int        // the sum of their weights
 }
 
-// pending is a change in the journal. Once it is retained, only the replay uses it.
+// pending is a change in the replay log. Once it is retained, only the replay uses it.
 type pending struct {
 	unsentChange
 	seq     uint64
@@ -55,7 +55,7 @@ type pending struct {
 	retained bool
 	// reportable says that it is a write to a file that has not been closed since, so its program will hear of a loss.
 	reportable   bool
-	unlocked     bool      // its file has been closed with a lock, which it may have relied on; guarded by journal.mu
+	unlocked     bool      // its file was closed with a lock, which it may have relied on; guarded by replayLog.mu
 	refusedSince time.Time // when the bricks began to answer it with an error; zero: they have not
 }
 
@@ -70,10 +70,10 @@ func (p *pending) links() []fop.Link {
 	return nil
 }
 
-func (j *journal) init() {
-	j.settled.L, j.wake = &j.mu, make(chan struct{}, 1)
-	j.breaker.Store(&fop.Breaker{})
-	j.tripped.Trip()
+func (l *replayLog) init() {
+	l.settled.L, l.wake = &l.mu, make(chan struct{}, 1)
+	l.breaker.Store(&fop.Breaker{})
+	l.tripped.Trip()
 }
 
 func (c *Client) newPending(u *unsentChange, data []byte) *pending {
@@ -86,7 +86,7 @@ func (c *Client) newPending(u *unsentChange, data []byte) *pending {
 	return p
 }
 
-// later allows write-behind to buffer a change, and enters it into the journal if it does.
+// later allows write-behind to buffer a change, and enters it into the replay log if it does.
 func (c *Client) later(u *unsentChange, data []byte) fop.Later { return c.laterWrite(nil, u, data) }
 
 // laterWrite is later for a write to n, which awaitWrites can then wait for. n is nil for other changes.
@@ -99,23 +99,23 @@ func (c *Client) laterWrite(n *Inode, u *unsentChange, data []byte) fop.Later {
 		if u.Kind == unsentRename && c.losses.isUntold(g) { // the rename has to report the loss
 			return nil
 		}
-		j, p := &c.journal, c.newPending(u, data)
+		l, p := &c.replayLog, c.newPending(u, data)
 		if p.Kind != unsentSetattr { // a change that began after this one may be ahead of it
 			p.Mtime = p.Mtime.Later(fop.TimeOf(time.Now()))
 			if p.inode != nil { // and so may another client's clock
 				p.Mtime = p.Mtime.Later(p.inode.attrs.Newest().Ctime)
 			}
 		}
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		if j.retained > 0 || n != nil && n.drained != nil { // more buffered writes could starve a close that waits
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.retained > 0 || n != nil && n.drained != nil { // more buffered writes could starve a close that waits
 			return nil
 		}
 		var fits bool
 		if p.at, fits = c.memory.noteUnsent(&p.unsentChange, data); !fits {
 			return nil
 		}
-		if j.add(p); n != nil {
+		if l.add(p); n != nil {
 			n.buffered++
 		}
 		return func(err error) { c.sent(p, n, err) }
@@ -124,12 +124,12 @@ func (c *Client) laterWrite(n *Inode, u *unsentChange, data []byte) fop.Later {
 
 // sent is called when write-behind has sent a change, or has failed to with err. n is that of laterWrite.
 func (c *Client) sent(p *pending, n *Inode, err error) {
-	c.journal.mu.Lock()
-	defer c.journal.mu.Unlock()
+	c.replayLog.mu.Lock()
+	defer c.replayLog.mu.Unlock()
 	if err == nil {
 		c.remove(p)
 	} else {
-		c.journal.retain(p)
+		c.replayLog.retain(p)
 	}
 	if n == nil {
 		return
@@ -141,70 +141,70 @@ func (c *Client) sent(p *pending, n *Inode, err error) {
 }
 
 // hasBuffered reports whether write-behind has writes to n.
-func (j *journal) hasBuffered(n *Inode) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+func (l *replayLog) hasBuffered(n *Inode) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	return n.buffered > 0
 }
 
 // awaitBuffered returns when write-behind has no writes to n. It gets no new ones meanwhile.
-func (j *journal) awaitBuffered(n *Inode) {
-	j.mu.Lock()
+func (l *replayLog) awaitBuffered(n *Inode) {
+	l.mu.Lock()
 	if n.buffered > 0 && n.drained == nil {
 		n.drained = make(chan struct{})
 	}
 	drained := n.drained
-	j.mu.Unlock()
+	l.mu.Unlock()
 	if drained != nil {
 		<-drained
 	}
 }
 
 // add appends a change. mu is held.
-func (j *journal) add(p *pending) {
-	j.last++
-	j.bytes += p.weight()
-	p.seq, p.element = j.last, j.changes.PushBack(p)
+func (l *replayLog) add(p *pending) {
+	l.last++
+	l.bytes += p.weight()
+	p.seq, p.element = l.last, l.changes.PushBack(p)
 }
 
 // retain hands a change over to the replay. mu is held.
-func (j *journal) retain(p *pending) {
+func (l *replayLog) retain(p *pending) {
 	p.retained = true
 	p.reportable = p.Kind.writes() && p.inode != nil && p.inode.flushed < p.seq
-	j.retained++
-	j.breaker.Load().Trip()
-	j.settled.Broadcast()
+	l.retained++
+	l.breaker.Load().Trip()
+	l.settled.Broadcast()
 	select {
-	case j.wake <- struct{}{}:
+	case l.wake <- struct{}{}:
 	default:
 	}
 }
 
-// finished removes a change from the journal.
+// finished removes a change from the replay log.
 func (c *Client) finished(p *pending) {
-	c.journal.mu.Lock()
-	defer c.journal.mu.Unlock()
+	c.replayLog.mu.Lock()
+	defer c.replayLog.mu.Unlock()
 	c.remove(p)
 }
 
-// remove is finished with journal.mu held.
+// remove is finished with replayLog.mu held.
 func (c *Client) remove(p *pending) {
 	c.memory.noteSent(p.at)
-	c.journal.bytes -= p.weight()
-	c.journal.changes.Remove(p.element)
-	c.journal.settled.Broadcast()
+	c.replayLog.bytes -= p.weight()
+	c.replayLog.changes.Remove(p.element)
+	c.replayLog.settled.Broadcast()
 }
 
-// inheritJournal retains what the previous process has left in Memory.
-func (c *Client) inheritJournal() {
-	j := &c.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
+// inheritReplayLog retains what the previous process has left in Memory.
+func (c *Client) inheritReplayLog() {
+	l := &c.replayLog
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if !c.memory.unsent(func(u *unsentChange, data []byte, at int) {
 		p := c.newPending(u, data)
 		p.at, p.inode = at, nil // we do not know whether the file has been closed
-		j.add(p)
-		j.retain(p)
+		l.add(p)
+		l.retain(p)
 	}) {
 		c.log.Error(
 			"cannot read the saved state of the previous mount process; changes in its write-back cache may be lost")
@@ -212,84 +212,84 @@ func (c *Client) inheritJournal() {
 }
 
 // beginPass waits until write-behind has finished with every change, and returns the retained ones.
-func (j *journal) beginPass() (all []*pending) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.retained == 0 {
+func (l *replayLog) beginPass() (all []*pending) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.retained == 0 {
 		return nil
 	}
-	for j.retained < j.changes.Len() {
-		j.settled.Wait()
+	for l.retained < l.changes.Len() {
+		l.settled.Wait()
 	}
-	for e := j.changes.Front(); e != nil; e = e.Next() {
+	for e := l.changes.Front(); e != nil; e = e.Next() {
 		all = append(all, e.Value.(*pending))
 	}
 	return all
 }
 
 // endPass lets requests go ahead again, except for those that left holds back. It reports whether nothing is left.
-func (j *journal) endPass(left *holds) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.retained = j.changes.Len(); j.retained == 0 {
+func (l *replayLog) endPass(left *holds) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.retained = l.changes.Len(); l.retained == 0 {
 		left = nil
 	}
-	j.holds.Store(left)
-	if j.isTripped() {
-		j.breaker.Store(&fop.Breaker{})
+	l.holds.Store(left)
+	if l.isTripped() {
+		l.breaker.Store(&fop.Breaker{})
 	}
 	return left == nil
 }
 
 // isTripped reports whether changes are retained that the replay has not tried yet.
-func (j *journal) isTripped() bool { return j.breaker.Load().Err() != nil }
+func (l *replayLog) isTripped() bool { return l.breaker.Load().Err() != nil }
 
 // breakerFor returns the breaker for a request about an inode.
-func (j *journal) breakerFor(head uint64) *fop.Breaker {
-	breaker := j.breaker.Load() // before holds, which endPass stores first
-	if j.holds.Load().onInode(head) != nil {
-		return &j.tripped
+func (l *replayLog) breakerFor(head uint64) *fop.Breaker {
+	breaker := l.breaker.Load() // before holds, which endPass stores first
+	if l.holds.Load().onInode(head) != nil {
+		return &l.tripped
 	}
 	return breaker
 }
 
 // admit returns the reason why a request for an inode cannot go ahead yet, or nil. head is the first half of its GFID.
-func (j *journal) admit(head uint64) error {
-	if j.isTripped() {
+func (l *replayLog) admit(head uint64) error {
+	if l.isTripped() {
 		return fop.ErrHeldBack
 	}
-	return j.holds.Load().onInode(head)
+	return l.holds.Load().onInode(head)
 }
 
 // closing is admit for a close, after which n's buffered writes are no longer reportable.
-func (j *journal) closing(n *Inode) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	err := j.admit(n.gfid.Head())
+func (l *replayLog) closing(n *Inode) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.admit(n.gfid.Head())
 	if err == nil {
-		n.flushed = j.last
+		n.flushed = l.last
 	}
 	return err
 }
 
 // unlocked notes that g loses a lock although it has retained changes, because a close has given up waiting for them.
-func (j *journal) unlocked(g fop.GFID) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for e := j.changes.Front(); e != nil && j.retained > 0; e = e.Next() {
+func (l *replayLog) unlocked(g fop.GFID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for e := l.changes.Front(); e != nil && l.retained > 0; e = e.Next() {
 		if p := e.Value.(*pending); p.retained && p.GFID == g {
 			p.unlocked = true
 		}
 	}
 }
 
-// await waits for the changes that are in the journal now. It returns ErrHeldBack if one of them is retained, since
+// await waits for the changes that are in the replay log now. It returns ErrHeldBack if one of them is retained, since
 // that can take arbitrarily long.
-func (j *journal) await() error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	for last := j.last; ; j.settled.Wait() {
-		oldest := j.changes.Front()
+func (l *replayLog) await() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for last := l.last; ; l.settled.Wait() {
+		oldest := l.changes.Front()
 		if oldest == nil || oldest.Value.(*pending).seq > last {
 			return nil
 		}
@@ -302,7 +302,7 @@ func (j *journal) await() error {
 // holds are the inodes and names that have retained changes, each with the error that a request for it gets: ENOSPC or
 // EDQUOT if that is what the change is waiting for, and otherwise ErrHeldBack, which pauses the request. Inodes are
 // identified by the first half of their GFID, because that is all that a front end may know after a restart. The
-// journal's holds are immutable, and a nil *holds is empty.
+// replay log's holds are immutable, and a nil *holds is empty.
 type holds struct {
 	inodes   map[uint64]error
 	listings map[uint64]error // directories that contain one of names
@@ -355,8 +355,8 @@ func (h *holds) onName(l fop.Link) error {
 	return cmp.Or(h.inodes[l.Parent.Head()], h.names[l])
 }
 
-// onChange is for a later change in the journal. An unlink or rename waits for the content of all files, because after
-// "cp a b; rm a" one of the two has to exist.
+// onChange is for a later change in the replay log. An unlink or rename waits for the content of all files, because
+// after "cp a b; rm a" one of the two has to exist.
 func (h *holds) onChange(p *pending) error {
 	err := h.onListing(p.GFID.Head())
 	for _, l := range p.links() {
@@ -368,9 +368,9 @@ func (h *holds) onChange(p *pending) error {
 	return err
 }
 
-// admitName is journal.admit for a request that creates, removes or renames a name.
+// admitName is replayLog.admit for a request that creates, removes or renames a name.
 func (o *operation) admitName(at fop.Link) error {
-	held := o.c.journal.holds.Load()
+	held := o.c.replayLog.holds.Load()
 	if held == nil {
 		return nil
 	}
