@@ -50,7 +50,7 @@ type Volume struct {
 
 	mu      sync.Mutex
 	up      []bool         // guarded by mu
-	offline []*fop.Breaker // guarded by mu; tripped and replaced when a subvolume goes offline, which releases its locks
+	offline []*fop.Breaker // guarded by mu; tripped and replaced when a subvolume goes offline and so loses its locks
 	changed *fop.Breaker   // guarded by mu; tripped and replaced when any subvolume goes offline or comes online
 }
 

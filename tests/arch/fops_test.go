@@ -65,7 +65,8 @@ var (
 		{"xlators/arbiter/arbiter.go", `\) FOP\(`, "Fsync Flush Lk Close", // they are not about content
 			"an arbiter stores data, or answers from an empty file"},
 		{"dht/guard/file.go", `\) FOP\(`, "Flush", "a program goes on with the old copy of a file that has migrated"},
-		{"client/volume/openfile.go", `readOnlyFile\) FOP\(`, "Readv Fsync Flush Seek Lk Rchecksum Close", // they change nothing
+		{"client/volume/openfile.go", `readOnlyFile\) FOP\(`,
+			"Readv Fsync Flush Seek Lk Rchecksum Close", // they change nothing
 			"a file that is open can be changed although the volume is read-only by now"},
 	}
 )

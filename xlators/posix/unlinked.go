@@ -53,7 +53,8 @@ func ReleaseUnlinked(x xlator.Xlator) (gone []fop.GFID) {
 // were open, or else removes them. One that still has a name gets its handle back.
 func (b *brick) inheritParked() error {
 	return eachName(b.parkDir, func(name string) error {
-		if "unlink/"+name == fop.ChecksumIncarnationFile || b.restoreParked(name) || b.keepUnlinked && b.holdParked(name) {
+		if "unlink/"+name == fop.ChecksumIncarnationFile ||
+			b.restoreParked(name) || b.keepUnlinked && b.holdParked(name) {
 			return nil
 		}
 		if err := unix.Unlinkat(b.parkDir, name, 0); err != syscall.EISDIR {
