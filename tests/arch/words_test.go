@@ -1,6 +1,7 @@
 package arch
 
 import (
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -36,6 +37,36 @@ func TestStandardTerms(t *testing.T) {
 		avoid := regexp.MustCompile(` (` + term.avoid + `)\b`)
 		for _, name := range names {
 			if found := avoid.FindStringSubmatch(text[name]); found != nil {
+				t.Errorf("%s says %q; the standard term is: %s", name, found[1], term.use)
+			}
+		}
+	}
+}
+
+// TestStandardTermsInNames does the same for the names of tests and of saved scenarios. A name abbreviates a phrase, so
+// some words are refused even by themselves.
+func TestStandardTermsInNames(t *testing.T) {
+	terms := append([]struct{ avoid, use string }{
+		{`early`, "buffered"},
+		{`cut (rename|exchange|removal|rmdir|unlink|link|linkto|name|xattr)s?|was cut`, "interrupted"},
+		{`nameless`, "unlinked"},
+		{`(brick|node|subvolume|daemon)s? away`, "offline"},
+	}, standardTerms...)
+	test, capital := regexp.MustCompile(`\nfunc (Test\w+)`), regexp.MustCompile(`[A-Z]`)
+	words := map[string]string{} // by name
+	paths, text := files(t, "_test.go", ".txt")
+	for _, path := range paths {
+		if filepath.Dir(path) == "tests/sim/testdata/scenarios" {
+			words[path] = " " + strings.ReplaceAll(filepath.Base(path), "-", " ")
+		}
+		for _, found := range test.FindAllStringSubmatch(text[path], -1) {
+			words[path+": "+found[1]] = strings.ToLower(capital.ReplaceAllString(found[1], " $0"))
+		}
+	}
+	for _, term := range terms {
+		avoid := regexp.MustCompile(` (` + term.avoid + `)\b`)
+		for name, said := range words {
+			if found := avoid.FindStringSubmatch(said); found != nil {
 				t.Errorf("%s says %q; the standard term is: %s", name, found[1], term.use)
 			}
 		}
