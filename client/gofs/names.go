@@ -33,7 +33,7 @@ func (v *Volume) newName(name string, typ fop.FileType, create func(call, *place
 // Mkdir creates a directory with the permissions perm, less the umask.
 func (v *Volume) Mkdir(name string, perm fs.FileMode) error {
 	return pathError("mkdir", name, v.newName(name, fop.TypeDir, func(c call, p *place) (*fop.EntryReply, error) {
-		return c.view.Mkdir(c.ctx, &fop.MkdirReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: fop.NewGFID(),
+		return c.view.Mkdir(c.ctx, &fop.MkdirReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: c.newGFID(),
 			Mode: modeBits(perm) & 0o1777, Umask: c.umask})
 	}))
 }
@@ -61,7 +61,7 @@ func (v *Volume) Mknod(name string, mode fs.FileMode, device uint64) error {
 		return pathError("mknod", name, fs.ErrInvalid)
 	}
 	return pathError("mknod", name, v.newName(name, typ, func(c call, p *place) (*fop.EntryReply, error) {
-		return c.view.Mknod(c.ctx, &fop.MknodReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: fop.NewGFID(),
+		return c.view.Mknod(c.ctx, &fop.MknodReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: c.newGFID(),
 			Type: typ, Mode: modeBits(mode), Umask: c.umask, Rdev: device})
 	}))
 }
@@ -72,7 +72,7 @@ func (v *Volume) Symlink(oldname, newname string) error {
 		return linkError("symlink", oldname, newname, fs.ErrInvalid)
 	}
 	err := v.newName(newname, fop.TypeLink, func(c call, p *place) (*fop.EntryReply, error) {
-		return c.view.Symlink(c.ctx, &fop.SymlinkReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: fop.NewGFID(),
+		return c.view.Symlink(c.ctx, &fop.SymlinkReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: c.newGFID(),
 			Target: oldname})
 	})
 	return linkError("symlink", oldname, newname, err)

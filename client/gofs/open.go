@@ -81,7 +81,7 @@ func (f *openFile) openAt(c call, top fop.GFID, perm fs.FileMode) error {
 }
 
 func (f *openFile) create(c call, p *place, perm fs.FileMode) error {
-	f.gfid = fop.NewGFID()
+	f.gfid = c.newGFID()
 	r, err := c.view.Create(c.ctx, &fop.CreateReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: f.gfid,
 		Mode: uint32(perm.Perm()), Umask: c.umask, Flags: uint32(f.flag & graphFlags)})
 	if c.changed(r, err) == nil {

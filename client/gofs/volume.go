@@ -68,6 +68,7 @@ type conn struct {
 	device uint32    // st_dev of all files
 	dirs   *dirLocks // nil without Options.WriteBack
 
+	newGFID    func() fop.GFID
 	calls      gate
 	closeWaits atomic.Bool
 	owners     atomic.Uint64 // numbers the owners of locks
@@ -88,7 +89,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*Volume, error) {
 	if opts = cmp.Or(opts, &Options{}); ctx == nil || opts.CacheBytes < 0 {
 		return nil, pathError("dial", url, fs.ErrInvalid)
 	}
-	c := &conn{url: url, user: processUser(), umask: processUmask()}
+	c := &conn{url: url, user: processUser(), umask: processUmask(), newGFID: recovery.NewGFIDSource()}
 	if c.graph, err = connect(ctx, c.config(u, opts), opts.Invitation); err != nil {
 		return nil, pathError("dial", url, err)
 	}

@@ -300,22 +300,8 @@ func (m *Memory) SetDev(dev uint64) {
 	binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)
 }
 
-// gfid returns the GFID of what a request makes. It is the same when another process gets the request
-// again. GFIDs made one after the other share their first two bytes, which name the directory of their handles
-// (.glusterfs/xx/yy). With random ones, each handle would be in a directory that the brick has to read or create first.
-func (m *Memory) gfid(request uint64) fop.GFID {
-	const inARow = 11 // bits of the request's number: some hundred files
-	var g, row fop.GFID
-	binary.BigEndian.PutUint64(g[:], request)
-	m.gfids.Encrypt(g[:], g[:])
-	row[15] = 1
-	binary.BigEndian.PutUint64(row[:], request>>inARow)
-	m.gfids.Encrypt(row[:], row[:])
-	copy(g[:2], row[:])
-	g[6] = g[6]&0x0f | 0x40 // version 4, as fop.NewGFID
-	g[8] = g[8]&0x3f | 0x80
-	return g
-}
+// gfid returns the GFID of what a request creates. It is the same when another process gets the request again.
+func (m *Memory) gfid(request uint64) fop.GFID { return deriveGFID(m.gfids, request) }
 
 // exchange returns the GFIDs that two names had before a request exchanged them, or that of a paused rename's source.
 // It returns false if nothing was recorded.

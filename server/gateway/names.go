@@ -76,7 +76,7 @@ func (q *request) changeName(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	h, g, mode := q.header, fop.NewGFID(), q.Mode&0o7777
+	h, g, mode := q.header, q.newGFID(), q.Mode&0o7777
 	var made *fop.EntryReply
 	switch q.Procedure {
 	case gluster.Create:
@@ -129,7 +129,7 @@ func (q *request) create(ctx context.Context) error {
 	if q.Flags == 0 { // Ganesha sends that, and then writes
 		q.Flags = syscall.O_RDWR | gluster.Exclusive
 	}
-	r, err := q.view.Create(ctx, &fop.CreateReq{Req: q.header, Parent: q.Dir, Name: q.Name, GFID: fop.NewGFID(),
+	r, err := q.view.Create(ctx, &fop.CreateReq{Req: q.header, Parent: q.Dir, Name: q.Name, GFID: q.newGFID(),
 		Mode: q.Mode & 0o7777, Umask: q.Umask, Flags: openFlags(q.Flags)})
 	if err == nil {
 		q.out.Attr, q.out.FD = r.Iatt, q.add(&handle{gfid: r.Iatt.GFID, file: r.File, flags: q.Flags})

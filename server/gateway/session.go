@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/xlators/fop"
@@ -23,6 +24,7 @@ type session struct {
 	root    fop.GFID     // the mounted directory, which the client knows as fop.RootGFID
 	fuse    bool         // the client is a mount, not a program with libgfapi
 	seed    maphash.Seed // keeps this client's lock owners apart from those of others
+	newGFID func() fop.GFID
 
 	mu      sync.Mutex // guards the fields below
 	handles map[int64]*handle
@@ -36,7 +38,7 @@ func newSession(ctx context.Context, v *volume, account *machines.Account, right
 	dir string) (*session, error) {
 	s := &session{volume: v, account: account, view: permit.OverGraph(v.graph, rights), root: fop.RootGFID,
 		seed: maphash.MakeSeed(), handles: map[int64]*handle{}, locking: map[fop.GFID]int{},
-		waiting: map[*waiter]struct{}{}}
+		waiting: map[*waiter]struct{}{}, newGFID: recovery.NewGFIDSource()}
 	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
 		r, err := s.view.Lookup(ctx, &fop.LookupReq{Req: asGateway(), Parent: s.root, Name: name})
 		if fop.IsGone(err) || err == nil && !r.Iatt.IsDir() {
