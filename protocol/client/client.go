@@ -256,8 +256,7 @@ type client struct {
 	gate       atomic.Pointer[timedGate]   // see Pausing; likewise
 
 	eventMu sync.Mutex
-	up      uint64 // the session that ChildUp was told of; 0: ChildDown
-	local   bool   // the last session's brick is on this machine
+	state   *xlator.Event // the last ChildUp or ChildDown; nil until the first attempt to connect has ended
 
 	cur        atomic.Pointer[session] // where fops go; nil: down
 	lastHandle atomic.Uint64
@@ -281,13 +280,14 @@ type handle interface {
 
 var _ xlator.Xlator = (*client)(nil)
 
-// Watch adds a function to be told of events.
+// Watch adds a function to be told of events. It hears at once of a brick that is offline too, or it would wait for a
+// first attempt to connect that has already failed.
 func (c *client) Watch(f func(xlator.Event)) {
 	c.eventMu.Lock()
 	defer c.eventMu.Unlock()
 	c.watchers.Add(f)
-	if c.up != 0 {
-		f(xlator.Event{Kind: xlator.ChildUp, Session: c.up, Local: c.local})
+	if c.state != nil {
+		f(*c.state)
 	}
 }
 

@@ -53,7 +53,7 @@ func (c *client) run(ctx context.Context) {
 			c.env.Log.Info("not connected to the brick", "host", c.host, "brick", c.hello.Brick, "reason", said)
 			// Also when it never was up: the translators above need not wait for it.
 			refused := errors.Is(err, syscall.EACCES)
-			c.tell(0, xlator.Event{Kind: xlator.ChildDown, Reason: said, Refused: refused})
+			c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: said, Refused: refused})
 		}
 		if errors.Is(err, syscall.EAGAIN) {
 			backoff.Reset()
@@ -146,10 +146,10 @@ func (c *client) serve(ctx context.Context, s *session) error {
 	if unfit != nil {
 		s.conn.Close()
 	} else if c.restore(ctx, s) {
-		c.tell(s.id, xlator.Event{Kind: xlator.ChildUp, Session: s.id, Local: local.Is(s.conn)})
+		c.tell(xlator.Event{Kind: xlator.ChildUp, Session: s.id, Local: local.Is(s.conn)})
 		c.env.Log.Info("connected to the brick", "host", c.host, "brick", c.hello.Brick)
 		<-s.dead
-		c.tell(0, xlator.Event{Kind: xlator.ChildDown, Reason: s.reason.Error()})
+		c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: s.reason.Error()})
 	}
 	<-s.dead
 	stop()
@@ -170,10 +170,10 @@ func (c *client) serve(ctx context.Context, s *session) error {
 	return s.reason
 }
 
-func (c *client) tell(up uint64, e xlator.Event) {
+func (c *client) tell(e xlator.Event) {
 	c.eventMu.Lock()
 	defer c.eventMu.Unlock()
-	c.up, c.local = up, e.Local
+	c.state = &e
 	c.watchers.Tell(e)
 }
 

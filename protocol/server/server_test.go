@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -138,6 +139,17 @@ func TestDiskHangsUnderProgramLock(t *testing.T) {
 	defer cancel()
 	locking.Go(func() { o.File.Lk(ctx, &fop.LkReq{Req: root, Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1}) })
 	p.wait(t, xlator.ChildSlow)
+}
+
+func TestLateWatcherHearsOfOfflineBrick(t *testing.T) {
+	l := serve(t, newStub(), server.Config{})
+	l.cut(true)
+	p := connect(t, l, nil)
+	p.wait(t, xlator.ChildDown)
+	var told atomic.Bool
+	if p.Watch(func(e xlator.Event) { told.Store(e.Kind == xlator.ChildDown) }); !told.Load() {
+		t.Error("the watcher was not told")
+	}
 }
 
 // TestLost cuts the connection under a call.
