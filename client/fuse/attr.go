@@ -168,9 +168,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 			// The right to write was had when the file was opened.
 			t.Caller = &fop.Caller{PID: in.Pid, Time: t.Caller.Time, Writer: t.Caller.Writer}
 		}
-		change := b.client.BeginChange()
-		r, err := b.top.Truncate(background, t)
-		change.AttrsChanged(n.gfid)
+		r, err := b.client.Truncate(background, t)
 		if err != nil {
 			return status(err)
 		}
@@ -293,9 +291,7 @@ func (b *Bridge) reduceMode(n *node, a *fop.Iatt, mode uint32) error {
 	}
 	by := b.client.Header(&fop.Caller{Time: fop.TimeOf(time.Now())}, n.gfid.Head()).Caller
 	q := &fop.SetattrReq{Req: fop.Req{Caller: by}, GFID: n.gfid, Valid: fop.SetMode, Mode: mode}
-	change := b.client.BeginChange()
-	r, err := b.top.Setattr(background, q)
-	change.AttrsChanged(n.gfid)
+	r, err := b.client.SetattrNow(background, q)
 	if err != nil {
 		return err
 	}

@@ -347,7 +347,7 @@ func (b *Bridge) openExisting(h *gofuse.InHeader, q *fop.CreateReq, flags uint32
 	iatt := l.Iatt
 	if flags&syscall.O_TRUNC != 0 {
 		// The kernel takes the file for new and does not truncate it itself.
-		t, err := b.top.Truncate(background, &fop.TruncateReq{Req: q.Req, GFID: iatt.GFID})
+		t, err := b.client.Truncate(background, &fop.TruncateReq{Req: q.Req, GFID: iatt.GFID})
 		if err != nil {
 			r.File.Close()
 			return status(err)

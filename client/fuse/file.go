@@ -359,8 +359,7 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		return status(err)
 	}
 	defer b.end(h.node, b.begin(h.node), nil)
-	defer b.client.BeginChange().DataChanged(h.node.gfid)
-	_, err := h.File.Fallocate(background, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
+	_, err := b.client.Fallocate(background, &h.Handle, &fop.FallocateReq{Req: b.reqForData(&in.InHeader, h.node),
 		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
 		h.node.grew(in.Offset + in.Length)
@@ -400,14 +399,12 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 		return 0, status(err)
 	}
 	defer b.end(dst.node, b.begin(dst.node), nil)
-	change := b.client.BeginChange()
-	r, err := usable(src.File).CopyFileRange(background,
+	r, err := b.client.CopyFileRange(background, usable(src.File),
 		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
-			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.File))
+			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.File), dst.node.gfid)
 	if err != nil {
 		return 0, status(err)
 	}
-	change.DataChanged(dst.node.gfid)
 	dst.node.grew(in.OffOut + uint64(r.N))
 	return uint32(r.N), gofuse.OK
 }

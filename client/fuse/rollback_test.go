@@ -93,11 +93,27 @@ func TestRollbackOfReplayedChange(t *testing.T) {
 	}
 }
 
-// syncfs reports a power loss once, in whichever process of the mount.
+// loseTruncation has a power loss after an open with O_CREAT and O_TRUNC of a synced file that the kernel does not
+// know. It returns the result of an fsync of that file.
+func (s *survivor) loseTruncation() gofuse.Status {
+	s.save("f")
+	s.ok("syncfs", status(s.client.SyncFS()))
+	s.create("f", syscall.O_WRONLY|syscall.O_TRUNC)
+	s.graph().rollBack()
+	return s.fsync("f")
+}
+
+func TestRollbackOfTruncatingOpen(t *testing.T) {
+	if st := newSurvivor(t).loseTruncation(); st != gofuse.EIO {
+		t.Errorf("fsync: %v, want EIO", st)
+	}
+}
+
+// syncfs reports a power loss once, in whichever process of the mount. Each new process would report it again while
+// there is a file whose loss no program has heard of.
 func TestRollbackOutlivesProcess(t *testing.T) {
 	s := newSurvivor(t)
-	s.client.BeginChange().DataChanged(fop.GFID{})
-	s.graph().rollBack()
+	s.loseTruncation()
 	for _, want := range []syscall.Errno{syscall.EIO, 0} {
 		s.next()
 		if err := s.client.SyncFS(); fop.Errno(err) != want {

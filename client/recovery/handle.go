@@ -46,10 +46,10 @@ type WriteMode struct {
 // at a time may be under way for a file, including its pauses.
 func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
 	mode WriteMode) (*fop.WritevReply, error) {
-	change := c.BeginChange()
+	change := c.beginChange()
 	r, err := c.write(ctx, a, h, q, mode)
 	if err == nil && (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
-		change.DataChanged(h.Inode.gfid)
+		change.dataChanged(h.Inode.gfid)
 	}
 	return r, err
 }
@@ -72,6 +72,19 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 		q.Later = c.laterWrite(h.Inode, u, q.Data)
 	}
 	return h.File.Writev(ctx, q)
+}
+
+// Fallocate allocates space, punches a hole or zeroes a range.
+func (c *Client) Fallocate(ctx context.Context, h *Handle, q *fop.FallocateReq) (_ *fop.InodeReply, err error) {
+	defer c.beginChange().endData(h.Inode.gfid, &err)
+	return h.File.Fallocate(ctx, q)
+}
+
+// CopyFileRange copies on the bricks, between two files of the graph. g is the inode of dst.
+func (c *Client) CopyFileRange(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlator.File,
+	g fop.GFID) (_ *fop.CopyRangeReply, err error) {
+	defer c.beginChange().endData(g, &err)
+	return src.CopyFileRange(ctx, q, dst)
 }
 
 // Fsync makes a file durable, or fails with the error of TakeLoss.

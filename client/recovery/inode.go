@@ -84,15 +84,31 @@ func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
 
 // Setattr changes attributes, and may be buffered.
 func (c *Client) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	defer c.BeginChange().AttrsChanged(q.GFID)
 	q.Later = c.later(&unsentChange{Kind: unsentSetattr, Time: q.Caller.Time, Valid: q.Valid, Mode: q.Mode,
 		UID: q.UID, GID: q.GID, Atime: q.Atime, Mtime: q.Mtime}, nil)
+	return c.setattr(ctx, q)
+}
+
+// SetattrNow is a Setattr that waits for the bricks.
+func (c *Client) SetattrNow(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	q.Later = nil
+	return c.setattr(ctx, q)
+}
+
+func (c *Client) setattr(ctx context.Context, q *fop.SetattrReq) (_ *fop.InodeReply, err error) {
+	defer c.beginChange().endAttrs(q.GFID, &err)
 	return c.top.Setattr(ctx, q)
 }
 
+// Truncate sets the size of a file.
+func (c *Client) Truncate(ctx context.Context, q *fop.TruncateReq) (_ *fop.InodeReply, err error) {
+	defer c.beginChange().endAttrs(q.GFID, &err)
+	return c.top.Truncate(ctx, q)
+}
+
 // Setxattr sets xattrs.
-func (c *Client) Setxattr(ctx context.Context, a Attempt, q *fop.SetxattrReq) (*fop.InodeReply, error) {
-	defer c.BeginChange().AttrsChanged(q.GFID)
+func (c *Client) Setxattr(ctx context.Context, a Attempt, q *fop.SetxattrReq) (_ *fop.InodeReply, err error) {
+	defer c.beginChange().endAttrs(q.GFID, &err)
 	r, err := c.top.Setxattr(ctx, q)
 	if err != nil {
 		return &fop.InodeReply{}, c.begin(ctx, a, &q.Req).setBefore(q, err)
@@ -101,8 +117,8 @@ func (c *Client) Setxattr(ctx context.Context, a Attempt, q *fop.SetxattrReq) (*
 }
 
 // Removexattr removes xattrs.
-func (c *Client) Removexattr(ctx context.Context, a Attempt, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
-	defer c.BeginChange().AttrsChanged(q.GFID)
+func (c *Client) Removexattr(ctx context.Context, a Attempt, q *fop.RemovexattrReq) (_ *fop.InodeReply, err error) {
+	defer c.beginChange().endAttrs(q.GFID, &err)
 	r, err := c.top.Removexattr(ctx, q)
 	if err != nil {
 		return &fop.InodeReply{}, a.unlessRemovedBefore(err, syscall.ENODATA)

@@ -71,7 +71,7 @@ func (r *replay) mergeEntry(p *pending, left *holds, from, want fop.Link) error 
 	if err = cmp.Or(oursErr, err); err != nil || ours.GFID.IsZero() {
 		return err
 	}
-	defer r.noteMerged(r.c.BeginChange(), ours.GFID, from.Parent, want.Parent)
+	defer r.noteMerged(r.c.beginChange(), ours.GFID, from.Parent, want.Parent)
 	switch {
 	case theirs.GFID.IsZero():
 		return r.move(p, from, want)
@@ -167,10 +167,11 @@ func (r *replay) move(p *pending, from, to fop.Link) error {
 	return err
 }
 
-// noteMerged is called with the inodes that a step of a merge may have changed.
-func (r *replay) noteMerged(change Change, inodes ...fop.GFID) {
+// noteMerged lists the inodes of a step of a merge as unsynced. No program has asked for that step, so the front end
+// also has to be told to drop what it has cached of them.
+func (r *replay) noteMerged(change change, inodes ...fop.GFID) {
 	for _, g := range inodes {
 		r.c.front.Discard(g)
-		change.AttrsChanged(g)
+		change.attrsChanged(g)
 	}
 }

@@ -65,12 +65,12 @@ func (c *Client) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 
 // Create creates and opens a file, and may be buffered. q.GFID must be the same in all attempts. After ErrAlreadyDone
 // the caller opens the file, but does not truncate it, since another client may have written to it.
-func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (*xlator.CreateReply, error) {
+func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xlator.CreateReply, err error) {
 	o, at := c.begin(ctx, a, &q.Req), fop.Link{Parent: q.Parent, Name: q.Name}
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer c.BeginChange().DataChanged(q.Parent)
+	defer c.beginChange().endData(q.Parent, &err)
 	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
 		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
 	// Even if the create itself must wait, the first writes to the new file need not.
@@ -113,7 +113,7 @@ func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.En
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer c.BeginChange().DataChanged(at.Parent)
+	defer c.beginChange().endData(at.Parent, &err)
 	if o.earlier().isDone() {
 		return o.linked(at, q.GFID)
 	}
@@ -140,11 +140,12 @@ func (o *operation) linked(at fop.Link, g fop.GFID) (*fop.EntryReply, error) {
 }
 
 // makeName performs a fop, do, that gives the inode g a name.
-func (o *operation) makeName(at fop.Link, g fop.GFID, do func() (*fop.EntryReply, error)) (*fop.EntryReply, error) {
+func (o *operation) makeName(at fop.Link, g fop.GFID,
+	do func() (*fop.EntryReply, error)) (_ *fop.EntryReply, err error) {
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer o.c.BeginChange().DataChanged(at.Parent)
+	defer o.c.beginChange().endData(at.Parent, &err)
 	r, err := do()
 	if err != nil {
 		return o.madeBefore(at, g, err)
@@ -175,7 +176,7 @@ func (o *operation) removeName(q *fop.Req, at fop.Link,
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
-	defer o.c.BeginChange().DataChanged(at.Parent)
+	defer o.c.beginChange().endData(at.Parent, &err)
 	if done, err := o.removedBefore(at); done || err != nil {
 		return &fop.RemoveReply{}, err
 	}
@@ -215,8 +216,8 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 	if err != nil {
 		return &fop.RenameReply{}, err
 	}
-	defer c.BeginChange().DataChanged(from.Parent)
-	defer c.BeginChange().DataChanged(to.Parent)
+	defer c.beginChange().endData(from.Parent, &err)
+	defer c.beginChange().endData(to.Parent, &err)
 	if done {
 		return &fop.RenameReply{}, nil
 	}

@@ -150,7 +150,7 @@ func batches(changes []*pending) (all [][]*pending) {
 // try sends a batch. If it returns nil, the batch has left the journal, possibly as a loss, or awaitsMerge. Otherwise
 // it returns what the batch is waiting for.
 func (r *replay) try(batch []*pending) error {
-	p, change := batch[0], r.c.BeginChange()
+	p, change := batch[0], r.c.beginChange()
 	err := r.failed[p.GFID] // after a gap, further changes would damage the file
 	if err == nil || p.Kind.removesName() {
 		if err = r.sendChecked(batch); err != nil && r.isWorthWaiting(p, err) {
@@ -171,7 +171,7 @@ func (r *replay) try(batch []*pending) error {
 	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
 		if !g.IsZero() {
 			r.c.front.Stale(g) // a listing from before the change may still be around
-			change.AttrsChanged(g)
+			change.attrsChanged(g)
 		}
 	}
 	for _, p := range slices.DeleteFunc(batch, r.awaitsMerge) {

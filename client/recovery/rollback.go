@@ -38,29 +38,43 @@ func (c *Client) event(e xlator.Event) {
 	}
 }
 
-// A Change is a request under way whose inodes become unsynced when it ends. A rollback may be reported between its
+// A change is a request under way whose inodes become unsynced when it ends. A rollback may be reported between its
 // reply and that moment, and must not miss them (TestRollbackOvertakesChange).
-type Change struct {
+type change struct {
 	c         *Client
 	rollbacks uint64 // Client.rollbacks before the request
 }
 
-// BeginChange precedes the request. A front end needs it only for a change for which the Client has no method.
-func (c *Client) BeginChange() Change { return Change{c, c.rollbacks.Load()} }
+// beginChange precedes the request.
+func (c *Client) beginChange() change { return change{c, c.rollbacks.Load()} }
 
-// DataChanged follows the request, and lists a file's data or a directory's names as unsynced.
-func (ch Change) DataChanged(g fop.GFID) {
+// endData follows a request that has ended with *err. A refusal leaves nothing to lose (TestRollbackSparesRefusal).
+func (ch change) endData(g fop.GFID, err *error) {
+	if *err == nil || fop.MayHaveChanged(*err) {
+		ch.dataChanged(g)
+	}
+}
+
+// endAttrs is endData for a change that fdatasync need not cover.
+func (ch change) endAttrs(g fop.GFID, err *error) {
+	if *err == nil || fop.MayHaveChanged(*err) {
+		ch.attrsChanged(g)
+	}
+}
+
+// dataChanged lists a file's data or a directory's names as unsynced.
+func (ch change) dataChanged(g fop.GFID) {
 	ch.c.unsynced.add(g)
 	ch.reportIfOvertaken(g)
 }
 
-// AttrsChanged is DataChanged for a change that fdatasync need not cover.
-func (ch Change) AttrsChanged(g fop.GFID) {
+// attrsChanged is dataChanged for a change that fdatasync need not cover.
+func (ch change) attrsChanged(g fop.GFID) {
 	ch.c.unsynced.addAttrs(g)
 	ch.reportIfOvertaken(g)
 }
 
-func (ch Change) reportIfOvertaken(g fop.GFID) {
+func (ch change) reportIfOvertaken(g fop.GFID) {
 	if ch.c.rollbacks.Load() != ch.rollbacks {
 		ch.c.reportRollback(g)
 	}

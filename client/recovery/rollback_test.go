@@ -70,7 +70,7 @@ func TestDiskFailureReachesSyncFS(t *testing.T) {
 				c := New(background, disk, s, Options{Memory: m})
 				defer c.Close()
 				c.Resume()
-				c.BeginChange().DataChanged(s.a.gfid)
+				c.beginChange().dataChanged(s.a.gfid)
 				time.Sleep(tc.idle)
 				for i, want := range tc.want {
 					if err := c.SyncFS(); err != want {
@@ -138,12 +138,23 @@ func TestRollbackOvertakesChange(t *testing.T) {
 	var c *Client
 	c = New(background, slowSetattr{s.top, func() {
 		c.event(xlator.Event{Kind: xlator.Rollback})
-		c.BeginChange().AttrsChanged(later.Inode.gfid)
+		c.beginChange().attrsChanged(later.Inode.gfid)
 	}}, s, Options{})
 	defer c.Close()
 	_, err := c.Setattr(background, &fop.SetattrReq{Req: anyone(), GFID: overtaken.Inode.gfid, Valid: fop.SetMode})
 	s.ok(err)
 	if a, b := c.TakeLoss(overtaken), c.TakeLoss(later); a != syscall.EIO || b == syscall.EIO {
 		t.Errorf("the overtaken change reports %v, and the later one %v", a, b)
+	}
+}
+
+func TestRollbackSparesRefusal(t *testing.T) {
+	s := newSite(t)
+	s.file(s.a, "f")
+	q := &fop.MkdirReq{Req: anyone(), Parent: s.a.gfid, Name: "f", GFID: fop.NewGFID()}
+	_, err := s.c.Mkdir(background, Attempt{}, q)
+	s.c.event(xlator.Event{Kind: xlator.Rollback})
+	if loss := s.c.SyncFS(); fop.Errno(err) != syscall.EEXIST || loss != nil {
+		t.Errorf("mkdir: %v; syncfs: %v, although nothing has changed", err, loss)
 	}
 }

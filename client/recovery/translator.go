@@ -263,8 +263,7 @@ func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.Ino
 				return nil, err
 			}
 		}
-		defer t.c.BeginChange().AttrsChanged(q.GFID)
-		return t.Child.Truncate(ctx, q)
+		return t.c.Truncate(ctx, q)
 	})
 }
 
@@ -309,7 +308,12 @@ func (t *translator) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*f
 }
 
 func (t *translator) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	r, err := retry(ctx, t, q.GFID, q, t.Child.Open)
+	r, err := retry(ctx, t, q.GFID, q, func(ctx context.Context, q *fop.OpenReq) (_ *xlator.OpenReply, err error) {
+		if q.Flags&syscall.O_TRUNC != 0 {
+			defer t.c.beginChange().endAttrs(q.GFID, &err)
+		}
+		return t.Child.Open(ctx, q)
+	})
 	if err == nil {
 		r.File = t.newFile(r.File, q.GFID, &r.Iatt, q.Flags)
 	}

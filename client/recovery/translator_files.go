@@ -58,7 +58,8 @@ func (f *openFile) isAppend(q *fop.WritevReq) bool {
 }
 
 // Writev makes one append to a file at a time. One of more than maxIO bytes is made in parts, as by the kernel, and
-// other clients' appends can come between them.
+// other clients' appends can come between them. If a part fails, the earlier ones stay. A short count would hide the
+// error, which may be the only report of a loss, so a caller that needs the count passes one part at a time.
 func (f *openFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if !f.isAppend(q) {
 		return f.writeOnce(ctx, q)
@@ -111,15 +112,9 @@ func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply,
 
 func (f *openFile) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
 	return retry(ctx, f.t, f.n.gfid, q, func(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
-		defer f.resized(f.t.c.BeginChange())
-		return f.File.Fallocate(ctx, q)
+		defer f.n.learn(&fop.Iatt{})
+		return f.t.c.Fallocate(ctx, &f.Handle, q)
 	})
-}
-
-// resized is called after a change of the data other than a write.
-func (f *openFile) resized(change Change) {
-	f.n.learn(&fop.Iatt{})
-	change.DataChanged(f.n.gfid)
 }
 
 func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
@@ -132,8 +127,8 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
 		if err := f.t.c.Admit(f.n.gfid.Head()); err != nil {
 			return nil, err
 		}
-		defer to.resized(f.t.c.BeginChange())
-		return f.File.CopyFileRange(ctx, q, to.File)
+		defer to.n.learn(&fop.Iatt{})
+		return f.t.c.CopyFileRange(ctx, f.File, q, to.File, to.n.gfid)
 	})
 }
 
