@@ -214,6 +214,9 @@ func record(dir, workload string) (*server, error) {
 	if dir == "" {
 		return nil, nil
 	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, err
+	}
 	file := filepath.Join(dir, strings.NewReplacer(" ", "-", ":", "", "/", "").Replace(workload)+".perf")
 	// Short workloads would be over before perf has begun. So its command, which it starts last, is waited for.
 	cmd := exec.Command("perf", "record", "-q", "-a", "-g", "-F", "999", "-o", file, "--",

@@ -218,7 +218,8 @@ func TestOneClientTakesTheJob(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("vol")
-	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=never")
+	// With shorter timeouts, a slow machine would pause in a lookup, and never send the two requests.
+	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=never,entry-timeout=600,attribute-timeout=600")
 	other := p.mountOther("vol")
 	p.sh("cd %s && mkdir rm mv && sleep 3 && touch rm/job mv/job mv/taken && stat rm/* mv/* && "+
 		"ip -n %s-sw link set v100 down", p.mnt, p.name)
