@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"regexp"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // tree lists the files below a directory as path=content, with ! for the suffix of a conflict name.
@@ -180,5 +182,26 @@ func TestMergeWaitsForChangesBelow(t *testing.T) {
 	s.ok(newReplay(s.c).mergeEntry(&pending{}, newHolds(), from, to))
 	if got := strings.Join(s.tree(fop.RootGFID, ""), " "); got != "a/theirs/sub/x=" {
 		t.Errorf("the volume has %s", got)
+	}
+}
+
+// refusesRenames is a volume on which no name can be moved.
+type refusesRenames struct{ xlator.Xlator }
+
+func (refusesRenames) Rename(context.Context, *fop.RenameReq) (*fop.RenameReply, error) {
+	return nil, syscall.EPERM
+}
+
+// Programs take the other client's directory for ours, so its fsync has to say that some of our names are missing.
+func TestPartialMergeIsReported(t *testing.T) {
+	s := newSite(t)
+	theirs := s.mkdir(s.a, "theirs")
+	s.file(s.mkdir(s.a, "ours"), "x")
+	c := New(background, refusesRenames{s.top}, s, Options{})
+	defer c.Close()
+	from, to := fop.Link{Parent: s.a.gfid, Name: "ours"}, fop.Link{Parent: s.a.gfid, Name: "theirs"}
+	err := newReplay(c).mergeEntry(&pending{}, newHolds(), from, to)
+	if loss := c.losses.tell(theirs.gfid); loss != syscall.EIO {
+		t.Errorf("the merge returned %v, and the directory reports %v; want EIO", err, loss)
 	}
 }

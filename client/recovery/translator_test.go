@@ -109,6 +109,10 @@ func (f badFile) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	return &fop.WritevReply{N: len(q.Data)}, nil
 }
 
+func (f badFile) Lk(_ context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	return over(f.l, q, func(context.Context, *fop.LkReq) (*fop.LkReply, error) { return &fop.LkReply{}, nil })
+}
+
 // linkedSite is a site with the files a/f=1 and a/g=2, and a translator that reaches it over a badLink.
 type linkedSite struct {
 	*site
@@ -281,13 +285,35 @@ func TestLockWaitMeetsSecondOutage(t *testing.T) {
 	})
 }
 
+// ftruncate empties f like a program that has a lock on it. The outage meets the check of that lock.
+func (s *linkedSite) ftruncate(ctx context.Context) error {
+	_, err := s.x.Truncate(UnderLocks(ctx, s.open(0)), &fop.TruncateReq{Req: anyone(), GFID: s.f.gfid})
+	return err
+}
+
 func TestPausedChangeHasLaterTime(t *testing.T) {
+	for name, change := range map[string]func(*linkedSite) error{
+		"append":    func(s *linkedSite) error { return s.appendOnes(1) },
+		"ftruncate": func(s *linkedSite) error { return s.ftruncate(background) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, ended := newLinkedSite(t, 2*outage), fop.TimeOf(time.Now().Add(outage))
+			s.ok(change(s))
+			r, err := s.top.Stat(background, &fop.StatReq{Req: anyone(), GFID: s.f.gfid})
+			if s.ok(err); r.Iatt.Mtime.Before(ended) {
+				t.Errorf("%s: the mtime is %v, but the outage lasted until %v", name, r.Iatt.Mtime, ended)
+			}
+		})
+	}
+}
+
+func TestPausedLockCheckCanBeCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, ended := newLinkedSite(t, 2*outage), fop.TimeOf(time.Now().Add(outage))
-		s.ok(s.appendOnes(1))
-		r, err := s.top.Stat(background, &fop.StatReq{Req: anyone(), GFID: s.f.gfid})
-		if s.ok(err); r.Iatt.Mtime.Before(ended) {
-			t.Errorf("the mtime is %v, but the outage lasted until %v", r.Iatt.Mtime, ended)
+		s := newLinkedSite(t, 2*outage)
+		ctx, cancel := context.WithTimeout(background, time.Second)
+		defer cancel()
+		if err := s.ftruncate(ctx); err != syscall.EINTR || s.contentOf(s.a, "f") != "1" {
+			t.Errorf("ftruncate: %v, want EINTR; the file has %q", err, s.contentOf(s.a, "f"))
 		}
 	})
 }
