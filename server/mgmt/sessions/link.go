@@ -31,15 +31,19 @@ const (
 	dialTime          = 8 * time.Second
 )
 
+// The patterns leave the lengths to their callers. With counted repetitions, compiling them would take a tenth of the
+// time of every gofs command.
 var (
-	hostPattern   = regexp.MustCompile(`^[\w:\[][\w.:%\[\]-]{0,260}$`)
-	volumePattern = regexp.MustCompile(`^\w[\w-]{0,255}$`)
+	hostPattern   = regexp.MustCompile(`^[\w:\[][\w.:%\[\]-]*$`)
+	volumePattern = regexp.MustCompile(`^\w[\w-]*$`)
 )
 
 func validHosts(hosts []string) bool {
 	return len(hosts) > 0 && len(hosts) <= mostHosts &&
-		!slices.ContainsFunc(hosts, func(h string) bool { return !hostPattern.MatchString(h) })
+		!slices.ContainsFunc(hosts, func(h string) bool { return len(h) > 261 || !hostPattern.MatchString(h) })
 }
+
+func validVolume(name string) bool { return len(name) <= 256 && volumePattern.MatchString(name) }
 
 func isUUID(text string) bool {
 	g, err := fop.ParseGFID(text)
@@ -90,7 +94,7 @@ func checkSite(s *geo.Site) error {
 		return mgmt.Errorf("the sites speak versions %d and %d of geo-replication; upgrade gofs on the older one",
 			s.Version, geo.Version)
 	}
-	if !validHosts(s.Hosts) || !volumePattern.MatchString(s.Volume) || !isUUID(s.VolumeID) || !isUUID(s.Session) {
+	if !validHosts(s.Hosts) || !validVolume(s.Volume) || !isUUID(s.VolumeID) || !isUUID(s.Session) {
 		return mgmt.BadRequest("the description of a site is malformed")
 	}
 	return nil

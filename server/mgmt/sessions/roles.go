@@ -144,7 +144,7 @@ func (ss *Sessions) invite(ctx context.Context, v *store.Volume, force bool, r *
 func (ss *Sessions) create(ctx context.Context, v *store.Volume, q *mgmt.GeoReq, r *mgmt.GeoReply) error {
 	host, volume := splitPeer(q.Peer)
 	switch known := ss.matching(q); {
-	case !validHosts([]string{host}) || !volumePattern.MatchString(volume):
+	case !validHosts([]string{host}) || !validVolume(volume):
 		return mgmt.BadRequest("Invalid secondary %.100q; write it as HOST::VOLUME", q.Peer)
 	case v.IsSecondary():
 		return mgmt.Errorf("Volume %s is a secondary, and cannot be a primary as well", v.Name)
