@@ -63,11 +63,11 @@ type CommitReq struct {
 	Hold         string    // an earlier round that is being verified
 }
 
-// A Ticket says what a stream is for: an attempt at a round or, without a FencingToken, verifying a complete one. It is
+// A Ticket says what a stream is for: an attempt at a round or, without an Epoch, verifying a complete one. It is
 // sent in big-endian binary form.
 type Ticket struct {
-	Round        fop.GFID
-	FencingToken uint64
+	Round fop.GFID
+	Epoch uint64 // the fencing token; gob sends a field's name, so this one cannot change
 }
 
 // What a worker asks the daemon that has started it, on file descriptor 3. Descriptor 4 leads to the
@@ -104,12 +104,12 @@ const (
 
 // A LocalVolume tells a worker how to reach the volume or snapshot at its own site.
 type LocalVolume struct {
-	Server       string // the daemon's host
-	Port         int    // the daemon's port
-	RunDir       string // the daemon's run directory
-	Volume       string // a volume's name, or mgmt.SnapshotVolfile of a snapshot
-	Top          string // the translator at which the graph ends
-	FencingToken uint64 // the session's, which the worker presents to the bricks; at least 1
+	Server string // the daemon's host
+	Port   int    // the daemon's port
+	RunDir string // the daemon's run directory
+	Volume string // a volume's name, or mgmt.SnapshotVolfile of a snapshot
+	Top    string // the translator at which the graph ends
+	Epoch  uint64 // that of the Ticket, which the worker presents to the bricks; at least 1
 }
 
 // A Task is the work of one worker process.

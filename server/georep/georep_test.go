@@ -191,7 +191,7 @@ func TestRoundOutlastsOutages(t *testing.T) {
 			}
 			return a
 		})
-		must(attempt(ctx, geo.Task{Mode: geo.SendAll, Ticket: geo.Ticket{FencingToken: 1}}, from, flaky, nil))
+		must(attempt(ctx, geo.Task{Mode: geo.SendAll, Ticket: geo.Ticket{Epoch: 1}}, from, flaky, nil))
 		if !maps.Equal(from.state(ctx).inodes, to.state(ctx).inodes) {
 			t.Error("the secondary differs")
 		}
@@ -216,7 +216,7 @@ func TestInterruptedRounds(t *testing.T) {
 			ctx, r := t.Context(), rand.New(rand.NewPCG(0, rand.Uint64()))
 			from, to := emptyVolume(), emptyVolume()
 			for round := range 6 {
-				task, old := geo.Task{Mode: geo.SendChanges, Ticket: geo.Ticket{FencingToken: 1}}, from.state(ctx)
+				task, old := geo.Task{Mode: geo.SendChanges, Ticket: geo.Ticket{Epoch: 1}}, from.state(ctx)
 				if from.scramble(ctx, r, 150); round%3 == 0 {
 					task.Mode = geo.SendAll
 					to.scramble(ctx, r, r.IntN(2)*150)
@@ -270,7 +270,7 @@ func TestResumesAtBookmark(t *testing.T) {
 		ctx, from, to := t.Context(), emptyVolume(), emptyVolume()
 		must(from.Mknod(ctx, &fop.MknodReq{Req: asRoot(), Parent: fop.RootGFID, Name: "f", GFID: fop.NewGFID(),
 			Type: fop.TypeReg, Copy: &fop.Copy{Content: bytes.Repeat([]byte{1}, 50<<20)}}))
-		task := geo.Task{Mode: geo.SendAll, Ticket: geo.Ticket{FencingToken: 1}, Resumed: true}
+		task := geo.Task{Mode: geo.SendAll, Ticket: geo.Ticket{Epoch: 1}, Resumed: true}
 		if _, err := attempt(ctx, task, from, &slowDisk{to, 48}, nil); !strings.Contains(fmt.Sprint(err),
 			`"/f": on the secondary: the volume is full`) {
 			t.Fatal(err)
@@ -307,7 +307,7 @@ func encode(list ...geo.Request) []byte {
 }
 
 func replay(t *testing.T, token uint64, stream []byte) error {
-	return receive(t.Context(), &geo.Task{Ticket: geo.Ticket{FencingToken: token}}, emptyVolume(),
+	return receive(t.Context(), &geo.Task{Ticket: geo.Ticket{Epoch: token}}, emptyVolume(),
 		recording{bytes.NewReader(stream), io.Discard})
 }
 
@@ -366,7 +366,7 @@ func TestOneFileDoesNotStopARound(t *testing.T) {
 		add(reserved, "below")
 		must(from.Setxattr(ctx, &fop.SetxattrReq{Req: asRoot(), GFID: add(fop.RootGFID, "xattr"+n),
 			Xattrs: []fop.Xattr{{Name: "user.large", Value: make([]byte, 5000)}}}))
-		task := geo.Task{Mode: mode, Ticket: geo.Ticket{FencingToken: 1},
+		task := geo.Task{Mode: mode, Ticket: geo.Ticket{Epoch: 1},
 			Split: []fop.GFID{add(fop.RootGFID, "split"+n)}}
 		add(fop.RootGFID, "plain"+n)
 		got, err := attempt(ctx, task, from, smallXattrs{to}, delta(old, from.state(ctx)))

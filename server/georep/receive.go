@@ -74,7 +74,7 @@ func receive(ctx context.Context, t *geo.Task, top xlator.Xlator, stream io.Read
 		}
 	})
 	end, err := r.serve(ctx, stream, replies)
-	if err == nil && t.FencingToken != 0 {
+	if err == nil && t.Epoch != 0 {
 		err = r.sync(ctx)
 	}
 	last <- &geo.Reply{ID: end, Error: explain(err)}
@@ -131,7 +131,7 @@ func (r *receiver) validate(q *geo.Request) error {
 	switch {
 	case q.Op < geo.Lookup || q.Op > geo.End:
 		why = "an unknown operation"
-	case r.task.FencingToken == 0 && !is(geo.List, geo.Compare, geo.Check, geo.CheckHole):
+	case r.task.Epoch == 0 && !is(geo.List, geo.Compare, geo.Check, geo.CheckHole):
 		why = "a change while verifying"
 	case !is(geo.Lookup, geo.Purge) && isInternal(q.GFID), changesName && q.GFID == fop.RootGFID:
 		why = "a reserved GFID"
@@ -215,7 +215,7 @@ func (l *lane) perform(ctx context.Context, q *geo.Request, reply *geo.Reply) er
 }
 
 func (l *lane) mayBeInterrupted() bool {
-	return (l.retry || l.task.Resumed) && l.task.FencingToken != 0
+	return (l.retry || l.task.Resumed) && l.task.Epoch != 0
 }
 
 // decide makes replicas agree after an interruption. Otherwise we could find a change on the one brick that it has

@@ -115,7 +115,7 @@ func (l *lane) openFile(ctx context.Context, g fop.GFID) (err error) {
 	}
 	l.closeFile()
 	flags := uint32(syscall.O_RDWR)
-	if l.task.FencingToken == 0 {
+	if l.task.Epoch == 0 {
 		flags = syscall.O_RDONLY
 	}
 	if l.file, err = l.open(ctx, g, flags); err == nil {

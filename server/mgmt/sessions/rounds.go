@@ -182,14 +182,14 @@ func (c *coordinator) round(ctx context.Context, e end) error {
 		return err
 	}
 	begin := geo.BeginReq{Round: to.Round.ID, Base: cmp.Or(from, &store.Snapshot{}).Round.ID}
-	if w.FencingToken, err = call(ctx, c.link, geo.Begin, begin); err != nil {
+	if w.Epoch, err = call(ctx, c.link, geo.Begin, begin); err != nil {
 		return err
 	}
 	c.locked(func() { c.worker = w })
 	if err := c.send(ctx, w); err != nil {
 		return err
 	}
-	return c.commit(ctx, e, to, w.FencingToken)
+	return c.commit(ctx, e, to, w.Epoch)
 }
 
 // send runs the worker. An attempt that keeps going for a while is no longer a faulty one, however long it takes.

@@ -189,8 +189,8 @@ func (c caller) receive(ctx context.Context, nc *tls.Conn) error {
 		return err
 	}
 	check := func(e end) error {
-		if w.FencingToken != 0 {
-			return c.checkAttempt(e, w.Round.String(), w.FencingToken)
+		if w.Epoch != 0 {
+			return c.checkAttempt(e, w.Round.String(), w.Epoch)
 		} else if e.v.Round(e.Session, w.Round.String()) == nil {
 			return errNoRound
 		}
@@ -208,7 +208,7 @@ func (c caller) receive(ctx context.Context, nc *tls.Conn) error {
 		return err
 	}
 	defer e.receiverSlots().Release(1)
-	if w.end, w.Resumed = e, e.Receiving.Resumed; w.FencingToken == 0 {
+	if w.end, w.Resumed = e, e.Receiving.Resumed; w.Epoch == 0 {
 		w.snapshot = e.v.Round(e.Session, w.Round.String())
 	}
 	if err := w.run(ctx, nc); ctx.Err() == nil {

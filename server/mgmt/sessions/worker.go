@@ -70,7 +70,7 @@ func (w *worker) prepare() mgmt.Routes {
 	t.Session, t.LogFile = w.ID, filepath.Join(w.cfg.LogDir, w.v.Name+"-geo.log")
 	runDir, _ := filepath.Abs(w.cfg.RunDir) // the worker would take an empty one for the default
 	t.Local = geo.LocalVolume{Server: cmp.Or(w.cfg.Address, "localhost"), Port: w.cfg.Port, RunDir: runDir,
-		Volume: source, Top: top, FencingToken: max(w.FencingToken, 1)}
+		Volume: source, Top: top, Epoch: max(w.Epoch, 1)}
 	routes := mgmt.Routes(maps.Collect(maps.All(w.answers)))
 	geo.GetTask.Answer(routes, func(context.Context, *mgmt.None) (geo.Task, error) { return t, nil })
 	geo.Report.Answer(routes, mgmt.Done(func(_ context.Context, p *geo.Progress) error {
