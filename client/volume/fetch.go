@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// askTimeout is how long one server may take to answer.
-	askTimeout = 3 * time.Second
+	// askTimeout is how long one server may take to answer. The others are asked meanwhile, so it can be long enough
+	// for a TLS handshake between machines that are busy booting.
+	askTimeout = 10 * time.Second
 	// askNext is how long one server may be silent before the next is asked too.
 	askNext = 500 * time.Millisecond
 	// askPause is between two rounds through the servers.

@@ -15,13 +15,14 @@ import (
 	"github.com/gofs/gofs/xlators/graph"
 )
 
-// askAgain is how long a server may take to answer if its answer is probably known.
-const askAgain = time.Second
+// How long a daemon may take to say where a brick is: the first time, and when its answer is probably known. The
+// question is repeated until the brick is connected.
+const askFirst, askAgain = 3 * time.Second, time.Second
 
 // resolve asks the daemon beside a brick where the brick is. If that does not answer it
 // may be the daemon that is down and not the brick, which is then still where it was.
 func (v *Volume) resolve(ctx context.Context, host, brick string) (client.Place, error) {
-	limit := askTimeout
+	limit := askFirst
 	if _, err := v.bricks.last(host+":"+brick, mgmt.ErrConnection); err == nil {
 		limit = askAgain
 	}

@@ -21,8 +21,9 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// serveVolfile runs a daemon that has only the volume v, and returns its port. It needs no root.
-func serveVolfile(t *testing.T, text string) int {
+// serveVolfile runs a daemon that has only the volume v, and returns its port. It needs no root. Each handshake
+// is late by delay.
+func serveVolfile(t *testing.T, text string, delay time.Duration) int {
 	key, err := identity.Issue("node", []byte("secret"))
 	must(t, err)
 	me, err := key.Self()
@@ -42,6 +43,7 @@ func serveVolfile(t *testing.T, text string) int {
 			serving.Go(func() {
 				defer raw.Close()
 				mgmt.ReadKind(raw)
+				time.Sleep(delay)
 				if nc, _, err := me.Answer(t.Context(), raw); err == nil {
 					mgmt.ReadKind(nc)
 					mgmt.Serve(t.Context(), nc, routes, mgmt.Anyone, nil)
@@ -65,6 +67,14 @@ func awaitNoGoroutines(t *testing.T, before goleak.Option) {
 	}
 }
 
+func TestSlowHandshake(t *testing.T) {
+	_, text := crashingSet(t, 0)
+	v, err := Connect(t.Context(), Config{Servers: []string{"127.0.0.1"}, Volume: "v", RunDir: t.TempDir(),
+		ServerPort: serveVolfile(t, text, 3500*time.Millisecond), Credential: t.TempDir() + "/key"})
+	must(t, err)
+	must(t, v.Close())
+}
+
 func TestConnectLeavesNoGoroutines(t *testing.T) {
 	bricks, text := crashingSet(t, 0)
 	below := "v-replicate-0"
@@ -73,7 +83,7 @@ func TestConnectLeavesNoGoroutines(t *testing.T) {
 		below = path.Base(typ)
 	}
 	text += "\nvolume v\ntype debug/io-stats\noption log-level WARNING\nsubvolumes md-cache\nend-volume\n"
-	good := Config{Servers: []string{"127.0.0.1"}, ServerPort: serveVolfile(t, text), Volume: "v",
+	good := Config{Servers: []string{"127.0.0.1"}, ServerPort: serveVolfile(t, text, 0), Volume: "v",
 		Patience: time.Minute, Credential: t.TempDir() + "/key", RunDir: t.TempDir()}
 	before := goleak.IgnoreCurrent()
 
