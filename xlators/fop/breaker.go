@@ -16,17 +16,17 @@ import (
 type Breaker struct{ tripped atomic.Bool }
 
 // ErrHeldBack is the error of a request whose Breaker is tripped. Unlike ENOTCONN, it means that nothing was sent.
-var ErrHeldBack = fmt.Errorf("an earlier change has not reached the bricks yet: %w", syscall.ERESTART)
+var ErrHeldBack = fmt.Errorf("an earlier change has not reached the bricks yet: %w", syscall.EINPROGRESS)
 
-// IsHeldBack reports whether err is ErrHeldBack. It compares only the errno, and so is also true of ErrRecover.
-func IsHeldBack(err error) bool { return Errno(err) == syscall.ERESTART }
+// IsHeldBack reports whether err is ErrHeldBack. It compares only the errno, which no other error of a fop has.
+func IsHeldBack(err error) bool { return Errno(err) == syscall.EINPROGRESS }
 
 // Trip trips the breaker.
-func (f *Breaker) Trip() { f.tripped.Store(true) }
+func (b *Breaker) Trip() { b.tripped.Store(true) }
 
 // Err returns ErrHeldBack if the breaker is tripped. A nil Breaker never is.
-func (f *Breaker) Err() error {
-	if f != nil && f.tripped.Load() {
+func (b *Breaker) Err() error {
+	if b != nil && b.tripped.Load() {
 		return ErrHeldBack
 	}
 	return nil

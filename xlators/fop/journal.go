@@ -12,7 +12,6 @@ const (
 	// ErrSealed is a brick's answer to an operation whose epoch is not open there. The operation had no effect.
 	ErrSealed = syscall.ECANCELED
 	// ErrRecover is a brick's answer to a lock or a lookup while it awaits the verdict on an epoch. See Req.Recovers.
-	// It has the same errno as ErrHeldBack, which never comes from a brick.
 	ErrRecover = syscall.ERESTART
 )
 
