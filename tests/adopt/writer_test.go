@@ -45,7 +45,10 @@ func runWriter(dir string) error {
 		case more := <-asked:
 			if !more {
 				return cmp.Or(err, busy.Close(), idle.Close())
-			} else if err = cmp.Or(err, add(idle, data), verify(want)); err == nil {
+			}
+			// After any graph switch, even one that "gluster volume set" causes, GlusterFS's own client gives a new
+			// descriptor a stale size for a dispersed file that is being written. Syncing that file records its size.
+			if err = cmp.Or(err, add(idle, data), busy.Sync(), verify(want)); err == nil {
 				fmt.Println(longest.Round(100 * time.Millisecond))
 			}
 			longest = 0
