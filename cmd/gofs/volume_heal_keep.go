@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -235,7 +236,7 @@ func (s *splitFile) copyTo(out *gofs.File) error {
 	if err != nil {
 		return err
 	}
-	if _, err := io.Copy(out, in); err != nil {
+	if err := copySparsely(out, in); err != nil {
 		return err
 	}
 	st := info.Sys().(*syscall.Stat_t)
@@ -246,6 +247,29 @@ func (s *splitFile) copyTo(out *gofs.File) error {
 		return err
 	}
 	return cmp.Or(out.Chmod(info.Mode().Perm()), out.Chtimes(time.Unix(st.Atim.Unix()), info.ModTime()), out.Sync())
+}
+
+// copySparsely fills the empty file out with all that can be read from in, and leaves holes for runs of zeros. It
+// trusts neither a size nor SEEK_DATA, because the version that it reads is about to be overwritten.
+func copySparsely(out *gofs.File, in io.Reader) error {
+	const hole = 64 << 10
+	buf, zeros := make([]byte, 16*hole), make([]byte, hole)
+	for off := int64(0); ; {
+		n, err := io.ReadFull(in, buf)
+		for block := range slices.Chunk(buf[:n], hole) {
+			if !bytes.Equal(block, zeros) {
+				if _, err := out.WriteAt(block, off); err != nil {
+					return err
+				}
+			}
+			off += int64(len(block))
+		}
+		if err == io.EOF || err == io.ErrUnexpectedEOF {
+			return out.Truncate(off)
+		} else if err != nil {
+			return err
+		}
+	}
 }
 
 // copyXattrs removes the ACL that out may have inherited, and gives it the xattrs of in, except for capabilities.

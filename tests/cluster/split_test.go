@@ -64,7 +64,9 @@ func TestSplitBrain(t *testing.T) {
 	m.umount()
 	c.must("volume", "stop", c.vol)
 	c.split("f", [2]string{"first's version", "second's"})
-	c.split("g", [2]string{"one", "the other"})
+	gap := strings.Repeat("\x00", 2<<20-len("the other"))
+	other := "the other" + gap + "continued" + gap
+	c.split("g", [2]string{"one", other})
 	c.must("volume", "start", c.vol)
 	c.waitOnline()
 	m.attach("")
@@ -142,7 +144,11 @@ func TestSplitBrain(t *testing.T) {
 		t.Errorf("keep-both says %s", out)
 	}
 	sameContent(t, m.path("g"), []byte("one"))
-	sameContent(t, m.path("g.v-client-1"), []byte("the other"))
+	sameContent(t, m.path("g.v-client-1"), []byte(other))
+	var st unix.Stat_t
+	if err := unix.Stat(filepath.Join(c.bricks[0], "g.v-client-1"), &st); err != nil || st.Blocks*512 > st.Size/2 {
+		t.Errorf("the saved version has no holes: %d blocks, %v", st.Blocks, err)
+	}
 	if out, err := c.try("volume", "heal", c.vol, "split-brain", "keep-both", c.brickNames()[0], "/g"); err == nil ||
 		!strings.Contains(out, "not in split-brain") {
 		t.Errorf("keep-both again: %v %s", err, out)
