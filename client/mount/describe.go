@@ -57,6 +57,7 @@ func Describe() []Described {
 		{"write-back=auto|always|never", "Whether close and namespace operations may return before the bricks have " +
 			"the change. Overrides the volume's performance.write-back."},
 		{"xlator-option=NAME.KEY=VALUE",
-			"Set an option of the translators whose names match NAME, for this mount only."},
+			"Set an option of the translators whose names match NAME, for this mount only. It cannot raise " +
+				"ping-timeout or post-op-delay-secs above the volume's value."},
 	}
 }

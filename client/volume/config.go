@@ -31,7 +31,8 @@ type Config struct {
 	Volfile string
 	// Top names the translator at which the graph ends; "" means the volfile's last one.
 	Top string
-	// XlatorOptions override the volfile, in this order.
+	// XlatorOptions override the volfile, in this order. One that would lengthen a timeout on which the bricks rely is
+	// logged and ignored.
 	XlatorOptions []XlatorOption
 
 	// While no server responds, Connect tries all of them at least FetchAttempts times and for at least Patience, which

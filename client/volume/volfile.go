@@ -5,14 +5,17 @@ import (
 	"fmt"
 	"net"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/graph"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // How long a daemon may take to say where a brick is: the first time, and when its answer is probably known. The
@@ -119,15 +122,47 @@ func (v *Volume) amend(text string) (string, error) {
 		}
 	}
 	for _, x := range v.cfg.XlatorOptions {
-		for _, n := range g.Nodes {
-			// A brick's path in a name is no path here: "*" matches slashes too.
-			name := strings.ReplaceAll(n.Name, "/", "_")
-			if ok, _ := path.Match(strings.ReplaceAll(x.Pattern, "/", "_"), name); ok {
-				n.Set(x.Key, x.Value)
-			}
+		matching := slices.DeleteFunc(slices.Clone(g.Nodes), func(n *volfile.Node) bool { return !x.matches(n) })
+		if option := x.outlastsBricks(matching); option != "" {
+			v.log.Warn(fmt.Sprintf("ignoring xlator-option %s.%s=%s, because the bricks would not wait that long; "+
+				"raise it with 'gofs volume set %s %s %[3]s'", x.Pattern, x.Key, x.Value, v.cfg.Volume, option))
+			continue
+		}
+		for _, n := range matching {
+			n.Set(x.Key, x.Value)
 		}
 	}
 	return g.String(), nil
+}
+
+// matches reports whether x is meant for n. A brick's path in a name is no path here: "*" matches slashes too.
+func (x XlatorOption) matches(n *volfile.Node) bool {
+	ok, _ := path.Match(strings.ReplaceAll(x.Pattern, "/", "_"), strings.ReplaceAll(n.Name, "/", "_"))
+	return ok
+}
+
+// outlastsBricks returns the name of a volume option if x would give one of the nodes a longer time than that option
+// does, and otherwise "". Bricks derive their own timeouts from the volume's value (package timeouts), so they would
+// give away this client's rights while it still uses them.
+func (x XlatorOption) outlastsBricks(nodes []*volfile.Node) (option string) {
+	var typ string
+	var standard time.Duration
+	switch x.Key {
+	case "ping-timeout":
+		option, typ, standard = "network.ping-timeout", "protocol/client", timeouts.Ping
+	case "post-op-delay-secs":
+		option, typ, standard = "cluster.post-op-delay-secs", "cluster/replicate", timeouts.LeaseIdle
+	default:
+		return ""
+	}
+	wanted, _ := xlator.ParseSeconds(x.Value) // the translator refuses a malformed value
+	for _, n := range nodes {
+		value, _ := n.Get(x.Key)
+		if has, _ := xlator.ParseSeconds(value); n.Type == typ && wanted > max(has, standard) {
+			return option
+		}
+	}
+	return ""
 }
 
 // follow replaces the graph whenever the volfile changes, until ctx ends. text is what
