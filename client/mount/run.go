@@ -103,7 +103,7 @@ func (p *process) serve(ctx context.Context, ready func()) error {
 	if p.OOMScore != 0 {
 		os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(p.OOMScore)), 0)
 	}
-	wanted, stopWatching := p.whileMounted(ctx)
+	wanted, stopWatching := p.whileNeeded(ctx)
 	v, err := p.connect(wanted, log)
 	if stopWatching(); errors.Is(err, volume.ErrUnreachable) {
 		return &Exit{ExitFailure,
@@ -160,12 +160,12 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 		log.Error("cannot mount", "reason", err)
 		return p.failed(err)
 	}
-	defer context.AfterFunc(ctx, func() {
+	keepMounted := context.AfterFunc(ctx, func() {
 		log.Info("shutdown requested, unmounting", "mountpoint", p.MountPoint)
 		if err := m.Unmount(); err != nil {
 			log.Error("cannot unmount", "reason", err)
 		}
-	})()
+	})
 	ended := p.prepareForShutdown(m.Dev(), log)
 	p.changeMode(log, func(w *writeBackMode) { w.mounted, w.fullSync, w.scope = true, m.HasFullSync(), inScope() })
 	log.Info("mounted", "source", p.Source, "mountpoint", p.MountPoint)
@@ -178,6 +178,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 		defer stay()
 	}
 	left := m.Wait()
+	keepMounted() // what is mounted there from now on is another mount, even if it has this one's number
 	ended()
 	if left {
 		return &Exit{handOver, ""}

@@ -27,7 +27,7 @@ import (
 // A mount in the background has two processes. The one that serves it may be killed, run out of memory or crash, and
 // programs would then get ENOTCONN for good. So the other one, the supervisor, holds /dev/fuse and the Memory open,
 // and starts another serving process, which takes the mount up: programs notice a pause. Both end when the filesystem
-// is unmounted.
+// is unmounted and the bricks have every change that it has acknowledged.
 
 // servingEnv tells a process that it serves a mount for a supervisor, and which descriptors it has:
 // "READY,MEMORY,SUPERVISOR". If another process served the mount before, ",FUSE" follows, and READY is 0.
@@ -90,7 +90,7 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		}
 		code := o.waitFor(ctx, cmd, signals)
 		device = awaitDevice()
-		if code == 0 || device == nil || gone(device) {
+		if code == 0 || device == nil || gone(device) && !hasUnsent(memory) {
 			return nil
 		}
 		if code == handOver {
@@ -102,11 +102,23 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 			backoff.Reset()
 		}
 		if sleep.For(ctx, pause) != nil {
-			device.Close()
-			fuse.Unmount(o.MountPoint, memory)
+			if !gone(device) { // or else another mount may have its place and its number by now
+				device.Close()
+				fuse.Unmount(o.MountPoint, memory)
+			}
 			return nil
 		}
 	}
+}
+
+// hasUnsent reports whether a process that has ended has left changes in memory, as it may after umount -f.
+func hasUnsent(memory *os.File) bool {
+	m, err := recovery.OpenMemory(memory)
+	if err != nil {
+		return false // no process could send them
+	}
+	defer m.Close()
+	return m.HasUnsent()
 }
 
 // startServing starts this program, or what has taken its place on the disk, to serve the mount.
@@ -184,10 +196,10 @@ func gone(device *os.File) (unmounted bool) {
 	return unmounted
 }
 
-// whileMounted returns a context that ends with ctx, or when the mount that this process is to take up is unmounted.
-// Without it a process would wait for ever for servers that are gone, and for a mount that is gone too. stopWatching
-// ends the watch.
-func (p *process) whileMounted(ctx context.Context) (wanted context.Context, stopWatching func()) {
+// whileNeeded returns a context that ends with ctx, or when the mount that this process is to take up is unmounted and
+// has left nothing to send. Without it a process would wait for ever for servers that are gone, and for a mount that is
+// gone too. stopWatching ends the watch.
+func (p *process) whileNeeded(ctx context.Context) (wanted context.Context, stopWatching func()) {
 	wanted, stop := context.WithCancel(ctx)
 	if p.supervised == nil || p.supervised.device == nil {
 		return wanted, stop
@@ -196,7 +208,7 @@ func (p *process) whileMounted(ctx context.Context) (wanted context.Context, sto
 	wg.Go(func() {
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for !gone(p.supervised.device) {
+		for !gone(p.supervised.device) || p.supervised.memory.HasUnsent() {
 			select {
 			case <-wanted.Done():
 				return

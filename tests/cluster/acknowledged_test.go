@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -165,4 +166,75 @@ func TestKilledInOwnNamespace(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// bufferInOutage freezes the servers, and has m acknowledge a write and a close that it cannot send. verify checks that
+// a new mount has that write.
+func (m *mounted) bufferInOutage() (thaw, verify func()) {
+	c := m.c
+	c.t.Helper()
+	pids := []int{c.daemon.Process.Pid, c.pid(0), c.pid(1)}
+	signal := func(s syscall.Signal) {
+		for _, pid := range pids {
+			syscall.Kill(pid, s)
+		}
+	}
+	thaw = func() { signal(syscall.SIGCONT) }
+	c.t.Cleanup(thaw)
+	var name string
+	c.waitFor(2*time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
+		name = rand.Text()
+		f, err := os.OpenFile(m.path(name), os.O_CREATE|os.O_WRONLY, 0o644)
+		if err != nil {
+			return err
+		}
+		for range 20 {
+			f.WriteString("warming up\n")
+			time.Sleep(5 * time.Millisecond)
+		}
+		signal(syscall.SIGSTOP)
+		time.Sleep(200 * time.Millisecond)
+		giveUp := time.AfterFunc(2*time.Second, thaw)
+		_, err = f.WriteString("late\n")
+		if err = errors.Join(err, f.Close()); !giveUp.Stop() || err != nil {
+			thaw()
+			return fmt.Errorf("the write was not buffered: %v", err)
+		}
+		return nil
+	})
+	return thaw, func() {
+		c.t.Helper()
+		sameContent(c.t, c.mount("").path(name), []byte(strings.Repeat("warming up\n", 20)+"late\n"))
+	}
+}
+
+// killServing kills the process that serves m, and waits for the next one.
+func (m *mounted) killServing() {
+	m.c.t.Helper()
+	old := m.pid
+	syscall.Kill(old, syscall.SIGKILL)
+	m.c.waitFor(30*time.Second, func() error {
+		if err := m.findPid(); err != nil || m.pid != old {
+			return err
+		}
+		return fmt.Errorf("process %d still serves the mount", old)
+	})
+}
+
+// TestForcedUnmountAndCrash: during an outage, a mount's process dies before and after an umount -f. What it has
+// acknowledged still arrives.
+func TestForcedUnmountAndCrash(t *testing.T) {
+	t.Parallel()
+	c := start(t, arbiter)
+	m := c.mount("write-back=always")
+	thaw, verify := m.bufferInOutage()
+	m.killServing()
+	if err := syscall.Unmount(m.dir, syscall.MNT_FORCE); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(3 * time.Second) // in which the process notices
+	m.killServing()
+	thaw()
+	c.waitFor(2*time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
+	verify()
 }

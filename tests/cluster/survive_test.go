@@ -139,17 +139,6 @@ func TestMountSurvivesTrouble(t *testing.T) {
 		}
 		files = append(files, f)
 	}
-	die := func() {
-		t.Helper()
-		old := m.pid
-		syscall.Kill(old, syscall.SIGKILL)
-		c.waitFor(20*time.Second, func() error {
-			if err := m.findPid(); err != nil || m.pid != old {
-				return err
-			}
-			return fmt.Errorf("process %d still serves the mount", old)
-		})
-	}
 	check := func(when string) {
 		t.Helper()
 		for i, f := range files {
@@ -174,10 +163,10 @@ func TestMountSurvivesTrouble(t *testing.T) {
 	c.must("volume", "set", c.vol, "performance.io-thread-count", "8")
 	c.must("volume", "set", c.vol, "diagnostics.client-log-level", "WARNING")
 	time.Sleep(time.Second)
-	die()
+	m.killServing()
 	check("after a change of the graph")
 	c.kill(0)
-	die()
+	m.killServing()
 	c.must("volume", "start", c.vol, "force")
 	c.waitOnline()
 	check("after a brick was away")
@@ -188,7 +177,7 @@ func TestMountSurvivesTrouble(t *testing.T) {
 	}
 	other.umount()
 	c.killDaemon()
-	die()
+	m.killServing()
 	// umount(8) asks for attributes first, and waits with the others
 	if err := syscall.Unmount(m.dir, syscall.MNT_DETACH); err != nil {
 		t.Fatal(err)
