@@ -311,10 +311,11 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 	})
 	defer b.noteEntry(&out.EntryOut, dir, name)
 	if err == recovery.ErrAlreadyDone {
-		return b.openExisting(&in.InHeader, q, in.Flags&^syscall.O_TRUNC, out) // another client may have written since
+		// Another client may have written to it since, or renamed it.
+		return b.openExisting(&in.InHeader, q, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, in.Flags&^syscall.O_TRUNC, out)
 	}
 	if fop.Errno(err) == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
-		return b.openExisting(&in.InHeader, q, in.Flags, out)
+		return b.openExisting(&in.InHeader, q, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: name}, in.Flags, out)
 	}
 	if err != nil {
 		return status(err)
@@ -324,9 +325,10 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 	return gofuse.OK
 }
 
-// openExisting is the other half of O_CREAT.
-func (b *Bridge) openExisting(h *gofuse.InHeader, q *fop.CreateReq, flags uint32, out *gofuse.CreateOut) gofuse.Status {
-	l, err := b.top.Lookup(background, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name})
+// openExisting is the other half of O_CREAT, for the file that find leads to.
+func (b *Bridge) openExisting(h *gofuse.InHeader, q *fop.CreateReq, find *fop.LookupReq, flags uint32,
+	out *gofuse.CreateOut) gofuse.Status {
+	l, err := b.top.Lookup(background, find)
 	if fop.Errno(err) == syscall.ENOENT {
 		return gofuse.Status(syscall.ESTALE) // another client has removed it since: the kernel begins anew
 	} else if err != nil {

@@ -64,13 +64,16 @@ func (c *Client) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 }
 
 // Create creates and opens a file, and may be buffered. q.GFID must be the same in all attempts. After ErrAlreadyDone
-// the caller opens the file, but does not truncate it, since another client may have written to it.
+// the caller opens q.GFID, but does not truncate it, since another client may have written to it.
 func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xlator.CreateReply, err error) {
 	o, at := c.begin(ctx, a, &q.Req), fop.Link{Parent: q.Parent, Name: q.Name}
 	if err := o.prepare(at); err != nil {
 		return nil, err
 	}
 	defer c.beginChange().endData(q.Parent, &err)
+	if r, err := o.createdElsewhere(at, q.GFID); r != nil || err != nil {
+		return nil, cmp.Or(err, ErrAlreadyDone)
+	}
 	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
 		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
 	// Even if the create itself must wait, the first writes to the new file need not.
@@ -146,6 +149,9 @@ func (o *operation) makeName(at fop.Link, g fop.GFID,
 		return nil, err
 	}
 	defer o.c.beginChange().endData(at.Parent, &err)
+	if r, err := o.createdElsewhere(at, g); r != nil || err != nil {
+		return r, err
+	}
 	r, err := do()
 	if err != nil {
 		return o.madeBefore(at, g, err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Each link, unlink, rmdir and rename carries a fop.RequestID, under which the bricks keep its outcome. A repeated
@@ -34,7 +35,11 @@ func (c *Client) ask(ctx context.Context, request uint64, began fop.Time) answer
 	if request == 0 || began == (fop.Time{}) {
 		return answer{}
 	}
-	h := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}, ID: c.requestID(request)}
+	return c.askAbout(ctx, c.requestID(request), began)
+}
+
+func (c *Client) askAbout(ctx context.Context, id *fop.RequestID, began fop.Time) answer {
+	h := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}, ID: id}
 	r, err := c.top.Decide(ctx, &fop.DecideReq{Req: h, What: fop.DecideOutcome, Began: began})
 	if err != nil {
 		return answer{err: err}
@@ -56,6 +61,49 @@ func (a answer) result(lost, byNames error) error {
 		return ErrOutcomeUnknown
 	}
 	return cmp.Or(a.err, byNames)
+}
+
+// A trace is what is left of a creation whose name does not lead to its inode. It is zero if there is no sign that the
+// creation has taken effect.
+type trace struct {
+	at      fop.Link // the name that the inode has now
+	iatt    fop.Iatt
+	removed bool // it has none, because a program has removed it
+}
+
+// traceOf looks for the inode g under another name, and then asks whether it has been removed.
+func (c *Client) traceOf(ctx context.Context, q fop.Req, g fop.GFID) (trace, error) {
+	for _, at := range xlator.LinksOn(ctx, c.top, q.Caller, g) {
+		r, err := c.top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: at.Parent, Name: at.Name})
+		if unlessGone(err) != nil {
+			return trace{}, err
+		} else if err == nil && r.Iatt.GFID == g {
+			return trace{at: at, iatt: r.Iatt}, nil
+		}
+	}
+	// A set that is offline is not waited for. If it is the one that matters, the creation fails there.
+	return trace{removed: c.askAbout(ctx, fop.RemovalOf(g), fop.Time{}).isDone()}, nil
+}
+
+// createdElsewhere returns the attributes of the inode g if an earlier attempt has created it under the name at, and
+// another client has renamed it. If that one has removed it, there is nothing to give to the program but an error.
+func (o *operation) createdElsewhere(at fop.Link, g fop.GFID) (*fop.EntryReply, error) {
+	if !o.Repeated {
+		return nil, nil
+	}
+	if there, err := o.lookup(at); unlessGone(err) != nil || there.GFID == g {
+		return nil, err
+	}
+	switch t, err := o.c.traceOf(o.ctx, fop.Req{Caller: &fop.Caller{Time: o.caller.Time}, Breaker: o.breaker}, g); {
+	case t.removed:
+		o.c.log.Error("another client has removed what an interrupted call had created; the call fails with EIO",
+			"name", at.Name)
+		return nil, ErrOutcomeUnknown
+	case t.iatt.Known() && t.at != at:
+		return &fop.EntryReply{Iatt: t.iatt}, nil
+	default:
+		return nil, err
+	}
 }
 
 // earlier asks for the outcome of the operation's earlier attempts, if there were any.

@@ -280,15 +280,12 @@ func (r *replay) create(p *pending) error {
 	if err != nil || there.GFID == p.GFID {
 		return err
 	}
-	for _, l := range xlator.LinksOn(background, r.c.top, p.req().Caller, p.GFID) {
-		if a, err := r.lookup(p, l); err != nil {
-			return err
-		} else if a.GFID == p.GFID { // it was created, and has been renamed since
-			if fop.IsConflictName(l.Name) {
-				r.noteDisplaced(p, want, l)
-			}
-			return nil
+	// If it has been created and removed, our writes to it go to a conflict file, like those to any removed file.
+	if t, err := r.c.traceOf(background, p.req(), p.GFID); err != nil || t.removed || t.iatt.Known() {
+		if fop.IsConflictName(t.at.Name) {
+			r.noteDisplaced(p, want, t.at)
 		}
+		return err
 	}
 	at, err := r.placeFor(p, want, !there.GFID.IsZero())
 	if err == nil {

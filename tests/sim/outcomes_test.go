@@ -3,12 +3,15 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // hasID reports whether q is the commit point of a program's namespace operation.
@@ -90,4 +93,83 @@ func (c contest) run(s *sim, reached quorum.Set) {
 	} else if second != nil {
 		r.ok(nil, c.do(b))
 	}
+}
+
+// A client is cut off when the bricks have carried out its creation, and another client renames or removes what it
+// finds, as the consumer of a spool directory does. The name does not come back.
+func TestCreationTakesEffectOnce(t *testing.T) {
+	for _, volume := range []string{"replica 3", "rebalanced", "rebalanced arbiter", "rebalanced disperse 2+1"} {
+		for _, what := range []string{"file", "directory", "symlink", "buffered file", "buffered directory"} {
+			if volume == "rebalanced" && strings.HasPrefix(what, "buffered") {
+				continue // a single brick grants no write delegations
+			}
+			for _, removes := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%s, %s, removed %v", volume, what, removes), func(t *testing.T) {
+					script(t, kind(volume), func(s *sim) { createAndLose(s, what, removes) })
+				})
+			}
+		}
+	}
+}
+
+func createAndLose(s *sim, what string, removes bool) {
+	what, s.buffered = strings.CutPrefix(what, "buffered ")
+	s.keeps = s.buffered
+	r := s.newRival(0, 0)
+	a, b := &app{c: r.client}, &app{c: s.newRival(1, 0).client}
+	defer a.c.Close()
+	defer b.c.Close()
+	time.Sleep(15 * time.Second) // for delegations
+	dir, err := a.resolve("/q", true)
+	r.ok(nil, err)
+	create := func(name string) (err error) {
+		switch what {
+		case "file":
+			err = a.put("/q/"+name, "text")
+		case "directory":
+			_, err = a.resolve("/q/"+name, true)
+		default:
+			_, err = a.c.Symlink(ctx,
+				&fop.SymlinkReq{Req: req(), Parent: dir, Name: name, GFID: fop.NewGFID(), Target: "text"})
+		}
+		return err
+	}
+	for i := range 8 {
+		r.ok(nil, create(fmt.Sprint(i)))
+		time.Sleep(200 * time.Millisecond)
+	}
+	var first error
+	r.cutAt(isCreation, 7, func() { first = create("m") }, func() {
+		switch {
+		case !removes:
+			r.ok(nil, b.rename("/q/m", "/q/taken"))
+		case what == "directory":
+			r.ok(b.c.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: dir, Name: "m"}))
+		default:
+			r.ok(nil, b.unlink("/q/m"))
+		}
+	})
+	if want := either(removes && !s.buffered, syscall.EIO, 0); fop.Errno(first) != want {
+		s.t.Errorf("the creation returns %v, want %v", first, want)
+	}
+	if _, err := b.resolve("/q/m", false); fop.Errno(err) != syscall.ENOENT {
+		s.t.Errorf("the name has come back: %v", err)
+	}
+	d, err := b.c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
+	r.ok(nil, err)
+	defer d.Dir.Close()
+	r.ok(nil, xlator.ListAll(ctx, d.Dir, fop.ReaddirpReq{Req: req(), Size: 4096}, func(all []fop.Dirent) error {
+		if !removes && slices.ContainsFunc(all, func(e fop.Dirent) bool { return fop.IsConflictName(e.Name) }) {
+			s.t.Error("a rename has caused a conflict file")
+		}
+		return nil
+	}))
+}
+
+func isCreation(q any) bool {
+	switch q.(type) {
+	case *fop.CreateReq, *fop.MknodReq, *fop.MkdirReq, *fop.SymlinkReq:
+		return true
+	}
+	return false
 }

@@ -65,6 +65,7 @@ type Journal struct {
 	epochs    map[fop.Epoch]*epoch
 	store     Store
 	histories histories
+	removals  removals
 	alone     map[fop.RequestID]int // how many attempts without a stamp are in progress
 }
 

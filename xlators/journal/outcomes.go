@@ -71,6 +71,9 @@ func (j *Journal) beginAlone(q *fop.Req) (end func(error)) {
 func (j *Journal) outcome(id *fop.RequestID, reply *fop.JournalReply) (err error) {
 	if id == nil {
 		return syscall.EINVAL
+	} else if id.Client.IsZero() {
+		reply.Outcome = j.removals.outcome(id)
+		return nil
 	}
 	outcome, since := j.histories.get(id)
 	reply.Outcome, reply.Reach = outcome, int64(time.Since(time.Unix(since.Sec, int64(since.Nsec))))

@@ -90,3 +90,18 @@ func TestHistoriesAreBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestOldestRemovalIsForgotten(t *testing.T) {
+	var r removals
+	first, second, last := fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
+	r.add(first)
+	for range maxRemovals - 1 {
+		r.add(second)
+	}
+	r.add(last)
+	for g, want := range map[fop.GFID]bool{first: false, second: true, last: true} {
+		if got := r.outcome(fop.RemovalOf(g)) == fop.OutcomeDone; got != want {
+			t.Errorf("%v is remembered: %v, want %v", g, got, want)
+		}
+	}
+}

@@ -14,12 +14,20 @@ func (j *Journal) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, er
 
 // Unlink implements xlator.Entries.
 func (j *Journal) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	return record(ctx, j, q.Stamp, fop.Record{Unlink: fop.With(q, recordable(q.Req, 0))}, j.Child.Unlink, q)
+	reply, err := record(ctx, j, q.Stamp, fop.Record{Unlink: fop.With(q, recordable(q.Req, 0))}, j.Child.Unlink, q)
+	if err == nil {
+		j.noteRemoval(&q.Req, &reply.Iatt)
+	}
+	return reply, err
 }
 
 // Rmdir implements xlator.Entries.
 func (j *Journal) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	return record(ctx, j, q.Stamp, fop.Record{Rmdir: fop.With(q, recordable(q.Req, 0))}, j.Child.Rmdir, q)
+	reply, err := record(ctx, j, q.Stamp, fop.Record{Rmdir: fop.With(q, recordable(q.Req, 0))}, j.Child.Rmdir, q)
+	if err == nil {
+		j.noteRemoval(&q.Req, &reply.Iatt)
+	}
+	return reply, err
 }
 
 // Rename implements xlator.Entries.
@@ -33,7 +41,11 @@ func (j *Journal) Rename(ctx context.Context, q *fop.RenameReq) (_ *fop.RenameRe
 			return nil, syscall.ENOENT
 		}
 	}
-	return record(ctx, j, q.Stamp, r, j.Child.Rename, q)
+	reply, err := record(ctx, j, q.Stamp, r, j.Child.Rename, q)
+	if err == nil {
+		j.noteRemoval(&q.Req, &reply.Replaced)
+	}
+	return reply, err
 }
 
 // recordable returns a request header without what belongs to its original delivery, as if client had sent it.

@@ -52,7 +52,8 @@ func asNode(q *fop.CreateReq, a *fop.Iatt, content []byte) *fop.MknodReq {
 	by := *q.Caller
 	by.UID, by.GID = a.UID, a.GID // the time stays, since we have reported it as the directory's mtime
 	n := &fop.MknodReq{Req: q.Req, Parent: q.Parent, Name: q.Name, GFID: q.GFID, Type: fop.TypeReg, Mode: a.Mode,
-		Copy: &fop.Copy{Content: content, Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime}}
+		Copy: &fop.Copy{Content: content, Atime: a.Atime, Mtime: a.Mtime, Ctime: a.Ctime,
+			Writer: a.Writer.After(q.Caller)}}
 	n.Caller = &by
 	return n
 }
