@@ -66,7 +66,8 @@
 //	syscall.ENOSPC    the volume is full
 //	syscall.EDQUOT    a quota, or the volume's size, is used up
 //
-// For a volume that does not exist, a client to which the servers grant nothing gets fs.ErrPermission.
+// For a volume that does not exist, a client to which the servers grant nothing gets fs.ErrPermission. So does a
+// Volume that was dialled before "gofs snapshot restore"; dial again.
 //
 // After ErrUnreachable or a context's error, a change may or may not have taken effect.
 //

@@ -183,6 +183,28 @@ func TestOneGoroutineCreates(t *testing.T) {
 	})
 }
 
+// Two clients race for each job, by renaming it to the same name, and then for removing the queue.
+func TestOneClientClaims(t *testing.T) {
+	vol := memvolume.New(t)
+	clients := []*Volume{dial(t, vol.NewLink(), Options{}), dial(t, vol.NewLink(), Options{})}
+	race := func(do func(*Volume) error) (errs [2]error) {
+		var both sync.WaitGroup
+		for i, v := range clients {
+			both.Go(func() { errs[i] = do(v) })
+		}
+		both.Wait()
+		return errs
+	}
+	for i := range 60 {
+		want(t, nil, clients[0].MkdirAll("q/d", 0o755), clients[0].WriteFile("q/job", nil, 0o644))
+		if errs := race(func(v *Volume) error { return v.Rename("q/job", "q/d/taken") }); errs[0] == errs[1] {
+			t.Fatalf("round %d: both renames have returned %v", i, errs[0])
+		}
+		errs := race(func(v *Volume) error { return v.RemoveAll("q") })
+		want(t, nil, errs[:]...)
+	}
+}
+
 func TestPermissions(t *testing.T) {
 	v := dial(t, memvolume.New(t).NewLink(), Options{})
 	v.conn.user = fop.Caller{PID: 1}

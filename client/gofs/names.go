@@ -120,7 +120,10 @@ func (v *Volume) Rename(oldname, newname string) error {
 			return syscall.EINVAL
 		case from.inode.IsDir() && to.inode.Known(), !from.inode.IsDir() && to.dirOnly:
 			return syscall.ENOTDIR
-		case from.inode.GFID == to.inode.GFID:
+		case from.inode.GFID == to.inode.GFID: // two links, unless another program has just made the same rename
+			if now, err := c.lookup(from.dir(), from.name); err != nil || now.GFID != to.inode.GFID {
+				return cmp.Or(err, error(syscall.ESTALE))
+			}
 			return nil
 		}
 		return c.dirs.with(c.ctx, from.dir(), to.dir(), func() error {
@@ -155,7 +158,7 @@ func (v *Volume) RemoveAll(name string) error {
 	name = cmp.Or(strings.TrimRight(name, "/"), name)
 	err := v.Remove(name)
 	if errors.Is(err, syscall.ENOTEMPTY) {
-		if err = v.removeContents(name); err == nil {
+		if err = v.removeContents(name); err == nil || errors.Is(err, syscall.ESTALE) { // or another program has
 			err = v.Remove(name)
 		}
 	}

@@ -31,7 +31,8 @@ const DefaultOutageTimeout = timeouts.Outage
 const shortestPause, longestPause = 5 * time.Millisecond, 200 * time.Millisecond
 
 // ErrRefused is the ENOTCONN of a client that the bricks no longer admit.
-var ErrRefused = fmt.Errorf("the servers refuse this client, whose access may have been revoked: %w", syscall.ENOTCONN)
+var ErrRefused = fmt.Errorf("the servers refuse this client; its access may have been revoked, or the volume restored "+
+	"from a snapshot: %w", syscall.ENOTCONN)
 
 // IsTransient reports whether a request that has failed with err is to be paused.
 func IsTransient(err error) bool { return fop.IsDown(err) || fop.IsHeldBack(err) }
