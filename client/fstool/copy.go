@@ -116,7 +116,7 @@ func (s *Session) destination(ctx context.Context, sources []string, arg string)
 		}
 	}
 	if err != nil {
-		return node{}, fmt.Errorf("cannot copy to %s: %w", arg, cause(err))
+		return node{}, fmt.Errorf("cannot copy to %s: %w", arg, cmp.Or(context.Cause(ctx), cause(err)))
 	}
 	return node{dir: into, path: arg}, nil
 }
@@ -174,11 +174,20 @@ func (c *copier) copyAll(sources []node, to node) (err error) {
 	case c.failures > 0:
 		return fmt.Errorf("%d of the files could not be copied; the same command tries them again", c.failures)
 	}
-	if err = to.dir.Sync(); err == nil && marker != "" {
-		err = to.dir.Remove(marker)
-	}
-	if err != nil {
+	return finish(to, marker)
+}
+
+// finish makes the copies durable, and then removes the marker unless that is "". From then on the same command would
+// copy into the new directory, so a failure must not advise it.
+func finish(to node, marker string) error {
+	if err := to.dir.Sync(); err != nil {
 		return fmt.Errorf("the copy at %s may be incomplete; run the same command again: %w", to.path, cause(err))
+	} else if marker == "" {
+		return nil
+	}
+	if err := cmp.Or(to.dir.Remove(marker), to.dir.Sync()); err != nil {
+		return fmt.Errorf("the copy at %s is complete, so do not repeat the command; only the empty file %s beside it "+
+			"may be left to delete: %w", to.path, marker, cause(err))
 	}
 	return nil
 }

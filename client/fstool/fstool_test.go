@@ -99,6 +99,27 @@ func TestRepeatedCopyDoesNotNest(t *testing.T) {
 	s.sh("test -f b/a/f")
 }
 
+// stuckMarker is a directory from which nothing can be removed.
+type stuckMarker struct{ tree }
+
+func (stuckMarker) Remove(string) error { return gofs.ErrUnreachable }
+
+func TestCompleteCopyIsNotToBeRepeated(t *testing.T) {
+	s := newSite(t, "")
+	here, err := openLocal(".")
+	s.ok(err)
+	defer here.Close()
+	s.fails("do not repeat", finish(node{dir: stuckMarker{here}}, "marker"))
+}
+
+func TestNameThatIsNotUTF8(t *testing.T) {
+	s := newSite(t, "")
+	s.ok(s.Mkdir(t.Context(), s.url+"/a\xff", false))
+	if e, err := s.Stat(t.Context(), s.url+"/a\xff"); err != nil || string(e.NameBytes) != "a\xff" {
+		t.Errorf("%+v, %v", e, err)
+	}
+}
+
 func TestRepeatedCopyOfLinksLeavesNoPartialFile(t *testing.T) {
 	s := newSite(t, "mkdir -p a to/a; seq 200000 >a/f; ln a/f a/g; cd to/a; touch "+
 		partialName("f")+" "+partialName("g"))

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"time"
+	"unicode/utf8"
 
 	"github.com/gofs/gofs/client/gofs"
 )
@@ -28,6 +29,8 @@ type Entry struct {
 	Mtime     time.Time `json:"mtime"`
 	Ctime     time.Time `json:"ctime"`
 	Target    string    `json:"target,omitempty"` // of a symbolic link
+	// NameBytes is Name, in base64, if that is not UTF-8. JSON cannot hold such a name, or its URL, unchanged.
+	NameBytes []byte `json:"name_base64,omitempty"`
 }
 
 // describe returns the Entry of the file with this name in v.
@@ -38,6 +41,9 @@ func describe(v *gofs.Volume, name, url string, info fs.FileInfo) (e Entry, err 
 	e = Entry{Name: info.Name(), URL: url, Type: types[st.Mode>>12&15], Mode: fmt.Sprintf("%04o", st.Mode&0o7777),
 		Symbolic: symbolic(st.Mode), Size: st.Size, Allocated: st.Blocks * 512, Links: uint64(st.Nlink), Inode: st.Ino,
 		UID: st.Uid, GID: st.Gid, Atime: atimeOf(info), Mtime: info.ModTime(), Ctime: time.Unix(st.Ctim.Unix())}
+	if !utf8.ValidString(e.Name) {
+		e.NameBytes = []byte(e.Name)
+	}
 	if isSymlink(info) {
 		e.Target, err = v.Readlink(name)
 	}

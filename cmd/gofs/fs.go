@@ -175,7 +175,7 @@ func (r *fsRun) copy(ctx context.Context, sources []string, dest string) error {
 	return r.session.Copy(ctx, sources, dest, opts)
 }
 
-// each runs the command for one operand after the other, whether or not they fail.
+// each runs the command for one operand after the other, whether or not they fail, until a signal comes.
 func (r *fsRun) each(ctx context.Context, urls []string, dest string) {
 	if len(urls) > 1 {
 		dest += "/." // it has to be a directory
@@ -188,7 +188,12 @@ func (r *fsRun) each(ctx context.Context, urls []string, dest string) {
 		if r.verb == "ls" && len(urls) > 1 && !r.json {
 			fmt.Fprintf(r.stdout, "%s:\n", url)
 		}
-		r.report(r.one(ctx, url, dest))
+		err := r.one(ctx, url, dest)
+		if errors.Is(err, context.Canceled) {
+			r.report(fmt.Errorf("%w while working on %s", context.Cause(ctx), url))
+			return
+		}
+		r.report(err)
 	}
 }
 
