@@ -197,10 +197,11 @@ func TestOneClientClaims(t *testing.T) {
 	}
 	for i := range 60 {
 		want(t, nil, clients[0].MkdirAll("q/d", 0o755), clients[0].WriteFile("q/job", nil, 0o644))
-		if errs := race(func(v *Volume) error { return v.Rename("q/job", "q/d/taken") }); errs[0] == errs[1] {
-			t.Fatalf("round %d: both renames have returned %v", i, errs[0])
+		errs := race(func(v *Volume) error { return v.Rename("q/job", "q/d/taken") })
+		if (errs[0] == nil) == (errs[1] == nil) {
+			t.Fatalf("round %d: the renames have returned %v", i, errs)
 		}
-		errs := race(func(v *Volume) error { return v.RemoveAll("q") })
+		errs = race(func(v *Volume) error { return v.RemoveAll("q") })
 		want(t, nil, errs[:]...)
 	}
 }

@@ -58,6 +58,6 @@ func Describe() []Described {
 			"the change. Overrides the volume's performance.write-back."},
 		{"xlator-option=NAME.KEY=VALUE",
 			"Set an option of the translators whose names match NAME, for this mount only. It cannot raise " +
-				"ping-timeout or post-op-delay-secs above the volume's value."},
+				"ping-timeout or post-op-delay-secs above both the volume's value and the default."},
 	}
 }

@@ -71,7 +71,7 @@ func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xl
 		return nil, err
 	}
 	defer c.beginChange().endData(q.Parent, &err)
-	if r, err := o.createdElsewhere(at, q.GFID); r != nil || err != nil {
+	if r, err := o.createdBefore(at, q.GFID); r != nil || err != nil {
 		return nil, cmp.Or(err, ErrAlreadyDone)
 	}
 	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
@@ -149,7 +149,7 @@ func (o *operation) makeName(at fop.Link, g fop.GFID,
 		return nil, err
 	}
 	defer o.c.beginChange().endData(at.Parent, &err)
-	if r, err := o.createdElsewhere(at, g); r != nil || err != nil {
+	if r, err := o.createdBefore(at, g); r != nil || err != nil {
 		return r, err
 	}
 	r, err := do()

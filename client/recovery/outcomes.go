@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"syscall"
@@ -63,47 +64,49 @@ func (a answer) result(lost, byNames error) error {
 	return cmp.Or(a.err, byNames)
 }
 
-// A trace is what is left of a creation whose name does not lead to its inode. It is zero if there is no sign that the
-// creation has taken effect.
-type trace struct {
-	at      fop.Link // the name that the inode has now
-	iatt    fop.Iatt
-	removed bool // it has none, because a program has removed it
-}
-
-// traceOf looks for the inode g under another name, and then asks whether it has been removed.
-func (c *Client) traceOf(ctx context.Context, q fop.Req, g fop.GFID) (trace, error) {
+// traceOf looks for proof that the inode g has been created, although the name that it was to get does not lead to it.
+// at is another name of it, if one is found.
+func (c *Client) traceOf(ctx context.Context, q fop.Req, g fop.GFID) (created bool, at fop.Link, err error) {
+	// An offline set is not waited for, so that it does not hold up creations on the others.
+	created = c.askAbout(ctx, fop.RemovalOf(g), fop.Time{}).isDone()
 	for _, at := range xlator.LinksOn(ctx, c.top, q.Caller, g) {
 		r, err := c.top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: at.Parent, Name: at.Name})
-		if unlessGone(err) != nil {
-			return trace{}, err
-		} else if err == nil && r.Iatt.GFID == g {
-			return trace{at: at, iatt: r.Iatt}, nil
+		if err == nil && r.Iatt.GFID == g {
+			return true, at, nil
+		} else if IsTransient(err) || !created && unlessGone(err) != nil {
+			return false, fop.Link{}, err
 		}
 	}
-	// A set that is offline is not waited for. If it is the one that matters, the creation fails there.
-	return trace{removed: c.askAbout(ctx, fop.RemovalOf(g), fop.Time{}).isDone()}, nil
+	return created, fop.Link{}, nil
 }
 
-// createdElsewhere returns the attributes of the inode g if an earlier attempt has created it under the name at, and
-// another client has renamed it. If that one has removed it, there is nothing to give to the program but an error.
-func (o *operation) createdElsewhere(at fop.Link, g fop.GFID) (*fop.EntryReply, error) {
+// errTakenAway ends a creation for which there is no inode to give to the front end.
+var errTakenAway = fmt.Errorf("the call was interrupted but took effect, and another client has removed what it "+
+	"created: %w", syscall.EIO)
+
+// createdBefore returns the attributes of the inode g if an earlier attempt has created it under the name at, even if
+// another client has renamed it since. Both results are nil if it has to be created now.
+func (o *operation) createdBefore(at fop.Link, g fop.GFID) (*fop.EntryReply, error) {
 	if !o.Repeated {
 		return nil, nil
 	}
-	if there, err := o.lookup(at); unlessGone(err) != nil || there.GFID == g {
+	if there, err := o.lookup(at); unlessGone(err) != nil {
+		return nil, err
+	} else if there.GFID == g {
+		return &fop.EntryReply{Iatt: there}, nil
+	}
+	q := fop.Req{Caller: &fop.Caller{Time: o.caller.Time}, Breaker: o.breaker}
+	if created, _, err := o.c.traceOf(o.ctx, q, g); !created {
 		return nil, err
 	}
-	switch t, err := o.c.traceOf(o.ctx, fop.Req{Caller: &fop.Caller{Time: o.caller.Time}, Breaker: o.breaker}, g); {
-	case t.removed:
-		o.c.log.Error("another client has removed what an interrupted call had created; the call fails with EIO",
-			"name", at.Name)
-		return nil, ErrOutcomeUnknown
-	case t.iatt.Known() && t.at != at:
-		return &fop.EntryReply{Iatt: t.iatt}, nil
-	default:
+	switch r, err := o.c.top.Stat(o.ctx, &fop.StatReq{Req: q, GFID: g}); {
+	case err == nil && r.Iatt.Nlink > 0:
+		return &fop.EntryReply{Iatt: r.Iatt}, nil
+	case IsTransient(err):
 		return nil, err
 	}
+	o.c.log.Error(errTakenAway.Error(), "name", at.Name) // or moved it out of what this client may see
+	return nil, errTakenAway
 }
 
 // earlier asks for the outcome of the operation's earlier attempts, if there were any.

@@ -16,8 +16,7 @@ import (
 //
 // Most requests can be done twice. These cannot, and TestNamesChangedOnce and TestResent make each of them twice:
 //
-//	mknod, mkdir, symlink, create   the GFID is made from the request's number: EEXIST is a success if the name has it.
-//	                                If it has not, another client may have taken it away (createdElsewhere)
+//	mknod, mkdir, symlink, create   the GFID is made from the request's number, and is looked for (createdBefore)
 //	link                            EEXIST is a success if the name has the file's GFID
 //	unlink, rmdir                   ENOENT is a success, and a name that another client has used since (removedBefore)
 //	rename                          what the two names refer to shows how far it came (renamedBefore)

@@ -281,9 +281,9 @@ func (r *replay) create(p *pending) error {
 		return err
 	}
 	// If it has been created and removed, our writes to it go to a conflict file, like those to any removed file.
-	if t, err := r.c.traceOf(background, p.req(), p.GFID); err != nil || t.removed || t.iatt.Known() {
-		if fop.IsConflictName(t.at.Name) {
-			r.noteDisplaced(p, want, t.at)
+	if created, at, err := r.c.traceOf(background, p.req(), p.GFID); created || err != nil {
+		if fop.IsConflictName(at.Name) {
+			r.noteDisplaced(p, want, at)
 		}
 		return err
 	}

@@ -51,7 +51,8 @@ func (c *Client) Drain() {
 	for logged := false; c.replayLog.await() != nil; time.Sleep(replayPause) {
 		if !logged {
 			logged = true
-			c.log.Warn("unmounted, but staying until the remaining changes are sent; SIGKILL discards them")
+			c.log.Warn("unmounted, but staying until the remaining changes are sent; to discard them, send " +
+				"SIGKILL to the mount's supervisor, if it has one, and then to this process")
 		}
 	}
 }

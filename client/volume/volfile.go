@@ -121,15 +121,19 @@ func (v *Volume) amend(text string) (string, error) {
 			return "", fmt.Errorf("the volfile has no volume %s", v.cfg.Top)
 		}
 	}
-	for _, x := range v.cfg.XlatorOptions {
-		matching := slices.DeleteFunc(slices.Clone(g.Nodes), func(n *volfile.Node) bool { return !x.matches(n) })
-		if option := x.outlastsBricks(matching); option != "" {
+	safe := slices.DeleteFunc(slices.Clone(v.cfg.XlatorOptions), func(x XlatorOption) bool {
+		option := x.outlastsBricks(g)
+		if option != "" {
 			v.log.Warn(fmt.Sprintf("ignoring xlator-option %s.%s=%s, because the bricks would not wait that long; "+
 				"raise it with 'gofs volume set %s %s %[3]s'", x.Pattern, x.Key, x.Value, v.cfg.Volume, option))
-			continue
 		}
-		for _, n := range matching {
-			n.Set(x.Key, x.Value)
+		return option != ""
+	})
+	for _, x := range safe {
+		for _, n := range g.Nodes {
+			if x.matches(n) {
+				n.Set(x.Key, x.Value)
+			}
 		}
 	}
 	return g.String(), nil
@@ -141,10 +145,10 @@ func (x XlatorOption) matches(n *volfile.Node) bool {
 	return ok
 }
 
-// outlastsBricks returns the name of a volume option if x would give one of the nodes a longer time than that option
-// does, and otherwise "". Bricks derive their own timeouts from the volume's value (package timeouts), so they would
-// give away this client's rights while it still uses them.
-func (x XlatorOption) outlastsBricks(nodes []*volfile.Node) (option string) {
+// outlastsBricks returns the name of a volume option if x would give a translator a longer time than that option and
+// its default do, and otherwise "". Bricks derive their own timeouts from those (package timeouts), so they would give
+// away this client's rights while it still uses them.
+func (x XlatorOption) outlastsBricks(g *volfile.Graph) (option string) {
 	var typ string
 	var standard time.Duration
 	switch x.Key {
@@ -156,9 +160,9 @@ func (x XlatorOption) outlastsBricks(nodes []*volfile.Node) (option string) {
 		return ""
 	}
 	wanted, _ := xlator.ParseSeconds(x.Value) // the translator refuses a malformed value
-	for _, n := range nodes {
+	for _, n := range g.Nodes {
 		value, _ := n.Get(x.Key)
-		if has, _ := xlator.ParseSeconds(value); n.Type == typ && wanted > max(has, standard) {
+		if has, _ := xlator.ParseSeconds(value); n.Type == typ && x.matches(n) && wanted > max(has, standard) {
 			return option
 		}
 	}

@@ -14,7 +14,7 @@
 //	network.frame-timeout       Frame      any value is safe, but a short one gives up bricks that are only waiting
 //	outage-timeout (mount)      Outage     any value is safe; beyond Orphan, unlinked open files give errors
 //
-// One mount can shorten the first two with xlator-option, but client/volume does not let it lengthen them.
+// One mount can change the first two with xlator-option, but client/volume does not let it outlast the bricks.
 //
 // Clients and bricks of different releases work together, so a change here is a change of the protocol.
 package timeouts

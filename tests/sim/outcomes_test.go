@@ -3,7 +3,6 @@ package sim
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -155,15 +154,30 @@ func createAndLose(s *sim, what string, removes bool) {
 	if _, err := b.resolve("/q/m", false); fop.Errno(err) != syscall.ENOENT {
 		s.t.Errorf("the name has come back: %v", err)
 	}
+	var left []string
 	d, err := b.c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
 	r.ok(nil, err)
 	defer d.Dir.Close()
 	r.ok(nil, xlator.ListAll(ctx, d.Dir, fop.ReaddirpReq{Req: req(), Size: 4096}, func(all []fop.Dirent) error {
-		if !removes && slices.ContainsFunc(all, func(e fop.Dirent) bool { return fop.IsConflictName(e.Name) }) {
-			s.t.Error("a rename has caused a conflict file")
+		for _, e := range all {
+			if e.Name == "taken" || fop.IsConflictName(e.Name) {
+				left = append(left, e.Name)
+			}
 		}
 		return nil
 	}))
+	// What was acknowledged is under the new name, or else in a conflict file.
+	if want := either(!removes || s.buffered && what == "file", 1, 0); len(left) != want {
+		s.t.Fatalf("%q are left, want %d", left, want)
+	} else if want == 1 && what == "file" {
+		f, err := b.open("/q/"+left[0], 0)
+		r.ok(nil, err)
+		defer f.Close()
+		buf := make([]byte, 100)
+		if got, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf}); err != nil || string(buf[:got.N]) != "text" {
+			s.t.Errorf("%s has %q, %v", left[0], buf, err)
+		}
+	}
 }
 
 func isCreation(q any) bool {

@@ -7,8 +7,8 @@ type RequestID struct {
 	Number uint64 // higher for later requests, and never 0
 }
 
-// RemovalOf returns the ID that stands for any program's unlink or rmdir of the inode g, or rename over it. Only
-// OutcomeDone means something for it: g has lost a name, and so its creation had taken effect.
+// RemovalOf returns the ID that stands for any program's unlink, rmdir or rename that takes a name from the inode
+// g. Only OutcomeDone means something for it: g has lost a name, and so its creation had taken effect.
 func RemovalOf(g GFID) *RequestID { return &RequestID{Number: g.Ino()} }
 
 // An Outcome is what a brick, a set or a volume knows about the attempts at a request.

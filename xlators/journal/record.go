@@ -43,6 +43,7 @@ func (j *Journal) Rename(ctx context.Context, q *fop.RenameReq) (_ *fop.RenameRe
 	}
 	reply, err := record(ctx, j, q.Stamp, r, j.Child.Rename, q)
 	if err == nil {
+		j.noteRemoval(&q.Req, &reply.Iatt)
 		j.noteRemoval(&q.Req, &reply.Replaced)
 	}
 	return reply, err
