@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -29,8 +30,11 @@ const (
 
 // Opcodes from linux/fuse.h.
 const (
+	opLookup      = 1
 	opForget      = 2
+	opGetattr     = 3
 	opSetattr     = 4
+	opOpen        = 14
 	opRead        = 15
 	opWrite       = 16
 	opRelease     = 18
@@ -67,6 +71,11 @@ type device struct {
 	eager  *tuning.EagerReader
 	ps     *gofuse.ProtocolServer
 	bridge *Bridge
+	page   *syncPage // nil if there is none
+	held   *heldRequests
+
+	stays context.Context // ends with the mount, or with leave
+	stop  context.CancelFunc
 
 	left atomic.Bool // another process goes on
 
@@ -97,7 +106,7 @@ func attach(dir, source, fsType string, flags uintptr, options string) (*os.File
 }
 
 // newDevice is for a file that attach returned. b can tell the kernel of changes from then on.
-func newDevice(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
+func newDevice(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
 	raw, err := file.SyscallConn()
 	if err != nil {
 		return nil, err
@@ -107,15 +116,16 @@ func newDevice(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, er
 		return nil, err
 	}
 	d := &device{file: file, raw: raw, in: in, eager: tuning.NewEagerReader(raw),
-		ps: gofuse.NewProtocolServer(b, opts), bridge: b}
+		ps: gofuse.NewProtocolServer(b, opts), bridge: b, page: page, held: heldIn(b.memory)}
+	d.stays, d.stop = context.WithCancel(b.mounted)
 	d.large.New = func() any { b := make([]byte, frame+maxRequest); return &b }
 	b.device.Store(d)
 	return d, nil
 }
 
 // serve begins to answer the kernel's requests with b.
-func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
-	d, err := newDevice(file, b, opts)
+func serve(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
+	d, err := newDevice(file, page, b, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -128,13 +138,24 @@ func serve(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error)
 	if err == nil {
 		err = w.answer()
 	}
+	if err == nil && page != nil {
+		err = page.arm()
+	}
 	if err != nil {
 		d.in.Close()
 		return nil, fmt.Errorf("the kernel's first request: %w", err)
 	}
+	d.start()
+	return d, nil
+}
+
+// start begins to read requests.
+func (d *device) start() {
 	d.idle.Store(1)
 	d.workers.Go(d.work)
-	return d, nil
+	if d.page != nil {
+		d.workers.Go(func() { d.bridge.keepSyncPage(d.stays, d.page) })
+	}
 }
 
 // notifyResend is FUSE_NOTIFY_RESEND, of Linux 6.9.
@@ -144,17 +165,17 @@ const notifyResend = 7
 func resendMessage() []byte {
 	m := gofuse.OutHeader{Status: notifyResend}
 	m.Length = uint32(unsafe.Sizeof(m))
-	return unsafe.Slice((*byte)(unsafe.Pointer(&m)), unsafe.Sizeof(m))
+	return bytesOf(&m)
 }
 
 // resume goes on where the process ended that file had been served by. Requests that were not answered come again. A
-// kernel that cannot do that leaves the programs waiting that made them.
-func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
+// kernel that cannot do that leaves the programs waiting that made them, except for an unmount.
+func resume(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
 	first := b.memory.Handshake()
 	if first == nil {
 		return nil, errors.New("the previous mount process did not save the kernel's INIT request")
 	}
-	d, err := newDevice(file, b, opts)
+	d, err := newDevice(file, page, b, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -163,18 +184,21 @@ func resume(file *os.File, b *Bridge, opts *gofuse.MountOptions) (*device, error
 		d.in.Close()
 		return nil, fmt.Errorf("the kernel's first request: %w", syscall.Errno(st))
 	}
-	if err := d.write(resendMessage()); err != nil && err != syscall.EINVAL {
+	switch err, destroy := d.write(resendMessage()), d.held.destroy; {
+	case err != nil && err != syscall.EINVAL:
 		d.in.Close()
 		return nil, fmt.Errorf("asking the kernel to resend requests: %w", err)
+	case err != nil && destroy.Opcode == opDestroy:
+		d.workers.Go(func() { d.answer(bytesOf(&destroy), make([]byte, smallMessage)) })
 	}
-	d.idle.Store(1)
-	d.workers.Go(d.work)
+	d.start()
 	return d, nil
 }
 
 // leave makes workers end that wait for requests.
 func (d *device) leave() {
 	d.left.Store(true)
+	d.stop()
 	d.file.SetReadDeadline(time.Unix(1, 0))
 }
 
@@ -183,6 +207,9 @@ func (d *device) wait() {
 	d.workers.Wait()
 	d.in.Close()
 	d.file.Close()
+	if d.stop(); d.page != nil {
+		d.page.close()
+	}
 }
 
 // work reads and answers requests, while another worker waits for the next. Waking that one would cost more than most
@@ -266,6 +293,7 @@ func (w *worker) answer() error {
 // answer has the request q done. out is memory for most answers.
 func (d *device) answer(q, out []byte) error {
 	h := (*gofuse.InHeader)(unsafe.Pointer(&q[0]))
+	d.held.note(h)
 	if need := frame + answerSize(h, len(q)); need > len(out) {
 		large := d.large.Get().(*[]byte)
 		defer d.large.Put(large)
@@ -319,7 +347,7 @@ func (d *device) invalidate(node uint64, off, length int64) error {
 		gofuse.NotifyInvalInodeOut
 	}{gofuse.OutHeader{Status: notifyInvalInode}, gofuse.NotifyInvalInodeOut{Ino: node, Off: off, Length: length}}
 	m.OutHeader.Length = uint32(unsafe.Sizeof(m))
-	return d.write(unsafe.Slice((*byte)(unsafe.Pointer(&m)), unsafe.Sizeof(m)))
+	return d.write(bytesOf(&m))
 }
 
 // inPlace is what was read into the memory that the answer is in.

@@ -1,8 +1,10 @@
 package fuse
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -22,8 +25,8 @@ import (
 //
 // Linux tells a filesystem of type fuse about none of them, because it does not trust an unprivileged server with the
 // power to block them. It does tell one of type fuseblk, which needs a block device. So we mount an empty loop device
-// that is never read, and that the kernel frees at the unmount. Older kernels do not send SYNCFS even then, which is
-// why a throwaway filesystem tries it first.
+// that is never read, and that the kernel frees at the unmount. Older kernels send DESTROY but not SYNCFS even then,
+// and get a sync page instead (syncpage.go). A throwaway filesystem finds out which of the two works.
 
 // destroy is the last request of a mount, for which umount(2) waits. Once the bricks have everything, it does not wait
 // for an outage to end merely in order to flush their disks.
@@ -40,24 +43,54 @@ func (b *Bridge) destroy() error {
 // Drain is recovery.Client.Drain.
 func (b *Bridge) Drain() { b.client.Drain() }
 
-// AnswerFullSyncs stands in for a bridge while a process that is to resume a mount cannot reach the volume, and is to
-// be called periodically. If no change is waiting in memory, it answers the full syncs among the device's requests,
-// because otherwise neither an unmount nor a sync of the whole machine could ever end. Other requests go back to the
-// kernel.
-func AnswerFullSyncs(device *os.File, memory *recovery.Memory) {
+// StandIn takes the place of a bridge while a process that is to resume a mount cannot reach the volume. Otherwise
+// neither an unmount nor a sync of the whole machine could end, even if they have nothing to wait for. It returns when
+// ctx ends, or when the filesystem is unmounted.
+func StandIn(ctx context.Context, k Kernel, memory *recovery.Memory, log *slog.Logger) {
+	if page := k.syncPage(memory); page != nil {
+		var running sync.WaitGroup
+		mounted, stop := context.WithCancel(ctx)
+		running.Go(func() {
+			page.run(mounted, func(ctx context.Context) error {
+				if !memory.IsSynced() {
+					<-ctx.Done() // the bridge will answer
+				}
+				return nil
+			}, log)
+		})
+		defer func() {
+			stop()
+			if running.Wait(); k.IsUnmounted() {
+				page.retire()
+			}
+		}()
+	}
+	for !k.IsUnmounted() && sleep.For(ctx, time.Second) == nil {
+		if !memory.HasUnsent() && hasFullSync(memory.Dev()) {
+			answerFullSyncs(k.device(), heldIn(memory))
+		}
+	}
+}
+
+// answerFullSyncs answers the SYNCFS and DESTROY among the device's requests, and gives the others back to the kernel.
+// It does nothing if the kernel cannot take them back.
+func answerFullSyncs(device *os.File, held *heldRequests) {
 	raw, err := device.SyscallConn()
-	if err != nil || memory.HasUnsent() || !hasFullSync(memory.Dev()) {
+	if err != nil {
 		return
 	}
 	in, out := make([]byte, frame+maxRequest), make([]byte, frame)
 	h := (*gofuse.InHeader)(unsafe.Pointer(&in[0]))
 	raw.Control(func(fd uintptr) {
+		if _, err := unix.Write(int(fd), resendMessage()); err != nil {
+			return
+		}
 		defer unix.Write(int(fd), resendMessage())
 		for {
 			if _, err := unix.Read(int(fd), in); err != nil { // the device is non-blocking
 				return
 			}
-			if h.Opcode == opSyncfs || h.Opcode == opDestroy {
+			if held.note(h); h.Opcode == opSyncfs || h.Opcode == opDestroy {
 				unix.Write(int(fd), out[:replyWith(h, out, unix.ENOTCONN)])
 			}
 		}
@@ -80,48 +113,77 @@ func PinMountNamespace() error {
 	return err
 }
 
-// attachWithFullSync is attach for a filesystem of type fuseblk. An error says why that is not possible here.
-func attachWithFullSync(dir, source string, flags uintptr, options string) (device *os.File, err error) {
+// attachWithFullSync is attach for a filesystem of type fuseblk. An error says why that is not possible here. page is
+// nil if the kernel sends SYNCFS, unless wantPage is set.
+func (b *Bridge) attachWithFullSync(dir, source string, flags uintptr, options string,
+	wantPage bool) (device *os.File, page *syncPage, err error) {
 	if source = strings.TrimRight(source, "/"); !filepath.IsLocal(source) || strings.Contains(source, "..") {
-		return nil, fmt.Errorf("the source %s is not of the form SERVER:/VOLUME", source)
-	}
-	loop, err := newLoopDevice()
-	if err != nil {
-		return nil, fmt.Errorf("no loop device: %w", err)
-	}
-	defer loop.Close()
-	if err := probeFullSync(loop.Name()); err != nil {
-		return nil, err
+		return nil, nil, fmt.Errorf("the source %s is not of the form SERVER:/VOLUME", source)
 	}
 	// The kernel takes the source for the path of the device, but df and "mount -a" need it to be SERVER:/VOLUME. That
 	// is a valid relative path, so we make it a link to the device.
-	err = inScratchDirectory(func() (err error) {
-		if err := errors.Join(os.MkdirAll(filepath.Dir(source), 0o700), os.Symlink(loop.Name(), source)); err != nil {
+	attachOn := func(loop *os.File) error {
+		return inScratchDirectory(func() (err error) {
+			err = errors.Join(os.MkdirAll(filepath.Dir(source), 0o700), os.Symlink(loop.Name(), source))
+			if err == nil {
+				device, err = attach(dir, source, "fuseblk.gofs", flags, options)
+			}
 			return err
+		})
+	}
+	if !wantPage {
+		switch loop, err := newSyncfsDevice(); {
+		case err == nil:
+			defer loop.Close()
+			err = attachOn(loop)
+			return device, nil, err
+		case err != errNotTold:
+			return nil, nil, err
 		}
-		device, err = attach(dir, source, "fuseblk.gofs", flags, options)
-		return err
-	})
-	return device, err
+	}
+	if page, err = newSyncPage(b.memory); err != nil {
+		return nil, nil, err
+	}
+	if err = page.whileAnswering(func(<-chan struct{}) error { return attachOn(page.loop) }); err != nil {
+		page.close()
+		return nil, nil, err
+	}
+	return device, page, nil
 }
 
-// newLoopDevice returns an empty loop device that disappears when it is neither open nor mounted.
-func newLoopDevice() (*os.File, error) {
-	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
-	if err != nil {
-		return nil, err
-	}
-	defer control.Close()
+// newSyncfsDevice returns an empty loop device, or errNotTold if a filesystem on it would get no SYNCFS.
+func newSyncfsDevice() (*os.File, error) {
 	backing, err := unix.MemfdCreate("gofs-full-sync", unix.MFD_CLOEXEC)
 	if err != nil {
 		return nil, err
 	}
 	defer unix.Close(backing)
+	loop, err := newLoopDevice(backing)
+	if err != nil {
+		return nil, err
+	}
+	if err := probeFullSync(loop.Name(), func(file int, p *probeFS) (bool, error) {
+		err := unix.Syncfs(file)
+		return p.hasSeen(opSyncfs), err
+	}); err != nil {
+		loop.Close()
+		return nil, err
+	}
+	return loop, nil
+}
+
+// newLoopDevice returns a loop device for the file backing. It disappears when it is neither open nor mounted.
+func newLoopDevice(backing int) (*os.File, error) {
+	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
+	if err != nil {
+		return nil, fmt.Errorf("no loop device: %w", err)
+	}
+	defer control.Close()
 	config := unix.LoopConfig{Fd: uint32(backing), Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR}}
 	for tries := 1; ; tries++ {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("no loop device: %w", err)
 		}
 		loop, err := os.OpenFile(fmt.Sprint("/dev/loop", number), os.O_RDWR, 0)
 		if err == nil {
@@ -131,14 +193,17 @@ func newLoopDevice() (*os.File, error) {
 			loop.Close()
 		}
 		if taken := errors.Is(err, unix.EBUSY) || errors.Is(err, unix.ENXIO); !taken || tries == 100 {
-			return nil, err
+			return nil, fmt.Errorf("no loop device: %w", err)
 		}
 		time.Sleep(10 * time.Millisecond) // another process was quicker
 	}
 }
 
-// probeFullSync returns nil if the kernel sends SYNCFS and DESTROY to a filesystem on the given block device.
-func probeFullSync(blockDevice string) error {
+var errNotTold = errors.New("this kernel does not pass sync and umount on to FUSE filesystems")
+
+// probeFullSync mounts a filesystem on the given block device. trySync gets one of its files, and reports whether a
+// syncfs would reach us. The result is errNotTold unless it would, and the unmount does.
+func probeFullSync(blockDevice string, trySync func(file int, p *probeFS) (bool, error)) error {
 	device, root, err := mountNowhere(blockDevice)
 	if err != nil {
 		return err
@@ -149,13 +214,14 @@ func probeFullSync(blockDevice string) error {
 	defer device.Close()
 	serving.Go(func() { p.serve(device) })
 	fd, err := unix.Openat(root, "file", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	var synced bool
 	if err == nil {
-		err = errors.Join(unix.Syncfs(fd), unix.Close(fd))
+		synced, err = trySync(fd, p)
+		unix.Close(fd)
 	}
-	synced := p.hasSeen(opSyncfs)
 	unix.Close(root)
 	if err == nil && !(synced && p.hasSeen(opDestroy)) {
-		return errors.New("this kernel does not pass sync on to FUSE filesystems; Linux 6.18 and later do")
+		return errNotTold
 	}
 	return err
 }

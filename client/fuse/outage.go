@@ -140,6 +140,9 @@ func (d *device) attempt(q, out []byte) (int, error) {
 	b, h := d.bridge, (*gofuse.InHeader)(unsafe.Pointer(&q[0]))
 	switch h.Opcode {
 	case opSyncfs: // go-fuse passes on neither of these two
+		if d.page != nil { // the kernel does not ask again, and so behaves like an older one
+			return replyWith(h, out, syscall.ENOSYS), nil
+		}
 		return replyWith(h, out, b.client.SyncFS()), nil
 	case opDestroy:
 		return replyWith(h, out, b.destroy()), nil

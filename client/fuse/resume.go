@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -313,9 +312,8 @@ func (d lostDir) Readdirp(context.Context, *fop.ReaddirpReq) (*fop.ReaddirpReply
 func (d lostDir) Fsync(context.Context, *fop.FsyncReq) (*fop.Empty, error) { return nil, d.err }
 func (d lostDir) Close() error                                             { return nil }
 
-// Resume takes up a mount whose process has died: file is /dev/fuse as that process had it, and Options.Memory its
-// memory.
-func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, error) {
+// Resume takes up a mount whose process has died: k is a copy of its Mount.Kernel, and Options.Memory its memory.
+func (b *Bridge) Resume(dir string, o MountOptions, k Kernel) (*Mount, error) {
 	// What the first process has found out is not known. Without need, the work-around only costs time, and takes
 	// set-user-id bits away from writers that this process cannot see.
 	b.lastPageAtRisk = mayLoseLastPage(o)
@@ -324,7 +322,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, file *os.File) (*Mount, erro
 	b.client.Resume()
 	m := &Mount{dir: dir, dev: b.memory.Dev()}
 	var err error
-	if m.device, err = resume(file, b, opts); err != nil {
+	if m.device, err = resume(k.device(), k.syncPage(b.memory), b, opts); err != nil {
 		return nil, fmt.Errorf("resuming the mount on %s: %w", dir, err)
 	}
 	b.lists.Go(b.reopenAll)

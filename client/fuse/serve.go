@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"runtime/debug"
+	"slices"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -28,6 +29,8 @@ type MountOptions struct {
 	// FullSync asks for a mount that sync, syncfs and umount wait for. That is not possible everywhere, so check
 	// Mount.HasFullSync. The process must have called PinMountNamespace.
 	FullSync bool
+	// SyncPage makes such a mount work as on a kernel before 6.18, so that this can be tested on any.
+	SyncPage bool
 
 	NoReaddirplus       bool
 	WritebackCache      bool // the kernel collects writes; they may be lost
@@ -85,9 +88,10 @@ func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 	opts, options := b.protocol(o)
 	source, flags := cmp.Or(o.Source, "gofs"), o.Flags|b.opts.SyncFlags()
 	var file *os.File
+	var page *syncPage
 	var err error
 	if o.FullSync {
-		if file, err = attachWithFullSync(dir, source, flags, options); err != nil {
+		if file, page, err = b.attachWithFullSync(dir, source, flags, options, o.SyncPage); err != nil {
 			b.log.Info("sync and umount cannot be made to wait for this mount", "reason", err)
 		}
 	}
@@ -98,8 +102,8 @@ func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}
 	m := &Mount{dir: dir}
-	if m.device, err = serve(file, b, opts); err != nil {
-		file.Close()
+	if m.device, err = serve(file, page, b, opts); err != nil {
+		kernelOf(file, page).Close()
 		detach(dir, 0)
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)
 	}
@@ -125,9 +129,54 @@ func refusePoll(dir string) {
 // Dev returns the device number of the mounted filesystem, or 0 if it is not known.
 func (m *Mount) Dev() uint64 { return m.dev }
 
-// File returns the kernel's end of the mount: as long as a process has it open, another one can take the mount up. See
-// Bridge.Resume.
-func (m *Mount) File() *os.File { return m.device.file }
+// Kernel returns the kernel's end of the mount. The files stay the Mount's.
+func (m *Mount) Kernel() Kernel { return kernelOf(m.device.file, m.device.page) }
+
+// A Kernel is the kernel's end of a mount, as one to MaxKernelFiles open files. As long as a process has them open,
+// another one can take the mount up with Bridge.Resume. Their descriptors must rise in this order in every process
+// (see syncPage), as they do when they are inherited or come through a socket.
+type Kernel []*os.File
+
+// MaxKernelFiles counts /dev/fuse and the three files of a sync page.
+const MaxKernelFiles = 4
+
+func kernelOf(device *os.File, page *syncPage) Kernel {
+	if page == nil {
+		return Kernel{device}
+	}
+	return Kernel{device, page.pin, page.loop, page.conn}
+}
+
+func (k Kernel) device() *os.File { return k[0] }
+
+// syncPage returns nil if the mount has none.
+func (k Kernel) syncPage(memory *recovery.Memory) *syncPage {
+	if len(k) < MaxKernelFiles {
+		return nil
+	}
+	return &syncPage{pin: k[1], loop: k[2], conn: k[3], held: heldIn(memory)}
+}
+
+// Close closes the files.
+func (k Kernel) Close() {
+	for _, f := range slices.Backward(k) {
+		f.Close()
+	}
+}
+
+// IsUnmounted reports whether the filesystem is unmounted, or its connection aborted.
+func (k Kernel) IsUnmounted() (unmounted bool) {
+	raw, err := k.device().SyscallConn()
+	if err != nil {
+		return true
+	}
+	raw.Control(func(fd uintptr) {
+		p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+		_, err := unix.Poll(p, 0)
+		unmounted = err == nil && p[0].Revents&unix.POLLERR != 0
+	})
+	return unmounted
+}
 
 // Wait returns when the filesystem is unmounted and the last request answered; or, after HandOver, with true.
 func (m *Mount) Wait() (left bool) {
@@ -135,8 +184,8 @@ func (m *Mount) Wait() (left bool) {
 	return m.device.left.Load()
 }
 
-// HandOver ends this process's part in the mount, when it has answered what it has read. Another process that has File
-// may go on.
+// HandOver ends this process's part in the mount, when it has answered what it has read. Another process that has its
+// Kernel may go on.
 func (m *Mount) HandOver() { m.device.leave() }
 
 // Unmount detaches the filesystem: programs that have files open may go on with them; Wait returns when they are done.

@@ -113,7 +113,7 @@ func TestNamesChangedOnce(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			fd, err := unix.Dup(int(m.File().Fd()))
+			fd, err := unix.Dup(int(m.Kernel()[0].Fd()))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -151,7 +151,7 @@ func TestNamesChangedOnce(t *testing.T) {
 			}
 			second := process(volume)
 			defer second.Close()
-			next, err := second.Resume(dir, MountOptions{}, os.NewFile(uintptr(fd), "/dev/fuse"))
+			next, err := second.Resume(dir, MountOptions{}, Kernel{os.NewFile(uintptr(fd), "/dev/fuse")})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -51,6 +51,7 @@ func Describe() []Described {
 			"Directory with glusterfs.pem, .key and .ca, if you use your own CA; by default /etc/ssl."},
 		{"subdir-mount=DIRECTORY", "Mount a directory of the volume instead of its root."},
 		{"sync", "Like dirsync, but writes are synchronous too."},
+		{"sync-page=yes|no", "Make sync wait as on kernels before 6.18, even on a later one. For tests."},
 		{"transport=tcp|socket", "Accepted for compatibility with old fstab entries; the transport is always TCP."},
 		{"use-readdirp=yes|no", "Whether directory listings also fetch the attributes of their entries."},
 		{"volume-name=NAME", "Mount this translator of the volume's graph instead of the top one."},

@@ -168,6 +168,7 @@ var valueOptions = map[string]func(*Options, string) bool{
 	"fopen-keep-cache":       func(o *Options, v string) bool { return boolean(&o.Fuse.KeepCache, v) },
 	"enable-ino32":           func(o *Options, v string) bool { return boolean(&o.Fuse.Ino32, v) },
 	"kernel-writeback-cache": func(o *Options, v string) bool { return boolean(&o.Attach.WritebackCache, v) },
+	"sync-page":              func(o *Options, v string) bool { return boolean(&o.Attach.SyncPage, v) },
 	"use-readdirp": func(o *Options, v string) bool {
 		use := true
 		ok := boolean(&use, v)

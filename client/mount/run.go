@@ -103,7 +103,7 @@ func (p *process) serve(ctx context.Context, ready func()) error {
 	if p.OOMScore != 0 {
 		os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(p.OOMScore)), 0)
 	}
-	wanted, stopWatching := p.whileNeeded(ctx)
+	wanted, stopWatching := p.whileNeeded(ctx, log)
 	v, err := p.connect(wanted, log)
 	if stopWatching(); errors.Is(err, volume.ErrUnreachable) {
 		return &Exit{ExitFailure,
@@ -190,12 +190,12 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 
 // mount makes the mount, and has the supervisor hold it open, or takes up the one that the supervisor holds.
 func (p *process) mount(b *fuse.Bridge, at fuse.MountOptions, log *slog.Logger) (*fuse.Mount, error) {
-	if p.supervised != nil && p.supervised.device != nil {
-		return b.Resume(p.MountPoint, at, p.supervised.device)
+	if p.supervised != nil && p.supervised.kernel != nil {
+		return b.Resume(p.MountPoint, at, p.supervised.kernel)
 	}
 	m, err := b.Mount(p.MountPoint, at)
 	if err == nil && p.supervised != nil {
-		if err := sendFile(p.supervised.supervisor, m.File()); err != nil {
+		if err := sendKernel(p.supervised.supervisor, m.Kernel()); err != nil {
 			log.Warn("the mount will not survive a crash of this process", "reason", err)
 		}
 	}

@@ -91,7 +91,7 @@ func (p *process) prepareForShutdown(dev uint64, log *slog.Logger) (ended func()
 	signal.Notify(signals, shutdownSignal)
 	dir := resolved(p.MountPoint)
 	network := !localInFstab(dir)
-	if p.supervised.device == nil { // later serving processes inherit the scope from the supervisor
+	if p.supervised.kernel == nil { // later serving processes inherit the scope from the supervisor
 		if err := enterScope(dir, network); err != nil {
 			log.Warn("cannot create a systemd scope, so the mount will end with the session or service that made it; "+
 				"unmount it before shutting down", "mountpoint", dir, "reason", err)

@@ -2,7 +2,6 @@ package mount
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -30,7 +29,7 @@ import (
 // is unmounted and the bricks have every change that it has acknowledged.
 
 // servingEnv tells a process that it serves a mount for a supervisor, and which descriptors it has:
-// "READY,MEMORY,SUPERVISOR". If another process served the mount before, ",FUSE" follows, and READY is 0.
+// "READY,MEMORY,SUPERVISOR". If another process served the mount before, READY is 0, and the fuse.Kernel follows.
 const servingEnv = "GOFS_MOUNT_SERVING"
 
 const (
@@ -63,24 +62,24 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 	signal.Notify(signals, syscall.SIGUSR1, syscall.SIGHUP, syscall.SIGUSR2)
 	defer signal.Stop(signals)
 
-	var device *os.File // the kernel's end of the mount, once there is one
-	// The device must not stay in the socket, where PinMountNamespace would not cover it.
+	var kernel fuse.Kernel // nil until there is a mount
+	// Its files must not stay in the socket, where PinMountNamespace would not cover them.
 	fuse.PinMountNamespace() // if it fails here, it does in the serving process too, which then has no full sync
-	received := make(chan *os.File, 1)
-	go func() { received <- receiveFile(ours) }()
-	awaitDevice := sync.OnceValue(func() *os.File {
+	received := make(chan fuse.Kernel, 1)
+	go func() { received <- receiveKernel(ours) }()
+	awaitKernel := sync.OnceValue(func() fuse.Kernel {
 		unix.Shutdown(fds[0], unix.SHUT_RD)
 		return <-received
 	})
-	defer awaitDevice()
+	defer func() { awaitKernel().Close() }()
 	backoff := sleep.Doubling(100*time.Millisecond, maxPause)
 	for {
 		began := time.Now()
 		files := []*os.File{up, memory, theirs}
-		if device != nil {
-			files = []*os.File{memory, theirs, device}
+		if kernel != nil {
+			files = append([]*os.File{memory, theirs}, kernel...)
 		}
-		cmd, err := startServing(files, device != nil)
+		cmd, err := startServing(files, kernel != nil)
 		if err != nil {
 			return o.failed(err)
 		}
@@ -89,8 +88,8 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 			up = nil
 		}
 		code := o.waitFor(ctx, cmd, signals)
-		device = awaitDevice()
-		if code == 0 || device == nil || gone(device) && !hasUnsent(memory) {
+		kernel = awaitKernel()
+		if code == 0 || kernel == nil || kernel.IsUnmounted() && !hasUnsent(memory) {
 			return nil
 		}
 		if code == handOver {
@@ -102,8 +101,8 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 			backoff.Reset()
 		}
 		if sleep.For(ctx, pause) != nil {
-			if !gone(device) { // or else another mount may have its place and its number by now
-				device.Close()
+			if !kernel.IsUnmounted() { // or else another mount may have its place and its number by now
+				kernel.Close()
 				fuse.Unmount(o.MountPoint, memory)
 			}
 			return nil
@@ -129,10 +128,14 @@ func startServing(files []*os.File, again bool) (*exec.Cmd, error) {
 	}
 	cmd := exec.Command(strings.TrimSuffix(exe, " (deleted)"))
 	cmd.Args = os.Args
-	cmd.Env = append(os.Environ(), servingEnv+"=3,4,5")
+	var fds []string
 	if again {
-		cmd.Env[len(cmd.Env)-1] = servingEnv + "=0,3,4,5"
+		fds = []string{"0"}
 	}
+	for i := range files {
+		fds = append(fds, strconv.Itoa(3+i))
+	}
+	cmd.Env = append(os.Environ(), servingEnv+"="+strings.Join(fds, ","))
 	cmd.ExtraFiles = files
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr // the log: what the runtime prints before it dies
 	return cmd, cmd.Start()
@@ -182,62 +185,36 @@ func isZombie(pid int) bool {
 	return err == nil && stat.State == "Z"
 }
 
-// gone reports whether the filesystem behind device is unmounted.
-func gone(device *os.File) (unmounted bool) {
-	raw, err := device.SyscallConn()
-	if err != nil {
-		return true
-	}
-	raw.Control(func(fd uintptr) {
-		p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		_, err := unix.Poll(p, 0)
-		unmounted = err == nil && p[0].Revents&unix.POLLERR != 0
-	})
-	return unmounted
-}
-
 // whileNeeded returns a context that ends with ctx, or when the mount that this process is to take up is unmounted and
 // has left nothing to send. Without it a process would wait for ever for servers that are gone, and for a mount that is
 // gone too. stopWatching ends the watch.
-func (p *process) whileNeeded(ctx context.Context) (wanted context.Context, stopWatching func()) {
+func (p *process) whileNeeded(ctx context.Context, log *slog.Logger) (wanted context.Context, stopWatching func()) {
 	wanted, stop := context.WithCancel(ctx)
-	if p.supervised == nil || p.supervised.device == nil {
+	s := p.supervised
+	if s == nil || s.kernel == nil {
 		return wanted, stop
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
-		for !gone(p.supervised.device) || p.supervised.memory.HasUnsent() {
-			select {
-			case <-wanted.Done():
-				return
-			case <-tick.C:
-				fuse.AnswerFullSyncs(p.supervised.device, p.supervised.memory)
-			}
+		if fuse.StandIn(wanted, s.kernel, s.memory, log); !s.memory.HasUnsent() {
+			stop()
 		}
-		stop()
 	})
 	return wanted, func() { stop(); wg.Wait() }
 }
 
-// sendFile gives the supervisor an open file.
-func sendFile(to, f *os.File) error {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return err
+// sendKernel gives the supervisor the kernel's end of the mount.
+func sendKernel(to *os.File, k fuse.Kernel) error {
+	var fds []int
+	for _, f := range k {
+		fds = append(fds, int(f.Fd()))
 	}
-	var sent error
-	err = raw.Control(func(fd uintptr) {
-		sent = unix.Sendmsg(int(to.Fd()), []byte{0}, unix.UnixRights(int(fd)), nil,
-			0)
-	})
-	return errors.Join(err, sent)
+	return unix.Sendmsg(int(to.Fd()), []byte{0}, unix.UnixRights(fds...), nil, 0)
 }
 
-// receiveFile waits for what sendFile sends. It returns nil if the socket is shut down first.
-func receiveFile(from *os.File) *os.File {
-	one, rights := make([]byte, 1), make([]byte, unix.CmsgSpace(4))
+// receiveKernel waits for what sendKernel sends. It returns nil if the socket is shut down first.
+func receiveKernel(from *os.File) (k fuse.Kernel) {
+	one, rights := make([]byte, 1), make([]byte, unix.CmsgSpace(4*fuse.MaxKernelFiles))
 	_, n, _, _, err := unix.Recvmsg(int(from.Fd()), one, rights, unix.MSG_CMSG_CLOEXEC)
 	if err != nil {
 		return nil
@@ -246,19 +223,19 @@ func receiveFile(from *os.File) *os.File {
 	if err != nil || len(messages) != 1 {
 		return nil
 	}
-	fds, err := unix.ParseUnixRights(&messages[0])
-	if err != nil || len(fds) != 1 {
-		return nil
+	fds, _ := unix.ParseUnixRights(&messages[0])
+	for _, fd := range fds {
+		k = append(k, os.NewFile(uintptr(fd), "kernel"))
 	}
-	return os.NewFile(uintptr(fds[0]), "/dev/fuse")
+	return k
 }
 
 // supervised is what a serving process has from its supervisor.
 type supervised struct {
 	ready      *os.File // nil: the mount is up already
 	memory     *recovery.Memory
-	supervisor *os.File // for sendFile
-	device     *os.File // nil: this process makes the mount
+	supervisor *os.File    // for sendKernel
+	kernel     fuse.Kernel // nil: this process makes the mount
 }
 
 // fromSupervisor returns nil if there is no supervisor.
@@ -268,23 +245,29 @@ func fromSupervisor() (*supervised, error) {
 		return nil, nil
 	}
 	os.Unsetenv(servingEnv)
-	var files [4]*os.File
-	for i, s := range strings.SplitN(value, ",", 4) {
+	var files []*os.File
+	for s := range strings.SplitSeq(value, ",") {
 		fd, err := strconv.Atoi(s)
 		if err != nil {
 			return nil, fmt.Errorf("%s=%s: %w", servingEnv, value, err)
 		}
+		var f *os.File
 		if fd > 0 {
 			syscall.CloseOnExec(fd)
-			files[i] = os.NewFile(uintptr(fd), [...]string{"ready", "memory", "supervisor", "/dev/fuse"}[i])
+			f = os.NewFile(uintptr(fd), "descriptor "+s+" of the supervisor")
 		}
+		files = append(files, f)
+	}
+	if len(files) < 3 {
+		return nil, fmt.Errorf("%s=%s: too few descriptors", servingEnv, value)
 	}
 	defer files[1].Close()
 	memory, err := recovery.OpenMemory(files[1])
 	if err != nil {
 		return nil, err
 	}
-	return &supervised{ready: files[0], memory: memory, supervisor: files[2], device: files[3]}, nil
+	return &supervised{ready: files[0], memory: memory, supervisor: files[2],
+		kernel: append(fuse.Kernel(nil), files[3:]...)}, nil
 }
 
 // takeNewVersion ends this process when SIGUSR2 comes, and leaves the mount to the next one, which may be of another

@@ -28,7 +28,8 @@ import (
 //	0  magic                                     40   how many records were ever used
 //	8  length of the handshake                   48   the handshake
 //	16 key of GFIDs                              1024 exchanges of names
-//	32 number of the newest graph                4072 when it was created, in seconds since 1970
+//	32 number of the newest graph                3584 the front end's area
+//	                                             4072 when it was created, in seconds since 1970
 //	                                             4080 1 if a brick's crash is still to be handled
 //	                                             4088 the filesystem's device number
 //
@@ -72,6 +73,8 @@ const (
 	recordSize      = 64
 	// memoryRecords bounds what is remembered; files and locks beyond it are lost with the process.
 	memoryRecords = 1 << 20
+	// memoryFrontEnd is where the FrontEndArea is.
+	memoryFrontEnd, frontEndSize = memoryExchanges + exchanges*exchangeSize, 256
 	// memoryCreated is where the time of creation is.
 	memoryCreated = memoryHead - 24
 	// memoryCrashed is where a crash is noted until the function of watchCrashes has returned.
@@ -284,6 +287,16 @@ func (m *Memory) SetHandshake(q []byte) {
 		binary.NativeEndian.PutUint64(m.data[8:], uint64(len(q)))
 	}
 }
+
+// FrontEndArea returns 256 bytes, aligned for any type and zero at first, that the front end may use as it likes until
+// Close. A system call can write there, so that no crash comes between receiving something and recording it.
+func (m *Memory) FrontEndArea() []byte {
+	return m.data[memoryFrontEnd : memoryFrontEnd+frontEndSize : memoryFrontEnd+frontEndSize]
+}
+
+// IsSynced reports whether the previous process has left nothing for SyncFS to do or to report. No Client may be using
+// m yet.
+func (m *Memory) IsSynced() bool { return !m.HasUnsent() && len(m.unsynced())+len(m.untold()) == 0 }
 
 // Dev returns what SetDev has kept, or 0.
 func (m *Memory) Dev() uint64 { return binary.NativeEndian.Uint64(m.data[memoryDev:]) }

@@ -45,6 +45,9 @@ const (
 	Ordinary RequestKind = iota
 	// FullSync is a call of SyncFS. It does not time out while it is waiting for the replay log.
 	FullSync
+	// UnattendedSync is a FullSync for which no program may be waiting. It does not time out at all, because its error
+	// would go to a later caller.
+	UnattendedSync
 	// CacheFlush is a write that the front end has acknowledged from a cache of its own. It does not time out, unless
 	// Options.OutageTimeout is 0.
 	CacheFlush
@@ -81,10 +84,10 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	p.mayBeDone = p.mayBeDone || !heldBack && (p.before.connected > 0 || p.before.changes != now.changes)
 	switch {
 	case heldBack && (c.replayLog.isTripped() || c.replayLog.holds.Load() == nil): // this may be no outage
-	case heldBack && kind == FullSync:
+	case heldBack && (kind == FullSync || kind == UnattendedSync):
 	case now.refused && now.connected == 0:
 		return ErrRefused
-	case c.opts.Hard || kind == CacheFlush && c.opts.OutageTimeout > 0:
+	case c.opts.Hard || kind == UnattendedSync || kind == CacheFlush && c.opts.OutageTimeout > 0:
 	case heldBack && p.wait < longestPause: // the breaker may have stopped it for another file's sake
 	case p.hopeless || time.Now().After(p.deadline):
 		if c.expired.Swap(now.changes+1) != now.changes+1 {

@@ -150,11 +150,15 @@ func TestCloseReportsUnsentWrites(t *testing.T) {
 // they are killed they exit, instead of waiting for their own reply to the unmount.
 func TestKilledInOwnNamespace(t *testing.T) {
 	t.Parallel()
+	inBothWays(t, killInOwnNamespace)
+}
+
+func killInOwnNamespace(t *testing.T, options string) {
 	c := start(t, arbiter)
 	m := &mounted{c: c, dir: c.dir + "/private"}
 	// The namespace must not keep the filesystems of other tests busy.
-	c.sh(`mkdir %s && unshare -m --propagation slave %s mount -o log-file=%[1]s.log %[3]s:/v %[1]s`,
-		m.dir, gofs, c.addr)
+	c.sh(`mkdir %s && unshare -m --propagation slave %s mount -o %s,log-file=%[1]s.log %[4]s:/v %[1]s`,
+		m.dir, gofs, options, c.addr)
 	if err := m.findPid(); err != nil {
 		t.Fatal(err)
 	}
@@ -225,16 +229,18 @@ func (m *mounted) killServing() {
 // acknowledged still arrives.
 func TestForcedUnmountAndCrash(t *testing.T) {
 	t.Parallel()
-	c := start(t, arbiter)
-	m := c.mount("write-back=always")
-	thaw, verify := m.bufferInOutage()
-	m.killServing()
-	if err := syscall.Unmount(m.dir, syscall.MNT_FORCE); err != nil {
-		t.Fatal(err)
-	}
-	time.Sleep(3 * time.Second) // in which the process notices
-	m.killServing()
-	thaw()
-	c.waitFor(2*time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
-	verify()
+	inBothWays(t, func(t *testing.T, options string) {
+		c := start(t, arbiter)
+		m := c.mount(options)
+		thaw, verify := m.bufferInOutage()
+		m.killServing()
+		if err := syscall.Unmount(m.dir, syscall.MNT_FORCE); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(3 * time.Second) // in which the process notices
+		m.killServing()
+		thaw()
+		c.waitFor(2*time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
+		verify()
+	})
 }

@@ -48,7 +48,8 @@ func TestPromisesOfSeveralSets(t *testing.T) {
 }
 
 func TestPromisesOfDispersal(t *testing.T) {
-	runTrial(t, "2+1 write-back secondary: rot 0 + crash-client 1, cut-client 0 around set-option, stop 2 + power 0")
+	runTrial(t, "2+1 write-back sync-page secondary: rot 0 + crash-client 1, cut-client 0 around set-option, "+
+		"stop 2 + power 0")
 }
 
 // TestSoak is "make soak".
@@ -204,6 +205,9 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 	mode := "never"
 	if t.plan.has("write-back") {
 		mode = "always" // these machines have no systemd
+	}
+	if t.plan.has("sync-page") {
+		options += ",sync-page=yes"
 	}
 	t.eventually(patience, func() string {
 		out, err := in(t.t.Context(), c.ns, gofs, "mount", "-o", fmt.Sprintf(

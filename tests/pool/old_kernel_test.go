@@ -1,0 +1,45 @@
+package pool
+
+import (
+	"context"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/tests/uml"
+)
+
+// TestOldKernel checks that sync, syncfs and umount wait through an outage on Debian's User Mode Linux, which is too
+// old to send SYNCFS or to resend requests. Only there can a test call sync without waiting for other tests.
+func TestOldKernel(t *testing.T) {
+	t.Parallel()
+	tier.All(t)
+	tier.Needs(t, "linux.uml", "modprobe", "python3")
+	runGuest(t, "testdata/old_kernel.sh")
+}
+
+// runGuest boots User Mode Linux with two empty disks and a script as its only program, which must print "all is well".
+func runGuest(t *testing.T, script string) {
+	dir := t.TempDir()
+	script, err := filepath.Abs(script)
+	if err == nil {
+		err = exec.Command("truncate", "-s", "2G", dir+"/a", dir+"/b").Run()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
+	defer cancel()
+	// The guest's processes end with their namespace.
+	guest := exec.CommandContext(ctx, "unshare", "--pid", "--kill-child", "setsid", "-fw")
+	guest.Args = append(guest.Args, uml.Command(t, "mem=512M", "init="+script, "gofs="+gofs, "con0=null,fd:1",
+		"ubda="+dir+"/a", "ubdb="+dir+"/b", "uml_dir="+dir)...)
+	if out, err := guest.CombinedOutput(); !strings.Contains(string(out), "\nall is well") {
+		t.Errorf("%v\n%s", err, out)
+	} else {
+		t.Logf("%s", out)
+	}
+}
