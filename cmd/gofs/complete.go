@@ -105,10 +105,12 @@ func commandsUnder(words []string) []command {
 	})
 }
 
-// nextWords returns the words that can follow an incomplete command name.
+// nextWords returns the words that can follow an incomplete command name. Nobody types those of the daemon's children.
 func nextWords(words []string) (out []string) {
 	for _, cmd := range commandsUnder(words) {
-		out = append(out, cmd.words[len(words)])
+		if cmd.group != groupInternal {
+			out = append(out, cmd.words[len(words)])
+		}
 	}
 	return out
 }
