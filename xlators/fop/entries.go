@@ -119,9 +119,11 @@ type LinkReq struct {
 
 // EntryReply answers Create (embedded), Mkdir, Mknod, Symlink and Link.
 type EntryReply struct {
-	Iatt    Iatt
-	PreDir  Iatt // the parent before
-	PostDir Iatt // the parent after; on a distributed volume it is Iatt.Partial, as in the other replies
+	Iatt   Iatt
+	PreDir Iatt // the parent before
+	// PostDir is the parent after. As in the other replies, it is Iatt.Partial on a distributed volume, and may be
+	// unknown if a buffered change of the parent has arrived meanwhile.
+	PostDir Iatt
 	Session uint64
 }
 

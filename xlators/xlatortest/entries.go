@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 var entryTests = []test{
@@ -395,30 +396,37 @@ func (s *fs) testBadNames() {
 }
 
 func (s *fs) testParents() {
+	// The parent may be unknown in the reply to a fop that a buffered change of that directory has overtaken.
+	settle := func() { xlator.SyncFS(s.ctx(), s.x, s.req()) }
 	d := s.mkdir(root, "d")
 	c, err := s.x.Create(s.ctx(), s.createReq(d, "f"))
 	s.ok(err, "Create")
 	s.closeAtEnd(c.File)
 	s.checkDir("Create", d, c.PreDir, c.PostDir)
+	settle()
 	m, err := s.x.Mkdir(s.ctx(), &fop.MkdirReq{Req: s.req(), Parent: d, Name: "s", GFID: fop.NewGFID(), Mode: 0755})
 	s.ok(err, "Mkdir")
 	s.checkDir("Mkdir", d, m.PreDir, m.PostDir)
 	if m.PostDir.Nlink != m.PreDir.Nlink+1 {
 		s.Errorf("Mkdir: parent's link count %d then %d", m.PreDir.Nlink, m.PostDir.Nlink)
 	}
+	settle()
 	l, err := s.link(c.Iatt.GFID, d, "l")
 	s.ok(err, "Link")
 	s.checkDir("Link", d, l.PreDir, l.PostDir)
 	u, err := s.unlink(d, "l")
 	s.ok(err, "Unlink")
 	s.checkDir("Unlink", d, u.PreDir, u.PostDir)
+	settle()
 	r, err := s.rmdir(d, "s")
 	s.ok(err, "Rmdir")
 	s.checkDir("Rmdir", d, r.PreDir, r.PostDir)
+	settle()
 	n, err := s.rename(d, "f", root, "g", 0)
 	s.ok(err, "Rename")
 	s.checkDir("Rename, old parent", d, n.PreOldDir, n.PostOldDir)
 	s.checkDir("Rename, new parent", root, n.PreNewDir, n.PostNewDir)
+	settle()
 	k, err := s.x.Lookup(s.ctx(), &fop.LookupReq{Req: s.req(), Parent: root, Name: "g"})
 	s.ok(err, "Lookup")
 	if k.Parent.GFID != root || k.Parent.Type != fop.TypeDir {
