@@ -21,6 +21,7 @@ type connectivity struct {
 	connected int
 	most      int       // the highest that connected has been
 	since     time.Time // when connected last rose from 0
+	joined    time.Time // when the latest brick connected
 	refused   bool      // a brick has refused this client, and none has admitted it since
 }
 
@@ -41,7 +42,7 @@ func (c *Connections) Follow(brick xlator.Xlator) {
 			if s.connected++; s.connected == 1 {
 				s.since = time.Now()
 			}
-			s.changes, s.most, s.refused = s.changes+1, max(s.most, s.connected), false
+			s.changes, s.most, s.refused, s.joined = s.changes+1, max(s.most, s.connected), false, time.Now()
 		} else if e.Kind == xlator.ChildDown && up {
 			s.changes, s.connected = s.changes+1, s.connected-1
 		}
@@ -67,4 +68,7 @@ func (c *Connections) awaitStragglers() {
 	for s := c.now(); c.now().connected < s.most && time.Since(s.since) < reconnectTime; {
 		time.Sleep(shortestPause)
 	}
+	// The translators may not have heard of the last brick yet. This also makes the end of the wait independent of
+	// whether a poll came just before or after that brick, which a replay of the simulation needs.
+	time.Sleep(time.Until(c.now().joined.Add(shortestPause)))
 }
