@@ -25,12 +25,16 @@ type histories struct {
 type history struct {
 	fop.History
 	machine uint64 // fop.Caller.Machine; 0 after a restart
+	highest uint64 // no request in it has a higher number
 }
 
 func (h *history) weight() int { return historyWeight + len(h.Requests) }
 
-// index returns the position of a request, or -1.
+// index returns the position of a request, or -1. The usual request is newer than all others, and needs no search.
 func (h *history) index(number uint64) int {
+	if number > h.highest {
+		return -1
+	}
 	return slices.IndexFunc(h.Requests, func(r fop.RequestOutcome) bool { return r.Number == number })
 }
 
@@ -69,6 +73,9 @@ func (hs *histories) merge(change fop.History, machine uint64) {
 	if h == nil {
 		h = &history{History: change}
 		h.Requests, h.Since, hs.byClient[h.Client] = slices.Clone(h.Requests), h.Since.Later(hs.since), h
+		for _, r := range h.Requests {
+			h.highest = max(h.highest, r.Number)
+		}
 	} else {
 		hs.weight -= h.weight()
 		for _, r := range change.Requests {
@@ -84,7 +91,7 @@ func (hs *histories) merge(change fop.History, machine uint64) {
 // add enters an outcome, and drops the oldest if there are too many.
 func (h *history) add(r fop.RequestOutcome) {
 	if k := h.index(r.Number); k < 0 {
-		h.Requests = append(h.Requests, r)
+		h.Requests, h.highest = append(h.Requests, r), max(h.highest, r.Number)
 	} else if h.Requests[k].Outcome != fop.OutcomeDone {
 		h.Requests[k] = r
 	}
