@@ -312,7 +312,11 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 	defer b.noteEntry(&out.EntryOut, dir, name)
 	if err == recovery.ErrAlreadyDone {
 		// Another client may have written to it since, or renamed it.
-		return b.openExisting(&in.InHeader, q, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, in.Flags&^syscall.O_TRUNC, out)
+		st = b.openExisting(&in.InHeader, q, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, in.Flags&^syscall.O_TRUNC, out)
+		if fop.IsGone(syscall.Errno(st)) {
+			return status(recovery.ErrTakenAway)
+		}
+		return st
 	}
 	if fop.Errno(err) == syscall.EEXIST && in.Flags&syscall.O_EXCL == 0 {
 		return b.openExisting(&in.InHeader, q, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: name}, in.Flags, out)

@@ -80,8 +80,9 @@ func (c *Client) traceOf(ctx context.Context, q fop.Req, g fop.GFID) (created bo
 	return created, fop.Link{}, nil
 }
 
-// errTakenAway ends a creation for which there is no inode to give to the front end.
-var errTakenAway = fmt.Errorf("the call was interrupted but took effect, and another client has removed what it "+
+// ErrTakenAway is the EIO of a creation that has taken effect, but whose inode is gone. A front end also returns it if
+// it finds that out after ErrAlreadyDone, since ESTALE would have the file created again.
+var ErrTakenAway = fmt.Errorf("the call was interrupted but took effect, and another client has removed what it "+
 	"created: %w", syscall.EIO)
 
 // createdBefore returns the attributes of the inode g if an earlier attempt has created it under the name at, even if
@@ -105,8 +106,8 @@ func (o *operation) createdBefore(at fop.Link, g fop.GFID) (*fop.EntryReply, err
 	case IsTransient(err):
 		return nil, err
 	}
-	o.c.log.Error(errTakenAway.Error(), "name", at.Name) // or moved it out of what this client may see
-	return nil, errTakenAway
+	o.c.log.Error(ErrTakenAway.Error(), "name", at.Name) // or moved it out of what this client may see
+	return nil, ErrTakenAway
 }
 
 // earlier asks for the outcome of the operation's earlier attempts, if there were any.

@@ -135,7 +135,9 @@ func (t *translator) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 func (t *translator) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	r, err := once(ctx, t, q.Parent, q, t.c.Create)
 	if err == ErrAlreadyDone {
-		r, err = retry(ctx, t, q.GFID, q, t.openCreated)
+		if r, err = retry(ctx, t, q.GFID, q, t.openCreated); fop.IsGone(err) {
+			err = ErrTakenAway
+		}
 	}
 	if err == nil {
 		r.File = t.newFile(r.File, q.GFID, &r.Iatt, q.Flags)
