@@ -16,6 +16,8 @@ import (
 //	mkdir                  created it too            the two directories merge (merge.go)
 //	create, mkdir, rename  used the name             ours gets a conflict name in the same directory
 //	create, mkdir, rename  removed the directory     ours gets a conflict name in lost+found
+//	link                   done either of these      the same
+//	link                   removed the file          ours is skipped
 //	write                  changed the file          our writes go to a conflict file, at their offsets
 //	write, append          removed or replaced it    the same
 //	write, append          had the file's lock       the same
@@ -82,7 +84,7 @@ func (r *replay) logConflict(path string, at fop.Link) {
 // superseded skips a change that carries no data.
 func (r *replay) superseded(p *pending) {
 	r.c.log.Warn("conflict: another client changed the same file while this one was disconnected; "+
-		"our removal, rename or change of attributes was skipped", "path", r.path(p))
+		"our link, removal, rename or change of attributes was skipped", "path", r.path(p))
 	r.reportSkipped(p)
 }
 

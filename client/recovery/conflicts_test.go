@@ -51,6 +51,10 @@ func TestConflicts(t *testing.T) {
 	rename := func(s *site, g fop.GFID, names string) {
 		s.leave(unsentChange{Kind: unsentRename, Parent: s.a.gfid, NewParent: s.a.gfid}, g, names)
 	}
+	move := func(s *site, g fop.GFID, from, to string) { // as git and mail servers do it
+		s.leave(unsentChange{Kind: unsentLink, Parent: s.a.gfid}, g, to)
+		s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, g, from)
+	}
 	leaveDir := func(s *site, parent fop.GFID, name string, mode uint32) fop.GFID {
 		d := fop.NewGFID()
 		s.leave(unsentChange{Kind: unsentMkdir, Parent: parent, Mode: mode}, d, name)
@@ -62,6 +66,16 @@ func TestConflicts(t *testing.T) {
 		want string
 	}{
 		{"no conflict", func(s *site, f *Inode) { rename(s, s.leaveFile(s.a.gfid, "tmp"), "tmp/f") }, "a/f=ours"},
+		{"link", func(s *site, f *Inode) { move(s, s.leaveFile(s.a.gfid, "tmp"), "tmp", "n") }, "a/f= a/n=ours"},
+		{"link to a name that they have used", func(s *site, f *Inode) {
+			move(s, s.leaveFile(s.a.gfid, "tmp"), "tmp", "n")
+			theirs(s, "n")
+		}, "a/f= a/n!=ours a/n=theirs"},
+		{"link of a removed file that we have written", func(s *site, f *Inode) {
+			s.leave(unsentChange{Kind: unsentWrite}, f.gfid, "ours")
+			move(s, f.gfid, "f", "n")
+			s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
+		}, "a/f!=ours"},
 		{"both create", func(s *site, f *Inode) {
 			s.leaveFile(s.a.gfid, "n")
 			theirs(s, "n")
@@ -203,5 +217,27 @@ func TestPartialMergeIsReported(t *testing.T) {
 	err := newReplay(c).mergeEntry(&pending{}, newHolds(), from, to)
 	if loss := c.losses.tell(theirs.gfid); loss != syscall.EIO {
 		t.Errorf("the merge returned %v, and the directory reports %v; want EIO", err, loss)
+	}
+}
+
+// refusesLinks is a volume without hard links.
+type refusesLinks struct{ xlator.Xlator }
+
+func (refusesLinks) Link(context.Context, *fop.LinkReq) (*fop.EntryReply, error) {
+	return nil, syscall.EMLINK
+}
+
+// After "ln f n; rm f" the file keeps its old name if it cannot get the new one, and the directory's fsync says so.
+func TestLostLinkKeepsOldName(t *testing.T) {
+	s := newSite(t)
+	f := s.file(s.a, "f")
+	s.c.Close()
+	s.c = New(background, refusesLinks{s.top}, s, Options{OutageTimeout: 1})
+	s.leave(unsentChange{Kind: unsentLink, Parent: s.a.gfid}, f.gfid, "n")
+	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
+	s.c.sendUnsent()
+	s.c.Drain()
+	if got, loss := strings.Join(s.tree(fop.RootGFID, ""), " "), s.c.losses.tell(s.a.gfid); got != "a/f=" || loss == nil {
+		t.Errorf("the volume has %s, and the directory reports %v", got, loss)
 	}
 }

@@ -106,7 +106,7 @@ func (c *Client) Symlink(ctx context.Context, a Attempt, q *fop.SymlinkReq) (*fo
 		func() (*fop.EntryReply, error) { return c.top.Symlink(ctx, q) })
 }
 
-// Link gives an inode another name.
+// Link gives an inode another name, and may be buffered.
 func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.EntryReply, err error) {
 	o, at := c.begin(ctx, a, &q.Req), fop.Link{Parent: q.Parent, Name: q.Name}
 	defer o.identify(&q.Req, q.Name)(&err)
@@ -120,6 +120,8 @@ func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.En
 	if o.earlier().isDone() {
 		return o.linked(at, q.GFID)
 	}
+	q.Later = c.later(&unsentChange{Kind: unsentLink, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent},
+		[]byte(q.Name))
 	if r, err = c.top.Link(ctx, q); err == nil {
 		return r, nil
 	}

@@ -164,18 +164,18 @@ func (s *interruptions) began(request uint64) fop.Time {
 	return fop.Time{}
 }
 
-// identified returns the header of the request that carries out the unlink, rmdir or rename p.
+// identified returns the header of the request that carries out the link, unlink, rmdir or rename p.
 func (r *replay) identified(p *pending) fop.Req {
 	q := p.req()
 	q.ID = r.c.requestID(p.Request)
 	return q
 }
 
-// earlier asks whether the unlink, rmdir or rename p has taken effect.
+// earlier asks whether the link, unlink, rmdir or rename p has taken effect.
 func (r *replay) earlier(p *pending) answer { return r.c.ask(background, p.Request, p.Time) }
 
-// sourceGone ends a change whose inode no longer has the name, and reports a conflict unless that was our own doing.
-// byNames is as for answer.result.
+// sourceGone ends a change that finds its inode gone from the old name, or already under the new one. It reports a
+// conflict unless that was our own doing. byNames is as for answer.result.
 func (r *replay) sourceGone(p *pending, byNames error) error {
 	switch err := r.earlier(p).result(syscall.ENOENT, byNames); {
 	case p.Kind != unsentRename && r.failed[p.GFID] != nil: // it may never have been created, which has been reported

@@ -26,7 +26,7 @@ type replay struct {
 	failed      map[fop.GFID]error    // inodes that have lost a change
 	lostContent map[fop.GFID]bool     // files with data that has not even reached a conflict file
 	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
-	unlinked    map[fop.GFID]bool     // files that a retained change unlinks
+	lostLink    map[fop.GFID]bool     // files that have not got a name which programs believe them to have
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
@@ -37,6 +37,7 @@ type replay struct {
 	decided map[fop.GFID]bool       // directories on whose names the replicas have agreed
 	found   map[fop.GFID]*fop.Iatt  // inodes as they were before the pass changed them
 	appends map[fop.GFID][]*pending // each file's retained appends, in order
+	gained  map[fop.GFID]int        // each file's retained links, less its retained unlinks
 }
 
 // named is an inode under one of its names.
@@ -71,7 +72,7 @@ func (c *Client) keepReplaying() {
 
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
-		newest: map[fop.GFID]fop.Time{}, unlinked: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
+		newest: map[fop.GFID]fop.Time{}, lostLink: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
 		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
 }
 
@@ -82,10 +83,15 @@ func (r *replay) pass() bool {
 		return true
 	}
 	r.decided, r.found = map[fop.GFID]bool{}, map[fop.GFID]*fop.Iatt{}
-	r.appends = map[fop.GFID][]*pending{}
+	r.appends, r.gained = map[fop.GFID][]*pending{}, map[fop.GFID]int{}
 	for _, p := range changes {
-		if p.Kind == unsentAppend {
+		switch p.Kind {
+		case unsentAppend:
 			r.appends[p.GFID] = append(r.appends[p.GFID], p)
+		case unsentLink:
+			r.gained[p.GFID]++
+		case unsentUnlink:
+			r.gained[p.GFID]--
 		}
 		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
 		if p.Kind != unsentSetattr {
@@ -94,7 +100,6 @@ func (r *replay) pass() bool {
 		if v := p.Victim; !v.GFID.IsZero() {
 			r.newest[v.GFID] = r.newest[v.GFID].Later(v.Ctime).Later(p.Mtime)
 		}
-		r.unlinked[p.GFID] = r.unlinked[p.GFID] || p.Kind == unsentUnlink
 	}
 	for _, batch := range batches(slices.DeleteFunc(changes, r.awaitsMerge)) {
 		p := batch[0]
@@ -166,6 +171,9 @@ func (r *replay) try(batch []*pending) error {
 		if p.Kind.hasContent() {
 			r.lostContent[p.GFID] = true
 		}
+		if p.Kind == unsentLink {
+			r.lostLink[p.GFID] = true
+		}
 		r.c.lose(&p.unsentChange, err) // first, so that a crash leaves either the change or its loss
 	}
 	for _, g := range []fop.GFID{p.GFID, p.Parent, p.NewParent} {
@@ -216,6 +224,8 @@ func (r *replay) send(batch []*pending) error {
 		return r.setattr(p)
 	case unsentCreate, unsentMkdir:
 		return r.create(p)
+	case unsentLink:
+		return r.link(p)
 	case unsentUnlink, unsentRmdir:
 		return r.remove(p)
 	case unsentRename:
@@ -313,6 +323,32 @@ func (r *replay) createAt(p *pending, at fop.Link) error {
 	return made.File.Close()
 }
 
+// link replays a hard link.
+func (r *replay) link(p *pending) error {
+	want := p.links()[0]
+	there, err := r.lookup(p, want)
+	switch {
+	case err != nil:
+		return err
+	case there.GFID == p.GFID:
+		return r.sourceGone(p, nil)
+	case r.earlier(p).isDone():
+		r.findDisplaced(p, want)
+		return nil
+	}
+	at, err := r.placeFor(p, want, !there.GFID.IsZero())
+	if err != nil {
+		return err
+	}
+	_, err = r.c.top.Link(background, &fop.LinkReq{Req: r.identified(p), GFID: p.GFID, Parent: at.Parent, Name: at.Name})
+	if fop.IsGone(err) {
+		return r.sourceGone(p, syscall.ENOENT)
+	} else if err == nil && at != want {
+		r.noteDisplaced(p, want, at)
+	}
+	return err
+}
+
 // source returns the name that p removes or renames, and what it refers to now.
 func (r *replay) source(p *pending) (fop.Link, fop.Iatt, error) {
 	l := p.links()[0]
@@ -345,6 +381,8 @@ func (r *replay) remove(p *pending) error {
 		r.superseded(p)
 		return nil
 	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
+		return errContentLost
+	case r.lostLink[p.GFID]: // this may be its last name
 		return errContentLost
 	}
 	r.c.front.KeepOpen(p.GFID)
@@ -403,7 +441,7 @@ func (r *replay) rename(p *pending) error {
 	return err
 }
 
-// findDisplaced reports the conflict if an earlier pass has renamed p's file to a conflict name instead of want.
+// findDisplaced reports the conflict if an earlier pass has given p's file a conflict name instead of want.
 func (r *replay) findDisplaced(p *pending, want fop.Link) {
 	for _, l := range xlator.LinksOn(background, r.c.top, p.req().Caller, p.GFID) {
 		if l.Name == fop.ConflictName(want.Name, p.GFID) {
@@ -426,7 +464,7 @@ func (r *replay) write(batch []*pending) error {
 	switch {
 	case err != nil:
 		return err
-	case a == nil && (r.unlinked[p.GFID] || p.inode != nil && p.inode.IsUnlinked()):
+	case a == nil && (r.gained[p.GFID] < 0 || p.inode != nil && p.inode.IsUnlinked()):
 		return nil
 	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.hasOtherWriter(p, a):
 		return r.divert(batch, a)

@@ -46,7 +46,7 @@ type unsentChange struct {
 	NewParent fop.GFID // of a rename
 	Length    uint32   // of the data; set by noteUnsent
 
-	Request uint64 // Attempt.Request of an append, unlink, rmdir or rename
+	Request uint64 // Attempt.Request of an append, link, unlink, rmdir or rename
 	Victim  victim // of an unlink or rename
 }
 
@@ -61,6 +61,7 @@ const (
 	unsentMkdir
 	unsentRename // data is both names, with a slash between
 	unsentRmdir
+	unsentLink
 )
 
 // removesName reports whether such a change takes a name away from its inode.
@@ -70,8 +71,8 @@ func (k unsentKind) removesName() bool {
 
 func (k unsentKind) writes() bool { return k == unsentWrite || k == unsentAppend }
 
-// hasContent reports whether a file is incomplete without such a change.
-func (k unsentKind) hasContent() bool { return k.writes() || k == unsentCreate }
+// hasContent reports whether data is missing from some name without such a change.
+func (k unsentKind) hasContent() bool { return k.writes() || k == unsentCreate || k == unsentLink }
 
 // unsentSize is the size of an unsentChange up to and including Length, and trailerSize the space for the rest.
 const unsentSize, trailerSize = 113, unsentAlign

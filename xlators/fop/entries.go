@@ -115,6 +115,11 @@ type LinkReq struct {
 	GFID   GFID
 	Parent GFID // of the new name
 	Name   string
+	// Was is the inode, and From a name that it has, if the client is certain of them. NameFree says that the new name
+	// does not exist. They are not sent.
+	Was      Iatt
+	From     Link
+	NameFree bool
 }
 
 // EntryReply answers Create (embedded), Mkdir, Mknod, Symlink and Link.

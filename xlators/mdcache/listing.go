@@ -216,7 +216,7 @@ func (m *memory) learnList(t question, g fop.GFID, list []entry) {
 			dir.below = append(dir.below, e.gfid)
 			m.get(e.gfid).above = g
 		} else if in := m.peek(e.gfid); in != nil {
-			in.above = g
+			in.above, in.named = g, fop.Link{Parent: g, Name: e.name}
 		}
 	}
 	dir.remaining, dir.leased = dir.below, 0

@@ -280,6 +280,10 @@ func (c *cache) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply
 }
 
 func (c *cache) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	t := c.ask(&q.Req)
+	q = fop.With(q, q.Req)
+	q.Was, _ = c.attributes(t, q.GFID)
+	q.From, q.NameFree = c.nameOf(t, q.GFID), c.isFree(t, fop.Link{Parent: q.Parent, Name: q.Name})
 	return creates(ctx, c, q, q.Parent, q.Name, q.GFID, xlator.Xlator.Link)
 }
 

@@ -56,6 +56,7 @@ type inode struct {
 	files     map[*file]struct{} // deferred opens
 	content   []byte             // all data of a small file, or nil if unknown
 
+	named    fop.Link  // the name under which it was last cached; it may have lost that since
 	above    fop.GFID  // the directory in which it was listed last
 	prefetch *prefetch // the one in progress, or nil
 	ahead    bool      // it was prefetched, and has not been used since
@@ -233,6 +234,9 @@ func (m *memory) setName(dir *inode, name string, g fop.GFID) {
 		m.grow(1)
 	}
 	dir.names[name] = g
+	if in := m.peek(g); in != nil {
+		in.named = fop.Link{Parent: dir.gfid, Name: name}
+	}
 }
 
 // limitNames invalidates a directory with too many cached names, as a recall would. One that is in constant use would
@@ -296,6 +300,19 @@ func (m *memory) known(t question, at fop.Link) fop.GFID {
 		return dir.names[at.Name]
 	}
 	return fop.GFID{}
+}
+
+// nameOf returns a name that g is known to have, or the zero Link.
+func (m *memory) nameOf(t question, g fop.GFID) fop.Link {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if in := m.peek(g); in != nil {
+		dir := m.peek(in.named.Parent)
+		if dir.holds(t) && dir.names[in.named.Name] == g && dir.busy[in.named.Name] == 0 {
+			return in.named
+		}
+	}
+	return fop.Link{}
 }
 
 // empty returns the attributes of a directory that is known to have no names.
@@ -403,7 +420,7 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 		if in.changed != m.clock {
 			in.iatt, in.changed = fop.Iatt{}, m.clock
 		}
-		if ch.data || g == ch.made {
+		if ch.data || g == ch.made && in.content == nil { // a link leaves the content as it is
 			m.setContent(in, ch.contentAfter(in))
 		}
 	}

@@ -63,6 +63,7 @@ type change struct {
 	closes    *file                                    // set for a close
 	iatt      fop.Iatt                                 // with closes: the file's final attributes
 	whole     *fop.MknodReq                            // with create: see inode.whole
+	link      bool                                     // it is a hard link
 	ofName    bool                                     // it is a namespace operation
 	cacheable bool                                     // our reply had IattReadDelegated
 	before    []*change                                // changes in other queues that must complete first

@@ -449,11 +449,3 @@ func (b *writeBehind) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryRep
 func (b *writeBehind) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
 	return createsName(ctx, b, q, q.Parent, q.Name, b.Child.Symlink)
 }
-
-// Link implements xlator.Xlator.
-func (b *writeBehind) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	inode := b.begin(q.GFID)
-	r, err := createsName(ctx, b, q, q.Parent, q.Name, b.Child.Link)
-	b.end(q.GFID, inode, nil)
-	return r, err
-}

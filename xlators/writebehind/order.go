@@ -12,6 +12,7 @@ import (
 // The queues of different inodes are sent concurrently. After "cp a b; rm a" the unlink could arrive first, and a
 // client crash at that moment would leave neither file. So unlinks, renames and truncations wait for all creations and
 // writes that were acknowledged before them. If one of those fails, an operation that would destroy data fails too.
+// A link counts as a creation: after "ln a b; rm a" the file must have one of the names.
 
 // contentLost returns the error for such an operation, given that of the lost write. It is ENOTCONN if bricks were
 // offline, since EIO would make people suspect the disks. Anything else becomes EIO, so that it is not mistaken for the
@@ -24,8 +25,8 @@ func contentLost(why error) error {
 	return fmt.Errorf("an earlier write to another file was lost: %w", errno)
 }
 
-// hasContent reports whether the change creates or writes a file.
-func (c *change) hasContent() bool { return c.create != nil || c.write != nil }
+// hasContent reports whether the change creates, links or writes a file.
+func (c *change) hasContent() bool { return c.create != nil || c.link || c.write != nil }
 
 // noteContent adds a newly queued creation or write to b.content. mu is held.
 func (b *writeBehind) noteContent(c *change) {
@@ -59,11 +60,11 @@ func (b *writeBehind) awaitContent(q *fop.Req, goes fop.GFID) error {
 	return cmp.Or(q.Breaker.Err(), checkContent(unsent, goes))
 }
 
-// checkContent returns contentLost if a creation or write among the finished changes cs has failed. It ignores the file
-// goes, which is the one being removed or truncated.
+// checkContent returns contentLost if a creation or write among the finished changes cs has failed. It ignores the data of
+// the file goes, which is the one being removed or truncated, but not the names that it was to keep.
 func checkContent(cs []*change, goes fop.GFID) error {
 	for _, c := range cs {
-		if c.err != nil && c.hasContent() && c.in.gfid != goes {
+		if c.err != nil && c.hasContent() && (c.in.gfid != goes || c.link) {
 			return contentLost(c.err)
 		}
 	}
