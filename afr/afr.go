@@ -79,15 +79,16 @@ type namespace struct{ *replicaSet }
 
 // A replicaSet is the state that all fops, open files and transactions of one client share.
 type replicaSet struct {
-	group    *replicas.Group
-	leases   *lease.Table
-	reader   *read.Reader
-	writer   *names.Writer
-	single   fileSet // open on one copy only
-	locked   fileSet // files through which applications have taken locks
-	grants   lockGrants
-	wide     wideLocks
-	spreader spreader
+	group        *replicas.Group
+	leases       *lease.Table
+	reader       *read.Reader
+	writer       *names.Writer
+	single       fileSet // open on one copy only
+	locked       fileSet // files through which applications have taken locks
+	grants       lockGrants
+	locksOnNames nameLocks
+	wide         wideLocks
+	spreader     spreader
 }
 
 // New creates a replicate translator, which is safe for concurrent use. It fails if the options are invalid.
@@ -127,6 +128,7 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 	case xlator.ChildUp, xlator.ChildDown:
 		r.group.Follow(i, e)
 		r.grants.review(r.group)
+		r.locksOnNames.review(r.group)
 		r.leases.Wake()
 		r.spreader.wake()
 	case xlator.Rollback:

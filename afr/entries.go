@@ -82,10 +82,15 @@ func (r *replicaSet) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) erro
 	default:
 		h.touches = lease.AllNames()
 	}
+	locksNames, wish := r.locksOnNames.byProgramIn(h.dir), *q
+	wish.Delegate = wish.Delegate || locksNames // the next locks can then be local
 	var err error
-	h.lease, err = r.leases.Begin(ctx, q, in, changes.Entry, h.touches)
+	h.lease, err = r.leases.Begin(ctx, &wish, in, changes.Entry, h.touches)
 	if err == nil {
 		if err = r.reader.CheckLease(h.lease, changes.Entry); err == nil {
+			if locksNames {
+				r.leases.MayBuffer(h.lease, true)
+			}
 			h.in = in
 			h.lacking = r.leases.Touch(h.lease, h.names)
 			return nil

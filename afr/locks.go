@@ -200,7 +200,8 @@ func (r *replicaSet) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockR
 	})
 }
 
-func (r *replicaSet) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
+// entrylkOnBricks takes or releases a lock on names at the bricks.
+func (r *replicaSet) entrylkOnBricks(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	on := xlator.LockOn
 	if q.Cmd == fop.LockWait && xlator.IsAnswered(ctx) {
 		on = lockMost(ctx)

@@ -175,9 +175,13 @@ func (r *replicaSet) linksOf(ctx context.Context, g fop.GFID, s set) (links []fo
 }
 
 // Delegate takes the lease on a directory's names.
-func (r *replicate) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+func (r *replicaSet) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
+	if q.Need == fop.InUse {
+		in.KeepEntryLease()
+		return &fop.Answer{}, nil
+	}
 	if !r.group.Clean.Now() || in.Shared(changes.Entry) {
 		return &fop.Answer{}, nil
 	}

@@ -28,9 +28,9 @@ func TestCost(t *testing.T) {
 	}{
 		{"create 0-", cost{1, 0, 1}},
 		{"unlink 00", cost{2, 0, 1}},
-		{"unlink 01", cost{9, 1, 2}},
+		{"unlink 01", cost{8, 1, 2}},
 		{"unlink-cached 00", cost{1, 0, 1}},
-		{"unlink-cached 01", cost{7, 1, 2}},
+		{"unlink-cached 01", cost{6, 1, 2}},
 		{"link 00 0-", cost{2, 0, 1}},
 		{"link 00 1-", cost{7, 1, 2}},
 		{"rename 00 0-", cost{6, 0, 1}},

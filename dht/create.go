@@ -132,12 +132,16 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 	if err := n.checkFree(ctx); err != nil {
 		return nil, err
 	}
-	for {
-		d.finder.ClearLastingMarks(ctx, n.moved, q.GFID)
-		file, err := d.finder.LookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID,
-			Want: subvols.LookupWant})
-		if err != nil {
-			return nil, err
+	// The caches save a lookup. If they are wrong, the brick refuses the file.
+	for cachedOnly := q.Was.Type == fop.TypeReg; ; cachedOnly = false {
+		file := &fop.LookupReply{Iatt: q.Was}
+		if !cachedOnly {
+			d.finder.ClearLastingMarks(ctx, n.moved, q.GFID)
+			var err error
+			if file, err = d.finder.LookupGFID(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID,
+				Want: subvols.LookupWant}); err != nil {
+				return nil, err
+			}
 		}
 		if file.Iatt.IsDir() {
 			return nil, syscall.EPERM
@@ -159,6 +163,9 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 		}
 		if err == nil {
 			return d.entryReply(r, nil)
+		}
+		if cachedOnly && fop.IsGone(err) {
+			continue
 		}
 		if err = n.prepareAgain(ctx, err); err != nil {
 			if r, again, err := n.linkedBefore(ctx, q.GFID, err); !again {
@@ -238,6 +245,7 @@ func (n *newName) lookup(ctx context.Context) (*fop.LookupReply, error) {
 // not arranged. The result holds for one layout version, which the brick checks when it creates the name.
 func (n *newName) checkFree(ctx context.Context) error {
 	tree := n.d.tree
+	n.d.vol.AwaitFinish(n.parent, n.name)
 	tree.ReconcileReturned(ctx, n.q, n.parent)
 	sum := n.d.vol.Munger.Hash(n.name)
 	lay, err := tree.LayoutFor(ctx, n.q, n.parent, sum)
@@ -320,7 +328,7 @@ func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
 	} else if err == nil {
 		err = do(vol.Subs[target], name.Locks.On(h, target))
 	}
-	if err == nil && !n.gfid.IsZero() {
+	if err == nil && (!n.gfid.IsZero() || lock.IsDelegated()) {
 		return nil
 	} else if err != nil && !fop.IsDown(err) {
 		// If this fails, the next lookup does it.

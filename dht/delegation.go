@@ -14,17 +14,24 @@ import (
 // delegation from all of them. A single reply cannot show that, so the layer above asks for it separately. A recall by
 // any subvolume ends it.
 //
-// Buffered operations later take the usual locks. Meanwhile bricks keep other clients from holding those
-// (xlators/locks/delegation.go), so the layout cannot change and no file in the directory can migrate.
+// Buffered operations later take the usual locks, which the sets then grant without a message. Meanwhile bricks keep
+// other clients from holding those (xlators/locks/delegation.go), so the layout cannot change and no file in the
+// directory can migrate.
 
 // Delegate implements xlator.Delegator.
-func (d *distribute) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	if d.vol.Single() {
 		return d.vol.Subs[0].Delegate(ctx, q)
 	}
-	// A lease on every subvolume costs more than a few changes do, so each attempt has to be earned by a streak in
-	// proportion to their number. That keeps the cost per change the same on any volume.
-	if !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
+	if q.Need == fop.InUse {
+		for _, s := range d.vol.Subs {
+			s.Delegate(ctx, q)
+		}
+		return &fop.Answer{}, nil
+	}
+	// A lease on every subvolume costs more than a few changes do, so a guess has to be earned by a streak in proportion
+	// to their number. That keeps the cost per change the same on any volume.
+	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
 		return &fop.Answer{}, nil
 	}
 	if _, clean := d.DelegationTerm(); !clean || d.tree.ArrangedLayout(q.GFID) == nil {

@@ -28,6 +28,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	lay, space := d.tree.ArrangedLayout(qs[0].Parent), d.vol.Space(ctx, &qs[0].Req)
 	var b batches[*fop.MknodReq, *fop.EntryReply]
 	for _, q := range qs {
+		d.vol.AwaitFinish(q.Parent, q.Name)
 		sub, h := d.atHashed(lay, q.Req, q.Name)
 		if sub >= 0 && d.vol.Place(sub, space) != sub {
 			sub = -1
@@ -77,7 +78,7 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	})
 }
 
-// takePlace returns the subvolume with the data of a file that is about to be removed, or -1 if that is not cached.
+// takePlace returns the subvolume with the data of a file that is about to lose a name, or -1 if that is not cached.
 func (d *distribute) takePlace(g fop.GFID) int {
 	if c := d.vol.Inodes.Get(g); c != nil && !c.IsDir() {
 		return c.Cached

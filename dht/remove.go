@@ -86,6 +86,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 		}
 		defer lock.Unlock(ctx)
 		op = op.With(lock)
+		op.Expected = new(cached)
 		if cached, g, err = d.fileToUnlink(ctx, q, op); err != nil {
 			return nil, err
 		}
@@ -107,10 +108,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	case fop.IsGone(err): // another file has the name now, or the file has migrated
 		return nil, syscall.EAGAIN
 	case err == nil && hashed != cached:
-		// A power loss must not bring the name back without its linkto file. If that stays, a lookup removes it.
-		if d.vol.MakeDurable(ctx, &q.Req, cached, q.Parent) == nil {
-			d.vol.DropLinkto(ctx, new(op.Locks.On(q.Req, hashed)), hashed, q.Parent, q.Name, g)
-		}
+		op.Locks[0].DropLinktoOnUnlock(q.Req, g, cached, q.Parent)
 	}
 	return d.removeReply(r, err)
 }
@@ -146,15 +144,20 @@ func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRep
 	if d.vol.Single() {
 		return d.removeReply(d.vol.Subs[0].Rmdir(ctx, q))
 	}
+	empty := q.Was.GFID // only the first attempt believes the caches
 	return subvols.WhileBusy(func() (*fop.RemoveReply, error) {
 		return locate.UntilSettled(ctx, d.finder, &q.Req, []fop.GFID{q.Parent}, func(int) (*fop.RemoveReply, error) {
-			return d.rmdirOnce(ctx, q)
+			defer func() { empty = fop.GFID{} }()
+			return d.rmdirOnce(ctx, q, empty)
 		})
 	})
 }
 
 // rmdirOnce is one attempt. It returns EREMCHG if the layout has changed, and EAGAIN if another client is in the way.
-func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+//
+// The directory empty is not listed first. It may yet have leftovers, which applications do not see. A brick then
+// refuses, the copies that are gone are restored, and the error is EAGAIN.
+func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq, empty fop.GFID) (*fop.RemoveReply, error) {
 	hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, q.Name)
 	if err != nil {
 		return nil, err
@@ -164,7 +167,7 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 		return nil, err
 	}
 	defer lock.Unlock(ctx)
-	op := subvols.Operation{Changing: true}.With(lock)
+	op := subvols.Operation{Changing: true, Everywhere: !empty.IsZero()}.With(lock)
 	there, err := d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}, op)
 	if err != nil {
 		return nil, err
@@ -176,9 +179,15 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq) (*fop.Remov
 	if !q.GFID.IsZero() && q.GFID != g {
 		return nil, syscall.ESTALE
 	}
-	if err := d.finder.CheckEmpty(ctx, &q.Req, g); err != nil {
+	if g == empty {
+		d.vol.AwaitFinish(g, subvols.AllNames)
+	} else if err := d.finder.CheckEmpty(ctx, &q.Req, g); err != nil {
 		return nil, err
 	}
 	d.streaks.add(q.Parent, len(d.vol.Subs)-1)
-	return d.removeReply(d.tree.Rmdir(context.WithoutCancel(ctx), q, op, hashed, &there.Iatt))
+	r, err := d.tree.Rmdir(context.WithoutCancel(ctx), q, op, hashed, &there.Iatt)
+	if g == empty && fop.Errno(err) == syscall.ENOTEMPTY {
+		return nil, syscall.EAGAIN
+	}
+	return d.removeReply(r, err)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Rename locks and looks up both names, and leaves the rest to package intent for a file, or package directory.
@@ -145,19 +146,11 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	op := subvols.Operation{Locks: to.Locks, Changing: true}
-	src, err := m.find(ctx, from.Link, op)
+	src, dst, err := m.findBoth(ctx, from.Link, to.Link, op)
 	if err != nil {
 		return nil, err
 	}
-	if src.Iatt.IsDir() && !m.isDir && q.OldParent != q.NewParent { // the tree lock comes before the names
-		m.isDir = true
-		return nil, intent.ErrRace
-	}
 	op.Everywhere = m.everywhere || src.Iatt.IsDir()
-	dst, err := m.find(ctx, to.Link, op)
-	if err != nil && (fop.Errno(err) != syscall.ENOENT || q.Flags == fop.RenameExchange) {
-		return nil, err
-	}
 
 	ctx = context.WithoutCancel(ctx)
 	var replaced *fop.Iatt
@@ -216,8 +209,50 @@ func (m *renaming) lock(ctx context.Context, from, to *intent.Name) (err error) 
 	return nil
 }
 
-// find looks up a name and, for a file, the subvolume with its data.
-func (m *renaming) find(ctx context.Context, at fop.Link, op subvols.Operation) (*intent.Entry, error) {
+// findBoth looks up both names. dst is nil if the new name is free. If the old one turns out to be a directory's, the
+// error may be intent.ErrRace, because the tree lock comes before the names.
+func (m *renaming) findBoth(ctx context.Context, from, to fop.Link, op subvols.Operation) (src, dst *intent.Entry,
+	err error) {
+	q := m.q
+	findOld := func() (*intent.Entry, error) { return m.find(ctx, from, q.Was.GFID, op) }
+	findNew := func() (*intent.Entry, error) {
+		op := op
+		op.Everywhere = m.everywhere || m.isDir
+		return m.find(ctx, to, q.Over.GFID, op)
+	}
+	got := make([]xlator.Result[*intent.Entry], 2)
+	atOnce := q.Was.Known() && from != to // the caches say which kind of lookup the new name needs
+	if atOnce {
+		got = xlator.Each(2, func(k int) (*intent.Entry, error) {
+			if k == 0 {
+				return findOld()
+			}
+			return findNew()
+		})
+	} else {
+		got[0].Reply, got[0].Err = findOld()
+	}
+	if src, err = got[0].Reply, got[0].Err; err != nil {
+		return nil, nil, err
+	}
+	unexpected := src.Iatt.IsDir() && !m.isDir
+	if m.isDir = m.isDir || unexpected; unexpected && q.OldParent != q.NewParent {
+		return nil, nil, intent.ErrRace
+	}
+	if dst, err = got[1].Reply, got[1].Err; unexpected || !atOnce {
+		dst, err = findNew()
+	}
+	if fop.Errno(err) == syscall.ENOENT && q.Flags != fop.RenameExchange {
+		return src, nil, nil
+	}
+	return src, dst, err
+}
+
+// find looks up a name and, for a file, the subvolume with its data. The caches say that it is the inode was, or zero.
+func (m *renaming) find(ctx context.Context, at fop.Link, was fop.GFID, op subvols.Operation) (*intent.Entry, error) {
+	if sub := m.d.takePlace(was); sub >= 0 {
+		op.Expected = &sub
+	}
 	r, err := m.d.finder.Find(ctx, &fop.LookupReq{Req: m.q.Req, Parent: at.Parent, Name: at.Name}, op)
 	if err != nil {
 		return nil, err

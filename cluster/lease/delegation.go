@@ -25,7 +25,9 @@ type delegation struct {
 	ends     sync.Once      // done by recall
 	unsent   sync.WaitGroup // acknowledged changes that the bricks lack; see also BeginLockAtOnce
 	since    time.Time      // when it was asked for
-	onRecall func()         // guarded by Inode.mu; see Inode.OnRecall
+	onRecall func()         // guarded by Inode.mu; see Inode.OnRecall and Table.OnEntryRecall
+	expired  bool           // guarded by Inode.mu; see xlator.Event.Expired
+	shown    fop.Delegation
 }
 
 // A delegationState goes from delegationAsked to delegationGranted, delegationRecalled and delegationReturned, or from
@@ -123,11 +125,13 @@ func (t *Table) recall(l *Lease) *sync.WaitGroup {
 		if !e.state.CompareAndSwap(delegationAsked, delegationReturned) {
 			l.in.mu.Lock() // or BeginLockAtOnce could add to unsent during a Wait
 			e.state.Store(delegationRecalled)
+			e.shown.Recalled.Trip()
 			if e.onRecall != nil {
 				e.unsent.Go(e.onRecall)
 			}
+			expired := e.expired
 			l.in.mu.Unlock()
-			t.group.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: l.in.gfid, Before: &e.unsent})
+			t.group.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: l.in.gfid, Expired: expired, Before: &e.unsent})
 			t.group.Tasks.Go(func() {
 				e.unsent.Wait()
 				e.state.CompareAndSwap(delegationRecalled, delegationReturned)
@@ -135,6 +139,35 @@ func (t *Table) recall(l *Lease) *sync.WaitGroup {
 		}
 	})
 	return &e.unsent
+}
+
+// OnEntryRecall has f called when the write delegation on a directory's entries ends, in place of any earlier function.
+// The delegation is returned only after f has. The results are that delegation and the children that still honour it in
+// the view v, or nil if there is none.
+func (t *Table) OnEntryRecall(dir fop.GFID, v *members.View, f func()) (*fop.Delegation, set) {
+	in := t.peek(dir)
+	if in == nil {
+		return nil, 0
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if e := in.names.onRecall(f); e != nil {
+		return &e.shown, in.names.lease.members(v)
+	}
+	return nil, 0
+}
+
+// onRecall has f called when the slot's write delegation ends, and returns that, or nil. in.mu is held.
+func (s *slot) onRecall(f func()) *delegation {
+	if s.state != held || s.lease.ending != toKeep {
+		return nil
+	}
+	e := s.lease.delegation.Load()
+	if !e.holds() {
+		return nil
+	}
+	e.onRecall = f
+	return e
 }
 
 // afterRecall calls f, which ends the use of a held lease, once write-back has drained. The lease stays usable until
@@ -152,6 +185,13 @@ func (t *Table) afterRecall(l *Lease, f func()) {
 			f()
 		}
 	})
+}
+
+// expire notes that the lease's write delegation is about to be recalled only because it is idle. in.mu is held.
+func (l *Lease) expire() {
+	if e := l.delegation.Load(); e != nil {
+		e.expired = true
+	}
 }
 
 // settle recalls the lease's write delegation and waits for write-back to drain.

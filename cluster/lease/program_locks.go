@@ -59,13 +59,5 @@ func (in *Inode) BeginLockInOrder() (end func()) {
 func (in *Inode) OnRecall(f func()) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.contents.state != held || in.contents.lease.ending != toKeep {
-		return false
-	}
-	e := in.contents.lease.delegation.Load()
-	if !e.holds() {
-		return false
-	}
-	e.onRecall = f
-	return true
+	return in.contents.onRecall(f) != nil
 }

@@ -137,6 +137,16 @@ func (k *reaper) run(t *Table, every time.Duration) {
 	}
 }
 
+// KeepEntryLease restarts the idle time of the lease on a directory's entries, if this client has it.
+func (in *Inode) KeepEntryLease() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.names.state == held {
+		in.names.lease.lastUse = time.Now()
+		in.names.lease.uses++
+	}
+}
+
 // An idleLease is a slot's lease as it was when no operation used it.
 type idleLease struct {
 	slot  *slot
@@ -163,7 +173,7 @@ func (c idleLease) ifUnused(f func()) bool {
 // settleIdle returns (TestSweepBesideBufferedChange).
 func (t *Table) settleIdle(idle []idleLease) {
 	for _, c := range idle {
-		if c.ifUnused(func() {}) {
+		if c.ifUnused(c.lease.expire) {
 			t.settle(c.lease)
 		}
 	}

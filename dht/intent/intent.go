@@ -208,6 +208,6 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 // move renames within the directory on one subvolume.
 func (n *Name) move(ctx context.Context, sub int, from, to string, flags uint32) error {
 	_, err := n.Vol.Subs[sub].Rename(ctx, &fop.RenameReq{Req: n.on(n.Own, sub), OldParent: n.Parent, OldName: from,
-		NewParent: n.Parent, NewName: to, Flags: flags})
+		NewParent: n.Parent, NewName: to, Flags: flags, NotDir: true})
 	return err
 }

@@ -44,6 +44,7 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 	}
 
 	commit := fop.With(q, n.on(q.Req, src.Sub))
+	commit.NotDir = true
 	if src.Sub == n.Hashed {
 		commit.Hash = n.Vol.HashOf(n.Name)
 	} else {
@@ -147,7 +148,11 @@ func (n *Name) relink(ctx context.Context, file *Entry) error {
 
 // cleanUp removes what a committed rename no longer needs, once the commit is durable.
 func (n *Name) cleanUp(ctx context.Context, q *fop.RenameReq, oldHashed int, s state) error {
-	if s.parked == nil && oldHashed == s.file.Sub {
+	if s.parked == nil {
+		if oldHashed != s.file.Sub {
+			n.Locks.Of(q.OldParent, q.OldName).DropLinktoOnUnlock(n.Own, s.file.Iatt.GFID, s.file.Sub, q.OldParent,
+				q.NewParent)
+		}
 		return nil
 	}
 	if err := n.Vol.MakeDurable(ctx, &n.Own, s.file.Sub, q.OldParent, q.NewParent); err != nil {

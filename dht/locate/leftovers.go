@@ -55,6 +55,7 @@ func (f *Finder) Unpark(ctx context.Context, dir fop.GFID, parked Leftover) erro
 // CheckEmpty returns ENOTEMPTY if applications can see a name in dir, and otherwise removes the leftovers there. It
 // returns EAGAIN if another client keeps one of the names locked.
 func (f *Finder) CheckEmpty(ctx context.Context, q *fop.Req, dir fop.GFID) error {
+	f.vol.AwaitFinish(dir, subvols.AllNames)
 	hidden, err := f.onlyHidden(ctx, q, dir)
 	if err == nil && slices.ContainsFunc(hidden, func(e Leftover) bool { return intent.IsParked(e.Name) }) {
 		// The listings are not atomic, so they may have missed the intent of a file that was parked meanwhile.

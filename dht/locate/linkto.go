@@ -8,15 +8,46 @@ import (
 	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
+
+// A follower looks a name up on the subvolume to which its linkto file points.
+type follower func(target int) (*fop.LookupReply, error)
+
+// lookAhead sends q to the name's hashed subvolume. If expected is another one, it asks that at the same time, and
+// follow has its answer ready.
+func (f *Finder) lookAhead(ctx context.Context, q *fop.LookupReq, hashed int, expected *int) (*fop.LookupReply,
+	follower, error) {
+	follow := func(target int) (*fop.LookupReply, error) {
+		elsewhere := *q
+		elsewhere.Hash = fop.NameHash{}
+		return f.LookupAt(ctx, target, &elsewhere)
+	}
+	if expected == nil || *expected == hashed {
+		r, err := f.LookupAt(ctx, hashed, q)
+		return r, follow, err
+	}
+	got := xlator.Each(2, func(k int) (*fop.LookupReply, error) {
+		if k == 0 {
+			return f.LookupAt(ctx, hashed, q)
+		}
+		return follow(*expected)
+	})
+	return got[0].Reply, func(target int) (*fop.LookupReply, error) {
+		if target == *expected {
+			return got[1].Reply, got[1].Err
+		}
+		return follow(target)
+	}, got[0].Err
+}
 
 // followLinkto answers a lookup whose hashed subvolume has a linkto file.
 func (f *Finder) followLinkto(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed, target int,
-	link *fop.LookupReply) (*fop.LookupReply, error) {
+	link *fop.LookupReply, follow follower) (*fop.LookupReply, error) {
 	if target < 0 || target == hashed {
 		return f.findEverywhere(ctx, q, op, hashed, nil)
 	}
-	r, err := f.LookupAt(ctx, target, q)
+	r, err := follow(target)
 	if subvols.UnlessGone(err) != nil {
 		return nil, err
 	}

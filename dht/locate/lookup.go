@@ -76,13 +76,13 @@ func (f *Finder) findByName(ctx context.Context, q *fop.LookupReq, op subvols.Op
 	}
 	there := *q
 	there.Hash = lay[hashed].Expect(hash)
-	r, err := f.LookupAt(ctx, hashed, &there)
+	r, follow, err := f.lookAhead(ctx, &there, hashed, op.Expected)
 	switch {
 	case err == nil && r.Iatt.IsDir():
 		return f.findEverywhere(ctx, q, op, hashed, nil)
 	case err == nil:
 		if target, is := f.vol.Linkto(r); is {
-			return f.followLinkto(ctx, q, op, hashed, target, r)
+			return f.followLinkto(ctx, q, op, hashed, target, r, follow)
 		}
 		f.RememberFile(hashed, r)
 		return r, nil

@@ -108,7 +108,7 @@ func (v *Volume) ReplaceWithLinkto(ctx context.Context, q *fop.Req, sub, target 
 	}
 	own.Session, own.Hash = q.Session, v.HashOf(name)
 	r, err := v.Subs[sub].Rename(ctx, &fop.RenameReq{Req: own, OldParent: parent, OldName: temp, NewParent: parent,
-		NewName: name})
+		NewName: name, NotDir: true})
 	if err != nil || !r.Replaced.Known() { // a rename between two names of one inode leaves both
 		v.DropLinkto(ctx, &own, sub, parent, temp, a.GFID)
 	}

@@ -1,7 +1,6 @@
 package subvols
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -20,7 +19,9 @@ const AllNames = ""
 // A NameLock keeps other clients from changing a name.
 type NameLock struct {
 	HeldLock
-	q *fop.EntrylkReq
+	q     *fop.EntrylkReq
+	under *fop.Delegation       // see fop.LockReply.Under
+	last  func(context.Context) // see DropLinktoOnUnlock
 }
 
 // NewOwner returns a fresh lock owner. An operation must use one owner for all its names. Otherwise a client that wants
@@ -37,27 +38,55 @@ func (v *Volume) LockName(ctx context.Context, q *fop.Req, sub int, parent fop.G
 func (v *Volume) LockNameAs(ctx context.Context, q *fop.Req, owner fop.LkOwner, sub int, parent fop.GFID,
 	name string) (*NameLock, error) {
 	req := fop.EntrylkReq{Req: fop.Req{Caller: q.Caller}, GFID: parent, Domain: EntryDomain, Owner: owner, Name: name}
+	v.AwaitFinish(parent, name)
 	if sub < 0 {
 		return v.entrylk(ctx, 0, req)
 	}
 	checked := req
 	checked.Hash = v.HashOf(name)
 	l, err := v.entrylk(ctx, sub, checked)
-	if !fop.IsMoved(err) {
-		return l, err
+	if fop.IsMoved(err) { // the refusal may come from a replica that missed a layout change
+		l, err = v.entrylk(ctx, sub, req)
+	} else if err == nil && (l.under == nil || !checked.Hash.Known) {
+		return l, nil
 	}
-	// The refusal may come from a replica that missed a layout change, so check against a good copy under the lock.
-	if l, err = v.entrylk(ctx, sub, req); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	r, err := v.Subs[sub].Lookup(ctx, &fop.LookupReq{Req: req.Req, GFID: parent, Want: []string{layout.Xattr}})
-	if err == nil {
-		if e, _ := layout.Read(r.Xattrs); e.Has(checked.Hash.Sum) {
-			return l, nil
+	if err := l.checkRange(ctx, checked.Hash.Sum); err != nil {
+		l.Unlock(ctx)
+		return nil, err
+	}
+	return l, nil
+}
+
+// checkRange returns EREMCHG unless the locked subvolume has the range for a hash, where no brick has checked that. A
+// range shrinks only under a lock on all names, so one lookup serves for as long as a delegation lasts.
+func (l *NameLock) checkRange(ctx context.Context, sum uint32) error {
+	has := func(xs []fop.Xattr) bool { e, _ := layout.Read(xs); return e.Has(sum) }
+	if l.under != nil {
+		if xs := l.under.Xattrs.Load(); xs != nil && has(*xs) {
+			return nil
 		}
 	}
-	l.Unlock(ctx)
-	return nil, cmp.Or[error](err, syscall.EREMCHG)
+	r, err := l.v.Subs[l.sub].Lookup(ctx,
+		&fop.LookupReq{Req: fop.Req{Caller: l.q.Caller}, GFID: l.q.GFID, Want: []string{layout.Xattr}})
+	if err != nil {
+		return err
+	}
+	if l.under != nil {
+		l.under.Xattrs.Store(&r.Xattrs)
+	}
+	if !has(r.Xattrs) {
+		return syscall.EREMCHG
+	}
+	return nil
+}
+
+// IsDelegated reports whether the lock was granted under a write delegation on its directory, and that has lasted. No
+// other client has then changed any name there, on the lock's subvolume.
+func (l *NameLock) IsDelegated() bool {
+	return l.under != nil && l.under.Recalled.Err() == nil && l.Guards().Err() == nil
 }
 
 // LockEntry locks a name in another domain, on any subvolume.
@@ -74,6 +103,7 @@ func (v *Volume) entrylk(ctx context.Context, sub int, q fop.EntrylkReq) (*NameL
 		return nil, err
 	}
 	l.NoteGrant(r)
+	l.under = r.Under
 	return l, nil
 }
 
@@ -100,6 +130,16 @@ func (v *Volume) LockNameToHeal(ctx context.Context, q *fop.Req, sub int, parent
 
 // Unlock releases the lock, even if ctx has ended.
 func (l *NameLock) Unlock(ctx context.Context) {
+	if l.last == nil || !l.finishLater() {
+		l.finishNow(ctx)
+	}
+}
+
+// finishNow takes any last step, and releases the lock.
+func (l *NameLock) finishNow(ctx context.Context) {
+	if l.last != nil {
+		l.last(ctx)
+	}
 	q := *l.q
 	q.Cmd = fop.LockUnlock
 	if _, err := l.v.Subs[l.sub].Entrylk(context.WithoutCancel(ctx), &q); err != nil && !fop.IsDown(err) {
@@ -114,6 +154,16 @@ type NameLocks []*NameLock
 // Unlock releases all locks in parallel.
 func (ls NameLocks) Unlock(ctx context.Context) {
 	OnEach(ls, func(l *NameLock) error { l.Unlock(ctx); return nil })
+}
+
+// Of returns the lock on a name, or nil.
+func (ls NameLocks) Of(parent fop.GFID, name string) *NameLock {
+	for _, l := range ls {
+		if l.q.GFID == parent && l.q.Name == name {
+			return l
+		}
+	}
+	return nil
 }
 
 // On returns q as the header of a change on subvolume sub. That subvolume refuses it if a lock there is lost, and a
@@ -139,11 +189,14 @@ type Operation struct {
 	Changing bool      // the name is about to change, so a repair that fails is an error
 	// Everywhere has all subvolumes asked at once, without trusting the hashed one to know its range.
 	Everywhere bool
+	// Expected, if set, is the subvolume on which the caches place the name's file. It is asked together with the
+	// hashed one, which saves a round trip if the caches are right.
+	Expected *int
 }
 
 // HasLocked reports whether the operation holds the name that q looks up.
 func (o Operation) HasLocked(q *fop.LookupReq) bool {
-	return slices.ContainsFunc(o.Locks, func(l *NameLock) bool { return l.q.GFID == q.Parent && l.q.Name == q.Name })
+	return o.Locks.Of(q.Parent, q.Name) != nil
 }
 
 // With returns the operation with one more lock.

@@ -45,6 +45,7 @@ type Volume struct {
 	minInodes         float64 // option min-free-inodes as a fraction
 	ensuresDurability bool    // option ensure-durability
 	disks             disks
+	finishing         finishing
 	owners            atomic.Uint64 // the last lock owner handed out
 	downs             atomic.Uint64 // how often any subvolume went offline
 
@@ -70,6 +71,7 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		v.Subs, v.offline = append(v.Subs, sub), append(v.offline, &fop.Breaker{})
 	}
 	v.Inodes.init()
+	v.finishing.names = map[fop.Link]chan struct{}{}
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
 	arriving := strings.Fields(opts.Str("arriving-subvolumes", ""))
 	for i, name := range v.Names {

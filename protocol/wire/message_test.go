@@ -80,9 +80,9 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},
 	reflect.TypeFor[fop.LinkReq]():       {"Was", "From", "NameFree"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},
-	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree"},
+	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree", "NotDir"},
 	reflect.TypeFor[fop.EntryReply]():    {"Session"},
-	reflect.TypeFor[fop.LockReply]():     {"Session", "Lost", "Guards"},
+	reflect.TypeFor[fop.LockReply]():     {"Session", "Lost", "Guards", "Under"},
 	reflect.TypeFor[fop.InodelkReq]():    {"Everywhere"},
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},
 	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past"},
@@ -91,7 +91,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[fop.WritevReq]():     {"Data"},
-	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before", "KeepNames"},
+	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before", "KeepNames", "Expired"},
 	reflect.TypeFor[fop.OpendirReq]():    {"SyncOnly"},
 }
 

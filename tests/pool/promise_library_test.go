@@ -82,6 +82,8 @@ type files interface {
 	WriteFile(path string, data []byte, perm fs.FileMode) error
 	Chtimes(path string, atime, mtime time.Time) error
 	Rename(from, to string) error
+	Link(from, to string) error
+	Remove(path string) error
 	open(path string, flags int) (file, error)
 	syncFS(dir file) error
 	lock(c counter, f file, take bool) error
@@ -98,6 +100,8 @@ type file interface {
 type mountFiles struct{}
 
 func (mountFiles) Stat(path string) (fs.FileInfo, error)     { return os.Stat(path) }
+func (mountFiles) Link(from, to string) error                { return os.Link(from, to) }
+func (mountFiles) Remove(path string) error                  { return os.Remove(path) }
 func (mountFiles) Chtimes(path string, a, m time.Time) error { return os.Chtimes(path, a, m) }
 func (mountFiles) open(path string, flags int) (file, error) { return os.OpenFile(path, flags, 0o644) }
 func (mountFiles) syncFS(dir file) error                     { return unix.Syncfs(int(dir.(*os.File).Fd())) }

@@ -272,13 +272,17 @@ func (p *programs) writeImage() {
 
 const unsyncedSize = 3000
 
-// writeUnsynced saves small files as an editor does, but never syncs.
+// writeUnsynced saves small files, in turn as an editor and as git does, but never syncs.
 func (p *programs) writeUnsynced() {
 	for n := range p.numbers(700 * time.Millisecond) {
 		name := fmt.Sprintf("/unsynced/%d/%d", p.Client, n)
 		p.step("save", name, &n, func(path string) error {
-			return inOrder(func() error { return p.files.WriteFile(path+".tmp", content(name, unsyncedSize), 0o644) },
-				func() error { return p.files.Rename(path+".tmp", path) })
+			write := func() error { return p.files.WriteFile(path+".tmp", content(name, unsyncedSize), 0o644) }
+			if n%2 == 0 {
+				return inOrder(write, func() error { return p.files.Rename(path+".tmp", path) })
+			}
+			return inOrder(write, func() error { return p.files.Link(path+".tmp", path) },
+				func() error { return p.files.Remove(path + ".tmp") })
 		})
 	}
 }

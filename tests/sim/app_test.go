@@ -115,9 +115,13 @@ func (a *app) do(st scenario.Step) error {
 		return a.ledger.end(c, a.remove(c.path))
 	case "archive":
 		c := a.ledger.begin(a, fmt.Sprintf("/days/%s/in/%d", st.Args[0], st.At.Microseconds()), wholeFile)
-		err := a.put(c.path, c.text)
+		first := c.path + either(st.Has("link"), ".tmp", "")
+		err := a.put(first, c.text)
 		if fop.Errno(err) == syscall.ESTALE { // the kernel, too, walks the path once more
-			err = a.put(c.path, c.text)
+			err = a.put(first, c.text)
+		}
+		if err == nil && first != c.path {
+			err = a.moveByLink(first, c.path)
 		}
 		return a.ledger.end(c, err)
 	case "cut":
@@ -249,6 +253,20 @@ func (a *app) rename(from, to string) error {
 			NewParent: toDir, NewName: path.Base(to)})
 	}
 	return err
+}
+
+// moveByLink renames a file in the way of git and of mail servers.
+func (a *app) moveByLink(from, to string) error {
+	g, fromErr := a.resolve(from, false)
+	a.resolve(to, false) // see put
+	dir, err := a.resolve(path.Dir(to), false)
+	if err = cmp.Or(fromErr, err); err == nil {
+		_, err = a.c.Link(ctx, &fop.LinkReq{Req: req(), GFID: g, Parent: dir, Name: path.Base(to)})
+	}
+	if err != nil {
+		return err
+	}
+	return a.unlink(from)
 }
 
 // remove is "rm -f".

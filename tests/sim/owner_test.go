@@ -394,8 +394,9 @@ func (o *owner) link(in *inode, to place) (say, error) {
 		return say{}, nil // a file that is open may be linked though it has lost its last name
 	}
 	since := o.since(in.owner)
-	return says("link %s as %v", short(in.gfid), to), o.names.at(to).do(adding(in), func() error {
-		r, err := o.c.Link(ctx, &fop.LinkReq{Req: req(), GFID: in.gfid, Parent: to.dir, Name: to.name})
+	what := says("link %s as %v", short(in.gfid), to)
+	return what, o.names.at(to).doLater(adding(in), func(later fop.Later) error {
+		r, err := o.c.Link(ctx, &fop.LinkReq{Req: reqLater(later), GFID: in.gfid, Parent: to.dir, Name: to.name})
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,9 @@
 package fop
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"sync/atomic"
+)
 
 // XattropOp is how an xattrop combines stored and given arrays.
 type XattropOp uint8
@@ -142,6 +145,8 @@ type LockReply struct {
 	Lost *Breaker
 	// Guards take the place of both for InodelkReq.Everywhere. They fail with ENOTCONN once the lock is lost.
 	Guards Guards
+	// Under is set if a set has granted a lock on a name by itself. No brick has checked Req.Hash then.
+	Under *Delegation
 	// WriteDelegation says that the requested delegation is granted.
 	WriteDelegation bool
 	Iatt            Iatt
@@ -149,6 +154,15 @@ type LockReply struct {
 	// Sharing is the one that the lock or turn belongs to, and Alone says that nobody else takes part in it.
 	Sharing Sharing
 	Alone   bool
+}
+
+// A Delegation is a write delegation on a directory's entries, as those see it who have locked a name under it.
+type Delegation struct {
+	// Recalled is tripped before another client can see or change the directory, provided that the lock is not lost.
+	Recalled Breaker
+	// Xattrs is a cache for the holders of such locks. It may hold xattrs of the directory that change only under a
+	// lock on all its names, and is emptied when they may have.
+	Xattrs atomic.Pointer[[]Xattr]
 }
 
 // ReleaseItem is one lock to give up, with the marks to undo first.

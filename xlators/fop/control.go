@@ -10,6 +10,25 @@ type InodeReq struct {
 	GFID GFID
 }
 
+// DelegateReq asks for the write delegation on the entries of the directory GFID. It is not sent to bricks.
+type DelegateReq struct {
+	Req
+	GFID GFID
+	Need DelegationNeed
+}
+
+// A DelegationNeed says how much a DelegateReq may cost.
+type DelegationNeed uint8
+
+const (
+	// Expected: changes in the directory are about to follow, so the leases are worth taking.
+	Expected DelegationNeed = iota
+	// Possible: a change has just had to wait, and others may or may not follow.
+	Possible
+	// InUse: the caller relies on the delegation, so its leases are not idle. Nothing is sent, and the answer is no.
+	InUse
+)
+
 // Answer is the reply to a yes-or-no question.
 type Answer struct {
 	Yes     bool

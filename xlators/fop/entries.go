@@ -187,6 +187,8 @@ type RenameReq struct {
 	// says that the new name does not exist. They are not sent.
 	Was, Over Iatt
 	NameFree  bool
+	// NotDir says that the old name is not a directory's, and that a lock or delegation keeps it so. It is not sent.
+	NotDir bool
 }
 
 // RenameReply answers Rename.

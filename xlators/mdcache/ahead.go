@@ -245,5 +245,5 @@ func (m *memory) nextToLease(parent, removed fop.GFID) (next []fop.GFID) {
 
 // leaseAhead takes a directory's lease before a program needs it. Without it, rm -r waits two round trips in each one.
 func (c *cache) leaseAhead(q fop.Req, g fop.GFID) {
-	c.source.Delegate(context.Background(), &fop.InodeReq{Req: q, GFID: g}) // else the program waits
+	c.source.Delegate(context.Background(), &fop.DelegateReq{Req: q, GFID: g}) // else the program waits
 }

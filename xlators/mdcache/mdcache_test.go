@@ -33,7 +33,7 @@ func (*link) Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error) {
 	return &fop.QuotaReply{}, nil
 }
 
-func (*link) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
+func (*link) Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil
 }
 

@@ -156,7 +156,7 @@ func (s *sharder) Watch(f func(xlator.Event)) {
 func (s *sharder) DelegationTerm() (term uint64, now bool) { return s.volume.DelegationTerm() }
 
 // Delegate implements xlator.Delegator.
-func (s *sharder) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+func (s *sharder) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	return s.volume.Delegate(ctx, q)
 }
 

@@ -25,7 +25,7 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Mode&^0o777 != 0 {
 		return nil
 	}
-	b.slowDown(q.Parent)
+	b.beforeBuffering(&q.Req, q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
@@ -112,7 +112,7 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 // bufferRmdir buffers an Rmdir, or returns nil if it must be synchronous. The directory must be known to be empty, and
 // be delegated as well as its parent, so that no other client can create a name in it.
 func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
-	b.slowDown(q.Parent)
+	b.beforeBuffering(&q.Req, q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d, goes := b.mayDelay(&q.Req, q.Parent, q.Name), b.dirs[q.Was.GFID]
@@ -194,7 +194,7 @@ func (b *writeBehind) drain(ctx context.Context) error {
 }
 
 // Delegate implements xlator.Delegator, for a layer above that expects changes in the directory.
-func (b *writeBehind) Delegate(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
+func (b *writeBehind) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	at := b.now()
 	if delegated, err := b.volume.Delegate(ctx, q); err != nil || !delegated.Yes {
 		return delegated, err

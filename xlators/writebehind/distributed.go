@@ -29,7 +29,7 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 		return
 	}
 	at = b.now()
-	delegated, err := b.volume.Delegate(ctx, &fop.InodeReq{Req: *q, GFID: parent})
+	delegated, err := b.volume.Delegate(ctx, &fop.DelegateReq{Req: *q, GFID: parent, Need: fop.Possible})
 	if err != nil || !delegated.Yes {
 		return
 	}

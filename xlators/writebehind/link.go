@@ -28,8 +28,7 @@ func (b *writeBehind) bufferLink(q *fop.LinkReq) *fop.EntryReply {
 	if !q.NameFree || q.Was.Type != fop.TypeReg || q.Was.Nlink >= mostLinks {
 		return nil
 	}
-	b.slowDown(q.From.Parent)
-	b.slowDown(q.Parent)
+	b.beforeBuffering(&q.Req, q.From.Parent, q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to := b.mayDelay(&q.Req, q.From.Parent, q.From.Name), b.mayDelay(&q.Req, q.Parent, q.Name)

@@ -161,3 +161,38 @@ func TestLossWhileRenameWaits(t *testing.T) {
 		p.b.finish()
 	})
 }
+
+// linksFail is a brick that refuses hard links, after a while.
+type linksFail struct{ xlator.Xlator }
+
+func (linksFail) Link(context.Context, *fop.LinkReq) (*fop.EntryReply, error) {
+	time.Sleep(time.Second)
+	return nil, syscall.EMLINK
+}
+
+// TestLostLinkKeepsFile: after "ln a b" a program gets rid of a. The link is lost, so a stays.
+func TestLostLinkKeepsFile(t *testing.T) {
+	for name, drop := range drops() {
+		t.Run(name, func(t *testing.T) {
+			brick := newBrick(t)
+			synctest.Test(t, func(t *testing.T) {
+				p, _ := newNamer(t, linksFail{brick}, 0)
+				for _, name := range []string{"other", "a"} {
+					p.create(name)
+					defer p.has[name].file.Close()
+				}
+				a := p.has["a"]
+				p.write(a.file, 0, "text")
+				p.b.finish()
+				if err := p.link("a", "b"); err != nil {
+					t.Fatalf("the link was not buffered: %v", err)
+				}
+				err := drop(p, a.iatt.GFID)
+				p.b.finish()
+				if there(p, brick, "a").Size == 0 {
+					t.Errorf("the file has neither name; the program was told %v", err)
+				}
+			})
+		})
+	}
+}

@@ -1,12 +1,15 @@
 package writebehind
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -23,6 +26,7 @@ type directory struct {
 	under    int                // how many directories have this one as their top
 	recalled uint64             // when, on writeBehind.clock, it last ceased to be delegated
 	sent     uint64             // when, on writeBehind.clock, a buffered operation last completed
+	kept     time.Time          // when its leases were last told that they are in use
 	iatt     fop.Iatt           // as applications see it
 	unsent   map[string]*change // the latest buffered operation on each name
 	fresh    []*inode           // new files that rely on its delegation: see fresh.go
@@ -185,6 +189,32 @@ func mayBeReserved(name string) bool {
 	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, fop.HiddenDir)
 }
 
+// beforeBuffering is called before trying to buffer the request q in these directories.
+func (b *writeBehind) beforeBuffering(q *fop.Req, parents ...fop.GFID) {
+	for _, parent := range parents {
+		if holder, due := b.dueToKeep(parent); due && q.Later != nil {
+			b.volume.Delegate(context.Background(), &fop.DelegateReq{Req: *q, GFID: holder, Need: fop.InUse})
+		}
+		b.slowDown(parent)
+	}
+}
+
+// dueToKeep returns the directory whose delegation covers parent, and whether it is time to say that we use it. Its
+// leases cannot tell: our changes may all be in subdirectories, or on other subvolumes.
+func (b *writeBehind) dueToKeep(parent fop.GFID) (holder fop.GFID, due bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	d := b.dirs[parent]
+	if d == nil || !d.delegated() {
+		return holder, false
+	}
+	if d = cmp.Or(d.top, d); time.Since(d.kept) < timeouts.LeaseIdle/4 {
+		return holder, false
+	}
+	d.kept = time.Now()
+	return d.gfid, true
+}
+
 // slowDown blocks while the directory has too many unsent namespace operations.
 func (b *writeBehind) slowDown(parent fop.GFID) {
 	for {
@@ -208,7 +238,7 @@ func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	if !q.NameFree || len(q.Xattrs) > 0 || q.Flags&durable != 0 || q.Mode&^0o777 != 0 {
 		return nil
 	}
-	b.slowDown(q.Parent)
+	b.beforeBuffering(&q.Req, q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
@@ -252,10 +282,10 @@ func (b *writeBehind) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.Remove
 	if r := b.bufferUnlink(q); r != nil {
 		return r, nil
 	}
-	b.awaitName(q.Parent, q.Name)
-	if err := b.awaitContent(&q.Req, q.Was.GFID); err != nil {
+	if err := b.awaitContent(&q.Req, q.Was.GFID); err != nil { // first, or a failure could go by unseen
 		return nil, err
 	}
+	b.awaitName(q.Parent, q.Name)
 	// A buffered chmod that arrived after the unlink would be reported as lost. If we do not know which file the name
 	// refers to, we wait for all of them.
 	if q.Was.Known() {
@@ -277,7 +307,7 @@ func (b *writeBehind) bufferUnlink(q *fop.UnlinkReq) *fop.RemoveReply {
 	if !q.Was.Known() || q.Was.IsDir() || q.OnlyLinkto || q.NotLast {
 		return nil
 	}
-	b.slowDown(q.Parent)
+	b.beforeBuffering(&q.Req, q.Parent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)

@@ -38,6 +38,15 @@ func (n namesToo) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, 
 	return r, err
 }
 
+func (n namesToo) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	time.Sleep(n.delay)
+	r, err := n.replicas.Link(ctx, q)
+	if err == nil {
+		allow(&r.PostDir)
+	}
+	return r, err
+}
+
 func (n namesToo) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	time.Sleep(n.delay)
 	r, err := n.replicas.Unlink(ctx, q)
@@ -226,11 +235,7 @@ func (p *namer) step() error {
 	case what == 0:
 		err = p.unlink(name)
 	case what == 1 && over == nil:
-		_, err = p.b.Link(ctx, &fop.LinkReq{Req: p.req(), Parent: fop.RootGFID, Name: other, GFID: f.iatt.GFID})
-		if err == nil {
-			p.has[other] = f
-			f.link++
-		}
+		err = p.link(name, other)
 	case what == 2 || what == 3:
 		if over != f {
 			err = p.rename(name, other)
@@ -252,6 +257,17 @@ func (p *namer) step() error {
 	}
 	f.iatt = r.Iatt
 	return nil
+}
+
+func (p *namer) link(from, to string) error {
+	f := p.has[from]
+	_, err := p.b.Link(ctx, &fop.LinkReq{Req: p.req(), Parent: fop.RootGFID, Name: to, GFID: f.iatt.GFID, Was: p.known(f),
+		From: fop.Link{Parent: fop.RootGFID, Name: from}, NameFree: true})
+	if err == nil {
+		p.has[to] = f
+		f.link++
+	}
+	return err
 }
 
 func (p *namer) create(name string) error {

@@ -94,8 +94,7 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	if q.Flags != 0 || !plain(&q.Was) || !q.NameFree && !plain(&q.Over) || q.Over.GFID == q.Was.GFID {
 		return nil
 	}
-	b.slowDown(q.OldParent)
-	b.slowDown(q.NewParent)
+	b.beforeBuffering(&q.Req, q.OldParent, q.NewParent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to := b.mayDelay(&q.Req, q.OldParent, q.OldName), b.mayDelay(&q.Req, q.NewParent, q.NewName)
@@ -115,6 +114,7 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 		return nil
 	}
 	later := *q
+	later.NotDir = true
 	// A rename to a free name destroys nothing, so it is sent even after a failure. Otherwise the next file to get the
 	// old name would replace this one.
 	c := &change{dones: []func(error){done}, always: q.NameFree}

@@ -19,7 +19,7 @@
 //     flight. A namespace operation is queued on the inode that the name refers to.
 //   - Some recall waits for each queue: that of the inode, or of a directory above it.
 //   - While an inode is delegated, inode.iatt holds its attributes as applications see them.
-//   - No unlink, rename or truncation overtakes the data of any file (order.go).
+//   - No unlink, rename or truncation overtakes the data or a new link of any file (order.go).
 //   - No request is passed on once its fop.Breaker is tripped (breaker.go).
 //
 // # An example
@@ -151,7 +151,11 @@ func (b *writeBehind) event(e xlator.Event) {
 	}
 	if d := b.dirs[e.GFID]; d != nil {
 		unsent = append(unsent, d.unsentFresh()...)
-		b.endNames(d)
+		if e.Expired && d.top != nil { // other clients still have to come through the ancestor
+			d.own, d.recalled = false, b.clock
+		} else {
+			b.endNames(d)
+		}
 	} else { // a reply that grants the delegation may still be in flight
 		b.forget(e.GFID, b.clock)
 	}

@@ -29,7 +29,7 @@ type Delegator interface {
 	// missed, which voids everything cached before; a Recall without a GFID announces that. It sends no message.
 	DelegationTerm() (term uint64, now bool)
 	// Delegate tries to obtain the write delegation for the names in a directory, and reports whether it has.
-	Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error)
+	Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error)
 }
 
 // A Volume can have its changes buffered above it.
@@ -91,7 +91,7 @@ type remote struct {
 
 func (single) DelegationTerm() (term uint64, now bool) { return 0, false }
 
-func (single) Delegate(context.Context, *fop.InodeReq) (*fop.Answer, error) {
+func (single) Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil
 }
 

@@ -184,6 +184,8 @@ type Event struct {
 	Join, Shared bool
 	// KeepNames says that a Recall comes from a brick, and so with the guarantee that timeouts.NameGuarantee describes.
 	KeepNames bool
+	// Expired says that a RecallWrite comes from this client's own idle lease, and not from another client's access.
+	Expired bool
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64
 	// Callback is a number that the client acknowledges (xlator.Brick.Ack), or 0.

@@ -397,7 +397,7 @@ func testRecallWrite(a, b *user) {
 	dir, other := a.mkdir(root, "d"), a.mkdir(root, "other")
 	idle()
 	_, now := a.promised()
-	if r, err := a.sub.Delegate(a.ctx(), &fop.InodeReq{Req: a.req(), GFID: dir}); err != nil || r.Yes != now {
+	if r, err := a.sub.Delegate(a.ctx(), &fop.DelegateReq{Req: a.req(), GFID: dir}); err != nil || r.Yes != now {
 		a.Fatalf("Delegate of an idle directory: %v, %v", r, err)
 	}
 	if !now {
@@ -421,7 +421,7 @@ func testRecallWrite(a, b *user) {
 	})
 	b.lookup(dir, "buffered")
 	a.sub.SetDown(a.sub.Bricks-1, true)
-	if r, err := a.sub.Delegate(a.ctx(), &fop.InodeReq{Req: a.req(), GFID: other}); err == nil && r.Yes {
+	if r, err := a.sub.Delegate(a.ctx(), &fop.DelegateReq{Req: a.req(), GFID: other}); err == nil && r.Yes {
 		a.Error("a delegation is granted without one of the bricks")
 	}
 }

@@ -81,7 +81,7 @@ func (g *generator) appOperation(kind int) string {
 		fmt.Sprint("write ", g.IntN(Blocks), fsync),
 		fmt.Sprint("write ", g.IntN(Blocks), " shared", fsync),
 		pick(g, "save", "save", "remove"),
-		fmt.Sprint("archive day", len(g.sc.Steps)),
+		fmt.Sprint("archive day", len(g.sc.Steps)) + option(g.oneIn(2), "link"),
 		"draw " + lasting(g.upTo(pick(g, time.Millisecond, time.Second/2))) + option(g.oneIn(2), "flock") + fsync,
 		"move " + box() + option(!g.oneIn(3), "into="+box()),
 	}[kind]

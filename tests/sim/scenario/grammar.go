@@ -77,7 +77,7 @@ var verbs = map[string]map[string]string{
 		"write":   "BLOCK [shared] [fsync]",
 		"save":    "",
 		"remove":  "",
-		"archive": "DAY",
+		"archive": "DAY [link]",
 		"draw":    "DURATION [flock] [fsync]",
 		"take":    "JOB [unlink]",
 		"move":    "BOX [into=BOX]",

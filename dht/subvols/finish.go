@@ -1,0 +1,69 @@
+package subvols
+
+import (
+	"context"
+	"sync"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A linkto file may be removed only once the removal of its name is durable, which takes a sync. But the application
+// need not wait for that: a linkto file without a file is what a crashed client leaves, and any lookup removes it. So in
+// a delegated directory, where no other client is likely to wait for the name, it is removed in the background. The
+// name stays locked until then.
+
+// mostFinishing bounds the linkto files that are being removed in the background.
+const mostFinishing = 256
+
+// finishing has the names whose linkto files are being removed in the background.
+type finishing struct {
+	mu    sync.Mutex
+	names map[fop.Link]chan struct{} // guarded by mu; closed after the unlock
+}
+
+// DropLinktoOnUnlock has Unlock remove the locked name's linkto file, which has the GFID g. The name is gone from
+// subvolume data, by a change of the directories dirs that is made durable first: a power loss must not bring the name
+// back without its linkto file. If a step fails, the linkto file is left for a lookup.
+func (l *NameLock) DropLinktoOnUnlock(q fop.Req, g fop.GFID, data int, dirs ...fop.GFID) {
+	l.last = func(ctx context.Context) {
+		if l.v.MakeDurable(ctx, &q, data, dirs...) == nil {
+			l.v.DropLinkto(ctx, new(NameLocks{l}.On(q, l.sub)), l.sub, l.q.GFID, l.q.Name, g)
+		}
+	}
+}
+
+// finishLater starts finishNow in the background, or returns false.
+func (l *NameLock) finishLater() bool {
+	f, at, done := &l.v.finishing, fop.Link{Parent: l.q.GFID, Name: l.q.Name}, make(chan struct{})
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !l.IsDelegated() || len(f.names) >= mostFinishing || f.names[at] != nil {
+		return false
+	}
+	f.names[at] = done
+	l.v.Work.Go(func() {
+		l.finishNow(xlator.Answered()) // a buffered change may wait for it
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.names, at)
+		close(done)
+	})
+	return true
+}
+
+// AwaitFinish waits for this client's background work on a name, or on AllNames. A request that overtook it would be
+// correct, but would stumble over the linkto file and the lock.
+func (v *Volume) AwaitFinish(dir fop.GFID, name string) {
+	var pending []chan struct{}
+	v.finishing.mu.Lock()
+	for at, done := range v.finishing.names {
+		if at.Parent == dir && (at.Name == name || name == AllNames) {
+			pending = append(pending, done)
+		}
+	}
+	v.finishing.mu.Unlock()
+	for _, done := range pending {
+		<-done
+	}
+}

@@ -1,0 +1,233 @@
+package sim
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// These tests count the round trips of namespace operations in directories that a client has to itself.
+
+// trip is what each request of the program under test takes. The simulation's own latency is far less.
+const trip = 10 * time.Millisecond
+
+// onSets runs f with a program that is a trip away from the bricks, and another client.
+func onSets(t *testing.T, sets int, f func(s *sim, p *writeBackProgram, other *client)) {
+	script(t, config{name: "held", bricks: 3 * sets, sets: sets}, func(s *sim) {
+		s.buffered, s.keeps, s.latency = true, true, time.Microsecond
+		p, other := &writeBackProgram{t: s.t, c: s.connect(0)}, s.connect(1)
+		defer p.c.Close()
+		defer other.Close()
+		for _, l := range p.c.links {
+			l.misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Wait: after(trip)} })
+		}
+		plant(s.t, p.c, 0, 0)
+		f(s, p, other)
+	})
+}
+
+// tripsOf returns how many round trips f waits for.
+func tripsOf(f func()) int {
+	began := time.Now()
+	f()
+	return int(time.Since(began) / trip)
+}
+
+// nameOn returns a name in dir that begins with prefix, and hashes to the given set.
+func (s *sim) nameOn(dir fop.GFID, set int, prefix string) string {
+	r, err := s.bricks[set*s.conf.replicas()].Lookup(ctx,
+		&fop.LookupReq{Req: req(), GFID: dir, Want: []string{layout.Xattr}})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	e, _ := layout.Read(r.Xattrs)
+	for !e.Has(layout.Hash(prefix)) {
+		prefix += "x"
+	}
+	return prefix
+}
+
+// Where close waits, an operation takes one round for each step of docs/distribution.md that comes before its commit,
+// one for the commit, and at most one for its lookups. Files are described as in dht's TestCost.
+func TestRoundsInHeldDirectory(t *testing.T) {
+	onSets(t, 3, func(s *sim, p *writeBackProgram, _ *client) {
+		s.do(p.c, "mkdir d")
+		dir, serial := s.path(p.c, "d"), 0
+		place := func(where string) string {
+			serial++
+			name := s.nameOn(dir, int(where[0]-'0'), fmt.Sprint("n", serial))
+			switch where[1] {
+			case '-':
+			case 'd':
+				s.do(p.c, "mkdir d/"+name)
+			default:
+				born := s.nameOn(dir, int(where[1]-'0'), "born")
+				s.do(p.c, "touch d/"+born, "mv d/"+born+" d/"+name)
+			}
+			p.look(dir, name)
+			return "d/" + name
+		}
+		for _, where := range []string{"00", "11", "22", "00", "11", "22"} { // the client comes to hold the directory
+			place(where)
+		}
+		for _, c := range []struct {
+			op   string
+			want int
+		}{
+			{"touch 0-", 1}, {"rm 00", 1}, {"rm 01", 2}, {"ln 00 0-", 1}, {"ln 00 1-", 3},
+			{"mv 00 0-", 2}, {"mv 00 00", 2}, {"mv 00 1-", 4}, {"mv 01 2-", 4}, {"mv 00 10", 4}, {"mv 00 11", 10},
+			{"mkdir 0-", 3}, {"rmdir 0d", 6},
+		} {
+			words := strings.Fields(c.op)
+			for k := 1; k < len(words); k++ {
+				words[k] = place(words[k])
+			}
+			run := s.resolve(p.c, strings.Join(words, " "))
+			time.Sleep(5 * trip)
+			if got := tripsOf(func() { p.check(nil, run()) }); got != c.want {
+				t.Errorf("%s takes %d round trips, want %d", c.op, got, c.want)
+			}
+		}
+		time.Sleep(5 * trip)
+		s.checkParts(p.c)
+	})
+}
+
+// With write-back, a program that stores objects as git does waits for nothing once it has begun, although that goes on
+// for longer than a lease may be idle. Removing them takes a few round trips, however many directories there are.
+func TestRepositoryWithWriteBack(t *testing.T) {
+	const dirs, objects = 40, 300
+	for _, sets := range []int{1, 3} {
+		onSets(t, sets, func(s *sim, p *writeBackProgram, other *client) {
+			top, waited := fop.NewGFID(), 0
+			p.mkdir(fop.RootGFID, "objects", top)
+			store := func(n int) {
+				dir, g, name := fop.GFID{0: 5, 15: byte(n % dirs)}, fop.NewGFID(), fmt.Sprint("object", n)
+				if n < dirs {
+					p.mkdir(top, fmt.Sprint(n), dir)
+				}
+				f := p.create(dir, "tmp"+name, g)
+				p.append(f)
+				f.Close()
+				p.look(dir, name)
+				p.check(p.c.Link(ctx, &fop.LinkReq{Req: p.req(), GFID: g, Parent: dir, Name: name}))
+				p.check(p.c.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: dir, Name: "tmp" + name}))
+			}
+			const learning = 4 // the client finds out how the bricks make files and directories
+			for n := range objects {
+				if trips := tripsOf(func() { store(n) }); n >= learning && n%dirs >= learning {
+					waited += trips
+				}
+				time.Sleep(5 * trip)
+			}
+			tree := s.tree(&client{Xlator: other.volume}) // another client's cache would prevent write-back for a while
+			if waited > 0 || strings.Count(tree, "/object") != objects || strings.Contains(tree, "tmp") {
+				t.Errorf("%d sets: storing waited for %d round trips; the other client sees %s", sets, waited, tree)
+			}
+
+			time.Sleep(time.Minute)
+			entriesOf(t, p.c, fop.RootGFID)
+			time.Sleep(10 * trip)
+			waited = 0
+			for _, d := range entriesOf(t, p.c, top) {
+				for _, e := range entriesOf(t, p.c, d.Iatt.GFID) {
+					waited += tripsOf(func() {
+						p.check(p.c.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: d.Iatt.GFID, Name: e.Name}))
+					})
+				}
+				waited += tripsOf(func() { p.check(p.c.Rmdir(ctx, &fop.RmdirReq{Req: p.req(), Parent: top, Name: d.Name})) })
+				time.Sleep(trip)
+			}
+			if left := entriesOf(t, other, top); waited > dirs || len(left) > 0 {
+				t.Errorf("%d sets: removing waited for %d round trips, and left %d directories", sets, waited, len(left))
+			}
+		})
+	}
+}
+
+// A buffered link keeps its file alive against another client, which removes the old name from another directory.
+func TestBufferedLinkOutlivesOldName(t *testing.T) {
+	onSets(t, 1, func(s *sim, p *writeBackProgram, other *client) {
+		from, to, g := fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
+		p.mkdir(fop.RootGFID, "from", from)
+		p.mkdir(fop.RootGFID, "to", to)
+		for n := range 4 {
+			p.create(to, fmt.Sprint(n), fop.NewGFID()).Close()
+			time.Sleep(10 * trip)
+		}
+		p.create(from, "f", g).Close()
+		time.Sleep(10 * trip)
+		p.look(to, "f")
+		if p.check(p.c.Link(ctx, &fop.LinkReq{Req: p.req(), GFID: g, Parent: to, Name: "f"})); p.unsent.Load() != 1 {
+			t.Fatal("the link was not buffered")
+		}
+		r, err := other.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: from, Name: "f"})
+		if err != nil || r.Iatt.Nlink != 1 {
+			t.Errorf("the other client's unlink: %+v, %v", r, err)
+		}
+	})
+}
+
+// A lock that the bricks have not heard of keeps others out like any lock, or is known to be lost.
+func TestLocalNameLocks(t *testing.T) {
+	lock := func(c *client, owner fop.LkOwner, name string, cmd fop.LockCmd) (*fop.LockReply, error) {
+		return c.volume.Entrylk(ctx, &fop.EntrylkReq{Req: req(), GFID: fop.RootGFID, Domain: "test", Owner: owner,
+			Name: name, Cmd: cmd})
+	}
+	cut := func(c *client, bricks ...int) {
+		for _, i := range bricks {
+			c.links[i].hold()
+			c.links[i].release()
+		}
+	}
+	for name, c := range map[string]struct {
+		disturb func(holder *client)
+		own     bool   // the rival is on the holder's client
+		rival   string // the name that it asks for
+		lost    bool
+	}{
+		"another client":              {rival: "x"},
+		"another client, all names":   {},
+		"the same client":             {own: true, rival: "x"},
+		"the same client, all names":  {own: true},
+		"after the lease has expired": {disturb: func(*client) { time.Sleep(time.Minute) }, rival: "x"},
+		"after one brick reconnects":  {disturb: func(c *client) { cut(c, 0) }, rival: "x"},
+		"after two bricks reconnect":  {disturb: func(c *client) { cut(c, 0, 1) }, rival: "x", lost: true},
+	} {
+		onSets(t, 1, func(s *sim, p *writeBackProgram, rival *client) {
+			p.check(p.c.volume.(xlator.Volume).Delegate(ctx,
+				&fop.DelegateReq{Req: fop.Req{Caller: req().Caller, Delegate: true}, GFID: fop.RootGFID}))
+			var held *fop.LockReply
+			var err error
+			if trips := tripsOf(func() { held, err = lock(p.c, 1, "x", fop.LockWait) }); err != nil || trips > 0 {
+				t.Fatalf("%s: the lock takes %d round trips: %v", name, trips, err)
+			}
+			if c.disturb != nil {
+				c.disturb(p.c)
+			}
+			if lost := held.Lost.Err() != nil; lost || c.lost {
+				if lost != c.lost {
+					t.Errorf("%s: the lock is lost: %v", name, lost)
+				}
+				return
+			}
+			if c.own {
+				rival = p.c
+			}
+			if _, err := lock(rival, 2, c.rival, fop.LockTry); fop.Errno(err) != syscall.EAGAIN {
+				t.Errorf("%s: the rival's request gives %v", name, err)
+			}
+			p.check(lock(p.c, 1, "x", fop.LockUnlock))
+			if _, err := lock(rival, 2, c.rival, fop.LockTry); err != nil {
+				t.Errorf("%s: after the unlock, the rival's request gives %v", name, err)
+			}
+		})
+	}
+}
