@@ -8,7 +8,7 @@ export CGO_ENABLED ?= 0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 export PATH := $(PATH):/usr/sbin:/sbin
 
-.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench soak sim model lint man install uninstall package clean
+.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench bench-all soak sim model lint man install uninstall package clean
 
 all: build
 
@@ -78,10 +78,15 @@ upgrade-test: deps-test
 race: deps-test
 	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...
 
-# gofs, GlusterFS and the bare disk side by side, in turns; about 12 minutes a round. A full run redraws the chart and
-# the table of docs/benchmarks.md; a partial one does not: make bench ROUNDS=1 BENCHFLAGS='-only small -systems gofs,gluster'
+# gofs beside GlusterFS, CephFS and MooseFS, over a link; about 20 minutes on an idle machine. A full run rewrites the
+# chart and the figures in README.md and docs/benchmarks.md; a partial one does not:
+# make bench ROUNDS=1 BENCHFLAGS='-only git -systems gofs,gluster'
 ROUNDS  ?= 3
 bench: deps-bench build
+	$(GO) run ./tests/bench -compare -rounds $(ROUNDS) -json bench.json -svg bin/bench.svg $(BENCHFLAGS)
+
+# All the other workloads, beside GlusterFS and the bare disk; half an hour or more a round. It changes no document.
+bench-all: deps-bench-all build
 	$(GO) run ./tests/bench -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
 
 # Runs fresh seeds of the simulation for a time, and saves shrunk failures in bin/sim-failures (see docs/simulation.md).

@@ -1,11 +1,11 @@
 #!/bin/sh
-# deps.sh demo|test|test-all|bench|model installs the programs which that target of the Makefile uses, and no others.
+# deps.sh demo|test|test-all|bench|bench-all|model installs the programs which that target of the Makefile uses, and no others.
 # It does nothing if they are all present. Where it cannot install them (no apt-get, or not root) it names them,
 # prints the command that would, and fails. No service of a package that it installs is started or left enabled.
 set -eu
 
 # Each row has a program (or the pattern of an absolute path), its Debian package, its Fedora package ("-" if there is
-# none) and the targets that use it. test-all also uses everything that test does.
+# none) and the targets that use it. test-all also uses everything that test does, and bench-all what bench does.
 table='
 mount            mount                    util-linux                     demo,test,bench
 setsid           util-linux               util-linux                     demo,test,bench
@@ -20,7 +20,16 @@ ip               iproute2                 iproute                        test,be
 ps               procps                   procps-ng                      test,bench
 rsync            rsync                    rsync                          test,bench
 sqlite3          sqlite3                  sqlite                         test,bench
-sshd             openssh-server           openssh-server                 bench
+tc               iproute2                 iproute-tc                     bench
+ceph             ceph-common              ceph-common                    bench
+ceph-fuse        ceph-fuse                ceph-fuse                      bench
+ceph-mds         ceph-mds                 ceph-mds                       bench
+ceph-mon         ceph-mon                 ceph-mon                       bench
+ceph-osd         ceph-osd                 ceph-osd                       bench
+mfschunkserver   moosefs-chunkserver      -                              bench
+mfsmaster        moosefs-master           -                              bench
+mfsmount         moosefs-client           -                              bench
+sshd             openssh-server           openssh-server                 bench-all
 logrotate        logrotate                logrotate                      test
 mkfs.ext4        e2fsprogs                e2fsprogs                      test
 python3          python3                  python3                        test
@@ -66,8 +75,8 @@ present() {
 
 target=${1:-}
 case $target in
-demo | test | test-all | bench | model) ;;
-*) say "usage: deps.sh demo|test|test-all|bench|model" && exit 2 ;;
+demo | test | test-all | bench | bench-all | model) ;;
+*) say "usage: deps.sh demo|test|test-all|bench|bench-all|model" && exit 2 ;;
 esac
 
 programs="" debian="" fedora="" debian_only=""

@@ -79,8 +79,8 @@ func twoLogs(line []byte, n int) func(string) (float64, error) {
 // replaceFile does what editors and programs with a configuration do: the new file takes the old one's place.
 func replaceFile(dir string, n int) error {
 	file := filepath.Join(dir, "settings")
-	for range n {
-		if err := os.WriteFile(file+".new", block, 0o644); err != nil {
+	for i := range n {
+		if err := os.WriteFile(file+".new", settings(i), 0o644); err != nil {
 			return err
 		}
 		if err := os.Rename(file+".new", file); err != nil {
@@ -89,6 +89,9 @@ func replaceFile(dir string, n int) error {
 	}
 	return nil
 }
+
+// settings is the content of the file after replacement i: 4 KiB.
+func settings(i int) []byte { return append(fmt.Appendf(nil, "%7d\n", i), block[8:]...) }
 
 func createAlone(dir string, n int) error {
 	if err := os.Mkdir(filepath.Join(dir, "alone"), 0o755); err != nil {

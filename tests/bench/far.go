@@ -1,19 +1,21 @@
 package main
 
 import (
+	"cmp"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// linkDelay is what the link to a client that is far away takes in each direction: 0.5 ms there and back. Most users
-// have about that.
-const linkDelay = 250 * time.Microsecond
+// shortDelay is what the link of the rows "0.5 ms away" takes in each direction.
+const shortDelay = 250 * time.Microsecond
 
 // farNamespace is the network namespace at the other end, and its address.
 const (
@@ -22,13 +24,16 @@ const (
 )
 
 // A link joins this network namespace with another one. Kernels without netem cannot delay packets; so they go through
-// this program. It is for round trips, not for throughput.
+// this program.
 type link struct {
 	near, far *os.File // tunnels: what is written to one comes out of the interface
 	wg        sync.WaitGroup
+	farPort   atomic.Int32 // see detour
+	detoured  atomic.Int64 // packets to and from farPort
 }
 
-func newLink() (*link, error) {
+// newLink creates farNamespace, and a link to it that takes delay in each direction.
+func newLink(delay time.Duration) (*link, error) {
 	l := &link{}
 	var err error
 	if l.near, err = newTunnel("near0"); err != nil {
@@ -44,9 +49,39 @@ ip link set near0 mtu 9000 up && ip route add %[2]s dev near0 src %[3]s`, farNam
 		l.close()
 		return nil, err
 	}
-	l.wg.Go(func() { carry(l.near, l.far, linkDelay) })
-	l.wg.Go(func() { carry(l.far, l.near, linkDelay) })
+	l.wg.Go(func() { carry(l.near, l.far, delay, l.takesDetour) })
+	l.wg.Go(func() { carry(l.far, l.near, delay, l.takesDetour) })
 	return l, nil
+}
+
+// limit sets the rate of each direction.
+func (l *link) limit(mbit int) error {
+	const tbf = "tc %s qdisc replace dev %s root tbf rate %dmbit burst 256k latency 50ms"
+	return cmp.Or(sh(tbf, "", "near0", mbit), sh(tbf, "-n "+farNamespace, "far0", mbit))
+}
+
+// detour puts whatever listens on a TCP port arbiterRoundTrip away from the client; 0 for nothing.
+func (l *link) detour(port int) {
+	l.farPort.Store(int32(port))
+	l.detoured.Store(0)
+}
+
+func (l *link) takesDetour(packet []byte) bool {
+	port := l.farPort.Load()
+	if port == 0 || !usesPort(packet, uint16(port)) {
+		return false
+	}
+	l.detoured.Add(1)
+	return true
+}
+
+// usesPort reports whether an IP packet is TCP over IPv4, to or from a port.
+func usesPort(packet []byte, port uint16) bool {
+	if len(packet) < 20 || packet[0]>>4 != 4 || packet[9] != unix.IPPROTO_TCP {
+		return false
+	}
+	tcp := packet[min(len(packet), 4*int(packet[0]&0xf)):]
+	return len(tcp) >= 4 && (binary.BigEndian.Uint16(tcp) == port || binary.BigEndian.Uint16(tcp[2:]) == port)
 }
 
 func (l *link) close() {
@@ -76,39 +111,51 @@ func newTunnel(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// carry brings each packet from one end to the other, with a delay. It ends when from is closed.
-func carry(from io.Reader, to io.Writer, delay time.Duration) {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	way := make(chan packet, 4096)
+// A packet is on its way until it is due.
+type packet struct {
+	data []byte
+	due  time.Time
+}
+
+// carry brings each packet from one end to the other, with a delay. Those for which the optional takesDetour says so
+// take half of arbiterRoundTrip instead, and hold up no others. It ends when from is closed.
+func carry(from io.Reader, to io.Writer, delay time.Duration, takesDetour func(packet []byte) bool) {
+	direct, detour := make(chan packet, 4096), make(chan packet, 4096)
 	var arrival sync.WaitGroup
-	arrival.Go(func() {
-		runtime.LockOSThread() // Go's own timers are a millisecond late when nothing else runs
-		for p := range way {
-			if left := time.Until(p.due); left > 0 {
-				t := unix.NsecToTimespec(left.Nanoseconds())
-				unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &t, nil)
-			}
-			to.Write(p.data)
-		}
-	})
+	arrival.Go(func() { deliver(direct, to) })
+	arrival.Go(func() { deliver(detour, to) })
 	buf := make([]byte, 1<<16)
 	for {
 		n, err := from.Read(buf)
 		if err != nil {
 			break
 		}
-		way <- packet{append([]byte(nil), buf[:n]...), time.Now().Add(delay)}
+		way, takes := direct, delay
+		if takesDetour != nil && takesDetour(buf[:n]) {
+			way, takes = detour, arbiterRoundTrip/2
+		}
+		way <- packet{append([]byte(nil), buf[:n]...), time.Now().Add(takes)}
 	}
-	close(way)
+	close(direct)
+	close(detour)
 	arrival.Wait()
+}
+
+// deliver writes each packet when it is due.
+func deliver(way <-chan packet, to io.Writer) {
+	runtime.LockOSThread() // Go's own timers are a millisecond late when nothing else runs
+	for p := range way {
+		for left := time.Until(p.due); left > 0; left = time.Until(p.due) { // a signal ends the sleep early
+			t := unix.NsecToTimespec(left.Nanoseconds())
+			unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &t, nil)
+		}
+		to.Write(p.data)
+	}
 }
 
 // moveAway has the system's client mount from behind the link. back brings it home.
 func moveAway(s system) (back func(), err error) {
-	l, err := newLink()
+	l, err := newLink(shortDelay)
 	if err != nil {
 		return nil, err
 	}

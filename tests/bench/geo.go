@@ -164,8 +164,8 @@ func (m *mirror) lengthenLink(delay time.Duration) (stop func(), _ error) {
 		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
 			time.Sleep(2 * delay) // the handshake
 			if far, err := net.Dial("tcp", address+":24007"); err == nil {
-				wg.Go(func() { carry(near, far, delay); far.Close() })
-				wg.Go(func() { carry(far, near, delay); near.Close() })
+				wg.Go(func() { carry(near, far, delay, nil); far.Close() })
+				wg.Go(func() { carry(far, near, delay, nil); near.Close() })
 			}
 		}
 	})

@@ -21,11 +21,10 @@ import (
 
 // A replicated system has bricks that can be offline, and heals what they missed.
 type replicated interface {
-	system
-	cli() string      // how its command line begins
-	healer() []string // pieces of its heal daemon's command line
-	mover() []string  // pieces of the command line of the process that rebalances
-	mount(volume, dir string) error
+	mountable
+	cli() string                   // how its command line begins
+	healer() []string              // pieces of its heal daemon's command line
+	mover() []string               // pieces of the command line of the process that rebalances
 	configure(volume string) error // sets the options with which the system is measured
 }
 
@@ -82,7 +81,7 @@ func runReplicated(s system, steps []volumeStep, wanted func(string) bool, res *
 	return nil
 }
 
-func brickDir(i int) string { return fmt.Sprintf("%s/b%d/brick", work, i) }
+func brickDir(disk int) string { return brickOf(disk, 0) }
 
 // takeBrickOffline kills the stale brick's process and unmounts its disk, so that it is not started again.
 func takeBrickOffline(s replicated) error {
@@ -90,6 +89,14 @@ func takeBrickOffline(s replicated) error {
 		return err
 	}
 	return eventually("umount %s/b%d", work, staleBrick)
+}
+
+// loseBrick takes a brick offline for good. Its directory is renamed, or the daemon would restart it.
+func loseBrick(s replicated, dir string) error {
+	if err := os.Rename(dir, dir+"-offline"); err != nil {
+		return err
+	}
+	return killBrick(s, dir)
 }
 
 // killBrick kills the process that serves a directory.

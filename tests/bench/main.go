@@ -1,21 +1,26 @@
-// Command bench measures the bare disk, GlusterFS and gofs side by side, in turns, on this machine. All that the
-// documentation says about speed comes from it.
+// Command bench measures gofs and other filesystems side by side, in turns, on this machine. All that the documentation
+// says about speed comes from it.
 //
-// Bricks are XFS on loop devices whose images lie in memory. Every system runs in a network and mount namespace of its
-// own making, on addresses that exist only there. Volumes are replica 2 arbiter 1.
+// Disks are loop devices whose images lie in memory. A run has network, mount and PID namespaces of its own, and uses
+// addresses that exist only there. There are two sets of workloads, which docs/benchmarks.md describes:
 //
-//	go run ./tests/bench [-rounds 3] [-only REGEXP] [-systems gluster,gofs] [-json FILE] [-large MIB] [-names N]
+//	go run ./tests/bench -compare    # make bench: a few rows over a link, beside GlusterFS, CephFS and MooseFS
+//	go run ./tests/bench             # make bench-all: all the others, beside GlusterFS and the bare disk
 //
-// A full run also replaces the chart and the table of docs/benchmarks.md. To do only that, from a saved run:
+// A full comparison replaces the chart and the figures in README.md and docs/benchmarks.md. To do only that, from a
+// saved run:
 //
 //	go run ./tests/bench -redraw FILE
 package main
 
 import (
+	"cmp"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -25,36 +30,42 @@ import (
 )
 
 const (
-	defaultSystems = "xfs,gluster,gofs,never"
-	defaultBinary  = "bin/gofs"
+	comparedSystems = "gofs,never,gluster,ceph,moosefs"
+	otherSystems    = "xfs,gluster,gofs,never"
+	defaultBinary   = "bin/gofs"
 )
 
 // options are the flags of a run.
 type options struct {
-	rounds                  int
-	only, systems, gofs     string
-	jsonFile, docs, profile string
-	disk                    string
-	requests                bool
-	sizes                   sizes
-	plain                   bool // GOFS_PLAIN is set
+	compare             bool
+	rounds              int
+	scale               float64
+	only, systems, gofs string
+	jsonFile, svgFile   string
+	root, profile, disk string
+	requests            bool
+	sizes               sizes
+	plain               bool // GOFS_PLAIN is set
 }
 
-// full reports whether the run is fit to publish: all standard workloads and systems, on this tree's binary, with
-// nothing that slows it down.
+// full reports whether the run is fit to publish: the whole comparison, on this tree's binary, with nothing that slows
+// it down.
 func (o options) full() bool {
-	return o.only == "" && o.systems == defaultSystems && o.gofs == defaultBinary && o.profile == "" && !o.plain &&
-		!o.requests
+	return o.compare && o.only == "" && o.scale == 1 && o.systems == comparedSystems && o.gofs == defaultBinary &&
+		o.profile == "" && !o.plain
 }
 
 func main() {
 	o := options{plain: os.Getenv("GOFS_PLAIN") != ""}
+	flag.BoolVar(&o.compare, "compare", false, "run the comparison of make bench, not the workloads of make bench-all")
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each workload is run on each system")
+	flag.Float64Var(&o.scale, "scale", 1, "multiplies the size of the comparison's workloads")
 	flag.StringVar(&o.only, "only", "", "run only workloads whose name matches")
-	flag.StringVar(&o.systems, "systems", defaultSystems,
-		"which of xfs, gluster, tuned, gofs, never, unchecked, gateway, plain, tls, in order")
+	flag.StringVar(&o.systems, "systems", "", "which of "+comparedSystems+" (the default with -compare); without it "+
+		"also xfs,tuned,unchecked,gateway,plain,tls (default "+otherSystems+")")
 	flag.StringVar(&o.jsonFile, "json", "", "also save the result in this file")
-	flag.StringVar(&o.docs, "docs", "docs", "the directory whose chart and table a full run replaces")
+	flag.StringVar(&o.svgFile, "svg", "", "also draw the comparison's chart in this file, even of a partial run")
+	flag.StringVar(&o.root, "root", ".", "the source tree whose documents a full comparison updates")
 	flag.StringVar(&o.gofs, "gofs", defaultBinary, "the gofs binary")
 	flag.StringVar(&o.profile, "profile", "", "a directory for perf recordings of the standard rows")
 	flag.StringVar(&o.disk, "disk", "/var/tmp", "a directory on a real disk, for the bricks of the real disk rows")
@@ -63,10 +74,14 @@ func main() {
 	flag.IntVar(&o.sizes.names, "names", 100000, "how many names are listed on three subvolumes")
 	saved := flag.String("redraw", "", "measure nothing; regenerate the chart and table from this saved run")
 	flag.Parse()
+	if o.compare {
+		o.systems = cmp.Or(o.systems, comparedSystems)
+	}
+	o.systems = cmp.Or(o.systems, otherSystems)
 	var err error
 	switch {
 	case *saved != "":
-		err = redraw(*saved, o.docs)
+		err = redraw(*saved, o.root)
 	case os.Getenv("GOFS_BENCH_INSIDE") == "":
 		os.Exit(reexec())
 	default:
@@ -78,12 +93,12 @@ func main() {
 	}
 }
 
-func redraw(saved, docs string) error {
+func redraw(saved, root string) error {
 	r, err := loadReport(saved)
 	if err != nil {
 		return err
 	}
-	return r.publish(docs)
+	return r.publish(root)
 }
 
 // reexec runs this program again in namespaces of its own. Its mounts and sockets are seen by no other process, and end
@@ -94,6 +109,12 @@ func reexec() int {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		return 1
 	}
+	for dir := range strings.FieldsSeq(privateDirs) {
+		if !exists(dir) {
+			defer os.Remove(dir) // the run creates it as a mount point
+		}
+	}
+	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // Ctrl-C ends the run, and this process cleans up
 	cmd := exec.Command(self, os.Args[1:]...)
 	cmd.Env = append(os.Environ(), "GOFS_BENCH_INSIDE=1")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
@@ -105,7 +126,7 @@ func reexec() int {
 	runtime.LockOSThread() // Pdeathsig is about the thread
 	if err := cmd.Run(); err != nil {
 		if cmd.ProcessState == nil {
-			fmt.Fprintln(os.Stderr, "bench:", err)
+			fmt.Fprintln(os.Stderr, "bench: cannot create namespaces, which takes root:", err)
 		}
 		return 1
 	}
@@ -122,29 +143,58 @@ func run(o options) error {
 	if err != nil {
 		return err
 	}
+	all, err := o.chosenSystems(bin)
+	if err != nil {
+		return err
+	}
 	if err := isolate(); err != nil {
 		return err
 	}
-	var all []system
-	for _, name := range strings.Split(o.systems, ",") {
+	res := newResults(all)
+	var turns []turn
+	if o.compare {
+		if err := localOriginals.write(o.scale); err != nil {
+			return err
+		}
+		turns = comparisonTurns(all, re.MatchString, o, res)
+	} else {
+		for _, s := range all {
+			turns = append(turns, turn{name: s.name(), size: 1, run: func() error {
+				return withSystem(s, layout{sets: 1, copies: 2}, func(*disks) error { return runAll(s, re, o, res) })
+			}})
+		}
+	}
+	if len(turns) == 0 || o.rounds < 1 {
+		return errors.New("nothing to measure with these -only, -systems and -rounds; docs/benchmarks.md has the rows")
+	}
+	if err := runRounds(turns, o.rounds); err != nil {
+		return err
+	}
+	rep.Rows = res.reportRows()
+	if o.compare {
+		fmt.Print(rep.tables())
+	} else {
+		res.print(os.Stdout)
+	}
+	return o.finish(rep)
+}
+
+// chosenSystems returns the systems of the run, if all of them can take part.
+func (o options) chosenSystems(bin string) (all []system, err error) {
+	for name := range strings.SplitSeq(o.systems, ",") {
 		s, err := newSystem(name, bin)
 		if err != nil {
-			return err
+			return nil, err
+		}
+		if o.compare && !slices.ContainsFunc(contenders(), func(c contender) bool { return c.system == name }) {
+			return nil, fmt.Errorf("%s is not part of the comparison; measure it with make bench-all", name)
+		}
+		if err := checkInstalled(s); err != nil {
+			return nil, err
 		}
 		all = append(all, s)
 	}
-	res := newResults(all)
-	for r := range o.rounds {
-		for _, s := range all {
-			fmt.Fprintf(os.Stderr, "round %d of %d: %s\n", r+1, o.rounds, s.name())
-			if err := oneRound(s, re, o, res); err != nil {
-				return fmt.Errorf("%s: %w", s.name(), err)
-			}
-		}
-	}
-	res.print(os.Stdout)
-	rep.Rows = res.reportRows()
-	return o.finish(rep)
+	return all, nil
 }
 
 // finish saves the run, and publishes it if it was a full one.
@@ -154,26 +204,24 @@ func (o options) finish(r report) error {
 			return err
 		}
 	}
-	if !r.Full {
-		fmt.Fprintf(os.Stderr, "This was not a full run, so the chart and the table in %s are unchanged.\n", o.docs)
+	if !o.compare {
 		return nil
 	}
-	fmt.Fprintf(os.Stderr, "Updating the chart and the table in %s.\n", o.docs)
-	return r.publish(o.docs)
+	if o.svgFile != "" {
+		if err := os.WriteFile(o.svgFile, []byte(r.chart()), 0o644); err != nil {
+			return err
+		}
+	}
+	if !r.Full {
+		fmt.Fprintln(os.Stderr, "This was not a full run, so the documents are unchanged.")
+		return nil
+	}
+	fmt.Fprintf(os.Stderr, "Updating %s, %s, %s and %s.\n", readmeFile, pageFile, chartFile, reportFile)
+	return r.publish(o.root)
 }
 
-// oneRound sets a system up from nothing, runs all workloads, and takes it down.
-func oneRound(s system, re *regexp.Regexp, o options, res *results) (err error) {
-	disks, err := makeDisks()
-	if err != nil {
-		return err
-	}
-	defer disks.remove()
-	if err := s.start(disks); err != nil {
-		s.stop()
-		return err
-	}
-	defer s.stop()
+// runAll runs the workloads of make bench-all on a system.
+func runAll(s system, re *regexp.Regexp, o options, res *results) error {
 	all := groups
 	if g, ok := s.(*gofsSystem); ok && re.String() != "" && g.variant != "gateway" { // GlusterFS has nothing like it
 		all = slices.Concat(all, g.copyGroups())

@@ -1,35 +1,41 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 )
 
-// The files that publish writes, and the lines of the page between which it puts the table.
+// The files that publish writes, and the lines of the two documents between which it puts the figures.
 const (
-	reportFile = "benchmarks.json"
-	chartFile  = "benchmarks.svg"
-	pageFile   = "benchmarks.md"
-	tableBegin = "<!-- begin results: written by make bench -->\n"
-	tableEnd   = "<!-- end results -->\n"
+	reportFile   = "docs/benchmarks.json"
+	chartFile    = "docs/benchmarks.svg"
+	pageFile     = "docs/benchmarks.md"
+	readmeFile   = "README.md"
+	resultsBegin = "<!-- begin results: written by make bench -->\n"
+	resultsEnd   = "<!-- end results -->\n"
 )
 
-// A report is a saved run. The chart and the table in the documentation are both generated from it.
+// A report is a saved run. The chart and the figures in the documentation are all generated from it.
 type report struct {
-	Commit  string      `json:"commit"`
-	Date    string      `json:"date"`
-	Gluster string      `json:"glusterfs_version"`
-	Cores   int         `json:"cores"`
-	Rounds  int         `json:"rounds"`
-	Full    bool        `json:"full"` // see options.full
-	Rows    []reportRow `json:"rows"`
+	Commit   string            `json:"commit"`
+	Date     string            `json:"date"`
+	Kernel   string            `json:"kernel"`
+	Versions map[string]string `json:"versions"` // of the peers, by system
+	Cores    int               `json:"cores"`
+	Rounds   int               `json:"rounds"`
+	Full     bool              `json:"full_comparison"` // see options.full
+	Rows     []reportRow       `json:"rows"`
 }
 
 // A reportRow is one workload. Its maps are keyed by system.
@@ -41,32 +47,25 @@ type reportRow struct {
 	Each     map[string]cost      `json:"cost_of_each,omitempty"` // in the last round
 }
 
-// isRate reports whether more is better. The other rows are resources used.
-func (r reportRow) isRate() bool { return strings.HasSuffix(r.Unit, "/s") }
-
-// ratio is gofs's median divided by GlusterFS's.
-func (r reportRow) ratio() float64 { return r.Median["gofs"] / r.Median["gluster"] }
-
 // newReport describes the run that is about to begin.
 func newReport(o options) report {
+	const version = `\d+\.\d+(\.\d+)?`
 	return report{
-		Commit:  firstLine("git", "describe", "--always", "--dirty", "--abbrev=8"),
-		Date:    time.Now().UTC().Format(time.DateOnly),
-		Gluster: strings.TrimPrefix(firstLine("glusterfs", "--version"), "glusterfs "),
-		Cores:   runtime.NumCPU(),
-		Rounds:  o.rounds,
-		Full:    o.full(),
+		Commit: findIn(`\S+`, "git", "describe", "--always", "--dirty", "--abbrev=8"),
+		Date:   time.Now().UTC().Format(time.DateOnly),
+		Kernel: findIn(`\d+\.\d+`, "uname", "-r"),
+		Versions: map[string]string{"gluster": findIn(version, "glusterfs", "--version"),
+			"ceph": findIn(version, "ceph-mds", "--version"), "moosefs": findIn(version, "mfsmaster", "-v")},
+		Cores:  runtime.NumCPU(),
+		Rounds: o.rounds,
+		Full:   o.full(),
 	}
 }
 
-// firstLine returns the first line of a command's output, for use in a label.
-func firstLine(name string, args ...string) string {
-	out, err := exec.Command(name, args...).Output()
-	if err != nil {
-		return "(unknown)"
-	}
-	line, _, _ := strings.Cut(string(out), "\n")
-	return line
+// findIn returns the first match of a pattern in a command's output, for use in a label.
+func findIn(pattern, name string, args ...string) string {
+	out, _ := exec.Command(name, args...).Output()
+	return cmp.Or(string(regexp.MustCompile(pattern).Find(out)), "(unknown)")
 }
 
 func loadReport(file string) (r report, err error) {
@@ -88,73 +87,208 @@ func (r report) save(file string) error {
 	return os.WriteFile(file, append(b, '\n'), 0o644)
 }
 
-// publish replaces the saved run, the chart and the table in dir.
-func (r report) publish(dir string) error {
-	if !r.Full || len(r.Rows) == 0 {
-		return errors.New("a partial run cannot replace the published results; run make bench without BENCHFLAGS")
+// publish replaces the saved run, the chart and the figures in the source tree at root.
+func (r report) publish(root string) error {
+	if !r.Full {
+		return errors.New("only a full comparison can replace the published results; run make bench without BENCHFLAGS")
 	}
-	for _, row := range r.Rows {
-		if row.Median["gofs"] <= 0 || row.Median["gluster"] <= 0 {
-			return fmt.Errorf("%q needs a result for both gofs and GlusterFS", row.Workload)
-		}
+	if err := r.checkComplete(); err != nil {
+		return err
 	}
-	page := filepath.Join(dir, pageFile)
-	text, err := os.ReadFile(page)
+	page, err := withResults(filepath.Join(root, pageFile), r.page())
 	if err != nil {
 		return err
 	}
-	before, rest, _ := strings.Cut(string(text), tableBegin)
-	_, after, ok := strings.Cut(rest, tableEnd)
-	if !ok {
-		return fmt.Errorf("%s needs the lines %q and %q around its table", page, tableBegin, tableEnd)
+	readme, err := withResults(filepath.Join(root, readmeFile), r.summary())
+	if err != nil {
+		return err
 	}
 	return errors.Join(
-		r.save(filepath.Join(dir, reportFile)),
-		os.WriteFile(filepath.Join(dir, chartFile), []byte(r.chart()), 0o644),
-		os.WriteFile(page, []byte(before+tableBegin+r.table()+tableEnd+after), 0o644))
+		r.save(filepath.Join(root, reportFile)),
+		os.WriteFile(filepath.Join(root, chartFile), []byte(r.chart()), 0o644),
+		os.WriteFile(filepath.Join(root, pageFile), page, 0o644),
+		os.WriteFile(filepath.Join(root, readmeFile), readme, 0o644))
+}
+
+// checkComplete makes sure that no row and no system is left out of the documents.
+func (r report) checkComplete() error {
+	for _, who := range contenders() {
+		s, err := newSystem(who.system, defaultBinary)
+		if err != nil {
+			return err
+		}
+		for _, t := range comparison(localOriginals, 1) {
+			for _, j := range t.jobs(s, func(string) bool { return true }) {
+				if !slices.ContainsFunc(r.Rows, func(row reportRow) bool {
+					return row.Workload == j.name && row.Median[who.system] > 0
+				}) {
+					return fmt.Errorf("the run has no result of %s for %q; run make bench again", who.label, j.name)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// withResults returns the text of a document, with other results in place of those that it has.
+func withResults(file, results string) ([]byte, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	before, rest, _ := strings.Cut(string(text), resultsBegin)
+	_, after, ok := strings.Cut(rest, resultsEnd)
+	if !ok {
+		return nil, fmt.Errorf("%s needs the lines %q and %q around its figures", file, resultsBegin, resultsEnd)
+	}
+	return []byte(before + resultsBegin + "\n" + results + "\n" + resultsEnd + after), nil
 }
 
 // caption says where the figures come from.
 func (r report) caption() string {
-	rounds := fmt.Sprintf("Medians of %d rounds", r.Rounds)
+	rounds := fmt.Sprintf("medians of %d rounds", r.Rounds)
 	if r.Rounds == 1 {
-		rounds = "One round"
+		rounds = "one round"
 	}
-	return fmt.Sprintf("%s on one machine with %d cores, %s, commit %s.", rounds, r.Cores, r.Date, r.Commit)
+	var versions []string
+	for _, peer := range peers() {
+		versions = append(versions, peer.label+" "+r.Versions[peer.system])
+	}
+	return fmt.Sprintf("From make bench at commit %s, %s: %s on one machine with %d cores and Linux %s. %s.",
+		r.Commit, r.Date, rounds, r.Cores, r.Kernel, strings.Join(versions, ", "))
 }
 
-// table returns the results in Markdown.
-func (r report) table() string {
+// summary returns the results for the README.
+func (r report) summary() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%s\n\n| Workload | Unit | Local XFS | GlusterFS %s | gofs | gofs / GlusterFS |"+
-		" gofs, `write-back never` | never / GlusterFS |\n", r.caption(), r.Gluster)
-	b.WriteString("|---|---|--:|--:|--:|--:|--:|--:|\n")
-	for _, row := range r.Rows {
-		unit, xfs := row.Unit, withCommas(row.Median["xfs"])
-		if !row.isRate() {
-			unit, xfs = unit+" (less is better)", ""
-		} else if row.Median["xfs"] == 0 { // the row needs a volume
-			xfs = ""
+	fmt.Fprintf(&b, "For one client that is %v from the servers, gofs is:\n\n", roundTrip)
+	all := r.findings()
+	for _, peer := range peers() {
+		var leads []float64
+		ahead := 0
+		for _, f := range all {
+			if lead := f.lead(peer.system); lead > 0 {
+				leads = append(leads, lead)
+				if lead > 1 {
+					ahead++
+				}
+			}
 		}
-		never := "not measured |"
-		if v := row.Median["never"]; v > 0 {
-			never = withCommas(v) + " | " + formatRatio(v/row.Median["gluster"])
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", row.Workload, unit, xfs,
-			withCommas(row.Median["gluster"]), withCommas(row.Median["gofs"]), formatRatio(row.ratio()), never)
+		fmt.Fprintf(&b, "- %s to %s times as fast as %s, and ahead in %d of %d workloads\n",
+			formatRatio(slices.Min(leads)), formatRatio(slices.Max(leads)), peer.label, ahead, len(leads))
 	}
-	return b.String() + "\n"
+	fmt.Fprintf(&b, "\n![%s](%s)\n\n%s\n", chartDescription, chartFile, r.caption())
+	return b.String()
 }
 
-// formatRatio never rounds a loss up to a tie.
+const chartDescription = "The speed of gofs, GlusterFS, CephFS and MooseFS in each workload"
+
+// page returns the results for docs/benchmarks.md.
+func (r report) page() string {
+	return fmt.Sprintf("![%s](%s)\n\n%s\n\n- %s\n\n%s", chartDescription, filepath.Base(chartFile), r.caption(),
+		strings.Join(differences(), "\n- "), r.tables())
+}
+
+// tables returns the figures of the comparison in Markdown.
+func (r report) tables() string {
+	all := r.findings()
+	return speedTable(all) + "\n### Three sets, a narrow link and faults\n\n" + shareTable(all) +
+		"\n### Where gofs is slower\n\n" + missedAims(all)
+}
+
+func speedTable(all []finding) string {
+	head := []string{"Workload", "Unit"}
+	for _, who := range contenders() {
+		head = append(head, who.label)
+	}
+	for _, peer := range peers() {
+		head = append(head, "gofs / "+peer.label)
+	}
+	text := tableHead(head)
+	for _, f := range all {
+		cells := []string{f.Workload, f.Unit}
+		for _, who := range contenders() {
+			cells = append(cells, formatSpeed(f.Median[who.system]))
+		}
+		for _, peer := range peers() {
+			cells = append(cells, formatRatio(f.lead(peer.system)))
+		}
+		text += tableLine(cells)
+	}
+	return text
+}
+
+func shareTable(all []finding) string {
+	head := []string{"Workload", "Speed as a share of"}
+	for _, who := range contenders() {
+		head = append(head, who.label)
+	}
+	text := tableHead(append(head, "Aim"))
+	for _, f := range all {
+		if f.base == nil {
+			continue
+		}
+		cells := []string{f.Workload, f.baseName()}
+		for _, who := range contenders() {
+			cells = append(cells, formatShare(f.share(who.system)))
+		}
+		text += tableLine(append(cells, formatAim(f.situation.aim.share)))
+	}
+	return text
+}
+
+func missedAims(all []finding) string {
+	list := ""
+	for _, f := range all {
+		if missed := f.misses(); missed != "" {
+			list += fmt.Sprintf("- %s reaches %s.\n", f.Workload, missed)
+		}
+	}
+	if list == "" {
+		return "No row shows gofs missing an aim.\n"
+	}
+	return "gofs misses its aims in these rows:\n\n" + list
+}
+
+// tableHead begins a table with two columns of text, and then columns of figures.
+func tableHead(cells []string) string {
+	return tableLine(cells) + "|---|---|" + strings.Repeat("--:|", len(cells)-2) + "\n"
+}
+
+func tableLine(cells []string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+// The formats below show 0, which stands for "not measured", as nothing. Ratios and shares are rounded down, so that
+// a missed aim never looks met.
+
 func formatRatio(ratio float64) string {
-	if ratio < 1 {
-		return fmt.Sprintf("%.2f", min(ratio, 0.99))
+	switch {
+	case ratio == 0:
+		return ""
+	case ratio < 1:
+		return fmt.Sprintf("%.2f", roundDown(ratio*100)/100)
 	}
-	return fmt.Sprintf("%.1f", ratio)
+	return fmt.Sprintf("%.1f", roundDown(ratio*10)/10)
 }
 
-func withCommas(v float64) string {
+func formatShare(share float64) string {
+	if share == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.0f %%", roundDown(share*100))
+}
+
+func formatAim(share float64) string { return fmt.Sprintf("%.0f %%", share*100) }
+
+// roundDown takes 28.999999999999996, which is 0.29 * 100, for 29.
+func roundDown(v float64) float64 { return math.Floor(v + 1e-9) }
+
+func formatSpeed(v float64) string {
+	switch {
+	case v == 0:
+		return ""
+	case v < 100:
+		return fmt.Sprintf("%.1f", v)
+	}
 	s := fmt.Sprintf("%.0f", v)
 	for i := len(s) - 3; i > 0; i -= 3 {
 		s = s[:i] + "," + s[i:]

@@ -80,7 +80,9 @@ func (r *results) reportRows() (rows []reportRow) {
 	for _, name := range r.rows {
 		row := reportRow{name, r.unit[name], r.values[name], map[string]float64{}, r.costs[name]}
 		for _, s := range r.systems {
-			row.Median[s] = median(r.values[name][s])
+			if rounds := r.values[name][s]; len(rounds) > 0 {
+				row.Median[s] = median(rounds)
+			}
 		}
 		rows = append(rows, row)
 	}

@@ -2,10 +2,12 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -26,6 +28,12 @@ type system interface {
 	stop()
 }
 
+// A mountable system has volumes that any number of clients can mount. Its own volume is named v.
+type mountable interface {
+	system
+	mount(volume, dir string) error
+}
+
 const (
 	work    = "/run/gofs-bench"
 	address = "10.99.0.1" // exists only in this network namespace
@@ -40,6 +48,9 @@ func sh(format string, args ...any) error {
 	return nil
 }
 
+// privateDirs are where the systems write outside work. A run has empty ones of its own.
+const privateDirs = "/var/lib/glusterd /var/log/glusterfs /var/lib/gofs /var/log/gofs"
+
 // isolate prepares the namespaces: private mounts, an address, room in memory.
 func isolate() error {
 	return sh(`set -e
@@ -51,45 +62,21 @@ mount -t tmpfs -o mode=755,size=16G tmpfs %[1]s
 hostname benchhost
 ip link set lo up
 ip addr add %[2]s/32 dev lo
-for d in /var/lib/glusterd /var/log/glusterfs /var/lib/gofs /var/log/gofs; do mkdir -p $d; mount -t tmpfs tmpfs $d; done
-mkdir -p %[1]s/mnt`, work, address)
+for d in %[3]s; do mkdir -p $d; mount -t tmpfs tmpfs $d; done
+mkdir -p %[1]s/mnt`, work, address, privateDirs)
 }
 
-// disks are three XFS filesystems in memory.
-type disks struct{ mounts []string }
-
-func makeDisks() (*disks, error) {
-	d := &disks{}
-	for i := range 3 {
-		img, mnt := fmt.Sprintf("%s/disk%d.img", work, i), fmt.Sprintf("%s/b%d", work, i)
-		if err := sh("truncate -s 8G %[1]s && mkfs.xfs -q -f -i size=512 %[1]s && mkdir -p %[2]s && mount -o "+
-			"loop,noatime %[1]s %[2]s", img, mnt); err != nil {
-			d.remove()
-			return nil, err
-		}
-		d.mounts = append(d.mounts, mnt)
-	}
-	return d, nil
-}
-
-func (d *disks) remove() {
-	for _, m := range d.mounts {
-		for range 100 {
-			if syscall.Unmount(m, 0) == nil {
-				break
-			}
-			time.Sleep(50 * time.Millisecond)
-		}
-		os.Remove(strings.Replace(m, "/b", "/disk", 1) + ".img")
-	}
-}
+// writeBack is the mode that a mount has by default under systemd, which does not run in our namespaces.
+const writeBack = "performance.write-back always"
 
 func newSystem(name, bin string) (system, error) {
-	// This is the mode that a mount has by default under systemd, which does not run in our namespaces.
-	const writeBack = "performance.write-back always"
 	switch name {
 	case "xfs":
 		return &bare{}, nil
+	case "ceph":
+		return &ceph{}, nil
+	case "moosefs":
+		return &moosefs{}, nil
 	case "gluster", "tuned":
 		return &gluster{tuned: name == "tuned"}, nil
 	case "gofs":
@@ -104,6 +91,38 @@ func newSystem(name, bin string) (system, error) {
 		return &overTCP{gofsSystem: gofsSystem{bin: bin, options: writeBack}, encrypted: name == "tls"}, nil
 	}
 	return nil, fmt.Errorf("no such system: %s", name)
+}
+
+// checkInstalled makes sure before a run that a system's programs are there.
+func checkInstalled(s system) error {
+	if _, ok := s.(*gofsSystem); ok || s.name() == "plain" || s.name() == "tls" {
+		return nil
+	}
+	for _, program := range s.commands() {
+		if _, err := exec.LookPath(program); err != nil {
+			return fmt.Errorf("%s cannot be measured, because %s is not installed. Run dist/deps.sh bench, or %s",
+				s.name(), program, leaveOut)
+		}
+	}
+	return nil
+}
+
+const leaveOut = "name the other systems with -systems, which leaves the documents unchanged"
+
+// withSystem sets a system up from nothing, calls use, and takes it down.
+func withSystem(s system, l layout, use func(*disks) error) error {
+	d, err := makeDisks(l)
+	if err != nil {
+		return err
+	}
+	defer d.remove()
+	defer s.stop()
+	sh("rm -f %s/*.log", work)
+	if err := s.start(d); err != nil {
+		logs, _ := exec.Command("sh", "-c", "tail -n 20 "+work+"/*.log").Output()
+		return fmt.Errorf("it did not start: %w\nIts servers said:\n%s\nFix that, or %s", err, logs, leaveOut)
+	}
+	return use(d)
 }
 
 // bare is the disk itself.
@@ -143,6 +162,14 @@ func (s *server) stop() {
 	}
 }
 
+// discard kills the processes of a system whose data is of no further use. That is seconds quicker than stopping it.
+func discard(commands []string, servers ...*server) {
+	endAll(commands, syscall.SIGKILL)
+	for _, s := range servers {
+		s.stop()
+	}
+}
+
 // eventually runs a command until it succeeds.
 func eventually(format string, args ...any) error {
 	var err error
@@ -168,8 +195,16 @@ func (c *client) in() string {
 	return "nsenter --net=/run/netns/" + c.namespace + " "
 }
 
+// remount replaces the mount of the system's volume by a new one.
+func remount(s mountable) error {
+	if err := eventually("umount %s", s.dir()); err != nil {
+		return err
+	}
+	return s.mount("v", s.dir())
+}
+
 // secondMount mounts the system's volume once more.
-func secondMount(s replicated) (string, error) {
+func secondMount(s mountable) (string, error) {
 	dir := s.dir() + "2"
 	if err := sh("mkdir -p %[1]s; ! mountpoint -q %[1]s || umount %[1]s", dir); err != nil {
 		return "", err
@@ -202,7 +237,7 @@ func (g *gluster) healer() []string        { return []string{"--process-name", "
 func (g *gluster) mover() []string         { return []string{"--process-name", "rebalance"} }
 
 func (g *gluster) start(d *disks) (err error) {
-	if err := sh("rm -rf /var/lib/glusterd/*"); err != nil {
+	if err := sh("rm -rf /var/lib/glusterd/* /run/gluster/*"); err != nil {
 		return err
 	}
 	if g.daemon, err = startServer("glusterd.log", "glusterd", "-N"); err != nil {
@@ -211,12 +246,7 @@ func (g *gluster) start(d *disks) (err error) {
 	if err := eventually("gluster --mode=script pool list"); err != nil {
 		return err
 	}
-	bricks := ""
-	for _, m := range d.mounts {
-		bricks += fmt.Sprintf(" %s:%s/brick", address, m)
-	}
-	if err := sh("gluster --mode=script volume create v replica 2 arbiter 1 %s force && gluster --mode=script volume "+
-		"start v", bricks); err != nil {
+	if err := sh("%s volume create v %s force && %[1]s volume start v", g.cli(), d.bricks()); err != nil {
 		return err
 	}
 	if err := g.configure("v"); err != nil {
@@ -236,18 +266,11 @@ func (g *gluster) mount(volume, dir string) error {
 	return eventually("%smount -t glusterfs %s:/%s %s && stat %[4]s >/dev/null", g.in(), address, volume, dir)
 }
 
-func (g *gluster) remount() error {
-	if err := eventually("umount %s", g.dir()); err != nil {
-		return err
-	}
-	return g.mount("v", g.dir())
-}
+func (g *gluster) remount() error { return remount(g) }
 
 func (g *gluster) stop() {
 	sh("umount -l %s2; umount -l %[1]s", g.dir())
-	sh("gluster --mode=script volume stop v force; gluster --mode=script volume delete v")
-	g.daemon.stop()
-	endAll(g.commands())
+	discard(g.commands(), g.daemon)
 }
 
 type gofsSystem struct {
@@ -283,11 +306,7 @@ func (g *gofsSystem) start(d *disks) (err error) {
 	if err := eventually("%s pool list", cli); err != nil {
 		return err
 	}
-	bricks := ""
-	for _, m := range d.mounts {
-		bricks += fmt.Sprintf(" %s:%s/brick", address, m)
-	}
-	if err := sh("%s volume create v replica 2 arbiter 1 %s force && %[1]s volume start v", cli, bricks); err != nil {
+	if err := sh("%s volume create v %s force && %[1]s volume start v", cli, d.bricks()); err != nil {
 		return err
 	}
 	if err := g.configure("v"); err != nil {
@@ -314,26 +333,30 @@ func (g *gofsSystem) mount(volume, dir string) error {
 	return eventually("%s%s mount %s %s:/%s %s && stat %[6]s >/dev/null", g.in(), g.bin, invite, address, volume, dir)
 }
 
-func (g *gofsSystem) remount() error {
-	if err := eventually("umount %s", g.dir()); err != nil {
-		return err
+func (g *gofsSystem) remount() error { return remount(g) }
+
+// checkMode makes sure that the time of a mount with write-back includes sending what it has buffered. syncfs reaches
+// only mounts of the type fuseblk.
+func (g *gofsSystem) checkMode() error {
+	if strings.Contains(g.options, writeBack) && sh("findmnt -t fuseblk.gofs %s", g.dir()) != nil {
+		return errors.New("the mount has no full sync, so buffered changes would not be timed; see docs/durability.md")
 	}
-	return g.mount("v", g.dir())
+	return nil
 }
 
 func (g *gofsSystem) stop() {
 	sh("umount -l %s2; umount -l %[1]s", g.dir())
 	sh("%s --remote-host=%s --mode=script volume stop v force", g.bin, address)
 	g.daemon.stop()
-	endAll(g.commands())
+	endAll(g.commands(), syscall.SIGTERM, syscall.SIGKILL)
 }
 
-// endAll ends what is left of a system. All processes seen here are in the pid
+// endAll ends what is left of a system, trying each signal for three seconds. All processes seen here are in the pid
 // namespace that this program made.
-func endAll(names []string) {
-	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+func endAll(names []string, signals ...syscall.Signal) {
+	for _, sig := range signals {
 		for range 30 {
-			pids := pidsOf(names)
+			pids := running(names)
 			if len(pids) == 0 {
 				return
 			}
@@ -343,6 +366,16 @@ func endAll(names []string) {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
+}
+
+// running is pidsOf without the zombies. This program is the parent of all orphans, and leaves them so that the
+// processor time that they have used still counts.
+func running(names []string) []int {
+	return slices.DeleteFunc(pidsOf(names), func(pid int) bool {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		return err != nil || strings.Contains(string(status), "State:\tZ") &&
+			strings.Contains(string(status), "Threads:\t1\n")
+	})
 }
 
 func pidsOf(names []string) []int {

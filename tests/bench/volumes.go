@@ -18,7 +18,6 @@ type setup struct {
 	offline  int    // how many data bricks of the first set are offline
 	sharded  bool   // features.shard is on
 	bitrot   bool   // volume bitrot is enabled, even on the system "unchecked"
-	slowLink bool   // the clients can send only slowRate
 	// snapshots is how many the volume has at the start. One more then precedes each step, which is the worst case:
 	// everything that the step changes has to be saved first.
 	snapshots int
@@ -26,11 +25,8 @@ type setup struct {
 	runs [][]step
 }
 
-const (
-	slowRate = "100mbit"
-	// settling is long enough for clients to release idle leases, so that one step's cleanup does not slow the next.
-	settling = 2 * time.Second
-)
+// settling is long enough for clients to release idle leases, so that one step's cleanup does not slow the next.
+const settling = 2 * time.Second
 
 func setups() []setup {
 	create := func(name string, mounts int) []step { return []step{createTogether(name, mounts)} }
@@ -49,7 +45,6 @@ func setups() []setup {
 		{sets: 2, runs: [][]step{imageSteps("image, whole: ")}},
 		{sets: 2, sharded: true, runs: [][]step{imageSteps("image, sharded: ")}},
 		{sets: 2, bitrot: true, runs: [][]step{imageSteps("image, checksums: ")}},
-		{sets: 1, slowLink: true, runs: [][]step{{syncedWrite("slow link: large synced write", 32)}}},
 	}
 }
 
@@ -92,16 +87,6 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 		}
 		defer os.RemoveAll(g.disks)
 	}
-	if u.slowLink {
-		const namespace = "slow"
-		defer unplug(namespace)
-		if err := cmp.Or(plug(namespace, 3), sh("tc -n %s qdisc add dev client0 root tbf rate %s burst 128k "+
-			"latency 50ms", namespace, slowRate)); err != nil {
-			return err
-		}
-		s.mountFrom(namespace)
-		defer s.mountFrom("")
-	}
 	defer g.remove()
 	if err := g.create(u.sets); err != nil {
 		return err
@@ -112,11 +97,7 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 		}
 	}
 	for i := range u.offline {
-		brick := g.brick(staleBrick+i, 0)
-		if err := os.Rename(brick, brick+"-offline"); err != nil { // or the daemon would restart it
-			return err
-		}
-		if err := killBrick(s, brick); err != nil {
+		if err := loseBrick(s, g.brick(staleBrick+i, 0)); err != nil {
 			return err
 		}
 	}
@@ -158,10 +139,8 @@ func (g *grown) runStep(w step, dir string, o options, res *results) error {
 	if err := os.MkdirAll(dirs[0], 0o755); err != nil {
 		return err
 	}
-	if w.prepare != nil {
-		if err := w.prepare(dirs[0]); err != nil {
-			return err
-		}
+	if err := w.prepare.in(dirs[0]); err != nil {
+		return err
 	}
 	if w.shared == nil || w.prepare != nil || o.requests { // a time-boxed step in a new directory hardly notices
 		time.Sleep(settling)

@@ -29,8 +29,23 @@ type step struct {
 	// shared replaces run in a step for several clients. It gets the same directory on each of so many mounts.
 	shared func(dirs []string) (amount float64, err error)
 	mounts int
-	// prepare runs before the clock starts. Only the steps of a setup have it.
-	prepare func(dir string) error
+	// prepare runs before the clock starts. Only the steps of a setup and of the comparison have it.
+	prepare action
+	// The rest is for the comparison. warm runs on the timed mount before the clock starts, and check on another mount
+	// afterwards. stores is how many bytes each copy must have on the servers' disks when the clock stops.
+	warm, check action
+	stores      int64
+}
+
+// An action does something in a directory.
+type action func(dir string) error
+
+// in does the action, if there is one.
+func (a action) in(dir string) error {
+	if a == nil {
+		return nil
+	}
+	return a(dir)
 }
 
 func anyWanted(steps []step, wanted func(name string) bool) bool {
@@ -40,7 +55,7 @@ func anyWanted(steps []step, wanted func(name string) bool) bool {
 // A group is steps that build on each other.
 type group struct {
 	prepare func(dir string) error
-	far     bool // the client is behind a link of linkDelay
+	far     bool // the client is behind a link of shortDelay
 	steps   []step
 }
 
@@ -165,7 +180,7 @@ func measure(s system, w step, dirs []string, profile string, res *results) (amo
 		return 0, err
 	}
 	res.add(s, w.name, rate, w.unit)
-	fmt.Fprintf(os.Stderr, "  %-34s %10.0f %-8s", w.name, rate, w.unit)
+	fmt.Fprintf(os.Stderr, "  %-44s %10.1f %-9s", w.name, rate, w.unit)
 	if !w.rated {
 		each := costOf(s).since(before, amount)
 		res.addCost(s, w.name, each)
@@ -198,11 +213,11 @@ func syncFS(dir string) error {
 // remountAndWait mounts anew, and waits until the old mount's processes have ended. They would share the processors
 // with the next step, and take what they have used out of its cost.
 func remountAndWait(s system) error {
-	running := len(pidsOf(s.commands()))
+	before := len(running(s.commands()))
 	if err := s.remount(); err != nil {
 		return err
 	}
-	for end := time.Now().Add(10 * time.Second); len(pidsOf(s.commands())) > running && time.Now().Before(end); {
+	for end := time.Now().Add(10 * time.Second); len(running(s.commands())) > before && time.Now().Before(end); {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return nil
@@ -307,8 +322,16 @@ func packTree(tar, root string, files int) error {
 	if _, err := os.Stat(tar); err == nil {
 		return nil
 	}
+	if err := writeTree(root, files, 50); err != nil {
+		return err
+	}
+	return sh(`cd %s && git init -q && git config user.name b && git config user.email b@b && git config gc.auto 0 && git add -A && git commit -qm x && tar -cf %s .`, root, tar)
+}
+
+// writeTree writes source-like files of 0.5 to 16 KiB, perDir in each directory, two levels down.
+func writeTree(root string, files, perDir int) error {
 	for i := range files {
-		dir := filepath.Join(root, fmt.Sprintf("src%d/pkg%d", i/500, i/50%10))
+		dir := filepath.Join(root, fmt.Sprintf("src%d/pkg%d", i/perDir/10, i/perDir%10))
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			return err
 		}
@@ -318,7 +341,13 @@ func packTree(tar, root string, files int) error {
 			return err
 		}
 	}
-	return sh(`cd %s && git init -q && git config user.name b && git config user.email b@b && git config gc.auto 0 && git add -A && git commit -qm x && tar -cf %s .`, root, tar)
+	return nil
+}
+
+// treeDirs is how many directories writeTree makes, with the root.
+func treeDirs(files, perDir int) int {
+	leaves := (files + perDir - 1) / perDir
+	return 1 + (leaves+9)/10 + leaves
 }
 
 // shell runs a command in a directory.

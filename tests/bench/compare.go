@@ -1,0 +1,224 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"time"
+)
+
+// The comparison is what "make bench" measures. For each volume and system it goes through four phases:
+//
+//  1. The system is set up from nothing.
+//  2. A client beside the servers prepares a directory for each row.
+//  3. For each row a client mounts anew from behind the link, and its workload is timed.
+//  4. A new client beside the servers checks what each workload has left.
+//
+// So rows do not depend on each other, no client's cache helps a row or its check, and only the timed work waits for
+// the link.
+
+// The client's link.
+const (
+	roundTrip        = 2900 * time.Microsecond
+	arbiterRoundTrip = 20 * time.Millisecond
+	usualMbit        = 1000
+	narrowMbit       = 200
+)
+
+// The size of the workloads at -scale 1. GlusterFS's times bound them.
+const (
+	sourceFiles  = 80
+	sourcePerDir = 8
+	replacements = 60
+	transactions = 20
+	largeMiB     = 64
+	// A tree that GlusterFS copies in ten seconds can take gofs a tenth of one, which is too short to time. So the
+	// quickest workloads are repeated for at least this long.
+	atLeast = time.Second
+)
+
+const localOriginals originals = work + "/originals"
+
+// A situation is the state of a volume and of the link to it. Its rows are named "situation: workload".
+type situation struct {
+	name       string
+	mbit       int  // the link's rate
+	farArbiter bool // the arbiter of the first set is arbiterRoundTrip away
+	offline    bool // a data brick of the first set is killed, for good
+	steps      []step
+	aim        aim
+}
+
+// needsBricks reports whether only GlusterFS and gofs can be in this situation.
+func (c situation) needsBricks() bool { return c.farArbiter || c.offline }
+
+// A trial is a volume and the situations that it goes through, in order.
+type trial struct {
+	layout
+	situations []situation
+}
+
+// comparison returns all rows, with workloads of scale times the usual size.
+func comparison(o originals, scale float64) []trial {
+	const oneSet, threeSets = "1 set", "3 sets"
+	files := scaled(sourceFiles, scale)
+	period := time.Duration(scale * float64(atLeast))
+	cp, rm, du := o.copyTrees(files, period), o.removeTrees(files, period), o.repeatDu(files, 2*period)
+	git, large := o.commitTree(files), o.writeLarge(scaled(largeMiB, scale))
+	narrow := func(copies int) situation {
+		return situation{name: fmt.Sprintf("%d Mbit/s, %d copies", narrowMbit, copies), mbit: narrowMbit,
+			steps: []step{large}, aim: aim{0.85, ""}}
+	}
+	return []trial{
+		{layout{sets: 1, copies: 2}, []situation{
+			{name: oneSet, mbit: usualMbit, steps: []step{cp, o.readTree(files), git, rm,
+				writeAndRename(scaled(replacements, scale)), sqliteCommits(scaled(transactions, scale)), large}},
+			{name: "arbiter 20 ms away", mbit: usualMbit, farArbiter: true, steps: []step{cp, rm},
+				aim: aim{0.8, oneSet}},
+			narrow(2)}},
+		{layout{sets: 1, copies: 3}, []situation{narrow(3)}},
+		{layout{sets: 3, copies: 2}, []situation{
+			{name: threeSets, mbit: usualMbit, steps: []step{cp, git, rm, du}, aim: aim{1 / 1.5, oneSet}},
+			{name: "1 brick of 9 offline", mbit: usualMbit, offline: true, steps: []step{cp, du},
+				aim: aim{0.8, threeSets}}}},
+	}
+}
+
+func scaled(n int, scale float64) int { return max(1, int(float64(n)*scale)) }
+
+// A job is one row on one system.
+type job struct {
+	step      // with the row's full name
+	situation situation
+}
+
+// jobs returns the wanted rows that a system can run.
+func (t trial) jobs(s system, wanted func(string) bool) (jobs []job) {
+	_, hasBricks := s.(replicated)
+	for _, c := range t.situations {
+		for _, w := range c.steps {
+			if w.name = c.name + ": " + w.name; wanted(w.name) && (hasBricks || !c.needsBricks()) {
+				jobs = append(jobs, job{w, c})
+			}
+		}
+	}
+	return jobs
+}
+
+// comparisonTurns returns one round of the comparison. The systems take turns on each volume, so that the figures of a
+// row are taken close together.
+func comparisonTurns(all []system, wanted func(string) bool, o options, res *results) (turns []turn) {
+	for _, t := range comparison(localOriginals, o.scale) {
+		for _, s := range all {
+			if jobs := t.jobs(s, wanted); len(jobs) > 0 {
+				turns = append(turns, turn{name: fmt.Sprintf("%s, %v", s.name(), t.layout), size: len(jobs) + 2,
+					run: func() error {
+						return withSystem(s, t.layout, func(d *disks) error { return runJobs(s, d, jobs, o, res) })
+					}})
+			}
+		}
+	}
+	return turns
+}
+
+// runJobs does phases 2 to 4 on a system that is mounted beside its servers.
+func runJobs(s system, d *disks, jobs []job, o options, res *results) error {
+	forEach := func(doing string, do func(j job, dir string) error) error {
+		for i, j := range jobs {
+			if err := do(j, fmt.Sprintf("%s/row%d", s.dir(), i)); err != nil {
+				return fmt.Errorf("%s %q: %w", doing, j.name, err)
+			}
+		}
+		return nil
+	}
+	if err := forEach("preparing", func(j job, dir string) error {
+		return cmp.Or(os.Mkdir(dir, 0o755), j.prepare.in(dir))
+	}); err != nil {
+		return err
+	}
+	l, err := newLink(roundTrip / 2)
+	if err != nil {
+		return err
+	}
+	defer l.close()
+	defer s.mountFrom("")
+	s.mountFrom(farNamespace)
+	if err := forEach("measuring", func(j job, dir string) error {
+		return j.measure(s, d, l, dir, o.profile, res)
+	}); err != nil {
+		return err
+	}
+	s.mountFrom("")
+	if err := remountAndWait(s); err != nil {
+		return err
+	}
+	return forEach("checking the result of", func(j job, dir string) error { return j.check.in(dir) })
+}
+
+// measure brings about the job's situation, and times it on a new mount.
+func (j job) measure(s system, d *disks, l *link, dir, profile string, res *results) error {
+	if err := j.situation.arrange(s, l); err != nil {
+		return err
+	}
+	if err := remountAndWait(s); err != nil {
+		return err
+	}
+	if g, ok := s.(*gofsSystem); ok {
+		if err := g.checkMode(); err != nil {
+			return err
+		}
+	}
+	// Some clients connect to a server only when they first need it.
+	if err := cmp.Or(shell(s.dir(), "echo >first; sync first; rm first"), j.warm.in(dir)); err != nil {
+		return err
+	}
+	before := d.used()
+	if _, err := measure(s, j.step, []string{dir}, profile, res); err != nil {
+		return err
+	}
+	if j.situation.farArbiter && l.detoured.Load() == 0 {
+		return errors.New("no packet went to the arbiter's port, so the arbiter was not far away")
+	}
+	// Half a copy is left for what the disks have freed meanwhile.
+	if grown := d.used() - before; j.stores > 0 && grown < j.stores*int64(d.copies)-j.stores/2 {
+		return fmt.Errorf("the disks have received %d bytes, too few for %d copies of %d", grown, d.copies, j.stores)
+	}
+	return nil
+}
+
+func (c situation) arrange(s system, l *link) (err error) {
+	port := 0
+	if c.farArbiter {
+		if port, err = brickPort(s.(replicated), brickOf(arbiterDisk, 0)); err != nil {
+			return err
+		}
+	}
+	l.detour(port)
+	if brick := brickOf(staleBrick, 0); c.offline && exists(brick) {
+		if err := loseBrick(s.(replicated), brick); err != nil {
+			return err
+		}
+		time.Sleep(settling)
+	}
+	return l.limit(c.mbit)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// brickPort returns the TCP port of a brick of the system's volume.
+func brickPort(s replicated, brick string) (int, error) {
+	line := fmt.Sprintf("%s --xml volume status v %s:%s", s.cli(), address, brick)
+	out, err := exec.Command("bash", "-c", line).CombinedOutput()
+	found := regexp.MustCompile(`<port>([1-9]\d*)</port>`).FindSubmatch(out)
+	if err != nil || found == nil {
+		return 0, fmt.Errorf("%s does not show the brick's port:\n%s", line, out)
+	}
+	return strconv.Atoi(string(found[1]))
+}
