@@ -45,7 +45,7 @@ func differences() []string {
 func (r report) chart() string {
 	all := r.findings()
 	left, right := splitEvenly(all)
-	notes := append(differences(), r.caption())
+	notes := append(differences(), r.caption(), r.peerVersions())
 	bottom := headHeight + max(heightOf(left), heightOf(right)) + margin
 	width, height := 2*(margin+columnWidth), bottom+noteHeight*len(notes)+margin
 	const title = "gofs, GlusterFS, CephFS and MooseFS"
@@ -56,8 +56,8 @@ func (r report) chart() string {
 		width, height, inkColor, title)
 	c.rect(0, 0, float64(width), float64(height), paperColor)
 	c.text(margin, 34, ` font-size="18" font-weight="bold"`, title)
-	c.text(margin, 54, ` font-size="12"`, fmt.Sprintf("One client, %v away at %d Mbit/s, and two copies, unless noted. "+
-		"Longer is faster; each group has its own scale.", roundTrip, usualMbit))
+	c.text(margin, 54, ` font-size="12"`, fmt.Sprintf("One client, %s away at %d Mbit/s, and two copies, unless noted. "+
+		"Longer is faster. Each ratio is of gofs to the best peer.", formatMillis(roundTrip), usualMbit))
 	c.column(margin, left)
 	c.column(margin+columnWidth, right)
 	for i, note := range notes {
@@ -98,13 +98,14 @@ func (c *canvas) column(left int, rows []finding) {
 func (c *canvas) group(left, top int, f finding) {
 	top += titleHeight
 	c.text(left, top-4, ` font-size="12" font-weight="bold"`, f.Workload)
-	if lead := f.lead(f.bestPeer().system); lead > 0 {
+	best := f.bestPeer()
+	if lead := f.lead(best.system); lead > 0 {
 		color := inkColor
 		if lead < 1 {
 			color = slowerColor
 		}
 		c.text(left+columnWidth-margin, top-4, ` text-anchor="end" font-weight="bold" fill="`+color+`"`,
-			formatRatio(lead)+"× the best peer")
+			formatRatio(lead)+"× "+best.label)
 	}
 	fastest := slices.Max(slices.Collect(maps.Values(f.Median)))
 	for _, who := range contenders() {

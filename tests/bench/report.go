@@ -150,18 +150,22 @@ func (r report) caption() string {
 	if r.Rounds == 1 {
 		rounds = "one round"
 	}
+	return fmt.Sprintf("From make bench at commit %s, %s: %s on one machine with %d cores and Linux %s.",
+		r.Commit, r.Date, rounds, r.Cores, r.Kernel)
+}
+
+func (r report) peerVersions() string {
 	var versions []string
 	for _, peer := range peers() {
 		versions = append(versions, peer.label+" "+r.Versions[peer.system])
 	}
-	return fmt.Sprintf("From make bench at commit %s, %s: %s on one machine with %d cores and Linux %s. %s.",
-		r.Commit, r.Date, rounds, r.Cores, r.Kernel, strings.Join(versions, ", "))
+	return "The peers are " + strings.Join(versions, ", ") + "."
 }
 
 // summary returns the results for the README.
 func (r report) summary() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "For one client that is %v from the servers, gofs is:\n\n", roundTrip)
+	fmt.Fprintf(&b, "For one client that is %s from the servers, gofs is:\n\n", formatMillis(roundTrip))
 	all := r.findings()
 	for _, peer := range peers() {
 		var leads []float64
@@ -185,8 +189,8 @@ const chartDescription = "The speed of gofs, GlusterFS, CephFS and MooseFS in ea
 
 // page returns the results for docs/benchmarks.md.
 func (r report) page() string {
-	return fmt.Sprintf("![%s](%s)\n\n%s\n\n- %s\n\n%s", chartDescription, filepath.Base(chartFile), r.caption(),
-		strings.Join(differences(), "\n- "), r.tables())
+	return fmt.Sprintf("![%s](%s)\n\n%s\n%s\n\n- %s\n\n%s", chartDescription, filepath.Base(chartFile), r.caption(),
+		r.peerVersions(), strings.Join(differences(), "\n- "), r.tables())
 }
 
 // tables returns the figures of the comparison in Markdown.
@@ -256,6 +260,10 @@ func tableHead(cells []string) string {
 }
 
 func tableLine(cells []string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+func formatMillis(d time.Duration) string {
+	return fmt.Sprintf("%g ms", float64(d.Microseconds())/1000)
+}
 
 // The formats below show 0, which stands for "not measured", as nothing. Ratios and shares are rounded down, so that
 // a missed aim never looks met.
