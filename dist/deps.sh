@@ -5,21 +5,21 @@
 set -eu
 
 # Each row has a program (or the pattern of an absolute path), its Debian package, its Fedora package ("-" if there is
-# none) and the targets that use it. test-all also uses everything that test does, and bench-all what bench does.
+# none) and the targets that use it. test-all also uses everything that test does.
 table='
-mount            mount                    util-linux                     demo,test,bench
-setsid           util-linux               util-linux                     demo,test,bench
-mkfs.xfs         xfsprogs                 xfsprogs                       demo,test,bench
+mount            mount                    util-linux                     demo,test,bench,bench-all
+setsid           util-linux               util-linux                     demo,test,bench,bench-all
+mkfs.xfs         xfsprogs                 xfsprogs                       demo,test,bench,bench-all
 mkfs.btrfs       btrfs-progs              btrfs-progs                    test
-getfattr         attr                     attr                           demo,test,bench
-fusermount3      fuse3                    fuse3                          test,bench
-fio              fio                      fio                            test,bench
-git              git                      git                            test,bench
-glusterd         glusterfs-server         glusterfs-server               test,bench
-ip               iproute2                 iproute                        test,bench
-ps               procps                   procps-ng                      test,bench
-rsync            rsync                    rsync                          test,bench
-sqlite3          sqlite3                  sqlite                         test,bench
+getfattr         attr                     attr                           demo,test,bench,bench-all
+fusermount3      fuse3                    fuse3                          test,bench,bench-all
+fio              fio                      fio                            test,bench-all
+git              git                      git                            test,bench,bench-all
+glusterd         glusterfs-server         glusterfs-server               test,bench,bench-all
+ip               iproute2                 iproute                        test,bench,bench-all
+ps               procps                   procps-ng                      test,bench,bench-all
+rsync            rsync                    rsync                          test,bench-all
+sqlite3          sqlite3                  sqlite                         test,bench,bench-all
 tc               iproute2                 iproute-tc                     bench
 ceph             ceph-common              ceph-common                    bench
 ceph-fuse        ceph-fuse                ceph-fuse                      bench
@@ -81,8 +81,8 @@ esac
 
 programs="" debian="" fedora="" debian_only=""
 while read -r program deb rpm targets; do
-	case ",$targets," in
-	*",$target,"* | *",${target%-all},"*) ;;
+	case "$target:,$targets," in
+	*",$target,"* | test-all:*,test,*) ;;
 	*) continue ;;
 	esac
 	present "$program" && continue
