@@ -32,6 +32,7 @@ const (
 // The size of the workloads at -scale 1. GlusterFS's times bound them.
 const (
 	sourceFiles  = 80
+	projectFiles = 160 // git's row is not repeated
 	sourcePerDir = 8
 	replacements = 60
 	transactions = 20
@@ -67,15 +68,16 @@ func comparison(o originals, scale float64) []trial {
 	const oneSet, threeSets = "1 set", "3 sets"
 	files := scaled(sourceFiles, scale)
 	period := time.Duration(scale * float64(atLeast))
-	cp, rm, du := o.copyTrees(files, period), o.removeTrees(files, period), o.repeatDu(files, 2*period)
-	git, large := o.commitTree(files), o.writeLarge(scaled(largeMiB, scale))
+	cp, diff := copyTrees(o.sources(), files, period), readTrees(o.sources(), files, period)
+	git, rm := commitTree(o.project(), scaled(projectFiles, scale)), removeTrees(o.repository(), period)
+	du, large := repeatDu(o.sources(), 2*period), o.writeLarge(scaled(largeMiB, scale))
 	narrow := func(copies int) situation {
 		return situation{name: fmt.Sprintf("%d Mbit/s, %d copies", narrowMbit, copies), mbit: narrowMbit,
 			steps: []step{large}, aim: aim{0.85, ""}}
 	}
 	return []trial{
 		{layout{sets: 1, copies: 2}, []situation{
-			{name: oneSet, mbit: usualMbit, steps: []step{cp, o.readTree(files), git, rm,
+			{name: oneSet, mbit: usualMbit, steps: []step{cp, diff, git, rm,
 				writeAndRename(scaled(replacements, scale)), sqliteCommits(scaled(transactions, scale)), large}},
 			{name: "arbiter 20 ms away", mbit: usualMbit, farArbiter: true, steps: []step{cp, rm},
 				aim: aim{0.8, oneSet}},

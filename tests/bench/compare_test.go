@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
@@ -50,19 +49,6 @@ func TestDoingNothingFails(t *testing.T) {
 				t.Errorf("it passes after %q", spoil)
 			}
 		})
-	}
-}
-
-func TestTreeDirs(t *testing.T) {
-	for _, files := range []int{1, 2, 3, 20, 21} {
-		root := t.TempDir()
-		if err := writeTree(root, files, 2); err != nil {
-			t.Fatal(err)
-		}
-		out, err := exec.Command("find", root, "-type", "d").Output()
-		if got, want := treeDirs(files, 2), strings.Count(string(out), "\n"); err != nil || got != want {
-			t.Errorf("%d files: %d directories, want %d (%v)", files, got, want, err)
-		}
 	}
 }
 

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"time"
@@ -13,17 +16,32 @@ import (
 
 // These are the workloads of the comparison. The result of each is checked, by its check or as it runs.
 
-// originals is a local directory with what the workloads write: a source tree and a large file.
+// originals is a local directory with what the workloads write.
 type originals string
 
-func (o originals) tree() string  { return string(o) + "/tree" }
-func (o originals) large() string { return string(o) + "/large" }
+// A tree is the path of a local directory that workloads copy.
+type tree string
 
-// write creates them. The file is random, because some systems do not store zeros.
+func (o originals) sources() tree    { return tree(o + "/sources") }
+func (o originals) repository() tree { return tree(o + "/repository") } // the sources, committed
+func (o originals) project() tree    { return tree(o + "/project") }    // more sources, for git to commit
+func (o originals) large() string    { return string(o) + "/large" }
+
+// The commands that put the current directory under git.
+const (
+	gitInit   = "git init -q --template="
+	gitCommit = "git add -A; git -c user.name=b -c user.email=b@b commit -qm x"
+)
+
+// write creates the originals. The large file is random, because some systems do not store zeros.
 func (o originals) write(scale float64) error {
 	large := make([]byte, scaled(largeMiB, scale)<<20)
 	rand.Read(large)
-	return cmp.Or(writeTree(o.tree(), scaled(sourceFiles, scale), sourcePerDir), os.WriteFile(o.large(), large, 0o644))
+	return cmp.Or(
+		writeTree(string(o.sources()), scaled(sourceFiles, scale), sourcePerDir),
+		writeTree(string(o.project()), scaled(projectFiles, scale), sourcePerDir),
+		script("cp -r %s %s; cd %[2]s; %s; %s", o.sources(), o.repository(), gitInit, gitCommit)(string(o)),
+		os.WriteFile(o.large(), large, 0o644))
 }
 
 // script returns the action that runs a shell command.
@@ -51,14 +69,32 @@ const manyTimes = 9999
 // treeName names the copies of the tree in a directory, so that they sort by i.
 func treeName(i int) string { return fmt.Sprintf("tree%04d", i) }
 
-func (o originals) putTree(i int) action  { return script("cp -r %s %s", o.tree(), treeName(i)) }
-func (o originals) diffTree(i int) action { return script("diff -rq %s %s >&2", o.tree(), treeName(i)) }
+func (t tree) put(i int) action  { return script("cp -r %s %s", t, treeName(i)) }
+func (t tree) diff(i int) action { return script("diff -rq %s %s >&2", t, treeName(i)) }
 
-// holdsTrees checks that a directory holds the first n copies of the tree, and nothing else.
-func (o originals) holdsTrees(dir string, n int) error {
+// count returns how many files and directories the tree has, with its root.
+func (t tree) count() (files, dirs int, err error) {
+	err = filepath.WalkDir(string(t), func(_ string, e fs.DirEntry, err error) error {
+		if err == nil && e.IsDir() {
+			dirs++
+		} else {
+			files++
+		}
+		return err
+	})
+	return files, dirs, err
+}
+
+// fill copies the tree into dir for a period, and returns how often.
+func (t tree) fill(dir string, period time.Duration) (int, error) {
+	return repeat(period, manyTimes, func(i int) error { return t.put(i)(dir) })
+}
+
+// checkCopies checks that a directory holds the first n copies of the tree, and nothing else.
+func (t tree) checkCopies(dir string, n int) error {
 	var names []string
 	for i := range n {
-		if err := o.diffTree(i)(dir); err != nil {
+		if err := t.diff(i)(dir); err != nil {
 			return err
 		}
 		names = append(names, treeName(i))
@@ -79,54 +115,73 @@ func holdsOnly(dir string, want ...string) error {
 	return err
 }
 
-// putTrees copies the tree into dir for a period, and returns how often.
-func (o originals) putTrees(dir string, period time.Duration) (int, error) {
-	return repeat(period, manyTimes, func(i int) error { return o.putTree(i)(dir) })
-}
-
-func (o originals) copyTrees(files int, period time.Duration) step {
-	trees := map[string]int{} // how many each directory should hold
+func copyTrees(t tree, files int, period time.Duration) step {
+	held := map[string]int{} // how many copies each directory should hold
 	return step{name: "cp -r", unit: "files/s", writes: true,
 		run: func(dir string) (_ float64, err error) {
-			trees[dir], err = o.putTrees(dir, period)
-			return float64(trees[dir] * files), err
+			held[dir], err = t.fill(dir, period)
+			return float64(held[dir] * files), err
 		},
-		check: func(dir string) error { return o.holdsTrees(dir, trees[dir]) }}
+		check: func(dir string) error { return t.checkCopies(dir, held[dir]) }}
 }
 
-func (o originals) removeTrees(files int, period time.Duration) step {
-	trees := map[string]int{} // how many each directory should hold
-	return step{name: "rm -rf", unit: "files/s", writes: true,
+// readTrees reads each copy at most once, so that none comes from the client's cache.
+func readTrees(t tree, files int, period time.Duration) step {
+	held := map[string]int{} // how many copies each directory holds
+	return step{name: "diff -r", unit: "files/s",
 		prepare: func(dir string) (err error) {
-			trees[dir], err = o.putTrees(dir, period)
+			held[dir], err = t.fill(dir, period)
 			return err
 		},
 		run: func(dir string) (float64, error) {
-			n, err := repeat(period, trees[dir], func(int) error {
-				trees[dir]--
-				return shell(dir, "rm -rf "+treeName(trees[dir]))
+			n, err := repeat(period, held[dir], func(i int) error { return t.diff(i)(dir) })
+			return float64(n * files), err
+		}}
+}
+
+func removeTrees(t tree, period time.Duration) step {
+	held := map[string]int{} // how many copies each directory should hold
+	var files int
+	return step{name: "rm -rf", unit: "files/s", writes: true,
+		prepare: func(dir string) (err error) {
+			if files, _, err = t.count(); err == nil {
+				held[dir], err = t.fill(dir, period)
+			}
+			return err
+		},
+		run: func(dir string) (float64, error) {
+			n, err := repeat(period, held[dir], func(int) error {
+				held[dir]--
+				return shell(dir, "rm -rf "+treeName(held[dir]))
 			})
 			return float64(n * files), err
 		},
-		check: func(dir string) error { return o.holdsTrees(dir, trees[dir]) }}
+		check: func(dir string) error { return t.checkCopies(dir, held[dir]) }}
 }
 
-func (o originals) readTree(files int) step {
-	return step{name: "diff -r", unit: "files/s", prepare: o.putTree(0), run: counted(files, o.diffTree(0))}
-}
-
-func (o originals) commitTree(files int) step {
+func commitTree(t tree, files int) step {
 	return step{name: "git add, commit", unit: "files/s", writes: true,
-		prepare: script("cp -r %s tree; git init -q --template= tree", o.tree()),
-		run:     counted(files, script("cd tree; git add -A; git -c user.name=b -c user.email=b@b commit -qm x")),
-		check: script(`out=$(mktemp -d -p %s); git -C tree archive HEAD | tar -xC $out
-diff -rq %s $out >&2; rm -r $out`, o, o.tree())}
+		prepare: script("cp -r %s tree; cd tree; %s", t, gitInit),
+		run:     counted(files, script("cd tree; %s", gitCommit)),
+		check: script(`out=$(mktemp -d %s.XXXXXX); git -C tree archive HEAD | tar -xC $out
+diff -rq %[1]s $out >&2; rm -r $out`, t)}
 }
 
 // repeatDu runs du again and again. The period should be longer than the second for which kernels cache attributes.
-func (o originals) repeatDu(files int, period time.Duration) step {
-	du := script("du -s --inodes %s | grep -w ^%d", treeName(0), files+treeDirs(files, sourcePerDir))
-	return step{name: "du again", unit: "files/s", prepare: o.putTree(0), warm: du,
+func repeatDu(t tree, period time.Duration) step {
+	var files, dirs int
+	du := func(dir string) error { // without a shell, whose start would be much of a fast system's time
+		out, err := exec.Command("du", "-s", "--inodes", filepath.Join(dir, treeName(0))).CombinedOutput()
+		if err != nil || !bytes.HasPrefix(out, fmt.Appendf(nil, "%d\t", files+dirs)) {
+			return errors.Join(fmt.Errorf("du should count %d inodes, but says %q", files+dirs, out), err)
+		}
+		return nil
+	}
+	return step{name: "du again", unit: "files/s", warm: du,
+		prepare: func(dir string) (err error) {
+			files, dirs, err = t.count()
+			return cmp.Or(err, t.put(0)(dir))
+		},
 		run: func(dir string) (float64, error) {
 			n, err := repeat(period, manyTimes, func(int) error { return du(dir) })
 			return float64(n * files), err

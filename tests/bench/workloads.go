@@ -344,17 +344,12 @@ func writeTree(root string, files, perDir int) error {
 	return nil
 }
 
-// treeDirs is how many directories writeTree makes, with the root.
-func treeDirs(files, perDir int) int {
-	leaves := (files + perDir - 1) / perDir
-	return 1 + (leaves+9)/10 + leaves
-}
-
 // shell runs a command in a directory.
 func shell(dir, command string) error {
 	cmd := exec.Command("bash", "-ec", command)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*")
+	cmd.Env = append(os.Environ(), "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*",
+		"GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1") // no hooks, signing or fsync of the user's
 	var said bytes.Buffer
 	cmd.Stderr = &said
 	if err := cmd.Run(); err != nil {
