@@ -205,8 +205,10 @@ func sqliteCommits(n int) step {
 			n*(n+1)/2)}
 }
 
+// writeLarge is warmed up by a short write, because servers that pass data on may connect to each other only then.
 func (o originals) writeLarge(mib int) step {
 	return step{name: "large write and fsync", unit: "MiB/s", stores: int64(mib) << 20,
+		warm:  script("dd if=%s of=first bs=1M count=2 conv=fsync status=none", o.large()),
 		run:   counted(mib, script("dd if=%s of=large bs=1M conv=fsync status=none", o.large())),
 		check: script("cmp %s large >&2", o.large())}
 }
