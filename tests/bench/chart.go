@@ -32,8 +32,8 @@ func differences() []string {
 	return []string{
 		"All systems have the same link, number of copies and kind of disk (in RAM), and their default options. " +
 			"Only gofs encrypts (TLS).",
-		"gofs is in write-back mode, its default under systemd, and its times include a final sync. " +
-			"\"close waits\" is its other mode.",
+		"gofs is in write-back mode, its default under systemd; \"close waits\" is its other mode. " +
+			"Only gofs's times include a final syncfs.",
 		"CephFS is mounted with ceph-fuse, which is slower than the kernel's client. " +
 			"Its times leave out what it still buffers at the end.",
 		"MooseFS keeps its metadata in one master's memory, without a replica, " +
