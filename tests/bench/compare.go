@@ -178,16 +178,14 @@ func (j job) measure(s system, d *disks, l *link, dir, profile string, res *resu
 	if err := cmp.Or(shell(s.dir(), "echo >first; sync first; rm first"), j.warm.in(dir)); err != nil {
 		return err
 	}
-	before := d.used()
-	if _, err := measure(s, j.step, []string{dir}, profile, res); err != nil {
+	if err := d.receive(j.stores, func() error {
+		_, err := measure(s, j.step, []string{dir}, profile, res)
+		return err
+	}); err != nil {
 		return err
 	}
 	if j.situation.farArbiter && l.detoured.Load() == 0 {
 		return errors.New("no packet went to the arbiter's port, so the arbiter was not far away")
-	}
-	// Half a copy is left for what the disks have freed meanwhile.
-	if grown := d.used() - before; j.stores > 0 && grown < j.stores*int64(d.copies)-j.stores/2 {
-		return fmt.Errorf("the disks have received %d bytes, too few for %d copies of %d", grown, d.copies, j.stores)
 	}
 	return nil
 }

@@ -52,6 +52,26 @@ func TestDoingNothingFails(t *testing.T) {
 	}
 }
 
+// Neither a second name, as bricks have for each file, nor blocks beyond a file's end pass for a copy.
+func TestMissingCopyIsNoticed(t *testing.T) {
+	for second, complete := range map[string]bool{
+		"cp a/f b/f":           true,
+		"ln a/f a/g":           false,
+		"fallocate -nl 2M a/f": false,
+	} {
+		top := t.TempDir()
+		d := &disks{layout: layout{sets: 1, copies: 2}, mounts: []string{top + "/a", top + "/b"}}
+		var wrote error
+		err := d.receive(1<<20, func() error {
+			wrote = shell(top, "mkdir a b; head -c 1M /dev/urandom >a/f; "+second)
+			return wrote
+		})
+		if wrote != nil || (err == nil) != complete {
+			t.Errorf("after %q: %v", second, err)
+		}
+	}
+}
+
 func TestTimeLeft(t *testing.T) {
 	turns := []turn{{size: 2, took: 10 * time.Second}, {size: 6}}
 	if got, want := timeLeft(turns, 2, 1), (30+10+30)*time.Second; got != want {

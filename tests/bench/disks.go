@@ -80,13 +80,30 @@ func (d *disks) addRaw() (string, error) {
 	return name, errors.Join(err, sh("losetup --detach %s", name))
 }
 
-// used returns how many bytes are allocated on all the disks.
+// receive calls write, and checks that the disks have then grown by all copies of size bytes, which may be 0.
+func (d *disks) receive(size int64, write func() error) error {
+	if size == 0 {
+		return write()
+	}
+	before := d.used()
+	if err := write(); err != nil {
+		return err
+	}
+	// Half a copy is left for what the disks have freed meanwhile.
+	if grown := d.used() - before; grown < size*int64(d.copies)-size/2 {
+		return fmt.Errorf("the disks have received %d bytes, too few for %d copies of %d", grown, d.copies, size)
+	}
+	return nil
+}
+
+// used returns how many bytes all the disks hold. On XFS it adds up the sizes of the files, because the blocks that are
+// allocated for a growing file can be twice as many, until it is closed.
 func (d *disks) used() (n int64) {
 	for _, m := range d.mounts {
-		var fs syscall.Statfs_t
-		if syscall.Statfs(m, &fs) == nil {
-			n += int64(fs.Blocks-fs.Bfree) * int64(fs.Bsize)
-		}
+		out, _ := exec.Command("du", "-sb", m).Output() // it has a total even if a file has vanished meanwhile
+		var size int64
+		fmt.Sscan(string(out), &size)
+		n += size
 	}
 	for i := range d.raw {
 		var image syscall.Stat_t
