@@ -322,7 +322,9 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		touches = lease.Range(0, math.MaxInt64)
 		t.span, t.brickDecides, t.appends = fop.Span{}, true, true
 	}
+	relay := f.relayPlan(t, len(q.Data))
 	return changeData(ctx, f, t, q, touches, func(c xlator.File, q *fop.WritevReq) (*fop.WritevReply, error) {
+		q.Relay = relay()
 		a, err := xlator.WriteAll(ctx, c, q) // a short write on one copy would make copies differ
 		if err != nil && a != nil && !fop.MayHaveChanged(err) {
 			return a, syscall.EIO // a refusal would say that nothing was written

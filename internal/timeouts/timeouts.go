@@ -36,6 +36,8 @@ const (
 	WriteRecall = SilentClient + 2*Heartbeat
 	// Frame is the default for how long a request may take before the client considers its brick slow.
 	Frame = 2 * Ping
+	// Relay is how long a brick waits for the data of a write from another brick, before it asks the client for it.
+	Relay = 3 * Heartbeat
 	// SnapshotHold is when mounts and bricks that were frozen for a snapshot resume by themselves.
 	SnapshotHold = Frame - 2*Heartbeat
 )

@@ -32,8 +32,8 @@
 //	    option frame-timeout 10
 //	end-volume
 //
-// Further options: remote-port (skips asking for it), volume-id, graph, confirms, grace, client-id, mount (see
-// wire.Hello).
+// Further options: remote-port (skips asking for it), volume-id, graph, confirms, grace, client-id, mount, peer
+// (see wire.Hello), and relay-writes (relay.go).
 package client
 
 import (
@@ -84,7 +84,7 @@ func New(resolve Resolver, identify Identifier) xlator.New {
 		if err != nil {
 			return nil, err
 		}
-		secure, err := opts.Bool("transport.socket.ssl-enabled", false)
+		encrypted, err := opts.Bool("transport.socket.ssl-enabled", false)
 		if err != nil {
 			return nil, err
 		}
@@ -101,18 +101,35 @@ func New(resolve Resolver, identify Identifier) xlator.New {
 			if err != nil || !proves || local.IsSocket(nc) { // only root could listen there
 				return nc, err
 			}
-			defer context.AfterFunc(ctx, func() { nc.Close() })()
-			stream, err := prove(ctx, nc, identify, secure)
-			if err != nil {
-				nc.Close()
-			}
-			return stream, err
+			return prove(ctx, nc, identify, encrypted)
 		})(env, opts, subvols)
 	}
 }
 
-// prove begins TLS with a brick, and ends it after the handshake unless the volume is encrypted.
+// Proving wraps a Dialer of TCP connections, so that both ends prove who they are as with New. encrypted is the value
+// of client.ssl.
+func Proving(dial Dialer, identify Identifier, encrypted bool) Dialer {
+	return func(ctx context.Context, host, brick string) (net.Conn, error) {
+		nc, err := dial(ctx, host, brick)
+		if err != nil {
+			return nil, err
+		}
+		return prove(ctx, nc, identify, encrypted)
+	}
+}
+
+// prove is secure within the time of ctx. It closes nc if it fails.
 func prove(ctx context.Context, nc net.Conn, identify Identifier, encrypted bool) (net.Conn, error) {
+	defer context.AfterFunc(ctx, func() { nc.Close() })()
+	stream, err := secure(ctx, nc, identify, encrypted)
+	if err != nil {
+		nc.Close()
+	}
+	return stream, err
+}
+
+// secure begins TLS with a brick, and ends it after the handshake unless the volume is encrypted.
+func secure(ctx context.Context, nc net.Conn, identify Identifier, encrypted bool) (net.Conn, error) {
 	me, err := identify(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("this machine cannot authenticate to the brick: %w: %w", err, syscall.EACCES)
@@ -193,9 +210,17 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		peer, err := opts.Bool("peer", false)
+		if err != nil {
+			return nil, err
+		}
+		relay, err := parseRelayMode(opts)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", env.Name, err)
+		}
 		host, _ := os.Hostname()
 		c := &client{
-			env: env, dial: dial, pingTimeout: timeout, frameTimeout: frames,
+			env: env, dial: dial, pingTimeout: timeout, frameTimeout: frames, relayMode: relay,
 			host: opts.Str("remote-host", "localhost"),
 			hello: wire.Hello{
 				Version: wire.Version, ClientID: make([]byte, 16),
@@ -203,7 +228,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Volume:     opts.Str("volume", opts.Str("volume-id", "")),
 				Brick:      opts.Str("remote-subvolume", ""),
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
-				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token),
+				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token), Peer: peer,
 			},
 			handles: map[uint64]handle{},
 			stopped: make(chan struct{}),
@@ -251,6 +276,9 @@ type client struct {
 	ejected      atomic.Bool // the brick must write to its disk before it is used again
 	pool         xlator.Pool
 	watchers     xlator.Watchers
+
+	relayMode relayMode
+	router    router // for the chains that begin with this brick
 
 	closeWaits atomic.Pointer[atomic.Bool] // see Reporting; nil unless the process is a mount
 	gate       atomic.Pointer[timedGate]   // see Pausing; likewise

@@ -185,8 +185,16 @@ func (f *file) read(ctx context.Context, s *session, q *fop.ReadvReq, lend bool)
 	}
 }
 
-// Writev sends q.Data; a write above the size of a frame becomes several.
+// Writev sends q.Data, or has another brick pass it on (relay.go).
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	if ch, ok := q.Relay.(*chain); ok {
+		return ch.write(ctx, f, q)
+	}
+	return f.writeDirectly(ctx, q)
+}
+
+// writeDirectly sends q.Data; a write above the size of a frame becomes several.
+func (f *file) writeDirectly(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if len(q.Data) <= wire.MaxPayload {
 		return on(ctx, &f.opened, &wire.Writev, q, transfer{send: q.Data})
 	}

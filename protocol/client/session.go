@@ -64,6 +64,7 @@ type transfer struct {
 	payload *[]byte // set to the payload of the reply
 	keep    bool    // cancelling must not lose the answer
 	idles   bool    // the call waits for a program's lock: that may take days, and says nothing about the brick
+	posted  bool    // sending must not wait for the socket; there is no payload to send
 }
 
 // do performs one call on s.
@@ -109,9 +110,12 @@ func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pending
 	// An error here is the connection's end: the call fails with all the others, after
 	// ChildDown was told.
 	h := wire.Header{Kind: wire.KindRequest, Op: f.Op, ID: id, Handle: t.handle}
-	if others {
+	switch {
+	case t.posted:
+		s.w.Post(h, head)
+	case others:
 		s.w.SendTogether(h, head, t.send)
-	} else {
+	default:
 		s.w.Send(h, head, t.send)
 	}
 	return p, id, nil

@@ -2,9 +2,12 @@ package local
 
 import (
 	"cmp"
+	"context"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -23,6 +26,26 @@ func HandOver(c syscall.Conn, socket string) error {
 	closed := raw.Control(func(fd uintptr) { _, _, err = to.WriteMsgUnix([]byte{0}, syscall.UnixRights(int(fd)), nil) })
 	return cmp.Or(closed, err)
 }
+
+// receiverPrefix begins the names of the sockets that Receive makes.
+const receiverPrefix = "@gofs-receiver/"
+
+// Receive gets a connection from another process of root's. ask has that process HandOver one to the socket.
+func Receive(ctx context.Context, ask func(socket string) error) (net.Conn, error) {
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: receiverPrefix + rand.Text()})
+	if err != nil {
+		return nil, err
+	}
+	defer l.Close()
+	defer context.AfterFunc(ctx, func() { l.Close() })()
+	if err := ask(l.Addr().String()); err != nil {
+		return nil, err
+	}
+	return HandedOver{&rootListener{l}}.Accept()
+}
+
+// IsReceiver reports whether socket has a name such as Receive gives.
+func IsReceiver(socket string) bool { return strings.HasPrefix(socket, receiverPrefix) }
 
 // HandedOver turns the listener of a unix socket into one for the connections that HandOver passes to it.
 type HandedOver struct{ net.Listener }

@@ -324,8 +324,17 @@ type ProcessMetrics struct {
 	InFlight  int         `json:"inFlight"` // calls
 	Locks     int         `json:"locks"`    // granted
 	LocksWait int         `json:"locksWait"`
+	Relay     RelayCounts `json:"relay,omitzero"`
 	Memory    Memory      `json:"memory"`
 	CPU       float64     `json:"cpu"` // seconds
+}
+
+// RelayCounts say how much a brick has taken part in relayed writes since it started.
+type RelayCounts struct {
+	Received uint64 `json:"received"` // bytes, from other bricks
+	Sent     uint64 `json:"sent"`     // bytes, to them
+	Missed   uint64 `json:"missed"`   // writes whose data did not arrive, so that the client sent it
+	Corrupt  uint64 `json:"corrupt"`  // writes for which wrong data arrived, likewise
 }
 
 // FopMetric is a fop's latencies since the process began.

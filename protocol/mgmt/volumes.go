@@ -52,7 +52,17 @@ var (
 	Portmap = Method[NameReq, *Place]{"portmap", Anyone}
 	// HostAddresses asks for the addresses of a host: bricks cannot ask DNS themselves.
 	HostAddresses = Method[NameReq, []netip.Addr]{"host addresses", Processes}
+	// ConnectToBrick opens a TCP connection to a brick for a brick of the daemon's node, which cannot do so itself. The
+	// connection has been handed over when it returns.
+	ConnectToBrick = Method[ConnectReq, None]{"connect to brick", Processes}
 )
+
+// ConnectReq names two bricks of one volume.
+type ConnectReq struct {
+	From   string `json:"from"`   // the path of the one that asks
+	To     string `json:"to"`     // the brick-id of the other
+	Socket string `json:"socket"` // from local.Receive
+}
 
 // VolfileReq names a volfile.
 type VolfileReq struct {

@@ -75,6 +75,9 @@ func (s *Server) judge(c *conn) error {
 		if rights, err = s.cfg.Auth(c.from, h); err != nil {
 			return err
 		}
+		if err := checkPeer(h, rights); err != nil {
+			return err
+		}
 	}
 	c.machine = s.machineOf(&c.from, &rights)
 	if h.Snapshot != 0 {
@@ -197,7 +200,8 @@ func (s *Server) Recheck(judge func(Origin, *wire.Hello) (permit.Rights, error))
 	defer wg.Wait()
 	for _, c := range conns {
 		wg.Go(func() {
-			if rights, err := judge(c.from, c.hello); err != nil {
+			rights, err := judge(c.from, c.hello)
+			if err = cmp.Or(err, checkPeer(c.hello, rights)); err != nil {
 				c.bye(err.Error())
 			} else if view, ok := c.top.(*permit.View); ok {
 				view.Set(rights)

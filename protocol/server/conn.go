@@ -79,6 +79,7 @@ type request struct {
 	h       wire.Header
 	msg     *xlator.Buf
 	payload *xlator.Buf
+	offer   *offer // of payload to another brick; nil: there is none
 	ctx     context.Context
 	waits   bool // it gave up its place among the calls in flight; guarded by conn.mu
 	replied bool
@@ -151,7 +152,7 @@ func (c *conn) sign(caller *fop.Caller) {
 func (c *conn) admitFrame(h wire.Header) (err error) {
 	c.full.Store(true)
 	defer c.full.Store(false)
-	c.frame, err = c.acquire(c.s.cfg.Memory.requests, int64(2*h.Message+h.Payload), c.account.Requests)
+	c.frame, err = acquire(c.open, c.s.cfg.Memory.requests, int64(2*h.Message+h.Payload), c.account.Requests)
 	return err
 }
 
@@ -223,7 +224,12 @@ func (c *conn) dispatch(h wire.Header, msg *xlator.Buf) error {
 		msg.Free()
 		return nil
 	}
-	if h.Payload > 0 && h.Op != wire.OpWritev {
+	if c.hello.Peer != (h.Op == wire.OpFetch) {
+		q.fail(syscall.EPERM)
+		msg.Free()
+		return nil
+	}
+	if h.Payload > 0 && h.Op != wire.OpWritev && h.Op != wire.OpRelayedWrite {
 		msg.Free()
 		return fmt.Errorf("%w: payload with op %d", wire.ErrMalformed, h.Op)
 	}
@@ -234,15 +240,12 @@ func (c *conn) dispatch(h wire.Header, msg *xlator.Buf) error {
 	q.frame, c.frame = c.frame, machines.Grant{}
 	c.enter(q)
 	if h.Payload > 0 {
-		q.payload = c.s.pool.Get(int(h.Payload))
-		if err := c.r.Payload(q.payload.B); err != nil {
-			c.leave(q)
-			q.payload.Free()
-			msg.Free()
+		if err := q.readPayload(); err != nil {
+			q.finish()
 			return err
 		}
 	}
-	if mayWait(h.Op) {
+	if mayCancel(h.Op) {
 		q.ctx = c.cancellable(h.ID)
 	}
 	q.handle = handler
@@ -279,11 +282,17 @@ func (q *request) run() {
 		if q.program {
 			c.s.programs.end()
 		}
-		q.payload.Free()
-		q.msg.Free()
-		c.leave(q)
+		q.finish()
 	}()
 	q.handle(q)
+}
+
+// finish frees what a call holds.
+func (q *request) finish() {
+	q.c.s.offers.withdraw(q.offer)
+	q.payload.Free()
+	q.msg.Free()
+	q.c.leave(q)
 }
 
 // countCall waits until the client's machine may have another call in flight.
@@ -355,7 +364,7 @@ func (c *conn) leave(q *request) {
 	}
 	c.bytes -= int(q.h.Message + q.h.Payload)
 	c.unlist(q)
-	if cancel := c.cancels[q.h.ID]; cancel != nil && mayWait(q.h.Op) {
+	if cancel := c.cancels[q.h.ID]; cancel != nil && mayCancel(q.h.Op) {
 		delete(c.cancels, q.h.ID)
 		cancel()
 	}
@@ -378,7 +387,7 @@ func (c *conn) unlist(q *request) {
 	q.prev, q.next = nil, nil
 }
 
-// wait counts a call as one that waits for a lock, and no more as one in flight.
+// wait counts a call as one that waits for a lock or a relayed piece, and no more as one in flight.
 func (q *request) wait() error {
 	c := q.c
 	// Waiters far outnumber calls in flight, so even their small messages count.

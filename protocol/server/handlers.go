@@ -37,6 +37,7 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpXattrop:     plain(&wire.Xattrop, xlator.Xlator.Xattrop),
 	wire.OpRelease:     plain(&wire.Release, xlator.Xlator.Release),
 	wire.OpBatch:       batch,
+	wire.OpFetch:       fetch,
 	wire.OpForget:      plain(&wire.Forget, xlator.Xlator.Forget),
 	wire.OpInodelk: locking(&wire.Inodelk, xlator.Xlator.Inodelk,
 		func(q *fop.InodelkReq) bool { return q.Cmd == fop.LockWait }),
@@ -67,6 +68,7 @@ var handlers = [wire.OpEnd]handler{
 
 	wire.OpReadv:         readv,
 	wire.OpWritev:        writev,
+	wire.OpRelayedWrite:  relayedWrite,
 	wire.OpFsync:         onFile(&wire.Fsync, xlator.File.Fsync),
 	wire.OpFlush:         onFile(&wire.Flush, xlator.File.Flush),
 	wire.OpFallocate:     onFile(&wire.Fallocate, xlator.File.Fallocate),
@@ -86,10 +88,13 @@ func boundedLookup(x xlator.Xlator, ctx context.Context, q *fop.LookupReq) (*fop
 	return x.Lookup(ctx, q)
 }
 
-// mayWait says which fops can wait for a lock and so can be cancelled.
+// mayWait says which fops can wait for a lock.
 func mayWait(op wire.Op) bool {
 	return op == wire.OpInodelk || op == wire.OpEntrylk || op == wire.OpLk
 }
+
+// mayCancel says which calls a client can cancel.
+func mayCancel(op wire.Op) bool { return mayWait(op) || op == wire.OpRelayedWrite }
 
 // parse reads a request's message. A malformed one ends the connection.
 func parse[Q, R any](q *request, f *wire.Fop[Q, R]) *Q {
@@ -323,18 +328,12 @@ func readv(q *request) {
 		return
 	}
 	defer q.c.put(h)
-	size := min(int64(m.Size), int64(q.c.s.cfg.MaxBytes))
-	if q.c.reads.Acquire(q.ctx, size) != nil {
-		q.fail(syscall.ENOTCONN)
-		return
-	}
-	defer q.c.reads.Release(size)
-	memory, err := q.c.acquire(q.c.s.cfg.Memory.reads, int64(m.Size), q.c.account.Replies)
+	release, err := q.c.reserveBuffer(q.c.open, int64(m.Size))
 	if err != nil {
 		q.fail(syscall.ENOTCONN)
 		return
 	}
-	defer memory.Release()
+	defer release()
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)

@@ -33,12 +33,14 @@ type Call struct {
 	Caller  *fop.Caller // nil before the request was read
 }
 
-// Connections describes all connections, oldest first, with at most limit handles each.
+// Connections describes those of Clients, oldest first, with at most limit handles each.
 func (s *Server) Connections(limit int) []Connection {
 	s.mu.Lock()
 	conns := make([]*conn, 0, len(s.conns))
 	for _, c := range s.conns {
-		conns = append(conns, c)
+		if !c.hello.Peer {
+			conns = append(conns, c)
+		}
 	}
 	s.mu.Unlock()
 	slices.SortFunc(conns, func(a, b *conn) int { return cmp.Compare(a.id, b.id) })

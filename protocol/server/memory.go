@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"maps"
 	"slices"
@@ -24,8 +25,9 @@ const (
 // concurrent use.
 //
 // The sizes of requests and reads are known in advance, so these wait for memory. They have separate budgets because a
-// read waits while it holds its request. Decoded lists and other replies already exist when their size is known, so
-// waiting would not help; if they exceed their budget, the machine that holds the most loses a connection.
+// read waits while it holds its request. So does a write that fetches its payload, which therefore counts as a read.
+// Decoded lists and other replies already exist when their size is known, so waiting would not help; if they exceed
+// their budget, the machine that holds the most loses a connection.
 type Memory struct {
 	machines        machines.Table
 	requests, reads *machines.Budget
@@ -43,12 +45,30 @@ func NewMemory(bytes int) *Memory {
 		held: map[*conn]int{}}
 }
 
-// acquire waits for that many bytes of a budget, or until the connection ends.
-func (c *conn) acquire(budget *machines.Budget, bytes int64, ration machines.Ration) (machines.Grant, error) {
+// acquire waits for that many bytes of a budget, or until ctx ends.
+func acquire(ctx context.Context, budget *machines.Budget, bytes int64,
+	ration machines.Ration) (machines.Grant, error) {
 	if bytes <= uncounted {
 		return machines.Grant{}, nil
 	}
-	return budget.Acquire(c.open, bytes, ration)
+	return budget.Acquire(ctx, bytes, ration)
+}
+
+// reserveBuffer waits until a call may have a buffer of that many bytes to read or fetch into, or until ctx ends.
+func (c *conn) reserveBuffer(ctx context.Context, bytes int64) (release func(), err error) {
+	own := min(bytes, int64(c.s.cfg.MaxBytes))
+	if err := c.reads.Acquire(ctx, own); err != nil {
+		return nil, err
+	}
+	memory, err := acquire(ctx, c.s.cfg.Memory.reads, bytes, c.account.Replies)
+	if err != nil {
+		c.reads.Release(own)
+		return nil, err
+	}
+	return func() {
+		memory.Release()
+		c.reads.Release(own)
+	}, nil
 }
 
 var errEvicted = errors.New("the brick ran out of memory for replies and lists, and this client held the most")

@@ -72,6 +72,8 @@ type Config struct {
 	PerMachine machines.Limits
 	// Invited, if not nil, reports whether a key is that of an invited machine; see machines.Name.
 	Invited func(key string) bool
+	// Peers is where the payloads of relayed writes come from; nil: clients have to send them.
+	Peers Peers
 
 	MaxInFlight      int           // calls at once per connection; default 256
 	MaxBytes         int           // per connection, in requests and again in read buffers; default 64 MiB
@@ -109,6 +111,8 @@ type Server struct {
 	pauses    atomic.Uint64 // counts the calls of Pause
 	programs  programs
 	strangers strangers.Limit
+	offers    offers
+	relayed   relayCounters
 
 	ctx  context.Context // of all calls; ends with Close
 	stop context.CancelFunc
@@ -224,13 +228,15 @@ type ClientInfo struct {
 	InFlight  int    // calls being done
 }
 
-// Clients lists the connections, in no order.
+// Clients lists the connections, in no order. Those of other bricks are left out.
 func (s *Server) Clients() []ClientInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make([]ClientInfo, 0, len(s.conns))
 	for _, c := range s.conns {
-		out = append(out, c.info())
+		if !c.hello.Peer {
+			out = append(out, c.info())
+		}
 	}
 	return out
 }

@@ -24,7 +24,8 @@
 //	32-    protobuf message, then the raw payload
 //
 // Calls are answered in any order. READ data, WRITE data and the content that Open
-// answers with are payloads. The message of a reply with an errno is empty, or a text.
+// answers with are payloads, and so are the pieces that bricks fetch from each other (relay.go).
+// The message of a reply with an errno is empty, or a text.
 //
 // # Liveness
 //

@@ -50,7 +50,7 @@ func halves() (out []half) {
 		pair("TrackWrites", TrackWrites), pair("Pending", Pending), pair("Blamed", Blamed), pair("ProbeDisk",
 			ProbeDisk), pair("Quarantine", Quarantine), pair("Ack", Ack), pair("Locked", Locked), pair("Regions",
 			Regions), pair("Delegated", Delegated), pair("Journal", Journal), pair("Fragment", Fragment),
-		pair("Rot", Rot),
+		pair("Rot", Rot), pair("Relayed", Relayed), pair("Fetch", Fetch),
 		pair("Batch", Batch), pair("Readv", Readv), pair("Writev", Writev), pair("Fsync", Fsync),
 		pair("Flush", Flush), pair("Fallocate", Fallocate), pair("Seek", Seek), pair("Lk", Lk), pair("CopyFileRange",
 			CopyFileRange),
@@ -90,8 +90,8 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "EveryBrick"},
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
-	reflect.TypeFor[fop.WritevReq]():     {"Data"},
 	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before", "KeepNames", "Expired"},
+	reflect.TypeFor[fop.WritevReq]():     {"Data", "Relay"},
 	reflect.TypeFor[fop.OpendirReq]():    {"SyncOnly"},
 }
 
@@ -224,7 +224,7 @@ func TestHandshakeIsStable(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	all := halves()
+	all := append(halves(), halfOf("Offer", Offers))
 	for i := range all {
 		f.Add(uint8(i), []byte{0x0a, 2, 8, 1})
 	}

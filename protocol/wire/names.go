@@ -24,7 +24,8 @@ var opNames = [OpEnd]string{
 	OpBusy: "BUSY", OpGrant: "GRANT", OpInUse: "INUSE", OpProgramLocks: "PROGRAMLOCKS", OpTrackWrites: "TRACKWRITES",
 	OpPending: "PENDING", OpBlamed: "BLAMED", OpProbeDisk: "PROBEDISK", OpQuarantine: "QUARANTINE", OpAck: "ACK",
 	OpLocked: "LOCKED", OpRegions: "REGIONS", OpDelegated: "DELEGATED", OpJournal: "JOURNAL",
-	OpFragment: "FRAGMENT", OpRot: "ROT", OpQuota: "QUOTA",
+	OpFragment: "FRAGMENT", OpRot: "ROT", OpQuota: "QUOTA", OpFetch: "FETCH",
+	OpRelayedWrite: fop.OpWritev.String(),
 }
 
 // String is the fop's name as GlusterFS writes it.

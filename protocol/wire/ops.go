@@ -36,6 +36,7 @@ const (
 	OpBatch       Op = 25
 	OpFind        Op = 26
 	OpLinks       Op = 27
+	OpFetch       Op = 28 // between bricks only
 )
 
 // The methods of xlator.Brick: 40 to 63.
@@ -73,6 +74,7 @@ const (
 	OpReaddirp      Op = 73
 	OpFsyncdir      Op = 74
 	OpClose         Op = 75 // gives the handle up; no message, no reply
+	OpRelayedWrite  Op = 76
 )
 
 // OpEnd is above every Op.
@@ -143,6 +145,7 @@ var (
 	Batch       = fopOf(OpBatch, batchReq, batchReply)
 	Find        = fopOf(OpFind, findReq, findReply)
 	Links       = fopOf(OpLinks, linksReq, linksReply)
+	Fetch       = fopOf(OpFetch, fetchReq, empty)
 
 	Busy         = fopOf(OpBusy, plainReq, answer)
 	Quota        = fopOf(OpQuota, quotaReq, quotaReply)
@@ -173,6 +176,7 @@ var (
 	Rchecksum     = fopOf(OpRchecksum, rchecksumReq, rchecksumReply)
 	Readdirp      = fopOf(OpReaddirp, readdirpReq, readdirpReply)
 	Fsyncdir      = fopOf(OpFsyncdir, fsyncReq, empty)
+	Relayed       = fopOf(OpRelayedWrite, relayedReq, relayedReply)
 )
 
 func fopOf[Q, R any](op Op, q func(*message, *Q), r func(*message, *R)) Fop[Q, R] {

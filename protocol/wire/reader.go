@@ -104,7 +104,7 @@ func (r *Reader) Next() (Header, *xlator.Buf, error) {
 		return Header{}, nil, fmt.Errorf("%w: %d bytes, at most %d are allowed", ErrMalformed, h.Message, r.Most)
 	}
 	m := r.pool.Get(int(h.Message))
-	if err := r.full(m.B); err != nil {
+	if err := r.full(m.B, func(int) {}); err != nil {
 		m.Free()
 		return Header{}, nil, err
 	}
@@ -112,12 +112,15 @@ func (r *Reader) Next() (Header, *xlator.Buf, error) {
 }
 
 // Payload fills p with the next len(p) bytes of the current frame's payload.
-func (r *Reader) Payload(p []byte) error {
+func (r *Reader) Payload(p []byte) error { return r.PayloadReporting(p, func(int) {}) }
+
+// PayloadReporting is Payload, and calls filled with the number of bytes in p as that grows.
+func (r *Reader) PayloadReporting(p []byte, filled func(n int)) error {
 	if len(p) > r.payload {
 		return fmt.Errorf("%w: payload shorter than expected", ErrMalformed)
 	}
 	r.payload -= len(p)
-	return r.full(p)
+	return r.full(p, filled)
 }
 
 // Discard skips what is left of the current frame's payload.
@@ -139,14 +142,14 @@ func (r *Reader) Discard() error {
 
 // full fills p, first from the buffer. A long rest is read directly. A short one is read through the buffer, so that
 // the same read fetches what follows.
-func (r *Reader) full(p []byte) error {
+func (r *Reader) full(p []byte, filled func(n int)) error {
 	n := copy(p, r.buf[r.r:r.w])
 	r.r += n
-	if n == len(p) {
+	if filled(n); n == len(p) {
 		return nil
 	}
 	r.since.Set(time.Now())
-	for n < len(p) {
+	for ; n < len(p); filled(n) {
 		if len(p)-n >= readBuffer/2 {
 			k, err := r.src.Read(p[n:])
 			n += k

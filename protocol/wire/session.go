@@ -23,6 +23,8 @@ type Hello struct {
 	// and from features.read-only. A live brick serves only the workers with the highest fencing token that it has
 	// heard of.
 	FencingToken uint64
+	// Peer marks another brick of the replica set. It may send only FetchReq, and nobody else may.
+	Peer bool
 }
 
 // IsFencedBy reports whether the client could write, and has a lower fencing token.
@@ -88,6 +90,7 @@ func hello(m *message, h *Hello) {
 	number(m, 14, &h.Snapshot)
 	number(m, 15, &h.Timeline)
 	number(m, 16, &h.FencingToken)
+	m.flag(17, &h.Peer)
 }
 
 func helloReply(m *message, h *HelloReply) {

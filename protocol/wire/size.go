@@ -25,6 +25,8 @@ func SizeOf(v any) int {
 		for _, p := range v.More {
 			size += itemFrame + len(p.Data)
 		}
+	case *RelayedWrite:
+		size += SizeOf(&v.WritevReq)
 	case *fop.LookupReply:
 		size += len(v.Content)
 	case *fop.ReaddirpReply:

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -202,6 +203,8 @@ func split(text string) (inner string, opts options, err error) {
 	opts.ping = clientTimeout(top, "ping-timeout", timeouts.Ping)
 	opts.leaseIdle = clientTimeout(top, "post-op-delay-secs", timeouts.LeaseIdle)
 	_, opts.copies = top.Get("replica")
+	opts.peers.bricks, _ = top.Get("relay-peers")
+	_, opts.peers.encrypted = top.Get("relay-ssl")
 	opts.level, _ = g.Top().Get("log-level")
 	return g.String(), opts, nil
 }
@@ -240,6 +243,7 @@ type process struct {
 	rollback    rollbackCheck
 	marker      *crashMarker
 	hosts       hosts
+	peers       client.Peers
 	identity    *identity.Source
 	visits      *visits
 	jobs        *jobs
@@ -262,7 +266,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	b.down = "starting"
 	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
-		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited,
+		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited, Peers: &b.peers,
 		Disk: b.stack.Posix, Identity: b.identity.Self, Memory: b.cfg.memory,
 		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
 	top.Watch(b.event)
@@ -323,6 +327,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	posix.BeginStop(b.stack.Posix)
 	b.srv.Close()
 	wg.Wait()
+	b.peers.Close()
 	b.jobs.wait()
 	err = top.Close()
 	if err == nil && len(fail) == 0 { // a disk that has failed may have lost writes, even if it can be synced now

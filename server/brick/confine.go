@@ -15,7 +15,8 @@ import (
 
 // A brick runs as root, and reads what strangers send. An attacker who took it over would have the whole
 // machine. So before it answers clients, the process gives up for good what a brick does not need: files outside its
-// directory, programs, connections to others, and most of root's rights.
+// directory, programs, connections to others, and most of root's rights. Its daemon connects it to the
+// other bricks of its set (peers.go).
 
 const (
 	// anyFile is what a brick does in its own directory. Devices there are files of clients: the brick makes them, and

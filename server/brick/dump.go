@@ -107,6 +107,11 @@ func (b *process) dump(parts []string) (string, error) {
 			st := b.status()
 			d.Put("serving", st.Serving)
 			d.Put("reason", st.Reason)
+			relayed := b.srv.Relayed()
+			d.Put("relay.bytes-received", relayed.Received)
+			d.Put("relay.bytes-sent", relayed.Sent)
+			d.Put("relay.writes-missed", relayed.Missed)
+			d.Put("relay.writes-corrupt", relayed.Corrupt)
 			d.Stats(b.cfg.Path, b.stack.Stats)
 			b.dumpLocks(d)
 		}

@@ -33,6 +33,7 @@ type options struct {
 	checksums bool
 	posix     xlator.Options // those about quotas apply at once
 	snapshots snapshotOptions
+	peers     peerOptions
 }
 
 func (b *process) setOptions(opts options) {
@@ -49,9 +50,12 @@ func (b *process) setOptions(opts options) {
 	}
 	b.snapshots.setOptions(opts.snapshots)
 	b.mu.Lock()
-	changed := b.opts.access != opts.access
+	changed, newPeers := b.opts.access != opts.access, b.opts.peers != opts.peers
 	b.opts, b.fencingToken = opts, max(b.fencingToken, opts.snapshots.fencingToken)
 	b.mu.Unlock()
+	if newPeers {
+		b.setPeers(opts.peers)
+	}
 	if changed && b.srv != nil {
 		b.srv.Recheck(b.judge)
 	}
@@ -85,6 +89,9 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	opts := b.opts
 	b.mu.Unlock()
 	rights, err := b.judge(from, hello)
+	if hello.Peer { // it has no graph, and cannot reach the files
+		return rights, err
+	}
 	if err == nil && hello.Graph < opts.graph && hello.Snapshot == 0 {
 		return rights, fmt.Errorf("the client does not know all bricks of the volume yet: %w", syscall.EAGAIN)
 	}

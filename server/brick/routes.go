@@ -155,6 +155,7 @@ func (b *process) metrics() *mgmt.ProcessMetrics {
 		Memory: inspect.Memory(), CPU: inspect.CPU(), PID: syscall.Getpid()}
 	m.Serving = b.status().Serving
 	m.Read, m.Written = s.Bytes()
+	m.Relay = mgmt.RelayCounts(b.srv.Relayed())
 	m.Open, _, _ = s.OpenFiles()
 	for _, c := range b.srv.Clients() {
 		m.Clients++

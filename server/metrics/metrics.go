@@ -125,6 +125,10 @@ var (
 	brickClients  = desc("brick_clients", "Clients connected to a brick.", "volume", "brick")
 	locks         = desc("brick_locks", "Granted and waiting locks.", "volume", "brick", "state")
 	inFlight      = desc("brick_calls_in_flight", "Requests in progress on a brick.", "volume", "brick")
+	relayBytes    = desc("brick_relayed_bytes_total", "Data of writes that a brick has exchanged with other bricks.",
+		"volume", "brick", "direction")
+	relayMisses = desc("brick_relay_misses_total", "Relayed writes whose data the client had to send after all.",
+		"volume", "brick", "reason")
 
 	jobRuns = desc("rebalance_running", "Whether this node still has work in the volume's rebalance.", "volume",
 		"kind")
@@ -203,6 +207,10 @@ func (s sink) volume(v *Volume) {
 			s.gauge(inFlight, float64(p.InFlight), v.Name, name)
 			s.gauge(locks, float64(p.Locks), v.Name, name, "granted")
 			s.gauge(locks, float64(p.LocksWait), v.Name, name, "waiting")
+			s.counter(relayBytes, float64(p.Relay.Received), v.Name, name, "received")
+			s.counter(relayBytes, float64(p.Relay.Sent), v.Name, name, "sent")
+			s.counter(relayMisses, float64(p.Relay.Missed), v.Name, name, "unavailable")
+			s.counter(relayMisses, float64(p.Relay.Corrupt), v.Name, name, "corrupt")
 			s.process(p, "brick")
 		}
 	}

@@ -87,6 +87,8 @@ var acting = []spec{
 	{"network.frame-timeout", "protocol/client", "frame-timeout", duration, 0, 86400, none, onBoth, "Seconds that a " +
 		"request may take before its brick is treated as offline, provided that the rest of the replica set can " +
 		"continue without it; 0 for no limit."},
+	{"network.relay-writes", "protocol/client", "relay-writes", enum, 0, 0, []string{"auto", "always", "never"}, onBoth,
+		"Send a large write to one replica, which passes it on to the others; auto does so when it is faster."},
 
 	{"storage.health-check-interval", "storage/posix", "health-check-interval", duration, 0, 86400, none, onBoth,
 		"Seconds between health checks of a brick's disk; 0 disables them."},

@@ -348,6 +348,7 @@ var table = []row{
 
 	// Options that GlusterFS does not have.
 	{"performance.write-back", "auto", true},
+	{"network.relay-writes", "auto", true},
 	{GlusterClients, "off", true},
 }
 

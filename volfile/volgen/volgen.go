@@ -174,6 +174,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	if v.replicated() {
 		server.Set("replica", strconv.Itoa(v.Replica))
 	}
+	setRelayPeers(v, i, server)
 	// The brick's timeouts follow these two of the clients (internal/timeouts).
 	if value, ok := v.Options["network.ping-timeout"]; ok {
 		server.Set("ping-timeout", value)
@@ -185,6 +186,26 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	setSnapshots(v, b, server)
 	server.Options = append(server.Options, Access(v).Options...)
 	return g
+}
+
+// setRelayPeers names the bricks from which brick i may fetch relayed writes: those that store the same data.
+func setRelayPeers(v *Volume, i int, server *volfile.Node) {
+	if !v.replicated() || v.Redundancy > 0 || v.IsArbiter(i) {
+		return
+	}
+	var peers []string
+	for k, b := range v.Bricks {
+		if k != i && k/v.Replica == i/v.Replica && !v.IsArbiter(k) {
+			peers = append(peers, b.Identity())
+		}
+	}
+	if peers == nil {
+		return
+	}
+	server.Set("relay-peers", strings.Join(peers, ","))
+	if IsOn(v.Options["client.ssl"]) {
+		server.Set("relay-ssl", "on")
+	}
 }
 
 // ClientGraph returns the graph of a mount of the volume.

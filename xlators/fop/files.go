@@ -89,6 +89,8 @@ type WritevReq struct {
 	More []Piece
 	// Change takes the place of Off and More on a brick of a dispersed set.
 	Change *Change
+	// Relay, if not nil, is what xlator.Relayer has planned for Data; not sent.
+	Relay any
 }
 
 // A Piece is data for a place in a file.

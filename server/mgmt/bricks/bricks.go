@@ -76,6 +76,7 @@ func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, 
 	mgmt.Volfile.Handle(routes, b.volfile)
 	mgmt.MoveOutgrown.Handle(routes, mgmt.Done(b.moveOutgrown))
 	mgmt.Portmap.Handle(routes, b.portmap)
+	mgmt.ConnectToBrick.Handle(routes, mgmt.Done(b.connectToBrick))
 	mgmt.HostAddresses.Handle(routes, func(ctx context.Context, q *mgmt.NameReq) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", q.Name)
 	})
