@@ -250,7 +250,7 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 			}
 		}
 		for block, n := range last {
-			t.failed(p, "", checkBlock(fmt.Sprint(mount, "/image", client), block, n))
+			t.failed(p, "", checkBlock(fmt.Sprint(mount, "/image", client), block, t.plan.blockSize(), n))
 		}
 	}
 }

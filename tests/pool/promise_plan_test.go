@@ -35,9 +35,17 @@ var volumeKinds = map[string]struct {
 }
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
-var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page"}
+var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
+
+// blockSize returns how many bytes of a block the images use. With "relay" that is enough for a relayed write.
+func (p plan) blockSize() int {
+	if p.has("relay") {
+		return imageStride
+	}
+	return page
+}
 
 // An episode is some faults that overlap.
 type episode struct {

@@ -26,12 +26,13 @@ const programsVariable = "GOFS_PROMISE_PROGRAMS"
 
 // programs are the settings of one client's programs.
 type programs struct {
-	Client   int
-	Boot     int              // how often the client has crashed before
-	Mount    string           // the mount point
-	Dir      string           // a local directory for the history, and for the files "trouble" and "stop"
-	FullSync bool             // syncfs reaches the mount
-	Library  *librarySettings // nil unless this is the libraryHost
+	Client    int
+	Boot      int              // how often the client has crashed before
+	Mount     string           // the mount point
+	Dir       string           // a local directory for the history, and for the files "trouble" and "stop"
+	FullSync  bool             // syncfs reaches the mount
+	BlockSize int              // see plan.blockSize
+	Library   *librarySettings // nil unless this is the libraryHost
 
 	history *os.File
 	files   files
@@ -224,9 +225,9 @@ func imageSector(block, n int) []byte {
 }
 
 // checkBlock reads a block of an image. Each sector must be from step synced or a later one.
-func checkBlock(path string, block, synced int) error {
+func checkBlock(path string, block, size, synced int) error {
 	return withFile(path, os.O_RDONLY|unix.O_DIRECT, func(f *os.File) error {
-		data := make([]byte, page)
+		data := make([]byte, size)
 		if _, err := f.ReadAt(data, int64(block)*imageStride); err != nil {
 			return err
 		}
@@ -252,7 +253,7 @@ func (p *programs) writeImage() {
 		if p.step("overwrite", name, &n, func(path string) error {
 			return image.use(p.files, path, func(f file) error {
 				for _, block := range blocksOfStep(n) {
-					data := bytes.Repeat(imageSector(block, n), page/sector)
+					data := bytes.Repeat(imageSector(block, n), p.BlockSize/sector)
 					if err := writeAt(f, data, block*imageStride); err != nil {
 						return err
 					}
@@ -266,7 +267,9 @@ func (p *programs) writeImage() {
 			}
 		}
 		block := n % imageBlocks
-		p.step("read", name, &block, func(path string) error { return checkBlock(path, block, synced[block]) })
+		p.step("read", name, &block, func(path string) error {
+			return checkBlock(path, block, p.BlockSize, synced[block])
+		})
 	}
 }
 

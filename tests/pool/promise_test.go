@@ -38,8 +38,8 @@ var (
 // Each of these is the worst day of some features. They are separate tests so that the runner can spread them out.
 
 func TestPromisesOfArbiter(t *testing.T) {
-	runTrial(t, "arbiter write-back quota slow-link: lost-disk 1 + kill-mount 1, cut-client 0 around snapshot, "+
-		"stop 0 + power 1, power 0 + power 1 + power 2")
+	runTrial(t, "arbiter write-back quota slow-link relay: lost-disk 1 + kill-mount 1, "+
+		"cut-client 0 around snapshot, stop 0 + power 1, power 0 + power 1 + power 2")
 }
 
 func TestPromisesOfSeveralSets(t *testing.T) {
@@ -123,8 +123,10 @@ func runTrial(test *testing.T, text string) {
 	test.Cleanup(t.tearDown)
 	t.createVolume()
 	t.startClients()
+	t.expectRelaying()
 	for _, e := range plan.episodes {
 		t.cause(e)
+		t.noteRelaying()
 		t.scrub()
 		t.repair()
 		t.resume()
@@ -159,6 +161,9 @@ func (t *trial) createVolume() {
 	if t.plan.has("quota") {
 		first.must("volume", "quota", "vol", "enable")
 		first.must("volume", "quota", "vol", "limit-usage", "/", "100GB")
+	}
+	if t.plan.has("relay") { // these links are too fast for it to pay
+		first.must("volume", "set", "vol", "network.relay-writes", "always")
 	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
@@ -198,6 +203,27 @@ func (t *trial) startClients() {
 		t.startPrograms(i)
 	}
 	t.awaitProgress(func(int) bool { return true })
+}
+
+// relays reports whether the bricks are to pass the blocks of the images on to each other.
+func (t *trial) relays() bool {
+	return t.plan.has("relay") && strings.HasPrefix(volumeKinds[t.plan.kind].words, "replica")
+}
+
+// expectRelaying makes sure that the faults will find writes that are relayed.
+func (t *trial) expectRelaying() {
+	if t.relays() && !t.await(func() bool { return t.nodes[1].fetched() > 0 }) {
+		t.t.Fatal("no write is relayed")
+	}
+}
+
+// noteRelaying records what the faults have done to relayed writes.
+func (t *trial) noteRelaying() {
+	for i, n := range t.nodes {
+		if t.relays() && i > 0 {
+			t.note("the bricks of server %d have fetched %d bytes, and missed %d writes", i, n.fetched(), n.missed())
+		}
+	}
 }
 
 // mountOn mounts a volume or a snapshot.
@@ -247,7 +273,7 @@ func (t *trial) startPrograms(i int) {
 	c := t.clients[i]
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
-		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i)})
+		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize()})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)
