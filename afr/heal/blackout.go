@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
@@ -82,6 +83,83 @@ func (c *copies) older() (s set) {
 		}
 	}
 	return s
+}
+
+// In a dispersed set the elected brick cannot restore a file by itself. If it has lost an unlink, or a rename over a
+// file, that more than R others have kept, its name leads to too few fragments. That removal then has to stand, or an
+// application that replaces one synced file by another would be left with neither
+// (TestDispersedBlackoutAfterRemoval).
+
+// overruled is what the elected brick of a dispersed set adds to a directory's data counter, instead of 1. It tells a
+// brick that may have removed a file from one that lacks it because its disk is new.
+const overruled = 1 << 20
+
+// overruled returns the children whose copy of the directory lost an election, and has not been healed since.
+func (d *dirHealing) overruled() (s set) {
+	for i := range d.voters.Each {
+		for j := range len(d.h.children) {
+			if j != i && d.copies.m.Pending[i][j][changes.Data] >= overruled {
+				s |= only(j)
+			}
+		}
+	}
+	return s
+}
+
+// followRemoval overrules a vote for a dispersed file that a blackout has left on too few bricks. The name becomes what
+// it is on a brick that lacks the file without being blamed for it: such a brick has removed the file, or else the file
+// was never synced. followRemoval returns true if the name has to wait for a brick.
+//
+// The source of a rename is healed by itself, so the new file can end up with both its names.
+func (n *nameHealing) followRemoval(ctx context.Context) (mustWait bool) {
+	others := n.dir.overruled()
+	if n.dir.direction.Differ && !n.h.hasWholeCopies() { // nobody was elected
+		others |= n.dir.voters
+	}
+	if n.decision.Type != fop.TypeReg || others&n.wrong() == 0 {
+		return false
+	}
+	c, need := n.copiesOf(ctx, n.decision.GFID), n.h.Format.Needed()
+	others &= n.dir.copies.m.Replied & c.missing &^ c.m.Blamed(changes.Data)
+	if c.m.Replied.Len() >= need || c.m.ChangesLost() {
+		return false
+	}
+	from := n.successor(ctx, others, c)
+	if from < 0 {
+		return false
+	}
+	removes := n.seen[from].GFID.IsZero()
+	if (c.m.Replied | n.h.unheard(c)).Len() < need {
+		n.decision, n.removes = changelog.Decision{Seen: n.seen[from], From: from}, removes
+	} else if !removes { // for a deleted file, we do not hold the directory up
+		n.dir.postpone("an offline brick has to tell whether a file was replaced before a power failure")
+		return true
+	}
+	return false
+}
+
+// successor returns which of others to follow in place of the chosen file, whose copies are old, or -1. The best is one
+// with a readable inode under the name, and the next one without the name.
+func (n *nameHealing) successor(ctx context.Context, others set, old *copies) int {
+	var without, unreadable set
+	for i := range others.Each {
+		if n.seen[i].GFID.IsZero() {
+			without |= only(i)
+			continue
+		}
+		switch c, voter := n.copiesOf(ctx, n.seen[i].GFID), n.decision.From; {
+		case c.m.Replied.Has(voter) && n.iatt[i].Ctime.Before(c.iatt[voter].Ctime):
+			// Child i is behind: it has not seen this inode move away, as an editor's backup does.
+		case c.typ() != fop.TypeReg || (c.m.Replied|n.h.unheard(c)).Len() >= n.h.Format.Needed():
+			return i
+		default:
+			unreadable |= only(i)
+		}
+	}
+	if without == 0 && unreadable != 0 && n.h.Format.IsBeyondRepair(ctx, n.h.file(n.decision.GFID, old)) {
+		return unreadable.Lowest() // one that was never synced at least becomes an empty file
+	}
+	return without.Lowest()
 }
 
 // pendingSample limits how many pending inodes are examined per child, since there may be millions and clients are

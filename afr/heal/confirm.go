@@ -261,6 +261,9 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 			lost[i][k], speaking = 1, speaking|quorum.Of(i)
 			if k == changes.Entry && c.typ() == fop.TypeDir {
 				lost[i][changes.Data] = 1 // the data counter of a directory: all its names
+				if t.elected.Has(i) && !h.hasWholeCopies() {
+					lost[i][changes.Data] = overruled
+				}
 			}
 		}
 	}

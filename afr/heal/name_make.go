@@ -184,6 +184,9 @@ func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free fun
 // copies take part only if there are no others, since i's lost copy may have been better (knowAll).
 func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 	marks := n.h.blameOfNew(i, c.typ())
+	if c.typ() == fop.TypeDir && n.dir.overruled().Has(i) { // it may have removed the directory with its files
+		marks[changes.Data] = overruled
+	}
 	blamers := c.m.Replied &^ c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)
 	if blamers == 0 {
 		blamers = c.m.Replied

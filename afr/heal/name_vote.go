@@ -41,7 +41,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 	n.keepModified(ctx)
 	n.keepLastName(ctx)
 	n.giveUpSingleCopy(ctx)
-	return n.keepUsed(ctx) || n.keepReplacedFile(ctx)
+	return n.followRemoval(ctx) || n.keepUsed(ctx) || n.keepReplacedFile(ctx)
 }
 
 // keepFileWithData overrules an arbiter that alone knows of a new file under the name. That file has no content and is

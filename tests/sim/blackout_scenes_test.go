@@ -2,6 +2,8 @@ package sim
 
 import (
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -9,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/quarantine"
@@ -514,3 +517,96 @@ func TestBlackoutWithoutElection(t *testing.T) {
 		})
 	}
 }
+
+// A dispersed set loses power just after a removal, which too many bricks have kept for the file to be read. Brick 0
+// has not, and is elected, since the others have missed something. The removal stands.
+func TestDispersedBlackoutAfterRemoval(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		do      []string
+		resting bool // the old file's lease has ended
+		want    string
+	}{
+		{"replaced", []string{"mv d/tmp d/f"}, true, "d d/f=new d/tmp=new"},
+		{"replaced while still leased", []string{"mv d/tmp d/f"}, false, "d d/f=new d/tmp=new"},
+		{"deleted", []string{"rm d/f"}, true, "d d/tmp=new"},
+		{"deleted with its directory", []string{"rm d/f", "rm d/tmp", "rmdir d"}, true, "d"},
+	} {
+		for _, healed := range []bool{false, true} {
+			t.Run(fmt.Sprint(c.name, "/healed=", healed), func(t *testing.T) {
+				script(t, kind("disperse 4+2"), func(s *sim) {
+					program := s.connect(0)
+					s.do(program, "mkdir d", "touch d/f", "touch d/tmp", "write d/f old", "write d/tmp new")
+					if c.resting {
+						s.rest()
+					}
+					s.fsync(program, s.path(program, "d/f"))
+					s.fsync(program, s.path(program, "d/tmp"))
+					s.blameFromFirst(fop.RootGFID, changes.Metadata)
+					s.do(program, c.do...)
+					s.blackoutKeptBy(program, 3, 4, 5)
+					if healed {
+						s.healSet(0)
+					} else { // a lookup heals its name, while a listing is the elected brick's
+						reader := s.connect(1)
+						defer reader.Close()
+						for _, name := range []string{"f", "tmp"} {
+							reader.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: s.path(reader, "d"), Name: name})
+						}
+					}
+					s.wantTree(c.want)
+				})
+			})
+		}
+	}
+}
+
+// An editor has moved a file aside and begun a new one, which only the elected brick knows. The others still have the
+// backup under the file's name, but it must not get both names: the next save would overwrite it.
+func TestDispersedBlackoutKeepsBackupApart(t *testing.T) {
+	script(t, kind("disperse 4+2"), func(s *sim) {
+		program := s.connect(0)
+		s.do(program, "touch f", "write f old")
+		s.rest()
+		s.do(program, "mv f backup", "touch f")
+		s.blackoutKeptBy(program, 0)
+		s.healSet(0)
+		s.wantTree("backup=old f")
+	})
+}
+
+// blameFromFirst has brick 0 durably blame all others for an inode, so that only it can be elected.
+func (s *sim) blameFromFirst(g fop.GFID, k changes.Class) {
+	q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32}
+	for _, key := range s.healer(947).Keys[1:] {
+		q.Deltas = append(q.Deltas, fop.Xattr{Name: key, Value: changes.One(k).Bytes()})
+	}
+	if _, err := s.clinks[0].Xattrop(ctx, q); err != nil {
+		s.t.Fatal(err)
+	}
+	s.bricks[0].fsJournal.sync(g, false)
+}
+
+// blackoutKeptBy has a program and all bricks lose power, and confirms the bricks. Those in lucky lose no change.
+func (s *sim) blackoutKeptBy(program *client, lucky ...int) {
+	program.crash()
+	program.Close()
+	for i, b := range s.bricks {
+		j, err := b.fsJournal.afterLoss(rand.New(highest{}), slices.Contains(lucky, i))
+		if err == nil {
+			err = b.start(j, true)
+		}
+		if err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	s.reconnect()
+	if _, err := s.healer(947).Confirm(ctx, 0); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// highest always draws the highest number, with which a disk loses all unsynced names, however many redo logs it has.
+type highest struct{}
+
+func (highest) Uint64() uint64 { return math.MaxUint64 }
