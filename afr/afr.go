@@ -172,12 +172,11 @@ func (r *replicate) acknowledge(i int, e xlator.Event, before ...*sync.WaitGroup
 	})
 }
 
-// DelegationTerm implements xlator.Delegator. Read delegations hold while all bricks are online and no copy is stale,
-// because every change then reaches the brick that we read from, which recalls them.
+// DelegationTerm implements xlator.Delegator. Read delegations hold while the bricks that grant them are sound.
 func (r *replicate) DelegationTerm() (term uint64, now bool) {
 	c := &r.group.Clean
 	term = c.Term()
-	return term, c.Now() && c.Term() == term // otherwise it may belong to the next term
+	return term, c.Sound() != 0 && c.Term() == term // otherwise it may belong to the next term
 }
 
 // invalidated handles child i's notice that another client has blamed a brick for an inode. That client's change does
@@ -188,7 +187,11 @@ func (r *replicate) invalidated(i int, e xlator.Event) {
 		r.group.Warned()
 		return
 	}
-	r.group.EndClean() // before Forget: see lease.Table.Remember
+	if e.Excused { // either comes before Forget: see lease.Table.Remember
+		r.group.NoteBlame(0)
+	} else {
+		r.group.EndClean()
+	}
 	r.leases.Forget(e.GFID)
 	r.acknowledge(i, e)
 	r.group.Tell(xlator.Event{Kind: xlator.Invalidate, GFID: e.GFID})

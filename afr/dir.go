@@ -72,7 +72,7 @@ func (d *dir) use(i int, open xlator.Dir) {
 	d.child, d.d = i, open
 }
 
-// Readdirp returns attributes only while the set is clean. Otherwise each inode would have to be checked against the
+// Readdirp returns attributes only from a sound brick. Otherwise each inode would have to be checked against the
 // other copies, which is left to lookup, and entries have just the GFID, type and requested xattrs.
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.mu.Lock()
@@ -88,7 +88,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 
 // list is one attempt at Readdirp. mu is held.
 func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
-	clean := d.r.group.Clean.Now()
+	sound := d.r.group.Clean.Sound()
 	if q.Off == 0 {
 		clear(d.given)
 		d.whole, d.resumed = nil, false
@@ -118,10 +118,10 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 			var r *fop.ReaddirpReply
 			if r, err = d.next(ctx, q); err == nil {
 				r.Resumed = d.resumed
-				if !clean || !d.r.group.Storing().Has(d.child) { // the arbiter does not know sizes
+				if !(sound & d.r.group.Storing()).Has(d.child) { // the arbiter does not know sizes
 					forgetAttributes(r)
 				}
-				if !clean {
+				if !sound.Has(d.child) {
 					r = d.withGoodXattrs(ctx, q, r)
 				}
 				return r, nil

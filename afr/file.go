@@ -62,9 +62,9 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	look := g.BeginLook(v)
 	with := *q
 	with.Flags &^= syscall.O_TRUNC
-	clean := r.leases.CleanFor(q.GFID, v)
-	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && clean && g.Format.Needed() == 1 {
-		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, v.Up), v)
+	sound := r.leases.SoundFor(q.GFID, v)
+	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && sound != 0 && g.Format.Needed() == 1 {
+		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, sound), v)
 		if err == nil && look.Outdated() {
 			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
 		} else if err == nil || !members.TryAnother(err) {
@@ -79,7 +79,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		one := with
 		return g.Children[i].Open(ctx, &one)
 	})
-	s := &read.Survey{Clean: clean && !look.Outdated(), Marks: g.Matrix()}
+	s := &read.Survey{Clean: sound == v.Up && !look.Outdated(), Marks: g.Matrix()}
 	f := &file{r: r.replicaSet, flags: with.Flags}
 	var gone, moved set // moved have fenced the file
 	for i, a := range answers.Each {

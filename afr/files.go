@@ -5,6 +5,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -27,14 +28,14 @@ func (s several[R]) err() error {
 	return s[k].Err
 }
 
-// together changes several names in a directory with one message per brick. It requires a clean set. If it fails, the
-// caller falls back to one name at a time.
+// together changes several names in a directory with one message per brick. It requires sound bricks. If it fails,
+// the caller falls back to one name at a time.
 type together[R any] struct {
 	at place
 	// replayed, if set, makes it a recorded operation, and returns the reply of a brick that has replayed it.
 	replayed func() several[R]
-	// begin, if set, is called once the directory is locked.
-	begin func(t *transaction)
+	// begin is called once the directory is locked. An error ends the change.
+	begin func(t *transaction) error
 	// done, if set, is called for each request k that child i has performed, even if the change fails.
 	done func(i, k int, reply R)
 	// request returns child i's request for name k.
@@ -53,12 +54,12 @@ func (c *together[R]) change(ctx context.Context, r *namespace, q *fop.Req) (sev
 		return nil, err
 	}
 	defer r.letGo(held)
-	if !held[0].lease.Alike(r.group.View()) {
+	if !r.leases.Settled(held[0].lease, r.group.View()) {
 		return nil, members.ErrDown
 	}
 	t := r.changeNames(held[0])
-	if c.begin != nil {
-		c.begin(t)
+	if err := c.begin(t); err != nil {
+		return nil, err
 	}
 	send := func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[several[R]] {
 		answers := members.Ask(to, func(i int) (several[R], error) {
@@ -98,7 +99,7 @@ func (c *together[R]) change(ctx context.Context, r *namespace, q *fop.Req) (sev
 
 // MakeFiles implements xlator.FileMaker.
 func (r *namespace) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
-	if len(qs) > 1 && r.group.Clean.Now() {
+	if len(qs) > 1 && r.group.Clean.Sound() != 0 {
 		if made, err := r.makeTogether(ctx, qs); err == nil {
 			return made
 		}
@@ -134,10 +135,12 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 			f.end()
 		}
 	}()
-	c.begin = func(t *transaction) {
+	c.begin = func(t *transaction) error {
+		t.excluded = r.group.All() &^ t.leases[0].Good(changes.Metadata) // they might pass on a stale ACL or group
 		for k, q := range qs {
 			files[k], shares[k] = r.beginWhole(q, t.leases[0]), r.contentShares(q)
 		}
+		return nil
 	}
 	c.done = func(i, k int, reply *fop.EntryReply) { files[k].created(i, reply) }
 	c.request = func(t *transaction, i, k int, h fop.Req) any {
@@ -161,7 +164,7 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 // RemoveFiles implements xlator.FileMaker.
 func (r *namespace) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xlator.Result[*fop.RemoveReply] {
 	tried := false
-	if len(qs) > 1 && r.group.Clean.Now() && r.single.count.Load() == 0 {
+	if len(qs) > 1 && r.group.Clean.Sound() != 0 && r.single.count.Load() == 0 {
 		removed, err := r.removeTogether(ctx, qs)
 		if err == nil {
 			return removed
@@ -185,6 +188,11 @@ func (r *namespace) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (se
 		names[k] = q.Name
 	}
 	c := &together[*fop.RemoveReply]{at: place{qs[0].Parent, names}}
+	c.begin = func(t *transaction) error {
+		plan, err := r.planRemovals(ctx, t.leases[0], names)
+		t.irreversible, t.soleCopy = plan.irreversible, plan.soleCopy
+		return err
+	}
 	c.replayed = func() several[*fop.RemoveReply] {
 		all := make(several[*fop.RemoveReply], len(qs))
 		for k := range all {

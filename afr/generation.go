@@ -54,7 +54,7 @@ func (r *namespace) reusing(ctx context.Context, q *fop.Req, want *fop.Iatt, exc
 	defer r.leases.Forget(want.GFID) // what we knew about good copies was about another generation
 	for tries := 0; ; tries++ {
 		plan := &reuse{}
-		blind := tries == 0 && r.group.Clean.Now() // the usual case needs no extra round trip
+		blind := tries == 0 && r.group.OnlineAreSound() // the usual case needs no extra round trip
 		if !blind {
 			var err error
 			if plan, err = r.planReuse(ctx, want); err != nil {
@@ -151,7 +151,7 @@ func (r *namespace) healGFID(ctx context.Context, g fop.GFID, holders set) {
 // planDirectory is planReuse for a directory, which has no generations and cannot be linked. The plan only leaves out
 // the bricks that still have a removed directory with this GFID.
 func (r *namespace) planDirectory(ctx context.Context, g fop.GFID) (*reuse, error) {
-	if r.group.Clean.Now() {
+	if r.group.OnlineAreSound() {
 		return nil, nil
 	}
 	m, free := r.holdersOfGFID(ctx, r.group.View().Up, &fop.Iatt{GFID: g, Type: fop.TypeDir})

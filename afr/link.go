@@ -11,11 +11,11 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Link returns the inode's attributes, which may be stale on a brick whose directory is good. So unless the set is
-// clean we fetch them separately, after ending our use of the lease because a lookup may wait for other clients. If the
-// file has been fenced by then they are left unknown, since an error would make the layer above repeat the link.
+// Link returns the inode's attributes, which may be stale on a brick whose directory is good. So if a brick needs
+// healing we fetch them separately, after ending our use of the lease because a lookup may wait for other clients. If
+// the file has been fenced by then they are left unknown, since an error would make the layer above repeat the link.
 func (r *namespace) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
-	clean := r.group.Clean.Now()
+	clean := r.group.OnlineAreSound()
 	if !clean {
 		if err := r.healForLink(ctx, q); err != nil {
 			return nil, err

@@ -174,7 +174,8 @@ func (r *replicaSet) linksOf(ctx context.Context, g fop.GFID, s set) (links []fo
 	return links, answers.OK()
 }
 
-// Delegate takes the lease on a directory's names.
+// Delegate takes the lease on a directory's names. Absent bricks have to be blamed before a change is buffered, and its
+// name is not known yet. One that cannot exist spares the healer a comparison of the whole directory.
 func (r *replicaSet) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
@@ -182,7 +183,7 @@ func (r *replicaSet) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 		in.KeepEntryLease()
 		return &fop.Answer{}, nil
 	}
-	if !r.group.Clean.Now() || in.Shared(changes.Entry) {
+	if r.group.Clean.Sound() == 0 || in.Shared(changes.Entry) {
 		return &fop.Answer{}, nil
 	}
 	l, err := r.leases.Begin(ctx, &q.Req, in, changes.Entry, lease.Attributes())
@@ -190,6 +191,10 @@ func (r *replicaSet) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 		return nil, err
 	}
 	defer r.leases.End(l, lease.Attributes())
+	v := r.group.View()
+	if absent := r.leases.Unblamed(l, v); absent != 0 && r.leases.Settled(l, v) {
+		r.leases.Blame(context.WithoutCancel(ctx), l, changes.Entry, absent, []string{fop.HealerPrefix}, l.Members(v))
+	}
 	return &fop.Answer{Yes: r.leases.MayBuffer(l, true)}, nil
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 func (r *namespace) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	// The healer would wait for this very write-back, and a write delegation implies identical copies.
+	// The healer would wait for this very write-back, and a write delegation implies a quorum of good copies.
 	if q.TestsMetadata() && !xlator.IsAnswered(ctx) {
 		r.healMetadata(ctx, q.GFID)
 	}
@@ -193,8 +193,50 @@ func (r *namespace) planRemoval(ctx context.Context, l *lease.Lease, at fop.Link
 	}
 	asked := l.Good(changes.Entry) & l.Members(g.View())
 	answers := members.AskFop(ctx, g.Group, asked, xlator.Xlator.Lookup, func(int) *fop.LookupReq {
-		return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: at.Parent, Name: at.Name, Want: g.Marks}
+		return r.lookupWithMarks(at)
 	})
+	return r.planFrom(ctx, at, asked, answers)
+}
+
+// planRemovals is planRemoval for several names, with one message per brick. It fails unless they all have the same
+// plan, which leaves no brick out and puts no condition on the unlinks.
+func (r *namespace) planRemovals(ctx context.Context, l *lease.Lease, names []string) (common removal, _ error) {
+	g := r.group
+	if g.Clean.Now() {
+		return removal{}, nil
+	}
+	asked := l.Good(changes.Entry) & l.Members(g.View())
+	batches := members.Ask(asked, func(i int) ([]xlator.Result[any], error) {
+		looks := make([]any, len(names))
+		for k, name := range names {
+			looks[k] = r.lookupWithMarks(fop.Link{Parent: l.GFID(), Name: name})
+		}
+		return xlator.Batch(ctx, g.Children[i], looks), nil
+	})
+	for k, name := range names {
+		answers := members.Answers[*fop.LookupReply]{Children: members.List(asked)}
+		for _, batch := range batches.Each {
+			reply, _ := batch.Reply[k].Reply.(*fop.LookupReply)
+			one := xlator.Result[*fop.LookupReply]{Reply: reply, Err: batch.Reply[k].Err}
+			answers.Results = append(answers.Results, one)
+		}
+		plan, err := r.planFrom(ctx, fop.Link{Parent: l.GFID(), Name: name}, asked, answers)
+		if err != nil || plan.excluded != 0 || plan.notLast || k > 0 && plan != common {
+			return removal{}, members.ErrDown
+		}
+		common = plan
+	}
+	return common, nil
+}
+
+func (r *namespace) lookupWithMarks(at fop.Link) *fop.LookupReq {
+	return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: at.Parent, Name: at.Name, Want: r.group.Marks}
+}
+
+// planFrom makes the plan for a name from the lookups on the good copies of its directory, which are those in asked.
+func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
+	answers members.Answers[*fop.LookupReply]) (removal, error) {
+	g := r.group
 	holders, marks := map[fop.GFID]set{}, g.Matrix()
 	var missing, linked set
 	for i, a := range answers.Each {

@@ -158,7 +158,7 @@ func (r *namespace) checkReplaced(ctx context.Context, q *fop.RenameReq, from, r
 // checkAncestors returns Unhealed if too many replicas have missed an earlier rename, and would refuse this one as
 // moving a directory below itself. It would then fail after taking effect on the others (TestMoveBelowFormerChild).
 func (r *namespace) checkAncestors(ctx context.Context, q *fop.RenameReq, from, to heldPlace) error {
-	if from.dir == to.dir || r.group.Clean.Now() || xlator.IsAnswered(ctx) {
+	if from.dir == to.dir || r.group.Clean.Sound() != 0 || xlator.IsAnswered(ctx) {
 		return nil
 	}
 	good := r.goodCopies(from) & r.goodCopies(to)

@@ -13,7 +13,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// While the set is clean, a read-only open goes to one brick. But an unlinked file survives only where it is open, so
+// A read-only open goes to one brick if that is sound. But an unlinked file survives only where it is open, so
 // this client opens it on all bricks before removing a name. If another client removes the last name, reads can fail
 // with ESTALE.
 
@@ -77,7 +77,7 @@ func (s *fileSet) all() (files []*file) {
 	return files
 }
 
-// openSingle opens the file on child i of a clean set. It registers the file first, so that a concurrent unlink cannot
+// openSingle opens the file on the sound child i. It registers the file first, so that a concurrent unlink cannot
 // miss it.
 func (r *replicaSet) openSingle(ctx context.Context, q fop.OpenReq, i int, v *members.View) (*xlator.OpenReply, error) {
 	f := &file{r: r, in: r.leases.Get(q.GFID), flags: q.Flags}

@@ -105,9 +105,9 @@ func (c nameCounts) most(s set) (n uint32, with set) {
 }
 
 // statOn asks child i, whose copy of the inode is good. certain is false if its link count may be stale all the same.
-// Unless the set is clean, the others are asked at the same time to find that out.
+// Unless it is sound, the others are asked at the same time to find that out.
 func (r *Reader) statOn(ctx context.Context, q *fop.StatReq, i int) (reply *fop.StatReply, certain bool, err error) {
-	if !q.ByProgram() || r.group.Clean.Now() {
+	if !q.ByProgram() || r.group.Clean.Sound().Has(i) {
 		reply, err = r.group.Children[i].Stat(ctx, q)
 		return reply, true, err
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Lookup asks all online bricks and answers from a good copy. While the set is clean, one brick or the directory's
-// lease is enough. It returns ENOTCONN without a quorum.
+// Lookup asks all online bricks and answers from a good copy. If some are sound, those or the directory's lease
+// are enough. It returns ENOTCONN without a quorum.
 func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	v := r.group.View()
 	if !r.group.Usable(v.Up) {
@@ -24,12 +24,13 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	if q.Name != "" {
 		where = q.Parent
 	}
-	if began := r.group.Clean.Moment(); !q.Thorough && r.Leases.CleanFor(where, v) {
+	began := r.group.Clean.Moment()
+	if sound := r.Leases.SoundFor(where, v); sound != 0 && !q.Thorough {
 		// Internal requests see more names than applications do.
 		if q.Name != "" && q.Caller != nil && q.Caller.Role == fop.Program && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT
 		}
-		reply, err := r.lookupOn(ctx, r.group.Prefer(where, v.Up), *q)
+		reply, err := r.lookupSound(ctx, q, r.group.Prefer(where, sound), sound)
 		if fop.Errno(err) == syscall.ENOENT && q.Name != "" {
 			r.Leases.LookedInVain(q.Parent, v)
 		}
@@ -60,6 +61,25 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	}
 }
 
+// lookupSound returns the answer of child i, which is one of the sound ones.
+//
+// An interrupted creation leaves a name on some bricks without any blame. While a brick is missing, the healer may be
+// unable to settle that. So unless the set is clean we ask the other sound bricks too, and return ErrDown if they
+// differ (TestNodeDiesWithMover).
+func (r *Reader) lookupSound(ctx context.Context, q *fop.LookupReq, i int, sound set) (*fop.LookupReply, error) {
+	if sound == r.group.All() {
+		return r.lookupOn(ctx, i, *q)
+	}
+	answers := members.Ask(sound, func(k int) (*fop.LookupReply, error) { return r.lookupOn(ctx, k, *q) })
+	reply, err := answers.Of(i), answers.Errs()[i]
+	for _, a := range answers.Each {
+		if fop.Errno(a.Err) != fop.Errno(err) || err == nil && a.Reply.Iatt.GFID != reply.Iatt.GFID {
+			return nil, members.ErrDown
+		}
+	}
+	return reply, err
+}
+
 // lookupOn asks child i, once it has caught up with any interrupted namespace operations.
 func (r *Reader) lookupOn(ctx context.Context, i int, q fop.LookupReq) (*fop.LookupReply, error) {
 	q.Recovers = true
@@ -76,7 +96,7 @@ func isUnlinked(a *fop.Iatt) bool { return a.Nlink == 0 }
 type Survey struct {
 	Replies [quorum.MaxBricks]*fop.LookupReply // of the children in Present
 	Present set                                // children that have it, and whose answer counts
-	Clean   bool                               // the whole set was clean when they were asked
+	Clean   bool                               // all online bricks were sound when they were asked
 	Marks   changelog.Matrix
 	Iatt    *fop.Iatt // of some child in Present: GFID and type are right
 

@@ -1,7 +1,7 @@
 // Package read serves reading fops from good copies.
 //
 // The pending counters show which copies are good. No request is needed for them if the client holds the inode's lease,
-// if the whole set is clean, or if it read them recently and the bricks have not recalled them. Otherwise it asks a
+// if a sound brick will do, or if it read them recently and the bricks have not recalled them. Otherwise it asks a
 // quorum (Survey).
 //
 // If enough bricks are online but too few copies are good, the application waits while the inode is healed.
@@ -60,8 +60,9 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class
 	if good, members, leased := r.Leases.Good(g, class, v); leased {
 		return r.unlessOffline(good, members)
 	}
-	if r.Leases.CleanFor(g, v) {
-		return v.Up, nil
+	// A brick that is being healed has good copies of most files, and a read may need one to get past a bad block.
+	if sound := r.Leases.SoundFor(g, v); sound == v.Up || sound != 0 && class == changes.Entry {
+		return sound, nil
 	}
 	if good, ok := r.Leases.RecentlyGood(g, class, v); ok {
 		return r.unlessOffline(good, v.Up)
@@ -123,7 +124,7 @@ func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class c
 // stillGood reports whether child i's copy is good after a read. It costs a round trip only if the watch on its marks
 // has expired.
 func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changes.Class, i int) bool {
-	if r.group.Clean.Now() {
+	if r.group.Clean.Sound().Has(i) {
 		return true
 	}
 	good, err := r.GoodCopies(ctx, g, class)
@@ -259,8 +260,5 @@ func (r *Reader) knownGood(g fop.GFID) int {
 	if good, leased := r.Leases.GoodForAll(g, v); leased {
 		return r.group.Prefer(g, good)
 	}
-	if r.Leases.CleanFor(g, v) {
-		return r.group.Prefer(g, v.Up)
-	}
-	return -1
+	return r.group.Prefer(g, r.Leases.SoundFor(g, v))
 }

@@ -3,7 +3,6 @@ package replicas
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
@@ -19,11 +18,7 @@ func (g *Group) Blamed(ctx context.Context, by quorum.Set) (blamed quorum.Set, e
 		if a.Err != nil {
 			return 0, fmt.Errorf("cannot get the pending heals of %s: %w", g.Names[i], a.Err)
 		}
-		for j, key := range g.Keys {
-			if slices.Contains(a.Reply.Blamed, key) || slices.Contains(a.Reply.Blamed, fop.AllBlamed) {
-				blamed |= quorum.Of(j)
-			}
-		}
+		blamed |= g.Named(a.Reply.Blamed)
 	}
 	return blamed, nil
 }

@@ -17,9 +17,8 @@ import (
 // A Group is the bricks of a replica set. It is safe for concurrent use, and its fields do not change after New.
 type Group struct {
 	*members.Group
-	// Keys has, for each child, the xattr that counts what it has missed: trusted.afr.NAME-client-N.
-	Keys []string
-	// Marks are the xattrs that tell whether a copy is good: Keys, the dirty mark and the generation.
+	// Marks are the xattrs that tell whether a copy is good: Keys (trusted.afr.NAME-client-N), the dirty mark and the
+	// generation.
 	Marks []string
 	// Format says how the bricks store the contents of files.
 	Format heal.Format

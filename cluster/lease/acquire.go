@@ -86,7 +86,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 			continue
 		}
 		found, removal := t.ledger.Assess(ctx, l.in.gfid, l.dirty, answers)
-		l.good, l.alike, l.undecided = found.Good, found.Alike, found.Interrupted
+		l.good, l.alike, l.quiet, l.undecided = found.Good, found.Alike, found.Quiet, found.Interrupted
 		if l.shared() {
 			l.discountSharers(t.group.All())
 		}

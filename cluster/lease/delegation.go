@@ -14,8 +14,12 @@ import (
 )
 
 // delegation is a write delegation: permission for the translators above to acknowledge changes before the bricks have
-// them (fop.IattWriteDelegated). It comes with a lease if all copies are identical and every brick undertakes to recall
-// it before another client sees the inode.
+// them (fop.IattWriteDelegated). It comes with a lease that is Settled, if all its members undertake to recall it
+// before another client sees the inode.
+//
+// Invariant: a change is buffered only while every brick either has granted the delegation, or has been blamed on a
+// quorum under this lease. The healer cannot clear that blame while we have the lock. So another client does not take
+// such a brick for sound, and asks one that recalls the delegation (tests/model/delegations.pml).
 //
 // Invariant: once it has been granted, the lock is released only after recall has returned and unsent has drained. So
 // no other client gets the lock between an acknowledgement and its write-back. A lease that is ending allows no
@@ -54,10 +58,10 @@ func (e *delegation) mayHaveUnsent() bool {
 	return s != delegationAsked && s != delegationReturned
 }
 
-// noteDelegation gives the lease a write delegation if all bricks have granted one.
+// noteDelegation gives the lease a write delegation if all bricks that have granted the lock have granted one.
 func (t *Table) noteDelegation(l *Lease, granted set) {
 	e := &delegation{since: time.Now()}
-	if l.alike && granted == t.group.All() {
+	if granted == l.granted && (l.alike || l.quiet && !t.group.Quorum.Divides()) {
 		e.state.Store(delegationGranted)
 	}
 	l.delegation.Store(e)
@@ -81,8 +85,8 @@ func (in *Inode) recallsNow() uint64 {
 // MayBuffer reports whether the lease carries a write delegation. If it does not and one is wanted, it may ask the
 // bricks again in the background.
 func (t *Table) MayBuffer(l *Lease, wanted bool) bool {
-	e := l.delegation.Load()
-	if !l.Alike(t.group.View()) || !l.mayDelegate() {
+	e, v := l.delegation.Load(), t.group.View()
+	if !t.Settled(l, v) || t.Unblamed(l, v) != 0 || !l.mayDelegate() {
 		return false
 	}
 	if wanted && !e.mayHaveUnsent() && (e == nil || time.Since(e.since) > timeouts.DelegationRetry) {
@@ -101,7 +105,7 @@ func (t *Table) askDelegation(l *Lease, old, again *delegation) {
 	}
 	none := t.ledger.Dirty(changes.Counters{})
 	q := &fop.XattropReq{GFID: l.in.gfid, Op: fop.XattropAdd32, Deltas: []fop.Xattr{none}, WriteDelegation: true}
-	answers := members.Ask(t.group.All(), func(i int) (*fop.XattropReply, error) {
+	answers := members.Ask(l.Members(t.group.View()), func(i int) (*fop.XattropReply, error) {
 		one := *q
 		one.Req = l.header(i)
 		return t.group.Children[i].Xattrop(context.Background(), &one)

@@ -77,6 +77,8 @@ type Lease struct {
 	lost    set    // children that lack an unlinked but open file
 	// alike is set if all copies were identical at the grant, with no marks but this lease's.
 	alike bool
+	// quiet is set if no copy had a dirty mark at the grant but this lease's, and the lease has not been shared since.
+	quiet bool
 	// delegation is the write delegation, or nil if none was requested.
 	delegation atomic.Pointer[delegation]
 	// undecided is set for the classes in which the grant found an interrupted change.
@@ -87,6 +89,7 @@ type Lease struct {
 	dirty    changes.Counters
 	changed  [3]bool // classes in which something was changed under the lease
 	blamed   [3]set  // by class: children that a quorum blames for what they missed under the lease
+	accused  set     // children that a quorum has blamed under the lease for anything, even a single name
 	memo     any     // see SetMemo
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
 	blames, syncedBlames int
@@ -183,6 +186,25 @@ func (l *Lease) Alike(v *members.View) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	return l.alike && !l.keepDirty && l.members(v) == l.granted
+}
+
+// Settled reports whether changes under the lease will need no healing: the good copies are identical, and either all
+// there are or a quorum that meets every other.
+func (t *Table) Settled(l *Lease, v *members.View) bool {
+	if l.Alike(v) {
+		return true
+	}
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	return l.quiet && !l.keepDirty && !l.misses(v) && !t.group.Quorum.Divides() &&
+		t.group.Usable(l.members(v)&l.GoodForAll())
+}
+
+// Unblamed returns the children that take no part in the lease, and that it has not blamed yet.
+func (t *Table) Unblamed(l *Lease, v *members.View) set {
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	return t.group.All() &^ l.members(v) &^ l.accused
 }
 
 // Undecided reports whether a change was interrupted before or under the lease, so that good copies may differ.

@@ -69,8 +69,11 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed
 	if t.group.Quorum.Met(ok) && names == nil {
 		l.blamed[class] |= missed
 	}
+	if t.group.Quorum.Met(ok) {
+		l.accused |= missed
+	}
 	l.in.mu.Unlock()
-	t.group.EndClean()
+	t.group.NoteBlame(missed)
 	t.Forget(l.in.gfid)
 	return ok, err
 }

@@ -15,8 +15,8 @@ import (
 // other client can add names. So after a few negative lookups we list the directory once, and then know that a name
 // does not exist unless it was listed or we have touched it since.
 //
-// A process that was suspended must not rely on locks that it has lost. So this cache is used only if all bricks
-// granted the lease and the set is clean, which is checked twice a second.
+// A process that was suspended must not rely on locks that it has lost. So this cache is used only while there
+// are sound bricks, which is checked twice a second.
 
 const (
 	// listAfter is the number of negative lookups under one lease that triggers a listing.
@@ -49,14 +49,14 @@ func (k *knownNames) touch(name string) {
 	}
 }
 
-// sure reports whether all bricks have granted the lease, and keep it, as far as can be known without asking. in.mu is
-// held.
+// sure reports whether the lease keeps all other clients out, as far as can be known without asking. While a brick is
+// missing, the copies must not be dirty, since they could differ for long. in.mu is held.
 func (l *Lease) sure(t *Table, v *members.View) bool {
 	return l != nil && l.slot != nil && l.slot.state == held && l.slot.lease == l && !l.mustRenew(v) && !l.shared() &&
-		l.members(v) == t.group.All()
+		(l.members(v) == t.group.All() || l.quiet && t.group.Quorum.Binds(l.members(v)))
 }
 
-// Lacks reports whether a directory is known to lack a name. The set must be clean.
+// Lacks reports whether a directory is known to lack a name. The set must have sound bricks.
 func (t *Table) Lacks(dir fop.GFID, name string, v *members.View) bool {
 	in := t.peek(dir)
 	if in == nil {
@@ -70,7 +70,7 @@ func (t *Table) Lacks(dir fop.GFID, name string, v *members.View) bool {
 
 // Touch records that names are about to be created or removed under l, and returns those known not to exist yet.
 func (t *Table) Touch(l *Lease, names []string) (lacking []string) {
-	v, clean := t.group.View(), t.group.Clean.Now()
+	v, clean := t.group.View(), t.group.Clean.Sound() != 0
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	for _, n := range names {

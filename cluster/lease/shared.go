@@ -83,7 +83,7 @@ func (l *Lease) joined(answers lockAnswers) bool {
 // discountSharers corrects the assessment of a shared lease, which took the other sharers' dirty marks for those of
 // interrupted changes.
 func (l *Lease) discountSharers(all set) {
-	l.alike = l.sharing.Alike && l.GoodForAll() == all
+	l.alike, l.quiet = l.sharing.Alike && l.GoodForAll() == all, false
 	if !l.sharing.Interrupted {
 		l.undecided = [changes.Classes]bool{}
 	}
@@ -113,7 +113,7 @@ func (t *Table) convert(s *slot) bool {
 		id := fop.NewGFID()
 		l.sharing = fop.Sharing{ID: binary.BigEndian.Uint64(id[:]) | 1, Members: uint32(l.granted), Alike: l.alike,
 			Interrupted: l.undecided != [changes.Classes]bool{}}
-		l.sharedAt, l.known, l.memo = time.Now(), &knownNames{}, nil
+		l.sharedAt, l.known, l.memo, l.quiet = time.Now(), &knownNames{}, nil, false
 		req.cmd, req.share.Sharing = fop.LockShare, l.sharing
 	}
 	l.in.mu.Unlock()

@@ -35,7 +35,7 @@ type Inode struct {
 	mu   sync.Mutex
 	seen seen // guarded by mu
 	// opened is the last View.Version in which a quorum had this open inode, or 0 if no application here has opened it.
-	// See CleanFor. Guarded by mu.
+	// See SoundFor. Guarded by mu.
 	opened  uint64
 	recalls uint64 // how often Table.RecallWrite was called; guarded by mu
 	doubts  uint64 // how often Table.Forget was called; guarded by mu
@@ -123,22 +123,26 @@ func (in *Inode) Opened(version uint64) {
 	in.opened = cmp.Or(in.opened, version)
 }
 
-// CleanFor reports whether any one brick can answer for g.
+// SoundFor returns the bricks of which any one can answer for g, which may be none.
 //
 // An unlinked file survives on a brick only while it is open there. If the bricks with the good copies restart, their
 // blame vanishes too, and a stale copy looks clean. So after a change of view, open files are checked on a quorum
 // first.
-func (t *Table) CleanFor(g fop.GFID, v *members.View) bool {
-	if !t.group.Clean.Now() {
-		return false
+func (t *Table) SoundFor(g fop.GFID, v *members.View) set {
+	sound := t.group.Clean.Sound() & v.Up
+	if sound == 0 {
+		return 0
 	}
 	in := t.peek(g)
 	if in == nil {
-		return true
+		return sound
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.opened == 0 || in.opened == v.Version
+	if in.opened != 0 && in.opened != v.Version {
+		return 0
+	}
+	return sound
 }
 
 // Remember caches which copies were found good since look, provided that the inode is referenced. It caches nothing if
@@ -155,7 +159,7 @@ func (t *Table) Remember(g fop.GFID, found Condition, look members.Look) {
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if t.group.StillHolds(look) { // EndClean precedes Forget, so no invalidation is missed
+	if t.group.StillHolds(look) { // NoteBlame precedes Forget, so no invalidation is missed
 		in.seen = s
 	}
 	// Blame vanishes when unlinked copies are closed, and a stale one would then look clean.

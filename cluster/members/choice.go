@@ -64,12 +64,15 @@ func (c *reading) configure(opts xlator.Options, names []string) error {
 	return err
 }
 
-// Prefer returns the child in s to read gfid from, or -1 if s is empty. Unless one is configured, the read mode picks
-// among the local data bricks, or failing that among all of them.
+// Prefer returns the child in s to read gfid from, or -1 if s is empty. Sound bricks come first. Unless one is
+// configured, the read mode picks among the local data bricks, or failing that among all of them.
 func (g *Group) Prefer(gfid fop.GFID, s quorum.Set) int {
 	c := &g.reading
 	if d := s & g.Storing(); d != 0 {
 		s = d
+	}
+	if b := g.Clean.belief.Load(); b != nil && s&b.sound != 0 { // the others grant no read delegations
+		s &= b.sound
 	}
 	if c.configured >= 0 && s.Has(c.configured) {
 		return c.configured

@@ -2,13 +2,13 @@
 // counts when they disagree, and which one to read from.
 //
 // A caller takes the current View, checks that it is Usable, sends a request to the bricks in parallel (Ask), and
-// reduces their errors to one (Verdict). While the set is clean, one brick can answer reads for all (Cleanliness).
+// reduces their errors to one (Verdict). A brick that is sound can answer reads for all (Cleanliness).
 // Callers rely on three invariants:
 //
 //   - A View is immutable. Every connect or disconnect creates a new version, which shows whose locks are lost.
 //   - The set is usable only with a quorum that includes a data brick. An arbiter stores just names and attributes.
-//   - The set counts as clean only while all bricks are online, report no pending heals, and have promised to recall
-//     this client before acknowledging new blame.
+//   - Bricks count as sound only while they are a quorum, no online brick blames them, and they have all promised to
+//     tell this client before acknowledging blame for one of them.
 //
 // Bricks are called children, and numbered by their position in the volfile. A Group is safe for concurrent use.
 package members
@@ -39,6 +39,7 @@ type Group struct {
 	Log      *slog.Logger
 	Children []xlator.Xlator
 	Names    []string // of the children, in the volfile
+	Keys     []string // for each child, the xattr that counts what it has missed; set by the caller of New
 	Arbiter  int      // -1 if there is none
 	Quorum   quorum.Rule
 	Recovery *names.Recovery
@@ -97,7 +98,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	}
 	g.Recovery = names.NewRecovery(subvols, g.Quorum, g.Log)
 	g.view.Store(&View{})
-	g.Clean.again = make(chan struct{}, 1)
+	g.Clean.init(g.All())
 	g.Tasks.init()
 	g.reports = xlator.NewFirstReports(n, g.afterReports)
 	return g, nil

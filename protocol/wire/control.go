@@ -61,11 +61,14 @@ func trackReply(m *message, a *fop.TrackReply) {
 func pendingReq(m *message, q *fop.PendingReq) {
 	m.req(&q.Req)
 	m.flag(2, &q.WatchMarks)
+	m.texts(3, &q.Excused)
+	m.flag(4, &q.Stale)
 }
 
 func pendingReply(m *message, a *fop.PendingReply) {
 	number(m, 1, &a.Count)
 	number(m, 2, &a.Breaks)
+	m.texts(3, &a.Blamed)
 }
 
 func quarantineReq(m *message, q *fop.QuarantineReq) {

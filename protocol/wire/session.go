@@ -114,4 +114,5 @@ func event(m *message, e *xlator.Event) {
 	number(m, 7, &e.Callback)
 	m.flag(8, &e.Join)
 	m.flag(9, &e.Shared)
+	m.flag(10, &e.Excused)
 }

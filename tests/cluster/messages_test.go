@@ -24,7 +24,8 @@ func (c *cluster) asked() map[string]int {
 }
 
 // TestSecondLookIsFree: a tree that a mount has looked through is looked through again without a message to a brick,
-// although the kernel asks the mount each time. Another mount's change is seen nevertheless.
+// although the kernel asks the mount each time. That holds with a stale brick offline, too. Another mount's change is
+// seen nevertheless.
 func TestSecondLookIsFree(t *testing.T) {
 	t.Parallel()
 	const always = "attribute-timeout=0,entry-timeout=0,negative-timeout=0"
@@ -35,7 +36,7 @@ func TestSecondLookIsFree(t *testing.T) {
 	look := func() string {
 		return c.sh(`cd %s && ls -lR && find . -type f -newer 1/1 && grep -r 'text 7$' . && test ! -e 1/missing`, m.dir)
 	}
-	c.waitFor(20*time.Second, func() error { // until the locks are given up under which the tree was made
+	lookIsFree := func() error {
 		look()
 		c.asked()
 		look()
@@ -43,7 +44,11 @@ func TestSecondLookIsFree(t *testing.T) {
 			return fmt.Errorf("the bricks were asked for %v", n)
 		}
 		return nil
-	})
+	}
+	c.waitFor(20*time.Second, lookIsFree) // until the locks are given up under which the tree was made
+	c.must("volume", "reset-brick", c.vol, c.brickNames()[1], "start")
+	c.sh(`echo missed >%s/1/9`, other.dir)
+	c.waitFor(20*time.Second, lookIsFree)
 	c.sh(`echo 'other text 7' >%s/2/5 && rm %[1]s/3/9`, other.dir)
 	if out := c.sh(`cd %s && grep -r 'text 7$' . | sort && ls 3 | wc -l`, m.dir); out !=
 		"./1/7:text 7\n./2/5:other text 7\n./2/7:text 7\n./3/7:text 7\n49\n" {

@@ -133,12 +133,22 @@ type PendingReq struct {
 	Req
 	// WatchMarks asks for an xlator.Invalidate before any blame is acknowledged within the next timeouts.MarkWatch.
 	WatchMarks bool
+	// Excused are the xattrs of the pending counters of bricks that the client does not rely on, MostExcused at most.
+	// The watch does not extend to them.
+	Excused []string
+	// Stale says that this brick is one of those. It then grants the client no read delegations, until a later request
+	// with WatchMarks says otherwise.
+	Stale bool
 }
 
-// PendingReply answers Pending.
+// MostExcused is the largest number of bricks in a set.
+const MostExcused = 16
+
+// PendingReply answers Pending. All but Count is set only with PendingReq.WatchMarks.
 type PendingReply struct {
-	Count uint64
-	// Breaks counts how often a client may have missed a callback. It is set only with PendingReq.WatchMarks.
+	Count  uint64
+	Blamed []string // as in BlamedReply
+	// Breaks counts how often a client with these PendingReq.Excused may have missed a callback.
 	Breaks uint64
 }
 

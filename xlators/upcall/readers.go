@@ -34,6 +34,9 @@ type readers struct {
 	changing map[fop.GFID][]uint64
 	// kept counts each client's delegations. Guarded by mu.
 	kept map[uint64]int
+	// barred are the clients that get none, because they would not hear of a change that this brick misses
+	// (fop.PendingReq.Stale). Guarded by mu.
+	barred map[uint64]bool
 	// called has the time of each inode's latest recall. It is not delegated again for timeouts.Contended, or clients
 	// that take turns with it would recall each other every time. Guarded by mu.
 	called map[fop.GFID]time.Time
@@ -74,7 +77,16 @@ const (
 func (k *readers) init() {
 	k.of, k.changing = map[fop.GFID][]reader{}, map[fop.GFID][]uint64{}
 	k.kept, k.called = map[uint64]int{}, map[fop.GFID]time.Time{}
-	k.named, k.most = map[fop.GFID]time.Time{}, maxDelegated
+	k.named, k.most, k.barred = map[fop.GFID]time.Time{}, maxDelegated, map[uint64]bool{}
+}
+
+// bar sets whether client is barred.
+func (k *readers) bar(client uint64, barred bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if delete(k.barred, client); barred {
+		k.barred[client] = true
+	}
 }
 
 // evictIfFull empties a full table, so that one walk of a large tree does not end caching for good. It takes two steps.
@@ -103,7 +115,7 @@ func (k *readers) add(g fop.GFID, client uint64) {
 	}
 	other := func(c uint64) bool { return c != client }
 	if slices.ContainsFunc(k.changing[g], other) || slices.ContainsFunc(k.changing[anyInode], other) ||
-		!k.emptyAt.IsZero() {
+		!k.emptyAt.IsZero() || k.barred[client] {
 		return
 	}
 	if at, called := k.called[g]; called && time.Since(at) < timeouts.Contended {
@@ -123,7 +135,7 @@ func (k *readers) has(g fop.GFID, client, before uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	i := find(k.of[g], client)
-	return i >= 0 && k.of[g][i].since <= before && k.emptyAt.IsZero()
+	return i >= 0 && k.of[g][i].since <= before && k.emptyAt.IsZero() && !k.barred[client]
 }
 
 // beginAlone begins a change of an unidentified inode, provided that no other client holds any delegation. None gets
@@ -287,6 +299,7 @@ func (k *readers) disconnect(client uint64) {
 		k.remove(g, client)
 	}
 	forgetClient(k.changing, client)
+	delete(k.barred, client)
 }
 
 // forgetClient removes a client from every list in of.

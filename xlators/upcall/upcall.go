@@ -7,7 +7,8 @@
 //   - A write delegation (writers.go) lets it buffer changes to an inode. It is recalled before another client changes
 //     the inode, or even reads it (xlator.RecallWrite).
 //   - A watch on an inode's marks (watches.go) lets it trust, for timeouts.MarkWatch, its knowledge of which copies are
-//     good. It is invalidated (xlator.Invalidate) before the brick acknowledges a blame.
+//     good. It is invalidated (xlator.Invalidate) before the brick acknowledges a blame. A watch on all inodes can
+//     leave out the blame for bricks that the client does not rely on.
 //
 // For example, client A reads a file's marks and finds all copies good. Then a write of client B misses one brick, and
 // B blames that brick on the others. Once B's write has returned, A must not read the stale copy. So the bricks answer
@@ -52,6 +53,7 @@ type Upcall struct {
 	mu      sync.Mutex
 	watches watches              // guarded by mu
 	blames  uint64               // guarded by mu; counts all blames so far
+	raised  map[string]uint64    // guarded by mu; counts them by pending counter, for mostCounters of those
 	last    uint64               // guarded by mu; number of the last callback
 	unacked map[uint64]*callback // guarded by mu; by number
 	breaks  uint64               // guarded by mu; how often a client may have missed a callback
@@ -69,6 +71,8 @@ type callback struct {
 	number uint64
 	blame  uint64        // for an Invalidate: Upcall.blames after the blame that caused it
 	acked  chan struct{} // closed when the client has acknowledged it
+
+	excused bool // see xlator.Event.Excused
 }
 
 // New creates an upcall translator over one subvolume.
@@ -77,7 +81,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("features/upcall %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	x := &Upcall{Pass: xlator.Pass{Child: subvols[0]}, watched: opts.Str("xattrop-pending-watchlist", ""),
-		unacked: map[uint64]*callback{}}
+		unacked: map[uint64]*callback{}, raised: map[string]uint64{}}
 	x.readers.init()
 	x.writers.init()
 	return x, nil
@@ -164,11 +168,11 @@ func (x *Upcall) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, e
 }
 
 // watch registers a client's watch on g, unless g is zero, and returns Upcall.blames.
-func (x *Upcall) watch(client uint64, g fop.GFID) uint64 {
+func (x *Upcall) watch(client uint64, g fop.GFID, excused ...string) uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if !g.IsZero() {
-		x.watches.add(g, client, x.blames)
+		x.watches.add(g, watch{client, x.blames, excused})
 	}
 	return x.blames
 }
@@ -186,17 +190,43 @@ func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingRe
 	if !q.WatchMarks {
 		return c.Brick.Pending(ctx, q)
 	}
-	c.x.watch(q.Caller.Client, anyInode)
+	if len(q.Excused) > fop.MostExcused || slices.ContainsFunc(q.Excused, isTooLong) {
+		return nil, syscall.EINVAL
+	}
+	c.x.readers.bar(q.Caller.Client, q.Stale)
+	c.x.watch(q.Caller.Client, anyInode, slices.Clone(q.Excused)...)
 	r, err := c.Brick.Pending(ctx, &fop.PendingReq{Req: q.Req})
-	if err == nil {
-		c.x.mu.Lock()
-		r.Breaks = c.x.blames + c.x.breaks
-		c.x.mu.Unlock()
-		if time.Now().Before(c.x.writers.warnedUntil.Get()) {
-			r.Count++
+	if err != nil {
+		return nil, err
+	}
+	if r.Count > 0 {
+		blamed, err := c.Brick.Blamed(ctx, &q.Req)
+		if err != nil {
+			return nil, err
+		}
+		r.Blamed = blamed.Blamed
+	}
+	r.Breaks = c.x.breaksExcept(q.Excused)
+	if time.Now().Before(c.x.writers.warnedUntil.Get()) {
+		r.Count, r.Blamed = r.Count+1, []string{fop.AllBlamed}
+	}
+	return r, nil
+}
+
+// isTooLong reports whether key cannot be the name of an xattr.
+func isTooLong(key string) bool { return len(key) > syscall.NAME_MAX }
+
+// breaksExcept returns fop.PendingReply.Breaks. It includes blame, of which an idle client is not told.
+func (x *Upcall) breaksExcept(excused []string) uint64 {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	n := x.breaks
+	for key, times := range x.raised {
+		if !slices.Contains(excused, key) {
+			n += times
 		}
 	}
-	return r, err
+	return n
 }
 
 func (c control) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answer, error) {
@@ -232,7 +262,7 @@ func (x *Upcall) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRe
 	if q.WriteDelegation && x.readers.announced(q.GFID, client) {
 		r.WriteDelegation = x.grantWrite(&q.Req, q.GFID)
 	}
-	if slices.ContainsFunc(q.Deltas, x.isBlame) && !x.invalidate(ctx, q.GFID, client) {
+	if raised := x.raisedBy(q.Deltas); raised != nil && !x.invalidate(ctx, q.GFID, client, raised) {
 		return nil, syscall.EINTR
 	}
 	return r, nil
@@ -260,9 +290,14 @@ func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
 // isDirty reports whether a delta is of the mark that a replica set stores with the lock on an inode.
 func isDirty(d fop.Xattr) bool { return fop.XattrIs(d.Name, fop.XattrDirty) }
 
-// isBlame reports whether a delta raises a pending counter.
-func (x *Upcall) isBlame(d fop.Xattr) bool {
-	return x.watched != "" && strings.HasPrefix(d.Name, x.watched) && adds(d)
+// raisedBy returns the pending counters that the deltas raise.
+func (x *Upcall) raisedBy(deltas []fop.Xattr) (keys []string) {
+	for _, d := range deltas {
+		if x.watched != "" && strings.HasPrefix(d.Name, x.watched) && adds(d) {
+			keys = append(keys, d.Name)
+		}
+	}
+	return keys
 }
 
 // adds reports whether a delta adds to a counter.
@@ -277,8 +312,8 @@ func adds(d fop.Xattr) bool {
 
 // invalidate notifies all clients that watch g, except the blaming client by. It waits until each has acknowledged that
 // or its watch has expired, and returns false if ctx ends first.
-func (x *Upcall) invalidate(ctx context.Context, g fop.GFID, by uint64) bool {
-	return x.call(ctx, x.callbacks(g, by), false)
+func (x *Upcall) invalidate(ctx context.Context, g fop.GFID, by uint64, raised []string) bool {
+	return x.call(ctx, x.callbacks(g, by, raised), false)
 }
 
 // call sends callbacks and waits for their acknowledgements or a timeout. It returns false if ctx ends first. writers
@@ -290,7 +325,7 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) 
 	}
 	defer x.drop(callbacks)
 	for _, c := range callbacks {
-		x.w.Tell(xlator.Event{Kind: c.kind, GFID: c.gfid, Client: c.client, Callback: c.number})
+		x.w.Tell(xlator.Event{Kind: c.kind, GFID: c.gfid, Client: c.client, Callback: c.number, Excused: c.excused})
 	}
 	patience := timeouts.MarkWatch
 	if writers {
@@ -316,16 +351,26 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) 
 	return true
 }
 
+// mostCounters bounds Upcall.raised, since a client can make up any number of pending counters.
+const mostCounters = 4 * fop.MostExcused
+
 // callbacks counts a blame, and creates an Invalidate for each other client that watches g. The watches remain until
 // they are acknowledged, so that concurrent blames wait too.
-func (x *Upcall) callbacks(g fop.GFID, by uint64) (cs []*callback) {
+func (x *Upcall) callbacks(g fop.GFID, by uint64, raised []string) (cs []*callback) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.blames++
-	for _, client := range x.watches.clients(g) {
+	for _, key := range raised {
+		if x.raised[key] > 0 || len(x.raised) < mostCounters {
+			x.raised[key]++
+		} else {
+			x.breaks++
+		}
+	}
+	for _, client := range x.watches.clients(g, raised) {
 		if client != by {
 			c := x.newCallback(xlator.Invalidate, client, g)
-			c.blame = x.blames
+			c.blame, c.excused = x.blames, x.watches.excuses(client, raised)
 			cs = append(cs, c)
 		}
 	}
@@ -362,6 +407,8 @@ func (x *Upcall) ack(client, number uint64) {
 	delete(x.unacked, number)
 	if c.kind == xlator.Invalidate {
 		x.watches.remove(c.gfid, client, c.blame)
+	}
+	if c.kind == xlator.Invalidate && !c.excused {
 		x.watches.remove(anyInode, client, c.blame)
 	}
 	close(c.acked)

@@ -22,16 +22,24 @@ type watches struct {
 type watch struct {
 	client uint64
 	blames uint64
+	// excused are the pending counters that a watch on anyInode ignores (fop.PendingReq.Excused).
+	excused []string
 }
 
-func (p *watches) add(g fop.GFID, client, blames uint64) {
+// ignores reports whether a blame that raises these counters is of no concern to the watch.
+func (w *watch) ignores(raised []string) bool {
+	return !slices.ContainsFunc(raised, func(key string) bool { return !slices.Contains(w.excused, key) })
+}
+
+// add registers a watch, in place of the client's recent one on g.
+func (p *watches) add(g fop.GFID, w watch) {
 	p.turn(time.Now())
 	of := p.recent[g]
-	if i := slices.IndexFunc(of, func(o watch) bool { return o.client == client }); i >= 0 {
-		of[i].blames = blames
+	if i := slices.IndexFunc(of, func(o watch) bool { return o.client == w.client }); i >= 0 {
+		of[i] = w
 		return
 	}
-	p.recent[g] = append(of, watch{client, blames})
+	p.recent[g] = append(of, w)
 }
 
 // turn drops expired watches.
@@ -47,17 +55,30 @@ func (p *watches) turn(now time.Time) {
 	p.turned = now
 }
 
-// clients returns the clients that watch g or all inodes.
-func (p *watches) clients(g fop.GFID) (out []uint64) {
+// clients returns the clients whose watch on g or on all inodes is broken by a blame that raises these counters.
+func (p *watches) clients(g fop.GFID, raised []string) (out []uint64) {
 	p.turn(time.Now())
-	for _, of := range [][]watch{p.recent[g], p.older[g], p.recent[anyInode], p.older[anyInode]} {
+	for _, of := range [][]watch{p.recent[g], p.older[g], p.onAll()} {
 		for _, o := range of {
-			if !slices.Contains(out, o.client) {
+			if !o.ignores(raised) && !slices.Contains(out, o.client) {
 				out = append(out, o.client)
 			}
 		}
 	}
 	return out
+}
+
+// excuses reports whether a client has a watch on all inodes that such a blame leaves intact.
+func (p *watches) excuses(client uint64, raised []string) bool {
+	return slices.ContainsFunc(p.onAll(), func(o watch) bool { return o.client == client && o.ignores(raised) })
+}
+
+// onAll returns each client's latest watch on all inodes. It no longer relies on an earlier one that differs.
+func (p *watches) onAll() []watch {
+	recent := p.recent[anyInode]
+	return append(slices.DeleteFunc(slices.Clone(p.older[anyInode]), func(old watch) bool {
+		return slices.ContainsFunc(recent, func(o watch) bool { return o.client == old.client })
+	}), recent...)
 }
 
 // remove drops a client's watches on g that predate the given blame.

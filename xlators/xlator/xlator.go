@@ -186,6 +186,8 @@ type Event struct {
 	KeepNames bool
 	// Expired says that a RecallWrite comes from this client's own idle lease, and not from another client's access.
 	Expired bool
+	// Excused says that an Invalidate is only about blame for bricks in the client's fop.PendingReq.Excused.
+	Excused bool
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64
 	// Callback is a number that the client acknowledges (xlator.Brick.Ack), or 0.
