@@ -21,8 +21,8 @@ import (
 // (TestLocalNameLocks, tests/model/delegated_locks.pml).
 //
 // For example, we lock x locally for a rename, and meanwhile another client asks for x. The bricks recall our
-// delegation, we lock x on them and acknowledge, and the other client waits for our unlock as usual. The recall does not
-// wait for the rename, which may itself be waiting for a name that the other client has locked on another set.
+// delegation, we lock x on them and acknowledge, and the other client waits for our unlock as usual. The recall does
+// not wait for the rename, which may itself be waiting for a name that the other client has locked on another set.
 
 // nameLocks are the locks on names that the translators above hold or are asking for. The zero value is ready to use.
 //
@@ -40,8 +40,8 @@ type nameLock struct {
 	local  bool
 	ticket uint64 // the bricks whose delegation it relies on
 	lost   fop.Breaker
-	// sent is nil while the bricks do not know of the lock, and closed when they have answered. granted is their answer,
-	// or nil. Both are guarded by nameLocks.mu.
+	// sent is nil while the bricks do not know of the lock, and closed when they have answered. granted is their
+	// answer, or nil. Both are guarded by nameLocks.mu.
 	sent    chan struct{}
 	granted *fop.LockReply
 }

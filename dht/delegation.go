@@ -29,8 +29,8 @@ func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 		}
 		return &fop.Answer{}, nil
 	}
-	// A lease on every subvolume costs more than a few changes do, so a guess has to be earned by a streak in proportion
-	// to their number. That keeps the cost per change the same on any volume.
+	// A lease on every subvolume costs more than a few changes do, so a guess has to be earned by a streak in
+	// proportion to their number. That keeps the cost per change the same on any volume.
 	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
 		return &fop.Answer{}, nil
 	}

@@ -237,7 +237,8 @@ func TestLostLinkKeepsOldName(t *testing.T) {
 	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
 	s.c.sendUnsent()
 	s.c.Drain()
-	if got, loss := strings.Join(s.tree(fop.RootGFID, ""), " "), s.c.losses.tell(s.a.gfid); got != "a/f=" || loss == nil {
+	if got, loss := strings.Join(s.tree(fop.RootGFID, ""), " "),
+		s.c.losses.tell(s.a.gfid); got != "a/f=" || loss == nil {
 		t.Errorf("the volume has %s, and the directory reports %v", got, loss)
 	}
 }

@@ -340,7 +340,8 @@ func (r *replay) link(p *pending) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.c.top.Link(background, &fop.LinkReq{Req: r.identified(p), GFID: p.GFID, Parent: at.Parent, Name: at.Name})
+	_, err = r.c.top.Link(background, &fop.LinkReq{Req: r.identified(p), GFID: p.GFID, Parent: at.Parent,
+		Name: at.Name})
 	if fop.IsGone(err) {
 		return r.sourceGone(p, syscall.ENOENT)
 	} else if err == nil && at != want {

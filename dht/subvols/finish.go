@@ -9,8 +9,8 @@ import (
 )
 
 // A linkto file may be removed only once the removal of its name is durable, which takes a sync. But the application
-// need not wait for that: a linkto file without a file is what a crashed client leaves, and any lookup removes it. So in
-// a delegated directory, where no other client is likely to wait for the name, it is removed in the background. The
+// need not wait for that: a linkto file without a file is what a crashed client leaves, and any lookup removes it. So
+// in a delegated directory, where no other client is likely to wait for the name, it is removed in the background. The
 // name stays locked until then.
 
 // mostFinishing bounds the linkto files that are being removed in the background.

@@ -279,7 +279,7 @@ func TestDelegateBlamesAbsentBrick(t *testing.T) {
 		c.links[2].hold()
 		entriesOf(t, c, fop.RootGFID)
 		time.Sleep(time.Second)
-		q := &fop.InodeReq{Req: reqLater(neverLost(t)), GFID: fop.RootGFID}
+		q := &fop.DelegateReq{Req: reqLater(neverLost(t)), GFID: fop.RootGFID}
 		for _, blaming := range []syscall.Errno{syscall.ENOSPC, 0} {
 			c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
 				if op == fop.OpXattrop {

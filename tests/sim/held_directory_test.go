@@ -142,11 +142,15 @@ func TestRepositoryWithWriteBack(t *testing.T) {
 						p.check(p.c.Unlink(ctx, &fop.UnlinkReq{Req: p.req(), Parent: d.Iatt.GFID, Name: e.Name}))
 					})
 				}
-				waited += tripsOf(func() { p.check(p.c.Rmdir(ctx, &fop.RmdirReq{Req: p.req(), Parent: top, Name: d.Name})) })
+				waited += tripsOf(func() {
+					p.check(p.c.Rmdir(ctx, &fop.RmdirReq{Req: p.req(), Parent: top,
+						Name: d.Name}))
+				})
 				time.Sleep(trip)
 			}
 			if left := entriesOf(t, other, top); waited > dirs || len(left) > 0 {
-				t.Errorf("%d sets: removing waited for %d round trips, and left %d directories", sets, waited, len(left))
+				t.Errorf("%d sets: removing waited for %d round trips, and left %d directories", sets, waited,
+					len(left))
 			}
 		})
 	}

@@ -261,7 +261,8 @@ func (p *namer) step() error {
 
 func (p *namer) link(from, to string) error {
 	f := p.has[from]
-	_, err := p.b.Link(ctx, &fop.LinkReq{Req: p.req(), Parent: fop.RootGFID, Name: to, GFID: f.iatt.GFID, Was: p.known(f),
+	_, err := p.b.Link(ctx, &fop.LinkReq{Req: p.req(), Parent: fop.RootGFID, Name: to, GFID: f.iatt.GFID,
+		Was:  p.known(f),
 		From: fop.Link{Parent: fop.RootGFID, Name: from}, NameFree: true})
 	if err == nil {
 		p.has[to] = f

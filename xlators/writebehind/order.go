@@ -60,8 +60,8 @@ func (b *writeBehind) awaitContent(q *fop.Req, goes fop.GFID) error {
 	return cmp.Or(q.Breaker.Err(), checkContent(unsent, goes))
 }
 
-// checkContent returns contentLost if a creation or write among the finished changes cs has failed. It ignores the data of
-// the file goes, which is the one being removed or truncated, but not the names that it was to keep.
+// checkContent returns contentLost if a creation or write among the finished changes cs has failed. It ignores the data
+// of the file goes, which is the one being removed or truncated, but not the names that it was to keep.
 func checkContent(cs []*change, goes fop.GFID) error {
 	for _, c := range cs {
 		if c.err != nil && c.hasContent() && (c.in.gfid != goes || c.link) {
