@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/dht/guard"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
@@ -117,6 +118,32 @@ func TestLockNotBrought(t *testing.T) {
 	if at := holder(t, subs, g); !slices.Equal(at, []int{0}) {
 		t.Errorf("the file is on subvolumes %v", at)
 	}
+}
+
+// A client is slow to check the source once it has brought its lock. Meanwhile the migration ends, and the source gets
+// a linkto file in place of the old inode. The lock is kept.
+func TestSlowClientKeepsLock(t *testing.T) {
+	subs := newSubs(t, 2)
+	mover, c := newDHT(t, subs), connect(t, subs, 1)
+	dir := dirs(t, mover, fop.RootGFID, "dir")
+	name, g := leaves(t, mover, dir)
+	f := open(t, c, g)
+	defer f.Close()
+	must(t, lk(f, 1, fop.LkSet, fop.LkWrite, 0, 9))
+	late := make(chan struct{})
+	c.links[0].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+		if l, is := q.(*fop.LkReq); is && l.Cmd == fop.LkGet && !l.Check {
+			a.Wait = late
+		}
+		return a
+	})
+	if moved, _, err := mover.Migrate(ctx, dir, name, nil); !moved {
+		t.Errorf("migrating: %v", err)
+	}
+	err := move1(mover, dir, name, nameOn(mover, dir, 0, "h"))
+	close(late)
+	must(t, err)
+	must(t, write(f, 0, "x"))
 }
 
 // A client is offline while a file migrates. The target has restarted at some time, and lets that client reclaim what

@@ -74,7 +74,8 @@ func CopyLocks(ctx context.Context, from, to File, held []fop.LkReq) error {
 			return err
 		}
 		l.Cmd = fop.LkGet // unlike CheckLocks, this makes sure that the bricks still have the connection
-		if _, err := from.Lk(ctx, &l); err != nil {
+		// EREMCHG shows that too. A migration may end as soon as to has the last lock (TestSlowClientKeepsLock).
+		if _, err := from.Lk(ctx, &l); err != nil && !fop.IsMoved(err) {
 			return err
 		}
 	}
