@@ -235,3 +235,28 @@ func TestLocalNameLocks(t *testing.T) {
 		})
 	}
 }
+
+// Removing a chain of directories that the client does not hold yet costs two round trips for each, to get hold of it.
+func TestRmdirTakesHold(t *testing.T) {
+	const depth = 10
+	onSets(t, 3, func(s *sim, p *writeBackProgram, other *client) {
+		chain := []fop.GFID{fop.RootGFID}
+		for n := range depth {
+			chain = append(chain, fop.NewGFID())
+			p.mkdir(chain[n], "d", chain[n+1])
+		}
+		plant(t, p.c, 0, 0)
+		for _, dir := range chain {
+			p.look(dir, "d")
+			entriesOf(t, p.c, dir)
+		}
+		trips := tripsOf(func() {
+			for n := depth - 1; n > 0; n-- {
+				p.check(p.c.Rmdir(ctx, &fop.RmdirReq{Req: p.req(), Parent: chain[n], Name: "d"}))
+			}
+		})
+		if left := s.tree(other); trips > 2*depth || left != "d" {
+			t.Errorf("it takes %d round trips, and leaves %q", trips, left)
+		}
+	})
+}
