@@ -291,12 +291,15 @@ func (r *replay) create(p *pending) error {
 		return err
 	}
 	// If it has been created and removed, our writes to it go to a conflict file, like those to any removed file.
-	if created, at, err := r.c.traceOf(background, p.req(), p.GFID); created || err != nil {
-		if fop.IsConflictName(at.Name) {
-			r.noteDisplaced(p, want, at)
+	if !p.untried {
+		if created, at, err := r.c.traceOf(background, p.req(), p.GFID); created || err != nil {
+			if fop.IsConflictName(at.Name) {
+				r.noteDisplaced(p, want, at)
+			}
+			return err
 		}
-		return err
 	}
+	p.untried = false
 	at, err := r.placeFor(p, want, !there.GFID.IsZero())
 	if err == nil {
 		err = r.createAt(p, at)

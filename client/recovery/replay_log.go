@@ -53,6 +53,7 @@ type pending struct {
 	inode, dir *Inode
 
 	retained bool
+	untried  bool // it was held back, so no brick has it unless the replay has sent it
 	// reportable says that it is a write to a file that has not been closed since, so its program will hear of a loss.
 	reportable   bool
 	unlocked     bool      // its file was closed with a lock, which it may have relied on; guarded by replayLog.mu
@@ -129,6 +130,7 @@ func (c *Client) sent(p *pending, n *Inode, err error) {
 	if err == nil {
 		c.remove(p)
 	} else {
+		p.untried = fop.IsHeldBack(err)
 		c.replayLog.retain(p)
 	}
 	if n == nil {
