@@ -91,14 +91,23 @@ func (c *copies) older() (s set) {
 // (TestDispersedBlackoutAfterRemoval).
 
 // overruled is what the elected brick of a dispersed set adds to a directory's data counter, instead of 1. It tells a
-// brick that may have removed a file from one that lacks it because its disk is new.
-const overruled = 1 << 20
+// brick that may have removed a file from one that was stale. It lies between changelog.Diverged and changelog.Lost.
+const overruled = 1 << 24
 
 // overruled returns the children whose copy of the directory lost an election, and has not been healed since.
+//
+// The elected brick's mark outlives the loser's disk, and a new disk lacks files without having removed them
+// (TestDisksDieAfterDispersedBlackout). But its directories blame themselves until they are healed. So does one that a
+// loser had removed, and has got back from the healer, which therefore puts the mark on that copy itself (makeInode).
 func (d *dirHealing) overruled() (s set) {
-	for i := range d.voters.Each {
-		for j := range len(d.h.children) {
-			if j != i && d.copies.m.Pending[i][j][changes.Data] >= overruled {
+	m := &d.copies.m
+	for j := range m.Replied.Each {
+		markedBy := d.voters
+		if m.Pending[j][j][changes.Data] != 0 {
+			markedBy = only(j)
+		}
+		for i := range markedBy.Each {
+			if m.Pending[i][j][changes.Data] >= overruled {
 				s |= only(j)
 			}
 		}

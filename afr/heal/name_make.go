@@ -56,7 +56,11 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 		n.dir.postpone("a heal marker could not be stored")
 		return false, nil
 	}
-	err = n.makeEmpty(ctx, i, from, name, &c.iatt[from], n.h.newMarks(c, i))
+	own := n.h.blameOfNew(i, c.typ())
+	if c.typ() == fop.TypeDir && n.dir.overruled().Has(i) { // it may have removed the directory with its files
+		own[changes.Data] = overruled
+	}
+	err = n.makeEmpty(ctx, i, from, name, &c.iatt[from], n.h.newMarks(c, i, own))
 	if fop.Errno(err) == syscall.EEXIST {
 		n.dir.postpone("an entry changed during the heal")
 		return false, nil
@@ -184,9 +188,6 @@ func (n *nameHealing) lockInode(ctx context.Context, s changelog.Seen) (free fun
 // copies take part only if there are no others, since i's lost copy may have been better (knowAll).
 func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 	marks := n.h.blameOfNew(i, c.typ())
-	if c.typ() == fop.TypeDir && n.dir.overruled().Has(i) { // it may have removed the directory with its files
-		marks[changes.Data] = overruled
-	}
 	blamers := c.m.Replied &^ c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)
 	if blamers == 0 {
 		blamers = c.m.Replied
@@ -196,11 +197,10 @@ func (n *nameHealing) blameNewCopy(ctx context.Context, i int, c *copies) bool {
 	return n.dir.held.addMarks(ctx, n.decision.GFID, blamers, deltas) == nil
 }
 
-// newMarks returns the initial marks for a new copy on child i. It blames itself and everyone whom the good copies
-// blame, in a directory for all names since we do not know which were missed. A file also blames those whom its
+// newMarks returns the initial marks for a new copy on child i. It blames itself for own, and everyone whom the good
+// copies blame, in a directory for all names since we do not know which were missed. A file also blames those whom its
 // predecessor may have blamed (changelog.LostBlame).
-func (h *Healer) newMarks(c *copies, i int) []fop.Xattr {
-	own := h.blameOfNew(i, c.typ())
+func (h *Healer) newMarks(c *copies, i int, own changes.Counters) []fop.Xattr {
 	if c.m.ChangesLost() {
 		own[changes.Data] += changelog.Lost
 	}

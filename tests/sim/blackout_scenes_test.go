@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
@@ -573,6 +574,63 @@ func TestDispersedBlackoutKeepsBackupApart(t *testing.T) {
 		s.healSet(0)
 		s.wantTree("backup=old f")
 	})
+}
+
+// Three disks of six die before the set has been healed from a blackout. Their bricks have lost the election and lack
+// the files, but have not removed them. The files keep their names and fragments, and are marked as lost.
+func TestDisksDieAfterDispersedBlackout(t *testing.T) {
+	script(t, kind("disperse 4+2"), func(s *sim) {
+		program := s.connect(0)
+		s.do(program, "mkdir d", "mkdir d/resting", "touch f", "touch d/f", "touch d/resting/f")
+		var files []fop.GFID
+		for _, path := range []string{"f", "d/f", "d/resting/f"} {
+			s.do(program, "write "+path+" synced")
+			files = append(files, s.path(program, path))
+		}
+		s.rest()
+		s.do(program, "touch new", "touch d/new")
+		s.blackoutKeptBy(program, 0)
+		for i := 3; i < 6; i++ {
+			s.replaceDisk(i)
+		}
+		h := s.healer(947)
+		for range 5 {
+			for _, g := range s.pending(h) {
+				h.Inode(ctx, g)
+			}
+		}
+		for k, g := range files {
+			for i := range 3 {
+				r, err := s.bricks[i].Lookup(ctx, &fop.LookupReq{Req: req(), GFID: g, Want: h.Keys[i : i+1]})
+				if err != nil {
+					t.Fatalf("file %d on brick %d: %v", k, i, err)
+				}
+				mark, _ := fop.XattrOf(r.Xattrs, h.Keys[i])
+				if own, _ := changes.Parse(mark); own[changes.Data] < changelog.Lost {
+					t.Errorf("file %d is not marked as lost on brick %d", k, i)
+				}
+			}
+		}
+	})
+}
+
+// replaceDisk gives brick i an empty disk, with the mark that replace-brick puts on its root.
+func (s *sim) replaceDisk(i int) {
+	s.cutOff(i, nil)
+	b := s.bricks[i]
+	j, err := newFSJournal(nil)
+	if b.records = nil; err == nil {
+		err = b.start(j, false)
+	}
+	if err == nil {
+		all := changes.One(changes.Data, changes.Metadata, changes.Entry)
+		_, err = b.Xattrop(ctx, &fop.XattropReq{Req: asMover(), GFID: fop.RootGFID, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: fmt.Sprint("trusted.afr.v-client-", i), Value: all.Bytes()}}})
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.reconnect()
 }
 
 // blameFromFirst has brick 0 durably blame all others for an inode, so that only it can be elected.
