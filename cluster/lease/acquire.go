@@ -35,6 +35,9 @@ func (t *Table) Freeze(ctx context.Context, q *fop.Req, dir fop.GFID, name strin
 		f := Names(name, "")
 		if l, err := t.Begin(ctx, q, in, changes.Entry, f); err == nil {
 			return func() { t.End(l, f); t.Put(in) }, nil
+		} else if err == errStranded { // a lock would wait for that lease, and so for the caller
+			t.Put(in)
+			return nil, err
 		}
 		// Renewing the lease needs marks, which fails on a full disk.
 	}

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -189,6 +190,23 @@ func (t *Table) afterRecall(l *Lease, f func()) {
 			f()
 		}
 	})
+}
+
+// errStranded is the error of a buffered change whose lease has too few good copies left.
+var errStranded = fmt.Errorf("too few good copies are left under the write delegation: %w", members.ErrDown)
+
+// abandonWriteBack ends a delegated lease that has too few good copies left although a quorum is online, as when A dies
+// while C is stale. It returns the error for the operation that has found this. in.mu is held.
+//
+// Renewing the lease and healing C let other clients in, and a buffered change that was sent afterwards could overwrite
+// theirs. So it fails as in an outage, after which a mount looks for conflicts (TestBufferedWriteLosesGoodCopy). Other
+// operations try again once they have let go of their leases, which write-back may be waiting for.
+func (t *Table) abandonWriteBack(ctx context.Context, l *Lease) error {
+	t.afterRecall(l, func() { l.end(toRelease) })
+	if xlator.IsAnswered(ctx) {
+		return errStranded
+	}
+	return &members.Unhealed{GFID: l.in.gfid, Whole: true, Why: members.ErrDown}
 }
 
 // expire notes that the lease's write delegation is about to be recalled only because it is idle. in.mu is held.

@@ -262,7 +262,8 @@ func (t *Table) outdated(l *Lease, class changes.Class) bool {
 
 // Begin starts an operation under the inode's lease for class, acquiring it if necessary, and waits for the operations
 // of this and other clients that conflict with it. The caller must hold a reference to in, and call End on success.
-// Errors include ENOTCONN without a quorum, EINTR if ctx ends, and Unhealed if too few bricks have the inode.
+// Errors include ENOTCONN without a quorum, EINTR if ctx ends, Unhealed if too few bricks have the inode, and those of
+// abandonWriteBack.
 func (t *Table) Begin(ctx context.Context, q *fop.Req, in *Inode, class changes.Class, f Footprint) (*Lease, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -307,6 +308,8 @@ func (t *Table) enter(ctx context.Context, q *fop.Req, in *Inode, class changes.
 			s.lease.uses++
 			s.running = append(s.running, f)
 			return s.lease, nil
+		case s.state == held && !usable && s.lease.ending == toKeep && s.lease.delegation.Load().mayHaveUnsent():
+			return nil, t.abandonWriteBack(ctx, s.lease)
 		case s.state == held && !usable && s.lease.users == 0:
 			s.release()
 			in.mu.Unlock()

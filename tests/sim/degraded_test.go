@@ -270,6 +270,64 @@ func TestBufferedChangesBesideOtherQuorum(t *testing.T) {
 	}
 }
 
+// A write is buffered while brick 2 is stale, and then brick 0 dies. The lease has to be given up for healing, which
+// lets other clients in. The write must not land on top of theirs. It fails instead, so that a mount replays it as
+// after an outage, and finds the conflict.
+func TestBufferedWriteLosesGoodCopy(t *testing.T) {
+	writeBackScriptOn(t, "replica 3", func(s *sim, writer, other *client) {
+		early := newDelegatedFile(s.t, writer, "f")
+		defer early.file.Close()
+		time.Sleep(time.Minute)
+		s.doWithout(writer, 2, "write f missed")
+		time.Sleep(time.Minute)
+		late, err := other.Open(ctx, &fop.OpenReq{Req: req(), GFID: early.gfid, Flags: syscall.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer late.File.Close()
+		time.Sleep(time.Minute)
+		for range 4 {
+			early.write("-")
+			time.Sleep(200 * time.Millisecond)
+		}
+		for _, l := range writer.links { // the other client wins the race for the lock
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpInodelk {
+					a.Wait = after(time.Second)
+				}
+				return a
+			})
+		}
+		early.text = ""
+		early.write("early write")
+		if s.cutOff(0, nil); early.buffered.Load() == early.done.Load() {
+			t.Fatal("the write was not buffered")
+		}
+		s.overwrite(late.File, "later write")
+		time.Sleep(time.Minute)
+		if s.wantText(late.File, "later write"); early.lost.Load() != 1 {
+			t.Errorf("%d writes were reported as failed, want 1", early.lost.Load())
+		}
+		s.reconnect()
+		s.healSet(0)
+	})
+}
+
+// A change that is not buffered gets past such a lease, by healing the stale copy.
+func TestDelegatedLeaseLosesGoodCopy(t *testing.T) {
+	writeBackScriptOn(t, "replica 3", func(s *sim, writer, _ *client) {
+		s.doWithout(writer, 2, "touch missed")
+		time.Sleep(time.Minute)
+		p := &writeBackProgram{t: t, c: writer}
+		p.mkdir(fop.RootGFID, "before", fop.NewGFID())
+		s.cutOff(0, nil)
+		p.mkdir(fop.RootGFID, "after", fop.NewGFID())
+		time.Sleep(time.Minute)
+		s.reconnect()
+		s.healSet(0)
+	})
+}
+
 // A client that holds a directory on several sets may buffer a name for a set on which it has changed nothing. A brick
 // of that set that it cannot reach must not answer other clients for the set.
 func TestDelegateBlamesAbsentBrick(t *testing.T) {
