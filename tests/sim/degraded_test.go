@@ -2,6 +2,8 @@ package sim
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -355,6 +357,40 @@ func TestDelegateBlamesAbsentBrick(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		s.healSet(0)
+	})
+}
+
+// An unlink that is aborted must have destroyed nothing that the other bricks cannot restore (N3). So with a brick
+// missing, a batch is prepared like a single unlink, and a file with other names is not part of one.
+func TestBatchOfUnlinksBesideOfflineBrick(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		c.links[2].hold()
+		s.do(c, "touch a", "touch b", "touch c", "touch d", "ln d e")
+		var sent []string
+		c.links[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+			if q, ok := q.(*fop.UnlinkReq); ok {
+				sent = append(sent, fmt.Sprint(q.Name, map[bool]string{true: "?"}[q.Stamp.Prepare],
+					map[bool]string{true: "!"}[q.NotLast]))
+			}
+			return a
+		})
+		for _, names := range []string{"ab", "cd"} {
+			entriesOf(t, c, fop.RootGFID)
+			time.Sleep(time.Second)
+			for _, r := range c.volume.(xlator.FileMaker).RemoveFiles(ctx, []*fop.UnlinkReq{
+				{Req: req(), Parent: fop.RootGFID, Name: names[:1]},
+				{Req: req(), Parent: fop.RootGFID, Name: names[1:]},
+			}) {
+				if r.Err != nil {
+					t.Error(r.Err)
+				}
+			}
+		}
+		if got := strings.Join(sent, " "); !strings.HasPrefix(got, "a? b? a b ") || !slices.Contains(sent, "d!") {
+			t.Errorf("a brick got the unlinks %s, where ? is prepared and ! must leave another name", got)
+		}
 	})
 }
 
