@@ -188,8 +188,8 @@ func (l *Lease) Alike(v *members.View) bool {
 	return l.alike && !l.keepDirty && l.members(v) == l.granted
 }
 
-// Settled reports whether changes under the lease will need no healing: the good copies are identical, and either all
-// there are or a quorum that meets every other.
+// Settled reports whether changes under the lease can be made without healing first. The good copies are then
+// identical, and are either all copies or a quorum that meets every other.
 func (t *Table) Settled(l *Lease, v *members.View) bool {
 	if l.Alike(v) {
 		return true

@@ -100,7 +100,7 @@ func (c *Cleanliness) askAgain() {
 	}
 }
 
-// Believe notes that the set is clean until then.
+// Believe notes that the set is clean until then. It is for tests whose bricks cannot be polled.
 func (c *Cleanliness) Believe(until time.Time) { c.belief.Store(&belief{c.all, until}) }
 
 // Term changes whenever a recall may have been missed.

@@ -4,7 +4,10 @@
 // A set has three bricks and one inode, whose value is a version. The writer takes its lease on any quorum, and the
 // reader polls any quorum, so the two need not agree on which bricks are online. A brick answers a request and makes
 // its callbacks in one step, which stands for waiting until they are acknowledged or the reader's watch has expired.
-// The healer heals a brick whenever the lease is free. Crashes of bricks and clients are left to the simulation.
+// The healer heals a brick whenever the lease is free.
+//
+// Left to the simulation are crashes, a writer that loses a brick under its lease, and a reader that renews its watch
+// or resumes after a pause without ending its term (fop.PendingReply.Breaks).
 //
 // quick: -DCHANGES=1
 // check: -DCHANGES=2
