@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -240,5 +241,30 @@ func TestLostLinkKeepsOldName(t *testing.T) {
 	if got, loss := strings.Join(s.tree(fop.RootGFID, ""), " "),
 		s.c.losses.tell(s.a.gfid); got != "a/f=" || loss == nil {
 		t.Errorf("the volume has %s, and the directory reports %v", got, loss)
+	}
+}
+
+// overtakesLink is a volume on which another client removes the directory b just before a link into it arrives.
+type overtakesLink struct{ xlator.Xlator }
+
+func (x overtakesLink) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	x.Rmdir(ctx, &fop.RmdirReq{Req: anyone(), Parent: fop.RootGFID, Name: "b"})
+	return x.Xlator.Link(ctx, q)
+}
+
+// In "ln a/f b/n; rm a/f" a link that misses its directory must not be skipped as if it had missed its file.
+func TestLinkOvertakenByRmdir(t *testing.T) {
+	s := newSite(t)
+	f, b := s.file(s.a, "f"), fop.NewGFID()
+	_, err := s.top.Mkdir(background, &fop.MkdirReq{Req: anyone(), Parent: fop.RootGFID, Name: "b", GFID: b})
+	s.ok(err)
+	s.c.Close()
+	s.c = New(background, overtakesLink{s.top}, s, Options{Root: fop.RootGFID, OutageTimeout: time.Minute})
+	s.leave(unsentChange{Kind: unsentLink, Parent: b}, f.gfid, "n")
+	s.leave(unsentChange{Kind: unsentUnlink, Parent: s.a.gfid}, f.gfid, "f")
+	s.c.sendUnsent()
+	s.c.Drain()
+	if got := strings.Join(s.tree(fop.RootGFID, ""), " "); got != "lost+found/n!=" {
+		t.Errorf("the volume has %q", got)
 	}
 }

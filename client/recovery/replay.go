@@ -345,12 +345,18 @@ func (r *replay) link(p *pending) error {
 	}
 	_, err = r.c.top.Link(background, &fop.LinkReq{Req: r.identified(p), GFID: p.GFID, Parent: at.Parent,
 		Name: at.Name})
-	if fop.IsGone(err) {
-		return r.sourceGone(p, syscall.ENOENT)
-	} else if err == nil && at != want {
+	if err == nil && at != want {
 		r.noteDisplaced(p, want, at)
 	}
-	return err
+	if !fop.IsGone(err) {
+		return err
+	}
+	// It may be the directory that has just gone. A link that was skipped then would not stop the unlink behind it.
+	file, why := r.c.top.Stat(background, &fop.StatReq{Req: p.req(), GFID: p.GFID})
+	if fop.IsGone(why) || why == nil && file.Iatt.Nlink == 0 {
+		return r.sourceGone(p, syscall.ENOENT)
+	}
+	return cmp.Or(why, err)
 }
 
 // source returns the name that p removes or renames, and what it refers to now.
