@@ -218,7 +218,7 @@ func (e *enforcer) measureName(ctx context.Context, q *fop.Req, dir fop.GFID, na
 	return m, freed, err
 }
 
-// Link charges the file to the limits that it enters.
+// Link charges the file to the limits that it enters. As with Rename, that is never buffered.
 func (e *enforcer) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	if exempt(&q.Req) {
 		return e.Child.Link(ctx, q)
@@ -239,7 +239,9 @@ func (e *enforcer) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, e
 	}
 	defer c.release()
 	defer e.scopes.reset()
-	return e.Child.Link(ctx, q)
+	now := *q
+	now.Later = nil
+	return e.Child.Link(ctx, &now)
 }
 
 // Rename charges the file or tree to the limits that it enters. A rename across the border of a limit is never

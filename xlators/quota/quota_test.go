@@ -94,6 +94,27 @@ func TestRenameIsChargedTheDifference(t *testing.T) {
 	r.want(0)(r.Rename(ctx, move(root, "fits", limited, "f", 0)))
 }
 
+// buffersLinks acknowledges the links that it may, and never sends them.
+type buffersLinks struct{ xlator.Xlator }
+
+func (b buffersLinks) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
+	if q.Later != nil && q.Later(q.GFID) != nil {
+		return &fop.EntryReply{}, nil
+	}
+	return b.Xlator.Link(ctx, q)
+}
+
+// A file counts as soon as its link into a limit has returned, even over write-behind.
+func TestLinkCountsAtOnce(t *testing.T) {
+	r := newRig(t)
+	_, first := r.file(root, "first", 6)
+	_, second := r.file(root, "second", 6)
+	r.Xlator.(*enforcer).Child = buffersLinks{r.brick}
+	buffered := fop.Req{Caller: program.Caller, Later: func(fop.GFID) func(error) { return func(error) {} }}
+	r.want(0)(r.Link(ctx, &fop.LinkReq{Req: buffered, GFID: first, Parent: limited, Name: "first"}))
+	r.want(syscall.EDQUOT)(r.Link(ctx, &fop.LinkReq{Req: buffered, GFID: second, Parent: limited, Name: "second"}))
+}
+
 func TestCopyAndAllocate(t *testing.T) {
 	r := newRig(t)
 	from, _ := r.file(root, "from", 6)
