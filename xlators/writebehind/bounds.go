@@ -14,6 +14,10 @@ const (
 	stepsInTurn = mostSteps / mostTurns
 )
 
+// mostCovered bounds directory.under. A delegation lasts for as long as a program keeps working below it, and each
+// directory that it covers takes memory.
+const mostCovered = 1 << 13
+
 // turnAfter returns the length of the longest dependency chain of a change that must follow those in before. Long
 // chains arise when tar unpacks over an old tree: each file waits for the unlink of its name, and each unlink for the
 // previous file's data. mu is held.

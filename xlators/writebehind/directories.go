@@ -1,6 +1,7 @@
 package writebehind
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -31,8 +32,16 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	cost := fop.Space{Inodes: 1}
-	if d == nil || !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
+	if d == nil {
+		return nil
+	}
+	top, cost := cmp.Or(d.top, d), fop.Space{Inodes: 1}
+	if top.under >= mostCovered {
+		b.clock++
+		b.endNames(top)
+		return nil
+	}
+	if !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
 		!b.account.take(b, cost) {
 		return nil
 	}
@@ -53,10 +62,8 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	c.cost, later.Caller = cost, withGrant(q.Caller)
 	made := b.dir(q.GFID)
 	made.iatt = newInode(&d.iatt, &b.likeDir.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
-	if made.top = d.top; made.top == nil {
-		made.top = d
-	}
-	made.top.under++
+	made.top = top
+	top.under++
 	c.cacheable = made.iatt.Flags&fop.IattReadDelegated != 0
 	b.delayNames(b.get(q.GFID), c, place{d, q.Name})
 	r := &fop.EntryReply{Iatt: made.iatt}
