@@ -147,8 +147,8 @@ func (t *Table) recall(l *Lease) *sync.WaitGroup {
 }
 
 // OnEntryRecall has f called when the write delegation on a directory's entries ends, in place of any earlier function.
-// The delegation is returned only after f has. The results are that delegation and the children that still honour it in
-// the view v, or nil if there is none.
+// The delegation is returned only after f has. f may be called twice, and must not need the lease. The results are that
+// delegation and the children that still honour it in the view v, or nil if there is none.
 func (t *Table) OnEntryRecall(dir fop.GFID, v *members.View, f func()) (*fop.Delegation, set) {
 	in := t.peek(dir)
 	if in == nil {
@@ -224,11 +224,20 @@ func (t *Table) settle(l *Lease) {
 	}
 }
 
-// settleRequest ends a delegation that was requested or granted too late to be used for write-back, so that it cannot
-// take effect under a shared lease.
+// settleRequest ends a delegation that has outlasted the use of its lease. It was granted too late for write-back, or
+// the lease has too few good copies left. Write-back now needs another lease, so only OnEntryRecall's function is
+// waited for.
 func (t *Table) settleRequest(l *Lease) {
-	if e := l.delegation.Load(); e != nil && !e.state.CompareAndSwap(delegationAsked, delegationReturned) && e.holds() {
-		t.recall(l)
+	e := l.delegation.Load()
+	if e == nil || e.state.CompareAndSwap(delegationAsked, delegationReturned) || !e.mayHaveUnsent() {
+		return
+	}
+	t.recall(l)
+	l.in.mu.Lock()
+	onRecall := e.onRecall
+	l.in.mu.Unlock()
+	if l.entry && onRecall != nil {
+		onRecall()
 	}
 }
 

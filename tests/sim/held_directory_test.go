@@ -191,6 +191,25 @@ func TestLocalNameLocks(t *testing.T) {
 			c.links[i].release()
 		}
 	}
+	wearOut := func(c *client) { // the lease is left with one brick, so the next change replaces it
+		touch := func(name string) {
+			c.volume.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
+				Type: fop.TypeReg})
+		}
+		for i, l := range c.links {
+			l.misbehave(func(op fop.Fop, q any) (a faults.Action) {
+				if k, ok := q.(*fop.EntrylkReq); ok && k.Name == "x" { // the lease's unlock could overtake it
+					a.Wait = after(time.Second)
+				} else if op == fop.OpMknod && i == 0 {
+					a.Err = syscall.EIO
+				}
+				return a
+			})
+		}
+		touch("refused")
+		c.links[1].hold()
+		touch("next")
+	}
 	for name, c := range map[string]struct {
 		disturb func(holder *client)
 		own     bool   // the rival is on the holder's client
@@ -203,6 +222,7 @@ func TestLocalNameLocks(t *testing.T) {
 		"the same client, all names":  {own: true},
 		"after the lease has expired": {disturb: func(*client) { time.Sleep(time.Minute) }, rival: "x"},
 		"after one brick reconnects":  {disturb: func(c *client) { cut(c, 0) }, rival: "x"},
+		"after the lease is worn out": {disturb: wearOut, rival: "x"},
 		"after two bricks reconnect":  {disturb: func(c *client) { cut(c, 0, 1) }, rival: "x", lost: true},
 	} {
 		onSets(t, 1, func(s *sim, p *writeBackProgram, rival *client) {
