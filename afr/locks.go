@@ -218,6 +218,7 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	if q.SyncsAll() {
 		return r.syncFS(ctx, q)
 	}
+	r.locksOnNames.release(q.Items)
 	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
 		return r.group.Children[i].Release(ctx, q)
 	})

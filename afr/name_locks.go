@@ -79,7 +79,8 @@ func (r *replicaSet) lockLocally(q *fop.EntrylkReq) *fop.LockReply {
 		t.in = map[fop.GFID][]*nameLock{}
 	}
 	t.in[q.GFID] = append(t.in[q.GFID], l)
-	if contended || q.Name == "" || len(q.Mark)+len(q.Want) > 0 {
+	// A mover only tries its locks. It has the bricks check their Hash, and gives them up with Release.
+	if contended || q.Cmd != fop.LockWait || q.Name == "" || len(q.Mark)+len(q.Want) > 0 {
 		return nil
 	}
 	under, ticket := r.entryDelegation(q.GFID)
@@ -152,6 +153,15 @@ func (r *replicaSet) unlockName(ctx context.Context, q *fop.EntrylkReq) (*fop.Lo
 		}
 	}
 	return r.entrylkOnBricks(ctx, q)
+}
+
+// release forgets the locks that a Release gives up on the bricks.
+func (t *nameLocks) release(items []fop.ReleaseItem) {
+	for _, it := range items {
+		if it.Entry && !it.NoUnlock {
+			t.take(&fop.EntrylkReq{GFID: it.GFID, Domain: it.Domain, Owner: it.Owner, Name: it.Name})
+		}
+	}
 }
 
 // take forgets the lock that q refers to, and returns it, or nil. Nobody begins to send it afterwards.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"syscall"
@@ -277,6 +278,28 @@ func TestRmdirTakesHold(t *testing.T) {
 		})
 		if left := s.tree(other); trips > 2*depth || left != "d" {
 			t.Errorf("it takes %d round trips, and leaves %q", trips, left)
+		}
+	})
+}
+
+// A mover unlocks many names with one Release. The set must not go on counting them as locked, which would cost memory
+// and time for each file that is moved.
+func TestReleasedNameLockIsForgotten(t *testing.T) {
+	onSets(t, 1, func(s *sim, p *writeBackProgram, _ *client) {
+		set := p.c.volume.(xlator.Volume)
+		p.check(set.Delegate(ctx, &fop.DelegateReq{Req: fop.Req{Caller: req().Caller, Delegate: true},
+			GFID: fop.RootGFID}))
+		q := &fop.EntrylkReq{Req: req(), GFID: fop.RootGFID, Domain: "test", Owner: 1, Name: "x", Cmd: fop.LockTry}
+		if r, err := set.Entrylk(ctx, q); err != nil || r.Under != nil {
+			t.Errorf("no brick has checked the mover's lock: %v", err)
+		}
+		p.check(set.Release(ctx, &fop.ReleaseReq{Req: req(),
+			Items: []fop.ReleaseItem{{GFID: q.GFID, Domain: q.Domain, Owner: q.Owner, Entry: true, Name: q.Name}}}))
+		q.Owner, q.Cmd = 2, fop.LockWait
+		patience, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if r, err := set.Entrylk(patience, q); err != nil || r.Under == nil {
+			t.Errorf("the next lock is not local: %v", err)
 		}
 	})
 }
