@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -302,4 +305,143 @@ func TestReleasedNameLockIsForgotten(t *testing.T) {
 			t.Errorf("the next lock is not local: %v", err)
 		}
 	})
+}
+
+// holding creates the directory d, and returns it once the client holds it on all sets.
+func (s *sim) holding(c *client) (fop.GFID, *subvols.Volume) {
+	s.do(c, "mkdir d")
+	q := &fop.DelegateReq{Req: fop.Req{Caller: req().Caller, Delegate: true}, GFID: s.path(c, "d")}
+	if held, err := c.volume.(xlator.Volume).Delegate(ctx, q); err != nil || !held.Yes {
+		s.t.Fatalf("no delegation: %v", err)
+	}
+	return q.GFID, c.volume.(interface{ Handover() *handover.Volume }).Handover().Volume
+}
+
+// A local lock is refused on a set that does not have the name's range, even if this client has just taken that away.
+func TestLocalLockFollowsLayout(t *testing.T) {
+	onSets(t, 2, func(s *sim, p *writeBackProgram, _ *client) {
+		dir, vol := s.holding(p.c)
+		here, there, own := s.nameOn(dir, 0, "n"), s.nameOn(dir, 1, "n"), subvols.Unnoticed()
+		lock := func(name string, want syscall.Errno) {
+			l, err := vol.LockName(ctx, &own, 0, dir, name)
+			if fop.Errno(err) != want || err == nil && !l.IsDelegated() {
+				t.Errorf("a local lock on %s gives %v, want errno %d", name, err, want)
+			}
+			if err == nil {
+				l.Unlock(ctx)
+			}
+		}
+		lock(there, syscall.EREMCHG)
+		lock(here, 0)
+		all, err := vol.LockName(ctx, &own, 0, dir, subvols.AllNames)
+		p.check(all, err)
+		p.check(vol.Subs[0].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: dir, Internal: true,
+			Xattrs: []fop.Xattr{{Name: layout.Xattr, Value: layout.Entry{}.Bytes()}}}))
+		all.Unlock(ctx)
+		lock(here, syscall.EREMCHG)
+	})
+}
+
+// The caches do not know of a stale linkto file. It does not keep a directory from being removed, on whichever set.
+func TestRmdirOverLeftover(t *testing.T) {
+	for set := range 3 {
+		onSets(t, 3, func(s *sim, p *writeBackProgram, other *client) {
+			dir, vol := s.holding(p.c)
+			own := subvols.Unnoticed()
+			p.check(nil, vol.MakeLinkto(ctx, &own, set, (set+1)%3, dir, s.nameOn(dir, set, "n"),
+				&fop.Iatt{GFID: fop.NewGFID()}))
+			_, err := p.c.volume.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d",
+				Was: fop.Iatt{GFID: dir, Type: fop.TypeDir}})
+			if tree := s.tree(other); err != nil || tree != "" {
+				t.Errorf("with a leftover on set %d, rmdir gives %v and leaves %q", set, err, tree)
+			}
+		})
+	}
+}
+
+// A directory that was wrongly believed to be empty keeps its names and attributes, and gets its copies back.
+func TestRmdirOverFile(t *testing.T) {
+	for set := range 3 {
+		onSets(t, 3, func(s *sim, p *writeBackProgram, other *client) {
+			dir, _ := s.holding(p.c)
+			file := "d/" + s.nameOn(dir, set, "n")
+			p.check(p.c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: dir, Valid: fop.SetMode, Mode: 0o2750}))
+			s.do(other, "touch "+file)
+			_, err := p.c.volume.Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d",
+				Was: fop.Iatt{GFID: dir, Type: fop.TypeDir}})
+			if tree := s.tree(other); fop.Errno(err) != syscall.ENOTEMPTY || tree != "d "+file {
+				t.Errorf("with a file on set %d, rmdir gives %v and leaves %q", set, err, tree)
+			}
+			for i, b := range s.bricks {
+				if r, err := b.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}); err != nil || r.Iatt.Mode != 0o2750 {
+					t.Errorf("with a file on set %d, brick %d has %+v, %v", set, i, r, err)
+				}
+			}
+			s.checkParts(other)
+		})
+	}
+}
+
+// A name that is used again at once does not lose its new linkto file to the removal of the old one, whichever client
+// uses it.
+func TestNameReusedBehindLinktoRemoval(t *testing.T) {
+	for _, byOther := range []bool{false, true} {
+		onSets(t, 2, func(s *sim, p *writeBackProgram, next *client) {
+			dir, _ := s.holding(p.c)
+			file, link := "d/"+s.nameOn(dir, 0, "file"), "d/"+s.nameOn(dir, 1, "link")
+			s.do(p.c, "touch "+file, "ln "+file+" "+link)
+			var synced atomic.Bool
+			p.c.links[0].misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpRelease && !synced.Swap(true) { // the sync before the removal
+					a.Wait = after(50 * trip)
+				}
+				return a
+			})
+			if trips := tripsOf(func() { s.do(p.c, "rm "+link) }); trips >= 50 {
+				t.Errorf("the unlink waits for the sync")
+			}
+			if !byOther {
+				next = p.c
+			}
+			s.do(next, "ln "+file+" "+link)
+			time.Sleep(time.Minute)
+			s.path(&client{Xlator: next.volume}, link)
+			s.checkParts(next)
+		})
+	}
+}
+
+// A new directory outlasts its own lease under its ancestor's, but not another client's visit.
+func TestCoveredDirectoryIsRecalled(t *testing.T) {
+	for _, through := range []string{"the ancestor", "a handle"} {
+		onSets(t, 1, func(s *sim, p *writeBackProgram, other *client) {
+			top, idle, busy := fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
+			p.mkdir(fop.RootGFID, "top", top)
+			for n := range 4 { // the client finds out how the bricks make files and directories
+				p.mkdir(top, fmt.Sprint("d", n), fop.NewGFID())
+				p.create(top, fmt.Sprint("f", n), fop.NewGFID()).Close()
+				time.Sleep(10 * trip)
+			}
+			p.mkdir(top, "idle", idle)
+			p.mkdir(top, "busy", busy)
+			p.create(idle, "first", fop.NewGFID()).Close()
+			for n := 0; n < 10 && through == "the ancestor"; n++ {
+				p.create(busy, fmt.Sprint(n), fop.NewGFID()).Close()
+				time.Sleep(time.Second)
+			}
+			time.Sleep(20 * trip)
+			for k, name := range []string{"before", "after"} {
+				p.look(idle, name)
+				if trips := tripsOf(func() { p.create(idle, name, fop.NewGFID()).Close() }); k == 0 && trips > 0 {
+					t.Errorf("through %s: the creation is not buffered", through)
+				}
+				if through == "the ancestor" {
+					s.path(&client{Xlator: other.volume}, "top/idle")
+				}
+				if _, err := other.volume.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: idle, Name: name}); err != nil {
+					t.Errorf("through %s: the other client looks up %q: %v", through, name, err)
+				}
+			}
+		})
+	}
 }
