@@ -16,16 +16,17 @@ import (
 // mostFinishing bounds the linkto files that are being removed in the background.
 const mostFinishing = 256
 
-// finishing has the names whose linkto files are being removed in the background.
+// finishing has the locks on the names whose linkto files are being removed in the background.
 type finishing struct {
 	mu    sync.Mutex
-	names map[fop.Link]chan struct{} // guarded by mu; closed after the unlock
+	locks map[*NameLock]chan struct{} // guarded by mu; closed after the unlock
 }
 
 // DropLinktoOnUnlock has Unlock remove the locked name's linkto file, which has the GFID g. The name is gone from
 // subvolume data, by a change of the directories dirs that is made durable first: a power loss must not bring the name
 // back without its linkto file. If a step fails, the linkto file is left for a lookup.
 func (l *NameLock) DropLinktoOnUnlock(q fop.Req, g fop.GFID, data int, dirs ...fop.GFID) {
+	l.linkto = g
 	l.last = func(ctx context.Context) {
 		if l.v.MakeDurable(ctx, &q, data, dirs...) == nil {
 			l.v.DropLinkto(ctx, new(NameLocks{l}.On(q, l.sub)), l.sub, l.q.GFID, l.q.Name, g)
@@ -35,18 +36,18 @@ func (l *NameLock) DropLinktoOnUnlock(q fop.Req, g fop.GFID, data int, dirs ...f
 
 // finishLater starts finishNow in the background, or returns false.
 func (l *NameLock) finishLater() bool {
-	f, at, done := &l.v.finishing, fop.Link{Parent: l.q.GFID, Name: l.q.Name}, make(chan struct{})
+	f, done := &l.v.finishing, make(chan struct{})
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !l.IsDelegated() || len(f.names) >= mostFinishing || f.names[at] != nil {
+	if !l.IsDelegated() || len(f.locks) >= mostFinishing {
 		return false
 	}
-	f.names[at] = done
+	f.locks[l] = done
 	l.v.Work.Go(func() {
 		l.finishNow(xlator.Answered()) // a buffered change may wait for it
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.names, at)
+		delete(f.locks, l)
 		close(done)
 	})
 	return true
@@ -55,14 +56,19 @@ func (l *NameLock) finishLater() bool {
 // AwaitFinish waits for this client's background work on a name, or on AllNames. A request that overtook it would be
 // correct, but would stumble over the linkto file and the lock.
 func (v *Volume) AwaitFinish(dir fop.GFID, name string) {
+	v.finishing.await(func(l *NameLock) bool { return l.q.GFID == dir && (l.q.Name == name || name == AllNames) })
+}
+
+// await waits for the background work under the locks for which due is true.
+func (f *finishing) await(due func(*NameLock) bool) {
 	var pending []chan struct{}
-	v.finishing.mu.Lock()
-	for at, done := range v.finishing.names {
-		if at.Parent == dir && (at.Name == name || name == AllNames) {
+	f.mu.Lock()
+	for l, done := range f.locks {
+		if due(l) {
 			pending = append(pending, done)
 		}
 	}
-	v.finishing.mu.Unlock()
+	f.mu.Unlock()
 	for _, done := range pending {
 		<-done
 	}

@@ -20,8 +20,11 @@ const AllNames = ""
 type NameLock struct {
 	HeldLock
 	q     *fop.EntrylkReq
-	under *fop.Delegation       // see fop.LockReply.Under
-	last  func(context.Context) // see DropLinktoOnUnlock
+	under *fop.Delegation // see fop.LockReply.Under
+
+	// See DropLinktoOnUnlock.
+	last   func(context.Context)
+	linkto fop.GFID
 }
 
 // NewOwner returns a fresh lock owner. An operation must use one owner for all its names. Otherwise a client that wants

@@ -445,3 +445,30 @@ func TestCoveredDirectoryIsRecalled(t *testing.T) {
 		})
 	}
 }
+
+// The linkto files of one file on one set are links to one inode. If the next is created while the last is being
+// removed, the bricks may see the two in different orders, and one of them would need healing.
+func TestNextLinktoWaitsForRemoval(t *testing.T) {
+	onSets(t, 2, func(s *sim, p *writeBackProgram, _ *client) {
+		dir, _ := s.holding(p.c)
+		file, last, next := "d/"+s.nameOn(dir, 0, "f"), "d/"+s.nameOn(dir, 1, "last"), "d/"+s.nameOn(dir, 1, "next")
+		s.do(p.c, "touch "+file, "ln "+file+" "+last)
+		for i, l := range p.c.links[3:] {
+			l.misbehave(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpUnlink && i == 0 {
+					a.Wait = after(50 * trip)
+				} else if op == fop.OpMknod {
+					a.Wait = after(20 * trip)
+				}
+				return a
+			})
+		}
+		s.do(p.c, "rm "+last, "ln "+file+" "+next)
+		time.Sleep(time.Minute)
+		for i := range s.bricks {
+			if s.blamed(i) {
+				t.Errorf("brick %d needs healing", i)
+			}
+		}
+	})
+}
