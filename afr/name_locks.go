@@ -79,7 +79,7 @@ func (r *replicaSet) lockLocally(q *fop.EntrylkReq) *fop.LockReply {
 		t.in = map[fop.GFID][]*nameLock{}
 	}
 	t.in[q.GFID] = append(t.in[q.GFID], l)
-	// A mover only tries its locks. It has the bricks check their Hash, and gives them up with Release.
+	// A lock that is only tried may be part of a batch, whose sender needs its Hash checked and unlocks with Release.
 	if contended || q.Cmd != fop.LockWait || q.Name == "" || len(q.Mark)+len(q.Want) > 0 {
 		return nil
 	}

@@ -438,7 +438,8 @@ func TestCoveredDirectoryIsRecalled(t *testing.T) {
 				if through == "the ancestor" {
 					s.path(&client{Xlator: other.volume}, "top/idle")
 				}
-				if _, err := other.volume.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: idle, Name: name}); err != nil {
+				q := &fop.LookupReq{Req: req(), Parent: idle, Name: name}
+				if _, err := other.volume.Lookup(ctx, q); err != nil {
 					t.Errorf("through %s: the other client looks up %q: %v", through, name, err)
 				}
 			}
