@@ -320,15 +320,19 @@ func TestNotSlowerThanSendingDirectly(t *testing.T) {
 	}
 }
 
+// Relaying loses two trials while the servers' links are narrow, so the next is up to 16 writes away.
 func TestRouteFollowsTheNetwork(t *testing.T) {
 	run(t, setup{}, func(v *volume) {
-		for _, c := range []struct{ servers, times float64 }{{1000, 1}, {10, 3}, {1000, 1}} {
+		for _, c := range []struct {
+			servers, times float64
+			after          int // writes
+		}{{1000, 1, 0}, {10, 3, 8}, {1000, 1, 16}} {
 			for _, b := range v.bricks {
 				b.out.mu.Lock()
 				b.out.rate = c.servers * mbit
 				b.out.mu.Unlock()
 			}
-			v.stream(1, 8)
+			v.stream(1, c.after)
 			before := v.client.out.sent.Load()
 			v.stream(1, 4)
 			if sent := float64(v.client.out.sent.Load()-before) / (4 * mib); sent < c.times || sent > c.times+0.1 {
