@@ -36,9 +36,9 @@ type router struct {
 }
 
 const (
-	// trialTime is how long a trial lasts at least. It is also the patience after a change of preference.
+	// trialTime is how long a trial lasts at least.
 	trialTime = 100 * time.Millisecond
-	// mostLosses bounds the patience, which each lost trial multiplies by four, at 25.6 s.
+	// mostLosses bounds the patience at 256 times the length of a trial.
 	mostLosses = 4
 	// leastRegret is the part of a relayed write's time that always counts as regret. Relaying can slow the first
 	// brick down too, as when servers share processors.
@@ -107,11 +107,18 @@ func (r *router) learn(t *trip) {
 		}
 	default:
 		r.usual.add(t)
-		if r.regret += r.regretOf(t); r.regret >= trialTime<<(2*r.losses) {
+		if r.regret += r.regretOf(t); r.regret >= r.patience() {
 			r.trying = true
 			r.phase++
 		}
 	}
+}
+
+// patience returns the regret at which a trial is due: about as much as the trial will take, times four for each one
+// that was lost. mu is held.
+func (r *router) patience() time.Duration {
+	round := r.usual.cost / time.Duration(r.usual.trips) * time.Duration(r.inFlight+1)
+	return max(trialTime, round) << (2 * r.losses)
 }
 
 // regretOf returns how much time the other route could have saved a trip on the preferred one, at best. mu is held.

@@ -191,10 +191,13 @@ func (v *volume) write(f file, data []byte) {
 // stream overwrites some files at once, each with one write of 1 MiB at a time as write-behind does, and returns how
 // long that took.
 func (v *volume) stream(files, mibs int) time.Duration {
+	var all []file
+	for range files { // first, or they would queue behind the writes
+		all = append(all, v.create(0))
+	}
 	began, data := time.Now(), random(mib)
 	var writers sync.WaitGroup
-	for range files {
-		f := v.create(0)
+	for _, f := range all {
 		writers.Go(func() {
 			for range mibs / files {
 				v.write(f, data)
@@ -251,6 +254,8 @@ func TestLargeWriteLeavesClientOnce(t *testing.T) {
 		"two copies and an arbiter": {setup{arbiter: true}, 1, 0.95},
 		"three copies":              {setup{}, 1, 0.95},
 		"four files at once":        {setup{}, 4, 0.95},
+		// A trial of the other route takes a round of writes, which is much longer than 0.1 s here.
+		"eight files on a slow link": {setup{client: 50 * mbit}, 8, 0.95},
 		// Each hop adds a piece to the 16 of a write.
 		"links that are equal": {setup{server: 200 * mbit}, 1, 0.85},
 	} {
