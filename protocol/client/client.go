@@ -230,8 +230,9 @@ func NewDialer(dial Dialer) xlator.New {
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
 				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token), Peer: peer,
 			},
-			handles: map[uint64]handle{},
-			stopped: make(chan struct{}),
+			handles:  map[uint64]handle{},
+			stopped:  make(chan struct{}),
+			relaying: make(chan struct{}, 1),
 		}
 		rand.Read(c.hello.ClientID)
 		if id := opts.Str("client-id", ""); id != "" { // this process follows another one, or will be followed
@@ -278,7 +279,8 @@ type client struct {
 	watchers     xlator.Watchers
 
 	relayMode relayMode
-	router    router // for the chains that begin with this brick
+	router    router        // for the chains that begin with this brick
+	relaying  chan struct{} // full while one of them has its turn to send
 
 	closeWaits atomic.Pointer[atomic.Bool] // see Reporting; nil unless the process is a mount
 	gate       atomic.Pointer[timedGate]   // see Pausing; likewise

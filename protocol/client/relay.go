@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/protocol/local"
@@ -67,6 +68,10 @@ type chain struct {
 	router  *router // nil with relayAlways
 	relayed bool
 
+	queued  atomic.Bool   // a hop has asked for the turn; see awaitTurn
+	turn    chan struct{} // closed when it has come
+	endTurn func()        // may be called more than once
+
 	mu     sync.Mutex // guards the fields below, and hop.begun
 	began  time.Time
 	active int // hops that have begun and not ended
@@ -93,7 +98,7 @@ func (f *file) PlanRelay(files []xlator.File, size int) any {
 	if mode == relayNever || size < leastRelayed || size > wire.MaxPayload {
 		return nil
 	}
-	ch, fetching := &chain{relayed: true}, context.Background()
+	ch, fetching := &chain{relayed: true, turn: make(chan struct{})}, context.Background()
 	for _, other := range files {
 		other, ok := other.(*file)
 		if !ok {
@@ -143,13 +148,23 @@ func (ch *chain) write(ctx context.Context, f *file, q *fop.WritevReq) (*fop.Wri
 func (ch *chain) send(ctx context.Context, i int, f *file,
 	q *fop.WritevReq) (reply *fop.WritevReply, missed bool, err error) {
 	m := &wire.RelayedWrite{Token: ch.token, Offer: i+1 < len(ch.hops), WritevReq: *q}
-	t := transfer{send: q.Data}
+	t := transfer{handle: f.id, send: q.Data}
 	if i > 0 {
 		m.Source = wire.NewSource(ch.hops[i-1].c.env.Name, q.Data)
 		// Only the brick's answer tells whether it has given up before writing.
-		ctx, t = ch.hops[i].fetching, transfer{keep: true}
+		ctx, t = ch.hops[i].fetching, transfer{handle: f.id, keep: true}
 	}
-	r, err := on(ctx, &f.opened, &wire.Relayed, m, t)
+	ch.awaitTurn()
+	defer ch.endTurn() // in case the first hop never comes
+	s, err := f.session(&q.Req)
+	if err != nil {
+		return nil, false, err
+	}
+	wait := start(ctx, s, &wire.Relayed, m, t)
+	if i == 0 {
+		ch.endTurn()
+	}
+	r, err := wait()
 	if err != nil {
 		return nil, false, err
 	}
@@ -157,6 +172,18 @@ func (ch *chain) send(ctx context.Context, i int, f *file,
 		f.c.env.Log.Debug("the brick did not get a relayed write; sending it directly", "reason", r.Missed)
 	}
 	return &r.WritevReply, r.Missed != "", nil
+}
+
+// awaitTurn waits until the payloads of earlier chains have left for the first brick. The short requests to the other
+// bricks would otherwise overtake that queue, and on a slow link timeouts.Relay would pass before the payload sets out.
+func (ch *chain) awaitTurn() {
+	if ch.queued.CompareAndSwap(false, true) {
+		sending := ch.hops[0].c.relaying
+		sending <- struct{}{}
+		ch.endTurn = sync.OnceFunc(func() { <-sending })
+		close(ch.turn)
+	}
+	<-ch.turn
 }
 
 // begin returns the place of c in the chain. It is false if c has none, or has used it: a retry is sent directly, since

@@ -256,6 +256,8 @@ func TestLargeWriteLeavesClientOnce(t *testing.T) {
 		"four files at once":        {setup{}, 4, 0.95},
 		// A trial of the other route takes a round of writes, which is much longer than 0.1 s here.
 		"eight files on a slow link": {setup{client: 50 * mbit}, 8, 0.95},
+		// The last of them waits in the client for longer than timeouts.Relay.
+		"a long queue": {setup{client: 20 * mbit}, 16, 0.95},
 		// Each hop adds a piece to the 16 of a write.
 		"links that are equal": {setup{server: 200 * mbit}, 1, 0.85},
 	} {
