@@ -132,6 +132,8 @@ func (ch *chain) write(ctx context.Context, f *file, q *fop.WritevReq) (*fop.Wri
 	var err error
 	missed := false
 	if ch.relayed {
+		// The bricks that fetch are always awaited. To abandon only the first would get it blamed.
+		ctx = context.WithoutCancel(ctx)
 		r, missed, err = ch.send(ctx, i, f, q)
 		if (err != nil || missed) && i+1 < len(ch.hops) {
 			ch.hops[i+1].giveUp()

@@ -25,6 +25,7 @@ import (
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/mem"
@@ -57,8 +58,17 @@ type volume struct {
 type brick struct {
 	*machine
 	id   string
-	disk xlator.Xlator
+	disk *faults.Faults
 	srv  *server.Server
+}
+
+func (b *brick) delayWrites(d time.Duration) {
+	b.disk.SetRule(func(op fop.Fop, _ any) faults.Action {
+		if op == fop.OpWritev {
+			return faults.Action{Delay: d}
+		}
+		return faults.Action{}
+	})
 }
 
 // run calls test with a new volume.
@@ -113,9 +123,12 @@ func (v *volume) startBrick(def *volgen.Volume, i int, s setup) {
 	volfile := volgen.BrickGraph(def, i)
 	layers, err := stack.Open(volfile.String(), stack.Config{Substitutes: map[string]xlator.New{
 		"features/snapshot": stack.Omit, "features/index": stack.Omit,
-		"storage/posix": func(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (_ xlator.Xlator, err error) {
-			b.disk, err = mem.New(env, nil, nil)
-			return b.disk, err
+		"storage/posix": func(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {
+			disk, err := mem.New(env, nil, nil)
+			v.check(err)
+			disk, err = faults.New(env, nil, []xlator.Xlator{disk})
+			b.disk, _ = disk.(*faults.Faults)
+			return disk, err
 		}}})
 	v.check(err)
 	peers := &client.Peers{}
@@ -419,6 +432,23 @@ func (v *volume) failDuringWrite(victim int, freezes bool, limit time.Duration, 
 			v.expectCopy(i, f, data)
 		}
 	}
+}
+
+// The other bricks' answers must be awaited. If the first one's were not, it would be blamed for a write that it has.
+func TestCancellationBlamesNoBrick(t *testing.T) {
+	run(t, setup{}, func(v *volume) {
+		f, data := v.create(0), random(mib)
+		for _, b := range v.bricks {
+			b.delayWrites(time.Second)
+		}
+		ctx, cancel := context.WithTimeout(v.Context(), time.Second/2)
+		defer cancel()
+		_, err := f.Writev(ctx, &fop.WritevReq{Req: program, Data: data})
+		v.check(err)
+		for i := range v.bricks {
+			v.expectCopy(i, f, data)
+		}
+	})
 }
 
 // The second brick gets wrong bytes, and passes them on to the third.

@@ -207,7 +207,8 @@ type Ejector interface {
 type Relayer interface {
 	// PlanRelay prepares a write of the same size bytes to each of files, of which some may be nil. The result, which
 	// may be nil, goes into fop.WritevReq.Relay of all these requests, and they should be made concurrently. It affects
-	// only how the data travels: each Writev does and returns what it would otherwise. It does not block.
+	// only how the data travels: each Writev does and returns what it would otherwise, but may ignore cancellation.
+	// PlanRelay does not block.
 	PlanRelay(files []File, size int) any
 }
 
