@@ -104,7 +104,8 @@ func (p *Peers) Fetch(ctx context.Context, brick string, token wire.Token, buf [
 			s.take(a.id)
 		}
 	}()
-	q := &wire.FetchReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Token: token}
+	q := &wire.FetchReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Token: token,
+		Size: uint32(len(buf))}
 	for i := range wire.Pieces(len(buf)) {
 		q.Piece = uint32(i)
 		call, id, err := send(s, &wire.Fetch, q, transfer{into: wire.Piece(buf, i), posted: true})

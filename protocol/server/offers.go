@@ -105,14 +105,14 @@ func (o *offer) arrived(n int) {
 	}
 }
 
-// copyPiece waits for piece i of a payload, and returns a copy for the caller to free. With a copy, a brick that is
+// copyPiece waits for a piece of a payload, and returns a copy for the caller to free. With a copy, a brick that is
 // slow to read it cannot hold up the write, nor the release of its client's locks.
-func (t *offers) copyPiece(ctx context.Context, token wire.Token, i int, pool *xlator.Pool) (*xlator.Buf, error) {
+func (t *offers) copyPiece(ctx context.Context, m *wire.FetchReq, pool *xlator.Pool) (*xlator.Buf, error) {
 	t.mu.Lock()
-	o := t.join(token)
+	o := t.join(m.Token)
 	t.mu.Unlock()
 	defer t.leave(o)
-	if pending := o.pending(i); pending != nil {
+	if pending := o.pending(int(m.Piece)); pending != nil {
 		select {
 		case <-pending:
 		case <-ctx.Done():
@@ -124,10 +124,13 @@ func (t *offers) copyPiece(ctx context.Context, token wire.Token, i int, pool *x
 	if o.withdrawn {
 		return nil, syscall.ENODATA
 	}
+	if len(o.payload) != int(m.Size) {
+		return nil, syscall.EINVAL
+	}
 	if o.fetched++; o.fetched == wire.Pieces(len(o.payload)) {
 		close(o.taken)
 	}
-	return pool.Append(nil, wire.Piece(o.payload, i)), nil
+	return pool.Append(nil, wire.Piece(o.payload, int(m.Piece))), nil
 }
 
 // pending returns what to wait on for piece i, or nil if there is no need.

@@ -180,7 +180,7 @@ func fetch(q *request) {
 	ctx, cancel := context.WithTimeout(q.ctx, timeouts.Relay)
 	defer cancel()
 	s := q.c.s
-	piece, err := s.offers.copyPiece(ctx, m.Token, int(m.Piece), &s.pool)
+	piece, err := s.offers.copyPiece(ctx, m, &s.pool)
 	if err != nil {
 		q.fail(err)
 		return

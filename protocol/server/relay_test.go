@@ -144,6 +144,22 @@ func TestPayloadOfAnotherClientIsNotWritten(t *testing.T) {
 	}
 }
 
+// All clients share the connection between two bricks, so none may be able to break it.
+func TestWrongSizeCostsOnlyItsOwnWrite(t *testing.T) {
+	a := serve(t, blockedWrites{newStub()}, server.Config{})
+	peers, token, payload := peersOf(t, a), wire.Token{1}, make([]byte, 2*wire.PieceSize)
+	request(intrudeAndOpen(t, a), &wire.Relayed, &wire.RelayedWrite{Token: token, Offer: true}, payload)
+	for _, size := range []int{100, len(payload) + 1} {
+		err := peers.Fetch(t.Context(), "a", token, make([]byte, size), func(int) {})
+		if !errors.Is(err, syscall.EINVAL) {
+			t.Fatalf("fetching %d bytes: %v", size, err)
+		}
+	}
+	if err := peers.Fetch(t.Context(), "a", token, payload, func(int) {}); err != nil || a.dialed.Load() != 2 {
+		t.Errorf("the client and the brick have connected %d times; the next fetch gets %v", a.dialed.Load(), err)
+	}
+}
+
 // blockedWrites is a brick whose writes last as long as their connection, and so do their offers.
 type blockedWrites struct{ *stub }
 

@@ -77,6 +77,9 @@ type FetchReq struct {
 	fop.Req
 	Token Token
 	Piece uint32
+	// Size is that of the whole payload. A client may have told the bricks different ones, and a reply that is longer
+	// than expected would end the connection that all clients share.
+	Size uint32
 }
 
 // Offers reads only the Token and Offer of a RelayedWrite, which a brick needs before it reads the payload.
@@ -110,4 +113,5 @@ func fetchReq(m *message, q *FetchReq) {
 	m.req(&q.Req)
 	m.exactly(2, q.Token[:])
 	number(m, 3, &q.Piece)
+	number(m, 4, &q.Size)
 }
