@@ -101,7 +101,9 @@ func (p *Peers) Fetch(ctx context.Context, brick string, token wire.Token, buf [
 	var left []asked
 	defer func() {
 		for _, a := range left {
-			s.take(a.id)
+			if s.take(a.id) != nil {
+				s.cancel(a.id) // or a client could pile up waiting calls on the other brick, beyond its own limits
+			}
 		}
 	}()
 	q := &wire.FetchReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Token: token,

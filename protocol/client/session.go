@@ -179,10 +179,15 @@ func (s *session) await(ctx context.Context, p *pendingCall, id uint64, keep boo
 		return fmt.Errorf("call abandoned: %w", fop.Errno(ctx.Err()))
 	}
 	if keep {
-		s.w.Post(wire.Header{Kind: wire.KindCancel, ID: id}, s.c.pool.Get(wire.HeaderSize))
+		s.cancel(id)
 	}
 	<-p.done
 	return nil
+}
+
+// cancel asks the brick to stop waiting in a call. It answers all the same.
+func (s *session) cancel(id uint64) {
+	s.w.Post(wire.Header{Kind: wire.KindCancel, ID: id}, s.c.pool.Get(wire.HeaderSize))
 }
 
 // read takes frames until the connection ends.

@@ -57,9 +57,10 @@ type volume struct {
 
 type brick struct {
 	*machine
-	id   string
-	disk *faults.Faults
-	srv  *server.Server
+	id    string
+	disk  *faults.Faults
+	srv   *server.Server
+	peers *client.Peers
 }
 
 func (b *brick) delayWrites(d time.Duration) {
@@ -132,6 +133,7 @@ func (v *volume) startBrick(def *volgen.Volume, i int, s setup) {
 		}}})
 	v.check(err)
 	peers := &client.Peers{}
+	b.peers = peers
 	others, _ := volfile.Top().Get("relay-peers")
 	peers.Set(client.PeerConfig{Bricks: strings.Split(others, ","), Log: log,
 		Dial: v.dialer(b.machine, s.firewall)})
@@ -447,6 +449,22 @@ func TestCancellationBlamesNoBrick(t *testing.T) {
 		v.check(err)
 		for i := range v.bricks {
 			v.expectCopy(i, f, data)
+		}
+	})
+}
+
+// A fetch that was given up no longer counts against its client's limits, so it must leave nothing on the other brick.
+func TestAbandonedFetchesEnd(t *testing.T) {
+	run(t, setup{}, func(v *volume) {
+		before, buf := runtime.NumGoroutine(), make([]byte, wire.MaxPayload)
+		for i := range byte(8) {
+			ctx, cancel := context.WithTimeout(v.Context(), 10*time.Millisecond)
+			v.bricks[1].peers.Fetch(ctx, v.bricks[0].id, wire.Token{i}, buf, func(int) {})
+			cancel()
+		}
+		time.Sleep(100 * time.Millisecond)
+		if left := runtime.NumGoroutine() - before; left >= wire.Pieces(len(buf)) {
+			v.Errorf("%d goroutines are left", left)
 		}
 	})
 }
