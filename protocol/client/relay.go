@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
@@ -30,8 +31,8 @@ import (
 //     (TestWrongRelayedBytesAreNotWritten). Fencing, rights and receipts all go by the request.
 //   - A brick that has missed the payload has done nothing, and the client sends it again only after that answer. So
 //     no write is applied twice, or after Writev has returned.
-//   - No brick's result depends on another brick. It waits for one for at most timeouts.Relay, which is too short to be
-//     taken for slow (TestRelayingBrickFails).
+//   - No brick's result depends on another brick. It waits for one for at most timeouts.Relay, which does not count
+//     towards the frame timeout (TestRelayingBrickFails).
 //
 // Whether relaying is faster depends on the network, so the client measures it (route.go).
 
@@ -154,7 +155,7 @@ func (ch *chain) send(ctx context.Context, i int, f *file,
 	if i > 0 {
 		m.Source = wire.NewSource(ch.hops[i-1].c.env.Name, q.Data)
 		// Only the brick's answer tells whether it has given up before writing.
-		ctx, t = ch.hops[i].fetching, transfer{handle: f.id, keep: true}
+		ctx, t = ch.hops[i].fetching, transfer{handle: f.id, keep: true, excused: timeouts.Relay}
 	}
 	ch.awaitTurn()
 	defer ch.endTurn() // in case the first hop never comes

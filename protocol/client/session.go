@@ -48,7 +48,7 @@ type pendingCall struct {
 	err     error
 
 	op    wire.Op
-	since time.Time // session.clock when it was sent
+	since time.Time // session.clock when it was sent, plus transfer.excused
 	idles bool      // see transfer.idles
 
 	buf []byte // where a payload goes
@@ -65,6 +65,8 @@ type transfer struct {
 	keep    bool    // cancelling must not lose the answer
 	idles   bool    // the call waits for a program's lock: that may take days, and says nothing about the brick
 	posted  bool    // sending must not wait for the socket; there is no payload to send
+
+	excused time.Duration // how long the brick may wait for another one, on top of its allowance
 }
 
 // do performs one call on s.
@@ -101,7 +103,7 @@ func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pending
 		return nil, 0, syscall.E2BIG
 	}
 	p = calls.Get().(*pendingCall)
-	p.buf, p.op, p.since, p.idles = t.into, f.Op, s.clock.Get(), t.idles
+	p.buf, p.op, p.since, p.idles = t.into, f.Op, s.clock.Get().Add(t.excused), t.idles
 	id, others, err := s.register(p)
 	if err != nil {
 		head.Free()

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -40,9 +39,6 @@ func (s *session) late(now time.Time) (waited time.Duration, op wire.Op, doubt b
 	defer s.mu.Unlock()
 	for _, p := range s.pending {
 		w, most := now.Sub(p.since), allowance(p.op)*s.c.frameTimeout
-		if p.op == wire.OpRelayedWrite { // the brick may have been waiting for another
-			w -= timeouts.Relay
-		}
 		if w > waited && p.op != 0 && most > 0 && w > most {
 			waited, op = w, p.op
 		}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -57,6 +58,7 @@ type volume struct {
 
 type brick struct {
 	*machine
+	slow  atomic.Bool // the client has found it slow
 	id    string
 	disk  *faults.Faults
 	srv   *server.Server
@@ -109,13 +111,17 @@ func (v *volume) check(err error) {
 	}
 }
 
+func (v *volume) brick(id string) *brick {
+	return v.bricks[slices.IndexFunc(v.bricks, func(b *brick) bool { return b.id == id })]
+}
+
 // dialer connects from a machine to the brick whose brick-id is given as the host.
 func (v *volume) dialer(from *machine, firewall func(context.Context) error) client.Dialer {
 	return func(ctx context.Context, id, _ string) (net.Conn, error) {
 		if firewall != nil {
 			return nil, firewall(ctx)
 		}
-		return from.dial(v.bricks[slices.IndexFunc(v.bricks, func(b *brick) bool { return b.id == id })].machine)
+		return from.dial(v.brick(id).machine)
 	}
 }
 
@@ -173,9 +179,19 @@ func (t tampering) Fetch(ctx context.Context, from string, token wire.Token, buf
 func (v *volume) connect(def *volgen.Volume) {
 	g := volgen.ClientGraph(def)
 	g.Nodes = g.Nodes[:def.Replica+1]
+	watched := func(env xlator.Env, opts xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {
+		x, err := client.NewDialer(v.dialer(v.client, nil))(env, opts, nil)
+		v.check(err)
+		x.Watch(func(e xlator.Event) {
+			if e.Kind == xlator.ChildSlow {
+				v.brick(env.Name).slow.Store(true)
+			}
+		})
+		return x, nil
+	}
 	var err error
 	v.set, err = graph.Build(g.String(), map[string]xlator.New{"cluster/replicate": afr.New,
-		"protocol/client": client.NewDialer(v.dialer(v.client, nil))}, slog.New(slog.DiscardHandler))
+		"protocol/client": watched}, slog.New(slog.DiscardHandler))
 	v.check(err)
 	v.Cleanup(func() { v.set.Close() })
 	time.Sleep(time.Second)
@@ -434,6 +450,19 @@ func (v *volume) failDuringWrite(victim int, freezes bool, limit time.Duration, 
 			v.expectCopy(i, f, data)
 		}
 	}
+}
+
+// The first brick of a chain waits for no other, so it gets no more time than without relaying.
+func TestFirstBrickHangs(t *testing.T) {
+	run(t, setup{}, func(v *volume) {
+		v.bricks[0].delayWrites(timeouts.Frame + timeouts.Heartbeat)
+		v.write(v.create(0), random(mib))
+		for i, b := range v.bricks {
+			if slow := b.slow.Load(); slow != (i == 0) {
+				v.Errorf("brick %d was reported as slow: %v", i, slow)
+			}
+		}
+	})
 }
 
 // The other bricks' answers must be awaited. If the first one's were not, it would be blamed for a write that it has.
