@@ -3,6 +3,7 @@ package brick
 import (
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -37,6 +38,27 @@ func TestAccessOfConnected(t *testing.T) {
 				t.Fatalf("the client does not come back after %s was reset", o.key)
 			}
 		}
+	}
+}
+
+// A stranger cannot keep out of the audit log by claiming to be a brick.
+func TestFalsePeerIsAudited(t *testing.T) {
+	cfg := newConfig(t, nil)
+	v := &volgen.Volume{Name: "v", ID: volumeID, Replica: 1, Options: map[string]string{"auth.allow": "10.*"},
+		Bricks: []volgen.Brick{{ID: "v-client-0", Host: "192.0.2.1", Path: cfg.Path}}}
+	d := &daemon{text: volgen.BrickGraph(v, 0).String(), conns: map[*mgmt.Conn]bool{},
+		visits: make(chan *mgmt.Visit, 1)}
+	cfg.VolfilePath, cfg.VolfileID, cfg.Daemon = "", "v.b", cfg.Socket+"d"
+	d.serve(t, cfg.Daemon)
+	run(t, cfg)
+	come(t, await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving }).Port, xlator.Options{"peer": "on"})
+	select {
+	case visit := <-d.visits:
+		if visit.Refused == "" {
+			t.Errorf("the daemon is told %+v", visit)
+		}
+	case <-time.After(20 * time.Second):
+		t.Error("the daemon is told nothing")
 	}
 }
 

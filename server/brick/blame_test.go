@@ -74,6 +74,8 @@ type daemon struct {
 	mu    sync.Mutex
 	text  string              // guarded by mu
 	conns map[*mgmt.Conn]bool // guarded by mu
+
+	visits chan *mgmt.Visit // if not nil, gets what is meant for the audit log, as far as it has room
 }
 
 func (d *daemon) routes() mgmt.Routes {
@@ -85,6 +87,13 @@ func (d *daemon) routes() mgmt.Routes {
 		defer d.mu.Unlock()
 		return &mgmt.VolfileReply{Text: d.text}, nil
 	})
+	mgmt.BrickVisit.Handle(r, mgmt.Done(func(_ context.Context, v *mgmt.Visit) error {
+		select {
+		case d.visits <- v:
+		default:
+		}
+		return nil
+	}))
 	return r
 }
 

@@ -89,7 +89,7 @@ func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, e
 	opts := b.opts
 	b.mu.Unlock()
 	rights, err := b.judge(from, hello)
-	if hello.Peer { // it has no graph, and cannot reach the files
+	if hello.Peer && rights.Server { // it has no graph, and cannot reach the files
 		return rights, err
 	}
 	if err == nil && hello.Graph < opts.graph && hello.Snapshot == 0 {
