@@ -94,7 +94,9 @@ func mayWait(op wire.Op) bool {
 }
 
 // mayCancel says which calls a client can cancel.
-func mayCancel(op wire.Op) bool { return mayWait(op) || op == wire.OpRelayedWrite || op == wire.OpFetch }
+func mayCancel(op wire.Op) bool {
+	return mayWait(op) || op == wire.OpRelayedWrite || op == wire.OpFetch
+}
 
 // parse reads a request's message. A malformed one ends the connection.
 func parse[Q, R any](q *request, f *wire.Fop[Q, R]) *Q {
