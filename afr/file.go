@@ -273,11 +273,13 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 
 // changeData performs a data change by calling do for each data brick.
 func changeData[Q, R any, P request[Q]](ctx context.Context, f *file, t *transaction, q P, touches lease.Footprint,
-	do func(c xlator.File, q P) (R, error)) (R, error) {
+	do func(c xlator.File, ctx context.Context, q P) (R, error)) (R, error) {
 	t.r, t.through, t.class, t.dataOnly = f.r, f, changes.Data, true
 	return changeInode(ctx, t, q.Header(), f.in.GFID(), touches, func(ctx context.Context, to set,
 		header func(i int) fop.Req) members.Answers[R] {
-		return onChildren(ctx, f, to, func(i int, c xlator.File) (R, error) { return do(c, fop.With(q, header(i))) })
+		return onChildren(ctx, f, to, func(i int, c xlator.File) (R, error) {
+			return do(c, ctx, fop.With(q, header(i)))
+		})
 	})
 }
 
@@ -323,7 +325,8 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		t.span, t.brickDecides, t.appends = fop.Span{}, true, true
 	}
 	relay := f.relayPlan(t, len(q.Data))
-	return changeData(ctx, f, t, q, touches, func(c xlator.File, q *fop.WritevReq) (*fop.WritevReply, error) {
+	return changeData(ctx, f, t, q, touches, func(c xlator.File, ctx context.Context,
+		q *fop.WritevReq) (*fop.WritevReply, error) {
 		q.Relay = relay()
 		a, err := xlator.WriteAll(ctx, c, q) // a short write on one copy would make copies differ
 		if err != nil && a != nil && !fop.MayHaveChanged(err) {
@@ -350,7 +353,7 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 			return reply, err
 		})
 	}
-	return changeData(ctx, f, &transaction{syncs: true}, q, lease.Nothing, func(c xlator.File,
+	return changeData(ctx, f, &transaction{syncs: true}, q, lease.Nothing, func(c xlator.File, ctx context.Context,
 		q *fop.FsyncReq) (*fop.InodeReply, error) {
 		if result, ok := ahead.Load(c); ok {
 			err, _ := result.(error)
@@ -365,10 +368,7 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 	if q.Mode&(unix.FALLOC_FL_COLLAPSE_RANGE|unix.FALLOC_FL_INSERT_RANGE) != 0 { // what follows moves
 		t.span, t.brickDecides = fop.From(q.Off), true
 	}
-	return changeData(ctx, f, t, q, lease.Range(0, math.MaxInt64), func(c xlator.File,
-		q *fop.FallocateReq) (*fop.InodeReply, error) {
-		return c.Fallocate(ctx, q)
-	})
+	return changeData(ctx, f, t, q, lease.Range(0, math.MaxInt64), xlator.File.Fallocate)
 }
 
 // CopyFileRange has each brick copy locally. That is correct only if all copies of the source are identical and we hold

@@ -86,6 +86,7 @@ func (f *file) edit(ctx context.Context, q *fop.Req, flags uint32,
 	syncs := (f.Flags()|flags)&syscall.O_DSYNC != 0
 	for tries, commitFirst := 0, false; ; tries++ {
 		reply, sent, err := f.Change(ctx, q, syncs, func(c afr.Change) (*fop.WritevReply, error) {
+			ctx := context.WithoutCancel(ctx) // a brick whose answer we did not wait for would be blamed
 			e := &editing{file: f, change: c, q: q, flags: flags}
 			if err := e.begin(ctx); err != nil {
 				return nil, err

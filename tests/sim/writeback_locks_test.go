@@ -217,3 +217,24 @@ func TestConversionInterruptedDuringCallback(t *testing.T) {
 		}
 	})
 }
+
+// A caller gives up a write that has reached two bricks. The third still gets it, and is not blamed.
+func TestCancelledWriteIsCompleted(t *testing.T) {
+	for _, volume := range []config{kind("replica 3"), {name: "dispersed", bricks: 3, sets: 1, redundancy: 1}} {
+		script(t, volume, func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			f := newDelegatedFile(t, c, "f")
+			defer f.file.Close()
+			c.links[0].misbehave(func(fop.Fop,
+				any) faults.Action {
+				return faults.Action{Wait: after(time.Second / 5)}
+			})
+			patience, cancel := context.WithTimeout(ctx, time.Second/10)
+			defer cancel()
+			if _, err := f.file.Writev(patience, &fop.WritevReq{Req: req(), Data: []byte("x")}); s.blamed(0) {
+				t.Errorf("%s: the slow brick is blamed; the write gives %v", volume.name, err)
+			}
+		})
+	}
+}
