@@ -55,6 +55,8 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 		gfid, err := v.walk(ctx, top)
 		if err == nil {
 			return gfid, nil
+		} else if ctx.Err() != nil { // the deadline has cut this attempt short, so an earlier one has the reason
+			continue
 		}
 		if why := conns.refusal(); why != "" && time.Since(begin) > stoppedTimeout {
 			return fop.GFID{}, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: why}
