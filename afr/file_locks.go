@@ -128,7 +128,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	if !g.Usable(v.Up) {
 		return nil, members.ErrDown
 	}
-	var have set
+	var have, moved set
 	var replies [quorum.MaxBricks]*fop.LkReply // of have
 	var reply *fop.LkReply
 	var errs []error
@@ -145,6 +145,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 				errs = append(errs, a.Err)
 			}
 		}
+		moved |= fenced(answers.Errs())
 		if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 			f.takeBack(ctx, q, &replies)
 			return nil, errs[k]
@@ -157,6 +158,9 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 	if !g.Quorum.Met(have) {
 		if q.Reclaim && g.Quorum.Met(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
 			return nil, members.ErrDown
+		}
+		if q.Cmd == fop.LkGet && !g.Quorum.Met(have|moved) { // xlator.CopyLocks takes EREMCHG for a quorum's answer
+			errs = slices.DeleteFunc(errs, fop.IsMoved)
 		}
 		f.takeBack(ctx, q, &replies)
 		return nil, cmp.Or[error](members.Worst(errs), members.ErrDown)

@@ -144,6 +144,11 @@ func TestSlowClientKeepsLock(t *testing.T) {
 	close(late)
 	must(t, err)
 	must(t, write(f, 0, "x"))
+	rival := open(t, mover, g)
+	defer rival.Close()
+	if err := lk(rival, 2, fop.LkSet, fop.LkWrite, 0, 9); fop.Errno(err) != syscall.EAGAIN {
+		t.Errorf("another program's request for the lock gives %v", err)
+	}
 }
 
 // A client is offline while a file migrates. The target has restarted at some time, and lets that client reclaim what

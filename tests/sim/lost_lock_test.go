@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -70,6 +71,30 @@ func TestInterruptedRequestHidesNoLostLock(t *testing.T) {
 		xlator.CheckLocks(interrupted, f)
 		if err := xlator.CheckLocks(ctx, f); fop.Errno(err) != syscall.EBADFD {
 			t.Errorf("the check returned %v, want EBADFD", err)
+		}
+	})
+}
+
+// That a file has migrated vouches for the locks on it only if a quorum says so. The other bricks may have given them
+// away.
+func TestOneBrickDoesNotVouchForLocks(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g := s.create(c, "f", "text")
+		from, to := s.openLocked(c, g), s.openLocked(c, s.create(c, "target", "text"))
+		defer from.Close()
+		defer to.Close()
+		for i, errno := range []syscall.Errno{syscall.EREMCHG, syscall.ENOTCONN, syscall.ENOTCONN} {
+			c.links[i].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				if l, is := q.(*fop.LkReq); is && l.Cmd == fop.LkGet {
+					a.Err = errno
+				}
+				return a
+			})
+		}
+		if err := xlator.CopyLocks(ctx, from, to, []fop.LkReq{{Type: fop.LkWrite, Owner: 1, End: 9}}); err == nil {
+			t.Error("the locks count as copied without a gap")
 		}
 	})
 }
