@@ -473,3 +473,29 @@ func TestNextLinktoWaitsForRemoval(t *testing.T) {
 		}
 	})
 }
+
+// Another client puts a file into an empty directory while an rmdir is asking for its delegation. The rmdir fails.
+func TestRmdirOfDirectoryThatFills(t *testing.T) {
+	onSets(t, 3, func(s *sim, p *writeBackProgram, other *client) {
+		top, dir := fop.NewGFID(), fop.NewGFID()
+		p.mkdir(fop.RootGFID, "top", top)
+		p.mkdir(top, "d", dir)
+		plant(t, p.c, 0, 0)
+		p.look(fop.RootGFID, "top")
+		p.look(top, "d")
+		entriesOf(t, p.c, dir)
+		late := after(3 * time.Second) // longer than timeouts.Contended
+		for _, l := range p.c.links {
+			l.misbehave(func(op fop.Fop, _ any) faults.Action {
+				return faults.Action{Wait: either(op == fop.OpEntrylk, late, nil)}
+			})
+		}
+		time.AfterFunc(trip, func() {
+			other.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: dir, Name: "f", GFID: fop.NewGFID(), Type: fop.TypeReg})
+		})
+		_, err := p.c.Rmdir(ctx, &fop.RmdirReq{Req: p.req(), Parent: top, Name: "d"})
+		if fop.Errno(err) != syscall.ENOTEMPTY {
+			t.Errorf("the rmdir gives %v", err)
+		}
+	})
+}

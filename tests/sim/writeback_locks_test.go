@@ -232,8 +232,9 @@ func TestCancelledWriteIsCompleted(t *testing.T) {
 			})
 			patience, cancel := context.WithTimeout(ctx, time.Second/10)
 			defer cancel()
-			if _, err := f.file.Writev(patience, &fop.WritevReq{Req: req(), Data: []byte("x")}); s.blamed(0) {
-				t.Errorf("%s: the slow brick is blamed; the write gives %v", volume.name, err)
+			_, err := f.file.Writev(patience, &fop.WritevReq{Req: req(), Data: []byte("x")})
+			if err != nil || s.blamed(0) {
+				t.Errorf("%s: the write gives %v; the slow brick is blamed: %v", volume.name, err, s.blamed(0))
 			}
 		})
 	}

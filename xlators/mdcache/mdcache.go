@@ -324,8 +324,14 @@ func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply,
 func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
-	if t := c.ask(&q.Req); t.cacheable {
-		q.Was = c.empty(t, c.known(t, at))
+	empty := func() fop.Iatt { t := c.ask(&q.Req); return c.empty(t, c.known(t, at)) }
+	if q.Was = empty(); q.Was.Known() && q.Later != nil {
+		// The rmdir needs both leases on every subvolume anyway. With them it can be buffered, if it is still valid.
+		dirs := []fop.GFID{q.Parent, q.Was.GFID}
+		xlator.Each(len(dirs), func(k int) (*fop.Answer, error) {
+			return c.source.Delegate(ctx, &fop.DelegateReq{Req: q.Req, GFID: dirs[k]})
+		})
+		q.Was = empty()
 	}
 	r, err := removes(ctx, c, q, at, xlator.Xlator.Rmdir)
 	if err == nil && q.WantsDelegation() && q.Was.Known() {

@@ -3,11 +3,9 @@ package writebehind
 import (
 	"cmp"
 	"context"
-	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Mkdir implements xlator.Xlator.
@@ -103,12 +101,6 @@ func (b *writeBehind) setattrDir(q *fop.SetattrReq, c *change) (pre, post fop.Ia
 func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if r := b.bufferRmdir(q); r != nil {
 		return r, nil
-	}
-	// The rmdir needs both leases on every subvolume anyway, and then takes several more round trips.
-	if q.Later != nil && q.Was.Known() && b.delegateMissing(ctx, &q.Req, q.Parent, q.Was.GFID) {
-		if r := b.bufferRmdir(q); r != nil {
-			return r, nil
-		}
 	}
 	if q.Was.Known() {
 		b.awaitName(q.Parent, q.Name)
@@ -208,20 +200,15 @@ func (b *writeBehind) drain(ctx context.Context) error {
 	}
 }
 
-// delegateMissing asks for the delegations of those directories that have none, and reports whether it got any.
-func (b *writeBehind) delegateMissing(ctx context.Context, q *fop.Req, dirs ...fop.GFID) bool {
-	b.mu.Lock()
-	dirs = slices.DeleteFunc(dirs, func(g fop.GFID) bool { return b.dirs[g] != nil })
-	b.mu.Unlock()
-	got := xlator.Each(len(dirs), func(k int) (*fop.Answer, error) {
-		return b.Delegate(ctx, &fop.DelegateReq{Req: *q, GFID: dirs[k]})
-	})
-	return slices.ContainsFunc(got, func(a xlator.Result[*fop.Answer]) bool { return a.Err == nil && a.Reply.Yes })
-}
-
-// Delegate implements xlator.Delegator, for a layer above that expects changes in the directory.
+// Delegate implements xlator.Delegator, for a layer above that expects changes in the directory. It sends nothing
+// if the directory is delegated already, or has buffered operations.
 func (b *writeBehind) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
-	at := b.now()
+	b.mu.Lock()
+	at, d := b.clock, b.dirs[q.GFID]
+	has := d != nil && d.delegated()
+	if b.mu.Unlock(); d != nil {
+		return &fop.Answer{Yes: has}, nil
+	}
 	if delegated, err := b.volume.Delegate(ctx, q); err != nil || !delegated.Yes {
 		return delegated, err
 	}
