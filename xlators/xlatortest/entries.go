@@ -290,8 +290,7 @@ func (s *fs) testUnlink() {
 	}
 	s.fails(s.lookupErr(root, "f"), syscall.ENOENT, "Lookup after Unlink")
 	s.gone(g, "Stat after Unlink")
-	_, err = s.x.Open(s.ctx(), &fop.OpenReq{Req: s.req(), GFID: g})
-	s.fails(err, syscall.ESTALE, "Open after Unlink")
+	s.fails(s.openErrOfGone(g), syscall.ESTALE, "Open after Unlink")
 	_, err = s.unlink(root, "f")
 	s.fails(err, syscall.ENOENT, "Unlink twice")
 	_, err = s.unlink(root, "d")

@@ -137,6 +137,20 @@ func (s *fs) gone(g fop.GFID, what string) {
 	s.fails(s.statErr(g), syscall.ESTALE, what)
 }
 
+// openErrOfGone returns the error of opening a file that is gone. The one replica that an open asks may be the last to
+// hear of a Close.
+func (s *fs) openErrOfGone(g fop.GFID) error {
+	for range 100 {
+		r, err := s.x.Open(s.ctx(), &fop.OpenReq{Req: s.req(), GFID: g})
+		if err != nil {
+			return err
+		}
+		r.File.Close()
+		time.Sleep(100 * time.Millisecond)
+	}
+	return nil
+}
+
 // fails fails the test unless err stands for want.
 func (s *fs) fails(err error, want syscall.Errno, what string) {
 	s.Helper()
