@@ -325,7 +325,7 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
 	empty := func() fop.Iatt { t := c.ask(&q.Req); return c.empty(t, c.known(t, at)) }
-	if q.Was = empty(); q.Was.Known() && q.Later != nil {
+	if q.Was = empty(); q.Was.Known() && q.WantsDelegation() {
 		// The rmdir needs both leases on every subvolume anyway. With them it can be buffered, if it is still valid.
 		dirs := []fop.GFID{q.Parent, q.Was.GFID}
 		xlator.Each(len(dirs), func(k int) (*fop.Answer, error) {
