@@ -90,12 +90,13 @@ bench-all: deps-bench-all build
 	$(GO) run ./tests/bench -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
 
 # Runs fresh seeds of the simulation for a time, and saves shrunk failures in bin/sim-failures (see docs/simulation.md).
-# Also: make sim TIME=5m PROFILE=rough,dense WORKERS=1
+# Also: make sim TIME=5m PROFILE=rough,dense WORKERS=1 MATCH='far-arbiter yes'
 TIME    = 10m
 PROFILE =
 WORKERS = 0
 sim:
-	$(GO) test ./tests/sim -v -timeout 0 -run TestSearch -time $(TIME) -profile '$(PROFILE)' -workers $(WORKERS)
+	$(GO) test ./tests/sim -v -timeout 0 -run TestSearch -time $(TIME) -profile '$(PROFILE)' -match '$(MATCH)' \
+		-workers $(WORKERS)
 
 # Checks the Promela models of the protocols exhaustively, and that each of their rules is needed.
 model: deps-model

@@ -116,7 +116,7 @@ func newReplicate(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
 	r.leases = r.reader.Leases
 	r.grants.breakers = map[uint64]weak.Pointer[fop.Breaker]{}
 	r.spreader.start(&r.locked)
-	for i, c := range subvols {
+	for i, c := range group.Children {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })
 	}
 	return r, nil

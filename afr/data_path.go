@@ -120,6 +120,6 @@ func (c Change) Sync(ctx context.Context, on quorum.Set) (quorum.Set, error) {
 	g := c.t.r.group
 	t := &transaction{r: c.t.r, class: changes.Data, syncs: true, leases: c.t.leases, excluded: g.All() &^ on}
 	sync := fop.SyncOf(fop.Req{Caller: members.Internal}, c.Lease.GFID())
-	_, err := run(ctx, t, &sync.Req, sending(g, sync, xlator.Xlator.Release, nil))
+	_, err := run(ctx, t, &sync.Req, sending(t, sync, xlator.Xlator.Release, nil))
 	return t.done, err
 }

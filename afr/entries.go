@@ -173,7 +173,7 @@ func (r *namespace) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Creat
 	l := r.leases.ForNewFile(in, held[0].lease, q.WantsDelegation())
 	f := &file{r: r.replicaSet, in: in, flags: q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)}
 	t := r.changeNames(held[0])
-	send := sending(r.group, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {
+	send := sending(t, q, xlator.Xlator.Create, func(_ int, q *fop.CreateReq) {
 		q.Flags &^= syscall.O_TRUNC
 		q.Lock = l.Lock(r.group.Name)
 		q.Mark = append(r.group.Blame(missedByNew(fop.TypeReg), t.absent()), r.leases.Dirty(l))

@@ -71,6 +71,13 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 			return reply, err
 		}
 	}
+	if sound == g.All() && g.ArbiterMayTrail() {
+		if reply := r.openAhead(ctx, with, v); reply != nil && !look.Outdated() {
+			return reply, nil
+		} else if reply != nil {
+			defer reply.File.Close() // as above
+		}
+	}
 	with.Want, with.WatchMarks = slices.Concat(q.Want, g.Marks), true
 	if g.Format.Needed() == 1 {
 		with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go

@@ -61,7 +61,7 @@ func (c *together[R]) change(ctx context.Context, r *namespace, q *fop.Req) (sev
 	if err := c.begin(t); err != nil {
 		return nil, err
 	}
-	send := func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[several[R]] {
+	send := arbiterLast(t, func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[several[R]] {
 		answers := members.Ask(to, func(i int) (several[R], error) {
 			reqs := make([]any, len(c.at.names))
 			for k := range reqs {
@@ -83,7 +83,7 @@ func (c *together[R]) change(ctx context.Context, r *namespace, q *fop.Req) (sev
 			}
 		}
 		return answers
-	}
+	})
 	if c.replayed != nil {
 		t.batch, send = len(c.at.names), recorded(t, send, c.replayed)
 	}
@@ -145,7 +145,7 @@ func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (sever
 	c.done = func(i, k int, reply *fop.EntryReply) { files[k].created(i, reply) }
 	c.request = func(t *transaction, i, k int, h fop.Req) any {
 		q := *qs[k]
-		q.Session, q.Mark = h.Session, r.group.Blame(missedByNew(fop.TypeReg), t.absent())
+		q.Session, q.Trailing, q.Mark = h.Session, h.Trailing, r.group.Blame(missedByNew(fop.TypeReg), t.absent())
 		files[k].request(&q)
 		shares[k](i, &q)
 		return &q
@@ -202,7 +202,7 @@ func (r *namespace) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (se
 	}
 	c.request = func(_ *transaction, _, k int, h fop.Req) any {
 		q := *qs[k]
-		q.Session, q.Stamp = h.Session, new(*h.Stamp)
+		q.Session, q.Trailing, q.Stamp = h.Session, h.Trailing, new(*h.Stamp)
 		q.Stamp.Seq += uint64(k)
 		return &q
 	}

@@ -147,7 +147,7 @@ func left(reply any) *fop.Iatt {
 func changeAttrs[Q, R any, P request[Q]](ctx context.Context, r *replicate, q P, g fop.GFID,
 	f func(xlator.Xlator, context.Context, *Q) (R, error)) (R, error) {
 	t := &transaction{r: r.replicaSet, class: changes.Metadata}
-	return changeInode(ctx, t, q.Header(), g, lease.Attributes(), sending(r.group, q, f, nil))
+	return changeInode(ctx, t, q.Header(), g, lease.Attributes(), sending(t, q, f, nil))
 }
 
 func (r *replicate) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
@@ -163,10 +163,10 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 			return r.splitSet(ctx, q, x)
 		}
 	}
-	t := &transaction{r: r.replicaSet, class: changes.Metadata, frozen: placesOf(q.Frozen)}
-	send := sending(r.group, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) { q.Frozen = nil })
+	t := &transaction{r: r.replicaSet, class: changes.Metadata, frozen: placesOf(q.Frozen), needsAll: !q.Internal}
+	send := sending(t, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) { q.Frozen = nil })
 	if q.Flags != 0 {
-		send = overruling(t, send, sending(r.group, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) {
+		send = overruling(t, send, sending(t, q, xlator.Xlator.Setxattr, func(_ int, q *fop.SetxattrReq) {
 			q.Frozen, q.Flags = nil, 0
 		}))
 	}
@@ -203,9 +203,9 @@ func (r *replicate) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fo
 		}
 	}
 	t := &transaction{r: r.replicaSet, class: changes.Metadata}
-	send := sending(r.group, q, xlator.Xlator.Removexattr, nil)
+	send := sending(t, q, xlator.Xlator.Removexattr, nil)
 	if len(q.Names) == 1 { // as from applications; a copy without the xattr needs only the new ctime
-		send = overruling(t, send, sending(r.group, q, xlator.Xlator.Removexattr, func(_ int, q *fop.RemovexattrReq) {
+		send = overruling(t, send, sending(t, q, xlator.Xlator.Removexattr, func(_ int, q *fop.RemovexattrReq) {
 			q.Names = nil
 		}))
 	}
@@ -221,5 +221,5 @@ func (r *replicate) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.Xattro
 func (r *replicate) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	t := &transaction{r: r.replicaSet, class: changes.Data, dataOnly: true, span: fop.From(int64(q.Size))}
 	return changeInode(ctx, t, &q.Req, q.GFID, lease.Range(0, math.MaxInt64),
-		withinLimits(t, sending(r.group, q, xlator.Xlator.Truncate, nil), r.undoGrowth, syscall.EFBIG))
+		withinLimits(t, sending(t, q, xlator.Xlator.Truncate, nil), r.undoGrowth, syscall.EFBIG))
 }

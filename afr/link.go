@@ -54,7 +54,7 @@ func (r *namespace) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 		_, err := r.removeNew(ctx, i, held[0], fop.TypeReg)
 		return err
 	}
-	send := recorded(t, sending(r.group, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])
+	send := recorded(t, sending(t, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])
 	reply, err := run(ctx, t, &q.Req, withinLimits(t, send, undo, syscall.ENAMETOOLONG, syscall.EMLINK))
 	if err == nil {
 		r.allowWriteBack(held[0].lease, &q.Req, &reply.PostDir)

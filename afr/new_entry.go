@@ -41,6 +41,9 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p pl
 	defer r.letGo(held)
 	n := newEntry{r: r, t: r.changeNames(held[0]), req: q.Header(), at: held[0], gfid: g, made: made, plan: plan}
 	n.mknod, _ = any(q).(*fop.MknodReq)
+	if link, ok := any(q).(*fop.SymlinkReq); ok {
+		n.t.needsAll = len(link.Target) > safeTarget
+	}
 	if n.withContent() && !n.req.ByProgram() {
 		unlock, err := r.lockAgainstHealers(ctx, n.mknod)
 		if err != nil {
@@ -54,7 +57,7 @@ func makeEntry[Q any, P request[Q]](ctx context.Context, r *namespace, q P, p pl
 	whole := r.beginWhole(n.mknod, n.at.lease)
 	defer whole.end()
 	share := r.contentShares(n.mknod)
-	send := sending(r.group, q, f, func(i int, q P) {
+	send := sending(n.t, q, f, func(i int, q P) {
 		mark(q, r.group.Blame(n.missed(), n.t.absent()))
 		if mknod, ok := any(q).(*fop.MknodReq); ok {
 			whole.request(mknod)

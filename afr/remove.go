@@ -56,7 +56,7 @@ func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 		}
 		t := r.changeNames(held[0])
 		t.irreversible, t.soleCopy, t.excluded = target.irreversible, target.soleCopy, target.excluded
-		send := sending(r.group, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
+		send := sending(t, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		})
 		reply, err := run(ctx, t, &q.Req, recorded(t, send, noAttributes[fop.RemoveReply]))
@@ -120,7 +120,7 @@ func (r *namespace) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 	}
 	t := r.changeNames(held[0])
 	t.removes(held[1])
-	send := sending(r.group, q, xlator.Xlator.Rmdir, func(_ int, q *fop.RmdirReq) { q.GFID = dir })
+	send := sending(t, q, xlator.Xlator.Rmdir, func(_ int, q *fop.RmdirReq) { q.GFID = dir })
 	reply, err := run(ctx, t, &q.Req, recorded(t, send, noAttributes[fop.RemoveReply]))
 	if err == nil {
 		r.allowWriteBack(held[0].lease, &q.Req, &reply.PostDir)

@@ -73,7 +73,7 @@ func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 		}
 		t.excluded, t.irreversible, t.soleCopy = target.excluded, target.irreversible, target.soleCopy
 	}
-	send := recorded(t, sending(r.group, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
+	send := recorded(t, sending(t, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
 	reply, err = run(ctx, t, &q.Req, send)
 	if err == nil {
 		r.allowWriteBack(from.lease, &q.Req, &reply.PostOldDir)

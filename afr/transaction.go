@@ -6,7 +6,6 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
@@ -48,11 +47,14 @@ type transaction struct {
 
 	// reuses: the fop creates a name with a GFID that may have been used before; see veto.
 	reuses bool
+	// needsAll: the arbiter's filesystem may have no room for the change, so it must not trail; see limits.go.
+	needsAll bool
 
 	// Results of the steps:
 	members  set  // replicas that take part
 	good     set  // of members: those that have missed nothing of the class
 	targets  set  // of members: those that get the fop
+	trails   bool // the arbiter is not waited for while the data bricks agree; see trailing.go
 	done     set  // of targets: those that did it
 	replayed set  // of done: those that did it during recovery, and so gave no attributes
 	aborted  bool // recovery has decided that the fop does not take effect
@@ -81,9 +83,11 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	// Prepare: find out which replicas take part, store marks, and blame the others.
+	t.letTrail(ctx, q)
 	if err := t.prepare(ctx); err != nil {
 		return none, err
 	}
+	t.planTrailing(ctx, q)
 
 	if err := q.Guards.Err(); err != nil {
 		return none, err
@@ -495,15 +499,15 @@ type request[Q any] interface {
 }
 
 // sending returns a sender that calls f with a copy of q for each child, adjusted by edit unless that is nil.
-func sending[Q, R any, P request[Q]](g *replicas.Group, q P, f func(xlator.Xlator, context.Context, *Q) (R, error),
+func sending[Q, R any, P request[Q]](t *transaction, q P, f func(xlator.Xlator, context.Context, *Q) (R, error),
 	edit func(i int, q P)) sender[R] {
-	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
-		return members.AskFop(ctx, g.Group, to, f, func(i int) *Q {
+	return arbiterLast(t, func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
+		return members.AskFop(ctx, t.r.group.Group, to, f, func(i int) *Q {
 			c := fop.With(q, header(i))
 			if edit != nil {
 				edit(i, c)
 			}
 			return c
 		})
-	}
+	})
 }

@@ -34,6 +34,7 @@ type Matrix struct {
 	N       int
 	Quorum  quorum.Rule                          // needed to acknowledge a change; if zero, any one child
 	Stores  quorum.Set                           // the children that store data; 0 means all
+	Arbiter quorum.Set                           // that child, or none
 	Replied quorum.Set                           // children whose row is known
 	Pending [][quorum.MaxBricks]changes.Counters // Pending[i][j]: i says that j missed changes
 	Dirty   [quorum.MaxBricks]changes.Counters
@@ -134,7 +135,9 @@ func (m *Matrix) holders(k changes.Class) quorum.Set {
 func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 	bad := m.Superseded
 	for _, k := range classes {
-		bad |= m.Versions.Behind[k] & m.Replied
+		if bad |= m.Versions.Behind[k] & m.Replied; m.Trailed(k) != 0 {
+			bad |= m.Arbiter
+		}
 	}
 	for i := range (m.Replied &^ m.Superseded).Each {
 		for j := range m.N {
@@ -146,6 +149,41 @@ func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 		}
 	}
 	return bad
+}
+
+// Trailed returns the copies whose dirty count for class k includes fop.ArbiterTrails. They count as blaming the
+// arbiter, and the arbiter's own copy as one of its accusers.
+//
+// A data brick that drops out of a lease keeps the mark, while the client goes on with the arbiter and blames that brick
+// there. By then the arbiter has caught up. So the mark is void on a copy that the arbiter blames, or the two would be
+// in split-brain whenever the third brick is offline.
+func (m *Matrix) Trailed(k changes.Class) (s quorum.Set) {
+	if m.Arbiter == 0 {
+		return 0
+	}
+	arbiter := m.Arbiter.Lowest()
+	for i := range (m.Replied &^ m.Superseded).Each {
+		void := i != arbiter && m.Replied.Has(arbiter) && m.Pending[arbiter][i][k] != 0
+		if k != changes.Data && int32(m.Dirty[i][k]) >= fop.ArbiterTrails && !void {
+			s |= quorum.Of(i)
+		}
+	}
+	return s
+}
+
+// DiscountTrailing subtracts the fop.ArbiterTrails in own, the caller's dirty marks, from the copies that have one. It
+// returns own without them.
+func (m *Matrix) DiscountTrailing(own changes.Counters) changes.Counters {
+	for k := range own {
+		trails := own[k] &^ (fop.ArbiterTrails - 1)
+		own[k] -= trails
+		for i := range m.Replied.Each {
+			if int32(m.Dirty[i][k]) >= fop.ArbiterTrails {
+				m.Dirty[i][k] -= trails
+			}
+		}
+	}
+	return own
 }
 
 // Readable returns the children whose copy may be read for class k:

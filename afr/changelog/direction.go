@@ -170,6 +170,9 @@ func (m *Matrix) blamedInDoubt(k changes.Class) (s quorum.Set) {
 
 // blamers returns the children that blame child j.
 func (m *Matrix) blamers(j int, k changes.Class) (s quorum.Set) {
+	if m.Arbiter.Has(j) {
+		s = m.Trailed(k)
+	}
 	for i := range (m.Replied &^ m.Superseded).Each {
 		if m.Pending[i][j][k] != 0 || (m.Superseded | m.Versions.Behind[k]).Has(j) {
 			s |= quorum.Of(i)

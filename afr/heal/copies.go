@@ -22,7 +22,9 @@ type copies struct {
 
 // newCopies returns copies of which nothing is known yet.
 func (h *Healer) newCopies() *copies {
-	return &copies{m: changelog.NewMatrix(len(h.children), h.Quorum), iatt: make([]fop.Iatt, len(h.children))}
+	c := &copies{m: changelog.NewMatrix(len(h.children), h.Quorum), iatt: make([]fop.Iatt, len(h.children))}
+	c.m.Arbiter = h.all() &^ h.stores()
+	return c
 }
 
 // look reads attributes and marks from the children that the lock is held on.
@@ -72,9 +74,11 @@ func (c *copies) marked() bool {
 		c.m.Marked(changes.Data) || c.m.Marked(changes.Metadata) || c.m.Marked(changes.Entry)
 }
 
-// blamed reports whether a child is blamed for anything.
+// blamed reports whether a child is blamed for anything, other than by the dirty mark of a lease that may be in use.
 func (c *copies) blamed() bool {
-	return c.m.Blamed(changes.Data, changes.Metadata, changes.Entry) != 0
+	m := c.m
+	m.Arbiter = 0
+	return m.Blamed(changes.Data, changes.Metadata, changes.Entry) != 0
 }
 
 // waits reports whether the only marks are blame for children that lack the inode.

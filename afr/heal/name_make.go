@@ -48,7 +48,7 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	case c.typ() == fop.TypeReg && holders&n.h.stores() == 0:
 		n.dir.postpone("no online data brick has the file for an entry; an offline brick may have it")
 		return false, nil
-	case !n.h.knowAll(c):
+	case !n.knowAll(c):
 		n.dir.postpone("the brick that knows which copies of an inode are good is offline")
 		return false, nil
 	}
@@ -144,7 +144,8 @@ func (n *nameHealing) blameForNames(ctx context.Context, i int, links []fop.Link
 
 // knowAll reports whether the existing copies know of every acknowledged change to an inode. They do if the other
 // children have all lost it, or are not a quorum once those that never had it are left out. Symlinks never change.
-func (h *Healer) knowAll(c *copies) bool {
+func (n *nameHealing) knowAll(c *copies) bool {
+	h := n.h
 	others := h.all() &^ c.m.Replied
 	if c.broken != "" {
 		return false
@@ -152,7 +153,18 @@ func (h *Healer) knowAll(c *copies) bool {
 	if c.typ() == fop.TypeLink || others&^c.missing == 0 {
 		return true
 	}
-	return !h.Quorum.Met(others &^ h.neverHad(c, c.missing))
+	return !h.Quorum.Met(others &^ (h.neverHad(c, c.missing) | n.dir.neverReached()&c.missing))
+}
+
+// neverReached returns the arbiter if it was trailing when a client that changed the directory died. An inode that it
+// lacks there was then still in that client's queue. A new disk lacks everything, but starts with blame in its root.
+func (d *dirHealing) neverReached() set {
+	c := d.copies
+	newDisk := d.gfid == fop.RootGFID && d.h.Arbiter >= 0 && c.blamedBy(d.h.Arbiter, c.m.Replied, changes.Metadata)
+	if c.m.Trailed(changes.Entry)&d.voters == 0 || newDisk {
+		return 0
+	}
+	return c.m.Arbiter
 }
 
 // neverHad returns the children in lacking that good copies blame for the whole inode, as after a missed creation.

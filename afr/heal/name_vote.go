@@ -75,7 +75,7 @@ func (n *nameHealing) giveUpSingleCopy(ctx context.Context) {
 	}
 	c := n.copiesOf(ctx, n.decision.GFID)
 	lacking := n.dir.voters & c.missing
-	if lacking == 0 || c.broken != "" || n.h.knowAll(c) || c.blamesAny(lacking) {
+	if lacking == 0 || c.broken != "" || n.knowAll(c) || c.blamesAny(lacking) {
 		return
 	}
 	n.decision = changelog.Decision{Seen: n.seen[lacking.Lowest()], From: lacking.Lowest()}

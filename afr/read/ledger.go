@@ -33,11 +33,18 @@ func (l ledger) Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 			gone |= quorum.Of(i)
 		}
 	}
-	found := conditionOf(&m, own)
+	found := conditionOf(&m, m.DiscountTrailing(own))
 	if found.Gone = gone; !l.group.Quorum.Met(m.Replied) {
 		return found, nil
 	}
 	return found, l.CheckNotRemoved(ctx, g, &m, gone)
+}
+
+func (l ledger) SameBlame(a, b []fop.Xattr) bool {
+	m := l.group.Matrix()
+	l.group.EnterMarks(&m, 0, a)
+	l.group.EnterMarks(&m, 1, b)
+	return m.Pending[0] == m.Pending[1] && !m.Mixed()
 }
 
 // conditionOf interprets the counters of an inode, apart from the caller's own dirty mark.
@@ -59,7 +66,8 @@ func conditionOf(m *changelog.Matrix, own changes.Counters) lease.Condition {
 		found.Interrupted[c] = dirty != 0 &&
 			(c == changes.Entry || dirty&m.PossibleSources(c) != 0 && !m.Quorum.Met(found.Good[c]&^dirty))
 	}
-	found.Alike = found.Quiet && m.Replied == quorum.All(m.N) && found.Stale|m.Blamed(changes.Entry) == 0
+	found.Blameless = found.Stale|m.Blamed(changes.Entry) == 0
+	found.Alike = found.Quiet && m.Replied == quorum.All(m.N) && found.Blameless
 	return found
 }
 

@@ -74,7 +74,7 @@ func (r *Reader) namesIn(ctx context.Context, dir fop.GFID, counts nameCounts, p
 	if n, agreed := counts.most(present); agreed == present {
 		return n
 	}
-	good, err := r.GoodCopies(ctx, dir, changes.Entry)
+	good, err := r.goodWithArbiter(ctx, dir, changes.Entry)
 	switch {
 	case fop.IsGone(err), err == nil && good != 0 && good&present == 0: // the good copies have no such file
 		return 0

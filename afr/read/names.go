@@ -17,7 +17,7 @@ import (
 // these disagree too and a change may be in flight.
 func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, missing set, at stage) (disputed bool,
 	err error) {
-	good, err := r.GoodCopies(ctx, q.Parent, changes.Entry)
+	good, err := r.goodWithArbiter(ctx, q.Parent, changes.Entry)
 	if err != nil {
 		return false, err
 	}
@@ -70,7 +70,7 @@ func (r *Reader) Majority(holders map[fop.GFID]set, missing set) (set, error) {
 // WithoutName returns the good copies of link's directory, and those of them in which link does not refer to g. If the
 // directory is gone, all copies lack the name.
 func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (lacking, good set, err error) {
-	good, err = r.GoodCopies(ctx, link.Parent, changes.Entry)
+	good, err = r.goodWithArbiter(ctx, link.Parent, changes.Entry)
 	if fop.IsGone(err) {
 		return r.group.All(), r.group.All(), nil
 	}

@@ -67,6 +67,21 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class
 	if good, ok := r.Leases.RecentlyGood(g, class, v); ok {
 		return r.unlessOffline(good, v.Up)
 	}
+	return r.goodByMarks(ctx, g, class, v)
+}
+
+// goodWithArbiter is GoodCopies for a caller that is going to believe an arbiter, against a data brick or in its place.
+// Even a sound arbiter may be trailing, which only the inode's own marks tell.
+func (r *Reader) goodWithArbiter(ctx context.Context, g fop.GFID, class changes.Class) (set, error) {
+	v := r.group.View()
+	if _, _, leased := r.Leases.Good(g, class, v); leased || r.group.Arbiter < 0 || !r.group.Usable(v.Up) {
+		return r.GoodCopies(ctx, g, class)
+	}
+	return r.goodByMarks(ctx, g, class, v)
+}
+
+// goodByMarks is GoodCopies according to the marks that the online children have now.
+func (r *Reader) goodByMarks(ctx context.Context, g fop.GFID, class changes.Class, v *members.View) (set, error) {
 	s, err := r.survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: g}, v, frozen)
 	if err != nil {
 		return 0, err
@@ -160,6 +175,11 @@ func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, cla
 	errs := make([]error, quorum.MaxBricks)
 	for good != 0 {
 		i, done := r.group.Prefer(g, good), func() {}
+		if i == r.group.Arbiter && members.Worst(errs) != nil {
+			if marked, _ := r.goodWithArbiter(ctx, g, class); !marked.Has(i) {
+				break
+			}
+		}
 		if class == changes.Data {
 			i = r.group.PreferData(g, good)
 			done = r.group.CountRead(i)

@@ -48,7 +48,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator, format he
 // Matrix is an empty matrix of marks for this set.
 func (g *Group) Matrix() changelog.Matrix {
 	m := changelog.NewMatrix(len(g.Children), g.Quorum)
-	m.Stores = g.Storing()
+	m.Stores, m.Arbiter = g.Storing(), g.All()&^g.Storing()
 	return m
 }
 

@@ -64,13 +64,16 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 	if err := t.group.AwaitReports(ctx); err != nil {
 		return err
 	}
-	for waited := false; ; {
+	for waited, first := false, true; ; first = false {
 		v := t.group.View()
 		if !t.group.Usable(v.Up) {
 			return members.ErrDown
 		}
 		l.connections = v.Connections
 		take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
+			if cmd == fop.LockWait { // one child at a time
+				l.contended = true
+			}
 			return names.Retry(ctx, t.group.Recovery, i, func() (*fop.LockReply, error) {
 				return t.send(ctx, l, i, fop.Req{Caller: q.Caller, Recovers: true}, t.grantRequest(q, l, cmd, join))
 			})
@@ -79,19 +82,26 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 			l.noteGrants(answers)
 			t.drop(l)
 		}
-		answers, err := xlator.LockOn(len(t.group.Children), v.Up.Each, fop.LockWait, take, release)
-		if err != nil {
-			return err
+		var answers lockAnswers
+		if l.trails = false; first && !l.dirty.IsZero() && t.group.Trail != nil && t.mayTrail(q) {
+			answers = t.lockAhead(ctx, q, l, func(i int) (*fop.LockReply, error) { return take(i, fop.LockTry) })
+		}
+		if answers == nil {
+			var err error
+			if answers, err = xlator.LockOn(len(t.group.Children), v.Up.Each, fop.LockWait, take, release); err != nil {
+				return err
+			}
 		}
 		if l.noteGrants(answers); !l.joined(answers) {
 			t.drop(l)
 			join = false
 			continue
 		}
-		found, removal := t.ledger.Assess(ctx, l.in.gfid, l.dirty, answers)
+		found, removal := t.ledger.Assess(ctx, l.in.gfid, t.ownMarks(l), answers)
 		l.good, l.alike, l.quiet, l.undecided = found.Good, found.Alike, found.Quiet, found.Interrupted
 		if l.shared() {
 			l.discountSharers(t.group.All())
+			l.contended = true
 		}
 		gone := found.Gone
 		if removal != nil && !fop.IsGone(removal) {
@@ -188,7 +198,7 @@ type lockRequest struct {
 func (t *Table) grantRequest(q *fop.Req, l *Lease, cmd fop.LockCmd, join bool) lockRequest {
 	r := lockRequest{cmd: cmd, owner: l.owner, name: l.name, share: fop.Share{Join: join}, want: t.ledger.Xattrs()}
 	if !l.dirty.IsZero() {
-		r.mark, r.delegation = []fop.Xattr{t.ledger.Dirty(l.dirty)}, q.WantsDelegation()
+		r.mark, r.delegation = []fop.Xattr{t.ledger.Dirty(l.marks())}, q.WantsDelegation()
 	}
 	return r
 }

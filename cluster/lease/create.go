@@ -17,6 +17,7 @@ func (t *Table) ForNewFile(in *Inode, parent *Lease, delegation bool) *Lease {
 		dirty:           changes.One(changes.Data, changes.Metadata),
 		connections:     parent.connections,
 		askedDelegation: delegation,
+		trails:          parent.Trails() && parent.Members(t.group.View()) == t.group.All(),
 		lastUse:         time.Now(),
 	}
 	l.regions.synced = l.lastUse
@@ -32,14 +33,14 @@ func (l *Lease) Lock(domain string) *fop.Lock {
 
 // Dirty returns the mark to store with the new file.
 func (t *Table) Dirty(l *Lease) fop.Xattr {
-	return t.ledger.Dirty(l.dirty)
+	return t.ledger.Dirty(l.marks())
 }
 
 // NoteCreated records that child i has created and locked the file. Calls must not be concurrent.
 func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 	l.granted |= quorum.Of(i)
 	l.session[i] = r.Session
-	if r.Iatt.Flags&fop.IattWriteDelegated != 0 {
+	if r.Iatt.Flags&fop.IattWriteDelegated != 0 || l.trails && !r.Iatt.Known() { // see afr's followUp
 		l.grantedDelegation |= quorum.Of(i)
 	}
 }

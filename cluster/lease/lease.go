@@ -31,7 +31,7 @@
 //
 // A new file's lease comes with its creation, and goes straight from free to held. If the other client is content to
 // share the lease, it is converted and goes from releasing back to held (shared.go). An exclusive lease can also carry
-// a write delegation (delegation.go).
+// a write delegation (delegation.go), and let a slow arbiter trail (trailing.go).
 //
 // Lock order: Inode.mu, then the reaper's or a shard's. No mutex is held during a call to a child.
 package lease
@@ -94,6 +94,9 @@ type Lease struct {
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
 	blames, syncedBlames int
 	regions              regions
+	// trails is set if the dirty mark includes fop.ArbiterTrails (trailing.go). contended keeps it from being added:
+	// other clients want the inode too, and can share only a lease that does not trail.
+	trails, contended bool
 	// keepDirty is set if a change failed to reach a quorum, so the marks must stay for the healer.
 	keepDirty bool
 	ending    ending

@@ -24,6 +24,8 @@ type Ledger interface {
 	// The Condition is valid in either case.
 	Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 		answers []xlator.Result[*fop.LockReply]) (Condition, error)
+	// SameBlame reports whether the xattrs of two copies have the same marks, apart from the dirty ones.
+	SameBlame(a, b []fop.Xattr) bool
 	// AwaitRemovers waits for clients that may be deleting g right now. present are the bricks that have it.
 	AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present quorum.Set)
 }
@@ -34,6 +36,7 @@ type Condition struct {
 	Good          [changes.Classes]quorum.Set // the copies that have missed nothing
 	Stale         quorum.Set                  // the bricks that are blamed for data or metadata
 	Interrupted   [changes.Classes]bool       // good copies may differ, because a change did not finish
+	Blameless     bool                        // no brick is blamed for anything
 	Quiet         bool                        // no copy is dirty, apart from the caller's mark
 	Alike         bool                        // every brick has a copy, and all are the same
 }

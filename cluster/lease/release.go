@@ -93,6 +93,9 @@ func (t *Table) blameLost(l *Lease, durable set) {
 	l.in.mu.Lock()
 	t.keepOnly(l, l.members(v)&durable)
 	complete, changed, blamed := l.complete, l.changed, l.blamed
+	if l.trails { // or its fop.ArbiterTrails would count when it returns; see changelog.Matrix.Trailed
+		changed[l.trailingClass()] = true
+	}
 	l.in.mu.Unlock()
 	lost := l.granted &^ complete
 	for c := range changed {
@@ -186,7 +189,7 @@ func (t *Table) unlockReq(ls []*Lease, i int) *fop.ReleaseReq {
 		it := fop.ReleaseItem{GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Entry: l.entry, Name: l.name}
 		l.in.mu.Lock()
 		if l.complete.Has(i) && !l.keepDirty && !l.dirty.IsZero() {
-			it.Undo = []fop.Xattr{t.ledger.Dirty(l.dirty.Negated())}
+			it.Undo = []fop.Xattr{t.ledger.Dirty(l.marks().Negated())}
 			l.regions.tell(i, t.ledger, &it)
 		} else {
 			it.MarksLeft = l.dirty.Total()

@@ -105,7 +105,7 @@ func (t *Table) convert(s *slot) bool {
 	t.settleRequest(l)
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	if l.ending != toConvert || !l.intact(v) || l.misses(v) || t.reaper.isStopped() {
+	if l.ending != toConvert || l.trails || !l.intact(v) || l.misses(v) || t.reaper.isStopped() {
 		return false
 	}
 	req := lockRequest{cmd: fop.LockUnshare, owner: l.owner}
@@ -113,7 +113,7 @@ func (t *Table) convert(s *slot) bool {
 		id := fop.NewGFID()
 		l.sharing = fop.Sharing{ID: binary.BigEndian.Uint64(id[:]) | 1, Members: uint32(l.granted), Alike: l.alike,
 			Interrupted: l.undecided != [changes.Classes]bool{}}
-		l.sharedAt, l.known, l.memo, l.quiet = time.Now(), &knownNames{}, nil, false
+		l.sharedAt, l.known, l.memo, l.quiet, l.contended = time.Now(), &knownNames{}, nil, false, true
 		req.cmd, req.share.Sharing = fop.LockShare, l.sharing
 	}
 	l.in.mu.Unlock()

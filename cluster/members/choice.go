@@ -77,7 +77,7 @@ func (g *Group) Prefer(gfid fop.GFID, s quorum.Set) int {
 	if c.configured >= 0 && s.Has(c.configured) {
 		return c.configured
 	}
-	if l := s & g.View().Local; l != 0 {
+	if l := s & g.preferredHere(); l != 0 {
 		s = l
 	}
 	n := 0
@@ -97,10 +97,18 @@ func (g *Group) Prefer(gfid fop.GFID, s quorum.Set) int {
 	return -1
 }
 
+// preferredHere returns the online children on this machine, if the volume prefers them.
+func (g *Group) preferredHere() quorum.Set {
+	if !g.reading.preferLocal {
+		return 0
+	}
+	return g.View().Here
+}
+
 // PreferData is Prefer for a read of data.
 func (g *Group) PreferData(gfid fop.GFID, s quorum.Set) int {
 	first := g.Prefer(gfid, s)
-	local := g.View().Local
+	local := g.preferredHere()
 	if g.reading.mode < readLeastBusy || first < 0 || first == g.reading.configured {
 		return first
 	}

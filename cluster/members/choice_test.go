@@ -40,7 +40,7 @@ func TestChooseLocal(t *testing.T) {
 			t.Errorf("%v: reads go to %v, want %v", c.opts, got, c.want)
 		}
 		g.Follow(1, xlator.Event{Kind: xlator.ChildDown})
-		if got := g.View().Local; got != 0 {
+		if got := g.View().Here; got != 0 {
 			t.Errorf("a brick that is down is still local: %v", got)
 		}
 	}

@@ -151,8 +151,8 @@ func (g *Group) EndClean() {
 	g.Tell(xlator.Event{Kind: xlator.Recall})
 }
 
-// KeepClean polls which bricks are sound until done is closed. It needs its own goroutine, since the state would
-// expire while the reaper waits for disks.
+// KeepClean polls which bricks are sound, and the arbiter's pace, until done is closed. It needs its own goroutine,
+// since the state would expire while the reaper waits for disks.
 func (g *Group) KeepClean(done <-chan struct{}, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -164,6 +164,7 @@ func (g *Group) KeepClean(done <-chan struct{}, every time.Duration) {
 		case <-g.Clean.again:
 		}
 		g.pollClean()
+		g.pollPace()
 	}
 }
 

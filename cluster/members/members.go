@@ -23,6 +23,7 @@ import (
 
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/cluster/trail"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -38,9 +39,10 @@ type Group struct {
 	Name     string // also the domain of the set's locks, as in GlusterFS
 	Log      *slog.Logger
 	Children []xlator.Xlator
-	Names    []string // of the children, in the volfile
-	Keys     []string // for each child, the xattr that counts what it has missed; set by the caller of New
-	Arbiter  int      // -1 if there is none
+	Names    []string     // of the children, in the volfile
+	Keys     []string     // for each child, the xattr that counts what it has missed; set by the caller of New
+	Arbiter  int          // -1 if there is none
+	Trail    *trail.Queue // the arbiter's entry of Children, or nil if it never trails
 	Quorum   quorum.Rule
 	Recovery *names.Recovery
 	Clean    Cleanliness
@@ -48,6 +50,7 @@ type Group struct {
 
 	ioErrors ioErrors
 	reading  reading
+	pace     pace
 	watchers xlator.Watchers
 	view     atomic.Pointer[View]
 
@@ -59,7 +62,7 @@ type Group struct {
 // A View is an immutable snapshot of which children are online.
 type View struct {
 	Up      quorum.Set
-	Local   quorum.Set // of Up: those on this machine, if the volume prefers them
+	Here    quorum.Set // of Up: those on this machine
 	Version uint64     // counts connects and disconnects
 	// Connections has the Version of each child's last connect or disconnect. Locks granted before it are lost.
 	Connections [quorum.MaxBricks]uint64
@@ -96,7 +99,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	if err := g.reading.configure(opts, g.Names); err != nil {
 		return nil, err
 	}
-	g.Recovery = names.NewRecovery(subvols, g.Quorum, g.Log)
+	if err := g.queueArbiter(opts); err != nil {
+		return nil, err
+	}
+	g.Recovery = names.NewRecovery(g.Children, g.Quorum, g.Log)
 	g.view.Store(&View{})
 	g.Clean.init(g.All())
 	g.Tasks.init()
@@ -150,11 +156,11 @@ func (g *Group) Follow(i int, e xlator.Event) {
 	v.Version++
 	v.Connections[i] = v.Version
 	v.Up &^= quorum.Of(i)
-	v.Local &^= quorum.Of(i)
+	v.Here &^= quorum.Of(i)
 	if up {
 		v.Up |= quorum.Of(i)
-		if e.Local && g.reading.preferLocal {
-			v.Local |= quorum.Of(i)
+		if e.Local {
+			v.Here |= quorum.Of(i)
 		}
 	}
 	g.view.Store(&v)

@@ -13,14 +13,25 @@ import (
 
 // batched performs one request of a batch and returns the message of its reply. An error
 // that wraps wire.ErrMalformed ends the connection.
-type batched func(q *request, msg []byte) ([]byte, error)
+type batched func(q *request, item *wire.BatchItem) ([]byte, error)
 
 // inBatch is what may be in a batch. It is not changed.
 var inBatch = map[wire.Op]batched{
 	wire.OpLookup:   batchable(&wire.Lookup, boundedLookup),
 	wire.OpGetxattr: batchable(&wire.Getxattr, xlator.Xlator.Getxattr),
 	wire.OpXattrop:  batchable(&wire.Xattrop, xlator.Xlator.Xattrop),
+	wire.OpMkdir:    batchable(&wire.Mkdir, xlator.Xlator.Mkdir),
 	wire.OpMknod:    batchable(&wire.Mknod, xlator.Xlator.Mknod),
+	wire.OpSymlink:  batchable(&wire.Symlink, xlator.Xlator.Symlink),
+	wire.OpLink:     batchable(&wire.Link, xlator.Xlator.Link),
+	wire.OpRmdir:    batchable(&wire.Rmdir, xlator.Xlator.Rmdir),
+	wire.OpRename:   batchable(&wire.Rename, xlator.Xlator.Rename),
+	wire.OpCreate:   batchableOn(&wire.Create, (*conn).create),
+	wire.OpOpen: batchableOn(&wire.Open,
+		func(c *conn, ctx context.Context, id uint64, q *fop.OpenReq) (*wire.OpenReply, error) {
+			q.Content = 0 // an item has no payload
+			return c.openFile(ctx, id, q)
+		}),
 	wire.OpInodelk: batchable(&wire.Inodelk,
 		func(x xlator.Xlator, ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
 			if q.Cmd == fop.LockWait { // all that follows would wait too
@@ -44,13 +55,18 @@ var inBatch = map[wire.Op]batched{
 }
 
 func batchable[Q, R any](f *wire.Fop[Q, R], do func(xlator.Xlator, context.Context, *Q) (*R, error)) batched {
-	return func(q *request, msg []byte) ([]byte, error) {
-		m, err := f.Req.ParseFor(q, msg)
+	return batchableOn(f, func(c *conn, ctx context.Context, _ uint64, m *Q) (*R, error) { return do(c.top, ctx, m) })
+}
+
+// batchableOn is batchable for a request that needs its connection, and the handle number of its item.
+func batchableOn[Q, R any](f *wire.Fop[Q, R], do func(*conn, context.Context, uint64, *Q) (*R, error)) batched {
+	return func(q *request, item *wire.BatchItem) ([]byte, error) {
+		m, err := f.Req.ParseFor(q, item.Message)
 		if err != nil {
 			return nil, fmt.Errorf("op %d in a batch: %w", f.Op, err)
 		}
 		q.c.sign(f.Base(m).Caller)
-		r, err := do(q.c.top, q.ctx, m)
+		r, err := do(q.c, q.ctx, item.Handle, m)
 		if err != nil {
 			return nil, err
 		}
@@ -64,16 +80,13 @@ func batch(q *request) {
 	if m == nil {
 		return
 	}
-	r := &wire.BatchReply{Items: make([]wire.BatchAnswer, len(m.Items))}
+	r := &wire.BatchReply{Items: make([]wire.BatchAnswer, 0, len(m.Items))}
 	size := 0
 	for i := range m.Items {
-		a := &r.Items[i]
-		do := inBatch[m.Items[i].Op]
-		if do == nil {
-			a.Errno = uint32(syscall.EOPNOTSUPP)
-			continue
+		msg, err := []byte(nil), error(syscall.EOPNOTSUPP)
+		if do := inBatch[m.Items[i].Op]; do != nil {
+			msg, err = do(q, &m.Items[i])
 		}
-		msg, err := do(q, m.Items[i].Message)
 		if errors.Is(err, wire.ErrMalformed) {
 			q.c.abort(err)
 			return
@@ -84,7 +97,10 @@ func batch(q *request) {
 		if !q.chargeReply(min(size, wire.MaxReply)) {
 			return
 		}
-		a.Errno, a.Message = uint32(fop.Errno(err)), msg
+		r.Items = append(r.Items, wire.BatchAnswer{Errno: uint32(fop.Errno(err)), Message: msg})
+		if err != nil && m.Compound {
+			break
+		}
 	}
 	reply(q, &wire.Batch, r, nil, nil)
 }

@@ -236,26 +236,22 @@ func onDir[Q, R any](f *wire.Fop[Q, R], do func(xlator.Dir, context.Context, *Q)
 	}
 }
 
-// opening reserves the handle, lets do open it, and takes it back if that fails.
-func (q *request) opening(do func(h *handle) error) {
-	c := q.c
-	h, err := c.reserve(q.h.Handle)
+// opening reserves handle number id, lets do open it, and takes it back if that fails.
+func (c *conn) opening(id uint64, do func(h *handle) error) error {
+	h, err := c.reserve(id)
 	if err != nil {
-		q.fail(err)
-		return
+		return err
 	}
 	done := false
 	defer func() { // after a panic too
 		if !done {
-			c.unreserve(q.h.Handle, h)
+			c.unreserve(id, h)
 		}
 		c.put(h)
 	}()
-	if err := do(h); err != nil {
-		q.fail(err)
-		return
-	}
-	done = true
+	err = do(h)
+	done = err == nil
+	return err
 }
 
 // install makes an opened file or directory usable.
@@ -265,20 +261,37 @@ func (c *conn) install(h *handle, g fop.GFID, flags uint32, pid uint32, file xla
 	c.mu.Unlock()
 }
 
-func create(q *request) {
-	m := parse(q, &wire.Create)
-	if m == nil {
-		return
-	}
-	q.opening(func(h *handle) error {
-		r, err := q.c.top.Create(q.ctx, m)
-		if err != nil {
-			return err
+// create creates a file, and opens it as handle number id.
+func (c *conn) create(ctx context.Context, id uint64, m *fop.CreateReq) (reply *fop.EntryReply, _ error) {
+	err := c.opening(id, func(h *handle) error {
+		r, err := c.top.Create(ctx, m)
+		if err == nil {
+			c.install(h, m.GFID, m.Flags, m.Caller.PID, r.File, nil)
+			reply = &r.EntryReply
 		}
-		q.c.install(h, m.GFID, m.Flags, m.Caller.PID, r.File, nil)
-		reply(q, &wire.Create, &r.EntryReply, nil, nil)
-		return nil
+		return err
 	})
+	return reply, err
+}
+
+// openFile opens a file as handle number id.
+func (c *conn) openFile(ctx context.Context, id uint64, m *fop.OpenReq) (reply *wire.OpenReply, _ error) {
+	err := c.opening(id, func(h *handle) error {
+		r, err := c.top.Open(ctx, m)
+		if err == nil {
+			c.install(h, m.GFID, m.Flags, m.Caller.PID, r.File, nil)
+			reply = &wire.OpenReply{OpenAnswer: r.OpenAnswer, HasContent: r.Content != nil}
+		}
+		return err
+	})
+	return reply, err
+}
+
+func create(q *request) {
+	if m := parse(q, &wire.Create); m != nil {
+		r, err := q.c.create(q.ctx, q.h.Handle, m)
+		reply(q, &wire.Create, r, err, nil)
+	}
 }
 
 func open(q *request) {
@@ -289,15 +302,11 @@ func open(q *request) {
 	if m.Content > maxContent {
 		m.Content = 0 // the client would take a shorter reply for the end of the file
 	}
-	q.opening(func(h *handle) error {
-		r, err := q.c.top.Open(q.ctx, m)
-		if err != nil {
-			return err
-		}
-		q.c.install(h, m.GFID, m.Flags, m.Caller.PID, r.File, nil)
-		reply(q, &wire.Open, &wire.OpenReply{OpenAnswer: r.OpenAnswer, HasContent: r.Content != nil}, nil, r.Content)
-		return nil
-	})
+	if r, err := q.c.openFile(q.ctx, q.h.Handle, m); err != nil {
+		q.fail(err)
+	} else {
+		reply(q, &wire.Open, r, nil, r.Content)
+	}
 }
 
 func opendir(q *request) {
@@ -305,7 +314,7 @@ func opendir(q *request) {
 	if m == nil {
 		return
 	}
-	q.opening(func(h *handle) error {
+	err := q.c.opening(q.h.Handle, func(h *handle) error {
 		r, err := q.c.top.Opendir(q.ctx, m)
 		if err != nil {
 			return err
@@ -314,6 +323,9 @@ func opendir(q *request) {
 		reply(q, &wire.Opendir, &wire.DirReply{Iatt: r.Iatt}, nil, nil)
 		return nil
 	})
+	if err != nil {
+		q.fail(err)
+	}
 }
 
 func readv(q *request) {

@@ -9,12 +9,15 @@ const MaxBatch = 4096
 type BatchReq struct {
 	fop.Req
 	Items []BatchItem
+	// Compound ends the batch with the first item that fails. The later ones get no answer.
+	Compound bool
 }
 
 // A BatchItem is one of them.
 type BatchItem struct {
 	Op      Op
 	Message []byte
+	Handle  uint64 // for Create and Open, as in a Header
 }
 
 // BatchReply answers them in their order.
@@ -31,7 +34,9 @@ func batchReq(m *message, q *BatchReq) {
 	list(m, 2, &q.Items, func(it *BatchItem) {
 		number(m, 1, &it.Op)
 		m.bytes(2, &it.Message)
+		number(m, 3, &it.Handle)
 	})
+	m.flag(3, &q.Compound)
 	if len(q.Items) > MaxBatch {
 		m.fail("batch of %d requests", len(q.Items))
 	}

@@ -236,7 +236,7 @@ func noteDisputed(copies []*copied, good quorum.Set, disputed map[fop.GFID]bool)
 func (s *sim) checkInode(g fop.GFID, anywhere, disputed map[fop.GFID]bool) []fop.GFID {
 	m := changelog.NewMatrix(len(s.bricks), s.quorumRule())
 	if s.conf.arbiter {
-		m.Stores = quorum.All(2)
+		m.Stores, m.Arbiter = quorum.All(2), quorum.Of(2)
 	}
 	copies := make([]*copied, len(s.bricks))
 	for i := range s.bricks {

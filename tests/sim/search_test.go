@@ -18,6 +18,7 @@ import (
 var (
 	timeFlag    = flag.Duration("time", 0, "how long TestSearch runs fresh seeds")
 	profileFlag = flag.String("profile", "", "the profiles for TestSearch, separated by commas (default: all)")
+	matchFlag   = flag.String("match", "", "TestSearch runs only the scenarios that contain this text")
 	workersFlag = flag.Int("workers", 0, "how many scenarios TestSearch runs at once (default: one per CPU)")
 )
 
@@ -104,10 +105,15 @@ func (s *search) next() (p *searched, seed uint64) {
 
 func (s *search) work(t *testing.T, w *worker) {
 	for p, seed := s.next(); p != nil; p, seed = s.next() {
-		began := time.Now()
-		report := w.try(p.Profile, seed)
+		began, report := time.Now(), ""
+		matches := *matchFlag == "" || strings.Contains(p.Generate(seed).String(), *matchFlag)
+		if matches {
+			report = w.try(p.Profile, seed)
+		}
 		s.mu.Lock()
-		s.finished++
+		if matches {
+			s.finished++
+		}
 		if report == "" {
 			p.spent += time.Since(began)
 		} else {

@@ -80,12 +80,14 @@ type sim struct {
 	files           []fop.GFID // that all clients change; the last is the log
 	record          *record
 	locked          *lockedFile
-	shared          []fop.GFID // directories in which everybody works; the root is the first
-	calm            bool       // nothing goes wrong
-	keeps           bool       // clients cache under read delegations
-	buffered        bool       // clients use write-back
-	errors          bool       // disks fail
-	small           bool       // the first brick has space for a few files only: those that outgrow it move
+	shared          []fop.GFID   // directories in which everybody works; the root is the first
+	calm            bool         // nothing goes wrong
+	keeps           bool         // clients cache under read delegations
+	buffered        bool         // clients use write-back
+	errors          bool         // disks fail
+	small           bool         // the first brick has space for a few files only: those that outgrow it move
+	farArbiter      bool         // links to arbiters have farther times the latency, and clients let them trail
+	ejections       atomic.Int64 // of arbiters that could not follow
 	moverDied       atomic.Bool
 	spared          bool // a quorum of bricks of which nothing happens to any
 	start           time.Time

@@ -151,7 +151,11 @@ type link struct {
 
 	dice     *dice        // for latencies
 	messages atomic.Int64 // that were sent to the brick
+	riding   sync.Map     // the requests of a compound that share the message of its first
 }
+
+// farther is how many times as far away a far arbiter is.
+const farther = 40
 
 // newLink connects a client to a brick.
 func (s *sim) newLink(name string, b *brick, client uint64) *link {
@@ -161,6 +165,9 @@ func (s *sim) newLink(name string, b *brick, client uint64) *link {
 	}
 	l := &link{Faults: f.(*faults.Faults), sim: s, name: name, brick: b, latency: s.latency,
 		dice: s.newDice(min(client, firstMover), slices.Index(s.bricks, b))} // the same for all movers of a scenario
+	if s.farArbiter && b.arbiter {
+		l.latency *= farther
+	}
 	l.SetClient(client)
 	l.crashes.Watch(name, &l.rollbacks)
 	l.crashes.Note(name, b.powerLosses.Load())
@@ -219,6 +226,10 @@ func (l *link) misbehave(bad faults.Rule) {
 			// A real seal fails only together with its connection, and the end of a connection seals the epoch too.
 			l.brick.Brick().Journal(ctx, &fop.JournalReq{Req: j.Req, Step: j.Step, Epoch: j.Epoch})
 		}
+		if _, rides := l.riding.Load(q); rides {
+			a.Delay = 1
+			return a
+		}
 		l.messages.Add(1)
 		roll := l.dice.roll(op, q)
 		l.sim.fingerprint.Add(mix(roll, uint64(time.Now().UnixNano())))
@@ -231,6 +242,23 @@ func (l *link) misbehave(bad faults.Rule) {
 func (l *link) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 	l.messages.Add(int64(1 - len(qs)))
 	return xlator.Batch(ctx, l.Faults, qs)
+}
+
+// Compound implements xlator.Compounder: the requests are one message, with the latency of one.
+func (l *link) Compound(ctx context.Context, qs []any) []xlator.Result[any] {
+	for _, q := range qs[1:] {
+		l.riding.Store(q, nil)
+		defer l.riding.Delete(q)
+	}
+	return xlator.Compound(ctx, l.Faults, qs)
+}
+
+// Eject implements xlator.Ejector. The link is back after the time that it takes to connect.
+func (l *link) Eject(reason string) {
+	l.sim.logf("%s is ejected: %s", l.name, reason)
+	l.sim.ejections.Add(1)
+	l.hold()
+	time.AfterFunc(4*l.latency, l.release)
 }
 
 // Watch also tells f when the link finds that its brick has lost power.
@@ -341,6 +369,9 @@ func (s *sim) replicate(c *client, set int, subs []xlator.Xlator, keys []string)
 	opts := xlator.Options{"afr-pending-xattr": strings.Join(keys, ",")}
 	if s.conf.arbiter {
 		opts["arbiter-count"] = "1"
+	}
+	if s.farArbiter {
+		opts["trailing-arbiter"] = "always"
 	}
 	if s.buffered { // programs here come back to a file seldom
 		opts["post-op-delay-secs"] = "5"

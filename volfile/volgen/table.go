@@ -349,6 +349,7 @@ var table = []row{
 	// Options that GlusterFS does not have.
 	{"performance.write-back", "auto", true},
 	{"network.relay-writes", "auto", true},
+	{"cluster.trailing-arbiter", "auto", true},
 	{GlusterClients, "off", true},
 }
 

@@ -143,8 +143,9 @@ func (x *Faults) SetDown(down bool) {
 		if x.session++; x.client != 0 {
 			x.conn = newConn()
 		}
+		session := x.session
 		x.mu.Unlock()
-		x.w.Tell(xlator.Event{Kind: xlator.ChildUp})
+		x.w.Tell(xlator.Event{Kind: xlator.ChildUp, Session: session})
 		return
 	}
 	x.down = true
@@ -185,6 +186,9 @@ func (x *Faults) Watch(f func(xlator.Event)) {
 	x.Child.Watch(func(e xlator.Event) {
 		x.mu.Lock()
 		down := x.down
+		if e.Kind == xlator.ChildUp && x.client != 0 {
+			e.Session = x.session
+		}
 		x.mu.Unlock()
 		if !down && (e.Client == 0 || e.Client == x.client) {
 			f(e)

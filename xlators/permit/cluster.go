@@ -68,7 +68,7 @@ func (v *View) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRepl
 func marksUndone(undo []fop.Xattr) (n uint32) {
 	dirty, _ := fop.DirtyMark(undo)
 	for v := dirty.Value; len(v) >= 4; v = v[4:] {
-		n -= binary.BigEndian.Uint32(v)
+		n -= uint32(fop.DirtyMarks(binary.BigEndian.Uint32(v)))
 	}
 	return n
 }

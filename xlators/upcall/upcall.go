@@ -281,7 +281,7 @@ func leaseMarks(q *fop.Req, deltas []fop.Xattr) (n int) {
 	}
 	for _, d := range deltas {
 		for v := d.Value; isDirty(d) && len(v) >= 4; v = v[4:] {
-			n += int(int32(binary.BigEndian.Uint32(v)))
+			n += fop.DirtyMarks(binary.BigEndian.Uint32(v))
 		}
 	}
 	return min(n, mostMarks)

@@ -6,6 +6,7 @@ import "regexp"
 var settings = map[string]string{
 	"workload": "WORKLOAD", "volume": "VOLUME", "seed": "SEED", "latency": "LATENCY", "cache": "CACHE",
 	"small-brick": "BOOL",
+	"far-arbiter": "BOOL",
 }
 
 const (

@@ -91,6 +91,7 @@ func (p Profile) Generate(seed uint64) Scenario {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, xxhash.Sum64String(p.Name))), profile: p,
 		sc: Scenario{Workload: p.Workload, Volume: k.Volume, Seed: seed, Latency: 20 * time.Microsecond,
 			Cache: CacheNone}}
+	g.sc.FarArbiter = k.Arbiter && seed/uint64(len(p.kinds))%2 == 1
 	if p.Workload == Sequential {
 		g.sequential()
 	} else {

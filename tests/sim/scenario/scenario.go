@@ -42,6 +42,7 @@ type Scenario struct {
 	Latency    time.Duration // of a request, on average
 	Cache      string
 	SmallBrick bool // brick 0 has space for only a few files
+	FarArbiter bool // arbiters are far away, and trail
 	Steps      []Step
 }
 
@@ -165,6 +166,9 @@ func (sc Scenario) String() string {
 	}
 	fmt.Fprintf(&b, "workload %s\nvolume %v\nseed %d\nlatency %dus\ncache %s\n",
 		sc.Workload, sc.Volume, sc.Seed, sc.Latency.Microseconds(), sc.Cache)
+	if sc.FarArbiter {
+		fmt.Fprintln(&b, "far-arbiter yes")
+	}
 	if sc.SmallBrick {
 		fmt.Fprintln(&b, "small-brick yes")
 	}

@@ -1,0 +1,142 @@
+package afr
+
+import (
+	"context"
+	"slices"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A change under trailing leases (cluster/lease/trailing.go) goes to the data bricks first:
+//
+//   - If they both make it, it is queued for the arbiter, which counts as having made it.
+//   - If they both refuse it for the same reason, so does the set, and the arbiter never hears of it.
+//   - Otherwise the arbiter's vote is needed, and it is asked as usual.
+
+// Every filesystem that a brick can be on allows this much. An arbiter that refused more could never be healed, so it
+// has to be asked first (limits.go).
+const (
+	safeLinks  = 30000
+	safeTarget = 1000 // bytes in a symbolic link
+)
+
+// letTrail is called before prepare. It lets the leases trail if the arbiter has become slow.
+func (t *transaction) letTrail(ctx context.Context, q *fop.Req) {
+	if t.r.group.Trail == nil || t.dataOnly {
+		return
+	}
+	for _, l := range t.leases {
+		t.r.leases.LetTrail(ctx, q, l)
+	}
+}
+
+// planTrailing is called after prepare, and decides whether the arbiter trails.
+//
+// If only one directory of a rename has the mark, the arbiter has to catch up first. Otherwise a recovery could have it
+// move an outdated inode into the other one.
+func (t *transaction) planTrailing(ctx context.Context, q *fop.Req) {
+	g := t.r.group
+	if g.Trail == nil || t.dataOnly || !slices.ContainsFunc(t.leases, (*lease.Lease).Trails) {
+		return
+	}
+	if slices.ContainsFunc(t.leases, func(l *lease.Lease) bool { return !l.Trails() }) {
+		g.Trail.Drain(ctx)
+		return
+	}
+	t.trails = t.targets&t.good == g.All() && !t.needsAll && !t.syncs && !t.reuses && !t.irreversible && !q.Binding
+}
+
+// arbiterLast is send for a transaction in which the arbiter may trail.
+func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
+	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
+		g := t.r.group
+		if !t.trails || to != g.All() {
+			return send(ctx, to, header)
+		}
+		answers, arbiter := send(ctx, g.Storing(), header), quorum.Of(g.Arbiter)
+		first := answers.Results[0]
+		switch {
+		case answers.OK() == g.Storing() && !nearLinkLimit(first.Reply):
+			h := header(g.Arbiter)
+			h.Trailing = t.followUp(heritageOf(first.Reply))
+			return answers.And(send(ctx, arbiter, func(int) fop.Req { return h }))
+		case !fop.MayHaveChanged(first.Err) && first.Err != nil &&
+			failedWith(answers.Errs(), fop.Errno(first.Err)) == g.Storing():
+			return answers.And(members.Answers[R]{Children: []int{g.Arbiter}, Results: []xlator.Result[R]{first}})
+		}
+		return answers.And(send(ctx, arbiter, header))
+	}
+}
+
+// nearLinkLimit reports whether a new name has given its inode or directory more than safeLinks links.
+func nearLinkLimit(reply any) bool {
+	r, ok := reply.(*fop.EntryReply)
+	return ok && max(r.Iatt.Nlink, r.PostDir.Nlink) > safeLinks
+}
+
+// followUp returns what happens once the arbiter has answered. Its leases blame it if it fails, but a new inode needs
+// blame of its own, as in newEntry.blameMissed. inherited is what that inode has inherited on the data bricks.
+func (t *transaction) followUp(inherited heritage) fop.Trailing {
+	return func(q, reply any, err error) error {
+		inode, made := createdBy(q)
+		var missed changes.Counters
+		switch {
+		case inode.IsZero():
+		case err != nil:
+			missed = missedByNew(made)
+		case inherited != heritage{} && heritageOf(reply) != inherited:
+			missed = changes.One(changes.Metadata)
+		}
+		if c, ok := q.(*fop.CreateReq); ok && err == nil && c.Lock.WriteDelegation &&
+			reply.(*xlator.CreateReply).Iatt.Flags&fop.IattWriteDelegated == 0 {
+			t.r.leases.RecallWrite(inode) // lease.Lease.NoteCreated has taken the grant for granted
+		}
+		g := t.r.group
+		t.r.leases.BlameNew(context.Background(), t.leases[0], inode, missed, quorum.Of(g.Arbiter), g.Storing())
+		return err
+	}
+}
+
+// createdBy returns the inode that a request creates, or zero.
+func createdBy(q any) (fop.GFID, fop.FileType) {
+	switch q := q.(type) {
+	case *fop.CreateReq:
+		return q.GFID, fop.TypeReg
+	case *fop.MkdirReq:
+		return q.GFID, fop.TypeDir
+	case *fop.MknodReq:
+		return q.GFID, q.Type
+	case *fop.SymlinkReq:
+		return q.GFID, fop.TypeLink
+	}
+	return fop.GFID{}, fop.TypeUnknown
+}
+
+// openAhead opens a file on the data bricks, and queues that for the arbiter. It returns nil unless the set is clean
+// and they both succeed. If the arbiter then fails, the file is opened there when it is needed.
+func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.View) *xlator.OpenReply {
+	g := r.group
+	f := &file{r: r, in: r.leases.Get(q.GFID), flags: q.Flags}
+	answers := members.Ask(g.Storing(), func(i int) (*xlator.OpenReply, error) { return g.Children[i].Open(ctx, &q) })
+	linked := true
+	for i := range answers.OK().Each {
+		f.files[i], linked = answers.Of(i).File, linked && answers.Of(i).Iatt.Nlink > 0
+	}
+	later := fop.OpenReq{GFID: q.GFID, Flags: q.Flags, Req: fop.Req{Caller: q.Caller, Session: g.Trail.Session(),
+		Trailing: func(_, _ any, _ error) error { return nil }}}
+	if answers.OK() != g.Storing() || !linked || later.Session == 0 {
+		f.Close()
+		return nil
+	}
+	queued, _ := g.Trail.Open(ctx, &later) // which cannot fail
+	f.files[g.Arbiter] = queued.File
+	f.in.Opened(v.Version)
+	reply := answers.Of(g.Prefer(q.GFID, g.Storing()))
+	reply.File = f
+	return reply
+}

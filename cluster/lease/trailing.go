@@ -1,0 +1,155 @@
+package lease
+
+import (
+	"context"
+	"errors"
+
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// The two data bricks of a set with an arbiter are a quorum. So while they agree, nothing has to wait for a slow
+// arbiter. Under a trailing lease it gets the lock and the changes through a queue (cluster/trail), and counts as
+// having done them. The lease's dirty mark includes fop.ArbiterTrails, which tells everybody else not to count on that.
+//
+//	T1. A change is acknowledged without the arbiter only if all data bricks have it, and have fop.ArbiterTrails on
+//	    every inode that it changes.
+//	T2. That mark goes only with the dirty mark, and so only once the arbiter has synced the changes or is blamed
+//	    (invariant 3). The sync waits for the queue, and fails if the queue has.
+//	T3. The arbiter's vote counts against a data brick only when it has really been cast. The request for it waits for
+//	    the queue too.
+//
+// For example, a client deletes a file and dies at once, together with brick A. The arbiter still has the name. B's
+// mark makes the arbiter's copy of the directory stale, so the name does not come back (TestTrailingClientDies).
+//
+// A trailing lease is never shared, since those who join would take the arbiter for stale. tests/model/trailing.pml
+// checks these rules.
+
+// trailingClass is the class of the changes that the arbiter gets under the lease.
+func (l *Lease) trailingClass() changes.Class {
+	if l.entry {
+		return changes.Entry
+	}
+	return changes.Metadata
+}
+
+// marks returns what the lease has added to the dirty counters. in.mu is held, or the lease is not in its slot yet.
+func (l *Lease) marks() changes.Counters {
+	c := l.dirty
+	if l.trails {
+		c[l.trailingClass()] += fop.ArbiterTrails
+	}
+	return c
+}
+
+// Trails reports whether changes under the lease may be acknowledged before the arbiter has them.
+func (l *Lease) Trails() bool {
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	return l.trails
+}
+
+// ownMarks returns the marks of a new lease, and the fop.ArbiterTrails of this client's other lease on the directory.
+// To this client the arbiter does not look behind, unless it has dropped out of that lease.
+func (t *Table) ownMarks(l *Lease) changes.Counters {
+	own, v := l.marks(), t.group.View()
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	for _, other := range []*Lease{l.in.contents.lease, l.in.names.lease} {
+		if other != nil && other.entry != l.entry && other.trails && other.members(v).Has(t.group.Arbiter) {
+			own[other.trailingClass()] += fop.ArbiterTrails
+		}
+	}
+	return own
+}
+
+// mayTrail reports whether a lease that is taken for q should be a trailing one.
+func (t *Table) mayTrail(q *fop.Req) bool {
+	return (q.ByProgram() || q.Caller.Role == fop.Translator) && !q.Binding && t.group.ArbiterMayTrail()
+}
+
+// lockAhead has the data bricks grant a trailing lease, and queues the request for the arbiter, whose answer it takes
+// to be the same. If anything is out of the ordinary, it returns nil and holds nothing.
+func (t *Table) lockAhead(ctx context.Context, q *fop.Req, l *Lease, try func(i int) (*fop.LockReply,
+	error)) lockAnswers {
+	g := t.group
+	session := g.Trail.Session()
+	l.trails = true
+	answers := xlator.EachOf(len(g.Children), g.Storing().Each, try)
+	l.noteGrants(answers)
+	if session == 0 || l.granted != g.Storing() || !l.joined(answers) || l.shared() || !t.untroubled(ctx, l, answers) {
+		t.drop(l)
+		l.trails = false
+		return nil
+	}
+	expected := *answers[0].Reply
+	expected.Session = session
+	answers[g.Arbiter].Reply = &expected
+	h := fop.Req{Caller: q.Caller, Session: session, Trailing: func(_, reply any, err error) error {
+		if err != nil {
+			return err
+		}
+		return t.checkGrant(l, expected, reply.(*fop.LockReply))
+	}}
+	t.send(ctx, l, g.Arbiter, h, t.grantRequest(q, l, fop.LockWait, false))
+	return answers
+}
+
+// untroubled reports whether the data bricks' answers show an inode that is linked, and that nobody has missed or left
+// half changed.
+func (t *Table) untroubled(ctx context.Context, l *Lease, answers lockAnswers) bool {
+	found, err := t.ledger.Assess(ctx, l.in.gfid, t.ownMarks(l), answers)
+	for i := range l.granted.Each {
+		if answers[i].Reply.Iatt.Nlink == 0 {
+			return false
+		}
+	}
+	return err == nil && found.Blameless && !found.Interrupted[l.trailingClass()]
+}
+
+// errOtherMarks is why an arbiter is ejected whose grant of a lock was not as expected.
+var errOtherMarks = errors.New("its copy has pending counters that the data bricks lack")
+
+// checkGrant compares the arbiter's grant of a trailing lease with the expected one.
+//
+// Its marks differ if a data brick has lost this client meanwhile, and others have used the inode without the second
+// one. The lease must not go on with the arbiter and that second brick then.
+func (t *Table) checkGrant(l *Lease, expected fop.LockReply, got *fop.LockReply) error {
+	if !t.ledger.SameBlame(expected.Xattrs, got.Xattrs) {
+		return errOtherMarks
+	}
+	if expected.WriteDelegation && !got.WriteDelegation {
+		t.RecallWrite(l.in.gfid)
+	}
+	return nil
+}
+
+// LetTrail makes a trailing lease of one that was taken before the arbiter might trail, if it could be taken as one
+// now. That waits for the arbiter one last time. The caller is a user of the lease.
+func (t *Table) LetTrail(ctx context.Context, q *fop.Req, l *Lease) {
+	if t.group.Trail == nil || !t.mayTrail(q) {
+		return
+	}
+	all, class, v := t.group.All(), l.trailingClass(), t.group.View()
+	l.in.mu.Lock()
+	due := !l.trails && !l.contended && !l.shared() && l.ending == toKeep && !l.keepDirty && !l.undecided[class] &&
+		l.dirty[class] != 0 && l.members(v)&l.GoodForAll() == all
+	if due {
+		l.contended = true // so that it is tried once, and by one operation
+	}
+	l.in.mu.Unlock()
+	if !due {
+		return
+	}
+	var mark changes.Counters
+	mark[class] = fop.ArbiterTrails
+	stored, _ := t.count(ctx, l, all, &fop.XattropReq{Deltas: []fop.Xattr{t.ledger.Dirty(mark)}})
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	if l.trails = true; stored != all { // nobody knows which bricks have the mark
+		l.keepDirty = true
+		t.keepOnly(l, stored)
+		t.afterRecall(l, func() { l.end(toRelease) })
+	}
+}
