@@ -243,9 +243,7 @@ func (d *dir) reopen(ctx context.Context, q *fop.Req, bad set) error {
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	sync := fop.SyncOf(q.Req, d.gfid)
 	sync.Fsyncdir = true
-	answers := members.Ask(d.r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
-		return d.r.group.Children[i].Release(ctx, sync)
-	})
+	answers := d.r.askToSync(ctx, sync)
 	if !d.r.group.Quorum.Met(answers.OK()) {
 		return nil, answers.Worst()
 	}

@@ -219,9 +219,7 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 		return r.syncFS(ctx, q)
 	}
 	r.locksOnNames.release(q.Items)
-	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
-		return r.group.Children[i].Release(ctx, q)
-	})
+	answers := r.askToSync(ctx, q)
 	ok := answers.OK()
 	if ok == 0 || q.Sync && !r.group.Quorum.Met(ok) {
 		return nil, answers.Worst()
@@ -243,9 +241,7 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 // changes.
 func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
 	end := r.leases.BeginSyncFS()
-	answers := members.Ask(r.group.View().Up, func(i int) (*fop.ReleaseReply, error) {
-		return r.group.Children[i].Release(ctx, q)
-	})
+	answers := r.askToSync(ctx, q)
 	ok := answers.OK()
 	if haveAll := end(ok); !haveAll || !r.group.Quorum.Met(ok) || q.EveryBrick && ok != r.group.All() {
 		return nil, members.Worst([]error{answers.Worst(), members.ErrDown})

@@ -67,7 +67,7 @@ func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
 			return answers.And(send(ctx, arbiter, func(int) fop.Req { return h }))
 		case !fop.MayHaveChanged(first.Err) && first.Err != nil &&
 			failedWith(answers.Errs(), fop.Errno(first.Err)) == g.Storing():
-			return answers.And(members.Answers[R]{Children: []int{g.Arbiter}, Results: []xlator.Result[R]{first}})
+			return withArbiter(g.Group, answers)
 		}
 		return answers.And(send(ctx, arbiter, header))
 	}
@@ -139,4 +139,26 @@ func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.Vi
 	reply := answers.Of(g.Prefer(q.GFID, g.Storing()))
 	reply.File = f
 	return reply
+}
+
+// askToSync sends q to the online children. If it is only a sync, and both data bricks succeed, a slow arbiter counts as
+// having synced too. That is as for a file's data: the changes are durable on a quorum, and the arbiter is never elected
+// after a blackout. It really syncs before the dirty marks go.
+func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) members.Answers[*fop.ReleaseReply] {
+	g := r.group
+	release := func(i int) (*fop.ReleaseReply, error) { return g.Children[i].Release(ctx, q) }
+	doesMore := func(it fop.ReleaseItem) bool { return !it.NoUnlock || len(it.Undo) > 0 }
+	if !q.Sync || q.EveryBrick || slices.ContainsFunc(q.Items, doesMore) || !g.ArbiterMayTrail() {
+		return members.Ask(g.View().Up, release)
+	}
+	answers := members.Ask(g.Storing(), release)
+	if answers.OK() == g.Storing() {
+		return withArbiter(g.Group, answers)
+	}
+	return answers.And(members.Ask(quorum.Of(g.Arbiter), release))
+}
+
+// withArbiter returns the answers of the data bricks, and the first of them once more for the arbiter.
+func withArbiter[R any](g *members.Group, answers members.Answers[R]) members.Answers[R] {
+	return answers.And(members.Answers[R]{Children: []int{g.Arbiter}, Results: answers.Results[:1]})
 }

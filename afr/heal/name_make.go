@@ -157,10 +157,10 @@ func (n *nameHealing) knowAll(c *copies) bool {
 }
 
 // neverReached returns the arbiter if it was trailing when a client that changed the directory died. An inode that it
-// lacks there was then still in that client's queue. A new disk lacks everything, but starts with blame in its root.
+// lacks there was then still in that client's queue. A new disk lacks everything, but its root blames itself.
 func (d *dirHealing) neverReached() set {
 	c := d.copies
-	newDisk := d.gfid == fop.RootGFID && d.h.Arbiter >= 0 && c.blamedBy(d.h.Arbiter, c.m.Replied, changes.Metadata)
+	newDisk := d.gfid == fop.RootGFID && d.h.Arbiter >= 0 && c.blamedBy(d.h.Arbiter, c.m.Arbiter, changes.Data)
 	if c.m.Trailed(changes.Entry)&d.voters == 0 || newDisk {
 		return 0
 	}
