@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/tests/delay"
+
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -154,7 +156,7 @@ func firstCopy(roundTrip time.Duration) func(*mirror) error {
 }
 
 // lengthenLink sends the session through a proxy that delays each direction. TCP's own windows do not see that delay.
-func (m *mirror) lengthenLink(delay time.Duration) (stop func(), _ error) {
+func (m *mirror) lengthenLink(oneWay time.Duration) (stop func(), _ error) {
 	l, err := net.Listen("tcp", address+":0")
 	if err != nil {
 		return func() {}, err
@@ -162,10 +164,10 @@ func (m *mirror) lengthenLink(delay time.Duration) (stop func(), _ error) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
-			time.Sleep(2 * delay) // the handshake
+			time.Sleep(2 * oneWay) // the handshake
 			if far, err := net.Dial("tcp", address+":24007"); err == nil {
-				wg.Go(func() { carry(near, far, delay, nil); far.Close() })
-				wg.Go(func() { carry(far, near, delay, nil); near.Close() })
+				wg.Go(func() { delay.Carry(near, far, delay.Always(oneWay)); far.Close() })
+				wg.Go(func() { delay.Carry(far, near, delay.Always(oneWay)); near.Close() })
 			}
 		}
 	})

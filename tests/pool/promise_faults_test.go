@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/delay"
 )
 
 // A hazard is something that the nemesis of the promise test can do.
@@ -37,7 +40,8 @@ func (t target) count() int { return [...]int{3, 2, 1}[t] }
 type effect int
 
 const (
-	keepsData effect = iota
+	answersLate effect = iota // which excuses nothing
+	keepsData                 // but may not serve it
 	dropsUnsynced
 	destroysData
 )
@@ -45,6 +49,7 @@ const (
 func hazards() []*hazard {
 	const short, long, beyondPause = 3 * time.Second, 25 * time.Second, 50 * time.Second
 	return []*hazard{
+		{"slow-server", hitsServer, answersLate, 10 * time.Second, (*trial).slowServer},
 		{"stop", hitsServer, keepsData, short, (*trial).stopServer},
 		{"cut-server", hitsServer, keepsData, 10 * time.Second, (*trial).cutServer},
 		{"kill-bricks", hitsServer, keepsData, 0, (*trial).killBricks},
@@ -98,6 +103,31 @@ func (t *trial) stopServer(i int) func() {
 func (t *trial) cutServer(i int) func() {
 	t.link(t.nodes[i], "down")
 	return func() { t.link(t.nodes[i], "up") }
+}
+
+// lateBy is how long a packet takes to a slow server.
+const lateBy = 40 * time.Millisecond
+
+// slowServer diverts the packets that arrive at a server through a tunnel, which hands them back late. So its bricks
+// lag behind the others, and may still get the requests of a client that has died.
+func (t *trial) slowServer(i int) func() {
+	ns := t.nodes[i].ns
+	var tunnel *os.File
+	if err := inside(ns, func() (err error) { tunnel, err = delay.NewTunnel("late0"); return err }); err != nil {
+		t.t.Fatal(err)
+	}
+	var carrier sync.WaitGroup
+	carrier.Go(func() { delay.Carry(tunnel, tunnel, delay.Always(lateBy)) })
+	stop := func() { tunnel.Close(); carrier.Wait() }
+	t.t.Cleanup(stop)
+	t.sh(`nsenter --net=/run/netns/%s sh -ec 'sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.late0.rp_filter=0
+		ip link set late0 up
+		tc qdisc add dev eth0 ingress
+		tc filter add dev eth0 ingress protocol ip u32 match u32 0 0 action mirred egress redirect dev late0'`, ns)
+	return func() {
+		t.sh("tc -n %s qdisc del dev eth0 ingress", ns)
+		stop() // TCP sends again what was still on its way
+	}
 }
 
 // killBricks leaves it to the daemon to start them again.

@@ -66,10 +66,10 @@ func (f fault) String() string {
 	return fmt.Sprint(f.name, " ", f.target)
 }
 
-// servers returns the servers that have a fault in the episode.
+// servers returns the servers that have a fault in the episode, other than being slow.
 func (e episode) servers() (hit []int) {
 	for _, f := range e.faults {
-		if f.hits == hitsServer && !slices.Contains(hit, f.target) {
+		if f.hits == hitsServer && f.effect > answersLate && !slices.Contains(hit, f.target) {
 			hit = append(hit, f.target)
 		}
 	}
@@ -153,7 +153,13 @@ func drawPlan(seed uint64) string {
 		if a.name == "lost-disk" && b.name == "lost-disk" { // no volume would be left to check
 			continue
 		}
-		episodes = append(episodes, a.String()+[]string{" + ", " around "}[r.IntN(2)]+b.String())
+		names := []string{a.String(), b.String()}
+		// A slow server takes none of the redundancy, so any pair can have one as well. Half of them are server 2,
+		// which has the arbiters.
+		if a.effect > answersLate && b.effect > answersLate && r.IntN(3) == 0 {
+			names = slices.Insert(names, 0, fmt.Sprint("slow-server ", min(r.IntN(4), 2)))
+		}
+		episodes = append(episodes, strings.Join(names, []string{" + ", " around "}[r.IntN(2)]))
 		if e.exceeds(destroysData) { // what follows could not be judged
 			break
 		}

@@ -38,7 +38,7 @@ var (
 // Each of these is the worst day of some features. They are separate tests so that the runner can spread them out.
 
 func TestPromisesOfArbiter(t *testing.T) {
-	runTrial(t, "arbiter write-back quota slow-link relay: lost-disk 1 + kill-mount 1, "+
+	runTrial(t, "arbiter write-back quota slow-link relay: slow-server 2 + lost-disk 1 + kill-mount 1, "+
 		"cut-client 0 around snapshot, stop 0 + power 1, power 0 + power 1 + power 2")
 }
 
