@@ -55,8 +55,9 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 		gfid, err := v.walk(ctx, top)
 		if err == nil {
 			return gfid, nil
-		} else if ctx.Err() != nil { // the deadline has cut this attempt short, so an earlier one has the reason
-			continue
+		}
+		if ctx.Err() == nil { // otherwise the deadline has cut this attempt short, and an earlier one has the reason
+			last = err
 		}
 		if why := conns.refusal(); why != "" && time.Since(begin) > stoppedTimeout {
 			return fop.GFID{}, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: why}
@@ -65,7 +66,7 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 			time.Now().After(v.deadline)) {
 			cancel()
 		}
-		if last = err; fop.IsGone(err) && v.cfg.Subdir != "" {
+		if fop.IsGone(err) && v.cfg.Subdir != "" {
 			return fop.GFID{}, &mgmt.Error{Code: mgmt.CodeNoFile,
 				Message: fmt.Sprintf("directory %s does not exist in volume %s", v.cfg.Subdir, v.cfg.Volume)}
 		}
