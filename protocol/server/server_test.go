@@ -46,6 +46,7 @@ func openFile(t *testing.T, p *peer) xlator.File {
 
 func TestCalls(t *testing.T) {
 	top := newStub()
+	copy(top.data, "content") // now: the race detector does not see the order that tuning.Conn's system calls give
 	p := connect(t, serve(t, top, server.Config{}), nil)
 	p.wait(t, xlator.ChildUp)
 	ctx := context.Background()
@@ -69,7 +70,6 @@ func TestCalls(t *testing.T) {
 	d.Dir.Close()
 	<-top.entered
 
-	copy(top.data, "content")
 	o, err := p.Open(ctx, &fop.OpenReq{Req: root, GFID: fop.RootGFID, Content: 7})
 	if err != nil || string(o.Content) != "content" {
 		t.Fatalf("Open = %+v, %v", o, err)
