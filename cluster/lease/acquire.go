@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
@@ -83,7 +84,11 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 		if err != nil {
 			return err
 		}
-		if l.noteGrants(answers); !l.joined(answers) {
+		if l.noteGrants(answers); ctx.Err() != nil && l.granted != v.Up { // or a child is blamed for being slower
+			t.drop(l)
+			return syscall.EINTR
+		}
+		if !l.joined(answers) {
 			t.drop(l)
 			join = false
 			continue

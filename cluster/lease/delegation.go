@@ -59,10 +59,10 @@ func (e *delegation) mayHaveUnsent() bool {
 	return s != delegationAsked && s != delegationReturned
 }
 
-// noteDelegation gives the lease a write delegation if all bricks that have granted the lock have granted one.
+// noteDelegation gives a Settled lease a write delegation if all bricks that have granted the lock have granted one.
 func (t *Table) noteDelegation(l *Lease, granted set) {
 	e := &delegation{since: time.Now()}
-	if granted == l.granted && (l.alike || l.quiet && !t.group.Quorum.Divides()) {
+	if granted == l.granted && t.Settled(l, t.group.View()) {
 		e.state.Store(delegationGranted)
 	}
 	l.delegation.Store(e)
@@ -225,8 +225,8 @@ func (t *Table) settle(l *Lease) {
 }
 
 // settleRequest ends a delegation that has outlasted the use of its lease. It was granted too late for write-back, or
-// the lease has too few good copies left. Write-back now needs another lease, so only OnEntryRecall's function is
-// waited for.
+// just after afterRecall had settled the one before. Write-back now needs another lease, so only OnEntryRecall's
+// function is waited for.
 func (t *Table) settleRequest(l *Lease) {
 	e := l.delegation.Load()
 	if e == nil || e.state.CompareAndSwap(delegationAsked, delegationReturned) || !e.mayHaveUnsent() {

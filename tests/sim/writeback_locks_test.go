@@ -239,3 +239,24 @@ func TestCancelledWriteIsCompleted(t *testing.T) {
 		})
 	}
 }
+
+// A caller gives up a write while two bricks have granted the lease. The third is not blamed for being slower.
+func TestCancelledLeaseBlamesNobody(t *testing.T) {
+	for _, volume := range []config{kind("replica 3"), {name: "dispersed", bricks: 3, sets: 1, redundancy: 1}} {
+		script(t, volume, func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			f := newDelegatedFile(t, c, "f")
+			defer f.file.Close()
+			time.Sleep(time.Minute) // until the lease of its creation has expired
+			c.links[0].misbehave(func(op fop.Fop, _ any) faults.Action {
+				return faults.Action{Wait: either(op == fop.OpInodelk, after(time.Second/5), nil)}
+			})
+			patience, cancel := context.WithTimeout(ctx, time.Second/10)
+			defer cancel()
+			if _, err := f.file.Writev(patience, &fop.WritevReq{Req: req(), Data: []byte("x")}); s.blamed(0) {
+				t.Errorf("%s: the slow brick is blamed; the write gives %v", volume.name, err)
+			}
+		})
+	}
+}
