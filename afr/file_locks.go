@@ -122,6 +122,10 @@ func (f *file) awaitTurn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply
 }
 
 // askForLock takes or tests a lock on the online children. next picks which of the remaining ones to ask in parallel.
+//
+// It returns EREMCHG only if a quorum has granted the request or has a fence. Otherwise the other children may have
+// lost this client and given its locks away, which one child's fence must not hide
+// (TestOneBrickDoesNotVouchForLocks).
 func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set) set) (*fop.LkReply, error) {
 	g := f.r.group
 	v := g.View()
@@ -159,7 +163,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 		if q.Reclaim && g.Quorum.Met(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
 			return nil, members.ErrDown
 		}
-		if q.Cmd == fop.LkGet && !g.Quorum.Met(have|moved) { // xlator.CopyLocks takes EREMCHG for a quorum's answer
+		if !g.Quorum.Met(have | moved) {
 			errs = slices.DeleteFunc(errs, fop.IsMoved)
 		}
 		f.takeBack(ctx, q, &replies)
