@@ -179,10 +179,6 @@ func (r *replicaSet) linksOf(ctx context.Context, g fop.GFID, s set) (links []fo
 func (r *replicaSet) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	in := r.leases.Get(q.GFID)
 	defer r.leases.Put(in)
-	if q.Need == fop.InUse {
-		in.KeepEntryLease()
-		return &fop.Answer{}, nil
-	}
 	if r.group.Clean.Sound() == 0 || in.Shared(changes.Entry) {
 		return &fop.Answer{}, nil
 	}
@@ -196,6 +192,13 @@ func (r *replicaSet) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 		r.leases.Blame(context.WithoutCancel(ctx), l, changes.Entry, absent, []string{fop.HealerPrefix}, l.Members(v))
 	}
 	return &fop.Answer{Yes: r.leases.MayBuffer(l, true)}, nil
+}
+
+// KeepDelegation implements xlator.Volume.
+func (r *replicaSet) KeepDelegation(dir fop.GFID) {
+	in := r.leases.Get(dir)
+	defer r.leases.Put(in)
+	in.KeepEntryLease()
 }
 
 // Grant returns what every brick that is online has granted, or nothing if there is no quorum.

@@ -23,12 +23,6 @@ func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 	if d.vol.Single() {
 		return d.vol.Subs[0].Delegate(ctx, q)
 	}
-	if q.Need == fop.InUse {
-		for _, s := range d.vol.Subs {
-			s.Delegate(ctx, q)
-		}
-		return &fop.Answer{}, nil
-	}
 	// A lease on every subvolume costs more than a few changes do, so a guess has to be earned by a streak in
 	// proportion to their number. That keeps the cost per change the same on any volume.
 	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
@@ -40,6 +34,13 @@ func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 	got := xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Delegate, q)
 	refuses := func(a xlator.Result[*fop.Answer]) bool { return a.Err != nil || !a.Reply.Yes }
 	return &fop.Answer{Yes: !slices.ContainsFunc(got, refuses)}, nil
+}
+
+// KeepDelegation implements xlator.Volume.
+func (d *distribute) KeepDelegation(dir fop.GFID) {
+	for _, s := range d.vol.Subs {
+		s.KeepDelegation(dir)
+	}
 }
 
 // Grant returns what every subvolume has granted. A directory is created on all of them, and the

@@ -25,8 +25,6 @@ const (
 	Expected DelegationNeed = iota
 	// Possible: a change has just had to wait, and others may or may not follow.
 	Possible
-	// InUse: the caller relies on the delegation, so its leases are not idle. Nothing is sent, and the answer is no.
-	InUse
 )
 
 // Answer is the reply to a yes-or-no question.

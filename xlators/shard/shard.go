@@ -160,6 +160,9 @@ func (s *sharder) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer
 	return s.volume.Delegate(ctx, q)
 }
 
+// KeepDelegation implements xlator.Volume.
+func (s *sharder) KeepDelegation(dir fop.GFID) { s.volume.KeepDelegation(dir) }
+
 // Quota implements xlator.Quotas. Bricks count a sharded file by the size in its base file.
 func (s *sharder) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, error) {
 	return s.volume.Quota(ctx, q)

@@ -206,7 +206,8 @@ func (b *writeBehind) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.An
 	b.mu.Lock()
 	at, d := b.clock, b.dirs[q.GFID]
 	has := d != nil && d.delegated()
-	if b.mu.Unlock(); d != nil {
+	b.mu.Unlock()
+	if d != nil {
 		return &fop.Answer{Yes: has}, nil
 	}
 	if delegated, err := b.volume.Delegate(ctx, q); err != nil || !delegated.Yes {

@@ -32,8 +32,7 @@ func (b *writeBehind) bufferLink(q *fop.LinkReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to := b.mayDelay(&q.Req, q.From.Parent, q.From.Name), b.mayDelay(&q.Req, q.Parent, q.Name)
-	cost := fop.Space{Inodes: 2} // the new name, and a linkto file
-	if from == nil || to == nil || !b.account.take(b, cost) {
+	if from == nil || to == nil || !b.account.take(b, newNameCost()) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -50,15 +49,25 @@ func (b *writeBehind) bufferLink(q *fop.LinkReq) *fop.EntryReply {
 		b.learnNames(at, &r.PostDir)
 		return &r.Iatt, nil
 	}}
-	c.cost, later.Caller = cost, withGrant(q.Caller)
-	b.clock++
-	in := b.get(q.GFID)
-	in.delegated, in.touched = false, b.clock
-	b.delayNames(in, c, place{from, q.From.Name}, place{to, q.Name})
-	r := &fop.EntryReply{Iatt: q.Was}
+	later.Caller = withGrant(q.Caller)
+	r := &fop.EntryReply{Iatt: b.delayNewName(c, q.Was, q.Caller, place{from, q.From.Name}, place{to, q.Name})}
 	r.Iatt.Nlink++
-	r.Iatt.Flags &^= fop.IattReadDelegated
-	changedAt(&r.Iatt, q.Caller, false)
 	r.PreDir, r.PostDir = to.changed(q.Caller)
 	return r
+}
+
+// newNameCost is the space for a link or a rename: the new name, and a linkto file.
+func newNameCost() fop.Space { return fop.Space{Inodes: 2} }
+
+// delayNewName queues c, which links or renames a file, as an operation on both names. It returns the file's attributes
+// with their new ctime. The caller has taken newNameCost, and holds mu.
+func (b *writeBehind) delayNewName(c *change, file fop.Iatt, by *fop.Caller, from, to place) fop.Iatt {
+	c.cost = newNameCost()
+	b.clock++
+	in := b.get(file.GFID)
+	in.delegated, in.touched = false, b.clock
+	b.delayNames(in, c, from, to)
+	file.Flags &^= fop.IattReadDelegated
+	changedAt(&file, by, false)
+	return file
 }

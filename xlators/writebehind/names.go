@@ -193,7 +193,7 @@ func mayBeReserved(name string) bool {
 func (b *writeBehind) beforeBuffering(q *fop.Req, parents ...fop.GFID) {
 	for _, parent := range parents {
 		if holder, due := b.dueToKeep(parent); due && q.Later != nil {
-			b.volume.Delegate(context.Background(), &fop.DelegateReq{Req: *q, GFID: holder, Need: fop.InUse})
+			b.volume.KeepDelegation(holder)
 		}
 		b.slowDown(parent)
 	}

@@ -102,8 +102,7 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	if from == nil || to == nil || over != nil && over.changing > 0 || waitsLong(b.content) {
 		return nil
 	}
-	cost := fop.Space{Inodes: 2} // the new name, and a linkto file
-	if !b.account.take(b, cost) {
+	if !b.account.take(b, newNameCost()) {
 		return nil
 	}
 	if q.Victim != nil && !q.NameFree {
@@ -114,34 +113,26 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 		return nil
 	}
 	later := *q
-	later.NotDir = true
+	later.NotDir, later.Caller = true, withGrant(q.Caller)
 	// A rename to a free name destroys nothing, so it is sent even after a failure. Otherwise the next file to get the
 	// old name would replace this one.
 	c := &change{dones: []func(error){done}, always: q.NameFree}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) { return b.renameAfter(ctx, &later, c.before) }
-	c.cost, later.Caller = cost, withGrant(q.Caller)
 	c.before = slices.Clone(b.content)
-	b.clock++
-	in := b.get(q.Was.GFID)
-	in.delegated, in.touched = false, b.clock
-	if q.NameFree {
-		b.delayNames(in, c, place{from, q.OldName}, place{to, q.NewName})
-	} else {
+	if !q.NameFree {
 		over = b.get(q.Over.GFID)
 		if last := over.last(); last != nil {
 			c.before = append(c.before, last)
 		}
-		b.delayNames(in, c, place{from, q.OldName}, place{to, q.NewName})
+	}
+	r := &fop.RenameReply{Iatt: b.delayNewName(c, q.Was, q.Caller, place{from, q.OldName}, place{to, q.NewName})}
+	if !q.NameFree {
 		over.delegated, over.touched = false, b.clock
 		b.push(over, after(c, over)) // so that fstat on the replaced file waits for the rename
-	}
-	r := &fop.RenameReply{Iatt: q.Was}
-	r.PreOldDir, r.PostOldDir = from.changed(q.Caller)
-	r.PreNewDir, r.PostNewDir = to.changed(q.Caller)
-	changedAt(&r.Iatt, q.Caller, false)
-	if r.Iatt.Flags &^= fop.IattReadDelegated; !q.NameFree {
 		r.Replaced = withoutName(q.Over, q.Caller)
 	}
+	r.PreOldDir, r.PostOldDir = from.changed(q.Caller)
+	r.PreNewDir, r.PostNewDir = to.changed(q.Caller)
 	return r
 }
 

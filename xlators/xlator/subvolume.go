@@ -36,6 +36,9 @@ type Delegator interface {
 type Volume interface {
 	Delegator
 	FileMaker
+	// KeepDelegation says that the caller relies on the delegation for the names in dir, so that it does not expire as
+	// idle. It sends no message.
+	KeepDelegation(dir fop.GFID)
 	// Grant is Storage.Grant.
 	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)
 }
@@ -94,6 +97,8 @@ func (single) DelegationTerm() (term uint64, now bool) { return 0, false }
 func (single) Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil
 }
+
+func (single) KeepDelegation(fop.GFID) {}
 
 func (s single) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
 	return EachFile(qs, func(q *fop.MknodReq) (*fop.EntryReply, error) { return s.Mknod(ctx, q) })
