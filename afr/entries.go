@@ -82,10 +82,13 @@ func (r *replicaSet) holdOne(ctx context.Context, q *fop.Req, h *heldPlace) erro
 	default:
 		h.touches = lease.AllNames()
 	}
-	locksNames, wish := r.locksOnNames.byProgramIn(h.dir), *q
-	wish.Delegate = wish.Delegate || locksNames // the next locks can then be local
+	locksNames := r.locksOnNames.byProgramIn(h.dir)
+	if locksNames && !q.WantsDelegation() { // with a delegation, the next locks can be local
+		q = new(*q)
+		q.Delegate = true
+	}
 	var err error
-	h.lease, err = r.leases.Begin(ctx, &wish, in, changes.Entry, h.touches)
+	h.lease, err = r.leases.Begin(ctx, q, in, changes.Entry, h.touches)
 	if err == nil {
 		if err = r.reader.CheckLease(h.lease, changes.Entry); err == nil {
 			if locksNames {

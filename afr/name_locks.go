@@ -32,6 +32,7 @@ type nameLocks struct {
 	in map[fop.GFID][]*nameLock // guarded by mu; by directory
 }
 
+// A nameLock is a lock on a name, from its request until its unlock, whoever grants it.
 type nameLock struct {
 	q fop.EntrylkReq
 
@@ -46,6 +47,7 @@ type nameLock struct {
 	granted *fop.LockReply
 }
 
+// conflicts reports whether q wants a name that l covers, even for the same owner. "" stands for all names.
 func (l *nameLock) conflicts(q *fop.EntrylkReq) bool {
 	return l.q.Domain == q.Domain && (l.q.Name == q.Name || l.q.Name == "" || q.Name == "")
 }
@@ -56,7 +58,9 @@ func (r *replicaSet) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockR
 		return r.unlockName(ctx, q)
 	}
 	if xlator.IsAnswered(ctx) && q.Name != "" { // write-back needs the lease next, and it may make this lock local
-		r.Delegate(ctx, &fop.DelegateReq{Req: fop.Req{Caller: q.Caller, Delegate: true}, GFID: q.GFID})
+		if under, _ := r.entryDelegation(q.GFID); under == nil {
+			r.Delegate(ctx, &fop.DelegateReq{Req: fop.Req{Caller: q.Caller, Delegate: true}, GFID: q.GFID})
+		}
 	}
 	if reply := r.lockLocally(q); reply != nil {
 		return reply, nil
