@@ -218,33 +218,31 @@ func (m *renaming) findBoth(ctx context.Context, from, to fop.Link, op subvols.O
 	findNew := func() (*intent.Entry, error) {
 		op := op
 		op.Everywhere = m.everywhere || m.isDir
-		return m.find(ctx, to, q.Over.GFID, op)
+		dst, err := m.find(ctx, to, q.Over.GFID, op)
+		if fop.Errno(err) == syscall.ENOENT && q.Flags != fop.RenameExchange {
+			return nil, nil
+		}
+		return dst, err
 	}
-	got := make([]xlator.Result[*intent.Entry], 2)
-	atOnce := q.Was.Known() && from != to // the caches say which kind of lookup the new name needs
-	if atOnce {
-		got = xlator.Each(2, func(k int) (*intent.Entry, error) {
-			if k == 0 {
-				return findOld()
-			}
-			return findNew()
-		})
-	} else {
-		got[0].Reply, got[0].Err = findOld()
+	unexpected := func(src *intent.Entry) bool { return src.Iatt.IsDir() && !m.isDir }
+
+	if q.Was.Known() && from != to { // the caches say which kind of lookup the new name needs
+		finds := []func() (*intent.Entry, error){findOld, findNew}
+		got := xlator.Each(len(finds), func(k int) (*intent.Entry, error) { return finds[k]() })
+		if got[0].Err != nil || !unexpected(got[0].Reply) {
+			return got[0].Reply, got[1].Reply, cmp.Or(got[0].Err, got[1].Err)
+		}
 	}
-	if src, err = got[0].Reply, got[0].Err; err != nil {
+	if src, err = findOld(); err != nil {
 		return nil, nil, err
 	}
-	unexpected := src.Iatt.IsDir() && !m.isDir
-	if m.isDir = m.isDir || unexpected; unexpected && q.OldParent != q.NewParent {
-		return nil, nil, intent.ErrRace
+	if unexpected(src) {
+		m.isDir = true
+		if q.OldParent != q.NewParent {
+			return nil, nil, intent.ErrRace
+		}
 	}
-	if dst, err = got[1].Reply, got[1].Err; unexpected || !atOnce {
-		dst, err = findNew()
-	}
-	if fop.Errno(err) == syscall.ENOENT && q.Flags != fop.RenameExchange {
-		return src, nil, nil
-	}
+	dst, err = findNew()
 	return src, dst, err
 }
 

@@ -148,18 +148,18 @@ func (n *Name) relink(ctx context.Context, file *Entry) error {
 
 // cleanUp removes what a committed rename no longer needs, once the commit is durable.
 func (n *Name) cleanUp(ctx context.Context, q *fop.RenameReq, oldHashed int, s state) error {
-	if s.parked == nil {
-		if oldHashed != s.file.Sub {
-			n.Locks.Of(q.OldParent, q.OldName).DropLinktoOnUnlock(n.Own, s.file.Iatt.GFID, s.file.Sub, q.OldParent,
-				q.NewParent)
+	unsynced := []fop.GFID{q.OldParent, q.NewParent}
+	if s.parked != nil {
+		if err := n.Vol.MakeDurable(ctx, &n.Own, s.file.Sub, unsynced...); err != nil {
+			return err
 		}
-		return nil
-	}
-	if err := n.Vol.MakeDurable(ctx, &n.Own, s.file.Sub, q.OldParent, q.NewParent); err != nil {
-		return err
+		unsynced = nil
 	}
 	if oldHashed != s.file.Sub {
-		n.Vol.DropLinkto(ctx, new(n.on(n.Own, oldHashed)), oldHashed, q.OldParent, q.OldName, s.file.Iatt.GFID)
+		n.Locks.Of(q.OldParent, q.OldName).DropLinktoOnUnlock(n.Own, s.file.Iatt.GFID, s.file.Sub, unsynced...)
+	}
+	if s.parked == nil {
+		return nil
 	}
 	return n.settle(ctx, s, subvols.OwnRequest(&q.Req))
 }

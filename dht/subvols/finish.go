@@ -19,7 +19,7 @@ const mostFinishing = 256
 // finishing has the locks on the names whose linkto files are being removed in the background.
 type finishing struct {
 	mu    sync.Mutex
-	locks map[*NameLock]chan struct{} // guarded by mu; closed after the unlock
+	locks map[fop.Link]*NameLock // guarded by mu
 }
 
 // DropLinktoOnUnlock has Unlock remove the locked name's linkto file, which has the GFID g. The name is gone from
@@ -36,19 +36,19 @@ func (l *NameLock) DropLinktoOnUnlock(q fop.Req, g fop.GFID, data int, dirs ...f
 
 // finishLater starts finishNow in the background, or returns false.
 func (l *NameLock) finishLater() bool {
-	f, done := &l.v.finishing, make(chan struct{})
+	f, name := &l.v.finishing, fop.Link{Parent: l.q.GFID, Name: l.q.Name}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !l.IsDelegated() || len(f.locks) >= mostFinishing {
+	if !l.IsDelegated() || len(f.locks) >= mostFinishing || f.locks[name] != nil {
 		return false
 	}
-	f.locks[l] = done
+	f.locks[name], l.finished = l, make(chan struct{})
 	l.v.Work.Go(func() {
 		l.finishNow(xlator.Answered()) // a buffered change may wait for it
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		delete(f.locks, l)
-		close(done)
+		delete(f.locks, name)
+		close(l.finished)
 	})
 	return true
 }
@@ -56,16 +56,26 @@ func (l *NameLock) finishLater() bool {
 // AwaitFinish waits for this client's background work on a name, or on AllNames. A request that overtook it would be
 // correct, but would stumble over the linkto file and the lock.
 func (v *Volume) AwaitFinish(dir fop.GFID, name string) {
-	v.finishing.await(func(l *NameLock) bool { return l.q.GFID == dir && (l.q.Name == name || name == AllNames) })
+	f := &v.finishing
+	if name == AllNames {
+		f.await(func(l *NameLock) bool { return l.q.GFID == dir })
+		return
+	}
+	f.mu.Lock()
+	l := f.locks[fop.Link{Parent: dir, Name: name}]
+	f.mu.Unlock()
+	if l != nil {
+		<-l.finished
+	}
 }
 
 // await waits for the background work under the locks for which due is true.
 func (f *finishing) await(due func(*NameLock) bool) {
 	var pending []chan struct{}
 	f.mu.Lock()
-	for l, done := range f.locks {
+	for _, l := range f.locks {
 		if due(l) {
-			pending = append(pending, done)
+			pending = append(pending, l.finished)
 		}
 	}
 	f.mu.Unlock()

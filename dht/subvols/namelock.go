@@ -23,8 +23,9 @@ type NameLock struct {
 	under *fop.Delegation // see fop.LockReply.Under
 
 	// See DropLinktoOnUnlock.
-	last   func(context.Context)
-	linkto fop.GFID
+	last     func(context.Context)
+	linkto   fop.GFID
+	finished chan struct{} // closed after an unlock in the background
 }
 
 // NewOwner returns a fresh lock owner. An operation must use one owner for all its names. Otherwise a client that wants

@@ -71,7 +71,7 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		v.Subs, v.offline = append(v.Subs, sub), append(v.offline, &fop.Breaker{})
 	}
 	v.Inodes.init()
-	v.finishing.locks = map[*NameLock]chan struct{}{}
+	v.finishing.locks = map[fop.Link]*NameLock{}
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
 	arriving := strings.Fields(opts.Str("arriving-subvolumes", ""))
 	for i, name := range v.Names {
