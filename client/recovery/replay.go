@@ -25,8 +25,8 @@ type replay struct {
 	c           *Client
 	failed      map[fop.GFID]error    // inodes that have lost a change
 	lostContent map[fop.GFID]bool     // files with data that has not even reached a conflict file
-	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
 	lostLink    map[fop.GFID]bool     // files that have not got a name which programs believe them to have
+	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting

@@ -325,7 +325,8 @@ func packTree(tar, root string, files int) error {
 	if err := writeTree(root, files, 50); err != nil {
 		return err
 	}
-	return sh(`cd %s && git init -q && git config user.name b && git config user.email b@b && git config gc.auto 0 && git add -A && git commit -qm x && tar -cf %s .`, root, tar)
+	return sh(`cd %s && git init -q && git config user.name b && git config user.email b@b &&
+git config gc.auto 0 && git add -A && git commit -qm x && tar -cf %s .`, root, tar)
 }
 
 // writeTree writes source-like files of 0.5 to 16 KiB, perDir in each directory, two levels down.
