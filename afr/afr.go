@@ -28,6 +28,7 @@
 //	cluster/members  which bricks are online, and which of their answers counts
 //	cluster/lease    the locks and marks under which changes are made
 //	cluster/names    committing or aborting interrupted namespace operations
+//	cluster/trail    the queue for a slow arbiter, which changes do not wait for (trailing.go)
 //
 // A dispersed set (ec/disperse) uses all of this, with a data path of its own. data_path.go is what this package offers
 // to such a translator, and heal.Format what it requires of it.

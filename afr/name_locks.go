@@ -57,7 +57,8 @@ func (r *replicaSet) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockR
 	if q.Cmd == fop.LockUnlock {
 		return r.unlockName(ctx, q)
 	}
-	if xlator.IsAnswered(ctx) && q.Name != "" { // write-back needs the lease next, and it may make this lock local
+	// The change needs the lease next, which may make this lock local. That spares a wait for a slow arbiter.
+	if q.Name != "" && (xlator.IsAnswered(ctx) || q.ByProgram() && q.Cmd == fop.LockWait && r.group.ArbiterMayTrail()) {
 		if under, _ := r.entryDelegation(q.GFID); under == nil {
 			r.Delegate(ctx, &fop.DelegateReq{Req: fop.Req{Caller: q.Caller, Delegate: true}, GFID: q.GFID})
 		}

@@ -28,6 +28,8 @@ const FreshFor = timeouts.MarkWatch
 // For example, C is offline, and A and B are sound. Other clients blame C with every change, which concerns nobody. A
 // client that can reach only B and C has to blame A on B, and B then ends our reliance on A.
 //
+// An arbiter is the exception. It may be trailing, and so answers for the set only after a look at the inode's marks.
+//
 // Where two quorums need not meet, bricks are sound only all together.
 type Cleanliness struct {
 	all    quorum.Set

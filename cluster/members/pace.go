@@ -24,7 +24,7 @@ type pace struct {
 
 const (
 	// paceEvery is how often the round trips are measured while the set is in use.
-	paceEvery = 10 * time.Second
+	paceEvery = 2 * time.Second
 	// paceSamples is how many round trips are timed. The shortest counts, since the others may have waited for a CPU.
 	paceSamples = 3
 	// leastLag is the least difference that is worth the trouble.

@@ -57,7 +57,7 @@ func TestFarArbiterSetsNoPace(t *testing.T) {
 				near := farBills(t, conf, false, buffered)
 				for k, far := range farBills(t, conf, true, buffered) {
 					report, waits := t.Logf, (far.took-near[k].took)/roundTrip
-					if waits > 5 {
+					if int(waits) > 3*max(conf.sets, 1) { // each set waits once, to open an epoch
 						report = t.Errorf
 					}
 					report("%s: %v with a far arbiter and %v with a near one, a difference of %d round trips",
