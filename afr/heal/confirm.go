@@ -281,6 +281,9 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 		if q.Deltas == nil {
 			return nil, nil
 		}
+		if own := c.mayLag(i, against, lost[i]); !own.IsZero() { // first, in case the brick fails partway
+			q.Deltas = append(h.blameDeltas(own, only(i)), q.Deltas...)
+		}
 		return h.children[i].Xattrop(ctx, q)
 	})
 	for i := range speaking.Each {
@@ -289,6 +292,22 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 		}
 	}
 	return nil
+}
+
+// mayLag returns what child i has to blame itself for, when it blames those in against for lost.
+//
+// An arbiter's blame voids a brick's fop.ArbiterTrails, because a client stores it only after the arbiter has caught up
+// (changelog.Matrix.Trailed). We cannot know that it has. Without a mark of its own, it would become the source for
+// that brick, and undo synced changes there (TestTrailingArbiterIsNoWitness).
+func (c *copies) mayLag(i int, against set, lost changes.Counters) (own changes.Counters) {
+	for j := range against.Each {
+		for k, n := range beyond(lost, c.m.Pending[i][j]) {
+			if n != 0 && c.m.Arbiter.Has(i) && c.m.Trailed(changes.Class(k)) != 0 {
+				own[k] = 1
+			}
+		}
+	}
+	return own
 }
 
 // beyond returns lost without the classes that are already blamed. The recorded dirty regions (xlators/regions) stay
