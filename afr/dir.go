@@ -92,6 +92,11 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	if q.Off == 0 {
 		clear(d.given)
 		d.whole, d.resumed = nil, false
+		if d.child == d.r.group.Arbiter { // it may have begun to trail since it was chosen
+			if err := d.reopen(ctx, &q.Req, 0); err != nil && !fop.IsGone(err) {
+				return nil, err
+			}
+		}
 	}
 	var bad set
 	switch good, err := d.r.reader.GoodCopies(ctx, d.gfid, changes.Entry); {

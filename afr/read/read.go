@@ -64,8 +64,8 @@ func (r *Reader) GoodCopies(ctx context.Context, g fop.GFID, class changes.Class
 	if sound := r.Leases.SoundFor(g, v); sound == v.Up || sound != 0 && class == changes.Entry {
 		return sound, nil
 	}
-	if good, ok := r.Leases.RecentlyGood(g, class, v); ok {
-		return r.unlessOffline(good, v.Up)
+	if good, ok := r.Leases.RecentlyGood(g, class, v); ok && (good == 0 || good&r.group.Storing() != 0) {
+		return r.unlessOffline(good, v.Up) // an arbiter alone may have begun to trail since
 	}
 	return r.goodByMarks(ctx, g, class, v)
 }
