@@ -64,13 +64,24 @@ func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
 		case answers.OK() == g.Storing() && !nearLinkLimit(first.Reply):
 			h := header(g.Arbiter)
 			h.Trailing = t.followUp(heritageOf(first.Reply))
-			return answers.And(send(ctx, arbiter, func(int) fop.Req { return h }))
+			queued := send(ctx, arbiter, func(int) fop.Req { return h })
+			if t.lostMember() && !g.Trail.Has(h.Session) {
+				queued.Results[0].Err = members.ErrDown
+			}
+			return answers.And(queued)
 		case !fop.MayHaveChanged(first.Err) && first.Err != nil &&
 			failedWith(answers.Errs(), fop.Errno(first.Err)) == g.Storing():
 			return withArbiter(g.Group, answers)
 		}
 		return answers.And(send(ctx, arbiter, header))
 	}
+}
+
+// lostMember reports whether a brick has left a lease since prepare, because it has missed a concurrent change. The
+// arbiter may have blamed it already, which voids its fop.ArbiterTrails. Blame that is sent later waits for the queue.
+func (t *transaction) lostMember() bool {
+	v := t.r.group.View()
+	return slices.ContainsFunc(t.leases, func(l *lease.Lease) bool { return l.Members(v) != t.r.group.All() })
 }
 
 // nearLinkLimit reports whether a new name has given its inode or directory more than safeLinks links.
@@ -141,14 +152,15 @@ func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.Vi
 	return reply
 }
 
-// askToSync sends q to the online children. If it is only a sync, and both data bricks succeed, a slow arbiter counts as
-// having synced too. That is as for a file's data: the changes are durable on a quorum, and the arbiter is never elected
-// after a blackout. It really syncs before the dirty marks go.
+// askToSync sends q to the online children. If it only syncs changes under trailing leases, and both data bricks
+// succeed, the arbiter counts as having synced too. Should it lose them in a power failure, the leases' marks outvote
+// it. It really syncs before those go.
 func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) members.Answers[*fop.ReleaseReply] {
 	g := r.group
 	release := func(i int) (*fop.ReleaseReply, error) { return g.Children[i].Release(ctx, q) }
 	doesMore := func(it fop.ReleaseItem) bool { return !it.NoUnlock || len(it.Undo) > 0 }
-	if !q.Sync || q.EveryBrick || slices.ContainsFunc(q.Items, doesMore) || !g.ArbiterMayTrail() {
+	if !q.Sync || q.EveryBrick || slices.ContainsFunc(q.Items, doesMore) || !g.ArbiterMayTrail() ||
+		!r.leases.AllTrail(q.Items) {
 		return members.Ask(g.View().Up, release)
 	}
 	answers := members.Ask(g.Storing(), release)

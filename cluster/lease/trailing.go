@@ -153,3 +153,29 @@ func (t *Table) LetTrail(ctx context.Context, q *fop.Req, l *Lease) {
 		t.afterRecall(l, func() { l.end(toRelease) })
 	}
 }
+
+// AllTrail reports whether fop.ArbiterTrails covers this client's changes of the inodes in items, or of all inodes if
+// there are none. Items have to include a directory whose entries it has leased, or the sync may well be about another
+// client's changes.
+func (t *Table) AllTrail(items []fop.ReleaseItem) bool {
+	var slots []*slot
+	own := len(items) == 0
+	if own {
+		slots = t.reaper.all()
+	}
+	for _, it := range items {
+		if in := t.peek(it.GFID); in != nil {
+			slots = append(slots, &in.contents, &in.names)
+		}
+	}
+	v, all := t.group.View(), true
+	for _, s := range slots {
+		s.in.mu.Lock()
+		if l := s.lease; l != nil {
+			trails := l.trails && l.members(v) == t.group.All()
+			own, all = own || trails && l.entry, all && (trails || !l.changed[l.trailingClass()])
+		}
+		s.in.mu.Unlock()
+	}
+	return own && all
+}

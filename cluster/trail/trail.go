@@ -41,6 +41,9 @@ const (
 	// lockPatience is how long the queue waits for a lock that another client has on this brick alone. That client is
 	// about to give it up, unless its unlock is held up by a queue of its own that waits for us.
 	lockPatience = 2 * time.Second
+	// lockTries is how often it asks again for a lock on an inode that the brick lacks. Each time takes a round trip,
+	// and another client's queue is usually behind by two at most.
+	lockTries = 4
 )
 
 // A Connection is a translator that leads to one brick, and names its session in each xlator.ChildUp.
@@ -97,6 +100,12 @@ func (x *Queue) Drain(ctx context.Context) error {
 	case <-ctx.Done():
 		return syscall.EINTR
 	}
+}
+
+// Has waits for the queue, and reports whether the brick has performed all that was queued in a session.
+func (x *Queue) Has(session uint64) bool {
+	x.Drain(context.Background())
+	return x.Session() == session
 }
 
 // Eject implements xlator.Ejector.
@@ -190,9 +199,7 @@ func (x *Queue) advance(steps []*step) int {
 	var refusal error
 	for n, r := range results {
 		s := steps[at[n]]
-		if fop.Errno(r.Err) == syscall.EAGAIN {
-			r = x.awaitLock(s.q)
-		}
+		r = x.awaitLock(s.q, r)
 		if err := s.answer(r); refusal == nil && (err != nil || fop.MayHaveChanged(r.Err)) {
 			refusal = fmt.Errorf("it could not follow the other bricks (%T: %w)", s.q, cmp.Or(err, r.Err))
 		}
@@ -200,7 +207,7 @@ func (x *Queue) advance(steps []*step) int {
 	if refusal == nil {
 		return at[len(results)-1] + 1
 	}
-	if session == x.Session() {
+	if x.session.CompareAndSwap(session, 0) { // ChildDown may come later
 		x.conn.Eject(refusal.Error())
 	}
 	return max(at[len(results)-1]+1, drop(steps, at[len(results):]))
@@ -245,17 +252,18 @@ func withoutWaiting(q request) request {
 	return q
 }
 
-// awaitLock repeats a request that has failed with EAGAIN in a compound, if it is for a lock.
-func (x *Queue) awaitLock(q request) (r xlator.Result[any]) {
-	ctx, cancel := context.WithTimeout(context.Background(), lockPatience)
-	defer cancel()
-	switch q := q.(type) {
-	case *fop.InodelkReq:
-		r.Reply, r.Err = x.conn.Inodelk(ctx, q)
-	case *fop.EntrylkReq:
-		r.Reply, r.Err = x.conn.Entrylk(ctx, q)
-	default:
-		r.Err = syscall.EAGAIN
+// awaitLock returns r, the answer to q in a compound, unless q is for a lock and another client is in the way. That
+// client may have the lock, or the inode may still be in its queue.
+func (x *Queue) awaitLock(q request, r xlator.Result[any]) xlator.Result[any] {
+	for try := 0; try < lockTries && (fop.Errno(r.Err) == syscall.EAGAIN || fop.IsGone(r.Err)); try++ {
+		ctx, cancel := context.WithTimeout(context.Background(), lockPatience)
+		switch q := q.(type) {
+		case *fop.InodelkReq:
+			r.Reply, r.Err = x.conn.Inodelk(ctx, q)
+		case *fop.EntrylkReq:
+			r.Reply, r.Err = x.conn.Entrylk(ctx, q)
+		}
+		cancel()
 	}
 	return r
 }
