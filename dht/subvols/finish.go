@@ -42,8 +42,10 @@ func (l *NameLock) finishLater() bool {
 	if !l.IsDelegated() || len(f.locks) >= mostFinishing || f.locks[name] != nil {
 		return false
 	}
+	earlier := f.pending(removing(l.sub, l.linkto))
 	f.locks[name], l.finished = l, make(chan struct{})
 	l.v.Work.Go(func() {
+		awaitAll(earlier)
 		l.finishNow(xlator.Answered()) // a buffered change may wait for it
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -69,17 +71,32 @@ func (v *Volume) AwaitFinish(dir fop.GFID, name string) {
 	}
 }
 
+// removing selects the locks under which a linkto file of g is removed from sub. Those of one file are links to one
+// inode, so their changes have to take turns: replicas must agree on which of them deletes it.
+func removing(sub int, g fop.GFID) func(*NameLock) bool {
+	return func(l *NameLock) bool { return l.sub == sub && l.linkto == g }
+}
+
 // await waits for the background work under the locks for which due is true.
 func (f *finishing) await(due func(*NameLock) bool) {
-	var pending []chan struct{}
 	f.mu.Lock()
+	pending := f.pending(due)
+	f.mu.Unlock()
+	awaitAll(pending)
+}
+
+// pending returns the locks for which due is true. mu is held.
+func (f *finishing) pending(due func(*NameLock) bool) (locks []*NameLock) {
 	for _, l := range f.locks {
 		if due(l) {
-			pending = append(pending, l.finished)
+			locks = append(locks, l)
 		}
 	}
-	f.mu.Unlock()
-	for _, done := range pending {
-		<-done
+	return locks
+}
+
+func awaitAll(locks []*NameLock) {
+	for _, l := range locks {
+		<-l.finished
 	}
 }

@@ -74,8 +74,7 @@ func (v *Volume) ArrivedXattr(from int) fop.Xattr {
 // All linkto files get the same fixed times, because one replica may create the inode where the others only link it.
 func (v *Volume) MakeLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string, a *fop.Iatt,
 	extra ...fop.Xattr) error {
-	// The file's other linkto files are the same inode. Replicas must agree on whether a removal has deleted that.
-	v.finishing.await(func(l *NameLock) bool { return l.sub == sub && l.linkto == a.GFID })
+	v.finishing.await(removing(sub, a.GFID))
 	own := UnnoticedFor(q)
 	own.Caller.UID, own.Caller.GID, own.Session, own.Hash = a.UID, a.GID, q.Session, cmp.Or(q.Hash, v.HashOf(name))
 	xs := append([]fop.Xattr{v.LinktoXattr(target)}, extra...)

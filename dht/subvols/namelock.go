@@ -134,9 +134,13 @@ func (v *Volume) LockNameToHeal(ctx context.Context, q *fop.Req, sub int, parent
 
 // Unlock releases the lock, even if ctx has ended.
 func (l *NameLock) Unlock(ctx context.Context) {
-	if l.last == nil || !l.finishLater() {
-		l.finishNow(ctx)
+	if l.last != nil {
+		if l.finishLater() {
+			return
+		}
+		l.v.finishing.await(removing(l.sub, l.linkto))
 	}
+	l.finishNow(ctx)
 }
 
 // finishNow takes any last step, and releases the lock.

@@ -474,6 +474,30 @@ func TestNextLinktoWaitsForRemoval(t *testing.T) {
 	})
 }
 
+// The same goes for two removals. While a brick is stale each is made on condition that it is not the last, which the
+// bricks would judge differently.
+func TestLinktoRemovalsTakeTurns(t *testing.T) {
+	onSets(t, 2, func(s *sim, p *writeBackProgram, _ *client) {
+		s.whileOffline(p.c, 3, func() { s.do(p.c, "touch "+s.nameOn(fop.RootGFID, 1, "missed")) })
+		time.Sleep(time.Minute)
+		dir, _ := s.holding(p.c)
+		file, names := "d/"+s.nameOn(dir, 0, "f"), []string{s.nameOn(dir, 1, "x"), s.nameOn(dir, 1, "y")}
+		s.do(p.c, "touch "+file, "ln "+file+" d/"+names[0], "ln "+file+" d/"+names[1])
+		for i, l := range p.c.links[3:] {
+			l.misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				if u, ok := q.(*fop.UnlinkReq); ok && u.Name == names[i/2] {
+					a.Wait = after(50 * trip)
+				}
+				return a
+			})
+		}
+		s.do(p.c, "rm d/"+names[0], "rm d/"+names[1])
+		if time.Sleep(time.Minute); s.blamed(4) || s.blamed(5) {
+			t.Error("a brick that was online throughout needs healing")
+		}
+	})
+}
+
 // Another client puts a file into an empty directory while an rmdir is asking for its delegation. The rmdir fails.
 func TestRmdirOfDirectoryThatFills(t *testing.T) {
 	onSets(t, 3, func(s *sim, p *writeBackProgram, other *client) {
