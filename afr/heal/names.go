@@ -172,8 +172,13 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 
 // noteChanges stores the names in child i's index, which in a split-brain show who changed a name last. blames is set
 // if i blames another child.
+//
+// A brick that could not follow a verdict lists the names that it is wrong about (xlators/journal). Its index proves
+// nothing, or an aborted unlink would count as the last change (TestEveryBrickIsOverruled).
 func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool) {
-	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) {
+	own := d.copies.m.Pending[i][i]
+	overruled := own[changes.Entry] != 0 && own[changes.Data] == 0
+	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) || overruled {
 		return
 	}
 	d.changes[i] = make(map[string]bool, len(got.Reply))

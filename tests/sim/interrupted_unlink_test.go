@@ -135,3 +135,41 @@ func TestUnlinkAfterFailedLookup(t *testing.T) {
 		s.do(m, "rm a/x")
 	})
 }
+
+// Two unlinks reach only brick 0. One is aborted, since the others refuse it. The other is committed, and they cannot
+// replay it. So every brick blames itself, and healing merges the copies. The file whose unlink was aborted survives.
+func TestEveryBrickIsOverruled(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		s.do(c, "touch aborted", "write aborted text", "touch committed")
+		aborted, committed := s.resolve(c, "rm aborted"), s.resolve(c, "rm committed")
+		for i := 1; i < 3; i++ {
+			s.bricks[i].disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+				if op == fop.OpUnlink {
+					a.Err = syscall.EPERM
+				}
+				return a
+			})
+			c.links[i].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
+				if u, ok := q.(*fop.UnlinkReq); ok && u.Name == "committed" {
+					a.Wait = after(100 * time.Millisecond)
+				}
+				return a
+			})
+		}
+		var both sync.WaitGroup
+		both.Go(func() { committed() })
+		time.Sleep(10 * time.Millisecond)
+		if aborted() == nil {
+			t.Error("the unlink has succeeded")
+		}
+		both.Wait()
+		for _, b := range s.bricks {
+			b.disk.SetRule(nil)
+		}
+		time.Sleep(time.Minute)
+		s.healAll()
+		s.wantInTree(c, "aborted=text")
+	})
+}
