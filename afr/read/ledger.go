@@ -40,13 +40,6 @@ func (l ledger) Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 	return found, l.CheckNotRemoved(ctx, g, &m, gone)
 }
 
-func (l ledger) SameBlame(a, b []fop.Xattr) bool {
-	m := l.group.Matrix()
-	l.group.EnterMarks(&m, 0, a)
-	l.group.EnterMarks(&m, 1, b)
-	return m.Pending[0] == m.Pending[1] && !m.Mixed()
-}
-
 // conditionOf interprets the counters of an inode, apart from the caller's own dirty mark.
 //
 // A full or failing disk can keep its copy dirty indefinitely, so for data and metadata a dirty mark does not count as

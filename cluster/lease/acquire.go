@@ -190,13 +190,14 @@ func (l *Lease) noteGrants(answers lockAnswers) {
 
 // A lockRequest is an Inodelk or an Entrylk, depending on the lease that it is sent for.
 type lockRequest struct {
-	cmd        fop.LockCmd
-	owner      fop.LkOwner
-	name       string
-	share      fop.Share
-	mark       []fop.Xattr
-	want       []string
-	delegation bool
+	cmd         fop.LockCmd
+	owner       fop.LkOwner
+	name        string
+	share       fop.Share
+	mark        []fop.Xattr
+	want        []string
+	delegation  bool
+	ifBlameless bool
 }
 
 // grantRequest asks for the lease's lock, its dirty mark and the counters.
@@ -212,11 +213,11 @@ func (t *Table) send(ctx context.Context, l *Lease, i int, h fop.Req, r lockRequ
 	if l.entry {
 		return t.group.Children[i].Entrylk(ctx, &fop.EntrylkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
 			Owner: r.owner, Cmd: r.cmd, Name: r.name, Mark: r.mark, Want: r.want,
-			WriteDelegation: r.delegation, Share: r.share})
+			WriteDelegation: r.delegation, IfBlameless: r.ifBlameless, Share: r.share})
 	}
 	return t.group.Children[i].Inodelk(ctx, &fop.InodelkReq{Req: h, GFID: l.in.gfid, Domain: t.group.Name,
 		Owner: r.owner, Cmd: r.cmd, Type: fop.LkWrite, Mark: r.mark, Want: r.want,
-		WriteDelegation: r.delegation, Share: r.share})
+		WriteDelegation: r.delegation, IfBlameless: r.ifBlameless, Share: r.share})
 }
 
 // errorsOf returns the errors, by child.

@@ -24,8 +24,6 @@ type Ledger interface {
 	// The Condition is valid in either case.
 	Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 		answers []xlator.Result[*fop.LockReply]) (Condition, error)
-	// SameBlame reports whether the xattrs of two copies have the same marks, apart from the dirty ones.
-	SameBlame(a, b []fop.Xattr) bool
 	// AwaitRemovers waits for clients that may be deleting g right now. present are the bricks that have it.
 	AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present quorum.Set)
 }

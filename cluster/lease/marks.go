@@ -60,7 +60,7 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed
 	case len(names) == 2:
 		c[changes.Entry] = 2
 	}
-	ok, err := t.count(ctx, l, on, &fop.XattropReq{EntryCreate: names, Deltas: t.ledger.Blame(c, missed)})
+	ok, err := t.countBlame(ctx, l, on, &fop.XattropReq{EntryCreate: names, Deltas: t.ledger.Blame(c, missed)})
 	l.in.mu.Lock()
 	l.blames++
 	if class == changes.Data {

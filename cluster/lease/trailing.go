@@ -2,9 +2,9 @@ package lease
 
 import (
 	"context"
-	"errors"
 
 	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -19,6 +19,11 @@ import (
 //	    (invariant 3). The sync waits for the queue, and fails if the queue has.
 //	T3. The arbiter's vote counts against a data brick only when it has really been cast. The request for it waits for
 //	    the queue too.
+//	T4. The arbiter refuses the lock if it blames anybody. One data brick has then lost this client, and others have
+//	    changed the inode without the second. The queued changes would overwrite theirs (TestLateLockIsRefused).
+//	T5. The arbiter blames a data brick only after the other one has, once the queue has drained. That proves that the
+//	    two held the lock at the same time. An arbiter that got it too late has an outdated copy, and its blame could make
+//	    that the only one that looks good (TestLateArbiterBlamesNobody).
 //
 // For example, a client deletes a file and dies at once, together with brick A. The arbiter still has the name. B's
 // mark makes the arbiter's copy of the directory stale, so the name does not come back (TestTrailingClientDies).
@@ -87,12 +92,14 @@ func (t *Table) lockAhead(ctx context.Context, q *fop.Req, l *Lease, try func(i 
 	expected.Session = session
 	answers[g.Arbiter].Reply = &expected
 	h := fop.Req{Caller: q.Caller, Session: session, Trailing: func(_, reply any, err error) error {
-		if err != nil {
-			return err
+		if err == nil && expected.WriteDelegation && !reply.(*fop.LockReply).WriteDelegation {
+			t.RecallWrite(l.in.gfid)
 		}
-		return t.checkGrant(l, expected, reply.(*fop.LockReply))
+		return err
 	}}
-	t.send(ctx, l, g.Arbiter, h, t.grantRequest(q, l, fop.LockWait, false))
+	request := t.grantRequest(q, l, fop.LockWait, false)
+	request.ifBlameless = true // T4
+	t.send(ctx, l, g.Arbiter, h, request)
 	return answers
 }
 
@@ -106,23 +113,6 @@ func (t *Table) untroubled(ctx context.Context, l *Lease, answers lockAnswers) b
 		}
 	}
 	return err == nil && found.Blameless && !found.Interrupted[l.trailingClass()]
-}
-
-// errOtherMarks is why an arbiter is ejected whose grant of a lock was not as expected.
-var errOtherMarks = errors.New("its copy has pending counters that the data bricks lack")
-
-// checkGrant compares the arbiter's grant of a trailing lease with the expected one.
-//
-// Its marks differ if a data brick has lost this client meanwhile, and others have used the inode without the second
-// one. The lease must not go on with the arbiter and that second brick then.
-func (t *Table) checkGrant(l *Lease, expected fop.LockReply, got *fop.LockReply) error {
-	if !t.ledger.SameBlame(expected.Xattrs, got.Xattrs) {
-		return errOtherMarks
-	}
-	if expected.WriteDelegation && !got.WriteDelegation {
-		t.RecallWrite(l.in.gfid)
-	}
-	return nil
 }
 
 // LetTrail makes a trailing lease of one that was taken before the arbiter might trail, if it could be taken as one
@@ -152,4 +142,19 @@ func (t *Table) LetTrail(ctx context.Context, q *fop.Req, l *Lease) {
 		t.keepOnly(l, stored)
 		t.afterRecall(l, func() { l.end(toRelease) })
 	}
+}
+
+// countBlame is count for the blame under a lease, in the order that T5 requires.
+func (t *Table) countBlame(ctx context.Context, l *Lease, on set, q *fop.XattropReq) (set, error) {
+	data := on & t.group.Storing()
+	if on == data || !l.Trails() {
+		return t.count(ctx, l, on, q)
+	}
+	t.group.Trail.Drain(context.WithoutCancel(ctx))
+	ok, err := t.count(ctx, l, data, q)
+	if ok == 0 {
+		return 0, members.Worst([]error{err, members.ErrDown})
+	}
+	byArbiter, e := t.count(ctx, l, on&^data, q)
+	return ok | byArbiter, members.Worst([]error{err, e})
 }

@@ -32,6 +32,7 @@ func inodelkReq(m *message, q *fop.InodelkReq) {
 	m.texts(10, &q.Want)
 	m.flag(11, &q.WriteDelegation)
 	m.share(12, &q.Share)
+	m.flag(13, &q.IfBlameless)
 }
 
 func entrylkReq(m *message, q *fop.EntrylkReq) {
@@ -44,6 +45,7 @@ func entrylkReq(m *message, q *fop.EntrylkReq) {
 	m.texts(8, &q.Want)
 	m.flag(9, &q.WriteDelegation)
 	m.share(10, &q.Share)
+	m.flag(11, &q.IfBlameless)
 }
 
 func lockReply(m *message, a *fop.LockReply) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -306,5 +307,50 @@ func TestTrailingArbiterKeepsItsLimits(t *testing.T) {
 		if got := []error{ofXattr, ofSymlink}; !slices.Equal(got, []error{syscall.E2BIG, syscall.ENAMETOOLONG}) {
 			t.Errorf("got %v", got)
 		}
+	})
+}
+
+// Brick 0 loses a client whose lock is still on its way to the arbiter. Another client, which cannot reach brick 1,
+// changes the file. The first one's older change must not land on top of that.
+func TestLateLockIsRefused(t *testing.T) {
+	trailingScript(t, func(s *sim, c *client) {
+		g, other := s.path(c, "a/f"), s.connect(1)
+		defer other.Close()
+		release := holdBack(c, 0)
+		s.chmod(c, g, 0o600)
+		c.links[0].hold()
+		other.links[1].hold()
+		s.chmod(other, g, 0o640)
+		time.Sleep(time.Minute)
+		release()
+		time.Sleep(time.Minute)
+		if got := s.copyOf(arbiter, g).iatt.Mode; got != 0o640 {
+			t.Errorf("the arbiter has mode %o", got)
+		}
+	})
+}
+
+// A change fails on brick 0, and its client then loses both data bricks. The arbiter gets it only after another client
+// has made a later one. With brick 1 offline, the arbiter's copy must not be the one that is read.
+func TestLateArbiterBlamesNobody(t *testing.T) {
+	trailingScript(t, func(s *sim, c *client) {
+		g, other := s.path(c, "a/f"), s.connect(1)
+		defer other.Close()
+		release := holdBack(c, 0)
+		s.chmod(c, g, 0o600)
+		c.links[0].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Err: syscall.EIO} })
+		var late sync.WaitGroup
+		late.Go(func() { c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o400}) })
+		time.Sleep(10 * time.Millisecond)
+		c.links[0].hold()
+		c.links[1].hold()
+		s.healAll()
+		s.chmod(other, g, 0o640)
+		time.Sleep(time.Minute)
+		release()
+		late.Wait()
+		s.cutOff(1, nil)
+		s.wantMode(other, g, 0o640)
+		s.reconnect()
 	})
 }

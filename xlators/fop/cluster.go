@@ -116,8 +116,10 @@ type InodelkReq struct {
 	// WriteDelegation asks for the right to buffer changes while the lock is held. The brick recalls it
 	// (xlator.RecallWrite) before another client sees the inode.
 	WriteDelegation bool
+	// IfBlameless refuses the lock with EBUSY if a pending counter among Want is not zero.
+	IfBlameless bool
 	// Everywhere asks distribution for a lock that stays exclusive while the file migrates. It cannot be combined with
-	// the three fields above, and is not sent.
+	// the four fields above, and is not sent.
 	Everywhere bool
 	Share
 }
@@ -133,6 +135,7 @@ type EntrylkReq struct {
 	Mark            []Xattr
 	Want            []string
 	WriteDelegation bool // as in InodelkReq, for the directory's entries
+	IfBlameless     bool // as in InodelkReq
 	Share
 }
 

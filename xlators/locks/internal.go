@@ -3,6 +3,8 @@ package locks
 import (
 	"context"
 	"math"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -137,9 +139,10 @@ func (l *locks) tell(events []xlator.Event) {
 
 // grantWith is what a request wants done along with the grant; see fop.InodelkReq.
 type grantWith struct {
-	delegate bool
-	mark     []fop.Xattr
-	want     []string
+	delegate    bool
+	ifBlameless bool
+	mark        []fop.Xattr
+	want        []string
 }
 
 // request performs an Inodelk or Entrylk.
@@ -188,12 +191,21 @@ func (l *locks) markAndRead(ctx context.Context, q *fop.Req, g fop.GFID, with gr
 		return nil
 	}
 	r, err := l.Child.Lookup(ctx, &fop.LookupReq{Req: *q, GFID: g, Want: with.want})
+	if err == nil && with.ifBlameless && slices.ContainsFunc(r.Xattrs, blames) {
+		err = syscall.EBUSY
+	}
 	if err != nil {
 		l.unmark(ctx, q, g, with.mark)
 		return err
 	}
 	out.Iatt, out.Xattrs = r.Iatt, r.Xattrs
 	return nil
+}
+
+// blames reports whether x is a pending counter that is not zero.
+func blames(x fop.Xattr) bool {
+	return strings.HasPrefix(x.Name, fop.MarkPrefix) && x.Name != fop.DirtyXattr &&
+		slices.ContainsFunc(x.Value, func(b byte) bool { return b != 0 })
 }
 
 // unmark undoes the marks of a lock that is not granted after all. No Release will come from the client, so the

@@ -217,13 +217,15 @@ func (l *locks) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply,
 	if q.Len > 0 && q.Start+q.Len-1 >= q.Start {
 		k.end = q.Start + q.Len - 1
 	}
-	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.WriteDelegation, q.Mark, q.Want})
+	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share,
+		grantWith{q.WriteDelegation, q.IfBlameless, q.Mark, q.Want})
 }
 
 // Entrylk locks a name, or all names of a directory.
 func (l *locks) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	k := &lock{domain: q.Domain, owner: ownerOf(&q.Req, q.Owner), typ: fop.LkWrite, entry: true, name: q.Name}
-	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share, grantWith{q.WriteDelegation, q.Mark, q.Want})
+	return l.request(ctx, &q.Req, q.GFID, q.Cmd, k, q.Share,
+		grantWith{q.WriteDelegation, q.IfBlameless, q.Mark, q.Want})
 }
 
 func ownerOf(q *fop.Req, lk fop.LkOwner) owner {
