@@ -82,6 +82,9 @@ func Over(conn Connection) *Queue {
 			x.session.Store(e.Session)
 		}
 	})
+	if p, ok := conn.(xlator.Pauser); ok { // or the brick would be behind in every snapshot of a busy volume
+		p.DelayPause(x.afterQueued)
+	}
 	return x
 }
 
@@ -99,6 +102,17 @@ func (x *Queue) Drain(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return syscall.EINTR
+	}
+}
+
+// afterQueued calls f once Drain would return. It does not block.
+func (x *Queue) afterQueued(f func()) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if last := x.last.Load(); last != nil {
+		x.sender.Go(func() { <-last.done; f() })
+	} else {
+		f()
 	}
 }
 

@@ -285,6 +285,8 @@ type client struct {
 	closeWaits atomic.Pointer[atomic.Bool] // see Reporting; nil unless the process is a mount
 	gate       atomic.Pointer[timedGate]   // see Pausing; likewise
 
+	pauseAfter atomic.Pointer[func(report func())] // see DelayPause; usually nil
+
 	eventMu sync.Mutex
 	state   *xlator.Event // the last ChildUp or ChildDown; nil until the first attempt to connect has ended
 

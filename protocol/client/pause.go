@@ -30,8 +30,15 @@ type timedGate struct {
 	limit time.Duration
 }
 
+// DelayPause implements xlator.Pauser.
+func (c *client) DelayPause(after func(report func())) { c.pauseAfter.Store(&after) }
+
 func (s *session) pause(round uint64) {
-	report := func() { s.postStatus(&wire.Status{Paused: round}) }
+	post := func() { s.postStatus(&wire.Status{Paused: round}) }
+	report := post
+	if after := s.c.pauseAfter.Load(); after != nil {
+		report = func() { (*after)(post) }
+	}
 	if gate := s.c.gate.Load(); gate != nil {
 		gate.Hold(s, gate.limit, report)
 	} else {

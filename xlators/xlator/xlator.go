@@ -203,6 +203,13 @@ type Ejector interface {
 	Eject(reason string)
 }
 
+// A Pauser is a connection that tells its brick when the mount has finished its changes, after a Pause.
+type Pauser interface {
+	// DelayPause makes that wait for changes which the caller has acknowledged but not sent. after must not block, and
+	// has to call report once they are done.
+	DelayPause(after func(report func()))
+}
+
 // A Relayer is a File on a brick that can get the data of a write from another brick.
 type Relayer interface {
 	// PlanRelay prepares a write of the same size bytes to each of files, of which some may be nil. The result, which
