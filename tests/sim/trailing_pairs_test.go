@@ -174,3 +174,30 @@ func TestDirectoryStillInAnotherQueue(t *testing.T) {
 		}
 	})
 }
+
+// A gateway dies together with a data brick. Its successor knows the new inodes only by their handles, and the arbiter
+// lacks some of them.
+func TestHandlesOfInodesThatTrailed(t *testing.T) {
+	for delivered := 0; delivered < 12; delivered += byTier(3, 1, 1) {
+		t.Run(fmt.Sprint(delivered, " requests"), func(t *testing.T) {
+			trailingScript(t, func(s *sim, c *client) {
+				holdBack(c, delivered)
+				s.do(c, "mkdir a/d", "mkdir a/d/e", "touch a/d/e/f", "write a/d/e/f deep", "touch a/d/g",
+					"write a/d/g moved", "mv a/d/g b/g", "rm a/f")
+				deep, moved := s.path(c, "a/d/e/f"), s.path(c, "b/g")
+				s.crashAfterDelivery(c)
+				s.cutOff(0, nil)
+				next := s.connect(1)
+				defer next.Close()
+				s.awaitClean(next)
+				for _, g := range []fop.GFID{deep, moved} {
+					if text, err := s.read(next, g); err != nil || text == "" {
+						t.Errorf("read %q, %v", text, err)
+					}
+					s.chmod(next, g, 0o600)
+				}
+				s.reconnect()
+			})
+		})
+	}
+}
