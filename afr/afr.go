@@ -116,6 +116,9 @@ func newReplicate(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
 	r := &replicate{replicaSet: shared, namespace: &namespace{shared}}
 	r.leases = r.reader.Leases
 	r.grants.breakers = map[uint64]weak.Pointer[fop.Breaker]{}
+	if group.Trail != nil {
+		group.Trail.SetReview(r.reviewArbiter)
+	}
 	r.spreader.start(&r.locked)
 	for i, c := range group.Children {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })

@@ -62,8 +62,8 @@ func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
 		first := answers.Results[0]
 		switch {
 		case answers.OK() == g.Storing() && !nearLinkLimit(first.Reply):
-			h := header(g.Arbiter)
-			h.Trailing = t.followUp(heritageOf(first.Reply))
+			h, inherited := header(g.Arbiter), heritageOf(first.Reply)
+			h.Trailing = &fop.Trailing{GID: inherited.gid, Mode: inherited.mode}
 			return answers.And(send(ctx, arbiter, func(int) fop.Req { return h }))
 		case !fop.MayHaveChanged(first.Err) && first.Err != nil &&
 			failedWith(answers.Errs(), fop.Errno(first.Err)) == g.Storing():
@@ -79,46 +79,48 @@ func nearLinkLimit(reply any) bool {
 	return ok && max(r.Iatt.Nlink, r.PostDir.Nlink) > safeLinks
 }
 
-// followUp returns what happens once the arbiter has answered. Its leases blame it if it fails, but a new inode needs
-// blame of its own, as in newEntry.blameMissed. inherited is what that inode has inherited on the data bricks.
-func (t *transaction) followUp(inherited heritage) fop.Trailing {
-	return func(q, reply any, err error) error {
-		inode, made := createdBy(q)
-		var missed changes.Counters
-		switch {
-		case inode.IsZero():
-		case err != nil:
-			missed = missedByNew(made)
-		case inherited != heritage{} && heritageOf(reply) != inherited:
-			missed = changes.One(changes.Metadata)
-		}
-		if c, ok := q.(*fop.CreateReq); ok && err == nil && c.Lock.WriteDelegation &&
-			reply.(*xlator.CreateReply).Iatt.Flags&fop.IattWriteDelegated == 0 {
-			t.r.leases.RecallWrite(inode) // lease.Lease.NoteCreated has taken the grant for granted
-		}
-		g := t.r.group
-		t.r.leases.BlameNew(context.Background(), t.leases[0], inode, missed, quorum.Of(g.Arbiter), g.Storing())
-		return err
-	}
-}
-
-// createdBy returns the inode that a request creates, or zero.
-func createdBy(q any) (fop.GFID, fop.FileType) {
+// reviewArbiter is the trail.Review of the set. It makes up for what was taken for granted when q was queued.
+func (r *replicaSet) reviewArbiter(q, reply any, err error) error {
 	switch q := q.(type) {
+	case *fop.OpenReq:
+		return nil // the file is opened there when it is needed
+	case *fop.InodelkReq:
+		r.reviewDelegation(q.GFID, err == nil && q.WriteDelegation && !reply.(*fop.LockReply).WriteDelegation)
+	case *fop.EntrylkReq:
+		r.reviewDelegation(q.GFID, err == nil && q.WriteDelegation && !reply.(*fop.LockReply).WriteDelegation)
 	case *fop.CreateReq:
-		return q.GFID, fop.TypeReg
+		r.reviewDelegation(q.GFID, err == nil && q.Lock.WriteDelegation &&
+			reply.(*xlator.CreateReply).Iatt.Flags&fop.IattWriteDelegated == 0)
+		r.reviewNew(q.Trailing, q.Parent, q.GFID, fop.TypeReg, reply, err)
 	case *fop.MkdirReq:
-		return q.GFID, fop.TypeDir
+		r.reviewNew(q.Trailing, q.Parent, q.GFID, fop.TypeDir, reply, err)
 	case *fop.MknodReq:
-		return q.GFID, q.Type
+		r.reviewNew(q.Trailing, q.Parent, q.GFID, q.Type, reply, err)
 	case *fop.SymlinkReq:
-		return q.GFID, fop.TypeLink
+		r.reviewNew(q.Trailing, q.Parent, q.GFID, fop.TypeLink, reply, err)
 	}
-	return fop.GFID{}, fop.TypeUnknown
+	return err
 }
 
-// openAhead opens a file on the data bricks, and queues that for the arbiter. It returns nil unless the set is clean
-// and they both succeed. If the arbiter then fails, the file is opened there when it is needed.
+// reviewDelegation returns the write delegation on g if the arbiter has refused it.
+func (r *replicaSet) reviewDelegation(g fop.GFID, refused bool) {
+	if refused {
+		r.leases.RecallWrite(g)
+	}
+}
+
+// reviewNew blames the arbiter for a new inode that it lacks, or that has inherited something else there, as
+// newEntry.blameMissed would have. The leases blame it only for the name.
+func (r *replicaSet) reviewNew(want *fop.Trailing, dir, g fop.GFID, made fop.FileType, reply any, err error) {
+	if inherited := (heritage{want.GID, want.Mode}); err != nil {
+		r.leases.BlameArbiter(dir, g, missedByNew(made))
+	} else if inherited != (heritage{}) && heritageOf(reply) != inherited {
+		r.leases.BlameArbiter(dir, g, changes.One(changes.Metadata))
+	}
+}
+
+// openAhead opens a file on the data bricks, and queues that for the arbiter. The set must be clean. It returns
+// nil unless they both succeed.
 func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.View) *xlator.OpenReply {
 	g := r.group
 	f := &file{r: r, in: r.leases.Get(q.GFID), flags: q.Flags}
@@ -128,7 +130,7 @@ func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.Vi
 		f.files[i], linked = answers.Of(i).File, linked && answers.Of(i).Iatt.Nlink > 0
 	}
 	later := fop.OpenReq{GFID: q.GFID, Flags: q.Flags, Req: fop.Req{Caller: q.Caller, Session: g.Trail.Session(),
-		Trailing: func(_, _ any, _ error) error { return nil }}}
+		Trailing: &fop.Trailing{}}}
 	if answers.OK() != g.Storing() || !linked || later.Session == 0 {
 		f.Close()
 		return nil
@@ -141,9 +143,9 @@ func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.Vi
 	return reply
 }
 
-// askToSync sends q to the online children. If it is only a sync, and both data bricks succeed, a slow arbiter counts as
-// having synced too. That is as for a file's data: the changes are durable on a quorum, and the arbiter is never elected
-// after a blackout. It really syncs before the dirty marks go.
+// askToSync sends q to the online children. If it is only a sync, and both data bricks succeed, a slow arbiter counts
+// as having synced too. That is as for a file's data: the changes are durable on a quorum, and the arbiter is never
+// elected after a blackout. It really syncs before the dirty marks go.
 func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) members.Answers[*fop.ReleaseReply] {
 	g := r.group
 	release := func(i int) (*fop.ReleaseReply, error) { return g.Children[i].Release(ctx, q) }

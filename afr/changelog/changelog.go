@@ -154,9 +154,9 @@ func (m *Matrix) Blamed(classes ...changes.Class) quorum.Set {
 // Trailed returns the copies whose dirty count for class k includes fop.ArbiterTrails. They count as blaming the
 // arbiter, and the arbiter's own copy as one of its accusers.
 //
-// A data brick that drops out of a lease keeps the mark, while the client goes on with the arbiter and blames that brick
-// there. By then the arbiter has caught up. So the mark is void on a copy that the arbiter blames, or the two would be
-// in split-brain whenever the third brick is offline.
+// A data brick that drops out of a lease keeps the mark, while the client goes on with the arbiter and blames that
+// brick there. By then the arbiter has caught up. So the mark is void on a copy that the arbiter blames, or the two
+// would be in split-brain whenever the third brick is offline.
 func (m *Matrix) Trailed(k changes.Class) (s quorum.Set) {
 	if m.Arbiter == 0 {
 		return 0

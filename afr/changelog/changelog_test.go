@@ -36,7 +36,7 @@ func TestTranscript(t *testing.T) {
 				m.Quorum = quorum.Rule{N: m.N, Type: quorum.Auto}
 			}
 			if slices.Contains(set, "arbiter") {
-				m.Stores = quorum.All(m.N - 1)
+				m.Stores, m.Arbiter = quorum.All(m.N-1), quorum.Of(m.N-1)
 			}
 		case strings.HasPrefix(text, "readable "):
 			var class, want string

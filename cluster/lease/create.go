@@ -40,7 +40,7 @@ func (t *Table) Dirty(l *Lease) fop.Xattr {
 func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 	l.granted |= quorum.Of(i)
 	l.session[i] = r.Session
-	if r.Iatt.Flags&fop.IattWriteDelegated != 0 || l.trails && !r.Iatt.Known() { // see afr's followUp
+	if r.Iatt.Flags&fop.IattWriteDelegated != 0 || l.trails && !r.Iatt.Known() { // the grant is checked later
 		l.grantedDelegation |= quorum.Of(i)
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -22,8 +23,8 @@ import (
 //	T4. The arbiter refuses the lock if it blames anybody. One data brick has then lost this client, and others have
 //	    changed the inode without the second. The queued changes would overwrite theirs (TestLateLockIsRefused).
 //	T5. The arbiter blames a data brick only after the other one has, once the queue has drained. That proves that the
-//	    two held the lock at the same time. An arbiter that got it too late has an outdated copy, and its blame could make
-//	    that the only one that looks good (TestLateArbiterBlamesNobody).
+//	    two held the lock at the same time. An arbiter that got it too late has an outdated copy, and its blame could
+//	    make that the only one that looks good (TestLateArbiterBlamesNobody).
 //
 // For example, a client deletes a file and dies at once, together with brick A. The arbiter still has the name. B's
 // mark makes the arbiter's copy of the directory stale, so the name does not come back (TestTrailingClientDies).
@@ -91,15 +92,9 @@ func (t *Table) lockAhead(ctx context.Context, q *fop.Req, l *Lease, try func(i 
 	expected := *answers[0].Reply
 	expected.Session = session
 	answers[g.Arbiter].Reply = &expected
-	h := fop.Req{Caller: q.Caller, Session: session, Trailing: func(_, reply any, err error) error {
-		if err == nil && expected.WriteDelegation && !reply.(*fop.LockReply).WriteDelegation {
-			t.RecallWrite(l.in.gfid)
-		}
-		return err
-	}}
 	request := t.grantRequest(q, l, fop.LockWait, false)
-	request.ifBlameless = true // T4
-	t.send(ctx, l, g.Arbiter, h, request)
+	request.delegation, request.ifBlameless = expected.WriteDelegation, true // T4
+	t.send(ctx, l, g.Arbiter, fop.Req{Caller: q.Caller, Session: session, Trailing: &fop.Trailing{}}, request)
 	return answers
 }
 
@@ -157,4 +152,17 @@ func (t *Table) countBlame(ctx context.Context, l *Lease, on set, q *fop.Xattrop
 	}
 	byArbiter, e := t.count(ctx, l, on&^data, q)
 	return ok | byArbiter, members.Worst([]error{err, e})
+}
+
+// BlameArbiter has the data bricks blame the arbiter for the inode g, whose creation in dir has been queued. The lease
+// on dir is still held, since it waits for the queue.
+func (t *Table) BlameArbiter(dir, g fop.GFID, c changes.Counters) {
+	in := t.Get(dir)
+	defer t.Put(in)
+	in.mu.Lock()
+	parent := in.names.lease
+	in.mu.Unlock()
+	if parent != nil {
+		t.BlameNew(context.Background(), parent, g, c, quorum.Of(t.group.Arbiter), t.group.Storing())
+	}
 }

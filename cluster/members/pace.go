@@ -1,6 +1,7 @@
 package members
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -63,15 +64,12 @@ func (g *Group) pollPace() {
 		return
 	}
 	p.measured, p.version = time.Now(), v.Version
-	slow, ofData, ofArbiter := !v.Here.Has(g.Arbiter), time.Duration(0), time.Duration(0)
-	for n := 0; n < paceSamples && slow; n++ {
+	var ofData, ofArbiter time.Duration
+	for n := 0; n < paceSamples && !v.Here.Has(g.Arbiter); n++ {
 		data, arbiter := g.roundTrips()
-		if n == 0 {
-			ofData, ofArbiter = data, arbiter
-		}
-		ofData, ofArbiter = min(ofData, data), min(ofArbiter, arbiter)
-		slow = ofArbiter > ofData+max(ofData/2, leastLag)
+		ofData, ofArbiter = min(cmp.Or(ofData, data), data), min(cmp.Or(ofArbiter, arbiter), arbiter)
 	}
+	slow := ofArbiter > ofData+max(ofData/2, leastLag)
 	if p.slow.Swap(slow) != slow {
 		g.Log.Info("the arbiter's pace has changed; changes do not wait for a slow one", "child", g.Names[g.Arbiter],
 			"slow", slow, "round_trip", ofArbiter, "of_data_bricks", ofData)

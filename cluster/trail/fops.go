@@ -66,12 +66,13 @@ func (x *Queue) Batch(ctx context.Context, qs []any) []xlator.Result[any] {
 }
 
 // Begin implements xlator.Beginner, for requests that have nothing to wait for.
-func (x *Queue) Begin(ctx context.Context, q any) (wait func() (any, error)) {
+func (x *Queue) Begin(ctx context.Context, q any) func() (any, error) {
 	conn, can := x.conn.(xlator.Beginner)
 	if !can || x.last.Load() != nil || q.(request).Header().Trailing != nil {
 		return nil
 	}
-	if wait = conn.Begin(ctx, q); wait == nil {
+	wait := conn.Begin(ctx, q)
+	if wait == nil {
 		return nil
 	}
 	return func() (any, error) {

@@ -7,10 +7,10 @@
 // # Invariants
 //
 //	Q1. The brick performs the queued requests in the order in which they were queued.
-//	Q2. Any other request is sent only when those queued before it are done. So to this client the brick never looks as
-//	    if it were behind.
-//	Q3. If a queued request fails, the brick is ejected before any later request is sent. So a request that succeeds in
-//	    a session proves that the brick has everything that was queued in that session.
+//	Q2. Any other request is sent only when those queued before it are done. So to this client the brick never looks
+//	    as if it were behind.
+//	Q3. If a queued request fails, the brick is ejected before any later request is sent. So a request that succeeds
+//	    in a session proves that the brick has everything that was queued in that session.
 //
 // By Q3, the layers above need no new kind of failure. A brick that has not kept up is one that has lost its
 // connection, and is blamed for whatever it may lack.
@@ -53,6 +53,7 @@ type Connection interface {
 type Queue struct {
 	xlator.Pass
 	conn    Connection
+	review  Review
 	session atomic.Uint64        // the present one, or 0
 	last    atomic.Pointer[step] // the end of steps, or nil; written with mu held
 	sender  sync.WaitGroup       // runs while there are steps
@@ -71,6 +72,10 @@ type step struct {
 // request is a pointer to one of package fop's requests.
 type request interface{ Header() *fop.Req }
 
+// A Review is called once for each trailing request q, with the brick's answer, or ENOTCONN if it was dropped. If it
+// returns an error, the request has failed (Q3). It must send nothing to that brick, since the queue is waiting for it.
+type Review func(q, reply any, err error) error
+
 // Over returns the queue for a connection. Closing it closes the connection.
 func Over(conn Connection) *Queue {
 	x := &Queue{Pass: xlator.Pass{Child: conn}, conn: conn}
@@ -81,6 +86,9 @@ func Over(conn Connection) *Queue {
 	})
 	return x
 }
+
+// SetReview must be called once, before the first trailing request.
+func (x *Queue) SetReview(r Review) { x.review = r }
 
 // Session returns the number of the present connection, or 0 without one. A trailing request has to name its session.
 func (x *Queue) Session() uint64 { return x.session.Load() }
@@ -180,7 +188,7 @@ func (x *Queue) advance(steps []*step) int {
 		}
 	}
 	if session != x.Session() {
-		return drop(steps, at)
+		return x.drop(steps, at)
 	}
 	qs := make([]any, len(at))
 	for n, k := range at {
@@ -193,7 +201,7 @@ func (x *Queue) advance(steps []*step) int {
 		if fop.Errno(r.Err) == syscall.EAGAIN {
 			r = x.awaitLock(s.q)
 		}
-		if err := s.answer(r); refusal == nil && (err != nil || fop.MayHaveChanged(r.Err)) {
+		if err := x.answer(s, r); refusal == nil && (err != nil || fop.MayHaveChanged(r.Err)) {
 			refusal = fmt.Errorf("it could not follow the other bricks (%T: %w)", s.q, cmp.Or(err, r.Err))
 		}
 	}
@@ -203,22 +211,22 @@ func (x *Queue) advance(steps []*step) int {
 	if session == x.Session() {
 		x.conn.Eject(refusal.Error())
 	}
-	return max(at[len(results)-1]+1, drop(steps, at[len(results):]))
+	return max(at[len(results)-1]+1, x.drop(steps, at[len(results):]))
 }
 
 // drop fails the requests at these positions among steps, and returns the position after the last.
-func drop(steps []*step, at []int) int {
+func (x *Queue) drop(steps []*step, at []int) int {
 	if len(at) == 0 {
 		return 0
 	}
 	xlator.Each(len(at), func(n int) (struct{}, error) { // each may store blame on the other bricks
-		return struct{}{}, steps[at[n]].answer(xlator.Result[any]{Err: syscall.ENOTCONN})
+		return struct{}{}, x.answer(steps[at[n]], xlator.Result[any]{Err: syscall.ENOTCONN})
 	})
 	return at[len(at)-1] + 1
 }
 
-// answer passes the brick's answer to the sender of the step's request, and returns its objection.
-func (s *step) answer(r xlator.Result[any]) error {
+// answer notes the brick's answer to a step, and returns the result of its review.
+func (x *Queue) answer(s *step, r xlator.Result[any]) error {
 	if r.Err == nil {
 		switch reply := r.Reply.(type) {
 		case *xlator.CreateReply:
@@ -227,7 +235,7 @@ func (s *step) answer(r xlator.Result[any]) error {
 			s.file.child = reply.File
 		}
 	}
-	return s.q.Header().Trailing(s.q, r.Reply, r.Err)
+	return x.review(s.q, r.Reply, r.Err)
 }
 
 // withoutWaiting returns q as it can be in a compound.

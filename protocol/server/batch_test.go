@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -116,5 +117,59 @@ func TestBatchOfHealer(t *testing.T) {
 	r, err := p.Brick().Busy(t.Context(), &own)
 	if err != nil || r.Yes {
 		t.Errorf("programs are at work: %+v, %v", r, err)
+	}
+}
+
+// A compound makes names that depend on each other, opens files, and ends with the first failure.
+func TestCompound(t *testing.T) {
+	brick, err := mem.New(xlator.Env{}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer brick.Close()
+	p := connect(t, serve(t, brick, server.Config{}), nil)
+	p.wait(t, xlator.ChildUp)
+	dir, file := fop.NewGFID(), fop.NewGFID()
+	got := xlator.Compound(t.Context(), p.Xlator, []any{
+		&fop.MkdirReq{Req: root, Parent: fop.RootGFID, Name: "d", GFID: dir, Mode: 0o755},
+		&fop.CreateReq{Req: root, Parent: dir, Name: "f", GFID: file, Mode: 0o644, Flags: syscall.O_WRONLY},
+		&fop.OpenReq{Req: root, GFID: file, Content: 100},
+		&fop.SymlinkReq{Req: root, Parent: dir, Name: "s", GFID: fop.NewGFID(), Target: "f"},
+		&fop.LinkReq{Req: root, GFID: file, Parent: dir, Name: "g"},
+		&fop.RenameReq{Req: root, OldParent: dir, OldName: "g", NewParent: fop.RootGFID, NewName: "kept"},
+		&fop.RmdirReq{Req: root, Parent: fop.RootGFID, Name: "d"},
+		&fop.UnlinkReq{Req: root, Parent: fop.RootGFID, Name: "kept"},
+	})
+	if len(got) != 7 || got[6].Err != syscall.ENOTEMPTY {
+		t.Fatalf("the answers are %v, want ENOTEMPTY as the seventh and last", got)
+	}
+	if _, err := p.Lookup(t.Context(), lookup("kept")); err != nil {
+		t.Errorf("the request after the failure was performed: %v", err)
+	}
+	created, opened := got[1].Reply.(*xlator.CreateReply).File, got[2].Reply.(*xlator.OpenReply).File
+	defer created.Close()
+	defer opened.Close()
+	if _, err := created.Writev(t.Context(), &fop.WritevReq{Req: root, Data: []byte("text")}); err != nil {
+		t.Fatal(err)
+	}
+	if r, err := opened.Readv(t.Context(), &fop.ReadvReq{Req: root, Buf: make([]byte, 9)}); err != nil || r.N != 4 {
+		t.Errorf("read %+v, %v", r, err)
+	}
+}
+
+// A compound that is too large for one message is answered in part.
+func TestLargeCompound(t *testing.T) {
+	brick, err := mem.New(xlator.Env{}, nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer brick.Close()
+	p := connect(t, serve(t, brick, server.Config{}), nil)
+	p.wait(t, xlator.ChildUp)
+	set := &fop.SetxattrReq{Req: root, GFID: fop.RootGFID,
+		Xattrs: []fop.Xattr{{Name: "user.x", Value: make([]byte, 60000)}}}
+	got := xlator.Compound(t.Context(), p.Xlator, slices.Repeat([]any{set}, 100))
+	if n := len(got); n == 0 || n == 100 || got[n-1].Err != nil {
+		t.Errorf("%d answers: %v", n, got)
 	}
 }

@@ -68,7 +68,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.Answer]():     {"Outcome"},
 	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
-	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Delegate", "Later", "Victim", "IfLastWriter",
+	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Trailing", "Delegate", "Later", "Victim", "IfLastWriter",
 		"Breaker", "Binding",
 		"Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine"},

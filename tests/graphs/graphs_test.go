@@ -180,6 +180,8 @@ func TestConformance(t *testing.T) {
 		"quota": {1, volgen.Volume{Quota: volgen.Quota{Version: 1,
 			Limits: []volgen.Limit{{Dir: fop.RootGFID.String(), Inodes: 1 << 30}}}}, nil},
 		"arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
+		"trailing arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1,
+			Options: map[string]string{"cluster.trailing-arbiter": "always"}}, nil},
 		"distributed replica 2": {4, volgen.Volume{Replica: 2}, []xlatortest.Feature{xlatortest.Exchange,
 			xlatortest.ParentIatts}},
 	} {

@@ -191,7 +191,8 @@ func TestArbiterVotesWhenNeeded(t *testing.T) {
 				c.links[1].misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Err: syscall.EIO} })
 				began := time.Now()
 				time.AfterFunc(500*time.Millisecond, release)
-				if err := change(); err != nil || time.Since(began) < 500*time.Millisecond || s.copyOf(arbiter, dir) == nil {
+				err := change()
+				if err != nil || time.Since(began) < 500*time.Millisecond || s.copyOf(arbiter, dir) == nil {
 					t.Errorf("it returned %v after %v, without the arbiter", err, time.Since(began))
 				}
 			})
@@ -268,7 +269,8 @@ func TestTrailingLeaseGivesWayToSharing(t *testing.T) {
 			s.do([]*client{c, other}[k%2], fmt.Sprint("mkdir b/", k))
 		}
 		if syncs > 4 || s.ejections.Load() > 0 {
-			t.Errorf("the lease changed hands %d times, and the arbiter was ejected %d times", syncs, s.ejections.Load())
+			t.Errorf("the lease changed hands %d times, and the arbiter was ejected %d times", syncs,
+				s.ejections.Load())
 		}
 	})
 }
@@ -279,7 +281,8 @@ func TestLeaseBeginsToTrail(t *testing.T) {
 		b := s.path(c, "b")
 		time.Sleep(time.Minute)
 		mkdir := func(name string) {
-			if _, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: b, Name: name, GFID: fop.NewGFID()}); err != nil {
+			_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: b, Name: name, GFID: fop.NewGFID()})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -79,8 +79,9 @@ var acting = []spec{
 		"Number of bricks that must be up when cluster.quorum-type is fixed."},
 	{"cluster.choose-local", "cluster/replicate", "choose-local", boolean, 0, 0, none, onBoth,
 		"Prefer reading from an up-to-date brick on the client's own machine."},
-	{"cluster.trailing-arbiter", "cluster/replicate", "trailing-arbiter", enum, 0, 0, []string{"auto", "always", "never"},
-		onBoth, "Do not wait for the arbiter while the data bricks agree; auto does so when it is slower than they are."},
+	{"cluster.trailing-arbiter", "cluster/replicate", "trailing-arbiter", enum, 0, 0,
+		[]string{"auto", "always", "never"}, onBoth,
+		"Do not wait for the arbiter while the data bricks agree; auto applies that if it is slower than they are."},
 	{"cluster.post-op-delay-secs", "cluster/replicate", "post-op-delay-secs", count, 0, inf, none, onBoth,
 		"Seconds to keep an idle lock and its dirty flags before releasing them."},
 

@@ -79,12 +79,8 @@ type Req struct {
 	Guards Guards
 	// Trailing, if it is set, lets the queue of a slow arbiter answer before the brick has. Only a replica set sets it,
 	// for that queue (cluster/trail). It is not sent.
-	Trailing Trailing
+	Trailing *Trailing
 }
-
-// Trailing is called exactly once for a request q that was answered early, with the brick's own answer. If it returns
-// an error, the brick counts as having lost everything from q on. It must send nothing to that brick.
-type Trailing func(q, reply any, err error) error
 
 // WantsDelegation reports whether the lock that is taken for this request should come with a write delegation.
 func (q *Req) WantsDelegation() bool { return q.Delegate || q.Later != nil }
