@@ -30,8 +30,9 @@ func TestPauseWaitsForQueue(t *testing.T) {
 	session := p.wait(t, xlator.ChildUp).Session
 	queue := trail.Over(p.Xlator.(trail.Connection))
 	defer queue.Close()
+	queue.SetReview(func(_, _ any, err error) error { return err })
 	queue.Setattr(t.Context(), &fop.SetattrReq{GFID: fop.RootGFID,
-		Req: fop.Req{Caller: root.Caller, Session: session, Trailing: func(_, _ any, err error) error { return err }}})
+		Req: fop.Req{Caller: root.Caller, Session: session, Trailing: &fop.Trailing{}}})
 	briefly, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	if unresponsive := l.srv.Pause(briefly); !unresponsive {
