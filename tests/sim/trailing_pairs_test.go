@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -151,8 +152,45 @@ func TestRewindLeavesArbiter(t *testing.T) {
 		s.awaitClean(reader)
 		defer holdBack(c, 0)()
 		s.do(c, "mkdir b/new")
-		if l, err := open.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 4096}); err != nil || len(l.Entries) != 1 {
+		l, err := open.Dir.Readdirp(ctx, &fop.ReaddirpReq{Req: req(), Size: 4096})
+		if err != nil || len(l.Entries) != 1 {
 			t.Errorf("b has %+v, %v", l, err)
+		}
+	})
+}
+
+// A reader that cannot reach brick 0 has just found that only the arbiter's attributes are good. Nothing tells it when
+// brick 1 is healed, and the arbiter begins to trail.
+func TestArbiterIsNotRememberedAsGood(t *testing.T) {
+	trailingScript(t, func(s *sim, c *client) {
+		g, reader := s.path(c, "a/f"), s.connect(1)
+		defer reader.Close()
+		s.whileOffline(c, 1, func() {
+			c.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: []fop.Xattr{{Name: "user.x"}}})
+		})
+		time.Sleep(time.Minute)
+		reader.links[0].hold()
+		reader.links[1].misbehave(func(_ fop.Fop, q any) faults.Action {
+			if _, polls := q.(*fop.PendingReq); polls {
+				return faults.Action{Err: syscall.EIO}
+			}
+			return faults.Action{}
+		})
+		open, err := reader.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer open.File.Close()
+		s.confirmer.Inode(ctx, g)
+		s.awaitClean(c)
+		time.AfterFunc(500*time.Millisecond, holdBack(c, 0))
+		remove := &fop.RemovexattrReq{Req: req(), GFID: g, Names: []string{"user.x"}}
+		if _, err := c.Removexattr(ctx, remove); err != nil {
+			t.Fatal(err)
+		}
+		_, err = reader.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: "user.x"})
+		if fop.Errno(err) != syscall.ENODATA {
+			t.Errorf("reading the removed xattr: %v", err)
 		}
 	})
 }
