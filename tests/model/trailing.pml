@@ -6,7 +6,7 @@
 // locks; losing all is its death. Another client takes an ordinary lease on any quorum, heals it, and makes a change, all
 // in one step.
 //
-// Left to the simulation are names, the journal, delegations and the loss of power.
+// Left to the simulation are names, the journal, delegations, concurrent changes, syncs and the loss of power.
 //
 // quick: -DCHANGES=2 -DOTHERS=1
 // check: -DCHANGES=3 -DOTHERS=3
