@@ -1,6 +1,8 @@
 package subvols
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -63,16 +65,17 @@ func (t *inodeTable) Drop(g fop.GFID) {
 
 // Path returns the absolute path of a name, if all its ancestors are cached. GlusterFS derives a new layout from it.
 func (t *inodeTable) Path(parent fop.GFID, name string) (string, bool) {
-	p := "/" + name
+	names := []string{name}
 	for range 4096 {
 		if parent == fop.RootGFID {
-			return p, true
+			slices.Reverse(names)
+			return "/" + strings.Join(names, "/"), true
 		}
 		c := t.Get(parent)
 		if c == nil || c.Name == "" {
 			return "", false
 		}
-		p, parent = "/"+c.Name+p, c.Parent
+		names, parent = append(names, c.Name), c.Parent
 	}
 	return "", false
 }
