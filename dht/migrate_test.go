@@ -46,14 +46,20 @@ func migrateAll(t *testing.T, d *distribute, dir fop.GFID) (moved int) {
 	return moved
 }
 
-func content(t *testing.T, f xlator.File) string {
+// content reads a file of up to 4 MiB. Most are small, and clearing so large a buffer for each would take seconds.
+func content(t *testing.T, f xlator.File) (text string) {
 	t.Helper()
-	buf := make([]byte, 4<<20)
-	r, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf})
-	if err != nil {
-		t.Fatal(err)
+	for _, size := range []int{16 << 10, 4 << 20} {
+		buf := make([]byte, size)
+		r, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: buf})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text = string(buf[:r.N]); r.N < size {
+			break
+		}
 	}
-	return string(buf[:r.N])
+	return text
 }
 
 func open(t *testing.T, x xlator.Xlator, g fop.GFID) xlator.File {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/afr"
@@ -83,13 +84,16 @@ func newRigOn(t *testing.T, dirs []string, isArbiter bool, opts xlator.Options) 
 }
 
 // diskInMemory returns a new directory for a brick. Each brick has hundreds of directories, which a disk makes and
-// removes slowly.
+// removes slowly. Discarding a filesystem of its own, where one can be mounted, is cheaper still.
 func diskInMemory(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "heal")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
+	if !testing.Short() && unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=700") == nil {
+		t.Cleanup(func() { unix.Unmount(dir, unix.MNT_DETACH) })
+	}
 	return dir
 }
 
@@ -305,20 +309,13 @@ func (r *rig) describe(i int, path string, isArbiter bool) string {
 		}
 		line += fmt.Sprintf(" links %d", st.Nlink)
 		if !r.arbiter || !isArbiter {
-			line += fmt.Sprintf(" size %d sum %x", len(b), sum(b))
+			line += fmt.Sprintf(" size %d sum %x", len(b), xxhash.Sum64(b))
 		}
 	case unix.S_IFLNK:
 		to, _ := os.Readlink(path)
 		line += " -> " + to
 	}
 	return line + r.xattrs(path, r.arbiter && st.Mode&unix.S_IFMT == unix.S_IFREG)
-}
-
-func sum(b []byte) (h uint64) {
-	for _, c := range b {
-		h = h*1099511628211 + uint64(c) + 1
-	}
-	return h
 }
 
 // xattrs describes those that must agree; marks must be zero.

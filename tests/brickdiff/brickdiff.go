@@ -41,22 +41,30 @@ func ReadMarks(path, name string) Marks {
 
 // Xattr returns an extended attribute, nil if there is none.
 func Xattr(path, name string) []byte {
-	buf := make([]byte, 64<<10)
-	n, err := unix.Lgetxattr(path, name, buf)
-	if err != nil {
-		return nil
+	return fetch(func(buf []byte) (int, error) { return unix.Lgetxattr(path, name, buf) })
+}
+
+// fetch returns what get puts into a buffer, or nil if it fails. It tries a small buffer first, because both Go and the
+// kernel clear as many bytes as are offered.
+func fetch(get func(buf []byte) (int, error)) []byte {
+	for _, size := range []int{512, 64 << 10} {
+		buf := make([]byte, size)
+		if n, err := get(buf); err == nil {
+			return buf[:n]
+		} else if err != unix.ERANGE {
+			break
+		}
 	}
-	return buf[:n]
+	return nil
 }
 
 // XattrNames lists the extended attributes of a file, sorted.
 func XattrNames(path string) []string {
-	buf := make([]byte, 64<<10)
-	n, err := unix.Llistxattr(path, buf)
-	if err != nil || n == 0 {
+	list := fetch(func(buf []byte) (int, error) { return unix.Llistxattr(path, buf) })
+	if len(list) == 0 {
 		return nil
 	}
-	names := strings.Split(strings.TrimRight(string(buf[:n]), "\x00"), "\x00")
+	names := strings.Split(strings.TrimRight(string(list), "\x00"), "\x00")
 	slices.Sort(names)
 	return names
 }

@@ -119,13 +119,14 @@ func start(t *testing.T, lay layout) *cluster {
 	return c
 }
 
-// addDisk makes an XFS filesystem in a file in memory, for brick i.
+// addDisk makes an XFS filesystem in a file in memory, for brick i. It is formatted elsewhere and copied: tmpfs cannot
+// zero a range, so mkfs.xfs would write all 64 MiB of the log there.
 func (c *cluster) addDisk(i int, size string) {
 	c.t.Helper()
 	img := fmt.Sprintf("/dev/shm/%s-%d.img", filepath.Base(c.dir), i)
 	mnt := fmt.Sprintf("%s/d%d", c.dir, i)
-	c.sh("truncate -s %s %s && mkfs.xfs -q -f %[2]s && mkdir -p %s && mount -o loop,noatime,discard %[2]s %[3]s", size,
-		img, mnt)
+	c.sh("truncate -s %s %s.new && mkfs.xfs -q %[2]s.new && cp --sparse=always %[2]s.new %s && rm %[2]s.new && "+
+		"mkdir -p %[2]s && mount -o loop,noatime,discard %[3]s %[2]s", size, mnt, img)
 	c.disks = append(c.disks, mnt)
 	c.bricks = append(c.bricks, mnt+"/b")
 }

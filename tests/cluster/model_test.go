@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"crypto/sha256"
 	"flag"
 	"fmt"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/tests/brickdiff"
@@ -200,7 +200,7 @@ func snapshot(t *testing.T, root string) map[string]string {
 		switch {
 		case d.Type().IsRegular():
 			b, err := os.ReadFile(p)
-			s += fmt.Sprintf(" %x %s", sha256.Sum256(b), errno(err))
+			s += fmt.Sprintf(" %x %s", xxhash.Sum64(b), errno(err))
 		case d.Type()&fs.ModeSymlink != 0:
 			to, err := os.Readlink(p)
 			s += " -> " + to + " " + errno(err)
@@ -223,7 +223,7 @@ func describe(p string) string {
 	s := attributes(&st)
 	for _, n := range brickdiff.XattrNames(p) {
 		if strings.HasPrefix(n, "user.") {
-			s += fmt.Sprintf(" %s=%x", n, sha256.Sum256(brickdiff.Xattr(p, n)))
+			s += fmt.Sprintf(" %s=%x", n, xxhash.Sum64(brickdiff.Xattr(p, n)))
 		}
 	}
 	return s
@@ -333,7 +333,7 @@ func (g *generator) onFile() operation {
 	}}
 }
 
-func sum(b []byte) string { return fmt.Sprintf("%d bytes %x", len(b), sha256.Sum256(b)) }
+func sum(b []byte) string { return fmt.Sprintf("%d bytes %x", len(b), xxhash.Sum64(b)) }
 
 // onFd is an operation on an open file.
 func (g *generator) onFd() (string, func(fd int) string) {

@@ -3,6 +3,7 @@
 package difftree
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -174,9 +175,8 @@ func (w *Trees) Clear() error {
 // rubbish is size bytes that depend on seed.
 func rubbish(seed int64, size int) []byte {
 	b := make([]byte, size)
-	r := rand.New(rand.NewPCG(uint64(seed), 1))
-	for i := range b {
-		b[i] = byte(r.Uint32())
-	}
+	var key [32]byte
+	binary.BigEndian.PutUint64(key[:], uint64(seed))
+	rand.NewChaCha8(key).Read(b)
 	return b
 }

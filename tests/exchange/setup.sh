@@ -96,7 +96,7 @@ gofs_down() {
 show() { # everything that a user sees, but the link counts of directories: GlusterFS's lag
 	cd $M
 	find . -mindepth 1 -printf '%p %y %m %U %G <%l> %T@' \( -type f -printf ' %n %s\n' -o -printf '\n' \) | LC_ALL=C sort
-	find . -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum
+	find . -type f -print0 | LC_ALL=C sort -z | xargs -0 b2sum -l 256
 	find . -mindepth 1 \( -type f -o -type d \) -print0 | LC_ALL=C sort -z | xargs -0 getfattr -d -m '^user' 2>/dev/null
 	cd /
 }
@@ -127,7 +127,7 @@ held() {
 	# No copy is accused any more, and none is dirty.
 	find . -path ./.glusterfs -prune -o -mindepth 1 -print0 | LC_ALL=C sort -z |
 		xargs -0 getfattr -h -d -e hex -m '^trusted.afr' 2>/dev/null | grep -v '^#\|=0x0*$\|^$' || true
-	[ $arbiter = yes ] || find . -path ./.glusterfs -prune -o -name '.glusterfs-anonymous*' -prune -o -type f -print0 | LC_ALL=C sort -z | xargs -0 sha256sum
+	[ $arbiter = yes ] || find . -path ./.glusterfs -prune -o -name '.glusterfs-anonymous*' -prune -o -type f -print0 | LC_ALL=C sort -z | xargs -0 b2sum -l 256
 	cd /
 }
 

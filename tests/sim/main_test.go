@@ -21,6 +21,7 @@ func TestMain(m *testing.M) {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(1 << 30) // a runaway test is still collected
+	runtime.MemProfileRate = 0    // each collection would walk the profile; -memprofilerate turns it on again
 	useHugePages()
 	holdDeepStacks()
 	m.Run()
