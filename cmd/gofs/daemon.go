@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -114,7 +115,8 @@ func runDaemon(ctx context.Context, args []string) int {
 	}
 	defer file.Close()
 	cfg.Log, cfg.Reopen = log, func() error { return file.Reopen(false) }
-	tuning.Collector(50, 120) // with a thousand volumes, half of it would keep the collector running
+	defer runtime.KeepAlive(tuning.Data()) // in a small pool, collecting took an eighth of the daemon's time
+	tuning.Limit(132)                      // with a thousand volumes, half of it would keep the collector running
 	cfg.Ready = notifySystemd
 	if err := daemon.Run(ctx, cfg); err != nil {
 		cfg.Log.Error("the daemon cannot run", "error", err)

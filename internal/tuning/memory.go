@@ -25,9 +25,9 @@ func Limit(mib int64) {
 // more, a brick is above 40 MiB after large requests.
 const ballastSize = 12 << 20
 
-// Data is Collector for the processes that data goes through. No percentage alone is right for them. While requests are
-// small, a few MiB are in use, and a low percentage would collect all the time. While large buffers are in flight, a
-// hundred MiB are in use, and a high one would let several hundred MiB of garbage pile up.
+// Data is Collector for the daemon and the processes that data goes through. No percentage alone is right for them.
+// While requests are small, a few MiB are in use, and a low percentage would collect all the time. While large buffers
+// are in flight, a hundred MiB are in use, and a high one would let several hundred MiB of garbage pile up.
 //
 // So the percentage is low, and is counted from a ballast: memory that is never touched. The collector counts it, and
 // the machine does not provide it. The caller keeps it alive. The limit is for many requests in flight.
