@@ -105,6 +105,8 @@ model: deps-model
 bin/staticcheck: dist/lint/go.mod
 	$(GO) -C dist/lint build -o $(abspath $@) honnef.co/go/tools/cmd/staticcheck
 
+# The compiler and the linters make much garbage and keep little of it.
+lint: export GOGC = 400
 lint: bin/staticcheck
 	@bad=$$(gofmt -l $$(git ls-files -co --exclude-standard '*.go')); \
 	if [ -n "$$bad" ]; then echo "not formatted by gofmt:"; echo "$$bad"; exit 1; fi

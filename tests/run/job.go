@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -60,6 +61,8 @@ func (j job) run(ctx context.Context, timeout time.Duration) result {
 		// Where the scheduler groups processes by session, nice alone would only count within this job.
 		cmd.Args = append(cmd.Args, "sh", "-c", `echo 19 2>/dev/null >/proc/self/autogroup; nice -n 19 "$@"`, "sh")
 		timeout *= 3 // it may have to wait until all other jobs have ended
+	} else if !slices.Contains(split, j.dir) {
+		cmd.Args = append(cmd.Args, "env", rareCollections) // not above, where many daemons and bricks would inherit it
 	}
 	cmd.Args = append(cmd.Args, j.binary, "-test.v", "-test.paniconexit0", "-test.timeout", timeout.String(),
 		"-test.run", j.pattern)

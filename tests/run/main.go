@@ -79,12 +79,14 @@ func (s suite) test(ctx context.Context, dirs []string, r *report) error {
 }
 
 // schedule starts the jobs in order and waits for them. There is always one job for each processor, and more are added,
-// one at a time, while the processors are not fully used.
+// one at a time, while the processors are not fully used. Half of all jobs end before their use could be measured, and
+// those pass their turn on at once.
 func (s suite) schedule(ctx context.Context, jobs []job, r *report) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	results := make(chan result)
-	tick := time.NewTicker(500 * time.Millisecond)
+	const interval = 500 * time.Millisecond
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	last, spare, inTrial := readUsage(), false, false
 	for running := 0; ; {
@@ -103,6 +105,7 @@ func (s suite) schedule(ctx context.Context, jobs []job, r *report) {
 		case done := <-results:
 			running--
 			inTrial = inTrial && !done.isTrial()
+			spare = spare || done.wall < interval/2
 			r.add(done)
 		case <-tick.C:
 			now := readUsage()

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,6 +33,9 @@ var split = []string{"tests/rigs", "tests/gateways", "tests/package", "tests/poo
 	"tests/cluster", "tests/cli", "tests/graphs", "tests/web", "csi/cmd/gofs-csi", "server/mgmt", "client/mount",
 	"client/volume", "client/fuse", "server/brick"}
 
+// rareCollections is for the environment of Go programs that make much garbage and keep little of it.
+const rareCollections = "GOGC=400"
+
 // plan builds the test binaries and returns the jobs in the order in which they are to start.
 func (s suite) plan(ctx context.Context, dirs []string, r *report) ([]job, error) {
 	if len(dirs) == 0 {
@@ -60,26 +64,46 @@ func (s suite) plan(ctx context.Context, dirs []string, r *report) ([]job, error
 		return nil, err
 	}
 	fmt.Fprintf(r.out, "building the tests of %d packages\n", len(dirs))
-	jobs := make([][]job, len(dirs))
+	if err := s.build(ctx, dirs); err != nil {
+		return nil, err
+	}
+	var jobs []job
+	for _, dir := range dirs {
+		more, err := s.jobsOf(ctx, dir)
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, more...)
+	}
+	return jobs, nil
+}
+
+// build builds the test binaries that are not up to date, each as OUT/DIR.test. Loading the packages costs the go
+// command about as much as linking one, so it gets all that it can take at once: it refuses two with the same name, but
+// the subdirectories of one directory never have that.
+func (s suite) build(ctx context.Context, dirs []string) error {
+	siblings := map[string][]string{}
+	for _, dir := range dirs {
+		parent := filepath.Dir(dir)
+		siblings[parent] = append(siblings[parent], "./"+filepath.Base(dir))
+	}
 	builds, ctx := errgroup.WithContext(ctx)
 	builds.SetLimit(runtime.NumCPU())
-	for i, dir := range dirs {
-		builds.Go(func() (err error) {
-			jobs[i], err = s.build(ctx, dir)
+	for _, parent := range slices.Sorted(maps.Keys(siblings)) {
+		builds.Go(func() error {
+			args := []string{rareCollections, "go", "test", "-c", "-vet=off", "-ldflags=-s", "-o",
+				filepath.Join(s.out, parent) + "/"}
+			_, err := output(ctx, parent, "env", append(args, siblings[parent]...)...)
 			return err
 		})
 	}
-	err = builds.Wait()
-	return slices.Concat(jobs...), err
+	return builds.Wait()
 }
 
-// build builds the tests of one package, unless their binary is up to date, and returns their jobs.
-func (s suite) build(ctx context.Context, dir string) (jobs []job, err error) {
+// jobsOf returns the jobs of a package whose tests have been built.
+func (s suite) jobsOf(ctx context.Context, dir string) (jobs []job, err error) {
 	flat := strings.NewReplacer("/", "-", " ", "-")
-	binary := filepath.Join(s.out, flat.Replace(dir)+".test")
-	if _, err := output(ctx, dir, "go", "test", "-c", "-vet=off", "-ldflags=-s", "-o", binary); err != nil {
-		return nil, err
-	}
+	binary := filepath.Join(s.out, dir+".test")
 	add := func(name, pattern string) {
 		for i := range s.count {
 			log := filepath.Join(s.out, "logs", fmt.Sprintf("%s.%d.log", flat.Replace(name), i+1))
