@@ -40,6 +40,11 @@ ip link set lo up
 "$@"
 exit`
 
+// lateTimers runs a program, and all that it starts, with a timer slack of 1 ms. The Go runtime's monitor thread naps
+// for 20 µs at a time, and with dozens of processes that takes a twentieth of the machine. Go's own timers are no more
+// precise than 1 ms anyway.
+const lateTimers = `echo 1000000 2>/dev/null >/proc/$$/timerslack_ns; exec "$@"`
+
 // run runs the job in namespaces and a temporary directory of its own.
 func (j job) run(ctx context.Context, timeout time.Duration) result {
 	tmp, err := os.MkdirTemp("", "t")
@@ -61,7 +66,9 @@ func (j job) run(ctx context.Context, timeout time.Duration) result {
 		// Where the scheduler groups processes by session, nice alone would only count within this job.
 		cmd.Args = append(cmd.Args, "sh", "-c", `echo 19 2>/dev/null >/proc/self/autogroup; nice -n 19 "$@"`, "sh")
 		timeout *= 3 // it may have to wait until all other jobs have ended
-	} else if !slices.Contains(split, j.dir) {
+	} else if slices.Contains(split, j.dir) {
+		cmd.Args = append(cmd.Args, "sh", "-c", lateTimers, "sh")
+	} else {
 		cmd.Args = append(cmd.Args, "env", rareCollections) // not above, where many daemons and bricks would inherit it
 	}
 	cmd.Args = append(cmd.Args, j.binary, "-test.v", "-test.paniconexit0", "-test.timeout", timeout.String(),
