@@ -223,7 +223,8 @@ func (x *Queue) advance(steps []*step) int {
 		s := steps[at[n]]
 		r = x.awaitLock(s.q, r)
 		if err := x.answer(s, r); refusal == nil && (err != nil || fop.MayHaveChanged(r.Err)) {
-			refusal = fmt.Errorf("it could not follow the other bricks (%T: %w)", s.q, cmp.Or(err, r.Err))
+			refusal = fmt.Errorf("it has failed a request that the other bricks performed, and will be healed: %w",
+				cmp.Or(err, r.Err))
 		}
 	}
 	if refusal == nil {

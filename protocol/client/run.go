@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"syscall"
@@ -50,7 +51,7 @@ func (c *client) run(ctx context.Context) {
 		// A brick that is down is told once, not at each attempt.
 		if err.Error() != said {
 			said = err.Error()
-			c.env.Log.Info("not connected to the brick", "host", c.host, "brick", c.hello.Brick, "reason", said)
+			c.logAboutBrick().Info("not connected to the brick", "reason", said)
 			// Also when it never was up: the translators above need not wait for it.
 			refused := errors.Is(err, syscall.EACCES)
 			c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: said, Refused: refused})
@@ -62,6 +63,14 @@ func (c *client) run(ctx context.Context) {
 			sleep.For(ctx, backoff.NextBackOff())
 		}
 	}
+}
+
+// logAboutBrick returns a log whose lines name the brick. Another brick knows it only by its name in the volfile.
+func (c *client) logAboutBrick() *slog.Logger {
+	if c.hello.Peer {
+		return c.env.Log.With("brick", c.host)
+	}
+	return c.env.Log.With("host", c.host, "brick", c.hello.Brick)
 }
 
 // connect dials and shakes hands.
@@ -147,7 +156,7 @@ func (c *client) serve(ctx context.Context, s *session) error {
 		s.conn.Close()
 	} else if c.restore(ctx, s) {
 		c.tell(xlator.Event{Kind: xlator.ChildUp, Session: s.id, Local: local.Is(s.conn)})
-		c.env.Log.Info("connected to the brick", "host", c.host, "brick", c.hello.Brick)
+		c.logAboutBrick().Info("connected to the brick")
 		<-s.dead
 		c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: s.reason.Error()})
 	}

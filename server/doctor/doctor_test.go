@@ -221,3 +221,13 @@ func TestSplitBrainRemedies(t *testing.T) {
 		}
 	}
 }
+
+// A full arbiter needs a larger disk, and not another set.
+func TestFullArbiterRemedies(t *testing.T) {
+	s := healthy()
+	s.b[2].Arbiter, s.b[2].Room.Free = true, 10
+	Examine(s.Health)
+	if got := s.Findings[0].Remedies; len(got) != 2 || !strings.Contains(got[1].Command, "replace-brick v c:/v") {
+		t.Errorf("doctor advises %+v", got)
+	}
+}

@@ -184,8 +184,11 @@ func (e *exam) disks() {
 		seen[diskOf(b)] = true
 		remedies := []mgmt.Remedy{remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name),
 			remedy("Then rebalance", "gofs volume rebalance %s start", v.Name)}
+		enlarge := remedy("On "+b.Host+", find the disk to enlarge or clean up", "df -h %s", b.Path)
 		if v.Size > 0 {
-			remedies = []mgmt.Remedy{remedy("On "+b.Host+", find the disk to enlarge or clean up", "df -h %s", b.Path)}
+			remedies = []mgmt.Remedy{enlarge}
+		} else if b.Arbiter { // a further set would need data bricks too
+			remedies = []mgmt.Remedy{enlarge, replaceBrick("Or move the arbiter to a larger disk", v.Name, b.Name())}
 		}
 		e.find(severity, "disk-full", about{v.Name, b.Host},
 			fmt.Sprintf("The disk of %s has used %d%% of its %s.", b.Name(), percent, what), remedies...)
