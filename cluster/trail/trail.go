@@ -174,14 +174,16 @@ func (x *Queue) add(s *step) {
 // send works on the steps until there are none.
 func (x *Queue) send() {
 	for steps := x.remove(0); len(steps) > 0; {
-		n := x.advance(steps)
-		for _, s := range steps[:n] {
+		done := steps[:x.advance(steps)]
+		for _, s := range done {
 			if s.q == nil {
 				s.file.closeNow()
 			}
+		}
+		steps = x.remove(len(done)) // first, so that those who wait for room find it
+		for _, s := range done {
 			close(s.done)
 		}
-		steps = x.remove(n)
 	}
 }
 
