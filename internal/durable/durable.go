@@ -1,4 +1,4 @@
-// Package durable writes the small files in which processes keep their state.
+// Package durable syncs files, and writes the small ones in which processes keep their state.
 //
 // A loss of power may leave a file that was just written empty, truncated, or missing. WriteFile leaves the old content
 // or the new one, whatever happens.
@@ -23,7 +23,7 @@ func WriteFile(path string, text []byte, mode fs.FileMode) error {
 		return err
 	}
 	_, err = f.Write(text)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(err, Sync(f), f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return Rename(path+Suffix, path)
@@ -43,5 +43,5 @@ func SyncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(Sync(f), f.Close())
 }

@@ -129,5 +129,5 @@ func syncAll(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+	return errors.Join(durable.Syncfs(int(f.Fd())), f.Close())
 }

@@ -147,7 +147,7 @@ func (c *rollbackCheck) syncHealthFile() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(durable.Sync(f), f.Close())
 }
 
 // run records until ctx ends, and once more then.

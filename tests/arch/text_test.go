@@ -114,6 +114,18 @@ func TestNoWaitByTheCalendar(t *testing.T) {
 	}
 }
 
+// TestBricksCheckTheirSyncs: a bare fsync(2) can report success for a change that is lost; see internal/durable.
+func TestBricksCheckTheirSyncs(t *testing.T) {
+	bare := regexp.MustCompile(`(unix|syscall)\.(Fsync|Fdatasync|Syncfs)\b|\b(f|file|data|to|w)\.Sync\(\)`)
+	names, text := files(t, ".go")
+	for _, name := range names {
+		call := bare.FindString(text[name])
+		if call != "" && in(filepath.Dir(name), "xlators/... server/...") && !strings.HasSuffix(name, "_test.go") {
+			t.Errorf("%s calls %s; use package durable", name, call)
+		}
+	}
+}
+
 // TestDiskNames: a name of the on-disk format stands in xlators/fop/disk.go only. Tests spell it again, so that they
 // notice a change. So do volfile/volgen and brickid, which may not import the nouns.
 func TestDiskNames(t *testing.T) {

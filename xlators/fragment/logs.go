@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -108,12 +109,12 @@ func (d directory) Truncate(g fop.GFID, size int64) error {
 
 func (d directory) Sync(gs []fop.GFID) error {
 	if len(gs) > 8 {
-		return withFile(string(d), unix.O_RDONLY, unix.EIO, unix.Syncfs)
+		return withFile(string(d), unix.O_RDONLY, unix.EIO, durable.Syncfs)
 	}
 	for _, g := range gs {
-		if err := withFile(d.path(g), unix.O_RDONLY, nil, unix.Fsync); err != nil {
+		if err := withFile(d.path(g), unix.O_RDONLY, nil, durable.Fsync); err != nil {
 			return err
 		}
 	}
-	return withFile(string(d), unix.O_RDONLY, unix.EIO, unix.Fsync)
+	return withFile(string(d), unix.O_RDONLY, unix.EIO, durable.Fsync)
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix/checksum"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -244,8 +245,8 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	}
 	defer f.written(claimed)
 	n, err := f.write(q)
-	if err != nil && (f.dsync || q.Flags&unix.O_DSYNC != 0) {
-		_ = f.b.syncAll() // notes a failed write-back, which the errno does not tell from a full filesystem
+	if f.dsync || q.Flags&unix.O_DSYNC != 0 {
+		n, err = f.afterSyncedWrite(n, err)
 	}
 	if err != nil && n == 0 {
 		f.in.changed()
@@ -295,9 +296,9 @@ func (f *file) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.InodeReply, error
 		return nil, syscall.ENOTCONN
 	}
 	f.b.writeMdata(f.in)
-	sync := unix.Fsync
+	sync := durable.Fsync
 	if q.Datasync {
-		sync = unix.Fdatasync
+		sync = durable.Fdatasync
 	}
 	if err := f.b.syncs.note(sync(f.fd)); err != nil {
 		return nil, err

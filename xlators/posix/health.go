@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -85,7 +86,7 @@ func (b *brick) checkHealth() error {
 	} else if err != nil {
 		return fmt.Errorf("write health_check: %w", err)
 	}
-	if err := unix.Fdatasync(fd); err != nil {
+	if err := durable.Fdatasync(fd); err != nil {
 		return fmt.Errorf("sync health_check: %w", err)
 	}
 	back := make([]byte, len(text)+1)

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -92,11 +93,22 @@ func (f *file) syncMark(at int64, pre *fop.Iatt) error {
 	if at >= int64(pre.Size) || !f.in.markUnsynced.Load() {
 		return nil
 	}
-	if err := f.b.syncs.note(unix.Fsync(f.fd)); err != nil {
+	if err := f.b.syncs.note(durable.Fsync(f.fd)); err != nil {
 		return err
 	}
 	f.in.markUnsynced.Store(false)
 	return nil
+}
+
+// afterSyncedWrite takes the result of a write with O_DSYNC, and returns it as far as it can be trusted.
+func (f *file) afterSyncedWrite(n int, err error) (int, error) {
+	if err != nil {
+		_ = f.b.syncAll() // notes a failed write-back, which the errno does not tell from a full filesystem
+	}
+	if lost := f.b.syncs.note(durable.CheckJournal(f.fd)); lost != nil {
+		return 0, lost
+	}
+	return n, err
 }
 
 // distrustPages has the kernel forget a file's data, if a sync has ever failed. It may keep what the disk has
@@ -143,7 +155,7 @@ func (b *brick) syncAll() error {
 		return b.syncs.recentError()
 	}
 	b.syncs.begun.Add(1)
-	return b.syncs.note(unix.Syncfs(b.root.fd))
+	return b.syncs.note(durable.Syncfs(b.root.fd))
 }
 
 func hasEntry(items []fop.ReleaseItem) bool {
@@ -164,7 +176,7 @@ func (b *brick) syncFile(g fop.GFID) error {
 	defer b.put(in)
 	b.writeMdata(in)
 	if in.fd >= 0 {
-		return b.syncs.note(unix.Fsync(in.fd))
+		return b.syncs.note(durable.Fsync(in.fd))
 	}
 	if in.typ != fop.TypeReg { // it cannot be opened
 		return b.syncAll()
@@ -175,6 +187,6 @@ func (b *brick) syncFile(g fop.GFID) error {
 			return err
 		}
 		defer unix.Close(fd)
-		return b.syncs.note(unix.Fsync(fd))
+		return b.syncs.note(durable.Fsync(fd))
 	})
 }

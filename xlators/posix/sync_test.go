@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 func asRoot() fop.Req { return fop.Req{Caller: &fop.Caller{}} }
@@ -105,10 +107,14 @@ func TestReleaseSyncsAttributes(t *testing.T) {
 
 // refuseFirstBlock keeps the disk from writing a file's first block, until filler is removed.
 func refuseFirstBlock(t *testing.T, img string, f *file) (filler string) {
-	command(t, "fallocate", "-l", "304M", img)
 	const fibmap = 1
-	at := int64(sure(unix.IoctlGetUint32(f.fd, fibmap))) * 4096
-	command(t, "fallocate", "-p", "-o", fmt.Sprint(at), "-l", "4096", img)
+	return refuseBlock(t, img, int64(sure(unix.IoctlGetUint32(f.fd, fibmap))))
+}
+
+// refuseBlock keeps the disk from writing one block of 4096 bytes, until filler is removed.
+func refuseBlock(t *testing.T, img string, block int64) (filler string) {
+	command(t, "fallocate", "-l", "304M", img)
+	command(t, "fallocate", "-p", "-o", fmt.Sprint(block*4096), "-l", "4096", img)
 	filler = filepath.Dir(img) + "/filler"
 	exec.Command("dd", "if=/dev/zero", "of="+filler, "bs=4096").Run()
 	return filler
@@ -228,5 +234,63 @@ func TestSyncFailureOutlastsIdleLease(t *testing.T) {
 	}
 	if SetLeaseIdle(b, 10*time.Minute); b.syncs.recentError() == nil {
 		t.Error("the failure is forgotten before the client syncs")
+	}
+}
+
+// refuseJournalBlock keeps the disk of an ext4 from writing a block of its journal, until filler is removed.
+func refuseJournalBlock(t *testing.T, img string, block int) (filler string) {
+	where := sure(exec.Command("debugfs", "-R", fmt.Sprintf("bmap <8> %d", block), img).Output())
+	return refuseBlock(t, img, sure(strconv.ParseInt(string(bytes.TrimSpace(where)), 10, 64)))
+}
+
+// Several programs write and sync new files until the disk refuses a block of ext4's journal. The kernel then tells
+// some of them that their sync has succeeded. The brick must not.
+func TestSyncOfAbortedJournal(t *testing.T) {
+	ctx, content := t.Context(), bytes.Repeat([]byte("x"), 3000)
+	for name, way := range map[string]struct {
+		flags uint32
+		sync  func(xlator.File) error
+	}{
+		"O_DSYNC": {syscall.O_DSYNC, func(xlator.File) error { return nil }},
+		"Fsync": {0, func(f xlator.File) error {
+			_, err := f.Fsync(ctx, &fop.FsyncReq{Req: asRoot()})
+			return err
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			img, mnt := loopDisk(t, "ext4", "-I", "512")
+			b := serve(t, mnt+"/b")
+			save := func(g fop.GFID) error {
+				r, err := b.Create(ctx, &fop.CreateReq{Req: asRoot(), Parent: fop.RootGFID, Name: g.String(), GFID: g,
+					Mode: 0o644, Flags: syscall.O_RDWR})
+				if err != nil {
+					return err
+				}
+				defer r.File.Close()
+				_, err = r.File.Writev(ctx, &fop.WritevReq{Req: asRoot(), Data: content, Flags: way.flags})
+				if err != nil {
+					return err
+				}
+				return way.sync(r.File)
+			}
+			for range 4 { // the kernel does not get it wrong every time
+				filler := refuseJournalBlock(t, img, 200)
+				synced := xlator.Each(16, func(int) (gs []fop.GFID, _ error) {
+					for g := fop.NewGFID(); save(g) == nil; g = fop.NewGFID() {
+						gs = append(gs, g)
+					}
+					return gs, nil
+				})
+				os.Remove(filler)
+				b = powerLoss(t, b, img, mnt)
+				for _, program := range synced {
+					for _, g := range program.Reply {
+						if got, err := os.ReadFile(b.dir + "/" + g.String()); !bytes.Equal(got, content) {
+							t.Fatalf("a synced file has %d bytes: %v", len(got), err)
+						}
+					}
+				}
+			}
+		})
 	}
 }

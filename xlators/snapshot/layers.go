@@ -203,7 +203,7 @@ func (s *Store) putFile(path string, fill func(*os.File) (reflinked bool, err er
 	reflinked, err := fill(f)
 	sync := !reflinked || !s.ordered
 	if err == nil && sync {
-		err = f.Sync()
+		err = durable.Sync(f)
 	}
 	if err == nil {
 		err = unix.Rename(f.Name(), path)

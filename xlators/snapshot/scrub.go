@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/blocksum"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -146,12 +147,12 @@ func (s *Store) Repair(of OldVersion, off int64, data []byte, keep func(*os.File
 			return none, cmp.Or(err, error(fop.ErrRotten))
 		}
 		keep(f, fop.Span{Off: off, End: off + int64(len(block))})
-		w, err := os.OpenFile(f.Name(), os.O_WRONLY|unix.O_NOFOLLOW|unix.O_DSYNC, 0)
+		w, err := os.OpenFile(f.Name(), os.O_WRONLY|unix.O_NOFOLLOW, 0)
 		if err != nil {
 			return none, err
 		}
 		_, err = w.WriteAt(block, off)
-		return none, cmp.Or(err, w.Close())
+		return none, cmp.Or(err, durable.Sync(w), w.Close())
 	})
 	if err == nil {
 		s.noteIntact(of, fop.Span{Off: off, End: off + blockSize})

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -258,7 +259,7 @@ func (f *File) openData() (err error) {
 func (f *File) sync() error {
 	err := f.openData()
 	if err == nil {
-		err = f.data.Sync()
+		err = durable.Sync(f.data)
 	}
 	f.unsynced = f.unsynced && err != nil
 	return err

@@ -135,7 +135,7 @@ func KeepEvidence(hidden string, g fop.GFID, data *os.File, bytes fop.Span, sync
 	}
 	_, err = io.Copy(to, io.NewSectionReader(salvaged{data}, bytes.Off, bytes.End-bytes.Off))
 	if err == nil && sync {
-		err = cmp.Or(to.Sync(), durable.SyncDir(dir))
+		err = cmp.Or(durable.Sync(to), durable.SyncDir(dir))
 	}
 	if err = cmp.Or(err, to.Close()); err != nil {
 		_ = os.Remove(path)

@@ -1,0 +1,57 @@
+package durable
+
+import (
+	"io/fs"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// On ext4, a sync that returns 0 has not always worked. It waits for the journal's transaction only if that is still
+// open. If the transaction has been aborted instead, because the disk refused a block of the journal or the filesystem
+// was shut down, nobody tells the caller, and after the next mount the file is empty or gone. So every sync here ends
+// with CheckJournal (TestSyncOfAbortedJournal in xlators/posix).
+
+// absentXattr is a name that no file has. Clients may not set those with its prefix.
+const absentXattr = "trusted.glusterfs.absent"
+
+// CheckJournal returns EIO if fd is on an ext4 that has stopped committing changes, or is read-only. It follows a sync
+// or an O_DSYNC write that has succeeded, which counts only if the result is nil. Only root gets a useful answer.
+func CheckJournal(fd int) error {
+	var st unix.Statfs_t
+	if unix.Fstatfs(fd, &st) == nil && st.Type != unix.EXT4_SUPER_MAGIC {
+		return nil
+	}
+	// This joins a transaction, and changes nothing. Calls that only read do not notice an aborted journal.
+	if err := unix.Fremovexattr(fd, absentXattr); err == unix.EIO || err == unix.EROFS {
+		return unix.EIO
+	}
+	return nil
+}
+
+// Fsync is fsync(2) with CheckJournal. Its errors are errnos.
+func Fsync(fd int) error { return checked(unix.Fsync, fd) }
+
+// Fdatasync is fdatasync(2) with CheckJournal. Its errors are errnos.
+func Fdatasync(fd int) error { return checked(unix.Fdatasync, fd) }
+
+// Syncfs is syncfs(2) with CheckJournal. Its errors are errnos.
+func Syncfs(fd int) error { return checked(unix.Syncfs, fd) }
+
+// Sync is f.Sync with CheckJournal. Its errors are of type *fs.PathError.
+func Sync(f *os.File) error {
+	if err := f.Sync(); err != nil {
+		return err
+	}
+	if err := CheckJournal(int(f.Fd())); err != nil {
+		return &fs.PathError{Op: "sync", Path: f.Name(), Err: err}
+	}
+	return nil
+}
+
+func checked(sync func(fd int) error, fd int) error {
+	if err := sync(fd); err != nil {
+		return err
+	}
+	return CheckJournal(fd)
+}
