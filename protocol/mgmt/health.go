@@ -171,6 +171,8 @@ type OnlyCopy struct {
 	More      bool        `json:"more,omitempty"` // not all were counted
 	Examples  []HealEntry `json:"examples,omitempty"`
 	Snapshots []string    `json:"snapshots,omitempty"`
+	// Secondaries are the peers of the geo-replication sessions that must stop before these snapshots can be deleted.
+	Secondaries []string `json:"secondaries,omitempty"`
 	// Unknown is set if a disk has failed while too few bricks are online to know whether they are up to date.
 	Unknown bool `json:"unknown,omitempty"`
 }

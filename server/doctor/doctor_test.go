@@ -193,6 +193,22 @@ func TestSetsOnOneDiskCountOnce(t *testing.T) {
 	}
 }
 
+// A snapshot that geo-replication is sending cannot be deleted, and a brick that it needs cannot be replaced.
+func TestLostSnapshotOfGeoReplication(t *testing.T) {
+	s := healthy()
+	s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v"}, Snapshots: []string{"s"},
+		Secondaries: []string{"far::copy"}}
+	Examine(s.Health)
+	var got []string
+	for _, r := range s.Findings[0].Remedies {
+		got = append(got, r.Command)
+	}
+	const want = "gofs volume geo-replication v far::copy stop, gofs snapshot delete s"
+	if strings.Join(got, ", ") != want {
+		t.Errorf("doctor advises %q, want %q", got, want)
+	}
+}
+
 func TestRemediesCanBePasted(t *testing.T) {
 	const path = "a:/b;echo$(echo x)'y"
 	out, err := exec.Command("sh", "-c", remedy("", "echo %s", path).Command).Output()

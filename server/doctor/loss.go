@@ -32,6 +32,10 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if len(c.Snapshots) > 0 {
 		costs = append(costs, count(len(c.Snapshots), "snapshot", "snapshots")+" ("+some(c.Snapshots)+")")
 	}
+	for _, peer := range c.Secondaries {
+		remedies = append(remedies, remedy("Only if lost for good, and until the bricks are replaced",
+			"gofs volume geo-replication %s %s stop", v.Name, peer))
+	}
 	for _, name := range c.Snapshots {
 		remedies = append(remedies, remedy("Only if lost for good", "gofs snapshot delete %s", name))
 	}

@@ -100,7 +100,9 @@ func (g *gatherer) addLosses(ctx context.Context, s *store.State, h *mgmt.Health
 			v := s.Volumes[described.Name]
 			for i := range described.Sets {
 				set := &described.Sets[i]
-				set.OnlyCopy = g.Volumes.OnlyCopy(ctx, v, set)
+				if set.OnlyCopy = g.Volumes.OnlyCopy(ctx, v, set); set.OnlyCopy != nil {
+					set.OnlyCopy.Secondaries = s.SecondariesUsing(v, set.OnlyCopy.Snapshots)
+				}
 				for k := range set.Bricks {
 					if b := &set.Bricks[k]; b.Heal != nil && b.Heal.Split > 0 {
 						b.Heal = new(*b.Heal) // this node's report is shared between callers

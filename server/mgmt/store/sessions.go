@@ -148,6 +148,19 @@ func (s *State) Sending(v *Volume, e *Session) *Job {
 	return nil
 }
 
+// SecondariesUsing returns the peers of the started sessions that use any of v's snapshots with these names.
+func (s *State) SecondariesUsing(v *Volume, names []string) (peers []string) {
+	for _, n := range v.Snapshots {
+		if !slices.Contains(names, n.Name) || !v.InUse(n) {
+			continue
+		}
+		if e := v.Session(n.Round.Session); s.Sending(v, e) != nil && !slices.Contains(peers, e.Peer) {
+			peers = append(peers, e.Peer)
+		}
+	}
+	return peers
+}
+
 // ChangeSession replaces a session, together with the changes that have to be atomic with that.
 type ChangeSession struct {
 	VolumeID string `json:"volumeID"`
