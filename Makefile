@@ -61,7 +61,8 @@ test-all: deps-test-all build $(if $(DIRS),,lint)
 
 # The promise test with fresh seeds (docs/promises.md). The logs and histories of failed trials go to bin/soak.
 # Also: make soak SEED=123, or make soak PLAN='arbiter write-back: stop 0 + power 1'
-LANES   = 3
+# A trial keeps one processor busy, or more. With too many at once, healing misses the trials' deadline.
+LANES   = $(shell expr \( $$(nproc) + 1 \) / 2)
 soak: override RUN = TestSoak
 soak: deps-test build
 	mkdir -p bin/soak

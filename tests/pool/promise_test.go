@@ -31,7 +31,7 @@ import (
 
 var (
 	soakTime  = flag.Duration("soak", 0, "how long TestSoak begins trials with fresh seeds")
-	soakLanes = flag.Int("lanes", 3, "how many trials TestSoak runs at a time")
+	soakLanes = flag.Int("lanes", 1, "how many trials TestSoak runs at a time")
 	soakPlan  = flag.String("plan", "", "the plan of a single trial for TestSoak")
 )
 
