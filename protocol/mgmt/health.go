@@ -171,8 +171,10 @@ type OnlyCopy struct {
 	More      bool        `json:"more,omitempty"` // not all were counted
 	Examples  []HealEntry `json:"examples,omitempty"`
 	Snapshots []string    `json:"snapshots,omitempty"`
-	// Secondaries are the peers of the geo-replication sessions that must stop before these snapshots can be deleted.
+	// Geo-replication may keep these snapshots from being deleted. Secondaries are the peers of the sessions that must
+	// be stopped for that, and Primaries those of the sessions that must be deleted.
 	Secondaries []string `json:"secondaries,omitempty"`
+	Primaries   []string `json:"primaries,omitempty"`
 	// Unknown is set if a disk has failed while too few bricks are online to know whether they are up to date.
 	Unknown bool `json:"unknown,omitempty"`
 }

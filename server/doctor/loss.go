@@ -36,6 +36,10 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		remedies = append(remedies, remedy("Only if lost for good, and until the bricks are replaced",
 			"gofs volume geo-replication %s %s stop", v.Name, peer))
 	}
+	for _, peer := range c.Primaries {
+		remedies = append(remedies, remedy("Only if lost for good; invite the primary again afterwards",
+			"gofs volume geo-replication %s %s delete force", v.Name, peer))
+	}
 	for _, name := range c.Snapshots {
 		remedies = append(remedies, remedy("Only if lost for good", "gofs snapshot delete %s", name))
 	}

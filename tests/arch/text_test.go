@@ -120,7 +120,8 @@ func TestBricksCheckTheirSyncs(t *testing.T) {
 	names, text := files(t, ".go")
 	for _, name := range names {
 		call := bare.FindString(text[name])
-		if call != "" && in(filepath.Dir(name), "xlators/... server/...") && !strings.HasSuffix(name, "_test.go") {
+		exempt := strings.HasSuffix(name, "_test.go") || name == "xlators/posix/sync.go" // which has its own check
+		if call != "" && in(filepath.Dir(name), "xlators/... server/...") && !exempt {
 			t.Errorf("%s calls %s; use package durable", name, call)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -71,7 +70,7 @@ func (d *openDirectory) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.Empty, e
 	if !q.Datasync {
 		d.b.writeMdata(d.in)
 	}
-	if err := d.b.syncs.note(durable.Fsync(d.fd)); err != nil {
+	if err := d.b.fsync(d.fd); err != nil {
 		return nil, err
 	}
 	return &fop.Empty{}, nil

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix/checksum"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -296,11 +295,11 @@ func (f *file) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.InodeReply, error
 		return nil, syscall.ENOTCONN
 	}
 	f.b.writeMdata(f.in)
-	sync := durable.Fsync
+	sync := f.b.fsync
 	if q.Datasync {
-		sync = durable.Fdatasync
+		sync = f.b.fdatasync
 	}
-	if err := f.b.syncs.note(sync(f.fd)); err != nil {
+	if err := sync(f.fd); err != nil {
 		return nil, err
 	}
 	a, err := f.attrs()

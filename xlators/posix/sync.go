@@ -49,6 +49,20 @@ func (s *syncs) note(err error) error {
 	return err
 }
 
+// fsync syncs one inode, and notes the result.
+func (b *brick) fsync(fd int) error { return b.afterSync(unix.Fsync(fd)) }
+
+// fdatasync is fsync for the data alone.
+func (b *brick) fdatasync(fd int) error { return b.afterSync(unix.Fdatasync(fd)) }
+
+// afterSync checks the result of a sync, and notes it. The check locks an inode, so it uses one that nobody writes to.
+func (b *brick) afterSync(err error) error {
+	if err == nil {
+		err = durable.CheckJournal(b.dot)
+	}
+	return b.syncs.note(err)
+}
+
 // recentError is the error of a sync that has failed within timeouts.SyncFailure.
 func (s *syncs) recentError() error {
 	if f := s.failed.Load(); f != nil && time.Since(f.at) < timeouts.SyncFailure(time.Duration(s.leaseIdle.Load())) {
@@ -93,7 +107,7 @@ func (f *file) syncMark(at int64, pre *fop.Iatt) error {
 	if at >= int64(pre.Size) || !f.in.markUnsynced.Load() {
 		return nil
 	}
-	if err := f.b.syncs.note(durable.Fsync(f.fd)); err != nil {
+	if err := f.b.fsync(f.fd); err != nil {
 		return err
 	}
 	f.in.markUnsynced.Store(false)
@@ -105,7 +119,7 @@ func (f *file) afterSyncedWrite(n int, err error) (int, error) {
 	if err != nil {
 		_ = f.b.syncAll() // notes a failed write-back, which the errno does not tell from a full filesystem
 	}
-	if lost := f.b.syncs.note(durable.CheckJournal(f.fd)); lost != nil {
+	if lost := f.b.afterSync(nil); lost != nil {
 		return 0, lost
 	}
 	return n, err
@@ -155,7 +169,7 @@ func (b *brick) syncAll() error {
 		return b.syncs.recentError()
 	}
 	b.syncs.begun.Add(1)
-	return b.syncs.note(durable.Syncfs(b.root.fd))
+	return b.afterSync(unix.Syncfs(b.root.fd))
 }
 
 func hasEntry(items []fop.ReleaseItem) bool {
@@ -176,7 +190,7 @@ func (b *brick) syncFile(g fop.GFID) error {
 	defer b.put(in)
 	b.writeMdata(in)
 	if in.fd >= 0 {
-		return b.syncs.note(durable.Fsync(in.fd))
+		return b.fsync(in.fd)
 	}
 	if in.typ != fop.TypeReg { // it cannot be opened
 		return b.syncAll()
@@ -187,6 +201,6 @@ func (b *brick) syncFile(g fop.GFID) error {
 			return err
 		}
 		defer unix.Close(fd)
-		return b.syncs.note(durable.Fsync(fd))
+		return b.fsync(fd)
 	})
 }

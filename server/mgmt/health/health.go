@@ -100,8 +100,9 @@ func (g *gatherer) addLosses(ctx context.Context, s *store.State, h *mgmt.Health
 			v := s.Volumes[described.Name]
 			for i := range described.Sets {
 				set := &described.Sets[i]
-				if set.OnlyCopy = g.Volumes.OnlyCopy(ctx, v, set); set.OnlyCopy != nil {
-					set.OnlyCopy.Secondaries = s.SecondariesUsing(v, set.OnlyCopy.Snapshots)
+				if c := g.Volumes.OnlyCopy(ctx, v, set); c != nil {
+					c.Secondaries, c.Primaries = s.PeersUsing(v, c.Snapshots)
+					set.OnlyCopy = c
 				}
 				for k := range set.Bricks {
 					if b := &set.Bricks[k]; b.Heal != nil && b.Heal.Split > 0 {

@@ -13,11 +13,16 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/gofs/gofs/internal/durable"
 )
 
 // logStore keeps Raft's log and its few variables in one bbolt file. Every write is
 // durable when it returns.
-type logStore struct{ db *bolt.DB }
+type logStore struct {
+	db   *bolt.DB
+	file *os.File // db owns it
+}
 
 var (
 	_ raft.LogStore    = (*logStore)(nil)
@@ -56,7 +61,13 @@ func openLog(path string) (l *logStore, err error) {
 			err = damaged(path, err)
 		}
 	}()
-	db, err := bolt.Open(path, 0o600, &bolt.Options{Timeout: time.Second, FreelistType: bolt.FreelistMapType})
+	var file *os.File
+	open := func(path string, flags int, mode os.FileMode) (_ *os.File, err error) {
+		file, err = os.OpenFile(path, flags, mode)
+		return file, err
+	}
+	db, err := bolt.Open(path, 0o600,
+		&bolt.Options{Timeout: time.Second, FreelistType: bolt.FreelistMapType, OpenFile: open})
 	if err != nil {
 		if errors.Is(err, bolterrors.ErrTimeout) {
 			return nil, fmt.Errorf("another daemon is using %s: %w", path, err)
@@ -78,7 +89,18 @@ func openLog(path string) (l *logStore, err error) {
 		db.Close()
 		return nil, err
 	}
-	return &logStore{db}, nil
+	return &logStore{db, file}, nil
+}
+
+// update runs a transaction, and checks bbolt's sync of it.
+func (l *logStore) update(change func(*bolt.Tx) error) error {
+	if err := l.db.Update(change); err != nil {
+		return err
+	}
+	if err := durable.CheckJournal(int(l.file.Fd())); err != nil {
+		return fmt.Errorf("sync %s: %w", l.file.Name(), err)
+	}
+	return nil
 }
 
 // whole reads everything once, so that damage shows now and not in the middle of a vote.
@@ -137,7 +159,7 @@ func (l *logStore) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{
 
 // StoreLogs writes entries in one transaction.
 func (l *logStore) StoreLogs(entries []*raft.Log) error {
-	return l.db.Update(func(tx *bolt.Tx) error {
+	return l.update(func(tx *bolt.Tx) error {
 		for _, e := range entries {
 			v, err := json.Marshal(e)
 			if err != nil {
@@ -153,7 +175,7 @@ func (l *logStore) StoreLogs(entries []*raft.Log) error {
 
 // DeleteRange removes the entries first to last, inclusive.
 func (l *logStore) DeleteRange(first, last uint64) error {
-	return l.db.Update(func(tx *bolt.Tx) error {
+	return l.update(func(tx *bolt.Tx) error {
 		c := tx.Bucket(logBucket).Cursor()
 		for k, _ := c.Seek(indexKey(first)); k != nil && binary.BigEndian.Uint64(k) <= last; k, _ = c.Next() {
 			if err := c.Delete(); err != nil {
@@ -166,7 +188,7 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 
 // Set stores a variable.
 func (l *logStore) Set(key, value []byte) error {
-	return l.db.Update(func(tx *bolt.Tx) error { return tx.Bucket(varsBucket).Put(key, value) })
+	return l.update(func(tx *bolt.Tx) error { return tx.Bucket(varsBucket).Put(key, value) })
 }
 
 // Get returns a variable, empty if it was never set.

@@ -148,17 +148,20 @@ func (s *State) Sending(v *Volume, e *Session) *Job {
 	return nil
 }
 
-// SecondariesUsing returns the peers of the started sessions that use any of v's snapshots with these names.
-func (s *State) SecondariesUsing(v *Volume, names []string) (peers []string) {
+// PeersUsing returns the peers of the sessions that keep any of v's snapshots with these names from being deleted.
+func (s *State) PeersUsing(v *Volume, names []string) (secondaries, primaries []string) {
 	for _, n := range v.Snapshots {
-		if !slices.Contains(names, n.Name) || !v.InUse(n) {
+		if !slices.Contains(names, n.Name) || s.checkNotInUse(v, n) == nil {
 			continue
 		}
-		if e := v.Session(n.Round.Session); s.Sending(v, e) != nil && !slices.Contains(peers, e.Peer) {
-			peers = append(peers, e.Peer)
+		if e := v.Session(n.Round.Session); e.Role == Primary {
+			secondaries = append(secondaries, e.Peer)
+		} else {
+			primaries = append(primaries, e.Peer)
 		}
 	}
-	return peers
+	slices.Sort(secondaries)
+	return slices.Compact(secondaries), primaries // a volume has one last round from a primary
 }
 
 // ChangeSession replaces a session, together with the changes that have to be atomic with that.

@@ -1,6 +1,9 @@
 package store
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestRoundStaysWhileBrickRebuildsFromIt(t *testing.T) {
 	both := []Holder{{ID: "a"}, {ID: "b"}}
@@ -12,5 +15,23 @@ func TestRoundStaysWhileBrickRebuildsFromIt(t *testing.T) {
 	}
 	if v.Snapshots[0].Holders = both; len(v.afterDrop(c)) != 1 {
 		t.Error("a round is left after the rebuild")
+	}
+}
+
+func TestPeersUsing(t *testing.T) {
+	v := &Volume{Name: "v",
+		Sessions: []*Session{{ID: "out", Peer: "far::copy", Role: Primary, Last: "1"},
+			{ID: "in", Peer: "far::origin", Role: Secondary, Last: "2"}},
+		Snapshots: []*Snapshot{{Name: "sent", Round: Round{Session: "out", ID: "1"}},
+			{Name: "received", Round: Round{Session: "in", ID: "2", Received: true}}, {Name: "own"}}}
+	s := newState()
+	peers := func(names ...string) string { return fmt.Sprint(s.PeersUsing(v, names)) }
+	if got := peers("sent", "own"); got != "[] []" {
+		t.Errorf("while nothing is being sent: %s", got)
+	}
+	j := &Job{Kind: JobGeo, Subject: "far::copy", State: JobRuns}
+	s.Jobs = map[string]*Job{j.slot("v"): j}
+	if got := peers("sent", "received"); got != "[far::copy] [far::origin]" {
+		t.Errorf("while a round is being sent: %s", got)
 	}
 }
