@@ -119,12 +119,27 @@ func comparisonTurns(all []system, wanted func(string) bool, o options, res *res
 			if jobs := t.jobs(s, wanted); len(jobs) > 0 {
 				turns = append(turns, turn{name: fmt.Sprintf("%s, %v", s.name(), t.layout), size: len(jobs) + 2,
 					run: func() error {
-						return withSystem(s, t.layout, func(d *disks) error { return runJobs(s, d, jobs, o, res) })
+						return forgivingPeers(s, res, func() error {
+							return withSystem(s, t.layout, func(d *disks) error { return runJobs(s, d, jobs, o, res) })
+						})
 					}})
 			}
 		}
 	}
 	return turns
+}
+
+// forgivingPeers runs a turn, and starts it over once if a peer fails. A new mount of MooseFS can return EIO, which
+// would otherwise cost the whole run. A failure of gofs always ends it.
+func forgivingPeers(s system, res *results, turn func() error) error {
+	rollBack := res.checkpoint(s)
+	err := turn()
+	if _, ours := s.(*gofsSystem); err == nil || ours {
+		return err
+	}
+	fmt.Fprintf(os.Stderr, "%s has failed, so its turn starts over: %v\n", s.name(), err)
+	rollBack()
+	return turn()
 }
 
 // runJobs does phases 2 to 4 on a system that is mounted beside its servers.

@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/xml"
+	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -238,5 +240,22 @@ func TestOnlyFullRunsArePublished(t *testing.T) {
 				t.Errorf("redrawing from the saved run: %v", err)
 			}
 		})
+	}
+}
+
+func TestOnlyPeersGetASecondTry(t *testing.T) {
+	for s, want := range map[system]string{&moosefs{}: "[1 3] <nil>", &gofsSystem{variant: "gofs"}: "[1 2] EOF"} {
+		res, figure := newResults([]system{s}), 1.0
+		res.add(s, "row", figure, "files/s")
+		err := forgivingPeers(s, res, func() error {
+			figure++
+			if res.add(s, "row", figure, "files/s"); figure == 2 {
+				return io.EOF
+			}
+			return nil
+		})
+		if got := fmt.Sprint(res.values["row"][s.name()], err); got != want {
+			t.Errorf("%s: %s, want %s", s.name(), got, want)
+		}
 	}
 }

@@ -33,6 +33,21 @@ func (r *results) add(s system, row string, v float64, unit string) {
 	r.values[row][s.name()] = append(r.values[row][s.name()], v)
 }
 
+// checkpoint returns a function that discards the figures that have been added for a system since.
+func (r *results) checkpoint(s system) (rollBack func()) {
+	had := map[string][]float64{}
+	for row, values := range r.values {
+		had[row] = values[s.name()]
+	}
+	return func() {
+		for row, values := range r.values {
+			if values[s.name()] = had[row]; had[row] == nil {
+				delete(values, s.name())
+			}
+		}
+	}
+}
+
 // addCost notes what each operation of a row has cost.
 func (r *results) addCost(s system, row string, each cost) {
 	if r.costs[row] == nil {

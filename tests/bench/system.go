@@ -122,7 +122,11 @@ func withSystem(s system, l layout, use func(*disks) error) error {
 		logs, _ := exec.Command("sh", "-c", "tail -n 20 "+work+"/*.log").Output()
 		return fmt.Errorf("it did not start: %w\nIts servers said:\n%s\nFix that, or %s", err, logs, leaveOut)
 	}
-	return use(d)
+	if err := use(d); err != nil {
+		logs, _ := exec.Command("sh", "-c", "tail -n 5 "+work+"/*.log").Output()
+		return fmt.Errorf("%w\nIts logs end with:\n%s", err, logs)
+	}
+	return nil
 }
 
 // bare is the disk itself.
