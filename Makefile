@@ -79,7 +79,7 @@ upgrade-test: deps-test
 race: deps-test
 	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...
 
-# gofs beside GlusterFS, CephFS and MooseFS, over a link; about 23 minutes on an idle machine. A full run rewrites the
+# gofs beside GlusterFS, CephFS and MooseFS, over a link; about 20 minutes on an idle machine. A full run rewrites the
 # chart and the figures in README.md and docs/benchmarks.md; a partial one does not:
 # make bench ROUNDS=1 BENCHFLAGS='-only git -systems gofs,gluster'
 ROUNDS  ?= 3

@@ -55,6 +55,8 @@ type command struct {
 	featured bool     // lists of commands show its first example
 	local    bool     // needs no daemon
 	long     bool     // is exempt from --timeout
+	flag     string   // an option that only this command takes, and that exempts it from --timeout
+	noXML    bool     // it refuses --xml, which is for GlusterFS's commands
 	run      func(c *cli, ctx context.Context, args []string) error
 
 	moreInUsage bool // usage errors show the other forms too
@@ -86,6 +88,7 @@ func (f failure) Error() string { return fmt.Sprintf("exit status %d", f.status)
 func commands() []command {
 	return named(slices.Concat(
 		globalCommands(),
+		eventCommands(),
 		loginCommands(),
 		peerCommands(),
 		clientCommands(),
@@ -209,12 +212,12 @@ func (c *cli) options(args []string) (words []string, status int) {
 		case "--nolog", "--wignore", "--wignore-partition", "--log-file", "--inet6":
 			// The command line writes no log, and has no warnings that can be switched off.
 			// Addresses of either family are used as they are found.
-		case dryRun:
+		case dryRun, follow:
 			words = append(words, a) // of one command: others must not do what they are asked only to show
 		default:
 			status = c.badOption(a)
 			if !c.suggestCommand(words) { // in "gofs deamon --port 1" the flag is not the mistake
-				suggest(c.stderr, closest(key, append(flagNames(globalFlags()), dryRun)))
+				suggest(c.stderr, closest(key, append(flagNames(globalFlags()), dryRun, follow)))
 			}
 			return nil, status
 		}
@@ -240,10 +243,16 @@ func (c *cli) command(ctx context.Context, words []string) int {
 		c.suggestCommand(words)
 		return 1
 	}
-	if slices.Contains(words, dryRun) && cmd.pattern != rebalancePattern {
-		return c.badOption(dryRun)
+	for _, flag := range []string{dryRun, follow} {
+		if slices.Contains(words, flag) && cmd.flag != flag {
+			return c.badOption(flag)
+		}
 	}
-	if !cmd.long && !slices.Contains(words, "watch") && !slices.Contains(words, dryRun) { // these have no time limit
+	if c.xml && cmd.noXML {
+		fmt.Fprintf(c.stderr, "'%s' has no XML output; use --json\n", cmd.name())
+		return 1
+	}
+	if !cmd.long && !slices.Contains(words, "watch") && (cmd.flag == "" || !slices.Contains(words, cmd.flag)) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
@@ -256,7 +265,7 @@ func (c *cli) command(ctx context.Context, words []string) int {
 			fmt.Fprintln(c.stdout, "Connection failed. Please check if gofs daemon is operational.")
 			return 1
 		}
-		defer c.conn.Close()
+		defer func() { c.conn.Close() }() // the command may have reconnected
 	}
 	err := cmd.run(c, ctx, words[n:])
 	status := c.finish(cmd, err)
@@ -384,4 +393,14 @@ func (c *cli) report(r any, err error, xml func() error) (done bool, _ error) {
 		return true, xml()
 	}
 	return false, nil
+}
+
+// show prints the reply to a command without XML: as JSON if that is wanted, and otherwise by calling text.
+func (c *cli) show(r any, err error, text func() error) error {
+	if done, ended := c.report(r, err, nil); done {
+		return ended
+	} else if err != nil {
+		return err
+	}
+	return text()
 }

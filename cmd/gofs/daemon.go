@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -118,7 +119,10 @@ func runDaemon(ctx context.Context, args []string) int {
 	defer runtime.KeepAlive(tuning.Data()) // in a small pool, collecting took an eighth of the daemon's time
 	tuning.Limit(132)                      // with a thousand volumes, half of it would keep the collector running
 	cfg.Ready = notifySystemd
-	if err := daemon.Run(ctx, cfg); err != nil {
+	if err = daemon.Run(ctx, cfg); errors.Is(err, daemon.ErrRestart) {
+		err = syscall.Exec(exe, os.Args, os.Environ()) // with the same pid, so systemd need not know
+	}
+	if err != nil {
 		cfg.Log.Error("the daemon cannot run", "error", err)
 		return fail("daemon", err)
 	}

@@ -60,6 +60,10 @@ func globalCommands() []command {
 			help:  "write the manual pages into a directory",
 			group: groupShell, local: true, run: (*cli).man,
 			examples: []string{"man ./man8"}},
+		{pattern: "status",
+			help:  "show the pool on one screen",
+			group: groupMonitor, noXML: true, run: (*cli).poolStatus,
+			examples: []string{"status"}},
 	}
 }
 

@@ -83,7 +83,7 @@ func volumeCommands() []command {
 			about: "list the names of all volumes",
 			group: groupVolumes, run: (*cli).volumeList,
 			examples: []string{"volume list"}},
-		{pattern: rebalancePattern,
+		{pattern: rebalancePattern, flag: dryRun,
 			help:  "rebalance operations",
 			about: "spread a volume's files over its bricks",
 			group: groupBricks, more: rebalanceForms, run: (*cli).volumeRebalance,

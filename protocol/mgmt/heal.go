@@ -31,6 +31,9 @@ type HealInfoAsk struct {
 	HealBrick
 	Entries bool `json:"entries"` // list them, else count only
 	Split   bool `json:"split"`   // only those in split-brain
+	// Passive takes the counts from the brick's counter and the last crawl. Looking at the inodes is more exact, but
+	// recalls the delegations of the clients that are changing them.
+	Passive bool `json:"passive,omitempty"`
 }
 
 // HealInfo is what is pending in a brick's index.
@@ -45,6 +48,8 @@ type HealInfo struct {
 	Stuck int `json:"stuck,omitempty"`
 	// Problems has up to MaxProblems entries in split-brain, and as many that are stuck.
 	Problems []HealEntry `json:"problems,omitempty"`
+	// Connected names the bricks of the set that the heal daemon is connected to. Only a Passive question gets it.
+	Connected []string `json:"connected,omitempty"`
 }
 
 // MaxProblems bounds HealInfo.Problems.

@@ -1,6 +1,9 @@
 package mgmt
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // How the pool is doing: what gofs doctor, the web page and the metrics show.
 var (
@@ -16,6 +19,8 @@ var (
 type HealthReq struct {
 	// Fresh makes the nodes look now. Without it the answer may be some seconds old, in a pool with many bricks.
 	Fresh bool `json:"fresh,omitempty"`
+	// Passive is for the leader's constant monitoring; see HealInfoAsk.
+	Passive bool `json:"passive,omitempty"`
 }
 
 // Health is the pool at one moment, as one node sees it.
@@ -30,6 +35,21 @@ type Health struct {
 	Jobs     []Job          `json:"jobs"` // without the parts of single nodes
 	// Provisionable is the size in bytes of the largest volume that the devices still have space for.
 	Provisionable Provisionable `json:"provisionable"`
+	Moves         []Move        `json:"moves,omitempty"` // the leader's last plan
+	Webhooks      []Webhook     `json:"webhooks,omitempty"`
+}
+
+// Bricks yields all bricks with their volumes.
+func (h *Health) Bricks(yield func(*VolumeHealth, *BrickHealth) bool) {
+	for i := range h.Volumes {
+		for _, set := range h.Volumes[i].Sets {
+			for k := range set.Bricks {
+				if !yield(&h.Volumes[i], &set.Bricks[k]) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Provisionable has a size in bytes for each of the usual kinds of volume.
@@ -48,6 +68,12 @@ const (
 	Notice   Severity = "notice"   // it resolves itself, or may be intended
 )
 
+// Exceeds reports whether s is worse than other. Any severity is worse than a word that is none.
+func (s Severity) Exceeds(other Severity) bool {
+	order := []Severity{Notice, Warning, Critical}
+	return slices.Index(order, s) > slices.Index(order, other)
+}
+
 // A Finding is one thing that is wrong.
 type Finding struct {
 	Severity Severity `json:"severity"`
@@ -56,6 +82,8 @@ type Finding struct {
 	Node     string   `json:"node,omitempty"` // its name
 	Problem  string   `json:"problem"`        // sentences for a person
 	Remedies []Remedy `json:"remedies"`       // at least one, in the order in which to try them
+	// Subject names the brick, device, set or the like, where a volume or node can have several such findings.
+	Subject string `json:"subject,omitempty"`
 }
 
 // A Remedy is a command that fixes something. Words in capitals in it are to be filled in.
@@ -73,7 +101,8 @@ type NodeReport struct {
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
 
-	Index     uint64    `json:"index"` // the last log entry that it has applied
+	Started   time.Time `json:"started"` // when its daemon was
+	Index     uint64    `json:"index"`   // the last log entry that it has applied
 	StateDisk StateDisk `json:"stateDisk,omitzero"`
 }
 
@@ -92,7 +121,9 @@ type WebCertificate struct {
 // NodeHealth is a node. What follows Answers is known only if that is true.
 type NodeHealth struct {
 	Peer
+	Maintenance bool            `json:"maintenance,omitempty"`
 	Answers     bool            `json:"answers"`
+	Started     time.Time       `json:"started,omitzero"` // when its daemon was, by its own clock
 	Healer      bool            `json:"healer"`
 	GatewayDown bool            `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
 	Skew        time.Duration   `json:"skew,omitempty"`        // by how much its clock is ahead, at least
@@ -199,6 +230,7 @@ type BrickHealth struct {
 	Heal    *HealInfo `json:"heal,omitempty"` // what the other copies lack; nil: not known
 	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	Traffic Traffic   `json:"traffic,omitzero"`
+	Mounts  int       `json:"mounts,omitempty"` // how many are connected to it
 	// Quota is set only in a NodeReport.
 	Quota *BrickQuota `json:"quota,omitempty"`
 	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.

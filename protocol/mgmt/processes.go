@@ -353,6 +353,8 @@ type BlameAsk struct {
 	Bricks []string `json:"bricks"` // their IDs
 	// Sample, if not 0, is how many entries of an index are looked at.
 	Sample int `json:"sample,omitempty"`
+	// Any says that one inode is enough of an answer.
+	Any bool `json:"any,omitempty"`
 }
 
 // BlameReport lists these inodes.
@@ -365,6 +367,8 @@ type BlameReport struct {
 	Unfilled []string `json:"unfilled,omitempty"`
 	// Corrupt are the GFIDs of the brick's own copies that wait for another brick to repair some of their blocks.
 	Corrupt []string `json:"corrupt,omitempty"`
+	// Lost says that it has corrupt blocks which no brick of the set can repair.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // Blame is an inode, and which of the bricks that BlameAsk names have missed changes of it.

@@ -42,6 +42,7 @@ func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameRepor
 	}
 	if found := posix.ScrubberOf(b.stack.Posix).Report(); found != nil {
 		for _, f := range found.Files {
+			r.Lost = r.Lost || f.Lost
 			if !f.Lost && len(r.Corrupt) < maxBlamed {
 				r.Corrupt = append(r.Corrupt, f.GFID.String())
 			}
@@ -71,7 +72,7 @@ func (b *process) addBlamed(ctx context.Context, r *mgmt.BlameReport, index fop.
 			case err != nil:
 				return err
 			case len(ids) == 0:
-			case len(r.Inodes) == maxBlamed:
+			case len(r.Inodes) == maxBlamed, q.Any && len(r.Inodes) > 0:
 				r.More = true
 				return errEnough
 			default:

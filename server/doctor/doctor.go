@@ -23,7 +23,8 @@ var checks = []string{"set-quorum", "only-copy", "split-brain", "rot-lost", "poo
 	"device-strays", "same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
 	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired", "no-checksums",
 	"snapshot-space", "snapshot-restore", "snapshot-degraded", "snapshot-schedule", "snapshot-limit",
-	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned"}
+	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned",
+	"repair-blocked", "repair-stalled", "repair-running", "repair-planned", "maintenance", "webhook-failing"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
 // findings, worst first.
@@ -52,6 +53,8 @@ func Examine(h *mgmt.Health) {
 	e.exposed()
 	e.devices()
 	e.jobs()
+	e.moves()
+	e.webhooks()
 	severities := []mgmt.Severity{mgmt.Critical, mgmt.Warning, mgmt.Notice}
 	slices.SortStableFunc(h.Findings, func(a, b mgmt.Finding) int {
 		return cmp.Or(slices.Index(severities, a.Severity)-slices.Index(severities, b.Severity),
@@ -143,12 +146,20 @@ func quorumOf(v *mgmt.VolumeHealth, n int) quorum.Rule {
 // An exam collects the findings of a Health.
 type exam struct{ *mgmt.Health }
 
-// about is the volume and the node that a finding concerns.
-type about struct{ volume, node string }
+// about is what a finding concerns. Together with the check, it identifies the finding from one look to the next.
+type about struct{ volume, node, subject string }
+
+func aboutBrick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) about {
+	return about{v.Name, b.Host, b.Name()}
+}
+
+func aboutSet(v *mgmt.VolumeHealth, set *mgmt.SetHealth) about {
+	return about{volume: v.Name, subject: fmt.Sprint("set ", set.Number)}
+}
 
 func (e *exam) find(severity mgmt.Severity, check string, at about, problem string, remedies ...mgmt.Remedy) {
 	e.Findings = append(e.Findings, mgmt.Finding{Severity: severity, Check: check, Volume: at.volume, Node: at.node,
-		Problem: problem, Remedies: remedies})
+		Subject: at.subject, Problem: problem, Remedies: remedies})
 }
 
 // remedy puts words into a command. Commands are pasted into root's shell, so each word is quoted if it needs that.

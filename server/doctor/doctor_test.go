@@ -54,6 +54,14 @@ func TestExamine(t *testing.T) {
 			func(s scene) { s.unreachable(1); s.unreachable(2); s.Quorum = false }},
 		{"worst first", "critical split-brain, warning clock, notice heal-pending",
 			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
+		{"repairs", "warning repair-blocked, warning repair-stalled, notice repair-running, notice repair-planned",
+			func(s scene) {
+				s.Moves = []mgmt.Move{{State: mgmt.MoveDelayed}, {State: mgmt.MoveQueued}, {State: mgmt.MoveRunning},
+					{State: mgmt.MoveStalled}, {State: mgmt.MoveBlocked}}
+			}},
+		{"maintenance", "notice maintenance", func(s scene) { s.Nodes[0].Maintenance = true }},
+		{"webhooks", "warning webhook-failing",
+			func(s scene) { s.Webhooks = []mgmt.Webhook{{Pending: 1}, {Pending: 1, Error: "it hangs"}} }},
 		{"only copy", "critical only-copy, warning brick-down", func(s scene) {
 			s.b[0].State = mgmt.BrickOffline
 			s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v"}, Entries: 1, Snapshots: []string{"s"}}

@@ -10,7 +10,8 @@ import (
 // sessions examines the geo-replication of a volume, which need not be started.
 func (e *exam) sessions(v *mgmt.VolumeHealth) {
 	for _, s := range v.Sessions {
-		at, called := about{volume: v.Name}, fmt.Sprintf("Geo-replication from %s to %s", v.Name, s.Peer)
+		at := about{volume: v.Name, subject: s.Peer}
+		called := fmt.Sprintf("Geo-replication from %s to %s", v.Name, s.Peer)
 		if !s.Primary {
 			called = "Geo-replication to volume " + v.Name
 		}

@@ -48,7 +48,7 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if last := set.Bricks[len(set.Bricks)-1]; last.Arbiter && slices.Equal(c.Bricks, []string{last.Name()}) {
 		problem += " As an arbiter, it has only their names and attributes, and no data."
 	}
-	e.find(mgmt.Critical, "only-copy", about{volume: v.Name}, problem, remedies...)
+	e.find(mgmt.Critical, "only-copy", aboutSet(v, set), problem, remedies...)
 }
 
 // consent returns the bricks for mgmt.LoseChanges to name. Each command replaces the option's value, so it includes the

@@ -17,19 +17,6 @@ const (
 	renewal = 14 * 24 * time.Hour
 )
 
-// bricks yields all bricks with their volumes.
-func (e *exam) bricks(yield func(*mgmt.VolumeHealth, *mgmt.BrickHealth) bool) {
-	for i := range e.Volumes {
-		for _, set := range e.Volumes[i].Sets {
-			for k := range set.Bricks {
-				if !yield(&e.Volumes[i], &set.Bricks[k]) {
-					return
-				}
-			}
-		}
-	}
-}
-
 func startDaemon(host string) mgmt.Remedy { return remedy("On "+host, "systemctl restart gofsd") }
 
 func (e *exam) quorum() {
@@ -55,7 +42,7 @@ func (e *exam) quorum() {
 func (e *exam) nodes() {
 	bricks := map[string]int{}
 	uncounted := map[string][]string{} // by node: volumes of which it does not know what is to be healed
-	for v, b := range e.bricks {
+	for v, b := range e.Bricks {
 		bricks[b.NodeID]++
 		if v.SelfHeal && b.State == mgmt.BrickOnline && b.Heal == nil {
 			uncounted[b.NodeID] = append(uncounted[b.NodeID], v.Name)
@@ -63,6 +50,7 @@ func (e *exam) nodes() {
 	}
 	for i := range e.Nodes {
 		n := &e.Nodes[i]
+		e.maintenance(n)
 		if !n.Answers {
 			e.unreachable(n, bricks[n.UUID])
 			continue
@@ -110,7 +98,7 @@ func (e *exam) unreachable(n *mgmt.NodeHealth, bricks int) {
 	gone := "If it is permanently lost"
 	if bricks > 0 {
 		problem += "; it has " + count(bricks, "brick", "bricks")
-		for v, b := range e.bricks {
+		for v, b := range e.Bricks {
 			if b.NodeID != n.UUID || len(remedies) > listed {
 				continue
 			}
@@ -172,7 +160,7 @@ func (e *exam) versions() {
 // disks names each filesystem that is nearly full once, however many bricks it has.
 func (e *exam) disks() {
 	seen := map[disk]bool{}
-	for v, b := range e.bricks {
+	for v, b := range e.Bricks {
 		r, what := b.Room, "space"
 		percent, severity := fullness(r.Total-r.Free, r.Total)
 		if p, s := fullness(r.Inodes-r.FreeInodes, r.Inodes); p > percent {
@@ -190,7 +178,7 @@ func (e *exam) disks() {
 		} else if b.Arbiter { // a further set would need data bricks too
 			remedies = []mgmt.Remedy{enlarge, replaceBrick("Or move the arbiter to a larger disk", v.Name, b.Name())}
 		}
-		e.find(severity, "disk-full", about{v.Name, b.Host},
+		e.find(severity, "disk-full", aboutBrick(v, b),
 			fmt.Sprintf("The disk of %s has used %d%% of its %s.", b.Name(), percent, what), remedies...)
 	}
 }
@@ -198,7 +186,7 @@ func (e *exam) disks() {
 // exposed reports, once per node, the bricks on which a client could plant a setuid file for a local user.
 func (e *exam) exposed() {
 	paths, remedies := map[string][]string{}, map[string][]mgmt.Remedy{}
-	for _, b := range e.bricks {
+	for _, b := range e.Bricks {
 		if !b.Exposed {
 			continue
 		}
@@ -235,7 +223,8 @@ func (e *exam) devices() {
 		answers[n.UUID] = n.Answers
 	}
 	for _, d := range e.Devices {
-		name, at := d.Host+":"+d.Path, about{node: d.Host}
+		name := d.Host + ":" + d.Path
+		at := about{node: d.Host, subject: name}
 		if d.Problem != "" && answers[d.NodeID] {
 			e.find(mgmt.Warning, "device-unusable", at, fmt.Sprintf("Device %s cannot be used: %s.", name, d.Problem),
 				remedy("On "+d.Host+", if its disk is not mounted", "mount -a"),

@@ -43,7 +43,7 @@ func (e *exam) rot(v *mgmt.VolumeHealth) {
 }
 
 func (e *exam) rotOfBrick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, status mgmt.Remedy) {
-	at, brick := about{volume: v.Name, node: b.Host}, fmt.Sprintf("Brick %s of volume %s", b.Name(), v.Name)
+	at, brick := aboutBrick(v, b), fmt.Sprintf("Brick %s of volume %s", b.Name(), v.Name)
 	disk := remedy("On "+b.Host+", check its disk", "smartctl -a %s", cmp.Or(b.Filesystem.Device, "DEVICE"))
 	if b.Rot.Off {
 		e.find(mgmt.Warning, "rot-unchecked", at, brick+" keeps no checksums, although bitrot is enabled.",

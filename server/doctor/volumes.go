@@ -65,7 +65,7 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if remedies == nil {
 		return // only an arbiter is known so far
 	}
-	e.find(mgmt.Critical, "set-quorum", about{volume: v.Name},
+	e.find(mgmt.Critical, "set-quorum", aboutSet(v, set),
 		fmt.Sprintf("Files of volume %s %s: set %d has no quorum without %s.", v.Name, outcome, set.Number,
 			some(missing)), remedies...)
 }
@@ -74,7 +74,7 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 // serve a file that one of the remaining bricks has not caught up with.
 func (e *exam) redundancy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if v.Redundancy > 0 && set.Missing == v.Redundancy {
-		e.find(mgmt.Warning, "no-redundancy", about{volume: v.Name},
+		e.find(mgmt.Warning, "no-redundancy", aboutSet(v, set),
 			fmt.Sprintf("Set %d of volume %s has no redundancy left: files that still need healing on an "+
 				"online brick are unavailable until an offline brick returns.", set.Number, v.Name),
 			remedy("Bring the offline bricks back before you stop another; to list them",
@@ -86,7 +86,7 @@ func (e *exam) sameNode(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	onNode := map[string]int{}
 	for _, b := range set.Bricks {
 		if onNode[b.NodeID]++; onNode[b.NodeID] > max(v.Redundancy, 1) {
-			e.find(mgmt.Notice, "same-node", about{v.Name, b.Host},
+			e.find(mgmt.Notice, "same-node", aboutBrick(v, &b),
 				fmt.Sprintf("Set %d of volume %s has several copies on %s, which is a single point of failure.",
 					set.Number, v.Name,
 					b.Host),
@@ -116,7 +116,7 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 	if b.State == mgmt.BrickOffline && b.Directory == mgmt.DirectoryEmpty {
 		reason = "its directory is empty or missing, so its disk is new or not mounted"
 	}
-	e.find(mgmt.Warning, "brick-down", about{v.Name, b.Host},
+	e.find(mgmt.Warning, "brick-down", aboutBrick(v, b),
 		fmt.Sprintf("Brick %s of volume %s is offline: %s.", b.Name(), v.Name, reason), e.revive(v, b)...)
 }
 
@@ -294,7 +294,8 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 
 // otherJob examines a job that moves no files. called is how a sentence about it begins.
 func (e *exam) otherJob(j *mgmt.Job, called string) {
-	at, status := about{volume: j.Volume}, remedy("See the details", "gofs job list %s", j.Volume)
+	at := about{volume: j.Volume, subject: j.Title()}
+	status := remedy("See the details", "gofs job list %s", j.Volume)
 	switch {
 	case j.Kind == mgmt.JobGeo: // see sessions
 	case j.State == mgmt.JobFailed:
@@ -356,7 +357,7 @@ func (e *exam) offlineHosts(volume string, bricks []string) (hosts []string) {
 		if n.Answers {
 			continue
 		}
-		for v, b := range e.bricks {
+		for v, b := range e.Bricks {
 			if v.Name == volume && b.NodeID == n.UUID && slices.Contains(bricks, b.Name()) {
 				hosts = append(hosts, n.Host)
 				break

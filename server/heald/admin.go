@@ -127,12 +127,17 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	if err != nil {
 		return nil, err
 	}
-	if !q.Entries && !c.s.passive && total > lookedAt {
+	if q.Passive || !q.Entries && !c.s.passive && total > lookedAt {
 		c.mu.Lock()
 		split, splits := min(len(c.splits), total), slices.Collect(maps.Keys(c.splits))
 		r := &mgmt.HealInfo{Total: total, Split: split, Healing: min(len(c.busy), total-split)}
 		c.mu.Unlock()
 		c.addProblems(ctx, r, splits, func(fop.GFID) bool { return true })
+		for i, brick := range c.s.bricks {
+			if up, _ := c.s.connected(i); up && q.Passive {
+				r.Connected = append(r.Connected, brick)
+			}
+		}
 		return r, nil
 	}
 	r := &mgmt.HealInfo{}

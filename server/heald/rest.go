@@ -2,11 +2,6 @@ package heald
 
 import (
 	"context"
-	"errors"
-	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -14,9 +9,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/healindex"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/xlators/fop"
 )
 
 // The connections of a thousand sets would keep a processor busy with pings. So on a node with many sets, one with
@@ -135,27 +130,9 @@ func (s *set) quiet() bool {
 		return false
 	}
 	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {
-		indices := filepath.Join(c.dir(), fop.HiddenDir, "indices")
-		return listsInodes(indices+"/xattrop") || listsInodes(indices+"/dirty") || listsInodes(c.rottenDir())
+		indexes := []string{healindex.Pending(c.dir()), healindex.Dirty(c.dir()), c.rottenDir()}
+		return slices.ContainsFunc(indexes, healindex.ListsInodes)
 	})
-}
-
-// listsInodes tells whether an index has more than its base files, or cannot be read.
-func listsInodes(dir string) bool {
-	f, err := os.OpenFile(dir, unix.O_DIRECTORY, 0)
-	if err != nil {
-		return !errors.Is(err, fs.ErrNotExist)
-	}
-	defer f.Close()
-	for {
-		names, err := f.Readdirnames(1)
-		if err != nil {
-			return !errors.Is(err, io.EOF)
-		}
-		if _, err := fop.ParseGFID(names[0]); err == nil {
-			return true
-		}
-	}
 }
 
 // resting returns the crawler of a brick that serves, has nothing to heal and whose set rests; else nil. Questions

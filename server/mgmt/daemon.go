@@ -6,7 +6,8 @@
 //   - snapshots: the commands about snapshots, their schedules and their repair.
 //   - sessions: geo-replication.
 //   - bricks: the bricks of this node (packages brickproc and portmap).
-//   - provision: the commands about devices, and volumes by size (package placement).
+//   - provision: the commands about devices, and volumes by size (package placement); repairs (package planner).
+//   - events: the history of the pool, and its webhooks.
 //   - devices: the devices of this node.
 //   - hooks: the administrator's scripts before and after commands.
 //   - health: the facts for gofs doctor, the metrics and the web page.
@@ -33,6 +34,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/ballast"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
@@ -40,6 +42,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/devices"
+	"github.com/gofs/gofs/server/mgmt/events"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
@@ -98,6 +101,8 @@ type daemon struct {
 	snapshots   *snapshots.Snapshots
 	sessions    *sessions.Sessions
 	provisioner *provision.Provisioner
+	history     *events.History
+	restarts    chan struct{} // holds a token after mgmt.MemberRestart
 	hooks       *hooks.Runner
 	trail       *audit.Trail
 	ballast     *ballast.Ballast
@@ -139,7 +144,8 @@ func Run(ctx context.Context, cfg Config) error {
 		base = portmap.Base
 	}
 	ports := portmap.Open(filepath.Join(cfg.WorkDir, "ports.json"), cfg.Address, base, cfg.Log)
-	d := &daemon{cfg: cfg, ballast: spare, routes: mgmt.Routes{}, conns: map[*mgmt.Conn]bool{}}
+	d := &daemon{cfg: cfg, ballast: spare, routes: mgmt.Routes{}, conns: map[*mgmt.Conn]bool{},
+		restarts: make(chan struct{}, 1)}
 	if d.trail, err = audit.Open(filepath.Join(cfg.LogDir, "audit.log"), cfg.Log); err != nil {
 		return err
 	}
@@ -170,8 +176,10 @@ func Run(ctx context.Context, cfg Config) error {
 		Port: cfg.Port, RunDir: cfg.RunDir, LogDir: cfg.LogDir, Log: cfg.Log, Audit: d.trail.Add})
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
+	d.history = events.New(d.pool, d.routes, cfg.Log)
 	mgmt.GetState.Handle(d.routes, d.getState)
 	d.handleAudit()
+	d.handleMaintenance()
 	return d.run(ctx, tcp, local)
 }
 
@@ -206,6 +214,8 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.sessions.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
+	wg.Go(func() { d.history.Run(ctx) })
+	wg.Go(func() { d.monitor(ctx) })
 	wg.Go(func() { d.hooks.Run(ctx) })
 	wg.Go(func() { d.refillBallast(ctx) })
 	wg.Go(func() { d.followLevel(ctx) })
@@ -220,6 +230,13 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	case <-ctx.Done():
 		d.cfg.Log.Info("the daemon is stopping; bricks and mounts keep running")
 		return nil
+	case <-d.restarts:
+		d.cfg.Log.Info("restarting the daemon and its bricks")
+		d.bricks.StopAll(ctx)
+		if sleep.For(ctx, time.Second) != nil { // the caller gets its reply meanwhile
+			return nil
+		}
+		return ErrRestart
 	case err := <-lost:
 		return err
 	}

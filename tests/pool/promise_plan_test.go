@@ -35,7 +35,8 @@ var volumeKinds = map[string]struct {
 }
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
-var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay"}
+var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
+	"auto-repair"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 

@@ -32,7 +32,11 @@ func (t *trial) scrub() {
 			t.note("scrub: %v: %s", err, out)
 		}
 		time.Sleep(time.Second)
-		files, _ := filepath.Glob(t.dir + "/*/bricks/*/archive/*")
+		var files []string
+		for _, b := range slices.Concat(t.bricks()...) {
+			found, _ := filepath.Glob(b.Dir + "/archive/*")
+			files = append(files, found...)
+		}
 		left, _ = exec.Command("grep", append([]string{"-lsF", rotten}, files...)...).Output()
 		return len(left) == 0
 	}) {

@@ -78,8 +78,9 @@ type trial struct {
 	*pool     // the volume's three servers
 	plan      plan
 	clients   []*clientMachine
-	outsider  *node // a machine that was never invited
-	secondary *site // nil unless the plan has one
+	spares    []*node // servers for automatic repairs
+	outsider  *node   // a machine that was never invited
+	secondary *site   // nil unless the plan has one
 
 	episode   episode // the current or last one
 	sets      int     // how many have been given names
@@ -132,6 +133,7 @@ func runTrial(test *testing.T, text string) {
 		t.resume()
 	}
 	t.stopPrograms()
+	t.endAutoRepair()
 	t.check()
 }
 
@@ -165,9 +167,28 @@ func (t *trial) createVolume() {
 	if t.plan.has("relay") { // these links are too fast for it to pay
 		first.must("volume", "set", "vol", "network.relay-writes", "always")
 	}
+	if t.plan.has("auto-repair") {
+		t.addSpares()
+	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
 	}
+}
+
+// addSpares adds two servers with a device each, which no fault hits. The delays are so short that most faults of a
+// server begin a repair, and the old brick comes back in the middle of it.
+func (t *trial) addSpares() {
+	for number := 5; number <= 6; number++ {
+		n := t.join(number)
+		t.sh("mkdir -p %s", n.path("bricks"))
+		t.formatDisk(n)
+		n.start()
+		t.spares = append(t.spares, n)
+		t.nodes[0].must("peer", "probe", n.addr)
+		n.addDevice("bricks", "size", "10G")
+	}
+	t.nodes[0].do("volume set vol cluster.auto-repair on")
+	t.nodes[0].do("volume set vol cluster.auto-repair-disk-delay 1 cluster.auto-repair-node-delay 1")
 }
 
 // createSecondary starts geo-replication to a pool of one server.
@@ -203,6 +224,14 @@ func (t *trial) startClients() {
 		t.startPrograms(i)
 	}
 	t.awaitProgress(func(int) bool { return true })
+}
+
+// endAutoRepair keeps the bricks where they are, since the checks stop servers.
+func (t *trial) endAutoRepair() {
+	if t.plan.has("auto-repair") {
+		t.nodes[0].do("volume set vol cluster.auto-repair off")
+		t.note("the pool's events:\n%s", t.nodes[0].do("events"))
+	}
 }
 
 // relays reports whether the bricks are to pass the blocks of the images on to each other.
@@ -375,7 +404,7 @@ func (t *trial) tearDown() {
 	if t.secondary != nil {
 		t.secondary.switchOff()
 	}
-	for _, n := range t.nodes {
+	for _, n := range slices.Concat(t.nodes, t.spares) {
 		t.signalAll(n, "KILL")
 		t.sh("fsfreeze -u %s; umount -l %[1]s; true", n.path("bricks"))
 	}

@@ -43,6 +43,14 @@ const (
 	ScrubPaused = "pause"
 )
 
+// The options of automatic repair.
+const (
+	AutoRepair          = "cluster.auto-repair"
+	AutoRepairDiskDelay = "cluster.auto-repair-disk-delay"
+	AutoRepairNodeDelay = "cluster.auto-repair-node-delay"
+	longestDelay        = 365 * 86400 // seconds
+)
+
 // acting holds the options that have a meaning in gofs. Those of clients hold from the
 // next mount, those of a brick's disk from its next start, the other ones of bricks at
 // once.
@@ -186,6 +194,12 @@ var acting = []spec{
 		"Heal out-of-date copies in the background."},
 	{"cluster.disperse-self-heal-daemon", daemon, "self-heal-daemon", boolean, 0, 0, none, onBoth,
 		"Whether the heal daemons rebuild stale fragments of a dispersed volume."},
+	{AutoRepair, daemon, "auto-repair", boolean, 0, 0, none, onBoth,
+		"Rebuild failed bricks on spare devices. On by default for volumes that were created by size."},
+	{AutoRepairDiskDelay, daemon, "auto-repair-disk-delay", count, 1, longestDelay, none, onBoth,
+		"Seconds after which the bricks of a failed disk are rebuilt."},
+	{AutoRepairNodeDelay, daemon, "auto-repair-node-delay", count, 1, longestDelay, none, onBoth,
+		"Seconds after which the bricks of an offline server are rebuilt."},
 	{"cluster.heal-timeout", daemon, "heal-timeout", count, 5, inf, none, onBoth,
 		"Seconds between the heal daemon's periodic checks for pending heals."},
 	{"cluster.shd-max-threads", daemon, "shd-max-threads", number, 1, 64, none, onBoth,

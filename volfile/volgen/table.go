@@ -350,6 +350,9 @@ var table = []row{
 	{"performance.write-back", "auto", true},
 	{"network.relay-writes", "auto", true},
 	{"cluster.trailing-arbiter", "auto", true},
+	{AutoRepair, "off", true},
+	{AutoRepairDiskDelay, "300", true},
+	{AutoRepairNodeDelay, "1800", true},
 	{GlusterClients, "off", true},
 }
 

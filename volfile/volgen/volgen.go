@@ -19,6 +19,8 @@ import (
 
 // A Volume is what the graphs of a volume are made from.
 type Volume struct {
+	Provisioned bool // it was created by size
+
 	// InPool says that daemons run the volume, and give its processes keys. Clients then prove who they are, even if
 	// client.ssl is off and they go on without encryption.
 	InPool bool
@@ -140,7 +142,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	}
 	apply(v, posix, side{brick: true})
 	setQuota(v, posix)
-	if b.Size > 0 && !v.IsArbiter(i) {
+	if v.Provisioned && b.Size > 0 && !v.IsArbiter(i) {
 		posix.Set("size-limit", strconv.FormatUint(b.Size, 10))
 	}
 	snapshot := add(v.Name+"-snapshot", "features/snapshot", volfile.Option{Key: "directory", Value: b.Path})

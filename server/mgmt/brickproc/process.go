@@ -204,6 +204,8 @@ func (p *process) wait(ctx context.Context) (string, error) {
 	}
 	defer p.pidfd.Close()
 	if p.child == nil {
+		// A daemon that has restarted itself is still the parent. Any other gets ECHILD.
+		conn.Control(func(fd uintptr) { unix.Waitid(unix.P_PIDFD, int(fd), nil, unix.WEXITED|unix.WNOHANG, nil) })
 		return "ended", nil
 	}
 	if err := p.child.Wait(); err != nil {

@@ -59,6 +59,8 @@ type Bricks struct {
 	// driving is held from reading the configuration until the processes are told. An older list of bricks could
 	// otherwise replace a newer one.
 	driving  sync.Mutex
+	stopped  bool             // guarded by driving; see StopAll
+	wanted   []brickproc.Spec // guarded by driving
 	quorum   serverQuorum
 	prepared preparations
 	movers   chan struct{} // a semaphore for moveOutgrown
@@ -144,14 +146,32 @@ func (b *Bricks) Drive() *store.State {
 	if healed {
 		wanted = append(wanted, healer)
 	}
-	if !mgmt.Handover(s.Handover).RunsBricks() {
+	if b.stopped || !mgmt.Handover(s.Handover).RunsBricks() {
 		wanted = nil
 	}
+	b.wanted = wanted
 	if len(volfiles.Exported(s)) > 0 {
 		wanted = append(wanted, gateway)
 	}
 	b.procs.Want(wanted)
 	return s
+}
+
+// StopAll stops this node's processes for as long as this daemon runs, and waits a while for them to end. It spares the
+// gateway, whose clients would lose their open files and locks.
+func (b *Bricks) StopAll(ctx context.Context) {
+	b.driving.Lock()
+	running := b.wanted
+	b.stopped = true
+	b.driving.Unlock()
+	b.Drive()
+	ctx, cancel := context.WithTimeout(ctx, StartTime)
+	defer cancel()
+	for _, spec := range running {
+		if err := b.procs.Gone(ctx, spec.Path); err != nil {
+			b.log.Warn("a process has not stopped", "path", spec.Path, "error", err)
+		}
+	}
 }
 
 // specs lists those of a volume's bricks on this node that which chooses.

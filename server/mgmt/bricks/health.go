@@ -25,7 +25,8 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		switch status, err := mgmt.AskStatus.Read(&a); {
 		case err == nil:
 			online, h.Reason, h.Used, h.Traffic = status.Serving, status.Reason, status.Used, status.Traffic
-			mounts = append(mounts, mountsAmong(status.Clients, v.Name)...)
+			connected := mountsAmong(status.Clients, v.Name)
+			mounts, h.Mounts = append(mounts, connected...), len(connected)
 		case a.Silent && ctx.Err() == nil && (!limited || time.Now().Before(end)): // Err may come a little late
 			h.Reason = a.Error
 		default:

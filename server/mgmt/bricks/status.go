@@ -141,8 +141,8 @@ func (b *Bricks) NoteWaiting(path, why string) {
 // Arbiters have no limit.
 func Capacity(v *store.Volume, id string, used uint64) *mgmt.Disk {
 	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == id })
-	disk, limit := DiskOf(v.Bricks[i].Path), v.Bricks[i].Size
-	if disk != nil && limit > 0 && !v.IsArbiter(i) {
+	disk, limit := DiskOf(v.Bricks[i].Path), v.Limit(i)
+	if disk != nil && limit > 0 {
 		if used == 0 {
 			used = usagefile.Total(v.Bricks[i].Path)
 		}

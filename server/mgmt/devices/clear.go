@@ -9,10 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/pkg/xattr"
 
 	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/internal/healindex"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -42,6 +44,9 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 	if err := ds.bricks.Forget(ctx, x); err != nil || ds.stillNeeded(ctx, x) {
 		return err
 	}
+	if ds.mayBeNewer(x) {
+		return ds.keep(ctx, x)
+	}
 	switch err := remove(x); {
 	case errors.Is(err, errForeign):
 		ds.log.Warn("not removing a directory", "brick", x.Path, "volume", x.Volume, "reason", err)
@@ -54,22 +59,42 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 	return err
 }
 
+// mayBeNewer reports whether a brick that was replaced while offline has come back blaming others. In a set without
+// quorum, or after a loss was accepted, it then has changes that exist nowhere else.
+func (ds *Devices) mayBeNewer(x *store.Discard) bool {
+	return x.Offline && ds.pool.State().VolumeWithID(x.VolumeID) != nil &&
+		healindex.ListsInodes(healindex.Pending(x.Path))
+}
+
+// keep makes such a brick a stray, which only a person deletes.
+func (ds *Devices) keep(ctx context.Context, x *store.Discard) error {
+	e := store.Event{Time: time.Now(), Severity: string(mgmt.Warning), Kind: "brick-kept", Volume: x.Volume,
+		Node:    x.Host,
+		Subject: x.Name(), Message: fmt.Sprintf("The replaced brick %s is back, and may have changes that volume %s "+
+			"lacks. Compare it with a mount, and then delete it.", x.Name(), x.Volume)}
+	_, err := ds.pool.Commit(ctx, &store.Command{Cleared: x, Events: []store.Event{e}})
+	return err
+}
+
 // stillNeeded tells whether x was replaced by a brick that is not known to be filled. If the other copies were lost
-// meanwhile, x would be all that is left.
+// meanwhile, x would be all that is left. The same goes for its snapshots, and for blocks that have rotted elsewhere.
 func (ds *Devices) stillNeeded(ctx context.Context, x *store.Discard) bool {
 	v := ds.pool.State().VolumeWithID(x.VolumeID)
 	if v == nil || x.Unused {
 		return false
 	}
 	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == x.ID })
-	return i >= 0 && slices.ContainsFunc(v.Bricks[i-i%v.Replica:][:v.Replica], func(b store.Brick) bool {
-		q := mgmt.AskBlame.Question(v.Name, b.Name(), &mgmt.BlameAsk{Bricks: []string{x.ID}})
+	if i < 0 {
+		return false
+	}
+	return v.MoveTo(i) != nil || v.LacksSnapshots(i) || slices.ContainsFunc(v.SetOf(i), func(b store.Brick) bool {
+		q := mgmt.AskBlame.Question(v.Name, b.Name(), &mgmt.BlameAsk{Bricks: []string{x.ID}, Any: true})
 		answers, _ := pool.Each(ctx, ds.pool, []string{b.Node}, bricks.Limit(q), mgmt.MemberAskBricks, q)
 		if len(answers[b.Node]) != 1 {
 			return true
 		}
 		r, err := mgmt.AskBlame.Read(&answers[b.Node][0])
-		return err != nil || r.More || len(r.Inodes) > 0
+		return err != nil || r.More || len(r.Inodes) > 0 || len(r.Corrupt) > 0 || r.Lost
 	})
 }
 

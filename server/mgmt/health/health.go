@@ -1,5 +1,5 @@
 // Package health gathers the facts about a pool that package doctor judges. It asks each node once, however many
-// healthy volumes there are, and only when a command, a page or Prometheus asks.
+// healthy volumes there are, and only when a command, a page, Prometheus or the leader's monitor asks.
 package health
 
 import (
@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/doctor"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/events"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/sessions"
@@ -38,13 +39,15 @@ type Config struct {
 // A gatherer answers the questions about health.
 type gatherer struct {
 	Config
-	own   recent
-	paces paces
+	started time.Time
+	own     map[bool]*recent // by HealthReq.Passive
+	paces   paces
 }
 
 // Handle adds the questions about health to cfg.Routes.
 func Handle(cfg Config) {
-	g := &gatherer{Config: cfg, own: recent{turn: make(chan struct{}, 1)}}
+	g := &gatherer{Config: cfg, started: time.Now(),
+		own: map[bool]*recent{false: {turn: make(chan struct{}, 1)}, true: {turn: make(chan struct{}, 1)}}}
 	mgmt.PoolHealth.Handle(cfg.Routes, g.health)
 	mgmt.MemberHealth.Handle(cfg.Routes, g.report)
 }
@@ -57,6 +60,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	var wg sync.WaitGroup
 	wg.Go(func() { h.Nodes, reports = g.nodes(ctx, q) })
 	wg.Go(func() { h.Jobs = g.jobs(ctx) })
+	wg.Go(func() { h.Moves, _ = pool.AtLeader(ctx, g.Pool, pool.Attempt, mgmt.MemberPlan, &mgmt.HealthReq{}) })
 	surveying, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	devices, err := mgmt.DeviceList.Here(surveying, g.Routes, &mgmt.None{})
@@ -80,10 +84,27 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)
 	}
+	h.Moves, h.Webhooks = current(s, h), events.Webhooks(s)
 	g.addLosses(ctx, s, h)
 	doctor.Examine(h)
 	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
 	return h, nil
+}
+
+// current returns the moves of h without those that have ended or become needless since the leader's last look.
+func current(s *store.State, h *mgmt.Health) []mgmt.Move {
+	offline, filling := map[string]bool{}, map[string]bool{}
+	for _, b := range h.Bricks {
+		offline[b.Name()] = b.State != mgmt.BrickOnline
+	}
+	for _, v := range s.Volumes {
+		for _, m := range v.Moves {
+			filling[m.From] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(h.Moves), func(m mgmt.Move) bool {
+		return !offline[m.Brick] && !filling[m.Brick]
+	})
 }
 
 // addLosses adds what no single node knows: what only offline bricks have, and whose shards are in split-brain. It asks
@@ -133,10 +154,10 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 	behind := g.behind(ctx, reports)
 	var out []mgmt.NodeHealth
 	for _, p := range peers {
-		n := mgmt.NodeHealth{Peer: p}
+		n := mgmt.NodeHealth{Peer: p, Maintenance: g.Pool.State().InMaintenance(p.UUID)}
 		if r := reports[p.UUID]; r != nil {
 			n.Answers, n.Healer, n.GatewayDown, n.Certificate = true, r.Healer, r.GatewayDown, r.Certificate
-			n.Behind, n.StateDisk = behind[p.UUID] != nil, r.StateDisk
+			n.Behind, n.StateDisk, n.Started = behind[p.UUID] != nil, r.StateDisk, r.Started
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
 		}
 		out = append(out, n)

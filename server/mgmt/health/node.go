@@ -53,18 +53,20 @@ func (g *gatherer) report(ctx context.Context, q *mgmt.HealthReq) (*mgmt.NodeRep
 	ctx, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	// Other callers get this report too, so a caller that gives up must not interrupt it.
-	last, err := g.own.get(ctx, q.Fresh, func() *mgmt.NodeReport { return g.look(context.WithoutCancel(ctx)) })
+	last, err := g.own[q.Passive].get(ctx, q.Fresh, func() *mgmt.NodeReport {
+		return g.look(context.WithoutCancel(ctx), q.Passive)
+	})
 	if err != nil {
 		return nil, err
 	}
 	r := *last
-	r.Time, r.Index = time.Now(), g.Pool.Index()
+	r.Time, r.Started, r.Index = time.Now(), g.started, g.Pool.Index()
 	r.StateDisk = mgmt.StateDisk{Dir: g.StateDir, Room: bricks.SpaceOf(g.StateDir)}
 	return &r, nil
 }
 
 // look asks this node's bricks, and meanwhile its heal daemon: either may be frozen.
-func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
+func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
 	s := g.Pool.State()
@@ -76,7 +78,7 @@ func (g *gatherer) look(ctx context.Context) *mgmt.NodeReport {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		r.Healer = g.Bricks.Healer(ctx).Online
-		pending = askAll(ctx, g, s, mgmt.AskHealInfo, &mgmt.HealInfoAsk{},
+		pending = askAll(ctx, g, s, mgmt.AskHealInfo, &mgmt.HealInfoAsk{Passive: passive},
 			func(v *store.Volume) bool { return v.Replica > 1 })
 	})
 	wg.Go(func() {

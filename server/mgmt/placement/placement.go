@@ -20,8 +20,8 @@ const (
 	MostSize = 1 << 56
 	// mostSets is how many replica sets one command makes at most.
 	mostSets = 32
-	// arbiterShare is how much smaller an arbiter is than a copy: it needs 1 KiB for a file of 64 KiB.
-	arbiterShare = 64
+	// ArbiterShare is how much smaller an arbiter is than a copy: it needs 1 KiB for a file of 64 KiB.
+	ArbiterShare = 64
 	// arbiterTag says which bricks a device takes: "required" only arbiters, "disabled" only copies.
 	arbiterTag = "arbiter"
 )
@@ -98,15 +98,31 @@ func Grow(
 	return gains, added, nil
 }
 
-// Replace returns the device for a brick in place of brick i of a set. others has the node and zone of the set's other
-// bricks. The error has code mgmt.CodeNoSpace.
-func Replace(devices []mgmt.Device, rule mgmt.Placement, others []*mgmt.Device, i int, size uint64) (string, error) {
-	p := newPlan(devices, rule)
-	if d := p.next(others, i, size); d != nil {
-		return d.ID, nil
+// A Replacement is a brick that is wanted in place of another.
+type Replacement struct {
+	Rule     mgmt.Placement
+	Others   []*mgmt.Device  // the node and zone of each other brick of the set
+	Position int             // in the set
+	Size     uint64          // bytes
+	Avoid    map[string]bool // IDs of devices that are chosen only if no other will do
+}
+
+// Replace returns the element of devices that is to hold a replacement. The error has code mgmt.CodeNoSpace.
+func Replace(devices []mgmt.Device, q Replacement) (*mgmt.Device, error) {
+	p := &plan{Placement: q.Rule, usable: make([]*mgmt.Device, 0, len(devices))}
+	for _, avoided := range []bool{false, true} {
+		p.usable = p.usable[:0]
+		for i := range devices {
+			if d := &devices[i]; d.Free >= q.Size && online(d) && q.Avoid[d.ID] == avoided && p.matches(d) {
+				p.usable = append(p.usable, d)
+			}
+		}
+		if d := p.next(q.Others, q.Position, q.Size); d != nil {
+			return d, nil
+		}
 	}
-	return "", noSpace("no enabled device that is separate from the other replicas has %s free; add one",
-		mgmt.FormatSize(size))
+	return nil, noSpace("no enabled device that is separate from the other replicas has %s free; add one",
+		mgmt.FormatSize(q.Size))
 }
 
 // largest returns the largest n up to most that fits, or 0. What is smaller than a number that fits must fit too.
@@ -133,7 +149,7 @@ func (p *plan) share(i int, size uint64) uint64 {
 		return (size + data - 1) / data
 	}
 	if p.isArbiter(i) {
-		return (size + arbiterShare - 1) / arbiterShare
+		return (size + ArbiterShare - 1) / ArbiterShare
 	}
 	return size
 }

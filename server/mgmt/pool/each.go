@@ -44,6 +44,16 @@ func Each[Q, R any](
 	return out, failed
 }
 
+// AtLeader is Each for the node that leads the pool.
+func AtLeader[Q, R any](ctx context.Context, p *Pool, limit time.Duration, m mgmt.Method[Q, R], q *Q) (r R, _ error) {
+	leader := []string{p.store.Leader()}
+	if leader[0] == "" {
+		return r, p.noMajority(false)
+	}
+	answers, errs := Each(ctx, p, leader, limit, m, q)
+	return answers[leader[0]], p.FirstRefusal(leader, errs, Staging)
+}
+
 // A slack is how much later than a call's limit a node may answer without counting as not connected.
 type slack struct {
 	// crowd allows for this node's processors, which all calls to a large pool and their handshakes share.

@@ -186,6 +186,23 @@ func (p *Pool) NameOf(node string) string {
 	return n.Name()
 }
 
+// Member returns the UUID of the node with this name, address or UUID, after catching up with the leader.
+func (p *Pool) Member(ctx context.Context, name string) (string, error) {
+	if err := p.CatchUp(ctx); err != nil {
+		return "", err
+	}
+	if _, ok := p.State().Nodes[name]; ok {
+		return name, nil
+	}
+	if name == "localhost" {
+		return p.uuid, nil
+	}
+	if node, ok := p.HostOfBrick(ctx, name); ok {
+		return node, nil
+	}
+	return "", mgmt.BadRequest("%s is not part of cluster", name)
+}
+
 // Stay keeps this node in its present pool until done is called. Otherwise a preparation of bricks could mark
 // directories for a volume whose pool the node leaves at the same moment.
 func (p *Pool) Stay() (done func()) {

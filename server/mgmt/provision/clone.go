@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/planner"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
@@ -115,7 +116,7 @@ func checkClone(source *store.Volume, devices []mgmt.Device, size uint64) error 
 		}
 	}
 	more := max(size, source.Size()) - source.Size()
-	_, _, err := placement.Grow(devices, ruleOf(source), spaceOf(source.Bricks), more)
+	_, _, err := placement.Grow(devices, planner.RuleOf(source), spaceOf(source.Bricks), more)
 	return err
 }
 
@@ -137,7 +138,8 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 		v.Provision = nil
 		for _, b := range source.Bricks {
 			v.Bricks = append(v.Bricks,
-				store.Brick{Node: b.Node, Host: b.Host, Path: newPath(path.Dir(b.Path), v.Name)})
+				store.Brick{Node: b.Node, Host: b.Host, Device: b.Device, Size: b.Size,
+					Path: newPath(path.Dir(b.Path), v.Name)})
 		}
 	}
 	for i, b := range source.Bricks {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/planner"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -188,14 +189,9 @@ func (p *Provisioner) setDevice(ctx context.Context, q *mgmt.DeviceSetReq) error
 
 // setPeer answers mgmt.PeerSet.
 func (p *Provisioner) setPeer(ctx context.Context, q *mgmt.PeerSetReq) error {
-	if err := p.pool.CatchUp(ctx); err != nil {
+	node, err := p.pool.Member(ctx, q.Host)
+	if err != nil {
 		return err
-	}
-	node := q.Host
-	if _, ok := p.pool.State().Nodes[node]; !ok {
-		if node, ok = p.pool.HostOfBrick(ctx, q.Host); !ok {
-			return mgmt.BadRequest("%s is not part of cluster", q.Host)
-		}
 	}
 	return p.label(ctx, node, store.Labels{Zone: q.Zone, State: q.State}, q.Tags)
 }
@@ -273,18 +269,12 @@ func (p *Provisioner) moveBrick(ctx context.Context, volume, brick string) error
 			return nil, mgmt.Errorf("volume %s has no other copy to heal a new brick from", volume)
 		}
 		i := v.BrickCalled(brick)
-		var others []*mgmt.Device
-		for k, b := range v.Bricks {
-			if k != i && k/v.Replica == i/v.Replica {
-				others = append(others, &mgmt.Device{NodeID: b.Node, Zone: s.NodeLabels[b.Node].Zone})
-			}
-		}
-		id, err := placement.Replace(devices, ruleOf(v), others, i%v.Replica, v.Bricks[i].Size)
+		d, err := placement.Replace(devices, planner.Replacement(s, v, i))
 		if err != nil {
 			return nil, err
 		}
 		return &store.Reservation{VolumeID: v.ID, Before: v.Bricks,
-			Bricks: newBricks(s, volume, placement.Brick{Device: id, Size: v.Bricks[i].Size})}, nil
+			Bricks: newBricks(s, volume, placement.Brick{Device: d.ID, Size: v.Bricks[i].Size})}, nil
 	}
 	return p.withSpace(ctx, volume, plan, func(r *store.Reservation) error {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot}); err != nil {

@@ -4,6 +4,8 @@
 // found space. Their nodes create the directories (package devices). Then one entry of the log gives them to the
 // volume. A reservation whose command fails, or whose daemon dies, is cancelled, and the nodes remove what they have
 // made.
+//
+// The leader also takes these steps by itself, for the failed bricks that package planner names (repair.go).
 package provision
 
 import (
@@ -42,12 +44,16 @@ type Provisioner struct {
 	routes    mgmt.Routes
 	log       *slog.Logger
 	orders    sync.Map // the Order of each reservation whose command is under way here
+	repairs   repairs
 }
 
 // New creates the Provisioner of a daemon, and adds to routes what it answers.
 func New(nodes *pool.Pool, vs *volumes.Volumes, ss *snapshots.Snapshots, routes mgmt.Routes,
 	log *slog.Logger) *Provisioner {
 	p := &Provisioner{pool: nodes, volumes: vs, snapshots: ss, routes: routes, log: log}
+	p.repairs.woken = make(chan struct{}, 1)
+	mgmt.PoolPlan.Handle(routes, p.showPlan)
+	mgmt.MemberPlan.Handle(routes, p.planHere)
 	mgmt.DeviceAdd.Handle(routes, p.addDevice)
 	mgmt.DeviceList.Handle(routes, p.listDevices)
 	mgmt.DeviceSet.Handle(routes, mgmt.Done(p.setDevice))
@@ -63,9 +69,17 @@ func New(nodes *pool.Pool, vs *volumes.Volumes, ss *snapshots.Snapshots, routes 
 	return p
 }
 
-// Run cancels the reservations that no command works on, until ctx ends. The leader does so for nodes that are offline.
-// If such a node still works on one, its command is refused at the last step.
+// Run does the background work until ctx ends.
 func (p *Provisioner) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { p.repair(ctx) })
+	p.sweep(ctx)
+}
+
+// sweep cancels the reservations that no command works on, until ctx ends. The leader does so for nodes that are
+// offline. If such a node still works on one, its command is refused at the last step.
+func (p *Provisioner) sweep(ctx context.Context) {
 	for {
 		for _, r := range p.pool.State().Reservations {
 			_, working := p.orders.Load(r.Order)
@@ -88,13 +102,13 @@ func (p *Provisioner) cancel(ctx context.Context, r *store.Reservation) {
 	}
 }
 
-// A planner says what a command has to reserve in state s; nil: nothing, the command has been carried out already.
-type planner func(s *store.State, devices []mgmt.Device) (*store.Reservation, error)
+// A demand says what a command has to reserve in state s; nil: nothing, the command has been carried out already.
+type demand func(s *store.State, devices []mgmt.Device) (*store.Reservation, error)
 
 // withSpace reserves what plan asks for the volume with this name, and calls use if there are new bricks. What use does
 // not give to the volume is discarded.
 func (p *Provisioner) withSpace(
-	ctx context.Context, name string, plan planner, use func(*store.Reservation) error) error {
+	ctx context.Context, name string, plan demand, use func(*store.Reservation) error) error {
 
 	order := fop.NewGFID().String()
 	p.orders.Store(order, true)
@@ -114,7 +128,7 @@ func (p *Provisioner) withSpace(
 }
 
 // reserve waits for other commands about the volume. It plans again if another command was faster to take the space.
-func (p *Provisioner) reserve(ctx context.Context, name, order string, plan planner) (*store.Reservation, error) {
+func (p *Provisioner) reserve(ctx context.Context, name, order string, plan demand) (*store.Reservation, error) {
 	for {
 		if err := p.pool.CatchUp(ctx); err != nil {
 			return nil, err
@@ -130,7 +144,7 @@ func (p *Provisioner) reserve(ctx context.Context, name, order string, plan plan
 		}
 		r.Volume, r.Order, r.Node = name, order, p.pool.Self()
 		c := &store.Command{Reserve: r}
-		if err := s.Fits(c); err != nil {
+		if err := s.Check(c); err != nil {
 			return nil, err
 		}
 		if _, err = p.pool.Commit(ctx, c); !pool.Refused(err) {

@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/planner"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volumes"
 	"github.com/gofs/gofs/xlators/fop"
@@ -36,13 +37,6 @@ func checkSize(size uint64) error {
 			mgmt.FormatSize(placement.MostSize), mgmt.FormatSize(size))
 	}
 	return nil
-}
-
-// ruleOf is where the bricks of a provisioned volume may be.
-func ruleOf(v *store.Volume) mgmt.Placement {
-	return mgmt.Placement{Replica: v.Replica, Arbiter: v.Arbiter,
-		Redundancy: v.Redundancy, Tags: v.Provision.Tags, Zones: v.Provision.Zones,
-		StrictZones: v.Provision.StrictZones}
 }
 
 // provisioned returns the volume with this name, if it has a size.
@@ -122,7 +116,7 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 			}
 			return nil, nil
 		}
-		placed, err := placement.Place(devices, ruleOf(v), q.Size)
+		placed, err := placement.Place(devices, planner.RuleOf(v), q.Size)
 		v.Bricks = newBricks(s, v.Name, placed...)
 		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
 	}
@@ -210,7 +204,7 @@ func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volu
 			return nil, err
 		}
 		staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
-		gains, added, err := placement.Grow(devices, ruleOf(v), spaceOf(staying), cmp.Or(q.By, q.Size-v.Size()))
+		gains, added, err := placement.Grow(devices, planner.RuleOf(v), spaceOf(staying), cmp.Or(q.By, q.Size-v.Size()))
 		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, added...)}
 		for i, gain := range gains {
 			if b := staying[i]; gain > 0 {

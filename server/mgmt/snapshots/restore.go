@@ -27,7 +27,7 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 	}
 	c := &store.Command{ChangeSnapshot: &store.ChangeSnapshot{VolumeID: v.ID, ID: n.ID, Restore: true,
 		Force: q.Force}}
-	if err := ss.pool.State().Fits(c); err != nil {
+	if err := ss.pool.State().Check(c); err != nil {
 		return nil, err
 	}
 	nodes := nodesOf(v)

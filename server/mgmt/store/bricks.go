@@ -15,6 +15,8 @@ type ChangeBricks struct {
 	Graph   uint64   `json:"graph"`
 	Options []Option `json:"options,omitempty"` // to be set as well
 	Sets    []int    `json:"sets,omitempty"`    // Volume.Sets
+	Move    *Move    `json:"move,omitempty"`    // that begins with this change
+	Offline bool     `json:"offline,omitempty"` // of the Discard for a brick that is replaced
 }
 
 func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
@@ -65,7 +67,8 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	numbers := v.SetNumbers()
 	return next.with(v, func(v *Volume) {
 		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
-		v.Options, v.Undo = setOptions(v.Options, c.Options), 0
+		v.Options, v.Undo, v.Starts = setOptions(v.Options, c.Options), 0, v.Starts+1
+		v.updateMoves(c.Move)
 		if len(c.Sets) > 0 {
 			v.LastSet = max(v.LastSet, slices.Max(slices.Concat(numbers, c.Sets)))
 		}

@@ -6,11 +6,13 @@ import (
 	"slices"
 )
 
-// A Command is one change of the state: a log entry. Exactly one field but ID is set.
+// A Command is one change of the state: a log entry. Exactly one field but ID and Events is set.
 type Command struct {
 	// ID makes a command that is given again, because the answer to it was lost, the same
 	// command: it is applied once. "": it is never given again.
 	ID string `json:"id,omitempty"`
+	// Events are added to the history unless the command is refused.
+	Events []Event `json:"events,omitempty"`
 
 	SetHandover *string `json:"setHandover,omitempty"`
 
@@ -54,6 +56,13 @@ type Command struct {
 	ChangeSnapshot      *ChangeSnapshot   `json:"changeSnapshot,omitempty"`
 	ChangeSession       *ChangeSession    `json:"changeSession,omitempty"`
 	SetSnapshotSettings *SnapshotSettings `json:"setSnapshotSettings,omitempty"`
+
+	EndMove        *EndMove        `json:"endMove,omitempty"`
+	SetMaintenance *SetMaintenance `json:"setMaintenance,omitempty"`
+	ChangeProblems *ChangeProblems `json:"changeProblems,omitempty"`
+	AddWebhook     *Webhook        `json:"addWebhook,omitempty"`
+	RemoveWebhook  *string         `json:"removeWebhook,omitempty"` // its name
+	NoteDelivery   *Delivery       `json:"noteDelivery,omitempty"`
 }
 
 // RemoveNode takes a node out of the pool.
@@ -92,12 +101,21 @@ func NoVolume(name string) error { return refuse("Volume %s does not exist", nam
 
 // Check returns why c would be refused in this state, or nil.
 func (s *State) Check(c *Command) error {
-	_, err := s.apply(c)
+	_, err := s.Apply(c)
 	return err
 }
 
-// apply returns the state after c, or why c does not fit s.
-func (s *State) apply(c *Command) (*State, error) {
+// Apply returns the state after c, or why c does not fit s.
+func (s *State) Apply(c *Command) (*State, error) {
+	next, err := s.applyChange(c)
+	if err != nil || len(c.Events) == 0 {
+		return next, err
+	}
+	return next.withEvents(c.Events), nil
+}
+
+// applyChange is Apply without the events.
+func (s *State) applyChange(c *Command) (*State, error) {
 	switch {
 	case s.Handover != "" || c.SetHandover != nil:
 		return s.applyDuringHandover(c)
@@ -165,7 +183,7 @@ func (s *State) apply(c *Command) (*State, error) {
 	return s.applyToDevices(c)
 }
 
-// applyToDevices is apply for the commands of provisioning.
+// applyToDevices is Apply for the commands of provisioning.
 func (s *State) applyToDevices(c *Command) (*State, error) {
 	switch {
 	case c.AddDevice != nil:
@@ -188,6 +206,25 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 		return s.setHeketiCluster(*c.SetHeketiCluster), nil
 	case c.SetHeketiNode != nil:
 		return s.setHeketiNode(c.SetHeketiNode)
+	}
+	return s.applyToUpkeep(c)
+}
+
+// applyToUpkeep is Apply for the commands of repairs, maintenance and events.
+func (s *State) applyToUpkeep(c *Command) (*State, error) {
+	switch {
+	case c.EndMove != nil:
+		return s.endMove(c.EndMove)
+	case c.SetMaintenance != nil:
+		return s.setMaintenance(c.SetMaintenance)
+	case c.ChangeProblems != nil:
+		return s.changeProblems(c.ChangeProblems), nil
+	case c.AddWebhook != nil:
+		return s.addWebhook(*c.AddWebhook)
+	case c.RemoveWebhook != nil:
+		return s.removeWebhook(*c.RemoveWebhook)
+	case c.NoteDelivery != nil:
+		return s.noteDelivery(c.NoteDelivery)
 	}
 	return nil, errors.New("the log entry was written by a newer version of gofs")
 }
@@ -235,7 +272,7 @@ func (s *State) start(c *VolumeChange) (*State, error) {
 		return nil, err
 	}
 	return s.with(v, func(v *Volume) {
-		v.Status, v.Undo = Started, 0
+		v.Status, v.Undo, v.Starts = Started, 0, v.Starts+1
 		v.Bricks = slices.Clone(v.Bricks)
 		for i := range v.Bricks {
 			v.Bricks[i].Held = ""

@@ -28,7 +28,7 @@ func TestJobs(t *testing.T) {
 	}
 	for _, c := range []*Command{node, {CreateVolume: &Volume{Name: "v", ID: "id", Replica: 2, Bricks: bricks}},
 		{StartVolume: &VolumeChange{Name: "v"}}} {
-		if j.s, err = j.s.apply(c); err != nil {
+		if j.s, err = j.s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,7 +48,7 @@ func scriptBrick(name string) Brick {
 }
 
 func (j *jobScript) do(words []string) string {
-	next, err := j.s.apply(j.command(words))
+	next, err := j.s.Apply(j.command(words))
 	if err != nil {
 		return "refused: " + err.Error()
 	}

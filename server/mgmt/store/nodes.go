@@ -64,6 +64,7 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 		return nil, err
 	}
 	delete(next.Nodes, c.UUID)
+	next.Maintenance = s.maintenanceWithout(c.UUID)
 	next.Secrets.Known = true
 	next.Removed = maps.Clone(s.Removed)
 	if next.Removed == nil {

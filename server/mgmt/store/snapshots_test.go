@@ -15,7 +15,7 @@ func TestSnapshotRules(t *testing.T) {
 		{Node: "n", ID: "a", Path: "/a"}, {Node: "n", ID: "b", Path: "/b"}, {Node: "n", ID: "arbiter", Path: "/c"}}}
 	apply := func(c Command, refusal string) {
 		t.Helper()
-		next, err := s.apply(&c)
+		next, err := s.Apply(&c)
 		if (err == nil) != (refusal == "") || !strings.Contains(fmt.Sprint(err), refusal) {
 			t.Fatalf("got %v, want %q", err, refusal)
 		}

@@ -29,9 +29,18 @@ type Provision struct {
 // Size is the limit of a provisioned volume in bytes, and 0 for others.
 func (v *Volume) Size() (size uint64) {
 	for i := 0; i < len(v.Bricks); i += v.Replica {
-		size += v.Bricks[i].Size * uint64(v.DataBricks())
+		size += v.Limit(i) * uint64(v.DataBricks())
 	}
 	return size
+}
+
+// Limit is how many bytes brick i may hold, or 0 for any number. A volume whose bricks were named by hand has no limit,
+// even where a repair has put one on a device.
+func (v *Volume) Limit(i int) uint64 {
+	if v.Provision == nil || v.IsArbiter(i) {
+		return 0
+	}
+	return v.Bricks[i].Size
 }
 
 // A Reservation holds space, and a volume's name, for a command that is under way.
@@ -54,6 +63,8 @@ type Discard struct {
 	Volume   string `json:"volume"`
 	VolumeID string `json:"volumeID"`
 	Unused   bool   `json:"unused,omitempty"` // it was only reserved
+	// Offline says that it was replaced while nobody could ask it whether it had changes that the others lack.
+	Offline bool `json:"offline,omitempty"`
 }
 
 // A Use is what is taken of a device.
@@ -84,12 +95,6 @@ func (s *State) Uses() map[string]Use {
 		add(Use{Discards: 1}, d.Brick)
 	}
 	return out
-}
-
-// Fits returns why c would be refused in this state; nil: it would not.
-func (s *State) Fits(c *Command) error {
-	_, err := s.apply(c)
-	return err
 }
 
 func (s *State) reserve(r *Reservation) (*State, error) {
@@ -189,14 +194,21 @@ func (s *State) discard(like Discard, bricks ...Brick) {
 	}
 }
 
-// without forgets a volume, and discards its bricks on devices. v may be nil: it is forgotten already.
+// without forgets a volume. If that was created by size, it discards the bricks on devices; the files of any other
+// volume stay, as in GlusterFS. v may be nil: it is forgotten already.
 func (s *State) without(v *Volume) *State {
 	if v == nil {
 		return s.clone()
 	}
 	next := s.withoutJobs(v)
 	delete(next.Volumes, v.Name)
-	next.discard(Discard{Volume: v.Name, VolumeID: v.ID}, v.Bricks...)
+	if v.Provision != nil {
+		next.discard(Discard{Volume: v.Name, VolumeID: v.ID}, v.Bricks...)
+	} else { // a replaced brick may be the better copy
+		next.Discards = slices.DeleteFunc(slices.Clone(s.Discards), func(x Discard) bool {
+			return x.VolumeID == v.ID && !x.Unused
+		})
+	}
 	return next
 }
 
@@ -219,6 +231,9 @@ func (s *State) checkReserved(v *Volume) error {
 		return beingChanged(v.Name)
 	}
 	for _, b := range v.Bricks {
+		if r != nil && slices.Contains(r.Bricks, b) { // as is the clone of a brick that a repair has put on a device
+			continue
+		}
 		if err := s.checkOutsideDevices(b); err != nil {
 			return err
 		}
@@ -251,12 +266,12 @@ func (s *State) withSpace(v *Volume, c *ChangeBricks) (next *State, after []Bric
 			b.Device, b.Size = r.Bricks[k].Device, r.Bricks[k].Size
 			used++
 			if i < len(v.Bricks) && v.Bricks[i].ID == b.ID {
-				next.discard(Discard{Volume: v.Name, VolumeID: v.ID}, v.Bricks[i])
+				next.discard(Discard{Volume: v.Name, VolumeID: v.ID, Offline: c.Offline}, v.Bricks[i])
 			}
 		} else if err := s.checkOutsideDevices(*b); err != nil {
 			return nil, nil, err
 		} else if first := i / c.Replica * v.Replica; first < len(v.Bricks) {
-			b.Size = v.Bricks[first].Size
+			b.Size = v.Limit(first)
 		} else if v.Provision != nil {
 			return nil, nil, refuse("Volume %s was created by size; grow it with 'gofs volume expand'", v.Name)
 		}

@@ -38,14 +38,14 @@ func TestSpace(t *testing.T) {
 		{change(brick("/d/2")[0], brick("/d/1")[0]), "managed by the pool"},
 		{change(brick("/d/2")[0], Brick{Node: "n", Path: "/e"}), "volume expand"},
 		{grow, "No space"},
-		{Command{Cleared: &Discard{brick("/d/1")[0], "v", "v", true}}, "{6 1 0}"},
+		{Command{Cleared: &Discard{brick("/d/1")[0], "v", "v", true, false}}, "{6 1 0}"},
 		{grow, "{12 1 0}"},
 		{grow, "Another command"},
 		{Command{DestroyVolume: "v"}, "{12 0 1}"},
 		{Command{DestroyVolume: "v"}, "{12 0 1}"},
 		{Command{RemoveNode: &RemoveNode{UUID: "n"}}, "{0 0 0}"},
 	} {
-		next, err := s.apply(&step.c)
+		next, err := s.Apply(&step.c)
 		got := fmt.Sprint(err)
 		if err == nil {
 			s, got = next, fmt.Sprint(next.Uses()["d"])

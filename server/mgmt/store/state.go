@@ -42,6 +42,11 @@ type State struct {
 	Web Web `json:"web,omitzero"`
 
 	SnapshotSettings SnapshotSettings `json:"snapshotSettings,omitzero"`
+
+	Maintenance []string           `json:"maintenance,omitempty"` // UUIDs of nodes
+	Events      []Event            `json:"events,omitempty"`      // oldest first
+	Problems    map[string]Event   `json:"problems,omitempty"`    // those that are not resolved yet, by Event.Key
+	Webhooks    map[string]Webhook `json:"webhooks,omitempty"`    // by name
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.
@@ -139,6 +144,9 @@ type Volume struct {
 	Checksummed time.Time `json:"checksummed,omitzero"`
 	// Provision is nil if the bricks were named by hand.
 	Provision *Provision `json:"provision,omitempty"`
+	Moves     []Move     `json:"moves,omitempty"`
+	// Starts counts the commands that may have started its bricks, which tells their restarts from crashes.
+	Starts uint64 `json:"starts,omitempty"`
 
 	Snapshots     []*Snapshot `json:"snapshots,omitempty"`     // oldest first; each immutable too
 	LastSnapshot  uint64      `json:"lastSnapshot,omitempty"`  // the highest ID that one ever had
@@ -220,7 +228,7 @@ type Brick struct {
 	Waits bool `json:"waits,omitempty"`
 	// Device is the ID of the device on which the pool has made the brick; "": it was named by hand.
 	Device string `json:"device,omitempty"`
-	// Size is its part of a provisioned volume in bytes: promised on the device, and the limit of all but arbiters.
+	// Size is how many bytes are promised to it on the device; see also Volume.Limit.
 	Size uint64 `json:"size,omitempty"`
 	// Restores, if not 0, is the snapshot or Volume.Undo to which the brick has to go back before it may run.
 	Restores uint64 `json:"restores,omitempty"`

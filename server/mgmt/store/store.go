@@ -254,7 +254,7 @@ func (f *fsm) after(l *raft.Log) (*State, error) {
 	if f.now.knows(c.ID) {
 		return f.now, nil
 	}
-	next, err := f.now.apply(&c)
+	next, err := f.now.Apply(&c)
 	if err != nil {
 		return nil, err
 	}

@@ -81,7 +81,7 @@ func TestCommands(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := &State{Nodes: map[string]Node{}, Volumes: map[string]*Volume{}}
 			for i, cmd := range c.cmds {
-				next, err := s.apply(cmd)
+				next, err := s.Apply(cmd)
 				last := i == len(c.cmds)-1
 				switch {
 				case last && c.want != "":
@@ -103,7 +103,7 @@ func TestChangeBricks(t *testing.T) {
 	for _, c := range []*Command{node, volume("v", 2, 0, "/a", "/b"), volume("w", 1, 0, "/w"),
 		{StartVolume: &VolumeChange{Name: "v"}}} {
 		var err error
-		if s, err = s.apply(c); err != nil {
+		if s, err = s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -112,7 +112,7 @@ func TestChangeBricks(t *testing.T) {
 		return Brick{Node: "node-1", Host: "h", Path: path, ID: fmt.Sprintf("v-client-%d", number)}
 	}
 	change := func(s *State, replica int, graph uint64, after ...Brick) (*State, error) {
-		return s.apply(&Command{ChangeBricks: &ChangeBricks{Name: "v", ID: "v-id", Before: before, After: after,
+		return s.Apply(&Command{ChangeBricks: &ChangeBricks{Name: "v", ID: "v-id", Before: before, After: after,
 			Replica: replica, Graph: graph,
 			Options: []Option{{"k", "x"}}}})
 	}
@@ -155,7 +155,7 @@ func TestChangeBricks(t *testing.T) {
 		t.Errorf("an ID that is gone: %v", err)
 	}
 	// Starting lets bricks go that were held, not those that may not join yet.
-	next, err = next.apply(&Command{StartVolume: &VolumeChange{Name: "v", Force: true}})
+	next, err = next.Apply(&Command{StartVolume: &VolumeChange{Name: "v", Force: true}})
 	if err != nil || next.Volumes["v"].Bricks[1].Held != "" || next.Volumes["v"].Bricks[1].Runs() ||
 		before[1].Held != HeldReset {
 		t.Errorf("after volume start force: %+v, %v; before: %+v", next.Volumes["v"].Bricks, err, before)
@@ -171,7 +171,7 @@ func TestOptionsKeepTheirPlace(t *testing.T) {
 		{ResetOptions: &ResetOptions{"v", []string{"b", "x"}}},
 	} {
 		var err error
-		if s, err = s.apply(c); err != nil {
+		if s, err = s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -37,6 +37,7 @@ func Definition(v *store.Volume) *volgen.Volume {
 	if v.IsSecondary() {
 		g.Options["features.read-only"] = "on"
 	}
+	g.Provisioned = v.Provision != nil
 	if v.Quota.On {
 		g.Quota = volgen.Quota{Version: v.Quota.Version, Inherit: v.Quota.Inherit}
 		for _, dir := range v.Quota.GFIDs() {

@@ -21,9 +21,10 @@ import (
 // So there is either the old list of bricks or the new one. If the daemon dies before step 3, it lets the held bricks
 // run again when it is back (finishChanges; TestDaemonDiesWithinAnOrder).
 type brickChange struct {
-	vs    *Volumes
-	v     *store.Volume // as it is now
-	token string        // of Brick.Held: this node's UUID, "/" and a UUID of its own
+	vs      *Volumes
+	v       *store.Volume // as it is now
+	token   string        // of Brick.Held: this node's UUID, "/" and a UUID of its own
+	repairs string        // why the pool replaces a brick by itself; "": a person has asked
 
 	// Set by checkReplaceable, if the leaving brick does not run.
 	dead         []string // the offline bricks of its set
@@ -73,7 +74,11 @@ func (c *brickChange) commit(
 	if adjust != nil {
 		adjust(q)
 	}
-	index, err := c.vs.pool.Commit(ctx, &store.Command{ChangeBricks: q})
+	command := &store.Command{ChangeBricks: q}
+	if q.Move != nil {
+		command.Events = []store.Event{repairEvent(q)}
+	}
+	index, err := c.vs.pool.Commit(ctx, command)
 	if err != nil {
 		return 0, err
 	}

@@ -64,6 +64,9 @@ func (vs *Volumes) checkConsent(ctx context.Context, v *store.Volume, options []
 // administrator may have accepted the loss. That is decided here, before hold stops the brick, so that the consent
 // never applies to one that could still be healed from.
 func (c *brickChange) checkReplaceable(ctx context.Context, i int) error {
+	if c.repairs != "" {
+		return c.checkRepairable(ctx, i)
+	}
 	v := c.v
 	if offline := c.vs.offline(ctx, v, i); slices.Contains(offline, v.Bricks[i].Name()) {
 		c.dead = offline

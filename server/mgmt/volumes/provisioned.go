@@ -46,7 +46,7 @@ func (vs *Volumes) AwaitLimits(ctx context.Context, name string) {
 	v, err := vs.pool.Volume(name)
 	if err == nil {
 		err = vs.awaitBricks(ctx, v, func(i int, st *mgmt.BrickStatus) error {
-			if st.Limit < v.Bricks[i].Size && !v.IsArbiter(i) {
+			if st.Limit < v.Limit(i) {
 				return fmt.Errorf("brick %s still has its old size limit", st.Path)
 			}
 			return nil

@@ -3,6 +3,7 @@ package volumes
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -121,6 +122,10 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	after[i] = b
 	return c.commit(ctx, after, func(q *store.ChangeBricks) {
 		c.useConsent(q, i)
+		q.Offline = c.dead != nil
+		if c.repairs != "" {
+			q.Move = &store.Move{To: b.Holder(), From: c.v.Bricks[i].Name(), Reason: c.repairs, Began: time.Now()}
+		}
 		if !gone {
 			q.Graph++
 		}

@@ -47,7 +47,8 @@ async function lookCloser(fresh) {
 	const [kind, name] = place(), {details} = state;
 	if (!fresh && performance.now() - details.time < 5 * pause) return;
 	if (kind === "events") {
-		[details.audit, details.history] = await Promise.all([api("GET", "/v1/audit"), api("GET", "/v1/jobs/history")]);
+		[details.events, details.audit, details.history] =
+			await Promise.all(["events", "audit", "jobs/history"].map(path => api("GET", "/v1/" + path)));
 	} else if (kind === "volumes" && volumeCalled(name)) {
 		details.volume = await api("GET", "/v1/volumes/" + name);
 		details.snapshots = await api("GET", "/v1/snapshots?volume=" + name);

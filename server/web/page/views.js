@@ -269,11 +269,13 @@ function options(state, v) {
 
 // Pages.
 
-// eventsPage merges the audit trail with the jobs that have ended.
+// eventsPage merges the pool's events with the audit trail and the jobs that have ended.
 function eventsPage(state) {
 	const {audit, history} = state.details;
 	if (!audit || !history) return card("Recent events", search(), none("Loading…"));
 	const events = [
+		...state.details.events.events.toReversed().map(e => ({time: e.time, what: e.message, by: "–",
+			outcome: e.resolved ? ["good", "resolved"] : [e.severity, e.severity]})),
 		...audit.entries.toReversed().map(e => ({time: e.time, what: `${e.event} ${e.about ?? ""}`,
 			by: `${e.from} on ${e.node}`, outcome: e.refused ? ["warning", "refused"] : ["good", "done"], why: e.refused})),
 		...history.map(j => ({time: j.ended ?? j.began, what: `${jobTitle(j)} of ${j.volume}`, by: "–",

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"text/tabwriter"
+	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// follow makes gofs events wait for new ones.
+const follow = "--follow"
+
+func eventCommands() []command {
+	return []command{
+		{pattern: "events [volume <VOLNAME>] [last <COUNT>] [--follow]",
+			help:  "show what has failed and recovered, and what the pool has done about it",
+			group: groupMonitor, flag: follow, noXML: true, run: (*cli).events,
+			examples: []string{"events", "events volume vol last 20", "events --follow"}},
+		{pattern: "webhook add <NAME> <URL> [token <TOKEN>] [severity {notice|warning|critical}]",
+			help:  "post new events to a URL",
+			group: groupMonitor, run: (*cli).webhookAdd,
+			examples: []string{"webhook add chat https://chat.example.com/hooks/KEY severity warning"}},
+		{pattern: "webhook list",
+			help:  "list the webhooks, and whether they are receiving events",
+			group: groupMonitor, noXML: true, run: (*cli).webhookList,
+			examples: []string{"webhook list"}},
+		{pattern: "webhook remove <NAME>",
+			help:  "stop posting events to a webhook",
+			group: groupMonitor, run: byName(mgmt.WebhookRemove),
+			examples: []string{"webhook remove chat"}},
+		{pattern: "webhook test <NAME>",
+			help:  "post a test event from this server",
+			group: groupMonitor, run: byName(mgmt.WebhookTest),
+			examples: []string{"webhook test chat"}},
+	}
+}
+
+// byName makes a command that passes its one argument to m.
+func byName(m mgmt.Method[mgmt.NameReq, mgmt.None]) func(*cli, context.Context, []string) error {
+	return func(c *cli, ctx context.Context, args []string) error {
+		if len(args) != 1 {
+			return usage{}
+		}
+		return c.outcome(m.Name, nil, m.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]}))
+	}
+}
+
+func (c *cli) events(ctx context.Context, args []string) error {
+	_, with, err := parseClauses(append([]string{""}, args...), "volume last", follow)
+	if err != nil {
+		return err
+	}
+	last, err := strconv.ParseUint(with.value("last"), 10, 32)
+	if with.has("last") && (err != nil || last == 0) {
+		return usage{fmt.Sprintf("%q is not a number of events; use 1 or more", with.value("last"))}
+	}
+	q := &mgmt.EventsReq{Volume: with.value("volume"), Last: uint(last)}
+	if with.has(follow) {
+		q.Last = cmp.Or(q.Last, 10)
+		return c.followEvents(ctx, q)
+	}
+	r, err := mgmt.EventList.Call(ctx, c.conn, q)
+	return c.show(r, err, func() error {
+		if r.Leaderless {
+			fmt.Fprintln(c.stderr, leaderless)
+		}
+		if len(r.Events) == 0 {
+			fmt.Fprintln(c.stdout, "No events")
+		}
+		return c.printEvents(r.Events)
+	})
+}
+
+const leaderless = "This server cannot reach a majority of the pool, so it may lack recent events."
+
+// followEvents prints events as they come, also across a restart of the daemon, until it is interrupted.
+func (c *cli) followEvents(ctx context.Context, q *mgmt.EventsReq) error {
+	for warned := false; ; {
+		r, err := mgmt.EventList.Call(ctx, c.conn, q)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, mgmt.ErrConnection):
+			fmt.Fprintln(c.stderr, "Lost the connection to the daemon; waiting for it.")
+			c.reconnect(ctx)
+			continue
+		case err != nil:
+			return err
+		case r.Leaderless && !warned:
+			fmt.Fprintln(c.stderr, leaderless)
+		}
+		if err := c.printEvents(r.Events); err != nil {
+			return err
+		}
+		q.After, q.Last, q.Wait, warned = r.Newest, 0, true, r.Leaderless
+	}
+}
+
+// reconnect replaces a lost connection, unless ctx ends first.
+func (c *cli) reconnect(ctx context.Context) {
+	lost := c.conn
+	for sleep.For(ctx, time.Second) == nil {
+		if c.connect(ctx) == nil {
+			lost.Close()
+			return
+		}
+	}
+	c.conn = lost
+}
+
+// printEvents prints one line for each event, as text or JSON.
+func (c *cli) printEvents(events []mgmt.Event) (err error) {
+	for _, e := range events {
+		if c.json {
+			err = json.NewEncoder(c.stdout).Encode(e)
+		} else {
+			_, err = fmt.Fprintf(c.stdout, "%s  %-8s  %s\n", e.Time.Local().Format(time.DateTime), e.Label(), e.Message)
+		}
+	}
+	return err
+}
+
+func (c *cli) webhookAdd(ctx context.Context, args []string) error {
+	if len(args) < 2 || slices.Contains([]string{"token", "severity"}, args[1]) {
+		return usage{}
+	}
+	url, with, err := parseClauses(args[1:], "token severity", "")
+	if err != nil {
+		return err
+	}
+	q := &mgmt.WebhookReq{Name: args[0], URL: url, Token: with.value("token"),
+		Severity: mgmt.Severity(with.value("severity"))}
+	return c.outcome("webhook add", nil, mgmt.WebhookAdd.Do(ctx, c.conn, q))
+}
+
+func (c *cli) webhookList(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	list, err := mgmt.WebhookList.Call(ctx, c.conn, nil)
+	return c.show(list, err, func() error {
+		table := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "Name\tServer\tSeverity\tPending\tError")
+		for _, w := range list {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%s\n", w.Name, w.Server, w.Severity, w.Pending, cmp.Or(w.Error, "-"))
+		}
+		return table.Flush()
+	})
+}

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/doctor"
+)
+
+func (c *cli) peerMaintenance(ctx context.Context, args []string) error {
+	if len(args) < 2 {
+		return usage{}
+	}
+	host, what := args[0], strings.Join(args[1:], " ")
+	if what == "check" {
+		return c.checkMaintenance(ctx, host)
+	}
+	if !slices.Contains([]string{"on", "on force", "off"}, what) {
+		return usage{}
+	}
+	r, err := mgmt.PeerMaintenance.Call(ctx, c.conn,
+		&mgmt.MaintenanceReq{Name: host, What: args[1], Force: what == "on force"})
+	good := "peer maintenance: success"
+	if err == nil && what != "off" {
+		good += ": " + verdict(host, r)
+	}
+	if mgmt.ErrorCode(err) == mgmt.CodeInUse {
+		err = fmt.Errorf("%w\nTry again when that has changed, or add 'force'.", err)
+	}
+	return c.plainly(r, good, "peer maintenance: failed: ", err)
+}
+
+func (c *cli) checkMaintenance(ctx context.Context, host string) error {
+	r, err := mgmt.PeerReadiness.Call(ctx, c.conn, &mgmt.NameReq{Name: host})
+	err = c.show(r, err, func() error {
+		_, err := fmt.Fprintln(c.stdout, verdict(host, r))
+		return err
+	})
+	if err == nil && len(r.Obstacles) > 0 {
+		return failure{1}
+	}
+	return err
+}
+
+func verdict(host string, r *mgmt.Readiness) string {
+	if len(r.Obstacles) == 0 {
+		return host + " can be stopped now"
+	}
+	return "stopping " + host + " now would interrupt service:" + mgmt.ListObstacles(r.Obstacles)
+}
+
+// poolRestart restarts the servers in turn. It runs here and not in a daemon, because all of those are restarted.
+func (c *cli) poolRestart(ctx context.Context, args []string) error {
+	force := slices.Equal(args, []string{"force"})
+	if len(args) > 0 && !force {
+		return usage{}
+	}
+	nodes, err := c.restartOrder(ctx, force)
+	began := time.Now()
+	for i := 0; err == nil && i < len(nodes); i++ {
+		line := fmt.Sprintf("%s (%d of %d", nodes[i].Host, i+1, len(nodes))
+		if i > 0 {
+			line += fmt.Sprintf(", about %v left",
+				mgmt.TimeLeft(time.Since(began), uint64(i), uint64(len(nodes))).Round(time.Second))
+		}
+		fmt.Fprintln(c.stderr, line+")")
+		err = c.restartNode(ctx, &nodes[i], force)
+	}
+	if ctx.Err() != nil {
+		err = mgmt.Errorf("it was interrupted, and may have left a server in maintenance; see 'gofs status'")
+	}
+	return c.outcome("pool restart", nil, err)
+}
+
+// restartOrder lists the nodes with the leader last, which saves elections. It refuses what could not be finished.
+func (c *cli) restartOrder(ctx context.Context, force bool) ([]mgmt.NodeHealth, error) {
+	h, err := mgmt.PoolHealth.Call(ctx, c.conn, &mgmt.HealthReq{Fresh: true})
+	if err != nil {
+		return nil, err
+	}
+	var followers, leader []mgmt.NodeHealth
+	for _, n := range h.Nodes {
+		switch {
+		case !n.Answers:
+			return nil, mgmt.Errorf("%s is offline; bring it back or detach it first", n.Host)
+		case n.Maintenance:
+			return nil, mgmt.Errorf("%s is in maintenance; first run 'gofs peer maintenance %[1]s off'", n.Host)
+		case n.Leader:
+			leader = append(leader, n)
+		default:
+			followers = append(followers, n)
+		}
+		lasting := slices.DeleteFunc(doctor.Obstacles(h, n.UUID), func(o mgmt.Obstacle) bool { return !o.Lasting })
+		if len(lasting) > 0 && !force {
+			return nil, mgmt.Errorf("restarting %s would interrupt service:%s\nAdd 'force' to accept a pause of some "+
+				"seconds.", n.Host, mgmt.ListObstacles(lasting))
+		}
+	}
+	return append(followers, leader...), nil
+}
+
+// blameTime is how long after a brick's return a client may still record what the brick has missed. Until then a set
+// can look healed although it is not.
+const blameTime = 3 * time.Second
+
+// restartNode takes one node through maintenance.
+func (c *cli) restartNode(ctx context.Context, n *mgmt.NodeHealth, force bool) error {
+	maintenance := func(what string) error {
+		q := &mgmt.MaintenanceReq{Name: n.UUID, What: what, AcceptOutage: force, Exclusive: true}
+		return c.insist(ctx, func() error { return mgmt.PeerMaintenance.Do(ctx, c.conn, q) })
+	}
+	if err := maintenance("on"); err != nil {
+		return err
+	}
+	fmt.Fprintln(c.stderr, "  restarting")
+	if err := mgmt.PeerRestart.Do(ctx, c.conn, &mgmt.NameReq{Name: n.UUID}); refused(err) {
+		return errors.Join(err, maintenance("off"))
+	}
+	if err := c.insist(ctx, func() error { return c.checkRestarted(ctx, n) }); err != nil {
+		return err
+	}
+	sleep.For(ctx, blameTime)
+	return maintenance("off")
+}
+
+// checkRestarted returns what is missing until a node has a new daemon, and its bricks serve.
+func (c *cli) checkRestarted(ctx context.Context, was *mgmt.NodeHealth) error {
+	h, err := mgmt.PoolHealth.Call(ctx, c.conn, &mgmt.HealthReq{Fresh: true, Passive: true})
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(h.Nodes, func(n mgmt.NodeHealth) bool {
+		return n.UUID == was.UUID && n.Answers && !n.Started.Equal(was.Started)
+	}) {
+		return errors.New("its daemon is not back yet")
+	}
+	for _, b := range h.Bricks {
+		if b.NodeID == was.UUID && b.State == mgmt.BrickOffline {
+			return fmt.Errorf("brick %s is not online yet", b.Name())
+		}
+	}
+	return nil
+}
+
+// insist repeats a step until it succeeds or ctx ends, and says what it is waiting for.
+func (c *cli) insist(ctx context.Context, step func() error) error {
+	for said := ""; ctx.Err() == nil; sleep.For(ctx, time.Second) {
+		switch err := step(); {
+		case err == nil, mgmt.ErrorCode(err) == mgmt.CodeBadRequest:
+			return err
+		case errors.Is(err, mgmt.ErrConnection):
+			fmt.Fprintln(c.stderr, "  waiting for the daemon on this server")
+			c.reconnect(ctx)
+		case err.Error() != said && ctx.Err() == nil:
+			said = err.Error()
+			fmt.Fprintln(c.stderr, "  waiting:", strings.ReplaceAll(said, "\n", "\n  "))
+		}
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,73 @@
+package mgmt
+
+import "time"
+
+// The pool's history, and the webhooks that receive it (docs/events.md).
+var (
+	// EventList returns events, oldest first, from this node's copy of the history.
+	EventList = Method[EventsReq, *EventsReply]{"events", Root}
+	// WebhookAdd registers a webhook for the events from now on.
+	WebhookAdd = Method[WebhookReq, None]{"webhook add", Root}
+	// WebhookRemove removes one, with whatever it has yet to receive.
+	WebhookRemove = Method[NameReq, None]{"webhook remove", Root}
+	// WebhookList lists them by name, without their secrets.
+	WebhookList = Method[None, []Webhook]{"webhook list", Root}
+	// WebhookTest posts a test event from this node, once, and returns the receiver's error.
+	WebhookTest = Method[NameReq, None]{"webhook test", Root}
+)
+
+// An Event is the beginning or the end of a problem, or something that the pool has done.
+type Event struct {
+	// ID counts from 1. It is 0 in a post that does not come from the history.
+	ID   uint64    `json:"id"`
+	Time time.Time `json:"time"`
+	// Severity is that of the problem, also in the event that resolves it.
+	Severity Severity `json:"severity"`
+	Kind     string   `json:"kind"` // for a problem, its Finding.Check
+	Resolved bool     `json:"resolved,omitempty"`
+	Volume   string   `json:"volume,omitempty"`
+	Node     string   `json:"node,omitempty"`    // its name
+	Subject  string   `json:"subject,omitempty"` // as in Finding
+	Message  string   `json:"message"`           // one line for a person
+}
+
+// Label is the event's severity, or "resolved".
+func (e *Event) Label() string {
+	if e.Resolved {
+		return "resolved"
+	}
+	return string(e.Severity)
+}
+
+// EventsReq selects events.
+type EventsReq struct {
+	After  uint64 `json:"after,omitempty"`  // only those with a higher ID
+	Volume string `json:"volume,omitempty"` // leave out those of other volumes
+	Last   uint   `json:"last,omitempty"`   // only so many of the newest; 0 means all
+	Wait   bool   `json:"wait,omitempty"`   // if After is the newest, wait up to 10 s for another
+}
+
+// EventsReply has the selected events.
+type EventsReply struct {
+	Events []Event `json:"events"`
+	Newest uint64  `json:"newest"` // the After of the next request
+	// Leaderless says that the node is out of touch with the majority, and may lack recent events.
+	Leaderless bool `json:"leaderless,omitempty"`
+}
+
+// WebhookReq describes a new webhook.
+type WebhookReq struct {
+	Name     string   `json:"name"`
+	URL      string   `json:"url"`                // http or https
+	Token    string   `json:"token,omitempty"`    // sent as a bearer token (RFC 6750)
+	Severity Severity `json:"severity,omitempty"` // the lowest that it receives; "" means Notice
+}
+
+// A Webhook is a receiver of events.
+type Webhook struct {
+	Name     string   `json:"name"`
+	Server   string   `json:"server"` // the scheme and host of its URL; the rest is often a secret
+	Severity Severity `json:"severity"`
+	Pending  int      `json:"pending"`         // events that it has yet to receive
+	Error    string   `json:"error,omitempty"` // why delivery is failing
+}

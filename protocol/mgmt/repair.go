@@ -1,0 +1,89 @@
+package mgmt
+
+import (
+	"fmt"
+	"time"
+)
+
+// Automatic repair and planned stops (docs/repair.md, docs/maintenance.md).
+var (
+	// PoolPlan lists the moves that the pool is making or wants to make. It needs a leader.
+	PoolPlan = Method[None, []Move]{"pool plan", Root}
+	// MemberPlan asks the leader for its last plan, or with Fresh for a new one.
+	MemberPlan = Method[HealthReq, []Move]{"peer plan", Members}
+	// PeerMaintenance begins or ends a node's maintenance. Code CodeInUse: the node cannot go now.
+	PeerMaintenance = Method[MaintenanceReq, *Readiness]{"peer maintenance", Root}
+	// PeerReadiness says whether a node could be stopped now, and changes nothing.
+	PeerReadiness = Method[NameReq, *Readiness]{"peer readiness", Root}
+	// PeerRestart has a node in maintenance restart its daemon, bricks and heal daemon from the installed binary. It
+	// returns before that has happened; NodeHealth.Started changes when it has.
+	PeerRestart = Method[NameReq, None]{"peer restart", Root}
+	// MemberRestart is PeerRestart at that node.
+	MemberRestart = Method[None, None]{"peer restart now", Members}
+)
+
+// A Move gives a brick's place in its set to a new brick on a device.
+type Move struct {
+	Volume string    `json:"volume"`
+	Brick  string    `json:"brick"`  // host:path of the old one
+	Reason string    `json:"reason"` // why it has to go
+	State  MoveState `json:"state"`
+	// To is the host:path of the chosen device, if there is one, or of the new brick once the move has begun.
+	To      string `json:"to,omitempty"`
+	Device  string `json:"device,omitempty"`  // the ID of that device
+	Size    uint64 `json:"size,omitempty"`    // bytes to allocate there
+	Waiting string `json:"waiting,omitempty"` // what holds it up
+	// Copied and Total are the bytes on the new brick and on a full one. Only volumes by size count them.
+	Copied uint64 `json:"copied,omitempty"`
+	Total  uint64 `json:"total,omitempty"`
+	Rate   uint64 `json:"rate,omitempty"` // bytes per second so far
+	// Left is the rest of the delay, or an estimate for a move that is running; 0: not known.
+	Left time.Duration `json:"left,omitempty"`
+}
+
+// MoveState is how far a Move is.
+type MoveState string
+
+const (
+	MoveDelayed MoveState = "delayed" // the brick may yet come back
+	MoveBlocked MoveState = "blocked" // it would be unsafe or impossible; a person may have to help
+	MoveQueued  MoveState = "queued"  // behind other moves
+	MoveReady   MoveState = "ready"   // about to begin
+	MoveRunning MoveState = "running" // healing is filling the new brick
+	MoveStalled MoveState = "stalled" // it has begun, and cannot go on
+)
+
+// MaintenanceReq is the request of PeerMaintenance.
+type MaintenanceReq struct {
+	Name string `json:"name"` // of the node, or its UUID
+	What string `json:"what"` // on or off
+	// Force overrides all obstacles, and AcceptOutage those that are Lasting.
+	Force        bool `json:"force,omitempty"`
+	AcceptOutage bool `json:"acceptOutage,omitempty"`
+	// Exclusive refuses while any node is in maintenance, even this one.
+	Exclusive bool `json:"exclusive,omitempty"`
+}
+
+// Readiness says what stopping a node would interrupt.
+type Readiness struct {
+	Obstacles []Obstacle `json:"obstacles"` // none: it can go
+}
+
+// An Obstacle is a reason not to stop a node.
+type Obstacle struct {
+	Problem string `json:"problem"` // a sentence
+	// Lasting says that waiting will not help, as with a volume that has no other copy.
+	Lasting bool `json:"lasting,omitempty"`
+}
+
+// ListObstacles formats the first few obstacles, each on a new and indented line.
+func ListObstacles(list []Obstacle) (text string) {
+	const shown = 10
+	for _, o := range list[:min(len(list), shown)] {
+		text += "\n  " + o.Problem
+	}
+	if len(list) > shown {
+		text += fmt.Sprintf("\n  And %d more.", len(list)-shown)
+	}
+	return text
+}

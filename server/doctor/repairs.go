@@ -1,0 +1,48 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// moves says what the pool is doing about failed bricks, and where it needs help.
+func (e *exam) moves() {
+	plan := remedy("See what the pool is going to do", "gofs pool plan")
+	running, planned := 0, 0
+	for _, m := range e.Moves {
+		why := strings.TrimSuffix(m.Waiting, ".")
+		switch m.State {
+		case mgmt.MoveBlocked:
+			e.find(mgmt.Warning, "repair-blocked", about{volume: m.Volume, subject: m.Brick},
+				fmt.Sprintf("The pool cannot rebuild brick %s of volume %s yet: %s.", m.Brick, m.Volume, why), plan)
+		case mgmt.MoveStalled:
+			e.find(mgmt.Warning, "repair-stalled", about{volume: m.Volume, subject: m.To},
+				fmt.Sprintf("The rebuild of brick %s of volume %s has stalled: %s.", m.To, m.Volume, why), plan)
+		case mgmt.MoveRunning:
+			running++
+		default:
+			planned++
+		}
+	}
+	if running > 0 {
+		e.find(mgmt.Notice, "repair-running", about{}, "The pool is rebuilding "+count(running, "brick", "bricks")+".",
+			plan)
+	}
+	if planned > 0 {
+		e.find(mgmt.Notice, "repair-planned", about{},
+			"Automatic repair is waiting to replace "+count(planned, "offline brick", "offline bricks")+".", plan)
+	}
+}
+
+func (e *exam) webhooks() {
+	for _, w := range e.Webhooks {
+		if w.Error != "" && w.Pending > 0 {
+			e.find(mgmt.Warning, "webhook-failing", about{subject: w.Name},
+				fmt.Sprintf("Webhook %s is not receiving events: %s.", w.Name, w.Error),
+				remedy("Delivery is retried; to try it now", "gofs webhook test %s", w.Name),
+				remedy("If it is no longer needed", "gofs webhook remove %s", w.Name))
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package events
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// electionTime is for how long a node may know no leader before that is an outage.
+const electionTime = 20 * time.Second
+
+// watchMajority reports the times at which this node has no leader, until ctx ends.
+func (h *History) watchMajority(ctx context.Context) {
+	for led := time.Now(); sleep.For(ctx, time.Second) == nil; {
+		if h.pool.Led() {
+			led = time.Now()
+		} else if self, speaks := h.speaker(); speaks && time.Since(led) >= electionTime {
+			h.reportOutage(ctx, self, led)
+			led = time.Now()
+		}
+	}
+}
+
+// speaker returns this node's name, and whether it speaks for the nodes that it can still reach. The lowest UUID does.
+func (h *History) speaker() (name string, speaks bool) {
+	peers := h.pool.List()
+	i := slices.IndexFunc(peers, func(p mgmt.Peer) bool { return p.Self })
+	if i < 0 {
+		return "", false
+	}
+	return peers[i].Host, !slices.ContainsFunc(peers, func(p mgmt.Peer) bool {
+		return p.Connected && p.UUID < peers[i].UUID
+	})
+}
+
+// reportOutage alerts the webhooks directly. When there is a leader again, it records the outage and returns.
+func (h *History) reportOutage(ctx context.Context, self string, since time.Time) {
+	e := store.Event{Time: since, Severity: string(mgmt.Critical), Kind: "pool-quorum", Node: self,
+		Message: "Node " + self + " cannot reach a majority of the pool. Unless the others have one, " +
+			"nothing is repaired or recorded."}
+	h.alertUntilLed(ctx, e)
+	e.Time, e.Resolved = time.Now(), true
+	e.Message = fmt.Sprintf("Node %s reaches a majority of the pool again, after %v without one.", self,
+		time.Since(since).Round(time.Second))
+	for backoff := sleep.Doubling(time.Second, longestPause); ctx.Err() == nil; sleep.For(ctx, backoff.NextBackOff()) {
+		c := &store.Command{ChangeProblems: &store.ChangeProblems{}, Events: []store.Event{e}}
+		if _, err := h.pool.Commit(ctx, c); err == nil {
+			return
+		}
+	}
+}
+
+// alertUntilLed tries to post e to every webhook, and returns when there is a leader.
+func (h *History) alertUntilLed(ctx context.Context, e store.Event) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for _, w := range h.pool.State().Webhooks {
+		wg.Go(func() {
+			backoff := sleep.Doubling(time.Second, longestPause)
+			for ctx.Err() == nil && h.post(ctx, w, e) != nil {
+				sleep.For(ctx, backoff.NextBackOff())
+			}
+		})
+	}
+	for ctx.Err() == nil && !h.pool.Led() {
+		sleep.For(ctx, time.Second)
+	}
+}

@@ -1,0 +1,205 @@
+// Package planner decides which bricks the pool rebuilds, where and when (docs/repair.md). It does no I/O and reads no
+// clock: the leader shows it the configuration and the pool's health, and carries out the moves that are ready.
+//
+// A brick that has been offline for its delay is replaced by an empty one on the device that package placement chooses.
+// Healing then fills that. For example, a set has bricks on servers a, b and c, and b's disk fails. Five minutes later
+// its place goes to another disk of b, or to server d, but never to a or c.
+//
+// The rest is brakes, and TestYearsOfFailures checks them:
+//
+//   - Only an offline brick is replaced, and only while the rest of its set has quorum and all the data.
+//   - The delay runs only while the leader sees the failure without a break, so a flapping server is left alone.
+//   - Nothing begins while much of the pool is failing. That is a switch or a power circuit, and will be back.
+//   - A set has one move at a time, and the pool a few.
+//
+// The health may be seconds old. So the bricks are asked again before a move begins (volumes.Repair).
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/volfile/volgen"
+)
+
+const (
+	// mostRunning is how many bricks the pool fills at a time.
+	mostRunning = 4
+	// A move that could not begin waits for firstRetry, and each further time twice as long, up to lastRetry.
+	firstRetry = 5 * time.Second
+	lastRetry  = 10 * time.Minute
+)
+
+// A Planner remembers since when bricks have been failing. A new leader starts with the zero value, so its delays start
+// over: it cannot know what it has missed. It is for one goroutine at a time.
+type Planner struct {
+	failures map[string]failure // by the name of the brick
+}
+
+// A failure is an uninterrupted time for which a brick has been offline for one cause.
+type failure struct {
+	cause
+	since time.Time
+
+	// These are about the attempts to replace the brick that have failed.
+	refusal string
+	tried   []string // IDs of devices
+	pause   time.Duration
+	retry   time.Time
+}
+
+// Refused notes that a move which was ready could not begin.
+func (p *Planner) Refused(m *mgmt.Move, why error, now time.Time) {
+	if f, ok := p.failures[m.Brick]; ok {
+		f.pause = min(max(2*f.pause, firstRetry), lastRetry)
+		f.refusal, f.retry = why.Error(), now.Add(f.pause)
+		if !slices.Contains(f.tried, m.Device) {
+			f.tried = append(f.tried, m.Device)
+		}
+		p.failures[m.Brick] = f
+	}
+}
+
+// Plan returns the moves that have begun, and then one for each failed brick, the most urgent first. h has been through
+// doctor.Examine, and its Time is the present.
+func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
+	pool := survey(s, h)
+	p.track(pool)
+	moves := []mgmt.Move{}
+	for _, b := range pool.filling {
+		m := b.progress(h.Time)
+		if m.State == mgmt.MoveRunning {
+			pool.running++
+		}
+		moves = append(moves, m)
+	}
+	for _, b := range pool.failed {
+		if repairs(b.volume) {
+			moves = append(moves, pool.decide(b, p.failures[b.Name()]))
+		}
+	}
+	return moves
+}
+
+// track keeps the failures that have lasted. A delay starts over for as long as repairs are held back. Otherwise the
+// last server to boot after a power cut would lose its bricks at once.
+func (p *Planner) track(pool *pool) {
+	before := p.failures
+	p.failures = make(map[string]failure, len(pool.failed))
+	for _, b := range pool.failed {
+		f := before[b.Name()]
+		if f.cause != b.cause || pool.outage != "" || pool.InMaintenance(b.NodeID) || b.stillServes() {
+			f = failure{cause: b.cause, since: pool.now}
+		}
+		p.failures[b.Name()] = f
+	}
+}
+
+// decide returns the move for a failed brick. If that is going to happen, it takes the space.
+func (pool *pool) decide(b brick, f failure) mgmt.Move {
+	m := mgmt.Move{Volume: b.volume.Name, Brick: b.Name(), Reason: b.cause.text, Size: b.size()}
+	wait := func(state mgmt.MoveState, why string) mgmt.Move {
+		m.State, m.Waiting = state, why
+		return m
+	}
+	switch left := delay(b.volume, b.cause.option) - pool.now.Sub(f.since); {
+	case pool.InMaintenance(b.NodeID):
+		return wait(mgmt.MoveDelayed, "its server is in maintenance")
+	case b.stillServes():
+		return wait(mgmt.MoveDelayed, "the brick still serves, and only its daemon is down")
+	case pool.outage != "":
+		return wait(mgmt.MoveBlocked, pool.outage)
+	case left > 0:
+		m.Left = left
+		return wait(mgmt.MoveDelayed, "it may come back ("+b.cause.option+")")
+	}
+	if why := cmp.Or(b.whyNoHealing(), b.whyIrreplaceable()); why != "" {
+		return wait(mgmt.MoveBlocked, why)
+	}
+	if pool.now.Before(f.retry) {
+		return wait(mgmt.MoveBlocked, f.refusal)
+	}
+	d, err := pool.spare(b, m.Size, f.tried)
+	if err != nil {
+		return wait(mgmt.MoveBlocked, err.Error())
+	}
+	m.To, m.Device = d.Host+":"+d.Path, d.ID
+	d.Free -= m.Size
+	switch {
+	case pool.busy[b.set]:
+		return wait(mgmt.MoveQueued, "another brick of its set is being rebuilt")
+	case pool.running >= mostRunning:
+		return wait(mgmt.MoveQueued, fmt.Sprintf("the pool rebuilds %d bricks at a time", mostRunning))
+	}
+	pool.busy[b.set], m.State = true, mgmt.MoveReady
+	pool.running++
+	return m
+}
+
+// spare chooses the device for a brick's replacement. A disk that hangs looks healthy and roomy. So devices that have
+// yet to delete an old brick, or on which this move has failed, are the last resort.
+func (pool *pool) spare(b brick, size uint64, tried []string) (*mgmt.Device, error) {
+	q := Replacement(pool.State, b.volume, b.index)
+	q.Size, q.Avoid = size, pool.uncleared
+	if tried != nil {
+		q.Avoid = maps.Clone(q.Avoid)
+		for _, id := range tried {
+			q.Avoid[id] = true
+		}
+	}
+	return placement.Replace(pool.spares, q)
+}
+
+// StillApplies reports whether a move that was ready still fits the configuration, which commands may have changed.
+func StillApplies(s *store.State, m *mgmt.Move) bool {
+	v, d := s.Volumes[m.Volume], s.Devices[m.Device]
+	if v == nil || d == nil || v.Status != store.Started || !repairs(v) || v.BrickCalled(m.Brick) < 0 {
+		return false
+	}
+	i := v.BrickCalled(m.Brick)
+	b := v.Bricks[i]
+	return !s.InMaintenance(b.Node) && !s.InMaintenance(d.Node) && b.Held != store.HeldReset &&
+		(v.Provision == nil || b.Size == m.Size) &&
+		!slices.ContainsFunc(v.SetOf(i), func(other store.Brick) bool { return other != b && other.Node == d.Node })
+}
+
+// Replacement says what a device must offer to take over brick i of v.
+func Replacement(s *store.State, v *store.Volume, i int) placement.Replacement {
+	q := placement.Replacement{Rule: RuleOf(v), Position: i % v.Replica, Size: v.Bricks[i].Size}
+	for k, b := range v.SetOf(i) {
+		if k != q.Position {
+			q.Others = append(q.Others, &mgmt.Device{NodeID: b.Node, Zone: s.NodeLabels[b.Node].Zone})
+		}
+	}
+	return q
+}
+
+// RuleOf says where the bricks of a volume may be.
+func RuleOf(v *store.Volume) mgmt.Placement {
+	p := cmp.Or(v.Provision, &store.Provision{})
+	return mgmt.Placement{Replica: v.Replica, Arbiter: v.Arbiter, Redundancy: v.Redundancy,
+		Tags: p.Tags, Zones: p.Zones, StrictZones: p.StrictZones}
+}
+
+// repairs reports whether the pool replaces a volume's failed bricks.
+func repairs(v *store.Volume) bool { return v.Replica > 1 && volgen.IsOn(option(v, volgen.AutoRepair)) }
+
+func delay(v *store.Volume, key string) time.Duration {
+	seconds, _ := strconv.Atoi(option(v, key)) // volume set has checked it
+	return time.Duration(seconds) * time.Second
+}
+
+func option(v *store.Volume, key string) string {
+	if value, set := v.Option(key); set {
+		return value
+	}
+	value, _ := volgen.Get(&volgen.Volume{Provisioned: v.Provision != nil}, key)
+	return value.Value
+}

@@ -1,0 +1,145 @@
+package provision
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/planner"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// beginTime is how long a move may take to begin. The bricks may have to read large indexes for that, several times.
+const beginTime = 30 * time.Minute
+
+// repairs is the leader's planner, and its last plan.
+type repairs struct {
+	woken chan struct{} // holds a token when there is a new plan
+
+	mu      sync.Mutex // guards the rest
+	planner planner.Planner
+	plan    []mgmt.Move // replaced, never changed
+	looked  time.Time   // when the look began that plan is made from
+}
+
+func (r *repairs) last() ([]mgmt.Move, time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.plan, r.looked
+}
+
+// Observe plans repairs from the pool's health, and has Run carry them out. It reports whether it would like another
+// look soon. nil says that this node has stopped looking.
+func (p *Provisioner) Observe(h *mgmt.Health) (unsettled bool) {
+	r := &p.repairs
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if h == nil {
+		r.planner, r.plan = planner.Planner{}, nil
+		return false
+	}
+	if h.Time.After(r.looked) {
+		r.plan, r.looked = r.planner.Plan(p.pool.State(), h), h.Time
+	}
+	select {
+	case r.woken <- struct{}{}:
+	default:
+	}
+	return slices.ContainsFunc(r.plan, func(m mgmt.Move) bool {
+		return m.State == mgmt.MoveReady || m.State == mgmt.MoveRunning || m.Left > 0 && m.Left < time.Minute
+	})
+}
+
+// showPlan answers mgmt.PoolPlan.
+func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.Move, error) {
+	if err := p.pool.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	return pool.AtLeader(ctx, p.pool, time.Minute, mgmt.MemberPlan, &mgmt.HealthReq{Fresh: true})
+}
+
+// planHere answers mgmt.MemberPlan.
+func (p *Provisioner) planHere(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.Move, error) {
+	if q.Fresh {
+		h, err := mgmt.PoolHealth.Here(ctx, p.routes, &mgmt.HealthReq{Fresh: true, Passive: true})
+		if err != nil {
+			return nil, err
+		}
+		p.Observe(h)
+	}
+	plan, _ := p.repairs.last()
+	return plan, nil
+}
+
+// repair carries out plans until ctx ends.
+func (p *Provisioner) repair(ctx context.Context) {
+	var acted time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.repairs.woken:
+		}
+		plan, looked := p.repairs.last()
+		if looked.Before(acted) { // it does not count the moves that have just begun
+			continue
+		}
+		for _, m := range plan {
+			switch m.State {
+			case mgmt.MoveRunning, mgmt.MoveStalled:
+				p.finishMove(ctx, &m)
+			case mgmt.MoveReady:
+				p.tryMove(ctx, &m)
+				acted = time.Now()
+			}
+		}
+	}
+}
+
+func (p *Provisioner) finishMove(ctx context.Context, m *mgmt.Move) {
+	v := p.pool.State().Volumes[m.Volume]
+	if v == nil || v.BrickCalled(m.To) < 0 {
+		return
+	}
+	if err := p.volumes.FinishRepair(ctx, v, v.BrickCalled(m.To)); err != nil {
+		p.log.Warn("the end of a repair has not been recorded yet", "volume", m.Volume, "brick", m.To, "error", err)
+	}
+}
+
+// tryMove begins a move, or tells the planner why it could not.
+func (p *Provisioner) tryMove(ctx context.Context, m *mgmt.Move) {
+	ctx, cancel := context.WithTimeout(ctx, beginTime)
+	defer cancel()
+	if err := p.beginMove(ctx, m); err != nil {
+		p.log.Warn("cannot replace a failed brick yet", "volume", m.Volume, "brick", m.Brick, "reason", err)
+		p.repairs.mu.Lock()
+		defer p.repairs.mu.Unlock()
+		p.repairs.planner.Refused(m, err, time.Now())
+	}
+}
+
+// beginMove replaces a failed brick, unless the plan has been overtaken.
+func (p *Provisioner) beginMove(ctx context.Context, m *mgmt.Move) error {
+	if err := p.pool.SameVersions(); err != nil {
+		return err
+	}
+	var v *store.Volume
+	reserve := func(s *store.State, _ []mgmt.Device) (*store.Reservation, error) {
+		if v = s.Volumes[m.Volume]; !p.pool.Leads() || !planner.StillApplies(s, m) {
+			return nil, nil
+		}
+		return &store.Reservation{VolumeID: v.ID, Before: v.Bricks,
+				Bricks: newBricks(s, v.Name, placement.Brick{Device: m.Device, Size: m.Size})},
+			p.volumes.CheckRepair(ctx, v, v.BrickCalled(m.Brick))
+	}
+	return p.withSpace(ctx, m.Volume, reserve, func(r *store.Reservation) error {
+		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot}); err != nil {
+			return err
+		}
+		return p.volumes.Repair(ctx, v, v.BrickCalled(m.Brick), r.Bricks[0].Name(), m.Reason)
+	})
+}

@@ -1,0 +1,96 @@
+package volumes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// A repair is a replace-brick that no person has asked for, so it is more careful. The brick must be offline, nobody's
+// consent to a loss counts, and every other online brick must be up to date. With one good survivor and a stale one,
+// a second dead disk would take the last record of what the stale one lacks.
+
+// CheckRepair returns why the pool may not replace brick i of v by itself, or nil.
+func (vs *Volumes) CheckRepair(ctx context.Context, v *store.Volume, i int) error {
+	c := &brickChange{vs: vs, v: v}
+	return c.checkRepairable(ctx, i)
+}
+
+func (c *brickChange) checkRepairable(ctx context.Context, i int) error {
+	v := c.v
+	if c.dead = c.vs.offline(ctx, v, i); !slices.Contains(c.dead, v.Bricks[i].Name()) {
+		return mgmt.Errorf("its process is still running")
+	}
+	if hidesBlame(v, len(c.dead)) {
+		return mgmt.Errorf("too much of its set is offline to tell whether the rest is up to date")
+	}
+	survivors := slices.DeleteFunc(mates(v, i), func(b store.Brick) bool { return slices.Contains(c.dead, b.Name()) })
+	good, _, err := c.vs.goodCopies(ctx, only(v, survivors...), survivors)
+	if err != nil {
+		return err
+	}
+	if good < len(survivors) {
+		return mgmt.Errorf("the other bricks of its set have to be healed first: gofs volume heal %s info", v.Name)
+	}
+	return c.checkCopies(ctx, []int{i})
+}
+
+// Repair puts the reserved brick called to (host:path) in the place of brick i of v, and records that as a store.Move
+// with its event. It refuses as CheckRepair does, or if the volume's bricks have changed.
+func (vs *Volumes) Repair(ctx context.Context, v *store.Volume, i int, to, reason string) error {
+	c := vs.beginChange(v)
+	defer c.end(ctx)
+	c.repairs = reason
+	_, err := c.replace(ctx, i, &mgmt.ReplaceReq{New: to})
+	return err
+}
+
+// repairEvent is the event of the move that a change begins.
+func repairEvent(q *store.ChangeBricks) store.Event {
+	m := q.Move
+	i := slices.IndexFunc(q.After, func(b store.Brick) bool { return b.Holder() == m.To })
+	text := fmt.Sprintf("Rebuilding brick %s of volume %s as %s, because %s.", m.From, q.Name, q.After[i].Name(),
+		m.Reason)
+	if q.Before[i].Device == "" {
+		text += " If the old directory comes back, it is yours to delete."
+	}
+	return store.Event{Time: m.Began, Severity: string(mgmt.Notice), Kind: "repair-started", Volume: q.Name,
+		Node: q.Before[i].Host, Subject: m.From, Message: text}
+}
+
+// FinishRepair ends the move to brick i of v, if that brick has all files and snapshots by now.
+func (vs *Volumes) FinishRepair(ctx context.Context, v *store.Volume, i int) error {
+	m := v.MoveTo(i)
+	// A brick that reads its index while a directory is healed can miss both that and its new entries, so we ask twice.
+	if m == nil || v.LacksSnapshots(i) || !vs.isFilled(ctx, v, i) || !vs.isFilled(ctx, v, i) {
+		return nil
+	}
+	b := &v.Bricks[i]
+	e := store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "repair-finished", Volume: v.Name,
+		Node: b.Host, Subject: m.From, Message: fmt.Sprintf("Brick %s of volume %s is rebuilt, after %v.", b.Name(),
+			v.Name, max(time.Since(m.Began), 0).Round(time.Second))}
+	_, err := vs.pool.Commit(ctx, &store.Command{EndMove: &store.EndMove{VolumeID: v.ID, To: m.To},
+		Events: []store.Event{e}})
+	return err
+}
+
+// isFilled reports whether brick i runs, and no online brick blames it. It does not wait for an offline one, whose own
+// repair comes next.
+func (vs *Volumes) isFilled(ctx context.Context, v *store.Volume, i int) bool {
+	id, sources := v.Bricks[i].ID, 0
+	q := &mgmt.BlameAsk{Bricks: []string{id}, Any: true}
+	for k, a := range ask(ctx, vs, only(v, v.SetOf(i)...), "", mgmt.AskBlame, q) {
+		switch {
+		case !a.Online && a.ID != id:
+		case a.Err != nil || len(a.Reply.Inodes) > 0:
+			return false
+		case a.ID != id && !v.IsArbiter(k):
+			sources++
+		}
+	}
+	return sources >= v.DataBricks()
+}
