@@ -323,7 +323,7 @@ func (t *trial) checkRedundancy(history []event) {
 		return
 	}
 	c := t.clients[0]
-	for _, n := range t.nodes[:2] {
+	for _, n := range slices.Concat(t.nodes[:2], t.spares) {
 		t.sh("ip -n %s route add unreachable %s", c.ns, n.addr)
 		t.mountOn(c, "vol", "")
 		t.note("reading without server %d", n.number-1)

@@ -48,6 +48,14 @@ func (p plan) blockSize() int {
 	return page
 }
 
+// sparesNeeded returns how many bricks of one set the plan's faults can take offline.
+func (p plan) sparesNeeded() (n int) {
+	for _, e := range p.episodes {
+		n += len(e.servers()) * volumeKinds[p.kind].perServer
+	}
+	return n
+}
+
 // An episode is some faults that overlap.
 type episode struct {
 	faults []fault

@@ -130,7 +130,8 @@ func (t *trial) isApplicable(f mgmt.Finding, command string) bool {
 		regexp.MustCompile(` [A-Z]{2}`).MatchString(command) {
 		return false
 	}
-	return !has("replace-brick", "reset-brick", "remove-brick") || namesNewDisk(command)
+	byItself := !t.destroyed && t.plan.sparesNeeded() <= len(t.spares) // then the pool gets no help
+	return !has("replace-brick", "reset-brick", "remove-brick") || namesNewDisk(command) && !byItself
 }
 
 // paste runs a command in root's shell on the named server, or else on the first.

@@ -52,6 +52,11 @@ func TestPromisesOfDispersal(t *testing.T) {
 		"stop 2 + power 0")
 }
 
+// The frozen client wakes up with the old list of bricks.
+func TestPromisesOfAutoRepair(t *testing.T) {
+	runTrial(t, "arbiter write-back auto-repair: snapshot around lost-disk 1 around freeze-client 1")
+}
+
 // TestSoak is "make soak".
 func TestSoak(t *testing.T) {
 	if *seed != 0 || *soakPlan != "" {
