@@ -11,8 +11,9 @@ import (
 func TestCapacityShowsLimit(t *testing.T) {
 	const limit = 1 << 20
 	dir := t.TempDir()
-	v := &store.Volume{Replica: 3, Arbiter: 1, Bricks: []store.Brick{{ID: "limited", Path: dir, Size: limit},
-		{ID: "plain", Path: dir}, {ID: "arbiter", Path: dir, Size: limit}}}
+	v := &store.Volume{Provision: &store.Provision{},
+		Replica: 3, Arbiter: 1, Bricks: []store.Brick{{ID: "limited", Path: dir, Size: limit},
+			{ID: "plain", Path: dir}, {ID: "arbiter", Path: dir, Size: limit}}}
 	for used, free := range map[uint64]uint64{0: limit, 4096: limit - 4096, 2 * limit: 0} {
 		if d := Capacity(v, "limited", used); d.Total != limit || d.Free != free {
 			t.Errorf("with %d bytes used, %d of %d are free; want %d of %d", used, d.Free, d.Total, free, limit)
