@@ -135,8 +135,12 @@ func (b *process) blameForAll(ctx context.Context, id string) error {
 	return nil
 }
 
-// paths answers mgmt.AskPaths.
+// paths answers mgmt.AskPaths. Commands take any reply as proof that the brick is online, so one whose disk hangs fails
+// even if no inode is named.
 func (b *process) paths(_ context.Context, q *mgmt.PathsAsk) (map[string]string, error) {
+	if why := b.whyDown(false); why != "" {
+		return nil, errors.New(why) // see offlineIfDown
+	}
 	found := map[string]string{}
 	for _, text := range q.GFIDs {
 		g, err := fop.ParseGFID(text)

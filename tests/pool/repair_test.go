@@ -250,6 +250,31 @@ func TestRepairOfNamedBricks(t *testing.T) {
 	p.sh("grep precious %s/vol-*/f && grep precious %s/f", n.path("spare"), n.path("bricks/vol"))
 }
 
+// withSpare makes a volume with short delays, and returns a server that has a disk of its own and a spare device.
+func withSpare(t *testing.T) *node {
+	p := newPool(t, 3)
+	n := p.nodes[1]
+	n.ownDisk("300m")
+	p.probeAll()
+	for _, each := range p.nodes {
+		each.addDevice("bricks", "size", "200M")
+	}
+	n.do("volume create vol size 20M replica 3")
+	n.do("volume set vol " + shortDelays)
+	n.addDevice("spare")
+	return n
+}
+
+// The brick is offline, but its process cannot exit and still answers.
+func TestRepairOfHungDisk(t *testing.T) {
+	n := withSpare(t)
+	n.do("volume stop vol")
+	n.do("volume set vol storage.health-check-interval 1 storage.health-check-timeout 5")
+	n.do("volume start vol")
+	n.p.sh("fsfreeze -f %s", n.path("bricks"))
+	n.prints("events", "is rebuilt")
+}
+
 func TestPoolRestart(t *testing.T) {
 	p := newPool(t, 3)
 	first := p.nodes[0]
