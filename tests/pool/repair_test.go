@@ -275,6 +275,15 @@ func TestRepairOfHungDisk(t *testing.T) {
 	n.prints("events", "is rebuilt")
 }
 
+// The brick's process accepts every question, and answers none.
+func TestRepairOfFrozenBrick(t *testing.T) {
+	n := withSpare(t)
+	n.p.sh("kill -STOP %d", gofsd.Running(n.path("run/vols/vol/*.pid"))[0])
+	n.prints("pool plan", "State: +(ready|running)")
+	n.prints("events", "Rebuilding brick")
+	n.prints("events", "is rebuilt")
+}
+
 func TestPoolRestart(t *testing.T) {
 	p := newPool(t, 3)
 	first := p.nodes[0]

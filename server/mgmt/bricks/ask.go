@@ -92,6 +92,14 @@ func (b *Bricks) askOne(
 	switch q.Method {
 	case mgmt.AskHeal.Name, mgmt.AskHealInfo.Name, mgmt.AskHealStats.Name,
 		mgmt.AskHealResolve.Name, mgmt.AskHealFind.Name, mgmt.AskHealLost.Name:
+	case mgmt.AskBlame.Name:
+		// A large index may take minutes. A repair asks several times, and cannot wait that long for a frozen brick.
+		for _, a := range b.Ask(ctx, v, mgmt.AskPaths.Question(v.Name, brick.Name(), &mgmt.PathsAsk{})) {
+			if !a.Online {
+				return nil, &mgmt.Error{Code: a.Code, Message: a.Error}
+			}
+		}
+		fallthrough
 	default:
 		return b.procs.Ask(ctx, brick.Path, q.Method, q.Args)
 	}
