@@ -102,6 +102,11 @@ func (c *cli) restartOrder(ctx context.Context, force bool) ([]mgmt.NodeHealth, 
 				"seconds.", n.Host, mgmt.ListObstacles(lasting))
 		}
 	}
+	for _, b := range h.Bricks {
+		if b.State == mgmt.BrickOffline { // we would wait for it, and its server's maintenance would prevent its repair
+			return nil, mgmt.Errorf("brick %s is offline; bring it back or replace it first", b.Name())
+		}
+	}
 	return append(followers, leader...), nil
 }
 

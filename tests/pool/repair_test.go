@@ -284,6 +284,15 @@ func TestRepairOfFrozenBrick(t *testing.T) {
 	n.prints("events", "is rebuilt")
 }
 
+// The restart would wait for that brick, and keep its server in maintenance, where it is never repaired.
+func TestPoolRestartRefusesWithDeadBrick(t *testing.T) {
+	n := withSpare(t)
+	n.do("volume set vol cluster.auto-repair off")
+	n.killDisk()
+	n.p.finding("brick-down", n.addr)
+	n.refuses("is offline; bring it back or replace it", "pool restart force")
+}
+
 func TestPoolRestart(t *testing.T) {
 	p := newPool(t, 3)
 	first := p.nodes[0]
