@@ -293,6 +293,18 @@ func TestPoolRestartRefusesWithDeadBrick(t *testing.T) {
 	n.refuses("is offline; bring it back or replace it", "pool restart force")
 }
 
+// A FIFO in place of the device's mark stands for a disk on which reads never return.
+func TestLeaderReportsItsOwnHungDevice(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.addDevice("hung")
+	n.addDevice("sound")
+	p.sh("cd %s && mkfifo fifo && mv fifo .gofs-device", n.path("hung"))
+	defer p.sh("cd %s && rm .gofs-device 3<>.gofs-device", n.path("hung"))
+	n.prints("events", "/hung cannot be used: its disk did not respond")
+	n.prints("status", "Devices: +1 of 2 online")
+}
+
 func TestPoolRestart(t *testing.T) {
 	p := newPool(t, 3)
 	first := p.nodes[0]

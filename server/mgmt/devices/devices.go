@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pkg/xattr"
+	"golang.org/x/sync/singleflight"
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -31,6 +32,8 @@ const (
 	markFile = ".gofs-device"
 	// looking is the pause between two comparisons of the disks with a state that does not change.
 	looking = 2 * time.Second
+	// examineTime is how long a survey waits for a disk. Those who ask wait longer for the node.
+	examineTime = 5 * time.Second
 )
 
 // Devices are the devices of this node. All methods may be called concurrently.
@@ -40,7 +43,8 @@ type Devices struct {
 	mounts string // the directory below which raw disks are mounted
 	log    *slog.Logger
 
-	claiming sync.Mutex // held while a disk is claimed, mounted or released
+	claiming  sync.Mutex // held while a disk is claimed, mounted or released
+	examining singleflight.Group
 
 	mu     sync.Mutex
 	busy   map[string]bool      // guarded by mu; the paths of bricks that are being made or removed
@@ -167,24 +171,47 @@ func (ds *Devices) survey(ctx context.Context, q *mgmt.SurveyReq) (map[string]mg
 		return nil, err
 	}
 	out := map[string]mgmt.Survey{}
+	var mu sync.Mutex // guards out
+	var wg sync.WaitGroup
 	for _, d := range ds.own(ds.pool.State()) {
-		var r mgmt.Survey
-		err := checkPresent(d)
-		if err == nil && unix.Access(d.Dir, unix.W_OK) == unix.EROFS { // as ext4 is after an error
-			err = fmt.Errorf("the filesystem at %s is read-only", d.Dir)
-		}
-		if err == nil {
-			_, r.Available, err = measure(d.Dir)
-		}
-		if err == nil && q.Strays {
-			r.Strays, err = ds.strays(d)
-		}
-		if err != nil {
-			r.Problem = err.Error()
-		}
-		out[d.ID] = r
+		wg.Go(func() {
+			r := ds.examineInTime(d, q.Strays)
+			mu.Lock()
+			defer mu.Unlock()
+			out[d.ID] = r
+		})
 	}
+	wg.Wait()
 	return out, nil
+}
+
+// examineInTime gives up on a disk that hangs. Nothing can end that system call, so later callers share it rather than
+// each losing a thread of their own.
+func (ds *Devices) examineInTime(d *store.Device, strays bool) mgmt.Survey {
+	done := ds.examining.DoChan(fmt.Sprint(d.ID, strays), func() (any, error) { return ds.examine(d, strays), nil })
+	select {
+	case r := <-done:
+		return r.Val.(mgmt.Survey)
+	case <-time.After(examineTime):
+		return mgmt.Survey{Problem: fmt.Sprintf("its disk did not respond within %v", examineTime)}
+	}
+}
+
+func (ds *Devices) examine(d *store.Device, strays bool) (r mgmt.Survey) {
+	err := checkPresent(d)
+	if err == nil && unix.Access(d.Dir, unix.W_OK) == unix.EROFS { // as ext4 is after an error
+		err = fmt.Errorf("the filesystem at %s is read-only", d.Dir)
+	}
+	if err == nil {
+		_, r.Available, err = measure(d.Dir)
+	}
+	if err == nil && strays {
+		r.Strays, err = ds.strays(d)
+	}
+	if err != nil {
+		r.Problem = err.Error()
+	}
+	return r
 }
 
 // strays lists the bricks on a device that the state does not know.

@@ -43,3 +43,19 @@ func TestReportsAreUsedAgain(t *testing.T) {
 		}
 	})
 }
+
+// The leader asks its own node without a connection that could time out.
+func TestLookThatHangsIsGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := recent{turn: make(chan struct{}, 1)}
+		hangs := func() *mgmt.NodeReport { time.Sleep(time.Hour); return nil }
+		if _, err := r.get(t.Context(), true, hangs); err == nil {
+			t.Error("the caller has waited for an hour")
+		}
+		time.Sleep(time.Hour)
+		want := &mgmt.NodeReport{}
+		if got, err := r.get(t.Context(), false, func() *mgmt.NodeReport { return want }); got != want {
+			t.Errorf("the next look has returned %v, %v", got, err)
+		}
+	})
+}

@@ -17,6 +17,8 @@ const (
 	lookTime = bricks.AnswerTime + time.Second
 	// reportTime is how long a report may take: another look may have just begun.
 	reportTime = 2*lookTime + time.Second
+	// hangTime is after how long a look counts as stuck on a disk, rather than slowed by a busy machine.
+	hangTime = 30 * time.Second
 	// atOnce is how many volumes are looked at at the same time.
 	atOnce = 16
 	// reuse is for how many times its cost a report is used again. So open pages take a tenth of a node's time at most.
@@ -36,16 +38,25 @@ func (r *recent) get(ctx context.Context, fresh bool, look func() *mgmt.NodeRepo
 	asked := time.Now()
 	select {
 	case r.turn <- struct{}{}:
-		defer func() { <-r.turn }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if r.began.Before(asked) && (fresh || r.stale.Before(asked)) {
-		r.began = time.Now()
-		r.report = look()
-		r.stale = r.began.Add(reuse * min(time.Since(r.began), lookTime))
+	found := make(chan *mgmt.NodeReport, 1)
+	go func() { // nothing ends a system call on a disk that hangs; it keeps the turn, so there is only one such look
+		defer func() { <-r.turn }()
+		if r.began.Before(asked) && (fresh || r.stale.Before(asked)) {
+			r.began = time.Now()
+			r.report = look()
+			r.stale = r.began.Add(reuse * min(time.Since(r.began), lookTime))
+		}
+		found <- r.report
+	}()
+	select {
+	case report := <-found:
+		return report, nil
+	case <-time.After(hangTime):
+		return nil, context.DeadlineExceeded
 	}
-	return r.report, nil
 }
 
 // report answers mgmt.MemberHealth.
