@@ -113,6 +113,8 @@ func lagBehind(v *mgmt.VolumeHealth, set mgmt.SetHealth, leaving *mgmt.BrickHeal
 	for _, b := range set.Bricks {
 		switch {
 		case b.State != mgmt.BrickOnline:
+		case b.Reason != "": // as in quarantine, when nobody has counted yet what it has lost
+			return "waits for " + b.Name() + ": " + b.Reason
 		case b.Heal == nil:
 			return "may need healing: the heal daemon has no count for " + b.Name()
 		case b.Heal.Total > 0:

@@ -24,6 +24,8 @@ func TestObstacles(t *testing.T) {
 		"no count":      {func(s scene) { s.b[0].Heal = nil }, []string{"no count for a:/v. false"}},
 		"a mount is late": {func(s scene) { s.b[0].Mounts, s.b[1].Mounts = 1, 1 },
 			[]string{"not connected to c:/v. false"}},
+		"another brick is in quarantine": {func(s scene) { s.b[1].Reason = "it lost power" },
+			[]string{"waits for b:/v: it lost power. false"}},
 		"it is gone":       {func(s scene) { s.unreachable(0); s.b[1].Heal.Total = 9 }, nil},
 		"its disk is dead": {func(s scene) { s.b[0].State, s.b[1].Heal.Total = mgmt.BrickOffline, 9 }, nil},
 		"no other copy": {func(s scene) { s.v.Replica, s.v.Sets[0].Bricks = 1, s.b[:1] },
