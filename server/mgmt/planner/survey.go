@@ -221,6 +221,17 @@ func (b brick) progress(now time.Time) mgmt.Move {
 	return m
 }
 
+// lacksOnlySnapshots reports whether healing is done with a new brick whose snapshots are not complete. One that has
+// rotted never will be, so such a move must not keep other sets waiting for a copy of their files.
+func (b brick) lacksOnlySnapshots() bool {
+	for other := range b.sources {
+		if other.Heal == nil || other.Heal.Total > 0 {
+			return false
+		}
+	}
+	return b.State == mgmt.BrickOnline && b.volume.LacksSnapshots(b.index)
+}
+
 // whyStalled says why a new brick of this age is not being filled, or returns "". It then holds up only its own set.
 func (b brick) whyStalled(age time.Duration) string {
 	if why := b.whyNoHealing(); why != "" {
