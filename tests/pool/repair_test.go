@@ -250,6 +250,61 @@ func TestRepairOfNamedBricks(t *testing.T) {
 	p.sh("grep precious %s/vol-*/f && grep precious %s/f", n.path("spare"), n.path("bricks/vol"))
 }
 
+// withSpare makes a volume with short delays, and returns a server that has a disk of its own and a spare device.
+func withSpare(t *testing.T) *node {
+	p := newPool(t, 3)
+	n := p.nodes[1]
+	n.ownDisk("300m")
+	p.probeAll()
+	for _, each := range p.nodes {
+		each.addDevice("bricks", "size", "200M")
+	}
+	n.do("volume create vol size 20M replica 3")
+	n.do("volume set vol " + shortDelays)
+	n.addDevice("spare")
+	return n
+}
+
+// The brick is offline, but its process cannot exit and still answers.
+func TestRepairOfHungDisk(t *testing.T) {
+	n := withSpare(t)
+	n.do("volume stop vol")
+	n.do("volume set vol storage.health-check-interval 1 storage.health-check-timeout 5")
+	n.do("volume start vol")
+	n.p.sh("fsfreeze -f %s", n.path("bricks"))
+	n.prints("events", "is rebuilt")
+}
+
+// The brick's process accepts every question, and answers none.
+func TestRepairOfFrozenBrick(t *testing.T) {
+	n := withSpare(t)
+	n.p.sh("kill -STOP %d", gofsd.Running(n.path("run/vols/vol/*.pid"))[0])
+	n.prints("pool plan", "State: +(ready|running)")
+	n.prints("events", "Rebuilding brick")
+	n.prints("events", "is rebuilt")
+}
+
+// The restart would wait for that brick, and keep its server in maintenance, where it is never repaired.
+func TestPoolRestartRefusesWithDeadBrick(t *testing.T) {
+	n := withSpare(t)
+	n.do("volume set vol cluster.auto-repair off")
+	n.killDisk()
+	n.p.finding("brick-down", n.addr)
+	n.refuses("is offline; bring it back or replace it", "pool restart force")
+}
+
+// A FIFO in place of the device's mark stands for a disk on which reads never return.
+func TestLeaderReportsItsOwnHungDevice(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	n.addDevice("hung")
+	n.addDevice("sound")
+	p.sh("cd %s && mkfifo fifo && mv fifo .gofs-device", n.path("hung"))
+	defer p.sh("cd %s && rm .gofs-device 3<>.gofs-device", n.path("hung"))
+	n.prints("events", "/hung cannot be used: its disk did not respond")
+	n.prints("status", "Devices: +1 of 2 online")
+}
+
 func TestPoolRestart(t *testing.T) {
 	p := newPool(t, 3)
 	first := p.nodes[0]
