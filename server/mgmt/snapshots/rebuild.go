@@ -24,7 +24,7 @@ func (ss *Snapshots) mayRebuild(v *store.Volume) bool {
 
 // rebuildBricks rebuilds what this node's bricks lack.
 func (ss *Snapshots) rebuildBricks(ctx context.Context, v *store.Volume) error {
-	return ss.onOwnBricks(v, func(i int, b store.Brick) error {
+	err := ss.onOwnBricks(v, func(i int, b store.Brick) error {
 		st, err := ask(ctx, ss, v, b, snap.GetStatus, snap.Step{})
 		if err != nil {
 			return errLater
@@ -40,6 +40,22 @@ func (ss *Snapshots) rebuildBricks(ctx context.Context, v *store.Volume) error {
 			}
 		}
 		return err
+	})
+	// The pause after errLater grows with the time spent. If that went into rebuilding another brick, the ones that
+	// were still healing would then wait for minutes. Without the error, the changed volume gets the next turn at once.
+	if now := ss.pool.State().Volumes[v.Name]; errors.Is(err, errLater) && now != nil && gainedHolders(v, now) {
+		return nil
+	}
+	return err
+}
+
+// gainedHolders reports whether a snapshot has been rebuilt on some brick between two states of a volume.
+func gainedHolders(before, now *store.Volume) bool {
+	return slices.ContainsFunc(before.Listed(), func(was *store.Snapshot) bool {
+		n := now.Snapshot(was.ID)
+		return n != nil && slices.ContainsFunc(now.Bricks, func(b store.Brick) bool {
+			return n.Holds(b) && !was.Holds(b)
+		})
 	})
 }
 
