@@ -185,8 +185,8 @@ func TestPoolRepairsItself(t *testing.T) {
 	}
 }
 
-// A disk dies with changes that the other data brick has missed. With an arbiter the pool knows that, and waits.
-// Without one it cannot, and keeps the old brick when the disk returns.
+// A disk dies with changes that the other data brick has missed. The pool waits, with or without an arbiter. If a
+// person replaces the brick all the same, the pool keeps it when the disk returns.
 func TestRepairSparesTheOnlyGoodCopy(t *testing.T) {
 	p := newPool(t, 3)
 	first, stale, good := p.nodes[0], p.nodes[1], p.nodes[2]
@@ -201,6 +201,7 @@ func TestRepairSparesTheOnlyGoodCopy(t *testing.T) {
 	good.addDevice("spare")
 	p.sh("sync -f %s", stale.path("bricks"))
 	stale.killDisk()
+	first.prints("pool plan", "delayed", "delayed")
 	for _, vol := range []string{"pair", "vol"} {
 		p.mount(vol)
 		p.sh("echo precious >%s/f && sync %[1]s/f && umount %[1]s", p.mnt)
@@ -211,8 +212,8 @@ func TestRepairSparesTheOnlyGoodCopy(t *testing.T) {
 	first.prints("status", "pair +degraded", "vol +degraded")
 	first.do("volume set pair " + shortDelays)
 	first.do("volume set vol " + shortDelays)
-	first.prints("events", "of volume pair is rebuilt")
-	first.prints("pool plan", "Volume: +vol", "blocked", "only good copy")
+	first.prints("pool plan", "Volume: +pair", "blocked", "may be newer", "Volume: +vol", "blocked", "only good copy")
+	first.prints("device drain "+good.addr+":"+good.path("bricks"), `1 brick\(s\) remain.*only good copy`)
 
 	good.remountDisk()
 	first.prints("events", "may have changes that volume pair lacks")

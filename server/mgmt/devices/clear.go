@@ -44,6 +44,9 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 	if err := ds.bricks.Forget(ctx, x); err != nil || ds.stillNeeded(ctx, x) {
 		return err
 	}
+	if !slices.Contains(ds.pool.State().Discards, *x) { // deleting a volume with named bricks takes its discards back
+		return nil
+	}
 	if ds.mayBeNewer(x) {
 		return ds.keep(ctx, x)
 	}

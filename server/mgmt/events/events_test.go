@@ -210,7 +210,8 @@ func TestProblems(t *testing.T) {
 		"a brick restarts on command, and then by itself": func(s *scene) {
 			s.expect()
 			s.Spread(s.Context(), &store.Command{StartVolume: &store.VolumeChange{Name: "v"}})
-			s.bricks[0].Traffic.Uptime = time.Minute
+			s.look() // with a report from before
+			s.bricks[0].Traffic.Uptime = 3 * time.Second
 			s.expect()
 			s.bricks[0].Traffic.Uptime = time.Second
 			s.expect("warning brick-restarted")

@@ -28,9 +28,15 @@ const (
 
 // A tracker turns looks at the pool into events. It does no I/O, and its zero value is ready for use.
 type tracker struct {
-	unconfirmed map[change]time.Time     // when each was first seen
-	uptimes     map[string]time.Duration // of the bricks, when they were last online
-	restarted   map[string]time.Time     // when bricks were found to have restarted unasked
+	unconfirmed map[change]time.Time // when each was first seen
+	uptimes     map[string]uptime
+	restarted   map[string]time.Time // when bricks were found to have restarted unasked
+}
+
+// An uptime is that of a brick when it was last online.
+type uptime struct {
+	watched time.Time // since when no restart has been asked for
+	value   time.Duration
 }
 
 type change struct {
@@ -102,7 +108,7 @@ func (t *tracker) restarts(s *store.State, f *facts) (out []mgmt.Finding) {
 			explained[cmp.Or(e.Subject, e.Node)] = true
 		}
 	}
-	uptimes, restarted := map[string]time.Duration{}, map[string]time.Time{}
+	uptimes, restarted := map[string]uptime{}, map[string]time.Time{}
 	for _, name := range slices.Sorted(maps.Keys(f.bricks)) {
 		b := f.bricks[name]
 		v, node := s.Volumes[b.volume], s.Nodes[b.NodeID]
@@ -111,11 +117,14 @@ func (t *tracker) restarts(s *store.State, f *facts) (out []mgmt.Finding) {
 		}
 		// Whatever restarts a brick on purpose changes this key.
 		key := fmt.Sprint(name, v.ID, v.Starts, f.nodes[b.NodeID].Started.UTC())
-		uptime, at := b.Traffic.Uptime, t.restarted[name]
+		at, last := t.restarted[name], cmp.Or(t.uptimes[key], uptime{watched: f.Time})
 		if !explained[name] && !explained[node.Name()] && !s.InMaintenance(b.NodeID) {
-			if uptimes[key] = cmp.Or(uptime, t.uptimes[key]); uptimes[key] < t.uptimes[key] {
+			now := cmp.Or(b.Traffic.Uptime, last.value)
+			// The report may be older than the key, so the brick must also have started after that.
+			if now < last.value && f.Time.Add(-now).After(last.watched) {
 				at = f.Time
 			}
+			uptimes[key] = uptime{last.watched, now}
 		}
 		if f.Time.Sub(at) < restartMemory {
 			restarted[name] = at

@@ -41,12 +41,14 @@ const (
 // over: it cannot know what it has missed. It is for one goroutine at a time.
 type Planner struct {
 	failures map[string]failure // by the name of the brick
+	level    map[string]bool    // names of bricks that had nothing which the others lack, when they were last online
 }
 
 // A failure is an uninterrupted time for which a brick has been offline for one cause.
 type failure struct {
 	cause
-	since time.Time
+	since    time.Time
+	wasLevel bool // see Planner.level
 
 	// These are about the attempts to replace the brick that have failed.
 	refusal string
@@ -91,13 +93,20 @@ func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
 // track keeps the failures that have lasted. A delay starts over for as long as repairs are held back. Otherwise the
 // last server to boot after a power cut would lose its bricks at once.
 func (p *Planner) track(pool *pool) {
-	before := p.failures
+	before, level := p.failures, map[string]bool{}
+	for _, b := range pool.bricks {
+		if b.mayServeAlone() {
+			level[b.Name()] = b.isLevel(p.level[b.Name()])
+		}
+	}
+	p.level = level
 	p.failures = make(map[string]failure, len(pool.failed))
 	for _, b := range pool.failed {
 		f := before[b.Name()]
 		if f.cause != b.cause || pool.outage != "" || pool.InMaintenance(b.NodeID) || b.stillServes() {
 			f = failure{cause: b.cause, since: pool.now}
 		}
+		f.wasLevel = level[b.Name()]
 		p.failures[b.Name()] = f
 	}
 }
@@ -120,7 +129,7 @@ func (pool *pool) decide(b brick, f failure) mgmt.Move {
 		m.Left = left
 		return wait(mgmt.MoveDelayed, "it may come back ("+b.cause.option+")")
 	}
-	if why := cmp.Or(b.whyNoHealing(), b.whyIrreplaceable()); why != "" {
+	if why := cmp.Or(b.whyNoHealing(), b.whyIrreplaceable(f.wasLevel)); why != "" {
 		return wait(mgmt.MoveBlocked, why)
 	}
 	if pool.now.Before(f.retry) {

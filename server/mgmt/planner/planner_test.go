@@ -135,6 +135,24 @@ func TestPlan(t *testing.T) {
 			w.tweak = func(*mgmt.Health) {}
 			w.expect(time.Hour, append(running, "ready")...)
 		},
+		"a pair": func(w *world, v *store.Volume) {
+			v.Replica, v.Bricks = 2, v.Bricks[:2]
+			w.after(0)
+			w.fail("s1/0")
+			w.after(0)
+			w.expect(diskDelay, "ready")
+			clear(w.down)
+			w.fail("s0/0") // which has served alone
+			w.after(0)
+			w.expect(diskDelay, "blocked it may be newer")
+		},
+		"the replacement crashes too": func(w *world, _ *store.Volume) {
+			w.tweak = func(h *mgmt.Health) { h.Volumes[0].Sets[0].Bricks[1].State = mgmt.BrickOffline }
+			w.after(0)
+			w.begin(w.expect(nodeDelay, "ready")[0])
+			w.after(0)
+			w.expect(nodeDelay, "blocked it is itself a replacement")
+		},
 		"reset-brick": func(w *world, v *store.Volume) {
 			v.Bricks[1].Held = store.HeldReset
 			w.fail("s1/0")

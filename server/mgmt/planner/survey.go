@@ -16,6 +16,7 @@ import (
 type pool struct {
 	*store.State
 	now     time.Time
+	bricks  []brick
 	failed  []brick // the most urgent first
 	filling []brick // new bricks that have not failed
 	outage  string  // why too much is failing for any repair; "": it is not
@@ -44,6 +45,9 @@ type cause struct {
 	absence string
 }
 
+// doesNotRun is the cause that says nothing about the hardware.
+const doesNotRun = "it does not start or respond"
+
 func survey(s *store.State, h *mgmt.Health) *pool {
 	p := &pool{State: s, now: h.Time, uncleared: map[string]bool{}, busy: map[*mgmt.SetHealth]bool{}}
 	nodes, unusable := map[string]mgmt.NodeHealth{}, map[string]bool{}
@@ -53,8 +57,8 @@ func survey(s *store.State, h *mgmt.Health) *pool {
 	for _, d := range h.Devices {
 		unusable[d.ID] = d.Problem != ""
 	}
-	all := bricks(s, h)
-	for _, b := range all {
+	p.bricks = bricks(s, h)
+	for _, b := range p.bricks {
 		if b.cause = b.diagnose(nodes[b.NodeID], unusable[b.Device]); b.cause != (cause{}) {
 			p.failed = append(p.failed, b)
 		} else if b.volume.MoveTo(b.index) != nil {
@@ -62,7 +66,7 @@ func survey(s *store.State, h *mgmt.Health) *pool {
 		}
 	}
 	slices.SortStableFunc(p.failed, func(a, b brick) int { return a.margin() - b.margin() })
-	p.outage = p.findOutage(all)
+	p.outage = p.findOutage()
 	p.findSpares(h.Devices)
 	return p
 }
@@ -97,17 +101,17 @@ func (b brick) diagnose(n mgmt.NodeHealth, deviceIsUnusable bool) cause {
 		b.Directory == mgmt.DirectoryFailed, b.Directory != "" && !configured.Joins:
 		return cause{text: "its disk has failed or is missing", option: volgen.AutoRepairDiskDelay}
 	case b.State == mgmt.BrickOffline && !configured.Joins && configured.Restores == 0:
-		return cause{text: "it does not start or respond", option: volgen.AutoRepairNodeDelay}
+		return cause{text: doesNotRun, option: volgen.AutoRepairNodeDelay}
 	}
 	return cause{}
 }
 
 // findOutage says how much is failing, if that is too much. A server or disk counts only while it has bricks, so old
 // failures that were repaired do not add up.
-func (p *pool) findOutage(all []brick) string {
+func (p *pool) findOutage() string {
 	disk := func(b brick) string { return b.NodeID + b.Device } // a server's own directories count as one
 	disks, deadDisks, deadServers := map[string]bool{}, map[string]bool{}, map[string]bool{}
-	for _, b := range all {
+	for _, b := range p.bricks {
 		disks[disk(b)] = true
 	}
 	for _, b := range p.failed {
@@ -192,10 +196,30 @@ func (b brick) whyNoHealing() string {
 	return ""
 }
 
-// whyIrreplaceable says what would be lost with a failed brick, or returns "".
-func (b brick) whyIrreplaceable() string {
-	if b.set.OnlyCopy != nil {
+// mayServeAlone reports whether a brick can take changes of which no other has a record.
+func (b brick) mayServeAlone() bool {
+	v := b.health
+	return v.Redundancy == 0 && (v.Replica == 2 || v.QuorumType == "none" || v.QuorumType == "fixed" &&
+		v.QuorumCount == "1")
+}
+
+// isLevel reports whether the others have all that a brick has. Of an offline one we only know whether that was so.
+func (b brick) isLevel(was bool) bool {
+	if b.State != mgmt.BrickOnline {
+		return was && b.set.Missing <= 1
+	}
+	return b.set.Missing == 0 && (b.Heal == nil && was || b.Heal != nil && b.Heal.Total == 0)
+}
+
+// whyIrreplaceable says why replacing a failed brick could do harm, or returns "".
+func (b brick) whyIrreplaceable(wasLevel bool) string {
+	switch {
+	case b.set.OnlyCopy != nil:
 		return "it may have the only good copy of something; gofs doctor says what"
+	case b.mayServeAlone() && !wasLevel:
+		return "it may be newer than the other copy, and no arbiter can tell; if it is lost, replace it yourself"
+	case b.cause.text == doesNotRun && b.volume.MoveTo(b.index) != nil:
+		return "it is itself a replacement, and another would probably fail as well; its log says why"
 	}
 	return ""
 }
