@@ -18,6 +18,7 @@ import (
 //	create, mkdir, rename  removed the directory     ours gets a conflict name in lost+found
 //	link                   done either of these      the same
 //	link                   removed the file          ours is skipped
+//	link, rename           given it the same name    ours is skipped, and so is our later removal of that name
 //	write                  changed the file          our writes go to a conflict file, at their offsets
 //	write, append          removed or replaced it    the same
 //	write, append          had the file's lock       the same
@@ -89,7 +90,13 @@ func (r *replay) superseded(p *pending) {
 }
 
 // reportSkipped keeps the caches, and an fsync of its directories, from vouching for p.
+//
+// Our later changes must also leave alone the name that p was to give. Suppose we have run "ln a b; rm b", and another
+// client "mv a b". Our link is skipped, and our unlink would delete the file (TestReplayLeavesTheirNameForOurFile).
 func (r *replay) reportSkipped(p *pending) {
+	if links := p.links(); p.Kind == unsentLink || p.Kind == unsentRename {
+		r.theirs[named{links[len(links)-1], p.GFID}] = true
+	}
 	r.c.front.Discard(p.GFID)
 	for _, l := range p.links() {
 		r.c.losses.add(l.Parent, syscall.EIO)

@@ -33,6 +33,7 @@ type losses struct {
 
 	mu     sync.Mutex
 	byGFID map[fop.GFID]loss // guarded by mu; the last of each inode
+	synced uint64            // guarded by mu; count as of the last tellSyncFS
 }
 
 type loss struct {
@@ -59,7 +60,29 @@ func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 		})
 	}
 	t.byGFID[g] = loss{errno: errno, number: number}
+	t.memory.setLoss(fop.GFID{}, errno) // stands for syncfs
 	t.memory.setLoss(g, errno)
+}
+
+// inherit takes over the losses that the mount's previous process has left untold.
+func (t *losses) inherit(m *Memory) {
+	t.memory = m
+	untold := m.untold()
+	for g, errno := range untold {
+		t.add(g, errno)
+	}
+	if untold[fop.GFID{}] == 0 {
+		t.tellSyncFS()
+	}
+}
+
+// tellSyncFS reports whether anything has been lost since its last call. Each inode still has its own loss to tell.
+func (t *losses) tellSyncFS() (lost bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lost, t.synced = t.synced != t.count.Load(), t.count.Load()
+	t.memory.setLoss(fop.GFID{}, 0)
+	return lost
 }
 
 // last returns the last loss of an inode; its number is 0 if there is none.

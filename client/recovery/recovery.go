@@ -112,9 +112,8 @@ type Client struct {
 	replayLog replayLog
 	losses    losses
 	unsynced  unsyncedList
-	// synced and syncedLosses are FrontEnd.Changes as of the last syncBricks, and losses.count as of the last SyncFS.
-	synced, syncedLosses atomic.Uint64
-	rollbacks            atomic.Uint64 // how many there have been
+	synced    atomic.Uint64 // FrontEnd.Changes as of the last syncBricks
+	rollbacks atomic.Uint64 // how many there have been
 	// expired is connectivity.changes plus one when a request last timed out.
 	expired atomic.Uint64
 
@@ -147,10 +146,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
 	c.replayLog.init()
 	c.unsynced.init(c.memory)
-	c.losses.memory = c.memory
-	for g, errno := range c.memory.untold() {
-		c.losses.add(g, errno)
-	}
+	c.losses.inherit(c.memory)
 	c.memory.watchCrashes(func() { c.rolledBack(isInherited) })
 	top.Watch(c.event)
 	c.wg.Go(c.keepSyncing)

@@ -29,6 +29,7 @@ type replay struct {
 	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
+	theirs      map[named]bool        // names that our link or rename has not given; see reportSkipped
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
 	unmerged    []*pending            // see awaitsMerge
 
@@ -73,7 +74,7 @@ func (c *Client) keepReplaying() {
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, lostLink: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
-		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
+		displaced: map[named]fop.Link{}, theirs: map[named]bool{}, logged: map[fop.GFID]bool{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
@@ -218,6 +219,11 @@ func (r *replay) send(batch []*pending) error {
 		if !r.decided[l.Parent] {
 			r.decided[l.Parent] = r.c.decideNames(l.Parent, l.Name)
 		}
+	}
+	if p.Kind.removesName() && r.theirs[named{p.links()[0], p.GFID}] {
+		r.lostLink[p.GFID] = r.lostLink[p.GFID] || p.Kind == unsentRename
+		r.superseded(p)
+		return nil
 	}
 	switch p.Kind {
 	case unsentSetattr:
@@ -429,13 +435,16 @@ func (r *replay) rename(p *pending) error {
 	case a.GFID != p.GFID:
 		return r.sourceGone(p, syscall.ENOENT)
 	case over.GFID.IsZero():
-	case over.GFID == p.GFID: // an interrupted rename across subvolumes has left both names
+	case over.GFID == p.GFID:
+		// An interrupted rename across subvolumes has left both names, or another client has linked the file. It had
+		// only one link when the rename was buffered.
+		r.theirs[named{want, p.GFID}] = over.Nlink > 1
 		return r.unlink(p, from)
 	case r.lostContent[p.GFID] || r.isDiverted(p.GFID) || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
 		// If an earlier change has failed, it may have been the one that saved the file which this one replaces.
-		taken = over.GFID != p.Victim.GFID || r.hasOtherWriter(p, &over) ||
+		taken = over.GFID != p.Victim.GFID || r.theirs[named{want, over.GFID}] || r.hasOtherWriter(p, &over) ||
 			r.failed[over.GFID] != nil || r.isDiverted(over.GFID) || len(r.lostContent) > 0
 		r.c.front.KeepOpen(over.GFID)
 	}

@@ -182,3 +182,60 @@ func TestReplayedRenameSparesOldTimes(t *testing.T) {
 		t.Errorf("f has %q; the rename is lost: %v", got, lost)
 	}
 }
+
+// neverReached has the bricks say that they have carried out none of our requests.
+type neverReached struct{ xlator.Xlator }
+
+func (neverReached) Decide(context.Context, *fop.DecideReq) (*fop.Answer, error) {
+	return &fop.Answer{Outcome: fop.OutcomeNotDone}, nil
+}
+
+// We give file f the name n, and later take that away again. But another client has given it the same name meanwhile.
+// Our first change is skipped, so the name is theirs, and may be the file's last.
+func TestReplayLeavesTheirNameForOurFile(t *testing.T) {
+	t.Run("by a link", func(t *testing.T) { replayOntoTheirName(t, false) })
+	t.Run("by a rename", func(t *testing.T) { replayOntoTheirName(t, true) })
+}
+
+func replayOntoTheirName(t *testing.T, moved bool) {
+	for _, ours := range []string{"ln n, rm n", "mv f/n, rm n", "ln n, mv n/m, rm m", "mv f/n, mv other/n",
+		"mv f/m, mv m/n, rm n", "ln n, rm n, ln n, rm n"} {
+		s := newSite(t)
+		s.c.top = neverReached{s.top}
+		f, other := s.file(s.a, "f"), s.file(s.a, "other")
+		s.another(f, "precious")
+		// Theirs comes first, so that the ctime does not give it away. Nor would a writer stamp.
+		_, err := s.top.Link(background, &fop.LinkReq{Req: anyone(), GFID: f.gfid, Parent: s.a.gfid, Name: "n"})
+		if s.ok(err); moved {
+			_, err = s.top.Unlink(background, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "f"})
+			s.ok(err)
+		}
+		for i, change := range strings.Split(ours, ", ") {
+			command, names, _ := strings.Cut(change, " ")
+			kind := map[string]unsentKind{"ln": unsentLink, "rm": unsentUnlink, "mv": unsentRename}[command]
+			g := f.gfid
+			if strings.HasPrefix(names, "other") {
+				g = other.gfid
+			}
+			s.leave(unsentChange{Kind: kind, Parent: s.a.gfid, NewParent: s.a.gfid, Request: uint64(i + 1)}, g, names)
+		}
+		s.c.sendUnsent()
+		if got, reported := s.contentOf(s.a, "n"), s.c.losses.isUntold(s.a.gfid); got != "precious" || !reported {
+			t.Errorf("after %s, n has %q; the conflict is reported: %v", ours, got, reported)
+		}
+	}
+}
+
+// A loss fails one syncfs, however often the mount's process restarts before or after that.
+func TestSyncFSReportsALossOnce(t *testing.T) {
+	s := newSite(t)
+	s.c.losses.add(s.a.gfid, syscall.EIO)
+	for i, want := range []error{syscall.EIO, nil, nil} {
+		New(background, s.top, s, Options{Memory: s.c.memory}).Close()
+		next := New(background, s.top, s, Options{Memory: s.c.memory})
+		if err, kept := next.SyncFS(), next.losses.isUntold(s.a.gfid); err != want || !kept {
+			t.Errorf("syncfs %d returns %v; the loss is kept for fsync: %v", i, err, kept)
+		}
+		next.Close()
+	}
+}

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"syscall"
 	"time"
-
-	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A mount works in one of two modes (Options.CloseWaits, docs/durability.md).
@@ -38,8 +36,7 @@ func (c *Client) SyncFS() error {
 	if err != nil && !isDiskFailure(err) { // any loss is left for the next call
 		return err
 	}
-	if losses := c.losses.count.Load(); c.syncedLosses.Swap(losses) != losses {
-		c.losses.tell(fop.GFID{}) // which the mount's next process would report again
+	if c.losses.tellSyncFS() {
 		return cmp.Or(err, error(syscall.EIO))
 	}
 	return err
