@@ -159,7 +159,8 @@ func (c *cli) deviceDrain(ctx context.Context, args []string) error {
 		return usage{}
 	}
 	fmt.Fprintln(c.stderr,
-		"This command returns when the new bricks are fully healed; 'gofs job list' shows the progress.")
+		"This command returns when the new bricks are fully healed, unless the old ones are offline; "+
+			"'gofs job list' shows the progress.")
 	return c.outcome("device drain", nil, mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]}))
 }
 

@@ -110,7 +110,7 @@ func volumeState(v *mgmt.VolumeHealth) string {
 	switch {
 	case v.Status != "Started":
 		return "stopped"
-	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return !s.Quorum }):
+	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return !s.Quorum || s.Unfilled }):
 		return "unavailable"
 	case v.Split > 0:
 		return "split-brain"
@@ -138,6 +138,9 @@ func workRows(h *mgmt.Health) (rows []string) {
 	for _, j := range h.Jobs {
 		if slices.Contains([]mgmt.JobState{mgmt.JobRuns, mgmt.JobWaits, mgmt.JobPaused}, j.State) {
 			_, state := jobStatus("", j.State)
+			if j.Waiting != "" {
+				state = "waiting (" + j.Waiting + ")"
+			}
 			rows = append(rows, fmt.Sprintf("  %s of %s: %s%s", j.Title(), j.Volume, state, timeLeft(j.Total.Left)))
 		}
 	}

@@ -191,8 +191,21 @@ type SetHealth struct {
 	Quorum  bool          `json:"quorum"`  // enough bricks serve for its files to be used
 	Missing int           `json:"missing"` // bricks that should serve and are not known to
 	Bricks  []BrickHealth `json:"bricks"`
+	// Unfilled says that the set has its quorum only thanks to a brick that is Filling. The files which that brick
+	// lacks can then be neither used nor healed.
+	Unfilled bool `json:"unfilled,omitempty"`
 	// OnlyCopy is nil unless the online bricks may depend on the offline ones.
 	OnlyCopy *OnlyCopy `json:"onlyCopy,omitempty"`
+}
+
+// Filling counts the online bricks that are the target of a Move.
+func (s *SetHealth) Filling() (n int) {
+	for _, b := range s.Bricks {
+		if b.Filling && b.State == BrickOnline {
+			n++
+		}
+	}
+	return n
 }
 
 // OnlyCopy is what a set would lose with its offline bricks.
@@ -206,6 +219,8 @@ type OnlyCopy struct {
 	// be stopped for that, and Primaries those of the sessions that must be deleted.
 	Secondaries []string `json:"secondaries,omitempty"`
 	Primaries   []string `json:"primaries,omitempty"`
+	// Replaced are the former bricks in whose place others are Filling.
+	Replaced []string `json:"replaced,omitempty"`
 	// Unknown is set if a disk has failed while too few bricks are online to know whether they are up to date.
 	Unknown bool `json:"unknown,omitempty"`
 }
@@ -231,6 +246,8 @@ type BrickHealth struct {
 	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	Traffic Traffic   `json:"traffic,omitzero"`
 	Mounts  int       `json:"mounts,omitempty"` // how many are connected to it
+	// Filling is set while the brick is the target of a Move.
+	Filling bool `json:"filling,omitempty"`
 	// Quota is set only in a NodeReport.
 	Quota *BrickQuota `json:"quota,omitempty"`
 	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.

@@ -16,8 +16,8 @@ import (
 )
 
 // checks are the values of Finding.Check. Findings of one severity come in this order.
-var checks = []string{"set-quorum", "only-copy", "split-brain", "rot-lost", "pool-quorum", "node-away", "brick-down",
-	"unused-consent", "disk-full",
+var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", "rot-lost", "pool-quorum",
+	"node-away", "brick-down", "unused-consent", "disk-full",
 	"volume-full", "device-unusable", "healer-down", "gateway-down", "heal-off", "job-failed", "certificate", "clock",
 	"heal-stuck", "heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits",
 	"device-strays", "same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
@@ -73,6 +73,8 @@ func sumUp(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		judgeQuorum(v, set)
+		set.Unfilled = set.Quorum && set.Missing > 0 && set.Filling() > 0 &&
+			quorumLostWith(v, *set, isIncomplete) != nil
 		var pending, split, stuck int
 		var used uint64
 		for _, b := range set.Bricks {
@@ -93,6 +95,8 @@ func sumUp(v *mgmt.VolumeHealth) {
 		}
 	}
 }
+
+func isIncomplete(b mgmt.BrickHealth) bool { return b.State != mgmt.BrickOnline || b.Filling }
 
 // fullest is the brick that limits what a set can take. It is zero if no disk is known.
 func fullest(set *mgmt.SetHealth) (found mgmt.BrickHealth) {

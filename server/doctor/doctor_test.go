@@ -59,6 +59,10 @@ func TestExamine(t *testing.T) {
 				s.Moves = []mgmt.Move{{State: mgmt.MoveDelayed}, {State: mgmt.MoveQueued}, {State: mgmt.MoveRunning},
 					{State: mgmt.MoveStalled}, {State: mgmt.MoveBlocked}}
 			}},
+		{"a second loss during a rebuild", "critical set-unfilled, warning brick-down",
+			func(s scene) { s.b[0].Filling, s.b[1].State = true, mgmt.BrickOffline }},
+		{"a fragment is being rebuilt", "warning no-redundancy",
+			func(s scene) { s.b[0].Filling, s.v.Redundancy = true, 1 }},
 		{"maintenance", "notice maintenance", func(s scene) { s.Nodes[0].Maintenance = true }},
 		{"webhooks", "warning webhook-failing",
 			func(s scene) { s.Webhooks = []mgmt.Webhook{{Pending: 1}, {Pending: 1, Error: "it hangs"}} }},

@@ -48,6 +48,9 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if last := set.Bricks[len(set.Bricks)-1]; last.Arbiter && slices.Equal(c.Bricks, []string{last.Name()}) {
 		problem += " As an arbiter, it has only their names and attributes, and no data."
 	}
+	if c.Replaced != nil {
+		problem += " Older copies may be left on " + some(c.Replaced) + ", which the pool has replaced."
+	}
 	e.find(mgmt.Critical, "only-copy", aboutSet(v, set), problem, remedies...)
 }
 

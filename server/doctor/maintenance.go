@@ -71,7 +71,7 @@ func (s stop) inSet(v *mgmt.VolumeHealth, set mgmt.SetHealth) (out []mgmt.Obstac
 		out = append(out, mgmt.Obstacle{Lasting: lasting,
 			Problem: fmt.Sprintf("Set %d of volume %s %s.", set.Number, v.Name, problem)})
 	}
-	gone := func(b mgmt.BrickHealth) bool { return s.going[b.NodeID] || b.State != mgmt.BrickOnline }
+	gone := func(b mgmt.BrickHealth) bool { return s.going[b.NodeID] || isIncomplete(b) }
 	if names := quorumLostWith(v, set, own); names != nil {
 		add(true, "has no quorum without "+some(names))
 	} else if names := quorumLostWith(v, set, gone); names != nil {

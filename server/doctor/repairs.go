@@ -36,6 +36,17 @@ func (e *exam) moves() {
 	}
 }
 
+// unfilled reports a set that has lost a second brick while the first was being rebuilt.
+func (e *exam) unfilled(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
+	if set.Unfilled {
+		e.find(mgmt.Critical, "set-unfilled", aboutSet(v, set),
+			fmt.Sprintf("Files of volume %s may be unavailable: set %d has lost another brick during a rebuild.",
+				v.Name,
+				set.Number),
+			remedy("Bring that brick back, or else replace it as described below; to see which", "gofs pool plan"))
+	}
+}
+
 func (e *exam) webhooks() {
 	for _, w := range e.Webhooks {
 		if w.Error != "" && w.Pending > 0 {

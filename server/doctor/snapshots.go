@@ -23,7 +23,11 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 			remedies...)
 	}
 	if s.Degraded > 0 {
-		e.find(mgmt.Warning, "snapshot-degraded", at, fmt.Sprintf("Some bricks of volume %s lack %d of its "+
+		severity := mgmt.Warning
+		if slices.ContainsFunc(v.Sets, func(set mgmt.SetHealth) bool { return set.Filling() > 0 }) && v.Pending > 0 {
+			severity = mgmt.Notice // that is a part of every repair
+		}
+		e.find(severity, "snapshot-degraded", at, fmt.Sprintf("Some bricks of volume %s lack %d of its "+
 			"snapshots, which are rebuilt once these bricks are online and healed.", v.Name, s.Degraded), status)
 	}
 	for _, schedule := range s.Schedules {

@@ -14,6 +14,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		e.setQuorum(v, set)
+		e.unfilled(v, set)
 		e.onlyCopy(v, set)
 		e.unusedConsent(v, set)
 		e.redundancy(v, set)
@@ -73,7 +74,13 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 // redundancy reports a dispersed set with as many bricks offline as it can lose. Unlike a replica set, it then cannot
 // serve a file that one of the remaining bricks has not caught up with.
 func (e *exam) redundancy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
-	if v.Redundancy > 0 && set.Missing == v.Redundancy {
+	switch {
+	case v.Redundancy == 0:
+	case set.Missing < v.Redundancy && set.Missing+set.Filling() >= v.Redundancy:
+		e.find(mgmt.Warning, "no-redundancy", aboutSet(v, set),
+			fmt.Sprintf("Set %d of volume %s has no redundancy until its new brick is rebuilt.", set.Number, v.Name),
+			remedy("Stop none of its bricks before that; to see the progress", "gofs pool plan"))
+	case set.Missing == v.Redundancy:
 		e.find(mgmt.Warning, "no-redundancy", aboutSet(v, set),
 			fmt.Sprintf("Set %d of volume %s has no redundancy left: files that still need healing on an "+
 				"online brick are unavailable until an offline brick returns.", set.Number, v.Name),

@@ -274,6 +274,41 @@ func TestRepairOfHungDisk(t *testing.T) {
 	n.do("volume start vol")
 	n.p.sh("fsfreeze -f %s", n.path("bricks"))
 	n.prints("events", "is rebuilt")
+	n.do("device drain %s:%s", n.addr, n.path("bricks")) // which cannot wait until the old brick is deleted
+}
+
+// With two of three bricks lost, healing cannot know that the third is up to date. The pool has to say so, and doctor's
+// commands have to bring the volume back.
+func TestSecondDiskFailsDuringRepair(t *testing.T) {
+	p := newPool(t, 3)
+	first := p.nodes[0]
+	p.probeAll()
+	for _, n := range p.nodes {
+		n.ownDisk("300m")
+		n.addDevice("bricks")
+	}
+	first.do("volume create vol size 20M replica 3")
+	p.mount("vol")
+	p.sh("mkdir %s/d && echo precious >%[1]s/d/f && umount %[1]s", p.mnt)
+	first.holdsEqualCopies("vol")
+	signalHealers := func(signal string) {
+		p.sh("kill -%s $(cat %s/*/run/vols/*/*heald*.pid)", signal, p.dir)
+	}
+	signalHealers("STOP")
+	first.do("volume set vol " + shortDelays)
+	p.nodes[1].addDevice("spare")
+	p.nodes[1].killDisk()
+	first.prints("events", "Rebuilding")
+	p.nodes[2].killDisk()
+	p.nodes[2].addDevice("spare")
+	signalHealers("CONT")
+	first.prints("events", "critical +Files of volume vol may be unavailable")
+	first.prints("status", "vol +unavailable")
+
+	p.follow(p.finding("only-copy", "Older copies may be left").Remedies...)
+	p.follow(p.finding("brick-down", p.nodes[2].addr).Remedies[1])
+	first.holdsEqualCopies("vol")
+	p.sh("grep precious %s/vol-*/d/f", p.nodes[2].path("spare"))
 }
 
 // The brick's process accepts every question, and answers none.

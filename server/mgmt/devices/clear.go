@@ -65,7 +65,7 @@ func (ds *Devices) clear(ctx context.Context, d *store.Device, x *store.Discard)
 // mayBeNewer reports whether a brick that was replaced while offline has come back blaming others. In a set without
 // quorum, or after a loss was accepted, it then has changes that exist nowhere else.
 func (ds *Devices) mayBeNewer(x *store.Discard) bool {
-	return x.Offline && ds.pool.State().VolumeWithID(x.VolumeID) != nil &&
+	return x.Replaced.Unasked && ds.pool.State().VolumeWithID(x.VolumeID) != nil &&
 		healindex.ListsInodes(healindex.Pending(x.Path))
 }
 

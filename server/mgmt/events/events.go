@@ -14,6 +14,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -70,6 +71,9 @@ func (h *History) Observe(ctx context.Context, health *mgmt.Health) (unsettled b
 		return false
 	}
 	changes, unsettled := h.tracker.compare(h.pool.State(), health)
+	for i := range changes {
+		changes[i].Time = time.Now() // or the history would be out of order
+	}
 	if events := summarize(changes); len(events) > 0 {
 		c := &store.Command{ChangeProblems: &store.ChangeProblems{Changes: changes}, Events: events}
 		if _, err := h.pool.Commit(ctx, c); err != nil { // the next look finds the same changes
@@ -88,6 +92,10 @@ func (h *History) list(ctx context.Context, q *mgmt.EventsReq) (*mgmt.EventsRepl
 		h.awaitEvent(ctx, q.After)
 	}
 	s := h.pool.State()
+	if q.Volume != "" && q.After == 0 && s.Volumes[q.Volume] == nil &&
+		!slices.ContainsFunc(s.Events, func(e store.Event) bool { return e.Volume == q.Volume }) {
+		return nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: store.NoVolume(q.Volume).Error()}
+	}
 	r := &mgmt.EventsReply{Events: []mgmt.Event{}, Newest: s.NewestEvent(), Leaderless: !h.pool.Led()}
 	for _, e := range s.EventsAfter(q.After) {
 		if q.Volume == "" || e.Volume == "" || e.Volume == q.Volume {

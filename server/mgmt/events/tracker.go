@@ -56,7 +56,10 @@ func (t *tracker) compare(s *store.State, h *mgmt.Health) (confirmed []store.Eve
 		switch lasted := h.Time.Sub(e.Time); {
 		case lasted < confirmAfter:
 			unsettled = true
-		case !e.Resolved || lasted >= flapCalm || !flaps(s, &e):
+		case !e.Resolved && timesRaised(s, &e)+1 >= flapCount:
+			e.Message += " This keeps recurring, so it counts as one problem until half an hour of calm."
+			fallthrough
+		case !e.Resolved || lasted >= flapCalm || timesRaised(s, &e) < flapCount:
 			confirmed = append(confirmed, e)
 		}
 	}
@@ -85,15 +88,14 @@ func differences(s *store.State, findings []mgmt.Finding, facts *facts) (out []s
 	return out
 }
 
-// flaps reports whether the problem of e has often been raised lately.
-func flaps(s *store.State, e *store.Event) bool {
-	raised := 0
+// timesRaised counts how often the problem of e has been raised lately.
+func timesRaised(s *store.State, e *store.Event) (raised int) {
 	for _, old := range s.Events {
 		if !old.Resolved && old.Subject == e.Subject && old.Key() == e.Key() && e.Time.Sub(old.Time) < flapWindow {
 			raised++
 		}
 	}
-	return raised >= flapCount
+	return raised
 }
 
 // restartMemory is how long a restart counts as a problem. Further ones within that time are not reported.

@@ -135,6 +135,14 @@ func TestPlan(t *testing.T) {
 			w.tweak = func(*mgmt.Health) {}
 			w.expect(time.Hour, append(running, "ready")...)
 		},
+		"a second disk fails during the repair": func(w *world, _ *store.Volume) {
+			w.fail("s1/0")
+			w.after(0)
+			w.begin(w.after(diskDelay)[0])
+			w.fail("s2/0")
+			w.after(0)
+			w.expect(diskDelay, "stalled s3/0 its set has lost a second", "blocked its set has lost a second")
+		},
 		"a pair": func(w *world, v *store.Volume) {
 			v.Replica, v.Bricks = 2, v.Bricks[:2]
 			w.after(0)

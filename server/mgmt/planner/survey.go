@@ -192,6 +192,8 @@ func (b brick) whyNoHealing() string {
 		return "self-heal is disabled"
 	case !b.set.Quorum || b.margin() < 0:
 		return "too few bricks of its set are online to rebuild it from"
+	case b.set.Unfilled:
+		return "its set has lost a second brick during a rebuild, which takes a person; see gofs doctor"
 	}
 	return ""
 }

@@ -245,12 +245,13 @@ func (p *Provisioner) drainDevice(ctx context.Context, q *mgmt.NameReq) error {
 		return mgmt.Errorf("%d brick(s) remain on device %s: %v", n, d.Name(),
 			cmp.Or(first, error(mgmt.Errorf("they were still being created; try again"))))
 	}
-	// The node removes each old brick when the new one is filled. A disk that is lost is not waited for.
-	for ctx.Err() == nil && p.pool.State().Uses()[d.ID].Discards > 0 {
+	// The node removes each old brick when the new one is filled. A disk that is lost or hangs is not waited for.
+	awaited := func(x store.Discard) bool { return x.Device == d.ID && !x.Replaced.Offline }
+	for ctx.Err() == nil && slices.ContainsFunc(p.pool.State().Discards, awaited) {
 		if survey, ok := p.survey(ctx, false)[d.ID]; !ok || survey.Problem != "" {
 			break
 		}
-		p.awaitCleared(ctx, func(x store.Discard) bool { return x.Device == d.ID })
+		p.awaitCleared(ctx, awaited)
 	}
 	if err := ctx.Err(); err != nil {
 		return err

@@ -56,8 +56,8 @@ func (p *Provisioner) Observe(h *mgmt.Health) (unsettled bool) {
 
 // showPlan answers mgmt.PoolPlan.
 func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.Move, error) {
-	if err := p.pool.CatchUp(ctx); err != nil {
-		return nil, err
+	if p.pool.CatchUp(ctx) != nil {
+		return nil, mgmt.Errorf("%s Without a majority the pool plans no repairs; see gofs doctor", mgmt.NoQuorum)
 	}
 	return pool.AtLeader(ctx, p.pool, time.Minute, mgmt.MemberPlan, &mgmt.HealthReq{Fresh: true})
 }

@@ -6,17 +6,17 @@ import "slices"
 // volume's creation. It is refused if the bricks are not those any more that it was made for,
 // so that nothing happens between looking and doing.
 type ChangeBricks struct {
-	Name    string   `json:"name"`
-	ID      string   `json:"id"` // of the volume
-	Before  []Brick  `json:"before"`
-	After   []Brick  `json:"after"`
-	Replica int      `json:"replica"`
-	Arbiter int      `json:"arbiter"`
-	Graph   uint64   `json:"graph"`
-	Options []Option `json:"options,omitempty"` // to be set as well
-	Sets    []int    `json:"sets,omitempty"`    // Volume.Sets
-	Move    *Move    `json:"move,omitempty"`    // that begins with this change
-	Offline bool     `json:"offline,omitempty"` // of the Discard for a brick that is replaced
+	Name     string   `json:"name"`
+	ID       string   `json:"id"` // of the volume
+	Before   []Brick  `json:"before"`
+	After    []Brick  `json:"after"`
+	Replica  int      `json:"replica"`
+	Arbiter  int      `json:"arbiter"`
+	Graph    uint64   `json:"graph"`
+	Options  []Option `json:"options,omitempty"` // to be set as well
+	Sets     []int    `json:"sets,omitempty"`    // Volume.Sets
+	Move     *Move    `json:"move,omitempty"`    // that begins with this change
+	Replaced Replaced `json:"replaced,omitzero"` // for the Discard of such a brick
 }
 
 func (s *State) changeBricks(c *ChangeBricks) (*State, error) {

@@ -60,11 +60,17 @@ type Reservation struct {
 // A Discard is a brick that its node is to remove.
 type Discard struct {
 	Brick
-	Volume   string `json:"volume"`
-	VolumeID string `json:"volumeID"`
-	Unused   bool   `json:"unused,omitempty"` // it was only reserved
-	// Offline says that it was replaced while nobody could ask it whether it had changes that the others lack.
+	Volume   string   `json:"volume"`
+	VolumeID string   `json:"volumeID"`
+	Unused   bool     `json:"unused,omitempty"` // it was only reserved
+	Replaced Replaced `json:"replaced,omitzero"`
+}
+
+// Replaced is what was known of a brick when another took its place.
+type Replaced struct {
 	Offline bool `json:"offline,omitempty"`
+	// Unasked says that it may have data which the others lack, and could not be asked.
+	Unasked bool `json:"unasked,omitempty"`
 }
 
 // A Use is what is taken of a device.
@@ -266,7 +272,7 @@ func (s *State) withSpace(v *Volume, c *ChangeBricks) (next *State, after []Bric
 			b.Device, b.Size = r.Bricks[k].Device, r.Bricks[k].Size
 			used++
 			if i < len(v.Bricks) && v.Bricks[i].ID == b.ID {
-				next.discard(Discard{Volume: v.Name, VolumeID: v.ID, Offline: c.Offline}, v.Bricks[i])
+				next.discard(Discard{Volume: v.Name, VolumeID: v.ID, Replaced: c.Replaced}, v.Bricks[i])
 			}
 		} else if err := s.checkOutsideDevices(*b); err != nil {
 			return nil, nil, err

@@ -38,7 +38,7 @@ func TestSpace(t *testing.T) {
 		{change(brick("/d/2")[0], brick("/d/1")[0]), "managed by the pool"},
 		{change(brick("/d/2")[0], Brick{Node: "n", Path: "/e"}), "volume expand"},
 		{grow, "No space"},
-		{Command{Cleared: &Discard{brick("/d/1")[0], "v", "v", true, false}}, "{6 1 0}"},
+		{Command{Cleared: &Discard{brick("/d/1")[0], "v", "v", true, Replaced{}}}, "{6 1 0}"},
 		{grow, "{12 1 0}"},
 		{grow, "Another command"},
 		{Command{DestroyVolume: "v"}, "{12 0 1}"},

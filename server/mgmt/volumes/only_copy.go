@@ -43,6 +43,14 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 	cost.Snapshots = slices.DeleteFunc(lost, func(name string) bool { return name == "" })
 	cost.Unknown = hidesBlame(v, len(cost.Bricks)) &&
 		slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Directory != "" && !b.Arbiter })
+	if set.Filling() > 0 && hidesBlame(v, len(cost.Bricks)+set.Filling()) { // as in checkBlameKnown
+		cost.Unknown = cost.Unknown || len(stay) < v.Replica-v.Arbiter
+	}
+	for _, b := range online {
+		if m := v.MoveTo(v.BrickCalled(b.Name())); m != nil {
+			cost.Replaced = append(cost.Replaced, m.From)
+		}
+	}
 	if cost.Entries+len(cost.Snapshots) == 0 && !cost.Unknown {
 		return nil
 	}

@@ -122,7 +122,9 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	after[i] = b
 	return c.commit(ctx, after, func(q *store.ChangeBricks) {
 		c.useConsent(q, i)
-		q.Offline = c.dead != nil
+		// The unfinished target of a repair always has marks, and checkRepairable has found the others complete.
+		unfinished := c.repairs != "" && c.v.MoveTo(i) != nil && c.v.Replica > 2
+		q.Replaced = store.Replaced{Offline: c.dead != nil, Unasked: c.dead != nil && !c.v.IsArbiter(i) && !unfinished}
 		if c.repairs != "" {
 			q.Move = &store.Move{To: b.Holder(), From: c.v.Bricks[i].Name(), Reason: c.repairs, Began: time.Now()}
 		}
