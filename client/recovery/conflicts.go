@@ -24,6 +24,7 @@ import (
 //	write, append          had the file's lock       the same
 //	append                 written to the file       no conflict: ours follows
 //	unlink, rmdir          changed or added to it    ours is skipped
+//	unlink                 removed its other names   ours is skipped
 //	unlink, rmdir, rename  moved or removed it       ours is skipped
 //	chmod, chown, utimes   changed the attributes    ours is skipped
 
@@ -90,16 +91,38 @@ func (r *replay) superseded(p *pending) {
 }
 
 // reportSkipped keeps the caches, and an fsync of its directories, from vouching for p.
-//
-// Our later changes must also leave alone the name that p was to give. Suppose we have run "ln a b; rm b", and another
-// client "mv a b". Our link is skipped, and our unlink would delete the file (TestReplayLeavesTheirNameForOurFile).
 func (r *replay) reportSkipped(p *pending) {
-	if links := p.links(); p.Kind == unsentLink || p.Kind == unsentRename {
-		r.theirs[named{links[len(links)-1], p.GFID}] = true
+	if p.Kind == unsentLink || p.Kind == unsentRename {
+		r.guardTheirName(p)
 	}
 	r.c.front.Discard(p.GFID)
 	for _, l := range p.links() {
 		r.c.losses.add(l.Parent, syscall.EIO)
+	}
+}
+
+// guardTheirName has our later changes leave alone the name that the link or rename p was to give. Suppose we have run
+// "ln a b; rm b", and another client "ln a b". Our link is skipped, and our unlink would undo theirs.
+func (r *replay) guardTheirName(p *pending) {
+	links := p.links()
+	name := links[len(links)-1]
+	for _, q := range r.removals {
+		switch {
+		case q.seq <= p.seq:
+		case q.GFID == p.GFID && q.links()[0] == name:
+			r.c.memory.addGuard(q, sourceIsTheirs)
+		case q.Kind == unsentRename && q.Victim.GFID == p.GFID && q.links()[1] == name:
+			r.c.memory.addGuard(q, targetIsTheirs)
+		}
+	}
+}
+
+// guardOriginals keeps our later changes from deleting other files, because the lost change p may have copied them.
+func (r *replay) guardOriginals(p *pending) {
+	for _, q := range r.removals {
+		if q.seq > p.seq && (q.Kind == unsentRename || q.GFID != p.GFID) {
+			r.c.memory.addGuard(q, copyIsLost)
+		}
 	}
 }
 

@@ -29,7 +29,6 @@ type replay struct {
 	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
-	theirs      map[named]bool        // names that our link or rename has not given; see reportSkipped
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
 	unmerged    []*pending            // see awaitsMerge
 
@@ -39,6 +38,8 @@ type replay struct {
 	found   map[fop.GFID]*fop.Iatt  // inodes as they were before the pass changed them
 	appends map[fop.GFID][]*pending // each file's retained appends, in order
 	gained  map[fop.GFID]int        // each file's retained links, less its retained unlinks
+
+	removals []*pending // the retained changes that take a name away
 }
 
 // named is an inode under one of its names.
@@ -74,7 +75,7 @@ func (c *Client) keepReplaying() {
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, lostLink: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
-		displaced: map[named]fop.Link{}, theirs: map[named]bool{}, logged: map[fop.GFID]bool{}}
+		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
@@ -85,6 +86,7 @@ func (r *replay) pass() bool {
 	}
 	r.decided, r.found = map[fop.GFID]bool{}, map[fop.GFID]*fop.Iatt{}
 	r.appends, r.gained = map[fop.GFID][]*pending{}, map[fop.GFID]int{}
+	r.removals = slices.DeleteFunc(slices.Clone(changes), func(p *pending) bool { return !p.Kind.removesName() })
 	for _, p := range changes {
 		switch p.Kind {
 		case unsentAppend:
@@ -169,7 +171,8 @@ func (r *replay) try(batch []*pending) error {
 				"gfid", p.GFID.String(), "reason", err)
 		}
 		r.failed[p.GFID] = err
-		if p.Kind.hasContent() {
+		if p.Kind.hasContent() && !r.lostContent[p.GFID] {
+			r.guardOriginals(p)
 			r.lostContent[p.GFID] = true
 		}
 		if p.Kind == unsentLink {
@@ -220,7 +223,7 @@ func (r *replay) send(batch []*pending) error {
 			r.decided[l.Parent] = r.c.decideNames(l.Parent, l.Name)
 		}
 	}
-	if p.Kind.removesName() && r.theirs[named{p.links()[0], p.GFID}] {
+	if p.Guards&sourceIsTheirs != 0 {
 		r.lostLink[p.GFID] = r.lostLink[p.GFID] || p.Kind == unsentRename
 		r.superseded(p)
 		return nil
@@ -351,6 +354,11 @@ func (r *replay) link(p *pending) error {
 	}
 	_, err = r.c.top.Link(background, &fop.LinkReq{Req: r.identified(p), GFID: p.GFID, Parent: at.Parent,
 		Name: at.Name})
+	if fop.Errno(err) == syscall.EEXIST && at != want { // an earlier link of ours may have got that conflict name
+		if there, _ = r.lookup(p, at); there.GFID == p.GFID {
+			err = nil
+		}
+	}
 	if err == nil && at != want {
 		r.noteDisplaced(p, want, at)
 	}
@@ -396,10 +404,13 @@ func (r *replay) remove(p *pending) error {
 	case r.hasOtherWriter(p, &a):
 		r.superseded(p)
 		return nil
-	case len(r.lostContent) > 1 || len(r.lostContent) == 1 && !r.lostContent[p.GFID]: // that may have been its copy
+	case p.Guards&copyIsLost != 0:
 		return errContentLost
 	case r.lostLink[p.GFID]: // this may be its last name
 		return errContentLost
+	case p.Guards&notLastName != 0 && a.Nlink == 1: // the program did not mean to delete the file
+		r.superseded(p)
+		return nil
 	}
 	r.c.front.KeepOpen(p.GFID)
 	return r.unlink(p, l)
@@ -438,14 +449,16 @@ func (r *replay) rename(p *pending) error {
 	case over.GFID == p.GFID:
 		// An interrupted rename across subvolumes has left both names, or another client has linked the file. It had
 		// only one link when the rename was buffered.
-		r.theirs[named{want, p.GFID}] = over.Nlink > 1
+		if over.Nlink > 1 {
+			r.guardTheirName(p)
+		}
 		return r.unlink(p, from)
 	case r.lostContent[p.GFID] || r.isDiverted(p.GFID) || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
 		// If an earlier change has failed, it may have been the one that saved the file which this one replaces.
-		taken = over.GFID != p.Victim.GFID || r.theirs[named{want, over.GFID}] || r.hasOtherWriter(p, &over) ||
-			r.failed[over.GFID] != nil || r.isDiverted(over.GFID) || len(r.lostContent) > 0
+		taken = over.GFID != p.Victim.GFID || p.Guards&(targetIsTheirs|copyIsLost) != 0 || r.hasOtherWriter(p, &over) ||
+			r.failed[over.GFID] != nil || r.isDiverted(over.GFID)
 		r.c.front.KeepOpen(over.GFID)
 	}
 	to, err := r.placeFor(p, want, taken)

@@ -48,7 +48,22 @@ type unsentChange struct {
 
 	Request uint64 // Attempt.Request of an append, link, unlink, rmdir or rename
 	Victim  victim // of an unlink or rename
+	Guards  guards // of an unlink or rename
 }
+
+// guards say what an unlink or rename must not destroy. The replay adds to them when an earlier change goes wrong,
+// because that one then leaves the ring, and the next process would know nothing of it.
+type guards uint8
+
+const (
+	notLastName    guards = 1 << iota // the file had other names when the unlink was buffered
+	sourceIsTheirs                    // if the file has the old name, another client has given it that
+	targetIsTheirs                    // the same for a rename's victim and the new name
+	copyIsLost                        // an earlier change has lost data, which may have been the victim's copy
+)
+
+// guardsAt is the place of Guards in the trailer.
+const guardsAt = 44
 
 type unsentKind uint8
 
@@ -92,7 +107,8 @@ func (c *unsentChange) appendTo(b []byte) []byte {
 	b = appendTime(appendTime(b, c.Atime), c.Mtime)
 	b = append(append(b, c.Parent[:]...), c.NewParent[:]...)
 	b = order.AppendUint64(order.AppendUint32(b, c.Length), c.Request)
-	return appendTime(order.AppendUint64(append(b, c.Victim.GFID[:]...), uint64(c.Victim.Writer)), c.Victim.Ctime)
+	b = appendTime(order.AppendUint64(append(b, c.Victim.GFID[:]...), uint64(c.Victim.Writer)), c.Victim.Ctime)
+	return append(b, byte(c.Guards))
 }
 
 // noteUnsent records a change, and returns its place. false: there is no room.
@@ -145,6 +161,19 @@ func (m *Memory) noteSent(at int) {
 	defer m.mu.Unlock()
 	if m.data != nil {
 		binary.NativeEndian.PutUint32(m.data[unsentRing+at:], entrySent)
+	}
+}
+
+// addGuard adds g to the Guards of p, and of its entry if that has a trailer.
+func (m *Memory) addGuard(p *pending, g guards) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p.Guards |= g; m.data == nil {
+		return
+	}
+	entry := m.data[unsentRing+p.at:]
+	if trailer := binary.NativeEndian.Uint32(entry[4:]) - trailerSize; trailer >= 8+unsentSize+p.Length {
+		entry[trailer+guardsAt] = byte(p.Guards)
 	}
 }
 

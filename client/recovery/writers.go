@@ -24,6 +24,9 @@ func (c *Client) laterDelete(q *fop.Req, u *unsentChange, names string) {
 	}
 	q.Victim, q.Later = a, func(g fop.GFID) func(error) {
 		u.Victim = victim{a.GFID, a.Writer, a.Ctime}
+		if a.Nlink > 1 {
+			u.Guards = notLastName
+		}
 		return later(g)
 	}
 }
