@@ -122,9 +122,7 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	after[i] = b
 	return c.commit(ctx, after, func(q *store.ChangeBricks) {
 		c.useConsent(q, i)
-		// The unfinished target of a repair always has marks, and checkRepairable has found the others complete.
-		unfinished := c.repairs != "" && c.v.MoveTo(i) != nil && c.v.Replica > 2
-		q.Replaced = store.Replaced{Offline: c.dead != nil, Unasked: c.dead != nil && !c.v.IsArbiter(i) && !unfinished}
+		q.Replaced = store.Replaced{Offline: c.dead != nil, Unasked: c.mayHaveOwnData(i)}
 		if c.repairs != "" {
 			q.Move = &store.Move{To: b.Holder(), From: c.v.Bricks[i].Name(), Reason: c.repairs, Began: time.Now()}
 		}
@@ -132,6 +130,17 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 			q.Graph++
 		}
 	})
+}
+
+// mayHaveOwnData reports whether brick i is offline, and may have data that the others lack.
+func (c *brickChange) mayHaveOwnData(i int) bool {
+	v := c.v
+	// The unfinished target of a repair always has marks, and checkRepairable has found the others complete. That
+	// proves something only if every change takes a majority.
+	unfinished := c.repairs != "" && v.MoveTo(i) != nil
+	rule, _ := v.Option("cluster.quorum-type")
+	majority := v.Redundancy > 0 || v.Replica > 2 && rule != "none" && rule != "fixed"
+	return c.dead != nil && !v.IsArbiter(i) && (!unfinished || !majority)
 }
 
 // resetStart stops brick i until resetCommit.
