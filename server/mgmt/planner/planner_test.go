@@ -154,6 +154,12 @@ func TestPlan(t *testing.T) {
 			w.after(0)
 			w.expect(diskDelay, "blocked it may be newer")
 		},
+		"an arbiter never serves alone": func(w *world, v *store.Volume) {
+			v.Arbiter, w.tweak = 1, func(h *mgmt.Health) { h.Volumes[0].QuorumType = "none" }
+			w.fail("s2/0")
+			w.after(0)
+			w.expect(diskDelay, "ready")
+		},
 		"the replacement crashes too": func(w *world, _ *store.Volume) {
 			w.tweak = func(h *mgmt.Health) { h.Volumes[0].Sets[0].Bricks[1].State = mgmt.BrickOffline }
 			w.after(0)

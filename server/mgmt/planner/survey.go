@@ -201,8 +201,8 @@ func (b brick) whyNoHealing() string {
 // mayServeAlone reports whether a brick can take changes of which no other has a record.
 func (b brick) mayServeAlone() bool {
 	v := b.health
-	return v.Redundancy == 0 && (v.Replica == 2 || v.QuorumType == "none" || v.QuorumType == "fixed" &&
-		v.QuorumCount == "1")
+	return v.Redundancy == 0 && !b.Arbiter &&
+		(v.Replica == 2 || v.QuorumType == "none" || v.QuorumType == "fixed" && v.QuorumCount == "1")
 }
 
 // isLevel reports whether the others have all that a brick has. Of an offline one we only know whether that was so.
