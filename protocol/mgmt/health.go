@@ -198,7 +198,7 @@ type SetHealth struct {
 	OnlyCopy *OnlyCopy `json:"onlyCopy,omitempty"`
 }
 
-// Filling counts the online bricks that are the target of a Move.
+// Filling counts the online bricks that are Filling.
 func (s *SetHealth) Filling() (n int) {
 	for _, b := range s.Bricks {
 		if b.Filling && b.State == BrickOnline {
@@ -246,7 +246,7 @@ type BrickHealth struct {
 	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	Traffic Traffic   `json:"traffic,omitzero"`
 	Mounts  int       `json:"mounts,omitempty"` // how many are connected to it
-	// Filling is set while the brick is the target of a Move.
+	// Filling is set while the brick is the target of a Move, and may lack files.
 	Filling bool `json:"filling,omitempty"`
 	// Quota is set only in a NodeReport.
 	Quota *BrickQuota `json:"quota,omitempty"`

@@ -77,7 +77,7 @@ func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
 	moves := []mgmt.Move{}
 	for _, b := range pool.filling {
 		m := b.progress(h.Time)
-		if m.State == mgmt.MoveRunning && !b.lacksOnlySnapshots() {
+		if m.State == mgmt.MoveRunning && b.Filling {
 			pool.running++
 		}
 		moves = append(moves, m)

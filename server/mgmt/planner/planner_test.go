@@ -117,22 +117,14 @@ func TestPlan(t *testing.T) {
 			for range mostRunning {
 				w.addVolume("s0/0", "s1/0", "s2/0")
 			}
-			for _, v := range w.Volumes {
-				v.Snapshots = []*store.Snapshot{{Holders: []store.Holder{v.Bricks[0].Holder()}}}
-			}
 			w.fail("s1/0")
 			w.after(0)
 			for _, m := range w.after(diskDelay)[:mostRunning] {
 				w.begin(m)
 			}
 			running := slices.Repeat([]string{"running"}, mostRunning)
-			w.tweak = func(h *mgmt.Health) {
-				for _, b := range h.Bricks {
-					b.Heal.Total = 1
-				}
-			}
 			w.expect(time.Hour, append(running, "queued")...)
-			w.tweak = func(*mgmt.Health) {}
+			w.Volumes["v0"].Moves[0].Healed = true
 			w.expect(time.Hour, append(running, "ready")...)
 		},
 		"a second disk fails during the repair": func(w *world, _ *store.Volume) {

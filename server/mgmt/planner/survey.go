@@ -62,7 +62,8 @@ func survey(s *store.State, h *mgmt.Health) *pool {
 		if b.cause = b.diagnose(nodes[b.NodeID], unusable[b.Device]); b.cause != (cause{}) {
 			p.failed = append(p.failed, b)
 		} else if b.volume.MoveTo(b.index) != nil {
-			p.filling, p.busy[b.set] = append(p.filling, b), true
+			// A snapshot that has rotted is never rebuilt, so a move that lacks only snapshots holds up no other.
+			p.filling, p.busy[b.set] = append(p.filling, b), p.busy[b.set] || b.Filling
 		}
 	}
 	slices.SortStableFunc(p.failed, func(a, b brick) int { return a.margin() - b.margin() })
@@ -245,17 +246,6 @@ func (b brick) progress(now time.Time) mgmt.Move {
 		m.Rate, m.Left = m.Copied/uint64(took/time.Second), mgmt.TimeLeft(took, m.Copied, m.Total)
 	}
 	return m
-}
-
-// lacksOnlySnapshots reports whether healing is done with a new brick whose snapshots are not complete. One that has
-// rotted never will be, so such a move must not keep other sets waiting for a copy of their files.
-func (b brick) lacksOnlySnapshots() bool {
-	for other := range b.sources {
-		if other.Heal == nil || other.Heal.Total > 0 {
-			return false
-		}
-	}
-	return b.State == mgmt.BrickOnline && b.volume.LacksSnapshots(b.index)
 }
 
 // whyStalled says why a new brick of this age is not being filled, or returns "". It then holds up only its own set.

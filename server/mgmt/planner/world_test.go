@@ -115,7 +115,7 @@ func (w *world) healthOf(v *store.Volume) mgmt.VolumeHealth {
 	var set mgmt.SetHealth
 	for i, b := range v.Bricks {
 		described := mgmt.BrickHealth{Device: b.Device, State: mgmt.BrickOnline, Heal: &mgmt.HealInfo{},
-			Filling: v.MoveTo(i) != nil,
+			Filling: v.IsFilling(i),
 			Brick:   mgmt.Brick{Host: b.Host, NodeID: b.Node, Path: b.Path, Arbiter: v.IsArbiter(i)},
 			Room:    mgmt.Room{Total: 100 * gib, Free: 80 * gib}}
 		if w.fails(b.Node) {

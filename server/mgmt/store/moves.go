@@ -12,12 +12,14 @@ type Move struct {
 	From   string    `json:"from"` // host:path
 	Reason string    `json:"reason"`
 	Began  time.Time `json:"began"`
+	Healed bool      `json:"healed,omitempty"` // the new brick has all files, and lacks only snapshots
 }
 
 // EndMove says that the new brick of a move is complete.
 type EndMove struct {
-	VolumeID string `json:"volumeID"`
-	To       Holder `json:"to"`
+	VolumeID  string `json:"volumeID"`
+	To        Holder `json:"to"`
+	FilesOnly bool   `json:"filesOnly,omitempty"` // the move goes on as Healed
 }
 
 // MoveTo returns the move that is filling brick i, or nil.
@@ -26,6 +28,12 @@ func (v *Volume) MoveTo(i int) *Move {
 		return &v.Moves[k]
 	}
 	return nil
+}
+
+// IsFilling reports whether brick i is the target of a move, and may still lack files.
+func (v *Volume) IsFilling(i int) bool {
+	m := v.MoveTo(i)
+	return m != nil && !m.Healed
 }
 
 // LacksSnapshots reports whether brick i has yet to get a snapshot that others of its set have.
@@ -50,5 +58,11 @@ func (s *State) endMove(c *EndMove) (*State, error) {
 	if v == nil || !slices.ContainsFunc(v.Moves, ends) {
 		return nil, refuse("The move has already ended")
 	}
-	return s.with(v, func(v *Volume) { v.Moves = slices.DeleteFunc(slices.Clone(v.Moves), ends) }), nil
+	return s.with(v, func(v *Volume) {
+		if v.Moves = slices.Clone(v.Moves); c.FilesOnly {
+			v.Moves[slices.IndexFunc(v.Moves, ends)].Healed = true
+		} else {
+			v.Moves = slices.DeleteFunc(v.Moves, ends)
+		}
+	}), nil
 }

@@ -62,12 +62,18 @@ func repairEvent(q *store.ChangeBricks) store.Event {
 		Node: q.Before[i].Host, Subject: m.From, Message: text}
 }
 
-// FinishRepair ends the move to brick i of v, if that brick has all files and snapshots by now.
+// FinishRepair ends the move to brick i of v, if that brick has all files and snapshots by now. If it has only the
+// files, that is recorded.
 func (vs *Volumes) FinishRepair(ctx context.Context, v *store.Volume, i int) error {
 	m := v.MoveTo(i)
 	// A brick that reads its index while a directory is healed can miss both that and its new entries, so we ask twice.
-	if m == nil || v.LacksSnapshots(i) || !vs.isFilled(ctx, v, i) || !vs.isFilled(ctx, v, i) {
+	if m == nil || m.Healed && v.LacksSnapshots(i) || !vs.isFilled(ctx, v, i) || !vs.isFilled(ctx, v, i) {
 		return nil
+	}
+	if v.LacksSnapshots(i) {
+		_, err := vs.pool.Commit(ctx,
+			&store.Command{EndMove: &store.EndMove{VolumeID: v.ID, To: m.To, FilesOnly: true}})
+		return err
 	}
 	b := &v.Bricks[i]
 	e := store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "repair-finished", Volume: v.Name,
