@@ -192,7 +192,8 @@ func (s *site) judge(start view, ours, theirs history) string {
 // TestReplayOfAllShortHistories replays up to three links, unlinks and renames after up to two by another client.
 func TestReplayOfAllShortHistories(t *testing.T) {
 	s, cases := newManualSite(t), 0
-	s.c.opts.OutageTimeout = time.Hour                                                // so a change that the brick refuses is stuck
+	s.c.opts.OutageTimeout = time.Hour // so a change that the brick refuses is stuck
+
 	for start, most := range map[view]int{"FG.": 5, "FFG": 5, "FG..": 4, "FFG.": 4} { // most operations in all
 		rivals := history{end: start}.extended(2, false)
 		for _, ours := range (history{end: start}).extended(3, true)[1:] {
