@@ -196,7 +196,7 @@ func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool
 
 // compareAll compares the listings of all copies and heals the differences. To save memory it keeps only a hash of each
 // entry, and lists again to find the names, which are looked up once more before being fixed. The hash includes the
-// type; see nameHealing.hasOtherType.
+// type and the generation, since a GFID can be used again; see nameHealing.hasOtherType and supersede.
 func (d *dirHealing) compareAll(ctx context.Context) error {
 	seed := maphash.MakeSeed()
 	digest := func(e *fop.Dirent) uint64 {
@@ -204,6 +204,7 @@ func (d *dirHealing) compareAll(ctx context.Context) error {
 		h.SetSeed(seed)
 		h.Write(e.Iatt.GFID[:])
 		h.WriteByte(byte(e.Iatt.Type))
+		maphash.WriteComparable(&h, fop.GenerationOf(e.Xattrs))
 		h.WriteString(e.Name)
 		return h.Sum64()
 	}
@@ -248,7 +249,7 @@ func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok
 				f(&es[k])
 			}
 			return nil
-		})
+		}, fop.GenerationXattr)
 	}
 	if ok = int64(d.copies.iatt[i].Size) <= d.h.Short; ok {
 		list()

@@ -39,12 +39,14 @@ func (h *Bricks) Indexed(ctx context.Context, i int, list fop.GFID, f func(*fop.
 	})
 }
 
-// List calls f with all entries of a directory on child i, a page at a time.
-func (h *Bricks) List(ctx context.Context, i int, req fop.Req, g fop.GFID, f func([]fop.Dirent) error) error {
+// List calls f with all entries of a directory on child i, a page at a time, and with the xattrs in want.
+func (h *Bricks) List(ctx context.Context, i int, req fop.Req, g fop.GFID, f func([]fop.Dirent) error,
+	want ...string) error {
+
 	o, err := h.children[i].Opendir(ctx, &fop.OpendirReq{Req: req, GFID: g})
 	if err != nil {
 		return err
 	}
 	defer o.Dir.Close()
-	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: req, Size: Page}, f)
+	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: req, Size: Page, Want: want}, f)
 }

@@ -190,3 +190,24 @@ func TestCommitOnOneBrickOfTwo(t *testing.T) {
 		})
 	}
 }
+
+// A mover replaces a linkto file by a new inode with the same name and GFID, and brick 0 forgets both steps in a power
+// failure. Only the directory is dirty then, and nothing but the generation tells its listings apart.
+func TestListingsThatDifferInAGeneration(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		p := &writeBackProgram{t: s.t, c: c}
+		s.do(c, "mkdir d")
+		g, at := fop.NewGFID(), place{s.path(c, "d"), "f"}
+		time.Sleep(time.Minute) // the leases end
+		for i, generation := range []fop.Generation{1, 2, 2} {
+			q := leadingLinkto(at.dir, at.name, g)
+			q.Xattrs = append(q.Xattrs, generation.Xattr())
+			p.check(s.bricks[i].Mknod(ctx, q))
+			p.check(s.bricks[i].Xattrop(ctx, &fop.XattropReq{Req: asMover(), GFID: at.dir, Op: fop.XattropAdd32,
+				Deltas: []fop.Xattr{{Name: fop.DirtyXattr, Value: changes.One(changes.Entry).Bytes()}}}))
+		}
+		s.wantOneGeneration(c, at, g, true)
+	})
+}

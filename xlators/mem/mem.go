@@ -520,8 +520,8 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 		de := fop.Dirent{Name: e.name, Off: e.id, Iatt: fop.Iatt{GFID: e.in.iatt.GFID, Type: e.in.iatt.Type}}
 		if q.Plus {
 			de.Iatt = e.in.stat()
-			de.Xattrs = e.in.xattrs.wanted(q.Want)
 		}
+		de.Xattrs = e.in.xattrs.wanted(q.Want)
 		r.Entries = append(r.Entries, de)
 	}
 	return r, nil
