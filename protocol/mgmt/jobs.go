@@ -157,8 +157,8 @@ func (j *Job) Title() string {
 	return j.Kind + ":" + j.Subject
 }
 
-// Moves reports whether the job is a fix-layout, a rebalance or a drain.
-func (j *Job) Moves() bool {
+// MovesFiles reports whether the job is a fix-layout, a rebalance or a drain.
+func (j *Job) MovesFiles() bool {
 	kind := RebalanceKind(j.Kind)
 	return kind == FixLayout || kind == Rebalance || kind == Drain
 }

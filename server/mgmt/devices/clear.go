@@ -90,7 +90,7 @@ func (ds *Devices) stillNeeded(ctx context.Context, x *store.Discard) bool {
 	if i < 0 {
 		return false
 	}
-	return v.MoveTo(i) != nil || v.LacksSnapshots(i) || slices.ContainsFunc(v.SetOf(i), func(b store.Brick) bool {
+	return v.RebuildOf(i) != nil || v.LacksSnapshots(i) || slices.ContainsFunc(v.SetOf(i), func(b store.Brick) bool {
 		q := mgmt.AskBlame.Question(v.Name, b.Name(), &mgmt.BlameAsk{Bricks: []string{x.ID}, Any: true})
 		answers, _ := pool.Each(ctx, ds.pool, []string{b.Node}, bricks.Limit(q), mgmt.MemberAskBricks, q)
 		if len(answers[b.Node]) != 1 {

@@ -98,7 +98,7 @@ func current(s *store.State, h *mgmt.Health) []mgmt.Move {
 		offline[b.Name()] = b.State != mgmt.BrickOnline
 	}
 	for _, v := range s.Volumes {
-		for _, m := range v.Moves {
+		for _, m := range v.Rebuilds {
 			filling[m.From] = true
 		}
 	}

@@ -124,7 +124,7 @@ func TestPlan(t *testing.T) {
 			}
 			running := slices.Repeat([]string{"running"}, mostRunning)
 			w.expect(time.Hour, append(running, "queued")...)
-			w.Volumes["v0"].Moves[0].Healed = true
+			w.Volumes["v0"].Rebuilds[0].Healed = true
 			w.expect(time.Hour, append(running, "ready")...)
 		},
 		"a second disk fails during the repair": func(w *world, _ *store.Volume) {
@@ -228,8 +228,8 @@ func (w *world) step() (begun int) {
 		switch v := w.Volumes[m.Volume]; m.State {
 		case mgmt.MoveRunning:
 			running++
-			if move := *v.MoveTo(v.BrickCalled(m.To)); w.now.Sub(move.Began) >= 30*time.Minute {
-				v.Moves = slices.DeleteFunc(v.Moves, func(other store.Move) bool { return other == move })
+			if move := *v.RebuildOf(v.BrickCalled(m.To)); w.now.Sub(move.Began) >= 30*time.Minute {
+				v.Rebuilds = slices.DeleteFunc(v.Rebuilds, func(other store.Rebuild) bool { return other == move })
 			}
 		case mgmt.MoveReady:
 			if begun++; running+begun > mostRunning {
@@ -262,7 +262,7 @@ func (w *world) whyWrong(v *store.Volume, m mgmt.Move) string {
 		case b.Node == to.Node || v.Provision.StrictZones && w.NodeLabels[b.Node].Zone == w.NodeLabels[to.Node].Zone:
 			return "it would be beside " + b.Name()
 		case w.isOffline(b):
-		case v.MoveTo(i) != nil:
+		case v.RebuildOf(i) != nil:
 			return "the set has another move"
 		default:
 			online++

@@ -61,7 +61,7 @@ func survey(s *store.State, h *mgmt.Health) *pool {
 	for _, b := range p.bricks {
 		if b.cause = b.diagnose(nodes[b.NodeID], unusable[b.Device]); b.cause != (cause{}) {
 			p.failed = append(p.failed, b)
-		} else if b.volume.MoveTo(b.index) != nil {
+		} else if b.volume.RebuildOf(b.index) != nil {
 			// A snapshot that has rotted is never rebuilt, so a move that lacks only snapshots holds up no other.
 			p.filling, p.busy[b.set] = append(p.filling, b), p.busy[b.set] || b.Filling
 		}
@@ -221,7 +221,7 @@ func (b brick) whyIrreplaceable(wasLevel bool) string {
 		return "it may have the only good copy of something; gofs doctor says what"
 	case b.mayServeAlone() && !wasLevel:
 		return "it may be newer than the other copy, and no arbiter can tell; if it is lost, replace it yourself"
-	case b.cause.text == doesNotRun && b.volume.MoveTo(b.index) != nil:
+	case b.cause.text == doesNotRun && b.volume.RebuildOf(b.index) != nil:
 		return "it is itself a replacement, and another would probably fail as well; its log says why"
 	}
 	return ""
@@ -229,7 +229,7 @@ func (b brick) whyIrreplaceable(wasLevel bool) string {
 
 // progress describes the move that is filling a brick.
 func (b brick) progress(now time.Time) mgmt.Move {
-	begun := b.volume.MoveTo(b.index)
+	begun := b.volume.RebuildOf(b.index)
 	m := mgmt.Move{Volume: b.volume.Name, Brick: begun.From, Reason: begun.Reason, To: b.Name(), Device: b.Device,
 		Size: b.volume.Bricks[b.index].Size, State: mgmt.MoveRunning}
 	if m.Waiting = b.whyStalled(now.Sub(begun.Began)); m.Waiting != "" {

@@ -153,7 +153,7 @@ func (w *world) expect(d time.Duration, want ...string) []mgmt.Move {
 func (w *world) begin(m mgmt.Move) {
 	v := w.Volumes[m.Volume]
 	b := &v.Bricks[v.BrickCalled(m.Brick)]
-	v.Moves = slices.DeleteFunc(v.Moves, func(old store.Move) bool { return old.To == b.Holder() })
+	v.Rebuilds = slices.DeleteFunc(v.Rebuilds, func(old store.Rebuild) bool { return old.To == b.Holder() })
 	*b = w.newBrick(store.Holder{ID: b.ID, Disk: b.Disk + 1}, m.Device, m.Size)
-	v.Moves = append(v.Moves, store.Move{To: b.Holder(), From: m.Brick, Began: w.now})
+	v.Rebuilds = append(v.Rebuilds, store.Rebuild{To: b.Holder(), From: m.Brick, Began: w.now})
 }

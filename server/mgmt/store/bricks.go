@@ -15,7 +15,7 @@ type ChangeBricks struct {
 	Graph    uint64   `json:"graph"`
 	Options  []Option `json:"options,omitempty"` // to be set as well
 	Sets     []int    `json:"sets,omitempty"`    // Volume.Sets
-	Move     *Move    `json:"move,omitempty"`    // that begins with this change
+	Rebuild  *Rebuild `json:"rebuild,omitempty"` // that begins with this change
 	Replaced Replaced `json:"replaced,omitzero"` // for the Discard of such a brick
 }
 
@@ -68,7 +68,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	return next.with(v, func(v *Volume) {
 		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
 		v.Options, v.Undo, v.Starts = setOptions(v.Options, c.Options), 0, v.Starts+1
-		v.updateMoves(c.Move)
+		v.updateRebuilds(c.Rebuild)
 		if len(c.Sets) > 0 {
 			v.LastSet = max(v.LastSet, slices.Max(slices.Concat(numbers, c.Sets)))
 		}

@@ -57,7 +57,7 @@ type Command struct {
 	ChangeSession       *ChangeSession    `json:"changeSession,omitempty"`
 	SetSnapshotSettings *SnapshotSettings `json:"setSnapshotSettings,omitempty"`
 
-	EndMove        *EndMove        `json:"endMove,omitempty"`
+	EndRebuild     *EndRebuild     `json:"endRebuild,omitempty"`
 	SetMaintenance *SetMaintenance `json:"setMaintenance,omitempty"`
 	ChangeProblems *ChangeProblems `json:"changeProblems,omitempty"`
 	AddWebhook     *Webhook        `json:"addWebhook,omitempty"`
@@ -213,8 +213,8 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 // applyToUpkeep is Apply for the commands of repairs, maintenance and events.
 func (s *State) applyToUpkeep(c *Command) (*State, error) {
 	switch {
-	case c.EndMove != nil:
-		return s.endMove(c.EndMove)
+	case c.EndRebuild != nil:
+		return s.endRebuild(c.EndRebuild)
 	case c.SetMaintenance != nil:
 		return s.setMaintenance(c.SetMaintenance)
 	case c.ChangeProblems != nil:

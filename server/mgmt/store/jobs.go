@@ -74,14 +74,14 @@ const (
 	JobDrain     = "drain"
 )
 
-// Moves reports whether the job is a fix-layout, a rebalance or a drain.
-func (j *Job) Moves() bool {
+// MovesFiles reports whether the job is a fix-layout, a rebalance or a drain.
+func (j *Job) MovesFiles() bool {
 	return j.Kind == JobFixLayout || j.Kind == JobRebalance || j.Kind == JobDrain
 }
 
 // slot returns the job's key in State.Jobs. Names of volumes contain no slash.
 func (j *Job) slot(volume string) string {
-	if j.Moves() {
+	if j.MovesFiles() {
 		return volume
 	}
 	return volume + "/" + j.Kind + "/" + j.Subject
@@ -334,9 +334,9 @@ func (s *State) mayStart(v *Volume, next *Job) error {
 	j, kind := s.Jobs[next.slot(v.Name)], next.Kind
 	drained := j != nil && j.Kind == JobDrain && j.State != JobStopped
 	switch {
-	case !next.Moves() && v.Status != Started:
+	case !next.MovesFiles() && v.Status != Started:
 		return refuse("Volume %s needs to be started for a %s", v.Name, kind)
-	case !next.Moves() && j != nil && j.Active():
+	case !next.MovesFiles() && j != nil && j.Active():
 		return refuse("A %s of volume %s is already in progress; see gofs job list", kind, v.Name)
 	case v.Status != Started:
 		return refuse("Volume %s needs to be started to perform rebalance", v.Name)

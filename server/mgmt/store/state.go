@@ -144,7 +144,7 @@ type Volume struct {
 	Checksummed time.Time `json:"checksummed,omitzero"`
 	// Provision is nil if the bricks were named by hand.
 	Provision *Provision `json:"provision,omitempty"`
-	Moves     []Move     `json:"moves,omitempty"`
+	Rebuilds  []Rebuild  `json:"rebuilds,omitempty"`
 	// Starts counts the commands that may have started its bricks, which tells their restarts from crashes.
 	Starts uint64 `json:"starts,omitempty"`
 

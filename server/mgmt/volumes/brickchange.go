@@ -75,7 +75,7 @@ func (c *brickChange) commit(
 		adjust(q)
 	}
 	command := &store.Command{ChangeBricks: q}
-	if q.Move != nil {
+	if q.Rebuild != nil {
 		command.Events = []store.Event{repairEvent(q)}
 	}
 	index, err := c.vs.pool.Commit(ctx, command)

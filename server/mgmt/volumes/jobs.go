@@ -92,7 +92,7 @@ func (vs *Volumes) directory(ctx context.Context, v *store.Volume, name string) 
 // startJob gives a job its ID and records it. The pool's leader then divides it among the nodes.
 func (vs *Volumes) startJob(ctx context.Context, v *store.Volume, j *store.Job) (*mgmt.Job, error) {
 	j.ID, j.Began, j.State = fop.NewGFID().String(), time.Now().UTC().Truncate(time.Second), store.JobWaits
-	if j.Moves() {
+	if j.MovesFiles() {
 		j.Rate = vs.pool.State().Rebalance(v.Name).Measured()
 	}
 	return vs.changeJob(ctx, v, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j})

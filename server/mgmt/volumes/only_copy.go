@@ -47,7 +47,7 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 		cost.Unknown = cost.Unknown || len(stay) < v.Replica-v.Arbiter
 	}
 	for _, b := range online {
-		if m := v.MoveTo(v.BrickCalled(b.Name())); m != nil {
+		if m := v.RebuildOf(v.BrickCalled(b.Name())); m != nil {
 			cost.Replaced = append(cost.Replaced, m.From)
 		}
 	}

@@ -32,7 +32,7 @@ type workers interface {
 // workersOf returns who does the work of a job. A new kind that runs in the bricks needs no code here, only an entry in
 // the table of server/brick/work.go.
 func (vs *Volumes) workersOf(j *store.Job) workers {
-	if j.Moves() {
+	if j.MovesFiles() {
 		return movers{vs}
 	} else if j.Kind == store.JobGeo {
 		return coordinators{vs}

@@ -39,7 +39,7 @@ func (c *brickChange) checkRepairable(ctx context.Context, i int) error {
 	return c.checkCopies(ctx, []int{i})
 }
 
-// Repair puts the reserved brick called to (host:path) in the place of brick i of v, and records that as a store.Move
+// Repair puts the reserved brick called to (host:path) in the place of brick i of v, and records that as a store.Rebuild
 // with its event. It refuses as CheckRepair does, or if the volume's bricks have changed.
 func (vs *Volumes) Repair(ctx context.Context, v *store.Volume, i int, to, reason string) error {
 	c := vs.beginChange(v)
@@ -49,9 +49,9 @@ func (vs *Volumes) Repair(ctx context.Context, v *store.Volume, i int, to, reaso
 	return err
 }
 
-// repairEvent is the event of the move that a change begins.
+// repairEvent is the event of the rebuild that a change begins.
 func repairEvent(q *store.ChangeBricks) store.Event {
-	m := q.Move
+	m := q.Rebuild
 	i := slices.IndexFunc(q.After, func(b store.Brick) bool { return b.Holder() == m.To })
 	text := fmt.Sprintf("Rebuilding brick %s of volume %s as %s, because %s.", m.From, q.Name, q.After[i].Name(),
 		m.Reason)
@@ -62,24 +62,24 @@ func repairEvent(q *store.ChangeBricks) store.Event {
 		Node: q.Before[i].Host, Subject: m.From, Message: text}
 }
 
-// FinishRepair ends the move to brick i of v, if that brick has all files and snapshots by now. If it has only the
+// FinishRepair ends the rebuild to brick i of v, if that brick has all files and snapshots by now. If it has only the
 // files, that is recorded.
 func (vs *Volumes) FinishRepair(ctx context.Context, v *store.Volume, i int) error {
-	m := v.MoveTo(i)
+	m := v.RebuildOf(i)
 	// A brick that reads its index while a directory is healed can miss both that and its new entries, so we ask twice.
 	if m == nil || m.Healed && v.LacksSnapshots(i) || !vs.isFilled(ctx, v, i) || !vs.isFilled(ctx, v, i) {
 		return nil
 	}
 	if v.LacksSnapshots(i) {
 		_, err := vs.pool.Commit(ctx,
-			&store.Command{EndMove: &store.EndMove{VolumeID: v.ID, To: m.To, FilesOnly: true}})
+			&store.Command{EndRebuild: &store.EndRebuild{VolumeID: v.ID, To: m.To, FilesOnly: true}})
 		return err
 	}
 	b := &v.Bricks[i]
 	e := store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "repair-finished", Volume: v.Name,
 		Node: b.Host, Subject: m.From, Message: fmt.Sprintf("Brick %s of volume %s is rebuilt, after %v.", b.Name(),
 			v.Name, max(time.Since(m.Began), 0).Round(time.Second))}
-	_, err := vs.pool.Commit(ctx, &store.Command{EndMove: &store.EndMove{VolumeID: v.ID, To: m.To},
+	_, err := vs.pool.Commit(ctx, &store.Command{EndRebuild: &store.EndRebuild{VolumeID: v.ID, To: m.To},
 		Events: []store.Event{e}})
 	return err
 }

@@ -124,7 +124,7 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 		c.useConsent(q, i)
 		q.Replaced = store.Replaced{Offline: c.dead != nil, Unasked: c.mayHaveOwnData(i)}
 		if c.repairs != "" {
-			q.Move = &store.Move{To: b.Holder(), From: c.v.Bricks[i].Name(), Reason: c.repairs, Began: time.Now()}
+			q.Rebuild = &store.Rebuild{To: b.Holder(), From: c.v.Bricks[i].Name(), Reason: c.repairs, Began: time.Now()}
 		}
 		if !gone {
 			q.Graph++
@@ -137,7 +137,7 @@ func (c *brickChange) mayHaveOwnData(i int) bool {
 	v := c.v
 	// The unfinished target of a repair always has marks, and checkRepairable has found the others complete. That
 	// proves something only if every change takes a majority.
-	unfinished := c.repairs != "" && v.MoveTo(i) != nil
+	unfinished := c.repairs != "" && v.RebuildOf(i) != nil
 	rule, _ := v.Option("cluster.quorum-type")
 	majority := v.Redundancy > 0 || v.Replica > 2 && rule != "none" && rule != "fixed"
 	return c.dead != nil && !v.IsArbiter(i) && (!unfinished || !majority)
