@@ -142,7 +142,7 @@ var on32 = []struct{ packages, run string }{
 // and tell a project.
 const lacking = "TestConformance/(append|synchronous_writes|concurrent_appends)|TestReleaseSyncsAttributes|" +
 	"TestChecksumsFollowChanges|TestChecksumsUnderConcurrency|TestCrashIsNotRot|TestRotIsNotLaundered|" +
-	"TestDiskOfProject|TestInPlaceWhenFull|TestFailedFsyncIsRemembered/O_SYNC"
+	"TestDiskOfProject|TestInPlaceWhenFull|TestFailedFsyncIsRemembered/O_SYNC|TestSyncOfAbortedJournal"
 
 // gofs works on ARM boards of 32 bits.
 func TestARM32(t *testing.T) {

@@ -242,8 +242,14 @@ func TestStray(t *testing.T) {
 	if err := second.Gone(t.Context(), "/a"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := syscall.Wait4(before.PID, nil, 0, nil); err != nil {
-		t.Errorf("the stray brick: %v", err)
+	awaitExit(t, before.PID)
+}
+
+// awaitExit waits for a child of this process. A supervisor that has adopted it may collect it first.
+func awaitExit(t *testing.T, pid int) {
+	t.Helper()
+	if _, err := syscall.Wait4(pid, nil, 0, nil); err != nil && syscall.Kill(pid, 0) != syscall.ESRCH {
+		t.Errorf("process %d: %v", pid, err)
 	}
 }
 
@@ -258,9 +264,7 @@ func TestUnknown(t *testing.T) {
 	second := s.supervise("/stays")
 	second.StopUnknown("w", nil)
 	second.StopUnknown("v", []Spec{spec("/stays")})
-	if _, err := syscall.Wait4(left.PID, nil, 0, nil); err != nil {
-		t.Errorf("the brick that left: %v", err)
-	}
+	awaitExit(t, left.PID)
 	if now := started(t, second, "/stays"); now.PID != stays.PID {
 		t.Errorf("the other has process %d, was %d", now.PID, stays.PID)
 	}
