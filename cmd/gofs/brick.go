@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,7 +26,7 @@ func runBrick(ctx context.Context, args []string) int {
 	signal.Ignore(syscall.SIGHUP) // as in runDaemon
 	var cfg brick.Config
 	f := brickFlags(&cfg)
-	task := f.Bool("task", false, "clone or restore a brick, as the daemon describes on standard input")
+	task := f.Bool("task", false, "clone, restore or receive a brick, as the daemon describes on standard input")
 	if status := parseFlags("brick", f, args); status >= 0 {
 		return status
 	}
@@ -96,10 +98,13 @@ func runBrickTask(ctx context.Context) int {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var task snap.Task
-	err := json.NewDecoder(os.Stdin).Decode(&task)
-	if err == nil {
+	in := bufio.NewReader(os.Stdin)
+	line, err := in.ReadBytes('\n')
+	if err = cmp.Or(err, json.Unmarshal(line, &task)); err == nil && task.Kind == snap.Receive {
+		err = brick.Receive(ctx, task.Volfile, in, os.Stdout)
+	} else if err == nil {
 		go func() {
-			io.Copy(io.Discard, os.Stdin)
+			io.Copy(io.Discard, in)
 			cancel()
 		}()
 		err = brick.RunTask(ctx, &task, func(p snap.Progress) { json.NewEncoder(os.Stdout).Encode(p) })

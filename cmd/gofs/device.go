@@ -158,10 +158,12 @@ func (c *cli) deviceDrain(ctx context.Context, args []string) error {
 	if len(args) != 1 {
 		return usage{}
 	}
-	fmt.Fprintln(c.stderr,
-		"This command returns when the new bricks are fully healed, unless the old ones are offline; "+
-			"'gofs job list' shows the progress.")
-	return c.outcome("device drain", nil, mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]}))
+	fmt.Fprintln(c.stderr, "This command returns when the device is empty. If you interrupt it, the pool goes on; see "+
+		"'gofs pool plan'.")
+	stop := c.watchCopying(ctx, "", func(j *mgmt.Job) bool { return j.Kind == mgmt.JobMove })
+	err := mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+	stop()
+	return c.outcome("device drain", nil, err)
 }
 
 func (c *cli) deviceRemove(ctx context.Context, args []string) error {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -128,4 +130,39 @@ func titleFormat(jobs []mgmt.Job) string {
 		width = max(width, len(jobs[i].Title()))
 	}
 	return fmt.Sprintf("%%-%ds", width)
+}
+
+// watchCopying says on standard error how far some jobs of a volume, or of all, have come, until stop is called. A
+// quick command shows nothing.
+func (c *cli) watchCopying(ctx context.Context, volume string, shown func(*mgmt.Job) bool) (stop func()) {
+	var wg sync.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	wg.Go(func() {
+		for sleep.For(ctx, 5*time.Second) == nil {
+			jobs, _ := mgmt.JobList.Call(ctx, c.conn, &mgmt.NameReq{Name: volume}) // the command itself tells of errors
+			for i := range jobs {
+				if shown(&jobs[i]) {
+					fmt.Fprintln(c.stderr, copyingProgress(&jobs[i]))
+				}
+			}
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+func copyingProgress(j *mgmt.Job) string {
+	n, prefix, left := &j.Total, "", ""
+	if j.From != "" {
+		prefix = j.From + ": "
+	}
+	switch {
+	case j.State == mgmt.JobPaused:
+		return prefix + "paused"
+	case j.Waiting != "":
+		return prefix + "waiting: " + j.Waiting
+	case n.Left > 0:
+		left = ", time left " + strings.TrimSpace(clock(n.Left))
+	}
+	return fmt.Sprintf("%sin progress: %d files copied, %s, %s/s%s", prefix, n.Files, human(n.Bytes),
+		human(n.Bytes/uint64(max(n.Took/time.Second, 1))), left)
 }

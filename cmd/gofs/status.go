@@ -133,10 +133,15 @@ func findingRows(h *mgmt.Health) (rows []string) {
 
 func workRows(h *mgmt.Health) (rows []string) {
 	for _, m := range h.Moves {
-		rows = append(rows, fmt.Sprintf("  repair of %s: %s", m.Brick, moveProgress(&m)))
+		kind := "repair"
+		if m.Live {
+			kind = mgmt.JobMove
+		}
+		rows = append(rows, fmt.Sprintf("  %s of %s: %s", kind, m.Brick, moveProgress(&m)))
 	}
 	for _, j := range h.Jobs {
-		if slices.Contains([]mgmt.JobState{mgmt.JobRuns, mgmt.JobWaits, mgmt.JobPaused}, j.State) {
+		active := slices.Contains([]mgmt.JobState{mgmt.JobRuns, mgmt.JobWaits, mgmt.JobPaused}, j.State)
+		if active && j.Kind != mgmt.JobMove {
 			_, state := jobStatus("", j.State)
 			if j.Waiting != "" {
 				state = "waiting (" + j.Waiting + ")"
@@ -180,7 +185,7 @@ func (c *cli) poolPlan(ctx context.Context, args []string) error {
 			paragraphs = append(paragraphs, text)
 		}
 		_, err := fmt.Fprint(c.stdout, cmp.Or(strings.Join(paragraphs, "\n"),
-			"No moves are planned: no volume with cluster.auto-repair has a failed brick.\n"))
+			"No moves are planned: nothing needs to be repaired, drained or balanced.\n"))
 		return err
 	})
 }

@@ -66,7 +66,9 @@ func (c *cli) replaceBrick(ctx context.Context, q *mgmt.ReplaceReq, word, good s
 			return err
 		}
 	}
+	stop := c.watchCopying(ctx, q.Name, func(j *mgmt.Job) bool { return j.From == q.Brick })
 	r, err := mgmt.VolumeReplaceBrick.Call(ctx, c.conn, q)
+	stop()
 	result := func() *xmlText { return newXMLCode(0, 0, good) }
 	return c.changed("volume "+word+": success: "+good, "volume "+word, result, r, err)
 }

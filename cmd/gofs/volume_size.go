@@ -6,9 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
-	"sync"
-	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -114,31 +111,6 @@ func (c *cli) volumeClone(ctx context.Context, args []string) error {
 // clone calls m, and shows the progress meanwhile.
 func (c *cli) clone(ctx context.Context, m mgmt.Method[mgmt.CloneReq, *mgmt.Volume], q *mgmt.CloneReq) (*mgmt.Volume,
 	error) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	cloning, ended := context.WithCancel(ctx)
-	defer ended()
-	wg.Go(func() { c.watchClone(cloning, q.Name) })
+	defer c.watchCopying(ctx, q.Name, func(j *mgmt.Job) bool { return j.Kind == mgmt.JobClone })()
 	return m.Call(ctx, c.conn, q)
-}
-
-// watchClone says on standard error how far a clone is, until ctx ends. A quick one shows nothing.
-func (c *cli) watchClone(ctx context.Context, name string) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(5 * time.Second):
-		}
-		jobs, _ := mgmt.JobList.Call(ctx, c.conn, &mgmt.NameReq{Name: name}) // the clone's own call tells of errors
-		if len(jobs) == 0 || jobs[0].Kind != mgmt.JobClone {
-			continue
-		}
-		n, left := &jobs[0].Total, ""
-		if n.Left > 0 {
-			left = ", time left " + strings.TrimSpace(clock(n.Left))
-		}
-		fmt.Fprintf(c.stderr, "in progress: %d files copied, %s, %s/s%s\n", n.Files,
-			human(n.Bytes), human(n.Bytes/uint64(max(n.Took/time.Second, 1))), left)
-	}
 }

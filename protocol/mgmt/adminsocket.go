@@ -34,6 +34,11 @@ const adminGreeting = 5 * time.Second
 // ServeAdmin answers the connections of l with routes until ctx ends. All are Root's: nobody else may open the socket.
 // Then it closes l, which removes the socket, and returns when all connections have ended.
 func ServeAdmin(ctx context.Context, l net.Listener, routes Routes, log *slog.Logger) {
+	ServeBrickAdmin(ctx, l, routes, func(nc net.Conn) { nc.Close() }, log)
+}
+
+// ServeBrickAdmin is ServeAdmin, and gives the streams of KindMove to move, which owns them from then on.
+func ServeBrickAdmin(ctx context.Context, l net.Listener, routes Routes, move func(net.Conn), log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
@@ -47,13 +52,16 @@ func ServeAdmin(ctx context.Context, l net.Listener, routes Routes, log *slog.Lo
 		}
 		wg.Go(func() {
 			nc.SetReadDeadline(time.Now().Add(adminGreeting))
-			if kind, err := ReadKind(nc); err != nil || kind != KindMgmt {
+			kind, _ := ReadKind(nc)
+			switch nc.SetReadDeadline(time.Time{}); kind {
+			case KindMgmt:
+				if err := Serve(ctx, nc, routes, Root, nil); err != nil {
+					log.Warn("admin connection", "error", err)
+				}
+			case KindMove:
+				move(nc)
+			default:
 				nc.Close()
-				return
-			}
-			nc.SetReadDeadline(time.Time{})
-			if err := Serve(ctx, nc, routes, Root, nil); err != nil {
-				log.Warn("admin connection", "error", err)
 			}
 		})
 	}

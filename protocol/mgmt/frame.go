@@ -18,6 +18,7 @@ const (
 	KindGossip byte = 'g' // the daemons' gossip, encrypted with the pool's key
 	KindData   byte = 'd' // protocol/wire, on brick ports
 	KindGeo    byte = 'x' // protocol/geo, between the daemons of two sites
+	KindMove   byte = 'v' // protocol/snap, for a brick that moves: on its admin socket, or between daemons after Greet
 	// KindSecure is TLS. In it comes another stream, from its first five bytes on.
 	KindSecure byte = 's'
 	// KindCertified is KindSecure with certificates of the administrator's own authority, for ClientCertify.

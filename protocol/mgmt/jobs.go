@@ -75,7 +75,10 @@ type JobProgress struct {
 	// Left is how long it will take, as far as can be told; 0: not known.
 	Left time.Duration `json:"left"`
 	// Total is how many files there are to look at on this node's bricks; 0: not known.
-	Total   uint64 `json:"total"`
+	Total uint64 `json:"total"`
+	// TotalBytes is about how many bytes a move has to copy; 0: not known.
+	TotalBytes uint64 `json:"totalBytes,omitempty"`
+
 	Waiting string `json:"waiting"`
 	Error   string `json:"error"`
 	// Problems are the last files that could not be moved, each with the reason.
@@ -121,6 +124,7 @@ const (
 const (
 	JobHeal  = "heal"
 	JobClone = "clone"
+	JobMove  = "move"
 )
 
 // Job is long work on a volume.
@@ -136,6 +140,9 @@ type Job struct {
 	State JobState `json:"state"`
 	// Waiting says what the job waits for.
 	Waiting string `json:"waiting,omitempty"`
+	// From and To are the host:path of a brick that moves, before and after.
+	From string `json:"from,omitempty"`
+	To   string `json:"to,omitempty"`
 	// Bricks are those that are drained, host:path.
 	Bricks []string  `json:"bricks,omitempty"`
 	Nodes  []JobNode `json:"nodes,omitempty"`

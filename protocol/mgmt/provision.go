@@ -8,8 +8,8 @@ var (
 	DeviceList = Method[None, []Device]{"device list", Root}
 	// DeviceSet enables, disables or tags a device. Code CodeNoDevice: there is none.
 	DeviceSet = Method[DeviceSetReq, None]{"device set", Root}
-	// DeviceDrain disables a device, and replaces each of its bricks by one on another device. It returns when
-	// healing has filled them, unless the device is offline.
+	// DeviceDrain has the pool move all bricks off a device, and replaces those that are offline. It returns when the
+	// device is empty, or when the remaining moves are blocked. The pool goes on in any case.
 	DeviceDrain = Method[NameReq, None]{"device drain", Root}
 	// DeviceRemove forgets a device. Code CodeHasBricks: volumes still use it.
 	DeviceRemove = Method[DeviceRemoveReq, None]{"device remove", Root}
@@ -63,7 +63,8 @@ type DeviceAddReq struct {
 const (
 	Enabled  = "enabled"
 	Disabled = "disabled" // gets no new bricks
-	Drained  = "drained"  // nor has it any, after DeviceDrain
+	Emptying = "draining" // and the pool moves its bricks away, after DeviceDrain
+	Drained  = "drained"  // it has none left
 )
 
 // Device describes a device. Sizes are bytes.

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Automatic repair and planned stops (docs/repair.md, docs/maintenance.md).
+// Automatic repair, moves and planned stops (docs/repair.md, docs/moves.md, docs/maintenance.md).
 var (
 	// PoolPlan lists the moves that the pool is making or wants to make. It needs a leader.
 	PoolPlan = Method[None, []Move]{"pool plan", Root}
@@ -22,12 +22,15 @@ var (
 	MemberRestart = Method[None, None]{"peer restart now", Members}
 )
 
-// A Move gives a brick's place in its set to a new brick on a device.
+// A Move gives a brick's place in its set to a new brick. It is a repair unless it is Live.
 type Move struct {
 	Volume string    `json:"volume"`
 	Brick  string    `json:"brick"`  // host:path of the old one
 	Reason string    `json:"reason"` // why it has to go
 	State  MoveState `json:"state"`
+	// Live says that the old brick serves until it has been copied. Job is the ID of the job that is doing that.
+	Live bool   `json:"live,omitempty"`
+	Job  string `json:"job,omitempty"`
 	// To is the host:path of the chosen device, if there is one, or of the new brick once the move has begun.
 	To      string `json:"to,omitempty"`
 	Device  string `json:"device,omitempty"`  // the ID of that device
@@ -49,8 +52,10 @@ const (
 	MoveBlocked MoveState = "blocked" // it would be unsafe or impossible; a person may have to help
 	MoveQueued  MoveState = "queued"  // behind other moves
 	MoveReady   MoveState = "ready"   // about to begin
-	MoveRunning MoveState = "running" // healing is filling the new brick
+	MoveRunning MoveState = "running" // the new brick is being filled
 	MoveStalled MoveState = "stalled" // it has begun, and cannot go on
+	// MoveCancelled is a live move that is about to be given up, for the reason in Waiting.
+	MoveCancelled MoveState = "cancelled"
 )
 
 // MaintenanceReq is the request of PeerMaintenance.

@@ -240,9 +240,11 @@ const (
 	Restore      TaskKind = "restore"
 	// CancelRestore goes back to the state Undo, unless the Restore never began.
 	CancelRestore TaskKind = "cancel"
+	// Receive reads each Parcel of a move from the rest of standard input, and prints each Receipt instead of progress.
+	Receive TaskKind = "receive"
 )
 
-// CloningMarker exists in a brick's .glusterfs while a Clone fills it.
+// CloningMarker exists in a brick's .glusterfs while a Clone fills it, and from a Receive until the brick first serves.
 const CloningMarker = "gofs-cloning"
 
 // Progress counts what a Clone has done since its last report.

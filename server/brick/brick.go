@@ -7,10 +7,13 @@
 // refuses them until a healer has confirmed it (quarantine.go). It does not start at all if its disk was set back to
 // an older state (rollback_check.go).
 //
+// When it moves, it sends itself to its daemon (leave.go), and a task on the other server receives it (arrive.go).
+//
 // Before it serves, it gives up rights that an attacker could misuse who has taken it over (confine.go).
 package brick
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,7 +115,8 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if b.marker, err = newCrashMarker(cfg.Path); err != nil {
+	b.marker, err = newCrashMarker(cfg.Path)
+	if err := cmp.Or(err, forgetArrival(cfg.Path)); err != nil {
 		return errors.Join(err, b.stack.Base.Close())
 	}
 	restart := b.marker.restart(opts.copies, cfg.Log)
@@ -249,6 +253,7 @@ type process struct {
 	jobs        *jobs
 	srv         *server.Server
 	snapshots   *snapshots
+	departure   departure
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
 	suspect     chan struct{}  // holds a token if the disk should be checked
 	barrierEnds xlator.Instant // until then, clients may not buffer changes
@@ -264,6 +269,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	b.down = "starting"
+	b.departure.b, b.departure.stopped = b, make(chan struct{})
 	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
 		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited, Peers: &b.peers,
@@ -324,11 +330,13 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	}
 	<-ctx.Done()
 	ln.Close()
+	b.departure.interrupt()
 	posix.BeginStop(b.stack.Posix)
 	b.srv.Close()
 	wg.Wait()
 	b.peers.Close()
 	b.jobs.wait()
+	b.departure.finish(len(fail) == 0)
 	err = top.Close()
 	if err == nil && len(fail) == 0 { // a disk that has failed may have lost writes, even if it can be synced now
 		if err := stopInOrder(b.marker, b.stack.Quarantine); err != nil {

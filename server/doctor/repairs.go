@@ -7,20 +7,25 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// moves says what the pool is doing about failed bricks, and where it needs help.
+// moves says what the pool is doing about failed bricks and uneven devices, and where it needs help.
 func (e *exam) moves() {
 	plan := remedy("See what the pool is going to do", "gofs pool plan")
-	running, planned := 0, 0
+	running, planned, live := 0, 0, 0
 	for _, m := range e.Moves {
 		why := strings.TrimSuffix(m.Waiting, ".")
-		switch m.State {
-		case mgmt.MoveBlocked:
+		switch {
+		case m.Live && m.State == mgmt.MoveBlocked:
+			e.find(mgmt.Warning, "move-blocked", about{volume: m.Volume, subject: m.Brick},
+				fmt.Sprintf("The pool cannot move brick %s of volume %s yet: %s.", m.Brick, m.Volume, why), plan)
+		case m.Live: // one that has stalled is a job that waits
+			live++
+		case m.State == mgmt.MoveBlocked:
 			e.find(mgmt.Warning, "repair-blocked", about{volume: m.Volume, subject: m.Brick},
 				fmt.Sprintf("The pool cannot rebuild brick %s of volume %s yet: %s.", m.Brick, m.Volume, why), plan)
-		case mgmt.MoveStalled:
+		case m.State == mgmt.MoveStalled:
 			e.find(mgmt.Warning, "repair-stalled", about{volume: m.Volume, subject: m.To},
 				fmt.Sprintf("The rebuild of brick %s of volume %s has stalled: %s.", m.To, m.Volume, why), plan)
-		case mgmt.MoveRunning:
+		case m.State == mgmt.MoveRunning:
 			running++
 		default:
 			planned++
@@ -28,6 +33,10 @@ func (e *exam) moves() {
 	}
 	if running > 0 {
 		e.find(mgmt.Notice, "repair-running", about{}, "The pool is rebuilding "+count(running, "brick", "bricks")+".",
+			plan)
+	}
+	if live > 0 {
+		e.find(mgmt.Notice, "moves", about{}, "The pool is moving "+count(live, "brick", "bricks")+", or is about to.",
 			plan)
 	}
 	if planned > 0 {

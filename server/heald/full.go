@@ -13,7 +13,7 @@ import (
 // No mark would lead the next heal daemon to what an unfinished heal full has not reached. So a file on the brick says
 // that one is due. The next heal daemon begins it anew.
 
-func (c *crawler) dueFile() string { return filepath.Join(c.dir(), fop.HiddenDir, "gofs-heal-full") }
+func (c *crawler) dueFile() string { return filepath.Join(c.dir(), fop.HiddenDir, fop.FullHealFile) }
 
 // orderFull is volume heal full. A brick without space for the file is healed all the same.
 func (c *crawler) orderFull() {

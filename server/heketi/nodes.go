@@ -123,7 +123,8 @@ func (s *Server) nodeInfo(_ *http.Request, n *store.HeketiNode) (any, error) {
 
 // stateOf is the state of a node or device in heketi's words.
 func stateOf(l store.Labels) string {
-	return cmp.Or(map[string]string{mgmt.Disabled: "offline", mgmt.Drained: "failed"}[l.State], "online")
+	states := map[string]string{mgmt.Disabled: "offline", mgmt.Emptying: "offline", mgmt.Drained: "failed"}
+	return cmp.Or(states[l.State], "online")
 }
 
 // readState reads which state a node or device is to get. what is "Node" or "Device".

@@ -162,6 +162,14 @@ func (n *testNode) replace(what, old, fresh string, force bool) error {
 	})
 }
 
+// rebuild replaces a running brick by an empty one. replace-brick alone would move it.
+func (n *testNode) rebuild(old, fresh string) error {
+	if err := n.replace("start", old, old, false); err != nil {
+		return err
+	}
+	return n.replace("replace", old, fresh, true)
+}
+
 func (n *testNode) add(replica int, bricks ...string) error {
 	for i := range bricks {
 		bricks[i] = n.brick(bricks[i])
@@ -200,7 +208,7 @@ func TestUnfilledBrickIsNoCopy(t *testing.T) {
 	wantRefusal(t, n.replace("replace", "a", "new", true), "only good copy")
 	wantRefusal(t, n.remove(2, "a"), "only good copy")
 	a.set(func() { a.blames["a"] = a.blames["a"][:1] })
-	if err := n.replace("replace", "a", "new", true); err != nil {
+	if err := n.rebuild("a", "new"); err != nil {
 		t.Errorf("with a good copy of everything on c: %v", err)
 	}
 }
@@ -231,7 +239,7 @@ func TestLastReplicaKnowsNoBlame(t *testing.T) {
 
 func TestReplaceBrick(t *testing.T) {
 	n, a := changing(t, 20, 3, 0)
-	if err := n.replace("replace", "b", "new", true); err != nil {
+	if err := n.rebuild("b", "new"); err != nil {
 		t.Fatal(err)
 	}
 	n.want(t, "a v-client-0, new v-client-1, c v-client-2", "a c new")
@@ -261,7 +269,7 @@ func TestReplaceBrick(t *testing.T) {
 // What fails on the way leaves all as it was.
 func TestReplaceThatFails(t *testing.T) {
 	n, a := changing(t, 21, 3, 0)
-	a.set(func() { a.refuse = "the disk is full" })
+	a.set(func() { a.refuse, a.dead = "the disk is full", []string{"b"} })
 	wantRefusal(t, n.replace("replace", "b", "new", true),
 		"could not mark the new brick for healing: the disk is full")
 	n.want(t, "a v-client-0, b v-client-1, c v-client-2", "a b c")
@@ -291,10 +299,10 @@ func TestOnlyGoodCopy(t *testing.T) {
 	wantRefusal(t, n.remove(1, "b", "c"), only)
 	n.want(t, "a v-client-0, b v-client-1, c v-client-2", "a b c")
 	// That copy which missed something may go, and so may the arbiter.
-	if err := n.replace("replace", "a", "new", true); err != nil {
+	if err := n.rebuild("a", "new"); err != nil {
 		t.Error(err)
 	}
-	if err := n.replace("replace", "c", "arbiter", true); err != nil {
+	if err := n.rebuild("c", "arbiter"); err != nil {
 		t.Error(err)
 	}
 	n.want(t, "new v-client-0, b v-client-1, arbiter v-client-2", "arbiter b new")

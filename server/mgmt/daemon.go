@@ -152,7 +152,8 @@ func Run(ctx context.Context, cfg Config) error {
 	defer d.trail.Close()
 	d.pool, err = pool.Open(ctx, pool.Config{Address: cfg.Address, Port: cfg.Port, Dir: cfg.WorkDir,
 		Version: cfg.Version, InvitedOnly: cfg.InvitedOnly,
-		Routes: d.routes, Log: cfg.Log})
+		Receive: func(ctx context.Context, nc net.Conn) error { return d.devices.Receive(ctx, nc) },
+		Routes:  d.routes, Log: cfg.Log})
 	if err != nil {
 		return err
 	}

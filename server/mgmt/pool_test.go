@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -25,6 +26,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // TestMain looks for goroutines that are left. memberlist does not wait for the last of its
@@ -859,4 +861,26 @@ func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error 
 
 func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(snap.Progress)) error {
 	return nil
+}
+
+// OpenMove gives a brick that has nothing to send.
+func (b *memBricks) OpenMove(context.Context, string) (net.Conn, error) {
+	ours, theirs := net.Pipe()
+	go func() {
+		for q, err := snap.ReadMessage[snap.Pull](ours); err == nil; q, err = snap.ReadMessage[snap.Pull](ours) {
+			p := &snap.Parcel{Batch: fop.Batch{RoundEnds: true, Live: true}}
+			if q.Stage == snap.Finishing {
+				p.Farewell = &snap.Farewell{}
+			}
+			snap.WriteMessage(ours, p)
+		}
+	}()
+	return theirs, nil
+}
+
+func (b *memBricks) Receive(_ context.Context, _ string, nc net.Conn) error {
+	for _, err := snap.ReadMessage[snap.Parcel](nc); err == nil; _, err = snap.ReadMessage[snap.Parcel](nc) {
+		snap.WriteMessage(nc, &snap.Receipt{})
+	}
+	return nc.Close()
 }

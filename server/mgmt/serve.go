@@ -101,7 +101,7 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 	}
 	switch {
 	case err != nil:
-	case kind == mgmt.KindPeer || kind == mgmt.KindRaft || kind == mgmt.KindGossip:
+	case kind == mgmt.KindPeer || kind == mgmt.KindRaft || kind == mgmt.KindGossip || kind == mgmt.KindMove:
 		if err := d.pool.Serve(ctx, nc, kind, &from); errors.Is(err, pool.ErrRefused) {
 			visit.Log(d.cfg.Log, slog.LevelInfo, "closed a connection", "from", nc.RemoteAddr(), "reason", err)
 		} else if err != nil {

@@ -38,7 +38,8 @@ func rebuildFragments(s replicated, row func(string, float64, string)) error {
 	}
 	time.Sleep(settling)
 	old, begin := g.brick(staleBrick, 0), time.Now()
-	if err := sh("%s volume replace-brick g %s:%s %[2]s:%[3]s-new commit force", g.cli(), address, old); err != nil {
+	if err := sh("%s volume reset-brick g %s:%s start && %[1]s volume replace-brick g %[2]s:%[3]s %[2]s:%[3]s-new "+
+		"commit force", g.cli(), address, old); err != nil {
 		return err
 	}
 	for sh("cmp %s/f %[1]s-new/f", old) != nil {

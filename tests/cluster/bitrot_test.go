@@ -200,14 +200,7 @@ func TestRotBeyondRedundancy(t *testing.T) {
 }
 
 // replace gives a brick a new, empty directory.
-func (c rotting) replace(brick int) error {
-	old := c.brickNames()[brick]
-	_, err := c.try("volume", "replace-brick", "v", old, old+"new", "commit", "force")
-	if err == nil {
-		c.bricks[brick] += "new"
-	}
-	return err
-}
+func (c rotting) replace(brick int) error { return c.rebuild(brick, c.bricks[brick]+"new") }
 
 // awaitDoctor waits until the output of gofs doctor matches a regular expression.
 func (c rotting) awaitDoctor(pattern string) {

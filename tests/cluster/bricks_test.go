@@ -17,8 +17,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestBricksChange replaces a brick, resets one, and lowers and raises the replica count while a mount writes and
-// reads. No program gets an error or reads anything but what was written. At the end all bricks are equal.
+// rebuild replaces brick i by an empty directory, which healing fills. replace-brick alone would move a running brick.
+func (c *cluster) rebuild(i int, dir string) error {
+	old := c.brickNames()[i]
+	_, err := c.try("volume", "reset-brick", "v", old, "start")
+	if err == nil {
+		_, err = c.try("volume", "replace-brick", "v", old, c.addr+":"+dir, "commit", "force")
+	}
+	if err == nil {
+		c.bricks[i] = dir
+	}
+	return err
+}
+
+func (c *cluster) mustRebuild(i int, dir string) {
+	c.t.Helper()
+	if err := c.rebuild(i, dir); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// TestBricksChange moves and replaces bricks, resets one, and lowers and raises the replica count while a mount writes
+// and reads. No program gets an error or reads anything but what was written. At the end all bricks are equal.
 func TestBricksChange(t *testing.T) {
 	t.Parallel()
 	lay := arbiter
@@ -49,16 +69,16 @@ func TestBricksChange(t *testing.T) {
 	}
 	name := func(i int) string { return c.addr + ":" + c.bricks[i] }
 	step("replace a brick", func() {
-		old, gone := name(1), c.bricks[1]
-		c.bricks[1] = c.disks[1] + "/new"
-		c.must("volume", "replace-brick", "v", old, name(1), "commit", "force")
+		gone := c.bricks[1]
+		c.mustRebuild(1, c.disks[1]+"/new")
 		if _, err := os.Stat(gone + "/old/0/sub/0"); err != nil {
 			t.Errorf("what the old brick held is gone: %v", err)
 		}
 	})
-	step("replace the arbiter", func() {
+	step("replace the arbiter", func() { c.mustRebuild(2, c.disks[2]+"/new") })
+	step("move the arbiter", func() {
 		old := name(2)
-		c.bricks[2] = c.disks[2] + "/new"
+		c.bricks[2] = c.disks[2] + "/moved"
 		c.must("volume", "replace-brick", "v", old, name(2), "commit", "force")
 	})
 	step("reset a brick with a new disk", func() {
@@ -105,8 +125,8 @@ func TestBricksChange(t *testing.T) {
 	}
 }
 
-// TestDaemonDiesWhileBricksChange kills the daemon at every step of replacing a brick. Afterwards the volume has the
-// old list of bricks or the new one, all of them run, and nothing is lost.
+// TestDaemonDiesWhileBricksChange kills the daemon at every step of moving or replacing a brick. Afterwards the
+// volume has the old list of bricks or the new one, the same command completes the change, and nothing is lost.
 func TestDaemonDiesWhileBricksChange(t *testing.T) {
 	t.Parallel()
 	lay := replica3
@@ -121,11 +141,15 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 	left := func(string) bool { return alive(pid) == nil }
 	for i, step := range []struct {
 		name    string
+		moves   bool
 		reached func(fresh string) bool
-	}{{"directory", made}, {"stopped", left}, {"marked", marked}, {"marked, directory 2", marked}} {
+	}{{"directory", true, made}, {"stopped", true, left}, {"empty directory", false, made}, {"marked", false, marked},
+		{"marked, directory 2", false, marked}} {
 		fresh := fmt.Sprintf("%s/new%d", c.disks[1], i)
 		old := name(1)
-		pid = c.pid(1)
+		if pid = c.pid(1); !step.moves {
+			c.must("volume", "reset-brick", "v", old, "start")
+		}
 		ended := make(chan struct{})
 		go func() {
 			// whether it is done shows later
@@ -150,8 +174,10 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 			t.Fatalf("there is not one of the two bricks:\n%s", info)
 		}
 		if !done {
-			c.waitOnline()
-			c.must("volume", "replace-brick", "v", old, c.addr+":"+fresh, "commit", "force")
+			_, err := c.try("volume", "replace-brick", "v", old, c.addr+":"+fresh, "commit", "force")
+			if !strings.Contains(c.must("volume", "info", "v"), fresh) { // a move may also have ended by itself
+				t.Fatal(err)
+			}
 		}
 		c.bricks[1] = fresh
 		c.waitOnline()

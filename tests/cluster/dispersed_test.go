@@ -61,9 +61,7 @@ func TestDispersedHealing(t *testing.T) {
 		release()
 		c.compareWithout(others...)
 
-		old := c.brickNames()[0]
-		c.bricks[0] += "new"
-		c.must("volume", "replace-brick", "v", old, c.brickNames()[0], "commit", "force")
+		c.mustRebuild(0, c.bricks[0]+"new")
 		c.compareWithout(others...)
 		c.sh("test $(du -k %s/sparse | cut -f1) -lt 2000", c.bricks[0])
 

@@ -82,9 +82,7 @@ func TestLostDuringRebuild(t *testing.T) {
 	c.sh("cd %s && mkdir d && echo old | tee d/f >d/g && sync -f .", m.dir)
 	m.umount()
 	c.waitFor(time.Minute, c.unclean)
-	old := c.brickNames()[1]
-	c.bricks[1] += "new"
-	c.must("volume", "replace-brick", "v", old, c.brickNames()[1], "commit", "force")
+	c.mustRebuild(1, c.bricks[1]+"new")
 	c.waitOnline()
 	c.killDisk(0)
 	c.replaceLostDisk(0, "replace-brick")

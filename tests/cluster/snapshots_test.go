@@ -127,7 +127,16 @@ func (h *history) awaitHealthy() {
 	h.awaitRebuilt()
 }
 
+// replace has a brick rebuilt. The first one is then moved as well.
 func (h *history) replace(i int) {
+	h.insist("volume reset-brick v %s start", h.brickNames()[i])
+	h.replaceBrick(i)
+	if i == 0 {
+		h.replaceBrick(i)
+	}
+}
+
+func (h *history) replaceBrick(i int) {
 	old := h.brickNames()[i]
 	h.bricks[i] += "x"
 	h.insist("volume replace-brick v %s %s commit force", old, h.brickNames()[i])

@@ -1,6 +1,8 @@
 package pool
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/delay"
 )
 
@@ -68,6 +71,7 @@ func hazards() []*hazard {
 		{"stranger", hitsPool, keepsData, short, (*trial).stranger},
 		{"snapshot", hitsPool, keepsData, 0, (*trial).takeSnapshot},
 		{"grow", hitsPool, keepsData, short, (*trial).grow},
+		{"move", hitsPool, keepsData, 10 * time.Second, (*trial).keepMoving},
 		{"heal-full", hitsPool, keepsData, short, (*trial).healFull},
 		{"set-option", hitsPool, keepsData, 0, (*trial).setOption},
 	}
@@ -273,16 +277,54 @@ func (t *trial) stranger(int) func() {
 
 // command runs a command on a server that is not in trouble. It may be refused if another one is, or for a rebalance.
 func (t *trial) command(words ...string) (string, bool) {
-	healthy := 0
-	for slices.Contains(t.episode.servers(), healthy) && healthy < len(t.nodes)-1 {
-		healthy++
-	}
-	out, _, err := t.nodes[healthy].try(words...)
+	out, _, err := t.healthy().try(words...)
 	t.note("gofs %s: %v: %s", strings.Join(words, " "), err, out)
 	if err != nil && len(t.episode.servers()) == 0 && !t.grown {
 		t.broke(contained, "", "a command has failed although all servers are well")
 	}
 	return out, err == nil
+}
+
+// healthy returns the first server that has no fault in the episode, or else the last.
+func (t *trial) healthy() *node {
+	i := 0
+	for slices.Contains(t.episode.servers(), i) && i < len(t.nodes)-1 {
+		i++
+	}
+	return t.nodes[i]
+}
+
+// keepMoving moves a brick of a healthy server from one directory to the next, so that the other fault meets any step
+// of that. The last move may go on after the end.
+func (t *trial) keepMoving(int) func() {
+	n, alone := t.healthy(), len(t.episode.servers()) == 0
+	ctx, cancel := context.WithCancel(t.t.Context())
+	var wg sync.WaitGroup
+	var failure string
+	wg.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(2 * time.Second) {
+			list, _ := call(n, mgmt.VolumeInfo, &mgmt.NameReq{Name: "vol"})
+			k := slices.IndexFunc(slices.Concat(list, []mgmt.Volume{{}})[0].Bricks,
+				func(b mgmt.Brick) bool { return b.Host == n.addr })
+			if k < 0 {
+				continue
+			}
+			old, to := list[0].Bricks[k], n.path(fmt.Sprint("bricks/set", time.Now().UnixMilli(), "-0"))
+			out, err := n.replaceBrick(ctx, old.Name(), n.addr+":"+to)
+			if t.note("the move of %s to %s: %v: %s", old.Path, to, err, out); err == nil {
+				os.RemoveAll(old.Path)
+			} else if alone && bytes.Contains(out, []byte("was not moved")) {
+				failure = string(out)
+			}
+		}
+	})
+	t.t.Cleanup(wg.Wait)
+	return func() {
+		cancel()
+		if wg.Wait(); failure != "" {
+			t.broke(repairable, "", "a move has failed although all servers are well: %s", failure)
+		}
+	}
 }
 
 // A snapshot was taken between two instants.

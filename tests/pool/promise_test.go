@@ -39,7 +39,7 @@ var (
 
 func TestPromisesOfArbiter(t *testing.T) {
 	runTrial(t, "arbiter write-back quota slow-link relay: slow-server 2 + lost-disk 1 + kill-mount 1, "+
-		"cut-client 0 around snapshot, stop 0 + power 1, power 0 + power 1 + power 2")
+		"move around cut-client 0 around snapshot, stop 0 + power 1, power 0 + power 1 + power 2")
 }
 
 func TestPromisesOfSeveralSets(t *testing.T) {
@@ -48,8 +48,8 @@ func TestPromisesOfSeveralSets(t *testing.T) {
 }
 
 func TestPromisesOfDispersal(t *testing.T) {
-	runTrial(t, "2+1 write-back sync-page secondary: rot 0 + crash-client 1, cut-client 0 around set-option, "+
-		"stop 2 + power 0")
+	runTrial(t, "2+1 write-back sync-page secondary: rot 0 + crash-client 1, "+
+		"move around cut-client 0 around set-option, stop 2 + power 0")
 }
 
 // The frozen client wakes up with the old list of bricks.

@@ -85,7 +85,7 @@ func TestRelayedWrites(t *testing.T) {
 
 	first.must("volume", "replace-brick", "vol", first.addr+":"+first.path("bricks/vol"),
 		first.addr+":"+first.path("bricks/new"), "commit", "force")
-	writeUntil("after a replacement", (*node).fetched, second, third)
+	writeUntil("after a move", (*node).fetched, second, third)
 
 	p.sh("ip -n %s rule add to %s ipproto tcp dport 49152-65534 blackhole", third.ns, second.addr)
 	writeUntil("behind a firewall", (*node).missed, third)

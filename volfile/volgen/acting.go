@@ -43,11 +43,13 @@ const (
 	ScrubPaused = "pause"
 )
 
-// The options of automatic repair.
+// The options of automatic repair and balancing.
 const (
 	AutoRepair          = "cluster.auto-repair"
 	AutoRepairDiskDelay = "cluster.auto-repair-disk-delay"
 	AutoRepairNodeDelay = "cluster.auto-repair-node-delay"
+	AutoBalance         = "cluster.auto-balance"
+	AutoBalanceDelay    = "cluster.auto-balance-delay"
 	longestDelay        = 365 * 86400 // seconds
 )
 
@@ -200,6 +202,10 @@ var acting = []spec{
 		"Seconds after which the bricks of a failed disk are rebuilt."},
 	{AutoRepairNodeDelay, daemon, "auto-repair-node-delay", count, 1, longestDelay, none, onBoth,
 		"Seconds after which the bricks of an offline server are rebuilt."},
+	{AutoBalance, daemon, "auto-balance", boolean, 0, 0, none, onBoth,
+		"Move bricks from full devices to emptier ones. Only for volumes that were created by size, and on for those."},
+	{AutoBalanceDelay, daemon, "auto-balance-delay", count, 1, longestDelay, none, onBoth,
+		"Seconds after a device was added, or the devices became unevenly used, until bricks are moved."},
 	{"cluster.heal-timeout", daemon, "heal-timeout", count, 5, inf, none, onBoth,
 		"Seconds between the heal daemon's periodic checks for pending heals."},
 	{"cluster.shd-max-threads", daemon, "shd-max-threads", number, 1, 64, none, onBoth,

@@ -192,7 +192,7 @@ func valueOf(v *Volume, r row) Value {
 	if r.key == "cluster.quorum-type" && v.replicated() {
 		return Value{r.key, defaultQuorum(v.Replica), false}
 	}
-	if r.key == AutoRepair && v.Provisioned {
+	if (r.key == AutoRepair || r.key == AutoBalance) && v.Provisioned {
 		return Value{r.key, "on", r.marked}
 	}
 	return Value{r.key, r.def, r.marked}

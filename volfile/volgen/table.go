@@ -353,6 +353,8 @@ var table = []row{
 	{AutoRepair, "off", true},
 	{AutoRepairDiskDelay, "300", true},
 	{AutoRepairNodeDelay, "1800", true},
+	{AutoBalance, "off", true},
+	{AutoBalanceDelay, "300", true},
 	{GlusterClients, "off", true},
 }
 

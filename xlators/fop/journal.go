@@ -18,6 +18,9 @@ const (
 // JournalFile is the path of a brick's journal below HiddenDir.
 const JournalFile = "unlink/gofs-journal"
 
+// FullHealFile exists below HiddenDir while a "heal full" of the brick is unfinished.
+const FullHealFile = "gofs-heal-full"
+
 // MaxRecords is how many operations of an epoch may be undecided at once, so that its verdict fits in a message.
 const MaxRecords = 2048
 

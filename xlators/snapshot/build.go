@@ -139,7 +139,7 @@ func fill(ctx context.Context, f *os.File, src Source, id fop.SnapshotID, in *fo
 // setAttributes sets the owner first, since that removes capabilities, and the times last.
 func (b *Builder) setAttributes(ctx context.Context, in *fop.InodeState) error {
 	q := &fop.SetattrReq{Req: own(), GFID: in.GFID, Valid: fop.SetUID | fop.SetGID, UID: in.UID, GID: in.GID,
-		Mode: in.Mode, Atime: in.Atime, Mtime: in.Mtime, Ctime: in.Ctime}
+		Mode: in.Mode, Atime: in.Atime, Mtime: in.Mtime, Ctime: in.Ctime, Writer: in.Writer}
 	_, err := b.Top.Setattr(ctx, q)
 	if err == nil {
 		err = b.setXattrs(ctx, in.GFID, withFullHeal(in))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"io"
 	"math"
 	"os"
@@ -124,6 +125,27 @@ func (v *savedSums) read(b []byte, off int64) (int, error) {
 		}
 	}
 	return copy(b, data[off%blockSize:]), err
+}
+
+// lostIn returns where a hole from off to end has the first block that should have data, or else end.
+func (v *savedSums) lostIn(off, end int64) (int64, error) {
+	zeros := blocksum.Of(nil)
+	hasData := func(sum uint32) bool { return sum != blocksum.Unknown && sum != zeros }
+	for block, last := off/blockSize, blocksum.Count(min(end, v.length)); block < last; {
+		page := block / blocksum.PerPage
+		sums, err := v.get(fop.Span{Off: block, End: min((page+1)*blocksum.PerPage, last)})
+		if k := slices.IndexFunc(sums, hasData); err != nil || k >= 0 {
+			return max((block+int64(k))*blockSize, off), err
+		}
+		next, err := v.f.Seek(v.table+(page+1)*blocksum.PageSize, unix.SEEK_DATA)
+		if v.table == 0 || errors.Is(err, syscall.ENXIO) {
+			break
+		} else if err != nil {
+			return off, err
+		}
+		block = (next - v.table) / blocksum.PageSize * blocksum.PerPage
+	}
+	return end, nil
 }
 
 // recompute updates the checksums after n > 0 bytes have been written at off.
@@ -251,17 +273,7 @@ func (s *Store) Rotten(ctx context.Context) (paths []string) {
 		if len(paths) == most {
 			break
 		}
-		id, g := of.ID, of.GFID
-		path := ""
-		for g != fop.RootGFID && len(path) < unix.PathMax {
-			in, err := s.Inode(ctx, id, g)
-			if err != nil || len(in.Links) == 0 {
-				path = "<gfid:" + g.String() + ">" + path
-				break
-			}
-			path, g = "/"+in.Links[0].Name+path, in.Links[0].Parent
-		}
-		paths = append(paths, path)
+		paths = append(paths, s.pathIn(ctx, of.ID, of.GFID))
 	}
 	slices.Sort(paths)
 	return slices.Compact(paths)

@@ -15,7 +15,7 @@ import (
 
 // Delete ends a snapshot, if the brick has it. Its space comes back with the next Sweep.
 func (s *Store) Delete(id fop.SnapshotID) error {
-	s.edit.Lock()
+	s.lockToDelete(id)
 	defer s.edit.Unlock()
 	c := slices.Clone(*s.chain.Load())
 	own, _ := c.from(id)
@@ -30,6 +30,20 @@ func (s *Store) Delete(id fop.SnapshotID) error {
 	s.listings.Purge()
 	s.changes.Purge()
 	return nil
+}
+
+// lockToDelete locks edit once the Sender, if there is one, no longer needs a snapshot. The Sender's lock comes first.
+func (s *Store) lockToDelete(id fop.SnapshotID) {
+	for {
+		x := s.sender.Load()
+		if x != nil {
+			x.beforeDelete(id)
+		}
+		if s.edit.Lock(); s.sender.Load() == x {
+			return
+		}
+		s.edit.Unlock()
+	}
 }
 
 // Sweep removes the layers of deleted snapshots, while the brick serves. It can be interrupted and repeated.

@@ -7,6 +7,8 @@
 // look in its layer, then in each newer one, and finally in the live brick. So taking a snapshot costs a few mkdirs, a
 // change consults one layer however many there are, and a layer lists exactly what has changed until the next one.
 //
+// The same three kinds of keys serve to copy a running brick with its snapshots, when it moves (send.go).
+//
 // Invariants:
 //
 //  1. An old value reaches the disk no later than the change that replaces it (layers.go).
@@ -17,7 +19,7 @@
 //
 // # Locks
 //
-//	Store.upkeep
+//	Store.upkeep | Sender.mu
 //	  name locks, ascending; a namespace operation holds them across the call to the child
 //	    one inode lock; opening, creating and removing the inode hold it across the call to the child
 //

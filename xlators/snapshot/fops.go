@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"syscall"
@@ -13,7 +14,8 @@ import (
 
 // create performs an operation that gives inode g, which may be new, a new name.
 func create[Q, R any](ctx context.Context, s *Store, by *fop.Caller, at fop.Link, g fop.GFID,
-	do func(context.Context, Q) (*R, error), q Q) (*R, error) {
+	do func(context.Context, Q) (*R, error), q Q) (r *R, err error) {
+	defer func() { s.tracker().noteNames(err, []fop.Link{at}, g) }()
 	if !s.active() {
 		return do(ctx, q)
 	}
@@ -27,7 +29,7 @@ func create[Q, R any](ctx context.Context, s *Store, by *fop.Caller, at fop.Link
 	if err != nil {
 		return nil, err
 	}
-	r, err := do(ctx, q)
+	r, err = do(ctx, q)
 	if err != nil { // a client that keeps trying on a full disk must not fill the reserve with records
 		if now, err := s.liveName(ctx, at); err == nil && !now.Known() {
 			s.forgetName(&name)
@@ -42,6 +44,7 @@ func create[Q, R any](ctx context.Context, s *Store, by *fop.Caller, at fop.Link
 func (s *Store) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	r, err := create(ctx, s, q.Caller, fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID, s.disk.Create, q)
 	if err == nil {
+		s.tracker().noteData(q.GFID, fop.From(0)) // an earlier file may have had its GFID
 		r.File = &file{xlator.PassFile{Child: r.File}, s, q.GFID, q.Flags}
 	}
 	return r, err
@@ -52,7 +55,11 @@ func (s *Store) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, er
 }
 
 func (s *Store) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return create(ctx, s, q.Caller, fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID, s.disk.Mknod, q)
+	r, err := create(ctx, s, q.Caller, fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID, s.disk.Mknod, q)
+	if err == nil && r.Iatt.Nlink == 1 { // otherwise it has only linked a file
+		s.tracker().noteData(q.GFID, fop.From(0))
+	}
+	return r, err
 }
 
 func (s *Store) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
@@ -66,6 +73,11 @@ func (s *Store) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, erro
 // remove performs an unlink or rmdir.
 func remove[Q any](ctx context.Context, s *Store, by *fop.Caller, at fop.Link,
 	do func(context.Context, Q) (*fop.RemoveReply, error), q Q) (r *fop.RemoveReply, err error) {
+	defer func() {
+		if t := s.tracker(); t != nil {
+			t.noteNames(err, []fop.Link{at}, cmp.Or(r, &fop.RemoveReply{}).Iatt.GFID)
+		}
+	}()
 	if !s.active() {
 		return do(ctx, q)
 	}
@@ -95,6 +107,7 @@ func (s *Store) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 }
 
 func (s *Store) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.RenameReply, err error) {
+	defer func() { s.noteRename(ctx, q, r, err) }()
 	if !s.active() {
 		return s.disk.Rename(ctx, q)
 	}
@@ -129,6 +142,26 @@ func (s *Store) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.RenameRepl
 	return r, err
 }
 
+func (s *Store) noteRename(ctx context.Context, q *fop.RenameReq, r *fop.RenameReply, err error) {
+	t := s.tracker()
+	if t == nil {
+		return
+	}
+	links := []fop.Link{{Parent: q.OldParent, Name: q.OldName}, {Parent: q.NewParent, Name: q.NewName}}
+	r = cmp.Or(r, &fop.RenameReply{})
+	other := r.Replaced
+	if q.Flags == fop.RenameExchange { // if it has moved on since, that operation notes it
+		other, _ = s.liveName(ctx, links[0])
+	}
+	t.noteNames(err, links, r.Iatt.GFID, other.GFID)
+}
+
+// changed notes a change of attributes when it has ended. Only then is it known whether there is a tracker.
+func (s *Store) changed(g fop.GFID) { s.tracker().noteInode(g) }
+
+// changedData is changed for a range of data.
+func (s *Store) changedData(g fop.GFID, span fop.Span) { s.tracker().noteData(g, span) }
+
 // unless performs a change, unless saving the old state has failed with err.
 func unless[Q, R any](ctx context.Context, err error, do func(context.Context, Q) (*R, error), q Q) (*R, error) {
 	if err != nil {
@@ -138,18 +171,22 @@ func unless[Q, R any](ctx context.Context, err error, do func(context.Context, Q
 }
 
 func (s *Store) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	defer s.changed(q.GFID)
 	return unless(ctx, s.beforeAttributes(ctx, q.Caller, q.GFID), s.disk.Setattr, q)
 }
 
 func (s *Store) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	defer s.changed(q.GFID)
 	return unless(ctx, s.beforeAttributes(ctx, q.Caller, q.GFID), s.disk.Setxattr, q)
 }
 
 func (s *Store) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	defer s.changed(q.GFID)
 	return unless(ctx, s.beforeAttributes(ctx, q.Caller, q.GFID), s.disk.Removexattr, q)
 }
 
 func (s *Store) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	defer s.changedData(q.GFID, fop.From(int64(q.Size)))
 	return unless(ctx, s.beforeChange(ctx, q.Caller, q.GFID, fop.DataStream, int64(q.Size), 0), s.disk.Truncate, q)
 }
 
@@ -161,6 +198,7 @@ func (s *Store) beforeCounters(ctx context.Context, by *fop.Caller, g fop.GFID, 
 	}
 	err := s.beforeAttributes(ctx, by, g)
 	if err != nil && !slices.ContainsFunc(deltas, func(x fop.Xattr) bool { return !isMark(x) }) {
+		s.tracker().noteUnsaved(g, fop.Span{})
 		return nil
 	}
 	return err
@@ -173,6 +211,7 @@ func (s *Store) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 				"error", err)
 		}
 	}
+	defer s.changed(q.GFID)
 	return unless(ctx, s.beforeCounters(ctx, q.Caller, q.GFID, q.Deltas), s.disk.Xattrop, q)
 }
 
@@ -182,11 +221,18 @@ func (s *Store) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRep
 			return nil, err
 		}
 	}
-	return s.disk.Release(ctx, q)
+	r, err := s.disk.Release(ctx, q)
+	for i := range q.Items {
+		if len(q.Items[i].Undo) > 0 {
+			s.changed(q.Items[i].GFID)
+		}
+	}
+	return r, err
 }
 
 func (s *Store) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if q.Flags&syscall.O_TRUNC != 0 {
+		defer s.changedData(q.GFID, fop.From(0))
 		if err := s.beforeChange(ctx, q.Caller, q.GFID, fop.DataStream, 0, 0); err != nil {
 			return nil, err
 		}
@@ -215,7 +261,16 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		off = attributesOnly
 	}
 	err := f.s.beforeChange(ctx, q.Caller, f.gfid, fop.DataStream, off, int64(len(q.Data)))
-	return unless(ctx, err, f.Child.Writev, q)
+	r, err := unless(ctx, err, f.Child.Writev, q)
+	switch {
+	case off != attributesOnly:
+		f.s.changedData(f.gfid, spanOf(off, int64(len(q.Data))))
+	case err == nil:
+		f.s.changedData(f.gfid, fop.From(int64(r.Pre.Size)))
+	case fop.MayHaveChanged(err):
+		f.s.changedData(f.gfid, fop.From(0))
+	}
+	return r, err
 }
 
 func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
@@ -223,6 +278,7 @@ func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeRe
 	if q.Mode&^unix.FALLOC_FL_KEEP_SIZE == 0 {
 		off = attributesOnly
 	}
+	defer f.s.changedData(f.gfid, spanOf(q.Off, q.Len))
 	return unless(ctx, f.s.beforeChange(ctx, q.Caller, f.gfid, fop.DataStream, off, 0), f.Child.Fallocate, q)
 }
 
@@ -234,6 +290,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	if err := to.s.beforeChange(ctx, q.Caller, to.gfid, fop.DataStream, q.DstOff, 0); err != nil {
 		return nil, err
 	}
+	defer to.s.changedData(to.gfid, spanOf(q.DstOff, q.Len))
 	return f.Child.CopyFileRange(ctx, q, to.Child)
 }
 
@@ -263,7 +320,10 @@ func (c control) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error)
 // A healer asks for evidence when the copy has been outvoted. With checksums, snapshots find the bad blocks themselves.
 func (c control) Rot(ctx context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	var err error
-	if q.Step == fop.RotCondemn {
+	if q.Step == fop.RotRepair {
+		defer func() { c.s.tracker().noteUnsaved(q.GFID, q.Span) }()
+	} else if q.Step == fop.RotCondemn {
+		defer c.s.changedData(q.GFID, q.Span)
 		err = c.s.beforeChange(ctx, q.Caller, q.GFID, fop.DataStream, q.Span.Off, 0)
 	} else if q.Step == fop.RotKeep && !c.s.disk.KeepsChecksums() {
 		err = c.s.markSuspect(q.GFID)

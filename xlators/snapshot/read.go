@@ -19,18 +19,23 @@ import (
 
 // liveInode reads an inode from the brick. A file that is deleted but still open counts as absent.
 func (s *Store) liveInode(ctx context.Context, g fop.GFID) (*fop.InodeState, error) {
-	h := own()
-	st, err := s.disk.Stat(ctx, &fop.StatReq{Req: h, GFID: g})
+	st, err := s.disk.Stat(ctx, &fop.StatReq{Req: own(), GFID: g})
 	if fop.IsGone(err) || err == nil && st.Iatt.Nlink == 0 {
 		return noInode(g), nil
 	} else if err != nil {
 		return nil, err
 	}
+	return s.describeLive(ctx, st.Iatt)
+}
+
+// describeLive adds the rest of an inode's state to its attributes.
+func (s *Store) describeLive(ctx context.Context, a fop.Iatt) (*fop.InodeState, error) {
+	h, g := own(), a.GFID
 	xs, err := s.liveXattrs(ctx, g)
 	if err != nil {
 		return nil, err
 	}
-	in := &fop.InodeState{Iatt: st.Iatt, Xattrs: xs}
+	in := &fop.InodeState{Iatt: a, Xattrs: xs}
 	slices.SortFunc(in.Xattrs, func(a, b fop.Xattr) int { return cmp.Compare(a.Name, b.Name) })
 	if in.Type == fop.TypeLink {
 		link, err := s.disk.Readlink(ctx, &fop.ReadlinkReq{Req: h, GFID: g})
@@ -162,9 +167,7 @@ func (s *Store) streamIn(c chain, g fop.GFID, of fop.Stream) (string, error) {
 
 // reading calls f with the layers of a snapshot, while inode g is locked for reading.
 func reading[R any](s *Store, id fop.SnapshotID, g fop.GFID, f func(chain) (R, error)) (none R, _ error) {
-	lock := s.inodeLock(g)
-	lock.RLock()
-	defer lock.RUnlock()
+	defer s.readLockInode(g)()
 	c, err := s.chain.Load().from(id)
 	if err != nil {
 		return none, err
@@ -184,6 +187,18 @@ func (s *Store) Inode(ctx context.Context, id fop.SnapshotID, g fop.GFID) (*fop.
 		}
 		return in, err
 	})
+}
+
+// pathIn returns a path of an inode in a snapshot, for a message. That of the root is "".
+func (s *Store) pathIn(ctx context.Context, id fop.SnapshotID, g fop.GFID) (path string) {
+	for g != fop.RootGFID && len(path) < unix.PathMax {
+		in, err := s.Inode(ctx, id, g)
+		if err != nil || len(in.Links) == 0 {
+			return "<gfid:" + g.String() + ">" + path
+		}
+		path, g = "/"+in.Links[0].Name+path, in.Links[0].Parent
+	}
+	return path
 }
 
 // Name returns the inode that a name referred to in a snapshot, or the zero GFID.

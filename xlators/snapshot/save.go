@@ -172,6 +172,9 @@ func (s *Store) BeforeLogChange(g fop.GFID, off int64) error {
 	return s.beforeChange(context.Background(), own().Caller, g, fop.LogStream, off, 0)
 }
 
+// AfterLogChange must follow each change of a redo log, even one that has failed.
+func (s *Store) AfterLogChange(g fop.GFID) { s.changed(g) }
+
 // A savedName is a name that is about to change.
 type savedName struct {
 	fop.Link

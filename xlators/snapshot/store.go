@@ -60,6 +60,8 @@ type Store struct {
 	inodes    [stripes]inodeStripe
 	temporary atomic.Uint64 // numbers temporary files
 
+	sender atomic.Pointer[Sender] // nil unless the brick is being copied
+
 	// Large results are read in pages, and need not be computed again for each.
 	listings *lru.Cache[listingKey, []fop.Binding]
 	changes  *lru.Cache[listingKey, []fop.GFID]
@@ -210,6 +212,12 @@ func (s *Store) lockInode(g fop.GFID) (unlock func()) {
 	l := s.inodeLock(g)
 	l.Lock()
 	return l.Unlock
+}
+
+func (s *Store) readLockInode(g fop.GFID) (unlock func()) {
+	l := s.inodeLock(g)
+	l.RLock()
+	return l.RUnlock
 }
 
 func (s *Store) lockNames(names ...fop.Link) (unlock func()) {

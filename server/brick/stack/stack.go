@@ -206,6 +206,7 @@ func (l savedLogs) change(g fop.GFID, off int64, do func() error) error {
 	if err := l.store.BeforeLogChange(g, off); err != nil {
 		return err
 	}
+	defer l.store.AfterLogChange(g)
 	return do()
 }
 

@@ -6,9 +6,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
+	"net"
 	"os/exec"
 	"strings"
+	"sync"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 )
 
@@ -38,4 +42,47 @@ func (s *Supervisor) RunTask(ctx context.Context, t snap.Task, source *Spec, rep
 		return errors.New(strings.TrimSpace(complaint.String()))
 	}
 	return err
+}
+
+// Receive runs a snap.Receive task for the brick with this volfile, and connects it to a stream, which it closes. It
+// returns when either has ended, or ctx.
+func (s *Supervisor) Receive(ctx context.Context, volfile string, nc net.Conn) error {
+	var complaint bytes.Buffer
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer nc.Close()
+	cmd := exec.CommandContext(ctx, s.cfg.Exe, "brick", "--task")
+	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", nc, &complaint
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	} else if err := cmd.Start(); err != nil {
+		return err
+	}
+	wg.Go(func() { // if the process has ended, Wait says why
+		defer in.Close()
+		if json.NewEncoder(in).Encode(snap.Task{Kind: snap.Receive, Volfile: volfile}) == nil {
+			_, _ = io.Copy(in, nc)
+		}
+	})
+	if err = cmd.Wait(); err != nil && complaint.Len() > 0 {
+		return errors.New(strings.TrimSpace(complaint.String()))
+	}
+	return err
+}
+
+// OpenMove opens the stream from which a running brick is pulled.
+func (s *Supervisor) OpenMove(ctx context.Context, path string) (net.Conn, error) {
+	k := s.of(path)
+	if k == nil {
+		return nil, errors.New("the brick is not running")
+	}
+	nc, err := new(net.Dialer).DialContext(ctx, "unix", Socket(s.cfg.RunDir, &k.spec))
+	if err != nil {
+		return nil, errors.New("the brick is not running")
+	}
+	if _, err := nc.Write([]byte(mgmt.Magic + string(mgmt.KindMove))); err != nil {
+		return nil, errors.Join(err, nc.Close())
+	}
+	return nc, nil
 }

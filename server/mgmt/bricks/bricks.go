@@ -44,6 +44,8 @@ type Processes interface {
 	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error
 	PurgeShards(ctx context.Context, volume string) error
 	RunTask(ctx context.Context, t snap.Task, source *brickproc.Spec, report func(snap.Progress)) error
+	OpenMove(ctx context.Context, path string) (net.Conn, error)
+	Receive(ctx context.Context, volfile string, nc net.Conn) error
 	Close()
 }
 

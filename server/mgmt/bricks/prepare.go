@@ -48,8 +48,13 @@ type prepared struct {
 	parentMode fs.FileMode // before protect changed it; 0 if it did not
 }
 
-// used tells whether the directory has come to be the brick that it was prepared for.
+// used tells whether the directory has come to be the brick that it was prepared for, or a move is filling it.
 func (p *prepared) used(s *store.State) bool {
+	for _, j := range s.Moves() {
+		if j.Move.To.Node == p.brick.Node && j.Move.To.Path == p.path {
+			return true
+		}
+	}
 	b, ok := s.BrickAt(p.volumeID, p.brick.Node, p.path)
 	return ok && b.Disk == p.brick.Disk
 }

@@ -3,7 +3,11 @@ package bricks
 import (
 	"context"
 	"fmt"
+	"net"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -18,4 +22,29 @@ func (b *Bricks) RunTask(ctx context.Context, t *snap.Task, source *store.Brick,
 		return b.procs.RunTask(ctx, *t, new(specOf(v, source)), report)
 	}
 	return fmt.Errorf("brick %s has been removed", source.Name())
+}
+
+// OpenMove opens the stream from which a running brick of this node is pulled; see snap.Pull.
+func (b *Bricks) OpenMove(ctx context.Context, path string) (net.Conn, error) {
+	return b.procs.OpenMove(ctx, path)
+}
+
+// Receive fills the directory of a brick's volfile from a stream, which it closes.
+func (b *Bricks) Receive(ctx context.Context, volfile string, nc net.Conn) error {
+	return b.procs.Receive(ctx, volfile, nc)
+}
+
+// Occupied estimates the bytes on a brick of this node. Nobody counts those of one without a size limit, so it returns
+// all that is used of its filesystem.
+func Occupied(v *store.Volume, b store.Brick) uint64 {
+	var fs unix.Statfs_t
+	switch {
+	case v.IsArbiter(v.Index(b.Holder())):
+		return 0
+	case v.Provision != nil:
+		return usagefile.Total(b.Path)
+	case unix.Statfs(b.Path, &fs) != nil:
+		return 0
+	}
+	return (fs.Blocks - fs.Bfree) * uint64(fs.Frsize)
 }

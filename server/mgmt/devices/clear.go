@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/pkg/xattr"
@@ -115,8 +116,7 @@ func remove(x *store.Discard) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case errors.Is(err, xattr.ENOATTR):
-		if entries, err := os.ReadDir(x.Path); err != nil || len(entries) > 1 ||
-			len(entries) == 1 && entries[0].Name() != fop.HiddenDir {
+		if hasFiles(x.Path) {
 			return errForeign
 		}
 	case err != nil:
@@ -128,9 +128,20 @@ func remove(x *store.Discard) error {
 	_, notCloning := os.Lstat(filepath.Join(x.Path, fop.HiddenDir, snap.CloningMarker))
 	if (x.Unused || id == nil) && !errors.Is(err, fs.ErrNotExist) && notCloning != nil {
 		return errForeign
+	} else if x.Unused && x.Device == "" && notCloning != nil && hasFiles(x.Path) { // no move has put them there
+		return errForeign
 	}
-	if err := errors.Join(limitProject(x.Path, 0), os.RemoveAll(x.Path)); err != nil {
+	if err = errors.Join(limitProject(x.Path, 0), os.RemoveAll(x.Path)); errors.Is(err, syscall.EBUSY) {
+		err = xattr.LRemove(x.Path, fop.VolumeIDXattr) // a person has named a mount point, which is empty now
+	}
+	if err != nil && !errors.Is(err, xattr.ENOATTR) {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(x.Path))
+}
+
+// hasFiles reports whether a directory may have more than an empty brick has.
+func hasFiles(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != fop.HiddenDir })
 }

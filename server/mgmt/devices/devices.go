@@ -49,11 +49,14 @@ type Devices struct {
 	mu     sync.Mutex
 	busy   map[string]bool      // guarded by mu; the paths of bricks that are being made or removed
 	clones map[string]*progress // guarded by mu; by the Order of their reservations
+	// arrivals end the streams that are filling directories, by their paths; guarded by mu.
+	arrivals map[string]context.CancelFunc
 }
 
 // New creates the Devices of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, b *bricks.Bricks, mounts string, routes mgmt.Routes, log *slog.Logger) *Devices {
-	ds := &Devices{pool: p, bricks: b, mounts: mounts, log: log, busy: map[string]bool{}}
+	ds := &Devices{pool: p, bricks: b, mounts: mounts, log: log, busy: map[string]bool{},
+		arrivals: map[string]context.CancelFunc{}}
 	mgmt.MemberClaimDevice.Handle(routes, ds.claim)
 	mgmt.MemberReleaseDevice.Handle(routes, mgmt.Done(ds.release))
 	mgmt.MemberDevices.Handle(routes, ds.survey)
@@ -231,6 +234,9 @@ func (ds *Devices) strays(d *store.Device) (out []string, err error) {
 	}
 	for _, x := range s.Discards {
 		know(x.Brick)
+	}
+	for _, j := range s.Moves() {
+		know(j.Move.To)
 	}
 	for _, e := range entries {
 		if path := filepath.Join(d.Dir, e.Name()); !known[path] && isBrick(path) {

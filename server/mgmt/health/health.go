@@ -93,7 +93,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 
 // current returns the moves of h without those that have ended or become needless since the leader's last look.
 func current(s *store.State, h *mgmt.Health) []mgmt.Move {
-	offline, filling := map[string]bool{}, map[string]bool{}
+	offline, filling := map[string]bool{}, map[string]bool{} // offline has all bricks
 	for _, b := range h.Bricks {
 		offline[b.Name()] = b.State != mgmt.BrickOnline
 	}
@@ -103,6 +103,9 @@ func current(s *store.State, h *mgmt.Health) []mgmt.Move {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(h.Moves), func(m mgmt.Move) bool {
+		if _, exists := offline[m.Brick]; m.Live {
+			return !exists || m.Job != "" && s.JobWithID(m.Volume, m.Job) == nil
+		}
 		return !offline[m.Brick] && !filling[m.Brick]
 	})
 }

@@ -1,7 +1,8 @@
 // Package placement chooses the devices for the bricks of a volume. Everything here is a pure function.
 //
 // No two bricks of a replica set are on one node. They are in different zones where that is possible, and there on the
-// devices with the most free space. A volume is one set if one is large enough. Else each set is as large as it can be.
+// devices that end up with the smallest share allocated, so that large and small ones fill up together. A volume is one
+// set if one is large enough. Else each set is as large as it can be.
 package placement
 
 import (
@@ -234,20 +235,37 @@ func (p *plan) takes(d *mgmt.Device, i int, size uint64) bool {
 func (p *plan) next(others []*mgmt.Device, i int, size uint64) (best *mgmt.Device) {
 	fewest := 0
 	for _, d := range p.usable {
-		inZone, onNode := 0, false
-		for _, o := range others {
-			if onNode = onNode || o.NodeID == d.NodeID; o.Zone == d.Zone {
-				inZone++
-			}
-		}
-		if onNode || p.StrictZones && inZone > 0 || !p.takes(d, i, size) {
-			continue
-		}
-		if best == nil || cmp.Or(cmp.Compare(inZone, fewest), cmp.Compare(best.Free, d.Free)) < 0 {
+		inZone, ok := p.suits(d, others, i, size)
+		if ok && (best == nil || cmp.Or(cmp.Compare(inZone, fewest), cmp.Compare(left(best, size), left(d, size)),
+			cmp.Compare(best.Free, d.Free)) < 0) {
 			best, fewest = d, inZone
 		}
 	}
 	return best
+}
+
+// left is the share of a device that is free once it has a brick of this size.
+func left(d *mgmt.Device, size uint64) float64 {
+	return float64(d.Free-size) / float64(max(d.Size, d.Free, 1))
+}
+
+// suits tells whether a device can hold brick i beside the others of its set, and how many of them are in its zone.
+func (p *plan) suits(d *mgmt.Device, others []*mgmt.Device, i int, size uint64) (inZone int, ok bool) {
+	onNode := false
+	for _, o := range others {
+		if onNode = onNode || o.NodeID == d.NodeID; o.Zone == d.Zone {
+			inZone++
+		}
+	}
+	return inZone, !onNode && !(p.StrictZones && inZone > 0) && p.takes(d, i, size)
+}
+
+// IsNoWorse tells whether a brick may move from one device to another without getting closer to the rest of its set.
+func IsNoWorse(to, from *mgmt.Device, q Replacement) bool {
+	p := &plan{Placement: q.Rule}
+	was, _ := p.suits(from, q.Others, q.Position, 0)
+	inZone, ok := p.suits(to, q.Others, q.Position, q.Size)
+	return ok && inZone <= was && online(to) && p.matches(to)
 }
 
 func zoneOf(d *mgmt.Device) string { return d.Zone }

@@ -1,5 +1,6 @@
-// Package planner decides which bricks the pool rebuilds, where and when (docs/repair.md). It does no I/O and reads no
-// clock: the leader shows it the configuration and the pool's health, and carries out the moves that are ready.
+// Package planner decides which bricks the pool rebuilds (docs/repair.md) or moves (moves.go), where and when. It does
+// no I/O and reads no clock: the leader shows it the configuration and the pool's health, and carries out the moves
+// that are ready.
 //
 // A brick that has been offline for its delay is replaced by an empty one on the device that package placement chooses.
 // Healing then fills that. For example, a set has bricks on servers a, b and c, and b's disk fails. Five minutes later
@@ -42,6 +43,10 @@ const (
 type Planner struct {
 	failures map[string]failure // by the name of the brick
 	level    map[string]bool    // names of bricks that had nothing which the others lack, when they were last online
+
+	refused map[string]failure // moves of running bricks that could not begin, by the name of the brick
+	uneven  time.Time          // since when balancing has had work, with this number of spares
+	spares  int
 }
 
 // A failure is an uninterrupted time for which a brick has been offline for one cause.
@@ -59,18 +64,25 @@ type failure struct {
 
 // Refused notes that a move which was ready could not begin.
 func (p *Planner) Refused(m *mgmt.Move, why error, now time.Time) {
-	if f, ok := p.failures[m.Brick]; ok {
+	list := p.failures
+	if m.Live {
+		if p.refused == nil {
+			p.refused = map[string]failure{}
+		}
+		list = p.refused
+	}
+	if f, ok := list[m.Brick]; ok || m.Live {
 		f.pause = min(max(2*f.pause, firstRetry), lastRetry)
 		f.refusal, f.retry = why.Error(), now.Add(f.pause)
 		if !slices.Contains(f.tried, m.Device) {
 			f.tried = append(f.tried, m.Device)
 		}
-		p.failures[m.Brick] = f
+		list[m.Brick] = f
 	}
 }
 
-// Plan returns the moves that have begun, and then one for each failed brick, the most urgent first. h has been through
-// doctor.Examine, and its Time is the present.
+// Plan returns the repairs that have begun, then one for each failed brick, the most urgent first, and then the moves
+// of running bricks. h has been through doctor.Examine, and its Time is the present.
 func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
 	pool := survey(s, h)
 	p.track(pool)
@@ -87,7 +99,10 @@ func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
 			moves = append(moves, pool.decide(b, p.failures[b.Name()]))
 		}
 	}
-	return moves
+	repairing := slices.ContainsFunc(moves, func(m mgmt.Move) bool {
+		return m.State != mgmt.MoveBlocked && m.State != mgmt.MoveStalled
+	})
+	return append(moves, p.moveRunning(pool, h.Jobs, repairing)...)
 }
 
 // track keeps the failures that have lasted. A delay starts over for as long as repairs are held back. Otherwise the
@@ -137,10 +152,11 @@ func (pool *pool) decide(b brick, f failure) mgmt.Move {
 	}
 	d, err := pool.spare(b, m.Size, f.tried)
 	if err != nil {
+		pool.starved[b.set] = true
 		return wait(mgmt.MoveBlocked, err.Error())
 	}
 	m.To, m.Device = d.Host+":"+d.Path, d.ID
-	d.Free -= m.Size
+	d.Free, d.Promised = d.Free-m.Size, d.Promised+m.Size
 	switch {
 	case pool.busy[b.set]:
 		return wait(mgmt.MoveQueued, "another brick of its set is being rebuilt")
@@ -169,12 +185,15 @@ func (pool *pool) spare(b brick, size uint64, tried []string) (*mgmt.Device, err
 // StillApplies reports whether a move that was ready still fits the configuration, which commands may have changed.
 func StillApplies(s *store.State, m *mgmt.Move) bool {
 	v, d := s.Volumes[m.Volume], s.Devices[m.Device]
-	if v == nil || d == nil || v.Status != store.Started || !repairs(v) || v.BrickCalled(m.Brick) < 0 {
+	if v == nil || d == nil || v.Status != store.Started || !m.Live && !repairs(v) || v.BrickCalled(m.Brick) < 0 {
 		return false
 	}
 	i := v.BrickCalled(m.Brick)
 	b := v.Bricks[i]
-	return !s.InMaintenance(b.Node) && !s.InMaintenance(d.Node) && b.Held != store.HeldReset &&
+	if m.Live && s.MoveOf(v, b) != nil {
+		return false
+	}
+	return (m.Live || !s.InMaintenance(b.Node)) && !s.InMaintenance(d.Node) && b.Held != store.HeldReset &&
 		(v.Provision == nil || b.Size == m.Size) &&
 		!slices.ContainsFunc(v.SetOf(i), func(other store.Brick) bool { return other != b && other.Node == d.Node })
 }
@@ -182,9 +201,14 @@ func StillApplies(s *store.State, m *mgmt.Move) bool {
 // Replacement says what a device must offer to take over brick i of v.
 func Replacement(s *store.State, v *store.Volume, i int) placement.Replacement {
 	q := placement.Replacement{Rule: RuleOf(v), Position: i % v.Replica, Size: v.Bricks[i].Size}
+	on := func(node string) *mgmt.Device { return &mgmt.Device{NodeID: node, Zone: s.NodeLabels[node].Zone} }
 	for k, b := range v.SetOf(i) {
-		if k != q.Position {
-			q.Others = append(q.Others, &mgmt.Device{NodeID: b.Node, Zone: s.NodeLabels[b.Node].Zone})
+		if k == q.Position {
+			continue
+		}
+		q.Others = append(q.Others, on(b.Node))
+		if j := s.MoveOf(v, b); j != nil && !j.Move.Planned { // the pool's own moves end when the set changes
+			q.Others = append(q.Others, on(j.Move.To.Node))
 		}
 	}
 	return q

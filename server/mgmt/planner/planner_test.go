@@ -172,8 +172,8 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// Every few days disks or servers fail, for minutes or for months, and now and then a server is added. The planner must
-// keep its rules at each step, and leave nothing undone in the end.
+// Every few days disks or servers fail, for minutes or for months, and now and then a server is added or a disk is
+// drained. The planner must keep its rules at each step, leave nothing undone in the end, and then rest.
 func TestYearsOfFailures(t *testing.T) {
 	for seed := range uint64(3) {
 		w, r := newWorld(t, 10, 3), rand.New(rand.NewPCG(seed, 0))
@@ -191,10 +191,7 @@ func TestYearsOfFailures(t *testing.T) {
 		}
 		clear(w.down)
 		w.fail(w.Volumes["v0"].Bricks[0].Node)
-		for range 50 {
-			w.step()
-		}
-		w.expect(time.Hour)
+		w.settle()
 		if moves < 100 {
 			t.Errorf("seed %d has only %d moves", seed, moves)
 		}
@@ -213,6 +210,8 @@ func (w *world) mishap(r *rand.Rand) {
 			w.addServer(3)
 		case 1:
 			w.Planner = Planner{} // a new leader
+		case 10:
+			w.Devices[server+"/0"].State = mgmt.Emptying
 		case 2, 3, 4, 5, 6, 7, 8, 9:
 			w.fail(server)
 		default:
@@ -223,15 +222,17 @@ func (w *world) mishap(r *rand.Rand) {
 
 // step carries out the plan of ten minutes later, and returns how many moves have begun. A move takes half an hour.
 func (w *world) step() (begun int) {
-	running := 0
+	running, live := 0, 0
 	for _, m := range w.after(10 * time.Minute) {
-		switch v := w.Volumes[m.Volume]; m.State {
-		case mgmt.MoveRunning:
+		switch v := w.Volumes[m.Volume]; {
+		case m.Live:
+			live += w.stepLive(v, m)
+		case m.State == mgmt.MoveRunning:
 			running++
 			if move := *v.RebuildOf(v.BrickCalled(m.To)); w.now.Sub(move.Began) >= 30*time.Minute {
 				v.Rebuilds = slices.DeleteFunc(v.Rebuilds, func(other store.Rebuild) bool { return other == move })
 			}
-		case mgmt.MoveReady:
+		case m.State == mgmt.MoveReady:
 			if begun++; running+begun > mostRunning {
 				w.Fatalf("%d moves at once", running+begun)
 			}
@@ -241,16 +242,53 @@ func (w *world) step() (begun int) {
 			w.begin(m)
 		}
 	}
-	return begun
+	return begun + live
+}
+
+// stepLive is step for the move of a running brick.
+func (w *world) stepLive(v *store.Volume, m mgmt.Move) (begun int) {
+	if m.State == mgmt.MoveReady {
+		if why := w.whyWrong(v, m); why != "" || len(w.Jobs) >= mostMoving {
+			w.Fatalf("%+v, beside %d others: %s", m, len(w.Jobs), why)
+		}
+		w.begin(m)
+		return 1
+	} else if m.Job == "" || v.BrickCalled(m.Brick) < 0 || w.JobWithID(v.Name, m.Job) == nil {
+		return 0
+	}
+	j := w.JobWithID(v.Name, m.Job)
+	if m.State == mgmt.MoveCancelled || w.now.Sub(j.Began) >= 30*time.Minute && !w.waits(v, j) {
+		w.end(m)
+	}
+	return 0
+}
+
+// waits reports whether a move cannot end now.
+func (w *world) waits(v *store.Volume, j *store.Job) bool {
+	return w.isOffline(j.Move.To) || slices.ContainsFunc(v.Bricks, w.isOffline)
+}
+
+// settle carries out plans until there are none, and returns how many moves that has taken.
+func (w *world) settle() (moves int) {
+	w.Helper()
+	for i := 0; i < 1000 && len(w.after(0)) > 0; i++ {
+		moves += w.step()
+	}
+	w.expect(time.Hour)
+	return moves
 }
 
 func (w *world) whyWrong(v *store.Volume, m mgmt.Move) string {
 	old, to := v.Bricks[v.BrickCalled(m.Brick)], w.Devices[m.Device]
 	failedFor := func(name string, d time.Duration) bool { return w.fails(name) && w.now.Sub(w.down[name]) >= d }
 	switch {
-	case !failedFor(old.Node, nodeDelay) && !failedFor(old.Device, diskDelay):
+	case m.Live && slices.ContainsFunc(v.Bricks, w.isOffline):
+		return "its set is not complete"
+	case m.Live && slices.ContainsFunc(v.Bricks, func(b store.Brick) bool { return w.MoveOf(v, b) != nil }):
+		return "the set has another move"
+	case !m.Live && !failedFor(old.Node, nodeDelay) && !failedFor(old.Device, diskDelay):
 		return "the brick has not failed for long enough"
-	case w.fails(to.ID) || w.fails(to.Node) || w.Uses()[to.ID].Promised+m.Size > to.Size:
+	case !to.Takes() || w.fails(to.ID) || w.fails(to.Node) || w.Uses()[to.ID].Promised+m.Size > to.Size:
 		return "the device cannot take it"
 	case !StillApplies(w.State, &m):
 		return "it would be dropped"
@@ -274,13 +312,19 @@ func (w *world) whyWrong(v *store.Volume, m mgmt.Move) string {
 	return ""
 }
 
-// 300 servers have 3,600 devices with ten bricks each, and a rack of 15 servers is gone.
-func BenchmarkLargePool(b *testing.B) {
+// newLargeWorld has 300 servers, and 3,600 devices with ten bricks each.
+func newLargeWorld(b *testing.B) *world {
 	w := newWorld(b, 300, 12)
 	for i := range 12000 {
 		device := func(k int) string { return fmt.Sprint("s", (i+100*k)%300, "/", i/300%12) }
 		w.addVolume(device(0), device(1), device(2))
 	}
+	return w
+}
+
+// A rack of 15 servers is gone.
+func BenchmarkLargePool(b *testing.B) {
+	w := newLargeWorld(b)
 	for i := range 15 {
 		w.fail(fmt.Sprint("s", i))
 	}

@@ -23,8 +23,12 @@ type pool struct {
 
 	spares    []mgmt.Device   // those that may get bricks; their Free shrinks as moves are planned
 	uncleared map[string]bool // IDs of devices with a discarded brick
+	unusable  map[string]bool // IDs of devices with a problem
 	busy      map[*mgmt.SetHealth]bool
-	running   int
+	starved   map[*mgmt.SetHealth]bool // sets whose repair lacks space
+	moving    map[string]bool          // names of bricks that a job is moving
+	running   int                      // repairs, also those that are ready
+	copying   int                      // likewise for moves of running bricks
 }
 
 // A brick is one place of a volume, with its health and that of its surroundings.
@@ -49,17 +53,18 @@ type cause struct {
 const doesNotRun = "it does not start or respond"
 
 func survey(s *store.State, h *mgmt.Health) *pool {
-	p := &pool{State: s, now: h.Time, uncleared: map[string]bool{}, busy: map[*mgmt.SetHealth]bool{}}
-	nodes, unusable := map[string]mgmt.NodeHealth{}, map[string]bool{}
+	p := &pool{State: s, now: h.Time, uncleared: map[string]bool{}, busy: map[*mgmt.SetHealth]bool{},
+		unusable: map[string]bool{}, moving: map[string]bool{}, starved: map[*mgmt.SetHealth]bool{}}
+	nodes := map[string]mgmt.NodeHealth{}
 	for _, n := range h.Nodes {
 		nodes[n.UUID] = n
 	}
 	for _, d := range h.Devices {
-		unusable[d.ID] = d.Problem != ""
+		p.unusable[d.ID] = d.Problem != ""
 	}
 	p.bricks = bricks(s, h)
 	for _, b := range p.bricks {
-		if b.cause = b.diagnose(nodes[b.NodeID], unusable[b.Device]); b.cause != (cause{}) {
+		if b.cause = b.diagnose(nodes[b.NodeID], p.unusable[b.Device]); b.cause != (cause{}) {
 			p.failed = append(p.failed, b)
 		} else if b.volume.RebuildOf(b.index) != nil {
 			// A snapshot that has rotted is never rebuilt, so a move that lacks only snapshots holds up no other.

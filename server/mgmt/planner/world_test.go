@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,7 +29,7 @@ type world struct {
 func newWorld(t testing.TB, servers, devices int) *world {
 	w := &world{TB: t, now: time.Unix(1e9, 0), down: map[string]time.Time{}, tweak: func(*mgmt.Health) {},
 		State: &store.State{Nodes: map[string]store.Node{}, Volumes: map[string]*store.Volume{},
-			Devices: map[string]*store.Device{}, NodeLabels: map[string]store.Labels{}}}
+			Devices: map[string]*store.Device{}, NodeLabels: map[string]store.Labels{}, Jobs: map[string]*store.Job{}}}
 	for range servers {
 		w.addServer(devices)
 	}
@@ -96,12 +97,18 @@ func (w *world) health() *mgmt.Health {
 			Peer: mgmt.Peer{UUID: id, Host: id, Since: w.down[id].Format(time.RFC3339)}})
 	}
 	for _, d := range w.DeviceList() {
-		described := mgmt.Device{ID: d.ID, NodeID: d.Node, Host: d.Host, Path: d.Path, State: mgmt.Enabled,
-			Zone: w.NodeLabels[d.Node].Zone, Size: d.Size, Free: d.Size - min(d.Size, uses[d.ID].Promised)}
+		described := mgmt.Device{ID: d.ID, NodeID: d.Node, Host: d.Host, Path: d.Path, Size: d.Size,
+			State: cmp.Or(d.State, mgmt.Enabled), Zone: w.NodeLabels[d.Node].Zone, Promised: uses[d.ID].Promised,
+			Free: d.Size - min(d.Size, uses[d.ID].Promised)}
 		if w.fails(d.ID) || w.fails(d.Node) {
 			described.Problem = "failed"
 		}
 		h.Devices = append(h.Devices, described)
+	}
+	for v, j := range w.Moves() {
+		if w.waits(v, j) {
+			h.Jobs = append(h.Jobs, mgmt.Job{ID: j.ID, Waiting: "something is offline"})
+		}
 	}
 	for _, name := range w.Names() {
 		h.Volumes = append(h.Volumes, w.healthOf(w.Volumes[name]))
@@ -149,11 +156,32 @@ func (w *world) expect(d time.Duration, want ...string) []mgmt.Move {
 	return moves
 }
 
-// begin carries out a move.
+// begin carries out a move that is ready.
 func (w *world) begin(m mgmt.Move) {
 	v := w.Volumes[m.Volume]
 	b := &v.Bricks[v.BrickCalled(m.Brick)]
+	to := w.newBrick(store.Holder{ID: b.ID, Disk: b.Disk + 1}, m.Device, m.Size)
+	if m.Live {
+		w.Jobs[slot(v, *b)] = &store.Job{ID: to.Path, Kind: store.JobMove, Subject: b.ID, State: store.JobRuns,
+			Began: w.now, Move: &store.Move{From: *b, To: to, Planned: true}}
+		return
+	}
+	for _, mate := range v.Bricks { // the store ends the moves that a replacement overtakes
+		delete(w.Jobs, slot(v, mate))
+	}
 	v.Rebuilds = slices.DeleteFunc(v.Rebuilds, func(old store.Rebuild) bool { return old.To == b.Holder() })
-	*b = w.newBrick(store.Holder{ID: b.ID, Disk: b.Disk + 1}, m.Device, m.Size)
+	*b = to
 	v.Rebuilds = append(v.Rebuilds, store.Rebuild{To: b.Holder(), From: m.Brick, Began: w.now})
+}
+
+func slot(v *store.Volume, b store.Brick) string { return v.Name + "/" + store.JobMove + "/" + b.ID }
+
+// end ends the move of a running brick. The brick stays where it is if the move was cancelled.
+func (w *world) end(m mgmt.Move) {
+	v := w.Volumes[m.Volume]
+	b := &v.Bricks[v.BrickCalled(m.Brick)]
+	j := w.MoveOf(v, *b)
+	if delete(w.Jobs, slot(v, *b)); m.State != mgmt.MoveCancelled {
+		*b = j.Move.To
+	}
 }

@@ -222,3 +222,18 @@ func (p *Pool) noMajority(maybe bool) error {
 	}
 	return mgmt.Errorf("%s; nothing was changed", text)
 }
+
+// AwaitState returns the first state that is as wanted, or the error of ctx.
+func (p *Pool) AwaitState(ctx context.Context, wanted func(*store.State) bool) (*store.State, error) {
+	for {
+		changed := p.Changed()
+		if s := p.State(); wanted(s) {
+			return s, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

@@ -321,9 +321,27 @@ func (p *Pool) Serve(ctx context.Context, nc net.Conn, kind byte, from *Caller) 
 		return err
 	}
 	nc = &provenConn{Conn: nc, pool: p, later: from.rekeys, node: from.Peer.Name}
-	if kind == mgmt.KindRaft {
+	switch kind {
+	case mgmt.KindRaft:
 		streams.take(nc)
 		return nil
+	case mgmt.KindMove:
+		return p.cfg.Receive(ctx, nc)
 	}
 	return mgmt.Serve(ctx, nc, p.cfg.Routes, mgmt.Members, nil)
+}
+
+// OpenMove opens a stream that Config.Receive gets on a node, which may be this one. It ends with ctx at the latest.
+// closeAndWait must be called.
+func (p *Pool) OpenMove(ctx context.Context, node string) (nc net.Conn, closeAndWait func(), err error) {
+	var wg sync.WaitGroup
+	if node == p.uuid {
+		var other net.Conn
+		nc, other = net.Pipe()
+		wg.Go(func() { _ = p.cfg.Receive(ctx, other) }) // it sends its errors too
+	} else if nc, err = p.peers.open(ctx, mgmt.KindMove, node, p.peers.admit); err != nil {
+		return nil, nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { nc.Close() })
+	return nc, func() { stop(); nc.Close(); wg.Wait() }, nil
 }

@@ -26,6 +26,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -45,7 +46,9 @@ type Config struct {
 	InvitedOnly bool
 	// Routes are what this daemon answers. The Pool adds its own methods, and Each calls them for this node.
 	Routes mgmt.Routes
-	Log    *slog.Logger
+	// Receive serves a stream of mgmt.KindMove, and closes it.
+	Receive func(context.Context, net.Conn) error
+	Log     *slog.Logger
 }
 
 // A Pool is this node's part in its pool. All methods may be called concurrently.
@@ -162,6 +165,9 @@ func (p *Pool) Changed() <-chan struct{} { return p.store.Changed() }
 
 // Await waits until the State contains a log entry.
 func (p *Pool) Await(ctx context.Context, index uint64) error { return p.store.Await(ctx, index) }
+
+// SaveState returns when the daemon's next start would begin with the present state, or a later one.
+func (p *Pool) SaveState() error { return p.store.Save() }
 
 // Led tells whether the pool has a leader, as far as this node knows. Without one nothing can be changed.
 func (p *Pool) Led() bool { return p.store.Leader() != "" }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
-	"github.com/gofs/gofs/server/mgmt/planner"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -154,7 +153,7 @@ func checkLabels(l store.Labels) error {
 	if len(l.Zone) > 63 || strings.Trim(l.Zone, letters) != "" {
 		return mgmt.BadRequest("%q is not a valid zone; use up to 63 letters, digits and _.-", l.Zone)
 	}
-	if !slices.Contains([]string{"", mgmt.Enabled, mgmt.Disabled, mgmt.Drained}, l.State) {
+	if !slices.Contains([]string{"", mgmt.Enabled, mgmt.Disabled, mgmt.Emptying, mgmt.Drained}, l.State) {
 		return mgmt.BadRequest("%q is not a valid state; use %s or %s", l.State, mgmt.Enabled, mgmt.Disabled)
 	}
 	for key, value := range l.Tags {
@@ -221,68 +220,4 @@ func (p *Provisioner) removeDevice(ctx context.Context, q *mgmt.DeviceRemoveReq)
 			d.Name(), d.Dir, err)
 	}
 	return nil
-}
-
-// drainDevice answers mgmt.DeviceDrain.
-func (p *Provisioner) drainDevice(ctx context.Context, q *mgmt.NameReq) error {
-	d, err := p.device(ctx, q.Name)
-	if err != nil {
-		return err
-	}
-	if err := p.label(ctx, d.ID, store.Labels{State: mgmt.Disabled}, mgmt.TagChange{}); err != nil {
-		return err
-	}
-	s := p.pool.State()
-	var first error
-	for _, name := range s.Names() {
-		for _, b := range s.Volumes[name].Bricks {
-			if b.Device == d.ID {
-				first = cmp.Or(first, p.moveBrick(ctx, name, b.Name()))
-			}
-		}
-	}
-	if n := p.pool.State().Uses()[d.ID].Bricks; n > 0 {
-		return mgmt.Errorf("%d brick(s) remain on device %s: %v", n, d.Name(),
-			cmp.Or(first, error(mgmt.Errorf("they were still being created; try again"))))
-	}
-	// The node removes each old brick when the new one is filled. A disk that is lost or hangs is not waited for.
-	awaited := func(x store.Discard) bool { return x.Device == d.ID && !x.Replaced.Offline }
-	for ctx.Err() == nil && slices.ContainsFunc(p.pool.State().Discards, awaited) {
-		if survey, ok := p.survey(ctx, false)[d.ID]; !ok || survey.Problem != "" {
-			break
-		}
-		p.awaitCleared(ctx, awaited)
-	}
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	return p.label(ctx, d.ID, store.Labels{State: mgmt.Drained}, mgmt.TagChange{})
-}
-
-// moveBrick replaces a brick by an empty one on another device, which healing fills.
-func (p *Provisioner) moveBrick(ctx context.Context, volume, brick string) error {
-	plan := func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
-		v := s.Volumes[volume]
-		if v == nil || v.BrickCalled(brick) < 0 {
-			return nil, nil
-		}
-		if v.Replica == 1 {
-			return nil, mgmt.Errorf("volume %s has no other copy to heal a new brick from", volume)
-		}
-		i := v.BrickCalled(brick)
-		d, err := placement.Replace(devices, planner.Replacement(s, v, i))
-		if err != nil {
-			return nil, err
-		}
-		return &store.Reservation{VolumeID: v.ID, Before: v.Bricks,
-			Bricks: newBricks(s, volume, placement.Brick{Device: d.ID, Size: v.Bricks[i].Size})}, nil
-	}
-	return p.withSpace(ctx, volume, plan, func(r *store.Reservation) error {
-		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot}); err != nil {
-			return err
-		}
-		_, err := mgmt.VolumeReplaceBrick.Here(ctx, p.routes,
-			&mgmt.ReplaceReq{Name: volume, What: "replace", Brick: brick, New: r.Bricks[0].Name(), Force: true})
-		return err
-	})
 }

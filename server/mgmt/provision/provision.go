@@ -5,7 +5,7 @@
 // volume. A reservation whose command fails, or whose daemon dies, is cancelled, and the nodes remove what they have
 // made.
 //
-// The leader also takes these steps by itself, for the failed bricks that package planner names (repair.go).
+// The leader also takes these steps by itself, for the bricks that package planner names (repair.go).
 package provision
 
 import (
@@ -134,7 +134,7 @@ func (p *Provisioner) reserve(ctx context.Context, name, order string, plan dema
 			return nil, err
 		}
 		surveys := p.survey(ctx, false)
-		s, err := p.await(ctx, func(s *store.State) bool { return s.Reservations[name] == nil })
+		s, err := p.pool.AwaitState(ctx, func(s *store.State) bool { return s.Reservations[name] == nil })
 		if err != nil {
 			return nil, err
 		}
@@ -149,21 +149,6 @@ func (p *Provisioner) reserve(ctx context.Context, name, order string, plan dema
 		}
 		if _, err = p.pool.Commit(ctx, c); !pool.Refused(err) {
 			return r, err
-		}
-	}
-}
-
-// await returns the first state that is as wanted.
-func (p *Provisioner) await(ctx context.Context, wanted func(*store.State) bool) (*store.State, error) {
-	for {
-		changed := p.pool.Changed()
-		if s := p.pool.State(); wanted(s) {
-			return s, nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, ctx.Err()
 		}
 	}
 }

@@ -32,8 +32,8 @@ func (r *repairs) last() ([]mgmt.Move, time.Time) {
 	return r.plan, r.looked
 }
 
-// Observe plans repairs from the pool's health, and has Run carry them out. It reports whether it would like another
-// look soon. nil says that this node has stopped looking.
+// Observe plans repairs and moves from the pool's health, and has Run carry them out. It reports whether it would like
+// another look soon. nil says that this node has stopped looking.
 func (p *Provisioner) Observe(h *mgmt.Health) (unsettled bool) {
 	r := &p.repairs
 	r.mu.Lock()
@@ -89,18 +89,30 @@ func (p *Provisioner) repair(ctx context.Context) {
 			continue
 		}
 		for _, m := range plan {
-			switch m.State {
-			case mgmt.MoveRunning, mgmt.MoveStalled:
-				p.finishMove(ctx, &m)
-			case mgmt.MoveReady:
+			switch {
+			case m.State == mgmt.MoveReady:
 				p.tryMove(ctx, &m)
 				acted = time.Now()
+			case m.State == mgmt.MoveCancelled:
+				p.cancelMove(ctx, &m)
+			case !m.Live && (m.State == mgmt.MoveRunning || m.State == mgmt.MoveStalled):
+				p.finishRepair(ctx, &m)
 			}
+		}
+		p.finishDrains(ctx)
+	}
+}
+
+func (p *Provisioner) cancelMove(ctx context.Context, m *mgmt.Move) {
+	s := p.pool.State()
+	if j := s.JobWithID(m.Volume, m.Job); j != nil {
+		if err := p.volumes.FailMove(ctx, s.Volumes[m.Volume], j, m.Waiting); err != nil {
+			p.log.Warn("a move has not been given up yet", "volume", m.Volume, "brick", m.Brick, "error", err)
 		}
 	}
 }
 
-func (p *Provisioner) finishMove(ctx context.Context, m *mgmt.Move) {
+func (p *Provisioner) finishRepair(ctx context.Context, m *mgmt.Move) {
 	v := p.pool.State().Volumes[m.Volume]
 	if v == nil || v.BrickCalled(m.To) < 0 {
 		return
@@ -115,14 +127,14 @@ func (p *Provisioner) tryMove(ctx context.Context, m *mgmt.Move) {
 	ctx, cancel := context.WithTimeout(ctx, beginTime)
 	defer cancel()
 	if err := p.beginMove(ctx, m); err != nil {
-		p.log.Warn("cannot replace a failed brick yet", "volume", m.Volume, "brick", m.Brick, "reason", err)
+		p.log.Warn("cannot replace or move a brick yet", "volume", m.Volume, "brick", m.Brick, "reason", err)
 		p.repairs.mu.Lock()
 		defer p.repairs.mu.Unlock()
 		p.repairs.planner.Refused(m, err, time.Now())
 	}
 }
 
-// beginMove replaces a failed brick, unless the plan has been overtaken.
+// beginMove replaces a failed brick or starts to move a running one, unless the plan has been overtaken.
 func (p *Provisioner) beginMove(ctx context.Context, m *mgmt.Move) error {
 	if err := p.pool.SameVersions(); err != nil {
 		return err
@@ -132,13 +144,18 @@ func (p *Provisioner) beginMove(ctx context.Context, m *mgmt.Move) error {
 		if v = s.Volumes[m.Volume]; !p.pool.Leads() || !planner.StillApplies(s, m) {
 			return nil, nil
 		}
-		return &store.Reservation{VolumeID: v.ID, Before: v.Bricks,
-				Bricks: newBricks(s, v.Name, placement.Brick{Device: m.Device, Size: m.Size})},
-			p.volumes.CheckRepair(ctx, v, v.BrickCalled(m.Brick))
+		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks,
+			Bricks: newBricks(s, v.Name, placement.Brick{Device: m.Device, Size: m.Size})}
+		if m.Live {
+			return r, nil
+		}
+		return r, p.volumes.CheckRepair(ctx, v, v.BrickCalled(m.Brick))
 	}
 	return p.withSpace(ctx, m.Volume, reserve, func(r *store.Reservation) error {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot}); err != nil {
 			return err
+		} else if m.Live {
+			return p.volumes.Move(ctx, v, v.BrickCalled(m.Brick), r.Bricks[0].Name(), m.Reason)
 		}
 		return p.volumes.Repair(ctx, v, v.BrickCalled(m.Brick), r.Bricks[0].Name(), m.Reason)
 	})

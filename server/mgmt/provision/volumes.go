@@ -277,7 +277,7 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 func (p *Provisioner) awaitCleared(ctx context.Context, which func(store.Discard) bool) {
 	ctx, cancel := context.WithTimeout(ctx, diskTime)
 	defer cancel()
-	p.await(ctx, func(s *store.State) bool {
+	p.pool.AwaitState(ctx, func(s *store.State) bool {
 		return !slices.ContainsFunc(s.Discards, func(x store.Discard) bool {
 			alive, _ := p.pool.Alive(x.Node)
 			return alive && which(x)

@@ -64,6 +64,9 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
+	next = next.withoutMoves("the bricks of its set have changed", func(of *Volume, m *Move) bool {
+		return of.Name == v.Name && m.isOvertaken(v, &Volume{Bricks: after, Replica: c.Replica})
+	})
 	numbers := v.SetNumbers()
 	return next.with(v, func(v *Volume) {
 		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph

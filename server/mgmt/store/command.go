@@ -244,6 +244,9 @@ func (s *State) create(v *Volume) (*State, error) {
 		v.Arbiter > 0 {
 		return nil, refuse("number of bricks is not a multiple of replica count")
 	}
+	if err := s.checkReserved(v); err != nil {
+		return nil, err
+	}
 	for i := range v.Bricks {
 		if err := s.checkPlace(v.Bricks, i); err != nil {
 			return nil, err
@@ -251,9 +254,6 @@ func (s *State) create(v *Volume) (*State, error) {
 	}
 	if other := s.VolumeWithID(v.ID); other != nil && v.ID != "" {
 		return nil, refuse("Volume %s already has the ID %s", other.Name, v.ID)
-	}
-	if err := s.checkReserved(v); err != nil {
-		return nil, err
 	}
 	next := s.clone()
 	next.Volumes[v.Name], next.Reservations = v, drop(s.Reservations, v.Name)

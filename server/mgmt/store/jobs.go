@@ -43,7 +43,8 @@ type Job struct {
 	// DryRun: it only counts what would be done.
 	DryRun bool `json:"dryRun,omitempty"`
 	// Rate is what an earlier job of the volume did in which time. A dry run says with it how long the work takes.
-	Rate Rate `json:"rate,omitzero"`
+	Rate Rate  `json:"rate,omitzero"`
+	Move *Move `json:"move,omitempty"` // of a JobMove
 }
 
 // Rate is how fast files were moved.
@@ -206,6 +207,10 @@ type ChangeJob struct {
 	Progress *Progress `json:"progress,omitempty"` // of report
 	Limit    uint64    `json:"limit,omitempty"`    // of limit
 	Force    bool      `json:"force,omitempty"`    // of commit: what is on the bricks is given up
+
+	// These two are of FinishMove, as is Progress. Snapshots are those that the new brick has.
+	Held      string   `json:"held,omitempty"`
+	Snapshots []uint64 `json:"snapshots,omitempty"`
 }
 
 // Values of ChangeJob.Do.
@@ -226,7 +231,9 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.Do == StartJob {
+	if c.Do == StartJob && c.New.Move != nil {
+		return s.startMove(v, c.New)
+	} else if c.Do == StartJob {
 		return s.startJob(v, c.New)
 	}
 	old := s.JobWithID(v.Name, c.Job)
@@ -267,6 +274,8 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		}
 		j.end(JobStopped, c.At)
 		return s.withStage(v, j.Leaving, Settled).withJob(v, &j), nil
+	case FinishMove:
+		return s.finishMove(v, &j, c)
 	case CommitJob:
 		if !c.Force && j.State != JobEnded {
 			return nil, refuse(StillMigrating)
@@ -397,8 +406,11 @@ func (s *State) withStage(v *Volume, ids []string, stage Stage) *State {
 	})
 }
 
-// withJob returns a copy of s with j in its slot.
+// withJob returns a copy of s with j in its slot, unless it is a move that has ended.
 func (s *State) withJob(v *Volume, j *Job) *State {
+	if j.Move != nil && !j.Active() {
+		return s.abandoned(v, j)
+	}
 	next := s.clone()
 	next.Jobs = put(s.Jobs, j.slot(v.Name), j)
 	return next
@@ -426,8 +438,8 @@ func (s *State) archived(v *Volume, j *Job) *State {
 
 // withoutJobs returns a copy of s in which v has neither jobs nor a history.
 func (s *State) withoutJobs(v *Volume) *State {
-	next := s.clone()
-	next.Jobs, next.History = maps.Clone(s.Jobs), drop(s.History, v.Name)
+	next := s.withoutMoves("its volume was deleted", func(of *Volume, _ *Move) bool { return of.Name == v.Name })
+	next.Jobs, next.History = maps.Clone(next.Jobs), drop(next.History, v.Name)
 	maps.DeleteFunc(next.Jobs, func(slot string, j *Job) bool { return slot == j.slot(v.Name) })
 	return next
 }

@@ -59,10 +59,14 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 	if len(s.BricksOn(c.UUID)) > 0 {
 		return nil, HostsBricks(c.Name)
 	}
-	next, err := s.withoutDevicesOf(c.UUID)
+	next := s.withoutMoves("the server of the new brick was detached", func(_ *Volume, m *Move) bool {
+		return m.To.Node == c.UUID
+	})
+	next, err := next.withoutDevicesOf(c.UUID)
 	if err != nil {
 		return nil, err
 	}
+	next.Discards = slices.DeleteFunc(slices.Clone(next.Discards), func(x Discard) bool { return x.Node == c.UUID })
 	delete(next.Nodes, c.UUID)
 	next.Maintenance = s.maintenanceWithout(c.UUID)
 	next.Secrets.Known = true

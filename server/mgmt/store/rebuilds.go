@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A Rebuild records that the pool has replaced a brick by itself. It begins with that ChangeBricks, and ends with EndRebuild
-// or when the new brick leaves the volume. So a new leader knows which bricks are being filled.
+// A Rebuild records that the pool has replaced a brick by itself. It begins with that ChangeBricks, and ends with
+// EndRebuild or when the new brick leaves the volume. So a new leader knows which bricks are being filled.
 type Rebuild struct {
 	To     Holder    `json:"to"`
 	From   string    `json:"from"` // host:path
@@ -45,9 +45,7 @@ func (v *Volume) LacksSnapshots(i int) bool {
 
 // updateRebuilds follows a change of the bricks of v, which is a copy. begun may be nil.
 func (v *Volume) updateRebuilds(begun *Rebuild) {
-	v.Rebuilds = slices.DeleteFunc(slices.Clone(v.Rebuilds), func(m Rebuild) bool {
-		return !slices.ContainsFunc(v.Bricks, func(b Brick) bool { return b.Holder() == m.To })
-	})
+	v.Rebuilds = slices.DeleteFunc(slices.Clone(v.Rebuilds), func(m Rebuild) bool { return v.Index(m.To) < 0 })
 	if begun != nil {
 		v.Rebuilds = append(v.Rebuilds, *begun)
 	}

@@ -74,6 +74,14 @@ func (s *State) renameHost(r RenameHost) {
 			s.Devices = put(s.Devices, id, &renamed)
 		}
 	}
+	for v, j := range s.Moves() {
+		if to := j.Move.To; to.Node == r.Node && to.Host == r.Old {
+			j = new(*j)
+			j.Move = new(*j.Move)
+			j.Move.To.Host = r.New
+			s.Jobs = put(s.Jobs, j.slot(v.Name), j)
+		}
+	}
 	for name, v := range s.Volumes {
 		renamed := *v
 		renamed.Bricks = slices.Clone(v.Bricks)

@@ -20,7 +20,9 @@ import (
 type savedState struct {
 	dir     string
 	node    string
-	pending chan *view // the newest that is not written; has room for one
+	newest  func() *view
+	pending chan struct{} // there is something to write; has room for one
+	writing sync.Mutex
 	wg      sync.WaitGroup
 }
 
@@ -29,25 +31,26 @@ const gathering = 100 * time.Millisecond
 
 // run starts the goroutine; close ends it.
 func (f *savedState) run(log *slog.Logger) {
-	f.pending = make(chan *view, 1)
+	f.pending = make(chan struct{}, 1)
 	f.wg.Go(func() {
-		for v := range f.pending {
-			f.save(v, log)
-			time.Sleep(gathering + time.Duration(len(v.state.Volumes))*time.Millisecond)
+		for range f.pending {
+			if err := f.save(); err != nil {
+				log.Warn("cannot save the state; it is still in the Raft log", "file", f.path(), "error", err)
+			}
+			time.Sleep(gathering + time.Duration(len(f.newest().state.Volumes))*time.Millisecond)
 		}
 	})
 }
 
-// put has v written soon, instead of one that still waits. Only one goroutine calls it.
-func (f *savedState) put(v *view) {
+// saveSoon has the goroutine write the newest state.
+func (f *savedState) saveSoon() {
 	select {
-	case <-f.pending:
+	case f.pending <- struct{}{}:
 	default:
 	}
-	f.pending <- v
 }
 
-// close writes what still waits. Nothing may be put any more.
+// close writes what still waits. saveSoon must not be called any more.
 func (f *savedState) close() {
 	close(f.pending)
 	f.wg.Wait()
@@ -103,13 +106,17 @@ func Saved(dir string) (node string, nodes int, err error) {
 	return v.Node, len(v.State.Nodes), nil
 }
 
-// save writes v.
-func (f *savedState) save(v *view, log *slog.Logger) {
+// save writes the newest state.
+func (f *savedState) save() error {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	v := f.newest()
 	text, err := json.Marshal(&savedFile{f.node, snapshot{v.index, v.state}})
-	if err == nil {
-		err = durable.WriteFile(f.path(), text, 0o600)
-	}
 	if err != nil {
-		log.Warn("cannot save the state; it is still in the Raft log", "file", f.path(), "error", err)
+		return err
 	}
+	return durable.WriteFile(f.path(), text, 0o600)
 }
+
+// Save returns when the present state is durable in state.json, from which the node serves after a start.
+func (s *Store) Save() error { return s.saved.save() }

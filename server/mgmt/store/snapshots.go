@@ -234,7 +234,7 @@ func (s *State) updateSnapshot(v *Volume, n *Snapshot, c *ChangeSnapshot) error 
 		return s.restore(v, n, c.Force)
 	}
 	h := *cmp.Or(c.Rebuilt, c.Lost, &Holder{})
-	i := slices.IndexFunc(v.Bricks, func(b Brick) bool { return b.Holder() == h })
+	i := v.Index(h)
 	switch {
 	case i < 0:
 		return refuse("The brick has left volume %s", v.Name)
@@ -291,7 +291,7 @@ func (v *Volume) cancelRestore() error {
 }
 
 func (v *Volume) noteRestored(h Holder, id uint64) error {
-	i := slices.IndexFunc(v.Bricks, func(b Brick) bool { return b.Holder() == h })
+	i := v.Index(h)
 	if i < 0 {
 		return refuse("The brick has left volume %s", v.Name)
 	} else if v.Bricks = slices.Clone(v.Bricks); v.Bricks[i].Restores == id {

@@ -76,7 +76,7 @@ type Replaced struct {
 // A Use is what is taken of a device.
 type Use struct {
 	Promised uint64 // bytes
-	Bricks   int    // of volumes and reservations
+	Bricks   int    // of volumes, reservations and moves
 	Discards int
 }
 
@@ -96,6 +96,9 @@ func (s *State) Uses() map[string]Use {
 	for _, r := range s.Reservations {
 		add(Use{Bricks: 1}, r.Bricks...)
 		add(Use{}, r.Growth...)
+	}
+	for v, j := range s.Moves() {
+		add(Use{Bricks: 1}, v.Target(j.Move))
 	}
 	for _, d := range s.Discards {
 		add(Use{Discards: 1}, d.Brick)
@@ -128,6 +131,14 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 	for _, b := range slices.Concat(r.Bricks, r.Growth) {
 		if d := s.Devices[b.Device]; d != nil && uses[d.ID].Promised > d.Size {
 			return nil, refuse("No space: device %s is allocated to other volumes", d.Name())
+		}
+	}
+	for _, b := range r.Growth {
+		if j := s.MoveOf(v, b); j != nil {
+			if d := s.Devices[j.Move.To.Device]; d != nil && uses[d.ID].Promised+b.Size > d.Size {
+				return nil, refuse("No space: brick %s is moving to device %s, where it cannot grow so much; wait, or "+
+					"run gofs job stop %s %s:%s", b.Name(), d.Name(), v.Name, JobMove, b.ID)
+			}
 		}
 	}
 	if len(r.Bricks) == 0 && v != nil {
@@ -172,7 +183,7 @@ func (b Brick) placeIn(list []Brick) int {
 func (r *Reservation) grown(bricks []Brick) []Brick {
 	bricks = slices.Clone(bricks)
 	for _, g := range r.Growth {
-		if i := g.placeIn(bricks); i >= 0 {
+		if i := slices.IndexFunc(bricks, func(b Brick) bool { return b.ID == g.ID }); i >= 0 { // it may have moved
 			bricks[i].Size += g.Size
 		}
 	}
@@ -211,7 +222,7 @@ func (s *State) without(v *Volume) *State {
 	if v.Provision != nil {
 		next.discard(Discard{Volume: v.Name, VolumeID: v.ID}, v.Bricks...)
 	} else { // a replaced brick may be the better copy
-		next.Discards = slices.DeleteFunc(slices.Clone(s.Discards), func(x Discard) bool {
+		next.Discards = slices.DeleteFunc(slices.Clone(next.Discards), func(x Discard) bool {
 			return x.VolumeID == v.ID && !x.Unused
 		})
 	}

@@ -338,11 +338,15 @@ func (v *Volume) IsArbiter(i int) bool {
 	return v.Arbiter > 0 && i%v.Replica >= v.Replica-v.Arbiter
 }
 
-// Overlap returns the host:path of a brick on the same node that is, holds or is inside
-// of path; "" if there is none.
+// Overlap returns the host:path of a brick on the same node that is, holds or is inside of path; "" if there is none.
+// The unfinished ones of moves count too, since they may yet be deleted.
 func (s *State) Overlap(node, path string) string {
+	lists := [][]Brick{s.unfinishedBricks()}
 	for _, v := range s.Volumes {
-		for _, b := range v.Bricks {
+		lists = append(lists, v.Bricks)
+	}
+	for _, bricks := range lists {
+		for _, b := range bricks {
 			if b.Node == node && (within(b.Path, path) || within(path, b.Path)) {
 				return b.Name()
 			}

@@ -68,7 +68,7 @@ type view struct {
 // member of a pool begins with the state that it last had, and follows the pool from then on.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, changed: make(chan struct{})}
-	s.saved.dir, s.saved.node = cfg.Dir, cfg.Node
+	s.saved.dir, s.saved.node, s.saved.newest = cfg.Dir, cfg.Node, s.shown.Load
 	s.shown.Store(s.saved.load(cfg.Log))
 	prepare := s.repairLog
 	if cfg.OldLog {
@@ -219,7 +219,7 @@ func (s *Store) publish(v *view) {
 		return
 	}
 	s.shown.Store(v)
-	s.saved.put(v)
+	s.saved.saveSoon()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.changed)

@@ -102,30 +102,38 @@ func (c *brickChange) overtaken(ctx context.Context) bool {
 	})
 }
 
-// hold stops bricks. Then it refuses if the others lack a good copy of something. Only now is that certain, when no
-// client changes files through these bricks any more. gone tells whether all their processes are known to have ended.
-// Those on nodes that are not connected may go on, and one whose disk hangs cannot even be killed.
-func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err error) {
+// markHeld has the daemons stop bricks, and returns the index of that entry without waiting for them.
+func (c *brickChange) markHeld(ctx context.Context, indexes []int) (uint64, error) {
 	after := slices.Clone(c.v.Bricks)
-	var paths, nodes []string
 	for _, i := range indexes {
 		b := &after[i]
 		if node, _, held := strings.Cut(b.Held, "/"); held {
 			if up, _ := c.vs.pool.Alive(node); up {
-				return false, mgmt.Errorf("Another command is changing brick %s; wait for it to finish", b.Name())
+				return 0, mgmt.Errorf("Another command is changing brick %s; wait for it to finish", b.Name())
 			}
 		}
 		if b.Held != store.HeldReset {
 			b.Held = c.token
 		}
-		paths, nodes = append(paths, b.Path), append(nodes, b.Node)
 	}
-	index, err := c.commit(ctx, after, nil)
+	return c.commit(ctx, after, nil)
+}
+
+// hold stops bricks. Then it refuses if the others lack a good copy of something. Only now is that certain, when no
+// client changes files through these bricks any more. gone tells whether all their processes are known to have ended.
+// Those on nodes that are not connected may go on, and one whose disk hangs cannot even be killed.
+func (c *brickChange) hold(ctx context.Context, indexes []int) (gone bool, err error) {
+	before := c.v.Bricks
+	var paths, nodes []string
+	for _, i := range indexes {
+		paths, nodes = append(paths, before[i].Path), append(nodes, before[i].Node)
+	}
+	index, err := c.markHeld(ctx, indexes)
 	if err != nil {
 		return false, err
 	}
 	// c.v may have later changes, too. If subvolumes have come or gone, the indexes would mean other bricks.
-	if !slices.EqualFunc(c.v.Bricks, after, func(a, b store.Brick) bool { return a.ID == b.ID }) {
+	if !slices.EqualFunc(c.v.Bricks, before, func(a, b store.Brick) bool { return a.ID == b.ID }) {
 		return false, mgmt.Errorf("The bricks of volume %s were changed by another command in the meantime; check "+
 			"volume info and try again", c.v.Name)
 	}
@@ -180,8 +188,11 @@ func (vs *Volumes) release(ctx context.Context, token string) {
 // finishing is the pause between two calls of finishChanges.
 const finishing = time.Second
 
-// Run finishes changes of bricks until ctx ends.
+// Run finishes changes of bricks, and does this node's part of jobs, until ctx ends.
 func (vs *Volumes) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { vs.migrations.run(ctx) })
 	for {
 		if vs.pool.Led() {
 			vs.finishChanges(ctx)

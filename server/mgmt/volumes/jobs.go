@@ -129,7 +129,7 @@ func (vs *Volumes) stopJob(ctx context.Context, v *store.Volume, j *store.Job) (
 	for i, p := range live {
 		parts[i].Progress = *recorded(p)
 	}
-	if _, err := vs.changeJob(ctx, v, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StopJob,
+	if _, err := vs.orderJob(ctx, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StopJob,
 		Parts: parts}); err != nil {
 		return nil, err
 	}
@@ -170,12 +170,15 @@ func (vs *Volumes) summary(
 
 	out := &mgmt.Job{Volume: v.Name, ID: j.ID, Kind: j.Kind, Began: j.Began, Waiting: waiting, Directory: j.Directory,
 		DryRun: j.DryRun, Subject: j.Subject, Ended: j.Ended}
+	if j.Move != nil {
+		out.From, out.To = j.Move.From.Name(), j.Move.To.Name()
+	}
 	for _, b := range v.Bricks {
 		leaves := slices.Contains(j.Leaving, b.ID)
 		if leaves {
 			out.Bricks = append(out.Bricks, b.Name())
 		}
-		if leaves || len(j.Leaving) == 0 {
+		if leaves || len(j.Leaving) == 0 && j.Move == nil {
 			vs.nodeOf(out, b.Node)
 		}
 	}
@@ -325,6 +328,7 @@ func add(sum, p *mgmt.JobProgress) {
 	sum.Failed += p.Failed
 	sum.Skipped += p.Skipped
 	sum.Total += p.Total
+	sum.TotalBytes += p.TotalBytes
 	sum.Layouts = max(sum.Layouts, p.Layouts) // each node counts all directories
 	sum.Took = max(sum.Took, p.Took)
 	sum.Left = max(sum.Left, p.Left)

@@ -41,6 +41,11 @@ func (vs *Volumes) offline(ctx context.Context, v *store.Volume, i int) (names [
 	return names
 }
 
+// IsOffline reports whether a brick of a started volume does not answer.
+func (vs *Volumes) IsOffline(ctx context.Context, v *store.Volume, b store.Brick) bool {
+	return v.Status == store.Started && !ask(ctx, vs, v, b.Name(), mgmt.AskPaths, &mgmt.PathsAsk{})[0].Online
+}
+
 // checkConsent refuses a value of mgmt.LoseChanges among options that names anything but offline bricks of v.
 func (vs *Volumes) checkConsent(ctx context.Context, v *store.Volume, options []store.Option) error {
 	for _, o := range options {

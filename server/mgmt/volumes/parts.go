@@ -34,6 +34,8 @@ type workers interface {
 func (vs *Volumes) workersOf(j *store.Job) workers {
 	if j.MovesFiles() {
 		return movers{vs}
+	} else if j.Kind == store.JobMove {
+		return &vs.migrations
 	} else if j.Kind == store.JobGeo {
 		return coordinators{vs}
 	} else if j.Kind == string(mgmt.TreeCheck) {

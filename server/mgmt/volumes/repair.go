@@ -39,8 +39,8 @@ func (c *brickChange) checkRepairable(ctx context.Context, i int) error {
 	return c.checkCopies(ctx, []int{i})
 }
 
-// Repair puts the reserved brick called to (host:path) in the place of brick i of v, and records that as a store.Rebuild
-// with its event. It refuses as CheckRepair does, or if the volume's bricks have changed.
+// Repair puts the reserved brick called to (host:path) in the place of brick i of v, and records that as a
+// store.Rebuild with its event. It refuses as CheckRepair does, or if the volume's bricks have changed.
 func (vs *Volumes) Repair(ctx context.Context, v *store.Volume, i int, to, reason string) error {
 	c := vs.beginChange(v)
 	defer c.end(ctx)

@@ -34,12 +34,14 @@ func (vs *Volumes) replaceBrick(ctx context.Context, q *mgmt.ReplaceReq) (*mgmt.
 	c := vs.beginChange(v)
 	defer c.end(ctx)
 	var warning string
-	switch q.What {
-	case "replace":
+	switch {
+	case q.What == "replace" && !vs.IsOffline(ctx, v, v.Bricks[i]):
+		warning, err = vs.moveOnRequest(ctx, v, i, q.New)
+	case q.What == "replace":
 		warning, err = c.replace(ctx, i, q)
-	case "start":
+	case q.What == "start":
 		err = c.resetStart(ctx, i)
-	case "commit":
+	case q.What == "commit":
 		warning, err = c.resetCommit(ctx, i, q)
 	default:
 		err = mgmt.Errorf("unknown brick operation %q", q.What)
@@ -76,8 +78,8 @@ func only(v *store.Volume, bricks ...store.Brick) *store.Volume {
 	return &c
 }
 
-// replace puts an empty directory in the place of brick i. What is on the other bricks is healed
-// into it; they know that before any client knows the directory.
+// replace puts an empty directory in the place of brick i, which is offline. What is on the other bricks is healed into
+// it; they know that before any client knows the directory.
 func (c *brickChange) replace(ctx context.Context, i int, q *mgmt.ReplaceReq) (warning string, err error) {
 	vs, old := c.vs, c.v.Bricks[i]
 	b, err := vs.newBrick(ctx, q.New, old.ID, old.Disk+1)
@@ -86,6 +88,8 @@ func (c *brickChange) replace(ctx context.Context, i int, q *mgmt.ReplaceReq) (w
 	}
 	b.Stage = old.Stage
 	if err := c.checkReplaceable(ctx, i); err != nil {
+		return "", err
+	} else if err := vs.endMoveTo(ctx, c.v, i, b); err != nil {
 		return "", err
 	}
 	fresh := only(c.v, b)

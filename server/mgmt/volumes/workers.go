@@ -110,8 +110,19 @@ func (brickWorkers) divide(v *store.Volume, _ *store.Job) (parts []store.Part) {
 	return parts
 }
 
-func (brickWorkers) reassign(v *store.Volume, _ *store.Job, p *store.Part) ([]store.Part, bool) {
-	return nil, brickOf(v, p) == ""
+// A brick that has moved has the same data, and so does its part again.
+func (w brickWorkers) reassign(v *store.Volume, _ *store.Job, p *store.Part) ([]store.Part, bool) {
+	if brickOf(v, p) != "" {
+		return nil, false
+	}
+	for _, j := range w.vs.pool.State().History[v.Name] {
+		if m := j.Move; m != nil && m.From.Node == p.Node && m.From.Path == p.Brick {
+			if moved := (store.Part{Node: m.To.Node, Brick: m.To.Path}); brickOf(v, &moved) != "" {
+				return []store.Part{moved}, true
+			}
+		}
+	}
+	return nil, true
 }
 
 // brickOf returns the host:path of the brick that does a part, or "" if it has left the volume.

@@ -1,0 +1,236 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A running brick is not replaced by an empty one, which would cost its set a copy until healing ends. It moves: a job
+// copies it while it serves, and then restarts it in the new directory (docs/moves.md). This file has the job, and
+// migration.go the work, which the brick's own daemon does.
+
+// Move begins to move brick i of v to the reserved brick called to (host:path), on the pool's own initiative.
+func (vs *Volumes) Move(ctx context.Context, v *store.Volume, i int, to, reason string) error {
+	_, err := vs.beginMove(ctx, v, i, to, store.Move{Reason: reason, Planned: true})
+	return err
+}
+
+// moveOnRequest is replace-brick for a brick that runs. It returns when the job has ended, which goes on if the caller
+// gives up. The same command then waits for it again.
+func (vs *Volumes) moveOnRequest(ctx context.Context, v *store.Volume, i int, to string) (warning string, err error) {
+	j := vs.pool.State().MoveOf(v, v.Bricks[i])
+	if j == nil || j.Move.To.Name() != brickName(to) {
+		if err := vs.checkMovable(ctx, v, i); err != nil {
+			return "", err
+		}
+		if j, err = vs.beginMove(ctx, v, i, to, store.Move{Reason: "replace-brick has asked for it"}); err != nil {
+			return "", err
+		}
+	}
+	s, err := vs.pool.AwaitState(ctx, func(s *store.State) bool { return s.JobWithID(v.Name, j.ID) == nil })
+	if err != nil {
+		return "", err
+	}
+	switch last, name := s.LastMove(v, v.Bricks[i]), v.Bricks[i].Name(); {
+	case last == nil || last.ID != j.ID || last.State != store.JobEnded:
+		return "", mgmt.Errorf("The move of brick %s was stopped", name)
+	case last.Failure() != "":
+		return "", mgmt.Errorf("Brick %s was not moved: %s.\nTo rebuild it from the other bricks instead, stop it "+
+			"with gofs volume reset-brick %s %[1]s start, and repeat this command", name, last.Failure(), v.Name)
+	}
+	c := &brickChange{vs: vs, v: s.Volumes[v.Name]}
+	return c.awaitRunning(ctx, vs.pool.Index(), j.Move.To.Node), nil
+}
+
+// checkMovable refuses a move that could not end soon, because the rest of the set cannot do without the brick.
+func (vs *Volumes) checkMovable(ctx context.Context, v *store.Volume, i int) error {
+	if err := vs.checkDispensable(ctx, v, i); err != nil {
+		return err
+	} else if offline := vs.offline(ctx, v, i); offline != nil {
+		return mgmt.Errorf("Brick %s of the same set is offline; bring that one back or replace it first", offline[0])
+	}
+	return nil
+}
+
+// checkDispensable refuses if the rest of the set lacks something that brick i has. Snapshots do not count, since they
+// move with it.
+func (vs *Volumes) checkDispensable(ctx context.Context, v *store.Volume, i int) error {
+	present := *v
+	present.Snapshots = nil
+	return (&brickChange{vs: vs, v: &present}).checkCopies(ctx, []int{i})
+}
+
+// beginMove prepares the directory called to, and records the job. m says why.
+func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to string, m store.Move) (_ *store.Job,
+	err error) {
+	m.From = v.Bricks[i]
+	if m.To, err = vs.newBrick(ctx, to, m.From.ID, m.From.Disk+1); err != nil {
+		return nil, err
+	} else if err := vs.awaitCleared(ctx, m.To); err != nil {
+		return nil, err
+	}
+	j := &store.Job{ID: fop.NewGFID().String(), Kind: store.JobMove, Subject: m.From.ID, Move: &m,
+		Began: time.Now().UTC().Truncate(time.Second), State: store.JobRuns,
+		Parts: []store.Part{{Node: m.From.Node, Brick: m.From.Path}}}
+	command := &store.Command{ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j},
+		Events: moveEvent(v, &m, mgmt.Notice, "move-started", "Moving brick %s of volume %s to %s, because %s.",
+			m.Reason)}
+	fresh := only(v, m.To)
+	err = cmp.Or(vs.pool.SameVersions(),
+		vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: j.ID, Force: true, Empty: true}, pool.Prevalidation))
+	if err != nil {
+		vs.unprepare(fresh, j.ID)
+		return nil, err
+	}
+	if _, err = vs.pool.Commit(ctx, command); err != nil {
+		if pool.Refused(err) { // otherwise the job may yet begin
+			vs.unprepare(fresh, j.ID)
+		}
+		return nil, err
+	}
+	vs.spread(ctx, vs.pool.Index(), m.To)
+	return j, nil
+}
+
+// awaitCleared gives a node some time to remove what an earlier move has left in the directory of b.
+func (vs *Volumes) awaitCleared(ctx context.Context, b store.Brick) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if _, err := vs.pool.AwaitState(ctx, func(s *store.State) bool {
+		return !slices.ContainsFunc(s.Discards, func(x store.Discard) bool { return x.Unused && x.Name() == b.Name() })
+	}); err != nil {
+		return mgmt.Errorf("The pool is still deleting an unfinished copy from %s; try again later", b.Name())
+	}
+	return nil
+}
+
+// endMoveTo makes the directory of b available, if the offline brick i was being moved there.
+func (vs *Volumes) endMoveTo(ctx context.Context, v *store.Volume, i int, b store.Brick) error {
+	if j := vs.pool.State().MoveOf(v, v.Bricks[i]); j != nil && j.Move.To.Name() == b.Name() {
+		if err := vs.FailMove(ctx, v, j, "it has gone offline, and is being replaced"); err != nil {
+			return err
+		}
+	}
+	return vs.awaitCleared(ctx, b)
+}
+
+// moveEvent formats the old brick, the volume, the new brick and a detail.
+func moveEvent(v *store.Volume, m *store.Move, severity mgmt.Severity, kind, format string, detail any) []store.Event {
+	return []store.Event{{Time: time.Now(), Severity: string(severity), Kind: kind, Volume: v.Name, Node: m.From.Host,
+		Subject: m.From.Name(), Message: fmt.Sprintf(format, m.From.Name(), v.Name, m.To.Name(), detail)}}
+}
+
+// FailMove ends a move, and leaves its brick where it is.
+func (vs *Volumes) FailMove(ctx context.Context, v *store.Volume, j *store.Job, why string) error {
+	p := j.Parts[0].Progress
+	p.Ended, p.Error = true, why
+	_, err := vs.pool.Commit(ctx, &store.Command{
+		ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.ReportJob, Progress: &p, At: time.Now().UTC()},
+		Events: moveEvent(v, j.Move, mgmt.Warning, "move-failed", "Brick %s of volume %s was not moved to %s: %s.",
+			why)})
+	return err
+}
+
+// migrations are the workers of moves.
+type migrations struct {
+	vs   *Volumes
+	mu   sync.Mutex
+	here map[string]*migration // guarded by mu; by the ID of the job
+}
+
+// run has a migration for each move of a brick of this node, until ctx ends.
+func (ms *migrations) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for ctx.Err() == nil {
+		changed := ms.vs.pool.Changed()
+		ms.mu.Lock()
+		for v, j := range ms.vs.pool.State().Moves() {
+			if j.Move.From.Node != ms.vs.pool.Self() || ms.here[j.ID] != nil {
+				continue
+			}
+			m := &migration{vs: ms.vs, volume: v.Name, job: j.ID}
+			ms.here[j.ID] = m
+			wg.Go(func() {
+				m.run(ctx)
+				ms.mu.Lock()
+				defer ms.mu.Unlock()
+				delete(ms.here, j.ID)
+			})
+		}
+		ms.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// A move begins with its part, and no other node can take that over.
+func (*migrations) whyNotBegun(context.Context, *store.Volume, *store.Job) string { return "" }
+func (*migrations) divide(_ *store.Volume, j *store.Job) []store.Part             { return j.Parts }
+func (*migrations) reassign(*store.Volume, *store.Job, *store.Part) ([]store.Part, bool) {
+	return nil, false
+}
+
+func (ms *migrations) drive(_ context.Context, _ *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if m := ms.here[j.ID]; m != nil {
+		return m.report(), true
+	}
+	return lastKnown(j, i), false
+}
+
+// whyNotNow says why the brick of a move cannot restart now, or returns "". The rest of its set has to be complete, so
+// that applications notice nothing.
+func (vs *Volumes) whyNotNow(ctx context.Context, v *store.Volume, m *store.Move) string {
+	s, i := vs.pool.State(), v.Index(m.From.Holder())
+	others := mates(v, i)
+	for _, b := range append(slices.Clone(others), m.To) {
+		if s.InMaintenance(b.Node) && b.Node != m.From.Node {
+			return "server " + b.Host + " is in maintenance"
+		}
+	}
+	if !vs.pool.Led() {
+		return "the pool has no majority"
+	} else if v.IsTaking() {
+		return "a snapshot is being taken"
+	} else if isBeingCloned(s, v) {
+		return "the volume is being cloned"
+	} else if len(others) == 0 {
+		return ""
+	}
+	switch good, down, err := vs.goodCopies(ctx, only(v, others...), others); {
+	case err != nil:
+		return err.Error()
+	case down != "":
+		return "brick " + down + " of its set is offline"
+	case good < len(others):
+		return "the other bricks of its set have to be healed first: gofs volume heal " + v.Name + " info"
+	}
+	if err := vs.checkDispensable(ctx, v, i); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// isBeingCloned reports whether a node that is creating a volume holds a temporary snapshot of v.
+func isBeingCloned(s *store.State, v *store.Volume) bool {
+	for _, r := range s.Reservations {
+		held := func(n *store.Snapshot) bool { return n.Owner == r.Node }
+		if r.Before == nil && slices.ContainsFunc(v.Snapshots, held) {
+			return true
+		}
+	}
+	return false
+}
