@@ -92,7 +92,7 @@ func TestDrainUnderLoad(t *testing.T) {
 		t.Fatal("cannot lock a file: ", err)
 	}
 	defer locked.Close()
-	stop := p.keepWriting()
+	stop, stopNameless := p.keepWriting(), p.keepWritingNameless()
 
 	// One volume has nowhere to go. The pool goes on by itself once it has.
 	first.refuses("1 brick(s) remain on device "+device+": No space", "device drain "+device)
@@ -100,12 +100,34 @@ func TestDrainUnderLoad(t *testing.T) {
 	fresh.addDevice("d1", "size", "200M")
 	first.prints("device list", device+" .* drained ")
 	stop()
+	stopNameless()
 	if _, err := locked.WriteString("still locked"); err != nil || locked.Sync() != nil {
 		t.Errorf("the locked file: %v", err)
 	}
 	p.sh("! flock -n %s/locked true && seq 100000 | cmp - %s/f", p.mnt, other)
 	first.holdsEqualCopies("vol")
 	p.eventually(patience, p.drift)
+}
+
+// keepWritingNameless writes to a deleted file until stop is called.
+func (p *pool) keepWritingNameless() (stop func()) {
+	f, err := os.Create(p.mnt + "/nameless")
+	if err != nil || f.Sync() != nil || os.Remove(f.Name()) != nil {
+		p.t.Fatal("cannot make a file without a name: ", err)
+	}
+	ctx, cancel := context.WithCancel(p.t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		defer f.Close()
+		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+			if _, err := f.WriteAt([]byte("x"), 0); err != nil || f.Sync() != nil {
+				p.t.Error("the deleted file cannot be written: ", err)
+				return
+			}
+		}
+	})
+	p.t.Cleanup(wg.Wait)
+	return func() { cancel(); wg.Wait() }
 }
 
 func TestFourthServerIsUsed(t *testing.T) {

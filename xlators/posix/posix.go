@@ -64,6 +64,8 @@ type brick struct {
 	done  chan struct{} // closed by Close
 	wg    sync.WaitGroup
 	close sync.Once
+
+	lingering lingering
 }
 
 // New opens the brick in the option directory; see the package's documentation.
@@ -178,6 +180,7 @@ func (b *brick) Close() error {
 	b.close.Do(func() {
 		close(b.done)
 		b.wg.Wait()
+		b.endLingering()
 		if a := b.quota.on.Load(); a != nil {
 			a.stop()
 		}

@@ -1,6 +1,7 @@
 package posix
 
 import (
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -18,6 +19,41 @@ import (
 func BeginStop(x xlator.Xlator) {
 	if b, ok := x.(*brick); ok {
 		b.ended.Store(true)
+	}
+}
+
+// lingering are the files without a name whose last user has gone since BeginStop. They count as open until Close, so
+// that a brick which is moving can still send them.
+type lingering struct {
+	mu     sync.Mutex // guards the rest
+	inodes []*inode   // pinned
+	over   bool
+}
+
+// linger reports whether it has kept a parked inode open, after its last File was closed.
+func (b *brick) linger(in *inode) bool {
+	if !b.ended.Load() {
+		return false
+	}
+	l := &b.lingering
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.over {
+		b.table.repin(in)
+		in.opens.Add(1)
+		l.inodes = append(l.inodes, in)
+	}
+	return !l.over
+}
+
+func (b *brick) endLingering() {
+	l := &b.lingering
+	l.mu.Lock()
+	l.over = true // so inodes no longer changes
+	l.mu.Unlock()
+	for _, in := range l.inodes {
+		b.closed(in)
+		b.put(in)
 	}
 }
 

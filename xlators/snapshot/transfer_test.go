@@ -317,6 +317,22 @@ func TestTransferKeepsOpenFileWhoseNameIsInSnapshot(t *testing.T) {
 	}
 }
 
+// A brick closes its clients' files when it stops, and the last round comes after that.
+func TestTransferKeepsOpenFileThatWasWrittenLast(t *testing.T) {
+	from, to := twoBricks(t)
+	g, f := newFile(from, "f", 10)
+	unlink(from, "f")
+	x := newTransfer(t, from, to)
+	x.catchUp()
+	check(write(f, 0, "last"))
+	posix.BeginStop(from.disk)
+	f.Close()
+	x.finish()
+	if got, err := os.ReadFile(to.brick + unlinkedDir + g.String()); string(got) != "lastoooooo" {
+		t.Errorf("the copy has %q, %v", got, err)
+	}
+}
+
 func TestTransferOfManyDeletionsTakesSeveralBatches(t *testing.T) {
 	from, to := twoBricks(t)
 	x := newTransfer(t, from, to)

@@ -29,8 +29,9 @@ const (
 	// Loads count as even unless they differ by imbalance. A move has to lower the higher one by leastGain, or by all
 	// of a smaller brick.
 	imbalance, leastGain = 0.1, 0.02
-	// longestPause bounds the pause after failed moves of a brick.
-	longestPause = 7 * 24 * time.Hour
+	// After a brick's move has failed, the next waits for firstPause, and then four times as long, up to longestPause.
+	// After a person has stopped it, that is at least stopPause.
+	firstPause, stopPause, longestPause = 30 * time.Second, 10 * time.Minute, 7 * 24 * time.Hour
 	// shunTime is how long balancing avoids a device after a move to it has failed.
 	shunTime = 24 * time.Hour
 )
@@ -77,7 +78,7 @@ func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
 		m.Rate = p.Bytes / uint64(max(p.Took/time.Second, 1))
 	}
 	if j.Paused {
-		m.Waiting = fmt.Sprintf("it is paused; gofs job resume %s %s:%s", m.Volume, j.Kind, j.Subject)
+		m.Left, m.Waiting = 0, fmt.Sprintf("it is paused; gofs job resume %s %s:%s", m.Volume, j.Kind, j.Subject)
 	} else if b.volume.Status != store.Started {
 		m.Waiting = "the volume is not started"
 	}
@@ -149,11 +150,14 @@ func (pool *pool) whyImmovable(b brick, refused failure) string {
 		return refused.refusal
 	}
 	// A move that fails for a reason of its own may have copied terabytes first.
-	pause, last := lastRetry/4, (*store.Job)(nil)
+	pause, last := firstPause/4, (*store.Job)(nil)
 	for _, j := range pool.History[b.volume.Name] {
 		if j.Move != nil && j.Move.From.Holder() == b.volume.Bricks[b.index].Holder() {
 			pause, last = min(4*pause, longestPause), cmp.Or(last, j)
 		}
+	}
+	if last != nil && last.State == store.JobStopped {
+		pause = max(pause, stopPause)
 	}
 	if last == nil || pool.now.Sub(last.Ended) >= pause {
 		return ""

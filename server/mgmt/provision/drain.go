@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -107,7 +108,7 @@ func whyStuck(s *store.State, device string, plan []mgmt.Move) (why string) {
 		if k < 0 || plan[k].State != mgmt.MoveBlocked && plan[k].State != mgmt.MoveDelayed {
 			return ""
 		}
-		why = cmp.Or(why, plan[k].Waiting)
+		why = cmp.Or(why, strings.TrimSuffix(plan[k].Waiting, ".")+" (volume "+plan[k].Volume+")")
 	}
 	return why
 }

@@ -144,6 +144,18 @@ func (vs *Volumes) checkDrained(ctx context.Context, v *store.Volume, ids []stri
 // whyInUse names the deleted files that are still open on these bricks, and who holds them, or returns "" if there are
 // none. A drain goes by names and cannot move such files, so it has to wait until they are closed.
 func (vs *Volumes) whyInUse(ctx context.Context, v *store.Volume, ids []string) string {
+	held, err := vs.deletedButOpen(ctx, v, ids)
+	if err != nil {
+		return err.Error()
+	} else if held == "" {
+		return ""
+	}
+	return "Deleted files are still open on the bricks, and cannot be moved: " + held +
+		". Close them on those clients (host-process), where lsof +L1 lists them; 'force' would lose them"
+}
+
+// deletedButOpen lists up to ten such files of these bricks, each with its former path and a client, for a message.
+func (vs *Volumes) deletedButOpen(ctx context.Context, v *store.Volume, ids []string) (string, error) {
 	var held []string
 	for _, b := range v.Bricks {
 		if !slices.Contains(ids, b.ID) {
@@ -151,7 +163,7 @@ func (vs *Volumes) whyInUse(ctx context.Context, v *store.Volume, ids []string) 
 		}
 		a := ask(ctx, vs, v, b.Name(), mgmt.AskUnlinked, &mgmt.None{})[0]
 		if a.Err != nil && (a.Online || a.Silent) {
-			return fmt.Sprintf("Cannot tell whether deleted files are still open on brick %s: %v", a.Name(), a.Err)
+			return "", mgmt.Errorf("Cannot tell whether deleted files are still open on brick %s: %v", a.Name(), a.Err)
 		}
 		for _, f := range a.Reply {
 			if len(f.Clients) == 0 {
@@ -162,14 +174,9 @@ func (vs *Volumes) whyInUse(ctx context.Context, v *store.Volume, ids []string) 
 			}
 		}
 	}
-	if len(held) == 0 {
-		return ""
-	}
 	slices.Sort(held)
 	held = slices.Compact(held)
-	return "Deleted files are still open on the bricks, and cannot be moved: " + strings.Join(held[:min(10, len(held))],
-		", ") +
-		". Close them on those clients (host-process), where lsof +L1 lists them; 'force' would lose them"
+	return strings.Join(held[:min(10, len(held))], ", "), nil
 }
 
 // nodesWith lists the nodes of the bricks with these IDs.

@@ -216,7 +216,11 @@ func (vs *Volumes) whyNotNow(ctx context.Context, v *store.Volume, m *store.Move
 	case down != "":
 		return "brick " + down + " of its set is offline"
 	case good < len(others):
-		return "the other bricks of its set have to be healed first: gofs volume heal " + v.Name + " info"
+		why := "the other bricks of its set have to be healed first: gofs volume heal " + v.Name + " info"
+		if held, _ := vs.deletedButOpen(ctx, v, []string{m.From.ID}); held != "" {
+			why += ". That may wait for these deleted files to be closed: " + held
+		}
+		return why
 	}
 	if err := vs.checkDispensable(ctx, v, i); err != nil {
 		return err.Error()
