@@ -131,7 +131,7 @@ func remove(x *store.Discard) error {
 	} else if x.Unused && x.Device == "" && notCloning != nil && hasFiles(x.Path) { // no move has put them there
 		return errForeign
 	}
-	if err = errors.Join(limitProject(x.Path, 0), os.RemoveAll(x.Path)); errors.Is(err, syscall.EBUSY) {
+	if err = errors.Join(limitProject(x.Path, 0), removeTree(x.Path)); errors.Is(err, syscall.EBUSY) {
 		err = xattr.LRemove(x.Path, fop.VolumeIDXattr) // a person has named a mount point, which is empty now
 	}
 	if err != nil && !errors.Is(err, xattr.ENOATTR) {
@@ -143,5 +143,21 @@ func remove(x *store.Discard) error {
 // hasFiles reports whether a directory may have more than an empty brick has.
 func hasFiles(dir string) bool {
 	entries, err := os.ReadDir(dir)
-	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != fop.HiddenDir })
+	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return e.Name() != fop.HiddenDir && e.Name() != "lost+found"
+	})
+}
+
+// removeTree removes a brick's own files last, since they say what it is if this is interrupted.
+func removeTree(brick string) error {
+	entries, err := os.ReadDir(brick)
+	for _, e := range entries {
+		if err == nil && e.Name() != fop.HiddenDir {
+			err = os.RemoveAll(filepath.Join(brick, e.Name()))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(brick)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -32,7 +33,7 @@ const (
 	// After a brick's move has failed, the next waits for firstPause, and then four times as long, up to longestPause.
 	// After a person has stopped it, that is at least stopPause.
 	firstPause, stopPause, longestPause = 30 * time.Second, 10 * time.Minute, 7 * 24 * time.Hour
-	// shunTime is how long balancing avoids a device after a move to it has failed.
+	// shunTime is how long balancing avoids a device after a move has failed because of it.
 	shunTime = 24 * time.Hour
 )
 
@@ -67,6 +68,26 @@ func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (move
 // isRepaired reports whether the plan has a repair for a brick.
 func (b brick) isRepaired() bool { return b.cause != (cause{}) && repairs(b.volume) }
 
+// adviceOnMoves returns a sentence if a person's move in the set of b may have the server that its repair needs.
+func (pool *pool) adviceOnMoves(b brick) string {
+	for _, other := range b.volume.SetOf(b.index) {
+		if j := pool.MoveOf(b.volume, other); j != nil && !j.Move.Planned {
+			return fmt.Sprintf(" (server %s is kept for a move; gofs job stop %s %s:%s ends that)", j.Move.To.Host,
+				b.volume.Name, j.Kind, j.Subject)
+		}
+	}
+	return ""
+}
+
+// servesOn reports whether a brick of b's set is online on a node.
+func (b brick) servesOn(node string) bool {
+	return slices.ContainsFunc(b.set.Bricks, func(other mgmt.BrickHealth) bool {
+		return other.NodeID == node && other.State == mgmt.BrickOnline
+	})
+}
+
+const targetIsOffline = "its new device is offline"
+
 // follow describes a move that is under way.
 func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
 	to := b.volume.Target(j.Move)
@@ -89,10 +110,10 @@ func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
 	if d := pool.Devices[to.Device]; j.Move.Planned && d != nil {
 		if !d.Takes() || !pool.NodeLabels[d.Node].Takes() {
 			m.State, m.Waiting = mgmt.MoveCancelled, "its new device no longer takes bricks"
-		} else if pool.starved[b.set] { // each would wait for the other
+		} else if pool.starved[b.set] && !b.servesOn(d.Node) { // each would wait for the other
 			m.State, m.Waiting = mgmt.MoveCancelled, "a repair of its set needs the space"
 		} else if pool.unusable[d.ID] && m.State == mgmt.MoveStalled && !j.Paused {
-			m.State, m.Waiting = mgmt.MoveCancelled, "its new device is offline"
+			m.State, m.Waiting = mgmt.MoveCancelled, targetIsOffline
 		}
 	}
 	return m
@@ -247,7 +268,9 @@ func (pool *pool) badTargets(refused map[string]failure) map[string]bool {
 	}
 	for _, jobs := range pool.History {
 		for _, j := range jobs {
-			if j.Move != nil && j.Failure() != "" && pool.now.Sub(j.Ended) < shunTime {
+			if j.Move == nil || pool.now.Sub(j.Ended) >= shunTime {
+				continue
+			} else if why := j.Failure(); why == targetIsOffline || strings.Contains(why, j.Move.To.Name()) {
 				bad[j.Move.To.Device] = true
 			}
 		}

@@ -3,6 +3,7 @@ package planner
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,12 +54,15 @@ func TestPlanOfMoves(t *testing.T) {
 			w.expect(0, "ready s3/0", "blocked")
 		},
 		"a repair keeps away from where a person moves a brick": func(w *world, v *store.Volume) {
-			w.addServer(1)
 			w.begin(mgmt.Move{Volume: v.Name, Brick: v.Bricks[1].Name(), Device: "s3/0", Live: true})
 			w.MoveOf(v, v.Bricks[1]).Move.Planned = false
 			w.fail("s2/0")
 			w.after(0)
-			w.expect(diskDelay, "ready s4/0", "stalled")
+			if m := w.expect(diskDelay, "blocked", "stalled")[0]; !strings.Contains(m.Waiting, "gofs job stop v0") {
+				w.Error(m.Waiting)
+			}
+			w.addServer(1)
+			w.expect(0, "ready s4/0", "stalled")
 		},
 		"paused moves hold up no others": func(w *world, _ *store.Volume) {
 			for range mostMoving {
@@ -76,9 +80,11 @@ func TestPlanOfMoves(t *testing.T) {
 		},
 		"balance avoids a device that has failed a move": func(w *world, v *store.Volume) {
 			w.addVolume("s0/0", "s1/0", "s2/0")
-			move := &store.Move{To: store.Brick{Device: "s3/0"}}
+			move := &store.Move{To: store.Brick{Device: "s3/0", Host: "s3", Path: "/b"}}
 			w.History = map[string][]*store.Job{v.Name: {{Ended: w.now, Move: move,
-				State: store.JobEnded, Parts: []store.Part{{Progress: store.Progress{Ended: true, Error: "EIO"}}}}}}
+				State: store.JobEnded, Parts: []store.Part{{Progress: store.Progress{Error: "cannot read /f"}}}}}}
+			w.expect(0, "delayed s3/0")
+			w.History[v.Name][0].Parts[0].Progress.Error = "on s3:/b: EIO"
 			w.expect(0)
 			w.expect(shunTime, "delayed s3/0")
 		},

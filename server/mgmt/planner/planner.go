@@ -153,7 +153,7 @@ func (pool *pool) decide(b brick, f failure) mgmt.Move {
 	d, err := pool.spare(b, m.Size, f.tried)
 	if err != nil {
 		pool.starved[b.set] = true
-		return wait(mgmt.MoveBlocked, err.Error())
+		return wait(mgmt.MoveBlocked, err.Error()+pool.adviceOnMoves(b))
 	}
 	m.To, m.Device = d.Host+":"+d.Path, d.ID
 	d.Free, d.Promised = d.Free-m.Size, d.Promised+m.Size

@@ -320,7 +320,6 @@ func (c *copying) handOver(ctx context.Context, abort context.CancelCauseFunc) e
 	if err := c.hold(ctx, change); err != nil {
 		return err
 	}
-	c.handovers++
 	for c.pull.Stage = snap.Finishing; ; {
 		if p, err := c.relay(false); err != nil {
 			return err
@@ -355,6 +354,7 @@ func (c *copying) hold(ctx context.Context, change *brickChange) error {
 			return err
 		}
 	}
+	c.handovers++
 	if now := c.vs.bricks.Drive().Volumes[c.volume]; now == nil ||
 		!slices.ContainsFunc(now.Bricks, func(b store.Brick) bool { return b.Held == change.token }) {
 		return errors.New("another command has started or reset the brick")
