@@ -36,8 +36,9 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 			continue
 		}
 		var answer any
-		err := c.Do(t.Context(), "GET",
-			strings.NewReplacer("{name}", "demo", "{key}", "cluster.quorum-type").Replace(path), nil, &answer)
+		filled := strings.NewReplacer("peers/{name}", "peers/"+p.Hosts[0], "{name}", "demo", "{key}",
+			"cluster.quorum-type").Replace(path)
+		err := c.Do(t.Context(), "GET", filled, nil, &answer)
 		if strings.HasSuffix(path, "/rebalance") && mgmt.ErrorCode(err) != 0 {
 			continue // one set has none
 		}
