@@ -32,15 +32,17 @@ const mostTracked = 2 << 20
 
 func (c *changeSet) len() int { return len(c.names) + len(c.inodes) + c.words }
 
-// When a change is recorded. The tracker is off while the Sender finds the changes by comparing snapshots, but those
+// An occasion says when a change is recorded. The tracker is off while the Sender compares snapshots instead, but those
 // know nothing of a change for which no old state was saved.
+type occasion int
+
 const (
-	whileOn = false
-	always  = true
+	whileOn occasion = iota
+	always
 )
 
 // record calls add with the changes.
-func (t *tracker) record(when bool, add func(*changeSet)) {
+func (t *tracker) record(when occasion, add func(*changeSet)) {
 	if t == nil {
 		return
 	}
