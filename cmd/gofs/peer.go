@@ -64,7 +64,7 @@ func peerCommands() []command {
 			group: groupPool, run: (*cli).poolList,
 			examples: []string{"pool list"}},
 		{pattern: "pool plan",
-			help:  "show which bricks the pool is rebuilding or moving, and what others wait for",
+			help:  "show which bricks are being rebuilt or moved, and what others wait for",
 			group: groupDevices, noXML: true, run: (*cli).poolPlan,
 			examples: []string{"pool plan"}},
 		{pattern: "pool restart [force]",
