@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -75,24 +76,57 @@ func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 	resolve := func(ctx context.Context, host, brick string) (client.Place, error) {
 		return client.Place{Port: ports[brick]}, nil
 	}
-	types := map[string]xlator.New{"protocol/client": client.New(resolve, nil), "cluster/replicate": afr.New,
+	var bricks, sets []xlator.Xlator
+	types := map[string]xlator.New{"protocol/client": collect(&bricks, client.New(resolve, nil)),
+		"cluster/replicate": collect(&sets, afr.New), "cluster/disperse": collect(&sets, disperse.New),
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
-		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New,
-		"cluster/disperse": disperse.New}
+		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New}
 	top, err := graph.Build(volgen.ClientGraph(&v).String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { top.Close() })
 	awaitRoot(t, top)
+	awaitSteady(t, bricks, sets)
 	return top
 }
 
-// awaitRoot returns when all bricks take part: the root can be changed.
-func awaitRoot(t *testing.T, top xlator.Xlator) {
+// collect wraps a constructor, and appends what it builds to list.
+func collect(list *[]xlator.Xlator, build xlator.New) xlator.New {
+	return func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+		x, err := build(env, opts, subvols)
+		if err == nil {
+			*list = append(*list, x)
+		}
+		return x, err
+	}
+}
+
+// awaitSteady returns when every brick is connected and every set has found its bricks sound. Each of these steps ends
+// all delegations, and a reply that is in flight at that moment may come without its parent's attributes.
+func awaitSteady(t *testing.T, bricks, sets []xlator.Xlator) {
 	t.Helper()
+	for _, b := range bricks {
+		awaitUp(b)
+	}
+	deadline := time.Now().Add(time.Minute)
+	for _, s := range sets {
+		for {
+			if _, sound := s.(xlator.Delegator).DelegationTerm(); sound {
+				break
+			}
+			if time.Now().After(deadline) {
+				t.Fatal("a set does not find its bricks sound")
+			}
+			time.Sleep(time.Millisecond)
+		}
+	}
+}
+
+// awaitUp returns when x is up, and those that watched it before have been told.
+func awaitUp(x xlator.Xlator) {
 	up := make(chan struct{}, 1)
-	top.Watch(func(e xlator.Event) {
+	x.Watch(func(e xlator.Event) {
 		if e.Kind == xlator.ChildUp {
 			select {
 			case up <- struct{}{}:
@@ -101,6 +135,12 @@ func awaitRoot(t *testing.T, top xlator.Xlator) {
 		}
 	})
 	<-up
+}
+
+// awaitRoot returns when a quorum of bricks takes part, so that the root can be changed.
+func awaitRoot(t *testing.T, top xlator.Xlator) {
+	t.Helper()
+	awaitUp(top)
 	req := fop.Req{Caller: &fop.Caller{}}
 	for {
 		_, err := top.Lookup(t.Context(), &fop.LookupReq{Req: req, GFID: fop.RootGFID})

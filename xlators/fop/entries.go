@@ -127,7 +127,7 @@ type EntryReply struct {
 	Iatt   Iatt
 	PreDir Iatt // the parent before
 	// PostDir is the parent after. As in the other replies, it is Iatt.Partial on a distributed volume, and may be
-	// unknown if a buffered change of the parent has arrived meanwhile.
+	// unknown if a buffered change of the parent has arrived meanwhile, or its delegation has ended.
 	PostDir Iatt
 	Session uint64
 }
