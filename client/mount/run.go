@@ -128,7 +128,7 @@ func (p *process) connect(ctx context.Context, log *slog.Logger) (*volume.Volume
 		return nil, err
 	}
 	p.closeWaits.Store(true) // until we know whether the mount has full sync
-	cfg.Log = log
+	cfg.Log, cfg.Label = log, p.MountPoint
 	cfg.FrontEnd = volume.FrontEnd{Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
 		OnSettings: func(s volume.Settings) { p.takeSettings(s, log) }}
 	if p.supervised != nil {

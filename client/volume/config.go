@@ -48,6 +48,10 @@ type Config struct {
 	// Connect supplies its Root, Connections and Log.
 	Recovery *recovery.Options
 
+	// Label tells this client from the others on its machine in gofs top. A mount gives its mount point; "" means the
+	// name of the executable.
+	Label string
+
 	CacheBytes int64        // the size of md-cache; 0 means 64 MiB
 	Log        *slog.Logger // nil discards the log
 	FrontEnd   FrontEnd

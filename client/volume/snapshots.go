@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -94,7 +93,7 @@ func (c catalog) Open(ctx context.Context, s snapdir.Snapshot) (xlator.Xlator, e
 		return nil, c.failed(err)
 	}
 	// Its connections say nothing about outages of the volume, and are not handed to the mount's next process.
-	connect := client.New(c.v.resolve, c.v.toBricks)
+	connect := c.v.newClient()
 	types := c.v.typesWith(func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
 		opts["mount"] = c.v.name
 		return connect(env, opts, subs)

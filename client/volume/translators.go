@@ -40,6 +40,11 @@ func Translators(toBrick xlator.New) map[string]xlator.New {
 	}
 }
 
+// newClient returns the constructor of this volume's connections to bricks.
+func (v *Volume) newClient() xlator.New {
+	return client.Labeled(client.New(v.resolve, v.toBricks), v.cfg.Label)
+}
+
 // named makes clients that tell bricks of which mount they are. If another process can follow this one, bricks know its
 // clients by the same ids.
 func (v *Volume) named(make xlator.New) xlator.New {
@@ -65,7 +70,7 @@ func (v *Volume) named(make xlator.New) xlator.New {
 // types returns the translators that a mount knows. All graphs that it has in the course of
 // time count into its statistics; conns follows this one's connections.
 func (v *Volume) types(conns *connections) map[string]xlator.New {
-	toBrick := client.Reporting(client.New(v.resolve, v.toBricks), v.cfg.FrontEnd.CloseWaits)
+	toBrick := client.Reporting(v.newClient(), v.cfg.FrontEnd.CloseWaits)
 	types := v.typesWith(conns.watch(v.named(client.Pausing(toBrick, &v.gate, snap.HoldTime))))
 	for _, set := range []string{"cluster/replicate", "cluster/disperse"} {
 		types[set] = v.unsynced.Sharing(types[set])

@@ -62,7 +62,7 @@ func runGateway(ctx context.Context, args []string) int {
 		if err != nil {
 			return nil, err
 		}
-		cfg.Log, cfg.Recovery = log, &opts
+		cfg.Log, cfg.Recovery, cfg.Label = log, &opts, "gateway"
 		return volume.Connect(ctx, cfg)
 	}
 	if g := gateway.New(connect, log); c.Daemon != "" {

@@ -69,7 +69,7 @@ func performGeoTask(ctx context.Context, daemon *mgmt.Client, stream net.Conn) e
 	at := t.Local
 	graph, err := volume.Connect(ctx, volume.Config{Servers: []string{at.Server}, ServerPort: at.Port,
 		Volume: at.Volume, RunDir: at.RunDir, Top: at.Top, Log: log, Recovery: new(georep.Recovery()),
-		XlatorOptions: []volume.XlatorOption{
+		Label: "geo-replication", XlatorOptions: []volume.XlatorOption{
 			{Pattern: "*-client-*", Key: "epoch", Value: fmt.Sprint(at.Epoch)}}})
 	if err != nil {
 		if err = fmt.Errorf("%s:/%s: %w", at.Server, at.Volume, err); t.Mode == geo.Receive {

@@ -47,7 +47,7 @@ func runHeald(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	cfg.Log = log
-	cfg.Client = serverClient(cfg.Daemon, *port)
+	cfg.Client = serverClient("self-heal", cfg.Daemon, *port)
 	cfg.Engine = heald.NewEngine
 	tuning.Data()
 	if err := heald.Run(ctx, cfg); err != nil {
@@ -58,11 +58,11 @@ func runHeald(ctx context.Context, args []string) int {
 }
 
 // serverClient is protocol/client for a process beside the daemon with this socket. port is that of all daemons.
-func serverClient(socket string, port int) xlator.New {
+func serverClient(label, socket string, port int) xlator.New {
 	me := identity.DaemonSource(socket)
-	return client.New(func(ctx context.Context, host, brick string) (client.Place, error) {
+	return client.Labeled(client.New(func(ctx context.Context, host, brick string) (client.Place, error) {
 		return askPlace(ctx, me, host, port, brick)
-	}, me.Self)
+	}, me.Self), label)
 }
 
 // askPlace asks the daemon on host where the brick beside it is.

@@ -38,7 +38,7 @@ func runPurgeShards(ctx context.Context, args []string) int {
 	}
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
-	cfg.Log, cfg.Types = log, volume.Translators(serverClient(cfg.Daemon, *port))
+	cfg.Log, cfg.Types = log, volume.Translators(serverClient("purge-shards", cfg.Daemon, *port))
 	tuning.Data()
 	if err := shardpurge.Run(ctx, cfg); err != nil {
 		log.Error("cannot delete the shards of removed files", "error", err)

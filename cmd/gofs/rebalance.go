@@ -58,7 +58,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	cfg.Log = log
-	cfg.Types = volume.Translators(serverClient(cfg.Daemon, *port))
+	cfg.Types = volume.Translators(serverClient("rebalance", cfg.Daemon, *port))
 	tuning.Data()
 	var g fop.GFID
 	if *outgrown == "" {

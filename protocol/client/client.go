@@ -32,8 +32,8 @@
 //	    option frame-timeout 10
 //	end-volume
 //
-// Further options: remote-port (skips asking for it), volume-id, graph, confirms, grace, client-id, mount, peer
-// (see wire.Hello), and relay-writes (relay.go).
+// Further options: remote-port (skips asking for it), volume-id, graph, confirms, grace, client-id, mount, peer,
+// label (see wire.Hello), and relay-writes (relay.go).
 package client
 
 import (
@@ -44,8 +44,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -229,6 +231,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Brick:      opts.Str("remote-subvolume", ""),
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
 				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token), Peer: peer,
+				Host: host, Label: opts.Str("label", filepath.Base(os.Args[0])),
 			},
 			handles:  map[uint64]handle{},
 			stopped:  make(chan struct{}),
@@ -247,6 +250,18 @@ func NewDialer(dial Dialer) xlator.New {
 		c.stop = stop
 		go c.run(ctx)
 		return c, nil
+	}
+}
+
+// Labeled wraps New, so that gofs top shows its clients with this label. If label is "", they keep the name of the
+// executable.
+func Labeled(make xlator.New, label string) xlator.New {
+	return func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+		if label != "" {
+			opts = maps.Clone(opts)
+			opts["label"] = label
+		}
+		return make(env, opts, subvols)
 	}
 }
 

@@ -287,10 +287,8 @@ type Filesystem struct {
 
 // Traffic counts what a brick has served since it started. Two of them give a rate.
 type Traffic struct {
-	Uptime     time.Duration `json:"uptime"`
-	Read       uint64        `json:"read"`    // bytes
-	Written    uint64        `json:"written"` // bytes
-	Operations uint64        `json:"operations"`
+	Uptime time.Duration `json:"uptime"`
+	Counts
 }
 
 // Room is the size and free space of a brick's filesystem.

@@ -327,6 +327,8 @@ type ProcessMetrics struct {
 	Relay     RelayCounts `json:"relay,omitzero"`
 	Memory    Memory      `json:"memory"`
 	CPU       float64     `json:"cpu"` // seconds
+
+	ByClient []ClientCounts `json:"byClient,omitempty"` // of a brick
 }
 
 // RelayCounts say how much a brick has taken part in relayed writes since it started.

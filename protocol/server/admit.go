@@ -79,7 +79,7 @@ func (s *Server) judge(c *conn) error {
 			return err
 		}
 	}
-	c.machine = s.machineOf(&c.from, &rights)
+	c.machine, c.source = s.machineOf(&c.from, &rights), s.sourceOf(c)
 	if h.Snapshot != 0 {
 		if s.cfg.Snapshot == nil {
 			return fmt.Errorf("this brick has no snapshots: %w", syscall.ENOENT)
@@ -127,6 +127,9 @@ func (s *Server) register(c *conn) (err error) {
 	}
 	s.reclaim(c)
 	s.conns[c.id] = c
+	if !c.hello.Peer {
+		c.meter = s.traffic.connect(c.source)
+	}
 	if len(c.hello.ClientID) > 0 {
 		s.clients[string(c.hello.ClientID)] = c
 	}

@@ -66,10 +66,12 @@ func batchableOn[Q, R any](f *wire.Fop[Q, R], do func(*conn, context.Context, ui
 			return nil, fmt.Errorf("op %d in a batch: %w", f.Op, err)
 		}
 		q.c.sign(f.Base(m).Caller)
+		q.noteRequest(m)
 		r, err := do(q.c, q.ctx, item.Handle, m)
 		if err != nil {
 			return nil, err
 		}
+		q.noteReply(r)
 		return f.Reply.Append(make([]byte, 0, wire.SizeOf(r)), r), nil
 	}
 }

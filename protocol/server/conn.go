@@ -17,6 +17,7 @@ import (
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/iostats"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -53,7 +54,9 @@ type conn struct {
 	frame machines.Grant // for the frame being read, until a call takes it over; only the reader uses it
 
 	machine string            // its name for machines.Table, set by Server.judge
+	source  Source            // likewise
 	account *machines.Account // set when the client is admitted
+	meter   *meter            // likewise; nil for another brick
 
 	work chan *request // to idle workers; only the reader sends, and closes it
 	idle atomic.Int32  // workers that wait for work, or are about to
@@ -83,7 +86,8 @@ type request struct {
 	ctx     context.Context
 	waits   bool // it gave up its place among the calls in flight; guarded by conn.mu
 	replied bool
-	program bool // it counts in Server.programs
+	program bool           // it counts in Server.programs
+	work    iostats.Counts // what is still to be charged to the client; see count
 
 	frame     machines.Grant // for msg and payload
 	charged   int            // bytes; see Charge

@@ -112,6 +112,7 @@ func parse[Q, R any](q *request, f *wire.Fop[Q, R]) *Q {
 	caller := f.Base(m).Caller
 	q.c.sign(caller)
 	q.caller.Store(caller)
+	q.noteRequest(m)
 	q.program = q.c.s.programs.begin(f.Op, caller)
 	return m
 }
@@ -122,6 +123,8 @@ func reply[Q, R any](q *request, f *wire.Fop[Q, R], r *R, err error, payload []b
 		q.fail(err)
 		return
 	}
+	q.noteReply(r)
+	q.count(payload)
 	q.replied = true
 	if q.h.ID == 0 {
 		return
@@ -146,7 +149,7 @@ func reply[Q, R any](q *request, f *wire.Fop[Q, R], r *R, err error, payload []b
 
 // fail answers a call with an error, unless it was answered already.
 func (q *request) fail(err error) {
-	if q.replied || q.h.ID == 0 {
+	if q.count(nil); q.replied || q.h.ID == 0 {
 		return
 	}
 	q.replied = true

@@ -113,6 +113,7 @@ type Server struct {
 	strangers strangers.Limit
 	offers    offers
 	relayed   relayCounters
+	traffic   traffic
 
 	ctx  context.Context // of all calls; ends with Close
 	stop context.CancelFunc
@@ -137,6 +138,7 @@ func New(top xlator.Xlator, cfg Config) *Server {
 	s := &Server{top: top, cfg: cfg, down: "the brick is starting",
 		listeners: map[net.Listener]struct{}{}, raw: map[net.Conn]struct{}{},
 		conns: map[uint64]*conn{}, clients: map[string]*conn{}, reclaimable: map[string]*reclaimable{}}
+	s.traffic.meters = map[Source]*meter{}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	top.Watch(s.event)
 	s.wg.Go(s.heartbeat)
@@ -292,6 +294,9 @@ func (s *Server) remove(c *conn) {
 	}
 	s.mu.Unlock()
 	c.account.Disconnect()
+	if c.meter != nil {
+		s.traffic.disconnect(c.meter, time.Now())
+	}
 	close(c.gone)
 }
 

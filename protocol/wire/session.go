@@ -25,6 +25,8 @@ type Hello struct {
 	FencingToken uint64
 	// Peer marks another brick of the replica set. It may send only FetchReq, and nobody else may.
 	Peer bool
+	// Host and Label are for gofs top: the client's hostname, and its mount point or else the name of its program.
+	Host, Label string
 }
 
 // IsFencedBy reports whether the client could write, and has a lower fencing token.
@@ -91,6 +93,8 @@ func hello(m *message, h *Hello) {
 	number(m, 15, &h.Timeline)
 	number(m, 16, &h.FencingToken)
 	m.flag(17, &h.Peer)
+	m.text(18, &h.Host)
+	m.text(19, &h.Label)
 }
 
 func helloReply(m *message, h *HelloReply) {

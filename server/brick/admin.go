@@ -36,11 +36,8 @@ func (b *process) status() *mgmt.BrickStatus {
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}
 	r.Used, r.Limit = posix.Usage(b.stack.Posix)
-	r.Traffic.Uptime = time.Since(b.started)
-	r.Traffic.Read, r.Traffic.Written = b.stack.Stats.Bytes()
-	for _, s := range b.stack.Stats.Samples() {
-		r.Traffic.Operations += s.Count
-	}
+	total, _ := b.srv.Traffic()
+	r.Traffic = mgmt.Traffic{Uptime: time.Since(b.started), Counts: mgmt.Counts(total)}
 	if r.Serving {
 		r.Reason = b.whyQuarantined()
 	}

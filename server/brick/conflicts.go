@@ -3,7 +3,6 @@ package brick
 import (
 	"context"
 	"path"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -33,7 +32,7 @@ func shownPath(dir, name string) string {
 	if len(dir) > maxShownDir {
 		dir = "..." + dir[len(dir)-maxShownDir:]
 	}
-	return escape(path.Join(dir, name))
+	return mgmt.Escape(path.Join(dir, name))
 }
 
 // describeConflict describes the conflict file with this name in the directory dir.
@@ -47,10 +46,4 @@ func describeConflict(dir, name string) mgmt.Conflict {
 		c.Original += "..."
 	}
 	return c
-}
-
-// escape makes any bytes safe for a terminal and for JSON.
-func escape(s string) string {
-	quoted := strconv.Quote(s)
-	return quoted[1 : len(quoted)-1]
 }

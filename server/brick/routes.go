@@ -26,6 +26,7 @@ func (b *process) routes() mgmt.Routes {
 	})
 	mgmt.AskProfile.Handle(r, b.profile)
 	mgmt.AskTop.Handle(r, b.top)
+	mgmt.AskActivity.Handle(r, b.activity)
 	mgmt.AskView.Handle(r, b.view)
 	mgmt.AskDump.Handle(r, func(_ context.Context, q *mgmt.DumpAsk) (*mgmt.DumpReport, error) {
 		file, err := b.dump(q.Parts)
@@ -155,6 +156,7 @@ func (b *process) metrics() *mgmt.ProcessMetrics {
 		Memory: inspect.Memory(), CPU: inspect.CPU(), PID: syscall.Getpid()}
 	m.Serving = b.status().Serving
 	m.Read, m.Written = s.Bytes()
+	m.ByClient = b.clientCounts()
 	m.Relay = mgmt.RelayCounts(b.srv.Relayed())
 	m.Open, _, _ = s.OpenFiles()
 	for _, c := range b.srv.Clients() {

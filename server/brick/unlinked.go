@@ -89,7 +89,7 @@ func (b *process) unlinked(ctx context.Context, _ *mgmt.None) (files []mgmt.Unli
 		}
 		for _, c := range conns {
 			if slices.ContainsFunc(c.Open, func(h server.Handle) bool { return h.GFID == g }) {
-				f.Clients = append(f.Clients, escape(c.Name))
+				f.Clients = append(f.Clients, mgmt.Escape(c.Name))
 			}
 		}
 		files = append(files, f)

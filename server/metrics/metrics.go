@@ -130,6 +130,13 @@ var (
 	relayMisses = desc("brick_relay_misses_total", "Relayed writes whose data the client had to send after all.",
 		"volume", "brick", "reason")
 
+	clientOperations = desc("client_operations_total", "Requests that a brick has served for a client.",
+		"volume", "brick", "client", "address", "mount")
+	clientSeconds = desc("client_operation_seconds_total", "Time that a brick has taken for a client's requests.",
+		"volume", "brick", "client", "address", "mount")
+	clientBytes = desc("client_io_bytes_total", "File data that a brick has read and written for a client.",
+		"volume", "brick", "client", "address", "mount", "op")
+
 	jobRuns = desc("rebalance_running", "Whether this node still has work in the volume's rebalance.", "volume",
 		"kind")
 	jobFiles = desc("rebalance_files", "Files that this node has scanned in the volume's last rebalance.", "volume",
@@ -212,7 +219,24 @@ func (s sink) volume(v *Volume) {
 			s.counter(relayMisses, float64(p.Relay.Missed), v.Name, name, "unavailable")
 			s.counter(relayMisses, float64(p.Relay.Corrupt), v.Name, name, "corrupt")
 			s.process(p, "brick")
+			s.clients(v.Name, name, p.ByClient)
 		}
+	}
+}
+
+// clients shows a brick's work by client. Two entries can have the same name, if an invited machine has changed its
+// hostname, and two series with the same labels would fail the whole scrape.
+func (s sink) clients(volume, brick string, list []mgmt.ClientCounts) {
+	sums := map[mgmt.Source]mgmt.Counts{}
+	for _, c := range list {
+		sums[c.Source] = sums[c.Source].Plus(c.Counts)
+	}
+	for from, work := range sums {
+		at := []string{volume, brick, from.Name, from.Address, from.Label}
+		s.counter(clientOperations, float64(work.Operations), at...)
+		s.counter(clientSeconds, work.Time.Seconds(), at...)
+		s.counter(clientBytes, float64(work.Read), append(at, "read")...)
+		s.counter(clientBytes, float64(work.Written), append(at, "write")...)
 	}
 }
 

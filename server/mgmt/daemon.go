@@ -38,6 +38,7 @@ import (
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
+	"github.com/gofs/gofs/server/mgmt/activity"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -102,6 +103,7 @@ type daemon struct {
 	sessions    *sessions.Sessions
 	provisioner *provision.Provisioner
 	history     *events.History
+	activity    *activity.Watcher
 	restarts    chan struct{} // holds a token after mgmt.MemberRestart
 	hooks       *hooks.Runner
 	trail       *audit.Trail
@@ -178,6 +180,8 @@ func Run(ctx context.Context, cfg Config) error {
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
 	d.history = events.New(d.pool, d.routes, cfg.Log)
+	d.activity = activity.New(activity.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
+		Dir: filepath.Join(cfg.WorkDir, "activity"), Log: cfg.Log})
 	mgmt.GetState.Handle(d.routes, d.getState)
 	d.handleAudit()
 	d.handleMaintenance()
@@ -216,6 +220,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.devices.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
 	wg.Go(func() { d.history.Run(ctx) })
+	wg.Go(func() { d.activity.Run(ctx) })
 	wg.Go(func() { d.monitor(ctx) })
 	wg.Go(func() { d.hooks.Run(ctx) })
 	wg.Go(func() { d.refillBallast(ctx) })

@@ -17,6 +17,7 @@ import (
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/metrics"
+	"github.com/gofs/gofs/server/mgmt/activity"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -101,6 +102,9 @@ func (d *daemon) gatherVolume(ctx context.Context, v *store.Volume) metrics.Volu
 			if p, err := mgmt.AskMetrics.Read(a); err == nil {
 				m.Process = p
 				m.Online = p.Serving
+				for k := range p.ByClient {
+					p.ByClient[k].Source = activity.Named(d.pool.State(), p.ByClient[k].Source)
+				}
 			}
 		}
 		m.Online = m.Online && !d.pool.Misaddressed(b.Host)

@@ -14,6 +14,8 @@ import (
 func operations() []*operation {
 	return []*operation{
 		op("GET /health?fresh", mgmt.PoolHealth, "Show health"),
+		op("GET /activity?volume&interval&sort&rows", mgmt.PoolActivity, "Watch activity"),
+		op("GET /activity/history?volume&span", mgmt.PoolHistory, "Show past activity"),
 		op("GET /jobs", mgmt.JobList, "List jobs"),
 		op("GET /jobs/history?name", mgmt.JobHistory, "List finished jobs"),
 		op("POST /volumes/{name}/jobs/{job}", mgmt.JobControl, "Control job").choose("what", "pause", "resume", "stop"),

@@ -70,7 +70,8 @@ func TestDashboard(t *testing.T) {
 
 // An alert on a metric that does not exist would be silent for ever.
 func TestMetricsExist(t *testing.T) {
-	brick := metrics.Brick{Disk: &mgmt.Disk{}, Process: &mgmt.ProcessMetrics{Fops: []mgmt.FopMetric{{Name: "READ"}}}}
+	brick := metrics.Brick{Disk: &mgmt.Disk{}, Process: &mgmt.ProcessMetrics{Fops: []mgmt.FopMetric{{Name: "READ"}},
+		ByClient: []mgmt.ClientCounts{{}}}}
 	s := httptest.NewServer(metrics.Handler(func(context.Context) *metrics.Node {
 		return &metrics.Node{UUID: "store-1", Health: largePool(), Peers: []mgmt.Peer{{}},
 			Volumes: []metrics.Volume{{Bricks: []metrics.Brick{brick}}}}

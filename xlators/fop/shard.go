@@ -1,6 +1,9 @@
 package fop
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"strings"
+)
 
 // The on-disk names of sharding. Package xlators/shard gives them their meaning, and docs/disk-format.md their layouts.
 const (
@@ -55,4 +58,12 @@ func ShardedSize(xs []Xattr) (uint64, bool) {
 		return binary.BigEndian.Uint64(value), true
 	}
 	return 0, false
+}
+
+// FileOfShard returns the GFID, as text, of the file that has a shard with this path, such as /.shard/GFID.7.
+func FileOfShard(path string) (file string, isShard bool) {
+	name, inDir := strings.CutPrefix(path, "/"+ShardDirName+"/")
+	file, _, _ = strings.Cut(name, ".")
+	_, err := ParseGFID(file)
+	return file, inDir && err == nil
 }

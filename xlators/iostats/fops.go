@@ -138,6 +138,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		f.s.reads.add(r.N)
 		f.c.n[TopRead].Add(1)
 		f.c.best[0].offer(r.N, d)
+		f.c.work.Add(Counts{Operations: 1, Read: uint64(r.N), Time: d})
 	}
 	return r, err
 }
@@ -148,12 +149,15 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		f.s.writes.add(r.N)
 		f.c.n[TopWrite].Add(1)
 		f.c.best[1].offer(r.N, d)
+		f.c.work.Add(Counts{Operations: 1, Written: uint64(r.N), Time: d})
 	}
 	return r, err
 }
 
 func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
-	return timed(f.s, fop.OpFsync, f.Child.Fsync, ctx, q)
+	r, d, err := clocked(f.s, fop.OpFsync, f.Child.Fsync, ctx, q)
+	f.c.work.Add(Counts{Operations: 1, Time: d})
+	return r, err
 }
 
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
@@ -201,7 +205,9 @@ type dir struct {
 
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.c.n[TopReaddir].Add(1)
-	return timed(d.s, fop.OpReaddirp, d.child.Readdirp, ctx, q)
+	r, took, err := clocked(d.s, fop.OpReaddirp, d.child.Readdirp, ctx, q)
+	d.c.work.Add(Counts{Operations: 1, Time: took})
+	return r, err
 }
 
 func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {

@@ -47,6 +47,7 @@ type fileCounts struct {
 	opened atomic.Int32 // times that it is open now
 	n      [topCounts]atomic.Uint64
 	best   [2]rate // of reading and writing
+	work   Counter // of reads, writes, syncs and listings; ClearTop leaves it
 }
 
 // rate is the best throughput of one call.
@@ -97,6 +98,17 @@ func (t *fileTable) of(g fop.GFID) *fileCounts {
 	return c
 }
 
+// each yields the counters in the table.
+func (t *fileTable) each(yield func(*fileCounts) bool) {
+	for i := range t {
+		for w := range t[i] {
+			if c := t[i][w].Load(); c != nil && !yield(c) {
+				return
+			}
+		}
+	}
+}
+
 // openCount is how many files are open, and were at most.
 type openCount struct {
 	now, most, at atomic.Int64
@@ -124,29 +136,40 @@ func (s *Stats) OpenFiles() (now, most int64, at time.Time) {
 // Top returns the n files that lead in kind, best first.
 func (s *Stats) Top(kind TopKind, n int) []FileTop {
 	var out []FileTop
-	for i := range s.files {
-		for w := range s.files[i] {
-			c := s.files[i][w].Load()
-			if c == nil {
-				continue
-			}
-			f := FileTop{GFID: c.gfid}
-			switch kind {
-			case TopReadRate, TopWriteRate:
-				r := &c.best[kind-TopReadRate]
-				f.Value, f.At = r.perSecond.Load(), time.Unix(0, r.at.Load())
-			default:
-				f.Value = c.n[kind].Load()
-			}
-			if f.Value > 0 {
-				out = append(out, f)
-			}
+	for c := range s.files.each {
+		f := FileTop{GFID: c.gfid}
+		switch kind {
+		case TopReadRate, TopWriteRate:
+			r := &c.best[kind-TopReadRate]
+			f.Value, f.At = r.perSecond.Load(), time.Unix(0, r.at.Load())
+		default:
+			f.Value = c.n[kind].Load()
+		}
+		if f.Value > 0 {
+			out = append(out, f)
 		}
 	}
 	slices.SortFunc(out, func(a, b FileTop) int {
 		return cmp.Or(cmp.Compare(b.Value, a.Value), slices.Compare(a.GFID[:], b.GFID[:]))
 	})
 	return out[:min(n, len(out))]
+}
+
+// WatchFiles returns a function that tells the work done since then, for each file that has had some.
+func (s *Stats) WatchFiles() (since func() map[fop.GFID]Counts) {
+	before := map[*fileCounts]Counts{} // not by GFID: a file that has given way starts from zero when it returns
+	for c := range s.files.each {
+		before[c] = c.work.Load()
+	}
+	return func() map[fop.GFID]Counts {
+		busy := map[fop.GFID]Counts{}
+		for c := range s.files.each {
+			if work := c.work.Load().Minus(before[c]); work.Operations > 0 {
+				busy[c.gfid] = work
+			}
+		}
+		return busy
+	}
 }
 
 // ClearTop begins the rankings anew. Files that are open now are still counted.

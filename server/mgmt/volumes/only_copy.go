@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -76,7 +75,7 @@ func (vs *Volumes) addEntries(ctx context.Context, v *store.Volume, online []sto
 	cost.More = more || slices.Contains(reports, nil)
 	slices.Sort(gfids)
 	cost.Entries, gfids = len(gfids), gfids[:min(len(gfids), mgmt.MaxProblems)]
-	paths := vs.paths(ctx, only(v, online...), gfids)
+	paths := vs.Paths(ctx, only(v, online...), gfids)
 	for _, g := range gfids {
 		cost.Examples = append(cost.Examples,
 			mgmt.HealEntry{GFID: g, Path: cmp.Or(paths[g], "<gfid:"+g+">"), Lost: true})
@@ -89,19 +88,18 @@ func (vs *Volumes) addEntries(ctx context.Context, v *store.Volume, online []sto
 func (vs *Volumes) NameShards(ctx context.Context, v *store.Volume, entries []mgmt.HealEntry) {
 	files := map[int]string{} // GFIDs, by entry
 	for i, e := range entries {
-		name, isShard := strings.CutPrefix(e.Path, "/"+fop.ShardDirName+"/")
-		if g, _, _ := strings.Cut(name, "."); isShard && g != "" && (e.Split || e.Lost) {
+		if g, isShard := fop.FileOfShard(e.Path); isShard && (e.Split || e.Lost) {
 			files[i] = g
 		}
 	}
-	paths := vs.paths(ctx, v, slices.Compact(slices.Sorted(maps.Values(files))))
+	paths := vs.Paths(ctx, v, slices.Compact(slices.Sorted(maps.Values(files))))
 	for i, g := range files {
 		entries[i].ShardOf = paths[g]
 	}
 }
 
-// paths returns a path, by GFID, for each of the inodes that a running brick of v has.
-func (vs *Volumes) paths(ctx context.Context, v *store.Volume, gfids []string) map[string]string {
+// Paths returns a path, by GFID, for each of the inodes that a running brick of v has.
+func (vs *Volumes) Paths(ctx context.Context, v *store.Volume, gfids []string) map[string]string {
 	if len(gfids) == 0 {
 		return nil
 	}

@@ -1,0 +1,98 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"regexp"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// keepWritingShard writes to the second shard of a file, slowly, until the test ends or the function is called.
+func (p *pool) keepWritingShard(name string) (stop func()) {
+	f, err := os.OpenFile(p.mnt+"/"+name, os.O_WRONLY|os.O_CREATE|os.O_SYNC, 0o644)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(p.t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		defer f.Close()
+		for sleep.For(ctx, 100*time.Millisecond) == nil {
+			if _, err := f.WriteAt(make([]byte, 4096), 100<<20); err != nil {
+				p.t.Error(err)
+				return
+			}
+		}
+	})
+	stop = func() { cancel(); wg.Wait() }
+	p.t.Cleanup(stop)
+	return stop
+}
+
+// gofs top, the metrics and the history tell who loads a volume, also while a server is dead.
+func TestWhoLoadsTheVolume(t *testing.T) {
+	p := newPool(t, 3)
+	first, dead := p.nodes[0], p.nodes[2]
+	p.probeAll()
+	p.create("vol")
+	p.create("idle")
+	first.do("volume set vol features.shard on")
+	p.mount("vol")
+	stop := p.keepWritingShard("disk\033[2J.img")
+
+	first.prints("top interval 0.5", `KiB .*ms  vol\n`, `KiB .*ms  laptop `+p.mnt+` \(vol, from 10\.99\.0\.100\)\n`,
+		`KiB .*ms  `+first.addr+":"+first.path("bricks/vol"), `KiB .*ms  `+regexp.QuoteMeta(`vol:/disk\x1b[2J.img`))
+	first.prints("top volume idle interval 0.5", "The bricks are idle")
+	first.refuses("Volume nosuch does not exist", "top volume nosuch")
+	first.refuses("from 0.1 to 60 seconds", "top interval 3600")
+	first.refuses("use load, operations", "top sort size")
+
+	written := func(volume string) (missing []string, sum float64) {
+		h, err := call(first, mgmt.PoolHistory, &mgmt.HistoryReq{Volume: volume, Span: time.Hour})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, rates := range h.Samples {
+			if rates != nil {
+				sum += rates.Written
+			}
+		}
+		return h.Missing, sum
+	}
+	p.eventually(patience+time.Minute, func() string {
+		if _, sum := written("vol"); sum == 0 {
+			time.Sleep(time.Second)
+			return "the history has no writes"
+		}
+		return ""
+	})
+
+	first.kill()
+	first.flags = []string{"--metrics-allow", "10.99.0.0/24"}
+	first.start()
+	p.connected()
+	said := p.exchange(24009, nil, func(nc net.Conn) { io.WriteString(nc, "GET /metrics HTTP/1.0\r\n\r\n") })
+	want := fmt.Sprintf(`client_io_bytes_total{address="10.99.0.100",.*client="laptop",mount=%q,op="write",.*} [1-9]`,
+		p.mnt)
+	if !regexp.MustCompile(want).MatchString(said) {
+		t.Errorf("the metrics lack %s: %q", want, regexp.MustCompile(`gofs_client.*`).FindAllString(said, -1))
+	}
+
+	dead.end()
+	first.prints("top by client interval 0.5", "No answer from "+dead.addr, "laptop")
+	stop()
+	for volume, busy := range map[string]bool{"": true, "vol": true, "idle": false} {
+		if missing, sum := written(volume); sum > 0 != busy || !slices.Equal(missing, []string{dead.addr}) {
+			t.Errorf("the history of %q has %v bytes per second written, and lacks %v", volume, sum, missing)
+		}
+	}
+}
