@@ -90,6 +90,50 @@ type Finding struct {
 type Remedy struct {
 	When    string `json:"when"`
 	Command string `json:"command"`
+	// Action is the command in a form that a program can offer as a button. It is zero if the command needs a shell,
+	// only shows something, or accepts a loss that the pool knows of.
+	Action Action `json:"action,omitzero"`
+}
+
+// An Action is an operation with its arguments.
+type Action struct {
+	Kind    ActionKind `json:"kind"`
+	Volume  string     `json:"volume,omitempty"`
+	Subject string     `json:"subject,omitempty"` // see the kinds
+}
+
+// ActionKind names the operation of an Action.
+type ActionKind string
+
+// These cannot lose data and need no further input, so one click may run them.
+const (
+	ActionStartBricks     ActionKind = "start-bricks"
+	ActionHeal            ActionKind = "heal"
+	ActionEnableHealing   ActionKind = "enable-healing" // Subject is the option to turn on
+	ActionEnableChecksums ActionKind = "enable-checksums"
+	ActionRecountQuotas   ActionKind = "recount-quotas"
+	ActionResumeJob       ActionKind = "resume-job"      // Subject is its ID
+	ActionStartSession    ActionKind = "start-session"   // Subject is the secondary, as HOST::VOLUME
+	ActionEndMaintenance  ActionKind = "end-maintenance" // Subject is the node
+	ActionTestWebhook     ActionKind = "test-webhook"    // Subject is its name
+)
+
+// These open a dialog, because a person has to supply something or weigh the consequences.
+const (
+	ActionReplaceBrick   ActionKind = "replace-brick" // Subject is the old brick, as host:path
+	ActionResetBrick     ActionKind = "reset-brick"   // likewise; both start and commit
+	ActionDrainDevice    ActionKind = "drain-device"  // Subject is its ID
+	ActionRemoveDevice   ActionKind = "remove-device" // likewise
+	ActionGrowVolume     ActionKind = "grow-volume"
+	ActionSetQuota       ActionKind = "set-quota"
+	ActionResetOption    ActionKind = "reset-option"    // Subject is its key
+	ActionDeleteSnapshot ActionKind = "delete-snapshot" // Subject is its name
+)
+
+// With returns r with an Action.
+func (r Remedy) With(kind ActionKind, volume, subject string) Remedy {
+	r.Action = Action{kind, volume, subject}
+	return r
 }
 
 // NodeReport is what a node says of itself.

@@ -240,6 +240,8 @@ type OptionValue struct {
 	Key     string `json:"key"`
 	Value   string `json:"value"`
 	Default bool   `json:"default"`
+	// NoEffect marks an option of a volume that exists only for GlusterFS's scripts.
+	NoEffect bool `json:"noEffect,omitempty"`
 }
 
 // ResetReq takes options back to their defaults; Key "" is all of them.

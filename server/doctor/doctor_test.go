@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -138,6 +139,11 @@ func TestExamine(t *testing.T) {
 				if strings.Contains(r.Command, "%!") {
 					t.Errorf("%s: %s", test.name, r.Command)
 				}
+				asksFirst := []mgmt.ActionKind{"", mgmt.ActionReplaceBrick, mgmt.ActionResetBrick, mgmt.ActionDrainDevice}
+				if strings.Contains(r.When, "lost") && !slices.Contains(asksFirst, r.Action.Kind) ||
+					f.Check == "only-copy" && r.Action.Kind != "" {
+					t.Errorf("%s: %q can lose data, and has the action %s", test.name, r.Command, r.Action.Kind)
+				}
 			}
 		}
 		if got := strings.Join(found, ", "); got != test.want {
@@ -246,6 +252,30 @@ func TestSplitBrainRemedies(t *testing.T) {
 		}
 		if strings.Join(got, ", ") != want {
 			t.Errorf("doctor advises %q, want %q", got, want)
+		}
+	}
+}
+
+// A disk that has died may not be mounted at all, and is replaced like one that is.
+func TestActionsForAnOfflineBrick(t *testing.T) {
+	replace := mgmt.Action{Kind: mgmt.ActionReplaceBrick, Volume: "v", Subject: "a:/v"}
+	for _, test := range []struct {
+		directory  mgmt.DirectoryState
+		mountPoint string
+		want       []mgmt.Action
+	}{
+		{"", "/v", []mgmt.Action{{Kind: mgmt.ActionStartBricks, Volume: "v"}, replace}},
+		{mgmt.DirectoryFailed, "/v", []mgmt.Action{{}, replace}},
+		{mgmt.DirectoryEmpty, "/v", []mgmt.Action{{Kind: mgmt.ActionResetBrick, Volume: "v", Subject: "a:/v"}, {}}},
+		{mgmt.DirectoryEmpty, "/", []mgmt.Action{{}, {}, {}, replace}},
+		{mgmt.DirectoryOutdated, "/v", []mgmt.Action{{}, {}}},
+	} {
+		s := healthy()
+		s.b[0].State, s.b[0].Directory, s.b[0].Filesystem.MountPoint = mgmt.BrickOffline, test.directory, test.mountPoint
+		Examine(s.Health)
+		if got := s.Findings[0].Remedies; !slices.EqualFunc(got, test.want,
+			func(r mgmt.Remedy, a mgmt.Action) bool { return r.Action == a }) {
+			t.Errorf("%q on %s: doctor advises %+v, want the actions %+v", test.directory, test.mountPoint, got, test.want)
 		}
 	}
 }

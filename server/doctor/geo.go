@@ -22,7 +22,8 @@ func (e *exam) sessions(v *mgmt.VolumeHealth) {
 			e.find(mgmt.Warning, "geo-faulty", at, called+" is failing: "+s.Problem+".", status)
 		case mgmt.GeoCreated, mgmt.GeoStopped, mgmt.GeoPaused:
 			e.find(mgmt.Notice, "geo-idle", at, called+" is not running.",
-				remedy("Start it", command+"%s start force", v.Name, s.Peer))
+				remedy("Start it", command+"%s start force", v.Name, s.Peer).
+					With(mgmt.ActionStartSession, v.Name, s.Peer))
 		default:
 			if s.Round == "" {
 				e.find(mgmt.Notice, "geo-first-round", at, called+" has no complete round yet.", status)

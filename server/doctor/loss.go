@@ -95,7 +95,8 @@ func (e *exam) unusedConsent(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		if b.State == mgmt.BrickOnline && slices.Contains(v.GivenUp, b.Name()) {
 			e.find(mgmt.Warning, "unused-consent", about{volume: v.Name}, fmt.Sprintf("Brick %s of volume %s is "+
 				"online again, but %s still allows its changes to be lost.", b.Name(), v.Name, mgmt.LoseChanges),
-				remedy("Withdraw that", "gofs volume reset %s %s", v.Name, mgmt.LoseChanges))
+				remedy("Withdraw that", "gofs volume reset %s %s", v.Name, mgmt.LoseChanges).
+					With(mgmt.ActionResetOption, v.Name, mgmt.LoseChanges))
 		}
 	}
 }

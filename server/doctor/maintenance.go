@@ -12,7 +12,8 @@ func (e *exam) maintenance(n *mgmt.NodeHealth) {
 	if n.Maintenance {
 		e.find(mgmt.Notice, "maintenance", about{node: n.Host},
 			"Node "+n.Host+" is in maintenance, so its bricks are not repaired automatically.",
-			remedy("When the work is done", "gofs peer maintenance %s off", n.Host))
+			remedy("When the work is done", "gofs peer maintenance %s off", n.Host).
+				With(mgmt.ActionEndMaintenance, "", n.Host))
 	}
 }
 

@@ -170,7 +170,8 @@ func (e *exam) disks() {
 			continue
 		}
 		seen[diskOf(b)] = true
-		remedies := []mgmt.Remedy{remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name),
+		remedies := []mgmt.Remedy{
+			remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name).With(mgmt.ActionGrowVolume, v.Name, ""),
 			remedy("Then rebalance", "gofs volume rebalance %s start", v.Name)}
 		enlarge := remedy("On "+b.Host+", find the disk to enlarge or clean up", "df -h %s", b.Path)
 		if v.Size > 0 {
@@ -228,8 +229,8 @@ func (e *exam) devices() {
 		if d.Problem != "" && answers[d.NodeID] {
 			e.find(mgmt.Warning, "device-unusable", at, fmt.Sprintf("Device %s cannot be used: %s.", name, d.Problem),
 				remedy("On "+d.Host+", if its disk is not mounted", "mount -a"),
-				remedy("If its disk is lost"+losesData, "gofs device drain %s", name),
-				remedy("Then", "gofs device remove %s force", name))
+				drainDevice("If its disk is lost"+losesData, &d),
+				remedy("Then", "gofs device remove %s force", name).With(mgmt.ActionRemoveDevice, "", d.ID))
 		}
 		if len(d.Strays) > 0 {
 			e.find(mgmt.Notice, "device-strays", at,

@@ -38,7 +38,9 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 			count(len(paths), "directory has", "directories have"), state, shown), remedies...)
 	}
 	command := "gofs volume quota " + v.Name
-	raise := []mgmt.Remedy{remedy("Delete files, or allow more bytes", command+" limit-usage PATH SIZE"),
+	raise := []mgmt.Remedy{
+		remedy("Delete files, or allow more bytes", command+" limit-usage PATH SIZE").
+			With(mgmt.ActionSetQuota, v.Name, ""),
 		remedy("To allow more files", command+" limit-objects PATH NUMBER")}
 	report(mgmt.Warning, "quota-reached", reached, "reached a hard limit, so programs get EDQUOT", raise...)
 	report(mgmt.Notice, "quota-soft-limit", soft, "passed a soft limit", raise...)
@@ -47,6 +49,7 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 		remedy("Otherwise remove the limit, with remove-objects for one on inodes", command+" remove PATH"))
 	for _, failure := range v.Quotas.Failures {
 		e.find(mgmt.Warning, "quota-count-failed", about{volume: v.Name}, failure+".",
-			remedy("Check the brick's disk, and count again", command+" recount"))
+			remedy("Check the brick's disk, and count again", command+" recount").
+				With(mgmt.ActionRecountQuotas, v.Name, ""))
 	}
 }

@@ -61,7 +61,8 @@ func (e *exam) webhooks() {
 		if w.Error != "" && w.Pending > 0 {
 			e.find(mgmt.Warning, "webhook-failing", about{subject: w.Name},
 				fmt.Sprintf("Webhook %s is not receiving events: %s.", w.Name, w.Error),
-				remedy("Delivery is retried; to try it now", "gofs webhook test %s", w.Name),
+				remedy("Delivery is retried; to try it now", "gofs webhook test %s", w.Name).
+					With(mgmt.ActionTestWebhook, "", w.Name),
 				remedy("If it is no longer needed", "gofs webhook remove %s", w.Name))
 		}
 	}

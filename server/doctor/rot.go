@@ -16,7 +16,7 @@ func (e *exam) rot(v *mgmt.VolumeHealth) {
 		e.find(mgmt.Notice, "no-checksums", about{volume: v.Name},
 			"Volume "+v.Name+" has no checksums, so corrupt data would be served and copied unnoticed.",
 			remedy("Enable them (setting features.bitrot to off instead ends this notice)",
-				"gofs volume bitrot %s enable", v.Name))
+				"gofs volume bitrot %s enable", v.Name).With(mgmt.ActionEnableChecksums, v.Name, ""))
 	}
 	var lost []string
 	for _, set := range v.Sets {

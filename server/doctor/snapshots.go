@@ -38,6 +38,9 @@ func (e *exam) snapshots(v *mgmt.VolumeHealth) {
 		}
 	}
 	makeSpace := remedy("Delete the oldest", "gofs snapshot delete %s", cmp.Or(s.Oldest, "SNAPSHOT"))
+	if s.Oldest != "" {
+		makeSpace = makeSpace.With(mgmt.ActionDeleteSnapshot, v.Name, s.Oldest)
+	}
 	if s.Count > 0 && s.Count >= s.HardLimit {
 		e.find(mgmt.Warning, "snapshot-limit", at,
 			fmt.Sprintf("Volume %s has reached its limit of %d snapshots.", v.Name, s.HardLimit), makeSpace)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // volume examines a started volume.
@@ -30,7 +31,8 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	at := about{volume: v.Name}
 	if percent, severity := fullness(v.Used, v.Size); severity != "" {
 		e.find(severity, "volume-full", at, fmt.Sprintf("Volume %s has used %d%% of its size.", v.Name, percent),
-			remedy("Expand the volume", "gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)))
+			remedy("Expand the volume", "gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)).
+				With(mgmt.ActionGrowVolume, v.Name, ""))
 	}
 	if v.Replica == 2 && quorumOf(v, 2).Divides() {
 		e.find(mgmt.Notice, "two-copies", at,
@@ -48,7 +50,7 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	var remedies []mgmt.Remedy
 	outcome := "are unavailable"
 	for _, b := range set.Bricks {
-		r := remedy("Once the disks are working and mounted", "gofs volume start %s force", v.Name)
+		r := startBricks("Once the disks are working and mounted", v.Name)
 		switch b.State {
 		case mgmt.BrickOnline, mgmt.BrickJoining:
 			continue
@@ -110,8 +112,17 @@ func renameHost(host string) mgmt.Remedy {
 // losesData belongs with any advice to give up a brick that cannot be asked what it has.
 const losesData = " (data that no other brick has will be lost)"
 
+func startBricks(when, volume string) mgmt.Remedy {
+	return remedy(when, "gofs volume start %s force", volume).With(mgmt.ActionStartBricks, volume, "")
+}
+
 func replaceBrick(when, volume, brick string) mgmt.Remedy {
-	return remedy(when, "gofs volume replace-brick %s %s NEW-BRICK commit force", volume, brick)
+	return remedy(when, "gofs volume replace-brick %s %s NEW-BRICK commit force", volume, brick).
+		With(mgmt.ActionReplaceBrick, volume, brick)
+}
+
+func drainDevice(when string, d *mgmt.Device) mgmt.Remedy {
+	return remedy(when, "gofs device drain %s", d.Host+":"+d.Path).With(mgmt.ActionDrainDevice, "", d.ID)
 }
 
 // brick reports a brick that is offline although its node responds.
@@ -134,14 +145,14 @@ func (e *exam) revive(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) []mgmt.Remedy {
 	commit := func(when string) mgmt.Remedy {
 		return remedy(when, reset+"%s commit force", v.Name, b.Name(), b.Name())
 	}
-	start := remedy("Once its disk is working", "gofs volume start %s force", v.Name)
+	start := startBricks("Once its disk is working", v.Name)
 	mount := remedy("On "+b.Host+", if its disk is not mounted; the brick then starts by itself", "mount -a")
 	ownDisk := b.Filesystem.MountPoint != "/" && b.Filesystem.MountPoint != ""
 	switch {
 	case b.State == mgmt.BrickReset && b.Directory == mgmt.DirectoryOutdated:
 		return []mgmt.Remedy{discardOldCopy(v, b), commit("Then")}
 	case b.State == mgmt.BrickReset:
-		return []mgmt.Remedy{commit("When its disk is ready")}
+		return []mgmt.Remedy{commit("When its disk is ready").With(mgmt.ActionResetBrick, v.Name, b.Name())}
 	case b.Misaddressed:
 		return []mgmt.Remedy{renameHost(b.Host)}
 	case b.Directory == mgmt.DirectoryFailed && ownDisk:
@@ -150,9 +161,11 @@ func (e *exam) revive(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) []mgmt.Remedy {
 	case b.Directory == mgmt.DirectoryEmpty && (v.Replica == 1 || v.Size > 0):
 		return append([]mgmt.Remedy{mount}, e.giveUp(v, b, "If its disk is lost")...)
 	case b.Directory == mgmt.DirectoryEmpty && ownDisk:
-		return []mgmt.Remedy{begin("If " + b.Filesystem.MountPoint + " is its new disk, rebuild it"), commit("Then")}
+		return []mgmt.Remedy{begin("If "+b.Filesystem.MountPoint+" is its new disk, rebuild it").
+			With(mgmt.ActionResetBrick, v.Name, b.Name()), commit("Then")}
 	case b.Directory == mgmt.DirectoryEmpty:
-		return []mgmt.Remedy{mount, begin("Only to rebuild it on the root filesystem"), commit("Then")}
+		return append([]mgmt.Remedy{mount, begin("Only to rebuild it on the root filesystem"), commit("Then")},
+			e.giveUp(v, b, "If its disk is lost")...)
 	case b.Directory == mgmt.DirectoryOutdated && v.Replica > 1:
 		return []mgmt.Remedy{discardOldCopy(v, b), commit("Then")}
 	}
@@ -178,7 +191,7 @@ func (e *exam) giveUp(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, when string) []
 	}
 	for _, d := range e.Devices {
 		if b.Device != "" && d.ID == b.Device {
-			return []mgmt.Remedy{remedy(when+losesData, "gofs device drain %s", d.Host+":"+d.Path)}
+			return []mgmt.Remedy{drainDevice(when+losesData, &d)}
 		}
 	}
 	return []mgmt.Remedy{replaceBrick(when+losesData, v.Name, b.Name())}
@@ -279,7 +292,7 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 		e.find(mgmt.Warning, "heal-stuck", at, fmt.Sprintf("Volume %s has %s that cannot be healed%s.", v.Name,
 			count(v.Stuck, "entry", "entries"), examples(v, false)),
 			remedy("Remove the cause, or restore the files from a backup; then try again",
-				"gofs volume heal %s", v.Name),
+				"gofs volume heal %s", v.Name).With(mgmt.ActionHeal, v.Name, ""),
 			remedy("To list all entries", "gofs volume heal %s info", v.Name))
 	}
 	if v.Pending <= v.Stuck {
@@ -289,7 +302,8 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	switch {
 	case !v.SelfHeal:
 		e.find(mgmt.Warning, "heal-off", at, problem+", and self-heal is disabled.",
-			remedy("Enable it", "gofs volume heal %s enable", v.Name))
+			remedy("Enable it", "gofs volume heal %s enable", v.Name).
+				With(mgmt.ActionEnableHealing, v.Name, volgen.HealSwitch(v.Redundancy)))
 	case slices.ContainsFunc(v.Sets, blockedByOffline):
 		e.find(mgmt.Notice, "heal-pending", at, problem+", which has to wait for its offline bricks.",
 			remedy("Bring them back as described above; to list the entries", "gofs volume heal %s info", v.Name))
@@ -311,7 +325,7 @@ func (e *exam) otherJob(j *mgmt.Job, called string) {
 		e.find(mgmt.Notice, "job-waits", at, called+" is waiting: "+j.Waiting+".", status)
 	case j.State == mgmt.JobPaused:
 		e.find(mgmt.Notice, "job-waits", at, called+" is paused.",
-			remedy("Resume it", "gofs job resume %s %s", j.Volume, j.Title()))
+			remedy("Resume it", "gofs job resume %s %s", j.Volume, j.Title()).With(mgmt.ActionResumeJob, j.Volume, j.ID))
 	}
 }
 
@@ -339,7 +353,7 @@ func (e *exam) jobs() {
 			e.find(mgmt.Notice, "job-waits", at, job+" is waiting: "+j.Waiting+".", status)
 		case j.State == mgmt.JobPaused:
 			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
-				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume))
+				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume).With(mgmt.ActionResumeJob, j.Volume, j.ID))
 		case j.State == mgmt.JobCompleted && j.Kind == string(mgmt.Drain):
 			commit := remedy("Remove the bricks", command+" commit", words...)
 			if unreachable := e.offlineHosts(j.Volume, j.Bricks); unreachable != nil {

@@ -133,6 +133,21 @@ func (b *browser) logIn(token string) {
 	b.click("#login button")
 }
 
+// tab opens a tab of the volume that is shown. The name of its overview is empty.
+func (b *browser) tab(name string) {
+	b.t.Helper()
+	b.click(".tabs [href$='/" + name + "']")
+}
+
+// dismiss waits for a notice, and closes it. It returns what the notice offers to copy.
+func (b *browser) dismiss(text string) []string {
+	b.t.Helper()
+	b.sees(text)
+	offered := b.value(`[...document.querySelectorAll("#notice code")].map(e => e.textContent).join("\n")`)
+	b.click("#notice .primary")
+	return strings.Split(offered, "\n")
+}
+
 // value evaluates an expression.
 func (b *browser) value(expression string) (out string) {
 	b.t.Helper()

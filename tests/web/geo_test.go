@@ -1,28 +1,49 @@
 package web
 
 import (
-	"os/exec"
+	"os"
 	"testing"
 
 	"github.com/gofs/gofs/tests/demo"
 )
 
+// One pool plays both sites, but they are paired by a token, as two pools would be.
 func TestManageGeoReplication(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	p := demo.Start(t, gofs, 61)
 	host := p.Hosts[0]
-	if out, err := exec.Command("sh", "-ec", `$0 volume create copy $1:$2/copy force; $0 volume start copy
-		$0 volume geo-replication demo $1::copy create`, gofs+" --remote-host="+host, host,
-		p.Dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	b.open("https://" + host + ":24010/#volumes/demo")
+	p.Run(t, "volume", "create", "copy", bricksCalled(p, "copy")[0], "force")
+	p.Run(t, "volume", "start", "copy")
+	b.open("https://" + host + ":24010/#volumes/copy/geo-replication")
 	b.logIn(p.Token)
-	b.sees("to "+host+"::copy", "none yet", "is not running")
-	b.click("[data-action=session][value$=start]")
-	b.sees("::copy active", " ago")
+	b.click("[data-action=receiveFromSite]")
+	b.click("#secondary .primary")
+	b.sees("Within an hour")
+	b.picture("geo-token", 1200, 600)
+	invitation := b.dismiss("Within an hour")
+
+	b.value(`location.hash = "volumes/demo/geo-replication"`)
+	b.click("[data-action=sendToSite][value=demo]")
+	b.fill("#primary [name=peer]", invitation[0])
+	b.fill("#primary [name=token]", invitation[1])
+	b.click("#primary .primary")
+	b.sees("to "+host+"::copy active", " ago")
 	metricsShow(t, p, `gofs_geo_late{peer="`+host+`::copy",role="primary",volume="demo"} 0`)
 	b.click("[data-action=session][value$=pause]")
 	b.sees("::copy paused")
+	b.tab("")
+	b.click(".finding [data-action=session]")
+	b.counts(".finding [data-action=session]", 0)
+
+	b.value(`location.hash = "volumes/copy/geo-replication"`)
+	b.click("[data-action=promote]")
+	b.sees("Anything written there since will be missing here")
+	b.picture("promote", 1200, 600)
+	b.fill("#ask input", "copy")
+	b.click("#ask .primary")
+	b.dismiss("Volume copy is now a primary")
+	if text, err := os.ReadFile(p.Dir + "/b1/copy/gluster.txt"); string(text) != "GlusterFS ist cool\n" {
+		t.Errorf("the promoted volume has %q: %v", text, err)
+	}
 }

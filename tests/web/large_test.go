@@ -52,36 +52,51 @@ func largePool() *mgmt.Health {
 		Total: mgmt.JobNode{JobProgress: progress}}}
 	h.Volumes[8].Sessions = []mgmt.GeoSession{{Peer: "far::copy", Primary: true, Status: mgmt.GeoActive, Round: "1",
 		Synced: h.Time, Lag: 3 * time.Second}}
+	h.Moves = []mgmt.Move{
+		{Volume: "claim-013", Brick: "store-42:/disk/claim-013", Reason: "its server is offline", State: mgmt.MoveRunning,
+			To: "store-7:/disk/claim-013", Copied: 5 << 30, Total: 13 << 30, Rate: 96 << 20, Left: 85 * time.Second},
+		{Volume: "claim-047", Brick: "store-42:/disk/claim-047", Reason: "its server is offline", State: mgmt.MoveQueued,
+			Waiting: "other bricks are being rebuilt"}}
 	doctor.Examine(h)
 	return h
+}
+
+// serve serves the page and routes until stop is called. It returns the URL and the tokens of two logins.
+func serve(t *testing.T, routes mgmt.Routes) (url, full, readOnly string, stop func()) {
+	anna, guest := rest.Token{Pin: strings.Repeat("0", 32), Secret: "anna"}, rest.Token{Secret: "guest"}
+	guest.Pin = anna.Pin
+	state := &store.State{Web: store.Web{Logins: []store.Login{{Name: "anna", Hash: anna.Hash()},
+		{Name: "guest", Hash: guest.Hash(), ReadOnly: true}}}}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() {
+		web.Serve(ctx, l, web.Config{Routes: routes, State: func() *store.State { return state },
+			Audit: func(mgmt.AuditEntry) {}, Log: slog.New(slog.DiscardHandler)})
+	})
+	return "https://" + l.Addr().String(), anna.Text(), guest.Text(), stop
 }
 
 func TestLargePool(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	routes, token := mgmt.Routes{}, rest.Token{Pin: strings.Repeat("0", 32), Secret: "secret"}
+	routes := mgmt.Routes{}
 	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) {
 		return largePool(), nil
 	})
-	state := &store.State{Web: store.Web{Logins: []store.Login{{Name: "anna", Hash: token.Hash()}}}}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
-	wg.Go(func() {
-		web.Serve(ctx, l, web.Config{Routes: routes, State: func() *store.State { return state },
-			Log: slog.New(slog.DiscardHandler)})
-	})
+	mgmt.ClientList.Handle(routes, func(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error) { return nil, nil })
+	url, token, _, stop := serve(t, routes)
 
 	b.devtools("Emulation.setEmulatedMedia",
 		object{"features": []object{{"name": "prefers-color-scheme", "value": "dark"}}}, nil)
-	b.open("https://" + l.Addr().String())
-	b.logIn(token.Text())
+	b.open(url)
+	b.logIn(token)
 	b.sees("99 / 100", "970 / 1000", "Node store-42 is not responding; it has 30 bricks", "about 25 min")
+	b.sees("Repair of claim-013 its server is offline running 5 GiB of 13 GiB 96 MiB/s about 85 s")
 	b.counts(".tile", 100)
-	b.picture("100-nodes", 1200, 1250)
+	b.picture("100-nodes", 1200, 1700)
 	t.Log("milliseconds to draw the overview anew:", b.value(`(begin => (dispatchEvent(new Event("hashchange")),
 		document.body.offsetHeight, Math.round(performance.now() - begin)))(performance.now())`))
 
@@ -94,7 +109,7 @@ func TestLargePool(t *testing.T) {
 	b.sees("Show all 1000")
 	b.fill("[type=search]", "claim-99")
 	b.counts("tbody tr", 10)
-	b.click("nav [href='#mounts']")
+	b.click("nav [href='#clients']")
 	b.sees(markup)
 
 	stop()

@@ -15,7 +15,7 @@ func TestManageVolume(t *testing.T) {
 	b := newBrowser(t)
 	p := demo.Start(t, gofs, 27)
 	p.Run(t, "volume", "bitrot", "demo", "disable")
-	b.open("https://" + p.Hosts[0] + ":24010/#volumes/demo")
+	b.open("https://" + p.Hosts[0] + ":24010/#volumes/demo/bitrot")
 	b.logIn(p.Token)
 	b.sees("demo healthy", "Checksums are off")
 	b.click("[value='demo enable']")
@@ -34,6 +34,7 @@ func TestManageVolume(t *testing.T) {
 }
 
 func writeUntilGraphed(b *browser, p *demo.Pool) {
+	b.tab("activity")
 	demo.Eventually(b.t, func() error {
 		for _, name := range []string{"repairable", "lost"} {
 			must(b.t, os.WriteFile(p.Dir+"/mnt/"+name, bytes.Repeat([]byte("x"), 1<<20), 0o644))
@@ -51,10 +52,14 @@ func writeUntilGraphed(b *browser, p *demo.Pool) {
 func scrubAndRepair(b *browser, p *demo.Pool) {
 	const corrupt = `for f in $0/b1/*/repairable $0/b[12]/*/lost; do echo rot | dd of=$f conv=notrunc; done`
 	must(b.t, exec.Command("sh", "-ec", corrupt, p.Dir).Run())
+	b.tab("bitrot")
 	b.click("[value='demo ondemand']")
-	b.sees("demo corrupt files", "1 block repaired", "/lost beyond repair", "Its disk may be failing")
+	b.sees("demo corrupt files", "1 block repaired", "/lost beyond repair")
 	metricsShow(b.t, p, `state="lost",volume="demo"} 1`)
-	b.picture("bitrot", 1200, 1800)
+	b.picture("bitrot", 1200, 620)
+	b.tab("")
+	b.sees("Its disk may be failing")
+	b.tab("bitrot")
 
 	b.click("[data-action=schedule]")
 	b.click("#schedule [name=frequency] :nth-child(2)")
@@ -75,7 +80,14 @@ func scrubAndRepair(b *browser, p *demo.Pool) {
 }
 
 func changeOptions(b *browser, p *demo.Pool) {
+	b.tab("options")
+	b.sees("options without effect")
+	b.counts("button[value$='nfs.disable']", 0)
+	b.click(".more")
+	b.sees("nfs.disable (no effect)")
 	b.click("[data-action=option][value=demo]")
+	b.counts("#keys [value='network.ping-timeout']", 1)
+	b.counts("#keys [value='client.event-threads']", 0)
 	b.fill("#option [name=key]", "network.ping-timeout")
 	b.fill("#option [name=setting]", "soon")
 	b.click("#option .primary")

@@ -1,6 +1,8 @@
 package web
 
 import (
+	"bytes"
+	"os"
 	"testing"
 
 	"github.com/gofs/gofs/tests/demo"
@@ -13,9 +15,15 @@ func TestManageSnapshots(t *testing.T) {
 	brick := bricksCalled(p, "one")[0]
 	p.Run(t, "volume", "create", "one", brick, "force")
 	p.Run(t, "volume", "start", "one")
-	b.open("https://" + p.Hosts[0] + ":24010/#volumes/one")
+	b.open("https://" + p.Hosts[0] + ":24010/#volumes/one/snapshots")
 	b.logIn(p.Token)
 	b.sees("No snapshots")
+	put := func() { // 3 MiB, which a snapshot has to keep when they are overwritten
+		mountVolume(t, p, "one", func(mnt string) {
+			must(t, os.WriteFile(mnt+"/file", bytes.Repeat([]byte("x"), 3<<20), 0o644))
+		})
+	}
+	put()
 	b.click("[data-action=snapshot]")
 	b.fill("#snapshot [name=snapshot]", "monday")
 	b.click("#snapshot .primary")
@@ -24,11 +32,15 @@ func TestManageSnapshots(t *testing.T) {
 	b.value(`document.querySelector("#notice").close() ?? ""`) // a warning, if the bricks have no reflinks
 	b.click("[data-action=activateSnapshot]")
 	b.sees("Deactivate")
+	put()
+	b.tab("")
+	b.tab("snapshots")
+	b.sees("3 MiB active")
 
 	b.click("[data-action=snapshotSchedule]")
 	b.click("#snapshot-schedule .primary")
 	b.sees("daily @daily 7")
-	b.picture("snapshots", 1200, 1800)
+	b.picture("snapshots", 1200, 520)
 	b.click("[data-action=deleteSchedule]")
 	b.click("#ask .primary")
 	b.counts("[data-action=deleteSchedule]", 0)
@@ -39,7 +51,7 @@ func TestManageSnapshots(t *testing.T) {
 	b.sees("two healthy")
 
 	p.Run(t, "--mode=script", "volume", "stop", "one")
-	b.value(`location.hash = "volumes/one"`)
+	b.value(`location.hash = "volumes/one/snapshots"`)
 	b.sees("one stopped", "monday_GMT")
 	b.click("[data-action=restoreSnapshot]")
 	b.fill("#ask input", "one")

@@ -101,6 +101,16 @@ func bricksCalled(p *demo.Pool, name string) (out []string) {
 	return out
 }
 
+// mountVolume mounts a volume for the duration of use.
+func mountVolume(t *testing.T, p *demo.Pool, name string, use func(mnt string)) {
+	mnt := t.TempDir()
+	options := "log-file=" + p.Dir + "/log/" + name + ".log,run-dir=" + p.Dir + "/n1/run"
+	must(t, exec.Command(gofs, "mount", "-o", options, p.Hosts[0]+":/"+name, mnt).Run())
+	defer syscall.Unmount(mnt, syscall.MNT_DETACH)
+	use(mnt)
+	must(t, exec.Command("sync", "-f", mnt).Run())
+}
+
 func TestPage(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
@@ -244,11 +254,9 @@ func TestPool(t *testing.T) {
 	})
 	t.Run("the remedy for a full volume works", func(t *testing.T) {
 		p.Run(t, "volume", "create", "small", "size", "16M")
-		mnt := t.TempDir()
-		options := "log-file=" + p.Dir + "/log/small.log,run-dir=" + p.Dir + "/n1/run"
-		must(t, exec.Command(gofs, "mount", "-o", options, p.Hosts[0]+":/small", mnt).Run())
-		defer syscall.Unmount(mnt, syscall.MNT_DETACH)
-		must(t, os.WriteFile(mnt+"/large", []byte(strings.Repeat("x", 15<<20)), 0o644))
+		mountVolume(t, p, "small", func(mnt string) {
+			must(t, os.WriteFile(mnt+"/large", []byte(strings.Repeat("x", 15<<20)), 0o644))
+		})
 		const mend = "gofs volume expand small size 32M"
 		doctorSays(t, p, 1, "Volume small has used 9", mend)
 		p.Run(t, strings.Fields(mend)[1:]...)

@@ -57,9 +57,15 @@ var words = map[string][]string{
 
 // isMoot tells whether an option changes nothing, whatever its value is.
 func isMoot(key string) bool {
-	acts := slices.ContainsFunc(acting, func(a spec) bool { return a.key == key })
-	return !acts && slices.ContainsFunc(moot, func(pattern string) bool { return match(pattern, key) })
+	return !acts(key) && slices.ContainsFunc(moot, func(pattern string) bool { return match(pattern, key) })
 }
+
+func acts(key string) bool {
+	return slices.ContainsFunc(acting, func(a spec) bool { return a.key == key })
+}
+
+// NoEffect reports whether no value that Check accepts for a volume's option changes what gofs does.
+func NoEffect(key string) bool { return !acts(key) && !userKey(key) && !isGlobal(key) }
 
 // usual tells whether value is what GlusterFS has where the option is not set, or means the same. A user who sets that
 // asks for nothing special.

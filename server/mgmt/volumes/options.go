@@ -123,7 +123,8 @@ func (vs *Volumes) get(_ context.Context, q *mgmt.GetReq) ([]mgmt.OptionValue, e
 	}
 	var out []mgmt.OptionValue
 	for _, v := range values {
-		out = append(out, mgmt.OptionValue(v))
+		out = append(out, mgmt.OptionValue{Key: v.Key, Value: v.Value, Default: v.Default,
+			NoEffect: volgen.NoEffect(v.Key)})
 	}
 	return out, nil
 }

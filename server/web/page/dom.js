@@ -1,5 +1,7 @@
 // Elements from data. Names come from clients and disks, so they only ever become text, never markup.
 
+export const $ = selector => document.querySelector(selector);
+
 // h makes an element: h("a.big.red", {href}, children...). Children that are false or undefined are left out.
 export function h(kind, ...children) {
 	const [tag, ...classes] = kind.split(".");

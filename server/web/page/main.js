@@ -1,16 +1,23 @@
 // What the page does: logging in, asking the node again and again, and the forms. views.js says how it looks.
+// bricks.js, clients.js, findings.js, geo.js and nodes.js each have both the views and the actions of their subject.
 
-import {update} from "./dom.js";
+import {brickActions} from "./bricks.js";
+import {clientActions} from "./clients.js";
+import {ask, onSubmit, open, tell} from "./dialogs.js";
+import {$, update} from "./dom.js";
+import {remedyActions} from "./findings.js";
+import {geoActions} from "./geo.js";
+import {nodeActions} from "./nodes.js";
+import {GiB, sum, volumeAndKey} from "./parts.js";
 import {record} from "./traffic.js";
 import {header, main, title} from "./views.js";
 
-const $ = selector => document.querySelector(selector);
-const GiB = 2 ** 30;
 const pause = 2000; // milliseconds between two looks
 
 // All that the views show. trouble says why health is old; opened are the long lists that are shown in full.
 // details are the answers that only the present page needs.
 const state = {login: null, health: null, traffic: null, details: {}, trouble: "", filter: "", opened: new Set()};
+const sleep = milliseconds => new Promise(wake => setTimeout(wake, milliseconds));
 const place = () => location.hash.slice(1).split("/");
 const volumeCalled = name => state.health.volumes.find(v => v.name === name);
 
@@ -29,7 +36,7 @@ async function api(method, path, body) {
 		answer.message = "This token is wrong, or it was revoked.";
 		logOut(answer.message);
 	}
-	if (!response.ok) throw new Error(answer.message);
+	if (!response.ok) throw Object.assign(new Error(answer.message), {status: response.status});
 	return answer;
 }
 
@@ -44,16 +51,37 @@ function draw() {
 
 // lookCloser fetches the details. The audit trail is collected from all nodes, so they are refreshed less often.
 async function lookCloser(fresh) {
-	const [kind, name] = place(), {details} = state;
+	const [kind, name, tab] = place(), {details} = state;
 	if (!fresh && performance.now() - details.time < 5 * pause) return;
 	if (kind === "events") {
 		[details.events, details.audit, details.history] =
 			await Promise.all(["events", "audit", "jobs/history"].map(path => api("GET", "/v1/" + path)));
-	} else if (kind === "volumes" && volumeCalled(name)) {
-		details.volume = await api("GET", "/v1/volumes/" + name);
-		details.snapshots = await api("GET", "/v1/snapshots?volume=" + name);
+	} else if (kind === "clients" || tab === "clients") {
+		details.clients = await api("GET", "/v1/clients") ?? [];
+	} else if (tab === "snapshots" && volumeCalled(name)) {
+		details.snapshots = await api("GET", "/v1/snapshots?volume=" + name) ?? [];
+		measureSnapshots(details);
+	} else if (tab === "options" && volumeCalled(name)) {
+		const [volume, all] = await Promise.all(["", "/options"].map(path => api("GET", `/v1/volumes/${name}${path}`)));
+		details.options = (volume.options ?? []).map(o => all.find(known => known.key === o.key) ?? o);
 	}
 	details.time = performance.now();
+}
+
+// measureSnapshots fills in details.sizes, newest first. The bricks have to examine each changed file for that, so it
+// runs in the background, and only when the tab is opened or the list has changed.
+async function measureSnapshots(details) {
+	const names = details.snapshots.map(s => s.name).toReversed();
+	if (details.measuring || details.measured === String(names)) return;
+	Object.assign(details, {measuring: true, measured: String(names), sizes: details.sizes ?? new Map()});
+	for (const name of names) {
+		if (state.details !== details) return;
+		const [snapshot] = await api("GET", `/v1/snapshots/${name}/status`).catch(() => []); // its size stays unknown
+		const bricks = snapshot?.bricks?.filter(b => !b.problem);
+		if (bricks?.length) details.sizes.set(name, sum(bricks, b => b.bytes));
+		draw();
+	}
+	details.measuring = false;
 }
 
 async function look(fresh = false) {
@@ -84,33 +112,6 @@ function logOut(why) {
 	document.querySelectorAll("dialog").forEach(dialog => dialog.close());
 	$("#login .error").textContent = why;
 	draw();
-}
-
-// onSubmit runs act for a form, once at a time, and shows its error there.
-function onSubmit(form, act) {
-	form.elements.cancel?.addEventListener("click", () => form.closest("dialog").close());
-	form.addEventListener("submit", async event => {
-		event.preventDefault();
-		const button = form.querySelector(".primary"), message = form.querySelector(".error");
-		button.disabled = true;
-		message.textContent = "";
-		try {
-			await act(form.elements);
-			form.closest("dialog")?.close();
-		} catch (error) {
-			message.textContent = error.message;
-		}
-		button.disabled = false;
-	});
-}
-
-// open shows an empty form, and returns its fields.
-function open(dialog) {
-	const form = dialog.querySelector("form");
-	form.reset();
-	form.querySelector(".error").textContent = "";
-	dialog.showModal();
-	return form.elements;
 }
 
 function askForSize(fields, bySize) {
@@ -144,32 +145,21 @@ async function grow(fields) {
 	await look(true);
 }
 
-// tell shows an error or a warning until it is dismissed.
-function tell(text) {
-	if (text && state.login) open($("#notice")).text.value = text;
-}
-
 const change = (method, volume, path, body) => request(method, `/v1/volumes/${volume}${path}`, body);
 
 // request asks for a change, and shows the result.
 async function request(method, path, body) {
 	const answer = await api(method, path, body);
 	await look(true);
-	tell(answer?.warning ?? (answer?.warnings ?? answer?.notes)?.join("\n"));
+	tell(answer?.warning ?? answer?.note ?? (answer?.warnings ?? answer?.notes)?.join("\n"));
 }
 
-let confirmed; // what the open question does if the answer is yes
-
-// ask asks before doing something that is hard to undo. If name is given, the user has to type it.
-function ask(question, consequence, act, name) {
-	const fields = open($("#ask"));
-	fields.question.value = question;
-	fields.consequence.value = consequence;
-	fields.typing.disabled = !name;
-	confirmed = () => {
-		if (name && fields.typed.value !== name) throw new Error(`Type ${name} to confirm.`);
-		return act();
-	};
+// begin is request for a change that lasts until bricks have been copied. It waits only for an early refusal, and
+// tells of a later one. 503 is none: the node has stopped waiting, and the pool goes on.
+async function begin(method, path, body) {
+	const outcome = request(method, path, body);
+	await Promise.race([outcome, sleep(2 * pause)]);
+	outcome.catch(error => error.status !== 503 && tell(error.message));
 }
 
 const setOptions = (fields, options) => change("PATCH", fields.volume.value, "/options",
@@ -184,11 +174,16 @@ async function setLimits(name, path, bytes, inodes) {
 	if (inodes || old?.inodes.hard) await send(inodes ? "limit-objects" : "remove-objects", inodes);
 }
 
-// volumeAndKey splits a button's value at its first space. The keys of user options may contain more.
-const volumeAndKey = value => value.match(/^(\S+) ?(.*)$/s).slice(1);
+// page is what the other modules need for their actions.
+const page = {state, api, look, request, change, begin};
 
 // What the buttons of the views do, by their data-action. Each gets the button's value.
 const actions = {
+	...brickActions(page),
+	...clientActions(page),
+	...geoActions(page),
+	...nodeActions(page),
+	...remedyActions(page),
 	logout: () => logOut(""),
 	more(list) {
 		state.opened.add(list);
@@ -222,7 +217,7 @@ const actions = {
 	async option(value) {
 		const [name, key] = volumeAndKey(value), all = await api("GET", `/v1/volumes/${name}/options`);
 		const fields = open($("#option")), present = () => all.find(o => o.key === fields.key.value)?.value ?? "";
-		$("#keys").replaceChildren(...all.map(o => new Option(o.key)));
+		$("#keys").replaceChildren(...all.filter(o => !o.noEffect).map(o => new Option(o.key)));
 		fields.volume.value = name;
 		fields.key.value = key;
 		fields.setting.value = fields.setting.placeholder = present();
@@ -253,10 +248,6 @@ const actions = {
 	},
 	snapshot(name) {
 		open($("#snapshot")).volume.value = name;
-	},
-	session(value) {
-		const [volume, peer, what] = value.split(" ");
-		return change("POST", volume, "/geo-replication", {peer, what});
 	},
 	snapshotSchedule(name) {
 		open($("#snapshot-schedule")).volume.value = name;
@@ -303,12 +294,10 @@ onSubmit($("#clone form"), async fields => {
 	await request("POST", `/v1/snapshots/${fields.snapshot.value}/clone`, {name: fields.volume.value});
 	location.hash = "volumes/" + fields.volume.value;
 });
-onSubmit($("#notice form"), () => {});
-onSubmit($("#ask form"), () => confirmed());
 onSubmit($("#option form"), fields => setOptions(fields, {[fields.key.value.trim()]: fields.setting.value}));
 onSubmit($("#schedule form"), fields => setOptions(fields,
 	{"features.scrub-freq": fields.frequency.value, "features.scrub-throttle": fields.throttle.value}));
-$("#pool").addEventListener("click", async ({target}) => {
+document.addEventListener("click", async ({target}) => {
 	const pending = actions[target.dataset.action]?.(target.value, target);
 	if (!pending) return;
 	target.disabled = true;
@@ -321,7 +310,7 @@ $("#pool").addEventListener("input", ({target}) => {
 });
 addEventListener("hashchange", () => {
 	Object.assign(state, {details: {}, filter: "", opened: new Set()});
-	$("main").replaceChildren();
+	if (!document.activeElement.closest(".tabs")) $("main").replaceChildren(); // a tab keeps the focus
 	draw();
 	scrollTo(0, 0);
 	if (state.health) lookCloser(true).then(draw, () => {}); // the next look reports an error
@@ -330,6 +319,6 @@ addEventListener("hashchange", () => {
 if (sessionStorage.token) await logIn(sessionStorage.token).catch(error => logOut(error.message));
 draw();
 for (;;) {
-	await new Promise(wake => setTimeout(wake, document.hidden ? 5 * pause : pause));
+	await sleep(document.hidden ? 5 * pause : pause);
 	if (state.login) await look();
 }

@@ -1,28 +1,14 @@
 // How the page looks: functions from the answer of /v1/health to elements. They judge nothing: server/doctor has.
 
+import {brickTool, moves} from "./bricks.js";
+import {invitedClients} from "./clients.js";
 import {h} from "./dom.js";
+import {findings} from "./findings.js";
+import {sessions} from "./geo.js";
+import {devices, maintenanceTool} from "./nodes.js";
+import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, link, matching, none, pill,
+	primary, room, search, sum, table, tool, when} from "./parts.js";
 import {span} from "./traffic.js";
-
-// Words and numbers.
-
-const sum = (list, of) => list.reduce((total, item) => total + of(item), 0);
-const count = (n, one, many = one + "s") => `${n.toLocaleString("en")} ${n === 1 ? one : many}`;
-const bricksOf = volume => volume.sets.flatMap(set => set.bricks.map(b => ({...b, volume, set: set.number})));
-const copies = v => v.redundancy ? `dispersed ${v.replica - v.redundancy} + ${v.redundancy}`
-	: v.arbiter ? "2 copies + arbiter" : count(v.replica, "copy", "copies");
-
-function bytes(n) {
-	const power = Math.floor(Math.log2(Math.max(n, 1)) / 10), value = n / 1024 ** power;
-	return `${Number(value.toFixed(value < 100 ? 1 : 0))} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
-}
-
-function duration(nanoseconds) {
-	const seconds = Math.ceil(nanoseconds / 1e9), minutes = Math.round(seconds / 60);
-	if (seconds < 90) return `${seconds} s`;
-	return minutes < 90 ? `${minutes} min` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
-}
-
-const when = time => new Date(time).toLocaleString([], {dateStyle: "medium", timeStyle: "medium"});
 
 // States are [tone, word]; the tones are the severities, good and idle.
 
@@ -39,53 +25,13 @@ function volumeState(v) {
 }
 
 function nodeState(health, node) {
+	if (node.maintenance) return ["notice", node.answers ? "in maintenance" : "offline for maintenance"];
 	if (!node.answers) return ["critical", "offline"];
 	return urgent(health).some(f => f.node === node.hostname) ? ["warning", "needs attention"] : ["good", "connected"];
 }
 
 const urgent = health => health.findings.filter(f => f.severity !== "notice");
 const worstFirst = (list, of) => list.toSorted((a, b) => tones.indexOf(of(a)[0]) - tones.indexOf(of(b)[0]));
-
-// Parts.
-
-const pill = ([tone, word]) => h("span.pill." + tone, word);
-const link = (kind, name, id = name) => h("a", {href: `#${kind}/${id}`}, name);
-const button = (kind, action, value, text) => h("button" + kind, {"data-action": action, value}, text);
-const tool = (state, ...args) => !state.login.readOnly && button(".small.tool", ...args);
-const command = text => h("div.command", h("code", text), button(".small", "copy", text, "Copy"));
-const none = text => h("p.none", text);
-const card = (name, tools, ...content) => h("section.card", h("div.head", h("h2", name), tools), content);
-const figure = (name, value, note) => h("div.card.figure", h("span.dim", name), h("strong", value), h("span.dim", note));
-const search = () => h("input", {type: "search", placeholder: "Filter", "aria-label": "Filter"});
-const matching = (state, list, name) => list.filter(item => name(item).toLowerCase().includes(state.filter));
-
-function room(used, total) {
-	if (!total) return "–";
-	return h("div.room", `${bytes(used)} of ${bytes(total)}`,
-		h(used >= 0.9 * total ? "progress.warning" : "progress", {value: used, max: total}));
-}
-
-// limited shows the first of a long list, and a button for the rest.
-function limited(state, name, list, most, show) {
-	if (list.length <= most || state.opened.has(name)) return show(list);
-	return [show(list.slice(0, most)), button(".more", "more", name, `Show all ${list.length}`)];
-}
-
-// table has a column for each function in columns. On a phone the cells show their column's name themselves.
-function table(state, rows, columns, most = 100) {
-	const names = Object.keys(columns);
-	return limited(state, names[0], rows, most, shown => h("table",
-		h("thead", h("tr", names.map(name => h("th", name)))),
-		h("tbody", shown.map(row => h("tr", names.map(name => h("td", {"data-name": name}, columns[name](row))))))));
-}
-
-function findings(state, list) {
-	const finding = f => h("article.finding." + f.severity,
-		h("p", pill([f.severity, f.severity]), " ", f.problem),
-		f.remedies.map(r => h("div.remedy", h("span.dim", r.when), command(r.command))));
-	return h("div", list.length > 0 &&
-		card("What needs attention", false, limited(state, "findings", list, 4, shown => shown.map(finding))));
-}
 
 const jobTones = {runs: "notice", completed: "good", failed: "critical", stopped: "idle"};
 const jobTitle = j => j.subject ? `${j.kind}:${j.subject}` : j.kind;
@@ -111,7 +57,7 @@ function jobs(state, list) {
 
 function volumes(state, list, tools, most) {
 	const online = bricks => `${bricks.filter(b => b.state === "online").length} of ${bricks.length} online`;
-	return card("Volumes", [tools, !state.login.readOnly && button(".primary", "create", "", "New volume")],
+	return card("Volumes", [tools, primary(state, "create", "", "New volume")],
 		list.length === 0 ? none("No volumes.") : table(state, worstFirst(list, volumeState), {
 			Volume: v => [link("volumes", v.name), v.claim && h("div.dim", "claim " + v.claim)],
 			State: v => pill(volumeState(v)),
@@ -129,6 +75,7 @@ function bricks(state, list, more) {
 		...more,
 		"To heal": b => b.heal ? b.heal.total - (b.heal.split ?? 0) : "–",
 		Disk: b => room(b.room?.total - b.room?.free, b.room?.total),
+		"": b => h("div.tools", brickTool(state, b)),
 	}));
 }
 
@@ -193,13 +140,13 @@ function bitrot(state, v) {
 		files.length > 0 && table(state, files, {
 			"Corrupt file": f => f.path,
 			State: f => pill(f.lost ? ["critical", "beyond repair"] : ["warning", "awaits repair"]),
-			Brick: f => `${f.brick.host}:${f.brick.path}`,
+			Brick: f => brickName(f.brick),
 			Blocks: f => f.blocks,
 		}, 10));
 }
 
 function quotas(state, v) {
-	if (v.status !== "Started") return h("div");
+	if (v.status !== "Started") return card("Quotas", false, none("Start the volume to see its quotas."));
 	if (!v.quotas) return card("Quotas", tool(state, "enableQuota", v.name, "Enable"), none("Quotas are disabled."));
 	const {limits, warnings = []} = v.quotas, number = n => n.toLocaleString("en");
 	const stateOf = q => q.missing ? ["idle", "deleted"]
@@ -218,27 +165,15 @@ function quotas(state, v) {
 		}, 10));
 }
 
-const sessionTones = {Active: "good", Secondary: "good", Faulty: "warning"};
-const sessionOrders = {Created: ["Start"], Stopped: ["Start"], Paused: ["Resume", "Stop"]};
-
-function sessions(state, v) {
-	return v.sessions && card("Geo-replication", [], table(state, v.sessions, {
-		"Other site": s => [(s.primary ? "to " : "from ") + (s.peer || "?"), s.problem && h("div.dim", s.problem)],
-		State: s => pill([sessionTones[s.status] ?? "idle", s.status.toLowerCase()]),
-		"Last complete round": s => !s.round ? "none yet"
-			: [duration(s.lag ?? 0) + " ago ", s.late && pill(["warning", "late"]), h("div.dim", when(s.synced))],
-		"": s => s.primary && h("div.tools", (sessionOrders[s.status] ?? ["Pause", "Stop"]).map(
-			order => tool(state, "session", `${v.name} ${s.peer} ${order.toLowerCase()}`, order))),
-	}));
-}
-
 function snapshots(state, v) {
 	const list = state.details.snapshots, {schedules = []} = v.snapshots ?? {}, started = v.status === "Started";
+	const size = s => state.details.sizes?.get(s.name);
 	return card("Snapshots",
 		[started && tool(state, "snapshot", v.name, "Take snapshot"), tool(state, "snapshotSchedule", v.name, "Add schedule")],
 		!list?.length ? none(list ? "No snapshots." : "Loading…") : table(state, list.toReversed(), {
 			Snapshot: s => [s.name, s.description && h("div.dim", s.description)],
 			Taken: s => when(s.created),
+			Size: s => h("div.room", size(s) === undefined ? "–" : bytes(size(s))),
 			State: s => [s.active ? "active " : "inactive ", s.lacking && pill(["warning", "degraded"])],
 			"": s => h("div.tools",
 				s.active ? tool(state, "deactivateSnapshot", s.name, "Deactivate")
@@ -247,6 +182,8 @@ function snapshots(state, v) {
 				!started && tool(state, "restoreSnapshot", `${v.name} ${s.name}`, "Restore"),
 				tool(state, "deleteSnapshot", s.name, "Delete")),
 		}, 10),
+		list?.length > 0 && none("The size is that of the data that has changed between a snapshot and the next, " +
+			"on all bricks together. Deleting the snapshot frees at most that much."),
 		schedules.length > 0 && table(state, schedules, {
 			Schedule: s => s.name,
 			When: s => h("code", s.when),
@@ -257,14 +194,16 @@ function snapshots(state, v) {
 }
 
 function options(state, v) {
-	const info = state.details.volume;
+	const all = state.details.options, hidden = state.opened.has("options") ? [] : all?.filter(o => o.noEffect) ?? [];
+	const shown = all?.filter(o => !hidden.includes(o));
 	return card("Options", tool(state, "option", v.name, "Set option"),
-		!info ? none("Loading…") : table(state, info.options ?? [], {
-			Option: o => o.key,
+		!shown?.length ? none(all ? "All options have their defaults." : "Loading…") : table(state, shown, {
+			Option: o => [o.key, o.noEffect && h("span.dim", " (no effect)")],
 			Value: o => h("code", o.value),
 			"": o => h("div.tools", tool(state, "option", `${v.name} ${o.key}`, "Change"),
 				tool(state, "reset", `${v.name} ${o.key}`, "Reset")),
-		}, 10));
+		}),
+		hidden.length > 0 && button(".more", "more", "options", `Show ${count(hidden.length, "option")} without effect`));
 }
 
 // Pages.
@@ -309,6 +248,7 @@ function overview(state) {
 				count(sum(started, v => v.pending), "entry", "entries") + " to heal"),
 			space(health, all)),
 		findings(state, health.findings),
+		moves(state, () => true),
 		jobs(state, health.jobs.filter(j => j.state !== "completed" && j.state !== "stopped")),
 		graphs(state, ""),
 		card("Nodes", false, h("div.tiles", health.nodes.map(tile))),
@@ -316,37 +256,60 @@ function overview(state) {
 	];
 }
 
-function volumePage(state, name) {
-	const {health} = state, v = health.volumes.find(v => v.name === name);
-	if (!v) return none("There is no such volume.");
+const volumeOverview = (state, v) => [
+	h("div.figures",
+		figure("Size", bytes(v.size ?? v.total), v.size ? "size limit" : "disk capacity"),
+		figure("Used", bytes(v.used), `${Math.round(100 * v.used / (v.total || 1))} %`),
+		figure("Sets", v.sets.length, "of " + copies(v)),
+		figure("To heal", v.pending, `${v.split} in split-brain`)),
+	findings(state, state.health.findings.filter(f => f.volume === v.name)),
+	moves(state, m => m.volume === v.name),
+	jobs(state, state.health.jobs.filter(j => j.volume === v.name)),
+	bricks(state, bricksOf(v), {Set: b => b.set}),
+];
+
+const volumeActivity = (state, v) => graphs(state, v.name);
+
+function volumeClients(state, v) {
 	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
+	return [mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)), invitedClients(state, v.name)];
+}
+
+// The tabs of a volume's page, each as [the end of its URL, its label, its view].
+const volumeTabs = [
+	["", "Overview", volumeOverview],
+	["activity", "Activity", volumeActivity],
+	["clients", "Clients", volumeClients],
+	["snapshots", "Snapshots", snapshots],
+	["geo-replication", "Second site", sessions],
+	["quotas", "Quotas", quotas],
+	["bitrot", "Bit rot", (state, v) => [bitrot(state, v),
+		jobs(state, state.health.jobs.filter(j => j.volume === v.name && j.kind === "scrub"))]],
+	["options", "Options", options],
+];
+
+const tab = (to, label, current) => h("a", {href: "#" + to, "aria-current": current}, label);
+
+function volumePage(state, name, tabName) {
+	const v = state.health.volumes.find(v => v.name === name);
+	if (!v) return none("There is no such volume.");
+	const [current, , view] = volumeTabs.find(([id]) => id === tabName) ?? volumeTabs[0];
 	return [
 		h("div.title", h("h1", v.name), pill(volumeState(v)), v.claim && h("span.dim", "claim " + v.claim),
 			!state.login.readOnly && (v.status === "Started" ? button(".tool", "stop", name, "Stop")
 				: [button(".tool", "start", name, "Start"), button(".tool", "delete", name, "Delete")]),
-			!state.login.readOnly && button(".primary", "grow", v.name, "Grow")),
-		h("div.figures",
-			figure("Size", bytes(v.size ?? v.total), v.size ? "size limit" : "disk capacity"),
-			figure("Used", bytes(v.used), `${Math.round(100 * v.used / (v.total || 1))} %`),
-			figure("Sets", v.sets.length, "of " + copies(v)),
-			figure("To heal", v.pending, `${v.split} in split-brain`)),
-		findings(state, health.findings.filter(f => f.volume === name)),
-		jobs(state, health.jobs.filter(j => j.volume === name)),
-		graphs(state, name),
-		bricks(state, bricksOf(v), {Set: b => b.set}),
-		sessions(state, v),
-		snapshots(state, v),
-		bitrot(state, v),
-		quotas(state, v),
-		mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),
-		options(state, v),
+			primary(state, "grow", v.name, "Grow")),
+		h("nav.tabs", {"aria-label": "Volume " + name},
+			volumeTabs.map(([id, label]) => tab(`volumes/${name}/${id}`, label, id === current))),
+		h("div", view(state, v)),
 	];
 }
 
 function nodesPage(state) {
 	const {health} = state, on = new Map(health.nodes.map(n => [n.uuid, []])), stateOf = n => nodeState(health, n);
 	health.volumes.flatMap(bricksOf).forEach(b => on.get(b.node)?.push(b));
-	return card("Nodes", search(), table(state, worstFirst(matching(state, health.nodes, n => n.hostname), stateOf), {
+	const shown = worstFirst(matching(state, health.nodes, n => n.hostname), stateOf);
+	return card("Nodes", [search(), primary(state, "addNode", "", "Add node")], table(state, shown, {
 		Node: n => link("nodes", n.hostname, n.uuid),
 		State: n => pill(stateOf(n)),
 		Role: role,
@@ -359,35 +322,29 @@ function nodesPage(state) {
 function nodePage(state, uuid) {
 	const {health} = state, node = health.nodes.find(n => n.uuid === uuid);
 	if (!node) return none("There is no such node.");
-	const devices = health.devices.filter(d => d.node === uuid);
 	return [
-		h("div.title", h("h1", node.hostname), pill(nodeState(health, node)), h("span.dim", `${role(node)} · ${uuid}`)),
+		h("div.title", h("h1", node.hostname), pill(nodeState(health, node)), h("span.dim", `${role(node)} · ${uuid}`),
+			maintenanceTool(state, node)),
 		findings(state, health.findings.filter(f => f.node === node.hostname)),
-		card("Devices", command(`gofs device add ${node.hostname}:/DIRECTORY`),
-			devices.length === 0 ? none("No devices.") : table(state, devices, {
-				Device: d => d.path,
-				State: d => pill(d.problem ? ["warning", "unusable"] : [d.state === "enabled" ? "good" : "idle", d.state]),
-				Zone: d => d.zone ?? "–",
-				Bricks: d => d.bricks,
-				Allocated: d => room(d.promised, d.size),
-			})),
+		moves(state, m => [m.brick, m.to].some(name => name?.startsWith(node.hostname + ":"))),
+		devices(state, node),
 		bricks(state, health.volumes.flatMap(bricksOf).filter(b => b.node === uuid),
 			{Volume: b => link("volumes", b.volume.name)}),
 	];
 }
 
-function page(state, [kind, name]) {
+function page(state, [kind, name, tabName]) {
 	switch (kind) {
 	case "volumes":
-		return name ? volumePage(state, name) :
+		return name ? volumePage(state, name, tabName) :
 			volumes(state, matching(state, state.health.volumes, v => `${v.name} ${v.claim ?? ""}`), search());
 	case "nodes":
 		return name ? nodePage(state, name) : nodesPage(state);
 	case "events":
 		return eventsPage(state);
-	case "mounts":
-		return mounts(state, matching(state, state.health.volumes.flatMap(mountsOf), m => Object.values(m).join(" ")),
-			search());
+	case "clients":
+		return [invitedClients(state, ""), mounts(state,
+			matching(state, state.health.volumes.flatMap(mountsOf), m => Object.values(m).join(" ")), search())];
 	}
 	return overview(state);
 }
@@ -402,12 +359,11 @@ function poolState({health, trouble}) {
 export const title = state => state.login ? `${poolState(state)[1]} · gofs` : "gofs";
 
 export function header(state, [kind]) {
-	const tab = (to, name) => h("a", {href: "#" + to, "aria-current": to === kind}, name);
+	const pages = {"": "Overview", volumes: "Volumes", nodes: "Nodes", clients: "Clients", events: "Events"};
 	return h("header",
 		h("a.brand", {href: "#"}, h("img", {src: "icon.svg", alt: ""}), "gofs"),
 		h("span", {role: "status"}, pill(poolState(state))),
-		h("nav", tab("", "Overview"), tab("volumes", "Volumes"), tab("nodes", "Nodes"), tab("mounts", "Mounts"),
-			tab("events", "Events")),
+		h("nav", Object.entries(pages).map(([to, label]) => tab(to, label, to === kind))),
 		h("span.dim.user", state.login.name, state.login.readOnly && " (read-only)"),
 		button(".small", "logout", "", "Log out"));
 }

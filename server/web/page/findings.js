@@ -1,0 +1,52 @@
+// Doctor's findings, with a button for each remedy that has an action (mgmt.Action).
+
+import {tell} from "./dialogs.js";
+import {h} from "./dom.js";
+import {card, command, limited, pill, primary, volumeAndKey} from "./parts.js";
+
+// buttons has, for each kind of action, the button's data-action, value and label. A label ends in an ellipsis if the
+// button opens a dialog.
+const buttons = {
+	"start-bricks": a => ["startBricks", a.volume, "Start bricks"],
+	"heal": a => ["heal", a.volume, "Heal now"],
+	"enable-healing": a => ["enableOption", `${a.volume} ${a.subject}`, "Enable self-heal"],
+	"enable-checksums": a => ["bitrot", `${a.volume} enable`, "Enable checksums"],
+	"recount-quotas": a => ["recountQuotas", a.volume, "Count again"],
+	"resume-job": a => ["job", `${a.volume} ${a.subject} resume`, "Resume"],
+	"start-session": a => ["session", `${a.volume} ${a.subject} start`, "Start"],
+	"end-maintenance": a => ["endMaintenance", a.subject, "End maintenance"],
+	"test-webhook": a => ["testWebhook", a.subject, "Test"],
+
+	"replace-brick": a => ["replaceBrick", `${a.volume} ${a.subject}`, "Replace brick…"],
+	"reset-brick": a => ["resetBrick", `${a.volume} ${a.subject}`, "Rebuild brick…"],
+	"drain-device": a => ["drainDevice", a.subject, "Drain device…"],
+	"remove-device": a => ["removeDevice", a.subject, "Remove device…"],
+	"grow-volume": a => ["grow", a.volume, "Grow…"],
+	"set-quota": a => ["limit", a.volume, "Set limit…"],
+	"reset-option": a => ["reset", `${a.volume} ${a.subject}`, "Reset option…"],
+	"delete-snapshot": a => ["deleteSnapshot", a.subject, "Delete snapshot…"],
+};
+
+export function findings(state, list) {
+	const remedy = r => h("div.remedy", h("span.dim", r.when),
+		h("div", command(r.command), r.action && primary(state, ...buttons[r.action.kind](r.action))));
+	const finding = f => h("article.finding." + f.severity,
+		h("p", pill([f.severity, f.severity]), " ", f.problem), f.remedies.map(remedy));
+	return h("div", list.length > 0 &&
+		card("What needs attention", false, limited(state, "findings", list, 4, shown => shown.map(finding))));
+}
+
+// remedyActions returns the actions that only a finding offers.
+export const remedyActions = ({request, change}) => ({
+	startBricks: volume => change("POST", volume, "/start", {force: true}),
+	heal: volume => change("POST", volume, "/heal", {what: "index"}),
+	recountQuotas: volume => change("POST", volume, "/quota", {op: "recount"}),
+	enableOption(value) {
+		const [volume, key] = volumeAndKey(value);
+		return change("PATCH", volume, "/options", {options: [{key, value: "on"}]});
+	},
+	async testWebhook(name) {
+		await request("POST", `/v1/webhooks/${encodeURIComponent(name)}/test`);
+		tell(`Webhook ${name} has accepted a test event.`);
+	},
+});
