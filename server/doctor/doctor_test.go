@@ -139,7 +139,8 @@ func TestExamine(t *testing.T) {
 				if strings.Contains(r.Command, "%!") {
 					t.Errorf("%s: %s", test.name, r.Command)
 				}
-				asksFirst := []mgmt.ActionKind{"", mgmt.ActionReplaceBrick, mgmt.ActionResetBrick, mgmt.ActionDrainDevice}
+				asksFirst := []mgmt.ActionKind{"", mgmt.ActionReplaceBrick, mgmt.ActionResetBrick,
+					mgmt.ActionDrainDevice}
 				if strings.Contains(r.When, "lost") && !slices.Contains(asksFirst, r.Action.Kind) ||
 					f.Check == "only-copy" && r.Action.Kind != "" {
 					t.Errorf("%s: %q can lose data, and has the action %s", test.name, r.Command, r.Action.Kind)
@@ -271,11 +272,12 @@ func TestActionsForAnOfflineBrick(t *testing.T) {
 		{mgmt.DirectoryOutdated, "/v", []mgmt.Action{{}, {}}},
 	} {
 		s := healthy()
-		s.b[0].State, s.b[0].Directory, s.b[0].Filesystem.MountPoint = mgmt.BrickOffline, test.directory, test.mountPoint
+		s.b[0].State, s.b[0].Directory = mgmt.BrickOffline, test.directory
+		s.b[0].Filesystem.MountPoint = test.mountPoint
 		Examine(s.Health)
 		if got := s.Findings[0].Remedies; !slices.EqualFunc(got, test.want,
 			func(r mgmt.Remedy, a mgmt.Action) bool { return r.Action == a }) {
-			t.Errorf("%q on %s: doctor advises %+v, want the actions %+v", test.directory, test.mountPoint, got, test.want)
+			t.Errorf("%q on %s: doctor advises %+v, want %+v", test.directory, test.mountPoint, got, test.want)
 		}
 	}
 }

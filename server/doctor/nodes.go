@@ -171,7 +171,8 @@ func (e *exam) disks() {
 		}
 		seen[diskOf(b)] = true
 		remedies := []mgmt.Remedy{
-			remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name).With(mgmt.ActionGrowVolume, v.Name, ""),
+			remedy("Add bricks", "gofs volume add-brick %s NEW-BRICK...", v.Name).
+				With(mgmt.ActionGrowVolume, v.Name, ""),
 			remedy("Then rebalance", "gofs volume rebalance %s start", v.Name)}
 		enlarge := remedy("On "+b.Host+", find the disk to enlarge or clean up", "df -h %s", b.Path)
 		if v.Size > 0 {

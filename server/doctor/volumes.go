@@ -325,7 +325,8 @@ func (e *exam) otherJob(j *mgmt.Job, called string) {
 		e.find(mgmt.Notice, "job-waits", at, called+" is waiting: "+j.Waiting+".", status)
 	case j.State == mgmt.JobPaused:
 		e.find(mgmt.Notice, "job-waits", at, called+" is paused.",
-			remedy("Resume it", "gofs job resume %s %s", j.Volume, j.Title()).With(mgmt.ActionResumeJob, j.Volume, j.ID))
+			remedy("Resume it", "gofs job resume %s %s", j.Volume, j.Title()).
+				With(mgmt.ActionResumeJob, j.Volume, j.ID))
 	}
 }
 
@@ -353,7 +354,8 @@ func (e *exam) jobs() {
 			e.find(mgmt.Notice, "job-waits", at, job+" is waiting: "+j.Waiting+".", status)
 		case j.State == mgmt.JobPaused:
 			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
-				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume).With(mgmt.ActionResumeJob, j.Volume, j.ID))
+				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume).
+					With(mgmt.ActionResumeJob, j.Volume, j.ID))
 		case j.State == mgmt.JobCompleted && j.Kind == string(mgmt.Drain):
 			commit := remedy("Remove the bricks", command+" commit", words...)
 			if unreachable := e.offlineHosts(j.Volume, j.Bricks); unreachable != nil {

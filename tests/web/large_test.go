@@ -28,8 +28,8 @@ func largePool() *mgmt.Health {
 		h.Nodes = append(h.Nodes, mgmt.NodeHealth{Answers: i != 41, Healer: true,
 			Peer:        mgmt.Peer{UUID: name, Host: name, Voter: i < 5, Leader: i == 0, Version: "1"},
 			Certificate: &mgmt.WebCertificate{File: "/etc/gofs/web.pem", Ends: h.Time.AddDate(1, 0, 0)}})
-		h.Devices = append(h.Devices, mgmt.Device{NodeID: name, Host: name, Path: "/disk", State: mgmt.Enabled,
-			Size: 4 << 40, Promised: 3 << 40, Free: 1 << 40, Bricks: 30})
+		h.Devices = append(h.Devices, mgmt.Device{ID: name, NodeID: name, Host: name, Path: "/disk",
+			State: mgmt.Enabled, Size: 4 << 40, Promised: 3 << 40, Free: 1 << 40, Bricks: 30})
 	}
 	for i := range 1000 {
 		v := mgmt.VolumeHealth{Name: fmt.Sprintf("claim-%03d", i), Status: "Started", Replica: 3, Size: 100 << 30,
@@ -42,6 +42,7 @@ func largePool() *mgmt.Health {
 			if !n.Answers {
 				b = mgmt.BrickHealth{State: mgmt.BrickUnknown}
 			}
+			b.Device = n.UUID
 			b.Brick = mgmt.Brick{Host: n.Host, NodeID: n.UUID, Path: "/disk/" + v.Name}
 			v.Sets[0].Bricks = append(v.Sets[0].Bricks, b)
 		}
@@ -53,10 +54,11 @@ func largePool() *mgmt.Health {
 	h.Volumes[8].Sessions = []mgmt.GeoSession{{Peer: "far::copy", Primary: true, Status: mgmt.GeoActive, Round: "1",
 		Synced: h.Time, Lag: 3 * time.Second}}
 	h.Moves = []mgmt.Move{
-		{Volume: "claim-013", Brick: "store-42:/disk/claim-013", Reason: "its server is offline", State: mgmt.MoveRunning,
-			To: "store-7:/disk/claim-013", Copied: 5 << 30, Total: 13 << 30, Rate: 96 << 20, Left: 85 * time.Second},
-		{Volume: "claim-047", Brick: "store-42:/disk/claim-047", Reason: "its server is offline", State: mgmt.MoveQueued,
-			Waiting: "other bricks are being rebuilt"}}
+		{Volume: "claim-013", Brick: "store-42:/disk/claim-013", Reason: "its server is offline",
+			State: mgmt.MoveRunning, To: "store-7:/disk/claim-013",
+			Copied: 5 << 30, Total: 13 << 30, Rate: 96 << 20, Left: 85 * time.Second},
+		{Volume: "claim-047", Brick: "store-42:/disk/claim-047", Reason: "its server is offline",
+			State: mgmt.MoveQueued, Waiting: "other bricks are being rebuilt"}}
 	doctor.Examine(h)
 	return h
 }
@@ -96,7 +98,7 @@ func TestLargePool(t *testing.T) {
 	b.sees("99 / 100", "970 / 1000", "Node store-42 is not responding; it has 30 bricks", "about 25 min")
 	b.sees("Repair of claim-013 its server is offline running 5 GiB of 13 GiB 96 MiB/s about 85 s")
 	b.counts(".tile", 100)
-	b.picture("100-nodes", 1200, 1700)
+	b.picture("100-nodes", 1200, 1560)
 	t.Log("milliseconds to draw the overview anew:", b.value(`(begin => (dispatchEvent(new Event("hashchange")),
 		document.body.offsetHeight, Math.round(performance.now() - begin)))(performance.now())`))
 

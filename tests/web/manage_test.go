@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/gofs/gofs/tests/demo"
@@ -83,12 +84,15 @@ func changeOptions(b *browser, p *demo.Pool) {
 	b.tab("options")
 	b.sees("options without effect")
 	b.counts("button[value$='nfs.disable']", 0)
+	b.picture("options", 1200, 500)
 	b.click(".more")
 	b.sees("nfs.disable (no effect)")
 	b.click("[data-action=option][value=demo]")
-	b.counts("#keys [value='network.ping-timeout']", 1)
-	b.counts("#keys [value='client.event-threads']", 0)
 	b.fill("#option [name=key]", "network.ping-timeout")
+	keys := b.value(`document.querySelector("#keys").textContent`)
+	if !strings.Contains(keys, "network.ping-timeout") || strings.Contains(keys, "client.event-threads") {
+		b.t.Errorf("the suggestions are not just the options that have an effect: %s", keys)
+	}
 	b.fill("#option [name=setting]", "soon")
 	b.click("#option .primary")
 	b.sees("invalid time format")

@@ -25,6 +25,7 @@ func TestManagePool(t *testing.T) {
 }
 
 func maintain(b *browser, p *demo.Pool) {
+	doctorSays(b.t, p, 0, "No problems found") // the dialog asks only once
 	b.click("tbody tr:nth-child(3) a")
 	b.click("[data-action=beginMaintenance]")
 	b.sees(p.Hosts[2] + " can be stopped now")

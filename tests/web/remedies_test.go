@@ -53,7 +53,8 @@ func TestRemedyButtons(t *testing.T) {
 	h.Nodes, h.Volumes, h.Devices[0].ID = h.Nodes[:3], h.Volumes[:1], "d"
 	h.Findings = []mgmt.Finding{{Severity: mgmt.Warning}}
 	for _, test := range tests {
-		h.Findings[0].Remedies = append(h.Findings[0].Remedies, mgmt.Remedy{}.With(test.kind, "claim-000", test.subject))
+		r := mgmt.Remedy{}.With(test.kind, "claim-000", test.subject)
+		h.Findings[0].Remedies = append(h.Findings[0].Remedies, r)
 	}
 	routes, calls := mgmt.Routes{}, make(chan string, 100)
 	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) { return h, nil })
@@ -84,7 +85,7 @@ func TestRemedyButtons(t *testing.T) {
 	b.click("[data-action=logout]")
 	b.logIn(full)
 	for i, test := range tests {
-		b.click(fmt.Sprintf(".remedy:nth-of-type(%d) .primary", i+1))
+		b.click(fmt.Sprintf(".remedy:nth-of-type(%d) .tool", i+1))
 		if test.dialog != "" {
 			b.counts("#"+test.dialog+"[open]", 1)
 			if len(calls) > 0 {
@@ -107,4 +108,28 @@ func TestRemedyButtons(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A drain can take hours, so its dialog does not wait for the end. A refusal that comes later is still shown.
+func TestLateRefusal(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	h, routes, refuse := largePool(), mgmt.Routes{}, make(chan struct{})
+	h.Volumes = h.Volumes[:1]
+	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) { return h, nil })
+	mgmt.DeviceDrain.Handle(routes, func(ctx context.Context, _ *mgmt.NameReq) (mgmt.None, error) {
+		select {
+		case <-refuse:
+		case <-ctx.Done():
+		}
+		return mgmt.None{}, mgmt.Errorf("no device has room")
+	})
+	url, token, _, _ := serve(t, routes)
+	b.open(url + "/#nodes/store-1")
+	b.logIn(token)
+	b.click("[data-action=drainDevice]")
+	b.click("#ask .primary")
+	b.counts("dialog[open]", 0)
+	close(refuse)
+	b.sees("no device has room")
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/tests/demo"
@@ -18,15 +19,8 @@ import (
 func TestReplaceDeadDisk(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
-	tier.Needs(t, "xfs_io")
-	p := demo.Start(t, gofs, 62)
-	if _, err := os.Stat(p.Dir + "/plain"); err == nil {
-		t.Skip("needs XFS on loop devices") // xfs_io would shut down the machine's own filesystem
-	}
+	p, data := poolOnXFS(t, 62)
 	p.Run(t, "volume", "create", "photos", "size", "100M")
-	data := []byte(strings.Repeat(rand.Text(), 40000))
-	must(t, os.WriteFile(p.Dir+"/mnt/file", data, 0o644))
-	must(t, exec.Command("sync", p.Dir+"/mnt/file").Run())
 	mountVolume(t, p, "photos", func(mnt string) { must(t, os.WriteFile(mnt+"/file", data, 0o644)) })
 	spare := p.Dir + "/spare"
 	must(t, os.Mkdir(spare, 0o700))
@@ -35,7 +29,7 @@ func TestReplaceDeadDisk(t *testing.T) {
 	b.logIn(p.Token)
 	b.sees("All is well")
 
-	must(t, exec.Command("xfs_io", "-x", "-c", "shutdown", p.Dir+"/b2").Run())
+	killSecondDisk(t, p)
 	b.sees("of volume demo is offline", "of volume photos is offline", "Repair of photos")
 	b.picture("dead-disk", 1200, 1300)
 	b.picture("dead-disk-phone", 375, 1500)
@@ -61,12 +55,53 @@ func TestReplaceDeadDisk(t *testing.T) {
 	b.click("#ask .primary")
 	b.click("nav [href='#']")
 	b.sees("All is well", "demo healthy", "photos healthy")
-	for _, copy := range []string{spare + "/demo/file", spare + "/device/*/file"} {
-		demo.Eventually(t, func() error {
-			if got, err := exec.Command("sh", "-c", "cat "+copy).Output(); !bytes.Equal(got, data) {
-				return fmt.Errorf("%s has %d bytes that differ from the %d written: %v", copy, len(got), len(data), err)
-			}
-			return nil
-		})
+	awaitCopy(t, spare+"/demo/file", data)
+	awaitCopy(t, spare+"/device/*/file", data)
+}
+
+// The dead disk is swapped for a new one, which is mounted in the same place.
+func TestRebuildOnSwappedDisk(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	p, data := poolOnXFS(t, 64)
+	b.open("https://" + p.Hosts[0] + ":24010/")
+	b.logIn(p.Token)
+	killSecondDisk(t, p)
+	b.sees("of volume demo is offline")
+	demo.Eventually(t, func() error { return syscall.Unmount(p.Dir+"/b2", 0) })
+	must(t, exec.Command("sh", "-ec", "mkfs.xfs -qf $0/2.img; mount -o loop,nosuid,nodev $0/2.img $0/b2", p.Dir).Run())
+	b.click(".finding [data-action=resetBrick]")
+	b.click("#ask .primary")
+	b.sees("demo healthy")
+	awaitCopy(t, p.Dir+"/b2/demo/file", data)
+}
+
+// poolOnXFS starts a demo whose disks can be killed. It returns the contents of a file in its volume.
+func poolOnXFS(t *testing.T, network int) (*demo.Pool, []byte) {
+	tier.Needs(t, "xfs_io")
+	p := demo.Start(t, gofs, network)
+	if _, err := os.Stat(p.Dir + "/plain"); err == nil {
+		t.Skip("needs XFS on loop devices") // xfs_io would shut down the machine's own filesystem
 	}
+	data := []byte(strings.Repeat(rand.Text(), 40000))
+	must(t, os.WriteFile(p.Dir+"/mnt/file", data, 0o644))
+	must(t, exec.Command("sync", p.Dir+"/mnt/file").Run())
+	doctorSays(t, p, 0, "No problems found")
+	return p, data
+}
+
+// killSecondDisk shuts a filesystem down, as XFS does on a dying disk.
+func killSecondDisk(t *testing.T, p *demo.Pool) {
+	must(t, exec.Command("xfs_io", "-x", "-c", "shutdown", p.Dir+"/b2").Run())
+}
+
+// awaitCopy waits until the one file that matches pattern has data.
+func awaitCopy(t *testing.T, pattern string, data []byte) {
+	t.Helper()
+	demo.Eventually(t, func() error {
+		if got, err := exec.Command("sh", "-c", "cat "+pattern).Output(); !bytes.Equal(got, data) {
+			return fmt.Errorf("%s has %d bytes that differ from the %d written: %v", pattern, len(got), len(data), err)
+		}
+		return nil
+	})
 }

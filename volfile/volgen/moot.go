@@ -64,8 +64,10 @@ func acts(key string) bool {
 	return slices.ContainsFunc(acting, func(a spec) bool { return a.key == key })
 }
 
-// NoEffect reports whether no value that Check accepts for a volume's option changes what gofs does.
-func NoEffect(key string) bool { return !acts(key) && !userKey(key) && !isGlobal(key) }
+// NoEffect reports whether gofs behaves the same with every value that a volume's option can have.
+func NoEffect(key string) bool {
+	return !acts(key) && !isQuotaSwitch(key) && !userKey(key) && !isGlobal(key)
+}
 
 // usual tells whether value is what GlusterFS has where the option is not set, or means the same. A user who sets that
 // asks for nothing special.

@@ -270,3 +270,12 @@ func TestPoolUsesProofsWithoutAnyOption(t *testing.T) {
 		t.Errorf("bricks want proofs: %v; clients offer them: %v", wanted, offered)
 	}
 }
+
+func TestNoEffect(t *testing.T) {
+	for key, want := range map[string]bool{"client.event-threads": true, "nfs.disable": true, "features.quota": false,
+		"performance.write-behind": false, "network.ping-timeout": false, "user.a": false} {
+		if got := NoEffect(key); got != want {
+			t.Errorf("NoEffect(%s) = %v", key, got)
+		}
+	}
+}

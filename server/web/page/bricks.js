@@ -11,11 +11,11 @@ export function moves(state, wanted) {
 	const list = state.health.moves?.filter(wanted) ?? [];
 	const timeLeft = m => m.state === "delayed" ? "begins in " + duration(m.left) : "about " + duration(m.left);
 	return h("div", list.length > 0 && card("Repairs and moves", false, table(state, list, {
-		"Old and new place": m => [m.brick, m.to && h("div", "→ " + m.to)],
+		"From and to": m => [m.brick, m.to && h("div", "→ " + m.to)],
 		Reason: m => [m.live ? "Move in " : "Repair of ", link("volumes", m.volume), h("div.dim", m.reason)],
 		State: m => [pill([moveTones[m.state] ?? "idle", m.state]), m.waiting && h("div.dim", m.waiting)],
 		Copied: m => [room(m.copied ?? 0, m.total), m.rate && h("div.room.dim", bytes(m.rate) + "/s")],
-		"Time left": m => m.left ? timeLeft(m) : "–",
+		"Time left": m => m.left ? h("div.room", timeLeft(m)) : "–",
 	}, 10)));
 }
 
@@ -23,26 +23,26 @@ export function moves(state, wanted) {
 export const brickTool = (state, b) => !b.device && b.volume.replica > 1 && b.volume.status === "Started" &&
 	tool(state, "replaceBrick", `${b.volume.name} ${brickName(b)}`, "Replace");
 
-export const offlineWarning = "The pool refuses if it knows of changes that no other brick has. " +
-	"Any that it does not know of will be lost.";
+export const offlineWarning = "Changes that no other brick has will be lost; the pool refuses if it knows of any.";
 
 export function brickActions({state, change, begin}) {
 	onSubmit($("#replace form"), fields => begin("POST", `/v1/volumes/${fields.volume.value}/replace-brick`,
 		{brick: fields.brick.value, new: `${fields.host.value}:${fields.path.value}`, force: true}));
 	return {
 		replaceBrick(value) {
-			const [volume, name] = volumeAndKey(value), all = bricksOf(state.health.volumes.find(v => v.name === volume));
+			const [volume, name] = volumeAndKey(value);
+			const all = bricksOf(state.health.volumes.find(v => v.name === volume));
 			const old = all.find(b => brickName(b) === name), fields = open($("#replace"));
 			const inSet = node => all.some(b => b !== old && b.set === old.set && b.node === node.uuid);
-			const nodes = state.health.nodes.filter(n => n.answers);
+			const nodes = state.health.nodes.filter(n => n.answers), suitable = nodes.filter(n => !inSet(n));
 			fields.volume.value = volume;
 			fields.brick.value = name;
 			fields.consequence.value = old.state === "online"
 				? "It is copied while it serves, so its set keeps all its copies."
-				: "It is offline, so the new brick is healed from the others. " + offlineWarning;
+				: "It is not online, so the new brick is healed from the others. " + offlineWarning;
 			fields.host.replaceChildren(...nodes.map(
 				n => new Option(n.hostname + (inSet(n) ? " (has another brick of this set)" : ""), n.hostname)));
-			fields.host.value = (nodes.find(n => n.uuid === old.node && !inSet(n)) ?? nodes.find(n => !inSet(n)))?.hostname;
+			fields.host.value = (suitable.find(n => n.uuid === old.node) ?? suitable[0])?.hostname;
 		},
 		resetBrick(value) {
 			const [volume, brick] = volumeAndKey(value);

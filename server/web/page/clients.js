@@ -35,7 +35,8 @@ export function clientActions({state, api, request}) {
 	return {
 		inviteClient(volume) {
 			const fields = open($("#invite"));
-			fields.volume.replaceChildren(new Option("All volumes", ""), ...state.health.volumes.map(v => new Option(v.name)));
+			fields.volume.replaceChildren(new Option("All volumes", ""),
+				...state.health.volumes.map(v => new Option(v.name)));
 			fields.volume.value = volume;
 			fields.volume.onchange = () => fields.part.disabled = !fields.volume.value;
 			fields.volume.onchange();

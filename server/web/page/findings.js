@@ -2,7 +2,7 @@
 
 import {tell} from "./dialogs.js";
 import {h} from "./dom.js";
-import {card, command, limited, pill, primary, volumeAndKey} from "./parts.js";
+import {card, command, limited, pill, tool, volumeAndKey} from "./parts.js";
 
 // buttons has, for each kind of action, the button's data-action, value and label. A label ends in an ellipsis if the
 // button opens a dialog.
@@ -28,8 +28,8 @@ const buttons = {
 };
 
 export function findings(state, list) {
-	const remedy = r => h("div.remedy", h("span.dim", r.when),
-		h("div", command(r.command), r.action && primary(state, ...buttons[r.action.kind](r.action))));
+	const remedy = ({when, command: text, action}) => h("div.remedy", h("span.dim", when),
+		h("div", command(text), action && tool(state, ...buttons[action.kind](action))));
 	const finding = f => h("article.finding." + f.severity,
 		h("p", pill([f.severity, f.severity]), " ", f.problem), f.remedies.map(remedy));
 	return h("div", list.length > 0 &&

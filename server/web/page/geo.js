@@ -18,9 +18,11 @@ export function sessions(state, v) {
 	const list = v.sessions ?? [], started = v.status === "Started";
 	return card("Geo-replication",
 		started && [list.every(s => s.primary) && tool(state, "sendToSite", v.name, "Send to another site"),
-			list.every(s => s.status === "Invited") && tool(state, "receiveFromSite", v.name, "Receive from another site")],
+			list.every(s => s.status === "Invited") &&
+				tool(state, "receiveFromSite", v.name, "Receive from another site")],
 		list.length === 0 ? none("A second site keeps a read-only copy that is seconds behind, and can take over. " +
-			"Begin there, on the page of an empty, started volume, with “Receive from another site”.") : table(state, list, {
+			"Begin there, on the page of an empty, started volume, with “Receive from another site”.")
+		: table(state, list, {
 			"Other site": s => [s.peer ? (s.primary ? "to " : "from ") + s.peer : "not paired yet",
 				s.problem && h("div.dim", s.problem)],
 			State: s => pill([sessionTones[s.status] ?? "idle", s.status.toLowerCase()]),
@@ -30,8 +32,8 @@ export function sessions(state, v) {
 		}));
 }
 
-const costOfPromotion = s => `It becomes writable, with the files that ${s.peer} had on ${when(s.synced)}, ` +
-	`${duration(s.lag ?? 0)} ago. Anything written there since will be missing here.\n\n` +
+const costOfPromotion = s => `It becomes writable, with the files that ${s.peer} had ` +
+	`${duration(s.lag ?? 0)} ago (${when(s.synced)}). Anything written there since will be missing here.\n\n` +
 	"Make sure that the applications at the other site stay off: gofs cannot stop them, and will not merge what two " +
 	"sites have written.\n\nThe volume may be restarted, and then has to be mounted again.";
 
@@ -66,7 +68,8 @@ export function geoActions({state, api, look, change}) {
 		},
 		deleteSession(value) {
 			const [volume, peer] = value.split(" ");
-			ask("Delete this session?", "This site forgets the other one. The files stay, and a secondary becomes writable.",
+			ask("Delete this session?",
+				"This site forgets the other one. The files stay, and a secondary becomes writable.",
 				() => control(volume, {peer, what: "delete"}));
 		},
 	};

@@ -12,14 +12,16 @@ export function devices(state, node) {
 	const setState = (d, to, label) => tool(state, "deviceState", `${d.id} ${to}`, label);
 	return card("Devices", tool(state, "addDevice", node.hostname, "Add device"),
 		list.length === 0 ? none("No devices, so the pool places no bricks here by itself.") : table(state, list, {
-			Device: d => [d.path, d.problem && h("div.dim", d.problem)],
-			State: d => [pill([deviceTones[d.state] ?? "idle", d.state]), " ", d.problem && pill(["warning", "unusable"])],
+			Device: d => d.path,
+			State: d => d.problem ? [pill(["warning", "unusable"]), h("div.dim", d.state)]
+				: pill([deviceTones[d.state] ?? "idle", d.state]),
 			Zone: d => d.zone ?? "–",
 			Bricks: d => d.bricks,
 			Allocated: d => room(d.promised, d.size),
 			"": d => h("div.tools",
 				d.state === "enabled" ? setState(d, "disabled", "Disable")
-					: d.state === "draining" ? setState(d, "disabled", "Stop draining") : setState(d, "enabled", "Enable"),
+					: d.state === "draining" ? setState(d, "disabled", "Stop draining")
+					: setState(d, "enabled", "Enable"),
 				d.bricks > 0 ? tool(state, "drainDevice", d.id, "Drain") : tool(state, "removeDevice", d.id, "Remove")),
 		}));
 }

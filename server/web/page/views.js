@@ -203,7 +203,8 @@ function options(state, v) {
 			"": o => h("div.tools", tool(state, "option", `${v.name} ${o.key}`, "Change"),
 				tool(state, "reset", `${v.name} ${o.key}`, "Reset")),
 		}),
-		hidden.length > 0 && button(".more", "more", "options", `Show ${count(hidden.length, "option")} without effect`));
+		hidden.length > 0 &&
+			button(".more", "more", "options", `Show ${count(hidden.length, "option")} without effect`));
 }
 
 // Pages.
@@ -272,7 +273,8 @@ const volumeActivity = (state, v) => graphs(state, v.name);
 
 function volumeClients(state, v) {
 	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
-	return [mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)), invitedClients(state, v.name)];
+	return [mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),
+		invitedClients(state, v.name)];
 }
 
 // The tabs of a volume's page, each as [the end of its URL, its label, its view].
