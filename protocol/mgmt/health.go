@@ -208,6 +208,8 @@ type VolumeHealth struct {
 
 	// BitrotUnset says that checksums are off because nobody has chosen, as on an adopted volume.
 	BitrotUnset bool `json:"-"`
+	// HealOption is the key of the option that decides SelfHeal.
+	HealOption string `json:"-"`
 
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // volume examines a started volume.
@@ -303,7 +302,7 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	case !v.SelfHeal:
 		e.find(mgmt.Warning, "heal-off", at, problem+", and self-heal is disabled.",
 			remedy("Enable it", "gofs volume heal %s enable", v.Name).
-				With(mgmt.ActionEnableHealing, v.Name, volgen.HealSwitch(v.Redundancy)))
+				With(mgmt.ActionEnableHealing, v.Name, v.HealOption))
 	case slices.ContainsFunc(v.Sets, blockedByOffline):
 		e.find(mgmt.Notice, "heal-pending", at, problem+", which has to wait for its offline bricks.",
 			remedy("Bring them back as described above; to list the entries", "gofs volume heal %s info", v.Name))

@@ -199,7 +199,7 @@ func (g *gatherer) jobs(ctx context.Context) []mgmt.Job {
 func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeHealth {
 	h := mgmt.VolumeHealth{Name: v.Name, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
 		Redundancy: v.Redundancy, Bitrot: bricks.Bitrot(v),
-		SelfHeal: volfiles.Healed(v)}
+		SelfHeal: volfiles.Healed(v), HealOption: volgen.HealSwitch(v.Redundancy)}
 	if v.Provision != nil {
 		h.Size = v.Size()
 	}
