@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"net"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
 	"github.com/gofs/gofs/server/doctor"
@@ -63,12 +65,31 @@ func largePool() *mgmt.Health {
 	return h
 }
 
+// busyDay is a history with a backup ten hours ago, and an hour in which the pool was off.
+func busyDay(_ context.Context, q *mgmt.HistoryReq) (*mgmt.History, error) {
+	h := &mgmt.History{Until: time.Now(), Period: max(q.Span/288, time.Minute), Missing: []string{"store-42"}}
+	for ago := q.Span; ago > 0; ago -= h.Period {
+		work := 2 + math.Cos(ago.Hours()/4) + math.Sin(ago.Minutes())/5
+		rates := &mgmt.Rates{Operations: 9000 * work, Read: 200e6 * work, Written: 90e6 * work,
+			Latency: time.Duration(2e5 * work)}
+		switch int(ago.Hours()) {
+		case 10:
+			rates.Read, rates.Latency = 1<<30, 3*time.Millisecond
+		case 16:
+			rates = nil
+		}
+		h.Samples = append(h.Samples, rates)
+	}
+	return h, nil
+}
+
 // serve serves the page and routes until stop is called. It returns the URL and the tokens of two logins.
 func serve(t *testing.T, routes mgmt.Routes) (url, full, readOnly string, stop func()) {
 	anna, guest := rest.Token{Pin: strings.Repeat("0", 32), Secret: "anna"}, rest.Token{Secret: "guest"}
 	guest.Pin = anna.Pin
 	state := &store.State{Web: store.Web{Logins: []store.Login{{Name: "anna", Hash: anna.Hash()},
 		{Name: "guest", Hash: guest.Hash(), ReadOnly: true}}}}
+	mgmt.PoolHistory.Handle(routes, busyDay)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	ctx, stop := context.WithCancel(t.Context())
@@ -89,6 +110,11 @@ func TestLargePool(t *testing.T) {
 		return largePool(), nil
 	})
 	mgmt.ClientList.Handle(routes, func(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error) { return nil, nil })
+	mgmt.PoolActivity.Handle(routes, func(ctx context.Context, _ *mgmt.ActivityReq) (*mgmt.Activity, error) {
+		rows := []mgmt.ActivityRow{{Subject: mgmt.Subject{Volume: "claim-013", File: "/" + markup,
+			Client: mgmt.Source{Name: "laptop", Label: "/mnt/" + markup}}}}
+		return &mgmt.Activity{Clients: rows, Files: rows}, sleep.For(ctx, time.Second)
+	})
 	url, token, _, stop := serve(t, routes)
 
 	b.devtools("Emulation.setEmulatedMedia",
@@ -98,10 +124,18 @@ func TestLargePool(t *testing.T) {
 	b.sees("99 / 100", "970 / 1000", "Node store-42 is not responding; it has 30 bricks", "about 25 min")
 	b.sees("Repair of claim-013 its server is offline running 5 GiB of 13 GiB 96 MiB/s about 85 s")
 	b.counts(".tile", 100)
+	b.sees("Peak 1 GiB/s", "Peak 3.00 ms", "The history of store-42 is missing")
+	b.counts("polyline.latency", 2) // before and after the gap
 	b.picture("100-nodes", 1200, 1560)
 	t.Log("milliseconds to draw the overview anew:", b.value(`(begin => (dispatchEvent(new Event("hashchange")),
 		document.body.offsetHeight, Math.round(performance.now() - begin)))(performance.now())`))
 
+	b.click("[value=hour]")
+	b.counts("polyline.latency", 1)
+	b.click("nav [href='#activity']")
+	b.sees("Busy clients", "laptop /mnt/"+markup, "Busy files", "/"+markup)
+
+	b.click("nav [href='#']")
 	b.resize(375, 700)
 	b.click(".tile.critical")
 	b.sees("store-42 offline", "/disk enabled")

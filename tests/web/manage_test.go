@@ -35,17 +35,24 @@ func TestManageVolume(t *testing.T) {
 }
 
 func writeUntilGraphed(b *browser, p *demo.Pool) {
+	writeUntil := func(condition string) {
+		demo.Eventually(b.t, func() error {
+			for _, name := range []string{"repairable", "lost"} {
+				must(b.t, os.WriteFile(p.Dir+"/mnt/"+name, bytes.Repeat([]byte("x"), 1<<20), 0o644))
+			}
+			if b.value(condition) != "true" {
+				return errors.New("false in the browser: " + condition)
+			}
+			return nil
+		})
+	}
 	b.tab("activity")
-	demo.Eventually(b.t, func() error {
-		for _, name := range []string{"repairable", "lost"} {
-			must(b.t, os.WriteFile(p.Dir+"/mnt/"+name, bytes.Repeat([]byte("x"), 1<<20), 0o644))
-		}
-		if b.value(`[...document.querySelectorAll("polyline.written, polyline.operations")]
-			.filter(line => line.getBBox().height > 0).length`) != "2" {
-			return errors.New("the graphs are flat")
-		}
-		return nil
-	})
+	b.click("[value=live]")
+	writeUntil(`[...document.querySelectorAll("polyline.written, polyline.operations, polyline.latency")]
+		.filter(line => line.getBBox().height > 0).length === 3`)
+	writeUntil(`/Busy clients.*` + strings.ReplaceAll(p.Dir, "/", ".") + `.mnt.*Busy files.*repairable/s
+		.test(document.body.innerText)`)
+	b.picture("activity", 1200, 1000)
 	must(b.t, exec.Command("sync", p.Dir+"/mnt/repairable", p.Dir+"/mnt/lost").Run())
 	doctorSays(b.t, p, 0, "No problems found")
 }

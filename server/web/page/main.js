@@ -1,6 +1,7 @@
 // What the page does: logging in, asking the node again and again, and the forms. views.js says how it looks.
 // bricks.js, clients.js, findings.js, geo.js and nodes.js each have both the views and the actions of their subject.
 
+import {fetchHistory, record} from "./activity.js";
 import {brickActions} from "./bricks.js";
 import {clientActions} from "./clients.js";
 import {ask, onSubmit, open, tell} from "./dialogs.js";
@@ -9,14 +10,14 @@ import {remedyActions} from "./findings.js";
 import {geoActions} from "./geo.js";
 import {nodeActions} from "./nodes.js";
 import {GiB, sum, volumeAndKey} from "./parts.js";
-import {record} from "./traffic.js";
 import {header, main, title} from "./views.js";
 
 const pause = 2000; // milliseconds between two looks
 
 // All that the views show. trouble says why health is old; opened are the long lists that are shown in full.
-// details are the answers that only the present page needs.
-const state = {login: null, health: null, traffic: null, details: {}, trouble: "", filter: "", opened: new Set()};
+// details are the answers that only the present page needs; range is how far the graphs go back.
+const state = {login: null, health: null, traffic: null, details: {}, trouble: "", filter: "", opened: new Set(),
+	range: "day"};
 const sleep = milliseconds => new Promise(wake => setTimeout(wake, milliseconds));
 const place = () => location.hash.slice(1).split("/");
 const volumeCalled = name => state.health.volumes.find(v => v.name === name);
@@ -53,7 +54,10 @@ function draw() {
 async function lookCloser(fresh) {
 	const [kind, name, tab] = place(), {details} = state;
 	if (!fresh && performance.now() - details.time < 5 * pause) return;
-	if (kind === "events") {
+	if (kind === "" || kind === "activity" || tab === "activity" && volumeCalled(name)) {
+		if (kind !== "") watchActivity(details, name ?? "");
+		if (!(Date.now() - details.history?.fetched < 60000)) details.history = await fetchHistory(api, name ?? "");
+	} else if (kind === "events") {
 		[details.events, details.audit, details.history] =
 			await Promise.all(["events", "audit", "jobs/history"].map(path => api("GET", "/v1/" + path)));
 	} else if (kind === "clients" || tab === "clients") {
@@ -66,6 +70,21 @@ async function lookCloser(fresh) {
 		details.options = (volume.options ?? []).map(o => all.find(known => known.key === o.key) ?? o);
 	}
 	details.time = performance.now();
+}
+
+// watchActivity keeps details.activity current while its page is visible. Each answer takes an interval.
+async function watchActivity(details, volume) {
+	if (details.watching) return;
+	details.watching = true;
+	try {
+		while (state.details === details && !document.hidden) {
+			details.activity = await api("GET", "/v1/activity?rows=20&volume=" + volume);
+			draw();
+		}
+	} catch {
+		details.activity = undefined; // look reports the error, and lookCloser begins again
+	}
+	details.watching = false;
 }
 
 // measureSnapshots fills in details.sizes, newest first. The bricks have to examine each changed file for that, so it
@@ -187,6 +206,10 @@ const actions = {
 	logout: () => logOut(""),
 	more(list) {
 		state.opened.add(list);
+		draw();
+	},
+	range(range) {
+		state.range = range;
 		draw();
 	},
 	async copy(text, button) {

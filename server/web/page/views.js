@@ -1,5 +1,6 @@
 // How the page looks: functions from the answer of /v1/health to elements. They judge nothing: server/doctor has.
 
+import {busiest, graphs} from "./activity.js";
 import {brickTool, moves} from "./bricks.js";
 import {invitedClients} from "./clients.js";
 import {h} from "./dom.js";
@@ -8,7 +9,6 @@ import {sessions} from "./geo.js";
 import {devices, maintenanceTool} from "./nodes.js";
 import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, link, matching, none, pill,
 	primary, room, search, sum, table, tool, when} from "./parts.js";
-import {span} from "./traffic.js";
 
 // States are [tone, word]; the tones are the severities, good and idle.
 
@@ -106,23 +106,6 @@ function space({devices, provisionable: {replica3, arbiter, single}}, bricks) {
 	const [used, total] = disks(bricks);
 	return figure("Free disk space", bytes(total - used), `of ${bytes(total)}, before replication`);
 }
-
-// graph draws some rates of a volume, or of the pool if its name is empty. The time axis grows to span.
-function graph({traffic: {samples}}, volume, name, counters, format) {
-	const rate = (sample, counter) => sample?.rates.get(volume)?.[counter] ?? 0, last = samples.at(-1);
-	const peak = Math.max(0, ...samples.flatMap(s => counters.map(counter => rate(s, counter))));
-	const width = Math.min(span, Math.max(30000, last ? last.time - samples[0].time : 0));
-	const points = counter => samples.map(s =>
-		[100 - 100 * (last.time - s.time) / width, 98 - 96 * rate(s, counter) / (peak || 1)]).join(" ");
-	return card(name, counters.map(counter => h("span.pill." + counter, `${counter} ${format(rate(last, counter))}/s`)),
-		h("svg", {viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": name},
-			counters.map(counter => h("polyline." + counter, {points: points(counter)}))),
-		h("p.none.axis", h("span", duration(width * 1e6) + " ago"), h("span", `peak ${format(peak)}/s`), h("span", "now")));
-}
-
-const graphs = (state, volume) => h("div.graphs",
-	graph(state, volume, "Brick throughput", ["read", "written"], bytes),
-	graph(state, volume, "Brick operations", ["operations"], n => Math.round(n).toLocaleString("en")));
 
 function bitrot(state, v) {
 	const order = (what, text) => v.status === "Started" && tool(state, "bitrot", `${v.name} ${what}`, text);
@@ -269,7 +252,7 @@ const volumeOverview = (state, v) => [
 	bricks(state, bricksOf(v), {Set: b => b.set}),
 ];
 
-const volumeActivity = (state, v) => graphs(state, v.name);
+const activity = (state, volume) => [graphs(state, volume), busiest(state, volume)];
 
 function volumeClients(state, v) {
 	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
@@ -280,7 +263,7 @@ function volumeClients(state, v) {
 // The tabs of a volume's page, each as [the end of its URL, its label, its view].
 const volumeTabs = [
 	["", "Overview", volumeOverview],
-	["activity", "Activity", volumeActivity],
+	["activity", "Activity", (state, v) => activity(state, v.name)],
 	["clients", "Clients", volumeClients],
 	["snapshots", "Snapshots", snapshots],
 	["geo-replication", "Second site", sessions],
@@ -342,6 +325,8 @@ function page(state, [kind, name, tabName]) {
 			volumes(state, matching(state, state.health.volumes, v => `${v.name} ${v.claim ?? ""}`), search());
 	case "nodes":
 		return name ? nodePage(state, name) : nodesPage(state);
+	case "activity":
+		return activity(state, "");
 	case "events":
 		return eventsPage(state);
 	case "clients":
@@ -361,7 +346,8 @@ function poolState({health, trouble}) {
 export const title = state => state.login ? `${poolState(state)[1]} · gofs` : "gofs";
 
 export function header(state, [kind]) {
-	const pages = {"": "Overview", volumes: "Volumes", nodes: "Nodes", clients: "Clients", events: "Events"};
+	const pages = {"": "Overview", volumes: "Volumes", nodes: "Nodes", clients: "Clients", activity: "Activity",
+		events: "Events"};
 	return h("header",
 		h("a.brand", {href: "#"}, h("img", {src: "icon.svg", alt: ""}), "gofs"),
 		h("span", {role: "status"}, pill(poolState(state))),
