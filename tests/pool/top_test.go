@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -51,7 +52,10 @@ func TestWhoLoadsTheVolume(t *testing.T) {
 
 	first.prints("top interval 0.5", `KiB .*ms  vol\n`, `KiB .*ms  laptop `+p.mnt+` \(vol, from 10\.99\.0\.100\)\n`,
 		`KiB .*ms  `+first.addr+":"+first.path("bricks/vol"), `KiB .*ms  `+regexp.QuoteMeta(`vol:/disk\x1b[2J.img`))
-	first.prints("top volume idle interval 0.5", "The bricks are idle")
+	out := first.do("top volume idle interval 4")
+	if strings.Contains(out, "laptop") || strings.Contains(out, "idle:") {
+		t.Errorf("a volume that nobody uses has busy mounts or files:\n%s", out)
+	}
 	first.refuses("Volume nosuch does not exist", "top volume nosuch")
 	first.refuses("from 0.1 to 60 seconds", "top interval 3600")
 	first.refuses("use load, operations", "top sort size")

@@ -206,7 +206,9 @@ type dir struct {
 func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
 	d.c.n[TopReaddir].Add(1)
 	r, took, err := clocked(d.s, fop.OpReaddirp, d.child.Readdirp, ctx, q)
-	d.c.work.Add(Counts{Operations: 1, Time: took})
+	if q.ByProgram() { // healers keep listing their indexes, which are no directories of the volume
+		d.c.work.Add(Counts{Operations: 1, Time: took})
+	}
 	return r, err
 }
 

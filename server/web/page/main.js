@@ -156,11 +156,10 @@ async function create(fields) {
 async function grow(fields) {
 	const volume = "/v1/volumes/" + fields.volume.value;
 	if (fields.byBricks.disabled) {
-		await api("POST", volume + "/expand", sizeIn(fields));
-	} else {
-		await api("POST", volume + "/add-brick", bricksIn(fields));
-		if (fields.rebalance.checked) await api("POST", volume + "/rebalance", {what: "start"});
+		return begin("POST", volume + "/expand", sizeIn(fields)); // it lasts if the volume has to be split
 	}
+	await api("POST", volume + "/add-brick", bricksIn(fields));
+	if (fields.rebalance.checked) await api("POST", volume + "/rebalance", {what: "start"});
 	await look(true);
 }
 
