@@ -27,6 +27,9 @@ import (
 // servedDir is in the .glusterfs of a brick from its first start on.
 const servedDir = "staging"
 
+// lostAndFound belongs to the filesystem if a brick is a mount point.
+const lostAndFound = "lost+found"
+
 // errForeign: the directory at a discard's path is not what the state means.
 var errForeign = errors.New("cannot verify that it is the discarded brick")
 
@@ -131,10 +134,7 @@ func remove(x *store.Discard) error {
 	} else if x.Unused && x.Device == "" && notCloning != nil && hasFiles(x.Path) { // no move has put them there
 		return errForeign
 	}
-	if err = errors.Join(limitProject(x.Path, 0), removeTree(x.Path)); errors.Is(err, syscall.EBUSY) {
-		err = xattr.LRemove(x.Path, fop.VolumeIDXattr) // a person has named a mount point, which is empty now
-	}
-	if err != nil && !errors.Is(err, xattr.ENOATTR) {
+	if err = errors.Join(limitProject(x.Path, 0), removeTree(x.Path)); err != nil {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(x.Path))
@@ -144,20 +144,38 @@ func remove(x *store.Discard) error {
 func hasFiles(dir string) bool {
 	entries, err := os.ReadDir(dir)
 	return err != nil || slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		return e.Name() != fop.HiddenDir && e.Name() != "lost+found"
+		return e.Name() != fop.HiddenDir && e.Name() != lostAndFound
 	})
 }
 
-// removeTree removes a brick's own files last, since they say what it is if this is interrupted.
+// removeTree removes a brick. What says which brick it is goes last, so that an interrupted removal can be resumed. Of
+// a mount point, only the directory and its lost+found stay.
 func removeTree(brick string) error {
-	entries, err := os.ReadDir(brick)
-	for _, e := range entries {
-		if err == nil && e.Name() != fop.HiddenDir {
-			err = os.RemoveAll(filepath.Join(brick, e.Name()))
-		}
-	}
-	if err != nil {
+	hidden := filepath.Join(brick, fop.HiddenDir)
+	if err := emptyExcept(brick, fop.HiddenDir, lostAndFound); err != nil {
+		return err
+	} else if err := emptyExcept(hidden, snap.CloningMarker); err != nil {
+		return err
+	} else if err := os.RemoveAll(hidden); err != nil {
+		return err
+	} else if syscall.Rmdir(brick) != syscall.EBUSY {
+		return os.RemoveAll(brick)
+	} else if err := xattr.LRemove(brick, fop.VolumeIDXattr); !errors.Is(err, xattr.ENOATTR) {
 		return err
 	}
-	return os.RemoveAll(brick)
+	return nil
+}
+
+// emptyExcept removes the entries of a directory, which need not exist.
+func emptyExcept(dir string, spared ...string) error {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if err == nil && !slices.Contains(spared, e.Name()) {
+			err = os.RemoveAll(filepath.Join(dir, e.Name()))
+		}
+	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"syscall"
 	"testing"
 
 	"github.com/gofs/gofs/protocol/snap"
@@ -52,4 +53,36 @@ func TestRemoveNeedsProof(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, err, missing)
 		}
 	}
+}
+
+func mountTmpfs(t *testing.T, dir string) {
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { syscall.Unmount(dir, 0) })
+}
+
+// Most of the time goes into .glusterfs, which has the last link of each file. A mount point stands for a crash there.
+func TestInterruptedRemovalIsResumed(t *testing.T) {
+	dir := newBrick(t, ours, "mkdir -p .glusterfs/{00,staging,"+snap.CloningMarker+"}")
+	x := &store.Discard{Brick: store.Brick{Path: dir}, VolumeID: ours, Unused: true}
+	mountTmpfs(t, dir+"/.glusterfs/staging")
+	if remove(x) == nil {
+		t.Error("the first attempt reports success")
+	}
+	syscall.Unmount(dir+"/.glusterfs/staging", 0)
+	if err := remove(x); err != nil {
+		t.Error(err)
+	}
+	sh(t, "/", "test ! -e "+dir)
+}
+
+func TestMountPointKeepsLostAndFound(t *testing.T) {
+	dir := newBrick(t, ours, "true")
+	mountTmpfs(t, dir)
+	sh(t, dir, "mkdir .glusterfs lost+found; touch lost+found/recovered")
+	if err := remove(&store.Discard{Brick: store.Brick{Path: dir}, VolumeID: ours, Unused: true}); err != nil {
+		t.Error(err)
+	}
+	sh(t, dir, "test -e lost+found/recovered -a ! -e .glusterfs")
 }
