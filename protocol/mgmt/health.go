@@ -237,6 +237,8 @@ type SetHealth struct {
 	Quorum  bool          `json:"quorum"`  // enough bricks serve for its files to be used
 	Missing int           `json:"missing"` // bricks that should serve and are not known to
 	Bricks  []BrickHealth `json:"bricks"`
+	// QuorumUnknown says that the set has a quorum after all if the bricks of silent daemons still serve.
+	QuorumUnknown bool `json:"quorumUnknown,omitempty"`
 	// Unfilled says that the set has its quorum only thanks to a brick that is Filling. The files which that brick
 	// lacks can then be neither used nor healed.
 	Unfilled bool `json:"unfilled,omitempty"`

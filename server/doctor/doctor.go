@@ -73,6 +73,7 @@ func sumUp(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		judgeQuorum(v, set)
+		set.QuorumUnknown = !set.Quorum && set.Missing > 0 && quorumLostWith(v, *set, isKnownDown) == nil
 		set.Unfilled = set.Quorum && set.Missing > 0 && set.Filling() > 0 &&
 			quorumLostWith(v, *set, isIncomplete) != nil
 		var pending, split, stuck int
@@ -94,6 +95,11 @@ func sumUp(v *mgmt.VolumeHealth) {
 			v.Used, v.Total = v.Used+scale*(b.Room.Total-b.Room.Free), v.Total+scale*b.Room.Total
 		}
 	}
+}
+
+// isKnownDown is false for a brick whose daemon is silent, since bricks outlive their daemon.
+func isKnownDown(b mgmt.BrickHealth) bool {
+	return b.State != mgmt.BrickOnline && b.State != mgmt.BrickUnknown
 }
 
 func isIncomplete(b mgmt.BrickHealth) bool { return b.State != mgmt.BrickOnline || b.Filling }

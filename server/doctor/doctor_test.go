@@ -291,3 +291,18 @@ func TestFullArbiterRemedies(t *testing.T) {
 		t.Errorf("doctor advises %+v", got)
 	}
 }
+
+// Bricks outlive their daemon, so its silence proves no outage.
+func TestSilentDaemonLeavesQuorumUnknown(t *testing.T) {
+	for want, harm := range map[string]func(scene){
+		"may be unavailable": func(s scene) { s.v.Replica, s.v.Sets[0].Bricks = 1, s.b[2:] },
+		"are unavailable":    scene.twoDown,
+	} {
+		s := healthy()
+		s.unreachable(2)
+		harm(s)
+		if Examine(s.Health); !strings.Contains(s.Findings[0].Problem, want) {
+			t.Errorf("%q lacks %q", s.Findings[0].Problem, want)
+		}
+	}
+}

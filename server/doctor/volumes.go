@@ -47,14 +47,13 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	}
 	var missing []string
 	var remedies []mgmt.Remedy
-	outcome := "are unavailable"
 	for _, b := range set.Bricks {
 		r := startBricks("Once the disks are working and mounted", v.Name)
 		switch b.State {
 		case mgmt.BrickOnline, mgmt.BrickJoining:
 			continue
 		case mgmt.BrickUnknown:
-			r, outcome = startDaemon(b.Host), "are probably unavailable" // bricks outlive their daemon
+			r = startDaemon(b.Host)
 		}
 		if b.Misaddressed {
 			r = renameHost(b.Host)
@@ -67,9 +66,13 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if remedies == nil {
 		return // only an arbiter is known so far
 	}
-	e.find(mgmt.Critical, "set-quorum", aboutSet(v, set),
-		fmt.Sprintf("Files of volume %s %s: set %d has no quorum without %s.", v.Name, outcome, set.Number,
-			some(missing)), remedies...)
+	problem := "Files of volume %s are unavailable: set %d has no quorum without %s."
+	if set.QuorumUnknown {
+		problem = "Files of volume %s may be unavailable: set %d has no quorum without %s. " +
+			"A brick goes on serving its mounts if only its server's daemon is down."
+	}
+	e.find(mgmt.Critical, "set-quorum", aboutSet(v, set), fmt.Sprintf(problem, v.Name, set.Number, some(missing)),
+		remedies...)
 }
 
 // redundancy reports a dispersed set with as many bricks offline as it can lose. Unlike a replica set, it then cannot
