@@ -160,9 +160,11 @@ func (c *cli) deviceDrain(ctx context.Context, args []string) error {
 	}
 	fmt.Fprintln(c.stderr, "This command returns when the device is empty. If you interrupt it, the pool goes on; see "+
 		"'gofs pool plan'.")
-	stop := c.watchCopying(ctx, "", func(j *mgmt.Job) bool { return j.Kind == mgmt.JobMove })
+	stop := c.watchCopying(ctx, "", (*mgmt.Job).MovesBrick)
 	err := mgmt.DeviceDrain.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
-	stop()
+	if stop(); err != nil && ctx.Err() != nil {
+		err = mgmt.Errorf("it was interrupted, but the pool goes on draining; see 'gofs pool plan'")
+	}
 	return c.outcome("device drain", nil, err)
 }
 

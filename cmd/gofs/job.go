@@ -65,7 +65,7 @@ func (c *cli) jobList(ctx context.Context, args []string) error {
 		if j.DryRun {
 			kind = "dry run"
 		}
-		files, size, left := strconv.FormatUint(j.Total.Files, 10), human(j.Total.Bytes), "-"
+		files, size, left := strconv.FormatUint(j.Total.Files, 10), mgmt.FormatSize(j.Total.Bytes), "-"
 		if j.Kind == mgmt.JobHeal {
 			files, size = strconv.FormatUint(j.Total.Total, 10)+" left", "-"
 		}
@@ -99,7 +99,7 @@ func (c *cli) jobHistory(ctx context.Context, args []string) error {
 		_, status := jobStatus("", j.State)
 		failed, _ := failures(&j, &j.Total)
 		fmt.Fprintf(c.stdout, row, j.Volume, j.Title(), status, j.Began.UTC().Format(time.DateTime),
-			strings.TrimSpace(clock(j.Total.Took)), j.Total.Files, human(j.Total.Bytes), failed)
+			strings.TrimSpace(clock(j.Total.Took)), j.Total.Files, mgmt.FormatSize(j.Total.Bytes), failed)
 	}
 	c.printJobReasons(jobs)
 	return nil
@@ -163,6 +163,6 @@ func copyingProgress(j *mgmt.Job) string {
 	case n.Left > 0:
 		left = ", time left " + strings.TrimSpace(clock(n.Left))
 	}
-	return fmt.Sprintf("%sin progress: %d files copied, %s, %s/s%s", prefix, n.Files, human(n.Bytes),
-		human(n.Bytes/uint64(max(n.Took/time.Second, 1))), left)
+	return fmt.Sprintf("%sin progress: %d files copied, %s, %s/s%s", prefix, n.Files, mgmt.FormatSize(n.Bytes),
+		mgmt.FormatSize(n.Bytes/uint64(max(n.Took/time.Second, 1))), left)
 }

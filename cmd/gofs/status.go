@@ -90,7 +90,8 @@ func volumeRows(h *mgmt.Health) (rows []string) {
 			online[v.Name]++
 		}
 	}
-	for _, state := range []string{"unavailable", "split-brain", "degraded", "healing", "healthy", "stopped"} {
+	states := []string{"unavailable", "unknown", "split-brain", "degraded", "healing", "healthy", "stopped"}
+	for _, state := range states {
 		for _, v := range h.Volumes {
 			if volumeState(&v) != state {
 				continue
@@ -110,8 +111,10 @@ func volumeState(v *mgmt.VolumeHealth) string {
 	switch {
 	case v.Status != "Started":
 		return "stopped"
-	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return !s.Quorum || s.Unfilled }):
+	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return !s.Quorum && !s.QuorumUnknown || s.Unfilled }):
 		return "unavailable"
+	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.QuorumUnknown }):
+		return "unknown"
 	case v.Split > 0:
 		return "split-brain"
 	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.Missing > 0 }):
@@ -135,13 +138,13 @@ func workRows(h *mgmt.Health) (rows []string) {
 	for _, m := range h.Moves {
 		kind := "repair"
 		if m.Live {
-			kind = mgmt.JobMove
+			kind = "move"
 		}
 		rows = append(rows, fmt.Sprintf("  %s of %s: %s", kind, m.Brick, moveProgress(&m)))
 	}
 	for _, j := range h.Jobs {
 		active := slices.Contains([]mgmt.JobState{mgmt.JobRuns, mgmt.JobWaits, mgmt.JobPaused}, j.State)
-		if active && j.Kind != mgmt.JobMove {
+		if active && !j.MovesBrick() {
 			_, state := jobStatus("", j.State)
 			if j.Waiting != "" {
 				state = "waiting (" + j.Waiting + ")"

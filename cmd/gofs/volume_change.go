@@ -68,7 +68,9 @@ func (c *cli) replaceBrick(ctx context.Context, q *mgmt.ReplaceReq, word, good s
 	}
 	stop := c.watchCopying(ctx, q.Name, func(j *mgmt.Job) bool { return j.From == q.Brick })
 	r, err := mgmt.VolumeReplaceBrick.Call(ctx, c.conn, q)
-	stop()
+	if stop(); err != nil && ctx.Err() != nil {
+		err = mgmt.Errorf("it was interrupted. If the brick has begun to move, that goes on; see 'gofs job list'")
+	}
 	result := func() *xmlText { return newXMLCode(0, 0, good) }
 	return c.changed("volume "+word+": success: "+good, "volume "+word, result, r, err)
 }

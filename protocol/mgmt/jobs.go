@@ -87,6 +87,9 @@ type JobProgress struct {
 	Cursor string `json:"cursor,omitempty"`
 }
 
+// FileCost is how many bytes could be read in the time that it takes to get to a file. It lets TimeLeft count both.
+const FileCost = 128 << 10
+
 // TimeLeft is JobProgress.Left for work that goes on at its pace so far: done of all has taken so long. Both are
 // in one unit, such as files or bytes. The result is 0 if nothing is done yet, or nothing is left.
 func TimeLeft(took time.Duration, done, all uint64) time.Duration {
@@ -120,11 +123,10 @@ const (
 	OrderThrottle  = "throttle"
 )
 
-// Kinds of a Job; the others are RebalanceKinds.
+// Kinds of a Job; see also RebalanceKind and Job.MovesBrick.
 const (
 	JobHeal  = "heal"
 	JobClone = "clone"
-	JobMove  = "move"
 )
 
 // Job is long work on a volume.
@@ -169,6 +171,9 @@ func (j *Job) MovesFiles() bool {
 	kind := RebalanceKind(j.Kind)
 	return kind == FixLayout || kind == Rebalance || kind == Drain
 }
+
+// MovesBrick reports whether the job is a move.
+func (j *Job) MovesBrick() bool { return j.From != "" }
 
 // JobStopped is the state of a job that was stopped before its end.
 const JobStopped JobState = "stopped"

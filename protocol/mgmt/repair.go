@@ -36,6 +36,8 @@ type Move struct {
 	Device  string `json:"device,omitempty"`  // the ID of that device
 	Size    uint64 `json:"size,omitempty"`    // bytes to allocate there
 	Waiting string `json:"waiting,omitempty"` // what holds it up
+	// TargetFailed says that a move is cancelled because its new device has failed.
+	TargetFailed bool `json:"targetFailed,omitempty"`
 	// Copied and Total are the bytes on the new brick and on a full one. Only volumes by size count them.
 	Copied uint64 `json:"copied,omitempty"`
 	Total  uint64 `json:"total,omitempty"`

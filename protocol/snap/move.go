@@ -1,9 +1,8 @@
 package snap
 
 import (
-	"bytes"
 	"encoding/binary"
-	"encoding/gob"
+	"encoding/json"
 	"fmt"
 	"io"
 	"time"
@@ -14,15 +13,15 @@ import (
 // A brick moves through two streams of kind mgmt.KindMove. Its daemon pulls from it on the admin socket, and pushes to
 // the daemon of the new directory, which connects the stream to a Receive task:
 //
-//	brick ←── Pull ─── its daemon ── Opening, Parcel ──→ the other daemon ──→ task
-//	      ─── Parcel ─→           ←────── Receipt ──────
+//	brick ←── Pull ─── its daemon ── Opening, Chunk ───→ the other daemon ──→ task
+//	      ─── Chunk ──→           ←────── Receipt ──────
 //
-// JSON would take most of the time, so a message is gob, after its length as four big-endian bytes.
+// A message is JSON, after its length as four big-endian bytes. The Batch of a Chunk follows it in the same way.
 
 // LingerTime is how long a brick that has stopped serving waits for its move to end. Its daemon kills it after 15 s.
 const LingerTime = 12 * time.Second
 
-// A Pull asks a brick for the next Parcel.
+// A Pull asks a brick for the next Chunk.
 type Pull struct {
 	Skip    []fop.SnapshotID // those that are incomplete there; only the first Pull counts
 	Created []fop.GFID       // from the last Receipt
@@ -40,7 +39,7 @@ const (
 	// Leaving: a brick that stops lingers, since the daemon is about to stop it.
 	Leaving
 	// Finishing: the daemon is not going to start the brick again. That answers once it has stopped serving, and ends
-	// with a Farewell. So a Farewell proves that no client has changed the brick afterwards.
+	// with a Chunk.Last. So that proves that no client has changed the brick afterwards.
 	Finishing
 )
 
@@ -50,53 +49,73 @@ type Opening struct {
 	Index       uint64 // of the log, which the other has to reach first
 }
 
-// A Parcel is a part of a brick.
-type Parcel struct {
-	fop.Batch
-	Farewell *Farewell
+// A Chunk is a part of a brick.
+type Chunk struct {
+	// Batch is a fop.Batch, encoded by package wire. Daemons pass it on unread, and go by the other fields.
+	Batch []byte `json:"-"`
+	Bytes uint64 // of file data in it
+	// CaughtUp says that a round of the brick's present state ends here.
+	CaughtUp bool
+	// Last says that the brick has stopped serving, and that nothing follows.
+	Last bool
 	// Error is why the brick cannot be copied. With Later, that is going to pass.
 	Error string
 	Later bool
 
-	// The daemon sets these. Ask asks for a Receipt, and Sync has the task sync its disk before that.
+	// Ask asks for a Receipt, and Sync has the task sync its disk before that. The daemon may set them too.
 	Ask, Sync bool
 }
 
-// A Farewell has what a brick's process leaves to the next: the contents of files, by their paths below .glusterfs.
-type Farewell struct{ Files map[string][]byte }
-
-// A Receipt answers a Parcel that asks for one. After a Farewell it says that the new brick is complete and durable.
+// A Receipt answers a Chunk that asks for one. After the last it says that the new brick is complete and durable.
 type Receipt struct {
 	Created   []fop.GFID
-	Snapshots []fop.SnapshotID // that the new brick has; only after a Farewell
+	Snapshots []fop.SnapshotID // that the new brick has; only after the last Chunk
 	Error     string           // final
 }
 
-// mostMessage bounds a message, in bytes. An inode's xattrs can take half of it.
-const mostMessage = 32 << 20
+// These bound a message and a Chunk.Batch, in bytes. An inode's xattrs can take half of a batch.
+const mostMessage, mostBatch = 4 << 20, 32 << 20
 
 // WriteMessage sends one of the types above.
 func WriteMessage(w io.Writer, message any) error {
-	buf := bytes.NewBuffer(make([]byte, 4))
-	if err := gob.NewEncoder(buf).Encode(message); err != nil {
+	text, err := json.Marshal(message)
+	if err != nil {
 		return err
 	}
-	binary.BigEndian.PutUint32(buf.Bytes(), uint32(buf.Len()-4))
-	_, err := w.Write(buf.Bytes())
+	frames := appendFrame(nil, text)
+	if c, ok := message.(*Chunk); ok {
+		frames = appendFrame(frames, c.Batch)
+	}
+	_, err = w.Write(frames)
 	return err
 }
 
-// ReadMessage reads exactly what WriteMessage has written. io.EOF says that the stream has ended before it.
+// ReadMessage reads exactly what WriteMessage has written. io.EOF says that the stream has ended.
 func ReadMessage[T any](r io.Reader) (*T, error) {
+	text, err := readFrame(r, mostMessage)
+	if err != nil {
+		return nil, err
+	}
+	message := new(T)
+	err = json.Unmarshal(text, message)
+	if c, ok := any(message).(*Chunk); ok && err == nil {
+		c.Batch, err = readFrame(r, mostBatch)
+	}
+	return message, err
+}
+
+func appendFrame(b, content []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(b, uint32(len(content))), content...)
+}
+
+func readFrame(r io.Reader, limit uint32) ([]byte, error) {
 	var size uint32
 	if err := binary.Read(r, binary.BigEndian, &size); err != nil {
 		return nil, err
-	} else if size > mostMessage {
-		return nil, fmt.Errorf("a message of %d bytes is larger than the limit of %d", size, mostMessage)
+	} else if size > limit {
+		return nil, fmt.Errorf("a message of %d bytes is larger than the limit of %d", size, limit)
 	}
-	raw, message := make([]byte, size), new(T)
-	if _, err := io.ReadFull(r, raw); err != nil {
-		return nil, err
-	}
-	return message, gob.NewDecoder(bytes.NewReader(raw)).Decode(message)
+	content := make([]byte, size)
+	_, err := io.ReadFull(r, content)
+	return content, err
 }

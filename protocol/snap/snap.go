@@ -240,7 +240,7 @@ const (
 	Restore      TaskKind = "restore"
 	// CancelRestore goes back to the state Undo, unless the Restore never began.
 	CancelRestore TaskKind = "cancel"
-	// Receive reads each Parcel of a move from the rest of standard input, and prints each Receipt instead of progress.
+	// Receive reads each Chunk of a move from the rest of standard input, and prints each Receipt instead of progress.
 	Receive TaskKind = "receive"
 )
 

@@ -18,10 +18,12 @@ func regionsReply(m *message, a *fop.Regions)    { m.regions(1, a) }
 func blamedReply(m *message, a *fop.BlamedReply) { m.texts(1, &a.Blamed) }
 
 func linksReply(m *message, a *fop.LinksReply) {
-	list(m, 1, &a.Links, func(l *fop.Link) {
-		m.gfid(1, &l.Parent)
-		m.text(2, &l.Name)
-	})
+	list(m, 1, &a.Links, func(l *fop.Link) { link(m, l) })
+}
+
+func link(m *message, l *fop.Link) {
+	m.gfid(1, &l.Parent)
+	m.text(2, &l.Name)
 }
 
 func grantReq(m *message, q *fop.GrantReq) {

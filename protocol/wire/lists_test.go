@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 
@@ -14,5 +15,12 @@ func TestListsAreBounded(t *testing.T) {
 		if _, err := Getxattr.Reply.Parse(b); !errors.Is(err, want) {
 			t.Errorf("%d empty xattrs: %v, want %v", n, err, want)
 		}
+	}
+}
+
+// An empty update is two bytes long, and takes hundreds in memory.
+func TestMoveBatchIsBounded(t *testing.T) {
+	if _, err := MoveBatches.Parse(bytes.Repeat([]byte{3<<3 | 2, 0}, 1<<17)); !errors.Is(err, ErrMalformed) {
+		t.Errorf("got %v", err)
 	}
 }

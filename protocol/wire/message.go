@@ -310,8 +310,8 @@ func (m *message) gfids(num protowire.Number, v *[]fop.GFID) {
 	}
 }
 
-// numbers is a field of type repeated uint32 or int64.
-func numbers[T ~uint32 | ~int64](m *message, num protowire.Number, v *[]T) {
+// numbers is a field of type repeated uint32, uint64 or int64.
+func numbers[T ~uint32 | ~uint64 | ~int64](m *message, num protowire.Number, v *[]T) {
 	if len(*v) == 0 && !m.reading {
 		return
 	}

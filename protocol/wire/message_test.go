@@ -56,7 +56,7 @@ func halves() (out []half) {
 			CopyFileRange),
 		pair("Rchecksum", Rchecksum), pair("Readdirp", Readdirp), pair("Fsyncdir", Fsyncdir),
 		{halfOf("Hello", Hellos), halfOf("HelloReply", HelloReplies), halfOf("Event", Events)},
-		{halfOf("Status", Statuses)},
+		{halfOf("Status", Statuses), halfOf("MoveBatch", MoveBatches)},
 	} {
 		out = append(out, p...)
 	}

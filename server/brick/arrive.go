@@ -17,19 +17,20 @@ import (
 	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Receive fills the directory of a brick's volfile with the parcels of a brick that moves there (leave.go), and answers
+// Receive fills the directory of a brick's volfile with the chunks of a brick that moves there (leave.go), and answers
 // those that ask. It returns when the stream ends. The sender learns of any failure from its next receipt.
 //
-// The directory is not touched before the first parcel. A stream that was given up may be accepted late, after the next
-// one has completed the copy, but it has no parcel.
+// The directory is not touched before the first chunk. A stream that was given up may be accepted late, after the next
+// one has completed the copy, but it has no chunk.
 func Receive(ctx context.Context, volfile string, in io.Reader, out io.Writer) error {
-	p, err := snap.ReadMessage[snap.Parcel](in)
+	c, err := snap.ReadMessage[snap.Chunk](in)
 	if err != nil {
 		return nil
 	}
@@ -37,16 +38,16 @@ func Receive(ctx context.Context, volfile string, in io.Reader, out io.Writer) e
 	if failed == nil {
 		defer a.close()
 	}
-	for ; err == nil; p, err = snap.ReadMessage[snap.Parcel](in) {
+	for ; err == nil; c, err = snap.ReadMessage[snap.Chunk](in) {
 		r := &snap.Receipt{}
 		if failed == nil {
-			failed = a.apply(ctx, p, r)
+			failed = a.apply(ctx, c, r)
 		}
 		if failed != nil {
 			r.Error = failed.Error()
 		}
-		if p.Ask {
-			if err := snap.WriteMessage(out, r); err != nil || failed != nil || p.Farewell != nil {
+		if c.Ask {
+			if err := snap.WriteMessage(out, r); err != nil || failed != nil || c.Last {
 				return cmp.Or(failed, err)
 			}
 		}
@@ -113,36 +114,42 @@ func forgetArrival(brick string) error {
 	return cmp.Or(os.Remove(filepath.Join(hidden, snap.CloningMarker)), durable.SyncDir(hidden))
 }
 
-func (a *arrival) apply(ctx context.Context, p *snap.Parcel, r *snap.Receipt) error {
-	if err := a.receiver.Apply(ctx, &p.Batch); err != nil {
+func (a *arrival) apply(ctx context.Context, c *snap.Chunk, r *snap.Receipt) error {
+	batch, err := wire.MoveBatches.Parse(c.Batch)
+	if err != nil {
+		return err
+	} else if err := a.receiver.Apply(ctx, batch); err != nil {
 		return err
 	}
-	if p.Farewell != nil && p.Final != nil {
+	if c.Last {
+		if batch.Final == nil {
+			return errors.New("the stream ends before the copy is complete")
+		}
 		r.Snapshots = a.Snapshots.IDs()
-		return a.complete(ctx, p)
+		return a.complete(ctx, batch.Final)
 	}
-	if p.Ask {
+	if c.Ask {
 		r.Created = a.receiver.Created()
 	}
-	if p.Sync {
+	if c.Sync {
 		return xlator.SyncFS(ctx, a.Base, asDaemon)
 	}
 	return nil
 }
 
 // complete leaves the directory as an orderly stop of the brick would have.
-func (a *arrival) complete(ctx context.Context, p *snap.Parcel) error {
-	nameless, err := a.receiver.Finish(ctx, p.Final)
+func (a *arrival) complete(ctx context.Context, end *fop.Final) error {
+	nameless, err := a.receiver.Finish(ctx, end)
 	posix.BeginStop(a.Posix)
 	for _, f := range nameless {
 		f.Close()
 	}
-	for name, content := range p.Farewell.Files {
-		expected := func(pattern string) bool { ok, _ := path.Match(pattern, name); return ok }
+	for _, f := range end.Inherited {
+		expected := func(pattern string) bool { ok, _ := path.Match(pattern, f.Path); return ok }
 		if !slices.ContainsFunc(inheritedFiles(), expected) {
-			return fmt.Errorf("%q is not a file that a brick passes on", name)
+			return fmt.Errorf("%q is not a file that a brick passes on", f.Path)
 		}
-		err = cmp.Or(err, os.WriteFile(a.hidden(name), content, 0o600))
+		err = cmp.Or(err, os.WriteFile(a.hidden(f.Path), f.Content, 0o600))
 	}
 	return cmp.Or(err, xlator.SyncFS(ctx, a.Base, asDaemon), a.close(), syncAll(a.dir))
 }

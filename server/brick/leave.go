@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/snapshot"
 )
@@ -72,43 +73,43 @@ func (d *departure) finish(healthy bool) {
 		d.end(0)
 		return
 	}
-	// The translators' own background work must not get between the last round and the farewell.
+	// The translators' own background work must not get between the last round and the last chunk.
 	d.b.stack.Gate.Hold(d, 2*snap.LingerTime, func() { close(d.stopped) })
 	defer d.b.stack.Gate.Thaw(d)
 	d.end(snap.LingerTime)
 }
 
-// send answers each snap.Pull, up to the farewell.
+// send answers each snap.Pull, up to the last chunk.
 func (d *departure) send(ctx context.Context, nc net.Conn) error {
 	q, err := snap.ReadMessage[snap.Pull](nc)
 	if err != nil {
 		return err
 	} else if why := d.b.whyQuarantined(); why != "" { // its copy would not be
-		return snap.WriteMessage(nc, &snap.Parcel{Error: why, Later: true})
+		return snap.WriteMessage(nc, &snap.Chunk{Error: why, Later: true})
 	} else if d.b.stack.Snapshots == nil {
-		return snap.WriteMessage(nc, &snap.Parcel{Error: "its volfile lacks the snapshot translator"})
+		return snap.WriteMessage(nc, &snap.Chunk{Error: "its volfile lacks the snapshot translator"})
 	}
 	sender, err := snapshot.NewSender(ctx, d.b.stack.Snapshots, q.Skip)
 	if err != nil {
-		return snap.WriteMessage(nc, &snap.Parcel{Error: err.Error(), Later: true})
+		return snap.WriteMessage(nc, &snap.Chunk{Error: err.Error(), Later: true})
 	}
 	defer sender.Close()
 	for pace := (pace{busy: d.b.srv.Busy, since: time.Now()}); err == nil; q, err = snap.ReadMessage[snap.Pull](nc) {
 		if q.Throttle != "" {
 			_ = pace.rest(ctx, q.Throttle) // the Sender has the same context
 		}
-		p, err := d.next(ctx, sender, q)
+		c, err := d.next(ctx, sender, q)
 		if err != nil {
-			p = &snap.Parcel{Error: err.Error(), Later: ctx.Err() != nil || d.b.whyDown(true) != ""}
+			c = &snap.Chunk{Error: err.Error(), Later: ctx.Err() != nil || d.b.whyDown(true) != ""}
 		}
-		if err := errors.Join(err, snap.WriteMessage(nc, p)); err != nil || p.Farewell != nil {
+		if err := errors.Join(err, snap.WriteMessage(nc, c)); err != nil || c.Last {
 			return err
 		}
 	}
 	return err
 }
 
-func (d *departure) next(ctx context.Context, sender *snapshot.Sender, q *snap.Pull) (*snap.Parcel, error) {
+func (d *departure) next(ctx context.Context, sender *snapshot.Sender, q *snap.Pull) (*snap.Chunk, error) {
 	if d.leaving.Store(q.Stage >= snap.Leaving); q.Stage == snap.Finishing {
 		select {
 		case <-d.stopped:
@@ -120,11 +121,13 @@ func (d *departure) next(ctx context.Context, sender *snapshot.Sender, q *snap.P
 	if err != nil {
 		return nil, err
 	}
-	p := &snap.Parcel{Batch: *batch}
-	if batch.Final != nil && q.Stage == snap.Finishing {
-		p.Farewell, err = readFarewell(d.b.cfg.Path)
+	c := &snap.Chunk{Bytes: batch.DataSize(), CaughtUp: batch.RoundEnds && batch.Live, Ask: batch.NeedsAnswer(),
+		Last: batch.Final != nil && q.Stage == snap.Finishing}
+	if c.Last {
+		batch.Final.Inherited, err = readInherited(d.b.cfg.Path)
 	}
-	return p, err
+	c.Batch = wire.MoveBatches.Append(nil, batch)
+	return c, err
 }
 
 // inheritedFiles are those below .glusterfs that a brick's next process needs, as patterns. The others are derived from
@@ -134,16 +137,17 @@ func inheritedFiles() []string {
 		fop.FullHealFile}
 }
 
-func readFarewell(brick string) (*snap.Farewell, error) {
-	hidden, f := os.DirFS(filepath.Join(brick, fop.HiddenDir)), &snap.Farewell{Files: map[string][]byte{}}
+func readInherited(brick string) (files []fop.InheritedFile, _ error) {
+	hidden := os.DirFS(filepath.Join(brick, fop.HiddenDir))
 	for _, pattern := range inheritedFiles() {
-		names, err := fs.Glob(hidden, pattern)
-		for i := 0; i < len(names) && err == nil; i++ {
-			f.Files[names[i]], err = fs.ReadFile(hidden, names[i])
-		}
-		if err != nil {
-			return nil, fmt.Errorf("cannot read the brick's own files: %w", err)
+		names, _ := fs.Glob(hidden, pattern) // the patterns are valid
+		for _, name := range names {
+			content, err := fs.ReadFile(hidden, name)
+			if err != nil {
+				return nil, fmt.Errorf("cannot read the brick's own files: %w", err)
+			}
+			files = append(files, fop.InheritedFile{Path: name, Content: content})
 		}
 	}
-	return f, nil
+	return files, nil
 }

@@ -18,12 +18,8 @@ import (
 	"github.com/gofs/gofs/xlators/posix/checksum"
 )
 
-const (
-	// fileCost is how many bytes could be read in the time that it takes to get to a file.
-	fileCost = 128 << 10
-	// sampleFiles is how many files are enough to estimate the rest, since GFIDs are random.
-	sampleFiles = 20000
-)
+// sampleFiles is how many files are enough to estimate the rest, since GFIDs are random.
+const sampleFiles = 20000
 
 // A scrub reads all files of the brick in the order of their GFIDs. The heal daemon repairs what it finds.
 type scrub struct {
@@ -36,7 +32,7 @@ type scrub struct {
 	fromOff int64    // -1 if that file is done
 
 	began       time.Time
-	done, total uint64 // of this run: bytes, plus fileCost for each file
+	done, total uint64 // of this run: bytes, plus mgmt.FileCost for each file
 }
 
 // scrub is the jobFunc of mgmt.JobScrub. Its progress counts the files with corrupt blocks as Failed, and those that
@@ -100,7 +96,7 @@ func (s *scrub) estimate(ctx context.Context) (err error) {
 	first, files := start, uint64(0)
 	for ; first < 256 && files < sampleFiles && err == nil; first++ {
 		err = s.remaining(byte(first), func(_ fop.GFID, _ int64, bytes uint64) error {
-			files, s.total = files+1, s.total+fileCost+bytes
+			files, s.total = files+1, s.total+mgmt.FileCost+bytes
 			return ctx.Err()
 		})
 	}
@@ -121,7 +117,7 @@ func (s *scrub) file(ctx context.Context, g fop.GFID, off int64) error {
 	if skipped {
 		s.b.cfg.Log.Warn("cannot scrub a file", "path", s.b.shownPathOf(g), "gfid", g, "error", err)
 	}
-	return s.advance(ctx, g, -1, fileCost, func(p *mgmt.JobProgress) {
+	return s.advance(ctx, g, -1, mgmt.FileCost, func(p *mgmt.JobProgress) {
 		if p.Scanned++; skipped {
 			p.Skipped++
 		} else if err == nil {

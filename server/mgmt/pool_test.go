@@ -867,19 +867,16 @@ func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(sn
 func (b *memBricks) OpenMove(context.Context, string) (net.Conn, error) {
 	ours, theirs := net.Pipe()
 	go func() {
+		defer ours.Close()
 		for q, err := snap.ReadMessage[snap.Pull](ours); err == nil; q, err = snap.ReadMessage[snap.Pull](ours) {
-			p := &snap.Parcel{Batch: fop.Batch{RoundEnds: true, Live: true}}
-			if q.Stage == snap.Finishing {
-				p.Farewell = &snap.Farewell{}
-			}
-			snap.WriteMessage(ours, p)
+			snap.WriteMessage(ours, &snap.Chunk{CaughtUp: true, Ask: true, Last: q.Stage == snap.Finishing})
 		}
 	}()
 	return theirs, nil
 }
 
 func (b *memBricks) Receive(_ context.Context, _ string, nc net.Conn) error {
-	for _, err := snap.ReadMessage[snap.Parcel](nc); err == nil; _, err = snap.ReadMessage[snap.Parcel](nc) {
+	for _, err := snap.ReadMessage[snap.Chunk](nc); err == nil; _, err = snap.ReadMessage[snap.Chunk](nc) {
 		snap.WriteMessage(nc, &snap.Receipt{})
 	}
 	return nc.Close()

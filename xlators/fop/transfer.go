@@ -19,6 +19,16 @@ type Batch struct {
 // NeedsAnswer reports whether the sender cannot go on before it knows which inodes the receiver has had to create.
 func (b *Batch) NeedsAnswer() bool { return len(b.Entries) > 0 || b.RoundEnds }
 
+// DataSize is how many bytes of files it has.
+func (b *Batch) DataSize() (size uint64) {
+	for _, u := range b.Updates {
+		for _, e := range u.Extents {
+			size += uint64(len(e.Data))
+		}
+	}
+	return size
+}
+
 // Taken describes a snapshot. Blamed are the inodes that keep their blame in it.
 type Taken struct {
 	ID     SnapshotID
@@ -27,7 +37,21 @@ type Taken struct {
 
 // Final has what is sent only at the end.
 type Final struct {
-	Suspects map[SnapshotID][]GFID // files whose data must not be served from a snapshot
+	Suspects []Suspect
+	// Inherited is what the brick's process leaves to the next. The process adds it once it has stopped serving.
+	Inherited []InheritedFile
+}
+
+// A Suspect is a file whose data must not be served from a snapshot.
+type Suspect struct {
+	Snapshot SnapshotID
+	File     GFID
+}
+
+// An InheritedFile is one of a brick's own files.
+type InheritedFile struct {
+	Path    string // below HiddenDir
+	Content []byte
 }
 
 // An Update brings one inode up to date, or a part of it. A State that is not Known says that the inode is gone, and

@@ -88,8 +88,10 @@ func (r *Receiver) Finish(ctx context.Context, f *fop.Final) (nameless []xlator.
 		return nil, err
 	}
 	for _, l := range *r.b.Target.chain.Load() {
-		for _, g := range f.Suspects[l.id] {
-			err = cmp.Or(err, os.MkdirAll(l.dir+suspectDir+g.String(), 0o700))
+		for _, s := range f.Suspects {
+			if s.Snapshot == l.id {
+				err = cmp.Or(err, os.MkdirAll(l.dir+suspectDir+s.File.String(), 0o700))
+			}
 		}
 	}
 	for g := range r.parked {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -326,15 +325,18 @@ func (x *Sender) describeGoal() (*fop.Taken, error) {
 	return &fop.Taken{ID: x.goal, Blamed: blamed}, err
 }
 
-func (x *Sender) describeEnd() (_ *fop.Final, err error) {
-	suspects := map[fop.SnapshotID][]fop.GFID{}
+func (x *Sender) describeEnd() (*fop.Final, error) {
+	end := &fop.Final{}
 	for _, l := range *x.s.chain.Load() {
-		if suspects[l.id], err = listInodes(l.dir + suspectDir); err != nil {
+		files, err := listInodes(l.dir + suspectDir)
+		if err != nil {
 			return nil, err
 		}
+		for _, g := range files {
+			end.Suspects = append(end.Suspects, fop.Suspect{Snapshot: l.id, File: g})
+		}
 	}
-	maps.DeleteFunc(suspects, func(_ fop.SnapshotID, list []fop.GFID) bool { return list == nil })
-	return &fop.Final{Suspects: suspects}, nil
+	return end, nil
 }
 
 // sendNames adds as many of a step's names as there is room for, and queues the rest again.

@@ -93,9 +93,9 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 
 // current returns the moves of h without those that have ended or become needless since the leader's last look.
 func current(s *store.State, h *mgmt.Health) []mgmt.Move {
-	offline, filling := map[string]bool{}, map[string]bool{} // offline has all bricks
+	states, filling := map[string]string{}, map[string]bool{}
 	for _, b := range h.Bricks {
-		offline[b.Name()] = b.State != mgmt.BrickOnline
+		states[b.Name()] = b.State
 	}
 	for _, v := range s.Volumes {
 		for _, m := range v.Rebuilds {
@@ -103,10 +103,11 @@ func current(s *store.State, h *mgmt.Health) []mgmt.Move {
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(h.Moves), func(m mgmt.Move) bool {
-		if _, exists := offline[m.Brick]; m.Live {
+		state, exists := states[m.Brick]
+		if m.Live {
 			return !exists || m.Job != "" && s.JobWithID(m.Volume, m.Job) == nil
 		}
-		return !offline[m.Brick] && !filling[m.Brick]
+		return (!exists || state == mgmt.BrickOnline) && !filling[m.Brick]
 	})
 }
 

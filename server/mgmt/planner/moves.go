@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -53,7 +52,7 @@ func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (move
 	draining := false
 	for _, b := range pool.bricks {
 		d := pool.Devices[b.Device]
-		if d != nil && d.State == mgmt.Emptying && !pool.moving[b.Name()] && !b.isRepaired() {
+		if d != nil && d.State == mgmt.Emptying && !pool.moving[b.Name()] && !pool.repaired[b.Name()] {
 			m := pool.drain(b, p.refused[b.Name()])
 			moves, draining = append(moves, m), draining || m.State != mgmt.MoveBlocked
 		}
@@ -64,9 +63,6 @@ func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (move
 	}
 	return append(moves, p.balance(pool)...)
 }
-
-// isRepaired reports whether the plan has a repair for a brick.
-func (b brick) isRepaired() bool { return b.cause != (cause{}) && repairs(b.volume) }
 
 // adviceOnMoves returns a sentence if a person's move in the set of b may have the server that its repair needs.
 func (pool *pool) adviceOnMoves(b brick) string {
@@ -85,8 +81,6 @@ func (b brick) servesOn(node string) bool {
 		return other.NodeID == node && other.State == mgmt.BrickOnline
 	})
 }
-
-const targetIsOffline = "its new device is offline"
 
 // follow describes a move that is under way.
 func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
@@ -113,7 +107,7 @@ func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
 		} else if pool.starved[b.set] && !b.servesOn(d.Node) { // each would wait for the other
 			m.State, m.Waiting = mgmt.MoveCancelled, "a repair of its set needs the space"
 		} else if pool.unusable[d.ID] && m.State == mgmt.MoveStalled && !j.Paused {
-			m.State, m.Waiting = mgmt.MoveCancelled, targetIsOffline
+			m.State, m.Waiting, m.TargetFailed = mgmt.MoveCancelled, "its new device is offline", true
 		}
 	}
 	return m
@@ -268,9 +262,7 @@ func (pool *pool) badTargets(refused map[string]failure) map[string]bool {
 	}
 	for _, jobs := range pool.History {
 		for _, j := range jobs {
-			if j.Move == nil || pool.now.Sub(j.Ended) >= shunTime {
-				continue
-			} else if why := j.Failure(); why == targetIsOffline || strings.Contains(why, j.Move.To.Name()) {
+			if j.Move != nil && j.Parts[0].Progress.TargetFailed && pool.now.Sub(j.Ended) < shunTime {
 				bad[j.Move.To.Device] = true
 			}
 		}

@@ -82,9 +82,9 @@ func TestPlanOfMoves(t *testing.T) {
 			w.addVolume("s0/0", "s1/0", "s2/0")
 			move := &store.Move{To: store.Brick{Device: "s3/0", Host: "s3", Path: "/b"}}
 			w.History = map[string][]*store.Job{v.Name: {{Ended: w.now, Move: move,
-				State: store.JobEnded, Parts: []store.Part{{Progress: store.Progress{Error: "cannot read /f"}}}}}}
+				State: store.JobEnded, Parts: []store.Part{{Progress: store.Progress{Error: "cannot read s3:/b"}}}}}}
 			w.expect(0, "delayed s3/0")
-			w.History[v.Name][0].Parts[0].Progress.Error = "on s3:/b: EIO"
+			w.History[v.Name][0].Parts[0].Progress.TargetFailed = true
 			w.expect(0)
 			w.expect(shunTime, "delayed s3/0")
 		},

@@ -95,8 +95,12 @@ func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
 		moves = append(moves, m)
 	}
 	for _, b := range pool.failed {
-		if repairs(b.volume) {
-			moves = append(moves, pool.decide(b, p.failures[b.Name()]))
+		if !repairs(b.volume) {
+			continue
+		}
+		// Nothing heals a stopped volume, so no repair is about to begin. A failure that lasts shows as blocked.
+		if m := pool.decide(b, p.failures[b.Name()]); m.State != mgmt.MoveDelayed || b.volume.Status == store.Started {
+			moves, pool.repaired[b.Name()] = append(moves, m), true
 		}
 	}
 	repairing := slices.ContainsFunc(moves, func(m mgmt.Move) bool {

@@ -60,6 +60,12 @@ func TestPlan(t *testing.T) {
 			delete(w.down, "s4")
 			w.expect(time.Second, "delayed")
 		},
+		"a stopped volume": func(w *world, v *store.Volume) {
+			v.Status = store.Stopped
+			w.fail("s1")
+			w.expect(0)
+			w.expect(nodeDelay, "blocked the volume is not started")
+		},
 		"no quorum": func(w *world, _ *store.Volume) {
 			w.fail("s0/0", "s1/0")
 			w.after(0)

@@ -27,6 +27,7 @@ type pool struct {
 	busy      map[*mgmt.SetHealth]bool
 	starved   map[*mgmt.SetHealth]bool // sets whose repair lacks space
 	moving    map[string]bool          // names of bricks that a job is moving
+	repaired  map[string]bool          // names of failed bricks for which the plan has a repair
 	running   int                      // repairs, also those that are ready
 	copying   int                      // likewise for moves of running bricks
 }
@@ -54,7 +55,8 @@ const doesNotRun = "it does not start or respond"
 
 func survey(s *store.State, h *mgmt.Health) *pool {
 	p := &pool{State: s, now: h.Time, uncleared: map[string]bool{}, busy: map[*mgmt.SetHealth]bool{},
-		unusable: map[string]bool{}, moving: map[string]bool{}, starved: map[*mgmt.SetHealth]bool{}}
+		unusable: map[string]bool{}, moving: map[string]bool{}, starved: map[*mgmt.SetHealth]bool{},
+		repaired: map[string]bool{}}
 	nodes := map[string]mgmt.NodeHealth{}
 	for _, n := range h.Nodes {
 		nodes[n.UUID] = n

@@ -237,3 +237,20 @@ func (p *Pool) AwaitState(ctx context.Context, wanted func(*store.State) bool) (
 		}
 	}
 }
+
+// clearing is how long AwaitCleared waits.
+const clearing = 10 * time.Second
+
+// AwaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their space.
+// It reports whether all those discards are gone.
+func (p *Pool) AwaitCleared(ctx context.Context, which func(store.Discard) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, clearing)
+	defer cancel()
+	_, _ = p.AwaitState(ctx, func(s *store.State) bool {
+		return !slices.ContainsFunc(s.Discards, func(x store.Discard) bool {
+			alive, _ := p.Alive(x.Node)
+			return alive && which(x)
+		})
+	})
+	return !slices.ContainsFunc(p.State().Discards, which)
+}

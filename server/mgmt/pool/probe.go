@@ -353,7 +353,8 @@ func (p *Pool) remove(ctx context.Context, q *mgmt.DetachReq) error {
 	if leaving != nil {
 		defer leaving.Close()
 	}
-	if _, err := p.Commit(ctx, &store.Command{RemoveNode: &store.RemoveNode{UUID: n.UUID, Name: q.Host}}); err != nil {
+	remove := &store.RemoveNode{UUID: n.UUID, Name: q.Host, At: time.Now().UTC()}
+	if _, err := p.Commit(ctx, &store.Command{RemoveNode: remove}); err != nil {
 		return err
 	}
 	p.peers.conns.drop(n.UUID)

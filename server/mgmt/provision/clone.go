@@ -53,7 +53,7 @@ func (p *Provisioner) clone(ctx context.Context, q *mgmt.CloneReq, n *store.Snap
 		if v, err = defineClone(ctx, s, source, q); err != nil {
 			return nil, err
 		}
-		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, nil
+		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks, Source: source.ID}, nil
 	}
 	var postHooks func()
 	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) (err error) {

@@ -191,6 +191,9 @@ func (p *Provisioner) setPeer(ctx context.Context, q *mgmt.PeerSetReq) error {
 	node, err := p.pool.Member(ctx, q.Host)
 	if err != nil {
 		return err
+	} else if q.State == mgmt.Emptying {
+		return mgmt.BadRequest("a server cannot be %s; disable it, and run gofs device drain for each of its devices",
+			q.State)
 	}
 	return p.label(ctx, node, store.Labels{Zone: q.Zone, State: q.State}, q.Tags)
 }
@@ -201,7 +204,7 @@ func (p *Provisioner) removeDevice(ctx context.Context, q *mgmt.DeviceRemoveReq)
 	if err != nil {
 		return err
 	}
-	p.awaitCleared(ctx, func(x store.Discard) bool { return x.Device == d.ID })
+	p.pool.AwaitCleared(ctx, func(x store.Discard) bool { return x.Device == d.ID })
 	switch use := p.pool.State().Uses()[d.ID]; {
 	case use.Bricks > 0:
 		return &mgmt.Error{Code: mgmt.CodeHasBricks, Message: store.HoldsBricks(d, use.Bricks).Error()}

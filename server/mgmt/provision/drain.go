@@ -40,7 +40,7 @@ func (p *Provisioner) drainDevice(ctx context.Context, q *mgmt.NameReq) error {
 		if survey, ok := p.survey(ctx, false)[d.ID]; !ok || survey.Problem != "" {
 			break
 		}
-		p.awaitCleared(ctx, awaitedOn(d.ID))
+		p.pool.AwaitCleared(ctx, awaitedOn(d.ID))
 	}
 	if now := p.pool.State().Devices[d.ID]; ctx.Err() != nil || now == nil || now.State != mgmt.Emptying {
 		return ctx.Err()

@@ -115,7 +115,7 @@ func (p *Provisioner) withSpace(
 	defer p.orders.Delete(order)
 	r, err := p.reserve(ctx, name, order, plan)
 	if mgmt.ErrorCode(err) == mgmt.CodeNoSpace { // the space of a volume that was just deleted may be about to be freed
-		p.awaitCleared(ctx, func(store.Discard) bool { return true })
+		p.pool.AwaitCleared(ctx, func(store.Discard) bool { return true })
 		r, err = p.reserve(ctx, name, order, plan)
 	}
 	if err != nil || r == nil || len(r.Bricks) == 0 {

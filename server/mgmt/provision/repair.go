@@ -106,7 +106,7 @@ func (p *Provisioner) repair(ctx context.Context) {
 func (p *Provisioner) cancelMove(ctx context.Context, m *mgmt.Move) {
 	s := p.pool.State()
 	if j := s.JobWithID(m.Volume, m.Job); j != nil {
-		if err := p.volumes.FailMove(ctx, s.Volumes[m.Volume], j, m.Waiting); err != nil {
+		if err := p.volumes.FailMove(ctx, s.Volumes[m.Volume], j, m.Waiting, m.TargetFailed); err != nil {
 			p.log.Warn("a move has not been given up yet", "volume", m.Volume, "brick", m.Brick, "error", err)
 		}
 	}

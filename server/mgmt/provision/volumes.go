@@ -269,18 +269,6 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 		return err
 	}
 	defer postHooks()
-	p.awaitCleared(ctx, func(x store.Discard) bool { return x.VolumeID == v.ID })
+	p.pool.AwaitCleared(ctx, func(x store.Discard) bool { return x.VolumeID == v.ID })
 	return nil
-}
-
-// awaitCleared gives the nodes that are alive some time to remove discards, so that the next command finds their space.
-func (p *Provisioner) awaitCleared(ctx context.Context, which func(store.Discard) bool) {
-	ctx, cancel := context.WithTimeout(ctx, diskTime)
-	defer cancel()
-	p.pool.AwaitState(ctx, func(s *store.State) bool {
-		return !slices.ContainsFunc(s.Discards, func(x store.Discard) bool {
-			alive, _ := p.pool.Alive(x.Node)
-			return alive && which(x)
-		})
-	})
 }

@@ -1,6 +1,9 @@
 package store
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // ChangeBricks makes another list of bricks that of a volume: all changes of bricks after a
 // volume's creation. It is refused if the bricks are not those any more that it was made for,
@@ -17,6 +20,8 @@ type ChangeBricks struct {
 	Sets     []int    `json:"sets,omitempty"`    // Volume.Sets
 	Rebuild  *Rebuild `json:"rebuild,omitempty"` // that begins with this change
 	Replaced Replaced `json:"replaced,omitzero"` // for the Discard of such a brick
+	// At is when the change was asked for. It dates the end of the moves that it overtakes.
+	At time.Time `json:"at,omitzero"`
 }
 
 func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
@@ -64,7 +69,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	next = next.withoutMoves("the bricks of its set have changed", func(of *Volume, m *Move) bool {
+	next = next.withoutMoves(c.At, "the bricks of its set have changed", func(of *Volume, m *Move) bool {
 		return of.Name == v.Name && m.isOvertaken(v, &Volume{Bricks: after, Replica: c.Replica})
 	})
 	numbers := v.SetNumbers()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // A Command is one change of the state: a log entry. Exactly one field but ID and Events is set.
@@ -69,6 +70,8 @@ type Command struct {
 type RemoveNode struct {
 	UUID string `json:"uuid"`
 	Name string `json:"name"` // as the user called it, for refusals
+	// At is as in ChangeBricks.
+	At time.Time `json:"at,omitzero"`
 }
 
 // VolumeChange starts, stops or deletes a volume.

@@ -185,6 +185,8 @@ type Progress struct {
 	Problems []string `json:"problems,omitempty"`
 	// Cursor is where a brick resumes its part after a restart.
 	Cursor string `json:"cursor,omitempty"`
+	// TargetFailed says that a move's Error was caused by its new directory or that server.
+	TargetFailed bool `json:"targetFailed,omitempty"`
 }
 
 // Runs tells whether part i is to be worked on.
@@ -438,7 +440,9 @@ func (s *State) archived(v *Volume, j *Job) *State {
 
 // withoutJobs returns a copy of s in which v has neither jobs nor a history.
 func (s *State) withoutJobs(v *Volume) *State {
-	next := s.withoutMoves("its volume was deleted", func(of *Volume, _ *Move) bool { return of.Name == v.Name })
+	next := s.withoutMoves(time.Time{}, "its volume was deleted", func(of *Volume, _ *Move) bool {
+		return of.Name == v.Name
+	})
 	next.Jobs, next.History = maps.Clone(next.Jobs), drop(next.History, v.Name)
 	maps.DeleteFunc(next.Jobs, func(slot string, j *Job) bool { return slot == j.slot(v.Name) })
 	return next

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 	"time"
@@ -26,6 +27,28 @@ type Move struct {
 // FinishMove is the ChangeJob.Do that makes the new directory the brick. It is refused unless ChangeJob.Held still
 // holds the old one, which has therefore not served since it was copied.
 const FinishMove = "finish"
+
+// StartedEvent returns the Command.Events for the start of a move.
+func (m *Move) StartedEvent(volume string, at time.Time) []Event {
+	return m.event(volume, at, "notice", "move-started", "Moving brick %s of volume %s to %s, because %s.", m.Reason)
+}
+
+// FinishedEvent returns those for FinishMove.
+func (m *Move) FinishedEvent(volume string, at, began time.Time) []Event {
+	return m.event(volume, at, "notice", "move-finished", "Brick %s of volume %s has moved to %s, after %v.",
+		max(at.Sub(began), 0).Round(time.Second))
+}
+
+// FailedEvent returns those for a move that is given up.
+func (m *Move) FailedEvent(volume string, at time.Time, why string) []Event {
+	return m.event(volume, at, "warning", "move-failed", "Brick %s of volume %s was not moved to %s: %s.", why)
+}
+
+// event formats the old brick, the volume, the new brick and a detail.
+func (m *Move) event(volume string, at time.Time, severity, kind, format string, detail any) []Event {
+	return []Event{{Time: at, Severity: severity, Kind: kind, Volume: volume, Node: m.From.Host,
+		Subject: m.From.Name(), Message: fmt.Sprintf(format, m.From.Name(), volume, m.To.Name(), detail)}}
+}
 
 // Moves yields the jobs of kind JobMove that are under way, with their volumes.
 func (s *State) Moves() iter.Seq2[*Volume, *Job] {
@@ -109,7 +132,7 @@ func (s *State) finishMove(v *Volume, j *Job, c *ChangeJob) (*State, error) {
 	old := j.Move.From.Holder()
 	if i := v.Index(old); c.Held == "" || v.Bricks[i].Held != c.Held {
 		return nil, refuse("Brick %s was started again before its move had ended", v.Bricks[i].Name())
-	} else if v.Status != Started { // a snapshot may have been restored since the farewell
+	} else if v.Status != Started { // a snapshot may have been restored since the last round
 		return nil, refuse("Volume %s was stopped before the move had ended", v.Name)
 	}
 	after, i := v.Moved(j.Move)
@@ -152,16 +175,19 @@ func (s *State) abandoned(v *Volume, j *Job) *State {
 	return next
 }
 
-// withoutMoves returns a copy of s in which the moves that have become pointless have failed for a reason.
-func (s *State) withoutMoves(reason string, pointless func(*Volume, *Move) bool) *State {
+// withoutMoves returns a copy of s in which the moves that have become pointless have failed for a reason. Each
+// gets an event, unless at is zero.
+func (s *State) withoutMoves(at time.Time, reason string, pointless func(*Volume, *Move) bool) *State {
 	next := s.clone()
 	for v, j := range s.Moves() {
 		if pointless(v, j.Move) {
 			j = new(*j)
 			j.Parts = slices.Clone(j.Parts)
 			j.Parts[0].Progress.Ended, j.Parts[0].Progress.Error = true, reason
-			j.end(JobEnded, time.Time{})
-			next = next.abandoned(v, j)
+			j.end(JobEnded, at)
+			if next = next.abandoned(v, j); !at.IsZero() {
+				next = next.withEvents(j.Move.FailedEvent(v.Name, at, reason))
+			}
 		}
 	}
 	return next

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // A moving is a pool in which brick /0 of the pair "v" is on its way to /new.
@@ -53,7 +54,8 @@ func (m *moving) finish(token string) *Command {
 func (m *moving) changeBrick(change func(*Brick)) {
 	m.Helper()
 	v := m.Volumes["v"]
-	c := &ChangeBricks{Name: "v", ID: "id", Before: v.Bricks, After: slices.Clone(v.Bricks), Replica: 2, Graph: v.Graph}
+	c := &ChangeBricks{Name: "v", ID: "id", Before: v.Bricks, After: slices.Clone(v.Bricks), Replica: 2, Graph: v.Graph,
+		At: time.Unix(1e9, 0)}
 	change(&c.After[0])
 	m.do(&Command{ChangeBricks: c})
 }
@@ -88,6 +90,14 @@ func TestMoveDoesNotEndOnStoppedVolume(t *testing.T) {
 func TestSetMovesOneBrickAtATime(t *testing.T) {
 	m := newMoving(t)
 	m.refuses("one brick at a time", m.start(1, "/other"))
+}
+
+func TestMoveThatIsOvertakenHasAnEnd(t *testing.T) {
+	m := newMoving(t)
+	m.changeBrick(func(b *Brick) { b.Path, b.Disk = "/other", 1 })
+	if ended := m.History["v"][0].Ended; ended.IsZero() || len(m.Events) != 1 || m.Events[0].Kind != "move-failed" {
+		t.Errorf("it has ended at %v, with the events %v", ended, m.Events)
+	}
 }
 
 func TestMoveThatIsOvertakenGivesUpItsDirectory(t *testing.T) {

@@ -59,7 +59,7 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 	if len(s.BricksOn(c.UUID)) > 0 {
 		return nil, HostsBricks(c.Name)
 	}
-	next := s.withoutMoves("the server of the new brick was detached", func(_ *Volume, m *Move) bool {
+	next := s.withoutMoves(c.At, "the server of the new brick was detached", func(_ *Volume, m *Move) bool {
 		return m.To.Node == c.UUID
 	})
 	next, err := next.withoutDevicesOf(c.UUID)

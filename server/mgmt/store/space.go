@@ -55,6 +55,18 @@ type Reservation struct {
 	// Growth has bricks of Before, each with the Size that it gains when the new ones join. Without new ones that is
 	// at once, and no reservation stays.
 	Growth []Brick `json:"growth,omitempty"`
+	// Source is the ID of the volume from which the new one is cloned, if it is.
+	Source string `json:"source,omitempty"`
+}
+
+// IsBeingCloned reports whether a command is copying the bricks of v, or one of its snapshots, to a new volume.
+func (s *State) IsBeingCloned(v *Volume) bool {
+	for _, r := range s.Reservations {
+		if r.Source == v.ID {
+			return true
+		}
+	}
+	return false
 }
 
 // A Discard is a brick that its node is to remove.

@@ -70,7 +70,7 @@ func (c *brickChange) commit(
 
 	v := c.v
 	q := &store.ChangeBricks{Name: v.Name, ID: v.ID, Before: v.Bricks, After: after,
-		Replica: v.Replica, Arbiter: v.Arbiter, Graph: v.Graph, Sets: v.Sets}
+		Replica: v.Replica, Arbiter: v.Arbiter, Graph: v.Graph, Sets: v.Sets, At: time.Now().UTC()}
 	if adjust != nil {
 		adjust(q)
 	}

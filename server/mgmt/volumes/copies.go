@@ -8,6 +8,8 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
+type blameAnswer = answer[*mgmt.BlameReport]
+
 // blames says which bricks have missed changes of which inode, as bricks report it: by GFID, then by the brick's ID.
 type blames map[string]map[string]bool
 
@@ -27,21 +29,40 @@ func (b blames) add(r *mgmt.BlameReport) {
 // not run does not count as a copy. Neither does a corrupt copy, as long as a brick that is leaving runs and might yet
 // repair it.
 func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
-	vs, v := c.vs, c.v
-	if err := checkSnapshots(v, leaving); err != nil {
+	if err := checkSnapshots(c.v, leaving); err != nil {
 		return err
 	}
+	answers := ask(ctx, c.vs, c.v, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: staying(c.v, leaving)})
+	if err := c.judgeCopies(answers, leaving); err != nil {
+		return err
+	}
+	for _, i := range leaving {
+		if err := c.checkBlameKnown(ctx, i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// staying returns the IDs of the data bricks that remain in the sets of the bricks at leaving.
+func staying(v *store.Volume, leaving []int) (ids []string) {
+	for i, b := range v.Bricks {
+		sameSet := func(k int) bool { return k/v.Replica == i/v.Replica }
+		if slices.ContainsFunc(leaving, sameSet) && !slices.Contains(leaving, i) && !v.IsArbiter(i) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// judgeCopies is the part of checkCopies that looks at the answers of all bricks, which were asked about those that
+// stay.
+func (c *brickChange) judgeCopies(answers []blameAnswer, leaving []int) error {
+	v, stay := c.v, staying(c.v, leaving)
 	sets := map[int][]string{} // the bricks with data that stay and run, by set
-	var stay []string
 	for _, i := range leaving {
 		sets[i/v.Replica] = nil
 	}
-	for i, b := range v.Bricks {
-		if _, ok := sets[i/v.Replica]; ok && !slices.Contains(leaving, i) && !v.IsArbiter(i) {
-			stay = append(stay, b.ID)
-		}
-	}
-	answers := ask(ctx, vs, v, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: stay})
 	reports := make([]*mgmt.BlameReport, len(answers))
 	canRepair := map[int]bool{} // by set
 	for i, a := range answers {
@@ -86,11 +107,6 @@ func (c *brickChange) checkCopies(ctx context.Context, leaving []int) error {
 			return mgmt.Errorf("The only good copy of %d files would be lost, because the remaining bricks have "+
 				"corrupt blocks; wait until the self-heal daemon has repaired them: gofs volume bitrot %s scrub status",
 				len(gfids), v.Name)
-		}
-	}
-	for _, i := range leaving {
-		if err := c.checkBlameKnown(ctx, i); err != nil {
-			return err
 		}
 	}
 	return nil

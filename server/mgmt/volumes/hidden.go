@@ -55,12 +55,21 @@ func mostCopies(good int) int {
 func (vs *Volumes) goodCopies(
 	ctx context.Context, v *store.Volume, set []store.Brick) (good int, down string, err error) {
 
-	var ids []string
-	for _, b := range set {
+	ids := idsOf(set)
+	return countGoodCopies(v, ask(ctx, vs, v, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: ids}), ids)
+}
+
+func idsOf(bricks []store.Brick) (ids []string) {
+	for _, b := range bricks {
 		ids = append(ids, b.ID)
 	}
+	return ids
+}
+
+// countGoodCopies is goodCopies for the answers of bricks that were asked about ids.
+func countGoodCopies(v *store.Volume, answers []blameAnswer, ids []string) (good int, down string, err error) {
 	missed, asked := blames{}, 0
-	for _, a := range ask(ctx, vs, v, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: ids}) {
+	for _, a := range answers {
 		if !slices.Contains(ids, a.ID) {
 			continue
 		}

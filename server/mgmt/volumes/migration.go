@@ -28,7 +28,7 @@ import (
 //  4. Once those are durable, one entry of the log gives its place to the copy.
 //
 // Invariant: the copy takes the place only if it has every change that the brick has ever acknowledged. The brick sends
-// its farewell after it has stopped serving, and when asked by a daemon that no longer starts it. The entry of step 4
+// its last chunk after it has stopped serving, and when asked by a daemon that no longer starts it. The entry of step 4
 // is refused if it has been released since (TestMoveEndsOnlyWhileHeld).
 //
 // Until then the brick is what counts, so any failure just ends the attempt, and the next begins with an empty copy.
@@ -50,7 +50,7 @@ const (
 	handoverTime = 30 * time.Second
 	// mostHandovers is how often a job stops its brick in vain.
 	mostHandovers = 3
-	// askEvery is after how many parcels the sender asks for a receipt at the latest, to hear of a failure.
+	// askEvery is after how many chunks the sender asks for a receipt at the latest, to hear of a failure.
 	askEvery = 64
 	// unreachableFor is how long a stream waits for a node that is offline. TCP would wait much longer.
 	unreachableFor = 2 * time.Minute
@@ -58,6 +58,11 @@ const (
 
 // A lasting error would end the next attempt too, and so ends the job.
 type lasting struct{ error }
+
+func (l lasting) Unwrap() error { return l.error }
+
+// A targetError is a failure of the new directory or its server, rather than of the brick.
+type targetError struct{ error }
 
 func (m *migration) update(change func(*mgmt.JobProgress)) {
 	m.mu.Lock()
@@ -78,7 +83,7 @@ func (m *migration) report() *mgmt.JobProgress {
 		p.Took = time.Since(m.began)
 	}
 	if p.State == mgmt.JobRuns {
-		p.Left = mgmt.TimeLeft(p.Took, p.Bytes, p.TotalBytes)
+		p.Left = mgmt.TimeLeft(p.Took, p.Bytes+p.Files*mgmt.FileCost, p.TotalBytes+p.Total*mgmt.FileCost)
 	}
 	return &p
 }
@@ -97,7 +102,8 @@ func (m *migration) run(ctx context.Context) {
 		if v, j = m.current(); err == nil || j == nil || ctx.Err() != nil {
 			return
 		}
-		if errors.As(err, new(lasting)) && m.vs.FailMove(ctx, v, j, err.Error()) == nil {
+		targetFailed := errors.As(err, new(targetError))
+		if errors.As(err, new(lasting)) && m.vs.FailMove(ctx, v, j, err.Error(), targetFailed) == nil {
 			return
 		}
 		if m.report().Waiting != err.Error() {
@@ -154,8 +160,8 @@ type copying struct {
 	close    func()
 
 	pull      snap.Pull // the next one
-	unasked   int       // parcels since the last receipt
-	answered  bool      // the brick has sent a parcel
+	unasked   int       // chunks since the last receipt
+	answered  bool      // the brick has sent a chunk
 	caughtUp  bool      // a round of the present has ended
 	snapshots []fop.SnapshotID
 }
@@ -184,10 +190,10 @@ func (m *migration) connect(ctx context.Context, v *store.Volume, j *store.Job) 
 		c.close()
 		return nil, fmt.Errorf("%s cannot be filled: %w", c.target, err)
 	}
-	total := bricks.Occupied(v, brick)
+	total := mgmt.JobProgress{Total: bricks.CountFiles(brick), TotalBytes: bricks.Occupied(v, brick)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.progress, m.began = mgmt.JobProgress{TotalBytes: total}, time.Now()
+	m.progress, m.began = total, time.Now()
 	return c, nil
 }
 
@@ -227,16 +233,16 @@ func (c *copying) prepare(ctx context.Context) error {
 	}
 }
 
-// round relays parcels until the copy has all changes from before the call.
+// round relays chunks until the copy has all changes from before the call.
 func (c *copying) round(ctx context.Context, sync bool) error {
 	for {
 		if err := c.throttle(ctx); err != nil {
 			return err
 		}
-		p, err := c.relay(sync)
+		chunk, err := c.relay(sync)
 		if err != nil {
 			return err
-		} else if p.RoundEnds && p.Live && c.pull.Created == nil {
+		} else if chunk.CaughtUp && c.pull.Created == nil {
 			c.caughtUp = true
 			return nil
 		}
@@ -262,24 +268,24 @@ func (c *copying) throttle(ctx context.Context) error {
 	}
 }
 
-// relay passes one parcel on. With sync, the end of a round is made durable.
-func (c *copying) relay(sync bool) (*snap.Parcel, error) {
+// relay passes one chunk on. With sync, the end of a round is made durable.
+func (c *copying) relay(sync bool) (*snap.Chunk, error) {
 	err := snap.WriteMessage(c.from, &c.pull)
-	p, failed := snap.ReadMessage[snap.Parcel](c.from)
+	chunk, failed := snap.ReadMessage[snap.Chunk](c.from)
 	switch {
 	case cmp.Or(err, failed) != nil && !c.answered:
 		return nil, errors.New("the brick does not send itself; if it runs an older version, try gofs pool restart")
 	case cmp.Or(err, failed) != nil:
 		return nil, errors.New("the brick has stopped")
-	case p.Later:
-		return nil, errors.New(p.Error)
-	case p.Error != "":
-		return nil, lasting{errors.New(p.Error)}
+	case chunk.Later:
+		return nil, errors.New(chunk.Error)
+	case chunk.Error != "":
+		return nil, lasting{errors.New(chunk.Error)}
 	}
 	c.unasked, c.answered = c.unasked+1, true
-	p.Ask, p.Sync = p.NeedsAnswer() || c.unasked == askEvery, sync && p.RoundEnds
+	chunk.Ask, chunk.Sync = chunk.Ask || c.unasked == askEvery, sync && chunk.CaughtUp
 	r := &snap.Receipt{}
-	if err = snap.WriteMessage(c.to, p); err == nil && p.Ask {
+	if err = snap.WriteMessage(c.to, chunk); err == nil && chunk.Ask {
 		r, err = snap.ReadMessage[snap.Receipt](c.to)
 		c.unasked = 0
 	}
@@ -287,24 +293,13 @@ func (c *copying) relay(sync bool) (*snap.Parcel, error) {
 		err = errors.New("its process has ended")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the connection to %s was lost: %w", c.target, err)
+		return nil, targetError{fmt.Errorf("the connection to %s was lost: %w", c.target, err)}
 	} else if r.Error != "" {
-		return nil, lasting{fmt.Errorf("on %s: %s", c.target, r.Error)}
+		return nil, lasting{targetError{fmt.Errorf("on %s: %s", c.target, r.Error)}}
 	}
 	c.pull.Created, c.snapshots = r.Created, r.Snapshots
-	c.count(p, len(r.Created))
-	return p, nil
-}
-
-func (c *copying) count(parcel *snap.Parcel, created int) {
-	c.update(func(p *mgmt.JobProgress) {
-		p.Files += uint64(created)
-		for _, u := range parcel.Updates {
-			for _, e := range u.Extents {
-				p.Bytes += uint64(len(e.Data))
-			}
-		}
-	})
+	c.update(func(p *mgmt.JobProgress) { p.Files, p.Bytes = p.Files+uint64(len(r.Created)), p.Bytes+chunk.Bytes })
+	return chunk, nil
 }
 
 // handOver is steps 3 and 4. abort closes the streams.
@@ -321,9 +316,9 @@ func (c *copying) handOver(ctx context.Context, abort context.CancelCauseFunc) e
 		return err
 	}
 	for c.pull.Stage = snap.Finishing; ; {
-		if p, err := c.relay(false); err != nil {
+		if chunk, err := c.relay(false); err != nil {
 			return err
-		} else if p.Farewell != nil {
+		} else if chunk.Last {
 			break
 		}
 	}
@@ -332,8 +327,7 @@ func (c *copying) handOver(ctx context.Context, abort context.CancelCauseFunc) e
 	_, err := c.vs.pool.Commit(ctx, &store.Command{
 		ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.FinishMove, Held: change.token,
 			Snapshots: c.snapshots, Progress: done, At: time.Now().UTC()},
-		Events: moveEvent(v, j.Move, mgmt.Notice, "move-finished", "Brick %s of volume %s has moved to %s, after %v.",
-			max(time.Since(j.Began), 0).Round(time.Second))})
+		Events: j.Move.FinishedEvent(v.Name, time.Now(), j.Began)})
 	return err
 }
 

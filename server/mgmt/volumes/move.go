@@ -1,9 +1,7 @@
 package volumes
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -52,8 +50,11 @@ func (vs *Volumes) moveOnRequest(ctx context.Context, v *store.Volume, i int, to
 }
 
 // checkMovable refuses a move that could not end soon, because the rest of the set cannot do without the brick.
+// Snapshots do not count, since they move with it.
 func (vs *Volumes) checkMovable(ctx context.Context, v *store.Volume, i int) error {
-	if err := vs.checkDispensable(ctx, v, i); err != nil {
+	present := *v
+	present.Snapshots = nil
+	if err := (&brickChange{vs: vs, v: &present}).checkCopies(ctx, []int{i}); err != nil {
 		return err
 	} else if offline := vs.offline(ctx, v, i); offline != nil {
 		return mgmt.Errorf("Brick %s of the same set is offline; bring that one back or replace it first", offline[0])
@@ -61,32 +62,25 @@ func (vs *Volumes) checkMovable(ctx context.Context, v *store.Volume, i int) err
 	return nil
 }
 
-// checkDispensable refuses if the rest of the set lacks something that brick i has. Snapshots do not count, since they
-// move with it.
-func (vs *Volumes) checkDispensable(ctx context.Context, v *store.Volume, i int) error {
-	present := *v
-	present.Snapshots = nil
-	return (&brickChange{vs: vs, v: &present}).checkCopies(ctx, []int{i})
-}
-
 // beginMove prepares the directory called to, and records the job. m says why.
 func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to string, m store.Move) (_ *store.Job,
 	err error) {
+	if err := vs.pool.SameVersions(); err != nil {
+		return nil, err
+	}
 	m.From = v.Bricks[i]
 	if m.To, err = vs.newBrick(ctx, to, m.From.ID, m.From.Disk+1); err != nil {
 		return nil, err
-	} else if err := vs.awaitCleared(ctx, m.To); err != nil {
+	} else if err := vs.awaitVacant(ctx, m.To); err != nil {
 		return nil, err
 	}
 	j := &store.Job{ID: fop.NewGFID().String(), Kind: store.JobMove, Subject: m.From.ID, Move: &m,
 		Began: time.Now().UTC().Truncate(time.Second), State: store.JobRuns,
 		Parts: []store.Part{{Node: m.From.Node, Brick: m.From.Path}}}
 	command := &store.Command{ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j},
-		Events: moveEvent(v, &m, mgmt.Notice, "move-started", "Moving brick %s of volume %s to %s, because %s.",
-			m.Reason)}
+		Events: m.StartedEvent(v.Name, time.Now())}
 	fresh := only(v, m.To)
-	err = cmp.Or(vs.pool.SameVersions(),
-		vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: j.ID, Force: true, Empty: true}, pool.Prevalidation))
+	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: j.ID, Force: true, Empty: true}, pool.Prevalidation)
 	if err != nil {
 		vs.unprepare(fresh, j.ID)
 		return nil, err
@@ -101,13 +95,9 @@ func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to str
 	return j, nil
 }
 
-// awaitCleared gives a node some time to remove what an earlier move has left in the directory of b.
-func (vs *Volumes) awaitCleared(ctx context.Context, b store.Brick) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	if _, err := vs.pool.AwaitState(ctx, func(s *store.State) bool {
-		return !slices.ContainsFunc(s.Discards, func(x store.Discard) bool { return x.Unused && x.Name() == b.Name() })
-	}); err != nil {
+// awaitVacant gives a node some time to remove what an earlier move has left in the directory of b.
+func (vs *Volumes) awaitVacant(ctx context.Context, b store.Brick) error {
+	if !vs.pool.AwaitCleared(ctx, func(x store.Discard) bool { return x.Unused && x.Name() == b.Name() }) {
 		return mgmt.Errorf("The pool is still deleting an unfinished copy from %s; try again later", b.Name())
 	}
 	return nil
@@ -116,27 +106,20 @@ func (vs *Volumes) awaitCleared(ctx context.Context, b store.Brick) error {
 // endMoveTo makes the directory of b available, if the offline brick i was being moved there.
 func (vs *Volumes) endMoveTo(ctx context.Context, v *store.Volume, i int, b store.Brick) error {
 	if j := vs.pool.State().MoveOf(v, v.Bricks[i]); j != nil && j.Move.To.Name() == b.Name() {
-		if err := vs.FailMove(ctx, v, j, "it has gone offline, and is being replaced"); err != nil {
+		if err := vs.FailMove(ctx, v, j, "it has gone offline, and is being replaced", false); err != nil {
 			return err
 		}
 	}
-	return vs.awaitCleared(ctx, b)
+	return vs.awaitVacant(ctx, b)
 }
 
-// moveEvent formats the old brick, the volume, the new brick and a detail.
-func moveEvent(v *store.Volume, m *store.Move, severity mgmt.Severity, kind, format string, detail any) []store.Event {
-	return []store.Event{{Time: time.Now(), Severity: string(severity), Kind: kind, Volume: v.Name, Node: m.From.Host,
-		Subject: m.From.Name(), Message: fmt.Sprintf(format, m.From.Name(), v.Name, m.To.Name(), detail)}}
-}
-
-// FailMove ends a move, and leaves its brick where it is.
-func (vs *Volumes) FailMove(ctx context.Context, v *store.Volume, j *store.Job, why string) error {
+// FailMove ends a move, and leaves its brick where it is. targetFailed says that the new directory was the cause.
+func (vs *Volumes) FailMove(ctx context.Context, v *store.Volume, j *store.Job, why string, targetFailed bool) error {
 	p := j.Parts[0].Progress
-	p.Ended, p.Error = true, why
+	p.Ended, p.Error, p.TargetFailed = true, why, targetFailed
 	_, err := vs.pool.Commit(ctx, &store.Command{
 		ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.ReportJob, Progress: &p, At: time.Now().UTC()},
-		Events: moveEvent(v, j.Move, mgmt.Warning, "move-failed", "Brick %s of volume %s was not moved to %s: %s.",
-			why)})
+		Events:    j.Move.FailedEvent(v.Name, time.Now(), why)})
 	return err
 }
 
@@ -205,36 +188,32 @@ func (vs *Volumes) whyNotNow(ctx context.Context, v *store.Volume, m *store.Move
 		return "the pool has no majority"
 	} else if v.IsTaking() {
 		return "a snapshot is being taken"
-	} else if isBeingCloned(s, v) {
+	} else if s.IsBeingCloned(v) {
 		return "the volume is being cloned"
 	} else if len(others) == 0 {
 		return ""
 	}
-	switch good, down, err := vs.goodCopies(ctx, only(v, others...), others); {
+	return vs.whyIndispensable(ctx, only(v, v.SetOf(i)...), i%v.Replica)
+}
+
+// whyIndispensable says why the other bricks of a set cannot serve without brick i, or returns "".
+func (vs *Volumes) whyIndispensable(ctx context.Context, set *store.Volume, i int) string {
+	others := idsOf(mates(set, i))
+	answers := ask(ctx, vs, set, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: others})
+	switch good, down, err := countGoodCopies(set, answers, others); {
 	case err != nil:
 		return err.Error()
 	case down != "":
 		return "brick " + down + " of its set is offline"
 	case good < len(others):
-		why := "the other bricks of its set have to be healed first: gofs volume heal " + v.Name + " info"
-		if held, _ := vs.deletedButOpen(ctx, v, []string{m.From.ID}); held != "" {
+		why := "the other bricks of its set have to be healed first: gofs volume heal " + set.Name + " info"
+		if held, _ := vs.deletedButOpen(ctx, set, []string{set.Bricks[i].ID}); held != "" {
 			why += ". That may wait for these deleted files to be closed: " + held
 		}
 		return why
 	}
-	if err := vs.checkDispensable(ctx, v, i); err != nil {
+	if err := (&brickChange{vs: vs, v: set}).judgeCopies(answers, []int{i}); err != nil {
 		return err.Error()
 	}
 	return ""
-}
-
-// isBeingCloned reports whether a node that is creating a volume holds a temporary snapshot of v.
-func isBeingCloned(s *store.State, v *store.Volume) bool {
-	for _, r := range s.Reservations {
-		held := func(n *store.Snapshot) bool { return n.Owner == r.Node }
-		if r.Before == nil && slices.ContainsFunc(v.Snapshots, held) {
-			return true
-		}
-	}
-	return false
 }
