@@ -26,7 +26,6 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/xlators/fop"
 )
 
 // TestMain looks for goroutines that are left. memberlist does not wait for the last of its
@@ -55,6 +54,9 @@ type memBricks struct {
 	starting <-chan struct{}
 	// answer is Ask; nil: nobody answers. Guarded by mu.
 	answer func(path, method string, args json.RawMessage) (json.RawMessage, error)
+	// lastRound is called when a moving brick is asked for that, and reports whether it answers. Guarded by mu.
+	lastRound func() bool
+	task      func() // is RunTask, unless nil. Guarded by mu.
 }
 
 func (b *memBricks) Want(specs []brickproc.Spec) {
@@ -860,15 +862,26 @@ func (b *memBricks) PurgeShards(context.Context, string) error { return nil }
 func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error { return nil }
 
 func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(snap.Progress)) error {
+	b.mu.Lock()
+	task := b.task
+	if b.mu.Unlock(); task != nil {
+		task()
+	}
 	return nil
 }
 
 // OpenMove gives a brick that has nothing to send.
 func (b *memBricks) OpenMove(context.Context, string) (net.Conn, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	lastRound := b.lastRound
 	ours, theirs := net.Pipe()
 	go func() {
 		defer ours.Close()
 		for q, err := snap.ReadMessage[snap.Pull](ours); err == nil; q, err = snap.ReadMessage[snap.Pull](ours) {
+			if q.Stage == snap.Finishing && lastRound != nil && !lastRound() {
+				return
+			}
 			snap.WriteMessage(ours, &snap.Chunk{CaughtUp: true, Ask: true, Last: q.Stage == snap.Finishing})
 		}
 	}()
