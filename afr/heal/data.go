@@ -3,6 +3,7 @@ package heal
 import (
 	"cmp"
 	"context"
+	"slices"
 	"syscall"
 	"time"
 
@@ -150,6 +151,9 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 	}
 	t.to = stored &^ d.Sources
 	t.equal = c.m.Replied &^ t.to
+	if t.to != 0 && c.iatt[largest(c, t.to)].Size == 0 { // as on a new brick
+		t.from = spread(j.gfid, c, d.Sources, t.from)
+	}
 	t.size = int64(c.iatt[t.from].Size)
 	for i := range t.to.Each {
 		t.old[i] = int64(c.iatt[i].Size)
@@ -167,6 +171,15 @@ func largest(c *copies, among set) int {
 		}
 	}
 	return best
+}
+
+// spread picks by the GFID among the sources that have the size and mtime of source like. So a brick that is being
+// filled is read from all good copies, and not only from the first.
+func spread(g fop.GFID, c *copies, sources set, like int) int {
+	alike := slices.DeleteFunc(slices.Collect(sources.Each), func(i int) bool {
+		return c.iatt[i].Size != c.iatt[like].Size || c.iatt[i].Mtime != c.iatt[like].Mtime
+	})
+	return alike[int(g[15])%len(alike)]
 }
 
 // splitSource picks the source in a split-brain: any copy if all are identical, otherwise the choice of the user or the

@@ -163,6 +163,7 @@ func (d *dirHealing) simple(n *missingFile) bool {
 	if n.from = largest(n.c, data.Sources); n.from < 0 {
 		return false
 	}
+	n.from = spread(n.gfid, n.c, data.Sources, n.from)
 	a := &n.c.iatt[n.from]
 	// Copies without a generation can differ although neither is blamed. This path would clear the marks without
 	// reconciling them (TestMissingFileOfUnequalCopies).

@@ -198,3 +198,28 @@ func TestPowerLostBetweenNames(t *testing.T) {
 	r.healAll()
 	r.wantEqual()
 }
+
+// Small files and others take different paths. That all 40 GFIDs choose the same source is as good as impossible.
+func TestNewCopiesAreReadFromAllSources(t *testing.T) {
+	for _, size := range []int{100, 100 << 10} {
+		r := newRig(t, 3, false, nil)
+		r.without(2, func() {
+			for k := range 40 {
+				create(t, r.client, fop.RootGFID, fmt.Sprint("f", k), string(random(size, 1)))
+			}
+		})
+		var reads [2]atomic.Int64
+		for i := range reads {
+			r.hlinks[i].SetRule(func(op fop.Fop, q any) faults.Action {
+				if look, ok := q.(*fop.LookupReq); op == fop.OpReadv || ok && look.Content > 0 {
+					reads[i].Add(1)
+				}
+				return faults.Action{}
+			})
+		}
+		if r.healAll(); reads[0].Load() == 0 || reads[1].Load() == 0 {
+			t.Errorf("files of %d bytes: the sources were read %d and %d times", size, reads[0].Load(), reads[1].Load())
+		}
+		r.wantEqual()
+	}
+}
