@@ -18,8 +18,8 @@ import (
 //
 // A message is JSON, after its length as four big-endian bytes. The Batch of a Chunk follows it in the same way.
 
-// LingerTime is how long a brick that has stopped serving waits for its move to end. Its daemon kills it after 15 s.
-const LingerTime = 12 * time.Second
+// LastRoundTime is how long a brick that has stopped serving waits for its move to end. It is killed after 15 s.
+const LastRoundTime = 12 * time.Second
 
 // A Pull asks a brick for the next Chunk.
 type Pull struct {
@@ -36,7 +36,7 @@ type Stage int
 const (
 	// Copying: a brick that stops ends the stream.
 	Copying Stage = iota
-	// Leaving: a brick that stops lingers, since the daemon is about to stop it.
+	// Leaving: a brick that stops keeps the stream, since the daemon is about to stop it.
 	Leaving
 	// Finishing: the daemon is not going to start the brick again. That answers once it has stopped serving, and ends
 	// with a Chunk.Last. So that proves that no client has changed the brick afterwards.

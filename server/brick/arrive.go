@@ -139,9 +139,9 @@ func (a *arrival) apply(ctx context.Context, c *snap.Chunk, r *snap.Receipt) err
 
 // complete leaves the directory as an orderly stop of the brick would have.
 func (a *arrival) complete(ctx context.Context, end *fop.Final) error {
-	nameless, err := a.receiver.Finish(ctx, end)
+	unlinked, err := a.receiver.Finish(ctx, end)
 	posix.BeginStop(a.Posix)
-	for _, f := range nameless {
+	for _, f := range unlinked {
 		f.Close()
 	}
 	for _, f := range end.Inherited {

@@ -74,9 +74,9 @@ func (d *departure) finish(healthy bool) {
 		return
 	}
 	// The translators' own background work must not get between the last round and the last chunk.
-	d.b.stack.Gate.Hold(d, 2*snap.LingerTime, func() { close(d.stopped) })
+	d.b.stack.Gate.Hold(d, 2*snap.LastRoundTime, func() { close(d.stopped) })
 	defer d.b.stack.Gate.Thaw(d)
-	d.end(snap.LingerTime)
+	d.end(snap.LastRoundTime)
 }
 
 // send answers each snap.Pull, up to the last chunk.

@@ -17,8 +17,8 @@ var standardTerms = []struct{ avoid, use string }{
 	{`changes? of names`, "namespace operation"},
 	{`(brick|node|subvolume|daemon)s? (that )?(is|are|was|were) away`, "offline"},
 	{`mend(s|ed)?`, "fix"},
-	{`nameless (files?|cop(y|ies))`, "unlinked but open"},
-	{`even(s|ed) out`, "reconcile"},
+	{`nameless`, "unlinked but open"},
+	{`even(s|ed)? out`, "reconcile, or balance"},
 	{`after the deed`, "after taking effect"},
 	{`earlier inodes?`, "previous generation"},
 }
@@ -49,7 +49,6 @@ func TestStandardTermsInNames(t *testing.T) {
 	terms := append([]struct{ avoid, use string }{
 		{`early`, "buffered"},
 		{`cut (rename|exchange|removal|rmdir|unlink|link|linkto|name|xattr)s?|was cut`, "interrupted"},
-		{`nameless`, "unlinked"},
 		{`(brick|node|subvolume|daemon)s? away`, "offline"},
 	}, standardTerms...)
 	test, capital := regexp.MustCompile(`\nfunc (Test\w+)`), regexp.MustCompile(`[A-Z]`)

@@ -236,7 +236,7 @@ func TestAddedBrickWaits(t *testing.T) {
 	c := start(t, layout{words: "replica 2", bricks: 2, set: 2, heals: true})
 	m, other := c.mount(""), c.mount("")
 	open := map[string]*os.File{}
-	for _, name := range []string{"idle", "locked", "nameless"} {
+	for _, name := range []string{"idle", "locked", "unlinked"} {
 		f, err := os.Create(m.path(name))
 		if err != nil {
 			t.Fatal(err)
@@ -246,7 +246,7 @@ func TestAddedBrickWaits(t *testing.T) {
 	}
 	lock := unix.Flock_t{Type: unix.F_WRLCK, Start: 5, Len: 10}
 	if err := errors.Join(unix.FcntlFlock(open["locked"].Fd(), unix.F_OFD_SETLK, &lock),
-		os.Remove(m.path("nameless"))); err != nil {
+		os.Remove(m.path("unlinked"))); err != nil {
 		t.Fatal(err)
 	}
 	isLocked := func(when string) {
@@ -268,7 +268,7 @@ func TestAddedBrickWaits(t *testing.T) {
 			}
 		}
 	}
-	write("locked", "nameless")
+	write("locked", "unlinked")
 	many := m.path("many") // more than what the mount reads at once
 	c.sh("mkdir %s && cd %s && seq -f %%0200g 800 | xargs touch", many, many)
 	dir, err := os.Open(many)
@@ -288,7 +288,7 @@ func TestAddedBrickWaits(t *testing.T) {
 		"force"); !strings.Contains(out, "success") || !strings.Contains(out, waits) {
 		t.Errorf("add-brick said %q", out)
 	}
-	write("locked", "nameless")
+	write("locked", "unlinked")
 	isLocked("while the brick waits,")
 	c.waitFor(20*time.Second, func() error { // a busy machine's bricks may not say at once which clients they have
 		if out := c.must("volume", "status", "v", "--json"); !strings.Contains(out, waits) {
@@ -306,8 +306,8 @@ func TestAddedBrickWaits(t *testing.T) {
 	c.layout.bricks, c.layout.set = 3, 3
 	c.waitOnline()
 	isLocked("with the new brick,")
-	write("locked", "idle", "nameless")
-	open["nameless"].Close() // the new brick cannot get it, and is blamed for that as long as it is open
+	write("locked", "idle", "unlinked")
+	open["unlinked"].Close() // the new brick cannot get it, and is blamed for that as long as it is open
 	c.waitFor(30*time.Second, c.unclean)
 	for name, want := range map[string]string{"locked": "xxx", "idle": "x"} {
 		if got, err := os.ReadFile(c.bricks[2] + "/" + name); string(got) != want || err != nil {

@@ -41,11 +41,11 @@ func TestMoveLowersNoRedundancy(t *testing.T) {
 			first.do("snapshot create old vol no-timestamp")
 			first.do("snapshot activate old")
 			p.sh("seq 7 300000 | dd of=%s/link conv=fsync", p.mnt)
-			nameless, err := os.Create(p.mnt + "/temporary")
+			unlinked, err := os.Create(p.mnt + "/temporary")
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer nameless.Close()
+			defer unlinked.Close()
 			p.sh("echo precious >%s/temporary && sync %[1]s/temporary && rm %[1]s/temporary", p.mnt)
 			// The mount keeps its marks for a moment, and would blame a brick that is offline when it removes them.
 			p.sh("timeout 60 sh -c 'while getfattr -d -m dirty -e hex %s %[1]s/link | grep =0x.*[1-9]; "+
@@ -60,10 +60,10 @@ func TestMoveLowersNoRedundancy(t *testing.T) {
 			if strings.HasPrefix(kind, "replica") { // a dispersed brick drops such files whenever it starts
 				p.sh("ls %s/.glusterfs/unlink | grep -- '-.*-.*-.*-'", fresh.path("bricks/vol"))
 			}
-			if _, err := nameless.ReadAt(make([]byte, 9), 0); err != nil {
+			if _, err := unlinked.ReadAt(make([]byte, 9), 0); err != nil {
 				t.Errorf("the deleted file: %v", err)
 			}
-			nameless.Close()
+			unlinked.Close()
 			p.unmount()
 			first.end()
 			p.mountFrom(fresh.addr + ":/vol")
@@ -92,7 +92,7 @@ func TestDrainUnderLoad(t *testing.T) {
 		t.Fatal("cannot lock a file: ", err)
 	}
 	defer locked.Close()
-	stop, stopNameless := p.keepWriting(), p.keepWritingNameless()
+	stop, stopUnlinked := p.keepWriting(), p.keepWritingUnlinked()
 
 	// One volume has nowhere to go. The pool goes on by itself once it has.
 	first.refuses("1 brick(s) remain on device "+device+": No space", "device drain "+device)
@@ -100,7 +100,7 @@ func TestDrainUnderLoad(t *testing.T) {
 	fresh.addDevice("d1", "size", "200M")
 	first.prints("device list", device+" .* drained ")
 	stop()
-	stopNameless()
+	stopUnlinked()
 	if _, err := locked.WriteString("still locked"); err != nil || locked.Sync() != nil {
 		t.Errorf("the locked file: %v", err)
 	}
@@ -109,9 +109,9 @@ func TestDrainUnderLoad(t *testing.T) {
 	p.eventually(patience, p.drift)
 }
 
-// keepWritingNameless writes to a deleted file until stop is called.
-func (p *pool) keepWritingNameless() (stop func()) {
-	f, err := os.Create(p.mnt + "/nameless")
+// keepWritingUnlinked writes to a deleted file until stop is called.
+func (p *pool) keepWritingUnlinked() (stop func()) {
+	f, err := os.Create(p.mnt + "/unlinked")
 	if err != nil || f.Sync() != nil || os.Remove(f.Name()) != nil {
 		p.t.Fatal("cannot make a file without a name: ", err)
 	}

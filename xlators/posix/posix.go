@@ -65,7 +65,7 @@ type brick struct {
 	wg    sync.WaitGroup
 	close sync.Once
 
-	lingering lingering
+	retained retained
 }
 
 // New opens the brick in the option directory; see the package's documentation.
@@ -180,7 +180,7 @@ func (b *brick) Close() error {
 	b.close.Do(func() {
 		close(b.done)
 		b.wg.Wait()
-		b.endLingering()
+		b.releaseRetained()
 		if a := b.quota.on.Load(); a != nil {
 			a.stop()
 		}

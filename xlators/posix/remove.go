@@ -165,7 +165,7 @@ func (b *brick) closed(in *inode) {
 	// Under the stripe, because an unlink that saw the inode open parks it.
 	unlock := b.gfids.lock(b.gfids.of(in.gfid))
 	defer unlock()
-	if in.opens.Add(-1) == 0 && in.parked.Load() && !in.gone.Load() && !b.linger(in) {
+	if in.opens.Add(-1) == 0 && in.parked.Load() && !in.gone.Load() && !b.retain(in) {
 		b.discardParked(in)
 	}
 	if sums := in.sums.Load(); sums != nil && in.opens.Load() == 0 {

@@ -22,36 +22,36 @@ func BeginStop(x xlator.Xlator) {
 	}
 }
 
-// lingering are the files without a name whose last user has gone since BeginStop. They count as open until Close, so
+// retained are the unlinked files whose last user has gone since BeginStop. They count as open until Close, so
 // that a brick which is moving can still send them.
-type lingering struct {
+type retained struct {
 	mu     sync.Mutex // guards the rest
 	inodes []*inode   // pinned
 	over   bool
 }
 
-// linger reports whether it has kept a parked inode open, after its last File was closed.
-func (b *brick) linger(in *inode) bool {
+// retain reports whether it has kept a parked inode open, after its last File was closed.
+func (b *brick) retain(in *inode) bool {
 	if !b.ended.Load() {
 		return false
 	}
-	l := &b.lingering
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.over {
+	r := &b.retained
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.over {
 		b.table.repin(in)
 		in.opens.Add(1)
-		l.inodes = append(l.inodes, in)
+		r.inodes = append(r.inodes, in)
 	}
-	return !l.over
+	return !r.over
 }
 
-func (b *brick) endLingering() {
-	l := &b.lingering
-	l.mu.Lock()
-	l.over = true // so inodes no longer changes
-	l.mu.Unlock()
-	for _, in := range l.inodes {
+func (b *brick) releaseRetained() {
+	r := &b.retained
+	r.mu.Lock()
+	r.over = true // so inodes no longer changes
+	r.mu.Unlock()
+	for _, in := range r.inodes {
 		b.closed(in)
 		b.put(in)
 	}

@@ -83,7 +83,7 @@ func (r *Receiver) about(ctx context.Context, g fop.GFID, below string, err erro
 
 // Finish completes the copy after a batch with a Final. It returns the files that are deleted but open. The caller
 // closes them in the way that leaves them to the brick's next process.
-func (r *Receiver) Finish(ctx context.Context, f *fop.Final) (nameless []xlator.File, err error) {
+func (r *Receiver) Finish(ctx context.Context, f *fop.Final) (unlinked []xlator.File, err error) {
 	if err := r.clearParking(ctx, true); err != nil {
 		return nil, err
 	}
@@ -97,11 +97,11 @@ func (r *Receiver) Finish(ctx context.Context, f *fop.Final) (nameless []xlator.
 	for g := range r.parked {
 		o, failed := r.b.Top.Open(ctx, &fop.OpenReq{Req: own(), GFID: g})
 		if failed == nil {
-			nameless, failed = append(nameless, o.File), r.b.detach(ctx, r.parking(g), false)
+			unlinked, failed = append(unlinked, o.File), r.b.detach(ctx, r.parking(g), false)
 		}
 		err = cmp.Or(err, failed)
 	}
-	return nameless, err
+	return unlinked, err
 }
 
 func (r *Receiver) parking(g fop.GFID) fop.Link {

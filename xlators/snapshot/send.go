@@ -43,7 +43,7 @@ type Sender struct {
 	pending    map[fop.GFID]*work // for the inodes on the stack
 	drainedAt  int                // the height of the stack below the last changes, or -1 once they have been sent
 	roundEnded bool               // the Receiver has been told, and nothing was queued since
-	nameless   map[fop.GFID]bool  // deleted but open files that the Receiver has
+	unlinked   map[fop.GFID]bool  // deleted but open files that the Receiver has
 }
 
 // A step sends some names of a directory, or else an inode.
@@ -75,7 +75,7 @@ var ErrTooManyChanges = errors.New("the brick has changed faster than it was cop
 // closed. Everything that it does fails once ctx has ended.
 func NewSender(ctx context.Context, s *Store, skip []fop.SnapshotID) (*Sender, error) {
 	x := &Sender{s: s, ctx: ctx, skip: map[fop.SnapshotID]bool{}, pending: map[fop.GFID]*work{}, drainedAt: -1,
-		nameless: map[fop.GFID]bool{}}
+		unlinked: map[fop.GFID]bool{}}
 	for _, id := range skip {
 		x.skip[id] = true
 	}
@@ -250,7 +250,7 @@ func (x *Sender) queueChanges() error {
 		return ErrTooManyChanges
 	}
 	x.drainedAt = len(x.stack)
-	for g := range x.nameless {
+	for g := range x.unlinked {
 		if !exists(x.s.brick + unlinkedDir + g.String()) { // closing it is no change
 			x.queue(g)
 		}
@@ -296,8 +296,8 @@ func (x *Sender) differingData(from, to fop.SnapshotID, g fop.GFID) []fop.Span {
 // queueUnlisted adds what neither a directory nor a comparison shows: files that are deleted but open, and blocks that
 // a healer has condemned without changing their bytes.
 func (x *Sender) queueUnlisted() error {
-	nameless, err := listInodes(x.s.brick + unlinkedDir)
-	for _, g := range nameless {
+	unlinked, err := listInodes(x.s.brick + unlinkedDir)
+	for _, g := range unlinked {
 		x.queue(g, fop.From(0))
 	}
 	damaged, failed := listInodes(x.s.brick + "/" + fop.HiddenDir + "/" + fop.RottenDir)
@@ -379,8 +379,8 @@ func (x *Sender) sendInode(b *fop.Batch, g fop.GFID, room *int) error {
 	if err != nil {
 		return x.about(g, "", err)
 	}
-	if delete(x.nameless, g); u.State.Known() && u.State.Nlink == 0 {
-		x.nameless[g] = true
+	if delete(x.unlinked, g); u.State.Known() && u.State.Nlink == 0 {
+		x.unlinked[g] = true
 	}
 	if b.Updates = append(b.Updates, *u); !u.Last {
 		x.stack = append(x.stack, step{inode: g})

@@ -62,9 +62,9 @@ func (x *transfer) catchUp() (*fop.Final, int) {
 func (x *transfer) finish() {
 	x.t.Helper()
 	final, _ := x.catchUp()
-	nameless := must(x.receiver.Finish(x.t.Context(), final))
+	unlinked := must(x.receiver.Finish(x.t.Context(), final))
 	posix.BeginStop(x.to.disk)
-	for _, f := range nameless {
+	for _, f := range unlinked {
 		f.Close()
 	}
 	x.sender.Close()

@@ -32,8 +32,8 @@ const (
 	// After a brick's move has failed, the next waits for firstPause, and then four times as long, up to longestPause.
 	// After a person has stopped it, that is at least stopPause.
 	firstPause, stopPause, longestPause = 30 * time.Second, 10 * time.Minute, 7 * 24 * time.Hour
-	// shunTime is how long balancing avoids a device after a move has failed because of it.
-	shunTime = 24 * time.Hour
+	// avoidTime is how long balancing avoids a device after a move has failed because of it.
+	avoidTime = 24 * time.Hour
 )
 
 // moveRunning returns the moves of running bricks: those under way, and then the next ones. repairing says that the
@@ -181,13 +181,13 @@ func (pool *pool) whyImmovable(b brick, refused failure) string {
 		last.Ended.Add(pause).Sub(pool.now).Round(time.Second))
 }
 
-// balance returns the next moves that even out the loads. They wait for their delay, since more disks may be about to
+// balance returns the next moves that level the loads. They wait for their delay, since more disks may be about to
 // be added.
 func (p *Planner) balance(pool *pool) (moves []mgmt.Move) {
 	if len(pool.spares) != p.spares || p.uneven.IsZero() {
 		p.uneven, p.spares = pool.now, len(pool.spares)
 	}
-	s := pool.newScales(p.refused)
+	s := pool.newBalancer(p.refused)
 	for len(moves) < lookAhead {
 		b, from, to := s.next()
 		if to == nil {
@@ -212,19 +212,19 @@ func (p *Planner) balance(pool *pool) (moves []mgmt.Move) {
 	return moves
 }
 
-// scales find the moves for balance.
-type scales struct {
+// A balancer finds the moves for balance.
+type balancer struct {
 	pool    *pool
 	refused map[string]failure
 	devices []*mgmt.Device           // their Promised leaves out what is about to go
 	bricks  map[string][]brick       // those that may move, by device, the largest first
 	planned map[*mgmt.SetHealth]bool // sets that get no further move in this plan
-	shunned map[string]bool          // IDs of devices that get no brick
+	avoided map[string]bool          // IDs of devices that get no brick
 }
 
-func (pool *pool) newScales(refused map[string]failure) *scales {
-	s := &scales{pool: pool, refused: refused, bricks: map[string][]brick{}, planned: maps.Clone(pool.busy),
-		shunned: pool.badTargets(refused)}
+func (pool *pool) newBalancer(refused map[string]failure) *balancer {
+	s := &balancer{pool: pool, refused: refused, bricks: map[string][]brick{}, planned: maps.Clone(pool.busy),
+		avoided: pool.badTargets(refused)}
 	leaving := map[string]uint64{}
 	for _, x := range pool.Discards {
 		leaving[x.Device] += x.Size
@@ -262,7 +262,7 @@ func (pool *pool) badTargets(refused map[string]failure) map[string]bool {
 	}
 	for _, jobs := range pool.History {
 		for _, j := range jobs {
-			if j.Move != nil && j.Parts[0].Progress.TargetFailed && pool.now.Sub(j.Ended) < shunTime {
+			if j.Move != nil && j.Parts[0].Progress.TargetFailed && pool.now.Sub(j.Ended) < avoidTime {
 				bad[j.Move.To.Device] = true
 			}
 		}
@@ -274,7 +274,7 @@ func (pool *pool) badTargets(refused map[string]failure) map[string]bool {
 func load(d *mgmt.Device, more uint64) float64 { return float64(d.Promised+more) / float64(d.Size) }
 
 // next returns the largest brick of the fullest device for which there is a better one. to is nil if there is none.
-func (s *scales) next() (_ brick, from, to *mgmt.Device) {
+func (s *balancer) next() (_ brick, from, to *mgmt.Device) {
 	slices.SortStableFunc(s.devices, func(a, b *mgmt.Device) int { return cmp.Compare(load(a, 0), load(b, 0)) })
 	for _, from := range slices.Backward(s.devices) {
 		emptier, _ := slices.BinarySearchFunc(s.devices, load(from, 0)-imbalance,
@@ -293,7 +293,7 @@ func (s *scales) next() (_ brick, from, to *mgmt.Device) {
 }
 
 // better returns the device among emptier to which a brick should move, or nil.
-func (s *scales) better(b brick, from *mgmt.Device, emptier []*mgmt.Device) *mgmt.Device {
+func (s *balancer) better(b brick, from *mgmt.Device, emptier []*mgmt.Device) *mgmt.Device {
 	if s.planned[b.set] || !volgen.IsOn(option(b.volume, volgen.AutoBalance)) ||
 		s.pool.whyImmovable(b, s.refused[b.Name()]) != "" {
 		return nil
@@ -301,7 +301,7 @@ func (s *scales) better(b brick, from *mgmt.Device, emptier []*mgmt.Device) *mgm
 	q := Replacement(s.pool.State, b.volume, b.index)
 	most := load(from, 0) - min(leastGain, float64(q.Size)/float64(from.Size))
 	for _, d := range emptier {
-		if load(d, q.Size) <= most && !s.shunned[d.ID] && placement.IsNoWorse(d, from, q) {
+		if load(d, q.Size) <= most && !s.avoided[d.ID] && placement.IsNoWorse(d, from, q) {
 			return d
 		}
 	}

@@ -86,7 +86,7 @@ func TestPlanOfMoves(t *testing.T) {
 			w.expect(0, "delayed s3/0")
 			w.History[v.Name][0].Parts[0].Progress.TargetFailed = true
 			w.expect(0)
-			w.expect(shunTime, "delayed s3/0")
+			w.expect(avoidTime, "delayed s3/0")
 		},
 		"balance waits for more disks": func(w *world, _ *store.Volume) {
 			w.addVolume("s0/0", "s1/0", "s2/0")

@@ -311,7 +311,7 @@ func (c *copying) handOver(ctx context.Context, abort context.CancelCauseFunc) e
 	}
 	change := c.vs.beginChange(v)
 	defer change.end(ctx)
-	defer c.from.Close() // first, or the brick would linger before it restarts
+	defer c.from.Close() // first, or the brick would wait for the stream before it restarts
 	if err := c.hold(ctx, change); err != nil {
 		return err
 	}
