@@ -192,7 +192,7 @@ const finishing = time.Second
 func (vs *Volumes) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { vs.migrations.run(ctx) })
+	wg.Go(func() { vs.outgoingMoves.run(ctx) })
 	for {
 		if vs.pool.Led() {
 			vs.finishChanges(ctx)

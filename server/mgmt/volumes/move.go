@@ -14,7 +14,7 @@ import (
 
 // A running brick is not replaced by an empty one, which would cost its set a copy until healing ends. It moves: a job
 // copies it while it serves, and then restarts it in the new directory (docs/moves.md). This file has the job, and
-// migration.go the work, which the brick's own daemon does.
+// move_outgoing.go the work, which the brick's own daemon does.
 
 // Move begins to move brick i of v to the reserved brick called to (host:path), on the pool's own initiative.
 func (vs *Volumes) Move(ctx context.Context, v *store.Volume, i int, to, reason string) error {
@@ -123,15 +123,15 @@ func (vs *Volumes) FailMove(ctx context.Context, v *store.Volume, j *store.Job, 
 	return err
 }
 
-// migrations are the workers of moves.
-type migrations struct {
+// outgoingMoves are the workers of moves.
+type outgoingMoves struct {
 	vs   *Volumes
 	mu   sync.Mutex
-	here map[string]*migration // guarded by mu; by the ID of the job
+	here map[string]*outgoingMove // guarded by mu; by the ID of the job
 }
 
-// run has a migration for each move of a brick of this node, until ctx ends.
-func (ms *migrations) run(ctx context.Context) {
+// run has an outgoingMove for each move of a brick of this node, until ctx ends.
+func (ms *outgoingMoves) run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for ctx.Err() == nil {
@@ -141,7 +141,7 @@ func (ms *migrations) run(ctx context.Context) {
 			if j.Move.From.Node != ms.vs.pool.Self() || ms.here[j.ID] != nil {
 				continue
 			}
-			m := &migration{vs: ms.vs, volume: v.Name, job: j.ID}
+			m := &outgoingMove{vs: ms.vs, volume: v.Name, job: j.ID}
 			ms.here[j.ID] = m
 			wg.Go(func() {
 				m.run(ctx)
@@ -159,13 +159,13 @@ func (ms *migrations) run(ctx context.Context) {
 }
 
 // A move begins with its part, and no other node can take that over.
-func (*migrations) whyNotBegun(context.Context, *store.Volume, *store.Job) string { return "" }
-func (*migrations) divide(_ *store.Volume, j *store.Job) []store.Part             { return j.Parts }
-func (*migrations) reassign(*store.Volume, *store.Job, *store.Part) ([]store.Part, bool) {
+func (*outgoingMoves) whyNotBegun(context.Context, *store.Volume, *store.Job) string { return "" }
+func (*outgoingMoves) divide(_ *store.Volume, j *store.Job) []store.Part             { return j.Parts }
+func (*outgoingMoves) reassign(*store.Volume, *store.Job, *store.Part) ([]store.Part, bool) {
 	return nil, false
 }
 
-func (ms *migrations) drive(_ context.Context, _ *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
+func (ms *outgoingMoves) drive(_ context.Context, _ *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	if m := ms.here[j.ID]; m != nil {

@@ -33,7 +33,7 @@ func TestScrubFollowsMovedBrick(t *testing.T) {
 }
 
 func TestMoveOfEmptyFilesHasTimeLeft(t *testing.T) {
-	m := &migration{began: time.Now().Add(-time.Minute), progress: mgmt.JobProgress{Files: 100, Total: 300}}
+	m := &outgoingMove{began: time.Now().Add(-time.Minute), progress: mgmt.JobProgress{Files: 100, Total: 300}}
 	if p := m.report(); p.Left < p.Took {
 		t.Errorf("%v are left after %v", p.Left, p.Took)
 	}

@@ -35,7 +35,7 @@ func (vs *Volumes) workersOf(j *store.Job) workers {
 	if j.MovesFiles() {
 		return movers{vs}
 	} else if j.Kind == store.JobMove {
-		return &vs.migrations
+		return &vs.outgoingMoves
 	} else if j.Kind == store.JobGeo {
 		return coordinators{vs}
 	} else if j.Kind == string(mgmt.TreeCheck) {

@@ -12,7 +12,7 @@
 //   - replace.go, add.go, remove.go: commands that change the bricks of a volume; brickchange.go has their steps.
 //     copies.go keeps them from giving away the only good copy of a file. hidden.go and admit.go say when a new brick
 //     is shown to clients, and when it starts. settle.go does so for whole subvolumes.
-//   - move.go, migration.go: the move of a running brick.
+//   - move.go, move_outgoing.go: the move of a running brick.
 //   - jobs.go, history.go: rebalances and other jobs; parts.go and workers.go divide them among nodes.
 //   - bitrot.go: volume bitrot, and the schedule of scrubs.
 //   - status.go, inspect.go, heal.go: commands that ask bricks and heal daemons.
@@ -42,7 +42,7 @@ type Volumes struct {
 	looks   looks
 	goings  goings
 
-	migrations migrations
+	outgoingMoves outgoingMoves
 	// Only Run uses these two: when this node's parts of jobs were last recorded, by bricks.PartPath, and since when
 	// nodes have been missing.
 	reported map[string]time.Time
@@ -53,7 +53,7 @@ type Volumes struct {
 func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log *slog.Logger) *Volumes {
 	vs := &Volumes{pool: p, bricks: b, routes: routes, runDir: runDir, log: log, reported: map[string]time.Time{},
 		missed: map[string]time.Time{}}
-	vs.migrations.vs, vs.migrations.here = vs, map[string]*migration{}
+	vs.outgoingMoves.vs, vs.outgoingMoves.here = vs, map[string]*outgoingMove{}
 	mgmt.VolumeCreate.Handle(routes, vs.create)
 	mgmt.VolumeStart.Handle(routes, vs.start)
 	mgmt.VolumeStop.Handle(routes, vs.stop)

@@ -20,7 +20,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A migration does the work of a move, on the node of its brick:
+// An outgoingMove does the work of a move, on the node of its brick:
 //
 //  1. Copy the brick in rounds while it serves, until a round is short.
 //  2. Go on with that until the rest of the set can do without the brick for a moment.
@@ -32,7 +32,7 @@ import (
 // is refused if it has been released since (TestMoveEndsOnlyWhileHeld).
 //
 // Until then the brick is what counts, so any failure just ends the attempt, and the next begins with an empty copy.
-type migration struct {
+type outgoingMove struct {
 	vs          *Volumes
 	volume, job string // its name, and the job's ID
 	handovers   int    // that have failed after the brick was stopped
@@ -64,15 +64,15 @@ func (l lasting) Unwrap() error { return l.error }
 // A targetError is a failure of the new directory or its server, rather than of the brick.
 type targetError struct{ error }
 
-func (m *migration) update(change func(*mgmt.JobProgress)) {
+func (m *outgoingMove) update(change func(*mgmt.JobProgress)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	change(&m.progress)
 }
 
-func (m *migration) wait(why string) { m.update(func(p *mgmt.JobProgress) { p.Waiting = why }) }
+func (m *outgoingMove) wait(why string) { m.update(func(p *mgmt.JobProgress) { p.Waiting = why }) }
 
-func (m *migration) report() *mgmt.JobProgress {
+func (m *outgoingMove) report() *mgmt.JobProgress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p := m.progress
@@ -89,13 +89,13 @@ func (m *migration) report() *mgmt.JobProgress {
 }
 
 // current returns the volume and the job, or nil once that has ended.
-func (m *migration) current() (*store.Volume, *store.Job) {
+func (m *outgoingMove) current() (*store.Volume, *store.Job) {
 	s := m.vs.pool.State()
 	return s.Volumes[m.volume], s.JobWithID(m.volume, m.job)
 }
 
 // run makes attempts until the job or ctx has ended.
-func (m *migration) run(ctx context.Context) {
+func (m *outgoingMove) run(ctx context.Context) {
 	backoff := sleep.Doubling(time.Second, 30*time.Second)
 	for v, j := m.current(); j != nil && ctx.Err() == nil; v, j = m.current() {
 		err := m.attempt(ctx, v, j)
@@ -114,7 +114,7 @@ func (m *migration) run(ctx context.Context) {
 	}
 }
 
-func (m *migration) attempt(ctx context.Context, v *store.Volume, j *store.Job) error {
+func (m *outgoingMove) attempt(ctx context.Context, v *store.Volume, j *store.Job) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	streaming, cancel := context.WithCancelCause(ctx)
@@ -137,7 +137,7 @@ func (m *migration) attempt(ctx context.Context, v *store.Volume, j *store.Job) 
 }
 
 // watch returns why an attempt has to end, or nil when ctx ends.
-func (m *migration) watch(ctx context.Context, target string) error {
+func (m *outgoingMove) watch(ctx context.Context, target string) error {
 	for seen := time.Now(); sleep.For(ctx, time.Second) == nil; {
 		if _, j := m.current(); j == nil {
 			return errEnded
@@ -154,7 +154,7 @@ var errEnded = errors.New("the move has ended")
 
 // A copying is one attempt's pair of streams.
 type copying struct {
-	*migration
+	*outgoingMove
 	from, to net.Conn
 	target   string // the name of the new brick
 	close    func()
@@ -166,9 +166,9 @@ type copying struct {
 	snapshots []fop.SnapshotID
 }
 
-func (m *migration) connect(ctx context.Context, v *store.Volume, j *store.Job) (_ *copying, err error) {
+func (m *outgoingMove) connect(ctx context.Context, v *store.Volume, j *store.Job) (_ *copying, err error) {
 	brick := v.Bricks[v.Index(j.Move.From.Holder())]
-	c := &copying{migration: m, target: j.Move.To.Name()}
+	c := &copying{outgoingMove: m, target: j.Move.To.Name()}
 	for _, n := range v.Snapshots {
 		if n.Holders != nil && !n.Holds(brick) {
 			c.pull.Skip = append(c.pull.Skip, n.ID)
