@@ -108,10 +108,11 @@ func volumeRows(h *mgmt.Health) (rows []string) {
 }
 
 func volumeState(v *mgmt.VolumeHealth) string {
+	down := func(s mgmt.SetHealth) bool { return !s.Quorum && !s.QuorumUnknown || s.Unfilled }
 	switch {
 	case v.Status != "Started":
 		return "stopped"
-	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return !s.Quorum && !s.QuorumUnknown || s.Unfilled }):
+	case slices.ContainsFunc(v.Sets, down):
 		return "unavailable"
 	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.QuorumUnknown }):
 		return "unknown"
@@ -135,12 +136,12 @@ func findingRows(h *mgmt.Health) (rows []string) {
 }
 
 func workRows(h *mgmt.Health) (rows []string) {
-	for _, m := range h.Moves {
+	for _, m := range h.Plan {
 		kind := "repair"
 		if m.Live {
 			kind = "move"
 		}
-		rows = append(rows, fmt.Sprintf("  %s of %s: %s", kind, m.Brick, moveProgress(&m)))
+		rows = append(rows, fmt.Sprintf("  %s of %s: %s", kind, m.Brick, itemProgress(&m)))
 	}
 	for _, j := range h.Jobs {
 		active := slices.Contains([]mgmt.JobState{mgmt.JobRuns, mgmt.JobWaits, mgmt.JobPaused}, j.State)
@@ -162,7 +163,7 @@ func timeLeft(d time.Duration) string {
 	return fmt.Sprintf(", %v left", max(d.Round(time.Second), time.Second))
 }
 
-func moveProgress(m *mgmt.Move) string {
+func itemProgress(m *mgmt.PlanItem) string {
 	text := string(m.State)
 	if m.Total > 0 {
 		text += fmt.Sprintf(", %s of %s at %s/s", mgmt.FormatSize(m.Copied), mgmt.FormatSize(m.Total),
@@ -181,7 +182,7 @@ func (c *cli) poolPlan(ctx context.Context, args []string) error {
 		var paragraphs []string
 		for _, m := range moves {
 			text := fmt.Sprintf("Volume:  %s\nBrick:   %s\nReason:  %s\nTo:      %s\nState:   %s\n", m.Volume, m.Brick,
-				m.Reason, cmp.Or(m.To, "-"), moveProgress(&m))
+				m.Reason, cmp.Or(m.To, "-"), itemProgress(&m))
 			if m.Waiting != "" {
 				text += "Waiting: " + m.Waiting + "\n"
 			}

@@ -35,7 +35,7 @@ type Health struct {
 	Jobs     []Job          `json:"jobs"` // without the parts of single nodes
 	// Provisionable is the size in bytes of the largest volume that the devices still have space for.
 	Provisionable Provisionable `json:"provisionable"`
-	Moves         []Move        `json:"moves,omitempty"` // the leader's last plan
+	Plan          []PlanItem    `json:"moves,omitempty"` // the leader's last plan
 	Webhooks      []Webhook     `json:"webhooks,omitempty"`
 }
 
@@ -294,7 +294,7 @@ type BrickHealth struct {
 	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	Traffic Traffic   `json:"traffic,omitzero"`
 	Mounts  int       `json:"mounts,omitempty"` // how many are connected to it
-	// Filling is set while the brick is the target of a Move, and may lack files.
+	// Filling is set while the brick is the target of a repair, and may lack files.
 	Filling bool `json:"filling,omitempty"`
 	// Quota is set only in a NodeReport.
 	Quota *BrickQuota `json:"quota,omitempty"`

@@ -7,10 +7,10 @@ import (
 
 // Automatic repair, moves and planned stops (docs/repair.md, docs/moves.md, docs/maintenance.md).
 var (
-	// PoolPlan lists the moves that the pool is making or wants to make. It needs a leader.
-	PoolPlan = Method[None, []Move]{"pool plan", Root}
+	// PoolPlan lists the repairs and moves that the pool is making or wants to make. It needs a leader.
+	PoolPlan = Method[None, []PlanItem]{"pool plan", Root}
 	// MemberPlan asks the leader for its last plan, or with Fresh for a new one.
-	MemberPlan = Method[HealthReq, []Move]{"peer plan", Members}
+	MemberPlan = Method[HealthReq, []PlanItem]{"peer plan", Members}
 	// PeerMaintenance begins or ends a node's maintenance. Code CodeInUse: the node cannot go now.
 	PeerMaintenance = Method[MaintenanceReq, *Readiness]{"peer maintenance", Root}
 	// PeerReadiness says whether a node could be stopped now, and changes nothing.
@@ -22,16 +22,16 @@ var (
 	MemberRestart = Method[None, None]{"peer restart now", Members}
 )
 
-// A Move gives a brick's place in its set to a new brick. It is a repair unless it is Live.
-type Move struct {
+// A PlanItem gives a brick's place in its set to a new brick. It is a move if it is Live, and otherwise a repair.
+type PlanItem struct {
 	Volume string    `json:"volume"`
 	Brick  string    `json:"brick"`  // host:path of the old one
 	Reason string    `json:"reason"` // why it has to go
-	State  MoveState `json:"state"`
+	State  ItemState `json:"state"`
 	// Live says that the old brick serves until it has been copied. Job is the ID of the job that is doing that.
 	Live bool   `json:"live,omitempty"`
 	Job  string `json:"job,omitempty"`
-	// To is the host:path of the chosen device, if there is one, or of the new brick once the move has begun.
+	// To is the host:path of the chosen device, if there is one, or of the new brick once that exists.
 	To      string `json:"to,omitempty"`
 	Device  string `json:"device,omitempty"`  // the ID of that device
 	Size    uint64 `json:"size,omitempty"`    // bytes to allocate there
@@ -42,22 +42,22 @@ type Move struct {
 	Copied uint64 `json:"copied,omitempty"`
 	Total  uint64 `json:"total,omitempty"`
 	Rate   uint64 `json:"rate,omitempty"` // bytes per second so far
-	// Left is the rest of the delay, or an estimate for a move that is running; 0: not known.
+	// Left is the rest of the delay, or an estimate for an item that is running; 0: not known.
 	Left time.Duration `json:"left,omitempty"`
 }
 
-// MoveState is how far a Move is.
-type MoveState string
+// ItemState is how far a PlanItem is.
+type ItemState string
 
 const (
-	MoveDelayed MoveState = "delayed" // the brick may yet come back
-	MoveBlocked MoveState = "blocked" // it would be unsafe or impossible; a person may have to help
-	MoveQueued  MoveState = "queued"  // behind other moves
-	MoveReady   MoveState = "ready"   // about to begin
-	MoveRunning MoveState = "running" // the new brick is being filled
-	MoveStalled MoveState = "stalled" // it has begun, and cannot go on
-	// MoveCancelled is a live move that is about to be given up, for the reason in Waiting.
-	MoveCancelled MoveState = "cancelled"
+	ItemDelayed ItemState = "delayed" // the brick may yet come back
+	ItemBlocked ItemState = "blocked" // it would be unsafe or impossible; a person may have to help
+	ItemQueued  ItemState = "queued"  // behind other items
+	ItemReady   ItemState = "ready"   // about to begin
+	ItemRunning ItemState = "running" // the new brick is being filled
+	ItemStalled ItemState = "stalled" // it has begun, and cannot go on
+	// ItemCancelled is a move that is about to be given up, for the reason in Waiting.
+	ItemCancelled ItemState = "cancelled"
 )
 
 // MaintenanceReq is the request of PeerMaintenance.

@@ -57,8 +57,8 @@ func TestExamine(t *testing.T) {
 			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
 		{"repairs", "warning repair-blocked, warning repair-stalled, notice repair-running, notice repair-planned",
 			func(s scene) {
-				s.Moves = []mgmt.Move{{State: mgmt.MoveDelayed}, {State: mgmt.MoveQueued}, {State: mgmt.MoveRunning},
-					{State: mgmt.MoveStalled}, {State: mgmt.MoveBlocked}}
+				s.Plan = []mgmt.PlanItem{{State: mgmt.ItemDelayed}, {State: mgmt.ItemQueued}, {State: mgmt.ItemRunning},
+					{State: mgmt.ItemStalled}, {State: mgmt.ItemBlocked}}
 			}},
 		{"a second loss during a rebuild", "critical set-unfilled, warning brick-down",
 			func(s scene) { s.b[0].Filling, s.b[1].State = true, mgmt.BrickOffline }},

@@ -11,21 +11,21 @@ import (
 func (e *exam) moves() {
 	plan := remedy("See what the pool is going to do", "gofs pool plan")
 	running, planned, live := 0, 0, 0
-	for _, m := range e.Moves {
+	for _, m := range e.Plan {
 		why := strings.TrimSuffix(m.Waiting, ".")
 		switch {
-		case m.Live && m.State == mgmt.MoveBlocked:
+		case m.Live && m.State == mgmt.ItemBlocked:
 			e.find(mgmt.Warning, "move-blocked", about{volume: m.Volume, subject: m.Brick},
 				fmt.Sprintf("The pool cannot move brick %s of volume %s yet: %s.", m.Brick, m.Volume, why), plan)
 		case m.Live: // one that has stalled is a job that waits
 			live++
-		case m.State == mgmt.MoveBlocked:
+		case m.State == mgmt.ItemBlocked:
 			e.find(mgmt.Warning, "repair-blocked", about{volume: m.Volume, subject: m.Brick},
 				fmt.Sprintf("The pool cannot rebuild brick %s of volume %s yet: %s.", m.Brick, m.Volume, why), plan)
-		case m.State == mgmt.MoveStalled:
+		case m.State == mgmt.ItemStalled:
 			e.find(mgmt.Warning, "repair-stalled", about{volume: m.Volume, subject: m.To},
 				fmt.Sprintf("The rebuild of brick %s of volume %s has stalled: %s.", m.To, m.Volume, why), plan)
-		case m.State == mgmt.MoveRunning:
+		case m.State == mgmt.ItemRunning:
 			running++
 		default:
 			planned++

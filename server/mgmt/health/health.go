@@ -60,7 +60,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	var wg sync.WaitGroup
 	wg.Go(func() { h.Nodes, reports = g.nodes(ctx, q) })
 	wg.Go(func() { h.Jobs = g.jobs(ctx) })
-	wg.Go(func() { h.Moves, _ = pool.AtLeader(ctx, g.Pool, pool.Attempt, mgmt.MemberPlan, &mgmt.HealthReq{}) })
+	wg.Go(func() { h.Plan, _ = pool.AtLeader(ctx, g.Pool, pool.Attempt, mgmt.MemberPlan, &mgmt.HealthReq{}) })
 	surveying, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	devices, err := mgmt.DeviceList.Here(surveying, g.Routes, &mgmt.None{})
@@ -84,15 +84,15 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)
 	}
-	h.Moves, h.Webhooks = current(s, h), events.Webhooks(s)
+	h.Plan, h.Webhooks = current(s, h), events.Webhooks(s)
 	g.addLosses(ctx, s, h)
 	doctor.Examine(h)
 	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
 	return h, nil
 }
 
-// current returns the moves of h without those that have ended or become needless since the leader's last look.
-func current(s *store.State, h *mgmt.Health) []mgmt.Move {
+// current returns the plan of h without the items that have ended or become needless since the leader's last look.
+func current(s *store.State, h *mgmt.Health) []mgmt.PlanItem {
 	states, filling := map[string]string{}, map[string]bool{}
 	for _, b := range h.Bricks {
 		states[b.Name()] = b.State
@@ -102,7 +102,7 @@ func current(s *store.State, h *mgmt.Health) []mgmt.Move {
 			filling[m.From] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(h.Moves), func(m mgmt.Move) bool {
+	return slices.DeleteFunc(slices.Clone(h.Plan), func(m mgmt.PlanItem) bool {
 		state, exists := states[m.Brick]
 		if m.Live {
 			return !exists || m.Job != "" && s.JobWithID(m.Volume, m.Job) == nil

@@ -38,7 +38,7 @@ const (
 
 // moveRunning returns the moves of running bricks: those under way, and then the next ones. repairing says that the
 // pool has bricks to rebuild.
-func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (moves []mgmt.Move) {
+func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (moves []mgmt.PlanItem) {
 	maps.DeleteFunc(p.refused, func(_ string, f failure) bool { return pool.now.Sub(f.retry) > lastRetry })
 	for _, b := range pool.bricks {
 		if j := pool.MoveOf(b.volume, b.volume.Bricks[b.index]); j != nil {
@@ -46,7 +46,7 @@ func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (move
 		}
 	}
 	// A move that has stalled must not hold up the others. It still takes space, so it counts for a quarter.
-	runs := func(m mgmt.Move) bool { return m.State == mgmt.MoveRunning }
+	runs := func(m mgmt.PlanItem) bool { return m.State == mgmt.ItemRunning }
 	stalled := len(slices.DeleteFunc(slices.Clone(moves), runs))
 	pool.copying = len(moves) - stalled + stalled/4
 	draining := false
@@ -54,7 +54,7 @@ func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (move
 		d := pool.Devices[b.Device]
 		if d != nil && d.State == mgmt.Emptying && !pool.moving[b.Name()] && !pool.repaired[b.Name()] {
 			m := pool.drain(b, p.refused[b.Name()])
-			moves, draining = append(moves, m), draining || m.State != mgmt.MoveBlocked
+			moves, draining = append(moves, m), draining || m.State != mgmt.ItemBlocked
 		}
 	}
 	if repairing || draining || pool.outage != "" || len(pool.Maintenance) > 0 {
@@ -83,10 +83,10 @@ func (b brick) servesOn(node string) bool {
 }
 
 // follow describes a move that is under way.
-func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
+func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.PlanItem {
 	to := b.volume.Target(j.Move)
-	m := mgmt.Move{Volume: b.volume.Name, Brick: b.Name(), Reason: j.Move.Reason, Live: true, Job: j.ID, To: to.Name(),
-		Device: to.Device, Size: to.Size, State: mgmt.MoveRunning}
+	m := mgmt.PlanItem{Volume: b.volume.Name, Brick: b.Name(), Reason: j.Move.Reason, Live: true, Job: j.ID,
+		To: to.Name(), Device: to.Device, Size: to.Size, State: mgmt.ItemRunning}
 	if k := slices.IndexFunc(jobs, func(seen mgmt.Job) bool { return seen.ID == j.ID }); k >= 0 {
 		p := &jobs[k].Total
 		m.Copied, m.Total, m.Left, m.Waiting = p.Bytes, max(p.TotalBytes, p.Bytes), p.Left, jobs[k].Waiting
@@ -98,30 +98,30 @@ func (pool *pool) follow(b brick, j *store.Job, jobs []mgmt.Job) mgmt.Move {
 		m.Waiting = "the volume is not started"
 	}
 	if m.Waiting != "" {
-		m.State = mgmt.MoveStalled
+		m.State = mgmt.ItemStalled
 	}
 	// A device also looks offline if its server is slow to answer. That is no reason to throw a long copy away.
 	if d := pool.Devices[to.Device]; j.Move.Planned && d != nil {
 		if !d.Takes() || !pool.NodeLabels[d.Node].Takes() {
-			m.State, m.Waiting = mgmt.MoveCancelled, "its new device no longer takes bricks"
+			m.State, m.Waiting = mgmt.ItemCancelled, "its new device no longer takes bricks"
 		} else if pool.starved[b.set] && !b.servesOn(d.Node) { // each would wait for the other
-			m.State, m.Waiting = mgmt.MoveCancelled, "a repair of its set needs the space"
-		} else if pool.unusable[d.ID] && m.State == mgmt.MoveStalled && !j.Paused {
-			m.State, m.Waiting, m.TargetFailed = mgmt.MoveCancelled, "its new device is offline", true
+			m.State, m.Waiting = mgmt.ItemCancelled, "a repair of its set needs the space"
+		} else if pool.unusable[d.ID] && m.State == mgmt.ItemStalled && !j.Paused {
+			m.State, m.Waiting, m.TargetFailed = mgmt.ItemCancelled, "its new device is offline", true
 		}
 	}
 	return m
 }
 
 // drain returns the move for a brick on a device that is being drained.
-func (pool *pool) drain(b brick, refused failure) mgmt.Move {
-	m := mgmt.Move{Volume: b.volume.Name, Brick: b.Name(), Reason: "its device is being drained", Live: true,
+func (pool *pool) drain(b brick, refused failure) mgmt.PlanItem {
+	m := mgmt.PlanItem{Volume: b.volume.Name, Brick: b.Name(), Reason: "its device is being drained", Live: true,
 		Size: b.volume.Bricks[b.index].Size}
 	if b.volume.Provision == nil {
 		m.Size = max(m.Size, b.size())
 	}
 	if m.Waiting = pool.whyImmovable(b, refused); m.Waiting != "" {
-		m.State = mgmt.MoveBlocked
+		m.State = mgmt.ItemBlocked
 		return m
 	}
 	tried := refused.tried
@@ -130,7 +130,7 @@ func (pool *pool) drain(b brick, refused failure) mgmt.Move {
 	}
 	d, err := pool.spare(b, m.Size, tried)
 	if err != nil {
-		m.State, m.Waiting = mgmt.MoveBlocked, err.Error()
+		m.State, m.Waiting = mgmt.ItemBlocked, err.Error()
 		return m
 	}
 	pool.schedule(&m, b, d, mostMoving)
@@ -138,8 +138,8 @@ func (pool *pool) drain(b brick, refused failure) mgmt.Move {
 }
 
 // schedule takes the space for a move, and makes it ready unless most are under way already.
-func (pool *pool) schedule(m *mgmt.Move, b brick, d *mgmt.Device, most int) {
-	m.To, m.Device, m.State = d.Host+":"+d.Path, d.ID, mgmt.MoveQueued
+func (pool *pool) schedule(m *mgmt.PlanItem, b brick, d *mgmt.Device, most int) {
+	m.To, m.Device, m.State = d.Host+":"+d.Path, d.ID, mgmt.ItemQueued
 	d.Free, d.Promised = d.Free-m.Size, d.Promised+m.Size
 	switch {
 	case pool.busy[b.set]:
@@ -147,7 +147,7 @@ func (pool *pool) schedule(m *mgmt.Move, b brick, d *mgmt.Device, most int) {
 	case pool.copying >= most:
 		m.Waiting = fmt.Sprintf("the pool moves %d bricks at a time", most)
 	default:
-		m.State, pool.busy[b.set] = mgmt.MoveReady, true
+		m.State, pool.busy[b.set] = mgmt.ItemReady, true
 		pool.copying++
 	}
 }
@@ -183,7 +183,7 @@ func (pool *pool) whyImmovable(b brick, refused failure) string {
 
 // balance returns the next moves that level the loads. They wait for their delay, since more disks may be about to
 // be added.
-func (p *Planner) balance(pool *pool) (moves []mgmt.Move) {
+func (p *Planner) balance(pool *pool) (moves []mgmt.PlanItem) {
 	if len(pool.spares) != p.spares || p.uneven.IsZero() {
 		p.uneven, p.spares = pool.now, len(pool.spares)
 	}
@@ -193,7 +193,7 @@ func (p *Planner) balance(pool *pool) (moves []mgmt.Move) {
 		if to == nil {
 			break
 		}
-		m := mgmt.Move{Volume: b.volume.Name, Brick: b.Name(), Live: true, Size: b.size(),
+		m := mgmt.PlanItem{Volume: b.volume.Name, Brick: b.Name(), Live: true, Size: b.size(),
 			Reason: fmt.Sprintf("its device is %.0f %% allocated, and the new one %.0f %%", 100*load(from, 0),
 				100*load(to, 0))}
 		most := mostBalancing
@@ -201,7 +201,7 @@ func (p *Planner) balance(pool *pool) (moves []mgmt.Move) {
 			most = 0
 		}
 		if pool.schedule(&m, b, to, most); m.Left > 0 {
-			m.State, m.Waiting = mgmt.MoveDelayed, "more devices may be added ("+volgen.AutoBalanceDelay+")"
+			m.State, m.Waiting = mgmt.ItemDelayed, "more devices may be added ("+volgen.AutoBalanceDelay+")"
 		}
 		from.Promised, s.planned[b.set] = from.Promised-m.Size, true
 		moves = append(moves, m)

@@ -54,7 +54,7 @@ func TestPlanOfMoves(t *testing.T) {
 			w.expect(0, "ready s3/0", "blocked")
 		},
 		"a repair keeps away from where a person moves a brick": func(w *world, v *store.Volume) {
-			w.begin(mgmt.Move{Volume: v.Name, Brick: v.Bricks[1].Name(), Device: "s3/0", Live: true})
+			w.begin(mgmt.PlanItem{Volume: v.Name, Brick: v.Bricks[1].Name(), Device: "s3/0", Live: true})
 			w.MoveOf(v, v.Bricks[1]).Move.Planned = false
 			w.fail("s2/0")
 			w.after(0)

@@ -1,5 +1,5 @@
 // Package planner decides which bricks the pool rebuilds (docs/repair.md) or moves (moves.go), where and when. It does
-// no I/O and reads no clock: the leader shows it the configuration and the pool's health, and carries out the moves
+// no I/O and reads no clock: the leader shows it the configuration and the pool's health, and carries out the items
 // that are ready.
 //
 // A brick that has been offline for its delay is replaced by an empty one on the device that package placement chooses.
@@ -11,9 +11,9 @@
 //   - Only an offline brick is replaced, and only while the rest of its set has quorum and all the data.
 //   - The delay runs only while the leader sees the failure without a break, so a flapping server is left alone.
 //   - Nothing begins while much of the pool is failing. That is a switch or a power circuit, and will be back.
-//   - A set has one move at a time, and the pool a few.
+//   - A set has one repair at a time, and the pool a few.
 //
-// The health may be seconds old. So the bricks are asked again before a move begins (volumes.Repair).
+// The health may be seconds old. So the bricks are asked again before a repair begins (volumes.Repair).
 package planner
 
 import (
@@ -33,7 +33,7 @@ import (
 const (
 	// mostRunning is how many bricks the pool fills at a time.
 	mostRunning = 4
-	// A move that could not begin waits for firstRetry, and each further time twice as long, up to lastRetry.
+	// An item that could not begin waits for firstRetry, and each further time twice as long, up to lastRetry.
 	firstRetry = 5 * time.Second
 	lastRetry  = 10 * time.Minute
 )
@@ -62,8 +62,8 @@ type failure struct {
 	retry   time.Time
 }
 
-// Refused notes that a move which was ready could not begin.
-func (p *Planner) Refused(m *mgmt.Move, why error, now time.Time) {
+// Refused notes that an item which was ready could not begin.
+func (p *Planner) Refused(m *mgmt.PlanItem, why error, now time.Time) {
 	list := p.failures
 	if m.Live {
 		if p.refused == nil {
@@ -83,13 +83,13 @@ func (p *Planner) Refused(m *mgmt.Move, why error, now time.Time) {
 
 // Plan returns the repairs that have begun, then one for each failed brick, the most urgent first, and then the moves
 // of running bricks. h has been through doctor.Examine, and its Time is the present.
-func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
+func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.PlanItem {
 	pool := survey(s, h)
 	p.track(pool)
-	moves := []mgmt.Move{}
+	moves := []mgmt.PlanItem{}
 	for _, b := range pool.filling {
 		m := b.progress(h.Time)
-		if m.State == mgmt.MoveRunning && b.Filling {
+		if m.State == mgmt.ItemRunning && b.Filling {
 			pool.running++
 		}
 		moves = append(moves, m)
@@ -99,12 +99,12 @@ func (p *Planner) Plan(s *store.State, h *mgmt.Health) []mgmt.Move {
 			continue
 		}
 		// Nothing heals a stopped volume, so no repair is about to begin. A failure that lasts shows as blocked.
-		if m := pool.decide(b, p.failures[b.Name()]); m.State != mgmt.MoveDelayed || b.volume.Status == store.Started {
+		if m := pool.decide(b, p.failures[b.Name()]); m.State != mgmt.ItemDelayed || b.volume.Status == store.Started {
 			moves, pool.repaired[b.Name()] = append(moves, m), true
 		}
 	}
-	repairing := slices.ContainsFunc(moves, func(m mgmt.Move) bool {
-		return m.State != mgmt.MoveBlocked && m.State != mgmt.MoveStalled
+	repairing := slices.ContainsFunc(moves, func(m mgmt.PlanItem) bool {
+		return m.State != mgmt.ItemBlocked && m.State != mgmt.ItemStalled
 	})
 	return append(moves, p.moveRunning(pool, h.Jobs, repairing)...)
 }
@@ -130,50 +130,50 @@ func (p *Planner) track(pool *pool) {
 	}
 }
 
-// decide returns the move for a failed brick. If that is going to happen, it takes the space.
-func (pool *pool) decide(b brick, f failure) mgmt.Move {
-	m := mgmt.Move{Volume: b.volume.Name, Brick: b.Name(), Reason: b.cause.text, Size: b.size()}
-	wait := func(state mgmt.MoveState, why string) mgmt.Move {
+// decide returns the repair for a failed brick. If that is going to happen, it takes the space.
+func (pool *pool) decide(b brick, f failure) mgmt.PlanItem {
+	m := mgmt.PlanItem{Volume: b.volume.Name, Brick: b.Name(), Reason: b.cause.text, Size: b.size()}
+	wait := func(state mgmt.ItemState, why string) mgmt.PlanItem {
 		m.State, m.Waiting = state, why
 		return m
 	}
 	switch left := delay(b.volume, b.cause.option) - pool.now.Sub(f.since); {
 	case pool.InMaintenance(b.NodeID):
-		return wait(mgmt.MoveDelayed, "its server is in maintenance")
+		return wait(mgmt.ItemDelayed, "its server is in maintenance")
 	case b.stillServes():
-		return wait(mgmt.MoveDelayed, "the brick still serves, and only its daemon is down")
+		return wait(mgmt.ItemDelayed, "the brick still serves, and only its daemon is down")
 	case pool.outage != "":
-		return wait(mgmt.MoveBlocked, pool.outage)
+		return wait(mgmt.ItemBlocked, pool.outage)
 	case left > 0:
 		m.Left = left
-		return wait(mgmt.MoveDelayed, "it may come back ("+b.cause.option+")")
+		return wait(mgmt.ItemDelayed, "it may come back ("+b.cause.option+")")
 	}
 	if why := cmp.Or(b.whyNoHealing(), b.whyIrreplaceable(f.wasLevel)); why != "" {
-		return wait(mgmt.MoveBlocked, why)
+		return wait(mgmt.ItemBlocked, why)
 	}
 	if pool.now.Before(f.retry) {
-		return wait(mgmt.MoveBlocked, f.refusal)
+		return wait(mgmt.ItemBlocked, f.refusal)
 	}
 	d, err := pool.spare(b, m.Size, f.tried)
 	if err != nil {
 		pool.starved[b.set] = true
-		return wait(mgmt.MoveBlocked, err.Error()+pool.adviceOnMoves(b))
+		return wait(mgmt.ItemBlocked, err.Error()+pool.adviceOnMoves(b))
 	}
 	m.To, m.Device = d.Host+":"+d.Path, d.ID
 	d.Free, d.Promised = d.Free-m.Size, d.Promised+m.Size
 	switch {
 	case pool.busy[b.set]:
-		return wait(mgmt.MoveQueued, "another brick of its set is being rebuilt")
+		return wait(mgmt.ItemQueued, "another brick of its set is being rebuilt")
 	case pool.running >= mostRunning:
-		return wait(mgmt.MoveQueued, fmt.Sprintf("the pool rebuilds %d bricks at a time", mostRunning))
+		return wait(mgmt.ItemQueued, fmt.Sprintf("the pool rebuilds %d bricks at a time", mostRunning))
 	}
-	pool.busy[b.set], m.State = true, mgmt.MoveReady
+	pool.busy[b.set], m.State = true, mgmt.ItemReady
 	pool.running++
 	return m
 }
 
 // spare chooses the device for a brick's replacement. A disk that hangs looks healthy and roomy. So devices that have
-// yet to delete an old brick, or on which this move has failed, are the last resort.
+// yet to delete an old brick, or on which this item has failed, are the last resort.
 func (pool *pool) spare(b brick, size uint64, tried []string) (*mgmt.Device, error) {
 	q := Replacement(pool.State, b.volume, b.index)
 	q.Size, q.Avoid = size, pool.uncleared
@@ -186,8 +186,8 @@ func (pool *pool) spare(b brick, size uint64, tried []string) (*mgmt.Device, err
 	return placement.Replace(pool.spares, q)
 }
 
-// StillApplies reports whether a move that was ready still fits the configuration, which commands may have changed.
-func StillApplies(s *store.State, m *mgmt.Move) bool {
+// StillApplies reports whether an item that was ready still fits the configuration, which commands may have changed.
+func StillApplies(s *store.State, m *mgmt.PlanItem) bool {
 	v, d := s.Volumes[m.Volume], s.Devices[m.Device]
 	if v == nil || d == nil || v.Status != store.Started || !m.Live && !repairs(v) || v.BrickCalled(m.Brick) < 0 {
 		return false

@@ -233,12 +233,12 @@ func (w *world) step() (begun int) {
 		switch v := w.Volumes[m.Volume]; {
 		case m.Live:
 			live += w.stepLive(v, m)
-		case m.State == mgmt.MoveRunning:
+		case m.State == mgmt.ItemRunning:
 			running++
 			if move := *v.RebuildOf(v.BrickCalled(m.To)); w.now.Sub(move.Began) >= 30*time.Minute {
 				v.Rebuilds = slices.DeleteFunc(v.Rebuilds, func(other store.Rebuild) bool { return other == move })
 			}
-		case m.State == mgmt.MoveReady:
+		case m.State == mgmt.ItemReady:
 			if begun++; running+begun > mostRunning {
 				w.Fatalf("%d moves at once", running+begun)
 			}
@@ -252,8 +252,8 @@ func (w *world) step() (begun int) {
 }
 
 // stepLive is step for the move of a running brick.
-func (w *world) stepLive(v *store.Volume, m mgmt.Move) (begun int) {
-	if m.State == mgmt.MoveReady {
+func (w *world) stepLive(v *store.Volume, m mgmt.PlanItem) (begun int) {
+	if m.State == mgmt.ItemReady {
 		if why := w.whyWrong(v, m); why != "" || len(w.Jobs) >= mostMoving {
 			w.Fatalf("%+v, beside %d others: %s", m, len(w.Jobs), why)
 		}
@@ -263,7 +263,7 @@ func (w *world) stepLive(v *store.Volume, m mgmt.Move) (begun int) {
 		return 0
 	}
 	j := w.JobWithID(v.Name, m.Job)
-	if m.State == mgmt.MoveCancelled || w.now.Sub(j.Began) >= 30*time.Minute && !w.waits(v, j) {
+	if m.State == mgmt.ItemCancelled || w.now.Sub(j.Began) >= 30*time.Minute && !w.waits(v, j) {
 		w.end(m)
 	}
 	return 0
@@ -284,7 +284,7 @@ func (w *world) settle() (moves int) {
 	return moves
 }
 
-func (w *world) whyWrong(v *store.Volume, m mgmt.Move) string {
+func (w *world) whyWrong(v *store.Volume, m mgmt.PlanItem) string {
 	old, to := v.Bricks[v.BrickCalled(m.Brick)], w.Devices[m.Device]
 	failedFor := func(name string, d time.Duration) bool { return w.fails(name) && w.now.Sub(w.down[name]) >= d }
 	switch {
@@ -337,7 +337,7 @@ func BenchmarkLargePool(b *testing.B) {
 	w.after(0)
 	w.now = w.now.Add(time.Hour)
 	for h := w.health(); b.Loop(); {
-		if moves := w.Plan(w.State, h); len(moves) != 1800 || moves[1799].State != mgmt.MoveQueued {
+		if moves := w.Plan(w.State, h); len(moves) != 1800 || moves[1799].State != mgmt.ItemQueued {
 			b.Fatalf("%d moves", len(moves))
 		}
 	}

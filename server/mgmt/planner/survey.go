@@ -21,7 +21,7 @@ type pool struct {
 	filling []brick // new bricks that have not failed
 	outage  string  // why too much is failing for any repair; "": it is not
 
-	spares    []mgmt.Device   // those that may get bricks; their Free shrinks as moves are planned
+	spares    []mgmt.Device   // those that may get bricks; their Free shrinks as items are planned
 	uncleared map[string]bool // IDs of devices with a discarded brick
 	unusable  map[string]bool // IDs of devices with a problem
 	busy      map[*mgmt.SetHealth]bool
@@ -69,7 +69,7 @@ func survey(s *store.State, h *mgmt.Health) *pool {
 		if b.cause = b.diagnose(nodes[b.NodeID], p.unusable[b.Device]); b.cause != (cause{}) {
 			p.failed = append(p.failed, b)
 		} else if b.volume.RebuildOf(b.index) != nil {
-			// A snapshot that has rotted is never rebuilt, so a move that lacks only snapshots holds up no other.
+			// A snapshot that has rotted is never rebuilt, so a repair that lacks only those holds up no other.
 			p.filling, p.busy[b.set] = append(p.filling, b), p.busy[b.set] || b.Filling
 		}
 	}
@@ -234,13 +234,13 @@ func (b brick) whyIrreplaceable(wasLevel bool) string {
 	return ""
 }
 
-// progress describes the move that is filling a brick.
-func (b brick) progress(now time.Time) mgmt.Move {
+// progress describes the repair that is filling a brick.
+func (b brick) progress(now time.Time) mgmt.PlanItem {
 	begun := b.volume.RebuildOf(b.index)
-	m := mgmt.Move{Volume: b.volume.Name, Brick: begun.From, Reason: begun.Reason, To: b.Name(), Device: b.Device,
-		Size: b.volume.Bricks[b.index].Size, State: mgmt.MoveRunning}
+	m := mgmt.PlanItem{Volume: b.volume.Name, Brick: begun.From, Reason: begun.Reason, To: b.Name(), Device: b.Device,
+		Size: b.volume.Bricks[b.index].Size, State: mgmt.ItemRunning}
 	if m.Waiting = b.whyStalled(now.Sub(begun.Began)); m.Waiting != "" {
-		m.State = mgmt.MoveStalled
+		m.State = mgmt.ItemStalled
 	}
 	if b.Arbiter {
 		return m
@@ -249,7 +249,7 @@ func (b brick) progress(now time.Time) mgmt.Move {
 		m.Total = max(m.Total, other.Used)
 	}
 	m.Copied = min(b.Used, m.Total)
-	if took := now.Sub(begun.Began); took >= time.Second && m.State == mgmt.MoveRunning {
+	if took := now.Sub(begun.Began); took >= time.Second && m.State == mgmt.ItemRunning {
 		m.Rate, m.Left = m.Copied/uint64(took/time.Second), mgmt.TimeLeft(took, m.Copied, m.Total)
 	}
 	return m

@@ -137,13 +137,13 @@ func (w *world) healthOf(v *store.Volume) mgmt.VolumeHealth {
 }
 
 // after lets time pass, and plans.
-func (w *world) after(d time.Duration) []mgmt.Move {
+func (w *world) after(d time.Duration) []mgmt.PlanItem {
 	w.now = w.now.Add(d)
 	return w.Plan(w.State, w.health())
 }
 
 // expect is after, and checks the beginning of each move's state, device and reason for waiting.
-func (w *world) expect(d time.Duration, want ...string) []mgmt.Move {
+func (w *world) expect(d time.Duration, want ...string) []mgmt.PlanItem {
 	w.Helper()
 	moves := w.after(d)
 	var got []string
@@ -157,7 +157,7 @@ func (w *world) expect(d time.Duration, want ...string) []mgmt.Move {
 }
 
 // begin carries out a move that is ready.
-func (w *world) begin(m mgmt.Move) {
+func (w *world) begin(m mgmt.PlanItem) {
 	v := w.Volumes[m.Volume]
 	b := &v.Bricks[v.BrickCalled(m.Brick)]
 	to := w.newBrick(store.Holder{ID: b.ID, Disk: b.Disk + 1}, m.Device, m.Size)
@@ -177,11 +177,11 @@ func (w *world) begin(m mgmt.Move) {
 func slot(v *store.Volume, b store.Brick) string { return v.Name + "/" + store.JobMove + "/" + b.ID }
 
 // end ends the move of a running brick. The brick stays where it is if the move was cancelled.
-func (w *world) end(m mgmt.Move) {
+func (w *world) end(m mgmt.PlanItem) {
 	v := w.Volumes[m.Volume]
 	b := &v.Bricks[v.BrickCalled(m.Brick)]
 	j := w.MoveOf(v, *b)
-	if delete(w.Jobs, slot(v, *b)); m.State != mgmt.MoveCancelled {
+	if delete(w.Jobs, slot(v, *b)); m.State != mgmt.ItemCancelled {
 		*b = j.Move.To
 	}
 }

@@ -102,10 +102,10 @@ func (p *Provisioner) awaitMoved(ctx context.Context, d *store.Device, refusal e
 }
 
 // whyStuck returns "" unless the plan has a move for each brick of a device, and none of them can begin.
-func whyStuck(s *store.State, device string, plan []mgmt.Move) (why string) {
+func whyStuck(s *store.State, device string, plan []mgmt.PlanItem) (why string) {
 	for _, b := range bricksOn(s, device) {
-		k := slices.IndexFunc(plan, func(m mgmt.Move) bool { return m.Brick == b.Name() })
-		if k < 0 || plan[k].State != mgmt.MoveBlocked && plan[k].State != mgmt.MoveDelayed {
+		k := slices.IndexFunc(plan, func(m mgmt.PlanItem) bool { return m.Brick == b.Name() })
+		if k < 0 || plan[k].State != mgmt.ItemBlocked && plan[k].State != mgmt.ItemDelayed {
 			return ""
 		}
 		why = cmp.Or(why, strings.TrimSuffix(plan[k].Waiting, ".")+" (volume "+plan[k].Volume+")")

@@ -13,7 +13,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// beginTime is how long a move may take to begin. The bricks may have to read large indexes for that, several times.
+// beginTime is how long an item may take to begin. The bricks may have to read large indexes for that, several times.
 const beginTime = 30 * time.Minute
 
 // repairs is the leader's planner, and its last plan.
@@ -22,11 +22,11 @@ type repairs struct {
 
 	mu      sync.Mutex // guards the rest
 	planner planner.Planner
-	plan    []mgmt.Move // replaced, never changed
-	looked  time.Time   // when the look began that plan is made from
+	plan    []mgmt.PlanItem // replaced, never changed
+	looked  time.Time       // when the look began that plan is made from
 }
 
-func (r *repairs) last() ([]mgmt.Move, time.Time) {
+func (r *repairs) last() ([]mgmt.PlanItem, time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.plan, r.looked
@@ -49,13 +49,13 @@ func (p *Provisioner) Observe(h *mgmt.Health) (unsettled bool) {
 	case r.woken <- struct{}{}:
 	default:
 	}
-	return slices.ContainsFunc(r.plan, func(m mgmt.Move) bool {
-		return m.State == mgmt.MoveReady || m.State == mgmt.MoveRunning || m.Left > 0 && m.Left < time.Minute
+	return slices.ContainsFunc(r.plan, func(m mgmt.PlanItem) bool {
+		return m.State == mgmt.ItemReady || m.State == mgmt.ItemRunning || m.Left > 0 && m.Left < time.Minute
 	})
 }
 
 // showPlan answers mgmt.PoolPlan.
-func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.Move, error) {
+func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.PlanItem, error) {
 	if p.pool.CatchUp(ctx) != nil {
 		return nil, mgmt.Errorf("%s Without a majority the pool plans no repairs; see gofs doctor", mgmt.NoQuorum)
 	}
@@ -63,7 +63,7 @@ func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.Move, 
 }
 
 // planHere answers mgmt.MemberPlan.
-func (p *Provisioner) planHere(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.Move, error) {
+func (p *Provisioner) planHere(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.PlanItem, error) {
 	if q.Fresh {
 		h, err := mgmt.PoolHealth.Here(ctx, p.routes, &mgmt.HealthReq{Fresh: true, Passive: true})
 		if err != nil {
@@ -85,17 +85,17 @@ func (p *Provisioner) repair(ctx context.Context) {
 		case <-p.repairs.woken:
 		}
 		plan, looked := p.repairs.last()
-		if looked.Before(acted) { // it does not count the moves that have just begun
+		if looked.Before(acted) { // it does not count the items that have just begun
 			continue
 		}
 		for _, m := range plan {
 			switch {
-			case m.State == mgmt.MoveReady:
-				p.tryMove(ctx, &m)
+			case m.State == mgmt.ItemReady:
+				p.tryItem(ctx, &m)
 				acted = time.Now()
-			case m.State == mgmt.MoveCancelled:
+			case m.State == mgmt.ItemCancelled:
 				p.cancelMove(ctx, &m)
-			case !m.Live && (m.State == mgmt.MoveRunning || m.State == mgmt.MoveStalled):
+			case !m.Live && (m.State == mgmt.ItemRunning || m.State == mgmt.ItemStalled):
 				p.finishRepair(ctx, &m)
 			}
 		}
@@ -103,7 +103,7 @@ func (p *Provisioner) repair(ctx context.Context) {
 	}
 }
 
-func (p *Provisioner) cancelMove(ctx context.Context, m *mgmt.Move) {
+func (p *Provisioner) cancelMove(ctx context.Context, m *mgmt.PlanItem) {
 	s := p.pool.State()
 	if j := s.JobWithID(m.Volume, m.Job); j != nil {
 		if err := p.volumes.FailMove(ctx, s.Volumes[m.Volume], j, m.Waiting, m.TargetFailed); err != nil {
@@ -112,7 +112,7 @@ func (p *Provisioner) cancelMove(ctx context.Context, m *mgmt.Move) {
 	}
 }
 
-func (p *Provisioner) finishRepair(ctx context.Context, m *mgmt.Move) {
+func (p *Provisioner) finishRepair(ctx context.Context, m *mgmt.PlanItem) {
 	v := p.pool.State().Volumes[m.Volume]
 	if v == nil || v.BrickCalled(m.To) < 0 {
 		return
@@ -122,11 +122,11 @@ func (p *Provisioner) finishRepair(ctx context.Context, m *mgmt.Move) {
 	}
 }
 
-// tryMove begins a move, or tells the planner why it could not.
-func (p *Provisioner) tryMove(ctx context.Context, m *mgmt.Move) {
+// tryItem begins a repair or a move, or tells the planner why it could not.
+func (p *Provisioner) tryItem(ctx context.Context, m *mgmt.PlanItem) {
 	ctx, cancel := context.WithTimeout(ctx, beginTime)
 	defer cancel()
-	if err := p.beginMove(ctx, m); err != nil {
+	if err := p.beginItem(ctx, m); err != nil {
 		p.log.Warn("cannot replace or move a brick yet", "volume", m.Volume, "brick", m.Brick, "reason", err)
 		p.repairs.mu.Lock()
 		defer p.repairs.mu.Unlock()
@@ -134,8 +134,8 @@ func (p *Provisioner) tryMove(ctx context.Context, m *mgmt.Move) {
 	}
 }
 
-// beginMove replaces a failed brick or starts to move a running one, unless the plan has been overtaken.
-func (p *Provisioner) beginMove(ctx context.Context, m *mgmt.Move) error {
+// beginItem replaces a failed brick or starts to move a running one, unless the plan has been overtaken.
+func (p *Provisioner) beginItem(ctx context.Context, m *mgmt.PlanItem) error {
 	if err := p.pool.SameVersions(); err != nil {
 		return err
 	}
