@@ -125,3 +125,21 @@ func TestMoveWaitsForClone(t *testing.T) {
 		t.Error(result())
 	}
 }
+
+// Balancing avoids such a device.
+func TestMoveRecordsThatItsTargetFailed(t *testing.T) {
+	n, _ := changing(t, 205, 3, 0)
+	n.bricks.set(func() { n.bricks.badDisk = "input/output error" })
+	wantRefusal(t, n.replace("replace", "b", "new", true), "input/output error")
+	n.kill()
+	if state, err := os.ReadFile(n.dir + "/state.json"); !strings.Contains(string(state), `"targetFailed":true`) {
+		t.Errorf("the state is %s, %v", state, err)
+	}
+}
+
+func TestServerCannotBeLabelledDraining(t *testing.T) {
+	n := testNodes(t, 206, 1)[0]
+	wantRefusal(t, n.do(func(ctx context.Context, c *mgmt.Client) error {
+		return mgmt.PeerSet.Do(ctx, c, &mgmt.PeerSetReq{Host: n.host, State: mgmt.Emptying})
+	}), "gofs device drain")
+}

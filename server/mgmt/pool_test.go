@@ -57,6 +57,7 @@ type memBricks struct {
 	// lastRound is called when a moving brick is asked for that, and reports whether it answers. Guarded by mu.
 	lastRound func() bool
 	task      func() // is RunTask, unless nil. Guarded by mu.
+	badDisk   string // the Error of the receipts for a brick that moves here. Guarded by mu.
 }
 
 func (b *memBricks) Want(specs []brickproc.Spec) {
@@ -889,8 +890,11 @@ func (b *memBricks) OpenMove(context.Context, string) (net.Conn, error) {
 }
 
 func (b *memBricks) Receive(_ context.Context, _ string, nc net.Conn) error {
+	b.mu.Lock()
+	receipt := &snap.Receipt{Error: b.badDisk}
+	b.mu.Unlock()
 	for _, err := snap.ReadMessage[snap.Chunk](nc); err == nil; _, err = snap.ReadMessage[snap.Chunk](nc) {
-		snap.WriteMessage(nc, &snap.Receipt{})
+		snap.WriteMessage(nc, receipt)
 	}
 	return nc.Close()
 }
