@@ -55,12 +55,12 @@ func largePool() *mgmt.Health {
 		Total: mgmt.JobNode{JobProgress: progress}}}
 	h.Volumes[8].Sessions = []mgmt.GeoSession{{Peer: "far::copy", Primary: true, Status: mgmt.GeoActive, Round: "1",
 		Synced: h.Time, Lag: 3 * time.Second}}
-	h.Moves = []mgmt.Move{
+	h.Plan = []mgmt.PlanItem{
 		{Volume: "claim-013", Brick: "store-42:/disk/claim-013", Reason: "its server is offline",
-			State: mgmt.MoveRunning, To: "store-7:/disk/claim-013",
+			State: mgmt.ItemRunning, To: "store-7:/disk/claim-013",
 			Copied: 5 << 30, Total: 13 << 30, Rate: 96 << 20, Left: 85 * time.Second},
 		{Volume: "claim-047", Brick: "store-42:/disk/claim-047", Reason: "its server is offline",
-			State: mgmt.MoveQueued, Waiting: "other bricks are being rebuilt"}}
+			State: mgmt.ItemQueued, Waiting: "other bricks are being rebuilt"}}
 	doctor.Examine(h)
 	return h
 }

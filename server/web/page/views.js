@@ -17,7 +17,8 @@ const brickTones = {online: "good", offline: "critical", unknown: "warning", res
 
 function volumeState(v) {
 	if (v.status !== "Started") return ["idle", v.status.toLowerCase()];
-	if (v.sets.some(set => !set.quorum)) return ["critical", "no quorum"];
+	if (v.sets.some(set => !set.quorum && !set.quorumUnknown)) return ["critical", "no quorum"];
+	if (v.sets.some(set => set.quorumUnknown)) return ["critical", "quorum unknown"];
 	if (v.split) return ["critical", "split-brain"];
 	if (v.sets.some(set => set.bricks.some(b => b.rot?.lost))) return ["critical", "corrupt files"];
 	if (v.sets.some(set => set.missing)) return ["warning", "degraded"];
