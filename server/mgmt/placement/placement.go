@@ -2,7 +2,8 @@
 //
 // No two bricks of a replica set are on one node. They are in different zones where that is possible, and there on the
 // devices that end up with the smallest share allocated, so that large and small ones fill up together. A volume is one
-// set if one is large enough. Else each set is as large as it can be.
+// set if one is large enough. Else each set is as large as it can be, unless that would strand space which is needed
+// (packing.go).
 package placement
 
 import (
@@ -66,14 +67,20 @@ func (p *plan) matches(d *mgmt.Device) bool {
 
 // Place returns bricks for size bytes, set by set. rule.Replica is 1 or more. The error has code mgmt.CodeNoSpace.
 func Place(devices []mgmt.Device, rule mgmt.Placement, size uint64) ([]Brick, error) {
-	_, added, err := Grow(devices, rule, nil, size)
-	return added, err
+	if _, added, err := Grow(devices, rule, nil, size); err == nil {
+		return added, nil
+	}
+	return Reshape(devices, rule, nil, size)
 }
 
 // Capacity is the largest size that Place finds space for.
 func Capacity(devices []mgmt.Device, rule mgmt.Placement) uint64 {
-	_, placed := newPlan(devices, rule).addSets(MostSize)
-	return placed
+	bricks, placed := newPlan(devices, rule).addSets(MostSize)
+	if len(bricks) == mostSets*rule.Replica { // it is not space that is lacking
+		return placed
+	}
+	_, packed := pack(devices, rule, nil, MostSize)
+	return max(placed, packed)
 }
 
 // Grow finds space for more bytes: gains are what each of bricks gets on its device, added are new sets for the rest.
@@ -81,7 +88,17 @@ func Capacity(devices []mgmt.Device, rule mgmt.Placement) uint64 {
 func Grow(
 	devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, more uint64) (gains []uint64, added []Brick, _ error) {
 
-	p, left := newPlan(devices, rule), more
+	p := newPlan(devices, rule)
+	gains, added, found := p.grow(bricks, more)
+	if found < more {
+		return nil, nil, p.noSpace(more, found)
+	}
+	return gains, added, nil
+}
+
+// grow is Grow, but takes as much as there is if more does not fit.
+func (p *plan) grow(bricks []Brick, more uint64) (gains []uint64, added []Brick, found uint64) {
+	left := more
 	for set := range slices.Chunk(bricks, p.Replica) {
 		gain := largest(left, func(n uint64) bool { return p.canGain(set, n) })
 		for i, b := range set {
@@ -93,10 +110,7 @@ func Grow(
 		left -= gain
 	}
 	added, placed := p.addSets(left)
-	if placed < left {
-		return nil, nil, p.noSpace(more, more-left+placed)
-	}
-	return gains, added, nil
+	return gains, added, more - left + placed
 }
 
 // A Replacement is a brick that is wanted in place of another.

@@ -57,7 +57,7 @@ func (p *Planner) moveRunning(pool *pool, jobs []mgmt.Job, repairing bool) (move
 			moves, draining = append(moves, m), draining || m.State != mgmt.ItemBlocked
 		}
 	}
-	if repairing || draining || pool.outage != "" || len(pool.Maintenance) > 0 {
+	if repairing || draining || pool.outage != "" || len(pool.Maintenance) > 0 || pool.IsSplitting() {
 		p.uneven = time.Time{}
 		return moves
 	}

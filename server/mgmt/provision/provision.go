@@ -74,6 +74,7 @@ func (p *Provisioner) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { p.repair(ctx) })
+	wg.Go(func() { p.runSplits(ctx) })
 	p.sweep(ctx)
 }
 

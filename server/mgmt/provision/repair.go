@@ -59,7 +59,8 @@ func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.PlanIt
 	if p.pool.CatchUp(ctx) != nil {
 		return nil, mgmt.Errorf("%s Without a majority the pool plans no repairs; see gofs doctor", mgmt.NoQuorum)
 	}
-	return pool.AtLeader(ctx, p.pool, time.Minute, mgmt.MemberPlan, &mgmt.HealthReq{Fresh: true})
+	plan, err := pool.AtLeader(ctx, p.pool, time.Minute, mgmt.MemberPlan, &mgmt.HealthReq{Fresh: true})
+	return append(slices.Clip(plan), plannedSplits(p.pool.State())...), err
 }
 
 // planHere answers mgmt.MemberPlan.

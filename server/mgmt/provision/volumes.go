@@ -192,44 +192,90 @@ func (p *Provisioner) capacity(ctx context.Context, q *mgmt.Placement) (*mgmt.Ca
 	return &mgmt.CapacityReply{Size: placement.Capacity(describeDevices(p.pool.State(), surveys), rule)}, nil
 }
 
-// expand answers mgmt.VolumeExpand. Files stay where they are; new sets get those that find no space on the old ones.
+// expand answers mgmt.VolumeExpand. Unless the volume has to be split, files stay where they are, and new sets get
+// those that find no space on the old ones.
 func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volume, error) {
 	if (q.Size == 0) == (q.By == 0) || max(q.Size, q.By) > placement.MostSize {
 		return nil, mgmt.BadRequest("specify either the new size or the amount to add, up to %s",
 			mgmt.FormatSize(placement.MostSize))
 	}
 	var v *store.Volume
-	plan := func(s *store.State, devices []mgmt.Device) (_ *store.Reservation, err error) {
-		if v, err = provisioned(s, q.Name); err != nil || q.By == 0 && q.Size <= v.Size() {
+	var size uint64
+	var target []placement.Brick // set if the volume has to be split
+	plan := func(s *store.State, devices []mgmt.Device) (r *store.Reservation, err error) {
+		target = nil
+		if v, err = provisioned(s, q.Name); err != nil {
 			return nil, err
 		}
-		staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
-		gains, added, err := placement.Grow(devices, planner.RuleOf(v), spaceOf(staying), cmp.Or(q.By, q.Size-v.Size()))
-		r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, added...)}
-		for i, gain := range gains {
-			if b := staying[i]; gain > 0 {
-				b.Size = gain
-				r.Growth = append(r.Growth, b)
-			}
+		if size = cmp.Or(q.Size, v.Size()+q.By); size <= v.Size() || v.Split != nil && q.Size == v.Split.Size {
+			return nil, nil
+		} else if v.Split != nil {
+			return nil, v.CheckNotSplitting()
 		}
-		return r, err
+		bricks, err := expanded(v, devices, size)
+		if err != nil {
+			return nil, err
+		}
+		if r = resizing(s, v, bricks); len(r.Shrinkage) > 0 {
+			target = bricks
+			return nil, &mgmt.Error{Code: mgmt.CodeNoSpace} // withSpace asks again once deleted volumes are gone
+		}
+		return r, nil
 	}
-	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) error {
-		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: v.Provision.GID}); err != nil {
-			return err
-		}
-		add := &mgmt.AddReq{Name: q.Name, Force: true}
-		for _, b := range r.Bricks {
-			add.Bricks = append(add.Bricks, b.Name())
-		}
-		_, err := mgmt.VolumeAddBrick.Here(ctx, p.routes, add)
-		return err
-	})
+	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) error { return p.addSets(ctx, v, r) })
+	if target != nil {
+		err = p.beginSplit(ctx, v, target, size)
+	}
+	if err == nil && size > v.Size() && (target != nil || v.Split != nil) {
+		err = p.awaitSplit(ctx, q.Name, size)
+	}
 	if err != nil {
 		return nil, err
 	}
 	p.volumes.AwaitLimits(ctx, q.Name)
 	return p.describe(ctx, q.Name)
+}
+
+// expanded returns the bricks with which v has size bytes: its own, and then new ones. It shrinks some only if it must.
+func expanded(v *store.Volume, devices []mgmt.Device, size uint64) ([]placement.Brick, error) {
+	rule, bricks := planner.RuleOf(v), spaceOf(v.Bricks)
+	staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
+	gains, added, err := placement.Grow(devices, rule, spaceOf(staying), size-v.Size())
+	if err != nil && len(staying) == len(bricks) {
+		return placement.Reshape(devices, rule, bricks, size)
+	}
+	for i, gain := range gains {
+		bricks[v.Index(staying[i].Holder())].Size += gain
+	}
+	return append(bricks, added...), err
+}
+
+// resizing returns the reservation that gives v these bricks: its own with other sizes, and then new ones.
+func resizing(s *store.State, v *store.Volume, bricks []placement.Brick) *store.Reservation {
+	r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, bricks[len(v.Bricks):]...)}
+	for i, b := range v.Bricks {
+		if was, size := b.Size, bricks[i].Size; size > was {
+			b.Size = size - was
+			r.Growth = append(r.Growth, b)
+		} else if size < was {
+			b.Size = was - size
+			r.Shrinkage = append(r.Shrinkage, b)
+		}
+	}
+	return r
+}
+
+// addSets creates the reserved bricks, and adds them to v.
+func (p *Provisioner) addSets(ctx context.Context, v *store.Volume, r *store.Reservation) error {
+	if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: v.Provision.GID}); err != nil {
+		return err
+	}
+	add := &mgmt.AddReq{Name: v.Name, Force: true}
+	for _, b := range r.Bricks {
+		add.Bricks = append(add.Bricks, b.Name())
+	}
+	_, err := mgmt.VolumeAddBrick.Here(ctx, p.routes, add)
+	return err
 }
 
 // leaves tells whether the set of b is being removed. Space that it gained would go with it.

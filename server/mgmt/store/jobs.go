@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"iter"
 	"maps"
 	"slices"
@@ -210,6 +211,10 @@ type ChangeJob struct {
 	Limit    uint64    `json:"limit,omitempty"`    // of limit
 	Force    bool      `json:"force,omitempty"`    // of commit: what is on the bricks is given up
 
+	// Split is of UpdateSplit, and of the start of a JobSplit. That also has the bricks that the volume must have.
+	Split  *Split  `json:"split,omitempty"`
+	Before []Brick `json:"before,omitempty"`
+
 	// These two are of FinishMove, as is Progress. Snapshots are those that the new brick has.
 	Held      string   `json:"held,omitempty"`
 	Snapshots []uint64 `json:"snapshots,omitempty"`
@@ -235,6 +240,8 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 	}
 	if c.Do == StartJob && c.New.Move != nil {
 		return s.startMove(v, c.New)
+	} else if c.Do == StartJob && c.Split != nil {
+		return s.startSplit(v, c)
 	} else if c.Do == StartJob {
 		return s.startJob(v, c.New)
 	}
@@ -278,6 +285,11 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		return s.withStage(v, j.Leaving, Settled).withJob(v, &j), nil
 	case FinishMove:
 		return s.finishMove(v, &j, c)
+	case UpdateSplit:
+		if !j.Active() {
+			return nil, refuse("Task %s of volume %s is no longer active", j.ID, v.Name)
+		}
+		return s.withSplit(v, c.Split), nil
 	case CommitJob:
 		if !c.Force && j.State != JobEnded {
 			return nil, refuse(StillMigrating)
@@ -319,7 +331,7 @@ func (s *State) startJob(v *Volume, j *Job) (*State, error) {
 		}
 	}
 	if len(j.Leaving) > 0 {
-		if err := v.CheckSomeStay(j.Leaving); err != nil {
+		if err := cmp.Or(v.CheckSomeStay(j.Leaving), v.CheckNotSplitting()); err != nil {
 			return nil, err
 		}
 	}
@@ -368,6 +380,10 @@ func (s *State) mayStart(v *Volume, next *Job) error {
 // keepsSubvolumes refuses another number of subvolumes while a job relies on those that there are. A job does not rely
 // on those that are going.
 func (s *State) keepsSubvolumes(v *Volume, c *ChangeBricks) error {
+	if v.Split != nil && (c.Replica != v.Replica || len(c.After) != len(v.Bricks) &&
+		len(c.After) != len(v.Split.Target)) {
+		return v.CheckNotSplitting()
+	}
 	gone := func(b Brick) bool { return b.Stage == Going }
 	if c.Replica == v.Replica && (len(c.After) == len(v.Bricks) ||
 		slices.Equal(c.After, slices.DeleteFunc(slices.Clone(v.Bricks), gone))) {
@@ -412,6 +428,8 @@ func (s *State) withStage(v *Volume, ids []string, stage Stage) *State {
 func (s *State) withJob(v *Volume, j *Job) *State {
 	if j.Move != nil && !j.Active() {
 		return s.abandoned(v, j)
+	} else if j.Kind == JobSplit && !j.Active() {
+		s = s.withSplit(v, nil)
 	}
 	next := s.clone()
 	next.Jobs = put(s.Jobs, j.slot(v.Name), j)

@@ -211,7 +211,7 @@ func (s *State) checkBegin(v *Volume, n *Snapshot) error {
 		return refuse("Volume %s has reached its limit of %d snapshots; delete some, or see gofs snapshot config",
 			v.Name, hard)
 	}
-	return nil
+	return v.CheckNotSplitting() // a snapshot would keep the space that the split frees
 }
 
 // updateSnapshot changes v and n, which are copies.

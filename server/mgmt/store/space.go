@@ -55,6 +55,8 @@ type Reservation struct {
 	// Growth has bricks of Before, each with the Size that it gains when the new ones join. Without new ones that is
 	// at once, and no reservation stays.
 	Growth []Brick `json:"growth,omitempty"`
+	// Shrinkage is like Growth, with the Size that each brick loses. Until then, only this reservation has that space.
+	Shrinkage []Brick `json:"shrinkage,omitempty"`
 	// Source is the ID of the volume from which the new one is cloned, if it is.
 	Source string `json:"source,omitempty"`
 }
@@ -128,6 +130,9 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 	case len(r.Before) > 0 && (v == nil || v.ID != r.VolumeID || !slices.Equal(v.Bricks, r.Before)):
 		return nil, beingChanged(r.Volume)
 	}
+	if err := r.checkShrinkage(v); err != nil {
+		return nil, err
+	}
 	for i, b := range r.Bricks {
 		if b.Device == "" { // the clone of a brick that was named by hand
 			if err := cmp.Or(s.checkPlace(r.Bricks, i), s.checkOutsideDevices(b)); err != nil {
@@ -141,7 +146,7 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 	next.Reservations = put(s.Reservations, r.Volume, r)
 	uses := next.Uses()
 	for _, b := range slices.Concat(r.Bricks, r.Growth) {
-		if d := s.Devices[b.Device]; d != nil && uses[d.ID].Promised > d.Size {
+		if d := s.Devices[b.Device]; d != nil && uses[d.ID].Promised-r.shrinkageOn(d.ID) > d.Size {
 			return nil, refuse("No space: device %s is allocated to other volumes", d.Name())
 		}
 	}
@@ -154,7 +159,7 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 		}
 	}
 	if len(r.Bricks) == 0 && v != nil {
-		return s.with(v, func(v *Volume) { v.Bricks = r.grown(v.Bricks) }), nil
+		return s.with(v, func(v *Volume) { v.Bricks = r.resized(v.Bricks) }), nil
 	}
 	return next, nil
 }
@@ -191,12 +196,15 @@ func (b Brick) placeIn(list []Brick) int {
 	return slices.IndexFunc(list, func(c Brick) bool { return c.Node == b.Node && c.Path == b.Path })
 }
 
-// grown returns a copy of bricks with the Growth added.
-func (r *Reservation) grown(bricks []Brick) []Brick {
+// resized returns a copy of bricks with the Growth and the Shrinkage applied.
+func (r *Reservation) resized(bricks []Brick) []Brick {
 	bricks = slices.Clone(bricks)
-	for _, g := range r.Growth {
-		if i := slices.IndexFunc(bricks, func(b Brick) bool { return b.ID == g.ID }); i >= 0 { // it may have moved
-			bricks[i].Size += g.Size
+	for i, b := range bricks {
+		same := func(c Brick) bool { return c.ID == b.ID } // it may have moved
+		if k := slices.IndexFunc(r.Growth, same); k >= 0 {
+			bricks[i].Size += r.Growth[k].Size
+		} else if k := slices.IndexFunc(r.Shrinkage, same); k >= 0 {
+			bricks[i].Size -= r.Shrinkage[k].Size
 		}
 	}
 	return bricks
@@ -312,5 +320,5 @@ func (s *State) withSpace(v *Volume, c *ChangeBricks) (next *State, after []Bric
 		return nil, nil, beingChanged(v.Name)
 	}
 	next.Reservations = drop(s.Reservations, v.Name)
-	return next, r.grown(after), nil
+	return next, r.resized(after), nil
 }

@@ -145,6 +145,7 @@ type Volume struct {
 	// Provision is nil if the bricks were named by hand.
 	Provision *Provision `json:"provision,omitempty"`
 	Rebuilds  []Rebuild  `json:"rebuilds,omitempty"`
+	Split     *Split     `json:"split,omitempty"`
 	// Starts counts the commands that may have started its bricks, which tells their restarts from crashes.
 	Starts uint64 `json:"starts,omitempty"`
 

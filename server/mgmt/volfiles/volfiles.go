@@ -26,6 +26,7 @@ func Definition(v *store.Volume) *volgen.Volume {
 		Graph: v.Graph, Gone: v.Gone, Sets: v.SetNumbers(), Options: map[string]string{}}
 	for i := range v.Bricks {
 		g.Bricks = append(g.Bricks, Brick(&v.Bricks[i]))
+		g.Bricks[i].Size = v.EnforcedSize(i)
 	}
 	g.LastSnapshot, g.Timeline, g.FencingToken = v.LastSnapshot, v.Timeline, v.FencingToken
 	for _, n := range v.Snapshots {

@@ -38,6 +38,8 @@ func (vs *Volumes) workersOf(j *store.Job) workers {
 		return &vs.outgoingMoves
 	} else if j.Kind == store.JobGeo {
 		return coordinators{vs}
+	} else if j.Kind == store.JobSplit {
+		return splitters{coordinators{vs}}
 	} else if j.Kind == string(mgmt.TreeCheck) {
 		return treeCheckers{coordinators{vs}}
 	}

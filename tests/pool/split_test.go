@@ -1,0 +1,154 @@
+package pool
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/tier"
+)
+
+// A filledPool has one volume that takes all of three servers, and a fourth server that was added later.
+type filledPool struct {
+	*pool
+	files int
+}
+
+const splitFileSize = 200 << 10
+
+func (p *filledPool) file(i int) string { return fmt.Sprintf("%s/d%d/f%d", p.mnt, i%5, i) }
+
+// newFilledPool creates a volume of size MiB on devices of 100 MiB, and stores used MiB in it.
+func newFilledPool(t *testing.T, kind string, size, used int) *filledPool {
+	p := &filledPool{newPool(t, 4), used << 20 / splitFileSize}
+	p.probeAll()
+	for _, n := range p.nodes[:3] {
+		n.addDevice("d1", "size", "100M")
+	}
+	p.nodes[0].do("volume create vol size %dM %s", size, kind)
+	p.mount("vol")
+	p.sh("cd %s && mkdir d0 d1 d2 d3 d4", p.mnt)
+	for i := range p.files {
+		if err := os.WriteFile(p.file(i), content(p.file(i), splitFileSize), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.nodes[3].addDevice("d1", "size", "100M")
+	return p
+}
+
+// expand runs that command on n in the background.
+func (p *filledPool) expand(n *node, size int) (result func() (string, error)) {
+	var wg sync.WaitGroup
+	var out []byte
+	var err error
+	wg.Go(func() {
+		out, err = in(p.t.Context(), n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"), "volume", "expand", "vol",
+			"size", fmt.Sprint(size, "M")).CombinedOutput()
+	})
+	p.t.Cleanup(wg.Wait)
+	return func() (string, error) { wg.Wait(); return string(out), err }
+}
+
+// isWhole checks the files, and that the bricks neither hold more than their sizes nor overcommit their devices.
+func (p *filledPool) isWhole() {
+	p.t.Helper()
+	for i := range p.files {
+		if got, err := os.ReadFile(p.file(i)); !bytes.Equal(got, content(p.file(i), splitFileSize)) {
+			p.t.Fatalf("%s has %d wrong bytes: %v", p.file(i), len(got), err)
+		}
+	}
+	p.healed("vol")
+	p.eventually(patience, p.drift)
+	h, err := call(p.nodes[0], mgmt.PoolHealth, &mgmt.HealthReq{Fresh: true})
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	for _, d := range h.Devices {
+		if d.Promised > d.Size {
+			p.t.Errorf("device %s:%s has %d bytes, and bricks of %d", d.Host, d.Path, d.Size, d.Promised)
+		}
+	}
+	for _, b := range h.Bricks {
+		if !b.Arbiter && b.Used > b.Room.Total {
+			p.t.Errorf("brick %s holds %d of %d bytes", b.Name(), b.Used, b.Room.Total)
+		}
+	}
+}
+
+func TestOneVolumeUsesFourthServer(t *testing.T) {
+	tier.All(t)
+	for _, c := range []struct {
+		kind             string
+		size, used, goal int // MiB
+	}{
+		{"replica 3", 100, 85, 130},
+		{"replica 2 arbiter 1", 148, 120, 190},
+		{"disperse 3 redundancy 1", 200, 150, 260},
+	} {
+		t.Run(c.kind, func(t *testing.T) {
+			p := newFilledPool(t, c.kind, c.size, c.used)
+			first, stop := p.nodes[0], p.keepWriting()
+			result := p.expand(first, c.goal)
+			first.prints("job list", "rebalance", "split")
+			first.prints("pool plan", fmt.Sprintf("is being split to reach %dMiB", c.goal))
+			first.refuses("is being split", "snapshot create now vol")
+
+			// The job outlasts its command and each daemon, and so the leader and the one that takes the steps.
+			for _, n := range p.nodes {
+				n.kill()
+			}
+			result()
+			for _, n := range p.nodes {
+				n.start()
+			}
+			p.connected()
+			leader := first.leader()
+			leader.kill()
+			other := p.nodes[leader.number%4]
+			other.prints("job list", "split of vol: brick .* is offline")
+			leader.start()
+			if out, err := p.expand(other, c.goal)(); err != nil {
+				t.Fatal(out, err)
+			}
+			first.prints("events", "is growing from", fmt.Sprintf("has grown to %dMiB", c.goal))
+			t.Log(first.do("job history"), "\n", first.do("device list"))
+			stop()
+			p.isWhole()
+			_, used := p.df()
+			free := c.goal - int(used>>20)
+			p.fill("more", free-7, free)
+		})
+	}
+}
+
+func TestSplitThatCannotWork(t *testing.T) {
+	tier.All(t)
+	p := newFilledPool(t, "replica 3", 100, 1)
+	first := p.nodes[0]
+	first.refuses("only have free space for 33.3MiB", "volume expand vol size 140M")
+	first.do("snapshot create old vol no-timestamp")
+	first.refuses("Delete the volume's snapshots first", "volume expand vol size 130M")
+	first.do("snapshot delete old")
+	p.sh("head -c 98M /dev/zero >%s/large", p.mnt)
+	first.refuses("too full", "volume expand vol size 130M")
+
+	// No set is going to be large enough for this file.
+	p.sh("truncate -s 60M %s/large", p.mnt)
+	if out, err := p.expand(first, 130)(); err == nil || !strings.Contains(out, "files too large to move") {
+		t.Fatal(out, err)
+	}
+	first.prints("events", "warning +Volume vol has grown to only")
+	p.sh("head -c 60M /dev/zero | cmp - %s/large && rm %[1]s/large", p.mnt)
+	if out, err := p.expand(first, 130)(); err != nil {
+		t.Fatal(out, err)
+	}
+	if bricks := first.bricksOf("vol"); len(bricks) != 4*3 {
+		t.Errorf("the volume has %v, want four sets", bricks)
+	}
+	p.isWhole()
+}
