@@ -43,7 +43,7 @@ func volumeCommands() []command {
 			examples: []string{"volume clone data data-copy"}},
 		{pattern: "volume expand <VOLNAME> {size <SIZE> | by <SIZE>}",
 			help:  "grow a volume that was created by size",
-			group: groupVolumes, run: (*cli).volumeExpand,
+			group: groupVolumes, long: true, run: (*cli).volumeExpand,
 			examples: []string{"volume expand data size 200G", "volume expand data by 50G"}},
 		{pattern: "volume delete <VOLNAME>",
 			help:  "delete volume specified by <VOLNAME>",

@@ -87,7 +87,11 @@ func (c *cli) volumeExpand(ctx context.Context, args []string) error {
 	if err := cmp.Or(err, badSize, badBy); err != nil || len(with) != 1 {
 		return cmp.Or(err, error(usage{}))
 	}
+	stop := c.watchCopying(ctx, name, func(j *mgmt.Job) bool { // there are jobs only if the volume has to be split
+		return j.Ended.IsZero() && (j.MovesFiles() || j.Kind == mgmt.JobSplit && j.State != mgmt.JobRuns)
+	})
 	v, err := mgmt.VolumeExpand.Call(ctx, c.conn, &mgmt.ExpandReq{Name: name, Size: size, By: by})
+	stop()
 	if err == nil && size > 0 && v.Size >= size+1<<20 { // less may be a set that was rounded up
 		err = mgmt.BadRequest("its size is already %s, and volumes cannot shrink", mgmt.FormatSize(v.Size))
 	}

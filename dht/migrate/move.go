@@ -147,7 +147,9 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 			return false, 0, err
 		}
 	}
-	if j.lacksSpace(ctx, f) {
+	need := int64(subvols.Occupied(&f.Iatt))
+	defer m.incoming[to].Add(-need)
+	if j.lacksSpace(ctx, f, uint64(m.incoming[to].Add(need))) {
 		j.discardLeftover(ctx, f)
 		j.To, j.displaced = m.vol.MostFree(m.vol.Space(ctx, &j.own), from, subvols.Occupied(&f.Iatt)), true
 		if m.vol.Stays[from] || j.To < 0 {
@@ -259,9 +261,10 @@ func (j *job) leftover(ctx context.Context, f *handover.File) uint64 {
 	return subvols.Occupied(&r.Iatt)
 }
 
-// lacksSpace reports whether the file would fill the target. A leftover copy does not count, as it will be overwritten.
-func (j *job) lacksSpace(ctx context.Context, f *handover.File) bool {
-	stats, need := j.Vol.Space(ctx, &j.own), subvols.Occupied(&f.Iatt)
+// lacksSpace reports whether need bytes, which include the file, would fill the target. A leftover copy does not count,
+// as it will be overwritten.
+func (j *job) lacksSpace(ctx context.Context, f *handover.File, need uint64) bool {
+	stats := j.Vol.Space(ctx, &j.own)
 	return j.To < len(stats) && j.Vol.FullWith(stats[j.To], need) &&
 		j.Vol.FullWith(stats[j.To], need-min(need, j.leftover(ctx, f)))
 }

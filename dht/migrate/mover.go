@@ -24,6 +24,9 @@ type Mover struct {
 	vol *handover.Volume
 	// scanned holds the latest result of handover.Volume.Scan for each subvolume. The maps are never modified.
 	scanned []atomic.Pointer[map[fop.GFID][]fop.Link]
+	// incoming has the bytes of the files that Migrate is moving to each subvolume. Bricks do not hold movers to their
+	// size limits, so large files that each fit could otherwise fill a disk together.
+	incoming []atomic.Int64
 }
 
 // Over returns a Mover that works through x, or false if x is not a distribute translator.
@@ -33,7 +36,8 @@ func Over(x xlator.Xlator) (*Mover, bool) {
 		return nil, false
 	}
 	v := d.Handover()
-	return &Mover{v.Tree, v.Finder, v, make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs))}, true
+	return &Mover{v.Tree, v.Finder, v, make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs)),
+		make([]atomic.Int64, len(v.Subs))}, true
 }
 
 // Offline lists the subvolumes that are offline. No layout is changed without them.

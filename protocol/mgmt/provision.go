@@ -23,7 +23,8 @@ var (
 	// VolumeProvision creates a volume, and returns when it serves. A volume of that name, size and number of copies
 	// that exists is returned. Codes: CodeExists if it differs, CodeNoSpace, CodeBadRequest.
 	VolumeProvision = Method[ProvisionReq, *Volume]{"volume provision", Root}
-	// VolumeExpand raises a volume's size; one that is as large already stays as it is. Codes: CodeNoVolume,
+	// VolumeExpand raises a volume's size; one that is as large already stays as it is. If the volume has to be split
+	// for that, the call returns when that job has ended, and the job outlasts it. Codes: CodeNoVolume,
 	// CodeNoSpace, CodeBadRequest if it has no size.
 	VolumeExpand = Method[ExpandReq, *Volume]{"volume expand", Root}
 	// VolumeDestroy stops a provisioned volume, forgets it and deletes its files. Codes: CodeNoVolume, CodeInUse,
@@ -32,9 +33,12 @@ var (
 	// VolumeClone creates a volume with the files that another has at one moment, on the same devices. A clone of that
 	// name, source and size that exists is returned. Codes: CodeNoVolume, CodeExists, CodeNoSpace, CodeBadRequest.
 	VolumeClone = Method[CloneReq, *Volume]{"volume clone", Root}
-	// VolumeCapacity tells the size of the largest volume that can be made.
+	// VolumeCapacity tells the size of the largest new volume. One that exists may be able to grow by more.
 	VolumeCapacity = Method[Placement, *CapacityReply]{"volume capacity", Root}
 )
+
+// JobSplit is the kind of job that gives space of a volume's sets to new ones, for VolumeExpand.
+const JobSplit = "split"
 
 // Codes of Error for these commands.
 const (

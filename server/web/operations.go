@@ -28,7 +28,7 @@ func operations() []*operation {
 		op("GET /audit", mgmt.AuditList, "List audit trail"),
 		op("GET /logins", mgmt.LoginList, "List logins"),
 		op("GET /capacity?replica&arbiter&redundancy&tags&zones&strictZones", mgmt.VolumeCapacity,
-			"Show largest possible volume"),
+			"Show largest possible new volume"),
 
 		op("GET /node", mgmt.NodeInfo, "Show this node"),
 		op("POST /cluster/rekey", mgmt.ClusterRekey, "Give pool new secret"),

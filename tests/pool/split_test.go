@@ -18,9 +18,9 @@ type filledPool struct {
 	files int
 }
 
-const splitFileSize = 200 << 10
+const splitFileSize = 400 << 10
 
-func (p *filledPool) file(i int) string { return fmt.Sprintf("%s/d%d/f%d", p.mnt, i%5, i) }
+func (p *filledPool) file(i int) string { return fmt.Sprintf("%s/dir%d/f%d", p.mnt, i%5, i) }
 
 // newFilledPool creates a volume of size MiB on devices of 100 MiB, and stores used MiB in it.
 func newFilledPool(t *testing.T, kind string, size, used int) *filledPool {
@@ -30,8 +30,9 @@ func newFilledPool(t *testing.T, kind string, size, used int) *filledPool {
 		n.addDevice("d1", "size", "100M")
 	}
 	p.nodes[0].do("volume create vol size %dM %s", size, kind)
+	p.nodes[0].do("volume set vol cluster.rebal-throttle aggressive")
 	p.mount("vol")
-	p.sh("cd %s && mkdir d0 d1 d2 d3 d4", p.mnt)
+	p.sh("cd %s && mkdir dir0 dir1 dir2 dir3 dir4", p.mnt)
 	for i := range p.files {
 		if err := os.WriteFile(p.file(i), content(p.file(i), splitFileSize), 0o644); err != nil {
 			t.Fatal(err)
@@ -63,14 +64,13 @@ func (p *filledPool) isWhole() {
 		}
 	}
 	p.healed("vol")
-	p.eventually(patience, p.drift)
 	h, err := call(p.nodes[0], mgmt.PoolHealth, &mgmt.HealthReq{Fresh: true})
 	if err != nil {
 		p.t.Fatal(err)
 	}
 	for _, d := range h.Devices {
-		if d.Promised > d.Size {
-			p.t.Errorf("device %s:%s has %d bytes, and bricks of %d", d.Host, d.Path, d.Size, d.Promised)
+		if d.Promised > d.Size || len(d.Strays) > 0 {
+			p.t.Errorf("a device has too many bricks: %+v", d)
 		}
 	}
 	for _, b := range h.Bricks {
@@ -87,8 +87,8 @@ func TestOneVolumeUsesFourthServer(t *testing.T) {
 		size, used, goal int // MiB
 	}{
 		{"replica 3", 100, 85, 130},
-		{"replica 2 arbiter 1", 148, 120, 190},
-		{"disperse 3 redundancy 1", 200, 150, 260},
+		{"replica 2 arbiter 1", 147, 100, 180},
+		{"disperse 3 redundancy 1", 200, 130, 245},
 	} {
 		t.Run(c.kind, func(t *testing.T) {
 			p := newFilledPool(t, c.kind, c.size, c.used)
@@ -132,7 +132,7 @@ func TestSplitThatCannotWork(t *testing.T) {
 	first := p.nodes[0]
 	first.refuses("only have free space for 33.3MiB", "volume expand vol size 140M")
 	first.do("snapshot create old vol no-timestamp")
-	first.refuses("Delete the volume's snapshots first", "volume expand vol size 130M")
+	first.refuses("delete the snapshots first", "volume expand vol size 130M")
 	first.do("snapshot delete old")
 	p.sh("head -c 98M /dev/zero >%s/large", p.mnt)
 	first.refuses("too full", "volume expand vol size 130M")

@@ -89,6 +89,7 @@ func newPacking(devices []mgmt.Device, rule mgmt.Placement, bricks []Brick) *pac
 		}
 		p.sets = append(p.sets, set)
 	}
+	p.usable = slices.DeleteFunc(p.usable, func(d *mgmt.Device) bool { return d.Free < p.share(p.Replica-1, p.least) })
 	for _, d := range p.usable {
 		if p.takes(d, 0, 0) {
 			p.forCopies[d.ID] = d.Free - uint64(p.Arbiter)*d.Free/ArbiterShare

@@ -20,8 +20,8 @@ const (
 )
 
 // Step returns the bricks that a volume can have next on its way to target, or nil if its sets are too full for that.
-// The way ends when the volume is as large as target, even if its sets could have stayed larger than planned. used is
-// what each of bricks holds. The error says that the devices no longer have space for target.
+// The way ends when the volume is as large as target, even if some sets have shrunk less than planned. used is what
+// each of bricks holds. The error says that the devices no longer have space for target.
 func Step(devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, used []uint64, target []Brick) ([]Brick, error) {
 	w := newWay(devices, rule, bricks, target)
 	if !w.fits(w.at(wholeWay, wholeWay)) {

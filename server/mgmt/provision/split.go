@@ -39,8 +39,8 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 		err = p.checkFirstStep(ctx, v, target)
 	}
 	if err != nil {
-		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: fmt.Sprintf(
-			"No space: volume %s can reach %s only if files move between its sets. %v", v.Name, mgmt.FormatSize(size), err)}
+		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: fmt.Sprintf("No space: volume %s can reach %s only if "+
+			"files move between its sets, but %v", v.Name, mgmt.FormatSize(size), err)}
 	}
 	if err := p.pool.SameVersions(); err != nil {
 		return err
@@ -59,12 +59,10 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 // checkFirstStep refuses a split that could not even begin. With several sets, a rebalance may yet help.
 func (p *Provisioner) checkFirstStep(ctx context.Context, v *store.Volume, target []placement.Brick) error {
 	next, err := p.nextStep(ctx, v, target)
-	if err != nil {
-		return fmt.Errorf("That cannot begin now: %w", err)
-	} else if next == nil && len(v.Bricks) == v.Replica {
-		return errors.New("It is too full for that to begin; delete files until about 5 % of it is free")
+	if err == nil && next == nil && len(v.Bricks) == v.Replica {
+		return errors.New("it is too full to begin; delete files until about 5 % of it is free")
 	}
-	return nil
+	return err
 }
 
 // awaitSplit waits until the volume called name has size bytes, or says why its split has ended before.
@@ -97,9 +95,6 @@ func (p *Provisioner) runSplits(ctx context.Context) {
 
 // advanceSplit does the next round of a volume's split if that is due, and records the outcome.
 func (p *Provisioner) advanceSplit(ctx context.Context, name string) error {
-	if err := p.pool.CatchUp(ctx); err != nil {
-		return err
-	}
 	s := p.pool.State()
 	v, j := s.Volumes[name], s.Job(name, store.JobSplit, "")
 	if j == nil || j.State != store.JobRuns || j.Paused || j.Parts[len(j.Parts)-1].Node != p.pool.Self() {
@@ -149,6 +144,7 @@ func (p *Provisioner) splitRound(
 		if err := p.takeStep(ctx, v, j, *split, next); err != nil {
 			return err
 		}
+		p.volumes.AwaitLimits(ctx, v.Name)
 		// The step that adds sets is a short one, so another follows at once. The last one needs no more space.
 		if len(next) > len(v.Bricks) || placement.SizeOf(planner.RuleOf(v), next) >= split.Size {
 			return nil
@@ -163,11 +159,12 @@ func (p *Provisioner) splitRound(
 
 // checkAtRest returns what else is changing the bricks of v or their space, or nil.
 func checkAtRest(s *store.State, v *store.Volume) error {
+	moves := func(b store.Brick) bool { return s.MoveOf(v, b) != nil }
 	unused := func(x store.Discard) bool { return x.VolumeID == v.ID && x.Unused }
 	switch {
 	case v.Status != store.Started:
 		return errors.New("the volume is not started")
-	case len(v.Rebuilds) > 0 || slices.ContainsFunc(v.Bricks, func(b store.Brick) bool { return s.MoveOf(v, b) != nil }):
+	case len(v.Rebuilds) > 0 || slices.ContainsFunc(v.Bricks, moves):
 		return errors.New("one of its bricks is being rebuilt or moved")
 	case s.Reservations[v.Name] != nil || slices.ContainsFunc(s.Discards, unused):
 		return errors.New("new bricks of the volume are being created or cleaned up")
@@ -216,8 +213,9 @@ func (p *Provisioner) takeStep(
 		}
 	}
 	plan := func(s *store.State, _ []mgmt.Device) (*store.Reservation, error) {
-		if slices.ContainsFunc(next, func(b placement.Brick) bool { return b.Device != "" && s.Devices[b.Device] == nil }) {
-			return nil, errors.New("one of its devices has been removed")
+		removed := func(b placement.Brick) bool { return s.Devices[b.Device] == nil }
+		if slices.ContainsFunc(next[len(v.Bricks):], removed) {
+			return nil, errors.New("a device for the new sets has been removed")
 		}
 		return resizing(s, v, next), nil
 	}

@@ -52,9 +52,9 @@ func (s *State) startSplit(v *Volume, c *ChangeJob) (*State, error) {
 func (v *Volume) CheckSplittable() error {
 	switch {
 	case v.Status != Started:
-		return refuse("Start the volume first")
+		return refuse("the volume is not started")
 	case len(v.Snapshots) > 0:
-		return refuse("Delete the volume's snapshots first, since they would keep the space of the files that move")
+		return refuse("its snapshots would keep the space of those files; delete the snapshots first")
 	}
 	return nil
 }
