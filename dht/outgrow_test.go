@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -117,6 +118,32 @@ func TestOutgrow(t *testing.T) {
 	}
 	if at := holder(t, subs, g); !slices.Equal(at, []int{2}) {
 		t.Errorf("the file with room is on subvolumes %v", at)
+	}
+}
+
+// Bricks do not hold a mover to their size limits, so it has to count the files that it is still copying.
+func TestConcurrentMovesShareTheFreeSpace(t *testing.T) {
+	subs := newSmallSubs(t, "4MB", "4MB")
+	d := newDHT(t, subs)
+	dir, other := dirs(t, d, fop.RootGFID, "dir"), dirs(t, d, fop.RootGFID, "other")
+	first, _ := misplacedWith(t, d, dir, 1<<20)
+	second, _ := misplacedWith(t, d, other, 1<<20)
+	_, _, filler := fileOn(t, d, dir, 1, "filler", 0)
+	must(t, write(filler, 0, strings.Repeat("x", 1900<<10))) // both files fit the disk, but only one min-free-disk
+	var m *migrate.Mover
+	var copying atomic.Bool
+	var err error
+	mover := ruled(t, subs, 1, func(_ int, op fop.Fop, _ any) (a faults.Action) {
+		if op == fop.OpWritev && !copying.Swap(true) {
+			_, _, err = m.Migrate(ctx, other, second, nil)
+		}
+		return a
+	})
+	mover.moves.CopiedAhead = 0
+	m = mover.mover()
+	m.Migrate(ctx, dir, first, nil)
+	if err != migrate.ErrFull {
+		t.Errorf("the second file: %v", err)
 	}
 }
 

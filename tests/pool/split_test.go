@@ -137,13 +137,13 @@ func TestSplitThatCannotWork(t *testing.T) {
 	p.sh("head -c 98M /dev/zero >%s/large", p.mnt)
 	first.refuses("too full", "volume expand vol size 130M")
 
-	// No set is going to be large enough for this file.
+	// No set is going to be large enough for this file. It can still grow afterwards.
 	p.sh("truncate -s 60M %s/large", p.mnt)
 	if out, err := p.expand(first, 130)(); err == nil || !strings.Contains(out, "files too large to move") {
 		t.Fatal(out, err)
 	}
 	first.prints("events", "warning +Volume vol has grown to only")
-	p.sh("head -c 60M /dev/zero | cmp - %s/large && rm %[1]s/large", p.mnt)
+	p.sh("cd %s && head -c 20M /dev/zero >>large && head -c 80M /dev/zero | cmp - large && rm large", p.mnt)
 	if out, err := p.expand(first, 130)(); err != nil {
 		t.Fatal(out, err)
 	}

@@ -17,6 +17,8 @@ const (
 	wholeWay = 1 << 60
 	// A step has to enlarge the volume by this fraction to be worth a rebalance.
 	leastStep = 500
+	// A brick that shrinks keeps this fraction of its free space for applications.
+	keptShare = 4
 )
 
 // Step returns the bricks that a volume can have next on its way to target, or nil if its sets are too full for that.
@@ -28,19 +30,11 @@ func Step(devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, used []uin
 		return nil, noSpace("the devices no longer have the space that the new sets need; see 'gofs device list'")
 	}
 	// Applications cannot use new sets until all clients know them, so the old ones keep more in that step.
-	keep := uint64(4)
+	keep := uint64(keptShare)
 	if len(target) > len(bricks) {
-		keep = 2
+		keep /= 2
 	}
-	shrunk := largest(wholeWay, func(k uint64) bool {
-		for i, b := range w.at(k, 0)[:len(bricks)] {
-			was := bricks[i].Size
-			if margin := max((was-min(was, used[i]))/keep, was/100); b.Size < was && b.Size < used[i]+margin {
-				return false
-			}
-		}
-		return true
-	})
+	shrunk := w.shrinkable(used, keep)
 	reaches := func(bricks []Brick) bool { return SizeOf(rule, bricks) >= SizeOf(rule, target) }
 	grown := min(largest(wholeWay, func(k uint64) bool { return w.fits(w.at(shrunk, k)) }),
 		largest(wholeWay, func(k uint64) bool { return !reaches(w.at(shrunk, k)) })+1)
@@ -49,6 +43,21 @@ func Step(devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, used []uin
 		return nil, nil
 	}
 	return next, nil
+}
+
+// StepBack returns bricks with which the sets that have shrunk since before regain most of the space that the others
+// have not used, or nil. The volume gets smaller, but not smaller than it was before.
+func StepBack(devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, used []uint64, before []Brick) []Brick {
+	w := newWay(devices, rule, bricks, slices.Concat(before, bricks[len(before):]))
+	for i := len(before); i < len(bricks); i++ {
+		w.to[i].Size = w.share(i%w.Replica, LeastSize)
+	}
+	shrunk := w.shrinkable(used, keptShare)
+	next := w.at(shrunk, largest(wholeWay, func(k uint64) bool { return w.fits(w.at(shrunk, k)) }))
+	if shrunk == 0 || !w.fits(next) || SizeOf(rule, next) < SizeOf(rule, before) {
+		return nil
+	}
+	return next
 }
 
 // A way leads from the bricks of a volume to those that it is to have.
@@ -81,6 +90,19 @@ func (w *way) at(shrunk, grown uint64) []Brick {
 		}
 	}
 	return out
+}
+
+// shrinkable is how far the bricks that shrink can go, if each keeps 1/keep of its free space, and 1 % of its size.
+func (w *way) shrinkable(used []uint64, keep uint64) uint64 {
+	return largest(wholeWay, func(k uint64) bool {
+		for i, b := range w.at(k, 0)[:len(w.from)] {
+			was := w.from[i].Size
+			if margin := max((was-min(was, used[i]))/keep, was/100); b.Size < was && b.Size < used[i]+margin {
+				return false
+			}
+		}
+		return true
+	})
 }
 
 // fraction is n × k / wholeWay, without overflow.

@@ -45,13 +45,13 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 	if err := p.pool.SameVersions(); err != nil {
 		return err
 	}
-	split := &store.Split{Size: size}
+	split := &store.Split{Size: size, Before: v.Bricks}
 	for _, b := range target {
 		split.Target = append(split.Target, store.Brick{Device: b.Device, Size: b.Size})
 	}
 	now := time.Now().UTC().Truncate(time.Second)
 	j := &store.Job{ID: fop.NewGFID().String(), Kind: store.JobSplit, Began: now, State: store.JobWaits}
-	return p.changeSplit(ctx, v, j, &store.ChangeJob{Do: store.StartJob, New: j, Before: v.Bricks, Split: split},
+	return p.changeSplit(ctx, v, j, &store.ChangeJob{Do: store.StartJob, New: j, Split: split},
 		splitEvent(v, mgmt.Notice, "split-started", "Volume %s is growing from %s to %s, for which it is split into "+
 			"%d sets.", v.Name, mgmt.FormatSize(v.Size()), mgmt.FormatSize(size), len(target)/v.Replica))
 }
@@ -107,7 +107,7 @@ func (p *Provisioner) advanceSplit(ctx context.Context, name string) error {
 	split.Limits, split.Waiting = nil, ""
 	err := p.splitRound(ctx, s, v, j, &split)
 	if errors.As(err, new(splitFailure)) {
-		return p.endSplit(ctx, v, j, err.Error())
+		return p.endSplit(ctx, cmp.Or(p.pool.State().Volumes[name], v), j, err.Error())
 	} else if err != nil {
 		split.Waiting = err.Error()
 	}
@@ -137,6 +137,9 @@ func (p *Provisioner) splitRound(
 	case err != nil:
 		return err
 	case next == nil && (split.Rebalance != "" || len(v.Bricks) == v.Replica):
+		if err := p.stepBack(ctx, v, j, *split); err != nil {
+			return err
+		}
 		return splitFailure{errors.New("its sets are too full to give up space, or their files too large to move; " +
 			"delete some, and expand it again")}
 	case next != nil:
@@ -144,7 +147,6 @@ func (p *Provisioner) splitRound(
 		if err := p.takeStep(ctx, v, j, *split, next); err != nil {
 			return err
 		}
-		p.volumes.AwaitLimits(ctx, v.Name)
 		// The step that adds sets is a short one, so another follows at once. The last one needs no more space.
 		if len(next) > len(v.Bricks) || placement.SizeOf(planner.RuleOf(v), next) >= split.Size {
 			return nil
@@ -191,6 +193,20 @@ func (p *Provisioner) nextStep(
 	return placement.Step(devices, planner.RuleOf(v), spaceOf(v.Bricks), used, target)
 }
 
+// stepBack returns unused space to the sets that have shrunk. A file that could not move may need it to grow.
+func (p *Provisioner) stepBack(ctx context.Context, v *store.Volume, j *store.Job, split store.Split) error {
+	used, err := p.volumes.Usage(ctx, v)
+	if err != nil {
+		return err
+	}
+	devices := describeDevices(p.pool.State(), p.survey(ctx, false))
+	next := placement.StepBack(devices, planner.RuleOf(v), spaceOf(v.Bricks), used, spaceOf(split.Before))
+	if next == nil {
+		return nil
+	}
+	return p.takeStep(ctx, v, j, split, next)
+}
+
 // takeStep gives v the bricks of next.
 func (p *Provisioner) takeStep(
 	ctx context.Context, v *store.Volume, j *store.Job, split store.Split, next []placement.Brick) error {
@@ -219,7 +235,11 @@ func (p *Provisioner) takeStep(
 		}
 		return resizing(s, v, next), nil
 	}
-	return p.withSpace(ctx, v.Name, plan, func(r *store.Reservation) error { return p.addSets(ctx, v, r) })
+	err = p.withSpace(ctx, v.Name, plan, func(r *store.Reservation) error { return p.addSets(ctx, v, r) })
+	if err == nil {
+		p.volumes.AwaitLimits(ctx, v.Name)
+	}
+	return err
 }
 
 // endSplit ends the job; failure is "" if it has reached its target.
@@ -251,12 +271,12 @@ func splitEvent(v *store.Volume, severity mgmt.Severity, kind, format string, a 
 }
 
 // plannedSplits describes the splits for the pool's plan, each as a move out of the first brick that is to shrink.
-func plannedSplits(s *store.State) (plan []mgmt.Move) {
+func plannedSplits(s *store.State) (plan []mgmt.PlanItem) {
 	for v, j := range s.AllJobs() {
 		if j.Kind != store.JobSplit || !j.Active() {
 			continue
 		}
-		m := mgmt.Move{Volume: v.Name, Live: true, Job: j.ID, State: mgmt.MoveRunning, Waiting: v.Split.Waiting,
+		m := mgmt.PlanItem{Volume: v.Name, Live: true, Job: j.ID, State: mgmt.ItemRunning, Waiting: v.Split.Waiting,
 			To: fmt.Sprintf("%d sets", len(v.Split.Target)/v.Replica), Reason: fmt.Sprintf(
 				"the volume is being split to reach %s, and has %s", mgmt.FormatSize(v.Split.Size),
 				mgmt.FormatSize(v.Size()))}
@@ -269,7 +289,7 @@ func plannedSplits(s *store.State) (plan []mgmt.Move) {
 			m.Waiting = fmt.Sprintf("it is paused; gofs job resume %s %s", v.Name, j.Kind)
 		}
 		if m.Waiting != "" {
-			m.State = mgmt.MoveStalled
+			m.State = mgmt.ItemStalled
 		}
 		plan = append(plan, m)
 	}

@@ -211,9 +211,7 @@ type ChangeJob struct {
 	Limit    uint64    `json:"limit,omitempty"`    // of limit
 	Force    bool      `json:"force,omitempty"`    // of commit: what is on the bricks is given up
 
-	// Split is of UpdateSplit, and of the start of a JobSplit. That also has the bricks that the volume must have.
-	Split  *Split  `json:"split,omitempty"`
-	Before []Brick `json:"before,omitempty"`
+	Split *Split `json:"split,omitempty"` // of UpdateSplit, and of the start of a JobSplit
 
 	// These two are of FinishMove, as is Progress. Snapshots are those that the new brick has.
 	Held      string   `json:"held,omitempty"`

@@ -15,6 +15,8 @@ const UpdateSplit = "split"
 // A Split is what a JobSplit does, and how far it is.
 type Split struct {
 	Size uint64 `json:"size"` // that was asked for, in bytes
+	// Before are the bricks of the volume at the start.
+	Before []Brick `json:"before"`
 	// Target has the Device and Size of the bricks at the end: those of the volume, and then those that it still lacks.
 	Target []Brick `json:"target"`
 	// Limits, if set, has a size for each brick, which the brick enforces if it is lower than its own. Nothing else has
@@ -35,7 +37,7 @@ func (v *Volume) EnforcedSize(i int) uint64 {
 
 // startSplit begins a JobSplit, if the volume still has the bricks that it was planned for.
 func (s *State) startSplit(v *Volume, c *ChangeJob) (*State, error) {
-	if s.Reservations[v.Name] != nil || !slices.Equal(v.Bricks, c.Before) {
+	if s.Reservations[v.Name] != nil || !slices.Equal(v.Bricks, c.Split.Before) {
 		return nil, beingChanged(v.Name)
 	}
 	if err := cmp.Or(v.CheckSplittable(), v.CheckSettled()); err != nil {

@@ -17,8 +17,9 @@ func TestSplitTakesOnlyUnusableSpace(t *testing.T) {
 		Provision: &Provision{}}
 	target := append(brick("old", 6), brick("new", 6)...)
 	order := func(do string, limits ...uint64) Command {
-		return Command{ChangeJob: &ChangeJob{Volume: "v", Job: "j", Do: do, Before: brick("old", 12),
-			New: &Job{ID: "j", Kind: JobSplit, State: JobWaits}, Split: &Split{Target: target, Limits: limits}}}
+		return Command{ChangeJob: &ChangeJob{Volume: "v", Job: "j", Do: do,
+			New:   &Job{ID: "j", Kind: JobSplit, State: JobWaits},
+			Split: &Split{Before: brick("old", 12), Target: target, Limits: limits}}}
 	}
 	reserve := func(id string, lost, size uint64) Command {
 		return Command{Reserve: &Reservation{Order: id, Volume: "v", VolumeID: "v", Before: brick("old", 12),
