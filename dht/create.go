@@ -43,14 +43,14 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 	vol, q := n.d.vol, n.q
 	err := n.checkFree(ctx)
 	for err == nil {
-		target := n.hashed
-		if regular {
-			target = vol.Place(n.hashed, vol.Space(ctx, q))
+		target := -1
+		if n.full { // this also renews the numbers below, which may be what led to the full subvolume
+			target = vol.MostFree(vol.AskSpace(ctx, q), n.hashed, newFileSpace)
 		}
-		if n.full {
-			if i := vol.MostFree(vol.AskSpace(ctx, q), n.hashed, newFileSpace); i >= 0 {
-				target = i
-			}
+		if target < 0 && regular {
+			target = vol.Place(n.hashed, vol.Space(ctx, q))
+		} else if target < 0 {
+			target = n.hashed
 		}
 		switch err = n.createOn(ctx, target, &fop.Iatt{GFID: n.gfid, UID: q.Caller.UID, GID: q.Caller.GID}, do); {
 		case err == nil:

@@ -121,8 +121,9 @@ func TestOutgrow(t *testing.T) {
 	}
 }
 
-// Bricks do not hold a mover to their size limits, so it has to count the files that it is still copying.
-func TestConcurrentMovesShareTheFreeSpace(t *testing.T) {
+// Bricks do not hold a mover to their size limits, so it has to count the files that it is copying, and those that
+// it has moved since it last asked for the free space.
+func TestMovesShareTheFreeSpace(t *testing.T) {
 	subs := newSmallSubs(t, "4MB", "4MB")
 	d := newDHT(t, subs)
 	dir, other := dirs(t, d, fop.RootGFID, "dir"), dirs(t, d, fop.RootGFID, "other")
@@ -143,8 +144,30 @@ func TestConcurrentMovesShareTheFreeSpace(t *testing.T) {
 	m = mover.mover()
 	m.Migrate(ctx, dir, first, nil)
 	if err != migrate.ErrFull {
-		t.Errorf("the second file: %v", err)
+		t.Errorf("the second file, during the first: %v", err)
 	}
+	if _, _, err := m.Migrate(ctx, other, second, nil); err != migrate.ErrFull {
+		t.Errorf("the second file, after the first: %v", err)
+	}
+}
+
+// The hashed subvolume is nearly full. The other one is quite full, but was empty when the client last asked.
+func TestCreateFallsBackToHashedSubvolume(t *testing.T) {
+	subs := newSmallSubs(t, "4MB", "4MB")
+	other := newDHT(t, subs)
+	dir := dirs(t, other, fop.RootGFID, "dir")
+	_, _, first := fileOn(t, other, dir, 0, "first", 0)
+	_, _, second := fileOn(t, other, dir, 1, "second", 0)
+	must(t, write(first, 0, strings.Repeat("x", 3800<<10)))
+	d := ruled(t, subs, 1, func(sub int, op fop.Fop, _ any) (a faults.Action) {
+		if sub == 1 && op == fop.OpCreate {
+			a.Err = syscall.EDQUOT
+		}
+		return a
+	})
+	d.vol.Space(ctx, new(req()))
+	must(t, write(second, 0, strings.Repeat("x", 4000<<10)))
+	fileOn(t, d, dir, 0, "new", 0)
 }
 
 // A client can claim any need. That must not let it have a file copied back and forth.

@@ -75,6 +75,9 @@ func (j *job) run(ctx context.Context, claim fop.LockCmd) {
 		if s := j.streams[f]; s != nil {
 			s.close()
 		}
+		if f.State >= handover.Committed {
+			j.Vol.NoteStored(j.To, subvols.Occupied(&f.Iatt))
+		}
 		if f.State == handover.Idle {
 			j.removeCreated(ctx, f)
 		} else if f.State != handover.Done {

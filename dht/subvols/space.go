@@ -52,6 +52,19 @@ func (v *Volume) AskSpace(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	return stats
 }
 
+// NoteStored takes n bytes off the free space that is remembered for a subvolume. A mover stores so much within
+// statfsEvery that it could not go by the old numbers.
+func (v *Volume) NoteStored(sub int, n uint64) {
+	v.disks.mu.Lock()
+	defer v.disks.mu.Unlock()
+	if sub < len(v.disks.stats) && v.disks.stats[sub] != nil {
+		s := *v.disks.stats[sub]
+		s.Bavail -= min(s.Bavail, (n+max(s.Frsize, 1)-1)/max(s.Frsize, 1))
+		v.disks.stats = slices.Clone(v.disks.stats)
+		v.disks.stats[sub] = &s
+	}
+}
+
 // parseMinFree reads option min-free-disk: "10%" or "20GB".
 func parseMinFree(s string) (share float64, size uint64, err error) {
 	if p, ok := strings.CutSuffix(s, "%"); ok {
