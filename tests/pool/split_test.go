@@ -93,25 +93,22 @@ func TestOneVolumeUsesFourthServer(t *testing.T) {
 		t.Run(c.kind, func(t *testing.T) {
 			p := newFilledPool(t, c.kind, c.size, c.used)
 			first, stop := p.nodes[0], p.keepWriting()
-			result := p.expand(first, c.goal)
-			first.prints("job list", "rebalance", "split")
-			first.prints("pool plan", fmt.Sprintf("is being split to reach %dMiB", c.goal))
-			first.refuses("is being split", "snapshot create now vol")
+			leader := first.leader()
+			other := p.nodes[leader.number%4]
+			interrupted := p.expand(leader, c.goal)
+			other.prints("pool plan", fmt.Sprintf("is being split to reach %dMiB", c.goal))
+			other.refuses("is being split", "snapshot create now vol")
+			other.prints("job list", "rebalance", "split")
 
-			// The job outlasts its command and each daemon, and so the leader and the one that takes the steps.
+			// The job outlasts its command, the leader, and whichever daemon takes the steps.
+			leader.kill()
+			interrupted()
+			other.prints("job list", "split of vol: brick .* is offline")
 			for _, n := range p.nodes {
 				n.kill()
-			}
-			result()
-			for _, n := range p.nodes {
 				n.start()
 			}
 			p.connected()
-			leader := first.leader()
-			leader.kill()
-			other := p.nodes[leader.number%4]
-			other.prints("job list", "split of vol: brick .* is offline")
-			leader.start()
 			if out, err := p.expand(other, c.goal)(); err != nil {
 				t.Fatal(out, err)
 			}
