@@ -67,7 +67,7 @@ func globalCommands() []command {
 		{pattern: "top [volume <VOLNAME>] [by {volume|client|brick|file}] " +
 			"[sort {load|operations|read|written|latency}] [interval <SECONDS>] [count <COUNT>]",
 			help:  "show live rates and latency by volume, client, brick and file",
-			group: groupMonitor, noXML: true, run: (*cli).top,
+			group: groupMonitor, noXML: true, long: true, run: (*cli).top,
 			examples: []string{"top", "top volume vol by client", "top by brick sort latency", "top count 5 --json"}},
 	}
 }
