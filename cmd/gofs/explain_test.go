@@ -60,6 +60,11 @@ func stubDaemon(t *testing.T) *mgmt.Client {
 	mgmt.NodeInfo.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.Node, error) {
 		return &mgmt.Node{Host: "s1"}, nil
 	})
+	return serveRoutes(t, routes)
+}
+
+// serveRoutes returns a connection to a daemon that answers routes.
+func serveRoutes(t *testing.T, routes mgmt.Routes) *mgmt.Client {
 	near, far := net.Pipe()
 	var serving sync.WaitGroup
 	serving.Go(func() { mgmt.Serve(t.Context(), far, routes, mgmt.Root, nil) })

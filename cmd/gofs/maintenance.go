@@ -70,7 +70,7 @@ func (c *cli) poolRestart(ctx context.Context, args []string) error {
 				mgmt.TimeLeft(time.Since(began), uint64(i), uint64(len(nodes))).Round(time.Second))
 		}
 		fmt.Fprintln(c.stderr, line+")")
-		err = c.restartNode(ctx, &nodes[i], force)
+		err = c.restartNode(ctx, nodes[i].UUID, force)
 	}
 	if ctx.Err() != nil {
 		err = mgmt.Errorf("it was interrupted, and may have left a server in maintenance; see 'gofs status'")
@@ -103,7 +103,7 @@ func (c *cli) restartOrder(ctx context.Context, force bool) ([]mgmt.NodeHealth, 
 		}
 	}
 	for _, b := range h.Bricks {
-		if b.State == mgmt.BrickOffline { // we would wait for it, and its server's maintenance would prevent its repair
+		if b.State == mgmt.BrickOffline || b.State == mgmt.BrickReset { // we would wait for it
 			return nil, mgmt.Errorf("brick %s is offline; bring it back or replace it first", b.Name())
 		}
 	}
@@ -114,43 +114,56 @@ func (c *cli) restartOrder(ctx context.Context, force bool) ([]mgmt.NodeHealth, 
 // can look healed although it is not.
 const blameTime = 3 * time.Second
 
-// restartNode takes one node through maintenance.
-func (c *cli) restartNode(ctx context.Context, n *mgmt.NodeHealth, force bool) error {
-	maintenance := func(what string) error {
-		q := &mgmt.MaintenanceReq{Name: n.UUID, What: what, AcceptOutage: force, Exclusive: true}
-		return c.insist(ctx, func() error { return mgmt.PeerMaintenance.Do(ctx, c.conn, q) })
-	}
-	if err := maintenance("on"); err != nil {
+// restartNode takes the node with this UUID through maintenance. If the node or one of its bricks has failed since the
+// command began, it waits outside maintenance, which would prevent the repair.
+func (c *cli) restartNode(ctx context.Context, node string, force bool) error {
+	var started time.Time // of the daemon that is to go
+	q := &mgmt.MaintenanceReq{Name: node, What: "on", AcceptOutage: force, Exclusive: true}
+	if err := c.insist(ctx, func() (err error) {
+		if started, err = c.checkServing(ctx, node, time.Time{}); err != nil {
+			return err
+		}
+		return mgmt.PeerMaintenance.Do(ctx, c.conn, q)
+	}); err != nil {
 		return err
 	}
-	fmt.Fprintln(c.stderr, "  restarting")
-	if err := mgmt.PeerRestart.Do(ctx, c.conn, &mgmt.NameReq{Name: n.UUID}); refused(err) {
-		return errors.Join(err, maintenance("off"))
+	endMaintenance := func() error {
+		return mgmt.PeerMaintenance.Do(ctx, c.conn, &mgmt.MaintenanceReq{Name: node, What: "off"})
 	}
-	if err := c.insist(ctx, func() error { return c.checkRestarted(ctx, n) }); err != nil {
+	fmt.Fprintln(c.stderr, "  restarting")
+	if err := mgmt.PeerRestart.Do(ctx, c.conn, &mgmt.NameReq{Name: node}); refused(err) {
+		return errors.Join(err, c.insist(ctx, endMaintenance))
+	}
+	if err := c.insist(ctx, func() error {
+		_, err := c.checkServing(ctx, node, started)
+		return err
+	}); err != nil {
 		return err
 	}
 	sleep.For(ctx, blameTime)
-	return maintenance("off")
+	return c.insist(ctx, endMaintenance)
 }
 
-// checkRestarted returns what is missing until a node has a new daemon, and its bricks serve.
-func (c *cli) checkRestarted(ctx context.Context, was *mgmt.NodeHealth) error {
+// checkServing returns when a node's daemon was started, or what is missing until the node and its bricks serve. A
+// daemon that was started at old does not count.
+func (c *cli) checkServing(ctx context.Context, node string, old time.Time) (started time.Time, _ error) {
 	h, err := mgmt.PoolHealth.Call(ctx, c.conn, &mgmt.HealthReq{Fresh: true, Passive: true})
 	if err != nil {
-		return err
+		return started, err
 	}
-	if !slices.ContainsFunc(h.Nodes, func(n mgmt.NodeHealth) bool {
-		return n.UUID == was.UUID && n.Answers && !n.Started.Equal(was.Started)
-	}) {
-		return errors.New("its daemon is not back yet")
+	i := slices.IndexFunc(h.Nodes, func(n mgmt.NodeHealth) bool { return n.UUID == node })
+	if i < 0 {
+		return started, mgmt.BadRequest("the server has left the pool; run the command again")
+	}
+	if started = h.Nodes[i].Started; !h.Nodes[i].Answers || started.Equal(old) {
+		return started, errors.New("its daemon is not back yet")
 	}
 	for _, b := range h.Bricks {
-		if b.NodeID == was.UUID && b.State == mgmt.BrickOffline {
-			return fmt.Errorf("brick %s is not online yet", b.Name())
+		if b.NodeID == node && b.State == mgmt.BrickOffline {
+			return started, fmt.Errorf("brick %s is not online yet", b.Name())
 		}
 	}
-	return nil
+	return started, nil
 }
 
 // insist repeats a step until it succeeds or ctx ends, and says what it is waiting for.

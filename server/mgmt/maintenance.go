@@ -52,7 +52,9 @@ func (d *daemon) setMaintenance(ctx context.Context, q *mgmt.MaintenanceReq) (*m
 	case q.What != "on":
 		return nil, mgmt.BadRequest("maintenance can be on or off, not %.20q", q.What)
 	case q.Exclusive && len(c.Before) > 0:
-		return nil, &mgmt.Error{Code: mgmt.CodeInUse, Message: d.pool.NameOf(c.Before[0]) + " is in maintenance"}
+		return nil, &mgmt.Error{Code: mgmt.CodeInUse, Message: fmt.Sprintf(
+			"%s is in maintenance; if nobody is working on it, run 'gofs peer maintenance %[1]s off'",
+			d.pool.NameOf(c.Before[0]))}
 	}
 	r, err := d.readiness(ctx, &mgmt.NameReq{Name: node})
 	if err != nil {
