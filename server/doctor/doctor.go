@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// checks are the values of Finding.Check. Findings of one severity come in this order.
+// checks orders the findings of one severity by their Check. Those that are not listed come first.
 var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", "rot-lost", "pool-quorum",
 	"node-away", "brick-down", "unused-consent", "disk-full",
 	"volume-full", "device-unusable", "healer-down", "gateway-down", "heal-off", "job-failed", "certificate", "clock",

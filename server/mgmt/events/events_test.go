@@ -230,6 +230,33 @@ func TestProblems(t *testing.T) {
 	}
 }
 
+func TestWhatIsGoneIsNotSaidToWork(t *testing.T) {
+	play(t, func(s *scene) {
+		s.health.Nodes = append(s.health.Nodes, mgmt.NodeHealth{Peer: mgmt.Peer{UUID: "d", Host: "d"}})
+		s.health.Devices = []mgmt.Device{{NodeID: "a", Host: "a", Path: "/disk", Problem: "dead"}}
+		s.expect("warning node-away", "warning device-unusable")
+		s.health.Nodes, s.health.Devices = s.health.Nodes[:3], nil
+		s.expect("resolved device-unusable", "resolved node-away")
+		for _, e := range s.State().EventsAfter(2) {
+			if !strings.HasPrefix(e.Message, "The pool no longer has") {
+				s.Errorf("the history says %q", e.Message)
+			}
+		}
+	})
+}
+
+func TestQuorumReturns(t *testing.T) {
+	play(t, func(s *scene) {
+		s.bricks[0].State, s.bricks[1].State = mgmt.BrickUnknown, mgmt.BrickUnknown
+		s.expect("critical set-quorum")
+		s.bricks[0].State = mgmt.BrickOnline
+		s.expect("resolved set-quorum")
+		if got := s.State().Events[1].Message; got != "In volume v, set 0 has quorum again." {
+			s.Errorf("the history says %q", got)
+		}
+	})
+}
+
 func TestHistoryIsBounded(t *testing.T) {
 	play(t, func(s *scene) {
 		for range store.MostEvents + 5 {

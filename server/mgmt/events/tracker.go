@@ -215,21 +215,29 @@ func (f *facts) hide(e *store.Event) bool {
 	})
 }
 
-// ending is the message that resolves a problem.
+// ending is the message that resolves a problem. It must not suggest that something works if it is only gone.
 func (f *facts) ending(e *store.Event) string {
 	b, isBrick := f.bricks[e.Subject]
 	_, isNode := f.nodes[e.Node]
+	isDevice := func(d mgmt.Device) bool { return d.Host+":"+d.Path == e.Subject }
+	servesAgain := func(set mgmt.SetHealth) bool { return set.Quorum && fmt.Sprint("set ", set.Number) == e.Subject }
 	switch v := f.volumes[e.Volume]; {
 	case e.Kind == "node-away" && isNode:
 		return "Node " + e.Node + " is back online."
+	case e.Kind == "node-away":
+		return "The pool no longer has a node called " + e.Node + "."
+	case e.Kind == "device-unusable" && !slices.ContainsFunc(f.Devices, isDevice):
+		return "The pool no longer has a device called " + e.Subject + "."
 	case e.Kind == "brick-down" && !isBrick:
 		return fmt.Sprintf("Brick %s is no longer part of volume %s.", e.Subject, e.Volume)
 	case e.Kind == "brick-down":
 		return fmt.Sprintf("Brick %s of volume %s is now %s.", e.Subject, e.Volume, b.State)
 	case e.Kind == "brick-restarted":
 		return fmt.Sprintf("Brick %s of volume %s has not restarted again.", e.Subject, e.Volume)
-	case e.Kind == "set-quorum" && v != nil && v.Status == string(store.Started):
+	case e.Kind == "set-quorum" && v != nil && slices.ContainsFunc(v.Sets, servesAgain):
 		return fmt.Sprintf("In volume %s, %s has quorum again.", e.Volume, e.Subject)
+	case e.Kind == "set-quorum":
+		return fmt.Sprintf("In volume %s, %s is no longer in use.", e.Volume, e.Subject)
 	}
 	first, _, _ := strings.Cut(e.Message, ". ")
 	return "No longer the case: " + strings.TrimSuffix(first, ".") + "."
