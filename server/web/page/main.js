@@ -183,6 +183,16 @@ async function begin(method, path, body) {
 const setOptions = (fields, options) => change("PATCH", fields.volume.value, "/options",
 	{options: Object.entries(options).map(([key, value]) => ({key, value}))});
 
+// addSchedule does not replace a schedule, as the API would: if that one keeps more snapshots, they would be deleted.
+async function addSchedule(fields) {
+	const volume = fields.volume.value, name = fields.schedule.value;
+	if ((await api("GET", `/v1/volumes/${volume}/schedules`)).some(s => s.name === name)) {
+		throw new Error(`Schedule ${name} exists. Choose another name, or delete that schedule first.`);
+	}
+	await change("PUT", volume, "/schedules/" + encodeURIComponent(name),
+		{when: fields.when.value, keep: Number(fields.keep.value)});
+}
+
 const quotaOf = (name, path) => volumeCalled(name).quotas?.limits.find(q => q.path === path);
 
 // setLimits gives a directory these limits. 0 removes one.
@@ -310,8 +320,7 @@ onSubmit($("#limit form"), fields =>
 	setLimits(fields.volume.value, fields.path.value, Math.round(fields.size.value * GiB), Number(fields.inodes.value)));
 onSubmit($("#snapshot form"), fields => request("POST", "/v1/snapshots",
 	{volume: fields.volume.value, name: fields.snapshot.value, description: fields.description.value}));
-onSubmit($("#snapshot-schedule form"), fields => change("PUT", fields.volume.value,
-	"/schedules/" + encodeURIComponent(fields.schedule.value), {when: fields.when.value, keep: Number(fields.keep.value)}));
+onSubmit($("#snapshot-schedule form"), addSchedule);
 onSubmit($("#clone form"), async fields => {
 	await request("POST", `/v1/snapshots/${fields.snapshot.value}/clone`, {name: fields.volume.value});
 	location.hash = "volumes/" + fields.volume.value;
