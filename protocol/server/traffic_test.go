@@ -79,7 +79,8 @@ func TestPastClientsAreBounded(t *testing.T) {
 		<-top.discon
 	}
 	total, clients := byLabel(l)
-	if _, newest := clients[label(visits - 1)[:longest]]; len(clients) != kept || !newest || total.Operations != visits {
+	_, newest := clients[label(visits - 1)[:longest]]
+	if len(clients) != kept || !newest || total.Operations != visits {
 		t.Errorf("%d clients, the newest among them: %v; in all %+v", len(clients), newest, total)
 	}
 }
