@@ -131,11 +131,16 @@ func (c *cli) restartNode(ctx context.Context, node string, force bool) error {
 		return mgmt.PeerMaintenance.Do(ctx, c.conn, &mgmt.MaintenanceReq{Name: node, What: "off"})
 	}
 	fmt.Fprintln(c.stderr, "  restarting")
-	if err := mgmt.PeerRestart.Do(ctx, c.conn, &mgmt.NameReq{Name: node}); refused(err) {
-		return errors.Join(err, c.insist(ctx, endMaintenance))
+	restart := func() error { return mgmt.PeerRestart.Do(ctx, c.conn, &mgmt.NameReq{Name: node}) }
+	unanswered := restart()
+	if refused(unanswered) {
+		return errors.Join(unanswered, c.insist(ctx, endMaintenance))
 	}
 	if err := c.insist(ctx, func() error {
-		_, err := c.checkServing(ctx, node, started)
+		now, err := c.checkServing(ctx, node, started)
+		if unanswered != nil && now.Equal(started) { // the request was lost with the connection
+			unanswered = restart()
+		}
 		return err
 	}); err != nil {
 		return err

@@ -154,7 +154,7 @@ func (e *exam) versions() {
 		problem += fmt.Sprintf(" %s: %s.", version, some(hosts[version]))
 	}
 	e.find(mgmt.Notice, "versions", about{}, problem,
-		remedy("Install the newest version, then on one node at a time", "systemctl restart gofsd gofs-bricks"))
+		remedy("Install the newest version on all of them, and then", "gofs pool restart"))
 }
 
 // disks names each filesystem that is nearly full once, however many bricks it has.

@@ -218,6 +218,20 @@ func TestProblems(t *testing.T) {
 			time.Sleep(restartMemory)
 			s.expect("resolved brick-restarted")
 		},
+		"a shelf of disks flaps": func(s *scene) {
+			s.health.Devices = make([]mgmt.Device, 3*mostAlike)
+			for i := range 20 {
+				for k := range s.health.Devices {
+					s.health.Devices[k] = mgmt.Device{NodeID: "a", Path: fmt.Sprint(k),
+						Problem: []string{"dead", ""}[i%2]}
+				}
+				if label := []string{"warning", "resolved"}[i%2]; i < 2*flapCount-1 {
+					s.expect(slices.Repeat([]string{label + " device-unusable"}, mostAlike+1)...)
+				} else {
+					s.expect()
+				}
+			}
+		},
 		"many at once": func(s *scene) {
 			for i := range 2 * store.MostEvents {
 				s.health.Devices = append(s.health.Devices,
@@ -307,5 +321,21 @@ func TestLostMajorityIsReportedWithoutOne(t *testing.T) {
 		s.cut.Store(false)
 		s.expect("resolved pool-quorum")
 		s.expectPosts("good", "0 critical", "1 resolved")
+	})
+}
+
+func TestFlappingMajorityIsOneProblem(t *testing.T) {
+	play(t, func(s *scene) {
+		s.webhook("good", mgmt.Critical, http.StatusOK)
+		for range 20 {
+			s.cut.Store(true)
+			time.Sleep(2 * electionTime)
+			s.cut.Store(false)
+			time.Sleep(time.Minute)
+		}
+		posts := []string{"0 critical", "1 resolved", "0 critical", "2 resolved", "0 critical"}
+		s.expectPosts("good", posts...)
+		time.Sleep(flapCalm)
+		s.expectPosts("good", append(posts, "3 resolved")...)
 	})
 }

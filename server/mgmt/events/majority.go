@@ -15,13 +15,16 @@ import (
 // electionTime is for how long a node may know no leader before that is an outage.
 const electionTime = 20 * time.Second
 
-// watchMajority reports the times at which this node has no leader, until ctx ends.
+// watchMajority reports the times at which this node has no leader, until ctx ends. Outages that keep recurring
+// are reported as one, by the rule for other problems.
 func (h *History) watchMajority(ctx context.Context) {
+	var outages []time.Time // within flapWindow
 	for led := time.Now(); sleep.For(ctx, time.Second) == nil; {
 		if h.pool.Led() {
 			led = time.Now()
 		} else if self, speaks := h.speaker(); speaks && time.Since(led) >= electionTime {
-			h.reportOutage(ctx, self, led)
+			outages = slices.DeleteFunc(append(outages, led), func(t time.Time) bool { return led.Sub(t) > flapWindow })
+			h.reportOutage(ctx, self, led, len(outages) >= flapCount)
 			led = time.Now()
 		}
 	}
@@ -40,14 +43,17 @@ func (h *History) speaker() (name string, speaks bool) {
 }
 
 // reportOutage alerts the webhooks directly. When there is a leader again, it records the outage and returns.
-func (h *History) reportOutage(ctx context.Context, self string, since time.Time) {
+func (h *History) reportOutage(ctx context.Context, self string, since time.Time, flapping bool) {
 	e := store.Event{Time: since, Severity: string(mgmt.Critical), Kind: "pool-quorum", Node: self,
 		Message: "Node " + self + " cannot reach a majority of the pool. Unless the others have one, " +
 			"nothing is repaired or recorded."}
-	h.alertUntilLed(ctx, e)
-	e.Time, e.Resolved = time.Now(), true
-	e.Message = fmt.Sprintf("Node %s reaches a majority of the pool again, after %v without one.", self,
-		time.Since(since).Round(time.Second))
+	calm, ending := time.Duration(0), "Node %s reaches a majority of the pool again, after %v without one."
+	if flapping {
+		e.Message += recurring
+		calm, ending = flapCalm, "Node %s reaches a majority of the pool again, after losing it on and off for %v."
+	}
+	e.Time, e.Resolved = h.alertUntilLed(ctx, e, calm), true
+	e.Message = fmt.Sprintf(ending, self, e.Time.Sub(since).Round(time.Second))
 	for backoff := sleep.Doubling(time.Second, longestPause); ctx.Err() == nil; sleep.For(ctx, backoff.NextBackOff()) {
 		c := &store.Command{ChangeProblems: &store.ChangeProblems{}, Events: []store.Event{e}}
 		if _, err := h.pool.Commit(ctx, c); err == nil {
@@ -56,8 +62,8 @@ func (h *History) reportOutage(ctx context.Context, self string, since time.Time
 	}
 }
 
-// alertUntilLed tries to post e to every webhook, and returns when there is a leader.
-func (h *History) alertUntilLed(ctx context.Context, e store.Event) {
+// alertUntilLed tries to post e to every webhook, until there has been a leader for calm. It returns since when.
+func (h *History) alertUntilLed(ctx context.Context, e store.Event, calm time.Duration) (led time.Time) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -70,7 +76,12 @@ func (h *History) alertUntilLed(ctx context.Context, e store.Event) {
 			}
 		})
 	}
-	for ctx.Err() == nil && !h.pool.Led() {
-		sleep.For(ctx, time.Second)
+	for led = time.Now(); sleep.For(ctx, time.Second) == nil; {
+		if !h.pool.Led() {
+			led = time.Now()
+		} else if time.Since(led) >= calm {
+			break
+		}
 	}
+	return led
 }

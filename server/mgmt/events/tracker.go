@@ -24,6 +24,7 @@ const (
 	flapCount  = 3
 	flapWindow = 24 * time.Hour
 	flapCalm   = 30 * time.Minute
+	recurring  = " This keeps recurring, so it counts as one problem until half an hour of calm."
 )
 
 // A tracker turns looks at the pool into events. It does no I/O, and its zero value is ready for use.
@@ -57,7 +58,7 @@ func (t *tracker) compare(s *store.State, h *mgmt.Health) (confirmed []store.Eve
 		case lasted < confirmAfter:
 			unsettled = true
 		case !e.Resolved && timesRaised(s, &e)+1 >= flapCount:
-			e.Message += " This keeps recurring, so it counts as one problem until half an hour of calm."
+			e.Message += recurring
 			fallthrough
 		case !e.Resolved || lasted >= flapCalm || timesRaised(s, &e) < flapCount:
 			confirmed = append(confirmed, e)
@@ -88,14 +89,20 @@ func differences(s *store.State, findings []mgmt.Finding, facts *facts) (out []s
 	return out
 }
 
-// timesRaised counts how often the problem of e has been raised lately.
-func timesRaised(s *store.State, e *store.Event) (raised int) {
+// timesRaised counts how often the problem of e has been raised lately. It may have been among those that were only
+// counted (see summarize), so the summaries of its kind count too.
+func timesRaised(s *store.State, e *store.Event) int {
+	named, summaries := 0, 0
 	for _, old := range s.Events {
-		if !old.Resolved && old.Subject == e.Subject && old.Key() == e.Key() && e.Time.Sub(old.Time) < flapWindow {
-			raised++
+		switch {
+		case old.Resolved || old.Kind != e.Kind || e.Time.Sub(old.Time) >= flapWindow:
+		case old.Subject == e.Subject && old.Key() == e.Key():
+			named++
+		case old.Volume == "" && old.Node == "" && old.Subject == "":
+			summaries++
 		}
 	}
-	return raised
+	return max(named, summaries)
 }
 
 // restartMemory is how long a restart counts as a problem. Further ones within that time are not reported.
@@ -211,7 +218,8 @@ func (f *facts) hide(e *store.Event) bool {
 	needsAll := slices.Contains([]string{"split-brain", "heal-stuck", "rot-lost"}, e.Kind)
 	return slices.ContainsFunc(v.Sets, func(set mgmt.SetHealth) bool {
 		uncounted := slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Heal == nil })
-		return !set.Quorum || needsAll && v.SelfHeal && uncounted
+		unmeasured := slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Room.Total == 0 })
+		return !set.Quorum || needsAll && v.SelfHeal && uncounted || e.Kind == "snapshot-space" && unmeasured
 	})
 }
 

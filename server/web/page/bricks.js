@@ -38,7 +38,8 @@ export function brickActions({state, change, begin}) {
 			fields.volume.value = volume;
 			fields.brick.value = name;
 			fields.consequence.value = old.state === "online"
-				? "It is copied while it serves, so its set keeps all its copies."
+				? "It is copied while it serves, so its set keeps all its copies. " +
+					"If it has gone offline by the time you confirm, it is given up instead."
 				: "It is not online, so the new brick is healed from the others. " + offlineWarning;
 			fields.host.replaceChildren(...nodes.map(
 				n => new Option(n.hostname + (inSet(n) ? " (has another brick of this set)" : ""), n.hostname)));

@@ -58,7 +58,7 @@ async function lookCloser(fresh) {
 		if (kind !== "") watchActivity(details, name ?? "");
 		if (!(Date.now() - details.history?.fetched < 60000)) details.history = await fetchHistory(api, name ?? "");
 	} else if (kind === "events") {
-		[details.events, details.audit, details.history] =
+		[details.events, details.audit, details.jobs] =
 			await Promise.all(["events", "audit", "jobs/history"].map(path => api("GET", "/v1/" + path)));
 	} else if (kind === "clients" || tab === "clients") {
 		details.clients = await api("GET", "/v1/clients") ?? [];
@@ -264,11 +264,16 @@ const actions = {
 	disableQuota: name => ask("Disable quotas?", "All limits will be deleted.",
 		() => change("POST", name, "/quota", {op: "disable"})),
 	limit(value) {
-		const [name, path] = volumeAndKey(value), fields = open($("#limit")), old = quotaOf(name, path);
+		const [name, path] = volumeAndKey(value), fields = open($("#limit"));
 		fields.volume.value = name;
 		fields.path.value = path;
-		fields.size.value = old?.bytes.hard / GiB || "";
-		fields.inodes.value = old?.inodes.hard || "";
+		fields.path.oninput = () => { // an empty field would remove the directory's present limit
+			const old = quotaOf(name, fields.path.value);
+			if (!old) return;
+			fields.size.value = old.bytes.hard / GiB || "";
+			fields.inodes.value = old.inodes.hard || "";
+		};
+		fields.path.oninput();
 	},
 	unlimit(value) {
 		const [name, path] = volumeAndKey(value);

@@ -195,14 +195,14 @@ function options(state, v) {
 
 // eventsPage merges the pool's events with the audit trail and the jobs that have ended.
 function eventsPage(state) {
-	const {audit, history} = state.details;
-	if (!audit || !history) return card("Recent events", search(), none("Loading…"));
+	const {audit, jobs: ended} = state.details;
+	if (!audit || !ended) return card("Recent events", search(), none("Loading…"));
 	const events = [
 		...state.details.events.events.toReversed().map(e => ({time: e.time, what: e.message, by: "–",
 			outcome: e.resolved ? ["good", "resolved"] : [e.severity, e.severity]})),
 		...audit.entries.toReversed().map(e => ({time: e.time, what: `${e.event} ${e.about ?? ""}`,
 			by: `${e.from} on ${e.node}`, outcome: e.refused ? ["warning", "refused"] : ["good", "done"], why: e.refused})),
-		...history.map(j => ({time: j.ended ?? j.began, what: `${jobTitle(j)} of ${j.volume}`, by: "–",
+		...ended.map(j => ({time: j.ended ?? j.began, what: `${jobTitle(j)} of ${j.volume}`, by: "–",
 			outcome: [jobTones[j.state] ?? "warning", j.state],
 			why: j.total?.error || j.total?.failed > 0 && count(j.total.failed, "file") + " with problems"})),
 	].sort((a, b) => Date.parse(b.time) - Date.parse(a.time));
