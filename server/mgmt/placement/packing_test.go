@@ -190,3 +190,17 @@ func BenchmarkCapacityOfFullPool(b *testing.B) {
 		Capacity(devices, replica3)
 	}
 }
+
+// The store would refuse the new bricks for as long as the device is being drained, so waiting cannot help.
+func TestSplitGivesUpOnDrainedDevice(t *testing.T) {
+	devices, rule := devicesOf("a z 0, b z 0, c z 0, d z 100"), mgmt.Placement{Replica: 3}
+	bricks := []Brick{{"a", 100 << 30}, {"b", 100 << 30}, {"c", 100 << 30}}
+	target, err := Reshape(devices, rule, bricks, 130<<30)
+	if err != nil {
+		t.Fatal(err)
+	}
+	devices[3].State = mgmt.Emptying
+	if _, err := Step(devices, rule, bricks, make([]uint64, 3), target); mgmt.ErrorCode(err) != mgmt.CodeNoSpace {
+		t.Errorf("the step onto a device that is being drained: %v", err)
+	}
+}

@@ -29,6 +29,12 @@ func Step(devices []mgmt.Device, rule mgmt.Placement, bricks []Brick, used []uin
 	if !w.fits(w.at(wholeWay, wholeWay)) {
 		return nil, noSpace("the devices no longer have the space that the new sets need; see 'gofs device list'")
 	}
+	for _, b := range target[len(bricks):] {
+		if d := w.all[b.Device]; d.State != mgmt.Enabled {
+			return nil, noSpace("device %s:%s, which a new set needs, is %s; expand the volume again to use others",
+				d.Host, d.Path, d.State)
+		}
+	}
 	// Applications cannot use new sets until all clients know them, so the old ones keep more in that step.
 	keep := uint64(keptShare)
 	if len(target) > len(bricks) {

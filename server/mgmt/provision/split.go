@@ -184,9 +184,8 @@ func (p *Provisioner) nextStep(
 	}
 	devices := describeDevices(p.pool.State(), p.survey(ctx, false))
 	for _, d := range devices {
-		if d.Problem != "" && slices.ContainsFunc(target[len(v.Bricks):], func(b placement.Brick) bool {
-			return b.Device == d.ID
-		}) {
+		needs := func(b placement.Brick) bool { return b.Device == d.ID }
+		if d.State == mgmt.Enabled && d.Problem != "" && slices.ContainsFunc(target[len(v.Bricks):], needs) {
 			return nil, fmt.Errorf("device %s:%s is not available: %s", d.Host, d.Path, d.Problem)
 		}
 	}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -145,7 +146,7 @@ func checkOptions(v *store.Volume, replica int) error {
 // lower takes bricks out of the sets.
 func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (warning string, err error) {
 	// The commit refuses this, too, but then the bricks have been stopped, and have missed changes.
-	if err := c.vs.pool.State().CheckNoJob(c.v); err != nil {
+	if err := cmp.Or(c.vs.pool.State().CheckNoJob(c.v), c.v.CheckNotSplitting()); err != nil {
 		return "", mgmt.Errorf("%v", err)
 	}
 	if err := c.checkCopies(ctx, leaving); err != nil {
