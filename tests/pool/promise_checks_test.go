@@ -233,6 +233,9 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 	for i := range archiveFiles {
 		t.failed(noWrongByte, "", checkContent(mount, archiveFile(i), archiveSize))
 	}
+	for _, path := range t.plan.ballast() {
+		t.failed(p, "", checkContent(mount, path, ballastSize))
+	}
 	for _, e := range succeeded(history, "sync") {
 		err := checkContent(mount, e.Path, syncedSize)
 		if st, _ := os.Stat(mount + e.Path); err == nil && st != nil && !st.ModTime().Equal(syncedTime(e.N)) {

@@ -72,6 +72,7 @@ func hazards() []*hazard {
 		{"snapshot", hitsPool, keepsData, 0, (*trial).takeSnapshot},
 		{"grow", hitsPool, keepsData, short, (*trial).grow},
 		{"move", hitsPool, keepsData, 10 * time.Second, (*trial).keepMoving},
+		{"split", hitsPool, keepsData, 0, (*trial).split},
 		{"heal-full", hitsPool, keepsData, short, (*trial).healFull},
 		{"set-option", hitsPool, keepsData, 0, (*trial).setOption},
 	}

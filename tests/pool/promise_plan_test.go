@@ -27,11 +27,12 @@ type plan struct {
 var volumeKinds = map[string]struct {
 	words     string
 	perServer int
+	usable    int // the percentage of its devices that a volume by size gets; 0 if three servers are too few
 }{
-	"arbiter":  {"replica 2 arbiter 1", 1},
-	"replica3": {"replica 3", 1},
-	"2+1":      {"disperse 3 redundancy 1", 1},
-	"4+2":      {"disperse 6 redundancy 2", 2},
+	"arbiter":  {"replica 2 arbiter 1", 1, 45},
+	"replica3": {"replica 3", 1, 32},
+	"2+1":      {"disperse 3 redundancy 1", 1, 61},
+	"4+2":      {"disperse 6 redundancy 2", 2, 0},
 }
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
@@ -128,7 +129,7 @@ func parsePlan(text string) (plan, error) {
 		}
 		p.episodes = append(p.episodes, e)
 	}
-	return p, nil
+	return p, p.checkSplit()
 }
 
 func parseFault(text string) (fault, error) {
@@ -142,9 +143,19 @@ func parseFault(text string) (fault, error) {
 	return fault{}, fmt.Errorf("%q is not a fault; see hazards", text)
 }
 
-// drawPlan returns the text of the plan that a seed stands for.
+// drawPlan returns the text of the plan that a seed stands for. One in six has splits.
 func drawPlan(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 0))
+	for splits := r.IntN(6) == 0; ; {
+		text := drawCandidate(r, splits)
+		if p, _ := parsePlan(text); p.splits() == splits && p.checkSplit() == nil {
+			return text
+		}
+	}
+}
+
+// drawCandidate returns a plan that checkSplit may refuse. With splits, every other episode begins with one.
+func drawCandidate(r *rand.Rand, splits bool) string {
 	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
 		fmt.Sprint("sets=", 1+r.IntN(2))}
 	for _, feature := range volumeFeatures {
@@ -167,6 +178,9 @@ func drawPlan(seed uint64) string {
 		// which has the arbiters.
 		if a.effect > answersLate && b.effect > answersLate && r.IntN(3) == 0 {
 			names = slices.Insert(names, 0, fmt.Sprint("slow-server ", min(r.IntN(4), 2)))
+		}
+		if splits && len(episodes)%2 == 0 {
+			names = slices.Insert(names, 0, "split")
 		}
 		episodes = append(episodes, strings.Join(names, []string{" + ", " around "}[r.IntN(2)]))
 		if e.exceeds(destroysData) { // what follows could not be judged

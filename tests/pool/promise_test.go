@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // The promise test checks the promises of docs/promises.md with real processes, in the manner of Jepsen. A trial:
@@ -57,6 +58,11 @@ func TestPromisesOfAutoRepair(t *testing.T) {
 	runTrial(t, "arbiter write-back auto-repair: snapshot around lost-disk 1 around freeze-client 1")
 }
 
+func TestPromisesOfSplit(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "replica3 write-back: split + power 0 + kill-bricks 1 + cut-client 1")
+}
+
 // TestSoak is "make soak".
 func TestSoak(t *testing.T) {
 	if *seed != 0 || *soakPlan != "" {
@@ -83,7 +89,7 @@ type trial struct {
 	*pool     // the volume's three servers
 	plan      plan
 	clients   []*clientMachine
-	spares    []*node // servers for automatic repairs
+	spares    []*node // servers for automatic repairs and splits
 	outsider  *node   // a machine that was never invited
 	secondary *site   // nil unless the plan has one
 
@@ -135,6 +141,7 @@ func runTrial(test *testing.T, text string) {
 		t.noteRelaying()
 		t.scrub()
 		t.repair()
+		t.finishSplit()
 		t.resume()
 	}
 	t.stopPrograms()
@@ -156,12 +163,12 @@ func (t *trial) createVolume() {
 		t.formatDisk(n)
 	}
 	t.probeAll()
-	first, words := t.nodes[0], strings.Fields("volume create vol "+volumeKinds[t.plan.kind].words)
-	for range t.plan.sets {
-		words = append(words, t.newSet()...)
+	first := t.nodes[0]
+	if t.plan.splits() {
+		t.createBySize()
+	} else {
+		t.createFromBricks()
 	}
-	first.must(append(words, "force")...)
-	first.must("volume", "start", "vol")
 	if t.plan.has("shard") {
 		first.must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
 	}
@@ -173,25 +180,38 @@ func (t *trial) createVolume() {
 		first.must("volume", "set", "vol", "network.relay-writes", "always")
 	}
 	if t.plan.has("auto-repair") {
-		t.addSpares()
+		t.startAutoRepair()
 	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
 	}
 }
 
-// addSpares adds two servers with a device each, which no fault hits. The delays are so short that most faults of a
-// server begin a repair, and the old brick comes back in the middle of it.
-func (t *trial) addSpares() {
-	for number := 5; number <= 6; number++ {
-		n := t.join(number)
-		t.sh("mkdir -p %s", n.path("bricks"))
-		t.formatDisk(n)
-		n.start()
-		t.spares = append(t.spares, n)
-		t.nodes[0].must("peer", "probe", n.addr)
-		n.addDevice("bricks", "size", "10G")
+func (t *trial) createFromBricks() {
+	words := strings.Fields("volume create vol " + volumeKinds[t.plan.kind].words)
+	for range t.plan.sets {
+		words = append(words, t.newSet()...)
 	}
+	t.nodes[0].must(append(words, "force")...)
+	t.nodes[0].must("volume", "start", "vol")
+}
+
+// addSpare adds a server with a device of that size, which no fault hits.
+func (t *trial) addSpare(size string) {
+	n := t.join(5 + len(t.spares))
+	t.sh("mkdir -p %s", n.path("bricks"))
+	t.formatDisk(n)
+	n.start()
+	t.spares = append(t.spares, n)
+	t.nodes[0].must("peer", "probe", n.addr)
+	n.addDevice("bricks", "size", size)
+}
+
+// startAutoRepair adds two spares. The delays are so short that most faults of a server begin a repair, and the old
+// brick comes back in the middle of it.
+func (t *trial) startAutoRepair() {
+	t.addSpare("10G")
+	t.addSpare("10G")
 	t.nodes[0].do("volume set vol cluster.auto-repair on")
 	t.nodes[0].do("volume set vol cluster.auto-repair-disk-delay 1 cluster.auto-repair-node-delay 1")
 }
@@ -300,6 +320,7 @@ func (t *trial) createFiles(mount string) {
 			t.t.Fatal(err)
 		}
 	}
+	t.writeBallast(mount)
 	t.sh("find %s -exec sync {} +", mount)
 }
 

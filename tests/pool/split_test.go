@@ -2,8 +2,10 @@ package pool
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -22,12 +24,12 @@ const splitFileSize = 400 << 10
 
 func (p *filledPool) file(i int) string { return fmt.Sprintf("%s/dir%d/f%d", p.mnt, i%5, i) }
 
-// newFilledPool creates a volume of size MiB on devices of 100 MiB, and stores used MiB in it.
-func newFilledPool(t *testing.T, kind string, size, used int) *filledPool {
+// newFilledPool creates a volume of size MiB on devices of device MiB, and stores used MiB in it.
+func newFilledPool(t *testing.T, kind string, device, size, used int) *filledPool {
 	p := &filledPool{newPool(t, 4), used << 20 / splitFileSize}
 	p.probeAll()
 	for _, n := range p.nodes[:3] {
-		n.addDevice("d1", "size", "100M")
+		n.addDevice("d1", "size", fmt.Sprint(device, "M"))
 	}
 	p.nodes[0].do("volume create vol size %dM %s", size, kind)
 	p.nodes[0].do("volume set vol cluster.rebal-throttle aggressive")
@@ -38,8 +40,14 @@ func newFilledPool(t *testing.T, kind string, size, used int) *filledPool {
 			t.Fatal(err)
 		}
 	}
-	p.nodes[3].addDevice("d1", "size", "100M")
+	p.nodes[3].addDevice("d1", "size", fmt.Sprint(device, "M"))
 	return p
+}
+
+// expand returns the command that gives the volume size MiB.
+func (n *node) expand(ctx context.Context, size int) *exec.Cmd {
+	return in(ctx, n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"), "volume", "expand", "vol", "size",
+		fmt.Sprint(size, "M"))
 }
 
 // expand runs that command on n in the background.
@@ -47,10 +55,7 @@ func (p *filledPool) expand(n *node, size int) (result func() (string, error)) {
 	var wg sync.WaitGroup
 	var out []byte
 	var err error
-	wg.Go(func() {
-		out, err = in(p.t.Context(), n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"), "volume", "expand", "vol",
-			"size", fmt.Sprint(size, "M")).CombinedOutput()
-	})
+	wg.Go(func() { out, err = n.expand(p.t.Context(), size).CombinedOutput() })
 	p.t.Cleanup(wg.Wait)
 	return func() (string, error) { wg.Wait(); return string(out), err }
 }
@@ -80,6 +85,20 @@ func (p *filledPool) isWhole() {
 	}
 }
 
+// This is the part of the next test that is cheap enough for every change.
+func TestSplitOutlastsLeader(t *testing.T) {
+	p := newFilledPool(t, "replica 3", 20, 20, 10)
+	leader := p.nodes[0].leader()
+	other := p.nodes[leader.number%4]
+	interrupted := p.expand(leader, 26)
+	other.prints("job list", "rebalance", "split")
+	leader.kill()
+	interrupted()
+	leader.start()
+	other.prints("events", "has grown to 26MiB")
+	p.isWhole()
+}
+
 func TestOneVolumeUsesFourthServer(t *testing.T) {
 	tier.All(t)
 	for _, c := range []struct {
@@ -91,7 +110,7 @@ func TestOneVolumeUsesFourthServer(t *testing.T) {
 		{"disperse 3 redundancy 1", 200, 130, 245},
 	} {
 		t.Run(c.kind, func(t *testing.T) {
-			p := newFilledPool(t, c.kind, c.size, c.used)
+			p := newFilledPool(t, c.kind, 100, c.size, c.used)
 			first, stop := p.nodes[0], p.keepWriting()
 			leader := first.leader()
 			other := p.nodes[leader.number%4]
@@ -125,7 +144,7 @@ func TestOneVolumeUsesFourthServer(t *testing.T) {
 
 func TestSplitThatCannotWork(t *testing.T) {
 	tier.All(t)
-	p := newFilledPool(t, "replica 3", 100, 1)
+	p := newFilledPool(t, "replica 3", 100, 100, 1)
 	first := p.nodes[0]
 	first.refuses("only have free space for 33.3MiB", "volume expand vol size 140M")
 	first.do("snapshot create old vol no-timestamp")

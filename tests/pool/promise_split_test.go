@@ -1,0 +1,117 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// A plan with a split has a volume by size that fills its servers. Each split adds a server, which the volume can use
+// only if its sets shrink.
+
+const (
+	splitDevice = 200     // MiB on each server
+	ballastSize = 4 << 20 // of each file that fills the volume
+)
+
+func isSplit(f fault) bool { return f.name == "split" }
+
+func (p plan) splits() bool {
+	return slices.ContainsFunc(p.episodes, func(e episode) bool { return slices.ContainsFunc(e.faults, isSplit) })
+}
+
+// checkSplit refuses a plan with a split and something that needs manual bricks, snapshots, or the new servers.
+func (p plan) checkSplit() error {
+	if !p.splits() {
+		return nil
+	}
+	if volumeKinds[p.kind].usable == 0 || p.sets > 1 || p.has("secondary") || p.has("auto-repair") {
+		return fmt.Errorf("a split excludes 4+2, sets, secondary and auto-repair")
+	}
+	for _, e := range p.episodes {
+		for i, f := range e.faults {
+			if isSplit(f) && i > 0 {
+				return fmt.Errorf("a split has to be the first fault of its episode")
+			} else if slices.Contains([]string{"snapshot", "grow", "move", "rot", "lost-disk"}, f.name) {
+				return fmt.Errorf("a split excludes %s", f.name)
+			}
+		}
+	}
+	return nil
+}
+
+// sizeOn returns how many MiB the volume has on so many servers.
+func (p plan) sizeOn(servers int) int {
+	return servers * splitDevice * volumeKinds[p.kind].usable / 100
+}
+
+// ballast returns the files that fill a third of a volume which is to be split, so that files have to move.
+func (p plan) ballast() (paths []string) {
+	for i := 0; p.splits() && i*ballastSize < p.sizeOn(3)<<20/3; i++ {
+		paths = append(paths, fmt.Sprint("/ballast", i))
+	}
+	return paths
+}
+
+func (t *trial) createBySize() {
+	for _, n := range t.nodes {
+		n.addDevice("bricks", "size", fmt.Sprint(splitDevice, "M"))
+	}
+	t.nodes[0].do("volume create vol size %dM %s", t.plan.sizeOn(len(t.nodes)), volumeKinds[t.plan.kind].words)
+	t.nodes[0].do("volume set vol cluster.rebal-throttle aggressive") // or it yields to the programs for minutes
+}
+
+func (t *trial) writeBallast(mount string) {
+	for _, path := range t.plan.ballast() {
+		if err := os.WriteFile(mount+path, content(path, ballastSize), 0o644); err != nil {
+			t.t.Fatal(err)
+		}
+	}
+}
+
+// split adds a server and returns when the split has begun. That goes on during the other faults.
+func (t *trial) split(int) func() {
+	t.addSpare(fmt.Sprint(splitDevice, "M"))
+	ctx, interrupt := context.WithCancel(t.t.Context())
+	command := t.nodes[0].expand(ctx, t.splitGoal())
+	var out strings.Builder
+	command.Stdout, command.Stderr = &out, &out
+	if err := command.Start(); err != nil {
+		t.t.Fatal(err)
+	}
+	begun := t.await(func() bool {
+		return strings.Contains(t.nodes[0].do("events"), fmt.Sprintf("to %s, for which it is split",
+			mgmt.FormatSize(uint64(t.splitGoal())<<20)))
+	})
+	interrupt()
+	if command.Wait(); !begun {
+		t.t.Fatalf("no split has begun: %s", &out)
+	}
+	t.grown = true
+	return nil
+}
+
+func (t *trial) splitGoal() int { return t.plan.sizeOn(len(t.nodes) + len(t.spares)) }
+
+// finishSplit waits for the episode's split. If the faults have ended it early, the same command has to complete it.
+func (t *trial) finishSplit() {
+	if !isSplit(t.episode.faults[0]) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.t.Context(), 2*patience)
+	defer cancel()
+	began := time.Now()
+	out, err := t.nodes[0].expand(ctx, t.splitGoal()).CombinedOutput()
+	t.note("the split has ended after another %v: %v: %s\n%s", time.Since(began).Round(time.Second), err, out,
+		t.nodes[0].do("job history"))
+	if err != nil {
+		t.broke(repairable, "", "the split cannot be completed:\n%s\n%s", t.nodes[0].do("job list"),
+			t.nodes[0].do("events"))
+		t.t.FailNow()
+	}
+}
