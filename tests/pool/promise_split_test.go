@@ -50,9 +50,13 @@ func (p plan) sizeOn(servers int) int {
 	return servers * splitDevice * volumeKinds[p.kind].usable / 100
 }
 
-// ballast returns the files that fill a third of a volume which is to be split, so that files have to move.
+// ballast returns the files that fill a volume which is to be split, so that some have to move.
 func (p plan) ballast() (paths []string) {
-	for i := 0; p.splits() && i*ballastSize < p.sizeOn(3)<<20/3; i++ {
+	percent := 60
+	if p.kind == "replica3" { // its sets shrink the most
+		percent = 33
+	}
+	for i := 0; p.splits() && i*ballastSize < p.sizeOn(3)<<20*percent/100; i++ {
 		paths = append(paths, fmt.Sprint("/ballast", i))
 	}
 	return paths
