@@ -30,6 +30,7 @@ func rebalanceFlags(cfg *rebalance.Config) (f *flag.FlagSet, port *int, subvolum
 	subvolumes = f.String("subvolumes", "", "comma-separated `names` of the subvolumes to move files from")
 	f.StringVar(&cfg.Directory, "directory", "", "rebalance only the directory at this `path` in the volume")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "change nothing, and count what would move")
+	f.BoolVar(&cfg.Sized, "sized", false, "the volume was created by size")
 	port = f.Int("port", defaultPort, "management `port` of the brick servers")
 	logPath = f.String("log-file", "-", "log `file`; - for standard error")
 	return f, port, subvolumes, logPath

@@ -91,7 +91,9 @@ func (c *cli) volumeExpand(ctx context.Context, args []string) error {
 		return j.Ended.IsZero() && (j.MovesFiles() || j.Kind == mgmt.JobSplit && j.State != mgmt.JobRuns)
 	})
 	v, err := mgmt.VolumeExpand.Call(ctx, c.conn, &mgmt.ExpandReq{Name: name, Size: size, By: by})
-	stop()
+	if stop(); err != nil && ctx.Err() != nil {
+		err = mgmt.Errorf("it was interrupted. If the volume is being split, that goes on; see 'gofs job list'")
+	}
 	if err == nil && size > 0 && v.Size >= size+1<<20 { // less may be a set that was rounded up
 		err = mgmt.BadRequest("its size is already %s, and volumes cannot shrink", mgmt.FormatSize(v.Size))
 	}

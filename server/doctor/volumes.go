@@ -30,7 +30,8 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	at := about{volume: v.Name}
 	if percent, severity := fullness(v.Used, v.Size); severity != "" {
 		e.find(severity, "volume-full", at, fmt.Sprintf("Volume %s has used %d%% of its size.", v.Name, percent),
-			remedy("Expand the volume", "gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)).
+			remedy("Expand the volume, by less or after adding a device if the pool lacks the space",
+				"gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)).
 				With(mgmt.ActionGrowVolume, v.Name, ""))
 	}
 	if v.Replica == 2 && quorumOf(v, 2).Divides() {

@@ -42,6 +42,7 @@ type Config struct {
 	Throttle   mgmt.Throttle
 	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool   // it changes nothing, and counts what would move
+	Sized      bool   // the bricks have size limits
 	Log        *slog.Logger
 	// Types are the translators of a client's graph. The rebalance replaces cluster/distribute and features/shard.
 	Types map[string]xlator.New

@@ -17,6 +17,8 @@ const (
 	fewEntries = 1000
 	// countFor bounds that count, as a single directory may have millions of names.
 	countFor = 3 * time.Second
+	// inodeSpace is how many bytes a brick with a size limit counts for an inode, besides its data.
+	inodeSpace = 4096
 )
 
 // An extent is how much there is to look at on a node's subvolumes. Zero means that it is not known.
@@ -33,6 +35,9 @@ func (w *walker) measure(ctx context.Context, top fop.GFID, names []string) (all
 	}
 	if len(names) == 0 {
 		all.files, all.space = w.volume.Used(ctx, w.cfg.Subvolumes)
+	}
+	if w.cfg.Sized {
+		all.files = 0 // a brick with a size limit reports each block as an inode
 	}
 	return all
 }
@@ -65,7 +70,7 @@ func (w *walker) countFew(ctx context.Context, top fop.GFID, topPath string) (al
 func (s *state) isMeasured() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.saved.Total > 0 || s.saved.Scanned > 0
+	return s.saved.Total > 0 || s.saved.Space > 0 || s.saved.Scanned > 0
 }
 
 // setExtent notes how much there is to look at.
@@ -103,5 +108,13 @@ func (s *state) countCopied(bytes uint64) {
 // timeLeftLocked is how long the work will take, when so many files were looked at; 0: not known. mu is held.
 func (s *state) timeLeftLocked(scanned uint64) time.Duration {
 	v := &s.saved
+	if v.Total == 0 { // only the space is known
+		seen := v.SpaceSeen + scanned*inodeSpace
+		if h := s.here; h.misplaced > 0 {
+			tried := uint64(float64(h.space) * float64(h.tried) / float64(h.misplaced))
+			seen += tried - min(tried, h.spaceSeen)
+		}
+		return mgmt.TimeLeft(v.Took, seen, v.Space)
+	}
 	return mgmt.TimeLeft(v.Copying, v.SpaceSeen, v.Space) + mgmt.TimeLeft(v.Took-v.Copying, scanned, v.Total)
 }

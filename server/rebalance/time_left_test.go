@@ -94,3 +94,27 @@ func TestExtentOfManyFiles(t *testing.T) {
 		t.Errorf("a directory has %+v", got)
 	}
 }
+
+// sizedDisk is a subvolume with a size limit, which holds 2,000 files of 1 MiB.
+type sizedDisk struct{ xlator.Pass }
+
+func (x *sizedDisk) Statfs(context.Context, *fop.StatfsReq) (*fop.StatfsReply, error) {
+	const all, free = 1 << 20, 1<<20 - 2000*257
+	return &fop.StatfsReply{Bsize: 4096, Frsize: 4096, Blocks: all, Bfree: free, Files: all, Ffree: free}, nil
+}
+
+func (x *sizedDisk) Opendir(context.Context, *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	return nil, syscall.EIO // as good as too many to count
+}
+
+func TestTimeLeftOfVolumeBySize(t *testing.T) {
+	subs := subvolumes(t, 2)
+	subs[0] = &sizedDisk{xlator.Pass{Child: subs[0]}}
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, "v-dht-client-0")
+	p.cfg.Sized = true
+	p.state.setExtent(newWalker(t, p, volume(t, subs, nil)).measure(t.Context(), fop.RootGFID, nil))
+	p.state.saved.Took, p.state.saved.SpaceSeen = time.Minute, 500<<20
+	if left := p.state.timeLeftLocked(500).Round(time.Second); left != 3*time.Minute {
+		t.Errorf("a quarter has taken a minute, and %v are left", left)
+	}
+}

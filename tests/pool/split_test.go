@@ -158,7 +158,7 @@ func TestSplitThatCannotWork(t *testing.T) {
 	if out, err := p.expand(first, 130)(); err == nil || !strings.Contains(out, "files too large to move") {
 		t.Fatal(out, err)
 	}
-	first.prints("events", "warning +Volume vol has grown to only")
+	first.prints("events", "warning +Volume vol stays at")
 	p.sh("cd %s && head -c 20M /dev/zero >>large && head -c 80M /dev/zero | cmp - large && rm large", p.mnt)
 	if out, err := p.expand(first, 130)(); err != nil {
 		t.Fatal(out, err)

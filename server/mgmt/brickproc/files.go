@@ -37,6 +37,7 @@ type Part struct {
 	Limit      uint64 // at first: bytes per second; 0: none
 	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool   // it only counts
+	Sized      bool   // the volume was created by size
 }
 
 // String tells the parts of a node apart; it is part of file names.

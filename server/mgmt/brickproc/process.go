@@ -161,6 +161,9 @@ func (s *Supervisor) rebalanceArguments(spec *Spec) []string {
 	if p.Directory != "" {
 		args = append(args, "--directory", p.Directory)
 	}
+	if p.Sized {
+		args = append(args, "--sized")
+	}
 	if p.DryRun {
 		args = append(args, "--dry-run")
 	}

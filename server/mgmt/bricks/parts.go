@@ -71,7 +71,8 @@ func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
 func part(v *store.Volume, j *store.Job, i int) brickproc.Spec {
 	throttle := Throttle(v, j)
 	p := brickproc.Part{Job: j.ID, Number: i, Kind: j.Kind, Subvolumes: strings.Join(j.Parts[i].Subvolumes, ","),
-		Throttle: throttle.Mode, Limit: throttle.BytesPerSecond, Directory: j.Directory, DryRun: j.DryRun}
+		Throttle: throttle.Mode, Limit: throttle.BytesPerSecond, Directory: j.Directory, DryRun: j.DryRun,
+		Sized: v.Provision != nil}
 	return brickproc.Spec{Kind: brickproc.Rebalance, Volume: v.Name, VolfileID: v.Name, Part: p,
 		Path: brickproc.PartPath(&p)}
 }

@@ -89,6 +89,8 @@ func checkClone(source *store.Volume, devices []mgmt.Device, size uint64) error 
 	switch {
 	case slices.ContainsFunc(source.Bricks, func(b store.Brick) bool { return b.Stage != store.Settled || !b.Runs() }):
 		return mgmt.Errorf("The bricks of volume %s are being changed; wait for that to finish", source.Name)
+	case source.Split != nil:
+		return mgmt.Errorf("%v", source.CheckNotSplitting())
 	case source.Provision == nil && size != 0:
 		return mgmt.BadRequest("Volume %s has no size, so its clone cannot have one", source.Name)
 	case source.Provision == nil:

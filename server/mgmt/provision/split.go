@@ -56,13 +56,23 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 			"%d sets.", v.Name, mgmt.FormatSize(v.Size()), mgmt.FormatSize(size), len(target)/v.Replica))
 }
 
-// checkFirstStep refuses a split that could not even begin. With several sets, a rebalance may yet help.
+// checkFirstStep refuses a split that could not even begin. With several sets a rebalance may yet help, unless all of
+// them are full.
 func (p *Provisioner) checkFirstStep(ctx context.Context, v *store.Volume, target []placement.Brick) error {
 	next, err := p.nextStep(ctx, v, target)
-	if err == nil && next == nil && len(v.Bricks) == v.Replica {
-		return errors.New("it is too full to begin; delete files until about 5 % of it is free")
+	if err != nil || next != nil {
+		return err
 	}
-	return err
+	used, err := p.volumes.Usage(ctx, v)
+	if err != nil {
+		return err
+	}
+	for i := 0; len(v.Bricks) > v.Replica && i < len(v.Bricks); i += v.Replica {
+		if size := v.Bricks[i].Size; used[i] < size-size/50 {
+			return nil
+		}
+	}
+	return errors.New("it is too full to begin; delete files until about 5 % of it is free")
 }
 
 // awaitSplit waits until the volume called name has size bytes, or says why its split has ended before.
@@ -77,7 +87,7 @@ func (p *Provisioner) awaitSplit(ctx context.Context, name string, size uint64) 
 	if err != nil || v.Size() >= size {
 		return err
 	}
-	return mgmt.Errorf("Volume %s has grown to only %s: %s", name, mgmt.FormatSize(v.Size()),
+	return mgmt.Errorf("Volume %s stays at %s: %s", name, mgmt.FormatSize(v.Size()),
 		cmp.Or(cmp.Or(s.Job(name, store.JobSplit, ""), &store.Job{}).Failure(), "its split was stopped"))
 }
 
@@ -246,7 +256,7 @@ func (p *Provisioner) endSplit(ctx context.Context, v *store.Volume, j *store.Jo
 	size := mgmt.FormatSize(v.Size())
 	e := splitEvent(v, mgmt.Notice, "split-finished", "Volume %s has grown to %s.", v.Name, size)
 	if failure != "" {
-		e = splitEvent(v, mgmt.Warning, "split-failed", "Volume %s has grown to only %s: %s.", v.Name, size, failure)
+		e = splitEvent(v, mgmt.Warning, "split-failed", "Volume %s stays at %s: %s.", v.Name, size, failure)
 	}
 	return p.changeSplit(ctx, v, j, &store.ChangeJob{Do: store.ReportJob, Part: len(j.Parts) - 1,
 		Progress: &store.Progress{Ended: true, Error: failure, Bytes: v.Size(), Took: time.Since(j.Began)}}, e)

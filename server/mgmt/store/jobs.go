@@ -280,7 +280,12 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 			}
 		}
 		j.end(JobStopped, c.At)
-		return s.withStage(v, j.Leaving, Settled).withJob(v, &j), nil
+		next := s.withStage(v, j.Leaving, Settled).withJob(v, &j)
+		if j.Kind == JobSplit && old.Active() {
+			next = next.withEvents([]Event{{Time: c.At, Severity: "notice", Kind: "split-failed", Volume: v.Name,
+				Message: "The split of volume " + v.Name + " was stopped; volume expand continues it."}})
+		}
+		return next, nil
 	case FinishMove:
 		return s.finishMove(v, &j, c)
 	case UpdateSplit:
