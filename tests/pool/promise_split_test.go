@@ -107,10 +107,8 @@ func (t *trial) finishSplit() {
 	if !isSplit(t.episode.faults[0]) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.t.Context(), 2*patience)
-	defer cancel()
 	began := time.Now()
-	out, err := t.nodes[0].expand(ctx, t.splitGoal()).CombinedOutput()
+	out, err := t.awaitSplit()
 	t.note("the split has ended after another %v: %v: %s\n%s", time.Since(began).Round(time.Second), err, out,
 		t.nodes[0].do("job history"))
 	if err != nil {
@@ -118,4 +116,26 @@ func (t *trial) finishSplit() {
 			t.nodes[0].do("events"))
 		t.t.FailNow()
 	}
+}
+
+// awaitSplit runs volume expand for as long as the volume keeps growing. Each round takes a whole rebalance, and
+// there is no bound on their number.
+func (t *trial) awaitSplit() ([]byte, error) {
+	for {
+		before := t.sizeOfVolume()
+		ctx, cancel := context.WithTimeout(t.t.Context(), 2*patience)
+		out, err := t.nodes[0].expand(ctx, t.splitGoal()).CombinedOutput()
+		timedOut := ctx.Err() != nil
+		if cancel(); !timedOut || t.sizeOfVolume() <= before {
+			return out, err
+		}
+	}
+}
+
+func (t *trial) sizeOfVolume() uint64 {
+	list, err := call(t.nodes[0], mgmt.VolumeInfo, &mgmt.NameReq{Name: "vol"})
+	if err != nil {
+		t.t.Fatal(err)
+	}
+	return list[0].Size
 }
