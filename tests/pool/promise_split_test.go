@@ -68,6 +68,8 @@ func (t *trial) createBySize() {
 	}
 	t.nodes[0].do("volume create vol size %dM %s", t.plan.sizeOn(len(t.nodes)), volumeKinds[t.plan.kind].words)
 	t.nodes[0].do("volume set vol cluster.rebal-throttle aggressive") // or it yields to the programs for minutes
+	// Doctor would not be content while a move waits out its delay of five minutes.
+	t.nodes[0].do("volume set vol cluster.auto-balance off")
 }
 
 func (t *trial) writeBallast(mount string) {
