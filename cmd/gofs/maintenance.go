@@ -139,7 +139,9 @@ func (c *cli) restartNode(ctx context.Context, node string, force bool) error {
 	if err := c.insist(ctx, func() error {
 		now, err := c.checkServing(ctx, node, started)
 		if unanswered != nil && now.Equal(started) { // the request was lost with the connection
-			unanswered = restart()
+			if unanswered = restart(); refused(unanswered) {
+				return unanswered
+			}
 		}
 		return err
 	}); err != nil {

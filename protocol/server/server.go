@@ -287,6 +287,9 @@ func (s *Server) run(nc net.Conn, visit *strangers.Visit) {
 }
 
 func (s *Server) remove(c *conn) {
+	if c.meter != nil {
+		s.traffic.disconnect(c.meter, time.Now())
+	}
 	s.mu.Lock()
 	delete(s.conns, c.id)
 	if id := string(c.hello.ClientID); s.clients[id] == c {
@@ -294,9 +297,6 @@ func (s *Server) remove(c *conn) {
 	}
 	s.mu.Unlock()
 	c.account.Disconnect()
-	if c.meter != nil {
-		s.traffic.disconnect(c.meter, time.Now())
-	}
 	close(c.gone)
 }
 

@@ -84,19 +84,26 @@ func TestWhoLoadsTheVolume(t *testing.T) {
 	first.flags = []string{"--metrics-allow", "10.99.0.0/24"}
 	first.start()
 	p.connected()
-	said := p.exchange(24009, nil, func(nc net.Conn) { io.WriteString(nc, "GET /metrics HTTP/1.0\r\n\r\n") })
 	want := fmt.Sprintf(`client_io_bytes_total{address="10.99.0.100",.*client="laptop",mount=%q,op="write",.*} [1-9]`,
 		p.mnt)
-	if !regexp.MustCompile(want).MatchString(said) {
-		t.Errorf("the metrics lack %s: %q", want, regexp.MustCompile(`gofs_client.*`).FindAllString(said, -1))
-	}
+	p.eventually(patience, func() string { // the new daemon has to find its bricks first
+		said := p.exchange(24009, nil, func(nc net.Conn) { io.WriteString(nc, "GET /metrics HTTP/1.0\r\n\r\n") })
+		if regexp.MustCompile(want).MatchString(said) {
+			return ""
+		}
+		time.Sleep(time.Second)
+		return fmt.Sprintf("the metrics lack %s: %q", want, regexp.MustCompile(`gofs_client.*`).FindAllString(said, -1))
+	})
 
 	dead.end()
 	first.prints("top by client interval 0.5", "No answer from "+dead.addr, "laptop")
 	stop()
 	for volume, busy := range map[string]bool{"": true, "vol": true, "idle": false} {
-		if missing, sum := written(volume); sum > 0 != busy || !slices.Equal(missing, []string{dead.addr}) {
-			t.Errorf("the history of %q has %v bytes per second written, and lacks %v", volume, sum, missing)
-		}
+		p.eventually(patience, func() string { // a living node that answers late is missing too
+			if missing, sum := written(volume); sum > 0 != busy || !slices.Equal(missing, []string{dead.addr}) {
+				return fmt.Sprintf("the history of %q has %v bytes per second, and lacks %v", volume, sum, missing)
+			}
+			return ""
+		})
 	}
 }

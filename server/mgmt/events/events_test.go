@@ -324,7 +324,7 @@ func TestLostMajorityIsReportedWithoutOne(t *testing.T) {
 	})
 }
 
-func TestFlappingMajorityIsOneProblem(t *testing.T) {
+func TestFlappingMajorityIsNoStorm(t *testing.T) {
 	play(t, func(s *scene) {
 		s.webhook("good", mgmt.Critical, http.StatusOK)
 		for range 20 {
@@ -333,9 +333,10 @@ func TestFlappingMajorityIsOneProblem(t *testing.T) {
 			s.cut.Store(false)
 			time.Sleep(time.Minute)
 		}
-		posts := []string{"0 critical", "1 resolved", "0 critical", "2 resolved", "0 critical"}
+		posts := []string{"0 critical", "1 resolved", "0 critical", "2 resolved", "0 critical", "3 resolved"}
 		s.expectPosts("good", posts...)
-		time.Sleep(flapCalm)
-		s.expectPosts("good", append(posts, "3 resolved")...)
+		s.cut.Store(true)
+		time.Sleep(longOutage + time.Minute)
+		s.expectPosts("good", append(posts, "0 critical")...)
 	})
 }

@@ -12,19 +12,24 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// electionTime is for how long a node may know no leader before that is an outage.
-const electionTime = 20 * time.Second
+// electionTime is for how long a node may know no leader before that is an outage. After flapCount outages within
+// flapWindow it is longOutage, or a flapping switch would page someone every minute.
+const electionTime, longOutage = 20 * time.Second, 10 * time.Minute
 
-// watchMajority reports the times at which this node has no leader, until ctx ends. Outages that keep recurring
-// are reported as one, by the rule for other problems.
+// watchMajority reports the times at which this node has no leader, until ctx ends.
 func (h *History) watchMajority(ctx context.Context) {
-	var outages []time.Time // within flapWindow
+	var outages []time.Time // that were reported
 	for led := time.Now(); sleep.For(ctx, time.Second) == nil; {
+		outages = slices.DeleteFunc(outages, func(t time.Time) bool { return time.Since(t) > flapWindow })
+		patience := electionTime
+		if len(outages) >= flapCount {
+			patience = longOutage
+		}
 		if h.pool.Led() {
 			led = time.Now()
-		} else if self, speaks := h.speaker(); speaks && time.Since(led) >= electionTime {
-			outages = slices.DeleteFunc(append(outages, led), func(t time.Time) bool { return led.Sub(t) > flapWindow })
-			h.reportOutage(ctx, self, led, len(outages) >= flapCount)
+		} else if self, speaks := h.speaker(); speaks && time.Since(led) >= patience {
+			outages = append(outages, led)
+			h.reportOutage(ctx, self, led)
 			led = time.Now()
 		}
 	}
@@ -43,17 +48,14 @@ func (h *History) speaker() (name string, speaks bool) {
 }
 
 // reportOutage alerts the webhooks directly. When there is a leader again, it records the outage and returns.
-func (h *History) reportOutage(ctx context.Context, self string, since time.Time, flapping bool) {
+func (h *History) reportOutage(ctx context.Context, self string, since time.Time) {
 	e := store.Event{Time: since, Severity: string(mgmt.Critical), Kind: "pool-quorum", Node: self,
 		Message: "Node " + self + " cannot reach a majority of the pool. Unless the others have one, " +
 			"nothing is repaired or recorded."}
-	calm, ending := time.Duration(0), "Node %s reaches a majority of the pool again, after %v without one."
-	if flapping {
-		e.Message += recurring
-		calm, ending = flapCalm, "Node %s reaches a majority of the pool again, after losing it on and off for %v."
-	}
-	e.Time, e.Resolved = h.alertUntilLed(ctx, e, calm), true
-	e.Message = fmt.Sprintf(ending, self, e.Time.Sub(since).Round(time.Second))
+	h.alertUntilLed(ctx, e)
+	e.Time, e.Resolved = time.Now(), true
+	e.Message = fmt.Sprintf("Node %s reaches a majority of the pool again, after %v without one.", self,
+		time.Since(since).Round(time.Second))
 	for backoff := sleep.Doubling(time.Second, longestPause); ctx.Err() == nil; sleep.For(ctx, backoff.NextBackOff()) {
 		c := &store.Command{ChangeProblems: &store.ChangeProblems{}, Events: []store.Event{e}}
 		if _, err := h.pool.Commit(ctx, c); err == nil {
@@ -62,8 +64,8 @@ func (h *History) reportOutage(ctx context.Context, self string, since time.Time
 	}
 }
 
-// alertUntilLed tries to post e to every webhook, until there has been a leader for calm. It returns since when.
-func (h *History) alertUntilLed(ctx context.Context, e store.Event, calm time.Duration) (led time.Time) {
+// alertUntilLed tries to post e to every webhook, and returns when there is a leader.
+func (h *History) alertUntilLed(ctx context.Context, e store.Event) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -76,12 +78,7 @@ func (h *History) alertUntilLed(ctx context.Context, e store.Event, calm time.Du
 			}
 		})
 	}
-	for led = time.Now(); sleep.For(ctx, time.Second) == nil; {
-		if !h.pool.Led() {
-			led = time.Now()
-		} else if time.Since(led) >= calm {
-			break
-		}
+	for ctx.Err() == nil && !h.pool.Led() {
+		sleep.For(ctx, time.Second)
 	}
-	return led
 }

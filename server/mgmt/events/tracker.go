@@ -24,7 +24,6 @@ const (
 	flapCount  = 3
 	flapWindow = 24 * time.Hour
 	flapCalm   = 30 * time.Minute
-	recurring  = " This keeps recurring, so it counts as one problem until half an hour of calm."
 )
 
 // A tracker turns looks at the pool into events. It does no I/O, and its zero value is ready for use.
@@ -58,7 +57,7 @@ func (t *tracker) compare(s *store.State, h *mgmt.Health) (confirmed []store.Eve
 		case lasted < confirmAfter:
 			unsettled = true
 		case !e.Resolved && timesRaised(s, &e)+1 >= flapCount:
-			e.Message += recurring
+			e.Message += " This keeps recurring, so it counts as one problem until half an hour of calm."
 			fallthrough
 		case !e.Resolved || lasted >= flapCalm || timesRaised(s, &e) < flapCount:
 			confirmed = append(confirmed, e)
