@@ -5,8 +5,16 @@ BIN     := bin/gofs
 PREFIX  ?= /usr/local
 # The binary, the tests and the linters are all compiled with the same settings, so that they share Go's build cache.
 export CGO_ENABLED ?= 0
-export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+override GOFLAGS := $(filter-out -trimpath,$(or $(GOFLAGS),$(shell $(GO) env GOFLAGS))) -trimpath
+export GOFLAGS
 export PATH := $(PATH):/usr/sbin:/sbin
+
+# What "gofs --version" says. It is given to the linker, so a new commit compiles nothing again.
+VERSION  := $(shell sed -n 's/^\tversion = "\(.*\)"/\1/p' cmd/gofs/main.go)
+COMMIT   := $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
+MODIFIED := $(if $(shell git --no-optional-locks status --porcelain 2>/dev/null),modified)
+STAMP     = -X main.version=$(VERSION) -X main.commit=$(COMMIT)$(MODIFIED:%=-%)
+BUILD     = build -buildvcs=false
 
 .PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench bench-all soak sim model lint man install uninstall package clean
 
@@ -21,11 +29,11 @@ modfile  = $(if $(filter arm,$(1)),-modfile=$(MOD32))
 HOST    := $(shell $(GO) env GOARCH)
 
 build: $(call mod32,$(HOST))
-	$(GO) build $(call modfile,$(HOST)) -o $(BIN) ./cmd/gofs
+	$(GO) $(BUILD) $(call modfile,$(HOST)) -ldflags='$(STAMP)' -o $(BIN) ./cmd/gofs
 
 # The driver for Kubernetes, a module of its own: see docs/kubernetes.md.
 csi: build
-	$(GO) -C csi build -ldflags='-s -X main.version=$(VERSION)' -o $(abspath $(BIN))-csi ./cmd/gofs-csi
+	$(GO) -C csi $(BUILD) -ldflags='$(STAMP)' -o $(abspath $(BIN))-csi ./cmd/gofs-csi
 
 # Installs the programs that one target uses, if any are missing.
 deps-%:

@@ -147,7 +147,7 @@ func versionText(program string) string {
 	if program == "gluster" || program == "glusterfs" {
 		first = compatible + " (" + first + ")"
 	}
-	return first + "\nCompatible with the bricks and the command line of " + compatible +
+	return first + "\nCommit: " + commit + "\nCompatible with the bricks and the command line of " + compatible +
 		"\ngofs comes with ABSOLUTELY NO WARRANTY; its license is in the file LICENSE.\n"
 }
 

@@ -15,8 +15,14 @@ import (
 	"syscall"
 )
 
-// version of gofs, as printed by --version.
-const version = "0.3.0"
+// What --version prints. Only the linker changes these, as the Makefile tells it to. Go's own record of the commit
+// would not do: it is missing in a linked working tree, and depends on which tags a clone has.
+var (
+	// version is defined here for everything that is released: the Makefile reads this line.
+	version = "0.9.0"
+	// commit is git's name of the source, with "-modified" after it if the working tree differed.
+	commit = "unknown"
+)
 
 func main() { os.Exit(run(os.Args)) }
 
