@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // call calls a method at a node, as root.
@@ -379,7 +380,19 @@ func TestRawDisk(t *testing.T) {
 	})
 	n.must("volume", "delete", "v")
 	n.must("volume", "delete", "w")
+	marks, _ := filepath.Glob(n.path("work-devices/*/.gofs-device"))
+	survey, err := os.Open(marks[0]) // as the daemon's own surveys have it open now and then
+	if err != nil {
+		t.Fatal(err)
+	}
+	removed := make(chan struct{})
+	go func() { // the mark is deleted just before the first attempt to unmount
+		defer close(removed)
+		gofsd.Eventually(patience, func() error { return exec.Command("test", "!", "-e", marks[0]).Run() })
+		survey.Close()
+	}()
 	n.must("device", "remove", device)
+	<-removed
 	p.sh("! findmnt %s", disk)
 }
 

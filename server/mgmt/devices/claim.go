@@ -7,10 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -169,11 +171,26 @@ func (ds *Devices) release(ctx context.Context, q *mgmt.ReleaseReq) error {
 	if err := os.Remove(filepath.Join(q.Dir, markFile)); err != nil || !q.Raw {
 		return err
 	}
-	if err := unix.Unmount(q.Dir, 0); err != nil {
-		return &fs.PathError{Op: "umount", Path: q.Dir, Err: err}
+	if err := unmount(ctx, q.Dir); err != nil {
+		return err
 	}
 	if err := os.Remove(q.Dir); err != nil || !q.Thin {
 		return err
 	}
 	return activate(ctx, q.ID, "n")
+}
+
+// unmount waits for a busy filesystem for as long as a survey may take. One that began before the device was removed
+// still has files open there.
+func unmount(ctx context.Context, dir string) error {
+	ctx, cancel := context.WithTimeout(ctx, examineTime)
+	defer cancel()
+	err := unix.Unmount(dir, 0)
+	for err == unix.EBUSY && sleep.For(ctx, 20*time.Millisecond) == nil {
+		err = unix.Unmount(dir, 0)
+	}
+	if err != nil {
+		return &fs.PathError{Op: "umount", Path: dir, Err: err}
+	}
+	return nil
 }
