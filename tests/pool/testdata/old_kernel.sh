@@ -83,7 +83,7 @@ all_wait() {
 
 for crash in before during; do
 	for hows in "sync syncfs" umount; do
-		echo "$hows, with a crash $crash"
+		echo "$SECONDS s: $hows, with a crash $crash"
 		attach
 		[ "$hows" = umount ] || exec 9</run/mnt
 		buffer_in_outage
@@ -105,7 +105,7 @@ for crash in before during; do
 done
 ! dmesg | grep 'I/O error' || fail "the kernel has logged errors"
 
-echo "both processes are killed while sync waits"
+echo "$SECONDS s: both processes are killed while sync waits"
 attach
 buffer_in_outage
 begin sync
