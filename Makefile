@@ -16,7 +16,8 @@ MODIFIED := $(if $(shell git --no-optional-locks status --porcelain 2>/dev/null)
 STAMP     = -X main.version=$(VERSION) -X main.commit=$(COMMIT)$(MODIFIED:%=-%)
 BUILD     = build -buildvcs=false
 
-.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench bench-all soak sim model lint man install uninstall package clean
+.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench bench-all soak sim model lint man install uninstall clean
+.PHONY: binary package images chart bom release
 
 all: build
 
@@ -58,12 +59,13 @@ RUNNER   = GOFS_TESTED=$(abspath $(or $(GOFS_TESTED),$(BIN))) $(GO) run ./tests/
 test: deps-test build $(if $(DIRS),,lint)
 	GOFS_TIER=test $(RUNNER) $(DIRS)
 
-# Tests have no network, so the packaging tool and the test machines' software are fetched first. A plain "go build" uses
+# Tests have no network, so the packaging tools and the test machines' software are fetched first. A plain "go build" uses
 # cgo, and a brick must be able to confine itself in such a build too.
 TEST = $(GO) test -count=1 -timeout 25m
 test-all: deps-test-all build $(if $(DIRS),,lint)
-	$(GO) -C dist/package tool nfpm --version >/dev/null
-	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh && $(GO) -C csi mod download)
+	$(GO) -C dist/package build tool
+	$(GO) -C csi mod download
+	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
 	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
 
@@ -161,24 +163,85 @@ uninstall:
 	rm -f $(SHARE)/bash-completion/completions/gofs $(SHARE)/zsh/site-functions/_gofs $(SHARE)/fish/vendor_completions.d/gofs.fish
 	rm -rf $(TO)/lib/gofs $(SHARE)/doc/gofs
 
-# gofs_VERSION_ARCH.deb and gofs-VERSION-1.ARCH.rpm in OUT, and gofs-gluster-compat likewise; nfpm is a module of its own
-# in dist/package, so that gofs's go.mod stays short. ARCH is amd64, arm64, armhf or riscv64; armhf is for all ARM
-# boards of 32 bits with floating point, the oldest Raspberry Pi too.
+# What is released. "binary", "package" and "images" put their files for one ARCH in OUT: amd64, arm64, armhf or riscv64;
+# armhf is for all ARM boards of 32 bits with floating point, the oldest Raspberry Pi too. The tools are a module of
+# their own in dist/package, so that gofs's go.mod stays short.
 OUT     ?= bin/package
-ARCH    ?= $(HOST)
-TARGET := $(patsubst armhf,arm,$(ARCH))
-VERSION := $(shell sed -n 's/^const version = "\(.*\)"/\1/p' cmd/gofs/main.go)
-NFPM     = OUT="$(abspath $(OUT))" VERSION=$(VERSION) ARCH=$(patsubst arm,arm7,$(TARGET)) \
-	$(GO) -C dist/package tool nfpm package -t "$(abspath $(OUT))"
-package: $(call mod32,$(TARGET))
-	rm -rf $(OUT)/root
-	$(MAKE) --no-print-directory install BIN=$(BIN) DESTDIR=$(abspath $(OUT))/root PREFIX=/usr SBINDIR=/usr/sbin
-	GOARCH=$(TARGET) GOARM=6 $(GO) build $(call modfile,$(TARGET)) -ldflags=-s -o $(OUT)/root/usr/bin/gofs ./cmd/gofs
-	gzip -9nf $(OUT)/root/usr/share/man/man8/*.8
+ARCH    ?= $(HOST:arm=armhf)
+TARGET  := $(patsubst armhf,arm,$(ARCH))
+CROSS    = GOARCH=$(TARGET) GOARM=6
+TOOL     = $(GO) -C dist/package tool
+DEST     = $(abspath $(OUT))
+STAGE    = $(DEST)/stage
+FOR      = $(VERSION)-linux-$(ARCH)
+
+# Every file is dated like the commit, so that it can be built again bit for bit. The date is also the packages'
+# revision, which lets a later build of the same version upgrade an earlier one.
+DATE    := $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
+REVISION = $(shell date -u -d @$(DATE) +%Y%m%d%H%M%S)$(MODIFIED:%=.%)
+TAR      = tar --format=ustar --sort=name --mtime=@$(DATE) --owner=0 --group=0 --numeric-owner --mode=go=u,go-w
+
+binary: $(call mod32,$(TARGET))
+	$(CROSS) $(GO) $(BUILD) $(call modfile,$(TARGET)) -ldflags='-s $(STAMP)' -o $(DEST)/gofs-$(FOR) ./cmd/gofs
+
+# The .deb and the .rpm of gofs and of gofs-gluster-compat.
+NFPM = ROOT=$(STAGE) VERSION=$(VERSION) REVISION=$(REVISION) ARCH=$(TARGET:arm=arm7) SOURCE_DATE_EPOCH=$(DATE) \
+	$(TOOL) nfpm package -t $(DEST)
+package: binary
+	rm -rf $(STAGE)
+	$(MAKE) --no-print-directory install BIN=$(BIN) DESTDIR=$(STAGE) PREFIX=/usr SBINDIR=/usr/sbin
+	cp $(DEST)/gofs-$(FOR) $(STAGE)/usr/bin/gofs
+	gzip -9nf $(STAGE)/usr/share/man/man8/*.8
+	chmod -R go=u,go-w $(STAGE)
 	$(NFPM) -f nfpm.yaml -p deb
 	$(NFPM) -f nfpm.yaml -p rpm
 	$(NFPM) -f compat/nfpm.yaml -p deb
 	$(NFPM) -f compat/nfpm.yaml -p rpm
+	rm -r $(STAGE)
+
+# The images of the server and of the CSI driver, as archives for "docker load". $(call image,NAME) packs the stage.
+image = $(TAR) -cC $(STAGE) bin tmp | SOURCE_DATE_EPOCH=$(DATE) $(TOOL) image build $(1).json \
+	linux/$(TARGET:arm=arm/v6) localhost/$(1):$(VERSION) $(DEST)/$(1)-$(FOR).docker.tar
+images: binary
+	$(CROSS) $(GO) -C csi $(BUILD) -ldflags='-s $(STAMP)' -o $(DEST)/gofs-csi-$(FOR) ./cmd/gofs-csi
+	rm -rf $(STAGE) && install -d $(STAGE)/bin $(STAGE)/tmp
+	install $(DEST)/gofs-$(FOR) $(STAGE)/bin/gofs
+	$(call image,gofs)
+	install $(DEST)/gofs-csi-$(FOR) $(STAGE)/bin/gofs-csi
+	$(call image,gofs-csi)
+	rm -r $(STAGE)
+
+# The Helm chart with its version filled in, and the same as plain manifests.
+chart:
+	rm -rf $(STAGE) && mkdir -p $(STAGE) && cp -r dist/kubernetes/chart $(STAGE)/gofs-csi
+	sed -i 's/: 0.0.0$$/: $(VERSION)/; /^#/d' $(STAGE)/gofs-csi/Chart.yaml
+	$(TAR) -I 'gzip -9n' -cf $(DEST)/gofs-csi-$(VERSION).tgz -C $(STAGE) gofs-csi
+	cp dist/kubernetes/gofs-csi.yaml $(DEST)/gofs-csi-$(VERSION).yaml
+	rm -r $(STAGE)
+
+# The modules in each of the two programs, as a CycloneDX bill of materials.
+bom: images
+	for program in $(DEST)/gofs-$(FOR) $(DEST)/gofs-csi-$(FOR); do \
+		$(TOOL) cyclonedx-gomod bin -json -std -noserial -notimestamp -version v$(VERSION) \
+			-output $$program.cdx.json $$program || exit; \
+	done
+
+# All of that for all ARCHS in bin/release, with multi-architecture images and checksums. See CONTRIBUTING.md.
+ARCHS ?= amd64 arm64 armhf riscv64
+TAG   ?= $(shell git tag --points-at HEAD 'v*')
+release: override OUT = bin/release
+release:
+	$(if $(filter unknown,$(COMMIT)),$(error a release must name its commit; make it in a clone of the repository))
+	$(if $(MODIFIED),$(error the working tree differs from its commit (see git status); commit or stash the changes))
+	$(if $(filter-out v$(VERSION),$(TAG)),$(error the tag is $(TAG), but the version is $(VERSION); correct the tag or cmd/gofs/main.go))
+	rm -rf $(OUT)
+	for arch in $(ARCHS); do $(MAKE) -j1 --no-print-directory package images bom ARCH=$$arch OUT=$(OUT) || exit; done
+	$(MAKE) --no-print-directory chart OUT=$(OUT)
+	for name in gofs gofs-csi; do \
+		$(TOOL) image index localhost/$$name:$(VERSION) $(STAGE) $(ARCHS:%=$(DEST)/$$name-$(VERSION)-linux-%.docker.tar) && \
+		$(TAR) -cf $(DEST)/$$name-$(VERSION).oci.tar -C $(STAGE) oci-layout index.json blobs && rm -r $(STAGE) || exit; \
+	done
+	cd $(OUT) && sha256sum $$(LC_ALL=C ls) >SHA256SUMS
 
 clean: demo-stop
 	rm -rf bin

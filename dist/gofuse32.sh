@@ -16,4 +16,5 @@ chmod -R u+w "$dir/go-fuse"
 sed -i 's/var \(s[nm]\) int64/var \1 int/' "$dir/go-fuse/splice/pair_linux.go"
 cp go.mod "$dir/go.mod"
 cp go.sum "$dir/go.sum"
-go mod edit -replace "github.com/hanwen/go-fuse/v2=$(cd "$dir" && pwd)/go-fuse" "$dir/go.mod"
+# The program records this path, which therefore must not depend on where the working tree is.
+go mod edit -replace "github.com/hanwen/go-fuse/v2=./$(realpath -s --relative-to=. "$dir")/go-fuse" "$dir/go.mod"

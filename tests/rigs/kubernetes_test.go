@@ -9,7 +9,7 @@ import (
 // package, and there is no DNS, so the servers' names are only in its /etc/hosts.
 func TestKubernetes(t *testing.T) {
 	s := newSite(t)
-	onHost(t, fmt.Sprintf("make csi BIN=%[1]s/bin/gofs; cp -r dist/kubernetes %[1]s", s.shared))
+	onHost(t, fmt.Sprintf("make images chart OUT=%[1]s; cp -r dist/kubernetes %[1]s", s.shared))
 	s.installChart(t)
 	if !t.Run("claim", s.claim) {
 		return
@@ -34,8 +34,8 @@ func (s *site) installChart(t *testing.T) {
 	s.client.sh(t, "/shared/kubernetes.sh")
 	s.client.sh(t, "kubectl -n kube-system create secret generic gofs-login --from-literal=token="+
 		s1.sh(t, "gofs login create kubernetes"))
-	s.client.sh(t, "helm install -n kube-system gofs-csi /shared/kubernetes/chart --set 'servers={s1,s2,s3}' "+
-		"--set image=localhost/gofs-csi:test --set sidecars.repository=localhost")
+	s.client.sh(t, "helm install -n kube-system gofs-csi /shared/gofs-csi-*.tgz --set 'servers={s1,s2,s3}' "+
+		"--set image=localhost/gofs-csi:"+s.version(t)+" --set sidecars.repository=localhost")
 	s.client.sh(t, driverReady)
 	s.client.await(t, `for app in node controller; do
 	ip=$(kubectl -n kube-system get pod -l app=gofs-csi-$app -o 'jsonpath={.items[0].status.podIP}')

@@ -105,6 +105,12 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
+// version returns the version of gofs, such as 0.9.0, which is also the tag of its images.
+func (s *site) version(t *testing.T) string {
+	t.Helper()
+	return strings.Fields(onHost(t, s.shared+"/bin/gofs --version"))[1]
+}
+
 // ip runs ip(8) in the network namespace of the bridge.
 func (s *site) ip(t *testing.T, args string) {
 	t.Helper()

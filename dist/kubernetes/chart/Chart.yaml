@@ -1,5 +1,6 @@
 apiVersion: v2
 name: gofs-csi
 description: Volumes of a gofs pool for PersistentVolumeClaims
-version: 0.3.0
-appVersion: 0.3.0
+# "make chart" fills in the version of gofs.
+version: 0.0.0
+appVersion: 0.0.0

@@ -1,6 +1,6 @@
 # Required: servers, image and sidecars.repository.
 servers: []   # two or three hosts of the pool
-image: ""     # built from dist/kubernetes/Containerfile
+image: ""     # the release's image gofs-csi, in your registry
 sidecars:
   repository: ""   # registry of the Kubernetes SIG Storage images, or your mirror: REGISTRY/sig-storage
   provisioner: v6.3.0

@@ -1,7 +1,7 @@
 # The package that gives gofs GlusterFS's names; see docs/compat.md.
 name: gofs-gluster-compat
 version: ${VERSION}
-release: "1"
+release: ${REVISION}
 arch: all
 platform: linux
 section: admin
@@ -21,6 +21,9 @@ contents:
   - {dst: /var/lib/gofs/hooks, type: dir, file_info: {mode: 0755}}
   # Without a mode, nfpm turns this into a directory if the build machine has GlusterFS.
   - {src: /var/lib/glusterd/hooks, dst: /var/lib/gofs/hooks/glusterd, type: symlink, file_info: {mode: 0777}}
+
+rpm:
+  buildhost: localhost # the default is the name of the machine
 
 overrides:
   deb:

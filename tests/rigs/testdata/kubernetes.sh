@@ -55,7 +55,7 @@ image() {
 	ctr -n k8s.io images import image.tar
 	rm image.tar
 }
-image gofs-csi:test /shared/bin </shared/kubernetes/Containerfile
+ctr -n k8s.io images import /shared/gofs-csi-*.docker.tar
 mkdir busybox
 cp /bin/busybox busybox
 for program in sh sleep date cp mkdir; do ln -s busybox busybox/$program; done
