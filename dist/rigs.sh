@@ -10,7 +10,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/gofs
 
 debian_release=bookworm
 debian_packages=systemd,systemd-sysv,libpam-systemd,dbus,ifupdown,iproute2,fuse3,xfsprogs,procps,logrotate,openssl
-debian_packages=$debian_packages,containerd,runc,containernetworking-plugins,iptables,busybox-static,buildah
+debian_packages=$debian_packages,containerd,runc,containernetworking-plugins,iptables,busybox-static,buildah,docker.io
 conda_packages="kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0"
 
 # The root filesystem of the machines. The mount namespace keeps an interrupted run from leaving /proc mounted in it.

@@ -24,7 +24,7 @@ if [ ! -e brick.img ]; then
 		proc-sys-fs-binfmt_misc.automount cron.service timers.target getty.target; do
 		ln -s /dev/null "root/etc/systemd/system/$unit"
 	done
-	rm root/etc/systemd/system/multi-user.target.wants/containerd.service
+	rm root/etc/systemd/system/*.wants/containerd.service root/etc/systemd/system/*.wants/docker.*
 fi
 mount --mkdir -o loop brick.img root/brick
 for state in containerd kubelet; do # they cannot keep their state on an overlay
