@@ -16,7 +16,7 @@ MODIFIED := $(if $(shell git --no-optional-locks status --porcelain 2>/dev/null)
 STAMP     = -X main.version=$(VERSION) -X main.commit=$(COMMIT)$(MODIFIED:%=-%)
 BUILD     = build -buildvcs=false
 
-.PHONY: all build csi demo demo-stop unit test test-all upgrade-test race bench bench-all soak sim model lint man install uninstall clean
+.PHONY: all build csi demo demo-stop unit test test-all upgrade-test record race bench bench-all soak sim model lint man install uninstall clean
 .PHONY: binary package images chart bom release
 
 all: build
@@ -50,7 +50,7 @@ demo-stop:
 
 # The first tier needs no root and installs nothing. Go skips the packages that have not changed since they last passed.
 unit:
-	$(GO) test -short -vet=off -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/sim/...
+	$(GO) test -short -vet=off -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/formats ./tests/sim/...
 
 # The second and third tiers. For a part of one, without the linters: make test DIRS=tests/cluster RUN=TestHeals COUNT=5
 RUN     ?= .
@@ -79,12 +79,17 @@ soak: deps-test build
 	GOFS_TIER=test $(RUNNER) -timeout 0 -arg=-soak=$(TIME) -arg=-seed=$(or $(SEED),0) -arg='-plan=$(PLAN)' \
 		-arg=-lanes=$(LANES) -arg=-test.parallel=$(LANES) -arg=-test.artifacts -arg=-test.outputdir=$(abspath bin/soak) tests/pool
 
-# The upgrade of a pool from the last commit of gofs 0.2. It needs git's history.
-EARLIER ?= 2e89f24b
+# Upgrades a pool that is in use from the previous release, and goes back. It needs git's history. Before the first
+# release, that is the last commit that called itself 0.3.
+EARLIER ?= 1bbe4742
 upgrade-test: deps-test
 	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
 	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier
-	$(TEST) -v ./tests/pool -run TestUpgrade -earlier $(abspath bin/gofs-earlier)
+	$(TEST) -v ./tests/pool -run TestPreviousRelease -earlier $(abspath bin/gofs-earlier)
+
+# Notes new fields, constants and methods as part of the next release (docs/compatibility.md).
+record:
+	$(TEST) ./protocol/wire ./tests/formats -run 'TestRecordedMessages|TestNames' -record
 
 race: deps-test
 	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...

@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/volume"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -22,6 +24,7 @@ import (
 // dump, SIGHUP opens the log again.
 type admin struct {
 	p       *process
+	volume  *volume.Volume
 	stats   *iostats.Stats
 	log     *slog.Logger
 	file    *logfile.File // nil: the log is standard error
@@ -73,7 +76,24 @@ func (a *admin) routes() mgmt.Routes {
 		file, err := a.dump(q.Parts)
 		return &mgmt.DumpReport{File: file}, err
 	})
+	mgmt.AskHandOver.Handle(r, mgmt.Done(a.handOver))
 	return r
+}
+
+// handOver answers mgmt.AskHandOver. Programs would wait for ever for a successor that cannot use the volume.
+func (a *admin) handOver(_ context.Context, installed *feature.Range) error {
+	s := a.p.supervised
+	if s == nil || os.Getppid() != s.pid {
+		return errors.New("it runs in the foreground or has lost its supervisor; unmount it and mount it again")
+	}
+	if err := installed.Check("the volume", a.volume.Settings().Level, "the installed gofs"); err != nil {
+		return err
+	}
+	select {
+	case s.handOver <- syscall.SIGUSR2:
+	default: // it is going to
+	}
+	return nil
 }
 
 func (a *admin) metrics() *mgmt.ProcessMetrics {

@@ -116,7 +116,8 @@ func (p *process) serve(ctx context.Context, ready func()) error {
 	defer wg.Wait()
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	wg.Go(func() { (&admin{p: p, stats: v.Stats(), log: log, file: file, started: time.Now()}).run(watching) })
+	a := &admin{p: p, volume: v, stats: v.Stats(), log: log, file: file, started: time.Now()}
+	wg.Go(func() { a.run(watching) })
 	return p.attach(ctx, v, log, ready)
 }
 
@@ -173,7 +174,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	if p.supervised != nil {
 		leaving, stay := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		wg.Go(func() { takeNewVersion(leaving, m, top, log) })
+		wg.Go(func() { p.supervised.takeNewVersion(leaving, m, top, log) })
 		defer wg.Wait()
 		defer stay()
 	}

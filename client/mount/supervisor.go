@@ -236,6 +236,9 @@ type supervised struct {
 	memory     *recovery.Memory
 	supervisor *os.File    // for sendKernel
 	kernel     fuse.Kernel // nil: this process makes the mount
+
+	pid      int            // the supervisor's
+	handOver chan os.Signal // has room for one request; see takeNewVersion
 }
 
 // fromSupervisor returns nil if there is no supervisor.
@@ -267,28 +270,26 @@ func fromSupervisor() (*supervised, error) {
 		return nil, err
 	}
 	return &supervised{ready: files[0], memory: memory, supervisor: files[2],
-		kernel: append(fuse.Kernel(nil), files[3:]...)}, nil
+		kernel: append(fuse.Kernel(nil), files[3:]...), pid: os.Getppid(), handOver: make(chan os.Signal, 1)}, nil
 }
 
-// takeNewVersion ends this process when SIGUSR2 comes, and leaves the mount to the next one, which may be of another
-// version. Without a supervisor there would be no next one, and the mount would be dead.
-func takeNewVersion(ctx context.Context, m *fuse.Mount, top xlator.Xlator, log *slog.Logger) {
-	supervisor := os.Getppid()
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGUSR2)
-	defer signal.Stop(signals)
+// takeNewVersion ends this process when SIGUSR2 or mgmt.AskHandOver comes, and leaves the mount to the next one, which
+// may be of another version. Without a supervisor there would be no next one, and the mount would be dead.
+func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, top xlator.Xlator, log *slog.Logger) {
+	signal.Notify(s.handOver, syscall.SIGUSR2)
+	defer signal.Stop(s.handOver)
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-signals:
+		case <-s.handOver:
 		}
-		if os.Getppid() == supervisor {
+		if os.Getppid() == s.pid {
 			break
 		}
 		log.Warn("not handing over the mount: the supervisor that would start a new process has exited")
 	}
-	log.Info("received a signal; handing the mount over to a new process")
+	log.Info("handing the mount over to a new process")
 	// Something may wait for an answer that only the next process gives.
 	time.AfterFunc(handOverTime, func() { os.Exit(handOver) })
 	top.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},

@@ -3,6 +3,7 @@ package volume
 import (
 	"slices"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -15,6 +16,8 @@ type Settings struct {
 	LogLevel            string // diagnostics.client-log-level, or ""
 	WriteBack           string // performance.write-back, or ""
 	StrictWriteOrdering bool   // performance.strict-write-ordering
+
+	Level feature.Level // the pool's
 }
 
 // takeSettings publishes the settings of a volfile whose graph is now in use.
@@ -31,6 +34,8 @@ func (v *Volume) takeSettings(text string) {
 	s.WriteBack, _ = g.Top().Get("write-back")
 	strict, _ := g.Top().Get("strict-write-ordering")
 	s.StrictWriteOrdering, _ = xlator.ParseBool(strict) // volume set has validated it
+	level, _ := g.Nodes[0].Get(feature.Option)
+	s.Level, _ = feature.Parse("the volume", level) // protocol/client has validated it
 	v.settings.Store(&s)
 	v.snapdir.Store(snapdirSettings(g.Top()))
 	if tell := v.cfg.FrontEnd.OnSettings; tell != nil {

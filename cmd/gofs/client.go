@@ -25,6 +25,10 @@ func clientCommands() []command {
 			help:  "revoke a machine's access and disconnect its mounts",
 			group: groupAccess, run: (*cli).clientRevoke,
 			examples: []string{"client revoke web1"}},
+		{pattern: "client upgrade [<MOUNTPOINT>]",
+			help:  "switch this machine's mounts to the installed gofs, without unmounting them",
+			group: groupAccess, local: true, long: true, noXML: true, run: (*cli).clientUpgrade,
+			examples: []string{"client upgrade", "client upgrade /mnt"}},
 	}
 }
 

@@ -69,13 +69,7 @@ func daemonFlags(cfg *daemon.Config) (f *flag.FlagSet, level *string) {
 	f.BoolVar(&cfg.HeketiOpen, "heketi-disable-auth", false,
 		"disable authentication: anyone who can reach heketi's port can delete volumes and wipe disks")
 	level = f.String("log-level", "INFO", "log `level`: DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE")
-	f.BoolFunc("stop-bricks", "stop the bricks before exiting, as a container must", func(value string) error {
-		stop, err := strconv.ParseBool(value)
-		if cfg.Bricks = nil; stop {
-			cfg.Bricks = newStoppingSupervisor
-		}
-		return err
-	})
+	f.BoolVar(&cfg.StopBricks, "stop-bricks", false, "stop the bricks before exiting, as a container must")
 	f.Bool("no-daemon", true, "accepted for compatibility; the daemon always stays in the foreground")
 	return f, level
 }

@@ -54,6 +54,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
@@ -204,6 +205,10 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		level, err := feature.Parse("the volume", opts.Str(feature.Option, ""))
+		if err != nil {
+			return nil, err
+		}
 		timeline, err := opts.Int("timeline", 0)
 		if err != nil {
 			return nil, err
@@ -232,6 +237,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
 				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token), Peer: peer,
 				Host: host, Label: opts.Str("label", filepath.Base(os.Args[0])),
+				Level: level, Newest: feature.Supported().Newest,
 			},
 			handles:  map[uint64]handle{},
 			stopped:  make(chan struct{}),

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -27,6 +28,7 @@ type PeerConfig struct {
 	Volume string   // its name or ID
 	Bricks []string // their brick-ids; no client can have the brick connect to another
 	Dial   Dialer   // is given a brick-id as the host, and no brick
+	Level  feature.Level
 	Log    *slog.Logger
 }
 
@@ -59,7 +61,8 @@ func (p *Peers) link(brick string) (*peerLink, error) {
 		return nil, fmt.Errorf("%.100q is not a data brick of this replica set", brick)
 	}
 	x, err := NewDialer(p.cfg.Dial)(xlator.Env{Name: brick, Log: p.cfg.Log.With("for", "relayed writes")},
-		xlator.Options{"remote-host": brick, "volume": p.cfg.Volume, "peer": "on", "frame-timeout": "0"}, nil)
+		xlator.Options{"remote-host": brick, "volume": p.cfg.Volume, "peer": "on", "frame-timeout": "0",
+			feature.Option: p.cfg.Level.String()}, nil)
 	if err != nil {
 		return nil, err
 	}

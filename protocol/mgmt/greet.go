@@ -1,12 +1,15 @@
 package mgmt
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // A Member is what one daemon of a pool shows another before a stream of kind KindPeer or KindRaft is used.
@@ -30,17 +33,39 @@ var ErrNotMember = errors.New("not a member of this pool")
 // another error, which is told to it.
 type Admit func(uuid string, boot uint64) error
 
-// Version is the version of the calls between daemons and of the commands in their log. Daemons refuse any other.
+// Version names the protocol between daemons, which refuse any other. It does not change from one release to the next:
+// feature levels do.
 const Version = 3
+
+// ErrLevel is in the error of a greeting if one of the daemons does not support the pool's feature level.
+var ErrLevel = errors.New("the two daemons cannot work together")
+
+// A Standing is what a daemon says of its state in a greeting.
+type Standing struct {
+	Boot   uint64        `json:"boot,omitempty"`  // see Member
+	Level  feature.Level `json:"level,omitempty"` // the pool's, as far as it knows
+	Levels feature.Range `json:"levels,omitzero"` // those that it supports
+}
+
+// checkLevels returns an error unless both daemons support the higher of their levels, which the other is going to
+// learn from the log. Both come to the same result, so neither has to be told.
+func checkLevels(ours, theirs Standing) error {
+	level := max(ours.Level, theirs.Level)
+	if err := cmp.Or(ours.Levels.Check("the pool", level, "this gofs"),
+		theirs.Levels.Check("the pool", level, "the peer's gofs")); err != nil {
+		return fmt.Errorf("%w: %w", ErrLevel, err)
+	}
+	return nil
+}
 
 // greetTime bounds a greeting.
 const greetTime = 2 * time.Second
 
-// greeting is one of the messages with which two members admit each other. Both say their boot number, or refuse.
+// greeting is one of the messages with which two members admit each other. Both say their standing, or refuse.
 type greeting struct {
-	Version int    `json:"version"`
-	Boot    uint64 `json:"boot,omitempty"`
-	Refuse  string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" (ErrNotMember) or a sentence
+	Version int `json:"version"`
+	Standing
+	Refuse string `json:"refuse,omitempty"` // nothing, "outdated", "stranger" (ErrNotMember) or a sentence
 }
 
 // check returns the reason to refuse the daemon that sent g, if there is one.
@@ -55,16 +80,19 @@ func (g *greeting) check(uuid string, admit Admit) error {
 // Greet opens a stream of kind to a member of the pool that is called uuid, over an encrypted connection: TLS has
 // proven that. It returns when both have admitted each other. The caller closes the connection if there is an error.
 // ErrNotMember and ErrOutdated can be relied on.
-func Greet(ctx context.Context, nc net.Conn, kind byte, boot uint64, uuid string, admit Admit) error {
+func Greet(ctx context.Context, nc net.Conn, kind byte, ours Standing, uuid string, admit Admit) error {
 	defer bound(ctx, nc)()
 	if _, err := nc.Write([]byte(Magic + string(kind))); err != nil {
 		return err
 	}
-	if err := say(nc, &greeting{Boot: boot}); err != nil {
+	if err := say(nc, &greeting{Standing: ours}); err != nil {
 		return err
 	}
 	theirs, err := hear(nc)
 	if err != nil {
+		return err
+	}
+	if err := checkLevels(ours, theirs.Standing); err != nil {
 		return err
 	}
 	if err := theirs.check(uuid, admit); err != nil {
@@ -74,16 +102,19 @@ func Greet(ctx context.Context, nc net.Conn, kind byte, boot uint64, uuid string
 }
 
 // Meet answers Greet on a stream whose kind has been read.
-func Meet(ctx context.Context, nc net.Conn, boot uint64, uuid string, admit Admit) error {
+func Meet(ctx context.Context, nc net.Conn, ours Standing, uuid string, admit Admit) error {
 	defer bound(ctx, nc)()
 	theirs, err := hear(nc)
 	if err != nil {
 		return err
 	}
+	if err := checkLevels(ours, theirs.Standing); err != nil {
+		return errors.Join(err, say(nc, &greeting{Standing: ours}))
+	}
 	if err := theirs.check(uuid, admit); err != nil {
 		return errors.Join(fmt.Errorf("refused %q: %w", uuid, err), say(nc, refusal(err)))
 	}
-	if err := say(nc, &greeting{Boot: boot}); err != nil {
+	if err := say(nc, &greeting{Standing: ours}); err != nil {
 		return err
 	}
 	_, err = hear(nc)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // meeting runs both ends of a greeting and returns what each makes of it.
@@ -33,8 +35,8 @@ func meeting(t *testing.T, greet func(net.Conn) error, meet func(net.Conn) error
 // greetBoth lets a caller, a with boot number 3, and an answerer, b with 4, meet.
 func greetBoth(t *testing.T, admitAnswerer, admitCaller Admit) (caller, answerer error) {
 	t.Helper()
-	return meeting(t, func(c net.Conn) error { return Greet(t.Context(), c, KindRaft, 3, "b", admitAnswerer) },
-		func(c net.Conn) error { return Meet(t.Context(), c, 4, "a", admitCaller) })
+	return meeting(t, func(c net.Conn) error { return Greet(t.Context(), c, KindRaft, Standing{Boot: 3}, "b", admitAnswerer) },
+		func(c net.Conn) error { return Meet(t.Context(), c, Standing{Boot: 4}, "a", admitCaller) })
 }
 
 func TestGreet(t *testing.T) {
@@ -69,24 +71,52 @@ func TestGreetSilence(t *testing.T) {
 	go ReadKind(there)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if err := Greet(ctx, here, KindPeer, 1, "b", func(string, uint64) error { return nil }); err == nil {
+	if err := Greet(ctx, here, KindPeer, Standing{}, "b", func(string, uint64) error { return nil }); err == nil {
 		t.Error("a daemon that says nothing was greeted")
 	}
 	here.Close()
 }
 
-// The greeting of gofs 0.2 has no version.
-func TestOldDaemonIsRefused(t *testing.T) {
+func TestOtherProtocolIsRefused(t *testing.T) {
 	old, ours := net.Pipe()
 	defer old.Close()
 	met := make(chan error)
-	go func() { met <- Meet(t.Context(), ours, 1, "old", func(string, uint64) error { return nil }) }()
+	go func() { met <- Meet(t.Context(), ours, Standing{}, "old", func(string, uint64) error { return nil }) }()
 	frame, _ := encode(&message{Body: []byte(`{"boot":1}`)})
 	old.Write(frame)
 	_, told := hear(old)
 	for _, err := range []error{told, <-met} {
 		if err == nil || !strings.Contains(err.Error(), "install the same gofs") {
 			t.Errorf("got %v, want a refusal with advice", err)
+		}
+	}
+}
+
+// Both daemons learn that one of them cannot work at the pool's level, whichever knows that level, and whichever calls.
+func TestGreetLevels(t *testing.T) {
+	all := func(string, uint64) error { return nil }
+	at := func(level, oldest, newest feature.Level) Standing {
+		return Standing{Level: level, Levels: feature.Range{Oldest: oldest, Newest: newest}}
+	}
+	for name, c := range map[string]struct {
+		a, b Standing
+		want string
+	}{
+		"during an upgrade":          {at(0, 0, 0), at(0, 0, 1), ""},
+		"has not heard of the raise": {at(0, 0, 1), at(1, 0, 1), ""},
+		"downgraded while offline":   {at(0, 0, 0), at(1, 0, 1), "too old"},
+		"two releases ahead":         {at(0, 0, 0), at(1, 1, 2), "too old"},
+	} {
+		for _, ends := range [][2]Standing{{c.a, c.b}, {c.b, c.a}} {
+			caller, answerer := meeting(t,
+				func(nc net.Conn) error { return Greet(t.Context(), nc, KindRaft, ends[0], "b", all) },
+				func(nc net.Conn) error { return Meet(t.Context(), nc, ends[1], "a", all) })
+			for _, err := range []error{caller, answerer} {
+				if c.want == "" && err != nil ||
+					c.want != "" && (!errors.Is(err, ErrLevel) || !strings.Contains(err.Error(), c.want)) {
+					t.Errorf("%s: got %v, want %q", name, err, c.want)
+				}
+			}
 		}
 	}
 }

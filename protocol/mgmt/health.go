@@ -3,6 +3,8 @@ package mgmt
 import (
 	"slices"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // How the pool is doing: what gofs doctor, the web page and the metrics show.
@@ -28,6 +30,7 @@ type Health struct {
 	Time     time.Time      `json:"time"`
 	Quorum   bool           `json:"quorum"` // the configuration can be changed
 	Handover Handover       `json:"handover,omitempty"`
+	Level    feature.Level  `json:"level"`    // the pool's
 	Findings []Finding      `json:"findings"` // worst first
 	Nodes    []NodeHealth   `json:"nodes"`
 	Volumes  []VolumeHealth `json:"volumes"` // by name
@@ -294,6 +297,10 @@ type BrickHealth struct {
 	Rot     *Rot      `json:"rot,omitempty"`  // nil unless bitrot is enabled and the brick has answered
 	Traffic Traffic   `json:"traffic,omitzero"`
 	Mounts  int       `json:"mounts,omitempty"` // how many are connected to it
+	// Newest is the highest feature level that the brick's process supports. It is nil if that has not answered.
+	Newest *feature.Level `json:"newest,omitempty"`
+	// Outdated are its clients that support less than its daemon does.
+	Outdated []OutdatedClient `json:"outdated,omitempty"`
 	// Filling is set while the brick is the target of a repair, and may lack files.
 	Filling bool `json:"filling,omitempty"`
 	// Quota is set only in a NodeReport.

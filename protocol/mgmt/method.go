@@ -65,6 +65,17 @@ func (m Method[Q, R]) Call(ctx context.Context, c *Client, q *Q) (R, error) {
 	return r, nil
 }
 
+// CallAt is Call on a connection of its own to addr, which is as for Dial.
+func (m Method[Q, R]) CallAt(ctx context.Context, addr string, q *Q) (R, error) {
+	c, err := Dial(ctx, addr)
+	if err != nil {
+		var none R
+		return none, err
+	}
+	defer c.Close()
+	return m.Call(ctx, c, q)
+}
+
 // Do is Call for a method whose answer does not matter.
 func (m Method[Q, R]) Do(ctx context.Context, c *Client, q *Q) error {
 	_, err := m.Call(ctx, c, q)

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // Commands about the pool and its nodes.
@@ -100,6 +102,8 @@ type Peer struct {
 	Leader    bool     `json:"leader,omitempty"`
 	Key       string   `json:"key,omitempty"` // the fingerprint of its key
 	Version   string   `json:"version,omitempty"`
+	// Levels are the feature levels that its daemon supports.
+	Levels feature.Range `json:"levels"`
 }
 
 // ProbeReply is the outcome of a probe that was not refused.
@@ -251,7 +255,9 @@ type JoinReq struct {
 type Greeting struct {
 	UUID    string `json:"uuid"`
 	Version string `json:"version"`
-	// State is the version of the log's commands. Daemons of one pool have the same.
+	// Levels are the feature levels that it supports.
+	Levels feature.Range `json:"levels,omitzero"`
+	// State is its mgmt.Version.
 	State   int    `json:"state"`
 	Pool    string `json:"pool"` // UUID of its pool, "" if it has never been in one
 	Nodes   int    `json:"nodes"`

@@ -3,8 +3,13 @@ package mgmt
 import (
 	"encoding/json"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strconv"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // What the daemon asks bricks, mounts and heal daemons on their admin sockets.
@@ -43,6 +48,8 @@ type BrickStatus struct {
 	Reason   string       `json:"reason,omitempty"` // why it does not serve, or lets no clients in
 	Clients  []ClientInfo `json:"clients,omitempty"`
 	Traffic  Traffic      `json:"traffic,omitzero"`
+	// Newest is the highest feature level that a brick's process supports.
+	Newest feature.Level `json:"newest,omitempty"`
 }
 
 // ClientInfo is one client connected to a brick.
@@ -53,6 +60,9 @@ type ClientInfo struct {
 	Wrote uint64 `json:"wrote"`           // bytes sent to it
 	Mount bool   `json:"mount,omitempty"` // it is a mount, and no healer or rebalance
 	Mode  string `json:"mode,omitempty"`  // of a mount: write-back or close-waits
+	// Newest is the highest feature level that it supports, and Label its mount point or the name of its program.
+	Newest feature.Level `json:"newest,omitempty"`
+	Label  string        `json:"label,omitempty"`
 }
 
 // SocketName is the name, in the run directory, of the daemon's socket.
@@ -60,6 +70,15 @@ const SocketName = "gofsd.socket"
 
 // MountSocket is the name, in the run directory, of the admin socket of a mount.
 func MountSocket(pid int) string { return "mount-" + strconv.Itoa(pid) + ".socket" }
+
+// MountSockets lists the admin sockets of mounts in a run directory, with those that dead mounts have left behind.
+func MountSockets(runDir string) []string {
+	names, _ := fs.Glob(os.DirFS(runDir), "mount-*.socket") // the pattern is a good one
+	for i, name := range names {
+		names[i] = filepath.Join(runDir, name)
+	}
+	return names
+}
 
 // CodeNoFile is the code of an Error about a path that is not on the brick.
 const CodeNoFile = 2

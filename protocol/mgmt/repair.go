@@ -76,10 +76,10 @@ type Readiness struct {
 	Obstacles []Obstacle `json:"obstacles"` // none: it can go
 }
 
-// An Obstacle is a reason not to stop a node.
+// An Obstacle is a reason not to stop a node, or not to raise the feature level.
 type Obstacle struct {
 	Problem string `json:"problem"` // a sentence
-	// Lasting says that waiting will not help, as with a volume that has no other copy.
+	// Lasting says that waiting will not help, as with a volume that has no other copy or a server that is too old.
 	Lasting bool `json:"lasting,omitempty"`
 }
 

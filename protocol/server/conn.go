@@ -527,7 +527,8 @@ func (c *conn) info() ClientInfo {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return ClientInfo{Client: c.id, Name: c.hello.ClientName, Addr: c.from.Addr.String(), Since: c.since,
-		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), OpVersion: c.hello.OpVersion, Mount: c.hello.Mount != 0,
+		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), Newest: c.hello.Newest, Label: c.hello.Label,
+		Mount: c.hello.Mount != 0,
 		Graph: c.hello.Graph, Snapshot: c.hello.Snapshot, Mode: wire.Mode(c.mode.Load()).String(),
 		Handles: len(c.handles), InFlight: c.inFlight + c.waiting}
 }

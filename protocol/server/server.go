@@ -36,6 +36,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
@@ -215,19 +216,20 @@ func (s *Server) Close() error {
 
 // ClientInfo describes a connection.
 type ClientInfo struct {
-	Client    uint64 // the id that its locks are kept under
-	Name      string
-	Addr      string
-	Since     time.Time
-	BytesIn   uint64
-	BytesOut  uint64
-	OpVersion uint32
-	Graph     uint64 // wire.Hello's
-	Snapshot  uint64 // likewise
-	Mount     bool   // the client is a mount
-	Mode      string // of a mount: see wire.Mode
-	Handles   int    // open files and directories
-	InFlight  int    // calls being done
+	Client   uint64 // the id that its locks are kept under
+	Name     string
+	Addr     string
+	Since    time.Time
+	BytesIn  uint64
+	BytesOut uint64
+	Newest   feature.Level // wire.Hello's
+	Label    string        // likewise
+	Graph    uint64        // likewise
+	Snapshot uint64        // likewise
+	Mount    bool          // the client is a mount
+	Mode     string        // of a mount: see wire.Mode
+	Handles  int           // open files and directories
+	InFlight int           // calls being done
 }
 
 // Clients lists the connections, in no order. Those of other bricks are left out.

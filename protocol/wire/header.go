@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// Version is the version of the messages. A brick refuses a client whose Hello names any other.
+	// Version names the protocol. A brick refuses a client whose Hello names any other. It does not change from one
+	// release to the next: feature levels do.
 	Version = 3
 	// frameVersion is the version of the header. It stays the same across Versions, as do Hello and HelloReply, so
 	// that a peer of any age can read why it is refused (TestHandshakeIsStable).

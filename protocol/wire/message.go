@@ -19,7 +19,7 @@ import (
 //
 //   - Fields are named in the order of their numbers. A reader skips those that it does not know. It finds none that
 //     comes too early.
-//   - A change that a peer could misread, or must not ignore, requires a new Version.
+//   - A change that a peer could misread, or must not ignore, requires a new feature level.
 //   - A field that has its zero value is not sent.
 //
 // What is written may be read by others meanwhile: writing changes nothing of it. Names are bytes: a POSIX name need

@@ -4,7 +4,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Op is the number of a fop on the wire. Changing one requires a new Version.
+// Op is the number of a fop on the wire. It never changes, and a new one requires a new feature level.
 type Op uint16
 
 // Fops on names, inodes and the cluster: 1 to 39.

@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/gofs/gofs/xlators/xlator"
+import (
+	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/xlators/xlator"
+)
 
 // Hello is how a client introduces itself.
 type Hello struct {
@@ -9,7 +12,6 @@ type Hello struct {
 	Brick      string // path of the brick; "": any
 	ClientID   []byte // 16 random bytes per client process
 	ClientName string // for people: host, pid, volume
-	OpVersion  uint32
 	Graph      uint64 // which changes of the volume's bricks its graph contains
 	Confirms   bool   // it looks after bricks that lost power, and is let in before clients are
 	// Grace is for how many seconds its open files and its programs' locks outlive a lost connection. The next
@@ -27,6 +29,8 @@ type Hello struct {
 	Peer bool
 	// Host and Label are for gofs top: the client's hostname, and its mount point or else the name of its program.
 	Host, Label string
+	// Level is the feature level of the client's volfile, and Newest the highest that the client supports.
+	Level, Newest feature.Level
 }
 
 // IsFencedBy reports whether the client could write, and has a lower fencing token.
@@ -84,8 +88,7 @@ func hello(m *message, h *Hello) {
 	m.text(3, &h.Brick)
 	m.bytes(4, &h.ClientID)
 	m.text(5, &h.ClientName)
-	number(m, 9, &h.OpVersion) // 6 to 8 were features, a username and a password, which no server looked at
-	number(m, 10, &h.Graph)
+	number(m, 10, &h.Graph) // 6 to 9 are unused
 	m.flag(11, &h.Confirms)
 	number(m, 12, &h.Grace)
 	number(m, 13, &h.Mount)
@@ -95,6 +98,8 @@ func hello(m *message, h *Hello) {
 	m.flag(17, &h.Peer)
 	m.text(18, &h.Host)
 	m.text(19, &h.Label)
+	number(m, 20, &h.Level)
+	number(m, 21, &h.Newest)
 }
 
 func helloReply(m *message, h *HelloReply) {

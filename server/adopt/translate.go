@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/adopt/glusterd"
@@ -31,14 +32,15 @@ func hasPrefix(key string, prefixes ...string) bool {
 
 // translate returns the first configuration of the pool that the nodes form.
 func translate(nodes []*node, r *Report) *store.State {
-	s := &store.State{Handover: string(mgmt.Gathering), Nodes: map[string]store.Node{},
+	levels := feature.Supported() // all nodes have the same version
+	s := &store.State{Level: levels.Newest, Handover: string(mgmt.Gathering), Nodes: map[string]store.Node{},
 		Volumes: map[string]*store.Volume{}}
 	var names []string
 	addresses := []string{"127.0.0.1", "::1"}
 	for _, n := range nodes {
 		checkAgreement(nodes[0], n, r)
 		checkNode(n, r)
-		member := store.Node{UUID: n.uuid, Version: n.Version, Hosts: hostsOf(n.uuid, nodes)}
+		member := store.Node{UUID: n.uuid, Version: n.Version, Levels: levels, Hosts: hostsOf(n.uuid, nodes)}
 		if n.ip != "" {
 			member.Addr, addresses = net.JoinHostPort(n.ip, daemonPort), append(addresses, n.ip)
 		} else {
@@ -57,6 +59,7 @@ func translate(nodes []*node, r *Report) *store.State {
 	}
 	for _, name := range sortedKeys(old.Volumes) {
 		v := translateVolume(name, old.Volumes[name], s, r)
+		v.Level = s.Level
 		translateOptions(v, old.Volumes[name], addresses, r)
 		s.Volumes[name] = v
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/posix"
 )
@@ -34,7 +35,7 @@ func (b *process) status() *mgmt.BrickStatus {
 	down := b.whyDown(false)
 	r := &mgmt.BrickStatus{PID: os.Getpid(), Volume: b.cfg.Volume,
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
-		Port: b.port, Data: b.socket, Serving: down == "", Reason: down}
+		Port: b.port, Data: b.socket, Serving: down == "", Reason: down, Newest: feature.Supported().Newest}
 	r.Used, r.Limit = posix.Usage(b.stack.Posix)
 	total, _ := b.srv.Traffic()
 	r.Traffic = mgmt.Traffic{Uptime: time.Since(b.started), Counts: mgmt.Counts(total)}

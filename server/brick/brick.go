@@ -26,6 +26,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
@@ -103,6 +104,9 @@ func Run(ctx context.Context, cfg Config) error {
 		visits:   newVisits(cfg.Daemon, cfg.Log),
 		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner),
 			shared: cfg.Shared}}
+	if b.recorded, err = recordedLevel(cfg.Path); err != nil {
+		return err
+	}
 	if err := b.rollback.check(); err != nil {
 		return err
 	}
@@ -175,6 +179,11 @@ func split(text string) (inner string, opts options, err error) {
 			"the top translator of the volfile is a %s; expected protocol/server with one subvolume",
 			top.Type)
 	}
+	level, _ := top.Get(feature.Option)
+	if opts.level, err = feature.Parse("the volume", level); err != nil {
+		return "", options{}, levelError{err}
+	}
+	opts.peers.level = opts.level
 	if opts.access, err = admission.Parse(top); err != nil {
 		return "", options{}, err
 	}
@@ -209,7 +218,7 @@ func split(text string) (inner string, opts options, err error) {
 	_, opts.copies = top.Get("replica")
 	opts.peers.bricks, _ = top.Get("relay-peers")
 	_, opts.peers.encrypted = top.Get("relay-ssl")
-	opts.level, _ = g.Top().Get("log-level")
+	opts.logLevel, _ = g.Top().Get("log-level")
 	return g.String(), opts, nil
 }
 
@@ -255,13 +264,15 @@ type process struct {
 	snapshots   *snapshots
 	departure   departure
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
+	recorded    feature.Level  // in levelFile; only setOptions uses it
 	suspect     chan struct{}  // holds a token if the disk should be checked
 	barrierEnds xlator.Instant // until then, clients may not buffer changes
 
 	mu           sync.Mutex
-	opts         options // guarded by mu
-	fencingToken uint64  // guarded by mu; see wire.Hello
-	down         string  // guarded by mu; why it does not serve, "" if it does
+	opts         options       // guarded by mu
+	fencingToken uint64        // guarded by mu; see wire.Hello
+	enforced     feature.Level // guarded by mu; opts.level, once the clients that do not support it are cut off
+	down         string        // guarded by mu; why it does not serve, "" if it does
 }
 
 // serve serves top to clients until ctx ends and then takes everything down.
@@ -309,7 +320,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 			wg.Go(func() { b.serveAdmin(ctx, admin) })
 		}
 		if b.cfg.VolfilePath == "" {
-			wg.Go(func() { b.watch(ctx) })
+			wg.Go(func() { b.watch(ctx, end) })
 		}
 		wg.Go(func() {
 			if err := b.watchDisk(ctx); err != nil {

@@ -88,7 +88,7 @@ func connection(brick string, c *server.Connection, fds bool) mgmt.Connection {
 
 func clientInfo(c *server.ClientInfo) mgmt.ClientInfo {
 	return mgmt.ClientInfo{Addr: c.Addr, Name: c.Name, Read: c.BytesIn, Wrote: c.BytesOut, Mount: c.Mount,
-		Mode: c.Mode}
+		Mode: c.Mode, Newest: c.Newest, Label: c.Label}
 }
 
 // dump writes the brick's state to a file and returns its name.

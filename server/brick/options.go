@@ -2,12 +2,14 @@ package brick
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
@@ -22,11 +24,12 @@ import (
 // hold from the brick's next start. To rebuild the graph would cut off all clients at once, on every brick of the
 // volume.
 type options struct {
-	access admission.Rules // a connected client that it shuts out is disconnected
-	level  string
-	limit  int64  // bytes that the brick may store; 0: no limit
-	graph  uint64 // a client with an older graph lacks bricks, and is refused
-	copies bool   // the volume is replicated; read at the start only
+	access   admission.Rules // a connected client that it shuts out is disconnected
+	level    feature.Level   // the pool's, or that of the disk if it is higher
+	logLevel string
+	limit    int64  // bytes that the brick may store; 0: no limit
+	graph    uint64 // a client with an older graph lacks bricks, and is refused
+	copies   bool   // the volume is replicated; read at the start only
 
 	ping, leaseIdle time.Duration // the clients' timeouts.Ping and timeouts.LeaseIdle
 
@@ -37,6 +40,7 @@ type options struct {
 }
 
 func (b *process) setOptions(opts options) {
+	opts.level = b.recordLevel(opts.level)
 	if b.stack.Upcall != nil {
 		b.stack.Upcall.SetPingTimeout(opts.ping)
 	}
@@ -50,7 +54,7 @@ func (b *process) setOptions(opts options) {
 	}
 	b.snapshots.setOptions(opts.snapshots)
 	b.mu.Lock()
-	changed, newPeers := b.opts.access != opts.access, b.opts.peers != opts.peers
+	changed, newPeers := b.opts.access != opts.access || b.opts.level != opts.level, b.opts.peers != opts.peers
 	b.opts, b.fencingToken = opts, max(b.fencingToken, opts.snapshots.fencingToken)
 	b.mu.Unlock()
 	if newPeers {
@@ -59,19 +63,26 @@ func (b *process) setOptions(opts options) {
 	if changed && b.srv != nil {
 		b.srv.Recheck(b.judge)
 	}
+	b.mu.Lock()
+	b.enforced = opts.level
+	b.mu.Unlock()
 	if opts.snapshots.fencingToken != 0 && b.srv != nil {
 		b.srv.Fence(opts.snapshots.fencingToken)
 	}
 	if b.cfg.Level != nil {
-		level, _ := logfile.Level(strings.ToUpper(opts.level))
+		level, _ := logfile.Level(strings.ToUpper(opts.logLevel))
 		b.cfg.Level.Set(level)
 	}
 }
 
-// watch follows the volfile for as long as the brick runs.
-func (b *process) watch(ctx context.Context) {
+// watch follows the volfile for as long as the brick runs. It calls end if the pool's feature level has risen beyond
+// this process, so that the daemon starts the installed binary in its place.
+func (b *process) watch(ctx context.Context, end func(error)) {
 	mgmt.Watch(ctx, nil, []string{b.cfg.Daemon}, b.cfg.VolfileID, func(text string) (again bool) {
 		_, opts, err := split(text)
+		if errors.As(err, new(levelError)) {
+			end(err)
+		}
 		if err != nil {
 			b.cfg.Log.Error("cannot apply the new volfile", "error", err)
 			return false
@@ -86,9 +97,13 @@ func (b *process) watch(ctx context.Context) {
 // A brick in quarantine admits only healers that confirm it.
 func (b *process) admit(from server.Origin, hello *wire.Hello) (permit.Rights, error) {
 	b.mu.Lock()
-	opts := b.opts
+	opts, enforced := b.opts, b.enforced
 	b.mu.Unlock()
 	rights, err := b.judge(from, hello)
+	if err == nil && hello.Level > enforced {
+		return rights, fmt.Errorf("the brick has not heard yet that the pool is at feature level %v: %w", hello.Level,
+			syscall.EAGAIN)
+	}
 	if hello.Peer && rights.Server { // it has no graph, and cannot reach the files
 		return rights, err
 	}
@@ -124,12 +139,15 @@ func (b *process) invited(key string) bool {
 // judge returns what the volume lets a client do, or why it does not admit it.
 func (b *process) judge(from server.Origin, hello *wire.Hello) (permit.Rights, error) {
 	b.mu.Lock()
-	rules, lookup := b.opts.access, admission.Lookup(b.hosts.lookup)
+	rules, level, lookup := b.opts.access, b.opts.level, admission.Lookup(b.hosts.lookup)
 	b.mu.Unlock()
 	if b.cfg.Daemon == "" {
 		lookup = net.DefaultResolver.LookupNetIP
 	}
 	rights, err := rules.Judge(admission.Client(from), lookup)
+	if err == nil {
+		err = checkClientLevel(level, hello)
+	}
 	if err != nil || hello.FencingToken == 0 {
 		return rights, err
 	}

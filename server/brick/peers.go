@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -14,6 +15,7 @@ import (
 type peerOptions struct {
 	bricks    string // their brick-ids with the numbers of their disks, by commas
 	encrypted bool
+	level     feature.Level
 }
 
 func (b *process) setPeers(opts peerOptions) {
@@ -25,7 +27,7 @@ func (b *process) setPeers(opts peerOptions) {
 	for id := range strings.SplitSeq(opts.bricks, ",") {
 		ids = append(ids, withoutDisk(id))
 	}
-	b.peers.Set(client.PeerConfig{Volume: b.cfg.VolumeID, Bricks: ids, Log: b.cfg.Log,
+	b.peers.Set(client.PeerConfig{Volume: b.cfg.VolumeID, Bricks: ids, Level: opts.level, Log: b.cfg.Log,
 		Dial: client.Proving(b.dialPeer, b.identity.Self, opts.encrypted)})
 }
 

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"time"
@@ -137,24 +136,6 @@ func (e *exam) certificate(n *mgmt.NodeHealth) {
 	e.find(severity, "certificate", about{node: n.Host},
 		fmt.Sprintf("The web certificate of %s %s on %s.", n.Host, ends, c.Ends.Format(time.DateOnly)),
 		remedy("On "+n.Host+"; no restart is needed", "cp NEW-CERTIFICATE %s", c.File))
-}
-
-func (e *exam) versions() {
-	hosts := map[string][]string{}
-	for _, n := range e.Nodes {
-		if n.Version != "" {
-			hosts[n.Version] = append(hosts[n.Version], n.Host)
-		}
-	}
-	if len(hosts) < 2 {
-		return
-	}
-	problem := "The nodes run different versions."
-	for _, version := range slices.Sorted(maps.Keys(hosts)) {
-		problem += fmt.Sprintf(" %s: %s.", version, some(hosts[version]))
-	}
-	e.find(mgmt.Notice, "versions", about{}, problem,
-		remedy("Install the newest version on all of them, and then", "gofs pool restart"))
 }
 
 // disks names each filesystem that is nearly full once, however many bricks it has.

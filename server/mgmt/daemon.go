@@ -87,6 +87,9 @@ type Config struct {
 	HeketiOpen bool
 	// Bricks makes what runs this node's bricks; nil: a brickproc.Supervisor.
 	Bricks func(brickproc.Config) bricks.Processes
+	// StopBricks stops the bricks when the daemon ends. The kernel kills a container's other processes when the first
+	// one exits, and a brick that ends so must assume at its next start that it has lost unsynced changes.
+	StopBricks bool
 	// Ready, if not nil, is called when the daemon answers.
 	Ready func()
 }
@@ -185,6 +188,7 @@ func Run(ctx context.Context, cfg Config) error {
 	mgmt.GetState.Handle(d.routes, d.getState)
 	d.handleAudit()
 	d.handleMaintenance()
+	d.handleLevel()
 	return d.run(ctx, tcp, local)
 }
 
@@ -224,7 +228,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.monitor(ctx) })
 	wg.Go(func() { d.hooks.Run(ctx) })
 	wg.Go(func() { d.refillBallast(ctx) })
-	wg.Go(func() { d.followLevel(ctx) })
+	wg.Go(func() { d.followLogLevel(ctx) })
 	wg.Go(func() { d.obeySignals(ctx) })
 	wg.Go(func() { d.serveMetrics(ctx) })
 	d.cfg.Log.Info("the daemon is ready", "node", d.pool.Self(), "address", tcp.Addr().String(),
@@ -234,6 +238,11 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	}
 	select {
 	case <-ctx.Done():
+		if d.cfg.StopBricks {
+			d.cfg.Log.Info("stopping the daemon and its bricks")
+			d.bricks.StopAll(context.WithoutCancel(ctx))
+			return nil
+		}
 		d.cfg.Log.Info("the daemon is stopping; bricks and mounts keep running")
 		return nil
 	case <-d.restarts:
@@ -243,6 +252,8 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 			return nil
 		}
 		return ErrRestart
+	case <-d.pool.Halted():
+		return d.pool.Err()
 	case err := <-lost:
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 // levelOption is the option of the whole pool that its daemons' logs obey.
 const levelOption = "cluster.daemon-log-level"
 
-// followLevel keeps the log's level at what the pool's option says, until ctx ends.
-func (d *daemon) followLevel(ctx context.Context) {
+// followLogLevel keeps the log's level at what the pool's option says, until ctx ends.
+func (d *daemon) followLogLevel(ctx context.Context) {
 	if d.cfg.SetLevel == nil {
 		return
 	}

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -132,15 +131,12 @@ func (d *daemon) ownPart(ctx context.Context, v *store.Volume) *metrics.Job {
 func (d *daemon) gatherMounts(ctx context.Context) []mgmt.ProcessMetrics {
 	ctx, cancel := context.WithTimeout(ctx, bricks.AnswerTime)
 	defer cancel()
-	sockets, err := filepath.Glob(filepath.Join(d.cfg.RunDir, "mount-*.socket"))
-	if err != nil {
-		return nil // the pattern is a good one
-	}
+	sockets := mgmt.MountSockets(d.cfg.RunDir)
 	found := make([]*mgmt.ProcessMetrics, len(sockets))
 	var wg sync.WaitGroup
 	for i, path := range sockets {
 		wg.Go(func() {
-			p, err := askMount(ctx, path)
+			p, err := mgmt.AskMetrics.CallAt(ctx, path, nil)
 			if errors.Is(err, syscall.ECONNREFUSED) {
 				os.Remove(path)
 			}
@@ -155,13 +151,4 @@ func (d *daemon) gatherMounts(ctx context.Context) []mgmt.ProcessMetrics {
 		}
 	}
 	return out
-}
-
-func askMount(ctx context.Context, path string) (*mgmt.ProcessMetrics, error) {
-	c, err := mgmt.Dial(ctx, path)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	return mgmt.AskMetrics.Call(ctx, c, nil)
 }

@@ -110,7 +110,7 @@ func (n *testNode) as(who *identity.Self, boot uint64) (*mgmt.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := mgmt.Greet(ctx, secure, mgmt.KindPeer, boot, n.uuid(), admitAny); err != nil {
+	if err := mgmt.Greet(ctx, secure, mgmt.KindPeer, mgmt.Standing{Boot: boot}, n.uuid(), admitAny); err != nil {
 		return nil, err
 	}
 	return mgmt.NewMember(secure), nil
@@ -254,7 +254,7 @@ func TestNoPlainPeerStreams(t *testing.T) {
 	n := testNodes(t, 112, 2)
 	mustProbe(t, n[0], n[1])
 	for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
-		if mgmt.Greet(t.Context(), n[0].dial(), kind, 1, "", admitAny) == nil {
+		if mgmt.Greet(t.Context(), n[0].dial(), kind, mgmt.Standing{Boot: 1}, "", admitAny) == nil {
 			t.Errorf("the daemon answered an unencrypted stream of kind %c", kind)
 		}
 	}
@@ -275,7 +275,7 @@ func TestHandshakeDoesNotOutliveSecret(t *testing.T) {
 	}
 	mustCall(n[0], mgmt.ClusterRekey, nil)
 	mustCall(n[0], mgmt.ProcessCredential, nil) // makes sure that the new secret is in use
-	if mgmt.Greet(t.Context(), peer, mgmt.KindPeer, 1, "", admitAny) == nil {
+	if mgmt.Greet(t.Context(), peer, mgmt.KindPeer, mgmt.Standing{Boot: 1}, "", admitAny) == nil {
 		c := mgmt.NewMember(peer)
 		defer c.Close()
 		if mgmt.MemberPing.Do(t.Context(), c, nil) == nil {

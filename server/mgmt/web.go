@@ -85,9 +85,6 @@ func (s *site) url() string {
 }
 
 func (s *site) createLogin(ctx context.Context, q *mgmt.LoginReq) (*mgmt.LoginReply, error) {
-	if err := s.pool.SameVersions(); err != nil {
-		return nil, err
-	}
 	token := rest.Token{Secret: rand.Text()}
 	login := store.Login{Name: q.Name, Hash: token.Hash(), ReadOnly: q.ReadOnly,
 		Created: time.Now().UTC().Truncate(time.Second)}

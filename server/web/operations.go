@@ -20,6 +20,8 @@ func operations() []*operation {
 		op("GET /jobs/history?name", mgmt.JobHistory, "List finished jobs"),
 		op("POST /volumes/{name}/jobs/{job}", mgmt.JobControl, "Control job").choose("what", "pause", "resume", "stop"),
 		op("GET /plan", mgmt.PoolPlan, "List repairs"),
+		op("GET /level", mgmt.PoolLevel, "Show feature level"),
+		op("POST /level", mgmt.PoolRaiseLevel, "Raise feature level"),
 		op("GET /events?after&volume&last&wait", mgmt.EventList, "List events"),
 		op("GET /webhooks", mgmt.WebhookList, "List webhooks"),
 		op("POST /webhooks", mgmt.WebhookAdd, "Add webhook"),

@@ -31,6 +31,19 @@ func Build(dir string) (gofs string, err error) {
 	return gofs, nil
 }
 
+// BuildRelease builds the working tree as another release, which has this version and supports the feature levels
+// "OLDEST-NEWEST". Only the linker has work to do for that.
+func BuildRelease(path, version, levels string) error {
+	build := exec.Command("go", "build", "-o", path, "-buildvcs=false", "-ldflags",
+		"-s -X main.version="+version+" -X github.com/gofs/gofs/internal/feature.pretended="+levels,
+		"github.com/gofs/gofs/cmd/gofs")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		return fmt.Errorf("building gofs %s: %w\n%s", version, err, out)
+	}
+	return nil
+}
+
 // Main is for a TestMain whose tests all need root and the binary, whose path it puts into gofs. It returns the exit
 // status.
 func Main(m *testing.M, gofs *string) int {

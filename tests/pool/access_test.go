@@ -196,7 +196,8 @@ func (p *pool) wantRefusedLater() {
 	})
 }
 
-// With client.ssl off the network hears the data, and the volume stays closed.
+// With client.ssl off the network hears the data, and the volume stays closed. Encryption can be turned on while
+// a program works.
 func TestTrustedNetwork(t *testing.T) {
 	t.Parallel()
 	p := withVolume(t, "true")
@@ -208,6 +209,17 @@ func TestTrustedNetwork(t *testing.T) {
 	p.eventually(10*time.Second, func() string {
 		if !bytes.Contains(bytes.Join(append(w.between(49152), w.between(49153)...), nil), []byte("overheard")) {
 			return "the data is encrypted"
+		}
+		return ""
+	})
+	defer p.work()()
+	p.nodes[0].must("volume", "set", "v", "client.ssl", "on")
+	p.eventually(30*time.Second, func() string {
+		w := p.listen()
+		p.wantSays("0", "echo overheard >f; sync f; cat f", "overheard")
+		time.Sleep(300 * time.Millisecond) // for the tap
+		if bytes.Contains(bytes.Join(append(w.between(49152), w.between(49153)...), nil), []byte("overheard")) {
+			return "the data is not encrypted"
 		}
 		return ""
 	})

@@ -176,7 +176,8 @@ func TestStrangers(t *testing.T) {
 		said += p.tryFops(me, &wire.Hello{Version: wire.Version, Volume: "guess", Brick: "/guess"})
 		for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
 			p.exchange(24007, me, func(nc net.Conn) {
-				if mgmt.Greet(t.Context(), nc, kind, 9<<32, "", func(string, uint64) error { return nil }) == nil {
+				if mgmt.Greet(t.Context(), nc, kind, mgmt.Standing{Boot: 9 << 32}, "",
+					func(string, uint64) error { return nil }) == nil {
 					t.Errorf("%s: let in to a stream of kind %c", name, kind)
 				}
 			})

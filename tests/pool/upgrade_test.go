@@ -1,110 +1,243 @@
 package pool
 
 import (
-	"bytes"
-	"cmp"
+	"context"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
-var earlier = flag.String("earlier", "", "gofs 0.2, for TestUpgrade; see make upgrade-test")
+var earlier = flag.String("earlier", "", "the previous release, for TestPreviousRelease; see make upgrade-test")
 
-// TestUpgrade follows both procedures under "Upgrading" in docs/operations.md, and then secures the volume as in
-// docs/security.md while a program works on a server. Without -earlier it begins with this version.
-func TestUpgrade(t *testing.T) {
-	t.Parallel()
-	p := newPool(t, 0)
-	install := func(n *node, program string) {
-		p.sh("cp %s %s.new && mv %[2]s.new %[2]s", program, n.program)
-	}
+// An upgrading pool has three servers and a client, each with a binary of its own, and a mounted volume.
+type upgrading struct {
+	*pool
+	client *node // it has no daemon
+}
+
+func newUpgrading(t *testing.T, release string) *upgrading {
+	u := &upgrading{pool: newPool(t, 0)}
 	for i := range 3 {
-		n := p.join(i + 1)
-		n.program = gofs + "-" + n.ns
-		install(n, cmp.Or(*earlier, gofs))
-		p.nodes = append(p.nodes, n)
-		n.start()
+		u.nodes = append(u.nodes, u.join(i+1))
+		u.install(release, u.nodes[i])
 	}
-	p.probeAll()
-	p.create("vol")
-	first := p.nodes[0]
-	first.must("volume", "set", "vol", "client.ssl", "off", "auth.allow", "*")
-	p.mnt = first.path("mnt")
-	os.Mkdir(p.mnt, 0o755)
-	mount := func(program string) string {
-		return fmt.Sprintf("nsenter --net=/run/netns/%s %s mount -o log-file=%s/mnt.log %s:/vol %s", first.ns, program,
-			p.dir, first.addr, p.mnt)
+	u.client = &node{p: u.pool, number: 100, ns: u.name + "-100"}
+	u.put(release, u.client)
+	u.probeAll()
+	u.create("vol")
+	u.mnt = u.dir + "/mnt"
+	if out, err := u.mountAt(u.mnt, ",outage-timeout=600"+u.invite()); err != nil {
+		t.Fatalf("mount: %v\n%s", err, out)
 	}
-	wantRefused := func(program string) {
-		if *earlier == "" {
-			return
-		}
-		out, err := exec.Command("sh", "-c", mount(program)).CombinedOutput()
-		if err == nil || !bytes.Contains(out, []byte("of the protocol")) {
-			t.Errorf("the mount of %s does not say why it failed: %s", program, out)
-		}
+	return u
+}
+
+// release builds a future release, whose levels are given relative to the newest one of today.
+func (u *upgrading) release(version string, oldest, newest feature.Level) string {
+	path := filepath.Join(u.dir, "gofs-"+version)
+	levels := fmt.Sprintf("%v-%v", feature.Newest+oldest, feature.Newest+newest)
+	if err := gofsd.BuildRelease(path, version, levels); err != nil {
+		u.t.Fatal(err)
 	}
-	p.sh("cd / && %s && mkdir %s/d && echo kept >%[2]s/d/old && sync %[2]s/d/old && umount %[2]s", mount(first.program),
-		p.mnt)
-	wantRefused(gofs)
-	first.must("volume", "stop", "vol")
-	for _, n := range p.nodes {
-		install(n, gofs)
+	return path
+}
+
+// put replaces a machine's binary.
+func (u *upgrading) put(release string, n *node) {
+	n.program = n.path("gofs")
+	u.sh("mkdir -p %s && cp %s %s.new && mv %[3]s.new %[3]s", n.path(""), release, n.program)
+}
+
+// install does on servers what the package does: it replaces the binary, and restarts the daemon.
+func (u *upgrading) install(release string, nodes ...*node) {
+	u.t.Helper()
+	for _, n := range nodes {
+		u.put(release, n)
 		n.kill()
 		n.start()
 	}
-	p.connected()
-	first.must("volume", "start", "vol")
-	wantRefused(*earlier)
-	p.sh("cd / && %s", mount(first.program))
-	p.wantSays("0", "cat d/old", "kept")
+}
 
-	overheard := func() bool {
-		w := p.listen()
-		p.wantSays("0", "echo overheard >f; sync f; cat f", "overheard")
-		time.Sleep(300 * time.Millisecond) // for the tap
-		return bytes.Contains(bytes.Join(w.between(49152), nil), []byte("overheard"))
+// run runs the binary that a machine has, for as long as it takes.
+func (u *upgrading) run(n *node, command string) (string, error) {
+	ctx, cancel := context.WithTimeout(u.t.Context(), 2*patience)
+	defer cancel()
+	args := strings.Fields(command)
+	if args[0] != "mount" && args[0] != "daemon" {
+		args = append([]string{"--mode=script", "--gofsd-sock=" + gofsd.Socket(n.path(""))}, args...)
 	}
-	healed := func() string {
-		out, _, _ := first.try("volume", "heal", "vol", "info", "summary")
-		if strings.Count(out, "in heal pending: 0") != 3 {
-			return out
-		}
-		return ""
+	out, err := in(ctx, n.ns, append([]string{n.program}, args...)...).CombinedOutput()
+	return string(out), err
+}
+
+func (u *upgrading) succeeds(n *node, command string) {
+	u.t.Helper()
+	if out, err := u.run(n, command); err != nil {
+		u.t.Fatalf("gofs %s: %v\n%s", command, err, out)
 	}
-	defer p.work()()
-	if !overheard() {
-		t.Error("the data is encrypted before the upgrade")
+}
+
+func (u *upgrading) fails(n *node, says, command string) {
+	u.t.Helper()
+	if out, err := u.run(n, command); err == nil || !strings.Contains(out, says) {
+		u.t.Fatalf("gofs %s: %v: %q, want a failure with %q", command, err, out, says)
 	}
-	for _, n := range p.nodes {
+}
+
+func (u *upgrading) mountAt(dir, options string) (string, error) {
+	os.Mkdir(dir, 0o755)
+	return u.run(u.client, fmt.Sprintf("mount -o log-file=%s/mnt.log,credential=%[1]s/credential,run-dir=%s%s "+
+		"%s,%s:/vol %s", u.dir, u.client.path("run"), options, u.nodes[0].addr, u.nodes[1].addr, dir))
+}
+
+// wantNoStart checks that a node's daemon refuses to start with a release, and changes no configuration.
+func (u *upgrading) wantNoStart(n *node, release, says string) {
+	u.t.Helper()
+	n.kill()
+	u.put(release, n)
+	u.sh("cd %s && sha256sum raft.db state.json >../sums", n.path("work"))
+	u.fails(n, says, strings.Join(gofsd.Command("", n.path(""), n.addr).Args, " "))
+	u.sh("cd %s && sha256sum -c ../sums", n.path("work"))
+}
+
+// TestUpgrade follows docs/guide/upgrading.md under a writer that must notice nothing, and makes each mistake on the way.
+func TestUpgrade(t *testing.T) {
+	u := newUpgrading(t, gofs)
+	next, afterNext := u.release("next", 0, 1), u.release("after-next", 1, 2)
+	s1, s2, s3 := u.nodes[0], u.nodes[1], u.nodes[2]
+	stop := u.keepWriting()
+
+	// A release cannot be skipped, but one can go back.
+	u.wantNoStart(s3, afterNext, "too new")
+	u.put(afterNext, u.client)
+	u.fails(u.client, "too new", "client upgrade")
+	u.install(next, s3)
+	s1.prints("pool level", s3.addr+" +next", s1.addr+" runs gofs")
+	s3.refuses(s2.addr+" runs gofs", "pool level raise force")
+	s3.do("volume create other %s:%s force", s1.addr, s1.path("bricks/other"))
+	u.install(gofs, s3)
+	s3.prints("volume list", "other")
+	s3.prints("pool level", `^Feature level: \d+\s+SERVER.*(\n.*){3}$`)
+
+	u.install(next, u.nodes...)
+	s1.prints("pool level", "gofs pool restart")
+	s1.refuses("gofs pool restart", "pool level raise force")
+	u.connected()
+	u.succeeds(s1, "pool restart")
+	s1.refuses(fmt.Sprintf("The mount %q on 10.99.0.100", u.mnt), "pool level raise")
+	u.put(next, u.client)
+	u.succeeds(u.client, "client upgrade")
+	s1.prints("doctor", "gofs pool level raise")
+	s2.do("pool level raise")
+	s2.do("pool level raise")
+	s3.prints("events", fmt.Sprintf("raised from %v to %v", feature.Newest, feature.Newest+1))
+	u.logSays(u.dir+"/mnt.log", "using its new volfile")
+
+	// There is no way back.
+	u.put(gofs, u.client)
+	u.fails(u.client, "too old", "client upgrade "+u.mnt)
+	if out, err := u.mountAt(u.dir+"/old", ""); err == nil || !strings.Contains(out, "too old") {
+		t.Errorf("an old client mounts: %v: %s", err, out)
+	}
+	u.wantNoStart(s3, gofs, "too old")
+	u.install(afterNext, s3)
+	late := u.join(4)
+	u.install(gofs, late)
+	defer late.end()
+	s1.refuses("too old", "peer probe "+late.addr)
+	stop()
+	s1.holdsEqualCopies("vol")
+
+	// Nor for a disk that is taken to an older pool.
+	s1.do("volume stop vol")
+	u.sh("cp -a %s %s", s1.path("bricks/vol"), late.path("bricks/vol"))
+	late.do("volume create vol %s:%s force", late.addr, late.path("bricks/vol"))
+	late.refuses("too old", "volume start vol")
+}
+
+// The level is raised by force while an old mount has a file open, and a server is off that returns with the old
+// release. Both are refused, and both carry on once they are upgraded.
+func TestForcedUpgrade(t *testing.T) {
+	u := newUpgrading(t, gofs)
+	next := u.release("next", 0, 1)
+	s1, s3 := u.nodes[0], u.nodes[2]
+	for _, n := range u.nodes {
 		n.end()
-		n.start()
-		p.connected()
-		n.showsBricks(3)
-		time.Sleep(2 * time.Second) // mounts look for a brick once a second
-		p.eventually(time.Minute, healed)
+		u.install(next, n)
 	}
-	p.sh("kill -USR2 $(pgrep -nf '^%s mount ')", first.program) // the newer of the mount's two processes serves
-	p.eventually(30*time.Second, func() string {                // once all have told their version
-		if out, _, err := first.try("volume", "set", "vol", "client.ssl", "on"); err != nil {
-			return out
+	u.connected()
+	u.healed("vol")
+	s1.prints("pool level", "The mount")
+	f, err := os.Create(u.mnt + "/file")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	s3.end()
+	s1.refuses(s3.addr+" does not answer", "pool level raise")
+	s1.do("pool level raise force")
+	u.logSays(u.dir+"/mnt.log", "the client's gofs is too old")
+	written := make(chan error, 1)
+	go func() {
+		_, err := f.WriteString("kept")
+		if err == nil {
+			err = f.Sync()
+		}
+		written <- err
+	}()
+
+	u.install(gofs, s3)
+	u.logSays(s3.path("log/gofsd.log"), "this gofs is too old")
+	u.sh("! test -s %s", s1.path("bricks/vol/file"))
+	u.put(next, u.client)
+	u.succeeds(u.client, "client upgrade")
+	if err := <-written; err != nil {
+		t.Fatal(err)
+	}
+	u.sh("grep -x kept %s", s1.path("bricks/vol/file"))
+	u.install(next, s3) // its old brick has to make way by itself
+	u.healed("vol")
+	s1.holdsEqualCopies("vol")
+}
+
+// logSays waits until a log has the text.
+func (u *upgrading) logSays(path, text string) {
+	u.t.Helper()
+	u.eventually(patience, func() string {
+		if log, _ := os.ReadFile(path); !strings.Contains(string(log), text) {
+			return fmt.Sprintf("%s does not say %q", path, text)
 		}
 		return ""
 	})
-	p.eventually(30*time.Second, func() string {
-		if overheard() {
-			return "the data is not encrypted"
-		}
-		return ""
-	})
-	first.must("volume", "set", "vol", "auth.allow", "none")
-	first.must("cluster", "rekey")
-	p.eventually(time.Minute, healed)
-	if answered, _ := p.tryMethods(nil, "vol"); answered != "greeting, node" || overheard() {
-		t.Errorf("after the upgrade a stranger hears the data, or may use %s", answered)
+}
+
+// TestPreviousRelease takes a pool from the real previous release to this build, server by server, and back.
+func TestPreviousRelease(t *testing.T) {
+	if *earlier == "" {
+		t.Skip("make upgrade-test runs it, since it has to build that release")
 	}
+	u := newUpgrading(t, *earlier)
+	stop := u.keepWriting()
+	for _, release := range []string{gofs, *earlier} {
+		for _, n := range u.nodes {
+			u.install(release, n)
+			u.connected()
+			n.do("volume set vol user.seen %d", time.Now().UnixNano())
+		}
+		u.succeeds(u.nodes[0], "pool restart")
+		u.put(release, u.client)
+		serving := fmt.Sprintf("/proc/$(pgrep -nf '^%s mount ')/exe", u.client.program)
+		u.sh("pkill -USR2 -of '^%s mount ' && for i in $(seq 300); do cmp -s %s %s && exit; sleep 0.1; done; false",
+			u.client.program, serving, release)
+		u.sh("date >>%s/upgrades && sync %[1]s/upgrades", u.mnt)
+	}
+	stop()
+	u.nodes[0].holdsEqualCopies("vol")
 }

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -33,6 +34,8 @@ type Volume struct {
 	Options map[string]string // by volume key, validated by Check
 	// Redundancy, if not 0, makes the sets dispersed: so many of their Replica bricks may be lost.
 	Redundancy int
+	// Level is the pool's feature level.
+	Level feature.Level
 	// Graph numbers the bricks' list: bricks refuse clients whose graph has a lower one than
 	// their own volfile.
 	Graph uint64
@@ -287,8 +290,12 @@ func addClient(g *volfile.Graph, v *Volume, i int) {
 	apply(v, n, side{})
 }
 
-// setGraph sets option graph, unless the bricks are those of the volume's creation, and likewise the timeline.
+// setGraph sets option graph, unless the bricks are those of the volume's creation, and likewise the timeline and the
+// feature level. Bricks compare all three with those of their clients.
 func setGraph(v *Volume, n *volfile.Node) {
+	if v.Level > 0 {
+		n.Set(feature.Option, v.Level.String())
+	}
 	if v.Timeline > 0 {
 		n.Set("timeline", strconv.FormatUint(v.Timeline, 10))
 	}

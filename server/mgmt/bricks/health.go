@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -25,6 +26,7 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		switch status, err := mgmt.AskStatus.Read(&a); {
 		case err == nil:
 			online, h.Reason, h.Used, h.Traffic = status.Serving, status.Reason, status.Used, status.Traffic
+			h.Newest, h.Outdated = &status.Newest, outdatedAmong(status.Clients, v.Name)
 			connected := mountsAmong(status.Clients, v.Name)
 			mounts, h.Mounts = append(mounts, connected...), len(connected)
 		case a.Silent && ctx.Err() == nil && (!limited || time.Now().Before(end)): // Err may come a little late
@@ -59,21 +61,36 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 	return out, mounts
 }
 
-// mountsAmong leaves heal daemons and rebalances out. Mounts call themselves HOST-PID-VOLUME-client-N.
+// mountsAmong leaves heal daemons and rebalances out.
 func mountsAmong(clients []mgmt.ClientInfo, volume string) (out []mgmt.Mount) {
 	for _, c := range clients {
-		m := mgmt.Mount{Process: c.Name, Address: c.Addr}
-		if at := strings.LastIndex(c.Name, "-"+volume+"-client-"); at > 0 {
-			m.Process = c.Name[:at]
-		}
-		if host, _, err := net.SplitHostPort(c.Addr); err == nil {
-			m.Address = host
-		}
 		if c.Mount {
-			out = append(out, m)
+			out = append(out, processOf(&c, volume))
 		}
 	}
 	return out
+}
+
+// outdatedAmong returns the clients that support less than this daemon.
+func outdatedAmong(clients []mgmt.ClientInfo, volume string) (out []mgmt.OutdatedClient) {
+	for _, c := range clients {
+		if c.Newest < feature.Supported().Newest {
+			out = append(out, mgmt.OutdatedClient{Mount: processOf(&c, volume), Label: c.Label, Newest: c.Newest})
+		}
+	}
+	return out
+}
+
+// processOf names a client of a volume. Those call themselves HOST-PID-VOLUME-client-N.
+func processOf(c *mgmt.ClientInfo, volume string) mgmt.Mount {
+	m := mgmt.Mount{Process: c.Name, Address: c.Addr}
+	if at := strings.LastIndex(c.Name, "-"+volume+"-client-"); at > 0 {
+		m.Process = c.Name[:at]
+	}
+	if host, _, err := net.SplitHostPort(c.Addr); err == nil {
+		m.Address = host
+	}
+	return m
 }
 
 // SpaceOf is the part of DiskOf that is cheap enough for thousands of bricks. It is zero if dir cannot be had.

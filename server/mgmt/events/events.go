@@ -28,7 +28,6 @@ type Pool interface {
 	Changed() <-chan struct{}
 	Commit(context.Context, *store.Command) (uint64, error)
 	Spread(context.Context, *store.Command) error
-	SameVersions() error
 	Leads() bool
 	Led() bool
 	List() []mgmt.Peer

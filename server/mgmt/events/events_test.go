@@ -84,10 +84,9 @@ func (s *scene) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 	return 0, s.Spread(ctx, c)
 }
 
-func (s *scene) SameVersions() error { return nil }
-func (s *scene) Leads() bool         { return !s.cut.Load() }
-func (s *scene) Led() bool           { return !s.cut.Load() }
-func (s *scene) List() []mgmt.Peer   { return []mgmt.Peer{{Self: true, Host: "a"}} }
+func (s *scene) Leads() bool       { return !s.cut.Load() }
+func (s *scene) Led() bool         { return !s.cut.Load() }
+func (s *scene) List() []mgmt.Peer { return []mgmt.Peer{{Self: true, Host: "a"}} }
 
 func (s *scene) RoundTrip(q *http.Request) (*http.Response, error) {
 	var e mgmt.Event

@@ -75,9 +75,6 @@ func (h *History) addWebhook(ctx context.Context, q *mgmt.WebhookReq) error {
 	case !severity.Exceeds(""):
 		return mgmt.BadRequest("%.20q is not a severity; use notice, warning or critical", severity)
 	}
-	if err := h.pool.SameVersions(); err != nil {
-		return err
-	}
 	w := &store.Webhook{Name: q.Name, URL: q.URL, Token: q.Token, Severity: string(severity)}
 	return h.pool.Spread(ctx, &store.Command{AddWebhook: w})
 }

@@ -55,7 +55,7 @@ func Handle(cfg Config) {
 // health answers mgmt.PoolHealth.
 func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health, error) {
 	s := g.Pool.State()
-	h := &mgmt.Health{Time: time.Now(), Volumes: []mgmt.VolumeHealth{}, Devices: []mgmt.Device{}}
+	h := &mgmt.Health{Time: time.Now(), Level: s.Level, Volumes: []mgmt.VolumeHealth{}, Devices: []mgmt.Device{}}
 	var reports map[string]*mgmt.NodeReport
 	var wg sync.WaitGroup
 	wg.Go(func() { h.Nodes, reports = g.nodes(ctx, q) })

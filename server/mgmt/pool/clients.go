@@ -1,7 +1,6 @@
 package pool
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"os"
@@ -28,8 +27,8 @@ func (p *Pool) credential(context.Context, *mgmt.None) (*mgmt.Credential, error)
 	return (*mgmt.Credential)(c), nil
 }
 
-// provable are the names and addresses of the nodes that can prove to be of the pool. Those with an older version
-// cannot.
+// provable are the names and addresses of the nodes that can prove to be of the pool. Those that have not told
+// their key yet are left out.
 func (p *Pool) provable() (hosts []string) {
 	for _, n := range p.State().Nodes {
 		if n.Key != "" {
@@ -62,7 +61,7 @@ func (p *Pool) inviteClient(ctx context.Context, q *mgmt.InviteReq) (*mgmt.Invit
 	if !store.ValidClient(q.Name) {
 		return nil, mgmt.Errorf("%q is not a valid machine name; use up to 64 letters, digits and -._", q.Name)
 	}
-	if err := cmp.Or(p.CatchUp(ctx), p.SameVersions()); err != nil {
+	if err := p.CatchUp(ctx); err != nil {
 		return nil, err
 	}
 	grant := store.Grant{Volume: q.Volume, ReadOnly: q.ReadOnly}
@@ -125,8 +124,7 @@ func (p *Pool) admitClient(ctx context.Context, q *mgmt.AdmitReq) (*mgmt.Admitte
 	}
 	key := CallerOf(ctx).Peer.Key
 	if key == "" {
-		return nil, mgmt.Errorf("this machine presented no key because it runs an older gofs; install %s here",
-			p.cfg.Version)
+		return nil, mgmt.BadRequest("this machine presented no key")
 	}
 	return p.addClient(ctx, given.Client, &store.Command{UseInvitation: &store.UseInvitation{Hash: hash[:], Key: key}})
 }
@@ -137,9 +135,6 @@ func (p *Pool) certifyClient(ctx context.Context, q *mgmt.CertifyReq) (*mgmt.Adm
 	if shown == nil || shown.Subject.CommonName == "" || len(q.Key) != len(p.key.Fingerprint()) ||
 		!store.ValidClient(q.Key) {
 		return nil, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: "a key and a certificate with a name are required"}
-	}
-	if err := p.SameVersions(); err != nil {
-		return nil, err
 	}
 	c := &store.Client{Key: q.Key, Certified: shown.Subject.CommonName, Until: shown.NotAfter}
 	if c.Name = c.Certified + "." + q.Key[:14]; !store.ValidClient(c.Name) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -141,7 +142,7 @@ func (p *Pool) recover(ctx context.Context, _ *mgmt.None) error {
 	return nil
 }
 
-// announce records this node's name and address if they are new.
+// announce records this node's name, address and version if they are new.
 func (p *Pool) announce(ctx context.Context) error {
 	old, ok := p.State().Nodes[p.uuid]
 	// A member's record is made by the probe, and would be overwritten. It is missing here while the log arrives, and
@@ -160,9 +161,14 @@ func (p *Pool) announce(ctx context.Context) error {
 		}
 		n.Addr = addr
 	}
-	if ok && len(old.Hosts) == len(n.Hosts) && old.Version == n.Version && old.Addr == n.Addr &&
-		old.Key == n.Key {
+	if ok && len(old.Hosts) == len(n.Hosts) && old.Version == n.Version && old.Levels == n.Levels &&
+		old.Addr == n.Addr && old.Key == n.Key {
 		return nil
+	}
+	if s, newest := p.State(), feature.Supported().Newest; len(s.Nodes) == 0 && s.Level < newest { // a new pool
+		if _, err := p.Commit(ctx, &store.Command{RaiseLevel: newest}); err != nil {
+			return err
+		}
 	}
 	_, err := p.Commit(ctx, &store.Command{SetNode: &n})
 	return err

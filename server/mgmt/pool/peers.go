@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/members"
 )
@@ -20,6 +21,8 @@ import (
 type peers struct {
 	p     *Pool
 	conns *peerConns
+
+	incompatible sync.Map // has the UUIDs for which noteRefusal has logged mgmt.ErrLevel
 
 	mu      sync.Mutex
 	gossip  *members.Members // guarded by mu; nil while this node is alone
@@ -105,7 +108,7 @@ func (ps *peers) openAt(ctx context.Context, kind byte, node, addr string, admit
 		err = fmt.Errorf("%s is node %s and not %s", addr, peer.Name, node)
 	}
 	if err == nil {
-		err = mgmt.Greet(ctx, nc, kind, ps.p.saved.me().Boot, node, admit)
+		err = mgmt.Greet(ctx, nc, kind, ps.p.standing(), node, admit)
 	}
 	if err != nil {
 		nc.Close()
@@ -114,8 +117,21 @@ func (ps *peers) openAt(ctx context.Context, kind byte, node, addr string, admit
 	return nc, nil
 }
 
-// noteRefusal notes that this node is not of the pool any more, if a member has refused it for that reason.
+// standing is what this daemon says in a greeting. One that is waiting for the pool's log does not know the level, and
+// names the lowest that it could work at.
+func (p *Pool) standing() mgmt.Standing {
+	levels := feature.Supported()
+	return mgmt.Standing{Boot: p.saved.me().Boot, Level: max(p.State().Level, levels.Oldest), Levels: levels}
+}
+
+// noteRefusal notes that this node is not of the pool any more, if a member has refused it for that reason. A refusal
+// because of the feature level lasts until somebody acts, so it is logged, once for each node.
 func (ps *peers) noteRefusal(node string, err error) {
+	if errors.Is(err, mgmt.ErrLevel) {
+		if _, said := ps.incompatible.LoadOrStore(node, true); !said {
+			ps.p.cfg.Log.Error("cannot connect to a peer", "node", ps.p.NameOf(node), "reason", err)
+		}
+	}
 	if _, removed := ps.p.State().Removed[node]; errors.Is(err, mgmt.ErrNotMember) && !removed {
 		ps.noteExpelled()
 	}

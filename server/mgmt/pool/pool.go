@@ -169,6 +169,12 @@ func (p *Pool) Await(ctx context.Context, index uint64) error { return p.store.A
 // SaveState returns when the daemon's next start would begin with the present state, or a later one.
 func (p *Pool) SaveState() error { return p.store.Save() }
 
+// Halted is closed when the pool has reached a feature level that this build does not support. Err then says so.
+func (p *Pool) Halted() <-chan struct{} { return p.store.Halted() }
+
+// Err returns nil until the pool has Halted.
+func (p *Pool) Err() error { return p.store.Err() }
+
 // Led tells whether the pool has a leader, as far as this node knows. Without one nothing can be changed.
 func (p *Pool) Led() bool { return p.store.Leader() != "" }
 

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -31,7 +32,7 @@ func (p *Pool) List() []mgmt.Peer {
 	for _, id := range s.NodeIDs() {
 		n := s.Nodes[id]
 		peer := mgmt.Peer{UUID: id, Host: n.Name(), Self: id == p.uuid, State: "Peer in Cluster",
-			Voter: raft[id].Voter, Leader: id == leader, Version: n.Version, Key: n.Key}
+			Voter: raft[id].Voter, Leader: id == leader, Version: n.Version, Levels: n.Levels, Key: n.Key}
 		if len(n.Hosts) > 1 {
 			peer.Others = n.Hosts[1:]
 		}
@@ -59,8 +60,8 @@ func (p *Pool) List() []mgmt.Peer {
 // greeting answers mgmt.PeerGreeting.
 func (p *Pool) greeting(ctx context.Context, _ *mgmt.None) (*mgmt.Greeting, error) {
 	s := p.State()
-	g := &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, State: mgmt.Version, InUse: inUse(s),
-		Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes)}
+	g := &mgmt.Greeting{UUID: p.uuid, Version: p.cfg.Version, Levels: feature.Supported(), State: mgmt.Version,
+		InUse: inUse(s), Pool: p.saved.now().Pool, Nodes: len(s.Nodes), Volumes: len(s.Volumes)}
 	if err := p.checkProber(CallerOf(ctx)); err != nil {
 		g.Refusal = err.Error()
 	}
@@ -111,8 +112,8 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	nc, peer, err := p.beginSecure(ctx, raw)
 	if errors.Is(err, errNotSecure) {
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
-		return nil, mgmt.Errorf(
-			"%s does not support encryption because it runs an older gofs. Install the same version on both", host)
+		return nil, mgmt.Errorf("what listens on port %d of %s does not answer as a gofs daemon; if it is glusterd, "+
+			"stop that and start gofsd", p.cfg.Port, host)
 	}
 	if err != nil {
 		return nil, err
@@ -173,7 +174,10 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 		}
 		n = store.Node{UUID: g.UUID}
 	}
-	n.Hosts, n.Version, n.Key = names(ctx, host, n.Hosts), g.Version, peer.Key
+	n.Hosts, n.Version, n.Levels, n.Key = names(ctx, host, n.Hosts), g.Version, g.Levels, peer.Key
+	if err := p.State().CheckNode(&n); err != nil {
+		return nil, mgmt.Errorf("%v", err)
+	}
 	n.Addr = net.JoinHostPort(addrOf(nc.RemoteAddr()), strconv.Itoa(p.cfg.Port))
 	if err := p.found(ctx, nc.LocalAddr()); err != nil {
 		return nil, err
@@ -300,7 +304,7 @@ func (p *Pool) found(ctx context.Context, local net.Addr) error {
 // self is this node's record in the configuration.
 func (p *Pool) self() store.Node {
 	n := p.State().Nodes[p.uuid]
-	n.UUID, n.Version, n.Key = p.uuid, p.cfg.Version, p.key.Fingerprint()
+	n.UUID, n.Version, n.Levels, n.Key = p.uuid, p.cfg.Version, feature.Supported(), p.key.Fingerprint()
 	return n
 }
 
@@ -337,10 +341,6 @@ func (p *Pool) remove(ctx context.Context, q *mgmt.DetachReq) error {
 		for id := range s.Nodes {
 			if up, _ := p.Alive(id); !up && id != n.UUID {
 				return mgmt.Errorf("One of the peers is probably down. Check with 'peer status'")
-			}
-			if id != n.UUID && s.Nodes[id].Version != p.cfg.Version {
-				return mgmt.Errorf("%s would keep the pool's secret until all servers run the same version; finish "+
-					"the upgrade first, or use force", q.Host)
 			}
 		}
 	}

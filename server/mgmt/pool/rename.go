@@ -18,9 +18,6 @@ func (p *Pool) rename(ctx context.Context, q *mgmt.RenameReq) error {
 	if len(q.Renames) == 0 {
 		return mgmt.BadRequest("give at least one old and one new host")
 	}
-	if err := p.SameVersions(); err != nil {
-		return err
-	}
 	var renames []store.RenameHost
 	hints := map[string]string{}
 	for _, r := range q.Renames {

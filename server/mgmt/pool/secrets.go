@@ -48,9 +48,6 @@ func (p *Pool) rekey(ctx context.Context, _ *mgmt.None) error {
 
 // replaceSecret commits a new secret, and returns its index in the log.
 func (p *Pool) replaceSecret(ctx context.Context) (uint64, error) {
-	if err := p.SameVersions(); err != nil {
-		return 0, err
-	}
 	secrets, err := p.secrets()
 	if err != nil {
 		return 0, err
@@ -64,38 +61,23 @@ func (p *Pool) replaceSecret(ctx context.Context) (uint64, error) {
 // confirmShutOut waits until the leader has replaced the secret that a detached node knows, and every node has the new
 // one. The error says where the old one may still work.
 func (p *Pool) confirmShutOut(ctx context.Context) error {
-	err := p.SameVersions()
-	if err == nil {
-		err = until(ctx, 2*patience, func() error {
-			if p.State().Secrets.Known {
-				return errors.New("the leader has not replaced it yet; run 'gofs cluster rekey'")
-			}
-			return nil
-		})
-	}
+	err := until(ctx, 2*patience, func() error {
+		if p.State().Secrets.Known {
+			return errors.New("the leader has not replaced it yet; run 'gofs cluster rekey'")
+		}
+		return nil
+	})
 	if err != nil {
 		return mgmt.Errorf("the node is detached, but still knows the pool's secret: %v", err)
 	}
 	return p.confirmRevoked(ctx, p.Index())
 }
 
-// SameVersions refuses what a daemon of an earlier version would drop from the log, or not understand.
-func (p *Pool) SameVersions() error {
-	for _, n := range p.State().Nodes {
-		if n.Version != p.cfg.Version {
-			return mgmt.Errorf(
-				"%s runs gofs %s, but this server runs %s; install the same version on all servers first",
-				n.Name(), n.Version, p.cfg.Version)
-		}
-	}
-	return nil
-}
-
 // withdraw ends what no longer holds: a secret that a detached node knows, and certificates whose time is over. This
 // node leads.
 func (p *Pool) withdraw(ctx context.Context) {
 	s := p.State()
-	if s.Secrets.Known && p.SameVersions() == nil {
+	if s.Secrets.Known {
 		if _, err := p.replaceSecret(ctx); err != nil {
 			p.cfg.Log.Warn("a detached node still knows the pool's secret", "reason", err)
 		}

@@ -14,7 +14,7 @@ import (
 // keyName is the file with the key of this node's daemon.
 const keyName = "identity.pem"
 
-// errNotSecure: a daemon did not take up encryption. It may run an older version.
+// errNotSecure: a daemon did not take up encryption. It may be a glusterd.
 var errNotSecure = errors.New("the remote daemon does not support encryption")
 
 // ErrRefused is in the error of Serve if the caller is not a node of this pool.
@@ -111,12 +111,12 @@ func (p *Pool) meet(ctx context.Context, nc net.Conn, peer *identity.Peer) error
 		return err
 	}
 	if _, removed := s.Removed[peer.Name]; removed && peer.Former { // it may not know yet
-		return mgmt.Meet(ctx, nc, 0, peer.Name, func(string, uint64) error { return mgmt.ErrNotMember })
+		return mgmt.Meet(ctx, nc, p.standing(), peer.Name, func(string, uint64) error { return mgmt.ErrNotMember })
 	}
 	if err := p.verify(peer); err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	return mgmt.Meet(ctx, nc, p.saved.me().Boot, peer.Name, p.peers.admit)
+	return mgmt.Meet(ctx, nc, p.standing(), peer.Name, p.peers.admit)
 }
 
 // IsServer tells whether peer is a process on a server of the pool.

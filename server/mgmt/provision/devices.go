@@ -44,8 +44,7 @@ func (p *Provisioner) device(ctx context.Context, name string) (*store.Device, e
 
 // addDevice answers mgmt.DeviceAdd.
 func (p *Provisioner) addDevice(ctx context.Context, q *mgmt.DeviceAddReq) (*mgmt.Device, error) {
-	err := cmp.Or(checkLabels(store.Labels{Zone: q.Zone, Tags: q.Tags}), checkSize(cmp.Or(q.Size, placement.LeastSize)),
-		p.pool.SameVersions())
+	err := cmp.Or(checkLabels(store.Labels{Zone: q.Zone, Tags: q.Tags}), checkSize(cmp.Or(q.Size, placement.LeastSize)))
 	if err != nil {
 		return nil, err
 	}

@@ -137,9 +137,6 @@ func (p *Provisioner) tryItem(ctx context.Context, m *mgmt.PlanItem) {
 
 // beginItem replaces a failed brick or starts to move a running one, unless the plan has been overtaken.
 func (p *Provisioner) beginItem(ctx context.Context, m *mgmt.PlanItem) error {
-	if err := p.pool.SameVersions(); err != nil {
-		return err
-	}
 	var v *store.Volume
 	reserve := func(s *store.State, _ []mgmt.Device) (*store.Reservation, error) {
 		if v = s.Volumes[m.Volume]; !p.pool.Leads() || !planner.StillApplies(s, m) {

@@ -42,9 +42,6 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: fmt.Sprintf("No space: volume %s can reach %s only if "+
 			"files move between its sets, but %v", v.Name, mgmt.FormatSize(size), err)}
 	}
-	if err := p.pool.SameVersions(); err != nil {
-		return err
-	}
 	split := &store.Split{Size: size, Before: v.Bricks}
 	for _, b := range target {
 		split.Target = append(split.Target, store.Brick{Device: b.Device, Size: b.Size})

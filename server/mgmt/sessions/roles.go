@@ -106,7 +106,7 @@ func (ss *Sessions) newSecondary(ctx context.Context, v *store.Volume, force boo
 }
 
 func (ss *Sessions) invite(ctx context.Context, v *store.Volume, force bool, r *mgmt.GeoReply) error {
-	e, err := end{Sessions: ss, v: v}, cmp.Or(checkStarted(v), ss.pool.SameVersions())
+	e, err := end{Sessions: ss, v: v}, checkStarted(v)
 	if len(v.Sessions) > 0 {
 		e.Session = v.Sessions[0]
 	} else if err == nil {
@@ -155,7 +155,7 @@ func (ss *Sessions) create(ctx context.Context, v *store.Volume, q *mgmt.GeoReq,
 	case len(known) > 0 && known[0].job() != nil:
 		return mgmt.Errorf("The session between %s and %s is still active; stop it first", v.Name, q.Peer)
 	}
-	if err := cmp.Or(checkStarted(v), ss.pool.SameVersions()); err != nil {
+	if err := checkStarted(v); err != nil {
 		return err
 	}
 	t, err := ss.snapshots.Temporary(ctx, v.Name) // to learn now whether that works, and at what cost

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // A Command is one change of the state: a log entry. Exactly one field but ID and Events is set.
@@ -15,7 +17,8 @@ type Command struct {
 	// Events are added to the history unless the command is refused.
 	Events []Event `json:"events,omitempty"`
 
-	SetHandover *string `json:"setHandover,omitempty"`
+	SetHandover *string       `json:"setHandover,omitempty"`
+	RaiseLevel  feature.Level `json:"raiseLevel,omitempty"`
 
 	AddLogin    *AddLogin `json:"addLogin,omitempty"`
 	RemoveLogin *string   `json:"removeLogin,omitempty"` // its name
@@ -122,6 +125,8 @@ func (s *State) applyChange(c *Command) (*State, error) {
 	switch {
 	case s.Handover != "" || c.SetHandover != nil:
 		return s.applyDuringHandover(c)
+	case c.RaiseLevel != 0:
+		return s.raiseLevel(c.RaiseLevel)
 	case c.SetNode != nil:
 		return s.setNode(c.SetNode)
 	case c.AddNode != nil:
@@ -258,8 +263,8 @@ func (s *State) create(v *Volume) (*State, error) {
 	if other := s.VolumeWithID(v.ID); other != nil && v.ID != "" {
 		return nil, refuse("Volume %s already has the ID %s", other.Name, v.ID)
 	}
-	next := s.clone()
-	next.Volumes[v.Name], next.Reservations = v, drop(s.Reservations, v.Name)
+	next := s.with(v, func(v *Volume) { v.Level = s.Level })
+	next.Reservations = drop(s.Reservations, v.Name)
 	return next, nil
 }
 

@@ -16,6 +16,9 @@ func (s *State) addNode(n *Node) (*State, error) {
 			return nil, refuse("%s is already the name of node %s", h, other.UUID)
 		}
 	}
+	if err := s.CheckNode(n); err != nil {
+		return nil, err
+	}
 	next := s.clone()
 	added := *n
 	if life, ok := s.Removed[n.UUID]; ok {

@@ -12,11 +12,16 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // A State is the configuration at one point of the log. It is never changed: commands
 // make a new one.
 type State struct {
+	// Level is the pool's feature level. All its nodes support it.
+	Level feature.Level `json:"level,omitempty"`
+
 	Nodes   map[string]Node    `json:"nodes"`             // by UUID
 	Volumes map[string]*Volume `json:"volumes"`           // by name; each immutable too
 	Jobs    map[string]*Job    `json:"jobs"`              // by slot (see Job); each immutable too
@@ -61,9 +66,10 @@ type Node struct {
 	Addr  string   `json:"addr"` // IP:port where its daemon was last known to listen; "" while alone
 	// Life counts how often it was taken into the pool: anew each time it has lost its log.
 	Life int `json:"life"`
-	// Version of gofs that it runs.
-	Version string `json:"version"`
-	// Key is the fingerprint of its daemon's key; "": it has told none yet, as it runs an older version.
+	// Version of gofs that it runs, and the feature levels which that supports.
+	Version string        `json:"version"`
+	Levels  feature.Range `json:"levels,omitzero"`
+	// Key is the fingerprint of its daemon's key; "": it has told none yet, as just after an adoption.
 	Key string `json:"key,omitempty"`
 }
 
@@ -125,6 +131,8 @@ type Volume struct {
 	Transport  string   `json:"transport"`
 	Bricks     []Brick  `json:"bricks"`
 	Options    []Option `json:"options"` // newest first
+	// Level repeats State.Level, so that the Volume alone decides its volfiles and which options it may have.
+	Level feature.Level `json:"level,omitempty"`
 	// Graph counts the changes of the bricks that all clients have to know of before they
 	// may use the volume: see Brick.Joins.
 	Graph uint64 `json:"graph,omitempty"`

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -45,6 +46,9 @@ type Store struct {
 	shown atomic.Pointer[view]
 	// synced is the term in which this node, leading, has applied what it had to.
 	synced atomic.Uint64
+	// halted ends with halt; see Halted.
+	halted context.Context
+	halt   context.CancelCauseFunc
 
 	restarting sync.RWMutex // held for writing while Raft is stopped and started anew
 	raft       *raft.Raft   // guarded by restarting, as are the next two
@@ -65,11 +69,16 @@ type view struct {
 }
 
 // Open opens the configuration, made at the first start. A node that is alone has its whole state when Open returns. A
-// member of a pool begins with the state that it last had, and follows the pool from then on.
+// member of a pool begins with the state that it last had, and follows the pool from then on. A configuration of a
+// feature level that this build does not support is refused, and left as it is.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, changed: make(chan struct{})}
 	s.saved.dir, s.saved.node, s.saved.newest = cfg.Dir, cfg.Node, s.shown.Load
+	s.halted, s.halt = context.WithCancelCause(context.Background())
 	s.shown.Store(s.saved.load(cfg.Log))
+	if err := s.State().checkLevel(); err != nil && !cfg.OldLog {
+		return nil, err
+	}
 	prepare := s.repairLog
 	if cfg.OldLog {
 		prepare = s.setAside
@@ -79,7 +88,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		err = s.start()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("opening the configuration in %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("opening the configuration in %s: %w", cfg.Dir, cmp.Or(s.Err(), err))
 	}
 	if cfg.Member {
 		return s, nil
@@ -87,7 +96,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if err := s.ownLog(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	if err := s.Ready(ctx); err != nil {
+	if err := cmp.Or(s.Ready(ctx), s.Err(), s.State().checkLevel()); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("opening the configuration in %s: %w", cfg.Dir, err)
 	}
@@ -237,10 +246,13 @@ type fsm struct {
 // that was given twice, or is refused, may wait for its index in Await.
 func (f *fsm) Apply(l *raft.Log) any {
 	next, err := f.after(l)
-	if err == nil {
-		f.now = next
+	if err != nil {
+		next = f.now
 	}
-	f.index = l.Index
+	if err := f.store.haltAt(next); err != nil {
+		return applied{f.index, err}
+	}
+	f.now, f.index = next, l.Index
 	f.store.publish(&view{f.index, f.now})
 	return applied{f.index, err}
 }
@@ -262,8 +274,8 @@ func (f *fsm) after(l *raft.Log) (*State, error) {
 	return next, nil
 }
 
-// Snapshot returns the present state for Raft to save.
-func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return &snapshot{f.index, f.now}, nil }
+// Snapshot returns the present state for Raft to save. That of a halted store lacks entries, which Raft would discard.
+func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return &snapshot{f.index, f.now}, f.store.Err() }
 
 // Restore replaces the state by a saved one.
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -272,7 +284,11 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err := json.NewDecoder(r).Decode(&saved); err != nil {
 		return fmt.Errorf("reading a snapshot: %w", err)
 	}
-	f.now, f.index = saved.State.complete(), saved.Index
+	state := saved.State.complete()
+	if err := f.store.haltAt(state); err != nil {
+		return err
+	}
+	f.now, f.index = state, saved.Index
 	f.store.publish(&view{f.index, f.now})
 	return nil
 }

@@ -1,7 +1,6 @@
 package volumes
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -107,7 +106,7 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 	if q.Sharded {
 		v.SetOptions([]store.Option{store.ShardingOn()})
 	}
-	return v, cmp.Or(vs.pool.SameVersions(), keepAccess(v))
+	return v, keepAccess(v)
 }
 
 // SetFirstOptions gives v the options of a new, empty volume.

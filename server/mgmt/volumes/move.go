@@ -65,9 +65,6 @@ func (vs *Volumes) checkMovable(ctx context.Context, v *store.Volume, i int) err
 // beginMove prepares the directory called to, and records the job. m says why.
 func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to string, m store.Move) (_ *store.Job,
 	err error) {
-	if err := vs.pool.SameVersions(); err != nil {
-		return nil, err
-	}
 	m.From = v.Bricks[i]
 	if m.To, err = vs.newBrick(ctx, to, m.From.ID, m.From.Disk+1); err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func (qs quotas) change(ctx context.Context, q *mgmt.QuotaReq) (*mgmt.QuotaReply
 		if err := volgen.CheckTogether(volfiles.Definition(&after)); err != nil {
 			return nil, mgmt.Errorf("%v", err)
 		}
-		c.Enable, err = true, qs.vs.pool.SameVersions()
+		c.Enable = true
 	case mgmt.QuotaDisable:
 		c.Disable = true
 		return &mgmt.QuotaReply{}, qs.vs.pool.Spread(ctx, &store.Command{ChangeQuota: c})

@@ -1,0 +1,94 @@
+// Package feature has the feature levels, by which a pool is upgraded without downtime. They work like the metadata
+// version of Kafka, or the cluster version of CockroachDB.
+//
+// A pool has one Level, and a build of gofs supports a Range of them. A build always understands what the levels of
+// its range have, but it sends or stores something only if the pool's level has it. So two builds can serve one pool
+// if both support its level, and either can take the other's place. Once all have upgraded, the administrator raises
+// the level, and there is no way back.
+//
+// Invariants:
+//
+//  1. The level never falls, and it rises only as far as every node has said that it supports (server/mgmt/store).
+//  2. No process uses a configuration, a volfile or a brick of a level that it does not support.
+//  3. A brick serves only clients that support its level, since others could misread what it has.
+//  4. A brick serves no client that works at a higher level than its own. So by the time that a brick stores something
+//     new, it has cut off the clients that would not understand it.
+//
+// For example, say that 0.10 supports levels 0 and 1, and that level 1 adds a trash. At level 0, 0.10 refuses to turn
+// the trash on, and is to its peers what 0.9 was. "gofs pool level raise" commits level 1, which reaches bricks and
+// clients in their volfiles. A mount of 0.9 that was switched off meanwhile is refused when it returns, because it
+// would delete files for good.
+//
+// docs/compatibility.md says which changes need a new level, and how to add one.
+package feature
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// A Level stands for all formats on the wire and on disk. Level 0 is that of gofs 0.9. It is never written down, so a
+// message, a volfile or a configuration without a level has that one.
+type Level uint32
+
+// The levels that this source supports. Oldest may rise to the Newest of the previous release, and no further.
+const (
+	Oldest Level = 0
+	Newest Level = 0
+)
+
+// Option is the key under which volfiles have the level.
+const Option = "feature-level"
+
+// pretended is "OLDEST-NEWEST" in a build that stands in for another release in a test. Only the linker sets it.
+var pretended string
+
+// Supported returns the levels of this build.
+func Supported() Range {
+	r := Range{Oldest, Newest}
+	if pretended != "" {
+		fmt.Sscanf(pretended, "%d-%d", &r.Oldest, &r.Newest)
+	}
+	return r
+}
+
+// Parse reads a level in decimal, and returns an error unless this build supports it. "" is level 0. what names the
+// thing that has the level, such as "the volume".
+func Parse(what, text string) (Level, error) {
+	n, err := strconv.ParseUint(text, 10, 32)
+	if err != nil && text != "" {
+		return 0, fmt.Errorf("the feature level of %s is %.20q, which is not a number", what, text)
+	}
+	return Level(n), Supported().Check(what, Level(n), "this gofs")
+}
+
+func (l Level) String() string { return strconv.FormatUint(uint64(l), 10) }
+
+// A Range is the levels that a build supports, both ends included.
+type Range struct {
+	Oldest Level `json:"oldest"`
+	Newest Level `json:"newest"`
+}
+
+func (r Range) String() string {
+	if r.Oldest == r.Newest {
+		return r.Newest.String()
+	}
+	return fmt.Sprintf("%v to %v", r.Oldest, r.Newest)
+}
+
+// Check returns nil if r has the level. Otherwise the error says that who, which supports r, cannot work with what,
+// which is at that level, and what to do.
+func (r Range) Check(what string, level Level, who string) error {
+	advice := ""
+	switch {
+	case level > r.Newest:
+		advice = "is too old, and supports only level %v; install the release that the pool has been upgraded to"
+	case level < r.Oldest:
+		advice = "is too new, and supports only level %v; install the previous release, and run 'gofs pool level " +
+			"raise' before upgrading further"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%s is at feature level %v, but %s "+advice, what, level, who, r)
+}

@@ -1,0 +1,37 @@
+package mgmt
+
+import "github.com/gofs/gofs/internal/feature"
+
+// The commands of an upgrade (docs/guide/upgrading.md).
+var (
+	// PoolLevel says at which feature level the pool is, and what keeps it from a higher one.
+	PoolLevel = Method[None, *LevelReport]{"pool level", Root}
+	// PoolRaiseLevel raises the level to LevelReport.Newest. If the pool is there already, it
+	// succeeds and does nothing. Obstacles make it fail with CodeInUse.
+	PoolRaiseLevel = Method[RaiseReq, *LevelReport]{"pool level raise", Root}
+	// AskHandOver asks a mount, on its admin socket, to leave its place to a process of the installed binary. The Range
+	// is what that supports. The mount may end before it has answered.
+	AskHandOver = Method[feature.Range, None]{"hand over", Root}
+)
+
+// RaiseReq asks for a higher feature level.
+type RaiseReq struct {
+	// Force overrides the obstacles that are not Lasting: outdated clients are cut off, and what is offline is refused
+	// if it comes back outdated.
+	Force bool `json:"force,omitempty"`
+}
+
+// LevelReport describes the progress of an upgrade.
+type LevelReport struct {
+	Level     feature.Level `json:"level"`     // the pool's
+	Newest    feature.Level `json:"newest"`    // the highest that a node supports
+	Nodes     []Peer        `json:"nodes"`     // by name
+	Obstacles []Obstacle    `json:"obstacles"` // to Newest
+}
+
+// An OutdatedClient is a process that may not support the level to which the pool is going.
+type OutdatedClient struct {
+	Mount
+	Label  string        `json:"label"` // its mount point, or the name of its program
+	Newest feature.Level `json:"newest"`
+}

@@ -1,0 +1,94 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// versions reminds of an upgrade that is not finished.
+func (e *exam) versions() {
+	hosts := map[string][]string{}
+	for _, n := range e.Nodes {
+		if n.Version != "" {
+			hosts[n.Version] = append(hosts[n.Version], n.Host)
+		}
+	}
+	if len(hosts) < 2 {
+		e.level()
+		return
+	}
+	problem := "The nodes run different versions."
+	for _, version := range slices.Sorted(maps.Keys(hosts)) {
+		problem += fmt.Sprintf(" %s: %s.", version, some(hosts[version]))
+	}
+	e.find(mgmt.Notice, "versions", about{}, problem,
+		remedy("Install the newest version on all of them, and then", "gofs pool restart"))
+}
+
+// level points to the last step of an upgrade.
+func (e *exam) level() {
+	if r := Upgrade(e.Health); r.Newest > r.Level {
+		e.find(mgmt.Notice, "feature-level", about{},
+			fmt.Sprintf("The pool is at feature level %v, although its servers support level %v.", r.Level, r.Newest),
+			remedy("See what is left to upgrade", "gofs pool level"),
+			remedy("Once you no longer want to go back to the previous release", "gofs pool level raise"))
+	}
+}
+
+// Upgrade reports what keeps the pool from the highest feature level that one of its nodes supports. It names only
+// what can be done next: bricks and clients are upgraded after all daemons. Outdated daemons and bricks are Lasting
+// obstacles.
+func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
+	r := &mgmt.LevelReport{Level: h.Level, Newest: h.Level, Obstacles: []mgmt.Obstacle{}}
+	for _, n := range h.Nodes {
+		r.Nodes, r.Newest = append(r.Nodes, n.Peer), max(r.Newest, n.Levels.Newest)
+	}
+	if r.Newest == r.Level {
+		return r
+	}
+	seen := map[string]bool{}
+	add := func(lasting bool, format string, a ...any) {
+		if problem := fmt.Sprintf(format, a...); !seen[problem] {
+			seen[problem] = true
+			r.Obstacles = append(r.Obstacles, mgmt.Obstacle{Problem: problem, Lasting: lasting})
+		}
+	}
+	for _, n := range h.Nodes {
+		if n.Levels.Newest < r.Newest {
+			add(true, "%s runs gofs %s. Install the new release there.", n.Host, n.Version)
+		}
+	}
+	if len(r.Obstacles) > 0 {
+		return r
+	}
+	for _, n := range h.Nodes {
+		if !n.Answers {
+			add(false, "%s does not answer, so its bricks may still run the previous release. Bring it back.", n.Host)
+		}
+	}
+	for _, b := range h.Bricks {
+		switch {
+		case b.Newest != nil && *b.Newest < r.Newest:
+			add(true, "Bricks on %s still run the previous release. Run 'gofs pool restart'.", b.Host)
+		case b.State == mgmt.BrickOffline:
+			add(false, "Brick %s is offline, so its clients are not known. Bring it back or replace it.", b.Name())
+		}
+	}
+	for v, b := range h.Bricks {
+		for _, c := range b.Outdated {
+			what, advice := fmt.Sprintf("The program %q", c.Label), "Restart it with the new one"
+			switch {
+			case strings.HasPrefix(c.Label, "/"):
+				what, advice = fmt.Sprintf("The mount %q", c.Label), "Install the new one, and run 'gofs client upgrade'"
+			case c.Label == "gateway":
+				what, advice = "The gateway", "Run 'systemctl restart gofs-bricks' there, during its maintenance"
+			}
+			add(false, "%s on %s (%q) uses %s with the previous release. %s.", what, c.Address, c.Process, v.Name, advice)
+		}
+	}
+	return r
+}

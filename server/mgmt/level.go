@@ -1,0 +1,51 @@
+package mgmt
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// handleLevel adds what the daemon answers about the pool's feature level (internal/feature).
+func (d *daemon) handleLevel() {
+	mgmt.PoolLevel.Handle(d.routes, d.level)
+	mgmt.PoolRaiseLevel.Handle(d.routes, d.raiseLevel)
+}
+
+// level answers mgmt.PoolLevel.
+func (d *daemon) level(ctx context.Context, _ *mgmt.None) (*mgmt.LevelReport, error) {
+	h, err := mgmt.PoolHealth.Here(ctx, d.routes, &mgmt.HealthReq{Fresh: true, Passive: true})
+	if err != nil {
+		return nil, err
+	}
+	return doctor.Upgrade(h), nil
+}
+
+// raiseLevel answers mgmt.PoolRaiseLevel. The check spares the administrator an outage. Safety does not rest on it,
+// since an outdated process may come a moment later, and is then refused.
+func (d *daemon) raiseLevel(ctx context.Context, q *mgmt.RaiseReq) (*mgmt.LevelReport, error) {
+	if err := d.pool.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	r, err := d.level(ctx, nil)
+	if err != nil || r.Level == r.Newest {
+		return r, err
+	}
+	lasting := slices.ContainsFunc(r.Obstacles, func(o mgmt.Obstacle) bool { return o.Lasting })
+	if lasting || len(r.Obstacles) > 0 && !q.Force {
+		text := fmt.Sprintf("the pool is not ready for feature level %v:%s", r.Newest, mgmt.ListObstacles(r.Obstacles))
+		if !lasting {
+			text += "\nWith 'force', whatever still runs the previous release loses its access until it is upgraded."
+		}
+		return nil, &mgmt.Error{Code: mgmt.CodeInUse, Message: text}
+	}
+	e := store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "feature-level", Resolved: true,
+		Message: fmt.Sprintf("The pool's feature level was raised from %v to %v.", r.Level, r.Newest)}
+	r.Level = r.Newest
+	return r, d.pool.Spread(ctx, &store.Command{RaiseLevel: r.Newest, Events: []store.Event{e}})
+}
