@@ -90,5 +90,11 @@ func (r Range) Check(what string, level Level, who string) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s is at feature level %v, but %s "+advice, what, level, who, r)
+	return &Error{fmt.Sprintf("%s is at feature level %v, but %s "+advice, what, level, who, r)}
 }
+
+// An Error is a refusal by Check. A process of a server that gets one for its new volfile exits, so that its daemon
+// starts the installed binary in its place.
+type Error struct{ text string }
+
+func (e *Error) Error() string { return e.text }

@@ -35,7 +35,8 @@ func meeting(t *testing.T, greet func(net.Conn) error, meet func(net.Conn) error
 // greetBoth lets a caller, a with boot number 3, and an answerer, b with 4, meet.
 func greetBoth(t *testing.T, admitAnswerer, admitCaller Admit) (caller, answerer error) {
 	t.Helper()
-	return meeting(t, func(c net.Conn) error { return Greet(t.Context(), c, KindRaft, Standing{Boot: 3}, "b", admitAnswerer) },
+	return meeting(t,
+		func(c net.Conn) error { return Greet(t.Context(), c, KindRaft, Standing{Boot: 3}, "b", admitAnswerer) },
 		func(c net.Conn) error { return Meet(t.Context(), c, Standing{Boot: 4}, "a", admitCaller) })
 }
 

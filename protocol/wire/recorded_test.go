@@ -19,7 +19,7 @@ import (
 
 var recordNew = flag.Bool("record", false, "add examples of new fields to testdata/next.txt")
 
-// leaves appends "PATH=VALUE" for each field in v that is not zero, so that a field which is added later changes nothing.
+// leaves appends "PATH=VALUE" for each field in v that is not zero, so a field that is added changes nothing.
 func leaves(out []string, path string, v reflect.Value) []string {
 	switch {
 	case v.IsZero():

@@ -181,7 +181,7 @@ func split(text string) (inner string, opts options, err error) {
 	}
 	level, _ := top.Get(feature.Option)
 	if opts.level, err = feature.Parse("the volume", level); err != nil {
-		return "", options{}, levelError{err}
+		return "", options{}, err
 	}
 	opts.peers.level = opts.level
 	if opts.access, err = admission.Parse(top); err != nil {

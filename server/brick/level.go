@@ -21,9 +21,6 @@ import (
 // is no such file. It protects a disk that is taken to an older pool, or whose server gets an old configuration back.
 const levelFile = brickid.File + "-level"
 
-// A levelError says that this process does not support the feature level of its volfile.
-type levelError struct{ error }
-
 // recordedLevel reads the levelFile of the brick in dir, and returns an error if that is too new for this build. A
 // brick that is older, such as one that was away for long, gets the pool's level.
 func recordedLevel(dir string) (feature.Level, error) {

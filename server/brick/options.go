@@ -76,11 +76,11 @@ func (b *process) setOptions(opts options) {
 }
 
 // watch follows the volfile for as long as the brick runs. It calls end if the pool's feature level has risen beyond
-// this process, so that the daemon starts the installed binary in its place.
+// this process.
 func (b *process) watch(ctx context.Context, end func(error)) {
 	mgmt.Watch(ctx, nil, []string{b.cfg.Daemon}, b.cfg.VolfileID, func(text string) (again bool) {
 		_, opts, err := split(text)
-		if errors.As(err, new(levelError)) {
+		if errors.As(err, new(*feature.Error)) {
 			end(err)
 		}
 		if err != nil {

@@ -40,8 +40,8 @@ func (e *exam) level() {
 }
 
 // Upgrade reports what keeps the pool from the highest feature level that one of its nodes supports. It names only
-// what can be done next: bricks and clients are upgraded after all daemons. Outdated daemons and bricks are Lasting
-// obstacles.
+// what can be done next: first the daemons are upgraded, then the bricks, and then the clients. Outdated daemons and
+// bricks are Lasting obstacles.
 func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
 	r := &mgmt.LevelReport{Level: h.Level, Newest: h.Level, Obstacles: []mgmt.Obstacle{}}
 	for _, n := range h.Nodes {
@@ -78,17 +78,26 @@ func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
 			add(false, "Brick %s is offline, so its clients are not known. Bring it back or replace it.", b.Name())
 		}
 	}
+	if slices.ContainsFunc(r.Obstacles, func(o mgmt.Obstacle) bool { return o.Lasting }) {
+		return r
+	}
 	for v, b := range h.Bricks {
 		for _, c := range b.Outdated {
-			what, advice := fmt.Sprintf("The program %q", c.Label), "Restart it with the new one"
-			switch {
-			case strings.HasPrefix(c.Label, "/"):
-				what, advice = fmt.Sprintf("The mount %q", c.Label), "Install the new one, and run 'gofs client upgrade'"
-			case c.Label == "gateway":
-				what, advice = "The gateway", "Run 'systemctl restart gofs-bricks' there, during its maintenance"
-			}
-			add(false, "%s on %s (%q) uses %s with the previous release. %s.", what, c.Address, c.Process, v.Name, advice)
+			what, advice := describeOutdated(c.Label)
+			add(false, "%s on %s (%q) uses %s with the previous release. %s.", what, c.Address, c.Process, v.Name,
+				advice)
 		}
 	}
 	return r
+}
+
+// describeOutdated says what a client with this label is, and how it is upgraded.
+func describeOutdated(label string) (what, advice string) {
+	switch {
+	case strings.HasPrefix(label, "/"):
+		return fmt.Sprintf("The mount %q", label), "Install the new one, and run 'gofs client upgrade'"
+	case label == "gateway":
+		return "The gateway", "Run 'systemctl restart gofs-bricks' there, during its maintenance"
+	}
+	return fmt.Sprintf("The program %q", label), "Restart it with the new one"
 }

@@ -19,6 +19,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
@@ -49,7 +50,7 @@ type Daemon struct {
 	sets map[string]*set // guarded by mu; by name of the replicate translator
 }
 
-// Run heals until ctx ends.
+// Run heals until ctx ends, or the pool's feature level rises beyond this process.
 func Run(ctx context.Context, cfg Config) error {
 	pid, err := brickproc.Lock(cfg.PidFile)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -70,10 +71,13 @@ func Run(ctx context.Context, cfg Config) error {
 	wg.Go(func() { d.tend(ctx) })
 	wg.Go(func() { d.serveAdmin(ctx, admin) })
 	cfg.Log.Info("the heal daemon has started")
-	said := ""
+	said, outdated := "", error(nil)
 	mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) (again bool) {
 		said = ""
-		if err := d.use(ctx, text); err != nil {
+		if err := d.use(ctx, text); errors.As(err, new(*feature.Error)) {
+			outdated = err
+			cancel()
+		} else if err != nil {
 			cfg.Log.Error("the volfile cannot be used", "error", err)
 		}
 		// A large volfile takes long to make and to read. Changes that come meanwhile are fetched together.
@@ -89,7 +93,7 @@ func Run(ctx context.Context, cfg Config) error {
 	wg.Wait()
 	d.closeAll()
 	cfg.Log.Info("the heal daemon has stopped")
-	return nil
+	return outdated
 }
 
 // use makes the sets those of a volfile. Sets that did not change go on.

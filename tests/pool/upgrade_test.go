@@ -107,7 +107,7 @@ func (u *upgrading) wantNoStart(n *node, release, says string) {
 	u.sh("cd %s && sha256sum -c ../sums", n.path("work"))
 }
 
-// TestUpgrade follows docs/guide/upgrading.md under a writer that must notice nothing, and makes each mistake on the way.
+// TestUpgrade follows docs/guide/upgrading.md under a writer that must notice nothing, and makes every mistake.
 func TestUpgrade(t *testing.T) {
 	u := newUpgrading(t, gofs)
 	next, afterNext := u.release("next", 0, 1), u.release("after-next", 1, 2)
@@ -202,7 +202,7 @@ func TestForcedUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	u.sh("grep -x kept %s", s1.path("bricks/vol/file"))
-	u.install(next, s3) // its old brick has to make way by itself
+	u.install(next, s3) // its old brick and heal daemon have to make way by themselves
 	u.healed("vol")
 	s1.holdsEqualCopies("vol")
 }

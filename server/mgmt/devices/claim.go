@@ -12,8 +12,8 @@ import (
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/xlators/fop"
