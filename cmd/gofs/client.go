@@ -28,7 +28,7 @@ func clientCommands() []command {
 		{pattern: "client upgrade [<MOUNTPOINT>]",
 			help:  "switch this machine's mounts to the installed gofs, without unmounting them",
 			group: groupAccess, local: true, long: true, noXML: true, run: (*cli).clientUpgrade,
-			examples: []string{"client upgrade", "client upgrade /mnt"}},
+			examples: []string{"client upgrade"}},
 	}
 }
 

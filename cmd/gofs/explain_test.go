@@ -85,6 +85,7 @@ func TestExamplesParse(t *testing.T) {
 			var out strings.Builder
 			c := &cli{stdout: &out, stderr: &out, conn: conn}
 			words, _ := c.options(strings.Fields(example + " --mode=script"))
+			c.socket = "gofsd.socket" // or "client upgrade" would find this machine's mounts
 			cmd, n, _ := lookup(commands(), words)
 			if cmd == nil || cmd.pattern != want.pattern {
 				t.Errorf("%q is not an example of %s", example, want.name())
