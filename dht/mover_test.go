@@ -39,11 +39,11 @@ func (d *distribute) Contents(ctx context.Context, dir fop.GFID, subvolumes []st
 	return d.mover().Contents(ctx, dir, subvolumes)
 }
 
-// freezeAsOldMover marks a file with mode 0644 as gofs 0.2 did, without an operation ID.
-func freezeAsOldMover(d *distribute, g fop.GFID, from, to int) error {
+// freezeAsMover marks a file with mode 0644 as a mover does whose operation has the ID 0.
+func freezeAsMover(d *distribute, g fop.GFID, from, to int) error {
 	own := subvols.Unnoticed()
 	_, err := d.vol.Subs[from].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
-		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{0, 0, 1, 0o244}}, d.vol.LinktoXattr(to)}})
+		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: []byte{10: 1, 0o244}}, d.vol.LinktoXattr(to)}})
 	if err == nil {
 		_, err = d.vol.Subs[from].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode, Mode: 0o3644})
 	}
@@ -56,8 +56,8 @@ func mustLink(t *testing.T, d *distribute, g, dir fop.GFID, name string) {
 	must(t, err)
 }
 
-// A migration of gofs 0.2 was interrupted before or after its commit.
-func TestOldMoversMigrationIsRecovered(t *testing.T) {
+// A migration was interrupted before or after its commit.
+func TestDeadMoversMigrationIsRecovered(t *testing.T) {
 	for want, mode := range []uint32{syscall.S_ISVTX, 0o644} {
 		subs, own := newSubs(t, 2), subvols.Unnoticed()
 		d := newDHT(t, subs)
@@ -65,7 +65,7 @@ func TestOldMoversMigrationIsRecovered(t *testing.T) {
 		_, marked := subs[1].Setxattr(ctx, &fop.SetxattrReq{Req: own, GFID: g, Internal: true,
 			Xattrs: []fop.Xattr{d.vol.ArrivedXattr(0)}})
 		_, changed := subs[1].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode, Mode: mode})
-		must(t, errors.Join(freezeAsOldMover(d, g, 0, 1), marked, changed))
+		must(t, errors.Join(freezeAsMover(d, g, 0, 1), marked, changed))
 		r, err := d.finder.Find(ctx, handover.ByName(fop.Link{Parent: fop.RootGFID, Name: name}), subvols.Operation{})
 		must(t, err)
 		if at := holder(t, subs, g); !slices.Equal(at, []int{want}) || r.Iatt.Mode != 0o644 || !handover.AtRest(r) {

@@ -135,7 +135,7 @@ func drainer(t *testing.T, subs []xlator.Xlator, name string) *distribute {
 func TestInterruptedRenameOfMarkedFile(t *testing.T) {
 	interruptedRenames(t, func(subs []xlator.Xlator, src fop.GFID) {
 		d, from := newDHT(t, subs), holder(t, subs, src)[0]
-		if err := freezeAsOldMover(d, src, from, (from+1)%len(subs)); err != nil {
+		if err := freezeAsMover(d, src, from, (from+1)%len(subs)); err != nil {
 			t.Fatal(err)
 		}
 		r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "new"})
@@ -212,7 +212,7 @@ func TestOldInodeInTheWayOfLinkto(t *testing.T) {
 	}
 	standIn := &fop.Iatt{GFID: fop.NewGFID()}
 	make1(t, subs[hashed], fop.RootGFID, subvols.HiddenName(g), g, false)
-	if err := errors.Join(freezeAsOldMover(d, g, hashed, data),
+	if err := errors.Join(freezeAsMover(d, g, hashed, data),
 		d.vol.MakeLinkto(ctx, &own, hashed, data, fop.RootGFID, name, standIn)); err != nil {
 		t.Fatal(err)
 	}

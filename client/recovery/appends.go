@@ -68,7 +68,7 @@ func (o *outcome) lacking(request uint64, data []byte, after uint64) ([]byte, er
 	switch {
 	case request > o.Number:
 		return data, nil
-	case o.InDoubt, request == 0: // an older version of gofs has left it in the replay log without a number
+	case o.InDoubt, request == 0: // without a number, a request cannot be recognized
 		return nil, ErrOutcomeUnknown
 	case missing >= uint64(len(data)):
 		return data, nil

@@ -15,8 +15,7 @@ import (
 //	0  entryUnsent or entrySent    8  unsentChange
 //	4  length of the entry      8+unsentSize  data of a write, or a name
 //
-// Its last 64 bytes are a trailer, with the fields of unsentChange that come after Length. An entry without space for
-// one is from an older version, and these fields are then zero.
+// Its last 64 bytes are a trailer, with the fields of unsentChange that come after Length.
 
 const (
 	unsentAt    = memoryHead + memoryRecords*recordSize
@@ -164,7 +163,7 @@ func (m *Memory) noteSent(at int) {
 	}
 }
 
-// addGuard adds g to the Guards of p, and of its entry if that has a trailer.
+// addGuard adds g to the Guards of p, and of its entry.
 func (m *Memory) addGuard(p *pending, g guards) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,9 +171,7 @@ func (m *Memory) addGuard(p *pending, g guards) {
 		return
 	}
 	entry := m.data[unsentRing+p.at:]
-	if trailer := binary.NativeEndian.Uint32(entry[4:]) - trailerSize; trailer >= 8+unsentSize+p.Length {
-		entry[trailer+guardsAt] = byte(p.Guards)
-	}
+	entry[binary.NativeEndian.Uint32(entry[4:])-trailerSize+guardsAt] = byte(p.Guards)
 }
 
 // unsentData returns the data of the change at a place. It is valid until noteSent.
@@ -217,13 +214,13 @@ func (m *Memory) unsent(f func(c *unsentChange, data []byte, at int)) (ok bool) 
 // parseUnsent decodes an entry from its ninth byte on, and reports whether it is well-formed.
 func parseUnsent(entry []byte) (c unsentChange, ok bool) {
 	var fields [unsentSize + trailerSize]byte
-	copy(fields[:unsentSize], entry)
-	spare := int64(len(entry)-unsentSize) - int64(binary.NativeEndian.Uint32(fields[unsentSize-4:]))
-	if spare >= trailerSize {
-		copy(fields[unsentSize:], entry[len(entry)-trailerSize:])
+	if len(entry) < len(fields) {
+		return c, false
 	}
+	copy(fields[:unsentSize], entry)
+	copy(fields[unsentSize:], entry[len(entry)-trailerSize:])
 	_, err := binary.Decode(fields[:], binary.NativeEndian, &c)
-	return c, err == nil && spare >= 0
+	return c, err == nil && int64(c.Length) <= int64(len(entry)-len(fields))
 }
 
 // HasUnsent reports whether the previous process has left changes to send. No Client may be using m yet.

@@ -36,7 +36,7 @@ func (c *Client) laterDelete(q *fop.Req, u *unsentChange, names string) {
 // A write or a change of attributes is buffered only under a delegation that an earlier change has brought, so the
 // stamp was ours then. A victim may have had any stamp.
 //
-// Directories have no stamps, and neither have files that GlusterFS or an older client has written. For these, a ctime
+// Directories have no stamps, and neither have files that GlusterFS has written. For these, a ctime
 // beyond all that we have seen or given is still proof of a change.
 func (r *replay) hasOtherWriter(p *pending, a *fop.Iatt) bool {
 	switch {

@@ -20,7 +20,8 @@ import (
 // A mount trusts only one of these pools, which it chooses by the names of its servers. Otherwise any of them could
 // pose as another.
 type keyFile struct {
-	// Credential has the key. Its Trust repeats that of the first pool, and is all that earlier versions wrote.
+	// Credential has the key. Its Trust repeats that of the first pool, so that the file is also a plain
+	// Credential, and a plain one, such as a server's, can serve as a keyFile.
 	identity.Credential
 	Pools []knownPool `json:"pools,omitempty"` // oldest first
 }

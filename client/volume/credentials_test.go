@@ -12,7 +12,7 @@ import (
 
 func TestKeyFileKeepsPoolsApart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "client.json")
-	old, _ := identity.NewGuest() // as an earlier version wrote it
+	old, _ := identity.NewGuest() // a plain credential
 	old.Trust = mgmt.Trust{Authority: []byte("home"), Servers: []string{"s1", "s2"}}
 	if err := old.Save(file); err != nil {
 		t.Fatal(err)

@@ -112,7 +112,7 @@ func (t *Tree) mergeAttributes(m *merged) {
 }
 
 // rank orders copies by how far their attributes can be trusted. The last three elements matter only for differences
-// that GlusterFS or an older gofs left without a version.
+// that GlusterFS left without a version.
 func (m *merged) rank(i int) []int64 {
 	r := m.got[i].Reply
 	count, primary := MdsOf(r.Xattrs)

@@ -80,7 +80,7 @@ const frozenBits = syscall.S_ISVTX | syscall.S_ISGID
 // An intent is the record of a migration, which the source keeps in layout.MigratingXattr. The linkto xattr next to it
 // names the target.
 type intent struct {
-	// id ties the intent to its arrival record on the target. It is zero if GlusterFS or gofs 0.2 was the mover.
+	// id ties the intent to its arrival record on the target. It is zero if GlusterFS was the mover.
 	id uint64
 	// mode is the file's real mode. It is added once applications can no longer change it.
 	mode    uint32
@@ -98,10 +98,10 @@ func (in intent) bytes() []byte {
 // parseIntent accepts any value, and leaves out the fields that it does not find.
 func parseIntent(b []byte) (in intent) {
 	if len(b) == 8 || len(b) == 12 {
-		in.id, b = binary.BigEndian.Uint64(b), b[8:]
+		in.id = binary.BigEndian.Uint64(b)
 	}
-	if in.hasMode = len(b) == 4; in.hasMode {
-		in.mode = binary.BigEndian.Uint32(b) & 07777
+	if in.hasMode = len(b) == 12; in.hasMode {
+		in.mode = binary.BigEndian.Uint32(b[8:]) & 07777
 	}
 	return in
 }

@@ -65,7 +65,11 @@ func dispersedClient(t *testing.T, bricks, redundancy int) *client {
 	var links []xlator.Xlator
 	for range bricks {
 		opts["log-directory"] = t.TempDir()
-		link := build(faults.New, journal.Over(build(locks.New, build(fragment.New, build(mem.New))), nil, nil))
+		newFragment := func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+			return fragment.New(env, opts, subvols,
+				func(logs fragment.Logs, _ fop.Geometry) fragment.Logs { return logs })
+		}
+		link := build(faults.New, journal.Over(build(locks.New, build(newFragment, build(mem.New))), nil, nil))
 		link.(*faults.Faults).SetClient(1)
 		links, c.links = append(links, link), append(c.links, link.(*faults.Faults))
 	}

@@ -156,7 +156,7 @@ func (k *Key) Self(name string, secrets ...[]byte) (*Self, error) {
 // Authority is the public key of the pool's authority; nil: the process knows no pool.
 func (s *Self) Authority() []byte { return s.authority }
 
-// guest begins the names in the certificates of machines outside the pool. In gofs 0.1 the authority signed these, too.
+// guest begins the names in the certificates of machines outside the pool. Such a one is never a server.
 const guest = "client/"
 
 // A Credential is the key of a process or an invited machine, and what it knows of its pool.

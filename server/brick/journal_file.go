@@ -19,8 +19,8 @@ import (
 // A journalFile is the journal.Store of a brick. It is never synced: the page cache carries it across a crash of the
 // process, and it is discarded after a power failure, when the other bricks blame this one for all recent changes.
 //
-// The file is in .glusterfs/unlink, which every brick process empties when it starts, including those of GlusterFS and
-// of older versions of gofs. So a journal that we find is known to be from the last process that served the brick.
+// The file is in .glusterfs/unlink, which every brick process empties when it starts, including those of GlusterFS. So
+// a journal that we find is known to be from the last process that served the brick.
 //
 // It is a sequence of entries. Each has its length and its CRC-32 (IEEE), as 4 big-endian bytes each, followed by a
 // wire.EpochState. The journal serialises all calls.

@@ -35,7 +35,7 @@ func (s *sender) leaveOut(ctx context.Context, at fop.Link, why string) {
 	})
 }
 
-// refusesName reports whether a name is one that only GlusterFS or an older gofs would have accepted.
+// refusesName reports whether a name is one that only GlusterFS would have accepted.
 func (s *sender) refusesName(ctx context.Context, at fop.Link) bool {
 	if fop.IsReserved(at.Name) {
 		s.leaveOut(ctx, at, "has a reserved name")

@@ -54,13 +54,8 @@ type store struct {
 	inodes map[fop.GFID]*inode // guarded by mu; those that are in use, have a log or are being rebuilt
 }
 
-// New creates the translator from a volfile's options.
-func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	return NewWrapped(env, opts, subvols, func(logs Logs, _ fop.Geometry) Logs { return logs })
-}
-
-// NewWrapped is New, but reaches the logs on the disk through what wrap returns.
-func NewWrapped(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
+// New creates the translator from a volfile's options. It reaches the logs on the disk through what wrap returns.
+func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
 	wrap func(Logs, fop.Geometry) Logs) (xlator.Xlator, error) {
 	bricks, err1 := opts.Int("bricks", 0)
 	redundancy, err2 := opts.Int("redundancy", 0)

@@ -58,7 +58,7 @@ func (s *Store) describeLive(ctx context.Context, a fop.Iatt) (*fop.InodeState, 
 	return in, err
 }
 
-// liveXattrs returns the xattrs that a snapshot keeps of an inode. One from GlusterFS or an older gofs may have more
+// liveXattrs returns the xattrs that a snapshot keeps of an inode. One from GlusterFS may have more
 // than can be listed. It loses all but the essential ones, so that it can still be read, restored and deleted.
 func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, _ error) {
 	all, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Internal: true})

@@ -185,7 +185,7 @@ func (c Config) newLocks(env xlator.Env, _ xlator.Options, subvols []xlator.Xlat
 
 // newFragment creates a fragment translator whose redo logs are part of the brick's snapshots.
 func (s *Stack) newFragment(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-	return fragment.NewWrapped(env, opts, subvols, func(logs fragment.Logs, g fop.Geometry) fragment.Logs {
+	return fragment.New(env, opts, subvols, func(logs fragment.Logs, g fop.Geometry) fragment.Logs {
 		if s.Geometry = g; s.Snapshots == nil {
 			return logs
 		}

@@ -128,7 +128,6 @@ func (t *Trail) List() ([]mgmt.AuditEntry, error) {
 			if isChange(&e) {
 				changes = appendLatest(changes, e)
 			} else {
-				e.About, e.Refused = sanitize(e.About), sanitize(e.Refused) // older versions wrote them in full
 				others = appendLatest(others, e)
 			}
 		}

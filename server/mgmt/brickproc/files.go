@@ -150,10 +150,6 @@ func Lock(pidFile string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := f.Chmod(0o600); err != nil { // an earlier version may have created it
-		f.Close()
-		return nil, err
-	}
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	for end := time.Now().Add(locking); errors.Is(err, syscall.EWOULDBLOCK) && time.Now().Before(end); {
 		time.Sleep(locking / 50) // the daemon may be looking which process has it

@@ -101,9 +101,6 @@ func (ds *Devices) reconcile(ctx context.Context) error {
 	s := ds.pool.State()
 	for _, d := range ds.own(s) {
 		errs = append(errs, ds.keepMounted(ctx, d), ds.followSize(ctx, d))
-		if checkPresent(d) == nil {
-			errs = append(errs, makePrivate(d.Dir)) // older versions left devices open
-		}
 	}
 	for _, x := range s.Discards {
 		if x.Node == ds.pool.Self() && ds.pool.Led() && ctx.Err() == nil {

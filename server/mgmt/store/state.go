@@ -369,7 +369,7 @@ func within(inner, outer string) bool {
 	return inner == outer || strings.HasPrefix(inner, strings.TrimSuffix(outer, "/")+"/")
 }
 
-// complete fills in what older states lack.
+// complete gives a state that was read from JSON the maps that commands expect.
 func (s *State) complete() *State {
 	if s == nil {
 		return newState()
