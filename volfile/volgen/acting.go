@@ -127,7 +127,8 @@ var acting = []spec{
 		"Record each file's parent directory and name in an extended attribute."},
 
 	{Bitrot, "storage/posix", "bitrot", boolean, 0, 0, none, onBoth,
-		"Keep a checksum for every block and verify all reads. Turning it off discards the checksums."},
+		"Keep a checksum for every block and verify all reads. Turning it off discards the checksums. " +
+			"On for new volumes."},
 	{Scrub, daemon, "scrub", enum, 0, 0, []string{"Active", "Inactive", ScrubPaused, "false"}, onBoth,
 		"With the value pause, no scrub is started. Set by volume bitrot."},
 	{ScrubThrottle, daemon, "scrub-throttle", enum, 0, 0, []string{"lazy", "normal", "aggressive"}, onBoth,
@@ -164,19 +165,21 @@ var acting = []spec{
 	{"features.show-snapshot-directory", "debug/io-stats", "show-snapshot-directory", boolean, 0, 0, none, onClient,
 		"List that subdirectory in the volume's root, for Windows clients of a Samba gateway."},
 	{"features.read-only", "features/read-only", "read-only", boolean, 0, 0, none, onBoth,
-		"Make the volume read-only, on both clients and bricks."},
+		"Make the volume read-only, on both clients and bricks. Healing continues."},
 
 	{GlusterClients, daemon, "", boolean, 0, 0, none, onBoth,
 		"Serve unchanged GlusterFS clients whose addresses are in auth.allow, without encryption."},
 	{"auth.allow", "protocol/server", "auth.allow", addresses, 0, 0, none, onBoth,
-		"Comma-separated addresses that may connect without an invitation: none, *, ADDRESS or /DIR(ADDRESS|ADDRESS)."},
+		"Comma-separated addresses that may connect without an invitation: none, *, ADDRESS or " +
+			"/DIR(ADDRESS|ADDRESS). New volumes have none, which volume reset also restores."},
 	{"auth.reject", "protocol/server", "auth.reject", addresses, 0, 0, none, onBoth,
 		"Client addresses that may not connect, even if they are servers. Existing connections are closed."},
 
 	{"server.ssl", "protocol/server", "transport.socket.ssl-enabled", boolean, 0, 0, none, onBoth,
 		"Bricks require encryption and admit only pool servers and invited machines. client.ssl must also be on."},
 	{"client.ssl", "protocol/client", "transport.socket.ssl-enabled", boolean, 0, 0, none, onBoth,
-		"Mounts and heal daemons encrypt their traffic. If off, they authenticate and then continue unencrypted."},
+		"Mounts and heal daemons encrypt their traffic. If off, they authenticate and then continue unencrypted. " +
+			"On for new volumes."},
 	{"auth.ssl-allow", daemon, "ssl-allow", text, 0, 0, none, onBoth,
 		"Comma-separated names of the invitations and certificates that may access the volume; * for all."},
 	{"server.root-squash", "protocol/server", "root-squash", boolean, 0, 0, none, onBoth,
