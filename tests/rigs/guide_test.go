@@ -2,7 +2,11 @@ package rigs
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"testing"
+
+	"github.com/gofs/gofs/tests/guide"
 )
 
 // shell is the guide.Shell of a site. Like a reader of the guide, it is in the directory with the packages, and answers
@@ -14,4 +18,172 @@ func (s *site) shell(name, script string) (string, error) {
 		return "", fmt.Errorf("the site has no machine %q; begin the block with a line such as \"# On s1:\"", name)
 	}
 	return all[i].try("cd /shared; yes | {\n" + script + "}")
+}
+
+// TestGuide follows the guide's pages about running a pool, on machines that have never had gofs. Each page begins
+// where the one before has ended.
+func TestGuide(t *testing.T) {
+	s := newFreshSite(t)
+	for _, page := range []struct {
+		name   string
+		follow func(*testing.T)
+	}{
+		{"first pool", s.firstPool},
+		{"getting a file back", s.gettingAFileBack},
+		{"slow volume", s.slowVolume},
+		{"dead disk", s.deadDisk},
+		{"growing", s.growing},
+		{"removing", s.removing},
+		{"one to three", s.oneToThree},
+		{"dead server", s.deadServer},
+	} {
+		if !t.Run(page.name, page.follow) {
+			return
+		}
+	}
+}
+
+// writeFiles fills a directory of the volume at /mnt, and hasFiles is the script that finds them in a mount or brick.
+const writeFiles = "mkdir /mnt/files; for i in $(seq 20); do cp /shared/payload /mnt/files/$i; done; sync -f /mnt"
+
+func hasFiles(root string) string {
+	return "for i in $(seq 20); do cmp /shared/payload " + root + "/files/$i; done"
+}
+
+// isHealthy is the script for which the test waits where the reader is told to wait for doctor.
+const isHealthy = "gofs doctor | grep 'No problems'"
+
+// addDisk mounts a new XFS filesystem at dir.
+func (m *machine) addDisk(t *testing.T, dir string) {
+	t.Helper()
+	m.sh(t, fmt.Sprintf("truncate -s 32G %[1]s.img; mkfs.xfs -q %[1]s.img; mount --mkdir %[1]s.img %[1]s", dir))
+}
+
+func (s *site) firstPool(t *testing.T) {
+	for _, m := range append([]*machine{s.client}, s.servers...) { // they have no network to fetch more from
+		m.sh(t, `echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/offline`)
+	}
+	page := guide.Open(t, "first-pool.md", s.shell)
+	page.Run("Install")
+	page.RunBlock("Create the volume")
+	s.servers[1].await(t, isHealthy)
+	page.Run("Create the volume", "Mount it")
+	for _, m := range s.servers {
+		m.await(t, "grep hello /brick/vol/hello.txt")
+	}
+	page.Fill("invite=TOKEN", regexp.MustCompile(`invite=\S+`).FindString(page.RunBlock("Add a client")))
+	page.Run("Add a client", "Mount at boot")
+	s.client.reboot(t)
+	s.client.checkNetworkMounts(t, 1)
+	s.client.sh(t, "grep hello /mnt/hello.txt; "+writeFiles)
+}
+
+func (s *site) gettingAFileBack(t *testing.T) {
+	page := guide.Open(t, "getting-a-file-back.md", s.shell)
+	page.Run("Beforehand")
+	s.client.sh(t, "rm /mnt/hello.txt /mnt/files/7")
+	s.client.await(t, "test -d /mnt/.snaps/monday")
+	page.Run("One file or directory")
+	s.client.sh(t, "grep hello /mnt/hello.txt")
+	page.Run("The whole volume")
+	s.client.sh(t, hasFiles("/mnt"))
+	s.servers[0].sh(t, "gofs snapshot schedule delete vol hourly") // or later pages would depend on the time of day
+}
+
+func (s *site) slowVolume(t *testing.T) {
+	page := guide.Open(t, "slow-volume.md", s.shell)
+	s.servers[0].await(t, isHealthy)
+	page.Run("Is something broken or being repaired?")
+	s.client.sh(t, `systemd-run -u load sh -c \
+	'while dd if=/shared/payload of=/mnt/vm1.img bs=64k conv=fsync,notrunc status=none; do sleep 0.1; done'`)
+	s.client.await(t, "test -s /mnt/vm1.img")
+	page.Run("Who keeps it busy?", "Does the mount wait for every file?", "What is the application asking for?")
+	s.client.sh(t, "systemctl stop load; rm /mnt/vm1.img; sync -f /mnt")
+}
+
+func (s *site) deadDisk(t *testing.T) {
+	s1, s2 := s.servers[0], s.servers[1]
+	page := guide.Open(t, "dead-disk.md", s.shell)
+	s2.sh(t, "xfs_io -x -c shutdown /brick; truncate -s 32G /new.img; ln -s /new.img /dev/sdb")
+	s.client.sh(t, "cp /shared/payload /mnt/meanwhile; sync /mnt/meanwhile")
+	s1.await(t, "gofs doctor | grep -F 'umount /brick'")
+	page.Run("Find out what has failed", "Replace the disk")
+	page.RunBlock("Wait for healing")
+	s2.await(t, isHealthy)
+	page.Run("Wait for healing")
+	s2.sh(t, hasFiles("/brick/vol")+"; cmp /shared/payload /brick/vol/meanwhile")
+}
+
+func (s *site) growing(t *testing.T) {
+	s1 := s.servers[0]
+	page := guide.Open(t, "growing.md", s.shell)
+	for _, m := range s.servers {
+		m.addDisk(t, "/brick2")
+		m.addDisk(t, "/disk1")
+	}
+	page.Run("If you named the bricks")
+	s1.sh(t, "find /brick2/vol -path '*/.glusterfs' -prune -o -type f -size +0 -print | grep .")
+	s.client.sh(t, hasFiles("/mnt")+"; [ $(df -BG --output=size /mnt | tr -dc 0-9) -gt 60 ]")
+
+	s1.addDisk(t, "/disk2")
+	s1.sh(t, `gofs device add s1:/disk1 size 12G; gofs device add s2:/disk1; gofs device add s3:/disk1
+gofs volume create data size 10G
+gofs volume expand data size 20G 2>&1 | grep 'No space:'`)
+	page.Run("If you created it by size")
+	s1.sh(t, `mount --mkdir -t gofs s1:/data /srv/data; df -BG --output=size /srv/data | grep -w 20G; umount /srv/data
+gofs --mode=script volume stop data; gofs --mode=script volume delete data`)
+
+	page.Run("Shrinking")
+	s1.sh(t, hasFiles("/brick/vol"))
+}
+
+func (s *site) removing(t *testing.T) {
+	page := guide.Open(t, "removing.md", s.shell)
+	s.servers[0].sh(t, "gofs snapshot create last vol")
+	s.servers[0].await(t, isHealthy)
+	page.Run("Check where the files are", "Delete the volumes", "Remove the package", "Keep or delete the files")
+	s.servers[0].sh(t, hasFiles("/brick/vol"))
+	for _, m := range append([]*machine{s.client}, s.servers...) {
+		m.await(t, "! pgrep gofs")
+		left := m.sh(t, "find /etc /usr /var/lib /var/log -name '*gofs*'; grep gofs /etc/fstab || true")
+		if left != "" {
+			t.Errorf("%s still has:\n%s", m.name, left)
+		}
+	}
+}
+
+func (s *site) oneToThree(t *testing.T) {
+	const install = installPackage + "; systemctl enable --now gofsd"
+	s1 := s.servers[0]
+	page := guide.Open(t, "one-to-three.md", s.shell)
+	s1.sh(t, "rm -r /brick/vol; "+install)
+	page.Run("Begin with one")
+	s1.sh(t, writeFiles)
+	for _, m := range s.servers[1:] {
+		m.sh(t, install)
+	}
+	page.Run("Add two more")
+	page.RunBlock("Wait for the copies")
+	s1.await(t, "gofs status | grep 'healthy  *3 of 3'")
+	page.Run("Wait for the copies")
+	for _, m := range s.servers {
+		m.sh(t, hasFiles("/brick/vol"))
+	}
+}
+
+func (s *site) deadServer(t *testing.T) {
+	s1, s3 := s.servers[0], s.servers[2]
+	page := guide.Open(t, "dead-server.md", s.shell)
+	must(t, s3.init.Process.Kill())
+	s3.awaitOff(t)
+	s1.sh(t, "cp /shared/payload /mnt/meanwhile; sync /mnt/meanwhile")
+	s1.await(t, "gofs pool list | grep s3 | grep Disconnected")
+	s4 := s.newMachine(t, "s4", 5)
+	s4.sh(t, installPackage+"; systemctl enable --now gofsd")
+	page.Run("See what is missing", "Move its bricks to a new server")
+	page.RunBlock("Remove the old one")
+	s1.await(t, isHealthy)
+	page.Run("Remove the old one")
+	s4.sh(t, hasFiles("/brick/vol")+"; cmp /shared/payload /brick/vol/meanwhile")
+	s1.sh(t, hasFiles("/mnt"))
 }

@@ -74,6 +74,15 @@ const installPackage = "dpkg -i /shared/gofs_*.deb"
 
 // newSite builds the package and boots the machines, which are destroyed at the end of the test.
 func newSite(t *testing.T) *site {
+	s := newFreshSite(t)
+	for _, m := range s.servers {
+		m.sh(t, installPackage)
+	}
+	return s
+}
+
+// newFreshSite is newSite without installing the package anywhere.
+func newFreshSite(t *testing.T) *site {
 	tier.All(t)
 	tier.Root(t)
 	tier.Needs(t, "nsenter", "ip", "mkfs.xfs")
@@ -92,9 +101,7 @@ func newSite(t *testing.T) *site {
 	s.ip(t, "link add br0 up type bridge")
 
 	for i, name := range []string{"s1", "s2", "s3"} {
-		m := s.newMachine(t, name, i+1)
-		m.sh(t, installPackage)
-		s.servers = append(s.servers, m)
+		s.servers = append(s.servers, s.newMachine(t, name, i+1))
 	}
 	s.client = s.newMachine(t, "client", 4)
 	t.Cleanup(func() {

@@ -130,9 +130,9 @@ umount "$dir"`)
 	s.client.await(t, "! { pgrep gofs || grep /srv /run/mount/utab || systemctl --all | grep gofs-mount; }")
 }
 
-// fstab uses the line of docs/mounting.md on the client, and on a server that mounts its own volume.
+// fstab uses the line of docs/guide/first-pool.md on the client, and on a server that mounts its own volume.
 func (s *site) fstab(t *testing.T) {
-	line := onHost(t, "grep -m1 ' gofs  defaults' docs/mounting.md")
+	line := onHost(t, `grep -o "[^']* gofs defaults[^']*" docs/guide/first-pool.md`)
 	for _, m := range []*machine{s.client, s.servers[1]} {
 		m.sh(t, "echo '"+line+"' >/etc/fstab; systemctl daemon-reload; mount -a; mount -a")
 		m.checkNetworkMounts(t, 1)

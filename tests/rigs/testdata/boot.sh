@@ -15,7 +15,7 @@ if [ ! -e brick.img ]; then
 	truncate -s 32G brick.img
 	mkfs.xfs -q brick.img
 	echo "$name" >root/etc/hostname
-	printf '127.0.0.1 localhost\n10.55.0.1 s1\n10.55.0.2 s2\n10.55.0.3 s3\n10.55.0.4 client\n' >root/etc/hosts
+	printf '127.0.0.1 localhost\n10.55.0.1 s1\n10.55.0.2 s2\n10.55.0.3 s3\n10.55.0.4 client\n10.55.0.5 s4\n' >root/etc/hosts
 	printf 'auto eth0\niface eth0 inet static\naddress 10.55.0.%s/24\n' "$number" >root/etc/network/interfaces
 	: >root/etc/resolv.conf
 	: >root/etc/machine-id
