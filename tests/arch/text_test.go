@@ -74,6 +74,8 @@ func TestReferences(t *testing.T) {
 		said := text[name]
 		if strings.HasSuffix(name, ".go") {
 			said = strings.Join(comment.FindAllString(said, -1), "\n")
+		} else {
+			said = markdownLink.ReplaceAllString(said, "]") // TestLinks checks those
 		}
 		for _, found := range reference.FindAllString(said, -1) {
 			for _, ref := range expand(strings.TrimLeft(found, "./,")) {
@@ -83,6 +85,40 @@ func TestReferences(t *testing.T) {
 				if !fromRoot && !fromHere && !inDocument {
 					t.Errorf("%s names %s, which does not exist", name, ref)
 				}
+			}
+		}
+	}
+}
+
+var (
+	markdownLink = regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`) // not those to other sites
+	fencedBlock  = regexp.MustCompile("(?s)```.*?```")
+	heading      = regexp.MustCompile(`(?m)^#+ (.*)`)
+	punctuation  = regexp.MustCompile(`[^\pL\pN _-]`)
+)
+
+// TestLinks: a link in a document leads to a file, and to a heading in it if it names one. The changelog may name
+// headings of earlier releases.
+func TestLinks(t *testing.T) {
+	names, text := files(t, ".md")
+	anchors := map[string]bool{} // as FILE#ANCHOR, the way GitHub spells them
+	for _, name := range names {
+		text[name] = fencedBlock.ReplaceAllString(text[name], "")
+		for _, found := range heading.FindAllStringSubmatch(text[name], -1) {
+			words := punctuation.ReplaceAllString(strings.ToLower(found[1]), "")
+			anchors[name+"#"+strings.ReplaceAll(words, " ", "-")] = true
+		}
+	}
+	for _, name := range names {
+		for _, found := range markdownLink.FindAllStringSubmatch(text[name], -1) {
+			file, anchor := name, found[2]
+			if found[1] != "" {
+				file = filepath.Join(filepath.Dir(name), found[1])
+			}
+			if _, err := os.Stat("../../" + file); err != nil {
+				t.Errorf("%s links to %s, which does not exist", name, file)
+			} else if anchor != "" && !anchors[file+"#"+anchor] && name != "CHANGELOG.md" {
+				t.Errorf("%s links to %s#%s, but there is no such heading", name, file, anchor)
 			}
 		}
 	}
