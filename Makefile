@@ -155,7 +155,8 @@ install: man
 	sed -i 's|/usr/local/|$(PREFIX)/|' $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
 	install -D -m 0644 dist/gofs.logrotate $(DESTDIR)$(ETCDIR)/logrotate.d/gofs
 	install -D -m 0644 -t $(SHARE)/man/man8 $(dir $(BIN))man/*.8
-	install -D -m 0644 -t $(SHARE)/doc/gofs README.md CHANGELOG.md LICENSE docs/*.md
+	install -D -m 0644 -t $(SHARE)/doc/gofs README.md CHANGELOG.md LICENSE $(filter-out docs/README.md,$(wildcard docs/*.md))
+	for part in guide reference; do install -D -m 0644 -t $(SHARE)/doc/gofs/$$part docs/$$part/*.md || exit; done
 	install -d $(SHARE)/bash-completion/completions $(SHARE)/zsh/site-functions $(SHARE)/fish/vendor_completions.d
 	$(BIN) completion bash > $(SHARE)/bash-completion/completions/gofs
 	$(BIN) completion zsh > $(SHARE)/zsh/site-functions/_gofs

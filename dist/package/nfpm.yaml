@@ -23,7 +23,7 @@ contents:
   - {src: "${ROOT}/usr/lib/systemd/system/*.service", dst: /usr/lib/systemd/system/, expand: true}
   - {src: "${ROOT}/etc/logrotate.d/gofs", dst: /etc/logrotate.d/gofs, type: config|noreplace, expand: true}
   - {src: "${ROOT}/usr/share/man/man8/*.8.gz", dst: /usr/share/man/man8/, expand: true}
-  - {src: "${ROOT}/usr/share/doc/gofs/*", dst: /usr/share/doc/gofs/, expand: true}
+  - {src: "${ROOT}/usr/share/doc/gofs/*", dst: /usr/share/doc/gofs, expand: true} # a final / would flatten it
   - {src: "${ROOT}/usr/share/bash-completion/completions/gofs", dst: /usr/share/bash-completion/completions/gofs, expand: true}
   - {src: "${ROOT}/usr/share/fish/vendor_completions.d/gofs.fish", dst: /usr/share/fish/vendor_completions.d/gofs.fish, expand: true}
   - {src: "${ROOT}/usr/share/zsh/site-functions/_gofs", dst: /usr/share/zsh/vendor-completions/_gofs, packager: deb, expand: true}

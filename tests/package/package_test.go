@@ -61,8 +61,9 @@ func compare(t *testing.T, got map[string]string) {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages in docs: %v", err)
 	}
-	for _, page := range pages {
-		want["/usr/share/doc/gofs/"+filepath.Base(page)] = "-rw-r--r--"
+	below, _ := filepath.Glob("../../docs/*/*.md")
+	for _, page := range append(pages, below...) {
+		want["/usr/share/doc/gofs/"+strings.TrimPrefix(page, "../../docs/")] = "-rw-r--r--"
 	}
 	for path, mode := range want {
 		before, rest, either := strings.Cut(path, "{")
