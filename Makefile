@@ -17,7 +17,7 @@ STAMP     = -X main.version=$(VERSION) -X main.commit=$(COMMIT)$(MODIFIED:%=-%)
 BUILD     = build -buildvcs=false
 
 .PHONY: all build csi demo demo-stop unit test test-all upgrade-test record race bench bench-all soak sim model lint man install uninstall clean
-.PHONY: binary package images chart bom release
+.PHONY: binary package images chart bom release site
 
 all: build
 
@@ -136,6 +136,14 @@ lint: bin/staticcheck
 # The manual pages, from the tables of commands and options.
 man: build
 	$(BIN) man $(dir $(BIN))man
+
+# The documents as a static site with search, in SITE. To read it: python3 -m http.server -b 127.0.0.1 -d bin/site
+SITE    ?= bin/site
+site: deps-site
+	rm -rf $(SITE).src && mkdir -p $(SITE).src
+	cp -r --parents *.md LICENSE docs volfile/FORMAT.md $(SITE).src
+	SITE_SOURCE=$(abspath $(SITE).src) PYTHONDONTWRITEBYTECODE=1 mkdocs build -f dist/site/mkdocs.yml -d $(abspath $(SITE))
+	rm -r $(SITE).src
 
 # DESTDIR is put before everything. mount(8) finds helpers in /sbin only; it takes the second one to remount what the mount
 # table has with the type fuse.gofs or fuseblk.gofs.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# deps.sh demo|test|test-all|bench|bench-all|model installs the programs which that target of the Makefile uses, and no others.
+# deps.sh demo|test|test-all|bench|bench-all|model|site installs the programs which that target of the Makefile uses, and no others.
 # It does nothing if they are all present. Where it cannot install them (no apt-get, or not root) it names them,
 # prints the command that would, and fails. No service of a package that it installs is started or left enabled.
 set -eu
@@ -44,6 +44,7 @@ gcc              gcc                      gcc                            test,mo
 keepalived       keepalived               keepalived                     test-all
 linux.uml        user-mode-linux          -                              test-all
 lvm              lvm2                     lvm2                           test-all
+mkdocs           mkdocs                   mkdocs                         test-all,site
 modprobe         kmod                     kmod                           test-all
 nfs-cat          libnfs-utils             libnfs-utils                   test-all
 promtool         prometheus               golang-github-prometheus       test-all
@@ -62,6 +63,7 @@ thin_check       thin-provisioning-tools  device-mapper-persistent-data  test-al
 /usr/lib/*/samba/vfs/glusterfs.so          samba-vfs-modules    -        test-all
 /usr/lib/postgresql/*/bin/initdb           postgresql       -            test-all
 /usr/libexec/ctdb/ctdb_mutex_fcntl_helper  ctdb             ctdb         test-all
+/usr/share/mkdocs/themes/material          mkdocs-material  -            test-all,site
 '
 
 say() { echo "deps: $*" >&2; }
@@ -75,8 +77,8 @@ present() {
 
 target=${1:-}
 case $target in
-demo | test | test-all | bench | bench-all | model) ;;
-*) say "usage: deps.sh demo|test|test-all|bench|bench-all|model" && exit 2 ;;
+demo | test | test-all | bench | bench-all | model | site) ;;
+*) say "usage: deps.sh demo|test|test-all|bench|bench-all|model|site" && exit 2 ;;
 esac
 
 programs="" debian="" fedora="" debian_only=""
