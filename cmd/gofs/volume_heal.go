@@ -398,8 +398,11 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 		if err != nil {
 			return c.healFailed(err)
 		}
-		pending, hopeful := 0, 0
+		pending, hopeful, joining := 0, 0, ""
 		for _, b := range info.Bricks {
+			if b.Joining {
+				joining = b.Name()
+			}
 			if b.Connected {
 				pending, hopeful = max(pending, b.Info.Total), max(hopeful, b.Info.Total-b.Info.Split-b.Info.Stuck)
 			}
@@ -417,8 +420,9 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 			peak, peaked = pending, time.Now()
 		}
 		left := healTimeLeft(peak, pending, time.Since(peaked))
-		c.printProgress(pending, h-healed, w-written, time.Since(begin), left)
-		if pending == 0 {
+		if pending == 0 && joining != "" {
+			fmt.Fprintf(c.stdout, "waiting for %s to join; 'gofs volume status %s --json' says why\n", joining, vol)
+		} else if c.printProgress(pending, h-healed, w-written, time.Since(begin), left); pending == 0 {
 			return nil
 		} else if hopeful == 0 {
 			return errors.New("The remaining entries cannot be healed; see gofs doctor")

@@ -306,6 +306,8 @@ type HealedBrick struct {
 	Info      *HealInfo  `json:"info,omitempty"`
 	Stats     *HealStats `json:"stats,omitempty"`
 	Healed    []Healed   `json:"healed,omitempty"`
+	// Joining says that the brick is new and has not started, so nothing is pending for it yet.
+	Joining bool `json:"joining,omitempty"`
 }
 
 // Operations of ProfileReq.

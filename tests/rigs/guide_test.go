@@ -2,7 +2,9 @@ package rigs
 
 import (
 	"fmt"
+	"os"
 	"regexp"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -33,6 +35,7 @@ func TestGuide(t *testing.T) {
 		{"slow volume", s.slowVolume},
 		{"dead disk", s.deadDisk},
 		{"growing", s.growing},
+		{"upgrading", s.upgrading},
 		{"removing", s.removing},
 		{"one to three", s.oneToThree},
 		{"dead server", s.deadServer},
@@ -137,6 +140,39 @@ gofs --mode=script volume stop data; gofs --mode=script volume delete data`)
 	s1.sh(t, hasFiles("/brick/vol"))
 }
 
+// verifyingWriter holds a lock and an open file on the volume, and syncs and reads back one file after another. It ends
+// at the first error, or with success once /run/stop exists.
+const verifyingWriter = `mkdir /mnt/written; cd /mnt/written; exec 9>>log; flock 9
+for ((i = 0; ; i++)); do
+	cp /shared/payload $i; sync $i; echo $i >&9; cmp /shared/payload $((i / 2)); sleep 0.2
+	[ ! -e /run/stop ] || break
+done
+seq 0 $i | cmp - log; for f in $(seq 0 $i); do cmp /shared/payload $f; done; touch /run/verified`
+
+// upgrading goes to a package whose only difference is that it has the next version and feature level.
+func (s *site) upgrading(t *testing.T) {
+	s1 := s.servers[0]
+	onHost(t, fmt.Sprintf("make package VERSION=0.10.0 BIN=%[1]s/next/bin/gofs OUT=%[1]s/next "+
+		"STAMP='-X main.version=0.10.0 -X github.com/gofs/gofs/internal/feature.pretended=0-1'", s.shared))
+	must(t, os.WriteFile(s.shared+"/writer.sh", []byte(verifyingWriter), 0o644))
+	page := guide.Open(t, "upgrading.md", func(machine, script string) (string, error) {
+		return s.shell(machine, "cd next; "+script)
+	})
+	page.Fill("amd64", runtime.GOARCH)
+	s.client.sh(t, "systemd-run -u writer bash -e /shared/writer.sh")
+	s.client.await(t, "test -s /mnt/written/log")
+	page.RunBlock("Upgrade the servers")
+	s1.await(t, "gofs doctor | grep 'servers support level 1'")
+	page.Run("Upgrade the servers", "Upgrade the clients", "Finish the upgrade")
+	for _, m := range s.servers {
+		m.await(t, "grep -x 1 /brick/vol/.glusterfs/gofs-brick-level")
+	}
+	s1.sh(t, "! flock -n /mnt/written/log true")
+	s.client.sh(t, "touch /run/stop")
+	s.client.await(t, "! systemctl is-active writer")
+	s.client.sh(t, "test -e /run/verified || { journalctl -u writer; false; }")
+}
+
 func (s *site) removing(t *testing.T) {
 	page := guide.Open(t, "removing.md", s.shell)
 	s.servers[0].sh(t, "gofs snapshot create last vol")
@@ -164,11 +200,11 @@ func (s *site) oneToThree(t *testing.T) {
 	}
 	page.Run("Add two more")
 	page.RunBlock("Wait for the copies")
-	s1.await(t, "gofs status | grep 'healthy  *3 of 3'")
-	page.Run("Wait for the copies")
 	for _, m := range s.servers {
 		m.sh(t, hasFiles("/brick/vol"))
 	}
+	s1.await(t, "gofs status | grep 'healthy  *3 of 3'") // it may show a report that is some seconds old
+	page.Run("Wait for the copies")
 }
 
 func (s *site) deadServer(t *testing.T) {

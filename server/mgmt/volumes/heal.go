@@ -90,6 +90,9 @@ func askHealers[Q, R any](ctx context.Context, vs *Volumes, v *store.Volume, onl
 	r := &mgmt.HealReply{Replica: v.Replica}
 	for _, a := range ask(ctx, vs, v, only, m, q) {
 		b := mgmt.HealedBrick{Brick: a.Brick, Connected: a.Err == nil}
+		if i := v.BrickCalled(b.Name()); i >= 0 {
+			b.Joining = v.Bricks[i].Joins
+		}
 		if a.Err != nil {
 			b.Error = a.Err.Error()
 		} else {
