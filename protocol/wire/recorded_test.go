@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 var recordNew = flag.Bool("record", false, "add examples of new fields to testdata/next.txt")
@@ -45,8 +47,10 @@ func leaves(out []string, path string, v reflect.Value) []string {
 		return append(out, fmt.Sprint(path, "=", v.Int()))
 	case v.CanUint():
 		return append(out, fmt.Sprint(path, "=", v.Uint()))
+	case v.Kind() == reflect.Map:
+		return append(out, fmt.Sprintf("%s=%x", path, v)) // with one entry; see TestRecordedMessages
 	default:
-		return append(out, path+"="+strings.ReplaceAll(fmt.Sprint(v), " ", ","))
+		return append(out, fmt.Sprint(path, "=", v))
 	}
 	return out
 }
@@ -122,13 +126,18 @@ func TestRecordedMessages(t *testing.T) {
 			rapid.Bool().Draw(t, "a generator must draw, also for a message without fields")
 			v := reflect.New(reflect.TypeOf(h.zero).Elem())
 			fill(t, v.Elem())
+			if r, ok := v.Interface().(*fop.Regions); ok { // a map with several entries is written in any order
+				r.Covered = map[string]uint32{"vol-client-0": 7}
+			}
 			return h.append(v.Interface())
 		})
 		var lines []string
 		for seed := range 60 {
-			if line, err := recording(h, examples.Example(seed)); err == nil {
-				lines = append(lines, line)
+			line, err := recording(h, examples.Example(seed))
+			if err != nil {
+				t.Fatalf("%s: %v", name, err)
 			}
+			lines = append(lines, line)
 		}
 		slices.SortStableFunc(lines, func(a, b string) int { return strings.Count(b, " ") - strings.Count(a, " ") })
 		for _, line := range lines {
