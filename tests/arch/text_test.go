@@ -97,8 +97,7 @@ var (
 	punctuation  = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// TestLinks: a link in a document leads to a file, and to a heading in it if it names one. The changelog may name
-// headings of earlier releases.
+// TestLinks: a link in a document leads to a file, and to a heading in it if it names one.
 func TestLinks(t *testing.T) {
 	names, text := files(t, ".md")
 	anchors := map[string]bool{} // as FILE#ANCHOR, the way GitHub spells them
@@ -117,7 +116,7 @@ func TestLinks(t *testing.T) {
 			}
 			if _, err := os.Stat("../../" + file); err != nil {
 				t.Errorf("%s links to %s, which does not exist", name, file)
-			} else if anchor != "" && !anchors[file+"#"+anchor] && name != "CHANGELOG.md" {
+			} else if anchor != "" && !anchors[file+"#"+anchor] {
 				t.Errorf("%s links to %s#%s, but there is no such heading", name, file, anchor)
 			}
 		}

@@ -26,8 +26,7 @@ func TestSite(t *testing.T) {
 		t.Error("the search does not cover the guide")
 	}
 	for name, text := range files {
-		// The links of 404.html depend on where the site is served, and the changelog may name earlier headings.
-		if path.Ext(name) == ".html" && name != "404.html" && name != "CHANGELOG.html" {
+		if path.Ext(name) == ".html" && name != "404.html" { // whose links depend on where the site is served
 			checkLinks(t, files, name, text)
 		}
 	}
