@@ -221,11 +221,11 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		_, _ = f.l.Child.Brick().Delegated(ctx, &fop.DelegatedReq{Req: q.Req, GFID: f.gfid, Recall: true})
 	}
 	if q.Cmd == fop.LkGet {
-		if r := f.test(&k); r.Type == fop.LkUnlock {
+		if r := f.test(&k, q.ByProgram()); r.Type == fop.LkUnlock {
 			return r, nil
 		}
 		recall()
-		return f.test(&k), nil
+		return f.test(&k, q.ByProgram()), nil
 	}
 	if !f.admitProgram(&k) {
 		return nil, syscall.ENOLCK
@@ -275,7 +275,8 @@ func granted(q *fop.LkReq, was []fop.LkRange) *fop.LkReply {
 	return r
 }
 
-func (f *file) test(k *plock) *fop.LkReply {
+// test is F_GETLK. A program acts on hearing that k is free, so for reclaims that answer counts like a grant.
+func (f *file) test(k *plock, byProgram bool) *fop.LkReply {
 	s := f.l.shard(f.gfid)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,6 +284,9 @@ func (f *file) test(k *plock) *fop.LkReply {
 	defer s.put(in)
 	c := in.posix.conflict(k)
 	if c == nil {
+		if byProgram {
+			s.history.noteNew(f.gfid, k)
+		}
 		return &fop.LkReply{Type: fop.LkUnlock}
 	}
 	return &fop.LkReply{Type: c.typ, PID: c.pid, Start: c.start, End: shownEnd(c.end)}

@@ -18,6 +18,9 @@ import (
 //  3. The brick has restarted, no lock of this mount had lapsed before, and nobody has locked the inode since. Like an
 //     NFSv4 server (section 8.4.2.1), it keeps a list of mounts on its disk for that, and none of locks.
 //
+// Being told by F_GETLK that a lock is free counts as having had it. QEMU takes only shared locks on a disk image, and
+// tests for those of others. If a host that was cut off got its locks back, two guests would write to one image.
+//
 // Whatever the brick has to forget makes it refuse more reclaims, never fewer. TestReclaim has each case.
 
 // mostRemembered bounds the lapsed locks of a shard, and its list of inodes that were locked since the start.
@@ -54,7 +57,8 @@ func (h *history) revoke(g fop.GFID, k *plock) {
 	}
 }
 
-// noteNew is called when g gets the new lock k, or with nil when it migrates from or to this brick.
+// noteNew is called when g gets the new lock k or a program finds k free, and with nil when g migrates from or to this
+// brick.
 func (h *history) noteNew(g fop.GFID, k *plock) {
 	h.revoke(g, k)
 	if len(h.locked) >= mostRemembered {

@@ -1,6 +1,7 @@
 package locks
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -25,6 +26,11 @@ func TestReclaim(t *testing.T) {
 		"cut lapse other":                        false,
 		"cut lapse other unlock":                 false,
 		"cut lapse neighbour unlock":             false,
+		"cut test":                               true,
+		"cut lapse test":                         false,
+		"cut lapse test-elsewhere":               true,
+		"cut lapse test-by-gofs":                 true,
+		"restart test":                           false,
 		"cut lapse migrate":                      false,
 		"cut lapse flood":                        false,
 		"close":                                  false,
@@ -52,8 +58,9 @@ func TestReclaim(t *testing.T) {
 				}
 				l, files = x.(*locks), nil
 			}
+			role := fop.Program
 			lk := func(mount uint64, q fop.LkReq) error {
-				q.Req, q.Cmd = fop.Req{Caller: &fop.Caller{Client: mount, Mount: mount}}, fop.LkSet
+				q.Caller, q.Cmd = &fop.Caller{Client: mount, Mount: mount, Role: role}, cmp.Or(q.Cmd, fop.LkSet)
 				r, err := l.Open(t.Context(), &fop.OpenReq{Req: q.Req, GFID: g, Flags: syscall.O_RDWR})
 				if err != nil {
 					t.Fatal(err)
@@ -89,6 +96,14 @@ func TestReclaim(t *testing.T) {
 					err = lk(other, taken)
 				case "other-elsewhere":
 					err = lk(2, fop.LkReq{Type: fop.LkWrite, Start: 10, End: 19})
+				case "test":
+					err = lk(2, fop.LkReq{Cmd: fop.LkGet, Type: fop.LkRead, End: 9})
+				case "test-elsewhere":
+					err = lk(2, fop.LkReq{Cmd: fop.LkGet, Type: fop.LkRead, Start: 10, End: 19})
+				case "test-by-gofs": // as a client checks its own locks
+					role = fop.Translator
+					err = lk(2, fop.LkReq{Cmd: fop.LkGet, Type: fop.LkRead, End: 9})
+					role = fop.Program
 				case "unlock":
 					taken.Type = fop.LkUnlock
 					err = lk(other, taken)
