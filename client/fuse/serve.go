@@ -25,6 +25,9 @@ type MountOptions struct {
 	// Flags are mount(2)'s: MS_RDONLY, MS_NOEXEC and so on. MS_NODEV and MS_NOSUID are
 	// not added.
 	Flags uintptr
+	// AsGlusterFS gives the mount the type fuse.glusterfs, which libvirt takes for shared storage. That rules out
+	// FullSync, which needs the type fuseblk.
+	AsGlusterFS bool
 
 	// FullSync asks for a mount that sync, syncfs and umount wait for. That is not possible everywhere, so check
 	// Mount.HasFullSync. The process must have called PinMountNamespace.
@@ -90,13 +93,17 @@ func (b *Bridge) Mount(dir string, o MountOptions) (*Mount, error) {
 	var file *os.File
 	var page *syncPage
 	var err error
+	fsType := "fuse.gofs"
+	if o.AsGlusterFS {
+		fsType = "fuse.glusterfs"
+	}
 	if o.FullSync {
 		if file, page, err = b.attachWithFullSync(dir, source, flags, options, o.SyncPage); err != nil {
 			b.log.Info("sync and umount cannot be made to wait for this mount", "reason", err)
 		}
 	}
 	if file == nil {
-		file, err = attach(dir, source, "fuse.gofs", flags, options)
+		file, err = attach(dir, source, fsType, flags, options)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("mount on %s: %w", dir, err)

@@ -50,6 +50,8 @@ func Describe() []Described {
 		{"ssl-dir=DIRECTORY",
 			"Directory with glusterfs.pem, .key and .ca, if you use your own CA; by default /etc/ssl."},
 		{"subdir-mount=DIRECTORY", "Mount a directory of the volume instead of its root."},
+		{"subtype=gofs|glusterfs", "With glusterfs, the mount table shows the type fuse.glusterfs, which libvirt " +
+			"requires for live migration. sync and umount do not wait for such a mount, so by default close does."},
 		{"sync", "Like dirsync, but writes are synchronous too."},
 		{"sync-page=yes|no", "Make sync wait as on kernels before 6.18, even on a later one. For tests."},
 		{"transport=tcp|socket", "Accepted for compatibility with old fstab entries; the transport is always TCP."},

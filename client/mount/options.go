@@ -152,6 +152,10 @@ var valueOptions = map[string]func(*Options, string) bool{
 		o.WriteBack = v // a mistyped value must not fall back on a volume's "always"
 		return v == "auto" || v == "always" || v == "never"
 	},
+	"subtype": func(o *Options, v string) bool {
+		o.Attach.AsGlusterFS = v == "glusterfs"
+		return v == "glusterfs" || v == "gofs"
+	},
 
 	"lru-limit": func(o *Options, v string) bool { return number(&o.LRULimit, v) },
 	"memory-limit": func(o *Options, v string) bool {

@@ -152,7 +152,8 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets = &p.squashes, &p.closeWaits, &p.manySets
 	at.Source, at.Flags = p.Source, p.Flags
-	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && fuse.PinMountNamespace() == nil
+	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS &&
+		fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)
 	defer b.Close()
 	p.bridge.Store(b)
