@@ -1,6 +1,6 @@
 #!/bin/sh
-# rigs.sh [debian] [kubernetes] [sidecars] downloads and builds what tests/rigs needs, by default all three. The tests
-# cannot do it themselves, because they have no network.
+# rigs.sh [debian] [kubernetes] [sidecars] [applications] [versitygw] downloads and builds what tests/rigs needs, by
+# default all of it. The tests cannot do it themselves, because they have no network.
 #
 # The first run takes about ten minutes. The results (1.5 GB) are kept in ~/.cache/gofs, which all working trees share
 # and which is safe to delete, and are linked from bin/rigs.
@@ -12,6 +12,8 @@ debian_release=bookworm
 debian_packages=systemd,systemd-sysv,libpam-systemd,dbus,ifupdown,iproute2,fuse3,xfsprogs,procps,logrotate,openssl
 debian_packages=$debian_packages,containerd,runc,containernetworking-plugins,iptables,busybox-static,buildah,docker.io
 conda_packages="kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0"
+applications="cryptsetup kmod udev libvirt-daemon-system openssh-server qemu-system-x86 qemu-utils"
+applications="$applications acl attr postgresql restic s3cmd sqlite3"
 
 # The root filesystem of the machines. The mount namespace keeps an interrupted run from leaving /proc mounted in it.
 debian() {
@@ -33,6 +35,18 @@ sidecars() {
 	install -D -m 0644 -t "$1/crd" "$client"/config/crd/snapshot.*.yaml
 }
 
+# The packages that pages of the guide install, with what they depend on, in the form of apt's cache. Needs debian.
+applications() {
+	mkdir -p "$1/archives/partial"
+	root=$PWD/bin/rigs/debian
+	apt-get -o Dir="$root" -o Dir::State::status="$root/var/lib/dpkg/status" -o Dir::Cache="$1" -o Debug::NoLocking=1 \
+		install --yes --download-only --no-install-recommends $applications
+}
+
+versitygw() {
+	CGO_ENABLED=0 go -C dist/versitygw build -gcflags='all=-N -l -dwarf=false' -ldflags=-s -o "$1/" tool
+}
+
 # prepare PART INPUTS calls the function PART, unless the cache already has its result for these inputs.
 prepare() (
 	dir=$cache/$1-$(echo "$2" | sha256sum | cut -c-12)
@@ -49,12 +63,14 @@ prepare() (
 )
 
 mkdir -p "$cache" bin/rigs
-[ $# -gt 0 ] || set -- debian kubernetes sidecars
+[ $# -gt 0 ] || set -- debian kubernetes sidecars applications versitygw
 for part; do
 	case $part in
 	debian) prepare debian "$debian_release $debian_packages" ;;
 	kubernetes) prepare kubernetes "$conda_packages" ;;
 	sidecars) prepare sidecars "$(cat dist/sidecars/go.mod)" ;;
-	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars]" >&2 && exit 2 ;;
+	applications) prepare applications "$applications $(readlink bin/rigs/debian)" ;;
+	versitygw) prepare versitygw "$(cat dist/versitygw/go.mod)" ;;
+	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars] [applications] [versitygw]" >&2 && exit 2 ;;
 	esac
 done
