@@ -237,6 +237,20 @@ func TestLastReplicaKnowsNoBlame(t *testing.T) {
 	}
 }
 
+// Removing the other two replicas would make a stale one look good, just as replacing them would.
+func TestRemovingQuorumTakesConsent(t *testing.T) {
+	n, a := changing(t, 189, 3, 0)
+	a.set(func() { a.dead = []string{"a", "b"} })
+	wantRefusal(t, n.remove(1, "a", "b"), "Too much of the replica set is offline")
+	wantRefusal(t, n.remove(2, "a"), "Too much of the replica set is offline")
+	if err := n.set("v", mgmt.LoseChanges, n.brick("a")+","+n.brick("b")); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.remove(1, "a", "b"); err != nil {
+		t.Errorf("with consent: %v", err)
+	}
+}
+
 func TestReplaceBrick(t *testing.T) {
 	n, a := changing(t, 20, 3, 0)
 	if err := n.rebuild("b", "new"); err != nil {

@@ -22,10 +22,6 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) || v.Bricks[i].Held != "" {
 		return nil
 	}
-	if hidesBlame(v, len(c.dead)) {
-		return mgmt.Errorf("Too much of the replica set is offline to tell whether the rest is up to date, "+
-			"and stale files would pass for good. %s", c.howToConsent(c.dead))
-	}
 	var ids, offline, unfilled, rebuilding []string
 	for _, b := range v.SetOf(i) {
 		if b.ID != v.Bricks[i].ID { // what it has missed would fill the reports
@@ -47,10 +43,15 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 			rebuilding = append(rebuilding, a.Name())
 		}
 	}
-	if !slices.Contains(offline, v.Bricks[i].Name()) || rebuilding == nil ||
-		!hidesBlame(v, len(offline)+len(rebuilding)) {
+	switch {
+	case !slices.Contains(offline, v.Bricks[i].Name()) || areGivenUp(v, offline):
 		return nil
+	case hidesBlame(v, len(offline)):
+		return mgmt.Errorf("Too much of the replica set is offline to tell whether the rest is up to date, "+
+			"and stale files would pass for good. %s", c.howToConsent(offline))
+	case hidesBlame(v, len(offline)+len(rebuilding)):
+		return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
+			"while %s is being rebuilt. %s", v.Bricks[i].Name(), rebuilding[0], c.howToConsent(offline))
 	}
-	return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
-		"while %s is being rebuilt. %s", v.Bricks[i].Name(), rebuilding[0], c.howToConsent(offline))
+	return nil
 }

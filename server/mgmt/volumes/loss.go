@@ -23,6 +23,11 @@ func GivenUp(v *store.Volume) []string {
 	return slices.DeleteFunc(splitConsent(value), func(name string) bool { return v.BrickCalled(name) < 0 })
 }
 
+// areGivenUp reports whether mgmt.LoseChanges names all these bricks.
+func areGivenUp(v *store.Volume, bricks []string) bool {
+	return !slices.ContainsFunc(bricks, func(b string) bool { return !slices.Contains(GivenUp(v), b) })
+}
+
 // splitConsent parses a value of mgmt.LoseChanges.
 func splitConsent(value string) []string {
 	if value == "" || value == nobody {
@@ -74,16 +79,15 @@ func (c *brickChange) checkReplaceable(ctx context.Context, i int) error {
 	}
 	v := c.v
 	if offline := c.vs.offline(ctx, v, i); slices.Contains(offline, v.Bricks[i].Name()) {
-		c.dead = offline
-		c.losesChanges = !slices.ContainsFunc(offline, func(b string) bool { return !slices.Contains(GivenUp(v), b) })
+		c.dead, c.losesChanges = offline, areGivenUp(v, offline)
 	}
 	return c.checkCopies(ctx, []int{i})
 }
 
 // howToConsent ends a refusal to give up one of the offline bricks of a set.
 func (c *brickChange) howToConsent(offline []string) string {
-	return "Bring back " + strings.Join(offline, " or ") + " if you can. Otherwise accept the loss before you " +
-		"replace it: gofs volume set " + c.v.Name + " " + mgmt.LoseChanges + " " + strings.Join(offline, ",")
+	return "Bring back " + strings.Join(offline, " or ") + " if you can. Otherwise accept the loss, and " +
+		"try again: gofs volume set " + c.v.Name + " " + mgmt.LoseChanges + " " + strings.Join(offline, ",")
 }
 
 // markLost has the heal daemons mark the files whose data is lost with brick i, if that was accepted. Otherwise healing
@@ -106,11 +110,13 @@ func (c *brickChange) markLost(ctx context.Context, i int) error {
 	return nil
 }
 
-// useConsent takes brick i out of mgmt.LoseChanges along with the change that gives it a new disk, to which the consent
-// must not apply.
-func (c *brickChange) useConsent(q *store.ChangeBricks, i int) {
+// useConsent takes bricks out of mgmt.LoseChanges along with the change that gives up their disks, so that the consent
+// does not apply to the next disk with that name.
+func (c *brickChange) useConsent(q *store.ChangeBricks, leaving ...int) {
 	names := GivenUp(c.v)
-	left := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == c.v.Bricks[i].Name() })
+	left := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.Contains(leaving, c.v.BrickCalled(name))
+	})
 	if len(left) < len(names) {
 		value := cmp.Or(strings.Join(left, ","), nobody)
 		q.Options = append(q.Options, store.Option{Key: mgmt.LoseChanges, Value: value})

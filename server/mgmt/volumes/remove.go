@@ -167,6 +167,7 @@ func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (wa
 	}
 	_, err = c.commit(ctx, after, func(q *store.ChangeBricks) {
 		q.Replica, q.Arbiter = replica, 0
+		c.useConsent(q, leaving...)
 		if replica == 1 { // subvolumes get other names, and a client with the old ones cannot follow linkto files
 			q.Graph++
 		}
