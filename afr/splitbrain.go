@@ -46,7 +46,9 @@ func (r *replicate) splitGet(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 	if data || meta {
 		var names []string
 		for i := range (s.Present & r.group.Storing()).Each {
-			names = append(names, r.group.Names[i])
+			if !s.Marks.ChangesLost() || s.Replies[i].Iatt.Size > 0 { // an empty copy of a lost file is no version
+				names = append(names, r.group.Names[i])
+			}
 		}
 		text = fmt.Sprintf("data-split-brain:%s    metadata-split-brain:%s    Choices:%s", yes(data), yes(meta),
 			strings.Join(names, ","))

@@ -29,7 +29,7 @@ func (r *Reader) Answer(ctx context.Context, q *fop.LookupReq, s *Survey) (*fop.
 		reply.Content, reply.HasContent = nil, false
 		// Neither the kernel nor tar reads a file that looks empty, or like one hole, so they would not get EIO.
 		if a := &reply.Iatt; !a.IsPlaceholder() && r.Chosen.Of(a.GFID) == 0 {
-			a.Size, a.Blocks = max(a.Size, 1), max(a.Blocks, 1)
+			a.SeemNonEmpty()
 		}
 	}
 	return reply, err

@@ -162,6 +162,9 @@ func (s *splitFile) begin(v *gofs.Volume, source string) (err error) {
 	if !found {
 		return fmt.Errorf("File %s not in split-brain", s.name)
 	}
+	if list == "" {
+		return fmt.Errorf("%s was lost with a disk, and no brick has a version to keep; delete it", s.name)
+	}
 	s.choices = strings.Split(list, ",")
 	if !slices.Contains(s.choices, source) {
 		return fmt.Errorf("%s: this brick has no copy to use as the source; choose one of: %s", s.name, list)

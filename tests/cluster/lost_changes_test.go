@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // In these tests the disk of brick 0 dies with changes that brick 1 has missed. It is replaced only with the
@@ -39,9 +41,11 @@ func TestLostChanges(t *testing.T) {
 	fresh, survivor := c.brickNames()[0], c.brickNames()[1]
 	c.wantUnresolved("another brick has an older version", "source-brick", fresh, "/a/f", "force")
 	c.wantUnresolved("none of its data is left", "source-brick", survivor, "/b/created")
-	for _, name := range []string{"/a/f", "/b/f", "/b/saved"} {
-		c.resolveLost("source-brick", survivor, name)
-	}
+	c.wantUnresolved("no brick has a version to keep", "keep-both", survivor, "/b/created")
+	c.resolveLost("source-brick", survivor, "/a/f")
+	c.resolveLost("source-brick", survivor, "/b/saved")
+	c.resolveLost("keep-both", survivor, "/b/f")
+	c.sh("! ls %s/b/f.*", c.bricks[1]) // the new disk's empty copy is not another version
 	c.resolveLost("source-brick", survivor, "/b/created", "force")
 	m.wantContent("old\n", "a/f", "b/f", "b/saved")
 	m.wantContent("", "b/created")
@@ -112,6 +116,8 @@ func TestLostShards(t *testing.T) {
 	const write = "echo data | dd of=%s bs=4M seek=%d conv=notrunc"
 	c.loseDisk(fmt.Sprintf(write+" && "+write, "image", 2, "other", 2)+" && : >empty",
 		fmt.Sprintf(write+" && "+write, "image", 1, "other", 2)+" && echo new | tee empty >created")
+	// Its new size had not yet been recorded.
+	c.sh("setfattr -n %s -v 0x%064d %s/empty", fop.ShardSizeXattr, 0, c.bricks[2])
 	c.replaceLostDisk(0, "replace-brick")
 	m := c.awaitLost(4)
 	m.wantEIO("", "image", "other", "empty", "created")

@@ -52,6 +52,17 @@ func (a *Iatt) ShardSizes() (shard, file uint64) {
 	return 0, 0
 }
 
+// SeemNonEmpty makes the attributes of a file, sharded or not, show at least one byte and one block.
+func (a *Iatt) SeemNonEmpty() {
+	a.Size, a.Blocks = max(a.Size, 1), max(a.Blocks, 1)
+	if b := []byte(a.Sharding); len(b) == 40 {
+		for _, word := range [][]byte{b[8:], b[24:]} { // the size and block count of the whole file
+			binary.BigEndian.PutUint64(word, max(binary.BigEndian.Uint64(word), 1))
+		}
+		a.Sharding = string(b)
+	}
+}
+
 // ShardedSize returns the file size in the ShardSizeXattr among xs, and whether there is a valid one.
 func ShardedSize(xs []Xattr) (uint64, bool) {
 	if value, _ := XattrOf(xs, ShardSizeXattr); len(value) == 32 {
