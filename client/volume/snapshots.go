@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -25,19 +26,22 @@ func snapshotIn(text string) (id string) {
 	return id
 }
 
+// timelineIn returns how often the volume had been restored to a snapshot when its volfile was made.
+func timelineIn(text string) (count uint64) {
+	if g, err := volfile.Parse(text); err == nil {
+		value, _ := g.Nodes[0].Get("timeline")
+		count, _ = strconv.ParseUint(value, 10, 64)
+	}
+	return count
+}
+
 // checkSameHistory refuses to go on with a volfile for other contents than the mount has been showing. Its programs
 // would otherwise write into restored files as if nothing had happened.
 func checkSameHistory(text, next string) error {
-	timeline := func(text string) (count string) {
-		if g, err := volfile.Parse(text); err == nil {
-			count, _ = g.Nodes[0].Get("timeline")
-		}
-		return count
-	}
 	switch {
 	case snapshotIn(next) != snapshotIn(text):
 		return errors.New("another snapshot has the name of the mounted one now")
-	case snapshotIn(text) == "" && timeline(next) != timeline(text):
+	case snapshotIn(text) == "" && timelineIn(next) != timelineIn(text):
 		return errors.New("it was restored to a snapshot; stop the programs that use this mount, and mount it again")
 	}
 	return nil

@@ -43,6 +43,7 @@ type Volume struct {
 	self     *identity.Source // what this client presents to daemons and bricks
 	root     fop.GFID
 	volumeID string
+	timeline uint64
 	first    *connections       // of the first graph
 	stop     context.CancelFunc // ends follow
 
@@ -123,6 +124,7 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	if parsed, err := volfile.Parse(text); err == nil {
 		v.volumeID, _ = parsed.Nodes[0].Get("volume-id")
 	}
+	v.timeline = timelineIn(text)
 	if cfg.Recovery != nil {
 		v.Xlator = recovery.NewTranslator(v.Xlator, v.RecoveryOptions(*cfg.Recovery))
 	}
@@ -138,6 +140,9 @@ func (v *Volume) AwaitBricks(ctx context.Context) { awaitBricks(ctx, v.first.unt
 
 // VolumeID returns the volume's UUID.
 func (v *Volume) VolumeID() string { return v.volumeID }
+
+// Timeline returns how often the volume had been restored to a snapshot before Connect. The next restore cuts v off.
+func (v *Volume) Timeline() uint64 { return v.timeline }
 
 // Root returns the GFID of Config.Subdir. It is up to the front end to start its paths there.
 func (v *Volume) Root() fop.GFID { return v.root }

@@ -85,13 +85,14 @@ func TestHandback(t *testing.T) {
 	now.Volumes["v"].SetOptions([]store.Option{{Key: "features.shard", Value: "off"}, {Key: writeBack, Value: "auto"},
 		{Key: "features.read-only", Value: "on"}, {Key: "features.bitrot", Value: "on"},
 		{Key: "server.ssl", Value: "on"}})
-	now.Nodes["c"] = store.Node{UUID: "c"}
+	now.Nodes["c"], now.Volumes["v"].Timeline = store.Node{UUID: "c"}, 1
 	got := fmt.Sprint(translateBack(rec, now, &r).Volumes["v"].Options)
 	if got != "map[auth.allow:10.* features.bitrot:off features.read-only:on features.scrub:Inactive "+
 		"features.shard:on nfs.port:1]" {
 		t.Errorf("GlusterFS gets %s", got)
 	}
 	expect(t, r, Blocks, "server.ssl has changed")
+	expect(t, r, Blocks, "has been restored to a snapshot")
 	expect(t, r, Blocks, "was not in GlusterFS's pool")
 }
 

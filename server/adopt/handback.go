@@ -76,6 +76,10 @@ func checkReturnable(s *store.State, v *store.Volume, r *Report) {
 		r.add(Blocks, "GlusterFS cannot serve the snapshots of volume %s. Copy what you need from them, and run "+
 			"'gofs snapshot delete volume %[1]s'", v.Name)
 	}
+	if v.Timeline > 0 && slices.Contains(volfiles.Exported(s), v.Name) {
+		r.add(Blocks, "Volume %s has been restored to a snapshot, so its clients know it by another ID than GlusterFS "+
+			"does. Unmount them, and run 'gofs volume set %[1]s gluster-clients off'", v.Name)
+	}
 	if len(v.Sessions) > 0 {
 		r.add(Blocks, "GlusterFS cannot continue the geo-replication of volume %s. Delete its sessions", v.Name)
 	}

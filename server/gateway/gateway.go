@@ -11,6 +11,7 @@
 //  2. Every request passes xlators/permit as the user that it names, with the rights of the client's address.
 //  3. A client's locks end with its connection. Its volfile has strict-locks, so it then fails all I/O on those files.
 //  4. Whatever a client sends, it can only end its own connection, and hold up its own machine.
+//  5. A client that has used a volume before a snapshot was restored cannot go on using it (volume.contentsID).
 package gateway
 
 import (
@@ -34,6 +35,8 @@ type Graph interface {
 	xlator.Xlator
 	// VolumeID returns the volume's UUID.
 	VolumeID() string
+	// Timeline returns how often the volume has been restored to a snapshot.
+	Timeline() uint64
 	// Squashes reports whether the bricks squash users, and so want to check each request (fop.Caller.Check).
 	Squashes() bool
 }

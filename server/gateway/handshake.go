@@ -138,7 +138,7 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
 		return fmt.Errorf("volume %.64s: %w", name, err)
 	}
-	reply["volume-id"] = c.session.volume.graph.VolumeID()
+	reply["volume-id"] = c.session.volume.contentsID()
 	c.send(call.Attached(reply, 0))
 	return nil
 }
@@ -162,6 +162,11 @@ func (c *conn) attach(ctx context.Context, asked gluster.Settings) error {
 	v, err := c.use(ctx, name)
 	if err != nil {
 		return err
+	}
+	if known := asked["volume-id"]; known != "" && known != v.contentsID() {
+		c.release(v)
+		return errors.New("it was restored to a snapshot or created anew since this client mounted it; stop the " +
+			"client's programs, and mount it again")
 	}
 	if c.session, err = newSession(ctx, v, c.account, rights, dir); err != nil {
 		c.release(v)

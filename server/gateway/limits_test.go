@@ -28,6 +28,7 @@ import (
 type memGraph struct{ xlator.Xlator }
 
 func (memGraph) VolumeID() string { return "id" }
+func (memGraph) Timeline() uint64 { return 0 }
 func (memGraph) Squashes() bool   { return false }
 
 func (g memGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {

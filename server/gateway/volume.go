@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"sync"
 	"time"
 
@@ -16,6 +18,17 @@ type volume struct {
 
 	connecting sync.Mutex // guards graph until it is set
 	graph      Graph
+}
+
+// contentsID returns the volume-id of the handshake. A client remembers the first one that it hears, names it whenever
+// it reconnects, and accepts no other. It is the volume's UUID, which adopted clients know, until a snapshot is
+// restored. Otherwise their programs would write into the restored files as if nothing had happened.
+func (v *volume) contentsID() string {
+	if v.graph.Timeline() == 0 {
+		return v.graph.VolumeID()
+	}
+	sum := sha256.Sum256(fmt.Append(nil, v.graph.VolumeID(), v.graph.Timeline()))
+	return fop.GFID(sum[:16]).String()
 }
 
 // outageTimeout is how long a request waits for a quorum. A client that has maxRequests waiting gets no answer to its

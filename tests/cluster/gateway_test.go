@@ -142,6 +142,33 @@ func TestGatewayOutlastsOutage(t *testing.T) {
 	}
 }
 
+// A program that has a file open must not go on writing to it once a restore has taken its earlier writes away.
+func TestGlusterClientAcrossRestore(t *testing.T) {
+	c, _, theirs := exported(t, arbiter)
+	c.sh("echo old >%s/file && sync %[1]s/file", theirs)
+	c.waitFor(time.Minute, c.unclean)
+	c.must("snapshot", "create", "s", "v", "no-timestamp")
+	file, err := os.OpenFile(theirs+"/file", os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	c.must("volume", "stop", "v")
+	c.must("snapshot", "restore", "s")
+	c.must("volume", "start", "v")
+	c.soon("grep -r 'restored to a snapshot or created anew' %s/log", c.dir)
+	if _, err := file.WriteString("new\n"); err == nil {
+		t.Error("a client from before the restore can write")
+	}
+	again, err := c.mountGluster("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.must("volume", "stop", "v") // a client that came afterwards may reconnect
+	c.must("volume", "start", "v")
+	c.soon(`test "$(cat %s/file)" = old`, again)
+}
+
 func TestGatewayDies(t *testing.T) {
 	c, ours, theirs := exported(t, arbiter)
 	var files []*os.File
