@@ -53,6 +53,7 @@ buffer_in_outage() {
 		) &
 		for _ in {1..100}; do [ ! -e /run/$file.closed ] && ! ended $! && sleep 0.2 || break; done
 		[ -e /run/$file.closed ] && return
+		echo "$SECONDS s: $file was not buffered" && tail -n 8 /run/log/mnt.log
 		signal_servers CONT
 		wait $! || sleep 15
 	done
@@ -86,7 +87,9 @@ for crash in before during; do
 		echo "$SECONDS s: $hows, with a crash $crash"
 		attach
 		[ "$hows" = umount ] || exec 9</run/mnt
+		echo "$SECONDS s: mounted"
 		buffer_in_outage
+		echo "$SECONDS s: buffered"
 		[ $crash != before ] || kill_serving
 		begin $hows
 		all_wait 9 # by then the bricks have been given up, and the outage has timed out
@@ -97,6 +100,7 @@ for crash in before during; do
 			wait $call || fail "a call has failed"
 			grep -qx late /run/disk/[ab]/$file || fail "a call has returned before the bricks had the write"
 		done
+		echo "$SECONDS s: delivered"
 		exec 9<&-
 		[ "$hows" = umount ] || umount -c /run/mnt
 		eventually none_left
