@@ -22,6 +22,7 @@ import (
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -53,9 +54,11 @@ type process struct {
 	cfg   Config
 	state *state
 	pace  pace
+	end   context.CancelCauseFunc // makes Run return
 }
 
-// Run works until all is done, and then stays to answer the daemon until ctx ends.
+// Run works until all is done, and then stays to answer the daemon until ctx ends. It returns a *feature.Error if the
+// pool's level has risen beyond this process, so that the installed binary continues the job.
 func Run(ctx context.Context, cfg Config) error {
 	pid, err := brickproc.Lock(cfg.PidFile)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -74,9 +77,9 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	p := &process{cfg: cfg, state: s}
 	p.throttle(*cmp.Or(s.told(), &cfg.Throttle))
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, p.end = context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
-	defer func() { cancel(); wg.Wait() }()
+	defer func() { p.end(nil); wg.Wait() }()
 	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, p.routes(), cfg.Log) })
 
 	volfiles := make(chan string, 1)
@@ -95,6 +98,9 @@ func Run(ctx context.Context, cfg Config) error {
 	p.work(ctx, volfiles, attended)
 	if err := s.save(); err != nil {
 		cfg.Log.Error("cannot save the progress; a restart will repeat some work", "error", err)
+	}
+	if err := context.Cause(ctx); errors.As(err, new(*feature.Error)) {
+		return err
 	}
 	return nil
 }
@@ -196,7 +202,10 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 // walkWith walks the volume that a volfile describes.
 func (p *process) walkWith(ctx context.Context, text string) {
 	top, m, err := p.cfg.build(text)
-	if err != nil {
+	if errors.As(err, new(*feature.Error)) {
+		p.end(err)
+		return
+	} else if err != nil {
 		p.state.fail(fmt.Errorf("the volfile cannot be used: %w", err))
 		return
 	}

@@ -2,6 +2,7 @@ package rebalance
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/tier"
@@ -135,4 +137,25 @@ func TestNoWorkWithoutDaemon(t *testing.T) {
 	await("closed")
 	leaderless.Store(false)
 	await("built")
+}
+
+// A process that the pool's level has left behind makes way for the installed binary, and does not fail its job.
+func TestOutdatedProcessExits(t *testing.T) {
+	dir := t.TempDir()
+	cfg := Config{Daemon: filepath.Join(dir, "daemon"), VolfileID: "v", PidFile: filepath.Join(dir, "pid"), Job: "job",
+		Socket: filepath.Join(dir, "socket"), StateFile: filepath.Join(dir, "state"),
+		Log: slog.New(slog.DiscardHandler)}
+	cfg.Types = map[string]xlator.New{
+		"test/absent": func(xlator.Env, xlator.Options, []xlator.Xlator) (xlator.Xlator, error) {
+			return nil, feature.Supported().Check("the volume", feature.Newest+1, "this gofs")
+		}}
+	defer playDaemon(t, cfg.Daemon, new(atomic.Bool))()
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	if err := Run(ctx, cfg); !errors.As(err, new(*feature.Error)) {
+		t.Errorf("the process ends with %v", err)
+	}
+	if s, err := loadState(cfg.StateFile, cfg.Job); err != nil || s.isOver() {
+		t.Errorf("the next process would not continue; error: %v", err)
+	}
 }
