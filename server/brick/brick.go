@@ -179,8 +179,7 @@ func split(text string) (inner string, opts options, err error) {
 			"the top translator of the volfile is a %s; expected protocol/server with one subvolume",
 			top.Type)
 	}
-	level, _ := top.Get(feature.Option)
-	if opts.level, err = feature.Parse("the volume", level); err != nil {
+	if opts.level, err = levelOf(top); err != nil {
 		return "", options{}, err
 	}
 	opts.peers.level = opts.level

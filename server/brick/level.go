@@ -14,12 +14,19 @@ import (
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // levelFile, in .glusterfs, has the highest feature level at which the brick has served, in decimal. At level 0 there
 // is no such file. It protects a disk that is taken to an older pool, or whose server gets an old configuration back.
 const levelFile = brickid.File + "-level"
+
+// levelOf returns the level in the top of a brick's volfile, and an error unless this build supports it.
+func levelOf(top *volfile.Node) (feature.Level, error) {
+	text, _ := top.Get(feature.Option)
+	return feature.Parse("the volume", text)
+}
 
 // recordedLevel reads the levelFile of the brick in dir, and returns an error if that is too new for this build. A
 // brick that is older, such as one that was away for long, gets the pool's level.

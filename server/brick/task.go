@@ -80,6 +80,9 @@ func describeIdle(text string) (*idleBrick, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, err := levelOf(g.Top()); err != nil {
+		return nil, err
+	}
 	end := slices.IndexFunc(g.Nodes, func(n *volfile.Node) bool { return n.Type == "features/index" })
 	if end < 0 {
 		return nil, errors.New("the volfile is not that of a brick")
@@ -96,6 +99,9 @@ func describeIdle(text string) (*idleBrick, error) {
 
 // open builds the graph, after waiting for any other process that has the brick.
 func (b *idleBrick) open(ctx context.Context) (err error) {
+	if _, err := recordedLevel(b.dir); err != nil {
+		return err
+	}
 	log := slog.New(slog.DiscardHandler)
 	journal := newJournalFile(b.dir, log)
 	defer journal.close()

@@ -1,10 +1,15 @@
 package brick
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -47,4 +52,23 @@ func TestCloneOfStoppedBrick(t *testing.T) {
 		getfattr -n trusted.afr.w-client-1 f; getfattr -d -m linkto f | grep w-replicate-1; [ $(find 0* | wc -l) = 25 ]
 		cd .glusterfs; [ -e indices/xattrop/$g ]; grep boot gofs-brick-serves; grep w-client-0 gofs-brick
 		[ ! -e staging ]`)
+}
+
+// A task opens a brick without its process, and has to check the levels as that does.
+func TestTaskRefusesUnknownLevel(t *testing.T) {
+	const next = feature.Newest + 1
+	for _, c := range []struct{ pool, disk feature.Level }{{next, feature.Newest}, {feature.Newest, next}} {
+		dir := t.TempDir()
+		hidden := filepath.Join(dir, fop.HiddenDir)
+		if err := cmp.Or(os.Mkdir(hidden, 0o700),
+			os.WriteFile(filepath.Join(hidden, levelFile), fmt.Appendln(nil, c.disk), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		v := &volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Level: c.pool,
+			Bricks: []volgen.Brick{{ID: "v-client-0", Path: dir}}}
+		task := &snap.Task{Kind: snap.Restore, Volfile: volgen.BrickGraph(v, 0).String()}
+		if err := RunTask(t.Context(), task, nil); !errors.As(err, new(*feature.Error)) {
+			t.Errorf("with the levels %+v: %v", c, err)
+		}
+	}
 }
