@@ -46,12 +46,14 @@ func (c *cli) poolRaiseLevel(ctx context.Context, args []string) error {
 		return usage{}
 	}
 	r, err := mgmt.PoolLevel.Call(ctx, c.conn, nil)
-	if err == nil && r.Newest > r.Level && (force || len(r.Obstacles) == 0) && !c.ask(fmt.Sprintf(
-		"At feature level %v, servers and clients can no longer use the previous release. This cannot be undone. "+
-			"Do you want to continue?", r.Newest)) {
-		return failure{1}
-	}
 	if err == nil {
+		err = r.Refusal(force)
+	}
+	if err == nil && r.Newest > r.Level {
+		if !c.ask(fmt.Sprintf("At feature level %v, servers and clients can no longer use the previous release. This "+
+			"cannot be undone. Do you want to continue?", r.Newest)) {
+			return failure{1}
+		}
 		r, err = mgmt.PoolRaiseLevel.Call(ctx, c.conn, &mgmt.RaiseReq{Force: force})
 	}
 	if err != nil {

@@ -1,6 +1,11 @@
 package mgmt
 
-import "github.com/gofs/gofs/internal/feature"
+import (
+	"fmt"
+	"slices"
+
+	"github.com/gofs/gofs/internal/feature"
+)
 
 // The commands of an upgrade (docs/guide/upgrading.md).
 var (
@@ -27,6 +32,19 @@ type LevelReport struct {
 	Newest    feature.Level `json:"newest"`    // the highest that a node supports
 	Nodes     []Peer        `json:"nodes"`     // by name
 	Obstacles []Obstacle    `json:"obstacles"` // to Newest
+}
+
+// Refusal returns the reason why the level may not be raised to Newest, or nil. force is that of RaiseReq.
+func (r *LevelReport) Refusal(force bool) error {
+	lasting := slices.ContainsFunc(r.Obstacles, func(o Obstacle) bool { return o.Lasting })
+	if len(r.Obstacles) == 0 || force && !lasting {
+		return nil
+	}
+	text := fmt.Sprintf("the pool is not ready for feature level %v:%s", r.Newest, ListObstacles(r.Obstacles))
+	if !lasting {
+		text += "\nWith 'force', whatever still runs the previous release loses its access until it is upgraded."
+	}
+	return &Error{Code: CodeInUse, Message: text}
 }
 
 // An OutdatedClient is a process that may not support the level to which the pool is going.

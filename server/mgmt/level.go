@@ -3,7 +3,6 @@ package mgmt
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -36,13 +35,8 @@ func (d *daemon) raiseLevel(ctx context.Context, q *mgmt.RaiseReq) (*mgmt.LevelR
 	if err != nil || r.Level == r.Newest {
 		return r, err
 	}
-	lasting := slices.ContainsFunc(r.Obstacles, func(o mgmt.Obstacle) bool { return o.Lasting })
-	if lasting || len(r.Obstacles) > 0 && !q.Force {
-		text := fmt.Sprintf("the pool is not ready for feature level %v:%s", r.Newest, mgmt.ListObstacles(r.Obstacles))
-		if !lasting {
-			text += "\nWith 'force', whatever still runs the previous release loses its access until it is upgraded."
-		}
-		return nil, &mgmt.Error{Code: mgmt.CodeInUse, Message: text}
+	if err := r.Refusal(q.Force); err != nil {
+		return nil, err
 	}
 	e := store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "feature-level", Resolved: true,
 		Message: fmt.Sprintf("The pool's feature level was raised from %v to %v.", r.Level, r.Newest)}
