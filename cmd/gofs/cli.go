@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/installed"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -140,14 +142,16 @@ const globalUsage = `
 `
 
 // versionText is the output of --version. Tools such as Ansible and gstatus parse its first line, so through a link
-// with one of GlusterFS's names it begins with the GlusterFS version that gofs is compatible with.
+// with one of GlusterFS's names it begins with the GlusterFS version that gofs is compatible with. Running
+// processes of other releases parse it too (internal/installed).
 func versionText(program string) string {
 	const compatible = "glusterfs 10.3"
 	first := "gofs " + version
 	if program == "gluster" || program == "glusterfs" {
 		first = compatible + " (" + first + ")"
 	}
-	return first + "\nCommit: " + commit + "\nCompatible with the bricks and the command line of " + compatible +
+	return first + "\nCommit: " + commit + "\n" + installed.LevelsHeading + feature.Supported().String() +
+		"\nCompatible with the bricks and the command line of " + compatible +
 		"\ngofs comes with ABSOLUTELY NO WARRANTY; its license is in the file LICENSE.\n"
 }
 

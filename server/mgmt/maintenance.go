@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/installed"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/doctor"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -98,10 +98,10 @@ func (d *daemon) restartPeer(ctx context.Context, q *mgmt.NameReq) error {
 	return d.pool.FirstRefusal(nodes, errs, pool.Staging)
 }
 
-// restart answers mgmt.MemberRestart. It stops nothing unless the installed binary runs.
+// restart answers mgmt.MemberRestart. It stops nothing unless the installed binary can serve the pool.
 func (d *daemon) restart(ctx context.Context, _ *mgmt.None) error {
-	if err := exec.CommandContext(ctx, d.cfg.Exe, "--version").Run(); err != nil {
-		return fmt.Errorf("%s does not run (%w); install gofs again", d.cfg.Exe, err)
+	if _, err := installed.Check(ctx, d.cfg.Exe, "the pool", d.pool.State().Level); err != nil {
+		return err
 	}
 	select {
 	case d.restarts <- struct{}{}:

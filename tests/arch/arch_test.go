@@ -75,6 +75,7 @@ var laws = []law{
 		why: "the management protocol is values and frames"},
 
 	{of: "internal/feature", not: "...", why: "every format depends on the level"},
+	{of: "internal/installed", not: "...", unless: "internal/feature", why: "daemons and mounts both use it"},
 	{of: "internal/durable", not: "...", why: "a file on the disk is below everything"},
 	{of: "internal/brickid", not: "...", unless: "internal/durable",
 		why: "the daemon and the brick's process both read it"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 var earlier = flag.String("earlier", "", "the previous release, for TestPreviousRelease; see make upgrade-test")
@@ -205,6 +206,18 @@ func TestForcedUpgrade(t *testing.T) {
 	u.install(next, s3) // its old brick and heal daemon have to make way by themselves
 	u.healed("vol")
 	s1.holdsEqualCopies("vol")
+}
+
+// "pool restart" stops no brick for a binary that could not start it again.
+func TestRestartWithWrongBinary(t *testing.T) {
+	tier.All(t)
+	u := newUpgrading(t, gofs)
+	afterNext := u.release("after-next", 1, 2)
+	for _, n := range u.nodes {
+		u.put(afterNext, n)
+	}
+	u.fails(u.nodes[0], "too new", "pool restart")
+	u.nodes[0].showsBricks(3)
 }
 
 // logSays waits until a log has the text.
