@@ -2,12 +2,14 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
@@ -23,7 +25,8 @@ type Supervision struct {
 	Socket  string // on which the gateway answers the daemon
 }
 
-// ServeNode serves the connections that a daemon hands over, with the exports that it announces, until ctx ends.
+// ServeNode serves the connections that a daemon hands over, with the exports that it announces, until ctx ends or the
+// pool's feature level rises beyond this process.
 func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	pid, err := brickproc.Lock(s.PidFile)
 	if err != nil {
@@ -47,11 +50,18 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	mgmt.AskHandover.Handle(routes, g.gate.report)
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var outdated error
 	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, routes, g.log) })
 	wg.Go(func() { g.Serve(ctx, local.HandedOver{Listener: clients}) })
 	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) (again bool) {
 		exports, stage, err := parseExports(text)
-		if err != nil {
+		if errors.As(err, new(*feature.Error)) {
+			outdated = err
+			cancel()
+			return false
+		} else if err != nil {
 			g.log.Error("the list of exported volumes cannot be read", "error", err)
 		}
 		g.gate.set(stage)
@@ -59,7 +69,7 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 		configured.Store(true)
 		return false
 	}, func(err error) { g.log.Debug("cannot watch the daemon for changes", "reason", err) })
-	return nil
+	return outdated
 }
 
 // parseExports reads the text of volgen.GatewayGraph.
@@ -68,12 +78,16 @@ func parseExports(text string) (Exports, mgmt.Handover, error) {
 	if err != nil {
 		return nil, "", err
 	}
+	level, _ := graph.Top().Get(feature.Option)
+	if _, err := feature.Parse("the pool", level); err != nil {
+		return nil, "", err
+	}
 	exports := Exports{}
 	for _, n := range graph.Nodes[:len(graph.Nodes)-1] {
 		if exports[n.Name], err = admission.Parse(n); err != nil {
 			return nil, "", err
 		}
 	}
-	stage, _ := graph.Nodes[len(graph.Nodes)-1].Get("handover")
+	stage, _ := graph.Top().Get("handover")
 	return exports, mgmt.Handover(stage), nil
 }

@@ -220,6 +220,27 @@ func TestRestartWithWrongBinary(t *testing.T) {
 	u.nodes[0].showsBricks(3)
 }
 
+// A gateway outlives "pool restart". One without clients is no obstacle to a raise, so it has to make way by itself.
+func TestUpgradeOfIdleGateway(t *testing.T) {
+	tier.All(t)
+	u := newUpgrading(t, gofs)
+	next, s1 := u.release("next", 0, 1), u.nodes[0]
+	gatewayRuns := func(release string) {
+		u.sh("for i in $(seq 600); do cmp -s /proc/$(pgrep -f '^%s gateway ')/exe %s && exit; sleep 0.1; done; false",
+			s1.program, release)
+	}
+	s1.do("volume set vol gluster-clients on")
+	gatewayRuns(gofs)
+	u.install(next, u.nodes...)
+	u.connected()
+	u.succeeds(s1, "pool restart")
+	u.put(next, u.client)
+	u.succeeds(u.client, "client upgrade")
+	gatewayRuns(gofs)
+	s1.do("pool level raise")
+	gatewayRuns(next)
+}
+
 // logSays waits until a log has the text.
 func (u *upgrading) logSays(path, text string) {
 	u.t.Helper()

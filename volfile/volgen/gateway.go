@@ -1,6 +1,9 @@
 package volgen
 
-import "github.com/gofs/gofs/volfile"
+import (
+	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/volfile"
+)
 
 const (
 	// GatewayID is the name under which a node's gateway asks for its volfile. No volume can have it.
@@ -10,8 +13,8 @@ const (
 )
 
 // GatewayGraph lists the volumes that gateways export: below the top is the Access of each, under its name. The
-// top has the pool's mgmt.Handover.
-func GatewayGraph(volumes []*Volume, handover string) *volfile.Graph {
+// top has the pool's mgmt.Handover and its feature level.
+func GatewayGraph(volumes []*Volume, handover string, level feature.Level) *volfile.Graph {
 	g, top := &volfile.Graph{}, &volfile.Node{Name: GatewayID, Type: "protocol/gateway"}
 	for _, v := range volumes {
 		n := Access(v)
@@ -20,6 +23,9 @@ func GatewayGraph(volumes []*Volume, handover string) *volfile.Graph {
 	}
 	if handover != "" {
 		top.Set("handover", handover)
+	}
+	if level > 0 {
+		top.Set(feature.Option, level.String())
 	}
 	g.Add(top)
 	return g

@@ -119,7 +119,7 @@ func Find(s *store.State, node, id string) (string, error) {
 		for _, name := range Exported(s) {
 			volumes = append(volumes, Definition(s.Volumes[name]))
 		}
-		return volgen.GatewayGraph(volumes, s.Handover).String(), nil
+		return volgen.GatewayGraph(volumes, s.Handover, s.Level).String(), nil
 	}
 	if v := Mounted(s, id); v != nil {
 		return Client(v, Definition(v), id)
