@@ -2,7 +2,7 @@ package mount
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/volume"
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -80,17 +79,19 @@ func (a *admin) routes() mgmt.Routes {
 	return r
 }
 
-// handOver answers mgmt.AskHandOver. Programs would wait for ever for a successor that cannot use the volume.
-func (a *admin) handOver(_ context.Context, installed *feature.Range) error {
+// handOver answers mgmt.AskHandOver.
+func (a *admin) handOver(ctx context.Context, q *mgmt.HandOverAsk) error {
 	s := a.p.supervised
-	if s == nil || os.Getppid() != s.pid {
-		return errors.New("it runs in the foreground or has lost its supervisor; unmount it and mount it again")
-	}
-	if err := installed.Check("the volume", a.volume.Settings().Level, "the installed gofs"); err != nil {
+	version, err := s.checkSuccessor(ctx, a.volume)
+	if err != nil {
 		return err
 	}
+	if version != q.Version {
+		return fmt.Errorf("it was started from %s, which is gofs %s; install %s there, or unmount it and mount it "+
+			"again", s.program, version, q.Version)
+	}
 	select {
-	case s.handOver <- syscall.SIGUSR2:
+	case s.handOver <- struct{}{}:
 	default: // it is going to
 	}
 	return nil

@@ -175,7 +175,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	if p.supervised != nil {
 		leaving, stay := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		wg.Go(func() { p.supervised.takeNewVersion(leaving, m, top, log) })
+		wg.Go(func() { p.supervised.takeNewVersion(leaving, m, v, log) })
 		defer wg.Wait()
 		defer stay()
 	}

@@ -2,6 +2,7 @@ package mount
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -18,9 +19,10 @@ import (
 
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/client/volume"
+	"github.com/gofs/gofs/internal/installed"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A mount in the background has two processes. The one that serves it may be killed, run out of memory or crash, and
@@ -46,6 +48,10 @@ const handOver = 75
 
 // supervise starts processes that serve the mount until it ends. up is where the first one reports.
 func (o *Options) supervise(ctx context.Context, up *os.File) error {
+	program, err := os.Executable()
+	if err != nil {
+		return o.failed(err)
+	}
 	memory, err := recovery.NewMemory()
 	if err != nil {
 		return o.failed(err)
@@ -79,15 +85,23 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		if kernel != nil {
 			files = append([]*os.File{memory, theirs}, kernel...)
 		}
-		cmd, err := startServing(files, kernel != nil)
-		if err != nil {
-			return o.failed(err)
+		cmd, err := startServing(program, files, kernel != nil)
+		if err != nil { // the package may have been removed
+			cmd, err = startServing("/proc/self/exe", files, kernel != nil)
 		}
 		if up != nil {
+			if err != nil {
+				return o.failed(err)
+			}
 			up.Close() // the reader waits until no process has it open
 			up = nil
 		}
-		code := o.waitFor(ctx, cmd, signals)
+		code := -1
+		if err == nil {
+			code = o.waitFor(ctx, cmd, signals)
+		} else { // giving up would lose the mount, and the changes in memory
+			fmt.Fprintln(os.Stderr, "cannot start a process for the mount, retrying:", err)
+		}
 		kernel = awaitKernel()
 		if code == 0 || kernel == nil || kernel.IsUnmounted() && !hasUnsent(memory) {
 			return nil
@@ -120,13 +134,9 @@ func hasUnsent(memory *os.File) bool {
 	return m.HasUnsent()
 }
 
-// startServing starts this program, or what has taken its place on the disk, to serve the mount.
-func startServing(files []*os.File, again bool) (*exec.Cmd, error) {
-	exe, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
-	cmd := exec.Command(strings.TrimSuffix(exe, " (deleted)"))
+// startServing starts a program to serve the mount.
+func startServing(program string, files []*os.File, again bool) (*exec.Cmd, error) {
+	cmd := exec.Command(program)
 	cmd.Args = os.Args
 	var fds []string
 	if again {
@@ -237,8 +247,9 @@ type supervised struct {
 	supervisor *os.File    // for sendKernel
 	kernel     fuse.Kernel // nil: this process makes the mount
 
-	pid      int            // the supervisor's
-	handOver chan os.Signal // has room for one request; see takeNewVersion
+	pid      int           // the supervisor's
+	program  string        // the path of the binary that the supervisor starts
+	handOver chan struct{} // has room for one request; see takeNewVersion
 }
 
 // fromSupervisor returns nil if there is no supervisor.
@@ -265,34 +276,51 @@ func fromSupervisor() (*supervised, error) {
 		return nil, fmt.Errorf("%s=%s: too few descriptors", servingEnv, value)
 	}
 	defer files[1].Close()
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
 	memory, err := recovery.OpenMemory(files[1])
 	if err != nil {
 		return nil, err
 	}
 	return &supervised{ready: files[0], memory: memory, supervisor: files[2],
-		kernel: append(fuse.Kernel(nil), files[3:]...), pid: os.Getppid(), handOver: make(chan os.Signal, 1)}, nil
+		kernel: append(fuse.Kernel(nil), files[3:]...), pid: os.Getppid(), program: program,
+		handOver: make(chan struct{}, 1)}, nil
+}
+
+// checkSuccessor returns the version of the process that would follow this one, or an error unless that could serve the
+// mount. Programs would wait for it for ever. s is nil if there is no supervisor.
+func (s *supervised) checkSuccessor(ctx context.Context, v *volume.Volume) (version string, _ error) {
+	if s == nil || os.Getppid() != s.pid {
+		return "", errors.New("it runs in the foreground or has lost its supervisor; unmount it and mount it again")
+	}
+	return installed.Check(ctx, s.program, "the volume", v.Level())
 }
 
 // takeNewVersion ends this process when SIGUSR2 or mgmt.AskHandOver comes, and leaves the mount to the next one, which
-// may be of another version. Without a supervisor there would be no next one, and the mount would be dead.
-func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, top xlator.Xlator, log *slog.Logger) {
-	signal.Notify(s.handOver, syscall.SIGUSR2)
-	defer signal.Stop(s.handOver)
-	for {
+// may be of another version.
+func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volume.Volume, log *slog.Logger) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGUSR2)
+	defer signal.Stop(signals)
+	for leave := false; !leave; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.handOver:
+			leave = true
+		case <-signals:
+			_, err := s.checkSuccessor(ctx, v)
+			if leave = err == nil; !leave {
+				log.Warn("not handing over the mount", "reason", err)
+			}
 		}
-		if os.Getppid() == s.pid {
-			break
-		}
-		log.Warn("not handing over the mount: the supervisor that would start a new process has exited")
 	}
 	log.Info("handing the mount over to a new process")
 	// Something may wait for an answer that only the next process gives.
 	time.AfterFunc(handOverTime, func() { os.Exit(handOver) })
-	top.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+	v.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
 		Programs: fop.KeepProgramLocks})
 	m.HandOver()
 }

@@ -16,8 +16,6 @@ type Settings struct {
 	LogLevel            string // diagnostics.client-log-level, or ""
 	WriteBack           string // performance.write-back, or ""
 	StrictWriteOrdering bool   // performance.strict-write-ordering
-
-	Level feature.Level // the pool's
 }
 
 // takeSettings publishes the settings of a volfile whose graph is now in use.
@@ -34,8 +32,6 @@ func (v *Volume) takeSettings(text string) {
 	s.WriteBack, _ = g.Top().Get("write-back")
 	strict, _ := g.Top().Get("strict-write-ordering")
 	s.StrictWriteOrdering, _ = xlator.ParseBool(strict) // volume set has validated it
-	level, _ := g.Nodes[0].Get(feature.Option)
-	s.Level, _ = feature.Parse("the volume", level) // protocol/client has validated it
 	v.settings.Store(&s)
 	v.snapdir.Store(snapdirSettings(g.Top()))
 	if tell := v.cfg.FrontEnd.OnSettings; tell != nil {
@@ -48,3 +44,16 @@ func (v *Volume) Settings() Settings { return *v.settings.Load() }
 
 // Squashes is short for Settings().Squashes.
 func (v *Volume) Squashes() bool { return v.settings.Load().Squashes }
+
+// noteLevel keeps the feature level of a volfile, whether or not this build can use that.
+func (v *Volume) noteLevel(text string) {
+	if g, err := volfile.Parse(text); err == nil && len(g.Nodes) > 0 {
+		option, _ := g.Nodes[0].Get(feature.Option)
+		level, _ := feature.Parse("the volume", option)
+		v.level.Store(uint32(max(level, v.Level()))) // like the bricks, also after cluster recover
+	}
+}
+
+// Level returns the pool's feature level, as far as this client has heard. The graph in use may have a lower one, if
+// this build is too old for it.
+func (v *Volume) Level() feature.Level { return feature.Level(v.level.Load()) }

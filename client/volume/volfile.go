@@ -187,6 +187,7 @@ func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
 	}
 	mgmt.Watch(ctx, dial, addrs, v.cfg.Volume, func(next string) (again bool) {
 		said = ""
+		v.noteLevel(next)
 		next, err := v.amend(next)
 		if err == nil {
 			err = checkSameHistory(text, next)

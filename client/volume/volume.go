@@ -54,7 +54,8 @@ type Volume struct {
 	crashes  xlator.Crashes
 	unsynced afr.Unsynced
 	stats    iostats.Stats
-	gate     freeze.Gate // closed while a snapshot is taken
+	gate     freeze.Gate   // closed while a snapshot is taken
+	level    atomic.Uint32 // see Level
 	settings atomic.Pointer[Settings]
 	snapdir  atomic.Pointer[snapdir.Settings]
 
@@ -111,6 +112,7 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 		v.log.Error("the volfile cannot be used", "volume", cfg.Volume, "reason", err)
 		return nil, err
 	}
+	v.noteLevel(text)
 	v.takeSettings(text)
 	graphs := newGraphSwitch(first, v.log)
 	v.Xlator = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)

@@ -10,7 +10,6 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -79,8 +78,8 @@ func (c *cli) clientUpgrade(ctx context.Context, args []string) error {
 		if mounts = slices.DeleteFunc(mounts, func(m localMount) bool { return m.dir != dir }); len(mounts) > 0 {
 			err = nil
 		} else if err == nil {
-			err = fmt.Errorf("no mount at %s answers in %s; 'findmnt -t fuse.gofs,fuseblk.gofs' lists the mounts", dir,
-				runDir)
+			err = fmt.Errorf("no mount at %s has a socket in %s; for one with another run-dir, set "+
+				"GOFS_SOCK=DIRECTORY/%s", dir, runDir, mgmt.SocketName)
 		}
 	}
 	upgraded := []string{}
@@ -93,7 +92,7 @@ func (c *cli) clientUpgrade(ctx context.Context, args []string) error {
 		fmt.Fprintf(c.stderr, "%s now runs gofs %s\n", m.dir, version)
 	}
 	if len(mounts) == 0 && err == nil {
-		return c.plainly(upgraded, command+": success: nothing is mounted", "", nil)
+		return c.plainly(upgraded, command+": success: no mount has a socket in "+runDir, "", nil)
 	}
 	if err != nil {
 		err = mgmt.Errorf("%v", err) // so that it is reported like a daemon's refusal, also in JSON
@@ -130,7 +129,7 @@ func (m localMount) upgrade(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTime)
 	defer cancel()
 	asked := time.Now()
-	if _, err := mgmt.AskHandOver.CallAt(ctx, m.socket, new(feature.Supported())); refused(err) {
+	if _, err := mgmt.AskHandOver.CallAt(ctx, m.socket, &mgmt.HandOverAsk{Version: version}); refused(err) {
 		return err
 	}
 	isSuccessor := func(next localMount) bool { return next.dir == m.dir && next.started.After(asked) }

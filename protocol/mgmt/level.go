@@ -14,10 +14,16 @@ var (
 	// PoolRaiseLevel raises the level to LevelReport.Newest. If the pool is there already, it
 	// succeeds and does nothing. Obstacles make it fail with CodeInUse.
 	PoolRaiseLevel = Method[RaiseReq, *LevelReport]{"pool level raise", Root}
-	// AskHandOver asks a mount, on its admin socket, to leave its place to a process of the installed binary. The Range
-	// is what that supports. The mount may end before it has answered.
-	AskHandOver = Method[feature.Range, None]{"hand over", Root}
+	// AskHandOver asks a mount, on its admin socket, to leave its place to a process of the installed binary. The mount
+	// may end before it has answered.
+	AskHandOver = Method[HandOverAsk, None]{"hand over", Root}
 )
+
+// HandOverAsk says which release a mount is to run.
+type HandOverAsk struct {
+	// Version is what the caller expects at the path that the mount was started from.
+	Version string `json:"version"`
+}
 
 // RaiseReq asks for a higher feature level.
 type RaiseReq struct {

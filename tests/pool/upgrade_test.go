@@ -208,6 +208,39 @@ func TestForcedUpgrade(t *testing.T) {
 	s1.holdsEqualCopies("vol")
 }
 
+// A mount keeps its files whatever has become of its binary, and is handed over only to one that can serve it.
+func TestMountWithWrongBinary(t *testing.T) {
+	tier.All(t)
+	u := newUpgrading(t, gofs)
+	next, afterNext := u.release("next", 0, 1), u.release("after-next", 1, 2)
+	log, processes := u.dir+"/mnt.log", fmt.Sprintf("'^%s mount '", u.client.program)
+	stop := u.keepWriting()
+
+	// The new release is installed elsewhere, and then the old one is removed.
+	elsewhere := *u.client
+	elsewhere.program = next
+	u.fails(&elsewhere, "started from "+u.client.program, "client upgrade")
+	u.sh("rm %s && kill -USR2 $(pgrep -of %s)", u.client.program, processes)
+	u.logSays(log, "not handing over")
+	u.sh("kill -KILL $(pgrep -nf %s) && date >%s/file && sync %[2]s/file", processes, u.mnt)
+	stop()
+
+	// It is cut off by a raise, and its machine skips a release.
+	for _, n := range u.nodes {
+		n.end()
+		u.install(next, n)
+	}
+	u.connected()
+	u.nodes[0].prints("pool level", "The mount")
+	u.nodes[0].do("pool level raise force")
+	u.logSays(log, "its new volfile cannot be used")
+	u.put(gofs, u.client)
+	u.fails(u.client, "too old", "client upgrade")
+	u.put(afterNext, u.client)
+	u.succeeds(u.client, "client upgrade")
+	u.sh("date >>%s/file && sync %[1]s/file", u.mnt)
+}
+
 // "pool restart" stops no brick for a binary that could not start it again.
 func TestRestartWithWrongBinary(t *testing.T) {
 	tier.All(t)
