@@ -13,20 +13,34 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 var record = flag.Bool("record", false, "add what is new to testdata/next.txt")
 
 // shared are the packages whose constants, JSON fields and methods reach other processes or the disk.
-var shared = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "protocol/wire", "server/mgmt/store",
-	"xlators/fop", "xlators/xlator"}
+var shared = []string{"dht/layout", "internal/brickid", "internal/installed", "protocol/geo", "protocol/mgmt",
+	"protocol/snap", "protocol/wire", "server/mgmt/store", "xlators/fop", "xlators/xlator"}
+
+// inJSON are those of them whose exported structs may be sent or stored as JSON, also if they have no tags.
+var inJSON = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "server/mgmt/store"}
 
 // layouts are the files in other packages of which the same is true. Those of client/recovery describe the memory that
 // a mount's process leaves to its successor.
-var layouts = []string{"client/recovery/memory.go", "client/recovery/unsent.go", "server/mgmt/pool/saved.go"}
+var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go", "client/recovery/unsent.go",
+	"client/recovery/writers.go", "client/volume/credentials.go", "csi/mounter/mounter.go", "server/adopt/agent.go",
+	"server/brick/level.go", "server/brick/rollback_check.go", "server/mgmt/pool/saved.go", "server/rebalance/state.go"}
+
+// packed are the structs that are stored field by field, without names.
+var packed = []string{"client/recovery unsentChange", "client/recovery victim"}
+
+// duration matches the expression of a constant that is a time. Those are not formats.
+var duration = regexp.MustCompile(`\btime(outs)?\.`)
 
 // A source is a parsed package. Its imports are not loaded, which would be slow, so only constants have their values.
 type source struct {
@@ -62,7 +76,11 @@ func (s *source) names(f *ast.File, all bool) (out []string) {
 		case *ast.ValueSpec:
 			for i, name := range n.Names {
 				if c, ok := s.types.Scope().Lookup(name.Name).(*types.Const); ok {
-					if value := c.Val().ExactString(); value != "unknown" && (all || c.Exported()) {
+					value := c.Val().ExactString()
+					if value == "unknown" && i < len(n.Values) { // it depends on an import
+						value = types.ExprString(n.Values[i])
+					}
+					if !duration.MatchString(value) && (all || c.Exported()) {
 						add("const %s = %s", name.Name, value)
 					}
 				} else if i < len(n.Values) {
@@ -72,9 +90,13 @@ func (s *source) names(f *ast.File, all bool) (out []string) {
 				}
 			}
 		case *ast.TypeSpec:
-			for _, field := range jsonFields(n.Type, s.dir != "xlators/fop" && s.dir != "xlators/xlator" &&
-				s.dir != "protocol/wire" && !all && n.Name.IsExported()) {
+			for _, field := range jsonFields(n.Type, slices.Contains(inJSON, s.dir) && n.Name.IsExported()) {
 				add("field %s.%s", n.Name.Name, field)
+			}
+			if slices.Contains(packed, s.dir+" "+n.Name.Name) {
+				for i, field := range jsonFields(n.Type, true) {
+					add("packed %s %02d %s", n.Name.Name, i, field)
+				}
 			}
 		}
 		return true
@@ -82,22 +104,29 @@ func (s *source) names(f *ast.File, all bool) (out []string) {
 	return out
 }
 
-// method describes a literal of type mgmt.Method by its name, its request and its reply. It returns "" for any other.
+// method describes a literal of type mgmt.Method, or a call of a package's function "method", by its name, its request
+// and its reply. It returns "" for any other expression.
 func method(e ast.Expr) string {
-	lit, ok := e.(*ast.CompositeLit)
-	if !ok || lit.Type == nil {
+	var kind ast.Expr
+	var args []ast.Expr
+	switch e := e.(type) {
+	case *ast.CompositeLit:
+		kind, args = e.Type, e.Elts
+	case *ast.CallExpr:
+		kind, args = e.Fun, e.Args
+	}
+	m := methodType.FindStringSubmatch(types.ExprString(kind))
+	if m == nil {
 		return ""
 	}
-	_, shapes, ok := strings.Cut(types.ExprString(lit.Type), "Method[")
-	if !ok {
-		return ""
-	}
-	name := lit.Elts[0]
+	name := args[0]
 	if keyed, ok := name.(*ast.KeyValueExpr); ok {
 		name = keyed.Value
 	}
-	return types.ExprString(name) + " [" + shapes
+	return types.ExprString(name) + " " + m[1]
 }
+
+var methodType = regexp.MustCompile(`\b[Mm]ethod(\[.*)`)
 
 // jsonFields describes the fields of a struct by their names in JSON and their types. Those without a tag count only if
 // untagged is set, or another field has a tag.
@@ -126,7 +155,7 @@ func jsonFields(e ast.Expr, untagged bool) (out []string) {
 	return out
 }
 
-// TestNames: no number, JSON field or method of a release has changed or gone, and none was added unawares.
+// TestNames: no number, JSON field, method or volume option of a release has changed or gone, and none was added unawares.
 func TestNames(t *testing.T) {
 	now := map[string]bool{}
 	add := func(lines []string) {
@@ -143,6 +172,9 @@ func TestNames(t *testing.T) {
 	for _, path := range layouts {
 		s := load(t, filepath.Dir(path))
 		add(s.names(s.files[path], true))
+	}
+	for _, key := range volgen.Settable() {
+		now["volfile/volgen option "+key] = true
 	}
 	files, _ := filepath.Glob("testdata/*.txt")
 	for _, file := range files {
