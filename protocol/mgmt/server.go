@@ -228,5 +228,6 @@ func (c *Conn) call(ctx context.Context, q *message, tables []Routes) (any, erro
 		}
 		return answer, err
 	}
-	return nil, &Error{Code: CodeBadRequest, Message: fmt.Sprintf("unknown request %.64q", q.Method)}
+	return nil, &Error{Code: CodeBadRequest,
+		Message: fmt.Sprintf("unknown request %.64q; the process that was asked may run an older release", q.Method)}
 }
