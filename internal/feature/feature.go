@@ -8,7 +8,8 @@
 //
 // Invariants:
 //
-//  1. The level never falls, and it rises only as far as every node has said that it supports (server/mgmt/store).
+//  1. No command lowers the level, and it rises only as far as every node has said that it supports
+//     (server/mgmt/store).
 //  2. No process uses a configuration, a volfile or a brick of a level that it does not support.
 //  3. A brick serves only clients that support its level, since others could misread what it has.
 //  4. A brick serves no client that works at a higher level than its own. So by the time that a brick stores something
