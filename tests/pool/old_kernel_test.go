@@ -12,8 +12,9 @@ import (
 	"github.com/gofs/gofs/tests/uml"
 )
 
-// TestOldKernel checks that sync, syncfs and umount wait through an outage on Debian's User Mode Linux, which is too
-// old to send SYNCFS or to resend requests. Only there can a test call sync without waiting for other tests.
+// TestOldKernel checks that calls survive an upgrade, and that sync, syncfs and umount wait through an outage, on
+// Debian's User Mode Linux. That is too old to send SYNCFS or to resend requests. Only there can a test call sync
+// without waiting for other tests.
 func TestOldKernel(t *testing.T) {
 	t.Parallel()
 	tier.All(t)
@@ -33,10 +34,8 @@ func runGuest(t *testing.T, script string) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
-	// The guest's processes end with their namespace.
-	guest := exec.CommandContext(ctx, "unshare", "--pid", "--kill-child", "setsid", "-fw")
-	guest.Args = append(guest.Args, uml.Command(t, "mem=512M", "init="+script, "gofs="+gofs, "con0=null,fd:1",
-		"ubda="+dir+"/a", "ubdb="+dir+"/b", "uml_dir="+dir)...)
+	guest := uml.Guest(ctx, t, "mem=512M", "init="+script, "gofs="+gofs, "con0=null,fd:1", "ubda="+dir+"/a",
+		"ubdb="+dir+"/b", "uml_dir="+dir)
 	if out, err := guest.CombinedOutput(); !strings.Contains(string(out), "\nall is well") {
 		t.Errorf("%v\n%s", err, out)
 	} else {

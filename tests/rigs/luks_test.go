@@ -56,11 +56,8 @@ type umlServer struct {
 func (g *umlServer) boot() {
 	g.t.Helper()
 	ctx, cancel := context.WithTimeout(g.t.Context(), 3*patience)
-	// The guest's processes end with their namespace.
-	kernel := exec.CommandContext(ctx, "unshare", "--pid", "--kill-child", "setsid", "-fw")
-	kernel.Args = append(kernel.Args, uml.Command(g.t, "mem=512M", "root=/dev/ubda", "rootfstype=ext4",
-		"rootflags=errors=panic", "rw", "ubda="+g.dir+"/root.img", "ubdb="+g.dir+"/brick.img", "uml_dir="+g.dir,
-		"con0=null,fd:2", "con1=fd:0,fd:1")...)
+	kernel := uml.Guest(ctx, g.t, "mem=512M", "root=/dev/ubda", "rootfstype=ext4", "rootflags=errors=panic", "rw",
+		"ubda="+g.dir+"/root.img", "ubdb="+g.dir+"/brick.img", "uml_dir="+g.dir, "con0=null,fd:2", "con1=fd:0,fd:1")
 	kernel.Stderr = g.t.Output()
 	in, err := kernel.StdinPipe()
 	must(g.t, err)
