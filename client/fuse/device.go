@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 	"unsafe"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -80,6 +80,7 @@ type device struct {
 	left atomic.Bool // another process goes on
 
 	workers sync.WaitGroup
+	crew    crew
 	idle    atomic.Int32 // workers that wait for a request
 	large   sync.Pool    // of *[]byte, with room for any message
 
@@ -168,8 +169,8 @@ func resendMessage() []byte {
 	return bytesOf(&m)
 }
 
-// resume goes on where the process ended that file had been served by. Requests that were not answered come again. A
-// kernel that cannot do that leaves the programs waiting that made them, except for an unmount.
+// resume goes on where the process ended that file had been served by. The kernel resends the requests that were not
+// answered. If it cannot, we know only of an unmount and of those that were handed over.
 func resume(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
 	first := b.memory.Handshake()
 	if first == nil {
@@ -184,22 +185,21 @@ func resume(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptions)
 		d.in.Close()
 		return nil, fmt.Errorf("the kernel's first request: %w", syscall.Errno(st))
 	}
-	switch err, destroy := d.write(resendMessage()), d.held.destroy; {
-	case err != nil && err != syscall.EINVAL:
+	err = d.write(resendMessage())
+	if err != nil && err != syscall.EINVAL {
 		d.in.Close()
 		return nil, fmt.Errorf("asking the kernel to resend requests: %w", err)
-	case err != nil && destroy.Opcode == opDestroy:
-		d.workers.Go(func() { d.answer(bytesOf(&destroy), make([]byte, smallMessage)) })
+	}
+	if saved := b.memory.TakeRequests(); err != nil {
+		if destroy := d.held.destroy; destroy.Opcode == opDestroy {
+			saved = append(saved, bytesOf(&destroy))
+		}
+		for _, q := range saved {
+			d.inherit(q)
+		}
 	}
 	d.start()
 	return d, nil
-}
-
-// leave makes workers end that wait for requests.
-func (d *device) leave() {
-	d.left.Store(true)
-	d.stop()
-	d.file.SetReadDeadline(time.Unix(1, 0))
 }
 
 // wait returns when the filesystem is unmounted and the last request answered.
@@ -216,6 +216,7 @@ func (d *device) wait() {
 // requests do. So a worker that has answered takes the next request itself, if that comes soon (tuning.EagerReader).
 func (d *device) work() {
 	w := d.newWorker()
+	defer d.crew.enlist(w)()
 	for {
 		if w.await() != nil { // unmounted: the other workers get the same error
 			if !d.left.Load() {
@@ -228,7 +229,7 @@ func (d *device) work() {
 			d.workers.Go(d.work)
 		}
 		w.answer() // fails if the program that asked was killed
-		for !d.left.Load() && w.read(d.eager) == nil {
+		for w.read(d.eager) == nil {
 			w.answer()
 		}
 		if d.idle.Add(1) > maxIdle {
@@ -244,6 +245,9 @@ type worker struct {
 	in, out []byte  // for small requests and answers
 	request []byte  // the one that was read last
 	large   *[]byte // of device.large, if request is in it; else nil
+
+	mu   sync.Mutex      // is held while a request is read, and while it is answered or saved
+	owed gofuse.InHeader // the request's header as the kernel sent it; its Opcode is 0 once that has happened
 }
 
 func (d *device) newWorker() *worker {
@@ -266,47 +270,57 @@ func (w *worker) await() error {
 // read reads a request. The kernel wants room for the largest one, and a request that waits for a brick would keep all
 // of that buffer. So a small one is copied out.
 func (w *worker) read(from io.Reader) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.d.left.Load() {
+		return os.ErrDeadlineExceeded
+	}
 	large := w.d.large.Get().(*[]byte)
 	n, err := from.Read(*large)
 	if n > len(w.in) {
 		w.request, w.large = (*large)[:n], large
-		return nil
+	} else {
+		w.request = append(w.in[:0], (*large)[:n]...)
+		w.d.large.Put(large)
 	}
-	w.request = append(w.in[:0], (*large)[:n]...)
-	w.d.large.Put(large)
-	if err == nil && n < int(unsafe.Sizeof(gofuse.InHeader{})) {
-		return io.ErrUnexpectedEOF
+	if n < int(unsafe.Sizeof(w.owed)) {
+		return cmp.Or(err, io.ErrUnexpectedEOF)
 	}
-	return err
+	w.owed = *headerOf(w.request)
+	return nil
 }
 
 // answer has the request done that was read last.
 func (w *worker) answer() error {
-	err := w.d.answer(w.request, w.out)
-	if w.large != nil {
-		w.d.large.Put(w.large)
-	}
-	w.request, w.large = nil, nil
-	return err
-}
-
-// answer has the request q done. out is memory for most answers.
-func (d *device) answer(q, out []byte) error {
-	h := (*gofuse.InHeader)(unsafe.Pointer(&q[0]))
+	d, h, out := w.d, headerOf(w.request), w.out
 	d.held.note(h)
-	if need := frame + answerSize(h, len(q)); need > len(out) {
+	if need := frame + answerSize(h, len(w.request)); need > len(out) {
 		large := d.large.Get().(*[]byte)
 		defer d.large.Put(large)
 		out = *large
 	}
-	n, err := d.execute(q, out)
-	if n == 0 {
-		return err
-	}
-	if h.Opcode == opWrite && (*gofuse.OutHeader)(unsafe.Pointer(&out[0])).Status != 0 {
+	n, err := d.execute(w.request, out, w.owed.Unique)
+	if err == errLeft {
+		w.save()
+	} else if n > 0 && h.Opcode == opWrite && (*gofuse.OutHeader)(unsafe.Pointer(&out[0])).Status != 0 {
 		d.bridge.dropRefused((*gofuse.WriteIn)(unsafe.Pointer(h)))
 	}
-	return d.write(out[:n])
+	return cmp.Or(w.finish(out[:n]), err)
+}
+
+// finish sends a reply, unless that is empty or the request has been saved, and frees the request's memory.
+func (w *worker) finish(reply []byte) (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(reply) > 0 && w.owed.Opcode != 0 {
+		(*gofuse.OutHeader)(unsafe.Pointer(&reply[0])).Unique = w.owed.Unique
+		err = w.d.write(reply)
+	}
+	if w.large != nil {
+		w.d.large.Put(w.large)
+	}
+	w.request, w.large, w.owed.Opcode = nil, nil, 0
+	return err
 }
 
 // answerSize is how much data the kernel wants at most in the answer to a request of n bytes.

@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"sync"
@@ -38,8 +39,9 @@ type pause struct {
 	signalled atomic.Bool
 }
 
-func (b *Bridge) beginPause(h *gofuse.InHeader) *pause {
-	t, p := &b.pauses, &pause{h: *h, deadline: time.Now().Add(b.opts.OutageTimeout)}
+func (b *Bridge) beginPause(h gofuse.InHeader, unique uint64) *pause {
+	h.Unique = unique
+	t, p := &b.pauses, &pause{h: h, deadline: time.Now().Add(b.opts.OutageTimeout)}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p.signalled.Store(slices.Contains(t.signalled[:], h.Unique))
@@ -90,21 +92,24 @@ func (p *pause) isInterrupted() bool {
 	return (mask("SigPnd")|mask("ShdPnd"))&^ignored&terminating != 0
 }
 
+// errLeft says that a request has to wait for the next process.
+var errLeft = errors.New("the mount is being handed over")
+
 // execute executes the request q, for as long as it takes, and returns the length of the reply in out; 0: there is
-// none.
-func (d *device) execute(q, out []byte) (int, error) {
+// none. unique is the kernel's number for the request.
+func (d *device) execute(q, out []byte, unique uint64) (int, error) {
 	b, h, reply := d.bridge, (*gofuse.InHeader)(unsafe.Pointer(&q[0])), (*gofuse.OutHeader)(unsafe.Pointer(&out[0]))
 	pacer := b.client.NewPacer()
 	n, err := d.attempt(q, out)
 	if n == 0 || reply.Status == 0 || !recovery.IsTransient(syscall.Errno(-reply.Status)) {
 		return n, err
 	}
-	p, kind := b.beginPause(h), kindOf(h)
+	p, kind := b.beginPause(*h, unique), kindOf(h)
 	defer b.pauses.end(p)
 	for n > 0 && recovery.IsTransient(syscall.Errno(-reply.Status)) {
 		switch {
 		case d.left.Load():
-			return 0, nil // the kernel will resend it to the next process
+			return 0, errLeft
 		case kind != recovery.CacheFlush && p.isInterrupted():
 			return replyWith(&p.h, out, syscall.EINTR), nil
 		}
@@ -113,12 +118,11 @@ func (d *device) execute(q, out []byte) (int, error) {
 			return 0, nil
 		case err != nil:
 			return replyWith(&p.h, out, err), nil
-		case pacer.MayBeDone() && h.Opcode != opSetlkw: // go-fuse finds a wait for a lock by its number
-			h.Unique |= resentBit
+		case pacer.MayBeDone():
+			markResent(h)
 		}
 		n, err = d.attempt(q, out)
 	}
-	reply.Unique = p.h.Unique
 	return n, err
 }
 

@@ -29,7 +29,7 @@ import (
 // The kernel does not send the kinds of fallocate(2) that move data.
 
 // resentBit is FUSE_UNIQUE_RESEND: the kernel had sent this request to an earlier process. We also set it ourselves
-// when we repeat a request after an outage (outage.go).
+// when we repeat a request after an outage (outage.go) or a handover (handover.go).
 const resentBit = 1 << 63
 
 // unopened is a file or directory that an earlier process had open, and that is not open again yet.
@@ -258,6 +258,13 @@ func (b *Bridge) newGFID(h *gofuse.InHeader) fop.GFID {
 
 // resent reports whether an earlier attempt, perhaps by an earlier process, may have carried out the request.
 func resent(h *gofuse.InHeader) bool { return h.Unique&resentBit != 0 }
+
+// markResent makes resent true for a request. A wait for a lock is exempt, since go-fuse finds it by its number.
+func markResent(h *gofuse.InHeader) {
+	if h.Opcode != opSetlkw {
+		h.Unique |= resentBit
+	}
+}
 
 // attemptOf identifies this attempt at a request.
 func attemptOf(h *gofuse.InHeader) recovery.Attempt {

@@ -195,6 +195,9 @@ func (m *Mount) Wait() (left bool) {
 // Kernel may go on.
 func (m *Mount) HandOver() { m.device.leave() }
 
+// Abandon is HandOver for a process that exits without waiting. It leaves the requests in progress to the next one.
+func (m *Mount) Abandon() { m.device.abandon() }
+
 // Unmount detaches the filesystem: programs that have files open may go on with them; Wait returns when they are done.
 // It is not a full sync, because a process that is killed while it waits for its own reply can never exit: use
 // Bridge.Drain.

@@ -319,7 +319,10 @@ func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volum
 	}
 	log.Info("handing the mount over to a new process")
 	// Something may wait for an answer that only the next process gives.
-	time.AfterFunc(handOverTime, func() { os.Exit(handOver) })
+	time.AfterFunc(handOverTime, func() {
+		m.Abandon()
+		os.Exit(handOver)
+	})
 	v.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
 		Programs: fop.KeepProgramLocks})
 	m.HandOver()

@@ -39,7 +39,8 @@ import (
 //	4  flags of open(2), or an errno   32 owner of a lock 56 its process
 //	8  number of the open file         40 start of a lock 60 its fop.LkType; 61: 1 for flock
 //
-// Behind them is what programs were told is done, and bricks lack: see noteUnsent.
+// Behind them is what programs were told is done, and bricks lack (noteUnsent), and then the requests that await an
+// answer (SaveRequest).
 //
 // Safe for concurrent use.
 type Memory struct {
@@ -109,7 +110,7 @@ func NewMemory() (*os.File, error) {
 		return nil, fmt.Errorf("memfd_create: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "gofs-mount")
-	if err := f.Truncate(unsentRing + ringSize); err != nil { // takes no memory until it is used
+	if err := f.Truncate(savedAt + savedSize); err != nil { // takes no memory until it is used
 		f.Close()
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -69,4 +70,27 @@ func TestMemory(t *testing.T) {
 		!l[0].Flock {
 		t.Errorf("locks %+v", locks)
 	}
+}
+
+// The next process gets each saved request once.
+func TestSavedRequests(t *testing.T) {
+	m := &Memory{data: make([]byte, savedAt+40)}
+	if !m.SaveRequest([]byte("one")) || !m.SaveRequest([]byte("second")) || m.SaveRequest([]byte("x")) {
+		t.Error("want room for exactly two requests")
+	}
+	for _, want := range []string{"[one second]", "[]"} {
+		if got := fmt.Sprintf("%s", m.TakeRequests()); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func FuzzTakeRequests(f *testing.F) {
+	m := &Memory{data: make([]byte, savedAt+64)}
+	f.Add([]byte("\x0b\x00\x00\x00\x00\x00\x00\x00\xff\x00\x00\x00\x00\x00\x00\x00one"))
+	f.Fuzz(func(_ *testing.T, area []byte) {
+		copy(m.data[savedAt:], area)
+		m.SaveRequest([]byte("more"))
+		m.TakeRequests()
+	})
 }

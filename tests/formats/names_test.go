@@ -32,9 +32,10 @@ var inJSON = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "server/
 
 // layouts are the files in other packages of which the same is true. Those of client/recovery describe the memory that
 // a mount's process leaves to its successor.
-var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go", "client/recovery/unsent.go",
-	"client/recovery/writers.go", "client/volume/credentials.go", "csi/mounter/mounter.go", "server/adopt/agent.go",
-	"server/brick/level.go", "server/brick/rollback_check.go", "server/mgmt/pool/saved.go", "server/rebalance/state.go"}
+var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go", "client/recovery/saved.go",
+	"client/recovery/unsent.go", "client/recovery/writers.go", "client/volume/credentials.go", "csi/mounter/mounter.go",
+	"server/adopt/agent.go", "server/brick/level.go", "server/brick/rollback_check.go", "server/mgmt/pool/saved.go",
+	"server/rebalance/state.go"}
 
 // packed are the structs that are stored field by field, without names.
 var packed = []string{"client/recovery unsentChange", "client/recovery victim"}
@@ -155,7 +156,8 @@ func jsonFields(e ast.Expr, untagged bool) (out []string) {
 	return out
 }
 
-// TestNames: no number, JSON field, method or volume option of a release has changed or gone, and none was added unawares.
+// TestNames: no number, JSON field, method or volume option of a release has changed or gone, and none was added
+// unawares.
 func TestNames(t *testing.T) {
 	now := map[string]bool{}
 	add := func(lines []string) {

@@ -2,7 +2,7 @@
 # The only program of a guest with an empty disk: see TestOldKernel. $gofs is the binary.
 [ $$ = 1 ] && [ -b /dev/ubda ] || exit 2 # it formats a disk, and powers off
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
-trap 'ps -eo pid,stat,wchan:24,args; tail -n 20 /run/log/mnt.log; echo o >/proc/sysrq-trigger' EXIT
+trap 'ps -N --ppid 2 -o pid,stat,time,rss,maj_flt,args; free -m; tail -n 20 /run/log/mnt.log; echo o >/proc/sysrq-trigger' EXIT
 set -e
 mount -t proc proc /proc
 mount -t sysfs sys /sys
@@ -81,6 +81,34 @@ all_wait() {
 	sleep $1
 	for call in ${calls[@]}; do ! ended $call || fail "a call has returned during the outage"; done
 }
+
+# keep_busy appends numbers to a file and renames another, until /run/stop exists.
+keep_busy() {
+	cd /run/mnt && mkdir $1 && cd $1 && : >0
+	for ((i = 1; ; i++)); do
+		echo $i >>log && sync log && mv $((i - 1)) $i || return
+		[ ! -e /run/stop ] || break
+	done
+	seq $i | cmp - log
+}
+
+echo "$SECONDS s: calls are in progress during upgrades"
+attach
+exec 9>/run/mnt/lock
+flock 9
+flock /run/mnt/lock true 9>&- &
+calls=($!)
+for dir in one two three; do keep_busy $dir 9>&- & calls+=($!); done
+for _ in 1 2 3; do sleep 1 && g client upgrade; done
+all_wait 1
+touch /run/stop
+exec 9>&-
+for call in ${calls[@]}; do
+	eventually ended $call
+	wait $call || fail "a call has failed, or has taken effect twice"
+done
+umount /run/mnt
+eventually none_left
 
 for crash in before during; do
 	for hows in "sync syncfs" umount; do

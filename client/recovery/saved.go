@@ -1,0 +1,49 @@
+package recovery
+
+import (
+	"bytes"
+	"encoding/binary"
+)
+
+// The last part of a Memory has the front end's requests that a process has handed over without answering them. It
+// begins with the number of bytes in use, in 8 bytes. Each request follows its own length, also in 8 bytes.
+const (
+	savedAt   = unsentRing + ringSize
+	savedSize = 256 << 20
+)
+
+// savedArea returns the count at the beginning of the area, and the bytes behind it. mu is held.
+func (m *Memory) savedArea() (count, area []byte) {
+	if len(m.data) < savedAt+8 { // closed, or private
+		return make([]byte, 8), nil
+	}
+	return m.data[savedAt:], m.data[savedAt+8:]
+}
+
+// SaveRequest keeps a request for the next process. It returns false if there is no room.
+func (m *Memory) SaveRequest(q []byte) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	count, area := m.savedArea()
+	used := binary.NativeEndian.Uint64(count)
+	if used > uint64(len(area)) || len(area[used:]) < 8+len(q) {
+		return false
+	}
+	binary.NativeEndian.PutUint64(area[used:], uint64(len(q)))
+	copy(area[used+8:], q)
+	binary.NativeEndian.PutUint64(count, used+8+uint64(len(q)))
+	return true
+}
+
+// TakeRequests returns what SaveRequest has kept, in that order, and forgets it.
+func (m *Memory) TakeRequests() (all [][]byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	count, area := m.savedArea()
+	for rest := area[:min(binary.NativeEndian.Uint64(count), uint64(len(area)))]; len(rest) >= 8; {
+		n := min(binary.NativeEndian.Uint64(rest), uint64(len(rest)-8))
+		all, rest = append(all, bytes.Clone(rest[8:8+n])), rest[8+n:]
+	}
+	binary.NativeEndian.PutUint64(count, 0)
+	return all
+}
