@@ -168,6 +168,9 @@ type WebCertificate struct {
 // NodeHealth is a node. What follows Answers is known only if that is true.
 type NodeHealth struct {
 	Peer
+	// Incompatible says why its daemon and the one that was asked refuse each other, if a release is to blame.
+	Incompatible string `json:"incompatible,omitempty"`
+
 	Maintenance bool            `json:"maintenance,omitempty"`
 	Answers     bool            `json:"answers"`
 	Started     time.Time       `json:"started,omitzero"` // when its daemon was, by its own clock

@@ -306,3 +306,22 @@ func TestSilentDaemonLeavesQuorumUnknown(t *testing.T) {
 		}
 	}
 }
+
+// A server that has missed a raise reaches no other. "cluster recover" would split the pool in two.
+func TestWrongReleaseIsNoLoss(t *testing.T) {
+	s := healthy()
+	s.Quorum = false
+	for i := 1; i <= 2; i++ {
+		s.unreachable(i)
+		s.Nodes[i].Incompatible = "this gofs is too old"
+	}
+	Examine(s.Health)
+	for _, f := range s.Findings {
+		if len(f.Remedies) != 1 || f.Remedies[0] != wrongRelease {
+			t.Errorf("%s has the remedies %v", f.Check, f.Remedies)
+		}
+		if f.Check == "node-away" && !strings.Contains(f.Problem, "too old") {
+			t.Errorf("%q lacks the reason", f.Problem)
+		}
+	}
+}

@@ -18,6 +18,18 @@ const (
 
 func startDaemon(host string) mgmt.Remedy { return remedy("On "+host, "systemctl restart gofsd") }
 
+// wrongRelease is the remedy if two daemons refuse each other. Both are alive, so neither is to be given up.
+var wrongRelease = remedy("On each server, compare the releases; then install the pool's one where it is missing",
+	"gofs --version")
+
+// reach returns the remedy for a node that does not answer.
+func (e *exam) reach(host string) mgmt.Remedy {
+	if slices.ContainsFunc(e.Nodes, func(n mgmt.NodeHealth) bool { return n.Host == host && n.Incompatible != "" }) {
+		return wrongRelease
+	}
+	return startDaemon(host)
+}
+
 func (e *exam) quorum() {
 	if e.Quorum {
 		return
@@ -29,7 +41,9 @@ func (e *exam) quorum() {
 		}
 	}
 	remedies := []mgmt.Remedy{remedy("An election takes a few seconds; wait and check again", "gofs doctor")}
-	if unreachable != nil {
+	if slices.ContainsFunc(e.Nodes, func(n mgmt.NodeHealth) bool { return n.Voter && n.Incompatible != "" }) {
+		remedies = []mgmt.Remedy{wrongRelease}
+	} else if unreachable != nil {
 		remedies = []mgmt.Remedy{startDaemon(some(unreachable)),
 			remedy("Only if they are permanently lost, never during a network partition "+
 				"(configuration changes that only they have will be lost)", "gofs cluster recover")}
@@ -88,6 +102,11 @@ func (e *exam) configuration(n *mgmt.NodeHealth) {
 }
 
 func (e *exam) unreachable(n *mgmt.NodeHealth, bricks int) {
+	if n.Incompatible != "" {
+		e.find(mgmt.Warning, "node-away", about{node: n.Host},
+			"Node "+n.Host+" is running, but "+n.Incompatible+".", wrongRelease)
+		return
+	}
 	problem := "Node " + n.Host + " is not responding"
 	if since, err := time.Parse(time.RFC3339, n.Since); err == nil && !n.Connected {
 		problem = "Node " + n.Host + " has been offline since " + since.Format(time.DateTime+" MST")

@@ -54,7 +54,7 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		case mgmt.BrickOnline, mgmt.BrickJoining:
 			continue
 		case mgmt.BrickUnknown:
-			r = startDaemon(b.Host)
+			r = e.reach(b.Host)
 		}
 		if b.Misaddressed {
 			r = renameHost(b.Host)

@@ -196,6 +196,8 @@ func TestForcedUpgrade(t *testing.T) {
 
 	u.install(gofs, s3)
 	u.logSays(s3.path("log/gofsd.log"), "this gofs is too old")
+	s1.prints("doctor", s3.addr+" is running, but .* the peer's gofs is too old")
+	s3.prints("doctor", s1.addr+" is running, but .* this gofs is too old")
 	u.sh("! test -s %s", s1.path("bricks/vol/file"))
 	u.put(next, u.client)
 	u.succeeds(u.client, "client upgrade")

@@ -22,7 +22,7 @@ type peers struct {
 	p     *Pool
 	conns *peerConns
 
-	incompatible sync.Map // has the UUIDs for which noteRefusal has logged mgmt.ErrLevel
+	incompatible sync.Map // by UUID: the text of a node's mgmt.ErrLevel, until a connection to it succeeds
 
 	mu      sync.Mutex
 	gossip  *members.Members // guarded by mu; nil while this node is alone
@@ -91,6 +91,7 @@ func (ps *peers) open(ctx context.Context, kind byte, node string, admit mgmt.Ad
 	for _, addr := range ps.where(node) {
 		var nc net.Conn
 		if nc, err = ps.openAt(ctx, kind, node, addr, admit); err == nil {
+			ps.incompatible.Delete(node)
 			return nc, nil
 		}
 		ps.noteRefusal(node, err)
@@ -128,13 +129,20 @@ func (p *Pool) standing() mgmt.Standing {
 // because of the feature level lasts until somebody acts, so it is logged, once for each node.
 func (ps *peers) noteRefusal(node string, err error) {
 	if errors.Is(err, mgmt.ErrLevel) {
-		if _, said := ps.incompatible.LoadOrStore(node, true); !said {
+		if _, said := ps.incompatible.Swap(node, err.Error()); !said {
 			ps.p.cfg.Log.Error("cannot connect to a peer", "node", ps.p.NameOf(node), "reason", err)
 		}
 	}
 	if _, removed := ps.p.State().Removed[node]; errors.Is(err, mgmt.ErrNotMember) && !removed {
 		ps.noteExpelled()
 	}
+}
+
+// Incompatibility returns why this daemon and a node's have refused each other because of the feature level, or "".
+func (p *Pool) Incompatibility(node string) string {
+	why, _ := p.peers.incompatible.Load(node)
+	text, _ := why.(string)
+	return text
 }
 
 // admit decides whether another daemon with the pool's key may take part. One that was detached may not. One that
