@@ -294,7 +294,8 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	if v.Stuck > 0 {
 		e.find(mgmt.Warning, "heal-stuck", at, fmt.Sprintf("Volume %s has %s that cannot be healed%s.", v.Name,
 			count(v.Stuck, "entry", "entries"), examples(v, false)),
-			remedy("Remove the cause, or restore the files from a backup; then try again",
+			remedy("Remove the cause, or restore the files from a backup. For a file that is deleted but still open, "+
+				"restart its program instead. Then try again",
 				"gofs volume heal %s", v.Name).With(mgmt.ActionHeal, v.Name, ""),
 			remedy("To list all entries", "gofs volume heal %s info", v.Name))
 	}
