@@ -110,7 +110,11 @@ func (s *site) deadDisk(t *testing.T) {
 	s2.sh(t, "xfs_io -x -c shutdown /brick; truncate -s 32G /new.img; ln -s /new.img /dev/sdb")
 	s.client.sh(t, "cp /shared/payload /mnt/meanwhile; sync /mnt/meanwhile")
 	s1.await(t, "gofs doctor | grep -F 'umount /brick'")
-	page.Run("Find out what has failed", "Replace the disk")
+	page.Run("Find out what has failed")
+	page.RunBlock("Replace the disk")
+	s2.sh(t, `echo '/dev/sdb /brick xfs nofail 0 0' >>/etc/fstab
+gofs volume reset-brick vol s2:/brick/vol s2:/brick/vol commit force 2>&1 | grep "Run 'mount /brick' on s2"`)
+	page.Run("Replace the disk")
 	page.RunBlock("Wait for healing")
 	s2.await(t, isHealthy)
 	page.Run("Wait for healing")

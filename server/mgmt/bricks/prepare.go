@@ -210,6 +210,9 @@ func checkNames(s *store.State, v *store.Volume, fresh []store.Brick) error {
 
 // prepare makes, checks and marks the directory. What it has done before an error is noted in p.
 func (p *prepared) prepare(q *mgmt.PrepareReq) error {
+	if err := checkMounted(&p.brick); err != nil {
+		return err
+	}
 	if err := p.directory(&p.brick, q.Force || q.Same); err != nil {
 		return err
 	}

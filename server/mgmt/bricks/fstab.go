@@ -1,0 +1,55 @@
+package bricks
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gofs/gofs/internal/utab"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// checkMounted refuses a new brick whose disk somebody has forgotten to mount. It would fill the filesystem underneath,
+// and vanish when the disk is mounted. force does not override this, since replace-brick always has it.
+func checkMounted(b *store.Brick) error {
+	fstab, _ := os.ReadFile("/etc/fstab")
+	mounts, err := os.ReadFile("/proc/self/mounts")
+	if err != nil {
+		return nil
+	}
+	if dir := unmountedAbove(b.Path, string(fstab), string(mounts)); dir != "" {
+		return mgmt.Errorf("The disk of brick %s is not mounted. Run 'mount %s' on %s, or take that directory out of "+
+			"/etc/fstab if the brick belongs on the filesystem underneath", b.Name(), dir, b.Host)
+	}
+	return nil
+}
+
+// unmountedAbove returns path or a directory above it that fstab has as a mount point and mounts does not, or "". Both
+// tables are in the format of fstab(5).
+func unmountedAbove(path, fstab, mounts string) string {
+	wanted, mounted := mountPoints(fstab), mountPoints(mounts)
+	for dir := path; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		resolved, err := filepath.EvalSymlinks(dir)
+		if err != nil {
+			resolved = dir
+		}
+		if slices.Contains(mounted, utab.Escape(resolved)) {
+			break
+		} else if slices.Contains(wanted, utab.Escape(dir)) {
+			return dir
+		}
+	}
+	return ""
+}
+
+// mountPoints returns the second column of a table, still escaped.
+func mountPoints(table string) (dirs []string) {
+	for line := range strings.Lines(table) {
+		if f := strings.Fields(line); len(f) > 1 && !strings.HasPrefix(f[0], "#") {
+			dirs = append(dirs, filepath.Clean(f[1]))
+		}
+	}
+	return dirs
+}
