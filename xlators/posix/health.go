@@ -72,6 +72,9 @@ func (b *brick) healthIs(err error) {
 // On btrfs, even overwriting needs space. ENOSPC from the sync is different: the device, such as an exhausted thin
 // pool, has lost a write that the filesystem accepted. A lack of descriptors or memory is not the disk's fault.
 func (b *brick) checkHealth() error {
+	if err := b.checkPath(); err != nil {
+		return err
+	}
 	fd, err := unix.Openat(b.dot, "health_check", unix.O_CREAT|unix.O_RDWR|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0644)
 	if fop.IsFull(err) || err == unix.EMFILE || err == unix.ENFILE || err == unix.ENOMEM {
 		return nil
@@ -96,6 +99,20 @@ func (b *brick) checkHealth() error {
 	}
 	if !bytes.Equal(back[:n], text) {
 		return fmt.Errorf("read health_check: %q, but wrote %q", back[:n], text)
+	}
+	return nil
+}
+
+// checkPath returns an error if the brick's path no longer leads to the brick, as when a disk has been mounted over it.
+// The translators that use the path would then see other files than this one.
+func (b *brick) checkPath() error {
+	var held, named unix.Stat_t
+	if err := unix.Fstat(b.dot, &held); err != nil {
+		return fmt.Errorf("stat %s: %w", b.dotPath, err)
+	}
+	if err := unix.Stat(b.dotPath, &named); err == unix.ENOENT ||
+		err == nil && (named.Dev != held.Dev || named.Ino != held.Ino) {
+		return fmt.Errorf("%s has been moved, unmounted or covered by another filesystem", b.dir)
 	}
 	return nil
 }

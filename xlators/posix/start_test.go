@@ -38,8 +38,21 @@ func TestHealthyWithoutDescriptors(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Setrlimit(unix.RLIMIT_NOFILE, &limit)
-	if err := (&brick{dot: int(dir.Fd())}).checkHealth(); err != nil {
+	if err := (&brick{dot: int(dir.Fd()), dotPath: dir.Name()}).checkHealth(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestUnhealthyAtAnotherPath(t *testing.T) {
+	dir, err := os.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	for _, path := range []string{t.TempDir(), dir.Name() + "/missing"} {
+		if (&brick{dot: int(dir.Fd()), dotPath: path}).checkHealth() == nil {
+			t.Errorf("the brick is healthy although its path leads to %s", path)
+		}
 	}
 }
 
