@@ -78,8 +78,8 @@ func (c *cli) clientUpgrade(ctx context.Context, args []string) error {
 		if mounts = slices.DeleteFunc(mounts, func(m localMount) bool { return m.dir != dir }); len(mounts) > 0 {
 			err = nil
 		} else if err == nil {
-			err = fmt.Errorf("no mount at %s has a socket in %s; for one with another run-dir, set "+
-				"GOFS_SOCK=DIRECTORY/%s", dir, runDir, mgmt.SocketName)
+			err = fmt.Errorf("no mount at %s answers in %s; if its process is restarting, see its log; if it has "+
+				"another run-dir, set GOFS_SOCK=DIRECTORY/%s", dir, runDir, mgmt.SocketName)
 		}
 	}
 	upgraded := []string{}
