@@ -287,13 +287,13 @@ func (w *worker) read(from io.Reader) error {
 		return cmp.Or(err, io.ErrUnexpectedEOF)
 	}
 	w.owed = *headerOf(w.request)
+	w.d.held.note(&w.owed)
 	return nil
 }
 
 // answer has the request done that was read last.
 func (w *worker) answer() error {
 	d, h, out := w.d, headerOf(w.request), w.out
-	d.held.note(h)
 	if need := frame + answerSize(h, len(w.request)); need > len(out) {
 		large := d.large.Get().(*[]byte)
 		defer d.large.Put(large)

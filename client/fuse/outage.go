@@ -108,6 +108,8 @@ func (d *device) execute(q, out []byte, unique uint64) (int, error) {
 	defer b.pauses.end(p)
 	for n > 0 && recovery.IsTransient(syscall.Errno(-reply.Status)) {
 		switch {
+		case kind == recovery.LockWait && p.isInterrupted(): // an old kernel would not tell the next process
+			return replyWith(&p.h, out, syscall.EINTR), nil
 		case d.left.Load():
 			return 0, errLeft
 		case kind != recovery.CacheFlush && p.isInterrupted():

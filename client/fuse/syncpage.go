@@ -63,7 +63,7 @@ func heldIn(memory *recovery.Memory) *heldRequests {
 	return (*heldRequests)(unsafe.Pointer(&memory.FrontEndArea()[:unsafe.Sizeof(heldRequests{})][0]))
 }
 
-// note is called with each request of the mount itself.
+// note is called with each request of the mount itself, as the kernel sent it.
 func (r *heldRequests) note(h *gofuse.InHeader) {
 	if h.Opcode == opDestroy {
 		r.destroy = *h
