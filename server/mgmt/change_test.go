@@ -251,6 +251,17 @@ func TestRemovingQuorumTakesConsent(t *testing.T) {
 	}
 }
 
+// So would removing a dead arbiter beside a dead data brick, since a pair's bricks are then replaced without asking.
+func TestRemovingArbiterOfDeadQuorumTakesConsent(t *testing.T) {
+	n, a := changing(t, 190, 3, 1)
+	a.set(func() { a.dead = []string{"a", "c"} })
+	wantRefusal(t, n.remove(2, "c"), "Too much of the replica set is offline")
+	a.set(func() { a.dead = []string{"c"} })
+	if err := n.remove(2, "c"); err != nil {
+		t.Errorf("with both data bricks online: %v", err)
+	}
+}
+
 func TestReplaceBrick(t *testing.T) {
 	n, a := changing(t, 20, 3, 0)
 	if err := n.rebuild("b", "new"); err != nil {

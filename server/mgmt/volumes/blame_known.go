@@ -17,9 +17,11 @@ func hidesBlame(v *store.Volume, bricks int) bool {
 
 // checkBlameKnown refuses to give up brick i if it is offline, and the bricks that could say which copies are stale are
 // offline too, or have lost their records and are being rebuilt. A brick that a command has stopped was asked before.
+//
+// An arbiter may be replaced, since the new one shows as being rebuilt. Removing it would leave an ordinary pair.
 func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	v := c.v
-	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) || v.Bricks[i].Held != "" {
+	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) && !c.lowers || v.Bricks[i].Held != "" {
 		return nil
 	}
 	var ids, offline, unfilled, rebuilding []string
@@ -49,7 +51,7 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	case hidesBlame(v, len(offline)):
 		return mgmt.Errorf("Too much of the replica set is offline to tell whether the rest is up to date, "+
 			"and stale files would pass for good. %s", c.howToConsent(offline))
-	case hidesBlame(v, len(offline)+len(rebuilding)):
+	case !v.IsArbiter(i) && hidesBlame(v, len(offline)+len(rebuilding)):
 		return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
 			"while %s is being rebuilt. %s", v.Bricks[i].Name(), rebuilding[0], c.howToConsent(offline))
 	}

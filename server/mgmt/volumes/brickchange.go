@@ -25,6 +25,7 @@ type brickChange struct {
 	v       *store.Volume // as it is now
 	token   string        // of Brick.Held: this node's UUID, "/" and a UUID of its own
 	repairs string        // why the pool replaces a brick by itself; "": a person has asked
+	lowers  bool          // no other bricks take the place of those that leave
 
 	// Set by checkReplaceable, if the leaving brick does not run.
 	dead         []string // the offline bricks of its set

@@ -149,6 +149,7 @@ func (c *brickChange) lower(ctx context.Context, replica int, leaving []int) (wa
 	if err := cmp.Or(c.vs.pool.State().CheckNoJob(c.v), c.v.CheckNotSplitting()); err != nil {
 		return "", mgmt.Errorf("%v", err)
 	}
+	c.lowers = true
 	if err := c.checkCopies(ctx, leaving); err != nil {
 		return "", err
 	}
