@@ -47,7 +47,7 @@ func (c *Client) askOutcome(ctx context.Context, g fop.GFID, since fop.Time) (ou
 		name = fop.ShardReceiptsXattr
 	}
 	r, err := c.top.Getxattr(ctx, &fop.GetxattrReq{Req: q, GFID: g, Name: name})
-	if fop.Errno(err) == syscall.ENODATA { // the brick is too old to keep receipts
+	if fop.Errno(err) == syscall.ENODATA { // the graph has no xlators/appends
 		return outcome{}, ErrOutcomeUnknown
 	} else if err != nil {
 		return outcome{}, err
@@ -68,7 +68,7 @@ func (o *outcome) lacking(request uint64, data []byte, after uint64) ([]byte, er
 	switch {
 	case request > o.Number:
 		return data, nil
-	case o.InDoubt, request == 0: // without a number, a request cannot be recognized
+	case o.InDoubt:
 		return nil, ErrOutcomeUnknown
 	case missing >= uint64(len(data)):
 		return data, nil

@@ -255,7 +255,7 @@ func (m *Memory) secret() fop.GFID { return m.gfid(math.MaxUint64 - 1) }
 // requester is like secret, but the clients that recover this one's operations learn it.
 func (m *Memory) requester() fop.GFID { return m.gfid(math.MaxUint64 - 2) }
 
-// created returns when the first process began, or zero if that was of a version that sent no fop.RequestID.
+// created returns when the first process began.
 func (m *Memory) created() fop.Time {
 	return fop.Time{Sec: int64(binary.NativeEndian.Uint64(m.data[memoryCreated:]))}
 }

@@ -30,10 +30,9 @@ type answer struct {
 	err     error // why they cannot say now; the outcome is fop.OutcomeUnrecorded then
 }
 
-// ask returns the outcome of a request that was not attempted before began. Either is zero if the request comes from
-// a process that sent no IDs.
+// ask returns the outcome of a request that was not attempted before began.
 func (c *Client) ask(ctx context.Context, request uint64, began fop.Time) answer {
-	if request == 0 || began == (fop.Time{}) {
+	if request == 0 { // it had no ID, like the second rename of renameWhiteout
 		return answer{}
 	}
 	return c.askAbout(ctx, c.requestID(request), began)

@@ -60,7 +60,7 @@ type Invited struct {
 	ReadOnly  bool
 }
 
-// String is NAME=KEY, and limits behind it as in a URL: ?dir=%2Fa&ro=. A brick that knows no limits finds no such key.
+// String is NAME=KEY, and limits behind it as in a URL: ?dir=%2Fa&ro=.
 func (m Invited) String() string {
 	limits := url.Values{}
 	if m.Dir != "" {

@@ -16,8 +16,8 @@ func DecideAlone(ctx context.Context, b Brick, q *fop.DecideReq) (*fop.Answer, e
 	}
 	h := fop.Req{Caller: &fop.Caller{Role: fop.Translator}, ID: q.ID}
 	r, err := b.Journal(ctx, &fop.JournalReq{Req: h, Step: fop.JournalOutcome})
-	switch errno := fop.Errno(err); {
-	case errno == syscall.ENODATA, errno == syscall.EINVAL, errno == syscall.EPERM: // no journal, or an older one
+	switch {
+	case fop.Errno(err) == syscall.ENODATA: // the graph has no journal
 		return &fop.Answer{}, nil
 	case err != nil:
 		return nil, err

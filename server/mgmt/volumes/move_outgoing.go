@@ -161,7 +161,6 @@ type copying struct {
 
 	pull      snap.Pull // the next one
 	unasked   int       // chunks since the last receipt
-	answered  bool      // the brick has sent a chunk
 	caughtUp  bool      // a round of the present has ended
 	snapshots []fop.SnapshotID
 }
@@ -273,8 +272,6 @@ func (c *copying) relay(sync bool) (*snap.Chunk, error) {
 	err := snap.WriteMessage(c.from, &c.pull)
 	chunk, failed := snap.ReadMessage[snap.Chunk](c.from)
 	switch {
-	case cmp.Or(err, failed) != nil && !c.answered:
-		return nil, errors.New("the brick does not send itself; if it runs an older version, try gofs pool restart")
 	case cmp.Or(err, failed) != nil:
 		return nil, errors.New("the brick has stopped")
 	case chunk.Later:
@@ -282,7 +279,7 @@ func (c *copying) relay(sync bool) (*snap.Chunk, error) {
 	case chunk.Error != "":
 		return nil, lasting{errors.New(chunk.Error)}
 	}
-	c.unasked, c.answered = c.unasked+1, true
+	c.unasked++
 	chunk.Ask, chunk.Sync = chunk.Ask || c.unasked == askEvery, sync && chunk.CaughtUp
 	r := &snap.Receipt{}
 	if err = snap.WriteMessage(c.to, chunk); err == nil && chunk.Ask {
