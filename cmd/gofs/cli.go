@@ -58,6 +58,7 @@ type command struct {
 	local    bool     // needs no daemon
 	long     bool     // is exempt from --timeout
 	flag     string   // an option that only this command takes, and that exempts it from --timeout
+	yields   bool     // it leaves an abbreviation that both would have to a command of GlusterFS's
 	noXML    bool     // it refuses --xml, which is for GlusterFS's commands
 	run      func(c *cli, ctx context.Context, args []string) error
 
@@ -280,7 +281,7 @@ func (c *cli) command(ctx context.Context, words []string) int {
 }
 
 // lookup finds the command that words begin with, and how many words that took. Each word may be cut to a prefix that
-// only one word has.
+// only one word has; but see command.yields.
 func lookup(cmds []command, words []string) (*command, int, string) {
 	for i, w := range words {
 		var exact, longer []command
@@ -292,6 +293,10 @@ func lookup(cmds []command, words []string) (*command, int, string) {
 			}
 		}
 		if exact == nil {
+			yields := func(cmd command) bool { return cmd.yields && i == len(cmd.words)-1 }
+			if others := slices.DeleteFunc(slices.Clone(longer), yields); len(others) > 0 {
+				longer = others
+			}
 			for _, cmd := range longer {
 				if cmd.words[i] != longer[0].words[i] {
 					longer = nil

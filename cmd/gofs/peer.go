@@ -75,7 +75,7 @@ func peerCommands() []command {
 			help: "show the pool's feature level, and what is left to upgrade",
 			more: []form{{"pool level raise [force]",
 				"finish an upgrade; the previous release cannot be used afterwards"}},
-			group: groupPool, noXML: true, moreInUsage: true, run: (*cli).poolLevel,
+			group: groupPool, noXML: true, moreInUsage: true, yields: true, run: (*cli).poolLevel,
 			examples: []string{"pool level", "pool level raise"}},
 		{pattern: "cluster recover",
 			help:  "make this node the only voter of a pool that has permanently lost quorum",

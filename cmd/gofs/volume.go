@@ -39,7 +39,7 @@ func volumeCommands() []command {
 			}},
 		{pattern: "volume clone <VOLNAME> <NEW-VOLNAME> [size <SIZE>] [unstarted]",
 			help:  "create a point-in-time copy of a volume",
-			group: groupVolumes, long: true, run: (*cli).volumeClone,
+			group: groupVolumes, long: true, yields: true, run: (*cli).volumeClone,
 			examples: []string{"volume clone data data-copy"}},
 		{pattern: "volume expand <VOLNAME> {size <SIZE> | by <SIZE>}",
 			help:  "grow a volume that was created by size",
