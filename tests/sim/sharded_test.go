@@ -106,6 +106,37 @@ func (s *shardScene) count(kind fop.Fop, do func()) int64 {
 
 var tenShards = strings.Repeat("0123456789abcdef", 10)
 
+// /.shard has a fixed GFID, so a second client could use it before its mkdir has reached every replica. It would then
+// blame the slow one, and nobody would use that for shards until it is healed.
+func TestShardDirectoryIsNotUsedHalfMade(t *testing.T) {
+	for _, name := range []string{fop.ShardDirName, fop.ShardQueueName} {
+		shardScript(t, func(s *shardScene) {
+			other, err := createSharded(s.b, "other")
+			s.ok(other, err)
+			for i := 0; i < len(s.a.links); i += 3 {
+				s.a.links[i].misbehave(func(_ fop.Fop, q any) faults.Action {
+					if mkdir, ok := q.(*fop.MkdirReq); ok && mkdir.Name == name {
+						return faults.Action{Wait: after(time.Second)}
+					}
+					return faults.Action{}
+				})
+			}
+			var wg sync.WaitGroup
+			wg.Go(func() { s.ok(s.put(s.f, 0, tenShards)) })
+			time.Sleep(500 * time.Millisecond)
+			s.ok(s.put(other.File, 0, tenShards))
+			s.ok(s.resize(s.b, 0))
+			wg.Wait()
+			time.Sleep(5 * time.Second)
+			for i := range s.a.links {
+				if s.blamed(i) {
+					t.Errorf("after a slow mkdir of %s, brick %d is blamed", name, i)
+				}
+			}
+		})
+	}
+}
+
 // GlusterFS adds up what each writer believes it has added, and doubles the size.
 func TestShardedSizeWithTwoWriters(t *testing.T) {
 	shardScript(t, func(s *shardScene) {

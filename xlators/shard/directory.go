@@ -12,6 +12,9 @@ import (
 // withDirectories calls create, which creates a name in /.shard or the queue. If these directories do not exist yet, it
 // creates them and tries again.
 func (s *sharder) withDirectories(ctx context.Context, q *fop.Req, create func() error) error {
+	if !s.sawDirectories.Load() {
+		s.awaitDirectories(ctx, q)
+	}
 	if err := create(); !fop.IsGone(err) {
 		return s.explain(err)
 	}
@@ -19,6 +22,21 @@ func (s *sharder) withDirectories(ctx context.Context, q *fop.Req, create func()
 		return s.explain(err)
 	}
 	return create()
+}
+
+// awaitDirectories keeps this client from using the directories while somebody is still creating them, as their fixed
+// GFIDs would let it. The replicas that the mkdir has yet to reach would miss our names, and need healing. The queue is
+// created last, and a lookup of its name waits for that (TestShardDirectoryIsNotUsedHalfMade).
+//
+// After an error the caller goes ahead anyway, since GlusterFS may have made /.shard without a queue.
+func (s *sharder) awaitDirectories(ctx context.Context, q *fop.Req) {
+	_, err := s.Child.Lookup(ctx, &fop.LookupReq{Req: internal(q), Parent: fop.ShardDir, Name: fop.ShardQueueName})
+	if fop.IsGone(err) {
+		err = s.createDirectories(ctx, q)
+	}
+	if err == nil {
+		s.sawDirectories.Store(true)
+	}
 }
 
 // createDirectories holds a lock, because the layers below cannot tell two mkdirs with the same GFID apart.

@@ -62,6 +62,8 @@ type sharder struct {
 	closing   chan struct{}
 	tasks     sync.WaitGroup // the goroutines that hold locks
 
+	sawDirectories atomic.Bool // awaitDirectories has succeeded
+
 	openShards atomic.Int64
 	// recalls counts the recalls of read delegations, by the last byte of the GFID.
 	recalls    [256]atomic.Uint64
