@@ -28,11 +28,7 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 		return false, nil
 	}
 	c := n.h.look(ctx, n.dir.held, n.decision.GFID)
-	holders := c.m.Replied
-	from := n.decision.From
-	if !holders.Has(from) {
-		from = holders.Lowest()
-	}
+	holders, from := c.m.Replied, c.model(n.decision.From)
 	switch {
 	case from < 0:
 		n.dir.postpone("the inode of an entry no longer exists")
@@ -74,6 +70,20 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 		}
 	}
 	return err == nil, err
+}
+
+// model returns the child from which a new copy takes its attributes and generation, or -1 if none has the inode. That
+// is named, which is good for the directory, unless its copy is empty and stale, and another generation's is good.
+// The stale generation would get a majority and supersede the good one, which would leave no copy to heal from.
+func (c *copies) model(named int) int {
+	good := c.m.Replied &^ c.m.Blamed(changes.Metadata)
+	switch {
+	case !c.m.Replied.Has(named):
+		return c.m.Replied.Lowest()
+	case c.m.Mixed() && good != 0 && !good.Has(named) && !holdsSomething(&c.iatt[named]):
+		return good.Lowest()
+	}
+	return named
 }
 
 // makeAnew removes child i's inode with all its names, and recreates it with the correct type. An inode with data is
