@@ -30,24 +30,30 @@ func checkMounted(b *store.Brick) error {
 // tables are in the format of fstab(5).
 func unmountedAbove(path, fstab, mounts string) string {
 	wanted, mounted := mountPoints(fstab), mountPoints(mounts)
-	for dir := path; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		resolved, err := filepath.EvalSymlinks(dir)
-		if err != nil {
-			resolved = dir
-		}
-		if slices.Contains(mounted, utab.Escape(resolved)) {
-			break
-		} else if slices.Contains(wanted, utab.Escape(dir)) {
-			return dir
+	for _, dir := range []string{path, resolve(path)} {
+		for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+			if slices.Contains(mounted, utab.Escape(resolve(dir))) {
+				break
+			} else if slices.Contains(wanted, utab.Escape(dir)) {
+				return dir
+			}
 		}
 	}
 	return ""
 }
 
-// mountPoints returns the second column of a table, still escaped.
+// resolve follows the symlinks in as much of a path as exists.
+func resolve(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
+		return resolved
+	}
+	return filepath.Join(resolve(filepath.Dir(path)), filepath.Base(path))
+}
+
+// mountPoints returns the second column of a table, still escaped. A directory that is bound to itself is no disk.
 func mountPoints(table string) (dirs []string) {
 	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) > 1 && !strings.HasPrefix(f[0], "#") {
+		if f := strings.Fields(line); len(f) > 1 && !strings.HasPrefix(f[0], "#") && f[0] != f[1] {
 			dirs = append(dirs, filepath.Clean(f[1]))
 		}
 	}

@@ -1,12 +1,16 @@
 package bricks
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 func TestUnmountedAbove(t *testing.T) {
 	const fstab = `# /dev/sdz /gofs-old xfs defaults 0 0
 UUID=1 / ext4 defaults 0 1
 /dev/sdb /gofs-a/ xfs nofail 0 0
 /dev/sdc /gofs-b xfs defaults 0 0
+/gofs-b/vol /gofs-b/vol none bind,nosuid 0 0
 /dev/sdd /gofs\040c xfs defaults 0 0
 `
 	const mounts = "/dev/sdc /gofs-b xfs rw 0 0\n/dev/sde /gofs-a/other xfs rw 0 0\n"
@@ -17,5 +21,15 @@ UUID=1 / ext4 defaults 0 1
 		if got := unmountedAbove(path, fstab, mounts); got != want {
 			t.Errorf("%s: got %q, want %q", path, got, want)
 		}
+	}
+}
+
+func TestUnmountedBehindSymlink(t *testing.T) {
+	disk, link := resolve(t.TempDir()), t.TempDir()+"/link"
+	if err := os.Symlink(disk, link); err != nil {
+		t.Fatal(err)
+	}
+	if got := unmountedAbove(link+"/vol", "/dev/sdb "+disk+" xfs", ""); got != disk {
+		t.Errorf("got %q, want %q", got, disk)
 	}
 }
