@@ -36,6 +36,9 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	case !c.missing.Has(i):
 		n.dir.postpone("an inode was created or removed during the heal")
 		return false, nil
+	case c.wouldSupersedeData(from):
+		n.dir.postpone("the other bricks have different generations of a file, and nothing says which is current")
+		return false, nil
 	case c.typ() == fop.TypeReg && n.h.Format.IsBeyondRepair(ctx, n.h.file(n.decision.GFID, c)):
 		if n.dir.held.markLost(ctx, n.decision.GFID, c) != nil {
 			n.dir.postpone("a file whose data is gone could not be marked as lost")
@@ -72,18 +75,35 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 	return err == nil, err
 }
 
-// model returns the child from which a new copy takes its attributes and generation, or -1 if none has the inode. That
-// is named, which is good for the directory, unless its copy is empty and stale, and another generation's is good.
-// The stale generation would get a majority and supersede the good one, which would leave no copy to heal from.
+// model returns the child from which a new copy takes its attributes and generation, or -1 if none has the inode. It
+// prefers named, which is good for the directory.
+//
+// Between two generations, the new copy makes a majority, which supersedes the other. So a good copy comes first then.
+// Every creation blames the bricks that miss it, so that is never of an earlier generation.
 func (c *copies) model(named int) int {
-	good := c.m.Replied &^ c.m.Blamed(changes.Metadata)
-	switch {
-	case !c.m.Replied.Has(named):
-		return c.m.Replied.Lowest()
-	case c.m.Mixed() && good != 0 && !good.Has(named) && !holdsSomething(&c.iatt[named]):
-		return good.Lowest()
+	choices := c.m.Replied
+	if good := choices &^ c.m.Blamed(changes.Metadata); c.m.Mixed() && good != 0 {
+		choices = good
 	}
-	return named
+	if choices.Has(named) {
+		return named
+	}
+	return choices.Lowest()
+}
+
+// wouldSupersedeData reports whether a new copy of from's generation could supersede one that has data, and that the
+// marks do not show to be worse than from's (TestNewCopyDecidesNoGeneration).
+func (c *copies) wouldSupersedeData(from int) bool {
+	rivals := c.m.Replied &^ c.m.OfGeneration(c.m.Generation[from]) &^ c.m.Superseded
+	if stale := c.m.Blamed(changes.Metadata); !stale.Has(from) {
+		rivals &^= stale
+	}
+	for i := range rivals.Each {
+		if holdsSomething(&c.iatt[i]) {
+			return true
+		}
+	}
+	return false
 }
 
 // makeAnew removes child i's inode with all its names, and recreates it with the correct type. An inode with data is

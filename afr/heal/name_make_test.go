@@ -1,6 +1,8 @@
 package heal_test
 
 import (
+	"fmt"
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -227,6 +229,42 @@ func TestUnlinkedCopy(t *testing.T) {
 	r.healAll()
 	o.File.Close()
 	r.wantEqual()
+}
+
+// Brick 0 has missed that a file migrated away and back, and brick 2 has lost its copy. The new copy must not give the
+// old generation a majority. If the other two blame each other, nothing says which that is.
+func TestNewCopyDecidesNoGeneration(t *testing.T) {
+	for _, mutual := range []bool{false, true} {
+		t.Run(fmt.Sprint("mutual blame ", mutual), func(t *testing.T) {
+			r := newRig(t, 3, false, nil)
+			g := create(t, r.client, fop.RootGFID, "f", "old")
+			r.without(0, func() { write(t, r.client, g, 0, []byte("new")) })
+			r.unmount()
+			for i, b := range r.bricks[:2] {
+				ok[*fop.InodeReply](t)(b.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Internal: true,
+					Xattrs: []fop.Xattr{fop.Generation(i + 1).Xattr()}}))
+			}
+			everything := changes.One(changes.Data, changes.Metadata)
+			if r.mark(1, g, "trusted.afr.v-client-0", everything); mutual {
+				r.mark(0, g, "trusted.afr.v-client-1", everything)
+			}
+			unlink(t, r.bricks[2], fop.RootGFID, "f")
+			for i := range 2 {
+				r.mark(i, fop.RootGFID, "trusted.afr.v-client-2", changes.One(changes.Entry), "f")
+			}
+			for _, next := range []fop.GFID{fop.RootGFID, g, fop.RootGFID, g} {
+				ok[healing.Outcome](t)(r.healer.Inode(ctx, next))
+			}
+			if got, err := os.ReadFile(r.dirs[1] + "/f"); string(got) != "new" {
+				t.Fatalf("the only good copy has become %q, %v", got, err)
+			}
+			if !mutual {
+				r.healAll()
+				r.wantEqual()
+				r.wantContent(g, "new")
+			}
+		})
+	}
 }
 
 // outdatedBlame makes a file of which bricks 0 and 1 blame each other. Only brick 2 can tell that brick 1 is right.
