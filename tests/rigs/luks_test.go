@@ -36,6 +36,8 @@ func (s *site) luks(t *testing.T) {
 	g.sh("mv /etc/brick.key /root")
 	g.reboot()
 	page.RunBlock("If the disk stays locked")
+	// While the daemon is trying to start the brick once more, doctor says only that it does not respond.
+	g.sh("for _ in $(seq 30); do gofs doctor | grep 'new or not mounted' && exit; sleep 1; done; false")
 	g.sh("! ls -A /brick | grep .")
 	g.sh("mv /root/brick.key /etc")
 	page.Run("If the disk stays locked")

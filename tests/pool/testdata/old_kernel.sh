@@ -35,7 +35,7 @@ g volume start v
 servers=$(pgrep -f "^$gofs (daemon|brick)")
 
 attach() {
-	$gofs mount -o log-file=/run/log/mnt.log,write-back=always,outage-timeout=2,retry=60 $host:/v /run/mnt
+	$gofs mount -o log-file=/run/log/mnt.log,write-back=always,outage-timeout=2,retry=60${1:+,$1} $host:/v /run/mnt
 	[ "$(findmnt -no FSTYPE /run/mnt)" = fuseblk.gofs ] || fail "the mount has no full sync"
 }
 
@@ -93,7 +93,7 @@ keep_busy() {
 }
 
 echo "$SECONDS s: calls are in progress during upgrades"
-attach
+attach 'outage-timeout=120,xlator-option=v-client-*.grace=30' # a process can take 10 s to start here
 exec 9>/run/mnt/lock
 flock 9
 flock /run/mnt/lock true 9>&- &
