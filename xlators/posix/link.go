@@ -59,6 +59,9 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	if err := b.stat(in, &st); err != nil {
 		return err
 	}
+	if in.parked.Load() && b.isSuperseded(in, &st) {
+		return syscall.ESTALE
+	}
 	if b.exists(p, name) {
 		return syscall.EEXIST
 	}
@@ -78,6 +81,13 @@ func (b *brick) linkName(in, p *inode, name string) error {
 		in.parked.Store(false)
 	}
 	return nil
+}
+
+// isSuperseded reports whether another inode with the GFID of a parked one has its handle, or its place among the
+// parked, which st describes (TestLinkOfSupersededFile). in's stripe is held.
+func (b *brick) isSuperseded(in *inode, st *unix.Statx_t) bool {
+	var handle unix.Statx_t
+	return identOf(st) != in.id || statAt(b.dot, in.path[in.relAt:], &handle) == nil && handle.Nlink > 1
 }
 
 // addPath records a name that in is about to get. Healing and quotas go by these records, and nothing adds a missing
