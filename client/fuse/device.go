@@ -80,7 +80,7 @@ type device struct {
 	left atomic.Bool // another process goes on
 
 	workers sync.WaitGroup
-	crew    crew
+	running workerSet
 	idle    atomic.Int32 // workers that wait for a request
 	large   sync.Pool    // of *[]byte, with room for any message
 
@@ -216,7 +216,7 @@ func (d *device) wait() {
 // requests do. So a worker that has answered takes the next request itself, if that comes soon (tuning.EagerReader).
 func (d *device) work() {
 	w := d.newWorker()
-	defer d.crew.enlist(w)()
+	defer d.running.add(w)()
 	for {
 		if w.await() != nil { // unmounted: the other workers get the same error
 			if !d.left.Load() {

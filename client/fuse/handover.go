@@ -18,31 +18,31 @@ import (
 // Invariant: a request is answered or saved, but never both. Once a program has its answer it goes on, and a repeated
 // write could then overwrite its next one (TestOldKernel).
 
-// A crew is the set of workers that may have a request.
-type crew struct {
+// A workerSet has the workers that may have a request, so that abandon can save those that are stuck.
+type workerSet struct {
 	mu      sync.Mutex
 	workers map[*worker]struct{}
 }
 
-// enlist adds w until the result is called.
-func (c *crew) enlist(w *worker) (dismiss func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.workers == nil {
-		c.workers = map[*worker]struct{}{}
+// add keeps w in the set until the result is called.
+func (s *workerSet) add(w *worker) (remove func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.workers == nil {
+		s.workers = map[*worker]struct{}{}
 	}
-	c.workers[w] = struct{}{}
+	s.workers[w] = struct{}{}
 	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		delete(c.workers, w)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.workers, w)
 	}
 }
 
-func (c *crew) all() []*worker {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Keys(c.workers))
+func (s *workerSet) all() []*worker {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.workers))
 }
 
 // leave stops the reading of requests. Workers then answer or save those that they have, and end.
@@ -55,7 +55,7 @@ func (d *device) leave() {
 // abandon is leave for a process that cannot wait for its workers.
 func (d *device) abandon() {
 	d.leave()
-	for _, w := range d.crew.all() {
+	for _, w := range d.running.all() {
 		w.save()
 	}
 }
@@ -85,11 +85,12 @@ func (d *device) inherit(q []byte) {
 	w := d.newWorker()
 	w.request, w.owed = q, *headerOf(q)
 	markResent(headerOf(q))
-	dismiss := d.crew.enlist(w)
+	remove := d.running.add(w)
 	d.workers.Go(func() {
-		defer dismiss()
+		defer remove()
 		w.answer()
 	})
 }
 
+// headerOf returns the header at the beginning of a request, in place.
 func headerOf(q []byte) *gofuse.InHeader { return (*gofuse.InHeader)(unsafe.Pointer(&q[0])) }

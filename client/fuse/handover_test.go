@@ -66,7 +66,7 @@ func TestUnmountAbandoned(t *testing.T) {
 	destroy := gofuse.InHeader{Opcode: opDestroy, Unique: 2}
 	kernel.Write(bytesOf(&destroy))
 	w := d.newWorker()
-	defer d.crew.enlist(w)()
+	defer d.running.add(w)()
 	if err := w.await(); err != nil {
 		t.Fatal(err)
 	}

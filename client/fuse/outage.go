@@ -98,7 +98,7 @@ var errLeft = errors.New("the mount is being handed over")
 // execute executes the request q, for as long as it takes, and returns the length of the reply in out; 0: there is
 // none. unique is the kernel's number for the request.
 func (d *device) execute(q, out []byte, unique uint64) (int, error) {
-	b, h, reply := d.bridge, (*gofuse.InHeader)(unsafe.Pointer(&q[0])), (*gofuse.OutHeader)(unsafe.Pointer(&out[0]))
+	b, h, reply := d.bridge, headerOf(q), (*gofuse.OutHeader)(unsafe.Pointer(&out[0]))
 	pacer := b.client.NewPacer()
 	n, err := d.attempt(q, out)
 	if n == 0 || reply.Status == 0 || !recovery.IsTransient(syscall.Errno(-reply.Status)) {
@@ -143,7 +143,7 @@ func kindOf(h *gofuse.InHeader) recovery.RequestKind {
 
 // attempt executes a request once. Its results are those of execute.
 func (d *device) attempt(q, out []byte) (int, error) {
-	b, h := d.bridge, (*gofuse.InHeader)(unsafe.Pointer(&q[0]))
+	b, h := d.bridge, headerOf(q)
 	switch h.Opcode {
 	case opSyncfs: // go-fuse passes on neither of these two
 		if d.page != nil { // the kernel does not ask again, and so behaves like an older one

@@ -29,7 +29,7 @@ func levelOf(top *volfile.Node) (feature.Level, error) {
 }
 
 // recordedLevel reads the levelFile of the brick in dir, and returns an error if that is too new for this build. A
-// brick that is older, such as one that was away for long, gets the pool's level.
+// brick that is older, such as one that was offline for long, gets the pool's level.
 func recordedLevel(dir string) (feature.Level, error) {
 	path := filepath.Join(dir, fop.HiddenDir, levelFile)
 	f, err := os.Open(path)
