@@ -79,7 +79,7 @@ func (n *nameHealing) makeInode(ctx context.Context, i int, name string) (done b
 // prefers named, which is good for the directory.
 //
 // Between two generations, the new copy makes a majority, which supersedes the other. So a good copy comes first then.
-// Every creation blames the bricks that miss it, so that is never of an earlier generation.
+// Every creation blames the bricks that miss it, so a good copy is never of an earlier generation.
 func (c *copies) model(named int) int {
 	choices := c.m.Replied
 	if good := choices &^ c.m.Blamed(changes.Metadata); c.m.Mixed() && good != 0 {
@@ -92,14 +92,15 @@ func (c *copies) model(named int) int {
 }
 
 // wouldSupersedeData reports whether a new copy of from's generation could supersede one that has data, and that the
-// marks do not show to be worse than from's (TestNewCopyDecidesNoGeneration).
+// marks do not show to be worse than from's (TestNewCopyDecidesNoGeneration). The arbiter's copy stands for data that
+// was elsewhere, so it counts if from's data would be served instead (TestNewCopyDoesNotOutvoteTheArbiter).
 func (c *copies) wouldSupersedeData(from int) bool {
 	rivals := c.m.Replied &^ c.m.OfGeneration(c.m.Generation[from]) &^ c.m.Superseded
 	if stale := c.m.Blamed(changes.Metadata); !stale.Has(from) {
 		rivals &^= stale
 	}
 	for i := range rivals.Each {
-		if holdsSomething(&c.iatt[i]) {
+		if holdsSomething(&c.iatt[i]) || c.m.Arbiter.Has(i) && holdsSomething(&c.iatt[from]) {
 			return true
 		}
 	}

@@ -267,6 +267,27 @@ func TestNewCopyDecidesNoGeneration(t *testing.T) {
 	}
 }
 
+// The same, but only the arbiter has the new generation. Its copy is empty, and yet the evidence that brick 0 is stale.
+func TestNewCopyDoesNotOutvoteTheArbiter(t *testing.T) {
+	r := newRig(t, 3, true, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "old")
+	r.without(0, func() { write(t, r.client, g, 0, []byte("new")) })
+	r.unmount()
+	unlink(t, r.bricks[1], fop.RootGFID, "f")
+	for _, i := range []int{0, 2} {
+		ok[*fop.InodeReply](t)(r.bricks[i].Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g, Internal: true,
+			Xattrs: []fop.Xattr{fop.Generation(i + 1).Xattr()}}))
+		r.mark(i, g, fmt.Sprint("trusted.afr.v-client-", 2-i), changes.One(changes.Data, changes.Metadata))
+		r.mark(i, fop.RootGFID, "trusted.afr.v-client-1", changes.One(changes.Entry), "f")
+	}
+	for _, next := range []fop.GFID{fop.RootGFID, g, fop.RootGFID, g} {
+		ok[healing.Outcome](t)(r.healer.Inode(ctx, next))
+	}
+	if got, _ := os.ReadFile(r.dirs[1] + "/f"); string(got) == "old" {
+		t.Error("the stale copy was taken for a good one")
+	}
+}
+
 // outdatedBlame makes a file of which bricks 0 and 1 blame each other. Only brick 2 can tell that brick 1 is right.
 func (r *rig) outdatedBlame() fop.GFID {
 	f := create(r.t, r.client, fop.RootGFID, "f", "one")
