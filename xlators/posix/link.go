@@ -83,11 +83,12 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	return nil
 }
 
-// isSuperseded reports whether another inode with the GFID of a parked one has its handle, or its place among the
-// parked, which st describes (TestLinkOfSupersededFile). in's stripe is held.
+// isSuperseded reports whether another inode with the GFID of a parked one has taken its place: in the table, at its
+// handle, or among the parked, which st describes (TestLinkOfSupersededFile). in's stripe is held.
 func (b *brick) isSuperseded(in *inode, st *unix.Statx_t) bool {
 	var handle unix.Statx_t
-	return identOf(st) != in.id || statAt(b.dot, in.path[in.relAt:], &handle) == nil && handle.Nlink > 1
+	return !b.table.has(in) || identOf(st) != in.id ||
+		statAt(b.dot, in.path[in.relAt:], &handle) == nil && handle.Nlink > 1 && identOf(&handle) != in.id
 }
 
 // addPath records a name that in is about to get. Healing and quotas go by these records, and nothing adds a missing

@@ -10,8 +10,13 @@ import (
 )
 
 // A link has found a deleted open file just before another file is created with its GFID. It must not take that
-// file's handle.
+// file's handle, nor come back outside the table if that has gone again.
 func TestLinkOfSupersededFile(t *testing.T) {
+	t.Run("successor exists", func(t *testing.T) { linkSupersededFile(t, false) })
+	t.Run("successor is gone", func(t *testing.T) { linkSupersededFile(t, true) })
+}
+
+func linkSupersededFile(t *testing.T, successorGoes bool) {
 	tier.Root(t)
 	b := serve(t, filepath.Join(t.TempDir(), "b"))
 	ctx, g, h := t.Context(), fop.NewGFID(), fop.Req{Caller: &fop.Caller{}}
@@ -29,9 +34,14 @@ func TestLinkOfSupersededFile(t *testing.T) {
 	defer b.put(found)
 	second, err := b.Create(ctx, &fop.CreateReq{Req: h, Parent: fop.RootGFID, Name: "second", GFID: g})
 	ok(second, err)
-	defer second.File.Close()
+	second.File.Close()
+	if successorGoes {
+		ok(b.Unlink(ctx, &fop.UnlinkReq{Req: h, Parent: fop.RootGFID, Name: "second"}))
+	}
 	if _, err := b.link(found, b.root, "link", h.Caller); err != syscall.ESTALE {
 		t.Errorf("the link: %v", err)
 	}
-	ok(b.Lookup(ctx, &fop.LookupReq{Req: h, Parent: fop.RootGFID, Name: "second"}))
+	if !successorGoes {
+		ok(b.Lookup(ctx, &fop.LookupReq{Req: h, Parent: fop.RootGFID, Name: "second"}))
+	}
 }

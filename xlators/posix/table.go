@@ -149,6 +149,13 @@ func (t *table) add(in *inode) {
 	t.byIdent[in.id] = in
 }
 
+// has reports whether in is the inode that its GFID stands for.
+func (t *table) has(in *inode) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byGFID[in.gfid] == in
+}
+
 // drop takes in out of the table. Requests that have it pinned keep it.
 func (t *table) drop(in *inode) {
 	t.mu.Lock()
