@@ -213,7 +213,7 @@ func (o *Options) remount() error {
 	}
 	before := Options{}
 	before.setAtime(fuse.AtimeStrict)
-	for _, opt := range strings.Split(line[3], ",") {
+	for _, opt := range strings.Split(line.Options, ",") {
 		if f := flagOptions[opt]; f != nil {
 			f(&before)
 		}
@@ -233,21 +233,15 @@ func (o *Options) remount() error {
 	return nil
 }
 
-// mountedHere returns the fields of the mount table's last line for dir, if that is gofs or GlusterFS; else nil.
-func mountedHere(dir string) (line []string) {
-	table, err := os.ReadFile("/proc/self/mounts")
-	if err != nil {
-		return nil
-	}
-	escaped := utab.Escape(dir)
-	for l := range strings.Lines(string(table)) {
-		f := strings.Fields(l)
-		if len(f) > 3 && f[1] == escaped {
-			line = nil
-			if f[2] == "fuse.gofs" || f[2] == "fuseblk.gofs" || f[2] == "fuse.glusterfs" {
-				line = f
-			}
+// mountedHere returns the mount table's last line for dir, if that is gofs or GlusterFS; else nil.
+func mountedHere(dir string) *utab.Mount {
+	table, _ := os.ReadFile("/proc/self/mounts")
+	for _, m := range slices.Backward(utab.ParseMounts(string(table))) {
+		if m.Dir == dir && slices.Contains([]string{"fuse.gofs", "fuseblk.gofs", "fuse.glusterfs"}, m.Type) {
+			return &m
+		} else if m.Dir == dir {
+			break
 		}
 	}
-	return line
+	return nil
 }

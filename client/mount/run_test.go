@@ -204,8 +204,8 @@ func TestMount(t *testing.T) {
 	if code, stderr := helper(t, "127.0.0.1:/demo", sub, "-o", opts+",subtype=glusterfs"); code != 0 {
 		t.Fatalf("subtype: exit %d: %s", code, stderr)
 	}
-	if line := mountedHere(sub); line == nil || line[2] != "fuse.glusterfs" {
-		t.Errorf("with subtype=glusterfs, the mount table has %q", line)
+	if line := mountedHere(sub); line == nil || line.Type != "fuse.glusterfs" {
+		t.Errorf("with subtype=glusterfs, the mount table has %v", line)
 	}
 	if err := syscall.Unmount(sub, 0); err != nil {
 		t.Errorf("umount: %v", err)

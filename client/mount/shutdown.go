@@ -18,7 +18,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -72,9 +71,9 @@ func resolved(dir string) string {
 // systemd knows it as a network filesystem.
 func localInFstab(dir string) bool {
 	fstab, _ := os.ReadFile("/etc/fstab")
-	for line := range strings.Lines(string(fstab)) {
-		if f := strings.Fields(line); len(f) > 2 && f[0][0] != '#' && filepath.Clean(f[1]) == utab.Escape(dir) {
-			return f[2] != "glusterfs" && (len(f) == 3 || !slices.Contains(strings.Split(f[3], ","), "_netdev"))
+	for _, m := range utab.ParseMounts(string(fstab)) {
+		if m.Dir == dir {
+			return m.Type != "glusterfs" && !slices.Contains(strings.Split(m.Options, ","), "_netdev")
 		}
 	}
 	return false

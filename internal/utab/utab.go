@@ -1,4 +1,4 @@
-// Package utab tells systemd that a mount is a network filesystem.
+// Package utab tells systemd that a mount is a network filesystem, and reads the other tables of mounts.
 //
 // systemd knows network filesystems by a fixed list of types, which does not include gofs, or by the option _netdev.
 // The kernel does not store that option. It lives in libmount's table of userspace options, utab, which this package
@@ -25,7 +25,7 @@ const System Table = "/run/mount/utab"
 // MarkNetwork records _netdev for a mount of source on target, replacing any entry for target. Both must be spelled as
 // in the kernel's mount table. Call it before mounting, so that systemd never sees the mount without the option.
 func (t Table) MarkNetwork(source, target string) error {
-	return t.replace(target, "SRC="+Escape(source)+" TARGET="+Escape(target)+" ROOT=/ OPTS=_netdev\n")
+	return t.replace(target, "SRC="+escape(source)+" TARGET="+escape(target)+" ROOT=/ OPTS=_netdev\n")
 }
 
 // Forget removes the entries for target, if there are any. umount(8) does that itself, but the system call does not.
@@ -48,7 +48,7 @@ func (t Table) replace(target, entry string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	field := "TARGET=" + Escape(target)
+	field := "TARGET=" + escape(target)
 	others := slices.DeleteFunc(slices.Collect(strings.Lines(string(old))), func(line string) bool {
 		return slices.Contains(strings.Split(strings.TrimSuffix(line, "\n"), " "), field)
 	})
@@ -61,7 +61,25 @@ func (t Table) replace(target, entry string) error {
 	return os.Rename(path+".gofs", path)
 }
 
-// Escape returns a path as it is written in utab, fstab and the kernel's mount table.
-func Escape(path string) string {
+// escape returns a path as it is written in utab, fstab and the kernel's mount table.
+func escape(path string) string {
 	return strings.NewReplacer(`\`, `\134`, " ", `\040`, "\t", `\011`, "\n", `\012`).Replace(path)
+}
+
+// A Mount is a line of fstab(5), or of /proc/self/mounts, without its escapes.
+type Mount struct {
+	Source, Dir, Type string
+	Options           string // with commas; "" if the line has none
+}
+
+// ParseMounts returns the lines of such a table. It skips comments, and lines without a type.
+func ParseMounts(table string) (mounts []Mount) {
+	unescape := strings.NewReplacer(`\134`, `\`, `\040`, " ", `\011`, "\t", `\012`, "\n").Replace
+	isBlank := func(r rune) bool { return r == ' ' || r == '\t' || r == '\n' }
+	for line := range strings.Lines(table) {
+		if f := strings.FieldsFunc(line, isBlank); len(f) > 2 && f[0][0] != '#' {
+			mounts = append(mounts, Mount{unescape(f[0]), filepath.Clean(unescape(f[1])), f[2], append(f, "")[3]})
+		}
+	}
+	return mounts
 }

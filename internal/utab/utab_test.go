@@ -2,6 +2,7 @@ package utab
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -28,5 +29,19 @@ func FuzzEntries(f *testing.F) {
 		check(Table(path).MarkNetwork("earlier:/vol", target), 2)
 		check(Table(path).MarkNetwork(source, target), 2)
 		check(Table(path).Forget(target), 1)
+	})
+}
+
+// Whatever a directory is called, it is read as it was written.
+func FuzzParseMounts(f *testing.F) {
+	for _, name := range []string{"mnt", "a b\n\\", `a\040`, "no\u00a0break"} {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		ParseMounts(name)
+		want := Mount{"s1:/vol", filepath.Clean("/" + name), "gofs", ""}
+		if got := ParseMounts("# a b c\n\ns1:/vol\t" + escape(want.Dir) + " gofs\n"); len(got) != 1 || got[0] != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	})
 }

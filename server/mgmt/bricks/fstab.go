@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/gofs/gofs/internal/utab"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -30,11 +29,14 @@ func checkMounted(b *store.Brick) error {
 // tables are in the format of fstab(5).
 func unmountedAbove(path, fstab, mounts string) string {
 	wanted, mounted := mountPoints(fstab), mountPoints(mounts)
+	for _, dir := range wanted {
+		if !slices.Contains(mounted, dir) { // a look at another mount could hang
+			wanted = append(wanted, resolve(dir))
+		}
+	}
 	for _, dir := range []string{path, resolve(path)} {
-		for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-			if slices.Contains(mounted, utab.Escape(resolve(dir))) {
-				break
-			} else if slices.Contains(wanted, utab.Escape(dir)) {
+		for ; dir != filepath.Dir(dir) && !slices.Contains(mounted, resolve(dir)); dir = filepath.Dir(dir) {
+			if slices.Contains(wanted, dir) {
 				return dir
 			}
 		}
@@ -50,11 +52,11 @@ func resolve(path string) string {
 	return filepath.Join(resolve(filepath.Dir(path)), filepath.Base(path))
 }
 
-// mountPoints returns the second column of a table, still escaped. A directory that is bound to itself is no disk.
+// mountPoints returns the directories of a table. One that is bound to itself is no disk.
 func mountPoints(table string) (dirs []string) {
-	for line := range strings.Lines(table) {
-		if f := strings.Fields(line); len(f) > 1 && !strings.HasPrefix(f[0], "#") && f[0] != f[1] {
-			dirs = append(dirs, filepath.Clean(f[1]))
+	for _, m := range utab.ParseMounts(table) {
+		if filepath.Clean(m.Source) != m.Dir && filepath.IsAbs(m.Dir) {
+			dirs = append(dirs, m.Dir)
 		}
 	}
 	return dirs

@@ -10,7 +10,7 @@ func TestUnmountedAbove(t *testing.T) {
 UUID=1 / ext4 defaults 0 1
 /dev/sdb /gofs-a/ xfs nofail 0 0
 /dev/sdc /gofs-b xfs defaults 0 0
-/gofs-b/vol /gofs-b/vol none bind,nosuid 0 0
+/gofs-b/vol/ /gofs-b/vol none bind,nosuid 0 0
 /dev/sdd /gofs\040c xfs defaults 0 0
 `
 	const mounts = "/dev/sdc /gofs-b xfs rw 0 0\n/dev/sde /gofs-a/other xfs rw 0 0\n"
@@ -31,5 +31,8 @@ func TestUnmountedBehindSymlink(t *testing.T) {
 	}
 	if got := unmountedAbove(link+"/vol", "/dev/sdb "+disk+" xfs", ""); got != disk {
 		t.Errorf("got %q, want %q", got, disk)
+	}
+	if got := unmountedAbove(disk+"/vol", "/dev/sdb "+link+" xfs", ""); got != disk {
+		t.Errorf("with the link in fstab: got %q, want %q", got, disk)
 	}
 }

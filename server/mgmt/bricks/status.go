@@ -1,14 +1,12 @@
 package bricks
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/usagefile"
+	"github.com/gofs/gofs/internal/utab"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -161,7 +160,7 @@ func DiskOf(dir string) *mgmt.Disk {
 	disk := &mgmt.Disk{BlockSize: int64(st.Bsize), Total: st.Blocks * size, Free: st.Bfree * size, Inodes: st.Files,
 		FreeInodes: st.Ffree}
 	if m := mountOf(dir); m != nil {
-		disk.Device, disk.FS, disk.Options = unescape(m[0]), m[2], m[3]
+		disk.Device, disk.FS, disk.Options = m.Source, m.Type, m.Options
 	}
 	if disk.FS == "xfs" {
 		disk.InodeSize = xfsInodeSize(dir)
@@ -172,46 +171,22 @@ func DiskOf(dir string) *mgmt.Disk {
 // FilesystemOf names the filesystem that dir is on, or would be on if it existed.
 func FilesystemOf(dir string) (fs mgmt.Filesystem) {
 	if m := mountOf(dir); m != nil {
-		fs.Device, fs.MountPoint = unescape(m[0]), unescape(m[1])
+		fs.Device, fs.MountPoint = m.Source, m.Dir
 	}
 	return fs
 }
 
-// mountOf returns the line of /proc/self/mounts that covers dir, as at least four fields, or nil.
-func mountOf(dir string) (found []string) {
-	f, err := os.Open("/proc/self/mounts")
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
+// mountOf returns the mount that covers dir, or nil.
+func mountOf(dir string) (found *utab.Mount) {
+	table, _ := os.ReadFile("/proc/self/mounts")
 	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
 		dir = filepath.Join(parent, filepath.Base(dir))
 	}
-	longest := 0
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		fields := strings.Fields(lines.Text())
-		if len(fields) < 4 {
-			continue
-		}
-		if at := unescape(fields[1]); len(at) >= longest && (dir == at || at == "/" || strings.HasPrefix(dir, at+"/")) {
-			longest, found = len(at), fields
+	for _, m := range utab.ParseMounts(string(table)) {
+		covers := dir == m.Dir || m.Dir == "/" || strings.HasPrefix(dir, m.Dir+"/")
+		if covers && (found == nil || len(m.Dir) >= len(found.Dir)) {
+			found = &m
 		}
 	}
 	return found
-}
-
-// unescape undoes the octal escapes of blanks in /proc/self/mounts.
-func unescape(s string) string {
-	var b strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+3 < len(s) {
-			if n, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
-				b.WriteByte(byte(n))
-				i += 3
-				continue
-			}
-		}
-		b.WriteByte(s[i])
-	}
-	return b.String()
 }

@@ -14,9 +14,3 @@ func TestEnough(t *testing.T) {
 		}
 	}
 }
-
-func TestUnescape(t *testing.T) {
-	if got := unescape(`/a\040b\134c\x`); got != `/a b\c\x` {
-		t.Errorf("unescape = %q", got)
-	}
-}
