@@ -96,6 +96,7 @@ const (
 	// come back, or another process take the mount over.
 	Grace = 5 * time.Second
 	// MaxGrace bounds what a client may ask for, and so how long a dead one keeps others from what it has locked.
+	// A mount that is being upgraded gets that much.
 	MaxGrace = 30 * time.Second
 	// Outage is the default for how long a client pauses its programs. It is GlusterFS's default ping timeout.
 	Outage = 42 * time.Second

@@ -493,6 +493,10 @@ func (c *client) Forget(_ context.Context, q *fop.ForgetReq) (*fop.Empty, error)
 
 // Disconnect sets what the brick is to do when Close ends the connection.
 func (c *client) Disconnect(_ context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
-	c.followed.Store(q.Programs == fop.KeepProgramLocks)
+	followed := q.Programs == fop.KeepProgramLocks
+	c.followed.Store(followed)
+	if s := c.cur.Load(); followed && s != nil {
+		s.postStatus(&wire.Status{Leaving: true})
+	}
 	return &fop.Empty{}, nil
 }

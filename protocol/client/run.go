@@ -145,9 +145,13 @@ func (c *client) serve(ctx context.Context, s *session) error {
 	wg.Go(s.read)
 	wg.Go(s.watch)
 	stop := context.AfterFunc(ctx, func() {
-		if c.hello.Grace > 0 && !c.followed.Load() { // or the brick would keep files and locks for a while
+		if c.hello.Grace > 0 {
+			last := wire.KindBye // or the brick would keep files and locks for a while
+			if c.followed.Load() {
+				last = wire.KindPing // which only waits until the announcement of the successor has been sent
+			}
 			s.conn.SetWriteDeadline(time.Now().Add(time.Second))
-			s.w.SendNow(wire.Header{Kind: wire.KindBye}, c.pool.Get(wire.HeaderSize))
+			s.w.SendNow(wire.Header{Kind: last}, c.pool.Get(wire.HeaderSize))
 		}
 		s.conn.Close()
 	})

@@ -26,19 +26,20 @@ const maxIdle = 32
 
 // conn is one connection.
 type conn struct {
-	s      *Server
-	id     uint64
-	nc     net.Conn
-	from   Origin
-	top    xlator.Xlator // the brick as this client may use it
-	r      *wire.Reader
-	w      *wire.Writer
-	hello  *wire.Hello
-	since  time.Time
-	gone   chan struct{} // cleaned up
-	locked atomic.Bool   // the client has asked for a program's lock
-	final  atomic.Bool   // the client is not expected to come again, or may not
-	mode   atomic.Uint32 // the wire.Mode that it last reported
+	s       *Server
+	id      uint64
+	nc      net.Conn
+	from    Origin
+	top     xlator.Xlator // the brick as this client may use it
+	r       *wire.Reader
+	w       *wire.Writer
+	hello   *wire.Hello
+	since   time.Time
+	gone    chan struct{} // cleaned up
+	locked  atomic.Bool   // the client has asked for a program's lock
+	final   atomic.Bool   // the client is not expected to come again, or may not
+	leaving atomic.Bool   // its process has announced a successor
+	mode    atomic.Uint32 // the wire.Mode that it last reported
 
 	graph    xlator.Xlator // what top is a view of: the live brick, or a snapshot
 	paused   atomic.Uint64 // the last round of Server.Pause that it has obeyed
@@ -199,13 +200,17 @@ func (c *conn) noteStatus(msg *xlator.Buf) error {
 		return nil
 	}
 	s, err := wire.Statuses.Parse(msg.B)
-	if err == nil && s.Paused != 0 {
+	switch {
+	case err != nil:
+	case s.Leaving:
+		c.leaving.Store(true)
+	case s.Paused != 0:
 		c.paused.Store(s.Paused)
 		select {
 		case c.reported <- struct{}{}:
 		default:
 		}
-	} else if err == nil {
+	default:
 		c.mode.Store(uint32(s.Mode))
 	}
 	return err

@@ -29,6 +29,9 @@ func graceOf(c *conn) time.Duration {
 	if len(c.hello.ClientID) == 0 || c.hello.Snapshot != 0 {
 		return 0
 	}
+	if c.leaving.Load() { // a new binary may take long to start, and is known to come
+		return timeouts.MaxGrace
+	}
 	return min(time.Duration(c.hello.Grace)*time.Second, timeouts.MaxGrace)
 }
 

@@ -52,6 +52,9 @@ type Status struct {
 	Mode Mode
 	// Paused is the Callback of the xlator.Pause event that the mount has obeyed. The report then has no Mode.
 	Paused uint64
+	// Leaving says that the process is about to leave the mount to its successor, and asks for the longest grace
+	// period. The report then has no Mode.
+	Leaving bool
 }
 
 // Mode says whether a mount's close and namespace operations wait for the bricks. Zero means that it is not known.
@@ -111,6 +114,7 @@ func helloReply(m *message, h *HelloReply) {
 func status(m *message, s *Status) {
 	number(m, 1, &s.Mode)
 	number(m, 2, &s.Paused)
+	m.flag(3, &s.Leaving)
 }
 
 func event(m *message, e *xlator.Event) {

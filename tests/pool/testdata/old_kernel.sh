@@ -93,7 +93,7 @@ keep_busy() {
 }
 
 echo "$SECONDS s: calls are in progress during upgrades"
-attach 'outage-timeout=120,xlator-option=v-client-*.grace=30' # a process can take 10 s to start here
+attach outage-timeout=120 # a process can take 10 s to start here
 exec 9>/run/mnt/lock
 flock 9
 flock /run/mnt/lock true 9>&- &
