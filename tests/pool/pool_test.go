@@ -6,7 +6,6 @@
 package pool
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,6 +42,8 @@ type pool struct {
 	nodes []*node
 	mnt   string // mount point of the client, once mounted
 	open  bool   // auth.allow lets the client in
+	// program is the binary of the machines that join from now on.
+	program string
 	// artifacts is a directory for what is left of a test that fails.
 	artifacts string
 }
@@ -56,7 +57,7 @@ type node struct {
 	daemon  *exec.Cmd
 	env     []string // of the daemon, besides this process's
 	flags   []string // of the daemon
-	program string   // of the daemon; "": the one under test
+	program string   // of the daemon
 	frozen  bool
 }
 
@@ -87,7 +88,7 @@ func newPoolIn(t *testing.T, in network, n int) *pool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &pool{t: t, net: in, dir: dir, artifacts: t.ArtifactDir(),
+	p := &pool{t: t, net: in, dir: dir, program: gofs, artifacts: t.ArtifactDir(),
 		name: fmt.Sprintf("gofs%d-%d", os.Getpid(), pools.Add(1))}
 	t.Cleanup(p.remove)
 	p.sh("ip netns add %s-sw && ip -n %[1]s-sw link add sw0 type bridge && ip -n %[1]s-sw link set sw0 up", p.name)
@@ -104,7 +105,8 @@ func newPoolIn(t *testing.T, in network, n int) *pool {
 // join makes a namespace with an address on the bridge.
 func (p *pool) join(number int) *node {
 	p.t.Helper()
-	n := &node{p: p, number: number, addr: fmt.Sprintf(p.net.addr, number), ns: fmt.Sprintf("%s-%d", p.name, number)}
+	n := &node{p: p, number: number, addr: fmt.Sprintf(p.net.addr, number), ns: fmt.Sprintf("%s-%d", p.name, number),
+		program: p.program}
 	p.sh("ip netns add %[1]s && ip -n %[1]s link set lo up && ip -n %[1]s link add eth0 type veth peer name v%[2]d "+
 		"netns %[3]s-sw && ip -n %[3]s-sw link set v%[2]d master sw0 up && ip -n %[1]s addr add %[4]s%[5]s dev eth0 "+
 		"&& ip -n %[1]s link set eth0 up",
@@ -208,7 +210,7 @@ func (n *node) begin() {
 	if n.p.net.all {
 		address = ""
 	}
-	command := gofsd.Command(cmp.Or(n.program, gofs), n.path(""), address, n.flags...)
+	command := gofsd.Command(n.program, n.path(""), address, n.flags...)
 	n.daemon = in(context.Background(), n.ns, command.Args...)
 	n.daemon.Env = append(os.Environ(), n.env...)
 	n.daemon.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

@@ -68,6 +68,8 @@ func hazards() []*hazard {
 		{"freeze-client", hitsClient, keepsData, long, (*trial).freezeClient},
 		{"kill-mount", hitsClient, keepsData, 0, (*trial).killMount},
 		{"crash-client", hitsClient, keepsData, short, (*trial).crashClient},
+		{"upgrade-mount", hitsClient, answersLate, 0, (*trial).upgradeMount},
+		{"upgrade", hitsPool, keepsData, 0, (*trial).upgrade},
 		{"stranger", hitsPool, keepsData, short, (*trial).stranger},
 		{"snapshot", hitsPool, keepsData, 0, (*trial).takeSnapshot},
 		{"grow", hitsPool, keepsData, short, (*trial).grow},
@@ -245,10 +247,10 @@ func (t *trial) freezeClient(i int) func() {
 
 // killMount kills the process that serves the mount. It is the one whose parent, the supervisor, is gofs too.
 func (t *trial) killMount(i int) func() {
-	t.sh(`is_gofs() { test /proc/$1/exe -ef %s; }
+	t.sh(`is_gofs() { grep -qsxzF %s /proc/$1/cmdline; }
 		for pid in $(ip netns pids %s); do
 			is_gofs $pid && is_gofs $(ps -o ppid= -p $pid) && kill -9 $pid && exit
-		done`, gofs, t.clients[i].ns)
+		done`, t.program, t.clients[i].ns)
 	return nil
 }
 
@@ -280,7 +282,7 @@ func (t *trial) stranger(int) func() {
 func (t *trial) command(words ...string) (string, bool) {
 	out, _, err := t.healthy().try(words...)
 	t.note("gofs %s: %v: %s", strings.Join(words, " "), err, out)
-	if err != nil && len(t.episode.servers()) == 0 && !t.grown {
+	if err != nil && t.episode.outages() == 0 && !t.grown {
 		t.broke(contained, "", "a command has failed although all servers are well")
 	}
 	return out, err == nil
@@ -298,7 +300,7 @@ func (t *trial) healthy() *node {
 // keepMoving moves a brick of a healthy server from one directory to the next, so that the other fault meets any step
 // of that. The last move may go on after the end.
 func (t *trial) keepMoving(int) func() {
-	n, alone := t.healthy(), len(t.episode.servers()) == 0
+	n, alone := t.healthy(), t.episode.outages() == 0
 	ctx, cancel := context.WithCancel(t.t.Context())
 	var wg sync.WaitGroup
 	var failure string

@@ -41,6 +41,11 @@ var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
+// causes reports whether the plan has the hazard of that name.
+func (p plan) causes(name string) bool {
+	return slices.ContainsFunc(p.episodes, func(e episode) bool { return e.causes(name) })
+}
+
 // blockSize returns how many bytes of a block the images use. With "relay" that is enough for a relayed write.
 func (p plan) blockSize() int {
 	if p.has("relay") {
@@ -86,16 +91,29 @@ func (e episode) servers() (hit []int) {
 	return hit
 }
 
+func (e episode) causes(name string) bool {
+	return slices.ContainsFunc(e.faults, func(f fault) bool { return f.name == name })
+}
+
+// outages returns how many servers can be out of service at once. An upgrade takes each in turn, and cannot know that
+// another is about to fail.
+func (e episode) outages() int {
+	if e.causes("upgrade") {
+		return len(e.servers()) + 1
+	}
+	return len(e.servers())
+}
+
 // exceeds reports whether the episode has a fault with this effect while another server has a fault too. That is more
 // than the volume's redundancy covers.
 func (e episode) exceeds(with effect) bool {
-	return len(e.servers()) > 1 && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
+	return e.outages() > 1 && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
 }
 
 // spares reports whether the episode leaves a client with all that it needs to go on working without an error.
 func (e episode) spares(client int) bool {
-	return len(e.servers()) <= 1 && !slices.ContainsFunc(e.faults, func(f fault) bool {
-		return f.hits == hitsClient && f.target == client
+	return e.outages() <= 1 && !slices.ContainsFunc(e.faults, func(f fault) bool {
+		return f.hits == hitsClient && f.target == client && f.effect > answersLate
 	})
 }
 
@@ -148,7 +166,7 @@ func drawPlan(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 0))
 	for splits := r.IntN(6) == 0; ; {
 		text := drawCandidate(r, splits)
-		if p, _ := parsePlan(text); p.splits() == splits && p.checkSplit() == nil {
+		if p, _ := parsePlan(text); p.causes("split") == splits && p.checkSplit() == nil {
 			return text
 		}
 	}

@@ -16,11 +16,12 @@ import (
 )
 
 // harmless are the findings that are right about a trial's pool at the best of times.
-var harmless = []string{"brick-exposed", "same-node", "conflict-files", "rot-repaired", "state-disk-full"}
+var harmless = []string{"brick-exposed", "same-node", "conflict-files", "rot-repaired", "state-disk-full",
+	"feature-level", "versions"}
 
 // scrub does not wait for the monthly scrub after an episode with rot, since programs read only some of the copies.
 func (t *trial) scrub() {
-	if t.destroyed || !slices.ContainsFunc(t.episode.faults, func(f fault) bool { return f.name == "rot" }) {
+	if t.destroyed || !t.episode.causes("rot") {
 		return
 	}
 	var left []byte

@@ -21,13 +21,9 @@ const (
 
 func isSplit(f fault) bool { return f.name == "split" }
 
-func (p plan) splits() bool {
-	return slices.ContainsFunc(p.episodes, func(e episode) bool { return slices.ContainsFunc(e.faults, isSplit) })
-}
-
 // checkSplit refuses a plan with a split and something that needs manual bricks, snapshots, or the new servers.
 func (p plan) checkSplit() error {
-	if !p.splits() {
+	if !p.causes("split") {
 		return nil
 	}
 	if volumeKinds[p.kind].usable == 0 || p.sets > 1 || p.has("secondary") || p.has("auto-repair") {
@@ -56,7 +52,7 @@ func (p plan) ballast() (paths []string) {
 	if p.kind == "replica3" { // its sets shrink the most
 		percent = 33
 	}
-	for i := 0; p.splits() && i*ballastSize < p.sizeOn(3)<<20*percent/100; i++ {
+	for i := 0; p.causes("split") && i*ballastSize < p.sizeOn(3)<<20*percent/100; i++ {
 		paths = append(paths, fmt.Sprint("/ballast", i))
 	}
 	return paths

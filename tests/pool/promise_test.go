@@ -58,6 +58,11 @@ func TestPromisesOfAutoRepair(t *testing.T) {
 	runTrial(t, "arbiter write-back auto-repair: snapshot around lost-disk 1 around freeze-client 1")
 }
 
+// The second episode goes back to the first release.
+func TestPromisesOfUpgrades(t *testing.T) {
+	runTrial(t, "arbiter write-back: upgrade + upgrade-mount 0 + kill-mount 1, upgrade + power 1 + upgrade-mount 1")
+}
+
 func TestPromisesOfSplit(t *testing.T) {
 	tier.All(t)
 	runTrial(t, "replica3 write-back: split + power 0 + kill-bricks 1 + cut-client 1")
@@ -92,6 +97,7 @@ type trial struct {
 	spares    []*node // servers for automatic repairs and splits
 	outsider  *node   // a machine that was never invited
 	secondary *site   // nil unless the plan has one
+	releases  releases
 
 	episode   episode // the current or last one
 	sets      int     // how many have been given names
@@ -131,8 +137,10 @@ func runTrial(test *testing.T, text string) {
 	if err != nil {
 		test.Fatal(err)
 	}
-	t := &trial{pool: newPool(test, 3), plan: plan, reported: map[promise]int{}}
+	t := &trial{pool: newPool(test, 0), plan: plan, reported: map[promise]int{}}
 	test.Cleanup(t.tearDown)
+	t.prepareUpgrades()
+	t.startServers()
 	t.createVolume()
 	t.startClients()
 	t.expectRelaying()
@@ -141,6 +149,7 @@ func runTrial(test *testing.T, text string) {
 		t.noteRelaying()
 		t.scrub()
 		t.repair()
+		t.finishUpgrade()
 		t.finishSplit()
 		t.resume()
 	}
@@ -158,13 +167,25 @@ func (t *trial) newSet() (bricks []string) {
 	return bricks
 }
 
-func (t *trial) createVolume() {
-	for _, n := range t.nodes {
-		t.formatDisk(n)
+func (t *trial) startServers() {
+	for i := range hitsServer.count() {
+		t.nodes = append(t.nodes, t.startServer(i+1))
 	}
 	t.probeAll()
+}
+
+// startServer starts a machine with an empty disk.
+func (t *trial) startServer(number int) *node {
+	n := t.join(number)
+	t.sh("mkdir -p %s", n.path("bricks"))
+	t.formatDisk(n)
+	n.start()
+	return n
+}
+
+func (t *trial) createVolume() {
 	first := t.nodes[0]
-	if t.plan.splits() {
+	if t.plan.causes("split") {
 		t.createBySize()
 	} else {
 		t.createFromBricks()
@@ -198,10 +219,7 @@ func (t *trial) createFromBricks() {
 
 // addSpare adds a server with a device of that size, which no fault hits.
 func (t *trial) addSpare(size string) {
-	n := t.join(5 + len(t.spares))
-	t.sh("mkdir -p %s", n.path("bricks"))
-	t.formatDisk(n)
-	n.start()
+	n := t.startServer(5 + len(t.spares))
 	t.spares = append(t.spares, n)
 	t.nodes[0].must("peer", "probe", n.addr)
 	n.addDevice("bricks", "size", size)
@@ -290,8 +308,9 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 		options += ",sync-page=yes"
 	}
 	t.eventually(patience, func() string {
-		out, err := in(t.t.Context(), c.ns, gofs, "mount", "-o", fmt.Sprintf(
-			"log-file=%s,credential=%s,write-back=%s%s", c.path("log/mount.log"), c.path("credential"), mode, options),
+		out, err := in(t.t.Context(), c.ns, c.program, "mount", "-o", fmt.Sprintf(
+			"log-file=%s,credential=%s,run-dir=%s,write-back=%s%s", c.path("log/mount.log"), c.path("credential"),
+			c.path("run"), mode, options),
 			fmt.Sprintf("%s,%s,%s:/%s", t.nodes[0].addr, t.nodes[1].addr, t.nodes[2].addr, source),
 			c.mountPoint()).CombinedOutput()
 		if err != nil {

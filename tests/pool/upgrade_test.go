@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/tests/gofsd"
-	"github.com/gofs/gofs/tests/tier"
 )
 
 var earlier = flag.String("earlier", "", "the previous release, for TestPreviousRelease; see make upgrade-test")
@@ -41,11 +41,11 @@ func newUpgrading(t *testing.T, release string) *upgrading {
 }
 
 // release builds a future release, whose levels are given relative to the newest one of today.
-func (u *upgrading) release(version string, oldest, newest feature.Level) string {
-	path := filepath.Join(u.dir, "gofs-"+version)
+func (p *pool) release(version string, oldest, newest feature.Level) string {
+	path := filepath.Join(p.dir, "gofs-"+version)
 	levels := fmt.Sprintf("%v-%v", feature.Newest+oldest, feature.Newest+newest)
 	if err := gofsd.BuildRelease(path, version, levels); err != nil {
-		u.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	return path
 }
@@ -212,7 +212,6 @@ func TestForcedUpgrade(t *testing.T) {
 
 // A mount keeps its files whatever has become of its binary, and is handed over only to one that can serve it.
 func TestMountWithWrongBinary(t *testing.T) {
-	tier.All(t)
 	u := newUpgrading(t, gofs)
 	next, afterNext := u.release("next", 0, 1), u.release("after-next", 1, 2)
 	log, processes := u.dir+"/mnt.log", fmt.Sprintf("'^%s mount '", u.client.program)
@@ -243,9 +242,25 @@ func TestMountWithWrongBinary(t *testing.T) {
 	u.sh("date >>%s/file && sync %[1]s/file", u.mnt)
 }
 
+// A new binary that takes longer to start than the usual grace period does not cost programs their locks.
+func TestUpgradeToSlowBinary(t *testing.T) {
+	u := newUpgrading(t, gofs)
+	other := u.dir + "/other"
+	if out, err := u.mountAt(other, ""); err != nil {
+		t.Fatalf("mount: %v\n%s", err, out)
+	}
+	defer u.sh("umount -l %s", other)
+	u.sh(`printf '#!/bin/sh\ntest $1 = mount && sleep %d\nexec %s "$@"\n' >%s/slow && chmod +x %[3]s/slow`,
+		int(timeouts.Grace.Seconds())+3, gofs, u.dir)
+	u.put(u.dir+"/slow", u.client)
+	u.sh(`exec 9>%s/lock && flock 9 || exit
+		flock %s/lock touch %s/taken 9>&- &
+		%s --gofsd-sock=%s client upgrade %[1]s 9>&- && date >&9 && ! test -e %[3]s/taken && flock -u 9 && wait $!`,
+		u.mnt, other, u.dir, gofs, gofsd.Socket(u.client.path("")))
+}
+
 // "pool restart" stops no brick for a binary that could not start it again.
 func TestRestartWithWrongBinary(t *testing.T) {
-	tier.All(t)
 	u := newUpgrading(t, gofs)
 	afterNext := u.release("after-next", 1, 2)
 	for _, n := range u.nodes {
@@ -257,7 +272,6 @@ func TestRestartWithWrongBinary(t *testing.T) {
 
 // A gateway outlives "pool restart". One without clients is no obstacle to a raise, so it has to make way by itself.
 func TestUpgradeOfIdleGateway(t *testing.T) {
-	tier.All(t)
 	u := newUpgrading(t, gofs)
 	next, s1 := u.release("next", 0, 1), u.nodes[0]
 	gatewayRuns := func(release string) {

@@ -218,7 +218,7 @@ func TestImpostor(t *testing.T) {
 	p.sh("umount %s", p.mnt)
 	first.kill()
 
-	impostor := &node{p: p, number: 9, ns: first.ns, addr: first.addr}
+	impostor := &node{p: p, number: 9, ns: first.ns, addr: first.addr, program: gofs}
 	impostor.start()
 	t.Cleanup(impostor.end)
 	impostor.must("volume", "create", "v", first.addr+":"+impostor.path("bricks/v"), "force")
