@@ -189,7 +189,7 @@ func (s *Supervisor) Started(ctx context.Context, path string) error {
 		// Anew each time: a supervision that was ending when the brick was wanted again has left it to another one.
 		k := s.of(path)
 		if k == nil {
-			return fmt.Errorf("brick %s is not configured to run", path)
+			return fmt.Errorf("the daemon does not run brick %s at the moment; it may be restarting", path)
 		}
 		now, changed := k.now()
 		if now.Online {
