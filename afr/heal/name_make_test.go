@@ -283,8 +283,8 @@ func TestNewCopyDoesNotOutvoteTheArbiter(t *testing.T) {
 	for _, next := range []fop.GFID{fop.RootGFID, g, fop.RootGFID, g} {
 		ok[healing.Outcome](t)(r.healer.Inode(ctx, next))
 	}
-	if got, _ := os.ReadFile(r.dirs[1] + "/f"); string(got) == "old" {
-		t.Error("the stale copy was taken for a good one")
+	if got, err := os.ReadFile(r.dirs[1] + "/f"); err == nil {
+		t.Errorf("the stale copy has got a majority, with %q", got)
 	}
 }
 

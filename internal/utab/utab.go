@@ -74,7 +74,7 @@ type Mount struct {
 
 // ParseMounts returns the lines of such a table. It skips comments, and lines without a type.
 func ParseMounts(table string) (mounts []Mount) {
-	unescape := strings.NewReplacer(`\134`, `\`, `\040`, " ", `\011`, "\t", `\012`, "\n").Replace
+	unescape := strings.NewReplacer(`\134`, `\`, `\040`, " ", `\011`, "\t", `\012`, "\n", `\043`, "#").Replace
 	isBlank := func(r rune) bool { return r == ' ' || r == '\t' || r == '\n' }
 	for line := range strings.Lines(table) {
 		if f := strings.FieldsFunc(line, isBlank); len(f) > 2 && f[0][0] != '#' {

@@ -20,6 +20,7 @@ import (
 type reclaimable struct {
 	id      uint64 // of the connection
 	handles []*handle
+	until   time.Time // the grace period ends no earlier
 	timer   *time.Timer
 	ended   bool // guarded by Server.mu
 }
@@ -48,7 +49,7 @@ func (s *Server) startGrace(c *conn, handles map[uint64]*handle) bool {
 		return false
 	}
 	key := string(c.hello.ClientID)
-	r := &reclaimable{id: c.id}
+	r := &reclaimable{id: c.id, until: time.Now().Add(grace)}
 	if old := s.reclaimable[key]; old != nil { // this connection was lost before the last one's grace period ended
 		old.ended = true
 		old.timer.Stop()
@@ -66,7 +67,7 @@ func (s *Server) startGrace(c *conn, handles map[uint64]*handle) bool {
 func (s *Server) reclaim(c *conn) {
 	if r := s.reclaimable[string(c.hello.ClientID)]; r != nil {
 		c.id = r.id
-		r.timer.Reset(graceOf(c))
+		r.timer.Reset(max(graceOf(c), time.Until(r.until)))
 	}
 }
 

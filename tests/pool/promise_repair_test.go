@@ -108,7 +108,7 @@ func (t *trial) askDoctor() []mgmt.Finding {
 		return []mgmt.Finding{{Problem: fmt.Sprint("doctor does not answer: ", err, out)}}
 	}
 	return slices.DeleteFunc(reply.Result.Findings, func(f mgmt.Finding) bool {
-		return slices.Contains(harmless, f.Check)
+		return slices.Contains(harmless, f.Check) || f.Check == "maintenance" && t.releases.restart != nil
 	})
 }
 

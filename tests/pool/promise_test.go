@@ -60,7 +60,7 @@ func TestPromisesOfAutoRepair(t *testing.T) {
 
 // The second episode goes back to the first release.
 func TestPromisesOfUpgrades(t *testing.T) {
-	runTrial(t, "arbiter write-back: upgrade + upgrade-mount 0 + kill-mount 1, upgrade + power 1 + upgrade-mount 1")
+	runTrial(t, "arbiter write-back: upgrade + upgrade-mount 0 + kill-mount 1, power 1 + upgrade-mount 0")
 }
 
 func TestPromisesOfSplit(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/gofs/gofs/internal/utab"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -29,9 +30,9 @@ func checkMounted(b *store.Brick) error {
 // tables are in the format of fstab(5).
 func unmountedAbove(path, fstab, mounts string) string {
 	wanted, mounted := mountPoints(fstab), mountPoints(mounts)
-	for _, dir := range wanted {
-		if !slices.Contains(mounted, dir) { // a look at another mount could hang
-			wanted = append(wanted, resolve(dir))
+	for _, m := range utab.ParseMounts(fstab) {
+		if isDisk(m) && !slices.Contains(mounted, m.Dir) { // a look at any other mount could hang
+			wanted = append(wanted, resolve(m.Dir))
 		}
 	}
 	for _, dir := range []string{path, resolve(path)} {
@@ -60,4 +61,9 @@ func mountPoints(table string) (dirs []string) {
 		}
 	}
 	return dirs
+}
+
+// isDisk reports whether a line of fstab names a block device, by its path or by a tag such as UUID=.
+func isDisk(m utab.Mount) bool {
+	return strings.HasPrefix(m.Source, "/dev/") || strings.Contains(m.Source, "=")
 }
