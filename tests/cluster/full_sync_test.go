@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -80,6 +81,22 @@ func (m *mounted) syncer() func() error {
 	return func() error { return errors.Join(unix.Syncfs(int(top.Fd())), top.Close()) }
 }
 
+// unmountUndisturbed is umount(2) with all signals blocked. After the outage timeout any signal ends the wait
+// (docs/durability.md), and a test's threads get SIGCHLD and SIGURG at any time.
+func (m *mounted) unmountUndisturbed() error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var all, before unix.Sigset_t
+	for i := range all.Val {
+		all.Val[i]--
+	}
+	if err := unix.PthreadSigmask(unix.SIG_SETMASK, &all, &before); err != nil {
+		return err
+	}
+	defer unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil)
+	return syscall.Unmount(m.dir, 0)
+}
+
 // loopDevice returns the block device of a mount with full sync.
 func (m *mounted) loopDevice() string {
 	return "/dev/" + strings.TrimSpace(m.c.sh("basename $(realpath /sys/dev/block/$(mountpoint -d %s))", m.dir))
@@ -93,7 +110,7 @@ func TestFullSyncWaitsThroughOutage(t *testing.T) {
 		c := start(t, arbiter)
 		for _, how := range []string{"syncfs", "umount"} {
 			m := c.mountWithFullSync(options + ",outage-timeout=1")
-			fullSync := func() error { return syscall.Unmount(m.dir, 0) }
+			fullSync := m.unmountUndisturbed
 			if how == "syncfs" {
 				fullSync = m.syncer()
 			}
