@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"syscall"
@@ -43,11 +44,18 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 	c.waitOnline()
 	c.sh("test -e %s/a/x && test -e %s/a/x", c.bricks[1], c.bricks[2])
 
+	// A mount begins with any quorum, and the two bricks that lack the rename would rightly abort it.
 	m = c.mount("")
+	c.waitFor(time.Minute, func() error {
+		if log, _ := os.ReadFile(c.dir + "/log/m1.log"); bytes.Count(log, []byte("connected to the brick")) < 3 {
+			return errors.New("the mount lacks a brick")
+		}
+		return nil
+	})
 	if text, err := os.ReadFile(m.path("b/y")); string(text) != "text\n" {
 		t.Errorf("the new name has %q, %v", text, err)
 	}
-	for _, b := range c.bricks { // one that the mount has connected to late catches up when it is next asked
+	for _, b := range c.bricks {
 		c.waitFor(time.Minute, func() error {
 			return errors.Join(os.Chmod(m.path("b"), 0o755), syscall.Access(b+"/b/y", 0))
 		})
