@@ -376,6 +376,8 @@ type BlameAsk struct {
 	Sample int `json:"sample,omitempty"`
 	// Any says that one inode is enough of an answer.
 	Any bool `json:"any,omitempty"`
+	// OnlyProbe asks for an empty report, once the brick's disk has passed a health check.
+	OnlyProbe bool `json:"onlyProbe,omitempty"`
 }
 
 // BlameReport lists these inodes.

@@ -29,6 +29,9 @@ const (
 
 // blame lists the inodes for which this brick blames one of q's bricks.
 func (b *process) blame(ctx context.Context, q *mgmt.BlameAsk) (*mgmt.BlameReport, error) {
+	if q.OnlyProbe {
+		return &mgmt.BlameReport{}, posix.CheckDisk(b.stack.Posix)
+	}
 	if why := b.whyQuarantined(); why != "" {
 		return nil, mgmt.Errorf("The brick cannot determine its pending heals: %s", why)
 	}

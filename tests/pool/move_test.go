@@ -224,6 +224,30 @@ func TestMoveSurvivesFaults(t *testing.T) {
 	m.first.holdsEqualCopies("vol")
 }
 
+// The brick on the hung disk still counts as online.
+func TestMoveWaitsForHungDisk(t *testing.T) {
+	p := newPool(t, 3)
+	hung, n := p.nodes[0], p.nodes[1]
+	hung.ownDisk("300m")
+	p.probeAll()
+	p.create("vol")
+	n.do("volume set vol storage.health-check-interval 3600")
+	n.do("peer maintenance %s on force", p.nodes[2].addr)
+	var moving sync.WaitGroup
+	defer moving.Wait()
+	moving.Go(func() {
+		at := n.addr + ":" + n.path("bricks/vol")
+		if out, err := n.replaceBrick(t.Context(), at, at+"2"); err != nil {
+			t.Errorf("%v: %s", err, out)
+		}
+	})
+	n.prints("pool plan", "is in maintenance")
+	p.sh("fsfreeze -f %s", hung.path("bricks"))
+	defer p.sh("fsfreeze -u %s", hung.path("bricks"))
+	n.do("peer maintenance %s off", p.nodes[2].addr)
+	n.prints("pool plan", hung.addr+".* its disk does not answer")
+}
+
 func TestUnfinishedMoveLeavesNothing(t *testing.T) {
 	m := newWaitingMove(t)
 	endsWith := func(says string) {

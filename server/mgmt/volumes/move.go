@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -190,7 +191,28 @@ func (vs *Volumes) whyNotNow(ctx context.Context, v *store.Volume, m *store.Move
 	} else if len(others) == 0 {
 		return ""
 	}
-	return vs.whyIndispensable(ctx, only(v, v.SetOf(i)...), i%v.Replica)
+	set := only(v, v.SetOf(i)...)
+	silent := vs.silentDisk(ctx, set, others) // first, since it takes time, and the marks have to be recent
+	if why := vs.whyIndispensable(ctx, set, i%v.Replica); why != "" || silent == "" {
+		return why
+	}
+	return "brick " + silent + " of its set is online, but its disk does not answer"
+}
+
+// silentDisk returns one of some bricks whose disk does not pass a health check now, or "". A brick takes up to a
+// minute to notice that by itself. Clients are waiting for it meanwhile, and could not reclaim their locks from a
+// brick that restarts (TestMoveWaitsForHungDisk).
+func (vs *Volumes) silentDisk(ctx context.Context, set *store.Volume, some []store.Brick) string {
+	ctx, cancel := context.WithTimeout(ctx, timeouts.Ping)
+	defer cancel()
+	for _, b := range some { // by name, since a node answers for all its bricks together
+		for _, a := range ask(ctx, vs, set, b.Name(), mgmt.AskBlame, &mgmt.BlameAsk{OnlyProbe: true}) {
+			if !a.Online || a.Err != nil {
+				return b.Name()
+			}
+		}
+	}
+	return ""
 }
 
 // whyIndispensable says why the other bricks of a set cannot serve without brick i, or returns "".
