@@ -47,7 +47,8 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 	// A mount begins with any quorum, and the two bricks that lack the rename would rightly abort it.
 	m = c.mount("")
 	c.waitFor(time.Minute, func() error {
-		if log, _ := os.ReadFile(c.dir + "/log/m1.log"); bytes.Count(log, []byte("connected to the brick")) < 3 {
+		log, _ := os.ReadFile(c.dir + "/log/m1.log")
+		if bytes.Count(log, []byte(`"connected to the brick"`)) < 3 {
 			return errors.New("the mount lacks a brick")
 		}
 		return nil
