@@ -137,3 +137,38 @@ func TestRelievedDirectoryKeepsItsSubdirectories(t *testing.T) {
 		t.Errorf("%d of %d names are listed", len(got), len(want))
 	}
 }
+
+// A setAtLimit has reached its size limit if full is set.
+type setAtLimit struct {
+	xlator.Xlator
+	full bool
+}
+
+func (s setAtLimit) Statfs(context.Context, *fop.StatfsReq) (*fop.StatfsReply, error) {
+	if s.full {
+		return &fop.StatfsReply{Frsize: 4096, Blocks: 10000}, nil
+	}
+	return &fop.StatfsReply{Frsize: 4096, Blocks: 10000, Bfree: 5000, Bavail: 5000}, nil
+}
+
+func (s setAtLimit) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	if s.full && !q.SpaceElsewhere {
+		return nil, syscall.EDQUOT
+	}
+	return s.Xlator.Mkdir(ctx, q)
+}
+
+// A split can fill a new set while the volume has space. Only a full volume refuses a directory.
+func TestMkdirOnFullSet(t *testing.T) {
+	for otherIsFull, want := range map[bool]syscall.Errno{false: 0, true: syscall.EDQUOT} {
+		subs := newSubs(t, 2)
+		d := newDHT(t, []xlator.Xlator{setAtLimit{subs[0], true}, setAtLimit{subs[1], otherIsFull}})
+		for i := range 20 { // some hash to each
+			_, err := d.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: fmt.Sprint(i),
+				GFID: fop.NewGFID()})
+			if fop.Errno(err) != want {
+				t.Fatalf("with the other set full %v: %v", otherIsFull, err)
+			}
+		}
+	}
+}

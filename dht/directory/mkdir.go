@@ -18,8 +18,10 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	for i := range up {
 		up[i] = t.vol.IsUp(i)
 	}
-	able := t.vol.WithInodes(t.vol.Space(ctx, &q.Req), up)
-	lay := t.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, t.NewCommit(), able)
+	space := t.vol.Space(ctx, &q.Req)
+	q = fop.With(q, q.Req)
+	q.SpaceElsewhere = t.vol.HasSpace(space)
+	lay := t.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, t.NewCommit(), t.vol.WithInodes(space, up))
 	ups := t.vol.Ups.Load()
 	lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
 	if err != nil {

@@ -101,6 +101,17 @@ func (v *Volume) Full(s *fop.StatfsReply) bool {
 	return v.lacksInodes(s)
 }
 
+// HasSpace reports whether some subvolume that stays is known to have free space.
+func (v *Volume) HasSpace(stats []*fop.StatfsReply) bool {
+	const ample = 1 << 20 // a set that is full for its writers may have a few blocks left
+	for i, s := range stats {
+		if s != nil && v.Stays[i] && Available(s) >= ample {
+			return true
+		}
+	}
+	return false
+}
+
 func (v *Volume) lacksInodes(s *fop.StatfsReply) bool {
 	return s != nil && s.Files > 0 && float64(s.Favail) < v.minInodes*float64(s.Files)
 }

@@ -48,6 +48,7 @@ func mkdirReq(m *message, q *fop.MkdirReq) {
 	number(m, 6, &q.Umask)
 	m.xattrs(7, &q.Xattrs)
 	m.xattrs(8, &q.Mark)
+	m.flag(9, &q.SpaceElsewhere)
 }
 
 func mknodReq(m *message, q *fop.MknodReq) {

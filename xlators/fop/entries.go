@@ -66,6 +66,9 @@ type MkdirReq struct {
 	Mark   []Xattr
 	// NameFree as in CreateReq.
 	NameFree bool
+	// SpaceElsewhere says that another set has space, so this one's size limit is not to refuse the directory. Unlike a
+	// file, it cannot be put elsewhere.
+	SpaceElsewhere bool
 }
 
 // MknodReq creates a regular file, fifo, socket or device. If an inode with this GFID exists on the brick already, the

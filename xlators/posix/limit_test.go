@@ -36,6 +36,12 @@ func TestLimit(t *testing.T) {
 		}
 	}
 	r.File.Close()
+	for elsewhere, want := range map[bool]error{false: syscall.EDQUOT, true: nil} {
+		if _, err := b.Mkdir(ctx, &fop.MkdirReq{Req: program, Parent: fop.RootGFID, Name: fmt.Sprint(elsewhere),
+			GFID: fop.NewGFID(), SpaceElsewhere: elsewhere}); err != want {
+			t.Errorf("mkdir with space elsewhere %v: %v", elsewhere, err)
+		}
+	}
 	b.Close()
 	if err := os.Remove(b.dotPath + "/" + usageFile); err != nil {
 		t.Fatal(err)

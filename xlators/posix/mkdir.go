@@ -17,10 +17,12 @@ func (b *brick) Mkdir(_ context.Context, q *fop.MkdirReq) (*fop.EntryReply, erro
 	if err := b.checkSpaceForDirectory(q); err != nil {
 		return nil, err
 	}
-	if err := b.claim(q.Caller, block); err != nil {
-		return nil, err
+	if !q.SpaceElsewhere {
+		if err := b.claim(q.Caller, block); err != nil {
+			return nil, err
+		}
+		defer b.unclaim(block)
 	}
-	defer b.unclaim(block)
 	p, err := b.getDir(q.Parent)
 	if err != nil {
 		return nil, err
