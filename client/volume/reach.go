@@ -21,11 +21,12 @@ const (
 )
 
 // reach waits until the volume of the volfile text answers through top, whose connections are conns. It returns the
-// GFID of the directory to mount.
-func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connections, text string) (fop.GFID, error) {
+// GFID of the directory to mount. It waits for bricksTimeout, or until deadline if that is later.
+func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connections, text string,
+	deadline time.Time) (fop.GFID, error) {
 	clients := strings.Count(text, "type protocol/client\n")
 	begin := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, max(bricksTimeout, time.Until(v.deadline)))
+	ctx, cancel := context.WithTimeout(ctx, max(bricksTimeout, time.Until(deadline)))
 	defer cancel()
 	up := make(chan struct{}, 1)
 	top.Watch(func(e xlator.Event) {
@@ -63,7 +64,7 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 			return fop.GFID{}, &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: why}
 		}
 		if down, stopped := v.bricks.down(clients); down && time.Since(begin) > stoppedTimeout && (stopped ||
-			time.Now().After(v.deadline)) {
+			time.Now().After(deadline)) {
 			cancel()
 		}
 		if fop.IsGone(err) && v.cfg.Subdir != "" {

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -39,10 +40,24 @@ func TestDeadlineHidesNoReason(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			_, err := new(Volume).reach(t.Context(), &stalling{denials: c.denials}, &connections{refused: c.refusal},
-				"type protocol/client\n")
+				"type protocol/client\n", time.Time{})
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%+v: the error is %v", c, err)
 			}
 		})
+	}
+}
+
+// A mount that was upgraded or has crashed has a day of patience for its first graph. With that for a later one, it
+// would not fetch the volfile that the bricks want.
+func TestReplaceGivesUp(t *testing.T) {
+	t.Parallel()
+	const unreachable = "volume c\n type protocol/client\n option remote-host 127.0.0.1\n option remote-port 1\n" +
+		" option remote-subvolume /b\nend-volume\n"
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	err := newVolume(Config{Patience: 24 * time.Hour}).replace(ctx, nil, unreachable)
+	if ctx.Err() != nil || err == nil || !strings.Contains(err.Error(), "too few of its bricks") {
+		t.Errorf("%v; the test's deadline: %v", err, ctx.Err())
 	}
 }

@@ -214,14 +214,15 @@ func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
 	})
 }
 
-// replace builds a graph and, once it answers, puts it in the place of the present one.
+// replace builds a graph and, once it answers, puts it in the place of the present one. Config.Patience does not
+// apply, since the bricks may be refusing this volfile for a later one (TestReplaceGivesUp).
 func (v *Volume) replace(ctx context.Context, s *graphSwitch, text string) error {
 	conns := newConnections()
 	top, err := graph.Build(text, v.types(conns), v.log)
 	if err != nil {
 		return err
 	}
-	if _, err := v.reach(ctx, top, conns, text); err != nil {
+	if _, err := v.reach(ctx, top, conns, text, time.Time{}); err != nil {
 		top.Close()
 		return err
 	}

@@ -116,7 +116,7 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	v.takeSettings(text)
 	graphs := newGraphSwitch(first, v.log)
 	v.Xlator = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
-	if v.root, err = v.reach(ctx, v.Xlator, v.first, text); err != nil {
+	if v.root, err = v.reach(ctx, v.Xlator, v.first, text, v.deadline); err != nil {
 		if v.Xlator.Close(); ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
