@@ -14,13 +14,27 @@ type syncedDirs struct{ xlator.Pass }
 
 // after syncs the directories of a change, unless that has failed with err.
 func (s *syncedDirs) after(ctx context.Context, q *fop.Req, err error, dirs ...fop.GFID) error {
-	own := fop.Req{Caller: &fop.Caller{Time: q.Caller.Time}} // the program may not be allowed to read them
+	own := fop.Req{Caller: &fop.Caller{Role: fop.Translator, Time: q.Caller.Time}} // the program may not read them
 	for _, g := range slices.Compact(dirs) {
 		if err == nil {
 			err = syncDir(ctx, s.Child, own, g)
 		}
 	}
 	return err
+}
+
+// syncRepeated follows each namespace operation, and gets its result. A repeated attempt may succeed because it finds
+// the work of an earlier one, which has not got as far as its sync (TestDirSyncAfterLostReply).
+func (o *operation) syncRepeated(err *error, dirs ...fop.GFID) {
+	s, wanted := o.c.top.(*syncedDirs)
+	if !wanted || !o.Repeated {
+		return
+	}
+	for _, g := range slices.Compact(dirs) {
+		if *err == nil { // one of them may have been removed since
+			*err = unlessGone(s.after(o.ctx, &fop.Req{Caller: o.caller}, nil, g))
+		}
+	}
 }
 
 // syncDir opens the directory g, and syncs it.

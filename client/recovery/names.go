@@ -72,7 +72,7 @@ func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xl
 	}
 	defer c.beginChange().endData(q.Parent, &err)
 	if r, err := o.createdBefore(at, q.GFID); r != nil || err != nil {
-		return nil, cmp.Or(err, ErrAlreadyDone)
+		return nil, o.alreadyDone(err, q.Parent)
 	}
 	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
 		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
@@ -81,9 +81,16 @@ func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xl
 	r, err := c.top.Create(ctx, q)
 	if err != nil {
 		_, err = o.madeBefore(at, q.GFID, err)
-		return nil, cmp.Or(err, ErrAlreadyDone)
+		return nil, o.alreadyDone(err, q.Parent)
 	}
 	return r, nil
+}
+
+// alreadyDone returns the result of a Create that has looked for an earlier attempt's file, and found it unless err
+// says otherwise.
+func (o *operation) alreadyDone(err error, dir fop.GFID) error {
+	o.syncRepeated(&err, dir)
+	return cmp.Or(err, ErrAlreadyDone)
 }
 
 // Mkdir creates a directory, and may be buffered. q.GFID must be the same in all attempts.
@@ -117,6 +124,7 @@ func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.En
 		return nil, err
 	}
 	defer c.beginChange().endData(at.Parent, &err)
+	defer o.syncRepeated(&err, at.Parent)
 	if o.earlier().isDone() {
 		return o.linked(at, q.GFID)
 	}
@@ -151,6 +159,7 @@ func (o *operation) makeName(at fop.Link, g fop.GFID,
 		return nil, err
 	}
 	defer o.c.beginChange().endData(at.Parent, &err)
+	defer o.syncRepeated(&err, at.Parent)
 	if r, err := o.createdBefore(at, g); r != nil || err != nil {
 		return r, err
 	}
@@ -185,6 +194,7 @@ func (o *operation) removeName(q *fop.Req, at fop.Link,
 		return nil, err
 	}
 	defer o.c.beginChange().endData(at.Parent, &err)
+	defer o.syncRepeated(&err, at.Parent)
 	if done, err := o.removedBefore(at); done || err != nil {
 		return &fop.RemoveReply{}, err
 	}
@@ -211,6 +221,7 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 	o := c.begin(ctx, a, &q.Req)
 	defer o.identify(&q.Req, q.OldName)(&err)
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
+	defer o.syncRepeated(&err, from.Parent, to.Parent)
 	done, err := false, o.prepare(from, to)
 	switch {
 	case err != nil:
