@@ -49,7 +49,6 @@ type conn struct {
 }
 
 func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit) {
-	defer visit.Leave()
 	log := g.log.With("client", nc.RemoteAddr().String())
 	account, err := g.machines.Connect(machines.Name("", nc.RemoteAddr()), g.limits)
 	if err != nil {

@@ -20,7 +20,6 @@ import (
 	"log/slog"
 	"net"
 	"sync"
-	"time"
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/machines"
@@ -105,20 +104,5 @@ func (g *Gateway) admit(client net.Addr, name string) (permit.Rights, <-chan str
 
 // Serve answers the TCP connections of l until ctx ends, and returns when all have been closed.
 func (g *Gateway) Serve(ctx context.Context, l net.Listener) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer context.AfterFunc(ctx, func() { l.Close() })()
-	for {
-		nc, err := l.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		} else if err != nil {
-			g.log.Warn("cannot accept a connection", "error", err)
-			time.Sleep(100 * time.Millisecond)
-		} else if visit, ok := g.strangers.Enter(nc.RemoteAddr()); ok {
-			wg.Go(func() { g.serve(ctx, nc, visit) })
-		} else {
-			nc.Close()
-		}
-	}
+	g.strangers.Serve(ctx, l, g.log, func(nc net.Conn, visit *strangers.Visit) { g.serve(ctx, nc, visit) })
 }
