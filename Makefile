@@ -79,9 +79,9 @@ soak: deps-test build
 	GOFS_TIER=test $(RUNNER) -timeout 0 -arg=-soak=$(TIME) -arg=-seed=$(or $(SEED),0) -arg='-plan=$(PLAN)' \
 		-arg=-lanes=$(LANES) -arg=-test.parallel=$(LANES) -arg=-test.artifacts -arg=-test.outputdir=$(abspath bin/soak) tests/pool
 
-# Upgrades a pool that is in use from the previous release, and goes back. It needs git's history. Before the first
-# release, that is the last commit that called itself 0.3.
-EARLIER ?= 1bbe4742
+# Upgrades a pool that is in use from the previous release, and goes back. It needs git's history.
+# This is 0.9.0.
+EARLIER ?= 6171befa
 upgrade-test: deps-test
 	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
 	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier

@@ -46,7 +46,7 @@ linux.uml        user-mode-linux          -                              test-al
 lvm              lvm2                     lvm2                           test-all
 mkdocs           mkdocs                   mkdocs                         test-all,site
 modprobe         kmod                     kmod                           test-all
-nfs-cat          libnfs-utils             libnfs-utils                   test-all
+nfs-cat          libnfs-utils             libnfs-utils                   test
 promtool         prometheus               golang-github-prometheus       test-all
 qemu-arm-static  qemu-user-static         qemu-user-static               test-all
 qemu-img         qemu-utils               qemu-img                       test-all

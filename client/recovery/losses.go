@@ -29,7 +29,8 @@ const mostLosses = 1 << 16
 type losses struct {
 	count atomic.Uint64 // of all that there were; written with mu held
 	// memory has those that are not told. Else fsync would succeed in the mount's next process.
-	memory *Memory
+	memory  *Memory
+	instead func() // Options.OnLoss
 
 	mu     sync.Mutex
 	byGFID map[fop.GFID]loss // guarded by mu; the last of each inode
@@ -44,6 +45,10 @@ type loss struct {
 
 // add notes a loss under a new number. So open files that have told an earlier one tell this one, too.
 func (t *losses) add(g fop.GFID, errno syscall.Errno) {
+	if t.instead != nil {
+		t.instead()
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byGFID == nil {

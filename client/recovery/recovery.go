@@ -62,6 +62,11 @@ type Options struct {
 	// With 0, only write-behind's own limits apply.
 	BufferBytes int
 
+	// OnLoss, if not nil, is called whenever acknowledged changes may have been lost, instead of failing later calls.
+	// It returns before any sync of these changes does, and must not block. It is for a front end with WriteThrough
+	// whose own clients keep what they have not synced, and can send it again.
+	OnLoss func()
+
 	WriteThrough bool // no change is answered before the bricks have it
 	DirSync      bool // namespace operations are durable when they are answered
 	Sync         bool // both of these
@@ -146,6 +151,7 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
 	c.replayLog.init()
 	c.unsynced.init(c.memory)
+	c.losses.instead = opts.OnLoss
 	c.losses.inherit(c.memory)
 	c.memory.watchCrashes(func() { c.rolledBack(isInherited) })
 	top.Watch(c.event)

@@ -104,6 +104,7 @@ func TestExamplesParse(t *testing.T) {
 func TestProcessExamplesParse(t *testing.T) {
 	sets := map[string]*flag.FlagSet{"brick": brickFlags(new(brick.Config))}
 	sets["gateway"] = gatewayFlags(new(gatewayConfig))
+	sets["nfs"] = nfsFlags(new(nfsConfig))
 	sets["adopt"] = adoptFlags(new(adoptConfig))
 	sets["daemon"], _ = daemonFlags(new(daemon.Config))
 	sets["georep"] = georepFlags(new(bool))

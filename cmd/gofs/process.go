@@ -64,6 +64,11 @@ func processCommands() []command {
 				return describeFlags(f)
 			},
 			examples: []string{"heald --daemon gofsd.socket --volfile-id ID --pid-file shd.pid --socket shd.socket"}},
+		{pattern: "nfs <FLAGS>",
+			help:  "run a node's NFS server (see the option nfs.disable)",
+			group: groupInternal, process: runNFS,
+			flags:    func() []form { return describeFlags(nfsFlags(new(nfsConfig))) },
+			examples: []string{"nfs --daemon gofsd.socket --pid-file nfs.pid --socket nfs.socket"}},
 		{pattern: "purge-shards <FLAGS>",
 			help:  "delete the shards of removed files",
 			group: groupInternal, process: runPurgeShards,

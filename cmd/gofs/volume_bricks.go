@@ -44,7 +44,7 @@ func brickCommands() []command {
 	}
 }
 
-var errNoNFS = errors.New("gofs has no built-in NFS server")
+var errNoNFS = errors.New("the NFS server has no statistics of its own; gofs top shows it as the client nfs")
 
 // plainly prints the outcome of a command that has no result but success. good is printed after success, and bad before
 // the reason of a failure.

@@ -35,8 +35,11 @@ type Level uint32
 // The levels that this source supports. Oldest may rise to the Newest of the previous release, and no further.
 const (
 	Oldest Level = 0
-	Newest Level = 0
+	Newest Level = 1
 )
+
+// NFS is the level from which volumes can be exported with NFS.
+const NFS Level = 1
 
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"

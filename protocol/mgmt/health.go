@@ -144,6 +144,7 @@ type NodeReport struct {
 	Time        time.Time              `json:"time"`   // by its clock
 	Healer      bool                   `json:"healer"` // its heal daemon runs
 	GatewayDown bool                   `json:"gatewayDown,omitempty"`
+	NFSDown     bool                   `json:"nfsDown,omitempty"`
 	Certificate *WebCertificate        `json:"certificate,omitempty"`
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
@@ -176,6 +177,7 @@ type NodeHealth struct {
 	Started     time.Time       `json:"started,omitzero"` // when its daemon was, by its own clock
 	Healer      bool            `json:"healer"`
 	GatewayDown bool            `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
+	NFSDown     bool            `json:"nfsDown,omitempty"`     // likewise for NFS
 	Skew        time.Duration   `json:"skew,omitempty"`        // by how much its clock is ahead, at least
 	Certificate *WebCertificate `json:"certificate,omitempty"`
 	Behind      bool            `json:"behind,omitempty"` // it is not applying configuration changes

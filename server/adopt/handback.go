@@ -80,6 +80,10 @@ func checkReturnable(s *store.State, v *store.Volume, r *Report) {
 		r.add(Blocks, "Volume %s has been restored to a snapshot, so its clients know it by another ID than GlusterFS "+
 			"does. Unmount them, and run 'gofs volume set %[1]s gluster-clients off'", v.Name)
 	}
+	if slices.Contains(volfiles.ServedByNFS(s), v.Name) {
+		r.add(Blocks, "GlusterFS cannot serve the NFS clients of volume %s. Unmount them, and run "+
+			"'gofs volume set %[1]s nfs.disable on'", v.Name)
+	}
 	if len(v.Sessions) > 0 {
 		r.add(Blocks, "GlusterFS cannot continue the geo-replication of volume %s. Delete its sessions", v.Name)
 	}
@@ -134,7 +138,8 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 	}
 	for _, key := range sortedKeys(before, now) {
 		switch value, set := now[key]; {
-		case value == before[key], key == volgen.GlusterClients, key == writeBack, key == "client.ssl":
+		case value == before[key], key == volgen.GlusterClients, key == writeBack, key == "client.ssl",
+			key == volgen.NFSAnyPort:
 		case key == "server.ssl":
 			if volgen.IsOn(value) != volgen.IsOn(before[key]) {
 				r.add(Blocks, "Volume %s: server.ssl has changed since the adoption, and GlusterFS cannot use gofs's "+

@@ -242,6 +242,9 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	var idle []string
 	for _, key := range sortedKeys(options) {
 		switch full, value, err := volgen.Check(volfiles.Definition(v), key, options[key]); {
+		case key == volgen.NFSDisable && volgen.ServesNFS(options[key]):
+			r.add(Risk, "Volume %s would lose its NFS clients, whose handles gofs does not know. Unmount them; "+
+				"afterwards set auth.allow and nfs.disable, and mount them again", v.Name)
 		case err == nil:
 			v.SetOptions([]store.Option{{Key: full, Value: value}})
 			if volgen.Idle(full, value) != "" {

@@ -95,6 +95,7 @@ func TestExamine(t *testing.T) {
 		{"4+2 on three nodes", "",
 			func(s scene) { s.v.Replica, s.v.Redundancy, s.v.Sets[0].Bricks = 6, 2, append(s.b, s.b...) }},
 		{"adopted", "notice no-checksums", func(s scene) { s.v.BitrotUnset = true }},
+		{"NFS", "warning nfs-down", func(s scene) { s.Nodes[1].NFSDown = true }},
 		{"gateway", "warning gateway-down", func(s scene) { s.Nodes[1].GatewayDown = true }},
 		{"rot", "critical rot-lost, warning rot-unchecked, warning rot-pending, warning rot-snapshot, " +
 			"warning rot-repaired", func(s scene) {

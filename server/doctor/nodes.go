@@ -74,6 +74,11 @@ func (e *exam) nodes() {
 				"The gateway on "+n.Host+" is not running, so GlusterFS clients cannot use that server.",
 				remedy("On "+n.Host+", see why", "tail /var/log/gofs/gofs.gateway.log"))
 		}
+		if n.NFSDown {
+			e.find(mgmt.Warning, "nfs-down", about{node: n.Host},
+				"The NFS server on "+n.Host+" is not running, so the clients of that server wait.",
+				remedy("On "+n.Host+", see why", "tail /var/log/gofs/gofs.nfs.log"))
+		}
 		e.certificate(n)
 		e.configuration(n)
 		if n.Skew.Abs() > mostSkew {

@@ -96,6 +96,8 @@ func describeOutdated(label string) (what, advice string) {
 	switch {
 	case strings.HasPrefix(label, "/"):
 		return fmt.Sprintf("The mount %q", label), "Install the new one, and run 'gofs client upgrade'"
+	case label == "nfs":
+		return "The NFS server", "Run 'gofs pool restart'"
 	case label == "gateway":
 		return "The gateway", "Run 'systemctl restart gofs-bricks' there, during its maintenance"
 	}

@@ -70,6 +70,8 @@ var laws = []law{
 	{of: "server/georep", not: "...",
 		unless: "client/recovery internal/timeouts protocol/geo protocol/mgmt protocol/snap xlators/fop xlators/xlator",
 		why:    "it works between any two kinds of volume"},
+	{of: "protocol/oncrpc", not: "...", why: "it only decodes and encodes"},
+	{of: "protocol/portmap", not: "...", unless: "protocol/oncrpc protocol/strangers", why: "it knows only ports"},
 	{of: "protocol/gluster", not: "...", unless: "xlators/fop", why: "it only decodes and encodes"},
 	{of: "protocol/mgmt", not: "...", unless: "internal/feature internal/sleep",
 		why: "the management protocol is values and frames"},

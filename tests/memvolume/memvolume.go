@@ -72,6 +72,9 @@ func newDisk(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (xlator.Xlator
 	return disk, err
 }
 
+// ID returns the volume's UUID.
+func (v *Volume) ID() string { return v.def.ID }
+
 func (v *Volume) check(err error) {
 	if err != nil {
 		v.t.Fatal(err)

@@ -291,9 +291,9 @@ func TestUpgradeOfIdleGateway(t *testing.T) {
 }
 
 // logSays waits until a log has the text.
-func (u *upgrading) logSays(path, text string) {
-	u.t.Helper()
-	u.eventually(patience, func() string {
+func (p *pool) logSays(path, text string) {
+	p.t.Helper()
+	p.eventually(patience, func() string {
 		if log, _ := os.ReadFile(path); !strings.Contains(string(log), text) {
 			return fmt.Sprintf("%s does not say %q", path, text)
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/tests/guide"
 )
 
@@ -155,9 +156,9 @@ seq 0 $i | cmp - log; for f in $(seq 0 $i); do cmp /shared/payload $f; done; tou
 
 // upgrading goes to a package whose only difference is that it has the next version and feature level.
 func (s *site) upgrading(t *testing.T) {
-	s1 := s.servers[0]
+	s1, next := s.servers[0], feature.Newest+1
 	onHost(t, fmt.Sprintf("make package VERSION=0.10.0 BIN=%[1]s/next/bin/gofs OUT=%[1]s/next "+
-		"STAMP='-X main.version=0.10.0 -X github.com/gofs/gofs/internal/feature.pretended=0-1'", s.shared))
+		"STAMP='-X main.version=0.10.0 -X github.com/gofs/gofs/internal/feature.pretended=0-%v'", s.shared, next))
 	must(t, os.WriteFile(s.shared+"/writer.sh", []byte(verifyingWriter), 0o644))
 	page := guide.Open(t, "upgrading.md", func(machine, script string) (string, error) {
 		return s.shell(machine, "cd next; "+script)
@@ -166,10 +167,10 @@ func (s *site) upgrading(t *testing.T) {
 	s.client.sh(t, "systemd-run -u writer bash -e /shared/writer.sh")
 	s.client.await(t, "test -s /mnt/written/log")
 	page.RunBlock("Upgrade the servers")
-	s1.await(t, "gofs doctor | grep 'servers support level 1'")
+	s1.await(t, "gofs doctor | grep 'servers support level "+next.String()+"'")
 	page.Run("Upgrade the servers", "Upgrade the clients", "Finish the upgrade")
 	for _, m := range s.servers {
-		m.await(t, "grep -x 1 /brick/vol/.glusterfs/gofs-brick-level")
+		m.await(t, "grep -x "+next.String()+" /brick/vol/.glusterfs/gofs-brick-level")
 	}
 	s1.sh(t, "! flock -n /mnt/written/log true")
 	s.client.sh(t, "touch /run/stop")

@@ -90,10 +90,10 @@ func scrubAndRepair(b *browser, p *demo.Pool) {
 func changeOptions(b *browser, p *demo.Pool) {
 	b.tab("options")
 	b.sees("options without effect")
-	b.counts("button[value$='nfs.disable']", 0)
+	b.counts("button[value$='storage.fips-mode-rchecksum']", 0)
 	b.picture("options", 1200, 500)
 	b.click(".more")
-	b.sees("nfs.disable (no effect)")
+	b.sees("storage.fips-mode-rchecksum (no effect)")
 	b.click("[data-action=option][value=demo]")
 	b.fill("#option [name=key]", "network.ping-timeout")
 	keys := b.value(`document.querySelector("#keys").textContent`)

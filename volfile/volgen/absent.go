@@ -28,7 +28,7 @@ var absent = []struct{ keys, why string }{
 		"cluster.use-compound-fops dht.force-readdirp", "directory reads and layout storage are not configurable"},
 	{"disperse.quorum-count", "a change always needs as many bricks as there are data fragments"},
 	{"disperse.*", "dispersed volumes tune their locking, caching and healing automatically"},
-	{"performance.nfs.* nfs.*", "there is no built-in NFS server"},
+	{"performance.nfs.* nfs.*", "its NFS server has no such setting"},
 	{"ganesha.* config.gfproxyd", "it does not control NFS servers or proxies"},
 	{"performance.*-threads performance.io-thread-count performance.iot-* performance.enable-least-priority " +
 		"client.event-threads server.event-threads server.own-thread config.*",

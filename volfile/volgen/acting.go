@@ -169,6 +169,10 @@ var acting = []spec{
 
 	{GlusterClients, daemon, "", boolean, 0, 0, none, onBoth,
 		"Serve unchanged GlusterFS clients whose addresses are in auth.allow, without encryption."},
+	{NFSDisable, daemon, "disable", boolean, 0, 0, none, onBoth,
+		"With off, every server exports the volume with NFS version 3 to the addresses in auth.allow."},
+	{NFSAnyPort, daemon, "ports-insecure", boolean, 0, 0, none, onBoth,
+		"Serve NFS clients from unprivileged ports too. Any user of such a machine can then pose as any other."},
 	{"auth.allow", "protocol/server", "auth.allow", addresses, 0, 0, none, onBoth,
 		"Comma-separated addresses that may connect without an invitation: none, *, ADDRESS or " +
 			"/DIR(ADDRESS|ADDRESS). New volumes have none, which volume reset also restores."},

@@ -29,7 +29,6 @@ var fixed = []struct {
 	{"features.acl", alwaysOn},
 	{"features.ctime", alwaysOn},
 	{"network.remote-dio", alwaysOff},
-	{"nfs.disable", alwaysOn},
 	{"performance.client-io-threads", alwaysOff},
 	{"performance.io-cache", alwaysOff},
 	{"performance.parallel-readdir", alwaysOff},

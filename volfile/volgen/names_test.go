@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // Every option of GlusterFS acts, is moot or fixed, is one of the whole cluster or is refused; never more than one of
@@ -44,6 +46,7 @@ func TestEveryOptionIsDecided(t *testing.T) {
 // Scripts set these by habit. What asks only for speed, or for what gofs does anyway, must not end them.
 func TestHabits(t *testing.T) {
 	v := volume(3, 3, 0, nil)
+	v.Level = feature.Newest
 	for _, r := range table { // what GlusterFS would do without the command
 		if isGlobal(r.key) || r.def == unset || r.def == "" || strings.HasPrefix(r.def, "{{") ||
 			r.key == "cluster.server-quorum-type" {
@@ -90,7 +93,7 @@ func TestHabits(t *testing.T) {
 	}
 	// Who set these would rely on what is not there.
 	for o := range strings.FieldsSeq(`features.worm=on features.trash=on
-		ssl.cipher-list=HIGH server.manage-gids=on server.allow-insecure=off nfs.disable=off features.acl=off
+		ssl.cipher-list=HIGH server.manage-gids=on server.allow-insecure=off features.acl=off
 		storage.max-hardlinks=5
 		features.leases=on features.read-only=maybe locks.mandatory-locking=forced diagnostics.brick-logger=syslog
 		network.compression=on changelog.changelog=on cluster.halo-enabled=on features.quota=on

@@ -124,6 +124,9 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
 	}
+	if err := checkNFSLevel(v, full, value); err != nil {
+		return "", "", err
+	}
 	for i := range acting {
 		if a := &acting[i]; a.key == full {
 			stored, err := a.check(v, value)

@@ -356,6 +356,7 @@ var table = []row{
 	{AutoBalance, "off", true},
 	{AutoBalanceDelay, "300", true},
 	{GlusterClients, "off", true},
+	{NFSAnyPort, "off", true},
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.

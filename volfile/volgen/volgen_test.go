@@ -99,7 +99,8 @@ func TestCheck(t *testing.T) {
 		{"user.note", "two\nlines", "", "option user.note: the value has a control character"},
 		{"ping-timeoutt", "1", "", "option : ping-timeoutt does not exist\nDid you mean ping-timeout?"},
 		{"nfs.disable", "on", "on", ""},
-		{"nfs.disable", "off", "", "option nfs.disable can only be on in gofs: there is no built-in NFS server"},
+		{"nfs.disable", "off", "",
+			"option nfs.disable: NFS needs feature level 1, and the pool is at level 0; see 'gofs pool level'"},
 		{"nfs.disable", "Enable", "Enable", ""},
 		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume"},
 		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume"},
@@ -128,7 +129,7 @@ func TestCheck(t *testing.T) {
 		{"network.inode-lru-limit", "99999999", "",
 			"'99999999' in 'option inode-lru-limit 99999999' is out of range [0 - 1048576]"},
 		{"performance.io-thread-count", "16", "16", ""},
-		{"nfs.rdirplus", "on", "", "option nfs.rdirplus does not apply to gofs: there is no built-in NFS server"},
+		{"nfs.rdirplus", "on", "", "option nfs.rdirplus does not apply to gofs: its NFS server has no such setting"},
 	} {
 		t.Run(c.key+"="+c.value, func(t *testing.T) {
 			_, stored, err := Check(v, c.key, c.value)
@@ -272,7 +273,7 @@ func TestPoolUsesProofsWithoutAnyOption(t *testing.T) {
 }
 
 func TestNoEffect(t *testing.T) {
-	for key, want := range map[string]bool{"client.event-threads": true, "nfs.disable": true, "features.quota": false,
+	for key, want := range map[string]bool{"client.event-threads": true, "nfs.disable": false, "features.quota": false,
 		"performance.write-behind": false, "network.ping-timeout": false, "user.a": false} {
 		if got := NoEffect(key); got != want {
 			t.Errorf("NoEffect(%s) = %v", key, got)

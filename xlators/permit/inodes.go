@@ -27,6 +27,38 @@ func (v *View) Access(ctx context.Context, q *fop.Req, g fop.GFID, want uint16) 
 	return c.err
 }
 
+// AdmitRead checks one read of a client that does not open files, as with NFS. The owner may read whatever the mode
+// says, since its program may have opened the file under another one.
+func (v *View) AdmitRead(ctx context.Context, q *fop.Req, g fop.GFID) error {
+	c := v.check(ctx, q)
+	c.uses(g)
+	if in := c.inode(g); in != nil {
+		c.require(c.user.is(in.UID) || c.user.mayRead(in), syscall.EACCES)
+	}
+	return c.err
+}
+
+// AdmitWrite is AdmitRead for a write or a truncation. Unless the user is root, it also takes set-user-id and
+// set-group-id from the file, as the kernel would.
+func (v *View) AdmitWrite(ctx context.Context, q *fop.Req, g fop.GFID) error {
+	c := v.check(ctx, q)
+	c.changes(g)
+	in := c.inode(g)
+	if in == nil {
+		return c.err
+	}
+	c.require(c.user.is(in.UID) || c.user.mayWrite(in), syscall.EACCES)
+	mode := in.Mode &^ syscall.S_ISUID
+	if mode&syscall.S_IXGRP != 0 {
+		mode &^= syscall.S_ISGID
+	}
+	if c.err == nil && in.Type == fop.TypeReg && mode != in.Mode {
+		_, c.err = v.child.Setattr(ctx, &fop.SetattrReq{Req: fop.Req{Caller: &fop.Caller{Time: q.Caller.Time}}, GFID: g,
+			Valid: fop.SetMode, Mode: mode})
+	}
+	return c.err
+}
+
 // Setattr implements xlator.Inodes, by the rules of chown(2), chmod(2) and utimensat(2).
 func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	c := v.check(ctx, &q.Req)

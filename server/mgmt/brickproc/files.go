@@ -63,15 +63,17 @@ const (
 	Rebalance
 	// Gateway serves GlusterFS's clients. It has no port, and of a Spec only the Path GatewayPath.
 	Gateway
+	// NFS is the NFS server. Its port is fixed, and it has of a Spec only the Path NFSPath.
+	NFS
 	// shared is a process for several bricks (shared.go).
 	shared
 )
 
-// HealdPath and GatewayPath stand where a brick's path does, and name the files of these processes.
-const HealdPath, GatewayPath = "heald", "gofs.gateway"
+// HealdPath, GatewayPath and NFSPath stand where a brick's path does, and name the files of these processes.
+const HealdPath, GatewayPath, NFSPath = "heald", "gofs.gateway", "gofs.nfs"
 
 // ofNode reports whether a node has only one such process, for all volumes.
-func (k Kind) ofNode() bool { return k == Heald || k == Gateway }
+func (k Kind) ofNode() bool { return k == Heald || k == Gateway || k == NFS }
 
 // GatewaySocket returns the socket on which the gateway takes over connections.
 func GatewaySocket(runDir string) string { return filepath.Join(runDir, "gateway-clients.socket") }

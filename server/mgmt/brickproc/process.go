@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -124,9 +125,13 @@ func (s *Supervisor) arguments(spec *Spec) (args []string, port int, err error) 
 		return append([]string{"heald", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID, "--port",
 			strconv.Itoa(s.cfg.Port)}, files...), 0, nil
 	}
+	asClient := []string{"--daemon", s.cfg.Daemon, "--servers", cmp.Or(s.cfg.Listen, "localhost"), "--options",
+		"server-port=" + strconv.Itoa(s.cfg.Port)}
 	if spec.Kind == Gateway {
-		return append([]string{"gateway", "--daemon", s.cfg.Daemon, "--servers", cmp.Or(s.cfg.Listen, "localhost"),
-			"--options", "server-port=" + strconv.Itoa(s.cfg.Port)}, files...), 0, nil
+		return slices.Concat([]string{"gateway"}, asClient, files), 0, nil
+	}
+	if spec.Kind == NFS {
+		return slices.Concat([]string{"nfs", "--listen", s.cfg.Listen}, asClient, files), 0, nil
 	}
 	if spec.Kind == Rebalance {
 		return append(s.rebalanceArguments(spec), files...), 0, nil

@@ -148,6 +148,9 @@ func (b *Bricks) Drive() *store.State {
 	if healed {
 		wanted = append(wanted, healer)
 	}
+	if len(volfiles.ServedByNFS(s)) > 0 {
+		wanted = append(wanted, nfsServer)
+	}
 	if b.stopped || !mgmt.Handover(s.Handover).RunsBricks() {
 		wanted = nil
 	}
@@ -199,6 +202,9 @@ func every(*store.Brick) bool { return true }
 func (b *Bricks) stopStrays(s *store.State) {
 	if len(volfiles.Exported(s)) == 0 {
 		b.procs.StopStray(gateway)
+	}
+	if len(volfiles.ServedByNFS(s)) == 0 {
+		b.procs.StopStray(nfsServer)
 	}
 	for _, v := range s.Volumes {
 		b.procs.StopUnknown(v.Name, append(b.specs(v, every), b.parts(s, v)...))

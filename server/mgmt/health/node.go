@@ -99,6 +99,7 @@ func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 		rot = askAll(ctx, g, s, mgmt.AskRot, &mgmt.RotAsk{Files: mgmt.MaxConflicts},
 			func(v *store.Volume) bool { return bricks.Bitrot(v).Enabled })
 	})
+	wg.Go(func() { r.NFSDown = g.Bricks.NFSIsDown(ctx) })
 	wg.Go(func() { r.GatewayDown = g.Bricks.GatewayIsDown(ctx) })
 	var mu sync.Mutex // guards the maps of r
 	eachStarted(s, func(v *store.Volume) {

@@ -106,7 +106,7 @@ func Client(v *store.Volume, d *volgen.Volume, id string) (text string, _ error)
 }
 
 // Find returns the volfile with this id, as node gives it out. It may be the client volfile of a volume, a brick's by
-// its BrickID, or that of the node's heal daemon or gateway.
+// its BrickID, or that of the node's heal daemon, gateway or NFS server.
 func Find(s *store.State, node, id string) (string, error) {
 	if id == volgen.HealID {
 		if g := Heal(s, node); g != nil {
@@ -120,6 +120,9 @@ func Find(s *store.State, node, id string) (string, error) {
 			volumes = append(volumes, Definition(s.Volumes[name]))
 		}
 		return volgen.GatewayGraph(volumes, s.Handover, s.Level).String(), nil
+	}
+	if id == volgen.NFSID {
+		return volgen.NFSGraph(nfsExports(s), s.Level).String(), nil
 	}
 	if v := Mounted(s, id); v != nil {
 		return Client(v, Definition(v), id)
@@ -152,7 +155,7 @@ func Changed(before, after *store.State) []string {
 		}
 	}
 	if out != nil || len(before.Volumes) != len(after.Volumes) || before.Handover != after.Handover {
-		out = append(out, volgen.HealID, volgen.GatewayID)
+		out = append(out, volgen.HealID, volgen.GatewayID, volgen.NFSID)
 	}
 	return out
 }
@@ -188,4 +191,28 @@ func Exported(s *store.State) []string {
 		on, _ := volgen.Bool(value)
 		return !on || s.Volumes[name].Status != store.Started
 	})
+}
+
+// ServedByNFS returns the names of the volumes that NFS servers export. Those that are stopped are among them, so that
+// their clients wait.
+func ServedByNFS(s *store.State) []string {
+	return slices.DeleteFunc(slices.Clone(s.Names()), func(name string) bool {
+		value, _ := s.Volumes[name].Option(volgen.NFSDisable)
+		return !volgen.ServesNFS(value)
+	})
+}
+
+// nfsExports returns those volumes and their activated snapshots.
+func nfsExports(s *store.State) (exports []volgen.NFSExport) {
+	for _, name := range ServedByNFS(s) {
+		d := Definition(s.Volumes[name])
+		exports = append(exports, volgen.NFSExport{Name: name, Volume: d})
+		for _, n := range s.Volumes[name].Listed() {
+			if n.Active {
+				path := strings.TrimPrefix(mgmt.SnapshotVolfile(n.Name, name), "/")
+				exports = append(exports, volgen.NFSExport{Name: path, Volume: d, Snapshot: n.UUID})
+			}
+		}
+	}
+	return exports
 }

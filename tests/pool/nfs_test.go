@@ -1,0 +1,111 @@
+package pool
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
+)
+
+// asNFSClient runs a script on the client's machine until it gives the wanted result and output, since a change of the
+// configuration takes a moment to arrive.
+func (p *pool) asNFSClient(succeeds bool, says, format string, a ...any) {
+	p.t.Helper()
+	script := fmt.Sprintf(format, a...)
+	p.eventually(patience, func() string {
+		ctx, cancel := context.WithTimeout(p.t.Context(), patience)
+		defer cancel()
+		out, err := in(ctx, p.name+"-100", "bash", "-ec", script).CombinedOutput()
+		if (err == nil) != succeeds || !strings.Contains(string(out), says) {
+			return fmt.Sprintf("%s: %v, want %q:\n%s\n%s", script, err, says, out,
+				tail(p.nodes[0].path("log/gofs.nfs.log")))
+		}
+		return ""
+	})
+}
+
+// TestNFS follows docs/nfs.md with the tools of libnfs, beside a mount.
+func TestNFS(t *testing.T) {
+	tier.Needs(t, "nfs-cat")
+	p := newPool(t, 3)
+	p.probeAll()
+	p.create("vol")
+	p.mount("vol")
+	s1, s2 := p.nodes[0], p.nodes[1]
+	p.sh("mkdir %s/dir && head -c 5000000 /dev/urandom >%s/payload && date >%[1]s/dir/old", p.mnt, p.dir)
+
+	s1.do("volume set vol nfs.disable off")
+	p.asNFSClient(false, "MNT3ERR_ACCES", "nfs-ls nfs://%s/vol", s1.addr)
+	s1.do("volume set vol auth.allow 10.99.0.100")
+	p.asNFSClient(true, "/vol", "nfs-ls -D nfs://%s", s1.addr)
+	p.sh("chmod 1733 %s/dir", p.mnt) // a drop box, which a squashed client may not read
+	s1.do("volume set vol server.root-squash on")
+	p.asNFSClient(true, "", "n=$RANDOM; nfs-cp %s/payload nfs://%s/vol/dir/$n; test ! -O %s/dir/$n",
+		p.dir, s1.addr, s2.path("bricks/vol"))
+	s1.do("volume set vol server.root-squash off")
+	p.asNFSClient(true, "old", "nfs-ls nfs://%s/vol/dir", s2.addr)
+	s1.do("snapshot create before vol no-timestamp")
+	p.sh("nsenter --net=/run/netns/%s-100 nfs-cp %s/payload nfs://%s/vol/dir/new && cmp %[2]s/payload %[4]s/dir/new",
+		p.name, p.dir, s2.addr, p.mnt)
+	p.asNFSClient(true, "", "nfs-cat nfs://%s/vol/dir/new | cmp - %s/payload", s1.addr, p.dir)
+
+	s1.do("snapshot activate before")
+	p.asNFSClient(true, "", "nfs-cat nfs://%s/snaps/before/vol/dir/old | cmp - %s/dir/old", s1.addr, p.mnt)
+	p.asNFSClient(false, "NFS3ERR_ROFS", "nfs-cp %s/payload nfs://%s/snaps/before/vol/new", p.dir, s1.addr)
+
+	s1.do("snapshot delete before")
+	s1.do("snapshot create before vol no-timestamp")
+	s1.do("snapshot activate before")
+	p.asNFSClient(true, "new", "nfs-ls nfs://%s/snaps/before/vol/dir", s1.addr)
+
+	// The daemon replaces a server that has died, and the other servers do without a node.
+	p.sh("kill -9 $(cat %s)", s1.path("run/vols/gofs.nfs/gofs.nfs.pid"))
+	s2.end()
+	p.asNFSClient(true, "", "nfs-cat nfs://%s/vol/dir/new | cmp - %s/payload", s1.addr, p.dir)
+	s1.do("volume set vol nfs.disable on")
+	p.asNFSClient(false, "", "exec 3<>/dev/tcp/%s/2049", s1.addr)
+}
+
+func TestNFSPortInUse(t *testing.T) {
+	p := newPool(t, 1)
+	n := p.nodes[0]
+	var l net.Listener
+	if err := inside(n.ns, func() (err error) { l, err = net.Listen("tcp", ":2049"); return err }); err != nil {
+		t.Fatal(err)
+	}
+	n.do("volume create vol %s:%s force", n.addr, n.path("bricks/vol"))
+	n.do("volume set vol nfs.disable off")
+	n.prints("doctor", "The NFS server on .* is not running")
+	p.logSays(n.path("log/gofs.nfs.log"), "stop the other NFS server")
+	l.Close()
+	p.asNFSClient(true, "", "exec 3<>/dev/tcp/%s/111", n.addr)
+}
+
+func TestNFSWaitsForItsLevel(t *testing.T) {
+	u := &upgrading{pool: newPool(t, 0)}
+	n := u.join(1)
+	u.nodes = append(u.nodes, n)
+	if err := gofsd.BuildRelease(u.dir+"/before", "before", fmt.Sprint("0-", feature.NFS-1)); err != nil {
+		t.Fatal(err)
+	}
+	u.install(u.dir+"/before", n)
+	n.do("volume create vol %s:%s force", n.addr, n.path("bricks/vol"))
+	u.install(gofs, n)
+	n.refuses("gofs pool level", "volume set vol nfs.disable off")
+	n.prints("pool level", "Finish the upgrade")
+	n.do("pool level raise")
+	n.do("volume set vol nfs.disable off")
+}
+
+// TestLinuxNFSClient uses Linux's own client, under User Mode Linux since the machine's kernel may have none.
+func TestLinuxNFSClient(t *testing.T) {
+	t.Parallel()
+	tier.All(t)
+	tier.Needs(t, "linux.uml", "modprobe", "python3", "showmount")
+	runGuest(t, "testdata/nfs.sh")
+}
