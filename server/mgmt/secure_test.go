@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
@@ -110,10 +111,15 @@ func (n *testNode) as(who *identity.Self, boot uint64) (*mgmt.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := mgmt.Greet(ctx, secure, mgmt.KindPeer, mgmt.Standing{Boot: boot}, n.uuid(), admitAny); err != nil {
+	if err := mgmt.Greet(ctx, secure, mgmt.KindPeer, standingAt(boot), n.uuid(), admitAny); err != nil {
 		return nil, err
 	}
 	return mgmt.NewMember(secure), nil
+}
+
+// standingAt returns a greeting that no daemon refuses for its level.
+func standingAt(boot uint64) mgmt.Standing {
+	return mgmt.Standing{Boot: boot, Level: feature.Newest, Levels: feature.Supported()}
 }
 
 func admitAny(string, uint64) error { return nil }
@@ -254,7 +260,7 @@ func TestNoPlainPeerStreams(t *testing.T) {
 	n := testNodes(t, 112, 2)
 	mustProbe(t, n[0], n[1])
 	for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
-		if mgmt.Greet(t.Context(), n[0].dial(), kind, mgmt.Standing{Boot: 1}, "", admitAny) == nil {
+		if mgmt.Greet(t.Context(), n[0].dial(), kind, standingAt(1), "", admitAny) == nil {
 			t.Errorf("the daemon answered an unencrypted stream of kind %c", kind)
 		}
 	}
@@ -275,7 +281,7 @@ func TestHandshakeDoesNotOutliveSecret(t *testing.T) {
 	}
 	mustCall(n[0], mgmt.ClusterRekey, nil)
 	mustCall(n[0], mgmt.ProcessCredential, nil) // makes sure that the new secret is in use
-	if mgmt.Greet(t.Context(), peer, mgmt.KindPeer, mgmt.Standing{Boot: 1}, "", admitAny) == nil {
+	if mgmt.Greet(t.Context(), peer, mgmt.KindPeer, standingAt(1), "", admitAny) == nil {
 		c := mgmt.NewMember(peer)
 		defer c.Close()
 		if mgmt.MemberPing.Do(t.Context(), c, nil) == nil {

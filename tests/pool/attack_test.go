@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -176,7 +177,8 @@ func TestStrangers(t *testing.T) {
 		said += p.tryFops(me, &wire.Hello{Version: wire.Version, Volume: "guess", Brick: "/guess"})
 		for _, kind := range []byte{mgmt.KindPeer, mgmt.KindRaft} {
 			p.exchange(24007, me, func(nc net.Conn) {
-				if mgmt.Greet(t.Context(), nc, kind, mgmt.Standing{Boot: 9 << 32}, "",
+				standing := mgmt.Standing{Boot: 9 << 32, Level: feature.Newest, Levels: feature.Supported()}
+				if mgmt.Greet(t.Context(), nc, kind, standing, "",
 					func(string, uint64) error { return nil }) == nil {
 					t.Errorf("%s: let in to a stream of kind %c", name, kind)
 				}

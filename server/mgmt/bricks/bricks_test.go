@@ -53,7 +53,7 @@ func TestStrayOfVolumeStoppedAtStart(t *testing.T) {
 	awaitCall(t, "Drive")
 	must(&store.Command{StopVolume: &store.VolumeChange{Name: "v"}})
 	b.driving.Unlock()
-	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, "/b"}) {
+	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, brickproc.NFSPath, "/b"}) {
 		t.Errorf("the strays that were stopped: %v", procs.stopped)
 	}
 }
