@@ -187,6 +187,7 @@ func (m *waitingMove) begin() {
 	wg.Go(func() {
 		out, err = m.first.replaceBrick(m.t.Context(), m.old.addr+":"+m.old.path("bricks/vol"),
 			m.fresh.addr+":"+m.fresh.path("bricks/vol"))
+		m.t.Logf("replace-brick has ended (%v): %s", err, out)
 	})
 	m.t.Cleanup(wg.Wait)
 	m.result = func() (string, error) { wg.Wait(); return string(out), err }

@@ -98,6 +98,8 @@ func (vs *Volumes) awaitVacant(ctx context.Context, b store.Brick) error {
 	if !vs.pool.AwaitCleared(ctx, func(x store.Discard) bool { return x.Unused && x.Name() == b.Name() }) {
 		return mgmt.Errorf("The pool is still deleting an unfinished copy from %s; try again later", b.Name())
 	}
+	// The node refuses the directory for as long as its own state has the discard (TestUnfinishedMoveLeavesNothing).
+	vs.spread(ctx, vs.pool.Index(), b)
 	return nil
 }
 
