@@ -18,12 +18,13 @@ type operation struct {
 	ctx     context.Context
 	caller  *fop.Caller
 	breaker *fop.Breaker
+	id      *fop.RequestID // the one that the front end has chosen, if any
 	// unsettled says that prepare could not wait for the earlier attempts, so one may yet arrive.
 	unsettled bool
 }
 
 func (c *Client) begin(ctx context.Context, a Attempt, q *fop.Req) *operation {
-	return &operation{Attempt: a, c: c, ctx: ctx, caller: q.Caller, breaker: q.Breaker}
+	return &operation{Attempt: a, c: c, ctx: ctx, caller: q.Caller, breaker: q.Breaker, id: q.ID}
 }
 
 func (o *operation) header() fop.Req { return fop.Req{Caller: o.caller, Breaker: o.breaker} }

@@ -31,14 +31,10 @@ type answer struct {
 }
 
 // ask returns the outcome of a request that was not attempted before began.
-func (c *Client) ask(ctx context.Context, request uint64, began fop.Time) answer {
-	if request == 0 { // it had no ID, like the second rename of renameWhiteout
+func (c *Client) ask(ctx context.Context, id *fop.RequestID, began fop.Time) answer {
+	if id == nil { // like the second rename of renameWhiteout
 		return answer{}
 	}
-	return c.askAbout(ctx, c.requestID(request), began)
-}
-
-func (c *Client) askAbout(ctx context.Context, id *fop.RequestID, began fop.Time) answer {
 	h := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}, ID: id}
 	r, err := c.top.Decide(ctx, &fop.DecideReq{Req: h, What: fop.DecideOutcome, Began: began})
 	if err != nil {
@@ -67,7 +63,7 @@ func (a answer) result(lost, byNames error) error {
 // at is another name of it, if one is found.
 func (c *Client) traceOf(ctx context.Context, q fop.Req, g fop.GFID) (created bool, at fop.Link, err error) {
 	// An offline set is not waited for, so that it does not hold up creations on the others.
-	created = c.askAbout(ctx, fop.RemovalOf(g), fop.Time{}).isDone()
+	created = c.ask(ctx, fop.RemovalOf(g), fop.Time{}).isDone()
 	for _, at := range xlator.LinksOn(ctx, c.top, q.Caller, g) {
 		r, err := c.top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: at.Parent, Name: at.Name})
 		if err == nil && r.Iatt.GFID == g {
@@ -114,12 +110,15 @@ func (o *operation) earlier() answer {
 	if !o.Repeated {
 		return answer{outcome: fop.OutcomeNotDone}
 	}
-	return o.c.ask(o.ctx, o.Request, cmp.Or(o.c.interrupted.began(o.Request), o.c.memory.created()))
+	return o.c.ask(o.ctx, o.requestID(), cmp.Or(o.c.interrupted.began(o.Request), o.c.memory.created()))
 }
+
+// requestID returns the identity of all attempts at the operation, or nil if it has none.
+func (o *operation) requestID() *fop.RequestID { return cmp.Or(o.id, o.c.requestID(o.Request)) }
 
 // identify gives q the operation's ID. end must be called with the attempt's result.
 func (o *operation) identify(q *fop.Req, name string) (end func(*error)) {
-	q.ID = o.c.requestID(o.Request)
+	q.ID = o.requestID()
 	began := fop.TimeOf(time.Now())
 	return func(err *error) {
 		if IsTransient(*err) && !o.Repeated {
@@ -171,7 +170,9 @@ func (r *replay) identified(p *pending) fop.Req {
 }
 
 // earlier asks whether the link, unlink, rmdir or rename p has taken effect.
-func (r *replay) earlier(p *pending) answer { return r.c.ask(background, p.Request, p.Time) }
+func (r *replay) earlier(p *pending) answer {
+	return r.c.ask(background, r.c.requestID(p.Request), p.Time)
+}
 
 // sourceGone ends a change that finds its inode gone from the old name, or already under the new one. It reports a
 // conflict unless that was our own doing. byNames is as for answer.result.

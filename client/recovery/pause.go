@@ -81,6 +81,9 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 		p.wait, p.deadline = p.backoff.NextBackOff(), time.Now().Add(c.opts.OutageTimeout)
 		p.hopeless = c.expired.Load() == now.changes+1
 	}
+	if c.opts.OnOutage != nil && !heldBack {
+		c.opts.OnOutage()
+	}
 	p.mayBeDone = p.mayBeDone || !heldBack && (p.before.connected > 0 || p.before.changes != now.changes)
 	switch {
 	case heldBack && (c.replayLog.isTripped() || c.replayLog.holds.Load() == nil): // this may be no outage

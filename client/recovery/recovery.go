@@ -66,6 +66,8 @@ type Options struct {
 	// It returns before any sync of these changes does, and must not block. It is for a front end with WriteThrough
 	// whose own clients keep what they have not synced, and can send it again.
 	OnLoss func()
+	// OnOutage, if not nil, is called for each attempt that fails for lack of bricks. It must not block.
+	OnOutage func()
 
 	WriteThrough bool // no change is answered before the bricks have it
 	DirSync      bool // namespace operations are durable when they are answered

@@ -21,6 +21,8 @@ import (
 //     and Breaker are ignored.
 //   - After a lost reply, attributes in the reply may be unknown. A Setxattr or Removexattr then succeeds if its
 //     result is there, even if it was there before.
+//   - With opts.WriteThrough, a caller may give a Link, Unlink, Rmdir or Rename an ID of its own, so that another
+//     process can ask for the outcome.
 //   - Unlink, Rmdir and Rename look their name up first, which md-cache can usually answer.
 //   - xlator.SyncFS is Client.SyncFS, and Decide pauses. The other fops of xlator.Cluster are passed on as they are.
 //   - Callers need not call Forget: the graph is told to forget inodes that have not been used for a while.

@@ -48,6 +48,9 @@ type Config struct {
 	// Connect supplies its Root, Connections and Log.
 	Recovery *recovery.Options
 
+	// Tenure, if not zero, makes this client the successor of others. It excludes FrontEnd.Memory.
+	Tenure Tenure
+
 	// Label tells this client from the others on its machine in gofs top. A mount gives its mount point; "" means the
 	// name of the executable.
 	Label string
@@ -55,6 +58,15 @@ type Config struct {
 	CacheBytes int64        // the size of md-cache; 0 means 64 MiB
 	Log        *slog.Logger // nil discards the log
 	FrontEnd   FrontEnd
+}
+
+// A Tenure is one process's time as a client that several servers of the pool play, one after another. Bricks cut off
+// the earlier tenures, and keep the programs' locks of a lost one for timeouts.MaxGrace, so that the next can reclaim
+// them. The volume has to be at feature.NFS.
+type Tenure struct {
+	Name string // the same in all tenures
+	// Incarnation is from 1 to math.MaxInt64. It is higher for a later tenure, unless the earlier one has ended.
+	Incarnation uint64
 }
 
 // An XlatorOption sets an option of the translators whose names match Pattern. The syntax is that of path.Match, except

@@ -352,7 +352,11 @@ func (s *graphSwitch) Forget(ctx context.Context, q *fop.ForgetReq) (*fop.Empty,
 	return through(ctx, s, xlator.Xlator.Forget, q)
 }
 
+// Disconnect includes the older graphs, on which files may still be open.
 func (s *graphSwitch) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
+	for old := range s.replaced.Range {
+		old.(*instance).top.Disconnect(ctx, q)
+	}
 	return through(ctx, s, xlator.Xlator.Disconnect, q)
 }
 

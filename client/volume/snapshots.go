@@ -99,7 +99,7 @@ func (c catalog) Open(ctx context.Context, s snapdir.Snapshot) (xlator.Xlator, e
 	// Its connections say nothing about outages of the volume, and are not handed to the mount's next process.
 	connect := c.v.newClient()
 	types := c.v.typesWith(func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
-		opts["mount"] = c.v.name
+		opts["mount"], opts["incarnation"] = c.v.name, fmt.Sprint(c.v.cfg.Tenure.Incarnation)
 		return connect(env, opts, subs)
 	})
 	top, err := graph.Build(text, types, c.v.log.With("snapshot", s.Name))

@@ -59,6 +59,9 @@ func (v *Volume) named(make xlator.New) xlator.New {
 			opts["grace"] = fmt.Sprint(timeouts.Grace.Seconds())
 			opts["client-id"] = fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
 		}
+		if incarnation := v.cfg.Tenure.Incarnation; incarnation != 0 {
+			opts["incarnation"], opts["grace"] = fmt.Sprint(incarnation), fmt.Sprint(timeouts.MaxGrace.Seconds())
+		}
 		x, err := make(env, opts, subvols)
 		if err == nil {
 			v.allConns.Follow(x)

@@ -46,6 +46,7 @@ type Volume struct {
 	timeline uint64
 	first    *connections       // of the first graph
 	stop     context.CancelFunc // ends follow
+	snaps    snapdir.Translator
 
 	// All graphs share these, and each does its own locking.
 	pool     poolContact
@@ -74,8 +75,8 @@ func (u unreachable) Unwrap() []error { return []error{ErrUnreachable, u.error} 
 
 // newVolume returns a Volume that has no graph yet, and needs no Close.
 func newVolume(cfg Config) *Volume {
-	v := &Volume{cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), name: rand.Text(),
-		deadline: time.Now().Add(cfg.Patience), first: newConnections()}
+	v := &Volume{cfg: cfg, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), deadline: time.Now().Add(cfg.Patience),
+		name: cmp.Or(cfg.Tenure.Name, rand.Text()), first: newConnections()}
 	v.self, v.conns = identity.NewSource(v.identify), v.first
 	front := &v.cfg.FrontEnd
 	if front.Memory != nil {
@@ -115,7 +116,8 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 	v.noteLevel(text)
 	v.takeSettings(text)
 	graphs := newGraphSwitch(first, v.log)
-	v.Xlator = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
+	v.snaps = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
+	v.Xlator = v.snaps
 	if v.root, err = v.reach(ctx, v.Xlator, v.first, text, v.deadline); err != nil {
 		if v.Xlator.Close(); ctx.Err() != nil {
 			return nil, ctx.Err()
@@ -158,6 +160,18 @@ func (v *Volume) RecoveryOptions(opts recovery.Options) recovery.Options {
 
 // Stats returns the live counters of all graphs that the Volume has had.
 func (v *Volume) Stats() *iostats.Stats { return &v.stats }
+
+// Versions returns the inodes under .snaps.
+func (v *Volume) Versions() snapdir.Versions { return v.snaps }
+
+// EndTenure leaves the programs' locks to the next Config.Tenure: closing their files no longer releases them. The
+// Volume stops following the volfile, and is only good for closing.
+func (v *Volume) EndTenure() {
+	v.stop()
+	v.following.Wait()
+	v.Disconnect(context.Background(), &fop.DisconnectReq{Req: fop.Req{Caller: &reopener},
+		Programs: fop.KeepProgramLocks})
+}
 
 // Close disconnects and waits for the Volume's goroutines. Call it once. Close all files and directories first, because
 // an open one keeps its graph connected until it is closed too.

@@ -217,6 +217,10 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		incarnation, err := opts.Int("incarnation", 0)
+		if err != nil {
+			return nil, err
+		}
 		peer, err := opts.Bool("peer", false)
 		if err != nil {
 			return nil, err
@@ -237,7 +241,7 @@ func NewDialer(dial Dialer) xlator.New {
 				Graph:      uint64(graph), Confirms: confirms, Grace: uint32(grace),
 				Snapshot: uint64(snapshot), Timeline: uint64(timeline), FencingToken: uint64(token), Peer: peer,
 				Host: host, Label: opts.Str("label", filepath.Base(os.Args[0])),
-				Level: level, Newest: feature.Supported().Newest,
+				Level: level, Newest: feature.Supported().Newest, Incarnation: uint64(incarnation),
 			},
 			handles:  map[uint64]handle{},
 			stopped:  make(chan struct{}),

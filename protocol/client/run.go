@@ -250,6 +250,9 @@ func (c *client) awaitRestore() bool {
 
 // closeHandle tells the server that a handle is no longer used.
 func (s *session) closeHandle(id uint64) {
+	if s.c.hello.Incarnation != 0 && s.c.followed.Load() { // the file's locks are for the next incarnation to reclaim
+		return
+	}
 	s.w.SendLazy(wire.Header{Kind: wire.KindRequest, Op: wire.OpClose, Handle: id}, s.c.pool.Get(wire.HeaderSize))
 }
 

@@ -75,7 +75,7 @@ func (s *Server) judge(c *conn) error {
 		if rights, err = s.cfg.Auth(c.from, h); err != nil {
 			return err
 		}
-		if err := checkPeer(h, rights); err != nil {
+		if err := cmp.Or(checkPeer(h, rights), checkIncarnation(h, rights)); err != nil {
 			return err
 		}
 	}
@@ -176,13 +176,17 @@ func (s *Server) admit(c *conn) error {
 			s.mu.Unlock()
 			return fmt.Errorf("another machine is connected under the name of this mount: %w", syscall.EACCES)
 		}
-		old := s.clients[string(h.ClientID)]
-		if old == nil || len(h.ClientID) == 0 {
+		if err := s.enterIncarnation(h); err != nil {
+			s.mu.Unlock()
+			return err
+		}
+		old, why := s.predecessorOf(h)
+		if old == nil {
 			defer s.mu.Unlock()
 			return s.register(c)
 		}
 		s.mu.Unlock()
-		old.abort(errors.New("the client has reconnected"))
+		old.abort(why)
 		select {
 		case <-old.gone:
 		case <-time.After(s.cfg.HandshakeTimeout):

@@ -80,7 +80,8 @@ func (s *Server) endGrace(key string, r *reclaimable) {
 	}
 	r.ended = true
 	delete(s.reclaimable, key)
-	mayReturn := !s.closed && s.clients[key] == nil
+	stopping := s.closed
+	mayReturn := !stopping && s.clients[key] == nil
 	if mayReturn {
 		s.wg.Add(1)
 		defer s.wg.Done()
@@ -95,7 +96,9 @@ func (s *Server) endGrace(key string, r *reclaimable) {
 			h.close()
 		}
 	}
-	s.disconnect(s.top, r.id, fop.DropLostLocks)
+	if !stopping { // or the locks are for the brick's next process to give back (TestLockOutlastsRestartOfOnlyNode)
+		s.disconnect(s.top, r.id, fop.DropLostLocks)
+	}
 	if hasOrphans {
 		select {
 		case <-time.After(timeouts.Orphan):

@@ -130,7 +130,8 @@ type Server struct {
 	conns        map[uint64]*conn
 	clients      map[string]*conn // by Hello.ClientID
 	// reclaimable is what clients had whose connection was lost, by Hello.ClientID.
-	reclaimable map[string]*reclaimable
+	reclaimable  map[string]*reclaimable
+	incarnations map[uint64]uint64 // the highest Hello.Incarnation, by Hello.Mount
 }
 
 // New serves top, which stays the caller's to close after Close.
@@ -138,7 +139,8 @@ func New(top xlator.Xlator, cfg Config) *Server {
 	cfg.defaults()
 	s := &Server{top: top, cfg: cfg, down: "the brick is starting",
 		listeners: map[net.Listener]struct{}{}, raw: map[net.Conn]struct{}{},
-		conns: map[uint64]*conn{}, clients: map[string]*conn{}, reclaimable: map[string]*reclaimable{}}
+		conns: map[uint64]*conn{}, clients: map[string]*conn{}, reclaimable: map[string]*reclaimable{},
+		incarnations: map[uint64]uint64{}}
 	s.traffic.meters = map[Source]*meter{}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	top.Watch(s.event)

@@ -18,6 +18,9 @@ type Hello struct {
 	// connection with this ClientID can reclaim them.
 	Grace uint32
 	Mount uint64 // see fop.Caller.Mount
+	// Incarnation, if not 0, says that servers of the pool are this Mount one after another, and numbers their tenures.
+	// A brick cuts off the earlier ones (protocol/server/incarnations.go). It is sent from feature.NFS on.
+	Incarnation uint64
 	// Snapshot, if not 0, asks for that snapshot instead of the live brick.
 	Snapshot uint64
 	Timeline uint64 // how often the volume has been restored to a snapshot
@@ -103,6 +106,7 @@ func hello(m *message, h *Hello) {
 	m.text(19, &h.Label)
 	number(m, 20, &h.Level)
 	number(m, 21, &h.Newest)
+	number(m, 22, &h.Incarnation)
 }
 
 func helloReply(m *message, h *HelloReply) {

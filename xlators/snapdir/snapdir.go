@@ -13,8 +13,6 @@ package snapdir
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -65,9 +63,15 @@ type inode struct {
 // virtualVersion is in the place of a UUID's version, which is 4 in real GFIDs.
 const virtualVersion = 0xe0
 
+// A Translator is what Over returns.
+type Translator interface {
+	xlator.Xlator
+	Versions
+}
+
 // Over creates the translator above child. settings must never be nil. inUse reports whether the kernel holds an inode,
 // for which it will send a Forget; it must not call the translator.
-func Over(child xlator.Xlator, c Catalog, settings *atomic.Pointer[Settings], inUse func(fop.GFID) bool) xlator.Xlator {
+func Over(child xlator.Xlator, c Catalog, settings *atomic.Pointer[Settings], inUse func(fop.GFID) bool) Translator {
 	return &snapdir{Pass: xlator.Pass{Child: child}, settings: settings, graphs: graphs{catalog: c},
 		inodes: newInodeTable(inUse)}
 }
@@ -81,9 +85,8 @@ func (in *inode) isHiddenDir() bool { return in.snapshot.ID == 0 }
 
 // virtual returns the GFID for another inode below the same snapshot directory as in.
 func (x *snapdir) virtual(in inode, real fop.GFID) fop.GFID {
-	sum := sha256.Sum256(binary.BigEndian.AppendUint64(slices.Concat(in.under[:], real[:]), in.snapshot.ID))
-	g := fop.GFID(sum[:16])
-	g[6], in.real, in.shown = virtualVersion|g[6]&0x0f, real, time.Now()
+	g := Version{in.snapshot.ID, in.under, real}.gfid()
+	in.real, in.shown = real, time.Now()
 	x.inodes.add(g, in)
 	return g
 }
