@@ -38,8 +38,9 @@ chromedriver     chromium-driver          chromedriver                   test-al
 chromium         chromium                 chromium                       test-all
 dbench           dbench                   dbench                         test
 debootstrap      debootstrap              debootstrap                    test-all
+dockerd          docker.io                moby-engine                    test-all
 exportfs         nfs-kernel-server        nfs-utils                      test-all
-ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all
+ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all,bench-all
 gcc              gcc                      gcc                            test,model
 keepalived       keepalived               keepalived                     test-all
 linux.uml        user-mode-linux          -                              test-all
@@ -50,6 +51,7 @@ nfs-cat          libnfs-utils             libnfs-utils                   test
 promtool         prometheus               golang-github-prometheus       test-all
 qemu-arm-static  qemu-user-static         qemu-user-static               test-all
 qemu-img         qemu-utils               qemu-img                       test-all
+rpcbind          rpcbind                  rpcbind                        test-all,bench-all
 rpm              rpm                      rpm                            test-all
 smbclient        smbclient                samba-client                   test-all
 smbd             samba                    samba                          test-all
@@ -58,7 +60,7 @@ systemd-analyze  systemd                  systemd                        test-al
 thin_check       thin-provisioning-tools  device-mapper-persistent-data  test-all
 /usr/include/stdio.h                       libc6-dev        glibc-devel  test,model
 /usr/lib/*/ganesha/libfsalvfs.so           nfs-ganesha-vfs  -            test-all
-/usr/lib/*/ganesha/libfsalgluster.so       nfs-ganesha-gluster  -        test-all
+/usr/lib/*/ganesha/libfsalgluster.so       nfs-ganesha-gluster  -        test-all,bench-all
 /usr/lib/*/qemu/block-gluster.so           qemu-block-extra     -        test-all
 /usr/lib/*/samba/vfs/glusterfs.so          samba-vfs-modules    -        test-all
 /usr/lib/postgresql/*/bin/initdb           postgresql       -            test-all

@@ -93,6 +93,7 @@ func commands() []command {
 		globalCommands(),
 		eventCommands(),
 		loginCommands(),
+		addressCommands(),
 		peerCommands(),
 		clientCommands(),
 		deviceCommands(),

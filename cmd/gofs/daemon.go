@@ -101,6 +101,7 @@ func runDaemon(ctx context.Context, args []string) int {
 	}
 	cfg.Exe, cfg.Version = exe, version
 	cfg.Metrics = httpAddress(&cfg, cfg.Metrics, defaultMetricsPort)
+	cfg.Web.Floats = cfg.Web.Address == ""
 	cfg.Web.Address = httpAddress(&cfg, cfg.Web.Address, rest.Port)
 	var present slog.LevelVar
 	cfg.SetLevel = func(name string) {

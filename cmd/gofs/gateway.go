@@ -24,8 +24,12 @@ import (
 // gatewayConfig has the flags of gofs gateway.
 type gatewayConfig struct {
 	gateway.Supervision
-	servers, options, listen, allow, logFile string
+	reexporter
+	listen, allow string
 }
+
+// A reexporter has the flags of a process that serves volumes with another protocol.
+type reexporter struct{ servers, options, logFile string }
 
 func gatewayFlags(c *gatewayConfig) *flag.FlagSet {
 	f := flag.NewFlagSet("gofs gateway", flag.ContinueOnError)
@@ -58,7 +62,7 @@ func runGateway(ctx context.Context, args []string) int {
 	defer file.ReopenOnHangup(log)()
 	defer tuning.Mount()()
 	connect := func(ctx context.Context, name string, opts recovery.Options) (gateway.Graph, error) {
-		cfg, err := c.volumeConfig(name)
+		cfg, err := c.volumeConfig(name, c.Daemon)
 		if err != nil {
 			return nil, err
 		}
@@ -76,8 +80,8 @@ func runGateway(ctx context.Context, args []string) int {
 	return 0
 }
 
-// volumeConfig says how to reach a volume, according to the flags.
-func (c *gatewayConfig) volumeConfig(name string) (volume.Config, error) {
+// volumeConfig says how to reach a volume, according to the flags. daemon is the socket of this machine's, or "".
+func (c *reexporter) volumeConfig(name, daemon string) (volume.Config, error) {
 	o, err := mount.ParseOptions(c.servers+":/"+name, c.options)
 	switch {
 	case err != nil:
@@ -85,8 +89,8 @@ func (c *gatewayConfig) volumeConfig(name string) (volume.Config, error) {
 	case o.Subdir != "" || o.Invitation != "" || o.Flags&syscall.MS_RDONLY != 0 || strings.HasPrefix(name, "-"):
 		return volume.Config{}, errors.New("name whole volumes, after all flags. To limit a gateway to a directory " +
 			"or to reading, give its machine such an invitation, and accept that with a mount")
-	case c.Daemon != "":
-		o.RunDir = filepath.Dir(c.Daemon)
+	case daemon != "":
+		o.RunDir = filepath.Dir(daemon)
 	}
 	return o.VolumeConfig()
 }
@@ -99,7 +103,7 @@ func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes [
 	}
 	exports := gateway.Exports{}
 	for _, name := range volumes {
-		if _, err := c.volumeConfig(name); err != nil {
+		if _, err := c.volumeConfig(name, c.Daemon); err != nil {
 			return err
 		}
 		exports[name] = rules

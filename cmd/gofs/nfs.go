@@ -5,20 +5,20 @@ import (
 	"errors"
 	"flag"
 	"log/slog"
-	"path/filepath"
 
-	"github.com/gofs/gofs/client/mount"
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/portmap"
 	"github.com/gofs/gofs/server/nfs"
 )
 
 // nfsConfig has the flags of gofs nfs.
 type nfsConfig struct {
 	nfs.Node
-	servers, options, logFile string
+	reexporter
 }
 
 func nfsFlags(c *nfsConfig) *flag.FlagSet {
@@ -50,20 +50,22 @@ func runNFS(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	defer tuning.Mount()()
-	connect := func(ctx context.Context, export string, opts recovery.Options) (nfs.Graph, error) {
-		o, err := mount.ParseOptions(c.servers+":/"+export, c.options)
-		if err != nil {
-			return nil, err
-		}
-		o.RunDir = filepath.Dir(c.Daemon)
-		cfg, err := o.VolumeConfig()
+	connect := func(ctx context.Context, export string, tenure mgmt.Tenure, opts recovery.Options) (nfs.Graph, error) {
+		cfg, err := c.volumeConfig(export, c.Daemon)
 		if err != nil {
 			return nil, err
 		}
 		cfg.Log, cfg.Recovery, cfg.Label = log, &opts, "nfs"
+		cfg.Tenure = volume.Tenure{Name: "nfs " + tenure.ID, Incarnation: tenure.Incarnation}
 		return volume.Connect(ctx, cfg)
 	}
-	if err := nfs.New(connect, log).ServeNode(ctx, c.Node); err != nil {
+	monitor := func(ctx context.Context, q *mgmt.MonitorReq) error {
+		_, err := mgmt.NFSMonitor.CallAt(ctx, c.Daemon, q)
+		return err
+	}
+	server := nfs.New(nfs.Config{Connect: connect, Monitor: monitor, Groups: nfs.SystemGroups, MapperPort: portmap.Port,
+		Log: log})
+	if err := server.ServeNode(ctx, c.Node); err != nil {
 		log.Error("the NFS server cannot run", "reason", err) // doctor points to this log
 		return fail("nfs", err)
 	}

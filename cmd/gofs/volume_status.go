@@ -107,16 +107,15 @@ func service(volume, word string, replicated bool) error {
 func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply, error) {
 	word := q.Brick
 	switch word {
-	case "nfs": // there is none beside the bricks, which are shown
-		q.Brick = ""
-	case "shd", "quotad", "bitd", "scrub", "snapd":
+	case "nfs", "shd", "quotad", "bitd", "scrub", "snapd":
 		q.Brick = ""
 		r, err := mgmt.VolumeStatus.Call(ctx, c.conn, q)
 		if err != nil {
 			return nil, err
 		}
-		if word == "shd" && len(r.Volumes) == 1 && len(r.Volumes[0].Daemons) > 0 {
-			r.Volumes[0].Bricks = nil
+		if (word == "shd" || word == "nfs") && len(r.Volumes) == 1 && keepDaemons(&r.Volumes[0], word == "nfs") {
+			return r, nil
+		} else if word == "nfs" { // GlusterFS without its NFS server shows the bricks
 			return r, nil
 		}
 		vols, err := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: q.Name})
@@ -133,6 +132,15 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 		return nil, &mgmt.Error{Code: mgmt.CodeInternal, Message: reason.Error()}
 	}
 	return mgmt.VolumeStatus.Call(ctx, c.conn, q)
+}
+
+// keepDaemons leaves only a volume's NFS servers, or only its heal daemons, if it has any. It reports whether it has.
+func keepDaemons(v *mgmt.VolumeProcesses, nfs bool) bool {
+	kept := slices.DeleteFunc(slices.Clone(v.Daemons), func(p mgmt.ProcessState) bool { return (p.Port != 0) != nfs })
+	if len(kept) > 0 {
+		v.Bricks, v.Daemons = nil, kept
+	}
+	return len(kept) > 0
 }
 
 func (c *cli) volumeStatus(ctx context.Context, args []string) error {
@@ -214,11 +222,11 @@ func (c *cli) printStatus(v *mgmt.VolumeProcesses, tasks bool) {
 		fmt.Fprintf(c.stdout, "%-43s %-10s%-11s%-8s%-5s\n", name, port, rdma, online, pid)
 	}
 	for _, p := range v.Daemons {
-		online, pid := "N", "N/A"
-		if p.Online {
-			online, pid = "Y", strconv.Itoa(p.PID)
+		port, rdma, online, pid := columns(&mgmt.BrickState{Online: p.Online, Port: p.Port, PID: p.PID})
+		if p.Port == 0 {
+			port, rdma = "N/A", "N/A"
 		}
-		fmt.Fprintf(c.stdout, "%-43s %-10s%-11s%-8s%-5s\n", p.Name+" on "+p.Host, "N/A", "N/A", online, pid)
+		fmt.Fprintf(c.stdout, "%-43s %-10s%-11s%-8s%-5s\n", p.Name+" on "+p.Host, port, rdma, online, pid)
 	}
 	fmt.Fprintln(c.stdout, " ")
 	if tasks {
@@ -333,6 +341,19 @@ func (c *cli) printClients(v *mgmt.VolumeProcesses) {
 		}
 		fmt.Fprintln(c.stdout, short)
 	}
+	for _, p := range v.Daemons {
+		if p.NFS == nil {
+			continue
+		}
+		fmt.Fprintf(c.stdout, "%s : %s\nClients connected : %d\n", p.Name, p.Host, len(p.NFS.Clients))
+		fmt.Fprintf(c.stdout, row, "Hostname", "BytesRead", "BytesWritten", "Locks", "Address")
+		fmt.Fprintf(c.stdout, row, "--------", "---------", "------------", "-----", "-------")
+		for _, cl := range p.NFS.Clients {
+			fmt.Fprintf(c.stdout, row, cl.Client, fmt.Sprint(cl.Read), fmt.Sprint(cl.Written), fmt.Sprint(cl.Locks),
+				cl.Server)
+		}
+		fmt.Fprintln(c.stdout, short)
+	}
 	fmt.Fprintln(c.stdout)
 }
 
@@ -352,7 +373,7 @@ func (c *cli) printStatusXML(r *mgmt.StatusReply, tasks bool, show string) error
 					brickXML(x, &v.Bricks[i], show)
 				}
 				for i := range v.Daemons {
-					processXML(x, &v.Daemons[i])
+					processXML(x, &v.Daemons[i], show)
 				}
 			}
 			if tasks {
@@ -419,21 +440,37 @@ func brickXML(x *xmlText, b *mgmt.BrickState, show string) {
 }
 
 // processXML prints a process of a node as one of the volume's.
-func processXML(x *xmlText, p *mgmt.ProcessState) {
-	status, pid := 0, -1
+func processXML(x *xmlText, p *mgmt.ProcessState, show string) {
+	status, port, pid := 0, "N/A", -1
 	if p.Online {
 		status, pid = 1, p.PID
+	}
+	if p.Online && p.Port != 0 {
+		port = strconv.Itoa(p.Port)
 	}
 	x.open("node")
 	x.leaf("hostname", p.Name)
 	x.leaf("path", p.Host)
 	x.leaf("peerid", p.NodeID)
 	x.leaf("status", status)
-	x.leaf("port", "N/A")
+	x.leaf("port", port)
 	x.open("ports")
-	x.leaf("tcp", "N/A")
+	x.leaf("tcp", port)
 	x.leaf("rdma", "N/A")
 	x.close("ports")
 	x.leaf("pid", pid)
+	if show == showClients && p.NFS != nil {
+		x.open("clientsStatus")
+		x.leaf("clientCount", len(p.NFS.Clients))
+		for _, cl := range p.NFS.Clients {
+			x.open("client")
+			x.leaf("hostname", cl.Client)
+			x.leaf("bytesRead", cl.Read)
+			x.leaf("bytesWrite", cl.Written)
+			x.leaf("locks", cl.Locks)
+			x.close("client")
+		}
+		x.close("clientsStatus")
+	}
 	x.close("node")
 }

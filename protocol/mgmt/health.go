@@ -40,6 +40,7 @@ type Health struct {
 	Provisionable Provisionable `json:"provisionable"`
 	Plan          []PlanItem    `json:"moves,omitempty"` // the leader's last plan
 	Webhooks      []Webhook     `json:"webhooks,omitempty"`
+	Addresses     []Address     `json:"addresses,omitempty"` // the floating ones
 }
 
 // Bricks yields all bricks with their volumes.
@@ -145,6 +146,7 @@ type NodeReport struct {
 	Healer      bool                   `json:"healer"` // its heal daemon runs
 	GatewayDown bool                   `json:"gatewayDown,omitempty"`
 	NFSDown     bool                   `json:"nfsDown,omitempty"`
+	NFSCutOff   string                 `json:"nfsCutOff,omitempty"`
 	Certificate *WebCertificate        `json:"certificate,omitempty"`
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
@@ -178,6 +180,7 @@ type NodeHealth struct {
 	Healer      bool            `json:"healer"`
 	GatewayDown bool            `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
 	NFSDown     bool            `json:"nfsDown,omitempty"`     // likewise for NFS
+	NFSCutOff   string          `json:"nfsCutOff,omitempty"`   // an available volume that NFS cannot reach
 	Skew        time.Duration   `json:"skew,omitempty"`        // by how much its clock is ahead, at least
 	Certificate *WebCertificate `json:"certificate,omitempty"`
 	Behind      bool            `json:"behind,omitempty"` // it is not applying configuration changes

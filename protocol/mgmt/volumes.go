@@ -175,6 +175,10 @@ type ProcessState struct {
 	NodeID string `json:"node"`
 	Online bool   `json:"online"`
 	PID    int    `json:"pid,omitempty"`
+
+	// These are for an NFS server. The second is nil if it does not answer.
+	Port int        `json:"port,omitempty"`
+	NFS  *NFSStatus `json:"nfs,omitempty"`
 }
 
 // Away is a node that did not answer.

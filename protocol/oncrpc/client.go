@@ -4,7 +4,30 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 )
+
+// maxReply is how many bytes of a reply Ask accepts.
+const maxReply = 4096
+
+// Ask makes one call on a stream on which no other is in progress, without a credential, and decodes its results into
+// pointers. The caller sets the deadline.
+func Ask(stream io.ReadWriter, p Procedure, args any, results ...any) error {
+	if err := Tell(stream, p, args); err != nil {
+		return err
+	}
+	values, err := ReadReply(stream, maxReply)
+	if err != nil {
+		return err
+	}
+	return values.Decode(results...)
+}
+
+// Tell is Ask for a procedure that may not reply. The stream is of no further use.
+func Tell(stream io.Writer, p Procedure, args any) error {
+	_, err := NewCall(rand.Uint32(), p, nil, args).WriteTo(stream)
+	return err
+}
 
 // NewCall returns the record of a call. user may be nil.
 func NewCall(xid uint32, p Procedure, user *User, args ...any) Record {

@@ -1,15 +1,14 @@
 // Package portmap tells clients on which port they find RPC programs. It registers them with the machine's rpcbind, or
-// answers in its place if there is none. It follows RFC 1833, but takes no registrations and forwards no calls.
+// answers in its place if there is none. It follows RFC 1833, but takes no registrations and forwards no calls. It
+// also finds the programs of other machines.
 package portmap
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -19,8 +18,10 @@ import (
 )
 
 const (
-	port   = "111"               // where clients ask
-	socket = "/run/rpcbind.sock" // where rpcbind takes registrations
+	// Port is where clients ask.
+	Port = 111
+	// socket is where rpcbind takes registrations.
+	socket = "/run/rpcbind.sock"
 
 	program                            = 100000
 	oldest, newest                     = 2, 4
@@ -34,10 +35,26 @@ const (
 // A Program is an RPC program in one version.
 type Program struct{ Number, Version uint32 }
 
-// A Map says that some programs are served over TCP on one port of all addresses.
+// A Map says that some programs are served on one port of all addresses.
 type Map struct {
-	Programs []Program
+	TCP, UDP []Program
 	Port     uint16
+}
+
+// An entry is a program with one of the protocols over which it is served.
+type entry struct {
+	program  Program
+	protocol uint32 // IPPROTO_TCP or IPPROTO_UDP
+}
+
+func (m Map) entries() (all []entry) {
+	for _, p := range m.TCP {
+		all = append(all, entry{p, syscall.IPPROTO_TCP})
+	}
+	for _, p := range m.UDP {
+		all = append(all, entry{p, syscall.IPPROTO_UDP})
+	}
+	return all
 }
 
 // mapping is an entry in version 2, and binding one in the later versions.
@@ -52,37 +69,25 @@ type (
 	}
 )
 
-// binding returns the entry for a program at an address, which is written as in RFC 5665.
-func (m Map) binding(p Program, at netip.Addr) binding {
-	b := binding{p, "tcp", fmt.Sprintf("%v.%d.%d", at, m.Port>>8, m.Port&0xff), "superuser"}
+// binding returns the binding of an entry at an address, which is written as in RFC 5665.
+func (m Map) binding(e entry, at netip.Addr) binding {
+	b := binding{e.program, "tcp", fmt.Sprintf("%v.%d.%d", at, m.Port>>8, m.Port&0xff), "superuser"}
+	if e.protocol == syscall.IPPROTO_UDP {
+		b.Network = "udp"
+	}
 	if at.Is6() {
-		b.Network = "tcp6"
+		b.Network += "6"
 	}
 	return b
 }
 
-// Announce lets clients find the programs until ctx ends. Without rpcbind it listens on address, or on all if that is
-// "". It needs root, and returns at once if it fails.
-func (m Map) Announce(ctx context.Context, address string, log *slog.Logger) error {
-	unregistered := m.register(true)
-	if unregistered == nil {
-		<-ctx.Done()
-		m.register(false) // rpcbind may have gone first
-		return nil
-	}
-	l, err := net.Listen("tcp", net.JoinHostPort(address, port))
-	if err != nil {
-		return errors.Join(unregistered, err)
-	}
-	defer l.Close()
-	datagrams, err := net.ListenPacket("udp", net.JoinHostPort(address, port))
-	if err == nil {
-		m.serve(ctx, l, datagrams, log)
-	}
-	return err
-}
+// Register enters the programs in the machine's rpcbind, in place of whatever it has for them. It needs root. If it
+// fails, there is probably no rpcbind, and the caller can Serve instead.
+func (m Map) Register() error { return m.register(true) }
 
-// register removes what rpcbind has for the programs, and enters ours if they are wanted.
+// Unregister undoes Register, unless rpcbind has gone first.
+func (m Map) Unregister() { m.register(false) }
+
 func (m Map) register(wanted bool) error {
 	conn, err := net.DialTimeout("unix", socket, patience)
 	if err != nil {
@@ -90,40 +95,38 @@ func (m Map) register(wanted bool) error {
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(patience))
-	for _, p := range m.Programs {
+	for _, e := range m.entries() {
 		for _, at := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-			b := m.binding(p, at)
-			if ask(conn, unset, b); !wanted { // there may be nothing to remove
+			b, done := m.binding(e, at), false
+			if oncrpc.Ask(conn, procedure(newest, unset), b); !wanted { // there may be nothing to remove
 				continue
 			}
-			if done, err := ask(conn, set, b); err != nil {
+			if err := oncrpc.Ask(conn, procedure(newest, set), b, &done); err != nil {
 				return err
 			} else if !done && at.Is4() { // the machine may lack IPv6
-				return fmt.Errorf("rpcbind refuses to register program %d", p.Number)
+				return fmt.Errorf("rpcbind refuses to register program %d", e.program.Number)
 			}
 		}
 	}
 	return nil
 }
 
-func ask(conn net.Conn, procedure uint32, b binding) (done bool, err error) {
-	call := oncrpc.NewCall(1, oncrpc.Procedure{Program: program, Version: newest, Number: procedure}, nil, b)
-	if _, err := call.WriteTo(conn); err != nil {
-		return false, err
-	}
-	results, err := oncrpc.ReadReply(conn, maxRecord)
-	if err == nil {
-		err = results.Decode(&done)
-	}
-	return done, err
+func procedure(version, number uint32) oncrpc.Procedure {
+	return oncrpc.Procedure{Program: program, Version: version, Number: number}
 }
 
-// serve answers on l and on datagrams until ctx ends, and closes both.
-func (m Map) serve(ctx context.Context, l net.Listener, datagrams net.PacketConn, log *slog.Logger) {
+// Serve answers in rpcbind's place on l and on datagrams, which are bound to Port, until ctx ends. It closes both.
+func (m Map) Serve(ctx context.Context, l net.Listener, datagrams *net.UDPConn, log *slog.Logger) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { <-ctx.Done(); datagrams.Close() })
-	wg.Go(func() { m.serveDatagrams(ctx, datagrams) })
+	wg.Go(func() {
+		oncrpc.ServeDatagrams(ctx, datagrams, func(c *oncrpc.Call, from netip.Addr) oncrpc.Record {
+			if from.Is6() { // a client takes an unspecified address for the one that it has asked
+				return m.answer(c, netip.IPv6Unspecified())
+			}
+			return m.answer(c, netip.IPv4Unspecified())
+		})
+	})
 	new(strangers.Limit).Serve(ctx, l, log, func(conn net.Conn, _ *strangers.Visit) {
 		defer conn.Close()
 		defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -142,92 +145,71 @@ func (m Map) serveCall(conn net.Conn) error {
 	if err != nil {
 		return err
 	}
-	reply, err := m.answer(record, conn.LocalAddr())
-	if err == nil {
-		_, err = reply.WriteTo(conn)
+	c, reply, err := oncrpc.ParseCall(record)
+	if err != nil {
+		return err
+	} else if c != nil {
+		at, _ := netip.ParseAddrPort(conn.LocalAddr().String())
+		reply = m.answer(c, at.Addr().Unmap().WithZone(""))
 	}
+	_, err = reply.WriteTo(conn)
 	return err
 }
 
-// serveDatagrams sends no reply that is longer than its call, since the sender's address may be forged.
-func (m Map) serveDatagrams(ctx context.Context, conn net.PacketConn) {
-	for buf := make([]byte, maxRecord); ctx.Err() == nil; {
-		n, from, err := conn.ReadFrom(buf)
-		if err != nil {
-			continue
-		}
-		if reply, err := m.answer(buf[:n], from); err == nil && len(reply.Datagram()) <= n {
-			conn.WriteTo(reply.Datagram(), from)
-		}
-	}
-}
-
-// answer returns the reply to a record. at is our address, or for a datagram any of the same family.
-func (m Map) answer(record []byte, at net.Addr) (oncrpc.Record, error) {
-	c, refusal, err := oncrpc.ParseCall(record)
+// answer returns the reply to a call. at is the address to tell the client.
+func (m Map) answer(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
 	switch {
-	case c == nil:
-		return refusal, err
 	case c.Program != program:
-		return c.NoProgram(), nil
+		return c.NoProgram()
 	case c.Version < oldest || c.Version > newest:
-		return c.NoVersion(oldest, newest), nil
+		return c.NoVersion(oldest, newest)
 	case c.Number == null:
-		return c.Reply(), nil
+		return c.Reply()
 	case c.Number == getAddress && c.Version == oldest:
-		return m.getPort(c), nil
+		return m.getPort(c)
 	case c.Number == getAddress:
-		return m.getAddress(c, ownAddress(at)), nil
+		return m.getAddress(c, at)
 	case c.Number == dump:
-		return m.dump(c, ownAddress(at)), nil
+		return m.dump(c, at)
 	}
-	return c.NoProcedure(), nil
+	return c.NoProcedure()
 }
 
-// ownAddress returns the address to tell a client. For an unspecified one, it takes the one that it has asked.
-func ownAddress(at net.Addr) netip.Addr {
-	parsed, _ := netip.ParseAddrPort(at.String())
-	switch addr := parsed.Addr().Unmap().WithZone(""); {
-	case at.Network() == "tcp":
-		return addr
-	case addr.Is6():
-		return netip.IPv6Unspecified()
-	}
-	return netip.IPv4Unspecified()
-}
-
-// has ignores the version, as rpcbind does. The program itself then says which ones it has.
-func (m Map) has(wanted Program) bool {
-	return slices.ContainsFunc(m.Programs, func(p Program) bool { return p.Number == wanted.Number })
-}
-
+// getPort ignores the version, as rpcbind does. The program itself then says which ones it has.
 func (m Map) getPort(c *oncrpc.Call) oncrpc.Record {
 	var q mapping
 	if c.Decode(&q) != nil {
 		return c.Garbage()
-	} else if q.Protocol != syscall.IPPROTO_TCP || !m.has(q.Program) {
-		return c.Reply(uint32(0))
 	}
-	return c.Reply(uint32(m.Port))
+	for _, e := range m.entries() {
+		if e.program.Number == q.Program.Number && e.protocol == q.Protocol {
+			return c.Reply(uint32(m.Port))
+		}
+	}
+	return c.Reply(uint32(0))
 }
 
+// getAddress is getPort for the later versions.
 func (m Map) getAddress(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
 	var q binding
 	if c.Decode(&q) != nil {
 		return c.Garbage()
-	} else if b := m.binding(q.Program, at); b.Network == q.Network && m.has(q.Program) {
-		return c.Reply(b.Address)
+	}
+	for _, e := range m.entries() {
+		if b := m.binding(e, at); e.program.Number == q.Program.Number && b.Network == q.Network {
+			return c.Reply(b.Address)
+		}
 	}
 	return c.Reply("")
 }
 
 func (m Map) dump(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
 	var list []any
-	for _, p := range m.Programs {
+	for _, e := range m.entries() {
 		if c.Version == oldest {
-			list = append(list, true, mapping{p, syscall.IPPROTO_TCP, uint32(m.Port)})
+			list = append(list, true, mapping{e.program, e.protocol, uint32(m.Port)})
 		} else {
-			list = append(list, true, m.binding(p, at))
+			list = append(list, true, m.binding(e, at))
 		}
 	}
 	return c.Reply(list, false)

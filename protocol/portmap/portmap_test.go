@@ -2,7 +2,7 @@ package portmap
 
 import (
 	"bytes"
-	"net"
+	"net/netip"
 	"syscall"
 	"testing"
 
@@ -11,13 +11,12 @@ import (
 
 var (
 	nfs     = Program{100003, 3}
-	testMap = Map{[]Program{nfs}, 2049}
-	local   = &net.TCPAddr{IP: net.IPv4(10, 0, 0, 1)}
+	testMap = Map{TCP: []Program{nfs}, Port: 2049}
+	local   = netip.MustParseAddr("10.0.0.1")
 )
 
-func call(version, procedure uint32, args ...any) []byte {
-	return oncrpc.NewCall(1, oncrpc.Procedure{Program: program, Version: version, Number: procedure}, nil,
-		args...).Datagram()
+func call(version, number uint32, args ...any) []byte {
+	return oncrpc.NewCall(1, procedure(version, number), nil, args...).Datagram()
 }
 
 func TestAnswers(t *testing.T) {
@@ -32,7 +31,8 @@ func TestAnswers(t *testing.T) {
 		{call(3, getAddress, binding{Program: nfs, Network: "udp"}), ""},
 		{call(2, dump), []any{true, mapping{nfs, syscall.IPPROTO_TCP, 2049}, false}},
 	} {
-		got, err := testMap.answer(c.call, local)
+		parsed, _, err := oncrpc.ParseCall(c.call)
+		got := testMap.answer(parsed, local)
 		if want := (&oncrpc.Call{XID: 1}).Reply(c.want); err != nil || !bytes.Equal(got.Datagram(), want.Datagram()) {
 			t.Errorf("call %d: got %x, %v; want %x", i, got, err, want)
 		}
@@ -45,7 +45,11 @@ func FuzzAnswer(f *testing.F) {
 	f.Add(call(2, set, mapping{}))
 	f.Add(oncrpc.NewCall(1, oncrpc.Procedure{}, &oncrpc.User{Machine: "m", Groups: []uint32{1}}).Datagram())
 	f.Fuzz(func(t *testing.T, record []byte) {
-		if reply, err := testMap.answer(record, local); (reply == nil) == (err == nil) {
+		c, reply, err := oncrpc.ParseCall(record)
+		if c != nil {
+			reply = testMap.answer(c, local)
+		}
+		if (reply == nil) == (err == nil) {
 			t.Errorf("reply %x, error %v", reply, err)
 		}
 	})

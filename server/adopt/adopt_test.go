@@ -55,6 +55,18 @@ func TestOptions(t *testing.T) {
 	}
 }
 
+func TestNFSOptions(t *testing.T) {
+	var r Report
+	nodes := pair("nfs.disable=off", "nfs.rpc-auth-allow=10.0.0.*", "nfs.volume-access=read-only")
+	v := translate(nodes, &r).Volumes["v"]
+	expect(t, r, Risk, "nfs.rpc-auth-allow (10.0.0.*)")
+	if access, _ := v.Option("nfs.volume-access"); access != "read-only" {
+		t.Errorf("the options are %v", v.Options)
+	}
+	translate(pair("nfs.disable=off", "nfs.export-volumes=off"), &r)
+	expect(t, r, Blocks, "nfs.export-volumes")
+}
+
 func TestBlockers(t *testing.T) {
 	for want, change := range map[string]func(*node, *glusterd.Volume){
 		"whether it exists":  func(n *node, _ *glusterd.Volume) { clear(n.State.Volumes) },

@@ -68,6 +68,9 @@ func translateBack(rec *record, now *store.State, r *Report) *handback {
 		}
 		r.add(Carries, "Volume %s (%s), with its present bricks, options and contents", name, shape(v))
 	}
+	if len(now.Addresses) > 0 {
+		r.add(Blocks, "GlusterFS has no floating addresses. Run 'gofs address remove %s'", now.Addresses[0].IP())
+	}
 	return h
 }
 
@@ -139,7 +142,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 	for _, key := range sortedKeys(before, now) {
 		switch value, set := now[key]; {
 		case value == before[key], key == volgen.GlusterClients, key == writeBack, key == "client.ssl",
-			key == volgen.NFSAnyPort:
+			volgen.IsNFSSetting(key) && before[key] == "": // a GlusterFS without its NFS server does not know them
 		case key == "server.ssl":
 			if volgen.IsOn(value) != volgen.IsOn(before[key]) {
 				r.add(Blocks, "Volume %s: server.ssl has changed since the adoption, and GlusterFS cannot use gofs's "+

@@ -243,8 +243,10 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	for _, key := range sortedKeys(options) {
 		switch full, value, err := volgen.Check(volfiles.Definition(v), key, options[key]); {
 		case key == volgen.NFSDisable && volgen.ServesNFS(options[key]):
-			r.add(Risk, "Volume %s would lose its NFS clients, whose handles gofs does not know. Unmount them; "+
-				"afterwards set auth.allow and nfs.disable, and mount them again", v.Name)
+			v.SetOptions([]store.Option{{Key: key, Value: "off"}})
+		case volgen.ServesNFS(options[volgen.NFSDisable]) && confinesNFS(key, options[key]):
+			r.add(Blocks, "Volume %s: gofs lacks %s, so more would be open to NFS clients than now. Set nfs.disable "+
+				"on with gluster; afterwards use nfs.rpc-auth-allow /DIR(ADDRESS)", v.Name, key)
 		case err == nil:
 			v.SetOptions([]store.Option{{Key: full, Value: value}})
 			if volgen.Idle(full, value) != "" {
@@ -261,12 +263,21 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 				options[key], strings.SplitN(err.Error(), "\n", 2)[0])
 		}
 	}
+	if note := volgen.NFSNote(volfiles.Definition(v)); note != "" {
+		r.add(Risk, "Volume %s keeps nfs.disable off. %s. gofs does not know the file handles of its present NFS "+
+			"clients; unmount them, and mount them again afterwards", v.Name, note)
+	}
 	if idle != nil {
 		r.add(Differs, "Volume %s: these options are kept, but have no effect: %s", v.Name, list(idle))
 	}
 	if err := cmp.Or(volgen.CheckTogether(volfiles.Definition(v)), admitsServers(v, servers)); err != nil {
 		r.add(Blocks, "Volume %s: %v. Change that with gluster", v.Name, err)
 	}
+}
+
+// confinesNFS reports whether an option keeps NFS clients out in a way that gofs would not.
+func confinesNFS(key, value string) bool {
+	return key == "nfs.export-volumes" && !volgen.IsOn(value) || key == "nfs.exports-auth-enable" && volgen.IsOn(value)
 }
 
 // admitsServers checks auth.reject, from which GlusterFS exempts its servers and gofs does not.

@@ -17,9 +17,10 @@ import (
 
 // checks orders the findings of one severity by their Check. Those that are not listed come first.
 var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", "rot-lost", "pool-quorum",
-	"node-away", "brick-down", "unused-consent", "disk-full",
-	"volume-full", "device-unusable", "healer-down", "gateway-down", "nfs-down", "heal-off", "job-failed",
-	"certificate", "clock",
+	"address-unserved", "node-away", "brick-down", "unused-consent", "disk-full",
+	"volume-full", "device-unusable", "healer-down", "gateway-down", "nfs-down", "nfs-cut-off", "heal-off",
+	"job-failed",
+	"address-alone", "certificate", "clock",
 	"heal-stuck", "heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits",
 	"device-strays", "same-node", "two-copies", "versions", "conflict-files", "no-redundancy",
 	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired", "no-checksums",
@@ -49,6 +50,7 @@ func Examine(h *mgmt.Health) {
 	}
 	e.quorum()
 	e.nodes()
+	e.addresses()
 	e.versions()
 	e.disks()
 	e.exposed()

@@ -96,6 +96,13 @@ func TestExamine(t *testing.T) {
 			func(s scene) { s.v.Replica, s.v.Redundancy, s.v.Sets[0].Bricks = 6, 2, append(s.b, s.b...) }},
 		{"adopted", "notice no-checksums", func(s scene) { s.v.BitrotUnset = true }},
 		{"NFS", "warning nfs-down", func(s scene) { s.Nodes[1].NFSDown = true }},
+		{"NFS cut off", "warning nfs-cut-off", func(s scene) { s.Nodes[1].NFSCutOff = "vol" }},
+		{"an address without a node", "critical address-unserved", func(s scene) {
+			s.Addresses = []mgmt.Address{{State: mgmt.AddressUnserved, Unfit: map[string]string{"a": "x"}}}
+		}},
+		{"an address with one", "warning address-alone", func(s scene) {
+			s.Addresses = []mgmt.Address{{State: mgmt.AddressServed, Unfit: map[string]string{"a": "x", "b": "x"}}}
+		}},
 		{"gateway", "warning gateway-down", func(s scene) { s.Nodes[1].GatewayDown = true }},
 		{"rot", "critical rot-lost, warning rot-unchecked, warning rot-pending, warning rot-snapshot, " +
 			"warning rot-repaired", func(s scene) {

@@ -48,8 +48,13 @@ func (e *exam) quorum() {
 			remedy("Only if they are permanently lost, never during a network partition "+
 				"(configuration changes that only they have will be lost)", "gofs cluster recover")}
 	}
+	also := ""
+	if len(e.Addresses) > 0 {
+		also = " No node has the floating addresses, so their NFS clients wait."
+	}
 	e.find(mgmt.Critical, "pool-quorum", about{},
-		"The pool has no majority: its configuration cannot be changed. Bricks and mounts keep running.", remedies...)
+		"The pool has no majority: its configuration cannot be changed. Bricks and mounts keep running."+also,
+		remedies...)
 }
 
 func (e *exam) nodes() {
@@ -76,8 +81,13 @@ func (e *exam) nodes() {
 		}
 		if n.NFSDown {
 			e.find(mgmt.Warning, "nfs-down", about{node: n.Host},
-				"The NFS server on "+n.Host+" is not running, so the clients of that server wait.",
+				"The NFS server on "+n.Host+" does not answer, so the clients of that server wait.",
 				remedy("On "+n.Host+", see why", "tail /var/log/gofs/gofs.nfs.log"))
+		} else if n.NFSCutOff != "" {
+			e.find(mgmt.Warning, "nfs-cut-off", about{node: n.Host},
+				"The NFS server on "+n.Host+" cannot reach the bricks of volume "+n.NFSCutOff+", although they are "+
+					"online, so its clients wait. A firewall may be closing the ports from 49152.",
+				remedy("On "+n.Host+", see which bricks", "tail /var/log/gofs/gofs.nfs.log"))
 		}
 		e.certificate(n)
 		e.configuration(n)

@@ -23,8 +23,9 @@ type Node struct {
 	Peers   []mgmt.Peer
 	Volumes []Volume
 	Mounts  []mgmt.ProcessMetrics
-	Health  *mgmt.Health     // of the whole pool; nil: not known in time
-	Events  map[Event]uint64 // how many the audit trail has had since the daemon's start
+	NFS     *mgmt.ProcessState // nil if the node should have no NFS server
+	Health  *mgmt.Health       // of the whole pool; nil: not known in time
+	Events  map[Event]uint64   // how many the audit trail has had since the daemon's start
 }
 
 // An Event is a kind of event in the audit trail.
@@ -93,6 +94,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if n.Health != nil {
 		s.health(n.Health, n.UUID)
 	}
+	s.nfs(n)
 	for e, count := range n.Events {
 		outcome := "done"
 		if e.Refused {

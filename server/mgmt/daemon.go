@@ -9,6 +9,7 @@
 //   - provision: the commands about devices, and volumes by size (package placement); repairs (package planner).
 //   - events: the history of the pool, and its webhooks.
 //   - devices: the devices of this node.
+//   - addresses: floating addresses.
 //   - hooks: the administrator's scripts before and after commands.
 //   - health: the facts for gofs doctor, the metrics and the web page.
 //   - volfiles: the configuration as volfiles.
@@ -39,6 +40,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/mgmt/activity"
+	"github.com/gofs/gofs/server/mgmt/addresses"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -109,6 +111,7 @@ type daemon struct {
 	activity    *activity.Watcher
 	restarts    chan struct{} // holds a token after mgmt.MemberRestart
 	hooks       *hooks.Runner
+	addresses   *addresses.Addresses
 	trail       *audit.Trail
 	ballast     *ballast.Ballast
 
@@ -192,18 +195,19 @@ func Run(ctx context.Context, cfg Config) error {
 	return d.run(ctx, tcp, local)
 }
 
-// run serves until ctx ends or a listener is lost.
-func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+// run serves until wanted ends or a listener is lost.
+func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(wanted))
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	defer d.pool.Disconnect() // before the streams of other daemons are waited for
-	if err := d.pool.Begin(ctx); err != nil {
+	if err := d.pool.Begin(wanted); err != nil {
 		return err
 	}
 	site := d.openSite()
+	d.addresses = addresses.New(addresses.Config{Pool: d.pool, Routes: d.routes, TellNFS: d.bricks.TellNFS,
+		Hook: d.hooks.OnAddress, Serve: site.serveFloating, Log: d.cfg.Log})
 	wg.Go(func() { site.serve(ctx) })
 	serveHeketi, err := d.listenHeketi()
 	if err != nil {
@@ -227,6 +231,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.activity.Run(ctx) })
 	wg.Go(func() { d.monitor(ctx) })
 	wg.Go(func() { d.hooks.Run(ctx) })
+	wg.Go(func() { d.addresses.Run(ctx) })
 	wg.Go(func() { d.refillBallast(ctx) })
 	wg.Go(func() { d.followLogLevel(ctx) })
 	wg.Go(func() { d.obeySignals(ctx) })
@@ -237,10 +242,10 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 		d.cfg.Ready()
 	}
 	select {
-	case <-ctx.Done():
-		if d.cfg.StopBricks {
+	case <-wanted.Done():
+		if d.addresses.Leave(); d.cfg.StopBricks {
 			d.cfg.Log.Info("stopping the daemon and its bricks")
-			d.bricks.StopAll(context.WithoutCancel(ctx))
+			d.bricks.StopAll(ctx)
 			return nil
 		}
 		d.cfg.Log.Info("the daemon is stopping; bricks and mounts keep running")
@@ -248,7 +253,7 @@ func (d *daemon) run(ctx context.Context, tcp, local net.Listener) error {
 	case <-d.restarts:
 		d.cfg.Log.Info("restarting the daemon and its bricks")
 		d.bricks.StopAll(ctx)
-		if sleep.For(ctx, time.Second) != nil { // the caller gets its reply meanwhile
+		if sleep.For(wanted, time.Second) != nil { // the caller gets its reply meanwhile
 			return nil
 		}
 		return ErrRestart

@@ -68,7 +68,10 @@ func (d *daemon) setMaintenance(ctx context.Context, q *mgmt.MaintenanceReq) (*m
 			Message: d.pool.NameOf(node) + " cannot be stopped now:" + mgmt.ListObstacles(left)}
 	}
 	c.On = true
-	return r, d.commitMaintenance(ctx, c)
+	if err = d.commitMaintenance(ctx, c); err == nil {
+		d.addresses.AwaitMoved(ctx, node)
+	}
+	return r, err
 }
 
 func (d *daemon) commitMaintenance(ctx context.Context, c *store.SetMaintenance) error {

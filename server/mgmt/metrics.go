@@ -78,6 +78,7 @@ func (d *daemon) gather(ctx context.Context) *metrics.Node {
 		wg.Go(func() { n.Volumes[i] = d.gatherVolume(ctx, s.Volumes[name]) })
 	}
 	wg.Go(func() { n.Health, _ = mgmt.PoolHealth.Here(ctx, d.routes, &mgmt.HealthReq{}) })
+	wg.Go(func() { n.NFS = d.bricks.NFS(ctx) })
 	wg.Go(func() { n.Mounts = d.gatherMounts(ctx) })
 	wg.Wait()
 	return n

@@ -6,8 +6,10 @@ import (
 	"crypto/rand"
 	"encoding/pem"
 	"net"
+	"net/netip"
 	"time"
 
+	"github.com/gofs/gofs/internal/freebind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
 	"github.com/gofs/gofs/server/mgmt/health"
@@ -19,6 +21,8 @@ import (
 // WebConfig says how the web page and the REST API are served.
 type WebConfig struct {
 	Address string // address:port; "": not at all
+	// Floats: also on the node's floating addresses. That is not so if an operator has chosen Address.
+	Floats bool
 	// Certificate and Key are the operator's files; "": the pool makes certificates itself.
 	Certificate, Key string
 }
@@ -27,6 +31,7 @@ type WebConfig struct {
 type site struct {
 	pool     *pool.Pool
 	listener net.Listener // nil: nothing is served
+	floats   bool         // WebConfig.Floats
 	cfg      web.Config
 }
 
@@ -43,7 +48,8 @@ func (d *daemon) openSite() *site {
 	mgmt.LoginRevoke.Handle(d.routes, mgmt.Done(s.revokeLogin))
 	mgmt.LoginAuthority.Handle(d.routes, s.showAuthority)
 	health.Handle(health.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
-		StateDir: d.cfg.WorkDir, Certificate: s.cfg.Files.Describe})
+		NFSCutOff: func() string { return d.addresses.CutOff() }, // which is made next
+		StateDir:  d.cfg.WorkDir, Certificate: s.cfg.Files.Describe})
 	return s
 }
 
@@ -51,7 +57,7 @@ func (s *site) listen(cfg WebConfig) (err error) {
 	if cfg.Address == "" {
 		return nil
 	}
-	if cfg.Certificate != "" {
+	if s.floats = cfg.Floats; cfg.Certificate != "" {
 		if s.cfg.Files, err = web.OpenFiles(cfg.Certificate, cmp.Or(cfg.Key, cfg.Certificate)); err != nil {
 			return err
 		}
@@ -68,6 +74,24 @@ func (s *site) serve(ctx context.Context) {
 	s.cfg.Log.Info("serving the web page and the REST API", "url", s.url())
 	if err := web.Serve(ctx, s.listener, s.cfg); err != nil {
 		s.cfg.Log.Warn("stopped serving the web page and the REST API", "error", err)
+	}
+}
+
+// serveFloating serves on a floating address until ctx ends, unless the listener of serve includes it.
+func (s *site) serveFloating(ctx context.Context, ip netip.Addr) {
+	if s.listener == nil || !s.floats {
+		return
+	}
+	own := s.listener.Addr().(*net.TCPAddr).AddrPort()
+	if own.Addr().IsUnspecified() {
+		return
+	}
+	l, err := freebind.Listen(netip.AddrPortFrom(ip, own.Port()).String())
+	if err == nil {
+		err = web.Serve(ctx, l, s.cfg)
+	}
+	if err != nil {
+		s.cfg.Log.Warn("cannot serve the web page on a floating address", "address", ip, "error", err)
 	}
 }
 

@@ -34,7 +34,7 @@ func (q *request) read(ctx context.Context) ([]any, error) {
 	}
 	q.free = free
 	var r *fop.ReadvReply
-	if err := q.volume.files.with(ctx, q.gfid, syscall.O_RDONLY, func(f xlator.File) (err error) {
+	if err := q.withFile(ctx, syscall.O_RDONLY, func(f xlator.File) (err error) {
 		r, err = f.Readv(ctx, &fop.ReadvReq{Req: q.header, Off: int64(off), Buf: buf})
 		return err
 	}); err != nil {
@@ -43,8 +43,23 @@ func (q *request) read(ctx context.Context) ([]any, error) {
 		return nil, syscall.ESTALE
 	}
 	q.data = buf[:r.N]
+	q.traffic.read.Add(uint64(r.N))
 	atEnd := r.N < len(buf) || r.Iatt.Known() && off+uint64(r.N) >= r.Iatt.Size
 	return []any{q.volume.optionalOf(&r.Iatt), uint32(r.N), atEnd}, nil
+}
+
+// withFile calls do with the request's file, open in a mode. That is the one with its machine's locks, if it has any.
+func (q *request) withFile(ctx context.Context, mode uint32, do func(xlator.File) error) error {
+	return q.underLocks(ctx, q.gfid, func(locked xlator.File, writable bool) error {
+		if locked != nil && (writable || mode == syscall.O_RDONLY) {
+			return do(locked)
+		} else if locked != nil { // the volume was read-only then
+			if err := xlator.CheckLocks(ctx, locked); err != nil {
+				return err
+			}
+		}
+		return q.volume.files.with(ctx, q.gfid, mode, do)
+	})
 }
 
 func isDeleted(a *fop.Iatt) bool { return a.Known() && a.Nlink == 0 }
@@ -78,7 +93,7 @@ func (q *request) write(ctx context.Context) ([]any, error) {
 		Flags: [...]uint32{unstable: 0, dataSync: syscall.O_DSYNC, fileSync: syscall.O_SYNC}[stability]}
 	verifier := q.volume.verifier.Load() // before the write, so that no loss of it can precede this value
 	var r *fop.WritevReply
-	if err := q.volume.files.with(ctx, q.gfid, syscall.O_WRONLY, func(f xlator.File) (err error) {
+	if err := q.withFile(ctx, syscall.O_WRONLY, func(f xlator.File) (err error) {
 		r, err = f.Writev(ctx, w)
 		return err
 	}); err != nil {
@@ -86,6 +101,7 @@ func (q *request) write(ctx context.Context) ([]any, error) {
 	} else if isDeleted(&r.Post) {
 		return nil, syscall.ESTALE
 	}
+	q.traffic.written.Add(uint64(r.N))
 	return []any{afterChange{After: q.volume.optionalOf(&r.Post)}, uint32(r.N), stability, verifier}, nil
 }
 
@@ -176,18 +192,11 @@ func (t *openFiles) acquire(ctx context.Context, key opening) (*openFile, error)
 	if f != nil {
 		return f, nil
 	}
-	stat, err := t.graph.Stat(ctx, &fop.StatReq{Req: asServer(), GFID: key.gfid})
-	if err == nil {
-		err = needRegular(&stat.Iatt)
-	}
+	file, err := openRegular(ctx, t.graph, key.gfid, key.mode)
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.graph.Open(ctx, &fop.OpenReq{Req: forOpening(), GFID: key.gfid, Flags: key.mode})
-	if err != nil {
-		return nil, err
-	}
-	f = &openFile{File: r.File, users: 1}
+	f = &openFile{File: file, users: 1}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.kept[key] == nil && len(t.kept) < keptFiles {
@@ -223,4 +232,20 @@ func (t *openFiles) closeIdle(idle time.Duration) {
 	for _, f := range closing {
 		f.Close()
 	}
+}
+
+// openRegular opens a file in no user's name, unless it is of another type.
+func openRegular(ctx context.Context, graph xlator.Xlator, g fop.GFID, mode uint32) (xlator.File, error) {
+	stat, err := graph.Stat(ctx, &fop.StatReq{Req: asServer(), GFID: g})
+	if err == nil {
+		err = needRegular(&stat.Iatt)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r, err := graph.Open(ctx, &fop.OpenReq{Req: forOpening(), GFID: g, Flags: mode})
+	if err != nil {
+		return nil, err
+	}
+	return r.File, nil
 }

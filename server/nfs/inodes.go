@@ -5,6 +5,7 @@ import (
 	"math"
 	"syscall"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -62,21 +63,28 @@ func (q *request) setattr(ctx context.Context) ([]any, error) {
 	return []any{q.afterChange(ctx, q.gfid)}, nil
 }
 
-// setDurably changes the attributes of the inode a, and syncs it. It starts over if anything was lost in between.
+// setDurably changes the attributes of the inode a, and syncs it.
 func (q *request) setDurably(ctx context.Context, a *fop.Iatt, wanted newAttributes) error {
 	if a.Type == fop.TypeLink {
 		wanted.Mode = nil
 	}
-	for wanted != (newAttributes{}) {
+	if wanted == (newAttributes{}) {
+		return nil
+	}
+	return q.durably(ctx, a, func() error { return q.set(ctx, a, wanted) })
+}
+
+// durably calls change, and syncs the inode a. It starts over if anything was lost in between.
+func (q *request) durably(ctx context.Context, a *fop.Iatt, change func() error) error {
+	for {
 		before := q.volume.verifier.Load()
-		if err := q.set(ctx, a, wanted); err != nil {
+		if err := change(); err != nil {
 			return err
 		}
 		if err := q.sync(ctx, a); err != nil || q.volume.verifier.Load() == before {
 			return err
 		}
 	}
-	return nil
 }
 
 // set changes the size first, since that also changes the mtime.
@@ -116,8 +124,11 @@ func (q *request) truncate(ctx context.Context, a *fop.Iatt, size uint64) error 
 	}
 	caller := *q.header.Caller
 	caller.PID = 0 // in no user's name, since the bricks make no exception for the owner
-	_, err := q.volume.graph.Truncate(ctx, &fop.TruncateReq{Req: fop.Req{Caller: &caller}, GFID: a.GFID, Size: size})
-	return err
+	return q.underLocks(ctx, a.GFID, func(locked xlator.File, _ bool) error {
+		_, err := q.volume.graph.Truncate(recovery.UnderLocks(ctx, locked),
+			&fop.TruncateReq{Req: fop.Req{Caller: &caller}, GFID: a.GFID, Size: size})
+		return err
+	})
 }
 
 func needRegular(a *fop.Iatt) error {
@@ -132,20 +143,24 @@ func needRegular(a *fop.Iatt) error {
 
 // sync makes an inode of any type durable.
 func (q *request) sync(ctx context.Context, a *fop.Iatt) error {
-	switch graph := q.volume.graph; a.Type {
+	switch a.Type {
 	case fop.TypeReg:
 		return q.volume.syncFile(ctx, a.GFID)
 	case fop.TypeDir:
-		r, err := graph.Opendir(ctx, &fop.OpendirReq{Req: forOpening(), GFID: a.GFID})
-		if err != nil {
-			return err
-		}
-		defer r.Dir.Close()
-		_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: asServer()})
-		return err
+		return q.syncDir(ctx, a.GFID)
 	default: // it cannot be opened
-		return xlator.SyncFS(ctx, graph, asServer())
+		return xlator.SyncFS(ctx, q.volume.graph, asServer())
 	}
+}
+
+func (q *request) syncDir(ctx context.Context, g fop.GFID) error {
+	r, err := q.volume.graph.Opendir(ctx, &fop.OpendirReq{Req: forOpening(), GFID: g})
+	if err != nil {
+		return err
+	}
+	defer r.Dir.Close()
+	_, err = r.Dir.Fsync(ctx, &fop.FsyncReq{Req: asServer()})
+	return err
 }
 
 // The bits of ACCESS.

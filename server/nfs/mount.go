@@ -74,7 +74,7 @@ func (c *conn) mount(ctx context.Context, p string) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, mountTime)
 	defer cancel()
-	s, err := c.attach(ctx, e.id(), e)
+	s, err := c.attach(ctx, e)
 	if err != nil {
 		return nil, err
 	}

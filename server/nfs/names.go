@@ -112,14 +112,15 @@ func modeOf(wanted newAttributes, otherwise uint32) uint32 {
 }
 
 func (q *request) createFile(ctx context.Context, name string, mode uint32) (*fop.Iatt, error) {
-	g := q.volume.newGFID()
-	r, err := q.view.Create(ctx, &fop.CreateReq{Req: q.header, Parent: q.gfid, Name: name, GFID: g, Mode: mode,
-		Flags: syscall.O_WRONLY})
-	if err != nil {
-		return nil, err
-	}
-	r.File.Close()
-	return &r.Iatt, nil
+	return q.createOnce(ctx, name, func(g fop.GFID) (*fop.EntryReply, error) {
+		r, err := q.view.Create(ctx, &fop.CreateReq{Req: q.header, Parent: q.gfid, Name: name, GFID: g, Mode: mode,
+			Flags: syscall.O_WRONLY})
+		if err != nil {
+			return nil, err
+		}
+		r.File.Close()
+		return &r.EntryReply, nil
+	})
 }
 
 // existingFile is find after EEXIST, which it returns again unless the name is that of a regular file.
@@ -133,8 +134,8 @@ func (q *request) existingFile(ctx context.Context, name string) (*fop.Iatt, err
 	return a, err
 }
 
-// createExclusively keeps the client's verifier in the times of the file, where any server finds it after a
-// retransmission (RFC 1813, 3.3.8). The client then sets the real attributes.
+// createExclusively keeps the client's verifier in the times of the file, for one that tries again with
+// another XID (RFC 1813, 3.3.8). That needs no sync: the client sets the real attributes next.
 func (q *request) createExclusively(ctx context.Context, name string) ([]any, error) {
 	var verifier [2]uint32
 	if err := q.Decode(&verifier); err != nil {
@@ -144,7 +145,7 @@ func (q *request) createExclusively(ctx context.Context, name string) ([]any, er
 		fop.Time{Sec: int64(verifier[1] >> 1), Nsec: verifier[1] & 1} // XFS may end in 2038
 	a, err := q.createFile(ctx, name, 0o600)
 	if err == nil {
-		err = q.setDurably(ctx, a, newAttributes{Atime: &atime, Mtime: &mtime})
+		err = q.set(ctx, a, newAttributes{Atime: &atime, Mtime: &mtime})
 	} else if fop.Errno(err) == syscall.EEXIST {
 		if a, err = q.existingFile(ctx, name); err == nil && (a.Atime != atime || a.Mtime != mtime || a.Size != 0) {
 			err = syscall.EEXIST
@@ -189,12 +190,14 @@ func (q *request) mkdir(ctx context.Context) ([]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := q.view.Mkdir(ctx, &fop.MkdirReq{Req: q.header, Parent: q.gfid, Name: name, GFID: q.volume.newGFID(),
-		Mode: modeOf(wanted, 0o700)})
+	a, err := q.createOnce(ctx, name, func(g fop.GFID) (*fop.EntryReply, error) {
+		return q.view.Mkdir(ctx, &fop.MkdirReq{Req: q.header, Parent: q.gfid, Name: name, GFID: g,
+			Mode: modeOf(wanted, 0o700)})
+	})
 	if err != nil {
 		return nil, err
 	}
-	return q.created(ctx, &r.Iatt, wanted)
+	return q.created(ctx, a, wanted)
 }
 
 func (q *request) symlink(ctx context.Context) ([]any, error) {
@@ -210,12 +213,14 @@ func (q *request) symlink(ctx context.Context) ([]any, error) {
 	case target == "" || strings.Contains(target, "\x00"):
 		return nil, syscall.EINVAL
 	}
-	r, err := q.view.Symlink(ctx, &fop.SymlinkReq{Req: q.header, Parent: q.gfid, Name: name, GFID: q.volume.newGFID(),
-		Target: target})
+	a, err := q.createOnce(ctx, name, func(g fop.GFID) (*fop.EntryReply, error) {
+		return q.view.Symlink(ctx, &fop.SymlinkReq{Req: q.header, Parent: q.gfid, Name: name, GFID: g,
+			Target: target})
+	})
 	if err != nil {
 		return nil, err
 	}
-	return q.created(ctx, &r.Iatt, wanted)
+	return q.created(ctx, a, wanted)
 }
 
 func (q *request) mknod(ctx context.Context) ([]any, error) {
@@ -243,18 +248,23 @@ func (q *request) mknod(ctx context.Context) ([]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := q.view.Mknod(ctx, &fop.MknodReq{Req: q.header, Parent: q.gfid, Name: name, GFID: q.volume.newGFID(),
-		Type: typ, Mode: modeOf(wanted, 0o600), Rdev: unix.Mkdev(dev.Major, dev.Minor)})
+	a, err := q.createOnce(ctx, name, func(g fop.GFID) (*fop.EntryReply, error) {
+		return q.view.Mknod(ctx, &fop.MknodReq{Req: q.header, Parent: q.gfid, Name: name, GFID: g,
+			Type: typ, Mode: modeOf(wanted, 0o600), Rdev: unix.Mkdev(dev.Major, dev.Minor)})
+	})
 	if err != nil {
 		return nil, err
 	}
-	return q.created(ctx, &r.Iatt, wanted)
+	return q.created(ctx, a, wanted)
 }
 
 func (q *request) remove(ctx context.Context) ([]any, error) {
 	name, err := q.nextName(syscall.EISDIR)
 	if err == nil {
-		_, err = q.view.Unlink(ctx, &fop.UnlinkReq{Req: q.header, Parent: q.gfid, Name: name})
+		err = q.changeOnce(ctx, func(h fop.Req) error {
+			_, err := q.view.Unlink(ctx, &fop.UnlinkReq{Req: h, Parent: q.gfid, Name: name})
+			return err
+		}, fop.Link{Parent: q.gfid, Name: name})
 	}
 	if err != nil {
 		return nil, err
@@ -265,7 +275,10 @@ func (q *request) remove(ctx context.Context) ([]any, error) {
 func (q *request) rmdir(ctx context.Context) ([]any, error) {
 	name, err := q.nextName(syscall.EINVAL)
 	if err == nil {
-		_, err = q.view.Rmdir(ctx, &fop.RmdirReq{Req: q.header, Parent: q.gfid, Name: name})
+		err = q.changeOnce(ctx, func(h fop.Req) error {
+			_, err := q.view.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: q.gfid, Name: name})
+			return err
+		}, fop.Link{Parent: q.gfid, Name: name})
 	}
 	if err != nil {
 		return nil, err
@@ -274,8 +287,8 @@ func (q *request) rmdir(ctx context.Context) ([]any, error) {
 }
 
 // nextLink decodes the directory and the name that a RENAME or LINK creates.
-func (q *request) nextLink(dots error) (l fop.Link, err error) {
-	if l.Parent, err = q.secondInode(); err == nil {
+func (q *request) nextLink(ctx context.Context, dots error) (l fop.Link, err error) {
+	if l.Parent, err = q.secondInode(ctx); err == nil {
 		l.Name, err = q.nextName(dots)
 	}
 	return l, err
@@ -286,10 +299,13 @@ func (q *request) rename(ctx context.Context) ([]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	to, err := q.nextLink(syscall.EINVAL)
+	to, err := q.nextLink(ctx, syscall.EINVAL)
 	if err == nil {
-		_, err = q.view.Rename(ctx,
-			&fop.RenameReq{Req: q.header, OldParent: q.gfid, OldName: name, NewParent: to.Parent, NewName: to.Name})
+		err = q.changeOnce(ctx, func(h fop.Req) error {
+			_, err := q.view.Rename(ctx,
+				&fop.RenameReq{Req: h, OldParent: q.gfid, OldName: name, NewParent: to.Parent, NewName: to.Name})
+			return err
+		}, fop.Link{Parent: q.gfid, Name: name}, to)
 	}
 	if err != nil {
 		return nil, err
@@ -298,12 +314,15 @@ func (q *request) rename(ctx context.Context) ([]any, error) {
 }
 
 func (q *request) link(ctx context.Context) ([]any, error) {
-	to, err := q.nextLink(syscall.EEXIST)
+	to, err := q.nextLink(ctx, syscall.EEXIST)
 	if err == nil {
-		_, err = q.stat(ctx, q.gfid) // a deleted file that is still open must not come back
-	}
-	if err == nil {
-		_, err = q.view.Link(ctx, &fop.LinkReq{Req: q.header, GFID: q.gfid, Parent: to.Parent, Name: to.Name})
+		err = q.changeOnce(ctx, func(h fop.Req) error {
+			_, err := q.stat(ctx, q.gfid) // a deleted file that is still open must not come back
+			if err == nil {
+				_, err = q.view.Link(ctx, &fop.LinkReq{Req: h, GFID: q.gfid, Parent: to.Parent, Name: to.Name})
+			}
+			return err
+		}, to)
 	}
 	if err != nil {
 		return nil, err

@@ -1,9 +1,10 @@
-// Package nfs serves gofs volumes with version 3 of NFS and MOUNT (RFC 1813), over TCP. docs/nfs.md is for
-// administrators.
+// Package nfs serves gofs volumes with version 3 of NFS and MOUNT (RFC 1813), with NLM's locks and with ACLs, over TCP.
+// docs/nfs.md is for administrators.
 //
 // The server runs the same graph as a mount, so the bricks see one more gofs client. It finds the inode that a call's
-// handle names, checks the user's rights, makes one fop or a few, and replies. All that it keeps is a cache: open files
-// (files.go), listings (listing.go) and recent replies (replies.go).
+// handle names, checks the user's rights, makes one fop or a few, and replies. It caches open files (files.go),
+// listings (listing.go) and recent replies (replies.go). The only state that matters is locks (locks.go), which the
+// bricks and the clients have too. So another process can take over at any moment (virtual.go).
 //
 // # Invariants
 //
@@ -13,8 +14,10 @@
 //  3. Every change but an unstable WRITE is also durable by then.
 //  4. If an unstable WRITE may have been lost, a later COMMIT has another verifier, so the client writes it again.
 //  5. Every call passes xlators/permit as the user that it names, with the rights of the client's address.
-//  6. A call that is retransmitted to the same process takes effect once, within the bounds of replies.go.
+//  6. A namespace operation that is retransmitted takes effect once, on whichever server (retransmissions.go).
 //  7. Whatever a client sends, it can only end its own connection, and hold up its own machine.
+//  8. Once a machine's lock is known to be lost, it cannot read or write that file in this tenure until it unlocks
+//     (hosts.go, locks.go).
 //
 // For an example of 4, a client writes a block and gets the verifier V. All bricks lose power before they have synced
 // it. The client's COMMIT pauses. When the bricks return, their crash numbers tell client/recovery of the rollback,
@@ -27,23 +30,30 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/machines"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/xlators/permit"
+	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 const (
-	// Port is where clients expect NFS. MOUNT is served there too.
-	Port = 2049
-
 	nfsProgram, mountProgram, version = 100003, 100005, 3
+	// null is the procedure of every program that does nothing.
+	null = 0
+
+	// privilegedPorts is the number of ports that only root can use.
+	privilegedPorts = 1024
 
 	// maxIO is the largest read or write, in bytes.
 	maxIO = 1 << 20
@@ -51,7 +61,7 @@ const (
 	budget = 24 * maxIO
 )
 
-// A Graph is a connection to a volume or a snapshot.
+// A Graph is a connection to a volume or a snapshot, such as a *volume.Volume.
 type Graph interface {
 	xlator.Xlator
 	// VolumeID returns the volume's UUID.
@@ -60,20 +70,41 @@ type Graph interface {
 	Timeline() uint64
 	// Squashes reports whether the bricks squash users, and so want to check each request (fop.Caller.Check).
 	Squashes() bool
+	// Versions returns the inodes under .snaps.
+	Versions() snapdir.Versions
+	// AwaitBricks waits until each brick is connected or offline, or ctx ends.
+	AwaitBricks(ctx context.Context)
+	// EndTenure leaves the locks to the next tenure. Afterwards the graph is only closed.
+	EndTenure()
 }
 
-// Connect connects to an export, with recovery.NewTranslator on top of its graph. ctx bounds only the attempt.
-type Connect func(ctx context.Context, export string, opts recovery.Options) (Graph, error)
+// Config has what a Server needs from its surroundings. The functions are called concurrently.
+type Config struct {
+	// Connect connects to an export as the mount that belongs to a tenure, with recovery.NewTranslator on top of its
+	// graph. ctx bounds only the attempt.
+	Connect func(ctx context.Context, export string, tenure mgmt.Tenure, opts recovery.Options) (Graph, error)
+	// Monitor is mgmt.NFSMonitor.
+	Monitor func(context.Context, *mgmt.MonitorReq) error
+	// Groups returns the groups of a user, or nil for an unknown one. See SystemGroups.
+	Groups func(ctx context.Context, uid uint32) ([]uint32, error)
+	// MapperPort is where clients' machines run rpcbind: portmap.Port, except in tests.
+	MapperPort uint16
+	Log        *slog.Logger
+}
 
 // An Export is a volume or a snapshot that clients may mount.
 type Export struct {
 	Name    string // its path without the first slash, such as "vol" or "snaps/monday/vol"
 	Rules   admission.Rules
 	AnyPort bool // clients need no privileged port, so any user of an admitted machine can pose as any other
+	// OwnGroups: a user's groups are those of Config.Groups, and not those in the call.
+	OwnGroups bool
 
 	VolumeID   string
 	Timeline   uint64 // as in Graph; 0 for a snapshot
 	SnapshotID string // "" for the volume itself
+
+	id uint64 // set by Server.Export; see identify
 }
 
 // exports are found by their id. The map is never changed.
@@ -81,26 +112,51 @@ type exports map[uint64]*Export
 
 // A Server serves connections. It is safe for concurrent use.
 type Server struct {
-	connect            Connect
+	cfg                Config
 	log                *slog.Logger
 	exports            atomic.Pointer[exports]
 	strangers          strangers.Limit
 	machines           machines.Table
 	buffers            xlator.Pool
 	incoming, outgoing *machines.Budget
-	changes, writes    *replyCache // apart, so that a stream of writes does not push the others out
+	changes, writes    *replyCache // apart, so that a stream of writes or locks does not push the others out
+	groups             *groupCache
+	offers             sync.Map       // a chan lockStatus for each GRANTED message that awaits its result, by cookie
+	calls              sync.Map       // an *atomic.Uint64 for each procedure, by its name
+	work               sync.WaitGroup // what outlasts a connection
+	// listen serves a floating address until ctx ends, if the listeners of Serve do not include it.
+	listen func(ctx context.Context, ip netip.Addr)
 
-	mu      sync.Mutex
-	volumes map[uint64]*volume // guarded by mu; by Export.id
+	mu         sync.Mutex                    // guards the rest, and much of what belongs to the virtual servers
+	virtual    map[netip.Addr]*virtualServer // by mgmt.Tenure.IP
+	floating   []netip.Addr                  // mgmt.ServeAsk.Floating
+	waited     map[string]time.Time          // mgmt.ServeReply.Waited
+	leaseEnds  time.Time
+	leaseTimer *time.Timer
+	closed     bool
 }
 
-// New returns a server that exports nothing yet.
-func New(connect Connect, log *slog.Logger) *Server {
-	s := &Server{connect: connect, log: log, volumes: map[uint64]*volume{}, changes: newReplyCache(),
-		writes: newReplyCache(), incoming: machines.NewBudget(budget, budget),
-		outgoing: machines.NewBudget(budget, budget)}
+// New returns a server that has no exports and no tenure yet. Close it afterwards.
+func New(cfg Config) *Server {
+	s := &Server{cfg: cfg, log: cfg.Log, virtual: map[netip.Addr]*virtualServer{}, changes: newReplyCache(),
+		writes: newReplyCache(), groups: newGroupCache(cfg.Groups), incoming: machines.NewBudget(budget, budget),
+		outgoing: machines.NewBudget(budget, budget), listen: func(context.Context, netip.Addr) {},
+		waited: map[string]time.Time{}}
+	s.leaseTimer = time.AfterFunc(math.MaxInt64, s.endLapsedTenures)
 	s.Export(nil)
 	return s
+}
+
+// Close ends all tenures, and waits for the server's goroutines. Connections end with their tenure.
+func (s *Server) Close() {
+	s.mu.Lock()
+	s.closed = true
+	s.leaseTimer.Stop()
+	for _, vs := range s.virtual {
+		vs.end()
+	}
+	s.mu.Unlock()
+	s.work.Wait()
 }
 
 // Export replaces the exports. Connected clients get their new rights with their next call. Calls
@@ -108,15 +164,19 @@ func New(connect Connect, log *slog.Logger) *Server {
 func (s *Server) Export(list []Export) {
 	all := exports{}
 	for _, e := range list {
-		all[e.id()] = &e
+		e.identify()
+		all[e.id] = &e
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.exports.Store(&all)
-	for id, v := range s.volumes {
-		if all[id] == nil {
-			v.end()
-			delete(s.volumes, id)
+	clear(s.waited)
+	for _, vs := range s.virtual {
+		for id, v := range vs.volumes {
+			if all[id] == nil {
+				v.end()
+				delete(vs.volumes, id)
+			}
 		}
 	}
 }
@@ -136,9 +196,18 @@ func (e *Export) rightsOf(client net.Addr) (permit.Rights, error) {
 	return rights, err
 }
 
+// admits reports whether a machine may use an export, which may be nil.
+func (e *Export) admits(client netip.Addr) bool {
+	if e == nil {
+		return false
+	}
+	_, err := e.rightsOf(net.TCPAddrFromAddrPort(netip.AddrPortFrom(client, 0)))
+	return err == nil
+}
+
 // admit is rightsOf for one connection.
 func (e *Export) admit(client net.Addr) (permit.Rights, error) {
-	if tcp, ok := client.(*net.TCPAddr); !e.AnyPort && (!ok || tcp.Port >= 1024) {
+	if tcp, ok := client.(*net.TCPAddr); !e.AnyPort && (!ok || tcp.Port >= privilegedPorts) {
 		return permit.Rights{}, errors.New("its port is not privileged; mount as root with resvport, or set " +
 			"nfs.ports-insecure on")
 	}

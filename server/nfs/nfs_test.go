@@ -1,9 +1,11 @@
 package nfs
 
 import (
-	"encoding/hex"
 	"fmt"
 	"io"
+	"math/bits"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,11 +15,18 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
+func plain(export uint64, g fop.GFID) []byte {
+	return handle{Format: plainFormat, Export: export, GFID: g}.bytes()
+}
+
 // Clients keep handles and cookies across upgrades.
 func TestHandleFormat(t *testing.T) {
-	v := &volume{id: (&Export{Name: "vol", VolumeID: "id", Timeline: 2, SnapshotID: "s"}).id()}
-	got := fmt.Sprintf("%s %x", hex.EncodeToString(v.handleOf(fop.RootGFID)), cookieOf(fop.RootGFID, "name"))
-	const want = "00000001954ad33f8f6afafd00000000000000000000000000000001 4f395d9e47688ba6"
+	e := &Export{Name: "vol", VolumeID: "id", Timeline: 2, SnapshotID: "s"}
+	e.identify()
+	got := fmt.Sprintf("%x %x %x", plain(e.id, fop.RootGFID), cookieOf(fop.RootGFID, "name"),
+		handle{versionFormat, 3, fop.GFID{4}, 5, fop.GFID{6}}.bytes())
+	const want = "00000001954ad33f8f6afafd00000000000000000000000000000001 4f395d9e47688ba6 " +
+		"00000002000000000000000304000000000000000000000000000000000000000000000506000000000000000000000000000000"
 	if got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -30,7 +39,7 @@ func TestHandlesHoldOnAnotherServer(t *testing.T) {
 	f := c.create(dir, "not \xff UTF-8", 0o644)
 	c.write(f, "text")
 	c.do(rename, c.top, "d", c.top, "e")
-	other := serverFor(t, s.volume).dial()
+	other := s.another().dial()
 	other.wantContent(f, "text")
 	var parent []byte
 	if other.do(lookup, dir, "..")(&parent); string(parent) != string(c.top) {
@@ -46,12 +55,12 @@ func TestForgedHandles(t *testing.T) {
 	c := newServer(t).mounted()
 	good, _ := parseHandle(c.top)
 	for _, bad := range [][]byte{nil, c.top[1:], append(c.top, 0),
-		handle{2, good.Export, good.GFID}.bytes(),
-		handle{handleFormat, good.Export, fop.GFID{}}.bytes()} {
+		handle{Format: 3, Export: good.Export, GFID: good.GFID}.bytes(), plain(good.Export, fop.GFID{})} {
 		c.fails(errBadHandle, getattr, bad)
 	}
-	for _, stale := range []handle{{handleFormat, 1, good.GFID}, {handleFormat, good.Export, fop.NewGFID()}} {
-		c.fails(syscall.ESTALE, getattr, stale.bytes())
+	for _, stale := range [][]byte{plain(1, good.GFID), plain(good.Export, fop.NewGFID()),
+		handle{versionFormat, good.Export, good.GFID, 1, good.GFID}.bytes()} {
+		c.fails(syscall.ESTALE, getattr, stale)
 	}
 	_, other := c.mount("/snaps/s/v")
 	c.fails(syscall.EXDEV, link, c.create(c.top, "f", 0o644), other, "g")
@@ -79,6 +88,9 @@ func TestConfinedClient(t *testing.T) {
 	c.fails(syscall.EACCES, setattr, secret, withMode(0), false)
 	c.fails(syscall.EACCES, link, secret, own, "stolen")
 	c.fails(syscall.EACCES, rename, own, "f", foreign, "planted")
+	version, _ := parseHandle(own)
+	version.Format, version.Under = versionFormat, version.GFID // own/.snaps
+	c.fails(syscall.EACCES, getattr, version.bytes())
 	s.export("auth.allow", "10.0.0.1")
 	c.fails(syscall.EACCES, getattr, own)
 }
@@ -96,7 +108,7 @@ func TestUnprivilegedPort(t *testing.T) {
 func TestReplacedContents(t *testing.T) {
 	s := newServer(t)
 	c, e := s.mounted(), s.exported()
-	old := s.volumes[e.id()]
+	old := s.connected()
 	defer s.link.Cut()()
 	c.send(c.record(nfsProgram, mkdir, c.top, "d", change{}))
 	time.Sleep(100 * time.Millisecond) // it should also work if the call has not begun
@@ -158,7 +170,7 @@ func TestCreate(t *testing.T) {
 		t.Errorf("the existing file has become %+v", a)
 	}
 	c.do(create, c.top, "x", uint32(exclusive), uint64(1<<64-1))
-	other := serverFor(t, s.volume).dial()
+	other := s.another().dial()
 	other.do(create, c.top, "x", uint32(exclusive), uint64(1<<64-1))
 	other.fails(syscall.EEXIST, create, c.top, "x", uint32(exclusive), uint64(1<<64-2))
 	for name, want := range map[string]error{"..": syscall.EEXIST, "a/b": syscall.EINVAL, "": syscall.EINVAL,
@@ -218,14 +230,106 @@ func TestRetransmission(t *testing.T) {
 	again.wantContent(f, "new")
 }
 
+// The server dies after each call has taken effect, and another client is quick to use the names again.
+func TestRetransmissionToAnotherServer(t *testing.T) {
+	s := newServer(t)
+	c, other := s.mounted(), s.another().mounted()
+	old := c.create(c.top, "old", 0o644)
+	c.mkdir(c.top, "empty", 0o755)
+	for _, step := range []struct {
+		procedure uint32
+		args      []any
+		between   func()
+		want      error
+	}{
+		{mkdir, []any{"d", change{}}, func() {}, nil},
+		{create, []any{"f", uint32(guarded), change{}}, func() {}, nil},
+		{symlink, []any{"s", change{}, "f"}, func() {}, nil},
+		{create, []any{"job", uint32(guarded), change{}}, func() { other.do(remove, c.top, "job") }, syscall.EIO},
+		{remove, []any{"f"}, func() { other.create(c.top, "f", 0o644) }, nil},
+		{rmdir, []any{"empty"}, func() {}, nil},
+		{rename, []any{"old", c.top, "new"}, func() { other.create(c.top, "old", 0o644) }, nil},
+	} {
+		call := c.record(nfsProgram, step.procedure, c.top, step.args)
+		if c.send(call); first(c.receive()) != 0 {
+			t.Fatalf("the original of procedure %d has failed", step.procedure)
+		}
+		step.between()
+		c = s.successor().mounted()
+		if c.send(call); first(c.receive()) != statusOf(step.want) {
+			t.Errorf("procedure %d with %v: want %v", step.procedure, step.args, step.want)
+		}
+	}
+	call := c.record(nfsProgram, link, old, c.top, "linked")
+	for range 2 {
+		c = s.successor().mounted()
+		if c.send(call); first(c.receive()) != 0 {
+			t.Error("the link has failed")
+		}
+	}
+	c.do(lookup, c.top, "f")
+	c.do(lookup, c.top, "old")
+	c.stat(old)
+	c.fails(syscall.ENOENT, lookup, c.top, "job")
+	c.fails(syscall.EEXIST, mkdir, c.top, "d", change{}) // with another XID
+	c.fails(syscall.ENOENT, rmdir, c.top, "empty")
+}
+
+func first(s status, _ oncrpc.Values) status { return s }
+
+func TestGroupsOfTheServer(t *testing.T) {
+	s := newServer(t)
+	root := s.mounted()
+	f := root.create(root.top, "f", 0o640)
+	root.do(setattr, f, change{GID: new(uint32(77))}, false)
+	root.as(1000).fails(syscall.EACCES, read, reading(f))
+	e := s.exported()
+	e.OwnGroups = true
+	s.Export([]Export{e})
+	root.as(1000).wantContent(f, "")
+	root.as(1001).fails(syscall.EACCES, read, reading(f))
+}
+
+func TestSystemGroups(t *testing.T) {
+	if groups, err := SystemGroups(t.Context(), 0); err != nil || !slices.Contains(groups, 0) {
+		t.Errorf("root: %v, %v", groups, err)
+	}
+	if groups, err := SystemGroups(t.Context(), 1234567890); err != nil || groups != nil {
+		t.Errorf("an unknown user: %v, %v", groups, err)
+	}
+}
+
+func TestACL(t *testing.T) {
+	root := newServer(t).mounted()
+	f := root.create(root.top, "f", 0o640) // bricks in memory do not take the mode from the ACL
+	set := func(c *client, acl netACL) status {
+		c.send(c.record(aclProgram, 2, f, uint32(wantsAccess), acl, netACL{}))
+		return first(c.receive())
+	}
+	acl := netACL{5, []netACLEntry{{fop.ACLUserObj, 0, 6}, {fop.ACLUser, 1000, 4}, {fop.ACLGroupObj, 0, 0},
+		{fop.ACLMask, 0, 4}, {fop.ACLOther, 0, 0}}}
+	if st := set(root.as(1000), acl); st != statusOf(syscall.EPERM) {
+		t.Errorf("another user's setfacl: %v", st)
+	} else if st := set(root, acl); st != 0 {
+		t.Fatal(st)
+	}
+	root.as(1000).wantContent(f, "")
+	root.as(1001).fails(syscall.EACCES, read, reading(f))
+	var got netACL
+	root.send(root.record(aclProgram, 1, f, uint32(wantsAccess)))
+	if _, results := root.receive(); results.Decode(new(optional), new(uint32), &got) != nil ||
+		!slices.Equal(got.Entries, acl.Entries) {
+		t.Errorf("getfacl: %v", got)
+	}
+}
+
 // The listing changes servers every few pages, and takes several windows, while other names come and go.
 func TestListingAcrossServers(t *testing.T) {
 	for _, procedure := range []uint32{readdir, readdirplus} {
-		first := newServer(t)
-		second := serverFor(t, first.volume)
-		clients, listed := []*client{first.mounted(), second.mounted()}, map[string]int{}
-		id := new(first.exported()).id()
-		first.volumes[id].listings.size, second.volumes[id].listings.size = 20, 20
+		one := newServer(t)
+		second := one.another()
+		clients, listed := []*client{one.mounted(), second.mounted()}, map[string]int{}
+		one.connected().listings.size, second.connected().listings.size = 20, 20
 		c := clients[0]
 		for i := range 100 {
 			c.create(c.top, fmt.Sprint("stays", i), 0o644)
@@ -301,20 +405,43 @@ func FuzzArguments(f *testing.F) {
 			{"name", withMode(0o7777), "t"},
 			{"name", uint32(4), change{}, device{1, 2}}, {uint64(1<<64 - 1), uint32(1<<32 - 1), uint32(2), "data"},
 			{uint64(1), uint32(2), uint32(1), "data", "more"}, {"name", targets[0], "other"}} {
-			f.Add(procedure, false, c.record(nfsProgram, 0, args).Datagram()[header:])
-			f.Add(procedure, true, c.record(nfsProgram, 0, args).Datagram()[header:])
+			f.Add(uint8(0), procedure, c.record(nfsProgram, 0, targets[0], args).Datagram()[header:])
+			f.Add(uint8(0), procedure, c.record(nfsProgram, 0, targets[1], args).Datagram()[header:])
 		}
 	}
-	f.Fuzz(func(t *testing.T, procedure uint8, onFile bool, args []byte) {
-		target := targets[0]
-		if c.t = t; onFile {
-			target = targets[1]
+	lock := netLock{Handle: targets[1], Offset: 1<<64 - 1, Length: 2}
+	for procedure := range uint8(nlmFreeAll + 2) {
+		for program := range uint8(len(versions())) {
+			for _, args := range [][]any{{"", lock}, {"", true, lock}, {"", true, true, lock, true, int32(1)},
+				{targets[0], uint32(15), netACL{1, []netACLEntry{{}}}, netACL{}}} {
+				f.Add(program, procedure, c.record(nfsProgram, 0, args).Datagram()[header:])
+			}
 		}
-		call := append(c.record(nfsProgram, uint32(procedure), target).Datagram(), args[:min(len(args), 4096)]...)
+	}
+	f.Fuzz(func(t *testing.T, program, procedure uint8, args []byte) {
+		c.t = t
+		p := versions()[int(program)%len(versions())]
+		call := oncrpc.NewCall(rand.Uint32(), oncrpc.Procedure{Program: p.Number, Version: p.Version,
+			Number: uint32(procedure)}, c.user).Datagram()
+		call = append(call, args[:min(len(args), 4096)]...)
 		c.send(oncrpc.Record{{0x80, 0, byte(len(call) >> 8), byte(len(call))}, call})
 		mark, err := oncrpc.ReadMark(c.nc)
 		check(t, err)
 		_, err = io.CopyN(io.Discard, c.nc, int64(mark.Size))
 		check(t, err)
 	})
+}
+
+// A history that overflows would make the outcome of every interrupted removal unknown.
+func TestBusyClientFillsNoHistory(t *testing.T) {
+	now := time.Now()
+	for _, order := range []func(uint32) uint32{bits.ReverseBytes32, func(xid uint32) uint32 { return xid }} {
+		calls := map[fop.GFID]int{}
+		for xid := range uint32(100_000) {
+			client := (&callID{xid: order(xid)}).identity(now).Client
+			if calls[client]++; calls[client] > fop.MaxRecords {
+				t.Fatalf("call %d is one too many for its history", xid)
+			}
+		}
+	}
 }

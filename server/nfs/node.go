@@ -5,13 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"strconv"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/freebind"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/protocol/oncrpc"
 	"github.com/gofs/gofs/protocol/portmap"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -27,59 +31,146 @@ type Node struct {
 	Socket  string // on which the server answers the daemon
 }
 
-// ServeNode serves the exports that a daemon announces, until ctx ends. It returns a *feature.Error if the pool's level
-// rises beyond this process.
+// ServeNode serves the exports and the addresses that a daemon announces, until ctx ends. Then it closes the server. It
+// returns a *feature.Error if the pool's level rises beyond this process.
 func (s *Server) ServeNode(ctx context.Context, n Node) error {
 	pid, err := brickproc.Lock(n.PidFile)
 	if err != nil {
 		return fmt.Errorf("cannot lock %s; is another NFS server running? %w", n.PidFile, err)
 	}
 	defer pid.Close()
-	clients, err := net.Listen("tcp", net.JoinHostPort(n.Address, strconv.Itoa(Port)))
+	own, err := s.bind(n.Address, mgmt.NFSPort)
 	if err != nil {
 		return fmt.Errorf("%w; stop the other NFS server on this machine, such as nfs-server or nfs-ganesha", err)
 	}
-	defer clients.Close()
+	defer own.close()
 	admin, err := mgmt.ListenAdmin(n.Socket)
 	if err != nil {
 		return err
 	}
-	var serving atomic.Bool
-	routes := mgmt.Routes{}
-	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
-		return &mgmt.BrickStatus{Path: brickproc.NFSPath, PID: os.Getpid(), Serving: serving.Load()}, nil
-	})
+	standIn := ports().Register() != nil
+	if !standIn {
+		defer ports().Unregister()
+	}
+	if n.Address != "" {
+		s.listen = func(ctx context.Context, ip netip.Addr) { s.serveFloating(ctx, ip, standIn) }
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, routes, s.log) })
-	wg.Go(func() { s.announce(ctx, n.Address) })
-	mgmt.Watch(ctx, nil, []string{n.Daemon}, volgen.NFSID, func(text string) (again bool) {
-		list, bad := parseExports(text)
-		switch {
-		case errors.As(bad, new(*feature.Error)):
-			err = bad
-			cancel()
-		case bad != nil:
-			s.log.Error("the list of exports cannot be read", "error", bad)
+	defer s.Close() // it ends the calls for which the others wait
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	exported := make(chan struct{}) // before that, all handles would be stale
+	begin := sync.OnceFunc(func() { wg.Go(func() { own.serve(ctx, standIn) }) })
+	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, s.routes(exported, begin), s.log) })
+	s.followExports(ctx, n.Daemon, sync.OnceFunc(func() { close(exported) }), cancel)
+	if err := context.Cause(ctx); errors.As(err, new(*feature.Error)) {
+		return err
+	}
+	return nil
+}
+
+// routes returns what the server answers its daemon. It takes no tenure until exported is closed, and calls begin then.
+func (s *Server) routes(exported <-chan struct{}, begin func()) mgmt.Routes {
+	routes := mgmt.Routes{}
+	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
+		r := &mgmt.BrickStatus{Path: brickproc.NFSPath, PID: os.Getpid(), Port: mgmt.NFSPort}
+		select {
+		case <-exported:
+			r.Serving = true
 		default:
-			if s.Export(list); !serving.Swap(true) { // before that, all handles would be stale
-				wg.Go(func() { s.Serve(ctx, clients) })
-			}
+		}
+		return r, nil
+	})
+	mgmt.AskServe.Handle(routes, func(ctx context.Context, q *mgmt.ServeAsk) (*mgmt.ServeReply, error) {
+		if await(ctx, exported) != nil {
+			return nil, ctx.Err()
+		}
+		defer begin()
+		return s.Assign(q), nil
+	})
+	mgmt.AskNFSStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.NFSStatus, error) {
+		return s.Status(), nil
+	})
+	return routes
+}
+
+// followExports takes the daemon's list of exports whenever it changes, and calls took, until ctx ends. It calls stop
+// if this process is too old for the list.
+func (s *Server) followExports(ctx context.Context, daemon string, took func(), stop func(error)) {
+	mgmt.Watch(ctx, nil, []string{daemon}, volgen.NFSID, func(text string) (again bool) {
+		switch list, err := parseExports(text); {
+		case errors.As(err, new(*feature.Error)):
+			stop(err)
+		case err != nil:
+			s.log.Error("the list of exports cannot be read", "error", err)
+		default:
+			s.Export(list)
+			took()
 		}
 		return false
 	}, func(err error) { s.log.Debug("cannot watch the daemon for changes", "reason", err) })
-	return err
 }
 
-// announce lets clients find our port until ctx ends.
-func (s *Server) announce(ctx context.Context, address string) {
-	ports := portmap.Map{Port: Port,
-		Programs: []portmap.Program{{Number: nfsProgram, Version: version}, {Number: mountProgram, Version: version}}}
-	if err := ports.Announce(ctx, address, s.log); err != nil {
-		s.log.Warn("clients have to mount with port=2049,mountport=2049,tcp, since they cannot ask for the ports",
-			"reason", err)
+// ports returns what clients are told by the portmapper. A restarted machine sends its notice as a datagram.
+func ports() portmap.Map {
+	return portmap.Map{Port: mgmt.NFSPort, TCP: versions(),
+		UDP: []portmap.Program{{Number: statusProgram, Version: statusVersion}}}
+}
+
+// sockets are those of one port at one address, or at all.
+type sockets struct {
+	server    *Server
+	address   string
+	streams   net.Listener
+	datagrams *net.UDPConn
+}
+
+func (s *Server) bind(address string, port int) (*sockets, error) {
+	at := net.JoinHostPort(address, strconv.Itoa(port))
+	streams, err := freebind.Listen(at)
+	if err != nil {
+		return nil, err
+	}
+	datagrams, err := freebind.ListenUDP(at)
+	if err != nil {
+		streams.Close()
+		return nil, err
+	}
+	return &sockets{s, address, streams, datagrams}, nil
+}
+
+func (at *sockets) close() {
+	at.streams.Close()
+	at.datagrams.Close()
+}
+
+// serve answers until ctx ends, and closes the sockets. With standIn it also answers in rpcbind's place.
+func (at *sockets) serve(ctx context.Context, standIn bool) {
+	s := at.server
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.Serve(ctx, at.streams) })
+	wg.Go(func() { oncrpc.ServeDatagrams(ctx, at.datagrams, s.answerStatus) })
+	if !standIn {
+		return
+	}
+	if mapper, err := s.bind(at.address, portmap.Port); err != nil {
+		s.log.Warn("clients have to mount with port=2049,mountport=2049,tcp,nolock, since they cannot ask for the "+
+			"ports", "reason", err)
+	} else {
+		ports().Serve(ctx, mapper.streams, mapper.datagrams, s.log)
+	}
+}
+
+// serveFloating is for a daemon that listens on one address only. The last tenure may still have the port.
+func (s *Server) serveFloating(ctx context.Context, ip netip.Addr, standIn bool) {
+	for said := false; ctx.Err() == nil; said = true {
+		if at, err := s.bind(ip.String(), mgmt.NFSPort); err == nil {
+			at.serve(ctx, standIn)
+		} else if sleep.For(ctx, 200*time.Millisecond) == nil && !said {
+			s.log.Error("cannot serve a floating address yet", "reason", err)
+		}
 	}
 }
 
@@ -100,6 +191,7 @@ func parseExports(text string) (list []Export, err error) {
 		}
 		e := Export{Name: n.Name, Rules: rules}
 		_, e.AnyPort = n.Get(volgen.NFSAnyPort)
+		_, e.OwnGroups = n.Get(volgen.NFSOwnGroups)
 		e.VolumeID, _ = n.Get("volume-id")
 		e.SnapshotID, _ = n.Get("snapshot-id")
 		timeline, _ := n.Get("timeline")

@@ -8,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/oncrpc"
 )
 
@@ -24,15 +25,16 @@ const (
 
 // A callID is the same for a call and its retransmissions, which may come from another port.
 type callID struct {
-	machine             string
-	xid, procedure, uid uint32
-	size                int
-	args                uint64 // a hash of their beginning
+	ends      mgmt.LockHost
+	xid, uid  uint32
+	procedure oncrpc.Procedure
+	size      int
+	args      uint64 // a hash of their beginning
 }
 
-func idOf(machine string, c *oncrpc.Call) callID {
+func idOf(ends mgmt.LockHost, c *oncrpc.Call) callID {
 	args := c.Rest()
-	return callID{machine, c.XID, c.Number, userOf(c).UID, len(args), xxhash.Sum64(args[:min(len(args), 1024)])}
+	return callID{ends, c.XID, userOf(c).UID, c.Procedure, len(args), xxhash.Sum64(args[:min(len(args), 1024)])}
 }
 
 type keptReply struct {

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -12,10 +14,12 @@ import (
 	"github.com/gofs/gofs/client/gofs"
 	"github.com/gofs/gofs/client/recovery"
 	gofsvolume "github.com/gofs/gofs/client/volume"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/oncrpc"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/tests/memvolume"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // The numbers of the procedures.
@@ -46,31 +50,85 @@ const (
 // A testServer exports a volume in memory as "v", and once more as if it were a snapshot.
 type testServer struct {
 	*Server
-	t       testing.TB
-	volume  *memvolume.Volume
+	*site
 	link    *memvolume.Link
 	address string
 }
 
-func newServer(t testing.TB) *testServer { return serverFor(t, memvolume.New(t)) }
+// A site stands for the pool, and for an address that moves among its servers.
+type site struct {
+	t          testing.TB
+	volume     *memvolume.Volume
+	mapperPort uint16 // the site keeps it on 127.0.0.1, so that other tests get another
 
-func serverFor(t testing.TB, v *memvolume.Volume) *testServer {
-	s := &testServer{t: t, volume: v, link: v.NewLink()}
+	listMu  sync.Mutex // guards the rest
+	tenure  mgmt.Tenure
+	current *testServer
+}
+
+func newServer(t testing.TB) *testServer {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	t.Cleanup(func() { l.Close() })
+	p := &site{t: t, volume: memvolume.New(t), mapperPort: addrOf(l.Addr()).Port(), tenure: mgmt.Tenure{ID: "address"}}
+	return p.successor()
+}
+
+// successor starts a server with the next tenure at the site's address. The last one is not told.
+func (p *site) successor() *testServer {
+	p.listMu.Lock()
+	defer p.listMu.Unlock()
+	p.tenure.Incarnation++
+	p.current = p.start(p.tenure)
+	return p.current
+}
+
+// another starts a server with an address of its own.
+func (p *site) another() *testServer {
+	return p.start(mgmt.Tenure{ID: fop.NewGFID().String(), Incarnation: 1})
+}
+
+func (p *site) start(tenure mgmt.Tenure) *testServer {
+	t, s := p.t, &testServer{site: p, link: p.volume.NewLink()}
 	u, err := gofs.ParseURL(s.link.URL)
 	check(t, err)
 	credential := t.TempDir() + "/key"
-	s.Server = New(func(ctx context.Context, _ string, opts recovery.Options) (Graph, error) {
+	connect := func(ctx context.Context, _ string, tenure mgmt.Tenure, opts recovery.Options) (Graph, error) {
 		return gofsvolume.Connect(ctx, gofsvolume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
-			Credential: credential, Recovery: &opts})
-	}, slog.New(slog.DiscardHandler))
+			Credential: credential, Recovery: &opts,
+			Tenure: gofsvolume.Tenure{Name: tenure.ID, Incarnation: tenure.Incarnation}})
+	}
+	groups := func(_ context.Context, uid uint32) ([]uint32, error) {
+		return map[uint32][]uint32{1000: {77}}[uid], nil
+	}
+	s.Server = New(Config{Connect: connect, Monitor: p.monitor, Groups: groups, MapperPort: p.mapperPort,
+		Log: slog.New(slog.DiscardHandler)})
 	s.export()
+	s.Assign(&mgmt.ServeAsk{Tenures: []mgmt.Tenure{tenure}})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	var serving sync.WaitGroup
 	serving.Go(func() { s.Serve(t.Context(), l) })
-	t.Cleanup(serving.Wait)
+	t.Cleanup(func() { s.Close(); serving.Wait() })
 	s.address = l.Addr().String()
 	return s
+}
+
+func (p *site) monitor(_ context.Context, q *mgmt.MonitorReq) error {
+	p.listMu.Lock()
+	defer p.listMu.Unlock()
+	p.tenure.Hosts = slices.DeleteFunc(slices.Clone(p.tenure.Hosts), func(h mgmt.LockHost) bool { return h == q.Host })
+	if q.On {
+		p.tenure.Hosts = append(p.tenure.Hosts, q.Host)
+	}
+	return nil
+}
+
+// connected returns the volume of the export "v", which a client is using.
+func (s *testServer) connected() *volume {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.virtual[netip.Addr{}].volumes[s.exported().id]
 }
 
 // export sets the options of a protocol/server, as keys and values.
@@ -105,8 +163,11 @@ type client struct {
 	top  []byte // the handle of the mounted directory
 }
 
-func (s *testServer) dial() *client {
-	nc, err := net.Dial("tcp", s.address)
+func (s *testServer) dial() *client { return s.dialFrom(1) }
+
+// dialFrom connects from 127.0.0.n.
+func (s *testServer) dialFrom(n byte) *client {
+	nc, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, n)}}).Dial("tcp", s.address)
 	check(s.t, err)
 	s.t.Cleanup(func() { nc.Close() })
 	return &client{t: s.t, nc: nc, user: &oncrpc.User{}}
@@ -130,6 +191,9 @@ func (c *client) as(uid uint32) *client {
 
 func (c *client) record(program, procedure uint32, args ...any) oncrpc.Record {
 	p := oncrpc.Procedure{Program: program, Version: version, Number: procedure}
+	if program == lockProgram {
+		p.Version = lockVersion
+	}
 	return oncrpc.NewCall(rand.Uint32(), p, c.user, args...)
 }
 

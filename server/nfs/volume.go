@@ -13,11 +13,16 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A volume is what the clients of an export share. It is closed when the last of their connections has ended.
+// stragglerTime is how long the first call waits for the bricks beyond a quorum. Clients' retransmissions come at once,
+// and a brick that misses them has to be healed, or keeps a lock. It is short, since a brick may be on a dead node.
+const stragglerTime = 250 * time.Millisecond
+
+// A volume is what a virtual server's clients of an export share. It is closed when they have no connection and no lock
+// left.
 type volume struct {
 	id    uint64 // of its export
 	users int    // guarded by Server.mu
-	// life ends when the export has gone, or the volume is closed.
+	// life ends when the export has gone, the tenure has ended, or the volume is closed.
 	life context.Context
 	end  context.CancelFunc
 	// verifier is random to begin with, and changes with each loss of unsynced changes.
@@ -25,6 +30,7 @@ type volume struct {
 
 	connecting sync.Mutex // guards the fields below until graph is set
 	graph      Graph
+	endTenure  func() // Graph.EndTenure, once
 	newGFID    func() fop.GFID
 	files      *openFiles
 	listings   *listings
@@ -32,42 +38,47 @@ type volume struct {
 }
 
 // use returns a connected volume, which the caller must release.
-func (s *Server) use(ctx context.Context, e *Export) (*volume, error) {
-	s.mu.Lock()
-	v := s.volumes[e.id()]
-	if (*s.exports.Load())[e.id()] == nil {
-		s.mu.Unlock()
+func (vs *virtualServer) use(ctx context.Context, e *Export) (*volume, error) {
+	vs.mu.Lock()
+	v := vs.volumes[e.id]
+	if (*vs.exports.Load())[e.id] == nil || vs.life.Err() != nil {
+		vs.mu.Unlock()
 		return nil, errors.New("the export has just been withdrawn")
 	} else if v == nil {
-		v = &volume{id: e.id()}
-		v.life, v.end = context.WithCancel(context.Background())
-		s.volumes[v.id] = v
+		v = &volume{id: e.id}
+		v.life, v.end = context.WithCancel(vs.life)
+		vs.volumes[v.id] = v
 	}
 	v.users++
-	s.mu.Unlock()
-	if err := v.connect(ctx, e, s.connect); err != nil {
-		s.release(v)
+	vs.mu.Unlock()
+	if err := v.connect(ctx, e, vs); err != nil {
+		vs.release(v)
 		return nil, err
 	}
 	return v, nil
 }
 
-func (v *volume) connect(ctx context.Context, e *Export, connect Connect) error {
+func (v *volume) connect(ctx context.Context, e *Export, vs *virtualServer) error {
 	v.connecting.Lock()
 	defer v.connecting.Unlock()
 	if v.graph != nil {
 		return nil
 	}
 	v.verifier.Store(rand.Uint64())
-	graph, err := connect(ctx, e.Name, recovery.Options{WriteThrough: true, DirSync: true, Hard: true,
-		FinishAttempts: true, OnLoss: v.noteLoss})
+	graph, err := vs.cfg.Connect(ctx, e.Name, vs.tenure, recovery.Options{WriteThrough: true, DirSync: true, Hard: true,
+		FinishAttempts: true, OnLoss: v.noteLoss, OnOutage: func() { vs.noteOutage(e.Name) }})
 	if err != nil {
+		vs.noteOutage(e.Name)
 		return err
 	} else if graph.VolumeID() != e.VolumeID || e.SnapshotID == "" && graph.Timeline() != e.Timeline {
 		graph.Close()
 		return errors.New("the volume has just been restored or created anew")
 	}
+	stragglers, cancel := context.WithTimeout(ctx, stragglerTime)
+	defer cancel()
+	graph.AwaitBricks(stragglers)
 	v.graph, v.newGFID, v.files, v.listings = graph, recovery.NewGFIDSource(), newOpenFiles(graph), newListings()
+	v.endTenure = sync.OnceFunc(graph.EndTenure)
 	v.sweeper.Go(func() {
 		for sleep.For(v.life, time.Second) == nil {
 			v.files.closeIdle(fileIdleTime)
@@ -77,9 +88,15 @@ func (v *volume) connect(ctx context.Context, e *Export, connect Connect) error 
 	return nil
 }
 
+// noteLoss has all clients write again what they have not committed.
 func (v *volume) noteLoss() { v.verifier.Add(1) }
 
-func (v *volume) handleOf(g fop.GFID) []byte { return handle{handleFormat, v.id, g}.bytes() }
+// noteOutage records for the daemon that a call has to wait for an export.
+func (s *Server) noteOutage(export string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waited[export] = time.Now()
+}
 
 // hold is use for a volume that the caller is using already.
 func (s *Server) hold(v *volume) {
@@ -88,19 +105,22 @@ func (s *Server) hold(v *volume) {
 	v.users++
 }
 
-func (s *Server) release(v *volume) {
-	s.mu.Lock()
+// release undoes use or hold.
+func (vs *virtualServer) release(v *volume) {
+	vs.mu.Lock()
 	v.users--
 	last := v.users == 0
-	if last && s.volumes[v.id] == v {
-		delete(s.volumes, v.id)
+	if last && vs.volumes[v.id] == v {
+		delete(vs.volumes, v.id)
 	}
-	s.mu.Unlock()
+	vs.mu.Unlock()
 	if !last {
 		return
 	}
 	if v.end(); v.graph != nil {
-		v.sweeper.Wait()
+		if v.sweeper.Wait(); vs.life.Err() != nil {
+			v.endTenure()
+		}
 		v.files.closeIdle(0)
 		v.graph.Close()
 	}

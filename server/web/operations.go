@@ -46,6 +46,10 @@ func operations() []*operation {
 		op("POST /peers/{name}/restart", mgmt.PeerRestart, "Restart peer in maintenance"),
 		op("DELETE /peers/{hostname}?force", mgmt.PeerDetach, "Detach peer"),
 
+		op("GET /addresses", mgmt.AddressList, "List floating addresses"),
+		op("POST /addresses", mgmt.AddressAdd, "Add floating address"),
+		op("DELETE /addresses/{name}", mgmt.AddressRemove, "Remove floating address"),
+
 		op("GET /clients", mgmt.ClientList, "List clients"),
 		op("POST /clients", mgmt.ClientInvite, "Invite client"),
 		op("DELETE /clients/{name}", mgmt.ClientRevoke, "Revoke client"),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -132,4 +133,31 @@ func TestLateRefusal(t *testing.T) {
 	b.counts("dialog[open]", 0)
 	close(refuse)
 	b.sees("no device has room")
+}
+
+func TestFloatingAddresses(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	h, routes, calls := largePool(), mgmt.Routes{}, make(chan string, 2)
+	h.Volumes = h.Volumes[:1]
+	h.Addresses = []mgmt.Address{{Address: netip.MustParsePrefix("fd00::100/64"), State: mgmt.AddressServed,
+		Node: "store-1", Unfit: map[string]string{"store-2": "it is in maintenance"}}}
+	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) { return h, nil })
+	record(routes, mgmt.AddressAdd, calls)
+	record(routes, mgmt.AddressRemove, calls)
+	url, token, _, _ := serve(t, routes)
+	b.open(url + "/#nodes")
+	b.logIn(token)
+	b.sees("fd00::100/64", "store-2: it is in maintenance")
+	b.click("[data-action=addAddress]")
+	b.fill("#address [name=address]", "10.0.0.100/24")
+	b.click("#address .primary")
+	b.counts("dialog[open]", 0)
+	b.click("[data-action=removeAddress]")
+	b.click("#ask .primary")
+	b.counts("dialog[open]", 0)
+	if got := fmt.Sprint(<-calls, "; ", <-calls); got != "address add {address:10.0.0.100/24}; "+
+		"address remove {name:fd00::100}" {
+		t.Errorf("the calls were %s", got)
+	}
 }

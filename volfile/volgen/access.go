@@ -21,6 +21,7 @@ func Closed() [][2]string { return [][2]string{{"auth.allow", AllowNone}, {"clie
 // IsAccess tells whether an option says which machines may use the volume, or what they may do.
 func IsAccess(key string) bool {
 	return key == "client.ssl" || key == "features.read-only" || key == "auth.ssl-allow" ||
+		key == NFSAllow || key == NFSReject || key == NFSAccess ||
 		slices.ContainsFunc(acting, func(a spec) bool { return a.key == key && a.typ == "protocol/server" })
 }
 

@@ -173,6 +173,15 @@ var acting = []spec{
 		"With off, every server exports the volume with NFS version 3 to the addresses in auth.allow."},
 	{NFSAnyPort, daemon, "ports-insecure", boolean, 0, 0, none, onBoth,
 		"Serve NFS clients from unprivileged ports too. Any user of such a machine can then pose as any other."},
+	{NFSAllow, daemon, "rpc-auth-allow", addresses, 0, 0, none, onBoth,
+		"Addresses that may use NFS, written as in auth.allow. If it is set, auth.allow and server.ssl do not apply " +
+			"to NFS."},
+	{NFSReject, daemon, "rpc-auth-reject", addresses, 0, 0, none, onBoth,
+		"Addresses that may not use NFS, besides those in auth.reject."},
+	{NFSAccess, daemon, "volume-access", enum, 0, 0, []string{"read-write", "read-only"}, onBoth,
+		"What NFS clients may do."},
+	{NFSOwnGroups, daemon, "server-aux-gids", boolean, 0, 0, none, onBoth,
+		"Look an NFS user's groups up on the server, since a client can name only 16."},
 	{"auth.allow", "protocol/server", "auth.allow", addresses, 0, 0, none, onBoth,
 		"Comma-separated addresses that may connect without an invitation: none, *, ADDRESS or " +
 			"/DIR(ADDRESS|ADDRESS). New volumes have none, which volume reset also restores."},

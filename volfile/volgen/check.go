@@ -123,7 +123,7 @@ func (a *spec) checkPercent(value string) (string, error) {
 func (a *spec) checkAddresses(value string) (string, error) {
 	value = strings.ReplaceAll(value, " ", "")
 	parts := []Allowance{{Addresses: strings.Split(value, ",")}}
-	if a.key == "auth.allow" {
+	if a.key == "auth.allow" || a.key == NFSAllow {
 		parts = ParseAllow(value)
 	}
 	for _, p := range parts {

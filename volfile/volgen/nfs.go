@@ -1,7 +1,10 @@
 package volgen
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
@@ -12,16 +15,25 @@ const NFSID = "gofs/nfs"
 
 // The options of NFS, with GlusterFS's names.
 const (
-	NFSDisable = "nfs.disable"
-	NFSAnyPort = "nfs.ports-insecure"
+	NFSDisable   = "nfs.disable"
+	NFSAnyPort   = "nfs.ports-insecure"
+	NFSAllow     = "nfs.rpc-auth-allow"
+	NFSReject    = "nfs.rpc-auth-reject"
+	NFSAccess    = "nfs.volume-access"
+	NFSOwnGroups = "nfs.server-aux-gids"
 )
 
 // ServesNFS reports whether a value of NFSDisable, which may be unset, exports the volume.
 func ServesNFS(disable string) bool { return isBool(disable) && !IsOn(disable) }
 
+// IsNFSSetting reports whether key is an option that only the NFS server acts on, other than NFSDisable.
+func IsNFSSetting(key string) bool {
+	return slices.Contains([]string{NFSAnyPort, NFSAllow, NFSReject, NFSAccess, NFSOwnGroups}, key)
+}
+
 // checkNFSLevel refuses a setting that gofs 0.9 would not understand.
 func checkNFSLevel(v *Volume, key, value string) error {
-	if v.Level < feature.NFS && (key == NFSDisable && ServesNFS(value) || key == NFSAnyPort) {
+	if v.Level < feature.NFS && (key == NFSDisable && ServesNFS(value) || IsNFSSetting(key)) {
 		return fmt.Errorf("option %s: NFS needs feature level %v, and the pool is at level %v; see 'gofs pool level'",
 			key, feature.NFS, v.Level)
 	}
@@ -35,15 +47,53 @@ type NFSExport struct {
 	Snapshot string // its UUID; "" for the volume itself
 }
 
-// NFSGraph lists what NFS servers export: below the top is the Access of each, under its name, with NFSAnyPort
-// and what identifies its contents. The top has the pool's feature level.
+// nfsAccess is Access for NFS clients. NFSAllow takes the place of auth.allow rather than adding to it, since a volume
+// from GlusterFS usually has auth.allow * beside it. It also lifts server.ssl, which no NFS client could satisfy.
+func nfsAccess(v *Volume) *volfile.Node {
+	n, o := Access(v), v.Options
+	if allow := o[NFSAllow]; allow != "" {
+		if allow == "all" { // as GlusterFS shows its default
+			allow = "*"
+		}
+		n.Set("auth.allow", allow)
+		n.Set("transport.socket.ssl-enabled", "off")
+	}
+	if o[NFSReject] != "" && o[NFSReject] != AllowNone {
+		n.Set("auth.reject", strings.Trim(o["auth.reject"]+","+o[NFSReject], ","))
+	}
+	if o[NFSAccess] == "read-only" {
+		n.Set("read-only", "on")
+	}
+	for _, key := range []string{NFSAnyPort, NFSOwnGroups} {
+		if IsOn(o[key]) {
+			n.Set(key, "on")
+		}
+	}
+	return n
+}
+
+// NFSNote says who may use a volume with NFS, or "" if it is not exported.
+func NFSNote(v *Volume) string {
+	allow := cmp.Or(v.Options[NFSAllow], v.Options["auth.allow"], "*")
+	switch {
+	case !ServesNFS(v.Options[NFSDisable]):
+		return ""
+	case allow == AllowNone, v.Options[NFSAllow] == "" && IsOn(v.Options["server.ssl"]):
+		return "NFS admits nobody yet; list the clients in " + NFSAllow
+	case v.Options[NFSAllow] == "":
+		return "NFS admits the addresses in auth.allow (" + allow + "), without encryption"
+	}
+	return "NFS admits the addresses in " + NFSAllow + " (" + allow + "), without encryption, and whatever " +
+		"auth.allow and server.ssl say"
+}
+
+// NFSGraph lists what NFS servers export: below the top is the Access of each, under its name, with NFSAnyPort,
+// NFSOwnGroups and what identifies its contents. The top has the pool's feature level.
 func NFSGraph(exports []NFSExport, level feature.Level) *volfile.Graph {
 	g, top := &volfile.Graph{}, &volfile.Node{Name: NFSID, Type: "nfs/server"}
 	for _, e := range exports {
-		n := Access(e.Volume)
-		if n.Name = e.Name; IsOn(e.Volume.Options[NFSAnyPort]) {
-			n.Set(NFSAnyPort, "on")
-		}
+		n := nfsAccess(e.Volume)
+		n.Name = e.Name
 		if n.Set("volume-id", e.Volume.ID); e.Snapshot != "" {
 			n.Set("snapshot-id", e.Snapshot)
 		} else {

@@ -357,6 +357,10 @@ var table = []row{
 	{AutoBalanceDelay, "300", true},
 	{GlusterClients, "off", true},
 	{NFSAnyPort, "off", true},
+	{NFSAllow, "(null)", true},
+	{NFSReject, "(null)", true},
+	{NFSAccess, "read-write", true},
+	{NFSOwnGroups, "off", true},
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.

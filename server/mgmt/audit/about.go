@@ -13,6 +13,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	var q struct {
 		Name    string        `json:"name"`
 		Host    string        `json:"hostname"`
+		Address string        `json:"address"`
 		Device  string        `json:"device"`
 		Source  string        `json:"source"`
 		Pool    string        `json:"pool"`
@@ -39,6 +40,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
 		mgmt.PoolHandover.Name, mgmt.PeerAccept.Name, mgmt.PeerMaintenance.Name, mgmt.PeerRestart.Name,
 		mgmt.WebhookAdd.Name, mgmt.WebhookRemove.Name, mgmt.WebhookTest.Name,
+		mgmt.AddressAdd.Name, mgmt.AddressRemove.Name,
 		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name, mgmt.PeerRename.Name, mgmt.VolumeQuota.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
@@ -57,8 +59,8 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if isQuery(method, q.What, q.Op) {
 		return "", false
 	}
-	words := append([]string{q.Name, q.Host, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind, q.Job, q.Value,
-		q.Resolve.How, q.Resolve.File, q.Brick, q.New}, q.Bricks...)
+	words := append([]string{q.Name, q.Host, q.Address, q.Device, q.Source, q.Pool, q.What, q.Op, q.Path, q.Kind,
+		q.Job, q.Value, q.Resolve.How, q.Resolve.File, q.Brick, q.New}, q.Bricks...)
 	for _, o := range q.Options {
 		words = append(words, o.Key+"="+o.Value)
 	}

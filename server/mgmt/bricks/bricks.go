@@ -97,6 +97,9 @@ func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, 
 	mgmt.MemberHealer.Handle(routes, func(ctx context.Context, _ *mgmt.None) (*mgmt.ProcessState, error) {
 		return b.Healer(ctx), nil
 	})
+	mgmt.MemberNFS.Handle(routes, func(ctx context.Context, _ *mgmt.None) (*mgmt.ProcessState, error) {
+		return b.NFS(ctx), nil
+	})
 	return b
 }
 

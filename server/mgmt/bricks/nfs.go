@@ -2,7 +2,9 @@ package bricks
 
 import (
 	"context"
+	"encoding/json"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
@@ -12,5 +14,40 @@ var nfsServer = brickproc.Spec{Kind: brickproc.NFS, Path: brickproc.NFSPath}
 
 // NFSIsDown reports whether this node should have an NFS server, and has none that serves.
 func (b *Bricks) NFSIsDown(ctx context.Context) bool {
-	return len(volfiles.ServedByNFS(b.pool.State())) > 0 && !b.procs.State(ctx, nfsServer.Path).Online
+	p := b.NFS(ctx)
+	return p != nil && !p.Online
+}
+
+func (b *Bricks) wantsNFS() bool { return len(volfiles.ServedByNFS(b.pool.State())) > 0 }
+
+// TellNFS is mgmt.AskServe. Both results are nil if this node should have no NFS server.
+func (b *Bricks) TellNFS(ctx context.Context, q *mgmt.ServeAsk) (*mgmt.ServeReply, error) {
+	return askNFS(ctx, b, mgmt.AskServe, q)
+}
+
+// NFS describes this node's NFS server, with its status if it answers. It returns nil if there should be none.
+func (b *Bricks) NFS(ctx context.Context) *mgmt.ProcessState {
+	if !b.wantsNFS() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, AnswerTime)
+	defer cancel()
+	st := b.procs.State(ctx, nfsServer.Path)
+	status, _ := askNFS(ctx, b, mgmt.AskNFSStatus, &mgmt.None{})
+	return &mgmt.ProcessState{Name: "NFS Server", Online: st.Online && status != nil, PID: st.PID, Port: mgmt.NFSPort,
+		NFS: status}
+}
+
+func askNFS[Q, R any](ctx context.Context, b *Bricks, m mgmt.Method[Q, *R], q *Q) (r *R, err error) {
+	if !b.wantsNFS() {
+		return nil, nil
+	}
+	body, err := json.Marshal(q)
+	if err == nil {
+		body, err = b.procs.Ask(ctx, nfsServer.Path, m.Name, body)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &r)
+	}
+	return r, err
 }

@@ -34,6 +34,8 @@ type Config struct {
 	StateDir string
 	// Certificate returns the operator's certificate of this node's web page; nil: there is none.
 	Certificate func() *mgmt.WebCertificate
+	// NFSCutOff returns mgmt.NodeHealth.NFSCutOff for this node.
+	NFSCutOff func() string
 }
 
 // A gatherer answers the questions about health.
@@ -61,6 +63,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	wg.Go(func() { h.Nodes, reports = g.nodes(ctx, q) })
 	wg.Go(func() { h.Jobs = g.jobs(ctx) })
 	wg.Go(func() { h.Plan, _ = pool.AtLeader(ctx, g.Pool, pool.Attempt, mgmt.MemberPlan, &mgmt.HealthReq{}) })
+	wg.Go(func() { h.Addresses, _ = mgmt.AddressList.Here(ctx, g.Routes, &mgmt.None{}) })
 	surveying, cancel := context.WithTimeout(ctx, reportTime)
 	defer cancel()
 	devices, err := mgmt.DeviceList.Here(surveying, g.Routes, &mgmt.None{})
@@ -161,7 +164,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 		n := mgmt.NodeHealth{Peer: p, Maintenance: g.Pool.State().InMaintenance(p.UUID)}
 		if r := reports[p.UUID]; r != nil {
 			n.Answers, n.Healer, n.GatewayDown, n.Certificate = true, r.Healer, r.GatewayDown, r.Certificate
-			n.NFSDown = r.NFSDown
+			n.NFSDown, n.NFSCutOff = r.NFSDown, r.NFSCutOff
 			n.Behind, n.StateDisk, n.Started = behind[p.UUID] != nil, r.StateDisk, r.Started
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
 		} else if p.Connected {

@@ -82,7 +82,7 @@ func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 	defer cancel()
 	s := g.Pool.State()
 	r := &mgmt.NodeReport{Certificate: g.Certificate(), Bricks: map[string]mgmt.BrickHealth{},
-		Mounts: map[string][]mgmt.Mount{}}
+		Mounts: map[string][]mgmt.Mount{}, NFSCutOff: g.NFSCutOff()}
 	var pending map[string]*mgmt.HealInfo
 	var conflicts map[string]*mgmt.Conflicts
 	var rot map[string]*mgmt.Rot

@@ -30,6 +30,8 @@ func (b *batch) arguments(workDir string) []string {
 		return append(args, "--last="+ifStarted(1, 0))
 	case Reset, AddBrick:
 		return append(args, "--version=1", "--volume-op="+b.command, dir)
+	case address:
+		return b.args
 	case set:
 		return append(args, dir)
 	}

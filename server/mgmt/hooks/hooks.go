@@ -13,6 +13,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -33,6 +34,7 @@ const (
 	RemoveBrick = "remove-brick"
 	set         = "set"
 	gsyncCreate = "gsync-create"
+	address     = "address" // not a command, and not in GlusterFS
 )
 
 // A phase is the name of a directory below that of a command.
@@ -44,6 +46,7 @@ const (
 	preTime     = 30 * time.Second // for one pre script
 	allPreTime  = 90 * time.Second // for all of a command; the command line gives up after 120 s
 	postTime    = 5 * time.Minute  // for one post script
+	moveTime    = 10 * time.Second // for one script of a floating address
 	catchUpTime = 5 * time.Second  // for a node to apply the configuration that its scripts are to see
 	maxQueued   = 4096             // commands whose post scripts have yet to run
 )
@@ -141,6 +144,7 @@ type Runner struct {
 	runDir string
 	log    *slog.Logger
 	queue  chan batch // of post scripts
+	moves  chan batch // of those for floating addresses, which must not wait for the others
 	busy   sync.Map   // the names of the volumes whose pre scripts are running
 }
 
@@ -157,7 +161,8 @@ type batch struct {
 // New returns a Runner for the scripts below dir, an absolute path that need not exist, and adds what it answers to
 // routes. runDir has the daemon's socket.
 func New(p *pool.Pool, dir, runDir string, routes mgmt.Routes, log *slog.Logger) *Runner {
-	r := &Runner{pool: p, dir: dir, runDir: runDir, log: log, queue: make(chan batch, maxQueued)}
+	r := &Runner{pool: p, dir: dir, runDir: runDir, log: log, queue: make(chan batch, maxQueued),
+		moves: make(chan batch, maxQueued)}
 	mgmt.MemberHooks.Handle(routes, func(ctx context.Context, q *mgmt.HookReq) (mgmt.HookReply, error) {
 		if q.Post {
 			return mgmt.HookReply{}, r.queuePost(ctx, q)
@@ -167,8 +172,28 @@ func New(p *pool.Pool, dir, runDir string, routes mgmt.Routes, log *slog.Logger)
 	return r
 }
 
+// OnAddress queues the scripts for a floating address that this node has taken, or given up.
+func (r *Runner) OnAddress(p netip.Prefix, device string, taken bool) {
+	b := batch{scripts: find(r.dir, address, post), phase: post, command: address,
+		args: []string{"--event=release", "--address=" + p.String(), "--interface=" + device}}
+	if taken {
+		b.args[0] = "--event=take"
+	}
+	if b.scripts == nil {
+		return
+	}
+	select {
+	case r.moves <- b:
+	default:
+		r.log.Error("skipping the hook scripts of a floating address, since too many are waiting", "address", p)
+	}
+}
+
 // Run runs the post scripts until ctx ends.
 func (r *Runner) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { r.runMoves(ctx) })
 	for {
 		select {
 		case b := <-r.queue:
@@ -178,6 +203,18 @@ func (r *Runner) Run(ctx context.Context) {
 				r.log.Warn("the daemon is stopping before all hook scripts have run", "commands", n)
 			}
 			return
+		}
+	}
+}
+
+// runMoves runs the scripts for floating addresses until ctx ends, and then those that are left, since a daemon gives
+// its addresses up just before.
+func (r *Runner) runMoves(ctx context.Context) {
+	for ctx.Err() == nil || len(r.moves) > 0 {
+		select {
+		case b := <-r.moves:
+			r.runBatch(context.WithoutCancel(ctx), b, moveTime)
+		case <-ctx.Done():
 		}
 	}
 }

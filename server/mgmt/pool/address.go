@@ -110,7 +110,9 @@ func (p *Pool) HostOfBrick(ctx context.Context, host string) (string, bool) {
 	if n, ok := p.State().NodeCalled(host); ok {
 		return n.UUID, true
 	}
-	if slices.ContainsFunc(lookup(ctx, host), p.isReachable) {
+	// A brick that was named by a floating address would be looked for wherever that has gone.
+	isFixed := func(ip netip.Addr) bool { return p.isReachable(ip) && p.State().AddressAt(ip) == nil }
+	if slices.ContainsFunc(lookup(ctx, host), isFixed) {
 		return p.uuid, true
 	}
 	n, ok := p.Find(ctx, host)

@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -133,6 +135,42 @@ func (p *Pool) CatchUp(ctx context.Context) error {
 		case <-time.After(retrying):
 		}
 	}
+}
+
+// ConfirmedState returns a state with all changes that were made before the call, at the node that leads. A leader that
+// has been replaced without knowing it gets an error, since it asks a majority of the voters for their terms (Ongaro's
+// dissertation, section 6.4). Raft's own VerifyLeader also counts nodes that have no vote.
+func (p *Pool) ConfirmedState(ctx context.Context) (*store.State, error) {
+	term := p.store.Term()
+	if _, err := p.store.Sync(); err != nil {
+		return nil, err
+	}
+	s, members := p.State(), p.store.Members()
+	maps.DeleteFunc(members, func(_ string, m store.Membership) bool { return !m.Voter })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	agree := make(chan bool, len(members))
+	for id := range members {
+		wg.Go(func() {
+			theirs := p.store.Term()
+			if id != p.uuid {
+				theirs, _ = call(ctx, p, id, mgmt.MemberTerm, nil) // 0 after an error, which is no leader's term
+			}
+			agree <- theirs == term
+		})
+	}
+	lacking := len(members)/2 + 1
+	for range members {
+		if <-agree {
+			lacking--
+		}
+		if lacking == 0 {
+			return s, nil
+		}
+	}
+	return nil, store.ErrNotLeader
 }
 
 // leaderIndex asks the present leader how far its state is.

@@ -53,10 +53,13 @@ func checkEmpty(s *store.State, who string) error {
 }
 
 // inUse reports whether a node would lose something by joining, though it has no volumes just now.
-func inUse(s *store.State) bool { return len(s.Devices)+len(s.Clients)+len(s.Web.Logins) > 0 }
+func inUse(s *store.State) bool {
+	return len(s.Devices)+len(s.Clients)+len(s.Web.Logins)+len(s.Addresses) > 0
+}
 
 func errInUse(host string) error {
-	return mgmt.Errorf("%s has devices, logins or invited machines of its own; remove them there first", host)
+	return mgmt.Errorf("%s has devices, logins, floating addresses or invited machines of its own; remove them there "+
+		"first", host)
 }
 
 // enter sets this node's log aside and waits for the pool's. staying is held for writing.
@@ -136,6 +139,12 @@ func (p *Pool) recover(ctx context.Context, _ *mgmt.None) error {
 		}
 		n.Life++
 		if _, err := p.Commit(ctx, &store.Command{SetNode: &n}); err != nil {
+			return err
+		}
+	}
+	for _, a := range p.State().Addresses { // the bricks may have seen a later incarnation than the one that we know
+		withdraw := &store.ChangeAddress{ID: a.ID, Incarnation: a.Incarnation, Do: store.WithdrawAddress}
+		if _, err := p.Commit(ctx, &store.Command{ChangeAddress: withdraw}); err != nil && !Refused(err) {
 			return err
 		}
 	}

@@ -137,6 +137,7 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.MemberPing.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return nil }))
 	mgmt.MemberCommit.Handle(r, p.commitFor)
 	mgmt.MemberIndex.Handle(r, p.indexFor)
+	mgmt.MemberTerm.Handle(r, func(context.Context, *mgmt.None) (uint64, error) { return p.store.Term(), nil })
 	mgmt.MemberHandOver.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.NameReq) error {
 		return p.store.HandOver(q.Name)
 	}))

@@ -337,6 +337,11 @@ func (p *Pool) remove(ctx context.Context, q *mgmt.DetachReq) error {
 	if len(s.BricksOn(n.UUID)) > 0 {
 		return &mgmt.Error{Code: mgmt.CodeHasBricks, Message: store.HostsBricks(q.Host).Error()}
 	}
+	holds := func(a store.Address) bool { return a.Node == n.UUID && a.State == store.AddressHeld }
+	if !q.Force && slices.ContainsFunc(s.Addresses, holds) {
+		return mgmt.Errorf("%s has a floating address, whose clients would have to wait. Move it first: gofs peer "+
+			"maintenance %[1]s on", q.Host)
+	}
 	if !q.Force {
 		for id := range s.Nodes {
 			if up, _ := p.Alive(id); !up && id != n.UUID {

@@ -51,6 +51,9 @@ func (p *Pool) checkRename(ctx context.Context, r mgmt.Rename) (store.RenameHost
 		return store.RenameHost{}, mgmt.Errorf("the daemon of %s does not answer at %s: %v. Give the server its new "+
 			"address and start its daemon first", r.Old, r.New, err)
 	}
+	if s.AddressAt(addr.AddrPort().Addr()) != nil {
+		return store.RenameHost{}, mgmt.Errorf("%s is a floating address; give the server's own", r.New)
+	}
 	checked := store.RenameHost{Node: ids[i], Old: r.Old, New: r.New}
 	// Debian resolves a machine's own name to a loopback address, which is of no use to other machines.
 	onlyHere := addr.IP.IsLoopback() && p.cfg.Address == ""

@@ -67,6 +67,10 @@ type Command struct {
 	AddWebhook     *Webhook        `json:"addWebhook,omitempty"`
 	RemoveWebhook  *string         `json:"removeWebhook,omitempty"` // its name
 	NoteDelivery   *Delivery       `json:"noteDelivery,omitempty"`
+
+	AddAddress    *Address       `json:"addAddress,omitempty"`
+	ChangeAddress *ChangeAddress `json:"changeAddress,omitempty"`
+	Monitor       *Monitor       `json:"monitor,omitempty"`
 }
 
 // RemoveNode takes a node out of the pool.
@@ -218,7 +222,7 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 	return s.applyToUpkeep(c)
 }
 
-// applyToUpkeep is Apply for the commands of repairs, maintenance and events.
+// applyToUpkeep is Apply for the commands of repairs, maintenance, events and floating addresses.
 func (s *State) applyToUpkeep(c *Command) (*State, error) {
 	switch {
 	case c.EndRebuild != nil:
@@ -233,6 +237,12 @@ func (s *State) applyToUpkeep(c *Command) (*State, error) {
 		return s.removeWebhook(*c.RemoveWebhook)
 	case c.NoteDelivery != nil:
 		return s.noteDelivery(c.NoteDelivery)
+	case c.AddAddress != nil:
+		return s.addAddress(c.AddAddress)
+	case c.ChangeAddress != nil:
+		return s.changeAddress(c.ChangeAddress)
+	case c.Monitor != nil:
+		return s.monitor(c.Monitor)
 	}
 	return nil, errors.New("the log entry was written by a newer version of gofs")
 }

@@ -71,6 +71,9 @@ func (s *State) removeNode(c *RemoveNode) (*State, error) {
 	}
 	next.Discards = slices.DeleteFunc(slices.Clone(next.Discards), func(x Discard) bool { return x.Node == c.UUID })
 	delete(next.Nodes, c.UUID)
+	if s.LockHosts[c.UUID] != nil {
+		next.LockHosts = drop(s.LockHosts, c.UUID)
+	}
 	next.Maintenance = s.maintenanceWithout(c.UUID)
 	next.Secrets.Known = true
 	next.Removed = maps.Clone(s.Removed)

@@ -52,6 +52,9 @@ type State struct {
 	Events      []Event            `json:"events,omitempty"`      // oldest first
 	Problems    map[string]Event   `json:"problems,omitempty"`    // those that are not resolved yet, by Event.Key
 	Webhooks    map[string]Webhook `json:"webhooks,omitempty"`    // by name
+
+	Addresses []Address             `json:"addresses,omitempty"` // the floating ones, in their order
+	LockHosts map[string][]LockHost `json:"lockHosts,omitempty"` // by Monitor.ID
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.

@@ -181,6 +181,9 @@ func (s *Store) Leads() bool { return s.running().State() == raft.Leader }
 // leader has everything that an earlier one acknowledged.
 func (s *Store) Sync() (uint64, error) { return s.syncWith(s.running()) }
 
+// Term returns Raft's current term at this node.
+func (s *Store) Term() uint64 { return s.running().CurrentTerm() }
+
 // syncWith is Sync with the Raft that runs.
 func (s *Store) syncWith(r *raft.Raft) (uint64, error) {
 	if r.State() != raft.Leader {

@@ -40,7 +40,7 @@ func takeOverAccess(g *volgen.Volume, info string) error {
 	found := map[string]string{"auth.allow": "*"}
 	for line := range strings.Lines(info) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		if volgen.IsAccess(key) {
+		if volgen.IsAccess(key) && !volgen.IsNFSSetting(key) { // a new volume is not exported
 			found[key] = value
 		}
 	}

@@ -132,15 +132,9 @@ func (vs *Volumes) healers(v *store.Volume, states map[string]*mgmt.ProcessState
 		return nil
 	}
 	for _, id := range vs.nodesOf(v) {
-		st := states[id]
-		if st == nil {
-			continue
+		if st := states[id]; st != nil {
+			out = append(out, vs.placed(*st, id))
 		}
-		st.Host, st.NodeID = vs.pool.NameOf(id), id
-		if id == vs.pool.Self() {
-			st.Host = "localhost"
-		}
-		out = append(out, *st)
 	}
 	return out
 }

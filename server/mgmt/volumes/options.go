@@ -44,6 +44,10 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if note := volgen.OpenNote(g); opens && note != "" {
 		r.Notes = append(r.Notes, note)
 	}
+	concernsNFS := func(o store.Option) bool { return o.Key == volgen.NFSDisable || o.Key == volgen.NFSAllow }
+	if note := volgen.NFSNote(g); note != "" && (opens || slices.ContainsFunc(c.Options, concernsNFS)) {
+		r.Notes = append(r.Notes, note)
+	}
 	if volgen.CountMissing(g) {
 		r.Notes = append(r.Notes, "cluster.quorum-type fixed means auto until cluster.quorum-count is set")
 	}
@@ -55,7 +59,7 @@ func CheckSet(ctx context.Context, v *store.Volume, options []mgmt.Option) (out 
 	g := volfiles.Definition(v)
 	for _, o := range options {
 		key, value, err := volgen.Check(g, o.Key, o.Value)
-		if err == nil && key == "auth.reject" {
+		if err == nil && (key == "auth.reject" || key == volgen.NFSReject && value != volgen.AllowNone) {
 			err = knownHosts(ctx, value)
 		}
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
 
 // status is volume status. Bricks of nodes that do not answer are not in it; StatusReply.Away names these nodes.
@@ -35,13 +37,43 @@ func (vs *Volumes) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusR
 		return r, nil
 	}
 	healers, _ := pool.Each(ctx, vs.pool, slices.Collect(maps.Keys(parts)), limit, mgmt.MemberHealer, nil)
+	var exporters map[string]*mgmt.ProcessState
+	if len(volfiles.ServedByNFS(vs.pool.State())) > 0 {
+		exporters, _ = pool.Each(ctx, vs.pool, slices.Collect(maps.Keys(parts)), limit, mgmt.MemberNFS, nil)
+	}
 	for i := range r.Volumes {
 		if v := vs.pool.State().Volumes[r.Volumes[i].Name]; v != nil {
 			r.Volumes[i].Tasks = vs.tasks(v)
-			r.Volumes[i].Daemons = vs.healers(v, healers)
+			r.Volumes[i].Daemons = append(vs.nfsServers(v, exporters), vs.healers(v, healers)...)
 		}
 	}
 	return r, nil
+}
+
+// nfsServers lists the NFS servers if they export v, each with the clients of v and its snapshots only.
+func (vs *Volumes) nfsServers(v *store.Volume, states map[string]*mgmt.ProcessState) (out []mgmt.ProcessState) {
+	s := vs.pool.State()
+	for _, id := range s.NodeIDs() {
+		if states[id] == nil || !slices.Contains(volfiles.ServedByNFS(s), v.Name) {
+			continue
+		}
+		st := vs.placed(*states[id], id)
+		if st.NFS != nil {
+			isOthers := func(c mgmt.NFSClient) bool { return path.Base(c.Export) != v.Name }
+			st.NFS = &mgmt.NFSStatus{Calls: st.NFS.Calls,
+				Clients: slices.DeleteFunc(slices.Clone(st.NFS.Clients), isOthers)}
+		}
+		out = append(out, st)
+	}
+	return out
+}
+
+// placed returns st with the name of its node, as volume status shows it.
+func (vs *Volumes) placed(st mgmt.ProcessState, node string) mgmt.ProcessState {
+	if st.Host, st.NodeID = vs.pool.NameOf(node), node; node == vs.pool.Self() {
+		st.Host = "localhost"
+	}
+	return st
 }
 
 // unreachable lists the nodes among errs that were not reached, with since when.

@@ -1,4 +1,4 @@
-// Adding nodes, their maintenance, and their devices.
+// Adding nodes, their maintenance, their devices, and floating addresses.
 
 import {offlineWarning} from "./bricks.js";
 import {ask, onSubmit, open, tell} from "./dialogs.js";
@@ -23,6 +23,20 @@ export function devices(state, node) {
 					: d.state === "draining" ? setState(d, "disabled", "Stop draining")
 					: setState(d, "enabled", "Enable"),
 				d.bricks > 0 ? tool(state, "drainDevice", d.id, "Drain") : tool(state, "removeDevice", d.id, "Remove")),
+		}));
+}
+
+const addressTones = {served: "good", moving: "notice", unserved: "critical"};
+
+export function addresses(state) {
+	const list = state.health.addresses ?? [], ip = a => a.address.split("/")[0];
+	return card("Floating addresses", tool(state, "addAddress", "", "Add address"),
+		list.length === 0 ? none("None, so NFS clients depend on the node that they have mounted.") : table(state, list, {
+			Address: a => a.address,
+			State: a => pill([addressTones[a.state], a.state]),
+			Node: a => a.node ?? "–",
+			"Kept away from": a => Object.entries(a.unfit ?? {}).map(([node, why]) => h("div.dim", `${node}: ${why}`)),
+			"": a => h("div.tools", tool(state, "removeAddress", ip(a), "Remove")),
 		}));
 }
 
@@ -61,8 +75,17 @@ export function nodeActions({state, api, look, request, begin}) {
 	onSubmit($("#device form"), fields => request("POST", "/v1/devices", {
 		device: `${fields.host.value}:${fields.path.value}`, zone: fields.zone.value.trim(),
 		size: Math.round(fields.size.value * GiB), force: fields.force.checked}));
+	onSubmit($("#address form"), fields =>
+		request("POST", "/v1/addresses", {address: fields.address.value.trim(), interface: fields.device.value.trim()}));
 
 	return {
+		addAddress() {
+			open($("#address"));
+		},
+		removeAddress(ip) {
+			ask(`Remove ${ip}?`, "NFS clients that use it will wait until it is added again, or they are unmounted.",
+				() => request("DELETE", "/v1/addresses/" + encodeURIComponent(ip)));
+		},
 		addNode() {
 			const fields = open($("#node"));
 			fields.method.onchange = () => {

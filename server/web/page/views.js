@@ -6,7 +6,7 @@ import {invitedClients} from "./clients.js";
 import {h} from "./dom.js";
 import {findings} from "./findings.js";
 import {sessions} from "./geo.js";
-import {devices, maintenanceTool} from "./nodes.js";
+import {addresses, devices, maintenanceTool} from "./nodes.js";
 import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, link, matching, none, pill,
 	primary, room, search, sum, table, tool, when} from "./parts.js";
 
@@ -295,14 +295,14 @@ function nodesPage(state) {
 	const {health} = state, on = new Map(health.nodes.map(n => [n.uuid, []])), stateOf = n => nodeState(health, n);
 	health.volumes.flatMap(bricksOf).forEach(b => on.get(b.node)?.push(b));
 	const shown = worstFirst(matching(state, health.nodes, n => n.hostname), stateOf);
-	return card("Nodes", [search(), primary(state, "addNode", "", "Add node")], table(state, shown, {
+	return [card("Nodes", [search(), primary(state, "addNode", "", "Add node")], table(state, shown, {
 		Node: n => link("nodes", n.hostname, n.uuid),
 		State: n => pill(stateOf(n)),
 		Role: role,
 		Version: n => n.version,
 		Bricks: n => on.get(n.uuid).length,
 		Disks: n => room(...disks(on.get(n.uuid))),
-	}));
+	})), addresses(state)];
 }
 
 function nodePage(state, uuid) {
