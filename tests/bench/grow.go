@@ -42,6 +42,8 @@ func growSteps(n sizes) []volumeStep {
 		{fmt.Sprintf("3 subvolumes: ls -l of %d", n.names), listMany(n.names)},
 		{"dispersed: rebuild", rebuildFragments},
 		{"gateway: memory with 50 clients", gatewayMemory},
+		{"nfs", nfsSpeed},
+		{"nfs: memory with 100 clients", nfsMemory},
 	}
 }
 

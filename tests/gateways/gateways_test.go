@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/gofs/gofs/tests/uml"
 )
 
 const (
@@ -27,11 +29,11 @@ func TestGateways(t *testing.T) {
 	a, b := s.newGateway("a", "10.78.0.10"), s.newGateway("b", "10.78.0.11")
 	a.start()
 	b.start()
-	client := s.newGuest("client", "10.78.0.20")
+	client := uml.Boot(s.t, uml.Port{Namespace: s.lan, Bridge: "lan"}, "client", "10.78.0.20")
 	tryKernelServer(s, client)
 	for _, mount := range []string{nfsMount, smbMount} {
 		s.eventually(func() error {
-			_, err := client.try(mount)
+			_, err := client.Try(mount)
 			return err
 		})
 	}
@@ -41,7 +43,7 @@ func TestGateways(t *testing.T) {
 	tryFiles(s, client)
 	for _, by := range []string{"nfs", "smb"} {
 		// A server that goes away may cost Linux's SMB client an fsync: it fails with EAGAIN (seen with 6.1).
-		client.sh("(exec 5<>/mnt/%s/count-%[1]s; flock 5; while echo $((++i)) >&5; do"+
+		client.Sh("(exec 5<>/mnt/%s/count-%[1]s; flock 5; while echo $((++i)) >&5; do"+
 			" until sync -d /mnt/%[1]s/count-%[1]s; do sleep 0.1; done; sleep 0.1; done; echo ended)"+
 			" >/run/%[1]s.log 2>&1 &", by)
 	}
@@ -65,50 +67,50 @@ func TestGateways(t *testing.T) {
 		}
 		return nil
 	})
-	if got := client.sh("cat /mnt/{nfs,smb}/gluster.txt | sort -u"); got != "GlusterFS ist cool\n" {
+	if got := client.Sh("cat /mnt/{nfs,smb}/gluster.txt | sort -u"); got != "GlusterFS ist cool\n" {
 		t.Errorf("after the failover the servers read %q", got)
 	}
 }
 
 // tryKernelServer exports the volume with the NFS server of a guest's kernel. Meanwhile the gateways elect one of them.
-func tryKernelServer(s *site, client *guest) {
+func tryKernelServer(s *site, client *uml.Machine) {
 	s.t.Helper()
-	server := s.newGuest("server", "10.78.0.21")
+	server := uml.Boot(s.t, uml.Port{Namespace: s.lan, Bridge: "lan"}, "server", "10.78.0.21")
 	exports := filepath.Join(s.dir, "exports")
 	if err := os.WriteFile(exports, []byte(s.block("exports", "/srv/vol", "/run/vol")), 0o644); err != nil {
 		s.t.Fatal(err)
 	}
 	mount := s.dir + "/gofs mount -o acl,log-file=/run/gofs.log 10.78.0.2:/demo /run/vol"
 	const start = "rpc.nfsd -N 3 -G 10 -L 10 2"
-	server.sh("/run/modprobe -a fuse nfsd; mkdir /run/vol; %s; mount --bind %s /etc/exports", mount, exports)
-	server.sh("mount -t nfsd nfsd /proc/fs/nfsd; mount -t tmpfs lib /var/lib/nfs; touch /var/lib/nfs/{etab,rmtab};"+
+	server.Sh("/run/modprobe -a fuse nfsd; mkdir /run/vol; %s; mount --bind %s /etc/exports", mount, exports)
+	server.Sh("mount -t nfsd nfsd /proc/fs/nfsd; mount -t tmpfs lib /var/lib/nfs; touch /var/lib/nfs/{etab,rmtab};"+
 		" exportfs -a; rpc.mountd -N 3; %s", start)
-	client.sh("mkdir /mnt/kernel; mount -i -t nfs4 -o vers=4.2,clientaddr=10.78.0.20,addr=10.78.0.21 10.78.0.21:/" +
+	client.Sh("mkdir /mnt/kernel; mount -i -t nfs4 -o vers=4.2,clientaddr=10.78.0.20,addr=10.78.0.21 10.78.0.21:/" +
 		" /mnt/kernel")
 
-	client.sh("cd /mnt/kernel; echo text >new; mv new kernel; flock -n kernel sleep 3 >/run/lock.log 2>&1 &")
+	client.Sh("cd /mnt/kernel; echo text >new; mv new kernel; flock -n kernel sleep 3 >/run/lock.log 2>&1 &")
 	s.eventually(func() error {
 		if !s.locked("kernel") {
 			return errors.New("a lock through the kernel's NFS server does not hold on the volume")
 		}
 		return nil
 	})
-	server.sh("rpc.nfsd 0; exportfs -f; until umount /run/vol; do sleep 0.1; done; %s; %s", mount, start)
-	if got := client.sh("cd /mnt/kernel; exec 5<kernel; rm kernel; " + dropCaches + "; cat <&5"); got != "text\n" {
+	server.Sh("rpc.nfsd 0; exportfs -f; until umount /run/vol; do sleep 0.1; done; %s; %s", mount, start)
+	if got := client.Sh("cd /mnt/kernel; exec 5<kernel; rm kernel; " + dropCaches + "; cat <&5"); got != "text\n" {
 		s.t.Errorf("the kernel's NFS server reads %q after a new mount", got)
 	}
 }
 
 // tryFiles has the client make, rename, read, remove and lock files through both servers.
-func tryFiles(s *site, client *guest) {
+func tryFiles(s *site, client *uml.Machine) {
 	s.t.Helper()
 	for _, by := range [][2]string{{"nfs", "smb"}, {"smb", "nfs"}} {
-		client.sh("cd /mnt/%s; mkdir d; echo text >d/new; mv d/new kept; rmdir d", by[0])
+		client.Sh("cd /mnt/%s; mkdir d; echo text >d/new; mv d/new kept; rmdir d", by[0])
 		s.sh(dropCaches)
-		if got := client.sh(dropCaches + "; cat /mnt/{nfs,smb}/kept"); got != "text\ntext\n" {
+		if got := client.Sh(dropCaches + "; cat /mnt/{nfs,smb}/kept"); got != "text\ntext\n" {
 			s.t.Errorf("what was written through %s is %q through both", by[0], got)
 		}
-		got := client.sh("exec 5</mnt/%s/kept; rm /mnt/%s/kept; %s; cat <&5", by[0], by[1], dropCaches)
+		got := client.Sh("exec 5</mnt/%s/kept; rm /mnt/%s/kept; %s; cat <&5", by[0], by[1], dropCaches)
 		if got != "text\n" {
 			s.t.Errorf("a file that %s has open is %q after its removal through %s", by[0], got, by[1])
 		}
@@ -121,11 +123,11 @@ func tryFiles(s *site, client *guest) {
 			s.t.Error(err)
 		}
 		lock := fmt.Sprintf("flock -n /mnt/%s/locked true", by[0])
-		if _, err := client.try(lock); err == nil {
+		if _, err := client.Try(lock); err == nil {
 			s.t.Errorf("%s locks what a program on a gofs mount has locked", by[0])
 		}
 		f.Close()
-		client.sh("%s", lock)
+		client.Sh("%s", lock)
 	}
 }
 

@@ -101,11 +101,3 @@ func TestNFSWaitsForItsLevel(t *testing.T) {
 	n.do("pool level raise")
 	n.do("volume set vol nfs.disable off")
 }
-
-// TestLinuxNFSClient uses Linux's own client, under User Mode Linux since the machine's kernel may have none.
-func TestLinuxNFSClient(t *testing.T) {
-	t.Parallel()
-	tier.All(t)
-	tier.Needs(t, "linux.uml", "modprobe", "python3", "showmount")
-	runGuest(t, "testdata/nfs.sh")
-}

@@ -66,17 +66,17 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 	since := time.Now()
 	_, untroubled := os.Stat(t.dir + "/trouble")
 	var missing []event
-	for i := range libraryClient + 1 {
-		if !chosen(machineOf(i)) || t.destroyed {
+	for i := range nfsClient + 1 {
+		if !chosen(machineOf(i)) || t.destroyed || i == nfsClient && !t.plan.has("nfs") {
 			continue
 		}
 		for _, step := range []string{"sync", "overwrite", "save", "append"} {
-			if step != "overwrite" || i != libraryClient {
+			if (step != "overwrite" || i < libraryClient) && (step != "append" || i != nfsClient) {
 				missing = append(missing, event{Client: i, Step: step})
 			}
 		}
 		for _, c := range counters() {
-			if c.owner == i || untroubled == nil && c.isUsedBy(i) {
+			if c.owner == i || untroubled == nil && c.isUsedBy(i) && (c.owner != nfsClient || t.plan.has("nfs")) {
 				missing = append(missing, event{Client: i, Step: "draw", Path: c.path()})
 			}
 		}
@@ -106,6 +106,9 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 
 // mayBeForgotten reports whether a fault has come so soon after an unsynced change that it may have lost it.
 func (t *trial) mayBeForgotten(e event) bool {
+	if e.Client == nfsClient { // its close is a sync
+		return false
+	}
 	const writtenBack = time.Minute // by then Linux has written its page cache, and an outage has ended
 	return slices.ContainsFunc(t.forgot, func(f forgetting) bool {
 		return (f.client < 0 || f.client == machineOf(e.Client)) && f.at.After(e.Began) &&

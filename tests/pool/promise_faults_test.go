@@ -80,11 +80,6 @@ func hazards() []*hazard {
 	}
 }
 
-// link takes the link of a machine down or up. While it is down, nobody hears that the machine's processes have ended.
-func (t *trial) link(n *node, state string) {
-	t.sh("ip -n %s-sw link set v%d %s", t.name, n.number, state)
-}
-
 // signalAll sends a signal to every process of a machine.
 func (t *trial) signalAll(n *node, signal string) {
 	t.sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -%s; true", n.ns, signal)

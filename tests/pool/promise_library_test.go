@@ -20,15 +20,21 @@ const libraryClient, libraryHost = 2, 0
 
 // machineOf returns the index in trial.clients of the machine on which a client runs.
 func machineOf(client int) int {
-	if client == libraryClient {
+	switch client {
+	case libraryClient:
 		return libraryHost
+	case nfsClient:
+		return nfsHost
 	}
 	return client
 }
 
 func (t *trial) logOf(client int) string {
-	if client == libraryClient {
+	switch client {
+	case libraryClient:
 		return t.clients[libraryHost].path("log/library.log")
+	case nfsClient: // it keeps none, since it loses nothing without an error
+		return os.DevNull
 	}
 	return t.clients[client].path("log/mount.log")
 }

@@ -37,7 +37,7 @@ var volumeKinds = map[string]struct {
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
-	"auto-repair"}
+	"auto-repair", "nfs"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -167,6 +167,9 @@ func drawPlan(seed uint64) string {
 	for splits := r.IntN(6) == 0; ; {
 		text := drawCandidate(r, splits)
 		if p, _ := parsePlan(text); p.causes("split") == splits && p.checkSplit() == nil {
+			if seed%3 == 1 { // not drawn, so that older seeds keep their faults
+				return "nfs " + text
+			}
 			return text
 		}
 	}
@@ -177,7 +180,7 @@ func drawCandidate(r *rand.Rand, splits bool) string {
 	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
 		fmt.Sprint("sets=", 1+r.IntN(2))}
 	for _, feature := range volumeFeatures {
-		if r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0 {
+		if feature != "nfs" && (r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0) {
 			words = append(words, feature)
 		}
 	}

@@ -33,6 +33,7 @@ type programs struct {
 	FullSync  bool             // syncfs reaches the mount
 	BlockSize int              // see plan.blockSize
 	Library   *librarySettings // nil unless this is the libraryHost
+	NFS       bool             // this is the nfsHost, and the plan has NFS
 
 	history *os.File
 	files   files
@@ -85,6 +86,9 @@ func runPrograms(settings string) int {
 	}
 	if p.Library != nil {
 		all.Go(p.useLibrary)
+	}
+	if p.NFS {
+		all.Go(p.useNFS)
 	}
 	all.Wait()
 	return 0
@@ -314,7 +318,12 @@ type counter struct {
 func (c counter) path() string { return fmt.Sprint("/counter-", c.kind, c.owner) }
 
 // isUsedBy reports whether a client ever draws from the counter. The library's rival is the other machine's mount.
+//
+// NFS version 3 never takes a lock from a machine that is cut off, so the rival of nfsClient is on the same one.
 func (c counter) isUsedBy(client int) bool {
+	if c.owner == nfsClient || client == nfsClient {
+		return client == c.owner || c.owner == nfsClient && client == nfsHost
+	}
 	return client == c.owner || client != libraryClient && client != machineOf(c.owner)
 }
 
@@ -322,7 +331,7 @@ func counters() (all []counter) {
 	for owner := range hitsClient.count() {
 		all = append(all, counter{"flock", owner}, counter{"fcntl", owner}, counter{"quick", owner})
 	}
-	return append(all, counter{"flock", libraryClient}, counter{"quick", libraryClient})
+	return append(all, counter{"flock", libraryClient}, counter{"quick", libraryClient}, counter{"fcntl", nfsClient})
 }
 
 // lock waits for the counter's lock, or releases it.
@@ -359,7 +368,7 @@ func readNumber(f file) (int, error) {
 
 // count draws numbers from a counter.
 func (p *programs) count(c counter) {
-	if !c.isUsedBy(p.Client) {
+	if !c.isUsedBy(p.Client) || c.owner == nfsClient && !p.NFS {
 		return
 	}
 	var kept keptFile

@@ -23,7 +23,8 @@ import (
 //
 //  1. builds the volume that a plan describes, on three servers (promise_plan_test.go);
 //  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),
-//     and some more that use the Go library instead of a mount (promise_library_test.go);
+//     and some more that use the Go library instead of a mount (promise_library_test.go) or NFS
+//     (promise_nfs_test.go);
 //  3. has a nemesis cause the plan's faults, which overlap (promise_faults_test.go);
 //  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
 //  5. compares the history with what a new mount finds (promise_checks_test.go).
@@ -61,6 +62,12 @@ func TestPromisesOfAutoRepair(t *testing.T) {
 // The second episode goes back to the first release.
 func TestPromisesOfUpgrades(t *testing.T) {
 	runTrial(t, "arbiter write-back: upgrade + upgrade-mount 0 + kill-mount 1, power 1 + upgrade-mount 0")
+}
+
+// The frozen server wakes up as the holder of its client's locks.
+func TestPromisesOfNFS(t *testing.T) {
+	runTrial(t, "arbiter nfs: freeze-server 0 + set-option, power 0 around crash-client 1, "+
+		"power 0 + power 1 + power 2")
 }
 
 func TestPromisesOfSplit(t *testing.T) {
@@ -203,6 +210,9 @@ func (t *trial) createVolume() {
 	if t.plan.has("auto-repair") {
 		t.startAutoRepair()
 	}
+	if t.plan.has("nfs") {
+		t.exportVolume()
+	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
 	}
@@ -322,7 +332,7 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 
 // createFiles creates and syncs what the programs expect to find.
 func (t *trial) createFiles(mount string) {
-	t.sh("cd %s && mkdir -p {synced,unsynced}/{0,1,2} moves chain archive && truncate -s %d image0 image1", mount,
+	t.sh("cd %s && mkdir -p {synced,unsynced}/{0,1,2,3} moves chain archive && truncate -s %d image0 image1", mount,
 		imageBlocks*imageStride)
 	files := map[string][]byte{"/log": nil}
 	for _, c := range counters() {
@@ -347,7 +357,8 @@ func (t *trial) startPrograms(i int) {
 	c := t.clients[i]
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
-		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize()})
+		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
+		NFS: i == nfsHost && t.plan.has("nfs")})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)
@@ -378,6 +389,7 @@ func (t *trial) cause(e episode) {
 			c.hits = append(c.hits, period{began: time.Now()})
 		}
 	}
+	t.aimAtNFS(e)
 	var ends []func()
 	for _, f := range e.faults {
 		t.note("%v begins", f)
