@@ -50,7 +50,7 @@ type ServeAsk struct {
 // tenures that have just been ended.
 type ServeReply struct {
 	Connections map[string][]netip.AddrPort `json:"connections,omitempty"`
-	// Waited says when a call has last found too few bricks of an export, by its name.
+	// Waited says when a call has last waited for the bricks of an export, by its name.
 	Waited map[string]time.Time `json:"waited,omitempty"`
 }
 

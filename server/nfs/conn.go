@@ -285,6 +285,14 @@ func (c *conn) attach(ctx context.Context, e *Export) (session, error) {
 	return s, nil
 }
 
+// isExcluded reports whether an export, which may be nil, refuses the connection's machine.
+func (c *conn) isExcluded(e *Export) bool {
+	c.attaching.Lock()
+	attached := e != nil && c.sessions[e.id].export == e
+	c.attaching.Unlock()
+	return !attached && !e.admits(c.ends.Client) // which may ask DNS
+}
+
 // detachWhenWithdrawn ends the session with a volume whose export goes while the connection stays.
 func (c *conn) detachWhenWithdrawn(v *volume) {
 	select {

@@ -44,6 +44,8 @@ const (
 // errLockLost is the EIO of I/O on a file on which the machine has lost a lock.
 var errLockLost = fmt.Errorf("the client has lost a lock on the file: %w", syscall.EIO)
 
+var errExcluded = errors.New("the volume is no longer exported to it")
+
 type fileID struct {
 	export uint64
 	gfid   fop.GFID
@@ -180,9 +182,7 @@ func asFlock(lock fop.LkReq) *fop.LkReq {
 // send makes a request of the bricks, with its flock. If only that fails, the caller has to restore the range.
 // changing is held.
 func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
-	hasFlock := slices.ContainsFunc(f.held.Of(f.id.gfid, valid), func(l fop.LkReq) bool {
-		return l.Owner == lock.Owner && isWhole(&l)
-	})
+	hasFlock := f.wholeLockOf(lock.Owner) != nil
 	if lock.Type == fop.LkUnlock && (hasFlock || isWhole(lock)) {
 		f.releaseFlock(lock.Owner) // first, since the unlock may wake a waiter that needs it
 	}
@@ -198,13 +198,23 @@ func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
 	return nil
 }
 
+// wholeLockOf returns an owner's valid lock on the whole file, or nil.
+func (f *lockedFile) wholeLockOf(owner fop.LkOwner) *fop.LkReq {
+	for _, l := range f.held.Of(f.id.gfid, valid) {
+		if l.Owner == owner && isWhole(&l) {
+			return &l
+		}
+	}
+	return nil
+}
+
 // releaseFlock reports no error: one that lasts means that the flock is lost, and is met by the next request too.
 func (f *lockedFile) releaseFlock(owner fop.LkOwner) {
 	unlock := fop.LkReq{Req: asServer(), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: owner}
 	_, _ = f.file.Lk(f.volume.life, asFlock(unlock))
 }
 
-// change is set for a reclaim or an unlock, whose caller does not hold changing, and tries again after errLater.
+// change calls set for a reclaim or an unlock, whose caller does not hold changing, and tries again after errLater.
 func (f *lockedFile) change(ctx context.Context, v *volume, lock *fop.LkReq) error {
 	if err := f.changing.lock(ctx); err != nil {
 		return err
@@ -217,7 +227,7 @@ func (f *lockedFile) change(ctx context.Context, v *volume, lock *fop.LkReq) err
 	return err
 }
 
-// take is set for a waiter. If that is cancelled meanwhile, the owner keeps what it had, and the error is errLater.
+// take calls set for a waiter. If that is cancelled meanwhile, the owner keeps what it had, and the error is errLater.
 func (f *lockedFile) take(ctx context.Context, v *volume, w *waiter) error {
 	if err := f.changing.lock(ctx); err != nil {
 		return err
@@ -357,6 +367,9 @@ func (f *lockedFile) restore(lock *fop.LkReq, ranges []fop.LkRange) {
 	}
 	for _, undo := range lock.Undo(&fop.LkReply{Was: ranges}) {
 		undo.Req = asServer()
+		if whole := f.wholeLockOf(lock.Owner); whole != nil && whole.Type == undo.Type { // it stays in one piece
+			undo.Start, undo.End = whole.Start, whole.End
+		}
 		if err := f.send(f.volume.life, &undo); err != nil && undo.Type != fop.LkUnlock {
 			f.lose(&undo, err)
 		} else if !f.lostBy(lock.Owner) {
@@ -421,7 +434,7 @@ func (f *lockedFile) tidy() {
 		f.judged, f.admitted = e, time.Now()
 	} else if e == nil || time.Since(f.admitted) > exclusionTime {
 		f.cancelWaiters()
-		f.revoke(errors.New("the volume is no longer exported to it"), false)
+		f.revoke(errExcluded, false)
 	}
 	h.mu.Lock()
 	unused := f.users == 0 && len(f.held.Of(f.id.gfid, valid)) == 0 && (e == nil || time.Since(f.used) > fileIdleTime)
@@ -434,27 +447,39 @@ func (f *lockedFile) tidy() {
 	}
 }
 
-// unlockExcluded is an unlock from a machine that is not admitted at the moment. That needs no rights, and if it were
-// refused, nobody would ever release the lock.
-func (c *conn) unlockExcluded(id fileID, unlock *fop.LkReq) error {
+// changeExcluded is change for a machine that is not admitted at the moment. An unlock needs no rights, and if it were
+// refused, nobody would ever release the lock. A reclaim fails with EACCES, and the lock is lost.
+func (c *conn) changeExcluded(id fileID, lock *fop.LkReq) error {
 	c.mu.Lock()
 	h := c.hosts[c.ends]
-	if h == nil || h.files[id] == nil {
-		c.mu.Unlock()
+	known := h != nil && (lock.Reclaim || h.files[id] != nil)
+	c.mu.Unlock()
+	var f *lockedFile
+	if known {
+		f = h.useFile(id)
+	}
+	if f != nil {
+		defer f.done()
+	}
+	switch {
+	case lock.Reclaim && f != nil:
+		defer h.reclaiming()()
+		f.lose(lock, errExcluded)
+		fallthrough
+	case lock.Reclaim:
+		return syscall.EACCES
+	case f == nil:
 		return nil
 	}
-	f := h.files[id]
-	f.users++
-	c.mu.Unlock()
-	defer f.done()
+	f.supersede(lock)
 	if err := f.changing.lock(c.life); err != nil {
 		return err
 	}
 	defer f.changing.unlock()
-	if f.file != nil && f.rangesOf(unlock) != nil {
-		return f.set(f.volume.life, f.volume, unlock)
+	if f.file != nil && f.rangesOf(lock) != nil {
+		return f.set(f.volume.life, f.volume, lock)
 	}
-	f.held.Record(id.gfid, valid, unlock) // which forgets a lost lock
+	f.held.Record(id.gfid, valid, lock) // which forgets a lost lock
 	return nil
 }
 

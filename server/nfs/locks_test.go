@@ -203,9 +203,12 @@ func TestCancelledUpgradeKeepsTheSharedLock(t *testing.T) {
 	o.gets(blocked, nlmLock, blocking, forWriting, o.at(0, 0), anew, firstBoot)
 	o.gets(granted, nlmCancel, blocking, forWriting, o.at(0, 0))
 	c.eventually("the waiter is gone", func() bool { return c.waiters() == 0 })
-	wantError(t, c.rival.TryLock(gofs.Lock{Flock: true}), syscall.EAGAIN)
 	c.wantFree(false, "after the cancellation")
 	check(t, c.rival.TryLock(gofs.Lock{Shared: true}))
+	o.gets(blocked, nlmLock, blocking, forWriting, o.at(0, 10), anew, firstBoot)
+	o.gets(granted, nlmCancel, blocking, forWriting, o.at(0, 10))
+	c.eventually("the second waiter is gone", func() bool { return c.waiters() == 0 })
+	wantError(t, c.rival.TryLock(gofs.Lock{Flock: true}), syscall.EAGAIN)
 	check(t, writeTo(c.file))
 }
 
@@ -443,6 +446,19 @@ func TestExcludedClientLosesItsLocks(t *testing.T) {
 			check(t, writeTo(c.file))
 		})
 	}
+}
+
+func TestReclaimWhileExcludedLosesTheLock(t *testing.T) {
+	c := newContest(t)
+	o := c.owner()
+	o.gets(granted, nlmLock, atOnce, forWriting, o.at(0, 0), anew, firstBoot)
+	c.Close()
+	next := c.successor()
+	next.export("auth.reject", "127.0.0.2")
+	o.client = next.dialFrom(2)
+	o.gets(failed, nlmLock, atOnce, forWriting, o.at(0, 0), reclaim, int32(0))
+	next.export()
+	wantError(t, writeTo(c.file), syscall.EIO)
 }
 
 func TestExcludedClientCanUnlock(t *testing.T) {

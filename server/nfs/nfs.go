@@ -191,7 +191,7 @@ func (e *Export) rightsOf(client net.Addr) (permit.Rights, error) {
 	rights, err := e.Rules.Judge(admission.Client{Addr: client}, net.DefaultResolver.LookupNetIP)
 	rights.Server, rights.ReadOnly = false, rights.ReadOnly || e.SnapshotID != ""
 	if e.SnapshotID != "" && rights.Dirs != nil { // they may have been another tenant's then
-		return permit.Rights{}, errors.New("auth.allow confines it to directories, so it has to use .snaps there")
+		return permit.Rights{}, errors.New("it is confined to directories, and so may not use snapshots")
 	}
 	return rights, err
 }

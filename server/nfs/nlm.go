@@ -169,8 +169,8 @@ func (q *lockCall) execute() any {
 	switch e := (*q.conn.exports.Load())[h.Export]; {
 	case h.Format == versionFormat || e != nil && e.SnapshotID != "":
 		return granted // nothing can change the file
-	case q.procedure == nlmUnlock && (e == nil || !e.admits(q.conn.ends.Client)) && q.speaksForMachine(e):
-		return q.statusOf(q.conn.unlockExcluded(fileID{h.Export, h.GFID}, q.lkReq()))
+	case (q.procedure == nlmUnlock || q.reclaim) && q.speaksForMachine(e) && q.conn.isExcluded(e):
+		return q.statusOf(q.conn.changeExcluded(fileID{h.Export, h.GFID}, q.lkReq()))
 	case !q.conn.admitted.Load():
 		return failed
 	}

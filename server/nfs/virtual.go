@@ -46,6 +46,11 @@ func (s *Server) Assign(q *mgmt.ServeAsk) *mgmt.ServeReply {
 		if ip.IsValid() {
 			reply.Connections[vs.tenure.ID] = vs.connections()
 		}
+		for id, v := range vs.volumes {
+			if !v.ready {
+				reply.Waited[(*s.exports.Load())[id].Name] = time.Now()
+			}
+		}
 		goesOn := func(t mgmt.Tenure) bool { return t.ID == vs.tenure.ID && t.Incarnation == vs.tenure.Incarnation }
 		if !slices.ContainsFunc(q.Tenures, goesOn) {
 			vs.end()

@@ -22,6 +22,7 @@ const stragglerTime = 250 * time.Millisecond
 type volume struct {
 	id    uint64 // of its export
 	users int    // guarded by Server.mu
+	ready bool   // guarded by Server.mu; graph is set
 	// life ends when the export has gone, the tenure has ended, or the volume is closed.
 	life context.Context
 	end  context.CancelFunc
@@ -55,6 +56,9 @@ func (vs *virtualServer) use(ctx context.Context, e *Export) (*volume, error) {
 		vs.release(v)
 		return nil, err
 	}
+	vs.mu.Lock()
+	defer vs.mu.Unlock()
+	v.ready = true
 	return v, nil
 }
 

@@ -96,8 +96,8 @@ func (l *leader) unfit(context.Context, *mgmt.None) (map[string]map[string]strin
 	for _, a := range s.Addresses {
 		all[a.ID] = map[string]string{}
 		for id, n := range nodes {
-			if why := n.shouldNot(&a); why != "" {
-				all[a.ID][id] = why
+			if !n.takes(&a) {
+				all[a.ID][id] = n.shouldNot(&a)
 			}
 		}
 	}

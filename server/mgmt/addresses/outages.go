@@ -21,8 +21,9 @@ const (
 	outageCheckPause = 2 * time.Second
 	// reconnectTime is how long the NFS server may take to find a volume that is available.
 	reconnectTime = 10 * time.Second
-	// quietTime is after how long without a wait an outage is over. A failed attempt to connect takes half of that.
-	quietTime = 20 * time.Second
+	// quietTime is after how long without a wait an outage is over. A client that is told to try later does so
+	// after 5 s. It is less than reconnectTime, so that two mishaps do not add up to an outage.
+	quietTime = 7 * time.Second
 )
 
 // outages finds the volumes from which this node is cut off. Its methods may be called concurrently.
@@ -55,11 +56,14 @@ func (o *outages) run(ctx context.Context, routes mgmt.Routes) {
 	for sleep.For(ctx, outageCheckPause) == nil {
 		o.mu.Lock()
 		waited := maps.Clone(o.waited)
+		mayBlame := slices.ContainsFunc(slices.Collect(maps.Values(o.available)),
+			func(since time.Time) bool { return time.Since(since) > reconnectTime })
 		o.mu.Unlock()
 		maps.DeleteFunc(waited, func(_ string, at time.Time) bool { return time.Since(at) > quietTime })
 		var volumes []mgmt.VolumeHealth
 		if len(waited) > 0 {
-			if h, err := mgmt.PoolHealth.Here(ctx, routes, &mgmt.HealthReq{Passive: true}); err == nil {
+			q := &mgmt.HealthReq{Fresh: mayBlame, Passive: true}
+			if h, err := mgmt.PoolHealth.Here(ctx, routes, q); err == nil {
 				volumes = h.Volumes
 			}
 		}

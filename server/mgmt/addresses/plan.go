@@ -15,7 +15,7 @@ type node struct {
 	silent bool
 	// unfit is as in mgmt.RenewReq. An address of which it has not spoken yet is missing.
 	unfit       map[string]string
-	cutOff      string // likewise
+	cutOff      string // as in mgmt.RenewReq
 	stopping    bool
 	maintenance bool
 	settled     bool // it has been like this for settlingTime
@@ -45,6 +45,9 @@ func (n node) shouldNot(a *store.Address) string {
 }
 
 func (n node) isLeaving() bool { return n.stopping || n.maintenance }
+
+// takes reports whether the node would take an address from one that is leaving.
+func (n node) takes(a *store.Address) bool { return n.cannot(a) == "" && !n.isLeaving() }
 
 func (n node) hasSpokenOf(a *store.Address) bool {
 	_, spoken := n.unfit[a.ID]
@@ -95,7 +98,7 @@ func (v *view) assign(a *store.Address) *step {
 		}
 	}
 	to := cmp.Or(v.leastLoaded(a, func(n node) bool { return n.shouldNot(a) == "" }),
-		v.leastLoaded(a, func(n node) bool { return n.cannot(a) == "" && !n.isLeaving() }),
+		v.leastLoaded(a, func(n node) bool { return n.takes(a) }),
 		v.leastLoaded(a, func(n node) bool { return n.cannot(a) == "" && !n.stopping }))
 	if to == "" {
 		return nil
@@ -124,7 +127,7 @@ func (v *view) evacuate(a *store.Address) *step {
 // hasBetter reports whether assign would prefer some node to n. Being cut off from one volume is better than leaving.
 func (v *view) hasBetter(a *store.Address, n node) bool {
 	return n.shouldNot(a) != "" && v.leastLoaded(a, func(other node) bool {
-		return other.shouldNot(a) == "" || n.isLeaving() && other.cannot(a) == "" && !other.isLeaving()
+		return other.shouldNot(a) == "" || n.isLeaving() && other.takes(a)
 	}) != ""
 }
 
