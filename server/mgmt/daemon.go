@@ -214,6 +214,9 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 		return err
 	}
 	wg.Go(func() { serveHeketi(ctx) })
+	if l := d.listenMetrics(); l != nil { // before commands are answered, which is taken for being ready
+		wg.Go(func() { d.serveMetrics(ctx, l) })
+	}
 	listeners := d.withNamedSocket(tcp, local)
 	lost := make(chan error, len(listeners))
 	for _, l := range listeners {
@@ -235,7 +238,6 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.refillBallast(ctx) })
 	wg.Go(func() { d.followLogLevel(ctx) })
 	wg.Go(func() { d.obeySignals(ctx) })
-	wg.Go(func() { d.serveMetrics(ctx) })
 	d.cfg.Log.Info("the daemon is ready", "node", d.pool.Self(), "address", tcp.Addr().String(),
 		"version", d.cfg.Version)
 	if d.cfg.Ready != nil {

@@ -21,17 +21,20 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// serveMetrics serves http://ADDRESS/metrics until ctx ends. That the address is taken is no
-// reason for a daemon not to run.
-func (d *daemon) serveMetrics(ctx context.Context) {
+// listenMetrics returns nil if there are to be none. That the address is taken is no reason for a daemon not to run.
+func (d *daemon) listenMetrics() net.Listener {
 	if d.cfg.Metrics == "" {
-		return
+		return nil
 	}
 	l, err := net.Listen("tcp", d.cfg.Metrics)
 	if err != nil {
 		d.cfg.Log.Warn("cannot serve metrics", "error", err)
-		return
 	}
+	return l
+}
+
+// serveMetrics serves http://ADDRESS/metrics until ctx ends, and closes l.
+func (d *daemon) serveMetrics(ctx context.Context, l net.Listener) {
 	s := &http.Server{Handler: metrics.Handler(d.gather), ReadHeaderTimeout: greeting, IdleTimeout: time.Minute,
 		MaxHeaderBytes: 16 << 10}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
