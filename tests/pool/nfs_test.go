@@ -80,7 +80,7 @@ func TestNFSPortInUse(t *testing.T) {
 	}
 	n.do("volume create vol %s:%s force", n.addr, n.path("bricks/vol"))
 	n.do("volume set vol nfs.disable off")
-	n.prints("doctor", "The NFS server on .* is not running")
+	n.prints("doctor", "The NFS server on .* does not answer")
 	p.logSays(n.path("log/gofs.nfs.log"), "stop the other NFS server")
 	l.Close()
 	p.asNFSClient(true, "", "exec 3<>/dev/tcp/%s/111", n.addr)
