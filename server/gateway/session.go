@@ -69,6 +69,11 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 			*g = q.root
 		}
 	}
+	q.mu.Lock()
+	if h := q.handles[q.FD]; h != nil && q.GFID.IsZero() { // libgfapi, if two threads have created the file at once
+		q.GFID = h.gfid
+	}
+	q.mu.Unlock()
 	// Without a PID, permit would take the request for one in no user's name.
 	q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups, PID: max(q.user.PID, 1),
 		Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes()}

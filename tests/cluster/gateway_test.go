@@ -92,6 +92,12 @@ func testGlusterClient(t *testing.T, lay layout) {
 	run(`echo again >$theirs/f`)
 }
 
+func TestThreadsOfLibgfapi(t *testing.T) {
+	tier.Needs(t, "python3")
+	c, ours, _ := exported(t, arbiter)
+	c.sh("python3 testdata/gfapi_threads.py %s %s", c.addr, ours)
+}
+
 func TestGlusterClientAccess(t *testing.T) {
 	c, _, whole := exported(t, layout{bricks: 2, set: 1})
 	c.sh("mkdir -p %s/home/d && echo secret >%[1]s/outside", whole)
