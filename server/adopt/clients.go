@@ -34,6 +34,11 @@ func (c *crew) observe(ctx context.Context, volumes map[string]*glusterd.Volume)
 	}
 	u, found := &usage{bricks: map[string][]brickUsage{}}, map[[2]string]brickUsage{}
 	for i, side := range sides {
+		for j, n := range c.nodes { // a rebalance locks the files that it moves
+			side.Locks = slices.DeleteFunc(side.Locks, func(l glusterd.Lock) bool {
+				return l.Holder.Host == n.Hostname && slices.Contains(sides[j].Rebalancers, l.Holder.PID)
+			})
+		}
 		u.locks = append(u.locks, side.Locks...)
 		u.transactions, u.received = u.transactions+side.Transactions, u.received+side.Received
 		for _, server := range side.Servers {

@@ -256,7 +256,7 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 			"features.encryption", "cluster.dht-xattr-name", "storage.gfid2path"):
 			r.add(Blocks, "Volume %s: %v. Change it with gluster if you can do without it", v.Name, err)
 		case key != "nfs.disable" && hasPrefix(key, "nfs.", "diagnostics.", "cluster.granular-entry-heal",
-			"storage.build-pgfid", "server.statedump-path", "ssl."):
+			"storage.build-pgfid", "server.statedump-path", "ssl."), asksForNothing(key, options[key]):
 			r.add(Differs, "Volume %s: the option %s is left behind, since gofs has no use for it", v.Name, key)
 		default:
 			r.add(Risk, "Volume %s would lose %s %s (%v). Reset it with gluster if you can do without it", v.Name, key,
@@ -273,6 +273,12 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	if err := cmp.Or(volgen.CheckTogether(volfiles.Definition(v)), admitsServers(v, servers)); err != nil {
 		r.add(Blocks, "Volume %s: %v. Change that with gluster", v.Name, err)
 	}
+}
+
+// asksForNothing reports whether an option that gofs lacks only turns something off, or makes no difference to it.
+func asksForNothing(key, value string) bool {
+	return key == "features.selinux" && !volgen.IsOn(value) || key == "storage.max-hardlinks" && value == "0" ||
+		key == "client.bind-insecure"
 }
 
 // confinesNFS reports whether an option keeps NFS clients out in a way that gofs would not.

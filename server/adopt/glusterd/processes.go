@@ -159,6 +159,7 @@ type Activity struct {
 	// Internal has the PIDs of the clients that glusterd has started on this node, and InternalLinks their connections.
 	Internal      []int
 	InternalLinks []Link
+	Rebalancers   []int  // those of Internal that move files
 	Locks         []Lock // the first maxLocks POSIX locks
 	// Transactions counts the locks that clients hold while they change something, and the calls in progress.
 	Transactions int
@@ -235,7 +236,7 @@ func Observe(ctx context.Context) (*Activity, error) {
 	//lint:ignore SA1019 netlink would be faster, which does not matter here
 	more, _ := proc.NetTCP6() // IPv6 may be disabled
 	sockets = append(sockets, more...)
-	a := &Activity{Internal: Processes(QuotaDaemon, Background, Rebalancer)}
+	a := &Activity{Internal: Processes(QuotaDaemon, Background, Rebalancer), Rebalancers: Processes(Rebalancer)}
 	for _, pid := range a.Internal {
 		_, opened := linksOf(pid, sockets)
 		a.InternalLinks = append(a.InternalLinks, opened...)
