@@ -203,6 +203,7 @@ func TestCancelledUpgradeKeepsTheSharedLock(t *testing.T) {
 	o.gets(blocked, nlmLock, blocking, forWriting, o.at(0, 0), anew, firstBoot)
 	o.gets(granted, nlmCancel, blocking, forWriting, o.at(0, 0))
 	c.eventually("the waiter is gone", func() bool { return c.waiters() == 0 })
+	wantError(t, c.rival.TryLock(gofs.Lock{Flock: true}), syscall.EAGAIN)
 	c.wantFree(false, "after the cancellation")
 	check(t, c.rival.TryLock(gofs.Lock{Shared: true}))
 	o.gets(blocked, nlmLock, blocking, forWriting, o.at(0, 10), anew, firstBoot)

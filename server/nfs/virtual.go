@@ -47,7 +47,7 @@ func (s *Server) Assign(q *mgmt.ServeAsk) *mgmt.ServeReply {
 			reply.Connections[vs.tenure.ID] = vs.connections()
 		}
 		for id, v := range vs.volumes {
-			if !v.ready {
+			if !v.awaited.IsZero() && time.Since(v.awaited) > connectTime {
 				reply.Waited[(*s.exports.Load())[id].Name] = time.Now()
 			}
 		}

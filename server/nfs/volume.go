@@ -17,12 +17,16 @@ import (
 // and a brick that misses them has to be healed, or keeps a lock. It is short, since a brick may be on a dead node.
 const stragglerTime = 250 * time.Millisecond
 
+// connectTime is after how long an attempt to connect to a volume counts as an outage.
+const connectTime = 2 * time.Second
+
 // A volume is what a virtual server's clients of an export share. It is closed when they have no connection and no lock
 // left.
 type volume struct {
 	id    uint64 // of its export
 	users int    // guarded by Server.mu
-	ready bool   // guarded by Server.mu; graph is set
+	// awaited is since when calls have been waiting for graph, or zero once it is set; guarded by Server.mu.
+	awaited time.Time
 	// life ends when the export has gone, the tenure has ended, or the volume is closed.
 	life context.Context
 	end  context.CancelFunc
@@ -46,7 +50,7 @@ func (vs *virtualServer) use(ctx context.Context, e *Export) (*volume, error) {
 		vs.mu.Unlock()
 		return nil, errors.New("the export has just been withdrawn")
 	} else if v == nil {
-		v = &volume{id: e.id}
+		v = &volume{id: e.id, awaited: time.Now()}
 		v.life, v.end = context.WithCancel(vs.life)
 		vs.volumes[v.id] = v
 	}
@@ -58,7 +62,7 @@ func (vs *virtualServer) use(ctx context.Context, e *Export) (*volume, error) {
 	}
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
-	v.ready = true
+	v.awaited = time.Time{}
 	return v, nil
 }
 
