@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"slices"
 	"syscall"
 	"time"
 
@@ -96,6 +97,9 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 			h.Caller = noticeable(h.Caller, n.Newest())
 		}
 		if err = t.admit(g, q); err == nil {
+			err = checkLocks(ctx)
+		}
+		if err == nil {
 			r, err = do(ctx, a, fop.With(q, h))
 		}
 		return err
@@ -257,27 +261,31 @@ func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 
 func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
 	defer t.table.Stale(q.GFID)
-	locked, _ := ctx.Value(lockedKey{}).(xlator.File)
-	if f, ok := locked.(*openFile); ok { // it would pause inside the attempt, whose time would then be out of date
-		locked = f.File
-	}
-	return retry(ctx, t, q.GFID, q, func(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
-		if locked != nil {
-			if err := xlator.CheckLocks(ctx, locked); err != nil {
-				return nil, err
-			}
-		}
-		return t.c.Truncate(ctx, q)
-	})
+	return retry(ctx, t, q.GFID, q, t.c.Truncate)
 }
 
-// UnderLocks returns the context for a Truncate that stands for ftruncate(2) on f, which has locks. The translator then
-// fails it with EBADFD if one of them is lost, even while it is paused.
+// UnderLocks returns the context for a fop that relies on the locks of f without going through f, as ftruncate(2) does.
+// The translator then fails it with EBADFD if one of them is lost, even while it is paused. Calls can be nested.
 func UnderLocks(ctx context.Context, f xlator.File) context.Context {
-	return context.WithValue(ctx, lockedKey{}, f)
+	if ours, ok := f.(*openFile); ok { // it would pause inside the attempt, whose time would then be out of date
+		f = ours.File
+	}
+	outer, _ := ctx.Value(lockedKey{}).([]xlator.File)
+	return context.WithValue(ctx, lockedKey{}, append(slices.Clip(outer), f))
 }
 
 type lockedKey struct{}
+
+// checkLocks is xlator.CheckLocks for the files of UnderLocks.
+func checkLocks(ctx context.Context) error {
+	locked, _ := ctx.Value(lockedKey{}).([]xlator.File)
+	for _, f := range locked { // the check comes through here too, if a front end has wrapped the file
+		if err := xlator.CheckLocks(context.WithValue(ctx, lockedKey{}, nil), f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (t *translator) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {
 	return retry(ctx, t, q.GFID, q, t.Child.Readlink)

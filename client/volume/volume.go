@@ -148,6 +148,10 @@ func (v *Volume) VolumeID() string { return v.volumeID }
 // Timeline returns how often the volume had been restored to a snapshot before Connect. The next restore cuts v off.
 func (v *Volume) Timeline() uint64 { return v.timeline }
 
+// PowerFailed reports whether one of the bricks that v has reached had started after a power failure. If not, they have
+// all that they acknowledged to any client before Connect.
+func (v *Volume) PowerFailed() bool { return v.crashes.Any() }
+
 // Root returns the GFID of Config.Subdir. It is up to the front end to start its paths there.
 func (v *Volume) Root() fop.GFID { return v.root }
 

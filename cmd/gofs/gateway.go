@@ -16,10 +16,14 @@ import (
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/gateway"
 	"github.com/gofs/gofs/volfile"
 )
+
+// cachePerClient is the size of md-cache, in bytes, for each client of a gateway.
+const cachePerClient = 8 << 20
 
 // gatewayConfig has the flags of gofs gateway.
 type gatewayConfig struct {
@@ -61,12 +65,15 @@ func runGateway(ctx context.Context, args []string) int {
 	defer file.Close()
 	defer file.ReopenOnHangup(log)()
 	defer tuning.Mount()()
-	connect := func(ctx context.Context, name string, opts recovery.Options) (gateway.Graph, error) {
+	connect := func(ctx context.Context, name string, id mgmt.SessionID, opts recovery.Options) (gateway.Graph, error) {
 		cfg, err := c.volumeConfig(name, c.Daemon)
 		if err != nil {
 			return nil, err
 		}
 		cfg.Log, cfg.Recovery, cfg.Label = log, &opts, "gateway"
+		if cfg.CacheBytes = cachePerClient; id.Incarnation != 0 {
+			cfg.Tenure = volume.Tenure{Name: "gateway " + id.Client, Incarnation: id.Incarnation}
+		}
 		return volume.Connect(ctx, cfg)
 	}
 	if g := gateway.New(connect, log); c.Daemon != "" {
@@ -106,7 +113,7 @@ func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes [
 		if _, err := c.volumeConfig(name, c.Daemon); err != nil {
 			return err
 		}
-		exports[name] = rules
+		exports[name] = gateway.Export{Rules: rules}
 	}
 	l, err := net.Listen("tcp", c.listen)
 	if err != nil {

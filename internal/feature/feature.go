@@ -41,6 +41,9 @@ const (
 // NFS is the level from which volumes can be exported with NFS.
 const NFS Level = 1
 
+// Takeover is the level from which gateways take GlusterFS's clients over from each other.
+const Takeover Level = 1
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

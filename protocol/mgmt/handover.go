@@ -43,6 +43,8 @@ type GatewayClients struct {
 	Stage   Handover        `json:"stage"`
 	Busy    int             `json:"busy"` // operations in progress, apart from those that wait for a lock
 	Clients []GlusterClient `json:"clients"`
+	// Expecting says that more may come, since the gateway has named itself in volfiles until a moment ago.
+	Expecting bool `json:"expecting,omitempty"`
 }
 
 // A GlusterClient is a connection of one of GlusterFS's clients.
@@ -50,4 +52,7 @@ type GlusterClient struct {
 	ID     string `json:"id"` // the process-uuid of its handshake
 	Volume string `json:"volume"`
 	Locks  bool   `json:"locks,omitempty"` // it may hold POSIX locks
+	// Moved says that another session has taken over. The client stays connected until its next call.
+	Moved bool `json:"moved,omitempty"`
+	Local bool `json:"local,omitempty"` // it runs on the gateway's machine
 }

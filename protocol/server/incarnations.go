@@ -11,7 +11,8 @@ import (
 
 // The NFS server of a floating address is one mount, whichever node runs it, so that its clients' locks stay theirs
 // when the address moves. The node that had it before may not know yet: it may have been frozen, or cut off. It would
-// then carry out old calls after their retransmissions, and release locks that have been reclaimed from it.
+// then carry out old calls after their retransmissions, and release locks that have been reclaimed from it. The same
+// holds for each client of the gateways.
 //
 // So each tenure has a higher incarnation (wire.Hello.Incarnation), which is a fencing token. A brick admits a
 // connection only after those of the mount's earlier incarnations have ended, and refuses them from then on. The
@@ -33,7 +34,7 @@ func checkIncarnation(h *wire.Hello, rights permit.Rights) error {
 func (s *Server) enterIncarnation(h *wire.Hello) error {
 	if h.Incarnation < s.incarnations[h.Mount] {
 		return fmt.Errorf("another server has taken over from this one: %w", syscall.EACCES)
-	} else if h.Incarnation != 0 {
+	} else if h.Incarnation > 1 { // the first has none to fence, and most mounts of a gateway never get another
 		s.incarnations[h.Mount] = h.Incarnation
 	}
 	return nil

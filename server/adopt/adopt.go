@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -137,7 +138,7 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 var splitBrain = regexp.MustCompile(`(?m)^Number of entries in split-brain: [1-9]`)
 
 func checkSplitBrain(ctx context.Context, name string, r *Report) {
-	if out, err := gluster(ctx, "volume", "heal", name, "info", "split-brain"); err != nil {
+	if out, err := runGluster(ctx, "volume", "heal", name, "info", "split-brain"); err != nil {
 		r.add(Risk, "Volume %s has pending heals, and may have files in split-brain: %v", name, err)
 	} else if splitBrain.MatchString(out) {
 		r.add(Risk, "Volume %s has files in split-brain, which gofs would not serve either. Resolve those that "+
@@ -233,7 +234,7 @@ func (c *crew) reportDependents(ctx context.Context) {
 	for i := 0; i < len(gateways) && err == nil; i++ {
 		var names []string
 		for _, client := range gateways[i].Clients {
-			names = append(names, glusterd.ParseClient(client.ID).String())
+			names = append(names, gluster.ParseClient(client.ID).String())
 		}
 		if names != nil {
 			c.say("These clients now depend on %s: %s", c.nodes[i].name, list(names))

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -110,9 +111,9 @@ func TestHandback(t *testing.T) {
 }
 
 func TestMissingClients(t *testing.T) {
-	type clients = []glusterd.Client
-	client := func(host string, graph int) glusterd.Client {
-		return glusterd.Client{Process: host, Host: host, Graph: graph}
+	type clients = []gluster.Client
+	client := func(host string, graph int) gluster.Client {
+		return gluster.Client{Process: host, Host: host, Graph: graph}
 	}
 	for name, c := range map[string]struct {
 		named, arrived clients

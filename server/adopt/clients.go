@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 )
 
@@ -19,7 +20,7 @@ type usage struct {
 }
 
 type brickUsage struct {
-	clients []glusterd.Client
+	clients []gluster.Client
 	// unnamed is nil unless there is one more client (see glusterd.Server), which has one of these addresses.
 	unnamed []string
 	// twin says that the unnamed client is on the same machine as a named one that has switched graphs. We then take it
@@ -62,7 +63,7 @@ func (c *crew) observe(ctx context.Context, volumes map[string]*glusterd.Volume)
 func removeInternal(s *glusterd.Server, host string, there *glusterd.Activity) {
 	s.Links = slices.DeleteFunc(s.Links, func(l glusterd.Link) bool { return slices.Contains(there.InternalLinks, l) })
 	for path, clients := range s.Clients {
-		s.Clients[path] = slices.DeleteFunc(clients, func(c glusterd.Client) bool {
+		s.Clients[path] = slices.DeleteFunc(clients, func(c gluster.Client) bool {
 			return c.Host == host && slices.Contains(there.Internal, c.PID)
 		})
 	}
@@ -81,17 +82,17 @@ func usageOf(s glusterd.Server) map[string]brickUsage {
 		addresses[l.From.Addr().String()] = true
 	}
 	if clients := s.Clients[s.FirstSlot]; len(s.Links) > named {
-		switched := slices.ContainsFunc(clients, func(c glusterd.Client) bool { return c.Graph > 0 })
+		switched := slices.ContainsFunc(clients, func(c gluster.Client) bool { return c.Graph > 0 })
 		bricks[s.FirstSlot] = brickUsage{clients, sortedKeys(addresses), switched && len(addresses) <= len(hosts)}
 	}
 	return bricks
 }
 
-func clientsOf(gateways []*gateway, volume string) (clients []glusterd.Client) {
+func clientsOf(gateways []*gateway, volume string) (clients []gluster.Client) {
 	for _, g := range gateways {
 		for _, c := range g.Clients {
 			if c.Volume == volume {
-				clients = append(clients, glusterd.ParseClient(c.ID))
+				clients = append(clients, gluster.ParseClient(c.ID))
 			}
 		}
 	}
@@ -99,15 +100,15 @@ func clientsOf(gateways []*gateway, volume string) (clients []glusterd.Client) {
 }
 
 // hasGraph reports whether clients has the process of c with at least this graph.
-func hasGraph(clients []glusterd.Client, c glusterd.Client, graph int) bool {
+func hasGraph(clients []gluster.Client, c gluster.Client, graph int) bool {
 	return slices.ContainsFunc(clients,
-		func(o glusterd.Client) bool { return o.Process == c.Process && o.Graph >= graph })
+		func(o gluster.Client) bool { return o.Process == c.Process && o.Graph >= graph })
 }
 
 // missing describes the clients of a volume's bricks that are not among those that have arrived at the gateways.
-func (u *usage) missing(volume string, arrived []glusterd.Client) (names []string) {
+func (u *usage) missing(volume string, arrived []gluster.Client) (names []string) {
 	// A client that has arrived with its first graph has never used the bricks.
-	known := slices.DeleteFunc(slices.Clone(arrived), func(c glusterd.Client) bool { return c.Graph == 0 })
+	known := slices.DeleteFunc(slices.Clone(arrived), func(c gluster.Client) bool { return c.Graph == 0 })
 	for _, b := range u.bricks[volume] {
 		for _, c := range b.clients {
 			if !hasGraph(known, c, 0) {
@@ -116,7 +117,7 @@ func (u *usage) missing(volume string, arrived []glusterd.Client) (names []strin
 		}
 	}
 	for _, b := range u.bricks[volume] {
-		candidate := func(c glusterd.Client) bool { return !hasGraph(b.clients, c, 0) }
+		candidate := func(c gluster.Client) bool { return !hasGraph(b.clients, c, 0) }
 		if b.unnamed != nil && !b.twin && !slices.ContainsFunc(known, candidate) {
 			names = append(names, "a process at "+strings.Join(b.unnamed, " or "))
 		}
@@ -126,9 +127,9 @@ func (u *usage) missing(volume string, arrived []glusterd.Client) (names []strin
 
 // late describes those of the gateways' clients that have not connected a newer graph to all bricks of their volume.
 // before is the usage from before they were sent there.
-func (u *usage) late(volume string, sent []glusterd.Client, before *usage) (names []string) {
+func (u *usage) late(volume string, sent []gluster.Client, before *usage) (names []string) {
 	for i, b := range u.bricks[volume] {
-		absent := slices.DeleteFunc(slices.Clone(sent), func(c glusterd.Client) bool {
+		absent := slices.DeleteFunc(slices.Clone(sent), func(c gluster.Client) bool {
 			return hasGraph(b.clients, c, c.Graph+1)
 		})
 		if was := before.bricks[volume]; len(absent) == 1 && b.unnamed != nil && was != nil && was[i].unnamed == nil {

@@ -141,7 +141,8 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 	}
 	for _, key := range sortedKeys(before, now) {
 		switch value, set := now[key]; {
-		case value == before[key], key == volgen.GlusterClients, key == writeBack, key == "client.ssl",
+		case value == before[key], key == volgen.GlusterClients, key == volgen.LocalGateways, key == writeBack,
+			key == "client.ssl",
 			volgen.IsNFSSetting(key) && before[key] == "": // a GlusterFS without its NFS server does not know them
 		case key == "server.ssl":
 			if volgen.IsOn(value) != volgen.IsOn(before[key]) {

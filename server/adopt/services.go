@@ -57,8 +57,8 @@ func run(ctx context.Context, words ...string) (string, error) {
 	return text, nil
 }
 
-// gluster runs GlusterFS's own command line, which the package gofs-gluster-compat may have renamed.
-func gluster(ctx context.Context, words ...string) (string, error) {
+// runGluster runs GlusterFS's own command line, which the package gofs-gluster-compat may have renamed.
+func runGluster(ctx context.Context, words ...string) (string, error) {
 	renamed, _ := exec.LookPath("gluster.distrib")
 	return run(ctx, append([]string{cmp.Or(renamed, "gluster"), "--mode=script"}, words...)...)
 }
@@ -166,7 +166,7 @@ func restoreGlusterd(ctx context.Context, manual []string) (err error) {
 	if err != nil {
 		return err
 	}
-	return until(ctx, time.Minute, func() error { _, err := gluster(ctx, "volume", "list"); return err })
+	return until(ctx, time.Minute, func() error { _, err := runGluster(ctx, "volume", "list"); return err })
 }
 
 func (c *Config) daemonSocket() string { return filepath.Join(c.RunDir, mgmt.SocketName) }

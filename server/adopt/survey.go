@@ -43,7 +43,7 @@ func (a *agent) facts(ctx context.Context, _ *mgmt.None) (f *facts, err error) {
 	f.Hostname, _ = os.Hostname()
 	_, err = os.Stat(a.Gluster.Path("secure-access"))
 	f.TLS = err == nil
-	version, _ := gluster(ctx, "--version")
+	version, _ := runGluster(ctx, "--version")
 	_, err = exec.LookPath("glusterd")
 	f.Installed = err == nil && strings.HasPrefix(version, "glusterfs") && !strings.Contains(version, "gofs")
 	if a.Gluster.Fenced() {

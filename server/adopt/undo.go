@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -125,7 +126,7 @@ func (c *crew) checkUndo(ctx context.Context, rec *record, stage mgmt.Handover, 
 		own := fmt.Sprint(c.nodes[i].Hostname, "-", g.PID)
 		mounts = slices.DeleteFunc(mounts, func(name string) bool { return name == own })
 		for _, client := range g.Clients {
-			who := glusterd.ParseClient(client.ID)
+			who := gluster.ParseClient(client.ID)
 			r.add(Carries, "The client %s of volume %s, with its open files", who, client.Volume)
 			r.add(Differs, "A call that a program makes during the pause waits, and then fails without any effect")
 			if client.Locks {
@@ -205,7 +206,7 @@ func (c *crew) giveBack(ctx context.Context, rec *record) error {
 	}
 	for _, words := range rec.Handback.Commands {
 		err := until(ctx, drainTime, func() error {
-			if out, err := gluster(ctx, words...); !strings.Contains(out, "already enabled") {
+			if out, err := runGluster(ctx, words...); !strings.Contains(out, "already enabled") {
 				return err
 			}
 			return nil
@@ -238,7 +239,7 @@ func (c *crew) oldBricksOnline(ctx context.Context, volumes map[string]*glusterd
 	var status struct {
 		Processes []process `xml:"volStatus>volumes>volume>node"`
 	}
-	out, _ := gluster(ctx, "--xml", "volume", "status")
+	out, _ := runGluster(ctx, "--xml", "volume", "status")
 	xml.Unmarshal([]byte(out), &status) // after any error, bricks are missing from the list
 	for _, v := range volumes {
 		for _, b := range c.present(v) {

@@ -8,14 +8,17 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 const (
@@ -40,15 +43,16 @@ type conn struct {
 	end      context.CancelCauseFunc
 	tasks    sync.WaitGroup
 	requests *semaphore.Weighted
-	used     usedInodes // stays empty for a mount
-	sending  sync.Mutex // keeps replies apart
-	redirect sync.Once  // starts endWhenRedirected
-	// attached is made when a handshake names a volume that admits the client, and closed once session is set.
+	used     usedInodes             // stays empty for a mount
+	sending  sync.Mutex             // keeps replies apart
+	stalled  atomic.Bool            // we are not reading, and so answer no pings
+	sentTo   atomic.Pointer[string] // the server that the last volfile named
+	// attached is made when a handshake names a volume that admits the client, and closed once session has begun.
 	attached chan struct{}
 	session  *session
 }
 
-func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit) {
+func (g *Gateway) serve(life context.Context, nc net.Conn, visit *strangers.Visit) {
 	log := g.log.With("client", nc.RemoteAddr().String())
 	account, err := g.machines.Connect(machines.Name("", nc.RemoteAddr()), g.limits)
 	if err != nil {
@@ -57,7 +61,7 @@ func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit
 		return
 	}
 	defer account.Disconnect()
-	ctx, end := context.WithCancelCause(ctx)
+	ctx, end := context.WithCancelCause(life)
 	c := &conn{Gateway: g, nc: nc, log: log, visit: visit, account: account, end: end,
 		requests: semaphore.NewWeighted(maxRequests)}
 	c.tasks.Go(func() { <-ctx.Done(); nc.Close() })
@@ -72,11 +76,31 @@ func (g *Gateway) serve(ctx context.Context, nc net.Conn, visit *strangers.Visit
 	g.gate.depart(c)
 	why := context.Cause(ctx)
 	if c.session != nil {
-		c.session.closeAll()
-		g.release(c.session.volume)
-		visit.Log(log, slog.LevelInfo, "a client has disconnected", "volume", c.session.volume.name, "reason", why)
+		g.endSession(life, c.session)
+	}
+	if c.isAttached() {
+		visit.Log(log, slog.LevelInfo, "a client has disconnected", "volume", c.session.volume, "reason", why)
 	} else if why != io.EOF && why != context.Canceled {
 		visit.Log(log, slog.LevelWarn, "closed a connection", "reason", why)
+	}
+}
+
+func (c *conn) isAttached() bool {
+	select {
+	case <-c.attached:
+		return true
+	default:
+		return false
+	}
+}
+
+// showLife sends something while we are not reading, until ctx ends. The client would otherwise miss the answers to its
+// pings, and disconnect.
+func (c *conn) showLife(ctx context.Context) {
+	for sleep.For(ctx, pingTimeout/4) == nil {
+		if c.stalled.Load() {
+			c.send(gluster.Invalidation(fop.RootGFID))
+		}
 	}
 }
 
@@ -118,6 +142,8 @@ func (c *conn) next(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return err
 	}
+	c.stalled.Store(true)
+	defer c.stalled.Store(false)
 	record, free, err := c.buffer(ctx, c.incoming, c.account.Requests, n)
 	if err != nil {
 		return err
@@ -160,8 +186,22 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 			c.send(call.Reply(&gluster.Result{}, dismissal(args)))
 			return
 		}
-		q := &request{session: c.session, Fop: args, user: call.User,
+		s := c.session
+		if !s.enter() {
+			c.leavePlace()
+			c.gate.leave()
+			if r := s.retired(); r != nil {
+				c.send(call.Reply(r.answer(args)))
+			}
+			return
+		}
+		s.busy.Add(1)
+		s.traffic.Add(1)
+		q := &request{session: s, Fop: args, user: call.User,
 			stepAside: sync.OnceFunc(func() { c.leavePlace(); c.gate.leave() })}
+		// It comes before the reply, since a client that does not read must not hold up its next session.
+		finish := sync.OnceFunc(func() { s.traffic.Add(1); s.busy.Add(-1); s.working.Done() })
+		defer finish()
 		defer q.stepAside()
 		if args.Procedure == gluster.Read && args.Size <= maxIO {
 			buf, free, err := c.buffer(ctx, c.outgoing, c.account.Replies, int(args.Size))
@@ -172,6 +212,7 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 			q.buf = buf
 		}
 		errno := q.execute(ctx)
+		finish()
 		if c.send(call.Reply(&q.out, errno)); !q.fuse {
 			c.used.add(q)
 		}

@@ -68,7 +68,10 @@ func (q *request) fsync(ctx context.Context, h *handle) error {
 		_, err := h.dir.Fsync(ctx, sync)
 		return err
 	}
-	return change(ctx, q, h.file.Fsync, sync)
+	if err := change(ctx, q, h.file.Fsync, sync); err != nil {
+		return err
+	}
+	return q.takeSuspicion(h)
 }
 
 // flush is close(2). It fails if the bricks have lost an unsynced write to the file.

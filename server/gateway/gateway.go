@@ -1,17 +1,19 @@
 // Package gateway serves gofs volumes to unchanged GlusterFS clients.
 //
-// A client that asks for its volfile gets one with a single translator, which connects back to the gateway. The gateway
-// runs the same graph as a mount, so distribution, replication and healing happen here and the bricks see one more gofs
-// client. All clients of a volume share one graph. docs/gluster-clients.md is for administrators.
+// A client that asks for its volfile gets one with a single translator, which connects to a gateway. For each client
+// the gateway runs the same graph as a mount, so distribution, replication and healing happen here and the bricks see
+// one more gofs client. takeover.go explains how a client moves between gateways, and handover.go how it comes from
+// GlusterFS's bricks and goes back. docs/gluster-clients.md is for administrators.
 //
 // # Invariants
 //
 //  1. A change is acknowledged only when a quorum of bricks has it. No request allows write-back, and the client's
 //     volfile has no cache.
 //  2. Every request passes xlators/permit as the user that it names, with the rights of the client's address.
-//  3. A client's locks end with its connection. Its volfile has strict-locks, so it then fails all I/O on those files.
+//  3. A client that comes back keeps its locks, or its I/O on those files fails. Where no pool can list them, its
+//     volfile has strict-locks, with which it sees to that itself.
 //  4. Whatever a client sends, it can only end its own connection, and hold up its own machine.
-//  5. A client that has used a volume before a snapshot was restored cannot go on using it (volume.contentsID).
+//  5. A client that has used a volume before a snapshot was restored cannot go on using it (contentsID).
 package gateway
 
 import (
@@ -19,10 +21,13 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"reflect"
 	"sync"
+	"time"
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/machines"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/xlators/permit"
@@ -38,13 +43,25 @@ type Graph interface {
 	Timeline() uint64
 	// Squashes reports whether the bricks squash users, and so want to check each request (fop.Caller.Check).
 	Squashes() bool
+	// These are the methods of a volume.Volume.
+	AwaitBricks(context.Context)
+	PowerFailed() bool
+	EndTenure()
 }
 
-// Connect connects to a volume, with recovery.NewTranslator on top of its graph. ctx bounds only the attempt.
-type Connect func(ctx context.Context, volume string, opts recovery.Options) (Graph, error)
+// Connect connects to a volume, with recovery.NewTranslator on top of its graph. ctx bounds only the attempt. Unless id
+// is zero, it is the graph's volume.Tenure.
+type Connect func(ctx context.Context, volume string, id mgmt.SessionID, opts recovery.Options) (Graph, error)
 
-// Exports are the volumes that a gateway serves, by name, each with the rules for its clients.
-type Exports map[string]admission.Rules
+// Exports are the volumes that a gateway serves, by name.
+type Exports map[string]Export
+
+// An Export has the rules for a volume's clients.
+type Export struct {
+	admission.Rules
+	// LocalGateways lists the machines that run a gateway of their own, as for admission.Listed.
+	LocalGateways string
+}
 
 const (
 	// maxIO is the largest read or write. qemu sends 16 MiB in one piece.
@@ -64,15 +81,18 @@ type Gateway struct {
 	machines           machines.Table
 	limits             machines.Limits
 
-	mu      sync.Mutex // guards the fields below
-	exports Exports
-	changed chan struct{} // is closed and replaced when exports is
-	volumes map[string]*volume
+	mu           sync.Mutex // guards the fields below
+	exports      Exports
+	pool         Pool // nil if clients cannot move between gateways, and then so is directions
+	directions   *mgmt.Directions
+	leavingSince time.Time             // when directions began to have successors; zero while they have none
+	changed      chan struct{}         // is closed and replaced when those change
+	sessions     map[string][]*session // those that can yield, by mgmt.SessionID.Client
 }
 
 // New returns a gateway that exports nothing yet.
 func New(connect Connect, log *slog.Logger) *Gateway {
-	return &Gateway{connect: connect, log: log, changed: make(chan struct{}), volumes: map[string]*volume{},
+	return &Gateway{connect: connect, log: log, changed: make(chan struct{}), sessions: map[string][]*session{},
 		incoming: machines.NewBudget(sharedBuffers, rationedBuffers),
 		outgoing: machines.NewBudget(sharedBuffers, rationedBuffers), gate: newGate(),
 		limits: machines.Limits{Waiters: 4096}}
@@ -84,6 +104,21 @@ func (g *Gateway) Export(exports Exports) {
 	defer g.mu.Unlock()
 	close(g.changed)
 	g.exports, g.changed = exports, make(chan struct{})
+}
+
+// Direct makes the gateway one of a pool's, or replaces its directions. Clients are told if they should move.
+func (g *Gateway) Direct(pool Pool, d *mgmt.Directions) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(d.Successors) == 0 {
+		g.leavingSince = time.Time{}
+	} else if g.leavingSince.IsZero() {
+		g.leavingSince = time.Now()
+	}
+	if !reflect.DeepEqual(d, g.directions) {
+		close(g.changed)
+		g.pool, g.directions, g.changed = pool, d, make(chan struct{})
+	}
 }
 
 var errNotExported = errors.New("the volume does not exist, is not started, or does not have gluster-clients on")

@@ -17,7 +17,11 @@ type handle struct {
 	file  xlator.File
 	dir   xlator.Dir
 	users sync.WaitGroup // is added to under session.mu
-	locks bool           // it counts in session.locking; guarded by session.mu
+
+	// These are guarded by session.mu.
+	locks    bool // it counts in session.locking
+	reopened bool // it may stand for a descriptor of an earlier session
+	suspect  bool // and that may have had unsynced writes when the session crashed
 }
 
 // A use is a set of things that can be done with a handle.
@@ -62,7 +66,9 @@ func (s *session) add(h *handle) int64 {
 	defer s.mu.Unlock()
 	s.account.Handles.Add(1)
 	s.lastFD++
-	s.handles[s.lastFD] = h
+	if s.handles[s.lastFD] = h; h.reopened {
+		s.addHeir(h)
+	}
 	return s.lastFD
 }
 
@@ -70,7 +76,7 @@ func (q *request) open(ctx context.Context) error {
 	if err := q.checkHandleLimit(); err != nil {
 		return err
 	}
-	h, err := q.openHandle(ctx, q.Flags)
+	h, err := q.openOrReopen(ctx, q.Flags)
 	if err != nil {
 		return err
 	}
@@ -85,7 +91,7 @@ func (q *request) open(ctx context.Context) error {
 }
 
 // openHandle opens the request's inode. Samba also uses Open for directories.
-func (q *request) openHandle(ctx context.Context, flags uint32) (*handle, error) {
+func (q *request) openHandle(ctx context.Context, header fop.Req, flags uint32) (*handle, error) {
 	if err := q.stat(ctx); err != nil {
 		return nil, err
 	}
@@ -93,7 +99,7 @@ func (q *request) openHandle(ctx context.Context, flags uint32) (*handle, error)
 	case typ == fop.TypeDir && flags&gluster.AccessMode != syscall.O_RDONLY:
 		return nil, syscall.EISDIR
 	case typ == fop.TypeDir:
-		r, err := q.view.Opendir(ctx, &fop.OpendirReq{Req: q.header, GFID: q.GFID})
+		r, err := q.view.Opendir(ctx, &fop.OpendirReq{Req: header, GFID: q.GFID})
 		if err != nil {
 			return nil, err
 		}
@@ -103,7 +109,7 @@ func (q *request) openHandle(ctx context.Context, flags uint32) (*handle, error)
 	case typ != fop.TypeReg:
 		return nil, syscall.EINVAL
 	}
-	r, err := q.view.Open(ctx, &fop.OpenReq{Req: q.header, GFID: q.GFID, Flags: openFlags(flags)})
+	r, err := q.view.Open(ctx, &fop.OpenReq{Req: header, GFID: q.GFID, Flags: openFlags(flags)})
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +131,7 @@ func (q *request) onHandle(uses use, do func(context.Context, *handle) error) fu
 			if uses == writing { // no later sync could report that this write was lost
 				flags = syscall.O_WRONLY | gluster.Syncing | q.Flags&gluster.Appending
 			}
-			if h, err = q.openHandle(ctx, flags); err != nil {
+			if h, err = q.openOrReopen(ctx, flags); err != nil {
 				return err
 			}
 			defer h.close()
@@ -133,11 +139,19 @@ func (q *request) onHandle(uses use, do func(context.Context, *handle) error) fu
 		if h == nil || h.gfid != q.GFID || h.uses()&uses == 0 {
 			return syscall.EBADF
 		}
-		return do(ctx, h)
+		under, done, err := q.underInheritedLocks(ctx, h)
+		if err != nil {
+			return err
+		} else if q.Procedure == gluster.Lk || q.Procedure == gluster.Flush { // they may wait, or unlock what is lost
+			done()
+			return do(ctx, h)
+		}
+		defer done()
+		return do(under, h)
 	}
 }
 
-func (q *request) release(context.Context) error {
+func (q *request) release(ctx context.Context) error {
 	q.mu.Lock()
 	h := q.handles[q.FD]
 	delete(q.handles, q.FD)
@@ -146,6 +160,7 @@ func (q *request) release(context.Context) error {
 		return syscall.EBADF
 	}
 	q.closeHandle(q.FD, h)
+	q.removeHeir(ctx, h)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if h.locks {
@@ -172,9 +187,16 @@ func (h *handle) close() {
 	}
 }
 
-// closeAll ends a session whose requests have all returned.
+// closeAll closes the files and the graph of a session that has stopped serving, once nothing is working with them.
 func (s *session) closeAll() {
+	s.working.Wait()
 	for fd, h := range s.handles {
 		s.closeHandle(fd, h)
 	}
+	for _, f := range s.inherited {
+		if f.holder != nil {
+			s.closeHandle(inheritedFD, f.holder)
+		}
+	}
+	s.graph.Close()
 }

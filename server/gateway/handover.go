@@ -94,30 +94,22 @@ func (g *gate) wayBack(local net.Addr) []string {
 	return []string{netip.AddrPortFrom(at.Addr().Next(), at.Port()).String()}
 }
 
-// report answers mgmt.AskHandover.
-func (g *gate) report(_ context.Context, q *mgmt.NameReq) (*mgmt.GatewayClients, error) {
-	if q.Name != "" {
-		g.set(mgmt.Handover(q.Name))
-	}
+func (g *gate) describe() *mgmt.GatewayClients {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r := &mgmt.GatewayClients{Stage: g.stage, Busy: g.busy}
 	for c, who := range g.clients {
-		select {
-		case <-c.attached:
-			c.session.mu.Lock()
-			who.Locks = len(c.session.locking) > 0
-			c.session.mu.Unlock()
-		default:
+		if c.isAttached() {
+			who.Locks, who.Moved = c.session.hasLocks()
 		}
 		r.Clients = append(r.Clients, who)
 	}
-	return r, nil
+	return r
 }
 
-// attachLater completes a handshake during a handover. The reply makes the client switch graphs, which blocks it on a
-// lookup of the root until the session can begin.
-func (c *conn) attachLater(ctx context.Context, reply gluster.Record, attach func() error) {
+// attachLater completes a handshake during a handover or a takeover. The reply makes the client switch graphs, which
+// blocks it on a lookup of the root until the session can begin.
+func (c *conn) attachLater(ctx context.Context, volume string, reply gluster.Record, attach func() error) {
 	if !c.gate.await(ctx, func(stage mgmt.Handover) bool { return stage == mgmt.Draining || stage.RunsBricks() }) {
 		return
 	}
@@ -125,7 +117,7 @@ func (c *conn) attachLater(ctx context.Context, reply gluster.Record, attach fun
 	if c.gate.enter(ctx) {
 		defer c.gate.leave()
 		if err := attach(); err != nil {
-			c.end(fmt.Errorf("cannot carry the client over: %w", err))
+			c.end(fmt.Errorf("cannot carry the client over to volume %s: %w", volume, err))
 		}
 	}
 }
@@ -153,10 +145,13 @@ func (c *conn) endWhenRedirected(ctx context.Context) {
 }
 
 // dismissal is the result of an operation that will never be performed here. Many programs repeat a call after EINTR,
-// and GlusterFS then gets it. A close cannot be repeated, and has nothing left to do.
+// and the client's next graph then gets it.
 func dismissal(op *gluster.Fop) syscall.Errno {
-	if op.Procedure == gluster.Flush {
+	switch op.Procedure {
+	case gluster.Flush: // a close cannot be repeated, and has nothing left to do
 		return 0
+	case gluster.Lk: // without a signal, Linux would pass EINTR on as its internal error 512
+		return syscall.ENOLCK
 	}
 	return syscall.EINTR
 }

@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"path"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 )
@@ -55,34 +54,22 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 	if err != nil {
 		return err
 	}
-	name := strings.TrimSuffix(strings.TrimPrefix(id, "/"), ".tcp")
+	name := volumeOf(id)
 	if _, _, err := c.admit(c.nc.RemoteAddr(), name); err != nil {
 		c.visit.Log(c.log, slog.LevelWarn, "refused a client", "volume", name, "reason", err)
 		c.send(call.Volfile("", syscall.ENOENT))
 		return nil
 	}
 	c.welcome()
-	c.redirect.Do(func() { c.tasks.Go(func() { c.endWhenRedirected(ctx) }) })
-	c.send(call.Volfile(clientVolfile(name, c.nc.LocalAddr()), 0, c.gate.wayBack(c.nc.LocalAddr())...))
-	return nil
-}
-
-// clientVolfile points a client to the address at which it has reached us, which may be a floating one.
-//
-// It has no write-behind, which silently drops acknowledged writes when the client moves on from a dead gateway, and no
-// quiesce, which ignores O_APPEND.
-func clientVolfile(name string, at net.Addr) string {
-	host, port, _ := net.SplitHostPort(at.String())
-	family := "inet"
-	if strings.Contains(host, ":") {
-		family = "inet6"
+	r, _ := c.route(id)
+	if c.sentTo.Swap(&r.host) != nil {
+		c.send(call.Volfile(r.volfile(), 0))
+		return nil
 	}
-	g := &volfile.Graph{}
-	g.Add(&volfile.Node{Name: name + "-gateway", Type: "protocol/client", Options: []volfile.Option{
-		{Key: "remote-host", Value: host}, {Key: "remote-port", Value: port}, {Key: "remote-subvolume", Value: name},
-		{Key: "transport-type", Value: "socket"}, {Key: "transport.address-family", Value: family},
-		{Key: "strict-locks", Value: "on"}}})
-	return g.String()
+	c.send(call.Volfile(r.volfile(), 0, c.backups()...))
+	c.tasks.Go(func() { c.steer(ctx, id) })
+	c.tasks.Go(func() { c.endWhenRedirected(ctx) })
+	return nil
 }
 
 func (c *conn) getVolume(ctx context.Context, call *gluster.Call) error {
@@ -90,16 +77,16 @@ func (c *conn) getVolume(ctx context.Context, call *gluster.Call) error {
 	if err != nil {
 		return err
 	}
-	var v *volume
+	var graph Graph
 	if _, _, err = c.admit(c.nc.RemoteAddr(), asked["volname"]); err == nil {
-		v, err = c.use(ctx, asked["volname"])
+		graph, err = c.connect(ctx, asked["volname"], mgmt.SessionID{}, recovery.Options{})
 	}
 	if err != nil {
 		c.send(call.VolumeInfo("", syscall.ENOENT))
 		return nil
 	}
-	defer c.release(v)
-	c.send(call.VolumeInfo(v.graph.VolumeID(), 0))
+	defer graph.Close()
+	c.send(call.VolumeInfo(graph.VolumeID(), 0))
 	return nil
 }
 
@@ -122,10 +109,13 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 	if _, _, err = c.admitTo(asked); err == nil {
 		c.welcome()
 		c.attached = make(chan struct{})
-		attach := func() error { return c.attach(ctx, asked) }
-		if c.gate.arrive(c, mgmt.GlusterClient{ID: asked["process-uuid"], Volume: name}) {
+		c.tasks.Go(func() { c.showLife(ctx) })
+		adopted := c.gate.arrive(c, mgmt.GlusterClient{ID: asked["process-uuid"], Volume: name,
+			Local: addrOf(c.nc.RemoteAddr()).Addr().IsLoopback()})
+		attach := func() error { return c.attach(ctx, asked, adopted) }
+		if adopted || gluster.ParseClient(asked["process-uuid"]).Graph > 0 {
 			record := call.Attached(reply, 0)
-			c.tasks.Go(func() { c.attachLater(ctx, record, attach) })
+			c.tasks.Go(func() { c.attachLater(ctx, name, record, attach) })
 			return nil
 		}
 		err = attach()
@@ -138,7 +128,9 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
 		return fmt.Errorf("volume %.64s: %w", name, err)
 	}
-	reply["volume-id"] = c.session.volume.contentsID()
+	if c.session.graph != nil {
+		reply["volume-id"] = contentsID(c.session.graph)
+	}
 	c.send(call.Attached(reply, 0))
 	return nil
 }
@@ -153,30 +145,24 @@ func (c *conn) admitTo(asked gluster.Settings) (permit.Rights, <-chan struct{}, 
 }
 
 // attach begins the session that a handshake asks for, and keeps its rights up to date.
-func (c *conn) attach(ctx context.Context, asked gluster.Settings) error {
-	name, dir := asked["remote-subvolume"], path.Join("/", asked["subdir-mount"])
+func (c *conn) attach(ctx context.Context, asked gluster.Settings, adopted bool) error {
+	name := asked["remote-subvolume"]
 	rights, changed, err := c.admitTo(asked)
 	if err != nil {
 		return err
 	}
-	v, err := c.use(ctx, name)
-	if err != nil {
+	c.session = c.newSession(asked)
+	if err := c.session.begin(ctx, c.connect, asked, rights, adopted); err != nil {
 		return err
 	}
-	if known := asked["volume-id"]; known != "" && known != v.contentsID() {
-		c.release(v)
-		return errors.New("it was restored to a snapshot or created anew since this client mounted it; stop the " +
-			"client's programs, and mount it again")
-	}
-	if c.session, err = newSession(ctx, v, c.account, rights, dir); err != nil {
-		c.release(v)
-		return err
-	}
-	if c.session.fuse = strings.HasPrefix(asked["process-name"], "fuse"); !c.session.fuse {
+	close(c.attached)
+	if c.session.graph == nil { // it is superseded
+		return nil
+	} else if !c.session.fuse {
 		c.tasks.Go(func() { c.expireCaches(ctx) })
 	}
 	c.visit.Log(c.log, slog.LevelInfo, "a client has connected", "volume", name, "program", asked["process-name"])
-	close(c.attached)
+	c.tasks.Go(func() { c.session.tidy(ctx) })
 	c.tasks.Go(func() {
 		for {
 			select {

@@ -68,13 +68,8 @@ func (q *request) access(ctx context.Context) error {
 	return q.view.Access(ctx, &q.header, q.GFID, uint16(q.Flags&7))
 }
 
-const (
-	// lockInfo is how a client asks for its locks to be moved to a new graph. They belong to the old connection, so we
-	// refuse, and the client gives the file up rather than use it without them.
-	lockInfo = "trusted.glusterfs.lockinfo"
-	// The limits of Linux for an xattr.
-	maxXattrName, maxXattrValue = 255, 64 << 10
-)
+// The limits of Linux for an xattr.
+const maxXattrName, maxXattrValue = 255, 64 << 10
 
 func (q *request) getxattr(ctx context.Context) error {
 	if q.Flags == 0 {
@@ -82,7 +77,7 @@ func (q *request) getxattr(ctx context.Context) error {
 	}
 	_, blocked, interrupts := strings.Cut(q.Name, "lk.tposix.kblocked.")
 	switch {
-	case q.Name == lockInfo:
+	case q.Name == lockInfo: // nobody has taken the locks over, so the client must give the file up
 		return syscall.ENOLCK
 	case interrupts && fop.IsVirtual(q.Name):
 		return q.interrupt(blocked)
@@ -122,7 +117,7 @@ func (q *request) setxattr(ctx context.Context) error {
 	x := q.Xattrs[0]
 	switch stored := gluster.StoredACL(x.Name); {
 	case x.Name == lockInfo:
-		return syscall.ENOLCK
+		return q.claimLocks(x.Value)
 	case len(x.Name) > maxXattrName || len(x.Value) > maxXattrValue:
 		return syscall.ERANGE
 	case stored != "":

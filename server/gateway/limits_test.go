@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -30,6 +31,10 @@ type memGraph struct{ xlator.Xlator }
 func (memGraph) VolumeID() string { return "id" }
 func (memGraph) Timeline() uint64 { return 0 }
 func (memGraph) Squashes() bool   { return false }
+
+func (memGraph) AwaitBricks(context.Context) {}
+func (memGraph) PowerFailed() bool           { return false }
+func (memGraph) EndTenure()                  {}
 
 func (g memGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	r, err := g.Xlator.Open(ctx, q)
@@ -65,11 +70,11 @@ func withGateway(t *testing.T, test func(*rig)) {
 			t.Fatal(err)
 		}
 		r.volume.Xlator = top
-		r.Gateway = New(func(_ context.Context, _ string, opts recovery.Options) (Graph, error) {
+		r.Gateway = New(func(_ context.Context, _ string, _ mgmt.SessionID, opts recovery.Options) (Graph, error) {
 			return memGraph{recovery.NewTranslator(&r.volume, opts)}, nil
 		}, slog.New(slog.DiscardHandler))
 		rules, _ := admission.Parse(&volfile.Node{})
-		r.Export(Exports{"v": rules})
+		r.Export(Exports{"v": {Rules: rules}})
 		test(r)
 	})
 }

@@ -3,8 +3,9 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
-	"hash/maphash"
 	"math"
 	"slices"
 	"syscall"
@@ -16,7 +17,13 @@ import (
 // GlusterFS sends flock(2) as a POSIX lock on the whole file, whereas gofs keeps the two kinds apart as Linux does. We
 // cannot tell which one a client means, so a lock on the whole file takes both, and any unlock releases the flock.
 
-func (q *request) owner() fop.LkOwner { return fop.LkOwner(maphash.String(q.seed, q.user.Owner)) }
+// owner is the same in all sessions of a client.
+func (q *request) owner() fop.LkOwner {
+	sum := sha256.Sum256([]byte(q.user.Owner))
+	return fop.LkOwner(binary.BigEndian.Uint64(sum[:]))
+}
+
+func isWhole(lk *fop.LkReq) bool { return lk.Start == 0 && lk.End == math.MaxInt64 }
 
 func (q *request) lock(ctx context.Context, h *handle) (err error) {
 	lk, err := q.Lock.Request()
@@ -28,15 +35,28 @@ func (q *request) lock(ctx context.Context, h *handle) (err error) {
 		return syscall.ENOLCK
 	}
 	q.mu.Lock()
-	if !h.locks {
-		h.locks = true
-		q.locking[h.gfid]++
-	}
+	q.useForLocks(h)
 	q.mu.Unlock()
+	if lk.Cmd != fop.LkGet && lk.Type != fop.LkUnlock {
+		done, err := q.listFirst(ctx, h.gfid)
+		if err != nil {
+			return err
+		}
+		defer done()
+	}
 	if lk.Cmd == fop.LkWait && lk.Type != fop.LkUnlock {
 		return q.await(ctx, h, lk)
 	}
-	return q.lockBoth(ctx, h, lk)
+	q.out.Lock, err = q.lockBoth(ctx, h, q.FD, lk)
+	return err
+}
+
+// useForLocks counts a handle in session.locking. mu is held.
+func (s *session) useForLocks(h *handle) {
+	if !h.locks {
+		h.locks = true
+		s.locking[h.gfid]++
+	}
 }
 
 // addsLock reports whether lk can leave the client with more locks. An unlock in the middle of a lock does.
@@ -54,21 +74,21 @@ func (s *session) countLocks(g fop.GFID, change func()) {
 	s.account.Locks.Add(len(s.held.On(g)) - before)
 }
 
-func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error {
+// lockBoth performs a request through the handle with the descriptor fd, and returns the reply for the client.
+func (s *session) lockBoth(ctx context.Context, h *handle, fd int64, lk *fop.LkReq) (fop.LkReply, error) {
 	r, err := h.file.Lk(ctx, lk)
 	reportsLoss := lk.Type == fop.LkUnlock && fop.Errno(err) == syscall.EIO // the lock has gone all the same
 	if err != nil && lk.Cmd == fop.LkGet || !lk.IsInEffect(err) && !reportsLoss {
-		return err
+		return fop.LkReply{}, err
 	} else if lk.Cmd == fop.LkGet {
-		q.out.Lock = *r
-		return nil
+		return *r, nil
 	}
-	record := func(lk *fop.LkReq) { q.countLocks(h.gfid, func() { q.held.Record(h.gfid, uint64(q.FD), lk) }) }
+	record := func(lk *fop.LkReq) { s.countLocks(h.gfid, func() { s.held.Record(h.gfid, uint64(fd), lk) }) }
 	record(lk)
 	// The client records what the reply says, in order to know which descriptors have locks.
-	q.out.Lock = fop.LkReply{Type: lk.Type, PID: lk.PID, Start: lk.Start, End: lk.End}
-	if lk.Type != fop.LkUnlock && (lk.Start != 0 || lk.End != math.MaxInt64) {
-		return nil
+	reply := fop.LkReply{Type: lk.Type, PID: lk.PID, Start: lk.Start, End: lk.End}
+	if lk.Type != fop.LkUnlock && !isWhole(lk) {
+		return reply, nil
 	}
 	flock := *lk
 	flock.Flock, flock.Start, flock.End = true, 0, math.MaxInt64
@@ -79,7 +99,7 @@ func (q *request) lockBoth(ctx context.Context, h *handle, lk *fop.LkReq) error 
 			record(&undo)
 		}
 	}
-	return cmp.Or(err, flockErr)
+	return reply, cmp.Or(err, flockErr)
 }
 
 // underLocks returns the context for a truncation, which does not go through the open file.
@@ -100,8 +120,9 @@ func (q *request) unlockAll(ctx context.Context, h *handle) error {
 	if !locking {
 		return nil
 	}
-	return q.lockBoth(ctx, h,
+	_, err := q.lockBoth(ctx, h, q.FD,
 		&fop.LkReq{Req: q.header, Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: q.owner(), End: math.MaxInt64})
+	return err
 }
 
 // A waiter is a request that is waiting for a lock.
@@ -116,6 +137,7 @@ type waiter struct {
 func (q *request) await(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(q.serving, cancel)()
 	w := &waiter{fd: q.FD, span: fmt.Sprintf("%d,%d-%d", q.Lock.Whence, q.Lock.Start, q.Lock.Len), cancel: cancel,
 		done: make(chan struct{}), err: syscall.ENOLCK}
 	defer close(w.done)
@@ -127,7 +149,10 @@ func (q *request) await(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	q.waiting[w] = struct{}{}
 	q.mu.Unlock()
 	q.stepAside() // or the waiters could keep out the unlock that they are waiting for
-	w.err = q.lockBoth(ctx, h, lk)
+	q.out.Lock, w.err = q.lockBoth(ctx, h, q.FD, lk)
+	if w.err != nil && q.serving.Err() != nil {
+		w.err = dismissal(q.Fop)
+	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.waiting, w)

@@ -62,7 +62,7 @@ func (s *session) parentOf(ctx context.Context, dir fop.GFID) (fop.GFID, error) 
 	if dir == s.root {
 		return dir, nil
 	}
-	links, err := xlator.AskLinks(ctx, s.volume.graph, asGateway().Caller, dir)
+	links, err := xlator.AskLinks(ctx, s.graph, asGateway().Caller, dir)
 	if len(links) == 0 {
 		return fop.GFID{}, cmp.Or[error](err, syscall.ESTALE)
 	}

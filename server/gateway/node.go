@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
@@ -43,11 +45,13 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 		return err
 	}
 	var configured atomic.Bool
+	pool := daemon(s.Daemon)
 	routes := mgmt.Routes{}
 	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
 		return &mgmt.BrickStatus{Path: brickproc.GatewayPath, PID: os.Getpid(), Serving: configured.Load()}, nil
 	})
-	mgmt.AskHandover.Handle(routes, g.gate.report)
+	mgmt.AskHandover.Handle(routes, g.report)
+	mgmt.AskYield.Handle(routes, g.yield)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -55,14 +59,26 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	var outdated error
 	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, routes, g.log) })
 	wg.Go(func() { g.Serve(ctx, local.HandedOver{Listener: clients}) })
+	follow := sync.OnceFunc(func() { // no client is served until the first answer, since its locks may be listed
+		for g.askDirections(ctx, pool) != nil && sleep.For(ctx, directionsPause) == nil {
+		}
+		wg.Go(func() {
+			for sleep.For(ctx, directionsPause) == nil {
+				g.askDirections(ctx, pool) // a daemon that has stopped leaves its last directions in force
+			}
+		})
+	})
 	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) (again bool) {
-		exports, stage, err := parseExports(text)
+		exports, stage, level, err := parseExports(text)
 		if errors.As(err, new(*feature.Error)) {
 			outdated = err
 			cancel()
 			return false
 		} else if err != nil {
 			g.log.Error("the list of exported volumes cannot be read", "error", err)
+		}
+		if level >= feature.Takeover {
+			follow()
 		}
 		g.gate.set(stage)
 		g.Export(exports)
@@ -72,22 +88,66 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	return outdated
 }
 
+// report answers mgmt.AskHandover.
+func (g *Gateway) report(_ context.Context, q *mgmt.NameReq) (*mgmt.GatewayClients, error) {
+	const arrivalTime = time.Second // from a volfile to the handshake of its graph
+	if q.Name != "" {
+		g.gate.set(mgmt.Handover(q.Name))
+	}
+	g.mu.Lock()
+	expecting := g.leavingSince.IsZero() || time.Since(g.leavingSince) < arrivalTime
+	g.mu.Unlock()
+	r := g.gate.describe()
+	r.Expecting = expecting
+	return r, nil
+}
+
+// directionsPause is the time between a gateway's questions to its daemon.
+const directionsPause = 500 * time.Millisecond
+
+// A daemon is the Pool behind the socket with this path.
+type daemon string
+
+func (d daemon) TakeOver(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
+	return mgmt.GatewayTakeOver.CallAt(ctx, string(d), q)
+}
+
+// ListLocks waits for a daemon that is being restarted, and for a majority.
+func (d daemon) ListLocks(ctx context.Context, l *mgmt.LockList) error {
+	return keepTrying(ctx, func() error {
+		_, err := mgmt.GatewayListLocks.CallAt(ctx, string(d), l)
+		return err
+	})
+}
+
+func (g *Gateway) askDirections(ctx context.Context, pool daemon) error {
+	d, err := mgmt.GatewayDirections.CallAt(ctx, string(pool), &mgmt.None{})
+	if err == nil {
+		g.Direct(pool, d)
+	}
+	return err
+}
+
 // parseExports reads the text of volgen.GatewayGraph.
-func parseExports(text string) (Exports, mgmt.Handover, error) {
+func parseExports(text string) (Exports, mgmt.Handover, feature.Level, error) {
 	graph, err := volfile.Parse(text)
 	if err != nil {
-		return nil, "", err
+		return nil, "", 0, err
 	}
-	level, _ := graph.Top().Get(feature.Option)
-	if _, err := feature.Parse("the pool", level); err != nil {
-		return nil, "", err
+	option, _ := graph.Top().Get(feature.Option)
+	level, err := feature.Parse("the pool", option)
+	if err != nil {
+		return nil, "", 0, err
 	}
 	exports := Exports{}
 	for _, n := range graph.Nodes[:len(graph.Nodes)-1] {
-		if exports[n.Name], err = admission.Parse(n); err != nil {
-			return nil, "", err
+		var e Export
+		if e.Rules, err = admission.Parse(n); err != nil {
+			return nil, "", 0, err
 		}
+		e.LocalGateways, _ = n.Get(volgen.LocalGateways)
+		exports[n.Name] = e
 	}
 	stage, _ := graph.Top().Get("handover")
-	return exports, mgmt.Handover(stage), nil
+	return exports, mgmt.Handover(stage), level, nil
 }

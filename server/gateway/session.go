@@ -2,29 +2,63 @@ package gateway
 
 import (
 	"context"
+	"crypto/sha256"
+	"errors"
 	"fmt"
-	"hash/maphash"
+	"log/slog"
+	"path"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/machines"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 )
 
-// A session is one client's use of a volume, for the life of a connection.
+const (
+	// outageTimeout is how long a request waits for a quorum.
+	outageTimeout = 30 * time.Second
+	// stragglerTime is how long a session waits for the bricks beyond a quorum, which would miss its locks and changes.
+	stragglerTime = 500 * time.Millisecond
+	// tidyPause is the time between calls of tidy.
+	tidyPause = 5 * time.Second
+)
+
+// A session is one client's use of a volume through one connection.
+//
+//	beginning → serving → retired, when a later session takes over
+//	    │          └────→ ended, with its connection
+//	    └───────────────→ retired or ended, if the client has a later session or the volume cannot be used
 type session struct {
-	volume  *volume
-	view    *permit.View
+	volume  string
+	log     *slog.Logger
 	account *machines.Account
-	root    fop.GFID     // the mounted directory, which the client knows as fop.RootGFID
-	fuse    bool         // the client is a mount, not a program with libgfapi
-	seed    maphash.Seed // keeps this client's lock owners apart from those of others
+	fuse    bool           // the client is a mount, not a program with libgfapi
+	pool    Pool           // nil if no other session can take over
+	id      mgmt.SessionID // zero without a pool
+	listed  bool           // the client relies on list
+	list    lockList
+
+	begun   chan struct{} // is closed once the fields below are set, or never will be
+	graph   Graph
+	view    *permit.View
+	root    fop.GFID // the mounted directory, which the client knows as fop.RootGFID
 	newGFID func() fop.GFID
+
+	ending  sync.Mutex      // held while the session is retired or ended
+	serving context.Context // ends when that begins, and with it all waits for locks
+	cancel  func()
+	working sync.WaitGroup // what uses the graph; is added to under mu, while serving lasts
+	busy    atomic.Int64   // requests in progress
+	traffic atomic.Int64   // rises when a request begins or ends
 
 	mu      sync.Mutex // guards the fields below
 	handles map[int64]*handle
@@ -32,23 +66,195 @@ type session struct {
 	locking map[fop.GFID]int // how many open handles of a file have been used for locks
 	waiting map[*waiter]struct{}
 	held    fop.LockTable // by descriptor; it is what account.Locks counts
+	inheritance
+	retiree *retiree // is set once the session is retired
 }
 
-func newSession(ctx context.Context, v *volume, account *machines.Account, rights permit.Rights,
-	dir string) (*session, error) {
-	s := &session{volume: v, account: account, view: permit.OverGraph(v.graph, rights), root: fop.RootGFID,
-		seed: maphash.MakeSeed(), handles: map[int64]*handle{}, locking: map[fop.GFID]int{},
-		waiting: map[*waiter]struct{}{}, newGFID: recovery.NewGFIDSource()}
+// newSession returns the session that a handshake asks for. It has to be begun, and ended.
+func (c *conn) newSession(asked gluster.Settings) *session {
+	s := &session{volume: asked["remote-subvolume"], log: c.log, account: c.account, begun: make(chan struct{}),
+		fuse: strings.HasPrefix(asked["process-name"], "fuse"), listed: asked["strict-locks"] == "off",
+		root: fop.RootGFID, newGFID: recovery.NewGFIDSource(), handles: map[int64]*handle{},
+		locking: map[fop.GFID]int{}, waiting: map[*waiter]struct{}{}, inheritance: inheritance{
+			inherited: map[fop.GFID]*inheritedFile{}, lost: map[fop.GFID]struct{}{}, unopened: map[fop.GFID]bool{}}}
+	s.serving, s.cancel = context.WithCancel(context.Background())
+	client := gluster.ParseClient(asked["process-uuid"])
+	if s.settled = client.Graph == 0 && client.Reconnects == 0; s.settled {
+		s.usedSince = time.Now()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pool != nil && client.Host != "" {
+		s.pool, s.id = c.pool, sessionID(s.volume, client)
+		s.list = lockList{pool: s.pool, asking: map[fop.GFID]int{}, recent: map[fop.GFID]bool{},
+			last: mgmt.LockList{SessionID: s.id, Machine: machines.Name("", c.nc.RemoteAddr())}}
+		c.sessions[s.id.Client] = append(c.sessions[s.id.Client], s)
+	}
+	return s
+}
+
+// begin takes over from the client's earlier sessions, and connects to the volume. adopted says that it comes from
+// GlusterFS's bricks instead.
+func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Settings, rights permit.Rights,
+	adopted bool) (err error) {
+	defer close(s.begun)
+	defer func() {
+		if err != nil {
+			s.stopServing()
+		}
+	}()
+	before := &mgmt.Predecessor{}
+	if s.pool != nil && !s.settled {
+		if before, err = s.findPredecessor(ctx); err != nil {
+			return err
+		}
+		s.list.inDoubt = !before.Confirmed || !before.List.IsEmpty()
+	}
+	if before.Superseded {
+		s.stopServing()
+		s.retire(!before.List.IsEmpty())
+		return nil
+	}
+	if s.graph, err = s.connect(ctx, connect, before.Yielded != nil); err != nil {
+		return err
+	}
+	s.view = permit.OverGraph(s.graph, rights)
+	if known := asked["volume-id"]; known != "" && known != contentsID(s.graph) {
+		err = errors.New("it was restored to a snapshot or created anew since this client mounted it; stop the " +
+			"client's programs, and mount it again")
+	} else {
+		err = s.findRoot(ctx, path.Join("/", asked["subdir-mount"]))
+	}
+	if err != nil {
+		s.graph.Close()
+	} else if !s.settled {
+		s.inherit(ctx, before)
+		s.unsynced = s.unsynced && !adopted
+	}
+	return err
+}
+
+// connect returns a graph for the session. It is patient if the client has something to lose.
+func (s *session) connect(ctx context.Context, connect Connect, patient bool) (graph Graph, err error) {
+	attempt := func() (err error) {
+		graph, err = connect(ctx, s.volume, s.id, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout})
+		return err
+	}
+	if err = attempt(); err != nil && patient {
+		err = keepTrying(ctx, attempt)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stragglerTime)
+	defer cancel()
+	graph.AwaitBricks(ctx)
+	return graph, nil
+}
+
+// contentsID returns the volume-id of the handshake. A client remembers the first one that it hears, names it whenever
+// it reconnects, and accepts no other. It is the volume's UUID, which adopted clients know, until a snapshot is
+// restored. Otherwise their programs would write into the restored files as if nothing had happened.
+func contentsID(g Graph) string {
+	if g.Timeline() == 0 {
+		return g.VolumeID()
+	}
+	sum := sha256.Sum256(fmt.Append(nil, g.VolumeID(), g.Timeline()))
+	return fop.GFID(sum[:16]).String()
+}
+
+func (s *session) findRoot(ctx context.Context, dir string) error {
 	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
 		r, err := s.view.Lookup(ctx, &fop.LookupReq{Req: asGateway(), Parent: s.root, Name: name})
 		if fop.IsGone(err) || err == nil && !r.Iatt.IsDir() {
-			return nil, finalRefusal{fmt.Errorf("there is no directory %s", dir)}
+			return finalRefusal{fmt.Errorf("there is no directory %s", dir)}
 		} else if err != nil {
-			return nil, err
+			return err
 		}
 		s.root = r.Iatt.GFID
 	}
-	return s, nil
+	return nil
+}
+
+// asGateway is the header of a request that is in no user's name.
+func asGateway() fop.Req { return fop.Req{Caller: &fop.Caller{}} }
+
+// enter reports whether the session is serving, in which case working.Done must follow.
+func (s *session) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.serving.Err() != nil {
+		return false
+	}
+	s.working.Add(1)
+	return true
+}
+
+func (s *session) stopServing() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cancel()
+}
+
+// retired waits for a session that has stopped serving to retire. It returns nil if it has ended instead.
+func (s *session) retired() *retiree {
+	s.ending.Lock()
+	defer s.ending.Unlock()
+	return s.retiree
+}
+
+// tidy lets go of what the client no longer needs, until ctx ends or the session stops serving.
+func (s *session) tidy(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.serving, cancel)()
+	for s.enter() {
+		if s.settle(); s.pool != nil {
+			if err := s.list.trim(ctx, s.lockedFiles); err != nil {
+				s.log.Debug("cannot update a client's list of locked files", "reason", err)
+			}
+		}
+		if s.working.Done(); sleep.For(ctx, tidyPause) != nil {
+			return
+		}
+	}
+}
+
+// hasLocks reports whether the client may have locks that depend on this session.
+func (s *session) hasLocks() (locks, moved bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.retiree != nil {
+		return s.retiree.isNeeded(), true
+	}
+	return len(s.locking) > 0 || len(s.held.Inodes()) > 0, false
+}
+
+// endSession ends a session whose connection has ended, unless the client returns for its locks. ctx is the gateway's.
+func (g *Gateway) endSession(ctx context.Context, s *session) {
+	if s.pool != nil && len(s.held.Inodes()) > 0 {
+		select {
+		case <-ctx.Done():
+		case <-s.serving.Done():
+		case <-time.After(lingerTime):
+		}
+	}
+	s.ending.Lock()
+	wasServing := s.serving.Err() == nil
+	s.stopServing()
+	s.ending.Unlock()
+	if wasServing {
+		locked := s.lockedFiles()
+		if s.closeAll(); s.pool != nil {
+			_ = s.list.close(ctx, func() []fop.GFID { return locked }) // otherwise it keeps a longer list
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	left := slices.DeleteFunc(g.sessions[s.id.Client], func(o *session) bool { return o == s })
+	if g.sessions[s.id.Client] = left; len(left) == 0 {
+		delete(g.sessions, s.id.Client)
+	}
 }
 
 // A request is a file operation in progress. Its handler fills out.
@@ -73,10 +279,11 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 	if h := q.handles[q.FD]; h != nil && q.GFID.IsZero() { // libgfapi, if two threads have created the file at once
 		q.GFID = h.gfid
 	}
+	q.noteUse()
 	q.mu.Unlock()
 	// Without a PID, permit would take the request for one in no user's name.
 	q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups, PID: max(q.user.PID, 1),
-		Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes()}
+		Time: fop.TimeOf(time.Now()), Check: q.graph.Squashes()}
 	err := q.handler()(ctx)
 	if err != nil {
 		q.out = gluster.Result{}

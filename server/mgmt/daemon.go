@@ -10,6 +10,7 @@
 //   - events: the history of the pool, and its webhooks.
 //   - devices: the devices of this node.
 //   - addresses: floating addresses.
+//   - gateways: the moves of GlusterFS's clients between nodes.
 //   - hooks: the administrator's scripts before and after commands.
 //   - health: the facts for gofs doctor, the metrics and the web page.
 //   - volfiles: the configuration as volfiles.
@@ -46,6 +47,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/devices"
 	"github.com/gofs/gofs/server/mgmt/events"
+	"github.com/gofs/gofs/server/mgmt/gateways"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
@@ -112,6 +114,7 @@ type daemon struct {
 	restarts    chan struct{} // holds a token after mgmt.MemberRestart
 	hooks       *hooks.Runner
 	addresses   *addresses.Addresses
+	gateways    *gateways.Gateways
 	trail       *audit.Trail
 	ballast     *ballast.Ballast
 
@@ -185,6 +188,7 @@ func Run(ctx context.Context, cfg Config) error {
 		Port: cfg.Port, RunDir: cfg.RunDir, LogDir: cfg.LogDir, Log: cfg.Log, Audit: d.trail.Add})
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
+	d.gateways = gateways.New(d.pool, d.bricks, d.routes, cfg.Log)
 	d.history = events.New(d.pool, d.routes, cfg.Log)
 	d.activity = activity.New(activity.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
 		Dir: filepath.Join(cfg.WorkDir, "activity"), Log: cfg.Log})
@@ -245,6 +249,7 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 	}
 	select {
 	case <-wanted.Done():
+		d.gateways.Leave(ctx) // first, since clients may be getting their directions at a floating address
 		if d.addresses.Leave(); d.cfg.StopBricks {
 			d.cfg.Log.Info("stopping the daemon and its bricks")
 			d.bricks.StopAll(ctx)

@@ -70,6 +70,7 @@ func (d *daemon) setMaintenance(ctx context.Context, q *mgmt.MaintenanceReq) (*m
 	c.On = true
 	if err = d.commitMaintenance(ctx, c); err == nil {
 		d.addresses.AwaitMoved(ctx, node)
+		r.Obstacles = append(r.Obstacles, d.gateways.AwaitMoved(ctx, node)...)
 	}
 	return r, err
 }

@@ -169,6 +169,8 @@ var acting = []spec{
 
 	{GlusterClients, daemon, "", boolean, 0, 0, none, onBoth,
 		"Serve unchanged GlusterFS clients whose addresses are in auth.allow, without encryption."},
+	{LocalGateways, daemon, "", addresses, 0, 0, none, onBoth,
+		"Machines that run 'gofs gateway' for this volume on 127.0.0.1. Their libgfapi programs are sent there."},
 	{NFSDisable, daemon, "disable", boolean, 0, 0, none, onBoth,
 		"With off, every server exports the volume with NFS version 3 to the addresses in auth.allow."},
 	{NFSAnyPort, daemon, "ports-insecure", boolean, 0, 0, none, onBoth,

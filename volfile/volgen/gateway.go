@@ -1,6 +1,8 @@
 package volgen
 
 import (
+	"fmt"
+
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 )
@@ -10,6 +12,8 @@ const (
 	GatewayID = "gofs/gateway"
 	// GlusterClients is the option that exports a volume through the gateways.
 	GlusterClients = "server.gluster-clients"
+	// LocalGateways is the option that lists the client machines which run a gateway of their own.
+	LocalGateways = "server.local-gateways"
 )
 
 // GatewayGraph lists the volumes that gateways export: below the top is the Access of each, under its name. The
@@ -19,6 +23,9 @@ func GatewayGraph(volumes []*Volume, handover string, level feature.Level) *volf
 	for _, v := range volumes {
 		n := Access(v)
 		n.Name = v.Name
+		if list := v.Options[LocalGateways]; list != "" {
+			n.Set(LocalGateways, list)
+		}
 		top.Subvolumes = append(top.Subvolumes, g.Add(n).Name)
 	}
 	if handover != "" {
@@ -29,4 +36,13 @@ func GatewayGraph(volumes []*Volume, handover string, level feature.Level) *volf
 	}
 	g.Add(top)
 	return g
+}
+
+// checkGatewayLevel refuses a setting that gofs 0.9 would not understand.
+func checkGatewayLevel(v *Volume, key string) error {
+	if v.Level < feature.Takeover && key == LocalGateways {
+		return fmt.Errorf("option %s needs feature level %v, and the pool is at level %v; see 'gofs pool level'", key,
+			feature.Takeover, v.Level)
+	}
+	return nil
 }

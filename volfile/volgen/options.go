@@ -1,6 +1,7 @@
 package volgen
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -124,7 +125,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
 	}
-	if err := checkNFSLevel(v, full, value); err != nil {
+	if err := cmp.Or(checkNFSLevel(v, full, value), checkGatewayLevel(v, full)); err != nil {
 		return "", "", err
 	}
 	for i := range acting {

@@ -356,6 +356,7 @@ var table = []row{
 	{AutoBalance, "off", true},
 	{AutoBalanceDelay, "300", true},
 	{GlusterClients, "off", true},
+	{LocalGateways, "(null)", true},
 	{NFSAnyPort, "off", true},
 	{NFSAllow, "(null)", true},
 	{NFSReject, "(null)", true},

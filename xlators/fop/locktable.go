@@ -1,6 +1,7 @@
 package fop
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -104,4 +105,11 @@ func (t *LockTable) On(gfid GFID) []HeldLock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.inodes[gfid])
+}
+
+// Inodes returns those that have locks, in no order.
+func (t *LockTable) Inodes() []GFID {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.inodes))
 }

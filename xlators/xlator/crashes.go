@@ -3,6 +3,7 @@ package xlator
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Crashes is a table of the bricks' crash numbers (wire.HelloReply.Crash), by the names of their translators. All
@@ -14,6 +15,7 @@ type Crashes struct {
 
 	mu       sync.Mutex             // held while watchers are told, so that no other graph uses the brick before
 	watchers map[string][]*Watchers // guarded by mu; by brick, oldest first
+	met      atomic.Bool
 }
 
 // A CrashStore keeps crash numbers. Its methods do not block.
@@ -45,6 +47,9 @@ func (c *Crashes) Note(brick string, number uint64) {
 	if c.Store == nil {
 		c.Store = crashMap{}
 	}
+	if number != 0 {
+		c.met.Store(true)
+	}
 	was, known := c.Store.CrashNumber(brick)
 	crashed := known && number != 0 && number != was
 	if crashed {
@@ -57,6 +62,9 @@ func (c *Crashes) Note(brick string, number uint64) {
 		c.Store.SetCrashNumber(brick, number, crashed)
 	}
 }
+
+// Any reports whether a brick has been met that had started after a power failure, however long ago.
+func (c *Crashes) Any() bool { return c.met.Load() }
 
 // A crashMap is a CrashStore that ends with its process.
 type crashMap map[string]uint64

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/protocol/gluster"
 )
 
 const uuid = "3bc3bed0-d02d-4ad2-a877-13068e2904ac"
@@ -90,8 +92,8 @@ conn.1.bound_xl=/b.1
 func TestStatedump(t *testing.T) {
 	var got Activity
 	must(t, got.parse(strings.NewReader(dump)))
-	c := Client{"a-b", 2, 9, "c-1"}
-	want := Activity{Servers: []Server{{Clients: map[string][]Client{"/b.1": {c}}, FirstSlot: "/b.1"}},
+	c := gluster.Client{Process: "a-b", Graph: 2, PID: 9, Host: "c-1"}
+	want := Activity{Servers: []Server{{Clients: map[string][]gluster.Client{"/b.1": {c}}, FirstSlot: "/b.1"}},
 		Locks: []Lock{{"/file", c}}, Transactions: 3, Received: 70}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -125,34 +125,6 @@ func Connections(port string) (conns []*net.TCPConn) {
 	return conns
 }
 
-// A Client is one graph of a client process.
-type Client struct {
-	Process string // unique, and the same in all its graphs
-	Graph   int    // rises with each new volfile
-	PID     int
-	Host    string
-}
-
-var clientID = regexp.MustCompile(`^CTX_ID:(\S+)-GRAPH_ID:(\d+)-PID:(\d+)-HOST:([[:graph:]]*)-PC_NAME:`)
-
-// ParseClient reads the process-uuid of a handshake. Clients older than 4.0 have another form, and get no Host.
-func ParseClient(id string) Client {
-	m := clientID.FindStringSubmatch(id)
-	if m == nil {
-		return Client{Process: id}
-	}
-	graph, _ := strconv.Atoi(m[2])
-	pid, _ := strconv.Atoi(m[3])
-	return Client{m[1], graph, pid, m[4]}
-}
-
-func (c Client) String() string {
-	if c.Host == "" {
-		return strconv.Quote(c.Process)
-	}
-	return fmt.Sprintf("process %d on %s", c.PID, c.Host)
-}
-
 // Activity is what this node's brick processes are doing.
 type Activity struct {
 	Servers []Server
@@ -168,7 +140,7 @@ type Activity struct {
 
 // A Server is a process with one or more bricks.
 type Server struct {
-	Clients map[string][]Client // by the brick's path
+	Clients map[string][]gluster.Client // by the brick's path
 	// A statedump leaves out the client in the first slot of the process's table. FirstSlot is that client's brick, and
 	// Links, which has the connections of all clients, shows where it is.
 	FirstSlot string
@@ -210,7 +182,7 @@ func linksOf(pid int, sockets procfs.NetTCP) (accepted, opened []Link) {
 // A Lock is an application's lock on a file.
 type Lock struct {
 	Path   string
-	Holder Client
+	Holder gluster.Client
 }
 
 const (
@@ -282,7 +254,7 @@ func (a *Activity) add(ctx context.Context, pid int) error {
 
 // parse adds the statedump of one more Server.
 func (a *Activity) parse(dump io.Reader) error {
-	s := Server{Clients: map[string][]Client{}}
+	s := Server{Clients: map[string][]gluster.Client{}}
 	var path, id string
 	var complete bool
 	lines := bufio.NewScanner(dump)
@@ -298,14 +270,14 @@ func (a *Activity) parse(dump io.Reader) error {
 			a.Transactions += int(n)
 		case words[0] == "posixlk" && len(a.Locks) < maxLocks:
 			_, holder, _ := strings.Cut(value, "connection-id=")
-			a.Locks = append(a.Locks, Lock{path, ParseClient(holder)})
+			a.Locks = append(a.Locks, Lock{path, gluster.ParseClient(holder)})
 		case strings.HasPrefix(key, "conn.0.bound_xl.") && strings.HasSuffix(key, ".name"):
 			s.FirstSlot = strings.TrimSuffix(value, "/inode")
 		case len(words) != 3 || words[0] != "conn":
 		case words[2] == "id":
 			id = value
 		case words[2] == "bound_xl":
-			s.Clients[value] = append(s.Clients[value], ParseClient(id))
+			s.Clients[value] = append(s.Clients[value], gluster.ParseClient(id))
 		}
 	}
 	if lines.Err() == nil && !complete { // it leaves out what it cannot lock at once

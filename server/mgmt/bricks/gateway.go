@@ -2,9 +2,11 @@ package bricks
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
@@ -28,4 +30,26 @@ func (b *Bricks) AwaitGateway(ctx context.Context) error {
 // GatewayIsDown reports whether this node should have a gateway, and has none that serves.
 func (b *Bricks) GatewayIsDown(ctx context.Context) bool {
 	return len(volfiles.Exported(b.pool.State())) > 0 && !b.procs.State(ctx, gateway.Path).Online
+}
+
+// GatewayClients asks this node's gateway about its clients.
+func (b *Bricks) GatewayClients(ctx context.Context) (*mgmt.GatewayClients, error) {
+	return askProcess(ctx, b, gateway.Path, mgmt.AskHandover, &mgmt.NameReq{})
+}
+
+// YieldSession is mgmt.AskYield for this node's gateway.
+func (b *Bricks) YieldSession(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
+	return askProcess(ctx, b, gateway.Path, mgmt.AskYield, q)
+}
+
+// askProcess calls a method of the process that is supervised under this path.
+func askProcess[Q, R any](ctx context.Context, b *Bricks, path string, m mgmt.Method[Q, *R], q *Q) (r *R, err error) {
+	body, err := json.Marshal(q)
+	if err == nil {
+		body, err = b.procs.Ask(ctx, path, m.Name, body)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &r)
+	}
+	return r, err
 }

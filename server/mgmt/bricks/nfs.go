@@ -2,7 +2,6 @@ package bricks
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -38,16 +37,9 @@ func (b *Bricks) NFS(ctx context.Context) *mgmt.ProcessState {
 		NFS: status}
 }
 
-func askNFS[Q, R any](ctx context.Context, b *Bricks, m mgmt.Method[Q, *R], q *Q) (r *R, err error) {
+func askNFS[Q, R any](ctx context.Context, b *Bricks, m mgmt.Method[Q, *R], q *Q) (*R, error) {
 	if !b.wantsNFS() {
 		return nil, nil
 	}
-	body, err := json.Marshal(q)
-	if err == nil {
-		body, err = b.procs.Ask(ctx, nfsServer.Path, m.Name, body)
-	}
-	if err == nil {
-		err = json.Unmarshal(body, &r)
-	}
-	return r, err
+	return askProcess(ctx, b, nfsServer.Path, m, q)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // A Command is one change of the state: a log entry. Exactly one field but ID and Events is set.
@@ -71,6 +72,8 @@ type Command struct {
 	AddAddress    *Address       `json:"addAddress,omitempty"`
 	ChangeAddress *ChangeAddress `json:"changeAddress,omitempty"`
 	Monitor       *Monitor       `json:"monitor,omitempty"`
+
+	ListLocks *mgmt.LockList `json:"listLocks,omitempty"`
 }
 
 // RemoveNode takes a node out of the pool.
@@ -222,7 +225,7 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 	return s.applyToUpkeep(c)
 }
 
-// applyToUpkeep is Apply for the commands of repairs, maintenance, events and floating addresses.
+// applyToUpkeep is Apply for the commands of repairs, maintenance, events, floating addresses and gateways.
 func (s *State) applyToUpkeep(c *Command) (*State, error) {
 	switch {
 	case c.EndRebuild != nil:
@@ -243,6 +246,8 @@ func (s *State) applyToUpkeep(c *Command) (*State, error) {
 		return s.changeAddress(c.ChangeAddress)
 	case c.Monitor != nil:
 		return s.monitor(c.Monitor)
+	case c.ListLocks != nil:
+		return s.listLocks(c.ListLocks)
 	}
 	return nil, errors.New("the log entry was written by a newer version of gofs")
 }

@@ -1,0 +1,303 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A session holds the locks that it has taken over through open files of its own, since an idle client may not reopen
+// its files for days. The descriptors that the client then reopens are the file's heirs. Their I/O relies on the locks,
+// and closing the last of them releases those.
+//
+// A client does not say which of its old descriptors it is reopening, so the locks stay until all heirs are closed.
+// That would keep a flock from a program on the same mount that has been waiting for it. But in a switch, the client
+// presents lockinfo for the descriptors that it knows to have locks, and locks on the whole file end with the last of
+// these claimants. It cannot be trusted with other locks: it forgets all of a descriptor's when a part is unlocked.
+//
+// Invariant: a reopened descriptor either has all locks of the earlier session on its file, or its I/O fails
+// (TestReopenedFileHasItsLocksOrFails).
+
+const (
+	// lockInfo is the xattr that a client copies from its old graph to the new one, in order to move its locks.
+	lockInfo, lockInfoValue = "trusted.glusterfs.lockinfo", "gofs"
+	// inheritedFD stands for an inheritedFile in session.held.
+	inheritedFD = math.MaxInt64
+	// reopenTime is how long a client may take to reopen its files, once it has begun to use a session.
+	reopenTime = 5 * time.Second
+)
+
+// An inheritance is what a session has from the earlier ones. It is guarded by session.mu.
+type inheritance struct {
+	inherited map[fop.GFID]*inheritedFile
+	// lost has the files whose reopened descriptors fail, and anyLost says that all do.
+	lost    map[fop.GFID]struct{}
+	anyLost bool
+	// unopened has the files that the client has failed to reopen. It goes on using them without a descriptor.
+	unopened map[fop.GFID]bool
+	yielded  bool // the last session has told us what it had
+	unsynced bool // one has crashed, so nobody knows which of its writes were not synced
+	// usedSince is when the first request came that was no step of a switch.
+	usedSince time.Time
+	settled   bool // the client has had reopenTime since then, or never had anything to reopen
+}
+
+type inheritedFile struct {
+	uses   use
+	holder *handle          // has the locks, and keeps a file without a name; nil for a directory
+	heirs  map[*handle]bool // true for claimants
+}
+
+// forReopening is the header of a request about a file that the client was allowed to open earlier.
+func forReopening() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
+
+// inherit is step 3 of a takeover.
+func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {
+	from := before.Yielded
+	if s.yielded = from != nil; from == nil {
+		from = &mgmt.YieldedSession{Lost: before.List.Files, AnyLost: before.List.AnyFile, Unsynced: true}
+	}
+	s.anyLost, s.unsynced = from.AnyLost, from.Unsynced
+	for _, g := range from.Lost {
+		s.lose(g, errors.New("an earlier session has lost them, or was not reached"))
+	}
+	var files errgroup.Group
+	files.SetLimit(filesAtOnce)
+	for _, f := range from.Files {
+		files.Go(func() error { s.inheritFile(ctx, f); return nil })
+	}
+	files.Wait()
+	if from.Used && from.Incarnation>>32 == s.id.Incarnation>>32 { // after a reconnect, even an idle client reopens
+		s.usedSince = time.Now()
+	}
+}
+
+func (s *session) inheritFile(ctx context.Context, from mgmt.OpenFile) {
+	f := &inheritedFile{uses: use(from.Uses), heirs: map[*handle]bool{}}
+	var err error
+	if f.uses&listing == 0 {
+		f.holder, err = s.reclaim(ctx, from)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.inherited[from.GFID] = f
+	} else if hasLocks(from) {
+		s.lose(from.GFID, err)
+	}
+}
+
+// reclaim opens a file, and takes all its locks again or none.
+func (s *session) reclaim(ctx context.Context, from mgmt.OpenFile) (*handle, error) {
+	h := &handle{gfid: from.GFID, flags: syscall.O_RDWR}
+	if use(from.Uses)&writing == 0 {
+		h.flags = syscall.O_RDONLY
+	}
+	r, err := s.graph.Open(ctx, &fop.OpenReq{Req: forReopening(), GFID: h.gfid, Flags: h.flags})
+	if err != nil {
+		return nil, err
+	}
+	h.file = r.File
+	s.account.Handles.Add(1)
+	for _, k := range from.Locks {
+		if _, err := s.lockBoth(ctx, h, inheritedFD, &fop.LkReq{Req: forReopening(), Cmd: fop.LkSet, Reclaim: true,
+			Type: k.Type, Owner: k.Owner, PID: k.PID, Start: k.Start, End: k.End}); err != nil {
+			s.closeHandle(inheritedFD, h)
+			return nil, err
+		}
+	}
+	return h, nil
+}
+
+// lose makes a file's reopened descriptors fail. mu is held, unless the session has yet to begin.
+func (s *session) lose(g fop.GFID, why error) {
+	if _, known := s.lost[g]; !known {
+		s.log.Error("a client may have lost locks or writes, so its descriptors of the file fail from now on",
+			"volume", s.volume, "gfid", g, "reason", why)
+	}
+	s.lost[g] = struct{}{}
+}
+
+// noteUse is called for each request. A switch comes before all others, and looks up and opens by GFID.
+func (q *request) noteUse() {
+	switch {
+	case !q.usedSince.IsZero():
+	case q.Procedure == gluster.Lookup && (q.Name == "" || q.Dir.IsZero()):
+	case q.Procedure == gluster.Open, q.Procedure == gluster.Opendir:
+	case q.Procedure == gluster.Release, q.Procedure == gluster.Releasedir:
+	case q.Procedure == gluster.Fsetxattr && len(q.Xattrs) == 1 && q.Xattrs[0].Name == lockInfo:
+	default:
+		q.usedSince = time.Now()
+	}
+}
+
+// mayReopen reports whether the request may be about a descriptor of an earlier session. After a reconnect the client
+// reopens in no process's name, while its programs go on without descriptors. mu is held.
+func (q *request) mayReopen() bool {
+	isOwn := q.user.PID == 0 || q.FD == gluster.Anonymous
+	return !q.settled && q.usedSince.IsZero() || isOwn && (!q.settled || q.unopened[q.GFID])
+}
+
+// openOrReopen opens the request's inode.
+func (q *request) openOrReopen(ctx context.Context, flags uint32) (*handle, error) {
+	q.mu.Lock()
+	reopens, f := q.mayReopen(), q.inherited[q.GFID]
+	q.mu.Unlock()
+	if !reopens {
+		return q.openHandle(ctx, q.header, flags)
+	}
+	header, wanted := q.header, (&handle{flags: flags}).uses()
+	if f != nil && (f.uses == listing || wanted&^f.uses == 0) { // it asks as root, who may be squashed
+		header = forReopening()
+	}
+	h, err := q.openHandle(ctx, header, flags)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if _, lost := q.lost[q.GFID]; q.anyLost && !lost && (err != nil && !fop.IsGone(err) || err == nil && h.dir == nil) {
+		q.lose(q.GFID, errors.New("an earlier session had locked too many files to name them"))
+	}
+	if _, lost := q.lost[q.GFID]; err != nil {
+		if lost || f != nil {
+			q.unopened[q.GFID] = true
+		}
+		return nil, err
+	}
+	if q.FD != gluster.Anonymous {
+		delete(q.unopened, q.GFID)
+	}
+	h.reopened, h.suspect = true, q.unsynced && h.uses()&writing != 0
+	return h, nil
+}
+
+// addHeir is called for a reopened handle that has got its descriptor. mu is held.
+func (s *session) addHeir(h *handle) {
+	if f := s.inherited[h.gfid]; f != nil && len(s.held.Of(h.gfid, inheritedFD)) > 0 {
+		f.heirs[h] = false
+		s.useForLocks(h)
+	}
+}
+
+// underInheritedLocks returns the context for I/O through a handle, or EBADFD if that has lost a lock. done must follow.
+func (s *session) underInheritedLocks(ctx context.Context, h *handle) (_ context.Context, done func(), _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.inherited[h.gfid]
+	switch _, lost := s.lost[h.gfid]; {
+	case h.reopened && lost:
+		return nil, nil, syscall.EBADFD
+	case !h.reopened || f == nil || len(s.held.Of(h.gfid, inheritedFD)) == 0:
+		return ctx, func() {}, nil
+	}
+	f.holder.users.Add(1)
+	return recovery.UnderLocks(ctx, f.holder.file), f.holder.users.Done, nil
+}
+
+// claimLocks answers the lockinfo that a client presents for a descriptor. If that fails, it gives the descriptor up.
+func (q *request) claimLocks(value []byte) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	h := q.handles[q.FD]
+	if h == nil {
+		return syscall.EBADF
+	}
+	if !h.reopened || !q.yielded || string(value) != lockInfoValue {
+		h.reopened = true
+		q.lose(h.gfid, errors.New("the client has moved here without them"))
+	}
+	if _, lost := q.lost[h.gfid]; lost {
+		return syscall.ENOLCK
+	}
+	if f := q.inherited[h.gfid]; f != nil && h.locks {
+		f.heirs[h] = true
+	}
+	q.useForLocks(h)
+	return nil
+}
+
+// takeSuspicion returns EIO once, after a sync, for a handle whose earlier writes a power failure may have undone.
+func (s *session) takeSuspicion(h *handle) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	suspect := h.suspect
+	if h.suspect = false; suspect && s.graph.PowerFailed() {
+		s.log.Error("a client's gateway has crashed, and a brick has lost power, so unsynced writes may be lost",
+			"volume", s.volume, "gfid", h.gfid)
+		return syscall.EIO
+	}
+	return nil
+}
+
+// removeHeir releases the inherited locks that end with a handle.
+func (s *session) removeHeir(ctx context.Context, h *handle) {
+	s.mu.Lock()
+	f := s.inherited[h.gfid]
+	if f == nil {
+		s.mu.Unlock()
+		return
+	}
+	wasClaimant, wasHeir := f.heirs[h]
+	delete(f.heirs, h)
+	if wasHeir && len(f.heirs) == 0 {
+		if s.usedSince.IsZero() { // the client has given a descriptor up, and may be about to reopen another
+			s.lose(h.gfid, errors.New("the client could not ask its old gateway for them"))
+		}
+		delete(s.inherited, h.gfid)
+		s.mu.Unlock()
+		s.closeHandle(inheritedFD, f.holder)
+		return
+	}
+	var ended []fop.LkReq
+	if wasClaimant && !slices.Contains(slices.Collect(maps.Values(f.heirs)), true) {
+		ended = slices.DeleteFunc(s.held.Of(h.gfid, inheritedFD), func(k fop.LkReq) bool { return !isWhole(&k) })
+		f.holder.users.Add(1)
+		defer f.holder.users.Done()
+	}
+	s.mu.Unlock()
+	for _, k := range ended {
+		k.Req, k.Cmd, k.Type = forReopening(), fop.LkSet, fop.LkUnlock
+		s.lockBoth(ctx, f.holder, inheritedFD, &k) // an unlock takes effect even if it fails
+	}
+}
+
+// settle forgets what the client has had time to reopen, and no descriptor needs.
+func (s *session) settle() {
+	s.mu.Lock()
+	if s.usedSince.IsZero() || time.Since(s.usedSince) < reopenTime {
+		s.mu.Unlock()
+		return
+	}
+	s.settled, s.anyLost, s.unsynced = true, false, false
+	var unneeded []*handle
+	for g, f := range s.inherited {
+		if isLocked := len(s.held.Of(g, inheritedFD)) > 0; isLocked && len(f.heirs) > 0 {
+			continue
+		} else if isLocked && s.unopened[g] {
+			s.lose(g, errors.New("the client could not reopen it"))
+		}
+		if delete(s.inherited, g); f.holder != nil {
+			unneeded = append(unneeded, f.holder)
+		}
+	}
+	if len(s.lost) > 0 {
+		needed := maps.Clone(s.unopened)
+		for _, h := range s.handles {
+			needed[h.gfid] = needed[h.gfid] || h.reopened
+		}
+		maps.DeleteFunc(s.lost, func(g fop.GFID, _ struct{}) bool { return !needed[g] })
+	}
+	s.mu.Unlock()
+	for _, h := range unneeded {
+		s.closeHandle(inheritedFD, h)
+	}
+}
