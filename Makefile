@@ -149,6 +149,7 @@ site: deps-site
 # table has with the type fuse.gofs or fuseblk.gofs.
 SBINDIR ?= /sbin
 UNITDIR ?= $(PREFIX)/lib/systemd/system
+UNITS   := gofsd.service gofs-bricks.service gofs-gateway.service
 ETCDIR  ?= /etc
 TO       = $(DESTDIR)$(PREFIX)
 SHARE    = $(TO)/share
@@ -159,8 +160,8 @@ install: man
 	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs
 	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs
 	install -D -m 0755 -t $(TO)/lib/gofs dist/stop-bricks
-	install -D -m 0644 -t $(DESTDIR)$(UNITDIR) dist/gofsd.service dist/gofs-bricks.service
-	sed -i 's|/usr/local/|$(PREFIX)/|' $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
+	install -D -m 0644 -t $(DESTDIR)$(UNITDIR) $(UNITS:%=dist/%)
+	sed -i 's|/usr/local/|$(PREFIX)/|' $(UNITS:%=$(DESTDIR)$(UNITDIR)/%)
 	install -D -m 0644 dist/gofs.logrotate $(DESTDIR)$(ETCDIR)/logrotate.d/gofs
 	install -D -m 0644 -t $(SHARE)/man/man8 $(dir $(BIN))man/*.8
 	install -D -m 0644 -t $(SHARE)/doc/gofs README.md CHANGELOG.md LICENSE $(filter-out docs/README.md,$(wildcard docs/*.md))
@@ -172,7 +173,7 @@ install: man
 
 # With the same variables as install. Logs, the configuration and the bricks stay.
 uninstall:
-	rm -f $(TO)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs $(DESTDIR)$(UNITDIR)/gofsd.service $(DESTDIR)$(UNITDIR)/gofs-bricks.service
+	rm -f $(TO)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs $(UNITS:%=$(DESTDIR)$(UNITDIR)/%)
 	rm -f $(DESTDIR)$(ETCDIR)/logrotate.d/gofs $(SHARE)/man/man8/gofs.8 $(SHARE)/man/man8/gofs-daemon.8 $(SHARE)/man/man8/mount.gofs.8
 	rm -f $(SHARE)/bash-completion/completions/gofs $(SHARE)/zsh/site-functions/_gofs $(SHARE)/fish/vendor_completions.d/gofs.fish
 	rm -rf $(TO)/lib/gofs $(SHARE)/doc/gofs

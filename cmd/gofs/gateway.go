@@ -120,6 +120,7 @@ func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes [
 		return fmt.Errorf("%w; on a server of the pool, use 'gofs volume set VOLUME gluster-clients on' instead", err)
 	}
 	g.Export(exports)
+	notifySystemd()
 	g.Serve(ctx, l)
 	return nil
 }

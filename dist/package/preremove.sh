@@ -4,7 +4,7 @@ set -e
 case "${1:-}" in
 remove | 0)
 	if [ -z "${DPKG_ROOT:-}" ] && [ -d /run/systemd/system ]; then
-		systemctl disable --now gofsd.service || true
+		systemctl disable --now gofsd.service gofs-gateway.service || true
 		systemctl stop gofs-bricks.service || true
 	fi
 	;;

@@ -175,9 +175,22 @@ func (c *crew) checkClients(volume string, old *usage, r *Report) {
 			"performance.write-behind-trickling-writes, and remount them", volume)
 	default:
 		r.add(Carries, "The clients of volume %s, after a pause: %s", volume, list(names))
-		r.add(Differs, "A GlusterFS client will depend on a single server's gateway, until you remount it "+
-			"with -t gofs (docs/gluster-clients.md)")
+		c.reportExposed(volume, names, r)
 	}
+}
+
+// reportExposed says how the clients of a volume can be made independent of any one server.
+func (c *crew) reportExposed(volume string, clients []string, r *Report) {
+	var names []string
+	for _, n := range c.nodes {
+		names = append(names, n.name)
+	}
+	servers := strings.Join(names, ",")
+	r.add(Differs, "The crash of a single server could interrupt these clients of volume %[1]s: %[2]s. Afterwards, "+
+		"replace a mount with 'gofs mount %[3]s:/%[1]s DIR'. For qemu and other programs with libgfapi, run "+
+		"\"printf 'SERVERS=%[3]s\\nVOLUMES=%[1]s\\n' >/etc/default/gofs-gateway; systemctl enable --now "+
+		"gofs-gateway\" on their machine, and then 'gofs volume set %[1]s local-gateways ADDRESSES' here "+
+		"(docs/gluster-clients.md)", volume, list(clients), servers)
 }
 
 // disks returns the facts of all bricks by name, and reports what stands in the way of a move in either direction.
@@ -228,7 +241,7 @@ func (c *crew) adopt(ctx context.Context, first *store.State) error {
 	return err
 }
 
-// reportDependents says which server each client now needs. That is not always the one that it has mounted from.
+// reportDependents says which server each client now uses. That is not always the one that it has mounted from.
 func (c *crew) reportDependents(ctx context.Context) {
 	gateways, err := ask(ctx, c, askGateway, nil)
 	for i := 0; i < len(gateways) && err == nil; i++ {
@@ -237,7 +250,7 @@ func (c *crew) reportDependents(ctx context.Context) {
 			names = append(names, gluster.ParseClient(client.ID).String())
 		}
 		if names != nil {
-			c.say("These clients now depend on %s: %s", c.nodes[i].name, list(names))
+			c.say("These clients now use the gateway of %s: %s", c.nodes[i].name, list(names))
 		}
 	}
 	if c.Without != "" {

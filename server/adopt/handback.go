@@ -159,6 +159,11 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 		options["features.shard"] = "on"
 		r.add(Differs, "Volume %s gets features.shard on, without which GlusterFS would corrupt sharded files", v.Name)
 	}
+	if key := "performance.parallel-readdir"; volgen.IsOn(options[key]) {
+		options[key] = "off"
+		r.add(Differs, "Volume %s gets %s off. GlusterFS would otherwise list files twice that gofs has renamed",
+			v.Name, key)
+	}
 	if volgen.IsOn(options[volgen.Bitrot]) || volgen.IsOn(before[volgen.Bitrot]) {
 		options[volgen.Bitrot], options[volgen.Scrub] = "off", "Inactive"
 		r.add(Differs, "Volume %s: bitrot detection is turned off. Remove the trusted.bit-rot xattrs from the bricks "+

@@ -50,6 +50,9 @@ func translate(nodes []*node, r *Report) *store.State {
 	}
 	r.add(Carries, "The servers %s, with their UUIDs", list(names))
 	old := nodes[0].State
+	if volgen.IsOn(old.Options["cluster.brick-multiplex"]) {
+		r.add(Differs, "Each brick gets a process of its own: cluster.brick-multiplex applies only to volumes by size")
+	}
 	for _, key := range sortedKeys(old.Options) {
 		if _, value, err := volgen.CheckGlobal(old.Options, key, old.Options[key]); err == nil {
 			s.Options = append(s.Options, store.Option{Key: key, Value: value})

@@ -37,6 +37,7 @@ var files = map[string]string{
 	"/etc/logrotate.d/gofs":                                    "-rw-r--r--",
 	"/usr/bin/gofs":                                            "-rwxr-xr-x",
 	"/usr/lib/gofs/stop-bricks":                                "-rwxr-xr-x",
+	"/usr/lib/systemd/system/gofs-gateway.service":             "-rw-r--r--",
 	"/usr/lib/systemd/system/gofs-bricks.service":              "-rw-r--r--",
 	"/usr/lib/systemd/system/gofsd.service":                    "-rw-r--r--",
 	"/usr/share/bash-completion/completions/gofs":              "-rw-r--r--",
@@ -213,7 +214,8 @@ func TestInstall(t *testing.T) {
 	t.Run("units", func(t *testing.T) {
 		tier.All(t)
 		units := to + "/lib/systemd/system/"
-		output(t, "systemd-analyze", "verify", "--man=no", units+"gofsd.service", units+"gofs-bricks.service")
+		output(t, "systemd-analyze", "verify", "--man=no", units+"gofsd.service", units+"gofs-bricks.service",
+			units+"gofs-gateway.service")
 	})
 	runMake(t, t.TempDir(), append([]string{"uninstall"}, where...)...)
 	filepath.WalkDir(to, func(path string, d fs.DirEntry, err error) error {

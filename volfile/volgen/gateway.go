@@ -16,14 +16,14 @@ const (
 	LocalGateways = "server.local-gateways"
 )
 
-// GatewayGraph lists the volumes that gateways export: below the top is the Access of each, under its name. The
+// GatewayGraph lists what gateways export: below the top is the Access of each volume or snapshot, under its name. The
 // top has the pool's mgmt.Handover and its feature level.
-func GatewayGraph(volumes []*Volume, handover string, level feature.Level) *volfile.Graph {
+func GatewayGraph(exports []Export, handover string, level feature.Level) *volfile.Graph {
 	g, top := &volfile.Graph{}, &volfile.Node{Name: GatewayID, Type: "protocol/gateway"}
-	for _, v := range volumes {
-		n := Access(v)
-		n.Name = v.Name
-		if list := v.Options[LocalGateways]; list != "" {
+	for _, e := range exports {
+		n := Access(e.Volume)
+		n.Name = e.Name
+		if list := e.Volume.Options[LocalGateways]; list != "" && e.Snapshot == "" {
 			n.Set(LocalGateways, list)
 		}
 		top.Subvolumes = append(top.Subvolumes, g.Add(n).Name)

@@ -40,8 +40,8 @@ func checkNFSLevel(v *Volume, key, value string) error {
 	return nil
 }
 
-// An NFSExport is a volume, or one of its snapshots.
-type NFSExport struct {
+// An Export is a volume, or one of its snapshots.
+type Export struct {
 	Name     string // its path, without the first slash
 	Volume   *Volume
 	Snapshot string // its UUID; "" for the volume itself
@@ -89,7 +89,7 @@ func NFSNote(v *Volume) string {
 
 // NFSGraph lists what NFS servers export: below the top is the Access of each, under its name, with NFSAnyPort,
 // NFSOwnGroups and what identifies its contents. The top has the pool's feature level.
-func NFSGraph(exports []NFSExport, level feature.Level) *volfile.Graph {
+func NFSGraph(exports []Export, level feature.Level) *volfile.Graph {
 	g, top := &volfile.Graph{}, &volfile.Node{Name: NFSID, Type: "nfs/server"}
 	for _, e := range exports {
 		n := nfsAccess(e.Volume)

@@ -115,14 +115,10 @@ func Find(s *store.State, node, id string) (string, error) {
 		return "", nil
 	}
 	if id == volgen.GatewayID {
-		var volumes []*volgen.Volume
-		for _, name := range Exported(s) {
-			volumes = append(volumes, Definition(s.Volumes[name]))
-		}
-		return volgen.GatewayGraph(volumes, s.Handover, s.Level).String(), nil
+		return volgen.GatewayGraph(withSnapshots(s, Exported(s)), s.Handover, s.Level).String(), nil
 	}
 	if id == volgen.NFSID {
-		return volgen.NFSGraph(nfsExports(s), s.Level).String(), nil
+		return volgen.NFSGraph(withSnapshots(s, ServedByNFS(s)), s.Level).String(), nil
 	}
 	if v := Mounted(s, id); v != nil {
 		return Client(v, Definition(v), id)
@@ -202,15 +198,15 @@ func ServedByNFS(s *store.State) []string {
 	})
 }
 
-// nfsExports returns those volumes and their activated snapshots.
-func nfsExports(s *store.State) (exports []volgen.NFSExport) {
-	for _, name := range ServedByNFS(s) {
+// withSnapshots returns some volumes and their activated snapshots.
+func withSnapshots(s *store.State, volumes []string) (exports []volgen.Export) {
+	for _, name := range volumes {
 		d := Definition(s.Volumes[name])
-		exports = append(exports, volgen.NFSExport{Name: name, Volume: d})
+		exports = append(exports, volgen.Export{Name: name, Volume: d})
 		for _, n := range s.Volumes[name].Listed() {
 			if n.Active {
 				path := strings.TrimPrefix(mgmt.SnapshotVolfile(n.Name, name), "/")
-				exports = append(exports, volgen.NFSExport{Name: path, Volume: d, Snapshot: n.UUID})
+				exports = append(exports, volgen.Export{Name: path, Volume: d, Snapshot: n.UUID})
 			}
 		}
 	}
