@@ -71,7 +71,8 @@ func runGateway(ctx context.Context, args []string) int {
 			return nil, err
 		}
 		cfg.Log, cfg.Recovery, cfg.Label = log, &opts, "gateway"
-		if cfg.CacheBytes = cachePerClient; id.Incarnation != 0 {
+		cfg.CacheBytes = cachePerClient
+		if id.Incarnation != 0 {
 			cfg.Tenure = volume.Tenure{Name: "gateway " + id.Client, Incarnation: id.Incarnation}
 		}
 		return volume.Connect(ctx, cfg)

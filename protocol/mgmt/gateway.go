@@ -1,10 +1,6 @@
 package mgmt
 
-import (
-	"net/netip"
-
-	"github.com/gofs/gofs/xlators/fop"
-)
+import "net/netip"
 
 // What daemons and gateways say to each other in order to move GlusterFS's clients between servers. It is used from
 // feature.Takeover on. Package server/gateway explains the protocol.
@@ -17,10 +13,13 @@ var (
 	// later one.
 	GatewayListLocks = Method[LockList, None]{"gateway list locks", Root}
 
-	// MemberYield is AskYield for a node's gateway.
+	// MemberFind and MemberYield are AskFind and AskYield for a node's gateway.
+	MemberFind  = Method[SessionID, *Found]{"peer find session", Members}
 	MemberYield = Method[SessionID, *Predecessor]{"peer yield", Members}
 	// MemberGateway asks a node about its gateway.
 	MemberGateway = Method[None, *GatewayState]{"peer gateway", Members}
+	// AskFind asks a gateway about a client's other sessions. It answers at once.
+	AskFind = Method[SessionID, *Found]{"find session", Root}
 	// AskYield has a gateway end its earlier session of a client. The reply has neither List nor Confirmed.
 	AskYield = Method[SessionID, *Predecessor]{"yield", Root}
 )
@@ -49,19 +48,26 @@ type SessionID struct {
 	Incarnation uint64 `json:"incarnation"` // higher for a later one, and never 0
 }
 
-// A LockList names the files on which a client may believe that it has locks. One without any deletes the list.
+// A LockList has the GFIDs of the files on which a client may believe that it has locks. One without any deletes it.
 type LockList struct {
-	SessionID
-	Serial  uint64     `json:"serial"`  // rises with each list of a session
-	Machine string     `json:"machine"` // the client's address
-	Files   []fop.GFID `json:"files,omitempty"`
-	AnyFile bool       `json:"anyFile,omitempty"` // there are too many to name
+	Client      string   `json:"client"`      // as in SessionID
+	Incarnation uint64   `json:"incarnation"` // of the session that has made it
+	Serial      uint64   `json:"serial"`      // rises with each list of a session
+	Machine     string   `json:"machine"`     // the client's address
+	Files       []string `json:"files,omitempty"`
+	AnyFile     bool     `json:"anyFile,omitempty"` // there are too many to name
 	// Orphan says that the client has gone. It has probably exited, but may only be cut off.
 	Orphan bool `json:"orphan,omitempty"`
 }
 
 // IsEmpty reports whether the list covers no file.
 func (l *LockList) IsEmpty() bool { return len(l.Files) == 0 && !l.AnyFile }
+
+// Found is the answer to AskFind.
+type Found struct {
+	Earlier    bool `json:"earlier,omitempty"`    // the gateway has an earlier session that could yield
+	Superseded bool `json:"superseded,omitempty"` // it knows of a later one
+}
 
 // Predecessor is what the pool knows of a client's other sessions.
 type Predecessor struct {
@@ -78,10 +84,10 @@ type Predecessor struct {
 type YieldedSession struct {
 	Incarnation uint64     `json:"incarnation"`
 	Files       []OpenFile `json:"files,omitempty"`
-	// Lost are the files whose descriptors must fail, since they have lost a lock or a write. With AnyLost, all may have.
-	Lost    []fop.GFID `json:"lost,omitempty"`
-	AnyLost bool       `json:"anyLost,omitempty"`
-	// Unsynced says that an earlier session has crashed, and that the client has yet to hear of any writes lost then.
+	// Lost has the GFIDs of the files that have lost a lock or a write. With AnyLost, all may have.
+	Lost    []string `json:"lost,omitempty"`
+	AnyLost bool     `json:"anyLost,omitempty"`
+	// Unsynced says that the client may have writes that nobody has synced, or is watching for their loss.
 	Unsynced bool `json:"unsynced,omitempty"`
 	// Used says that the client had begun to use the session, so that its descriptors are those of that graph.
 	Used bool `json:"used,omitempty"`
@@ -89,7 +95,7 @@ type YieldedSession struct {
 
 // An OpenFile is a file or directory of a YieldedSession.
 type OpenFile struct {
-	GFID fop.GFID `json:"gfid"`
+	GFID string `json:"gfid"`
 	// Uses has the bits 1 for reading, 2 for writing and 4 for listing, of all its descriptors together.
 	Uses  uint8       `json:"uses"`
 	Locks []RangeLock `json:"locks,omitempty"`
@@ -97,9 +103,9 @@ type OpenFile struct {
 
 // A RangeLock is a POSIX lock, with the fields of a fop.LkReq.
 type RangeLock struct {
-	Type  fop.LkType  `json:"type"`
-	Owner fop.LkOwner `json:"owner"`
-	PID   uint32      `json:"pid"`
-	Start uint64      `json:"start"`
-	End   uint64      `json:"end"`
+	Type  uint8  `json:"type"`
+	Owner uint64 `json:"owner"`
+	PID   uint32 `json:"pid"`
+	Start uint64 `json:"start"`
+	End   uint64 `json:"end"`
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"syscall"
 
 	"github.com/gofs/gofs/protocol/wire"
@@ -35,9 +36,23 @@ func (s *Server) enterIncarnation(h *wire.Hello) error {
 	if h.Incarnation < s.incarnations[h.Mount] {
 		return fmt.Errorf("another server has taken over from this one: %w", syscall.EACCES)
 	} else if h.Incarnation > 1 { // the first has none to fence, and most mounts of a gateway never get another
+		if len(s.incarnations) >= maxIncarnations {
+			s.forgetIncarnations()
+		}
 		s.incarnations[h.Mount] = h.Incarnation
 	}
 	return nil
+}
+
+// maxIncarnations is from how many mounts on a brick forgets those that have gone, as it would at a restart.
+const maxIncarnations = 1 << 17
+
+func (s *Server) forgetIncarnations() {
+	connected := map[uint64]bool{}
+	for _, c := range s.conns {
+		connected[c.hello.Mount] = true
+	}
+	maps.DeleteFunc(s.incarnations, func(mount, _ uint64) bool { return !connected[mount] })
 }
 
 // predecessorOf returns a connection that has to end before a client is admitted, and why. mu is held.

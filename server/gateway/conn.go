@@ -43,10 +43,10 @@ type conn struct {
 	end      context.CancelCauseFunc
 	tasks    sync.WaitGroup
 	requests *semaphore.Weighted
-	used     usedInodes             // stays empty for a mount
-	sending  sync.Mutex             // keeps replies apart
-	stalled  atomic.Bool            // we are not reading, and so answer no pings
-	sentTo   atomic.Pointer[string] // the server that the last volfile named
+	used     usedInodes                // stays empty for a mount
+	sending  sync.Mutex                // keeps replies apart
+	stalled  atomic.Pointer[time.Time] // since when we are on one request, and so answer no pings; nil between them
+	sentTo   atomic.Pointer[string]    // the server that the last volfile named
 	// attached is made when a handshake names a volume that admits the client, and closed once session has begun.
 	attached chan struct{}
 	session  *session
@@ -98,7 +98,7 @@ func (c *conn) isAttached() bool {
 // pings, and disconnect.
 func (c *conn) showLife(ctx context.Context) {
 	for sleep.For(ctx, pingTimeout/4) == nil {
-		if c.stalled.Load() {
+		if since := c.stalled.Load(); since != nil && time.Since(*since) > time.Second {
 			c.send(gluster.Invalidation(fop.RootGFID))
 		}
 	}
@@ -142,8 +142,8 @@ func (c *conn) next(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	c.stalled.Store(true)
-	defer c.stalled.Store(false)
+	c.stalled.Store(new(time.Now()))
+	defer c.stalled.Store(nil)
 	record, free, err := c.buffer(ctx, c.incoming, c.account.Requests, n)
 	if err != nil {
 		return err

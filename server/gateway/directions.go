@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -38,7 +39,7 @@ type route struct {
 	volume, host string
 	port         uint16
 	ipv6         bool
-	listed       bool // the pool lists the client's locks, so it need not guard them itself
+	hasList      bool // the pool lists the client's locks, so it need not guard them itself
 }
 
 func addrOf(a net.Addr) netip.AddrPort {
@@ -66,7 +67,7 @@ func (c *conn) route(id string) (route, <-chan struct{}) {
 	if ip, err := netip.ParseAddr(r.host); err == nil {
 		r.ipv6 = ip.Is6()
 	}
-	r.listed = !d.Fragile
+	r.hasList = !d.Fragile
 	return r, changed
 }
 
@@ -85,7 +86,7 @@ func inOrderFor(client netip.Addr, servers []string) []string {
 func (r route) volfile() string {
 	// The name differs so that a running client switches graphs. It would otherwise change the option, and not tell us.
 	name, strict := r.volume+"-gateway", "on"
-	if r.listed {
+	if r.hasList {
 		name, strict = r.volume+"-gateways", "off"
 	}
 	family := "inet"
@@ -105,7 +106,12 @@ func (r route) volfile() string {
 func (c *conn) steer(ctx context.Context, id string) {
 	for {
 		now, changed := c.route(id)
-		if *c.sentTo.Load() != now.host {
+		c.mu.Lock()
+		abandoned := c.abandoned
+		c.mu.Unlock()
+		if abandoned && !addrOf(c.nc.RemoteAddr()).Addr().IsLoopback() {
+			c.end(errors.New("the daemon has stopped, so the client should fetch its volfile elsewhere"))
+		} else if *c.sentTo.Load() != now.host {
 			c.send(gluster.FetchSpec())
 		}
 		select {

@@ -86,6 +86,7 @@ type Gateway struct {
 	pool         Pool // nil if clients cannot move between gateways, and then so is directions
 	directions   *mgmt.Directions
 	leavingSince time.Time             // when directions began to have successors; zero while they have none
+	abandoned    bool                  // directions name successors, and are no longer kept up to date
 	changed      chan struct{}         // is closed and replaced when those change
 	sessions     map[string][]*session // those that can yield, by mgmt.SessionID.Client
 }
@@ -115,9 +116,20 @@ func (g *Gateway) Direct(pool Pool, d *mgmt.Directions) {
 	} else if g.leavingSince.IsZero() {
 		g.leavingSince = time.Now()
 	}
+	g.abandoned = false
 	if !reflect.DeepEqual(d, g.directions) {
 		close(g.changed)
 		g.pool, g.directions, g.changed = pool, d, make(chan struct{})
+	}
+}
+
+// abandon ends the connections on which clients have fetched volfiles, if those name other servers.
+func (g *Gateway) abandon() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.abandoned && !g.leavingSince.IsZero() {
+		close(g.changed)
+		g.abandoned, g.changed = true, make(chan struct{})
 	}
 }
 

@@ -66,20 +66,19 @@ func (s *session) add(h *handle) int64 {
 	defer s.mu.Unlock()
 	s.account.Handles.Add(1)
 	s.lastFD++
-	if s.handles[s.lastFD] = h; h.reopened {
+	s.handles[s.lastFD] = h
+	if h.reopened {
 		s.addHeir(h)
 	}
 	return s.lastFD
 }
 
 func (q *request) open(ctx context.Context) error {
-	if err := q.checkHandleLimit(); err != nil {
-		return err
-	}
-	h, err := q.openOrReopen(ctx, q.Flags)
+	h, done, err := q.openOrReopen(ctx, q.Flags)
 	if err != nil {
 		return err
 	}
+	defer done()
 	if q.Flags&gluster.Truncating != 0 {
 		if err := q.truncate(ctx); err != nil {
 			h.close()
@@ -90,8 +89,11 @@ func (q *request) open(ctx context.Context) error {
 	return nil
 }
 
-// openHandle opens the request's inode. Samba also uses Open for directories.
-func (q *request) openHandle(ctx context.Context, header fop.Req, flags uint32) (*handle, error) {
+// openHandle opens the request's inode, within the machine's limit if it counts. Samba also uses Open for directories.
+func (q *request) openHandle(ctx context.Context, header fop.Req, flags uint32, counts bool) (*handle, error) {
+	if err := q.checkHandleLimit(); err != nil && counts {
+		return nil, err
+	}
 	if err := q.stat(ctx); err != nil {
 		return nil, err
 	}
@@ -131,9 +133,11 @@ func (q *request) onHandle(uses use, do func(context.Context, *handle) error) fu
 			if uses == writing { // no later sync could report that this write was lost
 				flags = syscall.O_WRONLY | gluster.Syncing | q.Flags&gluster.Appending
 			}
-			if h, err = q.openOrReopen(ctx, flags); err != nil {
+			var done func()
+			if h, done, err = q.openOrReopen(ctx, flags); err != nil {
 				return err
 			}
+			defer done()
 			defer h.close()
 		}
 		if h == nil || h.gfid != q.GFID || h.uses()&uses == 0 {
@@ -142,7 +146,7 @@ func (q *request) onHandle(uses use, do func(context.Context, *handle) error) fu
 		under, done, err := q.underInheritedLocks(ctx, h)
 		if err != nil {
 			return err
-		} else if q.Procedure == gluster.Lk || q.Procedure == gluster.Flush { // they may wait, or unlock what is lost
+		} else if q.Procedure == gluster.Lk || q.Procedure == gluster.Flush { // they wait, or have to unlock regardless
 			done()
 			return do(ctx, h)
 		}

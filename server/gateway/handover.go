@@ -75,6 +75,22 @@ func (g *gate) arrive(c *conn, who mgmt.GlusterClient) (waits bool) {
 	return g.stage != mgmt.InService
 }
 
+// maxClients bounds the clients of another machine, since each has a graph with connections to all bricks.
+const maxClients = 512
+
+// isCrowdedBy reports whether the machine of c has as many clients as it may.
+func (g *gate) isCrowdedBy(c *conn) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n := 0
+	for other, who := range g.clients {
+		if other.account == c.account && !who.Local {
+			n++
+		}
+	}
+	return n >= maxClients
+}
+
 func (g *gate) depart(c *conn) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -100,7 +116,7 @@ func (g *gate) describe() *mgmt.GatewayClients {
 	r := &mgmt.GatewayClients{Stage: g.stage, Busy: g.busy}
 	for c, who := range g.clients {
 		if c.isAttached() {
-			who.Locks, who.Moved = c.session.hasLocks()
+			who.Locks, who.Moved = c.session.status()
 		}
 		r.Clients = append(r.Clients, who)
 	}

@@ -106,14 +106,17 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		return io.EOF
 	}
 	reply := gluster.Settings{"ERROR": "Success", "process-uuid": fop.NewGFID().String(), "child_up": "1"}
-	if _, _, err = c.admitTo(asked); err == nil {
+	if _, _, err = c.admitTo(asked); err == nil && c.gate.isCrowdedBy(c) {
+		err = fmt.Errorf("its machine has %d clients at this gateway already", maxClients)
+	}
+	if err == nil {
 		c.welcome()
 		c.attached = make(chan struct{})
 		c.tasks.Go(func() { c.showLife(ctx) })
-		adopted := c.gate.arrive(c, mgmt.GlusterClient{ID: asked["process-uuid"], Volume: name,
+		inHandover := c.gate.arrive(c, mgmt.GlusterClient{ID: asked["process-uuid"], Volume: name,
 			Local: addrOf(c.nc.RemoteAddr()).Addr().IsLoopback()})
-		attach := func() error { return c.attach(ctx, asked, adopted) }
-		if adopted || gluster.ParseClient(asked["process-uuid"]).Graph > 0 {
+		attach := func() error { return c.attach(ctx, asked, inHandover) }
+		if inHandover || gluster.ParseClient(asked["process-uuid"]).Graph > 0 {
 			record := call.Attached(reply, 0)
 			c.tasks.Go(func() { c.attachLater(ctx, name, record, attach) })
 			return nil
@@ -145,14 +148,14 @@ func (c *conn) admitTo(asked gluster.Settings) (permit.Rights, <-chan struct{}, 
 }
 
 // attach begins the session that a handshake asks for, and keeps its rights up to date.
-func (c *conn) attach(ctx context.Context, asked gluster.Settings, adopted bool) error {
+func (c *conn) attach(ctx context.Context, asked gluster.Settings, inHandover bool) error {
 	name := asked["remote-subvolume"]
 	rights, changed, err := c.admitTo(asked)
 	if err != nil {
 		return err
 	}
 	c.session = c.newSession(asked)
-	if err := c.session.begin(ctx, c.connect, asked, rights, adopted); err != nil {
+	if err := c.session.begin(ctx, c.connect, asked, rights, inHandover); err != nil {
 		return err
 	}
 	close(c.attached)

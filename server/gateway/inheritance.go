@@ -24,7 +24,8 @@ import (
 // A client does not say which of its old descriptors it is reopening, so the locks stay until all heirs are closed.
 // That would keep a flock from a program on the same mount that has been waiting for it. But in a switch, the client
 // presents lockinfo for the descriptors that it knows to have locks, and locks on the whole file end with the last of
-// these claimants. It cannot be trusted with other locks: it forgets all of a descriptor's when a part is unlocked.
+// these claimants, if all locks have one owner. The client cannot be trusted further than that: it forgets all of a
+// descriptor's locks when a part is unlocked.
 //
 // Invariant: a reopened descriptor either has all locks of the earlier session on its file, or its I/O fails
 // (TestReopenedFileHasItsLocksOrFails).
@@ -34,12 +35,31 @@ const (
 	lockInfo, lockInfoValue = "trusted.glusterfs.lockinfo", "gofs"
 	// inheritedFD stands for an inheritedFile in session.held.
 	inheritedFD = math.MaxInt64
-	// reopenTime is how long a client may take to reopen its files, once it has begun to use a session.
-	reopenTime = 5 * time.Second
+	// reopenTime is how long after the last reopen another may come.
+	reopenTime = 30 * time.Second
+)
+
+// A phase says how far a client is with reopening its files. It never says so itself, and a reopen looks like an open.
+type phase uint8
+
+const (
+	// arriving lasts until the first request that is no step of a graph switch. Any open may be a reopen.
+	arriving phase = iota
+	// reopening follows. After a reconnect, a client reopens in no process's name, while its programs already go on
+	// without descriptors. It lasts until there has been no such request for reopenTime.
+	reopening
+	// settled is the end, and where a client's first session begins. Only what has failed to reopen is tried again.
+	settled
 )
 
 // An inheritance is what a session has from the earlier ones. It is guarded by session.mu.
 type inheritance struct {
+	phase      phase
+	reopens    int       // in progress
+	lastReopen time.Time // or else when the phase began
+	// reconnected says that the client will reopen its files at once, even if it is idle.
+	reconnected bool
+
 	inherited map[fop.GFID]*inheritedFile
 	// lost has the files whose reopened descriptors fail, and anyLost says that all do.
 	lost    map[fop.GFID]struct{}
@@ -47,16 +67,15 @@ type inheritance struct {
 	// unopened has the files that the client has failed to reopen. It goes on using them without a descriptor.
 	unopened map[fop.GFID]bool
 	yielded  bool // the last session has told us what it had
-	unsynced bool // one has crashed, so nobody knows which of its writes were not synced
-	// usedSince is when the first request came that was no step of a switch.
-	usedSince time.Time
-	settled   bool // the client has had reopenTime since then, or never had anything to reopen
+	unsynced bool // one has ended without syncing, so nobody knows which of its writes a power failure could undo
 }
 
 type inheritedFile struct {
-	uses   use
-	holder *handle          // has the locks, and keeps a file without a name; nil for a directory
-	heirs  map[*handle]bool // true for claimants
+	uses     use
+	holder   *handle          // has the locks, and keeps a file without a name; nil for a directory
+	heirs    map[*handle]bool // true for claimants
+	oneOwner bool             // of its locks, at the takeover
+	reopened bool             // at least once
 }
 
 // forReopening is the header of a request about a file that the client was allowed to open earlier.
@@ -65,11 +84,13 @@ func forReopening() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Trans
 // inherit is step 3 of a takeover.
 func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {
 	from := before.Yielded
-	if s.yielded = from != nil; from == nil {
+	s.yielded = from != nil
+	if from == nil {
 		from = &mgmt.YieldedSession{Lost: before.List.Files, AnyLost: before.List.AnyFile, Unsynced: true}
 	}
 	s.anyLost, s.unsynced = from.AnyLost, from.Unsynced
-	for _, g := range from.Lost {
+	for _, text := range from.Lost {
+		g, _ := fop.ParseGFID(text) // a gateway has written it
 		s.lose(g, errors.New("an earlier session has lost them, or was not reached"))
 	}
 	var files errgroup.Group
@@ -78,29 +99,30 @@ func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {
 		files.Go(func() error { s.inheritFile(ctx, f); return nil })
 	}
 	files.Wait()
-	if from.Used && from.Incarnation>>32 == s.id.Incarnation>>32 { // after a reconnect, even an idle client reopens
-		s.usedSince = time.Now()
-	}
+	s.reconnected, s.lastReopen = from.Used && graphOf(from.Incarnation) == graphOf(s.id.Incarnation), time.Now()
 }
 
 func (s *session) inheritFile(ctx context.Context, from mgmt.OpenFile) {
-	f := &inheritedFile{uses: use(from.Uses), heirs: map[*handle]bool{}}
+	g, _ := fop.ParseGFID(from.GFID)
+	hasOtherOwner := func(k mgmt.RangeLock) bool { return k.Owner != from.Locks[0].Owner }
+	f := &inheritedFile{uses: use(from.Uses), heirs: map[*handle]bool{},
+		oneOwner: !slices.ContainsFunc(from.Locks, hasOtherOwner)}
 	var err error
 	if f.uses&listing == 0 {
-		f.holder, err = s.reclaim(ctx, from)
+		f.holder, err = s.reclaim(ctx, g, from)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		s.inherited[from.GFID] = f
-	} else if hasLocks(from) {
-		s.lose(from.GFID, err)
+		s.inherited[g] = f
+	} else if len(from.Locks) > 0 {
+		s.lose(g, err)
 	}
 }
 
 // reclaim opens a file, and takes all its locks again or none.
-func (s *session) reclaim(ctx context.Context, from mgmt.OpenFile) (*handle, error) {
-	h := &handle{gfid: from.GFID, flags: syscall.O_RDWR}
+func (s *session) reclaim(ctx context.Context, g fop.GFID, from mgmt.OpenFile) (*handle, error) {
+	h := &handle{gfid: g, flags: syscall.O_RDWR}
 	if use(from.Uses)&writing == 0 {
 		h.flags = syscall.O_RDONLY
 	}
@@ -111,8 +133,9 @@ func (s *session) reclaim(ctx context.Context, from mgmt.OpenFile) (*handle, err
 	h.file = r.File
 	s.account.Handles.Add(1)
 	for _, k := range from.Locks {
-		if _, err := s.lockBoth(ctx, h, inheritedFD, &fop.LkReq{Req: forReopening(), Cmd: fop.LkSet, Reclaim: true,
-			Type: k.Type, Owner: k.Owner, PID: k.PID, Start: k.Start, End: k.End}); err != nil {
+		lk := &fop.LkReq{Req: forReopening(), Cmd: fop.LkSet, Reclaim: true, Type: fop.LkType(k.Type),
+			Owner: fop.LkOwner(k.Owner), PID: k.PID, Start: k.Start, End: k.End}
+		if _, err := s.lockBoth(ctx, h, inheritedFD, lk); err != nil {
 			s.closeHandle(inheritedFD, h)
 			return nil, err
 		}
@@ -132,52 +155,73 @@ func (s *session) lose(g fop.GFID, why error) {
 // noteUse is called for each request. A switch comes before all others, and looks up and opens by GFID.
 func (q *request) noteUse() {
 	switch {
-	case !q.usedSince.IsZero():
+	case q.phase != arriving:
 	case q.Procedure == gluster.Lookup && (q.Name == "" || q.Dir.IsZero()):
 	case q.Procedure == gluster.Open, q.Procedure == gluster.Opendir:
 	case q.Procedure == gluster.Release, q.Procedure == gluster.Releasedir:
 	case q.Procedure == gluster.Fsetxattr && len(q.Xattrs) == 1 && q.Xattrs[0].Name == lockInfo:
 	default:
-		q.usedSince = time.Now()
+		q.phase, q.lastReopen = reopening, time.Now()
 	}
 }
 
-// mayReopen reports whether the request may be about a descriptor of an earlier session. After a reconnect the client
-// reopens in no process's name, while its programs go on without descriptors. mu is held.
+// mayReopen reports whether the request may be about a descriptor of an earlier session. mu is held.
 func (q *request) mayReopen() bool {
-	isOwn := q.user.PID == 0 || q.FD == gluster.Anonymous
-	return !q.settled && q.usedSince.IsZero() || isOwn && (!q.settled || q.unopened[q.GFID])
+	byClient := q.user.PID == 0 || q.FD == gluster.Anonymous
+	if q.unopened[q.GFID] {
+		return byClient || !q.fuse // libgfapi tries again in its program's name
+	}
+	return q.phase == arriving || q.phase == reopening && byClient
 }
 
-// openOrReopen opens the request's inode.
-func (q *request) openOrReopen(ctx context.Context, flags uint32) (*handle, error) {
+// openOrReopen opens the request's inode. Unless that fails, done must follow once the handle has its descriptor.
+func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, done func(), _ error) {
 	q.mu.Lock()
-	reopens, f := q.mayReopen(), q.inherited[q.GFID]
+	if !q.mayReopen() {
+		q.mu.Unlock()
+		h, err := q.openHandle(ctx, q.header, flags, q.FD != gluster.Anonymous)
+		return h, func() {}, err
+	}
+	q.reopens++
+	f, header, counts := q.inherited[q.GFID], q.header, q.FD != gluster.Anonymous
+	if wanted := (&handle{flags: flags}).uses(); f != nil && (f.uses == listing || wanted&^f.uses == 0) {
+		header = forReopening() // the client asks as root, who may be squashed
+		counts, f.reopened = counts && f.reopened, f.reopened || counts
+	}
 	q.mu.Unlock()
-	if !reopens {
-		return q.openHandle(ctx, q.header, flags)
+	done = func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.reopens--
+		if q.FD != gluster.Anonymous {
+			q.lastReopen = time.Now()
+		}
 	}
-	header, wanted := q.header, (&handle{flags: flags}).uses()
-	if f != nil && (f.uses == listing || wanted&^f.uses == 0) { // it asks as root, who may be squashed
-		header = forReopening()
+	h, err := q.openHandle(ctx, header, flags, counts)
+	q.noteReopen(h, err)
+	if err != nil {
+		done()
 	}
-	h, err := q.openHandle(ctx, header, flags)
+	return h, done, err
+}
+
+// noteReopen records the result of a reopen.
+func (q *request) noteReopen(h *handle, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if _, lost := q.lost[q.GFID]; q.anyLost && !lost && (err != nil && !fop.IsGone(err) || err == nil && h.dir == nil) {
+	if q.anyLost && (err != nil && !fop.IsGone(err) || err == nil && h.dir == nil) {
 		q.lose(q.GFID, errors.New("an earlier session had locked too many files to name them"))
 	}
-	if _, lost := q.lost[q.GFID]; err != nil {
-		if lost || f != nil {
+	if err != nil {
+		if _, lost := q.lost[q.GFID]; lost || q.inherited[q.GFID] != nil {
 			q.unopened[q.GFID] = true
 		}
-		return nil, err
+		return
 	}
 	if q.FD != gluster.Anonymous {
 		delete(q.unopened, q.GFID)
 	}
-	h.reopened, h.suspect = true, q.unsynced && h.uses()&writing != 0
-	return h, nil
+	h.reopened, h.suspect = true, q.unsynced && (h.uses()&writing != 0 || q.Procedure == gluster.Fsync)
 }
 
 // addHeir is called for a reopened handle that has got its descriptor. mu is held.
@@ -188,7 +232,8 @@ func (s *session) addHeir(h *handle) {
 	}
 }
 
-// underInheritedLocks returns the context for I/O through a handle, or EBADFD if that has lost a lock. done must follow.
+// underInheritedLocks returns the context for I/O through a handle, or EBADFD if it has lost a lock.
+// done must follow.
 func (s *session) underInheritedLocks(ctx context.Context, h *handle) (_ context.Context, done func(), _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,8 +293,8 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 	}
 	wasClaimant, wasHeir := f.heirs[h]
 	delete(f.heirs, h)
-	if wasHeir && len(f.heirs) == 0 {
-		if s.usedSince.IsZero() { // the client has given a descriptor up, and may be about to reopen another
+	if wasHeir && len(f.heirs) == 0 && s.reopens == 0 { // otherwise another heir may come, and settle sees to it
+		if s.phase == arriving { // the client has given a descriptor up, and may be about to reopen another
 			s.lose(h.gfid, errors.New("the client could not ask its old gateway for them"))
 		}
 		delete(s.inherited, h.gfid)
@@ -258,7 +303,7 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 		return
 	}
 	var ended []fop.LkReq
-	if wasClaimant && !slices.Contains(slices.Collect(maps.Values(f.heirs)), true) {
+	if wasClaimant && f.oneOwner && !slices.Contains(slices.Collect(maps.Values(f.heirs)), true) {
 		ended = slices.DeleteFunc(s.held.Of(h.gfid, inheritedFD), func(k fop.LkReq) bool { return !isWhole(&k) })
 		f.holder.users.Add(1)
 		defer f.holder.users.Done()
@@ -270,26 +315,18 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 	}
 }
 
-// settle forgets what the client has had time to reopen, and no descriptor needs.
+// settle lets go of what the client has had time to reopen, and no descriptor needs.
 func (s *session) settle() {
 	s.mu.Lock()
-	if s.usedSince.IsZero() || time.Since(s.usedSince) < reopenTime {
-		s.mu.Unlock()
-		return
+	isOver := s.reopens == 0 && time.Since(s.lastReopen) >= reopenTime
+	if s.phase == reopening && isOver {
+		s.phase, s.anyLost, s.unsynced = settled, false, false
 	}
-	s.settled, s.anyLost, s.unsynced = true, false, false
 	var unneeded []*handle
-	for g, f := range s.inherited {
-		if isLocked := len(s.held.Of(g, inheritedFD)) > 0; isLocked && len(f.heirs) > 0 {
-			continue
-		} else if isLocked && s.unopened[g] {
-			s.lose(g, errors.New("the client could not reopen it"))
-		}
-		if delete(s.inherited, g); f.holder != nil {
-			unneeded = append(unneeded, f.holder)
-		}
+	if s.phase == settled && s.reopens == 0 || s.reconnected && isOver {
+		unneeded = s.disinherit()
 	}
-	if len(s.lost) > 0 {
+	if s.phase == settled && s.reopens == 0 && len(s.lost) > 0 {
 		needed := maps.Clone(s.unopened)
 		for _, h := range s.handles {
 			needed[h.gfid] = needed[h.gfid] || h.reopened
@@ -300,4 +337,22 @@ func (s *session) settle() {
 	for _, h := range unneeded {
 		s.closeHandle(inheritedFD, h)
 	}
+}
+
+// disinherit forgets the inherited files that lack either locks or heirs, and returns their holders. mu is held.
+func (s *session) disinherit() (holders []*handle) {
+	for g, f := range s.inherited {
+		isLocked := len(s.held.Of(g, inheritedFD)) > 0
+		if isLocked && len(f.heirs) > 0 {
+			continue
+		}
+		if isLocked && (s.phase != settled || s.unopened[g]) {
+			s.lose(g, errors.New("the client has not reopened it in time"))
+		}
+		delete(s.inherited, g)
+		if f.holder != nil {
+			holders = append(holders, f.holder)
+		}
+	}
+	return holders
 }

@@ -97,19 +97,11 @@ func (c fromMachine) Write(b []byte) (int, error) {
 type client struct {
 	net.Conn
 	*rig
+	owner byte // of its locks
 }
 
 // mount opens a connection from a machine, and attaches the volume.
-func (r *rig) mount(machine byte) client {
-	ours, theirs := net.Pipe()
-	nc := fromMachine{theirs, machine}
-	visit, _ := r.strangers.Enter(nc.RemoteAddr())
-	r.conns.Go(func() { r.serve(r.t.Context(), nc, visit) })
-	c := client{ours, r}
-	settings := pack(2, 16, 2, []byte("remote-subvolume\x00v\x00"), 12, 5, []byte("process-name\x00fuse\x00"))
-	c.call(0, gluster.Handshake, gluster.SetVolume, len(settings), settings, make([]byte, -len(settings)&3))
-	return c
-}
+func (r *rig) mount(machine byte) client { return r.attach(machine, "process-name", "fuse") }
 
 // pack encodes values of fixed size. An int takes 32 bits.
 func pack(fields ...any) (b []byte) {
@@ -125,7 +117,7 @@ func pack(fields ...any) (b []byte) {
 // call sends a request, checks the errno of the reply, and returns what follows that.
 func (c client) call(want syscall.Errno, program gluster.Program, procedure int, args ...any) []byte {
 	c.t.Helper()
-	user := make([]byte, 36)
+	user := pack(make([]byte, 32), 4, []byte{c.owner, 0, 0, 0})
 	record := pack(1, 0, 2, uint64(program), procedure, 390040, len(user), user, 0, 0, pack(args...))
 	c.Write(pack(uint32(1<<31|len(record)), record))
 	n, err := gluster.ReadMark(c, 1<<20)
@@ -170,6 +162,7 @@ func TestHandlesAndLocksAreLimitedPerMachine(t *testing.T) {
 	withGateway(t, func(r *rig) {
 		r.limits.Handles, r.limits.Locks = 2, 2
 		first, second, other := r.mount(1), r.mount(1), r.mount(2)
+		second.owner, other.owner = 1, 2 // here they are one mount to the brick
 		first.lock(0, first.open(0), fop.LkRead, 0, 10)
 		fd := second.open(0)
 		second.open(syscall.ENFILE)
@@ -190,5 +183,17 @@ func TestCorruptBlockIsEIO(t *testing.T) {
 	withGateway(t, func(r *rig) {
 		c := r.mount(1)
 		c.call(syscall.EIO, gluster.Fops, gluster.Seek, r.file, c.open(0), int64(0), 0, noDict())
+	})
+}
+
+// A client gives up on a gateway that is silent for pingTimeout, and its pings queue behind its requests.
+func TestBusyGatewayShowsLife(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		c := r.mount(1)
+		c.Write(pack(uint32(1<<31 | maxIO))) // the rest of which never comes
+		c.SetReadDeadline(time.Now().Add(pingTimeout / 2))
+		if _, err := gluster.ReadMark(c, smallRecord); err != nil {
+			t.Error(err)
+		}
 	})
 }

@@ -23,14 +23,16 @@ import (
 const (
 	// maxNewFiles is how many files may be added one by one between two calls of trim.
 	maxNewFiles    = 8
-	maxListedFiles = 256
+	maxListedFiles = 128
 )
 
 // A lockList keeps a session's list in the pool up to date.
 type lockList struct {
 	pool Pool
+	// locked returns the files that have locks or have lost them, and whether that may be true of any file.
+	locked func() (files []fop.GFID, anyFile bool)
 
-	writing sync.Mutex    // held while the pool is told; guards the fields below
+	writing chan struct{} // has an element while the pool is told; guards the fields below
 	last    mgmt.LockList // what it was told last
 	inDoubt bool          // it may have another list than that
 
@@ -43,10 +45,12 @@ type lockList struct {
 }
 
 // cover is called before a lock request, and done after its result has been recorded.
-func (l *lockList) cover(ctx context.Context, g fop.GFID, all func() []fop.GFID) (done func(), _ error) {
+func (l *lockList) cover(ctx context.Context, g fop.GFID) (done func(), _ error) {
 	l.mu.Lock()
-	if l.asking[g]++; len(l.recent) <= maxListedFiles && !l.recent[g] {
-		if l.recent[g] = true; !l.files[g] {
+	l.asking[g]++
+	if len(l.recent) <= maxListedFiles && !l.recent[g] {
+		l.recent[g] = true
+		if !l.files[g] {
 			l.added++
 		}
 	}
@@ -62,7 +66,7 @@ func (l *lockList) cover(ctx context.Context, g fop.GFID, all func() []fop.GFID)
 	if covered {
 		return done, nil
 	}
-	if err := l.update(ctx, all, false); err != nil {
+	if err := l.update(ctx, false); err != nil {
 		done()
 		return nil, err
 	}
@@ -70,37 +74,45 @@ func (l *lockList) cover(ctx context.Context, g fop.GFID, all func() []fop.GFID)
 }
 
 // trim takes the files off the list that have had no lock since the last call.
-func (l *lockList) trim(ctx context.Context, all func() []fop.GFID) error {
-	err := l.update(ctx, all, false)
+func (l *lockList) trim(ctx context.Context) error {
+	defer l.forgetRecent()
+	return l.update(ctx, false)
+}
+
+// close is for a session that ends without a successor. Only the files that have locks now stay on the list.
+func (l *lockList) close(ctx context.Context) error {
+	l.forgetRecent()
+	return l.update(ctx, true)
+}
+
+func (l *lockList) forgetRecent() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	clear(l.recent)
 	l.added = 0
-	return err
 }
 
-// close is for a session that ends without a successor. Only the files that have locks now stay on the list.
-func (l *lockList) close(ctx context.Context, all func() []fop.GFID) error {
-	l.mu.Lock()
-	l.recent, l.added = nil, 0
-	l.mu.Unlock()
-	return l.update(ctx, all, true)
-}
-
-// update tells the pool, unless it knows. all returns the files that have locks, or have lost them.
-func (l *lockList) update(ctx context.Context, all func() []fop.GFID, orphan bool) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	files, anyFile := l.shrink(all)
+// update tells the pool, unless it knows. It gives up after outageTimeout.
+func (l *lockList) update(ctx context.Context, orphan bool) error {
+	ctx, cancel := context.WithTimeout(ctx, outageTimeout)
+	defer cancel()
+	select {
+	case l.writing <- struct{}{}:
+		defer func() { <-l.writing }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	files, anyFile := l.shrink()
 	next := l.last
 	next.Files, next.AnyFile, next.Orphan = nil, anyFile, orphan && (anyFile || len(files) > 0)
 	if !anyFile {
-		next.Files = slices.SortedFunc(maps.Keys(files), func(a, b fop.GFID) int { return slices.Compare(a[:], b[:]) })
+		next.Files = sortedTexts(files)
 	}
 	if l.inDoubt || !slices.Equal(next.Files, l.last.Files) || anyFile != l.last.AnyFile || next.Orphan {
 		next.Serial++
 		err := l.pool.ListLocks(ctx, &next)
-		if l.last, l.inDoubt = next, err != nil; err != nil {
+		l.last, l.inDoubt = next, err != nil
+		if err != nil {
 			return err
 		}
 	}
@@ -110,44 +122,43 @@ func (l *lockList) update(ctx context.Context, all func() []fop.GFID, orphan boo
 	return nil
 }
 
-// anyFile stands for all files among those that a lockList is to cover.
-var anyFile fop.GFID
-
 // shrink returns what the list has to cover, and stops relying on it for anything else.
-func (l *lockList) shrink(all func() []fop.GFID) (files map[fop.GFID]bool, any bool) {
+func (l *lockList) shrink() (files map[fop.GFID]bool, anyFile bool) {
 	l.mu.Lock() // so no request can end, and be missed in both places
 	defer l.mu.Unlock()
-	files = map[fop.GFID]bool{}
-	for _, g := range slices.Concat(all(), slices.Collect(maps.Keys(l.asking)), slices.Collect(maps.Keys(l.recent))) {
+	locked, anyFile := l.locked()
+	files = maps.Clone(l.recent)
+	for _, g := range slices.AppendSeq(locked, maps.Keys(l.asking)) {
 		files[g] = true
 	}
-	if any = files[anyFile] || l.added > maxNewFiles || len(files) > maxListedFiles; !any {
+	switch {
+	case anyFile || l.added > maxNewFiles || len(files) > maxListedFiles:
+		return files, true
+	case l.anyFile:
+		l.files, l.anyFile = maps.Clone(files), false
+	default:
 		maps.DeleteFunc(l.files, func(g fop.GFID, _ bool) bool { return !files[g] })
-		if l.anyFile {
-			l.files, l.anyFile = maps.Clone(files), false
-		}
 	}
-	return files, any
+	return files, false
 }
 
-// lockedFiles returns the files that the session's list has to cover.
-func (s *session) lockedFiles() []fop.GFID {
+// lockedFiles is lockList.locked.
+func (s *session) lockedFiles() (files []fop.GFID, anyFile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	files := slices.AppendSeq(s.held.Inodes(), maps.Keys(s.lost))
-	if s.anyLost {
-		files = append(files, anyFile)
-	}
-	return files
+	return slices.AppendSeq(s.held.Inodes(), maps.Keys(s.lost)), s.anyLost
 }
 
 // listFirst is lockList.cover for a client that relies on it. The error is ENOLCK.
 func (s *session) listFirst(ctx context.Context, g fop.GFID) (done func(), err error) {
-	if !s.listed {
+	if !s.needsList {
 		return func() {}, nil
-	} else if s.pool == nil {
+	}
+	ctx, cancel := s.whileServing(ctx)
+	defer cancel()
+	if s.pool == nil {
 		err = errors.New("this gateway has no pool that could keep it")
-	} else if done, err = s.list.cover(ctx, g, s.lockedFiles); err == nil {
+	} else if done, err = s.list.cover(ctx, g); err == nil {
 		return done, nil
 	}
 	s.log.Warn("refused a lock, since the file cannot be put on the client's list", "volume", s.volume, "gfid", g,

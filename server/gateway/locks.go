@@ -135,9 +135,8 @@ type waiter struct {
 }
 
 func (q *request) await(ctx context.Context, h *handle, lk *fop.LkReq) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := q.whileServing(ctx)
 	defer cancel()
-	defer context.AfterFunc(q.serving, cancel)()
 	w := &waiter{fd: q.FD, span: fmt.Sprintf("%d,%d-%d", q.Lock.Whence, q.Lock.Start, q.Lock.Len), cancel: cancel,
 		done: make(chan struct{}), err: syscall.ENOLCK}
 	defer close(w.done)

@@ -73,6 +73,7 @@ func TestRollbackIsReported(t *testing.T) {
 		c.call(0, gluster.Fops, gluster.Fsync, r.file, fd, 0, noDict())
 
 		other := r.mount(2)
+		other.owner = 1
 		other.lock(0, other.open(0), fop.LkWrite, 0, 0)
 	})
 }

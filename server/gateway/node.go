@@ -51,6 +51,7 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 		return &mgmt.BrickStatus{Path: brickproc.GatewayPath, PID: os.Getpid(), Serving: configured.Load()}, nil
 	})
 	mgmt.AskHandover.Handle(routes, g.report)
+	mgmt.AskFind.Handle(routes, g.find)
 	mgmt.AskYield.Handle(routes, g.yield)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -62,11 +63,7 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	follow := sync.OnceFunc(func() { // no client is served until the first answer, since its locks may be listed
 		for g.askDirections(ctx, pool) != nil && sleep.For(ctx, directionsPause) == nil {
 		}
-		wg.Go(func() {
-			for sleep.For(ctx, directionsPause) == nil {
-				g.askDirections(ctx, pool) // a daemon that has stopped leaves its last directions in force
-			}
-		})
+		wg.Go(func() { g.followDirections(ctx, pool) })
 	})
 	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) (again bool) {
 		exports, stage, level, err := parseExports(text)
@@ -118,6 +115,19 @@ func (d daemon) ListLocks(ctx context.Context, l *mgmt.LockList) error {
 		_, err := mgmt.GatewayListLocks.CallAt(ctx, string(d), l)
 		return err
 	})
+}
+
+// followDirections keeps asking until ctx ends. A daemon that has stopped leaves its last directions in force. But if
+// it has sent the clients elsewhere, we could not tell them when to move again, so they should ask another server.
+func (g *Gateway) followDirections(ctx context.Context, pool daemon) {
+	const abandonTime = 10 * time.Second
+	for answered := time.Now(); sleep.For(ctx, directionsPause) == nil; {
+		if g.askDirections(ctx, pool) == nil {
+			answered = time.Now()
+		} else if time.Since(answered) > abandonTime {
+			g.abandon()
+		}
+	}
 }
 
 func (g *Gateway) askDirections(ctx context.Context, pool daemon) error {

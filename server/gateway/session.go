@@ -38,14 +38,14 @@ const (
 //	    │          └────→ ended, with its connection
 //	    └───────────────→ retired or ended, if the client has a later session or the volume cannot be used
 type session struct {
-	volume  string
-	log     *slog.Logger
-	account *machines.Account
-	fuse    bool           // the client is a mount, not a program with libgfapi
-	pool    Pool           // nil if no other session can take over
-	id      mgmt.SessionID // zero without a pool
-	listed  bool           // the client relies on list
-	list    lockList
+	volume    string
+	log       *slog.Logger
+	account   *machines.Account
+	fuse      bool // the client is a mount, not a program with libgfapi
+	pool      Pool // nil if no other session can take the locks over
+	id        mgmt.SessionID
+	needsList bool // the client relies on list
+	list      lockList
 
 	begun   chan struct{} // is closed once the fields below are set, or never will be
 	graph   Graph
@@ -53,12 +53,13 @@ type session struct {
 	root    fop.GFID // the mounted directory, which the client knows as fop.RootGFID
 	newGFID func() fop.GFID
 
-	ending  sync.Mutex      // held while the session is retired or ended
-	serving context.Context // ends when that begins, and with it all waits for locks
-	cancel  func()
-	working sync.WaitGroup // what uses the graph; is added to under mu, while serving lasts
-	busy    atomic.Int64   // requests in progress
-	traffic atomic.Int64   // rises when a request begins or ends
+	ending    sync.Mutex      // held while the session is retired or ended
+	serving   context.Context // ends when that begins, and with it all waits for locks
+	cancel    func()
+	working   sync.WaitGroup // what uses the graph; is added to under mu, while serving lasts
+	successor atomic.Uint64  // the incarnation to which it has yielded, or 0
+	busy      atomic.Int64   // requests in progress
+	traffic   atomic.Int64   // rises when a request begins or ends
 
 	mu      sync.Mutex // guards the fields below
 	handles map[int64]*handle
@@ -73,30 +74,32 @@ type session struct {
 // newSession returns the session that a handshake asks for. It has to be begun, and ended.
 func (c *conn) newSession(asked gluster.Settings) *session {
 	s := &session{volume: asked["remote-subvolume"], log: c.log, account: c.account, begun: make(chan struct{}),
-		fuse: strings.HasPrefix(asked["process-name"], "fuse"), listed: asked["strict-locks"] == "off",
+		fuse: strings.HasPrefix(asked["process-name"], "fuse"), needsList: asked["strict-locks"] == "off",
 		root: fop.RootGFID, newGFID: recovery.NewGFIDSource(), handles: map[int64]*handle{},
 		locking: map[fop.GFID]int{}, waiting: map[*waiter]struct{}{}, inheritance: inheritance{
 			inherited: map[fop.GFID]*inheritedFile{}, lost: map[fop.GFID]struct{}{}, unopened: map[fop.GFID]bool{}}}
 	s.serving, s.cancel = context.WithCancel(context.Background())
 	client := gluster.ParseClient(asked["process-uuid"])
-	if s.settled = client.Graph == 0 && client.Reconnects == 0; s.settled {
-		s.usedSince = time.Now()
+	if client.Graph == 0 && client.Reconnects == 0 {
+		s.phase = settled
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pool != nil && client.Host != "" {
-		s.pool, s.id = c.pool, sessionID(s.volume, client)
-		s.list = lockList{pool: s.pool, asking: map[fop.GFID]int{}, recent: map[fop.GFID]bool{},
-			last: mgmt.LockList{SessionID: s.id, Machine: machines.Name("", c.nc.RemoteAddr())}}
-		c.sessions[s.id.Client] = append(c.sessions[s.id.Client], s)
+	if client.Host == "" { // it has no ID by which its next session could find this one
+		return s
 	}
+	s.pool, s.id = c.pool, sessionID(s.volume, client)
+	s.list = lockList{pool: s.pool, locked: s.lockedFiles, writing: make(chan struct{}, 1), asking: map[fop.GFID]int{},
+		recent: map[fop.GFID]bool{}, last: mgmt.LockList{Client: s.id.Client, Incarnation: s.id.Incarnation,
+			Machine: machines.Name("", c.nc.RemoteAddr())}}
+	c.sessions[s.id.Client] = append(c.sessions[s.id.Client], s) // even without a pool, since the level may rise
 	return s
 }
 
-// begin takes over from the client's earlier sessions, and connects to the volume. adopted says that it comes from
-// GlusterFS's bricks instead.
+// begin takes over from the client's earlier sessions, and connects to the volume. inHandover says that it may come
+// from GlusterFS's bricks instead.
 func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Settings, rights permit.Rights,
-	adopted bool) (err error) {
+	inHandover bool) (err error) {
 	defer close(s.begun)
 	defer func() {
 		if err != nil {
@@ -104,7 +107,7 @@ func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Sett
 		}
 	}()
 	before := &mgmt.Predecessor{}
-	if s.pool != nil && !s.settled {
+	if s.pool != nil && s.phase != settled {
 		if before, err = s.findPredecessor(ctx); err != nil {
 			return err
 		}
@@ -127,17 +130,21 @@ func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Sett
 	}
 	if err != nil {
 		s.graph.Close()
-	} else if !s.settled {
+	} else if s.phase != settled {
 		s.inherit(ctx, before)
-		s.unsynced = s.unsynced && !adopted
+		s.unsynced = s.unsynced && !inHandover
 	}
 	return err
 }
 
 // connect returns a graph for the session. It is patient if the client has something to lose.
 func (s *session) connect(ctx context.Context, connect Connect, patient bool) (graph Graph, err error) {
+	var tenure mgmt.SessionID
+	if s.pool != nil {
+		tenure = s.id
+	}
 	attempt := func() (err error) {
-		graph, err = connect(ctx, s.volume, s.id, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout})
+		graph, err = connect(ctx, s.volume, tenure, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout})
 		return err
 	}
 	if err = attempt(); err != nil && patient {
@@ -196,6 +203,13 @@ func (s *session) stopServing() {
 	s.cancel()
 }
 
+// whileServing returns a context that also ends when the session stops serving.
+func (s *session) whileServing(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(s.serving, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
 // retired waits for a session that has stopped serving to retire. It returns nil if it has ended instead.
 func (s *session) retired() *retiree {
 	s.ending.Lock()
@@ -205,23 +219,24 @@ func (s *session) retired() *retiree {
 
 // tidy lets go of what the client no longer needs, until ctx ends or the session stops serving.
 func (s *session) tidy(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := s.whileServing(ctx)
 	defer cancel()
-	defer context.AfterFunc(s.serving, cancel)()
 	for s.enter() {
-		if s.settle(); s.pool != nil {
-			if err := s.list.trim(ctx, s.lockedFiles); err != nil {
+		s.settle()
+		if s.pool != nil {
+			if err := s.list.trim(ctx); err != nil {
 				s.log.Debug("cannot update a client's list of locked files", "reason", err)
 			}
 		}
-		if s.working.Done(); sleep.For(ctx, tidyPause) != nil {
+		s.working.Done()
+		if sleep.For(ctx, tidyPause) != nil {
 			return
 		}
 	}
 }
 
-// hasLocks reports whether the client may have locks that depend on this session.
-func (s *session) hasLocks() (locks, moved bool) {
+// status reports whether the client may have locks that depend on this session, and whether it has moved on.
+func (s *session) status() (locks, moved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.retiree != nil {
@@ -244,15 +259,18 @@ func (g *Gateway) endSession(ctx context.Context, s *session) {
 	s.stopServing()
 	s.ending.Unlock()
 	if wasServing {
-		locked := s.lockedFiles()
-		if s.closeAll(); s.pool != nil {
-			_ = s.list.close(ctx, func() []fop.GFID { return locked }) // otherwise it keeps a longer list
+		files, anyFile := s.lockedFiles()
+		s.closeAll() // first, since nobody should wait for its locks while the pool has no majority
+		if s.pool != nil {
+			s.list.locked = func() ([]fop.GFID, bool) { return files, anyFile }
+			_ = s.list.close(ctx) // if that fails, the pool keeps a longer list
 		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	left := slices.DeleteFunc(g.sessions[s.id.Client], func(o *session) bool { return o == s })
-	if g.sessions[s.id.Client] = left; len(left) == 0 {
+	g.sessions[s.id.Client] = left
+	if len(left) == 0 {
 		delete(g.sessions, s.id.Client)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"syscall"
@@ -54,8 +53,8 @@ const (
 	quietTime, mostNoise = 250 * time.Millisecond, 3 * time.Second
 	// lingerTime is how long a disconnected client's locks wait for it. It tries to reconnect every 3 s.
 	lingerTime = 5 * time.Second
-	// filesAtOnce is how many files a takeover syncs or opens at a time.
-	filesAtOnce = 16
+	// filesAtOnce is how many files a takeover syncs or opens at a time. Those on an offline set keep their turns.
+	filesAtOnce = 256
 )
 
 // sessionID orders a client's connections as it does: the newest graph is the one that it is going to use.
@@ -65,11 +64,13 @@ func sessionID(volume string, c gluster.Client) mgmt.SessionID {
 		Incarnation: uint64(c.Graph)<<32 + uint64(c.Reconnects) + 1}
 }
 
+func graphOf(incarnation uint64) uint64 { return incarnation >> 32 }
+
 // findPredecessor is step 2. It waits for the pool's majority if the client relies on the pool's list.
 func (s *session) findPredecessor(ctx context.Context) (before *mgmt.Predecessor, err error) {
 	err = keepTrying(ctx, func() (err error) {
 		before, err = s.pool.TakeOver(ctx, &s.id)
-		if err == nil && s.listed && !before.Confirmed && before.Yielded == nil && !before.Superseded {
+		if err == nil && s.needsList && !before.Confirmed && before.Yielded == nil && !before.Superseded {
 			return errors.New("the pool has no majority, so it is not known which locks the client had")
 		}
 		return err
@@ -94,27 +95,41 @@ func keepTrying(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// yield answers mgmt.AskYield.
-func (g *Gateway) yield(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
+// sessionsOf returns a client's sessions, the latest first, and whether one is or has been succeeded by a later than q.
+func (g *Gateway) sessionsOf(q *mgmt.SessionID) (sessions []*session, superseded bool) {
 	g.mu.Lock()
-	sessions := slices.Clone(g.sessions[q.Client])
+	sessions = slices.Clone(g.sessions[q.Client])
 	g.mu.Unlock()
 	slices.SortFunc(sessions, func(a, b *session) int { return cmp.Compare(b.id.Incarnation, a.id.Incarnation) })
-	if len(sessions) > 0 && sessions[0].id.Incarnation > q.Incarnation {
-		return &mgmt.Predecessor{Superseded: true}, nil
-	}
+	return sessions, slices.ContainsFunc(sessions, func(s *session) bool {
+		return max(s.id.Incarnation, s.successor.Load()) > q.Incarnation
+	})
+}
+
+// find answers mgmt.AskFind.
+func (g *Gateway) find(_ context.Context, q *mgmt.SessionID) (*mgmt.Found, error) {
+	sessions, superseded := g.sessionsOf(q)
+	return &mgmt.Found{Superseded: superseded, Earlier: slices.ContainsFunc(sessions, func(s *session) bool {
+		return s.id.Incarnation < q.Incarnation && s.serving.Err() == nil
+	})}, nil
+}
+
+// yield answers mgmt.AskYield.
+func (g *Gateway) yield(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
+	sessions, superseded := g.sessionsOf(q)
 	r := &mgmt.Predecessor{}
 	for _, s := range sessions {
-		if s.id.Incarnation < q.Incarnation {
-			r.Yielded = cmp.Or(r.Yielded, s.yield(ctx))
+		if s.id.Incarnation < q.Incarnation && !superseded {
+			r.Yielded = cmp.Or(r.Yielded, s.yield(ctx, q.Incarnation))
 		}
 	}
+	_, r.Superseded = g.sessionsOf(q) // a later one may have asked at the same time
 	return r, nil
 }
 
 // yield retires the session, and returns what it had. It returns nil if the session has ended otherwise, or ctx ends
 // before it has begun to retire.
-func (s *session) yield(ctx context.Context) *mgmt.YieldedSession {
+func (s *session) yield(ctx context.Context, successor uint64) *mgmt.YieldedSession {
 	select {
 	case <-s.begun: // it may be taking over itself
 	case <-ctx.Done():
@@ -125,18 +140,18 @@ func (s *session) yield(ctx context.Context) *mgmt.YieldedSession {
 	if s.serving.Err() != nil || s.awaitQuiet(ctx) != nil {
 		return nil
 	}
+	s.successor.Store(successor)
 	s.stopServing()
 	s.working.Wait()
-	s.syncAll(ctx)
+	synced := s.syncAll(ctx)
 	yielded := s.describe()
-	s.retire(len(yielded.Lost) > 0 || slices.ContainsFunc(yielded.Files, hasLocks))
+	yielded.Unsynced = yielded.Unsynced || !synced
+	s.retire(len(s.held.Inodes()) > 0)
 	s.graph.EndTenure()
 	s.closeAll()
 	s.log.Info("a client has moved on", "volume", s.volume, "files", len(yielded.Files), "lost", len(yielded.Lost))
 	return yielded
 }
-
-func hasLocks(f mgmt.OpenFile) bool { return len(f.Locks) > 0 }
 
 func (s *session) awaitQuiet(ctx context.Context) error {
 	for end := time.Now().Add(mostNoise); time.Now().Before(end); {
@@ -149,7 +164,10 @@ func (s *session) awaitQuiet(ctx context.Context) error {
 }
 
 // syncAll syncs the files that are open for writing, since the next session could not tell if a write were lost later.
-func (s *session) syncAll(ctx context.Context) {
+// It reports whether it has reached all of them.
+func (s *session) syncAll(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, outageTimeout)
+	defer cancel()
 	var syncs errgroup.Group
 	syncs.SetLimit(filesAtOnce)
 	for _, h := range s.handles { // no request is left to change them
@@ -158,6 +176,9 @@ func (s *session) syncAll(ctx context.Context) {
 		}
 		syncs.Go(func() error {
 			_, err := h.file.Fsync(ctx, &fop.FsyncReq{Req: forReopening()})
+			if fop.IsDown(err) || fop.Errno(err) == syscall.EINTR {
+				return err
+			}
 			if err = cmp.Or(err, s.takeSuspicion(h)); err != nil {
 				s.mu.Lock()
 				defer s.mu.Unlock()
@@ -166,7 +187,7 @@ func (s *session) syncAll(ctx context.Context) {
 			return nil
 		})
 	}
-	syncs.Wait()
+	return syncs.Wait() == nil
 }
 
 // describe returns what the next session needs, including what this one has inherited and the client has yet to reopen.
@@ -180,35 +201,44 @@ func (s *session) describe() *mgmt.YieldedSession {
 	for g, f := range s.inherited {
 		uses[g] |= f.uses
 	}
-	isUsed := !s.usedSince.IsZero()
-	r := &mgmt.YieldedSession{Incarnation: s.id.Incarnation, Lost: slices.Collect(maps.Keys(s.lost)),
-		AnyLost: s.anyLost && !isUsed, Unsynced: s.unsynced && !isUsed, Used: isUsed}
+	r := &mgmt.YieldedSession{Incarnation: s.id.Incarnation, Lost: sortedTexts(s.lost),
+		AnyLost: s.anyLost, Unsynced: s.unsynced, Used: s.phase != arriving}
 	for g, u := range uses {
-		f := mgmt.OpenFile{GFID: g, Uses: uint8(u)}
+		f := mgmt.OpenFile{GFID: g.String(), Uses: uint8(u)}
 		for _, k := range s.held.On(g) {
-			f.Locks = append(f.Locks, mgmt.RangeLock{Type: k.Type, Owner: k.Owner, PID: k.PID, Start: k.Start, End: k.End})
+			f.Locks = append(f.Locks,
+				mgmt.RangeLock{Type: uint8(k.Type), Owner: uint64(k.Owner), PID: k.PID, Start: k.Start, End: k.End})
 		}
 		r.Files = append(r.Files, f)
 	}
 	return r
 }
 
+// sortedTexts returns a set of files as the management protocol has them.
+func sortedTexts[V any](files map[fop.GFID]V) (texts []string) {
+	for g := range files {
+		texts = append(texts, g.String())
+	}
+	slices.Sort(texts)
+	return texts
+}
+
 // A retiree is what is left of a session whose client has a later one.
 type retiree struct {
 	hadLocks bool
 	mu       sync.Mutex
-	locking  map[int64]bool // guarded by mu; has each open descriptor, and whether it was used for locks
+	open     map[int64]bool // guarded by mu; has each open descriptor, and whether it was used for locks
 }
 
 // reopenedFD is the one descriptor that a retiree gives out. We do not know what the client has done with those files.
 const reopenedFD = 0
 
 func (s *session) retire(hadLocks bool) {
-	r := &retiree{hadLocks: hadLocks, locking: map[int64]bool{}}
+	r := &retiree{hadLocks: hadLocks, open: map[int64]bool{}}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for fd, h := range s.handles {
-		r.locking[fd] = h.locks
+		r.open[fd] = h.locks
 	}
 	s.retiree = r
 }
@@ -217,7 +247,7 @@ func (s *session) retire(hadLocks bool) {
 func (r *retiree) isNeeded() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.hadLocks && len(r.locking) > 0
+	return r.hadLocks && len(r.open) > 0
 }
 
 // answer replies to what a client sends to its old graph: the steps of its switch, and the odd request that is late.
@@ -226,18 +256,18 @@ func (r *retiree) answer(q *gluster.Fop) (*gluster.Result, syscall.Errno) {
 	defer r.mu.Unlock()
 	switch out := new(gluster.Result); {
 	case q.Procedure == gluster.Open, q.Procedure == gluster.Opendir:
-		if q.Flags&gluster.Truncating != 0 || !r.locking[reopenedFD] && len(r.locking) > 0 { // not after a reconnect
+		if q.Flags&gluster.Truncating != 0 || !r.open[reopenedFD] && len(r.open) > 0 { // not after a reconnect
 			break
 		}
-		out.FD, r.locking[reopenedFD] = reopenedFD, true
+		out.FD, r.open[reopenedFD] = reopenedFD, true
 		return out, 0
 	case q.Procedure == gluster.Release, q.Procedure == gluster.Releasedir:
 		if q.FD != reopenedFD {
-			delete(r.locking, q.FD)
+			delete(r.open, q.FD)
 		}
 		return out, 0
 	case q.Procedure == gluster.Fgetxattr && q.Name == lockInfo:
-		if !r.locking[q.FD] { // its locks were lost at an earlier switch
+		if !r.open[q.FD] { // its locks were lost at an earlier switch
 			return out, syscall.ENOLCK
 		}
 		out.Xattrs = gluster.Dict{{Name: lockInfo, Value: []byte(lockInfoValue)}}

@@ -187,14 +187,14 @@ func TestPowerLoss(t *testing.T) {
 		r.on(host, "ip link set eth0 down")
 		since := time.Now()
 		r.do("crash", host)
-		time.Sleep(75 * time.Second)
+		time.Sleep(2 * time.Minute) // GlusterFS takes up to twice its ping-timeout of 42 s
 		for _, name := range names {
 			_, row, _ := strings.Cut(string(text), "\n| "+rows[name]+" |")
 			cells := strings.SplitN(row, "|", 5)
 			for i, p := range columns {
 				word, detail := p.outcome(name, since)
-				if r.Logf("%s on %s: %s %s", name, p.volume, word, detail); len(cells) < 5 ||
-					!strings.Contains(cells[firstColumn+i], word) {
+				r.Logf("%s on %s: %s %s", name, p.volume, word, detail)
+				if len(cells) < 5 || !strings.Contains(cells[firstColumn+i], word) {
 					r.Errorf("the table does not say %q for %s on %s", word, rows[name], p.volume)
 				}
 			}

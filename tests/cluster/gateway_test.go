@@ -155,8 +155,8 @@ func TestGlusterClientAcrossRestore(t *testing.T) {
 	c.waitFor(time.Minute, c.unclean)
 	c.must("snapshot", "create", "s", "v", "no-timestamp")
 	c.must("snapshot", "activate", "s")
-	c.soon("mkdir -p %s/s && mount -t glusterfs -o log-file=%[1]s/s.log %s:/snaps/s/v %[1]s/s && mountpoint %[1]s/s", c.dir,
-		c.addr)
+	c.soon("mkdir -p %s/s && mount -t glusterfs -o log-file=%[1]s/s.log %s:/snaps/s/v %[1]s/s && mountpoint %[1]s/s",
+		c.dir, c.addr)
 	c.sh("cd %s && grep -x old s/file && ! touch s/new; ok=$?; umount s; exit $ok", c.dir)
 	file, err := os.OpenFile(theirs+"/file", os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {

@@ -193,7 +193,7 @@ func (p *glusterPool) holdFlock(path string) (finish func() error) {
 	return func() error { fmt.Fprintln(goOn); return cmd.Wait() }
 }
 
-// Busy clients notice neither maintenance nor two rounds of reboots, although root, who reopens their files, is squashed.
+// Busy clients notice neither maintenance nor two rounds of reboots, although they reopen files as a squashed root.
 func TestGlusterClientsOutlastReboots(t *testing.T) {
 	p := newGlusterPool(t, "server.root-squash on")
 	p.run("flock", "ranges", "fcntl", "plain", "deleted")

@@ -37,6 +37,11 @@ func (b *Bricks) GatewayClients(ctx context.Context) (*mgmt.GatewayClients, erro
 	return askProcess(ctx, b, gateway.Path, mgmt.AskHandover, &mgmt.NameReq{})
 }
 
+// FindSession is mgmt.AskFind for this node's gateway.
+func (b *Bricks) FindSession(ctx context.Context, q *mgmt.SessionID) (*mgmt.Found, error) {
+	return askProcess(ctx, b, gateway.Path, mgmt.AskFind, q)
+}
+
 // YieldSession is mgmt.AskYield for this node's gateway.
 func (b *Bricks) YieldSession(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
 	return askProcess(ctx, b, gateway.Path, mgmt.AskYield, q)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,7 @@ func New(p *pool.Pool, b *bricks.Bricks, routes mgmt.Routes, log *slog.Logger) *
 	mgmt.GatewayDirections.Handle(routes, gs.directions)
 	mgmt.GatewayTakeOver.Handle(routes, gs.takeOver)
 	mgmt.GatewayListLocks.Handle(routes, mgmt.Done(gs.listLocks))
+	mgmt.MemberFind.Handle(routes, b.FindSession)
 	mgmt.MemberYield.Handle(routes, b.YieldSession)
 	mgmt.MemberGateway.Handle(routes, gs.describe)
 	return gs
@@ -112,7 +114,11 @@ func (gs *Gateways) directions(ctx context.Context, _ *mgmt.None) (*mgmt.Directi
 // takeOver answers mgmt.GatewayTakeOver. A node that does not answer counts as crashed: the bricks fence its session.
 func (gs *Gateways) takeOver(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
 	r := &mgmt.Predecessor{}
-	answers, _ := pool.Each(ctx, gs.pool, gs.reachable(), yieldTime, mgmt.MemberYield, q)
+	var holders []string
+	holders, r.Superseded = gs.find(ctx, q)
+	yielding, cancel := context.WithTimeout(ctx, yieldTime)
+	defer cancel()
+	answers, _ := pool.Each(yielding, gs.pool, holders, yieldTime, mgmt.MemberYield, q)
 	for _, a := range answers {
 		r.Superseded = r.Superseded || a.Superseded
 		if a.Yielded != nil && (r.Yielded == nil || r.Yielded.Incarnation < a.Yielded.Incarnation) {
@@ -120,13 +126,34 @@ func (gs *Gateways) takeOver(ctx context.Context, q *mgmt.SessionID) (*mgmt.Pred
 		}
 	}
 	r.Confirmed = gs.pool.Led() && gs.pool.CatchUp(ctx) == nil
-	r.List = gs.pool.State().LockListOf(q.Client)
+	r.List = mgmt.LockList(gs.pool.State().LockListOf(q.Client))
 	return r, nil
+}
+
+// find returns the nodes that have an earlier session, and whether there is a later one. It waits for a slow gateway
+// only if no other knows the client, so that one which hangs does not hold up all takeovers.
+func (gs *Gateways) find(ctx context.Context, q *mgmt.SessionID) (holders []string, superseded bool) {
+	nodes := gs.reachable()
+	for _, limit := range []time.Duration{answerTime, 5 * answerTime} {
+		asking, cancel := context.WithTimeout(ctx, limit)
+		answers, errs := pool.Each(asking, gs.pool, nodes, limit, mgmt.MemberFind, q)
+		cancel()
+		for node, found := range answers {
+			superseded = superseded || found.Superseded
+			if found.Earlier {
+				holders = append(holders, node)
+			}
+		}
+		if nodes = slices.Collect(maps.Keys(errs)); holders != nil || superseded {
+			break
+		}
+	}
+	return holders, superseded
 }
 
 // listLocks answers mgmt.GatewayListLocks.
 func (gs *Gateways) listLocks(ctx context.Context, l *mgmt.LockList) error {
-	_, err := gs.pool.Commit(ctx, &store.Command{ListLocks: l})
+	_, err := gs.pool.Commit(ctx, &store.Command{ListLocks: (*store.LockList)(l)})
 	return err
 }
 

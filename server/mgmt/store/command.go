@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // A Command is one change of the state: a log entry. Exactly one field but ID and Events is set.
@@ -73,7 +72,7 @@ type Command struct {
 	ChangeAddress *ChangeAddress `json:"changeAddress,omitempty"`
 	Monitor       *Monitor       `json:"monitor,omitempty"`
 
-	ListLocks *mgmt.LockList `json:"listLocks,omitempty"`
+	ListLocks *LockList `json:"listLocks,omitempty"`
 }
 
 // RemoveNode takes a node out of the pool.

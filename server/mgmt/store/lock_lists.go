@@ -5,26 +5,39 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/protocol/mgmt"
 )
+
+// A LockList is a mgmt.LockList.
+type LockList struct {
+	Client      string   `json:"client"`
+	Incarnation uint64   `json:"incarnation"`
+	Serial      uint64   `json:"serial"`
+	Machine     string   `json:"machine"`
+	Files       []string `json:"files,omitempty"`
+	AnyFile     bool     `json:"anyFile,omitempty"`
+	Orphan      bool     `json:"orphan,omitempty"`
+}
 
 // A gateway cannot tell a client that has exited with locks from one that is cut off and will return, so its list stays
 // until it is crowded out by those of the same machine.
 const (
 	maxOrphanedLists = 256
-	maxLockLists     = 4096 // more than a machine can have sessions at two gateways
+	maxLockLists     = 2048 // more than a machine can have sessions at three gateways
 )
 
+// These bound the lists of all machines together, to a few megabytes.
+const maxListsInPool, maxListedFilesInPool = 1 << 14, 1 << 16
+
 // LockListOf returns the list of one of GlusterFS's clients, which is empty if it has none.
-func (s *State) LockListOf(client string) mgmt.LockList {
-	if i := slices.IndexFunc(s.LockLists, func(l mgmt.LockList) bool { return l.Client == client }); i >= 0 {
+func (s *State) LockListOf(client string) LockList {
+	if i := slices.IndexFunc(s.LockLists, func(l LockList) bool { return l.Client == client }); i >= 0 {
 		return s.LockLists[i]
 	}
-	return mgmt.LockList{}
+	return LockList{}
 }
 
 // listLocks refuses a list that a later one has overtaken, since it may lack files that have been locked since.
-func (s *State) listLocks(l *mgmt.LockList) (*State, error) {
+func (s *State) listLocks(l *LockList) (*State, error) {
 	old := s.LockListOf(l.Client)
 	switch {
 	case s.Level < feature.Takeover:
@@ -34,17 +47,29 @@ func (s *State) listLocks(l *mgmt.LockList) (*State, error) {
 	}
 	next := s.clone()
 	next.LockLists = slices.DeleteFunc(slices.Clone(s.LockLists),
-		func(o mgmt.LockList) bool { return o.Client == l.Client })
-	if !l.IsEmpty() {
-		next.LockLists = append(next.LockLists, *l)
+		func(o LockList) bool { return o.Client == l.Client })
+	if len(l.Files) == 0 && !l.AnyFile {
+		return next, nil
 	}
-	next.limitLockLists(maxOrphanedLists, func(o mgmt.LockList) bool { return o.Machine == l.Machine && o.Orphan })
-	next.limitLockLists(maxLockLists, func(o mgmt.LockList) bool { return o.Machine == l.Machine })
+	added, files := *l, len(l.Files)
+	for _, o := range next.LockLists {
+		files += len(o.Files)
+	}
+	if files > maxListedFilesInPool {
+		added.Files, added.AnyFile = nil, true
+	}
+	next.LockLists = append(next.LockLists, added)
+	next.limitLockLists(maxOrphanedLists, func(o LockList) bool { return o.Machine == l.Machine && o.Orphan })
+	next.limitLockLists(maxLockLists, func(o LockList) bool { return o.Machine == l.Machine })
+	next.limitLockLists(maxListsInPool/2, func(o LockList) bool { return o.Orphan })
+	if len(next.LockLists) > maxListsInPool {
+		return nil, refuse("%d of GlusterFS's clients are using locks already", maxListsInPool)
+	}
 	return next, nil
 }
 
 // limitLockLists drops the oldest list of a kind, if there are too many.
-func (s *State) limitLockLists(most int, isOfKind func(mgmt.LockList) bool) {
+func (s *State) limitLockLists(most int, isOfKind func(LockList) bool) {
 	for _, l := range s.LockLists {
 		if isOfKind(l) {
 			most--

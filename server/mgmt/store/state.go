@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // A State is the configuration at one point of the log. It is never changed: commands
@@ -57,7 +56,7 @@ type State struct {
 	Addresses []Address             `json:"addresses,omitempty"` // the floating ones, in their order
 	LockHosts map[string][]LockHost `json:"lockHosts,omitempty"` // by Monitor.ID
 
-	LockLists []mgmt.LockList `json:"lockLists,omitempty"` // of GlusterFS's clients, oldest first
+	LockLists []LockList `json:"lockLists,omitempty"` // of GlusterFS's clients, oldest first
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.

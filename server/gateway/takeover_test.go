@@ -1,0 +1,328 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/protocol/gluster"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A fakePool has one gateway, and one client.
+type fakePool struct {
+	gateway *Gateway
+
+	mu         sync.Mutex
+	list       mgmt.LockList
+	writes     int
+	noMajority bool
+}
+
+func (p *fakePool) TakeOver(ctx context.Context, q *mgmt.SessionID) (*mgmt.Predecessor, error) {
+	r, _ := p.gateway.yield(ctx, q)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r.List, r.Confirmed = p.list, !p.noMajority
+	return r, nil
+}
+
+func (p *fakePool) ListLocks(ctx context.Context, l *mgmt.LockList) error {
+	return keepTrying(ctx, func() error {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.noMajority {
+			return syscall.ENOTCONN
+		}
+		p.list, p.writes = *l, p.writes+1
+		return nil
+	})
+}
+
+func (p *fakePool) covers(g fop.GFID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.list.AnyFile || slices.Contains(p.list.Files, g.String())
+}
+
+// A moving is a rig whose client has one session after another. All share one graph, which keeps their locks.
+type moving struct {
+	*rig
+	pool        *fakePool
+	openTime    time.Duration
+	powerFailed bool
+}
+
+type movingGraph struct {
+	memGraph
+	rig   *moving
+	ended *bool
+}
+
+func (g movingGraph) PowerFailed() bool { return g.rig.powerFailed }
+func (g movingGraph) EndTenure()        { *g.ended = true }
+
+func (g movingGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	time.Sleep(g.rig.openTime)
+	r, err := g.memGraph.Open(ctx, q)
+	if err == nil {
+		r.File = tenuredFile{r.File, g.ended}
+	}
+	return r, err
+}
+
+type tenuredFile struct {
+	xlator.File
+	ended *bool
+}
+
+func (f tenuredFile) Close() error {
+	if *f.ended {
+		return nil
+	}
+	return f.File.Close()
+}
+
+func withPool(t *testing.T, test func(*moving)) {
+	withGateway(t, func(r *rig) {
+		m, connect := &moving{rig: r, pool: &fakePool{gateway: r.Gateway}}, r.connect
+		r.connect = func(ctx context.Context, v string, id mgmt.SessionID, opts recovery.Options) (Graph, error) {
+			g, err := connect(ctx, v, id, opts)
+			return movingGraph{g.(memGraph), m, new(bool)}, err
+		}
+		r.Direct(m.pool, &mgmt.Directions{})
+		test(m)
+	})
+}
+
+// session connects one of the client's graphs, and waits until the takeover is complete.
+func (m *moving) session(graph, reconnects int) client {
+	c := m.attach(1, "process-name", "fuse", "strict-locks", "off", "process-uuid",
+		fmt.Sprintf("CTX_ID:x-GRAPH_ID:%d-PID:1-HOST:h-PC_NAME:v-RECON_NO:-%d", graph, reconnects))
+	time.Sleep(time.Second)
+	return c
+}
+
+// afterCrash returns the session that follows one which had a lock when its gateway died.
+func (m *moving) afterCrash() client {
+	m.pool.list = mgmt.LockList{Incarnation: 1, Files: []string{m.file.String()}}
+	return m.session(0, 1)
+}
+
+var anonymous = pack(int64(gluster.Anonymous))
+
+func (c client) write(want syscall.Errno, fd []byte) {
+	c.t.Helper()
+	c.call(want, gluster.Fops, gluster.Write, c.file, fd, int64(0), 4, 0, noDict(), []byte("data"))
+}
+
+func (c client) fsync(want syscall.Errno, fd []byte) {
+	c.t.Helper()
+	c.call(want, gluster.Fops, gluster.Fsync, c.file, fd, 0, noDict())
+}
+
+func (c client) release(fd []byte) { c.call(0, gluster.Fops, gluster.Release, c.file, fd, noDict()) }
+func (c client) use()              { c.call(0, gluster.Fops, gluster.Stat, fop.RootGFID, noDict()) }
+
+// rivalTries has another machine try for the first byte.
+func (r *rig) rivalTries(want syscall.Errno) {
+	r.t.Helper()
+	c := r.mount(2)
+	defer c.Close()
+	c.owner = 1
+	c.lock(want, c.open(0), fop.LkWrite, 0, 1)
+}
+
+func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
+	for name, test := range map[string]func(*moving){
+		"an idle client moves twice": func(m *moving) {
+			first := m.session(0, 0)
+			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
+			m.session(1, 0)
+			last := m.session(2, 0)
+			time.Sleep(time.Hour)
+			m.rivalTries(syscall.EAGAIN)
+			fd := last.open(0)
+			last.write(0, fd)
+			time.Sleep(time.Hour)
+			m.rivalTries(syscall.EAGAIN)
+			last.release(fd)
+			m.rivalTries(0)
+		},
+		"its old graph reconnects": func(m *moving) {
+			first := m.session(0, 0)
+			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
+			last, old := m.session(1, 0), m.session(0, 1)
+			old.write(syscall.EINTR, old.open(0))
+			last.write(0, last.open(0))
+		},
+		"the lock is lost after the move": func(m *moving) {
+			first := m.session(0, 0)
+			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
+			last := m.session(1, 0)
+			fd := last.open(0)
+			m.volume.lost.Store(true)
+			last.write(syscall.EBADFD, fd)
+		},
+		"the reclaim is refused": func(m *moving) {
+			first := m.session(0, 0)
+			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
+			m.volume.lost.Store(true)
+			last := m.session(1, 0)
+			m.volume.lost.Store(false)
+			last.write(syscall.EBADFD, last.open(0))
+		},
+		"the loss outlasts a move, but not the descriptor": func(m *moving) {
+			c := m.afterCrash()
+			c.write(syscall.EBADFD, anonymous)
+			c.write(syscall.EBADFD, c.open(0))
+			time.Sleep(time.Hour)
+			c.write(0, c.open(0))
+			c = m.session(1, 0)
+			fd := c.open(0)
+			c.write(syscall.EBADFD, fd)
+			c.release(fd)
+			if time.Sleep(time.Hour); m.pool.covers(m.file) {
+				m.t.Error("the file is still listed")
+			}
+		},
+		"the list names no files": func(m *moving) {
+			m.pool.list = mgmt.LockList{AnyFile: true}
+			c := m.session(0, 1)
+			c.write(syscall.EBADFD, c.open(0))
+		},
+		"the reopen is slow": func(m *moving) {
+			c := m.afterCrash()
+			c.use()
+			m.openTime = 3 * reopenTime
+			c.write(syscall.EBADFD, c.open(0))
+		},
+		"the client is frozen after its handshake": func(m *moving) {
+			first := m.session(0, 0)
+			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
+			c := m.session(0, 1)
+			time.Sleep(time.Hour)
+			m.rivalTries(0)
+			c.write(syscall.EBADFD, c.open(0))
+		},
+		"the reopen fails": func(m *moving) {
+			m.limits.Handles = 1
+			m.mount(1).open(0)
+			c := m.afterCrash()
+			c.open(syscall.ENFILE)
+			c.use()
+			time.Sleep(time.Hour)
+			c.write(syscall.EBADFD, anonymous)
+		},
+		"a zombie has older locks than the list": func(m *moving) {
+			first := m.session(0, 0)
+			first.open(0)
+			m.pool.list = mgmt.LockList{Incarnation: 2, Files: []string{m.file.String()}}
+			last := m.session(1, 0)
+			last.write(syscall.EBADFD, last.open(0))
+		},
+	} {
+		t.Run(name, func(t *testing.T) { withPool(t, test) })
+	}
+}
+
+func TestFsyncAfterCrash(t *testing.T) {
+	withPool(t, func(m *moving) {
+		c := m.session(0, 1)
+		c.fsync(0, c.open(0))
+	})
+	withPool(t, func(m *moving) {
+		m.powerFailed = true
+		c := m.session(0, 1)
+		c.fsync(syscall.EIO, anonymous)
+		fd := c.open(0)
+		c.fsync(syscall.EIO, fd)
+		c.fsync(0, fd)
+	})
+}
+
+// The client only logs what the fsync of its switch says.
+func TestLostWriteIsReportedAfterMove(t *testing.T) {
+	withPool(t, func(m *moving) {
+		first := m.session(0, 0)
+		first.write(0, first.open(0))
+		m.volume.tell(xlator.Event{Kind: xlator.Rollback})
+		last := m.session(1, 0)
+		last.fsync(syscall.EBADFD, last.open(0))
+	})
+}
+
+func TestLockIsListedFirst(t *testing.T) {
+	withPool(t, func(m *moving) {
+		c := m.session(0, 0)
+		fd := c.open(0)
+		m.pool.noMajority = true
+		c.lock(syscall.ENOLCK, fd, fop.LkWrite, 0, 1)
+		m.pool.mu.Lock()
+		m.pool.noMajority = false
+		m.pool.mu.Unlock()
+		for range 100 {
+			c.lock(0, fd, fop.LkWrite, 0, 1)
+			if !m.pool.covers(m.file) {
+				t.Fatal("a locked file is not listed")
+			}
+			c.lock(0, fd, fop.LkUnlock, 0, 1)
+			time.Sleep(time.Second)
+		}
+		if time.Sleep(time.Minute); m.pool.covers(m.file) || m.pool.writes > 3 {
+			t.Errorf("after %d changes the list is %+v", m.pool.writes, m.pool.list)
+		}
+		c.lock(0, fd, fop.LkWrite, 0, 1)
+		c.Close()
+		if time.Sleep(time.Minute); !m.pool.covers(m.file) || !m.pool.list.Orphan {
+			t.Errorf("the list of a client that may be cut off is %+v", m.pool.list)
+		}
+		m.rivalTries(0)
+	})
+}
+
+func TestManyLockedFilesCostFewChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := &fakePool{}
+		l := &lockList{pool: pool, locked: func() ([]fop.GFID, bool) { return nil, false },
+			writing: make(chan struct{}, 1), asking: map[fop.GFID]int{}, recent: map[fop.GFID]bool{}}
+		for i := range 5000 {
+			g := fop.NewGFID()
+			done, err := l.cover(t.Context(), g)
+			if i%1000 == 999 {
+				l.trim(t.Context())
+			}
+			if err != nil || !pool.covers(g) {
+				t.Fatalf("file %d is not listed: %v", i, err)
+			}
+			done()
+		}
+		if l.trim(t.Context()); pool.writes > maxNewFiles+2 || !pool.list.IsEmpty() {
+			t.Errorf("after %d changes the list is %+v", pool.writes, pool.list)
+		}
+	})
+}
+
+// attach opens a connection from a machine, with these keys and values in its handshake for the volume.
+func (r *rig) attach(machine byte, pairs ...string) client {
+	ours, theirs := net.Pipe()
+	nc := fromMachine{theirs, machine}
+	visit, _ := r.strangers.Enter(nc.RemoteAddr())
+	r.conns.Go(func() { r.serve(r.t.Context(), nc, visit) })
+	c := client{Conn: ours, rig: r}
+	settings := pack(1 + len(pairs)/2)
+	for pair := range slices.Chunk(append(pairs, "remote-subvolume", "v"), 2) {
+		settings = pack(settings, len(pair[0]), len(pair[1])+1, []byte(pair[0]+"\x00"+pair[1]+"\x00"))
+	}
+	c.call(0, gluster.Handshake, gluster.SetVolume, len(settings), settings, make([]byte, -len(settings)&3))
+	return c
+}
