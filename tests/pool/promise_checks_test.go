@@ -66,17 +66,20 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 	since := time.Now()
 	_, untroubled := os.Stat(t.dir + "/trouble")
 	var missing []event
-	for i := range nfsClient + 1 {
-		if !chosen(machineOf(i)) || t.destroyed || i == nfsClient && !t.plan.has("nfs") {
+	for i := range glusterClient + 1 {
+		if !chosen(i) || t.destroyed || !t.plan.hasClient(i) {
 			continue
 		}
 		for _, step := range []string{"sync", "overwrite", "save", "append"} {
-			if (step != "overwrite" || i < libraryClient) && (step != "append" || i != nfsClient) {
+			if (step != "overwrite" || slices.Contains(imageClients, i)) && (step != "append" || i != nfsClient) {
 				missing = append(missing, event{Client: i, Step: step})
 			}
 		}
 		for _, c := range counters() {
-			if c.owner == i || untroubled == nil && c.isUsedBy(i) && (c.owner != nfsClient || t.plan.has("nfs")) {
+			if c.owner == glusterClient && !chosen(glusterClient) && t.episode.freezesGluster() {
+				continue
+			}
+			if c.owner == i || untroubled == nil && c.isUsedBy(i) && t.plan.hasClient(c.owner) {
 				missing = append(missing, event{Client: i, Step: "draw", Path: c.path()})
 			}
 		}
@@ -111,8 +114,8 @@ func (t *trial) mayBeForgotten(e event) bool {
 	}
 	const writtenBack = time.Minute // by then Linux has written its page cache, and an outage has ended
 	return slices.ContainsFunc(t.forgot, func(f forgetting) bool {
-		return (f.client < 0 || f.client == machineOf(e.Client)) && f.at.After(e.Began) &&
-			f.at.Before(e.Ended.Add(writtenBack))
+		isOwn := f.client == machineOf(e.Client) && e.Client != glusterClient // which buffers no writes
+		return (f.client < 0 || isOwn) && f.at.After(e.Began) && f.at.Before(e.Ended.Add(writtenBack))
 	})
 }
 
@@ -130,8 +133,14 @@ func (t *trial) wasReported(e event) bool {
 // mayFail reports whether an episode explains a step's error. An error can be reported long after its cause, but not
 // once the same calls have succeeded again.
 func (t *trial) mayFail(e event, history []event) bool {
+	hits := t.clients[machineOf(e.Client)].hits
+	if e.Client == glusterClient {
+		if hits = t.gluster.hits; t.gluster.endsWait(e) {
+			return true
+		}
+	}
 	var last period
-	for _, hit := range t.clients[machineOf(e.Client)].hits {
+	for _, hit := range hits {
 		if hit.began.Before(e.Ended) {
 			last = hit
 		}
@@ -246,7 +255,7 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 		}
 		t.failed(p, e.Path, err)
 	}
-	for client := range t.clients {
+	for _, client := range imageClients {
 		var last [imageBlocks]int
 		for _, e := range succeeded(history, "overwrite") {
 			for _, block := range blocksOfStep(e.N) {

@@ -95,6 +95,11 @@ func (t *trial) powerOff(n *node) {
 
 func (t *trial) stopServer(i int) func() {
 	n := t.nodes[i]
+	if t.plan.has("gluster") { // in systemd's order, since the daemon has to send the gateway's clients away
+		n.signal(unix.SIGTERM)
+		defer time.AfterFunc(patience, func() { n.signal(unix.SIGKILL) }).Stop()
+		n.daemon.Wait()
+	}
 	t.signalAll(n, "TERM")
 	t.unmountDisk(n)
 	t.signalAll(n, "KILL")

@@ -25,6 +25,8 @@ func machineOf(client int) int {
 		return libraryHost
 	case nfsClient:
 		return nfsHost
+	case glusterClient:
+		return glusterHost
 	}
 	return client
 }
@@ -33,7 +35,7 @@ func (t *trial) logOf(client int) string {
 	switch client {
 	case libraryClient:
 		return t.clients[libraryHost].path("log/library.log")
-	case nfsClient: // it keeps none, since it loses nothing without an error
+	case nfsClient, glusterClient: // they must lose nothing without an error
 		return os.DevNull
 	}
 	return t.clients[client].path("log/mount.log")

@@ -37,9 +37,14 @@ var volumeKinds = map[string]struct {
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
-	"auto-repair", "nfs"}
+	"auto-repair", "nfs", "gluster"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
+
+// hasClient reports whether a client takes part in the plan.
+func (p plan) hasClient(client int) bool {
+	return (client != nfsClient || p.has("nfs")) && (client != glusterClient || p.has("gluster"))
+}
 
 // causes reports whether the plan has the hazard of that name.
 func (p plan) causes(name string) bool {
@@ -167,10 +172,7 @@ func drawPlan(seed uint64) string {
 	for splits := r.IntN(6) == 0; ; {
 		text := drawCandidate(r, splits)
 		if p, _ := parsePlan(text); p.causes("split") == splits && p.checkSplit() == nil {
-			if seed%3 == 1 { // not drawn, so that older seeds keep their faults
-				return "nfs " + text
-			}
-			return text
+			return []string{"", "nfs ", "gluster "}[seed%3] + text // not drawn, so that older seeds keep their faults
 		}
 	}
 }
@@ -180,7 +182,8 @@ func drawCandidate(r *rand.Rand, splits bool) string {
 	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
 		fmt.Sprint("sets=", 1+r.IntN(2))}
 	for _, feature := range volumeFeatures {
-		if feature != "nfs" && (r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0) {
+		isDrawn := feature != "nfs" && feature != "gluster"
+		if isDrawn && (r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0) {
 			words = append(words, feature)
 		}
 	}

@@ -34,6 +34,7 @@ type programs struct {
 	BlockSize int              // see plan.blockSize
 	Library   *librarySettings // nil unless this is the libraryHost
 	NFS       bool             // this is the nfsHost, and the plan has NFS
+	Gluster   string           // the mount point on the glusterHost, if the plan has one
 
 	history *os.File
 	files   files
@@ -89,6 +90,9 @@ func runPrograms(settings string) int {
 	}
 	if p.NFS {
 		all.Go(p.useNFS)
+	}
+	if p.Gluster != "" && p.Client == glusterHost {
+		all.Go(p.useGluster)
 	}
 	all.Wait()
 	return 0
@@ -221,6 +225,9 @@ func (p *programs) writeSynced() {
 // names its block and the step that wrote it.
 const imageBlocks, imageStride, sector = 48, 200 << 10, 512
 
+// imageClients have an image each.
+var imageClients = []int{0, 1, glusterClient}
+
 // blocksOfStep returns the blocks that step n writes.
 func blocksOfStep(n int) []int { return rand.New(rand.NewPCG(uint64(n), 1)).Perm(imageBlocks)[:3] }
 
@@ -317,21 +324,23 @@ type counter struct {
 
 func (c counter) path() string { return fmt.Sprint("/counter-", c.kind, c.owner) }
 
-// isUsedBy reports whether a client ever draws from the counter. The library's rival is the other machine's mount.
+// isUsedBy reports whether a client ever draws from the counter. The rival of the library, and of GlusterFS's
+// mount, is the other machine's mount.
 //
 // NFS version 3 never takes a lock from a machine that is cut off, so the rival of nfsClient is on the same one.
 func (c counter) isUsedBy(client int) bool {
 	if c.owner == nfsClient || client == nfsClient {
 		return client == c.owner || c.owner == nfsClient && client == nfsHost
 	}
-	return client == c.owner || client != libraryClient && client != machineOf(c.owner)
+	return client == c.owner || client < libraryClient && client != machineOf(c.owner)
 }
 
 func counters() (all []counter) {
 	for owner := range hitsClient.count() {
 		all = append(all, counter{"flock", owner}, counter{"fcntl", owner}, counter{"quick", owner})
 	}
-	return append(all, counter{"flock", libraryClient}, counter{"quick", libraryClient}, counter{"fcntl", nfsClient})
+	return append(all, counter{"flock", libraryClient}, counter{"quick", libraryClient}, counter{"fcntl", nfsClient},
+		counter{"flock", glusterClient}, counter{"fcntl", glusterClient})
 }
 
 // lock waits for the counter's lock, or releases it.
@@ -368,7 +377,7 @@ func readNumber(f file) (int, error) {
 
 // count draws numbers from a counter.
 func (p *programs) count(c counter) {
-	if !c.isUsedBy(p.Client) || c.owner == nfsClient && !p.NFS {
+	if !c.isUsedBy(p.Client) || c.owner == nfsClient && !p.NFS || c.owner == glusterClient && p.Gluster == "" {
 		return
 	}
 	var kept keptFile

@@ -23,8 +23,8 @@ import (
 //
 //  1. builds the volume that a plan describes, on three servers (promise_plan_test.go);
 //  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),
-//     and some more that use the Go library instead of a mount (promise_library_test.go) or NFS
-//     (promise_nfs_test.go);
+//     and some more that use the Go library instead of a mount (promise_library_test.go), NFS
+//     (promise_nfs_test.go) or GlusterFS's mount (promise_gluster_test.go);
 //  3. has a nemesis cause the plan's faults, which overlap (promise_faults_test.go);
 //  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
 //  5. compares the history with what a new mount finds (promise_checks_test.go).
@@ -70,6 +70,11 @@ func TestPromisesOfNFS(t *testing.T) {
 		"power 0 + power 1 + power 2")
 }
 
+// The mount is new before each fault of server 0, so that is the one that it uses.
+func TestPromisesOfGlusterMount(t *testing.T) {
+	runTrial(t, "arbiter gluster: power 0, crash-client 1, stop 0 + set-option, cut-client 1")
+}
+
 func TestPromisesOfSplit(t *testing.T) {
 	tier.All(t)
 	runTrial(t, "replica3 write-back: split + power 0 + kill-bricks 1 + cut-client 1")
@@ -105,6 +110,7 @@ type trial struct {
 	outsider  *node   // a machine that was never invited
 	secondary *site   // nil unless the plan has one
 	releases  releases
+	gluster   glusterEpisodes
 
 	episode   episode // the current or last one
 	sets      int     // how many have been given names
@@ -143,6 +149,9 @@ func runTrial(test *testing.T, text string) {
 	plan, err := parsePlan(text)
 	if err != nil {
 		test.Fatal(err)
+	}
+	if plan.has("gluster") {
+		tier.Needs(test, "mount.glusterfs")
 	}
 	t := &trial{pool: newPool(test, 0), plan: plan, reported: map[promise]int{}}
 	test.Cleanup(t.tearDown)
@@ -212,6 +221,9 @@ func (t *trial) createVolume() {
 	}
 	if t.plan.has("nfs") {
 		t.exportVolume()
+	}
+	if t.plan.has("gluster") {
+		first.do("volume set vol gluster-clients on auth.allow 10.99.0.%d", 101+glusterHost)
 	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
@@ -332,7 +344,7 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 
 // createFiles creates and syncs what the programs expect to find.
 func (t *trial) createFiles(mount string) {
-	t.sh("cd %s && mkdir -p {synced,unsynced}/{0,1,2,3} moves chain archive && truncate -s %d image0 image1", mount,
+	t.sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive && truncate -s %d image{0,1,4}", mount,
 		imageBlocks*imageStride)
 	files := map[string][]byte{"/log": nil}
 	for _, c := range counters() {
@@ -355,10 +367,13 @@ func (t *trial) createFiles(mount string) {
 
 func (t *trial) startPrograms(i int) {
 	c := t.clients[i]
+	if i == glusterHost && t.plan.has("gluster") {
+		t.mountGluster()
+	}
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
-		NFS: i == nfsHost && t.plan.has("nfs")})
+		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint()})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)
@@ -373,7 +388,7 @@ func (t *trial) startPrograms(i int) {
 // switchOff cuts a client's power.
 func (t *trial) switchOff(c *clientMachine) {
 	t.powerOff(c.node)
-	t.sh("umount -lc %s; true", c.mountPoint())
+	t.sh("umount -lc %s %s; true", c.mountPoint(), c.path("gluster"))
 	if c.programs != nil {
 		c.programs.Wait()
 		c.programs = nil
@@ -389,7 +404,9 @@ func (t *trial) cause(e episode) {
 			c.hits = append(c.hits, period{began: time.Now()})
 		}
 	}
+	began := time.Now()
 	t.aimAtNFS(e)
+	sparesGluster := t.exposeGluster(e, began)
 	var ends []func()
 	for _, f := range e.faults {
 		t.note("%v begins", f)
@@ -403,7 +420,9 @@ func (t *trial) cause(e episode) {
 			ends = append(ends, func() { time.Sleep(time.Until(until)); end(); t.note("%v has ended", f) })
 		}
 	}
-	t.awaitProgress(e.spares)
+	t.awaitProgress(func(client int) bool {
+		return e.spares(machineOf(client)) && (client != glusterClient || sparesGluster)
+	})
 	if e.nested {
 		slices.Reverse(ends)
 	}
@@ -415,6 +434,7 @@ func (t *trial) cause(e episode) {
 
 // resume starts the clients that have crashed, and waits until all programs work again.
 func (t *trial) resume() {
+	t.gluster.end()
 	for i, c := range t.clients {
 		if !t.episode.spares(i) {
 			c.hits[len(c.hits)-1].ended = time.Now()
@@ -436,6 +456,9 @@ func (t *trial) stopPrograms() {
 		err := c.programs.Wait()
 		if c.programs = nil; err == nil {
 			err = exec.Command("umount", c.mountPoint()).Run()
+		}
+		if err == nil && i == glusterHost && t.plan.has("gluster") {
+			err = exec.Command("umount", t.glusterMountPoint()).Run()
 		}
 		if !hung.Stop() || err != nil {
 			t.broke(contained, "", "client %d cannot finish and unmount: %v\n%s", i, err,

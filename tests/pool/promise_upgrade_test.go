@@ -107,6 +107,9 @@ func (t *trial) finishUpgrade() {
 	t.repair()
 	for _, n := range t.nodes {
 		for _, pid := range append(n.brickPids(), n.daemon.Process.Pid) {
+			if t.plan.has("gluster") && pid == n.gatewayPid() { // pool restart leaves it alone (docs/maintenance.md)
+				continue
+			}
 			if exec.Command("cmp", "-s", fmt.Sprintf("/proc/%d/exe", pid), t.program).Run() != nil {
 				t.t.Errorf("process %d of server %d does not run the installed release", pid, n.number-1)
 			}
