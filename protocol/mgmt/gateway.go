@@ -97,8 +97,9 @@ type YieldedSession struct {
 type OpenFile struct {
 	GFID string `json:"gfid"`
 	// Uses has the bits 1 for reading, 2 for writing and 4 for listing, of all its descriptors together.
-	Uses  uint8       `json:"uses"`
-	Locks []RangeLock `json:"locks,omitempty"`
+	Uses        uint8       `json:"uses"`
+	Descriptors int         `json:"descriptors"` // how many it has
+	Locks       []RangeLock `json:"locks,omitempty"`
 }
 
 // A RangeLock is a POSIX lock, with the fields of a fop.LkReq.

@@ -187,10 +187,12 @@ func (c *crew) reportExposed(volume string, clients []string, r *Report) {
 	}
 	servers := strings.Join(names, ",")
 	r.add(Differs, "The crash of a single server could interrupt these clients of volume %[1]s: %[2]s. Afterwards, "+
-		"replace a mount with 'gofs mount %[3]s:/%[1]s DIR'. For qemu and other programs with libgfapi, run "+
-		"\"printf 'SERVERS=%[3]s\\nVOLUMES=%[1]s\\n' >/etc/default/gofs-gateway; systemctl enable --now "+
-		"gofs-gateway\" on their machine, and then 'gofs volume set %[1]s local-gateways ADDRESSES' here "+
-		"(docs/gluster-clients.md)", volume, list(clients), servers)
+		"replace each mount with 'gofs mount %[3]s:/%[1]s DIR'", volume, list(clients), servers)
+	r.add(Differs, `A machine with qemu or other libgfapi programs needs its own gateway for that. Install gofs there, `+
+		`and run: printf 'SERVERS=%s\nVOLUMES="%s"\n' >/etc/default/gofs-gateway; systemctl enable --now `+
+		`gofs-gateway. Once 'qemu-img info gluster://127.0.0.1/VOLUME/FILE' works there, run 'gofs volume set VOLUME `+
+		`local-gateways ADDRESSES' here (docs/gluster-clients.md)`, servers,
+		strings.Join(sortedKeys(c.nodes[0].State.Volumes), " "))
 }
 
 // disks returns the facts of all bricks by name, and reports what stands in the way of a move in either direction.

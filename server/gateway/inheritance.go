@@ -24,8 +24,8 @@ import (
 // A client does not say which of its old descriptors it is reopening, so the locks stay until all heirs are closed.
 // That would keep a flock from a program on the same mount that has been waiting for it. But in a switch, the client
 // presents lockinfo for the descriptors that it knows to have locks, and locks on the whole file end with the last of
-// these claimants, if all locks have one owner. The client cannot be trusted further than that: it forgets all of a
-// descriptor's locks when a part is unlocked.
+// these claimants, if there have been as many as the locks have owners. The client cannot be trusted further than that:
+// it forgets all of a descriptor's locks when a part is unlocked.
 //
 // Invariant: a reopened descriptor either has all locks of the earlier session on its file, or its I/O fails
 // (TestReopenedFileHasItsLocksOrFails).
@@ -35,8 +35,8 @@ const (
 	lockInfo, lockInfoValue = "trusted.glusterfs.lockinfo", "gofs"
 	// inheritedFD stands for an inheritedFile in session.held.
 	inheritedFD = math.MaxInt64
-	// reopenTime is how long after the last reopen another may come.
-	reopenTime = 30 * time.Second
+	// The phase reopening lasts for reopenTime, and up to mostReopenTime while reopens are in progress.
+	reopenTime, mostReopenTime = 30 * time.Second, 10 * time.Minute
 )
 
 // A phase says how far a client is with reopening its files. It never says so itself, and a reopen looks like an open.
@@ -46,7 +46,7 @@ const (
 	// arriving lasts until the first request that is no step of a graph switch. Any open may be a reopen.
 	arriving phase = iota
 	// reopening follows. After a reconnect, a client reopens in no process's name, while its programs already go on
-	// without descriptors. It lasts until there has been no such request for reopenTime.
+	// without descriptors.
 	reopening
 	// settled is the end, and where a client's first session begins. Only what has failed to reopen is tried again.
 	settled
@@ -54,9 +54,9 @@ const (
 
 // An inheritance is what a session has from the earlier ones. It is guarded by session.mu.
 type inheritance struct {
-	phase      phase
-	reopens    int       // in progress
-	lastReopen time.Time // or else when the phase began
+	phase   phase
+	since   time.Time // when that began
+	reopens int       // in progress
 	// reconnected says that the client will reopen its files at once, even if it is idle.
 	reconnected bool
 
@@ -64,18 +64,20 @@ type inheritance struct {
 	// lost has the files whose reopened descriptors fail, and anyLost says that all do.
 	lost    map[fop.GFID]struct{}
 	anyLost bool
-	// unopened has the files that the client has failed to reopen. It goes on using them without a descriptor.
+	// unopened has the files that the client has failed to reopen in its own name, and goes on using without a
+	// descriptor. retries counts the failures in a program's name, which libgfapi repeats at the program's next call.
 	unopened map[fop.GFID]bool
+	retries  map[fop.GFID]int
 	yielded  bool // the last session has told us what it had
 	unsynced bool // one has ended without syncing, so nobody knows which of its writes a power failure could undo
 }
 
 type inheritedFile struct {
-	uses     use
-	holder   *handle          // has the locks, and keeps a file without a name; nil for a directory
-	heirs    map[*handle]bool // true for claimants
-	oneOwner bool             // of its locks, at the takeover
-	reopened bool             // at least once
+	uses      use
+	holder    *handle          // has the locks, and keeps a file without a name; nil for a directory
+	heirs     map[*handle]bool // true for claimants
+	awaited   int              // descriptors that the client has yet to reopen
+	unclaimed int              // owners of its locks at the takeover, less the claimants that have come
 }
 
 // forReopening is the header of a request about a file that the client was allowed to open earlier.
@@ -99,14 +101,17 @@ func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {
 		files.Go(func() error { s.inheritFile(ctx, f); return nil })
 	}
 	files.Wait()
-	s.reconnected, s.lastReopen = from.Used && graphOf(from.Incarnation) == graphOf(s.id.Incarnation), time.Now()
+	s.reconnected, s.since = from.Used && graphOf(from.Incarnation) == graphOf(s.id.Incarnation), time.Now()
 }
 
 func (s *session) inheritFile(ctx context.Context, from mgmt.OpenFile) {
 	g, _ := fop.ParseGFID(from.GFID)
-	hasOtherOwner := func(k mgmt.RangeLock) bool { return k.Owner != from.Locks[0].Owner }
-	f := &inheritedFile{uses: use(from.Uses), heirs: map[*handle]bool{},
-		oneOwner: !slices.ContainsFunc(from.Locks, hasOtherOwner)}
+	owners := map[uint64]bool{}
+	for _, k := range from.Locks {
+		owners[k.Owner] = true
+	}
+	f := &inheritedFile{uses: use(from.Uses), heirs: map[*handle]bool{}, awaited: from.Descriptors,
+		unclaimed: len(owners)}
 	var err error
 	if f.uses&listing == 0 {
 		f.holder, err = s.reclaim(ctx, g, from)
@@ -161,18 +166,18 @@ func (q *request) noteUse() {
 	case q.Procedure == gluster.Release, q.Procedure == gluster.Releasedir:
 	case q.Procedure == gluster.Fsetxattr && len(q.Xattrs) == 1 && q.Xattrs[0].Name == lockInfo:
 	default:
-		q.phase, q.lastReopen = reopening, time.Now()
+		q.phase, q.since = reopening, time.Now()
 	}
 }
 
 // mayReopen reports whether the request may be about a descriptor of an earlier session. mu is held.
 func (q *request) mayReopen() bool {
 	byClient := q.user.PID == 0 || q.FD == gluster.Anonymous
-	if q.unopened[q.GFID] {
-		return byClient || !q.fuse // libgfapi tries again in its program's name
-	}
-	return q.phase == arriving || q.phase == reopening && byClient
+	return q.phase == arriving || q.retries[q.GFID] > 0 || byClient && (q.phase == reopening || q.unopened[q.GFID])
 }
+
+// mayReturnTo reports whether the client has a descriptor of a file that it has failed to reopen. mu is held.
+func (s *session) mayReturnTo(g fop.GFID) bool { return s.unopened[g] || s.retries[g] > 0 }
 
 // openOrReopen opens the request's inode. Unless that fails, done must follow once the handle has its descriptor.
 func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, done func(), _ error) {
@@ -185,17 +190,14 @@ func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, do
 	q.reopens++
 	f, header, counts := q.inherited[q.GFID], q.header, q.FD != gluster.Anonymous
 	if wanted := (&handle{flags: flags}).uses(); f != nil && (f.uses == listing || wanted&^f.uses == 0) {
-		header = forReopening() // the client asks as root, who may be squashed
-		counts, f.reopened = counts && f.reopened, f.reopened || counts
+		header = forReopening()           // the client asks as root, who may be squashed
+		counts = counts && f.awaited == 0 // it has had a place before
 	}
 	q.mu.Unlock()
 	done = func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		q.reopens--
-		if q.FD != gluster.Anonymous {
-			q.lastReopen = time.Now()
-		}
 	}
 	h, err := q.openHandle(ctx, header, flags, counts)
 	q.noteReopen(h, err)
@@ -212,14 +214,25 @@ func (q *request) noteReopen(h *handle, err error) {
 	if q.anyLost && (err != nil && !fop.IsGone(err) || err == nil && h.dir == nil) {
 		q.lose(q.GFID, errors.New("an earlier session had locked too many files to name them"))
 	}
-	if err != nil {
-		if _, lost := q.lost[q.GFID]; lost || q.inherited[q.GFID] != nil {
-			q.unopened[q.GFID] = true
+	_, lost := q.lost[q.GFID]
+	f, inProgramsName := q.inherited[q.GFID], q.user.PID != 0
+	switch {
+	case q.FD == gluster.Anonymous:
+	case err == nil:
+		if f != nil && f.awaited > 0 {
+			f.awaited--
 		}
-		return
+		if inProgramsName && q.retries[q.GFID] > 0 {
+			q.retries[q.GFID]--
+		}
+	case !lost && f == nil:
+	case !inProgramsName:
+		q.unopened[q.GFID] = true
+	case q.phase == arriving: // any later one is a retry already
+		q.retries[q.GFID]++
 	}
-	if q.FD != gluster.Anonymous {
-		delete(q.unopened, q.GFID)
+	if err != nil {
+		return
 	}
 	h.reopened, h.suspect = true, q.unsynced && (h.uses()&writing != 0 || q.Procedure == gluster.Fsync)
 }
@@ -264,7 +277,7 @@ func (q *request) claimLocks(value []byte) error {
 		return syscall.ENOLCK
 	}
 	if f := q.inherited[h.gfid]; f != nil && h.locks {
-		f.heirs[h] = true
+		f.heirs[h], f.unclaimed = true, f.unclaimed-1
 	}
 	q.useForLocks(h)
 	return nil
@@ -293,9 +306,10 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 	}
 	wasClaimant, wasHeir := f.heirs[h]
 	delete(f.heirs, h)
-	if wasHeir && len(f.heirs) == 0 && s.reopens == 0 { // otherwise another heir may come, and settle sees to it
-		if s.phase == arriving { // the client has given a descriptor up, and may be about to reopen another
-			s.lose(h.gfid, errors.New("the client could not ask its old gateway for them"))
+	if wasHeir && len(f.heirs) == 0 {
+		gaveUp := !s.fuse && s.phase == arriving && !wasClaimant // without lockinfo, libgfapi closes and tries again
+		if len(s.held.Of(h.gfid, inheritedFD)) > 0 && (f.awaited > 0 || gaveUp) {
+			s.lose(h.gfid, errors.New("the client has closed the file before it had reopened all its descriptors"))
 		}
 		delete(s.inherited, h.gfid)
 		s.mu.Unlock()
@@ -303,7 +317,7 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 		return
 	}
 	var ended []fop.LkReq
-	if wasClaimant && f.oneOwner && !slices.Contains(slices.Collect(maps.Values(f.heirs)), true) {
+	if wasClaimant && f.unclaimed <= 0 && !slices.Contains(slices.Collect(maps.Values(f.heirs)), true) {
 		ended = slices.DeleteFunc(s.held.Of(h.gfid, inheritedFD), func(k fop.LkReq) bool { return !isWhole(&k) })
 		f.holder.users.Add(1)
 		defer f.holder.users.Done()
@@ -318,8 +332,8 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 // settle lets go of what the client has had time to reopen, and no descriptor needs.
 func (s *session) settle() {
 	s.mu.Lock()
-	isOver := s.reopens == 0 && time.Since(s.lastReopen) >= reopenTime
-	if s.phase == reopening && isOver {
+	isOver := s.reopens == 0 && time.Since(s.since) >= reopenTime
+	if s.phase == reopening && (isOver || time.Since(s.since) >= mostReopenTime) {
 		s.phase, s.anyLost, s.unsynced = settled, false, false
 	}
 	var unneeded []*handle
@@ -327,11 +341,11 @@ func (s *session) settle() {
 		unneeded = s.disinherit()
 	}
 	if s.phase == settled && s.reopens == 0 && len(s.lost) > 0 {
-		needed := maps.Clone(s.unopened)
+		reopened := map[fop.GFID]bool{}
 		for _, h := range s.handles {
-			needed[h.gfid] = needed[h.gfid] || h.reopened
+			reopened[h.gfid] = reopened[h.gfid] || h.reopened
 		}
-		maps.DeleteFunc(s.lost, func(g fop.GFID, _ struct{}) bool { return !needed[g] })
+		maps.DeleteFunc(s.lost, func(g fop.GFID, _ struct{}) bool { return !reopened[g] && !s.mayReturnTo(g) })
 	}
 	s.mu.Unlock()
 	for _, h := range unneeded {
@@ -343,10 +357,13 @@ func (s *session) settle() {
 func (s *session) disinherit() (holders []*handle) {
 	for g, f := range s.inherited {
 		isLocked := len(s.held.Of(g, inheritedFD)) > 0
+		if s.phase == settled && !s.mayReturnTo(g) {
+			f.awaited = 0 // it has closed the others while it had no connection
+		}
 		if isLocked && len(f.heirs) > 0 {
 			continue
 		}
-		if isLocked && (s.phase != settled || s.unopened[g]) {
+		if isLocked && f.awaited > 0 {
 			s.lose(g, errors.New("the client has not reopened it in time"))
 		}
 		delete(s.inherited, g)

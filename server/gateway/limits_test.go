@@ -98,6 +98,7 @@ type client struct {
 	net.Conn
 	*rig
 	owner byte // of its locks
+	pid   int  // of its program; 0 for the client itself
 }
 
 // mount opens a connection from a machine, and attaches the volume.
@@ -117,7 +118,7 @@ func pack(fields ...any) (b []byte) {
 // call sends a request, checks the errno of the reply, and returns what follows that.
 func (c client) call(want syscall.Errno, program gluster.Program, procedure int, args ...any) []byte {
 	c.t.Helper()
-	user := pack(make([]byte, 32), 4, []byte{c.owner, 0, 0, 0})
+	user := pack(c.pid, make([]byte, 28), 4, []byte{c.owner, 0, 0, 0})
 	record := pack(1, 0, 2, uint64(program), procedure, 390040, len(user), user, 0, 0, pack(args...))
 	c.Write(pack(uint32(1<<31|len(record)), record))
 	n, err := gluster.ReadMark(c, 1<<20)

@@ -77,7 +77,8 @@ func (c *conn) newSession(asked gluster.Settings) *session {
 		fuse: strings.HasPrefix(asked["process-name"], "fuse"), needsList: asked["strict-locks"] == "off",
 		root: fop.RootGFID, newGFID: recovery.NewGFIDSource(), handles: map[int64]*handle{},
 		locking: map[fop.GFID]int{}, waiting: map[*waiter]struct{}{}, inheritance: inheritance{
-			inherited: map[fop.GFID]*inheritedFile{}, lost: map[fop.GFID]struct{}{}, unopened: map[fop.GFID]bool{}}}
+			inherited: map[fop.GFID]*inheritedFile{}, lost: map[fop.GFID]struct{}{}, unopened: map[fop.GFID]bool{},
+			retries: map[fop.GFID]int{}}}
 	s.serving, s.cancel = context.WithCancel(context.Background())
 	client := gluster.ParseClient(asked["process-uuid"])
 	if client.Graph == 0 && client.Reconnects == 0 {

@@ -52,7 +52,7 @@ const (
 	// several requests, which all go to the graph at which it began. One that is still waiting for a lock then fails.
 	quietTime, mostNoise = 250 * time.Millisecond, 3 * time.Second
 	// lingerTime is how long a disconnected client's locks wait for it. It tries to reconnect every 3 s.
-	lingerTime = 5 * time.Second
+	lingerTime = 8 * time.Second
 	// filesAtOnce is how many files a takeover syncs or opens at a time. Those on an offline set keep their turns.
 	filesAtOnce = 256
 )
@@ -176,7 +176,7 @@ func (s *session) syncAll(ctx context.Context) bool {
 		}
 		syncs.Go(func() error {
 			_, err := h.file.Fsync(ctx, &fop.FsyncReq{Req: forReopening()})
-			if fop.IsDown(err) || fop.Errno(err) == syscall.EINTR {
+			if fop.IsDown(err) || err != nil && ctx.Err() != nil {
 				return err
 			}
 			if err = cmp.Or(err, s.takeSuspicion(h)); err != nil {
@@ -194,17 +194,21 @@ func (s *session) syncAll(ctx context.Context) bool {
 func (s *session) describe() *mgmt.YieldedSession {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	uses := map[fop.GFID]use{}
+	uses, descriptors := map[fop.GFID]use{}, map[fop.GFID]int{}
 	for _, h := range s.handles {
 		uses[h.gfid] |= h.uses()
+		descriptors[h.gfid]++
 	}
 	for g, f := range s.inherited {
 		uses[g] |= f.uses
+		descriptors[g] += f.awaited
 	}
+	// Otherwise all that was lost has been reopened by now, and the next session would fail new descriptors too.
+	mayReopen := s.phase == arriving || s.reopens > 0 || time.Since(s.since) < mostNoise
 	r := &mgmt.YieldedSession{Incarnation: s.id.Incarnation, Lost: sortedTexts(s.lost),
-		AnyLost: s.anyLost, Unsynced: s.unsynced, Used: s.phase != arriving}
+		AnyLost: s.anyLost && mayReopen, Unsynced: s.unsynced, Used: s.phase != arriving}
 	for g, u := range uses {
-		f := mgmt.OpenFile{GFID: g.String(), Uses: uint8(u)}
+		f := mgmt.OpenFile{GFID: g.String(), Uses: uint8(u), Descriptors: descriptors[g]}
 		for _, k := range s.held.On(g) {
 			f.Locks = append(f.Locks,
 				mgmt.RangeLock{Type: uint8(k.Type), Owner: uint64(k.Owner), PID: k.PID, Start: k.Start, End: k.End})

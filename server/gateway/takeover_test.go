@@ -59,6 +59,7 @@ type moving struct {
 	*rig
 	pool        *fakePool
 	openTime    time.Duration
+	openError   error
 	powerFailed bool
 }
 
@@ -72,7 +73,9 @@ func (g movingGraph) PowerFailed() bool { return g.rig.powerFailed }
 func (g movingGraph) EndTenure()        { *g.ended = true }
 
 func (g movingGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	time.Sleep(g.rig.openTime)
+	if time.Sleep(g.rig.openTime); g.rig.openError != nil {
+		return nil, g.rig.openError
+	}
 	r, err := g.memGraph.Open(ctx, q)
 	if err == nil {
 		r.File = tenuredFile{r.File, g.ended}
@@ -223,12 +226,92 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			time.Sleep(time.Hour)
 			c.write(syscall.EBADFD, anonymous)
 		},
+		"one of two reopens fails": func(m *moving) {
+			first := m.session(0, 0)
+			first.open(0)
+			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
+			c := m.session(0, 1)
+			m.openError = syscall.EIO
+			c.open(syscall.EIO)
+			m.openError = nil
+			c.use()
+			c.release(c.open(0))
+			time.Sleep(time.Hour)
+			m.rivalTries(0)
+			c.write(syscall.EBADFD, anonymous)
+		},
+		"libgfapi repeats a reopen": func(m *moving) {
+			c := m.afterCrash()
+			c.pid, m.openError = 7, syscall.EIO
+			c.open(syscall.EIO)
+			m.openError = nil
+			c.use()
+			time.Sleep(time.Hour)
+			c.write(syscall.EBADFD, c.open(0))
+			c.write(0, c.open(0))
+		},
 		"a zombie has older locks than the list": func(m *moving) {
 			first := m.session(0, 0)
 			first.open(0)
 			m.pool.list = mgmt.LockList{Incarnation: 2, Files: []string{m.file.String()}}
 			last := m.session(1, 0)
 			last.write(syscall.EBADFD, last.open(0))
+		},
+	} {
+		t.Run(name, func(t *testing.T) { withPool(t, test) })
+	}
+}
+
+// claim reopens the file as a switch does for a descriptor with locks.
+func (c client) claim() (fd []byte) {
+	fd = c.open(0)
+	info := pack(len(lockInfo)+1, []byte(lockInfo+"\x00\x00"), 6, len(lockInfoValue), []byte(lockInfoValue))
+	c.call(0, gluster.Fops, gluster.Fsetxattr, c.file, fd, 0, len(info), 1, 1, info, noDict())
+	return fd
+}
+
+func TestMovesHarmNoInnocent(t *testing.T) {
+	for name, test := range map[string]func(*moving){
+		"a close has brought the switch about": func(m *moving) {
+			c := m.session(0, 0)
+			c.lock(0, c.open(0), fop.LkWrite, 0, 0)
+			c = m.session(1, 0)
+			c.release(c.claim())
+			m.rivalTries(0)
+			c.use()
+			c.pid = 7
+			c.open(0)
+			c = m.session(2, 0)
+			c.write(0, c.open(0))
+		},
+		"shared flocks end with their holders": func(m *moving) {
+			c := m.session(0, 0)
+			for c.owner = 2; c.owner <= 3; c.owner++ {
+				c.lock(0, c.open(0), fop.LkRead, 0, 0)
+			}
+			c.open(0)
+			c = m.session(1, 0)
+			first, second, _ := c.claim(), c.claim(), c.open(0)
+			c.release(first)
+			m.rivalTries(syscall.EAGAIN)
+			c.release(second)
+			m.rivalTries(0)
+		},
+		"a program opens a lost file anew": func(m *moving) {
+			c := m.afterCrash()
+			c.use()
+			c.pid = 7
+			c.write(0, c.open(0))
+		},
+		"a mount in a container names no processes": func(m *moving) {
+			m.pool.list = mgmt.LockList{AnyFile: true}
+			c := m.session(0, 1)
+			c.use()
+			for range 5 {
+				c.release(c.open(0))
+				time.Sleep(reopenTime / 2)
+			}
+			c.write(0, c.open(0))
 		},
 	} {
 		t.Run(name, func(t *testing.T) { withPool(t, test) })

@@ -135,7 +135,8 @@ func TestLocksCannotBeCarriedOver(t *testing.T) {
 		echo >&3; echo status $?' &>/run/holder.log </dev/null &`)
 	r.await("c1", "test -e /run/locked")
 	r.on("s1", adopt+" --force")
-	r.on("c1", "! grep 'switched to graph [1-9]' /var/log/glusterfs/mnt-vol.log; echo >/run/go")
+	r.on("c1", "grep -q 'switched to graph 0' /var/log/glusterfs/mnt-vol.log; ! grep 'switched to graph [1-9]' $_")
+	r.on("c1", "echo >/run/go")
 	r.await("c1", "grep 'status 1' /run/holder.log; grep 'getting lockinfo failed' /var/log/glusterfs/mnt-vol.log")
 }
 
@@ -165,7 +166,7 @@ func (p *programs) outcome(name string, since time.Time) (word, detail string) {
 		}
 	}
 	switch detail = fmt.Sprintf("%.0f s %v", pause.Seconds(), errors); {
-	case len(rounds) == 0 || hasFailed(rounds[len(rounds)-1]):
+	case time.Since(last) > 20*time.Second:
 		return "Fails", fmt.Sprint(errors)
 	case errors == nil:
 		return "Pauses", detail

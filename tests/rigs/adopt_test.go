@@ -63,5 +63,5 @@ for dir in /mnt /srv/own; do systemd-run --unit=writer-${dir##*/} flock $dir/${d
 	s.servers[1].reboot(t)
 	s.servers[0].await(t, "for f in /mnt/mnt /mnt/own; do n=$(wc -l <$f); sleep 2; test $(wc -l <$f) -gt $n; done")
 	s.client.sh(t, "systemctl is-active writer-mnt; systemctl is-active writer-own")
-	s.servers[0].sh(t, "for f in mnt own; do flock -n /mnt/$f true && exit 1; done; true")
+	s.servers[0].sh(t, "for f in mnt own; do test $(flock -n -E 99 /mnt/$f true || echo $?) = 99; done")
 }

@@ -132,7 +132,7 @@ type Activity struct {
 	Internal      []int
 	InternalLinks []Link
 	Rebalancers   []int  // those of Internal that move files
-	Locks         []Lock // the first maxLocks POSIX locks
+	Locks         []Lock // the first maxLocks POSIX locks, and one of each further holder
 	// Transactions counts the locks that clients hold while they change something, and the calls in progress.
 	Transactions int
 	Received     uint64 // bytes, from all clients
@@ -268,9 +268,13 @@ func (a *Activity) parse(dump io.Reader) error {
 			a.Received, complete = a.Received+n, true
 		case key == "callpool.cnt", key == "inodelk-count", key == "entrylk-count":
 			a.Transactions += int(n)
-		case words[0] == "posixlk" && len(a.Locks) < maxLocks:
-			_, holder, _ := strings.Cut(value, "connection-id=")
-			a.Locks = append(a.Locks, Lock{path, gluster.ParseClient(holder)})
+		case words[0] == "posixlk":
+			_, id, _ := strings.Cut(value, "connection-id=")
+			holder := gluster.ParseClient(id)
+			isTheirs := func(l Lock) bool { return l.Holder == holder }
+			if len(a.Locks) < maxLocks || !slices.ContainsFunc(a.Locks, isTheirs) {
+				a.Locks = append(a.Locks, Lock{path, holder})
+			}
 		case strings.HasPrefix(key, "conn.0.bound_xl.") && strings.HasSuffix(key, ".name"):
 			s.FirstSlot = strings.TrimSuffix(value, "/inode")
 		case len(words) != 3 || words[0] != "conn":

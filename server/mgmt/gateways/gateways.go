@@ -144,11 +144,14 @@ func (gs *Gateways) find(ctx context.Context, q *mgmt.SessionID) (holders []stri
 				holders = append(holders, node)
 			}
 		}
-		if nodes = slices.Collect(maps.Keys(errs)); holders != nil || superseded {
+		if superseded { // the later session may have found the same nodes, and would not ask us
+			return nil, true
+		} else if holders != nil {
 			break
 		}
+		nodes = slices.Collect(maps.Keys(errs))
 	}
-	return holders, superseded
+	return holders, false
 }
 
 // listLocks answers mgmt.GatewayListLocks.

@@ -22,6 +22,7 @@ type LockList struct {
 // until it is crowded out by those of the same machine.
 const (
 	maxOrphanedLists = 256
+	maxListedFiles   = 8192 // beyond which its lists say "any file"
 	maxLockLists     = 2048 // more than a machine can have sessions at three gateways
 )
 
@@ -51,11 +52,14 @@ func (s *State) listLocks(l *LockList) (*State, error) {
 	if len(l.Files) == 0 && !l.AnyFile {
 		return next, nil
 	}
-	added, files := *l, len(l.Files)
+	added, files, ofMachine := *l, len(l.Files), len(l.Files)
 	for _, o := range next.LockLists {
 		files += len(o.Files)
+		if o.Machine == l.Machine {
+			ofMachine += len(o.Files)
+		}
 	}
-	if files > maxListedFilesInPool {
+	if files > maxListedFilesInPool || ofMachine > maxListedFiles {
 		added.Files, added.AnyFile = nil, true
 	}
 	next.LockLists = append(next.LockLists, added)

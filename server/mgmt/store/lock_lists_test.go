@@ -27,8 +27,8 @@ func TestLockLists(t *testing.T) {
 	if len(s.LockLists) != maxOrphanedLists+1 || len(s.LockListOf("a").Files) != 1 {
 		t.Errorf("there are %d lists, and the living client has %+v", len(s.LockLists), s.LockListOf("a"))
 	}
-	if list("a", 3, 1, maxListedFilesInPool, false); !s.LockListOf("a").AnyFile {
-		t.Error("the pool's files are not bounded")
+	if list("a", 3, 1, maxListedFiles, false); !s.LockListOf("a").AnyFile {
+		t.Error("a machine's files are not bounded")
 	}
 	if list("a", 3, 2, 0, false); s.LockListOf("a").Client != "" {
 		t.Error("an empty list is kept")
