@@ -33,6 +33,10 @@ func (c *cli) peerMaintenance(ctx context.Context, args []string) error {
 	if mgmt.ErrorCode(err) == mgmt.CodeInUse {
 		err = fmt.Errorf("%w\nTry again when that has changed, or add 'force'.", err)
 	}
+	if err == nil && what == "on" && len(r.Obstacles) > 0 { // GlusterFS's clients begin to move only now
+		err = fmt.Errorf("%s is in maintenance, but %s\nRun the command again when that has changed, or turn it off.",
+			host, verdict(host, r))
+	}
 	return c.plainly(r, good, "peer maintenance: failed: ", err)
 }
 

@@ -47,6 +47,7 @@ type conn struct {
 	sending  sync.Mutex                // keeps replies apart
 	stalled  atomic.Pointer[time.Time] // since when we are on one request, and so answer no pings; nil between them
 	sentTo   atomic.Pointer[string]    // the server that the last volfile named
+	byName   bool                      // see isKnownByName; is set before sentTo
 	// attached is made when a handshake names a volume that admits the client, and closed once session has begun.
 	attached chan struct{}
 	session  *session

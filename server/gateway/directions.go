@@ -28,8 +28,11 @@ import (
 const (
 	// pingTimeout is after how long a client gives up on a gateway that sends nothing.
 	pingTimeout = 10 * time.Second
-	// localPort is where a client's own machine has its gateway.
-	localPort = 24007
+	// This is where a client's own machine has its gateway.
+	localHost, localPort = "127.0.0.1", 24007
+	// plannedMove is an option that a client ignores, and repeats in its handshake. It marks a move from or to its own
+	// gateway, which takes no part in takeovers and so could not tell that from a crash.
+	plannedMove = "gofs-planned-move"
 	// maxBackups is how many other servers a mount is told of at a time.
 	maxBackups = 8
 )
@@ -39,6 +42,7 @@ type route struct {
 	volume, host string
 	port         uint16
 	ipv6         bool
+	planned      bool // see plannedMove
 	hasList      bool // the pool lists the client's locks, so it need not guard them itself
 }
 
@@ -58,10 +62,10 @@ func (c *conn) route(id string) (route, <-chan struct{}) {
 	case d == nil:
 		return r, changed
 	case !isMount && hasOwn != "" && admission.Listed(hasOwn, client, net.DefaultResolver.LookupNetIP):
-		return route{volume: r.volume, host: "127.0.0.1", port: localPort}, changed
+		return route{volume: r.volume, host: localHost, port: localPort}, changed
 	case len(d.Successors) > 0 && !client.IsLoopback(): // which would have another address elsewhere
 		r.host = inOrderFor(client, d.Successors)[0]
-	case slices.Contains(d.Floating, at.Addr()):
+	case slices.Contains(d.Floating, at.Addr()) || c.byName:
 		r.host = cmp.Or(d.Self, r.host)
 	}
 	if ip, err := netip.ParseAddr(r.host); err == nil {
@@ -69,6 +73,21 @@ func (c *conn) route(id string) (route, <-chan struct{}) {
 	}
 	r.hasList = !d.Fragile
 	return r, changed
+}
+
+// isKnownByName reports whether the client's machine has been sent here by the node's name. A mount may then fetch its
+// volfile here too, and would switch graphs again if that had the node's address instead.
+func (c *conn) isKnownByName() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, sessions := range c.sessions {
+		for _, s := range sessions {
+			if c.directions != nil && s.account == c.account && s.server == c.directions.Self {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func volumeOf(volfileID string) string {
@@ -89,16 +108,20 @@ func (r route) volfile() string {
 	if r.hasList {
 		name, strict = r.volume+"-gateways", "off"
 	}
+	name = strings.ReplaceAll(name, "/", "-") // of a snapshot
 	family := "inet"
 	if r.ipv6 {
 		family = "inet6"
 	}
 	g := &volfile.Graph{}
-	g.Add(&volfile.Node{Name: strings.ReplaceAll(name, "/", "-"), Type: "protocol/client", Options: []volfile.Option{
+	n := g.Add(&volfile.Node{Name: name, Type: "protocol/client", Options: []volfile.Option{
 		{Key: "remote-host", Value: r.host}, {Key: "remote-port", Value: fmt.Sprint(r.port)},
 		{Key: "remote-subvolume", Value: r.volume}, {Key: "transport-type", Value: "socket"},
 		{Key: "transport.address-family", Value: family}, {Key: "strict-locks", Value: strict},
 		{Key: "ping-timeout", Value: fmt.Sprint(pingTimeout.Seconds())}}})
+	if r.planned {
+		n.Set(plannedMove, "on")
+	}
 	return g.String()
 }
 

@@ -133,7 +133,8 @@ func (g *Gateway) abandon() {
 	}
 }
 
-var errNotExported = errors.New("the volume does not exist, is not started, or does not have gluster-clients on")
+var errNotExported = errors.New("the volume does not exist, is not started, does not have gluster-clients on, or " +
+	"was not named to a gateway of the client's own")
 
 // admit returns what a client may do with a volume, and a channel that is closed when that may have changed.
 func (g *Gateway) admit(client net.Addr, name string) (permit.Rights, <-chan struct{}, error) {

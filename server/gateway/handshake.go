@@ -61,8 +61,12 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 		return nil
 	}
 	c.welcome()
+	if c.sentTo.Load() == nil {
+		c.byName = c.isKnownByName()
+	}
 	r, _ := c.route(id)
-	if c.sentTo.Swap(&r.host) != nil {
+	if last := c.sentTo.Swap(&r.host); last != nil {
+		r.planned = (*last == localHost) != (r.host == localHost)
 		c.send(call.Volfile(r.volfile(), 0))
 		return nil
 	}

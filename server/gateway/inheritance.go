@@ -194,17 +194,28 @@ func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, do
 		counts = counts && f.awaited == 0 // it has had a place before
 	}
 	q.mu.Unlock()
-	done = func() {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.reopens--
-	}
+	done = func() { q.endReopen(q.GFID) }
 	h, err := q.openHandle(ctx, header, flags, counts)
 	q.noteReopen(h, err)
 	if err != nil {
 		done()
 	}
 	return h, done, err
+}
+
+// endReopen lets go of an inherited file without locks once all its descriptors are back.
+func (s *session) endReopen(g fop.GFID) {
+	s.mu.Lock()
+	s.reopens--
+	f := s.inherited[g]
+	isUnneeded := f != nil && f.holder != nil && f.awaited == 0 && len(s.held.Of(g, inheritedFD)) == 0
+	if isUnneeded {
+		delete(s.inherited, g)
+	}
+	s.mu.Unlock()
+	if isUnneeded {
+		s.closeHandle(inheritedFD, f.holder)
+	}
 }
 
 // noteReopen records the result of a reopen.
@@ -340,17 +351,25 @@ func (s *session) settle() {
 	if s.phase == settled && s.reopens == 0 || s.reconnected && isOver {
 		unneeded = s.disinherit()
 	}
-	if s.phase == settled && s.reopens == 0 && len(s.lost) > 0 {
-		reopened := map[fop.GFID]bool{}
-		for _, h := range s.handles {
-			reopened[h.gfid] = reopened[h.gfid] || h.reopened
-		}
-		maps.DeleteFunc(s.lost, func(g fop.GFID, _ struct{}) bool { return !reopened[g] && !s.mayReturnTo(g) })
+	if s.phase == settled && s.reopens == 0 {
+		s.forgetClosedLosses()
 	}
 	s.mu.Unlock()
 	for _, h := range unneeded {
 		s.closeHandle(inheritedFD, h)
 	}
+}
+
+// forgetClosedLosses forgets the lost files of which the client has no old descriptor left. mu is held.
+func (s *session) forgetClosedLosses() {
+	if len(s.lost) == 0 {
+		return
+	}
+	reopened := map[fop.GFID]bool{}
+	for _, h := range s.handles {
+		reopened[h.gfid] = reopened[h.gfid] || h.reopened
+	}
+	maps.DeleteFunc(s.lost, func(g fop.GFID, _ struct{}) bool { return !reopened[g] && !s.mayReturnTo(g) })
 }
 
 // disinherit forgets the inherited files that lack either locks or heirs, and returns their holders. mu is held.

@@ -134,8 +134,8 @@ type waiter struct {
 	err    error // is set before done is closed
 }
 
-func (q *request) await(ctx context.Context, h *handle, lk *fop.LkReq) error {
-	ctx, cancel := q.whileServing(ctx)
+func (q *request) await(connected context.Context, h *handle, lk *fop.LkReq) error {
+	ctx, cancel := q.whileServing(connected)
 	defer cancel()
 	w := &waiter{fd: q.FD, span: fmt.Sprintf("%d,%d-%d", q.Lock.Whence, q.Lock.Start, q.Lock.Len), cancel: cancel,
 		done: make(chan struct{}), err: syscall.ENOLCK}
@@ -149,7 +149,7 @@ func (q *request) await(ctx context.Context, h *handle, lk *fop.LkReq) error {
 	q.mu.Unlock()
 	q.stepAside() // or the waiters could keep out the unlock that they are waiting for
 	q.out.Lock, w.err = q.lockBoth(ctx, h, q.FD, lk)
-	if w.err != nil && q.serving.Err() != nil {
+	if w.err != nil && cmp.Or(q.serving.Err(), connected.Err()) != nil {
 		w.err = dismissal(q.Fop)
 	}
 	q.mu.Lock()

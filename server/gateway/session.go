@@ -38,6 +38,8 @@ const (
 //	    │          └────→ ended, with its connection
 //	    └───────────────→ retired or ended, if the client has a later session or the volume cannot be used
 type session struct {
+	client    gluster.Client
+	server    string // the name or address by which the client has connected
 	volume    string
 	log       *slog.Logger
 	account   *machines.Account
@@ -81,6 +83,7 @@ func (c *conn) newSession(asked gluster.Settings) *session {
 			retries: map[fop.GFID]int{}}}
 	s.serving, s.cancel = context.WithCancel(context.Background())
 	client := gluster.ParseClient(asked["process-uuid"])
+	s.client, s.server = client, asked["remote-host"]
 	if client.Graph == 0 && client.Reconnects == 0 {
 		s.phase = settled
 	}
@@ -133,7 +136,8 @@ func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Sett
 		s.graph.Close()
 	} else if s.phase != settled {
 		s.inherit(ctx, before)
-		s.unsynced = s.unsynced && !inHandover
+		isPlanned := asked[plannedMove] != "" && s.client.Reconnects == 0 // the client syncs at the old gateway
+		s.unsynced = s.unsynced && !inHandover && !isPlanned
 	}
 	return err
 }

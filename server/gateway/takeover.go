@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"syscall"
@@ -147,6 +148,7 @@ func (s *session) yield(ctx context.Context, successor uint64) *mgmt.YieldedSess
 	yielded := s.describe()
 	yielded.Unsynced = yielded.Unsynced || !synced
 	s.retire(len(s.held.Inodes()) > 0)
+	s.closeUnlocked(ctx)
 	s.graph.EndTenure()
 	s.closeAll()
 	s.log.Info("a client has moved on", "volume", s.volume, "files", len(yielded.Files), "lost", len(yielded.Lost))
@@ -182,6 +184,7 @@ func (s *session) syncAll(ctx context.Context) bool {
 			if err = cmp.Or(err, s.takeSuspicion(h)); err != nil {
 				s.mu.Lock()
 				defer s.mu.Unlock()
+				h.reopened = true // which keeps the loss from being forgotten
 				s.lose(h.gfid, err)
 			}
 			return nil
@@ -203,8 +206,11 @@ func (s *session) describe() *mgmt.YieldedSession {
 		uses[g] |= f.uses
 		descriptors[g] += f.awaited
 	}
-	// Otherwise all that was lost has been reopened by now, and the next session would fail new descriptors too.
-	mayReopen := s.phase == arriving || s.reopens > 0 || time.Since(s.since) < mostNoise
+	// Once the client has reopened its files, the next session must not fail the descriptors that it has opened since.
+	mayReopen := s.phase == arriving || s.reopens > 0 || s.client.Reconnects > 0 && time.Since(s.since) < mostNoise
+	if !mayReopen {
+		s.forgetClosedLosses()
+	}
 	r := &mgmt.YieldedSession{Incarnation: s.id.Incarnation, Lost: sortedTexts(s.lost),
 		AnyLost: s.anyLost && mayReopen, Unsynced: s.unsynced, Used: s.phase != arriving}
 	for g, u := range uses {
@@ -216,6 +222,28 @@ func (s *session) describe() *mgmt.YieldedSession {
 		r.Files = append(r.Files, f)
 	}
 	return r
+}
+
+// closeUnlocked closes the files that have a name and no locks. The bricks would keep them open for the grace period,
+// beside those of the next session.
+func (s *session) closeUnlocked(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, mostNoise)
+	defer cancel()
+	var closing errgroup.Group
+	closing.SetLimit(filesAtOnce)
+	for fd, h := range maps.Clone(s.handles) {
+		closing.Go(func() error {
+			r, err := s.graph.Stat(ctx, &fop.StatReq{Req: forReopening(), GFID: h.gfid})
+			if err == nil && r.Iatt.Nlink > 0 && len(s.held.On(h.gfid)) == 0 {
+				s.closeHandle(fd, h)
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				delete(s.handles, fd)
+			}
+			return nil
+		})
+	}
+	closing.Wait()
 }
 
 // sortedTexts returns a set of files as the management protocol has them.

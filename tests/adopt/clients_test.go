@@ -109,6 +109,26 @@ func TestRollingReboots(t *testing.T) {
 	r.on("c1", "grep -q BlockingIOError /run/rival.log; ! grep ^free /run/rival.log")
 }
 
+// A running guest moves to its machine's gateway and back, which must not pass for a crash after a power failure.
+func TestLocalGateway(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	r.on("s1", adopt)
+	r.do("crash", "s3")
+	r.reboot("s3")
+	r.await("s1", "gofs volume status vol | grep -c '^Brick.* Y ' | grep 3")
+	r.on("c1", "setsid gofs gateway --servers s1,s2,s3 vol &>/var/log/gateway.log </dev/null &")
+	guest := r.startPrograms("s1", "vol", "qemu")
+	r.await("c1", "qemu-img info gluster://127.0.0.1/vol/qemu")
+	const isLocal = "ss -Htp dst 127.0.0.1:24007 | grep qemu-io"
+	r.on("s1", "gofs volume set vol local-gateways 10.97.0.4")
+	r.await("c1", isLocal)
+	guest.goOn()
+	r.on("s1", "gofs volume reset vol local-gateways")
+	r.await("c1", "! "+isLocal)
+	guest.goOn()
+}
+
 // A mount moves down its list of volfile servers whenever it loses one, and each move between the systems costs it one.
 func TestMountOutlastsItsList(t *testing.T) {
 	r := newRig(t)

@@ -223,6 +223,26 @@ func TestGlusterClientsOutlastReboots(t *testing.T) {
 	p.rivalWillGet("flock", "ranges", "fcntl")
 }
 
+// A daemon that has just started sees no other node. Its gateway has outlived the last one, and has clients to steer.
+func TestGlusterClientsOutlastRestarts(t *testing.T) {
+	p := newGlusterPool(t, "")
+	p.run("flock", "ranges", "fcntl", "plain")
+	p.rivalNeverGets("flock", "ranges", "fcntl")
+	first := p.nodes[0]
+	for _, maintenance := range []string{"off", "on force"} {
+		first.do("peer maintenance %s %s", first.addr, maintenance)
+		for range 4 {
+			first.signal(syscall.SIGTERM)
+			first.daemon.Wait()
+			first.start()
+			if p.connected(); maintenance == "off" {
+				first.awaitClients(2)
+			}
+			p.flawless("a restart with maintenance " + maintenance)
+		}
+	}
+}
+
 // A mount switches only at its next call, so its locks have to move without it.
 func TestIdleGlusterMountKeepsItsLock(t *testing.T) {
 	p := newGlusterPool(t, "")
@@ -231,8 +251,9 @@ func TestIdleGlusterMountKeepsItsLock(t *testing.T) {
 	early := p.holdFlock(p.mountGluster("early") + "/early-flock")
 	stop, stopEarly := p.rivalNeverGets("late-flock"), p.rivalNeverGets("early-flock")
 	first.isReady()
-	if out := first.do("peer maintenance %s on force", first.addr); strings.Count(out, "is idle and has locks") != 2 {
-		t.Error(out)
+	out, _, err := first.try("peer", "maintenance", first.addr, "on")
+	if err == nil || strings.Count(out, "is idle and has locks") != 2 {
+		t.Error(out, err)
 	}
 	first.end()
 	time.Sleep(35 * time.Second) // the bricks would have dropped locks that nobody has reclaimed

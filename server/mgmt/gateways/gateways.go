@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -29,6 +28,9 @@ const (
 	leavingTime = 20 * time.Second
 	// answerTime is how long a node may take to describe its gateway.
 	answerTime = 2 * time.Second
+	// doubtTime is how long a node that is leaving may be without successors before it takes its clients back. A daemon
+	// that has just started sees none either.
+	doubtTime = 10 * time.Second
 )
 
 // Gateways may be used concurrently.
@@ -37,11 +39,13 @@ type Gateways struct {
 	bricks   *bricks.Bricks
 	log      *slog.Logger
 	stopping atomic.Bool
+	sure     atomic.Pointer[time.Time] // when the daemon started, or last gave directions with successors
 }
 
 // New adds what the daemon answers about gateways to routes.
 func New(p *pool.Pool, b *bricks.Bricks, routes mgmt.Routes, log *slog.Logger) *Gateways {
 	gs := &Gateways{pool: p, bricks: b, log: log}
+	gs.sure.Store(new(time.Now()))
 	mgmt.GatewayDirections.Handle(routes, gs.directions)
 	mgmt.GatewayTakeOver.Handle(routes, gs.takeOver)
 	mgmt.GatewayListLocks.Handle(routes, mgmt.Done(gs.listLocks))
@@ -102,11 +106,13 @@ func (gs *Gateways) directions(ctx context.Context, _ *mgmt.None) (*mgmt.Directi
 	for _, a := range s.Addresses {
 		d.Floating = append(d.Floating, a.IP())
 	}
-	if gs.isLeaving() && s.Handover == "" {
-		d.Successors = gs.successorsOf(ctx, gs.pool.Self())
+	if !gs.isLeaving() || s.Handover != "" || d.Others == nil {
+		return d, nil
 	}
-	if gs.stopping.Load() && d.Successors == nil { // which is also how it looks once we have hung up on the others
-		return nil, mgmt.Errorf("the daemon is stopping, and its last directions stay in force")
+	if d.Successors = gs.successorsOf(ctx, gs.pool.Self()); d.Successors != nil {
+		gs.sure.Store(new(time.Now()))
+	} else if gs.stopping.Load() || time.Since(*gs.sure.Load()) < doubtTime {
+		return nil, mgmt.Errorf("no other gateway is known to accept clients, so the last directions stay in force")
 	}
 	return d, nil
 }
@@ -130,13 +136,13 @@ func (gs *Gateways) takeOver(ctx context.Context, q *mgmt.SessionID) (*mgmt.Pred
 	return r, nil
 }
 
-// find returns the nodes that have an earlier session, and whether there is a later one. It waits for a slow gateway
-// only if no other knows the client, so that one which hangs does not hold up all takeovers.
+// find returns the nodes that have an earlier session, and whether there is a later one. Only if no other knows the
+// client does it wait for a slow gateway, or ask a node that seems to be down, as all do just after our start.
 func (gs *Gateways) find(ctx context.Context, q *mgmt.SessionID) (holders []string, superseded bool) {
-	nodes := gs.reachable()
+	nodes, all := gs.reachable(), gs.pool.State().NodeIDs()
 	for _, limit := range []time.Duration{answerTime, 5 * answerTime} {
 		asking, cancel := context.WithTimeout(ctx, limit)
-		answers, errs := pool.Each(asking, gs.pool, nodes, limit, mgmt.MemberFind, q)
+		answers, _ := pool.Each(asking, gs.pool, nodes, limit, mgmt.MemberFind, q)
 		cancel()
 		for node, found := range answers {
 			superseded = superseded || found.Superseded
@@ -149,7 +155,7 @@ func (gs *Gateways) find(ctx context.Context, q *mgmt.SessionID) (holders []stri
 		} else if holders != nil {
 			break
 		}
-		nodes = slices.Collect(maps.Keys(errs))
+		nodes = slices.DeleteFunc(slices.Clone(all), func(id string) bool { return answers[id] != nil })
 	}
 	return holders, false
 }
