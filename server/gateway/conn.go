@@ -214,7 +214,14 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 		}
 		errno := q.execute(ctx)
 		finish()
-		if c.send(call.Reply(&q.out, errno)); !q.fuse {
+		for _, answered := range q.after {
+			<-answered
+		}
+		c.send(call.Reply(&q.out, errno))
+		if q.answered != nil {
+			close(q.answered)
+		}
+		if !q.fuse {
 			c.used.add(q)
 		}
 	})

@@ -33,6 +33,9 @@ const (
 	// plannedMove is an option that a client ignores, and repeats in its handshake. It marks a move from or to its own
 	// gateway, which takes no part in takeovers and so could not tell that from a crash.
 	plannedMove = "gofs-planned-move"
+	// eventThreads is more than the default of 2, since a mount deadlocks if it has as many signals for programs whose
+	// locks have just been granted. See also request.interrupt.
+	eventThreads = 8
 	// maxBackups is how many other servers a mount is told of at a time.
 	maxBackups = 8
 )
@@ -119,6 +122,7 @@ func (r route) volfile() string {
 		{Key: "remote-subvolume", Value: r.volume}, {Key: "transport-type", Value: "socket"},
 		{Key: "transport.address-family", Value: family}, {Key: "strict-locks", Value: strict},
 		{Key: "ping-timeout", Value: fmt.Sprint(pingTimeout.Seconds())}}})
+	n.Set("event-threads", fmt.Sprint(eventThreads))
 	if r.planned {
 		n.Set(plannedMove, "on")
 	}

@@ -118,9 +118,18 @@ func pack(fields ...any) (b []byte) {
 // call sends a request, checks the errno of the reply, and returns what follows that.
 func (c client) call(want syscall.Errno, program gluster.Program, procedure int, args ...any) []byte {
 	c.t.Helper()
+	c.put(program, procedure, args...)
+	return c.get(want, procedure)
+}
+
+func (c client) put(program gluster.Program, procedure int, args ...any) {
 	user := pack(c.pid, make([]byte, 28), 4, []byte{c.owner, 0, 0, 0})
 	record := pack(1, 0, 2, uint64(program), procedure, 390040, len(user), user, 0, 0, pack(args...))
 	c.Write(pack(uint32(1<<31|len(record)), record))
+}
+
+func (c client) get(want syscall.Errno, procedure int) []byte {
+	c.t.Helper()
 	n, err := gluster.ReadMark(c, 1<<20)
 	if err != nil {
 		c.t.Fatal(err)

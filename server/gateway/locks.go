@@ -127,18 +127,19 @@ func (q *request) unlockAll(ctx context.Context, h *handle) error {
 
 // A waiter is a request that is waiting for a lock.
 type waiter struct {
-	fd     int64
-	span   string // as the client writes it when it interrupts the wait
-	cancel func()
-	done   chan struct{}
-	err    error // is set before done is closed
+	fd      int64
+	span    string // as the client writes it when it interrupts the wait
+	request *request
+	cancel  func()
+	done    chan struct{}
+	err     error // is set before done is closed
 }
 
 func (q *request) await(connected context.Context, h *handle, lk *fop.LkReq) error {
 	ctx, cancel := q.whileServing(connected)
 	defer cancel()
 	w := &waiter{fd: q.FD, span: fmt.Sprintf("%d,%d-%d", q.Lock.Whence, q.Lock.Start, q.Lock.Len), cancel: cancel,
-		done: make(chan struct{}), err: syscall.ENOLCK}
+		request: q, done: make(chan struct{}), err: syscall.ENOLCK}
 	defer close(w.done)
 	if !q.account.Waiters.Take() {
 		return w.err
@@ -160,12 +161,17 @@ func (q *request) await(connected context.Context, h *handle, lk *fop.LkReq) err
 
 // interrupt ends the waits for a span of the request's descriptor, after a program has got a signal. It fails unless
 // one ends without its lock, because after a success the client tells the program that it has not got it.
+//
+// The waits are answered after the interrupt. Otherwise each would block one of the mount's event threads until then,
+// and the last of those would deadlock it.
 func (q *request) interrupt(span string) error {
 	var ended []*waiter
+	q.answered = make(chan struct{})
 	q.mu.Lock()
 	for w := range q.waiting {
 		if w.fd == q.FD && w.span == span {
 			w.cancel()
+			w.request.after = append(w.request.after, q.answered)
 			ended = append(ended, w)
 		}
 	}

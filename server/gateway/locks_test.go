@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/xlators/fop"
@@ -86,5 +87,21 @@ func TestFtruncateNeedsItsLock(t *testing.T) {
 		c.call(0, gluster.Fops, gluster.Ftruncate, r.file, fd, int64(0), noDict())
 		r.volume.lost.Store(true)
 		c.call(syscall.EBADFD, gluster.Fops, gluster.Ftruncate, r.file, fd, int64(0), noDict())
+	})
+}
+
+// A mount blocks one of its few event threads from the end of a wait until the answer to its interrupt.
+func TestInterruptIsAnsweredFirst(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		holder, c := r.mount(1), r.mount(2)
+		holder.lock(0, holder.open(0), fop.LkWrite, 0, 1)
+		c.owner = 1
+		fd, name := c.open(0), "glusterfs.intrlk.tposix.kblocked.0,0-1"
+		for range 20 {
+			c.put(gluster.Fops, gluster.Lk, c.file, fd, 2, 1, 0, 0, int64(0), int64(1), 0, 0, noDict())
+			synctest.Wait()
+			c.call(0, gluster.Fops, gluster.Fgetxattr, c.file, fd, 1, len(name), []byte(name+"\x00\x00"), noDict())
+			c.get(syscall.EINTR, gluster.Lk)
+		}
 	})
 }

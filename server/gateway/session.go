@@ -289,6 +289,9 @@ type request struct {
 	buf       []byte // for the data of a read
 	stepAside func() // stops the request from counting against maxRequests
 	out       gluster.Result
+	// answered is nil unless other replies wait for this one. after has theirs for which this one waits; see interrupt.
+	answered chan struct{}
+	after    []chan struct{}
 }
 
 // execute performs the request, and leaves its result in out.
