@@ -74,7 +74,7 @@ type inheritance struct {
 
 type inheritedFile struct {
 	uses      use
-	holder    *handle          // has the locks, and keeps a file without a name; nil for a directory
+	holder    *handle          // has the locks, and keeps a file without a name; nil if neither is needed
 	heirs     map[*handle]bool // true for claimants
 	awaited   int              // descriptors that the client has yet to reopen
 	unclaimed int              // owners of its locks at the takeover, less the claimants that have come
@@ -203,18 +203,17 @@ func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, do
 	return h, done, err
 }
 
-// endReopen lets go of an inherited file without locks once all its descriptors are back.
+// endReopen closes the holder of a file without locks once all its descriptors are back.
 func (s *session) endReopen(g fop.GFID) {
+	var unneeded *handle
 	s.mu.Lock()
 	s.reopens--
-	f := s.inherited[g]
-	isUnneeded := f != nil && f.holder != nil && f.awaited == 0 && len(s.held.Of(g, inheritedFD)) == 0
-	if isUnneeded {
-		delete(s.inherited, g)
+	if f := s.inherited[g]; f != nil && f.awaited == 0 && len(f.heirs) == 0 && len(s.held.Of(g, inheritedFD)) == 0 {
+		unneeded, f.holder = f.holder, nil
 	}
 	s.mu.Unlock()
-	if isUnneeded {
-		s.closeHandle(inheritedFD, f.holder)
+	if unneeded != nil {
+		s.closeHandle(inheritedFD, unneeded)
 	}
 }
 
@@ -230,16 +229,13 @@ func (q *request) noteReopen(h *handle, err error) {
 	switch {
 	case q.FD == gluster.Anonymous:
 	case err == nil:
-		if f != nil && f.awaited > 0 {
-			f.awaited--
-		}
 		if inProgramsName && q.retries[q.GFID] > 0 {
 			q.retries[q.GFID]--
 		}
 	case !lost && f == nil:
 	case !inProgramsName:
 		q.unopened[q.GFID] = true
-	case q.phase == arriving: // any later one is a retry already
+	case !q.fuse && q.phase == arriving && (f == nil || q.retries[q.GFID] < f.awaited): // or else it is a retry
 		q.retries[q.GFID]++
 	}
 	if err != nil {
@@ -250,7 +246,12 @@ func (q *request) noteReopen(h *handle, err error) {
 
 // addHeir is called for a reopened handle that has got its descriptor. mu is held.
 func (s *session) addHeir(h *handle) {
-	if f := s.inherited[h.gfid]; f != nil && len(s.held.Of(h.gfid, inheritedFD)) > 0 {
+	f := s.inherited[h.gfid]
+	if f == nil {
+		return
+	}
+	f.awaited = max(f.awaited-1, 0)
+	if len(s.held.Of(h.gfid, inheritedFD)) > 0 {
 		f.heirs[h] = false
 		s.useForLocks(h)
 	}

@@ -120,7 +120,7 @@ func (d daemon) ListLocks(ctx context.Context, l *mgmt.LockList) error {
 // followDirections keeps asking until ctx ends. A daemon that has stopped leaves its last directions in force. But if
 // it has sent the clients elsewhere, we could not tell them when to move again, so they should ask another server.
 func (g *Gateway) followDirections(ctx context.Context, pool daemon) {
-	const abandonTime = 15 * time.Second // longer than a new daemon may refuse to answer
+	const abandonTime = 15 * time.Second
 	for answered := time.Now(); sleep.For(ctx, directionsPause) == nil; {
 		if g.askDirections(ctx, pool) == nil {
 			answered = time.Now()

@@ -54,6 +54,8 @@ const (
 	quietTime, mostNoise = 250 * time.Millisecond, 3 * time.Second
 	// lingerTime is how long a disconnected client's locks wait for it. It tries to reconnect every 3 s.
 	lingerTime = 8 * time.Second
+	// manyFiles is from how many descriptors on a session spares the bricks by closeUnlocked.
+	manyFiles = 1024
 	// filesAtOnce is how many files a takeover syncs or opens at a time. Those on an offline set keep their turns.
 	filesAtOnce = 256
 )
@@ -148,7 +150,9 @@ func (s *session) yield(ctx context.Context, successor uint64) *mgmt.YieldedSess
 	yielded := s.describe()
 	yielded.Unsynced = yielded.Unsynced || !synced
 	s.retire(len(s.held.Inodes()) > 0)
-	s.closeUnlocked(ctx)
+	if len(s.handles) > manyFiles {
+		s.closeUnlocked(ctx)
+	}
 	s.graph.EndTenure()
 	s.closeAll()
 	s.log.Info("a client has moved on", "volume", s.volume, "files", len(yielded.Files), "lost", len(yielded.Lost))
@@ -207,7 +211,7 @@ func (s *session) describe() *mgmt.YieldedSession {
 		descriptors[g] += f.awaited
 	}
 	// Once the client has reopened its files, the next session must not fail the descriptors that it has opened since.
-	mayReopen := s.phase == arriving || s.reopens > 0 || s.client.Reconnects > 0 && time.Since(s.since) < mostNoise
+	mayReopen := s.phase == arriving || s.phase == reopening && s.client.Reconnects > 0
 	if !mayReopen {
 		s.forgetClosedLosses()
 	}
@@ -225,7 +229,7 @@ func (s *session) describe() *mgmt.YieldedSession {
 }
 
 // closeUnlocked closes the files that have a name and no locks. The bricks would keep them open for the grace period,
-// beside those of the next session.
+// beside those of the next session. The price is that a file is lost if it is deleted before that has opened it.
 func (s *session) closeUnlocked(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, mostNoise)
 	defer cancel()

@@ -198,6 +198,12 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 				m.t.Error("the file is still listed")
 			}
 		},
+		"a move overtakes the reopens": func(m *moving) {
+			m.afterCrash().use()
+			time.Sleep(reopenTime / 2)
+			c := m.session(1, 0)
+			c.write(syscall.EBADFD, c.open(0))
+		},
 		"the list names no files": func(m *moving) {
 			m.pool.list = mgmt.LockList{AnyFile: true}
 			c := m.session(0, 1)
@@ -296,6 +302,16 @@ func TestMovesHarmNoInnocent(t *testing.T) {
 			m.rivalTries(syscall.EAGAIN)
 			c.release(second)
 			m.rivalTries(0)
+		},
+		"a client has many files": func(m *moving) {
+			c := m.session(0, 0)
+			for range manyFiles + 1 {
+				c.open(0)
+			}
+			c = m.session(1, 0)
+			for range manyFiles + 1 {
+				c.write(0, c.open(0))
+			}
 		},
 		"a program opens a lost file anew": func(m *moving) {
 			c := m.afterCrash()

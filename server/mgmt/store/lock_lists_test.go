@@ -30,6 +30,10 @@ func TestLockLists(t *testing.T) {
 	if list("a", 3, 1, maxListedFiles, false); !s.LockListOf("a").AnyFile {
 		t.Error("a machine's files are not bounded")
 	}
+	s.LockLists = append(s.LockLists, LockList{Machine: "other", Files: make([]string, maxListedFilesInPool)})
+	if list("b", 1, 1, 1, false); !s.LockListOf("b").AnyFile {
+		t.Error("the pool's files are not bounded")
+	}
 	if list("a", 3, 2, 0, false); s.LockListOf("a").Client != "" {
 		t.Error("an empty list is kept")
 	}
