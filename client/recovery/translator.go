@@ -266,7 +266,11 @@ func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.Ino
 
 // UnderLocks returns the context for a fop that relies on the locks of f without going through f, as ftruncate(2) does.
 // The translator then fails it with EBADFD if one of them is lost, even while it is paused. Calls can be nested.
+// f may be nil.
 func UnderLocks(ctx context.Context, f xlator.File) context.Context {
+	if f == nil {
+		return ctx
+	}
 	if ours, ok := f.(*openFile); ok { // it would pause inside the attempt, whose time would then be out of date
 		f = ours.File
 	}

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"sync"
@@ -58,6 +59,7 @@ func (p *fakePool) covers(g fop.GFID) bool {
 type moving struct {
 	*rig
 	pool        *fakePool
+	program     string
 	openTime    time.Duration
 	openError   error
 	powerFailed bool
@@ -97,7 +99,7 @@ func (f tenuredFile) Close() error {
 
 func withPool(t *testing.T, test func(*moving)) {
 	withGateway(t, func(r *rig) {
-		m, connect := &moving{rig: r, pool: &fakePool{gateway: r.Gateway}}, r.connect
+		m, connect := &moving{rig: r, program: "fuse", pool: &fakePool{gateway: r.Gateway}}, r.connect
 		r.connect = func(ctx context.Context, v string, id mgmt.SessionID, opts recovery.Options) (Graph, error) {
 			g, err := connect(ctx, v, id, opts)
 			return movingGraph{g.(memGraph), m, new(bool)}, err
@@ -109,7 +111,7 @@ func withPool(t *testing.T, test func(*moving)) {
 
 // session connects one of the client's graphs, and waits until the takeover is complete.
 func (m *moving) session(graph, reconnects int) client {
-	c := m.attach(1, "process-name", "fuse", "strict-locks", "off", "process-uuid",
+	c := m.attach(1, "process-name", m.program, "strict-locks", "off", "process-uuid",
 		fmt.Sprintf("CTX_ID:x-GRAPH_ID:%d-PID:1-HOST:h-PC_NAME:v-RECON_NO:-%d", graph, reconnects))
 	time.Sleep(time.Second)
 	return c
@@ -135,6 +137,13 @@ func (c client) fsync(want syscall.Errno, fd []byte) {
 
 func (c client) release(fd []byte) { c.call(0, gluster.Fops, gluster.Release, c.file, fd, noDict()) }
 func (c client) use()              { c.call(0, gluster.Fops, gluster.Stat, fop.RootGFID, noDict()) }
+
+// idle discards the invalidations that libgfapi gets.
+func (c client) idle(d time.Duration) {
+	c.SetReadDeadline(time.Now().Add(d))
+	io.Copy(io.Discard, c)
+	c.SetReadDeadline(time.Time{})
+}
 
 // rivalTries has another machine try for the first byte.
 func (r *rig) rivalTries(want syscall.Errno) {
@@ -247,12 +256,13 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			c.write(syscall.EBADFD, anonymous)
 		},
 		"libgfapi repeats a reopen": func(m *moving) {
+			m.program = "gfapi"
 			c := m.afterCrash()
 			c.pid, m.openError = 7, syscall.EIO
 			c.open(syscall.EIO)
 			m.openError = nil
 			c.use()
-			time.Sleep(time.Hour)
+			c.idle(time.Hour)
 			c.write(syscall.EBADFD, c.open(0))
 			c.write(0, c.open(0))
 		},
