@@ -134,6 +134,9 @@ func (p *pool) remove() {
 		p.t.Logf("log of the mount:\n%s", tail(p.dir+"/mnt.log"))
 		for _, n := range p.nodes {
 			p.t.Logf("log of node %d:\n%s", n.number, tail(n.path("log/gofsd.log")))
+			if log := tail(n.path("log/vol-rebalance.log")); log != "" {
+				p.t.Logf("log of its rebalance:\n%s", log)
+			}
 		}
 		p.keepLogs()
 	}
