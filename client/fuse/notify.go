@@ -167,7 +167,7 @@ func (b *Bridge) sendNotices() {
 		for len(forgets) > 0 {
 			n := min(len(forgets), forgetBatch)
 			// a hint
-			b.top.Forget(background, &fop.ForgetReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+			b.top.Forget(background, &fop.ForgetReq{Req: fop.OwnRequest(),
 				GFIDs: forgets[:n]})
 			forgets = forgets[n:]
 		}

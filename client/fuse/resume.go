@@ -160,7 +160,7 @@ func (b *Bridge) reopen(number uint64) error {
 	// An inode that does not exist may still be waiting for the replay to create it.
 	isTooEarly := func(err error) bool { return fop.IsDown(err) || fop.IsGone(err) && held != nil }
 	if l.IsDir {
-		q := fop.Req{Caller: &fop.Caller{Role: fop.Translator}} // the program that opened it was let in
+		q := fop.OwnRequest() // the program that opened it was let in
 		r, err := b.top.Opendir(background, &fop.OpendirReq{Req: q, GFID: l.GFID})
 		if isTooEarly(err) {
 			return cmp.Or(held, err)

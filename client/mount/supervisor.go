@@ -323,7 +323,7 @@ func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volum
 		m.Abandon()
 		os.Exit(handOver)
 	})
-	v.Disconnect(ctx, &fop.DisconnectReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+	v.Disconnect(ctx, &fop.DisconnectReq{Req: fop.OwnRequest(),
 		Programs: fop.KeepProgramLocks})
 	m.HandOver()
 }

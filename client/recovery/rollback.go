@@ -188,7 +188,7 @@ func (c *Client) retrySyncInherited() {
 func (c *Client) syncInherited() error {
 	inodes, last := c.unsynced.find(isInherited)
 	for some := range slices.Chunk(inodes, syncsAtOnce) {
-		if c.syncDisks(ownRequest(), true) == nil {
+		if c.syncDisks(fop.OwnRequest(), true) == nil {
 			c.unsynced.remove(last, inodes...)
 			return nil
 		}
@@ -214,32 +214,29 @@ func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 // syncInode makes an inode of any type durable.
 func (c *Client) syncInode(g fop.GFID) error {
 	if g.IsZero() { // see unsyncedList.shorten
-		return c.syncDisks(ownRequest(), false)
+		return c.syncDisks(fop.OwnRequest(), false)
 	}
-	r, err := c.top.Stat(background, &fop.StatReq{Req: ownRequest(), GFID: g}) // it needs a good copy
+	r, err := c.top.Stat(background, &fop.StatReq{Req: fop.OwnRequest(), GFID: g}) // it needs a good copy
 	switch {
 	case err != nil:
 		return err
 	case r.Iatt.Type == fop.TypeReg:
 		return c.syncFile(g)
 	case r.Iatt.IsDir():
-		return c.checkSync(fop.GFID{}, syncDir(background, c.top, ownRequest(), g))
+		return c.checkSync(fop.GFID{}, syncDir(background, c.top, fop.OwnRequest(), g))
 	}
-	return c.syncDisks(ownRequest(), false) // it cannot be opened
+	return c.syncDisks(fop.OwnRequest(), false) // it cannot be opened
 }
 
 // syncFile returns nil if it has made a regular file durable, or has noted for programs that the disks failed to.
 func (c *Client) syncFile(g fop.GFID) error {
-	r, err := c.top.Open(background, &fop.OpenReq{Req: ownRequest(), GFID: g})
+	r, err := c.top.Open(background, &fop.OpenReq{Req: fop.OwnRequest(), GFID: g})
 	if err != nil {
 		return err
 	}
 	defer r.File.Close()
-	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: ownRequest()}); isDiskFailure(c.checkSync(g, err)) {
+	if _, err = r.File.Fsync(background, &fop.FsyncReq{Req: fop.OwnRequest()}); isDiskFailure(c.checkSync(g, err)) {
 		return nil
 	}
 	return err
 }
-
-// ownRequest returns the header of a request that no program has made.
-func ownRequest() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }

@@ -158,7 +158,7 @@ func (t *translator) openCreated(ctx context.Context, q *fop.CreateReq) (*xlator
 		return nil, err
 	}
 	flags := q.Flags &^ (syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC)
-	r, err := t.Child.Open(ctx, &fop.OpenReq{Req: ownRequest(), GFID: q.GFID, Flags: flags})
+	r, err := t.Child.Open(ctx, &fop.OpenReq{Req: fop.OwnRequest(), GFID: q.GFID, Flags: flags})
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +204,7 @@ func onSubject[Q, R any, P request[Q]](ctx context.Context, t *translator, dir f
 func (t *translator) drop(n *heldInode) {
 	if t.table.drop(n) {
 		t.c.Forget(&n.Inode)
-		t.Child.Forget(background, &fop.ForgetReq{Req: ownRequest(), GFIDs: []fop.GFID{n.gfid}})
+		t.Child.Forget(background, &fop.ForgetReq{Req: fop.OwnRequest(), GFIDs: []fop.GFID{n.gfid}})
 	}
 }
 

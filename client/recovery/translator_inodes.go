@@ -169,7 +169,7 @@ func (t *inodeTable) IsOpen(g fop.GFID) (open bool) {
 
 func (t *inodeTable) KeepOpen(g fop.GFID) {
 	t.eachFile(g, func(f *openFile) { // any use opens it
-		f.File.Seek(background, &fop.SeekReq{Req: ownRequest(), Whence: unix.SEEK_DATA})
+		f.File.Seek(background, &fop.SeekReq{Req: fop.OwnRequest(), Whence: unix.SEEK_DATA})
 	})
 }
 

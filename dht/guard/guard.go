@@ -77,7 +77,7 @@ func Over(child xlator.Xlator) *Guard {
 }
 
 // own is the header of the guard's internal requests.
-var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
+var own = fop.OwnRequest()
 
 // hasMoved reports whether an inode is fenced: frozen for a migration, a linkto file, or an uncommitted copy.
 func (x *Guard) hasMoved(ctx context.Context, g fop.GFID) (bool, error) {

@@ -109,7 +109,7 @@ func (p *Peers) Fetch(ctx context.Context, brick string, token wire.Token, buf [
 			}
 		}
 	}()
-	q := &wire.FetchReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Token: token,
+	q := &wire.FetchReq{Req: fop.OwnRequest(), Token: token,
 		Size: uint32(len(buf))}
 	for i := range wire.Pieces(len(buf)) {
 		q.Piece = uint32(i)

@@ -47,6 +47,7 @@ func (s *Server) enterIncarnation(h *wire.Hello) error {
 // maxIncarnations is from how many mounts on a brick forgets those that have gone, as it would at a restart.
 const maxIncarnations = 1 << 17
 
+// forgetIncarnations keeps only those of the mounts that are connected. mu is held.
 func (s *Server) forgetIncarnations() {
 	connected := map[uint64]bool{}
 	for _, c := range s.conns {

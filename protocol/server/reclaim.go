@@ -112,7 +112,7 @@ func (s *Server) isOrphan(h *handle) bool {
 	if h.file == nil {
 		return false
 	}
-	r, err := s.top.Stat(s.ctx, &fop.StatReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: h.gfid})
+	r, err := s.top.Stat(s.ctx, &fop.StatReq{Req: fop.OwnRequest(), GFID: h.gfid})
 	return err == nil && r.Iatt.Nlink == 0
 }
 

@@ -18,7 +18,7 @@ import (
 // What the daemon asks and records while it changes the bricks of a volume.
 
 // asDaemon is the caller of these requests.
-var asDaemon = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
+var asDaemon = fop.OwnRequest()
 
 const (
 	// maxBlamed is how many inodes a report lists.

@@ -139,7 +139,7 @@ func resolve(ctx context.Context, x xlator.Xlator, path string) (fop.Iatt, error
 		case "..":
 			return a, syscall.ENOENT
 		}
-		r, err := x.Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+		r, err := x.Lookup(ctx, &fop.LookupReq{Req: fop.OwnRequest(),
 			Parent: a.GFID, Name: name})
 		if err != nil {
 			return a, err

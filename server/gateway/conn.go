@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 const (
@@ -43,11 +44,11 @@ type conn struct {
 	end      context.CancelCauseFunc
 	tasks    sync.WaitGroup
 	requests *semaphore.Weighted
-	used     usedInodes                // stays empty for a mount
-	sending  sync.Mutex                // keeps replies apart
-	stalled  atomic.Pointer[time.Time] // since when we are on one request, and so answer no pings; nil between them
-	sentTo   atomic.Pointer[string]    // the server that the last volfile named
-	byName   bool                      // see isKnownByName; is set before sentTo
+	used     usedInodes             // stays empty for a mount
+	sending  sync.Mutex             // keeps replies apart
+	stalled  xlator.Instant         // since when we are on one request, and so answer no pings; not set between them
+	sentTo   atomic.Pointer[string] // the server that the last volfile named
+	byName   bool                   // see isKnownByName; is set before sentTo
 	// attached is made when a handshake names a volume that admits the client, and closed once session has begun.
 	attached chan struct{}
 	session  *session
@@ -99,7 +100,7 @@ func (c *conn) isAttached() bool {
 // pings, and disconnect.
 func (c *conn) showLife(ctx context.Context) {
 	for sleep.For(ctx, pingTimeout/4) == nil {
-		if since := c.stalled.Load(); since != nil && time.Since(*since) > time.Second {
+		if since := c.stalled.Get(); !since.IsZero() && time.Since(since) > time.Second {
 			c.send(gluster.Invalidation(fop.RootGFID))
 		}
 	}
@@ -143,8 +144,8 @@ func (c *conn) next(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	c.stalled.Store(new(time.Now()))
-	defer c.stalled.Store(nil)
+	c.stalled.Set(time.Now())
+	defer c.stalled.Clear()
 	record, free, err := c.buffer(ctx, c.incoming, c.account.Requests, n)
 	if err != nil {
 		return err
@@ -182,50 +183,57 @@ func (c *conn) start(ctx context.Context, call *gluster.Call, done func()) error
 	}
 	c.tasks.Go(func() {
 		defer done()
-		if !c.awaitTurn(ctx) {
-			c.leavePlace()
-			c.send(call.Reply(&gluster.Result{}, dismissal(args)))
-			return
-		}
-		s := c.session
-		if !s.enter() {
-			c.leavePlace()
-			c.gate.leave()
-			if r := s.retired(); r != nil {
-				c.send(call.Reply(r.answer(args)))
-			}
-			return
-		}
-		s.busy.Add(1)
-		s.traffic.Add(1)
-		q := &request{session: s, Fop: args, user: call.User,
-			stepAside: sync.OnceFunc(func() { c.leavePlace(); c.gate.leave() })}
-		// It comes before the reply, since a client that does not read must not hold up its next session.
-		finish := sync.OnceFunc(func() { s.traffic.Add(1); s.busy.Add(-1); s.working.Done() })
-		defer finish()
-		defer q.stepAside()
-		if args.Procedure == gluster.Read && args.Size <= maxIO {
-			buf, free, err := c.buffer(ctx, c.outgoing, c.account.Replies, int(args.Size))
-			if err != nil {
-				return
-			}
-			defer free()
-			q.buf = buf
-		}
-		errno := q.execute(ctx)
-		finish()
-		for _, answered := range q.after {
-			<-answered
-		}
-		c.send(call.Reply(&q.out, errno))
-		if q.answered != nil {
-			close(q.answered)
-		}
-		if !q.fuse {
-			c.used.add(q)
-		}
+		c.dispatch(ctx, call, args)
 	})
 	return nil
+}
+
+// dispatch has a file operation answered by the session, by what is left of it, or by a refusal. It has a place.
+func (c *conn) dispatch(ctx context.Context, call *gluster.Call, args *gluster.Fop) {
+	if !c.awaitTurn(ctx) {
+		c.leavePlace()
+		c.send(call.Reply(&gluster.Result{}, dismissal(args)))
+		return
+	}
+	stepAside := sync.OnceFunc(func() { c.leavePlace(); c.gate.leave() })
+	defer stepAside()
+	if c.session.enter() {
+		c.perform(ctx, call, &request{session: c.session, Fop: args, user: call.User, stepAside: stepAside})
+		return
+	}
+	stepAside()
+	if r := c.session.retired(); r != nil {
+		c.send(call.Reply(r.answer(args)))
+	}
+}
+
+// perform executes a request that has entered its session, and replies.
+func (c *conn) perform(ctx context.Context, call *gluster.Call, q *request) {
+	q.busy.Add(1)
+	q.traffic.Add(1)
+	// It comes before the reply, since a client that does not read must not hold up its next session.
+	finish := sync.OnceFunc(func() { q.traffic.Add(1); q.busy.Add(-1); q.working.Done() })
+	defer finish()
+	if q.Procedure == gluster.Read && q.Size <= maxIO {
+		buf, free, err := c.buffer(ctx, c.outgoing, c.account.Replies, int(q.Size))
+		if err != nil {
+			return
+		}
+		defer free()
+		q.buf = buf
+	}
+	errno := q.execute(ctx)
+	finish()
+	for _, answered := range q.after {
+		<-answered
+	}
+	c.send(call.Reply(&q.out, errno))
+	if q.answered != nil {
+		close(q.answered)
+	}
+	if !q.fuse {
+		c.used.add(q)
+	}
 }
 
 // takePlace waits until both the connection and its machine may have another request in progress.

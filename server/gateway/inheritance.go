@@ -80,8 +80,8 @@ type inheritedFile struct {
 	unclaimed int              // owners of its locks at the takeover, less the claimants that have come
 }
 
-// forReopening is the header of a request about a file that the client was allowed to open earlier.
-func forReopening() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
+// hasInheritedLocks reports whether the session holds locks on a file that it has taken over.
+func (s *session) hasInheritedLocks(g fop.GFID) bool { return len(s.held.Of(g, inheritedFD)) > 0 }
 
 // inherit is step 3 of a takeover.
 func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {
@@ -131,14 +131,14 @@ func (s *session) reclaim(ctx context.Context, g fop.GFID, from mgmt.OpenFile) (
 	if use(from.Uses)&writing == 0 {
 		h.flags = syscall.O_RDONLY
 	}
-	r, err := s.graph.Open(ctx, &fop.OpenReq{Req: forReopening(), GFID: h.gfid, Flags: h.flags})
+	r, err := s.graph.Open(ctx, &fop.OpenReq{Req: fop.OwnRequest(), GFID: h.gfid, Flags: h.flags})
 	if err != nil {
 		return nil, err
 	}
 	h.file = r.File
 	s.account.Handles.Add(1)
 	for _, k := range from.Locks {
-		lk := &fop.LkReq{Req: forReopening(), Cmd: fop.LkSet, Reclaim: true, Type: fop.LkType(k.Type),
+		lk := &fop.LkReq{Req: fop.OwnRequest(), Cmd: fop.LkSet, Reclaim: true, Type: fop.LkType(k.Type),
 			Owner: fop.LkOwner(k.Owner), PID: k.PID, Start: k.Start, End: k.End}
 		if _, err := s.lockBoth(ctx, h, inheritedFD, lk); err != nil {
 			s.closeHandle(inheritedFD, h)
@@ -155,6 +155,13 @@ func (s *session) lose(g fop.GFID, why error) {
 			"volume", s.volume, "gfid", g, "reason", why)
 	}
 	s.lost[g] = struct{}{}
+}
+
+// loseThrough is lose for a loss that has shown on a handle. That fails too, even if it was not reopened, and the loss
+// is remembered for as long as it is open. mu is held.
+func (s *session) loseThrough(h *handle, why error) {
+	h.reopened = true
+	s.lose(h.gfid, why)
 }
 
 // noteUse is called for each request. A switch comes before all others, and looks up and opens by GFID.
@@ -190,7 +197,7 @@ func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, do
 	q.reopens++
 	f, header, counts := q.inherited[q.GFID], q.header, q.FD != gluster.Anonymous
 	if wanted := (&handle{flags: flags}).uses(); f != nil && (f.uses == listing || wanted&^f.uses == 0) {
-		header = forReopening()           // the client asks as root, who may be squashed
+		header = fop.OwnRequest()         // the client asks as root, who may be squashed
 		counts = counts && f.awaited == 0 // it has had a place before
 	}
 	q.mu.Unlock()
@@ -208,7 +215,7 @@ func (s *session) endReopen(g fop.GFID) {
 	var unneeded *handle
 	s.mu.Lock()
 	s.reopens--
-	if f := s.inherited[g]; f != nil && f.awaited == 0 && len(f.heirs) == 0 && len(s.held.Of(g, inheritedFD)) == 0 {
+	if f := s.inherited[g]; f != nil && f.awaited == 0 && len(f.heirs) == 0 && !s.hasInheritedLocks(g) {
 		unneeded, f.holder = f.holder, nil
 	}
 	s.mu.Unlock()
@@ -251,7 +258,7 @@ func (s *session) addHeir(h *handle) {
 		return
 	}
 	f.awaited = max(f.awaited-1, 0)
-	if len(s.held.Of(h.gfid, inheritedFD)) > 0 {
+	if s.hasInheritedLocks(h.gfid) {
 		f.heirs[h] = false
 		s.useForLocks(h)
 	}
@@ -266,7 +273,7 @@ func (s *session) underInheritedLocks(ctx context.Context, h *handle) (_ context
 	switch _, lost := s.lost[h.gfid]; {
 	case h.reopened && lost:
 		return nil, nil, syscall.EBADFD
-	case !h.reopened || f == nil || len(s.held.Of(h.gfid, inheritedFD)) == 0:
+	case !h.reopened || f == nil || !s.hasInheritedLocks(h.gfid):
 		return ctx, func() {}, nil
 	}
 	f.holder.users.Add(1)
@@ -282,8 +289,7 @@ func (q *request) claimLocks(value []byte) error {
 		return syscall.EBADF
 	}
 	if !h.reopened || !q.yielded || string(value) != lockInfoValue {
-		h.reopened = true
-		q.lose(h.gfid, errors.New("the client has moved here without them"))
+		q.loseThrough(h, errors.New("the client has moved here without them"))
 	}
 	if _, lost := q.lost[h.gfid]; lost {
 		return syscall.ENOLCK
@@ -320,7 +326,7 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 	delete(f.heirs, h)
 	if wasHeir && len(f.heirs) == 0 {
 		gaveUp := !s.fuse && s.phase == arriving && !wasClaimant // without lockinfo, libgfapi closes and tries again
-		if len(s.held.Of(h.gfid, inheritedFD)) > 0 && (f.awaited > 0 || gaveUp) {
+		if s.hasInheritedLocks(h.gfid) && (f.awaited > 0 || gaveUp) {
 			s.lose(h.gfid, errors.New("the client has closed the file before it had reopened all its descriptors"))
 		}
 		delete(s.inherited, h.gfid)
@@ -330,13 +336,13 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 	}
 	var ended []fop.LkReq
 	if wasClaimant && f.unclaimed <= 0 && !slices.Contains(slices.Collect(maps.Values(f.heirs)), true) {
-		ended = slices.DeleteFunc(s.held.Of(h.gfid, inheritedFD), func(k fop.LkReq) bool { return !isWhole(&k) })
+		ended = slices.DeleteFunc(s.held.Of(h.gfid, inheritedFD), func(k fop.LkReq) bool { return !k.IsWhole() })
 		f.holder.users.Add(1)
 		defer f.holder.users.Done()
 	}
 	s.mu.Unlock()
 	for _, k := range ended {
-		k.Req, k.Cmd, k.Type = forReopening(), fop.LkSet, fop.LkUnlock
+		k.Req, k.Cmd, k.Type = fop.OwnRequest(), fop.LkSet, fop.LkUnlock
 		s.lockBoth(ctx, f.holder, inheritedFD, &k) // an unlock takes effect even if it fails
 	}
 }
@@ -376,7 +382,7 @@ func (s *session) forgetClosedLosses() {
 // disinherit forgets the inherited files that lack either locks or heirs, and returns their holders. mu is held.
 func (s *session) disinherit() (holders []*handle) {
 	for g, f := range s.inherited {
-		isLocked := len(s.held.Of(g, inheritedFD)) > 0
+		isLocked := s.hasInheritedLocks(g)
 		if s.phase == settled && !s.mayReturnTo(g) {
 			f.awaited = 0 // it has closed the others while it had no connection
 		}

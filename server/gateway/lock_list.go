@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -26,15 +28,17 @@ const (
 	maxListedFiles = 128
 )
 
+// A lockedFiles returns the files that have locks or have lost them, and whether that may be true of any file.
+type lockedFiles func() (files []fop.GFID, anyFile bool)
+
 // A lockList keeps a session's list in the pool up to date.
 type lockList struct {
-	pool Pool
-	// locked returns the files that have locks or have lost them, and whether that may be true of any file.
-	locked func() (files []fop.GFID, anyFile bool)
+	pool   Pool
+	locked lockedFiles
 
-	writing chan struct{} // has an element while the pool is told; guards the fields below
-	last    mgmt.LockList // what it was told last
-	inDoubt bool          // it may have another list than that
+	writing *semaphore.Weighted // is held while the pool is told; guards the fields below
+	last    mgmt.LockList       // what it was told last
+	inDoubt bool                // it may have another list than that
 
 	mu      sync.Mutex        // guards the fields below
 	files   map[fop.GFID]bool // the pool's list is certain to cover these
@@ -66,7 +70,7 @@ func (l *lockList) cover(ctx context.Context, g fop.GFID) (done func(), _ error)
 	if covered {
 		return done, nil
 	}
-	if err := l.update(ctx, false); err != nil {
+	if err := l.update(ctx, l.locked, false); err != nil {
 		done()
 		return nil, err
 	}
@@ -76,13 +80,13 @@ func (l *lockList) cover(ctx context.Context, g fop.GFID) (done func(), _ error)
 // trim takes the files off the list that have had no lock since the last call.
 func (l *lockList) trim(ctx context.Context) error {
 	defer l.forgetRecent()
-	return l.update(ctx, false)
+	return l.update(ctx, l.locked, false)
 }
 
-// close is for a session that ends without a successor. Only the files that have locks now stay on the list.
-func (l *lockList) close(ctx context.Context) error {
+// close is for a session that ends without a successor. Only the files that had locks at its end stay on the list.
+func (l *lockList) close(ctx context.Context, files []fop.GFID, anyFile bool) error {
 	l.forgetRecent()
-	return l.update(ctx, true)
+	return l.update(ctx, func() ([]fop.GFID, bool) { return files, anyFile }, true)
 }
 
 func (l *lockList) forgetRecent() {
@@ -93,16 +97,14 @@ func (l *lockList) forgetRecent() {
 }
 
 // update tells the pool, unless it knows. It gives up after outageTimeout.
-func (l *lockList) update(ctx context.Context, orphan bool) error {
+func (l *lockList) update(ctx context.Context, locked lockedFiles, orphan bool) error {
 	ctx, cancel := context.WithTimeout(ctx, outageTimeout)
 	defer cancel()
-	select {
-	case l.writing <- struct{}{}:
-		defer func() { <-l.writing }()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := l.writing.Acquire(ctx, 1); err != nil {
+		return err
 	}
-	files, anyFile := l.shrink()
+	defer l.writing.Release(1)
+	files, anyFile := l.shrink(locked)
 	next := l.last
 	next.Files, next.AnyFile, next.Orphan = nil, anyFile, orphan && (anyFile || len(files) > 0)
 	if !anyFile {
@@ -123,12 +125,12 @@ func (l *lockList) update(ctx context.Context, orphan bool) error {
 }
 
 // shrink returns what the list has to cover, and stops relying on it for anything else.
-func (l *lockList) shrink() (files map[fop.GFID]bool, anyFile bool) {
+func (l *lockList) shrink(locked lockedFiles) (files map[fop.GFID]bool, anyFile bool) {
 	l.mu.Lock() // so no request can end, and be missed in both places
 	defer l.mu.Unlock()
-	locked, anyFile := l.locked()
+	now, anyFile := locked()
 	files = maps.Clone(l.recent)
-	for _, g := range slices.AppendSeq(locked, maps.Keys(l.asking)) {
+	for _, g := range slices.AppendSeq(now, maps.Keys(l.asking)) {
 		files[g] = true
 	}
 	switch {

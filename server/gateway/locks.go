@@ -23,8 +23,6 @@ func (q *request) owner() fop.LkOwner {
 	return fop.LkOwner(binary.BigEndian.Uint64(sum[:]))
 }
 
-func isWhole(lk *fop.LkReq) bool { return lk.Start == 0 && lk.End == math.MaxInt64 }
-
 func (q *request) lock(ctx context.Context, h *handle) (err error) {
 	lk, err := q.Lock.Request()
 	if err != nil {
@@ -87,7 +85,7 @@ func (s *session) lockBoth(ctx context.Context, h *handle, fd int64, lk *fop.LkR
 	record(lk)
 	// The client records what the reply says, in order to know which descriptors have locks.
 	reply := fop.LkReply{Type: lk.Type, PID: lk.PID, Start: lk.Start, End: lk.End}
-	if lk.Type != fop.LkUnlock && !isWhole(lk) {
+	if lk.Type != fop.LkUnlock && !lk.IsWhole() {
 		return reply, nil
 	}
 	flock := *lk

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/gluster"
@@ -93,9 +95,9 @@ func (c *conn) newSession(asked gluster.Settings) *session {
 		return s
 	}
 	s.pool, s.id = c.pool, sessionID(s.volume, client)
-	s.list = lockList{pool: s.pool, locked: s.lockedFiles, writing: make(chan struct{}, 1), asking: map[fop.GFID]int{},
-		recent: map[fop.GFID]bool{}, last: mgmt.LockList{Client: s.id.Client, Incarnation: s.id.Incarnation,
-			Machine: machines.Name("", c.nc.RemoteAddr())}}
+	s.list = lockList{pool: s.pool, locked: s.lockedFiles, writing: semaphore.NewWeighted(1),
+		asking: map[fop.GFID]int{}, recent: map[fop.GFID]bool{}, last: mgmt.LockList{Client: s.id.Client,
+			Incarnation: s.id.Incarnation, Machine: machines.Name("", c.nc.RemoteAddr())}}
 	c.sessions[s.id.Client] = append(c.sessions[s.id.Client], s) // even without a pool, since the level may rise
 	return s
 }
@@ -152,8 +154,10 @@ func (s *session) connect(ctx context.Context, connect Connect, patient bool) (g
 		graph, err = connect(ctx, s.volume, tenure, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout})
 		return err
 	}
-	if err = attempt(); err != nil && patient {
+	if patient {
 		err = keepTrying(ctx, attempt)
+	} else {
+		err = attempt()
 	}
 	if err != nil {
 		return nil, err
@@ -175,6 +179,7 @@ func contentsID(g Graph) string {
 	return fop.GFID(sum[:16]).String()
 }
 
+// findRoot sets root to the directory with that path.
 func (s *session) findRoot(ctx context.Context, dir string) error {
 	for name := range strings.FieldsFuncSeq(dir, func(r rune) bool { return r == '/' }) {
 		r, err := s.view.Lookup(ctx, &fop.LookupReq{Req: asGateway(), Parent: s.root, Name: name})
@@ -202,6 +207,7 @@ func (s *session) enter() bool {
 	return true
 }
 
+// stopServing lets no more requests enter, and ends their waits for locks.
 func (s *session) stopServing() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -267,8 +273,7 @@ func (g *Gateway) endSession(ctx context.Context, s *session) {
 		files, anyFile := s.lockedFiles()
 		s.closeAll() // first, since nobody should wait for its locks while the pool has no majority
 		if s.pool != nil {
-			s.list.locked = func() ([]fop.GFID, bool) { return files, anyFile }
-			_ = s.list.close(ctx) // if that fails, the pool keeps a longer list
+			_ = s.list.close(ctx, files, anyFile) // if that fails, the pool keeps a longer list
 		}
 	}
 	g.mu.Lock()

@@ -159,6 +159,7 @@ func (s *session) yield(ctx context.Context, successor uint64) *mgmt.YieldedSess
 	return yielded
 }
 
+// awaitQuiet waits until no request has been in progress for quietTime, or mostNoise has passed.
 func (s *session) awaitQuiet(ctx context.Context) error {
 	for end := time.Now().Add(mostNoise); time.Now().Before(end); {
 		before := s.traffic.Load()
@@ -181,15 +182,14 @@ func (s *session) syncAll(ctx context.Context) bool {
 			continue
 		}
 		syncs.Go(func() error {
-			_, err := h.file.Fsync(ctx, &fop.FsyncReq{Req: forReopening()})
+			_, err := h.file.Fsync(ctx, &fop.FsyncReq{Req: fop.OwnRequest()})
 			if fop.IsDown(err) || err != nil && ctx.Err() != nil {
 				return err
 			}
 			if err = cmp.Or(err, s.takeSuspicion(h)); err != nil {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				h.reopened = true // which keeps the loss from being forgotten
-				s.lose(h.gfid, err)
+				s.loseThrough(h, err)
 			}
 			return nil
 		})
@@ -237,7 +237,7 @@ func (s *session) closeUnlocked(ctx context.Context) {
 	closing.SetLimit(filesAtOnce)
 	for fd, h := range maps.Clone(s.handles) {
 		closing.Go(func() error {
-			r, err := s.graph.Stat(ctx, &fop.StatReq{Req: forReopening(), GFID: h.gfid})
+			r, err := s.graph.Stat(ctx, &fop.StatReq{Req: fop.OwnRequest(), GFID: h.gfid})
 			if err == nil && r.Iatt.Nlink > 0 && len(s.held.On(h.gfid)) == 0 {
 				s.closeHandle(fd, h)
 				s.mu.Lock()
@@ -269,6 +269,7 @@ type retiree struct {
 // reopenedFD is the one descriptor that a retiree gives out. We do not know what the client has done with those files.
 const reopenedFD = 0
 
+// retire leaves the requests that are still to come to a retiree.
 func (s *session) retire(hadLocks bool) {
 	r := &retiree{hadLocks: hadLocks, open: map[int64]bool{}}
 	s.mu.Lock()

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -403,7 +405,7 @@ func TestManyLockedFilesCostFewChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := &fakePool{}
 		l := &lockList{pool: pool, locked: func() ([]fop.GFID, bool) { return nil, false },
-			writing: make(chan struct{}, 1), asking: map[fop.GFID]int{}, recent: map[fop.GFID]bool{}}
+			writing: semaphore.NewWeighted(1), asking: map[fop.GFID]int{}, recent: map[fop.GFID]bool{}}
 		for i := range 5000 {
 			g := fop.NewGFID()
 			done, err := l.cover(t.Context(), g)

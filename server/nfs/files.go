@@ -243,7 +243,7 @@ func openRegular(ctx context.Context, graph xlator.Xlator, g fop.GFID, mode uint
 	if err != nil {
 		return nil, err
 	}
-	r, err := graph.Open(ctx, &fop.OpenReq{Req: forOpening(), GFID: g, Flags: mode})
+	r, err := graph.Open(ctx, &fop.OpenReq{Req: fop.OwnRequest(), GFID: g, Flags: mode})
 	if err != nil {
 		return nil, err
 	}

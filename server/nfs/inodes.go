@@ -154,7 +154,7 @@ func (q *request) sync(ctx context.Context, a *fop.Iatt) error {
 }
 
 func (q *request) syncDir(ctx context.Context, g fop.GFID) error {
-	r, err := q.volume.graph.Opendir(ctx, &fop.OpendirReq{Req: forOpening(), GFID: g})
+	r, err := q.volume.graph.Opendir(ctx, &fop.OpendirReq{Req: fop.OwnRequest(), GFID: g})
 	if err != nil {
 		return err
 	}

@@ -171,8 +171,6 @@ func (f *lockedFile) lose(lock *fop.LkReq, why error) {
 	}
 }
 
-func isWhole(lock *fop.LkReq) bool { return lock.Start == 0 && lock.End == math.MaxInt64 }
-
 // asFlock returns the flock that goes with a lock.
 func asFlock(lock fop.LkReq) *fop.LkReq {
 	lock.Flock, lock.Start, lock.End = true, 0, math.MaxInt64
@@ -183,13 +181,13 @@ func asFlock(lock fop.LkReq) *fop.LkReq {
 // changing is held.
 func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
 	hasFlock := f.wholeLockOf(lock.Owner) != nil
-	if lock.Type == fop.LkUnlock && (hasFlock || isWhole(lock)) {
+	if lock.Type == fop.LkUnlock && (hasFlock || lock.IsWhole()) {
 		f.releaseFlock(lock.Owner) // first, since the unlock may wake a waiter that needs it
 	}
 	switch _, err := f.file.Lk(ctx, lock); {
 	case err != nil || lock.Type == fop.LkUnlock:
 		return err
-	case isWhole(lock):
+	case lock.IsWhole():
 		_, err = f.file.Lk(ctx, asFlock(*lock))
 		return err
 	case hasFlock:
@@ -201,7 +199,7 @@ func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
 // wholeLockOf returns an owner's valid lock on the whole file, or nil.
 func (f *lockedFile) wholeLockOf(owner fop.LkOwner) *fop.LkReq {
 	for _, l := range f.held.Of(f.id.gfid, valid) {
-		if l.Owner == owner && isWhole(&l) {
+		if l.Owner == owner && l.IsWhole() {
 			return &l
 		}
 	}
@@ -221,7 +219,7 @@ func (f *lockedFile) change(ctx context.Context, v *volume, lock *fop.LkReq) err
 	}
 	defer f.changing.unlock()
 	err := f.set(ctx, v, lock)
-	if err != nil && statusOf(err) != errLater && lock.Reclaim && isWhole(lock) {
+	if err != nil && statusOf(err) != errLater && lock.Reclaim && lock.IsWhole() {
 		f.restore(lock, f.rangesOf(lock))
 	}
 	return err
@@ -244,7 +242,7 @@ func (f *lockedFile) settle(ctx context.Context, v *volume, w *waiter) error {
 			return nil
 		}
 	}
-	if w.blocked || isWhole(w.lock) || fop.Errno(err) != syscall.EAGAIN { // or else the bricks have changed nothing
+	if w.blocked || w.lock.IsWhole() || fop.Errno(err) != syscall.EAGAIN { // or else the bricks have changed nothing
 		f.restore(w.lock, before)
 	}
 	return cmp.Or[error](err, errLater)
@@ -261,7 +259,7 @@ func (f *lockedFile) test(ctx context.Context, v *volume, lock fop.LkReq) (*fop.
 	}
 	lock.Cmd = fop.LkGet
 	holder, err := f.file.Lk(ctx, &lock)
-	if err == nil && holder.Type == fop.LkUnlock && isWhole(&lock) {
+	if err == nil && holder.Type == fop.LkUnlock && lock.IsWhole() {
 		return f.file.Lk(ctx, asFlock(lock))
 	}
 	return holder, err
@@ -328,7 +326,7 @@ func (f *lockedFile) wait(w *waiter, v *volume, offer func() (taken bool)) {
 		err := f.settle(w.ctx, v, w) // it takes the lock again, since another waiter may have restored its range
 		if f.changing.unlock(); err == nil {
 			break
-		} else if fop.Errno(err) != syscall.EAGAIN || isWhole(w.lock) && sleep.For(w.ctx, flockPause) != nil {
+		} else if fop.Errno(err) != syscall.EAGAIN || w.lock.IsWhole() && sleep.For(w.ctx, flockPause) != nil {
 			return
 		}
 	}
@@ -376,7 +374,7 @@ func (f *lockedFile) restore(lock *fop.LkReq, ranges []fop.LkRange) {
 			f.held.Record(f.id.gfid, valid, &undo)
 		}
 	}
-	if isWhole(lock) && len(ranges) > 0 && (ranges[0].Start != lock.Start || ranges[0].End != lock.End) {
+	if lock.IsWhole() && len(ranges) > 0 && (ranges[0].Start != lock.Start || ranges[0].End != lock.End) {
 		f.releaseFlock(lock.Owner)
 	}
 }

@@ -136,6 +136,3 @@ func (vs *virtualServer) release(v *volume) {
 
 // asServer is the header of a request that is in no user's name.
 func asServer() fop.Req { return fop.Req{Caller: &fop.Caller{Time: fop.TimeOf(time.Now())}} }
-
-// forOpening is asServer for opening an inode. Even bricks that squash users allow that, so the caller checks.
-func forOpening() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }

@@ -1,8 +1,6 @@
 package volgen
 
 import (
-	"fmt"
-
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 )
@@ -36,13 +34,4 @@ func GatewayGraph(exports []Export, handover string, level feature.Level) *volfi
 	}
 	g.Add(top)
 	return g
-}
-
-// checkGatewayLevel refuses a setting that gofs 0.9 would not understand.
-func checkGatewayLevel(v *Volume, key string) error {
-	if v.Level < feature.Takeover && key == LocalGateways {
-		return fmt.Errorf("option %s needs feature level %v, and the pool is at level %v; see 'gofs pool level'", key,
-			feature.Takeover, v.Level)
-	}
-	return nil
 }

@@ -31,15 +31,6 @@ func IsNFSSetting(key string) bool {
 	return slices.Contains([]string{NFSAnyPort, NFSAllow, NFSReject, NFSAccess, NFSOwnGroups}, key)
 }
 
-// checkNFSLevel refuses a setting that gofs 0.9 would not understand.
-func checkNFSLevel(v *Volume, key, value string) error {
-	if v.Level < feature.NFS && (key == NFSDisable && ServesNFS(value) || IsNFSSetting(key)) {
-		return fmt.Errorf("option %s: NFS needs feature level %v, and the pool is at level %v; see 'gofs pool level'",
-			key, feature.NFS, v.Level)
-	}
-	return nil
-}
-
 // An Export is a volume, or one of its snapshots.
 type Export struct {
 	Name     string // its path, without the first slash

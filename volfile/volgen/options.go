@@ -1,11 +1,12 @@
 package volgen
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/gofs/gofs/internal/feature"
 )
 
 // row is an option of the table: its volume key and its default.
@@ -125,8 +126,9 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
 	}
-	if err := cmp.Or(checkNFSLevel(v, full, value), checkGatewayLevel(v, full)); err != nil {
-		return "", "", err
+	if level := levelOf(full, value); v.Level < level {
+		return "", "", fmt.Errorf("option %s needs feature level %v, and the pool is at level %v; "+
+			"see 'gofs pool level'", full, level, v.Level)
 	}
 	for i := range acting {
 		if a := &acting[i]; a.key == full {
@@ -149,6 +151,17 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 		return full, value, nil
 	}
 	return "", "", refusal(full)
+}
+
+// levelOf returns the feature level from which all nodes and clients understand a setting.
+func levelOf(key, value string) feature.Level {
+	switch {
+	case key == NFSDisable && ServesNFS(value), IsNFSSetting(key):
+		return feature.NFS
+	case key == LocalGateways:
+		return feature.Takeover
+	}
+	return 0
 }
 
 // List returns every option with its value in force in v, in the table's order, then

@@ -100,7 +100,7 @@ func TestCheck(t *testing.T) {
 		{"ping-timeoutt", "1", "", "option : ping-timeoutt does not exist\nDid you mean ping-timeout?"},
 		{"nfs.disable", "on", "on", ""},
 		{"nfs.disable", "off", "",
-			"option nfs.disable: NFS needs feature level 1, and the pool is at level 0; see 'gofs pool level'"},
+			"option nfs.disable needs feature level 1, and the pool is at level 0; see 'gofs pool level'"},
 		{"nfs.disable", "Enable", "Enable", ""},
 		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume"},
 		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume"},

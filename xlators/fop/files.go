@@ -222,6 +222,9 @@ type LkReq struct {
 	Check bool
 }
 
+// IsWhole reports whether the range is all of the file, however it may grow.
+func (q *LkReq) IsWhole() bool { return q.Start == 0 && q.End >= math.MaxInt64 }
+
 // LkReply answers Lk: for LkGet the conflicting lock, or Type LkUnlock.
 type LkReply struct {
 	Type  LkType

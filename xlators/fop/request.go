@@ -101,6 +101,10 @@ const (
 	Mover
 )
 
+// OwnRequest returns the header of a request in the role Translator and in no user's name. Even bricks that squash
+// users let it open an inode, so a front end that opens one for a program must have checked that the program may.
+func OwnRequest() Req { return Req{Caller: &Caller{Role: Translator}} }
+
 // ByHealer reports whether a request is a healer's.
 func (q *Req) ByHealer() bool { return q.Caller != nil && q.Caller.Role == Healer }
 

@@ -125,7 +125,7 @@ func (x *Index) SurveyBlame(ctx context.Context) error {
 			return err
 		}
 		for _, g := range inodes {
-			q := &fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g, Internal: true}
+			q := &fop.GetxattrReq{Req: fop.OwnRequest(), GFID: g, Internal: true}
 			if r, err := x.Child.Getxattr(ctx, q); err == nil {
 				locked(func() { s.noteSurveyed(r.Xattrs) })
 			} else if !fop.IsGone(err) {
@@ -150,7 +150,7 @@ func (x *Index) Blames(ctx context.Context, most int) (keys map[fop.GFID][]strin
 			return nil, err == nil, err
 		}
 		for _, g := range inodes {
-			q := &fop.GetxattrReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, GFID: g, Internal: true}
+			q := &fop.GetxattrReq{Req: fop.OwnRequest(), GFID: g, Internal: true}
 			r, err := x.Child.Getxattr(ctx, q)
 			if fop.IsGone(err) {
 				continue

@@ -96,7 +96,7 @@ func (u *user) mayUnname(dir, in *inode) bool {
 }
 
 // own is the header of the questions to the disk.
-var own = fop.Req{Caller: &fop.Caller{Role: fop.Translator}}
+var own = fop.OwnRequest()
 
 // read returns the inode that a name in the directory g refers to; without a name, g itself.
 func (c *check) read(g fop.GFID, name string) (*inode, error) {

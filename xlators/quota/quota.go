@@ -64,8 +64,6 @@ func (e *enforcer) Close() error {
 	return e.Child.Close()
 }
 
-func own() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
-
 // exempt reports whether a change is made regardless of limits.
 func exempt(q *fop.Req) bool { return q.Acknowledged || !q.ByProgram() }
 
@@ -161,7 +159,7 @@ func (e *enforcer) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inode
 }
 
 func (e *enforcer) costOfXattrs(ctx context.Context, q *fop.SetxattrReq) (fop.Space, error) {
-	r, err := e.Child.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: q.GFID})
+	r, err := e.Child.Getxattr(ctx, &fop.GetxattrReq{Req: fop.OwnRequest(), GFID: q.GFID})
 	if err != nil {
 		return fop.Space{}, err
 	}
@@ -200,7 +198,7 @@ func (e *enforcer) admit(ctx context.Context, m *fop.QuotaReply, limits []fop.GF
 
 // measure returns the scope and usage of an inode, including this client's buffered changes.
 func (e *enforcer) measure(ctx context.Context, g fop.GFID) (*fop.QuotaReply, error) {
-	return e.scopes.bricks.Quota(ctx, &fop.QuotaReq{Req: own(), Of: g, Measure: true, Flush: true})
+	return e.scopes.bricks.Quota(ctx, &fop.QuotaReq{Req: fop.OwnRequest(), Of: g, Measure: true, Flush: true})
 }
 
 // measureName is measure for a name, which need not exist. freed is what its directory loses along with the name.

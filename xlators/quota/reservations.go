@@ -186,7 +186,7 @@ func (r *reservations) isNeeded(w *renewal) bool {
 
 // renew replaces the client's reservations on the bricks, and reports whether they may still have any.
 func (r *reservations) renew(ctx context.Context, w *renewal) (reserved bool) {
-	q, began := &fop.QuotaReq{Req: own()}, time.Now()
+	q, began := &fop.QuotaReq{Req: fop.OwnRequest()}, time.Now()
 	var pending []fop.Space
 	r.mu.Lock()
 	r.activate(w.limits)
@@ -296,7 +296,8 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 		switch fits, mayFit := r.prospects(limits, need, time.Since(flushed) < closeTime); {
 		case fits: // the next renewal will post it
 		case flushed.IsZero(): // our own buffered changes may free space, or be counted twice
-			if _, err := r.bricks.Quota(ctx, &fop.QuotaReq{Req: own(), Of: limits[0], Flush: true}); err != nil {
+			flush := &fop.QuotaReq{Req: fop.OwnRequest(), Of: limits[0], Flush: true}
+			if _, err := r.bricks.Quota(ctx, flush); err != nil {
 				return nil, err
 			}
 			flushed = time.Now()

@@ -49,7 +49,7 @@ func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
 			return same, err
 		}
 	}
-	r, err := s.bricks.Quota(ctx, &fop.QuotaReq{Req: own(), Of: g})
+	r, err := s.bricks.Quota(ctx, &fop.QuotaReq{Req: fop.OwnRequest(), Of: g})
 	if err != nil || !r.Found { // the fop will fail as well
 		return scope{}, err
 	}

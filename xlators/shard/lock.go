@@ -76,7 +76,7 @@ func (c *change) join() bool {
 }
 
 func (in *inode) sendLock(ctx context.Context, cmd fop.LockCmd) (*fop.LockReply, error) {
-	return in.s.Child.Inodelk(ctx, &fop.InodelkReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}},
+	return in.s.Child.Inodelk(ctx, &fop.InodelkReq{Req: fop.OwnRequest(),
 		GFID: in.gfid, Domain: lockDomain, Owner: 1, Cmd: cmd, Type: fop.LkWrite, Everywhere: true})
 }
 

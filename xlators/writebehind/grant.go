@@ -127,7 +127,7 @@ func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) 
 	b.mu.Unlock()
 
 	var grant fop.Space
-	if a, err := b.volume.Grant(ctx, &fop.GrantReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Translator}}, Want: *want,
+	if a, err := b.volume.Grant(ctx, &fop.GrantReq{Req: fop.OwnRequest(), Want: *want,
 		Committed: committed}); err == nil {
 		grant = *a
 	}

@@ -8,14 +8,11 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// ownRequest is the header of a request that a client makes on behalf of a program, whose open was allowed.
-func ownRequest() fop.Req { return fop.Req{Caller: &fop.Caller{Role: fop.Translator}} }
-
 // CheckLocks returns nil if the locks that programs have taken through f are valid, EBADFD if one has been lost, and
 // ENOTCONN if only an offline brick could tell. It is for I/O that relies on them but does not go through f, and sends
 // no request unless a brick has connected or disconnected.
 func CheckLocks(ctx context.Context, f File) error {
-	q := &fop.LkReq{Req: ownRequest(), Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64, Check: true}
+	q := &fop.LkReq{Req: fop.OwnRequest(), Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64, Check: true}
 	_, err := f.Lk(ctx, q)
 	return err
 }
@@ -35,7 +32,7 @@ func CheckLocks(ctx context.Context, f File) error {
 func Reopen(ctx context.Context, open func(context.Context, *fop.OpenReq) (*OpenReply, error), g fop.GFID,
 	flags uint32, held func() []fop.LkReq) (File, error) {
 	flags &^= syscall.O_CREAT | syscall.O_EXCL | syscall.O_TRUNC
-	r, err := open(ctx, &fop.OpenReq{Req: ownRequest(), GFID: g, Flags: flags})
+	r, err := open(ctx, &fop.OpenReq{Req: fop.OwnRequest(), GFID: g, Flags: flags})
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +49,7 @@ func Reopen(ctx context.Context, open func(context.Context, *fop.OpenReq) (*Open
 // may have had one of them in between. After an error the caller closes f, which releases those that it did get.
 func ReclaimLocks(ctx context.Context, f File, held []fop.LkReq) error {
 	for _, l := range held {
-		l.Req, l.Cmd, l.Reclaim = ownRequest(), fop.LkSet, true
+		l.Req, l.Cmd, l.Reclaim = fop.OwnRequest(), fop.LkSet, true
 		if _, err := f.Lk(ctx, &l); fop.Errno(err) == syscall.ENOLCK {
 			return syscall.EBADFD
 		} else if err != nil {
@@ -69,7 +66,7 @@ func CopyLocks(ctx context.Context, from, to File, held []fop.LkReq) error {
 		if err := CheckLocks(ctx, from); err != nil {
 			return err
 		}
-		l.Req, l.Cmd = ownRequest(), fop.LkSet
+		l.Req, l.Cmd = fop.OwnRequest(), fop.LkSet
 		if _, err := to.Lk(ctx, &l); err != nil {
 			return err
 		}
