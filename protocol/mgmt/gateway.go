@@ -87,6 +87,8 @@ type YieldedSession struct {
 	// Lost has the GFIDs of the files that have lost a lock or a write. With AnyLost, all may have.
 	Lost    []string `json:"lost,omitempty"`
 	AnyLost bool     `json:"anyLost,omitempty"`
+	// Unopened are those of Lost that the client has failed to reopen, and may try again at any later switch.
+	Unopened []string `json:"unopened,omitempty"`
 	// Unsynced says that the client may have writes that nobody has synced, or is watching for their loss.
 	Unsynced bool `json:"unsynced,omitempty"`
 	// Used says that the client had begun to use the session, so that its descriptors are those of that graph.

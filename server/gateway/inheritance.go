@@ -95,6 +95,10 @@ func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {
 		g, _ := fop.ParseGFID(text) // a gateway has written it
 		s.lose(g, errors.New("an earlier session has lost them, or was not reached"))
 	}
+	for _, text := range from.Unopened {
+		g, _ := fop.ParseGFID(text)
+		s.unopened[g] = true
+	}
 	var files errgroup.Group
 	files.SetLimit(filesAtOnce)
 	for _, f := range from.Files {
@@ -236,7 +240,7 @@ func (q *request) noteReopen(h *handle, err error) {
 	switch {
 	case q.FD == gluster.Anonymous:
 	case err == nil:
-		if inProgramsName && q.retries[q.GFID] > 0 {
+		if inProgramsName && q.phase != arriving && q.retries[q.GFID] > 0 { // or else it may be another descriptor
 			q.retries[q.GFID]--
 		}
 	case !lost && f == nil:
@@ -249,6 +253,16 @@ func (q *request) noteReopen(h *handle, err error) {
 		return
 	}
 	h.reopened, h.suspect = true, q.unsynced && (h.uses()&writing != 0 || q.Procedure == gluster.Fsync)
+}
+
+// noteFailedLookup records a failed reopen if the lookup is a step of a switch, since no open will follow.
+func (q *request) noteFailedLookup(err error) {
+	q.mu.Lock()
+	inSwitch := q.phase == arriving
+	q.mu.Unlock()
+	if inSwitch && !fop.IsGone(err) {
+		q.noteReopen(nil, err)
+	}
 }
 
 // addHeir is called for a reopened handle that has got its descriptor. mu is held.
@@ -294,7 +308,7 @@ func (q *request) claimLocks(value []byte) error {
 	if _, lost := q.lost[h.gfid]; lost {
 		return syscall.ENOLCK
 	}
-	if f := q.inherited[h.gfid]; f != nil && h.locks {
+	if f := q.inherited[h.gfid]; f != nil && f.holder != nil && h.locks {
 		f.heirs[h], f.unclaimed = true, f.unclaimed-1
 	}
 	q.useForLocks(h)

@@ -40,6 +40,7 @@ func (q *request) lookup(ctx context.Context) (err error) {
 	}
 	r, err := q.view.Lookup(ctx, ask)
 	if err != nil {
+		q.noteFailedLookup(err)
 		return err
 	}
 	q.out.Attr = r.Iatt

@@ -217,6 +217,11 @@ func (s *session) describe() *mgmt.YieldedSession {
 	}
 	r := &mgmt.YieldedSession{Incarnation: s.id.Incarnation, Lost: sortedTexts(s.lost),
 		AnyLost: s.anyLost && mayReopen, Unsynced: s.unsynced, Used: s.phase != arriving}
+	for _, text := range r.Lost {
+		if g, _ := fop.ParseGFID(text); s.mayReturnTo(g) {
+			r.Unopened = append(r.Unopened, text)
+		}
+	}
 	for g, u := range uses {
 		f := mgmt.OpenFile{GFID: g.String(), Uses: uint8(u), Descriptors: descriptors[g]}
 		for _, k := range s.held.On(g) {

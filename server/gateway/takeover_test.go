@@ -64,6 +64,7 @@ type moving struct {
 	program     string
 	openTime    time.Duration
 	openError   error
+	lookupError error
 	powerFailed bool
 }
 
@@ -75,6 +76,13 @@ type movingGraph struct {
 
 func (g movingGraph) PowerFailed() bool { return g.rig.powerFailed }
 func (g movingGraph) EndTenure()        { *g.ended = true }
+
+func (g movingGraph) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	if g.rig.lookupError != nil {
+		return nil, g.rig.lookupError
+	}
+	return g.memGraph.Lookup(ctx, q)
+}
 
 func (g movingGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	if time.Sleep(g.rig.openTime); g.rig.openError != nil {
@@ -257,6 +265,43 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			m.rivalTries(0)
 			c.write(syscall.EBADFD, anonymous)
 		},
+		"the lookup before a reopen fails": func(m *moving) {
+			c := m.session(0, 0)
+			c.lock(0, c.open(0), fop.LkWrite, 0, 1)
+			c, m.lookupError = m.session(1, 0), syscall.ENOTCONN
+			c.call(syscall.ENOTCONN, gluster.Fops, gluster.Lookup, c.file, fop.GFID{}, 0, 0, noDict())
+			m.lookupError = nil
+			c.use()
+			time.Sleep(time.Minute)
+			m.rivalTries(0)
+			c = m.session(2, 0)
+			c.write(syscall.EBADFD, c.open(0))
+		},
+		"a reconnect comes between a failed reopen and the next switch": func(m *moving) {
+			c := m.session(0, 0)
+			c.lock(0, c.open(0), fop.LkWrite, 0, 1)
+			c, m.openError = m.session(1, 0), syscall.EIO
+			c.open(syscall.EIO)
+			m.openError = nil
+			c.use()
+			time.Sleep(time.Minute)
+			m.rivalTries(0)
+			m.session(1, 1).use()
+			time.Sleep(time.Minute)
+			c = m.session(2, 0)
+			c.write(syscall.EBADFD, c.open(0))
+		},
+		"libgfapi reopens only one of two descriptors": func(m *moving) {
+			m.program = "gfapi"
+			m.pool.list.Incarnation, m.pool.list.Files = 1, []string{m.file.String()}
+			c := m.session(1, 0)
+			c.pid, m.openError = 7, syscall.EIO
+			c.open(syscall.EIO)
+			m.openError = nil
+			c.open(0)
+			c.use()
+			c.write(syscall.EBADFD, c.open(0))
+		},
 		"libgfapi repeats a reopen": func(m *moving) {
 			m.program = "gfapi"
 			c := m.afterCrash()
@@ -283,13 +328,24 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 // claim reopens the file as a switch does for a descriptor with locks.
 func (c client) claim() (fd []byte) {
 	fd = c.open(0)
+	c.presentLockInfo(fd)
+	return fd
+}
+
+func (c client) presentLockInfo(fd []byte) {
 	info := pack(len(lockInfo)+1, []byte(lockInfo+"\x00\x00"), 6, len(lockInfoValue), []byte(lockInfoValue))
 	c.call(0, gluster.Fops, gluster.Fsetxattr, c.file, fd, 0, len(info), 1, 1, info, noDict())
-	return fd
 }
 
 func TestMovesHarmNoInnocent(t *testing.T) {
 	for name, test := range map[string]func(*moving){
+		"a client presents lockinfo twice": func(m *moving) {
+			m.session(0, 0).open(0)
+			c := m.session(1, 0)
+			fd := c.claim()
+			c.presentLockInfo(fd)
+			c.release(fd)
+		},
 		"a close has brought the switch about": func(m *moving) {
 			c := m.session(0, 0)
 			c.lock(0, c.open(0), fop.LkWrite, 0, 0)
