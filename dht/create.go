@@ -128,6 +128,9 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 		return d.entryReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
 			func(i int) (*fop.EntryReply, error) { return d.vol.Subs[i].Link(ctx, q) }))
 	}
+	if q.Alternative != nil {
+		q = d.besideData(ctx, q)
+	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name}
 	if err := n.checkFree(ctx); err != nil {
 		return nil, err
@@ -173,6 +176,24 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			}
 		}
 	}
+}
+
+// besideData returns a link with one of its alternative names that hashes to the file's subvolume, if it finds one.
+func (d *distribute) besideData(ctx context.Context, q *fop.LinkReq) *fop.LinkReq {
+	data := d.takePlace(q.GFID)
+	if data >= 0 && d.vol.Inodes.Get(q.GFID) == nil { // a listing has shown it, and the unlink will ask again
+		d.vol.Inodes.Set(q.GFID, &subvols.Inode{Cached: data})
+	} else if data < 0 {
+		data, _ = d.finder.DataOf(ctx, &q.Req, q.GFID) // the link will get the same error
+	}
+	chosen := *q
+	for range 16 * len(d.vol.Subs) {
+		if hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, chosen.Name); err != nil || hashed == data {
+			break
+		}
+		chosen.Name = q.Alternative()
+	}
+	return &chosen
 }
 
 // linkedBefore answers a link that failed with err. EEXIST may be caused by an earlier attempt of the same link:

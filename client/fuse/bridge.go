@@ -48,6 +48,8 @@ type Options struct {
 
 	// Squashes, if not nil, says whether bricks take root, or all users, for another user. It may change at any time.
 	Squashes *atomic.Bool
+	// Trash, if not nil, says whether the volume has to know who removes a name. It may change at any time.
+	Trash *atomic.Bool
 
 	// ManySets is true while the volume has more than one set. It may be nil.
 	ManySets *atomic.Bool
@@ -175,6 +177,17 @@ var background = context.Background()
 // req is what each request to the translator begins with.
 func (b *Bridge) req(h *gofuse.InHeader) fop.Req {
 	return b.client.Header(b.caller(h), h.NodeId)
+}
+
+// remover is req for a request that may delete a file, which the trash keeps for that user.
+func (b *Bridge) remover(h *gofuse.InHeader) fop.Req {
+	c := b.caller(h)
+	if h.Uid == noID && !c.Check && b.opts.Trash != nil && b.opts.Trash.Load() {
+		if user, ok := userOf(h.Pid); ok {
+			c.UID = user.UID
+		}
+	}
+	return b.client.Header(c, h.NodeId)
 }
 
 // caller returns the user on whose behalf a request is made.

@@ -214,7 +214,7 @@ func (b *Bridge) Unlink(_ <-chan struct{}, h *gofuse.InHeader, name string) gofu
 		return st
 	}
 	return b.removeName(entry{dir, name}, namesChanged{fileLinks: true}, func() (*fop.RemoveReply, error) {
-		q := &fop.UnlinkReq{Req: b.req(h), Parent: dir.gfid, Name: name}
+		q := &fop.UnlinkReq{Req: b.remover(h), Parent: dir.gfid, Name: name}
 		return b.client.Unlink(background, attemptOf(h), q)
 	})
 }
@@ -226,7 +226,7 @@ func (b *Bridge) Rmdir(_ <-chan struct{}, h *gofuse.InHeader, name string) gofus
 		return st
 	}
 	return b.removeName(entry{dir, name}, namesChanged{dirLinks: true}, func() (*fop.RemoveReply, error) {
-		q := &fop.RmdirReq{Req: b.req(h), Parent: dir.gfid, Name: name}
+		q := &fop.RmdirReq{Req: b.remover(h), Parent: dir.gfid, Name: name}
 		return b.client.Rmdir(background, attemptOf(h), q)
 	})
 }
@@ -268,8 +268,8 @@ func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Sta
 	var err error
 	b.changeNames([]entry{{from, oldName}, {to, newName}}, func() namesChanged {
 		var r *fop.RenameReply
-		q := &fop.RenameReq{Req: b.req(&in.InHeader), OldParent: from.gfid, OldName: oldName, NewParent: to.gfid,
-			NewName: newName, Flags: in.Flags}
+		q := &fop.RenameReq{Req: b.remover(&in.InHeader), OldParent: from.gfid, OldName: oldName,
+			NewParent: to.gfid, NewName: newName, Flags: in.Flags}
 		r, err = b.client.Rename(background, attemptOf(&in.InHeader), q)
 		if err != nil {
 			return namesChanged{fileLinks: true, dirLinks: true}

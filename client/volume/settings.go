@@ -12,6 +12,7 @@ import (
 type Settings struct {
 	Snapshot            bool   // the volfile is that of a snapshot; this never changes
 	Squashes            bool   // the bricks treat root, or all users, as another user
+	Trash               bool   // deleted files are kept for the user who deletes them
 	ManySets            bool   // files are distributed over more than one set
 	LogLevel            string // diagnostics.client-log-level, or ""
 	WriteBack           string // performance.write-back, or ""
@@ -28,6 +29,7 @@ func (v *Volume) takeSettings(text string) {
 	_, s.Squashes = g.Top().Get("squashes")
 	s.ManySets = slices.ContainsFunc(g.Nodes,
 		func(n *volfile.Node) bool { return n.Type == "cluster/distribute" && len(n.Subvolumes) > 1 })
+	s.Trash = slices.ContainsFunc(g.Nodes, func(n *volfile.Node) bool { return n.Type == "features/trash" })
 	s.LogLevel, _ = g.Top().Get("log-level")
 	s.WriteBack, _ = g.Top().Get("write-back")
 	strict, _ := g.Top().Get("strict-write-ordering")

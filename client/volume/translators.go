@@ -18,6 +18,7 @@ import (
 	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/shard"
+	"github.com/gofs/gofs/xlators/trash"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -31,6 +32,7 @@ func Translators(toBrick xlator.New) map[string]xlator.New {
 		"cluster/disperse":         disperse.New,
 		"cluster/distribute":       dht.New,
 		"features/shard":           shard.New,
+		"features/trash":           trash.New,
 		"performance/write-behind": writebehind.New,
 		"performance/md-cache":     mdcache.New,
 		"features/quota":           quota.New,

@@ -99,6 +99,7 @@ func commands() []command {
 		deviceCommands(),
 		volumeCommands(),
 		quotaCommands(),
+		trashCommands(),
 		geoCommands(),
 		brickCommands(),
 		snapshotCommands(),

@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 
 	"github.com/gofs/gofs/client/volume"
@@ -26,7 +29,11 @@ func rebalanceFlags(cfg *rebalance.Config) (f *flag.FlagSet, port *int, subvolum
 	f.StringVar(&cfg.Job, "job", "", "`UUID` of the job")
 	f.StringVar(&cfg.Throttle.Mode, "throttle", "normal", "lazy, normal or aggressive")
 	f.Uint64Var(&cfg.Throttle.BytesPerSecond, "limit", 0, "maximum `bytes` to move per second; 0 for no limit")
-	f.StringVar((*string)(&cfg.Kind), "kind", string(mgmt.Rebalance), "fix-layout, rebalance, drain or tree-check")
+	f.StringVar((*string)(&cfg.Kind), "kind", string(mgmt.Rebalance),
+		"fix-layout, rebalance, drain, tree-check, trash-purge, trash-restore or trash-empty")
+	f.Func("trash", "the `task` of a job on the trash, as JSON", func(text string) error {
+		return json.Unmarshal([]byte(text), &cfg.Trash)
+	})
 	subvolumes = f.String("subvolumes", "", "comma-separated `names` of the subvolumes to move files from")
 	f.StringVar(&cfg.Directory, "directory", "", "rebalance only the directory at this `path` in the volume")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "change nothing, and count what would move")
@@ -42,11 +49,12 @@ func runRebalance(ctx context.Context, args []string) int {
 	f, port, subvolumes, logPath := rebalanceFlags(&cfg)
 	outgrown := f.String("outgrown", "", "move only the file with this `GFID`, to where it can grow")
 	need := f.Uint64("need", 0, "`bytes` by which that file is about to grow")
+	list := f.Int("list", 0, "only print up to this `number` of the entries that --trash selects")
 	if status := parseFlags("rebalance", f, args); status >= 0 {
 		return status
 	}
 	noJob := cfg.PidFile == "" || cfg.Socket == "" || cfg.StateFile == "" || cfg.Job == "" || *subvolumes == ""
-	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" {
+	if f.NArg() > 0 || cfg.Daemon == "" || cfg.VolfileID == "" || noJob && *outgrown == "" && *list == 0 {
 		return fail("rebalance",
 			errors.New("need --daemon, --volfile-id, --pid-file, --socket, --state-file, --job and "+
 				"--subvolumes: the daemon starts it; see gofs volume rebalance"))
@@ -61,6 +69,9 @@ func runRebalance(ctx context.Context, args []string) int {
 	cfg.Log = log
 	cfg.Types = volume.Translators(serverClient("rebalance", cfg.Daemon, *port))
 	tuning.Data()
+	if *list > 0 {
+		return listTrash(ctx, cfg, *list)
+	}
 	var g fop.GFID
 	if *outgrown == "" {
 		err = rebalance.Run(ctx, cfg)
@@ -70,6 +81,19 @@ func runRebalance(ctx context.Context, args []string) int {
 	if err != nil {
 		cfg.Log.Error("the rebalance cannot run", "error", err)
 		return fail("rebalance", err)
+	}
+	return 0
+}
+
+// listTrash answers the daemon, which passes an error on as it is.
+func listTrash(ctx context.Context, cfg rebalance.Config, limit int) int {
+	r, err := rebalance.ListTrash(ctx, cfg, limit)
+	if err == nil {
+		err = json.NewEncoder(os.Stdout).Encode(r)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
 	}
 	return 0
 }

@@ -44,6 +44,9 @@ const NFS Level = 1
 // Takeover is the level from which gateways take GlusterFS's clients over from each other.
 const Takeover Level = 1
 
+// Trash is the level from which volumes can keep deleted files.
+const Trash Level = 1
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

@@ -214,6 +214,8 @@ type VolumeHealth struct {
 
 	Bitrot   BitrotSettings `json:"bitrot,omitzero"`
 	Scrubbed time.Time      `json:"scrubbed,omitzero"` // when the last complete scrub ended
+	// Trash is nil unless features.trash is set.
+	Trash *TrashHealth `json:"trash,omitempty"`
 	// Quotas is nil unless the volume is started and has quotas enabled.
 	Quotas *Quotas `json:"quotas,omitempty"`
 

@@ -29,7 +29,7 @@ var (
 type JobReq struct {
 	Name string `json:"name"` // of the volume
 	Job  string `json:"job"`  // its ID or its Title
-	What string `json:"what"` // OrderPause, OrderResume or OrderStop
+	What string `json:"what"` // OrderPause, OrderResume, OrderStop, or OrderStatus with an ID
 }
 
 // Work is a brick's part of a job.
@@ -85,6 +85,8 @@ type JobProgress struct {
 	Problems []string `json:"problems"`
 	// Cursor is where a brick resumes its part of a job. Only the code for that kind of job interprets it.
 	Cursor string `json:"cursor,omitempty"`
+	// Trash is set by a TrashPurge that has gone through the whole trash.
+	Trash *TrashCount `json:"trash,omitempty"`
 }
 
 // FileCost is how many bytes could be read in the time that it takes to get to a file. It lets TimeLeft count both.

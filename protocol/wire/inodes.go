@@ -48,6 +48,7 @@ func statfsReply(m *message, a *fop.StatfsReply) {
 func findReq(m *message, q *fop.FindReq) {
 	m.req(&q.Req)
 	m.fixed64(2, &q.Head)
+	m.flag(3, &q.Short)
 }
 
 func findReply(m *message, a *fop.FindReply) { m.gfids(1, &a.GFIDs) }

@@ -78,7 +78,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
 	reflect.TypeFor[fop.LookupReq]():     {"Thorough"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was"},
-	reflect.TypeFor[fop.LinkReq]():       {"Was", "From", "NameFree"},
+	reflect.TypeFor[fop.LinkReq]():       {"Was", "From", "NameFree", "Alternative"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},
 	reflect.TypeFor[fop.RenameReq]():     {"Was", "Over", "NameFree", "NotDir"},
 	reflect.TypeFor[fop.EntryReply]():    {"Session"},

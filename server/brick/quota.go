@@ -32,7 +32,7 @@ func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, 
 func (b *process) directory(ctx context.Context, q *mgmt.NameReq) (string, error) {
 	a, err := resolve(ctx, b.stack.Base, q.Name)
 	switch {
-	case fop.IsGone(err) || a.GFID == fop.ShardDir:
+	case fop.IsGone(err) || a.GFID == fop.ShardDir || a.GFID.IsTrash():
 		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}
 	case fop.Errno(err) == syscall.ENOTDIR || err == nil && !a.IsDir():
 		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "Not a directory"}

@@ -25,6 +25,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	}
 	e.healing(v)
 	e.quotas(v)
+	e.trash(v)
 	e.conflicts(v)
 	e.rot(v)
 	at := about{volume: v.Name}
@@ -323,6 +324,7 @@ func (e *exam) otherJob(j *mgmt.Job, called string) {
 	status := remedy("See the details", "gofs job list %s", j.Volume)
 	switch {
 	case j.Kind == mgmt.JobGeo: // see sessions
+	case j.State == mgmt.JobFailed && j.Kind == string(mgmt.TrashRestore): // whoever asked for it has been told
 	case j.State == mgmt.JobFailed:
 		e.find(mgmt.Warning, "job-failed", at, called+" did not complete: "+j.Total.Error+".", status)
 	case j.State == mgmt.JobWaits && j.Waiting != "":

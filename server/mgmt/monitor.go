@@ -14,7 +14,8 @@ const (
 	busyPause = 2 * time.Second
 )
 
-// monitor shows the pool's health to the history and to the planner whenever this node leads, until ctx ends.
+// monitor shows the pool's health to the history, the planner and the schedule of purges whenever this node leads,
+// until ctx ends.
 func (d *daemon) monitor(ctx context.Context) {
 	next := time.Now().Add(calmPause) // gossip has to find the other nodes first
 	for unconfirmed := false; sleep.For(ctx, time.Second) == nil; {
@@ -32,6 +33,7 @@ func (d *daemon) monitor(ctx context.Context) {
 		if d.pool.CatchUp(ctx) != nil || !d.monitors() {
 			h = nil
 		}
+		d.volumes.SchedulePurges(ctx, h)
 		unconfirmed = d.history.Observe(ctx, h)
 		if next = time.Now().Add(calmPause); d.provisioner.Observe(h) || unconfirmed {
 			next = time.Now().Add(busyPause)

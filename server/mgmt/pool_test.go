@@ -860,6 +860,10 @@ func TestDetachBesideDeadVoter(t *testing.T) {
 
 func (b *memBricks) PurgeShards(context.Context, string) error { return nil }
 
+func (b *memBricks) ListTrash(context.Context, string, string, int) ([]byte, error) {
+	return []byte("{}"), nil
+}
+
 func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error { return nil }
 
 func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(snap.Progress)) error {

@@ -1,5 +1,5 @@
 // Package rebalance is the mover process. It performs one node's share of a rebalance or drain, or moves a single file
-// that has outgrown its brick. It also compares the sets' trees.
+// that has outgrown its brick. It also compares the sets' trees, and works on the trash.
 //
 // In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
 // files up to date (walk.go). The processes of different nodes walk the volume concurrently.
@@ -41,9 +41,10 @@ type Config struct {
 	Kind       mgmt.RebalanceKind
 	Subvolumes []string // whose files it moves
 	Throttle   mgmt.Throttle
-	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
-	DryRun     bool   // it changes nothing, and counts what would move
-	Sized      bool   // the bricks have size limits
+	Directory  string         // the only one that is rebalanced, with all below it; "": the whole volume
+	DryRun     bool           // it changes nothing, and counts what would move
+	Sized      bool           // the bricks have size limits
+	Trash      mgmt.TrashTask // of a Kind that IsTrash
 	Log        *slog.Logger
 	// Types are the translators of a client's graph. The rebalance replaces cluster/distribute and features/shard.
 	Types map[string]xlator.New
@@ -188,9 +189,8 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 		}
 		return x, err
 	}
-	types["features/shard"] = func(_ xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
-		return subvols[0], nil // a mover sees /.shard, and moves each shard as a file of its own
-	}
+	types["features/shard"] = omit // a mover sees /.shard, and moves each shard as a file of its own
+	types["features/trash"] = omit
 	top, err := graph.Build(text, types, cfg.Log)
 	if err == nil && m == nil {
 		top.Close()
@@ -199,31 +199,35 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 	return top, m, err
 }
 
-// walkWith walks the volume that a volfile describes.
+// walkWith does the job on the volume that a volfile describes.
 func (p *process) walkWith(ctx context.Context, text string) {
-	top, m, err := p.cfg.build(text)
-	if errors.As(err, new(*feature.Error)) {
+	work := p.workOnFiles
+	if p.cfg.Kind.IsTrash() {
+		work = p.workOnTrash
+	}
+	switch err := work(ctx, text); {
+	case errors.As(err, new(*feature.Error)):
 		p.end(err)
-		return
-	} else if err != nil {
-		p.state.fail(fmt.Errorf("the volfile cannot be used: %w", err))
-		return
-	}
-	defer top.Close()
-	w := &walker{process: p, volume: m, top: top}
-	if p.cfg.Kind == mgmt.TreeCheck {
-		err = w.checkTree(ctx, m.Tree)
-	} else {
-		err = w.walk(ctx)
-	}
-	switch {
 	case err == nil:
 		p.state.complete()
 		p.cfg.Log.Info("rebalance completed", "kind", p.cfg.Kind, "files", p.state.progress().Files)
 	case ctx.Err() == nil:
 		p.state.fail(err)
-		p.cfg.Log.Error("rebalance cannot continue", "error", err)
+		p.cfg.Log.Error("rebalance cannot continue", "kind", p.cfg.Kind, "error", err)
 	}
+}
+
+func (p *process) workOnFiles(ctx context.Context, text string) error {
+	top, m, err := p.cfg.build(text)
+	if err != nil {
+		return fmt.Errorf("the volfile cannot be used: %w", err)
+	}
+	defer top.Close()
+	w := &walker{process: p, volume: m, top: top}
+	if p.cfg.Kind == mgmt.TreeCheck {
+		return w.checkTree(ctx, m.Tree)
+	}
+	return w.walk(ctx)
 }
 
 func (p *process) throttle(how mgmt.Throttle) {

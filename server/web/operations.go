@@ -18,6 +18,7 @@ func operations() []*operation {
 		op("GET /activity/history?volume&span", mgmt.PoolHistory, "Show past activity"),
 		op("GET /jobs", mgmt.JobList, "List jobs"),
 		op("GET /jobs/history?name", mgmt.JobHistory, "List finished jobs"),
+		op("GET /volumes/{name}/jobs/{job}?what=status", mgmt.JobControl, "Show job"),
 		op("POST /volumes/{name}/jobs/{job}", mgmt.JobControl, "Control job").choose("what", "pause", "resume", "stop"),
 		op("GET /plan", mgmt.PoolPlan, "List repairs"),
 		op("GET /level", mgmt.PoolLevel, "Show feature level"),
@@ -103,6 +104,10 @@ func operations() []*operation {
 		op("POST /volumes/{name}/quota", mgmt.VolumeQuota, "Change quotas").choose("op", mgmt.QuotaEnable,
 			mgmt.QuotaDisable, mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects, mgmt.QuotaRemove, mgmt.QuotaRemoveObjects,
 			mgmt.QuotaRecount),
+
+		op("POST /volumes/{name}/trash/list", mgmt.TrashList, "List deleted files"), // not GET: it shows file names
+		op("POST /volumes/{name}/trash", mgmt.TrashChange, "Restore or remove deleted files").choose("what", "restore",
+			"empty"),
 
 		op("POST /volumes/{name}/add-brick", mgmt.VolumeAddBrick, "Add bricks"),
 		op("POST /volumes/{name}/remove-brick", mgmt.VolumeRemoveBrick, "Remove bricks").

@@ -56,7 +56,7 @@ var laws = []law{
 		"xlators/quota " +
 		"xlators/regions xlators/posix xlators/readonly xlators/quarantine xlators/upcall xlators/fragment " +
 		"xlators/journal xlators/freeze xlators/permit xlators/mdcache xlators/writebehind xlators/shard " +
-		"xlators/snapshot xlators/snapdir",
+		"xlators/snapshot xlators/snapdir xlators/trash xlators/worm",
 		not: "xlators/...", unless: "xlators/fop xlators/xlator xlators/posix/checksum",
 		why: "translators are siblings: they meet in a volfile only"},
 

@@ -45,6 +45,7 @@ kill_brick() { kill -9 $(pgrep -f "(glusterfsd|brick) .*$W/b2/v" | head -1); }
 
 gluster_virt
 both create 1; both create 2; GONE=$(gfid gone1)
+eventually blamed # a mark that GlusterFS is clearing when the brick dies may stay
 kill_brick; both change 1
 eventually blamed
 [ $(marks) -gt 3 ]

@@ -20,6 +20,7 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/ec/disperse"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/brick/stack"
@@ -30,6 +31,7 @@ import (
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/quota"
 	"github.com/gofs/gofs/xlators/shard"
+	"github.com/gofs/gofs/xlators/trash"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 	"github.com/gofs/gofs/xlators/xlatortest"
@@ -80,7 +82,8 @@ func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 	types := map[string]xlator.New{"protocol/client": collect(&bricks, client.New(resolve, nil)),
 		"cluster/replicate": collect(&sets, afr.New), "cluster/disperse": collect(&sets, disperse.New),
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
-		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New}
+		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New,
+		"features/trash": trash.New}
 	top, err := graph.Build(volgen.ClientGraph(&v).String(), types, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -219,7 +222,8 @@ func TestConformance(t *testing.T) {
 			xlatortest.CopyRange, xlatortest.Checksums}},
 		"quota": {1, volgen.Volume{Quota: volgen.Quota{Version: 1,
 			Limits: []volgen.Limit{{Dir: fop.RootGFID.String(), Inodes: 1 << 30}}}}, nil},
-		"arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
+		"trash off": {1, volgen.Volume{Level: feature.Trash, Options: map[string]string{volgen.Trash: "off"}}, nil},
+		"arbiter":   {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
 		"trailing arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1,
 			Options: map[string]string{"cluster.trailing-arbiter": "always"}}, nil},
 		"distributed replica 2": {4, volgen.Volume{Replica: 2}, []xlatortest.Feature{xlatortest.Exchange,

@@ -26,6 +26,7 @@ const (
 	regex     // a POSIX regular expression, or none
 	addresses // comma-separated addresses and patterns
 	dotName   // a file name that begins with a dot
+	patterns  // comma-separated paths with wildcards
 	text
 )
 
@@ -90,6 +91,8 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		if ok, _ := regexp.MatchString(`^\.[\w-]{1,254}$`, value); !ok {
 			return "", fmt.Errorf("option %s %s: use a dot, followed by letters, digits, '_' or '-'", a.opt, value)
 		}
+	case patterns:
+		return value, a.checkPatterns(value)
 	case addresses:
 		return a.checkAddresses(value)
 	}

@@ -158,6 +158,8 @@ func levelOf(key, value string) feature.Level {
 	switch {
 	case key == NFSDisable && ServesNFS(value), IsNFSSetting(key):
 		return feature.NFS
+	case key == Trash && IsOn(value), key == TrashMaxAge, key == TrashMaxSize:
+		return feature.Trash
 	case key == LocalGateways:
 		return feature.Takeover
 	}

@@ -258,7 +258,7 @@ var table = []row{
 	{"features.trash", "off", true},
 	{"features.trash-dir", ".trashcan", true},
 	{"features.trash-eliminate-path", "(null)", true},
-	{"features.trash-max-filesize", "5MB", true},
+	{"features.trash-max-filesize", "0", true},
 	{"features.trash-internal-op", "off", true},
 	{"cluster.enable-shared-storage", "disable", false},
 	{"locks.trace", "off", true},
@@ -362,6 +362,8 @@ var table = []row{
 	{NFSReject, "(null)", true},
 	{NFSAccess, "read-write", true},
 	{NFSOwnGroups, "off", true},
+	{TrashMaxAge, "7d", true},
+	{TrashMaxSize, "0", true},
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.

@@ -249,6 +249,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		last = g.Add(&volfile.Node{Name: v.Name + "-shard", Type: "features/shard", Subvolumes: []string{last.Name}})
 		apply(v, last, side{})
 	}
+	last = addTrash(g, v, last)
 	// Both answer programs without asking a brick, and so would let a squashed user do what bricks refuse.
 	if !v.squashes() {
 		last = g.Add(&volfile.Node{Name: v.Name + "-write-behind", Type: "performance/write-behind",

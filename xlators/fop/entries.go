@@ -123,6 +123,9 @@ type LinkReq struct {
 	Was      Iatt
 	From     Link
 	NameFree bool
+	// Alternative, if set, returns another name that would do as well. The link gets the last one that was asked for.
+	// It lets distribution choose a name that needs no linkto file, and is not sent.
+	Alternative func() string
 }
 
 // EntryReply answers Create (embedded), Mkdir, Mknod, Symlink and Link.

@@ -107,6 +107,13 @@ type ReadlinkReply struct {
 type FindReq struct {
 	Req
 	Head uint64 // as GFID.Head
+	// Short compares only the first 4 bytes. It needs feature.Trash.
+	Short bool
+}
+
+// Matches reports whether the request asks for g.
+func (q *FindReq) Matches(g GFID) bool {
+	return g.Head() == q.Head || q.Short && g.Head()>>32 == q.Head>>32
 }
 
 // FindReply answers Find. Two inodes of a volume hardly ever share 8 bytes, but may.

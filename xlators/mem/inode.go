@@ -125,7 +125,7 @@ func (b *brick) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error
 	defer b.mu.Unlock()
 	r := &fop.FindReply{}
 	for g := range b.inodes {
-		if g.Head() == q.Head {
+		if q.Matches(g) {
 			r.GFIDs = append(r.GFIDs, g)
 		}
 	}

@@ -20,7 +20,7 @@ func (b *brick) Find(_ context.Context, q *fop.FindReq) (*fop.FindReply, error) 
 	r := &fop.FindReply{}
 	var rb [relLen]byte
 	rel := string(appendRel(rb[:0], fop.GFIDOfHead(q.Head)))
-	const dir, head = len("xx/yy"), len("xxxxxxxx-xxxx-xxxx-")
+	const dir, head = len("xx/yy"), len("xxxxxxxx-")
 	fd, err := unix.Openat(b.dot, rel[:dir], dirFlags, 0)
 	if err == syscall.ENOENT {
 		return r, nil
@@ -38,7 +38,7 @@ func (b *brick) Find(_ context.Context, q *fop.FindReq) (*fop.FindReply, error) 
 		if !strings.HasPrefix(name, rel[dir+1:][:head]) {
 			continue
 		}
-		if g, err := fop.ParseGFID(name); err == nil {
+		if g, err := fop.ParseGFID(name); err == nil && q.Matches(g) {
 			r.GFIDs = append(r.GFIDs, g)
 		}
 	}

@@ -190,9 +190,9 @@ func (a *accounting) measureDir(g fop.GFID) (tally.Charge, error) {
 }
 
 // chargeOfDir leaves gofs's own directories without a parent, so that their contents count towards no limit. Shards are
-// covered by the size of their base file.
+// covered by the size of their base file, and deleted files are not their users' any more.
 func chargeOfDir(s step) tally.Charge {
-	if s.g == fop.ShardDir || fop.IsBricksOwn(s.parent, s.name, nil) {
+	if s.g == fop.ShardDir || s.g.IsCan() || fop.IsBricksOwn(s.parent, s.name, nil) {
 		return tally.Charge{}
 	}
 	return tally.Charge{Parents: []fop.GFID{s.parent}, Usage: fop.Usage{Dirs: 1}}

@@ -135,7 +135,7 @@ func (v *view) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error)
 	r, err := v.s.disk.Find(ctx, q)
 	if err == nil && len(r.GFIDs) == 0 {
 		r.GFIDs, err = v.s.ChangedInodes(v.id, fop.Present)
-		r.GFIDs = slices.DeleteFunc(r.GFIDs, func(g fop.GFID) bool { return g.Head() != q.Head })
+		r.GFIDs = slices.DeleteFunc(r.GFIDs, func(g fop.GFID) bool { return !q.Matches(g) })
 	}
 	return r, err
 }

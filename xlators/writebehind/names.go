@@ -177,7 +177,7 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *direct
 		d.iatt.Flags&fop.IattNoXattrs == 0 {
 		return nil
 	}
-	if mayBeReserved(name) || b.names >= mostNamesInAll || waitsLong(b.beforeName(place{d, name})) {
+	if mayBeReserved(name) || parent.IsTrash() || b.names >= mostNamesInAll || waitsLong(b.beforeName(place{d, name})) {
 		return nil
 	}
 	return d
@@ -186,7 +186,8 @@ func (b *writeBehind) mayDelay(q *fop.Req, parent fop.GFID, name string) *direct
 // mayBeReserved reports whether a lower layer may refuse a name as reserved. Lookups find such a name free, so a
 // buffered operation on it would be acknowledged and then lost.
 func mayBeReserved(name string) bool {
-	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, fop.HiddenDir)
+	return strings.HasPrefix(name, ".gofs-") || strings.HasPrefix(name, fop.HiddenDir) ||
+		strings.HasPrefix(name, fop.TrashName)
 }
 
 // beforeBuffering is called before trying to buffer the request q in these directories.

@@ -38,6 +38,7 @@ type Part struct {
 	Directory  string // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool   // it only counts
 	Sized      bool   // the volume was created by size
+	Trash      string // a mgmt.TrashTask as JSON, or ""
 }
 
 // String tells the parts of a node apart; it is part of file names.

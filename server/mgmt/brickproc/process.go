@@ -166,6 +166,9 @@ func (s *Supervisor) rebalanceArguments(spec *Spec) []string {
 	if p.Directory != "" {
 		args = append(args, "--directory", p.Directory)
 	}
+	if p.Trash != "" {
+		args = append(args, "--trash", p.Trash)
+	}
 	if p.Sized {
 		args = append(args, "--sized")
 	}
@@ -243,23 +246,33 @@ const cleanupGrace = 10 * time.Second
 
 // MoveOutgrown runs a mover for one file that has to grow by need bytes, and waits for it. It stops when ctx ends.
 func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error {
-	return s.runOnce(ctx, "rebalance", volume, "outgrown", "--outgrown="+gfid, "--need", strconv.FormatUint(need, 10))
+	_, err := s.runOnce(ctx, "rebalance", volume, "outgrown", "--outgrown="+gfid, "--need", strconv.FormatUint(need, 10))
+	return err
 }
 
 // PurgeShards runs a process that deletes the shards of removed files, and waits for it. It stops when ctx ends.
 func (s *Supervisor) PurgeShards(ctx context.Context, volume string) error {
-	return s.runOnce(ctx, "purge-shards", volume, "shards")
+	_, err := s.runOnce(ctx, "purge-shards", volume, "shards")
+	return err
 }
 
-// runOnce runs a command of gofs for a single task, after which its log is named.
-func (s *Supervisor) runOnce(ctx context.Context, command, volume, task string, args ...string) error {
+// ListTrash returns a mgmt.TrashListing for a mgmt.TrashTask, both as JSON.
+func (s *Supervisor) ListTrash(ctx context.Context, volume, task string, limit int) ([]byte, error) {
+	return s.runOnce(ctx, "rebalance", volume, "trash", "--trash", task, "--list", strconv.Itoa(limit))
+}
+
+// runOnce runs a command of gofs for a single task, after which its log is named, and returns its output.
+func (s *Supervisor) runOnce(ctx context.Context, command, volume, task string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, s.cfg.Exe, command, "--daemon", s.cfg.Daemon, "--volfile-id", volume,
 		"--port", strconv.Itoa(s.cfg.Port), "--log-file", filepath.Join(s.cfg.LogDir, volume+"-"+task+".log"))
 	cmd.Args = append(cmd.Args, args...)
 	cmd.Dir, cmd.WaitDelay = "/", cleanupGrace
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s (%w)", bytes.TrimSpace(out), err)
+	var complaint bytes.Buffer
+	cmd.Stderr = &complaint
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s (%w)", bytes.TrimSpace(complaint.Bytes()), err)
 	}
-	return nil
+	return out, nil
 }

@@ -43,6 +43,7 @@ type Processes interface {
 	Ask(ctx context.Context, path, method string, args json.RawMessage) (json.RawMessage, error)
 	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error
 	PurgeShards(ctx context.Context, volume string) error
+	ListTrash(ctx context.Context, volume, task string, limit int) ([]byte, error)
 	RunTask(ctx context.Context, t snap.Task, source *brickproc.Spec, report func(snap.Progress)) error
 	OpenMove(ctx context.Context, path string) (net.Conn, error)
 	Receive(ctx context.Context, volfile string, nc net.Conn) error

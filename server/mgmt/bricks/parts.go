@@ -2,6 +2,7 @@ package bricks
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -52,9 +53,39 @@ func jobIDs(s *store.State) (out []string) {
 	return out
 }
 
+func soloKinds() []mgmt.RebalanceKind {
+	return []mgmt.RebalanceKind{mgmt.TreeCheck, mgmt.TrashPurge, mgmt.TrashRestore, mgmt.TrashEmpty}
+}
+
+// IsSoloJob reports whether a job has one part, for which any node can run a mover's process.
+func IsSoloJob(j *store.Job) bool { return slices.Contains(soloKinds(), mgmt.RebalanceKind(j.Kind)) }
+
+func taskText(task *store.TrashTask) string {
+	if task == nil {
+		return ""
+	}
+	text, _ := json.Marshal(task) // its times have come from JSON
+	return string(text)
+}
+
+// ListTrash runs a process that lists up to limit entries of a volume's trash.
+func (b *Bricks) ListTrash(ctx context.Context, v *store.Volume, task *store.TrashTask, limit int) (*mgmt.TrashListing,
+	error) {
+	text, err := b.procs.ListTrash(ctx, v.Name, taskText(task), limit)
+	if err != nil {
+		return nil, mgmt.Errorf("%v", err)
+	}
+	r := &mgmt.TrashListing{}
+	return r, json.Unmarshal(text, r)
+}
+
 // parts are the processes that do this node's parts of the volume's jobs.
 func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
-	for _, j := range []*store.Job{s.Rebalance(v.Name), s.Job(v.Name, string(mgmt.TreeCheck), "")} {
+	jobs := []*store.Job{s.Rebalance(v.Name)}
+	for _, kind := range soloKinds() {
+		jobs = append(jobs, s.Job(v.Name, string(kind), ""))
+	}
+	for _, j := range jobs {
 		if j == nil || v.Status != store.Started {
 			continue
 		}
@@ -72,7 +103,7 @@ func part(v *store.Volume, j *store.Job, i int) brickproc.Spec {
 	throttle := Throttle(v, j)
 	p := brickproc.Part{Job: j.ID, Number: i, Kind: j.Kind, Subvolumes: strings.Join(j.Parts[i].Subvolumes, ","),
 		Throttle: throttle.Mode, Limit: throttle.BytesPerSecond, Directory: j.Directory, DryRun: j.DryRun,
-		Sized: v.Provision != nil}
+		Sized: v.Provision != nil, Trash: taskText(j.Trash)}
 	return brickproc.Spec{Kind: brickproc.Rebalance, Volume: v.Name, VolfileID: v.Name, Part: p,
 		Path: brickproc.PartPath(&p)}
 }

@@ -46,6 +46,26 @@ type Job struct {
 	// Rate is what an earlier job of the volume did in which time. A dry run says with it how long the work takes.
 	Rate Rate  `json:"rate,omitzero"`
 	Move *Move `json:"move,omitempty"` // of a JobMove
+	// Trash is set for the jobs that work on the trash.
+	Trash *TrashTask `json:"trash,omitempty"`
+}
+
+// A TrashTask is as in package mgmt.
+type TrashTask struct {
+	Path     string    `json:"path,omitempty"`
+	To       string    `json:"to,omitempty"`
+	Since    time.Time `json:"since,omitzero"`
+	Until    time.Time `json:"until,omitzero"`
+	MaxBytes uint64    `json:"maxBytes,omitempty"`
+	Resume   time.Time `json:"resume,omitzero"`
+}
+
+// A TrashCount is as in package mgmt.
+type TrashCount struct {
+	Entries  uint64 `json:"entries"`
+	Bytes    uint64 `json:"bytes"`
+	Early    uint64 `json:"early,omitempty"`
+	ForSpace bool   `json:"forSpace,omitempty"`
 }
 
 // Rate is how fast files were moved.
@@ -188,6 +208,8 @@ type Progress struct {
 	Cursor string `json:"cursor,omitempty"`
 	// TargetFailed says that a move's Error was caused by its new directory or that server.
 	TargetFailed bool `json:"targetFailed,omitempty"`
+	// Trash is what a purge of the trash has found.
+	Trash *TrashCount `json:"trash,omitempty"`
 }
 
 // Runs tells whether part i is to be worked on.

@@ -37,6 +37,7 @@ func Definition(v *store.Volume) *volgen.Volume {
 	}
 	if v.IsSecondary() {
 		g.Options["features.read-only"] = "on"
+		delete(g.Options, volgen.Trash) // it gets the primary's trash like any other directory
 	}
 	g.Provisioned = v.Provision != nil
 	if v.Quota.On {

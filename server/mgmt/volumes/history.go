@@ -43,10 +43,24 @@ func (vs *Volumes) history(_ context.Context, q *mgmt.NameReq) ([]mgmt.Job, erro
 	return out, nil
 }
 
+// jobStatus describes the job with an ID, which may have ended.
+func (vs *Volumes) jobStatus(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, error) {
+	s := vs.pool.State()
+	for _, j := range append([]*store.Job{s.JobWithID(q.Name, q.Job)}, s.History[q.Name]...) {
+		if v := s.Volumes[q.Name]; j != nil && v != nil && j.ID == q.Job {
+			return vs.describeJob(ctx, v, j), nil
+		}
+	}
+	return nil, mgmt.Errorf("Volume %s has no job with the ID %s; see gofs job list", q.Name, q.Job)
+}
+
 // controlJob answers mgmt.JobControl.
 func (vs *Volumes) controlJob(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, error) {
 	if _, err := vs.current(ctx, q.Name); err != nil {
 		return nil, err
+	}
+	if q.What == mgmt.OrderStatus {
+		return vs.jobStatus(ctx, q)
 	}
 	for v, j := range vs.pool.State().AllJobs() {
 		title := (&mgmt.Job{Kind: j.Kind, Subject: j.Subject}).Title()

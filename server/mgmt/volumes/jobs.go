@@ -302,7 +302,7 @@ func lastKnown(j *store.Job, i int) *mgmt.JobProgress {
 	}
 	r := &mgmt.JobProgress{Job: j.ID, State: mgmt.JobRuns, Files: p.Files, Bytes: p.Bytes,
 		Scanned: p.Scanned, Failed: p.Failed, Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Error: p.Error,
-		Problems: p.Problems, Cursor: p.Cursor}
+		Problems: p.Problems, Cursor: p.Cursor, Trash: (*mgmt.TrashCount)(p.Trash)}
 	switch {
 	case p.Error != "":
 		r.State = mgmt.JobFailed

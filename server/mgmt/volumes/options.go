@@ -39,6 +39,9 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	r := &mgmt.SetReply{Notes: notesOfIdle(c.Options)}
 	after := *v
 	after.SetOptions(c.Options)
+	if slices.ContainsFunc(c.Options, func(o store.Option) bool { return strings.HasPrefix(o.Key, volgen.Trash) }) {
+		vs.startPurge(ctx, &after)
+	}
 	g := volfiles.Definition(&after)
 	opens := slices.ContainsFunc(c.Options, func(o store.Option) bool { return o.Key == "auth.allow" })
 	if note := volgen.OpenNote(g); opens && note != "" {

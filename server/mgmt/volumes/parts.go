@@ -40,8 +40,8 @@ func (vs *Volumes) workersOf(j *store.Job) workers {
 		return coordinators{vs}
 	} else if j.Kind == store.JobSplit {
 		return splitters{coordinators{vs}}
-	} else if j.Kind == string(mgmt.TreeCheck) {
-		return treeCheckers{coordinators{vs}}
+	} else if bricks.IsSoloJob(j) {
+		return soloMovers{coordinators{vs}}
 	}
 	return brickWorkers{vs}
 }
@@ -153,7 +153,7 @@ const fewProblems = 3
 // recorded is what the configuration keeps of the progress of a part.
 func recorded(p *mgmt.JobProgress) *store.Progress {
 	now := &store.Progress{Ended: hasEnded(p), Files: p.Files, Bytes: p.Bytes, Scanned: p.Scanned, Failed: p.Failed,
-		Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Cursor: p.Cursor}
+		Skipped: p.Skipped, Took: p.Took, Layouts: p.Layouts, Cursor: p.Cursor, Trash: (*store.TrashCount)(p.Trash)}
 	now.Problems = p.Problems[max(0, len(p.Problems)-fewProblems):]
 	if p.State == mgmt.JobFailed {
 		now.Error = cmp.Or(p.Error, "it failed")

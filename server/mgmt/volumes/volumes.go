@@ -15,6 +15,7 @@
 //   - move.go, move_outgoing.go: the move of a running brick.
 //   - jobs.go, history.go: rebalances and other jobs; parts.go and workers.go divide them among nodes.
 //   - bitrot.go: volume bitrot, and the schedule of scrubs.
+//   - trash.go: volume trash, and the schedule of purges.
 //   - status.go, inspect.go, heal.go: commands that ask bricks and heal daemons.
 package volumes
 
@@ -67,6 +68,8 @@ func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log 
 	mgmt.VolumeRemoveBrick.Handle(routes, vs.removeBricks)
 	mgmt.VolumeRebalance.Handle(routes, vs.rebalance)
 	mgmt.VolumeBitrot.Handle(routes, vs.bitrot)
+	mgmt.TrashList.Handle(routes, vs.listTrash)
+	mgmt.TrashChange.Handle(routes, vs.changeTrash)
 	mgmt.JobList.Handle(routes, vs.jobs)
 	mgmt.JobHistory.Handle(routes, vs.history)
 	mgmt.JobControl.Handle(routes, vs.controlJob)

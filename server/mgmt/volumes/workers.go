@@ -183,19 +183,19 @@ func (c coordinators) drive(ctx context.Context, v *store.Volume, j *store.Job, 
 	return p, false
 }
 
-// treeCheckers are the workers of mgmt.TreeCheck. Its one part goes to any node, which runs a mover's process for it.
-type treeCheckers struct{ coordinators }
+// soloMovers are the workers of a job for which bricks.IsSoloJob holds.
+type soloMovers struct{ coordinators }
 
-func (t treeCheckers) divide(v *store.Volume, j *store.Job) []store.Part {
+func (t soloMovers) divide(v *store.Volume, j *store.Job) []store.Part {
 	parts := t.coordinators.divide(v, j)
 	parts[0].Subvolumes = subvolumesOf(v, j)
 	return parts
 }
 
-func (t treeCheckers) reassign(v *store.Volume, j *store.Job, p *store.Part) ([]store.Part, bool) {
+func (t soloMovers) reassign(v *store.Volume, j *store.Job, p *store.Part) ([]store.Part, bool) {
 	return t.divide(v, j), t.vs.isLost(p.Node)
 }
 
-func (t treeCheckers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
+func (t soloMovers) drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool) {
 	return movers{t.vs}.drive(ctx, v, j, i)
 }

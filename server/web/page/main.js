@@ -1,5 +1,5 @@
 // What the page does: logging in, asking the node again and again, and the forms. views.js says how it looks.
-// bricks.js, clients.js, findings.js, geo.js and nodes.js each have both the views and the actions of their subject.
+// bricks.js, clients.js, findings.js, geo.js, nodes.js and trash.js have both the views and actions of a subject.
 
 import {fetchHistory, record} from "./activity.js";
 import {brickActions} from "./bricks.js";
@@ -10,6 +10,7 @@ import {remedyActions} from "./findings.js";
 import {geoActions} from "./geo.js";
 import {nodeActions} from "./nodes.js";
 import {GiB, sum, volumeAndKey} from "./parts.js";
+import {trashActions} from "./trash.js";
 import {header, main, title} from "./views.js";
 
 const pause = 2000; // milliseconds between two looks
@@ -212,6 +213,7 @@ const actions = {
 	...geoActions(page),
 	...nodeActions(page),
 	...remedyActions(page),
+	...trashActions(page),
 	logout: () => logOut(""),
 	more(list) {
 		state.opened.add(list);

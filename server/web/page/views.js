@@ -9,6 +9,7 @@ import {sessions} from "./geo.js";
 import {addresses, devices, maintenanceTool} from "./nodes.js";
 import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, link, matching, none, pill,
 	primary, room, search, sum, table, tool, when} from "./parts.js";
+import {trash} from "./trash.js";
 
 // States are [tone, word]; the tones are the severities, good and idle.
 
@@ -269,6 +270,7 @@ const volumeTabs = [
 	["snapshots", "Snapshots", snapshots],
 	["geo-replication", "Second site", sessions],
 	["quotas", "Quotas", quotas],
+	["trash", "Trash", trash],
 	["bitrot", "Bit rot", (state, v) => [bitrot(state, v),
 		jobs(state, state.health.jobs.filter(j => j.volume === v.name && j.kind === "scrub"))]],
 	["options", "Options", options],

@@ -1,0 +1,93 @@
+package mgmt
+
+import "time"
+
+// The commands of the trash (docs/trash.md).
+var (
+	// TrashList reads the trash of a started volume. It takes time in proportion to the entries below the path.
+	TrashList = Method[TrashReq, *TrashListing]{"volume trash list", Root}
+	// TrashChange starts a TrashRestore or a TrashEmpty, and returns the job.
+	TrashChange = Method[TrashReq, *Job]{"volume trash", Root}
+)
+
+// The kinds of job that work on the trash. Their Files and Bytes are what they have restored or deleted.
+const (
+	TrashPurge   RebalanceKind = "trash-purge" // the pool starts it, to keep the trash within its limits
+	TrashRestore RebalanceKind = "trash-restore"
+	TrashEmpty   RebalanceKind = "trash-empty"
+)
+
+// IsTrash reports whether a job of this kind works on the trash.
+func (k RebalanceKind) IsTrash() bool { return k == TrashPurge || k == TrashRestore || k == TrashEmpty }
+
+// The bounds of TrashReq.Limit.
+const DefaultTrashLimit, MaxTrashLimit = 1000, 20000
+
+// TrashReq is the request of TrashList and TrashChange. It selects the entries that were at or below Path, and were
+// deleted between Since and Until, both included.
+type TrashReq struct {
+	Name  string    `json:"name"`
+	What  string    `json:"what,omitempty"` // of TrashChange: "restore" or "empty"
+	Path  string    `json:"path,omitempty"` // from the volume's root; "" means "/"
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"`
+	To    string    `json:"to,omitempty"`    // the directory that a restore puts Path into; "": where it was
+	Limit int       `json:"limit,omitempty"` // how many entries are listed; 0 means DefaultTrashLimit
+}
+
+// A TrashListing is the reply of TrashList.
+type TrashListing struct {
+	Entries []TrashEntry `json:"entries"` // the newest, and the newest first
+	Count   uint64       `json:"count"`   // of all that were selected
+	Bytes   uint64       `json:"bytes"`   // of their files
+	// Problems are some of the entries that could not be read, each with the reason.
+	Problems []string `json:"problems,omitempty"`
+}
+
+// A TrashEntry is a name that was deleted.
+type TrashEntry struct {
+	Path    string    `json:"path"`
+	Deleted time.Time `json:"deleted"`
+	// Type is "file", "directory", "symlink", "special", or "link" for a name whose file had others.
+	Type string `json:"type"`
+	UID  uint32 `json:"uid"`
+	GID  uint32 `json:"gid"`
+	Size uint64 `json:"size"` // in bytes; 0 for a directory or a link
+	// Location is the file's path in the trash. A directory or a link has none.
+	Location string `json:"location,omitempty"`
+}
+
+// A TrashTask tells the process of a job what to do. A purge deletes what is older than Until, if that is set.
+type TrashTask struct {
+	Path  string    `json:"path,omitempty"`
+	To    string    `json:"to,omitempty"`
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"`
+	// MaxBytes is how much a purge leaves in the trash; 0: no limit.
+	MaxBytes uint64 `json:"maxBytes,omitempty"`
+	// Resume is set while nothing expires because the clock has jumped, and says until when.
+	Resume time.Time `json:"resume,omitzero"`
+}
+
+// A TrashCount is what a purge has found.
+type TrashCount struct {
+	Entries uint64 `json:"entries"` // that it has left
+	Bytes   uint64 `json:"bytes"`   // of their files
+	// Early is how many it has deleted before they had expired, and ForSpace says that the volume was short of space.
+	Early    uint64 `json:"early,omitempty"`
+	ForSpace bool   `json:"forSpace,omitempty"`
+}
+
+// TrashReserve is the share of a brick's bytes and inodes that the trash has to leave free.
+const TrashReserve = 0.1
+
+// TrashHealth is the state of a volume's trash.
+type TrashHealth struct {
+	Keeps    bool          `json:"keeps"`              // features.trash is on
+	MaxAge   time.Duration `json:"maxAge,omitempty"`   // 0: entries do not expire
+	MaxBytes uint64        `json:"maxBytes,omitempty"` // 0: no limit
+	Purged   time.Time     `json:"purged,omitzero"`    // when the last complete purge ended
+	Resume   time.Time     `json:"resume,omitzero"`    // as in TrashTask
+	// TrashCount is from that purge.
+	TrashCount
+}

@@ -1,0 +1,32 @@
+package doctor
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+)
+
+// trash reports a trash that keeps files for less time than its users expect, or for longer.
+func (e *exam) trash(v *mgmt.VolumeHealth) {
+	t, at := v.Trash, about{volume: v.Name}
+	if t == nil {
+		return
+	}
+	early := count(int(t.Early), "entry", "entries")
+	switch {
+	case t.Keeps && t.ForSpace:
+		e.find(mgmt.Warning, "trash-no-space", at, fmt.Sprintf("Volume %s has less than %.0f %% free, so deleted files "+
+			"may not stay in its trash. The last purge removed %s early.", v.Name, 100*mgmt.TrashReserve, early),
+			remedy("Add space, or delete files. To see what the trash still has", "gofs volume trash %s list", v.Name))
+	case t.Early > 0 && !t.ForSpace:
+		e.find(mgmt.Notice, "trash-size-limit", at, fmt.Sprintf("The trash of volume %s has reached its size limit "+
+			"of %s. The last purge removed %s early.", v.Name, mgmt.FormatSize(t.MaxBytes), early),
+			remedy("To keep more", "gofs volume set %s features.trash-max-size SIZE", v.Name))
+	}
+	if t.Resume.After(e.Time) {
+		e.find(mgmt.Notice, "trash-clock", at, fmt.Sprintf("Nothing in the trash of volume %s expires before %s UTC, "+
+			"because no purge had run for hours, or the clock has jumped.", v.Name, t.Resume.UTC().Format(time.DateTime)),
+			remedy("Check the servers' clocks. To delete old files now", "gofs volume trash %s empty until TIME", v.Name))
+	}
+}

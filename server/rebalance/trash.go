@@ -1,0 +1,202 @@
+package rebalance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/graph"
+	"github.com/gofs/gofs/xlators/trash"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// The jobs on the trash move no files, but they are run, throttled and resumed like a rebalance. They need no
+// checkpoint, since what they have done is no longer in the trash.
+
+// A trashGraph is a client's graph without its caches, and without the translator that guards the trash.
+type trashGraph struct {
+	top  xlator.Xlator
+	sets []xlator.Xlator
+	*migrate.Mover
+}
+
+func omit(_ xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+	return subvols[0], nil
+}
+
+// buildForTrash returns a graph whose top the caller closes.
+func (cfg *Config) buildForTrash(text string) (g *trashGraph, err error) {
+	g = &trashGraph{}
+	types := maps.Clone(cfg.Types)
+	types["features/trash"], types["performance/write-behind"], types["performance/md-cache"] = omit, omit, omit
+	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, sets []xlator.Xlator) (xlator.Xlator, error) {
+		x, err := dht.New(env, opts, sets)
+		if g.sets = sets; err == nil {
+			g.Mover, _ = migrate.Over(x)
+		}
+		return x, err
+	}
+	g.top, err = graph.Build(text, types, cfg.Log)
+	return g, err
+}
+
+// shortage returns what has to be freed in the whole volume if a set has less than mgmt.TrashReserve free. It goes a
+// fifth further, so that the next purge is not due at once. Files are spread evenly, so only a share of what is
+// deleted is on the fullest set.
+func (g *trashGraph) shortage(ctx context.Context) (most fop.Space, _ error) {
+	lack := func(total, free uint64) int64 {
+		if reserve := float64(total) * mgmt.TrashReserve; float64(free) < reserve {
+			return int64(1.2*reserve-float64(free)) * int64(len(g.sets))
+		}
+		return 0
+	}
+	q := &fop.StatfsReq{Req: fop.OwnRequest(), GFID: fop.RootGFID}
+	for _, a := range xlator.Wind(ctx, g.sets, xlator.Xlator.Statfs, q) {
+		if a.Err != nil {
+			return most, a.Err
+		}
+		st := a.Reply
+		most = most.Max(fop.Space{Bytes: lack(st.Blocks*st.Frsize, st.Bavail*st.Frsize), Inodes: lack(st.Files, st.Ffree)})
+	}
+	return most, nil
+}
+
+// workOnTrash does a job of a kind that IsTrash.
+func (p *process) workOnTrash(ctx context.Context, text string) error {
+	g, err := p.cfg.buildForTrash(text)
+	if err != nil {
+		return fmt.Errorf("the volfile cannot be used: %w", err)
+	}
+	defer g.top.Close()
+	w := &walker{process: p, volume: g.Mover, top: g.top}
+	if err := w.awaitAll(ctx); err != nil {
+		return err
+	}
+	for again := true; again; again = fop.IsDown(err) && sleep.For(ctx, patience) == nil && w.awaitAll(ctx) == nil {
+		p.state.count(func(p *mgmt.JobProgress) { p.Scanned, p.Failed, p.Problems = 0, 0, nil })
+		err = p.passOverTrash(ctx, g)
+	}
+	if done := p.state.progress(); err == nil && done.Failed > 0 {
+		err = fmt.Errorf("%d of the entries stay in the trash, such as %s", done.Failed, done.Problems[0])
+	}
+	return err
+}
+
+func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
+	lacking, err := g.shortage(ctx)
+	if err != nil {
+		return err
+	}
+	task, hurries := p.cfg.Trash, p.cfg.Kind == mgmt.TrashRestore || lacking != fop.Space{}
+	rest := p.restsBetweenBatches(ctx, g, hurries)
+	t := &trash.Trash{Volume: g.top, Problem: func(path string, err error) {
+		p.cfg.Log.Warn("an entry stays in the trash", "job", p.cfg.Kind, "path", path, "reason", err)
+		p.state.count(func(p *mgmt.JobProgress) { p.Failed++ })
+		p.state.remark(path, explain(err))
+	}, Did: func(scanned, done, bytes uint64) {
+		p.state.count(func(p *mgmt.JobProgress) {
+			p.Scanned, p.Files, p.Bytes = p.Scanned+scanned, p.Files+done, p.Bytes+bytes
+		})
+		if scanned > 0 {
+			rest()
+		}
+	}}
+	chosen := trash.Selection{Path: task.Path, Since: task.Since, Until: task.Until}
+	switch p.cfg.Kind {
+	case mgmt.TrashRestore:
+		if err = t.Restore(ctx, chosen, task.To); err == trash.ErrNothing && p.state.progress().Files > 0 {
+			return nil // it was interrupted at its very end
+		}
+		return err
+	case mgmt.TrashEmpty:
+		_, err := t.Empty(ctx, chosen)
+		return err
+	}
+	purged, err := t.Purge(ctx, trash.Limits{Since: task.Until, Bytes: task.MaxBytes, Shortage: func() (fop.Space, error) {
+		lacking, err = g.shortage(ctx)
+		return lacking, err
+	}})
+	if err == nil {
+		p.state.count(func(p *mgmt.JobProgress) {
+			p.Trash = &mgmt.TrashCount{Entries: purged.Left.Entries, Bytes: purged.Left.Bytes,
+				Early: purged.Early.Entries, ForSpace: lacking != fop.Space{}}
+		})
+	}
+	return err
+}
+
+func explain(err error) error {
+	if fop.Errno(err) == syscall.EDQUOT {
+		return fmt.Errorf("%w; raise the directory's quota, or restore to another one", err)
+	}
+	return err
+}
+
+// restsBetweenBatches returns what a job calls while it has no request in flight. Bricks take its requests for a
+// program's, so it keeps still for a moment before it asks them whether programs are at work.
+func (p *process) restsBetweenBatches(ctx context.Context, g *trashGraph, hurries bool) func() {
+	const stillTime, askAfter = 120 * time.Millisecond, time.Second
+	began, asked, atWork := time.Now(), time.Now(), false
+	return func() {
+		if !hurries {
+			p.pace.rest(ctx, time.Since(began), 0, func(ctx context.Context) bool {
+				if time.Since(asked) > askAfter && sleep.For(ctx, stillTime) == nil {
+					atWork, asked = g.AtWork(ctx), time.Now()
+				}
+				return atWork
+			})
+		}
+		p.pace.awaitResume(ctx)
+		began = time.Now()
+	}
+}
+
+// ListTrash answers mgmt.TrashList for the selection in cfg.Trash. It uses only Daemon, VolfileID, Types and Log
+// otherwise.
+func ListTrash(ctx context.Context, cfg Config, limit int) (*mgmt.TrashListing, error) {
+	text, err := cfg.volfile(ctx)
+	if err != nil {
+		return nil, err
+	}
+	g, err := cfg.buildForTrash(text)
+	if err != nil {
+		return nil, err
+	}
+	defer g.top.Close()
+	for began := time.Now(); len(g.Offline()) > 0; {
+		if time.Since(began) > 5*patience || sleep.For(ctx, connecting) != nil {
+			return nil, fmt.Errorf("a part of the trash is on %v, which cannot be reached; run gofs doctor", g.Offline())
+		}
+	}
+	var mu sync.Mutex
+	r := &mgmt.TrashListing{Entries: []mgmt.TrashEntry{}}
+	t := &trash.Trash{Volume: g.top, Problem: func(path string, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if len(r.Problems) < mostProblems {
+			r.Problems = append(r.Problems, fmt.Sprintf("%s: %v", path, err))
+		}
+	}}
+	entries, all, err := t.List(ctx, trash.Selection{Path: cfg.Trash.Path, Since: cfg.Trash.Since, Until: cfg.Trash.Until},
+		limit)
+	types := map[fop.FileType]string{fop.TypeReg: "file", fop.TypeDir: "directory", fop.TypeLink: "symlink"}
+	for _, e := range entries {
+		typ := cmp.Or(types[e.Type], "special")
+		if e.Location == "" && e.Type != fop.TypeDir {
+			typ = "link"
+		}
+		r.Entries = append(r.Entries, mgmt.TrashEntry{Path: e.Path, Deleted: e.Deleted.UTC(), Type: typ, UID: e.UID,
+			GID: e.GID, Size: e.Size, Location: e.Location})
+	}
+	r.Count, r.Bytes = all.Entries, all.Bytes
+	return r, err
+}

@@ -1,0 +1,70 @@
+// The trash. Listing it reads the volume and shows users' file names, so that is done only on request.
+
+import {ask, onSubmit, open, tell} from "./dialogs.js";
+import {$, h} from "./dom.js";
+import {bytes, card, count, duration, none, table, tool, volumeAndKey, when} from "./parts.js";
+
+const limits = t => [t.maxAge ? `for ${duration(t.maxAge)}` : "without a time limit",
+	t.maxBytes && `up to ${bytes(t.maxBytes)}`].filter(Boolean).join(", ");
+
+function found(state, v) {
+	const {path, listing} = state.details.trash ?? {};
+	return listing && card(`Deleted in ${path}`, false,
+		listing.count === 0 ? none("The trash has nothing there.") : table(state, listing.entries, {
+			Path: e => [e.path, e.type !== "file" && h("span.dim", " " + e.type)],
+			Deleted: e => when(e.deleted),
+			Owner: e => String(e.uid),
+			Size: e => e.type === "file" ? bytes(e.size) : "–",
+			"": e => tool(state, "restoreDeleted", `${v.name} ${e.deleted} ${e.path}`, "Restore"),
+		}),
+		listing.count > listing.entries.length &&
+			none(`These are the newest of ${listing.count}. Search in a subdirectory to see others.`));
+}
+
+export function trash(state, v) {
+	const t = v.trash, started = v.status === "Started";
+	return [card("Trash", [started && t && tool(state, "findDeleted", v.name, "Find deleted files"),
+		started && t && tool(state, "emptyTrash", v.name, "Empty"),
+		tool(state, "keepDeleted", `${v.name} ${t?.keeps ? "off" : "on"}`, t?.keeps ? "Disable" : "Enable")],
+	none((t?.keeps ? `Deleted files are kept ${limits(t)}.` : "Deleted files are not kept.") + (!t?.purged ? ""
+		: ` At ${when(t.purged)} the trash had ${count(t.entries, "entry", "entries")}, with ${bytes(t.bytes)}.`))),
+	found(state, v)];
+}
+
+export function trashActions({state, api, look, change}) {
+	async function find(volume, path) {
+		state.details.trash = {path, listing: await api("POST", `/v1/volumes/${volume}/trash/list`, {path})};
+		await look(true);
+	}
+	// run waits a little for a job. A long one shows among the volume's jobs.
+	async function run(volume, body) {
+		let job = await api("POST", `/v1/volumes/${volume}/trash`, body);
+		for (let i = 0; i < 40 && !job.ended; i++) {
+			await new Promise(wake => setTimeout(wake, 500));
+			job = await api("GET", `/v1/volumes/${volume}/jobs/${job.id}`);
+		}
+		if (state.details.trash) await find(volume, state.details.trash.path);
+		if (job.total?.error) throw new Error(job.total.error);
+		if (!job.ended) tell("This takes a while, and goes on in the background. See the volume's jobs.");
+	}
+	let until; // of the entry that is being restored
+	onSubmit($("#findDeleted form"), fields => find(fields.volume.value, fields.path.value));
+	onSubmit($("#restoreDeleted form"), fields =>
+		run(fields.volume.value, {what: "restore", path: fields.path.value, until, to: fields.to.value}));
+	return {
+		keepDeleted(value) {
+			const [volume, setting] = value.split(" ");
+			return change("PATCH", volume, "/options", {options: [{key: "features.trash", value: setting}]});
+		},
+		findDeleted(volume) {
+			open($("#findDeleted")).volume.value = volume;
+		},
+		restoreDeleted(value) {
+			const [volume, entry] = volumeAndKey(value), fields = open($("#restoreDeleted"));
+			[until, fields.path.value] = volumeAndKey(entry);
+			fields.volume.value = volume;
+		},
+		emptyTrash: volume => ask(`Empty the trash of ${volume}?`, "All users' deleted files will be gone for good.",
+			() => run(volume, {what: "empty"}), volume),
+	};
+}

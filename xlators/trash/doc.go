@@ -1,0 +1,35 @@
+// Package trash keeps deleted files in the volume, and lists, restores and purges them (docs/trash.md).
+//
+// Before a file loses a name, the client gives it another one in the trash. The unlink or rename then goes ahead
+// unchanged. So the trash is part of the ordinary tree, and is replicated, healed and rebalanced like the rest.
+//
+// For example, when user 1000 deletes /home/ann/notes, the file stays as
+//
+//	/.trashcan/user-1000/home/ann/notes_2027-01-04_221352.123456
+//
+// /.trashcan is a can, user-1000 is a bin, and home and ann are mirrors of the directories on the path. What cannot be
+// kept by a hard link is described by a note, a small file in the mirror (format.go): a directory, or a name whose file
+// has others, and would show a wrong link count if we kept it.
+//
+// # Invariants
+//
+//  1. A file has its name in the trash before it loses the other. A crash in between leaves both (TestInterrupted).
+//  2. Only a purge, or a deletion inside the trash, takes a file's last name. The exceptions are files that the options
+//     exclude, and those for whose new name there is no space.
+//  3. A bin admits only its user, and has only files that this user could reach (TestWhoFindsAFile).
+//  4. A restore replaces nothing, and removes an entry only by putting it back (TestRestoreReplacesNothing).
+//
+// Intercepts: Unlink, Rmdir and Rename, and the fops by which a program could put something into the trash itself.
+//
+// Volfile:
+//
+//	volume v-trash
+//	    type features/trash
+//	    option trash on
+//	    option trash-eliminate-path /tmp,*.o
+//	    option trash-max-filesize 1GB
+//	    subvolumes v-dht
+//	end-volume
+//
+// It also takes the options of protocol/server that squash users.
+package trash

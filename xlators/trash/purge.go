@@ -1,0 +1,182 @@
+package trash
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// atOnce is how many entries are restored or removed at a time.
+const atOnce = 32
+
+// each calls do for the entries, atOnce at a time. It returns the first error that is fatal, and reports the others.
+func (t *Trash) each(ctx context.Context, entries []*Entry, do func(*Entry) error) error {
+	var group errgroup.Group
+	group.SetLimit(atOnce)
+	for _, e := range entries {
+		group.Go(func() error {
+			err := ctx.Err()
+			if err == nil {
+				err = do(e)
+			}
+			return t.unlessFatal(ctx, cmp.Or(e.Path, e.at.Name), err)
+		})
+	}
+	return group.Wait()
+}
+
+// remove takes an entry out of the trash, unless it has gone already.
+func (t *Trash) remove(ctx context.Context, at fop.Link, g fop.GFID) error {
+	_, err := t.Volume.Unlink(ctx, &fop.UnlinkReq{Req: asRoot(), Parent: at.Parent, Name: at.Name, GFID: g})
+	if fop.IsGone(err) {
+		return nil
+	}
+	return err
+}
+
+// removeIfEmpty removes a mirror. Cans and bins stay. If a client is about to use it, that creates it again.
+func (t *Trash) removeIfEmpty(ctx context.Context, m mirror) {
+	if m.at.Name != "" {
+		t.Volume.Rmdir(ctx, &fop.RmdirReq{Req: asRoot(), Parent: m.at.Parent, Name: m.at.Name, GFID: m.gfid})
+	}
+}
+
+// Empty deletes the entries of a selection for good, and returns their total.
+func (t *Trash) Empty(ctx context.Context, s Selection) (Total, error) {
+	return t.sweep(ctx, s, func(*Entry) bool { return true })
+}
+
+// sweep deletes the entries of a selection for which doomed is true, and the mirrors that have nothing else.
+func (t *Trash) sweep(ctx context.Context, s Selection, doomed func(*Entry) bool) (gone Total, _ error) {
+	needed := map[fop.GFID]bool{} // the mirrors on the current path that will not be empty
+	w := &walk{Trash: t, Selection: s}
+	w.visit = func(entries []*Entry) error {
+		entries = slices.DeleteFunc(entries, func(e *Entry) bool {
+			if doomed(e) {
+				gone.add(e)
+				return false
+			}
+			needed[e.at.Parent] = true
+			return true
+		})
+		return t.each(ctx, entries, func(e *Entry) error {
+			err := t.remove(ctx, e.at, e.iatt.GFID)
+			if err == nil {
+				t.did(0, 1, e.Size)
+			}
+			return err
+		})
+	}
+	w.leave = func(m mirror) {
+		if needed[m.gfid] {
+			needed[m.at.Parent] = true
+		} else {
+			t.removeIfEmpty(ctx, m)
+		}
+		delete(needed, m.gfid)
+	}
+	err := w.run(ctx)
+	return gone, err
+}
+
+// Limits say what a purge leaves in the trash.
+type Limits struct {
+	Since time.Time // older entries expire; zero: none does
+	Bytes uint64    // that the rest may take on the disks, for one copy; 0: no limit
+	// Shortage, if not nil, returns the space that the volume still lacks after the expired entries have gone.
+	Shortage func() (fop.Space, error)
+}
+
+// A Purged is the result of a purge.
+type Purged struct {
+	Expired Total
+	Early   Total // went because of Limits.Bytes or Limits.Shortage
+	Left    Total
+}
+
+// Purge deletes the entries that have expired, and then the oldest until the rest is within the limits. It also creates
+// the root's can, and gives all cans the present time (see stamp). Its memory does not grow with the number of files.
+func (t *Trash) Purge(ctx context.Context, l Limits) (p Purged, err error) {
+	if err := t.setClocks(ctx); err != nil {
+		return p, err
+	}
+	h := histogram{step: time.Microsecond, amounts: map[int64]fop.Space{}}
+	p.Expired, err = t.sweep(ctx, Selection{}, func(e *Entry) bool {
+		if e.Deleted.Before(l.Since) {
+			return true
+		}
+		p.Left.add(e)
+		h.add(e)
+		return false
+	})
+	var excess fop.Space
+	if err == nil && l.Shortage != nil {
+		excess, err = l.Shortage()
+	}
+	if l.Bytes > 0 {
+		excess.Bytes = max(excess.Bytes, h.all.Bytes-int64(l.Bytes))
+	}
+	if err != nil || p.Left.Entries == 0 || excess.Bytes <= 0 && excess.Inodes <= 0 {
+		return p, err
+	}
+	end := h.timeOf(excess)
+	p.Early, err = t.sweep(ctx, Selection{}, func(e *Entry) bool { return e.Deleted.Before(end) })
+	p.Left.Entries -= min(p.Left.Entries, p.Early.Entries)
+	p.Left.Bytes -= min(p.Left.Bytes, p.Early.Bytes)
+	return p, err
+}
+
+func (t *Trash) setClocks(ctx context.Context) error {
+	h := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}}
+	if _, err := EnsureCan(ctx, t.Volume, h, fop.RootGFID); err != nil && !fop.IsFull(err) {
+		return err
+	}
+	cans, err := t.cans(ctx)
+	for _, can := range cans {
+		q := &fop.SetattrReq{Req: asRoot(), GFID: can.gfid, Valid: fop.SetMtime | fop.SetMode, Mode: 0o1777}
+		q.Mtime = q.Caller.Time
+		_, failed := t.Volume.Setattr(ctx, q)
+		err = cmp.Or(err, t.unlessFatal(ctx, can.location, failed))
+	}
+	return err
+}
+
+// maxBuckets bounds a histogram. A purge deletes up to one bucket more than it has to.
+const maxBuckets = 1 << 16
+
+// A histogram has the space that entries take, by the time of their deletion.
+type histogram struct {
+	step    time.Duration
+	amounts map[int64]fop.Space // by the time in steps
+	all     fop.Space
+}
+
+func (h *histogram) add(e *Entry) {
+	space, bucket := fop.Space{Bytes: int64(e.iatt.Blocks) * 512, Inodes: 1}, e.Deleted.UnixMicro()/h.step.Microseconds()
+	h.amounts[bucket], h.all = h.amounts[bucket].Plus(space), h.all.Plus(space)
+	for len(h.amounts) > maxBuckets {
+		wider := map[int64]fop.Space{}
+		for bucket, space := range h.amounts {
+			wider[bucket/2] = wider[bucket/2].Plus(space)
+		}
+		h.step, h.amounts = 2*h.step, wider
+	}
+}
+
+// timeOf returns the time before which the entries take at least some space, or before which all were deleted.
+func (h *histogram) timeOf(space fop.Space) (end time.Time) {
+	var sum fop.Space
+	for _, bucket := range slices.Sorted(maps.Keys(h.amounts)) {
+		end, sum = time.UnixMicro((bucket+1)*h.step.Microseconds()), sum.Plus(h.amounts[bucket])
+		if sum.Bytes >= space.Bytes && sum.Inodes >= space.Inodes {
+			break
+		}
+	}
+	return end
+}

@@ -1,0 +1,273 @@
+package trash
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"syscall"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// ErrNothing is the error of a Restore whose selection has no entry.
+var ErrNothing = errors.New("the trash has nothing for this path and time")
+
+var (
+	errTaken   = errors.New("another file has this name now; move that away, or restore to another directory")
+	errNoInode = errors.New("it was one of several names of a file that has been deleted for good")
+	errNoDir   = errors.New("this directory is gone, and its deletion is not among the chosen entries; create it, " +
+		"or restore to another directory")
+)
+
+// Restore puts back the newest entry of each name in a selection, and syncs the volume. into is an existing directory
+// that gets s.Path under its last name, or "" for where that was.
+//
+// It replaces nothing. An entry whose name is taken, whose directory is missing, or that exceeds a quota stays in the
+// trash, and is a Problem. Its memory grows with the largest directory.
+func (t *Trash) Restore(ctx context.Context, s Selection, into string) error {
+	s.Path = path.Clean("/" + s.Path)
+	r := &restore{Trash: t, Selection: s, elsewhere: into != ""}
+	var err error
+	if r.tops, err = t.tops(ctx); err != nil {
+		return err
+	}
+	parent := &target{path: path.Clean("/" + cmp.Or(into, path.Dir(s.Path)))}
+	if parent.gfid, err = t.resolve(ctx, parent.path); err != nil {
+		return err
+	}
+	mirrors, err := t.descend(ctx, r.tops, path.Dir(s.Path))
+	if err == nil {
+		err = r.fill(ctx, parent, mirrors, func(p string) bool { return s.Path == "/" || p == s.Path })
+	}
+	if err == nil && !r.found {
+		return ErrNothing
+	}
+	return cmp.Or(err, xlator.SyncFS(ctx, t.Volume, fop.OwnRequest()))
+}
+
+// resolve returns the directory with a path. It follows no symlink.
+func (t *Trash) resolve(ctx context.Context, dir string) (fop.GFID, error) {
+	g, reached := fop.RootGFID, "/"
+	for _, name := range splitPath(dir) {
+		reached = path.Join(reached, name)
+		a, err := lookup(ctx, t.Volume, g, name)
+		switch g = a.GFID; {
+		case fop.IsGone(err):
+			return g, fmt.Errorf("there is no directory %s; restore that instead, create it, or restore to another "+
+				"directory", reached)
+		case err != nil:
+			return g, fmt.Errorf("%s: %w", reached, err)
+		case !a.IsDir() || g.IsTrash():
+			return g, fmt.Errorf("%s is not a directory that files can be restored to", reached)
+		}
+	}
+	return g, nil
+}
+
+// A restore is one call of Restore.
+type restore struct {
+	*Trash
+	Selection
+	elsewhere bool
+	tops      []mirror
+	found     bool // the selection has an entry
+}
+
+// A target is a directory that gets entries. It is looked up, or created, only once there is one.
+type target struct {
+	parent *target
+	path   string
+	entry  *Entry   // its note, or nil
+	gfid   fop.GFID // zero until then
+	err    error    // why it cannot be used; it has been reported
+}
+
+// fill restores the entries of some mirrors of one directory, and all below them, as far as their paths are wanted.
+func (r *restore) fill(ctx context.Context, dir *target, mirrors []mirror, wanted func(path string) bool) error {
+	newest, below, err := r.gather(ctx, mirrors, wanted)
+	if err != nil {
+		return err
+	}
+	if r.found = r.found || len(newest) > 0; len(newest) > 0 {
+		if err := r.open(ctx, dir); err != nil || dir.err != nil {
+			return err
+		}
+	}
+	var files []*Entry
+	for p, e := range newest {
+		if e.Type != fop.TypeDir {
+			files = append(files, e)
+			delete(below, p) // an earlier directory of that name
+		} else if below[p] == nil {
+			below[p] = []mirror{}
+		}
+	}
+	if err := r.each(ctx, files, func(e *Entry) error { return r.putBack(ctx, e, dir) }); err != nil {
+		return err
+	}
+	for _, p := range slices.Sorted(maps.Keys(below)) {
+		sub := &target{parent: dir, path: path.Join(dir.path, path.Base(p)), entry: newest[p]}
+		if err := r.fillDirectory(ctx, sub, below[p]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// gather returns the newest entry of each name in some mirrors of one directory, and the mirrors below them, both by
+// their original paths.
+func (r *restore) gather(ctx context.Context, mirrors []mirror, wanted func(path string) bool) (
+	newest map[string]*Entry, below map[string][]mirror, _ error) {
+	newest, below = map[string]*Entry{}, map[string][]mirror{}
+	for _, m := range mirrors {
+		children, err := r.read(ctx, m, &r.Selection, true, func(entries []*Entry) error {
+			for _, e := range entries {
+				if other := newest[e.Path]; wanted(e.Path) && (other == nil || e.Deleted.After(other.Deleted)) {
+					newest[e.Path] = e
+				}
+			}
+			return nil
+		})
+		if err = r.unlessFatal(ctx, m.location, err); err != nil {
+			return nil, nil, err
+		}
+		for _, child := range children {
+			if wanted(child.of) {
+				below[child.of] = append(below[child.of], child)
+			}
+		}
+	}
+	return newest, below, nil
+}
+
+// fillDirectory restores a directory with what it had.
+func (r *restore) fillDirectory(ctx context.Context, dir *target, mirrors []mirror) error {
+	if dir.entry != nil {
+		if err := r.open(ctx, dir); err != nil || dir.err != nil {
+			return err
+		}
+	}
+	if err := r.fill(ctx, dir, mirrors, func(string) bool { return true }); err != nil {
+		return err
+	}
+	for _, m := range mirrors {
+		r.removeIfEmpty(ctx, m)
+	}
+	defer r.Volume.Forget(ctx, &fop.ForgetReq{Req: fop.OwnRequest(), GFIDs: []fop.GFID{dir.gfid}})
+	if dir.entry == nil {
+		return nil
+	}
+	return r.unlessFatal(ctx, dir.path, r.finishDirectory(ctx, dir))
+}
+
+// open sets the gfid of a target, or its err. It returns only fatal errors.
+//
+// A new directory is root's until it is complete. Its GFID follows from that of its note, so that a restore which has
+// been interrupted recognizes it.
+func (r *restore) open(ctx context.Context, dir *target) error {
+	if !dir.gfid.IsZero() || dir.err != nil {
+		return nil
+	}
+	if err := r.open(ctx, dir.parent); err != nil || dir.parent.err != nil {
+		dir.err = dir.parent.err
+		return err
+	}
+	q := &fop.MkdirReq{Req: asRoot(), Parent: dir.parent.gfid, Name: path.Base(dir.path), Mode: 0o700}
+	a, err := lookup(ctx, r.Volume, q.Parent, q.Name)
+	switch {
+	case !fop.IsGone(err):
+	case dir.entry != nil:
+		q.GFID = dir.entry.iatt.GFID.OutsideTrash()
+		a, err = ensureDirectory(ctx, r.Volume, q)
+	case r.elsewhere:
+		q.GFID = fop.NewGFID()
+		a, err = ensureDirectory(ctx, r.Volume, q)
+	default:
+		err = errNoDir
+	}
+	if err == nil && (!a.IsDir() || a.GFID.IsTrash()) {
+		err = errTaken
+	}
+	if dir.err = err; err == nil {
+		dir.gfid = a.GFID
+	}
+	return r.unlessFatal(ctx, dir.path, err)
+}
+
+// finishDirectory gives a directory that we have created its attributes, and removes its note. One that a program has
+// created again keeps its own.
+func (r *restore) finishDirectory(ctx context.Context, dir *target) error {
+	e := dir.entry
+	if dir.gfid == e.iatt.GFID.OutsideTrash() {
+		if err := r.setAttributes(ctx, dir.gfid, e.note); err != nil {
+			return err
+		}
+		r.did(0, 1, 0)
+	}
+	return r.remove(ctx, e.at, e.iatt.GFID)
+}
+
+func (r *restore) setAttributes(ctx context.Context, g fop.GFID, n *note) error {
+	for _, inherited := range []string{fop.ACLAccess, fop.ACLDefault} {
+		_, err := r.Volume.Removexattr(ctx, &fop.RemovexattrReq{Req: asRoot(), GFID: g, Names: []string{inherited}})
+		if errno := fop.Errno(err); errno != 0 && errno != syscall.ENODATA && errno != syscall.EOPNOTSUPP {
+			return err
+		}
+	}
+	for _, x := range n.Xattrs {
+		q := &fop.SetxattrReq{Req: asRoot(), GFID: g, Xattrs: []fop.Xattr{{Name: string(x.Name), Value: x.Value}}}
+		if _, err := r.Volume.Setxattr(ctx, q); err != nil {
+			return err
+		}
+	}
+	_, err := r.Volume.Setattr(ctx, &fop.SetattrReq{Req: asRoot(), GFID: g, UID: n.UID, GID: n.GID, Mode: n.Mode,
+		Atime: fop.TimeOf(n.Atime), Mtime: fop.TimeOf(n.Mtime),
+		Valid: fop.SetUID | fop.SetGID | fop.SetMode | fop.SetAtime | fop.SetMtime})
+	return err
+}
+
+// putBack restores a name that is not a directory's.
+func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error) {
+	file, name := e.iatt.GFID, path.Base(e.Path)
+	if e.note == nil {
+		_, err = r.Volume.Rename(ctx, &fop.RenameReq{Req: asRoot(), OldParent: e.at.Parent, OldName: e.at.Name,
+			NewParent: dir.gfid, NewName: name, Flags: fop.RenameNoReplace})
+	} else {
+		file, _ = fop.ParseGFID(e.note.GFID) // parseNote has checked it
+		err = r.linkAgain(ctx, file, dir.gfid, name)
+	}
+	isLeft := e.note != nil
+	if fop.Errno(err) == syscall.EEXIST { // perhaps its deletion, or an earlier restore, was interrupted
+		there, failed := lookup(ctx, r.Volume, dir.gfid, name)
+		if err, isLeft = failed, true; err == nil && there.GFID != file {
+			err = errTaken
+		}
+	}
+	if err == nil && isLeft {
+		err = r.remove(ctx, e.at, e.iatt.GFID)
+	}
+	if err == nil && e.shortened != "" {
+		err = r.remove(ctx, fop.Link{Parent: e.at.Parent, Name: e.shortened}, fop.GFID{})
+	}
+	if err == nil {
+		r.did(0, 1, e.Size)
+	}
+	r.Volume.Forget(ctx, &fop.ForgetReq{Req: fop.OwnRequest(), GFIDs: []fop.GFID{file}})
+	return err
+}
+
+// linkAgain gives a file one of its names back.
+func (r *restore) linkAgain(ctx context.Context, file, dir fop.GFID, name string) error {
+	_, err := lookup(ctx, r.Volume, file, "")
+	if fop.IsGone(err) {
+		return errNoInode
+	} else if err == nil {
+		_, err = r.Volume.Link(ctx, &fop.LinkReq{Req: asRoot(), GFID: file, Parent: dir, Name: name})
+	}
+	return err
+}
