@@ -109,14 +109,43 @@ func (r *namespace) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.
 		if fop.Errno(err) != syscall.EEXIST {
 			return made, err
 		}
-		// A failed makeTogether undoes nothing. If the name refers to our file, the creation has succeeded, and the
-		// bricks that lack it will be healed.
-		if l, e := r.reader.Lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}); e == nil &&
-			l.Iatt.GFID == q.GFID {
-			return &fop.EntryReply{Iatt: l.Iatt}, nil
+		if made, e := r.completeCreation(ctx, q); !fop.IsGone(e) {
+			return made, e
 		}
 		return nil, err
 	})
+}
+
+// completeCreation succeeds if a failed makeTogether, which undoes nothing, has left the file of q on a quorum of good
+// copies. It blames the others, which would otherwise outvote one of those (TestFileOfFailedBatchIsOnAllGoodCopies).
+// The error is ENOENT if the name is another file's.
+func (r *namespace) completeCreation(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	find := &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}
+	found, err := r.reader.Lookup(ctx, find)
+	if err != nil || found.Iatt.GFID != q.GFID {
+		return nil, syscall.ENOENT
+	}
+	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	if err != nil {
+		return nil, err
+	}
+	defer r.letGo(held)
+	t := r.changeNames(held[0])
+	_, err = run(ctx, t, &q.Req, func(ctx context.Context, to set, _ func(int) fop.Req) members.Answers[*fop.Empty] {
+		return members.Ask(to, func(i int) (*fop.Empty, error) {
+			has, err := r.group.Children[i].Lookup(ctx,
+				&fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: q.Parent, Name: q.Name})
+			if err == nil && has.Iatt.GFID != q.GFID {
+				err = syscall.ENOENT
+			}
+			return &fop.Empty{}, err
+		})
+	})
+	if err != nil {
+		return nil, members.ErrDown // healing will decide
+	}
+	r.leases.BlameNew(ctx, held[0].lease, q.GFID, missedByNew(fop.TypeReg), t.failed(), t.done)
+	return &fop.EntryReply{Iatt: found.Iatt}, nil
 }
 
 func (r *namespace) makeTogether(ctx context.Context, qs []*fop.MknodReq) (several[*fop.EntryReply], error) {

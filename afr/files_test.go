@@ -2,6 +2,7 @@ package afr
 
 import (
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -81,6 +82,30 @@ func TestMakeFiles(t *testing.T) {
 		if k == 5 && err == nil {
 			t.Errorf("file %d is made, but two bricks of three refused it", 20+k)
 		}
+	}
+}
+
+// A batch fails as a whole, since each brick refuses some file. A file that it has left on two bricks must outlast
+// the loss of either of them.
+func TestFileOfFailedBatchIsOnAllGoodCopies(t *testing.T) {
+	bs := newBricks(t, 3)
+	c := bs.client(t, 1, nil)
+	for i, refused := range []string{"f1", "f1 f2", "f0 f1 f2"} {
+		c.links[i].SetRule(func(_ fop.Fop, q any) (a faults.Action) {
+			if k, ok := q.(*fop.MknodReq); ok && strings.Contains(refused, k.Name) {
+				a.Err = syscall.ENOSPC
+			}
+			return a
+		})
+	}
+	c.Xlator.(*replicate).group.Clean.Believe(time.Now().Add(time.Hour))
+	if err := c.Xlator.(xlator.FileMaker).MakeFiles(ctx, newFiles(0, 3))[0].Err; err != nil {
+		t.Fatal(err)
+	}
+	other := bs.client(t, 2, nil)
+	other.links[1].SetDown(true)
+	if _, err := other.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f0"}); fop.IsGone(err) {
+		t.Errorf("an acknowledged file does not exist: %v", err)
 	}
 }
 
