@@ -45,6 +45,9 @@ func (q *request) lookup(ctx context.Context) (err error) {
 	}
 	q.out.Attr = r.Iatt
 	q.out.Xattrs, err = permit.ACLsOf(ctx, q.view, &r.Iatt, q.wantedACLs()...)
+	if err != nil {
+		q.noteFailedLookup(err)
+	}
 	return err
 }
 

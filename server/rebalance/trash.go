@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -38,7 +39,8 @@ func (cfg *Config) buildForTrash(text string) (g *trashGraph, err error) {
 	g = &trashGraph{}
 	types := maps.Clone(cfg.Types)
 	types["features/trash"], types["performance/write-behind"], types["performance/md-cache"] = omit, omit, omit
-	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, sets []xlator.Xlator) (xlator.Xlator, error) {
+	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, sets []xlator.Xlator) (xlator.Xlator,
+		error) {
 		x, err := dht.New(env, opts, sets)
 		if g.sets = sets; err == nil {
 			g.Mover, _ = migrate.Over(x)
@@ -65,9 +67,30 @@ func (g *trashGraph) shortage(ctx context.Context) (most fop.Space, _ error) {
 			return most, a.Err
 		}
 		st := a.Reply
-		most = most.Max(fop.Space{Bytes: lack(st.Blocks*st.Frsize, st.Bavail*st.Frsize), Inodes: lack(st.Files, st.Ffree)})
+		most = most.Max(fop.Space{Bytes: lack(st.Blocks*st.Frsize, st.Bavail*st.Frsize),
+			Inodes: lack(st.Files, st.Ffree)})
 	}
 	return most, nil
+}
+
+// awaitShardsDeleted waits for the space of the large files that have just been deleted, by this purge or the last. It
+// gives up after a minute, since a file that is open stays in the queue.
+func (g *trashGraph) awaitShardsDeleted(ctx context.Context) {
+	hasQueue := func(set xlator.Xlator) (has bool) {
+		if r, err := set.Opendir(ctx, &fop.OpendirReq{Req: fop.OwnRequest(), GFID: fop.ShardQueue}); err == nil {
+			defer r.Dir.Close()
+			xlator.ListAll(ctx, r.Dir, fop.ReaddirpReq{Req: fop.OwnRequest(), Size: 4096}, func(e []fop.Dirent) error {
+				has = has || len(e) > 0
+				return nil
+			})
+		}
+		return has
+	}
+	for began := time.Now(); slices.ContainsFunc(g.sets, hasQueue) && time.Since(began) < time.Minute; {
+		if sleep.For(ctx, time.Second) != nil {
+			return
+		}
+	}
 }
 
 // workOnTrash does a job of a kind that IsTrash.
@@ -121,10 +144,14 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 		_, err := t.Empty(ctx, chosen)
 		return err
 	}
-	purged, err := t.Purge(ctx, trash.Limits{Since: task.Until, Bytes: task.MaxBytes, Shortage: func() (fop.Space, error) {
-		lacking, err = g.shortage(ctx)
-		return lacking, err
-	}})
+	purged, err := t.Purge(ctx, trash.Limits{Since: task.Until, Bytes: task.MaxBytes,
+		Shortage: func() (fop.Space, error) {
+			if lacking != (fop.Space{}) {
+				g.awaitShardsDeleted(ctx)
+			}
+			lacking, err = g.shortage(ctx)
+			return lacking, err
+		}})
 	if err == nil {
 		p.state.count(func(p *mgmt.JobProgress) {
 			p.Trash = &mgmt.TrashCount{Entries: purged.Left.Entries, Bytes: purged.Left.Bytes,
@@ -174,7 +201,8 @@ func ListTrash(ctx context.Context, cfg Config, limit int) (*mgmt.TrashListing, 
 	defer g.top.Close()
 	for began := time.Now(); len(g.Offline()) > 0; {
 		if time.Since(began) > 5*patience || sleep.For(ctx, connecting) != nil {
-			return nil, fmt.Errorf("a part of the trash is on %v, which cannot be reached; run gofs doctor", g.Offline())
+			return nil, fmt.Errorf("a part of the trash is on %v, which cannot be reached; run gofs doctor",
+				g.Offline())
 		}
 	}
 	var mu sync.Mutex
@@ -186,7 +214,8 @@ func ListTrash(ctx context.Context, cfg Config, limit int) (*mgmt.TrashListing, 
 			r.Problems = append(r.Problems, fmt.Sprintf("%s: %v", path, err))
 		}
 	}}
-	entries, all, err := t.List(ctx, trash.Selection{Path: cfg.Trash.Path, Since: cfg.Trash.Since, Until: cfg.Trash.Until},
+	entries, all, err := t.List(ctx, trash.Selection{Path: cfg.Trash.Path, Since: cfg.Trash.Since,
+		Until: cfg.Trash.Until},
 		limit)
 	types := map[fop.FileType]string{fop.TypeReg: "file", fop.TypeDir: "directory", fop.TypeLink: "symlink"}
 	for _, e := range entries {

@@ -18,6 +18,7 @@
 //     exclude, and those for whose new name there is no space.
 //  3. A bin admits only its user, and has only files that this user could reach (TestWhoFindsAFile).
 //  4. A restore replaces nothing, and removes an entry only by putting it back (TestRestoreReplacesNothing).
+//  5. A restore gives no user the files of another's directory (TestRestoreMixesNoUsers).
 //
 // Intercepts: Unlink, Rmdir and Rename, and the fops by which a program could put something into the trash itself.
 //

@@ -44,6 +44,17 @@ func (t *translator) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 	return change(ctx, t, q.Parent, t.Child.Link, q)
 }
 
+func (t *translator) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	if q.GFID.IsTrash() && q.Flags&(syscall.O_ACCMODE|syscall.O_TRUNC) != syscall.O_RDONLY {
+		return nil, syscall.EPERM
+	}
+	return t.Child.Open(ctx, q)
+}
+
+func (t *translator) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	return change(ctx, t, q.GFID, t.Child.Truncate, q)
+}
+
 // Setattr lets a directory's atime advance, which listing it does.
 func (t *translator) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	if q.Valid == fop.SetAtime|fop.Accessed {

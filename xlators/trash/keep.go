@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"encoding/json"
+	"math/rand/v2"
 	"slices"
 	"syscall"
 	"time"
@@ -51,8 +52,9 @@ func (t *translator) prepare(ctx context.Context, q *fop.Req, at fop.Link, known
 			}
 		}()
 	}
+	var after time.Time
 	for range tries {
-		r = &removal{translator: t, by: q.Caller, at: at, file: known}
+		r = &removal{translator: t, by: q.Caller, at: at, file: known, deleted: after}
 		if !known.Known() {
 			if r.file, err = lookup(ctx, t.Child, at.Parent, at.Name); !fop.MayHaveChanged(err) && err != nil {
 				return r, nil // the removal will report it
@@ -65,11 +67,14 @@ func (t *translator) prepare(ctx context.Context, q *fop.Req, at fop.Link, known
 		case fop.IsFull(err), fop.Errno(err) == syscall.EMLINK:
 			t.complain("deleting files for good, since the trash cannot take them", "name", at.Name, "reason", err)
 			return r, nil
-		case !fop.IsGone(err):
-			return r, err
+		case err == nil:
+			return r, nil
+		}
+		if r.undo(ctx, nil); !fop.IsGone(err) && fop.Errno(err) != syscall.EEXIST { // a note's name can be taken
+			return nil, err
 		}
 		t.forgetDirectories()
-		known, err = fop.Iatt{}, nil
+		known, err, after = fop.Iatt{}, nil, r.deleted
 	}
 	return nil, syscall.EAGAIN
 }
@@ -93,7 +98,11 @@ func (r *removal) keep(ctx context.Context) error {
 		return err
 	}
 	defer r.recall(r.mirror)
-	r.deleted = r.stamp(r.by.Time, &can)
+	if now := r.stamp(r.by.Time, &can); now.After(r.deleted) {
+		r.deleted = now
+	} else { // the last try has met another removal's name
+		r.deleted = r.deleted.Add(rand.N(time.Millisecond).Truncate(time.Microsecond))
+	}
 	if _, err := r.mtimeBefore(ctx, r.at.Parent); err != nil {
 		return err
 	}
@@ -204,17 +213,10 @@ func (r *removal) writeNote(ctx context.Context, n *note) error {
 // finish follows the removal, whose result is err. after is what its reply says of the file, or nil. Whatever fails
 // here leaves more in the trash than is needed.
 func (r *removal) finish(ctx context.Context, err error, after *fop.Iatt) {
-	if r.mirror.IsZero() || fop.MayHaveChanged(err) {
-		return
-	}
-	defer r.recall(r.mirror)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bufferedWait)
-	defer cancel()
 	switch {
+	case r.mirror.IsZero() || fop.MayHaveChanged(err):
 	case err != nil:
-		if r.link == "" || r.dropLink(ctx, after) {
-			r.dropNote(ctx)
-		}
+		r.undo(ctx, after)
 	case r.hasOther:
 		r.replaceLinkByNote(ctx, after)
 	case r.file.IsDir():
@@ -222,8 +224,24 @@ func (r *removal) finish(ctx context.Context, err error, after *fop.Iatt) {
 	}
 }
 
+// undo takes back what was put into the trash for a name that stays.
+func (r *removal) undo(ctx context.Context, after *fop.Iatt) {
+	if r.mirror.IsZero() {
+		return
+	}
+	defer r.recall(r.mirror)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bufferedWait)
+	defer cancel()
+	if r.link == "" || r.dropLink(ctx, after) {
+		r.dropNote(ctx)
+	}
+}
+
 // replaceLinkByNote lets go of a file that still has another name. If that goes meanwhile, the link stays.
 func (r *removal) replaceLinkByNote(ctx context.Context, after *fop.Iatt) {
+	defer r.recall(r.mirror)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bufferedWait)
+	defer cancel()
 	shortened := r.note
 	r.nextName(noteName)
 	if r.writeNote(ctx, noteOf(r.at.Name, &r.file)) != nil {
@@ -235,8 +253,18 @@ func (r *removal) replaceLinkByNote(ctx context.Context, after *fop.Iatt) {
 	r.dropNote(ctx)
 }
 
-// dropLink removes the file from the trash, unless it has no other name, and reports whether it has.
+// dropLink removes the file from the trash if it has a name outside, and reports whether it has. Another name in the
+// trash does not count, since that may expire first. Without the lock, two removals could each rely on the other.
 func (r *removal) dropLink(ctx context.Context, after *fop.Iatt) bool {
+	unlock, err := lock(ctx, r.Child, r.file.GFID)
+	if err != nil {
+		return false
+	}
+	defer unlock()
+	names := xlator.LinksOn(ctx, r.Child, &fop.Caller{}, r.file.GFID)
+	if !slices.ContainsFunc(names, func(l fop.Link) bool { return !l.Parent.IsTrash() }) {
+		return false
+	}
 	h := fop.Req{Caller: &fop.Caller{Time: r.by.Time, Writer: r.by.Writer}, Delegate: true}
 	left, err := r.Child.Unlink(ctx, &fop.UnlinkReq{Req: h, Parent: r.mirror, Name: r.link, GFID: r.file.GFID,
 		NotLast: true})

@@ -23,13 +23,21 @@ const (
 	maxDepth = 1 << 16
 )
 
+// A tree finds the paths of directories. It is safe for concurrent use.
+type tree struct {
+	x     xlator.Xlator
+	paths *memo[fop.GFID, fop.Link] // of directories
+}
+
+func treeOf(x xlator.Xlator) tree { return tree{x, newMemo[fop.GFID, fop.Link](pathLife)} }
+
 // lineage returns the links that lead from the root to a name, ending with that. The error is ESTALE if its directory
 // has been removed.
-func (t *translator) lineage(ctx context.Context, at fop.Link) ([]fop.Link, error) {
+func (t tree) lineage(ctx context.Context, at fop.Link) ([]fop.Link, error) {
 	links := []fop.Link{at}
 	for dir := at.Parent; dir != fop.RootGFID; dir = links[len(links)-1].Parent {
 		up, err := t.paths.get(ctx, dir, func() (fop.Link, error) {
-			names, err := xlator.AskLinks(ctx, t.Child, &fop.Caller{}, dir)
+			names, err := xlator.AskLinks(ctx, t.x, &fop.Caller{}, dir)
 			if err == nil && len(names) == 0 {
 				err = syscall.ESTALE
 			}
@@ -187,13 +195,11 @@ func EnsureCan(ctx context.Context, x xlator.Xlator, h fop.Req, dir fop.GFID) (f
 	if can, err := findCan(ctx, x, q); !fop.IsGone(err) {
 		return can, err
 	}
-	// The layers below cannot tell two mkdirs with the same GFID apart.
-	lock := &fop.InodelkReq{Req: fop.OwnRequest(), GFID: q.GFID, Domain: "trash", Owner: fop.LkOwner(fop.NewGFID().Ino()),
-		Cmd: fop.LockWait, Type: fop.LkWrite, Everywhere: true}
-	if _, err := x.Inodelk(ctx, lock); err != nil {
+	unlock, err := lock(ctx, x, q.GFID) // the layers below cannot tell two mkdirs with the same GFID apart
+	if err != nil {
 		return fop.Iatt{}, err
 	}
-	defer func() { lock.Cmd = fop.LockUnlock; x.Inodelk(context.WithoutCancel(ctx), lock) }()
+	defer unlock()
 	if can, err := findCan(ctx, x, q); !fop.IsGone(err) {
 		return can, err
 	}
@@ -202,6 +208,14 @@ func EnsureCan(ctx context.Context, x xlator.Xlator, h fop.Req, dir fop.GFID) (f
 		err = syscall.ESTALE // a program has just taken the name
 	}
 	return can, err
+}
+
+// lock keeps out all others who call it for g, which need not exist.
+func lock(ctx context.Context, x xlator.Xlator, g fop.GFID) (unlock func(), _ error) {
+	q := &fop.InodelkReq{Req: fop.OwnRequest(), GFID: g, Domain: "trash", Cmd: fop.LockWait, Type: fop.LkWrite,
+		Owner: fop.LkOwner(fop.NewGFID().Ino()), Everywhere: true}
+	_, err := x.Inodelk(ctx, q)
+	return func() { q.Cmd = fop.LockUnlock; x.Inodelk(context.WithoutCancel(ctx), q) }, err
 }
 
 // findCan looks for the can that q would create. If there is none, it leaves a free name in q.

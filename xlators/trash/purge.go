@@ -158,7 +158,8 @@ type histogram struct {
 }
 
 func (h *histogram) add(e *Entry) {
-	space, bucket := fop.Space{Bytes: int64(e.iatt.Blocks) * 512, Inodes: 1}, e.Deleted.UnixMicro()/h.step.Microseconds()
+	space, bucket := fop.Space{Bytes: int64(e.iatt.Blocks) * 512, Inodes: 1},
+		e.Deleted.UnixMicro()/h.step.Microseconds()
 	h.amounts[bucket], h.all = h.amounts[bucket].Plus(space), h.all.Plus(space)
 	for len(h.amounts) > maxBuckets {
 		wider := map[int64]fop.Space{}

@@ -22,6 +22,10 @@ var (
 	errNoInode = errors.New("it was one of several names of a file that has been deleted for good")
 	errNoDir   = errors.New("this directory is gone, and its deletion is not among the chosen entries; create it, " +
 		"or restore to another directory")
+	errOwners = errors.New("directories of different users have had this name; choose a span of time with only one, " +
+		"or restore to another directory")
+	errForeign = errors.New("it is not from gofs's trash, and belongs neither to root nor to the directory's owner; " +
+		"restore it to another directory, and check it")
 )
 
 // Restore puts back the newest entry of each name in a selection, and syncs the volume. into is an existing directory
@@ -36,7 +40,7 @@ func (t *Trash) Restore(ctx context.Context, s Selection, into string) error {
 	if r.tops, err = t.tops(ctx); err != nil {
 		return err
 	}
-	parent := &target{path: path.Clean("/" + cmp.Or(into, path.Dir(s.Path)))}
+	parent := &target{path: path.Clean("/" + cmp.Or(into, path.Dir(s.Path))), was: path.Dir(s.Path)}
 	if parent.gfid, err = t.resolve(ctx, parent.path); err != nil {
 		return err
 	}
@@ -82,6 +86,7 @@ type restore struct {
 type target struct {
 	parent *target
 	path   string
+	was    string   // the path that its entries had it by
 	entry  *Entry   // its note, or nil
 	gfid   fop.GFID // zero until then
 	err    error    // why it cannot be used; it has been reported
@@ -89,7 +94,7 @@ type target struct {
 
 // fill restores the entries of some mirrors of one directory, and all below them, as far as their paths are wanted.
 func (r *restore) fill(ctx context.Context, dir *target, mirrors []mirror, wanted func(path string) bool) error {
-	newest, below, err := r.gather(ctx, mirrors, wanted)
+	newest, below, err := r.gather(ctx, dir, mirrors, wanted)
 	if err != nil {
 		return err
 	}
@@ -100,18 +105,20 @@ func (r *restore) fill(ctx context.Context, dir *target, mirrors []mirror, wante
 	}
 	var files []*Entry
 	for p, e := range newest {
-		if e.Type != fop.TypeDir {
-			files = append(files, e)
-			delete(below, p) // an earlier directory of that name
-		} else if below[p] == nil {
-			below[p] = []mirror{}
+		if e.Type == fop.TypeDir {
+			below[p] = slices.Clip(below[p]) // it is visited even without mirrors
+			continue
 		}
+		if files = append(files, e); below[p] != nil && !r.isDirectory(ctx, dir, path.Base(p)) {
+			delete(below, p) // an earlier directory of that name
+		}
+		delete(newest, p)
 	}
 	if err := r.each(ctx, files, func(e *Entry) error { return r.putBack(ctx, e, dir) }); err != nil {
 		return err
 	}
 	for _, p := range slices.Sorted(maps.Keys(below)) {
-		sub := &target{parent: dir, path: path.Join(dir.path, path.Base(p)), entry: newest[p]}
+		sub := &target{parent: dir, path: path.Join(dir.path, path.Base(p)), was: p, entry: newest[p]}
 		if err := r.fillDirectory(ctx, sub, below[p]); err != nil {
 			return err
 		}
@@ -119,16 +126,21 @@ func (r *restore) fill(ctx context.Context, dir *target, mirrors []mirror, wante
 	return nil
 }
 
+func (r *restore) isDirectory(ctx context.Context, dir *target, name string) bool {
+	a, _ := lookup(ctx, r.Volume, dir.gfid, name)
+	return a.IsDir()
+}
+
 // gather returns the newest entry of each name in some mirrors of one directory, and the mirrors below them, both by
 // their original paths.
-func (r *restore) gather(ctx context.Context, mirrors []mirror, wanted func(path string) bool) (
+func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wanted func(path string) bool) (
 	newest map[string]*Entry, below map[string][]mirror, _ error) {
 	newest, below = map[string]*Entry{}, map[string][]mirror{}
 	for _, m := range mirrors {
 		children, err := r.read(ctx, m, &r.Selection, true, func(entries []*Entry) error {
 			for _, e := range entries {
-				if other := newest[e.Path]; wanted(e.Path) && (other == nil || e.Deleted.After(other.Deleted)) {
-					newest[e.Path] = e
+				if wanted(e.Path) {
+					newest[e.Path] = newer(e, newest[e.Path])
 				}
 			}
 			return nil
@@ -142,7 +154,28 @@ func (r *restore) gather(ctx context.Context, mirrors []mirror, wanted func(path
 			}
 		}
 	}
+	for _, top := range r.tops { // of confined clients
+		if top.of == dir.was || !within(top.of, dir.was) {
+			continue
+		}
+		if p := path.Join(dir.was, splitPath(top.of[len(dir.was):])[0]); wanted(p) && p == top.of {
+			below[p] = append(below[p], top)
+		} else if wanted(p) {
+			below[p] = slices.Clip(below[p]) // it is visited even without mirrors
+		}
+	}
 	return newest, below, nil
+}
+
+// newer returns the newer of two entries of one name. The second may be nil.
+func newer(a, b *Entry) *Entry {
+	if b == nil {
+		return a
+	} else if b.Deleted.After(a.Deleted) {
+		a, b = b, a
+	}
+	a.isContested = a.isContested || b.isContested || b.Type == fop.TypeDir && b.UID != a.UID
+	return a
 }
 
 // fillDirectory restores a directory with what it had.
@@ -179,9 +212,11 @@ func (r *restore) open(ctx context.Context, dir *target) error {
 	}
 	q := &fop.MkdirReq{Req: asRoot(), Parent: dir.parent.gfid, Name: path.Base(dir.path), Mode: 0o700}
 	a, err := lookup(ctx, r.Volume, q.Parent, q.Name)
-	switch {
+	switch e := dir.entry; {
+	case e != nil && (e.isContested || a.IsDir() && a.UID != 0 && a.UID != e.UID): // one would get the other's files
+		err = errOwners
 	case !fop.IsGone(err):
-	case dir.entry != nil:
+	case e != nil:
 		q.GFID = dir.entry.iatt.GFID.OutsideTrash()
 		a, err = ensureDirectory(ctx, r.Volume, q)
 	case r.elsewhere:
@@ -221,7 +256,9 @@ func (r *restore) setAttributes(ctx context.Context, g fop.GFID, n *note) error 
 	}
 	for _, x := range n.Xattrs {
 		q := &fop.SetxattrReq{Req: asRoot(), GFID: g, Xattrs: []fop.Xattr{{Name: string(x.Name), Value: x.Value}}}
-		if _, err := r.Volume.Setxattr(ctx, q); err != nil {
+		if fop.XattrIs(string(x.Name), fop.XattrInternal) {
+			return errBadNote
+		} else if _, err := r.Volume.Setxattr(ctx, q); err != nil {
 			return err
 		}
 	}
@@ -234,12 +271,17 @@ func (r *restore) setAttributes(ctx context.Context, g fop.GFID, n *note) error 
 // putBack restores a name that is not a directory's.
 func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error) {
 	file, name := e.iatt.GFID, path.Base(e.Path)
+	if !e.at.Parent.IsTrash() || e.at.Parent.IsCan() { // without this package's translator, anybody can write there
+		if a, err := lookup(ctx, r.Volume, dir.gfid, ""); err != nil || !r.elsewhere && e.UID != 0 && e.UID != a.UID {
+			return cmp.Or(err, errForeign)
+		}
+	}
 	if e.note == nil {
 		_, err = r.Volume.Rename(ctx, &fop.RenameReq{Req: asRoot(), OldParent: e.at.Parent, OldName: e.at.Name,
 			NewParent: dir.gfid, NewName: name, Flags: fop.RenameNoReplace})
 	} else {
 		file, _ = fop.ParseGFID(e.note.GFID) // parseNote has checked it
-		err = r.linkAgain(ctx, file, dir.gfid, name)
+		err = r.linkAgain(ctx, file, e.realm, fop.Link{Parent: dir.gfid, Name: name})
 	}
 	isLeft := e.note != nil
 	if fop.Errno(err) == syscall.EEXIST { // perhaps its deletion, or an earlier restore, was interrupted
@@ -261,13 +303,20 @@ func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error
 	return err
 }
 
-// linkAgain gives a file one of its names back.
-func (r *restore) linkAgain(ctx context.Context, file, dir fop.GFID, name string) error {
-	_, err := lookup(ctx, r.Volume, file, "")
-	if fop.IsGone(err) {
+// linkAgain gives a file one of its names back. A client has written the note, so the file must be in its realm.
+func (r *restore) linkAgain(ctx context.Context, file fop.GFID, realm string, at fop.Link) error {
+	if _, err := lookup(ctx, r.Volume, file, ""); fop.IsGone(err) || err == nil && !r.isIn(ctx, file, realm) {
 		return errNoInode
-	} else if err == nil {
-		_, err = r.Volume.Link(ctx, &fop.LinkReq{Req: asRoot(), GFID: file, Parent: dir, Name: name})
+	} else if err != nil {
+		return err
 	}
+	_, err := r.Volume.Link(ctx, &fop.LinkReq{Req: asRoot(), GFID: file, Parent: at.Parent, Name: at.Name})
 	return err
+}
+
+func (r *restore) isIn(ctx context.Context, file fop.GFID, dir string) bool {
+	return dir == "/" || slices.ContainsFunc(xlator.LinksOn(ctx, r.Volume, &fop.Caller{}, file), func(l fop.Link) bool {
+		lineage, err := treeOf(r.Volume).lineage(ctx, l)
+		return err == nil && within("/"+path.Join(namesOf(lineage)...), dir)
+	})
 }

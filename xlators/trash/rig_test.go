@@ -35,7 +35,8 @@ type interrupter struct {
 	before func() error
 }
 
-func interrupt[Q, R any](x *interrupter, ctx context.Context, do func(context.Context, Q) (*R, error), q Q) (*R, error) {
+func interrupt[Q, R any](x *interrupter, ctx context.Context, do func(context.Context, Q) (*R, error), q Q) (*R,
+	error) {
 	if x.before != nil {
 		if err := x.before(); err != nil {
 			return nil, err
@@ -119,7 +120,8 @@ func (r *rig) at(p string) (fop.GFID, string) { return r.stat(path.Dir(p)).GFID,
 
 func (r *rig) mkdir(p string, mode uint32) {
 	dir, name := r.at(p)
-	must(r.top.Mkdir(r.Context(), &fop.MkdirReq{Req: r.req(), Parent: dir, Name: name, GFID: fop.NewGFID(), Mode: mode}))
+	must(r.top.Mkdir(r.Context(), &fop.MkdirReq{Req: r.req(), Parent: dir, Name: name, GFID: fop.NewGFID(),
+		Mode: mode}))
 }
 
 func (r *rig) write(p, content string) {

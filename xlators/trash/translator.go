@@ -23,7 +23,7 @@ type translator struct {
 	watchers   xlator.Watchers
 	complained xlator.Instant
 
-	paths         *memo[fop.GFID, fop.Link]  // of directories
+	tree
 	searchers     *memo[fop.GFID, searchers] // of directories
 	mtimes        *memo[fop.GFID, fop.Time]  // see mtimeBefore
 	cans          *memo[fop.GFID, fop.Iatt]  // by their parent; zero if this client may not have one there
@@ -45,7 +45,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("features/trash %s: %w", env.Name, err)
 	}
 	return &translator{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, options: o,
-		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), paths: newMemo[fop.GFID, fop.Link](pathLife),
+		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), tree: treeOf(subvols[0]),
 		searchers: newMemo[fop.GFID, searchers](pathLife), mtimes: newMemo[fop.GFID, fop.Time](emptyingTime),
 		cans: newMemo[fop.GFID, fop.Iatt](canLife), mirrors: newMemo[fop.Link, fop.GFID](mirrorLife)}, nil
 }
@@ -109,7 +109,12 @@ func (t *translator) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	if !t.keeps {
 		return t.volume.RemoveFiles(ctx, qs)
 	}
-	prepared := xlator.EachFile(qs, func(q *fop.UnlinkReq) (*removal, error) { return t.prepareUnlink(ctx, q, q.Was) })
+	prepared := xlator.EachFile(qs, func(q *fop.UnlinkReq) (*removal, error) {
+		if !t.keepsFor(&q.Req) || q.NotLast {
+			return &removal{}, nil
+		}
+		return t.prepareUnlink(ctx, q, q.Was)
+	})
 	results := make([]xlator.Result[*fop.RemoveReply], len(qs))
 	var ready []*fop.UnlinkReq
 	var places []int
@@ -166,14 +171,15 @@ func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (reply *fop.R
 			return nil, err
 		}
 	}
-	if reply, err = t.Child.Rename(ctx, q); err != nil || reply.Iatt.Type != fop.TypeReg || q.Flags == fop.RenameExchange {
+	if reply, err = t.Child.Rename(ctx, q); err != nil || reply.Iatt.Type != fop.TypeReg ||
+		q.Flags == fop.RenameExchange {
 		t.paths.clear()
 	}
 	switch {
 	case err != nil:
 		r.finish(ctx, err, nil)
 	case reply.Iatt.GFID == r.file.GFID: // both names are of one file, and both stay
-		r.finish(ctx, syscall.EEXIST, &reply.Iatt)
+		r.undo(ctx, &reply.Iatt)
 	default:
 		r.finish(ctx, nil, &reply.Replaced)
 	}

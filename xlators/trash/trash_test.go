@@ -77,7 +77,8 @@ func TestInterrupted(t *testing.T) {
 					r.tryRemove("/src")
 				}
 				crashed = reached()
-				if err := r.admin().Restore(t.Context(), Selection{Path: "/src"}, ""); err != nil && err != ErrNothing ||
+				if err := r.admin().Restore(t.Context(), Selection{Path: "/src"}, ""); err != nil &&
+					err != ErrNothing ||
 					r.problems != nil {
 					t.Fatal(err, r.problems)
 				}
@@ -153,7 +154,8 @@ func TestRestoreReplacesNothing(t *testing.T) {
 		t.Errorf("problems: %q", r.problems)
 	}
 	r.has("/d/taken /d/moved/f /d/dir/f /d/dir")
-	for p, want := range map[string]string{"/d/moved/f": "there is no directory /d/moved", "/d/dir/f": "not a directory",
+	for p, want := range map[string]string{"/d/moved/f": "there is no directory /d/moved",
+		"/d/dir/f": "not a directory",
 		"/d/never": ErrNothing.Error()} {
 		if err := r.admin().Restore(t.Context(), Selection{Path: p}, ""); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v", p, err)
@@ -161,6 +163,93 @@ func TestRestoreReplacesNothing(t *testing.T) {
 	}
 	r.restore(Selection{Path: "/d"}, "/elsewhere")
 	r.has("")
+}
+
+func TestRestoreMixesNoUsers(t *testing.T) {
+	for _, removesIt := range []bool{false, true} {
+		r := newRig(t, nil)
+		r.mkdir("/tmp", 0o1777)
+		r.uid = 7
+		r.mkdir("/tmp/d", 0o700)
+		r.write("/tmp/d/secret", "")
+		r.remove("/tmp/d")
+		until := r.now.Add(time.Millisecond / 2)
+		r.uid = 8
+		if r.mkdir("/tmp/d", 0o777); removesIt {
+			r.remove("/tmp/d")
+		}
+		must(0, r.admin().Restore(t.Context(), Selection{Path: "/tmp"}, ""))
+		if !slices.Equal(r.problems, []string{"/tmp/d: " + errOwners.Error()}) {
+			t.Errorf("problems: %q; /tmp/d has %q", r.problems, r.names("/tmp/d"))
+		}
+		if r.restore(Selection{Path: "/tmp/d", Until: until}, "/"); r.stat("/d").UID != 7 {
+			t.Errorf("/d is %+v", r.stat("/d"))
+		}
+	}
+}
+
+func TestLastNameOutsideTheTrashIsKept(t *testing.T) {
+	r := newRig(t, nil)
+	r.write("/a", "data")
+	r.link("/a", "/b")
+	r.remove("/a", "/b")
+	r.restore(Selection{Path: "/a"}, "")
+	r.now = r.now.Add(time.Hour)
+	r.remove("/a")
+	must(r.admin().Purge(t.Context(), Limits{Since: r.now.Add(-time.Minute)})) // b expires
+	if r.restore(Selection{Path: "/a"}, ""); r.read("/a") != "data" {
+		t.Error("it has not come back")
+	}
+}
+
+func TestOlderFileHidesNoDirectory(t *testing.T) {
+	r := newRig(t, nil)
+	r.write("/b", "")
+	r.remove("/b")
+	r.mkdir("/b", 0o755)
+	r.write("/b/f", "")
+	r.remove("/b/f")
+	must(0, r.admin().Restore(t.Context(), Selection{Path: "/b"}, ""))
+	r.has("/b")
+}
+
+func TestLongNamesInOneInstant(t *testing.T) {
+	r := newRig(t, nil)
+	for i := range 20 {
+		r.write(fmt.Sprint("/", i, strings.Repeat("x", 240)), "")
+	}
+	names := r.names("/")
+	for _, name := range names {
+		r.now = r.now.Add(-time.Millisecond)
+		r.remove("/" + name)
+	}
+	if r.restore(Selection{Path: "/"}, ""); !slices.Equal(r.names("/")[1:], names) {
+		t.Errorf("the root has %q", r.names("/"))
+	}
+}
+
+func TestCanOfConfinedClient(t *testing.T) {
+	for _, p := range []string{"/", "/a", "/a/tenant", "/a/tenant/f"} {
+		r := newRig(t, nil)
+		r.mkdir("/a", 0o755)
+		r.mkdir("/a/tenant", 0o755)
+		r.write("/a/tenant/f", "data")
+		for _, barred := range []string{"/", "/a"} {
+			r.top.(*translator).cans.get(t.Context(), r.stat(barred).GFID, func() (a fop.Iatt, _ error) { return })
+		}
+		r.remove("/a/tenant/f")
+		if r.restore(Selection{Path: p}, ""); r.read("/a/tenant/f") != "data" {
+			t.Errorf("a restore of %s has missed it", p)
+		}
+
+		r.write("/secret", "")
+		forged := &removal{translator: r.top.(*translator), mirror: r.stat("/a/tenant/.trashcan/user-0").GFID,
+			deleted: r.now}
+		must(0, forged.writeNote(t.Context(), noteOf("loot", new(r.stat("/secret")))))
+		if r.admin().Restore(t.Context(), Selection{Path: "/"}, ""); r.stat("/secret").Nlink != 1 {
+			t.Error("a forged note has brought a file into the tenant's directory")
+		}
+	}
 }
 
 func TestWhoFindsAFile(t *testing.T) {
@@ -202,7 +291,8 @@ func TestProgramsOnlyTakeFilesOut(t *testing.T) {
 	a, b := r.entries(Selection{})[0].Location, r.entries(Selection{})[1].Location
 	const mirror = "/.trashcan/user-0/d"
 	_, errCreate := r.top.Create(t.Context(), &fop.CreateReq{Req: r.req(), Parent: r.stat(mirror).GFID, Name: "x"})
-	_, errChmod := r.top.Setattr(t.Context(), &fop.SetattrReq{Req: r.req(), GFID: r.stat(mirror).GFID, Valid: fop.SetMode})
+	_, errChmod := r.top.Setattr(t.Context(), &fop.SetattrReq{Req: r.req(), GFID: r.stat(mirror).GFID,
+		Valid: fop.SetMode})
 	for i, err := range []error{errCreate, errChmod, r.rename("/live", mirror+"/x"), r.rename(a, b),
 		r.rename("/.trashcan", "/x"), r.rename("/d", "/.trashcan")} {
 		if err != syscall.EPERM {
@@ -283,10 +373,17 @@ func TestGlustersEntries(t *testing.T) {
 	r.mkdir("/.trashcan/d", 0o755)
 	r.write("/.trashcan/d/f_2020-02-03_040506_+0100", "old")
 	r.write("/.trashcan/d/g_2020-02-03_040507_+0100", "")
-	r.top = ours
+	r.uid = 8
+	r.write("/.trashcan/planted_2020-02-03_040506_+0100", "")
+	r.top, r.uid = ours, 0
+	if r.admin().Restore(t.Context(), Selection{Path: "/planted"}, ""); len(r.problems) != 1 {
+		t.Errorf("a user has had a file put into root's directory: %q", r.problems)
+	}
+	r.remove("/.trashcan/planted_2020-02-03_040506_+0100")
 	r.remove("/.trashcan/d/g_2020-02-03_040507_+0100")
 	r.has("/d/f")
-	if r.restore(Selection{Path: "/d/f", Until: time.Date(2020, 2, 3, 3, 5, 6, 0, time.UTC)}, ""); r.read("/d/f") != "old" {
+	if r.restore(Selection{Path: "/d/f", Until: time.Date(2020, 2, 3, 3, 5, 6, 0, time.UTC)},
+		""); r.read("/d/f") != "old" {
 		t.Error("it has not come back")
 	}
 }
@@ -296,7 +393,8 @@ func TestHistogramIsBounded(t *testing.T) {
 	for i := range 3 * maxBuckets {
 		h.add(&Entry{Deleted: began.Add(time.Duration(i) * time.Second)})
 	}
-	if n := h.timeOf(fop.Space{Inodes: 1000}).Sub(began).Seconds(); len(h.amounts) > maxBuckets || n <= 999 || n > 1010 {
+	if n := h.timeOf(fop.Space{Inodes: 1000}).Sub(began).Seconds(); len(h.amounts) > maxBuckets || n <= 999 ||
+		n > 1010 {
 		t.Errorf("%d buckets, and 1000 entries end after %v s", len(h.amounts), n)
 	}
 }

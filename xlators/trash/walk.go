@@ -45,11 +45,14 @@ type Entry struct {
 	UID, GID uint32
 	Size     uint64 // in bytes; 0 for a note
 
-	at   fop.Link // in its mirror
-	iatt fop.Iatt
-	note *note // nil for a file that is kept
+	at    fop.Link // in its mirror
+	realm string   // of that
+	iatt  fop.Iatt
+	note  *note // nil for a file that is kept
 	// shortened is the name of the note that has the file's full name, or "".
 	shortened string
+	// isContested says that a restore has also found an older directory of that name, which had another owner.
+	isContested bool
 }
 
 // A mirror is a directory in the trash that has entries of one directory of the volume.
@@ -58,10 +61,11 @@ type mirror struct {
 	at       fop.Link
 	location string // its path
 	of       string // the path of the directory that it stands for
+	realm    string // that of the directory with its can, to which its clients may be confined
 }
 
 func (m mirror) child(name string, g fop.GFID) mirror {
-	return mirror{g, fop.Link{Parent: m.gfid, Name: name}, path.Join(m.location, name), path.Join(m.of, name)}
+	return mirror{g, fop.Link{Parent: m.gfid, Name: name}, path.Join(m.location, name), path.Join(m.of, name), m.realm}
 }
 
 // isBin reports whether a directory in m is a bin, rather than one that GlusterFS has made.
@@ -100,7 +104,7 @@ func (t *Trash) cans(ctx context.Context) (cans []mirror, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	up := &translator{Pass: xlator.Pass{Child: t.Volume}, paths: newMemo[fop.GFID, fop.Link](pathLife)}
+	up := treeOf(t.Volume)
 	for _, g := range append(found.GFIDs, fop.TrashCan) {
 		if !g.IsCan() {
 			continue
@@ -112,7 +116,7 @@ func (t *Trash) cans(ctx context.Context) (cans []mirror, _ error) {
 			return nil, err
 		}
 		location := "/" + path.Join(namesOf(lineage)...)
-		cans = append(cans, mirror{gfid: g, location: location, of: path.Dir(location)})
+		cans = append(cans, mirror{gfid: g, location: location, of: path.Dir(location), realm: path.Dir(location)})
 	}
 	return cans, nil
 }
@@ -207,7 +211,7 @@ func (t *Trash) entry(ctx context.Context, m mirror, d fop.Dirent, s *Selection,
 		return nil, nil
 	}
 	a := &d.Iatt
-	e := &Entry{Deleted: deleted, at: fop.Link{Parent: m.gfid, Name: d.Name}, iatt: *a}
+	e := &Entry{Deleted: deleted, at: fop.Link{Parent: m.gfid, Name: d.Name}, realm: m.realm, iatt: *a}
 	switch {
 	case !isNote(a):
 		e.Location, e.Type, e.UID, e.GID, e.Size = path.Join(m.location, d.Name), a.Type, a.UID, a.GID, a.Size
