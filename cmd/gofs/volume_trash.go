@@ -90,7 +90,8 @@ func (c *cli) volumeTrash(ctx context.Context, args []string) error {
 	case q.What == "list":
 		r, err := mgmt.TrashList.Call(ctx, c.conn, q)
 		return c.show(r, failed("volume trash list", err), func() error { c.printTrash(r); return nil })
-	case q.What == "empty" && !c.ask("The chosen files in the trash will be deleted for good. Do you want to continue?"):
+	case q.What == "empty" && !c.ask("The chosen files in the trash will be deleted for good. Do you want to "+
+		"continue?"):
 		return nil
 	}
 	j, err := mgmt.TrashChange.Call(ctx, c.conn, q)
@@ -162,7 +163,8 @@ func trashProgress(j *mgmt.Job) string {
 
 func (c *cli) printTrashJob(j *mgmt.Job, what string) error {
 	n := &j.Total
-	did := fmt.Sprintf("%s %d, %s", map[string]string{"restore": "entries restored:", "empty": "entries deleted:"}[what],
+	did := fmt.Sprintf("%s %d, %s", map[string]string{"restore": "entries restored:",
+		"empty": "entries deleted:"}[what],
 		n.Files, mgmt.FormatSize(n.Bytes))
 	switch {
 	case j.State == mgmt.JobCompleted:

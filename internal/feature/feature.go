@@ -47,6 +47,9 @@ const Takeover Level = 1
 // Trash is the level from which volumes can keep deleted files.
 const Trash Level = 1
 
+// WORM is the level from which bricks protect sealed files.
+const WORM Level = 1
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

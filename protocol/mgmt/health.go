@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/retention"
 )
 
 // How the pool is doing: what gofs doctor, the web page and the metrics show.
@@ -214,7 +215,9 @@ type VolumeHealth struct {
 
 	Bitrot   BitrotSettings `json:"bitrot,omitzero"`
 	Scrubbed time.Time      `json:"scrubbed,omitzero"` // when the last complete scrub ended
-	// Trash is nil unless features.trash is set.
+	// WORM is nil unless some files are protected.
+	WORM *retention.Policy `json:"worm,omitempty"`
+	// Trash is nil unless features.trash has been on since it was last reset.
 	Trash *TrashHealth `json:"trash,omitempty"`
 	// Quotas is nil unless the volume is started and has quotas enabled.
 	Quotas *Quotas `json:"quotas,omitempty"`

@@ -79,7 +79,7 @@ func (s *Server) judge(c *conn) error {
 			return err
 		}
 	}
-	c.machine, c.source = s.machineOf(&c.from, &rights), s.sourceOf(c)
+	c.machine, c.source, c.isServer = s.machineOf(&c.from, &rights), s.sourceOf(c), rights.Server
 	if h.Snapshot != 0 {
 		if s.cfg.Snapshot == nil {
 			return fmt.Errorf("this brick has no snapshots: %w", syscall.ENOENT)

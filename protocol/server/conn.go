@@ -54,10 +54,11 @@ type conn struct {
 	shut  context.CancelFunc
 	frame machines.Grant // for the frame being read, until a call takes it over; only the reader uses it
 
-	machine string            // its name for machines.Table, set by Server.judge
-	source  Source            // likewise
-	account *machines.Account // set when the client is admitted
-	meter   *meter            // likewise; nil for another brick
+	machine  string            // its name for machines.Table, set by Server.judge
+	isServer bool              // as in permit.Rights
+	source   Source            // likewise
+	account  *machines.Account // set when the client is admitted
+	meter    *meter            // likewise; nil for another brick
 
 	work chan *request // to idle workers; only the reader sends, and closes it
 	idle atomic.Int32  // workers that wait for work, or are about to
@@ -150,7 +151,7 @@ func (c *conn) handshake() error {
 
 // sign says in a request's caller over which connection it came.
 func (c *conn) sign(caller *fop.Caller) {
-	caller.Client, caller.Mount, caller.Machine = c.id, c.hello.Mount, c.account.ID
+	caller.Client, caller.Mount, caller.Machine, caller.Server = c.id, c.hello.Mount, c.account.ID, c.isServer
 }
 
 // admitFrame waits until the process has memory for a frame. A message counts twice, because decoding copies it.

@@ -71,7 +71,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Trailing", "Delegate", "Later", "Victim", "IfLastWriter",
 		"Breaker", "Binding",
 		"Acknowledged"},
-	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine"},
+	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine", "Server"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.LkReq]():         {"Check"},

@@ -44,8 +44,8 @@ func expect(t *testing.T, r Report, kind Kind, text string) {
 }
 
 func TestOptions(t *testing.T) {
-	for option, kind := range map[string]Kind{"features.worm=on": Blocks, "auth.reject=192.0.2.*": Blocks,
-		"features.trash=on": Risk, "nfs.disable=off": Risk, "no.such=thing": Risk, "nfs.port=1": Differs,
+	for option, kind := range map[string]Kind{"features.retention-mode=strict": Blocks, "auth.reject=192.0.2.*": Blocks,
+		"nfs.disable=off": Risk, "no.such=thing": Risk, "nfs.port=1": Differs,
 		"performance.cache-size=1GB": Differs, "auth.allow=10.*": Differs, "features.selinux=off": Differs,
 		"storage.max-hardlinks=0": Differs, "storage.max-hardlinks=5": Risk, "client.bind-insecure=on": Differs} {
 		var r Report

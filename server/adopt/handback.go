@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/server/mgmt/volumes"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -142,7 +143,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 	for _, key := range sortedKeys(before, now) {
 		switch value, set := now[key]; {
 		case value == before[key], key == volgen.GlusterClients, key == volgen.LocalGateways, key == writeBack,
-			key == "client.ssl",
+			key == "client.ssl", key == volgen.TrashMaxAge, key == volgen.TrashMaxSize,
 			volgen.IsNFSSetting(key) && before[key] == "": // a GlusterFS without its NFS server does not know them
 		case key == "server.ssl":
 			if volgen.IsOn(value) != volgen.IsOn(before[key]) {
@@ -158,6 +159,16 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 	if v.Sharded && !volgen.IsOn(options["features.shard"]) {
 		options["features.shard"] = "on"
 		r.add(Differs, "Volume %s gets features.shard on, without which GlusterFS would corrupt sharded files", v.Name)
+	}
+	if v.Trashes {
+		r.add(Differs, "Volume %s: what gofs has put into .trashcan stays there as ordinary files, and no longer "+
+			"expires. Restore or empty it first if you like", v.Name)
+	}
+	if p := volumes.WORMPolicy(v); p != nil && p.Compliance && before[volgen.WORMMode] != volgen.WORMCompliance {
+		r.add(Blocks, "Volume %s has been put into WORM's enterprise mode, which GlusterFS would not keep", v.Name)
+	} else if p != nil {
+		r.add(Differs, "Volume %s: GlusterFS protects WORM files only while its options are on, and by their present "+
+			"values. It lets root punch holes in them", v.Name)
 	}
 	if key := "performance.parallel-readdir"; volgen.IsOn(options[key]) {
 		options[key] = "off"

@@ -178,7 +178,10 @@ func translateVolume(name string, old *glusterd.Volume, s *store.State, r *Repor
 	case !slices.Contains([]int{glusterd.Distribute, glusterd.Replicate, glusterd.Disperse}, h.Int("type")):
 		unfit("it is striped or tiered")
 	case h.Int("thin_arbiter_count") != 0:
-		unfit("it has a thin arbiter")
+		r.add(Blocks, "Volume %s has a thin arbiter, which gofs lacks. An ordinary arbiter may be as far away. "+
+			"GlusterFS cannot convert it in place: stop its clients, wait until 'gluster volume heal %[1]s info' "+
+			"is empty, delete the volume, create it again on the same data bricks with 'replica 2' and force, and "+
+			"then run 'gluster volume add-brick %[1]s replica 3 arbiter 1' with a new brick for each set", name)
 	case h.Int("transport-type") != 0:
 		r.add(Blocks, "Volume %s uses RDMA. Stop it, and set its config.transport to tcp", name)
 	case slices.ContainsFunc(sortedKeys(h), func(key string) bool { return hasPrefix(key, "slave", "secondary") }):
@@ -242,6 +245,18 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	if volgen.IsOn(options["server.root-squash"]) || volgen.IsOn(options["server.all-squash"]) {
 		r.add(Differs, "Volume %s: squashing also applies to mounts on the servers", v.Name)
 	}
+	if options[volgen.Trash] != "" { // GlusterFS has let nothing expire, and turning it off has left the files there
+		options[volgen.TrashMaxAge] = "0"
+	}
+	if volgen.IsOn(options[volgen.Trash]) {
+		r.add(Differs, "Volume %s keeps its trash. It takes files of any size unless trash-max-filesize is set, but "+
+			"no truncated contents. Files expire only if you set %s, or if a brick has less than a tenth free", v.Name,
+			volgen.TrashMaxAge)
+	}
+	if volgen.IsOn(options[volgen.WORM]) || volgen.IsOn(options[volgen.WORMFiles]) {
+		r.add(Differs, "Volume %s keeps WORM. A file that GlusterFS has yet to find sealed is retained from the end "+
+			"of its auto-commit period, not from the first attempt to change it", v.Name)
+	}
 	var idle []string
 	for _, key := range sortedKeys(options) {
 		switch full, value, err := volgen.Check(volfiles.Definition(v), key, options[key]); {
@@ -255,9 +270,10 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 			if volgen.Idle(full, value) != "" {
 				idle = append(idle, full)
 			}
-		case volgen.IsAccess(key) || hasPrefix(key, "features.worm", "features.shard", "features.cloudsync",
+		case volgen.IsAccess(key) || hasPrefix(key, "features.worm", "features.retention-mode", "features.auto-commit",
+			"features.default-retention", "features.shard", "features.cloudsync",
 			"features.encryption", "cluster.dht-xattr-name", "storage.gfid2path"):
-			r.add(Blocks, "Volume %s: %v. Change it with gluster if you can do without it", v.Name, err)
+			r.add(Blocks, "Volume %s: %v. Change %s with gluster if you can do without it", v.Name, err, key)
 		case key != "nfs.disable" && hasPrefix(key, "nfs.", "diagnostics.", "cluster.granular-entry-heal",
 			"storage.build-pgfid", "server.statedump-path", "ssl."), asksForNothing(key, options[key]):
 			r.add(Differs, "Volume %s: the option %s is left behind, since gofs has no use for it", v.Name, key)

@@ -15,6 +15,7 @@ package brick
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -193,6 +194,9 @@ func split(text string) (inner string, opts options, err error) {
 		if opts.graph, err = strconv.ParseUint(text, 10, 64); err != nil {
 			return "", options{}, fmt.Errorf("option graph %q of the volfile is not a number", text)
 		}
+	}
+	if text, ok := top.Get("worm-policy"); ok && json.Unmarshal([]byte(text), &opts.worm) != nil {
+		return "", options{}, fmt.Errorf("option worm-policy %q of the volfile cannot be read", text)
 	}
 	g.Nodes = g.Nodes[:len(g.Nodes)-1]
 	if g.Top().Name != top.Subvolumes[0] {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/logfile"
+	"github.com/gofs/gofs/internal/retention"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
@@ -34,7 +35,8 @@ type options struct {
 	ping, leaseIdle time.Duration // the clients' timeouts.Ping and timeouts.LeaseIdle
 
 	checksums bool
-	posix     xlator.Options // those about quotas apply at once
+	worm      *retention.Policy // nil if there is none
+	posix     xlator.Options    // those about quotas apply at once
 	snapshots snapshotOptions
 	peers     peerOptions
 }
@@ -43,6 +45,9 @@ func (b *process) setOptions(opts options) {
 	opts.level = b.recordLevel(opts.level)
 	if b.stack.Upcall != nil {
 		b.stack.Upcall.SetPingTimeout(opts.ping)
+	}
+	if b.stack.WORM != nil {
+		b.stack.WORM.SetPolicy(opts.worm)
 	}
 	posix.SetLeaseIdle(b.stack.Posix, opts.leaseIdle)
 	posix.SetLimit(b.stack.Posix, opts.limit)

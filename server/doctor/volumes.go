@@ -26,6 +26,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 	e.healing(v)
 	e.quotas(v)
 	e.trash(v)
+	e.worm(v)
 	e.conflicts(v)
 	e.rot(v)
 	at := about{volume: v.Name}

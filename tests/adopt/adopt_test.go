@@ -329,3 +329,27 @@ func populate(brick, count string) error {
 	}
 	return err
 }
+
+// What GlusterFS has put into its trash can be restored, and what it retains stays so, there and back.
+func TestTrashAndWORM(t *testing.T) {
+	r := newRig(t)
+	r.volume("bin", "", "s1", "features.trash on")
+	r.volume("archive", "replica 3", "s1", "features.worm-file-level on", "features.default-retention-period 86400",
+		"features.auto-commit-period 2")
+	r.on("c1", `cd /mnt/bin; mkdir -p d/e; for i in 1 2 3 4 5 6; do echo $i >d/e/$i; done; rm -r d
+		cd /mnt/archive; echo a >chmod; chmod a-w chmod; echo b >idle; sleep 4`)
+	const retained = `cd /mnt/archive; for f in *; do ! rm -f $f || exit 1 # GlusterFS may refuse a write only later
+		! echo x | dd of=$f conv=notrunc,fsync || exit 1; done; grep a chmod; grep b idle`
+
+	r.on("s1", adopt)
+	r.on("c1", retained)
+	r.on("c1", "cd /mnt/archive; echo c >new; chmod a-w new; cd /mnt/bin; echo later >f; rm f")
+	r.await("s1", "gofs volume trash bin list | grep 'Entries: 7'")
+	r.on("s1", "gofs volume trash bin restore /d to /; gofs volume trash bin restore /f")
+	r.await("c1", "cd /mnt/bin; grep later f; cat d/e/* | xargs | grep '1 2 3 4 5 6'")
+
+	r.await("s1", undo+" --check")
+	r.on("s1", undo)
+	r.on("c1", retained)
+	r.on("c1", "cd /mnt/bin; rm f; grep later .trashcan/f_*")
+}

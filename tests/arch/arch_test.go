@@ -24,8 +24,10 @@ type law struct {
 var laws = []law{
 	{of: "xlators/fop", not: "...", why: "the nouns are at the bottom: nothing is below them"},
 	{of: "xlators/xlator", not: "...", unless: "xlators/fop", why: "the waist knows the nouns and nothing else"},
+	{of: "internal/retention", not: "...", unless: "xlators/fop",
+		why: "bricks and daemons must come to the same answer"},
 	{of: "volfile", not: "...", why: "the volfile is pure text"},
-	{of: "volfile/volgen", not: "...", unless: "internal/feature volfile",
+	{of: "volfile/volgen", not: "...", unless: "internal/feature internal/retention volfile",
 		why: "volfiles are made from values, not from a running daemon"},
 	{of: "cluster/quorum cluster/changes", not: "...", why: "they are pure"},
 	{of: "cluster/...", not: "afr/... dht/... xlators/... protocol/... server/... client/... cmd/... volfile/...",
@@ -73,7 +75,7 @@ var laws = []law{
 	{of: "protocol/oncrpc", not: "...", why: "it only decodes and encodes"},
 	{of: "protocol/portmap", not: "...", unless: "protocol/oncrpc protocol/strangers", why: "it knows only ports"},
 	{of: "protocol/gluster", not: "...", unless: "xlators/fop", why: "it only decodes and encodes"},
-	{of: "protocol/mgmt", not: "...", unless: "internal/feature internal/sleep",
+	{of: "protocol/mgmt", not: "...", unless: "internal/feature internal/retention internal/sleep",
 		why: "the management protocol is values and frames"},
 
 	{of: "internal/feature", not: "...", why: "every format depends on the level"},

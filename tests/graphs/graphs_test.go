@@ -20,7 +20,6 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/ec/disperse"
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/brick/stack"
@@ -222,7 +221,7 @@ func TestConformance(t *testing.T) {
 			xlatortest.CopyRange, xlatortest.Checksums}},
 		"quota": {1, volgen.Volume{Quota: volgen.Quota{Version: 1,
 			Limits: []volgen.Limit{{Dir: fop.RootGFID.String(), Inodes: 1 << 30}}}}, nil},
-		"trash off": {1, volgen.Volume{Level: feature.Trash, Options: map[string]string{volgen.Trash: "off"}}, nil},
+		"trash off": {1, volgen.Volume{Trashes: true}, nil},
 		"arbiter":   {3, volgen.Volume{Replica: 3, Arbiter: 1}, nil},
 		"trailing arbiter": {3, volgen.Volume{Replica: 3, Arbiter: 1,
 			Options: map[string]string{"cluster.trailing-arbiter": "always"}}, nil},

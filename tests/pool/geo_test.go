@@ -670,3 +670,25 @@ func TestGeoWithSplitBrain(t *testing.T) {
 	home.checkpoint()
 	far.expect("", home.tree(""))
 }
+
+// The secondary follows a primary that deletes expired files, and protects the others once it is promoted.
+func TestGeoKeepsRetention(t *testing.T) {
+	tier.All(t)
+	home, far := newSites(t, 1, "1G")
+	home.create("", 1, false)
+	far.create("", 2, false)
+	home.insist("volume set data features.worm-file-level on features.retention-mode enterprise " +
+		"features.default-retention-period 3 features.auto-commit-period 4")
+	const state = "getfattr --only-values -n glusterfs.retention kept"
+	mnt := home.mount()
+	want := home.sh("cd %s; echo a >kept; echo b >gone; chmod a-w *; touch -a -d '2 days' kept; %s", mnt, state)
+	home.pairWith(far, "invite")
+	home.checkpoint()
+	home.until("rm %s/gone", mnt)
+	home.checkpoint()
+	far.geo("promote")
+	if got := far.sh("cd %s; test ! -e gone; rm -f kept 2>&1 | grep -q Read-only; %s", far.mount(),
+		state); got != want {
+		t.Errorf("the secondary has %q, and the primary %q", got, want)
+	}
+}

@@ -171,6 +171,7 @@ func (t *trial) check() {
 	t.checkCopies()
 	c := t.clients[0]
 	t.mountOn(c, "vol", "")
+	t.checkKept(c.mountPoint(), history)
 	t.checkFiles(c.mountPoint(), history)
 	t.checkTree(c.mountPoint(), history)
 	t.sh("umount %s", c.mountPoint())

@@ -37,9 +37,17 @@ var volumeKinds = map[string]struct {
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
-	"auto-repair", "nfs", "gluster"}
+	"auto-repair", "nfs", "gluster", "trash", "worm"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
+
+// protection returns the feature that keeps files which programs try to destroy, or "".
+func (p plan) protection() string {
+	if i := slices.IndexFunc(p.features, func(f string) bool { return f == "trash" || f == "worm" }); i >= 0 {
+		return p.features[i]
+	}
+	return ""
+}
 
 // hasClient reports whether a client takes part in the plan.
 func (p plan) hasClient(client int) bool {
@@ -172,7 +180,12 @@ func drawPlan(seed uint64) string {
 	for splits := r.IntN(6) == 0; ; {
 		text := drawCandidate(r, splits)
 		if p, _ := parsePlan(text); p.causes("split") == splits && p.checkSplit() == nil {
-			return []string{"", "nfs ", "gluster "}[seed%3] + text // not drawn, so that older seeds keep their faults
+			// These are not drawn, so that older seeds keep their faults.
+			protection := []string{"", "", "trash ", "worm "}[seed%4]
+			if p.has("shard") {
+				protection = strings.Replace(protection, "worm", "trash", 1)
+			}
+			return []string{"", "nfs ", "gluster "}[seed%3] + protection + text
 		}
 	}
 }
@@ -182,7 +195,7 @@ func drawCandidate(r *rand.Rand, splits bool) string {
 	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
 		fmt.Sprint("sets=", 1+r.IntN(2))}
 	for _, feature := range volumeFeatures {
-		isDrawn := feature != "nfs" && feature != "gluster"
+		isDrawn := !slices.Contains([]string{"nfs", "gluster", "trash", "worm"}, feature)
 		if isDrawn && (r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0) {
 			words = append(words, feature)
 		}

@@ -26,15 +26,16 @@ const programsVariable = "GOFS_PROMISE_PROGRAMS"
 
 // programs are the settings of one client's programs.
 type programs struct {
-	Client    int
-	Boot      int              // how often the client has crashed before
-	Mount     string           // the mount point
-	Dir       string           // a local directory for the history, and for the files "trouble" and "stop"
-	FullSync  bool             // syncfs reaches the mount
-	BlockSize int              // see plan.blockSize
-	Library   *librarySettings // nil unless this is the libraryHost
-	NFS       bool             // this is the nfsHost, and the plan has NFS
-	Gluster   string           // the mount point on the glusterHost, if the plan has one
+	Client     int
+	Boot       int              // how often the client has crashed before
+	Mount      string           // the mount point
+	Dir        string           // a local directory for the history, and for the files "trouble" and "stop"
+	FullSync   bool             // syncfs reaches the mount
+	BlockSize  int              // see plan.blockSize
+	Library    *librarySettings // nil unless this is the libraryHost
+	NFS        bool             // this is the nfsHost, and the plan has NFS
+	Gluster    string           // the mount point on the glusterHost, if the plan has one
+	Protection string           // see plan.protection
 
 	history *os.File
 	files   files
@@ -87,6 +88,9 @@ func runPrograms(settings string) int {
 	}
 	if p.Library != nil {
 		all.Go(p.useLibrary)
+	}
+	if p.Protection != "" {
+		all.Go(p.keepAndDestroy)
 	}
 	if p.NFS {
 		all.Go(p.useNFS)

@@ -45,7 +45,7 @@ func TestPromisesOfArbiter(t *testing.T) {
 }
 
 func TestPromisesOfSeveralSets(t *testing.T) {
-	runTrial(t, "replica3 sets=2 ext4 shard: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, "+
+	runTrial(t, "replica3 sets=2 ext4 shard trash: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, "+
 		"full 0 + dead-disk 2")
 }
 
@@ -56,7 +56,7 @@ func TestPromisesOfDispersal(t *testing.T) {
 
 // The frozen client wakes up with the old list of bricks.
 func TestPromisesOfAutoRepair(t *testing.T) {
-	runTrial(t, "arbiter write-back auto-repair: snapshot around lost-disk 1 around freeze-client 1")
+	runTrial(t, "arbiter write-back auto-repair worm: snapshot around lost-disk 1 around freeze-client 1")
 }
 
 // The second episode goes back to the first release.
@@ -66,7 +66,7 @@ func TestPromisesOfUpgrades(t *testing.T) {
 
 // The frozen server wakes up as the holder of its client's locks.
 func TestPromisesOfNFS(t *testing.T) {
-	runTrial(t, "arbiter nfs: freeze-server 0 + set-option, power 0 around crash-client 1, "+
+	runTrial(t, "arbiter nfs trash: freeze-server 0 + set-option, power 0 around crash-client 1, "+
 		"power 0 + power 1 + power 2")
 }
 
@@ -216,6 +216,7 @@ func (t *trial) createVolume() {
 	if t.plan.has("relay") { // these links are too fast for it to pay
 		first.must("volume", "set", "vol", "network.relay-writes", "always")
 	}
+	t.startKeeping()
 	if t.plan.has("auto-repair") {
 		t.startAutoRepair()
 	}
@@ -344,7 +345,7 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 
 // createFiles creates and syncs what the programs expect to find.
 func (t *trial) createFiles(mount string) {
-	t.sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive && truncate -s %d image{0,1,4}", mount,
+	t.sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive kept && truncate -s %d image{0,1,4}", mount,
 		imageBlocks*imageStride)
 	files := map[string][]byte{"/log": nil}
 	for _, c := range counters() {
@@ -373,7 +374,7 @@ func (t *trial) startPrograms(i int) {
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
-		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint()})
+		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection()})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)

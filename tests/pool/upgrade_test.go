@@ -302,13 +302,14 @@ func (p *pool) logSays(path, text string) {
 }
 
 // TestPreviousRelease takes a pool from the real previous release to this build, server by server, and back.
+// It then goes there again, and raises the feature level.
 func TestPreviousRelease(t *testing.T) {
 	if *earlier == "" {
 		t.Skip("make upgrade-test runs it, since it has to build that release")
 	}
 	u := newUpgrading(t, *earlier)
 	stop := u.keepWriting()
-	for _, release := range []string{gofs, *earlier} {
+	for _, release := range []string{gofs, *earlier, gofs} {
 		for _, n := range u.nodes {
 			u.install(release, n)
 			u.connected()
@@ -321,6 +322,18 @@ func TestPreviousRelease(t *testing.T) {
 			u.client.program, serving, release)
 		u.sh("date >>%s/upgrades && sync %[1]s/upgrades", u.mnt)
 	}
+	for _, option := range []string{"features.trash on", "features.worm-file-level on", "nfs.disable off"} {
+		u.fails(u.nodes[0], "pool level raise", "volume set vol "+option)
+	}
+	u.succeeds(u.nodes[0], "pool level raise")
+	u.succeeds(u.nodes[0], "volume set vol features.trash on")
+	u.eventually(patience, func() string { // until the mount has the new graph
+		u.sh("date >%s/deleted && rm %[1]s/deleted && sync -f %[1]s", u.mnt)
+		if out, err := u.run(u.nodes[0], "volume trash vol restore /deleted"); err != nil {
+			return out
+		}
+		return ""
+	})
 	stop()
 	u.nodes[0].holdsEqualCopies("vol")
 }

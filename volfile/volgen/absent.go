@@ -52,8 +52,6 @@ var absent = []struct{ keys, why string }{
 	{"features.shard-lru-limit features.shard-deletion-rate", "it has fixed limits for open and deleted shards"},
 	{"features.trash-dir", "the trash is called .trashcan, or keeps the name that GlusterFS gave it"},
 	{"features.trash-internal-op", "healing and rebalancing put nothing into the trash"},
-	{"features.worm* features.default-retention-period features.retention-mode features.auto-commit-period",
-		"it has no write-once files"},
 	{"features.cloudsync* features.tag-namespaces features.sdfs features.failover-hosts features.selinux ctime.noatime",
 		"there is no such feature to configure"},
 	{"features.locks-* features.enforce-mandatory-lock locks.*",

@@ -1,6 +1,7 @@
 package volgen
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"net/netip"
@@ -41,7 +42,7 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		if !isBool(value) {
 			return "", fmt.Errorf("option %s %s: '%s' is not a valid boolean value", a.opt, value, value)
 		}
-		if a.key == "features.shard" && IsOn(value) {
+		if (a.key == "features.shard" || a.key == Trash || a.key == WORMFiles) && IsOn(value) {
 			return "on", nil // the configuration looks for this spelling, to remember that the option was ever on
 		}
 	case number, count:
@@ -224,7 +225,7 @@ func CheckTogether(v *Volume) error {
 	if err := checkAccess(v); err != nil {
 		return err
 	}
-	if err := checkQuota(v); err != nil {
+	if err := cmp.Or(checkQuota(v), checkWORM(v)); err != nil {
 		return err
 	}
 	text := v.Options["cluster.quorum-count"]

@@ -41,7 +41,6 @@ var moot = strings.Fields(`
 	features.shard-lru-limit features.shard-deletion-rate features.expiry-time features.signer-threads
 	features.soft-timeout features.hard-timeout features.alert-time
 	features.trash-dir features.trash-internal-op
-	features.worm-files-deletable features.default-retention-period features.retention-mode features.auto-commit-period
 	features.locks-notify-contention features.locks-notify-contention-delay
 	features.ctime storage.fips-mode-rchecksum storage.linux-* storage.batch-fsync-*
 	diagnostics.dump-fd-stats diagnostics.*-log-buf-size diagnostics.*-log-flush-timeout diagnostics.fop-sample-buf-size

@@ -160,6 +160,8 @@ func levelOf(key, value string) feature.Level {
 		return feature.NFS
 	case key == Trash && IsOn(value), key == TrashMaxAge, key == TrashMaxSize:
 		return feature.Trash
+	case (key == WORM || key == WORMFiles) && IsOn(value):
+		return feature.WORM
 	case key == LocalGateways:
 		return feature.Takeover
 	}
@@ -240,9 +242,11 @@ func Helps() []Help {
 }
 
 // Lasting tells whether an option survives a reset of all options: those that volume
-// create sets for every volume, those that volume quota enable sets, and Bitrot, whose checksums would be lost.
-func Lasting(key string) bool {
-	return key == Bitrot || isQuotaSwitch(key) || key == "features.quota-deem-statfs" ||
+// create sets for every volume, those that volume quota enable sets, Bitrot, whose checksums would be lost, and those
+// of WORM while that protects the volume.
+func Lasting(v *Volume, key string) bool {
+	return key == Bitrot || isWORMSetting(key) && WORMPolicy(v) != nil || isQuotaSwitch(key) ||
+		key == "features.quota-deem-statfs" ||
 		slices.ContainsFunc(Created(1), func(o [2]string) bool { return o[0] == key })
 }
 

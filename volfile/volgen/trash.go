@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -20,8 +19,8 @@ const (
 )
 
 // HasTrash reports whether a volume's trash is guarded and purged. That goes on while Trash is set to off, and ends
-// when it is reset.
-func HasTrash(v *Volume) bool { return v.Options[Trash] != "" && v.Level >= feature.Trash }
+// when it is reset. A secondary gets its primary's trash like any other directory.
+func HasTrash(v *Volume) bool { return (v.Trashes || IsOn(v.Options[Trash])) && !v.Secondary }
 
 // TrashLimits returns after how long a deleted file expires, and how many bytes the trash may have. 0 is no limit.
 func TrashLimits(v *Volume) (age time.Duration, bytes uint64) {

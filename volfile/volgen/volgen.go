@@ -43,7 +43,10 @@ type Volume struct {
 	Sets  []int    // the numbers of the replicate sets in their names; nil: 0, 1, 2 and so on
 	// Sharded says that the volume may have sharded files, even if features.shard is off now.
 	Sharded bool
-	Quota   Quota
+	// Trashes and Retains say that features.trash and features.worm-file-level have been on since they were last reset.
+	Trashes, Retains bool
+	Secondary        bool // of geo-replication
+	Quota            Quota
 	// Invited are the machines outside the pool that may connect.
 	Invited []Invited
 	// Detached are the UUIDs of nodes that were taken out of the pool. Their processes are cut off.
@@ -188,6 +191,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		server.Set("post-op-delay-secs", value)
 	}
 	setGraph(v, server)
+	setWORM(v, server)
 	setSnapshots(v, b, server)
 	server.Options = append(server.Options, Access(v).Options...)
 	return g
@@ -267,6 +271,9 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	}
 	top := g.Add(&volfile.Node{Name: v.Name, Type: "debug/io-stats", Subvolumes: []string{last.Name}})
 	apply(v, top, side{})
+	if WORMPolicy(v) != nil { // so that the call which bricks refuse is the one that fails
+		top.Set("strict-write-ordering", "on")
+	}
 	if v.squashes() {
 		top.Set("squashes", "on") // for the mount, which names the user of each request then
 	}

@@ -165,7 +165,7 @@ func TestActingOptionsAreRead(t *testing.T) {
 		"storage/posix": "xlators/posix", "features/read-only": "xlators/readonly",
 		"debug/io-stats": "server/brick", "mount": "client/volume",
 		"protocol/server": "server/admission", "performance/md-cache": "xlators/mdcache",
-		"features/quota":           "xlators/quota",
+		"features/quota": "xlators/quota", "features/trash": "xlators/trash",
 		"performance/write-behind": "xlators/writebehind", "features/shard": "xlators/shard",
 	}
 	sources := map[string]string{}

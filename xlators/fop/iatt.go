@@ -1,6 +1,7 @@
 package fop
 
 import (
+	"encoding/binary"
 	"syscall"
 	"time"
 )
@@ -53,6 +54,22 @@ func (t Time) Later(u Time) Time {
 
 // IsZero reports whether t was never set.
 func (t Time) IsZero() bool { return t == Time{} }
+
+// ParseTimes returns the ctime, mtime and atime in a TimesXattr. A value that is too short, of another version or with
+// impossible nanoseconds is as good as none.
+func ParseTimes(b []byte) (times [3]Time, ok bool) {
+	if len(b) < 9+16*len(times) || b[0] != 1 {
+		return times, false
+	}
+	for i := range times {
+		nsec := binary.BigEndian.Uint64(b[17+16*i:])
+		if nsec >= uint64(time.Second) {
+			return times, false
+		}
+		times[i] = Time{Sec: int64(binary.BigEndian.Uint64(b[9+16*i:])), Nsec: uint32(nsec)}
+	}
+	return times, true
+}
 
 // IattFlags says more about an inode than stat(2) does.
 type IattFlags uint8

@@ -15,6 +15,8 @@ const (
 	NodeXattr = "trusted.glusterfs.node-uuid"
 	// PathsXattr tells an inode's paths in the volume, with colons between them.
 	PathsXattr = "glusterfs.gfidtopath"
+	// RetentionXattr tells whether WORM protects a file, and until when. GlusterFS does not have it.
+	RetentionXattr = "glusterfs.retention"
 	// RealNamePrefix, followed by a name, asks a directory which of its names equals that one but for the case. Samba
 	// asks this, and would have to list the directory otherwise. ENODATA: none.
 	RealNamePrefix = "glusterfs.get_real_filename:"

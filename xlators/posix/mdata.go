@@ -37,19 +37,11 @@ func (m *mdata) encode() []byte {
 	return b
 }
 
-// decodeMdata reads what encode wrote, and GlusterFS. A value that is too short, of
-// another version or with impossible nanoseconds is as good as none.
+// decodeMdata reads what encode wrote, and GlusterFS.
 func decodeMdata(b []byte) (m mdata, ok bool) {
-	if len(b) < mdataLen || b[0] != 1 {
+	ts, ok := fop.ParseTimes(b)
+	if !ok {
 		return m, false
-	}
-	var ts [3]fop.Time
-	for i := range ts {
-		nsec := binary.BigEndian.Uint64(b[17+16*i:])
-		if nsec >= uint64(time.Second) {
-			return m, false
-		}
-		ts[i] = fop.Time{Sec: int64(binary.BigEndian.Uint64(b[9+16*i:])), Nsec: uint32(nsec)}
 	}
 	return mdata{ts[0], ts[1], ts[2], fop.WriterStamp(binary.BigEndian.Uint64(b[1:]))}, true
 }

@@ -1,10 +1,11 @@
 // Package stack builds a brick's whole graph, for the brick process and for tests alike. From the top down:
 //
 //	quarantine → barrier → regions → journal → guard →
-//	io-stats → locks → upcall → appends → (fragment) → index → (arbiter) → freeze → snapshot → posix
+//	io-stats → locks → upcall → worm → appends → (fragment) → index → (arbiter) → freeze → snapshot → posix
 //
-// Open builds the second line, which the volfile describes except for appends and freeze. Finish adds the first. These
-// are two steps because Finish must know how the brick last stopped, which is certain only once posix has locked it.
+// Open builds the second line, which the volfile describes except for worm, appends and freeze. Finish adds the first.
+// These are two steps because Finish must know how the brick last stopped, which is certain only once posix has locked
+// it.
 package stack
 
 import (
@@ -30,6 +31,7 @@ import (
 	"github.com/gofs/gofs/xlators/regions"
 	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/upcall"
+	"github.com/gofs/gofs/xlators/worm"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -72,6 +74,7 @@ type Stack struct {
 	Locks     locks.Table
 	LocksName string // its name in the volfile
 	Upcall    *upcall.Upcall
+	WORM      *worm.Enforcer
 	Geometry  fop.Geometry // of the brick's dispersed set
 	Index     *index.Index
 	Arbiter   bool        // the brick stores no data
@@ -79,8 +82,8 @@ type Stack struct {
 	Snapshots *snapshot.Store
 	Posix     xlator.Xlator
 
-	largeFile  int64
-	hasAppends bool
+	largeFile int64
+	log       *slog.Logger
 }
 
 // Open builds the translators of a brick's volfile. It skips protocol/server, since serving is up to the caller, who
@@ -88,7 +91,7 @@ type Stack struct {
 //
 // Files that were unlinked but open when the last process ended stay until the caller calls posix.ReleaseUnlinked.
 func Open(volfile string, cfg Config) (_ *Stack, err error) {
-	s := &Stack{largeFile: cmp.Or(cfg.LargeFile, regions.Large)}
+	s := &Stack{largeFile: cmp.Or(cfg.LargeFile, regions.Large), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))}
 	types := map[string]xlator.New{
 		"storage/posix":     newPosix,
 		"features/snapshot": snapshot.New,
@@ -110,7 +113,7 @@ func Open(volfile string, cfg Config) (_ *Stack, err error) {
 			return s.add(typ, env.Name, x), nil
 		}
 	}
-	if s.Base, err = graph.Build(volfile, types, cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))); err != nil {
+	if s.Base, err = graph.Build(volfile, types, s.log); err != nil {
 		return nil, err
 	}
 	if s.Stats == nil { // a handwritten volfile may lack io-stats, and the daemon asks for counters all the same
@@ -119,14 +122,14 @@ func Open(volfile string, cfg Config) (_ *Stack, err error) {
 	return s, nil
 }
 
-// below returns what a new translator of the volfile is stacked on. The appends translator goes below upcall, or below
+// below returns what a new translator of the volfile is stacked on. worm and appends go below upcall, or below
 // locks if there is no upcall.
 func (s *Stack) below(typ string, subvols []xlator.Xlator) []xlator.Xlator {
-	if s.hasAppends || len(subvols) != 1 || typ != "features/upcall" && typ != "features/locks" {
+	if s.WORM != nil || len(subvols) != 1 || typ != "features/upcall" && typ != "features/locks" {
 		return subvols
 	}
-	s.hasAppends = true
-	return []xlator.Xlator{appends.Over(subvols[0])}
+	s.WORM = worm.Over(appends.Over(subvols[0]), s.Arbiter, s.log)
+	return []xlator.Xlator{s.WORM}
 }
 
 // add notes a new translator of the volfile, and returns what the next one is stacked on.

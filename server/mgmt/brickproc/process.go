@@ -246,7 +246,8 @@ const cleanupGrace = 10 * time.Second
 
 // MoveOutgrown runs a mover for one file that has to grow by need bytes, and waits for it. It stops when ctx ends.
 func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error {
-	_, err := s.runOnce(ctx, "rebalance", volume, "outgrown", "--outgrown="+gfid, "--need", strconv.FormatUint(need, 10))
+	_, err := s.runOnce(ctx, "rebalance", volume, "outgrown", "--outgrown="+gfid, "--need",
+		strconv.FormatUint(need, 10))
 	return err
 }
 

@@ -87,6 +87,7 @@ func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, 
 	})
 	mgmt.MemberUsedBricks.Handle(routes, b.survey)
 	mgmt.MemberScanBricks.Handle(routes, b.scan)
+	mgmt.MemberProtected.Handle(routes, b.findProtected)
 	mgmt.MemberPrepare.Handle(routes, mgmt.Done(b.prepare))
 	mgmt.MemberUnprepare.Handle(routes, mgmt.Done(b.unprepare))
 	mgmt.MemberCheckStart.Handle(routes, mgmt.Done(b.checkStart))

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/retention"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -24,9 +25,6 @@ import (
 // ScanTime limits the search for GlusterFS features that gofs lacks, since a large brick would take hours. Erasure
 // coding shows on every file, and corrupt copies in a fixed place, so only WORM files can be missed.
 const ScanTime = 10 * time.Second
-
-// copyInstead is the advice for a GlusterFS volume that cannot be taken over.
-const copyInstead = "Create a new volume on empty bricks and copy the data from a GlusterFS mount"
 
 // survey answers mgmt.MemberUsedBricks.
 func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.UsedBrick, err error) {
@@ -110,54 +108,26 @@ func (s scanner) scanBrick(ctx context.Context, dir string) error {
 	corrupt, _ := os.ReadDir(filepath.Join(dir, fop.HiddenDir, "quarantine")) // exists only with bitrot detection
 	for _, e := range corrupt {
 		if g, err := fop.ParseGFID(e.Name()); err == nil {
-			if err := s.scanInode(fop.HandlePath(dir, g)); err != nil {
+			if err := s.scanInode(fop.HandlePath(dir, g), fop.HandlePath(dir, g)); err != nil {
 				return err
 			}
 		}
 	}
-	if err := s.scanInode(dir); err != nil {
+	if err := s.scanInode(dir, dir); err != nil {
 		return err
 	}
-	return s.scanTree(ctx, dir)
+	return eachInode(ctx, dir, dir, s.scanInode)
 }
 
-// scanTree checks everything below dir. It reads directories in batches, because they can have millions of entries.
-func (s scanner) scanTree(ctx context.Context, dir string) error {
-	f, err := os.OpenFile(dir, unix.O_DIRECTORY, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	for {
-		entries, err := f.ReadDir(256)
-		if err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			if err := ctx.Err(); err != nil {
-				return err
-			}
-			path := filepath.Join(dir, e.Name())
-			err := s.scanInode(path)
-			if err == nil && e.IsDir() && e.Name() != fop.HiddenDir {
-				err = s.scanTree(ctx, path)
-			}
-			if err != nil && !errors.Is(err, unix.ENAMETOOLONG) { // a volume can be deeper than PATH_MAX
-				return err
-			}
-		}
-	}
-}
-
-func (s scanner) scanInode(path string) error {
-	names, err := xattr.LList(path)
+func (s scanner) scanInode(at, path string) error {
+	names, err := xattr.LList(at)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTSUP) {
 		return err
 	}
 	for _, name := range names {
+		if retention.IsXattr(name) && slices.Contains(names, retention.TermsXattr) { // gofs's own; see InheritedWORM
+			continue
+		}
 		if err := s.checkXattr(path, name); err != nil {
 			return err
 		}
@@ -171,8 +141,9 @@ func (s scanner) checkXattr(path, name string) error {
 	case strings.HasPrefix(name, "trusted.ec.") && !s.dispersed:
 		return fmt.Errorf("%s belongs to a dispersed volume; create the new one with the same disperse count and "+
 			"redundancy", path)
-	case name == "trusted.worm_file", name == "trusted.reten_state":
-		return fmt.Errorf("%s is a WORM file, which gofs would not protect from changes. %s", path, copyInstead)
+	case name == retention.FileXattr, name == retention.StateXattr:
+		return fmt.Errorf("%s is a WORM file, whose retention is in GlusterFS's options. Take its pool over with "+
+			"gofs adopt, which keeps those", path)
 	case name == fop.BadFileXattr:
 		return fmt.Errorf("bitrot detection has marked %s as corrupt. Restore the files listed by gluster volume "+
 			"bitrot VOL scrub status first", path)

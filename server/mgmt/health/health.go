@@ -83,7 +83,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		if j := volumes.LastScrub(s, name); j != nil {
 			v.Scrubbed = j.Ended
 		}
-		v.Trash = volumes.TrashHealth(s, s.Volumes[name])
+		v.Trash, v.WORM = volumes.TrashHealth(s, s.Volumes[name]), volumes.WORMPolicy(s.Volumes[name])
 		v.Sessions = sessions.Health(s, s.Volumes[name])
 		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)

@@ -150,7 +150,7 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 	for _, id := range source.Gone {
 		v.Gone = append(v.Gone, v.Name+strings.TrimPrefix(id, source.Name))
 	}
-	v.Sharded, v.Quota = source.Sharded, source.Quota
+	v.Sharded, v.Trashes, v.Retains, v.Quota = source.Sharded, source.Trashes, source.Retains, source.Quota
 	v.Options = slices.DeleteFunc(slices.Clone(source.Options),
 		func(o store.Option) bool { return strings.HasPrefix(o.Key, "user.") })
 	return v, setOptions(ctx, v, q.Options)

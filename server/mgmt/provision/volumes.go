@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/planner"
@@ -305,6 +306,9 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 		if err := p.volumes.CheckUnmounted(ctx, v); err != nil {
 			return err
 		}
+	}
+	if err := bricks.CheckNoneRetained(ctx, p.pool, v, bricks.Destruction{What: "deleted"}); err != nil {
+		return err
 	}
 	h := hooks.On(v.Name, hooks.Delete)
 	if v.Status == store.Started {

@@ -121,6 +121,10 @@ func (e end) order(ctx context.Context, q *mgmt.GeoReq, _ *mgmt.GeoReply) error 
 }
 
 func (e end) delete(ctx context.Context, q *mgmt.GeoReq, r *mgmt.GeoReply) error {
+	if err := e.keepRetention(ctx, r); err != nil {
+		return err
+	}
+	inherited := r.Note
 	_, err := e.update(ctx, func(e end, c *store.ChangeSession) error {
 		if c.Delete = true; e.Role == store.Primary {
 			c.Drop = e.sentExcept()
@@ -129,7 +133,8 @@ func (e end) delete(ctx context.Context, q *mgmt.GeoReq, r *mgmt.GeoReply) error
 			return mgmt.Errorf("Volume %s has part of a round, a state that the primary never had; promote it first, "+
 				"or use force to make it writable as it is", e.v.Name)
 		}
-		c.Fence, r.Note = true, fmt.Sprintf("Volume %s is writable again, and keeps its snapshots.\n", e.v.Name)
+		c.Fence, r.Note = true, inherited+fmt.Sprintf("Volume %s is writable again, and keeps its snapshots.\n",
+			e.v.Name)
 		return nil
 	})
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -95,6 +96,9 @@ func (e end) preserve(ctx context.Context, kind string, next store.Role, r *mgmt
 }
 
 func (ss *Sessions) newSecondary(ctx context.Context, v *store.Volume, force bool) (end, error) {
+	if err := ss.checkReplaceable(ctx, v); err != nil {
+		return end{}, err
+	}
 	t, hasFiles, err := ss.inspect(ctx, v)
 	if err != nil {
 		return end{}, err
@@ -103,6 +107,34 @@ func (ss *Sessions) newSecondary(ctx context.Context, v *store.Volume, force boo
 			"replaced by the primary's; data that is the same is not sent", v.Name)
 	}
 	return end{ss, &store.Session{ID: fop.NewGFID().String(), Role: store.Demoting}, v}.add(ctx)
+}
+
+// checkReplaceable refuses to make a volume a secondary if WORM forbids replacing its files.
+func (ss *Sessions) checkReplaceable(ctx context.Context, v *store.Volume) error {
+	return bricks.CheckNoneRetained(ctx, ss.pool, v, bricks.Destruction{What: "made a secondary"})
+}
+
+// keepRetention is for a secondary that is about to become writable. Options are not replicated, but the files have
+// their terms.
+func (e end) keepRetention(ctx context.Context, r *mgmt.GeoReply) error {
+	if !e.v.IsSecondary() {
+		return nil
+	}
+	options, note := bricks.InheritedWORM(ctx, e.pool, e.v)
+	if options == nil {
+		return nil
+	}
+	set := &mgmt.SetReq{Name: e.v.Name}
+	for _, o := range options {
+		set.Options = append(set.Options, mgmt.Option(o))
+	}
+	if _, err := mgmt.VolumeSet.Here(ctx, e.routes, set); mgmt.ErrorCode(err) == 0 && err != nil {
+		return err
+	} else if err != nil { // this must not keep a site from taking over
+		note = fmt.Sprintf("The volume has WORM files, which are NOT protected here: %v\n", err)
+	}
+	r.Note += note
+	return nil
 }
 
 func (ss *Sessions) invite(ctx context.Context, v *store.Volume, force bool, r *mgmt.GeoReply) error {
@@ -231,6 +263,9 @@ func (e end) replace(ctx context.Context, earlier []end) error {
 }
 
 func (e end) promote(ctx context.Context, q *mgmt.GeoReq, r *mgmt.GeoReply) error {
+	if err := e.keepRetention(ctx, r); err != nil {
+		return err
+	}
 	e, err := e.update(ctx, func(e end, c *store.ChangeSession) error {
 		n := e.v.Round(e.Session, e.Last)
 		if q.Snapshot != "" {
@@ -336,6 +371,8 @@ func (e end) demote(ctx context.Context) (end, error) {
 		return e, err
 	} else if len(e.v.Sessions) > 1 {
 		return e, mgmt.Errorf("A secondary can have only one session; delete the others of volume %s first", e.v.Name)
+	} else if err := e.checkReplaceable(ctx, e.v); err != nil {
+		return e, err
 	}
 	l, err := e.connect(ctx, 0)
 	if err != nil {

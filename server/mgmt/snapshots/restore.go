@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -29,6 +30,12 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 		Force: q.Force}}
 	if err := ss.pool.State().Check(c); err != nil {
 		return nil, err
+	}
+	if !v.IsSecondary() { // whose files are its primary's
+		undone := bricks.Destruction{What: "restored (but its snapshot can be cloned)", EvenRelaxed: true}
+		if err := bricks.CheckNoneRetained(ctx, ss.pool, v, undone); err != nil {
+			return nil, err
+		}
 	}
 	nodes := nodesOf(v)
 	order := &mgmt.RestoreReq{Index: ss.pool.Index(), Volume: v.Name, ID: n.ID, Force: q.Force}

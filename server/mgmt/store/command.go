@@ -340,7 +340,7 @@ func (s *State) resetOptions(c *ResetOptions) (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.with(v, func(v *Volume) { v.Options = resetOptions(v.Options, c.Keys) }), nil
+	return s.with(v, func(v *Volume) { v.ResetOptions(c.Keys) }), nil
 }
 
 // setOptions returns a copy of list in which the options are set, new ones first. An

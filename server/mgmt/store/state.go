@@ -153,6 +153,10 @@ type Volume struct {
 	Quota Quota `json:"quota,omitzero"`
 	// Sharded says that the volume may have sharded files, because features.shard is on or once was.
 	Sharded bool `json:"sharded,omitempty"`
+	// Trashes and Retains say that features.trash and features.worm-file-level have been on since they were last reset.
+	// Until then, the files that they have kept or sealed are looked after.
+	Trashes bool `json:"trashes,omitempty"`
+	Retains bool `json:"retains,omitempty"`
 	// Checksummed is when the volume was created, if it was empty then and had checksums from the start.
 	Checksummed time.Time `json:"checksummed,omitzero"`
 	// Provision is nil if the bricks were named by hand.
@@ -326,6 +330,17 @@ func (v *Volume) Option(key string) (string, bool) {
 func (v *Volume) SetOptions(set []Option) {
 	v.Options = setOptions(v.Options, set)
 	v.Sharded = v.Sharded || slices.Contains(set, ShardingOn())
+	v.Trashes = v.Trashes || slices.Contains(set, Option{Key: trashOption, Value: "on"})
+	v.Retains = v.Retains || slices.Contains(set, Option{Key: wormOption, Value: "on"})
+}
+
+const trashOption, wormOption = "features.trash", "features.worm-file-level"
+
+// ResetOptions removes options of a volume that is not in a State yet.
+func (v *Volume) ResetOptions(keys []string) {
+	v.Options = resetOptions(v.Options, keys)
+	v.Trashes = v.Trashes && !slices.Contains(keys, trashOption)
+	v.Retains = v.Retains && !slices.Contains(keys, wormOption)
 }
 
 // ShardingOn returns the option that makes new files sharded, in the one spelling in which it is stored.

@@ -35,9 +35,9 @@ func Definition(v *store.Volume) *volgen.Volume {
 	for _, o := range v.Options {
 		g.Options[o.Key] = o.Value
 	}
-	if v.IsSecondary() {
+	g.Trashes, g.Retains, g.Secondary = v.Trashes, v.Retains, v.IsSecondary()
+	if g.Secondary {
 		g.Options["features.read-only"] = "on"
-		delete(g.Options, volgen.Trash) // it gets the primary's trash like any other directory
 	}
 	g.Provisioned = v.Provision != nil
 	if v.Quota.On {

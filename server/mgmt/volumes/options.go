@@ -32,13 +32,17 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	if err := vs.checkConsent(ctx, v, c.Options); err != nil {
 		return nil, err
 	}
-	commit := func() error { return vs.pool.Spread(ctx, &store.Command{SetOptions: c}) }
+	after := *v
+	after.SetOptions(c.Options)
+	events, err := vs.checkWORMChange(ctx, v, &after)
+	if err != nil {
+		return nil, err
+	}
+	commit := func() error { return vs.pool.Spread(ctx, &store.Command{SetOptions: c, Events: events}) }
 	if err := hooks.Around(ctx, vs.pool, vs.log, hooks.OnSet(q), commit); err != nil {
 		return nil, err
 	}
 	r := &mgmt.SetReply{Notes: notesOfIdle(c.Options)}
-	after := *v
-	after.SetOptions(c.Options)
 	if slices.ContainsFunc(c.Options, func(o store.Option) bool { return strings.HasPrefix(o.Key, volgen.Trash) }) {
 		vs.startPurge(ctx, &after)
 	}
@@ -148,7 +152,7 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 	if q.Key == "" || q.Key == all {
 		var keys []string
 		for _, o := range v.Options {
-			if !volgen.Lasting(o.Key) {
+			if !volgen.Lasting(volfiles.Definition(v), o.Key) {
 				keys = append(keys, o.Key)
 			}
 		}
@@ -164,19 +168,22 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 
 // resetKeys removes options. Those of volgen.Closed get the value that a new volume has.
 func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string) error {
-	g, closing := volfiles.Definition(v), &store.SetOptions{Name: v.Name}
+	closing := &store.SetOptions{Name: v.Name}
 	for _, o := range volgen.Closed() {
 		if slices.Contains(keys, o[0]) {
 			keys = slices.DeleteFunc(keys, func(key string) bool { return key == o[0] })
 			closing.Options = append(closing.Options, store.Option{Key: o[0], Value: o[1]})
-			g.Options[o[0]] = o[1]
 		}
 	}
-	for _, key := range keys {
-		delete(g.Options, key)
-	}
-	if err := volgen.CheckTogether(g); err != nil {
+	after := *v
+	after.SetOptions(closing.Options)
+	after.ResetOptions(keys)
+	if err := volgen.CheckTogether(volfiles.Definition(&after)); err != nil {
 		return mgmt.Errorf("%v", err)
+	}
+	events, err := vs.checkWORMChange(ctx, v, &after)
+	if err != nil {
+		return err
 	}
 	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Reset), func() error {
 		if closing.Options != nil {
@@ -184,7 +191,8 @@ func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string
 				return err
 			}
 		}
-		return vs.pool.Spread(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys}})
+		return vs.pool.Spread(ctx, &store.Command{ResetOptions: &store.ResetOptions{Name: v.Name, Keys: keys},
+			Events: events})
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -41,6 +42,12 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 		if doomed != nil && (q.What == "commit" || q.What == "force") {
 			return nil, doomed
 		}
+		if q.What == "force" || q.What == "commit" {
+			undrained := bricks.Destruction{What: "left without these bricks", Bricks: leaving}
+			if err := bricks.CheckNoneRetained(ctx, vs.pool, v, undrained); err != nil {
+				return nil, err
+			}
+		}
 		if q.What == "status" || q.What == "stop" {
 			return vs.removeSubvolumes(ctx, v, q, leaving)
 		}
@@ -72,8 +79,8 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 }
 
 // indexes returns where in the volume bricks are, sorted.
-func indexes(v *store.Volume, bricks []string) (out []int, err error) {
-	for _, name := range bricks {
+func indexes(v *store.Volume, names []string) (out []int, err error) {
+	for _, name := range names {
 		i := v.BrickCalled(brickName(name))
 		if i < 0 {
 			return nil, mgmt.Errorf("Incorrect brick %s for volume %s", name, v.Name)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -64,6 +65,13 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 		warning += "GlusterFS had quota enabled, so it is enabled here too. Its limits will apply once the volume " +
 			"has been started and counted\n"
 	}
+	if options, note := bricks.InheritedWORM(ctx, vs.pool, v); options != nil && vs.pool.State().Level < feature.WORM {
+		return "", mgmt.Errorf("The bricks have WORM files, which need feature level %v; see 'gofs pool level'",
+			feature.WORM)
+	} else if options != nil {
+		v.SetOptions(options)
+		warning += note
+	}
 	nodes, q := vs.nodesOf(v), &mgmt.NewBricksReq{Dispersed: v.Redundancy > 0}
 	for _, b := range used {
 		q.Bricks = append(q.Bricks, b.Brick)
@@ -110,8 +118,9 @@ func checkWORM(dir string, g *volgen.Volume) error {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 			if (key == "features.worm" || key == "features.worm-file-level") &&
 				slices.Contains([]string{"on", "yes", "true", "enable", "1"}, strings.ToLower(value)) {
-				return mgmt.Errorf("According to %s, these bricks belong to a WORM volume, which gofs would not "+
-					"protect from changes. If you no longer need that, turn %s off in GlusterFS first", file, key)
+				return mgmt.Errorf("According to %s, these bricks belong to a WORM volume. Take its pool over with "+
+					"gofs adopt, which keeps its options. If you no longer need WORM, turn %s off in GlusterFS first",
+					file, key)
 			}
 		}
 	}

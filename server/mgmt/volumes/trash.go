@@ -21,6 +21,8 @@ func trashTask(v *store.Volume, q *mgmt.TrashReq) (*store.TrashTask, error) {
 	case v.Level < feature.Trash:
 		return nil, mgmt.Errorf("The trash needs feature level %v, and the pool is at level %v; see 'gofs pool level'",
 			feature.Trash, v.Level)
+	case WORMPolicy(v) != nil:
+		return nil, mgmt.Errorf("Volume %s has WORM, and so no trash", v.Name)
 	case v.Status != store.Started:
 		return nil, mgmt.Errorf("Volume %s needs to be started to use its trash", v.Name)
 	case !q.Until.IsZero() && q.Until.Before(q.Since):
@@ -67,8 +69,10 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 	if j.Trash, err = trashTask(v, q); err != nil {
 		return nil, err
 	}
-	if j.Kind == string(mgmt.TrashEmpty) && j.Trash.Until.IsZero() {
-		j.Trash.Until = time.Now().UTC() // a job that is resumed must not take what has been deleted since
+	if j.Trash.Until.IsZero() { // a job that is resumed must not take what has been deleted since
+		if j.Trash.Until = time.Now().UTC(); j.Kind == string(mgmt.TrashRestore) {
+			j.Trash.Until = j.Trash.Until.Add(time.Minute) // a client's clock may be ahead
+		}
 	}
 	return vs.startJob(ctx, v, j)
 }

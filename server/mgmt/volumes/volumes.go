@@ -15,7 +15,7 @@
 //   - move.go, move_outgoing.go: the move of a running brick.
 //   - jobs.go, history.go: rebalances and other jobs; parts.go and workers.go divide them among nodes.
 //   - bitrot.go: volume bitrot, and the schedule of scrubs.
-//   - trash.go: volume trash, and the schedule of purges.
+//   - trash.go: volume trash, and the schedule of purges. worm.go guards the options of WORM.
 //   - status.go, inspect.go, heal.go: commands that ask bricks and heal daemons.
 package volumes
 
@@ -164,6 +164,9 @@ func (vs *Volumes) stop(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeRep
 func (vs *Volumes) delete(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.VolumeReply, error) {
 	v, err := vs.current(ctx, q.Name)
 	if err != nil {
+		return nil, err
+	}
+	if err := bricks.CheckNoneRetained(ctx, vs.pool, v, bricks.Destruction{What: "deleted"}); err != nil {
 		return nil, err
 	}
 	index, postHooks, err := hooks.Commit(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.Delete),

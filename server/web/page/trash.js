@@ -1,10 +1,12 @@
-// The trash. Listing it reads the volume and shows users' file names, so that is done only on request.
+// The trash and WORM. Listing the trash reads the volume and shows users' file names, so that is done only on request.
 
 import {ask, onSubmit, open, tell} from "./dialogs.js";
 import {$, h} from "./dom.js";
 import {bytes, card, count, duration, none, table, tool, volumeAndKey, when} from "./parts.js";
 
-const limits = t => [t.maxAge ? `for ${duration(t.maxAge)}` : "without a time limit",
+const day = 86400e9, period = time => time < 2 * day ? duration(time) : count(Math.round(time / day), "day");
+
+const limits = t => [t.maxAge ? `for ${period(t.maxAge)}` : "without a time limit",
 	t.maxBytes && `up to ${bytes(t.maxBytes)}`].filter(Boolean).join(", ");
 
 function found(state, v) {
@@ -21,7 +23,14 @@ function found(state, v) {
 			none(`These are the newest of ${listing.count}. Search in a subdirectory to see others.`));
 }
 
+// worm shows the policy. Its options cannot always be taken back, so they are set in the list of options.
+const worm = ({volume, newFiles, compliance, commit, retention}) => card("WORM", false, none(
+	(volume ? "All files are retained for ever." : !newFiles ? "New files are not protected. The others keep their terms."
+		: `New files are sealed ${period(commit * 1e9)} after their last change, and retained for ${period(retention * 1e9)}.`) +
+	(compliance ? " Nobody can shorten a retention, or delete the volume during one." : "")));
+
 export function trash(state, v) {
+	if (v.worm) return worm(v.worm);
 	const t = v.trash, started = v.status === "Started";
 	return [card("Trash", [started && t && tool(state, "findDeleted", v.name, "Find deleted files"),
 		started && t && tool(state, "emptyTrash", v.name, "Empty"),

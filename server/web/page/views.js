@@ -270,7 +270,7 @@ const volumeTabs = [
 	["snapshots", "Snapshots", snapshots],
 	["geo-replication", "Second site", sessions],
 	["quotas", "Quotas", quotas],
-	["trash", "Trash", trash],
+	["trash", "Trash and WORM", trash],
 	["bitrot", "Bit rot", (state, v) => [bitrot(state, v),
 		jobs(state, state.health.jobs.filter(j => j.volume === v.name && j.kind === "scrub"))]],
 	["options", "Options", options],

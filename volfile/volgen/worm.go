@@ -1,0 +1,65 @@
+package volgen
+
+import (
+	"encoding/json"
+	"errors"
+
+	"github.com/gofs/gofs/internal/retention"
+	"github.com/gofs/gofs/volfile"
+)
+
+// The options of WORM, with GlusterFS's names.
+const (
+	WORM          = "features.worm"
+	WORMFiles     = "features.worm-file-level"
+	WORMDeletable = "features.worm-files-deletable"
+	WORMRetention = "features.default-retention-period"
+	WORMMode      = "features.retention-mode"
+	WORMCommit    = "features.auto-commit-period"
+	// WORMCompliance is the value of WORMMode under which no retention can be shortened.
+	WORMCompliance = "enterprise"
+)
+
+// WORMPolicy returns a volume's policy, or nil if nothing in it is protected.
+func WORMPolicy(v *Volume) *retention.Policy {
+	option := func(key string) string { o, _ := Get(v, key); return o.Value }
+	period := func(key string) int64 { s, _ := seconds(option(key)); return int64(s) } // Check has validated it
+	p := &retention.Policy{Volume: IsOn(option(WORM)), NewFiles: IsOn(option(WORMFiles)),
+		Deletable: IsOn(option(WORMDeletable)), Terms: retention.Terms{Retention: period(WORMRetention),
+			Commit: period(WORMCommit), Compliance: option(WORMMode) == WORMCompliance}}
+	if !p.Volume && !p.NewFiles && !v.Retains {
+		return nil
+	}
+	return p
+}
+
+// isWORMSetting reports whether key is an option of WORM.
+func isWORMSetting(key string) bool {
+	switch key {
+	case WORM, WORMFiles, WORMDeletable, WORMRetention, WORMMode, WORMCommit:
+		return true
+	}
+	return false
+}
+
+// setWORM gives a brick its policy. A secondary has to follow its primary, which enforces one.
+func setWORM(v *Volume, server *volfile.Node) {
+	if p := WORMPolicy(v); p != nil && !v.Secondary {
+		text, _ := json.Marshal(p) // it has only numbers
+		server.Set("worm-policy", string(text))
+	}
+}
+
+// checkWORM refuses the features with which bricks could not enforce WORM, or it would defeat.
+func checkWORM(v *Volume) error {
+	switch {
+	case WORMPolicy(v) == nil:
+	case v.Sharded || IsOn(v.Options["features.shard"]):
+		return errors.New("WORM does not go with sharding, even if features.shard is off again, since a brick cannot " +
+			"tell whether a shard's file is sealed; use a volume that has never had sharding")
+	case v.Trashes || IsOn(v.Options[Trash]):
+		return errors.New("WORM does not go with a trash, in which files would be sealed and could be neither " +
+			"restored nor purged; reset features.trash, or use another volume")
+	}
+	return nil
+}
