@@ -11,14 +11,15 @@ import (
 	"syscall"
 )
 
-// copyAttrs gives dst the owner, xattrs, mode and times of src, which want describes. The order matters: a change of
-// owner clears capabilities and the setuid bit, and an ACL changes the mode.
-func copyAttrs(src, dst file, want fs.FileInfo) error {
+// copyAttrs gives dst the owner, xattrs, times and mode of src, which want describes, and some more bits in that mode.
+// The order matters: a change of owner clears capabilities and the setuid bit, an ACL changes the mode, and under WORM
+// a read-only mode is the last change.
+func copyAttrs(src, dst file, want fs.FileInfo, more fs.FileMode) error {
 	has, err := dst.Stat()
 	if err != nil {
 		return err
 	}
-	mode, chowned := want.Mode(), false
+	mode, chowned := want.Mode()|more, false
 	if w, h := statOf(want), statOf(has); w.Uid != h.Uid || w.Gid != h.Gid {
 		err := dst.Chown(int(w.Uid), int(w.Gid))
 		if chowned = true; err != nil && unlessForbidden(err) == nil { // as with cp, the copy is then the user's own
@@ -33,11 +34,11 @@ func copyAttrs(src, dst file, want fs.FileInfo) error {
 	if err := copyXattrs(src, dst); err != nil { // without its ACL, the mode could open the file to its whole group
 		return err
 	}
-	if chowned || mode != has.Mode() {
-		err = dst.Chmod(mode)
-	}
-	if err == nil && !has.ModTime().Equal(want.ModTime()) {
+	if !has.ModTime().Equal(want.ModTime()) {
 		err = dst.Chtimes(atimeOf(want), want.ModTime())
+	}
+	if err == nil && (chowned || mode != has.Mode()) {
+		err = dst.Chmod(mode)
 	}
 	return err
 }

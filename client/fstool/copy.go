@@ -313,7 +313,7 @@ func (c *copier) copyDir(from node, to target) error {
 		}
 	})
 	if running.Wait(); err == nil {
-		err = copyAttrs(src.file, dst.file, src.info)
+		err = copyAttrs(src.file, dst.file, src.info, 0)
 	}
 	if err == nil && isMountPoint { // the sync at the end covers only one filesystem
 		err = dst.dir.Sync()

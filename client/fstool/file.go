@@ -131,25 +131,46 @@ func (c *copier) copyRegular(from, to node, buf []byte, count *fileCount) error 
 	defer src.Close()
 	if dst := openIfComplete(src, from.info, to, buf); dst != nil {
 		count.skipped = true
-		return cmp.Or(copyAttrs(src, dst, from.info), dst.Close())
+		return cmp.Or(copyAttrs(src, dst, from.info, 0), dst.Close())
 	}
-	var attrs error // the data is worth keeping even without them
+	var attrs error   // the data is worth keeping even without them
+	var unsealed file // a read-only file stays writable and open until it has its name, or WORM would refuse that
 	err = put(to, from.info.Size() > pieceSize, func(name string) error {
 		dst, err := to.dir.open(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 		if err != nil {
 			return err
 		}
+		var more fs.FileMode
+		if name != to.name && from.info.Mode()&0o222 == 0 {
+			more = 0o200
+		}
 		if err = c.copyData(src, dst, from.info, buf, count); err == nil {
-			if attrs = copyAttrs(src, dst, from.info); name != to.name {
+			if attrs = copyAttrs(src, dst, from.info, more); name != to.name {
 				err = syncPartial(dst, to.dir, name)
 			}
 		}
-		if err = cmp.Or(err, dst.Close()); err != nil && err != errReplaced {
+		if err == nil && more != 0 {
+			unsealed = dst
+		} else if err = cmp.Or(err, dst.Close()); err != nil && err != errReplaced {
 			to.dir.discard(name)
 		}
 		return err
 	})
+	if unsealed != nil {
+		if err == nil {
+			err = makeReadOnly(unsealed)
+		}
+		err = cmp.Or(err, unsealed.Close())
+	}
 	return cmp.Or(err, attrs)
+}
+
+func makeReadOnly(f file) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return f.Chmod(info.Mode() &^ 0o222)
 }
 
 // syncPartial makes f durable, and checks that it still has its name. A second run at the same time takes that over.
