@@ -9,12 +9,12 @@ import (
 // MemberProtected searches a node's bricks for a file that WORM protects (docs/worm.md).
 var MemberProtected = Method[ProtectedReq, *Protected]{"peer protected", Members}
 
-// ProtectedReq is the request of MemberProtected. By default it asks for a file that is retained.
+// ProtectedReq is the request of MemberProtected. By default it asks for a file that is retained, or is going to be.
 type ProtectedReq struct {
 	Bricks     []Brick          `json:"bricks"`
 	Policy     retention.Policy `json:"policy"`
 	Compliance bool             `json:"compliance,omitempty"` // only for one whose retention cannot be shortened
-	Any        bool             `json:"any,omitempty"`        // also for one that is yet to be sealed, or has expired
+	Any        bool             `json:"any,omitempty"`        // also for one that has expired
 	Patience   time.Duration    `json:"patience"`
 }
 

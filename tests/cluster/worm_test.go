@@ -82,6 +82,20 @@ func TestWORMOutlastsEverything(t *testing.T) {
 	}
 }
 
+// Until a file is sealed, all that programs do to it works. That includes what distribution does to its linkto files.
+func TestWORMLeavesNewFilesAlone(t *testing.T) {
+	t.Parallel()
+	c := start(t, withWORM(plain3, "features.retention-mode", "enterprise"))
+	m := c.mount("")
+	c.sh(`set -e; cd %s; for i in $(seq 30); do echo $i > a$i; mv a$i b$i; mv b$i c$i; ln c$i d$i; chown 7 d$i
+			echo x > e$i; mv c$i e$i; rm d$i; done; sync -f .; test "$(cat e7)" = 7
+		mkdir %[2]s/src; cd %[2]s/src; head -c 3M /dev/zero > large; echo > small; touch -d 2001-02-03 *; chmod a-w *`,
+		m.dir, c.dir)
+	c.refuses("WORM retains", "volume", "reset", "v", "features.worm-file-level")
+	c.sh(`set -e; %s fs cp -r %s/src gofs://%s/v/copy; cd %s/copy
+		test "$(stat -c '%%a %%Y' * | uniq)" = "$(stat -c '%%a %%Y' %[2]s/src/small)"`, gofs, c.dir, c.addr, m.dir)
+}
+
 // A write that a mount has buffered when its file is sealed arrives first, or is reported.
 func TestWORMAndBufferedWrites(t *testing.T) {
 	t.Parallel()
@@ -90,6 +104,6 @@ func TestWORMAndBufferedWrites(t *testing.T) {
 	c.sh(`set -ex; cd %s; for sealer in . %s; do f=f${#sealer}
 			exec 3> $f; echo one >&3; chmod a-w $sealer/$f; if echo two >&3 && sync $f; then exit 1; fi; exec 3>&-
 			test "$(cat %[2]s/$f)" = one
-			touch -a $f; rm $f; done`, m.dir, other.dir) // relax mode
+			touch -a -d "2 seconds" $f; done; sleep 3; rm f*`, m.dir, other.dir) // relax mode
 	c.waitFor(time.Minute, c.unclean)
 }

@@ -71,16 +71,15 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	return f.child.CopyFileRange(ctx, timed(&c, &in, q), to.child)
 }
 
-// Close takes the creator's close for the file's last change on an arbiter, which knows no better.
+// Close takes the creator's close for the file's last change if that was long ago, or its retention could be over
+// before it is sealed. That is all that an arbiter knows.
 func (f *file) Close() error {
-	if f.creates && f.e.isArbiter {
+	if f.creates {
 		c := f.e.check(context.Background(), new(fop.OwnRequest()))
 		if in := c.read(f.gfid, ""); in.Phase == retention.Writable && c.now.Latest > in.Changed+in.Tolerance() {
 			_ = f.e.store(c.ctx, f.gfid, retention.Started(c.now.Latest)) // or else it is sealed early here
 		}
 		c.end()
-	}
-	if f.creates {
 		f.e.inCreation.Delete(f.gfid)
 	}
 	return f.child.Close()

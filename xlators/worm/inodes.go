@@ -11,19 +11,31 @@ import (
 // Setattr implements xlator.Inodes. A mode without write permissions seals a file, and a new atime on a sealed one is
 // the new end of its retention.
 func (e *Enforcer) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	seals := q.Valid&fop.SetMode != 0 && q.Mode&0o222 == 0
-	c := e.checkUnder(ctx, &q.Req, seals || q.Valid&(fop.SetAtime|fop.Accessed) == fop.SetAtime)
-	defer c.end()
+	return e.setattr(ctx, q, false)
+}
+
+// setattr starts again alone if it finds that it has to change a seal.
+func (e *Enforcer) setattr(ctx context.Context, q *fop.SetattrReq, alone bool) (*fop.InodeReply, error) {
+	c := e.checkUnder(ctx, &q.Req, alone)
 	in := c.read(q.GFID, "")
 	after := in.Iatt
 	q.Apply(&after)
 	onlyAtime := after
 	onlyAtime.Atime = in.Atime
+	isAtime := in.isSealed() && onlyAtime == in.Iatt && q.Valid&^fop.SetMtime == fop.SetAtime
+	seals := q.Valid&fop.SetMode != 0 && q.Mode&0o222 == 0 && in.Own && in.Phase == retention.Writable
+	extends := isAtime && in.Own && after != in.Iatt
+	if (seals || extends) && !alone {
+		c.end()
+		return e.setattr(ctx, q, true)
+	}
+	defer c.end()
 	switch {
-	case in.isSealed() && onlyAtime == in.Iatt && (after == in.Iatt && in.Explicit || q.Valid&fop.Accessed != 0):
-		return &fop.InodeReply{Pre: in.Iatt, Post: in.Iatt}, nil // a read, or a request that is repeated
-	case in.isSealed() && onlyAtime == in.Iatt && q.Valid&^fop.SetMtime == fop.SetAtime && in.Own:
+	case extends:
 		return c.retainUntil(&in, q)
+	case in.isSealed() && onlyAtime == in.Iatt &&
+		(after == in.Iatt && (in.Explicit || isAtime) || q.Valid&fop.Accessed != 0):
+		return &fop.InodeReply{Pre: in.Iatt, Post: in.Iatt}, nil // a read, or a request that is repeated
 	}
 	c.refuse(&in, !in.isSealed() && !in.isLinkto && (in.Phase == retention.Free || q.Valid&fop.SetCtime == 0))
 	if q = timed(&c, &in, q); c.err == nil && in.Phase == retention.Writable && q.Valid&fop.SetMtime != 0 {
@@ -33,7 +45,7 @@ func (e *Enforcer) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeRe
 	switch {
 	case c.err != nil:
 		return nil, c.err
-	case seals && in.Own && in.Phase == retention.Writable:
+	case seals:
 		return c.seal(&in, q, max(c.time(&in.Terms).Sec, in.Changed)+in.Retention)
 	}
 	return e.child.Setattr(ctx, q)
@@ -54,11 +66,15 @@ func (c *check) seal(in *inode, q *fop.SetattrReq, until int64) (*fop.InodeReply
 	return r, nil
 }
 
+// furthest is how far ahead a program may put the end of a retention, in seconds. It is the options' limit too.
+const furthest = 100 * 366 * 86400
+
 // retainUntil moves the end of a sealed file's retention to the atime in q. Only relax mode lets it come closer.
+// It must lie ahead, so that "touch -a" or a backup that restores atimes ends no retention.
 func (c *check) retainUntil(in *inode, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	until := q.Atime.Sec
-	c.refuse(in, in.Until != retention.Forever && until >= min(in.Mtime.Sec, in.Changed) &&
-		until <= retention.Longest &&
+	c.refuse(in, in.Until != retention.Forever && until > max(c.now.Latest, c.caller.Time.Sec) &&
+		until <= c.now.Latest+furthest &&
 		(until >= in.Until || !in.Compliance))
 	if c.err != nil {
 		return nil, c.err
@@ -95,7 +111,11 @@ func (e *Enforcer) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxa
 // Setxattr implements xlator.Inodes.
 func (e *Enforcer) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
 	c := e.check(ctx, &q.Req)
-	in := c.changes(q.GFID)
+	in := c.read(q.GFID, "")
+	if in.pointsLinkto(q) {
+		return then(&c, e.child.Setxattr, q)
+	}
+	c.refuse(&in, !in.isSealed() && !in.isLinkto)
 	for _, x := range q.Xattrs {
 		c.setsXattr(x.Name)
 		c.require(x.Name != fop.LinktoXattr || in.Phase == retention.Free, syscall.EPERM)

@@ -53,6 +53,8 @@ func (e *Enforcer) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Create
 	}
 	if r.File = (&file{r.File, r.File, e, q.GFID, isNew}); isNew {
 		e.inCreation.Store(q.GFID, true)
+	} else {
+		e.inCreation.Delete(q.GFID) // see Mknod
 	}
 	return r, nil
 }
@@ -68,7 +70,11 @@ func (e *Enforcer) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply,
 			q.Copy.Ctime = q.Caller.Time
 		}
 	}
-	return then(&c, e.child.Mknod, q)
+	r, err := then(&c, e.child.Mknod, q)
+	if err == nil && r.Iatt.Nlink < 2 { // a client may still have an earlier inode with this GFID open
+		e.inCreation.Delete(q.GFID)
+	}
+	return r, err
 }
 
 // Symlink implements xlator.Entries.

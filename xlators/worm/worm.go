@@ -60,7 +60,6 @@ type harmless interface {
 type Enforcer struct {
 	harmless
 	child      xlator.Xlator
-	isArbiter  bool
 	log        *slog.Logger
 	policy     atomic.Pointer[retention.Policy] // nil: nothing is protected
 	now        func() retention.Now
@@ -73,10 +72,10 @@ type Enforcer struct {
 
 var _ xlator.Xlator = (*Enforcer)(nil)
 
-// Over returns an Enforcer without a policy. isArbiter says that child is not told of writes.
-func Over(child xlator.Xlator, isArbiter bool, log *slog.Logger) *Enforcer {
+// Over returns an Enforcer without a policy.
+func Over(child xlator.Xlator, log *slog.Logger) *Enforcer {
 	began := time.Now()
-	return &Enforcer{harmless: child, child: child, isArbiter: isArbiter, log: log, now: func() retention.Now {
+	return &Enforcer{harmless: child, child: child, log: log, now: func() retention.Now {
 		// The monotonic clock does not follow when the machine's is set.
 		wall, steady := time.Now().Unix(), began.Add(time.Since(began)).Unix()
 		return retention.Now{Earliest: min(wall, steady), Latest: max(wall, steady)}
@@ -194,9 +193,8 @@ func (c *check) refuse(in *inode, ok bool) {
 		if err != nil {
 			paths = &fop.GetxattrReply{}
 		}
-		c.log.Info("WORM has refused a change; others are not logged for a minute", "path", paths.Text(), "gfid",
-			in.GFID,
-			"state", describe(&in.State), "clock_jump_s", c.now.Latest-c.now.Earliest)
+		c.log.Info("WORM has refused a change; others are not logged for a minute", "path", paths.Text(),
+			"gfid", in.GFID, "state", describe(&in.State), "clock_jump_s", c.now.Latest-c.now.Earliest)
 	}
 }
 
@@ -212,6 +210,13 @@ func (c *check) relinks(in *inode) {
 	if !c.decided() && (!in.isLinkto || in.isMigrating) {
 		c.refuse(in, !in.isSealed() && !(c.policy.Volume && in.Known() && c.byProgram()))
 	}
+}
+
+// pointsLinkto reports whether a request only tells a linkto file where its data is, as a rename may.
+func (in *inode) pointsLinkto(q *fop.SetxattrReq) bool {
+	return in.isLinkto && !in.isMigrating && in.Size == 0 && !slices.ContainsFunc(q.Xattrs, func(x fop.Xattr) bool {
+		return !strings.HasPrefix(x.Name, fop.LayoutXattr) || x.Name == migratingXattr || x.Name == arrivedXattr
+	})
 }
 
 // setsXattr: the request sets or removes an xattr. Those of WORM itself are not for clients.

@@ -45,7 +45,7 @@ func fileLevel(compliance bool) *retention.Policy {
 
 func newRig(t *testing.T, p *retention.Policy) *rig {
 	below := must(locks.New(xlator.Env{}, nil, []xlator.Xlator{must(mem.New(xlator.Env{}, nil, nil))}))
-	r := &rig{T: t, Enforcer: Over(below, false, slog.New(slog.DiscardHandler)), caller: fop.Caller{Mount: 1}}
+	r := &rig{T: t, Enforcer: Over(below, slog.New(slog.DiscardHandler)), caller: fop.Caller{Mount: 1}}
 	t.Cleanup(func() { below.Close() })
 	r.now = func() retention.Now { return r.clock }
 	r.pass(1_000_000)
@@ -150,7 +150,7 @@ func (r *rig) attacks() map[string]func() error {
 		"Setattr mode":  set(fop.SetattrReq{Valid: fop.SetMode, Mode: 0o666}),
 		"Setattr owner": set(fop.SetattrReq{Valid: fop.SetUID, UID: 7}),
 		"Setattr mtime": set(fop.SetattrReq{Valid: fop.SetMtime}),
-		"Setattr atime": set(fop.SetattrReq{Valid: fop.SetAtime, Atime: fop.Time{Sec: r.clock.Latest}}),
+		"Setattr atime": set(fop.SetattrReq{Valid: fop.SetAtime, Atime: fop.Time{Sec: r.clock.Latest - 1}}),
 
 		"Setxattr":     setxattr("user.b"),
 		"Setxattr ACL": setxattr("system.posix_acl_access"),
@@ -303,6 +303,34 @@ func TestCreatorIsWaitedFor(t *testing.T) {
 	r.expect(slow.Close(), nil)
 	r.pass(commit + 1)
 	r.expect(r.rename("slow", "x", 0), syscall.EROFS)
+
+	idle := r.create("idle", fop.NewGFID())
+	r.pass(2 * retained)
+	r.expect(idle.Close(), nil)
+	r.pass(commit + 1)
+	r.expect(errOf(r.Unlink(t.Context(), &fop.UnlinkReq{Req: r.req(), Parent: fop.RootGFID, Name: "idle"})),
+		syscall.EROFS)
+}
+
+func TestRestoredAtimeEndsNoRetention(t *testing.T) {
+	r := newRig(t, fileLevel(false))
+	r.pass(commit + 1)
+	a := must(r.Stat(t.Context(), &fop.StatReq{Req: r.req(), GFID: r.f})).Iatt
+	r.expect(r.set(fop.SetattrReq{Valid: fop.SetAtime | fop.SetMtime, Atime: a.Atime, Mtime: a.Mtime}), nil)
+	r.expect(r.unlink(), syscall.EROFS)
+}
+
+// A client creates and deletes a file with the GFID of one that a mover will bring, and keeps it open.
+func TestOldDescriptorUnsealsNothing(t *testing.T) {
+	r := newRig(t, fileLevel(true))
+	g, client := fop.NewGFID(), r.caller
+	r.inCreation.Store(g, true)
+	r.caller = fop.Caller{Server: true, Role: fop.Mover}
+	must(r.Mknod(t.Context(), &fop.MknodReq{Req: r.req(), Parent: fop.RootGFID, Name: "g", GFID: g, Type: fop.TypeReg,
+		Xattrs: fileLevel(true).OfNewFile(r.clock.Latest)}))
+	r.caller = client
+	r.pass(commit + 1)
+	r.expect(r.rename("g", "x", 0), syscall.EROFS)
 }
 
 func TestOnlyRelaxModeShortens(t *testing.T) {
@@ -313,7 +341,9 @@ func TestOnlyRelaxModeShortens(t *testing.T) {
 		r.pass(2 * retained)
 		r.SetPolicy(fileLevel(false))
 		r.expect(r.unlink(), syscall.EROFS)
-		r.expect(r.retainFor(0), want)
+		r.expect(r.retainFor(0), syscall.EROFS)
+		r.expect(r.retainFor(1), want)
+		r.pass(1)
 		r.expect(r.unlink(), want)
 	}
 }

@@ -128,7 +128,7 @@ func (s *Stack) below(typ string, subvols []xlator.Xlator) []xlator.Xlator {
 	if s.WORM != nil || len(subvols) != 1 || typ != "features/upcall" && typ != "features/locks" {
 		return subvols
 	}
-	s.WORM = worm.Over(appends.Over(subvols[0]), s.Arbiter, s.log)
+	s.WORM = worm.Over(appends.Over(subvols[0]), s.log)
 	return []xlator.Xlator{s.WORM}
 }
 

@@ -51,7 +51,8 @@ func (b *Bricks) findProtected(ctx context.Context, q *mgmt.ProtectedReq) (*mgmt
 		if err == nil {
 			err = eachInode(ctx, brick.Path, "/", func(at, path string) error {
 				s, err := stateOf(at, &q.Policy, retention.Now{Earliest: now, Latest: now})
-				if err == nil && (q.Any && s.Own || s.Phase == retention.Retained && (s.Compliance || !q.Compliance)) {
+				isKept := s.Phase == retention.Writable || s.Phase == retention.Retained // it is sealed before long
+				if err == nil && (q.Any && s.Own || isKept) && (s.Compliance || !q.Compliance) {
 					r.Path, r.Until, r.Terms = path, s.Until, s.Terms
 					return errFound
 				}
@@ -187,8 +188,7 @@ func CheckNoneRetained(ctx context.Context, p *pool.Pool, v *store.Volume, d Des
 			until = "until " + time.Unix(found.Until, 0).UTC().Format(time.DateTime) + " UTC"
 		}
 		return mgmt.Errorf("Volume %s cannot be %s, because WORM retains files in it, such as %q %s. %s", v.Name,
-			d.What,
-			found.Path, until, way)
+			d.What, found.Path, until, way)
 	} else if found.Slow {
 		return mgmt.Errorf("Volume %s cannot be %s, because it is too large to rule out that WORM retains a file in "+
 			"it. Delete the files that have expired, and try again", v.Name, d.What)
@@ -211,6 +211,12 @@ func InheritedWORM(ctx context.Context, p *pool.Pool, v *store.Volume) (options 
 	found := search(ctx, p, v, nil, &mgmt.ProtectedReq{Any: true, Patience: termsSearchTime})
 	if found.Path == "" {
 		return nil, ""
+	}
+	if !found.Terms.Compliance { // it may be from a trial in relax mode
+		q := &mgmt.ProtectedReq{Any: true, Compliance: true, Patience: termsSearchTime}
+		if strict := search(ctx, p, v, nil, q); strict.Path != "" {
+			found = strict
+		}
 	}
 	options = []store.Option{{Key: volgen.WORMFiles, Value: "on"},
 		{Key: volgen.WORMRetention, Value: strconv.FormatInt(min(found.Terms.Retention, math.MaxUint32), 10)},
