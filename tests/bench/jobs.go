@@ -16,6 +16,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/trash"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -125,7 +126,7 @@ func drainMany(names int) func(replicated, func(string, float64, string)) error 
 			return err
 		}
 		brick := work + "/b0/set0"
-		if err := fillBricks(append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...), brick); err != nil {
+		if err := fillBricks(liveFiles, append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...), brick); err != nil {
 			return err
 		}
 		drain := fmt.Sprintf("remove-brick g %s:%s", address, brick)
@@ -160,9 +161,17 @@ func drainMany(names int) func(replicated, func(string, float64, string)) error 
 	}
 }
 
+// A filling says where fillBricks puts its directories, and what the files' names end with.
+type filling struct {
+	inTrash bool
+	suffix  string
+}
+
+var liveFiles, expiredFiles = filling{}, filling{true, "_2001-02-03_040506.000000"}
+
 // fillBricks distributes directories with so many empty files each over bricks that are not running. Through a mount a
 // million would take much longer. A walk comes to the first directory first.
-func fillBricks(files []int, dirs ...string) error {
+func fillBricks(f filling, files []int, dirs ...string) error {
 	var disks []xlator.Xlator
 	for _, dir := range dirs {
 		disk, err := posix.New(xlator.Env{}, xlator.Options{"directory": dir, "health-check-interval": "0"}, nil)
@@ -183,12 +192,19 @@ func fillBricks(files []int, dirs ...string) error {
 	if _, err := brick.Lookup(ctx, &fop.LookupReq{Req: req, GFID: fop.RootGFID}); err != nil {
 		return err
 	}
+	top := fop.RootGFID
+	if f.inTrash {
+		can, err := trash.EnsureCan(ctx, brick, req, top)
+		if top = can.GFID; err != nil {
+			return err
+		}
+	}
 	for d, n := range files {
 		parent := fop.NewGFID()
-		_, err := brick.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: fop.RootGFID, Name: fmt.Sprint(d), GFID: parent,
+		_, err := brick.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: top, Name: fmt.Sprint(d), GFID: parent,
 			Mode: 0o755})
 		for i := 0; i < n && err == nil; i++ {
-			_, err = brick.Mknod(ctx, &fop.MknodReq{Req: req, Parent: parent, Name: fmt.Sprint("name", i),
+			_, err = brick.Mknod(ctx, &fop.MknodReq{Req: req, Parent: parent, Name: fmt.Sprint("name", i, f.suffix),
 				GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644})
 		}
 		if err != nil {

@@ -236,7 +236,7 @@ func runAll(s system, re *regexp.Regexp, o options, res *results) error {
 	}
 	if re.String() != "" { // this takes GlusterFS so long that it has to be asked for
 		steps := slices.Concat(growSteps(o.sizes), scaleSteps(o.sizes), healSteps, scrubSteps(o.disk),
-			snapshotSteps(o.sizes), geoSteps(o.sizes))
+			snapshotSteps(o.sizes), geoSteps(o.sizes), trashSteps(o.sizes))
 		if err := runReplicated(s, steps, re.MatchString, res); err != nil {
 			return err
 		}
