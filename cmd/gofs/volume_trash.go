@@ -163,9 +163,8 @@ func trashProgress(j *mgmt.Job) string {
 
 func (c *cli) printTrashJob(j *mgmt.Job, what string) error {
 	n := &j.Total
-	did := fmt.Sprintf("%s %d, %s", map[string]string{"restore": "entries restored:",
-		"empty": "entries deleted:"}[what],
-		n.Files, mgmt.FormatSize(n.Bytes))
+	verb := map[string]string{"restore": "restored", "empty": "deleted"}[what]
+	did := fmt.Sprintf("entries %s: %d, %s", verb, n.Files, mgmt.FormatSize(n.Bytes))
 	switch {
 	case j.State == mgmt.JobCompleted:
 		fmt.Fprintf(c.stdout, "volume trash %s: success: %s\n", what, did)

@@ -133,7 +133,7 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 			rest()
 		}
 	}}
-	chosen := trash.Selection{Path: task.Path, Since: task.Since, Until: task.Until}
+	chosen := selectionOf(task)
 	switch p.cfg.Kind {
 	case mgmt.TrashRestore:
 		if err = t.Restore(ctx, chosen, task.To); err == trash.ErrNothing && p.state.progress().Files > 0 {
@@ -159,6 +159,10 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 		})
 	}
 	return err
+}
+
+func selectionOf(task mgmt.TrashTask) trash.Selection {
+	return trash.Selection{Path: task.Path, Since: task.Since, Until: task.Until}
 }
 
 func explain(err error) error {
@@ -214,9 +218,7 @@ func ListTrash(ctx context.Context, cfg Config, limit int) (*mgmt.TrashListing, 
 			r.Problems = append(r.Problems, fmt.Sprintf("%s: %v", path, err))
 		}
 	}}
-	entries, all, err := t.List(ctx, trash.Selection{Path: cfg.Trash.Path, Since: cfg.Trash.Since,
-		Until: cfg.Trash.Until},
-		limit)
+	entries, all, err := t.List(ctx, selectionOf(cfg.Trash), limit)
 	types := map[fop.FileType]string{fop.TypeReg: "file", fop.TypeDir: "directory", fop.TypeLink: "symlink"}
 	for _, e := range entries {
 		typ := cmp.Or(types[e.Type], "special")

@@ -353,3 +353,23 @@ func TestTrashAndWORM(t *testing.T) {
 	r.on("c1", retained)
 	r.on("c1", "cd /mnt/bin; rm f; grep later .trashcan/f_*")
 }
+
+// TestThinArbiter follows what adopt --check says of one.
+func TestThinArbiter(t *testing.T) {
+	r := newRig(t)
+	const g = "gluster --mode=script volume "
+	r.on("s1", g+"create vol replica 2 thin-arbiter 1 s1:/srv/vol s2:/srv/vol s3:/srv/thin force; "+g+"start vol")
+	r.await("c1", "mkdir -p /mnt/vol; mount -t glusterfs s1:/vol /mnt/vol")
+	r.fill("old")
+	content := r.content()
+	r.refuses("s1", adopt+" --check", "thin arbiter")
+
+	r.on("c1", "umount /mnt/vol")
+	r.on("s1", g+"stop vol; "+g+"delete vol; "+g+"create vol replica 2 s{1,2}:/srv/vol force; "+g+"start vol")
+	r.await("s1", g+"add-brick vol replica 3 arbiter 1 s3:/srv/arbiter")
+	r.await("s3", "test -e /srv/arbiter/tree/old/large")
+	r.await("s1", g+"heal vol info | grep -c 'entries: 0' | grep 3")
+	r.on("s1", adopt)
+	r.on("c1", "mount -t glusterfs s1:/vol /mnt/vol")
+	r.same("the content", content, r.content())
+}

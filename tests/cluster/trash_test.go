@@ -98,7 +98,8 @@ func TestTrashAndUsers(t *testing.T) {
 	run(`echo new > team/n; mv team/n team/g; sync -f .`)
 	c.trashSays("restore /team/g", false, "another file has this name")
 
-	c.must("volume", "set", c.vol, "features.trash-max-age", "1")
+	c.refuses("1d for days", "volume", "set", c.vol, "features.trash-max-age", "1")
+	c.must("volume", "set", c.vol, "features.trash-max-age", "1s")
 	c.waitFor(2*time.Minute, func() error {
 		if out, err := c.trash("list"); !strings.Contains(out, "Entries: 0") {
 			return errors.Join(errors.New(out), err)

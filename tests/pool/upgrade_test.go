@@ -323,7 +323,7 @@ func TestPreviousRelease(t *testing.T) {
 		u.sh("date >>%s/upgrades && sync %[1]s/upgrades", u.mnt)
 	}
 	for _, option := range []string{"features.trash on", "features.worm-file-level on", "nfs.disable off"} {
-		u.fails(u.nodes[0], "pool level raise", "volume set vol "+option)
+		u.fails(u.nodes[0], "needs feature level 1", "volume set vol "+option)
 	}
 	u.succeeds(u.nodes[0], "pool level raise")
 	u.succeeds(u.nodes[0], "volume set vol features.trash on")

@@ -62,6 +62,9 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		d, ok := seconds(value)
 		if !ok {
 			return "", fmt.Errorf("invalid time format %q in \"option %s\"", value, a.opt)
+		} else if a.key == TrashMaxAge && d != 0 && strings.Trim(value, "0123456789.") == "" {
+			return "", fmt.Errorf("option %s: write %sd for days or %[2]ss for seconds; older files are deleted "+
+				"at once", a.opt, value)
 		}
 		return value, a.inRange(value, d, "%.0f")
 	case percent:

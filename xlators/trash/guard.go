@@ -21,6 +21,19 @@ func change[Q, R any](ctx context.Context, t *translator, g fop.GFID, do func(co
 	return do(ctx, q)
 }
 
+// checkFinal refuses root the deletion of a file in the root's can (EPERM), or "rsync --delete" at the top of the
+// volume would empty everybody's trash.
+func (t *translator) checkFinal(ctx context.Context, q *fop.UnlinkReq) error {
+	if !q.Parent.IsTrash() || q.Parent.IsCan() || q.Caller == nil || !q.ByProgram() || t.squashed(q.Caller.UID) != 0 {
+		return nil
+	}
+	lineage, err := t.lineage(ctx, fop.Link{Parent: q.Parent})
+	if err == nil && lineage[1].Parent == fop.TrashCan {
+		return syscall.EPERM
+	}
+	return err
+}
+
 func (t *translator) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	return change(ctx, t, q.Parent, t.Child.Create, q)
 }

@@ -62,8 +62,8 @@ func (t *Trash) resolve(ctx context.Context, dir string) (fop.GFID, error) {
 		a, err := lookup(ctx, t.Volume, g, name)
 		switch g = a.GFID; {
 		case fop.IsGone(err):
-			return g, fmt.Errorf("there is no directory %s; restore that instead, create it, or restore to another "+
-				"directory", reached)
+			return g, fmt.Errorf("there is no directory %s; create it, restore it first, or restore to another. "+
+				"Paths begin at the top of the volume, and have no wildcards", reached)
 		case err != nil:
 			return g, fmt.Errorf("%s: %w", reached, err)
 		case !a.IsDir() || g.IsTrash():

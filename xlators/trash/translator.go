@@ -73,7 +73,9 @@ func isFile(a *fop.Iatt) bool { return !a.IsDir() }
 
 // Unlink implements xlator.Entries. The reply has a link count of 1 for a file that is in the trash.
 func (t *translator) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	if !t.keepsFor(&q.Req) || q.NotLast {
+	if err := t.checkFinal(ctx, q); err != nil {
+		return nil, err
+	} else if !t.keepsFor(&q.Req) || q.NotLast {
 		return t.Child.Unlink(ctx, q)
 	}
 	for known, try := q.Was, 1; ; known, try = (fop.Iatt{}), try+1 {

@@ -303,6 +303,10 @@ func TestProgramsOnlyTakeFilesOut(t *testing.T) {
 		t.Errorf("moving a mirror out: %v", err)
 	}
 	must(0, r.rename(a, "/live"))
+	if err := r.tryRemove(b); err != syscall.EPERM {
+		t.Errorf("root deletes in the trash: %v", err)
+	}
+	r.uid = 7
 	r.remove(b)
 	r.has("/live")
 }

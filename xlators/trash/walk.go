@@ -195,7 +195,7 @@ func (t *Trash) read(ctx context.Context, m mirror, s *Selection, withNotes bool
 	return below, err
 }
 
-var errStray = errors.New("this name was not given by the trash, and stays until it is removed through a mount")
+var errStray = errors.New("this name was not given by the trash, and stays until it is moved out through a mount")
 
 // entry returns the entry with a name in m. It is nil if that is not in the span of s, or only has a file's full name.
 func (t *Trash) entry(ctx context.Context, m mirror, d fop.Dirent, s *Selection, withNotes bool) (_ *Entry, err error) {

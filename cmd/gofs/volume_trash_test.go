@@ -1,0 +1,25 @@
+package main
+
+import (
+	"testing"
+	"time"
+)
+
+func TestMoments(t *testing.T) {
+	now := time.Date(2027, 1, 31, 15, 0, 0, 0, time.UTC)
+	for text, want := range map[string]string{
+		"2h":                        "Jan 31 13:00:00 to Jan 31 13:00:00",
+		"14:05":                     "Jan 31 14:05:00 to Jan 31 14:05:59",
+		"2027-01-30":                "Jan 30 00:00:00 to Jan 30 23:59:59",
+		"2027-01-30T10:00:01+01:00": "Jan 30 09:00:01 to Jan 30 09:00:01",
+		"2027":                      "",
+		"yesterday":                 "",
+	} {
+		first, last, err := parseMoment(text, now)
+		if got := first.UTC().Format(time.Stamp) + " to " +
+			"" + last.UTC().Format(time.Stamp); (err != nil) != (want == "") ||
+			err == nil && got != want {
+			t.Errorf("%s: %s, %v", text, got, err)
+		}
+	}
+}
