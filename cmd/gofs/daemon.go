@@ -100,6 +100,9 @@ func runDaemon(ctx context.Context, args []string) int {
 		return fail("daemon", err)
 	}
 	cfg.Exe, cfg.Version = exe, version
+	if cfg.Address == "" && cfg.Port == defaultPort && cfg.RunDir == defaultRunDir { // so no glusterd can run beside it
+		cfg.GlusterdSocket = "/run/glusterd.socket"
+	}
 	cfg.Metrics = httpAddress(&cfg, cfg.Metrics, defaultMetricsPort)
 	cfg.Web.Floats = cfg.Web.Address == ""
 	cfg.Web.Address = httpAddress(&cfg, cfg.Web.Address, rest.Port)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -59,7 +60,7 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	defer cancel()
 	var outdated error
 	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, routes, g.log) })
-	wg.Go(func() { g.Serve(ctx, local.HandedOver{Listener: clients}) })
+	wg.Go(func() { g.Serve(ctx, socketsAsLocalhost{local.HandedOver{Listener: clients}}) })
 	follow := sync.OnceFunc(func() { // no client is served until the first answer, since its locks may be listed
 		for g.askDirections(ctx, pool) != nil && sleep.For(ctx, directionsPause) == nil {
 		}
@@ -84,6 +85,25 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	}, func(err error) { g.log.Debug("cannot watch the daemon for changes", "reason", err) })
 	return outdated
 }
+
+// socketsAsLocalhost makes a client that has come through glusterd's unix socket look as if it had asked localhost.
+// It is admitted as such, and its volfile sends it there.
+type socketsAsLocalhost struct{ net.Listener }
+
+func (l socketsAsLocalhost) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err == nil && local.IsSocket(nc) {
+		nc = localhostConn{nc}
+	}
+	return nc, err
+}
+
+type localhostConn struct{ net.Conn }
+
+func (localhostConn) LocalAddr() net.Addr {
+	return &net.TCPAddr{IP: net.ParseIP(localHost), Port: localPort}
+}
+func (localhostConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(localHost)} }
 
 // report answers mgmt.AskHandover.
 func (g *Gateway) report(_ context.Context, q *mgmt.NameReq) (*mgmt.GatewayClients, error) {

@@ -68,6 +68,9 @@ type Config struct {
 	LogDir  string
 	Exe     string // the binary that bricks are started from
 	Version string
+	// GlusterdSocket is where GlusterFS's clients on this machine may ask for volfiles; "": nowhere. They are sent on
+	// to port 24007 of localhost.
+	GlusterdSocket string
 	// InvitedOnly: see pool.Config.
 	InvitedOnly bool
 	// SSLDir is the directory of an identity.OwnAuthority.
@@ -221,7 +224,7 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 	if l := d.listenMetrics(); l != nil { // before commands are answered, which is taken for being ready
 		wg.Go(func() { d.serveMetrics(ctx, l) })
 	}
-	listeners := d.withNamedSocket(tcp, local)
+	listeners := append(d.withNamedSocket(tcp, local), d.listenAsGlusterd()...)
 	lost := make(chan error, len(listeners))
 	for _, l := range listeners {
 		wg.Go(func() { lost <- d.accept(ctx, l) })

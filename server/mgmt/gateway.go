@@ -19,8 +19,8 @@ const kindGluster = gluster.FirstByte
 // isGluster waits for the first byte of a connection, without consuming it.
 func isGluster(nc net.Conn) bool {
 	var first [1]byte
-	if tcp, ok := nc.(*net.TCPConn); ok {
-		if raw, err := tcp.SyscallConn(); err == nil {
+	if socket, ok := nc.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
 			raw.Read(func(fd uintptr) bool {
 				_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
 				return err != syscall.EAGAIN
@@ -30,6 +30,19 @@ func isGluster(nc net.Conn) bool {
 	return first[0] == gluster.FirstByte
 }
 
+// listenAsGlusterd returns the socket that a gluster+unix:// URL names, or none. Only root may use it, as with glusterd.
+func (d *daemon) listenAsGlusterd() []net.Listener {
+	if d.cfg.GlusterdSocket == "" {
+		return nil
+	}
+	l, err := listenUnix(d.cfg.GlusterdSocket)
+	if err != nil {
+		d.cfg.Log.Warn("GlusterFS's clients must use gluster://localhost instead of a socket", "error", err)
+		return nil
+	}
+	return []net.Listener{l}
+}
+
 func (d *daemon) handToGateway(ctx context.Context, nc net.Conn) error {
 	defer nc.Close()
 	ctx, cancel := context.WithTimeout(ctx, greeting)
@@ -37,5 +50,5 @@ func (d *daemon) handToGateway(ctx context.Context, nc net.Conn) error {
 	if err := d.bricks.AwaitGateway(ctx); err != nil {
 		return err
 	}
-	return local.HandOver(nc.(*net.TCPConn), brickproc.GatewaySocket(d.cfg.RunDir))
+	return local.HandOver(nc.(syscall.Conn), brickproc.GatewaySocket(d.cfg.RunDir))
 }

@@ -109,7 +109,7 @@ func (d *daemon) serve(ctx context.Context, raw net.Conn, visit *strangers.Visit
 				"reason", err)
 		}
 		return
-	case kind == kindGluster && from.Addr != nil:
+	case kind == kindGluster:
 		err = d.handToGateway(ctx, raw)
 	case kind == mgmt.KindGeo:
 		err = d.sessions.Serve(ctx, nc, visit)

@@ -129,6 +129,26 @@ func TestLocalGateway(t *testing.T) {
 	guest.goOn()
 }
 
+// A guest on a server may name glusterd's socket instead of a host. It runs through an adoption, and others start.
+func TestUnixSocket(t *testing.T) {
+	r := newRig(t)
+	tier.Needs(t, "qemu-io")
+	r.volume("vol", "replica 3", "s1")
+	const qemu = `qemu-io -f raw "gluster+unix:///vol/disk?socket=/var/run/glusterd.socket"`
+	r.on("c1", "truncate -s 1M /mnt/vol/disk")
+	r.on("s2", `setsid bash -c 'until test -e /run/stop; do echo write -P 7 0 4k; echo flush; sleep 0.2; done |
+		`+qemu+`; echo status $?' &>/run/guest.log </dev/null &`)
+	r.await("s2", "grep wrote /run/guest.log")
+	r.on("s1", adopt)
+	r.on("s2", qemu+" -c 'read -P 7 0 4k' -c 'write -P 8 0 4k'")
+	r.await("s2", qemu+" -c 'read -P 7 0 4k'")
+	r.on("s2", "touch /run/stop")
+	r.await("s2", "grep 'status 0' /run/guest.log")
+	r.await("s1", undo+" --check")
+	r.on("s1", undo)
+	r.on("s2", qemu+" -c 'read -P 7 0 4k'")
+}
+
 // A mount moves down its list of volfile servers whenever it loses one, and each move between the systems costs it one.
 func TestMountOutlastsItsList(t *testing.T) {
 	r := newRig(t)
