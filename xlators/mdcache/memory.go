@@ -164,11 +164,7 @@ func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
 		}
 		return files
 	}
-	in := m.peek(g)
-	if in == nil {
-		m.lost = m.clock
-		return nil
-	}
+	in := m.get(g) // rather than advance lost, which would void all prefetches (TestRecallOfUncachedInode)
 	if keepNames {
 		m.keepNames(in)
 	} else {

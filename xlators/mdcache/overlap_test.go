@@ -53,6 +53,28 @@ func TestListingFromBeforeKeeping(t *testing.T) {
 	}
 }
 
+// A recall overtakes the first reply about a file. That reply is void if the recall is of this file, and only then. The
+// trash recalls a directory that no program has seen for each file that it keeps.
+func TestRecallOfUncachedInode(t *testing.T) {
+	for _, same := range []bool{true, false} {
+		brick := newBrick(t)
+		c, l := connect(t, brick, 1)
+		g, recalled := mknod(t, brick, "f"), fop.NewGFID()
+		if same {
+			recalled = g
+		}
+		l.SetRule(func(fop.Fop, any) faults.Action {
+			c.event(xlator.Event{Kind: xlator.Recall, GFID: recalled})
+			return faults.Action{}
+		})
+		q := &fop.StatReq{Req: req(), GFID: g}
+		must(c.Stat(t.Context(), q))
+		if _, cached := c.attributes(c.ask(&q.Req), g); cached == same {
+			t.Errorf("the recall is of the same file: %v; the file is cached: %v", same, cached)
+		}
+	}
+}
+
 // A listing goes on from memory after a name has gone. With attributes, the kernel would take the name for looked up.
 func TestListingAfterRename(t *testing.T) {
 	c, _ := connect(t, newBrick(t), 1)
