@@ -19,7 +19,7 @@ import (
 // would not do: it is missing in a linked working tree, and depends on which tags a clone has.
 var (
 	// version is defined here for everything that is released: the Makefile reads this line.
-	version = "0.9.0"
+	version = "0.10.0"
 	// commit is git's name of the source, with "-modified" after it if the working tree differed.
 	commit = "unknown"
 )

@@ -15,7 +15,7 @@
 //  4. A brick serves no client that works at a higher level than its own. So by the time that a brick stores something
 //     new, it has cut off the clients that would not understand it.
 //
-// For example, say that 0.10 supports levels 0 and 1, and that level 1 adds a trash. At level 0, 0.10 refuses to turn
+// For example, 0.10 supports levels 0 and 1, and level 1 adds the trash. At level 0, 0.10 refuses to turn
 // the trash on, and is to its peers what 0.9 was. "gofs pool level raise" commits level 1, which reaches bricks and
 // clients in their volfiles. A mount of 0.9 that was switched off meanwhile is refused when it returns, because it
 // would delete files for good.

@@ -157,8 +157,8 @@ seq 0 $i | cmp - log; for f in $(seq 0 $i); do cmp /shared/payload $f; done; tou
 // upgrading goes to a package whose only difference is that it has the next version and feature level.
 func (s *site) upgrading(t *testing.T) {
 	s1, next := s.servers[0], feature.Newest+1
-	onHost(t, fmt.Sprintf("make package VERSION=0.10.0 BIN=%[1]s/next/bin/gofs OUT=%[1]s/next "+
-		"STAMP='-X main.version=0.10.0 -X github.com/gofs/gofs/internal/feature.pretended=0-%v'", s.shared, next))
+	onHost(t, fmt.Sprintf("make package VERSION=0.11.0 BIN=%[1]s/next/bin/gofs OUT=%[1]s/next "+
+		"STAMP='-X main.version=0.11.0 -X github.com/gofs/gofs/internal/feature.pretended=0-%v'", s.shared, next))
 	must(t, os.WriteFile(s.shared+"/writer.sh", []byte(verifyingWriter), 0o644))
 	page := guide.Open(t, "upgrading.md", func(machine, script string) (string, error) {
 		return s.shell(machine, "cd next; "+script)

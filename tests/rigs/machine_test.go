@@ -112,7 +112,7 @@ func newFreshSite(t *testing.T) *site {
 	return s
 }
 
-// version returns the version of gofs, such as 0.9.0, which is also the tag of its images.
+// version returns the version of gofs, such as 0.10.0, which is also the tag of its images.
 func (s *site) version(t *testing.T) string {
 	t.Helper()
 	return strings.Fields(onHost(t, s.shared+"/bin/gofs --version"))[1]

@@ -29,6 +29,32 @@ listing() (
 	find . -type f | sort | xargs getfattr -d
 )
 
+# record_kept leaves a deleted tree in a trash, and files that WORM retains for the next ninety years.
+record_kept() {
+	for v in trash worm; do g volume create $v $host:$disk/$v force && g volume start $v; done
+	g volume set trash features.trash on features.trash-max-age 0
+	g volume set worm features.worm-file-level on features.retention-mode enterprise \
+		features.default-retention-period 33000d
+	attach trash && attach worm
+	(
+		cd /run/mnt/trash
+		mkdir -p dir/sub && echo a >dir/file && ln dir/file dir/sub/link && chown 7:8 dir/sub
+		echo b >dir/$(printf %0255d 0)
+		listing dir >$disk/trash.listing && rm -r dir && sync -f .
+		cd ../worm
+		echo a >by-time && echo b >by-chmod && chmod a-w by-chmod && sync -f .
+	)
+	umount /run/mnt/{trash,worm}
+}
+
+check_kept() {
+	attach trash && attach worm
+	g volume trash trash restore /dir
+	listing /run/mnt/trash/dir | diff $disk/trash.listing -
+	getfattr -n glusterfs.retention /run/mnt/worm/by-chmod | grep 'retained until 21.*enterprise'
+	getfattr -n glusterfs.retention /run/mnt/worm/by-time | grep -E '(writable until|retained until 21).*enterprise'
+}
+
 record() {
 	truncate -s 128M $dir/image && mkfs.ext4 -q -I 512 -m 0 -O ^has_journal $dir/image && mount -o loop $dir/image $disk
 	start
@@ -59,6 +85,7 @@ record() {
 		listing /run/mnt/$v >$disk/$v-snap.listing
 	done
 	g volume quota arbiter limit-usage /dir 1MB
+	record_kept
 	for v in $redundant; do g volume heal $v disable; done
 	sleep 1            # for state.json
 	kill -STOP $daemon # or it would start the bricks again
@@ -93,6 +120,7 @@ check() {
 		(cd $disk && diff -r --no-dereference -x .glusterfs -x fifo $pair)
 	done
 	g volume quota arbiter list | grep '^/dir  *1.0MB'
+	[ ! -d $disk/trash ] || check_kept # since 0.10
 	! grep -ri corrupt /run/log || false
 }
 
