@@ -16,9 +16,8 @@ func TestMoments(t *testing.T) {
 		"yesterday":                 "",
 	} {
 		first, last, err := parseMoment(text, now)
-		if got := first.UTC().Format(time.Stamp) + " to " +
-			"" + last.UTC().Format(time.Stamp); (err != nil) != (want == "") ||
-			err == nil && got != want {
+		got := first.UTC().Format(time.Stamp) + " to " + last.UTC().Format(time.Stamp)
+		if (err != nil) != (want == "") || err == nil && got != want {
 			t.Errorf("%s: %s, %v", text, got, err)
 		}
 	}

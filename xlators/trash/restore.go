@@ -22,8 +22,8 @@ var (
 	errNoInode = errors.New("it was one of several names of a file that has been deleted for good")
 	errNoDir   = errors.New("this directory is gone, and its deletion is not among the chosen entries; create it, " +
 		"or restore to another directory")
-	errOwners = errors.New("directories of different users have had this name; choose a span of time with only one, " +
-		"or restore to another directory")
+	errOwners = errors.New("its directory belonged to another user than the one that has this path now; restore it " +
+		"to another directory")
 	errForeign = errors.New("it is not from gofs's trash, and belongs neither to root nor to the directory's owner; " +
 		"restore it to another directory, and check it")
 )
@@ -40,10 +40,11 @@ func (t *Trash) Restore(ctx context.Context, s Selection, into string) error {
 	if r.tops, err = t.tops(ctx); err != nil {
 		return err
 	}
-	parent := &target{path: path.Clean("/" + cmp.Or(into, path.Dir(s.Path))), was: path.Dir(s.Path)}
-	if parent.gfid, err = t.resolve(ctx, parent.path); err != nil {
+	parent, err := r.resolve(ctx, path.Clean("/"+cmp.Or(into, path.Dir(s.Path))))
+	if err != nil {
 		return err
 	}
+	parent.was = path.Dir(s.Path)
 	mirrors, err := t.descend(ctx, r.tops, path.Dir(s.Path))
 	if err == nil {
 		err = r.fill(ctx, parent, mirrors, func(p string) bool { return s.Path == "/" || p == s.Path })
@@ -54,23 +55,40 @@ func (t *Trash) Restore(ctx context.Context, s Selection, into string) error {
 	return cmp.Or(err, xlator.SyncFS(ctx, t.Volume, fop.OwnRequest()))
 }
 
-// resolve returns the directory with a path. It follows no symlink.
-func (t *Trash) resolve(ctx context.Context, dir string) (fop.GFID, error) {
-	g, reached := fop.RootGFID, "/"
-	for _, name := range splitPath(dir) {
-		reached = path.Join(reached, name)
-		a, err := lookup(ctx, t.Volume, g, name)
-		switch g = a.GFID; {
+// resolve returns the existing directory with a path. It follows no symlink.
+func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
+	dir := &target{path: "/", was: "/", gfid: fop.RootGFID}
+	for _, name := range splitPath(p) {
+		reached := path.Join(dir.path, name)
+		a, err := lookup(ctx, r.Volume, dir.gfid, name)
+		switch {
 		case fop.IsGone(err):
-			return g, fmt.Errorf("there is no directory %s; create it, restore it first, or restore to another. "+
+			return nil, fmt.Errorf("there is no directory %s; create it, restore it first, or restore to another. "+
 				"Paths begin at the top of the volume, and have no wildcards", reached)
 		case err != nil:
-			return g, fmt.Errorf("%s: %w", reached, err)
-		case !a.IsDir() || g.IsTrash():
-			return g, fmt.Errorf("%s is not a directory that files can be restored to", reached)
+			return nil, fmt.Errorf("%s: %w", reached, err)
+		case !a.IsDir() || a.GFID.IsTrash():
+			return nil, fmt.Errorf("%s is not a directory that files can be restored to", reached)
+		}
+		dir = &target{parent: dir, path: reached, was: reached, gfid: a.GFID, owner: a.UID}
+		if a.UID != 0 && !r.elsewhere {
+			if dir.notes, err = r.notesOf(ctx, dir); err != nil {
+				return nil, err
+			}
 		}
 	}
-	return g, nil
+	return dir, nil
+}
+
+// notesOf returns the notes of a directory above the selection. What else it meets is no Problem of this restore.
+func (r *restore) notesOf(ctx context.Context, dir *target) ([]*Entry, error) {
+	quiet := &restore{Trash: &Trash{Volume: r.Volume}, Selection: r.Selection}
+	mirrors, err := quiet.descend(ctx, r.tops, dir.parent.was)
+	if err != nil {
+		return nil, err
+	}
+	found, err := quiet.gather(ctx, dir.parent, mirrors, func(p string) bool { return p == dir.was })
+	return found.notes[dir.was], err
 }
 
 // A restore is one call of Restore.
@@ -88,38 +106,59 @@ type target struct {
 	path   string
 	was    string   // the path that its entries had it by
 	entry  *Entry   // its note, or nil
+	notes  []*Entry // of all directories that have had the path was, also after the selection's end
+	owner  uint32   // that it has, or will get; is set with gfid
 	gfid   fop.GFID // zero until then
 	err    error    // why it cannot be used; it has been reported
 }
 
+// isForeign reports whether an entry was at or below a directory of another user than the one who has that path now. It
+// was in the first that was deleted after it.
+func (dir *target) isForeign(e *Entry) bool {
+	for ; dir != nil; dir = dir.parent {
+		var first *Entry
+		for _, n := range dir.notes {
+			if !n.Deleted.Before(e.Deleted) && (first == nil || n.Deleted.Before(first.Deleted)) {
+				first = n
+			}
+		}
+		isAdministrators := dir.owner == 0 && dir.entry == nil
+		if first != nil && first.UID != dir.owner && !isAdministrators {
+			return true
+		}
+	}
+	return false
+}
+
 // fill restores the entries of some mirrors of one directory, and all below them, as far as their paths are wanted.
 func (r *restore) fill(ctx context.Context, dir *target, mirrors []mirror, wanted func(path string) bool) error {
-	newest, below, err := r.gather(ctx, dir, mirrors, wanted)
+	in, err := r.gather(ctx, dir, mirrors, wanted)
 	if err != nil {
 		return err
 	}
-	if r.found = r.found || len(newest) > 0; len(newest) > 0 {
+	if r.found = r.found || len(in.newest) > 0; len(in.newest) > 0 {
 		if err := r.open(ctx, dir); err != nil || dir.err != nil {
 			return err
 		}
 	}
 	var files []*Entry
-	for p, e := range newest {
+	for p, e := range in.newest {
 		if e.Type == fop.TypeDir {
-			below[p] = slices.Clip(below[p]) // it is visited even without mirrors
+			in.below[p] = slices.Clip(in.below[p]) // it is visited even without mirrors
 			continue
 		}
-		if files = append(files, e); below[p] != nil && !r.isDirectory(ctx, dir, path.Base(p)) {
-			delete(below, p) // an earlier directory of that name
+		if files = append(files, e); in.below[p] != nil && !r.isDirectory(ctx, dir, path.Base(p)) {
+			delete(in.below, p) // an earlier directory of that name
 		}
-		delete(newest, p)
+		delete(in.newest, p)
 	}
 	if err := r.each(ctx, files, func(e *Entry) error { return r.putBack(ctx, e, dir) }); err != nil {
 		return err
 	}
-	for _, p := range slices.Sorted(maps.Keys(below)) {
-		sub := &target{parent: dir, path: path.Join(dir.path, path.Base(p)), was: p, entry: newest[p]}
-		if err := r.fillDirectory(ctx, sub, below[p]); err != nil {
+	for _, p := range slices.Sorted(maps.Keys(in.below)) {
+		sub := &target{parent: dir, path: path.Join(dir.path, path.Base(p)), was: p, entry: in.newest[p],
+			notes: in.notes[p]}
+		if err := r.fillDirectory(ctx, sub, in.below[p]); err != nil {
 			return err
 		}
 	}
@@ -131,26 +170,36 @@ func (r *restore) isDirectory(ctx context.Context, dir *target, name string) boo
 	return a.IsDir()
 }
 
-// gather returns the newest entry of each name in some mirrors of one directory, and the mirrors below them, both by
-// their original paths.
-func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wanted func(path string) bool) (
-	newest map[string]*Entry, below map[string][]mirror, _ error) {
-	newest, below = map[string]*Entry{}, map[string][]mirror{}
-	for _, m := range mirrors {
-		children, err := r.read(ctx, m, &r.Selection, true, func(entries []*Entry) error {
-			for _, e := range entries {
-				if wanted(e.Path) {
-					newest[e.Path] = newer(e, newest[e.Path])
-				}
+// contents are what the trash has of the names in one directory, by their original paths.
+type contents struct {
+	newest map[string]*Entry   // in the selection
+	notes  map[string][]*Entry // as in target
+	below  map[string][]mirror
+}
+
+// gather reads some mirrors of one directory.
+func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wanted func(path string) bool) (contents,
+	error) {
+	in := contents{map[string]*Entry{}, map[string][]*Entry{}, map[string][]mirror{}}
+	add := func(entries []*Entry) error {
+		for _, e := range slices.DeleteFunc(entries, func(e *Entry) bool { return !wanted(e.Path) }) {
+			if e.Type == fop.TypeDir {
+				in.notes[e.Path] = append(in.notes[e.Path], e)
 			}
-			return nil
-		})
+			if other := in.newest[e.Path]; r.covers(e.Deleted) && (other == nil || e.Deleted.After(other.Deleted)) {
+				in.newest[e.Path] = e
+			}
+		}
+		return nil
+	}
+	for _, m := range mirrors {
+		children, err := r.read(ctx, m, &Selection{Since: r.Since}, true, add)
 		if err = r.unlessFatal(ctx, m.location, err); err != nil {
-			return nil, nil, err
+			return contents{}, err
 		}
 		for _, child := range children {
 			if wanted(child.of) {
-				below[child.of] = append(below[child.of], child)
+				in.below[child.of] = append(in.below[child.of], child)
 			}
 		}
 	}
@@ -159,23 +208,12 @@ func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wan
 			continue
 		}
 		if p := path.Join(dir.was, splitPath(top.of[len(dir.was):])[0]); wanted(p) && p == top.of {
-			below[p] = append(below[p], top)
+			in.below[p] = append(in.below[p], top)
 		} else if wanted(p) {
-			below[p] = slices.Clip(below[p]) // it is visited even without mirrors
+			in.below[p] = slices.Clip(in.below[p]) // it is visited even without mirrors
 		}
 	}
-	return newest, below, nil
-}
-
-// newer returns the newer of two entries of one name. The second may be nil.
-func newer(a, b *Entry) *Entry {
-	if b == nil {
-		return a
-	} else if b.Deleted.After(a.Deleted) {
-		a, b = b, a
-	}
-	a.isContested = a.isContested || b.isContested || b.Type == fop.TypeDir && b.UID != a.UID
-	return a
+	return in, nil
 }
 
 // fillDirectory restores a directory with what it had.
@@ -212,8 +250,11 @@ func (r *restore) open(ctx context.Context, dir *target) error {
 	}
 	q := &fop.MkdirReq{Req: asRoot(), Parent: dir.parent.gfid, Name: path.Base(dir.path), Mode: 0o700}
 	a, err := lookup(ctx, r.Volume, q.Parent, q.Name)
+	if dir.owner = a.UID; dir.entry != nil && (!a.IsDir() || a.UID == 0) {
+		dir.owner = dir.entry.UID
+	}
 	switch e := dir.entry; {
-	case e != nil && (e.isContested || a.IsDir() && a.UID != 0 && a.UID != e.UID): // one would get the other's files
+	case e != nil && dir.isForeign(e):
 		err = errOwners
 	case !fop.IsGone(err):
 	case e != nil:
@@ -270,6 +311,9 @@ func (r *restore) setAttributes(ctx context.Context, g fop.GFID, n *note) error 
 
 // putBack restores a name that is not a directory's.
 func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error) {
+	if dir.isForeign(e) {
+		return errOwners
+	}
 	file, name := e.iatt.GFID, path.Base(e.Path)
 	if !e.at.Parent.IsTrash() || e.at.Parent.IsCan() { // without this package's translator, anybody can write there
 		if a, err := lookup(ctx, r.Volume, dir.gfid, ""); err != nil || !r.elsewhere && e.UID != 0 && e.UID != a.UID {

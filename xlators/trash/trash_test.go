@@ -165,26 +165,54 @@ func TestRestoreReplacesNothing(t *testing.T) {
 	r.has("")
 }
 
+// User 8 makes a directory where user 7 had one, and hopes that a restore will put that user's files there.
 func TestRestoreMixesNoUsers(t *testing.T) {
 	for _, removesIt := range []bool{false, true} {
-		r := newRig(t, nil)
-		r.mkdir("/tmp", 0o1777)
-		r.uid = 7
-		r.mkdir("/tmp/d", 0o700)
-		r.write("/tmp/d/secret", "")
-		r.remove("/tmp/d")
-		until := r.now.Add(time.Millisecond / 2)
-		r.uid = 8
-		if r.mkdir("/tmp/d", 0o777); removesIt {
-			r.remove("/tmp/d")
+		for _, p := range []string{"/tmp", "/tmp/d", "/tmp/d/sub", "/tmp/d/sub/secret"} {
+			for _, endsEarly := range []bool{false, true} {
+				r := newRig(t, nil)
+				r.mkdir("/tmp", 0o1777)
+				r.uid = 7
+				r.mkdir("/tmp/d", 0o700)
+				r.mkdir("/tmp/d/sub", 0o755)
+				r.write("/tmp/d/sub/secret", "")
+				r.remove("/tmp/d/sub/secret")
+				s := Selection{Path: p}
+				if endsEarly { // as the web page does
+					s.Until = r.now.Add(time.Millisecond / 2)
+				}
+				r.remove("/tmp/d")
+				until := r.now.Add(time.Millisecond / 2)
+				r.uid = 8
+				r.mkdir("/tmp/d", 0o777)
+				if r.mkdir("/tmp/d/sub", 0o777); removesIt {
+					r.remove("/tmp/d")
+				}
+				err := r.admin().Restore(t.Context(), s, "")
+				if err == nil && r.problems == nil || slices.Contains(r.names("/tmp/d/sub"), "secret") {
+					t.Fatalf("%+v, removed again: %v: user 8 has got the file", s, removesIt)
+				}
+				r.restore(Selection{Path: "/tmp/d", Until: until}, "/")
+				if r.stat("/d").UID != 7 || r.stat("/d/sub/secret").UID != 7 {
+					t.Errorf("%+v, removed again: %v: /d is %+v", s, removesIt, r.stat("/d"))
+				}
+			}
 		}
-		must(0, r.admin().Restore(t.Context(), Selection{Path: "/tmp"}, ""))
-		if !slices.Equal(r.problems, []string{"/tmp/d: " + errOwners.Error()}) {
-			t.Errorf("problems: %q; /tmp/d has %q", r.problems, r.names("/tmp/d"))
-		}
-		if r.restore(Selection{Path: "/tmp/d", Until: until}, "/"); r.stat("/d").UID != 7 {
-			t.Errorf("/d is %+v", r.stat("/d"))
-		}
+	}
+}
+
+func TestEarlierOwnerIsNoObstacle(t *testing.T) {
+	r := newRig(t, nil)
+	r.mkdir("/tmp", 0o1777)
+	r.uid = 7
+	r.mkdir("/tmp/d", 0o700)
+	r.remove("/tmp/d")
+	r.uid = 8
+	r.mkdir("/tmp/d", 0o700)
+	r.write("/tmp/d/f", "data")
+	r.remove("/tmp/d/f")
+	if r.restore(Selection{Path: "/tmp/d/f"}, ""); r.read("/tmp/d/f") != "data" {
+		t.Error("it has not come back")
 	}
 }
 

@@ -51,8 +51,6 @@ type Entry struct {
 	note  *note // nil for a file that is kept
 	// shortened is the name of the note that has the file's full name, or "".
 	shortened string
-	// isContested says that a restore has also found an older directory of that name, which had another owner.
-	isContested bool
 }
 
 // A mirror is a directory in the trash that has entries of one directory of the volume.
