@@ -69,6 +69,15 @@ func TestCommitAfterFailure(t *testing.T) {
 	wantRefusal(t, err, "migration has failed")
 }
 
+// Doctor would go on advising a commit that is refused.
+func TestStopAfterDrainIsComplete(t *testing.T) {
+	a, b := twoNodes(t, 144)
+	drained(t, newMovers(a, b), a, b, mgmt.JobCompleted)
+	if r, err := a.removal("stop", b.brick("y")); err != nil || r.Job.State != mgmt.JobStopped {
+		t.Errorf("%+v, %v", r, err)
+	}
+}
+
 // TestLastBrickWhileOtherGoes: a brick that only waits for old clients does not count as one that stays.
 func TestLastBrickWhileOtherGoes(t *testing.T) {
 	a, b := twoNodes(t, 145)

@@ -220,6 +220,9 @@ func (vs *Volumes) summary(
 	}
 	nameBricks(v, out)
 	out.State, out.Waiting = out.Total.State, cmp.Or(waiting, out.Total.Waiting)
+	if j.Kind == store.JobDrain && j.State == store.JobStopped { // even a complete one can no longer be committed
+		out.State = mgmt.JobStopped
+	}
 	if j.DryRun {
 		out.Estimate, out.Measured = estimate(out, j.Rate)
 	}
