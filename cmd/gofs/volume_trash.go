@@ -52,6 +52,12 @@ func parseMoment(text string, now time.Time) (first, last time.Time, _ error) {
 		"that long ago", text)}
 }
 
+const pathHint = "A path begins with /, at the root of the volume"
+
+func unexpected(rest []string) error {
+	return usage{fmt.Sprintf("%q is incomplete, or does not belong here. %s", strings.Join(rest, " "), pathHint)}
+}
+
 func parseTrash(args []string, now time.Time) (q *mgmt.TrashReq, err error) {
 	if len(args) < 2 || !slices.Contains([]string{"list", "restore", "empty"}, args[1]) {
 		return nil, usage{}
@@ -61,7 +67,11 @@ func parseTrash(args []string, now time.Time) (q *mgmt.TrashReq, err error) {
 		q.Path, args = args[0], args[1:]
 	}
 	for ; len(args) >= 2 && err == nil; args = args[2:] {
-		switch word, value := args[0], args[1]; {
+		word, value := args[0], args[1]
+		if (word == "since" || word == "until") && len(args) > 2 && strings.Contains(args[2], ":") {
+			value, args = value+" "+args[2], args[1:] // a date and a time without quotes
+		}
+		switch {
 		case word == "since":
 			q.Since, _, err = parseMoment(value, now)
 		case word == "until":
@@ -73,11 +83,13 @@ func parseTrash(args []string, now time.Time) (q *mgmt.TrashReq, err error) {
 				err = usage{fmt.Sprintf("%q is not a number of entries", value)}
 			}
 		default:
-			err = usage{"A path begins with /, at the root of the volume"}
+			err = unexpected(args)
 		}
 	}
-	if err == nil && (len(args) > 0 || q.What == "restore" && q.Path == "") {
-		err = usage{"A path begins with /, at the root of the volume"}
+	if err == nil && len(args) > 0 {
+		err = unexpected(args)
+	} else if err == nil && q.What == "restore" && q.Path == "" {
+		err = usage{"Name what is to be restored. " + pathHint}
 	}
 	return q, err
 }

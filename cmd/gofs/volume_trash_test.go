@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -19,6 +20,19 @@ func TestMoments(t *testing.T) {
 		got := first.UTC().Format(time.Stamp) + " to " + last.UTC().Format(time.Stamp)
 		if (err != nil) != (want == "") || err == nil && got != want {
 			t.Errorf("%s: %s, %v", text, got, err)
+		}
+	}
+}
+
+func TestTrashWords(t *testing.T) {
+	now := time.Date(2027, 1, 31, 15, 0, 0, 0, time.UTC)
+	q, err := parseTrash(strings.Fields("v restore /d since 2027-01-30 14:05 until 14:05 to /e"), now)
+	if err != nil || q.Since != now.Add(-25*time.Hour+5*time.Minute) || q.Until.Day() != 31 || q.To != "/e" {
+		t.Errorf("%+v, %v", q, err)
+	}
+	for _, wrong := range []string{"v empty since", "v empty to /x", "v empty d", "v empty limit 1", "v restore"} {
+		if q, err := parseTrash(strings.Fields(wrong), now); err == nil {
+			t.Errorf("%s: %+v", wrong, q)
 		}
 	}
 }

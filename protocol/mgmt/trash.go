@@ -32,7 +32,7 @@ type TrashReq struct {
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
 	To    string    `json:"to,omitempty"`    // the directory that a restore puts Path into; "": where it was
-	Limit int       `json:"limit,omitempty"` // how many entries are listed; 0 means DefaultTrashLimit
+	Limit int       `json:"limit,omitempty"` // of TrashList: how many entries; 0 means DefaultTrashLimit
 }
 
 // A TrashListing is the reply of TrashList.

@@ -63,7 +63,7 @@ func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
 		a, err := lookup(ctx, r.Volume, dir.gfid, name)
 		switch {
 		case fop.IsGone(err):
-			return nil, fmt.Errorf("there is no directory %s; create it, restore it first, or restore to another. "+
+			return nil, fmt.Errorf("there is no directory %s; create or restore it first, or choose another with 'to'. "+
 				"Paths begin at the top of the volume, and have no wildcards", reached)
 		case err != nil:
 			return nil, fmt.Errorf("%s: %w", reached, err)
@@ -186,8 +186,8 @@ func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wan
 			if e.Type == fop.TypeDir {
 				in.notes[e.Path] = append(in.notes[e.Path], e)
 			}
-			if other := in.newest[e.Path]; r.covers(e.Deleted) && (other == nil || e.Deleted.After(other.Deleted)) {
-				in.newest[e.Path] = e
+			if r.covers(e.Deleted) {
+				in.newest[e.Path] = newer(e, in.newest[e.Path])
 			}
 		}
 		return nil
@@ -214,6 +214,19 @@ func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wan
 		}
 	}
 	return in, nil
+}
+
+// newer returns the newer of two entries of one name. The second may be nil.
+func newer(a, b *Entry) *Entry {
+	if b == nil {
+		return a
+	} else if b.Deleted.After(a.Deleted) {
+		a, b = b, a
+	}
+	if a.iatt.GFID == b.iatt.GFID {
+		a.twins = append(append(a.twins, b), b.twins...)
+	}
+	return a
 }
 
 // fillDirectory restores a directory with what it had.
@@ -337,8 +350,15 @@ func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error
 	if err == nil && isLeft {
 		err = r.remove(ctx, e.at, e.iatt.GFID)
 	}
-	if err == nil && e.shortened != "" {
-		err = r.remove(ctx, fop.Link{Parent: e.at.Parent, Name: e.shortened}, fop.GFID{})
+	for _, twin := range e.twins {
+		if err == nil {
+			err = r.remove(ctx, twin.at, file)
+		}
+	}
+	for _, e := range append(e.twins, e) {
+		if err == nil && e.shortened != "" {
+			err = r.remove(ctx, fop.Link{Parent: e.at.Parent, Name: e.shortened}, fop.GFID{})
+		}
 	}
 	if err == nil {
 		r.did(0, 1, e.Size)

@@ -114,6 +114,20 @@ func TestFileOutlastsBothNames(t *testing.T) {
 	}
 }
 
+// Two clients have each kept a file, and one of them has removed its name.
+func TestFileThatWasKeptTwice(t *testing.T) {
+	r := newRig(t, nil)
+	r.write("/f", "data")
+	q := &fop.UnlinkReq{Req: r.req(), Parent: fop.RootGFID, Name: "f"}
+	slower := must(r.top.(*translator).prepareUnlink(t.Context(), q, fop.Iatt{}))
+	r.remove("/f")
+	slower.finish(t.Context(), syscall.ENOENT, nil)
+	r.has("/f /f")
+	if r.restore(Selection{Path: "/f"}, ""); r.stat("/f").Nlink != 1 {
+		t.Error("the restored file still has a name in the trash")
+	}
+}
+
 func TestRenameKeepsWhatItReplaces(t *testing.T) {
 	r := newRig(t, nil)
 	var times []time.Time

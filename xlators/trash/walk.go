@@ -51,6 +51,9 @@ type Entry struct {
 	note  *note // nil for a file that is kept
 	// shortened is the name of the note that has the file's full name, or "".
 	shortened string
+	// twins are older entries that a restore has found for the same name and file. Each client that tries to delete it
+	// leaves one.
+	twins []*Entry
 }
 
 // A mirror is a directory in the trash that has entries of one directory of the volume.

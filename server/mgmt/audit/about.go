@@ -3,6 +3,7 @@ package audit
 import (
 	"encoding/json"
 	"strings"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -48,7 +49,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.SnapshotCreate.Name, mgmt.SnapshotActivate.Name, mgmt.SnapshotDeactivate.Name, mgmt.SnapshotDelete.Name,
 		mgmt.SnapshotRestore.Name, mgmt.SnapshotCancelRestore.Name,
 		mgmt.SnapshotClone.Name, mgmt.SnapshotSetConfig.Name, mgmt.ScheduleSet.Name,
-		mgmt.ScheduleDelete.Name, mgmt.GeoControl.Name,
+		mgmt.ScheduleDelete.Name, mgmt.GeoControl.Name, mgmt.TrashChange.Name,
 		mgmt.VolumeAddBrick.Name, mgmt.VolumeRemoveBrick.Name, mgmt.VolumeReplaceBrick.Name:
 	default:
 		return "", false
@@ -79,6 +80,9 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if geo := new(mgmt.GeoReq); method == mgmt.GeoControl.Name && json.Unmarshal(request, geo) == nil {
 		words = append(words, geo.Peer, geo.Snapshot)
 	}
+	if trash := new(mgmt.TrashReq); method == mgmt.TrashChange.Name && json.Unmarshal(request, trash) == nil {
+		words = append(words, trashWords(trash)...)
+	}
 	if method == mgmt.VolumeReset.Name {
 		var reset mgmt.ResetReq
 		if json.Unmarshal(request, &reset) == nil {
@@ -88,10 +92,24 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	return strings.Join(strings.Fields(strings.Join(words, " ")), " "), true
 }
 
+// trashWords are the rest of a request's command line, after the path.
+func trashWords(q *mgmt.TrashReq) (words []string) {
+	if !q.Since.IsZero() {
+		words = append(words, "since", q.Since.UTC().Format(time.RFC3339))
+	}
+	if !q.Until.IsZero() {
+		words = append(words, "until", q.Until.UTC().Format(time.RFC3339))
+	}
+	if q.To != "" {
+		words = append(words, "to", q.To)
+	}
+	return words
+}
+
 // isQuery recognizes the subcommands that change nothing.
 func isQuery(method, what, op string) bool {
 	switch method {
-	case mgmt.VolumeRemoveBrick.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeBitrot.Name:
+	case mgmt.VolumeRemoveBrick.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeBitrot.Name, mgmt.JobControl.Name:
 		return what == mgmt.OrderStatus || what == mgmt.OrderWatch
 	case mgmt.VolumeHeal.Name:
 		return what == "info" || what == "stats"

@@ -37,6 +37,9 @@ func TestAbout(t *testing.T) {
 		{mgmt.VolumeRebalance.Name, mgmt.RebalanceReq{Name: "v", What: "status"}, "-"},
 		{mgmt.VolumeHeal.Name, mgmt.HealReq{Name: "v", What: "full"}, "v full"},
 		{mgmt.VolumeHeal.Name, mgmt.HealReq{Name: "v", What: "info"}, "-"},
+		{mgmt.TrashChange.Name, mgmt.TrashReq{Name: "v", What: "empty", Path: "/d", Until: time.Unix(0, 0)},
+			"v empty /d until 1970-01-01T00:00:00Z"},
+		{mgmt.JobControl.Name, mgmt.JobReq{Name: "v", What: mgmt.OrderStatus}, "-"},
 		// These have secrets.
 		{mgmt.PeerUseInvitation.Name, mgmt.UseInvitationReq{Host: "s1", Token: "secret"}, "s1"},
 		{mgmt.ClientAdmit.Name, mgmt.AdmitReq{Secret: "secret"}, ""},

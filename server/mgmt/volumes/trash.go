@@ -61,8 +61,12 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 	}
 	j := &store.Job{Kind: "trash-" + q.What}
 	switch kind := mgmt.RebalanceKind(j.Kind); {
-	case kind != mgmt.TrashRestore && (kind != mgmt.TrashEmpty || q.To != ""):
+	case kind != mgmt.TrashRestore && kind != mgmt.TrashEmpty:
 		return nil, mgmt.BadRequest("unknown trash operation %q; use restore or empty", q.What)
+	case q.Limit != 0:
+		return nil, mgmt.BadRequest("only a listing has a limit; choose the entries by their path and time")
+	case kind == mgmt.TrashEmpty && q.To != "":
+		return nil, mgmt.BadRequest("only a restore has a directory to put the files into")
 	case isReadOnly(v):
 		return nil, mgmt.Errorf("Volume %s is read-only; copy files out of its trash through a mount", v.Name)
 	}
