@@ -178,6 +178,11 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if q.Valid&fop.SetAtime != 0 {
 		b.cancelAccess(n)
 	}
+	// A volume may take that for a seal. In a truncation the kernel writes no pages, and the notice would wait for ever.
+	if q.Valid&fop.SetMode != 0 && q.Mode&0o222 == 0 && in.Valid&gofuse.FATTR_SIZE == 0 &&
+		b.opts.StrictOrder != nil && b.opts.StrictOrder.Load() {
+		b.invalidateAll(n.id)
+	}
 	if q.Valid != 0 {
 		r, err := b.client.Setattr(background, q)
 		if err != nil {

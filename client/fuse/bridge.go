@@ -51,6 +51,10 @@ type Options struct {
 	// Trash, if not nil, says whether the volume has to know who removes a name. It may change at any time.
 	Trash *atomic.Bool
 
+	// StrictOrder, if not nil, says whether a chmod that ends all writing must not overtake what programs have written
+	// into mappings. It may change at any time.
+	StrictOrder *atomic.Bool
+
 	// ManySets is true while the volume has more than one set. It may be nil.
 	ManySets *atomic.Bool
 

@@ -46,8 +46,11 @@ const refusalWait = 20 * time.Millisecond
 // asks us, and some versions go on serving it after an error. A page that the kernel keeps locked until it has our
 // answer is dropped right afterwards.
 func (b *Bridge) dropRefused(in *gofuse.WriteIn) {
-	h := b.file(in.Fh)
-	if h != nil && !h.uncached && in.Flags&syscall.O_DIRECT == 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0 {
+	switch h := b.file(in.Fh); {
+	case h == nil:
+	case in.WriteFlags&gofuse.WRITE_CACHE != 0: // of a mapping, whose pages the next open drops
+		h.node.mixed.Store(true)
+	case !h.uncached && in.Flags&syscall.O_DIRECT == 0:
 		h.node.mixed.Store(true)
 		b.invalidateWithin(refusalWait, h.node, int64(in.Offset), int64(in.Size))
 	}

@@ -67,7 +67,7 @@ type process struct {
 	bridge     atomic.Pointer[fuse.Bridge] // nil until the volume is attached
 
 	// The bridge reads these; see fuse.Options.
-	squashes, closeWaits, manySets, trash atomic.Bool
+	squashes, closeWaits, manySets, trash, strictOrder atomic.Bool
 }
 
 // serveSupervised serves a mount that outlives this process.
@@ -151,6 +151,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	top, opts, at := v.Xlator, p.Fuse, p.Attach
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets, opts.Trash = &p.squashes, &p.closeWaits, &p.manySets, &p.trash
+	opts.StrictOrder = &p.strictOrder
 	at.Source, at.Flags = p.Source, p.Flags
 	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS &&
 		fuse.PinMountNamespace() == nil
@@ -240,6 +241,7 @@ func (p *process) openLog() (*slog.Logger, *logfile.File, error) {
 func (p *process) takeSettings(s volume.Settings, log *slog.Logger) {
 	p.squashes.Store(s.Squashes)
 	p.trash.Store(s.Trash)
+	p.strictOrder.Store(s.StrictWriteOrdering)
 	p.manySets.Store(s.ManySets)
 	if p.LogLevel == "" {
 		level, _ := logfile.Level(s.LogLevel)
