@@ -25,7 +25,7 @@ func newWriter(g *replicas.Group) *names.Writer {
 // recorded is send for an operation that goes through the bricks' journals. Its answers reflect the decided outcome. A
 // replica that has replayed the operation answers with empty().
 func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
-	t.onlyGood = true
+	t.onlyGood, t.irreversible = true, t.irreversible || t.r.group.PreparesAll
 	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
 		var replies [quorum.MaxBricks]R
 		var replied set

@@ -39,6 +39,7 @@ type transaction struct {
 	// onlyGood: stale copies take no part, because they may have other inodes under the names. See recorded.
 	onlyGood bool
 	// irreversible: the fop may delete the only good copy of an inode, or the only counters that say which is good.
+	// It is also set for all that members.Group.PreparesAll covers.
 	irreversible bool
 	soleCopy     bool // it is known to delete the only good copy of some data
 	batch        int  // the number of requests, if the fop is a batch

@@ -47,6 +47,10 @@ type Group struct {
 	Recovery *names.Recovery
 	Clean    Cleanliness
 	Tasks    Tasks
+	// PreparesAll (option prepare-all) has each link, unlink, rmdir and rename prepared, so that no brick can commit one
+	// by applying it while the others refuse. That matters where a brick's refusal depends on its own copy and clock
+	// (TestWORMWithAStaleBrick).
+	PreparesAll bool
 
 	ioErrors ioErrors
 	reading  reading
@@ -95,6 +99,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	}
 	if redundancy, _ := opts.Int("redundancy", 0); redundancy > 0 {
 		g.Quorum = quorum.Dispersed(n, int(redundancy))
+	}
+	if g.PreparesAll, err = opts.Bool("prepare-all", false); err != nil {
+		return nil, err
 	}
 	if err := g.reading.configure(opts, g.Names); err != nil {
 		return nil, err

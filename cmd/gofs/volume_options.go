@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -39,7 +40,15 @@ func (c *cli) volumeSet(ctx context.Context, args []string) error {
 			q.Options = append(q.Options, mgmt.Option{Key: args[i], Value: args[i+1]})
 		}
 	}
+	if slices.ContainsFunc(q.Options, isEnterpriseMode) && !c.ask("In enterprise mode, nobody can shorten a "+
+		"retention, or delete the volume during one. Nothing undoes that. Do you want to continue?") {
+		return nil
+	}
 	return c.set(ctx, q)
+}
+
+func isEnterpriseMode(o mgmt.Option) bool {
+	return strings.HasSuffix(volgen.WORMMode, o.Key) && strings.EqualFold(o.Value, volgen.WORMCompliance)
 }
 
 // addGroup adds the options of a group to q, and tells which of them it leaves out.

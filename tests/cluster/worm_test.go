@@ -1,10 +1,14 @@
 package cluster
 
 import (
+	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/tests/tier"
 )
@@ -69,6 +73,10 @@ func TestWORMOutlastsEverything(t *testing.T) {
 			c.must("volume", "reset", "v") // which leaves these options
 			c.refuses("WORM retains", "volume", "reset", "v", "features.worm-file-level")
 			c.refuses("WORM retains", "volume", "set", "v", "features.retention-mode", "relax")
+			if lay.redundancy == 0 {
+				c.refuses("needs a quorum", "volume", "set", "v", "cluster.quorum-type", "none")
+				c.refuses("overwrite a retained", "volume", "set", "v", "cluster.favorite-child-policy", "mtime")
+			}
 			c.must("volume", "set", "v", "features.worm-file-level", "off")
 			if got := c.sh("cd %s; %s", m.dir, unchangeable); got != want {
 				t.Fatalf("with the option off:\n%s\nbefore:\n%s", got, want)
@@ -78,6 +86,46 @@ func TestWORMOutlastsEverything(t *testing.T) {
 			c.refuses("WORM retains", "snapshot", "restore", "s")
 			c.must("--mode=script", "snapshot", "delete", "s")
 			c.refuses("WORM retains", "volume", "delete", "v")
+		})
+	}
+}
+
+// One brick has missed that files were sealed, and would allow any change. It makes a quorum with one that knows.
+func TestWORMWithAStaleBrick(t *testing.T) {
+	t.Parallel()
+	for name, lay := range map[string]layout{"replica 3": replica3, "arbiter": arbiter, "dispersed": dispersed3} {
+		t.Run(name, func(t *testing.T) {
+			if name == "arbiter" {
+				tier.All(t)
+			}
+			t.Parallel()
+			c := start(t, withWORM(lay, "features.retention-mode", "enterprise"))
+			m := c.mount("outage-timeout=2")
+			// They run at once, so that the refusal of one seals the epoch of others on some bricks only.
+			changes := append(slices.Repeat([]string{"rm -f $f", "mv $f $f.new", "mv -f $f.other $f", "ln $f $f.new"},
+				6), "chown 7 $f", "setfattr -n user.a -v b $f", "echo x | dd of=$f conv=notrunc,fsync",
+				`perl -e 'truncate($ARGV[0], 1) or die' $f`)
+			c.sh("cd %s; for i in $(seq %d); do mkdir $i; echo good >$i/f; echo bad >$i/f.other; done; sync -f .",
+				m.dir, len(changes))
+			release := c.hold(0)
+			const describe = "cd %s; getfattr -d */f; stat -c '%%n %%h %%U %%a' */*; grep . */*"
+			want := c.sh("cd %s; chmod a-w */f; sync -f .; "+describe, m.dir, m.dir)
+			release()
+			c.waitOnline()
+			release = c.hold(1)
+			var script strings.Builder
+			for i, change := range changes {
+				fmt.Fprintf(&script, "(f=%d/f; if %s; then echo ACCEPTED: $f; fi) &\n", i+1, change)
+			}
+			if out := c.sh("cd %s\n%s wait", m.dir, &script); strings.Contains(out, "ACCEPTED") {
+				t.Error(out)
+			}
+			release()
+			c.must("volume", "heal", "v", "enable")
+			c.waitFor(2*time.Minute, c.unclean)
+			if got := c.sh(describe, c.mount("").dir); got != want {
+				t.Errorf("after healing:\n%s\nbefore:\n%s", got, want)
+			}
 		})
 	}
 }
@@ -94,6 +142,45 @@ func TestWORMLeavesNewFilesAlone(t *testing.T) {
 	c.refuses("WORM retains", "volume", "reset", "v", "features.worm-file-level")
 	c.sh(`set -e; %s fs cp -r %s/src gofs://%s/v/copy; cd %s/copy
 		test "$(stat -c '%%a %%Y' * | uniq)" = "$(stat -c '%%a %%Y' %[2]s/src/small)"`, gofs, c.dir, c.addr, m.dir)
+}
+
+// Root's tools that copy xattrs do not meet WORM's own.
+func TestWORMAndCopies(t *testing.T) {
+	t.Parallel()
+	c := start(t, withWORM(plain3))
+	m := c.mount("")
+	c.sh(`set -e; mkdir %[2]s/src; echo a >%[2]s/src/f; setfattr -n user.a -v b %[2]s/src/f; cd %[1]s
+		rsync -aX --inplace %[2]s/src .; chmod a-w src/f; cp -r --preserve=xattr src cp
+		%[3]s fs cp -r gofs://%[4]s/v/src gofs://%[4]s/v/copy; getfattr -n user.a cp/f copy/f`, m.dir, c.dir, gofs, c.addr)
+}
+
+// What a program has written into a mapping arrives before its chmod. What it writes afterwards is never read.
+func TestWORMAndMappings(t *testing.T) {
+	t.Parallel()
+	c := start(t, withWORM(arbiter))
+	m, other := c.mount(""), c.mount("")
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	f, err := os.Create(m.path("f"))
+	must(err)
+	defer f.Close()
+	_, err = f.Write(make([]byte, 8192))
+	must(err)
+	pages, err := unix.Mmap(int(f.Fd()), 0, 8192, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(err)
+	copy(pages, "good")
+	must(f.Chmod(0o444))
+	c.sh("grep -qa good %s && grep -qa good %s", other.path("f"), m.path("f"))
+	copy(pages, "evil")
+	if unix.Msync(pages, unix.MS_SYNC) == nil {
+		t.Error("a sealed file was changed through a mapping")
+	}
+	must(unix.Munmap(pages))
+	c.sh("grep -qa good %s && grep -qa good %s", other.path("f"), m.path("f"))
 }
 
 // A write that a mount has buffered when its file is sealed arrives first, or is reported.

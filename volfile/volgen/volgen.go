@@ -9,6 +9,7 @@
 package volgen
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -325,6 +326,9 @@ func addReplicate(g *volfile.Graph, v *Volume, k int) string {
 	n := g.Add(&volfile.Node{Name: v.setName(k), Type: "cluster/replicate", Subvolumes: ids})
 	n.Set("afr-pending-xattr", strings.Join(ids, ","))
 	n.Set("volume-id", v.ID)
+	if WORMPolicy(v) != nil {
+		n.Set("prepare-all", "on")
+	}
 	if v.Redundancy > 0 {
 		n.Type = "cluster/disperse"
 		n.Set("redundancy", strconv.Itoa(v.Redundancy))
@@ -352,6 +356,21 @@ func addReplicate(g *volfile.Graph, v *Volume, k int) string {
 // the two options in either order, and a script that ends in between must not leave the volume without a quorum.
 func CountMissing(v *Volume) bool {
 	return v.replicated() && v.Options["cluster.quorum-type"] == "fixed" && v.Options["cluster.quorum-count"] == ""
+}
+
+// MaySplit tells whether two parts of a replica set can each have a quorum.
+func MaySplit(v *Volume) bool {
+	if !v.replicated() || CountMissing(v) {
+		return false
+	}
+	switch cmp.Or(v.Options["cluster.quorum-type"], defaultQuorum(v.Replica)) {
+	case "auto":
+		return false
+	case "fixed":
+		count, _ := strconv.ParseInt(v.Options["cluster.quorum-count"], 0, 64) // Check has validated it
+		return 2*count <= int64(v.Replica)
+	}
+	return true
 }
 
 // defaultQuorum is the quorum-type of a set of so many copies if the option is not set. It is GlusterFS's. Of two

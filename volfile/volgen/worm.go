@@ -1,6 +1,7 @@
 package volgen
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 
@@ -52,8 +53,14 @@ func setWORM(v *Volume, server *volfile.Node) {
 
 // checkWORM refuses the features with which bricks could not enforce WORM, or it would defeat.
 func checkWORM(v *Volume) error {
-	switch {
-	case WORMPolicy(v) == nil:
+	switch p := WORMPolicy(v); {
+	case p == nil:
+	case p.Compliance && MaySplit(v):
+		return errors.New("WORM's enterprise mode needs a quorum, or a brick that has missed a seal could change the " +
+			"file by itself; add an arbiter, or set cluster.quorum-type auto")
+	case p.Compliance && cmp.Or(v.Options["cluster.favorite-child-policy"], "none") != "none":
+		return errors.New("WORM's enterprise mode does not go with cluster.favorite-child-policy, which could " +
+			"overwrite a retained file; reset that")
 	case v.Sharded || IsOn(v.Options["features.shard"]):
 		return errors.New("WORM does not go with sharding, even if features.shard is off again, since a brick cannot " +
 			"tell whether a shard's file is sealed; use a volume that has never had sharding")

@@ -58,6 +58,10 @@ type Store interface {
 // Journal is the translator. Its methods are safe for concurrent use.
 type Journal struct {
 	xlator.Pass
+	// Vet, if it is set before the first request, returns the error with which the translators below would refuse an
+	// operation. That is then not prepared, since afterwards one other brick could commit it.
+	Vet func(context.Context, *fop.Record) error
+
 	unresolved atomic.Int64  // how many epochs are unresolved; written under mu
 	overruled  atomic.Uint64 // how often a directory was marked stale
 

@@ -71,6 +71,11 @@ func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Recor
 		}
 		return apply(ctx, q)
 	}
+	if s.Prepare && j.Vet != nil {
+		if err := j.Vet(ctx, &r); err != nil {
+			return nil, err
+		}
+	}
 	e, prepared, err := j.begin(s, r)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package worm
 
 import (
 	"context"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/internal/retention"
@@ -94,10 +95,17 @@ func (e *Enforcer) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.Inode
 	return then(&c, e.child.Truncate, timed(&c, &in, q))
 }
 
-// Getxattr implements xlator.Inodes, and answers for fop.RetentionXattr.
+// Getxattr implements xlator.Inodes, and answers for fop.RetentionXattr. It does not list WORM's own xattrs to
+// programs, which would try to copy or to remove them.
 func (e *Enforcer) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	if q.Name != fop.RetentionXattr {
-		return e.child.Getxattr(ctx, q)
+		r, err := e.child.Getxattr(ctx, q)
+		if err == nil && q.Name == "" && e.policy.Load() != nil && q.ByProgram() && !isExempt(&q.Req) {
+			r.Xattrs = slices.DeleteFunc(slices.Clone(r.Xattrs), func(x fop.Xattr) bool {
+				return retention.IsXattr(x.Name)
+			})
+		}
+		return r, err
 	}
 	c := e.check(ctx, new(fop.OwnRequest()))
 	defer c.end()
@@ -105,7 +113,7 @@ func (e *Enforcer) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxa
 	if c.err != nil {
 		return nil, c.err
 	}
-	return fop.VirtualReply(q.Name, describe(&in.State)), nil
+	return &fop.GetxattrReply{Xattrs: []fop.Xattr{{Name: q.Name, Value: []byte(describe(&in.State))}}}, nil
 }
 
 // Setxattr implements xlator.Inodes.

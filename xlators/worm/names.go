@@ -92,36 +92,70 @@ func (e *Enforcer) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply,
 	return then(&c, e.child.Mkdir, q)
 }
 
+// Vet returns the error with which a link, unlink, rmdir or rename would be refused now, without performing it.
+func (e *Enforcer) Vet(ctx context.Context, r *fop.Record) error {
+	c := e.check(ctx, r.Header())
+	defer c.end()
+	switch {
+	case r.Link != nil:
+		c.links(r.Link)
+	case r.Unlink != nil:
+		c.unlinks(r.Unlink)
+	case r.Rmdir != nil:
+		c.removesDirectory(r.Rmdir)
+	default:
+		c.renames(r.Rename)
+	}
+	return c.err
+}
+
 // Link implements xlator.Entries.
 func (e *Enforcer) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	c := e.check(ctx, &q.Req)
+	return then(&c, e.child.Link, c.links(q))
+}
+
+// links judges a request, and returns it as it is to be performed. So do unlinks and renames.
+func (c *check) links(q *fop.LinkReq) *fop.LinkReq {
 	in := c.read(q.GFID, "")
 	c.relinks(&in)
-	return then(&c, e.child.Link, timed(&c, &in, q))
+	return timed(c, &in, q)
 }
 
 // Unlink implements xlator.Entries. It is the only change of a file that has expired.
 func (e *Enforcer) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	c := e.check(ctx, &q.Req)
+	return then(&c, e.child.Unlink, c.unlinks(q))
+}
+
+func (c *check) unlinks(q *fop.UnlinkReq) *fop.UnlinkReq {
 	in := c.read(q.Parent, q.Name)
 	if in.Phase != retention.Expired || !c.policy.Deletable {
 		c.relinks(&in)
 	}
-	return then(&c, e.child.Unlink, timed(&c, &in, q))
+	return timed(c, &in, q)
 }
 
 // Rmdir implements xlator.Entries. Distribution removes the copies of a directory whose mkdir has failed.
 func (e *Enforcer) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	c := e.check(ctx, &q.Req)
+	c.removesDirectory(q)
+	return then(&c, e.child.Rmdir, q)
+}
+
+func (c *check) removesDirectory(q *fop.RmdirReq) {
 	in := c.read(q.Parent, q.Name)
 	c.relinks(&in)
-	return then(&c, e.child.Rmdir, q)
 }
 
 // Rename implements xlator.Entries. As in GlusterFS, a directory can be renamed with the sealed files in it, unless the
 // whole volume is protected. It may not get a name under which gofs would take it for a leftover.
 func (e *Enforcer) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	c := e.check(ctx, &q.Req)
+	return then(&c, e.child.Rename, c.renames(q))
+}
+
+func (c *check) renames(q *fop.RenameReq) *fop.RenameReq {
 	moved, replaced := c.read(q.OldParent, q.OldName), c.read(q.NewParent, q.NewName)
 	c.relinks(&moved)
 	c.relinks(&replaced)
@@ -129,7 +163,7 @@ func (e *Enforcer) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRep
 	if q.Flags&fop.RenameExchange != 0 {
 		c.renamesDirectory(&replaced, q.NewName, q.OldName)
 	}
-	return then(&c, e.child.Rename, timed(&c, &moved, timed(&c, &replaced, q)))
+	return timed(c, &moved, timed(c, &replaced, q))
 }
 
 func (c *check) renamesDirectory(in *inode, from, to string) {

@@ -14,7 +14,8 @@
 //  4. A client's clock cannot make a file look older or newer than it is by more than retention.Terms.Tolerance.
 //
 // Each brick judges by itself. If a change comes in the second in which its file is sealed, replicas may disagree, and
-// are healed as after any other failure.
+// are healed as after any other failure. A brick that has missed a seal is outvoted, since any quorum has one that
+// knows, and that one refuses before the first has done something irreversible (Enforcer.Vet).
 //
 // Intercepts: every fop that changes something. While there is no policy, that costs one atomic load.
 //
@@ -101,8 +102,7 @@ func (e *Enforcer) check(ctx context.Context, q *fop.Req) check { return e.check
 
 func (e *Enforcer) checkUnder(ctx context.Context, q *fop.Req, seals bool) check {
 	c := check{Enforcer: e, ctx: ctx, caller: q.Caller, policy: e.policy.Load()}
-	// A server's own processes have no mount. A mount there is gofs's own too, but works for programs.
-	if c.policy == nil || c.caller.Server && (c.caller.Mount == 0 || q.ByHealer()) {
+	if c.policy == nil || isExempt(q) {
 		return check{Enforcer: e, ctx: ctx}
 	}
 	if seals {
@@ -116,6 +116,10 @@ func (e *Enforcer) checkUnder(ctx context.Context, q *fop.Req, seals bool) check
 	c.require(!q.ByHealer(), syscall.EACCES) // it could heal only a part of an inode
 	return c
 }
+
+// isExempt is invariant 2. A server's own processes have no mount. A mount there is gofs's own too, but works for
+// programs.
+func isExempt(q *fop.Req) bool { return q.Caller.Server && (q.Caller.Mount == 0 || q.ByHealer()) }
 
 func (c *check) end() {
 	if c.unlock != nil {

@@ -161,6 +161,9 @@ func (s *Stack) Finish(r Restart) xlator.Xlator {
 		r.Records = nil
 	}
 	s.Journal = journal.Over(guard.Over(s.Base), r.Journal, r.Records)
+	if s.WORM != nil {
+		s.Journal.Vet = s.WORM.Vet
+	}
 	s.Barrier = barrier.Over(regions.Over(s.Journal, s.largeFile))
 	s.Quarantine = quarantine.Over(s.Barrier, r.LostPower && r.Redundant, r.Confirmed)
 	return s.Quarantine

@@ -224,6 +224,11 @@ func InheritedWORM(ctx context.Context, p *pool.Pool, v *store.Volume) (options 
 	if found.Terms.Compliance {
 		options = append(options, store.Option{Key: volgen.WORMMode, Value: volgen.WORMCompliance})
 	}
-	return options, fmt.Sprintf("The volume has WORM files, so %s has been turned on, with the terms of %q\n",
+	note = fmt.Sprintf("The volume has WORM files, so %s has been turned on, with the terms of %q\n",
 		volgen.WORMFiles, found.Path)
+	if found.Terms.Compliance && volgen.MaySplit(volfiles.Definition(v)) {
+		options = append(options, store.Option{Key: "cluster.quorum-type", Value: "auto"})
+		note += "Their enterprise mode needs a quorum, so cluster.quorum-type is now auto\n"
+	}
+	return options, note
 }
