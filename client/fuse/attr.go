@@ -178,7 +178,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if q.Valid&fop.SetAtime != 0 {
 		b.cancelAccess(n)
 	}
-	// A volume may take that for a seal. In a truncation the kernel writes no pages, and the notice would wait for ever.
+	// A volume may take that for a seal. In a truncation the kernel writes no pages, so the notice would hang.
 	if q.Valid&fop.SetMode != 0 && q.Mode&0o222 == 0 && in.Valid&gofuse.FATTR_SIZE == 0 &&
 		b.opts.StrictOrder != nil && b.opts.StrictOrder.Load() {
 		b.invalidateAll(n.id)

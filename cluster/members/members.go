@@ -47,8 +47,8 @@ type Group struct {
 	Recovery *names.Recovery
 	Clean    Cleanliness
 	Tasks    Tasks
-	// PreparesAll (option prepare-all) has each link, unlink, rmdir and rename prepared, so that no brick can commit one
-	// by applying it while the others refuse. That matters where a brick's refusal depends on its own copy and clock
+	// PreparesAll (option prepare-all) has each link, unlink, rmdir and rename prepared, so that no brick can commit
+	// one by applying it while the others refuse. That matters where a refusal depends on a brick's own copy and clock
 	// (TestWORMWithAStaleBrick).
 	PreparesAll bool
 

@@ -30,7 +30,7 @@ func isGluster(nc net.Conn) bool {
 	return first[0] == gluster.FirstByte
 }
 
-// listenAsGlusterd returns the socket that a gluster+unix:// URL names, or none. Only root may use it, as with glusterd.
+// listenAsGlusterd returns the socket that a gluster+unix:// URL names, or none. Only root may use it.
 func (d *daemon) listenAsGlusterd() []net.Listener {
 	if d.cfg.GlusterdSocket == "" {
 		return nil

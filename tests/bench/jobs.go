@@ -126,7 +126,7 @@ func drainMany(names int) func(replicated, func(string, float64, string)) error 
 			return err
 		}
 		brick := work + "/b0/set0"
-		if err := fillBricks(liveFiles, append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...), brick); err != nil {
+		if err := fillBricks(liveFiles, oneLargeDirectory(names), brick); err != nil {
 			return err
 		}
 		drain := fmt.Sprintf("remove-brick g %s:%s", address, brick)
@@ -159,6 +159,11 @@ func drainMany(names int) func(replicated, func(string, float64, string)) error 
 		row("mover's peak memory", max(peak, peakMemory(pidWith(g, g.mover()))), "MiB")
 		return sh("%s volume %s stop", g.cli(), drain)
 	}
+}
+
+// oneLargeDirectory returns the sizes of directories with ten times so many files, a tenth of them in the first.
+func oneLargeDirectory(names int) []int {
+	return append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...)
 }
 
 // A filling says where fillBricks puts its directories, and what the files' names end with.

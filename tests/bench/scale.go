@@ -135,7 +135,8 @@ func walkMany(files int) func(replicated, func(string, float64, string)) error {
 			"mount -o loop,noatime 0.img b0 && mkdir b0/set{0,1}", g.disks); err != nil {
 			return err
 		}
-		if err := fillBricks(liveFiles, slices.Repeat([]int{1000}, files/1000), g.brick(0, 0), g.brick(0, 1)); err != nil {
+		sizes := slices.Repeat([]int{1000}, files/1000)
+		if err := fillBricks(liveFiles, sizes, g.brick(0, 0), g.brick(0, 1)); err != nil {
 			return err
 		}
 		if err := shell(g.disks, "umount b0; cp 0.img 1.img; cp 0.img 2.img; "+

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 )
 
@@ -74,8 +73,7 @@ func purgeMany(names int) func(replicated, func(string, float64, string)) error 
 			err = cmp.Or(eventually("umount %s", g.dir()), sh("%s volume stop g", g.cli()))
 		}
 		if err == nil {
-			err = fillBricks(expiredFiles, append([]int{names}, slices.Repeat([]int{1000}, 9*names/1000)...),
-				g.brick(0, 0))
+			err = fillBricks(expiredFiles, oneLargeDirectory(names), g.brick(0, 0))
 		}
 		if err == nil {
 			err = sh("%s volume start g && %[1]s volume set g features.trash on", g.cli())

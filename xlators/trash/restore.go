@@ -63,8 +63,8 @@ func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
 		a, err := lookup(ctx, r.Volume, dir.gfid, name)
 		switch {
 		case fop.IsGone(err):
-			return nil, fmt.Errorf("there is no directory %s; create or restore it first, or choose another with 'to'. "+
-				"Paths begin at the top of the volume, and have no wildcards", reached)
+			return nil, fmt.Errorf("there is no directory %s; create or restore it first, or choose another with "+
+				"'to'. Paths begin at the top of the volume, and have no wildcards", reached)
 		case err != nil:
 			return nil, fmt.Errorf("%s: %w", reached, err)
 		case !a.IsDir() || a.GFID.IsTrash():

@@ -71,7 +71,7 @@ func (e *Enforcer) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply,
 		}
 	}
 	r, err := then(&c, e.child.Mknod, q)
-	if err == nil && r.Iatt.Nlink < 2 { // a client may still have an earlier inode with this GFID open
+	if err == nil && r.Iatt.Nlink < 2 { // a client may still have a previous generation of it open
 		e.inCreation.Delete(q.GFID)
 	}
 	return r, err
