@@ -260,6 +260,13 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
 	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changes.Data, changes.Metadata) != 0)
 	plan.soleCopy = (g.Storing()&^marks.Blamed(changes.Data)).Len() == 1 || g.Format.Needed() > 1 && plan.irreversible
+	if g.PreparesAll { // a stale copy may not know why the others refuse, and recovery could commit what it prepares
+		stale := right & marks.Blamed(changes.Data, changes.Metadata)
+		if plan.excluded |= stale; stale != 0 && !g.Quorum.Met(asked&^plan.excluded) {
+			file := answers.Of(stale.Lowest()).Iatt.GFID
+			return plan, &members.Unhealed{GFID: file, Whole: true, Why: members.ErrDown}
+		}
+	}
 	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
 		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
 		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},
@@ -279,7 +286,7 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 			switch _, unhealed := errors.AsType[*members.Unhealed](err); {
 			case lacking != 0 && (lacking == good || g.Quorum.Met(lacking)): // a stale name, which does not count
 			case g.Quorum.Met(linked):
-				return removal{excluded: answers.OK() &^ linked, notLast: true}, nil
+				return removal{excluded: plan.excluded | answers.OK()&^linked, notLast: true}, nil
 			case unhealed:
 				return plan, err
 			default: // the others are needed for a quorum, so they have to get the name first

@@ -37,8 +37,8 @@ func copyAttrs(src, dst file, want fs.FileInfo, more fs.FileMode) error {
 	if !has.ModTime().Equal(want.ModTime()) {
 		err = dst.Chtimes(atimeOf(want), want.ModTime())
 	}
-	if err == nil && (chowned || mode != has.Mode()) {
-		err = dst.Chmod(mode)
+	if chowned || mode != has.Mode() {
+		err = cmp.Or(err, dst.Chmod(mode))
 	}
 	return err
 }

@@ -21,6 +21,9 @@ const (
 	WORMCompliance = "enterprise"
 )
 
+// FavoriteChild is the option that resolves split-brains by itself.
+const FavoriteChild = "cluster.favorite-child-policy"
+
 // WORMPolicy returns a volume's policy, or nil if nothing in it is protected.
 func WORMPolicy(v *Volume) *retention.Policy {
 	option := func(key string) string { o, _ := Get(v, key); return o.Value }
@@ -58,7 +61,7 @@ func checkWORM(v *Volume) error {
 	case p.Compliance && MaySplit(v):
 		return errors.New("WORM's enterprise mode needs a quorum, or a brick that has missed a seal could change the " +
 			"file by itself; add an arbiter, or set cluster.quorum-type auto")
-	case p.Compliance && cmp.Or(v.Options["cluster.favorite-child-policy"], "none") != "none":
+	case p.Compliance && cmp.Or(v.Options[FavoriteChild], "none") != "none":
 		return errors.New("WORM's enterprise mode does not go with cluster.favorite-child-policy, which could " +
 			"overwrite a retained file; reset that")
 	case v.Sharded || IsOn(v.Options["features.shard"]):

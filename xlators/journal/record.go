@@ -86,12 +86,16 @@ func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Recor
 	}
 	reply, err := apply(ctx, q)
 	progress := j.progressAfter(ctx, e, &r, err)
-	diskError := fop.MayHaveChanged(err) || fop.Errno(err) == syscall.EROFS
-	if prepared && progress == fop.Refused && (s.Final || diskError) {
+	if prepared && progress == fop.Refused && (s.Final || j.isDiskError(ctx, &r, err)) {
 		progress = fop.Prepared // this must not abort what another brick cannot take back
 	}
 	j.note(e, fop.Record{Seq: s.Seq, Progress: progress})
 	return reply, err
+}
+
+// isDiskError tells a failing disk from a refusal. Vet knows the reason for an EROFS that is not the disk's.
+func (j *Journal) isDiskError(ctx context.Context, r *fop.Record, err error) bool {
+	return fop.MayHaveChanged(err) || fop.Errno(err) == syscall.EROFS && (j.Vet == nil || j.Vet(ctx, r) == nil)
 }
 
 // begin stores the record, and reports whether it had been prepared. On success, end must follow.

@@ -230,5 +230,9 @@ func InheritedWORM(ctx context.Context, p *pool.Pool, v *store.Volume) (options 
 		options = append(options, store.Option{Key: "cluster.quorum-type", Value: "auto"})
 		note += "Their enterprise mode needs a quorum, so cluster.quorum-type is now auto\n"
 	}
+	if policy, set := v.Option(volgen.FavoriteChild); found.Terms.Compliance && set && policy != "none" {
+		options = append(options, store.Option{Key: volgen.FavoriteChild, Value: "none"})
+		note += "It does not go with " + volgen.FavoriteChild + ", which is now none\n"
+	}
 	return options, note
 }
