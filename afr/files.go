@@ -219,7 +219,7 @@ func (r *namespace) removeTogether(ctx context.Context, qs []*fop.UnlinkReq) (se
 	c := &together[*fop.RemoveReply]{at: place{qs[0].Parent, names}}
 	c.begin = func(t *transaction) error {
 		plan, err := r.planRemovals(ctx, t.leases[0], names)
-		t.irreversible, t.soleCopy = plan.irreversible, plan.soleCopy
+		plan.applyTo(t)
 		return err
 	}
 	c.replayed = func() several[*fop.RemoveReply] {

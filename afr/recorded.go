@@ -1,7 +1,9 @@
 package afr
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/cluster/changes"
@@ -36,13 +38,14 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 				h.Stamp = &stamp
 				return h
 			}
+			if stamp.Prepare {
+				return prepareStaleLast(to, t.stale, func(to set) []error { return send(ctx, to, stamped).Errs() })
+			}
 			answers := send(ctx, to, stamped)
 			errs := answers.Errs()
-			if !stamp.Prepare {
-				insist(ctx, t, send, stamped, answers, errs)
-				for i := range answers.OK().Each {
-					replies[i], replied = answers.Of(i), replied|quorum.Of(i)
-				}
+			insist(ctx, t, send, stamped, answers, errs)
+			for i := range answers.OK().Each {
+				replies[i], replied = answers.Of(i), replied|quorum.Of(i)
 			}
 			return errs
 		}
@@ -56,6 +59,31 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 		}
 		return answers
 	}
+}
+
+// prepareStaleLast has some bricks prepare an operation, and returns their errors by child. Those in stale are asked
+// only if one of the others agrees and none refuses, and otherwise get that error. They may not know of a reason to
+// refuse, and a recovery could commit what they alone have prepared (TestSealedFileOutlastsAStaleBrick).
+func prepareStaleLast(to, stale set, prepare func(to set) []error) []error {
+	if stale &= to; stale == 0 || stale == to {
+		return prepare(to)
+	}
+	errs := prepare(to &^ stale)
+	var refusal error
+	agreed := false
+	for i := range (to &^ stale).Each {
+		if agreed = agreed || errs[i] == nil; errs[i] != nil && !fop.MayHaveChanged(errs[i]) {
+			refusal = errs[i]
+		}
+	}
+	later := slices.Repeat([]error{cmp.Or[error](refusal, members.ErrDown)}, quorum.MaxBricks)
+	if agreed && refusal == nil {
+		later = prepare(stale)
+	}
+	for i := range stale.Each {
+		errs[i] = later[i]
+	}
+	return errs
 }
 
 // maxRepeats is how often an operation is repeated because other clients keep sealing this one's epochs.

@@ -55,7 +55,7 @@ func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveRe
 			return nil, err
 		}
 		t := r.changeNames(held[0])
-		t.irreversible, t.soleCopy, t.excluded = target.irreversible, target.soleCopy, target.excluded
+		target.applyTo(t)
 		send := sending(t, q, xlator.Xlator.Unlink, func(_ int, q *fop.UnlinkReq) {
 			q.NotLast = target.notLast || q.NotLast
 		})
@@ -181,8 +181,13 @@ func (r *namespace) isEmpty(ctx context.Context, q *fop.Req, i int, dir fop.GFID
 // later gives it the missing name before it removes this one.
 type removal struct {
 	excluded               set  // the bricks that are left out
-	irreversible, soleCopy bool // see transaction
+	stale                  set  // see transaction
+	irreversible, soleCopy bool // likewise
 	notLast                bool // the bricks must refuse if it has become the last name after all
+}
+
+func (p removal) applyTo(t *transaction) {
+	t.excluded, t.stale, t.irreversible, t.soleCopy = p.excluded, p.stale, p.irreversible, p.soleCopy
 }
 
 // planRemoval examines the file that has a name, which is locked by l.
@@ -260,12 +265,8 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
 	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changes.Data, changes.Metadata) != 0)
 	plan.soleCopy = (g.Storing()&^marks.Blamed(changes.Data)).Len() == 1 || g.Format.Needed() > 1 && plan.irreversible
-	if g.PreparesAll { // a stale copy may not know why the others refuse, and recovery could commit what it prepares
-		stale := right & marks.Blamed(changes.Data, changes.Metadata)
-		if plan.excluded |= stale; stale != 0 && !g.Quorum.Met(asked&^plan.excluded) {
-			file := answers.Of(stale.Lowest()).Iatt.GFID
-			return plan, &members.Unhealed{GFID: file, Whole: true, Why: members.ErrDown}
-		}
+	if g.PreparesAll {
+		plan.stale = right & marks.Blamed(changes.Data, changes.Metadata)
 	}
 	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
 		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
@@ -276,7 +277,7 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 		}
 	}
 	if linked &= right; linked != 0 && linked == right {
-		return removal{excluded: plan.excluded, notLast: true}, nil
+		return removal{excluded: plan.excluded, stale: plan.stale, notLast: true}, nil
 	}
 	if linked != 0 {
 		file := answers.Of(right.Lowest()).Iatt.GFID
@@ -286,7 +287,7 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 			switch _, unhealed := errors.AsType[*members.Unhealed](err); {
 			case lacking != 0 && (lacking == good || g.Quorum.Met(lacking)): // a stale name, which does not count
 			case g.Quorum.Met(linked):
-				return removal{excluded: plan.excluded | answers.OK()&^linked, notLast: true}, nil
+				return removal{excluded: answers.OK() &^ linked, stale: plan.stale, notLast: true}, nil
 			case unhealed:
 				return plan, err
 			default: // the others are needed for a quorum, so they have to get the name first

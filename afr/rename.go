@@ -71,7 +71,7 @@ func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 		if err != nil {
 			return nil, found, err
 		}
-		t.excluded, t.irreversible, t.soleCopy = target.excluded, target.irreversible, target.soleCopy
+		target.applyTo(t)
 	}
 	send := recorded(t, sending(t, q, xlator.Xlator.Rename, nil), noAttributes[fop.RenameReply])
 	reply, err = run(ctx, t, &q.Req, send)

@@ -66,7 +66,9 @@ func TestSealedFileOutlastsAStaleBrick(t *testing.T) {
 	for name, c := range map[string]struct {
 		copies    int
 		lastFails bool // at the rename
-	}{"it is a quorum by itself": {2, false}, "another brick fails meanwhile": {3, true}} {
+	}{
+		"it is a quorum by itself": {2, false}, "it is outvoted": {3, false}, "another brick fails meanwhile": {3, true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSealing(t, c.copies)
@@ -81,12 +83,28 @@ func TestSealedFileOutlastsAStaleBrick(t *testing.T) {
 				})
 				err := s.renameOver()
 				r, _ := s.bricks[0].Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "f"})
-				if err == nil || r == nil || r.Iatt.GFID != s.f {
+				if err == nil || !c.lastFails && fop.Errno(err) != syscall.EROFS || r == nil || r.Iatt.GFID != s.f {
 					t.Errorf("the rename: %v; the first brick has %+v", err, r)
 				}
 			})
 		})
 	}
+}
+
+// A file that is not sealed need not be healed first, even if the stale brick is needed for the quorum.
+func TestUnsealedFileGoesFromAStaleBrick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSealing(t, 3)
+		s.sealer.links[0].SetDown(true)
+		if _, err := s.sealer.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: s.f, Valid: fop.SetUID}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		s.remover.links[2].SetDown(true)
+		if _, err := s.remover.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: "f"}); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // The bricks that refuse are a quorum, so the one that has not heard of the seal is overruled.

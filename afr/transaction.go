@@ -45,6 +45,8 @@ type transaction struct {
 	batch        int  // the number of requests, if the fop is a batch
 	// excluded are replicas that take no part: see removal and newEntry.prepare.
 	excluded set
+	// stale have an outdated copy of the file that loses a name. It is set only under members.Group.PreparesAll.
+	stale set
 
 	// reuses: the fop creates a name with a GFID that may have been used before; see veto.
 	reuses bool

@@ -48,7 +48,7 @@ type Group struct {
 	Clean    Cleanliness
 	Tasks    Tasks
 	// PreparesAll (option prepare-all) has each link, unlink, rmdir and rename prepared, so that no brick can commit
-	// one by applying it while the others refuse. A brick with a stale copy of a file takes no part in its removal.
+	// one by applying it while the others refuse. A brick with a stale copy of a file is asked last for its removal.
 	// That matters where a refusal depends on a brick's own copy and clock (TestSealedFileOutlastsAStaleBrick).
 	PreparesAll bool
 

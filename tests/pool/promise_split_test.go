@@ -110,8 +110,8 @@ func (t *trial) finishSplit() {
 	t.note("the split has ended after another %v: %v: %s\n%s", time.Since(began).Round(time.Second), err, out,
 		t.nodes[0].do("job history"))
 	if err != nil {
-		t.broke(repairable, "", "the split cannot be completed:\n%s\n%s", t.nodes[0].do("job list"),
-			t.nodes[0].do("events"))
+		t.broke(repairable, "", "the split cannot be completed:\n%s\n%s\n%s", t.nodes[0].do("job list"),
+			t.nodes[0].do("events"), t.nodes[0].do("volume status vol detail"))
 		t.t.FailNow()
 	}
 }

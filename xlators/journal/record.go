@@ -95,7 +95,10 @@ func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Recor
 
 // isDiskError tells a failing disk from a refusal. Vet knows the reason for an EROFS that is not the disk's.
 func (j *Journal) isDiskError(ctx context.Context, r *fop.Record, err error) bool {
-	return fop.MayHaveChanged(err) || fop.Errno(err) == syscall.EROFS && (j.Vet == nil || j.Vet(ctx, r) == nil)
+	if fop.Errno(err) == syscall.EROFS {
+		return j.Vet == nil || fop.Errno(j.Vet(ctx, r)) != syscall.EROFS
+	}
+	return fop.MayHaveChanged(err)
 }
 
 // begin stores the record, and reports whether it had been prepared. On success, end must follow.
