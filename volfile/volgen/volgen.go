@@ -262,7 +262,9 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		apply(v, last, side{})
 		last = g.Add(&volfile.Node{Name: v.Name + "-md-cache", Type: "performance/md-cache",
 			Subvolumes: []string{last.Name}})
-		apply(v, last, side{})
+		if apply(v, last, side{}); HasTrash(v) {
+			last.Set("lease-before-unlink", "on")
+		}
 	}
 	last = addQuota(g, v, last)
 	if IsOn(v.Options["features.read-only"]) {

@@ -46,12 +46,15 @@ import (
 type cache struct {
 	xlator.Pass
 	source xlator.Delegator // the child
+	// leasesFirst has even the first unlink in a directory buffered, by taking its delegation for that. It pays where
+	// an unlink takes many round trips.
+	leasesFirst bool
 
 	memory
 }
 
 // New creates an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
-// Option cache-bytes bounds what it remembers.
+// Option cache-bytes bounds what it remembers, and lease-before-unlink is cache.leasesFirst.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("performance/md-cache %s: needs one subvolume, has %d", env.Name, len(subvols))
@@ -68,6 +71,9 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
 	}
 	c := &cache{Pass: xlator.Pass{Child: subvols[0]}}
+	if c.leasesFirst, err = opts.Bool("lease-before-unlink", false); err != nil {
+		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
+	}
 	if c.source, err = xlator.As[xlator.Delegator](c.Child); err != nil {
 		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
 	}
@@ -315,6 +321,9 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
+	if c.leasesFirst && q.WantsDelegation() && c.ask(&q.Req).cacheable {
+		c.source.Delegate(ctx, &fop.DelegateReq{Req: q.Req, GFID: q.Parent}) // or else the program waits
+	}
 	if t := c.ask(&q.Req); t.cacheable {
 		q.Was, _ = c.attributes(t, c.known(t, at))
 	}
