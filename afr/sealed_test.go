@@ -67,7 +67,8 @@ func TestSealedFileOutlastsAStaleBrick(t *testing.T) {
 		copies    int
 		lastFails bool // at the rename
 	}{
-		"it is a quorum by itself": {2, false}, "it is outvoted": {3, false}, "another brick fails meanwhile": {3, true},
+		"it is a quorum by itself": {2, false}, "it is outvoted": {3, false},
+		"another brick fails meanwhile": {3, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -247,7 +247,9 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 		t.failed(noWrongByte, "", checkContent(mount, archiveFile(i), archiveSize))
 	}
 	for _, path := range t.plan.ballast() {
-		t.failed(p, "", checkContent(mount, path, ballastSize))
+		if !t.lightened {
+			t.failed(p, "", checkContent(mount, path, ballastSize))
+		}
 	}
 	for _, e := range succeeded(history, "sync") {
 		err := checkContent(mount, e.Path, syncedSize)

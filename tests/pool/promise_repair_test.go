@@ -17,7 +17,7 @@ import (
 
 // harmless are the findings that are right about a trial's pool at the best of times.
 var harmless = []string{"brick-exposed", "same-node", "conflict-files", "rot-repaired", "state-disk-full",
-	"feature-level", "versions"}
+	"feature-level", "versions", "trash-no-space"} // the last is about the past; checkKept sees a purge without reason
 
 // scrub does not wait for the monthly scrub after an episode with rot, since programs read only some of the copies.
 func (t *trial) scrub() {

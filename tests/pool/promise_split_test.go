@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -76,6 +77,17 @@ func (t *trial) writeBallast(mount string) {
 	}
 }
 
+// deleteBallast is for a second split. Its smallest sets have about 17 MiB, so a few files of 4 or 9 MiB that hash to
+// one can keep it from shrinking (docs/known-issues.md).
+func (t *trial) deleteBallast() {
+	t.sh("cd %s && rm ballast* && sync -f .", t.clients[0].mountPoint())
+	if t.lightened = true; t.plan.has("trash") {
+		for _, path := range t.plan.ballast() {
+			t.nodes[0].do("volume trash vol empty %s", path)
+		}
+	}
+}
+
 // split adds a server and returns when the split has begun. That goes on during the other faults.
 func (t *trial) split(int) func() {
 	t.addSpare(fmt.Sprint(splitDevice, "M"))
@@ -107,6 +119,11 @@ func (t *trial) finishSplit() {
 	}
 	began := time.Now()
 	out, err := t.awaitSplit()
+	if err != nil && len(t.spares) > 1 && !t.lightened && bytes.Contains(out, []byte("delete some, and expand it")) {
+		t.note("following this advice: %s", out)
+		t.deleteBallast()
+		out, err = t.awaitSplit()
+	}
 	t.note("the split has ended after another %v: %v: %s\n%s", time.Since(began).Round(time.Second), err, out,
 		t.nodes[0].do("job history"))
 	if err != nil {

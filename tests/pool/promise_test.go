@@ -115,6 +115,7 @@ type trial struct {
 	episode   episode // the current or last one
 	sets      int     // how many have been given names
 	grown     bool    // a rebalance may be running
+	lightened bool    // the ballast has been deleted
 	emptied   []*node // servers with a new disk, whose bricks have yet to be replaced
 	snapshots []snapshot
 	forgot    []forgetting

@@ -123,10 +123,11 @@ func (vs *Volumes) SchedulePurges(ctx context.Context, h *mgmt.Health) {
 }
 
 // startPurge starts a purge, unless one is running or the volume cannot have one. The next will follow if this fails.
+// A split lowers the sets' limits to little more than they hold, which a purge would take for a full volume.
 func (vs *Volumes) startPurge(ctx context.Context, v *store.Volume) {
 	s := vs.pool.State()
 	h, last := TrashHealth(s, v), s.Job(v.Name, string(mgmt.TrashPurge), "")
-	if h == nil || v.Status != store.Started || isReadOnly(v) || last != nil && last.Active() {
+	if h == nil || v.Status != store.Started || v.Split != nil || isReadOnly(v) || last != nil && last.Active() {
 		return
 	}
 	j := &store.Job{Kind: string(mgmt.TrashPurge), Trash: purgeTask(h, last, time.Now().UTC())}
