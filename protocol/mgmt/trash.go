@@ -1,6 +1,9 @@
 package mgmt
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // The commands of the trash (docs/trash.md).
 var (
@@ -78,8 +81,31 @@ type TrashCount struct {
 	ForSpace bool   `json:"forSpace,omitempty"`
 }
 
-// TrashReserve is the share of a brick's bytes and inodes that the trash has to leave free.
+// TrashReserve is the share of a volume's bytes and inodes that the trash has to leave free.
 const TrashReserve = 0.1
+
+// setReserve is that share of each set. It is smaller, since new files avoid a full set, and only its own have to grow.
+const setReserve = 0.02
+
+// A Supply is how many bytes, or inodes, a set has.
+type Supply struct{ Total, Free uint64 }
+
+// TrashShortage returns how much the trash has to give up for a volume with these sets, or 0. It goes a fifth beyond
+// the reserve, so that the next purge is not due at once. Only a share of what is deleted is on any one set.
+func TrashShortage(sets []Supply) (most int64) {
+	lack := func(s Supply, share float64) int64 {
+		if reserve := float64(s.Total) * share; float64(s.Free) < reserve {
+			return int64(math.Ceil(1.2*reserve - float64(s.Free)))
+		}
+		return 0
+	}
+	var volume Supply
+	for _, s := range sets {
+		volume = Supply{volume.Total + s.Total, volume.Free + s.Free}
+		most = max(most, lack(s, setReserve)*int64(len(sets)))
+	}
+	return max(most, lack(volume, TrashReserve))
+}
 
 // TrashHealth is the state of a volume's trash.
 type TrashHealth struct {

@@ -250,7 +250,7 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	}
 	if volgen.IsOn(options[volgen.Trash]) {
 		r.add(Differs, "Volume %s keeps its trash. It takes files of any size unless trash-max-filesize is set, but "+
-			"no truncated contents. Files expire only if you set %s, or if a brick has less than a tenth free", v.Name,
+			"no truncated contents. Files expire only if you set %s, or if the volume is nearly full", v.Name,
 			volgen.TrashMaxAge)
 	}
 	if volgen.IsOn(options[volgen.WORM]) || volgen.IsOn(options[volgen.WORMFiles]) {

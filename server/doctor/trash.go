@@ -16,8 +16,8 @@ func (e *exam) trash(v *mgmt.VolumeHealth) {
 	early := count(int(t.Early), "entry", "entries")
 	switch {
 	case t.Keeps && t.ForSpace:
-		e.find(mgmt.Warning, "trash-no-space", at, fmt.Sprintf("Volume %s had less than %.0f %% free at the "+
-			"last purge of its trash, which therefore removed %s early.", v.Name, 100*mgmt.TrashReserve, early),
+		e.find(mgmt.Warning, "trash-no-space", at, fmt.Sprintf("Volume %s, or one of its sets, was nearly full "+
+			"at the last purge of its trash, which therefore removed %s early.", v.Name, early),
 			remedy("Add space, or delete files. To see what the trash still has", "gofs volume trash %s list", v.Name))
 	case t.Early > 0 && !t.ForSpace:
 		e.find(mgmt.Notice, "trash-size-limit", at, fmt.Sprintf("The trash of volume %s has reached its size limit "+

@@ -51,26 +51,19 @@ func (cfg *Config) buildForTrash(text string) (g *trashGraph, err error) {
 	return g, err
 }
 
-// shortage returns what has to be freed in the whole volume if a set has less than mgmt.TrashReserve free. It goes a
-// fifth further, so that the next purge is not due at once. Files are spread evenly, so only a share of what is
-// deleted is on the fullest set.
-func (g *trashGraph) shortage(ctx context.Context) (most fop.Space, _ error) {
-	lack := func(total, free uint64) int64 {
-		if reserve := float64(total) * mgmt.TrashReserve; float64(free) < reserve {
-			return int64(1.2*reserve-float64(free)) * int64(len(g.sets))
-		}
-		return 0
-	}
+// shortage returns what has to be freed in the whole volume.
+func (g *trashGraph) shortage(ctx context.Context) (fop.Space, error) {
+	var bytes, inodes []mgmt.Supply
 	q := &fop.StatfsReq{Req: fop.OwnRequest(), GFID: fop.RootGFID}
 	for _, a := range xlator.Wind(ctx, g.sets, xlator.Xlator.Statfs, q) {
 		if a.Err != nil {
-			return most, a.Err
+			return fop.Space{}, a.Err
 		}
 		st := a.Reply
-		most = most.Max(fop.Space{Bytes: lack(st.Blocks*st.Frsize, st.Bavail*st.Frsize),
-			Inodes: lack(st.Files, st.Ffree)})
+		bytes = append(bytes, mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize})
+		inodes = append(inodes, mgmt.Supply{Total: st.Files, Free: st.Ffree})
 	}
-	return most, nil
+	return fop.Space{Bytes: mgmt.TrashShortage(bytes), Inodes: mgmt.TrashShortage(inodes)}, nil
 }
 
 // awaitShardsDeleted waits for the space of the large files that have just been deleted, by this purge or the last. It

@@ -136,22 +136,28 @@ func (vs *Volumes) startPurge(ctx context.Context, v *store.Volume) {
 	}
 }
 
+// isShortOfSpace reports whether a purge is likely to find a shortage. A set has what its fullest data brick has.
 func isShortOfSpace(v *store.Volume, seen *mgmt.VolumeHealth) bool {
-	lacks := func(total, free uint64) bool { return float64(free) < float64(total)*mgmt.TrashReserve }
-	for _, set := range seen.Sets {
+	lesser := func(a, b mgmt.Supply) mgmt.Supply {
+		if a.Total == 0 || b.Total > 0 && b.Free < a.Free {
+			return b
+		}
+		return a
+	}
+	bytes, inodes := make([]mgmt.Supply, len(seen.Sets)), make([]mgmt.Supply, len(seen.Sets))
+	for k, set := range seen.Sets {
 		for _, b := range set.Bricks {
 			i := slices.IndexFunc(v.Bricks, func(known store.Brick) bool { return known.ID == b.ID })
 			if i < 0 || b.Arbiter {
 				continue
 			}
 			size := v.EnforcedSize(i)
-			if lacks(b.Room.Total, b.Room.Free) || lacks(b.Room.Inodes, b.Room.FreeInodes) ||
-				lacks(size, size-min(size, b.Used)) {
-				return true
-			}
+			bytes[k] = lesser(bytes[k], mgmt.Supply{Total: b.Room.Total, Free: b.Room.Free})
+			bytes[k] = lesser(bytes[k], mgmt.Supply{Total: size, Free: size - min(size, b.Used)})
+			inodes[k] = lesser(inodes[k], mgmt.Supply{Total: b.Room.Inodes, Free: b.Room.FreeInodes})
 		}
 	}
-	return false
+	return mgmt.TrashShortage(bytes) > 0 || mgmt.TrashShortage(inodes) > 0
 }
 
 // longestPurgePause is the time between purges of a trash that is far from its limits.
