@@ -69,14 +69,19 @@ func prepareStaleLast(to, stale set, prepare func(to set) []error) []error {
 		return prepare(to)
 	}
 	errs := prepare(to &^ stale)
-	var refusal error
+	var refusal, sealed error // the latter lets the operation be repeated in a new epoch
 	agreed := false
 	for i := range (to &^ stale).Each {
-		if agreed = agreed || errs[i] == nil; errs[i] != nil && !fop.MayHaveChanged(errs[i]) {
-			refusal = errs[i]
+		switch err := errs[i]; {
+		case err == nil:
+			agreed = true
+		case fop.Errno(err) == fop.ErrSealed:
+			sealed = err
+		case !fop.MayHaveChanged(err):
+			refusal = err
 		}
 	}
-	later := slices.Repeat([]error{cmp.Or[error](refusal, members.ErrDown)}, quorum.MaxBricks)
+	later := slices.Repeat([]error{cmp.Or[error](refusal, sealed, members.ErrDown)}, quorum.MaxBricks)
 	if agreed && refusal == nil {
 		later = prepare(stale)
 	}

@@ -63,7 +63,11 @@ func (g *trashGraph) shortage(ctx context.Context) (fop.Space, error) {
 		bytes = append(bytes, mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize})
 		inodes = append(inodes, mgmt.Supply{Total: st.Files, Free: st.Ffree})
 	}
-	return fop.Space{Bytes: mgmt.TrashShortage(bytes), Inodes: mgmt.TrashShortage(inodes)}, nil
+	// A brick with a size limit reports its blocks as inodes too. If these really lack, the next purge sees that.
+	if lack := mgmt.TrashShortage(bytes); lack > 0 {
+		return fop.Space{Bytes: lack}, nil
+	}
+	return fop.Space{Inodes: mgmt.TrashShortage(inodes)}, nil
 }
 
 // awaitShardsDeleted waits for the space of the large files that have just been deleted, by this purge or the last. It

@@ -321,11 +321,15 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 func (c *cache) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	q = fop.With(q, q.Req)
-	if c.leasesFirst && q.WantsDelegation() && c.ask(&q.Req).cacheable {
-		c.source.Delegate(ctx, &fop.DelegateReq{Req: q.Req, GFID: q.Parent}) // or else the program waits
+	cached := func() (a fop.Iatt) {
+		if t := c.ask(&q.Req); t.cacheable {
+			a, _ = c.attributes(t, c.known(t, at))
+		}
+		return a
 	}
-	if t := c.ask(&q.Req); t.cacheable {
-		q.Was, _ = c.attributes(t, c.known(t, at))
+	if q.Was = cached(); c.leasesFirst && q.Was.Known() && q.WantsDelegation() && !q.Parent.IsTrash() {
+		c.source.Delegate(ctx, &fop.DelegateReq{Req: q.Req, GFID: q.Parent}) // or else the program waits
+		q.Was = cached()
 	}
 	return removes(ctx, c, q, at, xlator.Xlator.Unlink)
 }
