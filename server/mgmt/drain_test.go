@@ -73,8 +73,16 @@ func TestCommitAfterFailure(t *testing.T) {
 func TestStopAfterDrainIsComplete(t *testing.T) {
 	a, b := twoNodes(t, 144)
 	drained(t, newMovers(a, b), a, b, mgmt.JobCompleted)
-	if r, err := a.removal("stop", b.brick("y")); err != nil || r.Job.State != mgmt.JobStopped {
-		t.Errorf("%+v, %v", r, err)
+	if _, err := a.removal("stop", b.brick("y")); err != nil {
+		t.Fatal(err)
+	}
+	var jobs []mgmt.Job
+	err := a.do(func(ctx context.Context, c *mgmt.Client) (err error) {
+		jobs, err = mgmt.JobList.Call(ctx, c, &mgmt.NameReq{Name: "v"})
+		return err
+	})
+	if err != nil || len(jobs) != 1 || jobs[0].State != mgmt.JobStopped {
+		t.Errorf("%+v, %v", jobs, err)
 	}
 }
 

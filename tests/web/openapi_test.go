@@ -30,6 +30,10 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 	p.Run(t, "volume", "profile", "demo", "start")
 	p.Run(t, "volume", "bitrot", "demo", "enable")
 	p.Run(t, "snapshot", "create", "demo", "demo", "no-timestamp") // {name} also stands for a snapshot
+	p.Run(t, "volume", "set", "demo", "features.trash", "on")
+	var emptying struct{ Result mgmt.Job }
+	must(t, json.Unmarshal([]byte(p.Run(t, "--json", "--mode=script", "volume", "trash", "demo", "empty")), &emptying))
+	defer p.Run(t, "volume", "reset", "demo", "features.trash")
 	checked := 0
 	for path, item := range description.Paths {
 		if item.Get == nil || strings.HasPrefix(path, "/v1/changes/") {
@@ -37,7 +41,7 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 		}
 		var answer any
 		filled := strings.NewReplacer("peers/{name}", "peers/"+p.Hosts[0], "{name}", "demo", "{key}",
-			"cluster.quorum-type").Replace(path)
+			"cluster.quorum-type", "{job}", emptying.Result.ID).Replace(path)
 		err := c.Do(t.Context(), "GET", filled, nil, &answer)
 		if strings.HasSuffix(path, "/rebalance") && mgmt.ErrorCode(err) != 0 {
 			continue // one set has none
