@@ -100,6 +100,10 @@ type Purged struct {
 	Left    Total
 }
 
+// inodeBytes is the most that an entry frees beside its blocks: a brick with a size limit counts that much for an
+// inode. Where it is less, a purge frees too little, and another follows. One that frees too much cannot be undone.
+const inodeBytes = 4096
+
 // Purge deletes the entries that have expired, and then the oldest until the rest is within the limits. It also creates
 // the root's can, and gives all cans the present time (see stamp). Its memory does not grow with the number of files.
 func (t *Trash) Purge(ctx context.Context, l Limits) (p Purged, err error) {
@@ -115,17 +119,18 @@ func (t *Trash) Purge(ctx context.Context, l Limits) (p Purged, err error) {
 		h.add(e)
 		return false
 	})
-	var excess fop.Space
+	var lacking fop.Space
 	if err == nil && l.Shortage != nil {
-		excess, err = l.Shortage()
+		lacking, err = l.Shortage()
 	}
-	if l.Bytes > 0 {
-		excess.Bytes = max(excess.Bytes, h.all.Bytes-int64(l.Bytes))
+	isEnough := func(gone fop.Space) bool {
+		return gone.Bytes+inodeBytes*gone.Inodes >= lacking.Bytes && gone.Inodes >= lacking.Inodes &&
+			(l.Bytes == 0 || uint64(h.all.Bytes-gone.Bytes) <= l.Bytes)
 	}
-	if err != nil || p.Left.Entries == 0 || excess.Bytes <= 0 && excess.Inodes <= 0 {
+	if err != nil || p.Left.Entries == 0 || isEnough(fop.Space{}) {
 		return p, err
 	}
-	end := h.timeOf(excess)
+	end := h.timeOf(isEnough)
 	p.Early, err = t.sweep(ctx, Selection{}, func(e *Entry) bool { return e.Deleted.Before(end) })
 	p.Left.Entries -= min(p.Left.Entries, p.Early.Entries)
 	p.Left.Bytes -= min(p.Left.Bytes, p.Early.Bytes)
@@ -170,12 +175,12 @@ func (h *histogram) add(e *Entry) {
 	}
 }
 
-// timeOf returns the time before which the entries take at least some space, or before which all were deleted.
-func (h *histogram) timeOf(space fop.Space) (end time.Time) {
+// timeOf returns the time before which the entries take enough space, or before which all were deleted.
+func (h *histogram) timeOf(isEnough func(fop.Space) bool) (end time.Time) {
 	var sum fop.Space
 	for _, bucket := range slices.Sorted(maps.Keys(h.amounts)) {
 		end, sum = time.UnixMicro((bucket+1)*h.step.Microseconds()), sum.Plus(h.amounts[bucket])
-		if sum.Bytes >= space.Bytes && sum.Inodes >= space.Inodes {
+		if isEnough(sum) {
 			break
 		}
 	}

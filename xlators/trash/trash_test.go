@@ -390,6 +390,17 @@ func TestPurge(t *testing.T) {
 	r.has("/5")
 }
 
+func TestEmptyFilesFreeSpaceToo(t *testing.T) {
+	r := newRig(t, nil)
+	for _, p := range []string{"/1", "/2", "/3"} {
+		r.write(p, "")
+		r.remove(p)
+		r.now = r.now.Add(time.Hour)
+	}
+	must(r.admin().Purge(t.Context(), Limits{Shortage: func() (fop.Space, error) { return fop.Space{Bytes: 1}, nil }}))
+	r.has("/2 /3")
+}
+
 func TestClientsClockIsBehind(t *testing.T) {
 	r := newRig(t, nil)
 	must(r.admin().Purge(t.Context(), Limits{}))
@@ -439,8 +450,8 @@ func TestHistogramIsBounded(t *testing.T) {
 	for i := range 3 * maxBuckets {
 		h.add(&Entry{Deleted: began.Add(time.Duration(i) * time.Second)})
 	}
-	if n := h.timeOf(fop.Space{Inodes: 1000}).Sub(began).Seconds(); len(h.amounts) > maxBuckets || n <= 999 ||
-		n > 1010 {
+	end := h.timeOf(func(s fop.Space) bool { return s.Inodes >= 1000 })
+	if n := end.Sub(began).Seconds(); len(h.amounts) > maxBuckets || n <= 999 || n > 1010 {
 		t.Errorf("%d buckets, and 1000 entries end after %v s", len(h.amounts), n)
 	}
 }
