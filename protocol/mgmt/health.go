@@ -314,6 +314,8 @@ type BrickHealth struct {
 	Newest *feature.Level `json:"newest,omitempty"`
 	// Outdated are its clients that support less than its daemon does.
 	Outdated []OutdatedClient `json:"outdated,omitempty"`
+	// Available is set if the volume has a trash and the brick has answered.
+	Available *Available `json:"available,omitempty"`
 	// Filling is set while the brick is the target of a repair, and may lack files.
 	Filling bool `json:"filling,omitempty"`
 	// Quota is set only in a NodeReport.

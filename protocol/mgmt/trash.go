@@ -11,6 +11,8 @@ var (
 	TrashList = Method[TrashReq, *TrashListing]{"volume trash list", Root}
 	// TrashChange starts a TrashRestore or a TrashEmpty, and returns the job.
 	TrashChange = Method[TrashReq, *Job]{"volume trash", Root}
+	// AskAvailable asks a brick what its clients may still use.
+	AskAvailable = Method[None, *Available]{"available", Root}
 )
 
 // The kinds of job that work on the trash. Their Files and Bytes are what they have restored or deleted.
@@ -87,8 +89,18 @@ const TrashReserve = 0.1
 // setReserve is that share of each set. It is smaller, since new files avoid a full set, and only its own have to grow.
 const setReserve = 0.02
 
-// A Supply is how many bytes, or inodes, a set has.
-type Supply struct{ Total, Free uint64 }
+// A Supply is how many bytes, or inodes, a set or a brick has.
+type Supply struct {
+	Total uint64 `json:"total"`
+	Free  uint64 `json:"free"`
+}
+
+// Available is a brick's space as statfs(2) shows it to clients: within its size limit, and without what its filesystem
+// and storage.reserve keep back.
+type Available struct {
+	Bytes  Supply `json:"bytes"`
+	Inodes Supply `json:"inodes"`
+}
 
 // TrashShortage returns how much the trash has to give up for a volume with these sets, or 0. It goes a fifth beyond
 // the reserve, so that the next purge is not due at once. Only a share of what is deleted is on any one set.

@@ -37,6 +37,7 @@ func (b *process) routes() mgmt.Routes {
 	b.snapshots.addRoutes(r)
 	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.rotate(true) }))
 	mgmt.AskQuota.Handle(r, b.quota)
+	mgmt.AskAvailable.Handle(r, b.available)
 	mgmt.AskDirectory.Handle(r, b.directory)
 	mgmt.AskBlame.Handle(r, b.blame)
 	mgmt.AskMissed.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.MissedAsk) error {
@@ -50,6 +51,16 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskGraph.Handle(r, b.graph)
 	b.offlineIfDown(r)
 	return r
+}
+
+// available is the answer to mgmt.AskAvailable.
+func (b *process) available(ctx context.Context, _ *mgmt.None) (*mgmt.Available, error) {
+	st, err := b.stack.Posix.Statfs(ctx, &fop.StatfsReq{Req: fop.OwnRequest(), GFID: fop.RootGFID})
+	if err != nil {
+		return nil, err
+	}
+	return &mgmt.Available{Bytes: mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize},
+		Inodes: mgmt.Supply{Total: st.Files, Free: st.Ffree}}, nil
 }
 
 // rotate begins a new log file. If anew is false, it opens the log again, after logrotate has moved it.

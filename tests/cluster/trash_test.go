@@ -108,19 +108,40 @@ func TestTrashAndUsers(t *testing.T) {
 	})
 }
 
+// TestTrashMakesRoom fills a volume a little beyond its reserve. The oldest file has to go, and the newest has to stay.
 func TestTrashMakesRoom(t *testing.T) {
 	tier.All(t)
 	t.Parallel()
-	c := start(t, withTrash(layout{bricks: 1, set: 1, size: "400M"}))
-	m := c.mount("")
-	c.sh(`set -e; cd %s; for i in 1 2 3 4 5 6; do fallocate -l 20M $i; rm $i; sync -f .; done
-		fallocate -l $(df -k --output=size,avail . | awk 'NR == 2 { print int($2 - $1 * 0.08) }')K live`, m.dir)
-	c.waitFor(2*time.Minute, func() error {
-		out, _ := c.trash("list")
-		events, _ := c.try("events")
-		if strings.Contains(out, " /1\n") || !strings.Contains(out, " /6\n") || !strings.Contains(events, "its trash") {
-			return errors.New(out + events)
-		}
-		return nil
-	})
+	for name, volume := range map[string]func(*testing.T) *cluster{
+		"on a disk": func(t *testing.T) *cluster { return start(t, layout{bricks: 1, set: 1, size: "400M"}) },
+		"with a large reserve": func(t *testing.T) *cluster {
+			return start(t, layout{bricks: 1, set: 1, size: "400M", options: []string{"storage.reserve", "20"}})
+		},
+		"in a size limit": func(t *testing.T) *cluster { // whose disk has plenty of space
+			c := start(t, layout{bricks: 1, set: 1})
+			c.addDisk(1, "2G")
+			c.must("device", "add", c.addr+":"+c.disks[1])
+			c.vol = "limited"
+			c.must("volume", "create", c.vol, "size", "340M", "none")
+			return c
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := volume(t)
+			c.must("volume", "set", c.vol, "features.trash", "on")
+			c.sh(`set -e; cd %s; for i in 1 2 3 4 5 6; do fallocate -l 20M $i; rm $i; sync -f .; done
+				fallocate -l $(df -k --output=size,avail . | awk 'NR == 2 { print int($2 - $1 * 0.08) }')K live`,
+				c.mount("").dir)
+			c.waitFor(2*time.Minute, func() error {
+				if events, _ := c.try("events"); !strings.Contains(events, "its trash") {
+					return errors.New(events)
+				}
+				return nil
+			})
+			if out, _ := c.trash("list"); strings.Contains(out, " /1\n") || !strings.Contains(out, " /6\n") {
+				t.Errorf("after the purge, the trash has:\n%s", out)
+			}
+		})
+	}
 }

@@ -13,11 +13,14 @@ import (
 	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // Health looks at this node's bricks of a started volume, and lists the mounts of each. A frozen brick takes
 // AnswerTime, and counts as offline. If ctx ends first, the supervisor's last knowledge counts.
 func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickHealth, mounts []mgmt.Mount) {
+	hasTrash := volgen.HasTrash(volfiles.Definition(v))
 	for _, a := range b.Ask(ctx, v, mgmt.AskStatus.Question(v.Name, "", &mgmt.None{})) {
 		h := mgmt.BrickHealth{Brick: a.Brick, State: mgmt.BrickOffline, Room: SpaceOf(a.Path)}
 		h.Exposed = isExposed(a.Path)
@@ -29,6 +32,9 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 			h.Newest, h.Outdated = &status.Newest, outdatedAmong(status.Clients, v.Name)
 			connected := mountsAmong(status.Clients, v.Name)
 			mounts, h.Mounts = append(mounts, connected...), len(connected)
+			if online && hasTrash {
+				h.Available = b.available(ctx, v, a.Name())
+			}
 		case a.Silent && ctx.Err() == nil && (!limited || time.Now().Before(end)): // Err may come a little late
 			h.Reason = a.Error
 		default:
@@ -59,6 +65,16 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		}
 	}
 	return out, mounts
+}
+
+// available returns nil if the brick does not answer.
+func (b *Bricks) available(ctx context.Context, v *store.Volume, brick string) *mgmt.Available {
+	for _, a := range b.Ask(ctx, v, mgmt.AskAvailable.Question(v.Name, brick, &mgmt.None{})) {
+		if r, err := mgmt.AskAvailable.Read(&a); err == nil {
+			return r
+		}
+	}
+	return nil
 }
 
 // mountsAmong leaves heal daemons and rebalances out.

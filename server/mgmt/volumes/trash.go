@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
@@ -116,7 +115,7 @@ func (vs *Volumes) SchedulePurges(ctx context.Context, h *mgmt.Health) {
 	for i := 0; h != nil && i < len(h.Volumes); i++ {
 		s, seen := vs.pool.State(), &h.Volumes[i]
 		if v := s.Volumes[seen.Name]; v != nil && seen.Trash != nil && isPurgeDue(seen.Trash,
-			s.Job(v.Name, string(mgmt.TrashPurge), ""), spaceOf(v, seen), time.Now()) {
+			s.Job(v.Name, string(mgmt.TrashPurge), ""), isShortOfSpace(seen), time.Now()) {
 			vs.startPurge(ctx, v)
 		}
 	}
@@ -136,17 +135,8 @@ func (vs *Volumes) startPurge(ctx context.Context, v *store.Volume) {
 	}
 }
 
-// A space says whether a purge is going to find a shortage.
-type space uint8
-
-const (
-	ample space = iota
-	tight       // it may, since the daemons' figures include what a filesystem and storage.reserve keep back
-	short
-)
-
-// spaceOf judges a volume. A set has what its fullest data brick has.
-func spaceOf(v *store.Volume, seen *mgmt.VolumeHealth) space {
+// isShortOfSpace reports whether a purge is going to find a shortage. A set has what its fullest data brick has.
+func isShortOfSpace(seen *mgmt.VolumeHealth) bool {
 	lesser := func(a, b mgmt.Supply) mgmt.Supply {
 		if a.Total == 0 || b.Total > 0 && b.Free < a.Free {
 			return b
@@ -156,23 +146,12 @@ func spaceOf(v *store.Volume, seen *mgmt.VolumeHealth) space {
 	bytes, inodes := make([]mgmt.Supply, len(seen.Sets)), make([]mgmt.Supply, len(seen.Sets))
 	for k, set := range seen.Sets {
 		for _, b := range set.Bricks {
-			i := slices.IndexFunc(v.Bricks, func(known store.Brick) bool { return known.ID == b.ID })
-			if i < 0 || b.Arbiter {
-				continue
+			if b.Available != nil && !b.Arbiter {
+				bytes[k], inodes[k] = lesser(bytes[k], b.Available.Bytes), lesser(inodes[k], b.Available.Inodes)
 			}
-			size := v.EnforcedSize(i)
-			bytes[k] = lesser(bytes[k], mgmt.Supply{Total: b.Room.Total, Free: b.Room.Free})
-			bytes[k] = lesser(bytes[k], mgmt.Supply{Total: size, Free: size - min(size, b.Used)})
-			inodes[k] = lesser(inodes[k], mgmt.Supply{Total: b.Room.Inodes, Free: b.Room.FreeInodes})
 		}
 	}
-	switch {
-	case mgmt.TrashShortage(bytes) > 0, mgmt.TrashShortage(inodes) > 0:
-		return short
-	case slices.ContainsFunc(bytes, func(s mgmt.Supply) bool { return s.Free < s.Total/8 }):
-		return tight
-	}
-	return ample
+	return mgmt.TrashShortage(bytes) > 0 || mgmt.TrashShortage(inodes) > 0
 }
 
 // longestPurgePause is the time between purges of a trash that is far from its limits.
@@ -180,7 +159,7 @@ const longestPurgePause = time.Hour
 
 // isPurgeDue reports whether another purge should follow the last one, which may be nil. Each reads the whole trash, so
 // they take at most a tenth of the time unless the volume is short of space.
-func isPurgeDue(h *mgmt.TrashHealth, last *store.Job, free space, now time.Time) bool {
+func isPurgeDue(h *mgmt.TrashHealth, last *store.Job, isShort bool, now time.Time) bool {
 	if last == nil || now.Before(last.Ended) {
 		return true
 	}
@@ -188,13 +167,13 @@ func isPurgeDue(h *mgmt.TrashHealth, last *store.Job, free space, now time.Time)
 	if h.MaxAge > 0 {
 		pause = min(pause, h.MaxAge/10)
 	}
-	if h.MaxBytes > 0 || free == tight {
+	if h.MaxBytes > 0 {
 		pause = min(pause, time.Minute)
 	}
 	pause = min(max(pause, 10*last.Ended.Sub(last.Began)), longestPurgePause)
-	if free == short && h.ForSpace && h.Early == 0 { // the trash was empty
+	if isShort && h.ForSpace && h.Early == 0 { // the trash was empty
 		pause = min(pause, time.Minute)
-	} else if free == short {
+	} else if isShort {
 		pause = 0
 	}
 	return now.Sub(last.Ended) >= pause

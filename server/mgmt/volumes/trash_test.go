@@ -15,19 +15,18 @@ func TestWhenPurgesAreDue(t *testing.T) {
 	for _, c := range []struct {
 		what        string
 		h           mgmt.TrashHealth
-		free        space
+		isShort     bool
 		took, pause time.Duration
 	}{
-		{"by default", mgmt.TrashHealth{MaxAge: week}, ample, time.Second, time.Hour},
-		{"with a size limit", mgmt.TrashHealth{MaxBytes: 1}, ample, time.Second, time.Minute},
-		{"with a large trash", mgmt.TrashHealth{MaxBytes: 1}, ample, time.Minute, 10 * time.Minute},
-		{"perhaps short of space", mgmt.TrashHealth{MaxAge: week}, tight, time.Second, time.Minute},
-		{"short of space", mgmt.TrashHealth{MaxAge: week}, short, time.Minute, 0},
-		{"in vain", mgmt.TrashHealth{TrashCount: mgmt.TrashCount{ForSpace: true}}, short, time.Second, time.Minute},
+		{"by default", mgmt.TrashHealth{MaxAge: week}, false, time.Second, time.Hour},
+		{"with a size limit", mgmt.TrashHealth{MaxBytes: 1}, false, time.Second, time.Minute},
+		{"with a large trash", mgmt.TrashHealth{MaxBytes: 1}, false, time.Minute, 10 * time.Minute},
+		{"short of space", mgmt.TrashHealth{MaxAge: week}, true, time.Minute, 0},
+		{"in vain", mgmt.TrashHealth{TrashCount: mgmt.TrashCount{ForSpace: true}}, true, time.Second, time.Minute},
 	} {
 		last := &store.Job{Began: began, Ended: began.Add(c.took)}
 		due := last.Ended.Add(c.pause)
-		if !isPurgeDue(&c.h, last, c.free, due) || c.pause > 0 && isPurgeDue(&c.h, last, c.free, due.Add(-1)) {
+		if !isPurgeDue(&c.h, last, c.isShort, due) || c.pause > 0 && isPurgeDue(&c.h, last, c.isShort, due.Add(-1)) {
 			t.Errorf("%s, the pause is not %v", c.what, c.pause)
 		}
 	}
