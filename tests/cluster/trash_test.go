@@ -130,6 +130,12 @@ func TestTrashMakesRoom(t *testing.T) {
 			t.Parallel()
 			c := volume(t)
 			c.must("volume", "set", c.vol, "features.trash", "on")
+			c.waitFor(time.Minute, func() error { // the next purge is then due only for the shortage
+				if jobs, _ := c.try("job", "list"); !strings.Contains(jobs, "completed") {
+					return errors.New(jobs)
+				}
+				return nil
+			})
 			c.sh(`set -e; cd %s; for i in 1 2 3 4 5 6; do fallocate -l 20M $i; rm $i; sync -f .; done
 				fallocate -l $(df -k --output=size,avail . | awk 'NR == 2 { print int($2 - $1 * 0.08) }')K live`,
 				c.mount("").dir)
