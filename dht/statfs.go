@@ -54,7 +54,7 @@ func (d *distribute) Quota(ctx context.Context, q *fop.QuotaReq) (_ *fop.QuotaRe
 func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
 	bricksOn := map[uint64]uint64{}
 	for _, s := range stats {
-		for _, brick := range bricksOf(s) {
+		for _, brick := range s.Bricks() {
 			if brick.Disk != 0 {
 				bricksOn[brick.Disk]++
 			}
@@ -63,7 +63,7 @@ func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
 	var sum *fop.StatfsReply
 	for _, s := range stats {
 		var parts []*fop.StatfsReply
-		for _, brick := range bricksOf(s) {
+		for _, brick := range s.Bricks() {
 			parts = append(parts, partOf(brick, max(bricksOn[brick.Disk], 1)))
 		}
 		if least := fop.LeastFree(parts); sum == nil {
@@ -73,14 +73,6 @@ func sumStatfs(stats []*fop.StatfsReply) *fop.StatfsReply {
 		}
 	}
 	return sum
-}
-
-// bricksOf returns the replies of a subvolume's individual bricks.
-func bricksOf(s *fop.StatfsReply) []*fop.StatfsReply {
-	if len(s.Copies) > 0 {
-		return s.Copies
-	}
-	return []*fop.StatfsReply{s}
 }
 
 // partOf returns one of n equal parts of a disk.

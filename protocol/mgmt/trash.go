@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -100,11 +101,40 @@ type Supply struct {
 type Available struct {
 	Bytes  Supply `json:"bytes"`
 	Inodes Supply `json:"inodes"`
+	Disk   uint64 `json:"disk,omitempty"` // the same for all bricks that share their free space; 0: it shares none
 }
 
-// TrashShortage returns how much the trash has to give up for a volume with these sets, or 0. It goes a fifth beyond
-// the reserve, so that the next purge is not due at once. Only a share of what is deleted is on any one set.
-func TrashShortage(sets []Supply) (most int64) {
+// TrashShortage returns how many bytes and inodes the trash has to give up, or 0, given the data bricks of each set. A
+// set has what its fullest brick has, and bricks that share a disk each have an equal part of it, as in df.
+func TrashShortage(sets [][]Available) (bytes, inodes int64) {
+	bricksOn := map[uint64]uint64{}
+	for _, b := range slices.Concat(sets...) {
+		if b.Disk != 0 {
+			bricksOn[b.Disk]++
+		}
+	}
+	byteSets, inodeSets := make([]Supply, len(sets)), make([]Supply, len(sets))
+	for k, set := range sets {
+		for _, b := range set {
+			n := max(bricksOn[b.Disk], 1)
+			byteSets[k] = lesser(byteSets[k], Supply{b.Bytes.Total / n, b.Bytes.Free / n})
+			inodeSets[k] = lesser(inodeSets[k], Supply{b.Inodes.Total / n, b.Inodes.Free / n})
+		}
+	}
+	return shortage(byteSets), shortage(inodeSets)
+}
+
+// lesser returns the supply with less free. One without a total is unknown, or unlimited like the inodes of btrfs.
+func lesser(a, b Supply) Supply {
+	if a.Total == 0 || b.Total > 0 && b.Free < a.Free {
+		return b
+	}
+	return a
+}
+
+// shortage returns how much a volume with these sets lacks. It goes a fifth beyond the reserve, so that the next purge
+// is not due at once. Only a share of what is deleted is on any one set.
+func shortage(sets []Supply) (most int64) {
 	lack := func(s Supply, share float64) int64 {
 		if reserve := float64(s.Total) * share; float64(s.Free) < reserve {
 			return int64(math.Ceil(1.2*reserve - float64(s.Free)))

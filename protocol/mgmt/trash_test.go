@@ -2,7 +2,7 @@ package mgmt
 
 import "testing"
 
-func TestTrashShortage(t *testing.T) {
+func TestShortageOfSets(t *testing.T) {
 	for _, c := range []struct {
 		what string
 		free []uint64 // of 1000 on each set
@@ -18,8 +18,31 @@ func TestTrashShortage(t *testing.T) {
 		for _, free := range c.free {
 			sets = append(sets, Supply{1000, free})
 		}
-		if got := TrashShortage(sets); got != c.want {
+		if got := shortage(sets); got != c.want {
 			t.Errorf("%s: %d, not %d", c.what, got, c.want)
+		}
+	}
+}
+
+func TestShortageOfBricks(t *testing.T) {
+	brick := func(disk, bytes, inodes uint64) Available {
+		return Available{Bytes: Supply{6000, bytes}, Inodes: Supply{6000, inodes}, Disk: disk}
+	}
+	for _, c := range []struct {
+		what          string
+		sets          [][]Available
+		bytes, inodes int64
+	}{
+		{"one copy lacks inodes, and the fuller one does not", [][]Available{{brick(1, 900, 900), brick(2, 5000, 300)}},
+			0, 420},
+		{"a copy is on btrfs", [][]Available{{brick(1, 900, 900), {Bytes: Supply{6000, 900}}}}, 0, 0},
+		{"a set is offline", [][]Available{{brick(1, 900, 900)}, nil}, 0, 0},
+		{"a shared disk counts once", [][]Available{{brick(1, 540, 900)}, {brick(1, 540, 900)}, {brick(1, 540, 900)}},
+			180, 0},
+		{"size limits share nothing", [][]Available{{brick(0, 540, 900)}, {brick(0, 540, 900)}}, 360, 0},
+	} {
+		if bytes, inodes := TrashShortage(c.sets); bytes != c.bytes || inodes != c.inodes {
+			t.Errorf("%s: %d bytes and %d inodes, not %d and %d", c.what, bytes, inodes, c.bytes, c.inodes)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func (b *process) available(ctx context.Context, _ *mgmt.None) (*mgmt.Available,
 		return nil, err
 	}
 	return &mgmt.Available{Bytes: mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize},
-		Inodes: mgmt.Supply{Total: st.Files, Free: st.Ffree}}, nil
+		Inodes: mgmt.Supply{Total: st.Files, Free: st.Ffree}, Disk: st.Disk}, nil
 }
 
 // rotate begins a new log file. If anew is false, it opens the log again, after logrotate has moved it.

@@ -25,8 +25,9 @@ import (
 
 // A trashGraph is a client's graph without its caches, and without the translator that guards the trash.
 type trashGraph struct {
-	top  xlator.Xlator
-	sets []xlator.Xlator
+	top       xlator.Xlator
+	sets      []xlator.Xlator
+	fragments int64 // how many bricks of a set make up one copy of a file
 	*migrate.Mover
 }
 
@@ -36,7 +37,7 @@ func omit(_ xlator.Env, _ xlator.Options, subvols []xlator.Xlator) (xlator.Xlato
 
 // buildForTrash returns a graph whose top the caller closes.
 func (cfg *Config) buildForTrash(text string) (g *trashGraph, err error) {
-	g = &trashGraph{}
+	g = &trashGraph{fragments: 1}
 	types := maps.Clone(cfg.Types)
 	types["features/trash"], types["performance/write-behind"], types["performance/md-cache"] = omit, omit, omit
 	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, sets []xlator.Xlator) (xlator.Xlator,
@@ -47,27 +48,41 @@ func (cfg *Config) buildForTrash(text string) (g *trashGraph, err error) {
 		}
 		return x, err
 	}
+	types["cluster/disperse"] = func(env xlator.Env, opts xlator.Options, bricks []xlator.Xlator) (xlator.Xlator,
+		error) {
+		redundancy, _ := opts.Int("redundancy", 0) // which the translator checks
+		g.fragments = int64(len(bricks)) - redundancy
+		return cfg.Types["cluster/disperse"](env, opts, bricks)
+	}
 	g.top, err = graph.Build(text, types, cfg.Log)
 	return g, err
 }
 
+// inodeBytes is the most that an inode takes of a brick: a size limit counts that much. Where it is less, a purge frees
+// too little, and another follows. One that frees too much cannot be undone.
+const inodeBytes = 4096
+
 // shortage returns what has to be freed in the whole volume.
 func (g *trashGraph) shortage(ctx context.Context) (fop.Space, error) {
-	var bytes, inodes []mgmt.Supply
+	var sets [][]mgmt.Available
 	q := &fop.StatfsReq{Req: fop.OwnRequest(), GFID: fop.RootGFID}
 	for _, a := range xlator.Wind(ctx, g.sets, xlator.Xlator.Statfs, q) {
 		if a.Err != nil {
 			return fop.Space{}, a.Err
 		}
-		st := a.Reply
-		bytes = append(bytes, mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize})
-		inodes = append(inodes, mgmt.Supply{Total: st.Files, Free: st.Ffree})
+		var set []mgmt.Available
+		for _, st := range a.Reply.Bricks() {
+			set = append(set, mgmt.Available{Disk: st.Disk, Inodes: mgmt.Supply{Total: st.Files, Free: st.Ffree},
+				Bytes: mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize}})
+		}
+		sets = append(sets, set)
 	}
+	bytes, inodes := mgmt.TrashShortage(sets)
 	// A brick with a size limit reports its blocks as inodes too. If these really lack, the next purge sees that.
-	if lack := mgmt.TrashShortage(bytes); lack > 0 {
-		return fop.Space{Bytes: lack}, nil
+	if bytes > 0 {
+		return fop.Space{Bytes: bytes}, nil
 	}
-	return fop.Space{Inodes: mgmt.TrashShortage(inodes)}, nil
+	return fop.Space{Inodes: inodes}, nil
 }
 
 // awaitShardsDeleted waits for the space of the large files that have just been deleted, by this purge or the last. It
@@ -142,6 +157,7 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 		return err
 	}
 	purged, err := t.Purge(ctx, trash.Limits{Since: task.Until, Bytes: task.MaxBytes,
+		InodeBytes: inodeBytes * g.fragments,
 		Shortage: func() (fop.Space, error) {
 			if lacking != (fop.Space{}) {
 				g.awaitShardsDeleted(ctx)

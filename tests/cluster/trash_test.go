@@ -114,6 +114,11 @@ func TestTrashMakesRoom(t *testing.T) {
 	t.Parallel()
 	for name, volume := range map[string]func(*testing.T) *cluster{
 		"on a disk": func(t *testing.T) *cluster { return start(t, layout{bricks: 1, set: 1, size: "400M"}) },
+		"dispersed": func(t *testing.T) *cluster {
+			lay := dispersed3
+			lay.size = "300M"
+			return start(t, lay)
+		},
 		"with a large reserve": func(t *testing.T) *cluster {
 			return start(t, layout{bricks: 1, set: 1, size: "400M", options: []string{"storage.reserve", "20"}})
 		},

@@ -138,6 +138,14 @@ type StatfsReply struct {
 	Copies []*StatfsReply
 }
 
+// Bricks returns the replies of a subvolume's individual bricks.
+func (s *StatfsReply) Bricks() []*StatfsReply {
+	if len(s.Copies) > 0 {
+		return s.Copies
+	}
+	return []*StatfsReply{s}
+}
+
 // LeastFree returns the first reply with the fewest bytes available. stats must not be empty.
 func LeastFree(stats []*StatfsReply) *StatfsReply {
 	return slices.MinFunc(stats, func(a, b *StatfsReply) int {

@@ -91,6 +91,8 @@ type Limits struct {
 	Bytes uint64    // that the rest may take on the disks, for one copy; 0: no limit
 	// Shortage, if not nil, returns the space that the volume still lacks after the expired entries have gone.
 	Shortage func() (fop.Space, error)
+	// InodeBytes is how much of a shortage an entry makes up for, beside its blocks.
+	InodeBytes int64
 }
 
 // A Purged is the result of a purge.
@@ -99,10 +101,6 @@ type Purged struct {
 	Early   Total // went because of Limits.Bytes or Limits.Shortage
 	Left    Total
 }
-
-// inodeBytes is the most that an entry frees beside its blocks: a brick with a size limit counts that much for an
-// inode. Where it is less, a purge frees too little, and another follows. One that frees too much cannot be undone.
-const inodeBytes = 4096
 
 // Purge deletes the entries that have expired, and then the oldest until the rest is within the limits. It also creates
 // the root's can, and gives all cans the present time (see stamp). Its memory does not grow with the number of files.
@@ -124,7 +122,7 @@ func (t *Trash) Purge(ctx context.Context, l Limits) (p Purged, err error) {
 		lacking, err = l.Shortage()
 	}
 	isEnough := func(gone fop.Space) bool {
-		return gone.Bytes+inodeBytes*gone.Inodes >= lacking.Bytes && gone.Inodes >= lacking.Inodes &&
+		return gone.Bytes+l.InodeBytes*gone.Inodes >= lacking.Bytes && gone.Inodes >= lacking.Inodes &&
 			(l.Bytes == 0 || uint64(h.all.Bytes-gone.Bytes) <= l.Bytes)
 	}
 	if err != nil || p.Left.Entries == 0 || isEnough(fop.Space{}) {

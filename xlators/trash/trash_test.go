@@ -397,7 +397,8 @@ func TestEmptyFilesFreeSpaceToo(t *testing.T) {
 		r.remove(p)
 		r.now = r.now.Add(time.Hour)
 	}
-	must(r.admin().Purge(t.Context(), Limits{Shortage: func() (fop.Space, error) { return fop.Space{Bytes: 1}, nil }}))
+	must(r.admin().Purge(t.Context(), Limits{InodeBytes: 4096,
+		Shortage: func() (fop.Space, error) { return fop.Space{Bytes: 1}, nil }}))
 	r.has("/2 /3")
 }
 

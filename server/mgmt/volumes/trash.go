@@ -135,23 +135,18 @@ func (vs *Volumes) startPurge(ctx context.Context, v *store.Volume) {
 	}
 }
 
-// isShortOfSpace reports whether a purge is going to find a shortage. A set has what its fullest data brick has.
+// isShortOfSpace reports whether a purge is going to find a shortage.
 func isShortOfSpace(seen *mgmt.VolumeHealth) bool {
-	lesser := func(a, b mgmt.Supply) mgmt.Supply {
-		if a.Total == 0 || b.Total > 0 && b.Free < a.Free {
-			return b
-		}
-		return a
-	}
-	bytes, inodes := make([]mgmt.Supply, len(seen.Sets)), make([]mgmt.Supply, len(seen.Sets))
+	sets := make([][]mgmt.Available, len(seen.Sets))
 	for k, set := range seen.Sets {
 		for _, b := range set.Bricks {
 			if b.Available != nil && !b.Arbiter {
-				bytes[k], inodes[k] = lesser(bytes[k], b.Available.Bytes), lesser(inodes[k], b.Available.Inodes)
+				sets[k] = append(sets[k], *b.Available)
 			}
 		}
 	}
-	return mgmt.TrashShortage(bytes) > 0 || mgmt.TrashShortage(inodes) > 0
+	bytes, inodes := mgmt.TrashShortage(sets)
+	return bytes > 0 || inodes > 0
 }
 
 // longestPurgePause is the time between purges of a trash that is far from its limits.
