@@ -361,6 +361,10 @@ func (c *cli) finish(cmd *command, err error) int {
 	return 1
 }
 
+// errDeclined ends a command whose question was not answered with yes. Those questions that GlusterFS asks too end as
+// they do there, mostly with status 0.
+var errDeclined = errors.New("nothing was changed; a script answers yes with --mode=script")
+
 // ask puts a question and reads the answer. In script mode it is yes, unasked.
 func (c *cli) ask(question string) bool {
 	if c.script {

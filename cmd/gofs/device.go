@@ -117,7 +117,7 @@ func (c *cli) deviceAdd(ctx context.Context, args []string) error {
 		return err
 	}
 	if with.has("wipe") && !c.ask("All data on "+name+" will be destroyed. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.DeviceAdd.Call(ctx, c.conn, &mgmt.DeviceAddReq{Device: name, Zone: with.value("zone"),
 		Tags: with.tags().Set, Size: size, Force: with.has("force"), Wipe: with.has("wipe"), Thin: with.has("thin")})

@@ -74,7 +74,7 @@ Run these as root on any server of the pool. "gofs COMMAND --help" and "man gofs
 Without a command, gofs opens a prompt with completion and history.
 
 **Scripts need "--mode=script".** As in GlusterFS, an unanswered question counts as no, and "volume stop" then does
-nothing but exits with status 0.`)
+nothing but exits with status 0. Where only gofs asks, the status is 1.`)
 	m.block("## Options of all management commands")
 	m.list(globalFlags())
 	for _, g := range groups() {

@@ -363,7 +363,7 @@ func (c *cli) clusterRecover(ctx context.Context, args []string) error {
 		return usage{}
 	}
 	if !c.ask(recoverQuestion) {
-		return nil
+		return errDeclined
 	}
 	err := mgmt.ClusterRecover.Do(ctx, c.conn, nil)
 	if done, err := c.report(nil, err, func() error {

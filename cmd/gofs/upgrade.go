@@ -51,7 +51,7 @@ func (c *cli) poolRaiseLevel(ctx context.Context, args []string) error {
 	if err == nil && r.Newest > r.Level {
 		if !c.ask(fmt.Sprintf("At feature level %v, servers and clients can no longer use the previous release. This "+
 			"cannot be undone. Do you want to continue?", r.Newest)) {
-			return failure{1}
+			return errDeclined
 		}
 		r, err = mgmt.PoolRaiseLevel.Call(ctx, c.conn, &mgmt.RaiseReq{Force: force})
 	}

@@ -102,7 +102,7 @@ func (c *cli) volumeGeo(ctx context.Context, args []string) error {
 		"reverse": "Volume %s will become a read-only copy of the other site. What it has not sent will remain only " +
 			"in a snapshot."}[q.What]
 	if question != "" && !c.ask(fmt.Sprintf(question, q.Name)+" Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.GeoControl.Call(ctx, c.conn, q)
 	err = c.geoResult(r, err, func(x *xmlText) {

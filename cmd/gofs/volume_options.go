@@ -42,7 +42,7 @@ func (c *cli) volumeSet(ctx context.Context, args []string) error {
 	}
 	if slices.ContainsFunc(q.Options, isEnterpriseMode) && !c.ask("In enterprise mode, nobody can shorten a "+
 		"retention, or delete the volume during one. Nothing undoes that. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	return c.set(ctx, q)
 }

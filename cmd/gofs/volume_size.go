@@ -20,7 +20,7 @@ func (c *cli) volumeProvision(ctx context.Context, args []string) error {
 		return failure{c.finish(&command{pattern: sizedPattern}, err)}
 	}
 	if q.Replica == 2 && !c.ask(replica2Warning) {
-		return failure{1}
+		return errDeclined
 	}
 	v, err := mgmt.VolumeProvision.Call(ctx, c.conn, q)
 	return c.sized("create", "volCreate", q.Name, v, err)

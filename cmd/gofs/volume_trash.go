@@ -104,7 +104,7 @@ func (c *cli) volumeTrash(ctx context.Context, args []string) error {
 		return c.show(r, failed("volume trash list", err), func() error { c.printTrash(r); return nil })
 	case q.What == "empty" && !c.ask("The chosen files in the trash will be deleted for good. Do you want to "+
 		"continue?"):
-		return nil
+		return errDeclined
 	}
 	j, err := mgmt.TrashChange.Call(ctx, c.conn, q)
 	if err == nil {
