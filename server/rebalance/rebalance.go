@@ -213,7 +213,7 @@ func (p *process) walkWith(ctx context.Context, text string) {
 		p.cfg.Log.Info("rebalance completed", "kind", p.cfg.Kind, "files", p.state.progress().Files)
 	case ctx.Err() == nil:
 		p.state.fail(err)
-		p.cfg.Log.Error("rebalance cannot continue", "kind", p.cfg.Kind, "error", err)
+		p.cfg.Log.Error("the job cannot continue", "kind", p.cfg.Kind, "error", err)
 	}
 }
 
