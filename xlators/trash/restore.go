@@ -67,9 +67,9 @@ func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
 				"'to'. Paths begin at the top of the volume, and have no wildcards", reached)
 		case err != nil:
 			return nil, fmt.Errorf("%s: %w", reached, err)
-		case a.GFID.IsTrash():
+		case a.GFID.IsTrash() && !r.elsewhere:
 			return nil, fmt.Errorf("%s is the trash; give the path that the file had before it was deleted", reached)
-		case !a.IsDir():
+		case !a.IsDir() || a.GFID.IsTrash():
 			return nil, fmt.Errorf("%s is not a directory that files can be restored to", reached)
 		}
 		dir = &target{parent: dir, path: reached, was: reached, gfid: a.GFID, owner: a.UID}
