@@ -41,6 +41,10 @@ const (
 	arrivalTime = time.Minute
 	// drainTime is how long applications are kept waiting for the bricks to go quiet.
 	drainTime = 30 * time.Second
+	// silenceTime is how long GlusterFS's clients may wait for a server that has died without closing its connections,
+	// keeping their locks on the other bricks. It is twice their default ping-timeout: once until the next ping, and
+	// once for its answer.
+	silenceTime = 2 * 42 * time.Second
 	// quietTime is longer than the second for which GlusterFS's clients delay the end of a transaction.
 	quietTime = 2 * time.Second
 )
@@ -397,10 +401,19 @@ func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error
 	return old, err
 }
 
+// forClients returns how long to wait for something that takes clients the usual time when all servers are running.
+func (c *crew) forClients(usual time.Duration) time.Duration {
+	if c.Without == "" {
+		return usual
+	}
+	c.say("Clients may first wait up to %.0f s for %s.", silenceTime.Seconds(), c.Without)
+	return usual + silenceTime
+}
+
 // gather waits for all clients, and looks once more for what they would lose.
 func (c *crew) gather(ctx context.Context, s *store.State) error {
 	said := ""
-	return c.unlessForced(ctx, until(ctx, arrivalTime, func() error {
+	return c.unlessForced(ctx, until(ctx, c.forClients(arrivalTime), func() error {
 		old, err := c.arrivals(ctx, mgmt.Gathering)
 		if err != nil {
 			return err
@@ -420,7 +433,7 @@ func (c *crew) gather(ctx context.Context, s *store.State) error {
 func (c *crew) drain(ctx context.Context) error {
 	var received uint64
 	var since time.Time
-	return until(ctx, drainTime, func() error {
+	return until(ctx, c.forClients(drainTime), func() error {
 		began := time.Now()
 		old, err := c.arrivals(ctx, mgmt.Draining)
 		if old == nil || err != nil && !c.Force {

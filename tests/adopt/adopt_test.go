@@ -242,6 +242,15 @@ func (r *rig) reboot(host string) {
 	r.await(host, "gofs pool list")
 }
 
+// unusedGateway returns a server other than s1 whose gateway the client c1 does not use.
+func (r *rig) unusedGateway() string {
+	r.Helper()
+	if r.on("c1", "ss -Ht state established dst 10.97.0.3:24007") != "" {
+		return "s2"
+	}
+	return "s3"
+}
+
 func TestInterrupted(t *testing.T) {
 	r := newRig(t)
 	r.volume("vol", "replica 3", "s1")
@@ -255,10 +264,7 @@ func TestInterrupted(t *testing.T) {
 	r.refuses("s2", "gofs volume start vol force", "being moved")
 	r.refuses("s2", "gofs doctor", "gofs adopt --undo")
 	r.interrupt(adopt, "Clients are paused")
-	host := "s3" // a server whose gateway the client does not use
-	if r.on("c1", "ss -Ht state established dst 10.97.0.3:24007") != "" {
-		host = "s2"
-	}
+	host := r.unusedGateway()
 	r.do("crash", host)
 	r.reboot(host)
 	r.await(host, "gofs volume status vol --json | grep \"until 'gofs adopt' has finished\"")
@@ -275,6 +281,21 @@ func TestInterrupted(t *testing.T) {
 	r.refuses("s2", adopt, "on its way back")
 	r.interrupt(undo, "Sending the clients back")
 	r.on("s2", undo)
+	w.stop()
+}
+
+// TestWithoutSilentServer has a server die without closing its connections. GlusterFS's client then keeps its locks
+// on the other bricks until its ping has timed out, and the adoption has to wait for that.
+func TestWithoutSilentServer(t *testing.T) {
+	r := newRig(t)
+	r.volume("vol", "replica 3", "s1")
+	w := r.startWriter("/mnt/vol/writer")
+	r.interrupt(adopt, "Waiting for the clients")
+	r.await("c1", "grep 'vol-gateways' /var/log/glusterfs/*.log")
+	host := r.unusedGateway()
+	r.on(host, "ip link set eth0 down")
+	r.do("crash", host)
+	r.on("s1", adopt+" --without "+host)
 	w.stop()
 }
 
