@@ -245,6 +245,7 @@ const StartTime = 30 * time.Second
 func (b *Bricks) AwaitServing(ctx context.Context, v *store.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTime)
 	defer cancel()
+	b.Drive()
 	specs := b.specs(v, (*store.Brick).Runs)
 	for _, spec := range specs {
 		b.procs.Retry(spec.Path)
