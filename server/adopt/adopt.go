@@ -401,7 +401,8 @@ func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error
 	return old, err
 }
 
-// forClients returns how long to wait for something that takes clients the usual time when all servers are running.
+// forClients returns the time limit of a wait for clients, and tells the administrator if it is longer than usual. With
+// the usual one, a client that is still waiting for a dead server would be taken for stuck (TestWithoutSilentServer).
 func (c *crew) forClients(usual time.Duration) time.Duration {
 	if c.Without == "" {
 		return usual

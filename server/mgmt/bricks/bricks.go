@@ -245,7 +245,7 @@ const StartTime = 30 * time.Second
 func (b *Bricks) AwaitServing(ctx context.Context, v *store.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTime)
 	defer cancel()
-	b.Drive()
+	b.Drive() // else a brick that Run has not seen yet would be reported as failed
 	specs := b.specs(v, (*store.Brick).Runs)
 	for _, spec := range specs {
 		b.procs.Retry(spec.Path)
