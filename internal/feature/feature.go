@@ -35,7 +35,7 @@ type Level uint32
 // The levels that this source supports. Oldest may rise to the Newest of the previous release, and no further.
 const (
 	Oldest Level = 0
-	Newest Level = 1
+	Newest Level = 2
 )
 
 // NFS is the level from which volumes can be exported with NFS.
@@ -49,6 +49,9 @@ const Trash Level = 1
 
 // WORM is the level from which bricks protect sealed files.
 const WORM Level = 1
+
+// Witness is the level from which the pool's log records which bricks are behind their sets.
+const Witness Level = 2
 
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
