@@ -32,6 +32,8 @@ type cli struct {
 	conn *mgmt.Client // once connect has been called
 	// answer puts a question and reads the answer; nil: stdout and stdin do.
 	answer func(question string) (string, error)
+	// declined is set once a question has not been answered with yes.
+	declined bool
 }
 
 // globals are the options that may stand anywhere among the words.
@@ -179,6 +181,11 @@ func (c *cli) options(args []string) (words []string, status int) {
 			c.xml = true
 		case "--json":
 			c.json = true
+		case "--yes":
+			if a != key { // --yes=no must not mean yes
+				return nil, c.badOption(a)
+			}
+			c.script = true
 		case "--mode":
 			if value != "script" && value != "interactive" {
 				return nil, c.badOption(a)
@@ -361,9 +368,9 @@ func (c *cli) finish(cmd *command, err error) int {
 	return 1
 }
 
-// errDeclined ends a command whose question was not answered with yes. Those questions that GlusterFS asks too end as
-// they do there, mostly with status 0.
-var errDeclined = errors.New("nothing was changed; a script answers yes with --mode=script")
+// errDeclined ends a command whose question was not answered with yes. With status 0, a script that cannot answer
+// would go on as if the work were done.
+var errDeclined = errors.New("nothing was changed; a script answers yes with --yes")
 
 // ask puts a question and reads the answer. In script mode it is yes, unasked.
 func (c *cli) ask(question string) bool {
@@ -385,9 +392,10 @@ func (c *cli) ask(question string) bool {
 	case "y", "yes":
 		return true
 	case "n", "no":
-		return false
+	default:
+		fmt.Fprintln(c.stdout, "Invalid input, please enter y/n")
 	}
-	fmt.Fprintln(c.stdout, "Invalid input, please enter y/n")
+	c.declined = true
 	return false
 }
 

@@ -73,8 +73,7 @@ func commandsReference() string {
 Run these as root on any server of the pool. "gofs COMMAND --help" and "man gofs" have the same text.
 Without a command, gofs opens a prompt with completion and history.
 
-**Scripts need "--mode=script".** As in GlusterFS, an unanswered question counts as no, and "volume stop" then does
-nothing but exits with status 0. Where only gofs asks, the status is 1.`)
+**Scripts need "--yes".** A command whose question is not answered with yes does nothing, and exits with status 1.`)
 	m.block("## Options of all management commands")
 	m.list(globalFlags())
 	for _, g := range groups() {

@@ -42,7 +42,8 @@ func globalFlags() []form {
 	return []form{
 		{"--json", "Print the result as JSON."},
 		{"--xml", "Print the result as XML, in GlusterFS's format."},
-		{"--mode=script", "Do not ask for confirmation; assume yes."},
+		{"--yes", "Do not ask for confirmation; assume yes."},
+		{"--mode=script", "The same as --yes."},
 		{"--timeout=SECONDS", "How long to wait for the daemon (default: 120)."},
 		{"--remote-host=HOST", "Query the daemon on another host. Changes require root on that host."},
 		{"--gofsd-sock=PATH", "The daemon's socket. Can also be set with $GOFS_SOCK."},

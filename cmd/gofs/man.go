@@ -116,8 +116,8 @@ func gofsPage() string {
 	p.item(defaultLogDir, "Logs.")
 	p.item("~/.gofs_history", "History of the interactive prompt.")
 	p.section("EXIT STATUS")
-	p.text("0 on success or if a confirmation was declined; 1 if the command failed or was invalid; 254 or 255 for " +
-		"invalid options.")
+	p.text("0 on success; 1 if the command failed or was invalid, or its question was not answered with yes; " +
+		"254 or 255 for invalid options.")
 	p.section("SEE ALSO")
 	p.text("gofs-daemon(8), mount.gofs(8)")
 	return p.String()

@@ -215,7 +215,7 @@ func (c *cli) peerDetach(ctx context.Context, args []string) error {
 		return c.badHost(args[0])
 	}
 	if !c.ask(detachQuestion) {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.PeerDetach.Call(ctx, c.conn, &mgmt.DetachReq{Host: args[0], Force: len(args) == 2})
 	if err == nil && r.Warning != "" {

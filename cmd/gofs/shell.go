@@ -46,7 +46,8 @@ func (c *cli) shell(ctx context.Context) int {
 			}
 			c.globals = before
 		}
-		if err != nil {
+		// In a script, the question has taken the next command for its answer, and the rest relies on both.
+		if err != nil || c.declined && !term.IsTerminal(int(os.Stdin.Fd())) {
 			return status
 		}
 	}

@@ -136,7 +136,7 @@ func (c *cli) snapshotDeactivate(ctx context.Context, args []string) error {
 	if len(args) != 1 {
 		return usage{}
 	} else if !c.ask("Deactivating snap will make its data inaccessible. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.SnapshotDeactivate.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0]})
 	return c.snapshotChanged("deactivate", "snapDeactivate", "Snapshot deactivate: %s: Snap deactivated successfully",
@@ -150,7 +150,7 @@ func (c *cli) snapshotRestore(ctx context.Context, args []string) error {
 	} else if len(args) != 1 && !force {
 		return usage{}
 	} else if !c.ask("This discards all changes to the volume that are not in a snapshot. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.SnapshotRestore.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0], Force: force})
 	return c.snapshotChanged("restore", "snapRestore", "Snapshot restore: %s: Snap restored successfully", r, err)
@@ -200,7 +200,7 @@ func (c *cli) snapshotDelete(ctx context.Context, args []string) error {
 		list, err = mgmt.SnapshotList.Call(ctx, c.conn, &mgmt.SnapshotsReq{Volume: q.Volume})
 	}
 	if len(list) > 0 && !c.ask(fmt.Sprintf("This deletes %d snapshot(s). Do you want to continue?", len(list))) {
-		return nil
+		return errDeclined
 	}
 	for i := range list {
 		r, failed := mgmt.SnapshotDelete.Call(ctx, c.conn, &mgmt.VolumeReq{Name: list[i].Name})
@@ -242,7 +242,7 @@ func (c *cli) snapshotConfig(ctx context.Context, args []string) error {
 	}
 	if slices.Contains(keys, "snap-max-hard-limit") && !c.ask("Changing snapshot-max-hard-limit will limit the "+
 		"creation of new snapshots if they exceed the new limit.\nDo you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	return c.snapshotResult("Snapshot Config ", nil, mgmt.SnapshotSetConfig.Do(ctx, c.conn, q), func(x *xmlText) {
 		scope, fields := "snapConfig/systemConfig", []any{}

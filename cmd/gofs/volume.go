@@ -194,7 +194,7 @@ func (c *cli) volumeStop(ctx context.Context, args []string) error {
 		return err
 	}
 	if !c.ask("Stopping volume will make its data inaccessible. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.VolumeStop.Call(ctx, c.conn, q)
 	return c.acted("stop", "volStop", q.Name, "", r, err)
@@ -209,7 +209,7 @@ func (c *cli) volumeDelete(ctx context.Context, args []string) error {
 		what = "ALL ITS FILES and free its space"
 	}
 	if !c.ask("Deleting volume will erase " + what + ". Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.VolumeDelete.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0]})
 	return c.acted("delete", "volDelete", args[0], "", r, err)

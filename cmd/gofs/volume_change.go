@@ -146,7 +146,7 @@ func (c *cli) volumeRemoveBrick(ctx context.Context, args []string) error {
 		return err
 	}
 	if q.What == "force" && !c.ask(removeWarning) {
-		return nil
+		return errDeclined
 	}
 	what := q.What
 	if what == "force" {

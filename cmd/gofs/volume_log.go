@@ -30,7 +30,7 @@ func (c *cli) volumeSync(ctx context.Context, args []string) error {
 		q.Name = args[1]
 	}
 	if !c.ask("Sync volume may make data inaccessible while the sync is in progress. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	return c.plainly(nil, "volume sync: success", "volume sync: failed: ", mgmt.VolumeSync.Do(ctx, c.conn, q))
 }

@@ -67,7 +67,7 @@ func (c *cli) volumeQuota(ctx context.Context, args []string) error {
 	}
 	if q.Op == mgmt.QuotaDisable &&
 		!c.ask("Disabling quota will delete all the quota configuration. Do you want to continue?") {
-		return nil
+		return errDeclined
 	}
 	r, err := mgmt.VolumeQuota.Call(ctx, c.conn, q)
 	if err == nil {
