@@ -29,6 +29,8 @@ type distribute struct {
 	opened  openFiles
 	locks   programLocks
 	streaks streaks
+
+	partialListings bool // PartialListingsOption
 	// saidIncomplete is the value of Volume.Losses when incomplete listings were last logged.
 	saidIncomplete atomic.Uint64
 }
@@ -56,6 +58,9 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 		return err
 	}
 	if d.tree.IsMover, err = opts.Bool(MoverOption, false); err != nil {
+		return err
+	}
+	if d.partialListings, err = opts.Bool(PartialListingsOption, false); err != nil {
 		return err
 	}
 	d.moves = &handover.Volume{Volume: d.vol, Tree: d.tree}

@@ -27,8 +27,8 @@ type dir struct {
 	mu          sync.Mutex
 	dirs        []xlator.Dir // guarded by mu; nil where the subvolume could not be opened
 	failed      error        // guarded by mu: why the listing ends with an error
-	absent      []bool       // guarded by mu: subvolumes that were offline when the directory was opened
-	unreachable []bool       // guarded by mu: those that went offline during the listing
+	absent      []bool       // guarded by mu: subvolumes that were offline when their copy was to be opened
+	unreachable []bool       // guarded by mu: those that went offline during a partial listing
 	ledTo       []bool       // guarded by mu: subvolumes that linkto files point to
 	// listed maps the hashes of the names returned so far to their offsets, so that a file which migrates during the
 	// listing appears once. Guarded by mu.
@@ -50,11 +50,6 @@ type dir struct {
 	// Guarded by mu.
 	late []fop.Dirent
 }
-
-// missingNames ends a listing that is incomplete because a subvolume is offline. Looking it up always fails with
-// ENOTCONN, so a program that examines each entry gets an error, and rsync deletes nothing. A program that only wants
-// names carries on. The entry has a type, because many programs would otherwise stat it just for that.
-const missingNames = fop.MissingNames
 
 const (
 	// afterMissing is the offset after missingNames. No subvolume uses offsets this large.
@@ -175,6 +170,11 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 			x.unseen = i + 1
 		}
 	}
+	if !x.d.partialListings {
+		if err := x.openAbsentCopies(ctx, &q.Req); err != nil {
+			return nil, err
+		}
+	}
 	x.begun = true
 	out := &fop.ReaddirpReply{}
 	rest := *q
@@ -194,25 +194,19 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 			part = ahead[i]
 		}
 		done, err := x.list(ctx, &rest, i, off, part, out)
-		if fop.IsDown(err) {
+		if fop.IsDown(err) && x.d.partialListings {
 			x.unreachable[i] = true
 			continue
 		}
 		if err != nil {
-			if len(out.Entries) > 0 {
-				return out, nil // the next call reports the error
-			}
-			return nil, err
+			return failAfter(out, err)
 		}
 		if !done {
 			return out, nil
 		}
 	}
 	if x.failed != nil {
-		if len(out.Entries) == 0 {
-			return nil, x.failed
-		}
-		return out, nil
+		return failAfter(out, x.failed)
 	}
 	incomplete := x.incomplete(ctx, &q.Req) || !x.listAgain(ctx, &q.Req) || !x.findLate(ctx, q)
 	for name := range x.misplaced {
@@ -221,12 +215,10 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 			break
 		}
 	}
-	if incomplete {
-		if lost := x.d.vol.Losses(); x.d.saidIncomplete.Swap(lost) != lost {
-			x.d.vol.Log.Warn("a subvolume is offline: directory listings omit its entries and end with "+missingNames,
-				"gfid", x.gfid)
-		}
-		x.late = append(x.late, fop.Dirent{Name: missingNames, Off: afterMissing, Iatt: fop.Iatt{Type: fop.TypeReg}})
+	if incomplete && !x.d.partialListings {
+		return failAfter(out, syscall.ENOTCONN)
+	} else if incomplete {
+		x.markPartial()
 	}
 	return x.endWith(q, x.late, out), nil
 }
@@ -235,18 +227,32 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 // names created there since. The caller holds mu.
 func (x *dir) openNewCopies(ctx context.Context, q *fop.Req) {
 	for i := range x.dirs {
-		if x.dirs[i] != nil || x.absent[i] || x.failed != nil {
-			continue
-		}
-		switch r, err := x.d.vol.Subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: x.gfid}); {
-		case err == nil:
-			x.dirs[i] = r.Dir
-		case fop.IsDown(err):
-			x.absent[i] = true
-		case !fop.IsGone(err):
-			x.failed = err
+		if !x.absent[i] && x.failed == nil {
+			x.openCopy(ctx, q, i)
 		}
 	}
+}
+
+// openCopy opens the copy on subvolume i, unless it is open. The caller holds mu.
+func (x *dir) openCopy(ctx context.Context, q *fop.Req, i int) {
+	if x.dirs[i] != nil {
+		x.absent[i] = false
+		return
+	}
+	r, err := x.d.vol.Subs[i].Opendir(ctx, &fop.OpendirReq{Req: *q, GFID: x.gfid})
+	if x.absent[i] = fop.IsDown(err); err == nil {
+		x.dirs[i] = r.Dir
+	} else if !x.absent[i] && !fop.IsGone(err) {
+		x.failed = err
+	}
+}
+
+// failAfter returns the entries that were found before an error. The next call then reports that.
+func failAfter(out *fop.ReaddirpReply, err error) (*fop.ReaddirpReply, error) {
+	if len(out.Entries) == 0 {
+		return nil, err
+	}
+	return out, nil
 }
 
 // endWith appends as many late entries as fit.
@@ -316,28 +322,6 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 func (x *dir) listedElsewhere(name string, g fop.GFID) bool {
 	c := x.d.vol.Inodes.Get(g)
 	return c != nil && c.Cached < x.unseen && x.linktos[name] == g
-}
-
-// incomplete reports whether the listing may lack names. A subvolume that was offline from the start has none if no
-// linkto file points to it, and it has no range in either the initial or the current layout.
-func (x *dir) incomplete(ctx context.Context, q *fop.Req) bool {
-	if slices.Contains(x.unreachable, true) {
-		return true
-	}
-	if !slices.Contains(x.absent, true) {
-		return false
-	}
-	x.d.tree.Outdate(x.gfid)
-	lay, err := x.d.tree.LayoutOf(ctx, q, x.gfid)
-	if err != nil || !x.d.tree.Arranged(lay) || !x.d.tree.Arranged(x.lay) {
-		return true
-	}
-	for i := range x.dirs {
-		if x.absent[i] && (lay[i].InUse() || x.lay[i].InUse() || x.ledTo[i]) {
-			return true
-		}
-	}
-	return false
 }
 
 // replySize estimates how much of ReaddirpReq.Size the entries use.

@@ -26,7 +26,7 @@ func (d *distribute) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 	if subvols.Hidden(q.Name) {
 		return nil, syscall.ENOENT
 	}
-	if q.Name == missingNames {
+	if q.Name == missingNames && d.partialListings {
 		return nil, syscall.ENOTCONN
 	}
 	r, err := d.finder.Find(ctx, q, subvols.Operation{})

@@ -154,9 +154,19 @@ func createWhileOffline(t *testing.T, x *linked, away int, parent fop.GFID, name
 	}
 }
 
-// checkShort lists a directory. If names may be missing there is one more that says so, and cannot be looked at.
-func checkShort(t *testing.T, x xlator.Xlator, dir fop.GFID, want tree, short bool) {
+// checkShort lists a directory. If names may be missing that fails, and a partial listing has one more name, which says
+// so and cannot be looked at.
+func checkShort(t *testing.T, x *linked, dir fop.GFID, want tree, short bool) {
 	t.Helper()
+	var wantErr syscall.Errno
+	if short {
+		wantErr = syscall.ENOTCONN
+	}
+	if got, _, err := listFrom(openDir(t, x, dir), 0); fop.Errno(err) != wantErr || short && len(got) > 0 {
+		t.Errorf("a listing has %d names and ends with %v, want %v", len(got), err, wantErr)
+	}
+	x.partialListings = true
+	defer func() { x.partialListings = false }()
 	got := list(t, x, dir)
 	_, says := got[missingNames]
 	delete(got, missingNames)
@@ -334,5 +344,60 @@ func TestSubvolumeLostWhileHoleIsFilled(t *testing.T) {
 	})
 	if _, err := d.tree.HashedOf(ctx, new(req()), dir, name); !fop.IsDown(err) {
 		t.Errorf("where the name belongs: %v, want ENOTCONN", err)
+	}
+}
+
+// openDir opens a directory until the end of the test.
+func openDir(t *testing.T, x xlator.Xlator, dir fop.GFID) xlator.Dir {
+	t.Helper()
+	o, err := x.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { o.Dir.Close() })
+	return o.Dir
+}
+
+// listFrom returns the names after an offset, up to the end or an error, and the offset after the last one.
+func listFrom(d xlator.Dir, off uint64) (names []string, next uint64, err error) {
+	err = xlator.ListAll(ctx, d, fop.ReaddirpReq{Req: req(), Off: off, Size: 600}, func(es []fop.Dirent) error {
+		for _, e := range es {
+			names, off = append(names, e.Name), e.Off
+		}
+		return nil
+	})
+	return names, off, err
+}
+
+// A paused listing is repeated from the offset at which it has failed, and then has each name once.
+func TestListingResumesAfterOutage(t *testing.T) {
+	for away := range 3 {
+		for _, atOpen := range []bool{true, false} {
+			x := connect(t, newSubs(t, 3), 1)
+			var want []string
+			for i := range 15 {
+				dir, file := fmt.Sprint("d", i), fmt.Sprint("f", i)
+				dirs(t, x, fop.RootGFID, dir)
+				if _, err := x.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: fop.RootGFID, Name: file,
+					GFID: fop.NewGFID(), Type: fop.TypeReg, Mode: 0o644}); err != nil {
+					t.Fatal(err)
+				}
+				want = append(want, dir, file)
+			}
+			x.links[away].SetDown(atOpen)
+			d := openDir(t, x, fop.RootGFID)
+			x.links[away].SetDown(true)
+			first, off, err := listFrom(d, 0)
+			if !fop.IsDown(err) {
+				t.Errorf("without subvolume %d, a listing has %d of 30 names and ends with %v", away, len(first), err)
+			}
+			x.links[away].SetDown(false)
+			rest, _, err := listFrom(d, off)
+			got := slices.Concat(first, rest)
+			slices.Sort(got)
+			if slices.Sort(want); err != nil || !slices.Equal(got, want) {
+				t.Errorf("with subvolume %d back (offline at the open: %v): %v, %v", away, atOpen, got, err)
+			}
+		}
 	}
 }

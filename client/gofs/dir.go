@@ -1,7 +1,6 @@
 package gofs
 
 import (
-	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -14,9 +13,6 @@ import (
 
 // listBytes is about how many bytes of a directory one request lists.
 const listBytes = 64 << 10
-
-var errMissingNames = also{errors.New("the listing is incomplete, because some of the volume's servers are offline"),
-	ErrUnreachable}
 
 // A listing is the position in an open directory.
 type listing struct {
@@ -38,7 +34,7 @@ func (v *Volume) ReadDir(name string) ([]fs.DirEntry, error) {
 }
 
 // ReadDir implements fs.ReadDirFile. The entries are in no particular order, and their Info usually costs no request.
-// While a part of a distributed volume is offline, a listing does not pause: it has the other names, and ends with
+// While a part of a distributed volume is offline, a listing pauses like any other call, and then fails with
 // ErrUnreachable.
 func (f *File) ReadDir(n int) (entries []fs.DirEntry, err error) {
 	err = f.inTurn("readdir", func(c call) error {
@@ -77,9 +73,7 @@ func (f *openFile) nextEntry(c call) (*fop.Dirent, error) {
 		return nil, io.EOF
 	}
 	e := &l.unread[0]
-	if e.Name == fop.MissingNames {
-		return nil, errMissingNames
-	} else if fop.CheckName(e.Name) != nil { // programs build paths of these names
+	if fop.CheckName(e.Name) != nil { // programs build paths of these names
 		return nil, syscall.EIO
 	}
 	l.unread, l.next = l.unread[1:], e.Off

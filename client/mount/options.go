@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/client/volume"
+	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -121,6 +122,7 @@ var flagOptions = map[string]func(*Options){
 	"_netdev":          func(o *Options) { o.Netdev = true },
 	"enable-ino32":     func(o *Options) { o.Fuse.Ino32 = true },
 	"fopen-keep-cache": func(o *Options) { o.Fuse.KeepCache = true },
+	"partial-listings": func(o *Options) { o.addXlatorOption("*-dht." + dht.PartialListingsOption + "=on") },
 
 	"auto": nil, "noauto": nil, "nofail": nil, "defaults": nil, "user": nil, "users": nil, "nouser": nil,
 	"lazytime": nil, "nolazytime": nil, "lazyatime": nil, "nolazyatime": nil, "auto_unmount": nil,

@@ -279,7 +279,7 @@ func (q *request) encodeEntries(ctx context.Context, entries []entry, plus bool)
 }
 
 func (q *request) entryPlus(ctx context.Context, e entry) []any {
-	if e.cookie > dotDotCookie && e.name != fop.MissingNames {
+	if e.cookie > dotDotCookie {
 		if a, err := q.find(ctx, e.name); err == nil {
 			return []any{true, a.GFID.Ino(), e.name, e.cookie, q.volume.optionalOf(a), true, q.volume.handleOf(a.GFID)}
 		}

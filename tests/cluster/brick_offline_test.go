@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// TestDistributedWithoutABrick: one of three distributed bricks is offline. Programs make files and directories, and
-// list what is there. A backup that deletes what its source lacks deletes nothing.
+// TestDistributedWithoutABrick: one of three distributed bricks is offline. Programs make files and directories. A
+// listing pauses and then fails, so a backup that deletes what its source lacks deletes nothing. Only a mount that has
+// asked for it lists what is there.
 func TestDistributedWithoutABrick(t *testing.T) {
 	c := start(t, plain3)
-	m := c.mount("")
+	m, patient, partial := c.mount("outage-timeout=1"), c.mount("outage-timeout=42"), c.mount("partial-listings")
 	c.sh("cd %s && mkdir old && for i in $(seq 40); do echo $i >f$i; echo $i >old/f$i; done", m.dir)
 	c.sh("rsync -a %s/ %s/backup/", m.dir, c.dir)
 	release := c.hold(1)
@@ -33,7 +34,7 @@ func TestDistributedWithoutABrick(t *testing.T) {
 	if len(made) < 6 || len(made) == 24 {
 		t.Errorf("%d of 24 directories could be made", len(made))
 	}
-	names := strings.Fields(c.sh("ls %s", m.dir)) // ls succeeds
+	names := strings.Fields(c.sh("ls %s", partial.dir)) // ls succeeds
 	for name := range made {
 		if !strings.Contains(name, "/") && !slices.Contains(names, name) {
 			t.Errorf("ls does not show %s", name)
@@ -42,17 +43,28 @@ func TestDistributedWithoutABrick(t *testing.T) {
 	if n := len(names); n < 10 || n >= 41+12 {
 		t.Errorf("ls shows %d names", n)
 	}
-	if es, err := os.ReadDir(m.dir); err != nil || len(es) != len(names)+1 ||
+	if es, err := os.ReadDir(partial.dir); err != nil || len(es) != len(names)+1 ||
 		es[0].Name() != ".gofs-names-are-missing" {
 		t.Errorf("the listing has %d names, the first %v, %v; ls shows %d", len(es), es[0], err, len(names))
 	}
-	if out, err := shell(time.Minute, "rsync -a --delete %s/ %s/backup/ 2>&1", m.dir, c.dir); err == nil ||
-		!strings.Contains(out, "skipping file deletion") {
-		t.Errorf("rsync --delete believes a listing that lacks names: %v\n%s", err, out)
+	for _, command := range []string{"rsync -a --delete --exclude='.*' ./ " + c.dir + "/backup/", "tar c * >/dev/null",
+		"find . -name 'f*'", "ls"} {
+		if out, err := shell(time.Minute, "cd %s && %s", m.dir, command); err == nil {
+			t.Errorf("%s believes a listing that lacks names:\n%s", command, out)
+		}
 	}
 	c.sh("cd %s/backup && for i in $(seq 40); do test -e f$i -a -e old/f$i || exit 1; done", c.dir)
+	paused := make(chan string, 1)
+	go func() {
+		out, err := shell(time.Minute, "ls %s | grep -c ^f", patient.dir)
+		paused <- fmt.Sprint(strings.TrimSpace(out), " ", err)
+	}()
+	time.Sleep(time.Second)
 	release()
 	c.waitOnline()
+	if got := <-paused; got != "40 <nil>" {
+		t.Errorf("a listing that began during the outage has not all 40 files: %s", got)
+	}
 	c.waitFor(20*time.Second, func() error {
 		out, err := shell(time.Minute, "rsync -a --delete %s/ %s/backup/ 2>&1 && diff -r %[1]s %[2]s/backup", m.dir,
 			c.dir)

@@ -725,9 +725,6 @@ func listAll(x xlator.Xlator, d fop.GFID, still string, between func()) (map[str
 			return nil, err
 		}
 		for _, e := range l.Entries {
-			if e.Name == ".gofs-names-are-missing" { // a subvolume is offline
-				return nil, syscall.ENOTCONN
-			}
 			if _, twice := got[e.Name]; twice && strings.HasPrefix(e.Name, still) {
 				return nil, violation("%s is listed twice", e.Name)
 			}
