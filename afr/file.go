@@ -350,6 +350,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 // Fsync syncs the file on all data bricks. If the file is shared, it waits for the disks first and takes its turn only
 // to judge their answers, so that other clients can go on writing, and their syncs can commit together with ours.
 func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
+	covered := f.r.leases.BeginSync(fop.ReleaseItem{GFID: f.in.GFID()})
 	var ahead sync.Map // the error, or nil, of each child's File that has been synced
 	if g := f.r.group; f.in.Shared(changes.Data) {
 		onChildren(ctx, f, g.View().Up&g.Storing(), func(_ int, c xlator.File) (*fop.InodeReply, error) {
@@ -360,7 +361,8 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 			return reply, err
 		})
 	}
-	return changeData(ctx, f, &transaction{syncs: true}, q, lease.Nothing, func(c xlator.File, ctx context.Context,
+	t := &transaction{syncs: true, fsync: q}
+	reply, err := changeData(ctx, f, t, q, lease.Nothing, func(c xlator.File, ctx context.Context,
 		q *fop.FsyncReq) (*fop.InodeReply, error) {
 		if result, ok := ahead.Load(c); ok {
 			err, _ := result.(error)
@@ -368,6 +370,10 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 		}
 		return c.Fsync(ctx, q)
 	})
+	if err == nil {
+		covered.End(t.done, q.Datasync)
+	}
+	return reply, err
 }
 
 func (f *file) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {

@@ -115,3 +115,73 @@ func TestSyncFSWaitsForTheOnlyCopy(t *testing.T) {
 		}
 	}
 }
+
+// Brick 0 stops while the file's lease is held. It is blamed for data only if a write is not on its disk. Otherwise
+// the file is available when it returns, although brick 1 has stopped before any healing.
+func TestSyncedBrickIsNotBlamed(t *testing.T) {
+	for steps, available := range map[string]bool{
+		"write fsync stop":             true,
+		"write fdatasync stop":         true,
+		"write syncfs stop":            true,
+		"dsync dsync stop":             true,
+		"write fsync stop fsync":       true,
+		"write fsync pause stop fsync": true,
+		"write stop":                   false,
+		"write stop fsync":             false,
+		"write dsync stop":             false,
+		"write fsync write stop":       false,
+		"write fsync stop dsync":       false,
+		"slow fsync wait stop":         false,
+	} {
+		t.Run(steps, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newBricks(t, 3).client(t, 1, xlator.Options{"arbiter-count": "1", "post-op-delay-secs": "10"})
+				f, _ := create(t, c, "f")
+				defer f.Close()
+				time.Sleep(time.Minute)
+				for step := range strings.FieldsSeq(steps) {
+					if err := stepBeforeStop(t, c, f, step); err != nil {
+						t.Fatal(step, err)
+					}
+				}
+				time.Sleep(time.Minute)
+				c.links[1].SetDown(true)
+				c.links[0].SetDown(false)
+				_, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 1)})
+				if available && err != nil || !available && !fop.IsDown(err) {
+					t.Errorf("reading from brick 0: %v; want it to be available: %v", err, available)
+				}
+			})
+		})
+	}
+}
+
+// stepBeforeStop is one step of TestSyncedBrickIsNotBlamed.
+func stepBeforeStop(t *testing.T, c *client, f xlator.File, step string) (err error) {
+	switch step {
+	case "write":
+		write(t, f, 0, "x")
+	case "slow": // a write that reaches brick 0 after the next step
+		c.links[0].SetRule(func(_ fop.Fop, q any) faults.Action {
+			if _, ok := q.(*fop.WritevReq); ok {
+				return faults.Action{Delay: time.Second}
+			}
+			return faults.Action{}
+		})
+		go write(t, f, 0, "x")
+		synctest.Wait()
+	case "dsync":
+		_, err = f.Writev(ctx, &fop.WritevReq{Req: req(), Off: 1, Data: []byte("x"), Flags: syscall.O_DSYNC})
+	case "fsync", "fdatasync":
+		_, err = f.Fsync(ctx, &fop.FsyncReq{Req: req(), Datasync: step == "fdatasync"})
+	case "syncfs":
+		err = xlator.SyncFS(ctx, c, req())
+	case "pause": // the lease ends
+		time.Sleep(time.Minute)
+	case "wait":
+		time.Sleep(2 * time.Second)
+	case "stop":
+		c.links[0].SetDown(true)
+	}
+	return err
+}

@@ -157,15 +157,19 @@ func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.Vi
 // askToSync sends q to the online children. If it only syncs changes under trailing leases, and both data bricks
 // succeed, the arbiter counts as having synced too. Should it lose them in a power failure, the leases' marks outvote
 // it. It really syncs before those go.
-func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) members.Answers[*fop.ReleaseReply] {
+func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) (answers members.Answers[*fop.ReleaseReply]) {
 	g := r.group
+	if q.Sync {
+		covered := r.leases.BeginSync(q.Items...)
+		defer func() { covered.End(answers.OK(), false) }()
+	}
 	release := func(i int) (*fop.ReleaseReply, error) { return g.Children[i].Release(ctx, q) }
 	doesMore := func(it fop.ReleaseItem) bool { return !it.NoUnlock || len(it.Undo) > 0 }
 	if !q.Sync || q.EveryBrick || slices.ContainsFunc(q.Items, doesMore) || !g.ArbiterMayTrail() ||
 		!r.leases.AllTrail(q.Items) {
 		return members.Ask(g.View().Up, release)
 	}
-	answers := members.Ask(g.Storing(), release)
+	answers = members.Ask(g.Storing(), release)
 	if answers.OK() == g.Storing() {
 		return withArbiter(g.Group, answers)
 	}

@@ -34,6 +34,8 @@ type transaction struct {
 	appends bool
 	// syncs is set if the change must be durable before the reply, and so must any blame for missing it.
 	syncs bool
+	// fsync is the request, if the transaction changes nothing and only syncs.
+	fsync *fop.FsyncReq
 	// dataOnly is set if the arbiter does not get the fop. It still counts for quorum unless it objects (askArbiter).
 	dataOnly bool
 	// onlyGood: stale copies take no part, because they may have other inodes under the names. See recorded.
@@ -296,6 +298,14 @@ func (t *transaction) absent() set { return t.r.group.All() &^ t.members }
 func (t *transaction) mark(ctx context.Context, absent set) (stored set, err error) {
 	stored = t.members
 	for k, l := range t.leases {
+		switch {
+		case t.fsync != nil:
+			absent &^= t.r.leases.Synced(l, t.fsync.Datasync)
+		case t.syncs: // each brick has the data on its disk when it answers, but not the times
+			l.NoteChange(changes.Metadata)
+		default:
+			l.NoteChange(t.class)
+		}
 		ok, e := t.r.leases.Mark(ctx, l, t.class, t.namesIn(k), t.span, t.members, absent)
 		stored, err = stored&ok, members.Worst([]error{err, e})
 	}

@@ -22,7 +22,8 @@ func (t *Table) ForNewFile(in *Inode, parent *Lease, delegation bool) *Lease {
 	}
 	l.regions.synced = l.lastUse
 	l.recalls = in.recallsNow()
-	l.changed[changes.Data], l.changed[changes.Metadata] = true, true
+	l.progress[changes.Data].advance()
+	l.progress[changes.Metadata].advance()
 	return l
 }
 

@@ -3,7 +3,7 @@
 // A lease is an exclusive lock on all online bricks, each of which stores a dirty mark as it grants the lock. The first
 // change takes the lease, and later ones share it. When it goes idle or another client wants it, the client syncs the
 // changes, blames the bricks that lack them, clears the dirty marks and unlocks. A Ledger defines the format of the
-// marks.
+// marks. progress.go tells which bricks may lack a change.
 //
 // # Invariants
 //
@@ -87,10 +87,10 @@ type Lease struct {
 	// The fields below are guarded by in.mu.
 	complete set // of granted: children that took part in every change since
 	dirty    changes.Counters
-	changed  [3]bool // classes in which something was changed under the lease
-	blamed   [3]set  // by class: children that a quorum blames for what they missed under the lease
-	accused  set     // children that a quorum has blamed under the lease for anything, even a single name
-	memo     any     // see SetMemo
+	progress [changes.Classes]progress
+	blamed   [3]set // by class: children that a quorum blames for what they missed under the lease
+	accused  set    // children that a quorum has blamed under the lease for anything, even a single name
+	memo     any    // see SetMemo
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
 	blames, syncedBlames int
 	regions              regions

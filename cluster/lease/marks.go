@@ -18,7 +18,6 @@ func (t *Table) Mark(ctx context.Context, l *Lease, class changes.Class, names [
 	if class != changes.Entry { // entries are blamed per name, other classes only once
 		absent &^= l.blamed[class]
 	}
-	l.changed[class] = true
 	l.regions.changed.Add(span)
 	l.in.mu.Unlock()
 	stored = on

@@ -46,7 +46,7 @@ func (t *Table) makeDurable(ls []*Lease) set {
 	var items []fop.ReleaseItem
 	for _, l := range ls {
 		l.in.mu.Lock()
-		changed := l.changed != [3]bool{}
+		changed := l.changed()
 		l.in.mu.Unlock()
 		if changed && !slices.ContainsFunc(items, func(it fop.ReleaseItem) bool { return it.GFID == l.in.gfid }) {
 			items = append(items, fop.ReleaseItem{GFID: l.in.gfid, NoUnlock: true})
@@ -69,7 +69,7 @@ func (t *Table) sync(items []fop.ReleaseItem) members.Answers[*fop.ReleaseReply]
 
 // syncAll makes everything on all children durable, and returns those that did.
 func (t *Table) syncAll() set {
-	end := t.beginSync()
+	end := t.beginSyncAll()
 	answers := t.sync(nil)
 	end(answers.OK())
 	for i, a := range answers.Each {
@@ -81,9 +81,10 @@ func (t *Table) syncAll() set {
 	return answers.OK()
 }
 
-// blameLost blames each child that granted a lease but has dropped out, and so may not have synced its changes. It runs
-// before the dirty marks are cleared. A connected child that merely refused a namespace operation is already blamed for
-// those names.
+// blameLost blames each child that granted a lease but has dropped out before its changes were durable there (P2). It
+// runs before the dirty marks are cleared. A connected child that merely refused a namespace operation is already
+// blamed for those names. One that has failed a sync is blamed even for what it had synced, since its disk may only now
+// have reported the loss.
 //
 // Where bricks may serve alone, the dirty marks stay instead. The lost child has everything unless it lost power, in
 // which case heal.Confirm blames it for what is dirty. If we blamed it now and it then served alone, each side would
@@ -92,19 +93,19 @@ func (t *Table) blameLost(l *Lease, durable set) {
 	v := t.group.View()
 	l.in.mu.Lock()
 	t.keepOnly(l, l.members(v)&durable)
-	complete, changed, blamed := l.complete, l.changed, l.blamed
+	complete, progress, blamed := l.complete, l.progress, l.blamed
 	if l.trails { // or its fop.ArbiterTrails would count when it returns; see changelog.Matrix.Trailed
-		changed[l.trailingClass()] = true
+		progress[l.trailingClass()].advance()
 	}
 	l.in.mu.Unlock()
-	lost := l.granted &^ complete
-	for c := range changed {
+	lost, connected := l.granted&^complete, l.connected(v)
+	for c, p := range progress {
 		class := changes.Class(c)
-		toBlame := lost &^ blamed[c]
+		toBlame := lost &^ blamed[c] &^ (p.durable &^ connected)
 		if class == changes.Entry {
-			toBlame &^= l.connected(v) & durable
+			toBlame &^= connected & durable
 		}
-		if !changed[c] || toBlame == 0 {
+		if p.last == 0 || toBlame == 0 {
 			continue
 		}
 		if !l.Shared() && t.blameIfAble(l, class, toBlame, complete) {

@@ -171,22 +171,12 @@ func (t *Table) BlameArbiter(dir, g fop.GFID, c changes.Counters) {
 // there are none. Items have to include a directory whose entries it has leased, or the sync may well be about another
 // client's changes.
 func (t *Table) AllTrail(items []fop.ReleaseItem) bool {
-	var slots []*slot
-	own := len(items) == 0
-	if own {
-		slots = t.reaper.all()
-	}
-	for _, it := range items {
-		if in := t.peek(it.GFID); in != nil {
-			slots = append(slots, &in.contents, &in.names)
-		}
-	}
-	v, all := t.group.View(), true
-	for _, s := range slots {
+	v, own, all := t.group.View(), len(items) == 0, true
+	for _, s := range t.slotsOf(items) {
 		s.in.mu.Lock()
 		if l := s.lease; l != nil {
 			trails := l.trails && l.members(v) == t.group.All()
-			own, all = own || trails && l.entry, all && (trails || !l.changed[l.trailingClass()])
+			own, all = own || trails && l.entry, all && (trails || l.progress[l.trailingClass()].last == 0)
 		}
 		s.in.mu.Unlock()
 	}

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"iter"
 	"sync"
 
 	"github.com/gofs/gofs/cluster/quorum"
@@ -34,8 +35,8 @@ func (u *Unsynced) add(copies set) {
 // UseUnsynced has the table share u with others for the same bricks. It is called before the first change.
 func (t *Table) UseUnsynced(u *Unsynced) { t.unsynced.Store(u) }
 
-// beginSync is called before the bricks sync everything. The caller passes those that did to end.
-func (t *Table) beginSync() (end func(durable set)) {
+// beginSyncAll is called before the bricks sync everything. The caller passes those that did to end.
+func (t *Table) beginSyncAll() (end func(durable set)) {
 	u := t.unsynced.Load()
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -51,14 +52,14 @@ func (t *Table) beginSync() (end func(durable set)) {
 	}
 }
 
-// BeginSyncFS is beginSync for xlator.SyncFS, which also stands for the changes under the present leases. end reports
+// BeginSyncFS is beginSyncAll for xlator.SyncFS, which also stands for the changes under the present leases. end reports
 // whether the children that have synced have all changes. A quorum need not: the arbiter and a stale brick are one.
 func (t *Table) BeginSyncFS() (end func(durable set) bool) {
 	u := t.unsynced.Load()
 	for _, s := range t.reaper.all() {
 		s.in.mu.Lock()
 		if l := s.lease; l != nil {
-			for copies := range l.copies {
+			for copies := range t.unsyncedCopies(l) {
 				if t.group.HoldData(copies) { // otherwise keepOnly or LostPower has dealt with them
 					u.add(copies)
 				}
@@ -66,7 +67,7 @@ func (t *Table) BeginSyncFS() (end func(durable set) bool) {
 		}
 		s.in.mu.Unlock()
 	}
-	synced := t.beginSync()
+	synced := t.beginSyncAll()
 	return func(durable set) bool {
 		synced(durable)
 		u.mu.Lock()
@@ -80,12 +81,14 @@ func (t *Table) BeginSyncFS() (end func(durable set) bool) {
 	}
 }
 
-// copies yields, for each class that has changed under the lease, the good copies that have all of those changes.
-// in.mu is held.
-func (l *Lease) copies(yield func(set) bool) {
-	for class, changed := range l.changed {
-		if changed && !yield(l.complete&l.good[class]) {
-			return
+// unsyncedCopies yields, for each class whose changes under the lease can still be rolled back (P3), the good copies
+// that have them all. in.mu is held.
+func (t *Table) unsyncedCopies(l *Lease) iter.Seq[set] {
+	return func(yield func(set) bool) {
+		for class, p := range l.progress {
+			if p.last != 0 && !t.group.HoldData(p.durable&l.good[class]) && !yield(l.complete&l.good[class]) {
+				return
+			}
 		}
 	}
 }
@@ -93,7 +96,7 @@ func (l *Lease) copies(yield func(set) bool) {
 // keepOnly takes all children but those in keep out of the lease. If the others were needed for what has been
 // acknowledged so far, the table remembers them: one may have dropped out because it has lost power. in.mu is held.
 func (t *Table) keepOnly(l *Lease, keep set) {
-	for copies := range l.copies {
+	for copies := range t.unsyncedCopies(l) {
 		if t.group.HoldData(copies) && !t.group.HoldData(copies&keep) {
 			t.unsynced.Load().add(copies)
 		}
@@ -109,7 +112,7 @@ func (t *Table) LostPower(i int) (lost bool) {
 	for _, s := range t.reaper.all() { // first, since a lease that ends moves to t.unsynced
 		s.in.mu.Lock()
 		if l := s.lease; l != nil {
-			for copies := range l.copies {
+			for copies := range t.unsyncedCopies(l) {
 				lost = lost || lacks(copies)
 			}
 			l.complete &^= quorum.Of(i)

@@ -22,6 +22,9 @@ func TestLostPower(t *testing.T) {
 	}{
 		{arbiter, "write power1", false},
 		{arbiter, "write down0 power1", true},
+		{arbiter, "write fsync down0 power1", false},
+		{arbiter, "write down0 fsync power1", false},
+		{arbiter, "write fsync chmod2 down0 power1", true},
 		{arbiter, "down0 write up0 power1", true},
 		{arbiter, "stale0 write power1", true},
 		{arbiter, "write refused0 power1", true},
@@ -66,16 +69,20 @@ func TestLostPower(t *testing.T) {
 			case "write":
 				v := g.View()
 				s.in, s.lease = in, &Lease{in: in, granted: v.Up, complete: v.Up, connections: v.Connections}
-				s.lease.changed[changes.Data], s.lease.good[changes.Data] = true, good
+				s.lease.NoteChange(changes.Data)
+				s.state, s.lease.good[changes.Data] = held, good
 				s.lease.blamed[changes.Data] = g.All() // so that the release has nothing to send
 				table.reaper.held[s] = struct{}{}
 			case "chmod": // the brick has stale attributes
-				s.lease.changed[changes.Metadata], s.lease.good[changes.Metadata] = true, g.All()&^quorum.Of(i)
+				s.lease.NoteChange(changes.Metadata)
+				s.lease.good[changes.Metadata] = g.All() &^ quorum.Of(i)
 			case "release":
 				table.blameLost(s.lease, g.View().Up)
 				delete(table.reaper.held, s)
 			case "sync":
-				table.beginSync()(g.View().Up)
+				table.beginSyncAll()(g.View().Up)
+			case "fsync":
+				table.BeginSync().End(g.View().Up, false)
 			case "power":
 				g.Follow(i, xlator.Event{Kind: xlator.ChildDown})
 				lost = table.LostPower(i)
