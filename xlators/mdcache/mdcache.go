@@ -1,5 +1,5 @@
-// Package mdcache is the client's read cache. It holds attributes, names (including negative entries), listings and the
-// data of small files, so that walking a tree again does not cost a round trip for every file.
+// Package mdcache is the client's read cache. It holds attributes, ACLs, names (including negative entries), listings
+// and the data of small files, so that walking a tree again does not cost a round trip for every file.
 //
 // Requests ask the bricks for read delegations (fop.Req.ReadDelegation), and replies are cached if they carry one. The
 // bricks recall a delegation before another client changes the inode, so the cache is never older than the bricks. This
@@ -184,7 +184,7 @@ func (c *cache) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error
 	return r, err
 }
 
-// Getxattr answers from the cache if the inode is known to have no visible xattrs.
+// Getxattr answers from the cache if the inode is known to have no visible xattrs, and for ACLs.
 func (c *cache) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
 	if t := c.ask(&q.Req); t.cacheable && !q.Internal && !fop.IsVirtual(q.Name) {
 		if a, ok := c.attributes(t, q.GFID); ok && a.Flags&fop.IattNoXattrs != 0 {
@@ -192,6 +192,9 @@ func (c *cache) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 				return &fop.GetxattrReply{}, nil
 			}
 			return nil, syscall.ENODATA
+		}
+		if q.Name == fop.ACLAccess || q.Name == fop.ACLDefault {
+			return c.getACL(ctx, t, q)
 		}
 	}
 	return c.Child.Getxattr(ctx, q)
@@ -216,6 +219,9 @@ func onInode[Q any, P request[Q]](ctx context.Context, c *cache, q P, ch change,
 }
 
 func (c *cache) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
+	if q.Valid&fop.SetMode != 0 {
+		defer c.dropACLs(q.GFID)
+	}
 	return onInode(ctx, c, q, c.begin(c.ask(&q.Req), q.GFID), xlator.Xlator.Setattr)
 }
 
@@ -226,10 +232,12 @@ func (c *cache) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeRep
 }
 
 func (c *cache) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	defer c.dropACLs(q.GFID)
 	return onInode(ctx, c, q, c.begin(c.ask(&q.Req), q.GFID), xlator.Xlator.Setxattr)
 }
 
 func (c *cache) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
+	defer c.dropACLs(q.GFID)
 	return onInode(ctx, c, q, c.begin(c.ask(&q.Req), q.GFID), xlator.Xlator.Removexattr)
 }
 

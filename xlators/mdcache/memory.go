@@ -56,6 +56,9 @@ type inode struct {
 	files     map[*file]struct{} // deferred opens
 	content   []byte             // all data of a small file, or nil if unknown
 
+	acls        knownACLs
+	aclsChanged uint64 // when, on memory.clock, this client last may have changed them
+
 	named    fop.Link  // the name under which it was last cached; it may have lost that since
 	above    fop.GFID  // the directory in which it was listed last
 	prefetch *prefetch // the one in progress, or nil
@@ -132,6 +135,7 @@ func (m *memory) grow(weight int) {
 // forget drops the inode's delegation, and what was cached under it.
 func (in *inode) forget() {
 	in.delegated, in.iatt, in.content, in.names, in.whole, in.list = false, fop.Iatt{}, nil, nil, false, nil
+	in.acls = nil
 }
 
 // holds reports whether the inode has a delegation that is valid for t. mu is held.
