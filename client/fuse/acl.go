@@ -11,9 +11,49 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// On a mount without option acl the kernel checks mode bits only. It would let a user in whom an ACL shuts out, so the
-// bridge checks the few inodes that have one. It cannot help a user whom the mode bits shut out and the ACL lets in.
-// That takes option acl, with which the kernel asks for the ACL of each file that ls -l shows.
+// The kernel checks ACLs. It agrees to that when it makes a mount, and a mount that this process takes up may have been
+// made without (Options.ACL). There the kernel checks mode bits only. It would let a user in whom an ACL shuts out, so
+// the bridge checks the few inodes that have one. It cannot help a user whom the mode bits shut out and the ACL lets
+// in.
+
+func isACL(xattr string) bool { return xattr == fop.ACLAccess || xattr == fop.ACLDefault }
+
+// lacksACL reports whether n certainly has no such ACL. md-cache answers that for an inode that is being filled.
+func (b *Bridge) lacksACL(h *gofuse.InHeader, n *node, xattr string) bool {
+	_, err := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid, Name: xattr})
+	return fop.Errno(err) == syscall.ENODATA
+}
+
+// plainMode returns the permission bits that the value of an access ACL stands for, if it says no more than they do.
+func plainMode(value []byte) (mode uint32, ok bool) {
+	acl, _ := fop.ParseACL(value)
+	if len(acl) != 3 || acl[0].Tag != fop.ACLUserObj || acl[1].Tag != fop.ACLGroupObj || acl[2].Tag != fop.ACLOther {
+		return 0, false
+	}
+	return uint32(acl[0].Perm&7<<6 | acl[1].Perm&7<<3 | acl[2].Perm&7), true
+}
+
+// setAccessACL does the part of setting an access ACL that is a chmod, and reports whether that was all. cp -a, mv and
+// sed -i set the mode of every file as an ACL, and a chmod can be buffered where a setxattr has to wait for the bricks.
+// Like chmod, it may cost the inode its set-group-id bit, which the brick would keep since it acts as root.
+func (b *Bridge) setAccessACL(h *gofuse.InHeader, n *node, value []byte) (done bool, err error) {
+	r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(h), GFID: n.gfid})
+	if err != nil {
+		return false, err
+	}
+	mode := r.Iatt.Mode
+	if losesSetgid(&r.Iatt, h.Pid) {
+		mode &^= syscall.S_ISGID
+	}
+	bits, plain := plainMode(value)
+	if !plain || !b.lacksACL(h, n, fop.ACLAccess) {
+		return false, b.reduceMode(n, &r.Iatt, mode)
+	}
+	b.beforeChmod(n, bits)
+	_, err = b.client.Setattr(background,
+		&fop.SetattrReq{Req: b.req(h), GFID: n.gfid, Valid: fop.SetMode, Mode: mode&^0o777 | bits})
+	return true, err
+}
 
 // aclAge is for how long an ACL is remembered.
 const aclAge = time.Second
@@ -61,7 +101,9 @@ func (b *Bridge) refused(h *gofuse.InHeader, n *node, want uint16) gofuse.Status
 	}
 	user, ok := userOf(h.Pid)
 	switch a := n.Newest(); {
-	case !ok || user.UID == 0 || a.Known() && user.UID == a.UID:
+	case !ok: // in another PID namespace, so it may be anybody
+		return gofuse.EACCES
+	case user.UID == 0 || a.Known() && user.UID == a.UID:
 		return gofuse.OK // the kernel has checked the owner's bits
 	case err != nil:
 		return status(err)
@@ -87,7 +129,7 @@ func (b *Bridge) surelyPermits(a *fop.Iatt, user *fop.Caller, want uint16) bool 
 		return user.UID == 0 || mode>>6&want == want
 	}
 	acl := fop.ACL{{Tag: fop.ACLGroupObj, Perm: mode >> 3 & 7}, {Tag: fop.ACLOther, Perm: mode & 7}}
-	if !acl.Permits(user, a.GID, want) {
+	if groupsUnknown := user.PID == 0; groupsUnknown || !acl.Permits(user, a.GID, want) {
 		return false
 	}
 	r, err := b.top.Getxattr(background,

@@ -178,10 +178,9 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if q.Valid&fop.SetAtime != 0 {
 		b.cancelAccess(n)
 	}
-	// A volume may take that for a seal. In a truncation the kernel writes no pages, so the notice would hang.
-	if q.Valid&fop.SetMode != 0 && q.Mode&0o222 == 0 && in.Valid&gofuse.FATTR_SIZE == 0 &&
-		b.opts.StrictOrder != nil && b.opts.StrictOrder.Load() {
-		b.invalidateAll(n.id)
+	// In a truncation the kernel writes no pages, so the notice would hang.
+	if q.Valid&fop.SetMode != 0 && in.Valid&gofuse.FATTR_SIZE == 0 {
+		b.beforeChmod(n, q.Mode)
 	}
 	if q.Valid != 0 {
 		r, err := b.client.Setattr(background, q)
@@ -204,6 +203,13 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	}
 	b.attrOut(n, &post, out)
 	return gofuse.OK
+}
+
+// beforeChmod has the kernel write n's mapped pages before a mode that a volume may take for a seal.
+func (b *Bridge) beforeChmod(n *node, mode uint32) {
+	if mode&0o222 == 0 && b.opts.StrictOrder != nil && b.opts.StrictOrder.Load() {
+		b.invalidateAll(n.id)
+	}
 }
 
 // setattrKillsPrivileges reports whether we have to clear the set-user-id and set-group-id bits in a, the attributes

@@ -61,19 +61,22 @@ type Options struct {
 	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
 	MostNodes int
 
+	// Shown is the value of the root's OptionsXattr.
+	Shown string
+
 	Atime Atime // which accesses change access times
 
-	ACL       bool // POSIX ACLs
+	ACL       bool // the kernel checks ACLs; see acl.go
 	SELinux   bool // labels of SELinux
 	KeepCache bool // do not drop cached data when a file is opened, even if it changed
 	DirectIO  bool // no data cache
 	Ino32     bool // inode numbers of 32 bits, for programs that cannot take 64
 }
 
-// DefaultOptions are GlusterFS's defaults.
+// DefaultOptions has GlusterFS's timeouts.
 func DefaultOptions() Options {
 	return Options{AttrTimeout: time.Second, EntryTimeout: time.Second, GroupsTimeout: 300 * time.Second,
-		Options: recovery.Options{OutageTimeout: recovery.DefaultOutageTimeout}}
+		ACL: true, Options: recovery.Options{OutageTimeout: recovery.DefaultOutageTimeout}}
 }
 
 // Bridge answers the kernel. It implements go-fuse's RawFileSystem, whose methods are

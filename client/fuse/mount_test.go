@@ -359,8 +359,11 @@ func TestXattrs(t *testing.T) {
 		t.Errorf("gfid: %q, %v", buf[:n], err)
 	}
 	check(t, "removexattr", unix.Removexattr(name, "user.a"))
-	if err := unix.Setxattr(name, "system.posix_acl_access", []byte{2, 0, 0, 0}, 0); err != unix.EOPNOTSUPP {
-		t.Errorf("ACL without the option: %v", err)
+	// cp -a sets every mode as an ACL.
+	plain := fop.ACL{{Tag: fop.ACLUserObj, Perm: 7}, {Tag: fop.ACLGroupObj, Perm: 5}, {Tag: fop.ACLOther, Perm: 1}}
+	check(t, "setxattr", unix.Setxattr(name, fop.ACLAccess, plain.Bytes(), 0))
+	if _, err := unix.Getxattr(name, fop.ACLAccess, buf); err != unix.ENODATA || must(os.Stat(name)).Mode() != 0o751 {
+		t.Errorf("an ACL that is only a mode leaves the mode %v, and as ACL: %v", must(os.Stat(name)).Mode(), err)
 	}
 }
 
@@ -509,9 +512,7 @@ func TestDevices(t *testing.T) {
 
 // TestACL is about POSIX ACLs, which the kernel checks and the brick applies.
 func TestACL(t *testing.T) {
-	opts := fuse.DefaultOptions()
-	opts.ACL = true
-	v := newVolumeOn(t, opts, posixBrick)
+	v := newVolumeOn(t, fuse.DefaultOptions(), posixBrick)
 	check(t, "chmod", os.Chmod(v.dir, 0o755))
 	name := v.dir + "/f"
 	check(t, "write", os.WriteFile(name, []byte("secret"), 0o600))

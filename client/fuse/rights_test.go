@@ -40,7 +40,7 @@ func TestCreateOfAnothersFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		in := &gofuse.CreateIn{InHeader: header(s.a), Flags: c.flags | syscall.O_CREAT, Mode: 0o666}
-		in.Uid, in.Gid = c.uid, c.gid
+		in.Uid, in.Gid, in.Pid = c.uid, c.gid, uint32(unix.Getpid())
 		if st := s.b.Create(nil, in, "f", &gofuse.CreateOut{}); st != c.want {
 			t.Errorf("mode %o, user %d:%d, flags %o: %v, want %v", c.mode, c.uid, c.gid, c.flags, st, c.want)
 		}
@@ -63,8 +63,9 @@ func stranger(t *testing.T, n *node) gofuse.InHeader {
 }
 
 // shutOut has another client set an ACL that denies all to the user of h. The mode bits allow all. The mount's kernel
-// asks for the attributes afterwards.
+// checks no ACLs, and asks for the attributes afterwards.
 func (s *site) shutOut(h gofuse.InHeader, q fop.Req) {
+	s.b.opts.ACL = false
 	user, _ := userOf(h.Pid)
 	acl := fop.ACL{{Tag: fop.ACLUserObj, Perm: 6}, {Tag: fop.ACLUser, ID: user.UID}, {Tag: fop.ACLGroupObj, Perm: 6},
 		{Tag: fop.ACLMask, Perm: 6}, {Tag: fop.ACLOther, Perm: 6}}
@@ -91,6 +92,17 @@ func TestACLGuardsXattrs(t *testing.T) {
 		if st != gofuse.EACCES {
 			t.Errorf("%s: %v", what, st)
 		}
+	}
+}
+
+// The bridge cannot tell who a process in another PID namespace is, so an ACL shuts it out.
+func TestACLOfUnseenProcess(t *testing.T) {
+	s := newSite(t)
+	h := stranger(t, s.file(s.a, "f"))
+	s.shutOut(h, anyone())
+	h.Pid = 0
+	if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.EACCES {
+		t.Errorf("open: %v", st)
 	}
 }
 

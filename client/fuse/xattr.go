@@ -10,12 +10,13 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
+// OptionsXattr is an xattr of the mount's root, from which a remount learns the options that the mount was given.
+const OptionsXattr = "trusted.gofs.mount-options"
+
 // off reports whether the mount has no xattrs of this name because an option for them is not set. The answer is that
 // the mount does not support them, which spares a request for each file that ls -l shows. GlusterFS answers, for each
 // file, that it has no label.
-func (b *Bridge) off(name string) bool {
-	return !b.opts.ACL && (name == fop.ACLAccess || name == fop.ACLDefault) || !b.opts.SELinux && name == fop.Label
-}
+func (b *Bridge) off(name string) bool { return !b.opts.SELinux && name == fop.Label }
 
 // GetXAttr reads an xattr.
 func (b *Bridge) GetXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string, dest []byte) (uint32, gofuse.Status) {
@@ -49,6 +50,8 @@ func (b *Bridge) xattrOf(n *node, h *gofuse.InHeader, name string, dest []byte) 
 	switch {
 	case b.off(name):
 		return 0, gofuse.Status(syscall.EOPNOTSUPP)
+	case name == OptionsXattr && n.id == gofuse.FUSE_ROOT_ID:
+		return put(dest, []byte(b.opts.Shown))
 	case name == "glusterfs.gfid.string":
 		return put(dest, []byte(n.gfid.String()))
 	case name == "glusterfs.gfid":
@@ -61,6 +64,10 @@ func (b *Bridge) xattrOf(n *node, h *gofuse.InHeader, name string, dest []byte) 
 	if name == capability && len(dest) == 0 && fop.Errno(err) == syscall.ENODATA {
 		// Before a write the kernel asks for the size only, and lets no program set xattrs meanwhile.
 		n.noCapability.Set(asked.Add(b.opts.AttrTimeout))
+	}
+	if isACL(name) && fop.Errno(err) == syscall.EOPNOTSUPP {
+		// The bricks' filesystem has no ACLs. After that error the kernel would refuse all but the owner.
+		return 0, gofuse.ENODATA
 	}
 	if err != nil {
 		return 0, status(err)
@@ -116,12 +123,8 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 		return st
 	}
 	defer b.end(n, b.begin(n), nil)
-	if name == fop.ACLAccess { // it sets the mode like chmod, but the brick does it with root's rights
-		r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(&in.InHeader), GFID: n.gfid})
-		if err == nil && losesSetgid(&r.Iatt, in.Pid) {
-			err = b.reduceMode(n, &r.Iatt, r.Iatt.Mode&^syscall.S_ISGID)
-		}
-		if err != nil {
+	if name == fop.ACLAccess {
+		if done, err := b.setAccessACL(&in.InHeader, n, data); done || err != nil {
 			return status(err)
 		}
 	}
@@ -144,6 +147,9 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 	}
 	if st := b.refusedXattr(h, n, name, fop.ToWrite); !st.Ok() {
 		return st
+	}
+	if isACL(name) && b.lacksACL(h, n, name) { // cp -a does that to every directory
+		return gofuse.OK
 	}
 	defer b.end(n, b.begin(n), nil)
 	_, err := b.client.Removexattr(background, attemptOf(h),

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/logfile"
 )
 
 // readyEnv names the descriptor that the background process reports on.
@@ -123,7 +125,7 @@ func openAppend(name string) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return nil, err
 	}
-	return os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	return logfile.OpenPrivate(name)
 }
 
 // reopenOutput points standard output and error, which startBackground has sent to the log, at the file that has the

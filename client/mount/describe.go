@@ -11,7 +11,7 @@ func Describe() []Described {
 	return []Described{
 		{"_netdev",
 			"For fstab: mount(8) and systemd wait for the network, and the mount waits for its servers; see retry."},
-		{"acl", "Enable POSIX access control lists."},
+		{"acl", "Accepted for compatibility; POSIX access control lists are always on."},
 		{"attribute-timeout=SECONDS", "How long the kernel may cache attributes."},
 		{"background-qlen=N", "Maximum number of outstanding background requests from the kernel."},
 		{"backup-volfile-servers=HOST[:HOST...]",
@@ -26,6 +26,7 @@ func Describe() []Described {
 		{"entry-timeout=SECONDS", "How long the kernel may cache directory entries."},
 		{"fetch-attempts=N", "How many times to try all servers, one second apart, before giving up."},
 		{"fopen-keep-cache[=yes|no]", "Keep a file's cached pages when it is opened."},
+		{"fuse-mountopts=OPTION", "A generic option, such as noexec, in the form that GlusterFS also takes."},
 		{"gid-timeout=SECONDS", "How long the groups of a process are cached."},
 		{"hard", "During an outage, calls wait for the bricks indefinitely."},
 		{"invite=TOKEN",

@@ -13,12 +13,12 @@ func TestEveryOptionIsDescribed(t *testing.T) {
 		name := d.Form[:strings.IndexAny(d.Form+"=", "=[")]
 		described[name] = true
 		all += d.Form + " " + d.Text + "\n"
-		if _, flag := flagOptions[name]; valueOptions[name] == nil && !flag {
+		if _, flag := flagOptions[name]; valueOptions[name].set == nil && !flag {
 			t.Errorf("%s is described but is no option", name)
 		}
 	}
 	for name, f := range valueOptions {
-		if f != nil && !described[name] && !strings.Contains(all, name) {
+		if f.set != nil && !described[name] && !strings.Contains(all, name) {
 			t.Errorf("option %s is not described", name)
 		}
 	}

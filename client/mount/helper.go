@@ -1,7 +1,6 @@
 package mount
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -22,6 +21,7 @@ const usageHint = "\nUsage:\nman 8 mount.gofs"
 // of type *Exit. Nothing is checked that may change until the mount; see Check.
 func ParseHelperArgs(args []string) (*Options, error) {
 	o := defaultOptions()
+	o.Fuse.ACL = !isServing() // see withACL
 	var words, lists []string
 	for i := 0; i < len(args); i++ {
 		a := args[i]
@@ -75,7 +75,7 @@ func ParseHelperArgs(args []string) (*Options, error) {
 	}
 	o.MountPoint = dir
 	subdir := o.Subdir
-	o.Remount = slices.Contains(strings.Split(strings.Join(lists, ","), ","), "remount")
+	o.Remount = slices.Contains(splitOptions(strings.Join(lists, ",")), option{key: "remount"})
 	for _, l := range lists {
 		if err := o.parse(l); err != nil {
 			return nil, err
@@ -202,35 +202,6 @@ func dead(dir string) bool {
 	case <-time.After(time.Second):
 		return false
 	}
-}
-
-// remount changes the flags of what is mounted at the mount point. All else that options say holds from the next mount
-// on.
-func (o *Options) remount() error {
-	line := mountedHere(o.MountPoint)
-	if line == nil {
-		return &Exit{ExitMounted, "mount.gofs: " + o.MountPoint + " is not mounted; mount it without remount"}
-	}
-	before := Options{}
-	before.setAtime(fuse.AtimeStrict)
-	for _, opt := range strings.Split(line.Options, ",") {
-		if f := flagOptions[opt]; f != nil {
-			f(&before)
-		}
-	}
-	if before.Fuse.Atime != o.Fuse.Atime {
-		return &Exit{ExitFailure,
-			"mount.gofs: atime options cannot be changed while " + o.MountPoint +
-				" is mounted; unmount it and mount it again"}
-	}
-	if before.Fuse.SyncFlags() != o.Fuse.SyncFlags() {
-		return &Exit{ExitFailure, "mount.gofs: sync and dirsync cannot be changed while " + o.MountPoint +
-			" is mounted; unmount it and mount it again"}
-	}
-	if err := unix.Mount("", o.MountPoint, "", o.Flags|o.Fuse.SyncFlags()|unix.MS_REMOUNT, ""); err != nil {
-		return &Exit{ExitMounted, fmt.Sprintf("mount.gofs: cannot remount %s: %v", o.MountPoint, err)}
-	}
-	return nil
 }
 
 // mountedHere returns the mount table's last line for dir, if that is gofs or GlusterFS; else nil.

@@ -6,12 +6,17 @@
 package mount
 
 import (
+	"fmt"
+	"math"
 	"os"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/client/volume"
@@ -60,7 +65,8 @@ type Options struct {
 	Remount       bool // remount: change Flags of what is mounted there
 	Fake          bool // -f: do everything but mount
 	Version, Help bool // only that was asked for
-	Warnings      []string
+
+	given []option
 }
 
 // bootRetry is how long a mount with _netdev is tried unless retry says otherwise. With the
@@ -117,6 +123,8 @@ var flagOptions = map[string]func(*Options){
 	"exec":          func(o *Options) { o.Flags &^= syscall.MS_NOEXEC },
 	"nosuid":        func(o *Options) { o.Flags |= syscall.MS_NOSUID },
 	"suid":          func(o *Options) { o.Flags &^= syscall.MS_NOSUID },
+	"nosymfollow":   func(o *Options) { o.Flags |= unix.MS_NOSYMFOLLOW },
+	"symfollow":     func(o *Options) { o.Flags &^= unix.MS_NOSYMFOLLOW },
 
 	"remount":          func(o *Options) { o.Remount = true },
 	"_netdev":          func(o *Options) { o.Netdev = true },
@@ -124,80 +132,79 @@ var flagOptions = map[string]func(*Options){
 	"fopen-keep-cache": func(o *Options) { o.Fuse.KeepCache = true },
 	"partial-listings": func(o *Options) { o.addXlatorOption("*-dht." + dht.PartialListingsOption + "=on") },
 
-	"auto": nil, "noauto": nil, "nofail": nil, "defaults": nil, "user": nil, "users": nil, "nouser": nil,
+	"allow_other": nil, "default_permissions": nil, // as on every mount
+	"mand": nil, "nomand": nil, "silent": nil, "loud": nil, "iversion": nil, "noiversion": nil,
 	"lazytime": nil, "nolazytime": nil, "lazyatime": nil, "nolazyatime": nil, "auto_unmount": nil,
 	"capability": nil, "mem-accounting": nil, "resolve-gids": nil, "global-threading": nil, "localtime-logging": nil,
 	"volfile-check": nil,
 }
 
-// unhandled options are told about and ignored, as GlusterFS does.
-var unhandled = map[string]bool{"mand": true, "nomand": true, "silent": true, "loud": true, "iversion": true,
-	"noiversion": true}
+// shownByKernel are options in the mount table, which mount(8) repeats for a remount.
+var shownByKernel = map[string]bool{"user_id": true, "group_id": true, "max_read": true, "blksize": true,
+	"seclabel": true, "idmapped": true}
 
 // refused options change what a mount means, and gofs does not have them.
 var refused = map[string]bool{"worm": true, "aux-gfid-mount": true, "thin-client": true}
 
-// valueOptions are the options with a value; nil: accepted, without effect. They return false
-// if the value makes no sense.
-var valueOptions = map[string]func(*Options, string) bool{
-	"log-level": (*Options).setLogLevel,
-	"log-file":  func(o *Options, v string) bool { o.LogFile = v; return true },
-	"transport": func(_ *Options, v string) bool { return v == "tcp" || v == "socket" },
+// A valueOption is an option with a value. set reports whether the value makes sense; if it is nil, the option is
+// accepted and has no effect.
+type valueOption struct {
+	takes string // for the error message
+	set   func(*Options, string) bool
+}
 
-	"attribute-timeout": func(o *Options, v string) bool { return seconds(&o.Fuse.AttrTimeout, v) },
-	"entry-timeout":     func(o *Options, v string) bool { return seconds(&o.Fuse.EntryTimeout, v) },
-	"negative-timeout":  func(o *Options, v string) bool { return seconds(&o.Fuse.NegativeTimeout, v) },
-	"outage-timeout":    func(o *Options, v string) bool { return seconds(&o.Fuse.OutageTimeout, v) },
-	"gid-timeout":       func(o *Options, v string) bool { return seconds(&o.Fuse.GroupsTimeout, v) },
+var valueOptions = map[string]valueOption{
+	"log-level": {"TRACE, DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE", (*Options).setLogLevel},
+	"log-file":  text("a file name", func(o *Options) *string { return &o.LogFile }),
+	"transport": word(func(*Options, string) {}, "tcp", "socket"),
 
-	"write-back": func(o *Options, v string) bool {
-		o.WriteBack = v // a mistyped value must not fall back on a volume's "always"
-		return v == "auto" || v == "always" || v == "never"
-	},
-	"subtype": func(o *Options, v string) bool {
-		o.Attach.AsGlusterFS = v == "glusterfs"
-		return v == "glusterfs" || v == "gofs"
-	},
+	"attribute-timeout": seconds(func(o *Options) *time.Duration { return &o.Fuse.AttrTimeout }),
+	"entry-timeout":     seconds(func(o *Options) *time.Duration { return &o.Fuse.EntryTimeout }),
+	"negative-timeout":  seconds(func(o *Options) *time.Duration { return &o.Fuse.NegativeTimeout }),
+	"outage-timeout":    seconds(func(o *Options) *time.Duration { return &o.Fuse.OutageTimeout }),
+	"gid-timeout":       seconds(func(o *Options) *time.Duration { return &o.Fuse.GroupsTimeout }),
+	"retry":             seconds(func(o *Options) *time.Duration { return &o.Retry }),
 
-	"lru-limit": func(o *Options, v string) bool { return number(&o.LRULimit, v) },
-	"memory-limit": func(o *Options, v string) bool {
-		return number(&o.MemoryLimit, v) && o.MemoryLimit >= leastMemory
-	},
+	"write-back": word(func(o *Options, v string) { o.WriteBack = v }, "auto", "always", "never"),
+	"subtype":    word(func(o *Options, v string) { o.Attach.AsGlusterFS = v == "glusterfs" }, "gofs", "glusterfs"),
 
-	"background-qlen":        func(o *Options, v string) bool { return number(&o.Attach.MaxBackground, v) },
-	"congestion-threshold":   func(o *Options, v string) bool { return number(&o.Attach.CongestionThreshold, v) },
-	"fetch-attempts":         func(o *Options, v string) bool { return number(&o.FetchAttempts, v) },
-	"retry":                  func(o *Options, v string) bool { return seconds(&o.Retry, v) },
-	"server-port":            func(o *Options, v string) bool { return number(&o.ServerPort, v) },
-	"oom-score-adj":          func(o *Options, v string) bool { return number(&o.OOMScore, v) },
-	"direct-io-mode":         func(o *Options, v string) bool { return v == "auto" || boolean(&o.Fuse.DirectIO, v) },
-	"fopen-keep-cache":       func(o *Options, v string) bool { return boolean(&o.Fuse.KeepCache, v) },
-	"enable-ino32":           func(o *Options, v string) bool { return boolean(&o.Fuse.Ino32, v) },
-	"kernel-writeback-cache": func(o *Options, v string) bool { return boolean(&o.Attach.WritebackCache, v) },
-	"sync-page":              func(o *Options, v string) bool { return boolean(&o.Attach.SyncPage, v) },
-	"use-readdirp": func(o *Options, v string) bool {
-		use := true
-		ok := boolean(&use, v)
-		o.Attach.NoReaddirplus = !use
-		return ok
-	},
-	"run-dir":                func(o *Options, v string) bool { o.RunDir = v; return path.IsAbs(v) },
-	"invite":                 func(o *Options, v string) bool { o.Invitation = v; return v != "" },
-	"ssl-dir":                func(o *Options, v string) bool { o.SSLDir = v; return path.IsAbs(v) },
-	"credential":             func(o *Options, v string) bool { o.Credential = v; return path.IsAbs(v) },
-	"volume-name":            func(o *Options, v string) bool { o.Top = v; return true },
-	"subdir-mount":           func(o *Options, v string) bool { return o.setSubdir(v) },
-	"xlator-option":          (*Options).addXlatorOption,
-	"backup-volfile-servers": (*Options).addBackups,
-	"backupvolfile-server":   (*Options).addBackups,
-	"backupvolfile-servers":  (*Options).addBackups,
+	"lru-limit":            number(-1, math.MaxInt32, func(o *Options) *int { return &o.LRULimit }),
+	"memory-limit":         number(leastMemory, math.MaxInt32, func(o *Options) *int { return &o.MemoryLimit }),
+	"background-qlen":      number(0, math.MaxUint16, func(o *Options) *int { return &o.Attach.MaxBackground }),
+	"congestion-threshold": number(0, math.MaxUint16, func(o *Options) *int { return &o.Attach.CongestionThreshold }),
+	"fetch-attempts":       number(0, math.MaxInt32, func(o *Options) *int { return &o.FetchAttempts }),
+	"server-port":          number(1, math.MaxUint16, func(o *Options) *int { return &o.ServerPort }),
+	"oom-score-adj":        number(-1000, 1000, func(o *Options) *int { return &o.OOMScore }),
 
-	"volume-id": nil, "volfile-check": nil, "invalidate-limit": nil, "fuse-mountopts": nil,
-	"event-history": nil, "reader-thread-count": nil, "auto-invalidation": nil, "no-root-squash": nil,
-	"root-squash": nil, "attr-times-granularity": nil, "dump-fuse": nil, "fuse-flush-handle-interrupt": nil,
-	"fuse-dev-eperm-ratelimit-ns": nil, "context": nil, "fscontext": nil, "defcontext": nil, "rootcontext": nil,
-	"halo-max-latency": nil, "halo-max-replicas": nil, "halo-min-replicas": nil, "process-name": nil,
-	"io-engine": nil, "mem-accounting": nil, "resolve-gids": nil, "global-threading": nil,
+	"direct-io-mode": {"yes, no or auto", func(o *Options, v string) (ok bool) {
+		o.Fuse.DirectIO, ok = xlator.ParseBool(v)
+		return ok || strings.EqualFold(v, "auto")
+	}},
+	"fopen-keep-cache":       boolean(func(o *Options, on bool) { o.Fuse.KeepCache = on }),
+	"enable-ino32":           boolean(func(o *Options, on bool) { o.Fuse.Ino32 = on }),
+	"kernel-writeback-cache": boolean(func(o *Options, on bool) { o.Attach.WritebackCache = on }),
+	"sync-page":              boolean(func(o *Options, on bool) { o.Attach.SyncPage = on }),
+	"use-readdirp":           boolean(func(o *Options, on bool) { o.Attach.NoReaddirplus = !on }),
+
+	"run-dir":     absolutePath(func(o *Options) *string { return &o.RunDir }),
+	"ssl-dir":     absolutePath(func(o *Options) *string { return &o.SSLDir }),
+	"credential":  absolutePath(func(o *Options) *string { return &o.Credential }),
+	"invite":      text("the token from 'gofs client invite'", func(o *Options) *string { return &o.Invitation }),
+	"volume-name": text("the name of a translator", func(o *Options) *string { return &o.Top }),
+
+	"subdir-mount":           {"a directory of the volume", (*Options).setSubdir},
+	"xlator-option":          {"NAME.KEY=VALUE", (*Options).addXlatorOption},
+	"fuse-mountopts":         {"options of FUSE, such as noexec", (*Options).addKernelOptions},
+	"backup-volfile-servers": {"HOST[:HOST...]", (*Options).addBackups},
+	"backupvolfile-server":   {"HOST[:HOST...]", (*Options).addBackups},
+	"backupvolfile-servers":  {"HOST[:HOST...]", (*Options).addBackups},
+
+	"volume-id": {}, "volfile-check": {}, "invalidate-limit": {},
+	"event-history": {}, "reader-thread-count": {}, "auto-invalidation": {}, "no-root-squash": {},
+	"root-squash": {}, "attr-times-granularity": {}, "dump-fuse": {}, "fuse-flush-handle-interrupt": {},
+	"fuse-dev-eperm-ratelimit-ns": {}, "context": {}, "fscontext": {}, "defcontext": {}, "rootcontext": {},
+	"halo-max-latency": {}, "halo-max-replicas": {}, "halo-min-replicas": {}, "process-name": {},
+	"io-engine": {}, "mem-accounting": {}, "resolve-gids": {}, "global-threading": {},
 }
 
 // setAtime says which access times are kept, to the bridge, which keeps them, and to the kernel, which shows it in the
@@ -209,44 +216,76 @@ func (o *Options) setAtime(a fuse.Atime) {
 		fuse.AtimeStrict: syscall.MS_STRICTATIME}[a]
 }
 
-func seconds(d *time.Duration, v string) bool {
-	t, ok := xlator.ParseSeconds(v)
-	if ok {
-		*d = t
-	}
-	return ok
+func seconds(field func(*Options) *time.Duration) valueOption {
+	return valueOption{"a number of seconds", func(o *Options, v string) (ok bool) {
+		*field(o), ok = xlator.ParseSeconds(strings.ReplaceAll(strings.ToLower(v), " ", ""))
+		return ok && !strings.EqualFold(v, "NaN")
+	}}
 }
 
-func number(n *int, v string) bool {
-	i, err := strconv.Atoi(v)
-	if err == nil {
-		*n = i
+func number(least, most int, field func(*Options) *int) valueOption {
+	takes := fmt.Sprint("a whole number from ", least)
+	if most < math.MaxInt32 {
+		takes += fmt.Sprint(" to ", most)
 	}
-	return err == nil
+	return valueOption{takes, func(o *Options, v string) bool {
+		n, err := strconv.Atoi(v)
+		*field(o) = n
+		return err == nil && least <= n && n <= most
+	}}
 }
 
-func boolean(b *bool, v string) bool {
-	t, ok := xlator.ParseBool(v)
-	if ok {
-		*b = t
-	}
-	return ok
+func boolean(set func(*Options, bool)) valueOption {
+	return valueOption{"yes or no", func(o *Options, v string) bool {
+		on, ok := xlator.ParseBool(v)
+		set(o, on)
+		return ok
+	}}
 }
 
+func word(set func(*Options, string), words ...string) valueOption {
+	last := len(words) - 1
+	return valueOption{strings.Join(words[:last], ", ") + " or " + words[last], func(o *Options, v string) bool {
+		set(o, strings.ToLower(v))
+		return slices.Contains(words, strings.ToLower(v))
+	}}
+}
+
+func text(takes string, field func(*Options) *string) valueOption {
+	return valueOption{takes, func(o *Options, v string) bool { *field(o) = v; return v != "" }}
+}
+
+func absolutePath(field func(*Options) *string) valueOption {
+	return valueOption{"an absolute path", func(o *Options, v string) bool { *field(o) = v; return path.IsAbs(v) }}
+}
+
+// setSubdir refuses an empty value. A script's unset variable must not expose the whole volume.
 func (o *Options) setSubdir(v string) bool {
-	if v = strings.Trim(v, "/"); v != "" {
-		o.Subdir = "/" + v
+	if dir := strings.Trim(v, "/"); dir != "" {
+		o.Subdir = "/" + dir
 	}
-	return true
+	return v != ""
 }
 
 func (o *Options) setLogLevel(v string) bool {
-	if _, ok := logfile.Level(v); !ok {
-		o.Warnings = append(o.Warnings, "invalid log level "+v+", using INFO")
-		o.LogLevel = "INFO"
-		return true
+	if o.LogLevel = strings.ToUpper(v); o.LogLevel == "WARN" {
+		o.LogLevel = "WARNING"
 	}
-	o.LogLevel = v
+	_, ok := logfile.Level(o.LogLevel)
+	return ok
+}
+
+// addKernelOptions reads what GlusterFS hands on to the kernel. Its flags, such as noexec, have to take effect.
+func (o *Options) addKernelOptions(v string) bool {
+	for _, opt := range splitOptions(v) {
+		set, isFlag := flagOptions[opt.key]
+		if !isFlag && !shownByKernel[opt.key] {
+			return false
+		}
+		if set != nil {
+			set(o)
+		}
+	}
 	return true
 }
 
@@ -276,48 +315,4 @@ func (o *Options) addBackups(v string) bool {
 		}
 	}
 	return true
-}
-
-// parse reads a comma-separated list of options.
-func (o *Options) parse(list string) error {
-	inBackups := false
-	for _, opt := range strings.Split(list, ",") {
-		key, value, hasValue := strings.Cut(opt, "=")
-		// heketi prints the servers with commas between them. Without a dot or digit it may be a mistyped option.
-		if _, flag := flagOptions[key]; inBackups && !hasValue && !flag && !strings.HasPrefix(key, "x-") &&
-			!refused[key] && !unhandled[key] && strings.ContainsAny(key, ".0123456789") {
-			key, value, hasValue = "backup-volfile-servers", opt, true
-		}
-		inBackups = key == "backup-volfile-servers"
-		// mount(8) repeats what the mount table has, the kernel's own options among it
-		if f := flagOptions[key]; o.Remount {
-			if f != nil && !hasValue {
-				f(o)
-			}
-			continue
-		}
-		switch {
-		case opt == "", strings.HasPrefix(key, "x-"), strings.HasPrefix(key, "comment"):
-		case refused[key]:
-			return &Exit{ExitFailure, "Invalid option " + key + ": not supported by gofs"}
-		case !hasValue:
-			f, known := flagOptions[key]
-			if unhandled[key] {
-				o.Warnings = append(o.Warnings, "mount option '"+key+"' is not handled (yet?)")
-			} else if !known {
-				return &Exit{ExitFailure, "Invalid option " + key}
-			} else if f != nil {
-				f(o)
-			}
-		default:
-			f, known := valueOptions[key]
-			if !known {
-				return &Exit{ExitFailure, "Invalid option: " + key}
-			}
-			if f != nil && !f(o, value) {
-				o.Warnings = append(o.Warnings, "mount option "+key+" ignored: invalid value "+strconv.Quote(value))
-			}
-		}
-	}
-	return nil
 }

@@ -75,7 +75,7 @@ func TestOptions(t *testing.T) {
 		"subdir-mount=d volfile-check=1 server-port=24008 attribute-timeout=2 entry-timeout=3.5 negative-timeout=1 " +
 		"gid-timeout=9 lru-limit=100 invalidate-limit=10 background-qlen=5 " +
 		"backup-volfile-servers=server2:[::1]:server3 backupvolfile-server=server4 fetch-attempts=5 " +
-		"congestion-threshold=7 oom-score-adj=-5 xlator-option=*-client-0.ping-timeout=5 fuse-mountopts=x " +
+		"congestion-threshold=7 oom-score-adj=-5 xlator-option=*-client-0.ping-timeout=5 fuse-mountopts=max_read=4096 " +
 		"use-readdirp=no event-history=1 reader-thread-count=2 auto-invalidation=1 no-root-squash=1 root-squash=1 " +
 		"kernel-writeback-cache=yes attr-times-granularity=1 dump-fuse=x fuse-flush-handle-interrupt=1 " +
 		"fuse-dev-eperm-ratelimit-ns=1 context=x fscontext=x defcontext=x rootcontext=x halo-max-latency=10 " +
@@ -84,9 +84,6 @@ func TestOptions(t *testing.T) {
 		"-o", strings.ReplaceAll(values, " ", ",")})
 	if err != nil {
 		t.Fatal(err)
-	}
-	if len(o.Warnings) != 6 {
-		t.Errorf("warnings: %q", o.Warnings)
 	}
 	if !o.Fuse.ACL || !o.Fuse.Ino32 || !o.Fuse.KeepCache || !o.Fuse.DirectIO || !o.Attach.WritebackCache ||
 		!o.Attach.NoReaddirplus {
@@ -110,14 +107,81 @@ func TestOptions(t *testing.T) {
 		[]volume.XlatorOption{{Pattern: "*-client-0", Key: "ping-timeout", Value: "5"}}) {
 		t.Errorf("%+v", o.XlatorOptions)
 	}
-	o, err = ParseHelperArgs([]string{"s:/v", "/mnt", "-o", "ro,noatime,nosuid,log-level=FOO,attribute-timeout=abc"})
+	o, err = ParseHelperArgs([]string{"s:/v", "/mnt", "-o", "ro,noatime,nosuid"})
 	if err != nil || o.Flags != syscall.MS_RDONLY|syscall.MS_NOATIME|syscall.MS_NOSUID {
 		t.Errorf("%+v, %v", o, err)
 	}
-	if want := []string{"invalid log level FOO, using INFO",
-		`mount option attribute-timeout ignored: invalid value "abc"`}; !reflect.DeepEqual(o.Warnings, want) {
-		t.Errorf("warnings %q", o.Warnings)
+}
+
+// An option as people type it means the same as the clean one.
+func TestOptionsAsTyped(t *testing.T) {
+	for typed, clean := range map[string]string{
+		"write-back=NEVER":                          "write-back=never",
+		" Write-Back = never\r":                     "write-back=never",
+		"RO, hard,,":                                "ro,hard",
+		"log-level=debug,log-file=/Log":             "log-level=DEBUG,log-file=/Log",
+		"log-level=warn,transport=TCP":              "log-level=WARNING",
+		"outage-timeout=2 MIN,direct-io-mode=Auto":  "outage-timeout=120",
+		`context="u:r:t:s0:c1,c2",subdir-mount="d"`: "subdir-mount=d",
+		"fuse-mountopts=noexec":                     "noexec",
+		"backup-volfile-servers=a1, b2,NoExec":      "backup-volfile-servers=a1:b2,noexec",
+		"user=ann,users,owner,group,X-mount.mkdir,comment=x,uhelper=udisks2,allow_other,iversion": "",
+	} {
+		got, err := ParseOptions("s:/v", typed)
+		want, _ := ParseOptions("s:/v", clean)
+		if got.given, want.given = nil, nil; err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: %v, or it is not the same as %q", typed, err, clean)
+		}
 	}
+}
+
+func TestMisspeltOptions(t *testing.T) {
+	for typed, want := range map[string]string{
+		"write-back=nevr":  `Invalid value "nevr" for option write-back: it takes auto, always or never`,
+		"write-back":       "it takes auto, always or never",
+		"log-level=FOO":    "it takes TRACE",
+		"entry-timeout=O":  "it takes a number of seconds",
+		"retry=NaN":        "it takes a number of seconds",
+		"memory-limit=64":  "it takes a whole number from 192",
+		"server-port=0":    "from 1 to 65535",
+		"use-readdirp=nah": "it takes yes or no",
+		"subdir-mount=":    "it takes a directory",
+		"credential=key":   "it takes an absolute path",
+		"transport=rdma":   "it takes tcp or socket",
+		"hard=yes":         "takes no value",
+		"NOAUTO":           "Invalid option NOAUTO",
+		"remount,readonly": "Invalid option readonly",
+		`context="a,ro`:    "a quote is not closed",
+	} {
+		_, err := ParseHelperArgs([]string{"s:/v", "/mnt", "-o", typed})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %q", typed, err, want)
+		}
+	}
+}
+
+// A process that takes up a running mount reads the arguments that another release has accepted.
+func TestOptionsOfRunningMount(t *testing.T) {
+	t.Setenv(servingEnv, "0,3,4")
+	args := []string{"gofs", "mount", "s:/v", "/mnt", "-o", "memory-limit=1,hard"}
+	o, err := ParseHelperArgs(args[2:])
+	if err != nil || o.MemoryLimit != defaultMemory || !o.Fuse.Hard || o.Fuse.ACL {
+		t.Errorf("%+v, %v", o, err)
+	}
+	if o, err := ParseHelperArgs(withACL(args)[2:]); err != nil || !o.Fuse.ACL {
+		t.Errorf("under this release's supervisor: %+v, %v", o, err)
+	}
+}
+
+func FuzzOptions(f *testing.F) {
+	f.Add(`ro, Write-Back=NEVER,context="a,b",backup-volfile-servers=[::1]:a,b2,fuse-mountopts=noexec`)
+	f.Fuzz(func(t *testing.T, list string) {
+		if o, err := ParseOptions("s:/v", list); err == nil && !strings.Contains(list, `"`) {
+			if key := firstChange(splitOptions(o.shownOptions()), o.given); key != "" {
+				t.Errorf("a remount with the same options would change %s", key)
+			}
+		}
+	})
 }
 
 func TestCheck(t *testing.T) {
@@ -162,7 +226,6 @@ func TestPatience(t *testing.T) {
 		{"retry=90,_netdev", 90 * time.Second},
 		{"retry=2", 2 * time.Second},
 		{"_netdev,nofail,x-systemd.mount-timeout=5min,x-systemd.requires=gofsd.service", bootRetry},
-		{"_netdev,retry=soon", bootRetry}, // with a warning
 	} {
 		o, err := ParseHelperArgs([]string{"s:/v", "/mnt", "-o", c.opts})
 		if err != nil || o.patience() != c.want {

@@ -34,9 +34,6 @@ func Run(ctx context.Context, o *Options) error {
 	case s != nil:
 		return (&process{Options: *o, supervised: s}).serveSupervised(ctx)
 	}
-	for _, w := range o.Warnings {
-		fmt.Fprintln(os.Stderr, w)
-	}
 	if o.Remount {
 		return o.remount()
 	}
@@ -151,7 +148,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	top, opts, at := v.Xlator, p.Fuse, p.Attach
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets, opts.Trash = &p.squashes, &p.closeWaits, &p.manySets, &p.trash
-	opts.StrictOrder = &p.strictOrder
+	opts.StrictOrder, opts.Shown = &p.strictOrder, p.shownOptions()
 	at.Source, at.Flags = p.Source, p.Flags
 	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS &&
 		fuse.PinMountNamespace() == nil

@@ -240,7 +240,7 @@ func TestLogLevel(t *testing.T) {
 }
 
 func endBySignal(t *testing.T, dir, log string) {
-	pids, err := exec.Command("pgrep", "-f", os.Args[0]+" 127.0.0.1:/demo "+dir+" ").Output()
+	pids, err := exec.Command("pgrep", "-f", os.Args[0]+" (-oacl )?127.0.0.1:/demo "+dir+" ").Output()
 	if err != nil {
 		t.Skip("no pgrep:", err)
 	}

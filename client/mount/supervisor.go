@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -137,7 +138,7 @@ func hasUnsent(memory *os.File) bool {
 // startServing starts a program to serve the mount.
 func startServing(program string, files []*os.File, again bool) (*exec.Cmd, error) {
 	cmd := exec.Command(program)
-	cmd.Args = os.Args
+	cmd.Args = withACL(os.Args)
 	var fds []string
 	if again {
 		fds = []string{"0"}
@@ -150,6 +151,19 @@ func startServing(program string, files []*os.File, again bool) (*exec.Cmd, erro
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr // the log: what the runtime prints before it dies
 	return cmd, cmd.Start()
 }
+
+// withACL adds the option acl to a command line. A serving process may be of another release than its supervisor, and
+// learns from that option whether the kernel checks ACLs on this mount.
+func withACL(args []string) []string {
+	at := 1
+	if len(args) > 1 && args[1] == "mount" {
+		at++
+	}
+	return slices.Insert(slices.Clone(args), at, "-oacl")
+}
+
+// isServing reports whether a supervisor has started this process.
+func isServing() bool { return os.Getenv(servingEnv) != "" }
 
 // waitFor returns how the serving process ended: its exit code, -1 if a signal ended it. Signals for the mount are
 // handed on to it.

@@ -122,7 +122,7 @@ func TestProcessExamplesParse(t *testing.T) {
 				}
 			case "csi": // its parser is in another module
 			case "mount":
-				if o, err := mount.ParseHelperArgs(args); err != nil || len(o.Warnings) > 0 {
+				if o, err := mount.ParseHelperArgs(args); err != nil {
 					t.Errorf("gofs %s: %v, %+v", example, err, o)
 				}
 			default:

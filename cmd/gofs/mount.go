@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -39,6 +40,9 @@ func intendedMountFlags(args []string) []string {
 		for option := range strings.SplitSeq(list, ",") {
 			// Many valid options are not described, so let the parser decide which one is wrong.
 			if _, err := mount.ParseHelperArgs([]string{"server:/volume", "/mnt", "-o", option}); err != nil {
+				if slices.Contains(options, strings.ToLower(flagName(option))) {
+					return nil // its value is wrong
+				}
 				return closest(flagName(option), options)
 			}
 		}

@@ -31,7 +31,7 @@ func processCommands() []command {
 		{pattern: "mount <SERVER>[,<SERVER>...]:/<VOLUME>[/<SUBDIR>] <DIRECTORY> [-o <OPTIONS>]",
 			help:  "mount a volume; 'mount -t gofs' does the same",
 			group: groupRun, featured: true, process: runMount, flags: mountFlags,
-			examples: []string{"mount s1,s2,s3:/data /mnt/data", "mount s1:/data/projects /mnt/projects -o ro,acl"}},
+			examples: []string{"mount s1,s2,s3:/data /mnt/data", "mount s1:/data/projects /mnt/projects -o ro"}},
 		{pattern: "gateway <FLAGS> <VOLUME>...",
 			help:  "serve volumes to the GlusterFS clients on a hypervisor or file server",
 			group: groupRun, process: runGateway,

@@ -28,17 +28,22 @@ func Open(path string) (*File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("cannot create the log directory: %w", err)
 	}
-	f, err := open(path)
+	f, err := OpenPrivate(path)
 	if err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return nil, err
 	}
 	return &File{path: path, f: f}, nil
 }
 
-func open(path string) (*os.File, error) {
+// OpenPrivate opens a log for appending, and closes it to other users if it is open to them. Logs have the paths of
+// files in private directories.
+func OpenPrivate(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
 	if err != nil {
 		return nil, fmt.Errorf("cannot open the log: %w", err)
+	}
+	if st, err := f.Stat(); err == nil && st.Mode().IsRegular() && st.Mode()&0o007 != 0 {
+		f.Chmod(st.Mode() &^ 0o007) // fails if the file is another user's, who has then chosen its mode
 	}
 	return f, nil
 }
@@ -48,7 +53,7 @@ func (l *File) Write(p []byte) (n int, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.f == nil {
-		if l.f, err = open(l.path); err != nil {
+		if l.f, err = OpenPrivate(l.path); err != nil {
 			return 0, err
 		}
 	}
@@ -68,7 +73,7 @@ func (l *File) Reopen(anew bool) error {
 			return fmt.Errorf("cannot rotate the log: %w", err)
 		}
 	}
-	f, err := open(l.path)
+	f, err := OpenPrivate(l.path)
 	if err != nil {
 		return err
 	}

@@ -2,21 +2,24 @@ package cluster
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"syscall"
 	"testing"
+	"time"
 )
 
-// TestACLEverywhere: a user that an ACL shuts out stays out on mounts without option acl, also right after another user
-// was let in.
+// TestACLEverywhere: ACLs work without an option, also where the mount's process cannot see the programs. A user that
+// an ACL shuts out stays out, also right after another user was let in.
 func TestACLEverywhere(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
-	with, without := c.mount("acl"), c.mount("")
+	with, without := c.mount("acl"), c.mountInPIDNamespace()
+	t.Run("copies", func(t *testing.T) { checkCopiesKeepACLs(t, c, c.mount("")) })
 	c.sh("chmod 755 %s && cd %[1]s && mkdir open shut && echo text >open/file && echo text >open/secret && mkdir "+
 		"shut/sub && echo text >shut/sub/file && chmod -R 777 . &&"+
 		"setfacl -m u:1234:--- open/secret shut && setfacl -m g:77:r-x open", with.dir)
-	as := func(uid, gid uint32, line string) error { // the kernel alone decides about chdir(2)
+	as := func(uid, gid uint32, line string) error {
 		cmd := exec.Command("sh", "-c", line)
 		cmd.Dir = without.dir
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: gid}}
@@ -26,7 +29,7 @@ func TestACLEverywhere(t *testing.T) {
 		}
 		return err
 	}
-	for _, line := range []string{"cat open/secret", "echo x >>open/secret", "truncate -s 1 open/secret", "ls shut",
+	for _, line := range []string{"cat open/secret", "echo x >>open/secret", "truncate -s 1 open/secret", "ls shut", "cd shut",
 		"cat shut/sub/file", "stat shut/sub",
 		"touch shut/new", "mkdir shut/new", "mv shut/sub shut/sub2", "mv open/file " +
 			"shut/", "rm -r shut/sub", "ln open/file shut/l"} {
@@ -48,4 +51,47 @@ func TestACLEverywhere(t *testing.T) {
 	if err := as(1234, 1234, "cat open/file"); err != nil {
 		t.Errorf("the user is shut out of what is open to all: %v", err)
 	}
+}
+
+// checkCopiesKeepACLs has programs copy a file whose mode shows the mask of its ACL. Without the ACL, its group could
+// read the copy. They copy the modes of other files as ACLs too.
+func checkCopiesKeepACLs(t *testing.T, c *cluster, m *mounted) {
+	c.sh("cd %s && mkdir -p local/d && echo a >local/d/f && echo a >local/d/plain && chmod 600 local/d/f && "+
+		"chmod 2751 local/d/plain && setfacl -m u:1234:rw local/d/f && setfacl -dm g:77:rx local/d", c.dir)
+	want := c.sh("cd %s/local/d && getfacl -n . f plain", c.dir)
+	for _, line := range []string{"cp -a %s/local/d .", "cp -a %s/local/d . && sed -i s/a/b/ d/f",
+		"cp -a %s/local/d e && cp -a e d && rm -r e", "tar -C %s/local --acls -c d | tar --acls -x"} {
+		_, err := shell(time.Minute, "cd %s && %s", m.dir, fmt.Sprintf(line, c.dir))
+		got, _ := shell(time.Minute, "cd %s/d && getfacl -n . f plain", m.dir)
+		if err != nil || got != want {
+			t.Errorf("%s: %v, and the ACLs are\n%swant\n%s", line, err, got, want)
+		}
+		if _, err := shell(time.Minute, "setpriv --reuid 1234 --regid 1234 --clear-groups cat %s/d/f",
+			m.dir); err != nil {
+			t.Errorf("%s: the user whom only the ACL lets in: %v", line, err)
+		}
+		c.sh("rm -r %s/d", m.dir)
+	}
+}
+
+// mountInPIDNamespace makes a mount whose process cannot see the programs that use it, as one in a container cannot.
+func (c *cluster) mountInPIDNamespace() *mounted {
+	m := &mounted{c: c, dir: c.dir + "/contained"}
+	c.sh("mkdir %s", m.dir)
+	cmd := exec.Command(gofs, "mount", "--foreground", "-o", c.mountDefaults+"log-file="+c.dir+"/log/contained.log",
+		c.addr+":/"+c.vol, m.dir)
+	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}, os.Stderr
+	if err := cmd.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() {
+		syscall.Unmount(m.dir, syscall.MNT_FORCE|syscall.MNT_DETACH)
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
+	c.waitFor(time.Minute, func() error {
+		_, err := shell(time.Minute, "mountpoint %s", m.dir)
+		return err
+	})
+	return m
 }

@@ -146,29 +146,6 @@ var differences = map[string]func(m, other *mounted) error{
 		}
 		return os.MkdirAll(m.path("d/.glusterfs"), 0o755)
 	},
-	"chdir": func(m, _ *mounted) error {
-		with := m.c.mount("acl")
-		m.c.sh("mkdir %s/private && setfacl -m u:1234:--- %[1]s/private && chmod 755 %[1]s", with.dir)
-		_, err := shell(10*time.Second, "cd %s/private && setpriv --reuid 1234 --regid 1234 --clear-groups true", m.dir)
-		if err == nil {
-			_, err = shell(10*time.Second, "setpriv --reuid 1234 --regid 1234 --clear-groups sh -c 'cd %s/private'",
-				m.dir)
-		}
-		return err
-	},
-	"aclgrant": func(m, _ *mounted) error {
-		with := m.c.mount("acl")
-		m.c.sh("echo text >%s/granted && chmod 600 %[1]s/granted && setfacl -m u:1234:r-- %[1]s/granted && chmod 755 "+
-			"%[1]s", with.dir)
-		read := "setpriv --reuid 1234 --regid 1234 --clear-groups cat %s/granted"
-		if _, err := shell(10*time.Second, read, with.dir); err != nil {
-			return fmt.Errorf("with option acl: %w", err)
-		}
-		if _, err := shell(10*time.Second, read, m.dir); err == nil {
-			return errors.New("a user whom only an ACL lets in gets in without option acl")
-		}
-		return nil
-	},
 }
 
 func wants(err error, want syscall.Errno) error {

@@ -27,6 +27,7 @@ func TestMountCommands(t *testing.T) {
 	source := c.addr + "," + c.addr + ":/v"
 	c.sh("mkdir %[1]s && printf '%[2]s %[1]s gofs defaults,log-file=%[3]s/log/mnt.log 0 0\\n' >%[3]s/fstab", dir,
 		source, c.dir)
+	c.sh("install -m 644 /dev/null %s/log/mnt.log", c.dir)
 	c.sh("mount -a -T %s/fstab && echo text >%s/f", c.dir, dir)
 	defer syscall.Unmount(dir, syscall.MNT_DETACH)
 	c.sh("mount -a -T %s/fstab", c.dir)
@@ -40,6 +41,13 @@ func TestMountCommands(t *testing.T) {
 	if out, err := shell(10e9, "mount -o remount,strictatime %s", dir); err == nil ||
 		!strings.Contains(out, "atime options cannot be changed") {
 		t.Errorf("a remount that gofs cannot do: %v %s", err, out)
+	}
+	if out, err := shell(10e9, "mount -o remount,write-back=never %s", dir); err == nil ||
+		!strings.Contains(out, "write-back cannot be changed") {
+		t.Errorf("a remount with another write-back: %v %s", err, out)
+	}
+	if mode := c.sh("stat -c %%a %s/log/mnt.log", c.dir); mode != "640\n" {
+		t.Errorf("the log has mode %s", mode)
 	}
 	c.sh("exec 3>%s/f; ! mount -o remount,ro %[1]s 2>/dev/null", dir) // as on a local filesystem
 	c.sh("umount %s", dir)
