@@ -68,11 +68,26 @@ func (j *job) data(ctx context.Context, l *lock, c *copies, done repair) error {
 
 // copySmall heals a small file entirely under l, and releases it.
 func (t *transfer) copySmall(ctx context.Context, l *lock, c *copies, done repair) error {
+	t.keepWhole(ctx, l)
 	t.copyRange(ctx, l, 0, t.size)
 	done.changed |= t.finish(ctx, l, c)
 	done.merge(t.marksAfter(c))
 	t.j.recordAndUnlock(ctx, l, done)
 	return ctx.Err()
+}
+
+// keepWhole has each small copy that was outvoted saved in one piece. It may be another version of the file, which
+// nobody would recognize if it were cut at the source's size.
+func (t *transfer) keepWhole(ctx context.Context, l *lock) {
+	for i := range (t.keeping & t.to).Each {
+		if t.old[i] <= t.size || t.old[i] > window {
+			continue
+		}
+		if err := t.j.keepEvidence(ctx, l, i, fop.Span{End: t.old[i]}); err != nil {
+			t.lose(i, "saving an outvoted copy", err)
+		}
+		t.keeping &^= only(i)
+	}
 }
 
 // marksAfter returns what to add to the marks when the sinks that are left are equal to the source.

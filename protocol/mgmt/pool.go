@@ -60,6 +60,8 @@ var (
 
 	// MemberUsedBricks returns those of a node's prospective bricks that are not empty.
 	MemberUsedBricks = Method[NewBricksReq, []UsedBrick]{"peer used bricks", Members}
+	// MemberExistingFiles examines files in a prospective brick.
+	MemberExistingFiles = Method[ExistingFilesReq, []ExistingFile]{"peer existing files", Members}
 	// MemberScanBricks refuses prospective bricks that use a GlusterFS feature that gofs lacks. It returns warnings.
 	MemberScanBricks = Method[NewBricksReq, []string]{"peer scan bricks", Members}
 	// MemberPrepare makes and marks the directories of new bricks on a node.
@@ -186,12 +188,30 @@ type NewBricksReq struct {
 // UsedBrick is a prospective brick that already holds something.
 type UsedBrick struct {
 	Brick
+	VolumeID  string `json:"volumeID,omitempty"`  // of the volume that it has belonged to
 	GlusterID string `json:"glusterID,omitempty"` // its volume ID, if it comes from GlusterFS
 	Sharded   bool   `json:"sharded,omitempty"`   // it has sharded files
 	Quota     string `json:"quota,omitempty"`     // GlusterFS's quota version, if it had quota enabled
 	// For a dispersed volume: some of its fragments, and the path of a file that is not one.
 	Samples []FragmentSample `json:"samples,omitempty"`
 	Plain   string           `json:"plain,omitempty"`
+}
+
+// ExistingFilesReq asks for the entries of directories, and the checksums of other files. Paths that the brick lacks
+// are skipped.
+type ExistingFilesReq struct {
+	Brick string   `json:"brick"`
+	Paths [][]byte `json:"paths"` // relative to it; they need not be UTF-8
+}
+
+// An ExistingFile is a file or directory in a prospective brick.
+type ExistingFile struct {
+	Path []byte `json:"path"`
+	Mode uint32 `json:"mode"` // with the type
+	UID  uint32 `json:"uid,omitempty"`
+	GID  uint32 `json:"gid,omitempty"`
+	Size int64  `json:"size,omitempty"` // 0 for a directory
+	Sum  []byte `json:"sum,omitempty"`  // nil for a directory's entry
 }
 
 // A FragmentSample is the trusted.ec xattrs of a fragment, and its last 512 bytes.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -81,5 +82,42 @@ func TestTakeoverKeepsVolumeID(t *testing.T) {
 	spare := n[0].glusterBrick(t, "spare", id, "f")
 	if err := n[0].create("w", 1, n[0].brick("spare")); err != nil || hasVolumeID(spare, id) {
 		t.Errorf("a second volume did not get an ID of its own: %v", err)
+	}
+}
+
+func TestCreateComparesExistingFiles(t *testing.T) {
+	n := testNodes(t, 169, 2)
+	mustProbe(t, n[0], n[1])
+	const common = "mkdir -p d/e; echo same >d/e/f; ln -s f d/link; echo same >$(printf 'd/\\377'); "
+	for i, c := range []struct {
+		name, first, second string
+		replica             int
+		refusal             string
+	}{
+		{"identical", common, common, 2, ""},
+		{"further names", common + "touch d/1", common + "touch d/2", 2, ""},
+		{"newer", common, common + "echo newer >d/e/f", 2, `"d/e/f" has different contents`},
+		{"of the same size", common, common + "echo SAME >$(printf 'd/\\377')", 2, `"d/\xff" has different contents`},
+		{"another target", common, common + "ln -sf g d/link", 2, `"d/link" has different contents`},
+		{"another mode", common, common + "chmod 600 d/e/f", 2, "different type, mode or owner"},
+		{"another type", "mkdir x", "touch x", 2, "different type, mode or owner"},
+		{"sets with their own files", "mkdir d; touch d/1", "mkdir d; touch d/2", 1, ""},
+		{"a file on two sets", common, common, 1, "not replicas of each other"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			name := fmt.Sprint("v", i)
+			for k, script := range []string{c.first, c.second} {
+				fill := exec.Command("sh", "-ec", `mkdir "$0"; cd "$0"; `+script, filepath.Join(n[k].dir, name))
+				if out, err := fill.CombinedOutput(); err != nil {
+					t.Fatalf("%v: %s", err, out)
+				}
+			}
+			err := n[0].create(name, c.replica, n[0].brick(name), n[1].brick(name))
+			if c.refusal != "" {
+				wantRefusal(t, err, c.refusal)
+			} else if err != nil {
+				t.Error(err)
+			}
+		})
 	}
 }

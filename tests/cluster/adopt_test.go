@@ -43,6 +43,7 @@ func TestDataBeforeTheVolume(t *testing.T) {
 				time.Sleep(1100 * time.Millisecond) // what is younger may be in the making
 			}
 			cl := start(t, lay)
+			cl.must("volume", "bitrot", cl.vol, "scrub", "status") // fails without checksums
 			m, n := cl.mount(""), cl.mount("")
 			// what one brick of a set has can be used when the others have it, too
 			if lay.set > len(c.on) || lay.bricks > lay.set && lay.set > 1 {
@@ -91,4 +92,21 @@ func TestDataBeforeTheVolume(t *testing.T) {
 			cl.sh("rm -r %s/*", m.dir)
 		})
 	}
+}
+
+// A newer version of a file is put directly on one brick. The others outvote it, but no mark has blamed it, so it is
+// saved in one piece.
+func TestOutvotedVersionIsKept(t *testing.T) {
+	t.Parallel()
+	lay := replica3
+	lay.heals = true
+	c := start(t, lay)
+	c.sh("echo old | tee %s/f >%s/f && echo the newer version >%s/f", c.bricks[0], c.bricks[1], c.bricks[2])
+	time.Sleep(1100 * time.Millisecond) // what is younger may be in the making
+	c.waitFor(time.Minute, func() error {
+		c.try("volume", "heal", c.vol, "full")
+		_, err := shell(time.Minute, "cmp %s/f %s/f", c.bricks[0], c.bricks[2])
+		return err
+	})
+	c.sh("grep -rx 'the newer version' %s/.glusterfs/gofs-evidence", c.bricks[2])
 }

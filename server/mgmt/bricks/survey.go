@@ -33,8 +33,9 @@ func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.
 			continue
 		}
 		if found, _ := content(brick.Path); found != "" { // prepare reports unusable paths
-			used = append(used, mgmt.UsedBrick{Brick: brick, GlusterID: glusterID(brick.Path),
-				Sharded: hasShardedFiles(brick.Path), Quota: quotaVersion(brick.Path)})
+			used = append(used, mgmt.UsedBrick{Brick: brick, VolumeID: volumeID(brick.Path),
+				GlusterID: glusterID(brick.Path), Sharded: hasShardedFiles(brick.Path),
+				Quota: quotaVersion(brick.Path)})
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, ScanTime)
@@ -51,8 +52,16 @@ func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.
 // glusterID returns the volume ID of a brick that GlusterFS has served, or "". GlusterFS always creates a changelogs
 // directory, and gofs never does.
 func glusterID(dir string) string {
+	if _, err := os.Lstat(filepath.Join(dir, fop.HiddenDir, "changelogs")); err != nil {
+		return ""
+	}
+	return volumeID(dir)
+}
+
+// volumeID returns the ID of the volume that dir has been a brick of, or "".
+func volumeID(dir string) string {
 	id, _ := xattr.LGet(dir, fop.VolumeIDXattr)
-	if _, err := os.Lstat(filepath.Join(dir, fop.HiddenDir, "changelogs")); err != nil || len(id) != len(fop.GFID{}) {
+	if len(id) != len(fop.GFID{}) {
 		return ""
 	}
 	return fop.GFID(id).String()

@@ -52,9 +52,12 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 	if warning, err = keepVolumeID(vs.pool.State(), v, used); err != nil {
 		return "", err
 	}
-	// The first checksums vouch for whatever the files contain, so for existing data that is the owner's decision.
-	v.Options = slices.DeleteFunc(v.Options, func(o store.Option) bool { return o.Key == volgen.Bitrot })
-	v.Checksummed = time.Time{}
+	if v.Redundancy == 0 {
+		if err := vs.checkExistingFiles(ctx, v, used); err != nil {
+			return "", err
+		}
+	}
+	v.Checksummed = time.Time{} // so a scrub is due, which gives the files their checksums
 	if slices.ContainsFunc(used, func(b mgmt.UsedBrick) bool { return b.Sharded }) {
 		v.SetOptions([]store.Option{store.ShardingOn()})
 		warning += "The bricks hold sharded files, so features.shard has been turned on\n"
