@@ -119,7 +119,7 @@ func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
 	s.wg.Go(func() {
 		if err := Run(ctx, cfg); err != nil {
 			cfg.Log.Error("the brick failed", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
-			os.WriteFile(q.Stderr, []byte(err.Error()), 0o644) // else the log has it
+			os.WriteFile(q.Stderr, []byte(err.Error()), 0o600) // else the log has it
 		}
 		stop()
 		log.Close()

@@ -50,7 +50,7 @@ var (
 )
 
 // health shows the pool as the node with UUID self sees it.
-func (s sink) health(h *mgmt.Health, self string) {
+func (s sink) health(h *mgmt.Health, self string, showsPaths bool) {
 	s.gauge(poolQuorum, truth(h.Quorum))
 	unreachable := 0.0
 	for _, n := range h.Nodes {
@@ -77,7 +77,7 @@ func (s sink) health(h *mgmt.Health, self string) {
 	for i := range h.Volumes {
 		s.sessions(&h.Volumes[i])
 		if h.Volumes[i].Status == "Started" {
-			s.volumeHealth(&h.Volumes[i], self)
+			s.volumeHealth(&h.Volumes[i], self, showsPaths)
 		}
 	}
 	for _, j := range h.Jobs {
@@ -90,7 +90,7 @@ func (s sink) health(h *mgmt.Health, self string) {
 
 // volumeHealth shows the sets that have a brick on this node: all sets on all nodes would be too many series. A set
 // without quorum is shown by all, as its own nodes may be offline.
-func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
+func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string, showsPaths bool) {
 	concerned, counted := false, false
 	for _, set := range v.Sets {
 		here := slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.NodeID == self })
@@ -106,7 +106,7 @@ func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string) {
 			s.gauge(setMissing, float64(set.Missing), v.Name, strconv.Itoa(set.Number))
 		}
 	}
-	if concerned && v.Quotas != nil {
+	if concerned && showsPaths && v.Quotas != nil {
 		s.quotas(v)
 	}
 	if concerned && counted { // a count that is not known is not 0

@@ -18,6 +18,8 @@ import (
 
 // A Node is what is known of a node at one moment.
 type Node struct {
+	ShowsPaths bool // the reader may learn the names of directories in volumes
+
 	Version string
 	UUID    string
 	Peers   []mgmt.Peer
@@ -92,7 +94,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	if n.Health != nil {
-		s.health(n.Health, n.UUID)
+		s.health(n.Health, n.UUID, n.ShowsPaths)
 	}
 	s.nfs(n)
 	for e, count := range n.Events {

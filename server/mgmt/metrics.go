@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"sync"
 	"syscall"
@@ -35,14 +36,33 @@ func (d *daemon) listenMetrics() net.Listener {
 
 // serveMetrics serves http://ADDRESS/metrics until ctx ends, and closes l.
 func (d *daemon) serveMetrics(ctx context.Context, l net.Listener) {
-	s := &http.Server{Handler: metrics.Handler(d.gather), ReadHeaderTimeout: greeting, IdleTimeout: time.Minute,
-		MaxHeaderBytes: 16 << 10}
+	s := &http.Server{Handler: metricsHandler(d.cfg.MetricsAllow, d.gather), ReadHeaderTimeout: greeting,
+		IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	d.cfg.Log.Info("serving metrics", "url", "http://"+l.Addr().String()+"/metrics")
 	l = strangers.Listen(&metricsListener{l, d.cfg.MetricsAllow})
 	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 		d.cfg.Log.Warn("stopped serving metrics", "error", err)
 	}
+}
+
+// metricsHandler shows paths in volumes only to the addresses that the administrator has named. Any local user may
+// read the other metrics.
+func metricsHandler(allow string, gather func(context.Context) *metrics.Node) http.Handler {
+	public := metrics.Handler(gather)
+	private := metrics.Handler(func(ctx context.Context) *metrics.Node {
+		n := gather(ctx)
+		n.ShowsPaths = true
+		return n
+	})
+	return http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+		from, _ := netip.ParseAddrPort(q.RemoteAddr) // else no list has it
+		if admission.Listed(allow, from.Addr(), net.DefaultResolver.LookupNetIP) {
+			private.ServeHTTP(w, q)
+		} else {
+			public.ServeHTTP(w, q)
+		}
+	})
 }
 
 // A metricsListener lets in this machine, and those in allow. The metrics name volumes, bricks and servers.

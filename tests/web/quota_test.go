@@ -28,7 +28,6 @@ func TestManageQuotas(t *testing.T) {
 	b.tab("")
 	b.sees("passed a soft limit")
 	b.tab("quotas")
-	metricsShow(t, p, `gofs_quota_inodes{path="/a team",state="hard",volume="demo"} 100`)
 
 	b.click("[data-action=limit][value$=team]")
 	b.fill("#limit [name=size]", "")

@@ -86,7 +86,7 @@ func (s *Supervisor) start(spec *Spec) (*process, error) {
 			return nil, err
 		}
 	}
-	words, err := os.OpenFile(lastWords(s.cfg.RunDir, spec), os.O_CREATE|os.O_WRONLY|os.O_TRUNC|os.O_APPEND, 0o644)
+	words, err := os.OpenFile(lastWords(s.cfg.RunDir, spec), os.O_CREATE|os.O_WRONLY|os.O_TRUNC|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
