@@ -26,7 +26,7 @@ import (
 type Options struct {
 	// Invitation is the token that "gofs client invite" prints after "invite=". Dial redeems it and stores the result
 	// in Credential, so it is needed only once, but does no harm later. Root on a server of the pool needs none, and
-	// neither does a machine that auth.allow admits.
+	// neither does root on a machine that auth.allow admits.
 	Invitation string
 	// Credential is the file with the client's key. By default root shares /var/lib/gofs/client.json with the
 	// machine's mounts, and other users have gofs/client.json in os.UserConfigDir.

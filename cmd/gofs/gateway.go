@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/gateway"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // cachePerClient is the size of md-cache, in bytes, for each client of a gateway.
@@ -30,6 +32,7 @@ type gatewayConfig struct {
 	gateway.Supervision
 	reexporter
 	listen, allow string
+	allowInsecure bool
 }
 
 // A reexporter has the flags of a process that serves volumes with another protocol.
@@ -41,6 +44,8 @@ func gatewayFlags(c *gatewayConfig) *flag.FlagSet {
 	f.StringVar(&c.options, "options", "", "mount `options` for reaching them, such as credential=FILE")
 	f.StringVar(&c.listen, "listen", fmt.Sprint("127.0.0.1:", defaultPort), "`address` and port for GlusterFS clients")
 	f.StringVar(&c.allow, "allow", "127.0.0.1,::1", "`addresses` of the clients, as for auth.allow")
+	f.BoolVar(&c.allowInsecure, "allow-insecure", false,
+		"serve clients that do not run as root, such as qemu; any of their machine's users can then pose as any other")
 	f.StringVar(&c.logFile, "log-file", "-", "log `file`; - for standard error")
 	f.StringVar(&c.Daemon, "daemon", "", "internal: `socket` of the daemon that supplies volumes and connections")
 	f.StringVar(&c.PidFile, "pid-file", "", "internal: `file` to lock and write the process ID to")
@@ -105,7 +110,8 @@ func (c *reexporter) volumeConfig(name, daemon string) (volume.Config, error) {
 
 // serve runs a gateway without a daemon.
 func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes []string) error {
-	rules, err := admission.Parse(&volfile.Node{Options: []volfile.Option{{Key: "auth.allow", Value: c.allow}}})
+	rules, err := admission.Parse(&volfile.Node{Options: []volfile.Option{{Key: "auth.allow", Value: c.allow},
+		{Key: volgen.PrivilegedPorts, Value: strconv.FormatBool(!c.allowInsecure)}}})
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,12 @@ const WORM Level = 1
 // Witness is the level from which the pool's log records which bricks are behind their sets.
 const Witness Level = 2
 
+// DefaultChecksums is the level from which a volume has checksums unless they are turned off.
+const DefaultChecksums Level = 2
+
+// PrivilegedPorts is the level from which a client that is admitted by its address needs a privileged port.
+const PrivilegedPorts Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

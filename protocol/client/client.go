@@ -55,6 +55,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/resvport"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
@@ -168,8 +169,7 @@ func dialPlace(ctx context.Context, log *slog.Logger, host string, at Place) (ne
 		}
 		log.Debug("cannot use the brick's local socket; falling back to TCP", "addr", addr, "reason", err)
 	}
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", addr)
+	return resvport.Dial(ctx, nil, addr)
 }
 
 // NewDialer is New for connections that are made in another way.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/durable"
+	"github.com/gofs/gofs/internal/resvport"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -152,8 +153,7 @@ func (s *Self) Knows(host string) bool {
 
 // reach connects to the daemon at addr, and tells which one answers.
 func (s *Self) reach(ctx context.Context, addr string) (net.Conn, *Peer, error) {
-	var d net.Dialer
-	nc, err := d.DialContext(ctx, "tcp", addr)
+	nc, err := resvport.Dial(ctx, nil, addr)
 	if err != nil {
 		return nil, nil, err
 	}

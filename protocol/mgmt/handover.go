@@ -55,4 +55,6 @@ type GlusterClient struct {
 	// Moved says that another session has taken over. The client stays connected until its next call.
 	Moved bool `json:"moved,omitempty"`
 	Local bool `json:"local,omitempty"` // it runs on the gateway's machine
+	// Unprivileged says that it has connected from a port that any user could have.
+	Unprivileged bool `json:"unprivileged,omitempty"`
 }

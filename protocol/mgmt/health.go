@@ -148,6 +148,7 @@ type NodeReport struct {
 	GatewayDown bool                   `json:"gatewayDown,omitempty"`
 	NFSDown     bool                   `json:"nfsDown,omitempty"`
 	NFSCutOff   string                 `json:"nfsCutOff,omitempty"`
+	Insecure    []GlusterClient        `json:"insecure,omitempty"`
 	Certificate *WebCertificate        `json:"certificate,omitempty"`
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
@@ -175,14 +176,16 @@ type NodeHealth struct {
 	// Incompatible says why its daemon and the one that was asked refuse each other, if a release is to blame.
 	Incompatible string `json:"incompatible,omitempty"`
 
-	Maintenance bool            `json:"maintenance,omitempty"`
-	Answers     bool            `json:"answers"`
-	Started     time.Time       `json:"started,omitzero"` // when its daemon was, by its own clock
-	Healer      bool            `json:"healer"`
-	GatewayDown bool            `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
-	NFSDown     bool            `json:"nfsDown,omitempty"`     // likewise for NFS
-	NFSCutOff   string          `json:"nfsCutOff,omitempty"`   // an available volume that NFS cannot reach
-	Skew        time.Duration   `json:"skew,omitempty"`        // by how much its clock is ahead, at least
+	Maintenance bool      `json:"maintenance,omitempty"`
+	Answers     bool      `json:"answers"`
+	Started     time.Time `json:"started,omitzero"` // when its daemon was, by its own clock
+	Healer      bool      `json:"healer"`
+	GatewayDown bool      `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
+	NFSDown     bool      `json:"nfsDown,omitempty"`     // likewise for NFS
+	NFSCutOff   string    `json:"nfsCutOff,omitempty"`   // an available volume that NFS cannot reach
+	// Insecure are the clients of its gateway that feature.PrivilegedPorts would cut off.
+	Insecure    []GlusterClient `json:"insecure,omitempty"`
+	Skew        time.Duration   `json:"skew,omitempty"` // by how much its clock is ahead, at least
 	Certificate *WebCertificate `json:"certificate,omitempty"`
 	Behind      bool            `json:"behind,omitempty"` // it is not applying configuration changes
 	StateDisk   StateDisk       `json:"stateDisk,omitzero"`
@@ -222,7 +225,7 @@ type VolumeHealth struct {
 	// Quotas is nil unless the volume is started and has quotas enabled.
 	Quotas *Quotas `json:"quotas,omitempty"`
 
-	// BitrotUnset says that checksums are off because nobody has chosen, as on an adopted volume.
+	// BitrotUnset says that checksums are off because nobody has chosen, below the level that turns them on.
 	BitrotUnset bool `json:"-"`
 	// HealOption is the key of the option that decides SelfHeal.
 	HealOption string `json:"-"`

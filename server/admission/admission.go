@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/resvport"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -33,6 +34,8 @@ type Rules struct {
 	// proofs: clients prove themselves where they can. A brick outside any pool has no keys, and trusts all it admits.
 	proofs bool
 	secure bool // server.ssl: each client has to prove itself, and to encrypt
+	// privilegedPorts: an address admits only root, since a client says itself which user it acts for.
+	privilegedPorts bool
 
 	allow, reject string // auth.allow and auth.reject
 	invited       string // see volgen.ParseInvited
@@ -62,7 +65,8 @@ func Parse(server *volfile.Node) (Rules, error) {
 	}
 	r := Rules{secure: on("transport.socket.ssl-enabled"), allow: cmp.Or(opts["auth.allow"], "*"),
 		reject: opts["auth.reject"], invited: opts["invited"], detached: opts["detached"],
-		readOnly: on("read-only"), anonUID: id("anonuid"), anonGID: id("anongid")}
+		privilegedPorts: on(volgen.PrivilegedPorts), readOnly: on("read-only"),
+		anonUID: id("anonuid"), anonGID: id("anongid")}
 	r.proofs = r.secure || on("proofs")
 	if on("all-squash") {
 		r.squash = permit.SquashAll
@@ -70,6 +74,12 @@ func Parse(server *volfile.Node) (Rules, error) {
 		r.squash = permit.SquashRoot
 	}
 	return r, errors.Join(errs...)
+}
+
+// FromAnyPort returns the rules for a question that gives no access to files, or a server with its own rule for ports.
+func (r Rules) FromAnyPort() *Rules {
+	r.privilegedPorts = false
+	return &r
 }
 
 // Invitation returns the invitation of the machine with this key; nil: it has none for the volume.
@@ -93,20 +103,24 @@ func (r *Refusal) Unwrap() error { return syscall.EACCES }
 // Invite is what to do about most refusals.
 const Invite = "run 'gofs client invite NAME' on a server, and mount with -o invite=TOKEN once"
 
+// UnprivilegedPort is the Why of a Refusal that root on the same machine would not get.
+const UnprivilegedPort = "auth.allow admits only privileged ports; run the client as root, invite its machine, or " +
+	"set server.allow-insecure on, which lets any user there pose as any other"
+
 // Judge returns what a client may do, or a *Refusal.
 func (r *Rules) Judge(c Client, lookup Lookup) (permit.Rights, error) {
 	at, _ := netip.ParseAddrPort(c.Addr.String()) // else no list has it
 	host := &remoteHost{at.Addr().Unmap().WithZone(""), lookup}
 	rights := permit.Rights{Server: !r.proofs, ReadOnly: r.readOnly, Squash: r.squash, AnonUID: r.anonUID,
 		AnonGID: r.anonGID}
-	if why := r.refusal(&c, host, &rights); why != "" {
+	if why := r.refusal(&c, host, at.Port(), &rights); why != "" {
 		return permit.Rights{}, &Refusal{host.addr, why}
 	}
 	return rights, nil
 }
 
 // refusal returns why the client may not connect; else it completes the rights.
-func (r *Rules) refusal(c *Client, host *remoteHost, rights *permit.Rights) string {
+func (r *Rules) refusal(c *Client, host *remoteHost, port uint16, rights *permit.Rights) string {
 	rejected, unknown := host.in(r.reject)
 	switch {
 	case rejected:
@@ -139,6 +153,9 @@ func (r *Rules) refusal(c *Client, host *remoteHost, rights *permit.Rights) stri
 		return "it is not in auth.allow; add it there, or " + Invite
 	case rights.Dirs == nil:
 		rights.Dirs = dirs
+	}
+	if invited == nil && r.privilegedPorts && !resvport.IsPrivileged(port) {
+		return UnprivilegedPort
 	}
 	return ""
 }

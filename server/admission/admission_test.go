@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile/volgen"
 )
@@ -64,6 +65,7 @@ func TestAddresses(t *testing.T) {
 // rulesOf are those of a new volume with some options set, as KEY=VALUE.
 func rulesOf(options string) (Rules, error) {
 	v := &volgen.Volume{InPool: true, Options: map[string]string{}, Detached: []string{"gone"},
+		Level:   feature.PrivilegedPorts,
 		Bricks:  []volgen.Brick{{Host: "10.0.0.7"}},
 		Invited: []volgen.Invited{{Name: "a", Key: "whole"}, {Name: "b", Key: "part", Dir: "/x, y", ReadOnly: true}}}
 	for _, o := range volgen.Closed() {
@@ -114,6 +116,32 @@ func TestNewVolumes(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%q, %+v: %s, want %s", c.options, c.peer, got, c.want)
+		}
+	}
+}
+
+func TestUnprivilegedPorts(t *testing.T) {
+	for _, c := range []struct {
+		options string
+		peer    identity.Peer
+		port    int
+		want    bool
+	}{
+		{"auth.allow=*", identity.Peer{}, 1023, true},
+		{"auth.allow=*", identity.Peer{}, 1024, false},
+		{"auth.allow=/a(*)", identity.Peer{Key: "not invited"}, 50000, false},
+		{"auth.allow=* server.allow-insecure=on", identity.Peer{}, 50000, true},
+		{"auth.allow=*", identity.Peer{Key: "whole"}, 50000, true},
+		{"auth.allow=* server.ssl=on", identity.Peer{Key: "whole"}, 50000, true},
+		{"auth.allow=*", identity.Peer{Member: true, Name: "n"}, 50000, true},
+	} {
+		r, err := rulesOf(c.options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		from := Client{Addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 7), Port: c.port}, Peer: c.peer, Encrypted: true}
+		if _, err := r.Judge(from, lookup); (err == nil) != c.want {
+			t.Errorf("%q, %+v from port %d: %v", c.options, c.peer, c.port, err)
 		}
 	}
 }

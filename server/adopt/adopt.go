@@ -179,6 +179,11 @@ func (c *crew) checkClients(volume string, old *usage, r *Report) {
 			"performance.write-behind-trickling-writes, and remount them", volume)
 	default:
 		r.add(Carries, "The clients of volume %s, after a pause: %s", volume, list(names))
+		if !volgen.IsOn(options[volgen.AllowInsecure]) {
+			r.add(Differs, "Volume %s will admit only clients that run as root. If one of these does not, as qemu "+
+				"seldom does, first run 'gluster volume set %[1]s %s on': %s", volume, volgen.AllowInsecure,
+				list(names))
+		}
 		c.reportExposed(volume, names, r)
 	}
 }
@@ -194,7 +199,8 @@ func (c *crew) reportExposed(volume string, clients []string, r *Report) {
 		"replace each mount with 'gofs mount %[3]s:/%[1]s DIR'", volume, list(clients), servers)
 	r.add(Differs, `A machine with qemu or other libgfapi programs needs its own gateway for that. Install gofs there, `+
 		`and run: printf 'SERVERS=%s\nVOLUMES="%s"\n' >/etc/default/gofs-gateway; systemctl enable --now `+
-		`gofs-gateway. Once 'qemu-img info gluster://127.0.0.1/VOLUME/FILE' works there, run 'gofs volume set VOLUME `+
+		`gofs-gateway. Add FLAGS=--allow-insecure to that file unless they run as root. `+
+		`Once 'qemu-img info gluster://127.0.0.1/VOLUME/FILE' works there, run 'gofs volume set VOLUME `+
 		`local-gateways ADDRESSES' here (docs/gluster-clients.md)`, servers,
 		strings.Join(sortedKeys(c.nodes[0].State.Volumes), " "))
 }
@@ -395,7 +401,8 @@ func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error
 		}
 	}
 	if missing != nil {
-		err = fmt.Errorf("these clients have not come to a gateway, and could lose writes: %s. Unmount them; "+
+		err = fmt.Errorf("these clients have not come to a gateway, and could lose writes: %s. Unless they "+
+			"run as root, they need server.allow-insecure. Otherwise unmount them; "+
 			"gofs.gateway.log says if they were refused", list(missing))
 	}
 	return old, err

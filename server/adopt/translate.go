@@ -240,7 +240,8 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 	if volgen.IsOn(options[volgen.Bitrot]) {
 		r.add(Differs, "Volume %s: gofs ignores GlusterFS's bitrot signatures, and computes its own checksums", v.Name)
 	} else {
-		delete(options, volgen.Bitrot) // doctor recommends checksums until they are declined in gofs
+		delete(options, volgen.Bitrot) // GlusterFS's signatures cost far more, so declining them says nothing of ours
+		r.add(Differs, "Volume %s gets checksums, for which a scrub reads all files in the background", v.Name)
 	}
 	if volgen.IsOn(options["server.root-squash"]) || volgen.IsOn(options["server.all-squash"]) {
 		r.add(Differs, "Volume %s: squashing also applies to mounts on the servers", v.Name)

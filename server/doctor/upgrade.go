@@ -81,6 +81,12 @@ func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
 	if slices.ContainsFunc(r.Obstacles, func(o mgmt.Obstacle) bool { return o.Lasting }) {
 		return r
 	}
+	for _, n := range h.Nodes {
+		for _, c := range n.Insecure {
+			add(false, "A GlusterFS client of volume %s (%q) has connected from an unprivileged port. Mount or start "+
+				"it again as root, or run 'gofs volume set %[1]s server.allow-insecure on'.", c.Volume, c.ID)
+		}
+	}
 	for v, b := range h.Bricks {
 		for _, c := range b.Outdated {
 			what, advice := describeOutdated(c.Label)

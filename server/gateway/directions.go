@@ -123,6 +123,7 @@ func (r route) volfile() string {
 		{Key: "transport.address-family", Value: family}, {Key: "strict-locks", Value: strict},
 		{Key: "ping-timeout", Value: fmt.Sprint(pingTimeout.Seconds())}}})
 	n.Set("event-threads", fmt.Sprint(eventThreads))
+	n.Set("client-bind-insecure", "off") // root then connects from a privileged port, and others from any
 	if r.planned {
 		n.Set(plannedMove, "on")
 	}

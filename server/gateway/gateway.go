@@ -136,6 +136,22 @@ func (g *Gateway) abandon() {
 var errNotExported = errors.New("the volume does not exist, is not started, does not have gluster-clients on, or " +
 	"was not named to a gateway of the client's own")
 
+// mayAsk returns an error unless a client may learn how to reach a volume. GlusterFS's clients ask that from an
+// unprivileged port, even as root, until a volfile tells them otherwise.
+func (g *Gateway) mayAsk(client net.Addr, name string) error {
+	_, _, err := g.admit(client, name)
+	if isUnprivileged(err) {
+		return nil
+	}
+	return err
+}
+
+// isUnprivileged reports whether err refuses a client only for its port.
+func isUnprivileged(err error) bool {
+	var refusal *admission.Refusal
+	return errors.As(err, &refusal) && refusal.Why == admission.UnprivilegedPort
+}
+
 // admit returns what a client may do with a volume, and a channel that is closed when that may have changed.
 func (g *Gateway) admit(client net.Addr, name string) (permit.Rights, <-chan struct{}, error) {
 	g.mu.Lock()

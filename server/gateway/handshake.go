@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/internal/resvport"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -55,7 +56,7 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 		return err
 	}
 	name := volumeOf(id)
-	if _, _, err := c.admit(c.nc.RemoteAddr(), name); err != nil {
+	if err := c.mayAsk(c.nc.RemoteAddr(), name); err != nil {
 		c.visit.Log(c.log, slog.LevelWarn, "refused a client", "volume", name, "reason", err)
 		c.send(call.Volfile("", syscall.ENOENT))
 		return nil
@@ -82,7 +83,7 @@ func (c *conn) getVolume(ctx context.Context, call *gluster.Call) error {
 		return err
 	}
 	var graph Graph
-	if _, _, err = c.admit(c.nc.RemoteAddr(), asked["volname"]); err == nil {
+	if err = c.mayAsk(c.nc.RemoteAddr(), asked["volname"]); err == nil {
 		graph, err = c.connect(ctx, asked["volname"], mgmt.SessionID{}, recovery.Options{})
 	}
 	if err != nil {
@@ -118,7 +119,8 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		c.attached = make(chan struct{})
 		c.tasks.Go(func() { c.showLife(ctx) })
 		inHandover := c.gate.arrive(c, mgmt.GlusterClient{ID: asked["process-uuid"], Volume: name,
-			Local: addrOf(c.nc.RemoteAddr()).Addr().IsLoopback()})
+			Local:        addrOf(c.nc.RemoteAddr()).Addr().IsLoopback(),
+			Unprivileged: !resvport.IsPrivileged(addrOf(c.nc.RemoteAddr()).Port())})
 		attach := func() error { return c.attach(ctx, asked, inHandover) }
 		if inHandover || gluster.ParseClient(asked["process-uuid"]).Graph > 0 {
 			record := call.Attached(reply, 0)
@@ -145,6 +147,9 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 // admitTo is admit for the volume and directory that a handshake asks for.
 func (c *conn) admitTo(asked gluster.Settings) (permit.Rights, <-chan struct{}, error) {
 	rights, changed, err := c.admit(c.nc.RemoteAddr(), asked["remote-subvolume"])
+	if id := gluster.ParseClient(asked["process-uuid"]); isUnprivileged(err) && id.Graph+id.Reconnects == 0 {
+		err = finalRefusal{err} // one that is running keeps trying, so that the option can still save it
+	}
 	if err == nil && !rights.Covers(path.Join("/", asked["subdir-mount"])) {
 		err = finalRefusal{fmt.Errorf("auth.allow admits this client only to %s", strings.Join(rights.Dirs, ", "))}
 	}

@@ -188,7 +188,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) {
 
 // rightsOf returns what a machine may do with an export.
 func (e *Export) rightsOf(client net.Addr) (permit.Rights, error) {
-	rights, err := e.Rules.Judge(admission.Client{Addr: client}, net.DefaultResolver.LookupNetIP)
+	rights, err := e.Rules.FromAnyPort().Judge(admission.Client{Addr: client}, net.DefaultResolver.LookupNetIP)
 	rights.Server, rights.ReadOnly = false, rights.ReadOnly || e.SnapshotID != ""
 	if e.SnapshotID != "" && rights.Dirs != nil { // they may have been another tenant's then
 		return permit.Rights{}, errors.New("it is confined to directories, and so may not use snapshots")

@@ -120,6 +120,27 @@ func TestGlusterClientAccess(t *testing.T) {
 	}
 }
 
+// A client says itself which user it acts for, so an address admits only root's programs.
+func TestAddressAdmitsOnlyRoot(t *testing.T) {
+	tier.Needs(t, "python3")
+	c, _, theirs := exported(t, layout{bricks: 1, set: 1})
+	c.sh("echo public >%s/f && cp %s %s/gofs && install -d -o 9 %[3]s/home", theirs, gofs, c.dir)
+	user := fmt.Sprintf("setpriv --reuid 9 --regid 9 --clear-groups env HOME=%s/home XDG_CONFIG_HOME= ", c.dir)
+	library := fmt.Sprintf("%s/gofs fs cat gofs://%s/v/f", c.dir, c.addr)
+	gfapi := fmt.Sprintf(`python3 -c 'import ctypes as c; g = c.CDLL("libgfapi.so.0"); g.glfs_new.restype = c.c_void_p
+v = c.c_void_p(g.glfs_new(b"v")); g.glfs_set_volfile_server(v, b"tcp", b"%s", 24007)
+g.glfs_set_logging(v, b"/dev/null", 0); import os; os._exit(g.glfs_init(v) or g.glfs_access(v, b"f", 4))'`, c.addr)
+	c.sh("%s", gfapi)
+	if out, err := shell(time.Minute, "%s 2>&1", user+library); err == nil || !strings.Contains(out, "privileged") {
+		t.Errorf("an ordinary user of the library: %v: %s", err, out)
+	}
+	if _, err := shell(time.Minute, "%s", user+gfapi); err == nil {
+		t.Error("an ordinary user of libgfapi was admitted")
+	}
+	c.must("volume", "set", "v", "server.allow-insecure", "on")
+	c.soon("%s && %s", user+library, user+gfapi)
+}
+
 // Changes that GlusterFS's client makes during an outage of 8 s wait for its end, and take effect once.
 func TestGatewayOutlastsOutage(t *testing.T) {
 	c, ours, theirs := exported(t, arbiter)

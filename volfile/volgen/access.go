@@ -8,11 +8,18 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
 // AllowNone as auth.allow opens the volume to no address.
 const AllowNone = "none"
+
+// AllowInsecure is the option with which a client that is admitted by its address needs no privileged port.
+const AllowInsecure = "server.allow-insecure"
+
+// PrivilegedPorts is the option of a protocol/server that requires one.
+const PrivilegedPorts = "privileged-ports"
 
 // Closed returns the options with which a volume admits servers and invited machines only, and encrypts. New volumes
 // have them. Volume reset comes back to them: GlusterFS's defaults would open the volume to all.
@@ -21,7 +28,7 @@ func Closed() [][2]string { return [][2]string{{"auth.allow", AllowNone}, {"clie
 // IsAccess tells whether an option says which machines may use the volume, or what they may do.
 func IsAccess(key string) bool {
 	return key == "client.ssl" || key == "features.read-only" || key == "auth.ssl-allow" ||
-		key == NFSAllow || key == NFSReject || key == NFSAccess ||
+		key == AllowInsecure || key == NFSAllow || key == NFSReject || key == NFSAccess ||
 		slices.ContainsFunc(acting, func(a spec) bool { return a.key == key && a.typ == "protocol/server" })
 }
 
@@ -102,6 +109,9 @@ func Access(v *Volume) *volfile.Node {
 	if v.InPool {
 		n.Set("proofs", "on")
 	}
+	if v.InPool && v.Level >= feature.PrivilegedPorts && !IsOn(v.Options[AllowInsecure]) {
+		n.Set(PrivilegedPorts, "on")
+	}
 	if IsOn(v.Options["features.read-only"]) {
 		n.Set("read-only", "on")
 	}
@@ -138,6 +148,10 @@ func OpenNote(v *Volume) string {
 	case IsOn(v.Options["server.ssl"]):
 		return "server.ssl is on: machines in auth.allow need an invitation or a certificate, too"
 	}
-	return "warning: any user on a machine that has, or spoofs, an address in auth.allow can access the volume as " +
+	who := "root"
+	if v.Level < feature.PrivilegedPorts || IsOn(v.Options[AllowInsecure]) {
+		who = "any user"
+	}
+	return "warning: " + who + " on a machine that has, or spoofs, an address in auth.allow can access the volume as " +
 		"any other user. 'gofs client invite' is safer; set auth.allow to none to undo this"
 }

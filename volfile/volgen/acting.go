@@ -210,6 +210,9 @@ var acting = []spec{
 	{"auth.allow", "protocol/server", "auth.allow", addresses, 0, 0, none, onBoth,
 		"Comma-separated addresses that may connect without an invitation: none, *, ADDRESS or " +
 			"/DIR(ADDRESS|ADDRESS). New volumes have none, which volume reset also restores."},
+	{AllowInsecure, daemon, "allow-insecure", boolean, 0, 0, none, onBoth,
+		"Admit the addresses in auth.allow from unprivileged ports too, as qemu and other programs that do not run " +
+			"as root need. Any user of such a machine can then pose as any other."},
 	{"auth.reject", "protocol/server", "auth.reject", addresses, 0, 0, none, onBoth,
 		"Client addresses that may not connect, even if they are servers. Existing connections are closed."},
 

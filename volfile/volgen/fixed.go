@@ -33,7 +33,6 @@ var fixed = []struct {
 	{"performance.io-cache", alwaysOff},
 	{"performance.parallel-readdir", alwaysOff},
 	{"performance.strict-o-direct", alwaysOn},
-	{"server.allow-insecure", alwaysOn},
 	{"server.manage-gids", alwaysOff},
 	{"storage.fips-mode-rchecksum", alwaysOn},
 	{"storage.gfid2path-separator", []string{":"}},

@@ -93,7 +93,7 @@ func TestHabits(t *testing.T) {
 	}
 	// Who set these would rely on what is not there.
 	for o := range strings.FieldsSeq(`features.trash-internal-op=maybe
-		ssl.cipher-list=HIGH server.manage-gids=on server.allow-insecure=off features.acl=off
+		ssl.cipher-list=HIGH server.manage-gids=on features.acl=off
 		storage.max-hardlinks=5
 		features.leases=on features.read-only=maybe locks.mandatory-locking=forced diagnostics.brick-logger=syslog
 		network.compression=on changelog.changelog=on cluster.halo-enabled=on features.quota=on

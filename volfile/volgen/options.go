@@ -162,6 +162,8 @@ func levelOf(key, value string) feature.Level {
 		return feature.Trash
 	case (key == WORM || key == WORMFiles) && IsOn(value):
 		return feature.WORM
+	case key == AllowInsecure && !IsOn(value):
+		return feature.PrivilegedPorts
 	case key == LocalGateways:
 		return feature.Takeover
 	}
@@ -212,6 +214,12 @@ func valueOf(v *Volume, r row) Value {
 	}
 	if r.key == "cluster.quorum-type" && v.replicated() {
 		return Value{r.key, defaultQuorum(v.Replica), false}
+	}
+	if r.key == Bitrot && v.Level < feature.DefaultChecksums {
+		return Value{r.key, "off", r.marked}
+	}
+	if r.key == AllowInsecure && v.Level < feature.PrivilegedPorts {
+		return Value{r.key, "on", r.marked}
 	}
 	if (r.key == AutoRepair || r.key == AutoBalance) && v.Provisioned {
 		return Value{r.key, "on", r.marked}

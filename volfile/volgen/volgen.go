@@ -147,6 +147,9 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	if b.Node != "" {
 		posix.Set("glusterd-uuid", b.Node)
 	}
+	if v.InPool && v.Level >= feature.DefaultChecksums {
+		posix.Set("bitrot", "on")
+	}
 	apply(v, posix, side{brick: true})
 	setQuota(v, posix)
 	if v.Provisioned && b.Size > 0 && !v.IsArbiter(i) {

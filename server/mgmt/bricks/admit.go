@@ -2,6 +2,7 @@ package bricks
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"path"
@@ -40,6 +41,9 @@ func admitted(ctx context.Context, s *store.State, v *store.Volume, dir string) 
 	}
 	rights, err := rules.Judge(admission.Client{Addr: from.Addr, Peer: from.Peer, Encrypted: true},
 		net.DefaultResolver.LookupNetIP)
+	if why := new(admission.Refusal); errors.As(err, &why) && why.Why == admission.UnprivilegedPort {
+		refusal.Message = why.Why // its machine may know of the volume
+	}
 	if err != nil {
 		return nil, refusal
 	}

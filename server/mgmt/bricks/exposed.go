@@ -4,10 +4,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // IsPrivate reports whether only root can enter dir.
@@ -33,27 +34,51 @@ func isExposed(brick string) bool {
 	return true
 }
 
-// holdsOnlyBricks reports whether dir is the mount point of a filesystem with nothing but bricks on it.
+// holdsOnlyBricks reports whether dir belongs to root, and has nothing in it but bricks and empty directories that may
+// become bricks. A directory of the system, or one in which others may create files, is not meant for bricks alone even
+// if it happens to be empty.
 func holdsOnlyBricks(dir string) bool {
-	entries, err := os.ReadDir(dir)
-	if err != nil || FilesystemOf(dir).MountPoint != dir {
+	var st unix.Stat_t
+	if unix.Stat(dir, &st) != nil || st.Uid != 0 || st.Mode&0o002 != 0 ||
+		isStandardDirectory(dir) && FilesystemOf(dir).MountPoint != dir {
 		return false
 	}
-	return !slices.ContainsFunc(entries, func(e os.DirEntry) bool {
-		_, err := unix.Lgetxattr(filepath.Join(dir, e.Name()), fop.VolumeIDXattr, nil)
-		return err != nil && e.Name() != "lost+found"
+	entries, err := os.ReadDir(dir)
+	return err == nil && !slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		path := filepath.Join(dir, e.Name())
+		if volumeID(path) != "" || e.Name() == "lost+found" {
+			return false
+		}
+		found, err := content(path)
+		return err != nil || found != "" || !e.IsDir()
 	})
 }
 
-// protect closes the disk of a new brick to local users, if it is dedicated to bricks. Doctor reports other cases.
-// A directory in which others may create files, such as a /var/tmp that happens to be empty, is not dedicated.
-func (p *prepared) protect() {
+// isStandardDirectory reports whether a system comes with dir, and programs expect to be able to enter it.
+func isStandardDirectory(dir string) bool {
+	return slices.Contains([]string{"/", "/home", "/media", "/mnt", "/opt", "/srv", "/var"}, dir) || isSystemPath(dir)
+}
+
+// isSystemPath reports whether the operating system keeps its programs, settings or state at or above path.
+func isSystemPath(path string) bool {
+	top, _, _ := strings.Cut(path[1:], "/")
+	return strings.HasPrefix(top, "lib") || slices.Contains([]string{"bin", "boot", "dev", "etc", "proc", "root", "run",
+		"sbin", "sys", "usr", "var"}, top)
+}
+
+// protect closes the parent of a new brick to local users, if that is dedicated to bricks. A brick that stays exposed
+// takes force.
+func (p *prepared) protect(force bool) error {
 	parent := filepath.Dir(p.path)
 	info, err := os.Stat(parent)
-	if err != nil || !p.made || info.Mode()&0o002 != 0 {
-		return
-	}
-	if isExposed(p.path) && holdsOnlyBricks(parent) && os.Chmod(parent, 0o700) == nil {
+	if err == nil && isExposed(p.path) && holdsOnlyBricks(parent) && os.Chmod(parent, 0o700) == nil {
 		p.parentMode = info.Mode()
 	}
+	if force || !isExposed(p.path) {
+		return nil
+	}
+	return mgmt.Errorf("Any user of %s could become root with a setuid file or a device that a client puts into %s. "+
+		"Use a directory that holds only bricks, such as %s, or mount its filesystem with nosuid,nodev. Or use "+
+		"'force' at the end of the command if you want to override this behavior.", p.brick.Host, p.path,
+		filepath.Join(parent, "bricks", filepath.Base(p.path)))
 }

@@ -23,15 +23,15 @@ func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 			t.Skip("cannot mount a small filesystem: ", err)
 		}
 		defer unix.Unmount(disk, unix.MNT_DETACH)
-		p := &prepared{path: disk + "/brick", made: true}
+		p := &prepared{path: disk + "/brick"} // whose directory was made by hand
 		if err := os.Mkdir(p.path, 0o755); err != nil {
 			t.Fatal(err)
 		}
 		if err := unix.Setxattr(p.path, fop.VolumeIDXattr, make([]byte, 16), 0); err != nil {
 			t.Fatal(err)
 		}
-		if p.protect(); IsPrivate(disk) != private {
-			t.Errorf("a disk with %s: private = %v, want %v", options, !private, private)
+		if err := p.protect(false); IsPrivate(disk) != private || (err == nil) != private {
+			t.Errorf("a disk with %s: private = %v, want %v; %v", options, IsPrivate(disk), private, err)
 		}
 	}
 }

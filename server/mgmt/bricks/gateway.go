@@ -5,10 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // gateway runs on every node while some volume is exported to GlusterFS's clients.
@@ -35,6 +38,23 @@ func (b *Bricks) GatewayIsDown(ctx context.Context) bool {
 // GatewayClients asks this node's gateway about its clients.
 func (b *Bricks) GatewayClients(ctx context.Context) (*mgmt.GatewayClients, error) {
 	return askProcess(ctx, b, gateway.Path, mgmt.AskHandover, &mgmt.NameReq{})
+}
+
+// InsecureClients returns the clients of this node's gateway that feature.PrivilegedPorts would cut off.
+func (b *Bricks) InsecureClients(ctx context.Context) []mgmt.GlusterClient {
+	s := b.pool.State()
+	if s.Level >= feature.PrivilegedPorts || len(volfiles.Exported(s)) == 0 {
+		return nil
+	}
+	r, err := b.GatewayClients(ctx)
+	if err != nil {
+		return nil // GatewayIsDown reports that
+	}
+	return slices.DeleteFunc(r.Clients, func(c mgmt.GlusterClient) bool {
+		v := volfiles.Mounted(s, c.Volume)
+		return v == nil || c.Moved || !c.Unprivileged ||
+			volgen.IsOn(volfiles.WithAccess(s, v).Options[volgen.AllowInsecure])
+	})
 }
 
 // FindSession is mgmt.AskFind for this node's gateway.

@@ -31,13 +31,12 @@ func Bitrot(v *store.Volume) (is mgmt.BitrotSettings) {
 	option := func(key string) string {
 		value, set := v.Option(key)
 		if !set {
-			unset, _ := volgen.Get(&volgen.Volume{}, key)
+			unset, _ := volgen.Get(&volgen.Volume{Level: v.Level}, key)
 			value = unset.Value
 		}
 		return strings.ToLower(value)
 	}
-	on, _ := v.Option(volgen.Bitrot)
-	if is.Enabled, _ = volgen.Bool(on); is.Enabled {
+	if is.Enabled = volgen.IsOn(option(volgen.Bitrot)); is.Enabled {
 		is.Paused = option(volgen.Scrub) == volgen.ScrubPaused
 		is.Throttle, is.Frequency = option(volgen.ScrubThrottle), option(volgen.ScrubFrequency)
 	}

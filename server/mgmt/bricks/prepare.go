@@ -222,7 +222,9 @@ func (p *prepared) prepare(q *mgmt.PrepareReq) error {
 	if err := p.mark(); err != nil {
 		return err
 	}
-	p.protect()
+	if err := p.protect(q.Force || q.Same); err != nil {
+		return err
+	}
 	if q.Joins {
 		if err := durable.SyncDir(p.path); err != nil {
 			return mgmt.Errorf("Failed to write to %s, reason: %s", p.path, reason(err))
@@ -297,7 +299,7 @@ func (p *prepared) check(q *mgmt.PrepareReq) error {
 		}
 	}
 	if !q.Joins && !q.Empty {
-		return nil
+		return p.forgetChecksums()
 	}
 	found, err := content(p.path)
 	if err != nil {
@@ -311,6 +313,16 @@ func (p *prepared) check(q *mgmt.PrepareReq) error {
 		return p.clearRoot()
 	}
 	return p.toBeFilled()
+}
+
+// forgetChecksums has the brick compute those of an earlier volume anew. Whatever has changed in the directory since
+// would otherwise be taken for rot.
+func (p *prepared) forgetChecksums() error {
+	err := os.Remove(filepath.Join(p.path, fop.HiddenDir, fop.ChecksumIncarnationFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return mgmt.Errorf("Failed to write to %s, reason: %s", p.path, reason(err))
+	}
+	return nil
 }
 
 // checkSame refuses what is not an emptied directory, unless it is forced and the directory is

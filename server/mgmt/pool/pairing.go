@@ -2,14 +2,13 @@ package pool
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"slices"
 	"strconv"
-	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/resvport"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -21,11 +20,7 @@ import (
 //  3. Within the pairing window. That opens at the daemon's first start and with 'gofs peer accept', and closes after
 //     pairingTime or as soon as the node has a peer.
 
-const (
-	pairingTime = time.Hour
-	// A probe comes from a port in this range. Many lower ones belong to well-known services.
-	lowestProbePort, highestProbePort = 665, 1023
-)
+const pairingTime = time.Hour
 
 // accept answers mgmt.PeerAccept.
 func (p *Pool) accept(context.Context, *mgmt.None) error {
@@ -63,7 +58,7 @@ func judgeProbe(from netip.AddrPort, networks []net.Addr, invitedOnly bool, age 
 	case !isNearby(ip, networks):
 		return mgmt.Errorf("that node accepts probes only from private or directly connected networks, and this one "+
 			"came from %s: %s", ip, invite)
-	case from.Port() > highestProbePort:
+	case !resvport.IsPrivileged(from.Port()):
 		return mgmt.Errorf("that node accepts probes only from privileged ports, and NAT may have changed that of "+
 			"this one: %s", invite)
 	case age.Abs() > pairingTime:
@@ -84,15 +79,7 @@ func isNearby(ip netip.Addr, networks []net.Addr) bool {
 // dialToProbe connects to the daemon at host from a privileged port. If it cannot have one it uses any port, which is
 // enough for a daemon that has been invited or is a peer already.
 func (p *Pool) dialToProbe(ctx context.Context, host string) (net.Conn, error) {
-	addr := net.JoinHostPort(host, strconv.Itoa(p.cfg.Port))
-	for port := highestProbePort; port >= lowestProbePort; port-- {
-		nc, err := p.dialFrom(ctx, port, addr)
-		if errors.Is(err, syscall.EACCES) {
-			break
-		}
-		if !errors.Is(err, syscall.EADDRINUSE) && !errors.Is(err, syscall.EADDRNOTAVAIL) {
-			return nc, err
-		}
-	}
-	return p.dial(ctx, addr)
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	return resvport.Dial(ctx, net.ParseIP(p.cfg.Address), net.JoinHostPort(host, strconv.Itoa(p.cfg.Port)))
 }

@@ -51,16 +51,11 @@ const dialTime = 2 * time.Second
 
 // dial connects to addr from this daemon's own address, by which it is known.
 func (p *Pool) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return p.dialFrom(ctx, 0, addr)
-}
-
-// dialFrom is dial from a given port; 0 means any.
-func (p *Pool) dialFrom(ctx context.Context, port int, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
 	var dialer net.Dialer
-	if ip := net.ParseIP(p.cfg.Address); ip != nil || port != 0 {
-		dialer.LocalAddr = &net.TCPAddr{IP: ip, Port: port}
+	if ip := net.ParseIP(p.cfg.Address); ip != nil {
+		dialer.LocalAddr = &net.TCPAddr{IP: ip}
 	}
 	return dialer.DialContext(ctx, "tcp", addr)
 }
