@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // IsPrivate reports whether only root can enter dir.
@@ -66,19 +64,11 @@ func isSystemPath(path string) bool {
 		"sbin", "sys", "usr", "var"}, top)
 }
 
-// protect closes the parent of a new brick to local users, if that is dedicated to bricks. A brick that stays exposed
-// takes force.
-func (p *prepared) protect(force bool) error {
+// protect closes the parent of a new brick to local users, if that is dedicated to bricks. Doctor reports other cases.
+func (p *prepared) protect() {
 	parent := filepath.Dir(p.path)
 	info, err := os.Stat(parent)
 	if err == nil && isExposed(p.path) && holdsOnlyBricks(parent) && os.Chmod(parent, 0o700) == nil {
 		p.parentMode = info.Mode()
 	}
-	if force || !isExposed(p.path) {
-		return nil
-	}
-	return mgmt.Errorf("Any user of %s could become root with a setuid file or a device that a client puts into %s. "+
-		"Use a directory that holds only bricks, such as %s, or mount its filesystem with nosuid,nodev. Or use "+
-		"'force' at the end of the command if you want to override this behavior.", p.brick.Host, p.path,
-		filepath.Join(parent, "bricks", filepath.Base(p.path)))
 }

@@ -30,8 +30,8 @@ func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 		if err := unix.Setxattr(p.path, fop.VolumeIDXattr, make([]byte, 16), 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.protect(false); IsPrivate(disk) != private || (err == nil) != private {
-			t.Errorf("a disk with %s: private = %v, want %v; %v", options, IsPrivate(disk), private, err)
+		if p.protect(); IsPrivate(disk) != private {
+			t.Errorf("a disk with %s: private = %v, want %v", options, !private, private)
 		}
 	}
 }

@@ -222,9 +222,7 @@ func (p *prepared) prepare(q *mgmt.PrepareReq) error {
 	if err := p.mark(); err != nil {
 		return err
 	}
-	if err := p.protect(q.Force || q.Same); err != nil {
-		return err
-	}
+	p.protect()
 	if q.Joins {
 		if err := durable.SyncDir(p.path); err != nil {
 			return mgmt.Errorf("Failed to write to %s, reason: %s", p.path, reason(err))
