@@ -147,6 +147,11 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if !st.Ok() {
 		return st
 	}
+	if in.Valid&gofuse.FATTR_FH == 0 {
+		if st := b.checkInode(&in.InHeader, n); !st.Ok() {
+			return st
+		}
+	}
 	if touch := uint32(gofuse.FATTR_ATIME_NOW | gofuse.FATTR_MTIME_NOW); in.Valid&touch == touch {
 		if st := b.refused(&in.InHeader, n, fop.ToWrite); !st.Ok() { // other times are for the owner to set
 			return st
@@ -319,6 +324,9 @@ func (b *Bridge) reduceMode(n *node, a *fop.Iatt, mode uint32) error {
 func (b *Bridge) Readlink(_ <-chan struct{}, h *gofuse.InHeader) ([]byte, gofuse.Status) {
 	n, st := b.node(h)
 	if !st.Ok() {
+		return nil, st
+	}
+	if st := b.checkSymlink(h, n); !st.Ok() {
 		return nil, st
 	}
 	r, err := b.top.Readlink(background, &fop.ReadlinkReq{Req: b.req(h), GFID: n.gfid})

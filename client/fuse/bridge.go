@@ -18,6 +18,7 @@
 // The kernel keeps attributes and entries for the times in Options. Data stays cached over close and open as long as
 // size, mtime and ctime stay the same. After a change the kernel forgets the attributes and asks for them. The change's
 // own answer serves for that, as long as the kernel may keep attributes. Invalidate events from below are passed on.
+// An open or a change does not trust the names that the kernel has kept (recheck.go).
 package fuse
 
 import (
@@ -58,6 +59,10 @@ type Options struct {
 	// ManySets is true while the volume has more than one set. It may be nil.
 	ManySets *atomic.Bool
 
+	// Delegation, if not nil, returns a number that stays the same only while no other client changes a directory, or 0
+	// if that cannot be told. It spares the bridge a lookup for each name that it checks (recheck.go).
+	Delegation func(dir fop.GFID) uint64
+
 	// MostNodes is from how many inodes on the kernel is asked to forget some; 0: never.
 	MostNodes int
 
@@ -92,6 +97,8 @@ type Bridge struct {
 	log                  *slog.Logger
 
 	nodes   nodeTable
+	names   nameTable
+	retries retries
 	files   handleTable[*fileHandle]
 	dirs    handleTable[*dirHandle]
 	groups  groupCache
@@ -137,6 +144,8 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	b.pauses.waiting = map[uint64]*pause{}
 	b.mounted, b.unmounted = context.WithCancel(background)
 	b.nodes.init(opts.Root, opts.MostNodes)
+	b.names.init(opts.Delegation)
+	b.retries.threads = map[uint32]retry{}
 	b.files.init()
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -42,6 +43,7 @@ const (
 	opListxattr   = 23
 	opFlush       = 25
 	opInit        = 26
+	opOpendir     = 27
 	opReaddir     = 28
 	opReleasedir  = 29
 	opFsyncdir    = 30
@@ -54,8 +56,12 @@ const (
 	opSyncfs      = 50
 )
 
-// notifyInvalInode is FUSE_NOTIFY_INVAL_INODE.
-const notifyInvalInode = 2
+// Notices from linux/fuse.h.
+const (
+	notifyInvalInode = 2
+	notifyInvalEntry = 3
+	expireOnly       = 1 // a flag of notifyInvalEntry
+)
 
 // device is the kernel's end of a mount, /dev/fuse. go-fuse's ProtocolServer decodes requests and encodes answers. Its
 // Server, which would also read and write them, cannot go on with a mount whose process has died (see resume).
@@ -362,6 +368,25 @@ func (d *device) invalidate(node uint64, off, length int64) error {
 	}{gofuse.OutHeader{Status: notifyInvalInode}, gofuse.NotifyInvalInodeOut{Ino: node, Off: off, Length: length}}
 	m.OutHeader.Length = uint32(unsafe.Sizeof(m))
 	return d.write(bytesOf(&m))
+}
+
+// expiresNames reports whether the kernel has expire. An older one would drop the name, and with it whatever is mounted
+// below.
+func (d *device) expiresNames() bool {
+	var first gofuse.InitIn
+	copy(bytesOf(&first), d.bridge.memory.Handshake())
+	return first.Flags64()&gofuse.CAP_HAS_EXPIRE_ONLY != 0
+}
+
+// expire has the kernel look a name up before it next follows it. It waits for the lock of the directory.
+func (d *device) expire(dir uint64, name string) error {
+	m := struct {
+		gofuse.OutHeader
+		dir           uint64
+		length, flags uint32
+	}{gofuse.OutHeader{Status: notifyInvalEntry}, dir, uint32(len(name)), expireOnly}
+	m.OutHeader.Length = uint32(int(unsafe.Sizeof(m)) + len(name) + 1)
+	return d.write(slices.Concat(bytesOf(&m), []byte(name), []byte{0}))
 }
 
 // inPlace is what was read into the memory that the answer is in.

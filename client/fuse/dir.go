@@ -19,34 +19,37 @@ type dirHandle struct {
 	node *node
 	dir  xlator.Dir
 
-	mu      sync.Mutex
-	entries []fop.Dirent // fetched from offset from on, not yet given to the kernel
-	from    uint64
-	eof     bool // nothing follows entries
-	plus    bool // entries have attributes
-	fetched time.Time
-	asked   time.Time // when the answer was asked for
-	clock   uint64    // nodeTable.clock then
-	ahead   *part     // what follows entries, if it was asked for already; nil: it was not
-	asking  sync.WaitGroup
-	offsets narrowOffsets // only with Options.Ino32
+	mu         sync.Mutex
+	entries    []fop.Dirent // fetched from offset from on, not yet given to the kernel
+	from       uint64
+	eof        bool // nothing follows entries
+	plus       bool // entries have attributes
+	fetched    time.Time
+	asked      time.Time // when the answer was asked for
+	clock      uint64    // nodeTable.clock then
+	delegation uint64    // Options.Delegation then
+	ahead      *part     // what follows entries, if it was asked for already; nil: it was not
+	asking     sync.WaitGroup
+	offsets    narrowOffsets // only with Options.Ino32
 }
 
 // A part of a listing is asked for while the kernel still takes the one before it. So bricks and this machine work at
 // the same time.
 type part struct {
-	off   uint64 // it begins after this offset
-	plus  bool
-	asked time.Time
-	clock uint64
-	done  chan struct{} // closed when the answer, r or err, is there
-	r     *fop.ReaddirpReply
-	err   error
+	off        uint64 // it begins after this offset
+	plus       bool
+	asked      time.Time
+	clock      uint64
+	delegation uint64
+	done       chan struct{} // closed when the answer, r or err, is there
+	r          *fop.ReaddirpReply
+	err        error
 }
 
 // newPart returns the part with the entries from off on, which is about to be asked for.
-func (b *Bridge) newPart(off uint64, plus bool) *part {
-	return &part{off: off, plus: plus, asked: time.Now(), clock: b.nodes.clock.Load(), done: make(chan struct{})}
+func (b *Bridge) newPart(dir *node, off uint64, plus bool) *part {
+	return &part{off: off, plus: plus, asked: time.Now(), clock: b.nodes.clock.Load(),
+		delegation: b.names.delegation(dir.gfid), done: make(chan struct{})}
 }
 
 // ask asks for a part, and returns when it has the answer.
@@ -68,6 +71,9 @@ func (b *Bridge) OpenDir(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenO
 		return st
 	}
 	if st := b.refused(&in.InHeader, n, fop.ToRead); !st.Ok() {
+		return st
+	}
+	if st := b.checkInode(&in.InHeader, n); !st.Ok() {
 		return st
 	}
 	out.Fh = handleOf(&in.InHeader)
@@ -97,20 +103,20 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 	h := b.dir(in.Fh)
 	shut := h != nil && b.mayHaveACL(h.node)
 	return b.list(in, true, func(e *fop.Dirent) bool {
-		entry := out.AddDirLookupEntry(gofuse.DirEntry{Name: e.Name, Ino: b.ino(e.Iatt.GFID),
+		told := out.AddDirLookupEntry(gofuse.DirEntry{Name: e.Name, Ino: b.ino(e.Iatt.GFID),
 			Mode: e.Iatt.Type.ModeBits(), Off: e.Off})
-		if entry == nil {
+		if told == nil {
 			return false
 		}
 		// Node id 0 says nothing about the inode: for "." and "..", and where the
 		// attributes are not known, or not any more.
 		if e.Iatt.Nlink > 0 && e.Name != "." && e.Name != ".." && h.current(b, e) {
 			b.nodes.noticeRollback(&e.Iatt, h.asked)
-			b.entryOut(&e.Iatt, time.Since(h.asked), entry)
-			b.noteEntry(entry, h.node, e.Name)
+			b.entryOut(&e.Iatt, time.Since(h.asked), told)
 			if shut {
-				entry.SetEntryTimeout(0) // see Lookup
+				told.SetEntryTimeout(0) // see Lookup
 			}
+			b.noteEntry(told, entry{h.node, e.Name}, h.delegation)
 		}
 		return true
 	})
@@ -184,15 +190,16 @@ type knownParent struct {
 	moves uint64
 }
 
-// noteEntry remembers where the kernel was shown an inode: for paths in the log and, if it is a directory, to save its
-// listings a round trip.
-func (b *Bridge) noteEntry(out *gofuse.EntryOut, dir *node, name string) {
+// noteEntry remembers where the kernel is shown an inode: to check that name when it is used, for paths in the log and,
+// if it is a directory, to save its listings a round trip. delegation is the directory's from before the question.
+func (b *Bridge) noteEntry(out *gofuse.EntryOut, at entry, delegation uint64) {
 	n := b.nodes.get(out.NodeId)
 	if n == nil {
 		return
 	}
-	if n.NoteName(&dir.Inode, name); out.IsDir() {
-		n.parent.Store(&knownParent{dir.gfid, b.renamed.moves.Load()})
+	out.SetEntryTimeout(b.names.tell(at, n, out, delegation))
+	if n.NoteName(&at.dir.Inode, at.name); out.IsDir() {
+		n.parent.Store(&knownParent{at.dir.gfid, b.renamed.moves.Load()})
 	}
 }
 
@@ -225,7 +232,7 @@ func (h *dirHandle) current(b *Bridge, e *fop.Dirent) bool {
 func (h *dirHandle) fetch(b *Bridge, in *gofuse.ReadIn, off uint64, plus bool) error {
 	q, p := b.req(&in.InHeader), h.ahead
 	if p == nil || p.off != off || plus && !p.plus || time.Since(p.asked) > b.opts.AttrTimeout {
-		p = b.newPart(off, plus)
+		p = b.newPart(h.node, off, plus)
 		h.ask(q, p)
 	}
 	h.ahead = nil
@@ -234,10 +241,10 @@ func (h *dirHandle) fetch(b *Bridge, in *gofuse.ReadIn, off uint64, plus bool) e
 		return p.err
 	}
 	n := len(p.r.Entries)
-	h.asked, h.clock = p.asked, p.clock
+	h.asked, h.clock, h.delegation = p.asked, p.clock, p.delegation
 	h.entries, h.from, h.eof, h.plus, h.fetched = p.r.Entries, off, p.r.EOF || n == 0, p.plus, time.Now()
 	if !h.eof {
-		next := b.newPart(p.r.Entries[n-1].Off, plus)
+		next := b.newPart(h.node, p.r.Entries[n-1].Off, plus)
 		h.ahead = next
 		h.asking.Go(func() { h.ask(q, next) })
 	}

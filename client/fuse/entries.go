@@ -21,24 +21,45 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	if !st.Ok() {
 		return st
 	}
-	if b.mayHaveACL(dir) {
+	at, shut := entry{dir, name}, b.mayHaveACL(dir)
+	if shut {
 		if st := b.refused(h, dir, fop.ToExecute); !st.Ok() {
 			return st
 		}
-		defer func() { out.SetEntryTimeout(0) }() // the next walk may be another user's
 	}
-	defer b.noteEntry(out, dir, name)
 	q, asked := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}, time.Now()
+	delegation := b.names.delegation(dir.gfid)
 	r, err := b.client.Lookup(background, q)
-	if fop.Errno(err) == syscall.ENOENT && b.opts.NegativeTimeout > 0 {
-		out.SetEntryTimeout(b.opts.NegativeTimeout) // node id 0: does not exist
-		return gofuse.OK
-	}
-	if err != nil {
+	if fop.IsGone(err) {
+		return b.missing(h, at, err, shut, out)
+	} else if err != nil {
 		return status(err)
 	}
+	if n := b.nodes.find(r.Iatt.GFID); n != nil {
+		if st := b.checkRename(h, at, n); !st.Ok() {
+			return st
+		}
+	}
 	b.nodes.noticeRollback(&r.Iatt, asked)
-	b.entryOut(&r.Iatt, 0, out)
+	if b.entryOut(&r.Iatt, 0, out); shut {
+		out.SetEntryTimeout(0) // the next walk may be another user's
+	}
+	b.noteEntry(out, at, delegation)
+	return gofuse.OK
+}
+
+// missing answers a lookup that has found no such name, or no such directory.
+func (b *Bridge) missing(h *gofuse.InHeader, at entry, err error, shut bool, out *gofuse.EntryOut) gofuse.Status {
+	if fop.Errno(err) != syscall.ENOENT {
+		if !b.names.refused(at, nil) {
+			b.sentBack(h)
+		}
+		return status(err)
+	}
+	if b.noteMissing(h, at); b.opts.NegativeTimeout == 0 || shut {
+		return gofuse.ENOENT
+	}
+	out.SetEntryTimeout(b.opts.NegativeTimeout) // node id 0: does not exist
 	return gofuse.OK
 }
 
@@ -79,6 +100,15 @@ func (b *Bridge) changing(h *gofuse.InHeader, id uint64) (*node, gofuse.Status) 
 	dir, st := b.nodeOf(h, id)
 	if st.Ok() {
 		st = b.refused(h, dir, fop.ToWrite|fop.ToExecute)
+	}
+	return dir, st
+}
+
+// creating is changing for a request that makes a name, for a new inode or for old.
+func (b *Bridge) creating(h *gofuse.InHeader, name string, old ...*node) (*node, gofuse.Status) {
+	dir, st := b.changing(h, h.NodeId)
+	if st.Ok() {
+		st = b.checkEntry(h, entry{dir, name}, old...)
 	}
 	return dir, st
 }
@@ -128,6 +158,7 @@ func (b *Bridge) changeNames(names []entry, do func() namesChanged) {
 func (b *Bridge) makeName(at entry, out *gofuse.EntryOut, do func() (*fop.EntryReply, error)) gofuse.Status {
 	var r *fop.EntryReply
 	var err error
+	delegation := b.names.delegation(at.dir.gfid)
 	b.changeNames([]entry{at}, func() (c namesChanged) {
 		if r, err = do(); err == nil {
 			c.dirs[0] = &r.PostDir
@@ -138,13 +169,13 @@ func (b *Bridge) makeName(at entry, out *gofuse.EntryOut, do func() (*fop.EntryR
 		return status(err)
 	}
 	b.entryOut(&r.Iatt, 0, out)
-	b.noteEntry(out, at.dir, at.name)
+	b.noteEntry(out, at, delegation)
 	return gofuse.OK
 }
 
 // Mknod creates a file without opening it, a fifo, a socket or a device.
 func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.creating(&in.InHeader, name)
 	if !st.Ok() {
 		return st
 	}
@@ -162,7 +193,7 @@ func (b *Bridge) Mknod(_ <-chan struct{}, in *gofuse.MknodIn, name string, out *
 
 // Mkdir creates a directory.
 func (b *Bridge) Mkdir(_ <-chan struct{}, in *gofuse.MkdirIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.creating(&in.InHeader, name)
 	if !st.Ok() {
 		return st
 	}
@@ -177,7 +208,7 @@ func (b *Bridge) Mkdir(_ <-chan struct{}, in *gofuse.MkdirIn, name string, out *
 // Symlink makes a symbolic link.
 func (b *Bridge) Symlink(_ <-chan struct{}, h *gofuse.InHeader, target, name string,
 	out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(h, h.NodeId)
+	dir, st := b.creating(h, name)
 	if !st.Ok() {
 		return st
 	}
@@ -190,11 +221,11 @@ func (b *Bridge) Symlink(_ <-chan struct{}, h *gofuse.InHeader, target, name str
 
 // Link gives an inode another name.
 func (b *Bridge) Link(_ <-chan struct{}, in *gofuse.LinkIn, name string, out *gofuse.EntryOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	old, st := b.nodeOf(&in.InHeader, in.Oldnodeid)
 	if !st.Ok() {
 		return st
 	}
-	old, st := b.nodeOf(&in.InHeader, in.Oldnodeid)
+	dir, st := b.creating(&in.InHeader, name, old)
 	if !st.Ok() {
 		return st
 	}
@@ -213,7 +244,7 @@ func (b *Bridge) Unlink(_ <-chan struct{}, h *gofuse.InHeader, name string) gofu
 	if !st.Ok() {
 		return st
 	}
-	return b.removeName(entry{dir, name}, namesChanged{fileLinks: true}, func() (*fop.RemoveReply, error) {
+	return b.removeName(h, entry{dir, name}, namesChanged{fileLinks: true}, func() (*fop.RemoveReply, error) {
 		q := &fop.UnlinkReq{Req: b.remover(h), Parent: dir.gfid, Name: name}
 		return b.client.Unlink(background, attemptOf(h), q)
 	})
@@ -225,15 +256,20 @@ func (b *Bridge) Rmdir(_ <-chan struct{}, h *gofuse.InHeader, name string) gofus
 	if !st.Ok() {
 		return st
 	}
-	return b.removeName(entry{dir, name}, namesChanged{dirLinks: true}, func() (*fop.RemoveReply, error) {
+	return b.removeName(h, entry{dir, name}, namesChanged{dirLinks: true}, func() (*fop.RemoveReply, error) {
 		q := &fop.RmdirReq{Req: b.remover(h), Parent: dir.gfid, Name: name}
 		return b.client.Rmdir(background, attemptOf(h), q)
 	})
 }
 
 // removeName performs a fop, do, that takes a name away and changes links as c says.
-func (b *Bridge) removeName(at entry, c namesChanged, do func() (*fop.RemoveReply, error)) gofuse.Status {
+func (b *Bridge) removeName(h *gofuse.InHeader, at entry, c namesChanged,
+	do func() (*fop.RemoveReply, error)) gofuse.Status {
+	if st := b.checkRemoval(h, at, at); !st.Ok() {
+		return st
+	}
 	var err error
+	ch := b.names.beginChange(nameChange{from: at})
 	b.changeNames([]entry{at}, func() namesChanged {
 		var r *fop.RemoveReply
 		if r, err = do(); err == nil {
@@ -241,6 +277,7 @@ func (b *Bridge) removeName(at entry, c namesChanged, do func() (*fop.RemoveRepl
 		}
 		return c
 	})
+	b.names.endChange(ch, err)
 	return status(err)
 }
 
@@ -265,8 +302,13 @@ func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Sta
 	if !b.supportsRename(in.Flags) {
 		return gofuse.EINVAL
 	}
+	source, target := entry{from, oldName}, entry{to, newName}
+	if st := b.checkRemoval(&in.InHeader, source, target); !st.Ok() {
+		return st
+	}
 	var err error
-	b.changeNames([]entry{{from, oldName}, {to, newName}}, func() namesChanged {
+	ch := b.names.beginChange(nameChange{from: source, to: target, exchange: in.Flags&fop.RenameExchange != 0})
+	b.changeNames([]entry{source, target}, func() namesChanged {
 		var r *fop.RenameReply
 		q := &fop.RenameReq{Req: b.remover(&in.InHeader), OldParent: from.gfid, OldName: oldName,
 			NewParent: to.gfid, NewName: newName, Flags: in.Flags}
@@ -277,6 +319,7 @@ func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Sta
 		return namesChanged{dirs: [2]*fop.Iatt{&r.PostOldDir, &r.PostNewDir}, fileLinks: true,
 			dirLinks: r.Iatt.Type == fop.TypeUnknown || r.Iatt.IsDir() || in.Flags&fop.RenameExchange != 0}
 	})
+	b.names.endChange(ch, err)
 	return status(err)
 }
 
@@ -294,13 +337,14 @@ func (b *Bridge) supportsRename(flags uint32) bool {
 // Create makes and opens a file. The kernel asks for it when it does not know the name.
 // Another client may have made the file since, which is then opened instead.
 func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out *gofuse.CreateOut) gofuse.Status {
-	dir, st := b.changing(&in.InHeader, in.NodeId)
+	dir, st := b.creating(&in.InHeader, name)
 	if !st.Ok() {
 		return st
 	}
 	q := &fop.CreateReq{Req: b.req(&in.InHeader), Parent: dir.gfid, Name: name, GFID: b.newGFID(&in.InHeader),
 		Mode: in.Mode & 07777, Umask: in.Umask, Flags: b.openFlags(in.Flags)}
 	b.closeUnanswered(&in.InHeader)
+	defer b.noteEntry(&out.EntryOut, entry{dir, name}, b.names.delegation(dir.gfid))
 	var r *xlator.CreateReply
 	var err error
 	b.changeNames([]entry{{dir, name}}, func() (c namesChanged) {
@@ -309,7 +353,6 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		}
 		return c
 	})
-	defer b.noteEntry(&out.EntryOut, dir, name)
 	if err == recovery.ErrAlreadyDone {
 		// Another client may have written to it since, or renamed it.
 		st = b.openExisting(&in.InHeader, q, &fop.LookupReq{Req: q.Req, GFID: q.GFID}, in.Flags&^syscall.O_TRUNC, out)

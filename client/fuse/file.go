@@ -2,7 +2,6 @@ package fuse
 
 import (
 	"cmp"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -71,6 +70,9 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 	if st := b.refused(&in.InHeader, n, openWants(in.Flags)); !st.Ok() {
 		return st
 	}
+	if st := b.checkInode(&in.InHeader, n); !st.Ok() {
+		return st
+	}
 	b.closeUnanswered(&in.InHeader)
 	h := newHandle(n, nil, in.Flags)
 	h.changes = n.changes.Load()
@@ -82,10 +84,6 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 	r, err := b.top.Open(background, q)
 	if err != nil {
 		return status(err)
-	}
-	if r.Iatt.Known() && r.Iatt.Nlink == 0 && n.needsNewLookup(in.Pid) {
-		r.File.Close()
-		return gofuse.Status(syscall.ESTALE)
 	}
 	h.File = r.File
 	if r.Content != nil && r.Iatt.Known() && uint64(len(r.Content)) == r.Iatt.Size {
@@ -99,24 +97,6 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 		b.accessed(n, in.Flags)
 	}
 	return gofuse.OK
-}
-
-// needsNewLookup reports whether to refuse a thread's open of a file that has no name any more. If another client has
-// deleted or replaced the file, the kernel has probably followed an outdated name, and the application would read old
-// contents or write to a file that is about to vanish. After ESTALE the kernel looks the path up again and retries. If
-// that leads here once more, as /proc/self/fd does, the application really means this file.
-func (n *node) needsNewLookup(pid uint32) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.IsUnlinked() {
-		return false
-	}
-	if i := slices.Index(n.sentBack, pid); i >= 0 {
-		n.sentBack = slices.Delete(n.sentBack, i, i+1)
-		return false
-	}
-	n.sentBack = append(n.sentBack, pid)
-	return true
 }
 
 // flagMade is among a fileHandle's flags if the file was created with it. open(2) has no such flag.

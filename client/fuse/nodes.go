@@ -54,6 +54,7 @@ type node struct {
 	clock   *atomic.Uint64 // nodeTable.clock
 
 	parent atomic.Pointer[knownParent] // of a directory; nil: not known
+	names  nodeNames
 	flocks flocks
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
@@ -88,8 +89,7 @@ type node struct {
 	iattAt  time.Time // when iatt was set
 	// expires is when the attribute timeout of a directory's last complete attributes ends. It is zero if iatt is known
 	// to lack a change.
-	expires  time.Time
-	sentBack []uint32 // the threads that needsNewLookup has refused
+	expires time.Time
 }
 
 // renames counts fops that may have changed the links of inodes which they do not name. Example: unlink names a
@@ -456,6 +456,7 @@ func (t *nodeTable) forget(id, count uint64) *node {
 // Forget is the kernel dropping an inode from its cache.
 func (b *Bridge) Forget(id, count uint64) {
 	if n := b.nodes.forget(id, count); n != nil {
+		b.names.forget(n)
 		b.client.Forget(&n.Inode)
 		b.notices.addForgotten(n.gfid)
 	}

@@ -144,13 +144,50 @@ func (q *noticeQueue) take() (forgets []fop.GFID, invalid map[fop.GFID]struct{})
 
 // event is told by the translators below, and must not block.
 func (b *Bridge) event(e xlator.Event) {
-	if e.Kind != xlator.Invalidate {
+	if e.Kind != xlator.Invalidate && e.Kind != xlator.Recall {
 		return
 	}
-	if n := b.nodes.find(e.GFID); n != nil {
+	if n := b.nodes.find(e.GFID); n != nil && e.Kind == xlator.Recall {
+		b.expireSubdirs(n, e.Before)
+	} else if n != nil {
 		n.stale()
 		n.mixed.Store(true) // an open, or a lock, does not wait for the notice
 		b.notices.addInvalid(e.GFID)
+	}
+}
+
+// expiryWait is how long another client's change of a directory waits for the kernel to let names in it expire.
+const expiryWait = 50 * time.Millisecond
+
+// expireSubdirs has the kernel look up the subdirectories of dir before it next follows their names. A program can
+// enter a directory, or open it with O_PATH as cp and mv do, without a request that the bridge could send back.
+//
+// The kernel locks dir for that. A request may hold the lock while it waits for the other client, so the recall, which
+// waits for before, does not wait long.
+func (b *Bridge) expireSubdirs(dir *node, before *sync.WaitGroup) {
+	d, subdirs := b.device.Load(), b.names.keptSubdirs(dir)
+	if len(subdirs) == 0 || d == nil || !d.expiresNames() {
+		return
+	}
+	b.notices.mu.Lock()
+	defer b.notices.mu.Unlock()
+	if b.notices.closed { // Close is waiting for b.wg
+		return
+	}
+	done := make(chan struct{})
+	b.wg.Go(func() {
+		defer close(done)
+		for _, c := range subdirs {
+			d.expire(dir.id, c.at.name)
+		}
+	})
+	if before != nil {
+		before.Go(func() {
+			select {
+			case <-done:
+			case <-time.After(expiryWait):
+			}
+		})
 	}
 }
 
@@ -164,6 +201,7 @@ func (b *Bridge) sendNotices() {
 		case _, open = <-b.notices.wake:
 		case <-tick.C:
 			b.writeAccesses()
+			b.retries.expire(b.names.now() - retryLasts)
 			maps.DeleteFunc(waiting, func(gfid fop.GFID, _ struct{}) bool { return b.notify(gfid) })
 		}
 		forgets, invalid := b.notices.take()

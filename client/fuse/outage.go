@@ -167,6 +167,13 @@ func (d *device) attempt(q, out []byte) (int, error) {
 	if !st.Ok() {
 		return 0, syscall.Errno(st)
 	}
+	if n > 0 && (*gofuse.OutHeader)(unsafe.Pointer(&out[0])).Status == -int32(syscall.ESTALE) {
+		switch h.Opcode {
+		case opLookup, opRead, opWrite, opFlush: // the kernel does not repeat the call, or Lookup says when it does
+		default:
+			b.sentBack(h)
+		}
+	}
 	return n, nil
 }
 

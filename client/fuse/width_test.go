@@ -56,6 +56,12 @@ func (v *wideVolume) mount(timeout time.Duration) string {
 	}
 	opts, dir := fuse.DefaultOptions(), v.t.TempDir()
 	opts.AttrTimeout, opts.EntryTimeout = timeout, time.Hour
+	opts.Delegation = func(dir fop.GFID) uint64 { // the mounts share other directories, but not the root
+		if dir == fop.RootGFID {
+			return 1
+		}
+		return 0
+	}
 	top := must(dht.New(xlator.Env{Name: "v-dht"}, nil, links))
 	b := fuse.New(top, opts)
 	m := must(b.Mount(dir, fuse.MountOptions{Source: "server1:/v"}))

@@ -39,7 +39,7 @@ func (b *Bridge) killCapability(n *node, h *gofuse.InHeader) gofuse.Status {
 	if size, _ := b.xattrOf(n, h, capability, nil); size == 0 {
 		return gofuse.OK // an error comes again with the write
 	}
-	if st := b.RemoveXAttr(nil, h, capability); st != gofuse.ENODATA && st != gofuse.EPERM {
+	if st := b.removeXattr(h, n, capability); st != gofuse.ENODATA && st != gofuse.EPERM {
 		return st
 	}
 	return gofuse.OK
@@ -119,6 +119,9 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
 	}
+	if st := b.checkInode(&in.InHeader, n); !st.Ok() {
+		return st
+	}
 	if st := b.refusedXattr(&in.InHeader, n, name, fop.ToWrite); !st.Ok() {
 		return st
 	}
@@ -145,6 +148,13 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
 	}
+	if st := b.checkInode(h, n); !st.Ok() {
+		return st
+	}
+	return b.removeXattr(h, n, name)
+}
+
+func (b *Bridge) removeXattr(h *gofuse.InHeader, n *node, name string) gofuse.Status {
 	if st := b.refusedXattr(h, n, name, fop.ToWrite); !st.Ok() {
 		return st
 	}

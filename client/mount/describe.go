@@ -35,7 +35,7 @@ func Describe() []Described {
 		{"log-file=FILE", "Where to log; by default /var/log/gofs/MOUNT-POINT.log."},
 		{"log-level=LEVEL", "TRACE, DEBUG, INFO, WARNING, ERROR, CRITICAL or NONE; by default the volume's " +
 			"diagnostics.client-log-level."},
-		{"lru-limit=N", "How many unused inodes the kernel caches (Linux 6.18 or later); by default 341 per MiB of " +
+		{"lru-limit=N", "How many unused inodes the kernel caches (Linux 6.18 or later); by default 273 per MiB of " +
 			"memory-limit; 0 for no limit."},
 		{"memory-limit=MIB", "Memory budget that the mount's caches are sized for; by default 256, at least 192."},
 		{"negative-timeout=SECONDS", "How long the kernel may cache a lookup of a name that does not exist."},

@@ -6,7 +6,7 @@ package mount
 const (
 	defaultMemory = 256 // MiB
 	leastMemory   = 192 // changes on their way take up to 64 MiB
-	nodeBytes     = 832 // about what the bridge and the translators keep for an inode that the kernel knows
+	nodeBytes     = 960 // about what the bridge and the translators keep for an inode that the kernel knows
 )
 
 func (o *Options) quarter() int64 { return int64(o.MemoryLimit) << 20 / 4 }

@@ -149,6 +149,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets, opts.Trash = &p.squashes, &p.closeWaits, &p.manySets, &p.trash
 	opts.StrictOrder, opts.Shown = &p.strictOrder, p.shownOptions()
+	opts.Delegation = v.Delegation
 	at.Source, at.Flags = p.Source, p.Flags
 	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS &&
 		fuse.PinMountNamespace() == nil

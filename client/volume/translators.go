@@ -80,6 +80,7 @@ func (v *Volume) types(conns *connections) map[string]xlator.New {
 	for _, set := range []string{"cluster/replicate", "cluster/disperse"} {
 		types[set] = v.unsynced.Sharing(types[set])
 	}
+	types["performance/md-cache"] = v.cached.Follow(types["performance/md-cache"])
 	return types
 }
 

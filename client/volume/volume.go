@@ -15,6 +15,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,7 @@ import (
 	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
+	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -55,6 +57,7 @@ type Volume struct {
 	crashes  xlator.Crashes
 	unsynced afr.Unsynced
 	stats    iostats.Stats
+	cached   mdcache.Delegations
 	gate     freeze.Gate   // closed while a snapshot is taken
 	level    atomic.Uint32 // see Level
 	settings atomic.Pointer[Settings]
@@ -164,6 +167,15 @@ func (v *Volume) RecoveryOptions(opts recovery.Options) recovery.Options {
 
 // Stats returns the live counters of all graphs that the Volume has had.
 func (v *Volume) Stats() *iostats.Stats { return &v.stats }
+
+// Delegation returns a number that stays the same only while no other client changes a directory, or 0 if that cannot
+// be told. It does not block.
+func (v *Volume) Delegation(dir fop.GFID) uint64 {
+	if version, virtual := v.snaps.VersionOf(dir); virtual && version.Snapshot != 0 {
+		return math.MaxUint64 // nobody changes a snapshot
+	}
+	return v.cached.Of(dir)
+}
 
 // Versions returns the inodes under .snaps.
 func (v *Volume) Versions() snapdir.Versions { return v.snaps }

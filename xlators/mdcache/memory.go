@@ -30,6 +30,8 @@ type memory struct {
 	lost uint64
 	// gains counts the read delegations acquired. Guarded by mu.
 	gains uint64
+	// serial is the number of the last one, for Delegations. Guarded by mu.
+	serial uint64
 	// young and old approximate an LRU list. An inode moves to young when it is used. When young is full, it replaces
 	// old, which is evicted. Guarded by mu.
 	young, old map[fop.GFID]*inode
@@ -48,6 +50,7 @@ type inode struct {
 	// delegated says that we hold a read delegation, which is valid only during term.
 	delegated bool
 	term      uint64
+	serial    uint64 // the delegation's number
 	gained    uint64 // memory.gains when the delegation was acquired
 	recalled  uint64 // when, on memory.clock, it was last recalled
 	changed   uint64 // when this client last began or ended a change of it
@@ -198,7 +201,8 @@ func (m *memory) learn(t question, a *fop.Iatt) {
 	}
 	if !in.delegated {
 		m.gains++
-		in.gained = m.gains
+		m.serial++
+		in.gained, in.serial = m.gains, m.serial
 	}
 	in.delegated, in.term = true, t.term
 	if in.changing == 0 && in.changed <= t.at {
@@ -406,7 +410,8 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 		alone := in.changing == 0 && in.changed == ch.at && in.recalled <= ch.at
 		if ch.cacheable && alone && a.GFID == ch.made && a.Flags&fop.IattReadDelegated != 0 && !in.holds(ch.question) {
 			in.forget()
-			in.delegated, in.term = true, ch.term
+			m.serial++
+			in.delegated, in.term, in.serial = true, ch.term, m.serial
 		}
 		if in.iatt = (fop.Iatt{}); a.Nlink == 0 {
 			in.forget()
