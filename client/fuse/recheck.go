@@ -179,7 +179,7 @@ func (b *Bridge) check(h *gofuse.InHeader, r retry, doubtful []*cachedName) gofu
 		return status(err)
 	}
 	if callOf(h.Pid) == "" {
-		if stale = b.sinceHorizon(stale); len(stale) == 0 {
+		if stale = b.sinceHorizon(h, stale); len(stale) == 0 {
 			return status(err)
 		}
 		b.outwait(stale)
@@ -199,7 +199,7 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node) gofuse.Statu
 	}
 	call := callOf(h.Pid)
 	if call == "" {
-		doubtful = b.sinceHorizon(doubtful)
+		doubtful = b.sinceHorizon(h, doubtful)
 	} else if !call.isRename() {
 		return gofuse.OK
 	} else if r := b.retries.walking(h.Pid); r.call == call { // the second pass has looked up its source
@@ -236,8 +236,12 @@ func (b *Bridge) staleOf(h *gofuse.InHeader, names []*cachedName) (stale []*cach
 	return stale, outage
 }
 
-// sinceHorizon returns the names that may still send an unseen thread back.
-func (b *Bridge) sinceHorizon(names []*cachedName) []*cachedName {
+// sinceHorizon returns the names that may still send an unseen thread back. None does so for one of the kernel's
+// own, such as its NFS server, which goes by file handles and would not try again.
+func (b *Bridge) sinceHorizon(h *gofuse.InHeader, names []*cachedName) []*cachedName {
+	if status, err := statusOf(h.Pid); err == nil && statusLine(status, "VmSize") == "" {
+		return nil
+	}
 	horizon := time.Duration(b.retries.horizon.Load())
 	return slices.DeleteFunc(names, func(c *cachedName) bool { return b.names.read(c).expires < horizon })
 }
