@@ -56,6 +56,10 @@ type Options struct {
 	// into mappings. It may change at any time.
 	StrictOrder *atomic.Bool
 
+	// Commits, if not nil, says whether close waits for the bricks' disks, as on NFS. That is
+	// for a mount that sync does not reach. It may change at any time.
+	Commits *atomic.Bool
+
 	// ManySets is true while the volume has more than one set. It may be nil.
 	ManySets *atomic.Bool
 
@@ -171,7 +175,7 @@ func (b *Bridge) Close() {
 		return // the next process has them open, and locks through them
 	}
 	for _, f := range b.files.clear() {
-		f.File.Close()
+		f.close()
 	}
 	for _, d := range b.dirs.clear() {
 		d.close()

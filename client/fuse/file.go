@@ -22,7 +22,7 @@ const (
 	copyAtOnce = 64 << 20
 )
 
-// fileHandle is an open file. Only its atomic fields change once the kernel knows it.
+// fileHandle is an open file. Only its atomic fields and its appender change once the kernel knows it.
 type fileHandle struct {
 	recovery.Handle
 	node *node
@@ -32,6 +32,9 @@ type fileHandle struct {
 	uncached bool
 	// lostLock is set while a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
 	lostLock atomic.Bool
+	// committed is 1 more than node.changes was when the file was opened or last synced; 0 for a new file.
+	committed atomic.Uint64
+	appender  appender
 
 	// content is the whole file as Open answered with it, nil if it did not. It counts until contentUntil, while
 	// node.changes is still changes, and while the kernel was last told the same version. The kernel keeps what it
@@ -76,6 +79,7 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 	b.closeUnanswered(&in.InHeader)
 	h := newHandle(n, nil, in.Flags)
 	h.changes = n.changes.Load()
+	h.committed.Store(h.changes + 1)
 	q := &fop.OpenReq{Req: b.req(&in.InHeader), GFID: n.gfid, Flags: b.openFlags(in.Flags)}
 	if in.Flags&(syscall.O_ACCMODE|syscall.O_DIRECT) == syscall.O_RDONLY && n.version().size <= contentWanted &&
 		!b.opts.DirectIO {
@@ -99,18 +103,25 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 	return gofuse.OK
 }
 
-// flagMade is among a fileHandle's flags if the file was created with it. open(2) has no such flag.
-const flagMade = 1 << 31
+// Bits among a fileHandle's flags that open(2) does not have.
+const (
+	flagMade = 1 << 31 // the file was created with it
+	// flagRecords: it appends past the kernel's cache although it can read too. A handle that an earlier process has
+	// left may lack this flag, and the kernel keeps to what that one has told it.
+	flagRecords = 1 << 30
+)
 
 // goesPast reports whether writes go past the kernel's cache for a file that is opened with these flags, although its
-// program did not ask for that. Two kinds do, if the file is open for writing only:
+// program did not ask for that. Two kinds do:
 //
 //   - Appended records. Through the cache the kernel would cut a write at each page, and other machines' records could
 //     come between the parts.
-//   - What fills a new file. Through the cache each write would cost a copy, and up to three requests instead of one.
+//   - What fills a new file that is open for writing only. Through the cache each write would cost a copy, and up to
+//     three requests instead of one.
 func (b *Bridge) goesPast(flags uint32) bool {
 	kind := flags&syscall.O_APPEND != 0 || flags&flagMade != 0 && !b.opts.Sync // with Sync the kernel asks for fsync
-	return b.opts.DirectIO || kind && flags&syscall.O_ACCMODE == syscall.O_WRONLY && !b.writeback
+	return b.opts.DirectIO ||
+		kind && (flags&syscall.O_ACCMODE == syscall.O_WRONLY || flags&flagRecords != 0) && !b.writeback
 }
 
 // opened gives the kernel a handle for a file that was opened as q asks. iatt, when not nil, is what the
@@ -119,6 +130,9 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	mixed := h.node.mixed.Swap(false)
 	if b.resumed && !h.node.opened.Swap(true) {
 		mixed = true // the pages of an earlier process are of any version
+	}
+	if h.Flags&(syscall.O_ACCMODE|syscall.O_APPEND) == syscall.O_RDWR|syscall.O_APPEND {
+		h.Flags |= flagRecords
 	}
 	h.uncached = b.goesPast(h.Flags)
 	h.node.mapsWith(h.Flags)
@@ -183,30 +197,37 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			return 0, status(err)
 		}
 	}
-	if h.uncached {
+	uncached := h.uncached && in.WriteFlags&gofuse.WRITE_CACHE == 0 // its mappings do use the cache
+	if uncached {
 		if st := b.killCapability(h.node, &in.InHeader); !st.Ok() {
 			return 0, st
 		}
 	}
+	through, appends := &h.Handle, in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
+	if appends {
+		var err error
+		if through, err = b.appenderOf(h, in.Fh); err != nil {
+			return 0, status(err)
+		}
+	}
 	c := b.begin(h.node)
 	q := &fop.WritevReq{Req: b.reqForData(&in.InHeader, h.node), Off: int64(in.Offset), Data: data}
-	appends := h.Flags&in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
 	if !appends && h.Flags&syscall.O_APPEND != 0 {
 		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
 	}
-	past := h.uncached || in.Flags&syscall.O_DIRECT != 0
+	past := uncached || in.Flags&syscall.O_DIRECT != 0
 	if !past {
 		h.node.cached.Store(true)
 	}
 	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
-	if past && b.opts.Sync || h.uncached && in.Flags&^h.Flags&syscall.O_SYNC != 0 {
+	if past && b.opts.Sync || uncached && in.Flags&^h.Flags&syscall.O_SYNC != 0 {
 		q.Flags |= syscall.O_SYNC
 	}
 	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
 		q.Flags |= fop.WriteInPlace
 		h.node.mapped.Store(true)
 	}
-	r, err := b.client.Write(background, attemptOf(&in.InHeader), &h.Handle, q,
+	r, err := b.client.Write(background, attemptOf(&in.InHeader), through, q,
 		recovery.WriteMode{Append: appends, Unbuffered: in.Flags&syscall.O_DIRECT != 0 || h.lostLock.Load()})
 	if err != nil {
 		b.end(h.node, c, nil)
@@ -277,6 +298,10 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 			return status(err)
 		}
 	}
+	uncommitted := b.commit(&in.InHeader, h)
+	if recovery.IsTransient(fop.Errno(uncommitted)) {
+		return status(uncommitted)
+	}
 	var err error
 	if h.node.locked.Load() {
 		h.node.mu.Lock()
@@ -285,8 +310,20 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
 		_, err = h.File.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
 	}
-	return status(cmp.Or(b.client.PeekLoss(&h.Handle), err))
+	return status(cmp.Or(b.client.PeekLoss(&h.Handle), uncommitted, err))
 }
+
+// commit syncs a file that is being closed, if Options.Commits says so and the file has changed. It leaves a loss for
+// the program's own fsync to report too.
+func (b *Bridge) commit(q *gofuse.InHeader, h *fileHandle) error {
+	if !b.commits() || h.Flags&(syscall.O_ACCMODE|flagMade) == syscall.O_RDONLY ||
+		h.committed.Load() == h.node.changes.Load()+1 || b.client.PeekLoss(&h.Handle) != nil {
+		return nil
+	}
+	return b.fsync(h, &fop.FsyncReq{Req: b.req(q)})
+}
+
+func (b *Bridge) commits() bool { return b.opts.Commits != nil && b.opts.Commits.Load() }
 
 // releaseFlockUnlock says in ReleaseIn.ReleaseFlags that a flock lock goes too.
 const releaseFlockUnlock = 1 << 1
@@ -308,7 +345,7 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	h.node.released(in.Fh)
 	h.borrowed.Lock()
 	defer h.borrowed.Unlock()
-	h.File.Close()
+	h.close()
 }
 
 // reqForData is req for a change of n's data.
@@ -324,9 +361,16 @@ func (b *Bridge) Fsync(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	q := &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}
+	return status(b.fsync(h, &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}))
+}
+
+func (b *Bridge) fsync(h *fileHandle, q *fop.FsyncReq) error {
+	changes := h.node.changes.Load()
 	_, err := b.client.Fsync(background, &h.Handle, q)
-	return status(err)
+	if err == nil && !q.Datasync {
+		h.committed.Store(changes + 1)
+	}
+	return err
 }
 
 // Fallocate allocates, punches holes and zeroes.

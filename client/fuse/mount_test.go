@@ -563,6 +563,27 @@ func TestAppendTurnedOff(t *testing.T) {
 	}
 }
 
+// TestAppendTurnedOn: fcntl(2) gives an open file O_APPEND, and its writes follow another client's.
+func TestAppendTurnedOn(t *testing.T) {
+	if writeback {
+		t.Skip("the kernel appends by itself")
+	}
+	v := newVolume(t, fuse.DefaultOptions())
+	f := must(os.OpenFile(v.dir+"/f", os.O_WRONLY|os.O_CREATE, 0o644))
+	must(unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_APPEND))
+	must(f.WriteString("ours,"))
+	q := fop.Req{Caller: &fop.Caller{}}
+	g := must(v.brick.Lookup(t.Context(), &fop.LookupReq{Req: q, Parent: fop.RootGFID, Name: "f"})).Iatt.GFID
+	theirs := must(v.brick.Open(t.Context(), &fop.OpenReq{Req: q, GFID: g, Flags: unix.O_RDWR | unix.O_APPEND})).File
+	defer theirs.Close()
+	must(theirs.Writev(t.Context(), &fop.WritevReq{Req: q, Data: []byte("theirs,")}))
+	must(f.WriteString("ours"))
+	check(t, "close", f.Close())
+	if got := must(os.ReadFile(v.dir + "/f")); string(got) != "ours,theirs,ours" {
+		t.Errorf("the file has %q", got)
+	}
+}
+
 // Another machine has written last, and its clock is ahead. Each change here shows in the times all the same: by these
 // that machine knows that its pages are old.
 func TestClockBehind(t *testing.T) {

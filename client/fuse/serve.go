@@ -60,7 +60,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 		// The umask is applied on the brick, where the parent's default ACL is known. The
 		// kernel asks for attributes in listings where programs want them.
 		ExtraCapabilities: fuse.CAP_DONT_MASK | fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_EXPORT_SUPPORT |
-			fuse.CAP_ASYNC_DIO,
+			fuse.CAP_ASYNC_DIO | fuse.CAP_DIRECT_IO_ALLOW_MMAP,
 		Logger: log.New(logWriter{b}, "", 0),
 		PanicHandler: func(p any) fuse.Status {
 			b.log.Error("panic in a request", "panic", p, "stack", string(debug.Stack()))

@@ -64,7 +64,7 @@ type process struct {
 	bridge     atomic.Pointer[fuse.Bridge] // nil until the volume is attached
 
 	// The bridge reads these; see fuse.Options.
-	squashes, closeWaits, manySets, trash, strictOrder atomic.Bool
+	squashes, closeWaits, commits, manySets, trash, strictOrder atomic.Bool
 }
 
 // serveSupervised serves a mount that outlives this process.
@@ -149,10 +149,9 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets, opts.Trash = &p.squashes, &p.closeWaits, &p.manySets, &p.trash
 	opts.StrictOrder, opts.Shown = &p.strictOrder, p.shownOptions()
-	opts.Delegation = v.Delegation
+	opts.Delegation, opts.Commits = v.Delegation, &p.commits
 	at.Source, at.Flags = p.Source, p.Flags
-	at.FullSync = p.WriteBack != "never" && p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS &&
-		fuse.PinMountNamespace() == nil
+	at.FullSync = p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS && fuse.PinMountNamespace() == nil
 	b := fuse.New(top, opts)
 	defer b.Close()
 	p.bridge.Store(b)
@@ -267,8 +266,9 @@ func (p *process) changeMode(log *slog.Logger, change func(*writeBackMode)) {
 	change(w)
 	mode := cmp.Or(p.WriteBack, w.ofVolume, "auto")
 	p.closeWaits.Store(w.strict || mode != "always" && !(mode == "auto" && w.fullSync && w.scope))
+	p.commits.Store(p.closeWaits.Load() && !w.fullSync) // or else sync would return with nothing on the disks
 	if w.mounted {
-		log.Info("write-back mode", "write-back", mode, "barriers", w.fullSync, "systemd-scope", w.scope,
-			"close-waits", p.closeWaits.Load())
+		log.Info("write-back mode", "write-back", mode, "close-commits", p.commits.Load(), "barriers", w.fullSync,
+			"systemd-scope", w.scope, "close-waits", p.closeWaits.Load())
 	}
 }

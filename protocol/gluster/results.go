@@ -12,6 +12,7 @@ import (
 type Result struct {
 	Pre, Attr fop.Iatt
 	FD        int64
+	Uncached  bool // a mount is to open the file past its kernel's cache
 	Written   int
 	Data      []byte // is not copied
 	Target    string
@@ -64,6 +65,9 @@ func (c *Call) Reply(r *Result, errno syscall.Errno) Record {
 		}
 	default: // Rename; its zeros also decode as the empty reply of any procedure that we refuse
 		fields = []any{&r.Attr, unknown, unknown, unknown, unknown}
+	}
+	if r.Uncached {
+		extra = Dict{{Name: "direct-io-mode", Value: []byte{1}}}
 	}
 	return c.record(success, []any{head, extra, fields}, nil)
 }

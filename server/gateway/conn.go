@@ -223,6 +223,7 @@ func (c *conn) perform(ctx context.Context, call *gluster.Call, q *request) {
 		q.buf = buf
 	}
 	errno := q.execute(ctx)
+	q.out.Uncached = errno == 0 && q.opensRecords()
 	finish()
 	for _, answered := range q.after {
 		<-answered

@@ -52,6 +52,13 @@ func openFlags(wire uint32) uint32 {
 	return flags
 }
 
+// opensRecords reports whether a mount opens a file for appending. Through its cache, its kernel would cut each write at
+// a page, and other machines' records could come between the parts.
+func (q *request) opensRecords() bool {
+	return q.fuse && (q.Procedure == gluster.Open || q.Procedure == gluster.Create) &&
+		q.Flags&gluster.Appending != 0 && q.Flags&gluster.AccessMode != syscall.O_RDONLY
+}
+
 // checkHandleLimit comes before opening, so the requests in progress can exceed the limit a little.
 func (s *session) checkHandleLimit() error {
 	if s.account.Handles.Full() {

@@ -75,6 +75,8 @@ func testGlusterClient(t *testing.T, lay layout) {
 	run(`echo old >$theirs/f && cat $ours/f && echo newer >$ours/f && grep -x newer $theirs/f`)
 	run(`for m in $ours $theirs; do for i in $(seq 50); do echo $m $i >>$m/log; done & done; wait &&
 		test $(sort -u $theirs/log | wc -l) = 100`)
+	run(`rm $theirs/log`)
+	checkAppends(t, []string{ours, theirs})
 	run(`exec 3<$theirs/t/s && ! $nobody cat $theirs/t/f && ! $nobody mkdir $theirs/x &&
 		rm -r $theirs/t && cmp src/f - <&3`)
 	run(`mkdir -m 777 $theirs/tmp && $nobody touch $theirs/tmp/f && test $(stat -c %u $ours/tmp/f) = 9`)

@@ -215,6 +215,28 @@ func TestAllLosePower(t *testing.T) {
 	}
 }
 
+// What a program has done before sync -f survives a power failure, also on mounts where close waits. If the kernel does
+// not pass sync on to the mount, the program's calls have had to wait for the disks.
+func TestSyncWhereCloseWaits(t *testing.T) {
+	t.Parallel()
+	lay := replica3
+	lay.heals = true
+	c := start(t, lay)
+	c.mountDefaults = ""
+	for i, test := range []struct{ options, work, check string }{
+		{"write-back=never", "echo text >f", "grep text f"},
+		{"subtype=glusterfs", "echo text >f", "grep text f"},
+	} {
+		m := c.mount(test.options)
+		c.sh("mkdir %s/%d && cd %[1]s/%[2]d && sync .. . && %s && sync -f .", m.dir, i, test.work)
+		c.cutPower([]*mounted{m}, 0, 1, 2)()
+		c.waitOnline()
+		for _, brick := range c.bricks {
+			c.sh("cd %s/%d && %s", brick, i, test.check)
+		}
+	}
+}
+
 // TestPowerLossWithoutHealing: with healing off, a brick that lost power is still confirmed, and what it forgot is
 // never read. A brick that was only killed never waits.
 func TestPowerLossWithoutHealing(t *testing.T) {

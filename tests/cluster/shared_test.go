@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 
 	"golang.org/x/sys/unix"
 )
@@ -124,20 +127,39 @@ func waitLock(t *testing.T, what string, got chan error) {
 func TestTwoMountsAppend(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
-	ms := []*mounted{c.mount(""), c.mount("")}
-	const each, size = 200, 100
-	if err := os.WriteFile(ms[0].path("log"), nil, 0o644); err != nil {
+	a, b := c.mount(""), c.mount("")
+	checkAppends(t, []string{a.dir, b.dir}, c.mount("").dir)
+
+	// Such a file can still be mapped.
+	f, err := os.OpenFile(a.path("log"), os.O_RDWR|os.O_APPEND, 0)
+	if err != nil {
 		t.Fatal(err)
 	}
-	c.waitFor(5*time.Second, func() error { _, err := os.Stat(ms[1].path("log")); return err })
+	page, err := syscall.Mmap(int(f.Fd()), 0, 1, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page[0] = 'x'
+	f.WriteString("y")
+	syscall.Munmap(page)
+	f.Close()
+	c.sh(`test $(head -c1 %s)$(tail -c1 %[1]s) = xy`, b.path("log"))
+	c.checkClean()
+	c.sameData("log")
+}
+
+// checkAppends appends records to the file log in each of the directories at once, with both access modes. They all
+// have to arrive whole and in order, and to be seen in the other directories too.
+func checkAppends(t *testing.T, dirs []string, others ...string) {
+	const each, size = 200, 1000
+	modes := []int{os.O_WRONLY, os.O_RDWR}
 	var wg sync.WaitGroup
-	for k, m := range ms {
+	for k := range len(dirs) * len(modes) {
+		f, err := os.OpenFile(dirs[k/len(modes)]+"/log", modes[k%len(modes)]|os.O_APPEND|os.O_CREATE, 0o644)
+		if err != nil {
+			t.Fatal(err)
+		}
 		wg.Go(func() {
-			f, err := os.OpenFile(m.path("log"), os.O_WRONLY|os.O_APPEND, 0)
-			if err != nil {
-				t.Error(err)
-				return
-			}
 			defer f.Close()
 			for i := range each {
 				if _, err := f.WriteString(fmt.Sprintf("%-*s\n", size-1, fmt.Sprintf("%d %d", k, i))); err != nil {
@@ -147,31 +169,27 @@ func TestTwoMountsAppend(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	for _, m := range append(ms, c.mount("")) {
+	for _, dir := range slices.Concat(dirs, others) {
 		var data []byte
-		c.waitFor(5*time.Second, func() (err error) {
-			if data, err = readAll(m.path("log")); err == nil && len(data) != 2*each*size {
-				err = fmt.Errorf("%d bytes, want %d", len(data), 2*each*size)
+		if err := gofsd.Eventually(5*time.Second, func() (err error) {
+			data, err = readAll(dir + "/log")
+			if want := len(dirs) * len(modes) * each * size; err == nil && len(data) != want {
+				err = fmt.Errorf("%d bytes, want %d", len(data), want)
 			}
 			return err
-		})
+		}); err != nil {
+			t.Fatal(err)
+		}
 		next := map[string]int{}
 		for line := range bytes.Lines(data) {
 			var i int
 			who, rest, _ := strings.Cut(string(line), " ")
-			fmt.Sscan(rest, &i)
-			if len(line) != size || i != next[who] {
-				for j := range 2 {
-					onDisk, _ := os.ReadFile(c.bricks[j] + "/log")
-					t.Logf("brick %d has the same: %t", j, bytes.Equal(onDisk, data))
-				}
-				t.Fatalf("a record is %q (%d bytes), want number %d of its writer", line, len(line), next[who])
+			if fmt.Sscan(rest, &i); len(line) != size || i != next[who] {
+				t.Fatalf("a record is %.20q (%d bytes), want number %d of its writer", line, len(line), next[who])
 			}
 			next[who]++
 		}
 	}
-	c.checkClean()
-	c.sameData("log")
 }
 
 // TestTwoMountsCreate: many files made in one directory from two mounts at once.

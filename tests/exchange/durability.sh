@@ -9,7 +9,7 @@ case $SYSTEM in
 gluster) gluster_up; MOUNT="glusterfs --volfile-server=$A --volfile-id=v" ;;
 write-back) gofs_up auth.allow '10.98.1.*' performance.write-back always; MOUNT+=" $A:/v" ;;
 close-waits) gofs_up auth.allow '10.98.1.*' performance.write-back never; MOUNT+=" $A:/v" ;;
-no-full-sync) gofs_up auth.allow '10.98.1.*'; MOUNT+=",write-back=never $A:/v" ;;
+no-full-sync) gofs_up auth.allow '10.98.1.*'; MOUNT+=",subtype=glusterfs $A:/v" ;;
 esac
 
 ip link add switch address 02:00:00:00:00:01 up type bridge
