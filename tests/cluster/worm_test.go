@@ -144,6 +144,25 @@ func TestWORMLeavesNewFilesAlone(t *testing.T) {
 		test "$(stat -c '%%a %%Y' * | uniq)" = "$(stat -c '%%a %%Y' %[2]s/src/small)"`, gofs, c.dir, c.addr, m.dir)
 }
 
+// Programs give a copy of a read-only file its mode before they have finished with it, which must not seal it.
+func TestWORMAndReadOnlyCopies(t *testing.T) {
+	t.Parallel()
+	twoSets := layout{bricks: 2, set: 1}
+	c := start(t, withWORM(twoSets, "features.retention-mode", "enterprise"))
+	m := c.mount("")
+	run := func(script string) { t.Helper(); c.sh("set -ex; cd %s; src=%s/src; %s", m.dir, c.dir, script) }
+	run(`mkdir $src; cd $src; for mode in 400 440 444 555; do echo $mode >$mode; chmod $mode $mode; done; ln 444 link`)
+	run(`rsync -aH $src/ rsync; rsync -r $src/ plain; cp -a $src cp; mkdir tar install; tar cC $src . | tar xpC tar
+		install -m 444 $src/* install; for dir in rsync plain cp tar install; do diff -r $src $dir; done
+		python3 -c 'import os, tempfile; fd, name = tempfile.mkstemp(dir=".")
+os.fchmod(fd, 0o444); os.write(fd, b"text"); os.close(fd); os.rename(name, "atomic")'; grep text atomic`)
+	run(`echo a >f; sync f; touch -d 2001-02-03 f; chmod a-w f; chmod a-w cp/444
+		for f in f cp/444; do getfattr -n glusterfs.retention $f | grep retained; done`)
+	c.must("volume", "set", c.vol, "features.worm", "on")
+	m = c.mount("")
+	run(`rsync -a $src/ whole; diff -r $src whole; if mv whole/444 whole/other; then false; fi`)
+}
+
 // Root's tools that copy xattrs do not meet WORM's own.
 func TestWORMAndCopies(t *testing.T) {
 	t.Parallel()

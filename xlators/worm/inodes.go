@@ -7,10 +7,11 @@ import (
 
 	"github.com/gofs/gofs/internal/retention"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Setattr implements xlator.Inodes. A mode without write permissions seals a file, and a new atime on a sealed one is
-// the new end of its retention.
+// Setattr implements xlator.Inodes. "chmod a-w" seals a file, and a new atime on a sealed one is the new end of its
+// retention.
 func (e *Enforcer) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	return e.setattr(ctx, q, false)
 }
@@ -24,7 +25,7 @@ func (e *Enforcer) setattr(ctx context.Context, q *fop.SetattrReq, alone bool) (
 	onlyAtime := after
 	onlyAtime.Atime = in.Atime
 	isAtime := in.isSealed() && onlyAtime == in.Iatt && q.Valid&^fop.SetMtime == fop.SetAtime
-	seals := q.Valid&fop.SetMode != 0 && q.Mode&0o222 == 0 && in.Own && in.Phase == retention.Writable
+	seals := in.Own && in.Phase == retention.Writable && c.isSeal(&in, q)
 	extends := isAtime && in.Own && after != in.Iatt
 	if (seals || extends) && !alone {
 		c.end()
@@ -50,6 +51,28 @@ func (e *Enforcer) setattr(ctx context.Context, q *fop.SetattrReq, alone bool) (
 		return c.seal(&in, q, max(c.time(&in.Terms).Sec, in.Changed)+in.Retention)
 	}
 	return e.child.Setattr(ctx, q)
+}
+
+// isSeal tells "chmod a-w" from the step in which a program gives a copy of a read-only file its mode. That program
+// may still have to write, link or rename the copy, and could not even remove it if it were sealed. The answer must not
+// depend on the file's size, which an arbiter does not know.
+func (c *check) isSeal(in *inode, q *fop.SetattrReq) bool {
+	switch {
+	case q.Valid&fop.SetMode == 0 || q.Mode&0o222 != 0:
+		return false
+	case q.Mode&^in.Mode&0o777 != 0: // cp, tar and mkstemp(3) keep a file private at first
+		return false
+	case q.Valid&fop.SetMtime != 0: // an NFS client completes an exclusive create
+		return false
+	}
+	return in.Mode&0o077 != 0 || !slices.ContainsFunc(xlator.LinksOn(c.ctx, c.child, &fop.Caller{}, in.GFID),
+		func(l fop.Link) bool { return isTemporary(l.Name) })
+}
+
+// isTemporary reports whether a name has the form .NAME.XXXXXX, under which rsync receives a file.
+func isTemporary(name string) bool {
+	const suffix = len(".XXXXXX")
+	return len(name) > 1+suffix && name[0] == '.' && name[len(name)-suffix] == '.'
 }
 
 // seal makes a change of attributes that also seals a file until some time. If it is interrupted, the file is not

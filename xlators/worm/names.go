@@ -157,7 +157,9 @@ func (e *Enforcer) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameRep
 
 func (c *check) renames(q *fop.RenameReq) *fop.RenameReq {
 	moved, replaced := c.read(q.OldParent, q.OldName), c.read(q.NewParent, q.NewName)
-	c.relinks(&moved)
+	if moved.Phase != retention.Writable || !isTemporary(q.OldName) { // which nobody could ever remove
+		c.relinks(&moved)
+	}
 	c.relinks(&replaced)
 	c.renamesDirectory(&moved, q.OldName, q.NewName)
 	if q.Flags&fop.RenameExchange != 0 {

@@ -295,6 +295,17 @@ func TestLifeOfAFile(t *testing.T) {
 	r.expect(r.unlink(), nil)
 }
 
+// An NFS client sets the mode of a file that it has created exclusively, with its times, before it writes.
+func TestExclusiveCreateSealsNothing(t *testing.T) {
+	r := newRig(t, fileLevel(true))
+	now := r.req().Caller.Time
+	r.expect(r.set(fop.SetattrReq{Valid: fop.SetMode | fop.SetAtime | fop.SetMtime, Mode: 0o400, Atime: now,
+		Mtime: now}), nil)
+	r.expect(r.write(), nil)
+	r.expect(r.set(fop.SetattrReq{Valid: fop.SetMode, Mode: 0o400}), nil)
+	r.expect(r.write(), syscall.EROFS)
+}
+
 func TestCreatorIsWaitedFor(t *testing.T) {
 	r := newRig(t, fileLevel(true))
 	slow := r.create("slow", fop.NewGFID())
