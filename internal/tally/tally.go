@@ -89,6 +89,13 @@ func (b *Book) addExtra(dirs []fop.GFID, u fop.Usage) {
 	}
 }
 
+// Scope returns the limits that cover any of the directories.
+func (b *Book) Scope(dirs []fop.GFID) []fop.GFID {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.scope(dirs)
+}
+
 // scope returns the limits that cover any of the directories. mu is held.
 func (b *Book) scope(dirs []fop.GFID) (scope []fop.GFID) {
 	parentOf := b.parentOnDisk

@@ -65,10 +65,14 @@ func (b *brick) linkName(in, p *inode, name string) error {
 	if b.exists(p, name) {
 		return syscall.EEXIST
 	}
+	var err error
 	if st.Nlink <= fop.MostLinks+1 {
-		if err := b.addPath(in, p.gfid, name); err != nil {
-			return err
-		}
+		err = b.addPath(in, p.gfid, name)
+	} else if key, _ := gfid2path(p.gfid, name); b.gfid2path {
+		err = b.addOverflow(in.gfid, p.gfid, key)
+	}
+	if err != nil {
+		return err
 	}
 	if err := unix.Linkat(b.dot, in.rel(), p.fd, name, 0); err != nil {
 		b.delPath(in, p.gfid, name)
@@ -93,7 +97,7 @@ func (b *brick) isSuperseded(in *inode, st *unix.Statx_t) bool {
 
 // addPath records a name that in is about to get. Healing and quotas go by these records, and nothing adds a missing
 // one later. So on a full or failing disk the operation has to fail, which gets the brick blamed and healed. An inode
-// that could never hold the record, such as one with many names on ext4, goes without.
+// that could never hold the record, such as one with many names on ext4, goes without (overflow.go).
 func (b *brick) addPath(in *inode, parent fop.GFID, name string) error {
 	if !b.gfid2path {
 		return nil
@@ -104,7 +108,7 @@ func (b *brick) addPath(in *inode, parent fop.GFID, name string) error {
 		return err
 	}
 	b.log.Warn("cannot record a name in gfid2path", "gfid", in.gfid, "parent", parent, "name", name, "error", err)
-	return nil
+	return b.addOverflow(in.gfid, parent, k)
 }
 
 // fewPaths is how many recorded names of an inode are never dropped to free space.
@@ -128,9 +132,11 @@ func (b *brick) setxInPlaceOfPaths(in *inode, name string, v []byte, flags int) 
 			err = b.setxOnce(in, name, v, flags)
 		}
 	}
-	if err != nil {
-		for _, x := range dropped {
+	for _, x := range dropped {
+		if err != nil {
 			b.setxOnce(in, x.Name, x.Value, 0)
+		} else if parent, _, ok := parsePath(x.Value); ok {
+			_ = b.addOverflow(in.gfid, parent, x.Name) // the mark matters more
 		}
 	}
 	return err
@@ -140,6 +146,8 @@ func (b *brick) setxInPlaceOfPaths(in *inode, name string, v []byte, flags int) 
 func (b *brick) delPath(in *inode, parent fop.GFID, name string) {
 	if b.gfid2path {
 		k, _ := gfid2path(parent, name)
-		_ = b.removex(in, k) // most often it does not exist
+		if b.removex(in, k) != nil {
+			b.delOverflow(in.gfid, parent, k)
+		}
 	}
 }

@@ -40,9 +40,10 @@ type brick struct {
 	disk      uint64         // fop.StatfsReply.Disk
 	fileModes modes
 	dirModes  modes
-	root      *inode     // pinned until Close
-	foreign   bool       // there were files before the directory was a brick
-	adopting  sync.Mutex // held while a foreign object gets its GFID: it may have several names
+	root      *inode      // pinned until Close
+	overflows atomic.Bool // overflowDir exists
+	foreign   bool        // there were files before the directory was a brick
+	adopting  sync.Mutex  // held while a foreign object gets its GFID: it may have several names
 
 	keepUnlinked bool      // option keep-unlinked
 	inherited    []*inode  // pinned, and counted as open, until ReleaseUnlinked; set before the brick serves

@@ -247,6 +247,9 @@ func (a *accounting) measureFile(in *inode, st *unix.Statx_t) (tally.Charge, err
 	for _, l := range links {
 		parents = append(parents, l.Parent)
 	}
+	if len(links) < int(st.Nlink)-1 {
+		parents = append(parents, a.b.overflowParents(in.gfid)...)
+	}
 	if parents == nil { // it was created without gfid2path
 		parents = append(parents, fop.RootGFID)
 	}
@@ -314,5 +317,12 @@ func (c control) Quota(_ context.Context, q *fop.QuotaReq) (*fop.QuotaReply, err
 	if err := a.track(in); err != nil {
 		return nil, err
 	}
-	return a.book.Describe(q, in.quota.Charge), nil
+	r, dirs := a.book.Describe(q, in.quota.Charge), in.quota.Parents
+	if in.typ == fop.TypeDir {
+		dirs = []fop.GFID{in.gfid}
+	}
+	if len(r.Scope) == 0 && !q.Measure {
+		r.Scope = a.scopeInTrash(dirs)
+	}
+	return r, nil
 }

@@ -139,6 +139,36 @@ func TestQuotaAfterCrash(t *testing.T) {
 	checkQuotaCounts(t, b)
 }
 
+// A file keeps counting when it has only such names left as it had no room to record.
+func TestQuotaCountsUnrecordedNames(t *testing.T) {
+	path, ctx, req := xfs(t)+"/b", t.Context(), fop.Req{Caller: &fop.Caller{}}
+	limited, sub, file := fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
+	options := []string{"quota", "1", "quota-limits", fmt.Sprintf("%v:1:0", limited)}
+	b := serve(t, path, options...)
+	b.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: fop.RootGFID, Name: "d", GFID: limited})
+	b.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: limited, Name: "sub", GFID: sub})
+	b.Mknod(ctx, &fop.MknodReq{Req: req, Parent: fop.RootGFID, Name: "0", GFID: file, Type: fop.TypeReg,
+		Copy: &fop.Copy{Content: make([]byte, 9000)}})
+	const names = fop.MostLinks + 10
+	for i := 1; i < names; i++ {
+		b.Link(ctx, &fop.LinkReq{Req: req, GFID: file, Parent: fop.RootGFID, Name: fmt.Sprint(i)})
+	}
+	if _, err := b.Link(ctx, &fop.LinkReq{Req: req, GFID: file, Parent: sub, Name: "last"}); err != nil {
+		t.Fatal(err)
+	}
+	for i := range names {
+		b.Unlink(ctx, &fop.UnlinkReq{Req: req, Parent: fop.RootGFID, Name: fmt.Sprint(i)})
+	}
+	checkQuotaCounts(t, b)
+	b.Close()
+	b = serve(t, path, options...)
+	checkQuotaCounts(t, b)
+	b.Unlink(ctx, &fop.UnlinkReq{Req: req, Parent: sub, Name: "last"})
+	if left, err := os.ReadDir(b.dotPath + "/" + overflowDir); len(left) > 0 || err != nil {
+		t.Errorf("left behind: %v, %v", left, err)
+	}
+}
+
 func FuzzQuotaState(f *testing.F) {
 	f.Add(fop.RootGFID.String() + ":10:0")
 	path := f.TempDir() + "/totals"

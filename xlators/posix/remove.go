@@ -94,6 +94,7 @@ func (b *brick) unlinkName(in, p *inode, name string, t fop.Time, notLast bool) 
 		b.regainHandle(in, p, name)
 		return fop.Iatt{}, err
 	}
+	b.dropOverflow(in.gfid)
 	if in.parked.Load() {
 		return b.after(in, timeC, t), nil
 	}

@@ -187,6 +187,9 @@ func (b *brick) finishMove(in, from *inode, oldName string) {
 // is parked.
 func (b *brick) replaced(m *move, a fop.Iatt, last bool) fop.Iatt {
 	v := m.target
+	if last {
+		b.dropOverflow(v.gfid)
+	}
 	switch {
 	case v.typ == fop.TypeDir:
 		b.dirGone(v)

@@ -193,6 +193,7 @@ func (b *brick) skeleton(root int) (err error) {
 			return fmt.Errorf("make %s: %w", d.name, err)
 		}
 	}
+	b.overflows.Store(unix.Faccessat(b.dot, overflowDir, unix.F_OK, 0) == nil)
 	if err := b.rootHandle(); err != nil {
 		return err
 	}

@@ -67,6 +67,14 @@ func (e *enforcer) grow(ctx context.Context, q *fop.Req, in *openInode, end, app
 		return nil, nil
 	}
 	c, s, err := e.charge(ctx, in.gfid, need)
+	if err == nil && s.isTrash() { // all of it has to fit, as if it had grown before it was deleted
+		c.release()
+		if err := e.stat(ctx, q, in); err != nil {
+			return nil, err
+		}
+		whole := fop.QuotaBytes(max(end, in.size.Load()+appended))
+		return e.reservations.charge(ctx, s.limits, fop.Space{Bytes: whole})
+	}
 	if err == syscall.EDQUOT && e.stat(ctx, q, in) == nil && cost() != need {
 		return e.reservations.charge(ctx, s.limits, cost())
 	}

@@ -145,9 +145,15 @@ func (e *enforcer) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inode
 		return e.Child.Setxattr(ctx, q)
 	}
 	c, s, err := e.charge(ctx, q.GFID, fop.Space{Bytes: int64(sizeOf(q.Xattrs))})
+	if err == nil && s.isTrash() { // no brick would count them
+		c.release()
+		c, err = nil, syscall.EDQUOT
+	}
 	if err == syscall.EDQUOT {
 		var need fop.Space
-		if need, err = e.costOfXattrs(ctx, q); err == nil {
+		if need, err = e.costOfXattrs(ctx, q); err == nil && s.isTrash() && need.Bytes > 0 {
+			err = syscall.EDQUOT
+		} else if err == nil {
 			c, err = e.reservations.charge(ctx, s.limits, need)
 		}
 	}

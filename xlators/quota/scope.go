@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -17,6 +18,10 @@ type scope struct {
 	limits       []fop.GFID // the directories that have them, in ascending order; never modified
 	cacheVersion uint64     // of the cache in which this is valid, or 0 if the bricks do not have the inode
 }
+
+// isTrash reports whether the inode is in the trash. It then counts towards none of the limits, which are those of the
+// directory that it was deleted from.
+func (s scope) isTrash() bool { return slices.Contains(s.limits, fop.TrashCan) }
 
 // scopes caches the scopes of inodes. Everything in it belongs to one fop.QuotaReply.ScopeVersion.
 type scopes struct {
