@@ -202,10 +202,14 @@ func (b *Bridge) req(h *gofuse.InHeader) fop.Req {
 // remover is req for a request that may delete a file, which the trash keeps for that user.
 func (b *Bridge) remover(h *gofuse.InHeader) fop.Req {
 	c := b.caller(h)
-	if h.Uid == noID && !c.Check && b.opts.Trash != nil && b.opts.Trash.Load() {
+	trashes := b.opts.Trash != nil && b.opts.Trash.Load()
+	if trashes && h.Uid == noID && !c.Check {
 		if user, ok := userOf(h.Pid); ok {
 			c.UID = user.UID
 		}
+	}
+	if trashes {
+		c.PID = processOf(c.PID)
 	}
 	return b.client.Header(c, h.NodeId)
 }

@@ -83,6 +83,18 @@ func sharesUserNamespace(pid uint32) bool {
 	return err == nil && otherErr == nil && own == other
 }
 
+// processOf returns the process of a thread, by which the trash tells one deletion from the next.
+func processOf(thread uint32) uint32 {
+	if thread == 0 || unix.Tgkill(int(thread), int(thread), 0) == nil { // it is the main thread; no signal is sent
+		return thread
+	}
+	status, _ := statusOf(thread)
+	if pid, err := strconv.ParseUint(statusLine(status, "Tgid"), 10, 32); err == nil {
+		return uint32(pid)
+	}
+	return thread
+}
+
 // statusOf reads /proc/PID/status. It fails if the process is gone.
 func statusOf(pid uint32) ([]byte, error) {
 	return os.ReadFile("/proc/" + strconv.Itoa(int(pid)) + "/status")

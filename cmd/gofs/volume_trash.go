@@ -21,7 +21,7 @@ func trashCommands() []command {
 		help: "list, restore or remove deleted files (see the option features.trash)",
 		more: []form{
 			{"volume trash <VOLNAME> restore <PATH> [since <TIME>] [until <TIME>] [to <DIRECTORY>]",
-				"put back the newest version of each name at or below a path; it replaces nothing"},
+				"put back a file or a tree as it was deleted, or all that was since a time; it replaces nothing"},
 			{"volume trash <VOLNAME> empty " + selection,
 				"delete files for good; a TIME is '2027-01-31 14:05', '14:05' for today, or '2h' for that long ago"},
 		},
@@ -140,6 +140,9 @@ func (c *cli) printTrash(r *mgmt.TrashListing) {
 		fmt.Fprintf(c.stderr, "These are the newest %d. For others, give a path, 'until TIME' or 'limit COUNT'.\n",
 			len(r.Entries))
 	}
+	if r.Off {
+		fmt.Fprintln(c.stderr, "The trash is off, so deleted files are not kept; see the option features.trash.")
+	}
 	for _, problem := range r.Problems {
 		fmt.Fprintln(c.stderr, "Not listed:", printable(problem))
 	}
@@ -180,6 +183,10 @@ func (c *cli) printTrashJob(j *mgmt.Job, what string) error {
 	switch {
 	case j.State == mgmt.JobCompleted:
 		fmt.Fprintf(c.stdout, "volume trash %s: success: %s\n", what, did)
+		if n.Skipped > 0 {
+			fmt.Fprintf(c.stderr, "Entries that were deleted there earlier stay in the trash: %d. To restore them "+
+				"too, add 'since TIME'.\n", n.Skipped)
+		}
 		return nil
 	case n.Failed > 0:
 		for _, problem := range n.Problems {

@@ -43,9 +43,10 @@ type TrashReq struct {
 
 // A TrashListing is the reply of TrashList.
 type TrashListing struct {
-	Entries []TrashEntry `json:"entries"` // the newest, and the newest first
-	Count   uint64       `json:"count"`   // of all that were selected
-	Bytes   uint64       `json:"bytes"`   // of their files
+	Entries []TrashEntry `json:"entries"`       // the newest, and the newest first
+	Count   uint64       `json:"count"`         // of all that were selected
+	Off     bool         `json:"off,omitempty"` // features.trash is, so deleted files are not being kept
+	Bytes   uint64       `json:"bytes"`         // of their files
 	// Problems are some of the entries that could not be read, each with the reason.
 	Problems []string `json:"problems,omitempty"`
 }
@@ -104,9 +105,12 @@ type Available struct {
 	Disk   uint64 `json:"disk,omitempty"` // the same for all bricks that share their free space; 0: it shares none
 }
 
-// TrashShortage returns how many bytes and inodes the trash has to give up, or 0, given the data bricks of each set. A
+// LargeTrash is more than any trash holds.
+const LargeTrash = math.MaxInt64
+
+// TrashShortage returns how much a trash that holds so much has to give up, or 0, given the data bricks of each set. A
 // set has what its fullest brick has, and bricks that share a disk each have an equal part of it, as in df.
-func TrashShortage(sets [][]Available) (bytes, inodes int64) {
+func TrashShortage(sets [][]Available, heldBytes, heldInodes int64) (bytes, inodes int64) {
 	bricksOn := map[uint64]uint64{}
 	for _, b := range slices.Concat(sets...) {
 		if b.Disk != 0 {
@@ -121,7 +125,7 @@ func TrashShortage(sets [][]Available) (bytes, inodes int64) {
 			inodeSets[k] = lesser(inodeSets[k], Supply{b.Inodes.Total / n, b.Inodes.Free / n})
 		}
 	}
-	return shortage(byteSets), shortage(inodeSets)
+	return shortage(byteSets, heldBytes), shortage(inodeSets, heldInodes)
 }
 
 // lesser returns the supply with less free. One without a total is unknown, or unlimited like the inodes of btrfs.
@@ -134,9 +138,13 @@ func lesser(a, b Supply) Supply {
 
 // shortage returns how much a volume with these sets lacks. It goes a fifth beyond the reserve, so that the next purge
 // is not due at once. Only a share of what is deleted is on any one set.
-func shortage(sets []Supply) (most int64) {
-	lack := func(s Supply, share float64) int64 {
-		if reserve := float64(s.Total) * share; float64(s.Free) < reserve {
+//
+// Live files may leave less than the reserve. The trash then gets half of what they leave, or it would keep nothing
+// just when people are deleting in a hurry.
+func shortage(sets []Supply, held int64) (most int64) {
+	lack := func(s Supply, share float64, held int64) int64 {
+		reserve := min(float64(s.Total)*share, (float64(s.Free)+float64(held))/2)
+		if float64(s.Free) < reserve {
 			return int64(math.Ceil(1.2*reserve - float64(s.Free)))
 		}
 		return 0
@@ -144,9 +152,9 @@ func shortage(sets []Supply) (most int64) {
 	var volume Supply
 	for _, s := range sets {
 		volume = Supply{volume.Total + s.Total, volume.Free + s.Free}
-		most = max(most, lack(s, setReserve)*int64(len(sets)))
+		most = max(most, lack(s, setReserve, held/int64(len(sets)))*int64(len(sets)))
 	}
-	return max(most, lack(volume, TrashReserve))
+	return max(most, lack(volume, TrashReserve, held))
 }
 
 // TrashHealth is the state of a volume's trash.

@@ -18,7 +18,7 @@ func TestShortageOfSets(t *testing.T) {
 		for _, free := range c.free {
 			sets = append(sets, Supply{1000, free})
 		}
-		if got := shortage(sets); got != c.want {
+		if got := shortage(sets, LargeTrash); got != c.want {
 			t.Errorf("%s: %d, not %d", c.what, got, c.want)
 		}
 	}
@@ -41,8 +41,18 @@ func TestShortageOfBricks(t *testing.T) {
 			180, 0},
 		{"size limits share nothing", [][]Available{{brick(0, 540, 900)}, {brick(0, 540, 900)}}, 360, 0},
 	} {
-		if bytes, inodes := TrashShortage(c.sets); bytes != c.bytes || inodes != c.inodes {
+		if bytes, inodes := TrashShortage(c.sets, LargeTrash, LargeTrash); bytes != c.bytes || inodes != c.inodes {
 			t.Errorf("%s: %d bytes and %d inodes, not %d and %d", c.what, bytes, inodes, c.bytes, c.inodes)
+		}
+	}
+}
+
+// Live files take 94 % of a volume, so the trash cannot leave the usual reserve free.
+func TestTrashOfNearlyFullVolume(t *testing.T) {
+	for held, want := range map[int64]int64{100: 0, 300: 0, 500: 260} {
+		sets := [][]Available{{{Bytes: Supply{Total: 10000, Free: uint64(600 - held)}}}}
+		if bytes, _ := TrashShortage(sets, held, 0); bytes != want {
+			t.Errorf("a trash of %d has to give up %d, not %d", held, bytes, want)
 		}
 	}
 }

@@ -88,8 +88,10 @@ func (q *request) changeName(ctx context.Context) error {
 	case gluster.Rename:
 		return q.rename(ctx)
 	case gluster.Unlink:
+		h.Caller.PID = anyProcess
 		_, err = q.view.Unlink(ctx, &fop.UnlinkReq{Req: h, Parent: q.Dir, Name: q.Name})
 	case gluster.Rmdir:
+		h.Caller.PID = anyProcess
 		_, err = q.view.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: q.Dir, Name: q.Name})
 	case gluster.Mkdir:
 		made, err = q.view.Mkdir(ctx,
@@ -185,3 +187,7 @@ func (q *request) readdir(ctx context.Context, h *handle) error {
 	q.out.EOF = r.EOF
 	return nil
 }
+
+// anyProcess stands for the sender of a removal. A client names only its thread, and the trash would take the threads
+// of one program for different deletions.
+const anyProcess = 1

@@ -62,8 +62,8 @@ func (cfg *Config) buildForTrash(text string) (g *trashGraph, err error) {
 // too little, and another follows. One that frees too much cannot be undone.
 const inodeBytes = 4096
 
-// shortage returns what has to be freed in the whole volume.
-func (g *trashGraph) shortage(ctx context.Context) (fop.Space, error) {
+// shortage returns what has to be freed in the whole volume, whose trash holds so many bytes and inodes.
+func (g *trashGraph) shortage(ctx context.Context, heldBytes, heldInodes int64) (fop.Space, error) {
 	var sets [][]mgmt.Available
 	q := &fop.StatfsReq{Req: fop.OwnRequest(), GFID: fop.RootGFID}
 	for _, a := range xlator.Wind(ctx, g.sets, xlator.Xlator.Statfs, q) {
@@ -77,7 +77,7 @@ func (g *trashGraph) shortage(ctx context.Context) (fop.Space, error) {
 		}
 		sets = append(sets, set)
 	}
-	bytes, inodes := mgmt.TrashShortage(sets)
+	bytes, inodes := mgmt.TrashShortage(sets, heldBytes, heldInodes)
 	// A brick with a size limit reports its blocks as inodes too. If these really lack, the next purge sees that.
 	if bytes > 0 {
 		return fop.Space{Bytes: bytes}, nil
@@ -117,7 +117,7 @@ func (p *process) workOnTrash(ctx context.Context, text string) error {
 		return err
 	}
 	for again := true; again; again = fop.IsDown(err) && sleep.For(ctx, patience) == nil && w.awaitAll(ctx) == nil {
-		p.state.count(func(p *mgmt.JobProgress) { p.Scanned, p.Failed, p.Problems = 0, 0, nil })
+		p.state.count(func(p *mgmt.JobProgress) { p.Scanned, p.Skipped, p.Failed, p.Problems = 0, 0, 0, nil })
 		err = p.passOverTrash(ctx, g)
 	}
 	if done := p.state.progress(); err == nil && done.Failed > 0 {
@@ -127,7 +127,7 @@ func (p *process) workOnTrash(ctx context.Context, text string) error {
 }
 
 func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
-	lacking, err := g.shortage(ctx)
+	lacking, err := g.shortage(ctx, mgmt.LargeTrash, mgmt.LargeTrash)
 	if err != nil {
 		return err
 	}
@@ -137,6 +137,8 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 		p.cfg.Log.Warn("an entry stays in the trash", "job", p.cfg.Kind, "path", path, "reason", err)
 		p.state.count(func(p *mgmt.JobProgress) { p.Failed++ })
 		p.state.remark(path, explain(err))
+	}, Older: func(entries uint64) {
+		p.state.count(func(p *mgmt.JobProgress) { p.Skipped += entries })
 	}, Did: func(scanned, done, bytes uint64) {
 		p.state.count(func(p *mgmt.JobProgress) {
 			p.Scanned, p.Files, p.Bytes = p.Scanned+scanned, p.Files+done, p.Bytes+bytes
@@ -158,12 +160,15 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 	}
 	purged, err := t.Purge(ctx, trash.Limits{Since: task.Until, Bytes: task.MaxBytes,
 		InodeBytes: inodeBytes * g.fragments,
-		Shortage: func() (fop.Space, error) {
+		Shortage: func(held fop.Space) (fop.Space, error) {
 			if lacking != (fop.Space{}) {
 				g.awaitShardsDeleted(ctx)
 			}
-			lacking, err = g.shortage(ctx)
-			return lacking, err
+			lacking, err = g.shortage(ctx, mgmt.LargeTrash, mgmt.LargeTrash)
+			if err != nil || lacking == (fop.Space{}) {
+				return lacking, err
+			}
+			return g.shortage(ctx, held.Bytes, held.Inodes)
 		}})
 	if err == nil {
 		p.state.count(func(p *mgmt.JobProgress) {

@@ -94,7 +94,25 @@ func TestTrashAndUsers(t *testing.T) {
 		as 1000 sh -c 'mv .trashcan/user-1000/team/f_* team/g'; grep secret team/g`)
 	c.trashSays("restore /ann/1", false, "quota exceeded")
 	run(`rm ann/2; sync -f .`)
+	run(`not as 1000 sh -c 'head -c 8M /dev/zero >> $(echo .trashcan/user-1000/ann/2_*)'
+		not as 1000 sh -c 'exec 3>ann/open; rm ann/open; sync -f .; sleep 1; head -c 8M /dev/zero >&3'
+		as 1000 sh -c 'exec 3>ann/temporary; rm ann/temporary; sync -f .; head -c 100K /dev/zero >&3'; sync -f .
+		test -z "$(find .trashcan -size +2048k)"`) // one reservation may be in use
 	c.trashSays("restore /ann/1", true, "restored: 1")
+
+	run(`git init -q repo; cd repo; echo a >f; git add f; git -c user.name=a -c user.email=a@b commit -qm a
+		touch .git/index.lock; rm .git/index.lock; find . | sort >../names; cd ..
+		python3 -c 'import shutil, threading, os; t = threading.Thread(target=os.remove, args=["repo/f"])
+t.start(); t.join(); shutil.rmtree("repo")'; sync -f .`)
+	c.trashSays("restore /repo", true, "stay in the trash")
+	c.soon("cd %s/repo && find . | sort | diff - ../names", m.dir)
+
+	c.must("volume", "reset", c.vol)
+	c.must("volume", "reset", c.vol, "features.trash")
+	c.trashSays("list", true, "The trash is off")
+	c.sh("! setpriv --reuid=1000 --regid=1000 --clear-groups mkdir %s/.trashcan/x", c.mount("").dir)
+	c.must("volume", "set", c.vol, "features.trash", "on")
+	m = c.mount("outage-timeout=120")
 	run(`echo new > team/n; mv team/n team/g; sync -f .`)
 	c.trashSays("restore /team/g", false, "another file has this name")
 

@@ -95,7 +95,7 @@ func (s *site) gettingAFileBack(t *testing.T) {
 	s.client.await(t, "cd /mnt; touch probe; rm probe; sync .; ls .trashcan/user-0/probe_*")
 	page.Run("The trash")
 	s.client.await(t, "grep text /mnt/drafts/letter")
-	s.servers[0].sh(t, "gofs --mode=script volume trash vol empty; gofs volume reset vol features.trash")
+	s.servers[0].sh(t, "gofs --mode=script volume trash vol empty; gofs volume reset vol features.trash force")
 	s.servers[0].sh(t, "gofs snapshot schedule delete vol hourly") // or later pages would depend on the time of day
 }
 

@@ -33,7 +33,7 @@ func checkDescription(t *testing.T, p *demo.Pool) {
 	p.Run(t, "volume", "set", "demo", "features.trash", "on")
 	var emptying struct{ Result mgmt.Job }
 	must(t, json.Unmarshal([]byte(p.Run(t, "--json", "--mode=script", "volume", "trash", "demo", "empty")), &emptying))
-	defer p.Run(t, "volume", "reset", "demo", "features.trash")
+	defer p.Run(t, "volume", "reset", "demo", "features.trash", "force")
 	checked := 0
 	for path, item := range description.Paths {
 		if item.Get == nil || strings.HasPrefix(path, "/v1/changes/") {

@@ -33,7 +33,7 @@ func TestRestoreFromTrash(t *testing.T) {
 		return has(string(text), "text")
 	}))
 
-	p.Run(t, "volume", "reset", "demo", "features.trash")
+	p.Run(t, "volume", "reset", "demo", "features.trash", "force")
 	p.Run(t, "volume", "set", "demo", "features.worm-file-level", "on")
 	b.sees("New files are sealed")
 	doctorSays(t, p, 0, "for only 120 s")

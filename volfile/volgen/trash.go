@@ -19,7 +19,7 @@ const (
 )
 
 // HasTrash reports whether a volume's trash is guarded and purged. That goes on while Trash is set to off, and ends
-// when it is reset. A secondary gets its primary's trash like any other directory.
+// when it is reset by force. A secondary gets its primary's trash like any other directory.
 func HasTrash(v *Volume) bool { return (v.Trashes || IsOn(v.Options[Trash])) && !v.Secondary }
 
 // TrashLimits returns after how long a deleted file expires, and how many bytes the trash may have. 0 is no limit.

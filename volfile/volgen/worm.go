@@ -69,7 +69,7 @@ func checkWORM(v *Volume) error {
 			"tell whether a shard's file is sealed; use a volume that has never had sharding")
 	case v.Trashes || IsOn(v.Options[Trash]):
 		return errors.New("WORM does not go with a trash, in which files would be sealed and could be neither " +
-			"restored nor purged; reset features.trash, or use another volume")
+			"restored nor purged; reset features.trash with force, or use another volume")
 	}
 	return nil
 }

@@ -19,6 +19,8 @@
 //  3. A bin admits only its user, and has only files that this user could reach (TestWhoFindsAFile).
 //  4. A restore replaces nothing, and removes an entry only by putting it back (TestRestoreReplacesNothing).
 //  5. A restore gives no user the files of another's directory (TestRestoreMixesNoUsers).
+//  6. A restored directory has nothing that was deleted before it, unless asked (TestRestoreLeavesOlderEntries).
+//  7. A purge takes from a bin only while no other is larger (TestPurgeIsFair).
 //
 // Intercepts: Unlink, Rmdir and Rename, and the fops by which a program could put something into the trash itself.
 //

@@ -59,6 +59,7 @@ type note struct {
 	Atime  time.Time   `json:"atime,omitzero"`
 	Mtime  time.Time   `json:"mtime,omitzero"`
 	Xattrs []noteXattr `json:"xattrs,omitempty"`
+	Began  time.Time   `json:"began,omitzero"` // its deletion; see deletions.go
 }
 
 type noteXattr struct {

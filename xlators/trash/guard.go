@@ -35,18 +35,22 @@ func (t *translator) checkFinal(ctx context.Context, q *fop.UnlinkReq) error {
 }
 
 func (t *translator) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
+	t.deletions.end(q.Caller, q.Parent)
 	return change(ctx, t, q.Parent, t.Child.Create, q)
 }
 
 func (t *translator) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
+	t.deletions.end(q.Caller, q.Parent)
 	return change(ctx, t, q.Parent, t.Child.Mkdir, q)
 }
 
 func (t *translator) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
+	t.deletions.end(q.Caller, q.Parent)
 	return change(ctx, t, q.Parent, t.Child.Mknod, q)
 }
 
 func (t *translator) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
+	t.deletions.end(q.Caller, q.Parent)
 	return change(ctx, t, q.Parent, t.Child.Symlink, q)
 }
 
@@ -54,6 +58,7 @@ func (t *translator) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 	if q.GFID.IsTrash() {
 		return nil, syscall.EPERM
 	}
+	t.deletions.end(q.Caller, q.Parent)
 	return change(ctx, t, q.Parent, t.Child.Link, q)
 }
 
@@ -110,6 +115,9 @@ func (t *translator) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, er
 func (t *translator) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator.Result[*fop.EntryReply] {
 	if len(qs) > 0 {
 		defer t.mtimes.forget(qs[0].Parent)
+	}
+	for _, q := range qs {
+		t.deletions.end(q.Caller, q.Parent)
 	}
 	return t.volume.MakeFiles(ctx, qs)
 }

@@ -103,6 +103,7 @@ func (r *removal) keep(ctx context.Context) error {
 	} else { // the last try has met another removal's name
 		r.deleted = r.deleted.Add(rand.N(time.Millisecond).Truncate(time.Microsecond))
 	}
+	r.deletions.add(r.by, lineage, r.deleted)
 	if _, err := r.mtimeBefore(ctx, r.at.Parent); err != nil {
 		return err
 	}
@@ -175,6 +176,7 @@ func (r *removal) noteDirectory(ctx context.Context) error {
 	}
 	n := noteOf(r.at.Name, &r.file)
 	n.Mode, n.Atime, n.Mtime = r.file.Mode, noteTime(r.file.Atime), noteTime(mtime)
+	n.Began = r.deletions.began(r.by, r.file.GFID, r.deleted).UTC()
 	if r.file.Flags&fop.IattNoXattrs == 0 {
 		all, err := r.Child.Getxattr(ctx, &fop.GetxattrReq{Req: asRoot(), GFID: r.file.GFID})
 		if err != nil {

@@ -122,6 +122,8 @@ func (t *translator) mirrorFor(ctx context.Context, uid uint32, lineage []fop.Li
 			can, err := EnsureCan(ctx, t.Child, t.header(0), dir)
 			if t.recall(dir); fop.Errno(err) == syscall.EACCES {
 				return fop.Iatt{}, nil
+			} else if err == nil && can.Mtime.Sec == 0 && can.GFID != fop.TrashCan {
+				t.date(ctx, can.GFID)
 			}
 			return can, err
 		})
@@ -141,6 +143,15 @@ func (t *translator) mirrorFor(ctx context.Context, uid uint32, lineage []fop.Li
 		}
 	}
 	return mirror, can, err
+}
+
+// date gives a confined client's new can a time, which it would otherwise lack until the next purge.
+func (t *translator) date(ctx context.Context, can fop.GFID) {
+	h := t.header(0)
+	h.Caller.Time = fop.TimeOf(time.Now())
+	t.Child.Setattr(ctx, &fop.SetattrReq{Req: h, GFID: can, Valid: fop.SetAtime | fop.SetMtime, Atime: h.Caller.Time,
+		Mtime: h.Caller.Time})
+	t.recall(can)
 }
 
 // directory returns a bin or a mirror, which it creates if need be.

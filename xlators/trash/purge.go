@@ -3,7 +3,6 @@ package trash
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
@@ -89,8 +88,9 @@ func (t *Trash) sweep(ctx context.Context, s Selection, doomed func(*Entry) bool
 type Limits struct {
 	Since time.Time // older entries expire; zero: none does
 	Bytes uint64    // that the rest may take on the disks, for one copy; 0: no limit
-	// Shortage, if not nil, returns the space that the volume still lacks after the expired entries have gone.
-	Shortage func() (fop.Space, error)
+	// Shortage, if not nil, returns the space that the volume still lacks after the expired entries have gone, given
+	// what the others take.
+	Shortage func(held fop.Space) (fop.Space, error)
 	// InodeBytes is how much of a shortage an entry makes up for, beside its blocks.
 	InodeBytes int64
 }
@@ -102,34 +102,43 @@ type Purged struct {
 	Left    Total
 }
 
-// Purge deletes the entries that have expired, and then the oldest until the rest is within the limits. It also creates
-// the root's can, and gives all cans the present time (see stamp). Its memory does not grow with the number of files.
+// Purge deletes the entries that have expired, and then others until the rest is within the limits (planPurge). It also
+// creates the root's can, and gives all cans the present time (see stamp). Its memory is bounded for each bin.
 func (t *Trash) Purge(ctx context.Context, l Limits) (p Purged, err error) {
 	if err := t.setClocks(ctx); err != nil {
 		return p, err
 	}
-	h := histogram{step: time.Microsecond, amounts: map[int64]fop.Space{}}
+	var held, lacking fop.Space
+	bins := map[fop.GFID]*histogram{}
 	p.Expired, err = t.sweep(ctx, Selection{}, func(e *Entry) bool {
 		if e.Deleted.Before(l.Since) {
 			return true
 		}
+		if bins[e.bin] == nil {
+			bins[e.bin] = newHistogram()
+		}
 		p.Left.add(e)
-		h.add(e)
+		bins[e.bin].add(e)
+		held = held.Plus(spaceOf(e))
 		return false
 	})
-	var lacking fop.Space
+	bytesOf := func(s fop.Space) int64 { return s.Bytes + l.InodeBytes*s.Inodes }
 	if err == nil && l.Shortage != nil {
-		lacking, err = l.Shortage()
+		lacking, err = l.Shortage(fop.Space{Bytes: bytesOf(held), Inodes: held.Inodes})
 	}
 	isEnough := func(gone fop.Space) bool {
-		return gone.Bytes+l.InodeBytes*gone.Inodes >= lacking.Bytes && gone.Inodes >= lacking.Inodes &&
-			(l.Bytes == 0 || uint64(h.all.Bytes-gone.Bytes) <= l.Bytes)
+		return bytesOf(gone) >= lacking.Bytes && gone.Inodes >= lacking.Inodes &&
+			(l.Bytes == 0 || uint64(held.Bytes-gone.Bytes) <= l.Bytes)
 	}
 	if err != nil || p.Left.Entries == 0 || isEnough(fop.Space{}) {
 		return p, err
 	}
-	end := h.timeOf(isEnough)
-	p.Early, err = t.sweep(ctx, Selection{}, func(e *Entry) bool { return e.Deleted.Before(end) })
+	weigh := bytesOf
+	if lacking.Inodes > 0 {
+		weigh = func(s fop.Space) int64 { return s.Inodes }
+	}
+	ends := planPurge(bins, weigh, isEnough)
+	p.Early, err = t.sweep(ctx, Selection{}, func(e *Entry) bool { return e.Deleted.Before(ends[e.bin]) })
 	p.Left.Entries -= min(p.Left.Entries, p.Early.Entries)
 	p.Left.Bytes -= min(p.Left.Bytes, p.Early.Bytes)
 	return p, err
@@ -148,39 +157,4 @@ func (t *Trash) setClocks(ctx context.Context) error {
 		err = cmp.Or(err, t.unlessFatal(ctx, can.location, failed))
 	}
 	return err
-}
-
-// maxBuckets bounds a histogram. A purge deletes up to one bucket more than it has to.
-const maxBuckets = 1 << 16
-
-// A histogram has the space that entries take, by the time of their deletion.
-type histogram struct {
-	step    time.Duration
-	amounts map[int64]fop.Space // by the time in steps
-	all     fop.Space
-}
-
-func (h *histogram) add(e *Entry) {
-	space, bucket := fop.Space{Bytes: int64(e.iatt.Blocks) * 512, Inodes: 1},
-		e.Deleted.UnixMicro()/h.step.Microseconds()
-	h.amounts[bucket], h.all = h.amounts[bucket].Plus(space), h.all.Plus(space)
-	for len(h.amounts) > maxBuckets {
-		wider := map[int64]fop.Space{}
-		for bucket, space := range h.amounts {
-			wider[bucket/2] = wider[bucket/2].Plus(space)
-		}
-		h.step, h.amounts = 2*h.step, wider
-	}
-}
-
-// timeOf returns the time before which the entries take enough space, or before which all were deleted.
-func (h *histogram) timeOf(isEnough func(fop.Space) bool) (end time.Time) {
-	var sum fop.Space
-	for _, bucket := range slices.Sorted(maps.Keys(h.amounts)) {
-		end, sum = time.UnixMicro((bucket+1)*h.step.Microseconds()), sum.Plus(h.amounts[bucket])
-		if isEnough(sum) {
-			break
-		}
-	}
-	return end
 }

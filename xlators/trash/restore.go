@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -17,6 +18,10 @@ import (
 // ErrNothing is the error of a Restore whose selection has no entry.
 var ErrNothing = errors.New("the trash has nothing for this path and time")
 
+// ErrAmbiguous is the error of a Restore that would have to guess which of a directory's entries are meant.
+var ErrAmbiguous = errors.New("files were deleted in this directory at different times; say since when they are to " +
+	"come back, as in 'since 10m'")
+
 var (
 	errTaken   = errors.New("another file has this name now; move that away, or restore to another directory")
 	errNoInode = errors.New("it was one of several names of a file that has been deleted for good")
@@ -24,12 +29,16 @@ var (
 		"or restore to another directory")
 	errOwners = errors.New("its directory belonged to another user than the one that has this path now; restore it " +
 		"to another directory")
+	errImpostor = errors.New("its path leads through a directory that another user may have made since; restore it " +
+		"to a directory that you name")
 	errForeign = errors.New("it is not from gofs's trash, and belongs neither to root nor to the directory's owner; " +
 		"restore it to another directory, and check it")
 )
 
 // Restore puts back the newest entry of each name in a selection, and syncs the volume. into is an existing directory
 // that gets s.Path under its last name, or "" for where that was.
+//
+// Without s.Since, a directory comes back as it was before its deletion began; see also checkOneDeletion.
 //
 // It replaces nothing. An entry whose name is taken, whose directory is missing, or that exceeds a quota stays in the
 // trash, and is a Problem. Its memory grows with the largest directory.
@@ -44,8 +53,11 @@ func (t *Trash) Restore(ctx context.Context, s Selection, into string) error {
 	if err != nil {
 		return err
 	}
-	parent.was = path.Dir(s.Path)
+	parent.was, parent.since = path.Dir(s.Path), s.Since
 	mirrors, err := t.descend(ctx, r.tops, path.Dir(s.Path))
+	if err == nil && s.Path == "/" {
+		err = r.checkOneDeletion(ctx)
+	}
 	if err == nil {
 		err = r.fill(ctx, parent, mirrors, func(p string) bool { return s.Path == "/" || p == s.Path })
 	}
@@ -57,7 +69,11 @@ func (t *Trash) Restore(ctx context.Context, s Selection, into string) error {
 
 // resolve returns the existing directory with a path. It follows no symlink.
 func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
-	dir := &target{path: "/", was: "/", gfid: fop.RootGFID}
+	root, err := lookup(ctx, r.Volume, fop.RootGFID, "")
+	if err != nil {
+		return nil, err
+	}
+	dir := &target{path: "/", was: "/", gfid: fop.RootGFID, isPublic: isPublic(&root)}
 	for _, name := range splitPath(p) {
 		reached := path.Join(dir.path, name)
 		a, err := lookup(ctx, r.Volume, dir.gfid, name)
@@ -72,7 +88,7 @@ func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
 		case !a.IsDir() || a.GFID.IsTrash():
 			return nil, fmt.Errorf("%s is not a directory that files can be restored to", reached)
 		}
-		dir = &target{parent: dir, path: reached, was: reached, gfid: a.GFID, owner: a.UID}
+		dir = &target{parent: dir, path: reached, was: reached, gfid: a.GFID, owner: a.UID, isPublic: isPublic(&a)}
 		if a.UID != 0 && !r.elsewhere {
 			if dir.notes, err = r.notesOf(ctx, dir); err != nil {
 				return nil, err
@@ -106,12 +122,29 @@ type restore struct {
 type target struct {
 	parent *target
 	path   string
-	was    string   // the path that its entries had it by
-	entry  *Entry   // its note, or nil
-	notes  []*Entry // of all directories that have had the path was, also after the selection's end
-	owner  uint32   // that it has, or will get; is set with gfid
-	gfid   fop.GFID // zero until then
-	err    error    // why it cannot be used; it has been reported
+	was    string    // the path that its entries had it by
+	entry  *Entry    // its note, or nil
+	notes  []*Entry  // of all directories that have had the path was, also after the selection's end
+	since  time.Time // older entries stay in the trash
+	owner  uint32    // that it has, or will get; is set with gfid
+	gfid   fop.GFID  // zero until then
+	err    error     // why it cannot be used; it has been reported
+	// isPublic says that it exists already, and that users who do not trust each other create names in it.
+	isPublic bool
+}
+
+func isPublic(a *fop.Iatt) bool { return a.Mode&0o1002 == 0o1002 }
+
+// mayBeImpostor reports whether an entry would go below a directory that another user has made where anybody can, as in
+// /tmp. The one that it was in may have been renamed since, which leaves no note.
+func (dir *target) mayBeImpostor(e *Entry) bool {
+	for ; dir.parent != nil; dir = dir.parent {
+		isNoted := dir.entry != nil && dir.entry.UID == dir.owner
+		if dir.parent.isPublic && !isNoted && dir.owner != 0 && dir.owner != e.UID {
+			return true
+		}
+	}
+	return false
 }
 
 // isForeign reports whether an entry was at or below a directory of another user than the one who has that path now. It
@@ -159,7 +192,14 @@ func (r *restore) fill(ctx context.Context, dir *target, mirrors []mirror, wante
 	}
 	for _, p := range slices.Sorted(maps.Keys(in.below)) {
 		sub := &target{parent: dir, path: path.Join(dir.path, path.Base(p)), was: p, entry: in.newest[p],
-			notes: in.notes[p]}
+			notes: in.notes[p], since: dir.since}
+		if sub.entry == nil && p == r.Path {
+			if err := r.checkOneDeletion(ctx); err != nil {
+				return err
+			}
+		} else if r.Since.IsZero() && sub.entry != nil && sub.entry.note.Began.After(sub.since) {
+			sub.since = sub.entry.note.Began
+		}
 		if err := r.fillDirectory(ctx, sub, in.below[p]); err != nil {
 			return err
 		}
@@ -188,7 +228,9 @@ func (r *restore) gather(ctx context.Context, dir *target, mirrors []mirror, wan
 			if e.Type == fop.TypeDir {
 				in.notes[e.Path] = append(in.notes[e.Path], e)
 			}
-			if r.covers(e.Deleted) {
+			if e.Deleted.Before(dir.since) && r.Older != nil {
+				r.Older(1)
+			} else if r.covers(e.Deleted) && !e.Deleted.Before(dir.since) {
 				in.newest[e.Path] = newer(e, in.newest[e.Path])
 			}
 		}
@@ -265,6 +307,7 @@ func (r *restore) open(ctx context.Context, dir *target) error {
 	}
 	q := &fop.MkdirReq{Req: asRoot(), Parent: dir.parent.gfid, Name: path.Base(dir.path), Mode: 0o700}
 	a, err := lookup(ctx, r.Volume, q.Parent, q.Name)
+	dir.isPublic = isPublic(&a)
 	if dir.owner = a.UID; dir.entry != nil && (!a.IsDir() || a.UID == 0) {
 		dir.owner = dir.entry.UID
 	}
@@ -328,6 +371,8 @@ func (r *restore) setAttributes(ctx context.Context, g fop.GFID, n *note) error 
 func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error) {
 	if dir.isForeign(e) {
 		return errOwners
+	} else if !r.elsewhere && dir.mayBeImpostor(e) {
+		return errImpostor
 	}
 	file, name := e.iatt.GFID, path.Base(e.Path)
 	if !e.at.Parent.IsTrash() || e.at.Parent.IsCan() { // without this package's translator, anybody can write there

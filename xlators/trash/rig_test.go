@@ -23,6 +23,7 @@ type rig struct {
 	top   xlator.Xlator
 	below *interrupter
 	uid   uint32
+	pid   uint32
 	now   time.Time // of the client; each request takes a millisecond
 
 	mu       sync.Mutex
@@ -95,7 +96,7 @@ func (r *rig) remount(opts xlator.Options) {
 
 func (r *rig) req() fop.Req {
 	r.now = r.now.Add(time.Millisecond)
-	return fop.Req{Caller: &fop.Caller{UID: r.uid, GID: r.uid, Time: fop.TimeOf(r.now)}}
+	return fop.Req{Caller: &fop.Caller{UID: r.uid, GID: r.uid, PID: r.pid, Time: fop.TimeOf(r.now)}}
 }
 
 func (r *rig) admin() *Trash {

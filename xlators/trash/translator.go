@@ -28,7 +28,8 @@ type translator struct {
 	mtimes        *memo[fop.GFID, fop.Time]  // see mtimeBefore
 	cans          *memo[fop.GFID, fop.Iatt]  // by their parent; zero if this client may not have one there
 	mirrors       *memo[fop.Link, fop.GFID]  // and bins
-	lateDeletions atomic.Int64               // see stamp
+	deletions     *deletions
+	lateDeletions atomic.Int64 // see stamp
 }
 
 var _ xlator.Volume = (*translator)(nil)
@@ -45,7 +46,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("features/trash %s: %w", env.Name, err)
 	}
 	return &translator{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, options: o,
-		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), tree: treeOf(subvols[0]),
+		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), tree: treeOf(subvols[0]), deletions: newDeletions(),
 		searchers: newMemo[fop.GFID, searchers](pathLife), mtimes: newMemo[fop.GFID, fop.Time](emptyingTime),
 		cans: newMemo[fop.GFID, fop.Iatt](canLife), mirrors: newMemo[fop.Link, fop.GFID](mirrorLife)}, nil
 }
@@ -168,6 +169,7 @@ func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (reply *fop.R
 	}
 	r := &removal{}
 	defer t.mtimes.forget(to.Parent)
+	defer t.deletions.end(q.Caller, to.Parent)
 	if t.keepsFor(&q.Req) && q.Flags == 0 && !q.NameFree && from != to {
 		if r, err = t.prepare(ctx, &q.Req, to, q.Over, func(*fop.Iatt) bool { return true }); err != nil {
 			return nil, err

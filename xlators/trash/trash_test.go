@@ -203,7 +203,8 @@ func TestRestoreMixesNoUsers(t *testing.T) {
 					r.remove("/tmp/d")
 				}
 				err := r.admin().Restore(t.Context(), s, "")
-				if err == nil && r.problems == nil || slices.Contains(r.names("/tmp/d/sub"), "secret") {
+				if err == nil && r.problems == nil && !removesIt ||
+					slices.Contains(r.names("/tmp/d/sub"), "secret") {
 					t.Fatalf("%+v, removed again: %v: user 8 has got the file", s, removesIt)
 				}
 				r.restore(Selection{Path: "/tmp/d", Until: until}, "/")
@@ -213,6 +214,24 @@ func TestRestoreMixesNoUsers(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRestoreAvoidsAnImpostor(t *testing.T) {
+	r := newRig(t, nil)
+	r.mkdir("/tmp", 0o1777)
+	r.uid = 7
+	r.mkdir("/tmp/d", 0o700)
+	r.write("/tmp/d/secret", "")
+	r.remove("/tmp/d/secret")
+	must(0, r.rename("/tmp/d", "/tmp/renamed"))
+	r.uid = 8
+	r.mkdir("/tmp/d", 0o777)
+	for _, p := range []string{"/tmp", "/tmp/d", "/tmp/d/secret"} {
+		if must(0, r.admin().Restore(t.Context(), Selection{Path: p}, "")); len(r.problems) != 1 {
+			t.Errorf("%s: %q; user 8 has got %q", p, r.problems, r.names("/tmp/d"))
+		}
+	}
+	r.restore(Selection{Path: "/tmp/d/secret"}, "/tmp/renamed")
 }
 
 func TestEarlierOwnerIsNoObstacle(t *testing.T) {
@@ -279,7 +298,9 @@ func TestCanOfConfinedClient(t *testing.T) {
 		for _, barred := range []string{"/", "/a"} {
 			r.top.(*translator).cans.get(t.Context(), r.stat(barred).GFID, func() (a fop.Iatt, _ error) { return })
 		}
-		r.remove("/a/tenant/f")
+		if r.remove("/a/tenant/f"); r.stat("/a/tenant/.trashcan").Mtime.Sec == 0 {
+			t.Error("the can is dated 1970")
+		}
 		if r.restore(Selection{Path: p}, ""); r.read("/a/tenant/f") != "data" {
 			t.Errorf("a restore of %s has missed it", p)
 		}
@@ -382,12 +403,71 @@ func TestPurge(t *testing.T) {
 		len(r.names("/.trashcan/user-0")) != 3 {
 		t.Errorf("purged %+v, and left %q", p, r.names("/.trashcan/user-0"))
 	}
-	must(r.admin().Purge(t.Context(), Limits{Shortage: func() (fop.Space, error) { return fop.Space{Inodes: 2}, nil }}))
+	must(r.admin().Purge(t.Context(), Limits{
+		Shortage: func(fop.Space) (fop.Space, error) { return fop.Space{Inodes: 2}, nil }}))
 	r.write("/d/6", "")
 	r.remove("/d/6") // its mirror has been purged
 	r.has("/5 /d/6")
 	must(r.admin().Empty(t.Context(), Selection{Path: "/d"}))
 	r.has("/5")
+}
+
+// User 8 fills the volume with deleted files, which are all newer than that of user 7.
+func TestPurgeIsFair(t *testing.T) {
+	r := newRig(t, nil)
+	for i, p := range []string{"/7", "/8a", "/8b", "/8c"} {
+		r.uid = uint32(7 + min(i, 1))
+		r.write(p, strings.Repeat("x", 4096))
+		r.remove(p)
+	}
+	must(r.admin().Purge(t.Context(), Limits{Bytes: 2 * 4096}))
+	r.has("/7 /8c")
+}
+
+func TestRestoreLeavesOlderEntries(t *testing.T) {
+	for name, between := range map[string]func(*rig){
+		"another process": func(r *rig) { r.pid++ },
+		"a pause":         func(r *rig) { r.now = r.now.Add(2 * longestPause) },
+		"a creation":      func(r *rig) { r.write("/repo/.git/new", "") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, nil)
+			r.pid = 100
+			r.mkdir("/repo", 0o755)
+			r.mkdir("/repo/.git", 0o755)
+			r.mkdir("/repo/.git/tmp", 0o755)
+			for _, p := range []string{"/repo/a", "/repo/.git/index", "/repo/.git/index.lock", "/repo/.git/tmp/f"} {
+				r.write(p, "")
+			}
+			r.remove("/repo/.git/tmp", "/repo/.git/index.lock")
+			between(r)
+			want := r.describe("/repo", false)
+			r.remove("/repo")
+			r.restore(Selection{Path: "/repo"}, "")
+			if got := r.describe("/repo", false); got != want {
+				t.Errorf("got\n%swant\n%s", got, want)
+			}
+			r.restore(Selection{Path: "/repo", Since: time.Unix(1, 0)}, "")
+			r.has("")
+		})
+	}
+}
+
+func TestRestoreGuessesNoTime(t *testing.T) {
+	r := newRig(t, nil)
+	r.mkdir("/d", 0o755)
+	for _, p := range []string{"/d/old", "/d/new"} {
+		r.now = r.now.Add(time.Hour)
+		r.write(p, "")
+		r.remove(p)
+	}
+	for _, p := range []string{"/", "/d"} {
+		if err := r.admin().Restore(t.Context(), Selection{Path: p}, ""); err != ErrAmbiguous {
+			t.Errorf("%s: %v", p, err)
+		}
+	}
+	r.restore(Selection{Path: "/d", Since: r.now.Add(-time.Minute)}, "")
+	r.has("/d/old")
 }
 
 func TestEmptyFilesFreeSpaceToo(t *testing.T) {
@@ -398,7 +478,7 @@ func TestEmptyFilesFreeSpaceToo(t *testing.T) {
 		r.now = r.now.Add(time.Hour)
 	}
 	must(r.admin().Purge(t.Context(), Limits{InodeBytes: 4096,
-		Shortage: func() (fop.Space, error) { return fop.Space{Bytes: 1}, nil }}))
+		Shortage: func(fop.Space) (fop.Space, error) { return fop.Space{Bytes: 1}, nil }}))
 	r.has("/2 /3")
 }
 
@@ -447,11 +527,12 @@ func TestGlustersEntries(t *testing.T) {
 }
 
 func TestHistogramIsBounded(t *testing.T) {
-	h, began := histogram{step: time.Microsecond, amounts: map[int64]fop.Space{}}, time.Unix(1e9, 0)
+	h, began := newHistogram(), time.Unix(1e9, 0)
 	for i := range 3 * maxBuckets {
 		h.add(&Entry{Deleted: began.Add(time.Duration(i) * time.Second)})
 	}
-	end := h.timeOf(func(s fop.Space) bool { return s.Inodes >= 1000 })
+	end := planPurge(map[fop.GFID]*histogram{fop.TrashCan: h}, func(s fop.Space) int64 { return s.Inodes },
+		func(s fop.Space) bool { return s.Inodes >= 1000 })[fop.TrashCan]
 	if n := end.Sub(began).Seconds(); len(h.amounts) > maxBuckets || n <= 999 || n > 1010 {
 		t.Errorf("%d buckets, and 1000 entries end after %v s", len(h.amounts), n)
 	}

@@ -24,6 +24,8 @@ type Trash struct {
 	// Did, which may be nil, is told of the entries that were looked at, and of those that were restored or removed
 	// with their bytes. It may block, to throttle the work.
 	Did func(scanned, done, bytes uint64)
+	// Older, which may be nil, is told of entries that a restore leaves since they were deleted before their directory.
+	Older func(entries uint64)
 }
 
 // A Selection is the entries that were at or below a path, and were deleted in a span of time.
@@ -47,6 +49,7 @@ type Entry struct {
 
 	at    fop.Link // in its mirror
 	realm string   // of that
+	bin   fop.GFID // likewise
 	iatt  fop.Iatt
 	note  *note // nil for a file that is kept
 	// shortened is the name of the note that has the file's full name, or "".
@@ -60,13 +63,15 @@ type Entry struct {
 type mirror struct {
 	gfid     fop.GFID
 	at       fop.Link
-	location string // its path
-	of       string // the path of the directory that it stands for
-	realm    string // that of the directory with its can, to which its clients may be confined
+	location string   // its path
+	of       string   // the path of the directory that it stands for
+	realm    string   // that of the directory with its can, to which its clients may be confined
+	bin      fop.GFID // that it is in; zero for GlusterFS's
 }
 
 func (m mirror) child(name string, g fop.GFID) mirror {
-	return mirror{g, fop.Link{Parent: m.gfid, Name: name}, path.Join(m.location, name), path.Join(m.of, name), m.realm}
+	return mirror{g, fop.Link{Parent: m.gfid, Name: name}, path.Join(m.location, name), path.Join(m.of, name), m.realm,
+		m.bin}
 }
 
 // isBin reports whether a directory in m is a bin, rather than one that GlusterFS has made.
@@ -130,7 +135,7 @@ func (t *Trash) tops(ctx context.Context) ([]mirror, error) {
 		err = cmp.Or(err, t.list(ctx, can.gfid, func(names []fop.Dirent) error {
 			for _, e := range names {
 				if bin := can.child(e.Name, e.Iatt.GFID); can.isBin(bin.gfid) {
-					bin.at, bin.of = fop.Link{}, can.of
+					bin.at, bin.of, bin.bin = fop.Link{}, can.of, bin.gfid
 					tops = append(tops, bin)
 				}
 			}
@@ -212,7 +217,7 @@ func (t *Trash) entry(ctx context.Context, m mirror, d fop.Dirent, s *Selection,
 		return nil, nil
 	}
 	a := &d.Iatt
-	e := &Entry{Deleted: deleted, at: fop.Link{Parent: m.gfid, Name: d.Name}, realm: m.realm, iatt: *a}
+	e := &Entry{Deleted: deleted, at: fop.Link{Parent: m.gfid, Name: d.Name}, realm: m.realm, bin: m.bin, iatt: *a}
 	switch {
 	case !isNote(a):
 		e.Location, e.Type, e.UID, e.GID, e.Size = path.Join(m.location, d.Name), a.Type, a.UID, a.GID, a.Size

@@ -152,7 +152,8 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 	if q.Key == "" || q.Key == all {
 		var keys []string
 		for _, o := range v.Options {
-			if !volgen.Lasting(volfiles.Definition(v), o.Key) {
+			ofTrash := v.Trashes && strings.HasPrefix(o.Key, volgen.Trash) // its files would expire, or be unguarded
+			if !ofTrash && !volgen.Lasting(volfiles.Definition(v), o.Key) {
 				keys = append(keys, o.Key)
 			}
 		}
@@ -162,6 +163,10 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 	key, known := volgen.Resolve(q.Key)
 	if !known || key == q.Key && !set && strings.HasPrefix(key, "user.") {
 		return mgmt.Errorf("Option %s does not exist\n%s", q.Key, volgen.Hint(q.Key))
+	}
+	if key == volgen.Trash && v.Trashes && !q.Force { // anybody could write into a trash that clients do not guard
+		_, err := vs.set(ctx, &mgmt.SetReq{Name: v.Name, Options: []mgmt.Option{{Key: key, Value: "off"}}})
+		return err
 	}
 	return vs.resetKeys(ctx, v, []string{key})
 }

@@ -49,7 +49,11 @@ func (vs *Volumes) listTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Trash
 	if err != nil {
 		return nil, err
 	}
-	return vs.bricks.ListTrash(ctx, v, task, cmp.Or(q.Limit, mgmt.DefaultTrashLimit))
+	r, err := vs.bricks.ListTrash(ctx, v, task, cmp.Or(q.Limit, mgmt.DefaultTrashLimit))
+	if err == nil {
+		r.Off = !volgen.IsOn(volfiles.Definition(v).Options[volgen.Trash])
+	}
+	return r, err
 }
 
 // changeTrash answers mgmt.TrashChange.
@@ -135,7 +139,7 @@ func (vs *Volumes) startPurge(ctx context.Context, v *store.Volume) {
 	}
 }
 
-// isShortOfSpace reports whether a purge is going to find a shortage.
+// isShortOfSpace reports whether a purge may find a shortage.
 func isShortOfSpace(seen *mgmt.VolumeHealth) bool {
 	sets := make([][]mgmt.Available, len(seen.Sets))
 	for k, set := range seen.Sets {
@@ -145,7 +149,7 @@ func isShortOfSpace(seen *mgmt.VolumeHealth) bool {
 			}
 		}
 	}
-	bytes, inodes := mgmt.TrashShortage(sets)
+	bytes, inodes := mgmt.TrashShortage(sets, mgmt.LargeTrash, mgmt.LargeTrash)
 	return bytes > 0 || inodes > 0
 }
 
@@ -166,7 +170,7 @@ func isPurgeDue(h *mgmt.TrashHealth, last *store.Job, isShort bool, now time.Tim
 		pause = min(pause, time.Minute)
 	}
 	pause = min(max(pause, 10*last.Ended.Sub(last.Began)), longestPurgePause)
-	if isShort && h.ForSpace && h.Early == 0 { // the trash was empty
+	if isShort && h.ForSpace && h.Early == 0 { // the trash had nothing to spare
 		pause = min(pause, time.Minute)
 	} else if isShort {
 		pause = 0
