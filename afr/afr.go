@@ -90,6 +90,7 @@ type replicaSet struct {
 	locksOnNames nameLocks
 	wide         wideLocks
 	spreader     spreader
+	tiebreaker   tiebreaker
 }
 
 // New creates a replicate translator, which is safe for concurrent use. It fails if the options are invalid.
@@ -120,6 +121,7 @@ func newReplicate(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator,
 		group.Trail.SetReview(r.reviewArbiter)
 	}
 	r.spreader.start(&r.locked)
+	r.tiebreaker.start(shared)
 	for i, c := range group.Children {
 		c.Watch(func(e xlator.Event) { r.childEvent(i, e) })
 	}
@@ -131,10 +133,7 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 	switch e.Kind {
 	case xlator.ChildUp, xlator.ChildDown:
 		r.group.Follow(i, e)
-		r.grants.review(r.group)
-		r.locksOnNames.review(r.group)
-		r.leases.Wake()
-		r.spreader.wake()
+		r.viewChanged()
 	case xlator.Rollback:
 		if r.group.Storing().Has(i) && r.leases.LostPower(i) {
 			r.group.Tell(e)
@@ -158,6 +157,15 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		}
 		r.acknowledge(i, e, before...)
 	}
+}
+
+// viewChanged has all that depends on the quorum look at it again. It does not block.
+func (r *replicaSet) viewChanged() {
+	r.grants.review(r.group)
+	r.locksOnNames.review(r.group)
+	r.leases.Wake()
+	r.spreader.wake()
+	r.tiebreaker.wake()
 }
 
 // acknowledge answers child i's recall in the background, once everything in before is done.
@@ -210,5 +218,6 @@ func (r *replicate) Close() error {
 	r.spreader.close()
 	r.reader.Close()
 	r.writer.Close()
+	r.tiebreaker.close()
 	return r.group.Close()
 }

@@ -105,7 +105,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		s.Iatt = &s.Replies[i].Iatt
 		g.EnterMarks(&s.Marks, i, a.Reply.Xattrs)
 	}
-	if !g.Quorum.Met(s.Present) {
+	if !g.Quorum.Entitles(s.Present) {
 		f.closeAll()
 		if !waited && s.Present != 0 && gone != 0 {
 			r.reader.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)

@@ -159,7 +159,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 			return reply, nil
 		}
 	}
-	if !g.Quorum.Met(have) {
+	if !g.Quorum.Entitles(have) {
 		if q.Reclaim && g.Quorum.Met(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
 			return nil, members.ErrDown
 		}
@@ -188,7 +188,7 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 		return nil, errs[k]
 	}
-	if !f.r.group.Quorum.Met(answers.OK()) {
+	if !f.r.group.Quorum.Entitles(answers.OK()) {
 		return nil, cmp.Or[error](members.Worst(errs), members.ErrDown)
 	}
 	f.dropRefused(ctx, fenced(errs), func(c xlator.File) {

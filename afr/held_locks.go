@@ -40,7 +40,7 @@ func (f *file) checkLocks(ctx context.Context) error {
 		return syscall.EBADFD
 	}
 	if v.Up != g.All() && slices.ContainsFunc(f.heldLocks(), func(l fop.HeldLock) bool {
-		return !g.Quorum.Met(set(l.Handle) & v.Up)
+		return !g.Quorum.Entitles(set(l.Handle) & v.Up)
 	}) {
 		return members.ErrDown
 	}
@@ -56,6 +56,7 @@ func (f *file) askHolders(ctx context.Context) (confirmed set) {
 	if !f.hasLock() {
 		return 0
 	}
+	f.r.tiebreaker.await(ctx)
 	q := &fop.LkReq{Req: fop.Req{Caller: members.Internal}, Cmd: fop.LkGet, Type: fop.LkRead, End: math.MaxInt64}
 	var lost set
 	for i, c := range files {
@@ -83,10 +84,16 @@ func (f *file) lostLock(ctx context.Context) bool {
 	return f.lockLost.Load()
 }
 
-// countHolders recomputes lockLost. mu is held.
+// countHolders recomputes lockLost. mu is held. While a witnessed pair is not usable, either brick may turn out to be
+// its quorum.
 func (f *file) countHolders() {
+	g := f.r.group
+	enough := g.Quorum.Entitles
+	if !g.Usable(g.View().Up) {
+		enough = g.Quorum.Met
+	}
 	f.lockLost.Store(slices.ContainsFunc(f.locks.On(f.in.GFID()), func(l fop.HeldLock) bool {
-		return !f.r.group.Quorum.Met(set(l.Handle))
+		return !enough(set(l.Handle))
 	}))
 }
 
@@ -260,7 +267,7 @@ func (f *file) spreadLock(ctx context.Context, l fop.HeldLock, to set) bool {
 	f.mu.Lock()
 	held := f.locks.On(f.in.GFID())
 	k := slices.IndexFunc(held, isL)
-	valid := k >= 0 && f.r.group.Quorum.Met(set(held[k].Handle)&confirmed)
+	valid := k >= 0 && f.r.group.Quorum.Entitles(set(held[k].Handle)&confirmed)
 	if valid {
 		f.locks.Record(f.in.GFID(), held[k].Handle|uint64(granted&confirmed), &q)
 	}

@@ -67,7 +67,7 @@ func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockC
 	// Where one brick is a quorum, the granting one may have missed a new layout, under which other clients lock the
 	// name on another subvolume. So any EREMCHG counts there.
 	moved := slices.ContainsFunc(errs, fop.IsMoved)
-	if g.Quorum.Met(have) && !(moved && g.Quorum.Divides()) {
+	if g.Quorum.Entitles(have) && !(moved && g.Quorum.Divides()) {
 		out := *answers[have.Lowest()].Reply
 		out.Session, out.Lost = 0, r.grants.breaker(g, ticket(v, have)) // several connections; none to bind to
 		return &out, nil
@@ -184,7 +184,7 @@ func holds(g *replicas.Group, ticket uint64) bool {
 			have &^= quorum.Of(i)
 		}
 	}
-	return g.Quorum.Met(have)
+	return g.Quorum.Entitles(have)
 }
 
 func (r *replicaSet) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
@@ -221,7 +221,7 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	r.locksOnNames.release(q.Items)
 	answers := r.askToSync(ctx, q)
 	ok := answers.OK()
-	if ok == 0 || q.Sync && !r.group.Quorum.Met(ok) {
+	if ok == 0 || q.Sync && !r.group.Quorum.Entitles(ok) {
 		return nil, answers.Worst()
 	}
 	if q.Binding && !r.group.Quorum.Binds(ok) {
@@ -243,7 +243,7 @@ func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 	end := r.leases.BeginSyncFS()
 	answers := r.askToSync(ctx, q)
 	ok := answers.OK()
-	if haveAll := end(ok); !haveAll || !r.group.Quorum.Met(ok) || q.EveryBrick && ok != r.group.All() {
+	if haveAll := end(ok); !haveAll || !r.group.Quorum.Entitles(ok) || q.EveryBrick && ok != r.group.All() {
 		return nil, members.Worst([]error{answers.Worst(), members.ErrDown})
 	}
 	if q.Binding && !r.group.Quorum.Binds(ok) {

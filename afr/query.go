@@ -249,7 +249,7 @@ func (r *replicate) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
 
 func (r *replicate) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {
 	answers := members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.InUse, q)
-	if !r.group.Quorum.Met(answers.OK()) {
+	if !r.group.Quorum.Entitles(answers.OK()) {
 		return nil, answers.Worst()
 	}
 	// A directory is open on one brick only, which may be one that has not answered.
@@ -268,7 +268,7 @@ func anyYes(answers members.Answers[*fop.Answer]) bool {
 // ProgramLocks returns the locks that a quorum holds. A lock on fewer bricks was refused, or is still being taken.
 func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {
 	answers := members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.ProgramLocks, q)
-	if !r.group.Quorum.Met(answers.OK()) {
+	if !r.group.Quorum.Entitles(answers.OK()) {
 		return nil, answers.Worst()
 	}
 	all, has := &fop.ProgramLocksReply{}, map[fop.ProgramLock]set{}

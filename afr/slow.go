@@ -49,10 +49,10 @@ func (r *replicate) judge(i int, reason string) {
 	e, can := r.group.Children[i].(xlator.Ejector)
 	ctx, cancel := context.WithTimeout(context.Background(), judgement) // Close waits for it
 	defer cancel()
-	switch {
-	case !can || !up.Has(i):
+	if !can || !up.Has(i) {
 		return
-	case !r.group.Usable(rest) || !r.knowAll(rest):
+	}
+	if r.tiebreaker.claim(ctx, rest); !r.group.Usable(rest) || !r.knowAll(rest) {
 		r.group.Log.Debug("waiting for a slow brick: the others cannot continue without it",
 			"child", r.group.Names[i], "reason",
 			reason, "others", rest)
@@ -69,7 +69,7 @@ func (r *replicate) judge(i int, reason string) {
 
 // knowAll reports whether the children in s know of every acknowledged change. If the rest are not a quorum, every
 // change involved a child in s, which blames those that missed it.
-func (r *replicate) knowAll(s set) bool { return !r.group.Quorum.Met(r.group.All() &^ s) }
+func (r *replicate) knowAll(s set) bool { return !r.group.Quorum.Entitles(r.group.All() &^ s) }
 
 // now returns the children that are slow.
 func (s *slowness) now() (slow set) {

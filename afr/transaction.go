@@ -134,6 +134,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	if err := t.checkNotRemoved(ctx, answers.OK(), errs); err != nil {
 		return none, err
 	}
+	t.r.tiebreaker.claim(ctx, answers.OK()&t.good)
 	if err := t.judge(errs); err != nil {
 		if t.appends && fop.IsFull(err) {
 			err = undoAppend(ctx, t, answers, header, err)
@@ -383,7 +384,7 @@ func (t *transaction) judge(errs []error) error {
 		}
 	}
 	t.stand = t.done | t.silentArbiter()&t.good
-	if t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good) && !t.onlyStaleAccepted(errs) {
+	if t.done&t.good != 0 && g.Quorum.Entitles(t.stand&t.good) && !t.onlyStaleAccepted(errs) {
 		return nil
 	}
 	unsure := slices.ContainsFunc(errs, fop.MayHaveChanged)
@@ -431,7 +432,9 @@ func (t *transaction) forAnotherTry(ctx context.Context, why error, errs []error
 // copy.
 func (t *transaction) blameMade(ctx context.Context, made set) bool {
 	lacking := t.targets &^ made
-	enough := func() bool { return lacking&t.good != 0 && t.r.group.Quorum.Met(lacking&t.good|t.leases[0].Lost()) }
+	enough := func() bool {
+		return lacking&t.good != 0 && t.r.group.Quorum.Entitles(lacking&t.good|t.leases[0].Lost())
+	}
 	if !enough() {
 		return false
 	}
@@ -466,7 +469,7 @@ func (t *transaction) record(ctx context.Context) error {
 		stored, err := t.r.leases.Blame(ctx, l, t.class, failed, t.namesIn(k), t.stand)
 		t.stand, errs = t.stand&stored, append(errs, err)
 	}
-	if !t.r.group.Quorum.Met(t.stand & t.good) {
+	if !t.r.group.Quorum.Entitles(t.stand & t.good) {
 		t.leaveToHealer()
 		return members.Worst(errs)
 	}

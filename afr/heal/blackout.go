@@ -48,10 +48,6 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 		return err
 	}
 	if fit != 0 && fit&t.present == 0 {
-		for k := range t.forgetful.Each {
-			h.tell(ctx, k, fop.ExtendQuarantine)
-		}
-		h.longTries.Store(0) // this one has not failed
 		return ErrAlone
 	}
 	if t.witnesses&h.stores() == 0 {

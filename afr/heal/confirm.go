@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
@@ -17,8 +16,7 @@ import (
 // errNotFirst means that another child's healer is responsible for the confirmation.
 var errNotFirst = errors.New("another brick of the replica set also lost power; its heal daemon will confirm both")
 
-// ErrAlone is returned by Confirm if the online children are not a quorum, or none is fit to be elected. Their
-// quarantine has been extended.
+// ErrAlone is returned by Confirm if the online children are not a quorum, or none is fit to be elected.
 var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", errDown)
 
 // Confirm releases child i from quarantine (xlators/quarantine) after a power failure, in which it may have lost
@@ -41,8 +39,8 @@ func (h *Healer) Confirm(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, false)
 }
 
-// ConfirmWithoutOffline is Confirm without waiting for offline children, provided that the online ones all lost power
-// and are a quorum of at least two.
+// ConfirmWithoutOffline is Confirm without waiting for offline children, provided that the online ones are a quorum.
+// What only an offline child knows to be lost was never synced, and its client reports it (cluster/lease/unsynced.go).
 func (h *Healer) ConfirmWithoutOffline(ctx context.Context, i int) (was bool, err error) {
 	return h.confirm(ctx, i, true)
 }
@@ -55,10 +53,11 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 	case !forgetful.Has(i):
 		return false, nil
 	case !h.Quorum.Met(present):
-		h.tell(ctx, i, fop.ExtendQuarantine)
 		return true, ErrAlone
-	case err != nil && (!withoutOffline || forgetful != present || present.Len() == 1):
+	case err != nil && !withoutOffline:
 		return true, err
+	case err != nil && h.Quorum.Witnessed():
+		return true, h.goOnAlone(ctx, i)
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
@@ -68,7 +67,7 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 			return true, err
 		}
 	}
-	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful, began: time.Now()}
+	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful}
 	blackout := !h.Quorum.Met(t.witnesses)
 	if t.asked = t.witnesses; blackout {
 		t.asked = present
@@ -78,7 +77,12 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 		return true, err
 	}
 	if blackout {
-		if err := h.elect(ctx, t, dirty); err != nil {
+		if t.elected, err = h.wasAlone(ctx); t.elected == 0 && err == nil {
+			err = h.elect(ctx, t, dirty)
+		} else {
+			t.alone = true
+		}
+		if err != nil {
 			return true, err
 		}
 	}
@@ -98,9 +102,40 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 			return true, err
 		}
 	}
-	h.furthestConfirmed.Store(0)
-	h.longTries.Store(0)
 	return true, nil
+}
+
+// goOnAlone ends the quarantine of child i of a witnessed pair, if the pool lets it serve without its offline partner.
+// It then has all that was synced.
+func (h *Healer) goOnAlone(ctx context.Context, i int) error {
+	r, err := h.askWitness(ctx, i, fop.ClaimAlone)
+	if err == nil && !r.Yes {
+		return ErrAlone
+	} else if err == nil {
+		_, err = h.tell(ctx, i, fop.EndQuarantine)
+	}
+	return err
+}
+
+func (h *Healer) askWitness(ctx context.Context, i int, do fop.WitnessAction) (*fop.Answer, error) {
+	return h.children[i].Brick().Witness(ctx, &fop.WitnessReq{Req: fop.Req{Caller: healing.Caller()}, Do: do})
+}
+
+// wasAlone returns the child of a witnessed pair that was serving alone, if one was. Only that one is sure to have all
+// that was synced, even where it has not blamed the other.
+func (h *Healer) wasAlone(ctx context.Context) (set, error) {
+	if !h.Quorum.Witnessed() {
+		return 0, nil
+	}
+	for k := range h.children {
+		r, err := h.askWitness(ctx, k, fop.ResumeAlone)
+		if err != nil {
+			return 0, fmt.Errorf("%s cannot ask the pool whether it was serving alone: %w", h.Names[k], err)
+		} else if r.Yes {
+			return quorum.Of(k), nil
+		}
+	}
+	return 0, nil
 }
 
 // tell sends a quarantine action to child i.
@@ -142,19 +177,10 @@ func (h *Healer) dirtyOn(ctx context.Context, children set) (dirty []fop.GFID, e
 // inodesAtOnce is how many inodes a confirmation handles in parallel.
 const inodesAtOnce = 32
 
-// errLetIn means that a quarantine expired during the confirmation.
-var errLetIn = errors.New("a brick has admitted clients in the meantime")
-
 // eachInode calls f concurrently with the copies of each inode.
-//
-// If the quarantine expired meanwhile, clients would see only part of the blame, so we extend it while making progress.
-// Should it expire anyway, an elected child must stop blaming that brick, which clients may have changed.
 func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 	f func(l *lock, c *copies) error) error {
 	for some := range slices.Chunk(inodes, inodesAtOnce) {
-		if !h.keepWaiting(ctx, t) && t.elected != 0 {
-			return errLetIn
-		}
 		for _, a := range xlator.Each(len(some), func(k int) (struct{}, error) {
 			l := h.newLock(some[k])
 			l.Held = t.present
@@ -168,38 +194,8 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 				return a.Err
 			}
 		}
-		t.handled += len(some)
 	}
 	return nil
-}
-
-// An attempt that exceeds longTry may outlast the quarantine, which is extended for the first patientTries of them.
-const (
-	longTry      = 5 * time.Second
-	patientTries = 3
-)
-
-// keepWaiting reports whether the forgetful children are still quarantined. So that one failing inode cannot keep them
-// out indefinitely, it extends the quarantine only if this attempt has got further than any before, or is one of the
-// first long ones.
-func (h *Healer) keepWaiting(ctx context.Context, t *testimony) bool {
-	if !t.long && time.Since(t.began) > longTry {
-		t.long = true
-		h.longTries.Add(1)
-	}
-	all, what := true, fop.QueryQuarantine
-	if int64(t.handled) > h.furthestConfirmed.Load() {
-		h.furthestConfirmed.Store(int64(t.handled))
-		what = fop.ExtendQuarantine
-	} else if t.long && h.longTries.Load() <= patientTries {
-		what = fop.ExtendQuarantine
-	}
-	for k := range t.forgetful.Each {
-		if r, err := h.tell(ctx, k, what); err == nil && !r.Yes {
-			all = false
-		}
-	}
-	return all
 }
 
 // A testimony says who blames whom after a power failure, so that a copy which lost changes does not look good. A
@@ -211,11 +207,8 @@ type testimony struct {
 	// asked are the children whose dirty marks count: only the witnesses, except in a blackout. Otherwise we could
 	// blame the only good copy merely because it lost the clearing of its mark.
 	asked   set
-	elected set // the source where no witness is good; usually empty (blackout.go)
-
-	began   time.Time // start of this attempt
-	long    bool      // it has lasted for longTry
-	handled int       // how many inodes it has looked at
+	elected set  // the source where no witness is good; usually empty (blackout.go)
+	alone   bool // elected is so because it was serving alone
 }
 
 // speakers returns the children that blame the others for class k of an inode. There are none if no change can have
@@ -229,7 +222,7 @@ func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 	}
 	// Data just stays dirty, since every unblamed copy has what was synced. With a single good copy, a VM could not
 	// write to its image until all of it had been compared.
-	if k != changes.Data && h.hasGoodCopy(c, t.elected, k) {
+	if (k != changes.Data || t.alone) && h.hasGoodCopy(c, t.elected, k) {
 		return t.elected
 	}
 	return 0

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
@@ -146,10 +145,8 @@ func TestConfirmAfterBlackout(t *testing.T) {
 	dirty, quarantines := r.lostPower(0, 1, 2)
 	r.hlinks[1].SetDown(true)
 	r.hlinks[2].SetDown(true)
-	asked := time.Now()
-	_, err := r.healer.ConfirmWithoutOffline(ctx, 0)
-	if waitsAnew := quarantines[0].Waited() <= time.Since(asked); err != heal.ErrAlone || !waitsAnew {
-		t.Errorf("alone: %v; its wait has begun anew: %v", err, waitsAnew)
+	if _, err := r.healer.ConfirmWithoutOffline(ctx, 0); err != heal.ErrAlone || !quarantines[0].Active() {
+		t.Errorf("alone: %v; quarantined %v", err, quarantines[0].Active())
 	}
 	r.hlinks[1].SetDown(false)
 	if _, err := r.healer.Confirm(ctx, 0); !errors.Is(err, syscall.ENOTCONN) || err == heal.ErrAlone {
@@ -161,5 +158,18 @@ func TestConfirmAfterBlackout(t *testing.T) {
 	}
 	if got := r.blamed(0, dirty); !slices.Equal(got, []int{1}) {
 		t.Errorf("brick 0 blames %v, want the other one that is there", got)
+	}
+}
+
+// With one brick dead, another that has lost power is blamed by the third before it serves.
+func TestConfirmBesideDeadBrick(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	dirty, quarantines := r.lostPower(0)
+	r.hlinks[2].SetDown(true)
+	if _, err := r.healer.ConfirmWithoutOffline(ctx, 0); err != nil || quarantines[0].Active() {
+		t.Errorf("without the third: %v; quarantined %v", err, quarantines[0].Active())
+	}
+	if got := r.blamed(1, dirty); !slices.Equal(got, []int{0}) {
+		t.Errorf("brick 1 blames %v, want the one that lost power", got)
 	}
 }

@@ -41,9 +41,6 @@ type Healer struct {
 	children []xlator.Xlator
 	want     []string // the xattrs that a look reads
 	owners   atomic.Uint64
-	// furthestConfirmed is the most inodes that any attempt at the current confirmation has handled.
-	furthestConfirmed atomic.Int64
-	longTries         atomic.Int64 // how many long tries that confirmation has had
 }
 
 // New creates a Healer. The children remain the caller's to close.
@@ -57,6 +54,7 @@ func New(cfg Config, children []xlator.Xlator) *Healer {
 	if cfg.Short == 0 {
 		cfg.Short = window
 	}
+	cfg.Quorum.Alone = nil
 	h := &Healer{Config: cfg, children: children, Bricks: healing.New(children, cfg.Quorum, cfg.Urgent, cfg.Log)}
 	if h.NewOwner == nil {
 		h.NewOwner = func() fop.LkOwner { return fop.LkOwner(h.owners.Add(1)) }

@@ -1,10 +1,13 @@
 package heal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
@@ -33,21 +36,52 @@ var (
 // returns, and it may be repeated. It needs neither locks nor a quorum, since nobody can write to such a file.
 func (h *Healer) MarkLost(ctx context.Context, child int, survivors quorum.Set) error {
 	err := h.Pending(ctx, child, func(g fop.GFID) error {
-		l := h.newLock(g)
-		l.Held = survivors
-		c := h.look(ctx, l, g)
-		if silent := survivors & h.unheard(c); silent != 0 {
-			return fmt.Errorf("%s does not answer for gfid:%s", h.Names[silent.Lowest()], g)
-		}
-		if !h.lacksData(ctx, g, c) {
-			return nil
-		}
-		return l.markLost(ctx, g, c)
+		return h.markIf(ctx, g, survivors, func(c *copies) bool { return h.lacksData(ctx, g, c) })
 	})
 	if err == nil {
 		_, err = h.syncAll(ctx, survivors)
 	}
 	return err
+}
+
+// markedAtOnce is how many files MarkAllLost marks in parallel.
+const markedAtOnce = 64
+
+// MarkAllLost is MarkLost for survivors that cannot know what they have missed, because all bricks that may have blamed
+// them are dead. Any file that child has may then be old, so it marks them all.
+func (h *Healer) MarkAllLost(ctx context.Context, child int, survivors quorum.Set) error {
+	hasData := func(c *copies) bool { return !c.isPlaceholder() }
+	for dirs := []fop.GFID{fop.RootGFID}; len(dirs) > 0; dirs = dirs[1:] {
+		var files errgroup.Group
+		files.SetLimit(markedAtOnce)
+		err := h.Indexed(ctx, child, dirs[0], func(e *fop.Dirent) error {
+			if g := e.Iatt.GFID; e.Iatt.Type == fop.TypeDir {
+				dirs = append(dirs, g)
+			} else if e.Iatt.Type == fop.TypeReg {
+				files.Go(func() error { return h.markIf(ctx, g, survivors, hasData) })
+			}
+			return nil
+		})
+		if err := cmp.Or(files.Wait(), err); err != nil {
+			return err
+		}
+	}
+	_, err := h.syncAll(ctx, survivors)
+	return err
+}
+
+// markIf marks the survivors' copies of g as lost if isLost says so.
+func (h *Healer) markIf(ctx context.Context, g fop.GFID, survivors set, isLost func(*copies) bool) error {
+	l := h.newLock(g)
+	l.Held = survivors
+	c := h.look(ctx, l, g)
+	if silent := survivors & h.unheard(c); silent != 0 {
+		return fmt.Errorf("%s does not answer for gfid:%s", h.Names[silent.Lowest()], g)
+	}
+	if !isLost(c) {
+		return nil
+	}
+	return l.markLost(ctx, g, c)
 }
 
 // lacksData reports whether the children that have answered cannot supply a file's latest data. If none of them is

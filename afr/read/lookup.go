@@ -148,7 +148,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 	}
 	// Acknowledged changes and their blame are on a quorum, so fewer copies than that could all be stale without
 	// showing it.
-	if !r.group.Quorum.Met(answered) || s.Present == 0 || q.Name == "" && !r.group.Quorum.Met(s.Present) {
+	if !r.group.Quorum.Entitles(answered) || s.Present == 0 || q.Name == "" && !r.group.Quorum.Met(s.Present) {
 		inode, errs := q.GFID, answers.Errs()
 		if q.Name != "" {
 			inode = q.Parent
@@ -160,7 +160,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 		case at == moving && s.Present != 0 && missing != 0:
 			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
 			return r.survey(ctx, q, r.group.View(), frozen)
-		case r.group.Quorum.Met(missing|s.Present) && s.unlinked():
+		case r.group.Quorum.Entitles(missing|s.Present) && s.unlinked():
 			return nil, syscall.ESTALE
 		}
 		return nil, members.LackedBy(q.GFID, s.Present, missing, why)

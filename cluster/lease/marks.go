@@ -86,7 +86,7 @@ func (t *Table) BlameNew(ctx context.Context, parent *Lease, g fop.GFID, c chang
 	}
 	on := &Lease{in: &Inode{gfid: g}, session: parent.session}
 	ok, _ := t.count(context.WithoutCancel(ctx), on, made, &fop.XattropReq{Deltas: deltas})
-	return t.group.Quorum.Met(ok)
+	return t.group.Quorum.Entitles(ok)
 }
 
 // count adds counters on the lease's inode, and returns the children that did. The error tells why others did not:

@@ -26,7 +26,7 @@ func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
 	answers := members.Ask(on, func(i int) (*fop.ReleaseReply, error) {
 		return t.group.Children[i].Release(ctx, fop.SyncOf(fop.Req{Caller: members.Internal}, l.in.gfid))
 	})
-	if !t.group.Quorum.Met(answers.OK()) {
+	if !t.group.Quorum.Entitles(answers.OK()) {
 		return members.Worst([]error{answers.Worst(), members.ErrDown})
 	}
 	l.in.mu.Lock()
@@ -69,7 +69,7 @@ func (t *Table) BlameAllUnsynced(ctx context.Context, durable set) error {
 	answers := members.Ask(durable, func(i int) (struct{}, error) {
 		return struct{}{}, xlator.SyncFS(ctx, t.group.Children[i], fop.Req{Caller: members.Internal})
 	})
-	if !t.group.Quorum.Met(answers.OK()) {
+	if !t.group.Quorum.Entitles(answers.OK()) {
 		return answers.Worst()
 	}
 	return nil

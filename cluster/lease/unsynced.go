@@ -52,8 +52,9 @@ func (t *Table) beginSyncAll() (end func(durable set)) {
 	}
 }
 
-// BeginSyncFS is beginSyncAll for xlator.SyncFS, which also stands for the changes under the present leases. end reports
-// whether the children that have synced have all changes. A quorum need not: the arbiter and a stale brick are one.
+// BeginSyncFS is beginSyncAll for xlator.SyncFS, which also stands for the changes under the present leases. end
+// reports whether the children that have synced have all changes. A quorum need not: the arbiter and a stale brick are
+// one.
 func (t *Table) BeginSyncFS() (end func(durable set) bool) {
 	u := t.unsynced.Load()
 	for _, s := range t.reaper.all() {

@@ -67,7 +67,8 @@ type Group struct {
 type View struct {
 	Up      quorum.Set
 	Here    quorum.Set // of Up: those on this machine
-	Version uint64     // counts connects and disconnects
+	Alone   quorum.Set // of Up: the one that this client may use alone; see SetAlone
+	Version uint64     // counts connects, disconnects and changes of Alone
 	// Connections has the Version of each child's last connect or disconnect. Locks granted before it are lost.
 	Connections [quorum.MaxBricks]uint64
 }
@@ -97,6 +98,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	if g.Quorum, err = quorum.Parse(opts.Str("quorum-type", ""), opts.Str("quorum-count", ""), n); err != nil {
 		return nil, err
 	}
+	g.Quorum.Alone = func() quorum.Set { return g.View().Alone }
 	if redundancy, _ := opts.Int("redundancy", 0); redundancy > 0 {
 		g.Quorum = quorum.Dispersed(n, int(redundancy))
 	}
@@ -137,7 +139,7 @@ func (g *Group) HoldData(s quorum.Set) bool {
 func (g *Group) View() *View { return g.view.Load() }
 
 // Usable reports whether the set can serve with the children in up: a quorum, one of which keeps data.
-func (g *Group) Usable(up quorum.Set) bool { return g.Quorum.Met(up) && up&g.Storing() != 0 }
+func (g *Group) Usable(up quorum.Set) bool { return g.Quorum.Entitles(up) && up&g.Storing() != 0 }
 
 // Enough returns nil if the good copies among the participants in part suffice for a change. Otherwise it returns EIO
 // if every copy is known to be stale (split-brain), or ErrDown.
@@ -159,11 +161,12 @@ func (g *Group) Follow(i int, e xlator.Event) {
 	up := e.Kind == xlator.ChildUp
 	g.mu.Lock()
 	old := g.View()
-	v := *old
+	v, was := *old, g.Usable(old.Up)
 	v.Version++
 	v.Connections[i] = v.Version
 	v.Up &^= quorum.Of(i)
 	v.Here &^= quorum.Of(i)
+	v.Alone &^= quorum.Of(i)
 	if up {
 		v.Up |= quorum.Of(i)
 		if e.Local {
@@ -171,14 +174,41 @@ func (g *Group) Follow(i int, e xlator.Event) {
 		}
 	}
 	g.view.Store(&v)
+	is := g.Usable(v.Up)
 	g.mu.Unlock()
 	g.reports.Note(i)
-	g.EndClean()
-	g.Clean.askAgain()
-	was, is := g.Usable(old.Up), g.Usable(v.Up)
 	if old.Up.Has(i) != up {
 		g.Log.Info("subvolume changed", "child", g.Names[i], "up", up, "reason", e.Reason, "quorum", is)
 	}
+	g.afterChange(was, is)
+}
+
+// SetAlone records which child of a witnessed pair has granted the right to use it alone, or that none has. The right
+// ends with that connection. SetAlone reports whether it has changed the view, which it does only if that is still old.
+func (g *Group) SetAlone(old *View, alone quorum.Set) bool {
+	g.mu.Lock()
+	if g.View() != old || old.Alone == alone {
+		g.mu.Unlock()
+		return false
+	}
+	v, was := *old, g.Usable(old.Up)
+	v.Version, v.Alone = v.Version+1, alone
+	g.view.Store(&v)
+	is := g.Usable(v.Up)
+	g.mu.Unlock()
+	if alone != 0 {
+		g.Log.Info("the pool lets one brick of the set serve alone", "child", g.Names[alone.Lowest()])
+	} else {
+		g.Log.Info("both bricks of the set are needed again")
+	}
+	g.afterChange(was, is)
+	return true
+}
+
+// afterChange acts on a new view. was and is say whether the set has been usable before, and is now.
+func (g *Group) afterChange(was, is bool) {
+	g.EndClean()
+	g.Clean.askAgain()
 	switch {
 	case is && !was:
 		g.Tell(xlator.Event{Kind: xlator.ChildUp})

@@ -37,7 +37,7 @@ func (g *Group) Verdict(among quorum.Set, errs []error) error {
 			answered |= quorum.Of(i)
 		}
 	}
-	agreed := func(s quorum.Set) bool { return 2*s.Len() > len(g.Children) || s == answered && g.Quorum.Met(s) }
+	agreed := func(s quorum.Set) bool { return 2*s.Len() > len(g.Children) || s == answered && g.Quorum.Entitles(s) }
 	if others := slices.DeleteFunc(slices.Clone(refusals), fop.IsMoved); 2*len(others) > len(g.Children) {
 		refusals = others
 	}

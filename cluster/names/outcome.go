@@ -14,7 +14,8 @@ import (
 //  1. The request is done if one brick says so, since bricks keep only final outcomes.
 //  2. Otherwise a quorum has to answer, or the error is ENOTCONN.
 //  3. It is not done if every quorum has a brick that says so, since all targets learn of a commit. The exception is
-//     when a brick has left it to the names.
+//     when a brick has left it to the names. The brick of a witnessed pair that serves alone says so only if it has
+//     been in every quorum since the request began.
 //  4. It is unknown if a brick has lost records. If none has, bricks may serve alone, and only the names can tell.
 func (r *Recovery) Outcome(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
 	says, answered := map[fop.Outcome]quorum.Set{}, quorum.Set(0)
@@ -30,12 +31,17 @@ func (r *Recovery) Outcome(ctx context.Context, q *fop.DecideReq) (*fop.Answer, 
 	switch {
 	case says[fop.OutcomeDone] != 0:
 		a.Outcome = fop.OutcomeDone
-	case !r.quorum.Met(answered):
+	case !r.quorum.Entitles(answered):
 		return nil, syscall.ENOTCONN
-	case r.quorum.Binds(says[fop.OutcomeNotDone]) && says[fop.OutcomeUnrecorded] == 0:
+	case r.isConclusive(says[fop.OutcomeNotDone]) && says[fop.OutcomeUnrecorded] == 0:
 		a.Outcome = fop.OutcomeNotDone
 	case says[fop.OutcomeUnknown] != 0:
 		a.Outcome = fop.OutcomeUnknown
 	}
 	return a, nil
+}
+
+// isConclusive reports whether one of the bricks in s would know of a request that has been committed.
+func (r *Recovery) isConclusive(s quorum.Set) bool {
+	return r.quorum.Binds(s) || r.quorum.Witnessed() && r.quorum.Entitles(s)
 }

@@ -134,14 +134,14 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error)
 			}
 			highest, reports[i] = max(highest, s.Promised), s
 		}
-		if !r.quorum.Met(answered) {
+		if !r.quorum.Entitles(answered) {
 			break
 		}
 		// A quorum of grants is enough for safety, but the records of the other bricks are just as final. Using them
 		// avoids aborting an operation that a reachable brick has applied.
 		if sealed := granted(replies); r.quorum.Met(sealed) && (sealed == answered || !r.quorum.Divides()) {
 			q.Step, q.Verdict = fop.JournalPropose, Decide(r.quorum, reports)
-			if replies, _ = r.broadcast(ctx, sealed, q); r.quorum.Met(granted(replies)) {
+			if replies, _ = r.broadcast(ctx, sealed, q); r.quorum.Entitles(granted(replies)) {
 				return q.Verdict, nil
 			}
 		}

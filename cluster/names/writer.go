@@ -124,6 +124,10 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		return
 	}
 	// After a disk error, a brick cannot tell an unlink that worked from one of a name that never existed.
+	inEffect := []fop.Progress{fop.Applied}
+	if failed != op.Targets {
+		inEffect = append(inEffect, fop.Apparent)
+	}
 	possible := failed != op.Targets || refused == 0
 	for i := range op.Targets.Each {
 		if end == nil || end.replies[i] == nil {
@@ -131,7 +135,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		}
 		if records := end.replies[i].State.Records; count(records, first, last, fop.Overruled) > 0 {
 			res.Doubtful |= quorum.Of(i)
-		} else if count(records, first, last, fop.Applied, fop.Apparent) == max(op.Count, 1) && possible {
+		} else if count(records, first, last, inEffect...) == max(op.Count, 1) && possible {
 			res.Errs[i] = nil
 		}
 	}

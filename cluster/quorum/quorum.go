@@ -10,9 +10,10 @@ import (
 type Type int
 
 const (
-	None  Type = iota // one child is enough
-	Auto              // a majority, or exactly half including the first child
-	Fixed             // at least Rule.Count children
+	None    Type = iota // one child is enough
+	Auto                // a majority, or exactly half including the first child
+	Fixed               // at least Rule.Count children
+	Witness             // None for two children, but the pool lets only one at a time serve alone (xlators/witness)
 )
 
 // A Rule says which sets of children are a quorum.
@@ -22,6 +23,22 @@ type Rule struct {
 	Count int
 	// Dispersed says that a file survives only if a quorum keeps it, because each child has just a fragment.
 	Dispersed bool
+	// Alone returns the child of a witnessed pair that the client may use alone now, if any. A healer has none.
+	Alone func() Set
+}
+
+// Witnessed reports whether the rule is of type Witness.
+func (q Rule) Witnessed() bool { return q.Type == Witness }
+
+// Entitles reports whether a client may go ahead with the children in s now: trust their answers, count their locks,
+// and acknowledge what they have done. That is Met, except that one child of a witnessed pair has to be Alone.
+//
+// What is found on the bricks is judged by Met, since either child may have been alone when it was stored.
+func (q Rule) Entitles(s Set) bool {
+	if q.Witnessed() && q.Alone != nil {
+		return s == All(q.N) || s&q.Alone() != 0
+	}
+	return q.Met(s)
 }
 
 // Met reports whether s is a quorum.
@@ -36,8 +53,8 @@ func (q Rule) Met(s Set) bool {
 	return n >= 1
 }
 
-// Divides reports whether two disjoint sets can both be quorums. Each could then make changes that the other misses,
-// causing a split-brain.
+// Divides reports whether two disjoint sets can both be quorums, so that each can make changes that the other misses.
+// With a witness they take turns, and are healed in between. Without one that causes a split-brain.
 func (q Rule) Divides() bool {
 	switch q.Type {
 	case Auto:
@@ -66,6 +83,8 @@ func Parse(typ, count string, n int) (Rule, error) {
 	case typ == "none" || typ == "" && n < 3:
 	case typ == "auto" || typ == "":
 		q.Type = Auto
+	case typ == "witness" && n == 2: // only volfiles have it
+		q.Type = Witness
 	case typ != "fixed":
 		return q, fmt.Errorf("option quorum-type %s: '%s' is not valid (possible options are none, auto, fixed.)", typ,
 			typ)

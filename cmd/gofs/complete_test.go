@@ -36,7 +36,7 @@ func TestComplete(t *testing.T) {
 		{"volume status dist server", "server1:/b/d", false},
 		{"volume set re", "rep3", false},
 		{"volume set rep3 cluster.quorum-", "cluster.quorum-count cluster.quorum-type", false},
-		{"volume set rep3 cluster.quorum-type ", "auto fixed none", false},
+		{"volume set rep3 cluster.quorum-type ", "auto fixed none witness", false},
 		{"volume set rep3 cluster.lookup-optimize on network.ping", "network.ping-timeout", false},
 		{"volume set rep3 gr", "group", false},
 		{"volume set rep3 group v", "virt", false},

@@ -355,8 +355,9 @@ func peerXML(x *xmlText, p *mgmt.Peer) {
 }
 
 const recoverQuestion = "Disconnected nodes will lose their vote, and changes that only they have will be lost. Do " +
-	"this only if they are permanently lost. If one of them comes back, it will adopt this node's configuration. Do " +
-	"you want to proceed?"
+	"this only if they are switched off or lost, and not merely cut off. If one of them comes back, it will adopt " +
+	"this node's configuration. Volumes with two copies may then be served from this node's copy, without what the " +
+	"other has taken since the two lost contact. Do you want to proceed?"
 
 func (c *cli) clusterRecover(ctx context.Context, args []string) error {
 	if len(args) > 0 {

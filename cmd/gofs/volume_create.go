@@ -13,8 +13,8 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-const replica2Warning = "Replica 2 volumes are prone to split-brain. Use Arbiter or Replica 3 to avoid this. See: " +
-	"http://docs.gluster.org/en/latest/Administrator-Guide/Split-brain-and-ways-to-deal-with-it/.\n" +
+const replica2Warning = "A volume with two copies goes on without one of them only if a majority of the pool's " +
+	"servers agrees. In a pool of two servers, a crash can stop it until you run 'gofs cluster recover'.\n" +
 	"Do you still want to continue?\n"
 
 func (c *cli) volumeCreate(ctx context.Context, args []string) error {

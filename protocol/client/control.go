@@ -53,6 +53,10 @@ func (c control) Quarantine(ctx context.Context, q *fop.QuarantineReq) (*fop.Ans
 	return call(ctx, c.to, &wire.Quarantine, q)
 }
 
+func (c control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, error) {
+	return call(ctx, c.to, &wire.Witness, q)
+}
+
 func (c control) Ack(ctx context.Context, q *fop.AckReq) (*fop.Empty, error) {
 	return call(ctx, c.to, &wire.Ack, q)
 }

@@ -106,6 +106,8 @@ const LoseChanges = "user.lose-changes"
 type LostAsk struct {
 	HealBrick
 	Dead []string `json:"dead"` // their names
+	// All says that the survivors cannot know what they have missed, so all their files are to be marked.
+	All bool `json:"all,omitempty"`
 }
 
 // Healed is what came of a ResolveAsk for one file.

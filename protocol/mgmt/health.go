@@ -261,6 +261,10 @@ type SetHealth struct {
 	// Unfilled says that the set has its quorum only thanks to a brick that is Filling. The files which that brick
 	// lacks can then be neither used nor healed.
 	Unfilled bool `json:"unfilled,omitempty"`
+	// Witnessed says that the set has two bricks, and the pool as its witness. BehindSince is since when one of them is
+	// Behind, if that is known.
+	Witnessed   bool      `json:"witnessed,omitempty"`
+	BehindSince time.Time `json:"behindSince,omitzero"`
 	// OnlyCopy is nil unless the online bricks may depend on the offline ones.
 	OnlyCopy *OnlyCopy `json:"onlyCopy,omitempty"`
 }
@@ -321,6 +325,8 @@ type BrickHealth struct {
 	Available *Available `json:"available,omitempty"`
 	// Filling is set while the brick is the target of a repair, and may lack files.
 	Filling bool `json:"filling,omitempty"`
+	// Behind is set if the brick is in a Witnessed set, and may lack changes. It cannot serve without the other.
+	Behind bool `json:"behind,omitempty"`
 	// Quota is set only in a NodeReport.
 	Quota *BrickQuota `json:"quota,omitempty"`
 	// Misaddressed is set if the brick is offline because its host name or address no longer leads to its server.

@@ -53,6 +53,7 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpPending:      plain(&wire.Pending, xlator.OfBrick(xlator.Brick.Pending)),
 	wire.OpBlamed:       plain(&wire.Blamed, xlator.OfBrick(xlator.Brick.Blamed)),
 	wire.OpProbeDisk:    plain(&wire.ProbeDisk, xlator.OfBrick(xlator.Brick.ProbeDisk)),
+	wire.OpWitness:      plain(&wire.Witness, xlator.OfBrick(xlator.Brick.Witness)),
 	wire.OpQuarantine:   plain(&wire.Quarantine, xlator.OfBrick(xlator.Brick.Quarantine)),
 	wire.OpAck:          plain(&wire.Ack, xlator.OfBrick(xlator.Brick.Ack)),
 	wire.OpLocked:       plain(&wire.Locked, xlator.OfBrick(xlator.Brick.Locked)),

@@ -78,6 +78,12 @@ func quarantineReq(m *message, q *fop.QuarantineReq) {
 	number(m, 2, &q.Do)
 }
 
+func witnessReq(m *message, q *fop.WitnessReq) {
+	m.req(&q.Req)
+	number(m, 2, &q.Do)
+	m.flag(3, &q.Holds)
+}
+
 func ackReq(m *message, q *fop.AckReq) {
 	m.req(&q.Req)
 	number(m, 2, &q.Callback)

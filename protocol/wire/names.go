@@ -24,7 +24,7 @@ var opNames = [OpEnd]string{
 	OpBusy: "BUSY", OpGrant: "GRANT", OpInUse: "INUSE", OpProgramLocks: "PROGRAMLOCKS", OpTrackWrites: "TRACKWRITES",
 	OpPending: "PENDING", OpBlamed: "BLAMED", OpProbeDisk: "PROBEDISK", OpQuarantine: "QUARANTINE", OpAck: "ACK",
 	OpLocked: "LOCKED", OpRegions: "REGIONS", OpDelegated: "DELEGATED", OpJournal: "JOURNAL",
-	OpFragment: "FRAGMENT", OpRot: "ROT", OpQuota: "QUOTA", OpFetch: "FETCH",
+	OpFragment: "FRAGMENT", OpRot: "ROT", OpQuota: "QUOTA", OpFetch: "FETCH", OpWitness: "WITNESS",
 	OpRelayedWrite: fop.OpWritev.String(),
 }
 

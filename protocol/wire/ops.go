@@ -58,6 +58,7 @@ const (
 	OpFragment
 	OpRot
 	OpQuota
+	OpWitness
 )
 
 // Fops on a handle: from 64 on.
@@ -157,6 +158,7 @@ var (
 	Blamed       = fopOf(OpBlamed, plainReq, blamedReply)
 	ProbeDisk    = fopOf(OpProbeDisk, plainReq, empty)
 	Quarantine   = fopOf(OpQuarantine, quarantineReq, answer)
+	Witness      = fopOf(OpWitness, witnessReq, answer)
 	Ack          = fopOf(OpAck, ackReq, empty)
 	Locked       = fopOf(OpLocked, lockedReq, answer)
 	Regions      = fopOf(OpRegions, inodeReq, regionsReply)

@@ -27,7 +27,9 @@ func (b *process) listenAdmin() (net.Listener, error) {
 
 // serveAdmin answers the daemon until ctx ends.
 func (b *process) serveAdmin(ctx context.Context, l net.Listener) {
-	mgmt.ServeBrickAdmin(ctx, l, b.routes(), b.departure.accept, b.cfg.Log)
+	routes := b.routes()
+	mgmt.AskPair.Handle(routes, b.pair)
+	mgmt.ServeBrickAdmin(ctx, l, routes, b.departure.accept, b.cfg.Log)
 }
 
 // status is the answer to mgmt.AskStatus.

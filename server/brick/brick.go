@@ -116,7 +116,8 @@ func Run(ctx context.Context, cfg Config) error {
 	records := store.read() // now, because posix deletes the file when it starts
 	holders := newHolderFiles(cfg.Path, cfg.Log)
 	inherited := holders.read() // likewise
-	b.stack, err = stack.Open(inner, stack.Config{Log: cfg.Log, Holders: holders, InheritedHolders: inherited})
+	b.stack, err = stack.Open(inner, stack.Config{Log: cfg.Log, Holders: holders, InheritedHolders: inherited,
+		Pool: poolLog{cfg.Daemon, cfg.VolumeID, cfg.Path}})
 	if err != nil {
 		return err
 	}
@@ -219,6 +220,8 @@ func split(text string) (inner string, opts options, err error) {
 	opts.ping = clientTimeout(top, "ping-timeout", timeouts.Ping)
 	opts.leaseIdle = clientTimeout(top, "post-op-delay-secs", timeouts.LeaseIdle)
 	_, opts.copies = top.Get("replica")
+	_, opts.lossAccepted = top.Get("loss-accepted")
+	_, opts.paired = top.Get("paired")
 	opts.peers.bricks, _ = top.Get("relay-peers")
 	_, opts.peers.encrypted = top.Get("relay-ssl")
 	opts.logLevel, _ = g.Top().Get("log-level")
@@ -336,7 +339,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		wg.Go(func() { b.visits.run(ctx) })
 		wg.Go(func() { b.endUnlinkedGrace(ctx) })
 		wg.Go(func() { b.rollback.run(ctx, b.cfg.Log) })
-		wg.Go(func() { endQuarantine(ctx, b.stack.Quarantine, b.cfg.Log) })
+		wg.Go(func() { b.endQuarantine(ctx) })
 		b.cfg.Log.Info("the brick is online",
 			"vol", b.cfg.Volume, "brick", b.cfg.Path, "port", b.port, "pid", os.Getpid())
 	} else {

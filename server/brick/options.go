@@ -30,9 +30,12 @@ type options struct {
 	logLevel string
 	limit    int64  // bytes that the brick may store; 0: no limit
 	graph    uint64 // a client with an older graph lacks bricks, and is refused
+	paired   bool   // its set has the pool as its witness
 	copies   bool   // the volume is replicated; read at the start only
 
 	ping, leaseIdle time.Duration // the clients' timeouts.Ping and timeouts.LeaseIdle
+
+	lossAccepted bool // mgmt.LoseChanges names a brick of its set
 
 	checksums bool
 	worm      *retention.Policy // nil if there is none
@@ -46,6 +49,7 @@ func (b *process) setOptions(opts options) {
 	if b.stack.Upcall != nil {
 		b.stack.Upcall.SetPingTimeout(opts.ping)
 	}
+	b.stack.Witness.SetPaired(opts.paired)
 	if b.stack.WORM != nil {
 		b.stack.WORM.SetPolicy(opts.worm)
 	}

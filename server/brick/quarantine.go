@@ -8,15 +8,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/xlators/quarantine"
-)
-
-const (
-	// quarantineFor is how long a brick waits for a healer to confirm it, from when a quorum of its set is there.
-	quarantineFor = 30 * time.Second
-	// longestQuarantine bounds the wait for that quorum. Clients may reach bricks that the healer does not.
-	longestQuarantine = 15 * time.Minute
 )
 
 // restart tells the graph how the brick last stopped. A brick without copies has no other bricks that could blame it,
@@ -38,8 +33,7 @@ func (m *crashMarker) begin(q *quarantine.Quarantine, log *slog.Logger) error {
 	}
 	if q.Active() {
 		log.Warn("the machine lost power while the brick was running, or its disk was unmounted; the other bricks "+
-			"must mark what it may have lost for healing before clients are admitted", "brick", m.dir,
-			"timeout", quarantineFor)
+			"must mark what it may have lost for healing before clients are admitted", "brick", m.dir)
 	} else if !recorded {
 		return m.writeOrWarn(log)
 	}
@@ -65,35 +59,26 @@ func stopInOrder(m *crashMarker, q *quarantine.Quarantine) error {
 	return m.remove()
 }
 
-// endQuarantine lets clients come if no healer has confirmed the brick in time. It returns when the quarantine, or
-// ctx, has ended.
-func endQuarantine(ctx context.Context, q *quarantine.Quarantine, log *slog.Logger) {
-	wait := time.NewTimer(quarantineFor)
-	defer wait.Stop()
-	began, said := time.Now(), ""
-	for q.Active() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-wait.C:
-		}
-		if !q.Active() {
-			return
-		}
-		if left := quarantineFor - q.Waited(); left > 0 && time.Since(began) < longestQuarantine {
-			wait.Reset(left)
+// endQuarantine lets clients come without a confirmation once the administrator has accepted the loss of changes in the
+// brick's set, which is the way out if no healer can ever confirm it. It returns when the quarantine or ctx ends.
+func (b *process) endQuarantine(ctx context.Context) {
+	said := ""
+	for q := b.stack.Quarantine; q.Active() && sleep.For(ctx, time.Second) == nil; {
+		b.mu.Lock()
+		accepted := b.opts.lossAccepted
+		b.mu.Unlock()
+		if !accepted || !q.Active() {
 			continue
 		}
+		b.stack.Witness.Claim(ctx, false) // or it would resign, and count as behind although it is not
 		switch err := q.End(); {
 		case err == nil:
-			log.Warn("admitting clients although no heal daemon has confirmed the brick: another brick of its " +
-				"replica set is also offline, or this node's heal daemon is not running; unsynced writes from just " +
-				"before the power loss may be missing here without being marked for healing")
+			b.cfg.Log.Warn("admitting clients although no heal daemon has confirmed the brick, because of " +
+				mgmt.LoseChanges + "; unsynced writes from just before the power loss may be missing here")
 		case err.Error() != said && ctx.Err() == nil:
 			said = err.Error()
-			log.Error("the brick is not admitting clients yet", "error", err)
+			b.cfg.Log.Error("the brick is not admitting clients yet", "error", err)
 		}
-		wait.Reset(time.Second)
 	}
 }
 
@@ -103,5 +88,6 @@ func (b *process) whyQuarantined() string {
 		return ""
 	}
 	return fmt.Sprintf("the brick's machine lost power; clients will be admitted once the other bricks have marked "+
-		"what it may have lost for healing, or %v after most bricks of its replica set are online", quarantineFor)
+		"what it may have lost for healing. If that cannot happen, accept the loss: gofs volume set %s %s BRICK, "+
+		"naming the dead bricks of its set, or else this one", b.cfg.Volume, mgmt.LoseChanges)
 }

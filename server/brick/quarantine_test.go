@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/quarantine"
+	"github.com/gofs/gofs/xlators/witness"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -131,67 +132,33 @@ func TestMarkerCannotBeWritten(t *testing.T) {
 	}
 }
 
-// Without a healer that confirms the brick, clients are let in after a while, and the log says what that means.
+// Without a healer that confirms the brick, clients are let in only once the administrator has accepted the loss.
 func TestNotConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said bytes.Buffer
 		log := slog.New(slog.NewTextHandler(&said, nil))
 		fails := 2
-		s := quarantine.Over(newMem(t), true, func() error {
+		q := quarantine.Over(newMem(t), true, func() error {
 			if fails--; fails >= 0 {
 				return syscall.EIO
 			}
 			return nil
 		})
-		began := time.Now()
-		endQuarantine(t.Context(), s, log)
-		if took := time.Since(began); s.Active() || took != quarantineFor+2*time.Second {
-			t.Errorf("quarantined %v after %v", s.Active(), took)
+		b := &process{cfg: Config{Log: log}, stack: &stack.Stack{Quarantine: q, Witness: witness.Over(q, nil, log)}}
+		var ending sync.WaitGroup
+		ending.Go(func() { b.endQuarantine(t.Context()) })
+		if time.Sleep(time.Hour); !q.Active() {
+			t.Error("it has admitted clients by itself")
 		}
-		if text := said.String(); strings.Count(text, "no heal daemon has confirmed") != 1 ||
+		b.mu.Lock()
+		b.opts.lossAccepted = true
+		b.mu.Unlock()
+		ending.Wait()
+		if text := said.String(); q.Active() || strings.Count(text, "no heal daemon has confirmed") != 1 ||
 			strings.Count(text, "is not admitting clients") != 1 {
-			t.Errorf("said %s", text)
-		}
-		said.Reset()
-		began = time.Now()
-		s = quarantine.Over(newMem(t), true, func() error { return nil })
-		time.AfterFunc(time.Second, func() { confirm(s) })
-		endQuarantine(t.Context(), s, log)
-		ctx, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(time.Second, cancel)
-		s = quarantine.Over(newMem(t), true, func() error { return nil })
-		endQuarantine(ctx, s, log)
-		if !s.Active() {
-			t.Error("it was let in when the process ended")
-		}
-		if took := time.Since(began); said.Len() > 0 || took > quarantineFor+time.Second {
-			t.Errorf("said %q after %v", said.String(), took)
+			t.Errorf("quarantined %v, and said %s", q.Active(), text)
 		}
 	})
-}
-
-// After a blackout servers start minutes apart. The first brick waits while its healer says that it is alone, though
-// not for ever.
-func TestQuarantineWhileAlone(t *testing.T) {
-	for alone, want := range map[time.Duration]time.Duration{
-		3 * time.Minute: 3*time.Minute + quarantineFor,
-		time.Hour:       longestQuarantine,
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			s, began := quarantine.Over(newMem(t), true, func() error { return nil }), time.Now()
-			var healer sync.WaitGroup
-			defer healer.Wait()
-			healer.Go(func() {
-				for ; time.Since(began) <= alone; time.Sleep(time.Second) {
-					s.Brick().Quarantine(t.Context(), &fop.QuarantineReq{Req: asDaemon, Do: fop.ExtendQuarantine})
-				}
-			})
-			endQuarantine(t.Context(), s, slog.New(slog.DiscardHandler))
-			if took := time.Since(began); s.Active() || took < want || took > want+quarantineFor {
-				t.Errorf("alone for %v: quarantined %v after %v, want its end after %v", alone, s.Active(), took, want)
-			}
-		})
-	}
 }
 
 // A brick in quarantine admits only healers, says why, and admits clients as soon as it is confirmed.

@@ -138,7 +138,7 @@ func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		}
 	}
 	set.Missing = known - up.Len()
-	set.Quorum = known == 0 || data && quorumOf(v, known).Met(up)
+	set.Quorum = known == 0 || data && quorumOf(v, known).Met(up) && staleSurvivor(set) == nil
 }
 
 // quorumOf is the rule for a set of n bricks.

@@ -22,11 +22,12 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		remedies = append(remedies, remedy("To list what is not healed", "gofs volume heal %s info", v.Name))
 	}
 	if c.Unknown {
-		costs = append(costs, "any changes that the rest of the set has missed, whose files then look good but are old")
+		costs = append(costs, "any changes that the rest of the set has missed. Nobody can tell which files those "+
+			"are, so all files of the set count as affected")
 	}
 	if names := consent(v, c); len(costs) > 0 && len(names) > len(v.GivenUp) {
-		remedies = append(remedies, remedy("Only if lost for good, accept the loss before you replace a brick; files "+
-			"known to be affected then give I/O errors until you delete them or accept older versions",
+		remedies = append(remedies, remedy("Only if lost for good, accept the loss before you replace a brick; the "+
+			"affected files then give I/O errors until you delete them or accept older versions",
 			"gofs volume set %s %s %s", v.Name, mgmt.LoseChanges, strings.Join(names, ",")))
 	}
 	if len(c.Snapshots) > 0 {

@@ -89,7 +89,7 @@ func (s stop) inSet(v *mgmt.VolumeHealth, set mgmt.SetHealth) (out []mgmt.Obstac
 func quorumLostWith(v *mgmt.VolumeHealth, set mgmt.SetHealth, gone func(mgmt.BrickHealth) bool) (names []string) {
 	set.Bricks = slices.Clone(set.Bricks)
 	for i, b := range set.Bricks {
-		switch {
+		switch set.Bricks[i].Behind = false; { // that passes; see lagBehind
 		case b.State == mgmt.BrickJoining:
 		case gone(b):
 			set.Bricks[i].State, names = mgmt.BrickOffline, append(names, b.Name())
@@ -120,6 +120,8 @@ func lagBehind(v *mgmt.VolumeHealth, set mgmt.SetHealth, leaving *mgmt.BrickHeal
 			return "may need healing: the heal daemon has no count for " + b.Name()
 		case b.Heal.Total > 0:
 			return "has " + count(b.Heal.Total, "entry", "entries") + " to heal"
+		case b.Behind && b.ID != leaving.ID:
+			return "waits for the pool to confirm that " + b.Name() + " has caught up"
 		case b.Mounts < leaving.Mounts:
 			return "has " + count(leaving.Mounts-b.Mounts, "mount that is", "mounts that are") + " not connected to " +
 				b.Name()

@@ -45,12 +45,17 @@ func (e *exam) quorum() {
 		remedies = []mgmt.Remedy{wrongRelease}
 	} else if unreachable != nil {
 		remedies = []mgmt.Remedy{startDaemon(some(unreachable)),
-			remedy("Only if they are permanently lost, never during a network partition "+
+			remedy("Only if they are switched off or lost, never during a network partition "+
 				"(configuration changes that only they have will be lost)", "gofs cluster recover")}
 	}
 	also := ""
 	if len(e.Addresses) > 0 {
 		also = " No node has the floating addresses, so their NFS clients wait."
+	}
+	if slices.ContainsFunc(e.Volumes, func(v mgmt.VolumeHealth) bool {
+		return slices.ContainsFunc(v.Sets, func(set mgmt.SetHealth) bool { return set.Witnessed })
+	}) {
+		also += " A set of two copies stops if it loses a brick, since the pool cannot let the other go on alone."
 	}
 	e.find(mgmt.Critical, "pool-quorum", about{},
 		"The pool has no majority: its configuration cannot be changed. Bricks and mounts keep running."+also,

@@ -36,12 +36,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 				"gofs volume expand %s size %s", v.Name, fmt.Sprintf("%dM", v.Size>>19)).
 				With(mgmt.ActionGrowVolume, v.Name, ""))
 	}
-	if v.Replica == 2 && quorumOf(v, 2).Divides() {
-		e.find(mgmt.Notice, "two-copies", at,
-			fmt.Sprintf("Volume %s has two copies and no arbiter: a network partition can cause split-brain.", v.Name),
-			remedy("Add an arbiter to each replica set",
-				"gofs volume add-brick %s replica 3 arbiter 1 NEW-BRICK...", v.Name))
-	}
+	e.twoCopies(v)
 }
 
 func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
@@ -74,8 +69,9 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		problem = "Files of volume %s may be unavailable: set %d has no quorum without %s. " +
 			"A brick goes on serving its mounts if only its server's daemon is down."
 	}
-	e.find(mgmt.Critical, "set-quorum", aboutSet(v, set), fmt.Sprintf(problem, v.Name, set.Number, some(missing)),
-		remedies...)
+	why, lastResort := whyNotAlone(v, set)
+	e.find(mgmt.Critical, "set-quorum", aboutSet(v, set), fmt.Sprintf(problem, v.Name, set.Number, some(missing))+why,
+		append(remedies, lastResort...)...)
 }
 
 // redundancy reports a dispersed set with as many bricks offline as it can lose. Unlike a replica set, it then cannot

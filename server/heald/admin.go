@@ -249,7 +249,9 @@ func (d *Daemon) markLost(ctx context.Context, q *mgmt.LostAsk) error {
 	defer cancel()
 	for {
 		c, survivors, err := d.survivors(ctx, q)
-		if err == nil {
+		if err == nil && q.All {
+			return c.s.engine.MarkAllLost(ctx, c.child, survivors)
+		} else if err == nil {
 			return c.s.engine.MarkLost(ctx, c.child, survivors)
 		}
 		select {

@@ -15,17 +15,16 @@ import (
 // A brick whose machine lost power is quarantined: it refuses all connections but those that come to confirm it
 // (heal.Confirm). The connections with which sets heal are refused, too, on all nodes. So such a brick looks offline to
 // them, and never a source. A brick is confirmed over connections of its own, which are made only while the set's
-// connection to the brick of this node is down. The brick, not the healer, decides when the quarantine is over.
+// connection to the brick of this node is down.
 
 // confirmEvery is how often a brick that is offline is asked whether it is quarantined. Confirming it is tried again as
 // often.
 const confirmEvery = 50 * time.Millisecond
 
-// confirmLimit bounds one try. No brick waits longer, even if the try makes progress.
+// confirmLimit bounds one try.
 const confirmLimit = 15 * time.Minute
 
-// confirmPatience is how long a quorum of bricks waits for the others after a blackout. It ends before the bricks let
-// clients in by themselves.
+// confirmPatience is how long a quorum of bricks waits for the others, which may know more of what was lost.
 const confirmPatience = 20 * time.Second
 
 // A confirmer makes what is needed to confirm bricks of a set.
@@ -109,7 +108,7 @@ func isQuarantined(ctx context.Context, brick xlator.Xlator) bool {
 }
 
 // confirm tries to confirm the crawler's brick, to which own leads, until that is done, the brick has let the set in,
-// or ctx ends. All bricks of the set are waited for; after a blackout only for confirmPatience.
+// or ctx ends. All bricks of the set are waited for; those beyond a quorum only for confirmPatience.
 func (c *crawler) confirm(ctx context.Context, own xlator.Xlator) error {
 	log, began := c.s.log.With("brick", c.s.bricks[c.child]), time.Now()
 	log.Info("the brick's machine lost power; asking the other bricks to mark what it may have lost for healing")

@@ -402,7 +402,8 @@ func TestJournalIsSweptWithAllBricksUp(t *testing.T) {
 	})
 }
 
-func (*index) MarkLost(context.Context, int, quorum.Set) error { return nil }
+func (*index) MarkLost(context.Context, int, quorum.Set) error    { return nil }
+func (*index) MarkAllLost(context.Context, int, quorum.Set) error { return nil }
 
 // When two dead disks are replaced in turn, the request for the second may arrive before the volfile of the first.
 func TestMarkLostFollowsTheVolfile(t *testing.T) {

@@ -27,6 +27,7 @@ type Engine interface {
 	IsLocked(ctx context.Context, g fop.GFID, on quorum.Set) bool
 	Resolve(ctx context.Context, g fop.GFID, how heal.Resolution) error
 	MarkLost(ctx context.Context, child int, survivors quorum.Set) error
+	MarkAllLost(ctx context.Context, child int, survivors quorum.Set) error
 	Confirm(ctx context.Context, child int) (was bool, err error)
 	ConfirmWithoutOffline(ctx context.Context, child int) (was bool, err error)
 	Pending(ctx context.Context, child int, yield func(fop.GFID) error) error

@@ -24,7 +24,7 @@ const (
 	alwaysAwake = 16
 	// restLook is the pause between two looks at the indexes, and how long a set is awake at least.
 	restLook = 5 * time.Second
-	// tendedAtOnce keeps a look short while the daemon is busy: a brick that lost power waits only 30 s for a healer.
+	// tendedAtOnce keeps a look short while the daemon is busy: a brick that lost power waits for a healer.
 	tendedAtOnce = 16
 	// connecting is how long a command waits for the connections of a set that it has woken.
 	connecting = time.Second

@@ -237,8 +237,9 @@ func TestLastReplicaKnowsNoBlame(t *testing.T) {
 	}
 }
 
-// Removing the other two replicas would make a stale one look good, just as replacing them would.
-func TestRemovingQuorumTakesConsent(t *testing.T) {
+// Removing the other two replicas would make a stale one look good. Consent does not help, since a single copy has no
+// marks that could make its files errors.
+func TestRemovingDeadQuorumIsRefused(t *testing.T) {
 	n, a := changing(t, 189, 3, 0)
 	a.set(func() { a.dead = []string{"a", "b"} })
 	wantRefusal(t, n.remove(1, "a", "b"), "Too much of the replica set is offline")
@@ -246,13 +247,11 @@ func TestRemovingQuorumTakesConsent(t *testing.T) {
 	if err := n.set("v", mgmt.LoseChanges, n.brick("a")+","+n.brick("b")); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.remove(1, "a", "b"); err != nil {
-		t.Errorf("with consent: %v", err)
-	}
+	wantRefusal(t, n.remove(1, "a", "b"), "Otherwise replace it")
 }
 
-// So would removing a dead arbiter beside a dead data brick, since a pair's bricks are then replaced without asking.
-func TestRemovingArbiterOfDeadQuorumTakesConsent(t *testing.T) {
+// So would removing a dead arbiter beside a dead data brick.
+func TestRemovingArbiterOfDeadQuorumIsRefused(t *testing.T) {
 	n, a := changing(t, 190, 3, 1)
 	a.set(func() { a.dead = []string{"a", "c"} })
 	wantRefusal(t, n.remove(2, "c"), "Too much of the replica set is offline")

@@ -253,7 +253,8 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 	select {
 	case <-wanted.Done():
 		d.gateways.Leave(ctx) // first, since clients may be getting their directions at a floating address
-		if d.addresses.Leave(); d.cfg.StopBricks {
+		d.addresses.Leave()
+		if d.pool.PassVote(ctx); d.cfg.StopBricks {
 			d.cfg.Log.Info("stopping the daemon and its bricks")
 			d.bricks.StopAll(ctx)
 			return nil
@@ -262,6 +263,7 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 		return nil
 	case <-d.restarts:
 		d.cfg.Log.Info("restarting the daemon and its bricks")
+		d.pool.PassVote(ctx)
 		d.bricks.StopAll(ctx)
 		if sleep.For(wanted, time.Second) != nil { // the caller gets its reply meanwhile
 			return nil

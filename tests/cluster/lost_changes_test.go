@@ -160,7 +160,8 @@ func TestLostFileDoesNotMigrate(t *testing.T) {
 	m.wantEIO("", "f", "g")
 }
 
-// Nothing says whether the last of three replicas is stale, so doctor asks for consent, once for both disks.
+// Nothing says whether the last of three replicas is stale, so doctor asks for consent, once for both disks. Every file
+// is then an error until its loss is accepted.
 func TestTwoLostDisks(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
@@ -172,12 +173,14 @@ func TestTwoLostDisks(t *testing.T) {
 	c.killDisk(0)
 	c.killDisk(1)
 	both := strings.Join(dead, ",")
-	c.awaitDoctor("look good but are old", "volume set v user.lose-changes '"+both+"'")
+	c.awaitDoctor("all files of the set count as affected", "volume set v user.lose-changes '"+both+"'")
 	c.must("volume", "set", "v", "user.lose-changes", both)
 	for _, brick := range dead {
 		c.must("volume", "reset-brick", "v", brick, "start")
 		c.must("volume", "reset-brick", "v", brick, brick, "commit", "force")
 	}
+	c.awaitLost(1).wantEIO("", "f")
+	c.must("volume", "heal", "v", "split-brain", "source-brick", c.brickNames()[2])
 	c.awaitLost(0).wantContent("old\n", "f")
 	c.sh("grep old %s/f && grep old %s/f", c.bricks[0], c.bricks[1])
 }

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -141,28 +140,6 @@ func (s *sim) createMany(c *client, n int) (files []fop.GFID) {
 		files = append(files, s.create(c, fmt.Sprint(i), "x"))
 	}
 	return files
-}
-
-// Many inodes are dirty, and the bricks answer slowly. They wait for the end of their confirmation.
-func TestLongConfirmation(t *testing.T) {
-	script(t, kind("replica 3"), func(s *sim) {
-		c := s.connect(0)
-		s.createMany(c, 200)
-		s.bricks[0].fsJournal.sync(fop.GFID{}, true)
-		c.crash()
-		c.Close()
-		s.darken(0, 1, 2)
-		s.latency = time.Second
-		began := time.Now()
-		if _, err := s.healer(947).Confirm(ctx, 0); err != nil {
-			t.Fatal(err)
-		}
-		for i := range s.bricks {
-			if waited := s.waited(i); waited > time.Since(began)/2 {
-				t.Errorf("brick %d has heard nothing for %v of %v", i, waited, time.Since(began))
-			}
-		}
-	})
 }
 
 // namesOn returns a free name of a directory for each subvolume of plain distribution.
@@ -319,7 +296,7 @@ func TestOnlyEndOfMarkForgotten(t *testing.T) {
 	})
 }
 
-// Each try of a confirmation fails at the last inode. The brick's wait is not begun anew each time.
+// Each try of a confirmation fails at the last inode. The brick stays in quarantine.
 func TestFailingConfirmation(t *testing.T) {
 	script(t, kind("replica 3"), func(s *sim) {
 		c := s.connect(0)
@@ -340,15 +317,10 @@ func TestFailingConfirmation(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if waited := s.waited(0); waited < time.Minute {
-			t.Errorf("the brick has waited for %v only", waited)
+		if !s.bricks[0].Xlator.(*quarantine.Quarantine).Active() {
+			t.Error("the brick has left its quarantine")
 		}
 	})
-}
-
-// waited is how long quarantined brick i has heard of no progress.
-func (s *sim) waited(i int) time.Duration {
-	return s.bricks[i].Xlator.(*quarantine.Quarantine).Waited()
 }
 
 // Both data bricks lose power, and neither is fit. The arbiter alone has the name of a new file, which has replaced a
@@ -388,46 +360,6 @@ func TestNoWaitForBlamedBrick(t *testing.T) {
 		s.clinks[2].hold()
 		if _, err := s.confirmer.ConfirmWithoutOffline(ctx, 0); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-// A confirmation fails at once a few times, and then near its end. The bricks wait for the next long try, too: they
-// give up after 30 s.
-func TestLongConfirmationTriedAgain(t *testing.T) {
-	script(t, kind("replica 3"), func(s *sim) {
-		c := s.connect(0)
-		files := s.createMany(c, 400)
-		s.bricks[0].fsJournal.sync(fop.GFID{}, true)
-		c.crash()
-		c.Close()
-		s.darken(0, 1, 2)()
-		s.clinks[0].misbehave(refuse(fop.OpLookup))
-		for range 3 {
-			if _, err := s.confirmer.Confirm(ctx, 0); err == nil {
-				t.Fatal("confirmed")
-			}
-		}
-		last := slices.MaxFunc(files, fop.GFID.Compare)
-		var failed atomic.Bool
-		var longest atomic.Int64
-		s.clinks[0].misbehave(func(_ fop.Fop, q any) (a faults.Action) {
-			longest.Store(max(longest.Load(), int64(s.waited(0))))
-			if look, ok := q.(*fop.LookupReq); ok {
-				if a.Wait = after(4 * time.Second); look.GFID == last && !failed.Swap(true) {
-					a.Err = syscall.EIO
-				}
-			}
-			return a
-		})
-		if _, err := s.confirmer.Confirm(ctx, 0); err == nil {
-			t.Fatal("confirmed")
-		}
-		if _, err := s.confirmer.Confirm(ctx, 0); err != nil {
-			t.Fatal(err)
-		}
-		if waited := time.Duration(longest.Load()); waited >= 30*time.Second {
-			t.Errorf("the brick has heard nothing for %v", waited)
 		}
 	})
 }

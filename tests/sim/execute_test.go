@@ -42,7 +42,9 @@ func execute(t *testing.T, sc scenario.Scenario, d detail) verdict {
 	cryptotest.SetGlobalRandom(t, sc.Seed) // for the GFIDs that translators create
 	synctest.Test(t, func(t *testing.T) {
 		s = simFor(t, sc)
-		s.detail, s.inWorker = d, true
+		if s.detail, s.inWorker = d, true; sc.Witness {
+			defer s.stopPool()
+		}
 		watchdog := time.AfterFunc(24*time.Hour, func() {
 			fmt.Println(strings.Join(formatTrace(s.trace), "\n"))
 			debug.SetTraceback("all")
@@ -77,6 +79,9 @@ func simFor(t *testing.T, sc scenario.Scenario) *sim {
 	s.buffered = sc.Cache == scenario.CacheWriteBack
 	if s.small {
 		s.bricks[0] = newBrick(t, false, xlator.Options{"size": "12KB"})
+	}
+	if sc.Witness {
+		s.startPool()
 	}
 	if v.Replicas > 1 {
 		s.connectConfirmers()

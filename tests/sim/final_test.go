@@ -210,6 +210,8 @@ func (s *sim) quorumRule() quorum.Rule {
 	q := quorum.Rule{N: s.conf.replicas()}
 	if s.quorum() {
 		q.Type = quorum.Auto
+	} else if s.pool != nil {
+		q.Type = quorum.Witness
 	}
 	return q
 }

@@ -66,6 +66,7 @@ type sim struct {
 	conf            config
 	seed            int64
 	bricks          []*brick
+	pool            *pool // nil unless it is the witness of the sets
 	clients         []*client
 	owners          []*owner
 	hlinks          []*link        // of the healer that works meanwhile, if there is one

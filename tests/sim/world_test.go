@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/fragment"
 	"github.com/gofs/gofs/xlators/mdcache"
+	"github.com/gofs/gofs/xlators/witness"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -36,6 +37,8 @@ type brick struct {
 	codec         *ec.Codec // nil unless it stores fragments
 	watchers      []func(xlator.Event)
 	holders       holderList
+	pool          witness.Log // nil unless it is in a pair
+	stack         atomic.Pointer[stack.Stack]
 	powerLosses   atomic.Uint64 // its crash number (xlator.Crashes)
 }
 
@@ -84,12 +87,14 @@ func (b *brick) start(j *fsJournal, isSuspect bool) error {
 		b.powerLosses.Add(1)
 	}
 	s, err := stack.Open(b.volfile(), stack.Config{Substitutes: b.substitutes(), LargeFile: shortFile,
-		Holders: &b.holders, InheritedHolders: inherited})
+		Holders: &b.holders, InheritedHolders: inherited, Pool: b.pool})
 	if err != nil {
 		return err
 	}
 	b.Xlator = s.Finish(stack.Restart{Journal: &b.records, Records: b.records, LostPower: isSuspect, Redundant: true,
 		Confirmed: func() error { return nil }})
+	s.Witness.SetPaired(b.pool != nil)
+	b.stack.Store(s)
 	for _, f := range b.watchers {
 		b.Xlator.Watch(f)
 	}
@@ -369,6 +374,9 @@ func (s *sim) replicate(c *client, set int, subs []xlator.Xlator, keys []string)
 	opts := xlator.Options{"afr-pending-xattr": strings.Join(keys, ",")}
 	if s.conf.arbiter {
 		opts["arbiter-count"] = "1"
+	}
+	if s.pool != nil {
+		opts["quorum-type"] = "witness"
 	}
 	if s.farArbiter {
 		opts["trailing-arbiter"] = "always"

@@ -82,9 +82,11 @@ var acting = []spec{
 		"Preferred brick for reads, by its index in the replica set; -1 for none."},
 	{"cluster.read-hash-mode", "cluster/replicate", "read-hash-mode", number, 0, 5, none, onBoth,
 		"Policy for choosing which up-to-date brick to read from."},
-	{"cluster.quorum-type", "cluster/replicate", "quorum-type", enum, 0, 0, []string{"none", "auto", "fixed"}, onBoth,
-		"How many bricks of a set must be up: more than half (auto), cluster.quorum-count of them (fixed), " +
-			"any (none)."},
+	{"cluster.quorum-type", "cluster/replicate", "quorum-type", enum, 0, 0,
+		[]string{"none", "auto", "fixed", Witness}, onBoth,
+		"How many bricks of a set must be up: more than half (auto), cluster.quorum-count of them (fixed), or any, " +
+			"which risks split-brain (none). For sets of two the default is witness: either one, if the pool " +
+			"confirms that it is up to date."},
 	{"cluster.quorum-count", "cluster/replicate", "quorum-count", number, 1, inf, none, onBoth,
 		"Number of bricks that must be up when cluster.quorum-type is fixed."},
 	{"cluster.choose-local", "cluster/replicate", "choose-local", boolean, 0, 0, none, onBoth,

@@ -164,6 +164,8 @@ func levelOf(key, value string) feature.Level {
 		return feature.WORM
 	case key == AllowInsecure && !IsOn(value):
 		return feature.PrivilegedPorts
+	case key == "cluster.quorum-type" && strings.EqualFold(value, Witness):
+		return feature.Witness
 	case key == LocalGateways:
 		return feature.Takeover
 	}
@@ -213,7 +215,7 @@ func valueOf(v *Volume, r row) Value {
 		return Value{r.key, value, false}
 	}
 	if r.key == "cluster.quorum-type" && v.replicated() {
-		return Value{r.key, defaultQuorum(v.Replica), false}
+		return Value{r.key, v.quorumType(v.Replica), false}
 	}
 	if r.key == Bitrot && v.Level < feature.DefaultChecksums {
 		return Value{r.key, "off", r.marked}

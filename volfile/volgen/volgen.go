@@ -9,7 +9,6 @@
 package volgen
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -186,6 +185,12 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	if v.replicated() {
 		server.Set("replica", strconv.Itoa(v.Replica))
 	}
+	if v.isPaired(i) {
+		server.Set("paired", "on")
+	}
+	if v.acceptsLoss(i) {
+		server.Set("loss-accepted", "on")
+	}
 	setRelayPeers(v, i, server)
 	// The brick's timeouts follow these two of the clients (internal/timeouts).
 	if value, ok := v.Options["network.ping-timeout"]; ok {
@@ -342,49 +347,18 @@ func addReplicate(g *volfile.Graph, v *Volume, k int) string {
 	if arbiter {
 		n.Set("arbiter-count", strconv.Itoa(v.Arbiter))
 	}
-	n.Set("quorum-type", defaultQuorum(len(ids)))
+	rule := v.quorumType(len(ids))
+	n.Set("quorum-type", rule)
 	n.Set("use-anonymous-inode", "yes")
 	n.Set("granular-entry-heal", "on")
 	apply(v, n, side{})
-	if CountMissing(v) {
-		n.Set("quorum-type", "auto")
-	}
+	n.Set("quorum-type", rule) // the option itself may not be valid for this set
 	if text, ok := n.Get("quorum-count"); ok && len(ids) < v.Replica {
 		if count, err := strconv.ParseInt(text, 0, 64); err == nil && count > int64(len(ids)) {
 			n.Set("quorum-count", strconv.Itoa(len(ids))) // the others follow
 		}
 	}
 	return n.Name
-}
-
-// CountMissing tells whether the quorum is fixed, but not yet at how many bricks. It is auto until then. Scripts set
-// the two options in either order, and a script that ends in between must not leave the volume without a quorum.
-func CountMissing(v *Volume) bool {
-	return v.replicated() && v.Options["cluster.quorum-type"] == "fixed" && v.Options["cluster.quorum-count"] == ""
-}
-
-// MaySplit tells whether two parts of a replica set can each have a quorum.
-func MaySplit(v *Volume) bool {
-	if !v.replicated() || CountMissing(v) {
-		return false
-	}
-	switch cmp.Or(v.Options["cluster.quorum-type"], defaultQuorum(v.Replica)) {
-	case "auto":
-		return false
-	case "fixed":
-		count, _ := strconv.ParseInt(v.Options["cluster.quorum-count"], 0, 64) // Check has validated it
-		return 2*count <= int64(v.Replica)
-	}
-	return true
-}
-
-// defaultQuorum is the quorum-type of a set of so many copies if the option is not set. It is GlusterFS's. Of two
-// copies either may serve alone: with "auto" the death of the first one would stop the volume.
-func defaultQuorum(copies int) string {
-	if copies > 2 {
-		return "auto"
-	}
-	return "none"
 }
 
 // side says whether a graph is a brick's or a client's: their log levels, for example, are different options of the

@@ -78,7 +78,7 @@ func TestCheck(t *testing.T) {
 		{"network.ping-timeout", "2000", "", `'2000' in 'option ping-timeout 2000' is out of range [1 - 1013]`},
 		{"network.ping-timeout", "1min", "1min", ""},
 		{"cluster.quorum-type", "foo", "",
-			"option quorum-type foo: 'foo' is not valid (possible options are none, auto, fixed.)"},
+			"option quorum-type foo: 'foo' is not valid (possible options are none, auto, fixed, witness.)"},
 		{"cluster.quorum-count", "5", "", "5 in cluster.quorum-count 5 is out of range [1 - 3]"},
 		{"diagnostics.brick-log-level", "FOO", "", "option log-level FOO: 'FOO' is not valid (possible options are " +
 			"DEBUG, WARNING, ERROR, INFO, CRITICAL, NONE, TRACE.)"},

@@ -73,6 +73,10 @@ func (c control) Quarantine(ctx context.Context, q *fop.QuarantineReq) (*fop.Ans
 	return connected(ctx, c.x, c.child.Quarantine, q)
 }
 
+func (c control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, error) {
+	return connected(ctx, c.x, c.child.Witness, q)
+}
+
 func (c control) Ack(ctx context.Context, q *fop.AckReq) (*fop.Empty, error) {
 	return connected(ctx, c.x, c.child.Ack, q)
 }

@@ -162,7 +162,7 @@ type QuarantineAction uint8
 const (
 	// QueryQuarantine changes nothing.
 	QueryQuarantine QuarantineAction = iota
-	// ExtendQuarantine restarts the timeout, because a healer is at work or too few bricks of the set have started.
+	// ExtendQuarantine is the same. Only the healers of 0.10 send it.
 	ExtendQuarantine
 	// EndQuarantine says that the other bricks now blame this one for everything it may have forgotten.
 	EndQuarantine
@@ -172,6 +172,26 @@ const (
 type QuarantineReq struct {
 	Req
 	Do QuarantineAction
+}
+
+// WitnessAction is what a WitnessReq asks of a brick in a set of two (xlators/witness).
+type WitnessAction uint8
+
+const (
+	// FollowAlone asks for the right to use the brick alone, if it serves alone already.
+	FollowAlone WitnessAction = iota
+	// ClaimAlone also has it try to serve alone, since the client cannot reach the other brick.
+	ClaimAlone
+	// ResumeAlone has it serve alone if the pool has the other brick as behind already. It asks for no right.
+	ResumeAlone
+)
+
+// WitnessReq gets, renews or returns the right to use one brick of a set of two alone. It needs feature.Witness.
+type WitnessReq struct {
+	Req
+	Do WitnessAction
+	// Holds says that the client relies on the right. A request without it returns one that has been recalled.
+	Holds bool
 }
 
 // AckReq acknowledges the event with this xlator.Event.Callback.

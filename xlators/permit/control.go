@@ -99,6 +99,12 @@ func (b control) Quarantine(ctx context.Context, q *fop.QuarantineReq) (*fop.Ans
 	return then(&c, b.child.Quarantine, q)
 }
 
+func (b control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, error) {
+	c := b.v.check(ctx, &q.Req)
+	c.require(q.Do != fop.ResumeAlone || c.terms.Server, syscall.EPERM)
+	return then(&c, b.child.Witness, q)
+}
+
 func (b control) Ack(ctx context.Context, q *fop.AckReq) (*fop.Empty, error) {
 	c := b.v.check(ctx, &q.Req)
 	return then(&c, b.child.Ack, q)

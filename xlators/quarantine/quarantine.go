@@ -2,7 +2,7 @@
 // too. Such a brick would give old answers that look good, and a quorum with it would know less than was acknowledged.
 //
 // The other bricks know, by their dirty marks, in which inodes that may be. A healer has them blame this brick for
-// these, and confirms that (heal.Confirm). Until then only healers are let in.
+// these, and confirms that (heal.Confirm). Until then only healers are let in, however long that takes.
 //
 // Intercepts: Brick.Quarantine. Nothing is refused here:
 // the brick process lets clients in, and asks Active before.
@@ -14,7 +14,6 @@ import (
 	"context"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -26,14 +25,13 @@ type Quarantine struct {
 	ended func() error
 
 	mu     sync.Mutex
-	active bool      // guarded by mu, and so are calls of ended
-	since  time.Time // guarded by mu; see Waited
+	active bool // guarded by mu, and so are calls of ended
 }
 
 // Over creates the translator over child. ended is called, once, when the quarantine ends; if it fails, the quarantine
 // goes on.
 func Over(child xlator.Xlator, active bool, ended func() error) *Quarantine {
-	return &Quarantine{Pass: xlator.Pass{Child: child}, active: active, ended: ended, since: time.Now()}
+	return &Quarantine{Pass: xlator.Pass{Child: child}, active: active, ended: ended}
 }
 
 // Active reports whether the brick is in quarantine.
@@ -41,13 +39,6 @@ func (x *Quarantine) Active() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.active
-}
-
-// Waited is how long ago the quarantine began, or a healer last had it go on (fop.ExtendQuarantine).
-func (x *Quarantine) Waited() time.Duration {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return time.Since(x.since)
 }
 
 // End ends the quarantine: the other bricks blame this one for all that it may have forgotten.
@@ -73,12 +64,7 @@ type control struct {
 func (x *Quarantine) Brick() xlator.Brick { return control{x.Child.Brick(), x} }
 
 func (c control) Quarantine(_ context.Context, q *fop.QuarantineReq) (*fop.Answer, error) {
-	switch q.Do {
-	case fop.ExtendQuarantine:
-		c.x.mu.Lock()
-		c.x.since = time.Now()
-		c.x.mu.Unlock()
-	case fop.EndQuarantine:
+	if q.Do == fop.EndQuarantine {
 		if err := c.x.End(); err != nil {
 			return nil, err
 		}

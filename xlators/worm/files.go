@@ -93,6 +93,7 @@ type harmlessBrick interface {
 	Blamed(context.Context, *fop.Req) (*fop.BlamedReply, error)
 	ProbeDisk(context.Context, *fop.Req) (*fop.Empty, error)
 	Quarantine(context.Context, *fop.QuarantineReq) (*fop.Answer, error)
+	Witness(context.Context, *fop.WitnessReq) (*fop.Answer, error)
 	Ack(context.Context, *fop.AckReq) (*fop.Empty, error)
 	Locked(context.Context, *fop.LockedReq) (*fop.Answer, error)
 	Regions(context.Context, *fop.InodeReq) (*fop.Regions, error)

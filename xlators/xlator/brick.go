@@ -43,6 +43,8 @@ type Brick interface {
 	ProbeDisk(context.Context, *fop.Req) (*fop.Empty, error)
 	// Quarantine reports whether the brick is still quarantined after a power failure, once the request is applied.
 	Quarantine(context.Context, *fop.QuarantineReq) (*fop.Answer, error)
+	// Witness reports whether the brick serves alone in its set of two, once the request is applied.
+	Witness(context.Context, *fop.WitnessReq) (*fop.Answer, error)
 	// Ack acknowledges a callback: the client no longer relies on what it saw before.
 	Ack(context.Context, *fop.AckReq) (*fop.Empty, error)
 	// Locked reports whether any client holds or awaits an inodelk or entrylk on the inode.
@@ -105,6 +107,10 @@ func (BareBrick) ProbeDisk(context.Context, *fop.Req) (*fop.Empty, error) {
 }
 
 func (BareBrick) Quarantine(context.Context, *fop.QuarantineReq) (*fop.Answer, error) {
+	return nil, syscall.ENODATA
+}
+
+func (BareBrick) Witness(context.Context, *fop.WitnessReq) (*fop.Answer, error) {
 	return nil, syscall.ENODATA
 }
 

@@ -1,6 +1,6 @@
 // Package stack builds a brick's whole graph, for the brick process and for tests alike. From the top down:
 //
-//	quarantine → barrier → regions → journal → guard →
+//	quarantine → witness → barrier → regions → journal → guard →
 //	io-stats → locks → upcall → worm → appends → (fragment) → index → (arbiter) → freeze → snapshot → posix
 //
 // Open builds the second line, which the volfile describes except for worm, appends and freeze. Finish adds the first.
@@ -31,6 +31,7 @@ import (
 	"github.com/gofs/gofs/xlators/regions"
 	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/upcall"
+	"github.com/gofs/gofs/xlators/witness"
 	"github.com/gofs/gofs/xlators/worm"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -42,6 +43,8 @@ type Config struct {
 	// it. See locks.NewListing.
 	Holders          locks.HolderList
 	InheritedHolders []uint64
+	// Pool is needed before Stack.Witness is told that the brick is paired.
+	Pool witness.Log
 
 	// Substitutes lets a test replace the constructors of volfile types, such as "storage/posix".
 	Substitutes map[string]xlator.New
@@ -64,8 +67,9 @@ type Restart struct {
 // A Stack is a brick's graph, with the translators that its process addresses directly. A field is zero if the graph
 // has no such translator. After Finish the fields are constant, and the translators are safe for concurrent use.
 type Stack struct {
-	// Finish sets these three.
+	// Finish sets these four.
 	Quarantine *quarantine.Quarantine
+	Witness    *witness.Witness
 	Barrier    *barrier.Barrier
 	Journal    *journal.Journal
 
@@ -82,6 +86,7 @@ type Stack struct {
 	Snapshots *snapshot.Store
 	Posix     xlator.Xlator
 
+	pool      witness.Log
 	largeFile int64
 	log       *slog.Logger
 }
@@ -91,7 +96,8 @@ type Stack struct {
 //
 // Files that were unlinked but open when the last process ended stay until the caller calls posix.ReleaseUnlinked.
 func Open(volfile string, cfg Config) (_ *Stack, err error) {
-	s := &Stack{largeFile: cmp.Or(cfg.LargeFile, regions.Large), log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))}
+	s := &Stack{pool: cfg.Pool, largeFile: cmp.Or(cfg.LargeFile, regions.Large),
+		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))}
 	types := map[string]xlator.New{
 		"storage/posix":     newPosix,
 		"features/snapshot": snapshot.New,
@@ -165,7 +171,13 @@ func (s *Stack) Finish(r Restart) xlator.Xlator {
 		s.Journal.Vet = s.WORM.Vet
 	}
 	s.Barrier = barrier.Over(regions.Over(s.Journal, s.largeFile))
-	s.Quarantine = quarantine.Over(s.Barrier, r.LostPower && r.Redundant, r.Confirmed)
+	s.Witness = witness.Over(s.Barrier, s.pool, s.log)
+	s.Quarantine = quarantine.Over(s.Witness, r.LostPower && r.Redundant, func() error {
+		if err := s.Witness.BeforeQuarantineEnds(); err != nil {
+			return err
+		}
+		return r.Confirmed()
+	})
 	return s.Quarantine
 }
 

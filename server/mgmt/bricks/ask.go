@@ -27,6 +27,8 @@ func Limit(q *mgmt.BrickAsk) time.Duration {
 		return 10 * time.Second // it reads directories, and a brick that misses it counts as dead
 	case mgmt.AskDirectory.Name:
 		return 10 * time.Second // a client may have to be recalled first
+	case mgmt.AskPair.Name:
+		return 10 * time.Second // it may wait for the log, or for a disk
 	case mgmt.AskClear.Name:
 		return 5 * time.Second // clients are asked first to give their locks up
 	}

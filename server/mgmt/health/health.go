@@ -216,7 +216,9 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 	h.BitrotUnset = !chosen && !h.Bitrot.Enabled
 	h.GivenUp = volumes.GivenUp(v)
 	h.Claim, _ = v.Option("user.csi.claim")
-	h.QuorumType, _ = v.Option("cluster.quorum-type")
+	if h.QuorumType, _ = v.Option("cluster.quorum-type"); h.QuorumType == volgen.Witness {
+		h.QuorumType = "" // the default
+	}
 	h.QuorumCount, _ = v.Option("cluster.quorum-count")
 	quotas := make([]*mgmt.BrickQuota, len(v.Bricks))
 	numbers := v.SetNumbers()
@@ -229,6 +231,9 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 			set.Number = numbers[i/v.Replica]
 		}
 		brick := describeBrick(v, i, reports[b.Node])
+		if _, paired := v.Partner(i); paired {
+			set.Witnessed, set.BehindSince, brick.Behind = true, v.PairOf(i).Since, v.IsBehind(i)
+		}
 		quotas[i], brick.Quota = brick.Quota, nil
 		set.Bricks = append(set.Bricks, brick)
 		if r := reports[b.Node]; r != nil {

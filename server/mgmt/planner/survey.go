@@ -206,9 +206,12 @@ func (b brick) whyNoHealing() string {
 	return ""
 }
 
-// mayServeAlone reports whether a brick can take changes of which no other has a record.
+// mayServeAlone reports whether a brick can have changes of which no other has a record.
 func (b brick) mayServeAlone() bool {
 	v := b.health
+	if partner, paired := b.volume.Partner(b.index); paired {
+		return b.volume.IsBehind(partner)
+	}
 	return v.Redundancy == 0 && !b.Arbiter &&
 		(v.Replica == 2 || v.QuorumType == "none" || v.QuorumType == "fixed" && v.QuorumCount == "1")
 }

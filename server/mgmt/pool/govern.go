@@ -29,6 +29,9 @@ func (p *Pool) Run(ctx context.Context, looked func()) {
 		if p.saved.joined() {
 			p.govern(ctx, lastSeen)
 		}
+		if p.Led() {
+			p.wasLed.Store(true)
+		}
 		if p.Leads() {
 			p.withdraw(ctx)
 		}

@@ -130,8 +130,16 @@ func (p *Pool) recover(ctx context.Context, _ *mgmt.None) error {
 		return mgmt.Errorf("this node has no peers: there is nothing to recover")
 	}
 	p.cfg.Log.Warn("recovering the pool: this node is now the only voter")
+	p.recovering.Lock()
+	defer p.recovering.Unlock()
+	wasLed := p.wasLed.Load()
 	if err := p.store.Recover(ctx); err != nil {
 		return err
+	}
+	if !wasLed {
+		if err := p.doubtPairs(ctx); err != nil {
+			return err
+		}
 	}
 	for _, n := range p.State().Nodes {
 		if n.UUID == p.uuid {

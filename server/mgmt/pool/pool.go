@@ -72,6 +72,9 @@ type Pool struct {
 	probing sync.Mutex
 	// staying is held for writing while the node changes from one pool to another; see Stay.
 	staying sync.RWMutex
+
+	wasLed     atomic.Bool  // this process has seen a leader
+	recovering sync.RWMutex // held during a recovery, and shared by ChangePair
 }
 
 // Open opens the configuration, which is made at the first start. Begin connects the node with its peers.

@@ -37,6 +37,7 @@ type Command struct {
 	SetOptions   *SetOptions   `json:"setOptions,omitempty"`
 	ResetOptions *ResetOptions `json:"resetOptions,omitempty"`
 	ChangeBricks *ChangeBricks `json:"changeBricks,omitempty"`
+	ChangePair   *ChangePair   `json:"changePair,omitempty"`
 	ChangeQuota  *ChangeQuota  `json:"changeQuota,omitempty"`
 	ChangeJob    *ChangeJob    `json:"changeJob,omitempty"`
 
@@ -120,8 +121,11 @@ func (s *State) Check(c *Command) error {
 // Apply returns the state after c, or why c does not fit s.
 func (s *State) Apply(c *Command) (*State, error) {
 	next, err := s.applyChange(c)
-	if err != nil || len(c.Events) == 0 {
+	if err != nil {
 		return next, err
+	}
+	if s.reviewPairs(next); len(c.Events) == 0 {
+		return next, nil
 	}
 	return next.withEvents(c.Events), nil
 }
@@ -171,6 +175,8 @@ func (s *State) applyChange(c *Command) (*State, error) {
 		return s.changeQuota(c.ChangeQuota)
 	case c.ChangeBricks != nil:
 		return s.changeBricks(c.ChangeBricks)
+	case c.ChangePair != nil:
+		return s.changePair(c.ChangePair)
 	case c.ChangeJob != nil:
 		return s.changeJob(c.ChangeJob)
 	case c.ChangeSnapshot != nil:

@@ -163,6 +163,9 @@ type Volume struct {
 	Provision *Provision `json:"provision,omitempty"`
 	Rebuilds  []Rebuild  `json:"rebuilds,omitempty"`
 	Split     *Split     `json:"split,omitempty"`
+	// Pairs has the record of each set of two that has the pool as its witness, by the ID of its first brick.
+	Pairs     map[string]Pair `json:"pairs,omitempty"`
+	PairTerms uint64          `json:"pairTerms,omitempty"` // the highest Term that one ever had
 	// Starts counts the commands that may have started its bricks, which tells their restarts from crashes.
 	Starts uint64 `json:"starts,omitempty"`
 

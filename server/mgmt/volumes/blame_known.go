@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -9,22 +10,62 @@ import (
 )
 
 // hidesBlame reports whether so many bricks of a set can have taken a change of which the others know nothing. That
-// takes a quorum, which half of them can be. A pair is exempt, or each of its disks would need consent. So is a
-// dispersed set, whose other bricks are then too few to serve stale data.
+// takes a quorum, which half of them can be. For a pair, the pool's log tells instead (survivorIsBehind). A dispersed
+// set is exempt, since its other bricks are then too few to serve stale data.
 func hidesBlame(v *store.Volume, bricks int) bool {
 	return v.Redundancy == 0 && bricks > 1 && 2*bricks >= v.Replica
 }
 
+// survivorIsBehind reports whether brick i is in a pair, and may have changes that its partner lacks.
+func survivorIsBehind(v *store.Volume, i int) bool {
+	partner, paired := v.Partner(i)
+	return paired && v.IsBehind(partner)
+}
+
 // checkBlameKnown refuses to give up brick i if it is offline, and the bricks that could say which copies are stale are
-// offline too, or have lost their records and are being rebuilt. A brick that a command has stopped was asked before.
+// offline too, or have lost their records and are being rebuilt. If the administrator has accepted that, it sets
+// c.losesAny instead. A brick that a command has stopped was asked before.
 //
 // An arbiter may be replaced, since the new one shows as being rebuilt. Removing it would leave an ordinary pair.
 func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	v := c.v
-	if c.losesChanges || v.Redundancy > 0 || v.IsArbiter(i) && !c.lowers || v.Bricks[i].Held != "" {
+	if v.Redundancy > 0 || v.IsArbiter(i) && !c.lowers || v.Bricks[i].Held != "" {
 		return nil
 	}
-	var ids, offline, unfilled, rebuilding []string
+	offline, rebuilding, err := c.unknowing(ctx, i)
+	why := ""
+	switch {
+	case err != nil || !slices.Contains(offline, v.Bricks[i].Name()):
+		return err
+	case survivorIsBehind(v, i):
+		why = fmt.Sprintf("Brick %s is offline, and the other brick of its set may lack its latest changes",
+			v.Bricks[i].Name())
+	case hidesBlame(v, len(offline)):
+		why = "Too much of the replica set is offline to tell whether the rest is up to date, " +
+			"and stale files would pass for good"
+	case !v.IsArbiter(i) && hidesBlame(v, len(offline)+len(rebuilding)):
+		why = fmt.Sprintf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
+			"while %s is being rebuilt", v.Bricks[i].Name(), rebuilding[0])
+	default:
+		return nil
+	}
+	switch {
+	case c.lowers:
+		return mgmt.Errorf("%s. Bring it back if you can. Otherwise replace it, which has you decide about the files "+
+			"that may be old, and then remove the new brick: gofs volume replace-brick %s %s NEW-BRICK commit force",
+			why, v.Name, v.Bricks[i].Name())
+	case c.repairs != "" || !areGivenUp(v, offline):
+		return mgmt.Errorf("%s. %s", why, c.howToConsent(offline))
+	}
+	c.losesAny = true
+	return nil
+}
+
+// unknowing returns the bricks in the set of brick i that cannot say which copies are stale: those that are offline,
+// and those that are being rebuilt.
+func (c *brickChange) unknowing(ctx context.Context, i int) (offline, rebuilding []string, err error) {
+	v := c.v
+	var ids, unfilled []string
 	for _, b := range v.SetOf(i) {
 		if b.ID != v.Bricks[i].ID { // what it has missed would fill the reports
 			ids = append(ids, b.ID)
@@ -35,7 +76,7 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 		if !a.Online {
 			offline = append(offline, a.Name())
 		} else if a.Err != nil {
-			return mgmt.Errorf("Cannot get the pending heals of brick %s: %v", a.Name(), a.Err)
+			return nil, nil, mgmt.Errorf("Cannot get the pending heals of brick %s: %v", a.Name(), a.Err)
 		} else {
 			unfilled = append(unfilled, a.Reply.Unfilled...)
 		}
@@ -45,15 +86,5 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 			rebuilding = append(rebuilding, a.Name())
 		}
 	}
-	switch {
-	case !slices.Contains(offline, v.Bricks[i].Name()) || areGivenUp(v, offline):
-		return nil
-	case hidesBlame(v, len(offline)):
-		return mgmt.Errorf("Too much of the replica set is offline to tell whether the rest is up to date, "+
-			"and stale files would pass for good. %s", c.howToConsent(offline))
-	case !v.IsArbiter(i) && hidesBlame(v, len(offline)+len(rebuilding)):
-		return mgmt.Errorf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
-			"while %s is being rebuilt. %s", v.Bricks[i].Name(), rebuilding[0], c.howToConsent(offline))
-	}
-	return nil
+	return offline, rebuilding, nil
 }

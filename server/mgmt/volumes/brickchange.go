@@ -30,6 +30,7 @@ type brickChange struct {
 	// Set by checkReplaceable, if the leaving brick does not run.
 	dead         []string // the offline bricks of its set
 	losesChanges bool     // the administrator has given up what only they have
+	losesAny     bool     // nobody knows what that is, so any file of the others may be old
 }
 
 // changesHere are the tokens of the changes that this daemon carries out.
@@ -194,6 +195,7 @@ func (vs *Volumes) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { vs.outgoingMoves.run(ctx) })
+	wg.Go(func() { witness{vs}.run(ctx) })
 	for {
 		if vs.pool.Led() {
 			vs.finishChanges(ctx)

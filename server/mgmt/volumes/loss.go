@@ -51,7 +51,14 @@ func (vs *Volumes) IsOffline(ctx context.Context, v *store.Volume, b store.Brick
 	return v.Status == store.Started && !ask(ctx, vs, v, b.Name(), mgmt.AskPaths, &mgmt.PathsAsk{})[0].Online
 }
 
-// checkConsent refuses a value of mgmt.LoseChanges among options that names anything but offline bricks of v.
+// isQuarantined reports whether a brick runs, but admits no clients.
+func (vs *Volumes) isQuarantined(ctx context.Context, v *store.Volume, brick string) bool {
+	a := ask(ctx, vs, v, brick, mgmt.AskStatus, &mgmt.None{})[0]
+	return a.Err == nil && a.Reply.Serving && a.Reply.Reason != ""
+}
+
+// checkConsent refuses a value of mgmt.LoseChanges among options that names anything but offline or quarantined bricks
+// of v.
 func (vs *Volumes) checkConsent(ctx context.Context, v *store.Volume, options []store.Option) error {
 	for _, o := range options {
 		if o.Key != mgmt.LoseChanges {
@@ -61,7 +68,7 @@ func (vs *Volumes) checkConsent(ctx context.Context, v *store.Volume, options []
 			if i := v.BrickCalled(name); i < 0 {
 				return mgmt.Errorf("%s takes the dead bricks, separated by commas, and %s is not a brick of volume "+
 					"%s; gofs doctor prints the command", o.Key, name, v.Name)
-			} else if !slices.Contains(vs.offline(ctx, v, i), name) {
+			} else if !slices.Contains(vs.offline(ctx, v, i), name) && !vs.isQuarantined(ctx, v, name) {
 				return mgmt.Errorf("Brick %s is running, so its changes need not be lost; wait until they are "+
 					"healed: gofs volume heal %s info", name, v.Name)
 			}
@@ -100,7 +107,8 @@ func (c *brickChange) markLost(ctx context.Context, i int) error {
 		if slices.Contains(c.dead, b.Name()) || b.Hidden() {
 			continue
 		}
-		for _, a := range ask(ctx, c.vs, c.v, b.Name(), mgmt.AskHealLost, &mgmt.LostAsk{Dead: c.dead}) {
+		q := &mgmt.LostAsk{Dead: c.dead, All: c.losesAny}
+		for _, a := range ask(ctx, c.vs, c.v, b.Name(), mgmt.AskHealLost, q) {
 			if a.Err != nil {
 				return mgmt.Errorf("The heal daemon of brick %s could not mark the files whose changes are lost: %v; "+
 					"see gofs doctor, and try again", a.Name(), a.Err)

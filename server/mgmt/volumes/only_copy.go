@@ -40,7 +40,7 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 	}
 	lost := v.SnapshotsLostWith(func(b store.Brick) bool { return slices.Contains(cost.Bricks, b.Name()) })
 	cost.Snapshots = slices.DeleteFunc(lost, func(name string) bool { return name == "" })
-	cost.Unknown = hidesBlame(v, len(cost.Bricks)) &&
+	cost.Unknown = (hidesBlame(v, len(cost.Bricks)) || survivorIsBehind(v, v.BrickCalled(cost.Bricks[0]))) &&
 		slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Directory != "" && !b.Arbiter })
 	if set.Filling() > 0 && hidesBlame(v, len(cost.Bricks)+set.Filling()) { // as in checkBlameKnown
 		cost.Unknown = cost.Unknown || len(stay) < v.Replica-v.Arbiter

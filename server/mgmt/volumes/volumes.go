@@ -12,6 +12,7 @@
 //   - replace.go, add.go, remove.go: commands that change the bricks of a volume; brickchange.go has their steps.
 //     copies.go keeps them from giving away the only good copy of a file. hidden.go and admit.go say when a new brick
 //     is shown to clients, and when it starts. settle.go does so for whole subvolumes.
+//   - pairs.go: the pool as the witness of sets of two.
 //   - move.go, move_outgoing.go: the move of a running brick.
 //   - jobs.go, history.go: rebalances and other jobs; parts.go and workers.go divide them among nodes.
 //   - bitrot.go: volume bitrot, and the schedule of scrubs.
@@ -85,6 +86,7 @@ func New(p *pool.Pool, b *bricks.Bricks, runDir string, routes mgmt.Routes, log 
 	mgmt.VolumeBarrier.Handle(routes, mgmt.Done(vs.barrier))
 	mgmt.VolumeLogRotate.Handle(routes, mgmt.Done(vs.rotateLog))
 	mgmt.VolumeSync.Handle(routes, mgmt.Done(vs.sync))
+	mgmt.BrickPair.Handle(routes, mgmt.Done(witness{vs}.changeFor))
 	mgmt.MemberAwait.Handle(routes, mgmt.Done(vs.awaitHere))
 	return vs
 }

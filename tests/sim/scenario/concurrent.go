@@ -52,9 +52,12 @@ func (g *generator) concurrent(rebalanced bool) {
 	}
 }
 
-// chooseVictims never picks both bricks of a set of two. Each could then serve alone, which is a split-brain by design.
+// chooseVictims picks both bricks of a set of two only if it has a witness. Otherwise each could serve alone, which is
+// a split-brain by design.
 func (g *generator) chooseVictims() {
 	switch v := g.sc.Volume; {
+	case g.sc.Witness && !g.oneIn(3):
+		g.victims = []int{0, 1}
 	case v.Bricks() == 2 || !g.oneIn(3):
 		g.victims = []int{g.IntN(v.Bricks())}
 	case v.Replicas == 2:

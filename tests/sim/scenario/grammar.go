@@ -7,6 +7,7 @@ var settings = map[string]string{
 	"workload": "WORKLOAD", "volume": "VOLUME", "seed": "SEED", "latency": "LATENCY", "cache": "CACHE",
 	"small-brick": "BOOL",
 	"far-arbiter": "BOOL",
+	"witness":     "BOOL",
 }
 
 const (

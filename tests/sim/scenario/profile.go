@@ -26,6 +26,7 @@ type Profile struct {
 	apps     bool     // apps run above client/recovery, instead of owners and sharers, and there are outages
 	outages  bool     // those are the only faults
 	blackout bool     // when all bricks crash, they lose power
+	witness  bool     // sets of two have the pool as their witness, and both bricks of one may fail
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -52,6 +53,7 @@ func Profiles() []Profile {
 	dispersed := []kind{{Volume{1, 3, false, 1}, false}, {Volume{1, 6, false, 2}, false},
 		{Volume{2, 3, false, 1}, true}}
 	promising := slices.DeleteFunc(slices.Concat(replicated, dispersed), func(k kind) bool { return k.Replicas == 2 })
+	pairs := []kind{{Volume{1, 2, false, 0}, false}, {Volume{2, 2, false, 0}, true}}
 	writeBack := []string{CacheWriteBack}
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
 	return []Profile{
@@ -76,6 +78,12 @@ func Profiles() []Profile {
 		{Name: "promises-cuts", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true},
 		{Name: "promises-power", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true,
 			blackout: true},
+		{Name: "pairs", Workload: Concurrent, kinds: pairs, caches: mixed, witness: true, crashes: true},
+		{Name: "pairs-rough", Workload: Concurrent, kinds: pairs, caches: mixed, witness: true, rough: true},
+		{Name: "pairs-promises", Workload: Concurrent, kinds: pairs, caches: mixed, witness: true, apps: true,
+			crashes: true},
+		{Name: "pairs-power", Workload: Concurrent, kinds: pairs, caches: writeBack, witness: true, apps: true,
+			outages: true, blackout: true},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
@@ -90,7 +98,7 @@ func (p Profile) Generate(seed uint64) Scenario {
 	k := p.kinds[seed%uint64(len(p.kinds))]
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, xxhash.Sum64String(p.Name))), profile: p,
 		sc: Scenario{Workload: p.Workload, Volume: k.Volume, Seed: seed, Latency: 20 * time.Microsecond,
-			Cache: CacheNone}}
+			Cache: CacheNone, Witness: p.witness}}
 	g.sc.FarArbiter = k.Arbiter && seed/uint64(len(p.kinds))%2 == 1
 	if p.Workload == Sequential {
 		g.sequential()

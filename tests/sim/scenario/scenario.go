@@ -42,6 +42,7 @@ type Scenario struct {
 	Latency    time.Duration // of a request, on average
 	Cache      string
 	SmallBrick bool // brick 0 has space for only a few files
+	Witness    bool // sets of two have the pool as their witness
 	FarArbiter bool // arbiters are far away, and trail
 	Steps      []Step
 }
@@ -166,6 +167,9 @@ func (sc Scenario) String() string {
 	}
 	fmt.Fprintf(&b, "workload %s\nvolume %v\nseed %d\nlatency %dus\ncache %s\n",
 		sc.Workload, sc.Volume, sc.Seed, sc.Latency.Microseconds(), sc.Cache)
+	if sc.Witness {
+		fmt.Fprintln(&b, "witness yes")
+	}
 	if sc.FarArbiter {
 		fmt.Fprintln(&b, "far-arbiter yes")
 	}

@@ -1,0 +1,183 @@
+package afr
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// In a set of two that has the pool as its witness, a client needs both bricks unless one has granted it the right to
+// use it alone (xlators/witness). A tiebreaker gets that right and gives it back.
+//
+// It also takes the right while both bricks are online, if one serves alone anyway. Otherwise a file could not be
+// changed until its stale copy was healed.
+type tiebreaker struct {
+	r       *replicaSet
+	woken   chan struct{}
+	stop    context.CancelFunc
+	stopped <-chan struct{}
+	loop    sync.WaitGroup
+	// asking has a token during ask. A request that says that we have no right must not overtake one that gets it.
+	asking chan struct{}
+
+	mu    sync.Mutex
+	asked uint64        // guarded by mu; the View.Version for which the bricks were last asked
+	news  chan struct{} // guarded by mu; closed and replaced when they have answered
+
+	// These are guarded by asking.
+	lastUp   set       // the bricks that were online at the previous look
+	claimAt  time.Time // when the only online brick may be asked to claim the set
+	reported bool      // the log says that it has refused
+}
+
+// start runs the tiebreaker until close is called, if the set has a witness.
+func (t *tiebreaker) start(r *replicaSet) {
+	ctx, stop := context.WithCancel(context.Background())
+	t.r, t.stop, t.stopped = r, stop, ctx.Done()
+	t.woken, t.asking, t.news = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
+	if r.group.Quorum.Witnessed() {
+		t.loop.Go(func() { t.run(ctx) })
+	}
+}
+
+// wake is called after a brick has connected or disconnected. It does not block.
+func (t *tiebreaker) wake() {
+	select {
+	case t.woken <- struct{}{}:
+	default:
+	}
+}
+
+func (t *tiebreaker) close() {
+	t.stop()
+	t.loop.Wait()
+}
+
+func (t *tiebreaker) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		t.asking <- struct{}{}
+		v, pause := t.r.group.View(), timeouts.WitnessPoll
+		t.ask(ctx, v, v.Up, t.action(v))
+		<-t.asking
+		if !t.r.group.Usable(v.Up) { // programs are waiting
+			pause /= 4
+		}
+		t.mu.Lock()
+		t.asked = v.Version
+		close(t.news)
+		t.news = make(chan struct{})
+		t.mu.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-t.woken:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// action decides what to ask of the online bricks. A client that has lost one brick claims at once. One that has only
+// just reached its first waits for the other, which would have to be readmitted after each start of the volume.
+func (t *tiebreaker) action(v *members.View) fop.WitnessAction {
+	if v.Up != t.lastUp {
+		t.claimAt, t.reported = time.Now(), false
+		if t.lastUp != t.r.group.All() {
+			t.claimAt = t.claimAt.Add(timeouts.FirstClaim)
+		}
+		t.lastUp = v.Up
+	}
+	if v.Up.Len() == 1 && !time.Now().Before(t.claimAt) {
+		return fop.ClaimAlone
+	}
+	return fop.FollowAlone
+}
+
+// claim asks for the right to go on with done, if that is one brick. The other may have been lost just now, or have a
+// disk that is full, failing or hanging.
+func (t *tiebreaker) claim(ctx context.Context, done set) {
+	g := t.r.group
+	if done.Len() != 1 || !g.Quorum.Witnessed() || g.Quorum.Entitles(done) {
+		return
+	}
+	t.asking <- struct{}{}
+	defer func() { <-t.asking }()
+	for range 2 { // the other brick's disconnect may change the view meanwhile
+		if v := g.View(); v.Alone == 0 && v.Up&done != 0 {
+			t.ask(ctx, v, done, fop.ClaimAlone)
+		}
+	}
+}
+
+// ask takes the right from one of bricks that grants it, or gives it back to one that has stopped. The caller has the
+// token of asking.
+func (t *tiebreaker) ask(ctx context.Context, v *members.View, bricks set, do fop.WitnessAction) {
+	g := t.r.group
+	answers := members.Ask(bricks, func(i int) (*fop.Answer, error) {
+		return g.Children[i].Brick().Witness(ctx, &fop.WitnessReq{Req: fop.Req{Caller: members.Internal}, Do: do,
+			Holds: v.Alone.Has(i)})
+	})
+	var granting, refusing set
+	for i := range answers.OK().Each {
+		if answers.Of(i).Yes {
+			granting |= quorum.Of(i)
+		} else {
+			refusing |= quorum.Of(i)
+		}
+	}
+	switch {
+	case granting.Len() == 1 && v.Alone == 0:
+		t.use(v, granting)
+	case granting == g.All(): // "gofs cluster recover" has split the pool, so neither can be believed
+		t.use(v, 0)
+	case refusing&v.Alone != 0 && (v.Up != g.All() || t.r.locksAreEverywhere()):
+		t.use(v, 0)
+	case do == fop.ClaimAlone && refusing != 0 && !t.reported:
+		t.reported = true
+		g.Log.Warn("a brick of a set of two may not serve alone: it may lack changes, or the pool has no majority "+
+			"to confirm that it does not; run gofs doctor on a server", "child", g.Names[bricks.Lowest()])
+	}
+}
+
+// use makes alone the brick that may be used alone, or none, unless the view has changed since v.
+func (t *tiebreaker) use(v *members.View, alone set) {
+	if t.r.group.SetAlone(v, alone) {
+		t.r.viewChanged()
+	}
+}
+
+// await returns once the bricks have been asked in the present view, or ctx has ended. Until then, a brick that has
+// just reconnected only seems to be no quorum.
+func (t *tiebreaker) await(ctx context.Context) {
+	if !t.r.group.Quorum.Witnessed() {
+		return
+	}
+	for version := t.r.group.View().Version; ctx.Err() == nil; {
+		t.mu.Lock()
+		asked, news := t.asked, t.news
+		t.mu.Unlock()
+		if asked >= version {
+			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-t.stopped:
+			return
+		case <-news:
+		}
+	}
+}
+
+// locksAreEverywhere reports whether both bricks hold all of this client's programs' locks, other than lost ones. A
+// lock on one brick would be lost with the right to use that brick alone.
+func (r *replicaSet) locksAreEverywhere() bool {
+	return !slices.ContainsFunc(r.locked.all(), func(f *file) bool {
+		return !f.lockLost.Load() && slices.ContainsFunc(f.heldLocks(), func(l fop.HeldLock) bool {
+			return set(l.Handle) != r.group.All()
+		})
+	})
+}

@@ -1,0 +1,85 @@
+package volumes
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/pairs"
+	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/store"
+)
+
+// A witness connects this node's bricks in sets of two with the pool's log (xlators/witness).
+type witness struct{ vs *Volumes }
+
+const (
+	// tending is the pause between two attempts to readmit the bricks that are behind.
+	tending = 500 * time.Millisecond
+	// tendedAtOnce is how many pairs a daemon asks about at a time. A node may have a thousand.
+	tendedAtOnce = 16
+)
+
+// changeFor answers mgmt.BrickPair.
+func (w witness) changeFor(ctx context.Context, q *mgmt.PairReq) error {
+	p, do := w.vs.pool, store.PairChange(q.Do)
+	b, ok := p.State().BrickAt(q.VolumeID, p.Self(), q.Path)
+	if !ok || do == store.Readmit {
+		return &mgmt.Error{Code: mgmt.CodeConflict, Message: "this node has no brick " + q.Path + " that may " + q.Do}
+	}
+	err := w.ChangePair(ctx, &store.ChangePair{Volume: q.VolumeID, Brick: b.Holder(), Do: do, At: time.Now().UTC()})
+	if pool.Refused(err) {
+		return &mgmt.Error{Code: mgmt.CodeConflict, Message: err.Error()}
+	}
+	return err
+}
+
+// ChangePair implements pairs.Pool.
+func (w witness) ChangePair(ctx context.Context, c *store.ChangePair) error {
+	err := w.vs.pool.ChangePair(ctx, c)
+	if err == nil {
+		w.vs.log.Info("the record of a set of two has changed", "brick", c.Brick.ID, "change", c.Do)
+	}
+	return err
+}
+
+// AskPair implements pairs.Pool.
+func (w witness) AskPair(ctx context.Context, v *store.Volume, i int, q *mgmt.PairAsk) (*mgmt.PairReport, error) {
+	a := ask(ctx, w.vs, only(v, v.Bricks[i]), "", mgmt.AskPair, q)[0]
+	return a.Reply, a.Err
+}
+
+// run readmits the partners of this node's bricks as they catch up, until ctx ends.
+func (w witness) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(tending):
+		}
+		if w.vs.pool.Led() {
+			w.tendAll(ctx)
+		}
+	}
+}
+
+func (w witness) tendAll(ctx context.Context) {
+	var group errgroup.Group
+	group.SetLimit(tendedAtOnce)
+	for _, v := range w.vs.pool.State().Volumes {
+		for i, b := range v.Bricks {
+			if b.Node != w.vs.pool.Self() || !pairs.NeedsTending(v, i) {
+				continue
+			}
+			group.Go(func() error {
+				if err := pairs.Tend(ctx, w, v, i); err != nil {
+					w.vs.log.Debug("the other brick of a set of two stays behind", "brick", b.Name(), "reason", err)
+				}
+				return nil
+			})
+		}
+	}
+	group.Wait()
+}

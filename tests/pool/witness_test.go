@@ -1,0 +1,158 @@
+package pool
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// newPair returns a pool of so many servers, with a volume of two copies on the first two. Its mount gives up after a
+// short outage, and has a file f that says "old".
+func newPair(t *testing.T, servers int) (p *pool, s1, s2 *node) {
+	p = newPool(t, servers)
+	s1, s2 = p.nodes[0], p.nodes[1]
+	s1.ownDisk("300m")
+	s2.ownDisk("300m")
+	p.probeAll()
+	s1.do("volume create vol replica 2 %s %s force", s1.pairBrick(), s2.pairBrick())
+	s1.do("volume start vol")
+	p.mountWith(s1.addr+","+s2.addr+":/vol", p.invite()+",outage-timeout=3")
+	p.store("old")
+	return p, s1, s2
+}
+
+func (n *node) pairBrick() string { return n.addr + ":" + n.path("bricks/vol") }
+
+// store writes text to the file f, and syncs it, as soon as the volume is available.
+func (p *pool) store(text string) {
+	p.t.Helper()
+	p.eventually(patience, func() string {
+		script := fmt.Sprintf("cd %s && printf %s >f && sync f .", p.mnt, text)
+		if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
+			return fmt.Sprintf("storing %q: %v: %s", text, err, out)
+		}
+		return ""
+	})
+}
+
+// reads waits until f has this text, or fails with that error. It must never have any other text.
+func (p *pool) reads(want string, errno error) {
+	p.t.Helper()
+	p.eventually(patience, func() string {
+		got, err := os.ReadFile(p.mnt + "/f")
+		if err == nil && string(got) != want {
+			p.t.Fatalf("f has %q, want %q or an error", got, want)
+		}
+		if errno == nil && err != nil || errno != nil && (err == nil || !strings.Contains(err.Error(), errno.Error())) {
+			return fmt.Sprintf("reading f: %q, %v; want %q, %v", got, err, want, errno)
+		}
+		return ""
+	})
+}
+
+// mayStop waits until the other brick has caught up with that of n.
+func (n *node) mayStop() {
+	n.p.t.Helper()
+	n.p.eventually(patience, func() string {
+		out, _, _ := n.try("peer", "maintenance", n.addr, "check")
+		if strings.Contains(out, "can be stopped now") ||
+			strings.Contains(out, "no majority") && !strings.Contains(out, "Set 0") {
+			return ""
+		}
+		return out
+	})
+}
+
+// In a pool of three, a set of two goes on without either server, and never with the one that has missed something.
+func TestPairWithWitness(t *testing.T) {
+	p, s1, s2 := newPair(t, 3)
+	s1.end()
+	p.store("new")
+	s2.end()
+	s1.start()
+	p.finding("set-quorum", s1.pairBrick()+" may lack changes")
+	p.reads("new", syscall.ENOTCONN)
+	s1.refuses("may lack its latest changes", fmt.Sprintf("volume replace-brick vol %s %s:%s commit force",
+		s2.pairBrick(), s1.addr, s1.path("spare")))
+
+	s2.start()
+	p.reads("new", nil)
+	s2.mayStop()
+	s2.end()
+	p.store("newer")
+	s2.start()
+	s1.mayStop()
+
+	// Both lose power, and only one returns. It has all that was synced.
+	s1.kill()
+	s2.kill()
+	s1.losePower()
+	s2.losePower()
+	s2.start()
+	p.reads("newer", nil)
+}
+
+// The disk with the latest changes dies. The old file is an error until its loss is accepted.
+func TestPairLosesItsCurrentDisk(t *testing.T) {
+	p, s1, s2 := newPair(t, 3)
+	s1.end()
+	p.store("new")
+	s2.killDisk()
+	s1.start()
+	p.follow(p.finding("only-copy", "all files of the set count as affected").Remedies[0])
+	s1.do("volume replace-brick vol %s %s:%s commit force", s2.pairBrick(), s2.addr, s2.path("spare"))
+	p.finding("split-brain", `"/f"`)
+	p.reads("new", syscall.EIO)
+	p.eventually(patience, func() string { // until the new brick has the file
+		out, _, _ := s1.try("volume", "heal", "vol", "split-brain", "source-brick", s1.pairBrick(), "/f")
+		if !strings.Contains(out, "Healed") {
+			return out
+		}
+		return ""
+	})
+	p.reads("old", nil)
+}
+
+// A cut between the servers leaves two mounts with one brick each. Only one of them can take a lock.
+func TestPairIsCut(t *testing.T) {
+	p, s1, s2 := newPair(t, 3)
+	other := p.mountOther("vol")
+	p.sh("cat %s/f", other)
+	p.sh("ip -n %s-100 route add blackhole %s && ip -n %[1]s-101 route add blackhole %[3]s", p.name, s1.addr, s2.addr)
+	p.sh("ip -n %s route add blackhole %s", s1.ns, s2.addr)
+	// Each is killed at the end of its time, and leaves a file if it has got the lock.
+	p.sh(`for m in %s %s; do timeout -s KILL 25 sh -c "sleep 8; until flock -n $m/f -c 'touch $m.held; exec sleep 20';
+		do sleep 0.5; done" >/dev/null 2>&1 & done; wait; test $(ls %[1]s.held %[2]s.held | wc -l) = 1`, p.mnt, other)
+}
+
+// In a pool of two, the only voter passes its vote on when it is shut down. After a crash, one command lets the other
+// go on, but not if it may have missed changes.
+func TestPairWithoutThirdServer(t *testing.T) {
+	p, s1, s2 := newPair(t, 2)
+	s1.signal(syscall.SIGTERM)
+	s1.daemon.Wait()
+	s1.end()
+	p.store("new")
+	s1.start()
+	s2.mayStop()
+
+	s2.end()
+	p.reads("new", syscall.ENOTCONN)
+	s1.do("--yes cluster recover")
+	p.store("newer")
+	s2.start()
+	s1.mayStop()
+
+	s2.end()
+	p.store("newest")
+	s1.end()
+	s2.start()
+	s2.do("--yes cluster recover")
+	s2.prints("doctor", s2.pairBrick()+" may lack changes")
+	p.reads("newest", syscall.ENOTCONN)
+	s1.start()
+	p.reads("newest", nil)
+}

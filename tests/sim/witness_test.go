@@ -1,0 +1,135 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/brick/stack"
+	"github.com/gofs/gofs/server/mgmt/pairs"
+	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/witness"
+)
+
+// A pool is the log and the daemons of a volume whose sets of two have it as their witness. The state machine and the
+// steps of a readmission are the real ones.
+type pool struct {
+	s    *sim
+	stop context.CancelFunc
+	loop sync.WaitGroup
+
+	mu    sync.Mutex
+	state *store.State // guarded by mu
+}
+
+// commitTime is how long a command takes to reach the log, and its answer to come back.
+const commitTime = 3 * time.Millisecond
+
+// startPool makes the volume's sets pairs. It is called before anybody connects, and stopPool has to follow.
+func (s *sim) startPool() {
+	v := &store.Volume{Name: "v", ID: "v", Status: store.Started, Replica: 2, Checksummed: time.Now()}
+	for i := range s.bricks {
+		v.Bricks = append(v.Bricks, store.Brick{ID: fmt.Sprint("v-client-", i), Node: "n", Path: fmt.Sprint("/b", i)})
+	}
+	empty := &store.State{Level: feature.Witness, Nodes: map[string]store.Node{"n": {}},
+		Volumes: map[string]*store.Volume{}}
+	state, err := empty.Apply(&store.Command{CreateVolume: v})
+	ctx, stop := context.WithCancel(ctx)
+	s.pool = &pool{s: s, state: state, stop: stop}
+	for i, b := range s.bricks {
+		if b.pool = (brickLog{s.pool, v.Bricks[i].Holder()}); err == nil {
+			err = b.start(b.fsJournal, false)
+		}
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.pool.loop.Go(func() { s.pool.tend(ctx) })
+}
+
+func (s *sim) stopPool() {
+	s.pool.stop()
+	s.pool.loop.Wait()
+}
+
+func (p *pool) volume() *store.Volume {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state.Volumes["v"]
+}
+
+// tend does what the daemons would, including the heal daemons' recovery of epochs.
+func (p *pool) tend(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(100*time.Millisecond + 17):
+		}
+		for i := range p.s.bricks {
+			if v := p.volume(); pairs.NeedsTending(v, i) {
+				p.s.confirmerOf(i).Recover(ctx, i%2)
+				pairs.Tend(ctx, p, v, i)
+			}
+		}
+	}
+}
+
+// AskPair implements pairs.Pool.
+func (p *pool) AskPair(ctx context.Context, _ *store.Volume, i int, q *mgmt.PairAsk) (*mgmt.PairReport, error) {
+	time.Sleep(commitTime)
+	if err := p.s.clinks[i].check(); err != nil {
+		return nil, err
+	}
+	r, err := p.s.bricks[i].stack.Load().Pair(ctx, stack.PairAsk(*q))
+	return (*mgmt.PairReport)(&r), err
+}
+
+// ChangePair implements pairs.Pool.
+func (p *pool) ChangePair(_ context.Context, c *store.ChangePair) error {
+	time.Sleep(commitTime)
+	defer time.Sleep(commitTime)
+	return p.apply(c)
+}
+
+func (p *pool) apply(c *store.ChangePair) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	next, err := p.state.Apply(&store.Command{ChangePair: c})
+	if p.s.logf("pool: %s %s: %v", c.Do, c.Brick.ID, err); err != nil {
+		return fmt.Errorf("%w: %w", witness.ErrRefused, err)
+	}
+	p.state = next
+	return nil
+}
+
+// A brickLog is the witness.Log of one brick. Its commands take no time, since callers hold mutexes meanwhile.
+type brickLog struct {
+	p     *pool
+	brick store.Holder
+}
+
+func (l brickLog) Claim(_ context.Context, onlyIfAlone bool) error {
+	c := &store.ChangePair{Volume: "v", Brick: l.brick, Do: store.Claim}
+	if onlyIfAlone {
+		c.Do = store.Resume
+	}
+	return l.p.apply(c)
+}
+
+func (l brickLog) Resign(context.Context) error {
+	return l.p.apply(&store.ChangePair{Volume: "v", Brick: l.brick, Do: store.Resign})
+}
+
+// check returns an error while the link is down.
+func (l *link) check() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.held > 0 {
+		return fmt.Errorf("%s is down", l.name)
+	}
+	return nil
+}
