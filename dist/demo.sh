@@ -68,6 +68,7 @@ in_pool() { on 1 pool list | grep -q "$(address "$1")"; }
 start_pool() {
 	for i in 2 3; do
 		in_pool "$i" || on 1 peer probe "$(address "$i")"
+		on "$i" peer confirm >/dev/null # the bricks may be in a user's directory
 	done
 }
 

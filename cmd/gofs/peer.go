@@ -16,6 +16,10 @@ func peerCommands() []command {
 			help:  "let this server be probed during the next hour",
 			group: groupPool, run: (*cli).peerAccept,
 			examples: []string{"peer accept"}},
+		{pattern: "peer confirm",
+			help:  "let the pool use this server's existing files, disks and hooks",
+			group: groupPool, run: (*cli).peerConfirm,
+			examples: []string{"peer confirm"}},
 		{pattern: "peer detach { <HOSTNAME> | <IP-address> } [force]",
 			help:  "detach peer specified by <HOSTNAME>",
 			about: "remove a server from the pool",
@@ -144,6 +148,13 @@ func (c *cli) peerAccept(ctx context.Context, args []string) error {
 	}
 	return c.plainly(nil, "peer accept: success: run 'gofs peer probe' on a server of the pool within an hour",
 		"peer accept: failed: ", mgmt.PeerAccept.Do(ctx, c.conn, nil))
+}
+
+func (c *cli) peerConfirm(ctx context.Context, args []string) error {
+	if len(args) > 0 {
+		return usage{}
+	}
+	return c.plainly(nil, "peer confirm: success", "peer confirm: failed: ", mgmt.PeerConfirm.Do(ctx, c.conn, nil))
 }
 
 func (c *cli) peerInvite(ctx context.Context, args []string) error {

@@ -143,12 +143,14 @@ func (r Remedy) With(kind ActionKind, volume, subject string) Remedy {
 
 // NodeReport is what a node says of itself.
 type NodeReport struct {
-	Time        time.Time              `json:"time"`   // by its clock
-	Healer      bool                   `json:"healer"` // its heal daemon runs
-	GatewayDown bool                   `json:"gatewayDown,omitempty"`
-	NFSDown     bool                   `json:"nfsDown,omitempty"`
-	NFSCutOff   string                 `json:"nfsCutOff,omitempty"`
-	Insecure    []GlusterClient        `json:"insecure,omitempty"`
+	Time        time.Time       `json:"time"`   // by its clock
+	Healer      bool            `json:"healer"` // its heal daemon runs
+	GatewayDown bool            `json:"gatewayDown,omitempty"`
+	NFSDown     bool            `json:"nfsDown,omitempty"`
+	NFSCutOff   string          `json:"nfsCutOff,omitempty"`
+	Insecure    []GlusterClient `json:"insecure,omitempty"`
+	// Withheld says what it leaves undone because root there has not confirmed the pool.
+	Withheld    string                 `json:"withheld,omitempty"`
 	Certificate *WebCertificate        `json:"certificate,omitempty"`
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
@@ -184,7 +186,9 @@ type NodeHealth struct {
 	NFSDown     bool      `json:"nfsDown,omitempty"`     // likewise for NFS
 	NFSCutOff   string    `json:"nfsCutOff,omitempty"`   // an available volume that NFS cannot reach
 	// Insecure are the clients of its gateway that feature.PrivilegedPorts would cut off.
-	Insecure    []GlusterClient `json:"insecure,omitempty"`
+	Insecure []GlusterClient `json:"insecure,omitempty"`
+	// Withheld says what it leaves undone because root there has not confirmed the pool.
+	Withheld    string          `json:"withheld,omitempty"`
 	Skew        time.Duration   `json:"skew,omitempty"` // by how much its clock is ahead, at least
 	Certificate *WebCertificate `json:"certificate,omitempty"`
 	Behind      bool            `json:"behind,omitempty"` // it is not applying configuration changes

@@ -18,6 +18,8 @@ var (
 	PeerProbe = Method[NameReq, *ProbeReply]{"peer probe", Root}
 	// PeerAccept lets the daemon, which is alone, be probed during the next hour.
 	PeerAccept = Method[None, None]{"peer accept", Root}
+	// PeerConfirm gives the pool that has probed the daemon in its first hour all rights on its machine.
+	PeerConfirm = Method[None, None]{"peer confirm", Root}
 	// PeerDetach takes a node out of the pool.
 	PeerDetach = Method[DetachReq, *DetachReply]{"peer detach", Root}
 	// PeerRename replaces addresses or host names of nodes throughout the configuration, all or none of them.

@@ -79,6 +79,11 @@ func (e *exam) nodes() {
 			continue
 		}
 		e.healer(n, slices.Compact(uncounted[n.UUID]))
+		if n.Withheld != "" {
+			e.find(mgmt.Warning, "node-unconfirmed", about{node: n.Host},
+				"Root on "+n.Host+" has not confirmed this pool, so that server "+n.Withheld+".",
+				remedy("On "+n.Host+", if gofs pool list shows only your servers", "gofs peer confirm"))
+		}
 		if n.GatewayDown {
 			e.find(mgmt.Warning, "gateway-down", about{node: n.Host},
 				"The gateway on "+n.Host+" is not running, so GlusterFS clients cannot use that server.",

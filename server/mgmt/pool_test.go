@@ -321,6 +321,7 @@ func mustProbe(t testing.TB, a *testNode, others ...*testNode) {
 		if _, err := a.probe(b.host); err != nil {
 			t.Fatalf("probe of %s: %v", b.host, err)
 		}
+		mustCall(b, mgmt.PeerConfirm, nil)
 	}
 }
 

@@ -40,6 +40,7 @@ commands() { # commands NAME: runs them, and leaves the calls in $W/NAME.calls
 	local b=$A:$W/$1-brick
 	eventually gluster peer probe $B
 	eventually joined
+	[ $1 != gofs ] || $GOFS --gofsd-sock=$W/run2/gofsd.socket peer confirm
 	volume create v ${b}1 force
 	volume create w ${b}2 force
 	volume start v

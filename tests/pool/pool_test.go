@@ -303,6 +303,7 @@ func (p *pool) probeAll() {
 	p.t.Helper()
 	for _, n := range p.nodes[1:] {
 		p.nodes[0].must("peer", "probe", n.addr)
+		n.try("peer", "confirm") // which an earlier release lacks
 	}
 	p.connected()
 }

@@ -86,7 +86,7 @@ func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, 
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", q.Name)
 	})
 	mgmt.MemberUsedBricks.Handle(routes, b.survey)
-	mgmt.MemberExistingFiles.Handle(routes, existingFiles)
+	mgmt.MemberExistingFiles.Handle(routes, b.existingFiles)
 	mgmt.MemberScanBricks.Handle(routes, b.scan)
 	mgmt.MemberProtected.Handle(routes, b.findProtected)
 	mgmt.MemberPrepare.Handle(routes, mgmt.Done(b.prepare))

@@ -15,7 +15,10 @@ import (
 )
 
 // existingFiles answers mgmt.MemberExistingFiles.
-func existingFiles(ctx context.Context, q *mgmt.ExistingFilesReq) (found []mgmt.ExistingFile, _ error) {
+func (b *Bricks) existingFiles(ctx context.Context, q *mgmt.ExistingFilesReq) (found []mgmt.ExistingFile, _ error) {
+	if err := b.pool.CheckBrick(q.Brick); err != nil {
+		return nil, err
+	}
 	brick, err := os.OpenRoot(q.Brick)
 	if err != nil {
 		return nil, mgmt.Errorf("%v", err)

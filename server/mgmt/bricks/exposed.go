@@ -4,9 +4,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/server/mgmt/pool"
 )
 
 // IsPrivate reports whether only root can enter dir.
@@ -54,14 +55,8 @@ func holdsOnlyBricks(dir string) bool {
 
 // isStandardDirectory reports whether a system comes with dir, and programs expect to be able to enter it.
 func isStandardDirectory(dir string) bool {
-	return slices.Contains([]string{"/", "/home", "/media", "/mnt", "/opt", "/srv", "/var"}, dir) || isSystemPath(dir)
-}
-
-// isSystemPath reports whether the operating system keeps its programs, settings or state at or above path.
-func isSystemPath(path string) bool {
-	top, _, _ := strings.Cut(path[1:], "/")
-	return strings.HasPrefix(top, "lib") || slices.Contains([]string{"bin", "boot", "dev", "etc", "proc", "root", "run",
-		"sbin", "sys", "usr", "var"}, top)
+	return slices.Contains([]string{"/", "/home", "/media", "/mnt", "/opt", "/srv", "/var"}, dir) ||
+		pool.IsSystemPath(dir)
 }
 
 // protect closes the parent of a new brick to local users, if that is dedicated to bricks. Doctor reports other cases.

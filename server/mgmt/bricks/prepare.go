@@ -166,6 +166,11 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 				brick.Host, brick.Path)
 		}
 	}
+	for _, brick := range own {
+		if err := b.pool.GrantBrick(brick.Path); err != nil {
+			return "", err
+		}
+	}
 	if err := checkNames(s, v, own); err != nil {
 		return "", err
 	}

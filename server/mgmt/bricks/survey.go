@@ -32,6 +32,9 @@ func (b *Bricks) survey(ctx context.Context, q *mgmt.NewBricksReq) (used []mgmt.
 		if brick.NodeID != b.pool.Self() || b.pool.State().Overlap(brick.NodeID, brick.Path) != "" {
 			continue
 		}
+		if err := b.pool.CheckBrick(brick.Path); err != nil {
+			return nil, err
+		}
 		if found, _ := content(brick.Path); found != "" { // prepare reports unusable paths
 			used = append(used, mgmt.UsedBrick{Brick: brick, VolumeID: volumeID(brick.Path),
 				GlusterID: glusterID(brick.Path), Sharded: hasShardedFiles(brick.Path),
@@ -96,6 +99,9 @@ func (b *Bricks) scan(ctx context.Context, q *mgmt.NewBricksReq) ([]string, erro
 			continue
 		}
 		group.Go(func() error {
+			if err := b.pool.CheckBrick(brick.Path); err != nil {
+				return err
+			}
 			switch err := s.scanBrick(ctx, brick.Path); {
 			case errors.Is(err, context.DeadlineExceeded):
 				warnings[i] = fmt.Sprintf("%s is too large to check every file; if it has WORM files, gofs will not "+

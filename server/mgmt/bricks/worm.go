@@ -47,6 +47,9 @@ func (b *Bricks) findProtected(ctx context.Context, q *mgmt.ProtectedReq) (*mgmt
 		if brick.NodeID != b.pool.Self() {
 			continue
 		}
+		if err := b.pool.CheckBrick(brick.Path); err != nil {
+			return nil, err
+		}
 		_, err := os.Stat(filepath.Join(brick.Path, fop.HiddenDir)) // a disk that is not mounted has no files either
 		if err == nil {
 			err = eachInode(ctx, brick.Path, "/", func(at, path string) error {

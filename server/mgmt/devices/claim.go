@@ -37,6 +37,9 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 	if err := ds.pool.Await(ctx, q.Index); err != nil {
 		return nil, err
 	}
+	if err := ds.pool.CheckWipe(); err != nil && q.Wipe {
+		return nil, err
+	}
 	ds.claiming.Lock()
 	defer ds.claiming.Unlock()
 	path, err := filepath.EvalSymlinks(q.Path)
@@ -50,9 +53,13 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 	case st.Mode&unix.S_IFMT != unix.S_IFBLK && q.Thin:
 		return nil, mgmt.BadRequest("%s is not a raw disk, so it cannot be used for LVM; omit 'thin'", q.Path)
 	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
-		r, err = ds.claimDisk(ctx, path, q.Thin, q.Wipe)
+		if r, err = ds.claimDisk(ctx, path, q.Thin, q.Wipe); err == nil {
+			err = ds.pool.GrantDevice(r.Dir, true)
+		}
 	case st.Mode&unix.S_IFMT == unix.S_IFDIR:
-		r, err = ds.claimDirectory(path, q.Force)
+		if r, err = ds.claimDirectory(path, q.Force); err == nil {
+			err = ds.pool.GrantDevice(r.Dir, false)
+		}
 	default:
 		return nil, mgmt.BadRequest("%s is neither a directory nor a disk", q.Path)
 	}

@@ -165,7 +165,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 		n := mgmt.NodeHealth{Peer: p, Maintenance: g.Pool.State().InMaintenance(p.UUID)}
 		if r := reports[p.UUID]; r != nil {
 			n.Answers, n.Healer, n.GatewayDown, n.Certificate = true, r.Healer, r.GatewayDown, r.Certificate
-			n.Insecure = r.Insecure
+			n.Insecure, n.Withheld = r.Insecure, r.Withheld
 			n.NFSDown, n.NFSCutOff = r.NFSDown, r.NFSCutOff
 			n.Behind, n.StateDisk, n.Started = behind[p.UUID] != nil, r.StateDisk, r.Started
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)

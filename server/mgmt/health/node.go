@@ -101,6 +101,7 @@ func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 	})
 	wg.Go(func() { r.NFSDown = g.Bricks.NFSIsDown(ctx) })
 	wg.Go(func() { r.GatewayDown = g.Bricks.GatewayIsDown(ctx) })
+	r.Withheld = g.Pool.Withheld()
 	wg.Go(func() { r.Insecure = g.Bricks.InsecureClients(ctx) })
 	var mu sync.Mutex // guards the maps of r
 	eachStarted(s, func(v *store.Volume) {

@@ -174,7 +174,7 @@ func New(p *pool.Pool, dir, runDir string, routes mgmt.Routes, log *slog.Logger)
 
 // OnAddress queues the scripts for a floating address that this node has taken, or given up.
 func (r *Runner) OnAddress(p netip.Prefix, device string, taken bool) {
-	b := batch{scripts: find(r.dir, address, post), phase: post, command: address,
+	b := batch{scripts: r.find(address, post), phase: post, command: address,
 		args: []string{"--event=release", "--address=" + p.String(), "--interface=" + device}}
 	if taken {
 		b.args[0] = "--event=take"
@@ -232,7 +232,7 @@ func (r *Runner) runPre(ctx context.Context, q *mgmt.HookReq) (mgmt.HookReply, e
 	for _, b := range batches {
 		r.runBatch(ctx, b, preTime)
 	}
-	hasPost := func(command string) bool { return find(r.dir, command, post) != nil }
+	hasPost := func(command string) bool { return r.find(command, post) != nil }
 	return mgmt.HookReply{HasPost: slices.ContainsFunc(q.Commands, hasPost)}, err
 }
 
@@ -248,12 +248,22 @@ func (r *Runner) queuePost(ctx context.Context, q *mgmt.HookReq) error {
 	return err
 }
 
+// find returns the scripts of a command. A pool that root has not confirmed could pass them anything, so it gets none.
+func (r *Runner) find(command string, ph phase) []string {
+	scripts := find(r.dir, command, ph)
+	if scripts != nil && !r.pool.MayRunHooks() {
+		r.log.Warn("not running hook scripts until root runs 'gofs peer confirm'", "command", command)
+		return nil
+	}
+	return scripts
+}
+
 // batches returns nil at once if this node has no scripts for q.
 func (r *Runner) batches(ctx context.Context, q *mgmt.HookReq, ph phase) (out []batch, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()
 	for _, command := range q.Commands {
-		b := batch{scripts: find(r.dir, command, ph), phase: ph, command: command, volume: q.Volume, args: q.Args}
+		b := batch{scripts: r.find(command, ph), phase: ph, command: command, volume: q.Volume, args: q.Args}
 		if b.scripts == nil {
 			continue
 		}

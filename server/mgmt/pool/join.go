@@ -38,6 +38,9 @@ func (p *Pool) join(ctx context.Context, q *mgmt.JoinReq) error {
 	if err := checkEmpty(p.State(), "that node"); err != nil {
 		return err
 	}
+	if err := p.beginProbation(); err != nil {
+		return err
+	}
 	return p.enter(q)
 }
 

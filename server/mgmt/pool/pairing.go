@@ -12,13 +12,15 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// Whoever probes a daemon becomes root on its machine, and a new daemon has no way to recognize its administrator. So a
-// probe without an invitation works like pairing a device. It has to come:
+// A pool is root on its nodes' machines, and a new daemon has no way to recognize its administrator. So a probe
+// without an invitation works like pairing a device. It has to come:
 //
 //  1. From nearby: a private or directly connected network.
 //  2. From root, which a privileged source port shows, as in NFS.
 //  3. Within the pairing window. That opens at the daemon's first start and with 'gofs peer accept', and closes after
 //     pairingTime or as soon as the node has a peer.
+//
+// If root has not opened the window, the node then begins on probation (probation.go).
 
 const pairingTime = time.Hour
 
@@ -31,7 +33,7 @@ func (p *Pool) accept(context.Context, *mgmt.None) error {
 	if err := checkEmpty(p.State(), "this node"); err != nil {
 		return err
 	}
-	return p.saved.openPairing()
+	return p.saved.openPairing(false)
 }
 
 // checkProber returns why the caller may not take this node into its pool, or nil.

@@ -61,6 +61,8 @@ type Pool struct {
 	store *store.Store
 	woken chan struct{} // has room for one token; see wake
 
+	probation probation
+
 	invited invitations
 	inviter atomic.Pointer[string] // the key of the daemon whose invitation this node is using; nil: none
 	shown   atomic.Pointer[shown]
@@ -93,6 +95,7 @@ func Open(ctx context.Context, cfg Config) (*Pool, error) {
 			"this node from one of its peers", err)
 	}
 	p := &Pool{cfg: cfg, uuid: uuid, key: key, saved: saved, woken: make(chan struct{}, 1)}
+	p.probation.on.Store(saved.now().Probation != nil)
 	p.peers = newPeers(p)
 	p.store, err = store.Open(ctx, store.Config{Dir: cfg.Dir, Node: uuid, Member: saved.joined(),
 		OldLog: saved.now().OldLog, SetAside: saved.logSetAside, Streams: p.peers.newStreams, Log: cfg.Log})
@@ -116,6 +119,7 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.PoolList.Handle(r, p.list)
 	mgmt.PeerProbe.Handle(r, p.probe)
 	mgmt.PeerAccept.Handle(r, mgmt.Done(p.accept))
+	mgmt.PeerConfirm.Handle(r, mgmt.Done(p.confirm))
 	mgmt.PeerDetach.Handle(r, p.detach)
 	mgmt.PeerRename.Handle(r, mgmt.Done(p.rename))
 	mgmt.PeerGreeting.Handle(r, p.greeting)
@@ -155,14 +159,17 @@ func (p *Pool) handle(r mgmt.Routes) {
 // Self is this node's UUID.
 func (p *Pool) Self() string { return p.uuid }
 
-// State is the configuration as this node knows it.
-func (p *Pool) State() *store.State { return p.store.State() }
+// State is the configuration as this node knows it, and may act on it (probation.go).
+func (p *Pool) State() *store.State { return p.screen(p.store.State()) }
 
 // Index is the log entry that made the present State.
 func (p *Pool) Index() uint64 { return p.store.Index() }
 
 // StateAndIndex is State and Index of one moment.
-func (p *Pool) StateAndIndex() (*store.State, uint64) { return p.store.StateAndIndex() }
+func (p *Pool) StateAndIndex() (*store.State, uint64) {
+	s, index := p.store.StateAndIndex()
+	return p.screen(s), index
+}
 
 // Changed returns a channel that is closed when the State is no longer the present one. Take it before State.
 func (p *Pool) Changed() <-chan struct{} { return p.store.Changed() }

@@ -48,6 +48,10 @@ type savedFile struct {
 	OldLog bool `json:"oldLog,omitempty"`
 	// Pairing is when the pairing window was last opened (see pairing.go). It is zero once the node has had a peer.
 	Pairing time.Time `json:"pairing,omitzero"`
+	// FirstHour says that the daemon's first start has opened it, rather than root.
+	FirstHour bool `json:"firstHour,omitempty"`
+	// Probation is nil unless the node is on probation (probation.go). Its grants are never modified.
+	Probation *grants `json:"probation,omitempty"`
 }
 
 const keySize = 32
@@ -65,7 +69,7 @@ const savedName = "pool.json"
 func openSaved(dir, uuid string, log *slog.Logger) (*saved, error) {
 	p := &saved{file: filepath.Join(dir, savedName), uuid: uuid, f: savedFile{Seen: map[string]uint64{}}}
 	if unused(dir) {
-		return p, p.openPairing()
+		return p, p.openPairing(true)
 	}
 	text, err := os.ReadFile(p.file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -124,10 +128,19 @@ func (p *saved) joined() bool {
 }
 
 // openPairing opens the pairing window.
-func (p *saved) openPairing() error {
+func (p *saved) openPairing(firstHour bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.f.Pairing = time.Now().Round(0) // by the wall clock, which also runs while the machine is suspended
+	p.f.FirstHour = firstHour
+	return p.write()
+}
+
+// setGrants begins or continues probation, and with nil ends it.
+func (p *saved) setGrants(g *grants) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.f.Probation = g
 	return p.write()
 }
 
@@ -201,7 +214,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.f = savedFile{Pool: q.Pool, Key: q.Key, Later: q.Later, Life: q.Life, Boot: 1, Seeds: q.Seeds,
-		Seen: map[string]uint64{}, OldLog: true}
+		Seen: map[string]uint64{}, OldLog: true, Probation: p.f.Probation}
 	return p.write()
 }
 
@@ -209,7 +222,7 @@ func (p *saved) enter(q *mgmt.JoinReq) error {
 func (p *saved) leave() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true}
+	p.f = savedFile{Seen: map[string]uint64{}, OldLog: true, Probation: p.f.Probation}
 	return p.write()
 }
 
