@@ -12,7 +12,8 @@
 //	network.ping-timeout        Ping       Distrust follows it
 //	cluster.post-op-delay-secs  LeaseIdle  SyncFailure follows it
 //	network.frame-timeout       Frame      any value is safe, but a short one gives up bricks that are only waiting
-//	outage-timeout (mount)      Outage     any value is safe; beyond Orphan, unlinked open files give errors
+//	outage-timeout (mount)      Outage     any value is safe; beyond SilentLocks, programs with locks may be evicted,
+//	                                       and beyond Orphan, unlinked open files give errors
 //
 // One mount can change the first two with xlator-option, but client/volume does not let it outlast the bricks.
 //
@@ -100,6 +101,9 @@ const (
 	MaxGrace = 30 * time.Second
 	// Outage is the default for how long a client pauses its programs. It is GlusterFS's default ping timeout.
 	Outage = 42 * time.Second
+	// SilentLocks is how long after its last sign of life a client keeps its programs' locks, unless it is known to be
+	// dead. By then it has given the bricks up, and the calls that it has paused have failed.
+	SilentLocks = Ping + Outage + 2*Reconnect
 	// Orphan is how long after the grace period an unlinked file stays open. Unlike a lock, that holds up nobody.
 	Orphan = time.Minute
 )

@@ -29,6 +29,8 @@ func TestOrder(t *testing.T) {
 
 	less(2*Reconnect, Grace, "one failed attempt to connect costs a mount its locks")
 	less(Grace, MaxGrace, "bricks keep locks for less time than mounts count on")
+	less(Ping+Outage+Reconnect, SilentLocks, "a program that was only paused is evicted")
+	less(MaxGrace, SilentLocks, "a silent client keeps its locks for less time than one whose connection was reset")
 	less(Outage, Orphan, "a program that was only paused loses its unlinked files")
 
 	less(Ping+Reconnect, Reopen, "an open file is deleted while its client's first attempt to connect times out")

@@ -18,6 +18,7 @@ import (
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
 )
 
@@ -126,6 +127,7 @@ func (s *Server) register(c *conn) (err error) {
 		return fmt.Errorf("%w: %w", err, syscall.EUSERS)
 	}
 	s.reclaim(c)
+	s.noteReturn(c)
 	s.conns[c.id] = c
 	if !c.hello.Peer {
 		c.meter = s.traffic.connect(c.source)
@@ -203,6 +205,10 @@ func (s *Server) Recheck(judge func(Origin, *wire.Hello) (permit.Rights, error))
 	s.rules++
 	conns := slices.Collect(maps.Values(s.conns))
 	s.mu.Unlock()
+	s.endRefusedGrace(func(from Origin, h *wire.Hello) bool {
+		_, err := judge(from, h)
+		return fop.Errno(err) == syscall.EACCES
+	})
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, c := range conns {

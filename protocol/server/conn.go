@@ -38,6 +38,7 @@ type conn struct {
 	gone    chan struct{} // cleaned up
 	locked  atomic.Bool   // the client has asked for a program's lock
 	final   atomic.Bool   // the client is not expected to come again, or may not
+	silent  atomic.Bool   // it was cut off for not responding, so it may still be alive
 	leaving atomic.Bool   // its process has announced a successor
 	mode    atomic.Uint32 // the wire.Mode that it last reported
 
@@ -446,6 +447,12 @@ func (c *conn) abort(why error) {
 	c.nc.Close()
 }
 
+// abortSilent is abort for a client that has stopped responding.
+func (c *conn) abortSilent(why error) {
+	c.silent.Store(true)
+	c.abort(why)
+}
+
 func (c *conn) aborted() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -480,17 +487,17 @@ func (c *conn) beat(now time.Time) {
 		limit = min(limit, timeouts.SilentHolder)
 	}
 	if idle > limit && !c.full.Load() {
-		c.abort(fmt.Errorf("the client was silent for %v", limit))
+		c.abortSilent(fmt.Errorf("the client was silent for %v", limit))
 		return
 	}
 	// A full connection is not read, so its silence says nothing. If its client is frozen, answers keep it full.
 	// Nor may it keep memory for which other clients are waiting.
 	if (c.full.Load() || c.account.Requests.InUse() || c.account.Replies.InUse()) && c.w.Idle(now) > cfg.FrameTimeout {
-		c.abort(fmt.Errorf("the client did not read its replies within %v", cfg.FrameTimeout))
+		c.abortSilent(fmt.Errorf("the client did not read its replies within %v", cfg.FrameTimeout))
 		return
 	}
 	if c.r.Stuck(now) > cfg.FrameTimeout {
-		c.abort(fmt.Errorf("the client did not finish a frame within %v", cfg.FrameTimeout))
+		c.abortSilent(fmt.Errorf("the client did not finish a frame within %v", cfg.FrameTimeout))
 		return
 	}
 	if c.w.Idle(now) > timeouts.Heartbeat/2 {
@@ -507,6 +514,7 @@ func (c *conn) cleanup() {
 	handles := c.handles
 	c.handles = nil
 	c.mu.Unlock()
+	c.s.noteAbsent(c)
 	if c.s.startGrace(c, handles) {
 		c.s.disconnect(c.graph, c.id, fop.KeepProgramLocks)
 		return

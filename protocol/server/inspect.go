@@ -83,3 +83,14 @@ func (s *Server) Disconnect(clients []uint64, why string) {
 		}
 	}
 }
+
+// Reconnect ends these clients' connections as a network failure would, so that they reclaim their programs' locks.
+func (s *Server) Reconnect(clients []uint64, why string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range clients {
+		if c := s.conns[id]; c != nil {
+			c.abort(fmt.Errorf("made to reconnect by the administrator: %s", why))
+		}
+	}
+}

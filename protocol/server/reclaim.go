@@ -1,10 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -15,12 +19,18 @@ import (
 // So a client may ask for a grace period (wire.Hello.Grace): its files and locks stay for that time. The client's next
 // connection gets the id of the lost one, opens the files again and takes the locks again: it reclaims them. When the
 // grace period ends, the other files are closed, and the other locks lapse (xlators/locks/reclaim.go).
+//
+// A client that has only fallen silent pauses its programs, and resumes them when the network is back. So it keeps its
+// locks for timeouts.SilentLocks, whatever it has asked for. A reset connection, "volume clear-locks" and the loss of
+// its access all end that early (TestSilentClientKeepsLocks).
 
 // reclaimable is what a client had when its connection was lost, until the grace period ends.
 type reclaimable struct {
 	id      uint64 // of the connection
+	from    Origin
+	hello   *wire.Hello
 	handles []*handle
-	until   time.Time // the grace period ends no earlier
+	until   time.Time // the grace period that the client has asked for ends no earlier
 	timer   *time.Timer
 	ended   bool // guarded by Server.mu
 }
@@ -36,11 +46,21 @@ func graceOf(c *conn) time.Duration {
 	return min(time.Duration(c.hello.Grace)*time.Second, timeouts.MaxGrace)
 }
 
+// pauseOf returns for how much longer a lost connection's programs may be paused with their locks; 0: they are not. The
+// locks of an incarnation are for the next one to reclaim, which does not wait for this one.
+func (s *Server) pauseOf(c *conn) time.Duration {
+	if !c.silent.Load() || !c.locked.Load() || len(c.hello.ClientID) == 0 || c.hello.Snapshot != 0 ||
+		c.hello.Incarnation != 0 {
+		return 0
+	}
+	return s.cfg.SilentLocks - c.r.Idle(time.Now())
+}
+
 // startGrace keeps a lost connection's files open if the client wants that, and may come again. It reports whether it
 // does.
 func (s *Server) startGrace(c *conn, handles map[uint64]*handle) bool {
-	grace := graceOf(c)
-	if grace <= 0 || c.final.Load() {
+	grace, pause := graceOf(c), s.pauseOf(c)
+	if max(grace, pause) <= 0 || c.final.Load() {
 		return false
 	}
 	s.mu.Lock()
@@ -49,7 +69,7 @@ func (s *Server) startGrace(c *conn, handles map[uint64]*handle) bool {
 		return false
 	}
 	key := string(c.hello.ClientID)
-	r := &reclaimable{id: c.id, until: time.Now().Add(grace)}
+	r := &reclaimable{id: c.id, from: c.from, hello: c.hello, until: time.Now().Add(grace)}
 	if old := s.reclaimable[key]; old != nil { // this connection was lost before the last one's grace period ended
 		old.ended = true
 		old.timer.Stop()
@@ -59,7 +79,7 @@ func (s *Server) startGrace(c *conn, handles map[uint64]*handle) bool {
 		r.handles = append(r.handles, h)
 	}
 	s.reclaimable[key] = r
-	r.timer = time.AfterFunc(grace, func() { s.endGrace(key, r) })
+	r.timer = time.AfterFunc(max(grace, pause), func() { s.endGrace(key, r) })
 	return true
 }
 
@@ -67,7 +87,19 @@ func (s *Server) startGrace(c *conn, handles map[uint64]*handle) bool {
 func (s *Server) reclaim(c *conn) {
 	if r := s.reclaimable[string(c.hello.ClientID)]; r != nil {
 		c.id = r.id
-		r.timer.Reset(max(graceOf(c), time.Until(r.until)))
+		r.timer.Reset(max(cmp.Or(graceOf(c), timeouts.Grace), time.Until(r.until)))
+	}
+}
+
+// endRefusedGrace ends the grace periods of the clients that may not come back.
+func (s *Server) endRefusedGrace(isRefused func(Origin, *wire.Hello) bool) {
+	s.mu.Lock()
+	all := slices.Collect(maps.Values(s.reclaimable))
+	s.mu.Unlock()
+	for _, r := range all {
+		if isRefused(r.from, r.hello) {
+			r.timer.Reset(0)
+		}
 	}
 }
 

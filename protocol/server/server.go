@@ -83,6 +83,8 @@ type Config struct {
 	// IdleTimeout is after how long a silent client is dropped; default 10 s. See also timeouts.SilentHolder.
 	IdleTimeout  time.Duration
 	FrameTimeout time.Duration // for each part of a frame; default 60 s
+	// SilentLocks is how long a silent client keeps its programs' locks; default timeouts.SilentLocks.
+	SilentLocks time.Duration
 	// Crash is wire.HelloReply.Crash.
 	Crash uint64
 }
@@ -93,6 +95,7 @@ func (c *Config) defaults() {
 	c.MaxConns = cmp.Or(c.MaxConns, 8192)
 	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 10*time.Second)
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, timeouts.SilentClient)
+	c.SilentLocks = cmp.Or(c.SilentLocks, timeouts.SilentLocks)
 	c.FrameTimeout = cmp.Or(c.FrameTimeout, 60*time.Second)
 	if c.Memory == nil {
 		c.Memory = NewMemory(DefaultMemory)
@@ -131,7 +134,8 @@ type Server struct {
 	clients      map[string]*conn // by Hello.ClientID
 	// reclaimable is what clients had whose connection was lost, by Hello.ClientID.
 	reclaimable  map[string]*reclaimable
-	incarnations map[uint64]uint64 // the highest Hello.Incarnation, by Hello.Mount
+	absent       map[uint64]absence // by connection
+	incarnations map[uint64]uint64  // the highest Hello.Incarnation, by Hello.Mount
 }
 
 // New serves top, which stays the caller's to close after Close.
@@ -140,7 +144,7 @@ func New(top xlator.Xlator, cfg Config) *Server {
 	s := &Server{top: top, cfg: cfg, down: "the brick is starting",
 		listeners: map[net.Listener]struct{}{}, raw: map[net.Conn]struct{}{},
 		conns: map[uint64]*conn{}, clients: map[string]*conn{}, reclaimable: map[string]*reclaimable{},
-		incarnations: map[uint64]uint64{}}
+		absent: map[uint64]absence{}, incarnations: map[uint64]uint64{}}
 	s.traffic.meters = map[Source]*meter{}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	top.Watch(s.event)

@@ -107,6 +107,10 @@ func (s *stub) Opendir(context.Context, *fop.OpendirReq) (*xlator.OpendirReply, 
 	return &xlator.OpendirReply{Dir: &stubDir{s}}, nil
 }
 
+func (s *stub) Stat(context.Context, *fop.StatReq) (*fop.StatReply, error) {
+	return &fop.StatReply{Iatt: fop.Iatt{Nlink: 1}}, nil
+}
+
 func (s *stub) Forget(context.Context, *fop.ForgetReq) (*fop.Empty, error) {
 	s.entered <- "forget"
 	return &fop.Empty{}, nil

@@ -137,6 +137,7 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 			"granted", c.Granted, "blocked", c.Blocked)
 	}
 	b.srv.Disconnect(c.Holders, "its locks were cleared")
+	b.srv.Reconnect(c.Programs, "a lock of one of its programs was cleared")
 	return &mgmt.ClearReport{Xlator: b.stack.LocksName, Granted: c.Granted, Blocked: c.Blocked}, nil
 }
 

@@ -116,9 +116,10 @@ func clearLocks(t *testing.T, c *cluster, m *mounted) {
 	if strings.Count(out, "/b/: posix blocked locks=0 granted locks=1\n") != 3 {
 		t.Errorf("clear-locks:\n%s", out)
 	}
-	if err := syscall.Flock(int(other.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		t.Errorf("the cleared lock is still held: %v", err)
-	}
+	// The bricks have made the mount reconnect, and it does not pause.
+	c.waitFor(20*time.Second, func() error { return syscall.Flock(int(other.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) })
+	holder.Close() // this process is evicted until then
+	other.Close()
 	// A translator's: the mount loses the connection, and with it what it believes to hold.
 	for range 3 {
 		c.sh("echo more >> %s/d/f", m.dir)

@@ -38,6 +38,8 @@ type Cleared struct {
 	// Holders are the clients that lost granted locks of translators. They do not know, and must not go on as if they
 	// held them.
 	Holders []uint64
+	// Programs are the clients that lost programs' locks. They find that out when they have to reclaim their locks.
+	Programs []uint64
 }
 
 // A Table lets the brick process look at the locks and clear some of them. Safe for concurrent use.
@@ -178,8 +180,16 @@ func (t *posixTable) clear(q *ClearReq, c *Cleared) {
 		})
 	}
 	if q.Granted {
-		n := len(t.granted)
-		t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return picks(&k) })
-		c.Granted += n - len(t.granted)
+		t.granted = slices.DeleteFunc(t.granted, func(k plock) bool {
+			if !picks(&k) {
+				return false
+			}
+			c.Granted++
+			if !slices.Contains(c.Programs, k.client) {
+				c.Programs = append(c.Programs, k.client)
+			}
+			t.history.noteNew(t.gfid, &k) // so that it cannot be reclaimed
+			return true
+		})
 	}
 }

@@ -152,7 +152,7 @@ func TestClearPosix(t *testing.T) {
 		t.Errorf("who waited got %v", err)
 	}
 	if got := l.Clear(&ClearReq{GFID: g, Kind: Posix, Granted: true, Ranged: true, Start: 20}); got.Granted != 1 ||
-		len(got.Holders) != 0 {
+		len(got.Holders) != 0 || len(got.Programs) != 1 {
 		t.Errorf("Clear = %+v", got)
 	}
 	if d := l.Dump(); len(d) != 1 || len(d[0].Locks) != 1 || d[0].Locks[0].Len != 10 || d[0].Locks[0].PID != 42 {
