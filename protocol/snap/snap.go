@@ -75,9 +75,11 @@ var (
 	Survey = method[Step, []string]("survey", long)
 	// Blames is Survey for each inode. It is needed only if too few bricks of a set are blamed for nothing.
 	Blames = method[Step, BlameList]("blames", brief)
-	// Gather has mounts send their buffered changes, and stop buffering. It returns true if one is unresponsive.
+	// Gather has mounts send their buffered changes, and stop buffering. It returns true if one that may be alive has
+	// not sent them.
 	Gather = method[Step, bool]("gather", 30*time.Second)
-	// Pause has mounts finish their changes in flight, and hold back new ones. It returns the same.
+	// Pause has mounts finish their changes in flight, and hold back new ones. It returns true if one is
+	// unresponsive.
 	Pause = method[Step, bool]("pause", brief)
 	// Freeze stops all changes on the brick.
 	Freeze = method[Step, Frozen]("freeze", brief)

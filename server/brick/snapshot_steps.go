@@ -54,10 +54,16 @@ func (s *snapshots) blames(ctx context.Context, _ *snap.Step) (list snap.BlameLi
 }
 
 func (s *snapshots) gather(ctx context.Context, _ *snap.Step) (bool, error) {
-	return s.b.stack.Upcall.SuspendWriteBack(ctx, snap.Gather.Limit+snap.HoldTime), ctx.Err()
+	for client, at := range s.b.stack.Upcall.SuspendWriteBack(ctx, snap.Gather.Limit+snap.HoldTime) {
+		if s.b.srv.MayStillSend(client, at) {
+			return true, ctx.Err()
+		}
+	}
+	return false, ctx.Err()
 }
 
-// pause goes on without a mount that does not answer. Its changes are then cut off as if it had crashed.
+// pause goes on without a mount that does not answer. It has no buffered changes, and its unanswered ones are cut off
+// as if it had crashed.
 func (s *snapshots) pause(ctx context.Context, _ *snap.Step) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, snap.Patience)
 	defer cancel()

@@ -341,7 +341,7 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) 
 			x.breaks++
 			x.mu.Unlock()
 			if writers {
-				x.warn()
+				x.warn(c.client)
 			}
 			return true
 		case <-ctx.Done(): // the requesting client is gone
@@ -421,7 +421,7 @@ func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Emp
 		return x.Child.Disconnect(ctx, q)
 	}
 	if x.writers.has(q.Client) {
-		x.warn()
+		x.warn(q.Client)
 	}
 	x.readers.disconnect(q.Client)
 	x.writers.disconnect(q.Client)

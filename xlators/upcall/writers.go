@@ -33,13 +33,16 @@ type writers struct {
 	calling map[fop.GFID]int
 	// searches are those in progress that began while some inode was delegated. Guarded by mu.
 	searches map[*search]bool
-	held     xlator.Instant // no delegation is granted before this time
+	// revoked says when each client last had a delegation revoked, for timeouts.SilentLocks. Guarded by mu.
+	revoked map[uint64]time.Time
+	held    xlator.Instant // no delegation is granted before this time
 	// warnedUntil is the time until which a lost holder may have changes that it has not yet blamed this brick for.
 	warnedUntil xlator.Instant
 	ping        atomic.Int64 // a time.Duration; see SetPingTimeout
 }
 
 func (e *writers) init() {
+	e.revoked = map[uint64]time.Time{}
 	e.of, e.calling, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
 }
 
@@ -148,9 +151,17 @@ func (e *writers) has(client uint64) bool {
 // warn is called before this brick revokes a write delegation. The holder may carry on with the other bricks, which
 // would make this one stale without any mark to show it. So all clients are told first. They then consult all bricks,
 // and the others still wait for the holder.
-func (x *Upcall) warn() {
+func (x *Upcall) warn(holder uint64) {
+	x.writers.noteRevoked(holder)
 	x.writers.warnedUntil.Set(time.Now().Add(timeouts.Distrust(time.Duration(x.writers.ping.Load()))))
 	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
+}
+
+func (e *writers) noteRevoked(client uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	maps.DeleteFunc(e.revoked, func(_ uint64, at time.Time) bool { return time.Since(at) > timeouts.SilentLocks })
+	e.revoked[client] = time.Now()
 }
 
 // SetPingTimeout says how long the volume's clients take to give up a silent brick, if that is not timeouts.Ping. It
@@ -178,17 +189,19 @@ func (x *Upcall) namesCached(q *fop.Req, g fop.GFID) bool {
 }
 
 // SuspendWriteBack recalls all write delegations and grants none for the duration d. A d of 0 ends the suspension.
-// Otherwise the brick has every acknowledged change when it returns, unless gaveUp says that it has recently had to
-// revoke a delegation.
-func (x *Upcall) SuspendWriteBack(ctx context.Context, d time.Duration) (gaveUp bool) {
+// Otherwise the brick has every acknowledged change when it returns, except from the clients in revoked. Those have
+// recently lost a delegation without returning it, each at its time.
+func (x *Upcall) SuspendWriteBack(ctx context.Context, d time.Duration) (revoked map[uint64]time.Time) {
 	if x.writers.held.Set(time.Now().Add(d)); d == 0 {
-		return false
+		return nil
 	}
 	x.writers.mu.Lock()
 	inodes := slices.Collect(maps.Keys(x.writers.of))
 	x.writers.mu.Unlock()
 	x.recallWriters(ctx, &fop.Req{Caller: &fop.Caller{Client: anyClient}}, inodes...)
-	return time.Now().Before(x.writers.warnedUntil.Get())
+	x.writers.mu.Lock()
+	defer x.writers.mu.Unlock()
+	return maps.Clone(x.writers.revoked)
 }
 
 // anyClient is a number that no client has, so that it conflicts with all of them.

@@ -18,10 +18,14 @@ func TestDistrustOutlastsPingTimeout(t *testing.T) {
 			t.Fatal("the client got no write delegation")
 		}
 		must(w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 1}))
-		if time.Sleep(ping); !w.x.SuspendWriteBack(t.Context(), time.Second) {
+		if revoked := w.x.SuspendWriteBack(t.Context(), time.Second); revoked[1].IsZero() {
+			t.Error("a snapshot would not hear of the client")
+		}
+		distrusted := func() bool { return time.Now().Before(w.x.writers.warnedUntil.Get()) }
+		if time.Sleep(ping); !distrusted() {
 			t.Error("the brick claims to have all changes before the holder has given it up")
 		}
-		if time.Sleep(ping); w.x.SuspendWriteBack(t.Context(), time.Second) {
+		if time.Sleep(ping); distrusted() {
 			t.Error("the distrust does not end")
 		}
 	})

@@ -102,7 +102,8 @@ type member struct {
 	snap.Frozen
 	err    error // why it has dropped out
 	stale  bool  // it has missed changes, so it only testifies about the others
-	cutOff bool  // it has gone on without a mount
+	lacks  bool  // a silent mount has acknowledged changes that it may not have
+	cutOff bool  // it has gone on without a mount that did not pause
 	copies bool  // as in snap.Status
 
 	blames snap.BlameList
@@ -172,9 +173,37 @@ func (c *cut) findStale() {
 // atOneMoment freezes all bricks before it lets any of them go on. If it returns an error, none has taken the snapshot.
 func (c *cut) atOneMoment(ctx context.Context) error {
 	asked := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return !m.takesPart() })
-	note := func(m *member, unresponsive bool) { m.cutOff = m.cutOff || unresponsive }
-	step(ctx, c, snap.Gather, (*member).takesPart, note)
-	step(ctx, c, snap.Pause, (*member).takesPart, note)
+	err := c.gather(ctx)
+	if err == nil {
+		err = c.freeze(ctx)
+	}
+	inParallel(asked, func(_ int, m *member) {
+		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), Split: c.split}
+		_, failed := ask(context.WithoutCancel(ctx), c.ss, c.v, m.Brick, snap.Resume, q)
+		m.err = cmp.Or(m.err, failed)
+	})
+	return err
+}
+
+// gather has the mounts send their buffered changes. A set lacks those of a silent mount if most of its good bricks say
+// so. A mount that has lost only the others has carried on without them.
+func (c *cut) gather(ctx context.Context) error {
+	step(ctx, c, snap.Gather, (*member).takesPart, func(m *member, lacks bool) { m.lacks = lacks })
+	for set := range slices.Chunk(c.members, c.v.Replica) {
+		good := slices.DeleteFunc(slices.Clone(set), func(m *member) bool { return !m.holds() })
+		complete := slices.DeleteFunc(slices.Clone(good), func(m *member) bool { return m.lacks })
+		if 2*len(complete) < len(good) {
+			return mgmt.Errorf("A mount has stopped responding, and the snapshot would lack changes that it has "+
+				"acknowledged; the log of brick %s names it. Restore its connection, or try again in a minute, when "+
+				"it counts as crashed", good[0].Name())
+		}
+	}
+	return nil
+}
+
+// freeze stops all changes, and checks that the bricks can make a snapshot of what they have.
+func (c *cut) freeze(ctx context.Context) error {
+	step(ctx, c, snap.Pause, (*member).takesPart, func(m *member, unresponsive bool) { m.cutOff = unresponsive })
 	step(ctx, c, snap.Freeze, (*member).takesPart, func(m *member, f snap.Frozen) { m.Frozen = f })
 	c.findHolders(ctx)
 	err := c.check()
@@ -184,11 +213,6 @@ func (c *cut) atOneMoment(ctx context.Context) error {
 				"their heal daemons run, and try again", set[0].Name())
 		}
 	}
-	inParallel(asked, func(_ int, m *member) {
-		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), Split: c.split}
-		_, failed := ask(context.WithoutCancel(ctx), c.ss, c.v, m.Brick, snap.Resume, q)
-		m.err = cmp.Or(m.err, failed)
-	})
 	return err
 }
 
@@ -264,7 +288,7 @@ func epochAgrees(mine, theirs snap.Epoch, theyHold bool) bool {
 
 func (c *cut) warning() (text string) {
 	if slices.ContainsFunc(c.members, func(m *member) bool { return m.cutOff }) {
-		text = "A mount did not respond in time, so the snapshot may lack changes that it had not synced\n"
+		text = "A mount did not respond in time, so the snapshot may have parts of its unanswered calls\n"
 	}
 	for _, path := range (&store.Snapshot{Split: c.splitPaths}).SplitPaths() {
 		text += fmt.Sprintf("\"%s\" is in split-brain, and may be unreadable in the snapshot\n", path)
