@@ -100,14 +100,15 @@ type Bridge struct {
 	opts                 Options
 	log                  *slog.Logger
 
-	nodes   nodeTable
-	names   nameTable
-	retries retries
-	files   handleTable[*fileHandle]
-	dirs    handleTable[*dirHandle]
-	groups  groupCache
-	notices noticeQueue
-	renamed renames
+	nodes    nodeTable
+	names    nameTable
+	retries  retries
+	files    handleTable[*fileHandle]
+	dirs     handleTable[*dirHandle]
+	groups   groupCache
+	programs programs
+	notices  noticeQueue
+	renamed  renames
 
 	client     *recovery.Client
 	memory     *recovery.Memory // the client's
@@ -155,6 +156,7 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	b.groups.init(opts.GroupsTimeout)
 	b.notices.init()
 	b.accesses.at = map[*node]fop.Time{}
+	opts.Lineage = b.programs.lineageOf
 	b.client = recovery.New(b.mounted, top, frontEnd{b}, opts.Options)
 	b.memory = b.client.Memory()
 	top.Watch(b.event)

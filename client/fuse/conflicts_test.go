@@ -146,12 +146,17 @@ func (unreachable) Rename(context.Context, *fop.RenameReq) (*fop.RenameReply, er
 func TestRenameClaimedByAnother(t *testing.T) {
 	for _, buffered := range []bool{false, true} {
 		s := newSite(t)
-		job := s.file(s.a, "job")
+		job := fop.NewGFID() // only the rename of a client's own file is buffered
+		made, err := s.b.client.Create(background, recovery.Attempt{},
+			&fop.CreateReq{Req: anyone(), Parent: s.a.gfid, Name: "job", GFID: job})
+		s.ok(status(err))
+		made.File.Close()
+		s.ok(s.b.Lookup(nil, new(header(s.a)), "job", &gofuse.EntryOut{}))
 		s.file(s.a, "ours")
 		s.b.graph().Child = unreachable{s.top}
 		in := &gofuse.RenameIn{InHeader: header(s.a), Newdir: s.a.id}
 		if buffered {
-			s.b.client.Rename(buffering(job.gfid), recovery.Attempt{}, &fop.RenameReq{Req: anyone(),
+			s.b.client.Rename(buffering(job), recovery.Attempt{}, &fop.RenameReq{Req: anyone(),
 				OldParent: s.a.gfid, OldName: "job", NewParent: s.a.gfid, NewName: "ours"})
 		} else {
 			s.b.Rename(nil, in, "job", "ours")

@@ -342,7 +342,7 @@ func (b *Bridge) Create(_ <-chan struct{}, in *gofuse.CreateIn, name string, out
 		return st
 	}
 	q := &fop.CreateReq{Req: b.req(&in.InHeader), Parent: dir.gfid, Name: name, GFID: b.newGFID(&in.InHeader),
-		Mode: in.Mode & 07777, Umask: in.Umask, Flags: b.openFlags(in.Flags)}
+		Mode: in.Mode & 07777, Umask: in.Umask, Flags: b.openFlags(in.Flags) | in.Flags&syscall.O_EXCL}
 	b.closeUnanswered(&in.InHeader)
 	defer b.noteEntry(&out.EntryOut, entry{dir, name}, b.names.delegation(dir.gfid))
 	var r *xlator.CreateReply

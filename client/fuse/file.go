@@ -25,7 +25,8 @@ const (
 // fileHandle is an open file. Only its atomic fields and its appender change once the kernel knows it.
 type fileHandle struct {
 	recovery.Handle
-	node *node
+	node   *node
+	opener uint32 // the thread that has opened it; 0: not known
 	// borrowed keeps file open for requests that do not name this handle, and so may overlap its Release.
 	borrowed sync.RWMutex
 	// uncached: writes go past the kernel's cache although the program did not ask for that.
@@ -134,7 +135,7 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	if h.Flags&(syscall.O_ACCMODE|syscall.O_APPEND) == syscall.O_RDWR|syscall.O_APPEND {
 		h.Flags |= flagRecords
 	}
-	h.uncached = b.goesPast(h.Flags)
+	h.opener, h.uncached = q.Pid, b.goesPast(h.Flags)
 	h.node.mapsWith(h.Flags)
 	b.client.Opened(&h.Handle)
 	switch {
@@ -302,6 +303,9 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	if recovery.IsTransient(fop.Errno(uncommitted)) {
 		return status(uncommitted)
 	}
+	if err := b.beforeHolderCloses(h, in); err != nil {
+		return status(err)
+	}
 	var err error
 	if h.node.locked.Load() {
 		h.node.mu.Lock()
@@ -332,12 +336,14 @@ const releaseFlockUnlock = 1 << 1
 func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	b.file(in.Fh) // open again, if an earlier process had it open
 	b.unopened.drop(in.Fh)
+	if h := b.files.get(in.Fh); h != nil { // while the replay can still check its locks
+		b.client.Released(&h.Handle, b.locksThrough(h.node, in.Fh))
+	}
 	h, ok := b.files.remove(in.Fh)
 	b.memory.NoteClosed(in.Fh)
 	if !ok {
 		return
 	}
-	b.client.Released(&h.Handle, len(b.locks.Of(h.node.gfid, in.Fh)) > 0)
 	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
 		b.releaseFlock(h, in)

@@ -81,6 +81,7 @@ func (h *fileHandle) lk(ctx context.Context, fh uint64, q *fop.LkReq) (*fop.LkRe
 
 // releaseFlock gives up the flock of a file that is released.
 func (b *Bridge) releaseFlock(h *fileHandle, in *gofuse.ReleaseIn) {
+	b.programs.unlocked(in.Fh)
 	h.node.flocks.release(in.LockOwner, in.Fh, func() {
 		q := &fop.LkReq{Req: b.req(&in.InHeader), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: fop.LkOwner(in.LockOwner),
 			End: math.MaxInt64, Flock: true}

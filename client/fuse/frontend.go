@@ -44,14 +44,7 @@ func (n *node) forgetAttributes() {
 	n.stale()
 }
 
-func (f frontEnd) CheckLocks(g fop.GFID) error {
-	for _, l := range f.b.locks.On(g) {
-		if err := f.b.checkLocks(g, l.Handle); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func (f frontEnd) CheckLocks(g fop.GFID, fh uint64) error { return f.b.checkLocks(g, fh) }
 
 // MayBeSubject reports whether the kernel has an inode in its cache, as it does any that is being removed or renamed.
 func (f frontEnd) MayBeSubject(g fop.GFID) bool { return f.b.invalidateAttrs(g.Head()) }

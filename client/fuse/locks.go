@@ -52,6 +52,9 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		if err := b.client.BeforeUnlock(&h.Handle); err != nil {
 			return nil, status(err)
 		}
+		if err := b.client.AwaitHolders(b.locksOf(h.node, holder)); err != nil {
+			return nil, status(err)
+		}
 	}
 	if q.Type != fop.LkUnlock && !q.Flock {
 		h.node.locked.Store(true)
@@ -66,7 +69,9 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		h.lostLock.Store(false) // no lock is granted while one is lost
 		h.node.holds(holder, in.Fh, q)
 		b.lockGranted(h.node)
-		b.rememberLock(h.node, in.Fh, q)
+		held := *q
+		held.PID = b.holderOf(h, in)
+		b.rememberLock(h.node, in.Fh, &held)
 	case err != nil && q.Flock && cmd == fop.LkWait && !refusesIO(h.File): // it gave up what it had while it waited
 		none := *q
 		none.Type = fop.LkUnlock
@@ -75,6 +80,18 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		return r, status(b.client.PeekLoss(&h.Handle)) // the next holder will not see a write that was lost
 	}
 	return r, status(err)
+}
+
+// locksOf returns the locks that one holder has on n.
+func (b *Bridge) locksOf(n *node, holder lockHolder) []fop.HeldLock {
+	return slices.DeleteFunc(b.locks.On(n.gfid), func(l fop.HeldLock) bool {
+		return lockHolder{uint64(l.Owner), l.Flock} != holder
+	})
+}
+
+// locksThrough returns the locks on n that were taken through the file fh.
+func (b *Bridge) locksThrough(n *node, fh uint64) []fop.HeldLock {
+	return slices.DeleteFunc(b.locks.On(n.gfid), func(l fop.HeldLock) bool { return l.Handle != fh })
 }
 
 // mayEndLock reports whether a close may give up a lock: one of its process, or one that ends with the open file.
@@ -119,6 +136,10 @@ func (b *Bridge) checkOtherWriteLocks(g fop.GFID, fh uint64) error {
 func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
 	b.locks.Record(n.gfid, fh, q)
 	b.memory.SetLocks(n.gfid, &b.locks)
+	b.client.NoteLocks(n.gfid, &b.locks)
+	if q.Flock && q.Type == fop.LkUnlock {
+		b.programs.unlocked(fh)
+	}
 }
 
 // forgetLocks is for locks on n that went with a file or a process. drop takes them out of b.locks.
@@ -128,6 +149,7 @@ func (b *Bridge) forgetLocks(n *node, drop func()) {
 	}
 	drop()
 	b.memory.SetLocks(n.gfid, &b.locks)
+	b.client.NoteLocks(n.gfid, &b.locks)
 }
 
 // holds is called when a program got the lock q through the file fh.

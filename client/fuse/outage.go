@@ -161,6 +161,8 @@ func (d *device) attempt(q, out []byte) (int, error) {
 	default:
 		if err := b.admit(h); err != nil {
 			return replyWith(h, out, err), nil
+		} else if err := b.admitChange(h); err != nil {
+			return replyWith(h, out, err), nil
 		}
 	}
 	n, st := d.ps.HandleRequest([][]byte{q}, [][]byte{out})

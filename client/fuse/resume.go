@@ -71,6 +71,7 @@ func (b *Bridge) takeOver() {
 		for _, l := range held {
 			b.locks.Record(g, l.Handle, &l.LkReq)
 		}
+		b.client.NoteLocks(g, &b.locks)
 	}
 }
 

@@ -13,10 +13,11 @@ import (
 // two Files exclude each other even within one program, and goroutines that share a File do not. A new lock replaces
 // what the File held in that range.
 //
-// A lock outlasts the failure of a server. But another program can take it as soon as most servers have lost their
-// connections to this client: at once if those are reset, and otherwise after 6 to 10 s of silence.
-// Then writes that were still buffered go to a conflict file, and I/O through the File fails with ErrLockLost, except
-// for reads that the cache can serve. Close the File, and open and lock it anew.
+// A lock outlasts the failure of a server. But another program can take it once most servers have lost their
+// connections to this client: at once if those are reset, and otherwise after 49 s of silence. A lock usually protects
+// other files too, so then all changes through the connection fail with ErrLockLost, as do reads through the File that
+// the cache cannot serve. Changes that were buffered under the lock go to conflict files. Close the File, and open and
+// lock it anew.
 type Lock struct {
 	// Shared asks for a read lock, which needs a File that is open for reading. Otherwise it must be open for writing.
 	Shared bool
@@ -36,8 +37,8 @@ func (f *File) TryLock(l Lock) error {
 	return f.do("lock", func(c call) error { return f.open.lock(c, l, fop.LkSet) })
 }
 
-// Unlock waits until the servers have the file's writes, and releases what the File holds in the range of l. It fails
-// if one of those writes has been lost. After any error, Close the File to be rid of the lock.
+// Unlock waits until the servers have the changes made under the lock, and releases what the File holds in the range of
+// l. It fails if a write to the file has been lost. After any error, Close the File to be rid of the lock.
 func (f *File) Unlock(l Lock) error {
 	return f.attempt("unlock", func(c call) error { return f.open.unlock(c, l) })
 }

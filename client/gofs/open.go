@@ -83,7 +83,7 @@ func (f *openFile) openAt(c call, top fop.GFID, perm fs.FileMode) error {
 func (f *openFile) create(c call, p *place, perm fs.FileMode) error {
 	f.gfid = c.newGFID()
 	r, err := c.view.Create(c.ctx, &fop.CreateReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: f.gfid,
-		Mode: uint32(perm.Perm()), Umask: c.umask, Flags: uint32(f.flag & graphFlags)})
+		Mode: uint32(perm.Perm()), Umask: c.umask, Flags: uint32(f.flag & (graphFlags | os.O_EXCL))})
 	if c.changed(r, err) == nil {
 		f.file = r.File
 	} else if fop.Errno(err) == syscall.EEXIST && !f.has(os.O_EXCL) {

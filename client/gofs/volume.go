@@ -111,7 +111,8 @@ func (c *conn) config(u URL, opts *Options) volume.Config {
 	return volume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
 		Subdir: strings.TrimRight(u.Path, "/"), Credential: credential, CacheBytes: opts.CacheBytes, Log: opts.Log,
 		Recovery: &recovery.Options{CloseWaits: &c.closeWaits, FinishAttempts: true, SyncGivesUp: true,
-			Hard: opts.OutageTimeout < 0, BufferBytes: bufferBytes,
+			Lineage: recovery.OneProgram,
+			Hard:    opts.OutageTimeout < 0, BufferBytes: bufferBytes,
 			OutageTimeout: cmp.Or(max(opts.OutageTimeout, 0), recovery.DefaultOutageTimeout)},
 		FrontEnd: volume.FrontEnd{CloseWaits: &c.closeWaits, Holds: c.isOpen, OnSettings: func(s volume.Settings) {
 			c.closeWaits.Store(!writeBack || s.WriteBack == "never" || s.StrictWriteOrdering)

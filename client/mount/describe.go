@@ -41,8 +41,9 @@ func Describe() []Described {
 		{"negative-timeout=SECONDS", "How long the kernel may cache a lookup of a name that does not exist."},
 		{"oom-score-adj=N", "OOM score adjustment of the mount process."},
 		{"outage-timeout=SECONDS", "How long calls wait for unreachable bricks before they fail; by default 42."},
-		{"partial-listings", "While a replica set is offline, list the other sets' names and .gofs-names-are-missing, " +
-			"instead of pausing and failing. Unsafe for backups, which may take the missing files for deleted."},
+		{"partial-listings", "While a replica set is offline, list the other sets' names and " +
+			".gofs-names-are-missing, instead of pausing and failing. Unsafe for backups, which may take the missing " +
+			"files for deleted."},
 		{"retry=SECONDS", "How long to keep retrying while no server responds or the bricks are not running yet; by " +
 			"default 60 with _netdev, otherwise 0. Mounting a volume that does not exist or is not started fails " +
 			"immediately."},

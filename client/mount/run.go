@@ -152,6 +152,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	opts.Delegation, opts.Commits = v.Delegation, &p.commits
 	at.Source, at.Flags = p.Source, p.Flags
 	at.FullSync = p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS && fuse.PinMountNamespace() == nil
+	defer p.replaySpool(ctx, v, &opts.Options)()
 	b := fuse.New(top, opts)
 	defer b.Close()
 	p.bridge.Store(b)

@@ -27,12 +27,15 @@ import (
 //	unlink                 removed its other names   ours is skipped
 //	unlink, rmdir, rename  moved or removed it       ours is skipped
 //	chmod, chown, utimes   changed the attributes    ours is skipped
+//
+// The change of a program that has lost a lock counts as a conflict, whatever the other client has done (eviction.go).
 
 // lostAndFound is the directory at the top of the mount for conflict files whose own directory is gone. Only root may
 // enter it, because we no longer know who was allowed into the original.
 const lostAndFound = "lost+found"
 
-// placeFor returns the name that p's inode gets: the one that it wants, unless that is taken or its directory is gone.
+// placeFor returns the name that p's inode gets: the one that it wants, unless that is taken, its directory is gone,
+// or its program is evicted.
 func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, error) {
 	aside := fop.Link{Parent: want.Parent, Name: fop.ConflictName(want.Name, p.GFID)}
 	err := error(syscall.ENOENT)
@@ -41,7 +44,7 @@ func (r *replay) placeFor(p *pending, want fop.Link, taken bool) (fop.Link, erro
 	}
 	if fop.IsGone(err) {
 		aside.Parent, err = r.lostAndFound(p)
-	} else if !taken {
+	} else if !taken && !p.evicted {
 		return want, err
 	}
 	return aside, err
@@ -64,7 +67,10 @@ func (r *replay) lostAndFound(p *pending) (fop.GFID, error) {
 // noteDisplaced records that p's inode has got the name at instead of want.
 func (r *replay) noteDisplaced(p *pending, want, at fop.Link) {
 	r.displaced[named{want, p.GFID}] = at
-	if p.Kind == unsentMkdir && at.Parent == want.Parent {
+	if p.evicted && p.Kind.createsInode() {
+		r.aside[p.GFID] = true
+	}
+	if p.Kind == unsentMkdir && at.Parent == want.Parent && !p.evicted {
 		r.unmerged = append(r.unmerged, p)
 	} else {
 		r.reportConflict(want, at)

@@ -69,7 +69,7 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 		u.Kind, u.Request, u.Off = unsentAppend, a.Request, max(q.Off, int64(known.Size))
 	}
 	if !mode.Unbuffered {
-		q.Later = c.laterWrite(h.Inode, u, q.Data)
+		q.Later = c.laterWrite(q.Caller, h.Inode, u, q.Data)
 	}
 	return h.File.Writev(ctx, q)
 }
@@ -126,11 +126,12 @@ func (c *Client) BeforeClose(h *Handle, locked bool) error {
 	return c.replayLog.closing(h.Inode)
 }
 
-// Released is called after the last close of an open file, before its locks are given up and h.File is closed. If it
-// has locks, the writes that cannot be sent now will go to a conflict file.
-func (c *Client) Released(h *Handle, hasLocks bool) {
-	if c.losses.released(h); hasLocks {
+// Released is called after the last close of an open file, before its locks are given up and h.File is closed. The
+// changes that those stand behind, and that cannot be sent now, will go to conflict files.
+func (c *Client) Released(h *Handle, locks []fop.HeldLock) {
+	if c.losses.released(h); len(locks) > 0 {
 		c.awaitWrites(h)
 		c.replayLog.unlocked(h.Inode.gfid)
+		c.abandon(locks)
 	}
 }

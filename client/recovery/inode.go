@@ -84,7 +84,7 @@ func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
 
 // Setattr changes attributes, and may be buffered.
 func (c *Client) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
-	q.Later = c.later(&unsentChange{Kind: unsentSetattr, Time: q.Caller.Time, Valid: q.Valid, Mode: q.Mode,
+	q.Later = c.later(q.Caller, &unsentChange{Kind: unsentSetattr, Time: q.Caller.Time, Valid: q.Valid, Mode: q.Mode,
 		UID: q.UID, GID: q.GID, Atime: q.Atime, Mtime: q.Mtime}, nil)
 	return c.setattr(ctx, q)
 }

@@ -65,8 +65,11 @@ func (c *Client) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 }
 
 // Create creates and opens a file, and may be buffered. q.GFID must be the same in all attempts. After ErrAlreadyDone
-// the caller opens q.GFID, but does not truncate it, since another client may have written to it.
+// the caller opens q.GFID, but does not truncate it, since another client may have written to it. q.Flags has
+// O_EXCL if the program has asked for that.
 func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xlator.CreateReply, err error) {
+	exclusive := q.Flags&syscall.O_EXCL != 0
+	q.Flags &^= syscall.O_EXCL
 	o, at := c.begin(ctx, a, &q.Req), fop.Link{Parent: q.Parent, Name: q.Name}
 	if err := o.prepare(at); err != nil {
 		return nil, err
@@ -75,8 +78,11 @@ func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xl
 	if r, err := o.createdBefore(at, q.GFID); r != nil || err != nil {
 		return nil, o.alreadyDone(err, q.Parent)
 	}
-	q.Later = c.later(&unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
-		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
+	c.names.noteCreated(q.GFID)
+	if !exclusive || !c.takesLock(at, false) {
+		q.Later = c.later(q.Caller, &unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
+			UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
+	}
 	// Even if the create itself must wait, the first writes to the new file need not.
 	q.Delegate = c.mayBuffer(&unsentChange{Kind: unsentWrite})
 	r, err := c.top.Create(ctx, q)
@@ -96,9 +102,12 @@ func (o *operation) alreadyDone(err error, dir fop.GFID) error {
 
 // Mkdir creates a directory, and may be buffered. q.GFID must be the same in all attempts.
 func (c *Client) Mkdir(ctx context.Context, a Attempt, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	q.Later = c.later(&unsentChange{Kind: unsentMkdir, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
-		UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
-	return c.begin(ctx, a, &q.Req).makeName(fop.Link{Parent: q.Parent, Name: q.Name}, q.GFID,
+	at := fop.Link{Parent: q.Parent, Name: q.Name}
+	if !c.takesLock(at, false) {
+		q.Later = c.later(q.Caller, &unsentChange{Kind: unsentMkdir, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
+			UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
+	}
+	return c.begin(ctx, a, &q.Req).makeName(at, q.GFID,
 		func() (*fop.EntryReply, error) { return c.top.Mkdir(ctx, q) })
 }
 
@@ -129,8 +138,10 @@ func (c *Client) Link(ctx context.Context, a Attempt, q *fop.LinkReq) (r *fop.En
 	if o.earlier().isDone() {
 		return o.linked(at, q.GFID)
 	}
-	q.Later = c.later(&unsentChange{Kind: unsentLink, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent},
-		[]byte(q.Name))
+	if !c.takesLock(at, false) {
+		q.Later = c.later(q.Caller, &unsentChange{Kind: unsentLink, Request: a.Request, Time: q.Caller.Time,
+			Parent: q.Parent}, []byte(q.Name))
+	}
 	if r, err = c.top.Link(ctx, q); err == nil {
 		return r, nil
 	}
@@ -174,16 +185,26 @@ func (o *operation) makeName(at fop.Link, g fop.GFID,
 // Unlink removes a name that is known to have existed, and may be buffered.
 func (c *Client) Unlink(ctx context.Context, a Attempt, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	u := &unsentChange{Kind: unsentUnlink, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent}
-	c.laterDelete(&q.Req, u, q.Name)
-	return c.begin(ctx, a, &q.Req).removeName(&q.Req, fop.Link{Parent: q.Parent, Name: q.Name},
+	at := fop.Link{Parent: q.Parent, Name: q.Name}
+	if mayBuffer, err := c.beforeRemoval(at); err != nil {
+		return &fop.RemoveReply{}, err
+	} else if mayBuffer {
+		c.laterDelete(&q.Req, u, q.Name)
+	}
+	return c.begin(ctx, a, &q.Req).removeName(&q.Req, at,
 		func() (*fop.RemoveReply, error) { return c.top.Unlink(ctx, q) })
 }
 
 // Rmdir removes a directory that is known to have existed, and may be buffered.
 func (c *Client) Rmdir(ctx context.Context, a Attempt, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	u := &unsentChange{Kind: unsentRmdir, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent}
-	q.Later = c.later(u, []byte(q.Name))
-	return c.begin(ctx, a, &q.Req).removeName(&q.Req, fop.Link{Parent: q.Parent, Name: q.Name},
+	at := fop.Link{Parent: q.Parent, Name: q.Name}
+	if mayBuffer, err := c.beforeRemoval(at); err != nil {
+		return &fop.RemoveReply{}, err
+	} else if mayBuffer {
+		q.Later = c.later(q.Caller, u, []byte(q.Name))
+	}
+	return c.begin(ctx, a, &q.Req).removeName(&q.Req, at,
 		func() (*fop.RemoveReply, error) { return c.top.Rmdir(ctx, q) })
 }
 
@@ -246,7 +267,10 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 	}
 	u := &unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.Parent, NewParent: to.Parent,
 		Request: a.Request}
-	c.laterDelete(&q.Req, u, from.Name+"/"+to.Name)
+	if c.renameMayBeBuffered(from, to) {
+		c.laterDelete(&q.Req, u, from.Name+"/"+to.Name)
+		q.Later = c.names.ifOurs(q.Later)
+	}
 	r, err := c.top.Rename(ctx, q)
 	if fop.IsGone(err) && o.earlier().isDone() { // the original was still on its way to a single brick
 		return &fop.RenameReply{}, nil

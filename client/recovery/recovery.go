@@ -7,11 +7,14 @@
 //     (losses.go).
 //   - From then on its inode is listed until it is synced, so that a power failure can be reported (rollback.go).
 //   - A request that meets an outage is paused (pause.go) and attempted again, but takes effect once (repeat.go).
-//   - All of this is kept in a Memory, from which another process can carry on (memory.go).
+//   - A program that has lost a lock makes no more changes, to any file (eviction.go).
+//   - A name that may serve as a lock is not taken from memory (name_locks.go).
+//   - All of this is kept in a Memory, from which another process can carry on (memory.go), and
+//     the replay log outlasts a shutdown on the local disk (spool.go).
 //
 // A [Client] has that state, and its methods each make one attempt at a request. For each attempt, the front end calls
-// Admit, gets a Header, and calls the Client's method for the fop, or the graph's if there is none. After an error that
-// IsTransient, it asks its [Pacer] whether to try again.
+// Admit and AdmitChange, gets a Header, and calls the Client's method for the fop, or the graph's if there is none.
+// After an error that IsTransient, it asks its [Pacer] whether to try again.
 //
 // Most programs need none of that, and put [NewTranslator] on top of their graph. The FUSE bridge uses a Client
 // directly, because it has to repeat whole requests of the kernel, also in another process.
@@ -20,6 +23,7 @@ package recovery
 import (
 	"cmp"
 	"context"
+	"hash/maphash"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -41,6 +45,10 @@ type Options struct {
 	// Memory lets another process carry on if this one dies. It stays the caller's to close.
 	Memory *Memory
 
+	// Spool is a local directory for the changes that Drain cannot send at once; "": there is none. It must be the same
+	// only for clients with the same volume and Root. See spool.go.
+	Spool string
+
 	// CloseWaits, if not nil, says whether close, changes of attributes and namespace operations wait for the bricks.
 	// It may change at any time. See writeback.go.
 	CloseWaits *atomic.Bool
@@ -51,6 +59,10 @@ type Options struct {
 	OutageTimeout time.Duration
 	Hard          bool
 	Connections   *Connections
+
+	// Lineage returns the Program that makes a request, followed by its ancestors. The result is not modified. If
+	// Lineage is nil, a lost lock stops only the I/O through its own file.
+	Lineage func(fop.Caller) []Program
 
 	// FinishAttempts is for NewTranslator. With it, the end of a context interrupts only pauses and waits for locks, as
 	// a signal does on a mount, and not an attempt that is under way.
@@ -92,8 +104,8 @@ type FrontEnd interface {
 	IsOpen(fop.GFID) bool
 	// KeepOpen has the bricks open a file for the programs that have it open, before the replay removes its name.
 	KeepOpen(fop.GFID)
-	// CheckLocks is xlator.CheckLocks for all open files through which programs have locked an inode.
-	CheckLocks(fop.GFID) error
+	// CheckLocks is xlator.CheckLocks for an open file of g, which has this number in the locks of Client.NoteLocks.
+	CheckLocks(g fop.GFID, file uint64) error
 
 	// MayBeSubject reports whether g can be the inode that an unlink, rmdir or rename was made for. It is asked only
 	// if Attempt.Subject is zero.
@@ -105,8 +117,8 @@ type FrontEnd interface {
 // Its fops differ from a translator's in that they may modify their requests. If an earlier attempt turns out to have
 // taken effect, the attributes in the reply may be unknown.
 //
-// Lock order: losses.mu, unsyncedList.mu and replayLog.mu before Memory.mu and the locks of FrontEnd.Inode. None is
-// held during a fop, so a Client can run under a virtual clock.
+// Lock order: losses.mu, unsyncedList.mu and replayLog.mu before holders.mu, Memory.mu and the locks of FrontEnd.Inode.
+// None is held during a fop, so a Client can run under a virtual clock.
 type Client struct {
 	top   xlator.Xlator
 	front FrontEnd
@@ -118,6 +130,8 @@ type Client struct {
 	writer    uint32   // its name in writer stamps, likewise; it is odd
 	replayLog replayLog
 	losses    losses
+	holders   holders
+	names     nameLocks
 	unsynced  unsyncedList
 	synced    atomic.Uint64 // FrontEnd.Changes as of the last syncBricks
 	rollbacks atomic.Uint64 // how many there have been
@@ -152,6 +166,8 @@ func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options)
 	c.secret, c.requester = c.memory.secret(), c.memory.requester()
 	c.writer = uint32(receipt.ClientOf(c.secret)) | 1
 	c.replayLog.init()
+	c.names.seed = maphash.MakeSeed()
+	c.holders.byProgram, c.holders.byInode = map[Program]*holder{}, map[fop.GFID][]lockedFile{}
 	c.unsynced.init(c.memory)
 	c.losses.instead = opts.OnLoss
 	c.losses.inherit(c.memory)

@@ -29,6 +29,7 @@ type replay struct {
 	newest      map[fop.GFID]fop.Time // the latest time that this client has seen on an inode, or given it
 	diverted    map[fop.GFID]fop.GFID // for a file with a conflict, the conflict file that gets our writes
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
+	aside       map[fop.GFID]bool     // new inodes of an evicted program, which are only under conflict names
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
 	unmerged    []*pending            // see awaitsMerge
 
@@ -75,7 +76,7 @@ func (c *Client) keepReplaying() {
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, lostLink: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
-		displaced: map[named]fop.Link{}, logged: map[fop.GFID]bool{}}
+		displaced: map[named]fop.Link{}, aside: map[fop.GFID]bool{}, logged: map[fop.GFID]bool{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
@@ -143,7 +144,7 @@ func batches(changes []*pending) (all [][]*pending) {
 		}
 		if i, ok := open[p.GFID]; ok {
 			first, last := all[i][0], all[i][len(all[i])-1]
-			if p.Kind == last.Kind && p.Off == last.Off+int64(last.Length) &&
+			if p.Kind == last.Kind && p.Off == last.Off+int64(last.Length) && slices.Equal(p.holders, last.holders) &&
 				p.Off+int64(p.Length)-first.Off <= maxIO {
 				all[i] = append(all[i], p)
 				continue
@@ -223,7 +224,14 @@ func (r *replay) send(batch []*pending) error {
 			r.decided[l.Parent] = r.c.decideNames(l.Parent, l.Name)
 		}
 	}
-	if p.Guards&sourceIsTheirs != 0 {
+	evicted, err := r.isEvicted(p)
+	if err != nil {
+		return err
+	}
+	if p.evicted = evicted && !r.staysAside(p); evicted && !p.evicted && p.Kind.createsInode() {
+		r.aside[p.GFID] = true
+	}
+	if r.c.memory.guards(p)&sourceIsTheirs != 0 {
 		r.lostLink[p.GFID] = r.lostLink[p.GFID] || p.Kind == unsentRename
 		r.superseded(p)
 		return nil
@@ -273,6 +281,10 @@ func (r *replay) before(p *pending) (*fop.Iatt, error) {
 }
 
 func (r *replay) setattr(p *pending) error {
+	if p.evicted && !r.isDiverted(p.GFID) {
+		r.skipEvicted(p)
+		return nil
+	}
 	q := &fop.SetattrReq{GFID: cmp.Or(r.diverted[p.GFID], p.GFID), Valid: p.Valid, Mode: p.Mode,
 		UID: p.UID, GID: p.GID, Atime: p.Atime, Mtime: p.Mtime}
 	if q.GFID == p.GFID {
@@ -391,6 +403,9 @@ func (r *replay) remove(p *pending) error {
 		return r.sourceGone(p, nil)
 	case p.Kind == unsentUnlink && r.earlier(p).isDone(): // another client has given the file this name again
 		return nil
+	case p.evicted:
+		r.skipEvicted(p)
+		return nil
 	case p.Kind == unsentRmdir:
 		_, err = r.c.top.Rmdir(background,
 			&fop.RmdirReq{Req: r.identified(p), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
@@ -404,11 +419,11 @@ func (r *replay) remove(p *pending) error {
 	case r.hasOtherWriter(p, &a):
 		r.superseded(p)
 		return nil
-	case p.Guards&copyIsLost != 0:
+	case r.c.memory.guards(p)&copyIsLost != 0:
 		return errContentLost
 	case r.lostLink[p.GFID]: // this may be its last name
 		return errContentLost
-	case p.Guards&notLastName != 0 && a.Nlink == 1: // the program did not mean to delete the file
+	case r.c.memory.guards(p)&notLastName != 0 && a.Nlink == 1: // the program did not mean to delete the file
 		r.superseded(p)
 		return nil
 	}
@@ -445,7 +460,10 @@ func (r *replay) rename(p *pending) error {
 		return r.sourceGone(p, nil)
 	case a.GFID != p.GFID:
 		return r.sourceGone(p, syscall.ENOENT)
-	case over.GFID.IsZero():
+	case p.evicted && !r.aside[p.GFID]:
+		r.skipEvicted(p)
+		return nil
+	case over.GFID.IsZero(), p.evicted:
 	case over.GFID == p.GFID:
 		// An interrupted rename across subvolumes has left both names, or another client has linked the file. It had
 		// only one link when the rename was buffered.
@@ -457,8 +475,8 @@ func (r *replay) rename(p *pending) error {
 		return errContentLost
 	default:
 		// If an earlier change has failed, it may have been the one that saved the file which this one replaces.
-		taken = over.GFID != p.Victim.GFID || p.Guards&(targetIsTheirs|copyIsLost) != 0 || r.hasOtherWriter(p, &over) ||
-			r.failed[over.GFID] != nil || r.isDiverted(over.GFID)
+		taken = over.GFID != p.Victim.GFID || r.c.memory.guards(p)&(targetIsTheirs|copyIsLost) != 0 ||
+			r.hasOtherWriter(p, &over) || r.failed[over.GFID] != nil || r.isDiverted(over.GFID)
 		r.c.front.KeepOpen(over.GFID)
 	}
 	to, err := r.placeFor(p, want, taken)
@@ -498,7 +516,7 @@ func (r *replay) write(batch []*pending) error {
 		return err
 	case a == nil && (r.gained[p.GFID] < 0 || p.inode != nil && p.inode.IsUnlinked()):
 		return nil
-	case a == nil || lostLock || r.isDiverted(p.GFID) || p.Kind == unsentWrite && r.hasOtherWriter(p, a):
+	case a == nil || lostLock || p.evicted || r.isDiverted(p.GFID), p.Kind == unsentWrite && r.hasOtherWriter(p, a):
 		return r.divert(batch, a)
 	case p.Kind == unsentWrite:
 		return r.writeTo(p.GFID, batch)
@@ -509,7 +527,7 @@ func (r *replay) write(batch []*pending) error {
 // hasLostLock reports whether p may have been made under a lock that another program has had since, or has now. It must
 // not be written then, even if the file is unchanged. An unlock waits for p, so the lock is still on record.
 func (r *replay) hasLostLock(p *pending) (bool, error) {
-	if err := r.c.front.CheckLocks(p.GFID); fop.Errno(err) == syscall.EBADFD {
+	if err := r.c.checkLocks(p.GFID, func(lockedFile) bool { return true }); isLost(err) {
 		return true, nil
 	} else if err != nil {
 		return false, err

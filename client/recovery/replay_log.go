@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"container/list"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -51,8 +52,11 @@ type pending struct {
 	// inode and dir are those of GFID and Parent, if they were known. They give a path even after the front end has
 	// forgotten them.
 	inode, dir *Inode
+	holders    []Program // of the locks that stand behind it (eviction.go)
 
 	retained bool
+	removed  bool // it has left the replay log; guarded by replayLog.mu
+	evicted  bool // one of those locks is lost, so it must not show under the names that programs know
 	untried  bool // it was held back, so no brick has it unless the replay has sent it
 	// reportable says that it is a write to a file that has not been closed since, so its program will hear of a loss.
 	reportable   bool
@@ -88,12 +92,18 @@ func (c *Client) newPending(u *unsentChange, data []byte) *pending {
 }
 
 // later allows write-behind to buffer a change, and enters it into the replay log if it does.
-func (c *Client) later(u *unsentChange, data []byte) fop.Later { return c.laterWrite(nil, u, data) }
+func (c *Client) later(by *fop.Caller, u *unsentChange, data []byte) fop.Later {
+	return c.laterWrite(by, nil, u, data)
+}
 
 // laterWrite is later for a write to n, which awaitWrites can then wait for. n is nil for other changes.
-func (c *Client) laterWrite(n *Inode, u *unsentChange, data []byte) fop.Later {
+func (c *Client) laterWrite(by *fop.Caller, n *Inode, u *unsentChange, data []byte) fop.Later {
 	if !c.mayBuffer(u) {
 		return nil
+	}
+	holders := c.behind(by)
+	if len(holders) > 0 {
+		u.Guards |= underLock
 	}
 	return func(g fop.GFID) func(error) {
 		u.GFID = g
@@ -101,6 +111,7 @@ func (c *Client) laterWrite(n *Inode, u *unsentChange, data []byte) fop.Later {
 			return nil
 		}
 		l, p := &c.replayLog, c.newPending(u, data)
+		p.holders = holders
 		if p.Kind != unsentSetattr { // a change that began after this one may be ahead of it
 			p.Mtime = p.Mtime.Later(fop.TimeOf(time.Now()))
 			if p.inode != nil { // and so may another client's clock
@@ -192,6 +203,7 @@ func (c *Client) finished(p *pending) {
 // remove is finished with replayLog.mu held.
 func (c *Client) remove(p *pending) {
 	c.memory.noteSent(p.at)
+	p.removed = true
 	c.replayLog.bytes -= p.weight()
 	c.replayLog.changes.Remove(p.element)
 	c.replayLog.settled.Broadcast()
@@ -204,7 +216,12 @@ func (c *Client) inheritReplayLog() {
 	defer l.mu.Unlock()
 	if !c.memory.unsent(func(u *unsentChange, data []byte, at int) {
 		p := c.newPending(u, data)
-		p.at, p.inode = at, nil // we do not know whether the file has been closed
+		p.at, p.inode = at, nil      // we do not know whether the file has been closed
+		if p.Guards&underLock != 0 { // nor which program has made the change
+			if p.holders = c.holders.all(); len(p.holders) == 0 { // the lock has ended with its mount
+				c.memory.addGuard(p, lockIsLost)
+			}
+		}
 		l.add(p)
 		l.retain(p)
 	}) {
@@ -299,6 +316,62 @@ func (l *replayLog) await() error {
 			return fop.ErrHeldBack
 		}
 	}
+}
+
+// newest returns the sequence number of the latest change.
+func (l *replayLog) newest() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.last
+}
+
+// length returns how many changes there are.
+func (l *replayLog) length() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.changes.Len()
+}
+
+// awaitChanges returns nil when the bricks have the chosen changes. It fails like Admit if one of them is retained.
+func (c *Client) awaitChanges(chosen func(*pending) bool) error {
+	if len(c.settle(chosen)) == 0 {
+		return nil
+	}
+	if held := c.replayLog.holds.Load(); held != nil && fop.IsFull(held.content) {
+		return held.content
+	}
+	return fop.ErrHeldBack
+}
+
+// settle has write-behind send the chosen changes now, and returns those that are retained.
+func (c *Client) settle(chosen func(*pending) bool) []*pending {
+	l := &c.replayLog
+	changes, buffered := l.find(chosen)
+	if len(buffered) > 0 {
+		c.top.Release(background, &fop.ReleaseReq{Req: fop.OwnRequest(), Buffered: buffered})
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range changes {
+		for !p.retained && !p.removed { // after a change of the volume, it may be queued in the previous graph
+			l.settled.Wait()
+		}
+	}
+	return slices.DeleteFunc(changes, func(p *pending) bool { return p.removed })
+}
+
+// find returns the chosen changes, and the inodes of those that are buffered.
+func (l *replayLog) find(chosen func(*pending) bool) (changes []*pending, buffered []fop.GFID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for e := l.changes.Front(); e != nil; e = e.Next() {
+		if p := e.Value.(*pending); chosen(p) {
+			if changes = append(changes, p); !p.retained {
+				buffered = append(buffered, p.GFID)
+			}
+		}
+	}
+	return changes, slices.Compact(buffered)
 }
 
 // holds are the inodes and names that have retained changes, each with the error that a request for it gets: ENOSPC or

@@ -40,7 +40,7 @@ func (s *site) leave(c unsentChange, g fop.GFID, data string) {
 	if _, to, _ := strings.Cut(data, "/"); c.Kind == unsentRename {
 		c.Victim.GFID = s.replace(fop.Link{Parent: c.NewParent, Name: to}, g)
 	}
-	s.c.later(&c, []byte(data))(g)
+	s.c.later(nil, &c, []byte(data))(g)
 }
 
 // replace notes that a buffered rename gives g a name, and returns the file that had it, or zero.

@@ -35,6 +35,8 @@ func (c *Client) event(e xlator.Event) {
 	if e.Kind == xlator.Rollback {
 		c.rollbacks.Add(1)
 		c.rolledBack(anyInode)
+	} else if e.Kind == xlator.Recall && e.KeepNames && !e.GFID.IsZero() { // it comes from a brick
+		c.noteRecall(e.GFID)
 	}
 }
 

@@ -39,14 +39,14 @@ func (s *site) Inode(g fop.GFID) *Inode {
 	return n
 }
 
-func (*site) Newest() fop.Iatt           { return fop.Iatt{} }
-func (*site) Changes() uint64            { return 0 }
-func (*site) Stale(fop.GFID)             {}
-func (*site) Discard(fop.GFID)           {}
-func (*site) IsOpen(fop.GFID) bool       { return false }
-func (*site) KeepOpen(fop.GFID)          {}
-func (*site) CheckLocks(fop.GFID) error  { return nil }
-func (*site) MayBeSubject(fop.GFID) bool { return true }
+func (*site) Newest() fop.Iatt                  { return fop.Iatt{} }
+func (*site) Changes() uint64                   { return 0 }
+func (*site) Stale(fop.GFID)                    {}
+func (*site) Discard(fop.GFID)                  {}
+func (*site) IsOpen(fop.GFID) bool              { return false }
+func (*site) KeepOpen(fop.GFID)                 {}
+func (*site) CheckLocks(fop.GFID, uint64) error { return nil }
+func (*site) MayBeSubject(fop.GFID) bool        { return true }
 
 func (s *site) ok(err error) {
 	s.t.Helper()

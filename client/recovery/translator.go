@@ -99,6 +99,9 @@ func once[Q, R any, P request[Q]](ctx context.Context, t *translator, g fop.GFID
 		if err = t.admit(g, q); err == nil {
 			err = checkLocks(ctx)
 		}
+		if err == nil && isChange(q) {
+			err = t.c.AdmitChange(h.Caller)
+		}
 		if err == nil {
 			r, err = do(ctx, a, fop.With(q, h))
 		}
@@ -123,6 +126,18 @@ func kindOf(q any) RequestKind {
 		return LockWait
 	}
 	return Ordinary
+}
+
+// isChange reports whether the request q needs Client.AdmitChange.
+func isChange(q any) bool {
+	switch q := q.(type) {
+	case *fop.OpenReq:
+		return q.Flags&syscall.O_TRUNC != 0
+	case *fop.CreateReq, *fop.MkdirReq, *fop.MknodReq, *fop.SymlinkReq, *fop.LinkReq, *fop.UnlinkReq, *fop.RmdirReq,
+		*fop.RenameReq, *fop.SetattrReq, *fop.SetxattrReq, *fop.RemovexattrReq, *fop.FsyncReq:
+		return true
+	}
+	return changesData(q)
 }
 
 // admit is Client.Admit for the request q about g.

@@ -35,7 +35,19 @@ func (t *translator) newFile(child xlator.File, g fop.GFID, a *fop.Iatt, flags u
 	return f
 }
 
-func (f *openFile) hasLocks() bool { return len(f.t.table.locks.Of(f.n.gfid, f.number)) > 0 }
+// locks returns the locks that are held through f.
+func (f *openFile) locks() []fop.HeldLock {
+	return slices.DeleteFunc(f.t.table.locks.On(f.n.gfid), func(l fop.HeldLock) bool { return l.Handle != f.number })
+}
+
+// noteLock records a lock that the caller of q has got, or an unlock.
+func (f *openFile) noteLock(q fop.LkReq) {
+	if q.PID = 0; f.t.c.opts.Lineage != nil && q.Caller != nil {
+		q.PID = uint32(f.t.c.opts.Lineage(*q.Caller)[0])
+	}
+	f.t.table.locks.Record(f.n.gfid, f.number, &q)
+	f.t.c.NoteLocks(f.n.gfid, &f.t.table.locks)
+}
 
 func (f *openFile) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	r, err := retry(ctx, f.t, f.n.gfid, q, f.File.Readv)
@@ -146,10 +158,13 @@ func (f *openFile) setLock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, err
 		if err := f.t.c.BeforeUnlock(&f.Handle); err != nil {
 			return nil, err
 		}
+		if err := f.t.c.AwaitHolders(f.locks()); err != nil {
+			return nil, err
+		}
 	}
 	r, err := f.File.Lk(ctx, q)
 	if err == nil || q.Type == fop.LkUnlock {
-		f.t.table.locks.Record(f.n.gfid, f.number, q)
+		f.noteLock(*q)
 	}
 	if err != nil {
 		return nil, err
@@ -178,7 +193,11 @@ func (f *openFile) flush(ctx context.Context, q *fop.FlushReq) (_ *fop.Empty, er
 		return nil, err
 	}
 	if locked {
+		if err := f.t.c.AwaitHolders(f.locks()); err != nil {
+			return nil, err
+		}
 		f.t.table.locks.Flush(f.n.gfid, q.Owner)
+		f.t.c.NoteLocks(f.n.gfid, &f.t.table.locks)
 		_, err = f.File.Flush(ctx, q)
 	}
 	return &fop.Empty{}, cmp.Or(f.t.c.PeekLoss(&f.Handle), err)
@@ -187,9 +206,12 @@ func (f *openFile) flush(ctx context.Context, q *fop.FlushReq) (_ *fop.Empty, er
 // Close waits for buffered writes only if the file has locks and was not flushed.
 func (f *openFile) Close() error {
 	t := f.t
-	t.c.Released(&f.Handle, f.hasLocks())
+	t.c.Released(&f.Handle, f.locks())
 	t.c.memory.NoteClosed(f.number)
-	t.table.locks.Close(f.n.gfid, f.number)
+	if f.n.locked.Load() {
+		t.table.locks.Close(f.n.gfid, f.number)
+		t.c.NoteLocks(f.n.gfid, &t.table.locks)
+	}
 	t.table.mu.Lock()
 	f.n.files = slices.DeleteFunc(f.n.files, func(other *openFile) bool { return other == f })
 	t.table.mu.Unlock()

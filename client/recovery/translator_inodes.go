@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -173,15 +172,15 @@ func (t *inodeTable) KeepOpen(g fop.GFID) {
 	})
 }
 
-func (t *inodeTable) CheckLocks(g fop.GFID) (first error) {
+func (t *inodeTable) CheckLocks(g fop.GFID, file uint64) (err error) {
 	t.eachFile(g, func(f *openFile) {
-		if first == nil && f.hasLocks() {
-			if first = xlator.CheckLocks(background, f.File); fop.Errno(first) == syscall.EBADFD {
+		if f.number == file && len(f.locks()) > 0 {
+			if err = xlator.CheckLocks(background, f.File); isLost(err) {
 				f.lostLock.Store(true)
 			}
 		}
 	})
-	return first
+	return err
 }
 
 func (t *inodeTable) MayBeSubject(g fop.GFID) bool { return t.find(g) != nil }

@@ -47,7 +47,7 @@ type unsentChange struct {
 
 	Request uint64 // Attempt.Request of an append, link, unlink, rmdir or rename
 	Victim  victim // of an unlink or rename
-	Guards  guards // of an unlink or rename
+	Guards  guards
 }
 
 // guards say what an unlink or rename must not destroy. The replay adds to them when an earlier change goes wrong,
@@ -59,6 +59,8 @@ const (
 	sourceIsTheirs                    // if the file has the old name, another client has given it that
 	targetIsTheirs                    // the same for a rename's victim and the new name
 	copyIsLost                        // an earlier change has lost data, which may have been the victim's copy
+	underLock                         // a lock stands behind the change, which may be of any kind (eviction.go)
+	lockIsLost                        // and is lost, or has been given up too early
 )
 
 // guardsAt is the place of Guards in the trailer.
@@ -82,6 +84,8 @@ const (
 func (k unsentKind) removesName() bool {
 	return k == unsentUnlink || k == unsentRmdir || k == unsentRename
 }
+
+func (k unsentKind) createsInode() bool { return k == unsentCreate || k == unsentMkdir }
 
 func (k unsentKind) writes() bool { return k == unsentWrite || k == unsentAppend }
 
@@ -172,6 +176,13 @@ func (m *Memory) addGuard(p *pending, g guards) {
 	}
 	entry := m.data[unsentRing+p.at:]
 	entry[binary.NativeEndian.Uint32(entry[4:])-trailerSize+guardsAt] = byte(p.Guards)
+}
+
+// guards returns the Guards of p, to which a close may be adding.
+func (m *Memory) guards(p *pending) guards {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return p.Guards
 }
 
 // unsentData returns the data of the change at a place. It is valid until noteSent.

@@ -170,7 +170,7 @@ func TestUnsentLayout(t *testing.T) {
 // The replay log is bounded.
 func TestReplayLogIsBounded(t *testing.T) {
 	c, data := newSite(t).c, make([]byte, 1<<20)
-	write := func() func(error) { return c.later(&unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
+	write := func() func(error) { return c.later(nil, &unsentChange{Kind: unsentWrite}, data)(fop.NewGFID()) }
 	var dones []func(error)
 	for done := write(); done != nil; done = write() {
 		if dones = append(dones, done); len(dones)*len(data) > ringSize {

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"cmp"
+	"errors"
 	"syscall"
 	"time"
 )
@@ -43,13 +44,26 @@ func (c *Client) SyncFS() error {
 }
 
 // Drain returns when the bricks have every change that was acknowledged, however long that takes. It is for the time
-// after an unmount that has not waited for them.
+// after an unmount that has not waited for them. Meanwhile it keeps a copy of them in Options.Spool.
 func (c *Client) Drain() {
+	spool := c.newSpoolFile()
+	if c.opts.Spool != "" {
+		defer spool.remove()
+	}
 	for logged := false; c.replayLog.await() != nil; time.Sleep(replayPause) {
-		if !logged {
-			logged = true
-			c.log.Warn("unmounted, but staying until the remaining changes are sent; to discard them, send " +
-				"SIGKILL to the mount's supervisor, if it has one, and then to this process")
+		err := errors.New("this client has no directory for them")
+		if c.opts.Spool != "" {
+			err = spool.update(c)
 		}
+		switch {
+		case logged:
+		case err == nil:
+			c.log.Warn("unmounted, but staying until the remaining changes are sent; if this process is killed, the "+
+				"volume's next mount on this machine sends them, unless you delete their file", "file", spool.path)
+		default:
+			c.log.Error("unmounted, but staying until the remaining changes are sent; they cannot be saved to the "+
+				"local disk, and are lost if this process and its supervisor are killed", "reason", err)
+		}
+		logged = true
 	}
 }

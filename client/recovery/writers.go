@@ -18,14 +18,14 @@ type victim struct {
 
 // laterDelete allows write-behind to buffer the unlink or rename q, and enters it into the replay log with its victim.
 func (c *Client) laterDelete(q *fop.Req, u *unsentChange, names string) {
-	later, a := c.later(u, []byte(names)), &fop.Iatt{}
+	later, a := c.later(q.Caller, u, []byte(names)), &fop.Iatt{}
 	if later == nil {
 		return
 	}
 	q.Victim, q.Later = a, func(g fop.GFID) func(error) {
 		u.Victim = victim{a.GFID, a.Writer, a.Ctime}
 		if a.Nlink > 1 {
-			u.Guards = notLastName
+			u.Guards |= notLastName
 		}
 		return later(g)
 	}

@@ -87,7 +87,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},
 	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past"},
 	reflect.TypeFor[fop.ReaddirpReply](): {"Resumed"},
-	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "EveryBrick"},
+	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "Buffered", "EveryBrick"},
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before", "KeepNames", "Expired"},

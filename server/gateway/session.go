@@ -151,7 +151,8 @@ func (s *session) connect(ctx context.Context, connect Connect, patient bool) (g
 		tenure = s.id
 	}
 	attempt := func() (err error) {
-		graph, err = connect(ctx, s.volume, tenure, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout})
+		graph, err = connect(ctx, s.volume, tenure, recovery.Options{WriteThrough: true, OutageTimeout: outageTimeout,
+			Lineage: recovery.OneProgram})
 		return err
 	}
 	if patient {

@@ -206,6 +206,9 @@ type ReleaseReq struct {
 	// Delegations has this graph give up its write delegations for good, and wait until the bricks have everything that
 	// it buffered. It is not combined with the other fields, and not sent.
 	Delegations bool
+	// Buffered has write-behind send its changes of these inodes at once, and wait until each has arrived or failed. It
+	// is not combined with the other fields, and not sent.
+	Buffered []GFID
 	// EveryBrick makes a request that SyncsAll fail unless all bricks of each set take part. It is not sent.
 	EveryBrick bool
 }

@@ -3,6 +3,7 @@ package writebehind
 import (
 	"cmp"
 	"context"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -103,6 +104,7 @@ func (b *writeBehind) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 		return r, nil
 	}
 	if q.Was.Known() {
+		b.awaitContent(&q.Req, q.Was.GFID) // an empty directory is nobody's last copy, so a loss does not stop it
 		b.awaitName(q.Parent, q.Name)
 		b.await(q.Was.GFID)
 	} else {
@@ -126,8 +128,8 @@ func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	if d == nil || goes == nil || !goes.delegated() {
 		return nil
 	}
-	inside := b.unsentNames(goes.gfid)
-	if waitsLong(inside) {
+	before := slices.Concat(b.unsentNames(goes.gfid), b.content) // it may be a lock that has protected those files
+	if waitsLong(before) {
 		return nil
 	}
 	done := q.Later(goes.gfid)
@@ -136,7 +138,7 @@ func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	}
 	later := *q
 	later.GFID = goes.gfid // that spares a lookup
-	c := &change{dones: []func(error){done}, always: true, before: inside}
+	c := &change{dones: []func(error){done}, always: true, before: before}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
 		at := b.now()
 		r, err := b.rmdir(ctx, &later)
@@ -171,6 +173,10 @@ func (b *writeBehind) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRe
 
 // Release sends all buffered changes ahead of an xlator.SyncFS, and when the graph gives up its delegations.
 func (b *writeBehind) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	if len(q.Buffered) > 0 {
+		b.awaitAll(q.Buffered)
+		return &fop.ReleaseReply{}, nil
+	}
 	if q.Delegations {
 		b.mu.Lock()
 		b.retired = true
@@ -183,6 +189,17 @@ func (b *writeBehind) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Rele
 		}
 	}
 	return b.Child.Release(ctx, q)
+}
+
+// awaitAll is await for several inodes at once.
+func (b *writeBehind) awaitAll(gs []fop.GFID) {
+	var unsent []*change
+	b.mu.Lock()
+	for _, g := range gs {
+		unsent = append(unsent, b.unsent(g)...)
+	}
+	b.mu.Unlock()
+	wait(unsent)
 }
 
 // drain is like finish, but returns EINTR as soon as ctx ends.
