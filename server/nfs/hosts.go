@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,7 +44,7 @@ const (
 	reclaimPause, briefPause = 5 * time.Second, 250 * time.Millisecond
 	// longestGrace bounds how long other machines' new locks wait for reclaims.
 	longestGrace = 15 * time.Second
-	// longestHold is how long a host that calls us, but cannot be notified, is held back.
+	// longestHold is how long a host that calls us, but cannot be notified, is held back before its calls fail.
 	longestHold = 90 * time.Second
 	// longestAbsence is after how long one that does not call either is given up.
 	longestAbsence = 24 * time.Hour
@@ -61,6 +62,10 @@ type host struct {
 	id        mgmt.LockHost
 	recovered chan struct{} // closed when its locks from the last tenure are reclaimed or lost
 	called    chan struct{} // has a token after a call that waits for that
+
+	untold chan struct{} // closed when it has been held back for longestHold
+	// losses counts its lost locks, and forgiven is what that was when it last had none.
+	losses, forgiven atomic.Uint64
 
 	listing mutex // guards the next three
 	listed  bool  // the pool has it among the hosts of our tenure
@@ -80,7 +85,7 @@ type host struct {
 // newHost adds a host. Server.mu is held.
 func (vs *virtualServer) newHost(id mgmt.LockHost) *host {
 	h := &host{virtualServer: vs, id: id, recovered: make(chan struct{}), called: make(chan struct{}, 1),
-		listing: newMutex(), files: map[fileID]*lockedFile{}, used: time.Now()}
+		untold: make(chan struct{}), listing: newMutex(), files: map[fileID]*lockedFile{}, used: time.Now()}
 	vs.hosts[id] = h
 	return h
 }
@@ -140,7 +145,12 @@ func (h *host) recover(hadChance func()) {
 	defer hadChance()
 	defer close(h.recovered)
 	began := time.Now()
-	deadline := began.Add(longestAbsence)
+	var firstCall time.Time
+	deadline, refuse := began.Add(longestAbsence), sync.OnceFunc(func() {
+		h.log.Error("a client cannot be told to reclaim its locks, so its reads, writes and changes fail; start its "+
+			"rpc.statd, and open its firewall to the servers", "client", h.id.Client)
+		close(h.untold)
+	})
 	for backoff := sleep.Doubling(briefPause, 10*time.Second); h.life.Err() == nil; {
 		switch err := h.notify(); {
 		case err == nil && h.tenure.Prompt && time.Since(began) < reclaimPause:
@@ -153,9 +163,11 @@ func (h *host) recover(hadChance func()) {
 			_ = sleep.For(h.life, briefPause/10)
 			continue
 		case time.Now().After(deadline):
-			h.log.Error("a client cannot be told to reclaim its locks, so its programs may go on without them",
+			h.log.Error("a client has been silent for a day, and is not told to reclaim its locks any more",
 				"client", h.id.Client, "reason", err)
 			return
+		case !firstCall.IsZero() && time.Since(firstCall) > longestHold:
+			refuse()
 		}
 		hadChance()
 		_ = sleep.For(h.life, briefPause)
@@ -163,22 +175,33 @@ func (h *host) recover(hadChance func()) {
 		case <-h.life.Done():
 		case <-time.After(backoff.NextBackOff()):
 		case <-h.called:
-			if time.Until(deadline) > longestHold {
+			if deadline = time.Now().Add(longestAbsence); firstCall.IsZero() {
 				h.log.Warn("holding back a client's reads and writes until its rpc.statd answers",
 					"client", h.id.Client)
-				deadline = time.Now().Add(longestHold)
+				firstCall = time.Now()
 			}
 		}
 	}
 }
 
-// awaitRecovery delays a call until the host has recovered, or returns errLater.
+// awaitRecovery delays a call until the host has recovered, or returns errLater or errUntold.
 func (h *host) awaitRecovery(ctx context.Context) error {
 	select {
 	case h.called <- struct{}{}:
 	default:
 	}
-	return await(ctx, h.recovered)
+	select {
+	case <-h.recovered:
+	case <-h.untold:
+	case <-ctx.Done():
+		return errLater
+	}
+	select {
+	case <-h.recovered:
+		return nil
+	default:
+		return errUntold
+	}
 }
 
 // reclaiming is called at the beginning of a reclaim, and done at its end.

@@ -17,8 +17,8 @@ import (
 
 // The locks of NFS clients are POSIX locks on the bricks, like those of mounts. A host takes all its locks on a file
 // through one open file, and also reads and writes through that, which the graph refuses once a lock is lost. NFS does
-// not say which program a write is from, so a lost lock fails the whole machine's I/O on that file, until its owner
-// unlocks it.
+// not say which program a write is from, so a lost lock fails the whole machine's I/O on that file, and its changes of
+// all others (eviction.go), until its owner unlocks it.
 //
 // A client sends flock(2) as a lock on the whole file, whereas gofs keeps the two kinds apart as Linux does. So such a
 // lock takes both, in the same order as the gateway does. Its owner has the flock for as long as the lock is in one
@@ -41,8 +41,8 @@ const (
 	valid, lost = 0, 1
 )
 
-// errLockLost is the EIO of I/O on a file on which the machine has lost a lock.
-var errLockLost = fmt.Errorf("the client has lost a lock on the file: %w", syscall.EIO)
+// errLockLost is the EIO of a machine that has lost a lock.
+var errLockLost = fmt.Errorf("the client has lost a lock: %w", syscall.EIO)
 
 var errExcluded = errors.New("the volume is no longer exported to it")
 
@@ -163,11 +163,12 @@ func (f *lockedFile) set(ctx context.Context, v *volume, lock *fop.LkReq) error 
 // lose notes that the host believes in a lock that it does not have.
 func (f *lockedFile) lose(lock *fop.LkReq, why error) {
 	if !f.hasLostLock() {
-		f.host.log.Error("a client has lost a lock, so its reads and writes of the file fail until it unlocks",
+		f.host.log.Error("a client has lost a lock, so its reads of the file and all its changes fail until it unlocks",
 			"client", f.host.id.Client, "gfid", f.id.gfid, "reason", why)
 	}
 	if len(f.locks()) < 2*maxRangesPerFile {
 		f.held.Record(f.id.gfid, lost, lock)
+		f.host.losses.Add(1)
 	}
 }
 
@@ -180,6 +181,7 @@ func asFlock(lock fop.LkReq) *fop.LkReq {
 // send makes a request of the bricks, with its flock. If only that fails, the caller has to restore the range.
 // changing is held.
 func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
+	lock = f.host.asHost(lock)
 	hasFlock := f.wholeLockOf(lock.Owner) != nil
 	if lock.Type == fop.LkUnlock && (hasFlock || lock.IsWhole()) {
 		f.releaseFlock(lock.Owner) // first, since the unlock may wake a waiter that needs it
@@ -312,7 +314,7 @@ func (f *lockedFile) grant(w *waiter) bool {
 // If not, or after an error, the owner has what it had before. The client asks again by itself then.
 func (f *lockedFile) wait(w *waiter, v *volume, offer func() (taken bool)) {
 	file, _ := f.opened() // it stays open while it has a waiter
-	blocking := *w.lock
+	blocking := *f.host.asHost(w.lock)
 	blocking.Cmd, w.blocked = fop.LkWait, true
 	var before []fop.LkRange
 	for {

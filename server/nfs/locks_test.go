@@ -392,7 +392,10 @@ func TestLostLockFailsIO(t *testing.T) {
 	}
 	wantError(t, writeTo(c.file), syscall.EIO)
 	wantError(t, c.open(c.machine, 0).Lock(nfsclient.Lock{}), syscall.ENOLCK)
+	wantError(t, c.machine.Mkdir("protected"), syscall.EIO)
+	check(t, c.site.machine(3, 0).Mkdir("of another machine"))
 	check(t, c.file.Unlock())
+	check(t, c.machine.Mkdir("protected"))
 	check(t, c.file.Lock(nfsclient.Lock{}))
 	check(t, writeTo(c.file))
 }

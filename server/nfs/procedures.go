@@ -138,6 +138,11 @@ func (q *request) run(ctx context.Context, p *procedure) (results []any, err err
 	// A client that is told to try later takes a new XID, by which a change could not be recognized.
 	for begun := false; ; {
 		err = q.within(ctx, h, func(ctx context.Context) (err error) {
+			if p.effect != reads {
+				if err := q.admitChange(ctx); err != nil {
+					return err
+				}
+			}
 			begun = true
 			results, err = p.run(q, ctx)
 			return err
@@ -176,7 +181,7 @@ func (q *request) within(ctx context.Context, h handle, do func(context.Context)
 func (q *request) caller(ctx context.Context) (*fop.Caller, error) {
 	user := userOf(q.Call)
 	c := &fop.Caller{UID: user.UID, GID: user.GID, Groups: user.Groups, PID: 1, Time: fop.TimeOf(time.Now()),
-		Check: q.volume.graph.Squashes()}
+		Check: q.volume.graph.Squashes(), Machine: machineOf(q.conn.ends.Client)}
 	if !q.export.OwnGroups {
 		return c, nil
 	}

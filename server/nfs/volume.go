@@ -74,7 +74,7 @@ func (v *volume) connect(ctx context.Context, e *Export, vs *virtualServer) erro
 	}
 	v.verifier.Store(rand.Uint64())
 	graph, err := vs.cfg.Connect(ctx, e.Name, vs.tenure, recovery.Options{WriteThrough: true, DirSync: true, Hard: true,
-		FinishAttempts: true, OnLoss: v.noteLoss, OnOutage: func() { vs.noteOutage(e.Name) }})
+		FinishAttempts: true, Lineage: lineageOf, OnLoss: v.noteLoss, OnOutage: func() { vs.noteOutage(e.Name) }})
 	if err != nil {
 		vs.noteOutage(e.Name)
 		return err
