@@ -19,14 +19,15 @@ import (
 type promise string
 
 const (
-	synced       promise = "1 (synced)"
-	acknowledged promise = "2 (acknowledged)"
-	locked       promise = "3 (locked)"
-	oneTree      promise = "4 (one tree)"
-	noWrongByte  promise = "5 (no known wrong byte)"
-	oneMoment    promise = "6 (snapshots)"
-	repairable   promise = "7 (repairable)"
-	contained    promise = "8 (contained)"
+	synced        promise = "1 (synced)"
+	acknowledged  promise = "2 (acknowledged)"
+	locked        promise = "3 (locked)"
+	oneTree       promise = "4 (one tree)"
+	noWrongByte   promise = "5 (no known wrong byte)"
+	oneMoment     promise = "6 (snapshots)"
+	repairable    promise = "7 (repairable)"
+	contained     promise = "8 (contained)"
+	oneFilesystem promise = "9 (one filesystem)"
 )
 
 // broke reports a broken promise, with the events that concern path. Only the first few of each promise are shown.
@@ -70,6 +71,12 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 		if !chosen(i) || t.destroyed || !t.plan.hasClient(i) {
 			continue
 		}
+		if t.plan.has("everyday") && i < libraryClient { // the others of these programs may wait for a silent client
+			missing = append(missing, event{Client: i, Step: []string{"take", "back up"}[i]})
+		}
+		if t.plan.has("alone") {
+			continue
+		}
 		for _, step := range []string{"sync", "overwrite", "save", "append"} {
 			if (step != "overwrite" || slices.Contains(imageClients, i)) && (step != "append" || i != nfsClient) {
 				missing = append(missing, event{Client: i, Step: step})
@@ -77,6 +84,9 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 		}
 		for _, c := range counters() {
 			if c.owner == glusterClient && !chosen(glusterClient) && t.episode.freezesGluster() {
+				continue
+			}
+			if silent := 1 - machineOf(i); !chosen(silent) && t.episode.keepsLocks(silent) { // it may have any of them
 				continue
 			}
 			if c.owner == i || untroubled == nil && c.isUsedBy(i) && t.plan.hasClient(c.owner) {
@@ -149,7 +159,7 @@ func (t *trial) mayFail(e event, history []event) bool {
 		return t.destroyed
 	}
 	return !slices.ContainsFunc(succeeded(history, e.Step), func(good event) bool {
-		alike := good.Path == e.Path || e.Step == "save" || e.Step == "prepare" ||
+		alike := good.Path == e.Path || e.Step == "save" || e.Step == "prepare" || e.Step == "edit" ||
 			e.Step == "sync" && good.N%2 == e.N%2
 		return good.Client == e.Client && alike && good.Began.After(last.ended) && good.Ended.Before(e.Began)
 	})
@@ -174,6 +184,7 @@ func (t *trial) check() {
 	t.checkKept(c.mountPoint(), history)
 	t.checkFiles(c.mountPoint(), history)
 	t.checkTree(c.mountPoint(), history)
+	t.checkEveryday(c.mountPoint(), history)
 	t.sh("umount %s", c.mountPoint())
 	for _, s := range t.snapshots {
 		t.checkSnapshot(s, history)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/delay"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // A hazard is something that the nemesis of the promise test can do.
@@ -22,7 +23,7 @@ type hazard struct {
 	name   string
 	hits   target
 	effect effect
-	// lasts is how long the fault stays at least. The long ones outlast the timeouts that end a client's rights.
+	// lasts is how long the fault stays at least. The long ones outlast delegations, and the longest locks too.
 	lasts time.Duration
 	// begin causes the fault on server or client i, and returns the function that ends it, or nil.
 	begin func(t *trial, i int) (end func())
@@ -50,7 +51,7 @@ const (
 )
 
 func hazards() []*hazard {
-	const short, long, beyondPause = 3 * time.Second, 25 * time.Second, 50 * time.Second
+	const short, long, beyondPause = 3 * time.Second, 25 * time.Second, 55 * time.Second
 	return []*hazard{
 		{"slow-server", hitsServer, answersLate, 10 * time.Second, (*trial).slowServer},
 		{"stop", hitsServer, keepsData, short, (*trial).stopServer},
@@ -77,6 +78,7 @@ func hazards() []*hazard {
 		{"split", hitsPool, keepsData, 0, (*trial).split},
 		{"heal-full", hitsPool, keepsData, short, (*trial).healFull},
 		{"set-option", hitsPool, keepsData, 0, (*trial).setOption},
+		{"freeze-set", hitsPool, keepsData, 12 * time.Second, (*trial).freezeSet},
 	}
 }
 
@@ -148,6 +150,19 @@ func (t *trial) killBricks(i int) func() {
 func (t *trial) freezeServer(i int) func() {
 	t.signalAll(t.nodes[i], "STOP")
 	return func() { t.signalAll(t.nodes[i], "CONT") }
+}
+
+// freezeSet takes all bricks of the first set offline, which is beyond the redundancy for as long as it lasts.
+func (t *trial) freezeSet(int) func() {
+	signal := func(s unix.Signal) {
+		for _, n := range t.nodes {
+			for _, pid := range gofsd.Running(n.path("run/vols/vol/*set0-*.pid")) {
+				unix.Kill(pid, s)
+			}
+		}
+	}
+	signal(unix.SIGSTOP)
+	return func() { signal(unix.SIGCONT) }
 }
 
 func (t *trial) hangDisk(i int) func() {
@@ -278,11 +293,12 @@ func (t *trial) stranger(int) func() {
 	return func() { cmd.Process.Kill(); cmd.Wait() }
 }
 
-// command runs a command on a server that is not in trouble. It may be refused if another one is, or for a rebalance.
+// command runs a command on a server that is not in trouble. It may be refused if another one is, for a rebalance,
+// or for a silent client.
 func (t *trial) command(words ...string) (string, bool) {
 	out, _, err := t.healthy().try(words...)
 	t.note("gofs %s: %v: %s", strings.Join(words, " "), err, out)
-	if err != nil && t.episode.outages() == 0 && !t.grown {
+	if err != nil && t.episode.outages() == 0 && !t.grown && !t.waitsForClient(out) {
 		t.broke(contained, "", "a command has failed although all servers are well")
 	}
 	return out, err == nil
@@ -336,13 +352,29 @@ type snapshot struct {
 	began, ended time.Time
 }
 
+// takeSnapshot may be refused while a client is silent. It then insists when it is to end.
 func (t *trial) takeSnapshot(int) func() {
-	s := snapshot{name: fmt.Sprint("s", time.Now().UnixMilli()), began: time.Now()}
-	if _, ok := t.command("snapshot", "create", s.name, "vol", "no-timestamp"); ok {
-		s.ended = time.Now()
-		t.snapshots = append(t.snapshots, s)
+	attempt := func() (isSettled bool) {
+		s := snapshot{name: fmt.Sprint("s", time.Now().UnixMilli()), began: time.Now()}
+		out, ok := t.command("snapshot", "create", s.name, "vol", "no-timestamp")
+		if s.ended = time.Now(); ok {
+			t.snapshots = append(t.snapshots, s)
+		}
+		return !t.waitsForClient(out)
 	}
-	return nil
+	if attempt() {
+		return nil
+	}
+	return func() {
+		if !t.await(attempt) {
+			t.broke(contained, "", "a silent client keeps snapshots from being taken")
+		}
+	}
+}
+
+// waitsForClient reports whether a command was refused for the sake of a client that the episode has hit.
+func (t *trial) waitsForClient(output string) bool {
+	return strings.Contains(output, "A mount has stopped responding") && !(t.episode.spares(0) && t.episode.spares(1))
 }
 
 func (t *trial) grow(int) func() {

@@ -56,7 +56,7 @@ func (t *trial) checkKept(mount string, history []event) {
 		if t.plan.causes("full") || t.destroyed {
 			return
 		}
-		out, _ := t.command("volume", "trash", "vol", "restore", "/kept")
+		out, _ := t.command("volume", "trash", "vol", "restore", "/kept", "since", "1d")
 		t.note("%s", out)
 	}
 	for _, e := range succeeded(history, "keep") {

@@ -37,7 +37,7 @@ var volumeKinds = map[string]struct {
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
-	"auto-repair", "nfs", "gluster", "trash", "worm"}
+	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -51,6 +51,9 @@ func (p plan) protection() string {
 
 // hasClient reports whether a client takes part in the plan.
 func (p plan) hasClient(client int) bool {
+	if p.has("alone") {
+		return client < libraryClient
+	}
 	return (client != nfsClient || p.has("nfs")) && (client != glusterClient || p.has("gluster"))
 }
 
@@ -123,9 +126,16 @@ func (e episode) exceeds(with effect) bool {
 	return e.outages() > 1 && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
 }
 
+// keepsLocks reports whether a client is only silent for so short a time that it keeps its locks throughout.
+func (e episode) keepsLocks(client int) bool {
+	return slices.ContainsFunc(e.faults, func(f fault) bool {
+		return f.target == client && (f.name == "cut-client" || f.name == "freeze-client")
+	})
+}
+
 // spares reports whether the episode leaves a client with all that it needs to go on working without an error.
 func (e episode) spares(client int) bool {
-	return e.outages() <= 1 && !slices.ContainsFunc(e.faults, func(f fault) bool {
+	return e.outages() <= 1 && !e.causes("freeze-set") && !slices.ContainsFunc(e.faults, func(f fault) bool {
 		return f.hits == hitsClient && f.target == client && f.effect > answersLate
 	})
 }
@@ -185,6 +195,9 @@ func drawPlan(seed uint64) string {
 			if p.has("shard") {
 				protection = strings.Replace(protection, "worm", "trash", 1)
 			}
+			if seed%5 < 2 && !splits {
+				text = "everyday " + strings.Replace(text, ": ", ": freeze-set, ", 1)
+			}
 			return []string{"", "nfs ", "gluster "}[seed%3] + protection + text
 		}
 	}
@@ -195,7 +208,7 @@ func drawCandidate(r *rand.Rand, splits bool) string {
 	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
 		fmt.Sprint("sets=", 1+r.IntN(2))}
 	for _, feature := range volumeFeatures {
-		isDrawn := !slices.Contains([]string{"nfs", "gluster", "trash", "worm"}, feature)
+		isDrawn := !slices.Contains([]string{"nfs", "gluster", "trash", "worm", "everyday", "alone"}, feature)
 		if isDrawn && (r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0) {
 			words = append(words, feature)
 		}
@@ -228,7 +241,7 @@ func drawCandidate(r *rand.Rand, splits bool) string {
 }
 
 func drawFault(r *rand.Rand) fault {
-	kinds := hazards()
+	kinds := slices.DeleteFunc(hazards(), func(k *hazard) bool { return k.name == "freeze-set" }) // see drawPlan
 	k := kinds[r.IntN(len(kinds))]
 	return fault{k, r.IntN(k.hits.count())}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -17,12 +18,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The programs of the promise test. Each client runs them all, in one process that is part of the client's machine: it
-// is frozen with it, and dies with it. They are slow on purpose, since the faults take time and processors are scarce.
+// The programs of the promise test. Each client runs them all, in processes that are part of the client's machine: they
+// are frozen with it, and die with it. They are slow on purpose, since the faults take time and processors are scarce.
 // A program checks the result of every call, and records what it was told. It judges only the bytes that it reads.
 
 // programsVariable makes the test binary run the programs. Its value is their settings, as JSON.
 const programsVariable = "GOFS_PROMISE_PROGRAMS"
+
+// groupVariable names a group of programs that has a process of its own, because a lost lock evicts the whole process
+// that has held it.
+const groupVariable = "GOFS_PROMISE_GROUP"
 
 // programs are the settings of one client's programs.
 type programs struct {
@@ -36,6 +41,8 @@ type programs struct {
 	NFS        bool             // this is the nfsHost, and the plan has NFS
 	Gluster    string           // the mount point on the glusterHost, if the plan has one
 	Protection string           // see plan.protection
+	Everyday   bool             // the plan has that feature
+	Alone      bool             // and no other programs run
 
 	history *os.File
 	files   files
@@ -79,12 +86,24 @@ func runPrograms(settings string) int {
 		return 1
 	}
 	var all sync.WaitGroup
+	defer all.Wait()
+	switch group := os.Getenv(groupVariable); {
+	case group == "counters":
+		for _, c := range counters() {
+			all.Go(func() { p.count(c) })
+		}
+		return 0
+	case group == "everyday" || p.Alone:
+		p.runEveryday()
+		return 0
+	}
 	for _, program := range []func(){p.writeSynced, p.writeImage, p.writeUnsynced, p.appendToLog, p.moveDirectories,
 		p.writeChain, p.readArchive} {
 		all.Go(program)
 	}
-	for _, c := range counters() {
-		all.Go(func() { p.count(c) })
+	all.Go(func() { runGroup("counters") })
+	if p.Everyday {
+		all.Go(func() { runGroup("everyday") })
 	}
 	if p.Library != nil {
 		all.Go(p.useLibrary)
@@ -98,8 +117,16 @@ func runPrograms(settings string) int {
 	if p.Gluster != "" && p.Client == glusterHost {
 		all.Go(p.useGluster)
 	}
-	all.Wait()
 	return 0
+}
+
+// runGroup runs a group of programs in a child process.
+func runGroup(name string) {
+	cmd := exec.Command("/proc/self/exe")
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), groupVariable+"="+name), os.Stdout, os.Stderr
+	if err := cmd.Run(); err != nil {
+		panic(err)
+	}
 }
 
 func (p *programs) isSet(flag string) bool {

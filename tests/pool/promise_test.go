@@ -24,7 +24,8 @@ import (
 //  1. builds the volume that a plan describes, on three servers (promise_plan_test.go);
 //  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),
 //     and some more that use the Go library instead of a mount (promise_library_test.go), NFS
-//     (promise_nfs_test.go) or GlusterFS's mount (promise_gluster_test.go);
+//     (promise_nfs_test.go) or GlusterFS's mount (promise_gluster_test.go), or that act as people do
+//     (promise_everyday_test.go);
 //  3. has a nemesis cause the plan's faults, which overlap (promise_faults_test.go);
 //  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
 //  5. compares the history with what a new mount finds (promise_checks_test.go).
@@ -73,6 +74,11 @@ func TestPromisesOfNFS(t *testing.T) {
 // The mount is new before each fault of server 0, so that is the one that it uses.
 func TestPromisesOfGlusterMount(t *testing.T) {
 	runTrial(t, "arbiter gluster: power 0, crash-client 1, stop 0 + set-option, cut-client 1")
+}
+
+// Client 0 resumes with its locks after the first cut, and is evicted after the second.
+func TestPromisesOfEveryday(t *testing.T) {
+	runTrial(t, "arbiter sets=2 write-back everyday alone: cut-client 0, freeze-set, long-cut 0")
 }
 
 func TestPromisesOfSplit(t *testing.T) {
@@ -364,6 +370,7 @@ func (t *trial) createFiles(mount string) {
 		}
 	}
 	t.writeBallast(mount)
+	t.createEverydayFiles(mount)
 	t.sh("find %s -exec sync {} +", mount)
 }
 
@@ -375,7 +382,8 @@ func (t *trial) startPrograms(i int) {
 	log, _ := os.ReadFile(c.path("log/mount.log"))
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
-		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection()})
+		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection(),
+		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone")})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)
