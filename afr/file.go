@@ -32,6 +32,7 @@ type file struct {
 	// that hold them. Guarded by mu.
 	locks fop.LockTable
 
+	lostOn       atomic.Uint32 // the set of children that will never have the file; see noteLostOn
 	lockRequests atomic.Int64  // since the last attempt at a wide lock
 	lockLost     atomic.Bool   // one of locks has lost its quorum; written with mu held
 	locksChecked atomic.Uint64 // the View.Version at which that was last checked
@@ -105,7 +106,7 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		s.Iatt = &s.Replies[i].Iatt
 		g.EnterMarks(&s.Marks, i, a.Reply.Xattrs)
 	}
-	if !g.Quorum.Entitles(s.Present) {
+	if !g.Quorum.Entitles(g.Quorum.Excusing(s.Present, gone|moved)) {
 		f.closeAll()
 		if !waited && s.Present != 0 && gone != 0 {
 			r.reader.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)

@@ -159,7 +159,7 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 			return reply, nil
 		}
 	}
-	if !g.Quorum.Entitles(have) {
+	if !f.lockedBy(have) {
 		if q.Reclaim && g.Quorum.Met(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
 			return nil, members.ErrDown
 		}
@@ -188,7 +188,7 @@ func (f *file) unlock(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if k := slices.IndexFunc(errs, refusesLock); k >= 0 {
 		return nil, errs[k]
 	}
-	if !f.r.group.Quorum.Entitles(answers.OK()) {
+	if !f.lockedBy(answers.OK()) {
 		return nil, cmp.Or[error](members.Worst(errs), members.ErrDown)
 	}
 	f.dropRefused(ctx, fenced(errs), func(c xlator.File) {
@@ -227,7 +227,11 @@ func (f *file) dropRefused(ctx context.Context, fenced set, drop func(c xlator.F
 }
 
 func (f *file) lkOn(ctx context.Context, i int, q *fop.LkReq) (*fop.LkReply, error) {
-	return onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
+	reply, err := onChild(ctx, f, i, func(c xlator.File) (*fop.LkReply, error) { return c.Lk(ctx, q) })
+	if fop.IsGone(err) {
+		f.noteLostOn(ctx, i)
+	}
+	return reply, err
 }
 
 // refusesLock reports whether err is an answer for the application rather than a failure of the child.

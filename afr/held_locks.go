@@ -40,7 +40,7 @@ func (f *file) checkLocks(ctx context.Context) error {
 		return syscall.EBADFD
 	}
 	if v.Up != g.All() && slices.ContainsFunc(f.heldLocks(), func(l fop.HeldLock) bool {
-		return !g.Quorum.Entitles(set(l.Handle) & v.Up)
+		return !f.lockedBy(set(l.Handle) & v.Up)
 	}) {
 		return members.ErrDown
 	}
@@ -78,6 +78,12 @@ func (f *file) askHolders(ctx context.Context) (confirmed set) {
 	return confirmed
 }
 
+// lockedBy reports whether a lock that the children in holders have keeps all others out.
+func (f *file) lockedBy(holders set) bool {
+	rule := f.r.group.Quorum
+	return rule.Entitles(rule.Excusing(holders, set(f.lostOn.Load())))
+}
+
 // lostLock reports whether a lock that was taken through the file has lost its quorum.
 func (f *file) lostLock(ctx context.Context) bool {
 	f.askHolders(ctx)
@@ -88,7 +94,7 @@ func (f *file) lostLock(ctx context.Context) bool {
 // its quorum.
 func (f *file) countHolders() {
 	g := f.r.group
-	enough := g.Quorum.Entitles
+	enough := f.lockedBy
 	if !g.Usable(g.View().Up) {
 		enough = g.Quorum.Met
 	}
@@ -267,7 +273,7 @@ func (f *file) spreadLock(ctx context.Context, l fop.HeldLock, to set) bool {
 	f.mu.Lock()
 	held := f.locks.On(f.in.GFID())
 	k := slices.IndexFunc(held, isL)
-	valid := k >= 0 && f.r.group.Quorum.Entitles(set(held[k].Handle)&confirmed)
+	valid := k >= 0 && f.lockedBy(set(held[k].Handle)&confirmed)
 	if valid {
 		f.locks.Record(f.in.GFID(), held[k].Handle|uint64(granted&confirmed), &q)
 	}

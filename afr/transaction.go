@@ -134,7 +134,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	if err := t.checkNotRemoved(ctx, answers.OK(), errs); err != nil {
 		return none, err
 	}
-	t.r.tiebreaker.claim(ctx, answers.OK()&t.good)
+	t.r.tiebreaker.claim(ctx, t.r.group.Quorum.Excusing(answers.OK()&t.good, t.leases[0].Lost()))
 	if err := t.judge(errs); err != nil {
 		if t.appends && fop.IsFull(err) {
 			err = undoAppend(ctx, t, answers, header, err)
@@ -239,7 +239,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 	if t.onlyGood {
 		t.members = t.good
 	}
-	if err := g.Enough(t.good, connected); err != nil {
+	if err := t.r.leases.Enough(t.leases[0], t.good, connected); err != nil {
 		return t.refused(err)
 	}
 	for _, p := range t.more {
@@ -255,7 +255,7 @@ func (t *transaction) prepare(ctx context.Context) error {
 		absent = t.members &^ stored
 		t.members = stored
 		t.good &= stored
-		if g.Enough(t.good, t.members) != nil {
+		if t.r.leases.Enough(t.leases[0], t.good, t.members) != nil {
 			t.exclude(absent)
 			t.leaveToHealer()
 			return err
@@ -384,7 +384,7 @@ func (t *transaction) judge(errs []error) error {
 		}
 	}
 	t.stand = t.done | t.silentArbiter()&t.good
-	if t.done&t.good != 0 && g.Quorum.Entitles(t.stand&t.good) && !t.onlyStaleAccepted(errs) {
+	if t.done&t.good != 0 && t.mayAcknowledge() && !t.onlyStaleAccepted(errs) {
 		return nil
 	}
 	unsure := slices.ContainsFunc(errs, fop.MayHaveChanged)
@@ -401,6 +401,12 @@ func (t *transaction) judge(errs []error) error {
 		name = names[0]
 	}
 	return g.Explained(g.Verdict(t.good, errs), t.leases[0].GFID(), name, errs)
+}
+
+// mayAcknowledge reports whether enough good copies stand behind the change.
+func (t *transaction) mayAcknowledge() bool {
+	rule := t.r.group.Quorum
+	return rule.Entitles(rule.Excusing(t.stand&t.good, t.leases[0].Lost()))
 }
 
 // forAnotherTry handles the errors after which the layer above retries, possibly on another subvolume. So that the
@@ -469,7 +475,7 @@ func (t *transaction) record(ctx context.Context) error {
 		stored, err := t.r.leases.Blame(ctx, l, t.class, failed, t.namesIn(k), t.stand)
 		t.stand, errs = t.stand&stored, append(errs, err)
 	}
-	if !t.r.group.Quorum.Entitles(t.stand & t.good) {
+	if !t.mayAcknowledge() {
 		t.leaveToHealer()
 		return members.Worst(errs)
 	}

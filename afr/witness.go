@@ -82,7 +82,8 @@ func (t *tiebreaker) run(ctx context.Context) {
 }
 
 // action decides what to ask of the online bricks. A client that has lost one brick claims at once. One that has only
-// just reached its first waits for the other, which would have to be readmitted after each start of the volume.
+// just reached its first waits for the other, which would have to be readmitted after each start of the volume,
+// unless the other is behind anyway.
 func (t *tiebreaker) action(v *members.View) fop.WitnessAction {
 	if v.Up != t.lastUp {
 		t.claimAt, t.reported = time.Now(), false
@@ -93,6 +94,9 @@ func (t *tiebreaker) action(v *members.View) fop.WitnessAction {
 	}
 	if v.Up.Len() == 1 && !time.Now().Before(t.claimAt) {
 		return fop.ClaimAlone
+	}
+	if v.Up.Len() == 1 {
+		return fop.ResumeAlone
 	}
 	return fop.FollowAlone
 }
@@ -136,8 +140,9 @@ func (t *tiebreaker) ask(ctx context.Context, v *members.View, bricks set, do fo
 		t.use(v, 0)
 	case refusing&v.Alone != 0 && (v.Up != g.All() || t.r.locksAreEverywhere()):
 		t.use(v, 0)
-	case do == fop.ClaimAlone && refusing != 0 && !t.reported:
+	case do == fop.ClaimAlone && granting == 0 && !t.reported:
 		t.reported = true
+		g.ReportNoQuorum()
 		g.Log.Warn("a brick of a set of two may not serve alone: it may lack changes, or the pool has no majority "+
 			"to confirm that it does not; run gofs doctor on a server", "child", g.Names[bricks.Lowest()])
 	}
@@ -177,7 +182,20 @@ func (t *tiebreaker) await(ctx context.Context) {
 func (r *replicaSet) locksAreEverywhere() bool {
 	return !slices.ContainsFunc(r.locked.all(), func(f *file) bool {
 		return !f.lockLost.Load() && slices.ContainsFunc(f.heldLocks(), func(l fop.HeldLock) bool {
-			return set(l.Handle) != r.group.All()
+			return set(l.Handle)|set(f.lostOn.Load()) != r.group.All()
 		})
 	})
+}
+
+// noteLostOn is called when child i lacks the file. In a witnessed pair it checks whether the other copy is unlinked.
+// Healing needs a name, so child i then never gets the file, and cannot give its locks to anybody else.
+func (f *file) noteLostOn(ctx context.Context, i int) {
+	g := f.r.group
+	if !g.Quorum.Witnessed() {
+		return
+	}
+	r, err := g.Children[1-i].Stat(ctx, &fop.StatReq{Req: fop.Req{Caller: members.Internal}, GFID: f.in.GFID()})
+	if err == nil && r.Iatt.Nlink == 0 {
+		f.lostOn.Or(uint32(quorum.Of(i)))
+	}
 }

@@ -113,7 +113,10 @@ func (r *Reader) CheckLease(l *lease.Lease, class changes.Class) error {
 	if class == changes.Data {
 		sources &= r.group.Storing()
 	}
-	if good == online || sources == 0 || !r.group.Usable(online) || r.group.Enough(good, online) == nil {
+	// One brick of a witnessed pair is not enough while the other merely lacks the inode.
+	lacking := r.group.Quorum.Witnessed() && r.group.View().Up != online
+	if good == online && !lacking || sources == 0 || !r.group.Quorum.Met(online) ||
+		r.Leases.Enough(l, good, online) == nil {
 		return nil
 	}
 	return &members.Unhealed{GFID: l.GFID(), Whole: true, Why: members.ErrDown}

@@ -113,7 +113,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 			t.drop(l)
 			return removal
 		}
-		if !t.group.Quorum.Entitles(l.granted) || removal != nil {
+		if !t.group.Quorum.Entitles(t.group.Quorum.Excusing(l.granted, gone)) || removal != nil {
 			granted, errs := l.granted, errorsOf(answers)
 			t.drop(l)
 			why := t.group.Explained(t.group.Verdict(t.group.All(), errs), l.in.gfid, "", errs)

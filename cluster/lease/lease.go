@@ -260,7 +260,12 @@ func (t *Table) outdated(l *Lease, class changes.Class) bool {
 		return true
 	}
 	members := l.members(v)
-	return t.group.Usable(v.Up) && t.group.Enough(l.good[class]&members, members) != nil
+	return t.group.Usable(v.Up) && t.Enough(l, l.good[class]&members, members) != nil
+}
+
+// Enough is members.Group.Enough for a change under l, which needs no brick that has lost the file for good.
+func (t *Table) Enough(l *Lease, good, part set) error {
+	return t.group.Enough(t.group.Quorum.Excusing(good, l.lost), part)
 }
 
 // Begin starts an operation under the inode's lease for class, acquiring it if necessary, and waits for the operations

@@ -217,8 +217,16 @@ func (g *Group) afterChange(was, is bool) {
 	}
 }
 
-// afterReports reports a missing quorum to the translators above, which may also be waiting for a first report.
+// afterReports reports a missing quorum to the translators above, which may also be waiting for a first report. One
+// brick of a witnessed pair may yet be allowed to serve alone, so whoever asks for that reports a refusal.
 func (g *Group) afterReports() {
+	if !g.Quorum.Witnessed() || g.View().Up == 0 {
+		g.ReportNoQuorum()
+	}
+}
+
+// ReportNoQuorum tells the translators above if the set is not usable.
+func (g *Group) ReportNoQuorum() {
 	if !g.Usable(g.View().Up) {
 		g.tellNoQuorum()
 	}

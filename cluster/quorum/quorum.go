@@ -41,6 +41,15 @@ func (q Rule) Entitles(s Set) bool {
 	return q.Met(s)
 }
 
+// Excusing returns what s counts as for an inode that the children in lacking have said that they do not have. In a
+// witnessed pair such a child cannot get ahead of s, and so need not be left behind first.
+func (q Rule) Excusing(s, lacking Set) Set {
+	if q.Witnessed() && s != 0 {
+		return s | lacking
+	}
+	return s
+}
+
 // Met reports whether s is a quorum.
 func (q Rule) Met(s Set) bool {
 	n := s.Len()

@@ -78,7 +78,6 @@ func TestBlockers(t *testing.T) {
 		"(its bricks)":       func(_ *node, v *glusterd.Volume) { slices.Reverse(v.Bricks) },
 		"under way":          func(_ *node, v *glusterd.Volume) { v.Rebalancing = true },
 		"remove-brick":       func(_ *node, v *glusterd.Volume) { v.Bricks[0].Leaving = true },
-		"a thin arbiter":     func(_ *node, v *glusterd.Volume) { v.Header["thin_arbiter_count"] = "1" },
 		"geo-replication":    func(_ *node, v *glusterd.Volume) { v.Header["secondary1"] = "x" },
 	} {
 		var r Report

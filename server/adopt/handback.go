@@ -58,6 +58,10 @@ func translateBack(rec *record, now *store.State, r *Report) *handback {
 			old, adopted = blankVolume(v.ID), &store.Volume{}
 		}
 		checkReturnable(now, v, r)
+		if old.Header.Int(thinArbiters) != 0 && (v.Replica != 2 || len(v.Bricks) != len(old.Bricks)) {
+			r.add(Blocks, "Volume %s has a thin arbiter for each of its original sets of two. Give it as many such "+
+				"sets again", name)
+		}
 		next := redefine(old, v)
 		returnOptions(next.Options, adopted, v, r)
 		if v.Quota.On {
@@ -150,7 +154,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 				r.add(Blocks, "Volume %s: server.ssl has changed since the adoption, and GlusterFS cannot use gofs's "+
 					"certificates. Check auth.allow, and change it back", v.Name)
 			}
-		case set:
+		case set && (key != "cluster.quorum-type" || value != volgen.Witness):
 			options[key] = value
 		default:
 			delete(options, key)

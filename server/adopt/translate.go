@@ -165,6 +165,9 @@ func checkNode(n *node, r *Report) {
 	}
 }
 
+// thinArbiters is the key under which glusterd counts the thin arbiters of each set. They are not among the bricks.
+const thinArbiters = "thin_arbiter_count"
+
 func translateVolume(name string, old *glusterd.Volume, s *store.State, r *Report) *store.Volume {
 	h := old.Header
 	v := &store.Volume{Name: name, ID: h["volume-id"], Status: statuses[h.Int("status")], Replica: old.Width(),
@@ -177,11 +180,6 @@ func translateVolume(name string, old *glusterd.Volume, s *store.State, r *Repor
 		unfit(err)
 	case !slices.Contains([]int{glusterd.Distribute, glusterd.Replicate, glusterd.Disperse}, h.Int("type")):
 		unfit("it is striped or tiered")
-	case h.Int("thin_arbiter_count") != 0:
-		r.add(Blocks, "Volume %s has a thin arbiter, which gofs lacks. An ordinary arbiter may be as far away. "+
-			"GlusterFS cannot convert it in place: stop its clients, wait until 'gluster volume heal %[1]s info' "+
-			"is empty, delete the volume, create it again on the same data bricks with 'replica 2' and force, and "+
-			"then run 'gluster volume add-brick %[1]s replica 3 arbiter 1' with a new brick for each set", name)
 	case h.Int("transport-type") != 0:
 		r.add(Blocks, "Volume %s uses RDMA. Stop it, and set its config.transport to tcp", name)
 	case slices.ContainsFunc(sortedKeys(h), func(key string) bool { return hasPrefix(key, "slave", "secondary") }):
@@ -198,6 +196,13 @@ func translateVolume(name string, old *glusterd.Volume, s *store.State, r *Repor
 		}
 		// The heal counters and linkto files on the bricks refer to these IDs.
 		v.Bricks = append(v.Bricks, store.Brick{Node: b.Node, Host: b.Host, Path: b.Path, ID: b.ID})
+	}
+	if h.Int(thinArbiters) != 0 {
+		r.add(Differs, "Volume %s does not use its thin arbiter any more. The pool breaks ties in its place, for which "+
+			"it should have three servers; the thin arbiter's machine can be one, without a brick", name)
+	} else if v.Replica == 2 && old.Options["cluster.quorum-type"] == "" {
+		r.add(Differs, "Volume %s: one of two copies serves alone only if a majority of the pool's servers confirms "+
+			"that it is up to date", name)
 	}
 	r.add(Carries, "Volume %s (%s, %s), with its ID and options", name, shape(v), strings.ToLower(string(v.Status)))
 	return v

@@ -375,22 +375,27 @@ func TestTrashAndWORM(t *testing.T) {
 	r.on("c1", "cd /mnt/bin; rm f; grep later .trashcan/f_*")
 }
 
-// TestThinArbiter follows what adopt --check says of one.
+// A volume with a thin arbiter is adopted as it is, outlasts the loss of a brick, and can go back.
 func TestThinArbiter(t *testing.T) {
 	r := newRig(t)
 	const g = "gluster --mode=script volume "
-	r.on("s1", g+"create vol replica 2 thin-arbiter 1 s1:/srv/vol s2:/srv/vol s3:/srv/thin force; "+g+"start vol")
+	r.on("s1", g+"create vol replica 2 thin-arbiter 1 s{1,2}:/srv/vol s{1,2}:/srv/vol2 s3:/srv/thin force; "+
+		g+"start vol")
 	r.await("c1", "mkdir -p /mnt/vol; mount -t glusterfs s1:/vol /mnt/vol")
 	r.fill("old")
 	content := r.content()
-	r.refuses("s1", adopt+" --check", "thin arbiter")
-
-	r.on("c1", "umount /mnt/vol")
-	r.on("s1", g+"stop vol; "+g+"delete vol; "+g+"create vol replica 2 s{1,2}:/srv/vol force; "+g+"start vol")
-	r.await("s1", g+"add-brick vol replica 3 arbiter 1 s3:/srv/arbiter")
-	r.await("s3", "test -e /srv/arbiter/tree/old/large")
-	r.await("s1", g+"heal vol info | grep -c 'entries: 0' | grep 3")
+	r.await("s1", adopt+" --check")
 	r.on("s1", adopt)
-	r.on("c1", "mount -t glusterfs s1:/vol /mnt/vol")
+	r.same("the content", content, r.content())
+
+	r.await("s1", "gofs peer maintenance s2 check")
+	r.on("s2", "mv /srv/vol /srv/away; kill -9 $(cat /run/gofs/vols/vol/*-srv-vol.pid)")
+	r.fill("new")
+	content = r.content()
+	r.on("s2", "mv /srv/away /srv/vol; gofs volume start vol force")
+
+	r.await("s1", undo+" --check")
+	r.on("s1", undo)
+	r.on("s1", "gluster volume info vol | grep 'Thin-arbiter-path: s3:/srv/thin'")
 	r.same("the content", content, r.content())
 }

@@ -99,7 +99,7 @@ func TestNothingToHeal(t *testing.T) {
 // between. What was moved and removed meanwhile stays so, since the first brick had everything when it went.
 func TestBricksServeInTurn(t *testing.T) {
 	t.Parallel()
-	c := start(t, layout{words: "replica 2", bricks: 2, set: 2})
+	c := start(t, layout{words: "replica 2", bricks: 2, set: 2, options: []string{"cluster.quorum-type", "none"}})
 	m := c.mount("")
 	c.sh("cd %s && mkdir -p dir1/a dir2 gone && touch dir1/a/f gone/f", m.path("."))
 	without := func(i int, f func()) {

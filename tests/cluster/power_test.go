@@ -268,7 +268,7 @@ func TestPowerLossWithoutHealing(t *testing.T) {
 	}
 }
 
-// TestPowerLossWithoutHealer: without a healer that confirms it, the brick comes back by itself.
+// TestPowerLossWithoutHealer: without a healer that confirms it, the brick serves only once its loss is accepted.
 func TestPowerLossWithoutHealer(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
@@ -284,6 +284,7 @@ func TestPowerLossWithoutHealer(t *testing.T) {
 	if why := c.reason(1); !strings.Contains(why, "lost power") {
 		t.Errorf("volume status says %q", why)
 	}
+	c.must("volume", "set", "v", "user.lose-changes", c.brickNames()[1])
 	c.waitFor(50*time.Second, func() error {
 		if why := c.reason(1); why != "" {
 			return fmt.Errorf("%s", why)

@@ -182,7 +182,7 @@ const (
 	FollowAlone WitnessAction = iota
 	// ClaimAlone also has it try to serve alone, since the client cannot reach the other brick.
 	ClaimAlone
-	// ResumeAlone has it serve alone if the pool has the other brick as behind already. It asks for no right.
+	// ResumeAlone has it try that only if the pool has the other brick as behind already.
 	ResumeAlone
 )
 

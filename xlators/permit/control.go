@@ -101,7 +101,6 @@ func (b control) Quarantine(ctx context.Context, q *fop.QuarantineReq) (*fop.Ans
 
 func (b control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, error) {
 	c := b.v.check(ctx, &q.Req)
-	c.require(q.Do != fop.ResumeAlone || c.terms.Server, syscall.EPERM)
 	return then(&c, b.child.Witness, q)
 }
 

@@ -38,6 +38,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/internal/timeouts"
@@ -191,15 +192,10 @@ func (w *Witness) Brick() xlator.Brick { return control{w.Child.Brick(), w} }
 
 func (c control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, error) {
 	w := c.w
-	switch q.Do {
-	case fop.ResumeAlone:
-		err := w.Claim(ctx, true)
-		if err != nil && !errors.Is(err, ErrRefused) {
-			return nil, err
+	if q.Do != fop.FollowAlone {
+		if err := w.Claim(ctx, q.Do == fop.ResumeAlone); err != nil && !errors.Is(err, ErrRefused) && !q.Holds {
+			return nil, syscall.ENOTCONN // the answer is not known; the client asks again
 		}
-		return &fop.Answer{Yes: err == nil}, nil
-	case fop.ClaimAlone:
-		w.Claim(ctx, false) // the client asks again after a failure
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -102,7 +102,14 @@ func (v *Volume) write(dir string) error {
 	if err := os.MkdirAll(filepath.Join(dir, "bricks"), 0o755); err != nil {
 		return err
 	}
-	files := map[string]string{"info": v.Header.text() + v.Options.text(), "snapd.info": "snapd-port=0\n",
+	header, thin := maps.Clone(v.Header), Fields{}
+	for key, value := range v.Header {
+		if strings.HasPrefix(key, "ta-brick-") {
+			thin[key] = value
+			delete(header, key)
+		}
+	}
+	files := map[string]string{"info": header.text() + v.Options.text(), "snapd.info": "snapd-port=0\n",
 		"node_state.info": "rebalance_status=0\nstatus=0\n"}
 	for i, b := range v.Bricks {
 		name := b.Host + ":" + strings.ReplaceAll(b.Path, "/", "-")
@@ -113,6 +120,7 @@ func (v *Volume) write(dir string) error {
 		files["bricks/"+name] = Fields{"uuid": b.Node, "hostname": b.Host, "path": b.Path, "brick-id": b.ID,
 			"listen-port": "0", "decommissioned": "0", "snap-status": "0"}.text()
 	}
+	files["info"] += thin.text() // glusterd looks for thin arbiters only after the bricks
 	for name, text := range files {
 		if err := durable.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			return err

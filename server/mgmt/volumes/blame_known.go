@@ -33,7 +33,7 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 		return nil
 	}
 	offline, rebuilding, err := c.unknowing(ctx, i)
-	why := ""
+	why, mayBeStale := "", true
 	switch {
 	case err != nil || !slices.Contains(offline, v.Bricks[i].Name()):
 		return err
@@ -46,19 +46,31 @@ func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	case !v.IsArbiter(i) && hidesBlame(v, len(offline)+len(rebuilding)):
 		why = fmt.Sprintf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
 			"while %s is being rebuilt", v.Bricks[i].Name(), rebuilding[0])
+		mayBeStale = staleWithoutRecord(v, i, offline, rebuilding)
 	default:
 		return nil
 	}
 	switch {
-	case c.lowers:
+	case c.lowers && mayBeStale:
 		return mgmt.Errorf("%s. Bring it back if you can. Otherwise replace it, which has you decide about the files "+
 			"that may be old, and then remove the new brick: gofs volume replace-brick %s %s NEW-BRICK commit force",
 			why, v.Name, v.Bricks[i].Name())
 	case c.repairs != "" || !areGivenUp(v, offline):
 		return mgmt.Errorf("%s. %s", why, c.howToConsent(offline))
 	}
-	c.losesAny = true
+	c.losesAny = mayBeStale
 	return nil
+}
+
+// staleWithoutRecord reports whether a data brick in the set of brick i may be stale although no online brick blames
+// it. That takes another one among rebuilding whose disk has really been replaced. A brick that has merely missed a new
+// directory looks the same in the marks, and has all its records.
+func staleWithoutRecord(v *store.Volume, i int, offline, rebuilding []string) bool {
+	forgetful := func(b store.Brick) bool { return b.Disk > 0 && slices.Contains(rebuilding, b.Name()) }
+	survivor := func(b store.Brick) bool {
+		return !forgetful(b) && !slices.Contains(offline, b.Name()) && !v.IsArbiter(v.BrickCalled(b.Name()))
+	}
+	return slices.ContainsFunc(v.SetOf(i), forgetful) && slices.ContainsFunc(v.SetOf(i), survivor)
 }
 
 // unknowing returns the bricks in the set of brick i that cannot say which copies are stale: those that are offline,
