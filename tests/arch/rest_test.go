@@ -12,6 +12,7 @@ var onlyByRoot = map[string]string{
 	"LoginRevoke":       "a stolen token would lock the operator out",
 	"LoginAuthority":    "the connection has shown it already",
 	"GetState":          "it writes to any path of the server",
+	"PeerConfirm":       "the pool that is to be confirmed can create logins",
 	"PeerUseInvitation": "the node forgets its logins when it joins",
 }
 

@@ -45,6 +45,28 @@ func (c *cluster) awaitQuotaCounts(m *mounted, limits int) {
 	})
 }
 
+// A file keeps counting when it has only a name left that its bricks had no room to record. On ext4 that happens soon.
+func TestQuotaOutlastsManyLinks(t *testing.T) {
+	t.Parallel()
+	c := start(t, layout{words: "replica 2 arbiter 1", bricks: 3, set: 3, data: arbiter.data, before: func(c *cluster) {
+		for _, disk := range c.disks {
+			c.sh("umount %s && truncate -s 200M %[1]s.img && mkfs.ext4 -q -b 4096 %[1]s.img && "+
+				"mount -o loop %[1]s.img %[1]s", disk)
+		}
+	}})
+	m := c.mount("")
+	c.sh("mkdir %s", m.path("d"))
+	c.quota("enable")
+	c.quota("limit-usage /d 1MB")
+	c.sh(`set -e; cd %s; long=$(printf %%0240d 0); touch f; for i in $(seq 30); do ln f $long$i; done
+		mv ${long}30 ${long}last; rm f $long? $long??; sync -f .`, m.path("d"))
+	out, err := shell(time.Minute, "cd %s; head -c 8M /dev/zero 2>&1 >$(echo *last)", c.mount("").path("d"))
+	if err == nil || !strings.Contains(out, "quota exceeded") {
+		t.Errorf("writing 8 MiB under a limit of 1 MiB: %v: %s", err, out)
+	}
+	c.awaitQuotaCounts(m, 1)
+}
+
 // walkUsage returns the bytes, inodes and directories of a tree.
 func walkUsage(dir string) (u [3]int64, err error) {
 	seen := map[uint64]bool{}
