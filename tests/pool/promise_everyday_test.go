@@ -223,8 +223,9 @@ func (t *trial) checkPrivateFiles(mount string, history []event) {
 const (
 	roundPeriod  = 4 * time.Second
 	jobs         = 3
-	records      = 10
+	records      = 40
 	recordLength = 3000
+	recordPeriod = 10 * time.Millisecond
 )
 
 // shareNames has the clients use the same names at the same moments. Rounds are numbered by their common clock.
@@ -243,6 +244,7 @@ func (p *programs) shareNames() {
 		}
 		time.Sleep(time.Until(at))
 		p.replace(name, round)
+		time.Sleep(time.Until(at.Add(500 * time.Millisecond)))
 		p.claimJobs(name)
 		time.Sleep(time.Until(at.Add(time.Second)))
 		p.appendRecords(round)
@@ -300,6 +302,7 @@ func (p *programs) appendRecords(round int) {
 	p.step("append records", "/everyday/records", &round, func(path string) error {
 		return withFile(path, os.O_RDWR|os.O_APPEND, func(f *os.File) (err error) {
 			for i := 0; i < records && err == nil; i++ {
+				time.Sleep(time.Until(time.Now().Truncate(recordPeriod).Add(recordPeriod)))
 				_, err = f.WriteString(line)
 			}
 			return err
@@ -307,7 +310,7 @@ func (p *programs) appendRecords(round int) {
 	})
 }
 
-// checkSharedNames checks the results of shareNames.
+// checkSharedNames checks the results of shareNames, and shows the first failure of each kind.
 func (t *trial) checkSharedNames(mount string, history []event) {
 	moved, claimed := map[string]event{}, map[string]event{}
 	for _, e := range succeeded(history, "keep old") {
@@ -322,11 +325,13 @@ func (t *trial) checkSharedNames(mount string, history []event) {
 		old, _ := os.ReadFile(mount + e.Path + "/f.bak")
 		if now, _ := os.ReadFile(mount + e.Path + "/f"); string(old) != "old" || string(now) != "new" {
 			t.broke(oneFilesystem, e.Path, "f.bak has %q, and f has %q", old, now)
+			break
 		}
 	}
 	for _, e := range succeeded(history, "claim") {
 		if first, twice := claimed[e.Path]; twice && e.N == 1 && !t.mayBeForgotten(first) {
 			t.broke(oneFilesystem, e.Path, "a job was claimed twice")
+			break
 		} else if e.N == 1 {
 			claimed[e.Path] = e
 		}
