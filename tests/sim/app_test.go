@@ -93,7 +93,9 @@ func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
 	case st.Verb == "move": // another app may have been quicker
 		return errno == syscall.EINVAL || fop.IsGone(errno)
 	case st.Verb == "take": // likewise, and if the change was buffered, that is a conflict
-		return fop.IsGone(errno) || errno == syscall.EIO && a.s.buffered && !a.s.calm
+		// Healing gives a brick of a pair the names, but not the outcome that a client has yet to ask for.
+		unknown := a.s.pool != nil && a.s.pool.readmitted.Load()
+		return fop.IsGone(errno) || errno == syscall.EIO && (a.s.buffered && !a.s.calm || unknown)
 	case st.Verb == "draw", st.Verb == "syncfs", st.Has("shared"): // a lost lock, or a conflict
 		return !a.s.calm && (errno == syscall.EIO || errno == syscall.EBADFD)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
@@ -23,6 +24,8 @@ type pool struct {
 
 	mu    sync.Mutex
 	state *store.State // guarded by mu
+
+	readmitted atomic.Bool // a brick has been healed and made current again
 }
 
 // commitTime is how long a command takes to reach the log, and its answer to come back.
@@ -102,7 +105,9 @@ func (p *pool) apply(c *store.ChangePair) error {
 	if p.s.logf("pool: %s %s: %v", c.Do, c.Brick.ID, err); err != nil {
 		return fmt.Errorf("%w: %w", witness.ErrRefused, err)
 	}
-	p.state = next
+	if p.state = next; c.Do == store.Readmit {
+		p.readmitted.Store(true)
+	}
 	return nil
 }
 

@@ -74,6 +74,9 @@ func (j *Journal) follow(ctx context.Context, e *epoch) error {
 		if err := ctx.Err(); err != nil { // that is no reason to give up on the replay
 			return err
 		}
+		if d.tentative && d.Targets == 1<<s.Self { // no copy is better, and a stale one would become as good as this
+			continue
+		}
 		if err := j.markStale(ctx, d.Names(), s.Stale); err != nil {
 			return err
 		}
