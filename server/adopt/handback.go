@@ -67,7 +67,8 @@ func translateBack(rec *record, now *store.State, r *Report) *handback {
 		if v.Quota.On {
 			h.returnQuota(next, v, r)
 		}
-		if difference(old, next) != "" {
+		// glusterd cannot read back its own definition of several sets with a thin arbiter.
+		if difference(old, next) != "" || old.Header.Int(thinArbiters) != 0 {
 			next.Header["version"] = strconv.Itoa(old.Header.Int("version") + 1)
 			h.Volumes[name] = next
 		}

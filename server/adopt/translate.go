@@ -198,8 +198,8 @@ func translateVolume(name string, old *glusterd.Volume, s *store.State, r *Repor
 		v.Bricks = append(v.Bricks, store.Brick{Node: b.Node, Host: b.Host, Path: b.Path, ID: b.ID})
 	}
 	if h.Int(thinArbiters) != 0 {
-		r.add(Differs, "Volume %s does not use its thin arbiter any more. The pool breaks ties in its place, for which "+
-			"it should have three servers; the thin arbiter's machine can be one, without a brick", name)
+		r.add(Differs, "Volume %s does not use its thin arbiter any more. The pool breaks ties in its place, for "+
+			"which it should have three servers; the thin arbiter's machine can be one, without a brick", name)
 	} else if v.Replica == 2 && old.Options["cluster.quorum-type"] == "" {
 		r.add(Differs, "Volume %s: one of two copies serves alone only if a majority of the pool's servers confirms "+
 			"that it is up to date", name)

@@ -379,8 +379,12 @@ func TestTrashAndWORM(t *testing.T) {
 func TestThinArbiter(t *testing.T) {
 	r := newRig(t)
 	const g = "gluster --mode=script volume "
-	r.on("s1", g+"create vol replica 2 thin-arbiter 1 s{1,2}:/srv/vol s{1,2}:/srv/vol2 s3:/srv/thin force; "+
+	r.on("s1", g+"create vol replica 2 thin-arbiter 1 s{1,2}:/srv/vol s{1,2}:/srv/vol2 c1:/srv/thin force; "+
 		g+"start vol")
+	r.on("c1", "mkdir -p /srv/thin/.glusterfs/indices; "+
+		"sed s,/mnt/thin-arbiter,/srv/thin, /etc/glusterfs/thin-arbiter.vol >/srv/thin.vol; "+
+		"glusterfsd --volfile-id ta -f /srv/thin.vol -l /var/log/glusterfs/thin.log --brick-port 24007 "+
+		"--xlator-option ta-server.transport.socket.listen-port=24007")
 	r.await("c1", "mkdir -p /mnt/vol; mount -t glusterfs s1:/vol /mnt/vol")
 	r.fill("old")
 	content := r.content()
@@ -396,6 +400,6 @@ func TestThinArbiter(t *testing.T) {
 
 	r.await("s1", undo+" --check")
 	r.on("s1", undo)
-	r.on("s1", "gluster volume info vol | grep 'Thin-arbiter-path: s3:/srv/thin'")
+	r.on("s1", "gluster volume info vol | grep 'Thin-arbiter-path: c1:/srv/thin'")
 	r.same("the content", content, r.content())
 }

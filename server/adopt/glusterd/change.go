@@ -98,17 +98,15 @@ func (d Dir) Define(name string, v *Volume) error {
 	return cmp.Or(err, durable.SyncDir(d.Path(setAside)), durable.SyncDir(string(d)))
 }
 
+// thinArbiter is the key of a volume's info file that names the brick of its thin arbiter.
+const thinArbiter = "ta-brick-0"
+
 func (v *Volume) write(dir string) error {
 	if err := os.MkdirAll(filepath.Join(dir, "bricks"), 0o755); err != nil {
 		return err
 	}
-	header, thin := maps.Clone(v.Header), Fields{}
-	for key, value := range v.Header {
-		if strings.HasPrefix(key, "ta-brick-") {
-			thin[key] = value
-			delete(header, key)
-		}
-	}
+	header := maps.Clone(v.Header)
+	delete(header, thinArbiter)
 	files := map[string]string{"info": header.text() + v.Options.text(), "snapd.info": "snapd-port=0\n",
 		"node_state.info": "rebalance_status=0\nstatus=0\n"}
 	for i, b := range v.Bricks {
@@ -120,7 +118,10 @@ func (v *Volume) write(dir string) error {
 		files["bricks/"+name] = Fields{"uuid": b.Node, "hostname": b.Host, "path": b.Path, "brick-id": b.ID,
 			"listen-port": "0", "decommissioned": "0", "snap-status": "0"}.text()
 	}
-	files["info"] += thin.text() // glusterd looks for thin arbiters only after the bricks
+	// glusterd starts only if it finds this line once for each set, although it writes only one itself.
+	if thin := v.Header[thinArbiter]; thin != "" {
+		files["info"] += strings.Repeat(thinArbiter+"="+thin+"\n", len(v.Bricks)/v.Width())
+	}
 	for name, text := range files {
 		if err := durable.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			return err
