@@ -50,7 +50,7 @@ func halves() (out []half) {
 		pair("TrackWrites", TrackWrites), pair("Pending", Pending), pair("Blamed", Blamed), pair("ProbeDisk",
 			ProbeDisk), pair("Quarantine", Quarantine), pair("Ack", Ack), pair("Locked", Locked), pair("Regions",
 			Regions), pair("Delegated", Delegated), pair("Journal", Journal), pair("Fragment", Fragment),
-		pair("Rot", Rot), pair("Relayed", Relayed), pair("Fetch", Fetch),
+		pair("Rot", Rot), pair("Relayed", Relayed), pair("Fetch", Fetch), pair("Witness", Witness),
 		pair("Batch", Batch), pair("Readv", Readv), pair("Writev", Writev), pair("Fsync", Fsync),
 		pair("Flush", Flush), pair("Fallocate", Fallocate), pair("Seek", Seek), pair("Lk", Lk), pair("CopyFileRange",
 			CopyFileRange),

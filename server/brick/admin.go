@@ -27,9 +27,7 @@ func (b *process) listenAdmin() (net.Listener, error) {
 
 // serveAdmin answers the daemon until ctx ends.
 func (b *process) serveAdmin(ctx context.Context, l net.Listener) {
-	routes := b.routes()
-	mgmt.AskPair.Handle(routes, b.pair)
-	mgmt.ServeBrickAdmin(ctx, l, routes, b.departure.accept, b.cfg.Log)
+	mgmt.ServeBrickAdmin(ctx, l, b.routes(), b.departure.accept, b.cfg.Log)
 }
 
 // status is the answer to mgmt.AskStatus.

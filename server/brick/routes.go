@@ -40,6 +40,7 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskAvailable.Handle(r, b.available)
 	mgmt.AskDirectory.Handle(r, b.directory)
 	mgmt.AskBlame.Handle(r, b.blame)
+	mgmt.AskPair.Handle(r, b.pair)
 	mgmt.AskMissed.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.MissedAsk) error {
 		return b.blameForAll(ctx, q.Brick)
 	}))
