@@ -80,8 +80,8 @@ soak: deps-test build
 		-arg=-lanes=$(LANES) -arg=-test.parallel=$(LANES) -arg=-test.artifacts -arg=-test.outputdir=$(abspath bin/soak) tests/pool
 
 # Upgrades a pool that is in use from the previous release, and goes back. It needs git's history.
-# This is 0.9.0.
-EARLIER ?= 6171befa
+# This is 0.10.0.
+EARLIER ?= 24315537
 upgrade-test: deps-test
 	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
 	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier

@@ -328,6 +328,9 @@ func (t *trial) bricks() (sets [][]brickdiff.Brick) {
 				Arbiter: strings.Contains(line, "(arbiter)")})
 		}
 	}
+	if t.plan.kind == "replica2" {
+		return slices.Collect(slices.Chunk(all, 2))
+	}
 	return slices.Collect(slices.Chunk(all, len(t.nodes)*volumeKinds[t.plan.kind].perServer))
 }
 

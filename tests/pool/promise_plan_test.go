@@ -30,6 +30,7 @@ var volumeKinds = map[string]struct {
 	usable    int // the percentage of its devices that a volume by size gets; 0 if three servers are too few
 }{
 	"arbiter":  {"replica 2 arbiter 1", 1, 45},
+	"replica2": {"replica 2", 1, 0}, // see newSet
 	"replica3": {"replica 3", 1, 32},
 	"2+1":      {"disperse 3 redundancy 1", 1, 61},
 	"4+2":      {"disperse 6 redundancy 2", 2, 0},

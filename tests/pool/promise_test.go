@@ -81,6 +81,11 @@ func TestPromisesOfEveryday(t *testing.T) {
 	runTrial(t, "arbiter sets=2 write-back everyday alone: cut-client 0, freeze-set, long-cut 0")
 }
 
+// Either brick of a set serves alone, whichever way the other has failed.
+func TestPromisesOfTwoCopies(t *testing.T) {
+	runTrial(t, "replica2 write-back: power 0 + kill-mount 1, freeze-server 1, stop 0 + power 1")
+}
+
 func TestPromisesOfSplit(t *testing.T) {
 	tier.All(t)
 	runTrial(t, "replica3 write-back: split + power 0 + kill-bricks 1 + cut-client 1")
@@ -181,9 +186,13 @@ func runTrial(test *testing.T, text string) {
 	t.check()
 }
 
-// newSet returns the names of the bricks for one more set.
+// newSet returns the names of the bricks for one more set. Sets of two come in threes, one on each pair of servers.
 func (t *trial) newSet() (bricks []string) {
-	for i := range volumeKinds[t.plan.kind].perServer {
+	perServer := volumeKinds[t.plan.kind].perServer
+	if t.plan.kind == "replica2" {
+		perServer = 2
+	}
+	for i := range perServer {
 		bricks = append(bricks, bricksOn(fmt.Sprint("set", t.sets, "-", i), t.nodes...)...)
 	}
 	t.sets++

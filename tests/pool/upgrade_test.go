@@ -24,6 +24,11 @@ type upgrading struct {
 }
 
 func newUpgrading(t *testing.T, release string) *upgrading {
+	return newUpgradingWith(t, release, (*pool).create)
+}
+
+// newUpgradingWith is newUpgrading with another function to create and start the volume.
+func newUpgradingWith(t *testing.T, release string, create func(p *pool, vol string)) *upgrading {
 	u := &upgrading{pool: newPool(t, 0)}
 	for i := range 3 {
 		u.nodes = append(u.nodes, u.join(i+1))
@@ -32,7 +37,7 @@ func newUpgrading(t *testing.T, release string) *upgrading {
 	u.client = &node{p: u.pool, number: 100, ns: u.name + "-100"}
 	u.put(release, u.client)
 	u.probeAll()
-	u.create("vol")
+	create(u.pool, "vol")
 	u.mnt = u.dir + "/mnt"
 	if out, err := u.mountAt(u.mnt, ",outage-timeout=600"+u.invite()); err != nil {
 		t.Fatalf("mount: %v\n%s", err, out)
@@ -307,8 +312,35 @@ func TestPreviousRelease(t *testing.T) {
 	if *earlier == "" {
 		t.Skip("make upgrade-test runs it, since it has to build that release")
 	}
-	u := newUpgrading(t, *earlier)
-	stop := u.keepWriting()
+	t.Run("arbiter", func(t *testing.T) {
+		u := newUpgrading(t, *earlier)
+		stop := u.keepWriting()
+		u.upgradeFromEarlier()
+		stop()
+		u.nodes[0].holdsEqualCopies("vol")
+	})
+	t.Run("replica 2", func(t *testing.T) {
+		u := newUpgradingWith(t, *earlier, func(p *pool, vol string) {
+			p.nodes[0].do("volume create %s replica 2 %s %s force", vol, p.nodes[0].pairBrick(), p.nodes[1].pairBrick())
+			p.nodes[0].do("volume start %s", vol)
+		})
+		stop := u.keepWriting()
+		u.upgradeFromEarlier()
+		u.nodes[0].prints("volume get vol cluster.quorum-type", "witness")
+		for _, n := range u.nodes[:2] { // the writer goes on with either brick
+			n.mayStop()
+			n.end()
+			u.sh("date >>%s/upgrades && sync %[1]s/upgrades", u.mnt)
+			n.start()
+		}
+		u.healed("vol")
+		stop()
+		u.nodes[0].holdsEqualCopies("vol")
+	})
+}
+
+// upgradeFromEarlier installs this build, the previous release and this build again, and raises the feature level.
+func (u *upgrading) upgradeFromEarlier() {
 	for _, release := range []string{gofs, *earlier, gofs} {
 		for _, n := range u.nodes {
 			u.install(release, n)
@@ -322,18 +354,7 @@ func TestPreviousRelease(t *testing.T) {
 			u.client.program, serving, release)
 		u.sh("date >>%s/upgrades && sync %[1]s/upgrades", u.mnt)
 	}
-	for _, option := range []string{"features.trash on", "features.worm-file-level on", "nfs.disable off"} {
-		u.fails(u.nodes[0], "needs feature level 1", "volume set vol "+option)
-	}
+	u.fails(u.nodes[0], "needs feature level 2", "volume set vol cluster.quorum-type witness")
 	u.succeeds(u.nodes[0], "pool level raise")
-	u.succeeds(u.nodes[0], "volume set vol features.trash on")
-	u.eventually(patience, func() string { // until the mount has the new graph
-		u.sh("date >%s/deleted && rm %[1]s/deleted && sync -f %[1]s", u.mnt)
-		if out, err := u.run(u.nodes[0], "volume trash vol restore /deleted"); err != nil {
-			return out
-		}
-		return ""
-	})
-	stop()
-	u.nodes[0].holdsEqualCopies("vol")
+	u.nodes[0].prints("pool level", fmt.Sprint("Feature level: ", feature.Newest))
 }
