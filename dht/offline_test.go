@@ -401,3 +401,14 @@ func TestListingResumesAfterOutage(t *testing.T) {
 		}
 	}
 }
+
+// A directory that was opened during an outage is synced on the subvolume that has come back, too.
+func TestFsyncReachesReturnedSubvolume(t *testing.T) {
+	x := connect(t, newSubs(t, 3), 1)
+	x.links[1].SetDown(true)
+	d := openDir(t, x, fop.RootGFID)
+	x.links[1].SetDown(false)
+	if _, err := d.Fsync(ctx, &fop.FsyncReq{Req: req()}); err != nil || d.(*dir).dirs[1] == nil {
+		t.Errorf("the fsync has passed over that subvolume: %v", err)
+	}
+}
