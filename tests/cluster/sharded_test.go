@@ -57,14 +57,32 @@ func TestShardedFiles(t *testing.T) {
 	c.waitFor(3*time.Minute, func() error { _, err := shell(time.Minute, "echo end >>%s/sparse", b.dir); return err })
 	c.sh("cd %s && tail -c 4 sparse | grep -qx end && truncate -s 50T sparse", b.dir)
 
-	if _, err := c.try("volume", "remove-brick", "v", c.brickNames()[0], "force"); err == nil ||
-		!strings.Contains(err.Error(), "zeros") {
-		t.Fatalf("removing a brick with shards: %v", err)
-	}
 	c.must("volume", "reset", "v", "features.shard")
 	a.remount()
 	c.sh("exec 3<%s/f && rm %s/f %[2]s/sparse && cmp %s - <&3", a.dir, b.dir, want)
 	c.awaitNoShards()
+}
+
+// A lost set cannot be removed, whatever is set, since its shards would pass for holes. The copy that the refusal
+// advises gets the intact files, and an error for each of the others.
+func TestShardsOfLostSet(t *testing.T) {
+	t.Parallel()
+	c := start(t, sharded(plain3))
+	m := c.mount("partial-listings,outage-timeout=1")
+	c.sh("cd %s && for i in $(seq 30); do echo $i >f$i; done", m.dir)
+	c.sh("cd %s && for i in $(seq 0 39); do echo $i | dd of=image bs=4M seek=$i conv=notrunc; done && sync -f .", m.dir)
+	lost := 0
+	if _, err := os.Stat(c.bricks[0] + "/image"); err == nil {
+		lost = 1
+	}
+	c.killDisk(lost)
+	c.must("volume", "set", "v", "user.lose-shards", "yes", "features.shard", "off")
+	_, err := c.try("volume", "remove-brick", "v", c.brickNames()[lost], "force")
+	if err == nil || !strings.Contains(err.Error(), "zeros") {
+		t.Fatalf("removing a brick with shards: %v", err)
+	}
+	c.sh("cd %s && test -f image && ! cat image >/dev/null", m.dir)
+	c.sh("cd %s && cp f* %s && cd %[2]s && for f in f[0-9]*; do test f$(cat $f) = $f || exit 1; done", m.dir, c.dir)
 }
 
 // A squashed client is refused the shards of other clients' files, and its own large files are not sharded.

@@ -17,7 +17,7 @@ import (
 )
 
 // removeSubvolumes is volume remove-brick for whole subvolumes: start drains them, and commit removes them when nothing
-// is left there. With force they go with what they hold.
+// is left there. With force they go with what they hold, unless that may be parts of files that stay.
 func (vs *Volumes) removeSubvolumes(
 	ctx context.Context, v *store.Volume, q *mgmt.RemoveReq, leaving []int) (*mgmt.RemoveReply, error) {
 
@@ -61,13 +61,12 @@ func (vs *Volumes) removeSubvolumes(
 		}
 		r.Warning, err = vs.letGo(ctx, v, j, false)
 	case "force":
-		loseShards := store.Option{Key: "user.lose-shards", Value: "yes"}
 		known := func(i int) bool { return v.Bricks[i].Stage != store.Starting }
-		if v.Sharded && slices.ContainsFunc(leaving, known) && !slices.Contains(v.Options, loseShards) {
-			return nil, mgmt.Errorf("Volume %s has sharded files. Their shards on these bricks would turn into zeros, "+
-				"without any error. Drain the bricks with remove-brick start instead. If they are lost for good, run "+
-				"'gofs volume set %[1]s %s %s' first, and then restore all large files from a backup", v.Name,
-				loseShards.Key, loseShards.Value)
+		if v.Sharded && slices.ContainsFunc(leaving, known) { // a client takes a missing shard for a hole
+			return nil, mgmt.Errorf("Volume %s may have sharded files. Their shards on these bricks would turn into "+
+				"zeros, without any error. Drain the bricks with remove-brick start instead. If they are lost for "+
+				"good, mount with -o partial-listings, copy what can be read to a new volume, and restore the "+
+				"rest from a backup", v.Name)
 		}
 		if j == nil && (v.Status != store.Started || !slices.ContainsFunc(leaving, known)) {
 			return r, vs.dropUnused(ctx, v, ids)
