@@ -10,10 +10,22 @@ import (
 
 // syncedDirs makes each namespace operation durable before it is answered. The kernel leaves the mount options sync and
 // dirsync to the filesystem.
-type syncedDirs struct{ xlator.Pass }
+type syncedDirs struct {
+	xlator.Pass
+	commits func() bool // of CommittingNames; nil for those options
+}
+
+// CommittingNames returns a graph for New in which namespace operations are durable when they are answered, as long as
+// commits says so. Creations of open files are exempt, since the front end syncs those files when they are closed.
+func CommittingNames(top xlator.Xlator, commits func() bool) xlator.Xlator {
+	return &syncedDirs{Pass: xlator.Pass{Child: top}, commits: commits}
+}
 
 // after syncs the directories of a change, unless that has failed with err.
 func (s *syncedDirs) after(ctx context.Context, q *fop.Req, err error, dirs ...fop.GFID) error {
+	if s.commits != nil && !s.commits() {
+		return err
+	}
 	own := fop.Req{Caller: &fop.Caller{Role: fop.Translator, Time: q.Caller.Time}} // the program may not read them
 	for _, g := range slices.Compact(dirs) {
 		if err == nil {
@@ -50,7 +62,7 @@ func syncDir(ctx context.Context, x xlator.Xlator, q fop.Req, g fop.GFID) error 
 
 func (s *syncedDirs) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	r, err := s.Child.Create(ctx, q)
-	if err == nil {
+	if err == nil && s.commits == nil {
 		if err = s.after(ctx, &q.Req, nil, q.Parent); err != nil {
 			r.File.Close()
 		}

@@ -155,7 +155,7 @@ var background = context.Background()
 func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options) *Client {
 	opts.Root, opts.Connections = cmp.Or(opts.Root, fop.RootGFID), cmp.Or(opts.Connections, &Connections{})
 	if opts.Sync || opts.DirSync {
-		top = &syncedDirs{xlator.Pass{Child: top}}
+		top = &syncedDirs{Pass: xlator.Pass{Child: top}}
 	}
 	c := &Client{top: top, front: front, opts: opts, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)),
 		memory: opts.Memory, closed: make(chan struct{})}
