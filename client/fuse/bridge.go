@@ -56,7 +56,7 @@ type Options struct {
 	// into mappings. It may change at any time.
 	StrictOrder *atomic.Bool
 
-	// Commits, if not nil, says whether close waits for the bricks' disks, as on NFS. That is
+	// Commits, if not nil, says whether close and namespace operations wait for the bricks' disks, as on NFS. That is
 	// for a mount that sync does not reach. It may change at any time.
 	Commits *atomic.Bool
 
@@ -92,8 +92,8 @@ func DefaultOptions() Options {
 // called concurrently.
 //
 // None of its locks is held while another one is taken or a fop is called. The exception is dirHandle.mu, which is held
-// across Readdirp: the kernel reads one open directory at a time. node.accessing and fileHandle.borrowed exist to be
-// held across fops, and come before all others.
+// across Readdirp: the kernel reads one open directory at a time. node.attaching, node.accessing and
+// fileHandle.borrowed exist to be held across fops, and come before all others.
 type Bridge struct {
 	gofuse.RawFileSystem // what is not implemented: ENOSYS
 	top                  xlator.Xlator
@@ -103,6 +103,7 @@ type Bridge struct {
 	nodes    nodeTable
 	names    nameTable
 	retries  retries
+	pins     pinTable
 	files    handleTable[*fileHandle]
 	dirs     handleTable[*dirHandle]
 	groups   groupCache
@@ -151,13 +152,14 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	b.nodes.init(opts.Root, opts.MostNodes)
 	b.names.init(opts.Delegation)
 	b.retries.threads = map[uint32]retry{}
+	b.pins.pins = map[uint32]pin{}
 	b.files.init()
 	b.dirs.init()
 	b.groups.init(opts.GroupsTimeout)
 	b.notices.init()
 	b.accesses.at = map[*node]fop.Time{}
 	opts.Lineage = b.programs.lineageOf
-	b.client = recovery.New(b.mounted, top, frontEnd{b}, opts.Options)
+	b.client = recovery.New(b.mounted, recovery.CommittingNames(top, b.commits), frontEnd{b}, opts.Options)
 	b.memory = b.client.Memory()
 	top.Watch(b.event)
 	b.wg.Go(b.sendNotices)
@@ -173,6 +175,7 @@ func (b *Bridge) Close() {
 	b.client.Close()
 	b.notices.close()
 	b.wg.Wait()
+	b.pins.expire(0)
 	if d := b.device.Load(); d != nil && d.left.Load() {
 		return // the next process has them open, and locks through them
 	}

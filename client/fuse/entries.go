@@ -29,14 +29,14 @@ func (b *Bridge) Lookup(_ <-chan struct{}, h *gofuse.InHeader, name string, out 
 	}
 	q, asked := &fop.LookupReq{Req: b.req(h), Parent: dir.gfid, Name: name}, time.Now()
 	delegation := b.names.delegation(dir.gfid)
-	r, err := b.client.Lookup(background, q)
+	r, err := b.lookupAndPin(h, q)
 	if fop.IsGone(err) {
 		return b.missing(h, at, err, shut, out)
 	} else if err != nil {
 		return status(err)
 	}
 	if n := b.nodes.find(r.Iatt.GFID); n != nil {
-		if st := b.checkRename(h, at, n); !st.Ok() {
+		if st := b.checkRename(h, at, n, &r.Iatt); !st.Ok() {
 			return st
 		}
 	}

@@ -86,7 +86,7 @@ func (b *Bridge) Open(_ <-chan struct{}, in *gofuse.OpenIn, out *gofuse.OpenOut)
 		!b.opts.DirectIO {
 		q.Content = contentWanted
 	}
-	r, err := b.top.Open(background, q)
+	r, err := b.openOrPinned(&in.InHeader, q)
 	if err != nil {
 		return status(err)
 	}
@@ -308,6 +308,10 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	}
 	var err error
 	if h.node.locked.Load() {
+		if h.node.isWALIndex() {
+			h.node.attaching.Lock()
+			defer h.node.attaching.Unlock()
+		}
 		h.node.mu.Lock()
 		delete(h.node.holders, lockHolder{in.LockOwner, false}) // the kernel has written all before
 		h.node.mu.Unlock()

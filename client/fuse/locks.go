@@ -42,8 +42,16 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	}
 	q := &fop.LkReq{Req: b.req(&in.InHeader), Cmd: cmd, Type: lkTypes[in.Lk.Typ], Owner: fop.LkOwner(in.Owner),
 		PID: in.Lk.Pid, Start: in.Lk.Start, End: in.Lk.End, Flock: in.LkFlags&gofuse.LK_FLOCK != 0}
+	send := func() (*fop.LkReply, error) { return h.lk(ctx, in.Fh, q) }
+	if isWALLock(h.node, q) {
+		h.node.attaching.Lock()
+		defer h.node.attaching.Unlock()
+		if !b.usesWALIndex(h.node) {
+			send = func() (*fop.LkReply, error) { return b.lockWALIndex(ctx, h, q) }
+		}
+	}
 	if cmd == fop.LkGet {
-		r, err := h.File.Lk(ctx, q)
+		r, err := send()
 		return r, status(err)
 	}
 	holder := lockHolder{in.Owner, q.Flock}
@@ -63,7 +71,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		// not later: the next process would take it again, and others may have it by then
 		b.rememberLock(h.node, in.Fh, q)
 	}
-	r, err := h.lk(ctx, in.Fh, q)
+	r, err := send()
 	switch {
 	case err == nil && q.Type != fop.LkUnlock:
 		h.lostLock.Store(false) // no lock is granted while one is lost
@@ -179,9 +187,7 @@ func (n *node) released(fh uint64) {
 // writeBack is called before a program gives up an exclusive lock, or a part of it. What the program wrote into a
 // mapping is still in the kernel, and the next holder on another machine would miss it.
 //
-// The kernel says nothing of mappings before it writes their pages, so it is made to write each time. While other
-// programs of this machine hold locks, it is made to write only if there were such pages before. The reason is that the
-// kernel drops an answer which a notice overtakes: a program that asked for the size would get an old one.
+// The kernel says nothing of mappings before it writes their pages, so it is made to write each time.
 func (b *Bridge) writeBack(n *node, holder lockHolder, q *fop.LkReq) {
 	n.mu.Lock()
 	h, alone := n.holders[holder], len(n.holders) == 1
@@ -191,6 +197,8 @@ func (b *Bridge) writeBack(n *node, holder lockHolder, q *fop.LkReq) {
 	n.mu.Unlock()
 	if h.exclusive && (alone || b.writeback || n.mapped.Load()) {
 		b.invalidateAll(n.id)
+	} else if h.exclusive && n.mappable.Load() {
+		b.writeMapped(n, q.Caller.PID)
 	}
 }
 

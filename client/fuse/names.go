@@ -64,8 +64,8 @@ func (t *nameTable) init(delegation func(fop.GFID) uint64) {
 
 func (t *nameTable) now() time.Duration { return time.Since(t.began) }
 
-// tell records that the kernel is about to get a name of n, and returns for how long it may keep the name. delegation is
-// the directory's from before the bricks were asked.
+// tell records that the kernel is about to get a name of n, and returns for how long it may keep the name. delegation
+// is the directory's from before the bricks were asked.
 func (t *nameTable) tell(at entry, n *node, out *gofuse.EntryOut, delegation uint64) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -283,6 +283,16 @@ func (t *nameTable) doubtfulOthers(n *node, at entry) (list []*cachedName) {
 		}
 	}
 	return list
+}
+
+// nodeAt returns the node that the kernel has under a name, or nil. at.dir may be nil.
+func (t *nameTable) nodeAt(at entry) *node {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if at.dir == nil || at.dir.names.children[at.name] == nil {
+		return nil
+	}
+	return at.dir.names.children[at.name].node
 }
 
 // read returns a copy of a record.

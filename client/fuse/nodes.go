@@ -70,6 +70,9 @@ type node struct {
 	opened atomic.Bool
 	// renewing is held while the kernel is made to forget what is old, by Bridge.renew or Bridge.notify.
 	renewing sync.Mutex
+	// attaching is held while a program of this machine takes or gives up walByte, so that none takes another's lock
+	// for that of another machine.
+	attaching sync.Mutex
 	// accessing is held while the time of a read is written to the bricks. It is taken before accessSet.mu.
 	accessing sync.Mutex
 

@@ -201,6 +201,7 @@ func (b *Bridge) sendNotices() {
 		case _, open = <-b.notices.wake:
 		case <-tick.C:
 			b.writeAccesses()
+			b.pins.expire(pinLasts)
 			b.retries.expire(b.names.now() - retryLasts)
 			maps.DeleteFunc(waiting, func(gfid fop.GFID, _ struct{}) bool { return b.notify(gfid) })
 		}

@@ -187,12 +187,12 @@ func (b *Bridge) check(h *gofuse.InHeader, r retry, doubtful []*cachedName) gofu
 	return estale
 }
 
-// checkRename is called when a lookup has found that the name at leads to n.
+// checkRename is called when a lookup has found that the name at leads to n, with the attributes a.
 //
 // Programs on several machines claim a job by renaming it, and exactly one may succeed. If another client has just made
 // the same rename, the kernel finds one inode under both names, and reports success without a request. The lookup of
 // the new name is the only chance to send it back.
-func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node) gofuse.Status {
+func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node, a *fop.Iatt) gofuse.Status {
 	doubtful := b.names.doubtfulOthers(n, at)
 	if len(doubtful) == 0 {
 		return gofuse.OK
@@ -206,6 +206,10 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node) gofuse.Statu
 		doubtful = slices.DeleteFunc(doubtful, func(c *cachedName) bool { return b.names.read(c).told < r.at })
 	}
 	stale, err := b.staleOf(h, doubtful)
+	if len(stale) == 0 && err == nil && (a.IsDir() || a.Nlink == 1) {
+		stale = doubtful
+		b.awaitRename(h, doubtful)
+	}
 	if len(stale) == 0 {
 		return status(err)
 	}
@@ -216,6 +220,16 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node) gofuse.Statu
 		b.sentBack(h)
 	}
 	return estale
+}
+
+// awaitRename is for an inode that has been found under more names than it has links. A rename reaches the copies at
+// different moments, and the second pass must not find the old name again.
+func (b *Bridge) awaitRename(h *gofuse.InHeader, old []*cachedName) {
+	for pause := time.Millisecond; len(old) > 0 && pause < mostLag && sleep.For(b.mounted, pause) == nil; pause *= 2 {
+		if stale, err := b.staleOf(h, old); len(stale) > 0 || err != nil {
+			return
+		}
+	}
 }
 
 // staleOf looks names up, and returns those that no longer lead to their nodes. The error is that of an outage.

@@ -66,6 +66,11 @@ func (c systemCall) isOn(tid uint32, ino uint64) bool {
 	}
 	info, err := os.ReadFile("/proc/" + strconv.Itoa(int(tid)) + "/fdinfo/" + strconv.Itoa(int(fd)))
 	shown := statusLine(info, "ino") // since Linux 5.14; an older kernel leaves only the fact that it is a descriptor
-	return err == nil && (shown == "" || shown == strconv.FormatUint(ino, 10) ||
-		shown == strconv.FormatUint(uint64(uint32(ino^ino>>32)), 10)) // as a 32-bit kernel folds it
+	return err == nil && (shown == "" || isIno(shown, ino))
+}
+
+// isIno reports whether /proc shows this inode number, which a 32-bit kernel folds.
+func isIno(shown string, ino uint64) bool {
+	n, err := strconv.ParseUint(shown, 10, 64)
+	return err == nil && (n == ino || n == uint64(uint32(ino^ino>>32)))
 }

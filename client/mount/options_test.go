@@ -75,7 +75,7 @@ func TestOptions(t *testing.T) {
 		"subdir-mount=d volfile-check=1 server-port=24008 attribute-timeout=2 entry-timeout=3.5 negative-timeout=1 " +
 		"gid-timeout=9 lru-limit=100 invalidate-limit=10 background-qlen=5 " +
 		"backup-volfile-servers=server2:[::1]:server3 backupvolfile-server=server4 fetch-attempts=5 " +
-		"congestion-threshold=7 oom-score-adj=-5 xlator-option=*-client-0.ping-timeout=5 fuse-mountopts=max_read=4096 " +
+		"congestion-threshold=7 oom-score-adj=-5 xlator-option=*-client-0.ping-timeout=5 fuse-mountopts=blksize=512 " +
 		"use-readdirp=no event-history=1 reader-thread-count=2 auto-invalidation=1 no-root-squash=1 root-squash=1 " +
 		"kernel-writeback-cache=yes attr-times-granularity=1 dump-fuse=x fuse-flush-handle-interrupt=1 " +
 		"fuse-dev-eperm-ratelimit-ns=1 context=x fscontext=x defcontext=x rootcontext=x halo-max-latency=10 " +

@@ -52,8 +52,8 @@ func openFlags(wire uint32) uint32 {
 	return flags
 }
 
-// opensRecords reports whether a mount opens a file for appending. Through its cache, its kernel would cut each write at
-// a page, and other machines' records could come between the parts.
+// opensRecords reports whether a mount opens a file for appending. Through its cache, its kernel would cut each write
+// at a page, and other machines' records could come between the parts.
 func (q *request) opensRecords() bool {
 	return q.fuse && (q.Procedure == gluster.Open || q.Procedure == gluster.Create) &&
 		q.Flags&gluster.Appending != 0 && q.Flags&gluster.AccessMode != syscall.O_RDONLY

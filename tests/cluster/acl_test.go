@@ -29,8 +29,8 @@ func TestACLEverywhere(t *testing.T) {
 		}
 		return err
 	}
-	for _, line := range []string{"cat open/secret", "echo x >>open/secret", "truncate -s 1 open/secret", "ls shut", "cd shut",
-		"cat shut/sub/file", "stat shut/sub",
+	for _, line := range []string{"cat open/secret", "echo x >>open/secret", "truncate -s 1 open/secret", "ls shut",
+		"cd shut", "cat shut/sub/file", "stat shut/sub",
 		"touch shut/new", "mkdir shut/new", "mv shut/sub shut/sub2", "mv open/file " +
 			"shut/", "rm -r shut/sub", "ln open/file shut/l"} {
 		// others may, and the kernel knows the way now

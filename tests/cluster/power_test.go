@@ -226,6 +226,7 @@ func TestSyncWhereCloseWaits(t *testing.T) {
 	for i, test := range []struct{ options, work, check string }{
 		{"write-back=never", "echo text >f", "grep text f"},
 		{"subtype=glusterfs", "echo text >f", "grep text f"},
+		{"subtype=glusterfs", "echo text >tmp && mv tmp f", "grep text f && ! test -e tmp"},
 	} {
 		m := c.mount(test.options)
 		c.sh("mkdir %s/%d && cd %[1]s/%[2]d && sync .. . && %s && sync -f .", m.dir, i, test.work)

@@ -10,7 +10,7 @@ import (
 
 // The kernel asks for an inode's ACL whenever it has refreshed the attributes and someone other than the owner wants
 // access. In a directory that several users share, that is before every create. So ACLs are cached, unlike other
-// xattrs, and they outlast this client's changes of names and data.
+// xattrs, and they outlast this client's namespace operations and writes.
 
 // knownACLs has an inode's ACLs by the names of their xattrs. A nil value says that there is none.
 type knownACLs map[string][]byte
