@@ -35,8 +35,9 @@ type copier struct {
 	dirs  chan struct{}         // has a token for each directory with a goroutine of its own
 	links linkTable
 	meter meter
-	top   tree   // the directory that has all copies, and in which hard links are made
-	root  fileID // the copy of the source that is being copied, if that is a directory
+	syncs sync.Map // by device, the func() error that syncs it once
+	top   tree     // the directory that has all copies, and in which hard links are made
+	root  fileID   // the copy of the source that is being copied, if that is a directory
 
 	mu       sync.Mutex // guards the fields below
 	warn     func(error)

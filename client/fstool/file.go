@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"sync"
 	"syscall"
 
 	"github.com/gofs/gofs/client/gofs"
@@ -27,7 +28,7 @@ const pieceSize = 1 << 20
 
 // copyEntry copies anything but a directory. buf has pieceSize bytes.
 func (c *copier) copyEntry(from node, to target, buf []byte) error {
-	switch err := to.look(); {
+	switch err := c.lookSynced(&to.node); {
 	case err != nil:
 		return err
 	case to.info == nil:
@@ -44,6 +45,19 @@ func (c *copier) copyEntry(from node, to target, buf []byte) error {
 		}
 		return copySpecial(from, to.node)
 	})
+}
+
+// lookSynced is n.look for a file that may be skipped. An earlier run can have left it unsynced, and only that run
+// would hear of a power failure. So each filesystem is synced once before any of its files is judged.
+func (c *copier) lookSynced(n *node) error {
+	if err := n.look(); err != nil || n.info == nil {
+		return err
+	}
+	once, _ := c.syncs.LoadOrStore(idOf(n.info).device, sync.OnceValue(n.dir.Sync))
+	if err := once.(func() error)(); err != nil {
+		return err
+	}
+	return n.look()
 }
 
 // put has create make the file n. That happens under its partialName if n exists or aside is set. create must fail

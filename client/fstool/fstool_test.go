@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/gofs/gofs/client/gofs"
@@ -110,6 +111,32 @@ func TestCompleteCopyIsNotToBeRepeated(t *testing.T) {
 	s.ok(err)
 	defer here.Close()
 	s.fails("do not repeat", finish(node{dir: stuckMarker{here}}, "marker"))
+}
+
+// failingPower is a directory whose machine loses power just before its first sync.
+type failingPower struct {
+	tree
+	lose func()
+}
+
+func (p failingPower) Sync() error {
+	p.lose()
+	return p.tree.Sync()
+}
+
+// A power failure that takes an earlier run's unsynced data is reported only to that run.
+func TestRepeatedCopyTrustsOnlySyncedFiles(t *testing.T) {
+	s := newSite(t, "echo text >a; cp -p a b")
+	here, err := openLocal(".")
+	s.ok(err)
+	defer here.Close()
+	from := node{dir: here, name: "a"}
+	s.ok(from.look())
+	lose := sync.OnceFunc(func() { s.sh("truncate -s 0 b; truncate -r a b; touch -r a b") })
+	to := node{dir: failingPower{here, lose}, name: "b"}
+	c := &copier{ctx: t.Context()}
+	s.ok(c.copyEntry(from, target{node: to}, make([]byte, pieceSize)), finish(to, ""))
+	s.sh("cmp a b")
 }
 
 func TestNameThatIsNotUTF8(t *testing.T) {
