@@ -313,6 +313,21 @@ func TestSnapshotsForUsers(t *testing.T) {
 	})
 }
 
+// A name that stays in its directory is no difference, even if that directory is renamed and the file's other names
+// change.
+func TestDiffOfLinksInRenamedDirectory(t *testing.T) {
+	t.Parallel()
+	h := startHistory(t, layout{bricks: 1, set: 1})
+	h.both("mkdir d; touch d/gains d/loses; ln d/loses old")
+	h.take()
+	h.both("mv d e; ln e/gains new; rm old")
+	h.take()
+	const want = "M\t/\nR\t/d -> /e\n+\t/new\n-\t/old\n"
+	if got := h.run("snapshot diff s0 s1"); got != want {
+		t.Errorf("the differences are\n%s", got)
+	}
+}
+
 // A snapshot gives nobody what they never had, and does not revive a setuid program.
 func TestSnapshotsGrantNothing(t *testing.T) {
 	t.Parallel()

@@ -192,16 +192,33 @@ func (d *differ) describe(ctx context.Context, g fop.GFID) mgmt.Change {
 	old, now := &h.sides[0], &h.sides[1]
 	c := mgmt.Change{GFID: g.String(), Directory: old.IsDir() || now.IsDir(), Size: sizeOf(now),
 		Modified: part.modified && old.Known() && now.Known(),
-		OldPaths: d.paths(ctx, old, 0, 0), Paths: d.paths(ctx, now, 1, 0)}
-	if old.Known() && now.Known() && slices.Equal(old.Links, now.Links) {
-		c.OldPaths = c.Paths // only a directory above it can have been renamed, which is reported by itself
-	}
+		OldPaths: d.oldPaths(ctx, old, now), Paths: d.paths(ctx, now, 1, 0)}
 	for _, s := range part.ranges {
 		if off, end := start+s.Off, min(start+s.End, int64(c.Size)); off < end {
 			c.Ranges = append(c.Ranges, mgmt.ByteRange{Offset: off, Length: end - off})
 		}
 	}
 	return c
+}
+
+// oldPaths returns the paths that an inode had. A name that it still has gets its new path, since only a directory
+// above it can have been renamed, which is reported by itself.
+func (d *differ) oldPaths(ctx context.Context, old, now *setInode) (list []string) {
+	switch {
+	case old.Known() && now.Known() && slices.Equal(old.Links, now.Links):
+		return d.paths(ctx, now, 1, 0)
+	case !old.Known() || !now.Known() || len(old.Links) == 0:
+		return d.paths(ctx, old, 0, 0)
+	}
+	for _, l := range old.Links {
+		name, side := *old, 0
+		if name.Links = []fop.Link{l}; slices.Contains(now.Links, l) {
+			side = 1
+		}
+		list = append(list, d.paths(ctx, &name, side, 0)...)
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
 }
 
 // paths returns the paths of an inode on one side. A part that is not recorded appears as <gfid:…>, as in heal info.
