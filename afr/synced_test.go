@@ -168,7 +168,7 @@ func stepBeforeStop(t *testing.T, c *client, f xlator.File, step string) (err er
 			}
 			return faults.Action{}
 		})
-		go write(t, f, 0, "x")
+		go f.Writev(ctx, &fop.WritevReq{Req: req(), Data: []byte("x")})
 		synctest.Wait()
 	case "dsync":
 		_, err = f.Writev(ctx, &fop.WritevReq{Req: req(), Off: 1, Data: []byte("x"), Flags: syscall.O_DSYNC})
