@@ -47,6 +47,30 @@ func TestBlameOfSyncedWriteIsDurable(t *testing.T) {
 	}
 }
 
+// A lease that ends blames a brick without syncing that. A later fsync must not return until the blame is durable.
+func TestFsyncMakesEarlierBlameDurable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newBricks(t, 3).client(t, 1, xlator.Options{"arbiter-count": "1"})
+		defer c.Close()
+		f, _ := create(t, c, "f")
+		defer f.Close()
+		time.Sleep(time.Minute)
+		write(t, f, 0, "x")
+		c.links[0].SetDown(true)
+		time.Sleep(time.Minute)
+		var synced atomic.Bool
+		c.links[2].SetRule(func(_ fop.Fop, q any) faults.Action {
+			if r, ok := q.(*fop.ReleaseReq); ok && r.Sync {
+				synced.Store(true)
+			}
+			return faults.Action{}
+		})
+		if _, err := f.Fsync(ctx, &fop.FsyncReq{Req: req(), Datasync: true}); err != nil || !synced.Load() {
+			t.Errorf("fsync: %v; the arbiter has synced its blame: %v", err, synced.Load())
+		}
+	})
+}
+
 // SyncFS succeeds without a brick only after the others have synced their blame of it, and fails without a quorum.
 func TestSyncFSBlamesDurably(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -74,6 +74,7 @@ type Lease struct {
 	// session is the brick's own number for the connection on which it granted the lock. Changes have to name it.
 	session [quorum.MaxBricks]uint64
 	good    [3]set // by class: copies that had missed nothing when the lock was granted
+	stale   set    // children that were blamed then
 	lost    set    // children that lack an unlinked but open file
 	// alike is set if all copies were identical at the grant, with no marks but this lease's.
 	alike bool

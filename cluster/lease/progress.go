@@ -49,7 +49,7 @@ func (t *Table) Synced(l *Lease, dataOnly bool) set {
 	if !l.quiet || l.keepDirty { // the sync also stands for changes that this lease has not numbered
 		return 0
 	}
-	synced := t.group.All()
+	synced := t.group.All() &^ l.stale // the blame of an earlier lease may not be on the disks yet
 	for class, p := range l.progress {
 		if p.last != 0 && (!dataOnly || changes.Class(class) == changes.Data) {
 			synced &= p.durable

@@ -40,12 +40,13 @@ func (t *Table) beginSyncAll() (end func(durable set)) {
 	u := t.unsynced.Load()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	began := u.added
+	// A brick that the pool lets serve alone has every acknowledged change, also those that healing has given it.
+	began, alone := u.added, t.group.View().Alone
 	return func(durable set) {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		for copies, added := range u.copies {
-			if added <= began && t.group.HoldData(copies&durable) {
+			if added <= began && t.group.HoldData((copies|alone)&durable) {
 				delete(u.copies, copies)
 			}
 		}

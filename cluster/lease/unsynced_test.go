@@ -93,3 +93,22 @@ func TestLostPower(t *testing.T) {
 		}
 	}
 }
+
+// Only brick 0 of a pair has got a change. Once the pool lets brick 1 serve alone, healing has given it the change too.
+func TestSyncFSOnReadmittedBrick(t *testing.T) {
+	g, err := members.New(xlator.Env{Name: "r"}, xlator.Options{"quorum-type": "witness"}, make([]xlator.Xlator, 2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer g.StopWaiting()
+	g.Follow(1, xlator.Event{Kind: xlator.ChildUp})
+	table, unsynced := &Table{group: g}, &Unsynced{}
+	table.UseUnsynced(unsynced)
+	unsynced.add(quorum.Of(0))
+	if table.BeginSyncFS()(quorum.Of(1)) {
+		t.Error("a brick that may be behind counts as having the change")
+	}
+	if g.SetAlone(g.View(), quorum.Of(1)); !table.BeginSyncFS()(quorum.Of(1)) {
+		t.Error("the sync waits for the other brick")
+	}
+}
