@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/cluster/members"
@@ -25,6 +26,7 @@ type tiebreaker struct {
 	loop    sync.WaitGroup
 	// asking has a token during ask. A request that says that we have no right must not overtake one that gets it.
 	asking chan struct{}
+	wanted atomic.Uint32 // the brick, as a set, whose partner's disk has failed a request since the last look
 
 	mu    sync.Mutex
 	asked uint64        // guarded by mu; the View.Version for which the bricks were last asked
@@ -42,6 +44,7 @@ func (t *tiebreaker) start(r *replicaSet) {
 	t.r, t.stop, t.stopped = r, stop, ctx.Done()
 	t.woken, t.asking, t.news = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
 	if r.group.Quorum.Witnessed() {
+		r.group.WantAlone = func(sound set) { t.wanted.Store(uint32(sound)); t.wake() }
 		t.loop.Go(func() { t.run(ctx) })
 	}
 }
@@ -61,6 +64,7 @@ func (t *tiebreaker) close() {
 
 func (t *tiebreaker) run(ctx context.Context) {
 	for ctx.Err() == nil {
+		t.claim(ctx, set(t.wanted.Swap(0)))
 		t.asking <- struct{}{}
 		v, pause := t.r.group.View(), timeouts.WitnessPoll
 		t.ask(ctx, v, v.Up, t.action(v))

@@ -51,6 +51,9 @@ type Group struct {
 	// one by applying it while the others refuse. A brick with a stale copy of a file is asked last for its removal.
 	// That matters where a refusal depends on a brick's own copy and clock (TestSealedFileOutlastsAStaleBrick).
 	PreparesAll bool
+	// WantAlone asks for the right to use one brick of a witnessed pair alone, and does not block. The caller of New
+	// sets it for such a pair.
+	WantAlone func(quorum.Set)
 
 	ioErrors ioErrors
 	reading  reading

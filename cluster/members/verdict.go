@@ -20,7 +20,7 @@ import (
 func (g *Group) Verdict(among quorum.Set, errs []error) error {
 	var refused, gone, answered quorum.Set
 	var refusals, losses, failures []error
-	for i, err := range errs {
+	for i, err := range g.withoutFailingDisk(among, errs) {
 		switch {
 		case err == nil || !among.Has(i):
 			continue
@@ -52,6 +52,25 @@ func (g *Group) Verdict(among quorum.Set, errs []error) error {
 		return Worst(failures)
 	}
 	return ErrDown
+}
+
+// withoutFailingDisk returns errs as if a brick of a witnessed pair whose disk has failed were offline, and asks for the
+// right to use the other one alone. So a program pauses for a moment, where a larger set would outvote that brick.
+func (g *Group) withoutFailingDisk(among quorum.Set, errs []error) []error {
+	if g.WantAlone == nil || among != g.All() {
+		return errs
+	}
+	for i := range g.Children {
+		err, other := errs[i], errs[1-i]
+		isDisk := fop.Errno(err) == syscall.EIO || fop.Errno(err) == syscall.EUCLEAN
+		if isDisk && !fop.MayHaveChanged(other) && !g.View().Alone.Has(i) {
+			g.WantAlone(quorum.Of(1 - i))
+			errs = slices.Clone(errs)
+			errs[i] = ErrDown
+			break
+		}
+	}
+	return errs
 }
 
 // Worst picks the error to report in GlusterFS's order, in which any answer outranks an unreachable brick. It returns

@@ -83,7 +83,7 @@ func TestPromisesOfEveryday(t *testing.T) {
 
 // Either brick of a set serves alone, whichever way the other has failed.
 func TestPromisesOfTwoCopies(t *testing.T) {
-	runTrial(t, "replica2 write-back: power 0 + kill-mount 1, freeze-server 1, stop 0 + power 1")
+	runTrial(t, "replica2 write-back: power 0 + kill-mount 1, freeze-server 1, dead-disk 2, stop 0 + power 1")
 }
 
 func TestPromisesOfSplit(t *testing.T) {
