@@ -413,6 +413,8 @@ type PathsAsk struct {
 // GraphAsk asks which clients have a graph from before a change of the volume's bricks.
 type GraphAsk struct {
 	Graph uint64 `json:"graph"`
+	// Drop has the brick end the connections of the clients that it reports.
+	Drop bool `json:"drop,omitempty"`
 }
 
 // GraphReport says what a brick knows of a change of the volume's bricks.

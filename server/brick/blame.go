@@ -169,10 +169,14 @@ func (b *process) graph(_ context.Context, q *mgmt.GraphAsk) (*mgmt.GraphReport,
 	b.mu.Lock()
 	r := &mgmt.GraphReport{Graph: b.opts.graph}
 	b.mu.Unlock()
+	var older []uint64
 	for _, c := range b.srv.Clients() {
 		if c.Graph < q.Graph && c.Snapshot == 0 {
-			r.Older = append(r.Older, c.Name)
+			r.Older, older = append(r.Older, c.Name), append(older, c.Client)
 		}
+	}
+	if q.Drop {
+		b.srv.Reconnect(older, "its set cannot serve without a new brick, which the client does not know")
 	}
 	return r, nil
 }

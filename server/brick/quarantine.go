@@ -62,24 +62,33 @@ func stopInOrder(m *crashMarker, q *quarantine.Quarantine) error {
 // endQuarantine lets clients come without a confirmation once the administrator has accepted the loss of changes in the
 // brick's set, which is the way out if no healer can ever confirm it. It returns when the quarantine or ctx ends.
 func (b *process) endQuarantine(ctx context.Context) {
-	said := ""
-	for q := b.stack.Quarantine; q.Active() && sleep.For(ctx, time.Second) == nil; {
-		b.mu.Lock()
-		accepted := b.opts.lossAccepted
-		b.mu.Unlock()
-		if !accepted || !q.Active() {
+	said, q := "", b.stack.Quarantine
+	if q.Active() && b.isLossAccepted() && sleep.For(ctx, healerFirst) != nil {
+		return
+	}
+	for q.Active() && sleep.For(ctx, time.Second) == nil {
+		if !b.isLossAccepted() || !q.Active() {
 			continue
 		}
 		b.stack.Witness.Claim(ctx, false) // or it would resign, and count as behind although it is not
 		switch err := q.End(); {
 		case err == nil:
 			b.cfg.Log.Warn("admitting clients although no heal daemon has confirmed the brick, because of " +
-				mgmt.LoseChanges + "; unsynced writes from just before the power loss may be missing here")
+				mgmt.LoseChanges + "; writes from just before the power loss may be missing here")
 		case err.Error() != said && ctx.Err() == nil:
 			said = err.Error()
 			b.cfg.Log.Error("the brick is not admitting clients yet", "error", err)
 		}
 	}
+}
+
+// healerFirst is how long a consent from before the power loss waits. It may be left over from another failure.
+const healerFirst = 2 * time.Minute
+
+func (b *process) isLossAccepted() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.opts.lossAccepted
 }
 
 // whyQuarantined is what clients and people are told meanwhile; "": the brick is not in quarantine.

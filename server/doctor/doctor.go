@@ -76,7 +76,8 @@ func sumUp(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		judgeQuorum(v, set)
-		set.QuorumUnknown = !set.Quorum && set.Missing > 0 && quorumLostWith(v, *set, isKnownDown) == nil
+		set.QuorumUnknown = !set.Quorum && set.Missing > 0 && quorumLostWith(v, *set, isKnownDown) == nil &&
+			slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.State == mgmt.BrickUnknown })
 		set.Unfilled = set.Quorum && set.Missing > 0 && set.Filling() > 0 &&
 			quorumLostWith(v, *set, isIncomplete) != nil
 		var pending, split, stuck int

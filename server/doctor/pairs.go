@@ -46,6 +46,9 @@ func staleSurvivor(set *mgmt.SetHealth) *mgmt.BrickHealth {
 func whyNotAlone(v *mgmt.VolumeHealth, set *mgmt.SetHealth) (why string, remedies []mgmt.Remedy) {
 	b := staleSurvivor(set)
 	if b == nil {
+		if i := slices.IndexFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Behind }); i >= 0 {
+			return " " + set.Bricks[i].Name() + " may lack changes, and will not serve alone.", nil
+		}
 		return "", nil
 	}
 	since := ""

@@ -75,7 +75,8 @@ func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
 		case b.Newest != nil && *b.Newest < r.Newest:
 			add(true, "Bricks on %s still run the previous release. Run 'gofs pool restart'.", b.Host)
 		case b.State == mgmt.BrickOffline:
-			add(false, "Brick %s is offline, so its clients are not known. Bring it back or replace it.", b.Name())
+			add(false, "Brick %s is offline, so its clients are not known, and a set of two may stop without it. "+
+				"Bring it back or replace it.", b.Name())
 		}
 	}
 	if slices.ContainsFunc(r.Obstacles, func(o mgmt.Obstacle) bool { return o.Lasting }) {

@@ -193,6 +193,7 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 func TestOnlyGoodCopy(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{words: "replica 2", bricks: 2, set: 2})
+	c.must("volume", "set", "v", "cluster.quorum-type", "none") // hold freezes the daemon, which is the witness
 	m := c.mount("")
 	if err := os.WriteFile(m.path("f"), []byte("old"), 0o644); err != nil {
 		t.Fatal(err)

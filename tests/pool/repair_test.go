@@ -209,11 +209,18 @@ func TestRepairSparesTheOnlyGoodCopy(t *testing.T) {
 	p.sh("sync -f %s", good.path("bricks"))
 	good.killDisk()
 	stale.remountDisk()
-	first.prints("status", "pair +degraded", "vol +degraded")
+	first.prints("status", "pair +unavailable", "vol +degraded")
 	first.do("volume set pair " + shortDelays)
 	first.do("volume set vol " + shortDelays)
-	first.prints("pool plan", "Volume: +pair", "blocked", "may be newer", "Volume: +vol", "blocked", "only good copy")
-	first.prints("device drain "+good.addr+":"+good.path("bricks"), `1 brick\(s\) remain.*only good copy`)
+	first.prints("pool plan", "Volume: +pair", "blocked", "too few bricks", "Volume: +vol", "blocked", "only good copy")
+	drain := "device drain " + good.addr + ":" + good.path("bricks")
+	first.prints(drain, `2 brick\(s\) remain`)
+	for _, b := range first.bricksOf("pair") {
+		if b.Host == good.addr {
+			first.do("volume set pair user.lose-changes %s", b.Name())
+		}
+	}
+	first.prints(drain, `1 brick\(s\) remain.*only good copy`)
 
 	good.remountDisk()
 	first.prints("events", "may have changes that volume pair lacks")
@@ -291,6 +298,8 @@ func TestSecondDiskFailsDuringRepair(t *testing.T) {
 	p.mount("vol")
 	p.sh("mkdir %s/d && echo precious >%[1]s/d/f && umount %[1]s", p.mnt)
 	first.holdsEqualCopies("vol")
+	bricks := first.bricksOf("vol")
+	survivor := bricks[slices.IndexFunc(bricks, func(b mgmt.Brick) bool { return b.Host == first.addr })].Path
 	signalHealers := func(signal string) {
 		p.sh("kill -%s $(cat %s/*/run/vols/*/*heald*.pid)", signal, p.dir)
 	}
@@ -307,6 +316,8 @@ func TestSecondDiskFailsDuringRepair(t *testing.T) {
 
 	p.follow(p.finding("only-copy", "Older copies may be left").Remedies...)
 	p.follow(p.finding("brick-down", p.nodes[2].addr).Remedies[1])
+	p.finding("split-brain", `"/d/f"`) // the administrator has to accept what may be an old version
+	first.prints("volume heal vol split-brain source-brick "+first.addr+":"+survivor+" /d/f", "Healed")
 	first.holdsEqualCopies("vol")
 	p.sh("grep precious %s/vol-*/d/f", p.nodes[2].path("spare"))
 }

@@ -77,6 +77,7 @@ func TestPairWithWitness(t *testing.T) {
 	p.reads("new", syscall.ENOTCONN)
 	s1.refuses("may lack its latest changes", fmt.Sprintf("volume replace-brick vol %s %s:%s commit force",
 		s2.pairBrick(), s1.addr, s1.path("spare")))
+	s1.refuses("may lack changes", "snapshot create stale vol")
 
 	s2.start()
 	p.reads("new", nil)
@@ -93,6 +94,21 @@ func TestPairWithWitness(t *testing.T) {
 	s2.losePower()
 	s2.start()
 	p.reads("newer", nil)
+}
+
+// The brick that serves alone cannot be given up, even with nothing to heal. Nor can the pool become the witness of a
+// set that would stop then.
+func TestPairKeepsItsCurrentBrick(t *testing.T) {
+	p, s1, s2 := newPair(t, 3)
+	p.sh("ip -n %s-100 route add unreachable %s", p.name, s2.addr)
+	p.logSays(s1.path("log/gofsd.log"), "change=claim")
+	p.healed("vol")
+	s1.refuses("could not serve without it", "volume reset-brick vol "+s1.pairBrick()+" start")
+
+	s1.do("volume set vol cluster.quorum-type none")
+	s2.end()
+	s1.refuses("would stop", "volume reset vol cluster.quorum-type")
+	p.store("new")
 }
 
 // The disk with the latest changes dies. The old file is an error until its loss is accepted.
@@ -114,6 +130,22 @@ func TestPairLosesItsCurrentDisk(t *testing.T) {
 		return ""
 	})
 	p.reads("old", nil)
+}
+
+// The server with the latest changes is gone for good. A mount cannot take the new brick list before the new brick
+// runs, so that must not wait for the mount.
+func TestPairLosesItsCurrentServer(t *testing.T) {
+	p, s1, s2 := newPair(t, 3)
+	s3 := p.nodes[2]
+	s1.end()
+	p.store("new")
+	s2.end()
+	s1.start()
+	p.reads("new", syscall.ENOTCONN)
+	s1.prints("pool list", "Disconnected")
+	s1.do("volume set vol user.lose-changes %s", s2.pairBrick())
+	s1.do("volume replace-brick vol %s %s commit force", s2.pairBrick(), s3.pairBrick())
+	p.reads("new", syscall.EIO)
 }
 
 // A cut between the servers leaves two mounts with one brick each. Only one of them can take a lock.

@@ -206,7 +206,7 @@ func (c *cut) freeze(ctx context.Context) error {
 	step(ctx, c, snap.Pause, (*member).takesPart, func(m *member, unresponsive bool) { m.cutOff = unresponsive })
 	step(ctx, c, snap.Freeze, (*member).takesPart, func(m *member, f snap.Frozen) { m.Frozen = f })
 	c.findHolders(ctx)
-	err := c.check()
+	err := cmp.Or(c.check(), c.checkLoneBricks(ctx))
 	for set := range slices.Chunk(c.members, c.v.Replica) {
 		if err == nil && !namesAgree(set) {
 			err = mgmt.Errorf("The bricks in the set of %s disagree about an interrupted rename or unlink; check that "+
@@ -248,6 +248,23 @@ func (c *cut) check() error {
 		case !c.v.Readable(n, c.v.SetOf(first)):
 			return mgmt.Errorf("Too few bricks in the set of %s are online and up to date; try again when gofs "+
 				"volume heal %s info shows that they are healed", c.members[first].Name(), c.v.Name)
+		}
+	}
+	return nil
+}
+
+// checkLoneBricks refuses a brick of a pair that takes part alone although it is behind. Only its partner blames it.
+func (c *cut) checkLoneBricks(ctx context.Context) error {
+	for i, m := range c.members {
+		if partner, paired := c.v.Partner(i); !paired || !m.takesPart() || c.members[partner].takesPart() {
+			continue
+		}
+		if err := c.ss.pool.CatchUp(ctx); err != nil {
+			return err
+		}
+		if now := c.ss.pool.State().VolumeWithID(c.v.ID); now == nil || !now.IsCurrent(m.Name()) {
+			return mgmt.Errorf("Brick %s may lack changes that only the other brick of its set has; bring that one "+
+				"back, and try again", m.Name())
 		}
 	}
 	return nil

@@ -54,6 +54,12 @@ func (v *Volume) IsBehind(i int) bool {
 	return paired && !v.PairOf(i).Has(v.Bricks[i])
 }
 
+// IsCurrent reports whether v has a brick of that name, and it is not behind.
+func (v *Volume) IsCurrent(name string) bool {
+	i := v.BrickCalled(name)
+	return i >= 0 && !v.IsBehind(i)
+}
+
 // HasPairs reports whether a started volume has a pair.
 func (s *State) HasPairs() bool {
 	for _, v := range s.Volumes {
@@ -119,6 +125,8 @@ func (c *ChangePair) current(v *Volume, i int) ([]Holder, error) {
 		return nil, refuse("unknown change of a pair, %q", c.Do)
 	case v.Status != Started: // its bricks are stopping one after the other
 		return nil, refuse("Volume %s is not started", v.Name)
+	case b.Held != "": // the command that is stopping it relies on the record as it was
+		return nil, refuse("brick %s is being stopped", b.Name())
 	case !p.Has(b):
 		return nil, refuse("brick %s may lack changes that %s has", b.Name(), v.Bricks[partner].Name())
 	case c.Do == Resume && len(others) > 0:
@@ -176,6 +184,11 @@ func (v *Volume) reviewPairs(old *Volume) {
 		if !recorded || len(current) != len(p.Current) {
 			v.setPair(i, current, time.Time{})
 		}
+	}
+	// A client that has the options from before would go on using one brick without a claim.
+	if before == nil && v.Pairs != nil && old != nil && old.Level == v.Level && old.Graph == v.Graph &&
+		slices.Equal(old.Bricks, v.Bricks) {
+		v.Graph++
 	}
 }
 

@@ -62,6 +62,12 @@ func (vs *Volumes) admit(ctx context.Context, name string) (why string) {
 	}
 	clients, why := vs.oldClients(ctx, v)
 	if len(clients) > 0 {
+		if set := vs.stalledSet(ctx, v, paths); set != nil {
+			ask(ctx, vs, set, "", mgmt.AskGraph, &mgmt.GraphAsk{Graph: v.Graph, Drop: true})
+			clients, why = vs.oldClients(ctx, set)
+		}
+	}
+	if len(clients) > 0 {
 		why = "A new brick will start " + whenClients(clients)
 	}
 	if why == "" {
@@ -75,6 +81,22 @@ func (vs *Volumes) admit(ctx context.Context, name string) (why string) {
 		vs.bricks.NoteWaiting(p, why)
 	}
 	return why
+}
+
+// stalledSet returns v with only the sets of this node's bricks at paths, if none of those sets can serve without its
+// new brick, and otherwise nil. Clients take a new brick list only once it has a quorum, so they cannot be waited for.
+func (vs *Volumes) stalledSet(ctx context.Context, v *store.Volume, paths []string) *store.Volume {
+	var bricks []store.Brick
+	for i, b := range v.Bricks {
+		if b.Node != vs.pool.Self() || !slices.Contains(paths, b.Path) {
+			continue
+		}
+		if !survivorIsBehind(v, i) && !hidesBlame(v, len(vs.offline(ctx, v, i))) {
+			return nil
+		}
+		bricks = append(bricks, v.SetOf(i)...)
+	}
+	return only(v, bricks...)
 }
 
 // oldClients lists the clients that may still change files without knowing all bricks of v. Or it says why that is not

@@ -29,14 +29,19 @@ func survivorIsBehind(v *store.Volume, i int) bool {
 // An arbiter may be replaced, since the new one shows as being rebuilt. Removing it would leave an ordinary pair.
 func (c *brickChange) checkBlameKnown(ctx context.Context, i int) error {
 	v := c.v
-	if v.Redundancy > 0 || v.IsArbiter(i) && !c.lowers || v.Bricks[i].Held != "" {
+	switch held := v.Bricks[i].Held; {
+	case held == c.token && held != "" && !c.losesAny && survivorIsBehind(v, i): // it has claimed the set meanwhile
+		return errOnlyCurrent(v, i)
+	case v.Redundancy > 0 || v.IsArbiter(i) && !c.lowers || held != "":
 		return nil
 	}
 	offline, rebuilding, err := c.unknowing(ctx, i)
 	why, mayBeStale := "", true
 	switch {
-	case err != nil || !slices.Contains(offline, v.Bricks[i].Name()):
+	case err != nil:
 		return err
+	case !slices.Contains(offline, v.Bricks[i].Name()):
+		return c.vs.awaitPartner(ctx, v, i)
 	case survivorIsBehind(v, i):
 		why = fmt.Sprintf("Brick %s is offline, and the other brick of its set may lack its latest changes",
 			v.Bricks[i].Name())

@@ -233,6 +233,9 @@ func (vs *Volumes) whyIndispensable(ctx context.Context, set *store.Volume, i in
 		}
 		return why
 	}
+	if survivorIsBehind(set, i) {
+		return "the other brick of its set may not serve alone yet"
+	}
 	if err := (&brickChange{vs: vs, v: set}).judgeCopies(answers, []int{i}); err != nil {
 		return err.Error()
 	}

@@ -34,6 +34,9 @@ func (vs *Volumes) set(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetReply, err
 	}
 	after := *v
 	after.SetOptions(c.Options)
+	if err := vs.checkNewPairs(ctx, v, &after); err != nil {
+		return nil, err
+	}
 	events, err := vs.checkWORMChange(ctx, v, &after)
 	if err != nil {
 		return nil, err
@@ -185,6 +188,9 @@ func (vs *Volumes) resetKeys(ctx context.Context, v *store.Volume, keys []string
 	after.ResetOptions(keys)
 	if err := volgen.CheckTogether(volfiles.Definition(&after)); err != nil {
 		return mgmt.Errorf("%v", err)
+	}
+	if err := vs.checkNewPairs(ctx, v, &after); err != nil {
+		return err
 	}
 	events, err := vs.checkWORMChange(ctx, v, &after)
 	if err != nil {

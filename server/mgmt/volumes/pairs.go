@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pairs"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -21,6 +22,47 @@ const (
 	// tendedAtOnce is how many pairs a daemon asks about at a time. A node may have a thousand.
 	tendedAtOnce = 16
 )
+
+// readmission is how long a brick that has just been healed may take to be readmitted.
+const readmission = 10 * time.Second
+
+// awaitPartner returns nil once the other brick in the pair of brick i, if there is one, could serve alone.
+func (vs *Volumes) awaitPartner(ctx context.Context, v *store.Volume, i int) error {
+	partner, paired := v.Partner(i)
+	for began := time.Now(); paired && time.Since(began) < readmission; {
+		if now, err := vs.current(ctx, v.Name); err != nil || now.IsCurrent(v.Bricks[partner].Name()) {
+			return err
+		}
+		if err := sleep.For(ctx, tending); err != nil {
+			return err
+		}
+	}
+	if paired {
+		return errOnlyCurrent(v, i)
+	}
+	return nil
+}
+
+func errOnlyCurrent(v *store.Volume, i int) error {
+	return mgmt.Errorf("The other brick in the set of %s may lack changes, and could not serve without it. Wait "+
+		"until gofs doctor finds nothing wrong with that set, and try again", v.Bricks[i].Name())
+}
+
+// checkNewPairs refuses options that make a pair of a set which has a brick offline. Nobody could vouch for the other
+// one, so it would stop serving.
+func (vs *Volumes) checkNewPairs(ctx context.Context, v, after *store.Volume) error {
+	for i := 0; i < len(v.Bricks) && v.Status == store.Started; i += v.Replica {
+		_, was := v.Partner(i)
+		if _, is := after.Partner(i); was || !is {
+			continue
+		}
+		if offline := vs.offline(ctx, v, i); offline != nil {
+			return mgmt.Errorf("With the pool as its witness, the set of %s would stop, because that brick is "+
+				"offline. Bring it back or replace it first", offline[0])
+		}
+	}
+	return nil
+}
 
 // changeFor answers mgmt.BrickPair.
 func (w witness) changeFor(ctx context.Context, q *mgmt.PairReq) error {
