@@ -54,8 +54,8 @@ func (g *Group) Verdict(among quorum.Set, errs []error) error {
 	return ErrDown
 }
 
-// withoutFailingDisk returns errs as if a brick of a witnessed pair whose disk has failed were offline, and asks for the
-// right to use the other one alone. So a program pauses for a moment, where a larger set would outvote that brick.
+// withoutFailingDisk returns errs as if a brick of a witnessed pair whose disk has failed were offline, and asks for
+// the right to use the other one alone. So a program pauses for a moment, where a larger set would outvote that brick.
 func (g *Group) withoutFailingDisk(among quorum.Set, errs []error) []error {
 	if g.WantAlone == nil || among != g.All() {
 		return errs
