@@ -220,7 +220,7 @@ func TestRepairSparesTheOnlyGoodCopy(t *testing.T) {
 			first.do("volume set pair user.lose-changes %s", b.Name())
 		}
 	}
-	first.prints(drain, `1 brick\(s\) remain.*only good copy`)
+	first.prints(drain, `1 brick\(s\) remain.*unknown whether a good copy would remain`) // it is in quarantine
 
 	good.remountDisk()
 	first.prints("events", "may have changes that volume pair lacks")
