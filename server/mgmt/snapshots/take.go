@@ -255,16 +255,23 @@ func (c *cut) check() error {
 
 // checkLoneBricks refuses a brick of a pair that takes part alone although it is behind. Only its partner blames it.
 func (c *cut) checkLoneBricks(ctx context.Context) error {
+	var lone []string
 	for i, m := range c.members {
-		if partner, paired := c.v.Partner(i); !paired || !m.takesPart() || c.members[partner].takesPart() {
-			continue
+		if partner, paired := c.v.Partner(i); paired && m.takesPart() && !c.members[partner].takesPart() {
+			lone = append(lone, m.Name())
 		}
-		if err := c.ss.pool.CatchUp(ctx); err != nil {
-			return err
-		}
-		if now := c.ss.pool.State().VolumeWithID(c.v.ID); now == nil || !now.IsCurrent(m.Name()) {
+	}
+	if lone == nil {
+		return nil
+	}
+	if err := c.ss.pool.CatchUp(ctx); err != nil {
+		return err
+	}
+	now := c.ss.pool.State().VolumeWithID(c.v.ID)
+	for _, name := range lone {
+		if now == nil || !now.IsCurrent(name) {
 			return mgmt.Errorf("Brick %s may lack changes that only the other brick of its set has; bring that one "+
-				"back, and try again", m.Name())
+				"back, and try again", name)
 		}
 	}
 	return nil
