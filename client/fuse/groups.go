@@ -88,11 +88,8 @@ func processOf(thread uint32) uint32 {
 	if thread == 0 || unix.Tgkill(int(thread), int(thread), 0) == nil { // it is the main thread; no signal is sent
 		return thread
 	}
-	status, _ := statusOf(thread)
-	if pid, err := strconv.ParseUint(statusLine(status, "Tgid"), 10, 32); err == nil {
-		return uint32(pid)
-	}
-	return thread
+	process, _ := parentage(thread)
+	return process
 }
 
 // statusOf reads /proc/PID/status. It fails if the process is gone.

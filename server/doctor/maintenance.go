@@ -89,7 +89,8 @@ func (s stop) inSet(v *mgmt.VolumeHealth, set mgmt.SetHealth) (out []mgmt.Obstac
 func quorumLostWith(v *mgmt.VolumeHealth, set mgmt.SetHealth, gone func(mgmt.BrickHealth) bool) (names []string) {
 	set.Bricks = slices.Clone(set.Bricks)
 	for i, b := range set.Bricks {
-		switch set.Bricks[i].Behind = false; { // that passes; see lagBehind
+		set.Bricks[i].Behind = false // it lasts only until the brick has caught up, which lagBehind waits for
+		switch {
 		case b.State == mgmt.BrickJoining:
 		case gone(b):
 			set.Bricks[i].State, names = mgmt.BrickOffline, append(names, b.Name())

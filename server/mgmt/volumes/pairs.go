@@ -29,7 +29,10 @@ const readmission = 10 * time.Second
 // awaitPartner returns nil once the other brick in the pair of brick i, if there is one, could serve alone.
 func (vs *Volumes) awaitPartner(ctx context.Context, v *store.Volume, i int) error {
 	partner, paired := v.Partner(i)
-	for began := time.Now(); paired && time.Since(began) < readmission; {
+	if !paired {
+		return nil
+	}
+	for began := time.Now(); time.Since(began) < readmission; {
 		if now, err := vs.current(ctx, v.Name); err != nil || now.IsCurrent(v.Bricks[partner].Name()) {
 			return err
 		}
@@ -37,10 +40,7 @@ func (vs *Volumes) awaitPartner(ctx context.Context, v *store.Volume, i int) err
 			return err
 		}
 	}
-	if paired {
-		return errOnlyCurrent(v, i)
-	}
-	return nil
+	return errOnlyCurrent(v, i)
 }
 
 func errOnlyCurrent(v *store.Volume, i int) error {
