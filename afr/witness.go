@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/internal/timeouts"
@@ -179,6 +181,30 @@ func (t *tiebreaker) await(ctx context.Context) {
 		case <-news:
 		}
 	}
+}
+
+// decideAlone makes the copy of the brick that serves alone the outcome of an interrupted change of class, by blaming
+// the offline partner. It reports whether it has. Healing would wait for the partner, since a healer cannot know that
+// it will not serve with another outcome first.
+func (r *replicaSet) decideAlone(ctx context.Context, l *lease.Lease, class changes.Class) bool {
+	v := r.group.View()
+	if v.Alone == 0 || l.Members(v) != v.Alone {
+		return false
+	}
+	classes := []changes.Class{class}
+	if class == changes.Metadata { // size and times follow the data
+		classes = append(classes, changes.Data)
+	}
+	for _, c := range classes {
+		if !l.Undecided(c) {
+			continue
+		} else if l.Good(c)&v.Alone == 0 {
+			return false
+		} else if stored, _ := r.leases.Blame(ctx, l, c, r.group.All()&^v.Alone, nil, v.Alone); stored == 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // locksAreEverywhere reports whether both bricks hold all of this client's programs' locks, other than lost ones. A

@@ -99,7 +99,7 @@ func batch(q *request) {
 		if !q.chargeReply(min(size, wire.MaxReply)) {
 			return
 		}
-		r.Items = append(r.Items, wire.BatchAnswer{Errno: uint32(fop.Errno(err)), Message: msg})
+		r.Items = append(r.Items, wire.BatchAnswer{Errno: uint32(q.c.s.errno(err)), Message: msg})
 		if err != nil && m.Compound {
 			break
 		}

@@ -154,8 +154,18 @@ func (q *request) fail(err error) {
 		return
 	}
 	q.replied = true
-	h := wire.Header{Kind: wire.KindReply, Op: q.h.Op, ID: q.h.ID, Errno: fop.Errno(err)}
+	h := wire.Header{Kind: wire.KindReply, Op: q.h.Op, ID: q.h.ID, Errno: q.c.s.errno(err)}
 	q.c.send(h, q.c.s.pool.Get(wire.HeaderSize), nil)
+}
+
+// errno returns what a client is told of err. A client goes on without an offline brick, whereas it takes EIO for an
+// answer about the file, which it may pass on to a program.
+func (s *Server) errno(err error) syscall.Errno {
+	e := fop.Errno(err)
+	if (e == syscall.EIO || e == syscall.EUCLEAN) && s.cfg.DiskIsDead != nil && s.cfg.DiskIsDead() {
+		return syscall.ENOTCONN
+	}
+	return e
 }
 
 // plain handles a fop that is not on a handle.

@@ -62,6 +62,9 @@ type Config struct {
 	Auth func(from Origin, hello *wire.Hello) (permit.Rights, error)
 	// Disk is the lowest translator, for permit.Over; nil: the top one is asked.
 	Disk xlator.Xlator
+	// DiskIsDead is asked when a request has failed with an I/O error. After true, the client is told that the brick is
+	// offline, so the brick must not serve again. It may be nil.
+	DiskIsDead func() bool
 	// Snapshot returns the read-only graph of a snapshot, or why clients cannot have it. It may be nil.
 	Snapshot func(fop.SnapshotID) (xlator.Xlator, error)
 	// Identity is what the brick shows to clients that encrypt; nil: it refuses them.

@@ -94,6 +94,20 @@ func TestCalls(t *testing.T) {
 	}
 }
 
+// A client goes on without an offline brick, but may pass an I/O error on to a program.
+func TestDeadDiskIsAnOfflineBrick(t *testing.T) {
+	var dead atomic.Bool
+	p := connect(t, serve(t, newStub(), server.Config{DiskIsDead: dead.Load}), nil)
+	p.wait(t, xlator.ChildUp)
+	_, err := p.Lookup(t.Context(), lookup("panic"))
+	wantErrno(t, "an I/O error on a sound disk", err, syscall.EIO)
+	dead.Store(true)
+	_, err = p.Lookup(t.Context(), lookup("panic"))
+	wantErrno(t, "an I/O error on a dead disk", err, syscall.ENOTCONN)
+	_, err = p.Lookup(t.Context(), lookup("missing"))
+	wantErrno(t, "a refusal", err, syscall.ENOENT)
+}
+
 // TestDiskHangsUnderLocks: all that is under way waits for a lock, as it may for long. The brick is
 // asked about its disk meanwhile, and is slow if that hangs.
 func TestDiskHangsUnderLocks(t *testing.T) {

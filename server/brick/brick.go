@@ -102,6 +102,7 @@ func Run(ctx context.Context, cfg Config) error {
 	b := &process{cfg: cfg, port: ln.Addr().(*net.TCPAddr).Port, started: time.Now(), hosts: hosts{daemon: cfg.Daemon},
 		identity: identity.DaemonSource(cfg.Daemon),
 		suspect:  make(chan struct{}, 1),
+		dead:     make(chan error, 1),
 		visits:   newVisits(cfg.Daemon, cfg.Log),
 		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner),
 			shared: cfg.Shared}}
@@ -272,6 +273,7 @@ type process struct {
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
 	recorded    feature.Level  // in levelFile; only setOptions uses it
 	suspect     chan struct{}  // holds a token if the disk should be checked
+	dead        chan error     // holds the disk's error once a client has been told that the brick is offline
 	barrierEnds xlator.Instant // until then, clients may not buffer changes
 
 	mu           sync.Mutex
@@ -290,7 +292,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	b.jobs = newJobs(ctx, b.jobKinds())
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
 		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited, Peers: &b.peers,
-		Disk: b.stack.Posix, Identity: b.identity.Self, Memory: b.cfg.memory,
+		Disk: b.stack.Posix, DiskIsDead: b.diskIsDead, Identity: b.identity.Self, Memory: b.cfg.memory,
 		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
 	top.Watch(b.event)
 	var wg sync.WaitGroup

@@ -21,6 +21,8 @@ func (b *process) watchDisk(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case err := <-b.dead:
+			return fmt.Errorf(mgmt.DiskFailed+": %w", err)
 		case <-b.suspect:
 			if err := posix.CheckDisk(b.stack.Posix); err != nil {
 				return fmt.Errorf(mgmt.DiskFailed+": %w", err)
@@ -35,6 +37,25 @@ func (b *process) suspectDisk() {
 	case b.suspect <- struct{}{}:
 	default:
 	}
+}
+
+// diskIsDead is server.Config.DiskIsDead. Only a brick with copies goes offline in place of an I/O error. Nobody else
+// could make up for a failed sync, which would succeed when it is repeated after a restart.
+func (b *process) diskIsDead() bool {
+	b.mu.Lock()
+	copies := b.opts.copies
+	b.mu.Unlock()
+	if !copies {
+		return false
+	}
+	err := posix.CheckDisk(b.stack.Posix)
+	if err != nil {
+		select {
+		case b.dead <- err:
+		default:
+		}
+	}
+	return err != nil
 }
 
 // whyDown returns why the brick is not serving, or "" if it is. The periodic health check may be half a minute away,

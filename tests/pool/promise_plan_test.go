@@ -196,6 +196,9 @@ func drawPlan(seed uint64) string {
 			if p.has("shard") {
 				protection = strings.Replace(protection, "worm", "trash", 1)
 			}
+			if seed%7 < 2 && !splits {
+				text = "replica2 sets=1" + text[strings.Index(text, "sets=")+len("sets=1"):]
+			}
 			if seed%5 < 2 && !splits {
 				text = "everyday " + strings.Replace(text, ": ", ": freeze-set, ", 1)
 			}

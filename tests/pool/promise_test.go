@@ -496,6 +496,9 @@ func (t *trial) tearDown() {
 		}
 		os.WriteFile(t.artifacts+"/history", []byte(text.String()), 0o644)
 		t.t.Logf("the logs and the whole history are in %s", t.artifacts)
+		for i, c := range t.clients {
+			t.t.Logf("warnings and errors of client %d:\n%s", i, complaintsIn(c.path("log/mount.log")))
+		}
 	}
 	for _, c := range t.clients {
 		t.switchOff(c)
@@ -507,6 +510,15 @@ func (t *trial) tearDown() {
 		t.signalAll(n, "KILL")
 		t.sh("fsfreeze -u %s; umount -l %[1]s; true", n.path("bricks"))
 	}
+}
+
+// complaintsIn returns the first lines of a log that are more than information.
+func complaintsIn(path string) string {
+	log, _ := os.ReadFile(path)
+	lines := slices.DeleteFunc(slices.Collect(strings.Lines(string(log))), func(line string) bool {
+		return strings.Contains(line, "level=INFO")
+	})
+	return strings.Join(lines[:min(len(lines), 20)], "")
 }
 
 // await reports whether something has happened before the patience ran out.

@@ -78,8 +78,12 @@ func (a *app) perform(st scenario.Step) {
 	if a.c.isDead() {
 		return
 	}
+	began := time.Now()
 	err := a.do(st)
 	a.s.logf("%s %v: %v", st.Actor, untimed(st), err)
+	if a.s.minority && !a.c.isDead() && time.Since(began) > longest {
+		a.s.fail("%s %v has waited for the dead brick", st.Actor, untimed(st))
+	}
 	if err != nil && !a.c.isDead() && !a.mayFail(st, fop.Errno(err)) {
 		a.s.fail("%s %v: no fault explains %v", st.Actor, untimed(st), err)
 	}
@@ -88,6 +92,8 @@ func (a *app) perform(st scenario.Step) {
 // mayFail reports whether a step may fail with errno. An outage alone is no reason: it only pauses programs.
 func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
 	switch {
+	case a.s.minority: // only a lost race is a reason
+		return st.Verb == "move" && errno == syscall.EINVAL || (st.Verb == "move" || st.Verb == "take") && fop.IsGone(errno)
 	case a.s.errors || a.s.powerLosses.Load() > 0:
 		return true
 	case st.Verb == "move": // another app may have been quicker

@@ -101,7 +101,8 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 		allCrash = allCrash || actor == "pool"
 		if actor == "brick" {
 			victims[st.Actor] = true
-			crashes[st.Actor.Number()] = crashes[st.Actor.Number()] || st.Verb == "crash"
+			crashes[st.Actor.Number()] = crashes[st.Actor.Number()] || st.Verb == "crash" || st.Verb == "die"
+			s.minority = s.minority || st.Verb == "die"
 		} else if st.Verb == "disconnect" || st.Verb == "slow-link" {
 			victims[st.Args[0]] = true
 		}

@@ -105,6 +105,8 @@ func (n *nemesis) failBrick(i int, st scenario.Step) {
 		n.stop(i, d)
 	case "crash":
 		n.crash(i, st)
+	case "die":
+		n.die(i, st)
 	case "disk-full", "disk-error":
 		disk := n.s.bricks[i].disk
 		disk.SetRule(n.failingDisk(st))
@@ -175,6 +177,19 @@ func (n *nemesis) crash(i int, st scenario.Step) {
 	n.awaitHealed(i)
 }
 
+// die is a crash with a loss of power. If that happens silently, requests go unanswered until the clients notice.
+func (n *nemesis) die(i int, st scenario.Step) {
+	if st.Has("silently") {
+		never := make(chan struct{})
+		for _, l := range n.linksTo(i) {
+			l.misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Late: never} })
+			n.wg.Go(func() { time.Sleep(6 * time.Second); l.misbehave(nil) })
+		}
+		time.Sleep(5 * time.Second)
+	}
+	n.crash(i, st)
+}
+
 // crashAll is crash for all bricks at the same moment.
 func (n *nemesis) crashAll(st scenario.Step) {
 	s := n.s
@@ -212,7 +227,7 @@ func (n *nemesis) crashAll(st scenario.Step) {
 
 // restart starts a new process of brick i, to which nobody is connected, on what the crash has left.
 func (n *nemesis) restart(i int, crash scenario.Step, rng *rand.Rand) {
-	b, power := n.s.bricks[i], crash.Has("power-loss")
+	b, power := n.s.bricks[i], crash.Has("power-loss") || crash.Verb == "die"
 	if power {
 		n.s.powerLosses.Add(1)
 	}

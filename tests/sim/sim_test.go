@@ -91,6 +91,7 @@ type sim struct {
 	ejections       atomic.Int64 // of arbiters that could not follow
 	moverDied       atomic.Bool
 	spared          bool // a quorum of bricks of which nothing happens to any
+	minority        bool // a brick dies, and programs have to go on without it
 	start           time.Time
 	links           []*link       // all that were ever made
 	latency         time.Duration // of links, on average

@@ -40,7 +40,7 @@ func (g *generator) burst(at time.Duration, client int, outage bool) {
 		g.add(at, app, last)
 	}
 	switch {
-	case !outage:
+	case !outage || g.profile.minority:
 	case g.oneIn(4):
 		g.add(at+g.upTo(g.sc.Latency<<g.IntN(7)), "pool", "crash "+d+option(g.profile.blackout, "power-loss"))
 	case g.oneIn(4):
@@ -64,10 +64,22 @@ func (g *generator) contest(at time.Duration, client int) {
 		g.add(at, fmt.Sprint("app", client), take+option(g.oneIn(2), "unlink"))
 		g.add(later+k*time.Microsecond, fmt.Sprint("app", (client+1)%g.clients), take+option(g.oneIn(2), "unlink"))
 	}
-	if at += g.upTo(g.sc.Latency << (3 + g.IntN(4))); g.oneIn(4) {
+	switch at += g.upTo(g.sc.Latency << (3 + g.IntN(4))); {
+	case g.profile.minority:
+	case g.oneIn(4):
 		g.add(at, "pool", "crash "+d+option(g.profile.blackout, "power-loss"))
-	} else {
+	default:
 		g.add(at, fmt.Sprint("client", client), "cut "+d+option(g.oneIn(2), "lossy"))
+	}
+}
+
+// death lets one brick die in the middle of some app's operation, and stay away until all have finished. A client may
+// crash too.
+func (g *generator) death() {
+	at := pick(g, g.sc.Steps...).At + g.upTo(g.sc.Latency<<g.IntN(9))
+	g.add(at, g.victim(), "die 90s"+option(g.oneIn(2), "silently"))
+	if g.oneIn(2) {
+		g.add(at+g.upTo(pick(g, 100*g.sc.Latency, 5*time.Second)), fmt.Sprint("client", g.IntN(g.clients)), "crash")
 	}
 }
 

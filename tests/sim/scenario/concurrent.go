@@ -34,7 +34,9 @@ func (g *generator) concurrent(rebalanced bool) {
 		g.owners(rebalanced)
 		g.sharers()
 	}
-	if !g.profile.calm && !g.profile.outages {
+	if g.profile.minority {
+		g.death()
+	} else if !g.profile.calm && !g.profile.outages {
 		if g.faults(); v.Sets == 1 {
 			g.orderlyStops()
 		}

@@ -97,6 +97,7 @@ var verbs = map[string]map[string]string{
 		"offline":    "DURATION",
 		"stop":       "DURATION",
 		"crash":      "DURATION [power-loss]",
+		"die":        "DURATION [silently]",
 		"disk-full":  "DURATION [one-in=ODDS] [more-fops]",
 		"disk-error": "DURATION [one-in=ODDS] [more-fops]",
 	},

@@ -25,6 +25,7 @@ type Profile struct {
 	sharded  bool     // writers use sharded files, instead of owners and sharers
 	apps     bool     // apps run above client/recovery, instead of owners and sharers, and there are outages
 	outages  bool     // those are the only faults
+	minority bool     // instead, one brick dies for longer than a program may wait
 	blackout bool     // when all bricks crash, they lose power
 	witness  bool     // sets of two have the pool as their witness, and both bricks of one may fail
 	moreFops bool     // failing disks affect more kinds of requests
@@ -84,6 +85,9 @@ func Profiles() []Profile {
 			crashes: true},
 		{Name: "pairs-power", Workload: Concurrent, kinds: pairs, caches: writeBack, witness: true, apps: true,
 			outages: true, blackout: true},
+		{Name: "minority", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, minority: true},
+		{Name: "pairs-minority", Workload: Concurrent, caches: mixed, witness: true, apps: true, minority: true,
+			kinds: []kind{{Volume{1, 2, false, 0}, false}, {Volume{3, 2, false, 0}, false}, pairs[1]}},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
