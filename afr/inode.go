@@ -66,7 +66,7 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 				continue
 			}
 			if err == nil && q.IfLastWriter {
-				err = r.checkWriter(ctx, q, l, t.class)
+				err = r.checkWriter(ctx, l, t.class, q.CheckWriter)
 			}
 			if err == nil {
 				held, err = r.holdOnce(ctx, q, t.frozen)
@@ -89,13 +89,14 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 	}
 }
 
-// checkWriter is fop.Req.CheckWriter for a copy that is good for class. Without one, it lets the transaction decide.
-func (r *replicaSet) checkWriter(ctx context.Context, q *fop.Req, l *lease.Lease, class changes.Class) (err error) {
+// checkWriter checks the stamp of a copy that is good for class. Without one, it lets the caller decide.
+func (r *replicaSet) checkWriter(ctx context.Context, l *lease.Lease, class changes.Class,
+	check func(fop.WriterStamp) error) (err error) {
 	for i := range (l.Good(class) & l.Members(r.group.View()) & r.group.Storing()).Each {
 		var stat *fop.StatReply
 		own := fop.Req{Caller: members.Internal, Session: l.Session(i)}
 		if stat, err = r.group.Children[i].Stat(ctx, &fop.StatReq{Req: own, GFID: l.GFID()}); err == nil {
-			return q.CheckWriter(stat.Iatt.Writer)
+			return check(stat.Iatt.Writer)
 		}
 	}
 	return err

@@ -43,10 +43,11 @@ func (r *namespace) healMetadata(ctx context.Context, g fop.GFID) {
 
 // unlink is Unlink without healing.
 func (r *namespace) unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	held, err := r.hold(ctx, &q.Req, place{q.Parent, []string{q.Name}})
+	held, file, err := r.holdToDelete(ctx, &q.Req, q.IfUnchanged, place{q.Parent, []string{q.Name}})
 	if err != nil {
 		return nil, err
 	}
+	defer r.letGo(file)
 	defer r.letGo(held)
 	r.openNamed(ctx, &q.Req, q.Parent, q.Name, held[0].lease)
 	for tries := 0; ; tries++ {

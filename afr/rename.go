@@ -45,12 +45,16 @@ func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 	if !replaced.IsZero() && replaced != q.OldParent && replaced != q.NewParent {
 		places = append(places, place{dir: replaced})
 	}
-	held, err := r.hold(ctx, &q.Req, places...)
+	held, file, err := r.holdToDelete(ctx, &q.Req, q.IfUnchanged, places...)
 	if err != nil {
 		return nil, replaced, err
 	}
+	defer r.letGo(file)
 	defer r.letGo(held)
 	from, to := held[0], held[parents-1]
+	if err := r.checkStillNamed(ctx, &q.Req, q.IfUnchanged, to); err != nil {
+		return nil, replaced, err
+	}
 	if found, err = r.findReplaced(ctx, q, to); err != nil {
 		return nil, replaced, err
 	}

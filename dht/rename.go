@@ -155,6 +155,8 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	ctx = context.WithoutCancel(ctx)
 	var replaced *fop.Iatt
 	switch {
+	case q.IfUnchanged != nil && (dst == nil || dst.Iatt.GFID != q.IfUnchanged.GFID):
+		return nil, fop.ErrOtherWriter
 	case dst == nil:
 	case q.Flags == fop.RenameNoReplace:
 		return nil, syscall.EEXIST

@@ -428,12 +428,12 @@ func (r *replay) remove(p *pending) error {
 		return nil
 	}
 	r.c.front.KeepOpen(p.GFID)
-	return r.unlink(p, l)
+	return r.unlink(p, l, r.unchanged(l, &a))
 }
 
-func (r *replay) unlink(p *pending, l fop.Link) error {
+func (r *replay) unlink(p *pending, l fop.Link, u *fop.Unchanged) error {
 	_, err := r.c.top.Unlink(background,
-		&fop.UnlinkReq{Req: r.identified(p), Parent: l.Parent, Name: l.Name, GFID: p.GFID})
+		&fop.UnlinkReq{Req: r.identified(p), Parent: l.Parent, Name: l.Name, GFID: p.GFID, IfUnchanged: u})
 	if fop.IsGone(err) {
 		return r.sourceGone(p, nil)
 	}
@@ -470,7 +470,7 @@ func (r *replay) rename(p *pending) error {
 		if over.Nlink > 1 {
 			r.guardTheirName(p)
 		}
-		return r.unlink(p, from)
+		return r.unlink(p, from, nil)
 	case r.lostContent[p.GFID] || r.isDiverted(p.GFID) || r.c.losses.isUntold(p.GFID):
 		return errContentLost
 	default:
@@ -483,9 +483,12 @@ func (r *replay) rename(p *pending) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.c.top.Rename(background, &fop.RenameReq{Req: r.identified(p), OldParent: from.Parent, OldName: from.Name,
-		NewParent: to.Parent, NewName: to.Name})
-	if err == nil && to != want {
+	q := &fop.RenameReq{Req: r.identified(p), OldParent: from.Parent, OldName: from.Name, NewParent: to.Parent,
+		NewName: to.Name}
+	if to == want {
+		return r.replace(q, &over)
+	}
+	if _, err = r.c.top.Rename(background, q); err == nil {
 		r.noteDisplaced(p, want, to)
 	}
 	return err

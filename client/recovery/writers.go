@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"errors"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -63,12 +64,40 @@ func (r *replay) signed(p *pending, g fop.GFID) fop.Req {
 // otherWriter returns a stamp that is neither ours nor 0.
 func (c *Client) otherWriter() fop.WriterStamp { return fop.NewWriterStamp(c.writer ^ 2) }
 
+// unchanged returns the condition for deleting the inode a, which has the name l and no other writer so far.
+func (r *replay) unchanged(l fop.Link, a *fop.Iatt) *fop.Unchanged {
+	if a.Type != fop.TypeReg {
+		return nil
+	}
+	return &fop.Unchanged{Link: l, GFID: a.GFID, Seen: a.Writer, Own: r.c.writer}
+}
+
+// replace performs a rename whose new name has led to over, which is zero if it was free. It fails with
+// fop.ErrOtherWriter if another client has changed that name or file since.
+func (r *replay) replace(q *fop.RenameReq, over *fop.Iatt) error {
+	if q.IfUnchanged = r.unchanged(fop.Link{Parent: q.NewParent, Name: q.NewName}, over); over.GFID.IsZero() {
+		q.Flags = fop.RenameNoReplace
+	}
+	_, err := r.c.top.Rename(background, q)
+	if fop.Errno(err) == syscall.EEXIST {
+		return fop.ErrOtherWriter
+	}
+	return err
+}
+
 // sendChecked is send, which it repeats as a conflict if another client has changed the file since the pass looked.
 func (r *replay) sendChecked(batch []*pending) error {
 	err := r.send(batch)
 	if !errors.Is(err, fop.ErrOtherWriter) {
 		return err
 	}
-	r.found[batch[0].GFID].Writer = r.c.otherWriter()
+	switch p := batch[0]; p.Kind {
+	case unsentUnlink:
+		r.c.memory.addGuard(p, sourceIsTheirs)
+	case unsentRename:
+		r.c.memory.addGuard(p, targetIsTheirs)
+	default:
+		r.found[p.GFID].Writer = r.c.otherWriter()
+	}
 	return r.send(batch)
 }

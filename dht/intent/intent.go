@@ -174,7 +174,7 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 	if p := s.parked; p != nil {
 		var err error
 		if s.file == nil {
-			s.file, err = p, n.move(ctx, p.Sub, s.parkedAs, n.Name, 0)
+			s.file, err = p, n.move(ctx, p.Sub, s.parkedAs, n.Name, 0, nil)
 		} else {
 			var r *fop.RemoveReply
 			r, err = n.Vol.Subs[p.Sub].Unlink(ctx,
@@ -206,8 +206,8 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 }
 
 // move renames within the directory on one subvolume.
-func (n *Name) move(ctx context.Context, sub int, from, to string, flags uint32) error {
+func (n *Name) move(ctx context.Context, sub int, from, to string, flags uint32, u *fop.Unchanged) error {
 	_, err := n.Vol.Subs[sub].Rename(ctx, &fop.RenameReq{Req: n.on(n.Own, sub), OldParent: n.Parent, OldName: from,
-		NewParent: n.Parent, NewName: to, Flags: flags, NotDir: true})
+		NewParent: n.Parent, NewName: to, Flags: flags, NotDir: true, IfUnchanged: u})
 	return err
 }

@@ -44,7 +44,9 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 	}
 
 	commit := fop.With(q, n.on(q.Req, src.Sub))
-	commit.NotDir = true
+	if commit.NotDir = true; s.parked != nil {
+		commit.IfUnchanged = nil // park has checked that
+	}
 	if src.Sub == n.Hashed {
 		commit.Hash = n.Vol.HashOf(n.Name)
 	} else {
@@ -99,19 +101,19 @@ func (n *Name) park(ctx context.Context, q *fop.RenameReq, s *state, dst *Entry)
 	sync := func() error { return n.Vol.MakeDurable(ctx, &n.Own, n.Hashed, n.Parent, id.GFID) }
 	if dst.Sub != n.Hashed {
 		return inTurn(install, sync,
-			func() error { return n.move(ctx, dst.Sub, n.Name, s.parkedAs, 0) },
+			func() error { return n.move(ctx, dst.Sub, n.Name, s.parkedAs, 0, q.IfUnchanged) },
 			func() error { return n.Vol.MakeDurable(ctx, &n.Own, dst.Sub, n.Parent) })
 	}
 
 	// Other clients can unlink and create this name without a lock. An exchange parks whichever file has it by now.
 	err := n.Vol.MakeLinkto(ctx, &own, n.Hashed, target, n.Parent, s.parkedAs, &id, record)
 	if err == nil {
-		err = n.move(ctx, n.Hashed, s.parkedAs, n.Name, fop.RenameExchange)
+		err = n.move(ctx, n.Hashed, s.parkedAs, n.Name, fop.RenameExchange, q.IfUnchanged)
 	}
 	switch fop.Errno(err) {
 	case 0:
 		return sync()
-	case syscall.ENOENT:
+	case syscall.ENOENT, syscall.EBUSY: // the latter is fop.ErrOtherWriter
 		n.Vol.DropLinkto(ctx, &own, n.Hashed, n.Parent, s.parkedAs, id.GFID)
 	case syscall.EINVAL: // the brick's filesystem cannot exchange names
 		n.Vol.DropLinkto(ctx, &own, n.Hashed, n.Parent, s.parkedAs, id.GFID)

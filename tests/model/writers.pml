@@ -13,9 +13,7 @@
 // refute: -DCLIENTS=2 -DDEPTH=2 -DNO_CHECK_UNDER_LEASE
 // refute: -DCLIENTS=2 -DDEPTH=2 -DSIGNS_AFTER_CONFLICT
 // refute: -DCLIENTS=2 -DDEPTH=2 -DNO_HOLD
-//
-// An unlink takes no lease on its file. This run shows the way to lose data that docs/durability.md lists for it:
-// refute: -DCLIENTS=2 -DDEPTH=2 -DUNLINKS
+// refute: -DCLIENTS=2 -DDEPTH=2 -DUNLINKS_WITHOUT_LEASE
 
 mtype = { WRITE, APPEND, UNLINK };
 
@@ -36,8 +34,10 @@ inline change(name) {
 
 // replay sends a buffered change of the given kind.
 inline replay(kind) {
-#ifndef NO_CHECK_UNDER_LEASE
-	conflict = conflict || kind != UNLINK && stamp != _pid; // fop.Req.IfLastWriter
+#if defined(UNLINKS_WITHOUT_LEASE)
+	conflict = conflict || kind != UNLINK && stamp != _pid;
+#elif !defined(NO_CHECK_UNDER_LEASE)
+	conflict = conflict || stamp != _pid; // fop.Req.IfLastWriter, fop.Unchanged
 #endif
 	if
 	:: !conflict ->
@@ -75,9 +75,7 @@ active [CLIENTS] proctype client() {
 		if
 		:: buffered ! WRITE
 		:: buffered ! APPEND
-#ifdef UNLINKS
 		:: buffered ! UNLINK
-#endif
 		fi
 	}
 	:: atomic { !inPass && len(buffered) > 0 -> inPass = true; conflict = stamp != _pid }

@@ -1,12 +1,17 @@
 package sim
 
 import (
+	"context"
 	"fmt"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A client is cut off with a buffered write. Another one, whose clock is ten minutes behind, may write to the file too,
@@ -101,5 +106,72 @@ func TestWriteOvertakesReplay(t *testing.T) {
 				s.t.Errorf("sharded %v: the file has %q: %v", sharded, got, err)
 			}
 		})
+	}
+}
+
+// overtaken is a graph that calls before for each unlink and rename of the replay.
+type overtaken struct {
+	xlator.Xlator
+	before func()
+}
+
+func (x overtaken) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
+	if q.Acknowledged {
+		x.before()
+	}
+	return x.Xlator.Unlink(ctx, q)
+}
+
+func (x overtaken) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
+	if q.Acknowledged {
+		x.before()
+	}
+	return x.Xlator.Rename(ctx, q)
+}
+
+// Another client writes to a file, or gives its own that name, after the replay has decided to delete or replace it.
+// With two sets, the names a and c belong on the first, and d and f on the second.
+func TestChangeOvertakesReplayedDeletion(t *testing.T) {
+	for _, volume := range []string{"arbiter", "distributed replica 3", "rebalanced disperse 2+1"} {
+		for _, c := range [][2]string{{"rm f", "write f else"}, {"mv a f", "write f else"},
+			{"mv d f", "write f else"}, {"mv a f", "mv theirs f"}, {"mv d f", "mv theirs f"},
+			{"mv a free", "mv theirs free"}} {
+			for _, createdAs := range []string{"f", "c"} {
+				t.Run(fmt.Sprint(volume, c, createdAs), func(t *testing.T) {
+					script(t, kind(volume), func(s *sim) { overtakeDeletion(s, createdAs, c[0], c[1]) })
+				})
+			}
+		}
+	}
+}
+
+func overtakeDeletion(s *sim, createdAs, ours, theirs string) {
+	s.buffered, s.keeps = true, true
+	a, b := &rival{client: s.connect(0), t: s.t}, s.newRival(1, 0)
+	a.Xlator = recovery.NewTranslator(overtaken{a.Xlator, sync.OnceFunc(func() { s.do(b.client, theirs) })},
+		recovery.Options{OutageTimeout: time.Hour})
+	defer a.Close()
+	defer b.Close()
+	s.create(b.client, "theirs", "else")
+	if s.create(a.client, createdAs, "old"); createdAs != "f" {
+		s.do(a.client, "mv "+createdAs+" f")
+	}
+	time.Sleep(15 * time.Second)
+	for range 3 { // the client finds out that the sets are clean
+		a.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID})
+		listed(s.t, a.client, fop.RootGFID)
+	}
+	for _, name := range []string{"u", "v", "w", "x", "y", "z", "a", "d"} {
+		s.create(a.client, name, "ours")
+		time.Sleep(200 * time.Millisecond)
+		s.path(a.client, "f")
+		s.path(a.client, name)
+	}
+	a.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "free"})
+	a.cutAt(func(q any) bool { return hasID(q) || isRequest[fop.MknodReq](q) }, 0,
+		func() { s.do(a.client, ours) }, func() {})
+	name := ours[strings.LastIndexByte(ours, ' ')+1:]
+	if got, err := s.read(b.client, s.path(b.client, name)); got != "else" {
+		s.t.Errorf("%s has %q: %v", name, got, err)
 	}
 }

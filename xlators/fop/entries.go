@@ -152,6 +152,8 @@ type UnlinkReq struct {
 	NotLast bool
 	// Was is the inode that the name refers to, if the client is certain of that. It is not sent.
 	Was Iatt
+	// IfUnchanged, if it is set, describes the file that has the name. It is not sent.
+	IfUnchanged *Unchanged
 }
 
 // TestsMetadata reports whether the outcome depends on the inode's mode or xattrs.
@@ -195,6 +197,8 @@ type RenameReq struct {
 	NameFree  bool
 	// NotDir says that the old name is not a directory's, and that a lock or delegation keeps it so. It is not sent.
 	NotDir bool
+	// IfUnchanged, if it is set, describes the file that loses one of the two names. It is not sent.
+	IfUnchanged *Unchanged
 }
 
 // RenameReply answers Rename.

@@ -34,12 +34,29 @@ func (s WriterStamp) After(c *Caller) WriterStamp {
 	return c.Writer
 }
 
-// ErrOtherWriter refuses a request with Req.IfLastWriter, which has had no effect.
+// ErrOtherWriter refuses a request with Req.IfLastWriter or Unchanged, which has had no effect.
 var ErrOtherWriter = fmt.Errorf("another client has changed the file: %w", syscall.EBUSY)
 
 // CheckWriter returns ErrOtherWriter if IfLastWriter keeps q from changing a file with the stamp s.
 func (q *Req) CheckWriter(s WriterStamp) error {
 	if q.IfLastWriter && s != 0 && s.Writer() != q.Caller.Writer.Writer() {
+		return ErrOtherWriter
+	}
+	return nil
+}
+
+// Unchanged is a regular file as a client saw it when it decided to delete it. A replica set takes the file's lease for
+// that unlink or rename, and refuses it with ErrOtherWriter if another client has changed or replaced the file since.
+type Unchanged struct {
+	Link
+	GFID GFID
+	Seen WriterStamp
+	Own  uint32 // the client's name, since its own changes do not count
+}
+
+// Check returns ErrOtherWriter if the stamp s shows such a change.
+func (u *Unchanged) Check(s WriterStamp) error {
+	if s != u.Seen && s != 0 && s.Writer() != u.Own {
 		return ErrOtherWriter
 	}
 	return nil
