@@ -16,6 +16,8 @@ type connections struct {
 	tried   map[string]bool // guarded by mu; those to which an attempt to connect has ended, either way
 	changed chan struct{}   // guarded by mu; closed at the next change
 	refused string          // guarded by mu; why a brick does not admit this client; "": none said so last
+
+	quotas xlator.Quotas // the graph's cluster/distribute, or nil; set while the graph is built
 }
 
 // refusal is why the bricks do not admit this client, "" if they do.

@@ -81,6 +81,7 @@ func (v *Volume) types(conns *connections) map[string]xlator.New {
 		types[set] = v.unsynced.Sharing(types[set])
 	}
 	types["performance/md-cache"] = v.cached.Follow(types["performance/md-cache"])
+	types["cluster/distribute"] = conns.noteQuotas(types["cluster/distribute"])
 	return types
 }
 

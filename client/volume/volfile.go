@@ -211,6 +211,7 @@ func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
 			said = s
 			v.log.Info("cannot watch any daemon for volume changes", "volume", v.cfg.Volume, "reason", s)
 		}
+		text = v.followQuotas(ctx, s, text)
 	})
 }
 

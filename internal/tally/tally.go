@@ -37,7 +37,7 @@ type Book struct {
 	scopeVersion uint64
 	limits       map[fop.GFID]fop.Space
 	extra        map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first all
-	unlinked     map[fop.GFID]fop.Usage       // by limit, the deleted files that are still open; no scan finds them
+	unlinked     map[fop.GFID]fop.Usage       // by directory, the deleted files that are still open; no tree has them
 	clients      map[uint64][]fop.Reservation // by fop.Caller.Client
 	reserved     map[fop.GFID]fop.Space       // the sum of clients
 	renewed      time.Time                    // when any client last renewed
@@ -97,20 +97,33 @@ func (b *Book) Scope(dirs []fop.GFID) []fop.GFID {
 }
 
 // scope returns the limits that cover any of the directories. mu is held.
-func (b *Book) scope(dirs []fop.GFID) (scope []fop.GFID) {
+func (b *Book) scope(dirs []fop.GFID) []fop.GFID {
+	if len(b.limits) == 0 {
+		return nil
+	}
+	return b.atOrAbove(dirs, b.isLimited)
+}
+
+func (b *Book) isLimited(dir fop.GFID) bool {
+	_, limited := b.limits[dir]
+	return limited
+}
+
+// atOrAbove returns those of the directories and their ancestors that are wanted, in ascending order. mu is held.
+func (b *Book) atOrAbove(dirs []fop.GFID, wanted func(fop.GFID) bool) (found []fop.GFID) {
 	parentOf := b.parentOnDisk
 	if b.live != nil {
 		parentOf = b.live.parentOf
 	}
 	for _, dir := range dirs {
-		for depth := 0; len(b.limits) > 0 && !dir.IsZero() && depth < maxDepth; depth++ {
-			if _, limited := b.limits[dir]; limited {
-				scope = append(scope, dir)
+		for depth := 0; !dir.IsZero() && depth < maxDepth; depth++ {
+			if wanted(dir) {
+				found = append(found, dir)
 			}
 			dir = parentOf(dir)
 		}
 	}
-	return fop.SortedSet(scope)
+	return fop.SortedSet(found)
 }
 
 // Change replaces the charge of the inode g. scanned says that the running scan, if there is one, has passed it.
@@ -146,24 +159,24 @@ func (b *Book) Change(g fop.GFID, from, to Charge, scanned bool) {
 }
 
 // Unlink returns the charge of a file that has lost its last name but is still open, given its charge before. Its
-// directory may be removed meanwhile, so it is charged directly to the limits.
+// directory may be removed meanwhile, and any above it may get a limit, so it is charged directly to each.
 func (b *Book) Unlink(c Charge) Charge {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if c.Usage.Unlinked == 0 && c.Usage.Files > 0 {
-		c.Parents, c.Usage.Unlinked = b.scope(c.Parents), 1
+		c.Parents, c.Usage.Unlinked = b.atOrAbove(c.Parents, func(fop.GFID) bool { return true }), 1
 	}
 	return c
 }
 
-// countUnlinked adds u to the limits of c if that is an unlinked file's, and returns what is left of c for the trees.
-// mu is held.
+// countUnlinked adds u to the directories of c if that is an unlinked file's, and returns what is left of c for the
+// trees. mu is held.
 func (b *Book) countUnlinked(c Charge, u fop.Usage) Charge {
 	if c.Usage.Unlinked == 0 {
 		return c
 	}
-	for _, limit := range c.Parents {
-		put(b.unlinked, limit, b.unlinked[limit].Plus(u))
+	for _, dir := range c.Parents {
+		put(b.unlinked, dir, b.unlinked[dir].Plus(u))
 	}
 	return Charge{}
 }
@@ -192,9 +205,14 @@ func (b *Book) EndScan() {
 	b.scopesChanged()
 }
 
-// used returns the usage of a directory. It includes linked files only if the directory has a limit. mu is held.
+// used returns the usage of a directory. It includes linked and unlinked files only if the directory has a limit. mu is
+// held.
 func (b *Book) used(dir fop.GFID) fop.Usage {
-	switch u := b.extra[dir].Plus(b.unlinked[dir]); {
+	u := b.extra[dir]
+	if b.isLimited(dir) {
+		u = u.Plus(b.unlinked[dir])
+	}
+	switch {
 	case b.live != nil:
 		return bounded(u.Plus(b.live.nodes[dir].total))
 	case b.next != nil:

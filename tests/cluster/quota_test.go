@@ -67,6 +67,27 @@ func TestQuotaOutlastsManyLinks(t *testing.T) {
 	c.awaitQuotaCounts(m, 1)
 }
 
+// The mount is frozen while quotas are enabled, and finds no daemon afterwards.
+func TestQuotaWithoutDaemon(t *testing.T) {
+	t.Parallel()
+	c := start(t, plain3)
+	m := c.mount("")
+	c.sh("mkdir %s && sync -f %[1]s", m.path("d"))
+	c.pidSignal(m.pid, syscall.SIGSTOP)
+	c.quota("enable")
+	c.quota("limit-usage /d 1MB")
+	c.killDaemon()
+	c.pidSignal(m.pid, syscall.SIGCONT)
+	defer c.startDaemon()
+	c.waitFor(30*time.Second, func() error {
+		out, err := shell(time.Minute, "cd %s; rm -f f; truncate -s 2M f 2>&1", m.path("d"))
+		if err == nil || !strings.Contains(out, "quota exceeded") {
+			return fmt.Errorf("a file of 2 MiB under a limit of 1 MiB: %v: %s", err, out)
+		}
+		return nil
+	})
+}
+
 // walkUsage returns the bytes, inodes and directories of a tree.
 func walkUsage(dir string) (u [3]int64, err error) {
 	seen := map[uint64]bool{}

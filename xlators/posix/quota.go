@@ -113,14 +113,24 @@ func (a *accounting) track(in *inode) error {
 	}
 	c, err := a.measure(in)
 	if err == nil {
-		in.quota = &tracked{a.book, c}
+		a.beginTracking(in, c)
 	}
 	return err
+}
+
+// beginTracking notes the present charge of an inode. The scan puts that into the book, unless the file has no name.
+func (a *accounting) beginTracking(in *inode, c tally.Charge) {
+	if in.quota = (&tracked{a.book, c}); c.Usage.Unlinked > 0 {
+		a.book.Change(in.gfid, tally.Charge{}, c, false)
+	}
 }
 
 // update gives a tracked inode a new charge. Its stripe is held.
 func (a *accounting) update(in *inode, c tally.Charge) {
 	a.book.Change(in.gfid, in.quota.Charge, c, a.scanned[in.gfid[0]][in.gfid[1]])
+	if c.Usage.Unlinked > in.quota.Usage.Unlinked {
+		a.recordAncestors(in, c.Parents)
+	}
 	in.quota.Charge = c
 }
 
@@ -136,7 +146,7 @@ func (a *accounting) current(g fop.GFID) (c tally.Charge, inTable bool, err erro
 	if c, err = a.measure(in); err == nil && a.tracks(in) {
 		a.update(in, c)
 	} else if err == nil {
-		in.quota = &tracked{a.book, c}
+		a.beginTracking(in, c)
 	}
 	return c, true, err
 }
@@ -163,8 +173,10 @@ func (a *accounting) measureHandle(g fop.GFID) (tally.Charge, error) {
 // measure reads an inode's charge from the disk. A file that has lost its last name keeps counting while it is open.
 func (a *accounting) measure(in *inode) (tally.Charge, error) {
 	switch {
-	case in.gone.Load(), in.parked.Load() && !a.tracks(in):
+	case in.gone.Load():
 		return tally.Charge{}, nil
+	case in.parked.Load() && !a.tracks(in):
+		return a.measureUnlinked(in)
 	case in.parked.Load():
 		return a.book.Unlink(in.quota.Charge), nil
 	case in.typ == fop.TypeDir:

@@ -200,6 +200,9 @@ func (a *accounting) scan(ctx context.Context) error {
 		unlock()
 	}
 	a.book.BeginScan()
+	if err := a.scanUnlinked(); err != nil {
+		return err
+	}
 	var found []InheritedLimit
 	for first := range a.scanned {
 		seconds, err := a.beginPart(byte(first))

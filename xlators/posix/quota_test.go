@@ -169,6 +169,58 @@ func TestQuotaCountsUnrecordedNames(t *testing.T) {
 	}
 }
 
+// A deleted file counts towards a limit that is set later, and after a restart, although its directory is gone.
+func TestQuotaCountsUnlinkedFiles(t *testing.T) {
+	path, ctx, req := xfs(t)+"/b", t.Context(), fop.Req{Caller: &fop.Caller{}}
+	limited, sub, early, late := fop.NewGFID(), fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
+	limits := fmt.Sprintf("%v:1:0", limited)
+	b := serve(t, path, "keep-unlinked", "on")
+	b.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: fop.RootGFID, Name: "d", GFID: limited})
+	b.Mkdir(ctx, &fop.MkdirReq{Req: req, Parent: limited, Name: "sub", GFID: sub})
+	unlinked := func(dir, g fop.GFID) xlator.File {
+		r, err := b.Create(ctx, &fop.CreateReq{Req: req, Parent: dir, Name: "f", GFID: g, Flags: unix.O_RDWR})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Unlink(ctx, &fop.UnlinkReq{Req: req, Parent: dir, Name: "f"})
+		r.File.Writev(ctx, &fop.WritevReq{Req: req, Data: make([]byte, 4096)})
+		return r.File
+	}
+	check := func(when string, want int64) {
+		t.Helper()
+		for Quota(b, false).Scanning {
+			time.Sleep(time.Millisecond)
+		}
+		if got := Quota(b, false).Totals[limited].Bytes; got != want {
+			t.Errorf("%s: counted %d bytes, want %d", when, got, want)
+		}
+	}
+	files := []xlator.File{unlinked(limited, early)}
+	SetQuota(b, xlator.Options{"quota": "1"})
+	files = append(files, unlinked(sub, late))
+	b.Rmdir(ctx, &fop.RmdirReq{Req: req, Parent: limited, Name: "sub"})
+	SetQuota(b, xlator.Options{"quota": "2", "quota-limits": limits})
+	check("with a new limit", 8192)
+
+	BeginStop(b)
+	for _, f := range files {
+		f.Close()
+	}
+	b.Close()
+	b = serve(t, path, "keep-unlinked", "on", "quota", "2", "quota-limits", limits)
+	check("after a restart", 8192)
+	r, err := b.Open(ctx, &fop.OpenReq{Req: req, GFID: late, Flags: unix.O_RDWR})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ReleaseUnlinked(b)
+	r.File.Writev(ctx, &fop.WritevReq{Req: req, Data: make([]byte, 3*4096)})
+	Quota(b, true)
+	check("when one has grown, and the other is closed", 3*4096)
+	r.File.Close()
+	check("when both are closed", 0)
+}
+
 func FuzzQuotaState(f *testing.F) {
 	f.Add(fop.RootGFID.String() + ":10:0")
 	path := f.TempDir() + "/totals"

@@ -56,6 +56,7 @@ type account struct {
 	unlinked  bool      // used includes deleted files that are still open
 	partial   bool      // a subvolume is offline
 	offline   fop.Space // the part of used that disappeared with it
+	counted   bool      // all subvolumes have answered some renewal, so offline is known
 
 	left    fop.Space // what changes may still take
 	low     fop.Space // the reservation is renewed early if left falls below this
@@ -86,14 +87,22 @@ func (a *account) propose(need fop.Space) fop.Space {
 // conclude ends a renewal that began while so much was pending.
 func (a *account) conclude(posted, pending fop.Space, r fop.QuotaAccount, partial bool) {
 	if !partial {
-		a.offline = fop.Space{}
+		a.offline, a.counted = fop.Space{}, true
 	} else if !a.partial {
 		a.offline = a.used.Minus(r.Used.Space())
 	}
 	a.used, a.others, a.migrating, a.partial = r.Used.Space().Plus(a.offline), r.Others, r.Used.Migrating > 0, partial
 	a.limit, a.unlinked = effective(r.Limit, a.used), r.Used.Unlinked > 0
 	a.left = posted.Min(a.limit.Minus(a.used).Minus(a.others)).Minus(pending).Minus(a.spent)
+	if a.isBlind() {
+		a.left = fop.Space{}
+	}
 	a.low = fop.Space{Bytes: a.left.Bytes / 2, Inodes: a.left.Inodes / 2}
+}
+
+// isBlind reports whether there is a limit, and an offline subvolume may have any amount that counts towards it.
+func (a *account) isBlind() bool {
+	return a.partial && !a.counted && a.limit != fop.Space{Bytes: unlimited, Inodes: unlimited}
 }
 
 // effective returns what a configured limit allows. Names, symlinks and small xattrs count for no bytes, but could
@@ -275,7 +284,8 @@ func (r *reservations) balances(ctx context.Context, limits []fop.GFID) (all []b
 	return all, err
 }
 
-// charge takes need out of all the limits, or returns EDQUOT. The result is nil if there is nothing to charge.
+// charge takes need out of all the limits, or returns EDQUOT. The result is nil if there is nothing to charge. The
+// error is ENOTCONN while the client cannot tell whether need fits.
 func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.Space) (*charge, error) {
 	if len(limits) == 0 || need == (fop.Space{}) {
 		return nil, nil
@@ -292,6 +302,8 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 	for {
 		if c, err := r.await(ctx, limits, need); c != nil || err != nil {
 			return c, err
+		} else if r.isBlind(limits) {
+			return nil, syscall.ENOTCONN
 		}
 		switch fits, mayFit := r.prospects(limits, need, time.Since(flushed) < closeTime); {
 		case fits: // the next renewal will post it
@@ -307,6 +319,12 @@ func (r *reservations) charge(ctx context.Context, limits []fop.GFID, need fop.S
 			time.Sleep(backoff.NextBackOff())
 		}
 	}
+}
+
+func (r *reservations) isBlind(limits []fop.GFID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(limits, func(dir fop.GFID) bool { return r.account(dir).isBlind() })
 }
 
 // prospects reports whether there is unreserved space for need, and if not, whether waiting could help. early says

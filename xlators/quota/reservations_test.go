@@ -159,3 +159,20 @@ func TestOfflineSubvolumeStillCounts(t *testing.T) {
 		}
 	})
 }
+
+func TestNewClientWaitsForOfflineSubvolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume()
+		v.newClient(t).write(2, testLimit-4096)
+		time.Sleep(time.Minute)
+		v.online.Store(2)
+		c := v.newClient(t)
+		if err := c.write(0, testLimit/2); err != syscall.ENOTCONN {
+			t.Errorf("while the usage is unknown: %v", err)
+		}
+		v.online.Store(3)
+		if err := c.write(0, 4096); err != nil {
+			t.Errorf("afterwards: %v", err)
+		}
+	})
+}
