@@ -115,8 +115,14 @@ func (d *distribute) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.Rea
 }
 
 func (d *distribute) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	if isVirtual(q.Name) && !d.vol.Single() {
-		return d.virtual(ctx, q)
+	if !d.vol.Single() {
+		if isVirtual(q.Name) {
+			return d.virtual(ctx, q)
+		} else if c, err := d.finder.Where(ctx, &q.Req, q.GFID); err != nil {
+			return nil, err
+		} else if c.IsDir() {
+			return d.tree.Getxattr(ctx, q, c)
+		}
 	}
 	return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.GetxattrReply,
 		error) {

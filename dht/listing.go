@@ -38,6 +38,8 @@ type dir struct {
 	misplaced map[string]struct{}
 	// linktos are the names of the linkto files seen, with their GFIDs. Guarded by mu.
 	linktos map[string]fop.GFID
+	// copies are the directories that were seen only on other subvolumes than their hashed one. Guarded by mu.
+	copies map[string]fop.GFID
 	// begun is set by the first Readdirp. unseen is the number of subvolumes that another handle had at least started
 	// to list by then, for example before the mount process restarted. Both are guarded by mu.
 	begun  bool
@@ -75,7 +77,7 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 	x := &dir{d: d, gfid: q.GFID, lay: lay, dirs: make([]xlator.Dir, len(d.vol.Subs)), listed: map[uint64]uint64{},
 		seed: maphash.MakeSeed(), misplaced: map[string]struct{}{}, linktos: map[string]fop.GFID{},
 		absent: make([]bool, len(d.vol.Subs)), unreachable: make([]bool, len(d.vol.Subs)),
-		ledTo: make([]bool, len(d.vol.Subs))}
+		ledTo: make([]bool, len(d.vol.Subs)), copies: map[string]fop.GFID{}}
 	var iatt *fop.Iatt
 	down := false
 	for i, a := range xlator.Each(len(d.vol.Subs), func(i int) (*xlator.OpendirReply, error) {
@@ -154,6 +156,7 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 		clear(x.listed)
 		clear(x.misplaced)
 		clear(x.linktos)
+		clear(x.copies)
 		clear(x.unreachable)
 		x.late, x.losses, x.resumed, x.unseen = nil, x.d.vol.Losses(), false, 0
 		x.openNewCopies(ctx, &q.Req)
@@ -293,10 +296,12 @@ func (x *dir) listAgain(ctx context.Context, q *fop.Req) (all bool) {
 }
 
 // findLate looks up the names that were seen only as linkto files. Their files may have migrated during the listing, or
-// be parked by a rename. It reports whether all lookups got an answer.
+// be parked by a rename. It does the same for dir.copies, and reports whether all lookups got an answer.
 func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 	x.late = nil
-	for _, name := range slices.Sorted(maps.Keys(x.linktos)) {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(x.linktos)), maps.Keys(x.copies))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
 		if _, ok := x.listed[maphash.String(x.seed, name)]; ok {
 			continue
 		}
@@ -309,7 +314,7 @@ func (x *dir) findLate(ctx context.Context, q *fop.ReaddirpReq) (all bool) {
 		case fop.IsGone(err):
 		case err != nil:
 			return false
-		case !r.Iatt.IsDir() && !x.listedElsewhere(name, r.Iatt.GFID):
+		case x.copies[name] == r.Iatt.GFID, !r.Iatt.IsDir() && !x.listedElsewhere(name, r.Iatt.GFID):
 			x.late = append(x.late, fop.Dirent{Name: name, Off: beforeLate + uint64(len(x.late)) + 1,
 				Iatt: fop.Iatt{GFID: r.Iatt.GFID, Type: r.Iatt.Type}})
 		}
@@ -384,7 +389,10 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, p
 				x.noteLinkto(&e)
 				continue
 			}
-			if !x.isListedFrom(i, &e) || x.wasRenamed(ctx, &q.Req, &e) {
+			if !x.isListedFrom(i, &e) {
+				x.noteCopy(&e)
+				continue
+			} else if x.wasRenamed(ctx, &q.Req, &e) {
 				continue
 			}
 			e.Off = encodeOff(e.Off, i, len(x.dirs))
@@ -396,6 +404,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, p
 				continue
 			}
 			x.listed[name] = e.Off
+			delete(x.copies, e.Name)
 			if !e.Iatt.IsDir() && x.lay.Search(x.d.vol.Munger.Hash(e.Name)) != i {
 				x.misplaced[e.Name] = struct{}{}
 			}
@@ -433,6 +442,17 @@ func (x *dir) noteLinkto(e *fop.Dirent) {
 	}
 	if !subvols.Hidden(e.Name) {
 		x.linktos[e.Name] = e.Iatt.GFID
+	}
+}
+
+// noteCopy remembers a copy of a directory for findLate, if its hashed subvolume may have none. A client that could not
+// reach that subvolume may have created the directory just before the layout changed.
+func (x *dir) noteCopy(e *fop.Dirent) {
+	if subvols.Hidden(e.Name) || x.d.tree.Arranged(x.lay) || x.hashed(e.Name) < x.unseen {
+		return
+	}
+	if _, listed := x.listed[maphash.String(x.seed, e.Name)]; !listed {
+		x.copies[e.Name] = e.Iatt.GFID
 	}
 }
 

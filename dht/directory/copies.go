@@ -100,7 +100,7 @@ func (t *Tree) mergeAttributes(m *merged) {
 		}
 		version := layout.ReadVersion(xs, layout.AttrVersionXattr)
 		m.uneven = m.uneven || a.Mode != b.Mode || a.UID != b.UID || a.GID != b.GID || version != m.version ||
-			len(m.Down) == 0 && (count < 0 || len(m.primaries) > 1)
+			len(m.Down) == 0 && (count < 0 || len(m.primaries) > 1) || xattrsDiffer(m.Reply.Xattrs, xs)
 		m.version, a.Nlink, a.Flags = max(m.version, version), max(a.Nlink, b.Nlink), a.Flags&b.Flags
 		if !slices.Contains(m.bare, i) {
 			a.MergeTimes(b)

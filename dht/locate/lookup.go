@@ -151,6 +151,7 @@ func (f *Finder) survey(got subvols.Lookups, hashed int) survey {
 // the hashed subvolume has already returned, if any.
 func (f *Finder) findEverywhere(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int,
 	hashedErr error) (*fop.LookupReply, error) {
+	q = directory.WithACLs(q)
 	ups := f.vol.Ups.Load()
 	got := xlator.Each(len(f.vol.Subs), func(i int) (*fop.LookupReply, error) {
 		if i == hashed && hashedErr != nil {
@@ -260,10 +261,8 @@ func (f *Finder) findByGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 			return nil, err
 		}
 	}
-	if q.GFID == fop.RootGFID {
-		root := *q
-		root.Want = append(slices.Clone(q.Want), layout.CommitHashXattr)
-		q = &root
+	if q = directory.WithACLs(q); q.GFID == fop.RootGFID {
+		q.Want = append(slices.Clip(q.Want), layout.CommitHashXattr)
 	}
 	// A migrating file can slip between the answers, as in lookAgain.
 	for look := 0; ; look++ {
