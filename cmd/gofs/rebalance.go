@@ -49,6 +49,9 @@ func runRebalance(ctx context.Context, args []string) int {
 	f, port, subvolumes, logPath := rebalanceFlags(&cfg)
 	outgrown := f.String("outgrown", "", "move only the file with this `GFID`, to where it can grow")
 	need := f.Uint64("need", 0, "`bytes` by which that file is about to grow")
+	var within []string
+	f.Func("within", "move that file only if it is below this `directory`, or another that is given",
+		func(dir string) error { within = append(within, dir); return nil })
 	list := f.Int("list", 0, "only print up to this `number` of the entries that --trash selects")
 	if status := parseFlags("rebalance", f, args); status >= 0 {
 		return status
@@ -76,7 +79,7 @@ func runRebalance(ctx context.Context, args []string) int {
 	if *outgrown == "" {
 		err = rebalance.Run(ctx, cfg)
 	} else if g, err = fop.ParseGFID(*outgrown); err == nil {
-		err = rebalance.MakeSpace(ctx, cfg, g, *need)
+		err = rebalance.MakeSpace(ctx, cfg, g, *need, within)
 	}
 	if err != nil {
 		cfg.Log.Error("the rebalance cannot run", "error", err)

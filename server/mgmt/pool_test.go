@@ -865,7 +865,7 @@ func (b *memBricks) ListTrash(context.Context, string, string, int) ([]byte, err
 	return []byte("{}"), nil
 }
 
-func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64) error { return nil }
+func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64, []string) error { return nil }
 
 func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(snap.Progress)) error {
 	b.mu.Lock()

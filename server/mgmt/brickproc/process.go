@@ -245,9 +245,13 @@ func (p *process) signal(sig syscall.Signal) error {
 const cleanupGrace = 10 * time.Second
 
 // MoveOutgrown runs a mover for one file that has to grow by need bytes, and waits for it. It stops when ctx ends.
-func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error {
-	_, err := s.runOnce(ctx, "rebalance", volume, "outgrown", "--outgrown="+gfid, "--need",
-		strconv.FormatUint(need, 10))
+// Unless within is nil, the file has to be below one of those directories.
+func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64, within []string) error {
+	args := []string{"--outgrown=" + gfid, "--need", strconv.FormatUint(need, 10)}
+	for _, dir := range within {
+		args = append(args, "--within="+dir)
+	}
+	_, err := s.runOnce(ctx, "rebalance", volume, "outgrown", args...)
 	return err
 }
 

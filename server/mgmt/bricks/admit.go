@@ -28,16 +28,22 @@ func (b *Bricks) fromServer(ctx context.Context) bool {
 
 // admitted returns the volume as the machine that asks may mount it. v may be nil; dir "": any directory.
 func admitted(ctx context.Context, s *store.State, v *store.Volume, dir string) (*volgen.Volume, error) {
+	d, _, err := admittedTo(ctx, s, v, dir)
+	return d, err
+}
+
+// admittedTo is admitted, and also returns the directories to which the machine is confined, if it is.
+func admittedTo(ctx context.Context, s *store.State, v *store.Volume, dir string) (*volgen.Volume, []string, error) {
 	from := pool.CallerOf(ctx)
 	refusal := &mgmt.Error{Code: mgmt.CodeNotAdmitted, Message: "the volume does not admit this machine, or does not " +
 		"exist: " + admission.Invite + " ('gofs volume info' there shows auth.allow and auth.reject)"}
 	if v == nil {
-		return nil, refusal
+		return nil, nil, refusal
 	}
 	d := volfiles.WithAccess(s, v)
 	rules, err := admission.Parse(volgen.Access(d))
 	if err != nil {
-		return nil, refusal
+		return nil, nil, refusal
 	}
 	rights, err := rules.Judge(admission.Client{Addr: from.Addr, Peer: from.Peer, Encrypted: true},
 		net.DefaultResolver.LookupNetIP)
@@ -45,17 +51,17 @@ func admitted(ctx context.Context, s *store.State, v *store.Volume, dir string) 
 		refusal.Message = why.Why // its machine may know of the volume
 	}
 	if err != nil {
-		return nil, refusal
+		return nil, nil, refusal
 	}
 	if dir != "" && !rights.Covers(path.Clean(dir)) {
 		refusal.Message = fmt.Sprintf("this machine may use only %s of the volume: mount SERVER:/%s%s",
 			strings.Join(rights.Dirs, " and "), v.Name, rights.Dirs[0])
-		return nil, refusal
+		return nil, nil, refusal
 	}
 	if rights.ReadOnly {
 		d.Options["features.read-only"] = "on"
 	}
-	return d, nil
+	return d, rights.Dirs, nil
 }
 
 // volfile answers mgmt.Volfile.

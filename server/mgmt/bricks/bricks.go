@@ -41,7 +41,7 @@ type Processes interface {
 	Gone(ctx context.Context, path string) error
 	State(ctx context.Context, path string) brickproc.State
 	Ask(ctx context.Context, path, method string, args json.RawMessage) (json.RawMessage, error)
-	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64) error
+	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64, within []string) error
 	PurgeShards(ctx context.Context, volume string) error
 	ListTrash(ctx context.Context, volume, task string, limit int) ([]byte, error)
 	RunTask(ctx context.Context, t snap.Task, source *brickproc.Spec, report func(snap.Progress)) error

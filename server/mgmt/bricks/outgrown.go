@@ -10,18 +10,20 @@ import (
 // mostMovers limits the processes that clients can start with mgmt.MoveOutgrown. Further requests wait.
 const mostMovers = 4
 
-// moveOutgrown answers mgmt.MoveOutgrown for clients that may write to the volume.
+// moveOutgrown answers mgmt.MoveOutgrown for clients that may write to the volume, or to the file's part of it.
 func (b *Bricks) moveOutgrown(ctx context.Context, q *mgmt.OutgrownReq) error {
 	s := b.pool.State()
 	v := volfiles.Mounted(s, q.Volume)
+	var within []string
 	if v == nil || !b.fromServer(ctx) {
-		d, err := admitted(ctx, s, v, "")
+		d, dirs, err := admittedTo(ctx, s, v, "")
 		if err != nil {
 			return err
 		}
 		if d.Options["features.read-only"] == "on" {
 			return mgmt.Errorf("this machine may only read volume %s", v.Name)
 		}
+		within = dirs
 	}
 	select {
 	case b.movers <- struct{}{}:
@@ -29,5 +31,5 @@ func (b *Bricks) moveOutgrown(ctx context.Context, q *mgmt.OutgrownReq) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return b.procs.MoveOutgrown(ctx, v.Name, q.GFID, q.Need)
+	return b.procs.MoveOutgrown(ctx, v.Name, q.GFID, q.Need, within)
 }
