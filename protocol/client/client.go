@@ -356,10 +356,16 @@ func (c *client) Close() error {
 }
 
 // session returns the connection that a request has to travel over.
+//
+// A request that is bound to none may rely on a lock that has ended with the previous one. That has tripped its guards
+// by the time that there is a new connection.
 func (c *client) session(q *fop.Req) (*session, error) {
 	s := c.cur.Load()
 	if s == nil || q.Session != 0 && q.Session != s.id {
 		return nil, syscall.ENOTCONN
+	}
+	if err := q.Guards.Err(); err != nil && q.Session == 0 {
+		return nil, err
 	}
 	return s, nil
 }

@@ -206,6 +206,11 @@ func TestLost(t *testing.T) {
 	q.Session = again.Session
 	_, err = p.Lookup(context.Background(), q)
 	wantErrno(t, "call of the new session", err, 0)
+	lost := &fop.Breaker{}
+	lost.Trip()
+	q.Session, q.Guards = 0, fop.Guards{{Lost: lost, Err: syscall.ENOTCONN}}
+	_, err = p.Lookup(context.Background(), q)
+	wantErrno(t, "call under a lock of the old session", err, syscall.ENOTCONN)
 	late := make(chan xlator.Event, 1)
 	p.Watch(func(e xlator.Event) { late <- e })
 	if e := <-late; e.Kind != xlator.ChildUp || e.Session != again.Session {
