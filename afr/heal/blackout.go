@@ -22,11 +22,11 @@ import (
 
 // elect chooses the source after a blackout. A child is fit if it stores data and is not blamed.
 //
-//  1. If a witness is fit, there is no election, since it has lost nothing.
-//  2. Otherwise the fit child with the latest ctimes is elected. Witnesses still take precedence where their copy is
-//     good, except for a lone arbiter, which would keep the names of files whose data is gone.
+//  1. If an intact child is fit, there is no election, since it has lost nothing.
+//  2. Otherwise the fit child with the latest ctimes is elected. Intact children still take precedence where their
+//     copy is good, except for a lone arbiter, which would keep the names of files whose data is gone.
 //  3. If only an offline child can be fit, the error is ErrAlone. If the others served now, they would blame it.
-//  4. If none is fit, names without a good witness are left to the healer's vote.
+//  4. If none is fit, names without a good intact copy are left to the healer's vote.
 func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) error {
 	pending, err := h.somePending(ctx, t.present)
 	if err != nil {
@@ -44,14 +44,14 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 		}
 		return nil
 	})
-	if err != nil || fit&t.witnesses != 0 {
+	if err != nil || fit&t.intact != 0 {
 		return err
 	}
 	if fit != 0 && fit&t.present == 0 {
 		return ErrAlone
 	}
-	if t.witnesses&h.stores() == 0 {
-		t.witnesses = 0
+	if t.intact&h.stores() == 0 {
+		t.intact = 0
 	}
 	if fit &= t.present; fit == 0 {
 		h.Log.Warn("most bricks lost power and all had pending heals; directory entries are decided by majority")

@@ -22,7 +22,7 @@ var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", er
 // Confirm releases child i from quarantine (xlators/quarantine) after a power failure, in which it may have lost
 // changes along with its own marks for them.
 //
-//  1. The children that kept their power are the witnesses. If they are not a quorum, see blackout.go.
+//  1. The children that kept their power are intact. If they are not a quorum, see blackout.go.
 //  2. They list their dirty inodes. A dirty mark is cleared only once every participant has synced the change or is
 //     blamed, so anything that i lost is either on these lists or already blamed.
 //  3. They blame i for each listed inode of which one of them has a good copy.
@@ -61,15 +61,16 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
-	// The forgetful children have lost their journals, so recover what the others have while they are all here.
+	// The forgetful children have lost their journals, so recover what the others have while they are all here. In a
+	// witnessed pair no verdict is reached without the intact child, and a healer needs both for one.
 	for k := range (present &^ forgetful).Each {
-		if err := h.Recover(ctx, k); fop.IsDown(err) && h.Quorum.Met(present&^forgetful) {
+		if err := h.Recover(ctx, k); fop.IsDown(err) && h.Quorum.Met(present&^forgetful) && !h.Quorum.Witnessed() {
 			return true, err
 		}
 	}
-	t := &testimony{present: present, forgetful: forgetful, witnesses: present &^ forgetful}
-	blackout := !h.Quorum.Met(t.witnesses)
-	if t.asked = t.witnesses; blackout {
+	t := &testimony{present: present, forgetful: forgetful, intact: present &^ forgetful}
+	blackout := !h.Quorum.Met(t.intact)
+	if t.asked = t.intact; blackout {
 		t.asked = present
 	}
 	dirty, err := h.dirtyOn(ctx, t.asked)
@@ -89,8 +90,8 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 	if err := h.eachInode(ctx, t, dirty, func(l *lock, c *copies) error { return h.blame(ctx, t, l, c) }); err != nil {
 		return true, err
 	}
-	// The witnesses must not forget this blame in turn, nor the changes that only they have.
-	if ok, err := h.syncAll(ctx, t.witnesses|t.elected); ok != t.witnesses|t.elected {
+	// The intact children must not forget this blame in turn, nor the changes that only they have.
+	if ok, err := h.syncAll(ctx, t.intact|t.elected); ok != t.intact|t.elected {
 		return true, fmt.Errorf("syncing pending counters: %w", err)
 	}
 	// Release i last, so that this healer stays responsible until all are done.
@@ -199,15 +200,15 @@ func (h *Healer) eachInode(ctx context.Context, t *testimony, inodes []fop.GFID,
 }
 
 // A testimony says who blames whom after a power failure, so that a copy which lost changes does not look good. A
-// witness is a child that kept its power.
+// child is intact if it has kept its power.
 type testimony struct {
 	present   set // children that answer
 	forgetful set // of present: those that are quarantined
-	witnesses set // of the others: those that blame the forgetful ones
-	// asked are the children whose dirty marks count: only the witnesses, except in a blackout. Otherwise we could
-	// blame the only good copy merely because it lost the clearing of its mark.
+	intact    set // of the others: those that blame the forgetful ones
+	// asked are the children whose dirty marks count: only the intact ones, except in a blackout. Otherwise we
+	// could blame the only good copy merely because it lost the clearing of its mark.
 	asked   set
-	elected set  // the source where no witness is good; usually empty (blackout.go)
+	elected set  // the source where no intact child is good; usually empty (blackout.go)
 	alone   bool // elected is so because it was serving alone
 }
 
@@ -217,8 +218,8 @@ func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 	if c.m.Unread == 0 && !c.unfinished(t.asked, k) {
 		return 0
 	}
-	if h.hasGoodCopy(c, t.witnesses, k) {
-		return t.witnesses & c.m.Replied
+	if h.hasGoodCopy(c, t.intact, k) {
+		return t.intact & c.m.Replied
 	}
 	// Data just stays dirty, since every unblamed copy has what was synced. With a single good copy, a VM could not
 	// write to its image until all of it had been compared.
@@ -228,20 +229,20 @@ func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 	return 0
 }
 
-// hasGoodCopy reports whether a witness has a good copy for class k. Only the witnesses' counters count, since a power
-// failure may have revived blame that was cleared. A single witness cannot vouch for itself, though.
-func (h *Healer) hasGoodCopy(c *copies, witnesses set, k changes.Class) bool {
+// hasGoodCopy reports whether an intact child has a good copy for class k. Only their counters count, since a power
+// failure may have revived blame that was cleared. A single one cannot vouch for itself, though.
+func (h *Healer) hasGoodCopy(c *copies, intact set, k changes.Class) bool {
 	m := c.m
-	if witnesses &= m.Replied; witnesses.Len() > 1 {
-		m.Replied = witnesses
+	if intact &= m.Replied; intact.Len() > 1 {
+		m.Replied = intact
 	}
 	if k == changes.Data {
-		witnesses &= h.stores()
+		intact &= h.stores()
 	}
 	if k == changes.Data && c.typ() == fop.TypeReg { // with fewer, the file falls back to an older version
-		return (witnesses &^ m.Blamed(k)).Len() >= h.Format.Needed()
+		return (intact &^ m.Blamed(k)).Len() >= h.Format.Needed()
 	}
-	return witnesses&^m.Blamed(k) != 0
+	return intact&^m.Blamed(k) != 0
 }
 
 // blame has the speakers blame the other children for an inode. Forgetful children do not blame each other, which would
@@ -291,7 +292,7 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 //
 // An arbiter's blame voids a brick's fop.ArbiterTrails, because a client stores it only after the arbiter has caught up
 // (changelog.Matrix.Trailed). We cannot know that it has. Without a mark of its own, it would become the source for
-// that brick, and undo synced changes there (TestTrailingArbiterIsNoWitness).
+// that brick, and undo synced changes there (TestTrailingArbiterVouchesForNothing).
 func (c *copies) mayLag(i int, against set, lost changes.Counters) (own changes.Counters) {
 	for j := range against.Each {
 		for k, n := range beyond(lost, c.m.Pending[i][j]) {

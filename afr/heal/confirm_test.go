@@ -128,7 +128,7 @@ func TestConfirmIsDurable(t *testing.T) {
 		return faults.Action{}
 	})
 	if was, err := r.healer.Confirm(ctx, 1); !was || err == nil || !quarantines[1].Active() {
-		t.Errorf("where a witness cannot make its marks durable: %v, %v; quarantined %v",
+		t.Errorf("where an intact child cannot make its marks durable: %v, %v; quarantined %v",
 			was, err, quarantines[1].Active())
 	}
 	r.hlinks[2].SetRule(nil)

@@ -332,7 +332,7 @@ func TestNoGuessWithoutTheDecidingCopy(t *testing.T) {
 
 // Brick 1 is stale, and still blames brick 0, which is offline, for data and attributes. Brick 2 has lost the file. It
 // does not get it from brick 1: these two would be a quorum.
-func TestOldBlameIsNoWitness(t *testing.T) {
+func TestOldBlameProvesNothing(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	f := create(t, r.client, fop.RootGFID, "f", "old")
 	r.without(1, func() { write(t, r.client, f, 0, []byte("new")) })

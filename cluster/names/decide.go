@@ -34,7 +34,7 @@ import (
 //  4. It is committed if a brick has prepared it and another one may have applied it, and deleted the only good copy.
 //     So is one that may have taken effect on a failing brick, unless all targets have answered and one refused it.
 //  5. Any other operation is aborted, including those that no brick reported. The exception is when the bricks whose
-//     records are unavailable are a quorum themselves; then nothing is aborted.
+//     records are unavailable are a quorum themselves, and may have gone ahead; then nothing is aborted.
 func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
 	var latest *fop.EpochState
 	for _, s := range reports {
@@ -47,13 +47,13 @@ func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
 	}
 
 	v, ops := &fop.Verdict{}, map[uint64]*tally{}
-	var witnesses quorum.Set
+	var reporters quorum.Set
 	for i, s := range reports {
 		// Positions in a record mean nothing once bricks have been added to the set or removed from it.
 		if s == nil || s.Members == 0 || int(s.Self) != i || int(s.Bricks) != len(reports) {
 			continue
 		}
-		witnesses, v.Members, v.Done = witnesses|quorum.Of(i), s.Members, max(v.Done, s.Done)
+		reporters, v.Members, v.Done = reporters|quorum.Of(i), s.Members, max(v.Done, s.Done)
 		for _, r := range s.Records {
 			if ops[r.Seq] == nil {
 				ops[r.Seq] = &tally{r, map[fop.Progress]quorum.Set{}}
@@ -61,8 +61,8 @@ func Decide(q quorum.Rule, reports []*fop.EpochState) *fop.Verdict {
 			ops[r.Seq].on[r.Progress] |= quorum.Of(i)
 		}
 	}
-	silent := quorum.Set(v.Members) &^ witnesses
-	v.Complete = witnesses != 0 && !q.Met(silent)
+	silent := quorum.Set(v.Members) &^ reporters
+	v.Complete = reporters != 0 && (!q.Met(silent) || q.Witnessed() && q.Prevails(reporters))
 	for _, seq := range slices.Sorted(maps.Keys(ops)) {
 		op := ops[seq]
 		targets, doubtful := quorum.Set(op.Targets), op.on[fop.Started]|op.on[fop.Apparent]

@@ -33,15 +33,10 @@ func (r *Recovery) Outcome(ctx context.Context, q *fop.DecideReq) (*fop.Answer, 
 		a.Outcome = fop.OutcomeDone
 	case !r.quorum.Entitles(answered):
 		return nil, syscall.ENOTCONN
-	case r.isConclusive(says[fop.OutcomeNotDone]) && says[fop.OutcomeUnrecorded] == 0:
+	case r.quorum.Prevails(says[fop.OutcomeNotDone]) && says[fop.OutcomeUnrecorded] == 0:
 		a.Outcome = fop.OutcomeNotDone
 	case says[fop.OutcomeUnknown] != 0:
 		a.Outcome = fop.OutcomeUnknown
 	}
 	return a, nil
-}
-
-// isConclusive reports whether one of the bricks in s would know of a request that has been committed.
-func (r *Recovery) isConclusive(s quorum.Set) bool {
-	return r.quorum.Binds(s) || r.quorum.Witnessed() && r.quorum.Entitles(s)
 }

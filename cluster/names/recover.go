@@ -134,14 +134,14 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error)
 			}
 			highest, reports[i] = max(highest, s.Promised), s
 		}
-		if !r.quorum.Entitles(answered) {
+		if !r.mayDecide(answered) {
 			break
 		}
 		// A quorum of grants is enough for safety, but the records of the other bricks are just as final. Using them
 		// avoids aborting an operation that a reachable brick has applied.
 		if sealed := granted(replies); r.quorum.Met(sealed) && (sealed == answered || !r.quorum.Divides()) {
 			q.Step, q.Verdict = fop.JournalPropose, Decide(r.quorum, reports)
-			if replies, _ = r.broadcast(ctx, sealed, q); r.quorum.Entitles(granted(replies)) {
+			if replies, _ = r.broadcast(ctx, sealed, q); r.mayDecide(granted(replies)) {
 				return q.Verdict, nil
 			}
 		}
@@ -152,6 +152,15 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error)
 		}
 	}
 	return nil, syscall.ENOTCONN
+}
+
+// mayDecide reports whether the bricks in s are enough for a verdict. A healer does not know which brick of a witnessed
+// pair serves alone, so it needs both. The other could otherwise get a verdict of its own.
+func (r *Recovery) mayDecide(s quorum.Set) bool {
+	if r.quorum.Witnessed() {
+		return r.quorum.Prevails(s)
+	}
+	return r.quorum.Met(s)
 }
 
 func granted(replies []*fop.JournalReply) (s quorum.Set) {

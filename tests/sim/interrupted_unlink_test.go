@@ -16,7 +16,7 @@ import (
 // An unlink has come to brick 2 only, which keeps the file while it is open. Brick 0 is stale, and brick 1 away. If
 // these two were healed, and brick 2 lost its copy, the others would blame each other (rebalanced replica 3, seed
 // 14441).
-func TestUnlinkedCopyIsNoWitness(t *testing.T) {
+func TestUnlinkedCopyVouchesForNothing(t *testing.T) {
 	script(t, config{name: "replica 3", bricks: 3}, func(s *sim) {
 		c := s.connect(0)
 		defer c.Close()

@@ -180,9 +180,11 @@ func (n *nemesis) crash(i int, st scenario.Step) {
 // die is a crash with a loss of power. If that happens silently, requests go unanswered until the clients notice.
 func (n *nemesis) die(i int, st scenario.Step) {
 	if st.Has("silently") {
-		never := make(chan struct{})
+		never, dead := make(chan struct{}), time.Now().Add(2*n.s.latency)
 		for _, l := range n.linksTo(i) {
-			l.misbehave(func(fop.Fop, any) faults.Action { return faults.Action{Late: never} })
+			l.misbehave(func(fop.Fop, any) faults.Action {
+				return either(time.Now().Before(dead), faults.Action{Late: never}, faults.Action{Wait: never})
+			})
 			n.wg.Go(func() { time.Sleep(6 * time.Second); l.misbehave(nil) })
 		}
 		time.Sleep(5 * time.Second)

@@ -15,7 +15,7 @@ import (
 
 // A client syncs a new name, and loses power together with a data brick. The arbiter is a witness then, but has never
 // had the name. It must not become the source when the other data brick goes offline.
-func TestTrailingArbiterIsNoWitness(t *testing.T) {
+func TestTrailingArbiterVouchesForNothing(t *testing.T) {
 	for delivered := range 2 { // the lock, with the arbiter's own mark
 		trailingScript(t, func(s *sim, c *client) {
 			b := s.path(c, "b")

@@ -74,10 +74,10 @@ func (g *generator) contest(at time.Duration, client int) {
 }
 
 // death lets one brick die in the middle of some app's operation, and stay away until all have finished. A client may
-// crash too.
-func (g *generator) death() {
+// crash too. A mover would connect to a brick that is merely silent.
+func (g *generator) death(rebalanced bool) {
 	at := pick(g, g.sc.Steps...).At + g.upTo(g.sc.Latency<<g.IntN(9))
-	g.add(at, g.victim(), "die 90s"+option(g.oneIn(2), "silently"))
+	g.add(at, g.victim(), "die 90s"+option(!rebalanced && g.oneIn(2), "silently"))
 	if g.oneIn(2) {
 		g.add(at+g.upTo(pick(g, 100*g.sc.Latency, 5*time.Second)), fmt.Sprint("client", g.IntN(g.clients)), "crash")
 	}

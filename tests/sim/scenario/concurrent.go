@@ -35,7 +35,7 @@ func (g *generator) concurrent(rebalanced bool) {
 		g.sharers()
 	}
 	if g.profile.minority {
-		g.death()
+		g.death(rebalanced)
 	} else if !g.profile.calm && !g.profile.outages {
 		if g.faults(); v.Sets == 1 {
 			g.orderlyStops()
