@@ -91,17 +91,17 @@ func (a *app) perform(st scenario.Step) {
 
 // mayFail reports whether a step may fail with errno. An outage alone is no reason: it only pauses programs.
 func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
+	races := st.Verb == "move" || st.Verb == "take" // another app may have been quicker
+	lostRace := races && fop.IsGone(errno) || st.Verb == "move" && errno == syscall.EINVAL
+	// Healing gives a brick of a pair the names, but not the outcome that a client has yet to ask for.
+	unknown := a.s.pool != nil && a.s.pool.readmitted.Load()
 	switch {
-	case a.s.minority: // only a lost race is a reason
-		return st.Verb == "move" && errno == syscall.EINVAL || (st.Verb == "move" || st.Verb == "take") && fop.IsGone(errno)
+	case lostRace || a.s.minority:
+		return lostRace
 	case a.s.errors || a.s.powerLosses.Load() > 0:
 		return true
-	case st.Verb == "move": // another app may have been quicker
-		return errno == syscall.EINVAL || fop.IsGone(errno)
-	case st.Verb == "take": // likewise, and if the change was buffered, that is a conflict
-		// Healing gives a brick of a pair the names, but not the outcome that a client has yet to ask for.
-		unknown := a.s.pool != nil && a.s.pool.readmitted.Load()
-		return fop.IsGone(errno) || errno == syscall.EIO && (a.s.buffered && !a.s.calm || unknown)
+	case races: // if the loser's change was buffered, that is a conflict
+		return errno == syscall.EIO && (unknown || st.Verb == "take" && a.s.buffered && !a.s.calm)
 	case st.Verb == "draw", st.Verb == "syncfs", st.Has("shared"): // a lost lock, or a conflict
 		return !a.s.calm && (errno == syscall.EIO || errno == syscall.EBADFD)
 	}

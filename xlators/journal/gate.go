@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -60,8 +61,10 @@ func (j *Journal) isBehind(name fop.Link) bool {
 // Lookup implements xlator.Entries. A disk that cannot carry out a verdict still answers for all other names.
 func (j *Journal) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
 	err := j.admit(ctx, &q.Req, cmp.Or(q.Parent, q.GFID))
-	if err == fop.ErrRecover || err != nil && j.isBehind(fop.Link{Parent: q.Parent, Name: q.Name}) {
+	if err == fop.ErrRecover {
 		return nil, err
+	} else if err != nil && j.isBehind(fop.Link{Parent: q.Parent, Name: q.Name}) {
+		return nil, syscall.ENOTCONN // only the other bricks can tell
 	}
 	return j.Child.Lookup(ctx, q)
 }
