@@ -41,6 +41,9 @@ func (b *Bridge) setAccessACL(h *gofuse.InHeader, n *node, value []byte) (done b
 	if err != nil {
 		return false, err
 	}
+	if hidesSetgidRight(h, &r.Iatt) {
+		return false, syscall.EOPNOTSUPP // cp and setfacl then use chmod if they can, for which the kernel decides
+	}
 	mode := r.Iatt.Mode
 	if losesSetgid(&r.Iatt, h.Pid) {
 		mode &^= syscall.S_ISGID

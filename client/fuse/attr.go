@@ -206,8 +206,21 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 			return status(err)
 		}
 	}
+	if err := b.commitAttrs(n); err != nil {
+		return status(err)
+	}
 	b.attrOut(n, &post, out)
 	return gofuse.OK
+}
+
+// commitAttrs syncs an inode whose attributes have changed, if Options.Commits says so and no close is going to.
+func (b *Bridge) commitAttrs(n *node) error {
+	if !b.commits() || b.files.find(func(h *fileHandle) bool {
+		return h.node == n && h.Flags&syscall.O_ACCMODE != syscall.O_RDONLY && !h.flushed.Load()
+	}) != nil {
+		return nil
+	}
+	return b.client.Commit(n.gfid)
 }
 
 // beforeChmod has the kernel write n's mapped pages before a mode that a volume may take for a seal.

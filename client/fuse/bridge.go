@@ -56,8 +56,8 @@ type Options struct {
 	// into mappings. It may change at any time.
 	StrictOrder *atomic.Bool
 
-	// Commits, if not nil, says whether close and namespace operations wait for the bricks' disks, as on NFS. That is
-	// for a mount that sync does not reach. It may change at any time.
+	// Commits, if not nil, says whether close, namespace operations and changes of attributes wait for the bricks'
+	// disks, as on NFS. That is for a mount that sync does not reach. It may change at any time.
 	Commits *atomic.Bool
 
 	// ManySets is true while the volume has more than one set. It may be nil.
@@ -227,13 +227,16 @@ func (b *Bridge) remover(h *gofuse.InHeader) fop.Req {
 // The kernel knows nothing of squashing, and would let root do everything. So bricks that squash are told the user of
 // each request, and decide.
 func (b *Bridge) caller(h *gofuse.InHeader) *fop.Caller {
-	if b.opts.Squashes != nil && b.opts.Squashes.Load() {
+	if b.squashes() {
 		if user, ok := userOf(h.Pid); ok {
 			if h.Uid != noID {
 				user.UID, user.GID = h.Uid, h.Gid
 			}
 			user.PID, user.Time, user.Check = h.Pid, fop.TimeOf(time.Now()), true
 			return user
+		}
+		if mayBeUnseenRoot(h) {
+			return &fop.Caller{PID: unseenPID, Time: fop.TimeOf(time.Now()), Check: true}
 		}
 	}
 	if h.Uid == noID {

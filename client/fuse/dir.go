@@ -197,6 +197,9 @@ func (b *Bridge) noteEntry(out *gofuse.EntryOut, at entry, delegation uint64) {
 	if n == nil {
 		return
 	}
+	if d := b.device.Load(); out.IsDir() && d != nil && !d.expiresNames() {
+		out.SetEntryTimeout(0) // chdir would follow the name after another client's rename; see expireSubdirs
+	}
 	out.SetEntryTimeout(b.names.tell(at, n, out, delegation))
 	if n.NoteName(&at.dir.Inode, at.name); out.IsDir() {
 		n.parent.Store(&knownParent{at.dir.gfid, b.renamed.moves.Load()})

@@ -35,6 +35,7 @@ type fileHandle struct {
 	lostLock atomic.Bool
 	// committed is 1 more than node.changes was when the file was opened or last synced; 0 for a new file.
 	committed atomic.Uint64
+	flushed   atomic.Bool // a program has closed it, perhaps for the last time
 	appender  appender
 
 	// content is the whole file as Open answered with it, nil if it did not. It counts until contentUntil, while
@@ -251,6 +252,9 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 		}
 		b.dropWritten(h.node, off, length)
 	}
+	if appends && !past {
+		b.checkUntorn(h, in, &r.Post)
+	}
 	if appends && (!r.Post.Known() || r.Post.Size != in.Offset+uint64(r.N)) {
 		// Others may append too: then the data is not where the kernel cached it.
 		b.notices.addInvalid(h.node.gfid)
@@ -290,7 +294,7 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	if h.Flags&syscall.O_ACCMODE != syscall.O_RDONLY {
+	if h.flushed.Store(true); h.Flags&syscall.O_ACCMODE != syscall.O_RDONLY {
 		if err := b.client.BeforeClose(&h.Handle, len(b.locks.On(h.node.gfid)) > 0); err != nil {
 			return status(err)
 		}

@@ -584,6 +584,49 @@ func TestAppendTurnedOn(t *testing.T) {
 	}
 }
 
+// intruder is a brick on which another machine appends before each of the mount's appends.
+type intruder struct{ xlator.Pass }
+
+type intrudedFile struct{ xlator.File }
+
+func (x *intruder) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	r, err := x.Child.Open(ctx, q)
+	if err == nil && q.Flags&unix.O_APPEND != 0 {
+		r.File = intrudedFile{r.File}
+	}
+	return r, err
+}
+
+func (f intrudedFile) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+	must(f.File.Writev(ctx, &fop.WritevReq{Req: q.Req, Data: []byte("-")}))
+	return f.File.Writev(ctx, q)
+}
+
+// After fcntl has set O_APPEND, the kernel cuts records at the ends of pages. Close fails if, and only if, one is torn.
+func TestTornAppendIsReported(t *testing.T) {
+	if writeback {
+		t.Skip("the kernel appends by itself")
+	}
+	v := newVolumeOn(t, fuse.DefaultOptions(), func(t testing.TB, env xlator.Env) xlator.Xlator {
+		return &intruder{xlator.Pass{Child: memBrick(t, env)}}
+	})
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	for _, records := range [][]string{{"abcdefgh"}, {"abcd", "efgh"}} {
+		name := v.dir + "/" + records[0]
+		check(t, "write", os.WriteFile(name, make([]byte, os.Getpagesize()-4), 0o644))
+		f := must(os.OpenFile(name, os.O_RDWR, 0))
+		must(unix.FcntlInt(f.Fd(), unix.F_SETFL, unix.O_APPEND))
+		for _, record := range records {
+			must(f.WriteString(record))
+		}
+		err := f.Close()
+		if got := string(must(os.ReadFile(name))); strings.Contains(got, records[0]) != (err == nil) {
+			t.Errorf("after %q the file ends with %q, and close returns %v", records, got[len(got)-10:], err)
+		}
+	}
+}
+
 // Another machine has written last, and its clock is ahead. Each change here shows in the times all the same: by these
 // that machine knows that its pages are old.
 func TestClockBehind(t *testing.T) {

@@ -56,7 +56,12 @@ type handedFlock struct {
 }
 
 // lineageOf is recovery.Options.Lineage.
-func (t *programs) lineageOf(c fop.Caller) []recovery.Program { return t.lineage(c.PID, mostAncestors) }
+func (t *programs) lineageOf(c fop.Caller) []recovery.Program {
+	if c.PID == unseenPID {
+		c.PID = 0
+	}
+	return t.lineage(c.PID, mostAncestors)
+}
 
 // lineage returns a thread's process and at most depth ancestors.
 func (t *programs) lineage(thread uint32, depth int) []recovery.Program {

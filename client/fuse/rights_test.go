@@ -3,6 +3,7 @@ package fuse
 import (
 	"context"
 	"runtime"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -103,6 +104,33 @@ func TestACLOfUnseenProcess(t *testing.T) {
 	h.Pid = 0
 	if st := s.b.Open(nil, &gofuse.OpenIn{InHeader: h}, &gofuse.OpenOut{}); st != gofuse.EACCES {
 		t.Errorf("open: %v", st)
+	}
+}
+
+// Nor can it tell whether that process is in a file's group, and may keep its set-group-id bit.
+func TestSetgidOfUnseenProcess(t *testing.T) {
+	s := newSite(t)
+	n := s.file(s.a, "f")
+	s.top.Setattr(background, &fop.SetattrReq{Req: anyone(), GFID: n.gfid, Valid: fop.SetMode, Mode: 0o2700})
+	in := &gofuse.SetXAttrIn{InHeader: header(n)}
+	in.Uid, in.Gid = noID, noID
+	acl := fop.ACL{{Tag: fop.ACLUserObj, Perm: 7}, {Tag: fop.ACLGroupObj, Perm: 5}, {Tag: fop.ACLOther, Perm: 5}}
+	if st := s.b.SetXAttr(nil, in, fop.ACLAccess, acl.Bytes()); st != gofuse.Status(syscall.EOPNOTSUPP) {
+		t.Errorf("setfacl: %v", st)
+	}
+}
+
+// Bricks that squash root check a request only if it names a process. They must for one that may be root's.
+func TestUnseenRootIsSquashed(t *testing.T) {
+	s := newSite(t)
+	s.b.opts.Squashes = new(atomic.Bool)
+	s.b.opts.Squashes.Store(true)
+	for uid, want := range map[uint32]bool{0: true, noID: true, 1000: false} {
+		h := gofuse.InHeader{Opcode: opOpen}
+		h.Uid = uid
+		if c := s.b.caller(&h); (c.Check && c.PID != 0 && c.UID == 0) != want {
+			t.Errorf("user %d is sent as %+v", uid, c)
+		}
 	}
 }
 

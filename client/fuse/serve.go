@@ -25,6 +25,8 @@ type MountOptions struct {
 	// Flags are mount(2)'s: MS_RDONLY, MS_NOEXEC and so on. MS_NODEV and MS_NOSUID are
 	// not added.
 	Flags uintptr
+	// Labels are SELinux's options, each behind a comma: ,context="u:r:t".
+	Labels string
 	// AsGlusterFS gives the mount the type fuse.glusterfs, which libvirt takes for shared storage. That rules out
 	// FullSync, which needs the type fuseblk.
 	AsGlusterFS bool
@@ -56,7 +58,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 		MaxBackground: o.MaxBackground, CongestionThreshold: o.CongestionThreshold,
 		EnableLocks: true, EnableAcl: b.opts.ACL, DisableReadDirPlus: o.NoReaddirplus,
 		// the second is what the first wants; attach says so to the kernel
-		IDMappedMount: true, Options: []string{"default_permissions"},
+		IDMappedMount: !b.needsUsers(), Options: []string{"default_permissions"},
 		// The umask is applied on the brick, where the parent's default ACL is known. The
 		// kernel asks for attributes in listings where programs want them.
 		ExtraCapabilities: fuse.CAP_DONT_MASK | fuse.CAP_READDIRPLUS_AUTO | fuse.CAP_EXPORT_SUPPORT |
@@ -74,6 +76,7 @@ func (b *Bridge) protocol(o MountOptions) (opts *fuse.MountOptions, options stri
 	if !b.opts.ACL {
 		options = ",default_permissions"
 	}
+	options += o.Labels
 	if o.WritebackCache {
 		opts.ExtraCapabilities |= fuse.CAP_WRITEBACK_CACHE
 		b.writeback = true

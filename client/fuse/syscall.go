@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -52,6 +53,15 @@ func callOf(tid uint32) systemCall {
 func (c systemCall) isRename() bool {
 	number, _, _ := strings.Cut(string(c), " ")
 	return slices.Contains(renameCalls(), number)
+}
+
+// writesJust reports whether a call that writes is known to have no more than size bytes. The third argument of write
+// and pwrite is their length. That of writev counts its buffers, and is at most mostBuffers.
+func (c systemCall) writesJust(size uint64) bool {
+	const mostBuffers = 1024
+	f := strings.Fields(string(c))
+	isWrite := len(f) > 3 && (size > mostBuffers || f[0] == strconv.Itoa(syscall.SYS_WRITE))
+	return isWrite && f[3] == "0x"+strconv.FormatUint(size, 16)
 }
 
 // isOn reports whether the call's first argument is a descriptor of the inode with this number, as in fchmod. A call

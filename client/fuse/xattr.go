@@ -127,8 +127,10 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	}
 	defer b.end(n, b.begin(n), nil)
 	if name == fop.ACLAccess {
-		if done, err := b.setAccessACL(&in.InHeader, n, data); done || err != nil {
+		if done, err := b.setAccessACL(&in.InHeader, n, data); err != nil {
 			return status(err)
+		} else if done {
+			return status(b.commitAttrs(n))
 		}
 	}
 	n.gotXattr.Store(true)
@@ -136,7 +138,10 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	_, err := b.client.Setxattr(background, attemptOf(&in.InHeader), &fop.SetxattrReq{Req: b.req(&in.InHeader),
 		GFID: n.gfid, Flags: in.Flags, Xattrs: []fop.Xattr{{Name: name, Value: bytes.Clone(data)}}})
 	n.forgetXattrs() // an answer from before may have been learnt meanwhile
-	return status(err)
+	if err != nil {
+		return status(err)
+	}
+	return status(b.commitAttrs(n))
 }
 
 // RemoveXAttr removes an xattr.
@@ -164,5 +169,8 @@ func (b *Bridge) removeXattr(h *gofuse.InHeader, n *node, name string) gofuse.St
 	defer b.end(n, b.begin(n), nil)
 	_, err := b.client.Removexattr(background, attemptOf(h),
 		&fop.RemovexattrReq{Req: b.req(h), GFID: n.gfid, Names: []string{name}})
-	return status(err)
+	if err != nil {
+		return status(err)
+	}
+	return status(b.commitAttrs(n))
 }

@@ -17,6 +17,8 @@ func Describe() []Described {
 		{"backup-volfile-servers=HOST[:HOST...]",
 			"Servers to try if the first one does not respond. Also backupvolfile-server, backupvolfile-servers."},
 		{"congestion-threshold=N", "Number of outstanding requests at which the kernel considers the mount congested."},
+		{"context=CONTEXT", "The SELinux context of all files. Like fscontext, defcontext and rootcontext, it is passed " +
+			"to the kernel if that has SELinux."},
 		{"credential=FILE",
 			"Where this machine stores the credentials from its invitations; by default " +
 				volume.DefaultCredential + "."},
@@ -65,6 +67,7 @@ func Describe() []Described {
 			"the change. Overrides the volume's performance.write-back."},
 		{"xlator-option=NAME.KEY=VALUE",
 			"Set an option of the translators whose names match NAME, for this mount only. It cannot raise " +
-				"ping-timeout or post-op-delay-secs above both the volume's value and the default."},
+				"ping-timeout or post-op-delay-secs above both the volume's value and the default. " +
+				"A KEY that neither gofs nor GlusterFS has is refused."},
 	}
 }

@@ -193,17 +193,20 @@ var valueOptions = map[string]valueOption{
 	"volume-name": text("the name of a translator", func(o *Options) *string { return &o.Top }),
 
 	"subdir-mount":           {"a directory of the volume", (*Options).setSubdir},
-	"xlator-option":          {"NAME.KEY=VALUE", (*Options).addXlatorOption},
+	"xlator-option":          {"NAME.KEY=VALUE, where KEY is an option of a translator", (*Options).addXlatorOption},
 	"fuse-mountopts":         {"options of FUSE, such as noexec", (*Options).addKernelOptions},
 	"backup-volfile-servers": {"HOST[:HOST...]", (*Options).addBackups},
 	"backupvolfile-server":   {"HOST[:HOST...]", (*Options).addBackups},
 	"backupvolfile-servers":  {"HOST[:HOST...]", (*Options).addBackups},
 
+	"context": label("context"), "fscontext": label("fscontext"),
+	"defcontext": label("defcontext"), "rootcontext": label("rootcontext"),
+
 	"volume-id": {}, "volfile-check": {}, "invalidate-limit": {},
 	"event-history": {}, "reader-thread-count": {}, "auto-invalidation": {}, "no-root-squash": {},
 	"root-squash": {}, "attr-times-granularity": {}, "dump-fuse": {}, "fuse-flush-handle-interrupt": {},
-	"fuse-dev-eperm-ratelimit-ns": {}, "context": {}, "fscontext": {}, "defcontext": {}, "rootcontext": {},
-	"halo-max-latency": {}, "halo-max-replicas": {}, "halo-min-replicas": {}, "process-name": {},
+	"fuse-dev-eperm-ratelimit-ns": {},
+	"halo-max-latency":            {}, "halo-max-replicas": {}, "halo-min-replicas": {}, "process-name": {},
 	"io-engine": {}, "mem-accounting": {}, "resolve-gids": {}, "global-threading": {},
 }
 
@@ -286,17 +289,6 @@ func (o *Options) addKernelOptions(v string) bool {
 			set(o)
 		}
 	}
-	return true
-}
-
-// addXlatorOption reads NAME.KEY=VALUE.
-func (o *Options) addXlatorOption(v string) bool {
-	name, value, ok := strings.Cut(v, "=")
-	dot := strings.LastIndexByte(name, '.')
-	if !ok || dot <= 0 {
-		return false
-	}
-	o.XlatorOptions = append(o.XlatorOptions, volume.XlatorOption{Pattern: name[:dot], Key: name[dot+1:], Value: value})
 	return true
 }
 

@@ -122,7 +122,7 @@ func TestOptionsAsTyped(t *testing.T) {
 		"log-level=debug,log-file=/Log":             "log-level=DEBUG,log-file=/Log",
 		"log-level=warn,transport=TCP":              "log-level=WARNING",
 		"outage-timeout=2 MIN,direct-io-mode=Auto":  "outage-timeout=120",
-		`context="u:r:t:s0:c1,c2",subdir-mount="d"`: "subdir-mount=d",
+		`process-name="a:b:c1,c2",subdir-mount="d"`: "subdir-mount=d",
 		"fuse-mountopts=noexec":                     "noexec",
 		"backup-volfile-servers=a1, b2,NoExec":      "backup-volfile-servers=a1:b2,noexec",
 		"user=ann,users,owner,group,X-mount.mkdir,comment=x,uhelper=udisks2,allow_other,iversion": "",
@@ -148,6 +148,7 @@ func TestMisspeltOptions(t *testing.T) {
 		"subdir-mount=":    "it takes a directory",
 		"credential=key":   "it takes an absolute path",
 		"transport=rdma":   "it takes tcp or socket",
+		"context=":         "it takes an SELinux context",
 		"hard=yes":         "takes no value",
 		"NOAUTO":           "Invalid option NOAUTO",
 		"remount,readonly": "Invalid option readonly",
@@ -157,6 +158,32 @@ func TestMisspeltOptions(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", typed, err, want)
 		}
+	}
+}
+
+func TestXlatorKeys(t *testing.T) {
+	for typed, key := range map[string]string{
+		"*client*.ping-timeout=10":                   "ping-timeout",
+		"*-a.b.ping-timeout=10":                      "ping-timeout",
+		"*-client-*.transport.socket.ssl-enabled=on": "transport.socket.ssl-enabled",
+		"*-client-*.transport.address-family=inet6":  "address-family",
+		"*dht.use-readdirp=yes":                      "use-readdirp",
+		"*-replicate-*.read-subvolume=v-client-0":    "read-subvolume",
+		"*client*.ping-timout=10":                    "",
+		"*dht.partial-listing=on":                    "",
+		".ping-timeout=10":                           "",
+	} {
+		o, err := ParseOptions("s:/v", "xlator-option="+typed)
+		if (err != nil) != (key == "") || err == nil && o.XlatorOptions[0].Key != key {
+			t.Errorf("%s: %v, %v; want the key %q", typed, o.XlatorOptions, err, key)
+		}
+	}
+}
+
+func TestLabelsAreForTheKernel(t *testing.T) {
+	o, err := ParseOptions("s:/v", `context="u:r:t:s0:c1,c2",rootcontext=u:r:t`)
+	if want := `,context="u:r:t:s0:c1,c2",rootcontext="u:r:t"`; err != nil || o.Attach.Labels != want {
+		t.Errorf("the kernel gets %s, want %s: %v", o.Attach.Labels, want, err)
 	}
 }
 

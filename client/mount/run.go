@@ -150,7 +150,9 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	opts.Squashes, opts.CloseWaits, opts.ManySets, opts.Trash = &p.squashes, &p.closeWaits, &p.manySets, &p.trash
 	opts.StrictOrder, opts.Shown = &p.strictOrder, p.shownOptions()
 	opts.Delegation, opts.Commits = v.Delegation, &p.commits
-	at.Source, at.Flags = p.Source, p.Flags
+	if at.Source, at.Flags = p.Source, p.Flags; !hasSELinux() {
+		at.Labels = ""
+	}
 	at.FullSync = p.Flags&syscall.MS_RDONLY == 0 && !at.AsGlusterFS && fuse.PinMountNamespace() == nil
 	defer p.replaySpool(ctx, v, &opts.Options)()
 	b := fuse.New(top, opts)

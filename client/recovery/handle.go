@@ -36,6 +36,13 @@ func (c *Client) TakeLoss(h *Handle) error { return c.losses.tellThrough(h) }
 // PeekLoss is TakeLoss for the end of a close or unlock. It spares readers, and does not use the error up.
 func (c *Client) PeekLoss(h *Handle) error { return c.losses.tellAtClose(h) }
 
+// ReportDamage has the file's next write, fsync or close fail with EIO, because a write has not had the effect that its
+// program was told of.
+func (c *Client) ReportDamage(h *Handle, why string) {
+	c.log.Error(why, "path", lastPath(h.Inode.lastName()), "gfid", h.Inode.gfid.String())
+	c.losses.add(h.Inode.gfid, syscall.EIO)
+}
+
 // A WriteMode says what the request of a write does not.
 type WriteMode struct {
 	Append     bool // the brick chooses the offset; the request's is not beyond the end of the file

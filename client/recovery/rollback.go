@@ -213,6 +213,19 @@ func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 	return err
 }
 
+// Commit makes an inode durable that no program need have open. It succeeds if that is gone.
+func (c *Client) Commit(g fop.GFID) error {
+	_, last := c.unsynced.get(g)
+	before := c.losses.last(g).number
+	if err := unlessGone(c.syncInode(g)); err != nil {
+		return err
+	} else if l := c.losses.last(g); l.number != before {
+		return l.errno
+	}
+	c.unsynced.remove(last, g)
+	return nil
+}
+
 // syncInode makes an inode of any type durable.
 func (c *Client) syncInode(g fop.GFID) error {
 	if g.IsZero() { // see unsyncedList.shorten
