@@ -35,30 +35,51 @@ var (
 // MarkLost marks the files in child's index that are lost if only the survivors remain. The marks are on disk when it
 // returns, and it may be repeated. It needs neither locks nor a quorum, since nobody can write to such a file.
 func (h *Healer) MarkLost(ctx context.Context, child int, survivors quorum.Set) error {
+	var unfilled []fop.GFID // directories of which only the arbiter has a good copy
 	err := h.Pending(ctx, child, func(g fop.GFID) error {
-		return h.markIf(ctx, g, survivors, func(c *copies) bool { return h.lacksData(ctx, g, c) })
+		return h.markIf(ctx, g, survivors, func(c *copies) bool {
+			good := c.m.Replied &^ c.m.Blamed(changes.Entry)
+			if c.typ() == fop.TypeDir && good == only(child) && good&h.stores() == 0 {
+				unfilled = append(unfilled, g)
+			}
+			return h.lacksData(ctx, g, c)
+		})
 	})
-	if err == nil {
-		_, err = h.syncAll(ctx, survivors)
+	if err != nil {
+		return err
 	}
-	return err
+	// A data brick that is being rebuilt is not blamed for each file that it has yet to get. If a client had that file
+	// dirty, the healer would take it for an interrupted creation, and remove it.
+	return h.markBelow(ctx, child, unfilled, survivors, func(c *copies) bool { return c.m.Replied == only(child) })
 }
-
-// markedAtOnce is how many files MarkAllLost marks in parallel.
-const markedAtOnce = 64
 
 // MarkAllLost is MarkLost for survivors that cannot know what they have missed, because all bricks that may have blamed
 // them are dead. Any file that child has may then be old, so it marks them all.
 func (h *Healer) MarkAllLost(ctx context.Context, child int, survivors quorum.Set) error {
-	hasData := func(c *copies) bool { return !c.isPlaceholder() }
-	for dirs := []fop.GFID{fop.RootGFID}; len(dirs) > 0; dirs = dirs[1:] {
+	return h.markBelow(ctx, child, []fop.GFID{fop.RootGFID}, survivors, func(*copies) bool { return true })
+}
+
+// markedAtOnce is how many files markBelow marks in parallel.
+const markedAtOnce = 64
+
+// markBelow marks the affected files that child has in dirs and in their affected subdirectories, and syncs the
+// survivors.
+func (h *Healer) markBelow(ctx context.Context, child int, dirs []fop.GFID, survivors set,
+	affected func(*copies) bool) error {
+	isLost := func(c *copies) bool { return affected(c) && !c.isPlaceholder() }
+	for ; len(dirs) > 0; dirs = dirs[1:] {
 		var files errgroup.Group
 		files.SetLimit(markedAtOnce)
 		err := h.Indexed(ctx, child, dirs[0], func(e *fop.Dirent) error {
-			if g := e.Iatt.GFID; e.Iatt.Type == fop.TypeDir {
-				dirs = append(dirs, g)
-			} else if e.Iatt.Type == fop.TypeReg {
-				files.Go(func() error { return h.markIf(ctx, g, survivors, hasData) })
+			switch g := e.Iatt.GFID; e.Iatt.Type {
+			case fop.TypeReg:
+				files.Go(func() error { return h.markIf(ctx, g, survivors, isLost) })
+			case fop.TypeDir:
+				c, err := h.lookAmong(ctx, h.newLock(g), survivors)
+				if err == nil && affected(c) {
+					dirs = append(dirs, g)
+				}
+				return err
 			}
 			return nil
 		})
@@ -73,15 +94,21 @@ func (h *Healer) MarkAllLost(ctx context.Context, child int, survivors quorum.Se
 // markIf marks the survivors' copies of g as lost if isLost says so.
 func (h *Healer) markIf(ctx context.Context, g fop.GFID, survivors set, isLost func(*copies) bool) error {
 	l := h.newLock(g)
-	l.Held = survivors
-	c := h.look(ctx, l, g)
-	if silent := survivors & h.unheard(c); silent != 0 {
-		return fmt.Errorf("%s does not answer for gfid:%s", h.Names[silent.Lowest()], g)
-	}
-	if !isLost(c) {
-		return nil
+	c, err := h.lookAmong(ctx, l, survivors)
+	if err != nil || !isLost(c) {
+		return err
 	}
 	return l.markLost(ctx, g, c)
+}
+
+// lookAmong returns the survivors' copies of l's inode, without locking it. It fails unless they all answer.
+func (h *Healer) lookAmong(ctx context.Context, l *lock, survivors set) (*copies, error) {
+	l.Held = survivors
+	c := h.look(ctx, l, l.GFID)
+	if silent := survivors & h.unheard(c); silent != 0 {
+		return nil, fmt.Errorf("%s does not answer for gfid:%s", h.Names[silent.Lowest()], l.GFID)
+	}
+	return c, nil
 }
 
 // lacksData reports whether the children that have answered cannot supply a file's latest data. If none of them is

@@ -82,6 +82,16 @@ func TestLostWhileDirty(t *testing.T) {
 	r.healAll()
 }
 
+// Nothing but the root says that brick 1 lacks the file, and the dirty mark is also that of an interrupted creation.
+func TestLostDuringRebuild(t *testing.T) {
+	r := newRig(t, 3, true, nil)
+	f := create(t, r.client, mkdir(t, r.client, mkdir(t, r.client, fop.RootGFID, "d"), "e"), "f", "synced")
+	r.resetBrick(1, false)
+	r.mark(2, f, changelog.DirtyKey, changes.One(changes.Data))
+	r.loseDisks(quorum.Of(0))
+	r.wantLost(f, "")
+}
+
 // Of three replicas, another one has what the stale one lacks.
 func TestNothingIsLost(t *testing.T) {
 	r := newRig(t, 3, false, nil)

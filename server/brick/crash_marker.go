@@ -53,11 +53,17 @@ func newCrashMarker(dir string) (*crashMarker, error) {
 	if err := unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_MNT_ID_UNIQUE, &st); err != nil {
 		return nil, fmt.Errorf("cannot determine how %s is mounted: %w", dir, err)
 	}
-	mount := "" // kernels before 6.8 number mounts, but use the numbers again
-	if st.Mask&unix.STATX_MNT_ID_UNIQUE != 0 {
-		mount = fmt.Sprint(st.Mnt_id)
+	now := fmt.Sprintf("boot %s\nmount %s\n", strings.TrimSpace(string(boot)), mountName(&st))
+	return &crashMarker{dir: dir, now: now}, nil
+}
+
+// mountName returns a name that no other mount has in this boot. Kernels before 6.8 use their numbers again, so nothing
+// proves that a disk has stayed mounted. Each process then has a name of its own, and a killed one counts as a crash.
+func mountName(st *unix.Statx_t) string {
+	if st.Mask&unix.STATX_MNT_ID_UNIQUE == 0 {
+		return fmt.Sprintf("unknown-%x", rand.Uint64())
 	}
-	return &crashMarker{dir: dir, now: fmt.Sprintf("boot %s\nmount %s\n", strings.TrimSpace(string(boot)), mount)}, nil
+	return fmt.Sprint(st.Mnt_id)
 }
 
 func (m *crashMarker) file() string { return filepath.Join(m.dir, fop.HiddenDir, servesFile) }

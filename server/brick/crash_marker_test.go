@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // newDir makes what a brick's directory has at least.
@@ -42,6 +44,7 @@ func TestMarkerTellsPlace(t *testing.T) {
 
 func TestCrashed(t *testing.T) {
 	const boot, other = "boot 7d9e\nmount 12\n", "boot 7d9e\nmount 13\n"
+	reused := &unix.Statx_t{Mask: unix.STATX_MNT_ID, Mnt_id: 12}
 	for _, c := range []struct {
 		name     string
 		was      string // the record; "": there is none
@@ -52,7 +55,7 @@ func TestCrashed(t *testing.T) {
 		{"killed", boot, boot, false, true},
 		{"another boot", "boot 0000\nmount 12\n", boot, true, false},
 		{"another mount", other, boot, true, false},
-		{"a kernel without numbers of mounts", "boot 7d9e\nmount \n", "boot 7d9e\nmount \n", false, true},
+		{"a kernel that uses numbers again", "mount " + mountName(reused), "mount " + mountName(reused), true, false},
 		{"torn", boot[:len(boot)-1], boot, true, false},
 		{"torn so that nothing is left", "\n", boot, true, false},
 		{"more than there should be", boot + "x", boot, true, false},
