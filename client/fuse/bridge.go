@@ -24,6 +24,8 @@ package fuse
 import (
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -297,6 +299,12 @@ func (t *handleTable[H]) get(id uint64) H {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.open[id]
+}
+
+func (t *handleTable[H]) all() []H {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Collect(maps.Values(t.open))
 }
 
 // find returns any handle that matches, or the zero H. It calls matches with the table locked.

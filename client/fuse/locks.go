@@ -60,7 +60,7 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 		if err := b.client.BeforeUnlock(&h.Handle); err != nil {
 			return nil, status(err)
 		}
-		if err := b.client.AwaitHolders(b.locksOf(h.node, holder)); err != nil {
+		if err := b.beforeLocksEnd(b.locksOf(h.node, holder)); err != nil {
 			return nil, status(err)
 		}
 	}

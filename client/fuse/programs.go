@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -174,7 +175,35 @@ func (b *Bridge) beforeHolderCloses(h *fileHandle, in *gofuse.FlushIn) error {
 			b.programs.handOn(in.Fh, handedFlock{b.ino(h.node.gfid), recovery.Program(l.PID)})
 		}
 	}
-	return b.client.AwaitHolders(ended)
+	return b.beforeLocksEnd(ended)
+}
+
+// beforeLocksEnd is recovery.Client.AwaitHolders, and also sees to what these locks' holders have changed in mappings.
+// If a lock is lost, the kernel has to hand those pages over while they are still refused. If that cannot be told yet,
+// the locks have to stay.
+func (b *Bridge) beforeLocksEnd(locks []fop.HeldLock) error {
+	for _, l := range locks {
+		err := b.client.AdmitHolder(recovery.Program(l.PID))
+		if err == nil {
+			continue
+		}
+		for _, h := range b.mappedBy(recovery.Program(l.PID)) {
+			if recovery.IsTransient(err) {
+				return err
+			}
+			b.invalidateAll(h.node.id)
+		}
+	}
+	return b.client.AwaitHolders(locks)
+}
+
+// mappedBy returns the open files whose pages a program or its descendants may have changed in a mapping.
+func (b *Bridge) mappedBy(p recovery.Program) []*fileHandle {
+	return slices.DeleteFunc(b.files.all(), func(h *fileHandle) bool {
+		return h.Flags&syscall.O_ACCMODE != syscall.O_RDWR ||
+			!slices.Contains(b.programs.lineage(h.opener, mostAncestors), p) ||
+			!mayHaveMapped(h.opener, b.ino(h.node.gfid))
+	})
 }
 
 // The opcodes of changes that device.go has no use for.

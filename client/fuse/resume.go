@@ -194,6 +194,9 @@ func (b *Bridge) reopenFile(n *node, l *unopened) (xlator.File, error) {
 	var held []fop.LkReq // stays empty if the file cannot be opened
 	f, err := xlator.Reopen(background, b.top.Open, l.GFID, b.openFlags(l.Flags), func() []fop.LkReq {
 		held = b.locks.Of(l.GFID, l.Number)
+		for i := range held { // the last process may have lost it, and a brick that has restarted would not know
+			held[i].Listing = fop.NoListing
+		}
 		return held
 	})
 	if err != nil && len(held) > 0 && !fop.IsDown(err) {

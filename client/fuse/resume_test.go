@@ -392,11 +392,11 @@ func TestUnlockEndsLossAfterRestart(t *testing.T) {
 	}
 }
 
-// forgetfulFile is on a brick that cannot vouch for any lock that is reclaimed.
+// forgetfulFile is on a brick that has restarted. It grants a reclaim only on the word of a client that knows better.
 type forgetfulFile struct{ xlator.File }
 
 func (f forgetfulFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	if q.Reclaim {
+	if q.Reclaim && q.Listing != 0 {
 		return nil, syscall.ENOLCK
 	}
 	return f.File.Lk(ctx, q)

@@ -125,7 +125,7 @@ func (c *Client) AdmitChange(caller *fop.Caller) error { return c.checkHolders(c
 // checkHolders is AdmitChange for the locks of these programs.
 func (c *Client) checkHolders(programs []Program) (first error) {
 	for _, p := range programs {
-		err := c.checkHolder(p)
+		err := c.AdmitHolder(p)
 		if isLost(err) {
 			return err
 		}
@@ -136,9 +136,9 @@ func (c *Client) checkHolders(programs []Program) (first error) {
 
 func isLost(err error) bool { return fop.Errno(err) == syscall.EBADFD }
 
-// checkHolder is AdmitChange for the locks of one program. It may have thousands, so they count as valid for a
+// AdmitHolder is AdmitChange for the locks of one program. It may have thousands, so they count as valid for a
 // heartbeat, unless a brick connects or disconnects. The bricks keep them for much longer than that.
-func (c *Client) checkHolder(p Program) (doubt error) {
+func (c *Client) AdmitHolder(p Program) (doubt error) {
 	t, now, changes := &c.holders, time.Now(), c.opts.Connections.now().changes
 	t.mu.Lock()
 	h := t.byProgram[p]

@@ -69,6 +69,7 @@ type file struct {
 	flags    uint32       // to open it again with
 	reads    atomic.Int64 // in this session, that could have gone past the brick
 	approval atomic.Pointer[approval]
+	listing  atomic.Uint64 // the fop.LkReply.Listing under which it last had all its locks
 }
 
 var _ xlator.File = (*file)(nil)
@@ -114,7 +115,11 @@ func (f *file) reopen(ctx context.Context, s *session) {
 	}
 	f.reads.Store(0)
 	held := func() []fop.LkReq { return f.c.locks.Of(f.gfid, f.id) }
-	_, err := xlator.Reopen(ctx, sessionFile{f, s}.open, f.gfid, f.flags, held)
+	again := &sessionFile{file: f, s: s}
+	_, err := xlator.Reopen(ctx, again.open, f.gfid, f.flags, held)
+	if err == nil {
+		f.listing.Store(again.granted)
+	}
 	if f.restored(ctx, err); f.broken.Load() != 0 { // locks that were taken again could never be given up
 		f.c.locks.Close(f.gfid, f.id)
 		s.closeHandle(f.id)
@@ -124,20 +129,26 @@ func (f *file) reopen(ctx context.Context, s *session) {
 // A sessionFile is a file on a session that is not in use yet.
 type sessionFile struct {
 	*file
-	s *session
+	s       *session
+	granted uint64 // the listing of its last reclaim
 }
 
-func (r sessionFile) open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+func (r *sessionFile) open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
 	_, err := do(ctx, r.s, &wire.Open, q, transfer{handle: r.id})
 	return &xlator.OpenReply{File: r}, err
 }
 
-func (r sessionFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	return do(ctx, r.s, &wire.Lk, q, transfer{handle: r.id})
+func (r *sessionFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	q.Listing = r.listing.Load()
+	reply, err := do(ctx, r.s, &wire.Lk, q, transfer{handle: r.id})
+	if err == nil {
+		r.granted = reply.Listing
+	}
+	return reply, err
 }
 
 // Close leaves the handle to reopen. If only the session has failed, the brick has to keep the locks for the next one.
-func (sessionFile) Close() error { return nil }
+func (*sessionFile) Close() error { return nil }
 
 // Readv reads past a brick on this machine where it may (borrow.go).
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
@@ -273,7 +284,9 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if f.c.sess != s && q.Type != fop.LkUnlock {
 		return nil, syscall.ENOTCONN // the lock went with the session that granted it
 	}
-	f.c.locks.Record(f.gfid, f.id, q)
+	if f.c.locks.Record(f.gfid, f.id, q); q.Type != fop.LkUnlock {
+		f.listing.Store(r.Listing)
+	}
 	return r, nil
 }
 

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -52,5 +53,26 @@ func TestUnlockDuringRestore(t *testing.T) {
 	p.wait(t, xlator.ChildUp)
 	if holders() != 0 {
 		t.Error("the brick keeps a lock that the client has forgotten")
+	}
+}
+
+// A reclaim names the listing under which the brick last granted the lock, also if that was a reclaim.
+func TestReclaimNamesItsListing(t *testing.T) {
+	top := newStub()
+	l := serve(t, top, server.Config{})
+	p := connect(t, l, nil)
+	p.wait(t, xlator.ChildUp)
+	if _, err := openFile(t, p).Lk(t.Context(), &fop.LkReq{Req: root, Cmd: fop.LkSet, Type: fop.LkWrite}); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		<-kick(top, l, true)
+		l.cut(false)
+		p.wait(t, xlator.ChildUp)
+	}
+	top.mu.Lock()
+	defer top.mu.Unlock()
+	if !slices.Equal(top.listings, []uint64{0, 1, 2}) {
+		t.Errorf("the requests name the listings %v", top.listings)
 	}
 }

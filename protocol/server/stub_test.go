@@ -27,6 +27,7 @@ type stub struct {
 	data     []byte
 	holder   map[fop.LkOwner]uint64 // POSIX locks: owner to connection
 	freed    chan struct{}          // closed and replaced when a lock is dropped
+	listings []uint64               // of the lock requests; the replies count them
 	opens    atomic.Int32
 	openErr  syscall.Errno // what Open answers
 	entered  chan string   // tells what blocks
@@ -162,7 +163,8 @@ func (f *stubFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	} else {
 		f.s.holder[q.Owner] = q.Caller.Client
 	}
-	return &fop.LkReply{}, nil
+	f.s.listings = append(f.s.listings, q.Listing)
+	return &fop.LkReply{Listing: uint64(len(f.s.listings))}, nil
 }
 
 func (f *stubFile) Close() error { f.s.opens.Add(-1); f.s.entered <- "close"; return nil }

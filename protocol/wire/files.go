@@ -105,6 +105,7 @@ func lkReq(m *message, q *fop.LkReq) {
 	number(m, 7, &q.End)
 	m.flag(8, &q.Flock)
 	m.flag(9, &q.Reclaim)
+	m.fixed64(10, &q.Listing)
 }
 
 func lkReply(m *message, a *fop.LkReply) {
@@ -117,6 +118,7 @@ func lkReply(m *message, a *fop.LkReply) {
 		number(m, 2, &w.Start)
 		number(m, 3, &w.End)
 	})
+	m.fixed64(6, &a.Listing)
 }
 
 func readdirpReq(m *message, q *fop.ReaddirpReq) {

@@ -217,6 +217,9 @@ type LkReq struct {
 	// Reclaim, with LkSet, takes a lock again that a program believes it holds. It fails with ENOLCK unless the bricks
 	// know that no other program has had a conflicting lock since (xlators/locks/reclaim.go).
 	Reclaim bool
+	// Listing, with Reclaim, is the LkReply.Listing with which the brick last granted the lock, or NoListing. With 0, a
+	// brick that has restarted relies on the sender to know that the lock was valid until then.
+	Listing uint64
 	// Check, with LkGet, only asks whether the locks taken through the file are still valid. It is not sent: see
 	// xlator.CheckLocks.
 	Check bool
@@ -234,7 +237,12 @@ type LkReply struct {
 	// Was is what the owner held in the range before, in order. A client that does not get the lock on all bricks
 	// restores it.
 	Was []LkRange
+	// Listing identifies the brick's record, for its next process, that this mount has locks; 0: it keeps none.
+	Listing uint64
 }
+
+// NoListing is the LkReq.Listing of a client that cannot tell when the bricks last granted a lock.
+const NoListing = math.MaxUint64
 
 // CostsFlock reports whether a program has to give up its flock, after a first try to convert it without waiting has
 // failed with err. It does so in order to wait (EAGAIN). After a signal (EINTR) the layers above take it for given up.

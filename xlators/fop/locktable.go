@@ -44,8 +44,9 @@ func (t *LockTable) Record(gfid GFID, handle uint64, q *LkReq) {
 		}
 	}
 	if q.Type != LkUnlock {
-		left = append(left, HeldLock{Handle: handle, LkReq: *q})
-		left[len(left)-1].Req, left[len(left)-1].Reclaim = Req{}, false
+		held := HeldLock{Handle: handle, LkReq: *q}
+		held.Req, held.Reclaim, held.Listing = Req{}, false, 0
+		left = append(left, held)
 	}
 	t.set(gfid, left)
 }

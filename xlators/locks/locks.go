@@ -80,7 +80,8 @@ func NewListing(env xlator.Env, subvols []xlator.Xlator, list HolderList, inheri
 		return nil, fmt.Errorf("features/locks %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	l := &locks{Pass: xlator.Pass{Child: subvols[0]},
-		holders: holders{inherited: inherited, list: list, mountOf: map[uint64]uint64{}}}
+		holders: holders{inherited: inherited, list: list, mountOf: map[uint64]uint64{},
+			listings: map[uint64]uint64{}}}
 	l.census.most, l.census.atMost = mostLocks, map[holder]int{}
 	for i := range l.shards {
 		l.shards[i].inodes = map[fop.GFID]*inode{}

@@ -231,16 +231,17 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, syscall.ENOLCK
 	}
 	f.locked.Store(true)
+	var listing uint64
 	if k.typ != fop.LkUnlock {
 		if q.Reclaim {
-			was, ok := f.reclaim(k)
+			was, ok := f.reclaim(k, q.Listing)
 			if !ok {
 				return nil, syscall.ENOLCK
 			}
-			f.l.holders.add(&k) // only now, or the next process would grant what we have refused
-			return granted(q, was), nil
+			listing = f.l.holders.add(&k) // only now, or the next process would grant what we have refused
+			return granted(q, was, listing), nil
 		}
-		f.l.holders.add(&k)
+		listing = f.l.holders.add(&k)
 	}
 	w, was, err := f.tryOrQueue(k, q.Cmd == fop.LkWait)
 	if (w != nil || err != nil) && !k.flock {
@@ -252,7 +253,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return nil, err
 	}
 	if w == nil {
-		return granted(q, was), nil
+		return granted(q, was, listing), nil
 	}
 	select {
 	case <-w.granted:
@@ -264,13 +265,13 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if w.refused != nil {
 		return nil, w.refused
 	}
-	return granted(q, w.was), nil
+	return granted(q, w.was, listing), nil
 }
 
-func granted(q *fop.LkReq, was []fop.LkRange) *fop.LkReply {
+func granted(q *fop.LkReq, was []fop.LkRange, listing uint64) *fop.LkReply {
 	r := &fop.LkReply{Type: q.Type, PID: q.PID, Start: q.Start, End: q.End}
 	if q.Type != fop.LkUnlock {
-		r.Was = was
+		r.Was, r.Listing = was, listing
 	}
 	return r
 }

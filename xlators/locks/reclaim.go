@@ -2,6 +2,7 @@ package locks
 
 import (
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -16,7 +17,9 @@ import (
 //  2. The lock has lapsed. It is then in nobody's way, and the first conflicting grant revokes it. NFSv4 calls this a
 //     courtesy lock (RFC 8881, section 8.4.3).
 //  3. The brick has restarted, no lock of this mount had lapsed before, and nobody has locked the inode since. Like an
-//     NFSv4 server (section 8.4.2.1), it keeps a list of mounts on its disk for that, and none of locks.
+//     NFSv4 server (section 8.4.2.1), it keeps a list of mounts on its disk for that, and none of locks. A mount may
+//     have got on the list for one lock after it had lost another. So each listing has a number, which comes with every
+//     grant, and a reclaim has to name it.
 //
 // Being told by F_GETLK that a lock is free counts as having had it. QEMU takes only shared locks on a disk image, and
 // tests for those of others. If a host that was cut off got its locks back, two guests would write to one image.
@@ -70,13 +73,13 @@ func (h *history) noteNew(g fop.GFID, k *plock) {
 }
 
 // reclaim grants k if its owner has had it all along, as far as other programs can tell.
-func (f *file) reclaim(k plock) (was []fop.LkRange, ok bool) {
+func (f *file) reclaim(k plock, listing uint64) (was []fop.LkRange, ok bool) {
 	s := f.l.shard(f.gfid)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in, h := s.get(f.gfid), &s.history
 	defer s.put(in)
-	fromLastRun := slices.Contains(f.l.holders.inherited, k.owner.mount) && h.locked != nil && !h.locked[f.gfid]
+	fromLastRun := f.l.holders.wasListed(k.owner.mount, listing) && h.locked != nil && !h.locked[f.gfid]
 	if in.posix.conflict(&k) != nil || !fromLastRun && !covers(slices.Concat(in.posix.granted, h.lapsed[f.gfid]), k) {
 		return nil, false
 	}
@@ -100,7 +103,7 @@ func covers(held []plock, k plock) bool {
 }
 
 // A HolderList names the mounts that may reclaim locks from the brick's next process. Mounts are identified by
-// fop.Caller.Mount. Its methods are called one at a time.
+// fop.Caller.Mount, and the numbers of their listings are entries too. Its methods are called one at a time.
 type HolderList interface {
 	// Add and Remove return when the disk has the new list. If Add fails, the mount merely cannot reclaim.
 	Add(mount uint64)
@@ -114,19 +117,31 @@ type holders struct {
 
 	mu      sync.Mutex
 	mountOf map[uint64]uint64 // guarded by mu; for each connection over which a listed mount has asked for locks
+
+	listings map[uint64]uint64 // guarded by mu; by listed mount
 }
 
-// add is called before a client learns that it has a lock.
-func (h *holders) add(k *plock) {
+// wasListed reports whether the last process has left a mount on the list, with this fop.LkReq.Listing.
+func (h *holders) wasListed(mount, listing uint64) bool {
+	return slices.Contains(h.inherited, mount) && (listing == 0 || slices.Contains(h.inherited, listing))
+}
+
+// add is called before a client learns that it has a lock. It returns the number of its mount's listing.
+func (h *holders) add(k *plock) uint64 {
 	if h.list == nil || k.owner.mount == 0 {
-		return
+		return 0
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mountOf[k.client] == 0 {
 		h.mountOf[k.client] = k.owner.mount
+		if h.listings[k.owner.mount] == 0 {
+			h.listings[k.owner.mount] = 1 + rand.Uint64N(fop.NoListing-1)
+			h.list.Add(h.listings[k.owner.mount])
+		}
 		h.list.Add(k.owner.mount)
 	}
+	return h.listings[k.owner.mount]
 }
 
 // delist is called before a client's locks are dropped. It takes the client's mount off the list if one of them lapses,
@@ -154,5 +169,7 @@ func (l *locks) delist(q *fop.DisconnectReq) {
 	if lapses || !keeps {
 		maps.DeleteFunc(h.mountOf, func(_, m uint64) bool { return m == mount })
 		h.list.Remove(mount)
+		h.list.Remove(h.listings[mount])
+		delete(h.listings, mount)
 	}
 }

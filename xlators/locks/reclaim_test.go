@@ -43,6 +43,12 @@ func TestReclaim(t *testing.T) {
 		"cut lapse other unlock refused restart": false,
 		"restart other unlock restart":           false,
 		"restart reclaim cut lapse other unlock": false,
+
+		"restart other unlock second restart":   false,
+		"cut lapse other unlock second restart": false,
+		"second restart":                        true,
+		"cut forget":                            true,
+		"restart forget":                        false,
 	} {
 		t.Run(steps, func(t *testing.T) {
 			first, g := newTable(t)
@@ -58,7 +64,7 @@ func TestReclaim(t *testing.T) {
 				}
 				l, files = x.(*locks), nil
 			}
-			role := fop.Program
+			role, listing := fop.Program, uint64(0)
 			lk := func(mount uint64, q fop.LkReq) error {
 				q.Caller, q.Cmd = &fop.Caller{Client: mount, Mount: mount, Role: role}, cmp.Or(q.Cmd, fop.LkSet)
 				r, err := l.Open(t.Context(), &fop.OpenReq{Req: q.Req, GFID: g, Flags: syscall.O_RDWR})
@@ -68,10 +74,15 @@ func TestReclaim(t *testing.T) {
 				if t.Cleanup(func() { r.File.Close() }); mount == 1 {
 					files = append(files, r.File)
 				}
-				_, err = r.File.Lk(t.Context(), &q)
+				reply, err := r.File.Lk(t.Context(), &q)
+				if err == nil && mount == 1 && q.Owner == 0 && q.Start == 0 {
+					listing = reply.Listing
+				}
 				return err
 			}
-			reclaim := func() error { return lk(1, fop.LkReq{Type: fop.LkWrite, End: 9, Reclaim: true}) }
+			reclaim := func() error {
+				return lk(1, fop.LkReq{Type: fop.LkWrite, End: 9, Reclaim: true, Listing: listing})
+			}
 			start()
 			err := lk(1, fop.LkReq{Type: fop.LkWrite, End: 9})
 			var other uint64
@@ -94,6 +105,10 @@ func TestReclaim(t *testing.T) {
 				case "neighbour": // another program on the same mount
 					other, taken = 1, fop.LkReq{Type: fop.LkWrite, Owner: 2}
 					err = lk(other, taken)
+				case "second": // the mount gets another lock, and so is listed
+					err = lk(1, fop.LkReq{Type: fop.LkWrite, Start: 20, End: 29})
+				case "forget": // its process restarts
+					listing = fop.NoListing
 				case "other-elsewhere":
 					err = lk(2, fop.LkReq{Type: fop.LkWrite, Start: 10, End: 19})
 				case "test":
