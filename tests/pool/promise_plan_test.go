@@ -193,10 +193,11 @@ func drawPlan(seed uint64) string {
 		if p, _ := parsePlan(text); p.causes("split") == splits && p.checkSplit() == nil {
 			// These are not drawn, so that older seeds keep their faults.
 			protection := []string{"", "", "trash ", "worm "}[seed%4]
-			if p.has("shard") {
+			pairs := seed%7 < 2 && !splits
+			if p.has("shard") || pairs { // these refuse WORM's enterprise mode
 				protection = strings.Replace(protection, "worm", "trash", 1)
 			}
-			if seed%7 < 2 && !splits {
+			if pairs {
 				text = "replica2 sets=1" + text[strings.Index(text, "sets=")+len("sets=1"):]
 			}
 			if seed%5 < 2 && !splits {
