@@ -243,8 +243,14 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 		return nil, err
 	}
 	defer f.written(claimed)
+	synced := f.dsync || q.Flags&unix.O_DSYNC != 0
+	if synced {
+		if err := f.b.beforeSync(); err != nil {
+			return nil, err
+		}
+	}
 	n, err := f.write(q)
-	if f.dsync || q.Flags&unix.O_DSYNC != 0 {
+	if synced {
 		n, err = f.afterSyncedWrite(n, err)
 	}
 	if err != nil && n == 0 {

@@ -27,13 +27,21 @@ func SetLeaseIdle(x xlator.Xlator, d time.Duration) {
 	}
 }
 
+// SyncFirst has a translator that New made call sync before it syncs an inode, and fail if that does.
+func SyncFirst(x xlator.Xlator, sync func() error) {
+	if b, ok := x.(*brick); ok {
+		b.syncs.first.Store(&sync)
+	}
+}
+
 // syncs is what a brick knows of its syncs. The zero value is ready.
 type syncs struct {
 	all    sync.Mutex    // held during syncfs(2) until its error is noted: else another one could succeed in between
 	begun  atomic.Uint64 // how many of these have begun; written with all held
 	failed atomic.Pointer[failedSync]
 
-	leaseIdle atomic.Int64 // a time.Duration
+	leaseIdle atomic.Int64                 // a time.Duration
+	first     atomic.Pointer[func() error] // see SyncFirst
 }
 
 type failedSync struct {
@@ -50,10 +58,25 @@ func (s *syncs) note(err error) error {
 }
 
 // fsync syncs one inode, and notes the result.
-func (b *brick) fsync(fd int) error { return b.afterSync(unix.Fsync(fd)) }
+func (b *brick) fsync(fd int) error { return b.syncInode(unix.Fsync, fd) }
 
 // fdatasync is fsync for the data alone.
-func (b *brick) fdatasync(fd int) error { return b.afterSync(unix.Fdatasync(fd)) }
+func (b *brick) fdatasync(fd int) error { return b.syncInode(unix.Fdatasync, fd) }
+
+func (b *brick) syncInode(sync func(fd int) error, fd int) error {
+	if err := b.beforeSync(); err != nil {
+		return err
+	}
+	return b.afterSync(sync(fd))
+}
+
+// beforeSync calls the function that SyncFirst was given, and notes the result.
+func (b *brick) beforeSync() error {
+	if first := b.syncs.first.Load(); first != nil {
+		return b.syncs.note((*first)())
+	}
+	return nil
+}
 
 // afterSync checks the result of a sync, and notes it. The check locks an inode, so it uses one that nobody writes to.
 func (b *brick) afterSync(err error) error {
