@@ -57,6 +57,8 @@ func (b *brick) Mkdir(_ context.Context, q *fop.MkdirReq) (*fop.EntryReply, erro
 
 // makeDir creates the directory in staging, then moves it into place.
 // errExists: there is a handle for its GFID.
+//
+// The inode enters the table last, or other requests could create names in a directory that then stays in staging.
 func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.Time) (in *inode, err error) {
 	unlock := b.gfids.lock(b.gfids.of(q.GFID))
 	defer unlock()
@@ -76,6 +78,8 @@ func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.T
 	handle := false
 	defer func() {
 		if err == nil {
+			b.table.add(in)
+			b.charge(in, block)
 			b.quota.created(in, p.gfid, q.Name, nil)
 			return
 		}
@@ -84,10 +88,7 @@ func (b *brick) makeDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fop.T
 		}
 		_ = unix.Unlinkat(b.staging, tmp, unix.AT_REMOVEDIR)
 		if in != nil {
-			in.gone.Store(true)
-			b.charge(in, 0)
-			b.table.drop(in)
-			b.put(in)
+			closeFd(in)
 		}
 	}()
 	in, err = b.dressDir(q, tmp, o, acl, t)
@@ -112,7 +113,7 @@ func (b *brick) exists(p *inode, name string) bool {
 	return statAt(p.fd, name, &st) == nil
 }
 
-// dressDir opens the new directory, gives it owner and xattrs, and puts it in the table.
+// dressDir opens the new directory, and gives it owner and xattrs.
 func (b *brick) dressDir(q *fop.MkdirReq, tmp string, o *owner, acl []byte, t fop.Time) (*inode, error) {
 	fd, err := unix.Openat(b.staging, tmp, dirFlags, 0)
 	if err != nil {
@@ -141,8 +142,6 @@ func (b *brick) dressDir(q *fop.MkdirReq, tmp string, o *owner, acl []byte, t fo
 		unix.Close(fd)
 		return nil, err
 	}
-	b.table.add(in)
-	b.charge(in, block)
 	return in, nil
 }
 
@@ -158,7 +157,12 @@ func (b *brick) replaceDir(p *inode, q *fop.MkdirReq, o *owner, acl []byte, t fo
 		return nil, err
 	}
 	unlock := b.gfids.lock(b.gfids.of(q.GFID))
-	err = unix.Unlinkat(b.dot, string(appendRel(nil, q.GFID)), 0)
+	if in = b.table.pin(q.GFID); in != nil { // another request has made it meanwhile
+		b.put(in)
+		err = syscall.EEXIST
+	} else {
+		err = unix.Unlinkat(b.dot, string(appendRel(nil, q.GFID)), 0)
+	}
 	unlock()
 	if err != nil && err != syscall.ENOENT {
 		return nil, err
