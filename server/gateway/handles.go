@@ -177,6 +177,7 @@ func (q *request) release(ctx context.Context) error {
 	if h.locks {
 		if q.locking[h.gfid]--; q.locking[h.gfid] == 0 {
 			delete(q.locking, h.gfid)
+			delete(q.indexes, h.gfid)
 		}
 	}
 	return nil

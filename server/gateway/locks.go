@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"syscall"
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // GlusterFS sends flock(2) as a POSIX lock on the whole file, whereas gofs keeps the two kinds apart as Linux does. We
@@ -45,6 +47,29 @@ func (q *request) lock(ctx context.Context, h *handle) (err error) {
 	if lk.Cmd == fop.LkWait && lk.Type != fop.LkUnlock {
 		return q.await(ctx, h, lk)
 	}
+	if xlator.IsForWALByte(lk) && lk.Type != fop.LkUnlock {
+		return q.lockWALByte(ctx, h, lk)
+	}
+	q.out.Lock, err = q.lockBoth(ctx, h, q.FD, lk)
+	return err
+}
+
+// lockWALByte lets one client at a time use the index of a SQLite database (xlator.WALIndex). The file's mutex keeps
+// the client's other programs from unlocking while this one relies on their lock.
+func (q *request) lockWALByte(ctx context.Context, h *handle, lk *fop.LkReq) (err error) {
+	q.mu.Lock()
+	turn := cmp.Or(q.indexes[h.gfid], new(sync.Mutex))
+	q.indexes[h.gfid] = turn
+	q.mu.Unlock()
+	turn.Lock()
+	defer turn.Unlock()
+	if !slices.ContainsFunc(q.held.On(h.gfid), xlator.HasWALByte) {
+		if _, isIndex, err := xlator.AskWALDatabase(ctx, q.graph, h.gfid); err != nil {
+			return err
+		} else if isIndex {
+			h = &handle{gfid: h.gfid, file: xlator.WALIndex{File: h.file}}
+		}
+	}
 	q.out.Lock, err = q.lockBoth(ctx, h, q.FD, lk)
 	return err
 }
@@ -74,6 +99,13 @@ func (s *session) countLocks(g fop.GFID, change func()) {
 
 // lockBoth performs a request through the handle with the descriptor fd, and returns the reply for the client.
 func (s *session) lockBoth(ctx context.Context, h *handle, fd int64, lk *fop.LkReq) (fop.LkReply, error) {
+	s.mu.Lock()
+	turn := s.indexes[h.gfid]
+	s.mu.Unlock()
+	if turn != nil && lk.Type == fop.LkUnlock { // see lockWALByte
+		turn.Lock()
+		defer turn.Unlock()
+	}
 	r, err := h.file.Lk(ctx, lk)
 	reportsLoss := lk.Type == fop.LkUnlock && fop.Errno(err) == syscall.EIO // the lock has gone all the same
 	if err != nil && lk.Cmd == fop.LkGet || !lk.IsInEffect(err) && !reportsLoss {

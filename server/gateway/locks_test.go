@@ -105,3 +105,25 @@ func TestInterruptIsAnsweredFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestOneMountUsesWALIndex(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		first, second := r.mount(1), r.mount(2)
+		second.owner = 1
+		first.lock(0, first.open(0), fop.LkRead, 128, 1)
+		second.lock(0, second.open(0), fop.LkRead, 128, 1) // it is no index
+		r.file = fop.NewGFID()
+		if _, err := r.volume.Mknod(r.t.Context(), &fop.MknodReq{Req: asGateway(), Parent: fop.RootGFID, Name: "f-shm",
+			GFID: r.file, Type: fop.TypeReg, Mode: 0o666}); err != nil {
+			r.t.Fatal(err)
+		}
+		fd, neighbour := first.open(0), first
+		neighbour.owner = 2
+		first.lock(0, fd, fop.LkRead, 128, 1)
+		neighbour.lock(0, fd, fop.LkRead, 128, 1)
+		second.lock(syscall.EAGAIN, second.open(0), fop.LkRead, 128, 1)
+		first.lock(0, fd, fop.LkUnlock, 128, 1)
+		neighbour.lock(0, fd, fop.LkUnlock, 128, 1)
+		second.lock(0, second.open(0), fop.LkRead, 128, 1)
+	})
+}

@@ -87,11 +87,11 @@ func (q *request) changeName(ctx context.Context) error {
 		return q.create(ctx)
 	case gluster.Rename:
 		return q.rename(ctx)
-	case gluster.Unlink:
-		h.Caller.PID = anyProcess
+	case gluster.Unlink: // a client names only its thread, and the trash would take each for a deletion of its own
+		h.Caller.PID = fop.AnyProcess
 		_, err = q.view.Unlink(ctx, &fop.UnlinkReq{Req: h, Parent: q.Dir, Name: q.Name})
 	case gluster.Rmdir:
-		h.Caller.PID = anyProcess
+		h.Caller.PID = fop.AnyProcess
 		_, err = q.view.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: q.Dir, Name: q.Name})
 	case gluster.Mkdir:
 		made, err = q.view.Mkdir(ctx,
@@ -187,7 +187,3 @@ func (q *request) readdir(ctx context.Context, h *handle) error {
 	q.out.EOF = r.EOF
 	return nil
 }
-
-// anyProcess stands for the sender of a removal. A client names only its thread, and the trash would take the threads
-// of one program for different deletions.
-const anyProcess = 1

@@ -70,7 +70,8 @@ type session struct {
 	lastFD  int64
 	locking map[fop.GFID]int // how many open handles of a file have been used for locks
 	waiting map[*waiter]struct{}
-	held    fop.LockTable // by descriptor; it is what account.Locks counts
+	held    fop.LockTable            // by descriptor; it is what account.Locks counts
+	indexes map[fop.GFID]*sync.Mutex // see lockWALByte
 	inheritance
 	retiree *retiree // is set once the session is retired
 }
@@ -82,7 +83,7 @@ func (c *conn) newSession(asked gluster.Settings) *session {
 		root: fop.RootGFID, newGFID: recovery.NewGFIDSource(), handles: map[int64]*handle{},
 		locking: map[fop.GFID]int{}, waiting: map[*waiter]struct{}{}, inheritance: inheritance{
 			inherited: map[fop.GFID]*inheritedFile{}, lost: map[fop.GFID]struct{}{}, unopened: map[fop.GFID]bool{},
-			retries: map[fop.GFID]int{}}}
+			retries: map[fop.GFID]int{}}, indexes: map[fop.GFID]*sync.Mutex{}}
 	s.serving, s.cancel = context.WithCancel(context.Background())
 	client := gluster.ParseClient(asked["process-uuid"])
 	s.client, s.server = client, asked["remote-host"]
@@ -131,6 +132,9 @@ func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Sett
 	if known := asked["volume-id"]; known != "" && known != contentsID(s.graph) {
 		err = errors.New("it was restored to a snapshot or created anew since this client mounted it; stop the " +
 			"client's programs, and mount it again")
+	} else if known == "" && s.phase != settled && s.graph.Timeline() > 0 {
+		err = errors.New("it has been restored to a snapshot, and this client does not say whether it has mounted " +
+			"it since; stop the client's programs, and mount it again with GlusterFS 8 or later")
 	} else {
 		err = s.findRoot(ctx, path.Join("/", asked["subdir-mount"]))
 	}
@@ -314,8 +318,8 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 	q.noteUse()
 	q.mu.Unlock()
 	// Without a PID, permit would take the request for one in no user's name.
-	q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups, PID: max(q.user.PID, 1),
-		Time: fop.TimeOf(time.Now()), Check: q.graph.Squashes()}
+	q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups,
+		PID: max(q.user.PID, fop.AnyProcess), Time: fop.TimeOf(time.Now()), Check: q.graph.Squashes()}
 	err := q.handler()(ctx)
 	if err != nil {
 		q.out = gluster.Result{}

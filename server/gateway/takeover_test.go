@@ -480,7 +480,28 @@ func TestManyLockedFilesCostFewChanges(t *testing.T) {
 }
 
 // attach opens a connection from a machine, with these keys and values in its handshake for the volume.
-func (r *rig) attach(machine byte, pairs ...string) client {
+type restoredGraph struct{ Graph }
+
+func (restoredGraph) Timeline() uint64 { return 1 }
+
+// A client older than GlusterFS 8 names no volume-id, so it cannot show that it has mounted after the restore.
+func TestUnnamedContentsAfterRestore(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		connect := r.connect
+		r.connect = func(ctx context.Context, v string, id mgmt.SessionID, opts recovery.Options) (Graph, error) {
+			g, err := connect(ctx, v, id, opts)
+			return restoredGraph{g}, err
+		}
+		const process = "CTX_ID:x-GRAPH_ID:0-PID:1-HOST:h-PC_NAME:v-RECON_NO:-"
+		r.handshake(0, 1, "process-uuid", process+"0")
+		r.handshake(syscall.EAGAIN, 1, "process-uuid", process+"1")
+		r.handshake(0, 1, "process-uuid", process+"2", "volume-id", contentsID(restoredGraph{memGraph{}}))
+	})
+}
+
+func (r *rig) attach(machine byte, pairs ...string) client { return r.handshake(0, machine, pairs...) }
+
+func (r *rig) handshake(want syscall.Errno, machine byte, pairs ...string) client {
 	ours, theirs := net.Pipe()
 	nc := fromMachine{theirs, machine}
 	visit, _ := r.strangers.Enter(nc.RemoteAddr())
@@ -490,6 +511,6 @@ func (r *rig) attach(machine byte, pairs ...string) client {
 	for pair := range slices.Chunk(append(pairs, "remote-subvolume", "v"), 2) {
 		settings = pack(settings, len(pair[0]), len(pair[1])+1, []byte(pair[0]+"\x00"+pair[1]+"\x00"))
 	}
-	c.call(0, gluster.Handshake, gluster.SetVolume, len(settings), settings, make([]byte, -len(settings)&3))
+	c.call(want, gluster.Handshake, gluster.SetVolume, len(settings), settings, make([]byte, -len(settings)&3))
 	return c
 }

@@ -1,6 +1,7 @@
 package nfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ import (
 //  4. A host that has had no lock for a while is taken off the list.
 //
 // A client never tells its programs that a lock is lost. So to keep promise 3, we give no lock to a machine that we
-// could not notify, and hold a host's reads and writes back until it has reclaimed. If a reclaim is refused, they fail
+// could not notify, and hold a host's reads and writes back until it has reclaimed. If a reclaim fails, so do they
 // (locks.go). NLM does not say when a host has finished reclaiming, so that rests on a pause; see docs/nfs.md.
 
 const (
@@ -46,8 +47,8 @@ const (
 	longestGrace = 15 * time.Second
 	// longestHold is how long a host that calls us, but cannot be notified, is held back before its calls fail.
 	longestHold = 90 * time.Second
-	// longestAbsence is after how long one that does not call either is given up.
-	longestAbsence = 24 * time.Hour
+	// longestPursuit is after how long one that does not call either is notified only when it does.
+	longestPursuit = 24 * time.Hour
 	// hostIdleTime is how long a host without locks stays on the list.
 	hostIdleTime = time.Minute
 )
@@ -146,7 +147,7 @@ func (h *host) recover(hadChance func()) {
 	defer close(h.recovered)
 	began := time.Now()
 	var firstCall time.Time
-	deadline, refuse := began.Add(longestAbsence), sync.OnceFunc(func() {
+	refuse := sync.OnceFunc(func() {
 		h.log.Error("a client cannot be told to reclaim its locks, so its reads, writes and changes fail; start its "+
 			"rpc.statd, and open its firewall to the servers", "client", h.id.Client)
 		close(h.untold)
@@ -162,20 +163,20 @@ func (h *host) recover(hadChance func()) {
 		case errors.Is(err, syscall.EADDRNOTAVAIL) && time.Since(began) < callbackTime: // the address is about to come
 			_ = sleep.For(h.life, briefPause/10)
 			continue
-		case time.Now().After(deadline):
-			h.log.Error("a client has been silent for a day, and is not told to reclaim its locks any more",
-				"client", h.id.Client, "reason", err)
-			return
-		case !firstCall.IsZero() && time.Since(firstCall) > longestHold:
+		case !firstCall.IsZero() && time.Since(firstCall) > cmp.Or(h.cfg.LongestHold, longestHold):
 			refuse()
 		}
 		hadChance()
 		_ = sleep.For(h.life, briefPause)
+		var again <-chan time.Time
+		if time.Since(began) < longestPursuit {
+			again = time.After(backoff.NextBackOff())
+		}
 		select {
 		case <-h.life.Done():
-		case <-time.After(backoff.NextBackOff()):
+		case <-again:
 		case <-h.called:
-			if deadline = time.Now().Add(longestAbsence); firstCall.IsZero() {
+			if firstCall.IsZero() {
 				h.log.Warn("holding back a client's reads and writes until its rpc.statd answers",
 					"client", h.id.Client)
 				firstCall = time.Now()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -59,6 +60,8 @@ type lockedFile struct {
 	held     fop.LockTable
 	judged   *Export   // the latest rules that are known to admit the host; guarded by changing
 	admitted time.Time // when that was last known; guarded by changing
+
+	outdated atomic.Bool // it is a database whose index another machine has had since the host locked it (wal_index.go)
 
 	// These are guarded by Server.mu. The first three change only under changing, too.
 	volume   *volume     // which we use while file is open
@@ -156,7 +159,9 @@ func (f *lockedFile) set(ctx context.Context, v *volume, lock *fop.LkReq) error 
 	if err != nil && (lock.Type != fop.LkUnlock || fop.Errno(err) != syscall.EBADFD && !fop.IsGone(err)) {
 		return err
 	}
-	f.held.Record(f.id.gfid, valid, lock)
+	if f.held.Record(f.id.gfid, valid, lock); len(f.locks()) == 0 {
+		f.outdated.Store(false)
+	}
 	return nil
 }
 
@@ -186,7 +191,7 @@ func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
 	if lock.Type == fop.LkUnlock && (hasFlock || lock.IsWhole()) {
 		f.releaseFlock(lock.Owner) // first, since the unlock may wake a waiter that needs it
 	}
-	switch _, err := f.file.Lk(ctx, lock); {
+	switch _, err := f.lk(ctx, lock); {
 	case err != nil || lock.Type == fop.LkUnlock:
 		return err
 	case lock.IsWhole():
@@ -260,7 +265,7 @@ func (f *lockedFile) test(ctx context.Context, v *volume, lock fop.LkReq) (*fop.
 		return nil, err
 	}
 	lock.Cmd = fop.LkGet
-	holder, err := f.file.Lk(ctx, &lock)
+	holder, err := f.lk(ctx, &lock)
 	if err == nil && holder.Type == fop.LkUnlock && lock.IsWhole() {
 		return f.file.Lk(ctx, asFlock(lock))
 	}
@@ -316,6 +321,7 @@ func (f *lockedFile) wait(w *waiter, v *volume, offer func() (taken bool)) {
 	file, _ := f.opened() // it stays open while it has a waiter
 	blocking := *f.host.asHost(w.lock)
 	blocking.Cmd, w.blocked = fop.LkWait, true
+	polls := w.lock.IsWhole() || xlator.IsForWALByte(w.lock) // it needs more than what the bricks have it wait for
 	var before []fop.LkRange
 	for {
 		if _, err := file.Lk(w.ctx, &blocking); err != nil {
@@ -328,7 +334,7 @@ func (f *lockedFile) wait(w *waiter, v *volume, offer func() (taken bool)) {
 		err := f.settle(w.ctx, v, w) // it takes the lock again, since another waiter may have restored its range
 		if f.changing.unlock(); err == nil {
 			break
-		} else if fop.Errno(err) != syscall.EAGAIN || w.lock.IsWhole() && sleep.For(w.ctx, flockPause) != nil {
+		} else if fop.Errno(err) != syscall.EAGAIN || polls && sleep.For(w.ctx, flockPause) != nil {
 			return
 		}
 	}
@@ -402,6 +408,7 @@ func (f *lockedFile) revoke(why error, forget bool) {
 		all := &fop.LkReq{Req: asServer(), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: l.Owner, End: math.MaxInt64}
 		if forget {
 			f.held.Record(f.id.gfid, valid, all)
+			f.outdated.Store(false)
 		} else if l.Handle == valid {
 			f.lose(&l.LkReq, why)
 		}
@@ -448,7 +455,7 @@ func (f *lockedFile) tidy() {
 }
 
 // changeExcluded is change for a machine that is not admitted at the moment. An unlock needs no rights, and if it were
-// refused, nobody would ever release the lock. A reclaim fails with EACCES, and the lock is lost.
+// refused, nobody would ever release the lock. A reclaim loses the lock, as in reclaimLock.
 func (c *conn) changeExcluded(id fileID, lock *fop.LkReq) error {
 	c.mu.Lock()
 	h := c.hosts[c.ends]
@@ -465,7 +472,7 @@ func (c *conn) changeExcluded(id fileID, lock *fop.LkReq) error {
 	case lock.Reclaim && f != nil:
 		defer h.reclaiming()()
 		f.lose(lock, errExcluded)
-		fallthrough
+		return nil
 	case lock.Reclaim:
 		return syscall.EACCES
 	case f == nil:

@@ -221,7 +221,7 @@ func TestReclaimThatLosesItsFlockLeavesNothing(t *testing.T) {
 	check(t, c.rival.TryLock(gofs.Lock{Flock: true}))
 	c.Close()
 	o.client = c.successor().dialFrom(2)
-	o.gets(failed, nlmLock, atOnce, forWriting, o.at(0, 0), reclaim, int32(0))
+	o.gets(granted, nlmLock, atOnce, forWriting, o.at(0, 0), reclaim, int32(0))
 	wantError(t, writeTo(c.file), syscall.EIO)
 	c.wantFree(true, "after the refusal")
 }
@@ -460,7 +460,7 @@ func TestReclaimWhileExcludedLosesTheLock(t *testing.T) {
 	next := c.successor()
 	next.export("auth.reject", "127.0.0.2")
 	o.client = next.dialFrom(2)
-	o.gets(failed, nlmLock, atOnce, forWriting, o.at(0, 0), reclaim, int32(0))
+	o.gets(granted, nlmLock, atOnce, forWriting, o.at(0, 0), reclaim, int32(0))
 	next.export()
 	wantError(t, writeTo(c.file), syscall.EIO)
 }
@@ -493,4 +493,71 @@ func TestLapsedTenure(t *testing.T) {
 			t.Errorf("a connection has stayed: %v", err)
 		}
 	}
+}
+
+// Linux does not reclaim a lock again that has been refused, and the next server would know nothing of it.
+func TestLostLockOutlastsAnotherRestart(t *testing.T) {
+	c := newContest(t)
+	check(t, c.file.Lock(nfsclient.Lock{}))
+	c.Export(nil)
+	c.eventually("the rival has had the lock", c.isFree)
+	c.Close()
+	for restarts := 1; restarts <= 2; restarts++ {
+		next := c.successor()
+		c.eventually("the client has reclaimed", func() bool { return c.machine.Reclaims() == restarts })
+		wantError(t, writeTo(c.file), syscall.EIO)
+		next.Close()
+	}
+}
+
+func TestClearedLockFailsIO(t *testing.T) {
+	c := newContest(t)
+	check(t, c.file.Lock(nfsclient.Lock{}))
+	h, err := c.machine.Lookup("f")
+	check(t, err)
+	file, _ := parseHandle(h)
+	c.volume.ClearLocks(file.GFID)
+	c.eventually("its writes fail", func() bool { return errors.Is(writeTo(c.file), syscall.EIO) })
+	wantError(t, c.machine.Mkdir("protected"), syscall.EIO)
+	c.file.Unlock() // which may report the loss
+	check(t, c.machine.Mkdir("protected"))
+}
+
+func TestMachineThatCannotBeToldFails(t *testing.T) {
+	c := newContest(t)
+	check(t, c.file.Lock(nfsclient.Lock{}))
+	c.Close()
+	c.machine.Deaf.Store(true)
+	c.longestHold = time.Millisecond
+	c.successor()
+	wantError(t, writeTo(c.file), syscall.EIO)
+	c.machine.Deaf.Store(false)
+	c.eventually("it can write again", func() bool { return writeTo(c.file) == nil })
+	c.wantFree(false, "after the reclaim")
+}
+
+func TestOneMachineUsesWALIndex(t *testing.T) {
+	c := newContest(t)
+	byte128 := nfsclient.Lock{Offset: 128, Length: 1, Shared: true}
+	open := func(on *nfsclient.Client, name string) *nfsclient.File {
+		f, err := on.Open(name, 0)
+		check(t, err)
+		return f
+	}
+	_, err := c.machine.Open("f-shm", os.O_CREATE)
+	check(t, err)
+	first, second := open(c.machine, "f-shm"), open(c.machine, "f-shm")
+	check(t, first.Lock(byte128))
+	check(t, second.Lock(byte128))
+	check(t, c.file.Lock(byte128))
+	other := c.site.machine(3, 0)
+	database, index := open(other, "f"), open(other, "f-shm")
+	check(t, database.Lock(byte128)) // it is no index
+	wantError(t, index.Lock(byte128), syscall.EAGAIN)
+	check(t, first.Unlock())
+	check(t, second.Unlock())
+	wantError(t, index.Lock(byte128), syscall.EAGAIN) // its cache is outdated
+	check(t, database.Unlock())
+	check(t, database.Lock(byte128))
+	check(t, index.Lock(byte128))
 }

@@ -89,7 +89,9 @@ type Config struct {
 	Groups func(ctx context.Context, uid uint32) ([]uint32, error)
 	// MapperPort is where clients' machines run rpcbind: portmap.Port, except in tests.
 	MapperPort uint16
-	Log        *slog.Logger
+	// LongestHold replaces longestHold in tests.
+	LongestHold time.Duration
+	Log         *slog.Logger
 }
 
 // An Export is a volume or a snapshot that clients may mount.

@@ -237,6 +237,8 @@ func (q *lockCall) withPatience(h handle, do func(context.Context) error) error 
 	}
 }
 
+// reclaimLock reports success for a lock that is lost. A refusal would reach no program, and Linux would leave that
+// lock out of its next reclaims, so that the next tenure could not find that it is lost.
 func (q *lockCall) reclaimLock(f *lockedFile, h handle, lock *fop.LkReq) error {
 	defer f.host.reclaiming()()
 	err := q.withPatience(h, func(ctx context.Context) error {
@@ -250,6 +252,7 @@ func (q *lockCall) reclaimLock(f *lockedFile, h handle, lock *fop.LkReq) error {
 	})
 	if err != nil && statusOf(err) != errLater {
 		f.lose(lock, err)
+		return nil
 	}
 	return err
 }

@@ -180,8 +180,8 @@ func (q *request) within(ctx context.Context, h handle, do func(context.Context)
 // caller returns the user of the call. Without a PID, permit would take it for a request in no user's name.
 func (q *request) caller(ctx context.Context) (*fop.Caller, error) {
 	user := userOf(q.Call)
-	c := &fop.Caller{UID: user.UID, GID: user.GID, Groups: user.Groups, PID: 1, Time: fop.TimeOf(time.Now()),
-		Check: q.volume.graph.Squashes(), Machine: machineOf(q.conn.ends.Client)}
+	c := &fop.Caller{UID: user.UID, GID: user.GID, Groups: user.Groups, PID: fop.AnyProcess,
+		Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes(), Machine: machineOf(q.conn.ends.Client)}
 	if !q.export.OwnGroups {
 		return c, nil
 	}

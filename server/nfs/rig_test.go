@@ -61,6 +61,8 @@ type site struct {
 	volume     *memvolume.Volume
 	mapperPort uint16 // the site keeps it on 127.0.0.1, so that other tests get another
 
+	longestHold time.Duration // of the servers that start from now on
+
 	listMu  sync.Mutex // guards the rest
 	tenure  mgmt.Tenure
 	current *testServer
@@ -102,7 +104,7 @@ func (p *site) start(tenure mgmt.Tenure) *testServer {
 		return map[uint32][]uint32{1000: {77}}[uid], nil
 	}
 	s.Server = New(Config{Connect: connect, Monitor: p.monitor, Groups: groups, MapperPort: p.mapperPort,
-		Log: slog.New(slog.DiscardHandler)})
+		Log: slog.New(slog.DiscardHandler), LongestHold: p.longestHold})
 	s.export()
 	s.Assign(&mgmt.ServeAsk{Tenures: []mgmt.Tenure{tenure}})
 	l, err := net.Listen("tcp", "127.0.0.1:0")

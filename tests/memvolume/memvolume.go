@@ -16,6 +16,7 @@ import (
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -32,6 +33,7 @@ type Volume struct {
 	t       Test
 	def     volgen.Volume
 	bricks  []xlator.Xlator
+	stacks  []*stack.Stack
 	running sync.WaitGroup
 
 	mu      sync.Mutex // guards the fields below, and those of each Link
@@ -50,7 +52,7 @@ func New(t Test) *Volume {
 		s, err := stack.Open(volgen.BrickGraph(&v.def, i).String(), stack.Config{Substitutes: map[string]xlator.New{
 			"storage/posix": newDisk, "features/snapshot": stack.Omit, "features/index": stack.Omit}})
 		v.check(err)
-		v.bricks = append(v.bricks, s.Finish(stack.Restart{}))
+		v.bricks, v.stacks = append(v.bricks, s.Finish(stack.Restart{})), append(v.stacks, s)
 	}
 	v.serve()
 	t.Cleanup(func() {
@@ -98,6 +100,16 @@ func (v *Volume) LosePower() {
 	}
 	v.crashes++
 	v.serve()
+}
+
+// ClearLocks takes programs' locks on a file away, as "gofs volume clear-locks" does.
+func (v *Volume) ClearLocks(g fop.GFID) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for i, s := range v.stacks {
+		cleared := s.Locks.Clear(&locks.ClearReq{GFID: g, Kind: locks.Posix, Granted: true})
+		v.servers[i].Reconnect(cleared.Programs, "a lock was cleared")
+	}
 }
 
 // A Link is a way to the Volume that can be cut by itself.

@@ -1,5 +1,8 @@
 package fop
 
+// AnyProcess is the Caller.PID of a front end that cannot tell processes apart.
+const AnyProcess = 1
+
 // Caller is the user for whom a fop is done. The brick creates objects with the caller's ownership and stamps them with
 // the caller's clock, so that all replicas store the same.
 type Caller struct {

@@ -17,11 +17,9 @@ import (
 // without creating anything in it.
 
 const (
-	// anyProcess is the PID of requests from a front end that cannot tell processes apart.
-	anyProcess = 1
 	// longestPause ends a deletion. It is longer than the outage that a program waits for.
 	longestPause = time.Minute
-	// longestAnonymousPause is that for anyProcess, where only a pause separates one program from the next.
+	// longestAnonymousPause is that for fop.AnyProcess, where only a pause separates one program from the next.
 	longestAnonymousPause = 5 * time.Second
 )
 
@@ -68,7 +66,7 @@ func (d *deletions) began(by *fop.Caller, dir fop.GFID, at time.Time) time.Time 
 // current returns the deletion to which a removal at some time belongs. mu is held.
 func (d *deletions) current(by *fop.Caller, dir fop.GFID, at time.Time) span {
 	pause := longestPause
-	if by.PID <= anyProcess {
+	if by.PID <= fop.AnyProcess {
 		pause = longestAnonymousPause
 	}
 	if s, ok := d.spans.Get(deleter{dir, by.UID, by.PID}); ok && at.Sub(s.last) < pause {
