@@ -92,6 +92,31 @@ func TestSealedFileOutlastsAStaleBrick(t *testing.T) {
 	}
 }
 
+// A recovery would take it that the brick which has failed may have performed the link.
+func TestSealedFileGetsNoNewName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSealing(t, 3)
+		s.seal()
+		time.Sleep(time.Minute)
+		var failed atomic.Bool
+		s.remover.links[2].SetRule(func(op fop.Fop, _ any) faults.Action {
+			if failed.CompareAndSwap(false, op == fop.OpLink); failed.Load() {
+				return faults.Action{Err: syscall.ENOTCONN}
+			}
+			return faults.Action{}
+		})
+		_, err := s.remover.Link(ctx, &fop.LinkReq{Req: req(), GFID: s.f, Parent: fop.RootGFID, Name: "new"})
+		if err == nil {
+			t.Error("the link has succeeded")
+		}
+		for i, b := range s.bricks {
+			if _, err := b.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err == nil {
+				t.Errorf("brick %d has the new name", i)
+			}
+		}
+	})
+}
+
 // A file that is not sealed need not be healed first, even if the stale brick is needed for the quorum.
 func TestUnsealedFileGoesFromAStaleBrick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -33,6 +33,7 @@ type epoch struct {
 	missing   quorum.Set    // the members on which opening has failed; constant once opened is closed
 	last      uint64        // the last sequence number given out
 	running   []uint64      // the first sequence number of each operation that is not done, ascending
+	withdrawn []uint64      // operations that a brick forbids, and that none has been asked to apply
 	recovered chan struct{} // set when an operation is interrupted, and closed once ending is valid
 	ending    *ending       // nil if the recovery failed
 }
@@ -117,8 +118,11 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		return
 	}
 
-	end := w.interrupt(ctx, e)
 	first, last := stamp.Seq, stamp.Seq+uint64(max(op.Count, 1))-1
+	if stamp.Prepare && failing(res.Errs, op.Targets, isForbidden) != 0 {
+		w.withdraw(e, first, last)
+	}
+	end := w.interrupt(ctx, e)
 	if end != nil && end.Complete && count(end.Commit, first, last, fop.Applied, fop.Prepared) == 0 {
 		res.abort(w.quorum, op.Targets)
 		return
@@ -148,6 +152,16 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 	}
 }
 
+// withdraw keeps our own recovery from committing operations in the belief that a silent brick may have applied them.
+// A brick that has missed a seal prepares what the others forbid (TestSealedFileGetsNoNewName).
+func (w *Writer) withdraw(e *epoch, first, last uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for seq := first; seq <= last; seq++ {
+		e.withdrawn = append(e.withdrawn, seq)
+	}
+}
+
 // abort turns the answers to an operation that will never take effect into its result.
 func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 	if sealed := failing(res.Errs, targets, isSealed); sealed != 0 {
@@ -164,9 +178,10 @@ func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 	}
 }
 
-func isError(err error) bool   { return err != nil }
-func isSealed(err error) bool  { return fop.Errno(err) == fop.ErrSealed }
-func isRefusal(err error) bool { return err != nil && !fop.MayHaveChanged(err) }
+func isError(err error) bool     { return err != nil }
+func isSealed(err error) bool    { return fop.Errno(err) == fop.ErrSealed }
+func isForbidden(err error) bool { return fop.Errno(err) == syscall.EROFS }
+func isRefusal(err error) bool   { return err != nil && !fop.MayHaveChanged(err) }
 
 // failing returns the bricks in among whose error is of a kind.
 func failing(errs []error, among quorum.Set, kind func(error) bool) (s quorum.Set) {
@@ -268,14 +283,14 @@ func (w *Writer) forget(ctx context.Context, e *epoch) {
 // interrupt recovers the writer's own epoch, once for all its interrupted operations. It returns nil without a quorum.
 func (w *Writer) interrupt(ctx context.Context, e *epoch) *ending {
 	w.mu.Lock()
-	first := e.recovered == nil
+	first, withdrawn := e.recovered == nil, e.withdrawn
 	if first {
 		e.recovered = make(chan struct{})
 	}
 	w.mu.Unlock()
 	w.leave(e)
 	if first {
-		e.ending, _ = w.recover(ctx, e.id, true)
+		e.ending, _ = w.recover(ctx, e.id, true, withdrawn)
 		close(e.recovered)
 	}
 	<-e.recovered
