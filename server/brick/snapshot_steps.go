@@ -62,8 +62,7 @@ func (s *snapshots) gather(ctx context.Context, _ *snap.Step) (bool, error) {
 	return false, ctx.Err()
 }
 
-// pause goes on without a mount that does not answer. It has no buffered changes, and its unanswered ones are cut off
-// as if it had crashed.
+// pause reports whether a mount has not answered in time.
 func (s *snapshots) pause(ctx context.Context, _ *snap.Step) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, snap.Patience)
 	defer cancel()

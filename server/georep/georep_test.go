@@ -353,6 +353,30 @@ func (v smallXattrs) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Ino
 	return v.Xlator.Setxattr(ctx, q)
 }
 
+// An unlistable volume is the snapshot of a file that had more xattrs than can be listed.
+type unlistable struct {
+	xlator.Xlator
+	file fop.GFID
+}
+
+func (v unlistable) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	if q.GFID == v.file && q.Name == "" {
+		return nil, syscall.E2BIG
+	}
+	return v.Xlator.Getxattr(ctx, q)
+}
+
+func TestUnlistedXattrsAreReported(t *testing.T) {
+	ctx, from, g := t.Context(), emptyVolume(), fop.NewGFID()
+	must(from.Mknod(ctx, &fop.MknodReq{Req: asRoot(), Parent: fop.RootGFID, Name: "f", GFID: g, Type: fop.TypeReg,
+		Xattrs: []fop.Xattr{{Name: "user.x"}}}))
+	task := geo.Task{Mode: geo.SendAll, Ticket: geo.Ticket{Epoch: 1}}
+	got, err := attempt(ctx, task, unlistable{from, g}, emptyVolume(), nil)
+	if err != nil || !slices.Equal(got.LeftOut, []string{`"/f" has too many xattrs, so only its ACLs are sent`}) {
+		t.Errorf("the round leaves out %q: %v", got.LeftOut, err)
+	}
+}
+
 func TestOneFileDoesNotStopARound(t *testing.T) {
 	ctx, from, to := t.Context(), emptyVolume(), emptyVolume()
 	add := func(dir fop.GFID, name string) fop.GFID {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/xlators/fop"
@@ -65,12 +66,24 @@ func (s *sender) describe(ctx context.Context, a *fop.Iatt) (geo.Inode, error) {
 	for _, x := range in.Xattrs {
 		size += len(x.Name) + len(x.Value)
 	}
-	if size > mostXattrBytes {
+	if size > mostXattrBytes || fop.Errno(err) == syscall.E2BIG {
 		s.leaveOut(ctx, fop.Link{Parent: a.GFID}, "has too many xattrs, so only its ACLs are sent")
-		in.Xattrs = slices.DeleteFunc(in.Xattrs,
-			func(x fop.Xattr) bool { return x.Name != fop.ACLAccess && x.Name != fop.ACLDefault })
+		in.Xattrs, err = s.src.acls(ctx, a.GFID)
 	}
 	return in, err
+}
+
+// acls returns an inode's ACLs, in the order of their names.
+func (v volume) acls(ctx context.Context, g fop.GFID) (xs []fop.Xattr, _ error) {
+	for _, name := range []string{fop.ACLAccess, fop.ACLDefault} {
+		r, err := v.Getxattr(ctx, &fop.GetxattrReq{Req: asRoot(), GFID: g, Name: name})
+		if err == nil {
+			xs = append(xs, r.Xattrs...)
+		} else if fop.Errno(err) != syscall.ENODATA {
+			return nil, err
+		}
+	}
+	return xs, nil
 }
 
 // noteUnstored passes on what a reply to Bind or SetAttrs says about xattrs.

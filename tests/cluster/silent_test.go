@@ -69,6 +69,15 @@ func snapshotWithSilentMount(t *testing.T, m *mounted) {
 		c.dir, gofs, c.addr, c.vol)
 	defer c.sh("umount %s/whole", c.dir)
 	c.sh("seq 50 | cmp - %s/whole/f", c.dir)
+
+	// Without buffered changes it may still be in the middle of a call.
+	syscall.Kill(m.pid, syscall.SIGSTOP)
+	thaw := time.AfterFunc(4*time.Second, func() { syscall.Kill(m.pid, syscall.SIGCONT) })
+	c.must("snapshot", "create", "patient", c.vol, "no-timestamp")
+	if thaw.Stop() {
+		syscall.Kill(m.pid, syscall.SIGCONT)
+		t.Error("a snapshot has not waited for a mount to pause")
+	}
 }
 
 // shutDownInOutage ends a mount as systemd does when it has waited long enough.

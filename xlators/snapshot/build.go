@@ -171,7 +171,7 @@ func (b *Builder) setXattrs(ctx context.Context, g fop.GFID, want []fop.Xattr) e
 	var marks, others []fop.Xattr
 	var extra []string
 	for _, x := range now {
-		if _, wanted := fop.XattrOf(want, x.Name); !wanted {
+		if _, wanted := fop.XattrOf(want, x.Name); !wanted && x.Name != unlistedXattr {
 			if extra = append(extra, x.Name); isMark(x) {
 				marks = append(marks, fop.Xattr{Name: x.Name, Value: make([]byte, len(x.Value))})
 			}
@@ -180,7 +180,7 @@ func (b *Builder) setXattrs(ctx context.Context, g fop.GFID, want []fop.Xattr) e
 	for _, x := range want {
 		if isMark(x) {
 			marks = append(marks, x)
-		} else {
+		} else if x.Name != unlistedXattr {
 			others = append(others, x)
 		}
 	}

@@ -58,6 +58,15 @@ func (s *Store) describeLive(ctx context.Context, a fop.Iatt) (*fop.InodeState, 
 	return in, err
 }
 
+// unlistedXattr is in the state of an inode that had more xattrs than can be listed. No live inode has it.
+const unlistedXattr = "trusted.glusterfs.gofs-unlisted"
+
+// essentialXattrs are those that such an inode keeps.
+func essentialXattrs() []string {
+	return []string{fop.ACLAccess, fop.ACLDefault, "security.capability", fop.StoredLabel, fop.LayoutXattr,
+		fop.LinktoXattr, fop.FragmentXattr, fop.ShardXattr, fop.ShardSizeXattr}
+}
+
 // liveXattrs returns the xattrs that a snapshot keeps of an inode. One from GlusterFS may have more
 // than can be listed. It loses all but the essential ones, so that it can still be read, restored and deleted.
 func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, _ error) {
@@ -68,8 +77,8 @@ func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, _ e
 		return nil, err
 	}
 	s.log.Warn("a file has too many xattrs, so snapshots and geo-replication keep only its ACLs", "gfid", g)
-	for _, name := range []string{fop.ACLAccess, fop.ACLDefault, fop.LayoutXattr, fop.LinktoXattr, fop.FragmentXattr,
-		fop.ShardXattr, fop.ShardSizeXattr} {
+	xs = []fop.Xattr{{Name: unlistedXattr}}
+	for _, name := range essentialXattrs() {
 		one, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Name: name, Internal: true})
 		if err == nil {
 			xs = append(xs, one.Xattrs...)

@@ -326,6 +326,13 @@ func TestFileWithTooManyXattrs(t *testing.T) {
 	}
 	check(s.Take(1))
 	must(s.Inode(t.Context(), 1, g))
+	for name, want := range map[string]error{"": syscall.E2BIG, fmt.Sprintf("user.%0245d", 1): syscall.E2BIG,
+		fop.ACLAccess: syscall.ENODATA} {
+		q := &fop.GetxattrReq{Req: user(), GFID: g, Name: name}
+		if _, err := NewView(s, 1, nil).Getxattr(t.Context(), q); err != want {
+			t.Errorf("reading the xattr %.20q in the snapshot: %v, want %v", name, err, want)
+		}
+	}
 	unlink(s, "f")
 	check((&Builder{Source: s, ID: 1, Target: s, Top: s}).Restore(t.Context()))
 	if a := must(s.liveName(t.Context(), fop.Link{Parent: fop.RootGFID, Name: "f"})); a.GFID != g || a.Size != 10 {

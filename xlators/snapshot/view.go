@@ -110,6 +110,10 @@ func (v *view) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrR
 	if err != nil {
 		return nil, err
 	}
+	_, unlisted := fop.XattrOf(in.Xattrs, unlistedXattr)
+	if unlisted && !q.Internal && q.Name != fop.Label && !slices.Contains(essentialXattrs(), q.Name) {
+		return nil, syscall.E2BIG
+	}
 	r := &fop.GetxattrReply{}
 	for _, x := range in.Xattrs {
 		visible := q.Internal || !fop.XattrIs(x.Name, fop.XattrInternal)

@@ -103,7 +103,7 @@ type member struct {
 	err    error // why it has dropped out
 	stale  bool  // it has missed changes, so it only testifies about the others
 	lacks  bool  // a silent mount has acknowledged changes that it may not have
-	cutOff bool  // it has gone on without a mount that did not pause
+	waits  bool  // a mount has not paused
 	copies bool  // as in snap.Status
 
 	blames snap.BlameList
@@ -203,7 +203,11 @@ func (c *cut) gather(ctx context.Context) error {
 
 // freeze stops all changes, and checks that the bricks can make a snapshot of what they have.
 func (c *cut) freeze(ctx context.Context) error {
-	step(ctx, c, snap.Pause, (*member).takesPart, func(m *member, unresponsive bool) { m.cutOff = unresponsive })
+	step(ctx, c, snap.Pause, (*member).takesPart, func(m *member, unresponsive bool) { m.waits = unresponsive })
+	if i := slices.IndexFunc(c.members, func(m *member) bool { return m.waits }); i >= 0 {
+		return mgmt.Errorf("A mount of brick %s does not pause, so the snapshot could have half of one of its calls. "+
+			"Try again when it responds, or has been disconnected", c.members[i].Name())
+	}
 	step(ctx, c, snap.Freeze, (*member).takesPart, func(m *member, f snap.Frozen) { m.Frozen = f })
 	c.findHolders(ctx)
 	err := cmp.Or(c.check(), c.checkLoneBricks(ctx))
@@ -279,7 +283,7 @@ func (c *cut) checkLoneBricks(ctx context.Context) error {
 
 // namesAgree reports whether the holders in a set have applied the same namespace operations, with an outcome that
 // recovery would not change. A snapshot then needs no journal. Mounts have finished their operations by now, so this
-// fails only for those of a rebalance, or of a client that has died or hangs.
+// fails only for those of a rebalance, or of a client that has died.
 func namesAgree(set []*member) bool {
 	for _, a := range set {
 		for id, mine := range a.Epochs {
@@ -311,9 +315,6 @@ func epochAgrees(mine, theirs snap.Epoch, theyHold bool) bool {
 }
 
 func (c *cut) warning() (text string) {
-	if slices.ContainsFunc(c.members, func(m *member) bool { return m.cutOff }) {
-		text = "A mount did not respond in time, so the snapshot may have parts of its unanswered calls\n"
-	}
 	for _, path := range (&store.Snapshot{Split: c.splitPaths}).SplitPaths() {
 		text += fmt.Sprintf("\"%s\" is in split-brain, and may be unreadable in the snapshot\n", path)
 	}
