@@ -28,8 +28,7 @@ type keyFile struct {
 
 type knownPool struct {
 	mgmt.Trust
-	// Names are those under which this machine has reached the pool. No two pools share one. They take precedence over
-	// Trust.Servers, because two sites may both call a server s1.
+	// Names are those under which this machine has reached the pool. No two pools share one.
 	Names []string `json:"names,omitempty"`
 }
 
@@ -48,29 +47,28 @@ func loadKeyFile(file string) (*keyFile, error) {
 	return k, nil
 }
 
-// choose returns the pool for a mount of these servers: the first one unless a name says otherwise, or nil if there is
-// none.
+// choose returns the pool for a mount of these servers, or nil. Among several, only the names under which this machine
+// has reached them count, since a pool can claim any name for its servers.
 func (k *keyFile) choose(servers []string) *knownPool {
-	anyOf := func(names []string) bool {
-		return slices.ContainsFunc(names, func(name string) bool {
-			return slices.ContainsFunc(servers, func(s string) bool { return strings.EqualFold(s, name) })
-		})
+	isNamed := func(name string) bool {
+		return slices.ContainsFunc(servers, func(s string) bool { return strings.EqualFold(s, name) })
 	}
-	i := slices.IndexFunc(k.Pools, func(p knownPool) bool { return anyOf(p.Names) })
-	if i < 0 {
-		i = slices.IndexFunc(k.Pools, func(p knownPool) bool { return anyOf(p.Servers) })
+	for i := range k.Pools {
+		if len(k.Pools) == 1 || slices.ContainsFunc(k.Pools[i].Names, isNamed) {
+			return &k.Pools[i]
+		}
 	}
-	if len(k.Pools) == 0 {
-		return nil
-	}
-	return &k.Pools[max(i, 0)]
+	return nil
 }
 
-// credentialFor returns the key together with the pool for a mount of these servers.
+// credentialFor returns the key together with the pool for a mount of these servers. If it is not known which pool that
+// is, the credential demands a proof that no daemon can give.
 func (k *keyFile) credentialFor(servers []string) *identity.Credential {
 	c := k.Credential
 	if p := k.choose(servers); p != nil {
 		c.Trust = p.Trust
+	} else if len(k.Pools) > 0 {
+		c.Trust = mgmt.Trust{Servers: servers}
 	}
 	return &c
 }

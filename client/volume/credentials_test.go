@@ -30,9 +30,10 @@ func TestKeyFileKeepsPoolsApart(t *testing.T) {
 			}
 		}
 	}
-	admit("s1.far", "far", map[string]string{"s1": "home", "S1.far": "far", "far2": "far", "alias": "home"})
-	admit("far2", "rekeyed", map[string]string{"s1": "home", "s1.far": "far", "far2": "rekeyed"})
-	admit("s2", "rekeyed", map[string]string{"s1": "home", "s2": "rekeyed"}) // s2 has changed pools
+	admit("s2", "home", map[string]string{"s1": "home", "alias": "home"})
+	admit("s1.far", "far", map[string]string{"s2": "home", "S1.far": "far", "far2": "", "alias": ""})
+	admit("far2", "rekeyed", map[string]string{"s2": "home", "s1.far": "far", "far2": "rekeyed"})
+	admit("s2", "rekeyed", map[string]string{"s1": "", "s2": "rekeyed"}) // s2 has changed pools
 }
 
 // Any daemon tells a stranger its pool's UUID, so nothing that a pool says about itself may select another's entry.
@@ -46,9 +47,10 @@ func TestPoolCannotTakeAnothersPlace(t *testing.T) {
 		trust.Authority = []byte(host)
 		k.admittedBy(trust, host)
 	}
-	for _, server := range []string{"home", "s2", "alias"} {
-		if got := k.credentialFor([]string{server}).Authority; string(got) != "home" {
-			t.Errorf("a mount of %s trusts the %s pool", server, got)
+	for server, want := range map[string]string{"home": "home", "s2": "", "alias": ""} {
+		// One that knows no servers would take any daemon for a stranger's, and ask it for no proof.
+		if c := k.credentialFor([]string{server}); string(c.Authority) != want || len(c.Servers) == 0 {
+			t.Errorf("a mount of %s trusts the %q pool, with the servers %q", server, c.Authority, c.Servers)
 		}
 	}
 }

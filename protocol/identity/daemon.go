@@ -101,8 +101,9 @@ func (s *Source) Dial(ctx context.Context, host, addr string) (*mgmt.Client, Sta
 	if s.requiresProof(me, nc) {
 		nc.Close()
 		return nil, Unproven, fmt.Errorf("%w: the server at %s cannot prove that it belongs to this machine's pool; "+
-			"if it is in another pool, mount with an invitation from that one, or if it admits this machine by "+
-			"address, name an unused key file with -o credential=FILE", mgmt.ErrConnection, host)
+			"if it is in another pool, or this machine has several and has not used that name yet, mount with a new "+
+			"invitation; if it admits this machine by address, name an unused key file with -o credential=FILE",
+			mgmt.ErrConnection, host)
 	}
 	return s.clientOn(nc, Unproven)
 }
