@@ -120,17 +120,17 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 		r.add(Differs, "The pool may be degraded: %v, or glusterd does not say. gofs starts all bricks", err)
 	}
 	for _, name := range s.Names() {
-		v, pending := s.Volumes[name], false
+		v, pending, dirty := s.Volumes[name], false, false
 		for _, b := range v.Bricks {
 			d := disks[b.Name()]
-			pending, v.Sharded = pending || d.Pending > 0, v.Sharded || d.Sharded
+			pending, dirty, v.Sharded = pending || d.Pending > 0, dirty || d.Dirty > 0, v.Sharded || d.Sharded
 			if d.Corrupt > 0 {
 				r.add(Blocks, "Brick %s has corrupt files. Restore those that 'gluster volume bitrot %s scrub status' "+
 					"lists", b.Name(), name)
 			}
 		}
-		if pending && v.Redundancy == 0 && v.Replica > 1 {
-			checkSplitBrain(ctx, name, r)
+		if (pending || dirty) && v.Redundancy == 0 && v.Replica > 1 {
+			checkHealed(ctx, name, r)
 		} else if pending && v.Redundancy > 0 {
 			r.add(Carries, "The pending heals of volume %s", name)
 		}
@@ -139,16 +139,33 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 	return s, nil
 }
 
-var splitBrain = regexp.MustCompile(`(?m)^Number of entries in split-brain: [1-9]`)
+var (
+	splitBrain = regexp.MustCompile(`(?m)^Number of entries in split-brain: [1-9]`)
+	unhealed   = regexp.MustCompile(`(?m)^Total Number of entries: [1-9]`)
+)
 
-func checkSplitBrain(ctx context.Context, name string, r *Report) {
-	if out, err := runGluster(ctx, "volume", "heal", name, "info", "split-brain"); err != nil {
-		r.add(Risk, "Volume %s has pending heals, and may have files in split-brain: %v", name, err)
-	} else if splitBrain.MatchString(out) {
+// checkHealed is for a replicated volume whose bricks have marks. GlusterFS keeps no record of the operations that it
+// has left half done, so gofs could heal them wrongly. The marks may also be those of changes in progress, which
+// GlusterFS's own list leaves out in all but a moment.
+func checkHealed(ctx context.Context, name string, r *Report) {
+	const looks = 3
+	var out string
+	var err error
+	for range looks {
+		out, err = runGluster(ctx, "volume", "heal", name, "info", "summary")
+		if err != nil || !unhealed.MatchString(out) {
+			break
+		}
+	}
+	switch {
+	case err != nil:
+		r.add(Risk, "Volume %s may have pending heals or files in split-brain: %v", name, err)
+	case splitBrain.MatchString(out):
 		r.add(Risk, "Volume %s has files in split-brain, which gofs would not serve either. Resolve those that "+
 			"'gluster volume heal %[1]s info split-brain' lists", name)
-	} else {
-		r.add(Carries, "The pending heals of volume %s", name)
+	case unhealed.MatchString(out):
+		r.add(Risk, "Volume %s has pending heals, of which gofs could get some wrong. Start all its bricks, and wait "+
+			"until 'gluster volume heal %[1]s info' lists nothing", name)
 	}
 }
 
@@ -402,7 +419,8 @@ func (c *crew) arrivals(ctx context.Context, stage mgmt.Handover) (*usage, error
 	}
 	if missing != nil {
 		err = fmt.Errorf("these clients have not come to a gateway, and could lose writes: %s. Unless they "+
-			"run as root, they need server.allow-insecure. Otherwise unmount them; "+
+			"run as root, they need server.allow-insecure. A mount that has been idle since its volume was changed "+
+			"counts twice until it is used, so run df there. Otherwise unmount them; "+
 			"gofs.gateway.log says if they were refused", list(missing))
 	}
 	return old, err

@@ -124,7 +124,7 @@ func TestMissingClients(t *testing.T) {
 		"unnamed":                    {clients{client("a", 0)}, clients{client("a", 2)}, []byte{1, 1}, 1},
 		"unnamed has arrived":        {nil, clients{client("a", 2)}, []byte{1}, 0},
 		"a new mount is no stand-in": {nil, clients{client("b", 0)}, []byte{1}, 1},
-		"an older graph":             {clients{client("a", 2)}, clients{client("a", 4)}, []byte{1, 1}, 0},
+		"older graph, or frozen":     {clients{client("a", 2)}, clients{client("a", 4)}, []byte{1, 1}, 1},
 		"on another machine":         {clients{client("a", 2)}, clients{client("a", 4)}, []byte{1, 2}, 1},
 	} {
 		s := glusterd.Server{Clients: map[string]clients{"/v": c.named}, FirstSlot: "/v"}

@@ -21,11 +21,9 @@ type usage struct {
 
 type brickUsage struct {
 	clients []gluster.Client
-	// unnamed is nil unless there is one more client (see glusterd.Server), which has one of these addresses.
+	// unnamed is nil unless there is one more client (see glusterd.Server), which has one of these addresses. It
+	// may be the older graph of an idle client, but nothing tells that from a frozen process.
 	unnamed []string
-	// twin says that the unnamed client is on the same machine as a named one that has switched graphs. We then take it
-	// for an older graph, which stays connected while a client is idle.
-	twin bool
 }
 
 func (c *crew) observe(ctx context.Context, volumes map[string]*glusterd.Volume) (*usage, error) {
@@ -71,19 +69,15 @@ func removeInternal(s *glusterd.Server, host string, there *glusterd.Activity) {
 
 // usageOf returns the usage of a process's bricks, by path.
 func usageOf(s glusterd.Server) map[string]brickUsage {
-	bricks, named, hosts, addresses := map[string]brickUsage{}, 0, map[string]bool{}, map[string]bool{}
+	bricks, named, addresses := map[string]brickUsage{}, 0, map[string]bool{}
 	for path, clients := range s.Clients {
 		bricks[path], named = brickUsage{clients: clients}, named+len(clients)
-		for _, c := range clients {
-			hosts[c.Host] = true
-		}
 	}
 	for _, l := range s.Links {
 		addresses[l.From.Addr().String()] = true
 	}
 	if clients := s.Clients[s.FirstSlot]; len(s.Links) > named {
-		switched := slices.ContainsFunc(clients, func(c gluster.Client) bool { return c.Graph > 0 })
-		bricks[s.FirstSlot] = brickUsage{clients, sortedKeys(addresses), switched && len(addresses) <= len(hosts)}
+		bricks[s.FirstSlot] = brickUsage{clients, sortedKeys(addresses)}
 	}
 	return bricks
 }
@@ -118,7 +112,7 @@ func (u *usage) missing(volume string, arrived []gluster.Client) (names []string
 	}
 	for _, b := range u.bricks[volume] {
 		candidate := func(c gluster.Client) bool { return !hasGraph(b.clients, c, 0) }
-		if b.unnamed != nil && !b.twin && !slices.ContainsFunc(known, candidate) {
+		if b.unnamed != nil && !slices.ContainsFunc(known, candidate) {
 			names = append(names, "a process at "+strings.Join(b.unnamed, " or "))
 		}
 	}

@@ -128,7 +128,8 @@ func TestChanges(t *testing.T) {
 	r.on("c1", "echo fresh >/mnt/vol/file")
 	r.on("s3", "mount -t glusterfs localhost:/vol /mnt") // which auth.allow does not list
 
-	r.on("s1", adopt)
+	r.refuses("s1", adopt, "vol has pending heals")
+	r.on("s1", adopt+" --force")
 	r.on("s3", "grep fresh /mnt/file")
 	r.await("s2", "grep fresh /srv/vol/file")
 	r.on("c1", "mkdir /mnt/vol/before")

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -48,7 +50,7 @@ func runWriter(dir string) error {
 			}
 			// After any graph switch, even one that "gluster volume set" causes, GlusterFS's own client gives a new
 			// descriptor a stale size for a dispersed file that is being written. Syncing that file records its size.
-			if err = cmp.Or(err, add(idle, data), busy.Sync(), verify(want)); err == nil {
+			if err = cmp.Or(err, add(idle, data), busy.Sync(), verify(dir, want)); err == nil {
 				fmt.Println(longest.Round(100 * time.Millisecond))
 			}
 			longest = 0
@@ -59,7 +61,12 @@ func runWriter(dir string) error {
 }
 
 // verify bypasses the client's caches.
-func verify(want map[string][]byte) error {
+func verify(dir string, want map[string][]byte) error {
+	// After any graph switch, GlusterFS's md-cache misses the writes through descriptors from before it. A new
+	// descriptor then gets an old size, at which even a direct read ends, until it has expired in both caches.
+	if caches, _ := filepath.Glob(dir + "/../.meta/graphs/active/*-md-cache"); caches != nil {
+		time.Sleep(3 * time.Second)
+	}
 	for name, data := range want {
 		f, err := os.OpenFile(name, syscall.O_DIRECT, 0)
 		if err != nil {
@@ -68,8 +75,9 @@ func verify(want map[string][]byte) error {
 		got := make([]byte, (len(data)>>16+1)<<16) // large enough to be aligned
 		// A read that is interrupted returns what it has so far. A file that is really too short still fails.
 		n, err := io.ReadAtLeast(f, got, len(data))
-		if f.Close(); !bytes.Equal(got[:n], data) {
-			return fmt.Errorf("%s differs: read %d bytes of %d (%v)", name, n, len(data), err)
+		size, _ := f.Seek(0, io.SeekEnd)
+		if f.Close(); !bytes.Equal(got[:n], data) || size != int64(len(data)) {
+			return fmt.Errorf("%s differs: read %d bytes of %d (%v) at a size of %d", name, n, len(data), err, size)
 		}
 	}
 	return nil
@@ -102,7 +110,9 @@ func (w *writer) check() time.Duration {
 	w.out.Scan()
 	pause, err := time.ParseDuration(w.out.Text())
 	if err != nil {
-		w.Fatalf("the writer in %s has failed: %s", w.dir, w.out.Text())
+		files := strings.Replace(w.dir, "/mnt/", "/srv/", 1) + "/{busy,idle}"
+		bricks, _ := w.try("s1", "for s in s1 s2 s3; do ssh $s cksum "+files+" || true; done")
+		w.Fatalf("the writer in %s has failed: %s\nThe bricks have:\n%s", w.dir, w.out.Text(), bricks)
 	}
 	return pause
 }
