@@ -360,6 +360,7 @@ const (
 const (
 	DiskFailed = "its disk has failed"
 	RolledBack = "it was restored from a backup or lost acknowledged writes"
+	Unstarted  = "A new brick will start "
 )
 
 // Filesystem says where the filesystem below a brick is mounted from, and where to.

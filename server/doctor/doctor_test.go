@@ -291,6 +291,17 @@ func TestActionsForAnOfflineBrick(t *testing.T) {
 }
 
 // A full arbiter needs a larger disk, and not another set.
+// Its directory is empty, but nothing is wrong with its disk.
+func TestNewBrickWaitsForMount(t *testing.T) {
+	s := healthy()
+	s.b[0].State, s.b[0].Directory, s.b[0].Reason = mgmt.BrickOffline, mgmt.DirectoryEmpty, mgmt.Unstarted+"after c-7"
+	Examine(s.Health)
+	if f := s.Findings[0]; !strings.Contains(f.Problem, "c-7") || len(f.Remedies) != 1 ||
+		!strings.Contains(f.Remedies[0].Command, "status v clients") {
+		t.Errorf("doctor says %+v", f)
+	}
+}
+
 func TestFullArbiterRemedies(t *testing.T) {
 	s := healthy()
 	s.b[2].Arbiter, s.b[2].Room.Free = true, 10

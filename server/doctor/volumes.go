@@ -132,7 +132,12 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 		return
 	}
 	reason := strings.TrimSuffix(cmp.Or(b.Reason, "it is not running"), ".")
-	if b.State == mgmt.BrickOffline && b.Directory == mgmt.DirectoryEmpty {
+	if when, waits := strings.CutPrefix(reason, mgmt.Unstarted); waits {
+		e.find(mgmt.Warning, "brick-down", aboutBrick(v, b),
+			fmt.Sprintf("The new brick %s of volume %s will start %s.", b.Name(), v.Name, when),
+			remedy("To find those clients", "gofs volume status %s clients", v.Name))
+		return
+	} else if b.State == mgmt.BrickOffline && b.Directory == mgmt.DirectoryEmpty {
 		reason = "its directory is empty or missing, so its disk is new or not mounted"
 	}
 	e.find(mgmt.Warning, "brick-down", aboutBrick(v, b),

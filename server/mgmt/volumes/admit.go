@@ -68,7 +68,7 @@ func (vs *Volumes) admit(ctx context.Context, name string) (why string) {
 		}
 	}
 	if len(clients) > 0 {
-		why = "A new brick will start " + whenClients(clients)
+		why = mgmt.Unstarted + whenClients(clients)
 	}
 	if why == "" {
 		c := &brickChange{vs: vs, v: v}
