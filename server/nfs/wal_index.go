@@ -15,7 +15,8 @@ import (
 
 // lk makes a request of the bricks through the open file. changing is held.
 func (f *lockedFile) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	if q.Reclaim || q.Type == fop.LkUnlock || !xlator.IsForWALByte(q) || slices.ContainsFunc(f.locks(), xlator.HasWALByte) {
+	asks := xlator.IsForWALByte(q) && q.Type != fop.LkUnlock && !q.Reclaim
+	if !asks || slices.ContainsFunc(f.locks(), xlator.HasWALByte) {
 		return f.file.Lk(ctx, q)
 	}
 	at, isIndex, err := xlator.AskWALDatabase(ctx, f.volume.graph, f.id.gfid)
