@@ -41,8 +41,8 @@ func (q Rule) Entitles(s Set) bool {
 	return q.Met(s)
 }
 
-// Prevails reports whether no quorum can go ahead without a child in s from now on, except one that has been healed from
-// it. That is Binds, or that s has the child of a witnessed pair which the client may use alone.
+// Prevails reports whether no quorum can go ahead without a child in s from now on, except one that has been healed
+// from it. That is Binds, or that s has the child of a witnessed pair which the client may use alone.
 func (q Rule) Prevails(s Set) bool {
 	return q.Binds(s) || q.Witnessed() && q.Alone != nil && s&q.Alone() != 0
 }
