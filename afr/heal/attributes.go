@@ -176,6 +176,13 @@ func (j *job) splitAttrs(s *attrSet, known set) set {
 	return only(j.h.preferred(j.h.Policy, s.c, known))
 }
 
+// resizes reports whether copying the attributes gives a sharded file another size.
+func (s *attrSet) resizes(from, to int) bool {
+	size, sharded := fop.ShardedSize(s.xattrs[from])
+	was, _ := fop.ShardedSize(s.xattrs[to])
+	return sharded && size != was
+}
+
 // copyAttrs copies attributes between two children, and reports whether anything may have changed.
 func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) (did bool, err error) {
 	if s.same(from, to) {
@@ -190,8 +197,13 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 		}
 	}
 	var drop []string
+	var set []fop.Xattr
 	for _, y := range s.xattrs[to] {
-		if _, ok := fop.XattrOf(s.xattrs[from], y.Name); !ok {
+		if _, ok := fop.XattrOf(s.xattrs[from], y.Name); ok {
+			continue
+		} else if y.Name == fop.ShardReceiptsXattr && s.resizes(from, to) {
+			set = append(set, fop.Xattr{Name: y.Name}) // the brick removes them once the size has changed
+		} else {
 			drop = append(drop, y.Name)
 		}
 	}
@@ -201,7 +213,6 @@ func (j *job) copyAttrs(ctx context.Context, l *lock, s *attrSet, from, to int) 
 			return true, err
 		}
 	}
-	var set []fop.Xattr
 	for _, y := range s.xattrs[from] {
 		if v, ok := fop.XattrOf(s.xattrs[to], y.Name); !ok || !bytes.Equal(v, y.Value) ||
 			chown && strings.HasPrefix(y.Name, "security.") {

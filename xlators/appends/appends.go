@@ -166,20 +166,31 @@ func (x *recorder) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inode
 }
 
 // adopt is a Setxattr that gives a sharded file the size and the receipts of another replica. An empty value stands for
-// no receipts.
+// no receipts. The brick may be killed between the two xattrs, so it first stores receipts that are true of both sizes.
 func (x *recorder) adopt(ctx context.Context, q *fop.SetxattrReq, receipts []byte) (*fop.InodeReply, error) {
 	defer x.lock(q.GFID)()
-	if len(receipts) > 0 {
-		return x.store(ctx, q)
-	}
 	s, err := x.load(ctx, q.GFID, fop.ShardReceiptsXattr)
 	if err != nil && !fop.IsGone(err) {
 		return nil, err
 	}
+	differ := !bytes.Equal(receipts, s.stored.Value)
+	set := func(value []byte) error {
+		_, err := x.store(ctx, &fop.SetxattrReq{Req: own(), GFID: q.GFID, Internal: true,
+			Xattrs: []fop.Xattr{{Name: fop.ShardReceiptsXattr, Value: value}}})
+		return err
+	}
+	if size, _ := fop.ShardedSize(q.Xattrs); differ && size != s.size {
+		during := receipt.DuringHeal(receipt.Parse(receipts), receipt.Parse(s.stored.Value), s.size)
+		if err := set(during.Bytes()); err != nil {
+			return nil, err
+		}
+	}
 	rest := *q
 	rest.Xattrs = slices.DeleteFunc(slices.Clone(q.Xattrs), func(a fop.Xattr) bool { return fop.IsReceipts(a.Name) })
 	r, err := x.store(ctx, &rest)
-	if err == nil && len(s.stored.Value) > 0 {
+	if err == nil && differ && len(receipts) > 0 {
+		err = set(receipts)
+	} else if err == nil && differ {
 		_, err = x.Child.Removexattr(ctx,
 			&fop.RemovexattrReq{Req: own(), GFID: q.GFID, Internal: true, Names: []string{s.stored.Name}})
 	}
