@@ -32,7 +32,7 @@ func TestCost(t *testing.T) {
 		{"unlink-cached 00", cost{1, 0, 1}},
 		{"unlink-cached 01", cost{6, 1, 2}},
 		{"link 00 0-", cost{2, 0, 1}},
-		{"link 00 1-", cost{7, 1, 2}},
+		{"link 00 1-", cost{8, 1, 2}},
 		{"rename 00 0-", cost{6, 0, 1}},
 		{"rename 00 00", cost{6, 0, 1}},
 		{"rename 00 1-", cost{9, 1, 2}},

@@ -341,17 +341,21 @@ func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
 	if err != nil {
 		return err
 	}
-	defer lock.Unlock(ctx)
 	name := &intent.Name{Link: fop.Link{Parent: n.parent, Name: n.name}, Vol: vol, Hashed: hashed,
 		Locks: subvols.NameLocks{lock}, Own: subvols.UnnoticedFor(n.q)}
+	defer name.Unlock(ctx)
+	if err := name.Fence(ctx, target); err != nil {
+		return err
+	}
 	if err = name.Announce(ctx, n.hash, target, file); err != nil && !fop.IsHalfDone(err) {
 		return err
 	} else if err == nil {
-		err = do(vol.Subs[target], name.Locks.On(h, target))
+		err = do(vol.Subs[target], name.On(h, target))
 	}
 	if err == nil && (!n.gfid.IsZero() || lock.IsDelegated()) {
 		return nil
 	} else if err != nil && !fop.IsDown(err) {
+		name.Unfence(ctx)
 		// If this fails, the next lookup does it.
 		n.d.finder.Find(ctx, &fop.LookupReq{Req: name.Own, Parent: n.parent, Name: n.name},
 			subvols.Operation{}.With(lock))

@@ -72,7 +72,11 @@ func (d *distribute) renameSingle(ctx context.Context, q *fop.RenameReq) (*fop.R
 		was = &r.Iatt
 	}
 	if !was.IsDir() && q.Flags != fop.RenameExchange {
-		return sub.Rename(ctx, q)
+		file := *q
+		file.OnlyFile = true // a directory may have taken its place by now
+		if r, err := sub.Rename(ctx, &file); !fop.IsUnexpected(err) {
+			return r, err
+		}
 	}
 	for range subvols.RaceTries {
 		guarded, unlock, err := d.lockTree(ctx, q)
@@ -157,6 +161,8 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	switch {
 	case q.IfUnchanged != nil && (dst == nil || dst.Iatt.GFID != q.IfUnchanged.GFID):
 		return nil, fop.ErrOtherWriter
+	case !q.Replaces.IsZero() && (dst == nil || dst.Iatt.GFID != q.Replaces):
+		return nil, fop.ErrUnexpected
 	case dst == nil:
 	case q.Flags == fop.RenameNoReplace:
 		return nil, syscall.EEXIST
@@ -180,6 +186,8 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		d.keepOpen(ctx, dst.Sub, dst.Iatt.GFID)
 	}
 	if src.Iatt.IsDir() {
+		q := fop.With(q, q.Req)
+		q.Replaces = fop.GFID{} // the locks keep a directory's name
 		return d.tree.Rename(ctx, q, op, from.Hashed, to.Hashed, src.LookupReply, replaced)
 	}
 	return to.Rename(ctx, q, from.Hashed, src, dst)

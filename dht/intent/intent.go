@@ -26,8 +26,8 @@ import (
 )
 
 // fenceDomain is the lock domain of fences. A name's own lock is on its hashed subvolume, and does not stop a request
-// that is on its way to another one. So a rename also locks the new name on the other subvolumes that it changes, and
-// recovery takes the same locks before it looks.
+// that is on its way to another one. So a rename, link or create also locks the new name on the other subvolumes that
+// it changes, and recovery takes the same locks before it looks.
 const fenceDomain = "gofs.dht.fence"
 
 // ErrIntentStays means that a rename is settled, but there was no space for the linkto file that replaces its intent.
@@ -76,8 +76,8 @@ type state struct {
 	links    []Entry // linkto files that are to go
 }
 
-// on returns h as the header of a change on subvolume sub that is refused once a lock is lost.
-func (n *Name) on(h fop.Req, sub int) fop.Req { return slices.Concat(n.Locks, n.fences).On(h, sub) }
+// On returns h as the header of a change on subvolume sub that is refused once a lock is lost.
+func (n *Name) On(h fop.Req, sub int) fop.Req { return slices.Concat(n.Locks, n.fences).On(h, sub) }
 
 // fence waits until no earlier holder of the name can change it on subs. A subvolume without the directory is skipped
 // if optional is set.
@@ -96,7 +96,13 @@ func (n *Name) fence(ctx context.Context, subs []int, optional bool) error {
 	return nil
 }
 
-// Unlock releases Locks and the fences of a Rename.
+// Unfence releases the fences, for which a lookup that repairs the name would wait.
+func (n *Name) Unfence(ctx context.Context) {
+	n.fences.Unlock(ctx)
+	n.fences = nil
+}
+
+// Unlock releases Locks and the fences of a Rename or Announce.
 func (n *Name) Unlock(ctx context.Context) { slices.Concat(n.Locks, n.fences).Unlock(ctx) }
 
 // Recover ends an interrupted operation on the name that may have touched subs. It returns the file that the name
@@ -174,11 +180,11 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 	if p := s.parked; p != nil {
 		var err error
 		if s.file == nil {
-			s.file, err = p, n.move(ctx, p.Sub, s.parkedAs, n.Name, 0, nil)
+			s.file, err = p, n.move(ctx, p.Sub, s.parkedAs, n.Name, fop.RenameReq{})
 		} else {
 			var r *fop.RemoveReply
 			r, err = n.Vol.Subs[p.Sub].Unlink(ctx,
-				&fop.UnlinkReq{Req: n.on(h, p.Sub), Parent: n.Parent, Name: s.parkedAs})
+				&fop.UnlinkReq{Req: n.On(h, p.Sub), Parent: n.Parent, Name: s.parkedAs})
 			if err == nil {
 				p.Iatt = r.Iatt
 			}
@@ -193,7 +199,7 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 		}
 	}
 	return subvols.OnEach(s.links, func(l Entry) error {
-		own := n.on(n.Own, l.Sub)
+		own := n.On(n.Own, l.Sub)
 		if s.file == nil || l.Sub != n.Hashed {
 			return n.Vol.DropLinkto(ctx, &own, l.Sub, n.Parent, n.Name, l.Iatt.GFID)
 		}
@@ -205,9 +211,10 @@ func (n *Name) settle(ctx context.Context, s state, h fop.Req) error {
 	})
 }
 
-// move renames within the directory on one subvolume.
-func (n *Name) move(ctx context.Context, sub int, from, to string, flags uint32, u *fop.Unchanged) error {
-	_, err := n.Vol.Subs[sub].Rename(ctx, &fop.RenameReq{Req: n.on(n.Own, sub), OldParent: n.Parent, OldName: from,
-		NewParent: n.Parent, NewName: to, Flags: flags, NotDir: true, IfUnchanged: u})
+// move renames within the directory on one subvolume, with the flags and conditions of q.
+func (n *Name) move(ctx context.Context, sub int, from, to string, q fop.RenameReq) error {
+	q.Req, q.NotDir = n.On(n.Own, sub), true
+	q.OldParent, q.OldName, q.NewParent, q.NewName = n.Parent, from, n.Parent, to
+	_, err := n.Vol.Subs[sub].Rename(ctx, &q)
 	return err
 }

@@ -30,22 +30,25 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 		}
 		err = n.park(ctx, q, &s, dst)
 	case dst == nil && src.Sub != n.Hashed:
-		if err := n.fence(ctx, subs, false); err != nil {
+		if err := n.Fence(ctx, src.Sub); err != nil {
 			return nil, err
 		}
 		err = n.Announce(ctx, n.Vol.HashOf(n.Name), src.Sub, &src.Iatt)
 	}
 	if err != nil {
-		if e := fop.Errno(err); e == syscall.EEXIST || e == syscall.ENOENT {
+		if e := fop.Errno(err); e == syscall.EEXIST || e == syscall.ENOENT || fop.IsUnexpected(err) {
 			return nil, ErrRace
 		}
 		n.recover(ctx, subs) // if this fails, the next lookup does it
 		return nil, err
 	}
 
-	commit := fop.With(q, n.on(q.Req, src.Sub))
+	commit := fop.With(q, n.On(q.Req, src.Sub))
 	if commit.NotDir = true; s.parked != nil {
-		commit.IfUnchanged = nil // park has checked that
+		commit.IfUnchanged, commit.Replaces = nil, fop.GFID{} // park has checked those
+	} else if dst != nil && src.Sub != n.Hashed {
+		// There is no fence. If our lock is lost, another client may remove dst, and the linkto file that we rely on.
+		commit.Replaces = dst.Iatt.GFID
 	}
 	if src.Sub == n.Hashed {
 		commit.Hash = n.Vol.HashOf(n.Name)
@@ -53,7 +56,9 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 		commit.Flags = 0 // the hashed subvolume has checked RenameNoReplace, and a stale linkto file may be here
 	}
 	r, err := n.Vol.Subs[src.Sub].Rename(ctx, commit)
-	if err != nil {
+	if fop.IsUnexpected(err) && !fop.IsHalfDone(err) && len(n.fences) == 0 {
+		return nil, ErrRace
+	} else if err != nil {
 		return n.failed(ctx, q, src, subs, err)
 	}
 
@@ -75,9 +80,15 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 	return r, nil
 }
 
+// Fence comes before Announce. If the name's lock is lost, it keeps other clients from removing the linkto file while
+// the request that creates the name is still on its way to subvolume target.
+func (n *Name) Fence(ctx context.Context, target int) error {
+	return n.fence(ctx, []int{target}, false)
+}
+
 // Announce durably creates the linkto file for a free name that is about to be created on subvolume target.
 func (n *Name) Announce(ctx context.Context, hash fop.NameHash, target int, file *fop.Iatt) error {
-	own := n.on(n.Own, n.Hashed)
+	own := n.On(n.Own, n.Hashed)
 	own.Hash = hash
 	if err := n.Vol.MakeLinkto(ctx, &own, n.Hashed, target, n.Parent, n.Name, file); err != nil {
 		return err
@@ -90,36 +101,46 @@ func (n *Name) park(ctx context.Context, q *fop.RenameReq, s *state, dst *Entry)
 	id := fop.Iatt{GFID: fop.NewGFID(), UID: dst.Iatt.UID, GID: dst.Iatt.GID}
 	s.parked, s.parkedAs = dst, ParkedName(id.GFID, n.Name)
 	s.links = []Entry{{n.Hashed, &fop.LookupReply{Iatt: id}}}
-	own, target := n.on(n.Own, n.Hashed), s.file.Sub
+	own, target := n.On(n.Own, n.Hashed), s.file.Sub
 	if target == n.Hashed {
 		target = dst.Sub
 	}
 	record := fop.Xattr{Name: layout.IntentXattr, Value: []byte(q.OldParent.String() + "/" + q.OldName)}
-	install := func() error {
-		return n.Vol.ReplaceWithLinkto(ctx, &own, n.Hashed, target, n.Parent, n.Name, &id, record)
+	install := func(over fop.GFID) error {
+		return n.Vol.ReplaceInodeWithLinkto(ctx, &own, n.Hashed, target, n.Link, over, &id, record)
 	}
 	sync := func() error { return n.Vol.MakeDurable(ctx, &n.Own, n.Hashed, n.Parent, id.GFID) }
 	if dst.Sub != n.Hashed {
-		return inTurn(install, sync,
-			func() error { return n.move(ctx, dst.Sub, n.Name, s.parkedAs, 0, q.IfUnchanged) },
+		return inTurn(func() error { return install(fop.GFID{}) }, sync,
+			func() error {
+				return n.move(ctx, dst.Sub, n.Name, s.parkedAs, fop.RenameReq{IfUnchanged: q.IfUnchanged})
+			},
 			func() error { return n.Vol.MakeDurable(ctx, &n.Own, dst.Sub, n.Parent) })
 	}
 
 	// Other clients can unlink and create this name without a lock. An exchange parks whichever file has it by now.
 	err := n.Vol.MakeLinkto(ctx, &own, n.Hashed, target, n.Parent, s.parkedAs, &id, record)
 	if err == nil {
-		err = n.move(ctx, n.Hashed, s.parkedAs, n.Name, fop.RenameExchange, q.IfUnchanged)
+		err = n.move(ctx, n.Hashed, s.parkedAs, n.Name,
+			fop.RenameReq{Flags: fop.RenameExchange, IfUnchanged: q.IfUnchanged, Replaces: q.Replaces})
 	}
 	switch fop.Errno(err) {
 	case 0:
 		return sync()
-	case syscall.ENOENT, syscall.EBUSY: // the latter is fop.ErrOtherWriter
+	case syscall.ENOENT, syscall.EBUSY: // the latter is fop.ErrOtherWriter or fop.ErrUnexpected
 		n.Vol.DropLinkto(ctx, &own, n.Hashed, n.Parent, s.parkedAs, id.GFID)
 	case syscall.EINVAL: // the brick's filesystem cannot exchange names
 		n.Vol.DropLinkto(ctx, &own, n.Hashed, n.Parent, s.parkedAs, id.GFID)
 		link := &fop.LinkReq{Req: own, GFID: dst.Iatt.GFID, Parent: n.Parent, Name: s.parkedAs}
-		if _, err = n.Vol.Subs[n.Hashed].Link(ctx, link); err == nil {
-			return inTurn(install, sync)
+		if _, err = n.Vol.Subs[n.Hashed].Link(ctx, link); fop.IsGone(err) {
+			return syscall.ENOENT
+		} else if err != nil {
+			return err
+		}
+		if err = install(dst.Iatt.GFID); err == nil {
+			return sync()
+		} else if fop.IsUnexpected(err) { // no intent refers to the hidden name
+			n.Vol.Subs[n.Hashed].Unlink(ctx, &fop.UnlinkReq{Req: own, Parent: n.Parent, Name: s.parkedAs})
 		}
 	}
 	return err
@@ -138,7 +159,7 @@ func inTurn(steps ...func() error) error {
 // relink gives the name's linkto file the GFID of a file that has replaced another one on the same subvolume. With the
 // old GFID it still leads there, so it is enough that some linkto file exists.
 func (n *Name) relink(ctx context.Context, file *Entry) error {
-	err := n.Vol.ReplaceWithLinkto(ctx, new(n.on(n.Own, n.Hashed)), n.Hashed, file.Sub, n.Parent, n.Name, &file.Iatt)
+	err := n.Vol.ReplaceWithLinkto(ctx, new(n.On(n.Own, n.Hashed)), n.Hashed, file.Sub, n.Parent, n.Name, &file.Iatt)
 	if fop.IsDown(err) || fop.IsMoved(err) { // the lock is lost, so another client may have unlinked the name
 		err = n.Vol.MakeLinkto(ctx, &n.Own, n.Hashed, file.Sub, n.Parent, n.Name, &file.Iatt)
 		if err != nil && fop.Errno(err) != syscall.EEXIST {

@@ -3,6 +3,7 @@ package locate
 import (
 	"context"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/dht/intent"
@@ -18,7 +19,7 @@ type Leftover struct {
 }
 
 // Unpark recovers the rename that parked a file in dir. If the file is still parked afterwards it was replaced, and is
-// deleted. A drain needs this, because no lookup leads to a parked file whose intent is gone.
+// deleted, unless it is an orphan. A drain needs this, because no lookup leads to a parked file whose intent is gone.
 func (f *Finder) Unpark(ctx context.Context, dir fop.GFID, parked Leftover) error {
 	own := subvols.Unnoticed()
 	// Without RENAME_EXCHANGE a file gets its hidden name before its intent exists, so wait for running renames.
@@ -49,7 +50,10 @@ func (f *Finder) Unpark(ctx context.Context, dir fop.GFID, parked Leftover) erro
 	if err := f.vol.MakeDurableOn(ctx, &own, f.vol.InLockOrder(), dir); err != nil {
 		return err
 	}
-	return f.remove(ctx, &own, dir, parked)
+	if err := f.remove(ctx, &own, dir, parked); err != syscall.ENOTEMPTY {
+		return err
+	}
+	return nil
 }
 
 // CheckEmpty returns ENOTEMPTY if applications can see a name in dir, and otherwise removes the leftovers there. It
@@ -114,8 +118,38 @@ func (f *Finder) checkAbsent(ctx context.Context, q *fop.Req, dir fop.GFID, name
 	return subvols.UnlessGone(err)
 }
 
-// remove deletes a hidden entry.
+// recoveredPrefix begins the name that a parked file gets if its own is unknown.
+const recoveredPrefix = "gofs-recovered-"
+
+// isOrphan reports whether a hidden entry is a parked file whose intent may have been lost with its subvolume. Nothing
+// then says whether the file was replaced.
+func (f *Finder) isOrphan(e Leftover) bool {
+	return f.vol.HasLost && intent.IsParked(e.Name) && !e.Iatt.IsDir() && !subvols.IsLinkto(&e.Dirent)
+}
+
+// reveal gives an orphan a name that applications see. It reports whether the file was still parked.
+func (f *Finder) reveal(ctx context.Context, dir fop.GFID, e Leftover) (bool, error) {
+	own, name := subvols.Unnoticed(), recoveredPrefix+strings.TrimPrefix(e.Name, subvols.HiddenPrefix)
+	_, err := f.vol.Subs[e.Sub].Rename(ctx, &fop.RenameReq{Req: own, OldParent: dir, OldName: e.Name, NewParent: dir,
+		NewName: name, Flags: fop.RenameNoReplace, NotDir: true})
+	if err != nil {
+		return false, subvols.UnlessGone(err)
+	}
+	f.vol.Log.Warn("a file has lost its name along with a subvolume, and has a new one", "parent", dir, "name", name)
+	if !f.vol.Single() { // this creates its linkto file
+		_, err = f.Find(ctx, &fop.LookupReq{Req: own, Parent: dir, Name: name}, subvols.Operation{Everywhere: true})
+	}
+	return true, subvols.UnlessGone(err)
+}
+
+// remove deletes a hidden entry. It reveals an orphan instead, and then returns ENOTEMPTY.
 func (f *Finder) remove(ctx context.Context, q *fop.Req, dir fop.GFID, e Leftover) (err error) {
+	if f.isOrphan(e) {
+		if revealed, err := f.reveal(ctx, dir, e); err != nil || !revealed {
+			return err
+		}
+		return syscall.ENOTEMPTY
+	}
 	own, sub := subvols.OwnRequest(q), f.vol.Subs[e.Sub]
 	if e.Iatt.IsDir() {
 		_, err = sub.Rmdir(ctx, &fop.RmdirReq{Req: own, Parent: dir, Name: e.Name, GFID: e.Iatt.GFID})

@@ -99,7 +99,13 @@ func (v *Volume) PointLinkto(ctx context.Context, q *fop.Req, sub int, g fop.GFI
 // ReplaceWithLinkto is MakeLinkto, but atomically replaces whatever has the name on sub.
 func (v *Volume) ReplaceWithLinkto(ctx context.Context, q *fop.Req, sub, target int, parent fop.GFID, name string,
 	a *fop.Iatt, extra ...fop.Xattr) error {
-	own, temp := UnnoticedFor(q), HiddenName(a.GFID)
+	return v.ReplaceInodeWithLinkto(ctx, q, sub, target, fop.Link{Parent: parent, Name: name}, fop.GFID{}, a, extra...)
+}
+
+// ReplaceInodeWithLinkto is ReplaceWithLinkto with over as fop.RenameReq.Replaces.
+func (v *Volume) ReplaceInodeWithLinkto(ctx context.Context, q *fop.Req, sub, target int, at fop.Link, over fop.GFID,
+	a *fop.Iatt, extra ...fop.Xattr) error {
+	own, temp, parent, name := UnnoticedFor(q), HiddenName(a.GFID), at.Parent, at.Name
 	err := v.MakeLinkto(ctx, &own, sub, target, parent, temp, a, extra...)
 	if fop.Errno(err) == syscall.EEXIST { // left by a client that crashed
 		err = v.PointLinkto(ctx, &own, sub, a.GFID, []fop.Xattr{v.LinktoXattr(target)})
@@ -109,7 +115,7 @@ func (v *Volume) ReplaceWithLinkto(ctx context.Context, q *fop.Req, sub, target 
 	}
 	own.Session, own.Hash = q.Session, v.HashOf(name)
 	r, err := v.Subs[sub].Rename(ctx, &fop.RenameReq{Req: own, OldParent: parent, OldName: temp, NewParent: parent,
-		NewName: name, NotDir: true})
+		NewName: name, NotDir: true, Replaces: over})
 	if err != nil || !r.Replaced.Known() { // a rename between two names of one inode leaves both
 		v.DropLinkto(ctx, &own, sub, parent, temp, a.GFID)
 	}

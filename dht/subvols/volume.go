@@ -31,8 +31,10 @@ type Volume struct {
 	// decommissioned-bricks).
 	Stays    []bool
 	Arriving arrivals // option arriving-subvolumes
-	Inodes   inodeTable
-	Reports  *xlator.FirstReports
+	// HasLost says that a subvolume may have lost names without a trace (option losses).
+	HasLost bool
+	Inodes  inodeTable
+	Reports *xlator.FirstReports
 	// Ups counts how often any subvolume came online. What was read at a lower count may be incomplete.
 	Ups atomic.Uint64
 	// Work holds background goroutines. Close cancels Life and waits for them.
@@ -86,6 +88,10 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		return nil, err
 	}
 	if v.ensuresDurability, err = opts.Bool("ensure-durability", true); err != nil {
+		return nil, err
+	}
+	losses, err := opts.Int("losses", 0)
+	if v.HasLost = losses > 0; err != nil {
 		return nil, err
 	}
 	if v.minFree, v.minFreeSize, err = parseMinFree(opts.Str("min-free-disk", "10%")); err != nil {

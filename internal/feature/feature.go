@@ -59,6 +59,12 @@ const DefaultChecksums Level = 2
 // PrivilegedPorts is the level from which a client that is admitted by its address needs a privileged port.
 const PrivilegedPorts Level = 2
 
+// RenameConditions is the level from which bricks check fop.RenameReq.Replaces and OnlyFile.
+const RenameConditions Level = 2
+
+// Losses is the level from which a volume counts how often a set may have lost files without a trace.
+const Losses Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

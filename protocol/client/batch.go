@@ -126,7 +126,7 @@ func (c *client) partOf(q any) (part, error) {
 	case *fop.RmdirReq:
 		return newPart(&wire.Rmdir, q, nil), nil
 	case *fop.RenameReq:
-		return newPart(&wire.Rename, q, nil), nil
+		return newPart(&wire.Rename, c.atLevel(q), nil), nil
 	case *fop.InodelkReq:
 		return newPart(&wire.Inodelk, q, lockOn), nil
 	case *fop.EntrylkReq:

@@ -30,7 +30,7 @@ func (c *client) Begin(ctx context.Context, q any) func() (any, error) {
 	case *fop.RmdirReq:
 		return untyped(begin(ctx, c, &wire.Rmdir, q))
 	case *fop.RenameReq:
-		return untyped(begin(ctx, c, &wire.Rename, q))
+		return untyped(begin(ctx, c, &wire.Rename, c.atLevel(q)))
 	case *fop.SetattrReq:
 		return untyped(begin(ctx, c, &wire.Setattr, q))
 	case *fop.SetxattrReq:

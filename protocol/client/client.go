@@ -421,7 +421,17 @@ func (c *client) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, 
 }
 
 func (c *client) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	return call(ctx, c, &wire.Rename, q)
+	return call(ctx, c, &wire.Rename, c.atLevel(q))
+}
+
+// atLevel drops the conditions of a rename while some replicas might ignore them, and others refuse it.
+func (c *client) atLevel(q *fop.RenameReq) *fop.RenameReq {
+	if c.hello.Level >= feature.RenameConditions {
+		return q
+	}
+	plain := *q
+	plain.Replaces, plain.OnlyFile = fop.GFID{}, false
+	return &plain
 }
 
 func (c *client) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, error) {

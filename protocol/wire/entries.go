@@ -112,6 +112,8 @@ func renameReq(m *message, q *fop.RenameReq) {
 	m.gfid(4, &q.NewParent)
 	m.text(5, &q.NewName)
 	number(m, 6, &q.Flags)
+	m.gfid(7, &q.Replaces)
+	m.flag(8, &q.OnlyFile)
 }
 
 func entryReply(m *message, a *fop.EntryReply)   { m.iatts(&a.Iatt, &a.PreDir, &a.PostDir) }

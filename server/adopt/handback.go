@@ -165,6 +165,10 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 		options["features.shard"] = "on"
 		r.add(Differs, "Volume %s gets features.shard on, without which GlusterFS would corrupt sharded files", v.Name)
 	}
+	if v.Sharded && v.Losses > 0 {
+		r.add(Differs, "Volume %s has lost a set's files, and GlusterFS reads lost shards as zeros. First restore or "+
+			"delete the large files that give I/O errors", v.Name)
+	}
 	if v.Trashes {
 		r.add(Differs, "Volume %s: what gofs has put into .trashcan stays there as ordinary files, and no longer "+
 			"expires. Restore or empty it first if you like", v.Name)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // sharded returns the layout with sharding, and the smallest shards that can be configured.
@@ -63,12 +64,11 @@ func TestShardedFiles(t *testing.T) {
 	c.awaitNoShards()
 }
 
-// A lost set cannot be removed, whatever is set, since its shards would pass for holes. The copy that the refusal
-// advises gets the intact files, and an error for each of the others.
+// The shards of a set that was removed by force are errors, until root accepts zeros for that file.
 func TestShardsOfLostSet(t *testing.T) {
 	t.Parallel()
 	c := start(t, sharded(plain3))
-	m := c.mount("partial-listings,outage-timeout=1")
+	m := c.mount("")
 	c.sh("cd %s && for i in $(seq 30); do echo $i >f$i; done", m.dir)
 	c.sh("cd %s && for i in $(seq 0 39); do echo $i | dd of=image bs=4M seek=$i conv=notrunc; done && sync -f .", m.dir)
 	lost := 0
@@ -76,13 +76,54 @@ func TestShardsOfLostSet(t *testing.T) {
 		lost = 1
 	}
 	c.killDisk(lost)
-	c.must("volume", "set", "v", "user.lose-shards", "yes", "features.shard", "off")
-	_, err := c.try("volume", "remove-brick", "v", c.brickNames()[lost], "force")
-	if err == nil || !strings.Contains(err.Error(), "zeros") {
-		t.Fatalf("removing a brick with shards: %v", err)
+	if out := c.must("volume", "remove-brick", "v", c.brickNames()[lost], "force"); !strings.Contains(out, accept) {
+		t.Errorf("remove-brick says: %s", out)
 	}
-	c.sh("cd %s && test -f image && ! cat image >/dev/null", m.dir)
-	c.sh("cd %s && cp f* %s && cd %[2]s && for f in f[0-9]*; do test f$(cat $f) = $f || exit 1; done", m.dir, c.dir)
+	c.sh(`set -ex; cd %s; refused() { "$@" 2>&1 >/dev/null | grep -q "Input/output error"; }
+		refused cat image; refused cp --sparse=always image %s/copy
+		refused sh -c 'for i in $(seq 0 39); do echo | dd of=image bs=4M seek=$i conv=notrunc,fsync; done'
+		refused cat image
+		for f in new $(ls f* | head -1); do echo end | dd of=$f bs=4M seek=2 conv=notrunc; cat $f >/dev/null; done
+		`+accept+` image new; test $(cat image | wc -c) = $((39 * 4194304 + 3))`, m.dir, c.dir)
+	c.sh("cat %s >/dev/null", c.mount("").path("image"))
+}
+
+const accept = "setfattr -n " + fop.AcceptLossXattr
+
+// The last brick of a set has never got some shards of a file on another set.
+func TestShardsOfStaleSurvivor(t *testing.T) {
+	t.Parallel()
+	c := start(t, sharded(layout{words: "replica 3", bricks: 6, set: 3}))
+	m := c.mount("")
+	c.sh("cd %s && head -c 5M /dev/zero >first && touch image && sync -f . && rm first && sync -f .", m.dir)
+	stale := 2
+	if _, err := os.Stat(c.bricks[0] + "/image"); err == nil {
+		stale = 5
+	}
+	c.awaitNoShards()
+	c.waitFor(time.Minute, c.unclean)
+	pids := []int{c.pid(stale - 2), c.pid(stale - 1)}
+	release := c.hold(stale)
+	c.sh("cd %s && for i in $(seq 0 29); do echo $i | dd of=image bs=4M seek=$i conv=notrunc; done && sync -f .", m.dir)
+	m.umount()
+	dead := c.brickNames()[stale-2 : stale]
+	c.killAll(pids...)
+	c.sh("rm -rf %s %s", c.bricks[stale-2], c.bricks[stale-1])
+	release()
+	c.waitFor(time.Minute, func() error {
+		if s := c.status(); s[stale-2].Online || s[stale-1].Online || !s[stale].Online {
+			return fmt.Errorf("the bricks are %+v", s)
+		}
+		return nil
+	})
+	c.must("volume", "set", "v", "user.lose-changes", strings.Join(dead, ","))
+	for _, brick := range dead {
+		c.must("volume", "reset-brick", "v", brick, "start")
+		c.must("volume", "reset-brick", "v", brick, brick, "commit", "force")
+	}
+	m = c.awaitLost(0)
+	m.wantEIO("", "image")
+	c.sh("cd %s && "+accept+" image && cat image >/dev/null", m.dir)
 }
 
 // A squashed client is refused the shards of other clients' files, and its own large files are not sharded.

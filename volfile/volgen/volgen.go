@@ -43,6 +43,8 @@ type Volume struct {
 	Sets  []int    // the numbers of the replicate sets in their names; nil: 0, 1, 2 and so on
 	// Sharded says that the volume may have sharded files, even if features.shard is off now.
 	Sharded bool
+	// Losses counts how often a set may have lost files without a trace.
+	Losses uint64
 	// Trashes and Retains say that features.trash and features.worm-file-level have been on since they were last reset.
 	Trashes, Retains bool
 	Secondary        bool // of geo-replication
@@ -258,9 +260,11 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	if len(arriving) > 0 {
 		last.Set("arriving-subvolumes", strings.Join(arriving, " "))
 	}
+	setLosses(v, last)
 	if v.Sharded {
 		last = g.Add(&volfile.Node{Name: v.Name + "-shard", Type: "features/shard", Subvolumes: []string{last.Name}})
 		apply(v, last, side{})
+		setLosses(v, last)
 	}
 	last = addTrash(g, v, last)
 	// Both answer programs without asking a brick, and so would let a squashed user do what bricks refuse.
@@ -289,6 +293,12 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		top.Set("squashes", "on") // for the mount, which names the user of each request then
 	}
 	return g
+}
+
+func setLosses(v *Volume, n *volfile.Node) {
+	if v.Losses > 0 {
+		n.Set("losses", strconv.FormatUint(v.Losses, 10))
+	}
 }
 
 // addClient adds the protocol/client of brick i.

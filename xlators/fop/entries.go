@@ -1,5 +1,10 @@
 package fop
 
+import (
+	"errors"
+	"syscall"
+)
+
 // LookupReq resolves a name in a directory, or a GFID alone (Name == "").
 //
 // Errors: ENOENT no such name; ESTALE no such GFID (or parent GFID);
@@ -191,6 +196,10 @@ type RenameReq struct {
 	NewParent GFID
 	NewName   string
 	Flags     uint32 // 0, RenameNoReplace or RenameExchange
+	// Replaces, unless it is zero, is the inode that has to have the new name. OnlyFile says that the old name must not
+	// be a directory's. The error is ErrUnexpected. Bricks check both from feature.RenameConditions on.
+	Replaces GFID
+	OnlyFile bool
 	// Was and Over are the inodes that the old and the new name refer to, if the client is certain of that. NameFree
 	// says that the new name does not exist. They are not sent.
 	Was, Over Iatt
@@ -199,6 +208,23 @@ type RenameReq struct {
 	NotDir bool
 	// IfUnchanged, if it is set, describes the file that loses one of the two names. It is not sent.
 	IfUnchanged *Unchanged
+}
+
+// ErrUnexpected refuses a rename whose conditions do not hold. It has had no effect.
+const ErrUnexpected = syscall.EBUSY
+
+// IsUnexpected reports whether err is ErrUnexpected, rather than ErrOtherWriter with the same errno.
+func IsUnexpected(err error) bool {
+	return Errno(err) == ErrUnexpected && !errors.Is(err, ErrOtherWriter)
+}
+
+// CheckConditions returns ErrUnexpected unless q may move an inode of this type over target, which is zero if the new
+// name is free.
+func (q *RenameReq) CheckConditions(moved FileType, target GFID) error {
+	if q.OnlyFile && moved == TypeDir || !q.Replaces.IsZero() && q.Replaces != target {
+		return ErrUnexpected
+	}
+	return nil
 }
 
 // RenameReply answers Rename.

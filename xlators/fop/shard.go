@@ -9,6 +9,8 @@ import (
 const (
 	// ShardXattr is the size of a file's shards. A file is sharded if and only if it has this xattr.
 	ShardXattr = ShardPrefix + "block-size"
+	// AcceptLossXattr is what root sets on a mount to have a file's lost shards read as zeros. It is never stored.
+	AcceptLossXattr = "trusted.gofs.accept-loss"
 	// ShardSizeXattr holds the size and block count of the whole file.
 	ShardSizeXattr = ShardPrefix + "file-size"
 	// ShardPrefix begins the names of these xattrs.

@@ -459,6 +459,13 @@ func renameAllowed(q *fop.RenameReq, od *inode, oe *dirent, nd *inode, ne *diren
 	if oe == nil {
 		return syscall.ENOENT
 	}
+	var target fop.GFID
+	if ne != nil {
+		target = ne.in.iatt.GFID
+	}
+	if err := q.CheckConditions(oe.in.iatt.Type, target); err != nil {
+		return err
+	}
 	isDir := oe.in.iatt.Type == fop.TypeDir
 	if nd.isWithin(oe.in) || q.Flags == fop.RenameExchange && ne != nil && od.isWithin(ne.in) {
 		return syscall.EINVAL

@@ -20,6 +20,14 @@ type move struct {
 	t                fop.Time
 }
 
+// targetGFID is zero if the new name is free.
+func (m *move) targetGFID() (g fop.GFID) {
+	if m.target != nil {
+		g = m.target.gfid
+	}
+	return g
+}
+
 // Rename implements xlator.Entries.
 func (b *brick) Rename(_ context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	b.drawIfFull(q.Caller, fop.Space{Inodes: 1})
@@ -56,6 +64,9 @@ func (b *brick) rename(q *fop.RenameReq) (*fop.RenameReply, error) {
 	}
 	if m.target != nil {
 		defer b.put(m.target)
+	}
+	if err == nil {
+		err = q.CheckConditions(m.in.typ, m.targetGFID())
 	}
 	if err != nil {
 		return nil, err

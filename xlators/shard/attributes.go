@@ -99,6 +99,9 @@ func (s *sharder) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeRep
 }
 
 func (s *sharder) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
+	if len(q.Xattrs) == 1 && q.Xattrs[0].Name == fop.AcceptLossXattr {
+		return &fop.InodeReply{}, s.acceptLoss(ctx, &q.Req, q.GFID)
+	}
 	return changeInode(ctx, s, q.GFID, q, s.Child.Setxattr)
 }
 

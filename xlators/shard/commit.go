@@ -144,7 +144,9 @@ func (in *inode) send(ctx context.Context, next record, id *fop.AppendID) error 
 
 // store writes a record and more xattrs to the base file, with the time of h as the mtime. committing is held.
 func (in *inode) store(ctx context.Context, h fop.Req, next record, more ...fop.Xattr) error {
-	h.Delegate = true
+	if h.Delegate = true; next.size <= next.blockSize { // it has no shard that could be missing
+		next.accepted = max(next.accepted, in.s.losses)
+	}
 	r, err := in.s.Child.Setxattr(ctx, &fop.SetxattrReq{Req: h, GFID: in.gfid, Internal: true, Modifies: true,
 		Xattrs: append(more, next.sizeXattr())})
 
@@ -158,5 +160,6 @@ func (in *inode) store(ctx context.Context, h fop.Req, next record, more ...fop.
 		return err
 	}
 	in.record.size, in.record.stamp, in.ownStamp, in.base = next.size, next.stamp, next.stamp, r.Post
+	in.record.accepted = next.accepted
 	return nil
 }

@@ -120,7 +120,7 @@ func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.
 			r, err = f.Child.Readv(ctx, part)
 		} else {
 			part.Req = internal(&q.Req)
-			err = f.in.onShard(ctx, &q.Req, k, reading, func(h *handle) error {
+			err = f.in.onShardOf(ctx, &q.Req, rec, k, reading, func(h *handle) error {
 				got, err := f.in.readShard(ctx, h, *part, kept)
 				if err == nil {
 					r = got
@@ -190,7 +190,12 @@ func (f *file) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error)
 		return nil, syscall.ENXIO
 	}
 	f.in.observe(rec.stamp)
-	if q.Whence == unix.SEEK_DATA {
+	switch suspect := f.in.s.isSuspect(rec); { // a copy must not skip what may be lost
+	case suspect && q.Whence == unix.SEEK_DATA:
+		return &fop.SeekReply{Off: q.Off}, nil
+	case suspect:
+		return &fop.SeekReply{Off: rec.size}, nil
+	case q.Whence == unix.SEEK_DATA:
 		return f.seekData(ctx, q, rec)
 	}
 	for n := q.Off / rec.blockSize; ; n++ {

@@ -24,6 +24,7 @@ type record struct {
 	size      int64  // of the whole file, in bytes
 	blocks    int64  // allocated by all shards, in units of 512 bytes; only an estimate after a crash
 	stamp     uint64 // random; 0 until gofs first locks the file
+	accepted  uint64 // how many of the volume's losses the file is known to have survived (losses.go)
 }
 
 // parseRecord decodes fop.Iatt.Sharding.
@@ -33,6 +34,7 @@ func parseRecord(sharding string) (r record, ok bool) {
 		return r, false
 	}
 	r.blockSize, r.size, r.stamp, r.blocks = int64(word(0)), int64(word(1)), word(2), int64(word(3))
+	r.accepted = word(4)
 	if r.blocks < 0 { // GlusterFS's count can underflow, and 0 would make tar take the whole file for a hole
 		r.blocks = 1
 	}
@@ -47,9 +49,10 @@ func words(name string, values ...int64) fop.Xattr {
 	return x
 }
 
-// sizeXattr puts the stamp into a word that GlusterFS preserves and never reads, so that both change together.
+// sizeXattr puts the stamp into a word that GlusterFS preserves and never reads, so that both change together. The
+// same goes for accepted.
 func (r record) sizeXattr() fop.Xattr {
-	return words(fop.ShardSizeXattr, r.size, int64(r.stamp), r.blocks, 0)
+	return words(fop.ShardSizeXattr, r.size, int64(r.stamp), r.blocks, int64(r.accepted))
 }
 
 // xattrs returns the xattrs of a new file.

@@ -18,7 +18,8 @@ func TestFormat(t *testing.T) {
 }
 
 func FuzzRecord(f *testing.F) {
-	for _, r := range []record{{4 << 20, 10, 8, 1}, {0, 1, 0, 0}, {4 << 20, -1, 0, 0}, {maxBlockSize, maxSize, -1, 0}} {
+	for _, r := range []record{{4 << 20, 10, 8, 1, 2}, {size: 1}, {blockSize: 4 << 20, size: -1},
+		{maxBlockSize, maxSize, -1, 0, 0}} {
 		f.Add(fop.ShardingOf(r.xattrs()))
 	}
 	f.Fuzz(func(t *testing.T, sharding string) {

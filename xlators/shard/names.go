@@ -31,7 +31,7 @@ func (s *sharder) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateR
 	} else if !s.enabled.Load() {
 		return s.Child.Create(ctx, q)
 	}
-	rec, sharded := record{blockSize: s.blockSize, stamp: newStamp()}, *q
+	rec, sharded := record{blockSize: s.blockSize, stamp: newStamp(), accepted: s.losses}, *q
 	sharded.Xattrs = slices.Concat(q.Xattrs, rec.xattrs())
 	r, err := s.Child.Create(ctx, &sharded)
 	if s.refused(err) {
@@ -53,7 +53,7 @@ func (s *sharder) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateR
 
 // sharded returns the request that creates the file of q as a sharded one, or q itself if that does not apply.
 func (s *sharder) sharded(q *fop.MknodReq) *fop.MknodReq {
-	rec := record{blockSize: s.blockSize}
+	rec := record{blockSize: s.blockSize, accepted: s.losses}
 	if q.Copy != nil {
 		rec.size = int64(len(q.Copy.Content))
 		rec.blocks = (rec.size + 4095) / 4096 * 8

@@ -2,8 +2,8 @@
 // thus be larger than any brick.
 //
 // The format is GlusterFS's. Shard 0 is the base file, which has the file's names and attributes, and its size in an
-// xattr. Shard N is the file /.shard/GFID.N. A shard that is missing or short is a hole. Bricks report the xattrs with
-// every stat (fop.Iatt.Sharding), so the size costs no extra request.
+// xattr. Shard N is the file /.shard/GFID.N. A shard that is missing or short is a hole, but see losses.go.
+// Bricks report the xattrs with every stat (fop.Iatt.Sharding), so the size costs no extra request.
 //
 // A writer locks the file, writes the shards, and then commits the new size and mtime to the base file in one request.
 // It keeps the lock until it is idle or another client wants it (lock.go). Readers take no lock.
@@ -32,10 +32,11 @@
 //	    type features/shard
 //	    option shard on
 //	    option shard-block-size 64MB
+//	    option losses 0
 //	    subvolumes v-dht
 //	end-volume
 //
-// Both options only concern new files.
+// The first two options only concern new files.
 package shard
 
 import (
@@ -57,6 +58,7 @@ type sharder struct {
 	volume    xlator.Volume // the child
 	log       *slog.Logger
 	blockSize int64       // of new files
+	losses    uint64      // option losses
 	enabled   atomic.Bool // new files are sharded
 	watchers  xlator.Watchers
 	closing   chan struct{}
@@ -100,7 +102,11 @@ func newSharder(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*
 	if !ok || size == 0 || size > maxBlockSize {
 		return nil, fmt.Errorf("option shard-block-size: %q is not a size of up to 4TB", opts["shard-block-size"])
 	}
-	s := &sharder{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, blockSize: int64(size),
+	losses, err := opts.Int("losses", 0)
+	if err != nil {
+		return nil, err
+	}
+	s := &sharder{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, blockSize: int64(size), losses: uint64(losses),
 		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), closing: make(chan struct{}),
 		inodes: map[fop.GFID]*inode{}}
 	s.enabled.Store(enabled)

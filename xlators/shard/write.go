@@ -35,7 +35,7 @@ func (c *change) edit(ctx context.Context, base xlator.File, n int64, how access
 		h.Delegate = true
 		return apply(base, c.gfid, h, &c.handles.baseBlocks)
 	}
-	return c.onShard(ctx, &c.req, n, how, func(s *handle) error { return apply(s, s.gfid, h, &s.blocks) })
+	return c.onShardOf(ctx, &c.req, c.was, n, how, func(s *handle) error { return apply(s, s.gfid, h, &s.blocks) })
 }
 
 // addBlocks adjusts the block count. A crash can leave it too low, so it never returns to 0 while the file may have

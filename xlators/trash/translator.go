@@ -155,7 +155,7 @@ func (t *translator) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRep
 
 // Rename implements xlator.Entries. A program may move a deleted file out of the trash. For a mirror it gets EXDEV,
 // which makes mv copy it.
-func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (reply *fop.RenameReply, err error) {
+func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
 	moved, errMoved := t.ownInode(ctx, from)
 	replaced, errReplaced := t.ownInode(ctx, to)
@@ -167,14 +167,41 @@ func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (reply *fop.R
 	case !moved.IsZero():
 		return nil, syscall.EXDEV
 	}
-	r := &removal{}
 	defer t.mtimes.forget(to.Parent)
 	defer t.deletions.end(q.Caller, to.Parent)
-	if t.keepsFor(&q.Req) && q.Flags == 0 && !q.NameFree && from != to {
-		if r, err = t.prepare(ctx, &q.Req, to, q.Over, func(*fop.Iatt) bool { return true }); err != nil {
-			return nil, err
-		}
+	if !t.keepsFor(&q.Req) || q.Flags != 0 || from == to {
+		return t.rename(ctx, q, &removal{})
 	}
+	return t.replace(ctx, *q)
+}
+
+// replaceTries is how often a rename starts again because other clients have changed its new name first.
+const replaceTries = 100
+
+// replace is a rename that may delete a file. It replaces only the file that it has kept.
+func (t *translator) replace(ctx context.Context, q fop.RenameReq) (reply *fop.RenameReply, err error) {
+	to := fop.Link{Parent: q.NewParent, Name: q.NewName}
+	for range replaceTries {
+		r, exact := &removal{}, q
+		if !q.NameFree {
+			if r, err = t.prepare(ctx, &q.Req, to, q.Over, func(*fop.Iatt) bool { return true }); err != nil {
+				return nil, err
+			}
+		}
+		if exact.Replaces = r.file.GFID; exact.Replaces.IsZero() {
+			exact.Flags = fop.RenameNoReplace
+		}
+		reply, err = t.rename(ctx, &exact, r)
+		if !fop.IsUnexpected(err) && fop.Errno(err) != syscall.EEXIST {
+			break
+		}
+		q.Over, q.NameFree = fop.Iatt{}, false
+	}
+	return reply, err
+}
+
+// rename sends q, and finishes the removal of what it replaces.
+func (t *translator) rename(ctx context.Context, q *fop.RenameReq, r *removal) (reply *fop.RenameReply, err error) {
 	if reply, err = t.Child.Rename(ctx, q); err != nil || reply.Iatt.Type != fop.TypeReg ||
 		q.Flags == fop.RenameExchange {
 		t.paths.clear()

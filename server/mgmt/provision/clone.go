@@ -151,6 +151,7 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 		v.Gone = append(v.Gone, v.Name+strings.TrimPrefix(id, source.Name))
 	}
 	v.Sharded, v.Trashes, v.Retains, v.Quota = source.Sharded, source.Trashes, source.Retains, source.Quota
+	v.Losses = source.Losses
 	v.Options = slices.DeleteFunc(slices.Clone(source.Options),
 		func(o store.Option) bool { return strings.HasPrefix(o.Key, "user.") })
 	return v, setOptions(ctx, v, q.Options)

@@ -20,6 +20,7 @@ type ChangeBricks struct {
 	Sets     []int    `json:"sets,omitempty"`    // Volume.Sets
 	Rebuild  *Rebuild `json:"rebuild,omitempty"` // that begins with this change
 	Replaced Replaced `json:"replaced,omitzero"` // for the Discard of such a brick
+	Loses    bool     `json:"loses,omitempty"`   // it raises Volume.Losses
 	// At is when the change was asked for. It dates the end of the moves that it overtakes.
 	At time.Time `json:"at,omitzero"`
 }
@@ -76,7 +77,9 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	return next.with(v, func(v *Volume) {
 		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
 		v.Options, v.Undo, v.Starts = setOptions(v.Options, c.Options), 0, v.Starts+1
-		v.updateRebuilds(c.Rebuild)
+		if v.updateRebuilds(c.Rebuild); c.Loses {
+			v.Losses++
+		}
 		if len(c.Sets) > 0 {
 			v.LastSet = max(v.LastSet, slices.Max(slices.Concat(numbers, c.Sets)))
 		}

@@ -232,6 +232,7 @@ type ChangeJob struct {
 	Progress *Progress `json:"progress,omitempty"` // of report
 	Limit    uint64    `json:"limit,omitempty"`    // of limit
 	Force    bool      `json:"force,omitempty"`    // of commit: what is on the bricks is given up
+	Loses    bool      `json:"loses,omitempty"`    // of commit: that raises Volume.Losses
 
 	Split *Split `json:"split,omitempty"` // of UpdateSplit, and of the start of a JobSplit
 
@@ -322,7 +323,11 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		if j.Active() {
 			j.end(JobStopped, c.At)
 		}
-		return s.withStage(v, j.Leaving, Going).archived(v, &j), nil
+		next := s.withStage(v, j.Leaving, Going)
+		if c.Loses { // clients have to learn of that with the graph that lacks the bricks
+			next = next.with(next.Volumes[v.Name], func(v *Volume) { v.Losses++ })
+		}
+		return next.archived(v, &j), nil
 	default:
 		return nil, refuse("unknown task operation %s; it may require a newer version of gofs", c.Do)
 	}

@@ -153,6 +153,9 @@ type Volume struct {
 	Quota Quota `json:"quota,omitzero"`
 	// Sharded says that the volume may have sharded files, because features.shard is on or once was.
 	Sharded bool `json:"sharded,omitempty"`
+	// Losses counts how often a set may have lost files without a trace, while other sets kept theirs: it was removed
+	// by force, or a survivor that may be stale became its source. It is 0 before feature.Losses.
+	Losses uint64 `json:"losses,omitempty"`
 	// Trashes and Retains say that features.trash and features.worm-file-level have been on since they were last reset.
 	// Until then, the files that they have kept or sealed are looked after.
 	Trashes bool `json:"trashes,omitempty"`

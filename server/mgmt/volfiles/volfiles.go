@@ -22,7 +22,7 @@ func BrickID(v *store.Volume, b *store.Brick) string {
 // Definition is a volume as volgen wants it.
 func Definition(v *store.Volume) *volgen.Volume {
 	g := &volgen.Volume{Name: v.Name, ID: v.ID, Replica: v.Replica, Arbiter: v.Arbiter,
-		Redundancy: v.Redundancy, Sharded: v.Sharded, InPool: true, Level: v.Level,
+		Redundancy: v.Redundancy, Sharded: v.Sharded, Losses: v.Losses, InPool: true, Level: v.Level,
 		Graph: v.Graph, Gone: v.Gone, Sets: v.SetNumbers(), Options: map[string]string{}}
 	for i := range v.Bricks {
 		g.Bricks = append(g.Bricks, Brick(&v.Bricks[i]))

@@ -9,15 +9,17 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // removeSubvolumes is volume remove-brick for whole subvolumes: start drains them, and commit removes them when nothing
-// is left there. With force they go with what they hold, unless that may be parts of files that stay.
+// is left there. With force they go with what they hold.
 func (vs *Volumes) removeSubvolumes(
 	ctx context.Context, v *store.Volume, q *mgmt.RemoveReq, leaving []int) (*mgmt.RemoveReply, error) {
 
@@ -59,17 +61,18 @@ func (vs *Volumes) removeSubvolumes(
 		if why := vs.whyInUse(ctx, v, ids); why != "" {
 			return nil, mgmt.Errorf("%s", why)
 		}
-		r.Warning, err = vs.letGo(ctx, v, j, false)
+		r.Warning, err = vs.letGo(ctx, v, &store.ChangeJob{Job: j.ID})
 	case "force":
 		known := func(i int) bool { return v.Bricks[i].Stage != store.Starting }
-		if v.Sharded && slices.ContainsFunc(leaving, known) { // a client takes a missing shard for a hole
+		used := slices.ContainsFunc(leaving, known)
+		loses := used && v.Level >= feature.Losses
+		if v.Sharded && used && !loses { // a client takes a missing shard for a hole
 			return nil, mgmt.Errorf("Volume %s may have sharded files. Their shards on these bricks would turn into "+
 				"zeros, without any error. Drain the bricks with remove-brick start instead. If they are lost for "+
-				"good, mount with -o partial-listings, copy what can be read to a new volume, and restore the "+
-				"rest from a backup", v.Name)
+				"good, first run: gofs pool level raise", v.Name)
 		}
-		if j == nil && (v.Status != store.Started || !slices.ContainsFunc(leaving, known)) {
-			return r, vs.dropUnused(ctx, v, ids)
+		if j == nil && (v.Status != store.Started || !used) {
+			return r, vs.dropUnused(ctx, v, ids, loses)
 		}
 		if j == nil {
 			// The volume's job may be another administrator's by the time startJob returns. So this one is kept.
@@ -78,7 +81,12 @@ func (vs *Volumes) removeSubvolumes(
 				return nil, err
 			}
 		}
-		r.Warning, err = vs.letGo(ctx, v, j, true)
+		r.Warning, err = vs.letGo(ctx, v, &store.ChangeJob{Job: j.ID, Force: true, Loses: loses})
+		if v.Sharded && loses {
+			r.Warning += "Files that had shards on these bricks now give I/O errors there, and so do the holes of " +
+				"large sparse files. Restore each from a backup, or accept zeros by running on a mount: setfattr -n " +
+				fop.AcceptLossXattr + " FILE\n"
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -87,8 +95,9 @@ func (vs *Volumes) removeSubvolumes(
 }
 
 // letGo removes the bricks of a drain. First clients are told to forget them, so that no program meets their end.
-func (vs *Volumes) letGo(ctx context.Context, v *store.Volume, j *store.Job, force bool) (warning string, err error) {
-	index, err := vs.orderJob(ctx, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.CommitJob, Force: force})
+func (vs *Volumes) letGo(ctx context.Context, v *store.Volume, q *store.ChangeJob) (warning string, err error) {
+	q.Volume, q.Do = v.Name, store.CommitJob
+	index, err := vs.orderJob(ctx, q)
 	if err != nil {
 		return "", err
 	}
@@ -102,13 +111,13 @@ func (vs *Volumes) letGo(ctx context.Context, v *store.Volume, j *store.Job, for
 }
 
 // dropUnused removes bricks that no client uses: those of a stopped volume, or new ones that have never served.
-func (vs *Volumes) dropUnused(ctx context.Context, v *store.Volume, ids []string) error {
+func (vs *Volumes) dropUnused(ctx context.Context, v *store.Volume, ids []string, loses bool) error {
 	if err := v.CheckSomeStay(ids); err != nil {
 		return mgmt.Errorf("%v", err)
 	}
 	after, numbers := without(v, func(b *store.Brick) bool { return slices.Contains(ids, b.ID) })
 	c := &brickChange{vs: vs, v: v}
-	_, err := c.commit(ctx, after, func(q *store.ChangeBricks) { q.Sets, q.Graph = numbers, q.Graph+1 })
+	_, err := c.commit(ctx, after, func(q *store.ChangeBricks) { q.Sets, q.Graph, q.Loses = numbers, q.Graph+1, loses })
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -126,6 +127,7 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 	after[i] = b
 	return c.commit(ctx, after, func(q *store.ChangeBricks) {
 		c.useConsent(q, i)
+		c.countLoss(q)
 		q.Replaced = store.Replaced{Offline: c.dead != nil, Unasked: c.mayHaveOwnData(i)}
 		if c.repairs != "" {
 			q.Rebuild = &store.Rebuild{To: b.Holder(), From: c.v.Bricks[i].Name(), Reason: c.repairs, Began: time.Now()}
@@ -134,6 +136,12 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 			q.Graph++
 		}
 	})
+}
+
+// countLoss raises Volume.Losses if the survivor may lack files that those of other sets depend on. Its own files are
+// marked as lost, but nothing can mark one that it never got.
+func (c *brickChange) countLoss(q *store.ChangeBricks) {
+	q.Loses = c.losesAny && len(c.v.Bricks) > c.v.Replica && c.v.Level >= feature.Losses
 }
 
 // mayHaveOwnData reports whether brick i is offline, and may have data that the others lack.
@@ -163,7 +171,7 @@ func (c *brickChange) resetStart(ctx context.Context, i int) error {
 	}
 	after := slices.Clone(c.v.Bricks)
 	after[i].Held = store.HeldReset
-	_, err := c.commit(ctx, after, nil)
+	_, err := c.commit(ctx, after, c.countLoss)
 	return err
 }
 
