@@ -31,6 +31,7 @@ type dirHandle struct {
 	ahead      *part     // what follows entries, if it was asked for already; nil: it was not
 	asking     sync.WaitGroup
 	offsets    narrowOffsets // only with Options.Ino32
+	trail      listingTrail
 }
 
 // A part of a listing is asked for while the kernel still takes the one before it. So bricks and this machine work at
@@ -122,15 +123,9 @@ func (b *Bridge) ReadDirPlus(_ <-chan struct{}, in *gofuse.ReadIn, out *gofuse.D
 	})
 }
 
-// list gives add the entries from in.Offset on until it has no more room.
-func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) gofuse.Status {
-	h := b.dir(in.Fh)
-	if h == nil {
-		return gofuse.EBADF
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	off := in.Offset
+// listFrom gives add the entries from the kernel's offset off on, until it has no more room. h.mu is held.
+func (b *Bridge) listFrom(h *dirHandle, in *gofuse.ReadIn, off uint64, plus bool,
+	add func(*fop.Dirent) bool) gofuse.Status {
 	if b.opts.Ino32 {
 		var known bool
 		if off, known = h.offsets.widen(off); !known {
@@ -140,14 +135,14 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 	}
 	dot := fop.Dirent{Name: ".", Off: fop.AfterDot, Iatt: fop.Iatt{GFID: h.node.gfid, Type: fop.TypeDir}}
 	if off == 0 {
-		if !add(&dot) {
+		if !h.trail.wasGiven(dot.Name) && !add(&dot) {
 			return gofuse.OK
 		}
 		off = fop.AfterDot
 	}
 	if off == fop.AfterDot {
 		dot.Name, dot.Off, dot.Iatt.GFID = "..", fop.AfterDotDot, b.dotDot(&in.InHeader, h.node)
-		if !add(&dot) {
+		if !h.trail.wasGiven(dot.Name) && !add(&dot) {
 			return gofuse.OK
 		}
 		off = fop.AfterDotDot
@@ -175,10 +170,12 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 			continue
 		}
 		e := &h.entries[0]
-		if !add(e) {
-			return gofuse.OK
+		if !h.trail.wasGiven(e.Name) {
+			if !add(e) {
+				return gofuse.OK
+			}
+			added = true
 		}
-		added = true
 		off = e.Off
 		h.from, h.entries = off, h.entries[1:]
 	}

@@ -21,6 +21,7 @@ import (
 //   - Files and directories that were open are opened again by GFID, when they are used or soon. Their locks are taken
 //     again.
 //   - Node ids are found again on the bricks (Bridge.nodeOf).
+//   - Listings go on (resume_listing.go).
 //   - The kernel sends the requests again that were not answered. The bricks may have done them already.
 //
 // Package recovery sees to it that such a request takes effect once (client/recovery/repeat.go). For an open or
@@ -167,7 +168,7 @@ func (b *Bridge) reopen(number uint64) error {
 			return cmp.Or(held, err)
 		}
 		if err == nil {
-			b.dirs.put(number, &dirHandle{node: n, dir: r.Dir})
+			b.dirs.put(number, &dirHandle{node: n, dir: r.Dir, trail: listingTrail{inherited: unknownCount}})
 		}
 	} else {
 		f, err := b.reopenFile(n, l)
@@ -236,7 +237,8 @@ func (b *Bridge) dir(number uint64) *dirHandle {
 	}
 	if l := b.unopened.get(number); l != nil {
 		if err := b.reopen(number); err != nil {
-			return &dirHandle{node: b.nodes.ensure(l.GFID), dir: lostDir{err}}
+			return &dirHandle{node: b.nodes.ensure(l.GFID), dir: lostDir{err},
+				trail: listingTrail{inherited: unknownCount}}
 		}
 	}
 	return b.dirs.get(number)

@@ -57,6 +57,9 @@ type Memory struct {
 	losses map[fop.GFID]int   // guarded by mu: records of losses
 	bricks map[fop.GFID]int   // guarded by mu: records of bricks
 
+	listings map[uint64]listing // guarded by mu: by the number of the open directory
+	listed   int                // guarded by mu: how many records they have
+
 	onCrash func() // guarded by mu: see watchCrashes
 }
 
@@ -92,6 +95,7 @@ const (
 	recordLoss     // of which no program has heard
 	recordBrick    // its GFID is a hash of the brick's name, and its number that of the brick's last crash
 	recordUnsynced // an inode on the unsyncedList
+	recordListed   // see listings.go
 )
 
 // record is an open file, an open directory, a lock, a loss, a brick, or an unsynced inode.
@@ -149,7 +153,7 @@ func privateMemory() (m *Memory) {
 // loadMemory reads a mapping, which then belongs to the Memory.
 func loadMemory(data []byte) (m *Memory, err error) {
 	m = &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{},
-		bricks: map[fop.GFID]int{}}
+		bricks: map[fop.GFID]int{}, listings: map[uint64]listing{}}
 	switch binary.NativeEndian.Uint64(data) {
 	case 0:
 		rand.Read(data[16:32])
@@ -163,6 +167,7 @@ func loadMemory(data []byte) (m *Memory, err error) {
 	if m.gfids, err = aes.NewCipher(data[16:32]); err != nil {
 		return nil, err
 	}
+	var listed []int
 	for top := int(binary.NativeEndian.Uint64(data[memoryTop:])); m.top < top && m.at(m.top) != nil; m.top++ {
 		switch r := m.read(m.top); r.kind {
 		case recordFile, recordDir:
@@ -173,11 +178,14 @@ func loadMemory(data []byte) (m *Memory, err error) {
 			m.losses[r.gfid] = m.top
 		case recordBrick:
 			m.bricks[r.gfid] = m.top
+		case recordListed:
+			listed = append(listed, m.top)
 		case recordUnsynced:
 		default:
 			m.free = append(m.free, m.top)
 		}
 	}
+	m.loadListings(listed)
 	return m, nil
 }
 
@@ -374,6 +382,7 @@ func (m *Memory) NoteClosed(number uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i, ok := m.opened[number]; ok && m.data != nil {
+		m.shortenListing(number, 0)
 		delete(m.opened, number)
 		m.drop(i)
 	}
