@@ -62,6 +62,7 @@ func (l *unopenedTable) drop(number uint64) {
 func (b *Bridge) takeOver() {
 	b.resumed = true
 	b.nodes.clock.Add(1) // the previous process may have left changes unsynced
+	b.client.BeginReclaims()
 	open, locks := b.memory.Left()
 	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
 	for _, r := range open {
@@ -86,6 +87,7 @@ const (
 
 // reopenAll opens what is left, that with locks first: others may want them. It returns when all is open.
 func (b *Bridge) reopenAll() {
+	reclaimed := sync.OnceFunc(func() { b.memory.AddLockDoubts(-1) }) // see BeginReclaims
 	for {
 		b.unopened.mu.Lock()
 		var first, then []uint64
@@ -98,6 +100,7 @@ func (b *Bridge) reopenAll() {
 		}
 		b.unopened.mu.Unlock()
 		if len(first)+len(then) == 0 {
+			reclaimed()
 			return
 		}
 		var wg sync.WaitGroup
@@ -113,6 +116,9 @@ func (b *Bridge) reopenAll() {
 			})
 		}
 		wg.Wait()
+		if !slices.ContainsFunc(first, func(number uint64) bool { return b.unopened.get(number) != nil }) {
+			reclaimed()
+		}
 		select {
 		case <-b.mounted.Done():
 			return
@@ -195,11 +201,14 @@ func (b *Bridge) reopenFile(n *node, l *unopened) (xlator.File, error) {
 	var held []fop.LkReq // stays empty if the file cannot be opened
 	f, err := xlator.Reopen(background, b.top.Open, l.GFID, b.openFlags(l.Flags), func() []fop.LkReq {
 		held = b.locks.Of(l.GFID, l.Number)
-		for i := range held { // the last process may have lost it, and a brick that has restarted would not know
-			held[i].Listing = fop.NoListing
+		for i := range held {
+			held[i].Listing = b.client.InheritedListing()
 		}
 		return held
 	})
+	if err != nil && !fop.IsDown(err) {
+		b.memory.AddLockDoubts(len(b.locks.Of(l.GFID, l.Number)))
+	}
 	if err != nil && len(held) > 0 && !fop.IsDown(err) {
 		b.log.Warn("a lock on an open file was lost", "gfid", l.GFID.String(), "reason", err)
 		f, err = xlator.Reopen(background, b.top.Open, l.GFID, b.openFlags(l.Flags), nil)

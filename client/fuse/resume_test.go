@@ -38,6 +38,7 @@ type brick struct {
 	degraded  atomic.Bool // stands for a set of which one brick is offline
 	exhausted atomic.Bool // has no descriptors left
 	forgetful atomic.Bool // refuses to give locks back
+	trusting  atomic.Bool // does so only to a client that cannot vouch for them
 }
 
 func (b *brick) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
@@ -50,6 +51,8 @@ func (b *brick) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, er
 	r, err := b.Pass.Open(ctx, q)
 	if err == nil && b.forgetful.Load() {
 		r.File = forgetfulFile{r.File}
+	} else if err == nil && b.trusting.Load() {
+		r.File = trustingFile{r.File}
 	}
 	return r, err
 }
@@ -392,11 +395,37 @@ func TestUnlockEndsLossAfterRestart(t *testing.T) {
 	}
 }
 
-// forgetfulFile is on a brick that has restarted. It grants a reclaim only on the word of a client that knows better.
+// A brick that has restarted takes a new process's word for its locks, unless the last one had a reason to doubt them.
+func TestDoubtedLocksAreNotTakenOnTrust(t *testing.T) {
+	for _, doubts := range []int{0, 1} {
+		s := newSurvivor(t)
+		node, fh := s.create("f", syscall.O_RDWR)
+		s.ok("lock", s.SetLk(nil, s.lk(node, fh, 1, syscall.F_WRLCK, 0)))
+		s.reopenAll()
+		s.memory.AddLockDoubts(doubts)
+		s.next()
+		s.top.trusting.Store(true)
+		if s.reopenAll(); refusesIO(s.file(fh).File) != (doubts > 0) {
+			t.Errorf("after %d doubts, the lock is lost: %v", doubts, doubts == 0)
+		}
+	}
+}
+
+// trustingFile is on such a brick.
+type trustingFile struct{ xlator.File }
+
+func (f trustingFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	if q.Listing != 0 {
+		return nil, syscall.ENOLCK
+	}
+	return f.File.Lk(ctx, q)
+}
+
+// forgetfulFile is on a brick that cannot vouch for any lock that is reclaimed.
 type forgetfulFile struct{ xlator.File }
 
 func (f forgetfulFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
-	if q.Reclaim && q.Listing != 0 {
+	if q.Reclaim {
 		return nil, syscall.ENOLCK
 	}
 	return f.File.Lk(ctx, q)

@@ -59,6 +59,14 @@ func (c *Connections) now() connectivity {
 	return connectivity{connected: 1}
 }
 
+// disconnects counts the connections that have ended.
+func (c *Connections) disconnects() uint64 {
+	if s := c.state.Load(); s != nil {
+		return (s.changes - uint64(s.connected)) / 2
+	}
+	return 0
+}
+
 // reconnectTime is how far apart the bricks may be reconnected when the network has come back.
 const reconnectTime = timeouts.Reconnect + 100*time.Millisecond
 

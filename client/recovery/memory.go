@@ -29,6 +29,7 @@ import (
 //	8  length of the handshake                   48   the handshake
 //	16 key of GFIDs                              1024 exchanges of names
 //	32 number of the newest graph                3584 the front end's area
+//	                                             4064 doubts about locks
 //	                                             4072 when it was created, in seconds since 1970
 //	                                             4080 1 if a brick's crash is still to be handled
 //	                                             4088 the filesystem's device number
@@ -79,6 +80,8 @@ const (
 	memoryRecords = 1 << 20
 	// memoryFrontEnd is where the FrontEndArea is.
 	memoryFrontEnd, frontEndSize = memoryExchanges + exchanges*exchangeSize, 256
+	// memoryLockDoubts is where AddLockDoubts counts.
+	memoryLockDoubts = memoryHead - 32
 	// memoryCreated is where the time of creation is.
 	memoryCreated = memoryHead - 24
 	// memoryCrashed is where a crash is noted until the function of watchCrashes has returned.

@@ -141,6 +141,8 @@ type Client struct {
 	requester   fop.GFID // its fop.RequestID.Client, in all processes that share memory
 	interrupted interruptions
 
+	inheritedDoubt bool // the previous process may have lost a lock; set by BeginReclaims
+
 	inUse  context.Context // see New
 	endUse context.CancelFunc
 	closed chan struct{} // closed by Close

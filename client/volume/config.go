@@ -93,4 +93,6 @@ type Memory interface {
 	Name() string
 	// NextGraph numbers the graphs. A process's first graph gets the number of its predecessor's last.
 	NextGraph() uint64
+	// AddLockDoubts is xlator.Env.AddLockDoubts.
+	AddLockDoubts(delta int)
 }

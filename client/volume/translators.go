@@ -58,6 +58,7 @@ func (v *Volume) named(make xlator.New) xlator.New {
 		opts = maps.Clone(opts)
 		opts["mount"], env.Crashes = v.name, &v.crashes
 		if memory != nil {
+			env.AddLockDoubts = memory.AddLockDoubts
 			opts["grace"] = fmt.Sprint(timeouts.Grace.Seconds())
 			opts["client-id"] = fmt.Sprintf("%s %s %d", v.name, env.Name, graph)
 		}

@@ -121,6 +121,7 @@ func (f *file) reopen(ctx context.Context, s *session) {
 		f.listing.Store(again.granted)
 	}
 	if f.restored(ctx, err); f.broken.Load() != 0 { // locks that were taken again could never be given up
+		f.c.addLockDoubts(len(held()))
 		f.c.locks.Close(f.gfid, f.id)
 		s.closeHandle(f.id)
 	}
@@ -265,6 +266,9 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if err == nil {
 		waits := q.Cmd == fop.LkWait && q.Type != fop.LkUnlock
 		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true, idles: waits})
+	}
+	if q.Reclaim && fop.Errno(err) == syscall.ENOLCK {
+		f.c.addLockDoubts(1)
 	}
 	if fop.IsDown(err) && f.givesUp(q) {
 		locked := len(f.c.locks.On(f.gfid)) > 0

@@ -201,6 +201,8 @@ func (c *client) restore(ctx context.Context, s *session) bool {
 		open[id] = h
 	}
 	c.mu.Unlock()
+	reclaims := min(len(c.locks.Inodes()), 1)
+	c.addLockDoubts(reclaims)
 	// The session's calls fail only when it is taken down after this; so give up here.
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
@@ -231,9 +233,16 @@ func (c *client) restore(ctx context.Context, s *session) bool {
 	cancel()
 	watch.Wait()
 	if !lost {
+		c.addLockDoubts(-reclaims)
 		c.cur.Store(s)
 	}
 	return !lost
+}
+
+func (c *client) addLockDoubts(delta int) {
+	if c.env.AddLockDoubts != nil {
+		c.env.AddLockDoubts(delta)
+	}
 }
 
 // awaitRestore waits for a session that is being set up, and reports whether there is one then. That may have taken a

@@ -225,6 +225,9 @@ type Env struct {
 	Log  *slog.Logger
 	// Crashes is the table that protocol/client uses. If it is nil, each has its own.
 	Crashes *Crashes
+	// AddLockDoubts, if it is set, gets 1 from protocol/client before a brick may refuse to give a program's lock back,
+	// and -1 if it has not. It does not block.
+	AddLockDoubts func(delta int)
 }
 
 // New creates a translator. opts are those of its volfile stanza.
