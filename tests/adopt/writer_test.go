@@ -7,10 +7,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // runWriter is a program on the client. It keeps appending to an open file without syncing, and creating small files.
@@ -50,7 +51,7 @@ func runWriter(dir string) error {
 			}
 			// After any graph switch, even one that "gluster volume set" causes, GlusterFS's own client gives a new
 			// descriptor a stale size for a dispersed file that is being written. Syncing that file records its size.
-			if err = cmp.Or(err, add(idle, data), busy.Sync(), verify(dir, want)); err == nil {
+			if err = cmp.Or(err, add(idle, data), busy.Sync(), verify(want)); err == nil {
 				fmt.Println(longest.Round(100 * time.Millisecond))
 			}
 			longest = 0
@@ -61,23 +62,24 @@ func runWriter(dir string) error {
 }
 
 // verify bypasses the client's caches.
-func verify(dir string, want map[string][]byte) error {
-	// After any graph switch, GlusterFS's md-cache misses the writes through descriptors from before it. A new
-	// descriptor then gets an old size, at which even a direct read ends, until it has expired in both caches.
-	if caches, _ := filepath.Glob(dir + "/../.meta/graphs/active/*-md-cache"); caches != nil {
-		time.Sleep(3 * time.Second)
-	}
+func verify(want map[string][]byte) error {
 	for name, data := range want {
 		f, err := os.OpenFile(name, syscall.O_DIRECT, 0)
 		if err != nil {
 			return err
 		}
+		// After a graph switch, GlusterFS's client gives the kernel a second inode for a file that is open. That does
+		// not see the writes through the first, and even a direct read ends at the size that it has cached.
+		var st unix.Statx_t
+		const anew = unix.AT_EMPTY_PATH | unix.AT_STATX_FORCE_SYNC
+		if err := unix.Statx(int(f.Fd()), "", anew, unix.STATX_SIZE, &st); err != nil {
+			return err
+		}
 		got := make([]byte, (len(data)>>16+1)<<16) // large enough to be aligned
 		// A read that is interrupted returns what it has so far. A file that is really too short still fails.
 		n, err := io.ReadAtLeast(f, got, len(data))
-		size, _ := f.Seek(0, io.SeekEnd)
-		if f.Close(); !bytes.Equal(got[:n], data) || size != int64(len(data)) {
-			return fmt.Errorf("%s differs: read %d bytes of %d (%v) at a size of %d", name, n, len(data), err, size)
+		if f.Close(); !bytes.Equal(got[:n], data) || st.Size != uint64(len(data)) {
+			return fmt.Errorf("%s differs: read %d bytes of %d (%v) at a size of %d", name, n, len(data), err, st.Size)
 		}
 	}
 	return nil
