@@ -323,7 +323,8 @@ func (t *trial) relays() bool {
 
 // expectRelaying makes sure that the faults will find writes that are relayed.
 func (t *trial) expectRelaying() {
-	if t.relays() && !t.await(func() bool { return t.nodes[1].fetched() > 0 }) {
+	fetches := func(n *node) bool { return n.fetched() > 0 } // the images' sets may leave out a server
+	if t.relays() && !t.await(func() bool { return slices.ContainsFunc(t.nodes, fetches) }) {
 		t.t.Fatal("no write is relayed")
 	}
 }
