@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// After a lost reply, the next attempt asks the bricks for the outcome (outcomes.go). Where they have none, it goes by
+// After a lost reply, the next attempt asks the bricks for the outcome (outcomes.go). Where they keep none, it goes by
 // the GFIDs that its names lead to. This file has all the recipes for that, other than those of the replay.
 //
 // Most requests can be done twice. These cannot, and TestNamesChangedOnce and TestResent make each of them twice:
@@ -161,8 +161,13 @@ func (o *operation) exchangedBefore(one, other fop.Link) (bool, error) {
 	}
 	now := [2]fop.GFID{first.GFID, second.GFID}
 	if was, ok := o.c.memory.exchange(o.Request); ok {
-		if earlier.outcome == fop.OutcomeNotDone {
+		switch {
+		case earlier.outcome == fop.OutcomeNotDone, now == was:
 			return false, nil
+		case earlier.outcome == fop.OutcomeUnknown:
+			return false, ErrOutcomeUnknown
+		case earlier.err != nil:
+			return false, earlier.err
 		}
 		// Another client may have replaced one of the files since.
 		return now[0] == was[1] || now[1] == was[0], nil

@@ -12,7 +12,7 @@ func (j *Journal) inspectStarted(ctx context.Context, e *epoch) {
 	s := j.snapshot(e)
 	for _, r := range s.Records {
 		if r.Progress == fop.Started && s.Phase < fop.EpochClosed {
-			if r.Progress = j.inspect(ctx, e, &r); r.Progress == fop.Refused {
+			if r.Progress = j.inspect(ctx, e.client, &r); r.Progress == fop.Refused {
 				r.Progress = fop.Prepared
 			}
 			j.note(e, r)

@@ -71,6 +71,7 @@ type Journal struct {
 	histories histories
 	removals  removals
 	alone     map[fop.RequestID]int // how many attempts without a stamp are in progress
+	changing  map[fop.Link]*nameUse // the first names of those, and of the operations without an ID
 }
 
 type epoch struct {
@@ -88,9 +89,11 @@ type epoch struct {
 func Over(child xlator.Xlator, store Store, entries []*fop.EpochState) *Journal {
 	j := &Journal{Pass: xlator.Pass{Child: child}, epochs: map[fop.Epoch]*epoch{}, store: store}
 	j.histories.byClient, j.alone = map[fop.GFID]*history{}, map[fop.RequestID]int{}
+	j.changing = map[fop.Link]*nameUse{}
 	for _, entry := range entries {
 		j.load(entry)
 	}
+	j.concludeAlone(entries)
 	j.histories.since = cmp.Or(j.histories.since, fop.TimeOf(time.Now()))
 	for _, e := range j.epochs {
 		e.Connected, e.Phase = false, max(e.Phase, fop.EpochSealed)

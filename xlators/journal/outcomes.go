@@ -41,32 +41,6 @@ func (j *Journal) keepDecided(e *epoch) {
 	}
 }
 
-// beginAlone is called before an operation without a stamp, whose result is final because the brick is its whole set.
-// end must be called with that result.
-func (j *Journal) beginAlone(q *fop.Req) (end func(error)) {
-	id, machine := q.ID, q.Caller.Machine
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	outcome, _ := j.histories.get(id)
-	j.alone[*id]++
-	j.histories.set(id, machine, fop.OutcomeUnrecorded)
-	j.save(&fop.EpochState{})
-	return func(err error) {
-		j.mu.Lock()
-		defer j.mu.Unlock()
-		if j.alone[*id]--; j.alone[*id] == 0 {
-			delete(j.alone, *id)
-		}
-		if err == nil {
-			outcome = fop.OutcomeDone
-		} else if fop.MayHaveChanged(err) {
-			return
-		}
-		j.histories.set(id, machine, outcome)
-		j.save(&fop.EpochState{})
-	}
-}
-
 // outcome answers fop.JournalOutcome. mu is held.
 func (j *Journal) outcome(id *fop.RequestID, reply *fop.JournalReply) (err error) {
 	if id == nil {

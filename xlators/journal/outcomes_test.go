@@ -1,6 +1,8 @@
 package journal
 
 import (
+	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,7 +29,7 @@ func TestOutcomeOfRmdir(t *testing.T) {
 		"done":      {decision(fop.Verdict{Done: 1}), fop.OutcomeDone},
 		"committed": {decision(fop.Verdict{Commit: []fop.Record{{Seq: 1}}}), fop.OutcomeDone},
 		"aborted":   {decision(fop.Verdict{Complete: true}), fop.OutcomeNotDone},
-		"undecided": {decision(fop.Verdict{}), fop.OutcomeUnrecorded},
+		"undecided": {decision(fop.Verdict{}), fop.OutcomeUnknown},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ok := func(_ any, err error) {
@@ -65,6 +67,51 @@ func TestOutcomeOfRmdir(t *testing.T) {
 				j = Over(disk, store, *store)
 			}
 		})
+	}
+}
+
+// A killer calls kill around each Rmdir.
+type killer struct {
+	xlator.Xlator
+	kill func(after bool)
+}
+
+func (k killer) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	k.kill(false)
+	defer k.kill(true)
+	return k.Xlator.Rmdir(ctx, q)
+}
+
+// A brick that is a whole set is killed during an rmdir. That counts as done only if nobody else can have done it.
+func TestBrickIsKilledBetweenItsEntries(t *testing.T) {
+	for rival, want := range map[string]fop.Outcome{"none": fop.OutcomeDone, "earlier": fop.OutcomeUnknown,
+		"meanwhile": fop.OutcomeUnknown} {
+		disk, _ := mem.New(xlator.Env{Name: "m"}, nil, nil)
+		defer disk.Close()
+		var j *Journal
+		var left listStore
+		ctx, store := t.Context(), &listStore{}
+		rmdir := func(id *fop.RequestID) {
+			j.Rmdir(ctx, &fop.RmdirReq{Req: fop.Req{Caller: &fop.Caller{}, ID: id}, Parent: fop.RootGFID, Name: "d"})
+		}
+		interferes := rival == "meanwhile"
+		j = Over(killer{disk, func(after bool) {
+			if left = slices.Clone(*store); !after && interferes {
+				interferes = false
+				rmdir(nil)
+			}
+		}}, store, nil)
+		disk.Mkdir(ctx, &fop.MkdirReq{Req: fop.OwnRequest(), Parent: fop.RootGFID, Name: "d", GFID: fop.NewGFID()})
+		if rival == "earlier" {
+			rmdir(nil)
+		}
+		id := &fop.RequestID{Client: fop.NewGFID(), Number: 1}
+		rmdir(id)
+		a, err := Over(disk, nil, left).Decide(ctx,
+			&fop.DecideReq{Req: fop.Req{ID: id}, What: fop.DecideOutcome, Began: fop.TimeOf(time.Now())})
+		if err != nil || a.Outcome != want {
+			t.Errorf("rival %s: %v, %v, want %v", rival, a, err, want)
+		}
 	}
 }
 

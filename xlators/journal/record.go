@@ -65,10 +65,8 @@ func recordable(h fop.Req, client uint64) fop.Req {
 func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Record,
 	apply func(context.Context, *Q) (*R, error), q *Q) (_ *R, err error) {
 	if s == nil {
-		if r.ID() != nil {
-			end := j.beginAlone(r.Header())
-			defer func() { end(err) }()
-		}
+		end := j.beginAlone(ctx, clientOf(q), r)
+		defer func() { end(err) }()
 		return apply(ctx, q)
 	}
 	if s.Prepare && j.Vet != nil {
@@ -91,6 +89,14 @@ func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Recor
 	}
 	j.note(e, fop.Record{Seq: s.Seq, Progress: progress})
 	return reply, err
+}
+
+// clientOf returns the connection over which a request has come, or 0.
+func clientOf(q any) uint64 {
+	if by := q.(interface{ Header() *fop.Req }).Header().Caller; by != nil {
+		return by.Client
+	}
+	return 0
 }
 
 // isDiskError tells a failing disk from a refusal. Vet knows the reason for an EROFS that is not the disk's.
@@ -153,15 +159,15 @@ func (j *Journal) progressAfter(ctx context.Context, e *epoch, r *fop.Record, er
 	case err == nil:
 		return fop.Applied
 	case fop.MayHaveChanged(err):
-		return j.inspect(ctx, e, r)
+		return j.inspect(ctx, e.client, r)
 	}
 	return fop.Refused
 }
 
 // inspect finds out from the disk whether an operation took effect before an error or a crash. It returns Started if
 // the disk does not answer.
-func (j *Journal) inspect(ctx context.Context, e *epoch, r *fop.Record) fop.Progress {
-	found, err := j.inodeAt(ctx, e.client, r.Names()[0])
+func (j *Journal) inspect(ctx context.Context, client uint64, r *fop.Record) fop.Progress {
+	found, err := j.inodeAt(ctx, client, r.Names()[0])
 	applied := found.IsZero()
 	switch {
 	case err != nil:
