@@ -209,6 +209,8 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node, a *fop.Iatt)
 	if len(stale) == 0 && err == nil && (a.IsDir() || a.Nlink == 1) {
 		stale = doubtful
 		b.awaitRename(h, doubtful)
+	} else if len(stale) == 0 && err == nil {
+		stale, err = b.staleOnceDecided(h, doubtful)
 	}
 	if len(stale) == 0 {
 		return status(err)
@@ -230,6 +232,15 @@ func (b *Bridge) awaitRename(h *gofuse.InHeader, old []*cachedName) {
 			return
 		}
 	}
+}
+
+// staleOnceDecided is staleOf for a file with several links, which may really have all these names. It first waits for
+// the renames that have reached only some copies of their directories.
+func (b *Bridge) staleOnceDecided(h *gofuse.InHeader, names []*cachedName) ([]*cachedName, error) {
+	for _, c := range names {
+		b.client.DecideName(fop.Link{Parent: c.at.dir.gfid, Name: c.at.name})
+	}
+	return b.staleOf(h, names)
 }
 
 // staleOf looks names up, and returns those that no longer lead to their nodes. The error is that of an outage.

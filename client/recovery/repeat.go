@@ -52,6 +52,13 @@ func (c *Client) decideNames(dir fop.GFID, again string) bool {
 	return !fop.IsDown(err)
 }
 
+// DecideName returns when no change of a name, by any client, has reached only some replicas. It passes over sets
+// that are offline, where a lookup fails as well.
+func (c *Client) DecideName(at fop.Link) {
+	c.top.Decide(background, &fop.DecideReq{Req: fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}},
+		GFID: at.Parent, Only: at.Name, What: fop.DecideNames})
+}
+
 // mayBeMade reports whether err may mean that an earlier attempt has made the name. Distribution answers ENOTCONN when
 // it finds the very inode that it is to make.
 func mayBeMade(err error) bool { return fop.Errno(err) == syscall.EEXIST || fop.IsDown(err) }
