@@ -29,7 +29,9 @@ type removal struct {
 	*translator
 	by   *fop.Caller
 	at   fop.Link
-	file fop.Iatt // zero if the name is free
+	file fop.Iatt // zero if the name is free, or after refused
+	// refused says that the name could not be looked up.
+	refused bool
 
 	mirror   fop.GFID
 	deleted  time.Time
@@ -41,7 +43,13 @@ type removal struct {
 // prepare keeps what a name refers to, unless that is excluded. known is the file if the caches have it. Unless it
 // fails, finish must follow the removal.
 func (t *translator) prepare(ctx context.Context, q *fop.Req, at fop.Link, known fop.Iatt,
-	wanted func(*fop.Iatt) bool) (r *removal, err error) {
+	wanted func(*fop.Iatt) bool) (*removal, error) {
+	return t.prepareAfter(ctx, q, at, known, wanted, time.Time{})
+}
+
+// prepareAfter is prepare with a later time of deletion than that of an earlier try, whose name may still be taken.
+func (t *translator) prepareAfter(ctx context.Context, q *fop.Req, at fop.Link, known fop.Iatt,
+	wanted func(*fop.Iatt) bool, after time.Time) (r *removal, err error) {
 	if xlator.IsAnswered(ctx) {
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, bufferedWait)
@@ -52,11 +60,11 @@ func (t *translator) prepare(ctx context.Context, q *fop.Req, at fop.Link, known
 			}
 		}()
 	}
-	var after time.Time
 	for range tries {
 		r = &removal{translator: t, by: q.Caller, at: at, file: known, deleted: after}
 		if !known.Known() {
 			if r.file, err = lookup(ctx, t.Child, at.Parent, at.Name); !fop.MayHaveChanged(err) && err != nil {
+				r.refused = !fop.IsGone(err)
 				return r, nil // the removal will report it
 			}
 		}

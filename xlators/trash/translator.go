@@ -169,41 +169,46 @@ func (t *translator) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameR
 	}
 	defer t.mtimes.forget(to.Parent)
 	defer t.deletions.end(q.Caller, to.Parent)
-	if !t.keepsFor(&q.Req) || q.Flags != 0 || from == to {
-		return t.rename(ctx, q, &removal{})
+	if t.keepsFor(&q.Req) && q.Flags == 0 && from != to {
+		return t.replace(ctx, *q)
 	}
-	return t.replace(ctx, *q)
+	reply, err := t.Child.Rename(ctx, q)
+	t.finishRename(ctx, q, &removal{}, reply, err)
+	return reply, err
 }
 
 // replaceTries is how often a rename starts again because other clients have changed its new name first.
 const replaceTries = 100
 
 // replace is a rename that may delete a file. It replaces only the file that it has kept.
-func (t *translator) replace(ctx context.Context, q fop.RenameReq) (reply *fop.RenameReply, err error) {
-	to := fop.Link{Parent: q.NewParent, Name: q.NewName}
+func (t *translator) replace(ctx context.Context, q fop.RenameReq) (_ *fop.RenameReply, err error) {
+	to, last := fop.Link{Parent: q.NewParent, Name: q.NewName}, time.Time{}
 	for range replaceTries {
 		r, exact := &removal{}, q
 		if !q.NameFree {
-			if r, err = t.prepare(ctx, &q.Req, to, q.Over, func(*fop.Iatt) bool { return true }); err != nil {
+			r, err = t.prepareAfter(ctx, &q.Req, to, q.Over, func(*fop.Iatt) bool { return true }, last)
+			if err != nil {
 				return nil, err
 			}
 		}
-		if exact.Replaces = r.file.GFID; exact.Replaces.IsZero() {
+		if exact.Replaces = r.file.GFID; exact.Replaces.IsZero() && !r.refused {
 			exact.Flags = fop.RenameNoReplace
 		}
-		reply, err = t.rename(ctx, &exact, r)
+		reply, err := t.Child.Rename(ctx, &exact)
 		if !fop.IsUnexpected(err) && fop.Errno(err) != syscall.EEXIST {
-			break
+			t.finishRename(ctx, &q, r, reply, err)
+			return reply, err
 		}
-		q.Over, q.NameFree = fop.Iatt{}, false
+		defer r.undo(ctx, nil) // doing it now would let a busy client win every time
+		q.Over, q.NameFree, last = fop.Iatt{}, false, r.deleted
 	}
-	return reply, err
+	return nil, syscall.EAGAIN
 }
 
-// rename sends q, and finishes the removal of what it replaces.
-func (t *translator) rename(ctx context.Context, q *fop.RenameReq, r *removal) (reply *fop.RenameReply, err error) {
-	if reply, err = t.Child.Rename(ctx, q); err != nil || reply.Iatt.Type != fop.TypeReg ||
-		q.Flags == fop.RenameExchange {
+// finishRename follows a rename with its result. r is the removal of what it was to replace.
+func (t *translator) finishRename(ctx context.Context, q *fop.RenameReq, r *removal, reply *fop.RenameReply,
+	err error) {
+	if err != nil || reply.Iatt.Type != fop.TypeReg || q.Flags == fop.RenameExchange {
 		t.paths.clear()
 	}
 	switch {
@@ -214,7 +219,6 @@ func (t *translator) rename(ctx context.Context, q *fop.RenameReq, r *removal) (
 	default:
 		r.finish(ctx, nil, &reply.Replaced)
 	}
-	return reply, err
 }
 
 // ownInode returns the GFID that has a name if it is fop.GFID.IsTrash, and otherwise zero.
