@@ -57,6 +57,7 @@ type account struct {
 	partial   bool      // a subvolume is offline
 	offline   fop.Space // the part of used that disappeared with it
 	counted   bool      // all subvolumes have answered some renewal, so offline is known
+	version   uint64    // fop.QuotaReply.ScopeVersion, which also changes when a subvolume comes or goes
 
 	left    fop.Space // what changes may still take
 	low     fop.Space // the reservation is renewed early if left falls below this
@@ -85,12 +86,14 @@ func (a *account) propose(need fop.Space) fop.Space {
 }
 
 // conclude ends a renewal that began while so much was pending.
-func (a *account) conclude(posted, pending fop.Space, r fop.QuotaAccount, partial bool) {
+func (a *account) conclude(posted, pending fop.Space, r fop.QuotaAccount, all *fop.QuotaReply) {
+	partial := all.Partial
 	if !partial {
 		a.offline, a.counted = fop.Space{}, true
-	} else if !a.partial {
-		a.offline = a.used.Minus(r.Used.Space())
+	} else if !a.partial || a.version != all.ScopeVersion {
+		a.offline = a.offline.Max(a.used.Minus(r.Used.Space()))
 	}
+	a.version = all.ScopeVersion
 	a.used, a.others, a.migrating, a.partial = r.Used.Space().Plus(a.offline), r.Others, r.Used.Migrating > 0, partial
 	a.limit, a.unlinked = effective(r.Limit, a.used), r.Used.Unlinked > 0
 	a.left = posted.Min(a.limit.Minus(a.used).Minus(a.others)).Minus(pending).Minus(a.spent)
@@ -220,7 +223,7 @@ func (r *reservations) renew(ctx context.Context, w *renewal) (reserved bool) {
 	accounts := make([]fop.QuotaAccount, len(r.active))
 	copy(accounts, reply.Accounts)
 	for i, a := range r.active {
-		a.conclude(q.Reservations[i].Space, pending[i], accounts[i], reply.Partial)
+		a.conclude(q.Reservations[i].Space, pending[i], accounts[i], reply)
 	}
 	if r.renewed.Set(began); w.need != (fop.Space{}) {
 		w.charge = r.take(w.limits, w.need)

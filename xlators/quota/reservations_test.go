@@ -176,3 +176,20 @@ func TestNewClientWaitsForOfflineSubvolume(t *testing.T) {
 		}
 	})
 }
+
+func TestSecondOfflineSubvolumeStillCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newVolume().newClient(t)
+		for _, leaving := range []int{2, 1} {
+			if err := c.write(leaving, testLimit/2); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * time.Second)
+			c.online.Store(int32(leaving))
+			time.Sleep(2 * time.Second)
+		}
+		if err := c.write(0, 4096); err != syscall.EDQUOT {
+			t.Error(err)
+		}
+	})
+}
