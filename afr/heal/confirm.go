@@ -61,8 +61,8 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 	case forgetful.Lowest() < i:
 		return true, errNotFirst
 	}
-	// The forgetful children have lost their journals, so recover what the others have while they are all here. In a
-	// witnessed pair no verdict is reached without the intact child, and a healer needs both for one.
+	// The forgetful children have lost their journals, so recover what the others have while they are all here. The
+	// intact child of a witnessed pair can do that only if it serves alone, but no verdict is reached without it.
 	for k := range (present &^ forgetful).Each {
 		if err := h.Recover(ctx, k); fop.IsDown(err) && h.Quorum.Met(present&^forgetful) && !h.Quorum.Witnessed() {
 			return true, err

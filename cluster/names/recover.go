@@ -138,14 +138,15 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch, withdrawn []uint64) (
 				func(r fop.Record) bool { return slices.Contains(withdrawn, r.Seq) })
 			highest, reports[i] = max(highest, s.Promised), s
 		}
-		if !r.mayDecide(answered) {
+		rule := r.ruleWith(ctx, answered)
+		if !rule.Entitles(answered) {
 			break
 		}
 		// A quorum of grants is enough for safety, but the records of the other bricks are just as final. Using them
 		// avoids aborting an operation that a reachable brick has applied.
 		if sealed := granted(replies); r.quorum.Met(sealed) && (sealed == answered || !r.quorum.Divides()) {
-			q.Step, q.Verdict = fop.JournalPropose, Decide(r.quorum, reports)
-			if replies, _ = r.broadcast(ctx, sealed, q); r.mayDecide(granted(replies)) {
+			q.Step, q.Verdict = fop.JournalPropose, Decide(rule, reports)
+			if replies, _ = r.broadcast(ctx, sealed, q); rule.Entitles(granted(replies)) {
 				return q.Verdict, nil
 			}
 		}
@@ -158,13 +159,21 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch, withdrawn []uint64) (
 	return nil, syscall.ENOTCONN
 }
 
-// mayDecide reports whether the bricks in s are enough for a verdict. A healer does not know which brick of a witnessed
-// pair serves alone, so it needs both. The other could otherwise get a verdict of its own.
-func (r *Recovery) mayDecide(s quorum.Set) bool {
-	if r.quorum.Witnessed() {
-		return r.quorum.Prevails(s)
+// ruleWith returns the quorum for a verdict of the bricks that have answered. A healer holds no right to use one brick
+// of a witnessed pair alone, so it asks. The answer stays true, since the epoch's dirty marks keep the partner behind.
+func (r *Recovery) ruleWith(ctx context.Context, answered quorum.Set) quorum.Rule {
+	rule, alone := r.quorum, quorum.Set(0)
+	if !rule.Witnessed() || rule.Alone != nil {
+		return rule
 	}
-	return r.quorum.Met(s)
+	if answered.Len() == 1 {
+		q := &fop.WitnessReq{Req: fop.Req{Caller: &fop.Caller{Role: fop.Healer}}, Do: fop.FollowAlone}
+		if a, err := r.bricks[answered.Lowest()].Brick().Witness(ctx, q); err == nil && a.Yes {
+			alone = answered
+		}
+	}
+	rule.Alone = func() quorum.Set { return alone }
+	return rule
 }
 
 func granted(replies []*fop.JournalReply) (s quorum.Set) {

@@ -122,7 +122,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	b.marker, err = newCrashMarker(cfg.Path)
+	if b.marker, err = newCrashMarker(cfg.Path); err == nil {
+		err = b.inheritFailure()
+	}
 	if err := cmp.Or(err, forgetArrival(cfg.Path)); err != nil {
 		return errors.Join(err, b.stack.Base.Close())
 	}

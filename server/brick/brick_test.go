@@ -156,9 +156,11 @@ func TestCannotStart(t *testing.T) {
 	}
 }
 
-// A brick exits when its disk fails the health check, and does not start again until the disk passes.
+// A brick exits when its disk fails the health check, and does not start again until the disk passes. It has lost
+// what was not synced, as in a power failure.
 func TestFailedDisk(t *testing.T) {
 	cfg := newConfig(t, map[string]string{"storage.health-check-interval": "1"})
+	cfg.ServedFile = filepath.Join(t.TempDir(), "b.age")
 	ended := make(chan error, 1)
 	go func() { ended <- Run(t.Context(), cfg) }()
 	await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving })
@@ -178,4 +180,7 @@ func TestFailedDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	run(t, cfg)
+	if _, err := os.Stat(filepath.Join(cfg.Path, ".glusterfs", crashFile)); err != nil {
+		t.Errorf("clients are told of no crash: %v", err)
+	}
 }

@@ -23,7 +23,8 @@ import (
 // While the brick serves, a file in .glusterfs names the kernel's boot and the mount. At its start a brick finds:
 //
 //   - no file: it was stopped in order, and removed the file;
-//   - the file of this boot and mount: the process was killed, and the kernel has kept what it wrote;
+//   - the file of this boot and mount: the process was killed, and the kernel has kept what it wrote, unless the disk
+//     has failed (disk.go);
 //   - another file, or one that cannot be read: a crash. If that is wrong, a healer finds nothing to do.
 type crashMarker struct {
 	dir string // the brick's
@@ -57,13 +58,21 @@ func newCrashMarker(dir string) (*crashMarker, error) {
 	return &crashMarker{dir: dir, now: now}, nil
 }
 
-// mountName returns a name that no other mount has in this boot. Kernels before 6.8 use their numbers again, so nothing
-// proves that a disk has stayed mounted. Each process then has a name of its own, and a killed one counts as a crash.
+// mountName returns a name that no other mount has in this boot. Kernels before 6.8 use their numbers again, but not
+// those of the directories that XFS and ext4 have in /sys while they are mounted. On other filesystems nothing proves
+// that a disk has stayed mounted. Each process then has a name of its own, and a killed one counts as a crash.
 func mountName(st *unix.Statx_t) string {
-	if st.Mask&unix.STATX_MNT_ID_UNIQUE == 0 {
-		return fmt.Sprintf("unknown-%x", rand.Uint64())
+	if st.Mask&unix.STATX_MNT_ID_UNIQUE != 0 {
+		return fmt.Sprint(st.Mnt_id)
 	}
-	return fmt.Sprint(st.Mnt_id)
+	if device, err := os.Readlink(fmt.Sprintf("/sys/dev/block/%d:%d", st.Dev_major, st.Dev_minor)); err == nil {
+		for _, fs := range []string{"xfs", "ext4"} {
+			if dir := new(unix.Stat_t); unix.Stat(filepath.Join("/sys/fs", fs, filepath.Base(device)), dir) == nil {
+				return fmt.Sprint(fs, "-", dir.Ino)
+			}
+		}
+	}
+	return fmt.Sprintf("unknown-%x", rand.Uint64())
 }
 
 func (m *crashMarker) file() string { return filepath.Join(m.dir, fop.HiddenDir, servesFile) }

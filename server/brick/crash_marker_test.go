@@ -1,12 +1,16 @@
 package brick
 
 import (
+	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // newDir makes what a brick's directory has at least.
@@ -39,6 +43,28 @@ func TestMarkerTellsPlace(t *testing.T) {
 	}
 	if _, err := newCrashMarker(filepath.Join(dir, "absent")); err == nil {
 		t.Error("a directory that is not there is mounted somewhere")
+	}
+}
+
+// Before Linux 6.8 the kernel gives a new mount the number of the old one.
+func TestMountNameWithoutUniqueNumbers(t *testing.T) {
+	tier.Root(t)
+	tier.Needs(t, "mkfs.xfs", "mkfs.ext4")
+	for _, fs := range []string{"xfs", "ext4"} {
+		dir := t.TempDir()
+		t.Cleanup(func() { unix.Unmount(dir+"/disk", unix.MNT_DETACH) })
+		after := func(script string) string {
+			var st unix.Statx_t
+			out, err := exec.Command("sh", "-ec", "cd $0; "+script, dir).CombinedOutput()
+			if err = cmp.Or(err, unix.Statx(unix.AT_FDCWD, dir+"/disk", 0, unix.STATX_MNT_ID, &st)); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			return mountName(&st)
+		}
+		first := after("truncate -s 300M image; mkfs." + fs + " -q image; mkdir disk; mount -o loop image disk")
+		if same, next := after("true"), after("umount disk; mount -o loop image disk"); same != first || next == first {
+			t.Errorf("%s is %s, then %s, and after another mount %s", fs, first, same, next)
+		}
 	}
 }
 

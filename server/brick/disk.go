@@ -3,9 +3,11 @@ package brick
 import (
 	"context"
 	"fmt"
+	"os"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -16,19 +18,42 @@ import (
 // A disk that merely hangs takes the brick offline until it responds; the process could not exit anyway.
 
 // watchDisk returns an error once the disk has failed, or nil when ctx ends.
-func (b *process) watchDisk(ctx context.Context) error {
-	for {
+func (b *process) watchDisk(ctx context.Context) (err error) {
+	for err == nil {
 		select {
 		case <-ctx.Done():
 			return nil
-		case err := <-b.dead:
-			return fmt.Errorf(mgmt.DiskFailed+": %w", err)
+		case err = <-b.dead:
 		case <-b.suspect:
-			if err := posix.CheckDisk(b.stack.Posix); err != nil {
-				return fmt.Errorf(mgmt.DiskFailed+": %w", err)
+			if err = posix.CheckDisk(b.stack.Posix); err != nil {
+				b.noteFailure()
 			}
 		}
 	}
+	return fmt.Errorf(mgmt.DiskFailed+": %w", err)
+}
+
+// A disk that has failed may work again without a new mount. The kernel has dropped what it could not write, and has
+// told only the process that ended. So that process leaves a note elsewhere, and the next takes it for a crash.
+
+func (c *Config) failureNote() string { return c.ServedFile + ".disk-failed" }
+
+// noteFailure reports whether it has left that note.
+func (b *process) noteFailure() bool {
+	return b.cfg.ServedFile != "" && os.WriteFile(b.cfg.failureNote(), nil, 0o600) == nil
+}
+
+// inheritFailure turns the note into a crash marker of no boot, unless the disk is another one by now.
+func (b *process) inheritFailure() error {
+	if _, err := os.Stat(b.cfg.failureNote()); err != nil || b.cfg.ServedFile == "" {
+		return nil
+	}
+	if _, recorded := b.marker.crashed(); recorded {
+		if err := durable.WriteFile(b.marker.file(), []byte("the disk has failed\n"), 0o600); err != nil {
+			return err
+		}
+	}
+	return os.Remove(b.cfg.failureNote())
 }
 
 // suspectDisk has watchDisk check the disk.
@@ -39,8 +64,7 @@ func (b *process) suspectDisk() {
 	}
 }
 
-// diskIsDead is server.Config.DiskIsDead. Only a brick with copies goes offline in place of an I/O error. Nobody else
-// could make up for a failed sync, which would succeed when it is repeated after a restart.
+// diskIsDead is server.Config.DiskIsDead. A brick without copies keeps its I/O errors, since nobody could stand in.
 func (b *process) diskIsDead() bool {
 	b.mu.Lock()
 	copies := b.opts.copies
@@ -49,13 +73,14 @@ func (b *process) diskIsDead() bool {
 		return false
 	}
 	err := posix.CheckDisk(b.stack.Posix)
-	if err != nil {
-		select {
-		case b.dead <- err:
-		default:
-		}
+	if err == nil || !b.noteFailure() {
+		return false
 	}
-	return err != nil
+	select {
+	case b.dead <- err:
+	default:
+	}
+	return true
 }
 
 // whyDown returns why the brick is not serving, or "" if it is. The periodic health check may be half a minute away,

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
@@ -137,4 +139,24 @@ func (l *link) check() error {
 		return fmt.Errorf("%s is down", l.name)
 	}
 	return nil
+}
+
+// A restricted client may not recover another's epoch, so the heal daemon must not wait for the dead brick either.
+func TestHealerRecoversOnTheBrickThatServesAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, config{name: "pair", bricks: 2, sets: 1})
+		s.startPool()
+		defer s.stopPool()
+		s.connectConfirmers()
+		writer, other := s.connect(0), s.connect(1)
+		defer other.Close()
+		defer writer.Close()
+		s.do(writer, "touch f", "rm f")
+		s.cutOff(0, nil)
+		writer.crash()
+		time.Sleep(time.Second) // the other client claims the set
+		if err := s.confirmer.Recover(ctx, 1); err != nil {
+			t.Error(err)
+		}
+	})
 }

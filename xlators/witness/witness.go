@@ -199,9 +199,11 @@ func (c control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, e
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.alone {
+	switch {
+	case q.Caller.Role == fop.Healer: // it acknowledges nothing, and would never give the right back
+	case w.alone:
 		w.holders[q.Caller.Client] = q.Do == fop.ClaimAlone
-	} else if !q.Holds {
+	case !q.Holds:
 		delete(w.holders, q.Caller.Client)
 	}
 	return &fop.Answer{Yes: w.alone}, nil
