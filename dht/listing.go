@@ -484,12 +484,14 @@ func (x *dir) hashed(name string) int {
 	return -1
 }
 
-// Fsync passes over subvolumes that have been offline ever since the directory was opened. Otherwise no program could
-// sync a new file on the others, nor an NFS client create one.
+// Fsync passes over subvolumes that have been offline ever since the directory was opened, unless q.EverySet is set.
+// Otherwise no program could sync a new file on the others, nor an NFS client create one.
 func (x *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	_ = x.openAbsentCopies(ctx, &q.Req)
+	if _ = x.openAbsentCopies(ctx, &q.Req); q.EverySet && slices.Contains(x.absent, true) {
+		return nil, syscall.ENOTCONN
+	}
 	err := subvols.OnEach(x.dirs, func(o xlator.Dir) (err error) {
 		if o != nil {
 			_, err = o.Fsync(ctx, q)

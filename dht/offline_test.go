@@ -407,6 +407,11 @@ func TestFsyncReachesReturnedSubvolume(t *testing.T) {
 	x := connect(t, newSubs(t, 3), 1)
 	x.links[1].SetDown(true)
 	d := openDir(t, x, fop.RootGFID)
+	for _, every := range []bool{false, true} {
+		if _, err := d.Fsync(ctx, &fop.FsyncReq{Req: req(), EverySet: every}); fop.IsDown(err) != every {
+			t.Errorf("fsync of every set: %v; it returns %v", every, err)
+		}
+	}
 	x.links[1].SetDown(false)
 	if _, err := d.Fsync(ctx, &fop.FsyncReq{Req: req()}); err != nil || d.(*dir).dirs[1] == nil {
 		t.Errorf("the fsync has passed over that subvolume: %v", err)

@@ -66,3 +66,41 @@ func TestDirSyncAfterLostReply(t *testing.T) {
 		}
 	}
 }
+
+// connection is the client of a brick.
+type connection struct {
+	xlator.Pass
+	watchers xlator.Watchers
+}
+
+func (c *connection) Watch(f func(xlator.Event)) { c.watchers.Add(f) }
+
+// withOfflineSet is an open directory of which one set is offline.
+type withOfflineSet struct{ xlator.Dir }
+
+func (withOfflineSet) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
+	if q.EverySet {
+		return nil, syscall.ENOTCONN
+	}
+	return &fop.Empty{}, nil
+}
+
+// The fsync of a directory waits for an offline set if, and only if, that may have one of its unsynced names.
+func TestFsyncOfDirectoryWithOfflineSet(t *testing.T) {
+	s, brick := newSite(t), &connection{}
+	s.c.opts.Connections.Follow(brick)
+	mkdir := func(in *Inode) {
+		_, err := s.c.Mkdir(background, Attempt{},
+			&fop.MkdirReq{Req: anyone(), Parent: in.gfid, Name: fop.NewGFID().String(), GFID: fop.NewGFID()})
+		s.ok(err)
+	}
+	brick.watchers.Tell(xlator.Event{Kind: xlator.ChildUp})
+	mkdir(s.a)
+	brick.watchers.Tell(xlator.Event{Kind: xlator.ChildDown})
+	for dir, want := range map[*Inode]error{s.a: syscall.ENOTCONN, s.z: nil} {
+		mkdir(dir)
+		if err := s.c.FsyncDir(background, dir.gfid, withOfflineSet{}, &fop.FsyncReq{Req: anyone()}); err != want {
+			t.Errorf("fsync of %s: %v, want %v", dir.Name().Name, err, want)
+		}
+	}
+}

@@ -156,8 +156,11 @@ var background = context.Background()
 // program is left, which interrupts all syncs. The replay goes on until Close.
 func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options) *Client {
 	opts.Root, opts.Connections = cmp.Or(opts.Root, fop.RootGFID), cmp.Or(opts.Connections, &Connections{})
+	if s, commits := top.(*syncedDirs); commits {
+		s.connections = opts.Connections
+	}
 	if opts.Sync || opts.DirSync {
-		top = &syncedDirs{Pass: xlator.Pass{Child: top}}
+		top = &syncedDirs{Pass: xlator.Pass{Child: top}, connections: opts.Connections}
 	}
 	c := &Client{top: top, front: front, opts: opts, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)),
 		memory: opts.Memory, closed: make(chan struct{})}

@@ -416,7 +416,7 @@ func (r *replay) remove(p *pending) error {
 			return r.sourceGone(p, nil)
 		}
 		return err
-	case r.hasOtherWriter(p, &a):
+	case r.mustSpare(p, &a):
 		r.superseded(p)
 		return nil
 	case r.c.memory.guards(p)&copyIsLost != 0:
@@ -476,7 +476,7 @@ func (r *replay) rename(p *pending) error {
 	default:
 		// If an earlier change has failed, it may have been the one that saved the file which this one replaces.
 		taken = over.GFID != p.Victim.GFID || r.c.memory.guards(p)&(targetIsTheirs|copyIsLost) != 0 ||
-			r.hasOtherWriter(p, &over) || r.failed[over.GFID] != nil || r.isDiverted(over.GFID)
+			r.mustSpare(p, &over) || r.failed[over.GFID] != nil || r.isDiverted(over.GFID)
 		r.c.front.KeepOpen(over.GFID)
 	}
 	to, err := r.placeFor(p, want, taken)

@@ -43,12 +43,15 @@ func (c *Client) event(e xlator.Event) {
 // A change is a request under way whose inodes become unsynced when it ends. A rollback may be reported between its
 // reply and that moment, and must not miss them (TestRollbackOvertakesChange).
 type change struct {
-	c         *Client
-	rollbacks uint64 // Client.rollbacks before the request
+	c           *Client
+	rollbacks   uint64 // Client.rollbacks before the request
+	disconnects uint64 // Connections.disconnects then
 }
 
 // beginChange precedes the request.
-func (c *Client) beginChange() change { return change{c, c.rollbacks.Load()} }
+func (c *Client) beginChange() change {
+	return change{c, c.rollbacks.Load(), c.opts.Connections.disconnects()}
+}
 
 // endData follows a request that has ended with *err. A refusal leaves nothing to lose (TestRollbackSparesRefusal).
 func (ch change) endData(g fop.GFID, err *error) {
@@ -66,13 +69,13 @@ func (ch change) endAttrs(g fop.GFID, err *error) {
 
 // dataChanged lists a file's data or a directory's names as unsynced.
 func (ch change) dataChanged(g fop.GFID) {
-	ch.c.unsynced.add(g)
+	ch.c.unsynced.add(g, ch.disconnects)
 	ch.reportIfOvertaken(g)
 }
 
 // attrsChanged is dataChanged for a change that fdatasync need not cover.
 func (ch change) attrsChanged(g fop.GFID) {
-	ch.c.unsynced.addAttrs(g)
+	ch.c.unsynced.addAttrs(g, ch.disconnects)
 	ch.reportIfOvertaken(g)
 }
 
@@ -204,7 +207,7 @@ func (c *Client) syncInherited() error {
 // syncEach syncs inodes in parallel, whose changes are numbered up to last. It fails if one of them stays unsynced.
 func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 	for i, r := range xlator.Each(len(inodes), func(i int) (struct{}, error) {
-		return struct{}{}, unlessGone(c.syncInode(inodes[i]))
+		return struct{}{}, unlessGone(c.syncInode(inodes[i], true))
 	}) {
 		if err = cmp.Or(err, r.Err); r.Err == nil {
 			c.unsynced.remove(last, inodes[i])
@@ -215,19 +218,17 @@ func (c *Client) syncEach(inodes []fop.GFID, last uint64) (err error) {
 
 // Commit makes an inode durable that no program need have open. It succeeds if that is gone.
 func (c *Client) Commit(g fop.GFID) error {
-	_, last := c.unsynced.get(g)
 	before := c.losses.last(g).number
-	if err := unlessGone(c.syncInode(g)); err != nil {
+	if err := unlessGone(c.syncInode(g, false)); err != nil {
 		return err
 	} else if l := c.losses.last(g); l.number != before {
 		return l.errno
 	}
-	c.unsynced.remove(last, g)
 	return nil
 }
 
-// syncInode makes an inode of any type durable.
-func (c *Client) syncInode(g fop.GFID) error {
+// syncInode makes an inode of any type durable. everySet is that of fop.FsyncReq.
+func (c *Client) syncInode(g fop.GFID, everySet bool) error {
 	if g.IsZero() { // see unsyncedList.shorten
 		return c.syncDisks(fop.OwnRequest(), false)
 	}
@@ -238,7 +239,7 @@ func (c *Client) syncInode(g fop.GFID) error {
 	case r.Iatt.Type == fop.TypeReg:
 		return c.syncFile(g)
 	case r.Iatt.IsDir():
-		return c.checkSync(fop.GFID{}, syncDir(background, c.top, fop.OwnRequest(), g))
+		return c.checkSync(fop.GFID{}, syncDir(background, c.top, fop.OwnRequest(), g, everySet))
 	}
 	return c.syncDisks(fop.OwnRequest(), false) // it cannot be opened
 }

@@ -19,9 +19,9 @@ func TestUnsyncedListIsBounded(t *testing.T) {
 	m.NoteOpened(Opened{GFID: open})
 	var l unsyncedList
 	l.init(m)
-	l.add(open)
+	l.add(open, 0)
 	for range mostUnsynced {
-		l.add(fop.NewGFID())
+		l.add(fop.NewGFID(), 0)
 	}
 	all, _ := l.find(anyInode)
 	if len(all) >= mostUnsynced || len(m.unsynced()) != len(all) || len(l.crowded) == 0 {

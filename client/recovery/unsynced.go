@@ -28,6 +28,8 @@ type unsyncedInode struct {
 	inherited bool   // an earlier process of the mount made one of the changes
 	name      *entry // its lastName when the front end forgot it
 	record    int    // in Memory
+
+	disconnects uint64 // Connections.disconnects before the first of its changes
 }
 
 // init starts the list with what an earlier process has left in m.
@@ -39,26 +41,27 @@ func (l *unsyncedList) init(m *Memory) {
 	}
 }
 
-// add is called after a change of g that is not durable yet.
-func (l *unsyncedList) add(g fop.GFID) {
+// add is called after a change of g that is not durable yet. disconnects is from before that.
+func (l *unsyncedList) add(g fop.GFID, disconnects uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.note(g, false)
+	l.note(g, false, disconnects)
 }
 
 // addAttrs is add for a change that fdatasync need not cover.
-func (l *unsyncedList) addAttrs(g fop.GFID) {
+func (l *unsyncedList) addAttrs(g fop.GFID, disconnects uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.note(g, true)
+	l.note(g, true, disconnects)
 }
 
 // note numbers a change of g. mu is held.
-func (l *unsyncedList) note(g fop.GFID, attrs bool) {
+func (l *unsyncedList) note(g fop.GFID, attrs bool, disconnects uint64) {
 	u, listed := l.inodes[g]
 	if !listed {
-		u.record = l.memory.addUnsynced(g)
+		u.record, u.disconnects = l.memory.addUnsynced(g), disconnects
 	}
+	u.disconnects = min(u.disconnects, disconnects)
 	l.last++
 	if u.change = l.last; attrs {
 		u.attrs = l.last
@@ -79,7 +82,7 @@ func (l *unsyncedList) note(g fop.GFID, attrs bool) {
 // shorten drops the inodes that are neither open nor among the latest changes. Only syncfs can then report their loss.
 // mu is held.
 func (l *unsyncedList) shorten() {
-	l.note(fop.GFID{}, false)
+	l.note(fop.GFID{}, false, 0)
 	isOpen := map[fop.GFID]bool{}
 	open, _ := l.memory.Left()
 	for _, r := range open {

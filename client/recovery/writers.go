@@ -49,6 +49,12 @@ func (r *replay) hasOtherWriter(p *pending, a *fop.Iatt) bool {
 	return r.newest[a.GFID].Before(a.Ctime)
 }
 
+// mustSpare reports whether another client has changed the file a, which p is to delete, or any of its names. That one
+// may have removed our name and given it back, which leaves the stamp as it is.
+func (r *replay) mustSpare(p *pending, a *fop.Iatt) bool {
+	return r.hasOtherWriter(p, a) || r.newest[a.GFID].Later(p.Time).Before(a.Ctime)
+}
+
 // signed returns the header with which p changes the file g. If another client has changed that, it must not get our
 // stamp back, or a later pass or process would miss the conflict.
 func (r *replay) signed(p *pending, g fop.GFID) fop.Req {

@@ -17,6 +17,10 @@ type connections struct {
 	changed chan struct{}   // guarded by mu; closed at the next change
 	refused string          // guarded by mu; why a brick does not admit this client; "": none said so last
 
+	// These do not change once the graph is built.
+	names  map[string]string // of the bricks' translators, by host:path
+	number string            // the volfile's option graph, which changes with the volume's bricks
+
 	quotas xlator.Quotas // the graph's cluster/distribute, or nil; set while the graph is built
 }
 
@@ -28,7 +32,8 @@ func (c *connections) refusal() string {
 }
 
 func newConnections() *connections {
-	return &connections{up: map[string]bool{}, tried: map[string]bool{}, changed: make(chan struct{})}
+	return &connections{up: map[string]bool{}, tried: map[string]bool{}, changed: make(chan struct{}),
+		names: map[string]string{}}
 }
 
 // watch makes translators with make whose state c follows.
@@ -39,6 +44,7 @@ func (c *connections) watch(make xlator.New) xlator.New {
 			return nil, err
 		}
 		brick := opts["remote-host"] + ":" + opts["remote-subvolume"]
+		c.names[brick], c.number = env.Name, opts["graph"]
 		c.set(brick, false)
 		x.Watch(func(e xlator.Event) {
 			if e.Kind == xlator.ChildUp || e.Kind == xlator.ChildDown {
@@ -87,6 +93,24 @@ func (c *connections) missing(old *connections) (bool, <-chan struct{}) {
 		}
 	}
 	return false, c.changed
+}
+
+// isUp reports whether the graph is connected to a brick.
+func (c *connections) isUp(brick string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.up[brick]
+}
+
+// stranded returns the translators of old's offline bricks, if c is for another list of bricks. Each may have been
+// removed or emptied, and in any case the new graph would not know which changes only it has.
+func (c *connections) stranded(old *connections) (names []string) {
+	for brick, name := range old.names {
+		if c.number != old.number && !old.isUp(brick) && !c.isUp(brick) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // catchingUp is how long a new graph that can answer already may take to connect to all bricks that the present one is

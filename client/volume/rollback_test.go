@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -134,6 +135,36 @@ func TestPowerLossIsReportedAfterGraphSwitch(t *testing.T) {
 				t.Errorf("a rollback is reported: %v, want %v", rollback.Load(), c.rollback)
 			}
 		})
+	}
+}
+
+// Brick 0 misses a write, and the volume's bricks change while brick 1 is offline. If brick 2 is an arbiter, the write
+// may be gone for good, and no brick will tell of a crash.
+func TestLossIsReportedWhenBricksChange(t *testing.T) {
+	for arbiters := range 2 {
+		bricks, text := crashingSet(t, arbiters)
+		v := newVolume(Config{})
+		bricks[0].stop()
+		top, err := graph.Build(text, v.types(v.first), quiet())
+		must(t, err)
+		awaitUp(t, top)
+		s := newGraphSwitch(top, quiet())
+		defer s.Close()
+		var rollback atomic.Bool
+		s.Watch(func(e xlator.Event) { rollback.CompareAndSwap(false, e.Kind == xlator.Rollback) })
+		f, _ := create(t, s, "f")
+		write(t, f, "x")
+		f.Close()
+
+		bricks[1].stop()
+		bricks[0].start(0)
+		for v.first.isUp("127.0.0.1:/1") {
+			time.Sleep(time.Millisecond)
+		}
+		must(t, v.replace(t.Context(), s, strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")))
+		if rollback.Load() != (arbiters == 1) {
+			t.Errorf("with %d arbiters, a rollback is reported: %v", arbiters, rollback.Load())
+		}
 	}
 }
 

@@ -228,6 +228,9 @@ func (v *Volume) replace(ctx context.Context, s *graphSwitch, text string) error
 		return err
 	}
 	conns.catchUp(ctx, v.conns)
+	for _, brick := range conns.stranded(v.conns) {
+		v.crashes.Assume(brick)
+	}
 	v.conns = conns
 	s.install(top)
 	return nil

@@ -73,6 +73,7 @@ var travelsBeside = map[reflect.Type][]string{
 		"Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine", "Server"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},
+	reflect.TypeFor[fop.FsyncReq]():      {"EverySet"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.LkReq]():         {"Check"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},

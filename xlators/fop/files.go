@@ -117,6 +117,8 @@ type WritevReply struct {
 type FsyncReq struct {
 	Req
 	Datasync bool
+	// EverySet makes the sync of a directory fail unless it reaches each set. It is not sent.
+	EverySet bool
 }
 
 // FlushReq is sent on every close(2): it drops the POSIX locks of Owner.

@@ -53,13 +53,24 @@ func (c *Crashes) Note(brick string, number uint64) {
 	was, known := c.Store.CrashNumber(brick)
 	crashed := known && number != 0 && number != was
 	if crashed {
-		// Oldest first: only one graph reports a loss, and nobody may be listening to the newest yet.
-		for _, w := range c.watchers[brick] {
-			w.Tell(Event{Kind: Rollback})
-		}
+		c.tell(brick)
 	}
 	if crashed || !known { // last, so that the next process sees the crash if this one dies
 		c.Store.SetCrashNumber(brick, number, crashed)
+	}
+}
+
+// Assume has a brick count as crashed that may never come back to tell.
+func (c *Crashes) Assume(brick string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.tell(brick)
+}
+
+// tell goes oldest first: only one graph reports a loss, and nobody may be listening to the newest yet. mu is held.
+func (c *Crashes) tell(brick string) {
+	for _, w := range c.watchers[brick] {
+		w.Tell(Event{Kind: Rollback})
 	}
 }
 
