@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -72,6 +73,26 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 				Message: fmt.Sprintf("directory %s does not exist in volume %s", v.cfg.Subdir, v.cfg.Volume)}
 		}
 	}
+}
+
+// refetchPause is how often a client that is waiting for its first graph asks whether the volfile has changed.
+const refetchPause = 2 * time.Second
+
+// awaitChange returns the volfile once it differs from text, or "" when ctx ends.
+func (v *Volume) awaitChange(ctx context.Context, text string) string {
+	for sleep.For(ctx, refetchPause) == nil {
+		if v.cfg.Volfile != "" {
+			continue
+		}
+		next, err := v.askEach(ctx, strings.TrimPrefix(v.cfg.Volume, "/"))
+		if err == nil {
+			next, err = v.amend(next)
+		}
+		if err == nil && next != text && checkSameHistory(text, next) == nil {
+			return next
+		}
+	}
+	return ""
 }
 
 // walk looks the directory to mount up, from the root.

@@ -111,22 +111,15 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 		v.log.Error("cannot fetch the volfile", "volume", cfg.Volume, "reason", err)
 		return nil, err
 	}
-	first, err := graph.Build(text, v.types(v.first), v.log)
-	if err != nil {
-		v.log.Error("the volfile cannot be used", "volume", cfg.Volume, "reason", err)
-		return nil, err
+	graphs, next, err := v.connectFirst(ctx, text)
+	for next != "" {
+		v.log.Info("the volume has changed, waiting for the bricks of its new volfile", "volume", cfg.Volume)
+		text, v.first = next, newConnections()
+		v.conns = v.first
+		graphs, next, err = v.connectFirst(ctx, text)
 	}
-	v.noteLevel(text)
-	v.takeSettings(text)
-	graphs := newGraphSwitch(first, v.log)
-	v.snaps = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
-	v.Xlator = v.snaps
-	if v.root, err = v.reach(ctx, v.Xlator, v.first, text, v.deadline); err != nil {
-		if v.Xlator.Close(); ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-		v.log.Error("the volume cannot be reached", "volume", cfg.Volume, "reason", err)
-		return nil, unreachable{err}
+	if err != nil {
+		return nil, err
 	}
 	if parsed, err := volfile.Parse(text); err == nil {
 		v.volumeID, _ = parsed.Nodes[0].Get("volume-id")
@@ -139,6 +132,38 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 		v.following.Go(func() { v.follow(ctx, graphs, text) })
 	}
 	return v, nil
+}
+
+// connectFirst builds the first graph, and waits until it answers. If it fails because the volfile has changed
+// meanwhile, it returns the next one.
+func (v *Volume) connectFirst(ctx context.Context, text string) (_ *graphSwitch, next string, _ error) {
+	first, err := graph.Build(text, v.types(v.first), v.log)
+	if err != nil {
+		v.log.Error("the volfile cannot be used", "volume", v.cfg.Volume, "reason", err)
+		return nil, "", err
+	}
+	v.noteLevel(text)
+	v.takeSettings(text)
+	graphs := newGraphSwitch(first, v.log)
+	v.snaps = snapdir.Over(freeze.Over(graphs, &v.gate), catalog{v}, &v.snapdir, v.cfg.FrontEnd.Holds)
+	v.Xlator = v.snaps
+	current, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		next = v.awaitChange(current, text)
+		stop()
+	})
+	v.root, err = v.reach(current, v.Xlator, v.first, text, v.deadline)
+	stop()
+	if watching.Wait(); err == nil {
+		return graphs, "", nil
+	}
+	if v.Xlator.Close(); ctx.Err() != nil {
+		return nil, "", ctx.Err()
+	} else if next == "" {
+		v.log.Error("the volume cannot be reached", "volume", v.cfg.Volume, "reason", err)
+	}
+	return nil, next, unreachable{err}
 }
 
 // AwaitBricks waits until each brick is connected or has turned out to be offline, ctx ends or 5 s have passed. Connect

@@ -24,6 +24,11 @@ import (
 // serveVolfile runs a daemon that has only the volume v, and returns its port. It needs no root. Each handshake
 // is late by delay.
 func serveVolfile(t *testing.T, text string, delay time.Duration) int {
+	return serveVolfiles(t, func() string { return text }, delay)
+}
+
+// serveVolfiles is serveVolfile for a volfile that changes.
+func serveVolfiles(t *testing.T, text func() string, delay time.Duration) int {
 	key, err := identity.Issue("node", []byte("secret"))
 	must(t, err)
 	me, err := key.Self()
@@ -33,7 +38,7 @@ func serveVolfile(t *testing.T, text string, delay time.Duration) int {
 		if q.Name != "v" {
 			return nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "no such volume"}
 		}
-		return &mgmt.VolfileReply{Text: text}, nil
+		return &mgmt.VolfileReply{Text: text()}, nil
 	})
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
@@ -71,6 +76,21 @@ func TestSlowHandshake(t *testing.T) {
 	_, text := crashingSet(t, 0)
 	v, err := Connect(t.Context(), Config{Servers: []string{"127.0.0.1"}, Volume: "v", RunDir: t.TempDir(),
 		ServerPort: serveVolfile(t, text, 3500*time.Millisecond), Credential: t.TempDir() + "/key"})
+	must(t, err)
+	must(t, v.Close())
+}
+
+// The volume gets other bricks while a client is waiting for the old ones.
+func TestConnectFollowsNewBricks(t *testing.T) {
+	gone, old := crashingSet(t, 0)
+	for _, b := range gone {
+		b.stop()
+	}
+	_, next := crashingSet(t, 0)
+	var asked atomic.Bool
+	port := serveVolfiles(t, func() string { return map[bool]string{false: old, true: next}[asked.Swap(true)] }, 0)
+	v, err := Connect(t.Context(), Config{Servers: []string{"127.0.0.1"}, Volume: "v", RunDir: t.TempDir(),
+		ServerPort: port, Credential: t.TempDir() + "/key", Patience: 20 * time.Second})
 	must(t, err)
 	must(t, v.Close())
 }
