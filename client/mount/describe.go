@@ -17,8 +17,8 @@ func Describe() []Described {
 		{"backup-volfile-servers=HOST[:HOST...]",
 			"Servers to try if the first one does not respond. Also backupvolfile-server, backupvolfile-servers."},
 		{"congestion-threshold=N", "Number of outstanding requests at which the kernel considers the mount congested."},
-		{"context=CONTEXT", "The SELinux context of all files. Like fscontext, defcontext and rootcontext, it is passed " +
-			"to the kernel if that has SELinux."},
+		{"context=CONTEXT", "The SELinux context of all files. Like fscontext, defcontext and rootcontext, it is " +
+			"passed to the kernel if that has SELinux."},
 		{"credential=FILE",
 			"Where this machine stores the credentials from its invitations; by default " +
 				volume.DefaultCredential + "."},

@@ -36,7 +36,8 @@ func (m *Memory) loadListings(records []int) {
 		r := m.read(i)
 		l, count := m.listings[r.number], int64(r.flags)
 		_, isOpen := m.opened[r.number]
-		if follows := (count-1)/listedPerRecord == int64(len(l.records)); !isOpen || count == 0 || !follows && count != tooLong {
+		follows := count > 0 && (count-1)/listedPerRecord == int64(len(l.records))
+		if !isOpen || !follows && count != tooLong {
 			m.drop(i)
 			continue
 		}

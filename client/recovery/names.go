@@ -286,8 +286,8 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 
 // FsyncDir makes the directory g durable, which is open as d. It reports a lost namespace operation once.
 //
-// It passes over an offline set, unless that may have one of this client's unsynced changes. It cannot if it was offline
-// before the first of them, or if each was synced as it was made.
+// It passes over an offline set, unless that may have one of this client's unsynced changes. It cannot if it was
+// offline before the first of them, or if each was synced as it was made.
 func (c *Client) FsyncDir(ctx context.Context, g fop.GFID, d xlator.Dir, q *fop.FsyncReq) error {
 	u, last := c.unsynced.get(g)
 	q.EverySet = u.change != 0 && !c.opts.Sync && !c.opts.DirSync &&

@@ -161,7 +161,8 @@ func TestLossIsReportedWhenBricksChange(t *testing.T) {
 		for v.first.isUp("127.0.0.1:/1") {
 			time.Sleep(time.Millisecond)
 		}
-		must(t, v.replace(t.Context(), s, strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")))
+		next := strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")
+		must(t, v.replace(t.Context(), s, next))
 		if rollback.Load() != (arbiters == 1) {
 			t.Errorf("with %d arbiters, a rollback is reported: %v", arbiters, rollback.Load())
 		}
