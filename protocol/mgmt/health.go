@@ -215,6 +215,8 @@ type VolumeHealth struct {
 	Claim      string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
 	// GivenUp are the bricks that option LoseChanges names.
 	GivenUp []string `json:"givenUp,omitempty"`
+	// LostShards says that the volume is sharded, and has at some time lost files of a set without a trace.
+	LostShards bool `json:"lostShards,omitempty"`
 
 	Conflicts Conflicts      `json:"conflicts,omitzero"`
 	Snapshots SnapshotHealth `json:"snapshots"`

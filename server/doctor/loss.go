@@ -102,6 +102,17 @@ func (e *exam) unusedConsent(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	}
 }
 
+// lostShards is a notice that stays, since only reading all large files shows whether any is still affected.
+func (e *exam) lostShards(v *mgmt.VolumeHealth) {
+	if v.LostShards {
+		e.find(mgmt.Notice, "lost-shards", about{volume: v.Name}, fmt.Sprintf("Volume %s may have lost shards with a "+
+			"set. Large files from before that give I/O errors where one is missing, until you restore them or "+
+			"accept zeros.", v.Name),
+			remedy("To find them, on a mount", `find . -type f -size +4M ! -exec cp {} /dev/null \; -print`),
+			remedy("To accept zeros, on a mount", "setfattr -n trusted.gofs.accept-loss FILE"))
+	}
+}
+
 // hasLostFiles reports whether a set's examples of split-brain include files whose data went with a dead disk.
 func hasLostFiles(set mgmt.SetHealth) bool {
 	return slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool {

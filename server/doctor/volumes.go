@@ -11,6 +11,7 @@ import (
 
 // volume examines a started volume.
 func (e *exam) volume(v *mgmt.VolumeHealth) {
+	e.lostShards(v)
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		e.setQuorum(v, set)

@@ -123,6 +123,7 @@ func TestShardsOfStaleSurvivor(t *testing.T) {
 	}
 	m = c.awaitLost(0)
 	m.wantEIO("", "image")
+	c.awaitDoctor("may have lost shards", accept)
 	c.sh("cd %s && "+accept+" image && cat image >/dev/null", m.dir)
 }
 

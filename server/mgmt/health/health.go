@@ -214,7 +214,7 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 	}
 	_, chosen := v.Option(volgen.Bitrot)
 	h.BitrotUnset = !chosen && !h.Bitrot.Enabled
-	h.GivenUp = volumes.GivenUp(v)
+	h.GivenUp, h.LostShards = volumes.GivenUp(v), v.Sharded && v.Losses > 0
 	h.Claim, _ = v.Option("user.csi.claim")
 	if h.QuorumType, _ = v.Option("cluster.quorum-type"); h.QuorumType == volgen.Witness {
 		h.QuorumType = "" // the default
