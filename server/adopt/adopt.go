@@ -142,6 +142,8 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 var (
 	splitBrain = regexp.MustCompile(`(?m)^Number of entries in split-brain: [1-9]`)
 	unhealed   = regexp.MustCompile(`(?m)^Total Number of entries: [1-9]`)
+	counted    = regexp.MustCompile(`(?m)^Total Number of entries: \d`)
+	uncounted  = regexp.MustCompile(`(?m)^Total Number of entries: \D`) // the brick is offline
 )
 
 // checkHealed is for a replicated volume whose bricks have marks. GlusterFS keeps no record of the operations that it
@@ -157,14 +159,24 @@ func checkHealed(ctx context.Context, name string, r *Report) {
 			break
 		}
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		r.add(Risk, "Volume %s may have pending heals or files in split-brain: %v", name, err)
+	} else {
+		judgeHeals(name, out, r)
+	}
+}
+
+// judgeHeals reads the output of "heal info summary". Only a count of 0 from each brick shows that nothing is pending.
+func judgeHeals(name, out string, r *Report) {
+	switch {
 	case splitBrain.MatchString(out):
 		r.add(Risk, "Volume %s has files in split-brain, which gofs would not serve either. Resolve those that "+
 			"'gluster volume heal %[1]s info split-brain' lists", name)
 	case unhealed.MatchString(out):
 		r.add(Risk, "Volume %s has pending heals, of which gofs could get some wrong. Start all its bricks, and wait "+
+			"until 'gluster volume heal %[1]s info' lists nothing", name)
+	case uncounted.MatchString(out) || !counted.MatchString(out):
+		r.add(Risk, "Volume %s may have pending heals that GlusterFS cannot count. Start all its bricks, and wait "+
 			"until 'gluster volume heal %[1]s info' lists nothing", name)
 	}
 }

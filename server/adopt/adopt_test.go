@@ -171,3 +171,16 @@ func TestToken(t *testing.T) {
 		t.Error("the agent obeys a stranger")
 	}
 }
+
+func TestEachBrickMustCountNoHeals(t *testing.T) {
+	for counts, healed := range map[string]bool{"0 0": true, "0 2": false, "- 0": false, "0 -": false, "": false} {
+		var out string
+		for n := range strings.FieldsSeq(counts) {
+			out += fmt.Sprintf("Brick a:/v\nTotal Number of entries: %s\n\n", n)
+		}
+		var r Report
+		if judgeHeals("v", out, &r); (r.obstacles(false) == nil) != healed {
+			t.Errorf("the counts %q give %+v", counts, r)
+		}
+	}
+}
