@@ -25,6 +25,8 @@ import (
 	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -80,6 +82,8 @@ type Gateway struct {
 	incoming, outgoing *machines.Budget
 	machines           machines.Table
 	limits             machines.Limits
+	// newcomers has the next handshake of each client that has so far had only refusals.
+	newcomers *lru.Cache[mgmt.SessionID, struct{}]
 
 	mu           sync.Mutex // guards the fields below
 	exports      Exports
@@ -93,10 +97,11 @@ type Gateway struct {
 
 // New returns a gateway that exports nothing yet.
 func New(connect Connect, log *slog.Logger) *Gateway {
+	newcomers, _ := lru.New[mgmt.SessionID, struct{}](4096) // fails only for a size below 1
 	return &Gateway{connect: connect, log: log, changed: make(chan struct{}), sessions: map[string][]*session{},
 		incoming: machines.NewBudget(sharedBuffers, rationedBuffers),
 		outgoing: machines.NewBudget(sharedBuffers, rationedBuffers), gate: newGate(),
-		limits: machines.Limits{Waiters: 4096}}
+		limits: machines.Limits{Waiters: 4096}, newcomers: newcomers}
 }
 
 // Export replaces the exports. Connected clients get their new rights, or are disconnected if they have none.

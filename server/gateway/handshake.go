@@ -134,6 +134,7 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 		if errors.As(err, new(finalRefusal)) {
 			text, errno = err.Error(), syscall.EACCES
 		}
+		c.noteRefusal(asked)
 		c.send(call.Attached(gluster.Settings{"ERROR": text}, errno))
 		return fmt.Errorf("volume %.64s: %w", name, err)
 	}
@@ -142,6 +143,22 @@ func (c *conn) setVolume(ctx context.Context, call *gluster.Call) error {
 	}
 	c.send(call.Attached(reply, 0))
 	return nil
+}
+
+// isNewcomer reports whether a handshake is from a client that is known never to have used the volume. Its count of
+// reconnects does not show that, since it includes refused handshakes.
+func (g *Gateway) isNewcomer(asked gluster.Settings) bool {
+	client := gluster.ParseClient(asked["process-uuid"])
+	return client.Graph+client.Reconnects == 0 || g.newcomers.Contains(sessionID(asked["remote-subvolume"], client))
+}
+
+// noteRefusal keeps a newcomer one for its next handshake.
+func (g *Gateway) noteRefusal(asked gluster.Settings) {
+	if g.isNewcomer(asked) {
+		next := sessionID(asked["remote-subvolume"], gluster.ParseClient(asked["process-uuid"]))
+		next.Incarnation++
+		g.newcomers.Add(next, struct{}{})
+	}
 }
 
 // admitTo is admit for the volume and directory that a handshake asks for.

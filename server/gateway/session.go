@@ -49,6 +49,7 @@ type session struct {
 	pool      Pool // nil if no other session can take the locks over
 	id        mgmt.SessionID
 	needsList bool // the client relies on list
+	newcomer  bool // see isNewcomer
 	list      lockList
 
 	begun   chan struct{} // is closed once the fields below are set, or never will be
@@ -86,7 +87,7 @@ func (c *conn) newSession(asked gluster.Settings) *session {
 			retries: map[fop.GFID]int{}}, indexes: map[fop.GFID]*sync.Mutex{}}
 	s.serving, s.cancel = context.WithCancel(context.Background())
 	client := gluster.ParseClient(asked["process-uuid"])
-	s.client, s.server = client, asked["remote-host"]
+	s.client, s.server, s.newcomer = client, asked["remote-host"], c.isNewcomer(asked)
 	if client.Graph == 0 && client.Reconnects == 0 {
 		s.phase = settled
 	}
@@ -132,7 +133,7 @@ func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Sett
 	if known := asked["volume-id"]; known != "" && known != contentsID(s.graph) {
 		err = errors.New("it was restored to a snapshot or created anew since this client mounted it; stop the " +
 			"client's programs, and mount it again")
-	} else if known == "" && s.phase != settled && s.graph.Timeline() > 0 {
+	} else if known == "" && !s.newcomer && s.graph.Timeline() > 0 {
 		err = errors.New("it has been restored to a snapshot, and this client does not say whether it has mounted " +
 			"it since; stop the client's programs, and mount it again with GlusterFS 8 or later")
 	} else {

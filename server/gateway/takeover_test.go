@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -479,7 +480,6 @@ func TestManyLockedFilesCostFewChanges(t *testing.T) {
 	})
 }
 
-// attach opens a connection from a machine, with these keys and values in its handshake for the volume.
 type restoredGraph struct{ Graph }
 
 func (restoredGraph) Timeline() uint64 { return 1 }
@@ -487,8 +487,12 @@ func (restoredGraph) Timeline() uint64 { return 1 }
 // A client older than GlusterFS 8 names no volume-id, so it cannot show that it has mounted after the restore.
 func TestUnnamedContentsAfterRestore(t *testing.T) {
 	withGateway(t, func(r *rig) {
+		var down atomic.Bool
 		connect := r.connect
 		r.connect = func(ctx context.Context, v string, id mgmt.SessionID, opts recovery.Options) (Graph, error) {
+			if down.Load() {
+				return nil, syscall.ENOTCONN
+			}
 			g, err := connect(ctx, v, id, opts)
 			return restoredGraph{g}, err
 		}
@@ -496,9 +500,20 @@ func TestUnnamedContentsAfterRestore(t *testing.T) {
 		r.handshake(0, 1, "process-uuid", process+"0")
 		r.handshake(syscall.EAGAIN, 1, "process-uuid", process+"1")
 		r.handshake(0, 1, "process-uuid", process+"2", "volume-id", contentsID(restoredGraph{memGraph{}}))
+
+		// One that has only been refused has not heard an ID yet, and has nothing from before the restore.
+		const newcomer = "CTX_ID:y-GRAPH_ID:0-PID:2-HOST:h-PC_NAME:v-RECON_NO:-"
+		down.Store(true)
+		r.handshake(syscall.EAGAIN, 1, "process-uuid", newcomer+"0")
+		r.handshake(syscall.EAGAIN, 1, "process-uuid", newcomer+"1")
+		down.Store(false)
+		r.handshake(0, 1, "process-uuid", newcomer+"2")
+		r.handshake(syscall.EAGAIN, 1, "process-uuid", newcomer+"3")
+		r.handshake(syscall.EAGAIN, 1, "process-uuid", newcomer+"4")
 	})
 }
 
+// attach opens a connection from a machine, with these keys and values in its handshake for the volume.
 func (r *rig) attach(machine byte, pairs ...string) client { return r.handshake(0, machine, pairs...) }
 
 func (r *rig) handshake(want syscall.Errno, machine byte, pairs ...string) client {
