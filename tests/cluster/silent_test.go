@@ -70,12 +70,17 @@ func snapshotWithSilentMount(t *testing.T, m *mounted) {
 	defer c.sh("umount %s/whole", c.dir)
 	c.sh("seq 50 | cmp - %s/whole/f", c.dir)
 
-	// Without buffered changes it may still be in the middle of a call.
+	// Without buffered changes it may still be in the middle of a call. It is slow at the second attempt too, which
+	// comes after 10 s and is the last.
 	syscall.Kill(m.pid, syscall.SIGSTOP)
-	thaw := time.AfterFunc(4*time.Second, func() { syscall.Kill(m.pid, syscall.SIGCONT) })
+	defer syscall.Kill(m.pid, syscall.SIGCONT)
+	began := time.Now()
+	for at, signal := range map[time.Duration]syscall.Signal{4 * time.Second: syscall.SIGCONT,
+		9 * time.Second: syscall.SIGSTOP, 13 * time.Second: syscall.SIGCONT} {
+		defer time.AfterFunc(at, func() { syscall.Kill(m.pid, signal) }).Stop()
+	}
 	c.must("snapshot", "create", "patient", c.vol, "no-timestamp")
-	if thaw.Stop() {
-		syscall.Kill(m.pid, syscall.SIGCONT)
+	if time.Since(began) < 4*time.Second {
 		t.Error("a snapshot has not waited for a mount to pause")
 	}
 }

@@ -374,7 +374,8 @@ func (t *trial) takeSnapshot(int) func() {
 
 // waitsForClient reports whether a command was refused for the sake of a client that the episode has hit.
 func (t *trial) waitsForClient(output string) bool {
-	return strings.Contains(output, "A mount has stopped responding") && !(t.episode.spares(0) && t.episode.spares(1))
+	refused := strings.Contains(output, "A mount has stopped responding") || strings.Contains(output, "does not pause")
+	return refused && !(t.episode.spares(0) && t.episode.spares(1))
 }
 
 func (t *trial) grow(int) func() {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -92,6 +94,9 @@ type cut struct {
 	id      fop.SnapshotID
 	members []*member // in the order of v.Bricks
 
+	slow    bool // a mount has not paused in time
+	insists bool // that has happened in an earlier attempt
+
 	split      []fop.GFID        // as in snap.Step
 	splitPaths map[string]string // as in store.Snapshot
 }
@@ -112,22 +117,37 @@ type member struct {
 
 func (m *member) holds() bool { return m.err == nil && !m.stale }
 
-// patience is for how long we try again while the bricks are busy.
-const patience = 20 * time.Second
+func (m *member) isWaiting() bool { return m.takesPart() && m.waits }
+
+const (
+	// patience is for how long we try again while the bricks are busy.
+	patience = 20 * time.Second
+	// All mounts stand still while one is slow to pause, so that costs only two attempts. The first waits for
+	// snap.Patience. After respite, a silent mount has been disconnected. The second waits insistence times as long as
+	// the first, for a mount whose calls are just slow.
+	respite, insistence = timeouts.Frame - snap.Patience, 4
+)
 
 // cut takes a snapshot on the bricks, and makes it durable.
 func (ss *Snapshots) cut(ctx context.Context, v *store.Volume, id fop.SnapshotID) (*cut, error) {
-	for began := time.Now(); ; time.Sleep(50*time.Millisecond + time.Since(began)/8) {
+	for began, insists := time.Now(), false; ; {
 		c := ss.survey(ctx, v, id)
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		if err := c.atOneMoment(ctx); err == nil {
+		c.insists = insists
+		err := c.atOneMoment(ctx)
+		if err == nil {
 			step(ctx, c, snap.Sync, (*member).holds,
 				func(m *member, st snap.Status) { m.copies, m.paths = st.Copies, st.Paths })
 			c.nameSplit()
 			return c, c.check()
-		} else if time.Since(began) > patience || ctx.Err() != nil {
+		}
+		delay := 50*time.Millisecond + time.Since(began)/8
+		if c.slow {
+			delay, insists = respite, true
+		}
+		if c.slow && c.insists || time.Since(began) > patience || sleep.For(ctx, delay) != nil {
 			return nil, err
 		}
 	}
@@ -201,12 +221,25 @@ func (c *cut) gather(ctx context.Context) error {
 	return nil
 }
 
+// pause has the mounts finish their calls. Each round goes to all bricks, which keeps the other mounts from resuming.
+func (c *cut) pause(ctx context.Context) error {
+	for round := 1; ; round++ {
+		step(ctx, c, snap.Pause, (*member).takesPart, func(m *member, unresponsive bool) { m.waits = unresponsive })
+		i := slices.IndexFunc(c.members, (*member).isWaiting)
+		if i < 0 {
+			return nil
+		} else if !c.insists || round == insistence {
+			c.slow = true
+			return mgmt.Errorf("A mount of brick %s does not pause, so the snapshot could have half of one of its "+
+				"calls. Try again when it responds, or has been disconnected", c.members[i].Name())
+		}
+	}
+}
+
 // freeze stops all changes, and checks that the bricks can make a snapshot of what they have.
 func (c *cut) freeze(ctx context.Context) error {
-	step(ctx, c, snap.Pause, (*member).takesPart, func(m *member, unresponsive bool) { m.waits = unresponsive })
-	if i := slices.IndexFunc(c.members, func(m *member) bool { return m.waits }); i >= 0 {
-		return mgmt.Errorf("A mount of brick %s does not pause, so the snapshot could have half of one of its calls. "+
-			"Try again when it responds, or has been disconnected", c.members[i].Name())
+	if err := c.pause(ctx); err != nil {
+		return err
 	}
 	step(ctx, c, snap.Freeze, (*member).takesPart, func(m *member, f snap.Frozen) { m.Frozen = f })
 	c.findHolders(ctx)
