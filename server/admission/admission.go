@@ -119,6 +119,12 @@ func (r *Rules) Judge(c Client, lookup Lookup) (permit.Rights, error) {
 	return rights, nil
 }
 
+// Rejects reports whether a machine is known to match auth.reject.
+func (r *Rules) Rejects(machine netip.Addr, lookup Lookup) bool {
+	rejected, _ := (&remoteHost{machine.Unmap().WithZone(""), lookup}).in(r.reject)
+	return rejected
+}
+
 // refusal returns why the client may not connect; else it completes the rights.
 func (r *Rules) refusal(c *Client, host *remoteHost, port uint16, rights *permit.Rights) string {
 	rejected, unknown := host.in(r.reject)

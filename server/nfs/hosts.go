@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/netip"
 	"slices"
 	"sync"
@@ -27,7 +28,8 @@ import (
 //  2. A new tenure notifies the listed hosts, and they reclaim their locks. The bricks have kept these meanwhile, and
 //     judge each reclaim as they do those of mounts.
 //  3. A host that has restarted notifies us, and we release its locks.
-//  4. A host that has had no lock for a while is taken off the list.
+//  4. A host that has had no lock for a while is taken off the list. One that cannot be notified may have locks for all
+//     we know, so it stays until the administrator rejects it.
 //
 // A client never tells its programs that a lock is lost. So to keep promise 3, we give no lock to a machine that we
 // could not notify, and hold a host's reads and writes back until it has reclaimed. If a reclaim fails, so do they
@@ -152,6 +154,10 @@ func (h *host) recover(hadChance func()) {
 			"rpc.statd, and open its firewall to the servers", "client", h.id.Client)
 		close(h.untold)
 	})
+	report := sync.OnceFunc(func() {
+		h.log.Warn("a client that may have locks does not answer; if it is gone, put it in nfs.rpc-auth-reject for a "+
+			"minute", "client", h.id.Client)
+	})
 	for backoff := sleep.Doubling(briefPause, 10*time.Second); h.life.Err() == nil; {
 		switch err := h.notify(); {
 		case err == nil && h.tenure.Prompt && time.Since(began) < reclaimPause:
@@ -166,22 +172,60 @@ func (h *host) recover(hadChance func()) {
 		case !firstCall.IsZero() && time.Since(firstCall) > cmp.Or(h.cfg.LongestHold, longestHold):
 			refuse()
 		}
+		if time.Since(began) > longestHold {
+			report()
+		}
 		hadChance()
 		_ = sleep.For(h.life, briefPause)
 		var again <-chan time.Time
 		if time.Since(began) < longestPursuit {
 			again = time.After(backoff.NextBackOff())
 		}
-		select {
-		case <-h.life.Done():
-		case <-again:
-		case <-h.called:
-			if firstCall.IsZero() {
-				h.log.Warn("holding back a client's reads and writes until its rpc.statd answers",
-					"client", h.id.Client)
-				firstCall = time.Now()
+		if called, rejected := h.awaitRetry(again); rejected {
+			h.forget()
+			return
+		} else if called && firstCall.IsZero() {
+			h.log.Warn("holding back a client's reads and writes until its rpc.statd answers", "client", h.id.Client)
+			firstCall = time.Now()
+		}
+	}
+}
+
+// awaitRetry waits until again fires, the tenure ends, or the host calls or is rejected.
+func (h *host) awaitRetry(again <-chan time.Time) (called, rejected bool) {
+	for judged := (*exports)(nil); ; { // judging may ask DNS
+		if now := h.exports.Load(); now != judged {
+			if judged = now; now.reject(h.id.Client) {
+				return false, true
 			}
 		}
+		select {
+		case <-h.life.Done():
+			return false, false
+		case <-again:
+			return false, false
+		case <-h.called:
+			return true, false
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// reject reports whether one export rejects a machine expressly, and none admits it. That it is not admitted would not
+// be enough, since a failure of DNS can cause that.
+func (all exports) reject(client netip.Addr) bool {
+	list := slices.Collect(maps.Values(all))
+	rejects := func(e *Export) bool { return e.Rules.Rejects(client, net.DefaultResolver.LookupNetIP) }
+	return slices.ContainsFunc(list, rejects) &&
+		!slices.ContainsFunc(list, func(e *Export) bool { return e.admits(client) })
+}
+
+// forget gives up a host that has not been notified. If it returns, it counts as a machine without locks.
+func (h *host) forget() {
+	if h.listing.lock(h.life) == nil {
+		defer h.listing.unlock()
+		h.log.Warn("forgetting a rejected client that could not be told to reclaim its locks", "client", h.id.Client)
+		_ = h.setListed(h.life, false) // at worst the next tenure has to do this again
 	}
 }
 

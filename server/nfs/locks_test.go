@@ -536,6 +536,28 @@ func TestMachineThatCannotBeToldFails(t *testing.T) {
 	c.wantFree(false, "after the reclaim")
 }
 
+func TestRejectedMachineIsForgotten(t *testing.T) {
+	c := newContest(t)
+	check(t, c.file.Lock(nfsclient.Lock{}))
+	c.Close()
+	c.machine.Deaf.Store(true)
+	c.longestHold = time.Millisecond
+	next := c.successor()
+	wantError(t, writeTo(c.file), syscall.EIO)
+	next.export("auth.allow", "127.0.0.9")
+	if next.exports.Load().reject(netip.MustParseAddr("127.0.0.2")) {
+		t.Error("a machine counts as rejected because it is not admitted")
+	}
+	next.export("auth.reject", "127.0.0.2")
+	c.eventually("it is off the list", func() bool {
+		c.listMu.Lock()
+		defer c.listMu.Unlock()
+		return len(c.site.tenure.Hosts) == 0
+	})
+	next.export()
+	c.eventually("its address can write without a statd", func() bool { return writeTo(c.file) == nil })
+}
+
 func TestOneMachineUsesWALIndex(t *testing.T) {
 	c := newContest(t)
 	byte128 := nfsclient.Lock{Offset: 128, Length: 1, Shared: true}
