@@ -65,6 +65,9 @@ const RenameConditions Level = 2
 // Losses is the level from which a volume counts how often a set may have lost files without a trace.
 const Losses Level = 2
 
+// UnlistedXattrs is the level from which a snapshot notes that a file had more xattrs than can be listed.
+const UnlistedXattrs Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

@@ -49,6 +49,9 @@ func (b *process) setOptions(opts options) {
 	if b.stack.Upcall != nil {
 		b.stack.Upcall.SetPingTimeout(opts.ping)
 	}
+	if b.stack.Snapshots != nil {
+		b.stack.Snapshots.SetLevel(opts.level)
+	}
 	b.stack.Witness.SetPaired(opts.paired)
 	if b.stack.WORM != nil {
 		b.stack.WORM.SetPolicy(opts.worm)

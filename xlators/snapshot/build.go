@@ -164,14 +164,14 @@ func withFullHeal(in *fop.InodeState) []fop.Xattr {
 
 // setXattrs replaces an inode's xattrs. Marks go through Xattrop, which keeps the heal index up to date.
 func (b *Builder) setXattrs(ctx context.Context, g fop.GFID, want []fop.Xattr) error {
-	now, err := b.Target.liveXattrs(ctx, g)
+	now, _, err := b.Target.liveXattrs(ctx, g)
 	if err != nil {
 		return err
 	}
 	var marks, others []fop.Xattr
 	var extra []string
 	for _, x := range now {
-		if _, wanted := fop.XattrOf(want, x.Name); !wanted && x.Name != unlistedXattr {
+		if _, wanted := fop.XattrOf(want, x.Name); !wanted {
 			if extra = append(extra, x.Name); isMark(x) {
 				marks = append(marks, fop.Xattr{Name: x.Name, Value: make([]byte, len(x.Value))})
 			}

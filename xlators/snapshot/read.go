@@ -13,6 +13,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -31,9 +32,11 @@ func (s *Store) liveInode(ctx context.Context, g fop.GFID) (*fop.InodeState, err
 // describeLive adds the rest of an inode's state to its attributes.
 func (s *Store) describeLive(ctx context.Context, a fop.Iatt) (*fop.InodeState, error) {
 	h, g := own(), a.GFID
-	xs, err := s.liveXattrs(ctx, g)
+	xs, unlisted, err := s.liveXattrs(ctx, g)
 	if err != nil {
 		return nil, err
+	} else if unlisted && feature.Level(s.level.Load()) >= feature.UnlistedXattrs {
+		xs = append(xs, fop.Xattr{Name: unlistedXattr})
 	}
 	in := &fop.InodeState{Iatt: a, Xattrs: xs}
 	slices.SortFunc(in.Xattrs, func(a, b fop.Xattr) int { return cmp.Compare(a.Name, b.Name) })
@@ -69,24 +72,23 @@ func essentialXattrs() []string {
 
 // liveXattrs returns the xattrs that a snapshot keeps of an inode. One from GlusterFS may have more
 // than can be listed. It loses all but the essential ones, so that it can still be read, restored and deleted.
-func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, _ error) {
+func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, unlisted bool, _ error) {
 	all, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Internal: true})
 	if err == nil {
-		return slices.DeleteFunc(all.Xattrs, isRedundant), nil
+		return slices.DeleteFunc(all.Xattrs, isRedundant), false, nil
 	} else if !tooManyXattrs(err) {
-		return nil, err
+		return nil, false, err
 	}
 	s.log.Warn("a file has too many xattrs, so snapshots and geo-replication keep only its ACLs", "gfid", g)
-	xs = []fop.Xattr{{Name: unlistedXattr}}
 	for _, name := range essentialXattrs() {
 		one, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Name: name, Internal: true})
 		if err == nil {
 			xs = append(xs, one.Xattrs...)
 		} else if fop.Errno(err) != syscall.ENODATA {
-			return nil, err
+			return nil, false, err
 		}
 	}
-	return xs, nil
+	return xs, true, nil
 }
 
 func tooManyXattrs(err error) bool {

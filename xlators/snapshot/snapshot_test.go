@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -325,7 +326,10 @@ func TestFileWithTooManyXattrs(t *testing.T) {
 		check(set(i, true))
 	}
 	check(s.Take(1))
-	must(s.Inode(t.Context(), 1, g))
+	if _, noted := fop.XattrOf(must(s.Inode(t.Context(), 1, g)).Xattrs, unlistedXattr); noted {
+		t.Error("the state has an xattr that an earlier release would restore")
+	}
+	s.SetLevel(feature.UnlistedXattrs)
 	for name, want := range map[string]error{"": syscall.E2BIG, fmt.Sprintf("user.%0245d", 1): syscall.E2BIG,
 		fop.ACLAccess: syscall.ENODATA} {
 		q := &fop.GetxattrReq{Req: user(), GFID: g, Name: name}
@@ -373,7 +377,7 @@ func TestSnapshotKeepsBlameOnRequest(t *testing.T) {
 	for id, want := range map[fop.SnapshotID]bool{1: false, 3: true, 2: true} {
 		b := &Builder{Source: s, ID: id, Target: s, Top: s}
 		check(b.Restore(t.Context()))
-		if _, got := fop.XattrOf(must(s.liveXattrs(t.Context(), g)), blame.Name); got != want {
+		if _, got := fop.XattrOf(must(s.Inode(t.Context(), fop.Present, g)).Xattrs, blame.Name); got != want {
 			t.Errorf("restored to snapshot %d, the file has its blame: %v", id, got)
 		}
 	}
