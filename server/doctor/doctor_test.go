@@ -290,7 +290,6 @@ func TestActionsForAnOfflineBrick(t *testing.T) {
 	}
 }
 
-// A full arbiter needs a larger disk, and not another set.
 // Its directory is empty, but nothing is wrong with its disk.
 func TestNewBrickWaitsForMount(t *testing.T) {
 	s := healthy()
@@ -302,6 +301,7 @@ func TestNewBrickWaitsForMount(t *testing.T) {
 	}
 }
 
+// A full arbiter needs a larger disk, and not another set.
 func TestFullArbiterRemedies(t *testing.T) {
 	s := healthy()
 	s.b[2].Arbiter, s.b[2].Room.Free = true, 10

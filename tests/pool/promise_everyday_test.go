@@ -207,6 +207,9 @@ func (t *trial) checkPrivateFiles(mount string, history []event) {
 	for _, e := range succeeded(history, "edit") {
 		last[e.Client] = e.Path
 	}
+	if len(last) == 0 {
+		t.t.Error("no private file was edited, so none can be checked")
+	}
 	for _, dir := range last {
 		out, err := shell(mount+dir, `for f in f copy; do
 			setpriv --reuid 1000 --regid 1000 --clear-groups cat $f
@@ -312,6 +315,11 @@ func (p *programs) appendRecords(round int) {
 
 // checkSharedNames checks the results of shareNames, and shows the first failure of each kind.
 func (t *trial) checkSharedNames(mount string, history []event) {
+	for _, step := range []string{"keep old", "write new", "claim", "append records"} {
+		if len(succeeded(history, step)) == 0 {
+			t.t.Errorf("the step %q has never succeeded, so its results cannot be checked", step)
+		}
+	}
 	moved, claimed := map[string]event{}, map[string]event{}
 	for _, e := range succeeded(history, "keep old") {
 		moved[e.Path] = e
