@@ -130,7 +130,7 @@ func (p *process) connect(ctx context.Context, log *slog.Logger) (*volume.Volume
 	cfg.FrontEnd = volume.FrontEnd{Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
 		OnSettings: func(s volume.Settings) { p.takeSettings(s, log) }}
 	if p.supervised != nil {
-		cfg.FrontEnd.Memory = p.supervised.memory
+		cfg.FrontEnd.Memory, cfg.FrontEnd.Resumes = p.supervised.memory, p.supervised.kernel != nil
 	}
 	return volume.Connect(ctx, cfg)
 }

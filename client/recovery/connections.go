@@ -14,6 +14,14 @@ import (
 type Connections struct {
 	mu    sync.Mutex                   // serializes changes of state
 	state atomic.Pointer[connectivity] // nil: no connection is followed
+	// bricks has each that has been connected, by its translator's name. It is guarded by mu.
+	bricks map[string]brickConnections
+}
+
+// brickConnections are those to one brick. There are several while a graph is being replaced.
+type brickConnections struct {
+	open int
+	lost uint64 // Connections.disconnects after the latest had ended
 }
 
 type connectivity struct {
@@ -25,8 +33,8 @@ type connectivity struct {
 	refused   bool      // a brick has refused this client, and none has admitted it since
 }
 
-// Follow adds the client of one brick.
-func (c *Connections) Follow(brick xlator.Xlator) {
+// Follow adds the client of one brick, whose name is the same in each graph.
+func (c *Connections) Follow(name string, brick xlator.Xlator) {
 	up := false // guarded by c.mu
 	brick.Watch(func(e xlator.Event) {
 		if e.Kind != xlator.ChildUp && e.Kind != xlator.ChildDown {
@@ -37,14 +45,19 @@ func (c *Connections) Follow(brick xlator.Xlator) {
 		var s connectivity
 		if old := c.state.Load(); old != nil {
 			s = *old
+		} else {
+			c.bricks = map[string]brickConnections{}
 		}
+		b := c.bricks[name]
 		if e.Kind == xlator.ChildUp && !up {
 			if s.connected++; s.connected == 1 {
 				s.since = time.Now()
 			}
 			s.changes, s.most, s.refused, s.joined = s.changes+1, max(s.most, s.connected), false, time.Now()
+			c.bricks[name] = brickConnections{b.open + 1, b.lost}
 		} else if e.Kind == xlator.ChildDown && up {
 			s.changes, s.connected = s.changes+1, s.connected-1
+			c.bricks[name] = brickConnections{b.open - 1, s.disconnects()}
 		}
 		up, s.refused = e.Kind == xlator.ChildUp, s.refused || e.Refused
 		c.state.Store(&s)
@@ -62,9 +75,23 @@ func (c *Connections) now() connectivity {
 // disconnects counts the connections that have ended.
 func (c *Connections) disconnects() uint64 {
 	if s := c.state.Load(); s != nil {
-		return (s.changes - uint64(s.connected)) / 2
+		return s.disconnects()
 	}
 	return 0
+}
+
+func (s *connectivity) disconnects() uint64 { return (s.changes - uint64(s.connected)) / 2 }
+
+// lostSince reports whether a brick that is offline now has been connected since disconnects returned before.
+func (c *Connections) lostSince(before uint64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, b := range c.bricks {
+		if b.open == 0 && b.lost > before {
+			return true
+		}
+	}
+	return false
 }
 
 // reconnectTime is how far apart the bricks may be reconnected when the network has come back.

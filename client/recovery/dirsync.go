@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"math"
 	"slices"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -25,7 +24,7 @@ func CommittingNames(top xlator.Xlator, commits func() bool) xlator.Xlator {
 }
 
 // unknownBefore stands for a count of disconnects that is long past.
-const unknownBefore = math.MaxUint64
+const unknownBefore = 0
 
 // after syncs the directories of a change, unless that has failed with err. before is Connections.disconnects from
 // before the change. If a brick has gone since, its set may have the change, and must not be passed over.
@@ -38,7 +37,7 @@ func (s *syncedDirs) after(ctx context.Context, q *fop.Req, before uint64, err e
 		if err == nil {
 			err = syncDir(ctx, s.Child, own, g, false)
 		}
-		if err == nil && before != s.connections.disconnects() {
+		if err == nil && s.connections.lostSince(before) {
 			err = syncDir(ctx, s.Child, own, g, true)
 		}
 	}

@@ -87,8 +87,9 @@ func (withOfflineSet) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.Empty, err
 
 // The fsync of a directory waits for an offline set if, and only if, that may have one of its unsynced names.
 func TestFsyncOfDirectoryWithOfflineSet(t *testing.T) {
-	s, brick := newSite(t), &connection{}
-	s.c.opts.Connections.Follow(brick)
+	s, brick, other := newSite(t), &connection{}, &connection{}
+	s.c.opts.Connections.Follow("brick", brick)
+	s.c.opts.Connections.Follow("other", other)
 	mkdir := func(in *Inode) {
 		_, err := s.c.Mkdir(background, Attempt{},
 			&fop.MkdirReq{Req: anyone(), Parent: in.gfid, Name: fop.NewGFID().String(), GFID: fop.NewGFID()})
@@ -99,6 +100,9 @@ func TestFsyncOfDirectoryWithOfflineSet(t *testing.T) {
 	brick.watchers.Tell(xlator.Event{Kind: xlator.ChildDown})
 	for dir, want := range map[*Inode]error{s.a: syscall.ENOTCONN, s.z: nil} {
 		mkdir(dir)
+		for _, kind := range []xlator.EventKind{xlator.ChildUp, xlator.ChildDown, xlator.ChildUp} { // a restart
+			other.watchers.Tell(xlator.Event{Kind: kind})
+		}
 		if err := s.c.FsyncDir(background, dir.gfid, withOfflineSet{}, &fop.FsyncReq{Req: anyone()}); err != want {
 			t.Errorf("fsync of %s: %v, want %v", dir.Name().Name, err, want)
 		}

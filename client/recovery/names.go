@@ -291,7 +291,7 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 func (c *Client) FsyncDir(ctx context.Context, g fop.GFID, d xlator.Dir, q *fop.FsyncReq) error {
 	u, last := c.unsynced.get(g)
 	q.EverySet = u.change != 0 && !c.opts.Sync && !c.opts.DirSync &&
-		(u.inherited || u.disconnects != c.opts.Connections.disconnects())
+		(u.inherited || c.opts.Connections.lostSince(u.disconnects))
 	_, err := d.Fsync(ctx, q)
 	if err == nil {
 		c.unsynced.remove(last, g)

@@ -241,7 +241,8 @@ func (c *Client) syncInode(g fop.GFID, everySet bool) error {
 	case r.Iatt.IsDir():
 		return c.checkSync(fop.GFID{}, syncDir(background, c.top, fop.OwnRequest(), g, everySet))
 	}
-	return c.syncDisks(fop.OwnRequest(), false) // it cannot be opened
+	_, err = c.top.Release(c.inUse, fop.SyncOf(fop.OwnRequest(), g)) // it cannot be opened
+	return c.checkSync(fop.GFID{}, err)
 }
 
 // syncFile returns nil if it has made a regular file durable, or has noted for programs that the disks failed to.

@@ -78,6 +78,9 @@ type XlatorOption struct{ Pattern, Key, Value string }
 type FrontEnd struct {
 	// Memory lets another process reclaim this one's open files and locks.
 	Memory Memory
+	// Resumes says that there has been such a process before this one. Connect then stays with its first volfile, since
+	// the bricks keep what is to be reclaimed for that graph alone.
+	Resumes bool
 	// OnSettings is called for the first volfile and after each graph switch, one call at a time.
 	OnSettings func(Settings)
 	// Holds reports whether the front end still refers to an inode under .snaps. If it is nil, none is held.

@@ -81,7 +81,7 @@ const refetchPause = 2 * time.Second
 // awaitChange returns the volfile once it differs from text, or "" when ctx ends.
 func (v *Volume) awaitChange(ctx context.Context, text string) string {
 	for sleep.For(ctx, refetchPause) == nil {
-		if v.cfg.Volfile != "" {
+		if v.cfg.Volfile != "" || v.cfg.FrontEnd.Resumes {
 			continue
 		}
 		next, err := v.askEach(ctx, strings.TrimPrefix(v.cfg.Volume, "/"))

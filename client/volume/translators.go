@@ -67,7 +67,7 @@ func (v *Volume) named(make xlator.New) xlator.New {
 		}
 		x, err := make(env, opts, subvols)
 		if err == nil {
-			v.allConns.Follow(x)
+			v.allConns.Follow(env.Name, x)
 		}
 		return x, err
 	}

@@ -80,7 +80,7 @@ func snapshotWithSilentMount(t *testing.T, m *mounted) {
 		defer time.AfterFunc(at, func() { syscall.Kill(m.pid, signal) }).Stop()
 	}
 	c.must("snapshot", "create", "patient", c.vol, "no-timestamp")
-	if time.Since(began) < 4*time.Second {
+	if time.Since(began) < 13*time.Second {
 		t.Error("a snapshot has not waited for a mount to pause")
 	}
 }

@@ -44,7 +44,7 @@ func (s *sim) prepareApps(sc scenario.Scenario, n *nemesis) {
 	for id := range sc.Clients() {
 		c, connections := s.connect(id), &recovery.Connections{}
 		for _, l := range c.links {
-			connections.Follow(l)
+			connections.Follow(l.name, l)
 		}
 		c.Xlator = recovery.NewTranslator(c.Xlator, recovery.Options{Connections: connections,
 			OutageTimeout: recovery.DefaultOutageTimeout, Log: s.logger(fmt.Sprint("client ", id))})
