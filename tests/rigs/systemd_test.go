@@ -163,7 +163,9 @@ systemctl daemon-reload`)
 	m.sh(t, `mount -o remount,ro /mnt; findmnt -O ro /mnt; mount -o remount,rw /mnt
 cp /shared/payload /mnt/compat; cmp /shared/payload /srv/lock/compat; umount /mnt /srv/lock`)
 
-	// Like CTDB's script, this one mounts, which the daemon's own unit forbids.
+	// Like CTDB's script, this one mounts, which the daemon's own unit forbids. A server that was probed in its
+	// first hour runs no hook until it is confirmed.
+	m.sh(t, "gofs peer confirm")
 	m.sh(t, `echo 'mount -t glusterfs s3:/vol /srv/hook; echo "got $3" >&2; exit 1' |
 install -D /dev/stdin /var/lib/glusterd/hooks/1/set/post/S50mount`)
 	s.servers[0].await(t, "gofs pool list | grep s3 | grep -w Connected")
