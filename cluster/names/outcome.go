@@ -17,12 +17,16 @@ import (
 //     when a brick has left it to the healer. The brick of a witnessed pair that serves alone says so only if it has
 //     been in every quorum since the request began.
 //  4. Otherwise it is unknown. The names prove nothing, since another client may have done the same.
+//
+// A graph without journals, such as a snapshot's, leaves it unrecorded.
 func (r *Recovery) Outcome(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
 	says, answered := map[fop.Outcome]quorum.Set{}, quorum.Set(0)
 	for i, a := range xlator.Each(len(r.bricks), func(i int) (*fop.Answer, error) {
 		return Retry(ctx, r, i, func() (*fop.Answer, error) { return xlator.OutcomeOn(ctx, r.bricks[i].Brick(), q) })
 	}) {
-		if a.Err == nil {
+		if fop.Errno(a.Err) == syscall.ENODATA {
+			return &fop.Answer{}, nil
+		} else if a.Err == nil {
 			says[a.Reply.Outcome] |= quorum.Of(i)
 			answered |= quorum.Of(i)
 		}
