@@ -92,6 +92,22 @@ func TestSealedFileOutlastsAStaleBrick(t *testing.T) {
 	}
 }
 
+// An arbiter is not asked about a truncation, and healing could take the longer copy for the good one.
+func TestSealedFileIsNotResizedOnAStaleBrick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSealing(t, 3)
+		s.seal()
+		time.Sleep(time.Minute)
+		s.remover.links[1].SetDown(true)
+		if _, err := s.remover.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: s.f, Size: 5}); !fop.IsDown(err) {
+			t.Errorf("truncate: %v, want it to wait for the heal daemon, which alone may copy a seal", err)
+		}
+		if r, err := s.bricks[0].Stat(ctx, &fop.StatReq{Req: req(), GFID: s.f}); err != nil || r.Iatt.Size != 0 {
+			t.Errorf("the stale copy: %+v, %v", r, err)
+		}
+	})
+}
+
 // A recovery would take it that the brick which has failed may have performed the link.
 func TestSealedFileGetsNoNewName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -227,7 +227,8 @@ func (t *transaction) prepare(ctx context.Context) error {
 	t.members, t.good = g.All()&^t.excluded, g.All()&^t.excluded
 	for _, l := range t.leases {
 		t.members &= l.Members(v)
-		t.good &= l.Good(t.class)
+		fit := t.r.reader.Fit(l, t.class)
+		t.good, t.members = t.good&fit, t.members&^(l.Good(t.class)&^fit)
 		for i := range t.members.Each { // one message goes over one connection
 			if l.Session(i) != t.leases[0].Session(i) {
 				t.members &^= quorum.Of(i)

@@ -104,12 +104,20 @@ func (r *Reader) beginHealing(what want) chan struct{} {
 	return end
 }
 
+// Fit returns the copies that may take a change of class under l. With members.Group.PreparesAll, one that has missed
+// a change of metadata takes no data, since it may not know that the file is sealed.
+func (r *Reader) Fit(l *lease.Lease, class changes.Class) set {
+	if r.group.PreparesAll && class == changes.Data {
+		return l.Good(class) & l.Good(changes.Metadata)
+	}
+	return l.Good(class)
+}
+
 // CheckLease returns an error if healing would allow a change of class under l: enough bricks take part, and one copy
 // is good, but no quorum is.
 func (r *Reader) CheckLease(l *lease.Lease, class changes.Class) error {
 	online := l.Members(r.group.View())
-	good := l.Good(class) & online
-	sources := good
+	good, sources := r.Fit(l, class)&online, l.Good(class)&online
 	if class == changes.Data {
 		sources &= r.group.Storing()
 	}
