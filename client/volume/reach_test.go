@@ -47,17 +47,3 @@ func TestDeadlineHidesNoReason(t *testing.T) {
 		})
 	}
 }
-
-// A mount that was upgraded or has crashed has a day of patience for its first graph. With that for a later one, it
-// would not fetch the volfile that the bricks want.
-func TestReplaceGivesUp(t *testing.T) {
-	t.Parallel()
-	const unreachable = "volume c\n type protocol/client\n option remote-host 127.0.0.1\n option remote-port 1\n" +
-		" option remote-subvolume /b\nend-volume\n"
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	err := newVolume(Config{Patience: 24 * time.Hour}).replace(ctx, nil, unreachable)
-	if ctx.Err() != nil || err == nil || !strings.Contains(err.Error(), "too few of its bricks") {
-		t.Errorf("%v; the test's deadline: %v", err, ctx.Err())
-	}
-}

@@ -3,7 +3,6 @@ package volume
 import (
 	"context"
 	"fmt"
-	"net"
 	"path"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -167,71 +165,4 @@ func (x XlatorOption) outlastsBricks(g *volfile.Graph) (option string) {
 		}
 	}
 	return ""
-}
-
-// follow replaces the graph whenever the volfile changes, until ctx ends. text is what
-// the present graph was made from. A volfile that cannot be used leaves things as they are, and so does one whose graph
-// does not answer. That one is tried again.
-func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
-	var addrs []string
-	for _, host := range v.cfg.Servers {
-		addrs = append(addrs, v.address(host))
-	}
-	said, failed := "", ""
-	dial := func(ctx context.Context, server, addr string) (*mgmt.Client, error) {
-		host, _, err := net.SplitHostPort(server)
-		if err != nil {
-			return nil, err
-		}
-		return v.dial(ctx, host, addr)
-	}
-	mgmt.Watch(ctx, dial, addrs, v.cfg.Volume, func(next string) (again bool) {
-		said = ""
-		v.noteLevel(next)
-		next, err := v.amend(next)
-		if err == nil {
-			err = checkSameHistory(text, next)
-		}
-		if err == nil && next != text {
-			if err = v.replace(ctx, s, next); err == nil {
-				text = next
-				v.takeSettings(text)
-				v.log.Info("the volume has changed, using its new volfile", "volume", v.cfg.Volume)
-			}
-			again = err != nil
-		}
-		if err != nil && err.Error() != failed && ctx.Err() == nil {
-			v.log.Error("the volume has changed, but its new volfile cannot be used", "volume", v.cfg.Volume,
-				"reason", err)
-		}
-		failed = fmt.Sprint(err)
-		return again
-	}, func(err error) {
-		if s := fmt.Sprint(err); s != said { // told once, not at each attempt
-			said = s
-			v.log.Info("cannot watch any daemon for volume changes", "volume", v.cfg.Volume, "reason", s)
-		}
-		text = v.followQuotas(ctx, s, text)
-	})
-}
-
-// replace builds a graph and, once it answers, puts it in the place of the present one. Config.Patience does not
-// apply, since the bricks may be refusing this volfile for a later one (TestReplaceGivesUp).
-func (v *Volume) replace(ctx context.Context, s *graphSwitch, text string) error {
-	conns := newConnections()
-	top, err := graph.Build(text, v.types(conns), v.log)
-	if err != nil {
-		return err
-	}
-	if _, err := v.reach(ctx, top, conns, text, time.Time{}); err != nil {
-		top.Close()
-		return err
-	}
-	conns.catchUp(ctx, v.conns)
-	for _, brick := range conns.stranded(v.conns) {
-		v.crashes.Assume(brick)
-	}
-	v.conns = conns
-	s.install(top)
-	return nil
 }

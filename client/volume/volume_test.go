@@ -1,9 +1,11 @@
 package volume
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"path"
 	"strings"
@@ -34,11 +36,17 @@ func serveVolfiles(t *testing.T, text func() string, delay time.Duration) int {
 	me, err := key.Self()
 	must(t, err)
 	routes := mgmt.Routes{}
+	var newest atomic.Pointer[mgmt.Conn]
+	var last atomic.Value
 	mgmt.Volfile.Handle(routes, func(_ context.Context, q *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
 		if q.Name != "v" {
 			return nil, &mgmt.Error{Code: mgmt.CodeNoVolume, Message: "no such volume"}
 		}
-		return &mgmt.VolfileReply{Text: text()}, nil
+		next := text()
+		if last.Swap(next) != next { // another change may follow
+			newest.Load().Notify("v")
+		}
+		return &mgmt.VolfileReply{Text: next}, nil
 	})
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
@@ -51,7 +59,7 @@ func serveVolfiles(t *testing.T, text func() string, delay time.Duration) int {
 				time.Sleep(delay)
 				if nc, _, err := me.Answer(t.Context(), raw); err == nil {
 					mgmt.ReadKind(nc)
-					mgmt.Serve(t.Context(), nc, routes, mgmt.Anyone, nil)
+					mgmt.Serve(t.Context(), nc, routes, mgmt.Anyone, newest.Store)
 				}
 			})
 		}
@@ -93,6 +101,30 @@ func TestConnectFollowsNewBricks(t *testing.T) {
 		ServerPort: port, Credential: t.TempDir() + "/key", Patience: 20 * time.Second})
 	must(t, err)
 	must(t, v.Close())
+}
+
+// The volume changes twice in a row, and the bricks do not admit the graph in between.
+func TestNewerVolfileEndsTheWait(t *testing.T) {
+	gone, between := crashingSet(t, 0)
+	for _, b := range gone {
+		b.stop()
+	}
+	_, first := crashingSet(t, 0)
+	texts := []string{first, between,
+		first + "\nvolume v\ntype debug/io-stats\noption log-level ERROR\nsubvolumes v-replicate-0\nend-volume\n"}
+	var asked atomic.Int64
+	port := serveVolfiles(t, func() string { return texts[min(asked.Add(1)-1, 2)] }, 0)
+	var log bytes.Buffer
+	settings := make(chan Settings, len(texts))
+	v, err := Connect(t.Context(), Config{Servers: []string{"127.0.0.1"}, Volume: "v", RunDir: t.TempDir(),
+		ServerPort: port, Credential: t.TempDir() + "/key", Log: slog.New(slog.NewTextHandler(&log, nil)),
+		FrontEnd: FrontEnd{OnSettings: func(s Settings) { settings <- s }}})
+	must(t, err)
+	for (<-settings).LogLevel != "ERROR" {
+	}
+	if must(t, v.Close()); strings.Contains(log.String(), "cannot be used") {
+		t.Errorf("the client has waited for an outdated graph:\n%s", &log)
+	}
 }
 
 func TestConnectLeavesNoGoroutines(t *testing.T) {

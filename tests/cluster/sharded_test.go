@@ -68,7 +68,7 @@ func TestShardedFiles(t *testing.T) {
 func TestShardsOfLostSet(t *testing.T) {
 	t.Parallel()
 	c := start(t, sharded(plain3))
-	m := c.mount("")
+	m := c.mount("outage-timeout=60") // calls pause until the mount has heard of the removal
 	c.sh("cd %s && for i in $(seq 30); do echo $i >f$i; done", m.dir)
 	c.sh("cd %s && for i in $(seq 0 39); do echo $i | dd of=image bs=4M seek=$i conv=notrunc; done && sync -f .", m.dir)
 	lost := 0
