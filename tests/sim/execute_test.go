@@ -41,6 +41,7 @@ func execute(t *testing.T, sc scenario.Scenario, d detail) verdict {
 	collectGarbage()
 	cryptotest.SetGlobalRandom(t, sc.Seed) // for the GFIDs that translators create
 	synctest.Test(t, func(t *testing.T) {
+		alignScheduler()
 		s = simFor(t, sc)
 		if s.detail, s.inWorker = d, true; sc.Witness {
 			defer s.stopPool()

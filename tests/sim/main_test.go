@@ -7,6 +7,7 @@ import (
 	"runtime/metrics"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -61,6 +62,23 @@ func collectGarbage() {
 	if metrics.Read(heap); heap[0].Value.Uint64() > heap[1].Value.Uint64()+32<<20 {
 		runtime.GC()
 	}
+}
+
+// alignScheduler is called at the start of a run. A goroutine that yields waits in the runtime's global queue, which
+// has its turn after every 61 others, counted since the process began. So alignScheduler yields while other goroutines
+// keep coming, and returns at such a turn.
+func alignScheduler() {
+	var aligned atomic.Bool
+	var next func()
+	next = func() {
+		if !aligned.Load() {
+			go next()
+			go func() {}() // the newest goroutine runs at once, and is not counted
+		}
+	}
+	next()
+	runtime.Gosched()
+	aligned.Store(true)
 }
 
 // holdDeepStacks keeps goroutines whose stacks are 10 KiB deep. The runtime begins each new goroutine with the average
