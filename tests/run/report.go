@@ -27,7 +27,6 @@ func (r *report) begin(jobs int) { r.start, r.jobs = time.Now(), jobs }
 
 // add counts the tests of a job, and prints its output if it failed.
 func (r *report) add(done result) {
-	var details strings.Builder
 	var failed []string
 	for line := range strings.Lines(done.output) {
 		switch {
@@ -36,22 +35,21 @@ func (r *report) add(done result) {
 		case strings.HasPrefix(line, "--- SKIP: "):
 			r.skipped = append(r.skipped, done.dir+" "+strings.Fields(line)[2])
 		case strings.HasPrefix(line, "--- FAIL: "):
-			failed = append(failed, done.dir+" "+strings.Fields(line)[2])
-		}
-		if !strings.HasPrefix(line, "=== ") && !strings.Contains(line, "--- PASS: ") {
-			details.WriteString(line)
+			test := strings.Fields(line)[2]
+			failed = append(failed, done.dir+" "+test+firstReason(done.output, test))
 		}
 	}
 	verdict := "ok  "
 	if done.err != nil {
 		verdict = "FAIL"
 		// The heading comes first, because CI keeps the lines that follow the first one of this form.
-		fmt.Fprintf(r.out, "--- FAIL: %s\n%s%v; the whole output is in %s\n", done.name, &details, done.err, done.log)
+		details := ofFailed(done.output, "")
+		fmt.Fprintf(r.out, "--- FAIL: %s\n%s%v; the whole output is in %s\n", done.name, details, done.err, done.log)
 		if len(failed) == 0 { // a timeout, or a leak that TestMain found
 			failed = []string{done.name}
 		}
 		r.failed = append(r.failed, failed...)
-		r.reasons = append(r.reasons, append([]string{"\n" + done.name + ":"}, reasons(done.output)...))
+		r.reasons = append(r.reasons, append([]string{"\n" + done.name + ":"}, reasons(details)...))
 	}
 	r.results = append(r.results, done)
 	fmt.Fprintf(r.out, "%s %3d/%d %6s %s\n", verdict, len(r.results), r.jobs,
@@ -100,27 +98,51 @@ const (
 // messageStart matches the first line of what a test logged, of testscript's verdict, or of a crash.
 var messageStart = regexp.MustCompile(`^\s+\S+\.go:\d+: |^\s+FAIL: |^panic: |^fatal error: `)
 
-// reasons returns the beginning of each message in the output of "go test -v", except for those of tests that passed
-// or were skipped.
-func reasons(output string) (lines []string) {
-	test, left := "", 0
+// ofFailed returns the output of "go test -v" without the messages of tests that passed or were skipped. If only is not
+// empty, it also drops those of other tests than that one and its subtests.
+func ofFailed(output, only string) string {
+	var kept strings.Builder
+	wanted := true
 	for line := range strings.Lines(output) {
 		switch words := strings.Fields(line); {
 		case len(words) == 3 && words[0] == "===":
-			test, left = words[2], 0
-		case len(words) > 0 && words[0] == "---":
-			left = 0
-		case messageStart.MatchString(line):
+			test := words[2]
 			fine := strings.Contains(output, "--- PASS: "+test+" ") || strings.Contains(output, "--- SKIP: "+test+" ")
-			if left = 0; !fine || line[0] != ' ' {
-				left = maxMessageLines
+			wanted = !fine && (only == "" || strings.HasPrefix(test+"/", only+"/"))
+		case len(words) > 1 && words[0] == "---":
+			if words[1] == "FAIL:" {
+				kept.WriteString(line)
 			}
+		case wanted || line[0] != ' ': // a crash begins at the margin
+			kept.WriteString(line)
+		}
+	}
+	return kept.String()
+}
+
+// reasons returns the beginning of each message in what ofFailed has kept.
+func reasons(details string) (lines []string) {
+	left := 0
+	for line := range strings.Lines(details) {
+		if messageStart.MatchString(line) {
+			left = maxMessageLines
+		} else if strings.HasPrefix(strings.TrimSpace(line), "--- ") {
+			left = 0
 		}
 		if left > 0 {
 			lines, left = append(lines, strings.TrimRight(line, "\n")), left-1
 		}
 	}
 	return lines
+}
+
+// firstReason returns a colon and the beginning of a failed test's first message, or "" if it has none.
+func firstReason(output, test string) string {
+	lines := reasons(ofFailed(output, test))
+	if len(lines) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(": %.300s", strings.Join(strings.Fields(strings.Join(lines, " ")), " "))
 }
 
 // repeatReasons prints the reasons of the first failed jobs. Where one has too many, it omits the middle.
