@@ -101,22 +101,9 @@ func (v *Volume) walk(ctx context.Context, top xlator.Xlator) (fop.GFID, error) 
 	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: q, GFID: fop.RootGFID}); err != nil {
 		return fop.GFID{}, err
 	}
-	gfid := fop.RootGFID
-	for _, name := range strings.Split(v.cfg.Subdir, "/") {
-		if name == "" || name == "." {
-			continue
-		}
-		if name == ".." {
-			return fop.GFID{}, syscall.ENOENT
-		}
-		r, err := top.Lookup(ctx, &fop.LookupReq{Req: q, Parent: gfid, Name: name})
-		if err != nil {
-			return fop.GFID{}, err
-		}
-		if !r.Iatt.IsDir() {
-			return fop.GFID{}, syscall.ENOENT
-		}
-		gfid = r.Iatt.GFID
+	a, err := xlator.Resolve(ctx, top, q, v.cfg.Subdir)
+	if err == syscall.ENOTDIR || err == nil && !a.IsDir() {
+		err = syscall.ENOENT
 	}
-	return gfid, nil
+	return a.GFID, err
 }

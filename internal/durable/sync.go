@@ -29,6 +29,15 @@ func CheckJournal(fd int) error {
 	return nil
 }
 
+// InOrder reports whether the filesystem of path is known to commit changes of metadata in the order in which they were
+// made, so that the sync of one inode covers all earlier ones. XFS and ext4 have one journal, and tmpfs loses all or
+// nothing. btrfs syncs that inode alone, and so may any other.
+func InOrder(path string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(path, &st) == nil &&
+		(st.Type == unix.XFS_SUPER_MAGIC || st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.TMPFS_MAGIC)
+}
+
 // Fsync is fsync(2) with CheckJournal. Its errors are errnos.
 func Fsync(fd int) error { return checked(unix.Fsync, fd) }
 

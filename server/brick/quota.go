@@ -7,6 +7,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // quota answers mgmt.AskQuota.
@@ -30,7 +31,7 @@ func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, 
 
 // directory answers mgmt.AskDirectory. It looks through the whole graph, which recalls a mkdir that is still buffered.
 func (b *process) directory(ctx context.Context, q *mgmt.NameReq) (string, error) {
-	a, err := resolve(ctx, b.stack.Base, q.Name)
+	a, err := xlator.Resolve(ctx, b.stack.Base, fop.OwnRequest(), q.Name)
 	switch {
 	case fop.IsGone(err) || a.GFID == fop.ShardDir || a.GFID.IsTrash():
 		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}

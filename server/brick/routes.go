@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -117,7 +116,7 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 	if kind == 0 || b.stack.Locks == nil {
 		return nil, &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("unknown lock kind %q", q.Kind)}
 	}
-	a, err := resolve(ctx, b.stack.Posix, q.Path)
+	a, err := xlator.Resolve(ctx, b.stack.Posix, fop.OwnRequest(), q.Path)
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}
 	}
@@ -140,26 +139,6 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 	b.srv.Disconnect(c.Holders, "its locks were cleared")
 	b.srv.Reconnect(c.Programs, "a lock of one of its programs was cleared")
 	return &mgmt.ClearReport{Xlator: b.stack.LocksName, Granted: c.Granted, Blocked: c.Blocked}, nil
-}
-
-// resolve returns the inode at a path from the volume's root.
-func resolve(ctx context.Context, x xlator.Xlator, path string) (fop.Iatt, error) {
-	a := fop.Iatt{GFID: fop.RootGFID, Type: fop.TypeDir}
-	for name := range strings.SplitSeq(path, "/") {
-		switch name {
-		case "", ".":
-			continue
-		case "..":
-			return a, syscall.ENOENT
-		}
-		r, err := x.Lookup(ctx, &fop.LookupReq{Req: fop.OwnRequest(),
-			Parent: a.GFID, Name: name})
-		if err != nil {
-			return a, err
-		}
-		a = r.Iatt
-	}
-	return a, nil
 }
 
 // metrics are the counters of this process.

@@ -75,6 +75,7 @@ func TestExamine(t *testing.T) {
 			s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v", "b:/v"}, Unknown: true}
 		}},
 		{"given up and back", "warning unused-consent", func(s scene) { s.v.GivenUp = []string{"a:/v"} }},
+		{"after a loss", "notice lost-shards", func(s scene) { s.v.LostShards = true }},
 		{"healing off", "warning heal-off", func(s scene) { s.b[0].Heal.Total, s.v.SelfHeal = 1, false }},
 		{"stuck", "warning heal-stuck", func(s scene) { s.b[0].Heal = &mgmt.HealInfo{Total: 1, Stuck: 1} }},
 		{"no healer", "warning healer-down", func(s scene) { s.b[0].Heal, s.Nodes[0].Healer = nil, false }},

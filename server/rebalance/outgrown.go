@@ -3,7 +3,6 @@ package rebalance
 import (
 	"context"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -45,8 +44,8 @@ func MakeSpace(ctx context.Context, cfg Config, g fop.GFID, need uint64, within 
 func isWithin(ctx context.Context, top xlator.Xlator, g fop.GFID, dirs []string) bool {
 	var tops []fop.GFID
 	for _, dir := range dirs {
-		if found, err := resolve(ctx, top, dir); err == nil {
-			tops = append(tops, found)
+		if found, err := xlator.Resolve(ctx, top, own, dir); err == nil {
+			tops = append(tops, found.GFID)
 		}
 	}
 	seen := map[fop.GFID]bool{}
@@ -60,19 +59,6 @@ func isWithin(ctx context.Context, top xlator.Xlator, g fop.GFID, dirs []string)
 		}
 	}
 	return false
-}
-
-// resolve returns the inode that a path leads to.
-func resolve(ctx context.Context, top xlator.Xlator, path string) (fop.GFID, error) {
-	g := fop.RootGFID
-	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r == '/' }) {
-		r, err := top.Lookup(ctx, &fop.LookupReq{Req: own, Parent: g, Name: name})
-		if err != nil {
-			return g, err
-		}
-		g = r.Iatt.GFID
-	}
-	return g, nil
 }
 
 // volfile fetches the volume's current volfile from the daemon.

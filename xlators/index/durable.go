@@ -7,14 +7,12 @@ import (
 	"slices"
 	"sync"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/gofs/gofs/internal/durable"
 )
 
-// XFS and ext4 have one journal, so the sync of an inode with a mark also commits the link that was added before it.
-// btrfs syncs that inode alone, and so may any other filesystem. After a power failure its mark would be in no list,
-// and never be healed. There the brick calls SyncLinks before it syncs an inode.
+// Where durable.InOrder holds, the sync of an inode with a mark also commits the link that was added before it.
+// Elsewhere a power failure could leave the mark in no list, never to be healed. There the brick calls SyncLinks before
+// it syncs an inode.
 
 // unsyncedDirs are the directories of the index that have new links. It is safe for concurrent use.
 type unsyncedDirs struct {
@@ -26,10 +24,7 @@ type unsyncedDirs struct {
 }
 
 func newUnsyncedDirs(base string) *unsyncedDirs {
-	var fs unix.Statfs_t
-	ordered := unix.Statfs(base, &fs) == nil &&
-		(fs.Type == unix.XFS_SUPER_MAGIC || fs.Type == unix.EXT4_SUPER_MAGIC || fs.Type == unix.TMPFS_MAGIC)
-	return &unsyncedDirs{ordered: ordered, paths: map[string]bool{}}
+	return &unsyncedDirs{ordered: durable.InOrder(base), paths: map[string]bool{}}
 }
 
 // note is called after links have been added to directories, and before their marks are set.

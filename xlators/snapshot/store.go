@@ -16,6 +16,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -152,11 +153,7 @@ func (s *Store) load() error {
 
 // examineDisk finds out what the filesystem can do, and removes temporary files. It needs no free space.
 func (s *Store) examineDisk() error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(s.dir, &fs); err != nil {
-		return err
-	}
-	s.ordered = fs.Type == unix.XFS_SUPER_MAGIC || fs.Type == unix.EXT4_SUPER_MAGIC || fs.Type == unix.TMPFS_MAGIC
+	s.ordered = durable.InOrder(s.dir)
 	if probe, err := os.OpenFile(s.dir+"/probe", os.O_RDWR|os.O_CREATE, 0o600); err == nil {
 		s.reflinks = unix.IoctlFileClone(int(probe.Fd()), int(probe.Fd())) == nil // it is empty
 		probe.Close()
