@@ -30,6 +30,8 @@ const (
 	maxRecord = 1024
 	// patience is how long a client or rpcbind may take.
 	patience = 10 * time.Second
+	// renewal is how often registrations are repeated.
+	renewal = 2 * time.Second
 )
 
 // A Program is an RPC program in one version.
@@ -85,6 +87,19 @@ func (m Map) binding(e entry, at netip.Addr) binding {
 // fails, there is probably no rpcbind, and the caller can Serve instead.
 func (m Map) Register() error { return m.register(true) }
 
+// StayRegistered repeats Register until ctx ends. When the machine mounts an NFSv3 share, its own lockd takes our place
+// in rpcbind, and leaves it empty after the unmount. An rpcbind that restarts may forget us too.
+func (m Map) StayRegistered(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(renewal):
+			_ = m.Register() // rpcbind may be back next time
+		}
+	}
+}
+
 // Unregister undoes Register, unless rpcbind has gone first.
 func (m Map) Unregister() { m.register(false) }
 
@@ -98,7 +113,9 @@ func (m Map) register(wanted bool) error {
 	for _, e := range m.entries() {
 		for _, at := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
 			b, done := m.binding(e, at), false
-			if oncrpc.Ask(conn, procedure(newest, unset), b); !wanted { // there may be nothing to remove
+			if wanted && oncrpc.Ask(conn, procedure(newest, set), b, &done) == nil && done { // also if it has this one
+				continue
+			} else if oncrpc.Ask(conn, procedure(newest, unset), b); !wanted { // there may be nothing to remove
 				continue
 			}
 			if err := oncrpc.Ask(conn, procedure(newest, set), b, &done); err != nil {
@@ -122,9 +139,9 @@ func (m Map) Serve(ctx context.Context, l net.Listener, datagrams *net.UDPConn, 
 	wg.Go(func() {
 		oncrpc.ServeDatagrams(ctx, datagrams, func(c *oncrpc.Call, from netip.Addr) oncrpc.Record {
 			if from.Is6() { // a client takes an unspecified address for the one that it has asked
-				return m.answer(c, netip.IPv6Unspecified())
+				return m.answer(c, syscall.IPPROTO_UDP, netip.IPv6Unspecified())
 			}
-			return m.answer(c, netip.IPv4Unspecified())
+			return m.answer(c, syscall.IPPROTO_UDP, netip.IPv4Unspecified())
 		})
 	})
 	new(strangers.Limit).Serve(ctx, l, log, func(conn net.Conn, _ *strangers.Visit) {
@@ -150,14 +167,14 @@ func (m Map) serveCall(conn net.Conn) error {
 		return err
 	} else if c != nil {
 		at, _ := netip.ParseAddrPort(conn.LocalAddr().String())
-		reply = m.answer(c, at.Addr().Unmap().WithZone(""))
+		reply = m.answer(c, syscall.IPPROTO_TCP, at.Addr().Unmap().WithZone(""))
 	}
 	_, err = reply.WriteTo(conn)
 	return err
 }
 
-// answer returns the reply to a call. at is the address to tell the client.
-func (m Map) answer(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
+// answer returns the reply to a call that has come over a protocol. at is the address to tell the client.
+func (m Map) answer(c *oncrpc.Call, over uint32, at netip.Addr) oncrpc.Record {
 	switch {
 	case c.Program != program:
 		return c.NoProgram()
@@ -168,7 +185,7 @@ func (m Map) answer(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
 	case c.Number == getAddress && c.Version == oldest:
 		return m.getPort(c)
 	case c.Number == getAddress:
-		return m.getAddress(c, at)
+		return m.getAddress(c, over, at)
 	case c.Number == dump:
 		return m.dump(c, at)
 	}
@@ -189,11 +206,13 @@ func (m Map) getPort(c *oncrpc.Call) oncrpc.Record {
 	return c.Reply(uint32(0))
 }
 
-// getAddress is getPort for the later versions.
-func (m Map) getAddress(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
+// getAddress is getPort for the later versions. A call that names no network, as libnfs's do, means its own.
+func (m Map) getAddress(c *oncrpc.Call, over uint32, at netip.Addr) oncrpc.Record {
 	var q binding
 	if c.Decode(&q) != nil {
 		return c.Garbage()
+	} else if q.Network == "" {
+		q.Network = m.binding(entry{protocol: over}, at).Network
 	}
 	for _, e := range m.entries() {
 		if b := m.binding(e, at); e.program.Number == q.Program.Number && b.Network == q.Network {

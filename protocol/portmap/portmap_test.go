@@ -29,10 +29,11 @@ func TestAnswers(t *testing.T) {
 		{call(2, getAddress, mapping{Program{100021, 4}, syscall.IPPROTO_TCP, 0}), uint32(0)},
 		{call(4, getAddress, binding{Program: nfs, Network: "tcp"}), "10.0.0.1.8.1"},
 		{call(3, getAddress, binding{Program: nfs, Network: "udp"}), ""},
+		{call(3, getAddress, binding{Program: nfs}), "10.0.0.1.8.1"},
 		{call(2, dump), []any{true, mapping{nfs, syscall.IPPROTO_TCP, 2049}, false}},
 	} {
 		parsed, _, err := oncrpc.ParseCall(c.call)
-		got := testMap.answer(parsed, local)
+		got := testMap.answer(parsed, syscall.IPPROTO_TCP, local)
 		if want := (&oncrpc.Call{XID: 1}).Reply(c.want); err != nil || !bytes.Equal(got.Datagram(), want.Datagram()) {
 			t.Errorf("call %d: got %x, %v; want %x", i, got, err, want)
 		}
@@ -47,7 +48,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, record []byte) {
 		c, reply, err := oncrpc.ParseCall(record)
 		if c != nil {
-			reply = testMap.answer(c, local)
+			reply = testMap.answer(c, syscall.IPPROTO_TCP, local)
 		}
 		if (reply == nil) == (err == nil) {
 			t.Errorf("reply %x, error %v", reply, err)

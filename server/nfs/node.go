@@ -60,6 +60,9 @@ func (s *Server) ServeNode(ctx context.Context, n Node) error {
 	defer s.Close() // it ends the calls for which the others wait
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	if !standIn {
+		wg.Go(func() { ports().StayRegistered(ctx) })
+	}
 	exported := make(chan struct{}) // before that, all handles would be stale
 	begin := sync.OnceFunc(func() { wg.Go(func() { own.serve(ctx, standIn) }) })
 	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, s.routes(exported, begin), s.log) })

@@ -58,6 +58,8 @@ chown _rpc /run/rpcbind
 rpcbind
 g volume set v nfs.disable off
 eventually showmount -e $host
+eventually rpcinfo -d 100021 4 # as the machine's own lockd does after its last unmount
+eventually eval "rpcinfo -p $host | grep ' 4 *tcp *2049 *nlockmgr'"
 umount /run/mnt
 mount -o nolock $host:/v /run/mnt
 date >/run/mnt/file
