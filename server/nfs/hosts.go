@@ -70,10 +70,9 @@ type host struct {
 	// losses counts its lost locks, and forgiven is what that was when it last had none.
 	losses, forgiven atomic.Uint64
 
-	listing mutex // guards the next three
+	listing mutex // guards the next two
 	listed  bool  // the pool has it among the hosts of our tenure
 	boot    int32 // its statd's state when we last asked, or 0 if we have not
-	claimed int32 // the state in its last LOCK, or 0
 
 	// These are guarded by Server.mu.
 	files       map[fileID]*lockedFile
@@ -321,7 +320,7 @@ func (h *host) restarted() {
 	for _, f := range h.lockedFiles() {
 		f.releaseAll(true)
 	}
-	h.boot, h.claimed = 0, 0
+	h.boot = 0
 }
 
 // errNoStatd is why a machine gets no lock.
@@ -334,17 +333,10 @@ func (h *host) monitor(ctx context.Context, state int32, reclaim bool) error {
 		return err
 	}
 	defer h.listing.unlock()
-	if !reclaim && state != 0 && h.claimed != 0 && state != h.claimed { // its notice may be lost, or on its way
-		h.restarted()
-	}
-	if !reclaim && (h.boot == 0 || !h.listed) {
-		if err := h.checkBoot(); err != nil {
-			return errNoStatd{fmt.Errorf("its rpc.statd cannot be reached (%w), so it could not be told to reclaim; "+
-				"start that, and open its firewall to the servers, or mount with nolock", err)}
-		}
-	}
 	if !reclaim { // Linux sends no state with those
-		h.claimed = state
+		if err := h.checkStatd(state); err != nil {
+			return errNoStatd{err}
+		}
 	}
 	if h.listed {
 		return nil
@@ -353,6 +345,22 @@ func (h *host) monitor(ctx context.Context, state int32, reclaim bool) error {
 		h.log.Warn("a client has to wait for its first lock, since the pool cannot record that", "client", h.id.Client,
 			"reason", err)
 		return errLater
+	}
+	return nil
+}
+
+// checkStatd makes sure that the statd at the host's address is that of the machine which has sent a state. Another
+// state may also mean a restart whose notice is lost, or on its way. listing is held.
+func (h *host) checkStatd(state int32) error {
+	differs := func() bool { return state != 0 && state != h.boot }
+	if h.boot != 0 && h.listed && !differs() {
+		return nil
+	} else if err := h.checkBoot(); err != nil {
+		return fmt.Errorf("its rpc.statd cannot be reached (%w), so it could not be told to reclaim; start that, and "+
+			"open its firewall to the servers, or mount with nolock", err)
+	} else if differs() {
+		return errors.New("the rpc.statd at its address is another machine's, as behind NAT, so it could not be told " +
+			"to reclaim; give it an address of its own, or mount with nolock. Without NAT, restart its rpc.statd")
 	}
 	return nil
 }

@@ -70,6 +70,10 @@ func (q *request) setDurably(ctx context.Context, a *fop.Iatt, wanted newAttribu
 	}
 	if wanted == (newAttributes{}) {
 		return nil
+	} else if wanted.Size != nil && *wanted.Size != a.Size && a.Type == fop.TypeReg {
+		if err := q.beginTruncation(ctx, a); err != nil {
+			return err
+		}
 	}
 	return q.durably(ctx, a, func() error { return q.set(ctx, a, wanted) })
 }

@@ -61,7 +61,10 @@ type lockedFile struct {
 	judged   *Export   // the latest rules that are known to admit the host; guarded by changing
 	admitted time.Time // when that was last known; guarded by changing
 
-	outdated atomic.Bool // it is a database whose index another machine has had since the host locked it (wal_index.go)
+	// These are for SQLite (wal_index.go).
+	outdated atomic.Bool                     // another machine has had a turn since the host locked this database
+	cached   atomic.Pointer[databaseVersion] // as of then
+	keptFor  *lockedFile                     // the database for whose sake this index stays locked; guarded by changing
 
 	// These are guarded by Server.mu. The first three change only under changing, too.
 	volume   *volume     // which we use while file is open
@@ -161,6 +164,7 @@ func (f *lockedFile) set(ctx context.Context, v *volume, lock *fop.LkReq) error 
 	}
 	if f.held.Record(f.id.gfid, valid, lock); len(f.locks()) == 0 {
 		f.outdated.Store(false)
+		f.cached.Store(nil)
 	}
 	return nil
 }
@@ -436,6 +440,7 @@ func (f *lockedFile) tidy() {
 	default: // it may be paused for long
 		return
 	}
+	f.tidyIndex()
 	e := (*h.exports.Load())[f.id.export]
 	if e != nil && (e == f.judged || e.admits(h.id.Client)) {
 		f.judged, f.admitted = e, time.Now()

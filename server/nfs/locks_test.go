@@ -1,6 +1,7 @@
 package nfs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -40,6 +41,7 @@ type contest struct {
 	machine *nfsclient.Client
 	file    *nfsclient.File
 	rival   *gofs.File
+	mount   *gofs.Volume // the rival's
 }
 
 func newContest(t *testing.T) *contest {
@@ -50,10 +52,16 @@ func newContest(t *testing.T) *contest {
 	v, err := gofs.Dial(t.Context(), c.volume.NewLink().URL, &gofs.Options{Credential: t.TempDir() + "/key"})
 	check(t, err)
 	t.Cleanup(func() { v.Close() })
-	c.rival, err = v.OpenFile("f", os.O_RDWR, 0)
-	check(t, err)
-	t.Cleanup(func() { c.rival.Close() })
+	c.mount = v
+	c.rival = c.openAsRival("f")
 	return c
+}
+
+func (c *contest) openAsRival(name string) *gofs.File {
+	f, err := c.mount.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666)
+	check(c.t, err)
+	c.t.Cleanup(func() { f.Close() })
+	return f
 }
 
 func (c *contest) open(on *nfsclient.Client, flags int) *nfsclient.File {
@@ -303,7 +311,8 @@ func TestAbandonedWaiters(t *testing.T) {
 		check(t, c.rival.Unlock(gofs.Lock{}))
 		c.eventually("the waiter is gone", func() bool { return c.waiters() == 0 })
 		c.wantFree(false, "with the owner's first lock")
-		ask(denied, nlmCancel, true, true, whole)
+		ask(granted, nlmCancel, true, true, whole)
+		ask(denied, nlmCancel, true, false, part) // it has that one
 		ask(granted, nlmUnlock, part)
 		c.wantFree(true, "without that lock")
 	}
@@ -578,8 +587,67 @@ func TestOneMachineUsesWALIndex(t *testing.T) {
 	wantError(t, index.Lock(byte128), syscall.EAGAIN)
 	check(t, first.Unlock())
 	check(t, second.Unlock())
+	mounts := c.openAsRival("f-shm")
+	isFree := func() bool { return mounts.TryLock(gofs.Lock{}) == nil && mounts.Unlock(gofs.Lock{}) == nil }
+	if isFree() {
+		t.Fatal("the index is free before its last user has closed the log, and with that sent its commits")
+	}
+	check(t, c.file.Unlock())
+	c.eventually("the index is free", isFree)
 	wantError(t, index.Lock(byte128), syscall.EAGAIN) // its cache is outdated
 	check(t, database.Unlock())
 	check(t, database.Lock(byte128))
 	check(t, index.Lock(byte128))
+}
+
+// The client has cached the database and its log by the time that SQLite asks for the index.
+func TestCommitWhileWALDatabaseIsOpened(t *testing.T) {
+	c := newContest(t)
+	shared := nfsclient.Lock{Offset: 0x40000002, Length: 510, Shared: true}
+	byte128 := nfsclient.Lock{Offset: 128, Length: 1, Shared: true}
+	index, err := c.machine.Open("f-shm", os.O_CREATE)
+	check(t, err)
+	check(t, c.file.Lock(shared))
+	log := c.openAsRival("f-wal") // an empty one is as good as none
+	for _, changed := range []*gofs.File{nil, log, c.rival} {
+		if changed != nil {
+			_, err = changed.Write([]byte("commit"))
+			check(t, cmp.Or(err, changed.Sync()))
+			wantError(t, index.Lock(byte128), syscall.EAGAIN)
+			check(t, c.file.Unlock())
+			check(t, c.file.Lock(shared))
+		}
+		check(t, index.Lock(byte128))
+		check(t, c.file.Unlock())
+		check(t, index.Unlock())
+		check(t, c.file.Lock(shared))
+	}
+
+	// A program is not refused for what another on its machine has committed.
+	neighbour := c.open(c.machine, 0)
+	check(t, neighbour.Lock(shared))
+	check(t, index.Lock(byte128))
+	check(t, writeTo(c.file))
+	check(t, index.Unlock())
+	check(t, c.file.Unlock())
+	check(t, index.Lock(byte128))
+}
+
+// Behind NAT, the statd that answers is another machine's, which would not pass a notice on.
+func TestTwoMachinesAtOneAddress(t *testing.T) {
+	c := newContest(t)
+	hidden, itsBoot := c.owner(), firstBoot+2
+	hidden.gets(noLocks, nlmLock, atOnce, forWriting, hidden.at(0, 0), anew, itsBoot)
+	check(t, c.file.Lock(nfsclient.Lock{}))
+	hidden.gets(noLocks, nlmLock, atOnce, forWriting, hidden.at(0, 0), anew, itsBoot)
+	c.wantFree(false, "after the other machine has asked")
+	check(t, writeTo(c.file))
+}
+
+func TestLockComesBeforeNoticeOfRestart(t *testing.T) {
+	c := newContest(t)
+	check(t, c.file.Lock(nfsclient.Lock{}))
+	c.machine.Close()
+	check(t, c.open(c.site.machine(2, 1), 0).Lock(nfsclient.Lock{Offset: 1}))
+	check(t, c.rival.TryLock(gofs.Lock{Length: 1}))
 }

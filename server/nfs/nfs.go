@@ -14,7 +14,7 @@
 //  3. Every change but an unstable WRITE is also durable by then.
 //  4. If an unstable WRITE may have been lost, a later COMMIT has another verifier, so the client writes it again.
 //  5. Every call passes xlators/permit as the user that it names, with the rights of the client's address.
-//  6. A namespace operation that is retransmitted takes effect once, on whichever server (retransmissions.go).
+//  6. A retransmitted namespace operation or truncation takes effect once, on whichever server (retransmissions.go).
 //  7. Whatever a client sends, it can only end its own connection, and hold up its own machine.
 //  8. Once a machine's lock is known to be lost, it cannot read or write that file in this tenure until it unlocks
 //     (hosts.go, locks.go).

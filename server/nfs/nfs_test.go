@@ -275,6 +275,38 @@ func TestRetransmissionToAnotherServer(t *testing.T) {
 	c.fails(syscall.ENOENT, rmdir, c.top, "empty")
 }
 
+func TestTruncationIsNotRepeated(t *testing.T) {
+	s := newServer(t)
+	c, other := s.mounted(), s.another().mounted()
+	f := c.create(c.top, "f", 0o644)
+	answers := func(call oncrpc.Record, want error) {
+		t.Helper()
+		c = s.successor().mounted()
+		if c.send(call); first(c.receive()) != statusOf(want) {
+			t.Errorf("want %v", want)
+		}
+	}
+	empty := change{Size: new(uint64)}
+	for _, call := range []oncrpc.Record{c.record(nfsProgram, setattr, f, empty, false),
+		c.record(nfsProgram, create, c.top, "f", uint32(unchecked), empty)} {
+		other.write(f, "old")
+		answers(call, nil)
+		answers(call, nil)
+		other.wantContent(f, "")
+		other.write(f, "new")
+		answers(call, syscall.EIO)
+		other.wantContent(f, "new")
+	}
+
+	// The first server gets no further than to announce the truncation.
+	call := c.record(nfsProgram, setattr, f, empty, false)
+	s.refusesTruncations.Store(true)
+	answers(call, syscall.EPERM)
+	s.refusesTruncations.Store(false)
+	answers(call, nil)
+	other.wantContent(f, "")
+}
+
 func first(s status, _ oncrpc.Values) status { return s }
 
 func TestGroupsOfTheServer(t *testing.T) {

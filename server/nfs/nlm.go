@@ -189,10 +189,8 @@ func (q *lockCall) execute() any {
 		return q.test(f, h, lock)
 	case q.reclaim:
 		return q.statusOf(q.reclaimLock(f, h, lock))
-	case q.procedure == nlmCancel && f.supersede(lock):
-		return granted
-	case q.procedure == nlmCancel: // it may have been granted, so the client has to unlock
-		return denied
+	case q.procedure == nlmCancel:
+		return q.cancel(f, lock)
 	case q.procedure == nlmUnlock:
 		f.supersede(lock)
 		return q.statusOf(q.unlock(f, h, lock))
@@ -264,6 +262,26 @@ func (q *lockCall) unlock(f *lockedFile, h handle, lock *fop.LkReq) error {
 		return nil
 	}
 	return err
+}
+
+// cancel answers denied only if the owner has the lock. Linux then unlocks it, but FreeBSD takes that for a grant.
+func (q *lockCall) cancel(f *lockedFile, lock *fop.LkReq) lockStatus {
+	if f.supersede(lock) {
+		return granted
+	} else if f.changing.lock(q.conn.life) != nil {
+		return tryLater
+	}
+	defer f.changing.unlock()
+	next := lock.Start
+	for _, r := range f.rangesOf(lock) {
+		if r.Start == next && r.Type == lock.Type {
+			next = r.End + 1
+		}
+	}
+	if next > lock.End {
+		return denied
+	}
+	return granted
 }
 
 // admitLock waits until new locks are possible, and checks that the user may read the file, as Linux's server does.

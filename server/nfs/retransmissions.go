@@ -1,6 +1,7 @@
 package nfs
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -22,6 +24,7 @@ import (
 //   - A new inode gets the inode number that is the hash of its call. The rest of its GFID is random, so no client can
 //     make one recur. The call has taken effect if its name leads to that number, or if a brick remembers that
 //     somebody has taken a name from it.
+//   - A truncation leaves notes on the bricks first: that it has begun, and on which state of the file.
 //
 // For example, a client sends MKDIR lock, and the server dies before it has replied. The next one gets EEXIST from the
 // bricks, looks the name up, finds that the inode number is this call's, and replies with success.
@@ -133,4 +136,44 @@ func (q *request) createOnce(ctx context.Context, name string,
 		return nil, err
 	}
 	return there, q.syncDir(ctx, q.gfid)
+}
+
+// errTruncatedBefore is the EIO of a truncation that would destroy what has been written since it first took effect.
+var errTruncatedBefore = fmt.Errorf("another server has begun this truncation, and the file has changed since: %w",
+	syscall.EIO)
+
+// beginTruncation is called before the file a gets another size. It fails if the call may have done that already.
+func (q *request) beginTruncation(ctx context.Context, a *fop.Iatt) error {
+	if err := q.view.AdmitWrite(ctx, &q.header, a.GFID); err != nil {
+		return err
+	}
+	notesOf := func(id *fop.RequestID) (begun, onThisState *fop.RequestID) {
+		number := hashOf(fmt.Sprintln(id.Number, a.Ctime, a.Size)) | 1
+		return journal.NoteID(*id), journal.NoteID(fop.RequestID{Client: id.Client, Number: number})
+	}
+	var begun, onThisState [3]*fop.RequestID
+	for i, id := range q.id.identities() {
+		begun[i], onThisState[i] = notesOf(id)
+	}
+	if isRepeated, err := q.isDone(ctx, begun[:]); err != nil {
+		return err
+	} else if isRepeated {
+		if isUnchanged, err := q.isDone(ctx, onThisState[:]); !isUnchanged {
+			return cmp.Or(err, errTruncatedBefore)
+		}
+		return nil
+	}
+	const present = 1 // of the periods
+	notes := []*fop.RequestID{begun[present], onThisState[present]}
+	var failure error
+	for _, opened := range xlator.Each(len(notes), func(i int) (*xlator.OpenReply, error) {
+		h := fop.OwnRequest()
+		h.ID = notes[i]
+		return q.volume.graph.Open(ctx, &fop.OpenReq{Req: h, GFID: a.GFID, Flags: syscall.O_WRONLY})
+	}) {
+		if failure = cmp.Or(failure, opened.Err); opened.Err == nil {
+			opened.Reply.File.Close()
+		}
+	}
+	return failure
 }

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -63,6 +65,8 @@ type site struct {
 
 	longestHold time.Duration // of the servers that start from now on
 
+	refusesTruncations atomic.Bool
+
 	listMu  sync.Mutex // guards the rest
 	tenure  mgmt.Tenure
 	current *testServer
@@ -96,9 +100,10 @@ func (p *site) start(tenure mgmt.Tenure) *testServer {
 	check(t, err)
 	credential := t.TempDir() + "/key"
 	connect := func(ctx context.Context, _ string, tenure mgmt.Tenure, opts recovery.Options) (Graph, error) {
-		return gofsvolume.Connect(ctx, gofsvolume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
+		v, err := gofsvolume.Connect(ctx, gofsvolume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
 			Credential: credential, Recovery: &opts,
 			Tenure: gofsvolume.Tenure{Name: tenure.ID, Incarnation: tenure.Incarnation}})
+		return siteGraph{v, p}, err
 	}
 	groups := func(_ context.Context, uid uint32) ([]uint32, error) {
 		return map[uint32][]uint32{1000: {77}}[uid], nil
@@ -114,6 +119,18 @@ func (p *site) start(tenure mgmt.Tenure) *testServer {
 	t.Cleanup(func() { s.Close(); serving.Wait() })
 	s.address = l.Addr().String()
 	return s
+}
+
+type siteGraph struct {
+	Graph
+	site *site
+}
+
+func (g siteGraph) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
+	if g.site.refusesTruncations.Load() {
+		return nil, syscall.EPERM
+	}
+	return g.Graph.Truncate(ctx, q)
 }
 
 func (p *site) monitor(_ context.Context, q *mgmt.MonitorReq) error {

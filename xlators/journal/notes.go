@@ -1,0 +1,32 @@
+package journal
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A change of a file's data has no record here. A client that must not repeat one leaves a note first: it opens the
+// file with a NoteID, which every brick of the file's set then keeps as fop.OutcomeDone.
+
+// notePrefix tells notes from the IDs of namespace operations, whose header may come with an open too.
+const notePrefix = "gofsnote"
+
+// NoteID returns the ID of the note about a request.
+func NoteID(id fop.RequestID) *fop.RequestID {
+	copy(id.Client[:], notePrefix)
+	return &id
+}
+
+// Open keeps a note.
+func (j *Journal) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
+	if q.ID != nil && q.Caller != nil && bytes.HasPrefix(q.ID.Client[:], []byte(notePrefix)) {
+		j.mu.Lock()
+		j.histories.set(q.ID, q.Caller.Machine, fop.OutcomeDone)
+		j.save(&fop.EpochState{})
+		j.mu.Unlock()
+	}
+	return j.Child.Open(ctx, q)
+}
