@@ -68,6 +68,9 @@ const Losses Level = 2
 // UnlistedXattrs is the level from which a snapshot notes that a file had more xattrs than can be listed.
 const UnlistedXattrs Level = 2
 
+// DroppedLockLists is the level from which the pool notes whose lists of locked files it has had to drop.
+const DroppedLockLists Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

@@ -32,7 +32,8 @@ type Directions struct {
 	// Successors are those of them that take the clients, if this node is stopping or in maintenance.
 	Successors []string     `json:"successors,omitempty"`
 	Floating   []netip.Addr `json:"floating,omitempty"`
-	// Fragile says that the loss of one server can cost the pool its majority, and with that its LockLists.
+	// Fragile says that the loss of one server can cost the pool its majority, and with that its LockLists, while
+	// volumes are meant to go on.
 	Fragile bool `json:"fragile,omitempty"`
 }
 
@@ -46,6 +47,8 @@ type GatewayState struct {
 type SessionID struct {
 	Client      string `json:"client"`      // the same in all of them
 	Incarnation uint64 `json:"incarnation"` // higher for a later one, and never 0
+	// Machine is LockList.Machine in a GatewayTakeOver, if the client may have been cut off.
+	Machine string `json:"machine,omitempty"`
 }
 
 // A LockList has the GFIDs of the files on which a client may believe that it has locks. One without any deletes it.

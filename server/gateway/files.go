@@ -68,10 +68,14 @@ func (q *request) fsync(ctx context.Context, h *handle) error {
 		_, err := h.dir.Fsync(ctx, sync)
 		return err
 	}
-	if err := change(ctx, q, h.file.Fsync, sync); err != nil {
-		return err
+	err := change(ctx, q, h.file.Fsync, sync)
+	if err == nil {
+		err = q.takeSuspicion(h)
 	}
-	return q.takeSuspicion(h)
+	if (fop.Errno(err) == syscall.EIO || fop.IsFull(err)) && q.FD != gluster.Anonymous {
+		q.flagLoss(ctx, h.gfid)
+	}
+	return err
 }
 
 // flush is close(2). It fails if the bricks have lost an unsynced write to the file.

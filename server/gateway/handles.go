@@ -150,6 +150,7 @@ func (q *request) onHandle(uses use, do func(context.Context, *handle) error) fu
 		if h == nil || h.gfid != q.GFID || h.uses()&uses == 0 {
 			return syscall.EBADF
 		}
+		q.unflag(h.gfid)
 		under, done, err := q.underInheritedLocks(ctx, h)
 		if err != nil {
 			return err
@@ -170,6 +171,7 @@ func (q *request) release(ctx context.Context) error {
 	if h == nil {
 		return syscall.EBADF
 	}
+	q.unflag(h.gfid)
 	q.closeHandle(q.FD, h)
 	q.removeHeir(ctx, h)
 	q.mu.Lock()
@@ -177,7 +179,7 @@ func (q *request) release(ctx context.Context) error {
 	if h.locks {
 		if q.locking[h.gfid]--; q.locking[h.gfid] == 0 {
 			delete(q.locking, h.gfid)
-			delete(q.indexes, h.gfid)
+			q.indexes.Delete(h.gfid)
 		}
 	}
 	return nil
@@ -209,6 +211,9 @@ func (s *session) closeAll() {
 		if f.holder != nil {
 			s.closeHandle(inheritedFD, f.holder)
 		}
+	}
+	for g := range s.flags.Range {
+		s.unflag(g.(fop.GFID))
 	}
 	s.graph.Close()
 }

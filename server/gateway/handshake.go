@@ -57,7 +57,7 @@ func (c *conn) getSpec(ctx context.Context, call *gluster.Call) error {
 	}
 	name := volumeOf(id)
 	if err := c.mayAsk(c.nc.RemoteAddr(), name); err != nil {
-		c.visit.Log(c.log, slog.LevelWarn, "refused a client", "volume", name, "reason", err)
+		c.visit.Log(c.log, slog.LevelWarn, "refused a client", "volume", fmt.Sprintf("%.64s", name), "reason", err)
 		c.send(call.Volfile("", syscall.ENOENT))
 		return nil
 	}

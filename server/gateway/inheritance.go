@@ -57,6 +57,8 @@ type inheritance struct {
 	phase   phase
 	since   time.Time // when that began
 	reopens int       // in progress
+	// awake is when the first request came after reopenTime. Until then, the client may merely have been frozen.
+	awake time.Time
 	// reconnected says that the client will reopen its files at once, even if it is idle.
 	reconnected bool
 
@@ -70,6 +72,8 @@ type inheritance struct {
 	retries  map[fop.GFID]int
 	yielded  bool // the last session has told us what it had
 	unsynced bool // one has ended without syncing, so nobody knows which of its writes a power failure could undo
+	// unyielded says that the client has switched graphs, and that its last session may still have its locks.
+	unyielded bool
 }
 
 type inheritedFile struct {
@@ -171,6 +175,8 @@ func (s *session) loseThrough(h *handle, why error) {
 // noteUse is called for each request. A switch comes before all others, and looks up and opens by GFID.
 func (q *request) noteUse() {
 	switch {
+	case q.phase == reopening && q.awake.IsZero() && time.Since(q.since) >= reopenTime:
+		q.awake = time.Now()
 	case q.phase != arriving:
 	case q.Procedure == gluster.Lookup && (q.Name == "" || q.Dir.IsZero()):
 	case q.Procedure == gluster.Open, q.Procedure == gluster.Opendir:
@@ -204,9 +210,13 @@ func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, do
 		header = fop.OwnRequest()         // the client asks as root, who may be squashed
 		counts = counts && f.awaited == 0 // it has had a place before
 	}
+	mayHaveLocks := q.unyielded && q.phase == arriving
 	q.mu.Unlock()
 	done = func() { q.endReopen(q.GFID) }
 	h, err := q.openHandle(ctx, header, flags, counts)
+	if err == nil && mayHaveLocks && h.file != nil {
+		q.loseIfLocked(ctx, h)
+	}
 	q.noteReopen(h, err)
 	if err != nil {
 		done()
@@ -365,7 +375,8 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 func (s *session) settle() {
 	s.mu.Lock()
 	isOver := s.reopens == 0 && time.Since(s.since) >= reopenTime
-	if s.phase == reopening && (isOver || time.Since(s.since) >= mostReopenTime) {
+	hasHadTime := s.client.Reconnects == 0 || !s.awake.IsZero() && time.Since(s.awake) >= tidyPause
+	if s.phase == reopening && hasHadTime && (isOver || time.Since(s.since) >= mostReopenTime) {
 		s.phase, s.anyLost, s.unsynced = settled, false, false
 	}
 	var unneeded []*handle

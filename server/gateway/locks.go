@@ -57,12 +57,9 @@ func (q *request) lock(ctx context.Context, h *handle) (err error) {
 // lockWALByte lets one client at a time use the index of a SQLite database (xlator.WALIndex). The file's mutex keeps
 // the client's other programs from unlocking while this one relies on their lock.
 func (q *request) lockWALByte(ctx context.Context, h *handle, lk *fop.LkReq) (err error) {
-	q.mu.Lock()
-	turn := cmp.Or(q.indexes[h.gfid], new(sync.Mutex))
-	q.indexes[h.gfid] = turn
-	q.mu.Unlock()
-	turn.Lock()
-	defer turn.Unlock()
+	turn, _ := q.indexes.LoadOrStore(h.gfid, new(sync.Mutex))
+	turn.(*sync.Mutex).Lock()
+	defer turn.(*sync.Mutex).Unlock()
 	if !slices.ContainsFunc(q.held.On(h.gfid), xlator.HasWALByte) {
 		if _, isIndex, err := xlator.AskWALDatabase(ctx, q.graph, h.gfid); err != nil {
 			return err
@@ -99,12 +96,11 @@ func (s *session) countLocks(g fop.GFID, change func()) {
 
 // lockBoth performs a request through the handle with the descriptor fd, and returns the reply for the client.
 func (s *session) lockBoth(ctx context.Context, h *handle, fd int64, lk *fop.LkReq) (fop.LkReply, error) {
-	s.mu.Lock()
-	turn := s.indexes[h.gfid]
-	s.mu.Unlock()
-	if turn != nil && lk.Type == fop.LkUnlock { // see lockWALByte
-		turn.Lock()
-		defer turn.Unlock()
+	if lk.Type == fop.LkUnlock && xlator.HasWALByte(fop.HeldLock{LkReq: *lk}) {
+		if turn, ok := s.indexes.Load(h.gfid); ok { // see lockWALByte
+			turn.(*sync.Mutex).Lock()
+			defer turn.(*sync.Mutex).Unlock()
+		}
 	}
 	r, err := h.file.Lk(ctx, lk)
 	reportsLoss := lk.Type == fop.LkUnlock && fop.Errno(err) == syscall.EIO // the lock has gone all the same

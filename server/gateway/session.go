@@ -50,6 +50,7 @@ type session struct {
 	id        mgmt.SessionID
 	needsList bool // the client relies on list
 	newcomer  bool // see isNewcomer
+	planned   bool // see plannedMove
 	list      lockList
 
 	begun   chan struct{} // is closed once the fields below are set, or never will be
@@ -65,14 +66,15 @@ type session struct {
 	successor atomic.Uint64  // the incarnation to which it has yielded, or 0
 	busy      atomic.Int64   // requests in progress
 	traffic   atomic.Int64   // rises when a request begins or ends
+	flags     sync.Map       // the xlator.File of each flagLoss, by GFID
+	indexes   sync.Map       // the *sync.Mutex of each lockWALByte, by GFID
 
 	mu      sync.Mutex // guards the fields below
 	handles map[int64]*handle
 	lastFD  int64
 	locking map[fop.GFID]int // how many open handles of a file have been used for locks
 	waiting map[*waiter]struct{}
-	held    fop.LockTable            // by descriptor; it is what account.Locks counts
-	indexes map[fop.GFID]*sync.Mutex // see lockWALByte
+	held    fop.LockTable // by descriptor; it is what account.Locks counts
 	inheritance
 	retiree *retiree // is set once the session is retired
 }
@@ -84,10 +86,11 @@ func (c *conn) newSession(asked gluster.Settings) *session {
 		root: fop.RootGFID, newGFID: recovery.NewGFIDSource(), handles: map[int64]*handle{},
 		locking: map[fop.GFID]int{}, waiting: map[*waiter]struct{}{}, inheritance: inheritance{
 			inherited: map[fop.GFID]*inheritedFile{}, lost: map[fop.GFID]struct{}{}, unopened: map[fop.GFID]bool{},
-			retries: map[fop.GFID]int{}}, indexes: map[fop.GFID]*sync.Mutex{}}
+			retries: map[fop.GFID]int{}}}
 	s.serving, s.cancel = context.WithCancel(context.Background())
 	client := gluster.ParseClient(asked["process-uuid"])
 	s.client, s.server, s.newcomer = client, asked["remote-host"], c.isNewcomer(asked)
+	s.planned = asked[plannedMove] != "" && client.Reconnects == 0
 	if client.Graph == 0 && client.Reconnects == 0 {
 		s.phase = settled
 	}
@@ -143,8 +146,8 @@ func (s *session) begin(ctx context.Context, connect Connect, asked gluster.Sett
 		s.graph.Close()
 	} else if s.phase != settled {
 		s.inherit(ctx, before)
-		isPlanned := asked[plannedMove] != "" && s.client.Reconnects == 0 // the client syncs at the old gateway
-		s.unsynced = s.unsynced && !inHandover && !isPlanned
+		s.unsynced = s.unsynced && !inHandover && !s.planned // the client syncs at the old gateway
+		s.unyielded = !s.yielded && !inHandover && s.client.Reconnects == 0
 	}
 	return err
 }

@@ -71,8 +71,12 @@ func graphOf(incarnation uint64) uint64 { return incarnation >> 32 }
 
 // findPredecessor is step 2. It waits for the pool's majority if the client relies on the pool's list.
 func (s *session) findPredecessor(ctx context.Context) (before *mgmt.Predecessor, err error) {
+	id := s.id
+	if !s.planned { // or else it has not been cut off
+		id.Machine = s.list.last.Machine
+	}
 	err = keepTrying(ctx, func() (err error) {
-		before, err = s.pool.TakeOver(ctx, &s.id)
+		before, err = s.pool.TakeOver(ctx, &id)
 		if err == nil && s.needsList && !before.Confirmed && before.Yielded == nil && !before.Superseded {
 			return errors.New("the pool has no majority, so it is not known which locks the client had")
 		}

@@ -208,7 +208,10 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			c := m.afterCrash()
 			c.write(syscall.EBADFD, anonymous)
 			c.write(syscall.EBADFD, c.open(0))
-			time.Sleep(time.Hour)
+			for range 2 {
+				time.Sleep(time.Hour)
+				c.use()
+			}
 			c.write(0, c.open(0))
 			c = m.session(1, 0)
 			fd := c.open(0)
@@ -241,6 +244,13 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			c := m.session(0, 1)
 			time.Sleep(time.Hour)
 			m.rivalTries(0)
+			c.write(syscall.EBADFD, c.open(0))
+		},
+		"the client is frozen before it reopens": func(m *moving) {
+			c := m.afterCrash()
+			c.use()
+			time.Sleep(time.Hour)
+			c.use()
 			c.write(syscall.EBADFD, c.open(0))
 		},
 		"the reopen fails": func(m *moving) {
@@ -426,6 +436,57 @@ func TestLostWriteIsReportedAfterMove(t *testing.T) {
 		m.volume.tell(xlator.Event{Kind: xlator.Rollback})
 		last := m.session(1, 0)
 		last.fsync(syscall.EBADFD, last.open(0))
+	})
+}
+
+// A client's own gateway has no pool, so the earlier session is not asked, and stays until the switch is over.
+func TestMoveToOwnGateway(t *testing.T) {
+	lockOnePart := func(c client, fd []byte) { // after which the client presents no lockinfo
+		c.lock(0, fd, fop.LkRead, 0, 10)
+		c.lock(0, fd, fop.LkUnlock, 0, 5)
+	}
+	loseWrite := func(c client, fd []byte) { c.volume.tell(xlator.Event{Kind: xlator.Rollback}) }
+	for name, test := range map[string]struct {
+		before     func(c client, fd []byte)
+		sync, want syscall.Errno
+	}{
+		"a file":       {func(client, []byte) {}, 0, 0},
+		"a lock":       {lockOnePart, 0, syscall.EBADFD},
+		"a lost write": {loseWrite, syscall.EIO, syscall.EBADFD},
+		"a lost write that the program has heard of": {func(c client, fd []byte) {
+			loseWrite(c, fd)
+			c.fsync(syscall.EIO, fd)
+		}, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGateway(t, func(r *rig) {
+				const process = "CTX_ID:x-GRAPH_ID:%d-PID:1-HOST:h-PC_NAME:v-RECON_NO:-0"
+				old := r.attach(1, "process-name", "fuse", "process-uuid", fmt.Sprintf(process, 0))
+				fd := old.open(0)
+				old.write(0, fd)
+				test.before(old, fd)
+				c := r.attach(1, "process-name", "fuse", "process-uuid", fmt.Sprintf(process, 1), plannedMove, "on")
+				old.fsync(test.sync, fd)
+				reopened := c.open(0)
+				old.release(fd)
+				r.rivalTries(0)
+				c.write(test.want, reopened)
+			})
+		})
+	}
+}
+
+func TestLossIsReportedThroughOtherDescriptors(t *testing.T) {
+	withGateway(t, func(r *rig) {
+		c := r.mount(1)
+		fd := c.open(0)
+		c.write(0, fd)
+		c.release(fd)
+		c.call(0, gluster.Fops, gluster.Mkdir, fop.RootGFID, 0o755, 0, 1, []byte("d\x00\x00\x00"), noDict())
+		r.volume.tell(xlator.Event{Kind: xlator.Rollback})
+		c.fsync(syscall.EIO, c.open(0))
+		dir := c.call(0, gluster.Fops, gluster.Opendir, fop.RootGFID, noDict())[len(noDict()):][:8]
+		c.call(syscall.EIO, gluster.Fops, gluster.Fsyncdir, fop.RootGFID, dir, 0, noDict())
 	})
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
+	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const (
@@ -90,10 +91,19 @@ func (gs *Gateways) successorsOf(ctx context.Context, node string) (names []stri
 	return names
 }
 
+// isFragile is mgmt.Directions.Fragile. Under the witness, a set of two stops with the pool's majority anyway.
+func isFragile(s *store.State) bool {
+	return len(s.Nodes) == 2 && (s.Level < feature.Witness || slices.ContainsFunc(volfiles.Exported(s),
+		func(name string) bool {
+			rule, chosen := s.Volumes[name].Option("cluster.quorum-type")
+			return chosen && rule != volgen.Witness
+		}))
+}
+
 // directions answers mgmt.GatewayDirections.
 func (gs *Gateways) directions(ctx context.Context, _ *mgmt.None) (*mgmt.Directions, error) {
 	s := gs.pool.State()
-	d := &mgmt.Directions{Fragile: len(s.Nodes) == 2}
+	d := &mgmt.Directions{Fragile: isFragile(s)}
 	for _, id := range s.NodeIDs() {
 		switch hosts := s.Nodes[id].Hosts; {
 		case len(hosts) == 0:
@@ -132,7 +142,7 @@ func (gs *Gateways) takeOver(ctx context.Context, q *mgmt.SessionID) (*mgmt.Pred
 		}
 	}
 	r.Confirmed = gs.pool.Led() && gs.pool.CatchUp(ctx) == nil
-	r.List = mgmt.LockList(gs.pool.State().LockListOf(q.Client))
+	r.List = mgmt.LockList(gs.pool.State().LockListFor(q.Client, q.Machine))
 	return r, nil
 }
 

@@ -37,6 +37,21 @@ func (s *State) LockListOf(client string) LockList {
 	return LockList{}
 }
 
+// LockListFor is LockListOf for a client that returns from a machine. If its list may have been dropped, it may have
+// had locks on any file.
+func (s *State) LockListFor(client, machine string) LockList {
+	l := s.LockListOf(client)
+	if l.Client == "" && machine != "" {
+		l.AnyFile = s.hasDroppedListOf(machine)
+	}
+	return l
+}
+
+// hasDroppedListOf is true of all machines once there are too many to name.
+func (s *State) hasDroppedListOf(machine string) bool {
+	return len(s.DroppedLockLists) >= maxListsInPool || slices.Contains(s.DroppedLockLists, machine)
+}
+
 // listLocks refuses a list that a later one has overtaken, since it may lack files that have been locked since.
 func (s *State) listLocks(l *LockList) (*State, error) {
 	old := s.LockListOf(l.Client)
@@ -79,8 +94,13 @@ func (s *State) limitLockLists(most int, isOfKind func(LockList) bool) {
 			most--
 		}
 	}
-	if most < 0 {
-		oldest := slices.IndexFunc(s.LockLists, isOfKind)
-		s.LockLists = slices.Delete(s.LockLists, oldest, oldest+1)
+	if most >= 0 {
+		return
+	}
+	oldest := slices.IndexFunc(s.LockLists, isOfKind)
+	machine := s.LockLists[oldest].Machine
+	s.LockLists = slices.Delete(s.LockLists, oldest, oldest+1)
+	if s.Level >= feature.DroppedLockLists && !s.hasDroppedListOf(machine) {
+		s.DroppedLockLists = append(slices.Clip(s.DroppedLockLists), machine)
 	}
 }

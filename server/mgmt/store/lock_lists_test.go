@@ -38,3 +38,18 @@ func TestLockLists(t *testing.T) {
 		t.Error("an empty list is kept")
 	}
 }
+
+func TestDroppedLockListCoversAnyFile(t *testing.T) {
+	s := newState()
+	s.Level = feature.DroppedLockLists
+	for i := range maxOrphanedLists + 1 {
+		if s.LockListFor("without locks", "m").AnyFile {
+			t.Fatalf("after %d lists, a client counts as having had locks", i)
+		}
+		s, _ = s.Apply(&Command{ListLocks: &LockList{Orphan: true, Machine: "m", Client: fmt.Sprint(i),
+			Files: []string{"f"}}})
+	}
+	if !s.LockListFor("0", "m").AnyFile || s.LockListFor("1", "m").AnyFile || s.LockListFor("x", "other").AnyFile {
+		t.Errorf("the first client has %+v, and lists of %v are dropped", s.LockListFor("0", "m"), s.DroppedLockLists)
+	}
+}

@@ -57,6 +57,8 @@ type State struct {
 	LockHosts map[string][]LockHost `json:"lockHosts,omitempty"` // by Monitor.ID
 
 	LockLists []LockList `json:"lockLists,omitempty"` // of GlusterFS's clients, oldest first
+	// DroppedLockLists names the machines of which a LockList has been crowded out.
+	DroppedLockLists []string `json:"droppedLockLists,omitempty"`
 }
 
 // recent is how many commands' IDs are remembered. A command comes again within seconds.
