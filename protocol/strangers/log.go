@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"time"
 )
 
@@ -33,13 +34,20 @@ func (v *Visit) Log(log *slog.Logger, level slog.Level, msg string, args ...any)
 	}
 	short := make([]any, len(args))
 	for i, arg := range args {
-		text := fmt.Sprint(arg)
-		if len(text) > longestValue {
-			text = text[:longestValue] + "..."
-		}
-		short[i] = text
+		short[i] = shorten(fmt.Sprint(arg))
 	}
 	log.Log(context.Background(), level, msg, short...)
+}
+
+// shorten truncates a value that would take more than longestValue in the log, where an escaped byte takes four.
+func shorten(text string) string {
+	size := 0
+	for at, r := range text {
+		if size += len(strconv.QuoteRuneToASCII(r)) - len("''"); size > longestValue {
+			return text[:at] + "..."
+		}
+	}
+	return text
 }
 
 // countLine reports whether a line about v is within the limits, and if so how many before it were not.

@@ -53,7 +53,7 @@ func TestHandshakes(t *testing.T) {
 
 // For ten minutes, every address causes ten lines a second, each with a value of 8,000 bytes.
 func TestLinesInTheLog(t *testing.T) {
-	name := strings.Repeat("v", 8000)
+	name := strings.Repeat("v\x01\xff", 3000) // the handler escapes these
 	for addresses, want := range map[byte]int{1: 200 + 59, 20: 2000 + 599} {
 		synctest.Test(t, func(t *testing.T) {
 			var l Limit

@@ -30,10 +30,12 @@ ip link set lo up; ip addr add 10.97.0.1/32 dev lo
 $1/gofs daemon &
 await gofs pool list
 gofs volume create v replica 2 10.97.0.1:$1/a 10.97.0.1:$1/b force
+gofs volume set v gluster-clients on nfs.disable off
 gofs volume start v
 mkdir mnt; gofs mount 10.97.0.1:/v mnt
 await sh -c 'cat /var/log/gofs/heald*.log | grep .'
-before=$(pgrep -f 'gofs (daemon|brick|heald|mount)')
+await test -S /run/gofs/gofs.nfs.socket -a -S /run/gofs/gofs.gateway.socket
+before=$(pgrep -f 'gofs (daemon|brick|heald|mount|gateway|nfs)')
 logrotate -f -s state conf
 await sh -c '! ls -l /proc/[0-9]*/fd/* | grep "log[.]1"'
 kill -0 $before
