@@ -5,13 +5,16 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
 
+	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/server/adopt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
+	"github.com/gofs/gofs/server/shardpurge"
 )
 
 // adoptConfig has the flags of gofs adopt.
@@ -39,7 +42,7 @@ func adoptFlags(c *adoptConfig) *flag.FlagSet {
 func runAdopt(ctx context.Context, args []string) int {
 	c := &adoptConfig{cli: cli{stdin: newLines(os.Stdin), stdout: os.Stdout, stderr: os.Stderr}}
 	c.Config = adopt.Config{Gluster: glusterd.DefaultDir, WorkDir: defaultWorkDir, RunDir: defaultRunDir,
-		Version: version, Progress: os.Stderr}
+		Version: version, Progress: os.Stderr, RemoveStrays: removeStrays}
 	f := adoptFlags(c)
 	if status := parseFlags("adopt", f, args); status >= 0 {
 		return status
@@ -83,6 +86,12 @@ func runAdopt(ctx context.Context, args []string) int {
 		return fail("adopt", err)
 	}
 	return 0
+}
+
+// removeStrays is adopt.Config.RemoveStrays.
+func removeStrays(ctx context.Context, daemon, name string) error {
+	return shardpurge.RemoveStrays(ctx, shardpurge.Config{Daemon: daemon, VolfileID: name,
+		Types: volume.Translators(serverClient("adopt", daemon, defaultPort)), Log: slog.New(slog.DiscardHandler)})
 }
 
 func (c *adoptConfig) show(r adopt.Report, blocked bool) {

@@ -34,6 +34,8 @@ type Config struct {
 	Force   bool   // accept findings of the kind Risk, and do not let single clients hold up the move
 	// Approve is shown the report before anything changes. Unless blocked, it decides whether to go ahead.
 	Approve func(r Report, blocked bool) bool
+	// RemoveStrays is shardpurge.RemoveStrays, through the daemon behind a socket.
+	RemoveStrays func(ctx context.Context, daemon, volume string) error
 }
 
 const (

@@ -69,7 +69,7 @@ func (c *crew) leave(ctx context.Context, rec *record, r Report) (approved bool,
 		return false, err
 	}
 	if stage != mgmt.Leaving {
-		h, err := c.pause(ctx, rec)
+		h, err := c.pause(ctx, rec, s)
 		if err != nil {
 			if back := c.setStage(context.WithoutCancel(ctx), mgmt.InService); back != nil {
 				return false, unfinished(errors.Join(err, back))
@@ -92,7 +92,10 @@ func unfinished(err error) error {
 }
 
 // pause holds the clients until the bricks are fit for GlusterFS, and has all nodes record the handback.
-func (c *crew) pause(ctx context.Context, rec *record) (h *handback, err error) {
+func (c *crew) pause(ctx context.Context, rec *record, s *store.State) (h *handback, err error) {
+	if err := c.removeStrays(ctx, s); err != nil { // first, since it walks whole volumes
+		return nil, err
+	}
 	if err := c.setStage(ctx, mgmt.Paused); err != nil {
 		return nil, err
 	}
@@ -106,6 +109,19 @@ func (c *crew) pause(ctx context.Context, rec *record) (h *handback, err error) 
 		_, err = ask(ctx, c, askRemember, h)
 	}
 	return h, err
+}
+
+// removeStrays removes what crashed clients have left beyond the ends of sharded files.
+func (c *crew) removeStrays(ctx context.Context, s *store.State) error {
+	for _, name := range s.Names() {
+		if v := s.Volumes[name]; v.Sharded && v.Status == store.Started {
+			c.say("Checking the ends of the sharded files on volume %s.", name)
+			if err := c.unlessForced(ctx, c.RemoveStrays(ctx, c.daemonSocket(), name)); err != nil {
+				return fmt.Errorf("cannot check the sharded files on volume %s; see 'gofs doctor' (%w)", name, err)
+			}
+		}
+	}
+	return nil
 }
 
 // checkUndo examines a pool whose bricks gofs is running.
@@ -143,6 +159,10 @@ func (c *crew) checkUndo(ctx context.Context, rec *record, stage mgmt.Handover, 
 	for _, name := range s.Names() {
 		v := s.Volumes[name]
 		checkClean(v, disks, stage == mgmt.Paused, r)
+		if v.Sharded && v.Status == store.Stopped {
+			r.add(Risk, "Volume %s is stopped, so its sharded files cannot be checked for data beyond their ends, "+
+				"which GlusterFS would show. Start it", name)
+		}
 		if v.Quota.On && v.Status == store.Started {
 			err = errors.Join(err, c.locateLimits(ctx, v))
 		}

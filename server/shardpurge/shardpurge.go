@@ -31,6 +31,22 @@ type Config struct {
 
 // Run makes one pass through the volume's queue. What it cannot delete yet stays there for the next pass.
 func Run(ctx context.Context, cfg Config) error {
+	return withVolume(ctx, cfg, func(ctx context.Context, sharder xlator.Xlator) error {
+		files, err := shard.Purge(ctx, sharder)
+		if files > 0 {
+			cfg.Log.Info("deleted the shards of removed files", "files", files)
+		}
+		return err
+	})
+}
+
+// RemoveStrays is shard.RemoveStrays for the volume.
+func RemoveStrays(ctx context.Context, cfg Config) error {
+	return withVolume(ctx, cfg, shard.RemoveStrays)
+}
+
+// withVolume connects to the volume, and calls do with its shard translator.
+func withVolume(ctx context.Context, cfg Config, do func(context.Context, xlator.Xlator) error) error {
 	daemon, err := mgmt.Dial(ctx, cfg.Daemon)
 	if err != nil {
 		return err
@@ -63,9 +79,5 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := sleep.For(ctx, stragglers); err != nil {
 		return err
 	}
-	files, err := shard.Purge(ctx, sharder)
-	if files > 0 {
-		cfg.Log.Info("deleted the shards of removed files", "files", files)
-	}
-	return err
+	return do(ctx, sharder)
 }

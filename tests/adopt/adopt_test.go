@@ -59,6 +59,10 @@ func TestThereAndBack(t *testing.T) {
 	r.volume("sharded", "replica 3", "s1", "group virt", "shard-block-size 4MB") // with server quorum
 	volumes := []string{"vol", "spread", "dispersed", "sharded"}
 	r.fill("old")
+	r.on("c1", "printf datastray >/mnt/sharded/stray; sync /mnt/sharded/stray")
+	for _, s := range []string{"s1", "s2", "s3"} { // as a client leaves it that dies before its commit
+		r.on(s, "setfattr -n trusted.glusterfs.shard.file-size -v 0x$(printf %016x 4 0 8 0) /srv/sharded/stray")
+	}
 	// GlusterFS keeps the time of a write to a later shard only in the client's memory.
 	r.on("c1", "umount /mnt/sharded; mount -t glusterfs s1:/sharded /mnt/sharded")
 	r.on("s1", "gluster volume quota vol enable")
@@ -94,6 +98,7 @@ func TestThereAndBack(t *testing.T) {
 
 	r.follow("s3", "Go back")
 	check("gluster")
+	r.on("c1", `truncate -s 9 /mnt/sharded/stray; printf 'data\0\0\0\0\0' | cmp - /mnt/sharded/stray`)
 	r.await("s1", "gluster volume quota vol list | grep '^/tree .*50.0MB .*70%.* 17.[0-9]MB'")
 	for _, w := range writers {
 		w.stop()

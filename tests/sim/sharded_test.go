@@ -198,6 +198,49 @@ func TestShardedCrash(t *testing.T) {
 	}
 }
 
+// A client dies just before it commits an append: within the base file, within the last shard, and beyond that.
+func TestRemoveStrays(t *testing.T) {
+	for _, size := range []struct{ before, more int }{{5, 5}, {20, 5}, {32, 40}} {
+		shardScript(t, func(s *shardScene) {
+			s.ok(s.put(s.f, 0, tenShards[:size.before]))
+			dead := make(chan struct{})
+			crash := sync.OnceFunc(func() { go func() { s.crashAfterDelivery(s.a); close(dead) }() })
+			for _, l := range s.a.links {
+				l.misbehave(func(op fop.Fop, q any) (a faults.Action) {
+					if set, ok := q.(*fop.SetxattrReq); ok && set.Modifies {
+						crash()
+						a.Wait = dead
+					}
+					return a
+				})
+			}
+			s.put(s.f, int64(size.before), tenShards[:size.more])
+			server := s.connect(2)
+			defer server.Close()
+			time.Sleep(time.Minute)
+			stored := func() int {
+				base, err := server.volume.Stat(ctx, &fop.StatReq{Req: req(), GFID: s.g})
+				s.ok(base, err)
+				for _, name := range shardNames(server) {
+					r, err := server.volume.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.ShardDir, Name: name})
+					s.ok(r, err)
+					base.Iatt.Size += r.Iatt.Size
+				}
+				return int(base.Iatt.Size)
+			}
+			was, mtime := stored(), s.stat(s.b).Mtime
+			s.ok(nil, shard.RemoveStrays(ctx, server.sharder))
+			if now := stored(); was != size.before+size.more || now != size.before {
+				s.t.Errorf("a file of %d bytes had %d in its shards, and now has %d", size.before, was, now)
+			}
+			got := s.read(s.open(s.b, syscall.O_RDONLY))
+			if got != tenShards[:size.before] || s.stat(s.b).Mtime != mtime {
+				s.t.Errorf("the file has %q, and the mtime %v instead of %v", got, s.stat(s.b).Mtime, mtime)
+			}
+		})
+	}
+}
+
 func TestShardedFileOutlivesUnlink(t *testing.T) {
 	shardScript(t, func(s *shardScene) {
 		s.ok(s.put(s.f, 0, tenShards))
