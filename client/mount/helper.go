@@ -192,8 +192,11 @@ func (o *Options) Check() error {
 }
 
 // dead reports whether the process of a mount is gone: the kernel says so at once. A mount that waits for its servers
-// is not.
+// is not, nor is one that has given up waiting, although its statfs gives the same error.
 func dead(dir string) bool {
+	if _, answers := optionsOfMount(dir); answers {
+		return false
+	}
 	answer := make(chan error, 1)
 	go func() { answer <- unix.Statfs(dir, new(unix.Statfs_t)) }() // ends with the mount at the latest
 	select {

@@ -50,13 +50,20 @@ func mountAt(path string) (*mountinfo.Info, error) {
 func liveMountAt(path string) (*mountinfo.Info, error) {
 	for {
 		m, err := mountAt(path)
-		if m == nil || unix.Statfs(path, new(unix.Statfs_t)) != unix.ENOTCONN {
+		if m == nil || !isDead(path) {
 			return m, err
 		}
 		if err := unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil {
 			return nil, &os.PathError{Op: "unmount", Path: path, Err: err}
 		}
 	}
+}
+
+// isDead tells a mount without a process from one in an outage, whose statfs gives the same error. That still answers
+// for its options (fuse.OptionsXattr).
+func isDead(path string) bool {
+	_, err := unix.Getxattr(path, "trusted.gofs.mount-options", nil)
+	return err != nil && unix.Statfs(path, new(unix.Statfs_t)) == unix.ENOTCONN
 }
 
 // shows tells whether m is a mount of h.

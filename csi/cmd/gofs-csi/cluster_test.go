@@ -155,13 +155,16 @@ func (c *cluster) delete(id string) error {
 
 // stage does what a kubelet does for a volume. Each call of the function that it returns does so for a pod, and returns
 // the pod's directory. All is undone at the end of the test.
-func (c *cluster) stage(t *testing.T, id string, mode csi.VolumeCapability_AccessMode_Mode) func(readOnly bool) string {
+func (c *cluster) stage(t *testing.T, id string, mode csi.VolumeCapability_AccessMode_Mode,
+	options ...string) func(readOnly bool) string {
+
 	t.Helper()
-	ctx := context.Background()
+	ctx, wanted := context.Background(), capability(mode)
+	wanted.GetMount().MountFlags = options
 	staging, err := os.MkdirTemp(c.dir, "staging")
 	must(t, err)
 	_, err = c.NodeStageVolume(ctx,
-		&csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: capability(mode)})
+		&csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: wanted})
 	must(t, err)
 	t.Cleanup(func() {
 		_, err := c.NodeUnstageVolume(ctx, &csi.NodeUnstageVolumeRequest{VolumeId: id, StagingTargetPath: staging})
@@ -171,7 +174,7 @@ func (c *cluster) stage(t *testing.T, id string, mode csi.VolumeCapability_Acces
 		t.Helper()
 		pod := c.dir + "/pod-" + rand.Text()
 		_, err := c.NodePublishVolume(ctx, &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging,
-			TargetPath: pod, VolumeCapability: capability(mode), Readonly: readOnly})
+			TargetPath: pod, VolumeCapability: wanted, Readonly: readOnly})
 		must(t, err)
 		t.Cleanup(func() {
 			_, err := c.NodeUnpublishVolume(ctx, &csi.NodeUnpublishVolumeRequest{VolumeId: id, TargetPath: pod})

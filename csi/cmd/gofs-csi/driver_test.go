@@ -22,6 +22,7 @@ func TestDriver(t *testing.T) {
 	c := newCluster(t)
 	t.Run("sanity", c.sanity)
 	t.Run("restarts", c.restarts)
+	t.Run("outage", c.outage)
 	t.Run("access", c.access)
 	t.Run("size", c.size)
 	t.Run("snapshots", c.snapshots)
@@ -95,6 +96,29 @@ func (c *cluster) restarts(t *testing.T) {
 	if now := c.pool.Run(t, "client", "list"); now != before || !strings.Contains(now, "k8s-worker") {
 		t.Errorf("the machine's credential was %q, and is %q", before, now)
 	}
+}
+
+// outage has a pod start while the node's mount answers ENOTCONN, as a dead one does.
+func (c *cluster) outage(t *testing.T) {
+	id := c.create(t, claim("outage", nil))
+	newPod := c.stage(t, id, manyWriters, "outage-timeout=0")
+	first := newPod(false)
+	c.pool.Run(t, "--mode=script", "volume", "stop", id)
+	demo.Eventually(t, func() error {
+		if err := syscall.Statfs(first, new(syscall.Statfs_t)); err != syscall.ENOTCONN {
+			return fmt.Errorf("statfs gives %v", err)
+		}
+		return nil
+	})
+	second := newPod(false)
+	c.pool.Run(t, "volume", "start", id)
+	demo.Eventually(t, func() error {
+		var a, b syscall.Stat_t
+		if err := errors.Join(syscall.Stat(first, &a), syscall.Stat(second, &b)); err != nil || a.Dev != b.Dev {
+			return fmt.Errorf("the pods have the devices %d and %d: %v", a.Dev, b.Dev, err)
+		}
+		return nil
+	})
 }
 
 func (c *cluster) access(t *testing.T) {
