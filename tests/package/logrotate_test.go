@@ -35,6 +35,7 @@ gofs volume start v
 mkdir mnt; gofs mount 10.97.0.1:/v mnt
 await sh -c 'cat /var/log/gofs/heald*.log | grep .'
 await test -S /run/gofs/gofs.nfs.socket -a -S /run/gofs/gofs.gateway.socket
+for log in gateway nfs; do echo "an empty log is not rotated" >>/var/log/gofs/gofs.$log.log; done
 before=$(pgrep -f 'gofs (daemon|brick|heald|mount|gateway|nfs)')
 logrotate -f -s state conf
 await sh -c '! ls -l /proc/[0-9]*/fd/* | grep "log[.]1"'
