@@ -160,10 +160,10 @@ func (f *file) askForLock(ctx context.Context, q *fop.LkReq, next func(left set)
 		}
 	}
 	if !f.lockedBy(have) {
-		if q.Reclaim && g.Quorum.Met(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
+		if q.Reclaim && f.lockedBy(have|g.All()&^v.Up) { // the offline children may know that the lock is still ours
 			return nil, members.ErrDown
 		}
-		if !g.Quorum.Met(have | moved) {
+		if !f.lockedBy(have | moved) {
 			errs = slices.DeleteFunc(errs, fop.IsMoved)
 		}
 		f.takeBack(ctx, q, &replies)

@@ -246,3 +246,25 @@ func TestWaiterGetsItsTurn(t *testing.T) {
 		<-got
 	})
 }
+
+// One brick of a pair has been replaced, and knows nothing of a lock that the other has kept. There is nobody to wait for.
+func TestReclaimThatOneOfAPairRefuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newBricks(t, 2).client(t, 1, xlator.Options{"quorum-type": "witness"})
+		f, _ := create(t, c, "f")
+		q := fop.LkReq{Req: req(), Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1, End: math.MaxInt64}
+		if _, err := f.Lk(ctx, &q); err != nil {
+			t.Fatal(err)
+		}
+		c.links[0].SetRule(func(op fop.Fop, q any) faults.Action {
+			if lk, is := q.(*fop.LkReq); is && lk.Reclaim {
+				return faults.Action{Err: syscall.ENOLCK}
+			}
+			return faults.Action{}
+		})
+		q.Reclaim = true
+		if _, err := f.Lk(ctx, &q); fop.Errno(err) != syscall.ENOLCK {
+			t.Errorf("got %v, want ENOLCK", err)
+		}
+	})
+}
