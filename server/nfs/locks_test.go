@@ -651,3 +651,16 @@ func TestLockComesBeforeNoticeOfRestart(t *testing.T) {
 	check(t, c.open(c.site.machine(2, 1), 0).Lock(nfsclient.Lock{Offset: 1}))
 	check(t, c.rival.TryLock(gofs.Lock{Length: 1}))
 }
+
+// A reclaim carries no state, so the first that this tenure hears from the machine is that of its next boot.
+func TestLockAfterRestartOfBothIsKept(t *testing.T) {
+	c := newContest(t)
+	check(t, c.file.Lock(nfsclient.Lock{Length: 1}))
+	c.Close()
+	next := c.successor()
+	c.eventually("the client has reclaimed", func() bool { return c.machine.Reclaims() == 1 })
+	c.machine.Close()
+	check(t, c.open(next.site.machine(2, 1), 0).Lock(nfsclient.Lock{Offset: 1}))
+	c.eventually("the old lock is gone", func() bool { return c.rival.TryLock(gofs.Lock{Length: 1}) == nil })
+	wantError(t, c.rival.TryLock(gofs.Lock{Offset: 1}), syscall.EAGAIN)
+}
