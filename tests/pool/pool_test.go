@@ -22,11 +22,13 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/slowdisk"
 )
 
 var gofs string // the binary under test
 
 func TestMain(m *testing.M) {
+	slowdisk.ServeIfOrdered()
 	if settings := os.Getenv(programsVariable); settings != "" {
 		os.Exit(runPrograms(settings))
 	}

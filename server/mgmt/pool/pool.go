@@ -30,6 +30,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -164,6 +165,9 @@ func (p *Pool) State() *store.State { return p.screen(p.store.State()) }
 
 // Index is the log entry that made the present State.
 func (p *Pool) Index() uint64 { return p.store.Index() }
+
+// CommitTime is store.Store.CommitTime.
+func (p *Pool) CommitTime() time.Duration { return p.store.CommitTime() }
 
 // StateAndIndex is State and Index of one moment.
 func (p *Pool) StateAndIndex() (*store.State, uint64) {

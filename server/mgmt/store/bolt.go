@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -22,6 +24,9 @@ import (
 type logStore struct {
 	db   *bolt.DB
 	file *os.File // db owns it
+
+	mu     sync.Mutex
+	lately [4]time.Duration // guarded by mu; how long the latest transactions took
 }
 
 var (
@@ -89,11 +94,12 @@ func openLog(path string) (l *logStore, err error) {
 		db.Close()
 		return nil, err
 	}
-	return &logStore{db, file}, nil
+	return &logStore{db: db, file: file}, nil
 }
 
 // update runs a transaction, and checks bbolt's sync of it.
 func (l *logStore) update(change func(*bolt.Tx) error) error {
+	defer l.noteTime(time.Now())
 	if err := l.db.Update(change); err != nil {
 		return err
 	}
@@ -101,6 +107,19 @@ func (l *logStore) update(change func(*bolt.Tx) error) error {
 		return fmt.Errorf("sync %s: %w", l.file.Name(), err)
 	}
 	return nil
+}
+
+func (l *logStore) noteTime(began time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	copy(l.lately[1:], l.lately[:])
+	l.lately[0] = time.Since(began)
+}
+
+func (l *logStore) fastestLately() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Min(l.lately[:])
 }
 
 // whole reads everything once, so that damage shows now and not in the middle of a vote.

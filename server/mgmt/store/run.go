@@ -73,16 +73,26 @@ func (s *Store) start() (err error) {
 			return err
 		}
 	}
-	entries, err := raft.NewLogCache(cachedEntries, s.log)
+	paced := &pacedLog{logStore: s.log, shortest: c.ElectionTimeout}
+	entries, err := raft.NewLogCache(cachedEntries, paced)
 	if err != nil {
 		return err
 	}
 	s.saved.run(s.cfg.Log)
-	if s.raft, err = raft.NewRaft(c, &fsm{store: s, now: newState()}, entries, s.log, snapshots,
+	if s.raft, err = raft.NewRaft(c, &fsm{store: s, now: newState()}, entries, paced, snapshots,
 		s.transport); err != nil {
 		s.saved.close()
 	}
+	paced.attach(s.raft)
 	return err
+}
+
+// CommitTime returns how long this node's disk has needed at least for each of the latest changes of the log, or 0 if
+// there have been too few. One slow moment does not show in it.
+func (s *Store) CommitTime() time.Duration {
+	s.restarting.RLock()
+	defer s.restarting.RUnlock()
+	return s.log.fastestLately()
 }
 
 // connect makes the transport. Addresses in Raft are the nodes' UUIDs; the streams know
