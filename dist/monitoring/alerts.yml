@@ -144,7 +144,7 @@ groups:
           description: "gofs job list"
 
       - alert: GofsNeedsAPerson
-        expr: max by (job, check) (gofs_findings{check=~"device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files|quota-reached|quota-count-failed|geo-differs|geo-faulty|rot-pending|rot-repaired|rot-unchecked"}) > 0
+        expr: max by (job, check) (gofs_findings{check=~"brick-unfit|device-unusable|healer-down|heal-off|job-failed|clock|state-disk-full|node-behind|conflict-files|quota-reached|quota-count-failed|geo-differs|geo-faulty|rot-pending|rot-repaired|rot-unchecked"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

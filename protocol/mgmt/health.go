@@ -164,6 +164,8 @@ type NodeReport struct {
 type StateDisk struct {
 	Dir  string `json:"dir"`
 	Room Room   `json:"room"`
+	// CommitTime is how long it has lately taken at least to store a change; 0: unknown.
+	CommitTime time.Duration `json:"commitTime,omitempty"`
 }
 
 // WebCertificate is a certificate that the operator has given a node for its web page.
@@ -339,6 +341,8 @@ type BrickHealth struct {
 	Misaddressed bool `json:"misaddressed,omitempty"`
 	// Exposed is set if the server's local users could run setuid files or open device nodes on the brick.
 	Exposed bool `json:"exposed,omitempty"`
+	// Unfit is BrickStatus.Unfit.
+	Unfit string `json:"unfit,omitempty"`
 	// Device is the ID of the device that holds a brick of a provisioned volume.
 	Device string `json:"device,omitempty"`
 	// Directory says what keeps an offline brick from starting, if that is the state of its directory.

@@ -50,6 +50,8 @@ type BrickStatus struct {
 	Traffic  Traffic      `json:"traffic,omitzero"`
 	// Newest is the highest feature level that a brick's process supports.
 	Newest feature.Level `json:"newest,omitempty"`
+	// Unfit says what its filesystem lacked when it started, and what to do; "": nothing.
+	Unfit string `json:"unfit,omitempty"`
 }
 
 // ClientInfo is one client connected to a brick.

@@ -113,6 +113,13 @@ func (c *crew) check(ctx context.Context, r *Report) (*store.State, error) {
 	if err != nil {
 		return nil, err
 	}
+	unfit, err := ask(ctx, c, askUnfit, &store.State{Volumes: s.Volumes})
+	if err != nil {
+		return nil, err
+	}
+	for _, why := range slices.Concat(unfit...) {
+		r.add(Blocks, "%s", why)
+	}
 	old, err := c.observe(ctx, c.nodes[0].State.Volumes)
 	if err != nil {
 		return nil, err

@@ -34,6 +34,7 @@ type step = mgmt.Method[mgmt.None, mgmt.None]
 var (
 	askFacts    = mgmt.Method[mgmt.None, *facts]{Name: "facts", For: mgmt.Root}
 	askBricks   = mgmt.Method[store.State, map[string]brickFacts]{Name: "bricks", For: mgmt.Root}
+	askUnfit    = mgmt.Method[store.State, []string]{Name: "filesystems", For: mgmt.Root}
 	askOld      = mgmt.Method[mgmt.None, *glusterd.Activity]{Name: "old side", For: mgmt.Root}
 	askGateway  = mgmt.Method[mgmt.NameReq, *gateway]{Name: "gateway", For: mgmt.Root}
 	askIdentity = mgmt.Method[record, string]{Name: "identity", For: mgmt.Root}
@@ -113,6 +114,7 @@ func (a *agent) routes() mgmt.Routes {
 	r := mgmt.Routes{}
 	askFacts.Handle(r, a.facts)
 	askBricks.Handle(r, a.bricks)
+	askUnfit.Handle(r, a.unfit)
 	askOld.Handle(r, a.oldSide)
 	askGateway.Handle(r, a.gateway)
 	askIdentity.Handle(r, a.identity)

@@ -2,12 +2,14 @@ package adopt
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -16,7 +18,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// This file has an agent's answers that change nothing. None of them takes longer on a brick with more files.
+// This file has an agent's answers that leave no change. None of them takes longer on a brick with more files.
 
 // facts describe a node at the start of a command.
 type facts struct {
@@ -88,6 +90,21 @@ func (a *agent) bricks(_ context.Context, s *store.State) (map[string]brickFacts
 		}
 	}
 	return found, nil
+}
+
+// unfit returns a sentence for each of this node's bricks whose filesystem lacks something.
+func (a *agent) unfit(_ context.Context, s *store.State) (out []string, _ error) {
+	for _, name := range s.Names() {
+		for _, b := range s.Volumes[name].Bricks {
+			if b.Node != a.uuid {
+				continue
+			}
+			if err := brickfs.Check(filepath.Join(b.Path, fop.HiddenDir)); err != nil {
+				out = append(out, fmt.Sprintf("gofs cannot use brick %s: %v", b.Name(), err))
+			}
+		}
+	}
+	return out, nil
 }
 
 func countGFIDs(dir string) int {

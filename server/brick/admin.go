@@ -36,6 +36,9 @@ func (b *process) status() *mgmt.BrickStatus {
 	r := &mgmt.BrickStatus{PID: os.Getpid(), Volume: b.cfg.Volume,
 		VolumeID: b.cfg.VolumeID, Path: b.cfg.Path,
 		Port: b.port, Data: b.socket, Serving: down == "", Reason: down, Newest: feature.Supported().Newest}
+	if b.unfit != nil {
+		r.Unfit = b.unfit.Error()
+	}
 	r.Used, r.Limit = posix.Usage(b.stack.Posix)
 	total, _ := b.srv.Traffic()
 	r.Traffic = mgmt.Traffic{Uptime: time.Since(b.started), Counts: mgmt.Counts(total)}

@@ -21,12 +21,14 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
@@ -38,6 +40,7 @@ import (
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -127,6 +130,9 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	if err := cmp.Or(err, forgetArrival(cfg.Path)); err != nil {
 		return errors.Join(err, b.stack.Base.Close())
+	}
+	if b.unfit = brickfs.Check(filepath.Join(cfg.Path, fop.HiddenDir)); b.unfit != nil {
+		cfg.Log.Error("the brick starts so that its files can be read, but changes will fail", "reason", b.unfit)
 	}
 	restart := b.marker.restart(opts.copies, cfg.Log)
 	restart.Journal, restart.Records = store, records
@@ -261,6 +267,7 @@ type process struct {
 	port        int
 	socket      string // for clients on this machine; "": none
 	started     time.Time
+	unfit       error // of brickfs.Check
 	stack       *stack.Stack
 	rollback    rollbackCheck
 	marker      *crashMarker

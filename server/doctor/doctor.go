@@ -18,11 +18,13 @@ import (
 // checks orders the findings of one severity by their Check. Those that are not listed come first.
 var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", "rot-lost", "pool-quorum",
 	"address-unserved", "node-away", "brick-down", "unused-consent", "disk-full",
-	"volume-full", "device-unusable", "healer-down", "gateway-down", "nfs-down", "nfs-cut-off", "heal-off",
+	"volume-full", "brick-unfit",
+	"device-unusable", "healer-down", "gateway-down", "nfs-down", "nfs-cut-off", "heal-off",
 	"job-failed",
 	"address-alone", "certificate", "clock",
 	"heal-stuck", "heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits",
 	"device-strays", "same-node", "two-copies", "versions", "conflict-files", "lost-shards", "no-redundancy",
+	"state-disk-slow",
 	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired", "no-checksums",
 	"snapshot-space", "snapshot-restore", "snapshot-degraded", "snapshot-schedule", "snapshot-limit",
 	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned",
@@ -53,6 +55,7 @@ func Examine(h *mgmt.Health) {
 	e.addresses()
 	e.versions()
 	e.disks()
+	e.unfit()
 	e.exposed()
 	e.devices()
 	e.jobs()

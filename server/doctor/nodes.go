@@ -112,12 +112,19 @@ func (e *exam) nodes() {
 // configuration checks that a node can store configuration changes, and that it has them all.
 func (e *exam) configuration(n *mgmt.NodeHealth) {
 	const minBytes, minInodes = 32 << 20, 100
+	const slowCommit = 150 * time.Millisecond // a hard disk needs about 30
 	at := about{node: n.Host}
 	if r := n.StateDisk.Room; r.Total > 0 && r.Free < minBytes || r.Inodes > 0 && r.FreeInodes < minInodes {
 		e.find(mgmt.Critical, "state-disk-full", at,
 			"The disk that holds the configuration on "+n.Host+" is full or nearly full. "+
 				"Without space, the daemon cannot store changes, and can restart only a few times.",
 			remedy("On "+n.Host+", find the disk to clean up", "df -h --output %s", n.StateDisk.Dir))
+	}
+	if took := n.StateDisk.CommitTime; took > slowCommit {
+		e.find(mgmt.Notice, "state-disk-slow", at, fmt.Sprintf("The disk that holds the configuration on %s is slow: "+
+			"it needs %v for a change. Commands and failover take seconds longer.", n.Host,
+			took.Round(10*time.Millisecond)),
+			remedy("On "+n.Host+", move this directory to a faster disk, with gofsd stopped", "df %s", n.StateDisk.Dir))
 	}
 	if n.Behind {
 		e.find(mgmt.Warning, "node-behind", at,
@@ -207,6 +214,18 @@ func (e *exam) disks() {
 		}
 		e.find(severity, "disk-full", aboutBrick(v, b),
 			fmt.Sprintf("The disk of %s has used %d%% of its %s.", b.Name(), percent, what), remedies...)
+	}
+}
+
+// unfit reports the bricks whose filesystems lack something.
+func (e *exam) unfit() {
+	for v, b := range e.Bricks {
+		if b.Unfit != "" {
+			e.find(mgmt.Critical, "brick-unfit", aboutBrick(v, b),
+				fmt.Sprintf("Some changes fail on brick %s: %s.", b.Name(), b.Unfit),
+				remedy("On "+b.Host+", find the filesystem", "findmnt --target %s", b.Path),
+				remedy("Afterwards, have the bricks check again", "gofs pool restart"))
+		}
 	}
 }
 

@@ -29,7 +29,7 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		switch status, err := mgmt.AskStatus.Read(&a); {
 		case err == nil:
 			online, h.Reason, h.Used, h.Traffic = status.Serving, status.Reason, status.Used, status.Traffic
-			h.Newest, h.Outdated = &status.Newest, outdatedAmong(status.Clients, v.Name)
+			h.Newest, h.Outdated, h.Unfit = &status.Newest, outdatedAmong(status.Clients, v.Name), status.Unfit
 			connected := mountsAmong(status.Clients, v.Name)
 			mounts, h.Mounts = append(mounts, connected...), len(connected)
 			if online && hasTrash {

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -94,7 +94,9 @@ func makePrivate(dir string) error {
 }
 
 // isData reports whether name is more than what an empty device contains.
-func isData(name string) bool { return name != "lost+found" && !strings.HasPrefix(name, markFile) }
+func isData(name string) bool {
+	return name != "lost+found" && name != brickfs.Scratch && !strings.HasPrefix(name, markFile)
+}
 
 func (ds *Devices) claimDirectory(dir string, force bool) (*mgmt.Claim, error) {
 	id, err := fop.ParseGFID(markOf(dir))
@@ -130,11 +132,10 @@ func (ds *Devices) checkFit(dir string) error {
 			return mgmt.BadRequest("%s overlaps with device %s; choose another directory", dir, d.Name())
 		}
 	}
-	const probe = "trusted.glusterfs.test"
-	if err := xattr.LSet(dir, probe, []byte("working")); err != nil {
-		return mgmt.BadRequest("%s does not support extended attributes (%v); use XFS or ext4", dir, errors.Unwrap(err))
+	if err := brickfs.Check(dir); err != nil {
+		return mgmt.BadRequest("%s cannot hold bricks: %v", dir, err)
 	}
-	return xattr.LRemove(dir, probe)
+	return nil
 }
 
 // checkAlone refuses a directory whose space others use too: what is promised there might not be there.

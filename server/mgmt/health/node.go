@@ -72,7 +72,7 @@ func (g *gatherer) report(ctx context.Context, q *mgmt.HealthReq) (*mgmt.NodeRep
 	}
 	r := *last
 	r.Time, r.Started, r.Index = time.Now(), g.started, g.Pool.Index()
-	r.StateDisk = mgmt.StateDisk{Dir: g.StateDir, Room: bricks.SpaceOf(g.StateDir)}
+	r.StateDisk = mgmt.StateDisk{Dir: g.StateDir, Room: bricks.SpaceOf(g.StateDir), CommitTime: g.Pool.CommitTime()}
 	return &r, nil
 }
 
