@@ -78,7 +78,7 @@ func (r *replicate) decide(ctx context.Context, q *fop.DecideReq, class changes.
 			err = r.reader.CheckLease(l, class)
 			// Size and times are attributes, and follow the data.
 			if err == nil && (l.Undecided(class) || class == changes.Metadata && l.Undecided(changes.Data)) &&
-				!r.agreeEnough(ctx, l, q) && !r.decideAlone(ctx, l, class) {
+				!r.agreeEnough(ctx, l, q) && !r.prevailAlone(ctx, l, class) {
 				err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: members.ErrDown}
 			}
 			r.leases.End(l, lease.Attributes().Exclusive())

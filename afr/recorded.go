@@ -1,9 +1,7 @@
 package afr
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
 	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/cluster/changes"
@@ -27,11 +25,12 @@ func newWriter(g *replicas.Group) *names.Writer {
 // recorded is send for an operation that goes through the bricks' journals. Its answers reflect the decided outcome. A
 // replica that has replayed the operation answers with empty().
 func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
-	t.onlyGood, t.irreversible = true, t.irreversible || t.r.group.PreparesAll
+	t.onlyGood, t.needsAll = true, t.needsAll || t.r.group.WORM
 	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
 		var replies [quorum.MaxBricks]R
 		var replied set
-		op := names.Op{Targets: to, Prepare: t.irreversible, Final: t.soleCopy, Count: t.batch}
+		op := names.Op{Targets: to, Prepare: t.irreversible, Final: t.soleCopy, Count: t.batch,
+			Vet: t.r.group.WORM, Stale: t.stale}
 		op.Send = func(to set, stamp fop.Stamp) []error {
 			stamped := func(i int) fop.Req {
 				h := header(i)
@@ -39,7 +38,7 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 				return h
 			}
 			if stamp.Prepare {
-				return prepareStaleLast(to, t.stale, func(to set) []error { return send(ctx, to, stamped).Errs() })
+				return send(ctx, to, stamped).Errs()
 			}
 			answers := send(ctx, to, stamped)
 			errs := answers.Errs()
@@ -59,36 +58,6 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 		}
 		return answers
 	}
-}
-
-// prepareStaleLast has some bricks prepare an operation, and returns their errors by child. Those in stale are asked
-// only if one of the others agrees and none refuses, and otherwise get that error. They may not know of a reason to
-// refuse, and a recovery could commit what they alone have prepared (TestSealedFileOutlastsAStaleBrick).
-func prepareStaleLast(to, stale set, prepare func(to set) []error) []error {
-	if stale &= to; stale == 0 || stale == to {
-		return prepare(to)
-	}
-	errs := prepare(to &^ stale)
-	var refusal, sealed error // the latter lets the operation be repeated in a new epoch
-	agreed := false
-	for i := range (to &^ stale).Each {
-		switch err := errs[i]; {
-		case err == nil:
-			agreed = true
-		case fop.Errno(err) == fop.ErrSealed:
-			sealed = err
-		case !fop.MayHaveChanged(err):
-			refusal = err
-		}
-	}
-	later := slices.Repeat([]error{cmp.Or[error](refusal, sealed, members.ErrDown)}, quorum.MaxBricks)
-	if agreed && refusal == nil {
-		later = prepare(stale)
-	}
-	for i := range stale.Each {
-		errs[i] = later[i]
-	}
-	return errs
 }
 
 // maxRepeats is how often an operation is repeated because other clients keep sealing this one's epochs.

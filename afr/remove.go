@@ -266,7 +266,7 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
 	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changes.Data, changes.Metadata) != 0)
 	plan.soleCopy = (g.Storing()&^marks.Blamed(changes.Data)).Len() == 1 || g.Format.Needed() > 1 && plan.irreversible
-	if g.PreparesAll {
+	if g.WORM {
 		plan.stale = right & marks.Blamed(changes.Data, changes.Metadata)
 	}
 	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {

@@ -108,29 +108,51 @@ func TestSealedFileIsNotResizedOnAStaleBrick(t *testing.T) {
 	})
 }
 
-// A recovery would take it that the brick which has failed may have performed the link.
+// Only the first brick agrees to the link. A recovery must not take it that the last one may have performed it.
 func TestSealedFileGetsNoNewName(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSealing(t, 3)
-		s.seal()
-		time.Sleep(time.Minute)
-		var failed atomic.Bool
-		s.remover.links[2].SetRule(func(op fop.Fop, _ any) faults.Action {
-			if failed.CompareAndSwap(false, op == fop.OpLink); failed.Load() {
-				return faults.Action{Err: syscall.ENOTCONN}
-			}
-			return faults.Action{}
+	for name, c := range map[string]struct {
+		copies int
+		lost   []int // the bricks that the client loses as it sends the link
+	}{
+		"it is a quorum by itself": {2, nil},
+		"the client recovers":      {3, []int{2}},
+		"another client recovers":  {3, []int{1, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSealing(t, c.copies)
+				s.seal()
+				time.Sleep(time.Minute)
+				for _, i := range c.lost {
+					var failed atomic.Bool
+					s.remover.links[i].SetRule(func(op fop.Fop, _ any) faults.Action {
+						if failed.CompareAndSwap(false, op == fop.OpLink); failed.Load() {
+							return faults.Action{Err: syscall.ENOTCONN}
+						}
+						return faults.Action{}
+					})
+				}
+				_, err := s.remover.Link(ctx, &fop.LinkReq{Req: req(), GFID: s.f, Parent: fop.RootGFID, Name: "new"})
+				if err == nil {
+					t.Error("the link has succeeded")
+				}
+				for _, l := range s.remover.links {
+					l.SetDown(true)
+				}
+				s.sealer.links[0].SetDown(false)
+				s.sealer.links[c.copies-1].SetDown(c.lost != nil)
+				find := &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "new"}
+				if _, err := s.sealer.Lookup(ctx, find); err != syscall.ENOENT {
+					t.Errorf("looking up the new name: %v", err)
+				}
+				for i, b := range s.bricks {
+					if _, err := b.Lookup(ctx, find); err == nil {
+						t.Errorf("brick %d has the new name", i)
+					}
+				}
+			})
 		})
-		_, err := s.remover.Link(ctx, &fop.LinkReq{Req: req(), GFID: s.f, Parent: fop.RootGFID, Name: "new"})
-		if err == nil {
-			t.Error("the link has succeeded")
-		}
-		for i, b := range s.bricks {
-			if _, err := b.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "new"}); err == nil {
-				t.Errorf("brick %d has the new name", i)
-			}
-		}
-	})
+	}
 }
 
 // A file that is not sealed need not be healed first, even if the stale brick is needed for the quorum.

@@ -41,18 +41,17 @@ type transaction struct {
 	// onlyGood: stale copies take no part, because they may have other inodes under the names. See recorded.
 	onlyGood bool
 	// irreversible: the fop may delete the only good copy of an inode, or the only counters that say which is good.
-	// It is also set for all that members.Group.PreparesAll covers.
 	irreversible bool
 	soleCopy     bool // it is known to delete the only good copy of some data
 	batch        int  // the number of requests, if the fop is a batch
 	// excluded are replicas that take no part: see removal and newEntry.prepare.
 	excluded set
-	// stale have an outdated copy of the file that loses a name. It is set only under members.Group.PreparesAll.
+	// stale have an outdated copy of the file that loses a name. It is set only with members.Group.WORM.
 	stale set
 
 	// reuses: the fop creates a name with a GFID that may have been used before; see veto.
 	reuses bool
-	// needsAll: the arbiter's filesystem may have no room for the change, so it must not trail; see limits.go.
+	// needsAll: the arbiter may refuse the change, for lack of room (limits.go) or under WORM, so it must not trail.
 	needsAll bool
 
 	// Results of the steps:

@@ -183,10 +183,10 @@ func (t *tiebreaker) await(ctx context.Context) {
 	}
 }
 
-// decideAlone makes the copy of the brick that serves alone the outcome of an interrupted change of class, by blaming
+// prevailAlone makes the copy of the brick that serves alone the outcome of an interrupted change of class, by blaming
 // the offline partner. It reports whether it has. Healing would wait for the partner, since a healer cannot know that
 // it will not serve with another outcome first.
-func (r *replicaSet) decideAlone(ctx context.Context, l *lease.Lease, class changes.Class) bool {
+func (r *replicaSet) prevailAlone(ctx context.Context, l *lease.Lease, class changes.Class) bool {
 	v := r.group.View()
 	if v.Alone == 0 || l.Members(v) != v.Alone {
 		return false

@@ -44,7 +44,7 @@ type dirHealing struct {
 	since     time.Time // when the lock was taken
 	copies    *copies
 	direction changelog.Direction
-	voters    set // children that are asked about names: the sources, or in a split-brain all
+	voters    set // children that are asked about names: the sources, or those of mergeVoters
 	// inOrder are the further locks that healInOrder holds for its name.
 	inOrder map[lockID]*lock
 
@@ -131,12 +131,41 @@ func (d *dirHealing) lockNames(ctx context.Context) error {
 	d.direction = d.copies.m.Direct(changes.Entry)
 	d.voters, d.since = d.direction.Sources, time.Now()
 	if d.direction.Doubt == changelog.Split {
-		d.voters = d.copies.m.Replied
+		d.voters = d.mergeVoters()
 	}
 	if !d.h.Quorum.Met(d.copies.m.Replied) || d.copies.broken != "" {
 		d.direction.Doubt = changelog.Wait
 	}
 	return nil
+}
+
+// mergeVoters returns the copies that are merged if none is good. Normally that is all. But a quorum that has only
+// failed to follow verdicts has every acknowledged change, and a stale copy would bring deleted files back to it
+// (TestStaleCopyIsNotMergedWithRefusers).
+func (d *dirHealing) mergeVoters() set {
+	c := d.copies
+	var refusers, current set
+	for i := range (c.m.Replied &^ c.m.Unread).Each {
+		if c.missedVerdict(i) {
+			refusers |= only(i)
+		}
+	}
+	for i := range refusers.Each {
+		if !c.blamedBy(i, refusers&^only(i), changes.Entry) {
+			current |= only(i)
+		}
+	}
+	if d.h.Quorum.Met(current) && d.h.Quorum.Binds(current) && !c.m.HasDiverged(changes.Entry) {
+		return current
+	}
+	return c.m.Replied
+}
+
+// missedVerdict reports whether child i blames its own copy of a directory as xlators/journal does. A new copy blames
+// itself for data too.
+func (c *copies) missedVerdict(i int) bool {
+	own := c.m.Pending[i][i]
+	return own[changes.Entry] != 0 && own[changes.Data] == 0
 }
 
 // recordedNames returns the names that the indices list as missed, and whether that list is complete. Even a copy that
@@ -176,9 +205,7 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 // A brick that could not follow a verdict lists the names that it is wrong about (xlators/journal). Its index proves
 // nothing, or an aborted unlink would count as the last change (TestEveryBrickIsOverruled).
 func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool) {
-	own := d.copies.m.Pending[i][i]
-	overruled := own[changes.Entry] != 0 && own[changes.Data] == 0
-	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) || overruled {
+	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) || d.copies.missedVerdict(i) {
 		return
 	}
 	d.changes[i] = make(map[string]bool, len(got.Reply))

@@ -104,10 +104,10 @@ func (r *Reader) beginHealing(what want) chan struct{} {
 	return end
 }
 
-// Fit returns the copies that may take a change of class under l. With members.Group.PreparesAll, one that has missed
-// a change of metadata takes no data, since it may not know that the file is sealed.
+// Fit returns the copies that may take a change of class under l. With WORM, one that has missed a change of
+// metadata takes no data, since it may not know that the file is sealed.
 func (r *Reader) Fit(l *lease.Lease, class changes.Class) set {
-	if r.group.PreparesAll && class == changes.Data {
+	if r.group.WORM && class == changes.Data {
 		return l.Good(class) & l.Good(changes.Metadata)
 	}
 	return l.Good(class)

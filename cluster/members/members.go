@@ -47,10 +47,9 @@ type Group struct {
 	Recovery *names.Recovery
 	Clean    Cleanliness
 	Tasks    Tasks
-	// PreparesAll (option prepare-all) has each link, unlink, rmdir and rename prepared, so that no brick can commit
-	// one by applying it while the others refuse. A brick with a stale copy of a file is asked last for its removal.
-	// That matters where a refusal depends on a brick's own copy and clock (TestSealedFileOutlastsAStaleBrick).
-	PreparesAll bool
+	// WORM (option prepare-all) says that the bricks may refuse to change a file because it is sealed. Each judges by
+	// its own copy and clock, so links, unlinks, rmdirs and renames are vetted first (names.Op.Vet).
+	WORM bool
 	// WantAlone asks for the right to use one brick of a witnessed pair alone, and does not block. The caller of New
 	// sets it for such a pair.
 	WantAlone func(quorum.Set)
@@ -105,7 +104,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*Group, 
 	if redundancy, _ := opts.Int("redundancy", 0); redundancy > 0 {
 		g.Quorum = quorum.Dispersed(n, int(redundancy))
 	}
-	if g.PreparesAll, err = opts.Bool("prepare-all", false); err != nil {
+	if g.WORM, err = opts.Bool("prepare-all", false); err != nil {
 		return nil, err
 	}
 	if err := g.reading.configure(opts, g.Names); err != nil {

@@ -21,13 +21,17 @@ import (
 // A graph without journals, such as a snapshot's, leaves it unrecorded.
 func (r *Recovery) Outcome(ctx context.Context, q *fop.DecideReq) (*fop.Answer, error) {
 	says, answered := map[fop.Outcome]quorum.Set{}, quorum.Set(0)
-	for i, a := range xlator.Each(len(r.bricks), func(i int) (*fop.Answer, error) {
-		return Retry(ctx, r, i, func() (*fop.Answer, error) { return xlator.OutcomeOn(ctx, r.bricks[i].Brick(), q) })
+	journaled := make([]bool, len(r.bricks))
+	for i, a := range xlator.Each(len(r.bricks), func(i int) (fop.Outcome, error) {
+		return Retry(ctx, r, i, func() (outcome fop.Outcome, err error) {
+			outcome, journaled[i], err = xlator.OutcomeOn(ctx, r.bricks[i].Brick(), q)
+			return outcome, err
+		})
 	}) {
-		if fop.Errno(a.Err) == syscall.ENODATA {
-			return &fop.Answer{}, nil
+		if !journaled[i] {
+			return &fop.Answer{Outcome: a.Reply}, nil
 		} else if a.Err == nil {
-			says[a.Reply.Outcome] |= quorum.Of(i)
+			says[a.Reply] |= quorum.Of(i)
 			answered |= quorum.Of(i)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"slices"
 	"syscall"
 	"time"
 
@@ -69,7 +68,7 @@ func (r *Recovery) recoverListed(ctx context.Context, i int, listing fop.Journal
 		return err
 	}
 	for _, e := range list.Epochs {
-		if _, err := r.recover(ctx, e, false, nil); err != nil {
+		if _, err := r.recover(ctx, e, false); err != nil {
 			return err
 		}
 	}
@@ -100,10 +99,9 @@ type ending struct {
 	replies []*fop.JournalReply
 }
 
-// recover decides an epoch and has the reachable bricks carry out the verdict. own says that we are its writer,
-// who may know of operations that it has only had prepared, and that must not be committed (epoch.withdrawn).
-func (r *Recovery) recover(ctx context.Context, e fop.Epoch, own bool, withdrawn []uint64) (*ending, error) {
-	v, err := r.agree(ctx, e, withdrawn)
+// recover decides an epoch and has the reachable bricks carry out the verdict. own says that we are its writer.
+func (r *Recovery) recover(ctx context.Context, e fop.Epoch, own bool) (*ending, error) {
+	v, err := r.agree(ctx, e)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +121,7 @@ func (r *Recovery) recover(ctx context.Context, e fop.Epoch, own bool, withdrawn
 }
 
 // agree runs Paxos until a quorum has accepted a verdict on the epoch, or a brick already knows it.
-func (r *Recovery) agree(ctx context.Context, e fop.Epoch, withdrawn []uint64) (*fop.Verdict, error) {
+func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error) {
 	var highest uint64
 	for try := range maxBallots {
 		q := fop.JournalReq{Step: fop.JournalSeal, Epoch: e, Ballot: highest + 1}
@@ -134,8 +132,6 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch, withdrawn []uint64) (
 			if s.Phase >= fop.EpochDecided && s.Verdict != nil {
 				return s.Verdict, nil
 			}
-			s.Records = slices.DeleteFunc(slices.Clone(s.Records),
-				func(r fop.Record) bool { return slices.Contains(withdrawn, r.Seq) })
 			highest, reports[i] = max(highest, s.Promised), s
 		}
 		rule := r.ruleWith(ctx, answered)

@@ -33,7 +33,6 @@ type epoch struct {
 	missing   quorum.Set    // the members on which opening has failed; constant once opened is closed
 	last      uint64        // the last sequence number given out
 	running   []uint64      // the first sequence number of each operation that is not done, ascending
-	withdrawn []uint64      // operations that a brick forbids, and that none has been asked to apply
 	recovered chan struct{} // set when an operation is interrupted, and closed once ending is valid
 	ending    *ending       // nil if the recovery failed
 }
@@ -51,10 +50,26 @@ type Op struct {
 	// removing an inode that could not be restored from the other bricks if the removal were aborted.
 	Prepare bool
 	Final   bool // see fop.Stamp
+	// Vet has a quorum consent to the operation before any brick records it in earnest, which takes a round trip too.
+	// It is for refusals that depend on a brick's own copy and clock, such as that of a sealed file.
+	Vet bool
+	// Stale are the targets that have an outdated copy of the file, if that is known.
+	Stale quorum.Set
 	// Count is the number of requests in a batch, whose request k gets the sequence number stamp.Seq+k. 0 means one.
 	Count int
 	// Send sends the operation with a stamp to some bricks, and returns their errors by brick.
 	Send func(to quorum.Set, stamp fop.Stamp) []error
+}
+
+// size returns the number of requests.
+func (op *Op) size() uint64 { return uint64(max(op.Count, 1)) }
+
+// span returns how many sequence numbers the operation takes.
+func (op *Op) span() uint64 {
+	if op.Vet {
+		return 2 * op.size()
+	}
+	return op.size()
 }
 
 // A Result says what became of an operation.
@@ -94,17 +109,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		res.Aborted, res.Repeat = true, op.Targets&^e.missing
 		return
 	}
-	errs := op.Send(op.Targets, stamp)
-	prepared := op.Prepare && failing(errs, op.Targets, isError) != op.Targets
-	if op.Prepare && w.quorum.Met(op.Targets&^failing(errs, op.Targets, isError)) {
-		stamp.Prepare = false
-		errs = op.Send(op.Targets, stamp)
-	}
-	for i := range op.Targets.Each {
-		if res.Errs[i] = errs[i]; errs[i] == nil && stamp.Prepare {
-			res.Errs[i] = fop.ErrSealed // as it is about to be
-		}
-	}
+	prepared := w.sendRounds(op, stamp, res.Errs)
 	failed, refused := failing(res.Errs, op.Targets, isError), failing(res.Errs, op.Targets, isRefusal)
 	if failed == 0 || refused == op.Targets && !prepared {
 		w.finish(ctx, e, stamp.Seq)
@@ -118,10 +123,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		return
 	}
 
-	first, last := stamp.Seq, stamp.Seq+uint64(max(op.Count, 1))-1
-	if stamp.Prepare && failing(res.Errs, op.Targets, isForbidden) != 0 {
-		w.withdraw(e, first, last)
-	}
+	first, last := stamp.Seq+op.span()-op.size(), stamp.Seq+op.span()-1
 	end := w.interrupt(ctx, e)
 	if end != nil && end.Complete && count(end.Commit, first, last, fop.Applied, fop.Prepared) == 0 {
 		res.abort(w.quorum, op.Targets)
@@ -139,7 +141,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 		}
 		if records := end.replies[i].State.Records; count(records, first, last, fop.Overruled) > 0 {
 			res.Doubtful |= quorum.Of(i)
-		} else if count(records, first, last, inEffect...) == max(op.Count, 1) && possible {
+		} else if count(records, first, last, inEffect...) == int(op.size()) && possible {
 			res.Errs[i] = nil
 		}
 	}
@@ -152,14 +154,51 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 	}
 }
 
-// withdraw keeps our own recovery from committing operations in the belief that a silent brick may have applied them.
-// A brick that has missed a seal prepares what the others forbid (TestSealedFileGetsNoNewName).
-func (w *Writer) withdraw(e *epoch, first, last uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for seq := first; seq <= last; seq++ {
-		e.withdrawn = append(e.withdrawn, seq)
+// sendRounds has an operation vetted, prepared and applied, as far as it needs each and the bricks agree. It sets the
+// targets' errors, and reports whether any of them has prepared it.
+//
+// To vet an operation is to prepare it without targets, under numbers of its own. No verdict commits such a record, so
+// a brick that has missed a seal cannot carry the others along, whoever recovers (TestSealedFileGetsNoNewName).
+func (w *Writer) sendRounds(op Op, stamp fop.Stamp, errs []error) (prepared bool) {
+	round := func(s fop.Stamp) (agreed quorum.Set) {
+		answers := op.Send(op.Targets, s)
+		for i := range op.Targets.Each {
+			if errs[i] = answers[i]; answers[i] == nil && s.Prepare {
+				errs[i] = fop.ErrSealed // as it is about to be, unless another round follows
+			}
+		}
+		return op.Targets &^ failing(answers, op.Targets, isError)
 	}
+	if op.Vet {
+		agreed := round(fop.Stamp{Epoch: stamp.Epoch, Seq: stamp.Seq, Done: stamp.Done, Prepare: true})
+		if !w.consents(op, agreed, errs) {
+			return false
+		}
+		stamp.Seq += op.size()
+	}
+	if op.Prepare {
+		agreed := round(stamp)
+		if prepared, stamp.Prepare = agreed != 0, false; !w.quorum.Met(agreed) {
+			return prepared
+		}
+	}
+	round(stamp)
+	return prepared
+}
+
+// consents reports whether enough bricks have agreed to an operation that was vetted. Where one brick is a quorum, it
+// may be the one that has missed a seal. So every good copy has to agree, and the refusal of one stands for all.
+func (w *Writer) consents(op Op, agreed quorum.Set, errs []error) bool {
+	if !w.quorum.Divides() {
+		return w.quorum.Met(agreed)
+	}
+	lacking := cmp.Or(op.Targets&^op.Stale, op.Targets) &^ agreed
+	if refusing := failing(errs, lacking, isRefusal); refusing != 0 {
+		for i := range agreed.Each {
+			errs[i] = errs[refusing.Lowest()]
+		}
+	}
+	return lacking == 0 && w.quorum.Met(agreed)
 }
 
 // abort turns the answers to an operation that will never take effect into its result.
@@ -178,10 +217,9 @@ func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 	}
 }
 
-func isError(err error) bool     { return err != nil }
-func isSealed(err error) bool    { return fop.Errno(err) == fop.ErrSealed }
-func isForbidden(err error) bool { return fop.Errno(err) == syscall.EROFS }
-func isRefusal(err error) bool   { return err != nil && !fop.MayHaveChanged(err) }
+func isError(err error) bool   { return err != nil }
+func isSealed(err error) bool  { return fop.Errno(err) == fop.ErrSealed }
+func isRefusal(err error) bool { return err != nil && !fop.MayHaveChanged(err) }
 
 // failing returns the bricks in among whose error is of a kind.
 func failing(errs []error, among quorum.Set, kind func(error) bool) (s quorum.Set) {
@@ -214,7 +252,7 @@ func (w *Writer) begin(ctx context.Context, op Op) (*epoch, fop.Stamp) {
 	}
 	e, retire := w.current, w.isRetired(old)
 	seq := e.last + 1
-	e.running, e.last = append(e.running, seq), e.last+uint64(max(op.Count, 1))
+	e.running, e.last = append(e.running, seq), e.last+op.span()
 	stamp := fop.Stamp{Epoch: e.id, Seq: seq, Done: e.running[0] - 1, Targets: uint32(op.Targets),
 		Prepare: op.Prepare, Final: op.Final}
 	w.mu.Unlock()
@@ -232,7 +270,7 @@ func (w *Writer) begin(ctx context.Context, op Op) (*epoch, fop.Stamp) {
 // suits reports whether an operation can join the epoch. One slow operation keeps the bricks from dropping the records
 // of all later ones, so they move on to a new epoch before there are too many. Writer.mu is held.
 func (e *epoch) suits(op Op) bool {
-	crowded := len(e.running) > 0 && e.last+uint64(op.Count)+1-e.running[0] >= fop.MaxRecords
+	crowded := len(e.running) > 0 && e.last+op.span()+1-e.running[0] >= fop.MaxRecords
 	return e.view >= op.View && op.Targets&^(e.members&^e.missing) == 0 && !crowded
 }
 
@@ -283,14 +321,14 @@ func (w *Writer) forget(ctx context.Context, e *epoch) {
 // interrupt recovers the writer's own epoch, once for all its interrupted operations. It returns nil without a quorum.
 func (w *Writer) interrupt(ctx context.Context, e *epoch) *ending {
 	w.mu.Lock()
-	first, withdrawn := e.recovered == nil, e.withdrawn
+	first := e.recovered == nil
 	if first {
 		e.recovered = make(chan struct{})
 	}
 	w.mu.Unlock()
 	w.leave(e)
 	if first {
-		e.ending, _ = w.recover(ctx, e.id, true, withdrawn)
+		e.ending, _ = w.recover(ctx, e.id, true)
 		close(e.recovered)
 	}
 	<-e.recovered

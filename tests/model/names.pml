@@ -13,8 +13,8 @@
 // FAILING, brick 0 may crash or get a disk error in the middle of it. With DISPERSED the set is 2+1. Decide's rule for
 // dispersed sets has no counter-example here, because with three bricks it applies only to operations that are final.
 //
-// The model assumes that a brick does not refuse to replay a tentative operation that another brick accepts.
-// LONE_REFUSAL drops this assumption, and shows the gap that docs/known-issues.md describes.
+// A disk that has refused the rename refuses its replay too. The refusals that follow from the names are left out,
+// since all good copies give them. With SEALED, F is sealed under WORM, which brick 0 has missed.
 //
 // At any time the writer may ask two bricks for the outcome (docs/recovery.md). Its other attempts are not modelled:
 // each has an epoch of its own, and follows the answer that the one before was not done.
@@ -26,6 +26,7 @@
 // check: -DDEGRADED -DDISPERSED
 // check: -DDEGRADED
 // check: -DPOWER
+// check: -DDEGRADED -DSEALED
 // refute: -DHEALTHY -DWITHOUT_RECORD
 // refute: -DHEALTHY -DWITHOUT_SEAL
 // refute: -DHEALTHY -DWITHOUT_GATE
@@ -37,7 +38,8 @@
 // refute: -DDEGRADED -DWITHOUT_PREPARE
 // refute: -DDEGRADED -DWITHOUT_FINAL
 // refute: -DDEGRADED -DFAILING -DWITHOUT_DOUBT
-// refute: -DDEGRADED -DLONE_REFUSAL
+// refute: -DDEGRADED -DWITHOUT_MARK_AFTER_REFUSAL
+// refute: -DDEGRADED -DSEALED -DWITHOUT_VETTING
 // refute: -DPOWER -DWITHOUT_QUARANTINE
 // refute: -DHEALTHY -DWITHOUT_FINAL_OUTCOME
 // refute: -DHEALTHY -DWITHOUT_VERDICT_IN_HISTORY
@@ -50,9 +52,6 @@ mtype = { COMMIT, TENTATIVE, ABORT, UNKNOWN };
 
 #ifndef DISPERSED
 #define DISPERSED 0
-#endif
-#ifndef LONE_REFUSAL
-#define LONE_REFUSAL 0
 #endif
 #ifndef ONE_RECOVERY
 #define ONE_RECOVERY 0 // 1: only the first client recovers
@@ -76,6 +75,7 @@ byte stale[2] = ALL - TARGETS; // by directory
 byte promised[3], accepted[3];
 byte locked = ALL;             // the writer is connected, and holds the locks of both names
 byte refusing;                 // these have refused the rename
+byte consenting;               // these have vetted it. Their records have no targets, so they decide nothing
 byte sealed, forgetful, quarantined;
 
 // The clients as proposers. Client c uses ballot c+1.
@@ -91,6 +91,9 @@ bool created;
 // N1: everybody is told the same outcome, and it never changes.
 inline observe(o) {
 	assert(outcome == 0 || outcome == o);
+#ifdef SEALED
+	assert(o != COMMIT); // a sealed file gets no new name
+#endif
 	outcome = o
 }
 
@@ -107,10 +110,26 @@ inline overrule(i) {
 
 #define COUNT(p) ((record[0] == p) | (record[1] == p) << 1 | (record[2] == p) << 2)
 
-#ifdef WITHOUT_SEAL
-#define OPEN(i) HAS(locked & TARGETS, i)
+// The bricks whose own copy of F allows the rename.
+#ifdef SEALED
+#define ALLOWING 1
 #else
-#define OPEN(i) HAS(locked & TARGETS & ~sealed, i)
+#define ALLOWING ALL
+#endif
+
+// names.Writer.sendRounds.
+#if defined(SEALED) && !defined(WITHOUT_VETTING)
+#define MAY_VET(i) HAS(locked & TARGETS & ALLOWING & ~sealed, i)
+#define VETTED QUORUM(consenting)
+#else
+#define MAY_VET(i) false
+#define VETTED true
+#endif
+
+#ifdef WITHOUT_SEAL
+#define OPEN(i) (VETTED && HAS(locked & TARGETS & ALLOWING, i))
+#else
+#define OPEN(i) (VETTED && HAS(locked & TARGETS & ALLOWING & ~sealed, i))
 #endif
 
 #if defined(DEGRADED) && !defined(WITHOUT_PREPARE)
@@ -196,7 +215,11 @@ inline follow(i, v) {
 	:: (v == COMMIT || v == TENTATIVE) && HAS(TARGETS & ~forgetful, i) && !IN_EFFECT(i) ->
 		if
 		:: record[i] == STARTED || HAS(refusing, i) && v == COMMIT -> overrule(i)
-		:: HAS(refusing, i) && v == TENTATIVE && LONE_REFUSAL -> record[i] = REFUSED
+#ifdef WITHOUT_MARK_AFTER_REFUSAL
+		:: record[i] != STARTED && HAS(refusing, i) && v == TENTATIVE -> record[i] = REFUSED
+#else
+		:: record[i] != STARTED && HAS(refusing, i) && v == TENTATIVE -> overrule(i)
+#endif
 		:: else ->
 #ifndef WITHOUT_REPLAY
 			rename(i);
@@ -231,6 +254,7 @@ inline follow(i, v) {
 	:: d_step { UP(i) && CHOSEN(c) && verdict[i] == 0 -> follow(i, value[c]) }
 
 #define BRICK(i) \
+	:: d_step { MAY_VET(i) -> consenting = consenting | BIT(i) } \
 	:: d_step { OPEN(i) && MAY_PREPARE(i) -> record[i] = PREPARED } \
 	:: d_step { OPEN(i) && MAY_APPLY(i) -> rename(i); record[i] = APPLIED } \
 	:: d_step { OPEN(i) && MAY_APPLY(i) && REFUSALS -> refuse(i) } \
@@ -263,9 +287,12 @@ inline read(i) {
 	fi
 }
 
+// A good copy remains, unless no target could follow the verdict. The healer then merges those (mergeVoters).
+#define HEALABLE (stale[0] != ALL && stale[1] != ALL || COUNT(OVERRULED) == TARGETS)
+
 // The second client works with bricks i and j, and blames the third for what it misses.
 #define ACCESS(i, j) \
-	:: d_step { ADMITS(i) && ADMITS(j) -> read(i); read(j); assert(stale[0] != ALL && stale[1] != ALL) } \
+	:: d_step { ADMITS(i) && ADMITS(j) -> read(i); read(j); assert(HEALABLE) } \
 	:: d_step { ADMITS(i) && ADMITS(j) && !created && !HAS(stale[0], i) && !HAS(stale[0], j) -> \
 		x[i] = N; x[j] = N; stale[0] = BIT(3 - i - j); created = true }
 

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -92,7 +93,7 @@ func (j *Journal) follow(ctx context.Context, e *epoch) error {
 
 // replay executes a committed operation as if the writer had just sent it, and reports whether the brick now agrees
 // with the others. A tentative operation may be one that all bricks refuse, like removing a directory that is not
-// empty.
+// empty. After any other refusal, such as that of a read-only disk, another brick may have performed it.
 func (j *Journal) replay(ctx context.Context, e *epoch, d difference) bool {
 	r := d.Record
 	r.Progress = fop.Started
@@ -110,7 +111,17 @@ func (j *Journal) replay(ctx context.Context, e *epoch, d difference) bool {
 	}
 	r.Progress = j.progressAfter(ctx, e, &r, err)
 	j.note(e, r)
-	return r.Progress.InEffect() || d.tentative && !fop.MayHaveChanged(err)
+	return r.Progress.InEffect() || d.tentative && followsFromNames(err)
+}
+
+// followsFromNames reports whether every good copy of an operation's directories refuses it with err.
+func followsFromNames(err error) bool {
+	switch fop.Errno(err) {
+	case syscall.ENOENT, syscall.ESTALE, syscall.EEXIST, syscall.ENOTEMPTY, syscall.ENOTDIR, syscall.EISDIR,
+		syscall.EINVAL:
+		return true
+	}
+	return false
 }
 
 // markStale records that this brick is wrong about the names. From then on it is like a brick that has missed an

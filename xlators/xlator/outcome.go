@@ -14,25 +14,27 @@ func DecideAlone(ctx context.Context, b Brick, q *fop.DecideReq) (*fop.Answer, e
 	if q.What != fop.DecideOutcome {
 		return &fop.Answer{}, nil
 	}
-	switch a, err := OutcomeOn(ctx, b, q); {
-	case fop.Errno(err) == syscall.ENODATA: // the graph has no journal
-		return &fop.Answer{}, nil
-	case err == nil && a.Outcome == fop.OutcomeUnrecorded:
-		return &fop.Answer{Outcome: fop.OutcomeUnknown}, nil
-	default:
-		return a, err
+	outcome, journaled, err := OutcomeOn(ctx, b, q)
+	if err != nil {
+		return nil, err
+	} else if journaled && outcome == fop.OutcomeUnrecorded {
+		outcome = fop.OutcomeUnknown
 	}
+	return &fop.Answer{Outcome: outcome}, nil
 }
 
-// OutcomeOn returns what one brick's journal says to a fop.DecideOutcome.
-func OutcomeOn(ctx context.Context, b Brick, q *fop.DecideReq) (*fop.Answer, error) {
+// OutcomeOn returns what one brick's journal says to a fop.DecideOutcome. A graph without a journal, such as a
+// snapshot's, leaves it unrecorded.
+func OutcomeOn(ctx context.Context, b Brick, q *fop.DecideReq) (_ fop.Outcome, journaled bool, _ error) {
 	h := fop.Req{Caller: &fop.Caller{Role: fop.Translator}, ID: q.ID}
 	r, err := b.Journal(ctx, &fop.JournalReq{Req: h, Step: fop.JournalOutcome})
 	switch {
+	case fop.Errno(err) == syscall.ENODATA:
+		return fop.OutcomeUnrecorded, false, nil
 	case err != nil:
-		return nil, err
+		return fop.OutcomeUnrecorded, true, err
 	case r.Outcome == fop.OutcomeNotDone && q.Began.Before(fop.TimeOf(time.Now().Add(-time.Duration(r.Reach)))):
-		return &fop.Answer{Outcome: fop.OutcomeUnknown}, nil
+		return fop.OutcomeUnknown, true, nil
 	}
-	return &fop.Answer{Outcome: r.Outcome}, nil
+	return r.Outcome, true, nil
 }
