@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -111,22 +112,27 @@ func (d *dirHealing) overruled() (s set) {
 	return s
 }
 
+// mayBeAhead returns the children of a dispersed set that may have kept changes of the directory which a voter lost.
+func (d *dirHealing) mayBeAhead() set {
+	if d.direction.Differ && !d.h.hasWholeCopies() { // nobody was elected
+		return d.overruled() | d.voters
+	}
+	return d.overruled()
+}
+
 // followRemoval overrules a vote for a dispersed file that a blackout has left on too few bricks. The name becomes what
 // it is on a brick that lacks the file without being blamed for it: such a brick has removed the file, or else the file
-// was never synced. followRemoval returns true if the name has to wait for a brick.
-//
-// The source of a rename is healed by itself, so the new file can end up with both its names.
+// was never synced. followRemoval returns true if the name has to wait.
 func (n *nameHealing) followRemoval(ctx context.Context) (mustWait bool) {
-	others := n.dir.overruled()
-	if n.dir.direction.Differ && !n.h.hasWholeCopies() { // nobody was elected
-		others |= n.dir.voters
-	}
+	others := n.dir.mayBeAhead()
 	if n.decision.Type != fop.TypeReg || others&n.wrong() == 0 {
 		return false
 	}
 	c, need := n.copiesOf(ctx, n.decision.GFID), n.h.Format.Needed()
 	others &= n.dir.copies.m.Replied & c.missing &^ c.m.Blamed(changes.Data)
-	if c.m.Replied.Len() >= need || c.m.ChangesLost() {
+	if c.m.Replied.Len() >= need {
+		return n.awaitsRename(ctx, n.dir.mayBeAhead()&n.wrong())
+	} else if c.m.ChangesLost() {
 		return false
 	}
 	from := n.successor(ctx, others, c)
@@ -136,11 +142,72 @@ func (n *nameHealing) followRemoval(ctx context.Context) (mustWait bool) {
 	removes := n.seen[from].GFID.IsZero()
 	if (c.m.Replied | n.h.unheard(c)).Len() < need {
 		n.decision, n.removes = changelog.Decision{Seen: n.seen[from], From: from}, removes
+		return !removes && !n.followRename(ctx)
 	} else if !removes { // for a deleted file, we do not hold the directory up
 		n.dir.postpone("an offline brick has to tell whether a file was replaced before a power failure")
 		return true
 	}
 	return false
+}
+
+// followRename repeats on the voters the rename by which the chosen file has replaced theirs, and reports whether they
+// are ready. If they merely got the name, the file would keep its temporary one too, and a program that used that again
+// would write to the file in place.
+func (n *nameHealing) followRename(ctx context.Context) bool {
+	g, here := n.decision.GFID, fop.Link{Parent: n.dir.gfid, Name: n.name}
+	if n.decision.Type != fop.TypeReg {
+		return true
+	}
+	for i := range (n.dir.voters & n.wrong()).Each {
+		from, to, renamed := n.renameBetween(ctx, g, i, n.decision.From)
+		if !renamed || to != here || n.seen[i].GFID.IsZero() {
+			continue
+		}
+		if done, err := n.renameWith(ctx, 0, i, from, to, g); !done {
+			if n.dir.busy("a file has to be moved, but a client is modifying its directory"); err != nil {
+				n.dir.lose(i, "name "+n.name, err)
+			}
+			return false
+		}
+	}
+	return true
+}
+
+// awaitsRename postpones the name of a file that one of others has renamed over a file which cannot be restored. Giving
+// the name back to that child would destroy the evidence for followRename.
+func (n *nameHealing) awaitsRename(ctx context.Context, others set) bool {
+	g, voter := n.decision.GFID, n.decision.From
+	for i := range others.Each {
+		from, to, renamed := n.renameBetween(ctx, g, voter, i)
+		if !renamed || from != (fop.Link{Parent: n.dir.gfid, Name: n.name}) {
+			continue
+		}
+		r, err := n.h.children[voter].Lookup(ctx,
+			&fop.LookupReq{Req: fop.Req{Caller: healing.Caller()}, Parent: to.Parent, Name: to.Name})
+		if err != nil || r.Iatt.Type != fop.TypeReg {
+			continue
+		}
+		if old := n.copiesOf(ctx, r.Iatt.GFID); old.m.Replied.Len() < n.h.Format.Needed() && !old.m.ChangesLost() {
+			n.dir.noteFirst(to)
+			n.dir.postpone("a file may have replaced another before a power failure")
+			return true
+		}
+	}
+	return false
+}
+
+// renameBetween returns the rename of file g that child ahead has and child behind lacks, if that is how they differ.
+func (n *nameHealing) renameBetween(ctx context.Context, g fop.GFID, behind, ahead int) (from, to fop.Link, ok bool) {
+	if c := n.copiesOf(ctx, g); c.iatt[ahead].Ctime.Before(c.iatt[behind].Ctime) {
+		return from, to, false
+	}
+	before, after := n.linksOn(ctx, behind, g), n.linksOn(ctx, ahead, g)
+	lost := slices.DeleteFunc(slices.Clone(before), func(l fop.Link) bool { return slices.Contains(after, l) })
+	gained := slices.DeleteFunc(after, func(l fop.Link) bool { return slices.Contains(before, l) })
+	if len(lost) != 1 || len(gained) != 1 {
+		return from, to, false
+	}
+	return lost[0], gained[0], true
 }
 
 // successor returns which of others to follow in place of the chosen file, whose copies are old, or -1. The best is one

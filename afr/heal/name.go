@@ -355,6 +355,12 @@ func (n *nameHealing) linkOrMove(ctx context.Context, i int, name string) (done 
 // rename moves g on child i if it is still there and the target is free, and reports whether it did. It does not wait
 // for another directory's lock.
 func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fop.GFID) (done bool, err error) {
+	return n.renameWith(ctx, fop.RenameNoReplace, i, from, to, g)
+}
+
+// renameWith is rename with the flags of a fop.RenameReq.
+func (n *nameHealing) renameWith(ctx context.Context, flags uint32, i int, from, to fop.Link,
+	g fop.GFID) (done bool, err error) {
 	for k, p := range [...]fop.GFID{from.Parent, to.Parent} {
 		if p == n.dir.gfid || k == 1 && p == from.Parent {
 			continue
@@ -371,7 +377,7 @@ func (n *nameHealing) rename(ctx context.Context, i int, from, to fop.Link, g fo
 		return false, nil
 	}
 	_, err = x.Rename(ctx, &fop.RenameReq{Req: n.dir.held.Req(i), OldParent: from.Parent, OldName: from.Name,
-		NewParent: to.Parent, NewName: to.Name, Flags: fop.RenameNoReplace})
+		NewParent: to.Parent, NewName: to.Name, Flags: flags})
 	switch fop.Errno(err) {
 	case 0:
 		n.dir.count(i, 1, 1)

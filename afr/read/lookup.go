@@ -175,6 +175,11 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 		if disputed {
 			return r.freezeAndSurvey(ctx, q)
 		}
+		// After a blackout, healing may yet follow the bricks that have renamed the file (heal.followRename).
+		if rule := r.group.Quorum; rule.Dispersed && at == moving && q.ByProgram() && missing != 0 &&
+			s.Replies[s.Present.Lowest()].Iatt.Type == fop.TypeReg && !rule.Met(s.Present) {
+			return nil, &members.Unhealed{GFID: q.Parent, Whole: true, Why: members.ErrDown}
+		}
 	}
 	if q.Name != "" && s.Present != v.Up {
 		return r.surveyInode(ctx, q, s, v, at)

@@ -460,8 +460,8 @@ func TestDispersedBlackoutAfterRemoval(t *testing.T) {
 		resting bool // the old file's lease has ended
 		want    string
 	}{
-		{"replaced", []string{"mv d/tmp d/f"}, true, "d d/f=new d/tmp=new"},
-		{"replaced while still leased", []string{"mv d/tmp d/f"}, false, "d d/f=new d/tmp=new"},
+		{"replaced", []string{"mv d/tmp d/f"}, true, "d d/f=new"},
+		{"replaced while still leased", []string{"mv d/tmp d/f"}, false, "d d/f=new"},
 		{"deleted", []string{"rm d/f"}, true, "d d/tmp=new"},
 		{"deleted with its directory", []string{"rm d/f", "rm d/tmp", "rmdir d"}, true, "d"},
 	} {
@@ -491,6 +491,37 @@ func TestDispersedBlackoutAfterRemoval(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// The same across directories. The new file has only its new name, whichever name is used or healed first.
+func TestDispersedBlackoutAfterMove(t *testing.T) {
+	for _, first := range []string{"", "heal a", "heal b", "use a/tmp", "use b/f"} {
+		t.Run(first, func(t *testing.T) {
+			script(t, kind("disperse 4+2"), func(s *sim) {
+				program := s.connect(0)
+				s.do(program, "mkdir a", "mkdir b", "touch b/f", "touch a/tmp", "write b/f old", "write a/tmp new")
+				s.rest()
+				dirs := map[string]fop.GFID{"a": s.path(program, "a"), "b": s.path(program, "b")}
+				s.blameFromFirst(fop.RootGFID, changes.Metadata)
+				s.do(program, "mv a/tmp b/f")
+				s.blackoutKeptBy(program, 3, 4, 5)
+				verb, path, _ := strings.Cut(first, " ")
+				switch dir, name, _ := strings.Cut(path, "/"); verb {
+				case "heal":
+					s.healer(947).Inode(ctx, dirs[dir])
+				case "use":
+					reader := s.connect(1)
+					defer reader.Close()
+					_, err := reader.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dirs[dir], Name: name})
+					if fop.IsGone(err) != (name == "tmp") || fop.IsDown(err) {
+						t.Errorf("looking it up: %v", err)
+					}
+				}
+				s.healSet(0)
+				s.wantTree("a b b/f=new")
+			})
+		})
 	}
 }
 
