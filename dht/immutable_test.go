@@ -72,3 +72,41 @@ func TestSnapshotDuringMigration(t *testing.T) {
 		}
 	}
 }
+
+// A client dies at any step of renaming a directory. A snapshot has it under one name, with all its files.
+func TestSnapshotDuringDirectoryRename(t *testing.T) {
+	for left, dead := 0, true; dead; left++ {
+		subs := newSubs(t, 3)
+		user := newDHT(t, subs)
+		dir := dirs(t, user, fop.RootGFID, "dir")
+		from, to := nameOn(user, dir, 0, "from"), nameOn(user, dir, 1, "to")
+		g, files := dirs(t, user, dir, from), tree{}
+		for sub := range subs {
+			name := nameOn(user, g, sub, "f")
+			files[name] = fop.NewGFID()
+			make1(t, user, g, name, files[name], false)
+		}
+		m := newMortal(t, subs, 7, left)
+		move1(m, dir, from, to)
+		dead = m.die()
+		t.Run(fmt.Sprintf("after %d requests", left), func(t *testing.T) {
+			d, found := newImmutable(t, subs), tree{}
+			for _, name := range []string{from, to} {
+				if r, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: dir, Name: name}); !fop.IsGone(err) {
+					must(t, err)
+					found[name] = r.Iatt.GFID
+				}
+			}
+			if listed := list(t, newImmutable(t, subs), dir); len(found) != 1 || !maps.Equal(listed, found) {
+				t.Errorf("lookups find %v, and the listing is %v", found, listed)
+			}
+			if got := list(t, d, g); !maps.Equal(got, files) {
+				t.Errorf("the directory has %v", got)
+			}
+			for name := range files {
+				_, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: g, Name: name})
+				must(t, err)
+			}
+		})
+	}
+}

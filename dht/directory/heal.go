@@ -35,6 +35,8 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 	switch why := cmp.Or(c.Why, c.Differ); {
 	case fop.IsMoved(why) && q.Name != "":
 		return nil, why
+	case why == errRenamed:
+		return nil, syscall.ENOENT
 	case m.clash && fop.IsDown(why):
 		return nil, why
 	case m.clash:

@@ -3,6 +3,7 @@ package directory
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"syscall"
 
@@ -158,6 +159,10 @@ func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fo
 	return nil, cmp.Or(subvols.UnlessGone(e), err)
 }
 
+// errRenamed says that a name is no longer the directory's, although a copy that cannot be moved still has it. In a
+// snapshot that stays so for good.
+var errRenamed = fmt.Errorf("the directory has been renamed: %w", syscall.EROFS)
+
 // gather brings all copies of a directory to where it belongs. That is usually the locked name q, but the new name if
 // q is the old name of a committed rename.
 func (t *Tree) gather(ctx context.Context, q *fop.LookupReq, op subvols.Operation, m *merged) error {
@@ -171,6 +176,9 @@ func (t *Tree) gather(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 		c := t.vol.Inodes.Get(m.Reply.Iatt.GFID)
 		if err != nil || c == nil {
 			return cmp.Or[error](subvols.UnlessGone(err), syscall.EAGAIN)
+		}
+		if fop.Errno(c.Why) == syscall.EROFS && !t.isBelow(ctx, home.Parent, m.Reply.Iatt.GFID) {
+			return errRenamed
 		}
 		if fop.Errno(c.Why) != syscall.EINVAL || !t.isBelow(ctx, home.Parent, m.Reply.Iatt.GFID) {
 			return unhealed(c) // it matters only if a copy is still here

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -69,7 +71,7 @@ func (s *snapshots) pause(ctx context.Context, _ *snap.Step) (bool, error) {
 	return s.b.srv.Pause(ctx), nil
 }
 
-func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err error) {
+func (s *snapshots) freeze(ctx context.Context, q *snap.Step) (f snap.Frozen, err error) {
 	drained := make(chan struct{})
 	s.b.stack.Gate.Hold(q.ID, snap.HoldTime, func() { close(drained) })
 	select {
@@ -86,8 +88,47 @@ func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err 
 		}
 		f.Epochs[e.Epoch] = snap.Epoch{Phase: e.Phase, Self: e.Self, Done: e.Done, Operations: ops}
 	}
+	if f.Abandoned, err = s.abandoned(ctx); err != nil {
+		return f, err
+	}
 	f.Blamed, err = s.blamed()
 	return f, err
+}
+
+// abandoned returns snap.Frozen.Abandoned. The brick is frozen, so no mark changes meanwhile.
+func (s *snapshots) abandoned(ctx context.Context) (found []fop.GFID, _ error) {
+	for cursor := uint64(0); ; {
+		dirty, next, err := s.b.stack.Index.List(ctx, index.Dirty, cursor, 1024)
+		for _, g := range dirty {
+			if len(found) < snap.MostAbandoned && s.isAbandoned(ctx, g) {
+				found = append(found, g)
+			}
+		}
+		if cursor = next; err != nil || next == 0 || len(found) == snap.MostAbandoned {
+			return found, err
+		}
+	}
+}
+
+// isAbandoned reports whether an inode has more dirty marks than the holders of its locks have added. That it is locked
+// proves nothing, since another client may have gone on where a dead one left off.
+func (s *snapshots) isAbandoned(ctx context.Context, g fop.GFID) bool {
+	r, err := s.b.stack.Index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.DirtyXattr}})
+	if err != nil || r.Iatt.Nlink == 0 { // a snapshot has no deleted files
+		return err != nil && !fop.IsGone(err)
+	}
+	count := func(marks []fop.Xattr) changes.Counters {
+		value, _ := fop.XattrOf(marks, fop.DirtyXattr)
+		c, _ := changes.Parse(value)
+		return c
+	}
+	stored, explained := count(r.Xattrs), count(s.b.stack.Locks.Marks(g))
+	for class := range stored {
+		if stored[class]%fop.ArbiterTrails > explained[class]%fop.ArbiterTrails {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {
