@@ -59,7 +59,7 @@ func isStandardDirectory(dir string) bool {
 		pool.IsSystemPath(dir)
 }
 
-// protect closes the parent of a new brick to local users, if that is dedicated to bricks. Doctor reports other cases.
+// protect closes the parent of a new brick to local users, if that is dedicated to bricks.
 func (p *prepared) protect() {
 	parent := filepath.Dir(p.path)
 	info, err := os.Stat(parent)

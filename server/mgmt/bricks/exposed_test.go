@@ -1,16 +1,21 @@
 package bricks
 
 import (
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // An empty filesystem is closed to local users when it gets a brick, unless it is meant for all of them.
+// A brick there takes force.
 func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 	tier.Root(t)
 	for options, private := range map[string]bool{"mode=755": true, "mode=1777": false} {
@@ -32,6 +37,18 @@ func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 		}
 		if p.protect(); IsPrivate(disk) != private {
 			t.Errorf("a disk with %s: private = %v, want %v", options, !private, private)
+		}
+		for _, force := range []bool{false, true} {
+			b := store.Brick{Path: fmt.Sprint(disk, "/", force)}
+			p := &prepared{volumeID: fop.NewGFID().String(), brick: b, path: b.Path}
+			err := p.prepare(&mgmt.PrepareReq{Force: force})
+			if private || force {
+				if err != nil {
+					t.Errorf("a disk with %s, force %t: %v", options, force, err)
+				}
+			} else if err == nil || !strings.Contains(err.Error(), "nosuid") {
+				t.Errorf("a brick that is open to local users: %v", err)
+			}
 		}
 	}
 }

@@ -227,7 +227,11 @@ func (p *prepared) prepare(q *mgmt.PrepareReq) error {
 	if err := p.mark(); err != nil {
 		return err
 	}
-	p.protect()
+	if p.protect(); !q.Force && !q.Same && isExposed(p.path) {
+		return mgmt.Errorf("Local users of %s could become root through setuid files that clients create in %s. Put "+
+			"the brick in a directory that only root can enter, or mount its filesystem with nosuid,nodev. Or use "+
+			"'force' at the end of the command if you want to override this behavior.", p.brick.Host, p.path)
+	}
 	if q.Joins {
 		if err := durable.SyncDir(p.path); err != nil {
 			return mgmt.Errorf("Failed to write to %s, reason: %s", p.path, reason(err))
