@@ -120,3 +120,6 @@ const (
 	// Demotion is how long geo-replication waits between making a volume read-only and preserving its files.
 	Demotion = RightsNotice + time.Second
 )
+
+// Foreign is for how long a brick hides what another program has put directly on it, and may still be making.
+const Foreign = time.Second

@@ -49,14 +49,12 @@ func (b *process) setOptions(opts options) {
 	if b.stack.Upcall != nil {
 		b.stack.Upcall.SetPingTimeout(opts.ping)
 	}
-	if b.stack.Snapshots != nil {
-		b.stack.Snapshots.SetLevel(opts.level)
-	}
 	b.stack.Witness.SetPaired(opts.paired)
 	if b.stack.WORM != nil {
 		b.stack.WORM.SetPolicy(opts.worm)
 	}
 	posix.SetLeaseIdle(b.stack.Posix, opts.leaseIdle)
+	posix.SetRedundant(b.stack.Posix, opts.copies)
 	posix.SetLimit(b.stack.Posix, opts.limit)
 	if err := posix.SetChecksums(b.stack.Posix, opts.checksums); err != nil {
 		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)

@@ -99,8 +99,7 @@ func describeIdle(text string) (*idleBrick, error) {
 
 // open builds the graph, after waiting for any other process that has the brick.
 func (b *idleBrick) open(ctx context.Context) (err error) {
-	level, err := recordedLevel(b.dir)
-	if err != nil {
+	if _, err := recordedLevel(b.dir); err != nil {
 		return err
 	}
 	log := slog.New(slog.DiscardHandler)
@@ -109,9 +108,7 @@ func (b *idleBrick) open(ctx context.Context) (err error) {
 	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		records := journal.read() // posix deletes the file, which the brick's next process needs
 		if b.Stack, err = stack.Open(b.volfile, stack.Config{}); err == nil {
-			if journal.Replace(records); b.Snapshots != nil {
-				b.Snapshots.SetLevel(level)
-			}
+			journal.Replace(records)
 		}
 		if !errors.Is(err, syscall.EWOULDBLOCK) {
 			return err

@@ -301,6 +301,8 @@ func TestGeoBadInput(t *testing.T) {
 	far.sh("gofs volume bitrot copy disable") // or the brick itself would notice
 	far.sh("echo x | dd of=%s/victim conv=notrunc", far.path("bricks/set1"))
 	home.refuses(`"/victim" has other contents`, "volume geo-replication data verify")
+	far.sh("touch %s/stray", far.path("bricks/set1"))
+	home.refuses(`"/stray" exists only`, "volume geo-replication data verify")
 	home.geo("resync")
 	home.checkpoint()
 	far.sh(`gofs volume stop copy; cd %s; rm $(find . -samefile lost); gofs volume start copy`, far.path("bricks/set1"))

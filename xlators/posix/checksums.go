@@ -24,6 +24,8 @@ type checksums struct {
 	gate  sync.RWMutex
 	store atomic.Pointer[checksum.Store] // nil if they are off
 	check chan fop.GFID                  // see checksum.Config
+
+	redundant atomic.Bool // likewise
 }
 
 // SetChecksums changes the option bitrot of a running storage/posix. Turning it off discards all checksums.
@@ -32,6 +34,13 @@ func SetChecksums(x xlator.Xlator, on bool) error {
 		return b.setChecksums(on)
 	}
 	return nil
+}
+
+// SetRedundant tells a running storage/posix whether other bricks have copies or fragments of its files.
+func SetRedundant(x xlator.Xlator, redundant bool) {
+	if b, ok := x.(*brick); ok {
+		b.sums.redundant.Store(redundant)
+	}
 }
 
 // startChecksums applies the option at the start. A brick that is too full to begin an incarnation must still serve.
@@ -52,7 +61,8 @@ func (b *brick) setChecksums(on bool) (err error) {
 	var next, previous *checksum.Store
 	b.sums.gate.Lock()
 	if on {
-		next, err = checksum.Open(checksum.Config{Dir: b.dotPath, Sync: b.syncAll, Check: b.sums.check, Log: b.log})
+		next, err = checksum.Open(checksum.Config{Dir: b.dotPath, Sync: b.syncAll, Check: b.sums.check, Log: b.log,
+			Redundant: b.sums.redundant.Load})
 	} else {
 		err = checksum.Discard(b.dotPath)
 	}
@@ -100,13 +110,13 @@ func (b *brick) sumsOf(in *inode) *checksum.File {
 	}
 }
 
-// readData calls read, and verifies the result.
-func (b *brick) readData(in *inode, buf []byte, off int64, read checksum.ReadFunc) (int, error) {
+// readData calls read, and verifies the result. picky is as in fop.ReadvReq.
+func (b *brick) readData(in *inode, buf []byte, off int64, picky bool, read checksum.ReadFunc) (int, error) {
 	if b.sums.store.Load() != nil {
 		b.sums.gate.RLock()
 		defer b.sums.gate.RUnlock()
 		if sums := b.sumsOf(in); sums != nil {
-			return sums.Read(buf, off, read)
+			return sums.Read(buf, off, picky, read)
 		}
 	}
 	return read(buf, off)
@@ -233,7 +243,7 @@ func (f *file) copySome(to *file, src, dst, n int64) (int, error) {
 	}
 	buf, changes := f.b.pool.Get(int(min(n, 4<<20))), sums.Changes()
 	defer buf.Free()
-	got, err := sums.Read(buf.B, src, f.preadRaw)
+	got, err := sums.Read(buf.B, src, true, f.preadRaw)
 	if err != nil || got == 0 {
 		return 0, err
 	}
@@ -270,6 +280,7 @@ func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	in, err := b.get(q.GFID)
 	if fop.IsGone(err) {
 		s.Forget(q.GFID)
+		s.ForgetDoubt(q.GFID)
 	}
 	if err != nil {
 		return nil, err
@@ -277,9 +288,10 @@ func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	defer b.put(in)
 	switch {
 	case q.Step == fop.RotQuery:
-		r.Rotten = s.Rotten(q.GFID)
+		r.Rotten = b.sumsOf(in).AwaitingRepair()
 	case q.Step == fop.RotLost:
 		s.MarkLost(q.GFID)
+		err = b.sumsOf(in).AcceptDoubtful()
 	case q.Step == fop.RotCondemn && in.typ == fop.TypeReg:
 		err = b.sumsOf(in).Condemn(q.Span)
 	case q.Step == fop.RotRepair && in.typ == fop.TypeReg:

@@ -3,10 +3,10 @@ package posix
 import (
 	"fmt"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -18,7 +18,7 @@ const (
 	raceTries = 16
 	// foreignAge is how old an object without a GFID must be to be adopted: a younger one
 	// may be in the making.
-	foreignAge = time.Second
+	foreignAge = timeouts.Foreign
 )
 
 // get pins the inode g. ESTALE if there is none; ENOTCONN if the disk is sick.

@@ -2,6 +2,7 @@ package posix
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -57,6 +58,11 @@ func (b *brick) Getxattr(_ context.Context, q *fop.GetxattrReq) (*fop.GetxattrRe
 	}
 	b.flushIf(in, q.Name)
 	v, err := b.getx(in, onDisk(q.Name, q.Internal), nil)
+	if err == syscall.ENODATA && !q.Internal && fop.MayBeUnlisted(q.Name) {
+		if _, absent := b.getx(in, fop.UnlistedXattr, nil); absent == nil {
+			return nil, syscall.E2BIG
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -120,6 +126,8 @@ func (b *brick) allXattrs(in *inode, internal bool) (*fop.GetxattrReply, error) 
 	names, err := b.listx(in)
 	if err != nil {
 		return nil, err
+	} else if !internal && slices.Contains(names, fop.UnlistedXattr) {
+		return nil, syscall.E2BIG
 	}
 	r := &fop.GetxattrReply{}
 	size, big := 0, false

@@ -164,7 +164,7 @@ func withFullHeal(in *fop.InodeState) []fop.Xattr {
 
 // setXattrs replaces an inode's xattrs. Marks go through Xattrop, which keeps the heal index up to date.
 func (b *Builder) setXattrs(ctx context.Context, g fop.GFID, want []fop.Xattr) error {
-	now, _, err := b.Target.liveXattrs(ctx, g)
+	now, unlisted, err := b.Target.liveXattrs(ctx, g)
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (b *Builder) setXattrs(ctx context.Context, g fop.GFID, want []fop.Xattr) e
 	for _, x := range want {
 		if isMark(x) {
 			marks = append(marks, x)
-		} else if x.Name != unlistedXattr {
+		} else if x.Name != fop.UnlistedXattr || !unlisted { // otherwise the inode still has its xattrs
 			others = append(others, x)
 		}
 	}

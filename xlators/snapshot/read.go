@@ -13,7 +13,6 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -35,8 +34,8 @@ func (s *Store) describeLive(ctx context.Context, a fop.Iatt) (*fop.InodeState, 
 	xs, unlisted, err := s.liveXattrs(ctx, g)
 	if err != nil {
 		return nil, err
-	} else if unlisted && feature.Level(s.level.Load()) >= feature.UnlistedXattrs {
-		xs = append(xs, fop.Xattr{Name: unlistedXattr})
+	} else if unlisted {
+		xs = append(xs, fop.Xattr{Name: fop.UnlistedXattr})
 	}
 	in := &fop.InodeState{Iatt: a, Xattrs: xs}
 	slices.SortFunc(in.Xattrs, func(a, b fop.Xattr) int { return cmp.Compare(a.Name, b.Name) })
@@ -61,15 +60,6 @@ func (s *Store) describeLive(ctx context.Context, a fop.Iatt) (*fop.InodeState, 
 	return in, err
 }
 
-// unlistedXattr is in the state of an inode that had more xattrs than can be listed. No live inode has it.
-const unlistedXattr = "trusted.glusterfs.gofs-unlisted"
-
-// essentialXattrs are those that such an inode keeps.
-func essentialXattrs() []string {
-	return []string{fop.ACLAccess, fop.ACLDefault, "security.capability", fop.StoredLabel, fop.LayoutXattr,
-		fop.LinktoXattr, fop.FragmentXattr, fop.ShardXattr, fop.ShardSizeXattr}
-}
-
 // liveXattrs returns the xattrs that a snapshot keeps of an inode. One from GlusterFS may have more
 // than can be listed. It loses all but the essential ones, so that it can still be read, restored and deleted.
 func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, unlisted bool, _ error) {
@@ -80,7 +70,7 @@ func (s *Store) liveXattrs(ctx context.Context, g fop.GFID) (xs []fop.Xattr, unl
 		return nil, false, err
 	}
 	s.log.Warn("a file has too many xattrs, so snapshots and geo-replication keep only its ACLs", "gfid", g)
-	for _, name := range essentialXattrs() {
+	for _, name := range fop.EssentialXattrs() {
 		one, err := s.disk.Getxattr(ctx, &fop.GetxattrReq{Req: own(), GFID: g, Name: name, Internal: true})
 		if err == nil {
 			xs = append(xs, one.Xattrs...)

@@ -17,7 +17,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -326,22 +325,23 @@ func TestFileWithTooManyXattrs(t *testing.T) {
 		check(set(i, true))
 	}
 	check(s.Take(1))
-	if _, noted := fop.XattrOf(must(s.Inode(t.Context(), 1, g)).Xattrs, unlistedXattr); noted {
-		t.Error("the state has an xattr that an earlier release would restore")
-	}
-	s.SetLevel(feature.UnlistedXattrs)
-	for name, want := range map[string]error{"": syscall.E2BIG, fmt.Sprintf("user.%0245d", 1): syscall.E2BIG,
-		fop.ACLAccess: syscall.ENODATA} {
-		q := &fop.GetxattrReq{Req: user(), GFID: g, Name: name}
-		if _, err := NewView(s, 1, nil).Getxattr(t.Context(), q); err != want {
-			t.Errorf("reading the xattr %.20q in the snapshot: %v, want %v", name, err, want)
+	refuses := func(x xlator.Xlator, where string) {
+		for name, want := range map[string]error{"": syscall.E2BIG, fmt.Sprintf("user.%0245d", 1): syscall.E2BIG,
+			fop.ACLAccess: syscall.ENODATA} {
+			if _, err := x.Getxattr(t.Context(), &fop.GetxattrReq{Req: user(), GFID: g, Name: name}); err != want {
+				t.Errorf("reading the xattr %.20q %s: %v, want %v", name, where, err, want)
+			}
 		}
 	}
+	refuses(NewView(s, 1, nil), "in the snapshot")
 	unlink(s, "f")
 	check((&Builder{Source: s, ID: 1, Target: s, Top: s}).Restore(t.Context()))
 	if a := must(s.liveName(t.Context(), fop.Link{Parent: fop.RootGFID, Name: "f"})); a.GFID != g || a.Size != 10 {
 		t.Errorf("the file is restored as %+v", a)
 	}
+	refuses(s, "after the restore")
+	must(s.Removexattr(t.Context(), &fop.RemovexattrReq{Req: user(), GFID: g, Names: []string{fop.UnlistedXattr}}))
+	must(s.Getxattr(t.Context(), &fop.GetxattrReq{Req: user(), GFID: g}))
 }
 
 // Without reflinks, truncating a log takes a copy of it if a newer snapshot has the longer version.

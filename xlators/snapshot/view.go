@@ -110,8 +110,8 @@ func (v *view) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrR
 	if err != nil {
 		return nil, err
 	}
-	_, unlisted := fop.XattrOf(in.Xattrs, unlistedXattr)
-	if unlisted && !q.Internal && q.Name != fop.Label && !slices.Contains(essentialXattrs(), q.Name) {
+	_, unlisted := fop.XattrOf(in.Xattrs, fop.UnlistedXattr)
+	if unlisted && !q.Internal && fop.MayBeUnlisted(q.Name) {
 		return nil, syscall.E2BIG
 	}
 	r := &fop.GetxattrReply{}

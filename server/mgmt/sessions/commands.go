@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -179,6 +180,7 @@ func (e end) verify(ctx context.Context, _ *mgmt.GeoReq, r *mgmt.GeoReply) error
 	if err != nil {
 		return err
 	}
+	time.Sleep(timeouts.Foreign) // or a file that has just been put directly on a brick would still be hidden
 	w := e.reader(geo.Verify, n)
 	err = w.send(ctx, 0)
 	found := w.report()
