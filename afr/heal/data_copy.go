@@ -303,7 +303,8 @@ func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bo
 func (c *copier) relay(ctx context.Context, to set, off, n int64, dense, picky bool) (bool, error) {
 	buf := buffers.Get().(*[window]byte)
 	defer buffers.Put(buf)
-	r, err := c.t.files[c.t.from].Readv(ctx, &fop.ReadvReq{Req: c.l.Req(c.t.from), Off: off, Buf: buf[:n], Picky: picky})
+	r, err := c.t.files[c.t.from].Readv(ctx,
+		&fop.ReadvReq{Req: c.l.Req(c.t.from), Off: off, Buf: buf[:n], Picky: picky})
 	if err != nil {
 		return true, err
 	}

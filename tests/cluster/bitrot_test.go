@@ -520,8 +520,8 @@ func TestRotInWriteIntent(t *testing.T) {
 		c.scrub()
 		c.must("volume", "heal", "v", "enable")
 		c.waitFor(2*time.Minute, func() error {
-			_, err := shell(time.Minute, "cmp %s/f %s/before && ! ls %[2]s/d*/b/.glusterfs/gofs-doubtful/*", c.bricks[0],
-				c.dir)
+			_, err := shell(time.Minute, "cmp %s/f %s/before && ! ls %[2]s/d*/b/.glusterfs/gofs-doubtful/*",
+				c.bricks[0], c.dir)
 			return err
 		})
 		c.compare()
