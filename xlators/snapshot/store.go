@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/durable"
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -52,8 +51,6 @@ type Store struct {
 	// These two are set before the first layer is published.
 	reflinks bool // the filesystem can share blocks between files
 	ordered  bool // after a power failure, it has a prefix of its metadata changes
-
-	level atomic.Uint32 // see SetLevel
 
 	chain  atomic.Pointer[chain]
 	edit   sync.Mutex // held while chain is replaced
@@ -110,9 +107,6 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	}
 	return s, nil
 }
-
-// SetLevel tells the Store which formats it may write. Until then it works at level 0.
-func (s *Store) SetLevel(l feature.Level) { s.level.Store(uint32(l)) }
 
 // load finds the layers, and finishes what the previous process left half done.
 func (s *Store) load() error {
