@@ -112,7 +112,7 @@ type BlameList struct {
 type Frozen struct {
 	Blamed []string // as for Survey
 	Epochs map[fop.Epoch]Epoch
-	// Abandoned has inodes with a dirty mark that no lock explains, MostAbandoned at most. Their copies may differ.
+	// Abandoned has inodes with a dirty mark and no lock, MostAbandoned at most. Their copies may differ.
 	Abandoned []fop.GFID
 }
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/fop"
@@ -110,25 +109,18 @@ func (s *snapshots) abandoned(ctx context.Context) (found []fop.GFID, _ error) {
 	}
 }
 
-// isAbandoned reports whether an inode has more dirty marks than the holders of its locks have added. That it is locked
-// proves nothing, since another client may have gone on where a dead one left off.
+// isAbandoned reports whether an inode has a dirty mark and no lock. The heal daemon leaves a locked one alone.
 func (s *snapshots) isAbandoned(ctx context.Context, g fop.GFID) bool {
-	r, err := s.b.stack.Index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.DirtyXattr}})
+	x := s.b.stack
+	if locked, err := x.Base.Brick().Locked(ctx, &fop.LockedReq{Req: asDaemon, GFID: g}); err == nil && locked.Yes {
+		return false
+	}
+	r, err := x.Index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.DirtyXattr}})
 	if err != nil || r.Iatt.Nlink == 0 { // a snapshot has no deleted files
 		return err != nil && !fop.IsGone(err)
 	}
-	count := func(marks []fop.Xattr) changes.Counters {
-		value, _ := fop.XattrOf(marks, fop.DirtyXattr)
-		c, _ := changes.Parse(value)
-		return c
-	}
-	stored, explained := count(r.Xattrs), count(s.b.stack.Locks.Marks(g))
-	for class := range stored {
-		if stored[class]%fop.ArbiterTrails > explained[class]%fop.ArbiterTrails {
-			return true
-		}
-	}
-	return false
+	marks, _ := fop.XattrOf(r.Xattrs, fop.DirtyXattr)
+	return slices.ContainsFunc(marks, func(b byte) bool { return b != 0 })
 }
 
 func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {

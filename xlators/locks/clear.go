@@ -49,8 +49,6 @@ type Table interface {
 	Recall(q *ClearReq) (count int, left func() int)
 	Clear(*ClearReq) Cleared
 	Dump() []InodeLocks
-	// Marks returns the sum of the marks that were stored under the present locks on an inode.
-	Marks(fop.GFID) []fop.Xattr
 }
 
 var _ Table = (*locks)(nil)

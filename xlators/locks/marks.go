@@ -89,14 +89,6 @@ func (l *locks) marksOfLocks(g fop.GFID) (marks map[*lock][]fop.Xattr) {
 	return marks
 }
 
-// Marks implements Table.
-func (l *locks) Marks(g fop.GFID) (sum []fop.Xattr) {
-	for _, mark := range l.marksOfLocks(g) {
-		sum = sumOfMarks(sum, mark)
-	}
-	return sum
-}
-
 // makeMarked creates inode g by calling do with the requested marks plus those of the locks on g.
 func (l *locks) makeMarked(ctx context.Context, q *fop.Req, g fop.GFID, marks []fop.Xattr,
 	do func(marks []fop.Xattr) (*fop.EntryReply, error)) (*fop.EntryReply, error) {

@@ -14,8 +14,7 @@ import (
 // The last changes of a client that has died may be on only some bricks, and nobody is blamed for that. A snapshot is
 // never healed, so what a reader found there would depend on the brick that it asked.
 
-// healingTime is for how long a snapshot waits for the healers. They may need much longer for a large file, and leave
-// alone one that another client is writing.
+// healingTime is for how long a snapshot waits for the healers. They may need much longer for a large file.
 const healingTime = 3 * time.Second
 
 // settleAbandoned returns an error if the holders in a set may differ. After healingTime it keeps only as many of them
