@@ -112,12 +112,7 @@ type BlameList struct {
 type Frozen struct {
 	Blamed []string // as for Survey
 	Epochs map[fop.Epoch]Epoch
-	// Abandoned has inodes with a dirty mark and no lock, MostAbandoned at most. Their copies may differ.
-	Abandoned []fop.GFID
 }
-
-// MostAbandoned is more than the files in split-brain that a snapshot may have.
-const MostAbandoned = 128
 
 // Epoch summarizes a fop.EpochState.
 type Epoch struct {

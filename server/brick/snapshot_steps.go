@@ -11,7 +11,6 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -70,7 +69,7 @@ func (s *snapshots) pause(ctx context.Context, _ *snap.Step) (bool, error) {
 	return s.b.srv.Pause(ctx), nil
 }
 
-func (s *snapshots) freeze(ctx context.Context, q *snap.Step) (f snap.Frozen, err error) {
+func (s *snapshots) freeze(_ context.Context, q *snap.Step) (f snap.Frozen, err error) {
 	drained := make(chan struct{})
 	s.b.stack.Gate.Hold(q.ID, snap.HoldTime, func() { close(drained) })
 	select {
@@ -87,40 +86,8 @@ func (s *snapshots) freeze(ctx context.Context, q *snap.Step) (f snap.Frozen, er
 		}
 		f.Epochs[e.Epoch] = snap.Epoch{Phase: e.Phase, Self: e.Self, Done: e.Done, Operations: ops}
 	}
-	if f.Abandoned, err = s.abandoned(ctx); err != nil {
-		return f, err
-	}
 	f.Blamed, err = s.blamed()
 	return f, err
-}
-
-// abandoned returns snap.Frozen.Abandoned. The brick is frozen, so no mark changes meanwhile.
-func (s *snapshots) abandoned(ctx context.Context) (found []fop.GFID, _ error) {
-	for cursor := uint64(0); ; {
-		dirty, next, err := s.b.stack.Index.List(ctx, index.Dirty, cursor, 1024)
-		for _, g := range dirty {
-			if len(found) < snap.MostAbandoned && s.isAbandoned(ctx, g) {
-				found = append(found, g)
-			}
-		}
-		if cursor = next; err != nil || next == 0 || len(found) == snap.MostAbandoned {
-			return found, err
-		}
-	}
-}
-
-// isAbandoned reports whether an inode has a dirty mark and no lock. The heal daemon leaves a locked one alone.
-func (s *snapshots) isAbandoned(ctx context.Context, g fop.GFID) bool {
-	x := s.b.stack
-	if locked, err := x.Base.Brick().Locked(ctx, &fop.LockedReq{Req: asDaemon, GFID: g}); err == nil && locked.Yes {
-		return false
-	}
-	r, err := x.Index.Lookup(ctx, &fop.LookupReq{Req: asDaemon, GFID: g, Want: []string{fop.DirtyXattr}})
-	if err != nil || r.Iatt.Nlink == 0 { // a snapshot has no deleted files
-		return err != nil && !fop.IsGone(err)
-	}
-	marks, _ := fop.XattrOf(r.Xattrs, fop.DirtyXattr)
-	return slices.ContainsFunc(marks, func(b byte) bool { return b != 0 })
 }
 
 func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {

@@ -491,32 +491,6 @@ func TestFailedRestoreIsCancelled(t *testing.T) {
 	h.checkClean()
 }
 
-// A mount has died while its last write had reached only one brick. All bricks have the same version in a snapshot.
-func TestSnapshotAfterDeadMount(t *testing.T) {
-	t.Parallel()
-	h := startHistory(t, replica3)
-	h.sh("cd %s; echo old >f; sync f", h.m.dir)
-	h.m.umount()
-	h.awaitRebuilt()
-	h.run("volume set v features.bitrot off")
-	h.run("volume heal v disable")
-	h.run("volume stop v")
-	h.sh("echo new >%s/f", h.bricks[1])
-	for _, b := range h.bricks {
-		h.sh(`cd %s; setfattr -n trusted.afr.dirty -v 0x000000010000000000000000 f
-			touch .glusterfs/indices/dirty/$(getfattr --only-values -n trusted.gfid f | od -An -tx1 | tr -d ' ' |
-				sed -E 's/(.{8})(.{4})(.{4})(.{4})/\1-\2-\3-\4-/')`, b)
-	}
-	h.run("volume start v")
-	h.waitOnline()
-	if out := h.run("snapshot create s v no-timestamp"); strings.Count(out, "will get the snapshot later") != 2 {
-		t.Errorf("without a heal daemon, the command says: %s", out)
-	}
-	h.run("volume heal v enable")
-	h.awaitRebuilt()
-	h.without(func() { h.sh("grep old %s/f", h.mountOther("snaps/s/v").dir) }, 0, 2)
-}
-
 // A file in split-brain is named, and stays one in the snapshot and after a restore.
 func TestSnapshotWithSplitBrain(t *testing.T) {
 	t.Parallel()

@@ -97,9 +97,6 @@ type cut struct {
 	slow    bool // a mount has not paused in time
 	insists bool // that has happened in an earlier attempt
 
-	abandoned bool // the holders of a set may differ in the last changes of a client that has gone
-	settles   bool // the healers have had their time for that
-
 	split      []fop.GFID        // as in snap.Step
 	splitPaths map[string]string // as in store.Snapshot
 }
@@ -138,7 +135,7 @@ func (ss *Snapshots) cut(ctx context.Context, v *store.Volume, id fop.SnapshotID
 		if err := c.check(); err != nil {
 			return nil, err
 		}
-		c.insists, c.settles = insists, time.Since(began) > healingTime
+		c.insists = insists
 		err := c.atOneMoment(ctx)
 		if err == nil {
 			step(ctx, c, snap.Sync, (*member).holds,
@@ -149,9 +146,6 @@ func (ss *Snapshots) cut(ctx context.Context, v *store.Volume, id fop.SnapshotID
 		delay := 50*time.Millisecond + time.Since(began)/8
 		if c.slow {
 			delay, insists = respite, true
-		} else if c.abandoned {
-			c.wakeHealers(ctx)
-			delay = max(2*delay, time.Since(began))
 		}
 		if c.slow && c.insists || time.Since(began) > patience || sleep.For(ctx, delay) != nil {
 			return nil, err
@@ -254,9 +248,6 @@ func (c *cut) freeze(ctx context.Context) error {
 		if err == nil && !namesAgree(set) {
 			err = mgmt.Errorf("The bricks in the set of %s disagree about an interrupted rename or unlink; check that "+
 				"their heal daemons run, and try again", set[0].Name())
-		}
-		if err == nil {
-			err = c.settleAbandoned(set)
 		}
 	}
 	return err

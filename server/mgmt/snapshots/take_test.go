@@ -67,41 +67,6 @@ func TestEnoughBricks(t *testing.T) {
 	}
 }
 
-// Each letter is a brick that is good, stale, or good with an abandoned inode.
-func TestHoldersCannotDiffer(t *testing.T) {
-	for _, c := range []struct {
-		v            store.Volume
-		before, want string
-	}{
-		{store.Volume{Replica: 3}, "ggg", "ggg"},
-		{store.Volume{Replica: 3}, "gga", "gss"},
-		{store.Volume{Replica: 3}, "agg", "gss"},
-		{store.Volume{Replica: 3, Arbiter: 1}, "saa", "sgs"},
-		{store.Volume{Replica: 2}, "sa", "sg"},
-		{store.Volume{Replica: 6, Redundancy: 2}, "asaaaa", "gsgggs"},
-	} {
-		attempt, got := &cut{v: new(c.v)}, ""
-		for _, state := range c.before {
-			m := &member{stale: state == 's'}
-			if attempt.members = append(attempt.members, m); state == 'a' {
-				m.Abandoned = []fop.GFID{{1}}
-			}
-		}
-		waits := strings.Count(c.before, "s") != strings.Count(c.want, "s")
-		if err := attempt.settleAbandoned(attempt.members); (err != nil) != waits {
-			t.Errorf("%s, at first: %v", c.before, err)
-		}
-		attempt.settles = true
-		err := attempt.settleAbandoned(attempt.members)
-		for _, m := range attempt.members {
-			got += map[bool]string{true: "g", false: "s"}[m.holds()]
-		}
-		if err != nil || got != c.want {
-			t.Errorf("%s becomes %s, want %s: %v", c.before, got, c.want, err)
-		}
-	}
-}
-
 func FuzzSchedule(f *testing.F) {
 	for _, when := range []string{"@daily", "*/5 * * * *", "TZ=UTC", "CRON_TZ=UTC\t@daily", "@every -1s", ""} {
 		f.Add(when)
