@@ -98,7 +98,7 @@ func (f *file) countHolders() {
 	if !g.Usable(g.View().Up) {
 		enough = g.Quorum.Met
 	}
-	f.lockLost.Store(slices.ContainsFunc(f.locks.On(f.in.GFID()), func(l fop.HeldLock) bool {
+	f.lockLost.Store(slices.ContainsFunc(f.locks.View(f.in.GFID()), func(l fop.HeldLock) bool {
 		return !enough(set(l.Handle))
 	}))
 }

@@ -295,7 +295,7 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		return gofuse.EBADF
 	}
 	if h.flushed.Store(true); h.Flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-		if err := b.client.BeforeClose(&h.Handle, len(b.locks.On(h.node.gfid)) > 0); err != nil {
+		if err := b.client.BeforeClose(&h.Handle, len(b.locks.View(h.node.gfid)) > 0); err != nil {
 			return status(err)
 		}
 	} else if b.mayEndLock(h, in) {

@@ -104,7 +104,7 @@ func (b *Bridge) locksThrough(n *node, fh uint64) []fop.HeldLock {
 
 // mayEndLock reports whether a close may give up a lock: one of its process, or one that ends with the open file.
 func (b *Bridge) mayEndLock(h *fileHandle, in *gofuse.FlushIn) bool {
-	return slices.ContainsFunc(b.locks.On(h.node.gfid), func(l fop.HeldLock) bool {
+	return slices.ContainsFunc(b.locks.View(h.node.gfid), func(l fop.HeldLock) bool {
 		return l.Handle == in.Fh || !l.Flock && l.Owner == fop.LkOwner(in.LockOwner)
 	})
 }
@@ -130,7 +130,7 @@ func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
 // checkOtherWriteLocks is checkLocks for each open file of g, other than fh, that has an exclusive lock. The kernel
 // writes pages back through any file that has mapped them, and does not say which program changed them.
 func (b *Bridge) checkOtherWriteLocks(g fop.GFID, fh uint64) error {
-	for _, l := range b.locks.On(g) {
+	for _, l := range b.locks.View(g) {
 		if l.Handle != fh && l.Type == fop.LkWrite {
 			if err := b.checkLocks(g, l.Handle); err != nil {
 				return err
@@ -152,7 +152,7 @@ func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
 
 // forgetLocks is for locks on n that went with a file or a process. drop takes them out of b.locks.
 func (b *Bridge) forgetLocks(n *node, drop func()) {
-	if len(b.locks.On(n.gfid)) == 0 {
+	if len(b.locks.View(n.gfid)) == 0 {
 		return
 	}
 	drop()

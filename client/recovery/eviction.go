@@ -63,7 +63,7 @@ func (c *Client) NoteLocks(g fop.GFID, table *fop.LockTable) {
 	t := &c.holders
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	before, now := t.byInode[g], filesOf(table.On(g))
+	before, now := t.byInode[g], filesOf(table.View(g))
 	for _, f := range before {
 		delete(t.byProgram[f.by].inodes, g)
 	}

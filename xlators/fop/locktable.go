@@ -18,7 +18,7 @@ type HeldLock struct {
 // use.
 type LockTable struct {
 	mu     sync.Mutex
-	inodes map[GFID][]HeldLock // guarded by mu; no empty slices
+	inodes map[GFID][]HeldLock // guarded by mu; no empty slices, and their elements never change
 }
 
 // Record notes that q succeeded on the file handle of gfid: a lock replaces what its
@@ -26,9 +26,31 @@ type LockTable struct {
 func (t *LockTable) Record(gfid GFID, handle uint64, q *LkReq) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var left []HeldLock
-	for _, h := range t.inodes[gfid] {
-		if h.Flock != q.Flock || h.Owner != q.Owner || h.End < q.Start || h.Start > q.End {
+	left := t.inodes[gfid]
+	for i := range left {
+		if left[i].isReplacedBy(q) {
+			left = without(left, q)
+			break
+		}
+	}
+	if q.Type != LkUnlock {
+		held := HeldLock{Handle: handle, LkReq: *q}
+		held.Req, held.Reclaim, held.Listing = Req{}, false, 0
+		left = append(left, held)
+	}
+	t.set(gfid, left)
+}
+
+// isReplacedBy reports whether q concerns any part of h.
+func (h *HeldLock) isReplacedBy(q *LkReq) bool {
+	return h.Start <= q.End && h.End >= q.Start && h.Owner == q.Owner && h.Flock == q.Flock
+}
+
+// without returns a copy of held that lacks what q replaces.
+func without(held []HeldLock, q *LkReq) []HeldLock {
+	left := make([]HeldLock, 0, len(held)+2)
+	for _, h := range held {
+		if !h.isReplacedBy(q) {
 			left = append(left, h)
 			continue
 		}
@@ -43,12 +65,7 @@ func (t *LockTable) Record(gfid GFID, handle uint64, q *LkReq) {
 			left = append(left, after)
 		}
 	}
-	if q.Type != LkUnlock {
-		held := HeldLock{Handle: handle, LkReq: *q}
-		held.Req, held.Reclaim, held.Listing = Req{}, false, 0
-		left = append(left, held)
-	}
-	t.set(gfid, left)
+	return left
 }
 
 // Flush notes that the POSIX locks of owner are gone.
@@ -102,10 +119,13 @@ func (t *LockTable) Of(gfid GFID, handle uint64) []LkReq {
 }
 
 // On returns all locks of an inode.
-func (t *LockTable) On(gfid GFID) []HeldLock {
+func (t *LockTable) On(gfid GFID) []HeldLock { return slices.Clone(t.View(gfid)) }
+
+// View is On without a copy, since a file may have thousands of locks. The caller must not change the result.
+func (t *LockTable) View(gfid GFID) []HeldLock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Clone(t.inodes[gfid])
+	return slices.Clip(t.inodes[gfid])
 }
 
 // Inodes returns those that have locks, in no order.
