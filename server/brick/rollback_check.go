@@ -23,8 +23,8 @@ import (
 // or lost what it had acknowledged. The other bricks do not blame it for that, so its old content would be taken for
 // the truth.
 //
-// The health check writes the time to the brick's disk. A file on the machine's own disk says until when the brick is
-// known to have served. That is never later than the time on the brick's disk, unless the disk was set back.
+// The health check writes the time to the brick's disk, and never an earlier one than is there. A file on the machine's
+// own disk has a copy of it. That is never later than the original, unless the disk was set back.
 type rollbackCheck struct {
 	file   string // says until when the brick served; "": none is kept
 	dir    string // the brick's

@@ -83,7 +83,7 @@ func (b *brick) checkHealth() error {
 		return fmt.Errorf("open health_check: %w", err)
 	}
 	defer unix.Close(fd)
-	text := []byte(time.Now().UTC().Format("2006-01-02 15:04:05 +0000"))
+	text := nextHealthTime(fd)
 	if _, err := unix.Pwrite(fd, text, 0); fop.IsFull(err) {
 		return nil
 	} else if err != nil {
@@ -101,6 +101,19 @@ func (b *brick) checkHealth() error {
 		return fmt.Errorf("read health_check: %q, but wrote %q", back[:n], text)
 	}
 	return nil
+}
+
+// nextHealthTime returns what to write to the health check's file. That is the time, unless the clock has gone back.
+// Then it is a second more than the file has, which serves as a counter: a disk with an earlier value is taken for one
+// that was restored from a backup.
+func nextHealthTime(fd int) []byte {
+	const layout = "2006-01-02 15:04:05 +0000"
+	now, old := time.Now().UTC(), make([]byte, len(layout))
+	unix.Pread(fd, old, 0) // the check reads it again
+	if last, err := time.Parse(layout, string(old)); err == nil && now.Before(last) {
+		now = last.Add(time.Second)
+	}
+	return []byte(now.Format(layout))
 }
 
 // checkPath returns an error if the brick's path no longer leads to the brick, as when a disk has been mounted over it.

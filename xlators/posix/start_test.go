@@ -470,3 +470,16 @@ func TestClockPutBack(t *testing.T) {
 		t.Errorf("adopting what was changed in an hour: %v", err)
 	}
 }
+
+// A brick whose health check had an earlier time than before would be refused as a restored backup.
+func TestHealthTimeNeverGoesBack(t *testing.T) {
+	tier.Root(t)
+	dir := filepath.Join(t.TempDir(), "b")
+	b, file := serve(t, dir), dir+"/.glusterfs/health_check"
+	if err := errors.Join(os.WriteFile(file, []byte("2999-01-01 00:00:00 +0000"), 0o644), b.checkHealth()); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := os.ReadFile(file); string(text) != "2999-01-01 00:00:01 +0000" {
+		t.Errorf("health_check holds %q, %v", text, err)
+	}
+}
