@@ -2,9 +2,11 @@ package volume
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -111,6 +113,26 @@ func (c *connections) stranded(old *connections) (names []string) {
 		}
 	}
 	return names
+}
+
+// handOver returns an instance.leave for old's graph, or nil if c is for the same bricks. It syncs, since the new graph
+// does not know which bricks have the old one's changes. A brick that has gone offline by then counts as crashed, like
+// those that were stranded already.
+func (c *connections) handOver(old *connections, stranded []string,
+	crashes *xlator.Crashes) func(context.Context, xlator.Xlator) {
+	if c.number == old.number {
+		return nil
+	}
+	return func(ctx context.Context, top xlator.Xlator) {
+		if xlator.SyncFS(ctx, top, fop.OwnRequest()) == nil || ctx.Err() != nil {
+			return
+		}
+		for brick, name := range old.names {
+			if !old.isUp(brick) && !slices.Contains(stranded, name) {
+				crashes.Assume(name)
+			}
+		}
+	}
 }
 
 // catchingUp is how long a new graph that can answer already may take to connect to all bricks that the present one is

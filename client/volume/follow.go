@@ -99,9 +99,11 @@ func (v *Volume) replace(ctx context.Context, s *graphSwitch, text string) error
 		top.Close()
 		return err
 	}
-	for _, brick := range conns.stranded(v.conns) {
+	stranded := conns.stranded(v.conns)
+	for _, brick := range stranded {
 		v.crashes.Assume(brick)
 	}
+	s.cur.Load().leave = conns.handOver(v.conns, stranded, &v.crashes)
 	v.conns = conns
 	s.install(top)
 	return nil

@@ -59,6 +59,9 @@ type instance struct {
 	top  xlator.Xlator
 	refs atomic.Int64 // fops, open files and directories, and 1 for being the newest
 
+	// leave, if it is set, is called before top is closed. It is set only while the graph is the newest.
+	leave func(context.Context, xlator.Xlator)
+
 	closed sync.Once
 	unused chan struct{} // closed when refs has come to 0
 	gone   chan struct{} // closed when top has been closed
@@ -168,6 +171,9 @@ func (g *instance) drop() {
 	if g.refs.Add(-1) == 0 {
 		g.closed.Do(func() {
 			g.s.closing.Go(func() {
+				if g.leave != nil {
+					g.leave(g.s.ctx, g.top)
+				}
 				g.top.Close()
 				g.s.replaced.Delete(g)
 				close(g.gone)

@@ -169,6 +169,50 @@ func TestLossIsReportedWhenBricksChange(t *testing.T) {
 	}
 }
 
+// Brick 0 misses a write, and the volume's bricks change just after brick 1 is back. The new graph does not know that
+// only that one has the write, so the old one has to sync it. If brick 1 goes offline first, the write may be gone.
+func TestOldGraphSyncsWhenBricksChange(t *testing.T) {
+	for _, stops := range []bool{false, true} {
+		bricks, text := crashingSet(t, 1)
+		v := newVolume(Config{})
+		bricks[0].stop()
+		top, err := graph.Build(text, v.types(v.first), quiet())
+		must(t, err)
+		awaitUp(t, top)
+		s := newGraphSwitch(top, quiet())
+		defer s.Close()
+		var rollback atomic.Bool
+		s.Watch(func(e xlator.Event) { rollback.CompareAndSwap(false, e.Kind == xlator.Rollback) })
+		f, _ := create(t, s, "f")
+		write(t, f, "x")
+		f.Close()
+
+		turn := func(i int, on bool) {
+			if on {
+				bricks[i].start(0)
+			} else {
+				bricks[i].stop()
+			}
+			for v.first.isUp(fmt.Sprint("127.0.0.1:/", i)) != on {
+				time.Sleep(time.Millisecond)
+			}
+		}
+		turn(1, false)
+		turn(0, true)
+		s.Release(t.Context(), &fop.ReleaseReq{Req: asRoot, Sync: true}) // it notes who has the write, and fails
+		turn(1, true)
+		old := s.use()
+		must(t, v.replace(t.Context(), s, strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")))
+		if stops {
+			turn(1, false)
+		}
+		old.drop()
+		if <-old.gone; rollback.Load() != stops {
+			t.Errorf("brick 1 stops: %v; a rollback is reported: %v", stops, rollback.Load())
+		}
+	}
+}
+
 // awaitUp waits until a graph has a quorum.
 func awaitUp(t *testing.T, top xlator.Xlator) {
 	t.Helper()
