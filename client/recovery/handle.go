@@ -55,10 +55,14 @@ func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 	mode WriteMode) (*fop.WritevReply, error) {
 	change := c.beginChange()
 	r, err := c.write(ctx, a, h, q, mode)
-	if err == nil && (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
+	if err != nil {
+		return r, err
+	}
+	if (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
 		change.dataChanged(h.Inode.gfid)
 	}
-	return r, err
+	c.times.show(ctx, &q.Req, h.Inode.gfid, &r.Pre, &r.Post, andMtime)
+	return r, nil
 }
 
 // write is Write without the bookkeeping for rollbacks.
@@ -84,14 +88,19 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 // Fallocate allocates space, punches a hole or zeroes a range.
 func (c *Client) Fallocate(ctx context.Context, h *Handle, q *fop.FallocateReq) (_ *fop.InodeReply, err error) {
 	defer c.beginChange().endData(h.Inode.gfid, &err)
-	return h.File.Fallocate(ctx, q)
+	r, err := h.File.Fallocate(ctx, q)
+	return c.times.onInode(ctx, &q.Req, h.Inode.gfid, andMtime, r, err)
 }
 
 // CopyFileRange copies on the bricks, between two files of the graph. g is the inode of dst.
 func (c *Client) CopyFileRange(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlator.File,
 	g fop.GFID) (_ *fop.CopyRangeReply, err error) {
 	defer c.beginChange().endData(g, &err)
-	return src.CopyFileRange(ctx, q, dst)
+	r, err := src.CopyFileRange(ctx, q, dst)
+	if err == nil && r.N > 0 {
+		c.times.show(ctx, &q.Req, g, &r.Pre, &r.Post, andMtime)
+	}
+	return r, err
 }
 
 // Fsync makes a file durable, or fails with the error of TakeLoss.

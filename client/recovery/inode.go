@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -70,17 +69,6 @@ func (n *Inode) IsUnlinked() bool { return n.unlinked.Load() }
 
 // Forget is called when the front end has dropped n.
 func (c *Client) Forget(n *Inode) { c.unsynced.forgotten(n) }
-
-// TimeForData returns the Caller.Time for a change of a file's data, given its last known attributes. Bricks move no
-// time back. So a machine whose clock is behind would leave the file's times as they are, and other mounts would keep
-// their old pages. Such a change gets the first time that shows.
-func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
-	last := known.Mtime
-	if known.Ctime.Before(last) { // a program has set mtime into the future
-		last = known.Ctime
-	}
-	return now.Later(fop.TimeOf(time.Unix(last.Sec, int64(last.Nsec)+1)))
-}
 
 // Setattr changes attributes, and may be buffered.
 func (c *Client) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {

@@ -22,7 +22,7 @@ import (
 // Close alone does not use the error up: exec closes files, too, and ignores what it is answered. A lost namespace
 // operation is also a loss of its directory, which fsync tells.
 
-// mostLosses bounds losses.byGFID. Beyond it the older half is forgotten; the log has each.
+// mostLosses bounds losses.byGFID. Beyond it the older half is forgotten, or goes to the lostFilter if it is untold.
 const mostLosses = 1 << 16
 
 // losses are the changes that were lost. The front end may forget a file before a program is told.
@@ -35,6 +35,8 @@ type losses struct {
 	mu     sync.Mutex
 	byGFID map[fop.GFID]loss // guarded by mu; the last of each inode
 	synced uint64            // guarded by mu; count as of the last tellSyncFS
+	// unnamed is the number of the loss that each inode in the lostFilter has, or 0 if that is empty. mu guards it.
+	unnamed uint64
 }
 
 type loss struct {
@@ -51,13 +53,14 @@ func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byGFID == nil {
-		t.byGFID = map[fop.GFID]loss{}
-	}
 	number := t.count.Add(1)
 	if len(t.byGFID) >= mostLosses {
 		maps.DeleteFunc(t.byGFID, func(g fop.GFID, l loss) bool {
 			old := l.number+mostLosses/2 < number
+			if old && !l.told {
+				t.memory.addTo(lostFilter, g)
+				t.unnamed = max(t.unnamed, l.number)
+			}
 			if old {
 				t.memory.setLoss(g, 0)
 			}
@@ -69,9 +72,28 @@ func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	t.memory.setLoss(g, errno)
 }
 
+// addDropped is add for the inodes that the unsyncedList has dropped.
+func (t *losses) addDropped() {
+	if t.instead != nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.memory.loseDropped()
+	t.unnamed = t.count.Add(1)
+	for g := range t.byGFID { // an earlier loss may have been told
+		if t.memory.mayHave(droppedFilter, g) {
+			t.byGFID[g] = loss{errno: syscall.EIO, number: t.unnamed}
+		}
+	}
+}
+
 // inherit takes over the losses that the mount's previous process has left untold.
 func (t *losses) inherit(m *Memory) {
-	t.memory = m
+	t.memory, t.byGFID = m, map[fop.GFID]loss{}
+	if !m.isEmpty(lostFilter) {
+		t.unnamed = t.count.Add(1)
+	}
 	untold := m.untold()
 	for g, errno := range untold {
 		t.add(g, errno)
@@ -97,7 +119,23 @@ func (t *losses) last(g fop.GFID) loss {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.byGFID[g]
+	return t.find(g)
+}
+
+// find is last. mu is held.
+func (t *losses) find(g fop.GFID) loss {
+	l, named := t.byGFID[g]
+	if !named && t.unnamed != 0 && t.memory.mayHave(lostFilter, g) {
+		return loss{errno: syscall.EIO, number: t.unnamed}
+	}
+	return l
+}
+
+// creating is called before the inode g is created, which the lostFilter may take for another.
+func (t *losses) creating(a Attempt, g fop.GFID) {
+	if !a.Repeated {
+		t.tell(g)
+	}
 }
 
 // isUntold reports whether g has a loss of which no program has heard. Unlike tell, it does not use the error up.
@@ -110,7 +148,7 @@ func (t *losses) isUntold(g fop.GFID) bool {
 func (t *losses) markTold(g fop.GFID, number uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if l, ok := t.byGFID[g]; ok && l.number == number {
+	if l := t.find(g); l.number == number {
 		l.told = true
 		t.byGFID[g] = l
 		t.memory.setLoss(g, 0)

@@ -40,8 +40,8 @@ import (
 //	4  flags of open(2), or an errno   32 owner of a lock 56 its process
 //	8  number of the open file         40 start of a lock 60 its fop.LkType; 61: 1 for flock
 //
-// Behind them is what programs were told is done, and bricks lack (noteUnsent), and then the requests that await an
-// answer (SaveRequest).
+// Two filters take the place of the last records (unnamed.go). Behind them is what programs were told is done, and
+// bricks lack (noteUnsent), then the requests that await an answer (SaveRequest), and then the NamesArea.
 //
 // Safe for concurrent use.
 type Memory struct {
@@ -117,7 +117,7 @@ func NewMemory() (*os.File, error) {
 		return nil, fmt.Errorf("memfd_create: %w", err)
 	}
 	f := os.NewFile(uintptr(fd), "gofs-mount")
-	if err := f.Truncate(savedAt + savedSize); err != nil { // takes no memory until it is used
+	if err := f.Truncate(namesAt + namesSize); err != nil { // takes no memory until it is used
 		f.Close()
 		return nil, err
 	}
@@ -204,7 +204,7 @@ func (m *Memory) Close() error {
 // at returns the bytes of record i, nil if there are no more.
 func (m *Memory) at(i int) []byte {
 	off := memoryHead + i*recordSize
-	if off+recordSize > min(len(m.data), unsentAt) {
+	if off+recordSize > min(len(m.data), int(droppedFilter)) {
 		return nil
 	}
 	return m.data[off : off+recordSize]
@@ -396,7 +396,7 @@ func (m *Memory) NoteClosed(number uint64) {
 func (m *Memory) SetLocks(g fop.GFID, t *fop.LockTable) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	held := t.On(g)
+	held := t.View(g)
 	old := m.locks[g]
 	delete(m.locks, g)
 	for _, h := range held {

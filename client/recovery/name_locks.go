@@ -93,6 +93,7 @@ func (c *Client) noteRecall(g fop.GFID) {
 			return
 		}
 	}
+	c.times.noteRecall(g)
 	c.names.mu.Lock()
 	defer c.names.mu.Unlock()
 	c.names.contested.put(g, time.Now())

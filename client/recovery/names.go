@@ -79,6 +79,7 @@ func (c *Client) Create(ctx context.Context, a Attempt, q *fop.CreateReq) (_ *xl
 		return nil, o.alreadyDone(err, q.Parent)
 	}
 	c.names.noteCreated(q.GFID)
+	c.losses.creating(a, q.GFID)
 	if !exclusive || !c.takesLock(at, false) {
 		q.Later = c.later(q.Caller, &unsentChange{Kind: unsentCreate, Time: q.Caller.Time, Mode: q.Mode &^ q.Umask,
 			UID: q.Caller.UID, GID: q.Caller.GID, Parent: q.Parent}, []byte(q.Name))
@@ -175,6 +176,7 @@ func (o *operation) makeName(at fop.Link, g fop.GFID,
 	if r, err := o.createdBefore(at, g); r != nil || err != nil {
 		return r, err
 	}
+	o.c.losses.creating(o.Attempt, g)
 	r, err := do()
 	if err != nil {
 		return o.madeBefore(at, g, err)

@@ -9,6 +9,7 @@
 //   - A request that meets an outage is paused (pause.go) and attempted again, but takes effect once (repeat.go).
 //   - A program that has lost a lock makes no more changes, to any file (eviction.go).
 //   - A name that may serve as a lock is not taken from memory (name_locks.go).
+//   - A change shows in its inode's times, whatever the clients' clocks say (times.go).
 //   - All of this is kept in a Memory, from which another process can carry on (memory.go), and
 //     the replay log outlasts a shutdown on the local disk (spool.go).
 //
@@ -121,6 +122,7 @@ type FrontEnd interface {
 // None is held during a fop, so a Client can run under a virtual clock.
 type Client struct {
 	top   xlator.Xlator
+	times *timesKeeper // a part of top
 	front FrontEnd
 	opts  Options
 	log   *slog.Logger
@@ -156,14 +158,18 @@ var background = context.Background()
 // program is left, which interrupts all syncs. The replay goes on until Close.
 func New(inUse context.Context, top xlator.Xlator, front FrontEnd, opts Options) *Client {
 	opts.Root, opts.Connections = cmp.Or(opts.Root, fop.RootGFID), cmp.Or(opts.Connections, &Connections{})
+	times := &timesKeeper{Pass: xlator.Pass{Child: top}, front: front}
 	if s, commits := top.(*syncedDirs); commits {
-		s.connections = opts.Connections
+		times.Child = s.Child
+		top = &syncedDirs{Pass: xlator.Pass{Child: times}, commits: s.commits, connections: opts.Connections}
+	} else {
+		top = times
 	}
 	if opts.Sync || opts.DirSync {
 		top = &syncedDirs{Pass: xlator.Pass{Child: top}, connections: opts.Connections}
 	}
 	c := &Client{top: top, front: front, opts: opts, log: cmp.Or(opts.Log, slog.New(slog.DiscardHandler)),
-		memory: opts.Memory, closed: make(chan struct{})}
+		times: times, memory: opts.Memory, closed: make(chan struct{})}
 	if c.memory == nil {
 		c.memory = privateMemory()
 	}

@@ -31,6 +31,7 @@ type replay struct {
 	displaced   map[named]fop.Link    // where a conflict has put an inode, by where programs believe it to be
 	aside       map[fop.GFID]bool     // new inodes of an evicted program, which are only under conflict names
 	logged      map[fop.GFID]bool     // inodes of which the log says that they are waiting
+	ours        map[timeOf]bool       // the ctimes that its changes give inodes
 	unmerged    []*pending            // see awaitsMerge
 
 	// What follows is valid for one pass.
@@ -76,7 +77,8 @@ func (c *Client) keepReplaying() {
 func newReplay(c *Client) *replay {
 	return &replay{c: c, failed: map[fop.GFID]error{}, lostContent: map[fop.GFID]bool{},
 		newest: map[fop.GFID]fop.Time{}, lostLink: map[fop.GFID]bool{}, diverted: map[fop.GFID]fop.GFID{},
-		displaced: map[named]fop.Link{}, aside: map[fop.GFID]bool{}, logged: map[fop.GFID]bool{}}
+		displaced: map[named]fop.Link{}, aside: map[fop.GFID]bool{}, logged: map[fop.GFID]bool{},
+		ours: map[timeOf]bool{}}
 }
 
 // pass tries each retained change once, and reports whether none is left.
@@ -97,13 +99,7 @@ func (r *replay) pass() bool {
 		case unsentUnlink:
 			r.gained[p.GFID]--
 		}
-		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
-		if p.Kind != unsentSetattr {
-			r.newest[p.GFID] = r.newest[p.GFID].Later(p.Mtime)
-		}
-		if v := p.Victim; !v.GFID.IsZero() {
-			r.newest[v.GFID] = r.newest[v.GFID].Later(v.Ctime).Later(p.Mtime)
-		}
+		r.noteTimes(p)
 	}
 	for _, batch := range batches(slices.DeleteFunc(changes, r.awaitsMerge)) {
 		p := batch[0]
@@ -393,7 +389,7 @@ func (r *replay) source(p *pending) (fop.Link, fop.Iatt, error) {
 	return l, a, err
 }
 
-// remove replays an unlink or rmdir.
+// remove replays an unlink or rmdir. It asks before either, so that a single brick expects it on this connection.
 func (r *replay) remove(p *pending) error {
 	l, a, err := r.source(p)
 	switch {
@@ -401,7 +397,7 @@ func (r *replay) remove(p *pending) error {
 		return err
 	case a.GFID != p.GFID:
 		return r.sourceGone(p, nil)
-	case p.Kind == unsentUnlink && r.earlier(p).isDone(): // another client has given the file this name again
+	case r.earlier(p).isDone() && p.Kind == unsentUnlink: // another client has given the file this name again
 		return nil
 	case p.evicted:
 		r.skipEvicted(p)

@@ -99,6 +99,7 @@ func (c *Client) reportRollback(affected ...fop.GFID) {
 	for _, g := range affected {
 		if g.IsZero() {
 			c.log.Error("the servers lost power, and may have lost unsynced changes of more files than can be named")
+			c.losses.addDropped()
 			continue
 		}
 		u, _ := c.unsynced.get(g)

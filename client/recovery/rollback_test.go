@@ -32,6 +32,47 @@ func TestUnsyncedListIsBounded(t *testing.T) {
 	}
 }
 
+// After a rollback, each unsynced file reports a loss once, however many there were, and also in the next process.
+func TestRollbackOfManyFiles(t *testing.T) {
+	s, m := newSite(t), privateMemory()
+	defer m.Close()
+	c := New(background, downDisk{s.top}, s, Options{Memory: m})
+	synced, unsynced := fop.NewGFID(), make([]fop.GFID, 3*mostUnsynced)
+	c.unsynced.add(synced, 0)
+	for i := range unsynced {
+		unsynced[i] = fop.NewGFID()
+		c.unsynced.add(unsynced[i], 0)
+		if i == mostUnsynced {
+			all, last := c.unsynced.find(anyInode)
+			c.unsynced.remove(last, all...)
+		}
+	}
+	c.event(xlator.Event{Kind: xlator.Rollback})
+	if m.mayHave(lostFilter, synced) && m.mayHave(lostFilter, unsynced[0]) { // one alone could be chance
+		t.Error("synced files count as lost")
+	}
+	for i, g := range unsynced[mostUnsynced+1:] {
+		if i == mostUnsynced/4 {
+			c.Close()
+			next, err := loadMemory(m.data)
+			s.ok(err)
+			c = New(background, s.top, s, Options{Memory: next})
+		}
+		if first, second := c.losses.tell(g), c.losses.tell(g); first != syscall.EIO || second != nil {
+			t.Errorf("file %d reports %v, and then %v", i, first, second)
+			break
+		}
+	}
+	c.Close()
+}
+
+// downDisk syncs nothing.
+type downDisk struct{ xlator.Xlator }
+
+func (downDisk) Release(context.Context, *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	return nil, syscall.ENOTCONN
+}
+
 // failingDisk answers syncs with one error after the other, and then with success.
 type failingDisk struct {
 	xlator.Xlator

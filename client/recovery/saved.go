@@ -5,19 +5,31 @@ import (
 	"encoding/binary"
 )
 
-// The last part of a Memory has the front end's requests that a process has handed over without answering them. It
+// This part of a Memory has the front end's requests that a process has handed over without answering them. It
 // begins with the number of bytes in use, in 8 bytes. Each request follows its own length, also in 8 bytes.
 const (
 	savedAt   = unsentRing + ringSize
 	savedSize = 256 << 20
 )
 
+// namesAt is where the NamesArea is.
+const namesAt, namesSize = savedAt + savedSize, 128 << 20
+
+// NamesArea returns bytes, zero at first, in which the front end may keep the names that its kernel has cached, until
+// Close. It is nil if the Memory is private, or an older version has created it.
+func (m *Memory) NamesArea() []byte {
+	if len(m.data) < namesAt+namesSize {
+		return nil
+	}
+	return m.data[namesAt : namesAt+namesSize]
+}
+
 // savedArea returns the count at the beginning of the area, and the bytes behind it. mu is held.
 func (m *Memory) savedArea() (count, area []byte) {
 	if len(m.data) < savedAt+8 { // closed, or private
 		return make([]byte, 8), nil
 	}
-	return m.data[savedAt:], m.data[savedAt+8:]
+	return m.data[savedAt:], m.data[savedAt+8 : min(len(m.data), namesAt)]
 }
 
 // SaveRequest keeps a request for the next process. It returns false if there is no room.

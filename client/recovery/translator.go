@@ -150,7 +150,11 @@ func (t *translator) admit(g fop.GFID, q any) error {
 }
 
 func (t *translator) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
-	return retry(ctx, t, cmp.Or(q.Parent, q.GFID), q, t.c.Lookup)
+	r, err := retry(ctx, t, cmp.Or(q.Parent, q.GFID), q, t.c.Lookup)
+	if err == nil && r.Iatt.IsDir() { // for timesKeeper.latest
+		t.table.find(r.Iatt.GFID).learn(&r.Iatt)
+	}
+	return r, err
 }
 
 func (t *translator) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
@@ -339,11 +343,15 @@ func (t *translator) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*f
 }
 
 func (t *translator) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	r, err := retry(ctx, t, q.GFID, q, func(ctx context.Context, q *fop.OpenReq) (_ *xlator.OpenReply, err error) {
-		if q.Flags&syscall.O_TRUNC != 0 {
-			defer t.c.beginChange().endAttrs(q.GFID, &err)
+	r, err := retry(ctx, t, q.GFID, q, func(ctx context.Context, q *fop.OpenReq) (r *xlator.OpenReply, err error) {
+		if q.Flags&syscall.O_TRUNC == 0 {
+			return t.Child.Open(ctx, q)
 		}
-		return t.Child.Open(ctx, q)
+		defer t.c.beginChange().endAttrs(q.GFID, &err)
+		if r, err = t.Child.Open(ctx, q); err == nil {
+			t.c.times.show(ctx, &q.Req, q.GFID, nil, &r.Iatt, andMtime)
+		}
+		return r, err
 	})
 	if err == nil {
 		r.File = t.newFile(r.File, q.GFID, &r.Iatt, q.Flags)

@@ -79,8 +79,7 @@ func (l *unsyncedList) note(g fop.GFID, attrs bool, disconnects uint64) {
 	}
 }
 
-// shorten drops the inodes that are neither open nor among the latest changes. Only syncfs can then report their loss.
-// mu is held.
+// shorten moves the inodes that are neither open nor among the latest changes to the droppedFilter. mu is held.
 func (l *unsyncedList) shorten() {
 	l.note(fop.GFID{}, false, 0)
 	isOpen := map[fop.GFID]bool{}
@@ -90,6 +89,7 @@ func (l *unsyncedList) shorten() {
 	}
 	for g, u := range l.inodes {
 		if u.change+mostUnsynced/2 < l.last && !isOpen[g] {
+			l.memory.addTo(droppedFilter, g)
 			l.drop(g)
 		}
 	}
@@ -98,7 +98,9 @@ func (l *unsyncedList) shorten() {
 // drop takes a listed inode off the list. mu is held.
 func (l *unsyncedList) drop(g fop.GFID) {
 	l.memory.dropUnsynced(l.inodes[g].record)
-	delete(l.inodes, g)
+	if delete(l.inodes, g); g.IsZero() {
+		l.memory.clearDropped()
+	}
 }
 
 // get returns what the list has about g, and the number of the latest change of any inode.

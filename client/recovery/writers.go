@@ -52,7 +52,33 @@ func (r *replay) hasOtherWriter(p *pending, a *fop.Iatt) bool {
 // mustSpare reports whether another client has changed the file a, which p is to delete, or any of its names. That one
 // may have removed our name and given it back, which leaves the stamp as it is.
 func (r *replay) mustSpare(p *pending, a *fop.Iatt) bool {
-	return r.hasOtherWriter(p, a) || r.newest[a.GFID].Later(p.Time).Before(a.Ctime)
+	return r.hasOtherWriter(p, a) || r.newest[a.GFID].Later(p.Time).Before(a.Ctime) || r.isBetween(p, a)
+}
+
+// timeOf is a ctime of an inode.
+type timeOf struct {
+	gfid fop.GFID
+	time fop.Time
+}
+
+// noteTimes records the times that this client has seen on p's inodes, and the one that p gives them.
+func (r *replay) noteTimes(p *pending) {
+	r.ours[timeOf{p.GFID, p.Time}] = true
+	r.newest[p.GFID] = r.newest[p.GFID].Later(p.Time)
+	if p.Kind != unsentSetattr {
+		r.newest[p.GFID] = r.newest[p.GFID].Later(p.Mtime)
+	}
+	if v := p.Victim; !v.GFID.IsZero() {
+		r.ours[timeOf{v.GFID, p.Time}] = true
+		r.newest[v.GFID] = r.newest[v.GFID].Later(v.Ctime).Later(p.Mtime)
+	}
+}
+
+// isBetween reports whether p's victim a has a ctime that is later than the one we saw, and is none of ours. A client
+// whose clock is behind leaves such a one.
+func (r *replay) isBetween(p *pending, a *fop.Iatt) bool {
+	seen := p.Victim.Ctime
+	return !seen.IsZero() && seen.Before(a.Ctime) && a.Ctime.Before(p.Time) && !r.ours[timeOf{a.GFID, a.Ctime}]
 }
 
 // signed returns the header with which p changes the file g. If another client has changed that, it must not get our

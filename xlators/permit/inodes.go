@@ -69,7 +69,7 @@ func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply,
 	}
 	u, after := &c.user, in.Iatt
 	q.Apply(&after)
-	if !u.is(in.UID) {
+	if !u.is(in.UID) && q.Valid != 0 { // like chown(-1, -1), which moves only the ctime
 		c.require(isTouch(q), syscall.EPERM)
 		c.require(u.may(in, fop.ToWrite), syscall.EACCES)
 	}
@@ -85,7 +85,7 @@ func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply,
 
 // isTouch reports whether a request does no more than set times to now.
 func isTouch(q *fop.SetattrReq) bool {
-	return q.Valid&^(fop.SetAtime|fop.SetMtime|fop.Accessed) == 0 &&
+	return q.Valid&^(fop.SetAtime|fop.SetMtime|fop.Accessed|fop.OnlyLater) == 0 &&
 		(q.Valid&fop.SetAtime == 0 || q.Atime == q.Caller.Time) &&
 		(q.Valid&fop.SetMtime == 0 || q.Mtime == q.Caller.Time)
 }
