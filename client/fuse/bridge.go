@@ -163,6 +163,7 @@ func New(top xlator.Xlator, opts Options) *Bridge {
 	opts.Lineage = b.programs.lineageOf
 	b.client = recovery.New(b.mounted, recovery.CommittingNames(top, b.commits), frontEnd{b}, opts.Options)
 	b.memory = b.client.Memory()
+	b.names.log.init(b.memory.NamesArea(), b.names.now())
 	top.Watch(b.event)
 	b.wg.Go(b.sendNotices)
 	b.wg.Go(b.pruneNodes)

@@ -53,7 +53,8 @@ type nameTable struct {
 
 	announced bool // other clients' changes are announced, by the recall of a delegation
 
-	mu sync.RWMutex
+	mu  sync.RWMutex
+	log nameLog
 }
 
 func (t *nameTable) init(delegation func(fop.GFID) uint64) {
@@ -70,11 +71,7 @@ func (t *nameTable) tell(at entry, n *node, out *gofuse.EntryOut, delegation uin
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
-	if old := at.dir.names.children[at.name]; old != nil && old.node == n {
-		t.remove(old)
-	} else if old != nil {
-		t.supersede(old)
-	}
+	t.displace(at, n)
 	for _, c := range slices.Clone(n.names.own) {
 		if now > c.expires+requestDelay || c.at == at {
 			t.remove(c)
@@ -95,8 +92,20 @@ func (t *nameTable) tell(at entry, n *node, out *gofuse.EntryOut, delegation uin
 	case others >= int(max(out.Nlink, 1)):
 		keep = 0 // one of the others is stale, and its rename to this name must not be answered from the cache
 	}
-	t.add(&cachedName{at: at, node: n, told: now, expires: now + keep, delegation: delegation, isDir: out.IsDir()})
-	return keep
+	c := &cachedName{at: at, node: n, told: now, expires: now + keep, delegation: delegation, isDir: out.IsDir()}
+	if t.enter(c); !t.log.add(c, false, now) {
+		c.expires = now
+	}
+	return c.expires - now
+}
+
+// displace takes the record of a name away, which is about to lead to n. mu is held.
+func (t *nameTable) displace(at entry, n *node) {
+	if old := at.dir.names.children[at.name]; old != nil && old.node == n {
+		t.remove(old)
+	} else if old != nil {
+		t.supersede(old)
+	}
 }
 
 // keptSubdirs returns the names of subdirectories that the kernel may follow in dir.
@@ -112,8 +121,8 @@ func (t *nameTable) keptSubdirs(dir *node) (list []*cachedName) {
 	return list
 }
 
-// add is called with mu held.
-func (t *nameTable) add(c *cachedName) {
+// enter is called with mu held.
+func (t *nameTable) enter(c *cachedName) {
 	dir := &c.at.dir.names
 	if dir.children == nil {
 		dir.children = map[string]*cachedName{}
@@ -205,6 +214,7 @@ func (t *nameTable) endChange(ch nameChange, err error) {
 		if c != nil && err != nil {
 			c.changing, c.delegation = false, 0 // it may have taken effect all the same
 		} else if c != nil {
+			t.log.add(c, true, t.now())
 			t.remove(c)
 		}
 	}
@@ -225,8 +235,10 @@ func (t *nameTable) move(c *cachedName, to entry, fromDelegation, toDelegation u
 	if c.stale || c.delegation == 0 || c.delegation != fromDelegation {
 		toDelegation = 0
 	}
-	t.add(&cachedName{at: to, node: c.node, told: c.told, expires: c.expires, delegation: toDelegation,
-		isDir: c.isDir})
+	moved := &cachedName{at: to, node: c.node, told: c.told, expires: c.expires, delegation: toDelegation,
+		isDir: c.isDir}
+	t.enter(moved)
+	t.log.add(moved, false, t.now())
 }
 
 // isDoubtful reports whether another client may have changed a name. mu is held.

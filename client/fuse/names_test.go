@@ -1,9 +1,14 @@
 package fuse
 
 import (
+	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A kernel that cannot be told to look a directory's name up again must not keep it, or chdir would follow it after
@@ -25,5 +30,60 @@ func TestOldKernelKeepsNoDirectoryNames(t *testing.T) {
 				t.Errorf("the kernel expires names: %v; it keeps %s for %v", expires, name, out.EntryTimeout())
 			}
 		}
+	}
+}
+
+// The kernel follows the names that earlier processes have given it. Another client has renamed some of them since.
+func TestNamesAreCheckedAfterRestart(t *testing.T) {
+	for restarts := 1; restarts <= 2; restarts++ {
+		s := newSurvivor(t)
+		s.opts.EntryTimeout = time.Hour
+		var dir, inDir gofuse.EntryOut
+		s.ok("mkdir", s.Mkdir(nil, &gofuse.MkdirIn{InHeader: s.ask(1), Mode: 0o755}, "dir", &dir))
+		s.ok("mknod", s.Mknod(nil, &gofuse.MknodIn{InHeader: s.ask(dir.NodeId), Mode: syscall.S_IFREG}, "f", &inDir))
+		nodes := map[string]uint64{"below theirs": inDir.NodeId}
+		for _, name := range []string{"theirs", "ours", "unchanged"} {
+			nodes[name], _ = s.create(name, syscall.O_RDWR)
+		}
+		s.ok("rename", s.Rename(nil, &gofuse.RenameIn{InHeader: s.ask(1), Newdir: 1}, "ours", "ours.bak"))
+		for _, name := range []string{"theirs", "dir"} {
+			if _, err := s.top.Rename(t.Context(), &fop.RenameReq{Req: fop.OwnRequest(), OldParent: fop.RootGFID,
+				OldName: name, NewParent: fop.RootGFID, NewName: name + ".bak"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for range restarts {
+			s.next()
+		}
+		for name, id := range nodes {
+			h := s.ask(id)
+			n, _ := s.node(&h)
+			stale, err := s.staleOf(&h, s.names.doubtfulWays(nil, n))
+			if len(stale) > 0 != strings.HasSuffix(name, "theirs") || err != nil {
+				t.Errorf("after %d restarts, %d names on the way to %q are stale: %v", restarts, len(stale), name, err)
+			}
+		}
+	}
+}
+
+// The log keeps the names that may be in use, and reuses the space of the others.
+func TestNameLogIsBounded(t *testing.T) {
+	var l nameLog
+	l.init(make([]byte, nameLogHead+2*(halfHead+4*(entryHead+1))), 0)
+	add := func(now time.Duration) bool {
+		return l.add(&cachedName{at: entry{&node{}, "f"}, node: &node{}, expires: now + time.Second}, false, now)
+	}
+	now := time.Minute
+	for ; now < 2*time.Minute; now += time.Second {
+		if !add(now) {
+			t.Fatalf("no room at %v", now)
+		}
+	}
+	added := 0
+	for added < 10 && add(now) {
+		added++
+	}
+	if added > 6 {
+		t.Errorf("%d more names fit, so some that are in use have been dropped", added)
 	}
 }

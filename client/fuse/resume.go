@@ -21,6 +21,7 @@ import (
 //   - Files and directories that were open are opened again by GFID, when they are used or soon. Their locks are taken
 //     again.
 //   - Node ids are found again on the bricks (Bridge.nodeOf).
+//   - The names that the kernel has cached are still checked (resume_names.go).
 //   - Listings go on (resume_listing.go).
 //   - The kernel sends the requests again that were not answered. The bricks may have done them already.
 //
@@ -63,6 +64,7 @@ func (b *Bridge) takeOver() {
 	b.resumed = true
 	b.nodes.clock.Add(1) // the previous process may have left changes unsynced
 	b.client.BeginReclaims()
+	b.names.inherit(b.nodes.ensure)
 	open, locks := b.memory.Left()
 	b.unopened.left, b.unopened.numbers = map[uint64]*unopened{}, map[fop.GFID][]uint64{}
 	for _, r := range open {
