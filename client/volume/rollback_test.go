@@ -202,7 +202,8 @@ func TestOldGraphSyncsWhenBricksChange(t *testing.T) {
 		s.Release(t.Context(), &fop.ReleaseReq{Req: asRoot, Sync: true}) // it notes who has the write, and fails
 		turn(1, true)
 		old := s.use()
-		must(t, v.replace(t.Context(), s, strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")))
+		next := strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")
+		must(t, v.replace(t.Context(), s, next))
 		if stops {
 			turn(1, false)
 		}

@@ -57,8 +57,8 @@ func changeAfterFastClock(s *sim) {
 			s.t.Errorf("%s: the directory's times went from %v %v to %v %v", what, dir.Ctime, dir.Mtime, now.Ctime,
 				now.Mtime)
 		}
-		now := b.stat(f)
-		if onFile != file.Ctime.Before(now.Ctime) || (what == "write" || what == "truncate") == (now.Mtime == file.Mtime) {
+		now, ofData := b.stat(f), what == "write" || what == "truncate"
+		if onFile != file.Ctime.Before(now.Ctime) || ofData == (now.Mtime == file.Mtime) {
 			s.t.Errorf("%s: the file's times went from %v %v to %v %v", what, file.Ctime, file.Mtime, now.Ctime,
 				now.Mtime)
 		}
