@@ -18,7 +18,7 @@
 //     (gate.go). Replaying an operation is therefore the same as receiving its request late.
 //  4. The outcome of an operation with a fop.RequestID outlasts its record, and is kept once it is final (outcomes.go).
 //
-// Intercepts: Journal, Decide; Link, Unlink, Rmdir, Rename; Lookup, Opendir, Inodelk, Entrylk; Disconnect.
+// Intercepts: Journal, Decide; Link, Unlink, Rmdir, Rename; Lookup, Open, Opendir, Inodelk, Entrylk; Disconnect.
 //
 // Volfile: none. The brick process puts it above the locks and above every translator that may refuse an operation on
 // one brick and allow it on another.
