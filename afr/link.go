@@ -3,6 +3,7 @@ package afr
 import (
 	"context"
 	"errors"
+	"sync"
 	"syscall"
 
 	"github.com/gofs/gofs/cluster/changes"
@@ -50,8 +51,13 @@ func (r *namespace) link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, 
 	}
 	defer r.letGo(held)
 	t := r.changeNames(held[0])
+	// Otherwise the replay would take a link that is undone for made. A brick that has refused it says so too.
+	retract := sync.OnceValue(func() error { return r.writer.Retract(context.WithoutCancel(ctx), t.targets, q.ID) })
 	undo := func(ctx context.Context, _ fop.Req, i, _ int, _ *fop.EntryReply) error {
-		_, err := r.removeNew(ctx, i, held[0], fop.TypeReg)
+		err := retract()
+		if err == nil {
+			_, err = r.removeNew(ctx, i, held[0], fop.TypeReg)
+		}
 		return err
 	}
 	send := recorded(t, sending(t, q, xlator.Xlator.Link, nil), noAttributes[fop.EntryReply])

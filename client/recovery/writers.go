@@ -52,7 +52,8 @@ func (r *replay) hasOtherWriter(p *pending, a *fop.Iatt) bool {
 // mustSpare reports whether another client has changed the file a, which p is to delete, or any of its names. That one
 // may have removed our name and given it back, which leaves the stamp as it is.
 func (r *replay) mustSpare(p *pending, a *fop.Iatt) bool {
-	return r.hasOtherWriter(p, a) || r.newest[a.GFID].Later(p.Time).Before(a.Ctime) || r.isBetween(p, a)
+	return r.hasOtherWriter(p, a) || r.newest[a.GFID].Later(p.Time).Before(a.Ctime) || r.isBetween(p, a) ||
+		r.hasLostName(p, a.GFID)
 }
 
 // timeOf is a ctime of an inode.
@@ -79,6 +80,15 @@ func (r *replay) noteTimes(p *pending) {
 func (r *replay) isBetween(p *pending, a *fop.Iatt) bool {
 	seen := p.Victim.Ctime
 	return !seen.IsZero() && seen.Before(a.Ctime) && a.Ctime.Before(p.Time) && !r.ours[timeOf{a.GFID, a.Ctime}]
+}
+
+// hasLostName reports whether the bricks remember that another client has taken a name from g since p was buffered. The
+// ctime need not show that, if our own changes before p have left a later one.
+func (r *replay) hasLostName(p *pending, g fop.GFID) bool {
+	h := fop.Req{Caller: &fop.Caller{Time: fop.Unnoticed}, ID: fop.RemovalOf(g)}
+	a, err := r.c.top.Decide(background,
+		&fop.DecideReq{Req: h, What: fop.DecideOutcome, Began: p.Time, Except: r.c.requester})
+	return err == nil && a.Outcome == fop.OutcomeDone
 }
 
 // signed returns the header with which p changes the file g. If another client has changed that, it must not get our

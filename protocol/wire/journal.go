@@ -88,6 +88,7 @@ func journalReq(m *message, q *fop.JournalReq) {
 	number(m, 5, &q.Ballot)
 	m.verdict(6, &q.Verdict)
 	m.flag(7, &q.Own)
+	m.gfid(8, &q.Except)
 }
 
 func journalReply(m *message, a *fop.JournalReply) {

@@ -104,7 +104,7 @@ func changeAfterFastClock(s *sim) {
 // behind the deletion, or even behind the file's ctime.
 func TestSlowClockGivesNameBack(t *testing.T) {
 	for _, skew := range []time.Duration{-5 * time.Second, -time.Hour} {
-		for _, writes := range []bool{false} {
+		for _, writes := range []bool{false, true} {
 			t.Run(fmt.Sprint(skew, ", writes ", writes), func(t *testing.T) {
 				script(t, kind("arbiter"), func(s *sim) { giveNameBack(s, skew, writes) })
 			})

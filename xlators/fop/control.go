@@ -70,6 +70,9 @@ type DecideReq struct {
 	Span Span
 	// Began is, for DecideOutcome, a time on this machine's clock before which the request was not attempted.
 	Began Time
+	// Except is, for the outcome of a RemovalOf, a RequestID.Client. If it is set, only other clients' removals since
+	// Began count.
+	Except GFID
 }
 
 // GrantReq asks for space for buffered changes. A request for nothing gives the previous grant back.

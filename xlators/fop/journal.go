@@ -179,6 +179,8 @@ const (
 	// JournalOutcome asks about the request Req.ID, and seals the epochs that have a record of it. It fails with
 	// ErrRecover if a verdict could change the answer, and with ENOTCONN while the request is being carried out.
 	JournalOutcome
+	// JournalRetract makes the outcome of the request Req.ID unknown, because its client is about to undo it.
+	JournalRetract
 )
 
 // JournalReq is a step of the protocol. Errors: EINVAL if it is malformed, ENOSPC if the brick has too many epochs.
@@ -190,6 +192,7 @@ type JournalReq struct {
 	Ballot     uint64
 	Verdict    *Verdict
 	Own        bool // JournalDecide: the sender is the writer, which will not ask for the verdict again
+	Except     GFID // JournalOutcome of a RemovalOf: this RequestID.Client's removals do not count
 }
 
 // JournalReply answers a JournalReq.
@@ -198,5 +201,7 @@ type JournalReply struct {
 	State   EpochState // JournalSeal and JournalDecide: the state afterwards
 	Epochs  []Epoch    // the listings; a long one is truncated
 	Outcome Outcome    // JournalOutcome
-	Reach   int64      // JournalOutcome: OutcomeNotDone covers so many nanoseconds of the past
+	// Reach, for JournalOutcome, is how many nanoseconds of the past OutcomeNotDone covers. For a RemovalOf that is
+	// done, it is how long ago that last happened, or 0 if the brick does not say.
+	Reach int64
 }

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -17,8 +18,32 @@ type nameUse struct {
 	shared bool // there have been two at once
 }
 
-// beginAlone is called before a client's operation without a stamp. end must be called with its result.
-func (j *Journal) beginAlone(ctx context.Context, client uint64, r fop.Record) (end func(error)) {
+// askers has the connection that last asked for the outcome of a request. Its client acts on the answer, for instance
+// by repeating the request. So the original must not take effect any more, if it is still on its way over another
+// connection. On larger sets the directory's lease sees to that. Journal.mu guards it.
+type askers struct{ now, before map[fop.RequestID]uint64 }
+
+// mostAskers is how many of the latest questions are sure to be remembered.
+const mostAskers = 1 << 14
+
+func (a *askers) note(id *fop.RequestID, client uint64) {
+	if a.now == nil || len(a.now) >= mostAskers {
+		a.before, a.now = a.now, map[fop.RequestID]uint64{}
+	}
+	a.now[*id] = client
+}
+
+// isLate reports whether another connection than client has asked about a request.
+func (a *askers) isLate(id *fop.RequestID, client uint64) bool {
+	asker, asked := a.now[*id]
+	if !asked {
+		asker, asked = a.before[*id]
+	}
+	return asked && asker != client
+}
+
+// beginAlone is called before a client's operation without a stamp. On success, end must be called with its result.
+func (j *Journal) beginAlone(ctx context.Context, client uint64, r fop.Record) (end func(error), err error) {
 	name, id, by := r.Names()[0], r.ID(), r.Header().Caller
 	use := j.useName(name)
 	if r.Progress = fop.Refused; id != nil && j.wouldShow(ctx, client, &r) {
@@ -27,7 +52,10 @@ func (j *Journal) beginAlone(ctx context.Context, client uint64, r fop.Record) (
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	var outcome fop.Outcome
-	if id != nil {
+	if id != nil && j.askers.isLate(id, client) {
+		j.releaseName(name, use)
+		return nil, syscall.ENOTCONN
+	} else if id != nil {
 		outcome, _ = j.histories.get(id)
 		j.alone[*id]++
 		j.histories.set(id, by.Machine, fop.OutcomeUnrecorded)
@@ -41,12 +69,16 @@ func (j *Journal) beginAlone(ctx context.Context, client uint64, r fop.Record) (
 	return func(err error) {
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if use.count--; use.count == 0 {
-			delete(j.changing, name)
-		}
-		if id != nil {
+		if j.releaseName(name, use); id != nil {
 			j.endAlone(&r, outcome, err)
 		}
+	}, nil
+}
+
+// releaseName undoes useName. mu is held.
+func (j *Journal) releaseName(name fop.Link, use *nameUse) {
+	if use.count--; use.count == 0 {
+		delete(j.changing, name)
 	}
 }
 

@@ -57,6 +57,13 @@ func (hs *histories) set(id *fop.RequestID, machine uint64, o fop.Outcome) {
 	if id == nil || id.Client.IsZero() {
 		return
 	}
+	if was, _ := hs.get(id); was != fop.OutcomeDone || o == fop.OutcomeDone {
+		hs.put(id, machine, o)
+	}
+}
+
+// put is set, but fop.OutcomeUnknown also replaces fop.OutcomeDone.
+func (hs *histories) put(id *fop.RequestID, machine uint64, o fop.Outcome) {
 	change := fop.History{Client: id.Client, Since: hs.since, Used: fop.TimeOf(time.Now()),
 		Requests: []fop.RequestOutcome{{Number: id.Number, Outcome: o}}}
 	hs.merge(change, machine)
@@ -92,7 +99,7 @@ func (hs *histories) merge(change fop.History, machine uint64) {
 func (h *history) add(r fop.RequestOutcome) {
 	if k := h.index(r.Number); k < 0 {
 		h.Requests, h.highest = append(h.Requests, r), max(h.highest, r.Number)
-	} else if h.Requests[k].Outcome != fop.OutcomeDone {
+	} else if h.Requests[k].Outcome != fop.OutcomeDone || r.Outcome == fop.OutcomeUnknown {
 		h.Requests[k] = r
 	}
 	if len(h.Requests) > maxHistory {

@@ -70,6 +70,7 @@ type Journal struct {
 	store     Store
 	histories histories
 	removals  removals
+	askers    askers
 	alone     map[fop.RequestID]int // how many attempts without a stamp are in progress
 	changing  map[fop.Link]*nameUse // the first names of those, and of the operations without an ID
 }
@@ -275,7 +276,9 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 	case fop.JournalEnded:
 		reply.Epochs = j.list(q.Epoch, fop.EpochClosed)
 	case fop.JournalOutcome:
-		return nil, j.outcome(q.ID, reply)
+		return nil, j.outcome(q, reply)
+	case fop.JournalRetract:
+		return nil, j.retract(q)
 	default:
 		return nil, syscall.EINVAL
 	}

@@ -42,13 +42,15 @@ func (j *Journal) keepDecided(e *epoch) {
 }
 
 // outcome answers fop.JournalOutcome. mu is held.
-func (j *Journal) outcome(id *fop.RequestID, reply *fop.JournalReply) (err error) {
+func (j *Journal) outcome(q *fop.JournalReq, reply *fop.JournalReply) (err error) {
+	id := q.ID
 	if id == nil {
 		return syscall.EINVAL
 	} else if id.Client.IsZero() {
-		reply.Outcome = j.removals.outcome(id)
+		reply.Outcome, reply.Reach = j.removals.outcome(id, q.Except)
 		return nil
 	}
+	j.askers.note(id, clientOf(q))
 	outcome, since := j.histories.get(id)
 	reply.Outcome, reply.Reach = outcome, int64(time.Since(time.Unix(since.Sec, int64(since.Nsec))))
 	if outcome == fop.OutcomeDone {
@@ -71,6 +73,16 @@ func (j *Journal) outcome(id *fop.RequestID, reply *fop.JournalReply) (err error
 		}
 	}
 	return err
+}
+
+// retract answers fop.JournalRetract. mu is held.
+func (j *Journal) retract(q *fop.JournalReq) error {
+	if q.ID == nil || q.ID.Client.IsZero() {
+		return syscall.EINVAL
+	}
+	j.histories.put(q.ID, q.Caller.Machine, fop.OutcomeUnknown)
+	j.save(&fop.EpochState{})
+	return nil
 }
 
 // Decide implements xlator.Cluster, for a client in the brick's own process.

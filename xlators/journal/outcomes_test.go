@@ -141,14 +141,33 @@ func TestHistoriesAreBounded(t *testing.T) {
 func TestOldestRemovalIsForgotten(t *testing.T) {
 	var r removals
 	first, second, last := fop.NewGFID(), fop.NewGFID(), fop.NewGFID()
-	r.add(first)
+	r.add(first, fop.GFID{})
 	for range maxRemovals - 1 {
-		r.add(second)
+		r.add(second, fop.GFID{})
 	}
-	r.add(last)
+	r.add(last, fop.GFID{})
 	for g, want := range map[fop.GFID]bool{first: false, second: true, last: true} {
-		if got := r.outcome(fop.RemovalOf(g)) == fop.OutcomeDone; got != want {
+		if got, _ := r.outcome(fop.RemovalOf(g), fop.GFID{}); got == fop.OutcomeDone != want {
 			t.Errorf("%v is remembered: %v, want %v", g, got, want)
+		}
+	}
+}
+
+// A request is stuck on one connection while its client asks about it over another, and then repeats it.
+func TestLateRequestIsRefused(t *testing.T) {
+	disk, _ := mem.New(xlator.Env{Name: "m"}, nil, nil)
+	defer disk.Close()
+	ctx, j, id := t.Context(), Over(disk, nil, nil), &fop.RequestID{Client: fop.NewGFID(), Number: 1}
+	const stuck, next = 1, 2
+	on := func(connection uint64) fop.Req { return fop.Req{Caller: &fop.Caller{Client: connection}, ID: id} }
+	if _, err := j.Brick().Journal(ctx, &fop.JournalReq{Req: on(next), Step: fop.JournalOutcome}); err != nil {
+		t.Fatal(err)
+	}
+	for _, connection := range []uint64{stuck, next, stuck} {
+		disk.Mkdir(ctx, &fop.MkdirReq{Req: fop.OwnRequest(), Parent: fop.RootGFID, Name: "d", GFID: fop.NewGFID()})
+		_, err := j.Rmdir(ctx, &fop.RmdirReq{Req: on(connection), Parent: fop.RootGFID, Name: "d"})
+		if err == nil != (connection == next) {
+			t.Errorf("on connection %d: %v", connection, err)
 		}
 	}
 }

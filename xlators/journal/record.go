@@ -65,7 +65,10 @@ func recordable(h fop.Req, client uint64) fop.Req {
 func record[Q, R any](ctx context.Context, j *Journal, s *fop.Stamp, r fop.Record,
 	apply func(context.Context, *Q) (*R, error), q *Q) (_ *R, err error) {
 	if s == nil {
-		end := j.beginAlone(ctx, clientOf(q), r)
+		end, late := j.beginAlone(ctx, clientOf(q), r)
+		if late != nil {
+			return nil, late
+		}
 		defer func() { end(err) }()
 		return apply(ctx, q)
 	}

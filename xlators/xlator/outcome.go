@@ -27,13 +27,15 @@ func DecideAlone(ctx context.Context, b Brick, q *fop.DecideReq) (*fop.Answer, e
 // snapshot's, leaves it unrecorded.
 func OutcomeOn(ctx context.Context, b Brick, q *fop.DecideReq) (_ fop.Outcome, journaled bool, _ error) {
 	h := fop.Req{Caller: &fop.Caller{Role: fop.Translator}, ID: q.ID}
-	r, err := b.Journal(ctx, &fop.JournalReq{Req: h, Step: fop.JournalOutcome})
+	r, err := b.Journal(ctx, &fop.JournalReq{Req: h, Step: fop.JournalOutcome, Except: q.Except})
 	switch {
 	case fop.Errno(err) == syscall.ENODATA:
 		return fop.OutcomeUnrecorded, false, nil
 	case err != nil:
 		return fop.OutcomeUnrecorded, true, err
-	case r.Outcome == fop.OutcomeNotDone && q.Began.Before(fop.TimeOf(time.Now().Add(-time.Duration(r.Reach)))):
+	}
+	beganEarlier := q.Began.Before(fop.TimeOf(time.Now().Add(-time.Duration(r.Reach))))
+	if r.Outcome == fop.OutcomeNotDone && beganEarlier || !q.Except.IsZero() && (r.Reach == 0 || !beganEarlier) {
 		return fop.OutcomeUnknown, true, nil
 	}
 	return r.Outcome, true, nil
