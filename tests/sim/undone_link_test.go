@@ -22,7 +22,8 @@ func TestUndoneLinkIsNotDone(t *testing.T) {
 			return a
 		})
 		q.ID = &fop.RequestID{Client: fop.NewGFID(), Number: 1}
-		if _, err := c.Link(ctx, &fop.LinkReq{Req: q, GFID: g, Parent: fop.RootGFID, Name: "g"}); err != syscall.EMLINK {
+		_, err := c.Link(ctx, &fop.LinkReq{Req: q, GFID: g, Parent: fop.RootGFID, Name: "g"})
+		if err != syscall.EMLINK {
 			t.Errorf("link: %v", err)
 		}
 		time.Sleep(time.Second)
