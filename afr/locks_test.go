@@ -247,7 +247,7 @@ func TestWaiterGetsItsTurn(t *testing.T) {
 	})
 }
 
-// One brick of a pair has been replaced, and knows nothing of a lock that the other has kept. There is nobody to wait for.
+// One brick of a pair has been replaced, and knows nothing of a lock that the other has kept.
 func TestReclaimThatOneOfAPairRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newBricks(t, 2).client(t, 1, xlator.Options{"quorum-type": "witness"})

@@ -65,14 +65,14 @@ func Check(dir string) error {
 	return nil
 }
 
-// Every inode has its GFID in an xattr.
+// tryXattrs is there because every inode has its GFID in an xattr.
 func tryXattrs(dir string) error {
 	const name = "trusted.glusterfs.test"
 	return cmp.Or(unix.Lsetxattr(dir+"/file", name, []byte("1"), 0),
 		unix.Symlink("file", dir+"/symlink"), unix.Lsetxattr(dir+"/symlink", name, []byte("1"), 0))
 }
 
-// A copy that refuses an ACL which the others have could never be healed.
+// tryACL is there because a copy that refuses an ACL which the others have could never be healed.
 func tryACL(dir string) error {
 	const noID = "\xff\xff\xff\xff"
 	const acl = "\x02\x00\x00\x00" + "\x01\x00\x06\x00" + noID + "\x04\x00\x00\x00" + noID + "\x10\x00\x00\x00" + noID +
@@ -80,18 +80,18 @@ func tryACL(dir string) error {
 	return unix.Lsetxattr(dir+"/file", fop.ACLAccess, []byte(acl), 0)
 }
 
-// The handle of a file or symlink under .glusterfs is a hard link.
+// tryLinks is there because the handle of a file or symlink under .glusterfs is a hard link.
 func tryLinks(dir string) error {
 	return cmp.Or(unix.Link(dir+"/file", dir+"/file2"), unix.Link(dir+"/symlink", dir+"/symlink2"))
 }
 
-// mkdir and rename would otherwise replace a name that another request has just made.
+// tryNoReplace is there because mkdir and rename must not replace a name that another request has just made.
 func tryNoReplace(dir string) error {
 	return cmp.Or(unix.Mkdir(dir+"/old", 0o700),
 		unix.Renameat2(unix.AT_FDCWD, dir+"/old", unix.AT_FDCWD, dir+"/new", unix.RENAME_NOREPLACE))
 }
 
-// Checksums, snapshots and rebalancing all make holes.
+// tryHoles is there because checksums, snapshots and rebalancing all make holes.
 func tryHoles(dir string) error {
 	fd, err := unix.Open(dir+"/file", unix.O_WRONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -101,7 +101,7 @@ func tryHoles(dir string) error {
 	return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 4096)
 }
 
-// Two names that are one here would be two files on another brick, or for a lock.
+// tryNames is there because two names that are one here would be two files on another brick, or for a lock.
 func tryNames(dir string) error {
 	if err := unix.Mkdir(dir+"/\u00e4", 0o700); err != nil {
 		return err

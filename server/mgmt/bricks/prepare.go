@@ -19,6 +19,7 @@ import (
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -29,9 +30,6 @@ import (
 
 // A directory is created, checked and marked as a volume's brick before the volume is in the configuration. So whatever
 // can fail has failed before. If the command fails on another node, all nodes take back what they did.
-
-// testAttr is set on a brick's root, to see whether its filesystem has xattrs.
-const testAttr = "trusted.glusterfs.test"
 
 // prepared is what was done to one brick's directory, to be undone.
 type prepared struct {
@@ -382,7 +380,7 @@ func content(dir string) (string, error) {
 		for _, e := range list {
 			name := e.Name()
 			if d == dir && (name == fop.HiddenDir || name == "lost+found") || d != dir &&
-				strings.HasPrefix(name, brickid.File) {
+				(strings.HasPrefix(name, brickid.File) || name == brickfs.Scratch) {
 				continue // perhaps left by a command that was interrupted
 			}
 			return strings.TrimPrefix(filepath.Join(d, name), dir+"/"), nil
@@ -432,18 +430,6 @@ func (p *prepared) mustHeal() error {
 // mark makes the directory the volume's brick.
 func (p *prepared) mark() error {
 	b := &p.brick
-	if err := xattr.LSet(b.Path, testAttr, []byte("working\x00")); err != nil {
-		return mgmt.Errorf("Glusterfs is not supported on brick: %s:%s.\nSetting extended attributes failed, reason: "+
-			"%s.", b.Host, b.Path, reason(err))
-	}
-	if err := xattr.LRemove(b.Path, testAttr); err != nil {
-		return mgmt.Errorf("Removing test extended attribute failed, reason: %s", reason(err))
-	}
-	before, err := xattr.LGet(b.Path, fop.VolumeIDXattr)
-	if err != nil && !errors.Is(err, xattr.ENOATTR) {
-		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", fop.VolumeIDXattr, reason(err))
-	}
-	p.before = before
 	id, err := fop.ParseGFID(p.volumeID)
 	if err != nil {
 		return mgmt.Errorf("%s is not a volume id", p.volumeID)
@@ -452,6 +438,12 @@ func (p *prepared) mark() error {
 	p.madeMeta = err == nil
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return mgmt.Errorf("Failed to create the directory %s/.glusterfs, reason: %s", b.Path, reason(err))
+	}
+	if err := brickfs.Check(filepath.Join(b.Path, fop.HiddenDir)); err != nil {
+		return mgmt.Errorf("Glusterfs is not supported on brick: %s:%s.\nReason: %v.", b.Host, b.Path, err)
+	}
+	if p.before, err = xattr.LGet(b.Path, fop.VolumeIDXattr); err != nil && !errors.Is(err, xattr.ENOATTR) {
+		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", fop.VolumeIDXattr, reason(err))
 	}
 	if p.name, err = brickid.Read(b.Path); err != nil {
 		return err

@@ -3,6 +3,7 @@ package bricks
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -10,10 +11,13 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // Of two volumes that are created on the same directories at the same time, each of them first on
@@ -87,5 +91,22 @@ func TestPathsWithOneName(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "slashes and dashes") {
 		t.Errorf("bricks with the volfiles %s and %s: %v", specOf(v, &v.Bricks[0]).VolfileID,
 			specOf(v, &v.Bricks[1]).VolfileID, err)
+	}
+}
+
+func TestUnfitFilesystemIsRefused(t *testing.T) {
+	tier.Root(t)
+	dir := t.TempDir()
+	if err := unix.Mount("none", dir, "ramfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Unmount(dir, unix.MNT_DETACH)
+	p := &prepared{volumeID: fop.NewGFID().String(), brick: store.Brick{Path: dir + "/b"}, path: dir + "/b"}
+	if err := p.prepare(&mgmt.PrepareReq{Force: true}); !strings.Contains(fmt.Sprint(err), "cannot store extended") {
+		t.Errorf("got %v", err)
+	}
+	p.undo(slog.Default())
+	if left, _ := os.ReadDir(dir); len(left) > 0 {
+		t.Errorf("%v is left", left)
 	}
 }
