@@ -65,9 +65,6 @@ const RenameConditions Level = 2
 // Losses is the level from which a volume counts how often a set may have lost files without a trace.
 const Losses Level = 2
 
-// UnlistedXattrs is the level from which a snapshot notes that a file had more xattrs than can be listed.
-const UnlistedXattrs Level = 2
-
 // DroppedLockLists is the level from which the pool notes whose lists of locked files it has had to drop.
 const DroppedLockLists Level = 2
 
