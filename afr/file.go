@@ -254,16 +254,11 @@ func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	return reply, err
 }
 
-// Readv pieces the range together if no copy has all of it intact (docs/bitrot.md). A doubtful block is the last
-// resort, since after a blackout every copy of one that was just written may be so.
+// Readv pieces the range together if no copy has all of it intact (docs/bitrot.md).
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	g := f.r.group
-	online, picky := g.View().Up, *q
-	picky.Picky = true
-	reply, err := readFile(ctx, f, &picky, xlator.File.Readv)
-	if fop.IsRotten(err) && q.Off%fop.ChecksumBlock+int64(len(q.Buf)) <= fop.ChecksumBlock {
-		reply, err = readFile(ctx, f, q, xlator.File.Readv)
-	}
+	online := g.View().Up
+	reply, err := readFile(ctx, f, q, xlator.File.Readv)
 	if !fop.IsRotten(err) {
 		return reply, err
 	}

@@ -54,8 +54,6 @@ type Reader struct {
 	Version *fop.Version
 	// Readv adds a header to q and sends it to brick i.
 	Readv func(ctx context.Context, i int, q *fop.ReadvReq) (*fop.ReadvReply, error)
-
-	lenient bool // doubtful blocks will do, since too few fragments have this one intact; see fop.ReadvReq.Picky
 }
 
 // A Shortfall is the error of a read for which too few bricks had the same version.
@@ -78,13 +76,7 @@ func (r *Reader) Read(ctx context.Context, buf []byte, off int64) (*fop.ReadvRep
 		if r.Version == nil || !slices.ContainsFunc(err.Errs, fop.IsRotten) {
 			return nil, err
 		}
-		unit := fop.ChecksumBlock * int64(r.Data)
-		if !r.lenient && off%unit+int64(len(buf)) <= unit {
-			again := *r
-			again.lenient = true
-			return again.Read(ctx, buf, off)
-		}
-		return xlator.ReadHalves(buf, off, unit, err,
+		return xlator.ReadHalves(buf, off, fop.ChecksumBlock*int64(r.Data), err,
 			func(buf []byte, off int64) (*fop.ReadvReply, error) { return r.Read(ctx, buf, off) })
 	}
 	reply := &fop.ReadvReply{Iatt: g.replies[agreeing.Lowest()].Iatt}
@@ -190,7 +182,7 @@ func (c *Codec) Enough(g fop.GFID, among set) (chosen set) {
 }
 
 func (g *gathering) ask(ctx context.Context, i int) (*fop.ReadvReply, error) {
-	a, err := g.Readv(ctx, i, &fop.ReadvReq{Off: g.off, Buf: g.fragments[i], Version: g.Version, Picky: !g.lenient})
+	a, err := g.Readv(ctx, i, &fop.ReadvReq{Off: g.off, Buf: g.fragments[i], Version: g.Version})
 	if err != nil {
 		return nil, err
 	}

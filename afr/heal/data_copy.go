@@ -290,7 +290,7 @@ func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bo
 	if to&c.to == 0 {
 		return true
 	}
-	done, err := c.relay(ctx, to, off, n, dense, true)
+	done, err := c.relay(ctx, to, off, n, dense)
 	if fop.IsRotten(err) {
 		c.salvage(ctx, to, off, n)
 	} else if err != nil {
@@ -299,12 +299,11 @@ func (c *copier) write(ctx context.Context, to set, off, n int64, dense bool) bo
 	return done
 }
 
-// relay is write, but returns the source's error. picky is as in fop.ReadvReq.
-func (c *copier) relay(ctx context.Context, to set, off, n int64, dense, picky bool) (bool, error) {
+// relay is write, but returns the source's error.
+func (c *copier) relay(ctx context.Context, to set, off, n int64, dense bool) (bool, error) {
 	buf := buffers.Get().(*[window]byte)
 	defer buffers.Put(buf)
-	r, err := c.t.files[c.t.from].Readv(ctx,
-		&fop.ReadvReq{Req: c.l.Req(c.t.from), Off: off, Buf: buf[:n], Picky: picky})
+	r, err := c.t.files[c.t.from].Readv(ctx, &fop.ReadvReq{Req: c.l.Req(c.t.from), Off: off, Buf: buf[:n]})
 	if err != nil {
 		return true, err
 	}

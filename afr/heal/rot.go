@@ -16,8 +16,8 @@ import (
 // piecesPerLock is how many repairs are made before applications get a turn.
 const piecesPerLock = 32
 
-// Repair replaces the blocks that a child has found corrupt or doubtful in its copy of g. The outcome is Failed if
-// no brick has them intact, and Partly if an offline or stale one may.
+// Repair replaces the blocks that a child has found corrupt in its copy of g. The outcome is Failed if no brick has
+// them intact, and Partly if an offline or stale one may.
 func (h *Healer) Repair(ctx context.Context, child int, g fop.GFID) (healing.Outcome, error) {
 	r := &restoration{h: h, Donors: Donors{Child: child, Lock: h.newLock(g).Lock}}
 	rotten, err := r.tell(ctx, fop.RotReq{Step: fop.RotQuery})
@@ -151,7 +151,7 @@ func (c *copier) salvage(ctx context.Context, to set, off, n int64) {
 		err = errDown // a sink that may have the block could not be asked
 	}
 	if err == nil {
-		_, err = c.relay(ctx, to, off, n, false, false)
+		_, err = c.relay(ctx, to, off, n, false)
 	}
 	if !fop.IsRotten(err) {
 		if err != nil {

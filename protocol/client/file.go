@@ -184,7 +184,7 @@ func (f *file) read(ctx context.Context, s *session, q *fop.ReadvReq, lend bool)
 		want := q.Buf[total:min(len(q.Buf), total+wire.MaxPayload)]
 		var got []byte
 		a := &wire.ReadvArgs{Req: q.Req, Off: q.Off + int64(total), Size: uint32(len(want)), Lend: lend,
-			Version: q.Version, Picky: q.Picky}
+			Version: q.Version}
 		r, err := do(ctx, s, &wire.Readv, a, transfer{handle: f.id, into: want, payload: &got})
 		if err != nil {
 			return nil, err

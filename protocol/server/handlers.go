@@ -365,8 +365,7 @@ func readv(q *request) {
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)
-	r, err := h.file.Readv(q.ctx,
-		&fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend, Version: m.Version, Picky: m.Picky})
+	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend, Version: m.Version})
 	if err != nil {
 		q.fail(err)
 		return

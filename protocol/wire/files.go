@@ -8,7 +8,6 @@ func readvReq(m *message, q *ReadvArgs) {
 	number(m, 3, &q.Size)
 	m.flag(4, &q.Lend)
 	optional(m, 5, &q.Version, m.version)
-	m.flag(6, &q.Picky)
 }
 
 // The payload is what was read.

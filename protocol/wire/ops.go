@@ -99,7 +99,6 @@ type ReadvArgs struct {
 	Size    uint32
 	Lend    bool
 	Version *fop.Version
-	Picky   bool
 }
 
 // CopyRangeArgs is a CopyRangeReq on the wire: with the destination's handle.

@@ -54,7 +54,6 @@ func (b *process) setOptions(opts options) {
 		b.stack.WORM.SetPolicy(opts.worm)
 	}
 	posix.SetLeaseIdle(b.stack.Posix, opts.leaseIdle)
-	posix.SetRedundant(b.stack.Posix, opts.copies)
 	posix.SetLimit(b.stack.Posix, opts.limit)
 	if err := posix.SetChecksums(b.stack.Posix, opts.checksums); err != nil {
 		b.cfg.Log.Error("cannot turn checksums on or off", "error", err)

@@ -12,7 +12,6 @@ import (
 	"github.com/gofs/gofs/internal/healindex"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/xlators/fop"
 )
 
 // The connections of a thousand sets would keep a processor busy with pings. So on a node with many sets, one with
@@ -131,8 +130,7 @@ func (s *set) quiet() bool {
 		return false
 	}
 	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {
-		indexes := []string{healindex.Pending(c.dir()), healindex.Dirty(c.dir()), c.hidden(fop.RottenDir),
-			c.hidden(fop.DoubtfulDir)}
+		indexes := []string{healindex.Pending(c.dir()), healindex.Dirty(c.dir()), c.rottenDir()}
 		return slices.ContainsFunc(indexes, healindex.ListsInodes)
 	})
 }

@@ -496,34 +496,3 @@ func TestRotInSnapshots(t *testing.T) {
 	t.Run("arbiter", func(t *testing.T) { test(t, arbiter, 2) })
 	t.Run("2+1", func(t *testing.T) { test(t, dispersed3, 3) })
 }
-
-// All bricks are killed while a file has a write intent. A block in it has rotted on the first, and others have been
-// written on all. Applications read the right bytes at once, and the heal daemon restores the rotten ones.
-func TestRotInWriteIntent(t *testing.T) {
-	t.Parallel()
-	for _, lay := range []layout{replica3, dispersed3} {
-		c := startRotting(t, lay, "head -c 1M $R >f")
-		c.must("volume", "stop", "v") // which ends the intents
-		c.must("volume", "start", "v")
-		c.waitOnline()
-		c.m.remount()
-		c.both("dd if=$R of=f bs=16K skip=9 count=1 conv=notrunc,fsync")
-		c.waitFor(2*time.Minute, c.unclean)
-		c.sh("cp %s/f %s/before", c.bricks[0], c.dir)
-		c.flip(0, "f", 300000)
-		for i := range c.bricks {
-			c.kill(i)
-		}
-		c.must("volume", "start", "v", "force")
-		c.waitOnline()
-		c.compare()
-		c.scrub()
-		c.must("volume", "heal", "v", "enable")
-		c.waitFor(2*time.Minute, func() error {
-			_, err := shell(time.Minute, "cmp %s/f %s/before && ! ls %[2]s/d*/b/.glusterfs/gofs-doubtful/*",
-				c.bricks[0], c.dir)
-			return err
-		})
-		c.compare()
-	}
-}

@@ -46,8 +46,6 @@ type ReadvReq struct {
 	Lend bool
 	// Version selects a version of a fragment other than the newest.
 	Version *Version
-	// Picky also gives ErrRotten for a doubtful block (DoubtfulDir). It is for a reader that has other copies to try.
-	Picky bool
 }
 
 // Cached is the state of a file under a read delegation. Two values are equal only if there was no change, no recall

@@ -13,9 +13,6 @@ const (
 	ChecksumIncarnationFile = "unlink/gofs-checksums"
 	// RottenDir, below HiddenDir, has an entry for each GFID with blocks that await repair.
 	RottenDir = "gofs-rotten"
-	// DoubtfulDir is like RottenDir, for blocks that contradict their checksums within a write intent that a crash has
-	// left. They have either been written or rotted, and only another copy can tell.
-	DoubtfulDir = "gofs-doubtful"
 	// EvidenceDir, below HiddenDir, keeps the bytes that repairs have replaced.
 	EvidenceDir = "gofs-evidence"
 
@@ -49,12 +46,11 @@ func IsRotten(err error) bool { return Errno(err) == ErrRotten }
 type RotStep uint8
 
 const (
-	// RotQuery returns the corrupt and the doubtful ranges of a file.
+	// RotQuery returns the corrupt ranges of a file.
 	RotQuery RotStep = iota + 1
 	// RotRepair offers Data for Span. The brick answers ErrRotten if it does not accept it.
 	RotRepair
-	// RotLost says that all bricks were asked, and none can supply what is still corrupt. What is still doubtful is
-	// then taken to be right.
+	// RotLost says that all bricks were asked, and none can supply what is still corrupt.
 	RotLost
 	// RotCondemn lists Span as corrupt in a copy that is being healed, because no source can supply it. The rest of the
 	// copy can then be completed, and the brick refuses to serve these blocks until they are repaired or overwritten.

@@ -59,7 +59,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		v, top := in.versionAt(n)
 		buf := q.Buf[:max(min(int64(len(q.Buf)), in.x.Length(v.Size)-q.Off), 0)]
 		stored := buf[:max(min(int64(len(buf)), top-q.Off), 0)]
-		a, err := f.Child.Readv(ctx, &fop.ReadvReq{Req: q.Req, Off: q.Off, Buf: stored, Picky: q.Picky})
+		a, err := f.Child.Readv(ctx, &fop.ReadvReq{Req: q.Req, Off: q.Off, Buf: stored})
 		if err != nil {
 			return nil, err
 		}

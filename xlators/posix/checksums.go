@@ -24,8 +24,6 @@ type checksums struct {
 	gate  sync.RWMutex
 	store atomic.Pointer[checksum.Store] // nil if they are off
 	check chan fop.GFID                  // see checksum.Config
-
-	redundant atomic.Bool // likewise
 }
 
 // SetChecksums changes the option bitrot of a running storage/posix. Turning it off discards all checksums.
@@ -34,13 +32,6 @@ func SetChecksums(x xlator.Xlator, on bool) error {
 		return b.setChecksums(on)
 	}
 	return nil
-}
-
-// SetRedundant tells a running storage/posix whether other bricks have copies or fragments of its files.
-func SetRedundant(x xlator.Xlator, redundant bool) {
-	if b, ok := x.(*brick); ok {
-		b.sums.redundant.Store(redundant)
-	}
 }
 
 // startChecksums applies the option at the start. A brick that is too full to begin an incarnation must still serve.
@@ -61,8 +52,7 @@ func (b *brick) setChecksums(on bool) (err error) {
 	var next, previous *checksum.Store
 	b.sums.gate.Lock()
 	if on {
-		next, err = checksum.Open(checksum.Config{Dir: b.dotPath, Sync: b.syncAll, Check: b.sums.check, Log: b.log,
-			Redundant: b.sums.redundant.Load})
+		next, err = checksum.Open(checksum.Config{Dir: b.dotPath, Sync: b.syncAll, Check: b.sums.check, Log: b.log})
 	} else {
 		err = checksum.Discard(b.dotPath)
 	}
@@ -110,13 +100,13 @@ func (b *brick) sumsOf(in *inode) *checksum.File {
 	}
 }
 
-// readData calls read, and verifies the result. picky is as in fop.ReadvReq.
-func (b *brick) readData(in *inode, buf []byte, off int64, picky bool, read checksum.ReadFunc) (int, error) {
+// readData calls read, and verifies the result.
+func (b *brick) readData(in *inode, buf []byte, off int64, read checksum.ReadFunc) (int, error) {
 	if b.sums.store.Load() != nil {
 		b.sums.gate.RLock()
 		defer b.sums.gate.RUnlock()
 		if sums := b.sumsOf(in); sums != nil {
-			return sums.Read(buf, off, picky, read)
+			return sums.Read(buf, off, read)
 		}
 	}
 	return read(buf, off)
@@ -243,7 +233,7 @@ func (f *file) copySome(to *file, src, dst, n int64) (int, error) {
 	}
 	buf, changes := f.b.pool.Get(int(min(n, 4<<20))), sums.Changes()
 	defer buf.Free()
-	got, err := sums.Read(buf.B, src, true, f.preadRaw)
+	got, err := sums.Read(buf.B, src, f.preadRaw)
 	if err != nil || got == 0 {
 		return 0, err
 	}
@@ -280,7 +270,6 @@ func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	in, err := b.get(q.GFID)
 	if fop.IsGone(err) {
 		s.Forget(q.GFID)
-		s.ForgetDoubt(q.GFID)
 	}
 	if err != nil {
 		return nil, err
@@ -288,10 +277,9 @@ func (c control) Rot(_ context.Context, q *fop.RotReq) (*fop.RotReply, error) {
 	defer b.put(in)
 	switch {
 	case q.Step == fop.RotQuery:
-		r.Rotten = b.sumsOf(in).AwaitingRepair()
+		r.Rotten = s.Rotten(q.GFID)
 	case q.Step == fop.RotLost:
 		s.MarkLost(q.GFID)
-		err = b.sumsOf(in).AcceptDoubtful()
 	case q.Step == fop.RotCondemn && in.typ == fop.TypeReg:
 		err = b.sumsOf(in).Condemn(q.Span)
 	case q.Step == fop.RotRepair && in.typ == fop.TypeReg:

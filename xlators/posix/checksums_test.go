@@ -323,60 +323,6 @@ func TestRotIsNotLaundered(t *testing.T) {
 	}
 }
 
-// The power fails while a region has an intent. One block in it had rotted, and others have just been written.
-func TestCrashDoesNotLaunderRot(t *testing.T) {
-	const written, corrupt = 8192, 900000
-	img, mnt := loopDisk(t, "xfs")
-	s := newSummed(t, mnt, 1<<20)
-	must(t, s.syncAll())
-	s.write(0, written, 8192)
-	flip(s.dir+"/f", corrupt)
-	command(t, "sync", s.dir+"/f")
-	s.brick = powerLoss(t, s.brick, img, mnt, "bitrot", "on")
-	rot := func(q fop.RotReq) (*fop.RotReply, error) {
-		q.Req, q.GFID = asRoot(), s.g
-		return s.Brick().Rot(t.Context(), &q)
-	}
-	for range 2 { // the doubt outlasts a scrub, a write to part of the block, and a restart
-		SetRedundant(s.brick, true)
-		s.write(0, corrupt+1, 10)
-		if s.scrub() {
-			t.Fatal("the crash was taken for rot")
-		}
-		s.restart("on")
-	}
-	SetRedundant(s.brick, true)
-	s.scrub()
-	s.with(0, func(f xlator.File) {
-		for off, doubtful := range map[int64]bool{0: false, written: true, corrupt: true} {
-			_, err := f.Readv(t.Context(), &fop.ReadvReq{Req: asRoot(), Off: off, Buf: make([]byte, 1), Picky: true})
-			if _, last := s.read(int(off), 1); fop.IsRotten(err) != doubtful || last != nil {
-				t.Errorf("reading byte %d: %v, and as a last resort %v", off, err, last)
-			}
-		}
-	})
-	list := s.dotPath + "/" + fop.DoubtfulDir
-	spans := sure(rot(fop.RotReq{Step: fop.RotQuery})).Rotten.All()
-	if len(spans) != 2 || len(sure(os.ReadDir(list))) != 1 {
-		t.Fatalf("the healer learns of %v", spans)
-	}
-	offer := fop.RotReq{Step: fop.RotRepair, Span: spans[1], Data: s.want[spans[1].Off:spans[1].End]}
-	if _, err := rot(offer); !fop.IsRotten(err) {
-		t.Errorf("the offer of a stale copy: %v", err)
-	}
-	offer.Current = true
-	sure(rot(offer))
-	sure(rot(fop.RotReq{Step: fop.RotLost})) // nobody has the written blocks
-	if left := sure(rot(fop.RotReq{Step: fop.RotQuery})).Rotten.All(); len(left)+len(sure(os.ReadDir(list))) > 0 {
-		t.Errorf("the healer is left with %v", left)
-	}
-	s.restart("on")
-	SetRedundant(s.brick, true)
-	s.intact()
-	s.protected(written)
-	s.protected(corrupt)
-}
-
 func TestChecksumsOnFullDisk(t *testing.T) {
 	_, mnt := loopDisk(t, "ext4")
 	s := newSummed(t, mnt, 4096)

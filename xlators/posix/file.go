@@ -131,7 +131,7 @@ func (f *file) opened(q *fop.OpenReq) (*xlator.OpenReply, error) {
 	}
 	if n := min(uint64(q.Content), a.Size); q.Content > 0 && q.Flags&unix.O_ACCMODE != unix.O_WRONLY {
 		content := make([]byte, n)
-		if k, err := f.pread(content, 0, true); err == nil {
+		if k, err := f.pread(content, 0); err == nil {
 			r.Content = content[:k]
 		} else if !fop.IsRotten(err) {
 			return nil, err
@@ -176,7 +176,7 @@ func (f *file) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error
 	if q.Off < 0 {
 		return nil, syscall.EINVAL
 	}
-	n, err := f.pread(q.Buf, q.Off, q.Picky)
+	n, err := f.pread(q.Buf, q.Off)
 	if err != nil {
 		return nil, err
 	}
@@ -192,8 +192,8 @@ func (f *file) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error
 }
 
 // pread reads until buf is full or the file ends, and verifies the data if the brick keeps checksums.
-func (f *file) pread(buf []byte, off int64, picky bool) (int, error) {
-	return f.b.readData(f.in, buf, off, picky, f.preadRaw)
+func (f *file) pread(buf []byte, off int64) (int, error) {
+	return f.b.readData(f.in, buf, off, f.preadRaw)
 }
 
 func (f *file) preadRaw(buf []byte, off int64) (n int, err error) {
@@ -493,7 +493,7 @@ func (c *digest) of(ctx context.Context, off, n int64) (had int64, err error) {
 		if ctx.Err() != nil {
 			return had, syscall.EINTR
 		}
-		k, err := c.f.pread(c.buf[:min(n-had, int64(len(c.buf)))], off+had, false)
+		k, err := c.f.pread(c.buf[:min(n-had, int64(len(c.buf)))], off+had)
 		if err != nil {
 			return had, err
 		}

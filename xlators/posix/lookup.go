@@ -96,7 +96,7 @@ func (b *brick) content(in *inode, limit uint32, r *fop.LookupReply) error {
 		}
 		defer unix.Close(fd)
 		buf := make([]byte, r.Iatt.Size)
-		n, err := (&file{b: b, in: in, fd: fd}).pread(buf, 0, true)
+		n, err := (&file{b: b, in: in, fd: fd}).pread(buf, 0)
 		if fop.IsRotten(err) { // the client reads it from wherever it is intact
 			r.HasContent = false
 			return nil

@@ -130,8 +130,7 @@ func (f *File) prepare(p *plan) (err error) {
 	return err
 }
 
-// merged returns the checksum that a block has after the change, or Unknown if it is corrupt. A doubtful block
-// stays so.
+// merged returns the checksum that a block has after the change, or Unknown if it is corrupt.
 func (f *File) merged(p *plan, block int64) (uint32, error) {
 	buf, start, n := f.store.buffers.Get(blockSize), block*blockSize, 0
 	defer buf.Free()
@@ -145,12 +144,10 @@ func (f *File) merged(p *plan, block int64) (uint32, error) {
 		}
 	}
 	clear(buf.B[n:])
-	if _, bad, doubts, err := f.verify(one(block), buf.B); err != nil {
+	if _, bad, err := f.verify(one(block), buf.B); err != nil {
 		return 0, err
 	} else if len(bad) > 0 {
 		return blocksum.Unknown, f.condemn(false, bad...)
-	} else if doubts {
-		return blocksum.Corrupt, nil
 	}
 	if part := buf.B[max(p.off-start, 0):min(p.end-start, blockSize)]; p.data == nil {
 		clear(part)

@@ -8,8 +8,7 @@ import (
 )
 
 // Export returns the checksums that some blocks have in a copy of the file's first length bytes. The blocks must be
-// within that length. A block that is known to be corrupt keeps a checksum that it contradicts. One that is unproven
-// has none.
+// within that length. A block that is known to be corrupt keeps a checksum that it contradicts.
 func (f *File) Export(length int64, s fop.Span) ([]uint32, error) {
 	l, size, err := f.lock(s, false)
 	if err != nil {
@@ -18,9 +17,6 @@ func (f *File) Export(length int64, s fop.Span) ([]uint32, error) {
 	defer f.unlock(l)
 	f.mu.Lock()
 	sums, err := f.get(s)
-	for part := range f.unproven.Within(s) {
-		clear(sums[part.Off-s.Off : part.End-s.Off])
-	}
 	f.mu.Unlock()
 	if last := len(sums) - 1; err == nil && length < min(size, s.End*blockSize) && sums[last] != blocksum.Unknown {
 		sums[last], err = f.merged(&plan{Change: Truncate(length), before: size}, s.End-1)

@@ -140,14 +140,12 @@ func (f *File) acquit(scrubbed fop.Span, bad []fop.Span) error {
 	})
 }
 
-// AwaitingRepair returns the byte ranges that are corrupt or doubtful.
-func (f *File) AwaitingRepair() (bytes fop.Spans) {
-	blocks := f.doubtfulIn(onward(0))
-	if d := f.store.damage.of(f.inode.GFID()); d != nil {
-		blocks = append(blocks, d.blocks.All()...)
-	}
-	for _, b := range blocks {
-		bytes.Add(fop.Span{Off: b.Off * blockSize, End: min(b.End, endless-1) * blockSize})
+// Rotten returns the byte ranges of a file that await repair.
+func (s *Store) Rotten(g fop.GFID) (bytes fop.Spans) {
+	if d := s.damage.of(g); d != nil {
+		for _, b := range d.blocks.All() {
+			bytes.Add(fop.Span{Off: b.Off * blockSize, End: min(b.End, endless-1) * blockSize})
+		}
 	}
 	return bytes
 }

@@ -42,19 +42,16 @@ type File struct {
 	ranges   []*rangeLock
 
 	record
-	loaded    bool
-	stored    bool // the inode has a record, with this intent
-	unsynced  bool // the stored intent may not be durable
-	removed   bool
-	queued    bool // it is in Store.unsettled
-	announced bool // it is in fop.DoubtfulDir
-	reported  bool // it has been sent to Config.Check
+	loaded   bool
+	stored   bool // the inode has a record, with this intent
+	unsynced bool // the stored intent may not be durable
+	removed  bool
+	queued   bool // it is in Store.unsettled
+	reported bool // it has been sent to Config.Check
 
 	touched, earlier fop.Spans // what was changed in this round of Store.Settle, and in the one before
 	widenings        int       // how often the intent has grown in this round
 	changes          uint64    // counts the changes that have begun
-
-	unproven, doubtful fop.Spans // see doubt.go
 
 	data, table *os.File // opened on demand, and closed only while no range is locked
 }
@@ -165,7 +162,7 @@ func (f *File) load() error {
 		f.size = size
 	}
 	for _, s := range f.intent.All() {
-		if err := f.inherit(s, size); err != nil {
+		if err := f.forget(s); err != nil {
 			return err
 		}
 		f.unsynced = true

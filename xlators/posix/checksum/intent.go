@@ -1,10 +1,6 @@
 package checksum
 
-import (
-	"slices"
-
-	"github.com/gofs/gofs/xlators/fop"
-)
+import "github.com/gofs/gofs/xlators/fop"
 
 // intentGrain is the least number of blocks by which an intent grows. Each step can cost a sync, so further steps in
 // the same round are larger and larger.
@@ -64,7 +60,7 @@ func (f *File) abandon(why error) error {
 
 // reset removes the record and all checksums. f.mu is held.
 func (f *File) reset() error {
-	if f.head, f.unproven = nil, (fop.Spans{}); f.hasTable {
+	if f.head = nil; f.hasTable {
 		f.dropTable()
 	}
 	if f.stored {
@@ -100,10 +96,6 @@ func (f *File) endRound() bool {
 			busy.Add(s)
 		}
 	}
-	active := slices.ContainsFunc(before.All(), func(s fop.Span) bool { return hull(&busy, s).End > 0 })
-	for _, s := range f.unproven.All() {
-		busy.Add(s)
-	}
 	f.intent, f.earlier = fop.Spans{}, fop.Spans{}
 	for _, s := range before.All() {
 		f.intent.Add(hull(&busy, s))
@@ -113,6 +105,6 @@ func (f *File) endRound() bool {
 			return false
 		}
 	}
-	f.queued = active && !f.removed
+	f.queued = len(f.intent.All()) > 0 && !f.removed
 	return !f.queued
 }

@@ -21,24 +21,23 @@ type ReadFunc func(buf []byte, off int64) (int, error)
 // errLength says that a read has found the end of the file in an unexpected place.
 var errLength = errors.New("unexpected length")
 
-// Read is read with verification. It returns fop.ErrRotten if the range includes part of a corrupt block, or
-// with picky of a doubtful one.
-func (f *File) Read(buf []byte, off int64, picky bool, read ReadFunc) (int, error) {
+// Read is read with verification. It returns fop.ErrRotten if the range includes part of a corrupt block.
+func (f *File) Read(buf []byte, off int64, read ReadFunc) (int, error) {
 	if len(buf) == 0 || off > math.MaxInt64-blockSize-int64(len(buf)) {
 		return read(buf, off)
 	}
 	s := blocksOf(off, off+int64(len(buf)))
 	length := int(s.End-s.Off) * blockSize
 	if length == len(buf) {
-		return f.readBlocks(buf, s, picky, read)
+		return f.readBlocks(buf, s, read)
 	}
 	whole := f.store.buffers.Get(length)
 	defer whole.Free()
-	n, err := f.readBlocks(whole.B, s, picky, read)
+	n, err := f.readBlocks(whole.B, s, read)
 	return copy(buf, whole.B[min(int(off%blockSize), n):n]), err
 }
 
-func (f *File) readBlocks(buf []byte, s fop.Span, picky bool, read ReadFunc) (int, error) {
+func (f *File) readBlocks(buf []byte, s fop.Span, read ReadFunc) (int, error) {
 	attempt := func(l *rangeLock, size int64, err error) (int, error) {
 		if err != nil {
 			return 0, err
@@ -52,11 +51,9 @@ func (f *File) readBlocks(buf []byte, s fop.Span, picky bool, read ReadFunc) (in
 			return 0, errLength
 		}
 		// The block after the data is on the damage list if the file has been truncated.
-		_, bad, doubts, err := f.verify(fop.Span{Off: s.Off, End: min(s.End, s.Off+int64(n)/blockSize+1)}, buf[:n])
+		_, bad, err := f.verify(fop.Span{Off: s.Off, End: min(s.End, s.Off+int64(n)/blockSize+1)}, buf[:n])
 		if len(bad) > 0 {
 			_ = f.condemn(false, bad...) // the list is saved before the next change at the latest
-		}
-		if len(bad) > 0 || doubts && picky {
 			return 0, fop.ErrRotten
 		}
 		return n, err
@@ -73,32 +70,23 @@ func (f *File) readBlocks(buf []byte, s fop.Span, picky bool, read ReadFunc) (in
 	return n, err
 }
 
-// verify returns the checksums of some locked blocks, which of them are corrupt if they contain data, and whether any
-// is doubtful.
-func (f *File) verify(s fop.Span, data []byte) (sums []uint32, bad []fop.Span, doubts bool, err error) {
+// verify returns the checksums of some locked blocks, and which of them are corrupt if they contain data.
+func (f *File) verify(s fop.Span, data []byte) (sums []uint32, bad []fop.Span, err error) {
 	f.mu.Lock()
 	sums, err = f.get(s)
 	f.mu.Unlock()
 	if err != nil {
-		return nil, nil, false, err
+		return nil, nil, err
 	}
 	d := f.store.damage.of(f.inode.GFID())
 	for k, sum := range sums {
 		block := one(s.Off + int64(k))
-		switch {
-		case d != nil && (sum == blocksum.Unknown || d.wrongLength) && covers(&d.blocks, block):
+		if sum != blocksum.Unknown && sum != blocksum.Of(blocksum.Block(data, k)) ||
+			d != nil && (sum == blocksum.Unknown || d.wrongLength) && covers(&d.blocks, block) {
 			bad = append(bad, block)
-		case sum == blocksum.Unknown || sum == blocksum.Of(blocksum.Block(data, k)):
-		case !f.isUnproven(block):
-			bad = append(bad, block)
-		case f.store.cfg.Redundant():
-			f.doubt(block)
-			doubts = true
-		default: // nobody else can tell, and far more blocks are written than rot
-			sums[k] = blocksum.Unknown
 		}
 	}
-	return sums, bad, doubts, nil
+	return sums, bad, nil
 }
 
 // Scrub reads the file from the disk, starting at a byte offset. It lists the corrupt blocks, and gives the blocks
@@ -139,7 +127,7 @@ func (f *File) Scrub(off int64, buf []byte, step func(off int64, n int) error) (
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.reported = false; f.incomplete && off == 0 {
-		f.incomplete, f.unproven = false, f.doubtful.Clone()
+		f.incomplete = false
 		f.store.enqueue(f)
 	}
 	return rotten, nil
@@ -216,7 +204,7 @@ func (f *File) scrubBlocks(disk *os.File, s fop.Span, buf []byte) (n int, rotten
 		return 0, false, err
 	}
 	n = int(min(int64(len(buf)), size-s.Off*blockSize))
-	sums, bad, _, err := f.verify(s, buf[:n])
+	sums, bad, err := f.verify(s, buf[:n])
 	if bad = append(bad, unreadable...); err == nil && len(bad) > 0 {
 		err = f.condemn(false, bad...)
 	}

@@ -18,8 +18,8 @@ import (
 // maxEvidence is how many files of evidence there may be before bytes that are proven wrong are no longer kept.
 const maxEvidence = 1000
 
-// Repair performs fop.RotRepair. It changes only blocks that are doubtful or on the damage list. unnoticed calls write,
-// and undoes the side effects that this has on the open file's attributes.
+// Repair performs fop.RotRepair. It changes only blocks that are on the damage list. unnoticed calls write, and undoes
+// the side effects that this has on the open file's attributes.
 func (f *File) Repair(q *fop.RotReq, unnoticed func(fd int, write func() error) error) error {
 	off, n := q.Span.Off, q.Span.End-q.Span.Off
 	if off < 0 || q.Span.End <= off || n > fop.MaxRepair || (off|n)%blockSize != 0 || int64(len(q.Data)) > n {
@@ -31,14 +31,6 @@ func (f *File) Repair(q *fop.RotReq, unnoticed func(fd int, write func() error) 
 	}
 	defer f.unlock(l)
 	s, d := blocksOf(off, q.Span.End), f.store.damage.of(f.inode.GFID())
-	doubtful := f.doubtfulIn(s)
-	if q.Current {
-		if err := f.resolve(doubtful, q, size, unnoticed); err != nil {
-			return err
-		}
-	} else if doubtful != nil { // a stale copy matches the checksum of a block that has been written since
-		return fop.ErrRotten
-	}
 	if d == nil || hull(&d.blocks, s).End == 0 {
 		return nil // it has been overwritten in the meantime
 	}
@@ -46,9 +38,7 @@ func (f *File) Repair(q *fop.RotReq, unnoticed func(fd int, write func() error) 
 	if err != nil {
 		return err
 	}
-	f.mu.Lock()
-	sums, err := f.get(s)
-	f.mu.Unlock()
+	sums, _, err := f.verify(s, q.Data)
 	if err != nil {
 		return err
 	}

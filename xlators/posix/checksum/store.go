@@ -8,8 +8,7 @@
 //  1. Before a change, its range is added to the intent, durably if the change could overtake it.
 //  2. The change updates the data and the checksums, without syncing either.
 //  3. Every few seconds the store syncs the filesystem, and removes the ranges that have been idle from the intents.
-//  4. Whoever finds an intent when loading a record has the file scrubbed. A block in it that contradicts its checksum
-//     is compared with the other copies (doubt.go).
+//  4. Whoever finds an intent when loading a record forgets the checksums in it, and has them computed again.
 //
 // A new file gets its first record in step 3, so it costs nothing in step 1.
 //
@@ -66,8 +65,6 @@ type Config struct {
 	// Check receives files that should be scrubbed soon. They are dropped if it is full.
 	Check chan<- fop.GFID
 	Log   *slog.Logger
-	// Redundant reports whether a healer can compare a block with other bricks.
-	Redundant func() bool
 }
 
 // A Store has the checksums of one brick. It is safe for concurrent use.
@@ -127,8 +124,7 @@ func Discard(dir string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, fop.RottenDir)),
-		os.RemoveAll(filepath.Join(dir, fop.DoubtfulDir)))
+	return os.RemoveAll(filepath.Join(dir, fop.RottenDir))
 }
 
 // Obsolete lists the directories with tables of past incarnations, which may be deleted at any time. s may be nil.
