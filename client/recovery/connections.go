@@ -21,7 +21,8 @@ type Connections struct {
 // brickConnections are those to one brick. There are several while a graph is being replaced.
 type brickConnections struct {
 	open int
-	lost uint64 // Connections.disconnects after the latest had ended
+	lost uint64    // Connections.disconnects after the latest had ended
+	back time.Time // when open last rose from 0
 }
 
 type connectivity struct {
@@ -54,11 +55,14 @@ func (c *Connections) Follow(name string, brick xlator.Xlator) {
 				s.since = time.Now()
 			}
 			s.changes, s.most, s.refused, s.joined = s.changes+1, max(s.most, s.connected), false, time.Now()
-			c.bricks[name] = brickConnections{b.open + 1, b.lost}
+			if b.open++; b.open == 1 {
+				b.back = time.Now()
+			}
 		} else if e.Kind == xlator.ChildDown && up {
 			s.changes, s.connected = s.changes+1, s.connected-1
-			c.bricks[name] = brickConnections{b.open - 1, s.disconnects()}
+			b.open, b.lost = b.open-1, s.disconnects()
 		}
+		c.bricks[name] = b
 		up, s.refused = e.Kind == xlator.ChildUp, s.refused || e.Refused
 		c.state.Store(&s)
 	})
@@ -82,12 +86,13 @@ func (c *Connections) disconnects() uint64 {
 
 func (s *connectivity) disconnects() uint64 { return (s.changes - uint64(s.connected)) / 2 }
 
-// lostSince reports whether a brick that is offline now has been connected since disconnects returned before.
+// lostSince reports whether a brick that is offline now has been connected since disconnects returned before. One that
+// has only just returned counts too, since its set may not be in use yet.
 func (c *Connections) lostSince(before uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, b := range c.bricks {
-		if b.open == 0 && b.lost > before {
+		if b.lost > before && (b.open == 0 || time.Since(b.back) < reconnectTime) {
 			return true
 		}
 	}

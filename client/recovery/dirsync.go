@@ -37,8 +37,8 @@ func (s *syncedDirs) after(ctx context.Context, q *fop.Req, before uint64, err e
 		if err == nil {
 			err = syncDir(ctx, s.Child, own, g, false)
 		}
-		if err == nil && s.connections.lostSince(before) {
-			err = syncDir(ctx, s.Child, own, g, true)
+		if err == nil && before != s.connections.disconnects() { // a set that was passed over may be back already
+			err = syncDir(ctx, s.Child, own, g, s.connections.lostSince(before))
 		}
 	}
 	return err

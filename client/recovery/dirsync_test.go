@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/mem"
@@ -103,6 +104,7 @@ func TestFsyncOfDirectoryWithOfflineSet(t *testing.T) {
 		for _, kind := range []xlator.EventKind{xlator.ChildUp, xlator.ChildDown, xlator.ChildUp} { // a restart
 			other.watchers.Tell(xlator.Event{Kind: kind})
 		}
+		time.Sleep(reconnectTime) // until then its set may not be in use
 		if err := s.c.FsyncDir(background, dir.gfid, withOfflineSet{}, &fop.FsyncReq{Req: anyone()}); err != want {
 			t.Errorf("fsync of %s: %v, want %v", dir.Name().Name, err, want)
 		}

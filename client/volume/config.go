@@ -78,7 +78,7 @@ type XlatorOption struct{ Pattern, Key, Value string }
 type FrontEnd struct {
 	// Memory lets another process reclaim this one's open files and locks.
 	Memory Memory
-	// Resumes says that there has been such a process before this one. Connect then stays with its first volfile, since
+	// Resumes says that there has been such a process before this one. Connect then prefers its first volfile, since
 	// the bricks keep what is to be reclaimed for that graph alone.
 	Resumes bool
 	// OnSettings is called for the first volfile and after each graph switch, one call at a time.

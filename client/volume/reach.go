@@ -78,10 +78,14 @@ func (v *Volume) reach(ctx context.Context, top xlator.Xlator, conns *connection
 // refetchPause is how often a client that is waiting for its first graph asks whether the volfile has changed.
 const refetchPause = 2 * time.Second
 
+// resumePatience is how long FrontEnd.Resumes holds on to a graph that does not answer. By then other clients may have
+// been given its locks anyway.
+const resumePatience = 2 * time.Minute
+
 // awaitChange returns the volfile once it differs from text, or "" when ctx ends.
 func (v *Volume) awaitChange(ctx context.Context, text string) string {
-	for sleep.For(ctx, refetchPause) == nil {
-		if v.cfg.Volfile != "" || v.cfg.FrontEnd.Resumes {
+	for began := time.Now(); sleep.For(ctx, refetchPause) == nil; {
+		if v.cfg.Volfile != "" || v.cfg.FrontEnd.Resumes && time.Since(began) < resumePatience {
 			continue
 		}
 		next, err := v.askEach(ctx, strings.TrimPrefix(v.cfg.Volume, "/"))

@@ -186,19 +186,22 @@ func (w *Writer) sendRounds(op Op, stamp fop.Stamp, errs []error) (prepared bool
 	return prepared
 }
 
-// consents reports whether enough bricks have agreed to an operation that was vetted. Where one brick is a quorum, it
-// may be the one that has missed a seal. So every good copy has to agree, and the refusal of one stands for all.
+// consents reports whether enough bricks have agreed to an operation that was vetted. A stale copy never outvotes a
+// good one. Where one brick is a quorum, it may be the one that has missed a seal. So there every good copy has to
+// agree, and the refusal of one stands for all.
 func (w *Writer) consents(op Op, agreed quorum.Set, errs []error) bool {
-	if !w.quorum.Divides() {
-		return w.quorum.Met(agreed)
-	}
 	lacking := cmp.Or(op.Targets&^op.Stale, op.Targets) &^ agreed
 	if refusing := failing(errs, lacking, isRefusal); refusing != 0 {
-		for i := range agreed.Each {
+		overruled := agreed & op.Stale
+		if w.quorum.Divides() {
+			overruled = agreed
+		}
+		for i := range overruled.Each {
 			errs[i] = errs[refusing.Lowest()]
 		}
+		agreed &^= overruled
 	}
-	return lacking == 0 && w.quorum.Met(agreed)
+	return w.quorum.Met(agreed) && (lacking == 0 || !w.quorum.Divides())
 }
 
 // abort turns the answers to an operation that will never take effect into its result.

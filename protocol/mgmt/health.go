@@ -164,7 +164,7 @@ type NodeReport struct {
 type StateDisk struct {
 	Dir  string `json:"dir"`
 	Room Room   `json:"room"`
-	// CommitTime is how long it has lately taken at least to store a change; 0: unknown.
+	// CommitTime is how long it has taken for its fastest change; 0: unknown.
 	CommitTime time.Duration `json:"commitTime,omitempty"`
 }
 

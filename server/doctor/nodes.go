@@ -122,7 +122,7 @@ func (e *exam) configuration(n *mgmt.NodeHealth) {
 	}
 	if took := n.StateDisk.CommitTime; took > slowCommit {
 		e.find(mgmt.Notice, "state-disk-slow", at, fmt.Sprintf("The disk that holds the configuration on %s is slow: "+
-			"it needs %v for a change. Commands and failover take seconds longer.", n.Host,
+			"it needs %v or more for a change. Commands and failover take longer.", n.Host,
 			took.Round(10*time.Millisecond)),
 			remedy("On "+n.Host+", move this directory to a faster disk, with gofsd stopped", "df %s", n.StateDisk.Dir))
 	}

@@ -48,7 +48,9 @@ func (f *lockedFile) lockDatabase(ctx context.Context, q *fop.LkReq) (*fop.LkRep
 	r, err := f.file.Lk(ctx, q)
 	isOthers := func(l fop.HeldLock) bool { return l.Owner != q.Owner && l.Start <= q.End && q.Start <= l.End }
 	if err == nil && !slices.ContainsFunc(f.locks(), isOthers) {
-		now, _ := versionOf(ctx, f.volume.graph, f.id.gfid) // a database without an index does not need it
+		soon, cancel := context.WithTimeout(ctx, connectTime) // the log's name may be on a set that is offline
+		defer cancel()
+		now, _ := versionOf(soon, f.volume.graph, f.id.gfid) // a database without an index does not need it
 		f.cached.Store(&now)
 	}
 	return r, err

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -25,8 +24,9 @@ type logStore struct {
 	db   *bolt.DB
 	file *os.File // db owns it
 
-	mu     sync.Mutex
-	lately [4]time.Duration // guarded by mu; how long the latest transactions took
+	mu      sync.Mutex
+	commits int           // guarded by mu
+	fastest time.Duration // guarded by mu; of those
 }
 
 var (
@@ -99,27 +99,34 @@ func openLog(path string) (l *logStore, err error) {
 
 // update runs a transaction, and checks bbolt's sync of it.
 func (l *logStore) update(change func(*bolt.Tx) error) error {
-	defer l.noteTime(time.Now())
+	began := time.Now()
 	if err := l.db.Update(change); err != nil {
 		return err
 	}
+	l.noteCommit(time.Since(began))
 	if err := durable.CheckJournal(int(l.file.Fd())); err != nil {
 		return fmt.Errorf("sync %s: %w", l.file.Name(), err)
 	}
 	return nil
 }
 
-func (l *logStore) noteTime(began time.Time) {
+func (l *logStore) noteCommit(took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	copy(l.lately[1:], l.lately[:])
-	l.lately[0] = time.Since(began)
+	if l.commits++; l.commits == 1 || took < l.fastest {
+		l.fastest = took
+	}
 }
 
-func (l *logStore) fastestLately() time.Duration {
+// fastestCommit is Store.CommitTime.
+func (l *logStore) fastestCommit() time.Duration {
+	const enough = 8
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Min(l.lately[:])
+	if l.commits < enough {
+		return 0
+	}
+	return l.fastest
 }
 
 // whole reads everything once, so that damage shows now and not in the middle of a vote.

@@ -66,9 +66,13 @@ func (l *pacedLog) scale(by time.Duration) {
 func (p *patient) RequestVote(id raft.ServerID, target raft.ServerAddress, q *raft.RequestVoteRequest,
 	r *raft.RequestVoteResponse) (err error) {
 	for range voteAttempts {
-		if err = p.NetworkTransport.RequestVote(id, target, q, r); !errors.Is(err, os.ErrDeadlineExceeded) ||
-			p.IsShutdown() {
+		if err = p.NetworkTransport.RequestVote(id, target, q, r); !errors.Is(err, os.ErrDeadlineExceeded) {
 			break
+		}
+		select {
+		case <-p.released:
+			return err
+		default:
 		}
 	}
 	return err

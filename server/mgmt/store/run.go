@@ -87,12 +87,12 @@ func (s *Store) start() (err error) {
 	return err
 }
 
-// CommitTime returns how long this node's disk has needed at least for each of the latest changes of the log, or 0 if
-// there have been too few. One slow moment does not show in it.
+// CommitTime returns how long this node's disk has needed for the fastest change of the log, or 0 if there have been
+// only a few. So it tells a slow disk from one that is busy at times.
 func (s *Store) CommitTime() time.Duration {
 	s.restarting.RLock()
 	defer s.restarting.RUnlock()
-	return s.log.fastestLately()
+	return s.log.fastestCommit()
 }
 
 // connect makes the transport. Addresses in Raft are the nodes' UUIDs; the streams know
