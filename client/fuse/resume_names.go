@@ -94,19 +94,28 @@ func (t *nameTable) inherit(nodeOf func(fop.GFID) *node) {
 	if t.log.area == nil {
 		return
 	}
-	order, now := binary.NativeEndian, t.now()
+	order := binary.NativeEndian
+	var inherited []*cachedName
 	for _, half := range [][]byte{t.log.half(true), t.log.half(false)} {
 		for e := half[halfHead:][:order.Uint64(half)]; len(e) > 0; {
 			end, expires := entryHead+int(order.Uint16(e[41:])), time.Duration(order.Uint64(e))
 			c := &cachedName{at: entry{nodeOf(fop.GFID(e[8:24])), string(e[entryHead:end])},
-				node: nodeOf(fop.GFID(e[24:40])), expires: max(expires-t.log.began, now), isDir: e[40]&loggedDir != 0}
+				node: nodeOf(fop.GFID(e[24:40])), expires: expires - t.log.began, isDir: e[40]&loggedDir != 0}
 			if e[40]&loggedKept == 0 {
 				c.told = c.expires
 			}
 			if t.displace(c.at, c.node); expires != 0 {
 				t.enter(c)
+				inherited = append(inherited, c)
 			}
 			e = e[end:]
 		}
+	}
+	now := t.now() // only now, since a long log takes a while
+	for _, c := range inherited {
+		if c.told == c.expires {
+			c.told = max(c.told, now)
+		}
+		c.expires = max(c.expires, now)
 	}
 }

@@ -47,9 +47,14 @@ func plus(t fop.Time, d time.Duration) fop.Time {
 }
 
 // TimeForData returns the Caller.Time for a change of a file's data, given its last known attributes. That is the first
-// time that shows, so that a stream of writes needs no touches.
+// time that moves the mtime, so that a stream of writes needs no touches. It is not beyond a ctime that alone is ahead,
+// or make would take the file for up to date until then.
 func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
-	return now.Later(plus(known.Ctime, time.Nanosecond))
+	last := known.Mtime
+	if known.Ctime.Before(last) { // a program has set mtime into the future
+		last = known.Ctime
+	}
+	return now.Later(plus(last, time.Nanosecond))
 }
 
 // isHidden reports whether a change at t has left ctime as it was. before may be zero.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -69,7 +70,7 @@ func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply,
 	}
 	u, after := &c.user, in.Iatt
 	q.Apply(&after)
-	if !u.is(in.UID) && q.Valid != 0 { // like chown(-1, -1), which moves only the ctime
+	if !u.is(in.UID) && !isNudge(q, &in.Iatt) {
 		c.require(isTouch(q), syscall.EPERM)
 		c.require(u.may(in, fop.ToWrite), syscall.EACCES)
 	}
@@ -81,6 +82,12 @@ func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply,
 		q.Mode &^= syscall.S_ISGID
 	}
 	return then(&c, v.child.Setattr, q)
+}
+
+// isNudge reports whether a request only moves the ctime of a on by a nanosecond. Anybody may, as with chown(-1, -1).
+// A time of the caller's choice would stay for good, since no ctime goes back.
+func isNudge(q *fop.SetattrReq, a *fop.Iatt) bool {
+	return q.Valid == 0 && !fop.TimeOf(time.Unix(a.Ctime.Sec, int64(a.Ctime.Nsec)+1)).Before(q.Caller.Time)
 }
 
 // isTouch reports whether a request does no more than set times to now.

@@ -161,3 +161,21 @@ func TestRoles(t *testing.T) {
 		}
 	}
 }
+
+func TestOthersOnlyNudgeTheCtime(t *testing.T) {
+	x, g := memBrick(t), fop.NewGFID()
+	made, err := x.Mknod(t.Context(), &fop.MknodReq{Req: own, Parent: fop.RootGFID, Name: "f", GFID: g,
+		Type: fop.TypeReg, Mode: 0o644})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctime := time.Unix(made.Iatt.Ctime.Sec, int64(made.Iatt.Ctime.Nsec))
+	for ahead, want := range map[time.Duration]error{time.Nanosecond: nil, time.Hour: syscall.EACCES} {
+		by := &fop.Caller{UID: 7, PID: 1, Mount: 1, Check: true, Time: fop.TimeOf(ctime.Add(ahead))}
+		_, err := Over(x, x, Rights{Squash: SquashRoot, AnonUID: 5}).Setattr(t.Context(),
+			&fop.SetattrReq{Req: fop.Req{Caller: by}, GFID: g})
+		if err != want {
+			t.Errorf("%v ahead: %v, want %v", ahead, err, want)
+		}
+	}
+}
