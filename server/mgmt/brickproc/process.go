@@ -220,7 +220,7 @@ func (p *process) wait(ctx context.Context) (string, error) {
 		return "ended", nil
 	}
 	if err := p.child.Wait(); err != nil {
-		return err.Error(), nil
+		return "ended with " + err.Error(), nil
 	}
 	return "ended", nil
 }

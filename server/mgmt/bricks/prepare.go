@@ -391,6 +391,9 @@ func content(dir string) (string, error) {
 
 // toBeFilled makes an empty directory the root of a copy that lacks everything.
 func (p *prepared) toBeFilled() error {
+	if err := p.checkFilesystem(); err != nil {
+		return err
+	}
 	if err := p.clearRoot(); err != nil {
 		return err
 	}
@@ -427,6 +430,20 @@ func (p *prepared) mustHeal() error {
 	return nil
 }
 
+// checkFilesystem comes before the first xattr is set. It makes .glusterfs, to try things in.
+func (p *prepared) checkFilesystem() error {
+	hidden := filepath.Join(p.path, fop.HiddenDir)
+	if err := os.Mkdir(hidden, 0o600); err == nil {
+		p.madeMeta = true
+	} else if !errors.Is(err, fs.ErrExist) {
+		return mgmt.Errorf("Failed to create the directory %s, reason: %s", hidden, reason(err))
+	}
+	if err := brickfs.Check(hidden); err != nil {
+		return mgmt.Errorf("%s:%s cannot be a brick: %v", p.brick.Host, p.path, err)
+	}
+	return nil
+}
+
 // mark makes the directory the volume's brick.
 func (p *prepared) mark() error {
 	b := &p.brick
@@ -434,13 +451,8 @@ func (p *prepared) mark() error {
 	if err != nil {
 		return mgmt.Errorf("%s is not a volume id", p.volumeID)
 	}
-	err = os.Mkdir(filepath.Join(b.Path, fop.HiddenDir), 0o600)
-	p.madeMeta = err == nil
-	if err != nil && !errors.Is(err, fs.ErrExist) {
-		return mgmt.Errorf("Failed to create the directory %s/.glusterfs, reason: %s", b.Path, reason(err))
-	}
-	if err := brickfs.Check(filepath.Join(b.Path, fop.HiddenDir)); err != nil {
-		return mgmt.Errorf("Glusterfs is not supported on brick: %s:%s.\nReason: %v.", b.Host, b.Path, err)
+	if err := p.checkFilesystem(); err != nil {
+		return err
 	}
 	if p.before, err = xattr.LGet(b.Path, fop.VolumeIDXattr); err != nil && !errors.Is(err, xattr.ENOATTR) {
 		return mgmt.Errorf("Failed to get extended attribute %s, reason: %s", fop.VolumeIDXattr, reason(err))

@@ -101,12 +101,15 @@ func TestUnfitFilesystemIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
-	p := &prepared{volumeID: fop.NewGFID().String(), brick: store.Brick{Path: dir + "/b"}, path: dir + "/b"}
-	if err := p.prepare(&mgmt.PrepareReq{Force: true}); !strings.Contains(fmt.Sprint(err), "cannot store extended") {
-		t.Errorf("got %v", err)
-	}
-	p.undo(slog.Default())
-	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Errorf("%v is left", left)
+	for _, joins := range []bool{false, true} {
+		p := &prepared{volumeID: fop.NewGFID().String(), brick: store.Brick{Path: dir + "/b"}, path: dir + "/b"}
+		err := p.prepare(&mgmt.PrepareReq{Force: true, Joins: joins})
+		if !strings.Contains(fmt.Sprint(err), "cannot store extended") {
+			t.Errorf("got %v", err)
+		}
+		p.undo(slog.Default())
+		if left, _ := os.ReadDir(dir); len(left) > 0 {
+			t.Errorf("%v is left", left)
+		}
 	}
 }
