@@ -296,13 +296,13 @@ func TestGeoBadInput(t *testing.T) {
 	far.refuses("last complete round", "snapshot delete "+first)
 
 	t.Log("a brick of the secondary is written to")
-	home.sh("cd %s; seq 9999 >victim; echo 1 >lost", mnt)
+	home.sh("cd %s; seq 9999 >victim; echo 1 >lost; mkdir later", mnt)
 	home.checkpoint()
 	far.sh("gofs volume bitrot copy disable") // or the brick itself would notice
 	far.sh("echo x | dd of=%s/victim conv=notrunc", far.path("bricks/set1"))
 	home.refuses(`"/victim" has other contents`, "volume geo-replication data verify")
-	far.sh("touch %s/stray", far.path("bricks/set1"))
-	home.refuses(`"/stray" exists only`, "volume geo-replication data verify")
+	far.sh("touch %s/later/stray", far.path("bricks/set1")) // in an older directory, it would show in first too
+	home.refuses(`"/later/stray" exists only`, "volume geo-replication data verify")
 	home.geo("resync")
 	home.checkpoint()
 	far.sh(`gofs volume stop copy; cd %s; rm $(find . -samefile lost); gofs volume start copy`, far.path("bricks/set1"))
