@@ -13,7 +13,7 @@ import (
 // it removes the wrong names, adds the missing ones, and resets data and attributes. Its own steps are changes like any
 // others, so after an interruption it is simply run again.
 func (b *Builder) Restore(ctx context.Context) error {
-	for _, step := range []func(context.Context, *fop.InodeState) error{b.detachNames, b.attachNames, b.reset} {
+	for _, step := range []func(context.Context, *fop.InodeState) error{b.detachNames, b.attachNames, b.resetNamed} {
 		if err := b.eachChanged(ctx, step); err != nil {
 			return err
 		}
@@ -108,6 +108,15 @@ func (b *Builder) attachNames(ctx context.Context, dir *fop.InodeState) error {
 		}
 		return err
 	})
+}
+
+// resetNamed passes over an inode that attachNames has not brought back, since no directory of the snapshot has it. A
+// file that was put directly on the brick is in all older snapshots, even if its directory is not (TestGeoBadInput).
+func (b *Builder) resetNamed(ctx context.Context, in *fop.InodeState) error {
+	if now, err := b.Target.liveInode(ctx, in.GFID); err != nil || !now.Known() {
+		return err
+	}
+	return b.reset(ctx, in)
 }
 
 // reset restores an inode's data and attributes.
