@@ -47,8 +47,8 @@ func plus(t fop.Time, d time.Duration) fop.Time {
 }
 
 // TimeForData returns the Caller.Time for a change of a file's data, given its last known attributes. That is the first
-// time that moves the mtime, so that a stream of writes needs no touches. It is not beyond a ctime that alone is ahead,
-// or make would take the file for up to date until then.
+// time that moves the mtime, so that a stream of writes needs no touches. They remain where only the ctime is ahead:
+// with that as its mtime, make would take the file for up to date.
 func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
 	last := known.Mtime
 	if known.Ctime.Before(last) { // a program has set mtime into the future

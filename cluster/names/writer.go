@@ -192,9 +192,11 @@ func (w *Writer) sendRounds(op Op, stamp fop.Stamp, errs []error) (prepared bool
 func (w *Writer) consents(op Op, agreed quorum.Set, errs []error) bool {
 	lacking := cmp.Or(op.Targets&^op.Stale, op.Targets) &^ agreed
 	if refusing := failing(errs, lacking, isRefusal); refusing != 0 {
-		overruled := agreed & op.Stale
+		var overruled quorum.Set
 		if w.quorum.Divides() {
 			overruled = agreed
+		} else if refusing&^op.Stale != 0 {
+			overruled = agreed & op.Stale
 		}
 		for i := range overruled.Each {
 			errs[i] = errs[refusing.Lowest()]

@@ -194,7 +194,8 @@ func discardOldCopy(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) mgmt.Remedy {
 // giveUp returns the command that rebuilds a brick elsewhere. If there is no other copy, it returns the one that lets
 // the other bricks go on without it, if any.
 func (e *exam) giveUp(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, when string) []mgmt.Remedy {
-	if v.Replica == 1 && len(v.Sets) > 1 && v.Size == 0 && b.Directory != "" {
+	mayBeLost := b.Directory == mgmt.DirectoryEmpty || b.Directory == mgmt.DirectoryFailed
+	if v.Replica == 1 && len(v.Sets) > 1 && v.Size == 0 && mayBeLost {
 		return []mgmt.Remedy{remedy(when+", give up all files on it, and restore them from a backup",
 			"gofs volume remove-brick %s %s force", v.Name, b.Name())}
 	} else if v.Replica == 1 {

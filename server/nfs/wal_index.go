@@ -64,14 +64,16 @@ func (v databaseVersion) isStill(now databaseVersion) bool {
 	return v.logs == now.logs && (v.file == now.file || v.file == "")
 }
 
-func versionOf(ctx context.Context, graph xlator.Xlator, database fop.GFID) (unknown databaseVersion, _ error) {
+// versionOf returns as much as it has found out, also with an error.
+func versionOf(ctx context.Context, graph xlator.Xlator, database fop.GFID) (v databaseVersion, _ error) {
 	stat, err := graph.Stat(ctx, &fop.StatReq{Req: asServer(), GFID: database})
 	if err != nil {
-		return unknown, err
+		return v, err
 	}
+	v.file = fmt.Sprintln(stat.Iatt.Size, stat.Iatt.Mtime)
 	links, err := xlator.AskLinks(ctx, graph, &fop.Caller{}, database)
 	if err != nil {
-		return unknown, err
+		return v, err
 	}
 	var logs []string
 	for _, at := range links {
@@ -79,11 +81,12 @@ func versionOf(ctx context.Context, graph xlator.Xlator, database fop.GFID) (unk
 		if err == nil && log.Iatt.Size > 0 { // the host creates it if there is none
 			logs = append(logs, fmt.Sprintln(log.Iatt.GFID, log.Iatt.Size, log.Iatt.Mtime))
 		} else if err != nil && !fop.IsGone(err) && fop.Errno(err) != syscall.ENAMETOOLONG {
-			return unknown, err
+			return v, err
 		}
 	}
 	slices.Sort(logs)
-	return databaseVersion{fmt.Sprintln(stat.Iatt.Size, stat.Iatt.Mtime), strings.Join(logs, "")}, nil
+	v.logs = strings.Join(logs, "")
+	return v, nil
 }
 
 // lockIndex is lk for the byte of an index, which none of the host's programs has.

@@ -93,8 +93,7 @@ func (j *Journal) follow(ctx context.Context, e *epoch) error {
 
 // replay executes a committed operation as if the writer had just sent it, and reports whether the brick now agrees
 // with the others. A tentative operation may be one that all bricks refuse, like removing a directory that is not
-// empty, or a sealed file. After any other refusal, such as that of a read-only disk, another brick may have
-// performed it.
+// empty. After any other refusal, such as that of a read-only disk, another brick may have performed it.
 func (j *Journal) replay(ctx context.Context, e *epoch, d difference) bool {
 	r := d.Record
 	r.Progress = fop.Started
@@ -112,8 +111,7 @@ func (j *Journal) replay(ctx context.Context, e *epoch, d difference) bool {
 	}
 	r.Progress = j.progressAfter(ctx, e, &r, err)
 	j.note(e, r)
-	forbidden := fop.Errno(err) == syscall.EROFS && !j.isDiskError(ctx, &r, err)
-	return r.Progress.InEffect() || d.tentative && (followsFromNames(err) || forbidden)
+	return r.Progress.InEffect() || d.tentative && followsFromNames(err)
 }
 
 // followsFromNames reports whether every good copy of an operation's directories refuses it with err.
