@@ -117,7 +117,7 @@ func (c *connections) stranded(old *connections) (names []string) {
 
 // handOver returns an instance.leave for old's graph, or nil if c is for the same bricks. It syncs, since the new graph
 // does not know which bricks have the old one's changes. A brick that has gone offline by then counts as crashed, like
-// those that were stranded already.
+// those that were stranded already. One that has only turned the old graph away does not (TestOneCopyToThree).
 func (c *connections) handOver(old *connections, stranded []string,
 	crashes *xlator.Crashes) func(context.Context, xlator.Xlator) {
 	if c.number == old.number {
@@ -128,7 +128,7 @@ func (c *connections) handOver(old *connections, stranded []string,
 			return
 		}
 		for brick, name := range old.names {
-			if !old.isUp(brick) && !slices.Contains(stranded, name) {
+			if !old.isUp(brick) && !c.isUp(brick) && !slices.Contains(stranded, name) {
 				crashes.Assume(name)
 			}
 		}

@@ -205,7 +205,9 @@ func TestOldGraphSyncsWhenBricksChange(t *testing.T) {
 		next := strings.ReplaceAll(text, "option volume v", "option volume v\noption graph 1")
 		must(t, v.replace(t.Context(), s, next))
 		if stops {
-			turn(1, false)
+			for turn(1, false); v.conns.isUp("127.0.0.1:/1"); {
+				time.Sleep(time.Millisecond)
+			}
 		}
 		old.drop()
 		if <-old.gone; rollback.Load() != stops {

@@ -323,7 +323,7 @@ func TestAddedBrickWaits(t *testing.T) {
 func TestOneCopyToThree(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{bricks: 2, set: 1, heals: true})
-	m := c.mount("")
+	m := c.mount("outage-timeout=42") // the default: a brick that gets a partner turns the old graph away at once
 	for i := range 40 {
 		if err := os.WriteFile(m.path(fmt.Sprint("old", i)), rubbish(int64(i), 10<<10), 0o644); err != nil {
 			t.Fatal(err)
