@@ -143,18 +143,9 @@ func TestPowerLossIsReportedAfterGraphSwitch(t *testing.T) {
 func TestLossIsReportedWhenBricksChange(t *testing.T) {
 	for arbiters := range 2 {
 		bricks, text := crashingSet(t, arbiters)
-		v := newVolume(Config{})
 		bricks[0].stop()
-		top, err := graph.Build(text, v.types(v.first), quiet())
-		must(t, err)
-		awaitUp(t, top)
-		s := newGraphSwitch(top, quiet())
+		v, s, rollback := writeUnsynced(t, text)
 		defer s.Close()
-		var rollback atomic.Bool
-		s.Watch(func(e xlator.Event) { rollback.CompareAndSwap(false, e.Kind == xlator.Rollback) })
-		f, _ := create(t, s, "f")
-		write(t, f, "x")
-		f.Close()
 
 		bricks[1].stop()
 		bricks[0].start(0)
@@ -174,18 +165,9 @@ func TestLossIsReportedWhenBricksChange(t *testing.T) {
 func TestOldGraphSyncsWhenBricksChange(t *testing.T) {
 	for _, stops := range []bool{false, true} {
 		bricks, text := crashingSet(t, 1)
-		v := newVolume(Config{})
 		bricks[0].stop()
-		top, err := graph.Build(text, v.types(v.first), quiet())
-		must(t, err)
-		awaitUp(t, top)
-		s := newGraphSwitch(top, quiet())
+		v, s, rollback := writeUnsynced(t, text)
 		defer s.Close()
-		var rollback atomic.Bool
-		s.Watch(func(e xlator.Event) { rollback.CompareAndSwap(false, e.Kind == xlator.Rollback) })
-		f, _ := create(t, s, "f")
-		write(t, f, "x")
-		f.Close()
 
 		turn := func(i int, on bool) {
 			if on {
@@ -214,6 +196,22 @@ func TestOldGraphSyncsWhenBricksChange(t *testing.T) {
 			t.Errorf("brick 1 stops: %v; a rollback is reported: %v", stops, rollback.Load())
 		}
 	}
+}
+
+// writeUnsynced connects to the volume of a volfile, and writes a file without syncing it. rollback is set when a loss
+// is reported. The caller closes s.
+func writeUnsynced(t *testing.T, text string) (v *Volume, s *graphSwitch, rollback *atomic.Bool) {
+	t.Helper()
+	v, rollback = newVolume(Config{}), new(atomic.Bool)
+	top, err := graph.Build(text, v.types(v.first), quiet())
+	must(t, err)
+	awaitUp(t, top)
+	s = newGraphSwitch(top, quiet())
+	s.Watch(func(e xlator.Event) { rollback.CompareAndSwap(false, e.Kind == xlator.Rollback) })
+	f, _ := create(t, s, "f")
+	write(t, f, "x")
+	f.Close()
+	return v, s, rollback
 }
 
 // awaitUp waits until a graph has a quorum.
