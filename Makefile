@@ -49,10 +49,13 @@ demo-stop:
 	@dist/demo.sh stop
 
 # The first tier needs no root and installs nothing. Go skips the packages that have not changed since they last passed.
+UNIT = -short -vet=off $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/formats ./tests/sim/...
 unit:
-	$(GO) test -short -vet=off -p 4 $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/formats ./tests/sim/...
+	$(GO) test -p 4 $(UNIT)
 
 # The second and third tiers. For a part of one, without the linters: make test DIRS=tests/cluster RUN=TestHeals COUNT=5
+# Their binary asserts its invariants.
+test test-all soak: STAMP += -X github.com/gofs/gofs/internal/assert.build=test
 RUN     ?= .
 COUNT   ?= 1
 RUNNER   = GOFS_TESTED=$(abspath $(or $(GOFS_TESTED),$(BIN))) $(GO) run ./tests/run -run '$(value RUN)' -count $(COUNT)
@@ -67,6 +70,7 @@ test-all: deps-test-all build $(if $(DIRS),,lint)
 	$(GO) -C csi mod download
 	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
+	$(if $(DIRS),,$(MAKE) --no-print-directory race)
 	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
 
 # The promise test with fresh seeds (docs/promises.md). The logs and histories of failed trials go to bin/soak.
@@ -91,8 +95,9 @@ upgrade-test: deps-test
 record:
 	$(TEST) ./protocol/wire ./tests/formats -run 'TestRecordedMessages|TestNames' -record
 
+# The first tier under the race detector, which is part of the third.
 race: deps-test
-	CGO_ENABLED=1 $(GO) test -count=1 -race -timeout 30m -p 2 ./...
+	CGO_ENABLED=1 $(GO) test -race -timeout 30m $(UNIT)
 
 # gofs beside GlusterFS, CephFS and MooseFS, over a link; about 20 minutes on an idle machine. A full run rewrites the
 # chart and the figures in README.md and docs/benchmarks.md; a partial one does not:

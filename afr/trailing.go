@@ -8,6 +8,7 @@ import (
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -63,6 +64,9 @@ func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
 		switch {
 		case answers.OK() == g.Storing() && !nearLinkLimit(first.Reply):
 			h, inherited := header(g.Arbiter), heritageOf(first.Reply)
+			for _, l := range t.leases {
+				assert.That(l.Trails(), "lease T1")
+			}
 			h.Trailing = &fop.Trailing{GID: inherited.gid, Mode: inherited.mode}
 			queued := send(ctx, arbiter, func(int) fop.Req { return h })
 			if t.lostMember() && !g.Trail.Has(h.Session) {

@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -107,6 +108,9 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	if t.class == changes.Entry {
 		stale = t.targets &^ t.good // they might create a name that the good copies refuse
 	}
+	for _, l := range t.leases {
+		t.r.leases.AssertSend(ctx, l, t.targets, t.leases[0].Session)
+	}
 	answers := send(ctx, t.targets&^stale, header)
 	if stale != 0 && t.r.group.Quorum.Met(answers.OK()) {
 		answers = answers.And(send(ctx, stale, header))
@@ -158,6 +162,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 	}
 
 	// Answer with what a good copy said.
+	t.assertAcknowledged()
 	chosen, current := t.answering()
 	reply := answers.Of(chosen)
 	current = current && !(q.ByProgram() && linksDiffer(answers))
@@ -165,6 +170,18 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		r.ForgetAttrs()
 	}
 	return reply, nil
+}
+
+// assertAcknowledged checks the package's invariants for a change that is about to be acknowledged.
+func (t *transaction) assertAcknowledged() {
+	if !assert.On() {
+		return
+	}
+	g := t.r.group
+	assert.That(t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good), "afr: on a quorum of good copies")
+	for _, l := range t.leases {
+		assert.That(t.fsync != nil || t.r.leases.Accounts(l, t.stand|t.members&^t.good), "afr: blamed or dirty")
+	}
 }
 
 // linksDiffer reports whether the replies have different link counts for a file. Some replica has missed a link or
@@ -469,6 +486,7 @@ func (t *transaction) record(ctx context.Context) error {
 	if failed == 0 {
 		return nil
 	}
+	assert.Reached("failed-replica-is-blamed")
 	t.exclude(failed)
 	errs := []error{members.ErrDown}
 	for k, l := range t.leases {

@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -203,6 +204,7 @@ func (r *replicaSet) prevailAlone(ctx context.Context, l *lease.Lease, class cha
 		} else if stored, _ := r.leases.Blame(ctx, l, c, r.group.All()&^v.Alone, nil, v.Alone); stored == 0 {
 			return false
 		}
+		assert.Reached("lone-brick-settles-change")
 	}
 	return true
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -333,6 +334,7 @@ func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
 	vol, h, hashed := n.d.vol, *n.q, n.hashed
 	if hashed == target {
 		h.Hash = n.hash
+		assert.That(h.Hash.Known, "distribution 5")
 		err := do(vol.Subs[target], h)
 		n.maybeMade = n.maybeMade || fop.IsHalfDone(err)
 		return err
@@ -348,8 +350,10 @@ func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
 		return err
 	}
 	if err = name.Announce(ctx, n.hash, target, file); err != nil && !fop.IsHalfDone(err) {
+		assert.Reached("refused-linkto-creates-nothing")
 		return err
 	} else if err == nil {
+		name.AssertAnnounced(target)
 		err = do(vol.Subs[target], name.On(h, target))
 	}
 	if err == nil && (!n.gfid.IsZero() || lock.IsDelegated()) {

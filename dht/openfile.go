@@ -7,6 +7,7 @@ import (
 
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -192,6 +193,7 @@ func onOpen[Q, R any](ctx context.Context, f *openFile, do func(xlator.File, con
 			return r, syscall.ENOTCONN // the outcome is unknown, and a retry could append twice
 		// A handle with locks is not reopened, because the application must learn that they are lost.
 		case isLost(err) && len(f.d.locks.heldThrough(f)) > 0:
+			assert.Reached("locked-handle-is-not-reopened")
 			return r, syscall.EBADFD
 		case isLost(err) && try < subvols.CopyTries:
 			// Either a migration kept the file from being reopened after a reconnect, or some replicas have dropped it

@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -139,6 +140,7 @@ func (n *nameHealing) followRemoval(ctx context.Context) (mustWait bool) {
 	if from < 0 {
 		return false
 	}
+	assert.Reached("unreadable-name-has-successor")
 	removes := n.seen[from].GFID.IsZero()
 	if (c.m.Replied | n.h.unheard(c)).Len() < need {
 		n.decision, n.removes = changelog.Decision{Seen: n.seen[from], From: from}, removes

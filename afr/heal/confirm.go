@@ -9,6 +9,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -219,6 +220,7 @@ func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 		return 0
 	}
 	if h.hasGoodCopy(c, t.intact, k) {
+		assert.Reached("dirty-inode-blames-forgetful-brick")
 		return t.intact & c.m.Replied
 	}
 	// Data just stays dirty, since every unblamed copy has what was synced. With a single good copy, a VM could not

@@ -9,6 +9,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -88,6 +89,7 @@ func (c *copies) model(named int) int {
 	if choices.Has(named) {
 		return named
 	}
+	assert.Reached("new-copy-of-good-generation")
 	return choices.Lowest()
 }
 

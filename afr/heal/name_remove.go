@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -46,6 +47,7 @@ func (r *removal) remove(ctx context.Context, dir fop.GFID, name string, s chang
 	if gone, err := r.empty(ctx, s.GFID, c); err != nil || !gone {
 		return false, err
 	}
+	assert.Reached("removed-directory-is-emptied")
 	_, err = r.h.children[r.on].Rmdir(ctx, &fop.RmdirReq{Req: r.n.dir.held.Req(r.on), Parent: dir, Name: name,
 		GFID: s.GFID})
 	return r.removed(err)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/internal/receipt"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -54,6 +55,7 @@ func (c *Client) askOutcome(ctx context.Context, g fop.GFID, since fop.Time) (ou
 	}
 	value, _ := fop.XattrOf(r.Xattrs, name)
 	all := receipt.Parse(value)
+	assert.Reached("receipt-decides-append")
 	own, found := all.Of(receipt.ClientOf(c.secret))
 	if !found && uint64(since.Sec) < all.Horizon {
 		return outcome{}, ErrOutcomeUnknown

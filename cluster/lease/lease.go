@@ -92,6 +92,8 @@ type Lease struct {
 	blamed   [3]set // by class: children that a quorum blames for what they missed under the lease
 	accused  set    // children that a quorum has blamed under the lease for anything, even a single name
 	memo     any    // see SetMemo
+	// syncedAtEnd are the children that have synced for blameLost, without having reconnected. It is for assertions.
+	syncedAtEnd set
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
 	blames, syncedBlames int
 	regions              regions

@@ -50,6 +50,7 @@ func (t *Table) markDirty(ctx context.Context, l *Lease, class changes.Class, on
 func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed set, names []string, on set) (set,
 	error) {
 	on &^= missed
+	l.assertBlame(class, missed)
 	t.group.Log.Debug("blaming", "children", missed, "class", class, "gfid", l.in.gfid, "names", names)
 	c := changes.One(class)
 	switch {

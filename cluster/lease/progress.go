@@ -39,6 +39,7 @@ func (l *Lease) NoteChange(class changes.Class) {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	l.progress[class].advance()
+	l.syncedAtEnd = 0
 }
 
 // Synced returns the children to which a sync of the file would add nothing, so that they need not be blamed for

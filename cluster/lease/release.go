@@ -94,6 +94,7 @@ func (t *Table) blameLost(l *Lease, durable set) {
 	l.in.mu.Lock()
 	t.keepOnly(l, l.members(v)&durable)
 	complete, progress, blamed := l.complete, l.progress, l.blamed
+	l.syncedAtEnd = durable & l.connected(v)
 	if l.trails { // or its fop.ArbiterTrails would count when it returns; see changelog.Matrix.Trailed
 		progress[l.trailingClass()].advance()
 	}
@@ -190,6 +191,7 @@ func (t *Table) unlockReq(ls []*Lease, i int) *fop.ReleaseReq {
 		it := fop.ReleaseItem{GFID: l.in.gfid, Domain: t.group.Name, Owner: l.owner, Entry: l.entry, Name: l.name}
 		l.in.mu.Lock()
 		if l.complete.Has(i) && !l.keepDirty && !l.dirty.IsZero() {
+			l.assertClear()
 			it.Undo = []fop.Xattr{t.ledger.Dirty(l.marks().Negated())}
 			l.regions.tell(i, t.ledger, &it)
 		} else {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -105,7 +106,11 @@ func (t *Table) convert(s *slot) bool {
 	t.settleRequest(l)
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	if l.ending != toConvert || l.trails || !l.intact(v) || l.misses(v) || t.reaper.isStopped() {
+	if l.ending != toConvert || l.trails || !l.intact(v) || l.misses(v) {
+		return false
+	}
+	if t.reaper.isStopped() { // nobody would release the lease
+		assert.Reached("no-conversion-while-closing")
 		return false
 	}
 	req := lockRequest{cmd: fop.LockUnshare, owner: l.owner}

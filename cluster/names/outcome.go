@@ -5,6 +5,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -43,6 +44,7 @@ func (r *Recovery) Outcome(ctx context.Context, q *fop.DecideReq) (*fop.Answer, 
 		return nil, syscall.ENOTCONN
 	case r.quorum.Prevails(says[fop.OutcomeNotDone]) && says[fop.OutcomeUnrecorded] == 0:
 		a.Outcome = fop.OutcomeNotDone
+		assert.Reached("journal-says-not-done")
 	}
 	return a, nil
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -216,8 +217,12 @@ func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 	// A brick that has applied the operation has the inode, so it must not seem to agree that the inode is gone.
 	reasons := cmp.Or(failed&^failing(res.Errs, failed, fop.IsGone), failed)
 	for i := range res.Doubtful.Each {
-		if res.Errs[i] = syscall.ENOTCONN; q.Met(failed) { // one brick's reason may be that it is stale
+		if q.Met(failed) {
+			assert.Reached("abort-has-reason-of-quorum")
 			res.Errs[i] = res.Errs[reasons.Lowest()]
+		} else { // one brick's reason may be that it is stale
+			assert.Reached("abort-hides-reason-of-minority")
+			res.Errs[i] = syscall.ENOTCONN
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -65,6 +66,7 @@ func Change[R any](ctx context.Context, t *Tree, q *fop.Req, g fop.GFID, timesOn
 	case timesOnly:
 		r, first, err = OnCopy(t, c, do)
 	case c.PrimaryOffline:
+		assert.Reached("primary-copy-offline")
 		err = syscall.ENOTCONN
 	default:
 		r, err = do(first)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -59,6 +60,7 @@ func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, has
 	if err == nil {
 		t.vol.Inodes.Drop(g)
 	} else {
+		assert.Reached("failed-removal-heals-directory")
 		t.lookupName(ctx, at, op)
 	}
 	return err

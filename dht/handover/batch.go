@@ -47,6 +47,7 @@ type File struct {
 	// later migration by now, and is left alone.
 	detached bool
 	held     subvols.HeldLocks
+	synced   synced
 }
 
 // IsRegular reports whether f is a regular file, as opposed to a symlink, FIFO, socket or device.
@@ -213,7 +214,7 @@ func (b *Batch) Unlock(ctx context.Context) {
 func (b *Batch) SyncTarget(ctx context.Context, files []*File) error {
 	var inodes []fop.GFID
 	for _, f := range files {
-		if !f.detached {
+		if f.NoteTargetSynced(); !f.detached {
 			inodes = append(inodes, f.GFID)
 		}
 	}
@@ -232,6 +233,7 @@ func (b *Batch) syncSource(ctx context.Context, files []*File) error {
 		inodes = Parents(files...)
 	}
 	for _, f := range files {
+		f.synced.source = f.State
 		if f.IsRegular() || f.State == Frozen { // for other types a brick has to sync its whole filesystem
 			inodes = append(inodes, f.GFID)
 		}

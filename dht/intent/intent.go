@@ -21,6 +21,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -66,6 +67,13 @@ type Name struct {
 	Own    fop.Req           // the header of the requests; see subvols.Unnoticed
 
 	fences subvols.NameLocks
+	// announced says that the hashed subvolume durably has a linkto file. It is for assertions.
+	announced bool
+}
+
+// AssertAnnounced is called before a request gives the name to a file on subvolume sub, if it has had none.
+func (n *Name) AssertAnnounced(sub int) {
+	assert.That(sub == n.Hashed || n.announced, "distribution 1, 3")
 }
 
 // state is what the subvolumes have for a name.
@@ -119,6 +127,7 @@ func (n *Name) Recover(ctx context.Context, subs []int) (file *Entry, unrepaired
 
 // recover is Recover with the fences held.
 func (n *Name) recover(ctx context.Context, subs []int) (file *Entry, unrepaired, err error) {
+	assert.That(n.Locks.Of(n.Parent, n.Name) != nil, "distribution 4")
 	subs = slices.DeleteFunc(n.Vol.InLockOrder(),
 		func(i int) bool { return i != n.Hashed && !slices.Contains(subs, i) })
 	// What we are about to read must not be undone later, by healing or by a power loss.

@@ -43,6 +43,9 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 		return nil, err
 	}
 
+	if dst == nil {
+		n.AssertAnnounced(src.Sub)
+	}
 	commit := fop.With(q, n.On(q.Req, src.Sub))
 	if commit.NotDir = true; s.parked != nil {
 		commit.IfUnchanged, commit.Replaces = nil, fop.GFID{} // park has checked those
@@ -93,7 +96,9 @@ func (n *Name) Announce(ctx context.Context, hash fop.NameHash, target int, file
 	if err := n.Vol.MakeLinkto(ctx, &own, n.Hashed, target, n.Parent, n.Name, file); err != nil {
 		return err
 	}
-	return n.Vol.MakeDurable(ctx, &n.Own, n.Hashed, n.Parent, file.GFID)
+	err := n.Vol.MakeDurable(ctx, &n.Own, n.Hashed, n.Parent, file.GFID)
+	n.announced = err == nil
+	return err
 }
 
 // park durably gives the name to an intent and moves dst aside. It adds both to s.

@@ -124,6 +124,7 @@ func (j *job) complete(ctx context.Context, f *handover.File) error {
 	if err := j.copyAttributes(ctx, f); err != nil {
 		return err
 	}
+	f.NoteTargetSynced()
 	return j.streams[f].sync(ctx)
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/ec"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -261,6 +262,7 @@ func (f *file) explain(ctx context.Context, err error) error {
 	}
 	for _, a := range f.copies.StatEach(ctx, g.All(), members.Internal, f.GFID()).Each {
 		if a.Err == nil && a.Reply.Iatt.Nlink == 0 {
+			assert.Reached("dropped-file-is-stale")
 			return syscall.ESTALE // it was deleted, and the other bricks dropped it when we were disconnected
 		}
 	}

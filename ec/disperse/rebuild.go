@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/ec"
 	"github.com/gofs/gofs/ec/code"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -72,6 +73,7 @@ func (r *rebuild) choose(ctx context.Context, l *healing.Lock) bool {
 	_, certain := r.states.Choose(good)
 	if certain == 0 && r.isUnlinked() {
 		// A brick drops such a file when its client disconnects. The program must get an error, not older data.
+		assert.Reached("deleted-file-keeps-its-version")
 		r.Out.Note(healing.Partly, "too few fragments of a deleted file are left")
 		return false
 	}

@@ -90,6 +90,7 @@ var laws = []law{
 	{of: "internal/healindex", not: "...", unless: "xlators/fop", why: "it reads a brick that may not be running"},
 	{of: "internal/ballast", not: "...", why: "the daemon and the bricks both use it"},
 	{of: "internal/timeouts", not: "...", why: "clients and bricks must agree on them"},
+	{of: "internal/assert", not: "...", why: "anything may have invariants"},
 	{of: "internal/sleep", not: "...", why: "anything may have to wait"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/systemd internal/utab internal/project", not: "...", why: "they speak to the operating system only"},
@@ -203,6 +204,9 @@ func TestLayering(t *testing.T) {
 				continue
 			}
 			for _, i := range imported {
+				if i == "internal/assert" { // it has no effect on the product
+					continue
+				}
 				// What is below a package's own folder is its own business.
 				if in(i, l.not) && !in(i, l.unless) && (!strings.HasPrefix(i, pkg+"/") || i == l.not) &&
 					!strings.HasPrefix(pkg, i+"/") {

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/gofs/gofs/internal/assert"
 )
 
 // background is the package that computes for minutes under a virtual clock. It starts first, at the lowest priority,
@@ -91,8 +93,8 @@ func (s suite) build(ctx context.Context, dirs []string) error {
 	builds.SetLimit(runtime.NumCPU())
 	for _, parent := range slices.Sorted(maps.Keys(siblings)) {
 		builds.Go(func() error {
-			args := []string{rareCollections, "go", "test", "-c", "-vet=off", "-ldflags=-s", "-o",
-				filepath.Join(s.out, parent) + "/"}
+			args := []string{rareCollections, "go", "test", "-c", "-vet=off", "-ldflags=-s " + assert.LinkerFlag,
+				"-o", filepath.Join(s.out, parent) + "/"}
 			_, err := output(ctx, parent, "env", append(args, siblings[parent]...)...)
 			return err
 		})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/tests/sim/scenario"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -23,6 +24,7 @@ import (
 type verdict struct {
 	Violation   string   // the first check that failed; "" if the run passed
 	Fingerprint uint64   // a checksum of all requests to bricks and their times
+	Reached     []string // see assert.Reached
 	Trace       []string // left out if the run passed, unless it was asked for
 }
 
@@ -62,7 +64,7 @@ func execute(t *testing.T, sc scenario.Scenario, d detail) verdict {
 		s.violation = cmp.Or(s.violation, "what clients saw of "+register+" fits no order of its changes")
 		s.trace = append(s.trace, event{say: says("history of %s:\n%s", register, strings.Join(history, "\n"))})
 	})
-	v := verdict{Violation: s.violation, Fingerprint: s.fingerprint.Load()}
+	v := verdict{Violation: s.violation, Fingerprint: s.fingerprint.Load(), Reached: assert.TakeReached()}
 	if v.Violation != "" || d != (detail{}) {
 		v.Trace = formatTrace(s.trace)
 	}

@@ -13,12 +13,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/assert"
 )
 
 // TestMain makes goroutines run in a repeatable order: on one thread, and with neither the garbage collector nor
 // preemption interrupting them. Tests, workers and replays all start here, so they have the same settings.
 func TestMain(m *testing.M) {
 	delayPreemption()
+	assert.Enable()
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(-1)
 	debug.SetMemoryLimit(1 << 30) // a runaway test is still collected

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	scenarioFlag = flag.String("scenario", "", "the file for TestReplay and TestShrink")
+	scenarioFlag = flag.String("scenario", "", "the file for TestReplay, TestShrink and TestReach")
 	failuresFlag = flag.String("failures", "bin/sim-failures", "the directory in which failing scenarios are saved")
 	shrinkFlag   = flag.Duration("shrink", time.Minute, "how long to shrink a failing scenario at most")
 )
@@ -49,17 +49,22 @@ func runProfiles(t *testing.T, workload string, perKind int) {
 }
 
 // TestScenarios runs the saved scenarios. Each also runs with a few other seeds, which give it other GFIDs and
-// latencies: after a change to the protocol, it may take another timing to reach the same situation.
+// latencies: after a change to the protocol, it may take another timing to reach the same situation. One of the runs
+// has to reach the scenario's rule.
 func TestScenarios(t *testing.T) {
 	w := newWorker(t)
 	eachFile(t, "scenarios", func(t *testing.T, file string, sc scenario.Scenario) {
-		if v := w.run(sc, detail{}); v.Violation != "" {
-			t.Fatalf("%s\n%s", v.summary(), replayCommand(file))
-		}
-		for _, sc.Seed = range seeds(byTier(0, 5, 15)) {
-			if v := w.run(sc, detail{}); v.Violation != "" {
+		var reached []string
+		for _, sc.Seed = range append([]uint64{sc.Seed}, seeds(byTier(0, 5, 15))...) {
+			v := w.run(sc, detail{})
+			if v.Violation != "" {
 				t.Fatalf("%s\n%s -seed %d", v.summary(), replayCommand(file), sc.Seed)
 			}
+			reached = append(reached, v.Reached...)
+		}
+		if slices.Sort(reached); !slices.Contains(reached, sc.Reaches) {
+			t.Errorf("it is to reach the rule %q, but reaches only %v\nto find another way there: "+
+				"go test ./tests/sim -run TestReach -scenario %s", sc.Reaches, slices.Compact(reached), file)
 		}
 	})
 }
@@ -98,6 +103,32 @@ func TestShrink(t *testing.T) {
 	}
 	name := strings.TrimSuffix(filepath.Base(*scenarioFlag), ".txt") + "-shrunk"
 	t.Fatal(w.shrinkAndSave(filepath.Join(*failuresFlag, name), sc, v))
+}
+
+// TestReach rewrites the file that -scenario names, so that it reaches its rule again. It tries other seeds for the
+// same steps in turn with fresh scenarios, for as long as -shrink says, and shrinks the first that gets there.
+func TestReach(t *testing.T) {
+	w, old := newWorker(t), requestedScenario(t)
+	reaches := func(sc scenario.Scenario) bool { return slices.Contains(w.run(sc, detail{}).Reached, old.Reaches) }
+	profiles, sc := scenario.Profiles(), old
+	for n, end := uint64(0), time.Now().Add(*shrinkFlag); !reaches(sc); n++ {
+		if time.Now().After(end) {
+			t.Fatalf("none of %d scenarios reaches %q", n, old.Reaches)
+		}
+		sc = old
+		if sc.Seed = n; n%20 == 19 { // these take much longer
+			sc = profiles[n/20%uint64(len(profiles))].Generate(n)
+		}
+	}
+	limit, cancel := context.WithTimeout(ctx, *shrinkFlag)
+	defer cancel()
+	if len(sc.Steps) > len(old.Steps) {
+		sc = scenario.Shrink(limit, sc, reaches)
+	}
+	sc.Comment, sc.Reaches = old.Comment, old.Reaches
+	if err := os.WriteFile(fromRoot(*scenarioFlag), []byte(sc.String()), 0o644); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func requestedScenario(t *testing.T) scenario.Scenario {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -70,18 +71,21 @@ func (j *Journal) follow(ctx context.Context, e *epoch) error {
 	}
 	for _, d := range differences(&s) {
 		if d.replay && j.replay(ctx, e, d) {
+			assert.Reached("committed-operation-is-replayed")
 			continue
 		}
 		if err := ctx.Err(); err != nil { // that is no reason to give up on the replay
 			return err
 		}
 		if d.tentative && d.Targets == 1<<s.Self { // no copy is better, and a stale one would become as good as this
+			assert.Reached("only-target-is-not-stale")
 			continue
 		}
 		if err := j.markStale(ctx, d.Names(), s.Stale); err != nil {
 			return err
 		}
 		d.Progress = fop.Overruled
+		assert.Reached("overruled-brick-is-stale")
 		j.note(e, d.Record)
 	}
 	j.mu.Lock()

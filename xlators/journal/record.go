@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -181,6 +182,7 @@ func (j *Journal) inspect(ctx context.Context, client uint64, r *fop.Record) fop
 		applied = found != r.Source
 	}
 	if applied {
+		assert.Reached("apparent-after-disk-error")
 		return fop.Apparent
 	}
 	return fop.Refused

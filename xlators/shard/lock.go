@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -86,6 +87,7 @@ func (in *inode) acquire(ctx context.Context) (*fop.LockReply, error) {
 	if !xlator.IsAnswered(ctx) {
 		return in.sendLock(ctx, fop.LockWait)
 	}
+	assert.Reached("buffered-write-waits-briefly")
 	ctx, cancel := context.WithTimeout(ctx, bufferedWait)
 	defer cancel()
 	r, err := in.sendLock(ctx, fop.LockWait)

@@ -8,6 +8,7 @@ var settings = map[string]string{
 	"small-brick": "BOOL",
 	"far-arbiter": "BOOL",
 	"witness":     "BOOL",
+	"reaches":     "RULE",
 }
 
 const (
@@ -132,6 +133,7 @@ var syntaxes = map[string]syntax{
 	"LATENCY": like(`[1-9]\d{0,3}us|[1-9]ms`, "a latency below 10ms, such as 200us"),
 	"CACHE":   like(`none|read|write-back`, "none, read or write-back"),
 	"BOOL":    like(`yes|no`, "yes or no"),
+	"RULE":    like(`[a-z]+(-[a-z]+)*`, "the name of a rule, such as failed-replica-is-blamed"),
 
 	"TIME": like(`\d{1,3}(\.\d{1,6})?`, "a setting, or a time in seconds such as 1.25"),
 	"ACTOR": like(`owner[0-5]|(sharer|writer|app|client|healer)[0-2]|brick\d|pool|mover`,

@@ -62,6 +62,8 @@ func (sc *Scenario) parseSetting(name, value string) error {
 		sc.Latency = Word(value).Duration()
 	case "cache":
 		sc.Cache = value
+	case "reaches":
+		sc.Reaches = value
 	case "witness":
 		sc.Witness = value == "yes"
 	case "far-arbiter":

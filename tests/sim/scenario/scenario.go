@@ -36,6 +36,7 @@ const (
 // A Scenario is everything that decides the course of a run.
 type Scenario struct {
 	Comment    []string // the comment lines, without "#"
+	Reaches    string   // the rule that a saved scenario is about; see assert.Reached
 	Workload   string
 	Volume     Volume
 	Seed       uint64        // decides what the steps leave open, such as GFIDs and the latency of each request
@@ -164,6 +165,9 @@ func (sc Scenario) String() string {
 	var b strings.Builder
 	for _, line := range sc.Comment {
 		fmt.Fprintln(&b, strings.TrimSpace("# "+line))
+	}
+	if sc.Reaches != "" {
+		fmt.Fprintln(&b, "reaches", sc.Reaches)
 	}
 	fmt.Fprintf(&b, "workload %s\nvolume %v\nseed %d\nlatency %dus\ncache %s\n",
 		sc.Workload, sc.Volume, sc.Seed, sc.Latency.Microseconds(), sc.Cache)
