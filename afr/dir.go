@@ -249,7 +249,7 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	sync := fop.SyncOf(q.Req, d.gfid)
 	sync.Fsyncdir = true
 	answers := d.r.askToSync(ctx, sync)
-	if !d.r.group.Quorum.Entitles(answers.OK()) {
+	if !d.r.hasSynced(answers) {
 		return nil, answers.Worst()
 	}
 	if err := d.r.leases.BlameUnsynced(ctx, d.gfid, answers.OK()); err != nil {

@@ -76,19 +76,21 @@ func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockC
 	if moved { // the layer above has to look where the name belongs
 		return nil, syscall.EREMCHG
 	}
-	var lack set
-	for i, err := range errs {
-		if err != nil && fop.IsGone(err) {
-			lack |= quorum.Of(i)
-		}
-	}
+	lack := lacking(errs)
 	if have != 0 && lack != 0 && !g.Quorum.Met(lack) {
 		return nil, members.LackedBy(inode, have, lack, members.ErrDown)
 	}
-	if err := members.Worst(errs); err != nil {
+	if err := members.Worst(errs); err != nil && g.Quorum.Witnessed() { // either brick may be the one that is behind
+		return nil, members.LackedBy(inode, have, lack, err)
+	} else if err != nil {
 		return nil, err
 	}
 	return nil, members.ErrDown
+}
+
+// lacking returns the children whose error says that they do not have the inode.
+func lacking(errs []error) set {
+	return failedWith(errs, syscall.ESTALE) | failedWith(errs, syscall.ENOENT)
 }
 
 // A locking is a way to take one lock on several children. Arguments and results are those of xlator.LockOn.
@@ -221,7 +223,7 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	r.locksOnNames.release(q.Items)
 	answers := r.askToSync(ctx, q)
 	ok := answers.OK()
-	if ok == 0 || q.Sync && !r.group.Quorum.Entitles(ok) {
+	if ok == 0 || q.Sync && !r.hasSynced(answers) {
 		return nil, answers.Worst()
 	}
 	if q.Binding && !r.group.Quorum.Binds(ok) {
@@ -235,6 +237,11 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 		}
 	}
 	return answers.Of(ok.Lowest()), nil
+}
+
+// hasSynced reports whether enough children have synced some inodes. The partner in a pair may lack them.
+func (r *replicaSet) hasSynced(answers members.Answers[*fop.ReleaseReply]) bool {
+	return r.group.Quorum.Entitles(r.group.Quorum.Excusing(answers.OK(), lacking(answers.Errs())))
 }
 
 // syncFS has the online children sync everything. Those that do have to be a quorum, and to have all of this client's

@@ -9,11 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/server/mgmt/pairs"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/witness"
 )
 
@@ -159,4 +161,46 @@ func TestHealerRecoversOnTheBrickThatServesAlone(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// Just after add-brick has made pairs, all bricks are online, none serves alone, and the new ones lack a directory. A
+// client must not be told that it is gone.
+func TestDirectoryIsUsedBeforeThePairsAreHealed(t *testing.T) {
+	besideNewBricks := func(sets int, use func(c *client, d fop.GFID) error) func(*testing.T) {
+		return func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSim(t, config{name: "pairs", bricks: 2 * sets, sets: sets})
+				s.startPool()
+				defer s.stopPool()
+				s.connectConfirmers()
+				first := s.connect(0)
+				s.do(first, "mkdir d", "touch d/a")
+				d := s.path(first, "d")
+				first.Close()
+				for i := 1; i < 2*sets; i += 2 {
+					s.bricks[i].Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: d, Name: "a"}) // only one has it
+					_, err := s.bricks[i].Rmdir(ctx, &fop.RmdirReq{Req: req(), Parent: fop.RootGFID, Name: "d"})
+					if s.blameFor(fop.RootGFID, i-1, i, changes.Data, changes.Metadata, changes.Entry); err != nil {
+						t.Error(err)
+					}
+				}
+				c := s.connect(1)
+				defer c.Close()
+				if err := use(c, d); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+	}
+	t.Run("rename", besideNewBricks(2, func(c *client, d fop.GFID) error {
+		return sending(c.Rename, &fop.RenameReq{Req: req(), OldParent: d, OldName: "a", NewParent: d, NewName: "b"})()
+	}))
+	t.Run("fsync", besideNewBricks(1, func(c *client, d fop.GFID) error {
+		r, err := c.Opendir(ctx, &fop.OpendirReq{Req: req(), GFID: d})
+		if err != nil {
+			return err
+		}
+		defer r.Dir.Close()
+		return sending(r.Dir.Fsync, &fop.FsyncReq{Req: req()})()
+	}))
 }
