@@ -121,6 +121,31 @@ func (p *pool) addWebhook() *sync.Map {
 
 const shortDelays = "cluster.auto-repair-disk-delay 5 cluster.auto-repair-node-delay 8"
 
+// A disk that has dropped out comes back after another has died. Its obsolete brick has the only space for the repair.
+func TestRepairOnReturnedDisk(t *testing.T) {
+	p := newPool(t, 4)
+	first, second, third, fourth := p.nodes[0], p.nodes[1], p.nodes[2], p.nodes[3]
+	second.ownDisk("300m")
+	third.ownDisk("300m")
+	p.probeAll()
+	for _, n := range p.nodes[:3] {
+		n.addDevice("bricks", "size", "150M")
+	}
+	first.do("volume create vol size 100M replica 3")
+	first.do("volume set vol %s", shortDelays)
+	fourth.addDevice("bricks", "size", "150M")
+	p.mount("vol")
+	p.sh("seq 100000 >%s/f && umount %[1]s", p.mnt)
+
+	second.killDisk()
+	first.prints("events", fourth.addr+".* is rebuilt")
+	third.killDisk()
+	first.prints("pool plan", "No space", "replaced brick "+second.addr)
+	second.remountDisk()
+	first.prints("events", fourth.addr+".* is rebuilt", second.addr+".* is rebuilt")
+	first.holdsEqualCopies("vol")
+}
+
 // A disk dies, and later the server that has been leading. Nobody types anything.
 func TestPoolRepairsItself(t *testing.T) {
 	p := newPool(t, 4)

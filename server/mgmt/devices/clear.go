@@ -85,24 +85,54 @@ func (ds *Devices) keep(ctx context.Context, x *store.Discard) error {
 
 // stillNeeded tells whether x was replaced by a brick that is not known to be filled. If the other copies were lost
 // meanwhile, x would be all that is left. The same goes for its snapshots, and for blocks that have rotted elsewhere.
+//
+// All bricks of the set have to vouch for the new one, unless x takes the space in which a silent one could be rebuilt.
 func (ds *Devices) stillNeeded(ctx context.Context, x *store.Discard) bool {
-	v := ds.pool.State().VolumeWithID(x.VolumeID)
+	s := ds.pool.State()
+	v := s.VolumeWithID(x.VolumeID)
 	if v == nil || x.Unused {
 		return false
 	}
 	i := slices.IndexFunc(v.Bricks, func(b store.Brick) bool { return b.ID == x.ID })
 	if i < 0 {
 		return false
+	} else if v.RebuildOf(i) != nil || v.LacksSnapshots(i) {
+		return true
 	}
-	return v.RebuildOf(i) != nil || v.LacksSnapshots(i) || slices.ContainsFunc(v.SetOf(i), func(b store.Brick) bool {
+	var silent []store.Brick
+	for _, b := range v.SetOf(i) {
 		q := mgmt.AskBlame.Question(v.Name, b.Name(), &mgmt.BlameAsk{Bricks: []string{x.ID}, Any: true})
 		answers, _ := pool.Each(ctx, ds.pool, []string{b.Node}, bricks.Limit(q), mgmt.MemberAskBricks, q)
 		if len(answers[b.Node]) != 1 {
+			silent = append(silent, b)
+		} else if r, err := mgmt.AskBlame.Read(&answers[b.Node][0]); err != nil {
+			silent = append(silent, b)
+		} else if r.More || len(r.Inodes) > 0 || len(r.Corrupt) > 0 || r.Lost {
 			return true
 		}
-		r, err := mgmt.AskBlame.Read(&answers[b.Node][0])
-		return err != nil || r.More || len(r.Inodes) > 0 || len(r.Corrupt) > 0 || r.Lost
-	})
+	}
+	return len(silent) > 0 && !(canDoWithout(v, i, silent) && isInTheWay(s, x, silent))
+}
+
+// canDoWithout reports whether brick i and the others of its set that are not silent know of every change.
+func canDoWithout(v *store.Volume, i int, silent []store.Brick) bool {
+	rest := v.Replica - len(silent)
+	if _, paired := v.Partner(i); slices.Contains(silent, v.Bricks[i]) {
+		return false
+	} else if paired {
+		return !v.IsBehind(i)
+	}
+	return 2*rest > v.Replica && rest >= v.DataBricks()
+}
+
+// isInTheWay reports whether the device of x has room for one of some bricks only without x.
+func isInTheWay(s *store.State, x *store.Discard, others []store.Brick) bool {
+	d := s.Devices[x.Device]
+	if d == nil {
+		return false
+	}
+	free := d.Size - min(d.Size, s.Uses()[d.ID].Promised)
+	return slices.ContainsFunc(others, func(b store.Brick) bool { return free < b.Size && b.Size <= free+x.Size })
 }
 
 // remove removes the directory of x if it has the volume's mark, which goes last.

@@ -157,7 +157,7 @@ func (pool *pool) decide(b brick, f failure) mgmt.PlanItem {
 	d, err := pool.spare(b, m.Size, f.tried)
 	if err != nil {
 		pool.starved[b.set] = true
-		return wait(mgmt.ItemBlocked, err.Error()+pool.adviceOnMoves(b))
+		return wait(mgmt.ItemBlocked, err.Error()+pool.adviceOnMoves(b)+pool.adviceOnDiscards(b))
 	}
 	m.To, m.Device = d.Host+":"+d.Path, d.ID
 	d.Free, d.Promised = d.Free-m.Size, d.Promised+m.Size
@@ -170,6 +170,17 @@ func (pool *pool) decide(b brick, f failure) mgmt.PlanItem {
 	pool.busy[b.set], m.State = true, mgmt.ItemReady
 	pool.running++
 	return m
+}
+
+// adviceOnDiscards returns a sentence if a replaced brick may have the space that the repair of b needs.
+func (pool *pool) adviceOnDiscards(b brick) string {
+	for _, x := range pool.Discards {
+		if x.Device != "" && !x.Unused && !b.servesOn(x.Node) {
+			return fmt.Sprintf(" (the replaced brick %s takes space until its disk is online and volume %s can do "+
+				"without it)", x.Name(), x.Volume)
+		}
+	}
+	return ""
 }
 
 // spare chooses the device for a brick's replacement. A disk that hangs looks healthy and roomy. So devices that have
