@@ -6,10 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 )
 
@@ -23,25 +25,25 @@ func Build(dir string) (gofs string, err error) {
 	if tested := os.Getenv(Tested); tested != "" {
 		return tested, os.Symlink(tested, gofs)
 	}
-	build := exec.Command("go", "build", "-o", gofs, "github.com/gofs/gofs/cmd/gofs")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	return gofs, BuildFrom(".", gofs, "")
+}
+
+// BuildFrom builds the gofs of the tree that contains dir, with its assertions on. ldflags and flags are further ones.
+func BuildFrom(dir, path, ldflags string, flags ...string) error {
+	build := exec.Command("go", slices.Concat([]string{"build", "-o", path, "-buildvcs=false", "-ldflags",
+		assert.LinkerFlag + " " + ldflags}, flags, []string{"github.com/gofs/gofs/cmd/gofs"})...)
+	build.Dir, build.Env = dir, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building gofs: %w\n%s", err, out)
+		return fmt.Errorf("building %s: %w\n%s", path, err, out)
 	}
-	return gofs, nil
+	return nil
 }
 
 // BuildRelease builds the working tree as another release, which has this version and supports the feature levels
 // "OLDEST-NEWEST". Only the linker has work to do for that.
-func BuildRelease(path, version, levels string) error {
-	build := exec.Command("go", "build", "-o", path, "-buildvcs=false", "-ldflags",
-		"-s -X main.version="+version+" -X github.com/gofs/gofs/internal/feature.pretended="+levels,
-		"github.com/gofs/gofs/cmd/gofs")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		return fmt.Errorf("building gofs %s: %w\n%s", version, err, out)
-	}
-	return nil
+func BuildRelease(path, version, levels string, flags ...string) error {
+	return BuildFrom(".", path,
+		"-s -X main.version="+version+" -X github.com/gofs/gofs/internal/feature.pretended="+levels, flags...)
 }
 
 // Main is for a TestMain whose tests all need root and the binary, whose path it puts into gofs. It returns the exit

@@ -45,7 +45,8 @@ type pool struct {
 	mnt   string // mount point of the client, once mounted
 	open  bool   // auth.allow lets the client in
 	// program is the binary of the machines that join from now on.
-	program string
+	program    string
+	buildFlags []string // with which it was built, as further releases have to be
 	// artifacts is a directory for what is left of a test that fails.
 	artifacts string
 }

@@ -135,7 +135,8 @@ func (t *trial) wasReported(e event) bool {
 	return slices.ContainsFunc(strings.Split(string(log), "\n"), func(line string) bool {
 		words := strings.Fields(line + " -")
 		at, _ := time.Parse("time="+time.RFC3339, words[0])
-		return at.Add(time.Millisecond).After(e.Began) && slices.Contains(words, "level=ERROR") &&
+		isLater := at.Add(time.Millisecond).After(e.Began) || t.plan.hasTraits() // whose logs have wrong times
+		return isLater && slices.Contains(words, "level=ERROR") &&
 			(slices.Contains(words, "path="+e.Path) || slices.Contains(words, "path="+e.Path+".tmp"))
 	})
 }
@@ -163,6 +164,19 @@ func (t *trial) mayFail(e event, history []event) bool {
 			e.Step == "sync" && good.N%2 == e.N%2
 		return good.Client == e.Client && alike && good.Began.After(last.ended) && good.Ended.Before(e.Began)
 	})
+}
+
+// checkWithoutMinority checks that a new mount finds all files although a fault has not ended. Only then is the fault
+// ended, so that the other checks can look at all bricks.
+func (t *trial) checkWithoutMinority() {
+	if t.relent == nil {
+		return
+	}
+	c := t.clients[0]
+	t.mountOn(c, "vol", "")
+	t.checkFiles(c.mountPoint(), t.history())
+	t.sh("umount %s", c.mountPoint())
+	t.relent()
 }
 
 // check compares the history with what is on the volume.

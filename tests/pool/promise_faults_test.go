@@ -54,6 +54,7 @@ func hazards() []*hazard {
 	const short, long, beyondPause = 3 * time.Second, 25 * time.Second, 55 * time.Second
 	return []*hazard{
 		{"slow-server", hitsServer, answersLate, 10 * time.Second, (*trial).slowServer},
+		{"jump-server", hitsServer, answersLate, 10 * time.Second, (*trial).jumpServer},
 		{"stop", hitsServer, keepsData, short, (*trial).stopServer},
 		{"cut-server", hitsServer, keepsData, 10 * time.Second, (*trial).cutServer},
 		{"kill-bricks", hitsServer, keepsData, 0, (*trial).killBricks},
@@ -70,6 +71,8 @@ func hazards() []*hazard {
 		{"kill-mount", hitsClient, keepsData, 0, (*trial).killMount},
 		{"crash-client", hitsClient, keepsData, short, (*trial).crashClient},
 		{"upgrade-mount", hitsClient, answersLate, 0, (*trial).upgradeMount},
+		{"jump-client", hitsClient, answersLate, 10 * time.Second, (*trial).jumpClient},
+		{"scatter", hitsClient, answersLate, 0, (*trial).scatter},
 		{"upgrade", hitsPool, keepsData, 0, (*trial).upgrade},
 		{"stranger", hitsPool, keepsData, short, (*trial).stranger},
 		{"snapshot", hitsPool, keepsData, 0, (*trial).takeSnapshot},
@@ -199,34 +202,6 @@ func (t *trial) loseDisk(i int) func() {
 		t.unmountDisk(n)
 		t.formatDisk(n)
 		t.emptied = append(t.emptied, n)
-	}
-}
-
-// shutDownDisk has the filesystem refuse all further calls, and forget what it has not written yet.
-func (t *trial) shutDownDisk(n *node) {
-	const shutdown, noLogFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN, which ext4 has too
-	if err := withFile(n.path("bricks"), os.O_RDONLY, func(f *os.File) error {
-		return unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush)
-	}); err != nil {
-		t.t.Fatal(err)
-	}
-}
-
-func (t *trial) formatDisk(n *node) {
-	mkfs := "mkfs.xfs -q"
-	if t.plan.has("ext4") {
-		mkfs = "mkfs.ext4 -q -b 4096 -I 512"
-	}
-	t.sh("rm -f %[1]s.img && truncate -s 1G %[1]s.img && %[2]s %[1]s.img", n.path("bricks"), mkfs)
-	t.mountDisk(n)
-}
-
-func (t *trial) mountDisk(n *node) { t.sh("mount -o loop %[1]s.img %[1]s", n.path("bricks")) }
-
-func (t *trial) unmountDisk(n *node) {
-	if !t.await(func() bool { return unix.Unmount(n.path("bricks"), 0) == nil }) {
-		t.broke(repairable, "", "the disk of server %d cannot be unmounted", n.number-1)
-		t.t.FailNow()
 	}
 }
 

@@ -1,7 +1,9 @@
 package pool
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -14,7 +16,8 @@ import (
 //	arbiter sets=2 ext4 write-back shard: stop 0 + power 1, cut-client 0 around snapshot
 //
 // Before the colon come the kind of volume and its features. After it come the episodes, one after another. The faults
-// of an episode begin in order. With "+" they also end in that order, and with "around" in the opposite one.
+// of an episode begin in order. With "+" they also end in that order, and with "around" in the opposite one. A
+// server's fault with the word "forever" goes on through all later episodes, until the programs have finished.
 type plan struct {
 	kind     string // a key of volumeKinds
 	sets     int
@@ -38,7 +41,8 @@ var volumeKinds = map[string]struct {
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
-	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone"}
+	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone", "btrfs", "hard-disks", "sd-cards", "clocks",
+	"old-kernel"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -81,8 +85,9 @@ func (p plan) sparesNeeded() (n int) {
 
 // An episode is some faults that overlap.
 type episode struct {
-	faults []fault
-	nested bool
+	faults  []fault
+	nested  bool
+	endless fault // which has begun in this episode or an earlier one, if any
 }
 
 // A fault is a kind from hazards, and the server or client that it hits.
@@ -100,8 +105,8 @@ func (f fault) String() string {
 
 // servers returns the servers that have a fault in the episode, other than being slow.
 func (e episode) servers() (hit []int) {
-	for _, f := range e.faults {
-		if f.hits == hitsServer && f.effect > answersLate && !slices.Contains(hit, f.target) {
+	for _, f := range append([]fault{e.endless}, e.faults...) {
+		if f.hazard != nil && f.hits == hitsServer && f.effect > answersLate && !slices.Contains(hit, f.target) {
 			hit = append(hit, f.target)
 		}
 	}
@@ -160,18 +165,50 @@ func parsePlan(text string) (plan, error) {
 	if p.kind == "" {
 		return p, fmt.Errorf("%q names no kind of volume", volume)
 	}
+	var endless fault
 	for text := range strings.SplitSeq(episodes, ",") {
-		e := episode{nested: strings.Contains(text, "around")}
+		e := episode{nested: strings.Contains(text, "around"), endless: endless}
 		for text := range strings.SplitSeq(strings.ReplaceAll(text, "around", "+"), "+") {
-			f, err := parseFault(strings.TrimSpace(text))
+			text, forever := strings.CutSuffix(strings.TrimSpace(text), " forever")
+			f, err := parseFault(text)
 			if err != nil {
 				return p, err
 			}
-			e.faults = append(e.faults, f)
+			if e.faults = append(e.faults, f); forever {
+				e.endless, endless = f, f
+			}
 		}
 		p.episodes = append(p.episodes, e)
 	}
-	return p, p.checkSplit()
+	return p, errors.Join(p.checkSplit(), p.checkEndless())
+}
+
+// canLast are the faults that can go on forever, and besideEndless the others that can occur from then on, in addition
+// to those of clients.
+var (
+	canLast       = []string{"stop", "cut-server", "freeze-server", "hung-disk", "full", "power", "dead-disk"}
+	besideEndless = []string{"stranger", "snapshot", "heal-full", "set-option"}
+)
+
+// checkEndless refuses a plan in which a fault that never ends is not the only one of the servers.
+func (p plan) checkEndless() error {
+	for _, e := range p.episodes {
+		if e.endless.hazard == nil {
+			continue
+		} else if !slices.Contains(canLast, e.endless.name) {
+			return fmt.Errorf("only these can last forever: %v", canLast)
+		}
+		for _, f := range e.faults {
+			if f != e.endless && !f.fitsEndless() {
+				return fmt.Errorf("%v cannot occur beside a fault that lasts forever", f)
+			}
+		}
+	}
+	return nil
+}
+
+func (f fault) fitsEndless() bool {
+	return f.hits == hitsClient && f.name != "upgrade-mount" || slices.Contains(besideEndless, f.name)
 }
 
 func parseFault(text string) (fault, error) {
@@ -189,35 +226,47 @@ func parseFault(text string) (fault, error) {
 func drawPlan(seed uint64) string {
 	r := rand.New(rand.NewPCG(seed, 0))
 	for splits := r.IntN(6) == 0; ; {
-		text := drawCandidate(r, splits)
-		if p, _ := parsePlan(text); p.causes("split") == splits && p.checkSplit() == nil {
-			// These are not drawn, so that older seeds keep their faults.
-			protection := []string{"", "", "trash ", "worm "}[seed%4]
-			pairs := seed%7 < 2 && !splits
-			if p.has("shard") || pairs { // these refuse WORM's enterprise mode
-				protection = strings.Replace(protection, "worm", "trash", 1)
-			}
-			if pairs {
-				text = "replica2 sets=1" + text[strings.Index(text, "sets=")+len("sets=1"):]
-			}
-			if seed%5 < 2 && !splits {
-				text = "everyday " + strings.Replace(text, ": ", ": freeze-set, ", 1)
-			}
-			return []string{"", "nfs ", "gluster "}[seed%3] + protection + text
+		volume, episodes := drawVolume(r, splits), drawEpisodes(r, splits)
+		if slices.Contains(volume, "everyday") {
+			episodes = slices.Insert(episodes, 0, "freeze-set")
+		}
+		text := strings.Join(volume, " ") + ": " + strings.Join(episodes, ", ")
+		if p, err := parsePlan(text); err == nil && p.causes("split") == splits {
+			return text
 		}
 	}
 }
 
-// drawCandidate returns a plan that checkSplit may refuse. With splits, every other episode begins with one.
-func drawCandidate(r *rand.Rand, splits bool) string {
-	words := []string{[]string{"arbiter", "arbiter", "replica3", "2+1", "4+2"}[r.IntN(5)],
-		fmt.Sprint("sets=", 1+r.IntN(2))}
-	for _, feature := range volumeFeatures {
-		isDrawn := !slices.Contains([]string{"nfs", "gluster", "trash", "worm", "everyday", "alone"}, feature)
-		if isDrawn && (r.IntN(3) == 0 || feature == "write-back" && r.IntN(2) == 0) {
-			words = append(words, feature)
-		}
+// drawVolume returns the words before the colon, which checkSplit may refuse.
+func drawVolume(r *rand.Rand, splits bool) (words []string) {
+	oneOf := func(choices ...string) string {
+		word := choices[r.IntN(len(choices))]
+		words = append(words, strings.Fields(word)...)
+		return word
 	}
+	if oneOf("arbiter", "arbiter", "replica3", "2+1", "4+2", "replica2", "replica2") != "replica2" {
+		oneOf("", "sets=2")
+	}
+	oneOf("", "ext4", "btrfs")
+	oneOf("", "write-back", "write-back")
+	oneOf("", "nfs", "gluster")
+	for _, feature := range []string{"hard-disks", "sd-cards", "clocks", "old-kernel", "shard", "quota", "secondary",
+		"slow-link", "sync-page", "relay", "auto-repair"} {
+		oneOf("", "", feature)
+	}
+	if !splits {
+		oneOf("", "", "everyday")
+	}
+	if slices.Contains(words, "shard") || words[0] == "replica2" { // these refuse WORM's enterprise mode
+		oneOf("", "trash")
+	} else {
+		oneOf("", "", "trash", "worm")
+	}
+	return words
+}
+
+// drawEpisodes returns four at most. With splits, every other one begins with a split.
+func drawEpisodes(r *rand.Rand, splits bool) []string {
 	var episodes []string
 	for len(episodes) < 4 {
 		e := episode{faults: []fault{drawFault(r), drawFault(r)}}
@@ -239,22 +288,39 @@ func drawCandidate(r *rand.Rand, splits bool) string {
 		}
 		episodes = append(episodes, strings.Join(names, []string{" + ", " around "}[r.IntN(2)]))
 		if e.exceeds(destroysData) { // what follows could not be judged
-			break
+			return episodes
 		}
 	}
-	return strings.Join(words, " ") + ": " + strings.Join(episodes, ", ")
+	if r.IntN(3) == 0 {
+		beside := drawFault(r)
+		for !beside.fitsEndless() {
+			beside = drawFault(r)
+		}
+		episodes[3] = fmt.Sprint(canLast[r.IntN(len(canLast))], " ", r.IntN(3), " forever + ", beside)
+	}
+	return episodes
 }
 
 func drawFault(r *rand.Rand) fault {
-	kinds := slices.DeleteFunc(hazards(), func(k *hazard) bool { return k.name == "freeze-set" }) // see drawPlan
+	kinds := slices.DeleteFunc(hazards(), func(k *hazard) bool {
+		return k.name == "freeze-set" || k.name == "scatter" // see drawPlan and TestPromisesOfSlowDisks
+	})
 	k := kinds[r.IntN(len(kinds))]
 	return fault{k, r.IntN(k.hits.count())}
 }
 
-func TestDrawnPlansParse(t *testing.T) {
+func TestDrawnPlansHaveEverything(t *testing.T) {
+	var all string
 	for seed := range uint64(200) {
-		if _, err := parsePlan(drawPlan(seed)); err != nil {
-			t.Errorf("%s: %v", drawPlan(seed), err)
+		all += " " + strings.NewReplacer(":", " ", ",", " ").Replace(drawPlan(seed))
+	}
+	wanted := slices.Concat(volumeFeatures, slices.Collect(maps.Keys(volumeKinds)), []string{"forever"})
+	for _, h := range hazards() {
+		wanted = append(wanted, h.name)
+	}
+	for _, word := range wanted {
+		if !strings.Contains(all, " "+word+" ") && word != "alone" && word != "scatter" {
+			t.Errorf("no plan has %s", word)
 		}
 	}
 }

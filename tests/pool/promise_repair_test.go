@@ -108,7 +108,8 @@ func (t *trial) askDoctor() []mgmt.Finding {
 		return []mgmt.Finding{{Problem: fmt.Sprint("doctor does not answer: ", err, out)}}
 	}
 	return slices.DeleteFunc(reply.Result.Findings, func(f mgmt.Finding) bool {
-		return slices.Contains(harmless, f.Check) || f.Check == "maintenance" && t.releases.restart != nil
+		return slices.Contains(harmless, f.Check) || f.Check == "maintenance" && t.releases.restart != nil ||
+			f.Check == "clock" && t.plan.hasTraits() || f.Check == "state-disk-slow" && t.plan.has("sd-cards")
 	})
 }
 

@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/slowdisk"
 	"github.com/gofs/gofs/tests/tier"
 )
 
 // The promise test checks the promises of docs/promises.md with real processes, in the manner of Jepsen. A trial:
 //
-//  1. builds the volume that a plan describes, on three servers (promise_plan_test.go);
+//  1. builds the volume that a plan describes (promise_plan_test.go), on three servers (promise_machines_test.go);
 //  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),
 //     and some more that use the Go library instead of a mount (promise_library_test.go), NFS
 //     (promise_nfs_test.go) or GlusterFS's mount (promise_gluster_test.go), or that act as people do
@@ -91,6 +92,24 @@ func TestPromisesOfSplit(t *testing.T) {
 	runTrial(t, "replica3 write-back: split + power 0 + kill-bricks 1 + cut-client 1")
 }
 
+// The disks of servers 0 and 1 come back without their last writes, which an old kernel makes hard to notice.
+func TestPromisesOfOldMachines(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "arbiter write-back old-kernel clocks: dead-disk 0 + dead-disk 1 + dead-disk 2, "+
+		"jump-server 0 + cut-client 1, jump-client 0 around snapshot, freeze-server 1 forever, long-cut 0")
+}
+
+func TestPromisesOfBtrfs(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "replica3 btrfs write-back quota: stop 1 + power 0 + power 2, full 0 + snapshot, dead-disk 1, "+
+		"hung-disk 2 forever")
+}
+
+func TestPromisesOfSlowDisks(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "arbiter write-back hard-disks sd-cards: scatter 0, power 0 + kill-mount 1")
+}
+
 // TestSoak is "make soak".
 func TestSoak(t *testing.T) {
 	if *seed != 0 || *soakPlan != "" {
@@ -122,8 +141,11 @@ type trial struct {
 	secondary *site   // nil unless the plan has one
 	releases  releases
 	gluster   glusterEpisodes
+	disks     map[*node][]string // the images or devices that each server has had
+	tornDown  bool
 
 	episode   episode // the current or last one
+	relent    func()  // ends the fault that lasts forever, if one has begun
 	sets      int     // how many have been given names
 	grown     bool    // a rebalance may be running
 	lightened bool    // the ballast has been deleted
@@ -165,23 +187,29 @@ func runTrial(test *testing.T, text string) {
 	if plan.has("gluster") {
 		tier.Needs(test, "mount.glusterfs")
 	}
-	t := &trial{pool: newPool(test, 0), plan: plan, reported: map[promise]int{}}
+	t := &trial{pool: newPool(test, 0), plan: plan, reported: map[promise]int{}, disks: map[*node][]string{}}
 	test.Cleanup(t.tearDown)
+	t.buildForMachines()
 	t.prepareUpgrades()
 	t.startServers()
 	t.createVolume()
 	t.startClients()
 	t.expectRelaying()
 	for _, e := range plan.episodes {
+		ejected := len(t.ejections())
 		t.cause(e)
+		t.checkEjections(ejected)
 		t.noteRelaying()
-		t.scrub()
-		t.repair()
-		t.finishUpgrade()
-		t.finishSplit()
+		if t.relent == nil {
+			t.scrub()
+			t.repair()
+			t.finishUpgrade()
+			t.finishSplit()
+		}
 		t.resume()
 	}
 	t.stopPrograms()
+	t.checkWithoutMinority()
 	t.endAutoRepair()
 	t.check()
 }
@@ -208,10 +236,14 @@ func (t *trial) startServers() {
 
 // startServer starts a machine with an empty disk.
 func (t *trial) startServer(number int) *node {
-	n := t.join(number)
+	n := t.addMachine(number)
 	t.sh("mkdir -p %s", n.path("bricks"))
 	t.formatDisk(n)
 	n.start()
+	if t.plan.has("sd-cards") {
+		n.slowSystemDisk(slowdisk.SDCard())
+		t.t.Cleanup(t.tearDown) // before the disk goes
+	}
 	return n
 }
 
@@ -275,7 +307,7 @@ func (t *trial) startAutoRepair() {
 
 // createSecondary starts geo-replication to a pool of one server.
 func (t *trial) createSecondary() {
-	far := t.join(4)
+	far := t.addMachine(4)
 	t.sh("mkdir %s", far.path(""))
 	far.ownDisk("1G")
 	far.start()
@@ -292,7 +324,7 @@ func (t *trial) createSecondary() {
 func (t *trial) startClients() {
 	t.outsider = t.join(200)
 	for i := range hitsClient.count() {
-		c := &clientMachine{node: t.join(101 + i)}
+		c := &clientMachine{node: t.addMachine(101 + i)}
 		t.clients = append(t.clients, c)
 		t.sh("mkdir -p %s %s", c.mountPoint(), c.path("log"))
 		if t.plan.has("slow-link") {
@@ -418,6 +450,7 @@ func (t *trial) switchOff(c *clientMachine) {
 // cause is the nemesis. It returns when all faults of the episode have ended.
 func (t *trial) cause(e episode) {
 	const gap = 3 * time.Second // between two steps
+	const longerThanTimeouts = 2 * time.Minute
 	t.episode, t.destroyed = e, t.destroyed || e.exceeds(destroysData)
 	for i, c := range t.clients {
 		if !e.spares(i) {
@@ -436,8 +469,11 @@ func (t *trial) cause(e episode) {
 		}
 		t.sh("touch %s/trouble", t.dir)
 		time.Sleep(gap)
-		if end != nil {
-			ends = append(ends, func() { time.Sleep(time.Until(until)); end(); t.note("%v has ended", f) })
+		finish := func() { time.Sleep(time.Until(until)); end(); t.note("%v has ended", f) }
+		if f == e.endless {
+			t.relent, until = finish, time.Now().Add(longerThanTimeouts)
+		} else if end != nil {
+			ends = append(ends, finish)
 		}
 	}
 	t.awaitProgress(func(client int) bool {
@@ -490,6 +526,11 @@ func (t *trial) stopPrograms() {
 
 // tearDown ends all processes, and keeps the history of a trial that has failed beside its logs.
 func (t *trial) tearDown() {
+	if t.tornDown {
+		return
+	}
+	t.tornDown = true
+	t.checkInvariants()
 	if t.t.Failed() {
 		var text strings.Builder
 		for _, e := range t.history() {
@@ -538,12 +579,10 @@ func (t *trial) note(format string, a ...any) {
 	e := event{Ended: time.Now(), Client: -1, Step: fmt.Sprintf(format, a...)}
 	t.t.Log(e)
 	line, _ := json.Marshal(e)
-	if err := withFile(t.dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
+	t.need(withFile(t.dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
 		_, err := f.Write(append(line, '\n'))
 		return err
-	}); err != nil {
-		t.t.Fatal(err)
-	}
+	}))
 }
 
 // history returns the events so far, in the order in which they ended.

@@ -32,9 +32,9 @@ type poolRestart struct {
 // prepareUpgrades has to be called before any machine has joined.
 func (t *trial) prepareUpgrades() {
 	if t.plan.causes("upgrade") || t.plan.causes("upgrade-mount") {
-		t.releases = releases{installed: gofs, other: t.release("next", 0, 1)}
+		t.releases = releases{installed: t.program, other: t.release("next", 0, 1)}
 		t.program = t.dir + "/gofs"
-		t.sh("cp %s %s", gofs, t.program)
+		t.sh("cp %s %s", t.releases.installed, t.program)
 	}
 }
 

@@ -49,7 +49,7 @@ func newUpgradingWith(t *testing.T, release string, create func(p *pool, vol str
 func (p *pool) release(version string, oldest, newest feature.Level) string {
 	path := filepath.Join(p.dir, "gofs-"+version)
 	levels := fmt.Sprintf("%v-%v", feature.Newest+oldest, feature.Newest+newest)
-	if err := gofsd.BuildRelease(path, version, levels); err != nil {
+	if err := gofsd.BuildRelease(path, version, levels, p.buildFlags...); err != nil {
 		p.t.Fatal(err)
 	}
 	return path
