@@ -22,10 +22,12 @@ const servedName = "disk"
 type order struct {
 	Timing    Timing
 	Image, At string
+	Log       string // the file in which writes and flushes are recorded, "" for none
 }
 
-// ServeIfOrdered must come first in the TestMain of a package that calls New. In a process that New has started, it
-// does not return. The test's own process could not serve the disk: it would never end while it waited for that.
+// ServeIfOrdered must come first in the TestMain of a package that calls New or Record. In a process that these have
+// started, it does not return. The test's own process could not serve the disk: it would never end while it waited for
+// that.
 func ServeIfOrdered() {
 	text := os.Getenv(orderVariable)
 	if text == "" {
@@ -49,6 +51,11 @@ func serve(text string) error {
 		return err
 	}
 	root, served := new(fs.Inode), &file{image: image, queue: queue{Timing: o.Timing}}
+	if o.Log != "" {
+		if served.log.to, err = os.Create(o.Log); err != nil {
+			return err
+		}
+	}
 	options := &fs.Options{OnAdd: func(ctx context.Context) {
 		root.AddChild(servedName, root.NewPersistentInode(ctx, served, fs.StableAttr{}), false)
 	}}
@@ -67,6 +74,7 @@ type file struct {
 	fs.Inode
 	image *os.File
 	queue queue
+	log   recorder
 }
 
 func (f *file) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
@@ -89,10 +97,13 @@ func (f *file) Read(_ context.Context, _ fs.FileHandle, p []byte, off int64) (fu
 func (f *file) Write(_ context.Context, _ fs.FileHandle, p []byte, off int64) (uint32, syscall.Errno) {
 	time.Sleep(f.queue.write(off, len(p)))
 	n, err := f.image.WriteAt(p, off)
+	if err == nil {
+		err = f.log.add(off, p)
+	}
 	return uint32(n), fs.ToErrno(err)
 }
 
 func (f *file) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	time.Sleep(f.queue.flush())
-	return 0
+	return fs.ToErrno(f.log.add(0, nil))
 }

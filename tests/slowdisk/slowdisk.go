@@ -14,7 +14,12 @@ import (
 // the test ends. The test unmounts the device in a cleanup of its own. It needs root, and see ServeIfOrdered.
 func New(t testing.TB, image string, timing Timing) (device string) {
 	t.Helper()
-	o := order{Timing: timing, Image: image, At: image + ".slow"}
+	return attach(t, order{Timing: timing, Image: image, At: image + ".slow"})
+}
+
+// attach returns a loop device on top of a new server, which carries out an order until the test ends.
+func attach(t testing.TB, o order) (device string) {
+	t.Helper()
 	if err := os.Mkdir(o.At, 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -1,5 +1,6 @@
 // Package slowdisk makes block devices that are as slow as real disks, on a machine whose own disks are not. A process
-// serves an image through FUSE, and a loop device is put on top of that.
+// serves an image through FUSE, and a loop device is put on top of that. Such a disk can also record its writes and
+// flushes, to show what a power failure at any moment would have left (Recording).
 package slowdisk
 
 import (
