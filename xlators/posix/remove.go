@@ -78,10 +78,10 @@ func (b *brick) unlinkName(in, p *inode, name string, t fop.Time, notLast bool) 
 		return fop.Iatt{}, err
 	}
 	if st.Nlink > 2 {
-		b.delPath(in, p.gfid, name)
 		if err := unix.Unlinkat(p.fd, name, 0); err != nil {
 			return fop.Iatt{}, err
 		}
+		b.delPath(in, p.gfid, name)
 		return b.after(in, timeC, t), nil
 	}
 	if notLast {
