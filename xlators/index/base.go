@@ -16,7 +16,6 @@ const dirFlags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLO
 // base is the empty file, named <prefix><uuid>, to which the entries of one index directory are hard links. When it
 // reaches the link limit, another one is created with a new uuid. The owner's lock serialises calls.
 type base struct {
-	path   string
 	dir    int // open
 	prefix string
 	uuid   string
@@ -26,7 +25,7 @@ type base struct {
 // open opens the directory, creating it if necessary. It reuses a base file from an earlier process, because a full
 // disk may have no space for a new one, and removes any other that has no links.
 func (b *base) open(path, prefix, uuid string) (err error) {
-	b.path, b.prefix, b.uuid = path, prefix, uuid
+	b.prefix, b.uuid = prefix, uuid
 	if err := makeDir(path); err != nil {
 		return err
 	}

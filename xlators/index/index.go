@@ -7,7 +7,7 @@
 //   - indices/entry-changes/<gfid of the directory>/<name>: a name that a brick missed.
 //
 // Protocol: a link is added before the xattrs change and removed after they were seen to be all zero. A crash in
-// between leaves a link too many, never one too few (durable.go).
+// between leaves a link too many, never one too few. storage/posix keeps that order on the disk.
 //
 // Intercepts: Xattrop; the calls of xlator.Brick about all of these lists; Opendir of the lists (fop.IndexPending
 // and its like); Create, Mkdir, Mknod and Symlink; Link, Unlink, Rmdir and Rename (unlinked.go). Release is taken
@@ -67,7 +67,6 @@ type Index struct {
 	sets      [sets]*linkSet
 	entries   *entrySet
 	conflicts *conflictSet
-	unsynced  *unsyncedDirs
 	// ballast reserves space for entries on a full disk. Without an entry nothing can be changed, not even deleted.
 	ballast   *ballast.Ballast
 	surveying sync.Mutex // serializes SurveyBlame
@@ -98,16 +97,16 @@ func (x *Index) open(base string, opts xlator.Options) error {
 	if err := makeDir(base); err != nil {
 		return err
 	}
-	x.ballast, x.unsynced = newBallast(base), newUnsyncedDirs(base)
+	x.ballast = newBallast(base)
 	var err error
 	for i, s := range [sets]struct{ dir, option string }{
 		{"xattrop", "xattrop-pending-watchlist"}, {"dirty", "xattrop-dirty-watchlist"},
 	} {
-		if x.sets[i], err = newLinkSet(base, s.dir, uuid, opts.Str(s.option, ""), x.unsynced); err != nil {
+		if x.sets[i], err = newLinkSet(base, s.dir, uuid, opts.Str(s.option, "")); err != nil {
 			return err
 		}
 	}
-	if x.entries, err = newEntrySet(base, uuid, x.unsynced); err != nil {
+	if x.entries, err = newEntrySet(base, uuid); err != nil {
 		return err
 	}
 	x.conflicts = newConflictSet(base, x.Child, x.log)

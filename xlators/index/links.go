@@ -16,8 +16,7 @@ const maxKnown = 1 << 20
 
 // linkSet is the directory of one Set.
 type linkSet struct {
-	prefix   string // of the xattrs that are watched
-	unsynced *unsyncedDirs
+	prefix string // of the xattrs that are watched
 
 	mu   sync.Mutex // guards all below, and the directory's content
 	base base
@@ -37,14 +36,12 @@ type changes struct {
 	added      bool   // the link was made by one of them
 }
 
-func newLinkSet(root, name, uuid, prefix string, unsynced *unsyncedDirs) (*linkSet, error) {
-	s := &linkSet{prefix: prefix, unsynced: unsynced, known: map[fop.GFID]blameSet{}, complete: true,
-		busy: map[fop.GFID]*changes{}}
+func newLinkSet(root, name, uuid, prefix string) (*linkSet, error) {
+	s := &linkSet{prefix: prefix, known: map[fop.GFID]blameSet{}, complete: true, busy: map[fop.GFID]*changes{}}
 	if err := s.base.open(root+"/"+name, name+"-", uuid); err != nil {
 		return nil, err
 	}
-	unsynced.note(s.base.path) // a process that was killed may have added some
-	_ = s.base.create()        // now, while there is probably space; if not, the first link tries again
+	_ = s.base.create() // now, while there is probably space; if not, the first link tries again
 	if err := s.read(); err != nil {
 		unix.Close(s.base.dir)
 		return nil, err
@@ -114,7 +111,6 @@ func (s *linkSet) begin(g fop.GFID, deltas []fop.Xattr) error {
 		default:
 			return fmt.Errorf("add %s to the index: %w", g, err)
 		}
-		s.unsynced.note(s.base.path)
 		s.remember(g, others)
 	}
 	if link {
@@ -261,13 +257,12 @@ func remove(at int, name string) error {
 
 // entrySet is the directory entry-changes.
 type entrySet struct {
-	mu       sync.Mutex // held while its directories change
-	base     base
-	unsynced *unsyncedDirs
+	mu   sync.Mutex // held while its directories change
+	base base
 }
 
-func newEntrySet(root, uuid string, unsynced *unsyncedDirs) (*entrySet, error) {
-	e := &entrySet{unsynced: unsynced}
+func newEntrySet(root, uuid string) (*entrySet, error) {
+	e := &entrySet{}
 	if err := e.base.open(root+"/entry-changes", "entry-changes-", uuid); err != nil {
 		return nil, err
 	}
@@ -317,7 +312,6 @@ func (e *entrySet) add(g fop.GFID, names []string) error {
 		return err
 	}
 	defer unix.Close(fd)
-	defer e.unsynced.note(e.base.path, e.base.path+"/"+dir)
 	for _, n := range names {
 		if err := e.base.link(fd, n); err != nil && err != unix.EEXIST {
 			return fmt.Errorf("add a name in %s to the index: %w", g, err)

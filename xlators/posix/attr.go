@@ -132,7 +132,9 @@ func (b *brick) before(in *inode) (fop.Iatt, error) {
 // after returns the attributes of in, which a fop at time t just changed.
 func (b *brick) after(in *inode, which times, t fop.Time) fop.Iatt {
 	b.touch(in, which, t)
-	in.changed()
+	if in.changed(); in.typ == fop.TypeDir {
+		b.syncs.order.Changed()
+	}
 	a, err := b.attrs(in)
 	if err != nil {
 		a = fop.Iatt{GFID: in.gfid, Type: in.typ} // removed meanwhile

@@ -52,7 +52,8 @@ func (b *brick) setChecksums(on bool) (err error) {
 	var next, previous *checksum.Store
 	b.sums.gate.Lock()
 	if on {
-		next, err = checksum.Open(checksum.Config{Dir: b.dotPath, Sync: b.syncAll, Check: b.sums.check, Log: b.log})
+		next, err = checksum.Open(checksum.Config{Dir: b.dotPath, Sync: b.syncAll, Fsync: b.fsync,
+			Check: b.sums.check, Log: b.log})
 	} else {
 		err = checksum.Discard(b.dotPath)
 	}

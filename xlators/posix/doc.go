@@ -38,13 +38,17 @@
 //     start removes it and the handle.
 //   - link: gfid2path, then the name. Stopped between: a gfid2path too many. The name that it tells is not there, and
 //     is skipped.
-//   - unlink: the handle, then the name. Stopped between: a name without a handle; its next lookup makes the handle
-//     anew.
+//   - unlink of one of several names: the reverse, with the same result.
+//   - unlink of the last name: the handle, then the name. Stopped between: a name without a handle; its next lookup
+//     makes the handle anew.
 //   - rmdir: the directory, then its handle. Stopped between: a handle to nothing, which answers ESTALE.
 //   - rename of a directory: the new handle is made in .glusterfs/staging, then the rename, then the handle is
 //     replaced. Stopped before that: the start replaces it, if the directory has its new name.
 //   - rename over a last name: the replaced file's handle is parked in .glusterfs/unlink, then the rename. Stopped
 //     between: the start puts that handle back.
+//
+// A power failure leaves the same, because a sync never overtakes earlier namespace operations (durable.Order).
+// tests/crashes tries each of these points.
 //
 // Times in trusted.glusterfs.mdata reach the disk with the creation of an object. Later changes do so within a second,
 // and before any Fsync or Release with Sync is answered. A killed brick forgets at most a second of timestamps, as a

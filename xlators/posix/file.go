@@ -229,7 +229,7 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	if (f.append || q.Flags&syscall.O_APPEND != 0) && q.Flags&fop.WriteInPlace == 0 {
 		at = int64(pre.Size)
 	}
-	if err := f.syncMark(at, &pre); err != nil {
+	if err := f.b.syncMark(f.in, f.fd, at, &pre); err != nil {
 		return nil, err
 	}
 	// A full disk still accepts overwrites, although these may need blocks too, for a hole or for copy-on-write.
@@ -349,7 +349,7 @@ func (f *file) Fallocate(_ context.Context, q *fop.FallocateReq) (*fop.InodeRepl
 		return nil, err
 	}
 	if q.Mode&(punch|unix.FALLOC_FL_ZERO_RANGE) != 0 { // parts of blocks are written over
-		if err := f.syncMark(q.Off, &pre); err != nil {
+		if err := f.b.syncMark(f.in, f.fd, q.Off, &pre); err != nil {
 			return nil, err
 		}
 	}
@@ -410,7 +410,7 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 	if err != nil {
 		return nil, err
 	}
-	if err := to.syncMark(q.DstOff, &pre); err != nil {
+	if err := f.b.syncMark(to.in, to.fd, q.DstOff, &pre); err != nil {
 		return nil, err
 	}
 	from, err := f.before()

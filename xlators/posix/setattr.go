@@ -148,6 +148,11 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 	if err != nil {
 		return nil, err
 	}
+	if q.Size > 0 { // the rest of the last block is written over
+		if err := b.syncMark(in, -1, int64(q.Size), &pre); err != nil {
+			return nil, err
+		}
+	}
 	if err := b.changeData(in, checksum.Truncate(int64(q.Size)), func() error {
 		return b.atPath(in, func(path string) error { return unix.Truncate(path, int64(q.Size)) })
 	}); err != nil {

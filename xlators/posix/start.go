@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -39,7 +40,7 @@ func (b *brick) open(dir, volumeID, brickID string) error {
 		unix.Close(fd)
 		return fmt.Errorf("stat brick directory %s: %w", b.dir, err)
 	}
-	b.root = b.newInode(fop.RootGFID, &st, fd)
+	b.root, b.syncs.order = b.newInode(fop.RootGFID, &st, fd), durable.NewOrder(b.dir, fd)
 	b.table.add(b.root)
 	if err := b.checkVolume(fd, volumeID); err != nil {
 		return err

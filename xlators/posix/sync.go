@@ -27,21 +27,16 @@ func SetLeaseIdle(x xlator.Xlator, d time.Duration) {
 	}
 }
 
-// SyncFirst has a translator that New made call sync before it syncs an inode, and fail if that does.
-func SyncFirst(x xlator.Xlator, sync func() error) {
-	if b, ok := x.(*brick); ok {
-		b.syncs.first.Store(&sync)
-	}
-}
-
-// syncs is what a brick knows of its syncs. The zero value is ready.
+// syncs is what a brick knows of its syncs.
 type syncs struct {
 	all    sync.Mutex    // held during syncfs(2) until its error is noted: else another one could succeed in between
 	begun  atomic.Uint64 // how many of these have begun; written with all held
 	failed atomic.Pointer[failedSync]
 
-	leaseIdle atomic.Int64                 // a time.Duration
-	first     atomic.Pointer[func() error] // see SyncFirst
+	leaseIdle atomic.Int64 // a time.Duration
+	// order is told of each change of a directory or of marks. These involve several inodes: a name comes with a handle
+	// and after its directory's dirty mark, and a mark with a link in the index. btrfs would sync one of them alone.
+	order *durable.Order
 }
 
 type failedSync struct {
@@ -70,13 +65,8 @@ func (b *brick) syncInode(sync func(fd int) error, fd int) error {
 	return b.afterSync(sync(fd))
 }
 
-// beforeSync calls the function that SyncFirst was given, and notes the result.
-func (b *brick) beforeSync() error {
-	if first := b.syncs.first.Load(); first != nil {
-		return b.syncs.note((*first)())
-	}
-	return nil
-}
+// beforeSync keeps the sync of one inode from overtaking earlier namespace operations and marks, and notes the result.
+func (b *brick) beforeSync() error { return b.syncs.note(b.syncs.order.BeforeSync()) }
 
 // afterSync checks the result of a sync, and notes it. The check locks an inode, so it uses one that nobody writes to.
 func (b *brick) afterSync(err error) error {
@@ -121,19 +111,19 @@ func (b *brick) mayHaveData(it fop.ReleaseItem) bool {
 func countsData(counters []byte) bool { return len(counters) >= 4 && !zero(counters[:4]) }
 
 // syncMark makes the file's dirty mark durable, if that is new. It comes before data is changed from offset at
-// on; pre is the file as it is.
+// on; pre is the file as it is, and fd is as for syncPinned.
 //
 // Such a write may reach the disk before the filesystem's journal. If all bricks lost power then, their copies could
 // differ without a mark, and never be healed. A write at the end needs no sync: the new size is in the journal after
 // the mark.
-func (f *file) syncMark(at int64, pre *fop.Iatt) error {
-	if at >= int64(pre.Size) || !f.in.markUnsynced.Load() {
+func (b *brick) syncMark(in *inode, fd int, at int64, pre *fop.Iatt) error {
+	if at >= int64(pre.Size) || !in.markUnsynced.Load() {
 		return nil
 	}
-	if err := f.b.fsync(f.fd); err != nil {
+	if err := b.syncPinned(in, fd); err != nil {
 		return err
 	}
-	f.in.markUnsynced.Store(false)
+	in.markUnsynced.Store(false)
 	return nil
 }
 
@@ -212,8 +202,13 @@ func (b *brick) syncFile(g fop.GFID) error {
 	}
 	defer b.put(in)
 	b.writeMdata(in)
-	if in.fd >= 0 {
-		return b.fsync(in.fd)
+	return b.syncPinned(in, in.fd)
+}
+
+// syncPinned is syncFile without the times that are only in memory. fd is open on the inode, or -1.
+func (b *brick) syncPinned(in *inode, fd int) error {
+	if fd >= 0 {
+		return b.fsync(fd)
 	}
 	if in.typ != fop.TypeReg { // it cannot be opened
 		return b.syncAll()

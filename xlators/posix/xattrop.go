@@ -24,6 +24,7 @@ func (b *brick) Xattrop(_ context.Context, q *fop.XattropReq) (*fop.XattropReply
 		return nil, err
 	}
 	defer b.put(in)
+	defer b.syncs.order.Changed()
 	if q.Op == fop.XattropSet {
 		b.quota.begin(in)
 		defer b.quota.end(in, -1)

@@ -149,9 +149,7 @@ func (s *Stack) add(typ, name string, x xlator.Xlator) xlator.Xlator {
 	case "features/arbiter":
 		s.Arbiter, s.largeFile = true, 0 // it does not know how large files are
 	case "features/index":
-		if s.Index, _ = x.(*index.Index); s.Index != nil {
-			posix.SyncFirst(s.Posix, s.Index.SyncLinks)
-		}
+		s.Index, _ = x.(*index.Index)
 	case "features/upcall":
 		s.Upcall, _ = x.(*upcall.Upcall)
 	case "features/locks":

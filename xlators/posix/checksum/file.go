@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -259,7 +258,7 @@ func (f *File) openData() (err error) {
 func (f *File) sync() error {
 	err := f.openData()
 	if err == nil {
-		err = durable.Sync(f.data)
+		err = f.store.cfg.Fsync(int(f.data.Fd()))
 	}
 	f.unsynced = f.unsynced && err != nil
 	return err

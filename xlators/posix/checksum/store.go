@@ -60,8 +60,9 @@ const (
 
 // Config says where a Store is, and how it reaches its brick.
 type Config struct {
-	Dir  string       // the brick's .glusterfs
-	Sync func() error // makes the whole filesystem durable
+	Dir   string             // the brick's .glusterfs
+	Sync  func() error       // makes the whole filesystem durable
+	Fsync func(fd int) error // makes one of the brick's files durable
 	// Check receives files that should be scrubbed soon. They are dropped if it is full.
 	Check chan<- fop.GFID
 	Log   *slog.Logger
