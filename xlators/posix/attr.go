@@ -247,7 +247,9 @@ func (b *brick) load(in *inode) {
 		case fop.ACLDefault:
 			in.defACL = append([]byte(nil), v...)
 		default:
-			in.cache(n, v)
+			if in.cache(n, v); fop.XattrIs(n, fop.XattrDirty) && countsData(v) {
+				in.markUnsynced.Store(true) // a process that was killed may just have set it
+			}
 		}
 	}
 	in.loaded = true
