@@ -72,7 +72,7 @@ type set = quorum.Set
 type replicate struct {
 	*replicaSet
 	*namespace
-	slow slowness
+	hangs hangs
 }
 
 // namespace creates, links, renames and removes names.
@@ -138,8 +138,8 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		if r.group.Storing().Has(i) && r.leases.LostPower(i) {
 			r.group.Tell(e)
 		}
-	case xlator.ChildSlow:
-		r.childSlow(i, e.Reason)
+	case xlator.ChildHung:
+		r.childHung(i, e.Reason)
 	case xlator.Contention:
 		if e.Domain == r.group.Name {
 			r.leases.Contended(e)

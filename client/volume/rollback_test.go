@@ -76,7 +76,6 @@ func crashingSet(t *testing.T, arbiters int) (bricks []*crashingBrick, text stri
 			option remote-port %d
 			option remote-subvolume /%[1]d
 			option ping-timeout 600
-			option frame-timeout 600
 		end-volume
 		`, i, bricks[i].listener.Addr().(*net.TCPAddr).Port)
 	}

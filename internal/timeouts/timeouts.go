@@ -11,7 +11,7 @@
 //
 //	network.ping-timeout        Ping       Distrust follows it
 //	cluster.post-op-delay-secs  LeaseIdle  SyncFailure follows it
-//	network.frame-timeout       Frame      any value is safe, but a short one gives up bricks that are only waiting
+//	network.frame-timeout       Frame      any value is safe, but a short one ejects bricks whose disks only pause
 //	outage-timeout (mount)      Outage     any value is safe; beyond SilentLocks, programs with locks may be evicted,
 //	                                       and beyond Orphan, unlinked open files give errors
 //
@@ -35,7 +35,8 @@ const (
 	SilentClient = 2 * Ping
 	// WriteRecall is how long a brick waits for a write delegation from a client that stays connected.
 	WriteRecall = SilentClient + 2*Heartbeat
-	// Frame is the default for how long a request may take before the client considers its brick slow.
+	// Frame is the default for how long a disk may write nothing before its brick says that it hangs. Clients of 0.10
+	// also eject a brick if a request has taken that long.
 	Frame = 2 * Ping
 	// Relay is how long a brick waits for the data of a write from another brick, before it asks the client for it.
 	Relay = 3 * Heartbeat

@@ -16,9 +16,9 @@ func TestOrder(t *testing.T) {
 	less(Ping, SilentHolder, "a brick revokes a delegation before its holder would give the brick up")
 	less(SilentHolder, SilentClient, "a client that holds up others is disconnected no sooner than any other")
 	less(SilentClient+Heartbeat, WriteRecall, "a recall is abandoned while the silent holder still has its locks")
-	less(SilentHolder+Heartbeat, Frame, "a client gives up a brick that is only waiting for a silent holder")
+	less(SilentHolder+Heartbeat, Frame, "a client of 0.10 ejects a brick that is only waiting for a silent holder")
 	less(Relay, Ping, "a frozen brick that relays holds up a write for longer than any other frozen brick")
-	less(SnapshotHold, Frame, "clients give up a brick that is frozen for a snapshot")
+	less(SnapshotHold, Frame, "clients of 0.10 eject a brick that is frozen for a snapshot")
 
 	less(MarkWatch, ReadRevocation, "a brick forgets a read delegation that is still in use")
 	less(Contended, DelegationRetry, "a client asks for a delegation while bricks still refuse it")

@@ -83,3 +83,18 @@ func ParseMounts(table string) (mounts []Mount) {
 	}
 	return mounts
 }
+
+// MountOf returns the mount that covers dir, or nil.
+func MountOf(dir string) (found *Mount) {
+	table, _ := os.ReadFile("/proc/self/mounts")
+	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
+		dir = filepath.Join(parent, filepath.Base(dir))
+	}
+	for _, m := range ParseMounts(string(table)) {
+		covers := dir == m.Dir || m.Dir == "/" || strings.HasPrefix(dir, m.Dir+"/")
+		if covers && (found == nil || len(m.Dir) >= len(found.Dir)) {
+			found = &m
+		}
+	}
+	return found
+}

@@ -29,7 +29,6 @@
 //	    option remote-subvolume /bricks/demo
 //	    option volume demo
 //	    option ping-timeout 5
-//	    option frame-timeout 10
 //	end-volume
 //
 // Further options: remote-port (skips asking for it), volume-id, graph, confirms, grace, client-id, mount, peer,
@@ -185,10 +184,6 @@ func NewDialer(dial Dialer) xlator.New {
 		if timeout <= 0 {
 			return nil, fmt.Errorf("%s: option ping-timeout must be above 0", env.Name)
 		}
-		frames, err := opts.Seconds("frame-timeout", timeouts.Frame)
-		if err != nil {
-			return nil, err
-		}
 		graph, err := opts.Int("graph", 0)
 		if err != nil {
 			return nil, err
@@ -231,7 +226,7 @@ func NewDialer(dial Dialer) xlator.New {
 		}
 		host, _ := os.Hostname()
 		c := &client{
-			env: env, dial: dial, pingTimeout: timeout, frameTimeout: frames, relayMode: relay,
+			env: env, dial: dial, pingTimeout: timeout, relayMode: relay,
 			host: opts.Str("remote-host", "localhost"),
 			hello: wire.Hello{
 				Version: wire.Version, ClientID: make([]byte, 16),
@@ -296,12 +291,10 @@ type client struct {
 	host        string
 	hello       wire.Hello
 	pingTimeout time.Duration
-	// frameTimeout: see timeouts.Frame; 0: no brick is slow.
-	frameTimeout time.Duration
-	followed     atomic.Bool // another process is expected to go on as this client
-	ejected      atomic.Bool // the brick must write to its disk before it is used again
-	pool         xlator.Pool
-	watchers     xlator.Watchers
+	followed    atomic.Bool // another process is expected to go on as this client
+	ejected     atomic.Bool // the brick must write to its disk before it is used again
+	pool        xlator.Pool
+	watchers    xlator.Watchers
 
 	relayMode relayMode
 	router    router        // for the chains that begin with this brick

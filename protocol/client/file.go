@@ -264,8 +264,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		return &fop.LkReply{Type: fop.LkUnlock}, nil
 	}
 	if err == nil {
-		waits := q.Cmd == fop.LkWait && q.Type != fop.LkUnlock
-		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true, idles: waits})
+		r, err = do(ctx, s, &wire.Lk, q, transfer{handle: f.id, keep: true})
 	}
 	if q.Reclaim && fop.Errno(err) == syscall.ENOLCK {
 		f.c.addLockDoubts(1)

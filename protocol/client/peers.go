@@ -61,7 +61,7 @@ func (p *Peers) link(brick string) (*peerLink, error) {
 		return nil, fmt.Errorf("%.100q is not a data brick of this replica set", brick)
 	}
 	x, err := NewDialer(p.cfg.Dial)(xlator.Env{Name: brick, Log: p.cfg.Log.With("for", "relayed writes")},
-		xlator.Options{"remote-host": brick, "volume": p.cfg.Volume, "peer": "on", "frame-timeout": "0",
+		xlator.Options{"remote-host": brick, "volume": p.cfg.Volume, "peer": "on",
 			feature.Option: p.cfg.Level.String()}, nil)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
@@ -155,7 +154,7 @@ func (ch *chain) send(ctx context.Context, i int, f *file,
 	if i > 0 {
 		m.Source = wire.NewSource(ch.hops[i-1].c.env.Name, q.Data)
 		// Only the brick's answer tells whether it has given up before writing.
-		ctx, t = ch.hops[i].fetching, transfer{handle: f.id, keep: true, excused: timeouts.Relay}
+		ctx, t = ch.hops[i].fetching, transfer{handle: f.id, keep: true}
 	}
 	ch.awaitTurn()
 	defer ch.endTurn() // in case the first hop never comes

@@ -92,7 +92,6 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	s := &session{c: c, conn: conn, r: wire.NewReader(conn, &c.pool), w: wire.NewWriter(conn),
 		dead: make(chan struct{}), pending: map[uint64]*pendingCall{}}
 	s.borrowed.lender, s.borrowed.fds = lender, map[uint64]loan{}
-	s.clock.Set(time.Now())
 	if err := s.handshake(); err != nil {
 		s.w.Close()
 		return nil, err
@@ -203,16 +202,7 @@ func (c *client) restore(ctx context.Context, s *session) bool {
 	c.mu.Unlock()
 	reclaims := min(len(c.locks.Inodes()), 1)
 	c.addLockDoubts(reclaims)
-	// The session's calls fail only when it is taken down after this; so give up here.
-	ctx, cancel := context.WithCancel(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() {
-		select {
-		case <-s.dead:
-			cancel()
-		case <-ctx.Done():
-		}
-	})
+	ctx, end := s.whileAlive(ctx)
 	var wg sync.WaitGroup
 	gate := make(chan struct{}, reopening)
 	for id, h := range open {
@@ -230,8 +220,7 @@ func (c *client) restore(ctx context.Context, s *session) bool {
 	}
 	wg.Wait()
 	lost := ctx.Err() != nil
-	cancel()
-	watch.Wait()
+	end()
 	if !lost {
 		c.addLockDoubts(-reclaims)
 		c.cur.Store(s)

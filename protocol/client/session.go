@@ -30,9 +30,6 @@ type session struct {
 	// reason is why the connection ended.
 	reason error
 
-	// clock is the time of watch's last tick: when calls began, roughly.
-	clock xlator.Instant
-
 	mu      sync.Mutex
 	lastID  uint64
 	pending map[uint64]*pendingCall // nil once they have been failed
@@ -47,10 +44,6 @@ type pendingCall struct {
 	payload []byte // what came with the reply: in buf, or new memory
 	err     error
 
-	op    wire.Op
-	since time.Time // session.clock when it was sent, plus transfer.excused
-	idles bool      // see transfer.idles
-
 	buf []byte // where a payload goes
 }
 
@@ -63,10 +56,7 @@ type transfer struct {
 	into    []byte  // where the payload of the reply goes
 	payload *[]byte // set to the payload of the reply
 	keep    bool    // cancelling must not lose the answer
-	idles   bool    // the call waits for a program's lock: that may take days, and says nothing about the brick
 	posted  bool    // sending must not wait for the socket; there is no payload to send
-
-	excused time.Duration // how long the brick may wait for another one, on top of its allowance
 }
 
 // do performs one call on s.
@@ -103,7 +93,7 @@ func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pending
 		return nil, 0, syscall.E2BIG
 	}
 	p = calls.Get().(*pendingCall)
-	p.buf, p.op, p.since, p.idles = t.into, f.Op, s.clock.Get().Add(t.excused), t.idles
+	p.buf = t.into
 	id, others, err := s.register(p)
 	if err != nil {
 		head.Free()
@@ -273,6 +263,10 @@ func (s *session) event(msg *xlator.Buf) error {
 	switch e.Kind {
 	case xlator.Contention, xlator.Invalidate, xlator.Recall, xlator.RecallWrite:
 		s.c.watchers.Tell(*e)
+	case xlator.ChildHung:
+		if s.c.cur.Load() == s {
+			s.c.watchers.Tell(*e)
+		}
 	case xlator.Pause:
 		s.pause(e.Callback)
 	case xlator.Resume:
@@ -293,6 +287,24 @@ func (s *session) fail() {
 	}
 }
 
+// whileAlive returns a context that also ends with the connection, for the calls that set s up. Those would otherwise
+// fail only when s is taken down, which comes after them. end must be called.
+func (s *session) whileAlive(ctx context.Context) (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watch sync.WaitGroup
+	watch.Go(func() {
+		select {
+		case <-s.dead:
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watch.Wait()
+	}
+}
+
 // watch keeps the connection alive and ends it if the brick is silent, until the
 // reader has stopped.
 func (s *session) watch() {
@@ -300,16 +312,11 @@ func (s *session) watch() {
 	check := min(interval, s.c.pingTimeout/10) // so that silence lasts little longer than it may
 	tick := time.NewTicker(check)
 	defer tick.Stop()
-	ctx, cancel := context.WithCancel(context.Background())
-	e := &examiner{s: s, ctx: ctx}
-	defer e.wg.Wait()
-	defer cancel()
 	for told := s.reportMode(0); ; told = s.reportMode(told) {
 		select {
 		case <-s.dead:
 			return
 		case now := <-tick.C:
-			s.tellSlow(now, e)
 			if idle := s.r.Idle(now); idle > s.c.pingTimeout {
 				s.c.env.Log.Warn("brick is not responding, dropping the connection",
 					"for", idle.Round(time.Millisecond))

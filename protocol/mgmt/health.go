@@ -180,6 +180,9 @@ type NodeHealth struct {
 	// Incompatible says why its daemon and the one that was asked refuse each other, if a release is to blame.
 	Incompatible string `json:"incompatible,omitempty"`
 
+	// Silent says that it has not answered a hurried request at once, although it counts as connected.
+	Silent bool `json:"silent,omitempty"`
+
 	Maintenance bool      `json:"maintenance,omitempty"`
 	Answers     bool      `json:"answers"`
 	Started     time.Time `json:"started,omitzero"` // when its daemon was, by its own clock
@@ -343,6 +346,8 @@ type BrickHealth struct {
 	Exposed bool `json:"exposed,omitempty"`
 	// Unfit is BrickStatus.Unfit.
 	Unfit string `json:"unfit,omitempty"`
+	// Hang is BrickStatus.Hang.
+	Hang *Hang `json:"hang,omitempty"`
 	// Device is the ID of the device that holds a brick of a provisioned volume.
 	Device string `json:"device,omitempty"`
 	// Directory says what keeps an offline brick from starting, if that is the state of its directory.

@@ -52,6 +52,15 @@ type BrickStatus struct {
 	Newest feature.Level `json:"newest,omitempty"`
 	// Unfit says what its filesystem lacked when it started, and what to do; "": nothing.
 	Unfit string `json:"unfit,omitempty"`
+	// Hang is the last one of its disk since the process started; nil: there has been none.
+	Hang *Hang `json:"hang,omitempty"`
+}
+
+// A Hang is a time in which a brick told its clients to eject it, because its disk wrote nothing.
+type Hang struct {
+	Over   bool          `json:"over,omitempty"`
+	Lasted time.Duration `json:"lasted"`
+	Ago    time.Duration `json:"ago"` // since it was Over
 }
 
 // ClientInfo is one client connected to a brick.

@@ -20,7 +20,7 @@
 //
 // Contention, Invalidate and Recall events of the translator go to the connection that
 // Event.Client names, or to all if it is 0. While the translator says that it is down,
-// clients are refused, with its reason.
+// clients are refused, with its reason. TellHung passes the brick's verdict on its disk to all of them.
 //
 // Lock order: Server.mu before conn.mu.
 package server

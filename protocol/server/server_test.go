@@ -108,41 +108,13 @@ func TestDeadDiskIsAnOfflineBrick(t *testing.T) {
 	wantErrno(t, "a refusal", err, syscall.ENOENT)
 }
 
-// TestDiskHangsUnderLocks: all that is under way waits for a lock, as it may for long. The brick is
-// asked about its disk meanwhile, and is slow if that hangs.
-func TestDiskHangsUnderLocks(t *testing.T) {
+// A request for a program's lock may wait for days. Any other that waits may be waiting for the disk.
+func TestLongestWait(t *testing.T) {
 	top := newStub()
-	p := connect(t, serve(t, top, server.Config{}), xlator.Options{"frame-timeout": "1"})
+	l := serve(t, top, server.Config{})
+	p := connect(t, l, nil)
 	p.wait(t, xlator.ChildUp)
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error)
-	go func() {
-		_, err := p.Inodelk(ctx, &fop.InodelkReq{Req: root, GFID: fop.RootGFID, Cmd: fop.LockWait})
-		done <- err
-	}()
-	for _, want := range []string{"inodelk", "state", "state"} {
-		if got := <-top.entered; got != want {
-			t.Fatalf("the brick was asked for %s, want %s", got, want)
-		}
-	}
-	select {
-	case e := <-p.events:
-		t.Errorf("%+v, although the disk works", e)
-	default:
-	}
-	top.hung.Store(true)
-	p.wait(t, xlator.ChildSlow)
-	cancel()
-	<-done
-}
-
-// TestDiskHangsUnderProgramLock: a request for a program's lock that does not wait for other programs is answered soon,
-// unless the disk hangs.
-func TestDiskHangsUnderProgramLock(t *testing.T) {
-	top := newStub()
-	p := connect(t, serve(t, top, server.Config{}), xlator.Options{"frame-timeout": "1"})
-	p.wait(t, xlator.ChildUp)
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(t.Context())
 	o, err := p.Open(ctx, &fop.OpenReq{Req: root, GFID: fop.RootGFID})
 	if err != nil {
 		t.Fatal(err)
@@ -151,8 +123,38 @@ func TestDiskHangsUnderProgramLock(t *testing.T) {
 	var locking sync.WaitGroup
 	defer locking.Wait()
 	defer cancel()
-	locking.Go(func() { o.File.Lk(ctx, &fop.LkReq{Req: root, Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 1}) })
-	p.wait(t, xlator.ChildSlow)
+	locking.Go(func() { o.File.Lk(ctx, &fop.LkReq{Req: root, Cmd: fop.LkWait, Type: fop.LkWrite, Owner: 1}) })
+	<-top.entered
+	for l.srv.LongestWait() > 0 && !t.Failed() { // the open may not have left yet
+		if time.Sleep(time.Millisecond); l.srv.LongestWait() > time.Minute {
+			t.Error("a program's lock counts")
+		}
+	}
+	locking.Go(func() { p.Inodelk(ctx, &fop.InodelkReq{Req: root, GFID: fop.RootGFID, Cmd: fop.LockWait}) })
+	if <-top.entered; l.srv.LongestWait() == 0 {
+		t.Error("a lease does not count")
+	}
+}
+
+// Even a client without requests is told. It uses the brick again when its disk has taken a write.
+func TestHungBrickIsEjectedAndComesBack(t *testing.T) {
+	top := newStub()
+	l := serve(t, top, server.Config{})
+	p := connect(t, l, nil)
+	p.wait(t, xlator.ChildUp)
+	top.hung.Store(true)
+	l.srv.TellHung("it is frozen")
+	p.wait(t, xlator.ChildHung)
+	p.Xlator.(xlator.Ejector).Eject("it is frozen")
+	p.wait(t, xlator.ChildDown)
+	if got := <-top.entered; got != "probe" {
+		t.Fatalf("the brick was asked for %s", got)
+	}
+	_, err := p.Lookup(t.Context(), lookup("missing"))
+	wantErrno(t, "a request during the probe", err, syscall.ENOTCONN)
+	top.hung.Store(false)
+	l.cut(false) // which must end that probe
+	p.wait(t, xlator.ChildUp)
 }
 
 func TestLateWatcherHearsOfOfflineBrick(t *testing.T) {

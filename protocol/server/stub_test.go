@@ -82,10 +82,10 @@ func (s *stub) Brick() xlator.Brick { return stubControl{xlator.BareBrick{}, s} 
 
 func (c stubControl) ProbeDisk(ctx context.Context, _ *fop.Req) (*fop.Empty, error) {
 	if c.s.hung.Load() {
+		c.s.entered <- "probe"
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	c.s.entered <- "state"
 	return &fop.Empty{}, nil
 }
 
@@ -150,6 +150,7 @@ func (f *stubFile) CopyFileRange(context.Context, *fop.CopyRangeReq, xlator.File
 
 func (f *stubFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	if f.s.hung.Load() {
+		f.s.entered <- "lk"
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}

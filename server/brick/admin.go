@@ -39,6 +39,7 @@ func (b *process) status() *mgmt.BrickStatus {
 	if b.unfit != nil {
 		r.Unfit = b.unfit.Error()
 	}
+	r.Hang = b.watchdog.lastHang()
 	r.Used, r.Limit = posix.Usage(b.stack.Posix)
 	total, _ := b.srv.Traffic()
 	r.Traffic = mgmt.Traffic{Uptime: time.Since(b.started), Counts: mgmt.Counts(total)}

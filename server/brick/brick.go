@@ -3,9 +3,9 @@
 //
 // The process keeps its pid file locked while it lives (see brickproc). It outlives the daemon that started it.
 //
-// A brick refuses clients while its disk hangs, and exits if the disk fails (disk.go). After its machine lost power it
-// refuses them until a healer has confirmed it (quarantine.go). It does not start at all if its disk was set back to
-// an older state (rollback_check.go).
+// A brick tells its clients if its disk hangs (hang.go), refuses them if that lasts, and exits if the disk fails
+// (disk.go). After its machine lost power it refuses them until a healer has confirmed it (quarantine.go). It does not
+// start at all if its disk was set back to an older state (rollback_check.go).
 //
 // When it moves, it sends itself to its daemon (leave.go), and a task on the other server receives it (arrive.go).
 //
@@ -227,6 +227,7 @@ func split(text string) (inner string, opts options, err error) {
 		opts.posix[o.Key] = o.Value
 	}
 	opts.ping = clientTimeout(top, "ping-timeout", timeouts.Ping)
+	opts.frame = clientTimeout(top, "frame-timeout", timeouts.Frame)
 	opts.leaseIdle = clientTimeout(top, "post-op-delay-secs", timeouts.LeaseIdle)
 	_, opts.copies = top.Get("replica")
 	_, opts.lossAccepted = top.Get("loss-accepted")
@@ -277,6 +278,7 @@ type process struct {
 	visits      *visits
 	jobs        *jobs
 	srv         *server.Server
+	watchdog    *watchdog
 	snapshots   *snapshots
 	departure   departure
 	timeline    uint64         // as of the start, since a brick is restored only while it does not run
@@ -303,6 +305,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited, Peers: &b.peers,
 		Disk: b.stack.Posix, DiskIsDead: b.diskIsDead, Identity: b.identity.Self, Memory: b.cfg.memory,
 		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
+	b.watchdog = b.newWatchdog()
 	top.Watch(b.event)
 	var wg sync.WaitGroup
 	fail := make(chan error, 1)
@@ -344,6 +347,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 				end(err)
 			}
 		})
+		wg.Go(func() { b.watchdog.run(ctx) })
 		wg.Go(func() { b.obeySignals(ctx) })
 		wg.Go(func() { b.scrubUrgent(ctx) })
 		wg.Go(func() { b.snapshots.run(ctx) })

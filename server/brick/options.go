@@ -34,6 +34,7 @@ type options struct {
 	copies   bool   // the volume is replicated; read at the start only
 
 	ping, leaseIdle time.Duration // the clients' timeouts.Ping and timeouts.LeaseIdle
+	frame           time.Duration // the volume's timeouts.Frame
 
 	lossAccepted bool // mgmt.LoseChanges names a brick of its set
 

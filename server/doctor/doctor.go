@@ -17,7 +17,7 @@ import (
 
 // checks orders the findings of one severity by their Check. Those that are not listed come first.
 var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", "rot-lost", "pool-quorum",
-	"address-unserved", "node-away", "brick-down", "unused-consent", "disk-full",
+	"address-unserved", "node-away", "brick-down", "disk-hung", "unused-consent", "disk-full",
 	"volume-full", "brick-unfit",
 	"device-unusable", "healer-down", "gateway-down", "nfs-down", "nfs-cut-off", "heal-off",
 	"job-failed",

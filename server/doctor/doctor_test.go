@@ -78,6 +78,8 @@ func TestExamine(t *testing.T) {
 		{"after a loss", "notice lost-shards", func(s scene) { s.v.LostShards = true }},
 		{"an SD card", "notice state-disk-slow", func(s scene) { s.Nodes[0].StateDisk.CommitTime = time.Second / 4 }},
 		{"an old ZFS", "critical brick-unfit", func(s scene) { s.b[0].Unfit = "its filesystem cannot" }},
+		{"a disk hangs", "warning disk-hung", func(s scene) { s.b[0].Hang = &mgmt.Hang{} }},
+		{"a disk has hung", "", func(s scene) { s.b[0].Hang = &mgmt.Hang{Over: true} }},
 		{"healing off", "warning heal-off", func(s scene) { s.b[0].Heal.Total, s.v.SelfHeal = 1, false }},
 		{"stuck", "warning heal-stuck", func(s scene) { s.b[0].Heal = &mgmt.HealInfo{Total: 1, Stuck: 1} }},
 		{"no healer", "warning healer-down", func(s scene) { s.b[0].Heal, s.Nodes[0].Healer = nil, false }},

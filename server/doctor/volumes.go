@@ -22,6 +22,7 @@ func (e *exam) volume(v *mgmt.VolumeHealth) {
 		e.sameNode(v, set)
 		for k := range set.Bricks {
 			e.brick(v, &set.Bricks[k])
+			e.hungDisk(v, &set.Bricks[k])
 		}
 	}
 	e.healing(v)
@@ -143,6 +144,18 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 	}
 	e.find(mgmt.Warning, "brick-down", aboutBrick(v, b),
 		fmt.Sprintf("Brick %s of volume %s is offline: %s.", b.Name(), v.Name, reason), e.revive(v, b)...)
+}
+
+// hungDisk reports a brick that says that its disk hangs, until it takes itself offline for that.
+func (e *exam) hungDisk(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
+	if b.State != mgmt.BrickOnline || b.Hang == nil || b.Hang.Over {
+		return
+	}
+	e.find(mgmt.Warning, "disk-hung", aboutBrick(v, b),
+		fmt.Sprintf("The disk of brick %s of volume %s hangs. It has written nothing for %v, so clients eject the "+
+			"brick if its set can do without it.", b.Name(), v.Name, b.Hang.Lasted),
+		remedy("On "+b.Host+", look for errors of the disk; the brick comes back by itself when that writes again",
+			"dmesg --level=err,warn"))
 }
 
 // revive returns the commands that bring an offline brick back. They depend on what is at its path.

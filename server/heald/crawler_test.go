@@ -332,7 +332,7 @@ func TestSlowBrickIsGivenUp(t *testing.T) {
 	x := &index{}
 	s := newTestSet(t, x)
 	defer s.close()
-	s.event(1, xlator.Event{Kind: xlator.ChildSlow, Reason: "a request has waited for 10s"})
+	s.event(1, xlator.Event{Kind: xlator.ChildHung, Reason: "its disk has written nothing for 10s"})
 	if x.ejected != 1 {
 		t.Errorf("it was given up %d times", x.ejected)
 	}

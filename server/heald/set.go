@@ -113,12 +113,12 @@ func (s *set) configure(n *volfile.Node) {
 }
 
 // event notes that a brick came or went. When one came, all crawlers look again: it may be the one that missed
-// something. A brick that keeps a request waiting is given up. What is being healed is locked, and programs that want
-// it would wait as long as its disk hangs.
+// something. A brick whose disk hangs is ejected. What is being healed is locked, and programs that want it would wait
+// for that disk.
 func (s *set) event(i int, e xlator.Event) {
-	if e.Kind == xlator.ChildSlow {
+	if e.Kind == xlator.ChildHung {
 		if c, can := s.children[i].(xlator.Ejector); can {
-			s.log.Warn("a brick is slow; healing continues without it", "brick", s.bricks[i], "reason", e.Reason)
+			s.log.Warn("a brick hangs; healing continues without it", "brick", s.bricks[i], "reason", e.Reason)
 			c.Eject(e.Reason)
 		}
 		return

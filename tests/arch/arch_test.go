@@ -94,6 +94,7 @@ var laws = []law{
 	{of: "internal/sleep", not: "...", why: "anything may have to wait"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/systemd internal/utab internal/project", not: "...", why: "they speak to the operating system only"},
+	{of: "internal/diskstats", not: "...", unless: "internal/utab", why: "it speaks to the operating system only"},
 	{of: "internal/tuning", not: "...", why: "work-arounds know nothing of what they speed up"},
 	{of: "internal/inspect", not: "...", unless: "protocol/mgmt xlators/iostats",
 		why: "bricks, mounts and the daemon share it"},

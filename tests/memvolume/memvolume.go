@@ -126,7 +126,6 @@ func (v *Volume) NewLink() *Link {
 	for i, n := range graph.Nodes[:len(v.bricks)] {
 		n.Set("remote-port", v.listen(func(c *oneConn) { l.admit(i, c) }))
 		n.Set("ping-timeout", "600") // a busy machine must not cause an outage
-		n.Set("frame-timeout", "600")
 	}
 	graph.Nodes[len(v.bricks)].Set("post-op-delay-secs", "600") // nor must it sync what a test wants unsynced
 	key, err := identity.Issue("node", []byte("secret"))

@@ -58,7 +58,6 @@ type volume struct {
 
 type brick struct {
 	*machine
-	slow  atomic.Bool // the client has found it slow
 	id    string
 	disk  *faults.Faults
 	srv   *server.Server
@@ -179,19 +178,9 @@ func (t tampering) Fetch(ctx context.Context, from string, token wire.Token, buf
 func (v *volume) connect(def *volgen.Volume) {
 	g := volgen.ClientGraph(def)
 	g.Nodes = g.Nodes[:def.Replica+1]
-	watched := func(env xlator.Env, opts xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {
-		x, err := client.NewDialer(v.dialer(v.client, nil))(env, opts, nil)
-		v.check(err)
-		x.Watch(func(e xlator.Event) {
-			if e.Kind == xlator.ChildSlow {
-				v.brick(env.Name).slow.Store(true)
-			}
-		})
-		return x, nil
-	}
 	var err error
 	v.set, err = graph.Build(g.String(), map[string]xlator.New{"cluster/replicate": afr.New,
-		"protocol/client": watched}, slog.New(slog.DiscardHandler))
+		"protocol/client": client.NewDialer(v.dialer(v.client, nil))}, slog.New(slog.DiscardHandler))
 	v.check(err)
 	v.Cleanup(func() { v.set.Close() })
 	time.Sleep(time.Second)
@@ -450,19 +439,6 @@ func (v *volume) failDuringWrite(victim int, freezes bool, limit time.Duration, 
 			v.expectCopy(i, f, data)
 		}
 	}
-}
-
-// The first brick of a chain waits for no other, so it gets no more time than without relaying.
-func TestFirstBrickHangs(t *testing.T) {
-	run(t, setup{}, func(v *volume) {
-		v.bricks[0].delayWrites(timeouts.Frame + timeouts.Heartbeat)
-		v.write(v.create(0), random(mib))
-		for i, b := range v.bricks {
-			if slow := b.slow.Load(); slow != (i == 0) {
-				v.Errorf("brick %d was reported as slow: %v", i, slow)
-			}
-		}
-	})
 }
 
 // The other bricks' answers must be awaited. If the first one's were not, it would be blamed for a write that it has.

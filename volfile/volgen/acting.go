@@ -100,15 +100,15 @@ var acting = []spec{
 	{"network.ping-timeout", "protocol/client", "ping-timeout", duration, 1, 1013, none, onBoth,
 		"Seconds without a response after which a brick is considered offline."},
 	{"network.frame-timeout", "protocol/client", "frame-timeout", duration, 0, 86400, none, onBoth, "Seconds that a " +
-		"request may take before its brick is treated as offline, provided that the rest of the replica set can " +
-		"continue without it; 0 for no limit."},
+		"disk may write nothing while requests wait, before its brick is treated as offline, provided that the rest " +
+		"of the replica set can continue without it; 0 for no limit."},
 	{"network.relay-writes", "protocol/client", "relay-writes", enum, 0, 0, []string{"auto", "always", "never"}, onBoth,
 		"Send a large write to one replica, which passes it on to the others; auto does so when it is faster."},
 
 	{"storage.health-check-interval", "storage/posix", "health-check-interval", duration, 0, 86400, none, onBoth,
 		"Seconds between health checks of a brick's disk; 0 disables them."},
 	{"storage.health-check-timeout", "storage/posix", "health-check-timeout", count, 0, inf, none, onBoth,
-		"Timeout of a disk health check in seconds; 0 for no limit."},
+		"Seconds that a disk may write nothing during a health check, before its brick goes offline; 0 for no limit."},
 	{"storage.owner-uid", "storage/posix", "brick-uid", number, -1, inf32, none, onBoth,
 		"Owner (UID) to set on the volume's root directory when a brick starts; -1 leaves it unchanged."},
 	{"storage.owner-gid", "storage/posix", "brick-gid", number, -1, inf32, none, onBoth,

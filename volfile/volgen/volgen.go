@@ -201,6 +201,10 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 	if value, ok := v.Options["cluster.post-op-delay-secs"]; ok {
 		server.Set("post-op-delay-secs", value)
 	}
+	// The clients' volfile has it too, for those of 0.10, which judge a brick by the age of their requests.
+	if value, ok := v.Options["network.frame-timeout"]; ok {
+		server.Set("frame-timeout", value)
+	}
 	setGraph(v, server)
 	setWORM(v, server)
 	setSnapshots(v, b, server)

@@ -192,6 +192,9 @@ func TestActingOptionsAreRead(t *testing.T) {
 		if a.typ == "debug/io-stats" && a.on == onClient { // the process itself reads those of its top translator
 			a.typ = "mount"
 		}
+		if a.key == "network.frame-timeout" { // the brick's process reads it; of the clients, only those of 0.10 do
+			a.typ = "debug/io-stats"
+		}
 		if a.typ != daemon && !strings.Contains(sources[a.typ], `"`+a.opt+`"`) {
 			t.Errorf("%s is accepted but %s does not read %q", a.key, a.typ, a.opt)
 		}

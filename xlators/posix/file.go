@@ -214,7 +214,7 @@ func (f *file) preadRaw(buf []byte, off int64) (n int, err error) {
 }
 
 // Writev implements xlator.File.
-func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
+func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if f.b.down.Load() {
 		return nil, syscall.ENOTCONN
 	}
@@ -260,6 +260,9 @@ func (f *file) Writev(_ context.Context, q *fop.WritevReq) (*fop.WritevReply, er
 	post, err := f.after(timeC|timeM, q.Caller)
 	if err != nil {
 		return nil, err
+	}
+	if !synced && !f.direct {
+		f.dirtied(ctx, at, int64(n))
 	}
 	return &fop.WritevReply{N: n, Pre: pre, Post: post}, nil
 }
@@ -392,7 +395,7 @@ func (f *file) Seek(_ context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {
 }
 
 // CopyFileRange implements xlator.File. EXDEV: dst is not a File of this brick.
-func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply, error) {
+func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply, error) {
 	to, ok := dst.(*file)
 	if !ok || to.b != f.b {
 		return nil, syscall.EXDEV
@@ -434,6 +437,7 @@ func (f *file) CopyFileRange(_ context.Context, q *fop.CopyRangeReq, dst xlator.
 		if err != nil || n == 0 {
 			break
 		}
+		to.dirtied(ctx, q.DstOff+done, int64(n))
 		done += int64(n)
 	}
 	post, err := to.after(timeC|timeM, q.Caller)

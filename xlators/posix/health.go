@@ -8,47 +8,29 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/diskstats"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // watchHealth checks the disk once per interval until Close. From a sick disk replicas would take a wrong answer for
-// the truth. So after a check that fails, or does not end within timeout (0: however long), all fops fail with
-// ENOTCONN until a check succeeds.
-func (b *brick) watchHealth(interval, timeout time.Duration) {
-	t := time.NewTicker(interval)
-	defer t.Stop()
-	late := time.NewTimer(timeout)
-	late.Stop()
-	defer late.Stop()
-	answer := make(chan error, 1)
-	asked := false
-	ask := func() {
-		asked = true
-		if timeout > 0 {
-			late.Reset(timeout)
-		}
-		go func() { answer <- b.probe() }()
-	}
+// the truth. So after a check that fails, or during which the disk writes nothing for timeout (0: however long), all
+// fops fail with ENOTCONN until a check succeeds.
+func (b *brick) watchHealth(interval, timeout time.Duration, written diskstats.Counter) {
 	for {
 		select {
 		case <-b.done:
-			if asked {
-				<-answer
-			}
 			return
-		case err := <-answer:
-			asked = false
-			late.Stop()
-			b.healthIs(err)
-		case <-late.C:
-			b.healthIs(fmt.Errorf("the disk did not respond within %v", timeout))
-		case <-t.C:
-			if !asked {
-				ask()
-			}
+		case <-time.After(interval):
 		}
+		var err error
+		written.Watch(func() { err = b.probe() }, func(stalled time.Duration) {
+			if timeout > 0 && stalled >= timeout {
+				b.healthIs(fmt.Errorf("the disk did not respond within %v", timeout))
+			}
+		})
+		b.healthIs(err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/diskstats"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -54,6 +55,8 @@ type brick struct {
 	dirty dirtyList
 	names stripes // by (parent, name): what changes a name holds its stripe
 	gfids stripes // by GFID: what changes a handle, or adds to the table, holds its stripe
+
+	regions *dirtyRegions
 
 	health func() error // a check of the disk
 	probes probes
@@ -106,7 +109,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	unix.Umask(0)
 	raiseFileLimit()
 	b := &brick{log: log, node: opts.Str("glusterd-uuid", ""), gfid2path: paths, dot: -1, staging: -1, parkDir: -1,
-		table: newTable(int(unused), defaultDirs), done: make(chan struct{})}
+		table: newTable(int(unused), defaultDirs), regions: newDirtyRegions(), done: make(chan struct{})}
 	if b.fragments, err = opts.Bool("fragments", false); err != nil {
 		return nil, err
 	}
@@ -147,8 +150,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	}
 	b.health = b.checkHealth
 	b.wg.Go(func() { b.flusher(b.done) })
+	b.wg.Go(func() { b.regions.writeOut(b.done, b.syncs.awaitAll, b.submit) })
 	if interval > 0 {
-		b.wg.Go(func() { b.watchHealth(interval, timeout) })
+		written := diskstats.Of(b.dir)
+		b.wg.Go(func() { b.watchHealth(interval, timeout, written) })
 	}
 	return b, nil
 }

@@ -56,7 +56,8 @@ func TestUnhealthyAtAnotherPath(t *testing.T) {
 	}
 }
 
-// A check that hangs takes the brick down after its timeout. When it ends after all, the brick is up again.
+// A check takes the brick down when the disk has written nothing for its timeout, however long it was slow before. When
+// it ends after all, the brick is up again.
 func TestHealthTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang := make(chan struct{})
@@ -64,8 +65,10 @@ func TestHealthTimeout(t *testing.T) {
 		b.health = func() error { <-hang; return nil }
 		var events []xlator.EventKind
 		b.w.Add(func(e xlator.Event) { events = append(events, e.Kind) })
-		b.wg.Go(func() { b.watchHealth(30*time.Second, 50*time.Second) })
-		time.Sleep((30 + 49) * time.Second)
+		began := time.Now()
+		written := func() uint64 { return uint64(min(time.Since(began), time.Hour) / (40 * time.Second)) }
+		b.wg.Go(func() { b.watchHealth(30*time.Second, 50*time.Second, written) })
+		time.Sleep(time.Hour + 49*time.Second)
 		synctest.Wait()
 		if b.down.Load() {
 			t.Error("down before the timeout")

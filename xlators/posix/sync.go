@@ -52,6 +52,12 @@ func (s *syncs) note(err error) error {
 	return err
 }
 
+// awaitAll waits for a syncfs(2) that is in progress.
+func (s *syncs) awaitAll() {
+	s.all.Lock()
+	defer s.all.Unlock()
+}
+
 // fsync syncs one inode, and notes the result.
 func (b *brick) fsync(fd int) error { return b.syncInode(unix.Fsync, fd) }
 
@@ -213,12 +219,17 @@ func (b *brick) syncPinned(in *inode, fd int) error {
 	if in.typ != fop.TypeReg { // it cannot be opened
 		return b.syncAll()
 	}
+	return b.withReadFd(in, b.fsync)
+}
+
+// withReadFd calls do with a descriptor of the regular file in.
+func (b *brick) withReadFd(in *inode, do func(fd int) error) error {
 	return b.atHandle(in, func(rel string) error {
 		fd, err := unix.Openat(b.dot, rel, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_CLOEXEC|unix.O_NOATIME, 0)
 		if err != nil {
 			return err
 		}
 		defer unix.Close(fd)
-		return b.fsync(fd)
+		return do(fd)
 	})
 }

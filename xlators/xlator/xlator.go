@@ -156,9 +156,9 @@ const (
 	// the inode or this one is about to unlock it. The receiver stops buffering, and makes Before wait until its
 	// buffered changes have reached the bricks.
 	RecallWrite
-	// ChildSlow: a request has been waiting for an answer for longer than a working brick
-	// takes. It is told again and again until the answer comes. See Ejector.
-	ChildSlow
+	// ChildHung: the brick says that its disk hangs. It tells all its clients, once in each timeouts.Heartbeat, until
+	// the disk writes again. See Ejector.
+	ChildHung
 	// Rollback: the brick below has lost power, and with it changes that it had acknowledged and not synced. A set
 	// tells it unless its other bricks have all of this client's. It is told before any fop can reach the brick
 	// again.

@@ -30,6 +30,7 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		case err == nil:
 			online, h.Reason, h.Used, h.Traffic = status.Serving, status.Reason, status.Used, status.Traffic
 			h.Newest, h.Outdated, h.Unfit = &status.Newest, outdatedAmong(status.Clients, v.Name), status.Unfit
+			h.Hang = status.Hang
 			connected := mountsAmong(status.Clients, v.Name)
 			mounts, h.Mounts = append(mounts, connected...), len(connected)
 			if online && hasTrash {

@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -159,7 +156,7 @@ func DiskOf(dir string) *mgmt.Disk {
 	size := uint64(st.Bsize)
 	disk := &mgmt.Disk{BlockSize: int64(st.Bsize), Total: st.Blocks * size, Free: st.Bfree * size, Inodes: st.Files,
 		FreeInodes: st.Ffree}
-	if m := mountOf(dir); m != nil {
+	if m := utab.MountOf(dir); m != nil {
 		disk.Device, disk.FS, disk.Options = m.Source, m.Type, m.Options
 	}
 	if disk.FS == "xfs" {
@@ -170,23 +167,8 @@ func DiskOf(dir string) *mgmt.Disk {
 
 // FilesystemOf names the filesystem that dir is on, or would be on if it existed.
 func FilesystemOf(dir string) (fs mgmt.Filesystem) {
-	if m := mountOf(dir); m != nil {
+	if m := utab.MountOf(dir); m != nil {
 		fs.Device, fs.MountPoint = m.Source, m.Dir
 	}
 	return fs
-}
-
-// mountOf returns the mount that covers dir, or nil.
-func mountOf(dir string) (found *utab.Mount) {
-	table, _ := os.ReadFile("/proc/self/mounts")
-	if parent, err := filepath.EvalSymlinks(filepath.Dir(dir)); err == nil {
-		dir = filepath.Join(parent, filepath.Base(dir))
-	}
-	for _, m := range utab.ParseMounts(string(table)) {
-		covers := dir == m.Dir || m.Dir == "/" || strings.HasPrefix(dir, m.Dir+"/")
-		if covers && (found == nil || len(m.Dir) >= len(found.Dir)) {
-			found = &m
-		}
-	}
-	return found
 }

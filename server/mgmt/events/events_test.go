@@ -214,8 +214,16 @@ func TestProblems(t *testing.T) {
 			s.expect()
 			s.bricks[0].Traffic.Uptime = time.Second
 			s.expect("warning brick-restarted")
-			time.Sleep(restartMemory)
+			time.Sleep(memory)
 			s.expect("resolved brick-restarted")
+		},
+		"a disk hangs between two looks": func(s *scene) {
+			s.bricks[0].Hang = &mgmt.Hang{Over: true, Lasted: 11 * time.Second}
+			s.expect("warning disk-hung")
+			s.bricks[0].Hang.Over = false
+			s.expect()
+			s.bricks[0].Hang = &mgmt.Hang{Over: true, Ago: memory}
+			s.expect("resolved disk-hung")
 		},
 		"a shelf of disks flaps": func(s *scene) {
 			s.health.Devices = make([]mgmt.Device, 3*mostAlike)

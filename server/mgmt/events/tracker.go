@@ -49,7 +49,7 @@ type change struct {
 func (t *tracker) compare(s *store.State, h *mgmt.Health) (confirmed []store.Event, unsettled bool) {
 	before, facts := t.unconfirmed, index(h)
 	t.unconfirmed = map[change]time.Time{}
-	for _, e := range differences(s, slices.Concat(h.Findings, t.restarts(s, facts)), facts) {
+	for _, e := range differences(s, slices.Concat(h.Findings, t.restarts(s, facts), pastHangs(h)), facts) {
 		c := change{e.Key(), e.Resolved}
 		e.Time = cmp.Or(before[c], h.Time)
 		t.unconfirmed[c] = e.Time
@@ -104,8 +104,8 @@ func timesRaised(s *store.State, e *store.Event) int {
 	return max(named, summaries)
 }
 
-// restartMemory is how long a restart counts as a problem. Further ones within that time are not reported.
-const restartMemory = 10 * time.Minute
+// memory is how long a restart or a hang counts as a problem. Further ones within that time are not reported.
+const memory = 10 * time.Minute
 
 // restarts returns a finding for each brick that has lately restarted too quickly to be reported as offline. A single
 // look, such as doctor's, cannot see that.
@@ -134,7 +134,7 @@ func (t *tracker) restarts(s *store.State, f *facts) (out []mgmt.Finding) {
 			}
 			uptimes[key] = uptime{last.watched, now}
 		}
-		if f.Time.Sub(at) < restartMemory {
+		if f.Time.Sub(at) < memory {
 			restarted[name] = at
 			out = append(out, mgmt.Finding{Severity: mgmt.Warning, Check: "brick-restarted", Volume: b.volume,
 				Node: b.Host, Subject: name,
@@ -142,6 +142,19 @@ func (t *tracker) restarts(s *store.State, f *facts) (out []mgmt.Finding) {
 		}
 	}
 	t.uptimes, t.restarted = uptimes, restarted
+	return out
+}
+
+// pastHangs returns a finding for each brick whose disk has lately hung. Doctor reports only one that still does, and
+// an ejection may begin and end between two looks.
+func pastHangs(h *mgmt.Health) (out []mgmt.Finding) {
+	for v, b := range h.Bricks {
+		if b.Hang != nil && b.Hang.Over && b.Hang.Ago < memory {
+			out = append(out, mgmt.Finding{Severity: mgmt.Warning, Check: "disk-hung", Volume: v.Name, Node: b.Host,
+				Subject: b.Name(), Problem: fmt.Sprintf("The disk of brick %s of volume %s hung for %v, so clients "+
+					"ejected the brick if its set could do without it.", b.Name(), v.Name, b.Hang.Lasted)})
+		}
+	}
 	return out
 }
 
@@ -235,12 +248,14 @@ func (f *facts) ending(e *store.Event) string {
 		return "The pool no longer has a node called " + e.Node + "."
 	case e.Kind == "device-unusable" && !slices.ContainsFunc(f.Devices, isDevice):
 		return "The pool no longer has a device called " + e.Subject + "."
-	case e.Kind == "brick-down" && !isBrick:
+	case (e.Kind == "brick-down" || e.Kind == "disk-hung") && !isBrick:
 		return fmt.Sprintf("Brick %s is no longer part of volume %s.", e.Subject, e.Volume)
 	case e.Kind == "brick-down":
 		return fmt.Sprintf("Brick %s of volume %s is now %s.", e.Subject, e.Volume, b.State)
 	case e.Kind == "brick-restarted":
 		return fmt.Sprintf("Brick %s of volume %s has not restarted again.", e.Subject, e.Volume)
+	case e.Kind == "disk-hung":
+		return fmt.Sprintf("The disk of brick %s of volume %s has not hung again.", e.Subject, e.Volume)
 	case e.Kind == "set-quorum" && v != nil && slices.ContainsFunc(v.Sets, servesAgain):
 		return fmt.Sprintf("In volume %s, %s has quorum again.", e.Volume, e.Subject)
 	case e.Kind == "set-quorum":

@@ -6,46 +6,46 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// slowness tracks the children that do not answer in time. Changes wait for all online bricks, so one hanging disk
-// would stall them all. We eject such a brick, to be healed later, if the others are a quorum and have everything that
-// it has.
-type slowness struct {
+// hangs tracks the children that say that their disks hang. Changes wait for all online bricks, so one such disk would
+// stall them all. We eject its brick, to be healed later, if the others are a quorum and have everything that it has.
+type hangs struct {
 	mu      sync.Mutex
-	told    [quorum.MaxBricks]time.Time // guarded by mu; when a child last was slow
+	told    [quorum.MaxBricks]time.Time // guarded by mu; when a child last said so
 	judging bool                        // guarded by mu
 }
 
 const (
-	// slowFor is how long a child counts as slow after a report. Reports repeat several times a second.
-	slowFor = 2 * time.Second
+	// hungFor is how long a child counts as hung after it has said so.
+	hungFor = 3 * timeouts.Heartbeat
 	// judgement is the timeout for asking the other bricks.
 	judgement = 3 * time.Second
 )
 
-// childSlow handles a report that child i is slow. It does not block.
-func (r *replicate) childSlow(i int, reason string) {
-	r.slow.mu.Lock()
-	defer r.slow.mu.Unlock()
-	r.slow.told[i] = time.Now()
-	if r.slow.judging {
+// childHung handles a report that the disk of child i hangs. It does not block.
+func (r *replicate) childHung(i int, reason string) {
+	r.hangs.mu.Lock()
+	defer r.hangs.mu.Unlock()
+	r.hangs.told[i] = time.Now()
+	if r.hangs.judging {
 		return
 	}
-	r.slow.judging = true
+	r.hangs.judging = true
 	r.group.Tasks.Go(func() {
 		r.judge(i, reason)
-		r.slow.mu.Lock()
-		defer r.slow.mu.Unlock()
-		r.slow.judging = false
+		r.hangs.mu.Lock()
+		defer r.hangs.mu.Unlock()
+		r.hangs.judging = false
 	})
 }
 
 // judge ejects child i if the others can do without it.
 func (r *replicate) judge(i int, reason string) {
 	up := r.group.View().Up
-	rest := up &^ r.slow.now()
+	rest := up &^ r.hangs.now()
 	e, can := r.group.Children[i].(xlator.Ejector)
 	ctx, cancel := context.WithTimeout(context.Background(), judgement) // Close waits for it
 	defer cancel()
@@ -53,17 +53,17 @@ func (r *replicate) judge(i int, reason string) {
 		return
 	}
 	if r.tiebreaker.claim(ctx, rest); !r.group.Usable(rest) || !r.knowAll(rest) {
-		r.group.Log.Debug("waiting for a slow brick: the others cannot continue without it",
+		r.group.Log.Debug("waiting for a hung brick: the others cannot continue without it",
 			"child", r.group.Names[i], "reason",
 			reason, "others", rest)
 		return
 	}
 	if blamed, err := r.group.Blamed(ctx, rest); err != nil || blamed&rest != 0 {
-		r.group.Log.Debug("waiting for a slow brick: the others have pending heals", "child",
+		r.group.Log.Debug("waiting for a hung brick: the others have pending heals", "child",
 			r.group.Names[i], "reason", reason, "blamed", blamed, "error", err)
 		return
 	}
-	r.group.Log.Warn("a brick is slow; continuing without it", "child", r.group.Names[i], "reason", reason)
+	r.group.Log.Warn("a brick hangs; continuing without it", "child", r.group.Names[i], "reason", reason)
 	e.Eject(reason)
 }
 
@@ -71,14 +71,14 @@ func (r *replicate) judge(i int, reason string) {
 // change involved a child in s, which blames those that missed it.
 func (r *replicate) knowAll(s set) bool { return !r.group.Quorum.Entitles(r.group.All() &^ s) }
 
-// now returns the children that are slow.
-func (s *slowness) now() (slow set) {
+// now returns the children that are hung.
+func (s *hangs) now() (hung set) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, t := range s.told {
-		if time.Since(t) < slowFor {
-			slow |= quorum.Of(i)
+		if time.Since(t) < hungFor {
+			hung |= quorum.Of(i)
 		}
 	}
-	return slow
+	return hung
 }

@@ -71,7 +71,7 @@ func TestSlowBrick(t *testing.T) {
 				}
 			}
 			for _, i := range c.slow {
-				r.childEvent(i, xlator.Event{Kind: xlator.ChildSlow, Reason: "test"})
+				r.childEvent(i, xlator.Event{Kind: xlator.ChildHung, Reason: "test"})
 				r.group.Tasks.Wait()
 			}
 			got := ""
