@@ -63,7 +63,7 @@ func (c *cli) addressList(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usage{}
 	}
-	list, err := mgmt.AddressList.Call(ctx, c.conn, nil)
+	list, err := mgmt.AddressList.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	if done, err := c.report(list, err, func() error { return c.addressesXML(list) }); done {
 		return err
 	}

@@ -13,7 +13,7 @@ func (c *cli) auditList(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usage{}
 	}
-	r, err := mgmt.AuditList.Call(ctx, c.conn, nil)
+	r, err := mgmt.AuditList.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	if done, err := c.report(r, err, func() error {
 		x := newXML(nil)
 		x.open("audit")

@@ -71,6 +71,14 @@ type command struct {
 	flags   func() []form // nil if it has none
 }
 
+// hurryIf is mgmt.InAHurry for a command of which only some forms are queries.
+func hurryIf(ctx context.Context, query bool) context.Context {
+	if query {
+		return mgmt.InAHurry(ctx)
+	}
+	return ctx
+}
+
 func (cmd *command) name() string { return strings.Join(cmd.words, " ") }
 
 func (cmd *command) summary() string { return cmp.Or(cmd.about, cmd.help) }

@@ -181,7 +181,7 @@ func (c *cli) deviceList(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usage{}
 	}
-	list, err := mgmt.DeviceList.Call(ctx, c.conn, nil)
+	list, err := mgmt.DeviceList.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	if done, ended := c.report(list, err, func() error { return devicesXML(list).print(c.stdout) }); done {
 		return ended
 	} else if err != nil {

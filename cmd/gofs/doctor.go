@@ -13,7 +13,7 @@ func (c *cli) doctor(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usage{fmt.Sprintf("Unexpected argument %q: doctor always checks the whole pool.", args[0])}
 	}
-	h, refusal := mgmt.PoolHealth.Call(ctx, c.conn, &mgmt.HealthReq{Fresh: true})
+	h, refusal := mgmt.PoolHealth.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.HealthReq{Fresh: true})
 	done, err := c.report(h, refusal, func() error { return c.findingsXML(h.Findings) })
 	switch {
 	case err != nil, done && refusal != nil:

@@ -48,7 +48,7 @@ func (c *cli) getState(ctx context.Context, args []string) error {
 			return err
 		}
 	}
-	r, err := mgmt.GetState.Call(ctx, c.conn, q)
+	r, err := mgmt.GetState.Call(mgmt.InAHurry(ctx), c.conn, q)
 	switch {
 	case err != nil && !refused(err):
 		return err

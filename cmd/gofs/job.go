@@ -20,7 +20,7 @@ func (c *cli) fetchJobs(
 	if len(args) > 1 {
 		return nil, true, usage{}
 	}
-	jobs, err := m.Call(ctx, c.conn, &mgmt.NameReq{Name: strings.Join(args, "")})
+	jobs, err := m.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.NameReq{Name: strings.Join(args, "")})
 	if done, err := c.report(jobs, err, func() error { return jobsXML(jobs...).print(c.stdout) }); done {
 		return nil, true, err
 	}

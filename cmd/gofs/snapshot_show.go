@@ -125,7 +125,7 @@ func (c *cli) snapshotStatus(ctx context.Context, args []string) error {
 		}
 		return running, pid, percent, size
 	}
-	list, err := mgmt.SnapshotStatus.Call(ctx, c.conn, q)
+	list, err := mgmt.SnapshotStatus.Call(mgmt.InAHurry(ctx), c.conn, q)
 	return c.snapshotResult("Snapshot Status ", list, err, func(x *xmlText) {
 		x.within("snapStatus/snapshots", func() {
 			for _, s := range list {

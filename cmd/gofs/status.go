@@ -18,7 +18,7 @@ func (c *cli) poolStatus(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usage{"For one volume, use 'gofs volume status VOLNAME'."}
 	}
-	h, err := mgmt.PoolHealth.Call(ctx, c.conn, &mgmt.HealthReq{Fresh: true})
+	h, err := mgmt.PoolHealth.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.HealthReq{Fresh: true})
 	return c.show(h, err, func() error {
 		table := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
 		printTotals(table, h)
@@ -177,7 +177,7 @@ func (c *cli) poolPlan(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usage{}
 	}
-	moves, err := mgmt.PoolPlan.Call(ctx, c.conn, nil)
+	moves, err := mgmt.PoolPlan.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	return c.show(moves, err, func() error {
 		var paragraphs []string
 		for _, m := range moves {

@@ -84,7 +84,7 @@ func (c *cli) top(ctx context.Context, args []string) error {
 	screen, _ := c.stdout.(*os.File)
 	live := screen != nil && term.IsTerminal(int(screen.Fd())) && !c.json && o.count == 0
 	for shown := uint64(0); live || shown < max(o.count, 1); shown++ {
-		a, err := mgmt.PoolActivity.Call(ctx, c.conn, &o.request)
+		a, err := mgmt.PoolActivity.Call(mgmt.InAHurry(ctx), c.conn, &o.request)
 		switch {
 		case ctx.Err() != nil:
 			return nil

@@ -20,7 +20,7 @@ func (c *cli) poolLevel(ctx context.Context, args []string) error {
 	} else if len(args) > 0 {
 		return usage{}
 	}
-	r, err := mgmt.PoolLevel.Call(ctx, c.conn, nil)
+	r, err := mgmt.PoolLevel.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	return c.show(r, err, func() error {
 		w := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintf(w, "Feature level: %v\n\nSERVER\tVERSION\tLEVELS\n", r.Level)

@@ -56,7 +56,7 @@ func (c *cli) volumeBitrot(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r, err := mgmt.VolumeBitrot.Call(ctx, c.conn, q)
+	r, err := mgmt.VolumeBitrot.Call(hurryIf(ctx, q.What == mgmt.OrderStatus), c.conn, q)
 	if done, err := c.report(r, err, func() error { return bitrotXML(r, q.What).print(c.stdout) }); done {
 		return err
 	}

@@ -152,7 +152,7 @@ func (c *cli) volumeRemoveBrick(ctx context.Context, args []string) error {
 	if what == "force" {
 		what = "commit force"
 	}
-	r, err := mgmt.VolumeRemoveBrick.Call(ctx, c.conn, q)
+	r, err := mgmt.VolumeRemoveBrick.Call(hurryIf(ctx, q.What == mgmt.OrderStatus), c.conn, q)
 	if done, err := c.report(r, err, func() error { return removalXML(what, r.Job).print(c.stdout) }); done {
 		return err
 	}

@@ -160,7 +160,7 @@ func (c *cli) geoResult(result any, err error, asXML func(*xmlText), asText func
 
 func (c *cli) geoConfig(ctx context.Context, q *mgmt.GeoReq, name string) error {
 	var options []mgmt.Option
-	list, err := mgmt.GeoStatus.Call(ctx, c.conn, q)
+	list, err := mgmt.GeoStatus.Call(mgmt.InAHurry(ctx), c.conn, q)
 	if len(list) != 1 {
 		err = cmp.Or[error](err, mgmt.Errorf("%d sessions match; see gofs volume geo-replication status", len(list)))
 	} else if options = slices.DeleteFunc(list[0].Options,
@@ -188,7 +188,7 @@ func (c *cli) geoStatus(ctx context.Context, q *mgmt.GeoReq, rest []string) erro
 	if len(rest) > 0 && !detail {
 		return usage{}
 	}
-	list, err := mgmt.GeoStatus.Call(ctx, c.conn, q)
+	list, err := mgmt.GeoStatus.Call(mgmt.InAHurry(ctx), c.conn, q)
 	if err == nil && len(list) == 0 && !c.json && !c.xml {
 		fmt.Fprintln(c.stdout, "No active geo-replication sessions\n"+geoFailed)
 		return failure{1}

@@ -121,7 +121,7 @@ const notConnected = "Transport endpoint is not connected"
 func (c *cli) healInfo(ctx context.Context, vol, kind string) error {
 	q := &mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: kind != "summary",
 		Split: kind == "split-brain"}}
-	r, err := mgmt.VolumeHeal.Call(ctx, c.conn, q)
+	r, err := mgmt.VolumeHeal.Call(mgmt.InAHurry(ctx), c.conn, q)
 	switch {
 	case c.json && (err == nil || refused(err)):
 		return c.printJSON(r, err)
@@ -232,7 +232,7 @@ func (c *cli) printHealXML(r *mgmt.HealReply, kind string) error {
 
 // healCount prints how much is pending, of all bricks or of the set that has replica.
 func (c *cli) healCount(ctx context.Context, vol, replica string) error {
-	r, err := mgmt.VolumeHeal.Call(ctx, c.conn, &mgmt.HealReq{Name: vol, What: "info"})
+	r, err := mgmt.VolumeHeal.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.HealReq{Name: vol, What: "info"})
 	per := ""
 	if replica != "" {
 		per = " per replica"
@@ -268,7 +268,7 @@ func (c *cli) healCount(ctx context.Context, vol, replica string) error {
 
 // healStatistics prints the last crawls of every brick.
 func (c *cli) healStatistics(ctx context.Context, vol string) error {
-	r, err := mgmt.VolumeHeal.Call(ctx, c.conn, &mgmt.HealReq{Name: vol, What: "stats"})
+	r, err := mgmt.VolumeHeal.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.HealReq{Name: vol, What: "stats"})
 	if done, err := c.report(r, err, func() error { return newXML(nil).print(c.stdout) }); done {
 		return err
 	}

@@ -53,7 +53,7 @@ func (c *cli) volumeProfile(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r, err := mgmt.VolumeProfile.Call(ctx, c.conn, q)
+	r, err := mgmt.VolumeProfile.Call(hurryIf(ctx, q.Op == mgmt.ProfileInfo), c.conn, q)
 	if done, err := c.report(r, err, func() error { return c.printProfileXML(q, r, view) }); done {
 		return err
 	}

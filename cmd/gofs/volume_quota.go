@@ -147,7 +147,7 @@ func (c *cli) quotaWarnings(warnings []string) {
 
 // quotaList prints the limits on bytes, or with objects those on inodes.
 func (c *cli) quotaList(ctx context.Context, q *mgmt.QuotaListReq, objects bool) error {
-	r, err := mgmt.QuotaList.Call(ctx, c.conn, q)
+	r, err := mgmt.QuotaList.Call(mgmt.InAHurry(ctx), c.conn, q)
 	if err == nil {
 		defer c.quotaWarnings(slices.Concat(r.Warnings, r.Failures))
 		r.Limits = slices.DeleteFunc(r.Limits, func(d mgmt.Quota) bool {

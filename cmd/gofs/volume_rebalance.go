@@ -76,7 +76,7 @@ func (c *cli) volumeRebalance(ctx context.Context, args []string) error {
 		return err
 	}
 	q.Name = args[0]
-	j, err := mgmt.VolumeRebalance.Call(ctx, c.conn, q)
+	j, err := mgmt.VolumeRebalance.Call(hurryIf(ctx, q.What == mgmt.OrderStatus), c.conn, q)
 	if err == nil && q.DryRun {
 		q = &mgmt.RebalanceReq{Name: q.Name, What: mgmt.OrderStatus}
 		j, err = c.awaitJob(ctx, j, func(*mgmt.Job) {})

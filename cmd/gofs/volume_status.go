@@ -109,7 +109,7 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 	switch word {
 	case "nfs", "shd", "quotad", "bitd", "scrub", "snapd":
 		q.Brick = ""
-		r, err := mgmt.VolumeStatus.Call(ctx, c.conn, q)
+		r, err := mgmt.VolumeStatus.Call(mgmt.InAHurry(ctx), c.conn, q)
 		if err != nil {
 			return nil, err
 		}
@@ -131,7 +131,7 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 		reason := service(q.Name, word, len(vols) > 0 && vols[0].Replica > 1)
 		return nil, &mgmt.Error{Code: mgmt.CodeInternal, Message: reason.Error()}
 	}
-	return mgmt.VolumeStatus.Call(ctx, c.conn, q)
+	return mgmt.VolumeStatus.Call(mgmt.InAHurry(ctx), c.conn, q)
 }
 
 // keepDaemons leaves only a volume's NFS servers, or only its heal daemons, if it has any. It reports whether it has.
@@ -169,11 +169,13 @@ func (c *cli) volumeStatus(ctx context.Context, args []string) error {
 		fmt.Fprintln(c.stderr, "No volumes present")
 	}
 	for _, a := range r.Away {
-		since := ""
-		if a.Since != "" {
-			since = ", since " + a.Since
+		state := "not connected"
+		if a.Silent {
+			state = "silent (not connected, frozen or overloaded)"
+		} else if a.Since != "" {
+			state += ", since " + a.Since
 		}
-		fmt.Fprintf(c.stderr, "Node %s is not connected%s; its bricks are not shown\n", a.Host, since)
+		fmt.Fprintf(c.stderr, "Node %s is %s; its bricks are not shown\n", a.Host, state)
 	}
 	for _, name := range r.NotStarted {
 		fmt.Fprintf(c.stderr, "Volume %s is not started\n", name)

@@ -77,7 +77,7 @@ func (c *cli) volumeTop(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	r, err := mgmt.VolumeTop.Call(ctx, c.conn, q)
+	r, err := mgmt.VolumeTop.Call(mgmt.InAHurry(ctx), c.conn, q)
 	if done, err := c.report(r, err, func() error { return c.printTopXML(q, r) }); done {
 		return err
 	}

@@ -199,7 +199,7 @@ func (c *Client) call(ctx context.Context, method string, in, out any) error {
 	if err != nil {
 		return err
 	}
-	if err := c.send(ctx, &message{ID: id, Method: method, Body: body}); err != nil {
+	if err := c.send(ctx, &message{ID: id, Method: method, Body: body, Hurry: inAHurry(ctx)}); err != nil {
 		c.forget(id)
 		return err
 	}

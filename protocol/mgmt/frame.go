@@ -53,6 +53,7 @@ type message struct {
 	Method string          `json:"method,omitempty"`
 	Body   json.RawMessage `json:"body,omitempty"`
 	Error  *Error          `json:"error,omitempty"`
+	Hurry  bool            `json:"hurry,omitempty"` // see InAHurry
 }
 
 // encode returns the frame of m.

@@ -55,6 +55,8 @@ type Conn struct {
 	Tell func(method string, request json.RawMessage, answer any, err error)
 	// MayWatch, if not nil, may refuse a subscription. It is set as Tell is.
 	MayWatch func(ctx context.Context, volfile string) error
+	// Hurried, if not nil, makes the context of a request that was sent InAHurry. It is set as Tell is.
+	Hurried func(context.Context) context.Context
 	// Calls, if not nil, is shared with other connections, and limits their requests in progress to its capacity. A
 	// request counts until its answer has been sent. It is set as Tell is.
 	Calls chan struct{}
@@ -213,6 +215,9 @@ func (c *Conn) answer(ctx context.Context, q *message, tables ...Routes) {
 
 // call finds the method in tables and calls it, if the client may use it.
 func (c *Conn) call(ctx context.Context, q *message, tables []Routes) (any, error) {
+	if q.Hurry && c.Hurried != nil {
+		ctx = c.Hurried(ctx)
+	}
 	for _, t := range tables {
 		r, ok := t[q.Method]
 		if !ok || q.ID == 0 {

@@ -185,6 +185,8 @@ type ProcessState struct {
 type Away struct {
 	Host  string `json:"hostname"`
 	Since string `json:"since,omitempty"` // RFC 3339; "": it was connected just now
+	// Silent says that it may still be connected, but has not answered a hurried request at once.
+	Silent bool `json:"silent,omitempty"`
 }
 
 // VolumeProcesses are the processes of a started volume.

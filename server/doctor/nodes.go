@@ -139,6 +139,12 @@ func (e *exam) unreachable(n *mgmt.NodeHealth, bricks int) {
 			"Node "+n.Host+" is running, but "+n.Incompatible+".", wrongRelease)
 		return
 	}
+	if n.Silent { // too early to advise giving it up
+		e.find(mgmt.Warning, "node-away", about{node: n.Host},
+			"Node "+n.Host+" is not responding: it is silent, and may be frozen, cut off or overloaded.",
+			remedy("In a few seconds, check again", "gofs doctor"), startDaemon(n.Host))
+		return
+	}
 	problem := "Node " + n.Host + " is not responding"
 	if since, err := time.Parse(time.RFC3339, n.Since); err == nil && !n.Connected {
 		problem = "Node " + n.Host + " has been offline since " + since.Format(time.DateTime+" MST")

@@ -32,7 +32,7 @@ func (d *daemon) readiness(ctx context.Context, q *mgmt.NameReq) (*mgmt.Readines
 	if err != nil {
 		return nil, err
 	}
-	h, err := mgmt.PoolHealth.Here(ctx, d.routes, &mgmt.HealthReq{Fresh: true})
+	h, err := mgmt.PoolHealth.Here(pool.Patient(ctx), d.routes, &mgmt.HealthReq{Fresh: true})
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/server/metrics"
 	"github.com/gofs/gofs/server/mgmt/activity"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -100,7 +101,7 @@ func (d *daemon) gather(ctx context.Context) *metrics.Node {
 	for i, name := range s.Names() {
 		wg.Go(func() { n.Volumes[i] = d.gatherVolume(ctx, s.Volumes[name]) })
 	}
-	wg.Go(func() { n.Health, _ = mgmt.PoolHealth.Here(ctx, d.routes, &mgmt.HealthReq{}) })
+	wg.Go(func() { n.Health, _ = mgmt.PoolHealth.Here(pool.Hurried(ctx), d.routes, &mgmt.HealthReq{}) })
 	wg.Go(func() { n.NFS = d.bricks.NFS(ctx) })
 	wg.Go(func() { n.Mounts = d.gatherMounts(ctx) })
 	wg.Wait()

@@ -147,7 +147,7 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 	}
 	var conn *mgmt.Conn
 	err := mgmt.Serve(ctx, nc, d.routes, as, func(c *mgmt.Conn) {
-		conn, c.MayWatch, c.Calls = c, d.bricks.MayWatch, calls
+		conn, c.MayWatch, c.Hurried, c.Calls = c, d.bricks.MayWatch, pool.Hurried, calls
 		c.Tell = func(method string, request json.RawMessage, answer any, err error) {
 			d.note(raw, method, request, answer, err)
 		}

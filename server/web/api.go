@@ -70,10 +70,7 @@ func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
 		return reply, err
 	}
 	if o.verb == http.MethodGet {
-		var reply any
-		if err = s.catchUp(r); err == nil {
-			reply, err = call(r.Context())
-		}
+		reply, err := s.get(r, call)
 		answer(w, reply, err)
 	} else if c := s.changes.begin(login.Name, call); c != nil {
 		await(w, r, c)
@@ -83,12 +80,16 @@ func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
 	}
 }
 
-// catchUp is for a GET that prefers an error to an old answer. Others are answered also without a majority.
-func (s *server) catchUp(r *http.Request) error {
+// get answers a GET with call. That happens at once, also without a majority and without the silent nodes, unless the
+// caller prefers an error to an old answer.
+func (s *server) get(r *http.Request, call func(context.Context) (any, error)) (any, error) {
 	if !strings.Contains(r.Header.Get("Prefer"), "current") {
-		return nil
+		return call(s.Hurried(r.Context()))
 	}
-	return s.CatchUp(r.Context())
+	if err := s.CatchUp(r.Context()); err != nil {
+		return nil, err
+	}
+	return call(r.Context())
 }
 
 // note adds a change to the audit trail.

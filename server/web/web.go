@@ -31,8 +31,10 @@ type Config struct {
 	Routes  mgmt.Routes                 // what the daemon answers
 	State   func() *store.State         // the pool's present configuration
 	CatchUp func(context.Context) error // waits until State has all that the pool has decided
-	Node    string                      // this node's UUID
-	Files   *Files                      // the operator's certificate; nil: none
+	// Hurried makes the context of a request that does not wait for silent nodes.
+	Hurried func(context.Context) context.Context
+	Node    string // this node's UUID
+	Files   *Files // the operator's certificate; nil: none
 	Version string
 	Audit   func(mgmt.AuditEntry)
 	Log     *slog.Logger

@@ -49,7 +49,8 @@ func newSite(t *testing.T) site {
 	a, err := NewAuthority(state.Web.Key)
 	must(t, err)
 	s := &server{changes: newChanges(t.Context()), Config: Config{Routes: mgmt.Routes{}, Node: "n",
-		State: func() *store.State { return state }, Audit: func(mgmt.AuditEntry) {},
+		Hurried: func(ctx context.Context) context.Context { return ctx },
+		State:   func() *store.State { return state }, Audit: func(mgmt.AuditEntry) {},
 		Log: slog.New(slog.DiscardHandler)}}
 	t.Cleanup(s.changes.Close)
 	return site{s, a}

@@ -5,6 +5,7 @@ package health
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -71,7 +72,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	if err := cmp.Or(ctx.Err(), err); err != nil { // after the end of ctx all nodes seem to be offline
 		return nil, err
 	}
-	h.Quorum, h.Devices = g.Pool.Led(), append(h.Devices, devices...)
+	h.Quorum, h.Devices = g.hasQuorum(ctx, h.Nodes), append(h.Devices, devices...)
 	h.Handover = mgmt.Handover(g.Pool.State().Handover)
 	h.Provisionable = mgmt.Provisionable{
 		Replica3: placement.Capacity(devices, mgmt.Placement{Replica: 3}),
@@ -93,6 +94,21 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 	doctor.Examine(h)
 	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
 	return h, nil
+}
+
+// hasQuorum reports whether the pool has a leader. The others may just be replacing one that is silent, so it then
+// waits for that election if they are a majority.
+func (g *gatherer) hasQuorum(ctx context.Context, nodes []mgmt.NodeHealth) bool {
+	silent, voters, answering := false, 0, 0
+	for _, n := range nodes {
+		if silent = silent || n.Silent; n.Voter {
+			voters++
+		}
+		if n.Voter && n.Answers {
+			answering++
+		}
+	}
+	return g.Pool.Led() || silent && 2*answering > voters && g.Pool.CatchUp(ctx) == nil
 }
 
 // current returns the plan of h without the items that have ended or become needless since the leader's last look.
@@ -157,7 +173,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 		}
 	}
 	asked := time.Now()
-	reports, _ := pool.Each(ctx, g.Pool, connected, reportTime+pool.Attempt, mgmt.MemberHealth, q)
+	reports, errs := pool.Each(ctx, g.Pool, connected, reportTime+pool.Attempt, mgmt.MemberHealth, q)
 	answered := time.Now()
 	behind := g.behind(ctx, reports)
 	var out []mgmt.NodeHealth
@@ -170,7 +186,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 			n.Behind, n.StateDisk, n.Started = behind[p.UUID] != nil, r.StateDisk, r.Started
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
 		} else if p.Connected {
-			n.Incompatible = g.Pool.Incompatibility(p.UUID)
+			n.Incompatible, n.Silent = g.Pool.Incompatibility(p.UUID), errors.Is(errs[p.UUID], pool.ErrSilent)
 		}
 		out = append(out, n)
 	}

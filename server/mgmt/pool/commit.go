@@ -69,8 +69,7 @@ func (p *Pool) Check(c *store.Command) error {
 func (p *Pool) Spread(ctx context.Context, c *store.Command) error {
 	index, err := p.Commit(ctx, c)
 	if err == nil {
-		alive := slices.DeleteFunc(p.State().NodeIDs(), func(id string) bool { up, _ := p.Alive(id); return !up })
-		Each(ctx, p, alive, Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index, Timeout: Attempt})
+		Each(ctx, p, p.aliveNodes(), Attempt, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index, Timeout: Attempt})
 	}
 	return err
 }

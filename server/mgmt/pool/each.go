@@ -15,7 +15,7 @@ type Errors map[string]error
 
 // Each calls a method on nodes, all at once, and returns the answers and the errors by node. Other nodes have limit to
 // answer, and some slack (see slackFor). On a node that stops answering pings before that, the call is given up. This
-// node has no limit but ctx.
+// node has no limit but ctx. See also Hurried.
 func Each[Q, R any](
 	ctx context.Context, p *Pool, nodes []string, limit time.Duration, m mgmt.Method[Q,
 		R], q *Q) (map[string]R, Errors) {
@@ -28,7 +28,7 @@ func Each[Q, R any](
 				answers[i], errs[i] = m.Here(ctx, p.cfg.Routes, q)
 			} else {
 				alive, _ := p.Alive(id)
-				answers[i], errs[i] = callWithin(ctx, p, id, limit, slackFor(len(nodes), alive), m, q)
+				answers[i], errs[i] = callOther(ctx, p, id, limit, slackFor(len(nodes), alive), m, q)
 			}
 		})
 	}
@@ -42,6 +42,17 @@ func Each[Q, R any](
 		}
 	}
 	return out, failed
+}
+
+// callOther is the part of Each for one of the other nodes.
+func callOther[Q, R any](ctx context.Context, p *Pool, node string, limit time.Duration, s slack,
+	m mgmt.Method[Q, R], q *Q) (r R, err error) {
+
+	err = p.unlessSilent(ctx, node, s, func(ctx context.Context) (err error) {
+		r, err = callWithin(ctx, p, node, limit, s, m, q)
+		return err
+	})
+	return r, err
 }
 
 // AtLeader is Each for the node that leads the pool.

@@ -28,6 +28,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -192,6 +193,11 @@ func (p *Pool) Err() error { return p.store.Err() }
 
 // Led tells whether the pool has a leader, as far as this node knows. Without one nothing can be changed.
 func (p *Pool) Led() bool { return p.store.Leader() != "" }
+
+// aliveNodes returns those that gossip takes for alive.
+func (p *Pool) aliveNodes() []string {
+	return slices.DeleteFunc(p.State().NodeIDs(), func(id string) bool { up, _ := p.Alive(id); return !up })
+}
 
 // Leads tells whether this node leads the pool: it does what only one node is to do.
 func (p *Pool) Leads() bool { return p.store.Leads() }

@@ -59,14 +59,16 @@ func (p *Provisioner) showPlan(ctx context.Context, _ *mgmt.None) ([]mgmt.PlanIt
 	if p.pool.CatchUp(ctx) != nil {
 		return nil, mgmt.Errorf("%s Without a majority the pool plans no repairs; see gofs doctor", mgmt.NoQuorum)
 	}
-	plan, err := pool.AtLeader(ctx, p.pool, time.Minute, mgmt.MemberPlan, &mgmt.HealthReq{Fresh: true})
+	// The leader acts on a fresh look, and so would wait for a silent node.
+	plan, err := pool.AtLeader(ctx, p.pool, time.Minute, mgmt.MemberPlan,
+		&mgmt.HealthReq{Fresh: !p.pool.AnySilent(ctx)})
 	return append(slices.Clip(plan), plannedSplits(p.pool.State())...), err
 }
 
 // planHere answers mgmt.MemberPlan.
 func (p *Provisioner) planHere(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.PlanItem, error) {
 	if q.Fresh {
-		h, err := mgmt.PoolHealth.Here(ctx, p.routes, &mgmt.HealthReq{Fresh: true, Passive: true})
+		h, err := mgmt.PoolHealth.Here(pool.Patient(ctx), p.routes, &mgmt.HealthReq{Fresh: true, Passive: true})
 		if err != nil {
 			return nil, err
 		}

@@ -83,7 +83,8 @@ func (vs *Volumes) unreachable(errs pool.Errors) (out []mgmt.Away) {
 			continue
 		}
 		a := mgmt.Away{Host: vs.pool.NameOf(id)}
-		if up, since := vs.pool.Alive(id); !up && !since.IsZero() {
+		up, since := vs.pool.Alive(id)
+		if a.Silent = up && errors.Is(errs[id], pool.ErrSilent); !up && !since.IsZero() {
 			a.Since = since.Format(time.RFC3339)
 		}
 		out = append(out, a)

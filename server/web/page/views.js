@@ -28,6 +28,7 @@ function volumeState(v) {
 
 function nodeState(health, node) {
 	if (node.maintenance) return ["notice", node.answers ? "in maintenance" : "offline for maintenance"];
+	if (node.silent) return ["warning", "silent"];
 	if (!node.answers) return ["critical", "offline"];
 	return urgent(health).some(f => f.node === node.hostname) ? ["warning", "needs attention"] : ["good", "connected"];
 }
