@@ -84,6 +84,10 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	if !st.Ok() {
 		return st
 	}
+	if d := n.removed.Load(); d != nil {
+		b.attr(d.setattr(&fop.SetattrReq{}), &out.Attr)
+		return gofuse.OK
+	}
 	if iatt, valid, ok := b.latest(n); ok {
 		b.attrOut(n, &iatt, out)
 		out.SetTimeout(valid)
@@ -147,6 +151,12 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 	if !st.Ok() {
 		return st
 	}
+	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
+	if d := n.removed.Load(); d != nil {
+		attrsOf(in, q)
+		b.attr(d.setattr(q), &out.Attr)
+		return gofuse.OK
+	}
 	if in.Valid&gofuse.FATTR_FH == 0 {
 		if st := b.checkInode(&in.InHeader, n); !st.Ok() {
 			return st
@@ -157,7 +167,6 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 			return st
 		}
 	}
-	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
 	defer b.end(n, b.begin(n), nil) // the kernel gets the answer itself
 	var post fop.Iatt
 	if in.Valid&gofuse.FATTR_SIZE != 0 {

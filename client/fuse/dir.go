@@ -270,6 +270,9 @@ func (b *Bridge) FsyncDir(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
+	if h.node.removed.Load() != nil {
+		return gofuse.OK
+	}
 	q := &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}
 	return status(b.client.FsyncDir(background, h.node.gfid, h.dir, q))
 }

@@ -258,7 +258,10 @@ func (b *Bridge) Rmdir(_ <-chan struct{}, h *gofuse.InHeader, name string) gofus
 	}
 	return b.removeName(h, entry{dir, name}, namesChanged{dirLinks: true}, func() (*fop.RemoveReply, error) {
 		q := &fop.RmdirReq{Req: b.remover(h), Parent: dir.gfid, Name: name}
-		return b.client.Rmdir(background, attemptOf(h), q)
+		done := b.keepIfOpen(h, entry{dir, name})
+		r, err := b.client.Rmdir(background, attemptOf(h), q)
+		done(err)
+		return r, err
 	})
 }
 
@@ -312,6 +315,10 @@ func (b *Bridge) rename(in *gofuse.RenameIn, oldName, newName string) gofuse.Sta
 		var r *fop.RenameReply
 		q := &fop.RenameReq{Req: b.remover(&in.InHeader), OldParent: from.gfid, OldName: oldName,
 			NewParent: to.gfid, NewName: newName, Flags: in.Flags}
+		if in.Flags&fop.RenameExchange == 0 {
+			done := b.keepIfOpen(&in.InHeader, target)
+			defer func() { done(err) }()
+		}
 		r, err = b.client.Rename(background, attemptOf(&in.InHeader), q)
 		if err != nil {
 			return namesChanged{fileLinks: true, dirLinks: true}

@@ -54,8 +54,10 @@ type node struct {
 	clock   *atomic.Uint64 // nodeTable.clock
 
 	parent atomic.Pointer[knownParent] // of a directory; nil: not known
-	names  nodeNames
-	flocks flocks
+	// removed answers for a directory that no brick has any more.
+	removed atomic.Pointer[removedDir]
+	names   nodeNames
+	flocks  flocks
 	// mixed is set when the kernel may have data or a size of another version than it was told last. The next open, or
 	// lock, drops them. Example: the copy that is read from may have a write later than the one that tells attributes.
 	mixed atomic.Bool

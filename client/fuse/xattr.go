@@ -6,6 +6,7 @@ import (
 	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -60,7 +61,7 @@ func (b *Bridge) xattrOf(n *node, h *gofuse.InHeader, name string, dest []byte) 
 		return 0, gofuse.ENODATA
 	}
 	asked := time.Now()
-	r, err := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid, Name: name})
+	r, err := b.getxattr(h, n, name)
 	if name == capability && len(dest) == 0 && fop.Errno(err) == syscall.ENODATA {
 		// Before a write the kernel asks for the size only, and lets no program set xattrs meanwhile.
 		n.noCapability.Set(asked.Add(b.opts.AttrTimeout))
@@ -96,7 +97,7 @@ func (b *Bridge) ListXAttr(_ <-chan struct{}, h *gofuse.InHeader, dest []byte) (
 	if n.hasNoXattrs() {
 		return 0, gofuse.OK
 	}
-	r, err := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid})
+	r, err := b.getxattr(h, n, "")
 	if err != nil {
 		return 0, status(err)
 	}
@@ -118,6 +119,10 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	}
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
+	}
+	if d := n.removed.Load(); d != nil {
+		n.forgetXattrs()
+		return d.setxattr(name, append([]byte{}, data...), in.Flags)
 	}
 	if st := b.checkInode(&in.InHeader, n); !st.Ok() {
 		return st
@@ -152,6 +157,9 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 	}
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
+	}
+	if d := n.removed.Load(); d != nil {
+		return d.setxattr(name, nil, unix.XATTR_REPLACE)
 	}
 	if st := b.checkInode(h, n); !st.Ok() {
 		return st
