@@ -1,8 +1,10 @@
 package oncrpc
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 
@@ -10,15 +12,48 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// maxDatagram is the size of the largest call that ServeDatagrams reads.
-const maxDatagram = 2048
+const (
+	maxDatagram = 4096  // bytes in the largest call that ServeDatagrams reads
+	maxAnswer   = 65000 // and in the largest reply that a datagram can carry
+)
+
+// A Datagram is a call that has arrived over UDP.
+type Datagram struct {
+	From netip.AddrPort
+	To   netip.Addr
+
+	call    []byte
+	socket  *net.UDPConn
+	sender  netip.AddrPort // From as the socket has it
+	control []byte         // has the destination, which becomes the source of a reply
+}
+
+// Record returns the call as it would arrive over TCP.
+func (d Datagram) Record() Record { return newRecord(d.call) }
+
+// ForwardReplies sends each record of a stream to where d has come from, until the stream ends. A record that is too
+// long for a datagram ends it too.
+func (d Datagram) ForwardReplies(stream io.ReadCloser) {
+	defer stream.Close()
+	for {
+		mark, err := ReadMark(stream)
+		if err != nil {
+			return
+		}
+		reply, err := ReadRecord(stream, mark, make([]byte, min(mark.Size, maxAnswer)))
+		if err != nil {
+			return
+		}
+		d.socket.WriteMsgUDPAddrPort(reply, d.control, d.sender)
+	}
+}
 
 // ServeDatagrams answers the calls that arrive on conn, one at a time, until ctx ends. Then it closes conn. answer
 // returns nil for no reply.
 //
 // A reply comes from the address that was asked, since a client ignores one from another address of the machine. None
 // is sent that is longer than its call, since the sender's address may be forged.
-func ServeDatagrams(ctx context.Context, conn *net.UDPConn, answer func(c *Call, from netip.Addr) Record) {
+func ServeDatagrams(ctx context.Context, conn *net.UDPConn, answer func(*Call, Datagram) Record) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if ipv6.NewPacketConn(conn).SetControlMessage(ipv6.FlagDst, true) != nil { // it is no socket of that family
@@ -31,12 +66,26 @@ func ServeDatagrams(ctx context.Context, conn *net.UDPConn, answer func(c *Call,
 		} else if err != nil {
 			continue
 		}
-		c, reply, _ := ParseCall(buf[:n])
+		d := Datagram{From: netip.AddrPortFrom(from.Addr().Unmap(), from.Port()), To: destination(control[:m]),
+			call: bytes.Clone(buf[:n]), socket: conn, sender: from, control: bytes.Clone(control[:m])}
+		c, reply, _ := ParseCall(d.call)
 		if c != nil {
-			reply = answer(c, from.Addr().Unmap())
+			reply = answer(c, d)
 		}
 		if reply != nil && len(reply.Datagram()) <= n {
-			conn.WriteMsgUDPAddrPort(reply.Datagram(), control[:m], from) // the destination is now the source
+			conn.WriteMsgUDPAddrPort(reply.Datagram(), d.control, from)
 		}
 	}
+}
+
+// destination returns the address in a datagram's control message.
+func destination(control []byte) netip.Addr {
+	var v6 ipv6.ControlMessage
+	var v4 ipv4.ControlMessage
+	if v6.Parse(control); v6.Dst == nil {
+		v4.Parse(control)
+		v6.Dst = v4.Dst
+	}
+	to, _ := netip.AddrFromSlice(v6.Dst)
+	return to.Unmap()
 }

@@ -137,8 +137,8 @@ func (m Map) Serve(ctx context.Context, l net.Listener, datagrams *net.UDPConn, 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		oncrpc.ServeDatagrams(ctx, datagrams, func(c *oncrpc.Call, from netip.Addr) oncrpc.Record {
-			if from.Is6() { // a client takes an unspecified address for the one that it has asked
+		oncrpc.ServeDatagrams(ctx, datagrams, func(c *oncrpc.Call, d oncrpc.Datagram) oncrpc.Record {
+			if d.From.Addr().Is6() { // a client takes an unspecified address for the one that it has asked
 				return m.answer(c, syscall.IPPROTO_UDP, netip.IPv6Unspecified())
 			}
 			return m.answer(c, syscall.IPPROTO_UDP, netip.IPv4Unspecified())

@@ -211,11 +211,11 @@ func (s *Server) buffer(ctx context.Context, budget *machines.Budget, ration mac
 	return b.B, func() { b.Free(); grant.Release() }, nil
 }
 
-// versions has the one version in which each program is served.
+// versions has the one version in which each program is served, and last the oldest of MOUNT, in which showmount asks.
 func versions() []portmap.Program {
 	return []portmap.Program{{Number: nfsProgram, Version: version}, {Number: mountProgram, Version: version},
 		{Number: aclProgram, Version: version}, {Number: lockProgram, Version: lockVersion},
-		{Number: statusProgram, Version: statusVersion}}
+		{Number: statusProgram, Version: statusVersion}, {Number: mountProgram, Version: 1}}
 }
 
 // answer sends the reply to a call.
@@ -224,7 +224,8 @@ func (c *conn) answer(ctx context.Context, call *oncrpc.Call) {
 	switch i := slices.IndexFunc(served, func(p portmap.Program) bool { return p.Number == call.Program }); {
 	case i < 0:
 		c.send(call.NoProgram())
-	case call.Version != served[i].Version: // Linux tries version 4 of NFS first, and then goes by this
+	case !slices.Contains(served, portmap.Program{Number: call.Program, Version: call.Version}):
+		// Linux tries version 4 of NFS first, and then goes by this
 		c.send(call.NoVersion(served[i].Version, served[i].Version))
 	case call.Number == null:
 		c.send(call.Reply())

@@ -35,6 +35,8 @@ func (c *conn) answerMount(ctx context.Context, call *oncrpc.Call) oncrpc.Record
 		}
 		if call.Decode(&asked) != nil {
 			return call.Garbage()
+		} else if call.Version != version { // its handle would be for version 2 of NFS
+			return call.Reply(status(syscall.EINVAL))
 		}
 		h, err := c.mount(ctx, path.Join("/", asked.Path))
 		if err != nil {

@@ -1,4 +1,4 @@
-// Package nfs serves gofs volumes with version 3 of NFS and MOUNT (RFC 1813), with NLM's locks and with ACLs, over TCP.
+// Package nfs serves gofs volumes with version 3 of NFS and MOUNT (RFC 1813), with NLM's locks and with ACLs.
 // docs/nfs.md is for administrators.
 //
 // The server runs the same graph as a mount, so the bricks see one more gofs client. It finds the inode that a call's

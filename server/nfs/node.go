@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"github.com/gofs/gofs/internal/freebind"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/protocol/oncrpc"
 	"github.com/gofs/gofs/protocol/portmap"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -115,10 +115,10 @@ func (s *Server) followExports(ctx context.Context, daemon string, took func(), 
 	}, func(err error) { s.log.Debug("cannot watch the daemon for changes", "reason", err) })
 }
 
-// ports returns what clients are told by the portmapper. A restarted machine sends its notice as a datagram.
+// ports returns what clients are told by the portmapper.
 func ports() portmap.Map {
-	return portmap.Map{Port: mgmt.NFSPort, TCP: versions(),
-		UDP: []portmap.Program{{Number: statusProgram, Version: statusVersion}}}
+	return portmap.Map{Port: mgmt.NFSPort, TCP: versions(), UDP: slices.DeleteFunc(versions(),
+		func(p portmap.Program) bool { return p.Number == nfsProgram || p.Number == aclProgram })}
 }
 
 // sockets are those of one port at one address, or at all.
@@ -154,7 +154,7 @@ func (at *sockets) serve(ctx context.Context, standIn bool) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { s.Serve(ctx, at.streams) })
-	wg.Go(func() { oncrpc.ServeDatagrams(ctx, at.datagrams, s.answerStatus) })
+	wg.Go(func() { s.ServeDatagrams(ctx, at.datagrams) })
 	if !standIn {
 		return
 	}

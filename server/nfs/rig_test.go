@@ -53,8 +53,9 @@ const (
 type testServer struct {
 	*Server
 	*site
-	link    *memvolume.Link
-	address string
+	link      *memvolume.Link
+	address   string
+	datagrams *net.UDPConn
 }
 
 // A site stands for the pool, and for an address that moves among its servers.
@@ -116,6 +117,9 @@ func (p *site) start(tenure mgmt.Tenure) *testServer {
 	check(t, err)
 	var serving sync.WaitGroup
 	serving.Go(func() { s.Serve(t.Context(), l) })
+	s.datagrams, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	check(t, err)
+	serving.Go(func() { s.ServeDatagrams(t.Context(), s.datagrams) })
 	t.Cleanup(func() { s.Close(); serving.Wait() })
 	s.address = l.Addr().String()
 	return s
