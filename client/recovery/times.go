@@ -42,10 +42,6 @@ const (
 	andMtime  = true
 )
 
-func plus(t fop.Time, d time.Duration) fop.Time {
-	return fop.TimeOf(time.Unix(t.Sec, int64(t.Nsec)).Add(d))
-}
-
 // TimeForData returns the Caller.Time for a change of a file's data, given its last known attributes. That is the first
 // time that moves the mtime, so that a stream of writes needs no touches. They remain where only the ctime is ahead:
 // with that as its mtime, make would take the file for up to date.
@@ -54,7 +50,7 @@ func TimeForData(now fop.Time, known fop.Iatt) fop.Time {
 	if known.Ctime.Before(last) { // a program has set mtime into the future
 		last = known.Ctime
 	}
-	return now.Later(plus(last, time.Nanosecond))
+	return now.Later(last.Add(time.Nanosecond))
 }
 
 // isHidden reports whether a change at t has left ctime as it was. before may be zero.
@@ -62,7 +58,7 @@ func isHidden(t, before, after fop.Time) bool {
 	if !t.Before(after) && before != after {
 		return false
 	}
-	return plus(t, longestOverlap).Before(after) || fop.TimeOf(time.Now().Add(clockTick)).Before(after)
+	return t.Add(longestOverlap).Before(after) || fop.TimeOf(time.Now().Add(clockTick)).Before(after)
 }
 
 // show follows a successful change of g, and updates post. pre may be nil. The change has taken effect, so it does not
@@ -104,7 +100,7 @@ func (k *timesKeeper) show(ctx context.Context, q *fop.Req, g fop.GFID, pre, pos
 // touchAfter returns the request that moves the times a on, for the user of q. It leaves the writer stamp alone.
 func touchAfter(q *fop.Req, g fop.GFID, a *fop.Iatt, mtime bool) *fop.SetattrReq {
 	by := *q.Caller
-	by.Role, by.Time = fop.Translator, plus(a.Ctime, time.Nanosecond)
+	by.Role, by.Time = fop.Translator, a.Ctime.Add(time.Nanosecond)
 	touch := &fop.SetattrReq{Req: fop.Req{Caller: &by, Breaker: q.Breaker, Acknowledged: q.Acknowledged}, GFID: g}
 	if mtime {
 		touch.Valid, touch.Mtime = fop.SetMtime|fop.OnlyLater, by.Time

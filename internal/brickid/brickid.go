@@ -27,6 +27,9 @@ const File = "gofs-brick"
 // ServesFile is beside it while the brick serves, and stays if the brick does not stop in order.
 const ServesFile = File + "-serves"
 
+// CrashFile is beside it too, and changes whenever the brick finds that it has lost unsynced changes.
+const CrashFile = File + "-crash"
+
 // maxLen is more than any ID has.
 const maxLen = 512
 

@@ -39,7 +39,7 @@ const servesFile = brickid.ServesFile
 
 // crashFile is beside it, and has crashMarker.crash in hexadecimal. A client may be offline for longer than the process
 // that has found the crash lives.
-const crashFile = brickid.File + "-crash"
+const crashFile = brickid.CrashFile
 
 // bootIDFile has another content after each start of the kernel.
 const bootIDFile = "/proc/sys/kernel/random/boot_id"

@@ -2,16 +2,19 @@ package heald
 
 import (
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/brickid"
 	"github.com/gofs/gofs/internal/healindex"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // The connections of a thousand sets would keep a processor busy with pings. So on a node with many sets, one with
@@ -77,7 +80,7 @@ func (d *Daemon) restOrWake(name string, mayRest bool) {
 	case !mayRest:
 		s.needed = time.Now()
 	case !s.rests() && time.Since(s.needed) > restLook && !slices.ContainsFunc(s.crawlers, (*crawler).hasWork):
-		s.rest(s.mounts())
+		s.rest(s.crashes())
 	}
 }
 
@@ -90,9 +93,9 @@ func (d *Daemon) open(spec string) (*set, error) {
 	return newSet(&d.cfg, g, g.Top(), spec)
 }
 
-// rest closes the set. Without mounts it is not quiet: its bricks have not been looked at.
-func (s *set) rest(mounts []uint64) {
-	s.restingOn.Store(&mounts)
+// rest closes the set. Without crashes it is not quiet: its bricks have not been looked at.
+func (s *set) rest(crashes []string) {
+	s.restingOn.Store(&crashes)
 	s.close()
 }
 
@@ -112,21 +115,19 @@ func (c *crawler) hasWork() bool {
 	return !up || c.full || len(c.crawls) > 0 && c.crawls[len(c.crawls)-1].End.IsZero()
 }
 
-// mounts numbers the mounts of the set's bricks on this node.
-func (s *set) mounts() (out []uint64) {
+// crashes returns the crash numbers of the set's bricks on this node, as their files have them.
+func (s *set) crashes() (out []string) {
 	for _, c := range s.crawlers {
-		var st unix.Statx_t
-		if unix.Statx(unix.AT_FDCWD, c.dir(), 0, unix.STATX_MNT_ID_UNIQUE, &st) == nil {
-			out = append(out, st.Mnt_id)
-		}
+		number, _ := os.ReadFile(filepath.Join(c.dir(), fop.HiddenDir, brickid.CrashFile)) // it may have had none
+		out = append(out, string(number))
 	}
 	return out
 }
 
-// quiet tells whether the indexes of the set's bricks on this node are empty. A brick whose disk was mounted anew
+// quiet tells whether the indexes of the set's bricks on this node are empty. A brick that has found a crash
 // during the rest may wait to be confirmed, and is not quiet.
 func (s *set) quiet() bool {
-	if was := s.restingOn.Load(); was != nil && !slices.Equal(*was, s.mounts()) {
+	if was := s.restingOn.Load(); was != nil && !slices.Equal(*was, s.crashes()) {
 		return false
 	}
 	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {

@@ -36,8 +36,8 @@ type set struct {
 	closing      sync.Once
 	made         time.Time
 	needed       time.Time // guarded by Daemon.changing; when it last had to be awake
-	// restingOn is nil unless the set rests (rest.go). Then it has what mounts returned.
-	restingOn atomic.Pointer[[]uint64]
+	// restingOn is nil unless the set rests (rest.go). Then it has what crashes returned.
+	restingOn atomic.Pointer[[]string]
 
 	mu      sync.Mutex
 	up      []bool    // guarded by mu; by child

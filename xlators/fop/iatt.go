@@ -44,6 +44,9 @@ func (t Time) Before(u Time) bool {
 	return t.Sec < u.Sec || t.Sec == u.Sec && t.Nsec < u.Nsec
 }
 
+// Add returns the time d after t.
+func (t Time) Add(d time.Duration) Time { return TimeOf(time.Unix(t.Sec, int64(t.Nsec)).Add(d)) }
+
 // Later returns the later of t and u.
 func (t Time) Later(u Time) Time {
 	if t.Before(u) {

@@ -87,7 +87,7 @@ func (v *View) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply,
 // isNudge reports whether a request only moves the ctime of a on by a nanosecond. Anybody may, as with chown(-1, -1).
 // A time of the caller's choice would stay for good, since no ctime goes back.
 func isNudge(q *fop.SetattrReq, a *fop.Iatt) bool {
-	return q.Valid == 0 && !fop.TimeOf(time.Unix(a.Ctime.Sec, int64(a.Ctime.Nsec)+1)).Before(q.Caller.Time)
+	return q.Valid == 0 && !a.Ctime.Add(time.Nanosecond).Before(q.Caller.Time)
 }
 
 // isTouch reports whether a request does no more than set times to now.
