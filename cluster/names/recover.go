@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -112,12 +114,22 @@ func (r *Recovery) recover(ctx context.Context, e fop.Epoch, own bool) (*ending,
 	needed := cmp.Or(quorum.Set(v.Members), all)&all&^answered != 0
 	for i := range answered.Each {
 		s := &replies[i].State
+		if assert.On() && s.Verdict != nil {
+			assert.That(!contradicts(s.Verdict, v) && !contradicts(v, s.Verdict), "names N1")
+		}
 		needed = needed || s.Phase < fop.EpochClosed || s.Connected
 	}
 	if !needed {
 		r.broadcast(ctx, answered, fop.JournalReq{Step: fop.JournalForget, Epoch: e})
 	}
 	return &ending{v, replies}, nil
+}
+
+// contradicts reports whether verdict a commits an operation that b aborts.
+func contradicts(a, b *fop.Verdict) bool {
+	return b.Complete && slices.ContainsFunc(a.Commit, func(r fop.Record) bool {
+		return r.Seq > b.Done && count(b.Commit, r.Seq, r.Seq, fop.Applied, fop.Prepared) == 0
+	})
 }
 
 // agree runs Paxos until a quorum has accepted a verdict on the epoch, or a brick already knows it.

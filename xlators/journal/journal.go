@@ -35,7 +35,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -232,17 +231,6 @@ func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 	return reply, nil
 }
 
-// sameOutcomes reports whether no operation is committed by one verdict and aborted by the other.
-func sameOutcomes(a, b *fop.Verdict) bool {
-	aborts := func(v *fop.Verdict) func(fop.Record) bool {
-		return func(r fop.Record) bool {
-			_, committed := search(v.Commit, r.Seq)
-			return v.Complete && r.Seq > v.Done && !committed
-		}
-	}
-	return !slices.ContainsFunc(a.Commit, aborts(b)) && !slices.ContainsFunc(b.Commit, aborts(a))
-}
-
 // step is the part of Journal that needs no I/O on the brick. It returns nil if the epoch is unknown.
 func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, err error) {
 	j.mu.Lock()
@@ -269,9 +257,6 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 	case fop.JournalDecide:
 		if e != nil && q.Own {
 			e.Connected = false
-		}
-		if e != nil && e.Phase >= fop.EpochDecided && e.Verdict != nil {
-			assert.That(sameOutcomes(e.Verdict, q.Verdict), "names N1")
 		}
 		if e != nil && e.Phase < fop.EpochDecided {
 			e.Verdict = q.Verdict
