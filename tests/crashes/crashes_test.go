@@ -31,13 +31,13 @@ type filesystem struct {
 	name, size, mkfs string
 }
 
-func filesystems() []filesystem {
-	return []filesystem{
-		{"xfs", "300M", "mkfs.xfs -q"},
-		{"ext4", "64M", "mkfs.ext4 -q -b 4096 -I 512 -E lazy_itable_init=0"},
-		{"btrfs", "256M", "mkfs.btrfs -q -m single"},
-	}
+func TestXFS(t *testing.T) { enumerateAll(t, filesystem{"xfs", "300M", "mkfs.xfs -q"}) }
+
+func TestExt4(t *testing.T) {
+	enumerateAll(t, filesystem{"ext4", "64M", "mkfs.ext4 -q -b 4096 -I 512 -E lazy_itable_init=0"})
 }
+
+func TestBtrfs(t *testing.T) { enumerateAll(t, filesystem{"btrfs", "256M", "mkfs.btrfs -q -m single"}) }
 
 // A setting is what surrounds a workload. Features are also tried without each other, because the sync that one needs
 // would hide one that another has forgotten.
@@ -94,19 +94,17 @@ func commitMetadata(b *brick) error {
 	return f.Sync()
 }
 
-// TestCrashes has the subtests FILESYSTEM/WORKLOAD/SETTING.
-func TestCrashes(t *testing.T) {
+// enumerateAll runs the subtests WORKLOAD/SETTING.
+func enumerateAll(t *testing.T, f filesystem) {
 	tier.Root(t)
 	// All but the last tier run only these.
 	few := []string{"xfs/save/plain", "ext4/overwrite/data-first", "xfs/truncate/unchecked",
 		"ext4/unlink/each-call", "btrfs/blame/plain", "btrfs/missed-names/plain"}
-	for _, f := range filesystems() {
-		for _, w := range workloads() {
-			for _, s := range settings() {
-				name := f.name + "/" + w.name + "/" + s.name
-				if (tier.IsAll() || slices.Contains(few, name)) && !(w.rotten && s.noChecksums) {
-					t.Run(name, func(t *testing.T) { enumerate(t, f, w, s) })
-				}
+	for _, w := range workloads() {
+		for _, s := range settings() {
+			name := w.name + "/" + s.name
+			if (tier.IsAll() || slices.Contains(few, f.name+"/"+name)) && !(w.rotten && s.noChecksums) {
+				t.Run(name, func(t *testing.T) { enumerate(t, f, w, s) })
 			}
 		}
 	}

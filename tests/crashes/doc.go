@@ -8,7 +8,7 @@
 //
 // To run a part of it, against any build:
 //
-//	GOFS_TIER=all GOFS_TESTED=BINARY go test ./tests/crashes -run TestCrashes/FILESYSTEM/WORKLOAD/SETTING
+//	GOFS_TIER=all GOFS_TESTED=BINARY go test ./tests/crashes -timeout 0 -run TestBtrfs/WORKLOAD/SETTING
 //
 // docs/promises.md lists what is checked, and what is not.
 package crashes

@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -131,7 +133,9 @@ func (o observer) inode(g fop.GFID) (*inode, error) {
 	}
 	switch a.Type {
 	case fop.TypeReg:
-		in.data, err = o.read(g)
+		if in.data, err = o.read(g, nil); err == nil {
+			err = o.addVersions(in)
+		}
 	case fop.TypeLink:
 		var r *fop.ReadlinkReply
 		if r, err = o.Readlink(o.ctx, &fop.ReadlinkReq{Req: asHealer, GFID: g}); err == nil {
@@ -149,15 +153,33 @@ func (o observer) inode(g fop.GFID) (*inode, error) {
 	return in, err
 }
 
-// read returns the data of a file. It takes smaller steps after it has met a corrupt block.
-func (o observer) read(g fop.GFID) (data []byte, err error) {
+// addVersions adds a fact for each version that a fragment offers. Clients fall back on the older ones.
+func (o observer) addVersions(in *inode) error {
+	r, err := o.Brick().Fragment(o.ctx, &fop.FragmentReq{Req: asHealer, GFID: in.GFID, Step: fop.FragmentQuery})
+	if fop.Errno(err) == syscall.ENODATA { // the set is not dispersed
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, v := range r.Versions {
+		data, err := o.read(in.GFID, &v)
+		if err != nil {
+			return err
+		}
+		in.facts[fmt.Sprint("version ", v.Number)] = fmt.Sprintf("size %d, CRC %x", v.Size, crc32.ChecksumIEEE(data))
+	}
+	return nil
+}
+
+// read returns the data of a file, or of a version of it. It takes smaller steps after it has met a corrupt block.
+func (o observer) read(g fop.GFID, v *fop.Version) (data []byte, err error) {
 	open, err := o.Open(o.ctx, &fop.OpenReq{Req: asHealer, GFID: g})
 	if err != nil {
 		return nil, err
 	}
 	defer open.File.Close()
 	for buf := make([]byte, 128<<10); ; {
-		r, err := open.File.Readv(o.ctx, &fop.ReadvReq{Req: asHealer, Off: int64(len(data)), Buf: buf})
+		r, err := open.File.Readv(o.ctx, &fop.ReadvReq{Req: asHealer, Off: int64(len(data)), Buf: buf, Version: v})
 		switch {
 		case fop.IsRotten(err) && len(buf) > block:
 			buf = buf[:block]

@@ -70,6 +70,9 @@ func workloads() []workload {
 			lock("f", metadata), chmod("f", 0o600), chown("f", 7), setxattr("f", "user.new", "2"), fsync("f"),
 			removexattr("f", "user.old"), setMtime("f", 1000), release(metadata, "f"),
 			lock("d", metadata), setxattr("d", "user.new", "3"), setMtime("d", 2000), release(metadata, "d")}},
+		{name: "unreplicated", steps: []step{
+			fsync("f"), chmod("g", 0o600), fsync("g"), write("big", far+2*block, 'A', 100), fsync("big"),
+			create("d/new"), write("new", 0, 'B', 100), fsync("new")}},
 		{name: "create", steps: []step{
 			lock("d", entries), create("d/new", dirty(data)), write("new", 0, 'A', block+100), fsync("new"),
 			write("new", 0, 'B', 100), createWhole("d/whole", letters('C', 100), dirty(data)),
