@@ -39,6 +39,7 @@
 // come from the bricks' indices, or from comparing listings. Small missing files are created in bulk with their content
 // (names_small_files.go). For any other name the good copies vote (name_vote.go), and the healer links, moves, creates
 // or removes it where a copy differs (name.go). New inodes start empty and blamed, and are filled by their own heal.
+// What a copy misses meanwhile is healed in further rounds, the last of which keeps clients out (names_rounds.go).
 //
 // The journal decides interrupted links, unlinks, rmdirs and renames before the healer gets its lock (cluster/names).
 // So good copies disagree only after an interrupted creation or an operation without a record.

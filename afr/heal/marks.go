@@ -164,13 +164,7 @@ func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 				"error", got[i].Err)
 		}
 	}
-	for names := range slices.Chunk(r.names[len(first):], mostNames) {
-		// Where the marks remain, keep the rest of the index too. Entries without marks are harmless.
-		on(l.Held&^failed, func(i int) (*fop.ReleaseReply, error) {
-			it := fop.ReleaseItem{GFID: l.GFID, NoUnlock: true, EntryDelete: names}
-			return l.h.children[i].Release(ctx, &fop.ReleaseReq{Req: l.Req(i), Items: []fop.ReleaseItem{it}})
-		})
-	}
+	l.unlist(ctx, l.Held&^failed, r.names[len(first):]) // where the marks remain, so must the rest of the index
 	if last != 0 {
 		failed |= last &^ l.Sync(ctx, last&^failed)
 	}

@@ -17,6 +17,8 @@ import (
 const (
 	// holdOff is how long we wait for a lock out of order.
 	holdOff = 50 * time.Millisecond
+	// closingWait is how long a closing round waits for all such locks together. A client may have to sync first.
+	closingWait = 2 * time.Second
 	// inOrderWait is how long the heal daemon waits for a name's locks in order. Their holder may be frozen.
 	inOrderWait = time.Minute
 	// inOrderTries limits the attempts at one name, each of which may find that it needs another lock.
@@ -54,9 +56,13 @@ func (n *nameHealing) lockAlso(ctx context.Context, id lockID, cmd fop.LockCmd) 
 	if l := d.inOrder[id]; l != nil {
 		return l, func() {}
 	}
+	wait := holdOff
+	if d.haste == closing {
+		wait = max(wait, closingWait-time.Since(d.since))
+	}
 	if cmd == fop.LockWait {
 		var cancel func()
-		soon, cancel = context.WithTimeout(ctx, holdOff)
+		soon, cancel = context.WithTimeout(ctx, wait)
 		defer cancel()
 	}
 	if l = n.h.lockFor(id); l.Take(soon, cmd) == nil {
@@ -74,6 +80,9 @@ func (n *nameHealing) lockAlso(ctx context.Context, id lockID, cmd fop.LockCmd) 
 // subtracts the directory's marks. For the result, see giveWay.
 func (d *dirHealing) healContended(ctx context.Context) (bool, error) {
 	defer clear(d.contended)
+	if d.haste == closing { // it holds the directory's inode lock, which may be out of order
+		return true, nil
+	}
 	for _, name := range slices.Sorted(maps.Keys(d.contended)) {
 		for try, had := 0, 0; try < inOrderTries && len(d.contended[name]) > had; try++ {
 			had = len(d.contended[name])
@@ -103,12 +112,7 @@ func (d *dirHealing) healInOrder(ctx context.Context, name string) (bool, error)
 	} else {
 		d.busy("a client has not released a lock that an entry needs")
 	}
-	for _, id := range ids {
-		if l := d.inOrder[id]; l != nil {
-			l.Release(ctx)
-		}
-	}
-	clear(d.inOrder)
+	d.releaseInOrder(ctx)
 	if err != nil { // the caller expects the directory to be locked
 		return false, d.lockNames(ctx)
 	}
@@ -125,4 +129,12 @@ func (d *dirHealing) takeInOrder(ctx context.Context, ids []lockID) error {
 		d.inOrder[id] = l
 	}
 	return ctx.Err()
+}
+
+// releaseInOrder releases the locks in d.inOrder.
+func (d *dirHealing) releaseInOrder(ctx context.Context) {
+	for _, id := range slices.SortedFunc(maps.Keys(d.inOrder), lockID.compare) {
+		d.inOrder[id].Release(ctx)
+	}
+	clear(d.inOrder)
 }

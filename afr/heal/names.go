@@ -31,13 +31,15 @@ const (
 // Parked reports whether a name is reserved for the healer and hidden from applications.
 func Parked(name string) bool { return strings.HasPrefix(name, parkPrefix) }
 
-// A dirHealing is the healing of one directory's names.
+// A dirHealing is one round of healing a directory's names (names_rounds.go).
 type dirHealing struct {
 	h    *Healer
 	gfid fop.GFID // the directory's
 	job  *job     // that this is a part of
 	// aside is set when healing single names without the healers' lock, possibly alongside another healer.
-	aside bool
+	aside   bool
+	haste   haste
+	repeats bool // clients have overtaken an earlier round
 
 	// The state seen under the entry lock. Clients may get the lock between batches, so lockNames refreshes it.
 	held      *lock
@@ -45,12 +47,13 @@ type dirHealing struct {
 	copies    *copies
 	direction changelog.Direction
 	voters    set // children that are asked about names: the sources, or those of mergeVoters
-	// inOrder are the further locks that healInOrder holds for its name.
+	// inOrder are the further locks that healInOrder holds for its name, or close for its directories.
 	inOrder map[lockID]*lock
 
 	// What was seen at the beginning. In a split-brain, changes are the names that each child has recorded as missed by
 	// others, and complete are the children that have recorded all of them.
 	first    *copies
+	missed   []string // the names in the indices
 	changes  [quorum.MaxBricks]map[string]bool
 	complete set
 
@@ -60,12 +63,15 @@ type dirHealing struct {
 	indexing chan struct{}   // likewise a lock
 	indexed  map[string]bool // guarded by indexing; nil until wasChangedByVoters needs it
 
+	struck int // how many names strikeOff has removed from the indices
+
 	// Results.
 	mu         sync.Mutex      // guards all below
 	changed    set             // children on which a name was created or removed
 	failed     set             // children that returned an error
 	unreadable bool            // a child could not say what it has; see markUnreadable
-	later      bool            // some name has to wait
+	later      int             // how often a name had to wait
+	stuck      bool            // some name waits for more than a client's lock
 	conflict   bool            // some name is in split-brain
 	recorded   []string        // names that healing entered in the index itself
 	unfinished map[string]bool // names to resume in a later batch
@@ -79,13 +85,10 @@ func (j *job) directory() *dirHealing {
 		unfinished: map[string]bool{}, inOrder: map[lockID]*lock{}, contended: map[string][]lockID{}}
 }
 
-// names heals a directory's names.
-func (j *job) names(ctx context.Context) error {
-	// 1. Lock the directory, and check that it has marks and enough copies answer.
-	d := j.directory()
-	if err := d.lockNames(ctx); err != nil {
-		return err
-	}
+// round heals the names that have been missed so far, and releases d.held.
+func (d *dirHealing) round(ctx context.Context) error {
+	// 1. Check that the directory has marks and enough copies answer.
+	j := d.job
 	defer func() { d.held.Release(ctx) }()
 	if !j.full && !d.copies.m.Marked(changes.Entry) && !d.copies.m.Marked(changes.Data) {
 		d.dropRecord(ctx)
@@ -98,10 +101,10 @@ func (j *job) names(ctx context.Context) error {
 
 	// 2. Heal the names that were recorded as missed. If some may not be recorded, compare the listings of all copies.
 	d.first = d.copies
-	recorded, all := d.recordedNames(ctx)
+	var all bool
 	var err error
-	if all {
-		_, err = d.healNames(ctx, recorded)
+	if d.missed, all = d.recordedNames(ctx); all {
+		_, err = d.healNames(ctx, d.missed)
 	} else {
 		err = d.compareAll(ctx)
 	}
@@ -110,7 +113,7 @@ func (j *job) names(ctx context.Context) error {
 	}
 
 	// 3. Subtract the marks that were seen first, unless a name has to wait.
-	return d.conclude(ctx, recorded)
+	return d.conclude(ctx)
 }
 
 // dropRecord removes leftover index entries of a directory without marks.
@@ -127,6 +130,12 @@ func (d *dirHealing) lockNames(ctx context.Context) error {
 	if err := d.job.turn.Wait(ctx, d.held.Lock); err != nil {
 		return err
 	}
+	d.readMarks(ctx)
+	return nil
+}
+
+// readMarks reads the directory's marks under d.held, and picks the voters.
+func (d *dirHealing) readMarks(ctx context.Context) {
 	d.copies = d.h.look(ctx, d.held, d.gfid)
 	d.direction = d.copies.m.Direct(changes.Entry)
 	d.voters, d.since = d.direction.Sources, time.Now()
@@ -136,7 +145,6 @@ func (d *dirHealing) lockNames(ctx context.Context) error {
 	if !d.h.Quorum.Met(d.copies.m.Replied) || d.copies.broken != "" {
 		d.direction.Doubt = changelog.Wait
 	}
-	return nil
 }
 
 // mergeVoters returns the copies that are merged if none is good. Normally that is all. But a quorum that has only
@@ -295,7 +303,11 @@ func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok
 func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error) {
 	for len(names) > 0 && ctx.Err() == nil {
 		n := min(len(names), d.job.turn.Much(fewNames, manyNames))
+		later := d.later
 		d.healSideBySide(ctx, d.makeMissingFiles(ctx, names[:n]))
+		if d.later == later && len(d.unfinished) == 0 && ctx.Err() == nil {
+			d.strikeOff(ctx, names[:n])
+		}
 		names = slices.Concat(names[n:], slices.Sorted(maps.Keys(d.unfinished)))
 		clear(d.unfinished)
 		if ok, err := d.giveWay(ctx, len(names) > 0); !ok {
@@ -329,12 +341,17 @@ func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
 	return d.whileUnlocked(ctx, func() {})
 }
 
-// whileUnlocked calls f without the entry lock. Clients' changes meanwhile either reach all copies or add new blame.
-// For the result, see giveWay.
+// whileUnlocked calls f without the entry lock, unless the round is closing. Clients' changes meanwhile either reach
+// all copies or add new blame. For the result, see giveWay.
 func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) {
-	return d.relock(ctx, func() error {
+	if d.haste == closing {
 		f()
-		d.job.turn.Next(ctx)
+		return true, nil
+	}
+	return d.relock(ctx, func() error {
+		if f(); d.haste == yielding {
+			d.job.turn.Next(ctx)
+		}
 		return nil
 	})
 }
@@ -363,23 +380,22 @@ func (d *dirHealing) relock(ctx context.Context, f func() error) (bool, error) {
 	return true, nil
 }
 
-// conclude subtracts the marks seen at the start, unless a name has to wait. recorded are the names from the indices.
-// It may release the lock.
-func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
+// conclude subtracts the marks seen at the start, unless a name has to wait. It may release the lock.
+func (d *dirHealing) conclude(ctx context.Context) error {
 	if d.conflict && d.unmarked() {
 		d.job.reportDiverged(ctx, d.held, d.copies, d.voters, changes.Entry)
 	} else if d.conflict {
 		d.job.out.Note(healing.SplitBrain, "the replicas have different inodes under the same name, with no majority")
 	}
-	d.job.out.Unrecorded = d.later && d.unmarked()
-	if d.later || d.conflict {
+	d.job.out.Unrecorded = d.later > 0 && d.unmarked()
+	if d.later > 0 || d.conflict {
 		return nil
 	}
 
 	// Copies that missed entries have old times, so all get those of one source. That could partly undo a client's
 	// concurrent utimes, so we need the inode lock too, which must be taken first.
 	now := d.h.look(ctx, d.held, d.gfid)
-	if !now.oneTime() {
+	if !now.oneTime() && d.haste != closing {
 		inode := d.h.newLock(d.gfid)
 		defer inode.Release(ctx)
 		if ok, err := d.relock(ctx, func() error { return d.job.turn.Wait(ctx, inode.Lock) }); !ok {
@@ -404,7 +420,7 @@ func (d *dirHealing) conclude(ctx context.Context, recorded []string) error {
 	done.changed = d.changed | to
 	// The index must be complete or empty, so it stays as long as any blame does.
 	if !d.first.blamesAny(d.h.all()&^equal) && slices.Equal(now.m.Pending, d.first.m.Pending) {
-		done.names = slices.Concat(recorded, d.recorded)
+		done.names = slices.Concat(d.missed, d.recorded)
 	}
 	d.job.recordAndUnlock(ctx, d.held, done)
 	return nil
@@ -444,7 +460,8 @@ func (d *dirHealing) busy(why string) { d.postponeAs(healing.Busy, why) }
 func (d *dirHealing) postponeAs(k healing.Kind, why string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.later = true
+	d.later++
+	d.stuck = d.stuck || k != healing.Busy
 	d.job.out.Note(k, why)
 }
 
