@@ -42,6 +42,8 @@ func (n *node) hardDisk() {
 	n.p.t.Cleanup(func() { n.end(); n.p.sh("umount -l %s", bricks) })
 }
 
+const scatterStride = 320 << 10
+
 // scatter overwrites blocks of a file that are a seek apart, in random order, and syncs it.
 func scatter(path string, blocks int) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -51,7 +53,7 @@ func scatter(path string, blocks int) error {
 	defer f.Close()
 	block := []byte(strings.Repeat("x", 4096))
 	for _, i := range rand.Perm(blocks) {
-		if _, err := f.WriteAt(block, int64(i)*320<<10); err != nil {
+		if _, err := f.WriteAt(block, int64(i)*scatterStride); err != nil {
 			return err
 		}
 	}
@@ -105,7 +107,7 @@ func TestBusyHardDisksAreNotEjected(t *testing.T) {
 	p.create("vol")
 	p.mount("vol")
 	other, image := p.mountOther("vol"), p.mnt+"/image"
-	p.sh("mkdir %s/small && fallocate -l %dK %s && sync %[3]s", other, blocks*320, image)
+	p.sh("mkdir %s/small && fallocate -l %d %s && sync %[3]s", other, int64(blocks*scatterStride), image)
 	began, stop := time.Now(), p.keepSaving(other+"/small")
 	if err := scatter(image, blocks); err != nil {
 		t.Error(err)
@@ -133,7 +135,7 @@ func TestDiskThatOthersKeepBusyIsNotEjected(t *testing.T) {
 	p.nodes[1].do("volume stop vol")
 	p.nodes[1].do("volume start vol")
 	p.mount("vol")
-	p.sh("fallocate -l %dK %s", blocks*320, busy.path("bricks/foreign"))
+	p.sh("fallocate -l %d %s", int64(blocks*scatterStride), busy.path("bricks/foreign"))
 	stop := p.keepSaving(p.mnt)
 	if err := scatter(busy.path("bricks/foreign"), blocks); err != nil {
 		t.Error(err)

@@ -1,9 +1,9 @@
 package pool
 
 import (
+	"errors"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -137,19 +137,10 @@ func (t *trial) need(err error) {
 
 // scatter has a client overwrite blocks all over a large image and sync them, which takes hard disks over a minute.
 func (t *trial) scatter(i int) func() {
-	const blocks, stride = 40000, 300 << 10
-	path, done := fmt.Sprint(t.clients[i].mountPoint(), "/scattered"), make(chan error, 1)
-	go func() {
-		done <- withFile(path, os.O_CREATE|os.O_WRONLY, func(f *os.File) error {
-			err := unix.Fallocate(int(f.Fd()), 0, 0, blocks*stride)
-			for _, block := range rand.Perm(blocks) {
-				if err == nil {
-					err = writeAt(f, content(path, page), block*stride)
-				}
-			}
-			return inOrder(func() error { return err }, f.Sync, func() error { return os.Remove(path) })
-		})
-	}()
+	const blocks = 40000
+	path, done := t.clients[i].mountPoint()+"/scattered", make(chan error, 1)
+	t.sh("fallocate -l %d %s", int64(blocks*scatterStride), path)
+	go func() { done <- errors.Join(scatter(path, blocks), os.Remove(path)) }()
 	return func() {
 		if err := <-done; err != nil && t.episode.spares(i) {
 			t.broke(contained, "", "client %d cannot overwrite an image: %v", i, err)
@@ -157,10 +148,10 @@ func (t *trial) scatter(i int) func() {
 	}
 }
 
-// ejections returns the lines in which the clients have logged that they go on without a brick for being slow.
+// ejections returns the lines in which the clients have logged that they go on without a brick.
 func (t *trial) ejections() (lines []string) {
 	for _, c := range t.clients {
-		lines = append(lines, linesWith(c.path("log/mount.log"), "a brick is slow; continuing without it")...)
+		lines = append(lines, linesWith(c.path("log/mount.log"), "; continuing without it")...)
 	}
 	return lines
 }
