@@ -21,7 +21,7 @@ func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
 	inUse := make(chan string, 1) // has the present graph's volfile, except while somebody is replacing that
 	inUse <- text
 	giveUp, said := context.CancelFunc(func() {}), ""
-	mgmt.Watch(ctx, v.dialServer, addrs, v.cfg.Volume, func(next string) (again bool) {
+	mgmt.Watch(ctx, v.dialServer, addrs, v.cfg.Volume, func(next string) {
 		said = ""
 		giveUp()
 		text := <-inUse
@@ -29,7 +29,6 @@ func (v *Volume) follow(ctx context.Context, s *graphSwitch, text string) {
 		current, cancel := context.WithCancel(ctx)
 		giveUp = cancel
 		v.following.Go(func() { inUse <- v.switchTo(current, s, text, next) })
-		return false
 	}, func(err error) {
 		if s := fmt.Sprint(err); s != said { // told once, not at each attempt
 			said = s

@@ -295,10 +295,8 @@ func (c *Client) Subscribe(ctx context.Context, volume string) (<-chan struct{},
 // Watch calls f with the volfile of a volume: first with the present one, and then whenever the text differs. It
 // returns ctx's error when ctx ends. It tries the addresses in turn, for ever, so that it outlives daemons; of a name
 // with several addresses it tries each. dial connects to them; nil: Dial does. down, if not nil, is told of every
-// failure. If f returns true, it cannot use the text yet, and gets it again after a while. A daemon that lags
-// behind is left for the next one (see watched.fetch).
-func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f func(text string) (again bool),
-	down func(error)) error {
+// failure. A daemon that lags behind is left for the next one (see watched.fetch).
+func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f func(string), down func(error)) error {
 	if len(addrs) == 0 {
 		return errors.New("no daemon to watch")
 	}
@@ -312,21 +310,17 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 		addr := addrs[i%len(addrs)]
 		for _, at := range endpointsSoon(ctx, addr) {
 			dial := func(ctx context.Context) (*Client, error) { return dial(ctx, addr, at) }
-			err := watchOne(ctx, dial, w, func(text string) (again bool) {
-				if text == last {
-					return false
+			err := watchOne(ctx, dial, w, func(text string) {
+				if text != last {
+					last = text
+					f(text)
+					backoff.Reset()
 				}
-				if last = text; f(text) {
-					last = ""
-					return true
-				}
-				backoff.Reset()
-				return false
 			})
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if down != nil && err != errAgain {
+			if down != nil {
 				down(err)
 			}
 		}
@@ -334,9 +328,6 @@ func Watch(ctx context.Context, dial Dialer, addrs []string, volume string, f fu
 	}
 	return ctx.Err()
 }
-
-// errAgain: the text could not be used yet.
-var errAgain = errors.New("the volfile must be fetched again")
 
 // watched is a volfile that Watch follows.
 type watched struct {
@@ -365,8 +356,7 @@ func (w *watched) fetch(ctx context.Context, c *Client) (string, error) {
 }
 
 // watchOne watches through one connection until it breaks.
-func watchOne(ctx context.Context, dial func(context.Context) (*Client, error), w *watched,
-	f func(text string) (again bool)) error {
+func watchOne(ctx context.Context, dial func(context.Context) (*Client, error), w *watched, f func(text string)) error {
 	c, changed, err := subscribed(ctx, dial, w.volume)
 	if err != nil {
 		return err
@@ -377,9 +367,7 @@ func watchOne(ctx context.Context, dial func(context.Context) (*Client, error), 
 		if err != nil {
 			return err
 		}
-		if f(text) {
-			return errAgain
-		}
+		f(text)
 		if err := awaitNews(ctx, c, changed); err != nil {
 			return err
 		}

@@ -217,9 +217,8 @@ func TestWatchFollowsChangesAndRestarts(t *testing.T) {
 	texts := make(chan string)
 	watched := make(chan error)
 	go func() {
-		watched <- Watch(ctx, nil, []string{l.Addr().String()}, "v", func(text string) (again bool) {
+		watched <- Watch(ctx, nil, []string{l.Addr().String()}, "v", func(text string) {
 			texts <- text
-			return false
 		}, nil)
 	}()
 	if got := <-texts; got != "one" {

@@ -88,18 +88,17 @@ func (b *process) setOptions(opts options) {
 // watch follows the volfile for as long as the brick runs. It calls end if the pool's feature level has risen beyond
 // this process.
 func (b *process) watch(ctx context.Context, end func(error)) {
-	mgmt.Watch(ctx, nil, []string{b.cfg.Daemon}, b.cfg.VolfileID, func(text string) (again bool) {
+	mgmt.Watch(ctx, nil, []string{b.cfg.Daemon}, b.cfg.VolfileID, func(text string) {
 		_, opts, err := split(text)
 		if errors.As(err, new(*feature.Error)) {
 			end(err)
 		}
 		if err != nil {
 			b.cfg.Log.Error("cannot apply the new volfile", "error", err)
-			return false
+			return
 		}
 		b.setOptions(opts)
 		b.identity.Self(ctx) // to have it when a client comes while the daemon is down
-		return false
 	}, nil)
 }
 

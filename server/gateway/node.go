@@ -66,12 +66,12 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 		}
 		wg.Go(func() { g.followDirections(ctx, pool) })
 	})
-	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) (again bool) {
+	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) {
 		exports, stage, level, err := parseExports(text)
 		if errors.As(err, new(*feature.Error)) {
 			outdated = err
 			cancel()
-			return false
+			return
 		} else if err != nil {
 			g.log.Error("the list of exported volumes cannot be read", "error", err)
 		}
@@ -81,7 +81,6 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 		g.gate.set(stage)
 		g.Export(exports)
 		configured.Store(true)
-		return false
 	}, func(err error) { g.log.Debug("cannot watch the daemon for changes", "reason", err) })
 	return outdated
 }

@@ -72,7 +72,7 @@ func Run(ctx context.Context, cfg Config) error {
 	wg.Go(func() { d.serveAdmin(ctx, admin) })
 	cfg.Log.Info("the heal daemon has started")
 	said, outdated := "", error(nil)
-	mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) (again bool) {
+	mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) {
 		said = ""
 		if err := d.use(ctx, text); errors.As(err, new(*feature.Error)) {
 			outdated = err
@@ -82,7 +82,6 @@ func Run(ctx context.Context, cfg Config) error {
 		}
 		// A large volfile takes long to make and to read. Changes that come meanwhile are fetched together.
 		time.Sleep(time.Duration(len(d.all())-alwaysAwake) * 2 * time.Millisecond)
-		return false
 	}, func(err error) {
 		if text := err.Error(); text != said {
 			said = text

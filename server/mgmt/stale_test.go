@@ -45,7 +45,7 @@ func TestWatchAtStaleDaemon(t *testing.T) {
 	socket := func(n *testNode) string { return filepath.Join(n.dir, "run", mgmt.SocketName) }
 	sockets := []string{socket(n[0]), socket(n[2])}
 	wg.Go(func() {
-		mgmt.Watch(ctx, nil, sockets, "v", func(text string) bool { heard <- text; return false },
+		mgmt.Watch(ctx, nil, sockets, "v", func(text string) { heard <- text },
 			func(err error) { heard <- err.Error() })
 	})
 	await("ping-timeout 77")

@@ -101,7 +101,7 @@ func (s *Server) routes(exported <-chan struct{}, begin func()) mgmt.Routes {
 // followExports takes the daemon's list of exports whenever it changes, and calls took, until ctx ends. It calls stop
 // if this process is too old for the list.
 func (s *Server) followExports(ctx context.Context, daemon string, took func(), stop func(error)) {
-	mgmt.Watch(ctx, nil, []string{daemon}, volgen.NFSID, func(text string) (again bool) {
+	mgmt.Watch(ctx, nil, []string{daemon}, volgen.NFSID, func(text string) {
 		switch list, err := parseExports(text); {
 		case errors.As(err, new(*feature.Error)):
 			stop(err)
@@ -111,7 +111,6 @@ func (s *Server) followExports(ctx context.Context, daemon string, took func(), 
 			s.Export(list)
 			took()
 		}
-		return false
 	}, func(err error) { s.log.Debug("cannot watch the daemon for changes", "reason", err) })
 }
 

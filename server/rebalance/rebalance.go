@@ -85,13 +85,12 @@ func Run(ctx context.Context, cfg Config) error {
 
 	volfiles := make(chan string, 1)
 	wg.Go(func() {
-		mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) (again bool) {
+		mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) {
 			select {
 			case <-volfiles: // it has not been used yet
 			default:
 			}
 			volfiles <- text
-			return false
 		}, nil)
 	})
 	attended := make(chan bool)

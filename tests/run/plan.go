@@ -32,8 +32,8 @@ func (j job) isTrial() bool { return strings.HasPrefix(j.name, trials) }
 // split lists the packages in which every test is a job of its own. They run in this order and before the remaining
 // packages, whose short jobs then keep the processors busy to the end.
 var split = []string{"tests/rigs", "tests/gateways", "tests/package", "tests/pool", "tests/adopt", "tests/exchange",
-	"tests/cluster", "tests/cli", "tests/graphs", "tests/web", "csi/cmd/gofs-csi", "server/mgmt", "client/mount",
-	"client/volume", "client/fuse", "server/brick"}
+	"tests/cluster", "tests/crashes", "tests/cli", "tests/graphs", "tests/web", "csi/cmd/gofs-csi", "server/mgmt",
+	"client/mount", "client/volume", "client/fuse", "server/brick"}
 
 // rareCollections is for the environment of Go programs that make much garbage and keep little of it.
 const rareCollections = "GOGC=400"
