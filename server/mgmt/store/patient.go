@@ -22,6 +22,8 @@ type patient struct {
 	newTerm  chan struct{} // closed and replaced when term grows; guarded by mu
 	released chan struct{}
 	release  func()
+
+	handling sync.RWMutex // held for reading while a heartbeat is handled
 }
 
 var (
@@ -55,6 +57,23 @@ func (p *patient) AppendEntries(id raft.ServerID, target raft.ServerAddress, q *
 		}
 	}
 	return err
+}
+
+// SetHeartbeatHandler implements raft.Transport.
+func (p *patient) SetHeartbeatHandler(handle func(raft.RPC)) {
+	p.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		p.handling.RLock()
+		defer p.handling.RUnlock()
+		handle(rpc)
+	})
+}
+
+// Close also waits for the heartbeats that are being handled. Raft's shutdown ignores later ones but does not wait for
+// these, which may store a term in the log.
+func (p *patient) Close() error {
+	p.handling.Lock()
+	defer p.handling.Unlock()
+	return p.NetworkTransport.Close()
 }
 
 // isHeartbeat tells Raft's heartbeats, which carry nothing but the leader's name, from

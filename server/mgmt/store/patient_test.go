@@ -2,7 +2,9 @@ package store
 
 import (
 	"errors"
+	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -95,5 +97,24 @@ func TestPatient(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// Raft would panic if it stored a heartbeat's term after the log has been closed.
+func TestCloseWaitsForAHeartbeat(t *testing.T) {
+	here, there := newPipes(), newPipes()
+	there.peer = here
+	p, leader := newPatient(transportOver(here)), raft.NewNetworkTransport(there, 1, time.Minute, io.Discard)
+	defer leader.Close()
+	var handled atomic.Bool
+	begun := make(chan struct{})
+	p.SetHeartbeatHandler(func(raft.RPC) { close(begun); time.Sleep(50 * time.Millisecond); handled.Store(true) })
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	q := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("b")}, Term: 2}
+	sending.Go(func() { leader.AppendEntries("a", "a", q, new(raft.AppendEntriesResponse)) })
+	<-begun
+	if p.Close(); !handled.Load() {
+		t.Error("Close has returned while a heartbeat was being handled")
 	}
 }
