@@ -58,7 +58,7 @@ func (n *nameHealing) lockAlso(ctx context.Context, id lockID, cmd fop.LockCmd) 
 	}
 	wait := holdOff
 	if d.haste == closing {
-		wait = max(wait, closingWait-time.Since(d.since))
+		wait = max(wait, closingWait-time.Since(d.closed))
 	}
 	if cmd == fop.LockWait {
 		var cancel func()

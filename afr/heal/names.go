@@ -39,7 +39,8 @@ type dirHealing struct {
 	// aside is set when healing single names without the healers' lock, possibly alongside another healer.
 	aside   bool
 	haste   haste
-	repeats bool // clients have overtaken an earlier round
+	repeats bool      // clients have overtaken an earlier round
+	closed  time.Time // since when a closing round has kept clients out, without the time for listings
 
 	// The state seen under the entry lock. Clients may get the lock between batches, so lockNames refreshes it.
 	held      *lock
@@ -335,6 +336,10 @@ func (d *dirHealing) healSideBySide(ctx context.Context, names []string) {
 // decisions no longer hold, so that the marks must stay: a brick that has reconnected, for example, may have lost our
 // fixes in a power failure.
 func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
+	if d.haste == closing && more && time.Since(d.closed) > longestClosing {
+		d.busy("too much is left to heal while clients wait")
+		return false, nil
+	}
 	if time.Since(d.since) < patience && !(more && d.job.turn.Beside()) {
 		return true, nil
 	}
@@ -345,7 +350,9 @@ func (d *dirHealing) giveWay(ctx context.Context, more bool) (bool, error) {
 // all copies or add new blame. For the result, see giveWay.
 func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) {
 	if d.haste == closing {
+		began := time.Now()
 		f()
+		d.closed, d.since = d.closed.Add(time.Since(began)), time.Now()
 		return true, nil
 	}
 	return d.relock(ctx, func() error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/xlators/fop"
@@ -14,8 +15,14 @@ import (
 // closing round takes along the other directories that are nearly healed, and locks them all before it heals any. Each
 // is healed and unmarked by its own round, under the same locks as if it were alone.
 
-// mostCompanions is how many directories of an index are considered for that.
-const mostCompanions = 16
+const (
+	// mostCompanions is how many directories of an index are considered for that.
+	mostCompanions = 16
+	// mostClosing is how many names may be left for a closing round to begin.
+	mostClosing = 4 * manyNames
+	// longestClosing is when it gives up, for example because one of the names stands for a large tree.
+	longestClosing = 5 * time.Second
+)
 
 // close runs a closing round.
 func (d *dirHealing) close(ctx context.Context) error {
@@ -36,28 +43,45 @@ func (d *dirHealing) close(ctx context.Context) error {
 		}
 	}
 
-	// Without the inode locks, conclude would have to let clients in.
-	var ids []lockID
-	for _, e := range group {
-		ids = append(ids, lockID{e.gfid, false}, lockID{e.gfid, true})
-	}
-	slices.SortFunc(ids, lockID.compare)
+	// A frozen client in one directory must not block the others.
 	defer d.releaseInOrder(ctx)
-	soon, cancel := context.WithTimeout(ctx, busyFor) // a frozen client in one directory must not block the others
-	defer cancel()
-	if d.takeInOrder(soon, ids) != nil {
-		d.busy("a directory could not be locked")
-		return ctx.Err()
+	if len(group) == 1 || !d.lockAll(ctx, group, closingWait) {
+		if group = group[:1]; !d.lockAll(ctx, group, busyFor) {
+			d.busy("the directory could not be locked")
+			return ctx.Err()
+		}
 	}
+	closed := time.Now()
 	for _, e := range group {
-		e.held = d.inOrder[lockID{e.gfid, true}]
+		if time.Since(closed) > longestClosing {
+			break
+		}
+		e.held, e.closed = d.inOrder[lockID{e.gfid, true}], closed
 		delete(d.inOrder, lockID{e.gfid, true})
 		e.readMarks(ctx)
 		if err := e.round(ctx); err != nil {
 			return err
 		}
+		closed = e.closed
 	}
 	return nil
+}
+
+// lockAll adds both locks of some directories to d.inOrder, or none. Without their inode locks, conclude would have to
+// let clients in.
+func (d *dirHealing) lockAll(ctx context.Context, group []*dirHealing, limit time.Duration) bool {
+	var ids []lockID
+	for _, e := range group {
+		ids = append(ids, lockID{e.gfid, false}, lockID{e.gfid, true})
+	}
+	slices.SortFunc(ids, lockID.compare)
+	soon, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := d.takeInOrder(soon, ids)
+	if err != nil {
+		d.releaseInOrder(ctx)
+	}
+	return err == nil
 }
 
 // firstListed returns the first few directories in which some brick has recorded missed names.

@@ -46,6 +46,9 @@ func (j *job) names(ctx context.Context) error {
 		left := len(d.missed) - d.struck + d.missedMeanwhile()
 		next := j.directory()
 		next.haste, next.repeats = d.haste.after(before, left), true
+		if next.haste == closing && left > mostClosing { // the next heal begins anew
+			return nil
+		}
 		d, before = next, left
 		j.out.Kind, j.out.Why = kind, why // the next round has the last word
 	}
