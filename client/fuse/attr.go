@@ -84,7 +84,7 @@ func (b *Bridge) GetAttr(_ <-chan struct{}, in *gofuse.GetAttrIn, out *gofuse.At
 	if !st.Ok() {
 		return st
 	}
-	if d := n.removed.Load(); d != nil {
+	if d := b.removedDir(&in.InHeader, n); d != nil {
 		b.attr(d.setattr(&fop.SetattrReq{}), &out.Attr)
 		return gofuse.OK
 	}
@@ -152,7 +152,7 @@ func (b *Bridge) SetAttr(_ <-chan struct{}, in *gofuse.SetAttrIn, out *gofuse.At
 		return st
 	}
 	q := &fop.SetattrReq{Req: b.req(&in.InHeader), GFID: n.gfid}
-	if d := n.removed.Load(); d != nil {
+	if d := b.removedDir(&in.InHeader, n); d != nil {
 		attrsOf(in, q)
 		b.attr(d.setattr(q), &out.Attr)
 		return gofuse.OK

@@ -270,7 +270,7 @@ func (b *Bridge) FsyncDir(_ <-chan struct{}, in *gofuse.FsyncIn) gofuse.Status {
 	if h == nil {
 		return gofuse.EBADF
 	}
-	if h.node.removed.Load() != nil {
+	if b.removedDir(&in.InHeader, h.node) != nil {
 		return gofuse.OK
 	}
 	q := &fop.FsyncReq{Req: b.req(&in.InHeader), Datasync: in.FsyncFlags&1 != 0}

@@ -54,7 +54,7 @@ type node struct {
 	clock   *atomic.Uint64 // nodeTable.clock
 
 	parent atomic.Pointer[knownParent] // of a directory; nil: not known
-	// removed answers for a directory that no brick has any more.
+	// removed is set if this mount has removed it, an open directory; see Bridge.removedDir.
 	removed atomic.Pointer[removedDir]
 	names   nodeNames
 	flocks  flocks

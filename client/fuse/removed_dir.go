@@ -27,11 +27,7 @@ func (b *Bridge) keepIfOpen(h *gofuse.InHeader, at entry) (done func(error)) {
 	if n == nil || n.Newest().Type != fop.TypeDir || b.dirs.find(isOfNode) == nil {
 		return func(error) {}
 	}
-	r, err := b.top.Lookup(background, &fop.LookupReq{Req: b.req(h), Parent: at.dir.gfid, Name: at.name})
-	if err != nil || r.Iatt.GFID != n.gfid { // another client has changed the name
-		return func(error) {}
-	}
-	d := &removedDir{iatt: r.Iatt}
+	d := &removedDir{iatt: n.Newest()}
 	d.iatt.Nlink, d.iatt.Ctime = 0, b.req(h).Caller.Time
 	if !n.hasNoXattrs() {
 		x, err := b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid})
@@ -45,6 +41,20 @@ func (b *Bridge) keepIfOpen(h *gofuse.InHeader, at entry) (done func(error)) {
 			n.removed.Store(d)
 		}
 	}
+}
+
+// removedDir returns what answers for n, or nil if the bricks do. They have the last word, since another client may
+// have given the name to another directory just before, and a power failure may have undone the removal.
+func (b *Bridge) removedDir(h *gofuse.InHeader, n *node) *removedDir {
+	d := n.removed.Load()
+	if d == nil {
+		return nil
+	}
+	r, err := b.top.Stat(background, &fop.StatReq{Req: b.req(h), GFID: n.gfid})
+	if fop.IsGone(err) || err == nil && r.Iatt.Nlink == 0 {
+		return d
+	}
+	return nil
 }
 
 // setattr makes the changes in q, if any, and returns the attributes.
@@ -82,7 +92,7 @@ func (d *removedDir) setxattr(name string, value []byte, flags uint32) gofuse.St
 
 // getxattr reads one xattr of a node, or all of them if name is empty.
 func (b *Bridge) getxattr(h *gofuse.InHeader, n *node, name string) (*fop.GetxattrReply, error) {
-	if d := n.removed.Load(); d != nil {
+	if d := b.removedDir(h, n); d != nil {
 		return &fop.GetxattrReply{Xattrs: d.getxattrs()}, nil
 	}
 	return b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid, Name: name})

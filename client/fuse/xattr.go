@@ -120,7 +120,7 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
 	}
-	if d := n.removed.Load(); d != nil {
+	if d := b.removedDir(&in.InHeader, n); d != nil {
 		n.forgetXattrs()
 		return d.setxattr(name, append([]byte{}, data...), in.Flags)
 	}
@@ -158,7 +158,7 @@ func (b *Bridge) RemoveXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string)
 	if b.off(name) {
 		return gofuse.Status(syscall.EOPNOTSUPP)
 	}
-	if d := n.removed.Load(); d != nil {
+	if d := b.removedDir(h, n); d != nil {
 		return d.setxattr(name, nil, unix.XATTR_REPLACE)
 	}
 	if st := b.checkInode(h, n); !st.Ok() {
