@@ -12,10 +12,8 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-const (
-	maxDatagram = 4096  // bytes in the largest call that ServeDatagrams reads
-	maxAnswer   = 65000 // and in the largest reply that a datagram can carry
-)
+// maxDatagram is the size in bytes of the largest call or reply.
+const maxDatagram = 4096
 
 // A Datagram is a call that has arrived over UDP.
 type Datagram struct {
@@ -40,7 +38,7 @@ func (d Datagram) ForwardReplies(stream io.ReadCloser) {
 		if err != nil {
 			return
 		}
-		reply, err := ReadRecord(stream, mark, make([]byte, min(mark.Size, maxAnswer)))
+		reply, err := ReadRecord(stream, mark, make([]byte, min(mark.Size, maxDatagram)))
 		if err != nil {
 			return
 		}

@@ -81,6 +81,9 @@ func (s *Server) serve(serving context.Context, nc net.Conn, visit *strangers.Vi
 	}
 	defer leave()
 	for name, account := range map[string]**machines.Account{"": &c.account, "locks of ": &c.locking} {
+		if _, overUDP := nc.(*peer); overUDP {
+			name = "datagrams: " + name
+		}
 		var err error
 		if *account, err = s.machines.Connect(name+c.machine, machines.Limits{Calls: maxCalls}); err != nil {
 			visit.Log(c.log, slog.LevelWarn, "closed a connection", "reason", err)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/gofs/gofs/protocol/oncrpc"
 	"github.com/gofs/gofs/protocol/strangers"
 )
@@ -15,11 +17,13 @@ import (
 // as a connection, with the same admission and limits, which ends when they stop. NFS itself is not served that way.
 //
 // A sender's address may be forged. That yields nothing, since a lock needs a file handle, which only the real machine
-// is told. And a machine that no export admits gets only refusals, which are shorter than its calls.
+// is told. And a machine that no export admits gets only refusals, which are shorter than its calls. Peers have places
+// and accounts of their own, so that forged ones take none from connections.
 
 const (
 	peerIdleTime = 30 * time.Second
 	peerBacklog  = 32 // datagrams; the client sends further ones again
+	mostPeers    = 1024
 )
 
 // A peer is a client's UDP port, as the server's end of a pipe.
@@ -36,10 +40,11 @@ func (p *peer) LocalAddr() net.Addr {
 
 // ServeDatagrams answers the calls on a UDP socket until ctx ends, and closes it.
 func (s *Server) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	var limit strangers.Limit // of their own, so that forged senders take no places from connections
-	var peers sync.Map        // *peer by its two addresses
+	var limit strangers.Limit
+	var peers sync.Map // *peer by its two addresses
+	var running errgroup.Group
+	running.SetLimit(mostPeers)
+	defer running.Wait()
 	oncrpc.ServeDatagrams(ctx, socket, func(call *oncrpc.Call, d oncrpc.Datagram) oncrpc.Record {
 		if call.Program != mountProgram && call.Program != lockProgram {
 			return s.answerStatus(call, d.From.Addr())
@@ -51,11 +56,14 @@ func (s *Server) ServeDatagrams(ctx context.Context, socket *net.UDPConn) {
 		case p.calls <- d.Record():
 		default:
 		}
-		if known {
+		if !known && !running.TryGo(func() error {
+			defer peers.Delete(key)
+			if visit, ok := limit.Enter(p.RemoteAddr()); ok {
+				defer visit.Leave()
+				s.servePeer(ctx, p, visit)
+			}
 			return nil
-		} else if visit, ok := limit.Enter(p.RemoteAddr()); ok {
-			wg.Go(func() { defer visit.Leave(); s.servePeer(ctx, p, visit); peers.Delete(key) })
-		} else {
+		}) {
 			peers.Delete(key)
 		}
 		return nil
