@@ -19,8 +19,9 @@ type Order struct {
 	changes   atomic.Uint64
 }
 
-// NewOrder returns the Order for the directory at path, whose descriptor fd has to stay open.
-func NewOrder(path string, fd int) *Order {
+// NewOrder returns the Order for the directory at path, whose descriptor fd has to stay open. syncAll syncs its whole
+// filesystem, which is all that an unknown one offers.
+func NewOrder(path string, fd int, syncAll func() error) *Order {
 	var st unix.Statfs_t
 	_ = unix.Fstatfs(fd, &st) // or it counts as an unknown one
 	o := &Order{eager: st.Flags&unix.ST_SYNCHRONOUS != 0}
@@ -29,7 +30,7 @@ func NewOrder(path string, fd int) *Order {
 	case uint32(st.Type) == unix.BTRFS_SUPER_MAGIC:
 		o.commit = func() error { return commitBtrfs(fd) }
 	default:
-		o.commit = func() error { return Syncfs(fd) }
+		o.commit = syncAll
 	}
 	o.Changed() // by a process that was killed
 	return o

@@ -148,7 +148,8 @@ func (b *brick) Truncate(_ context.Context, q *fop.TruncateReq) (*fop.InodeReply
 	if err != nil {
 		return nil, err
 	}
-	if q.Size > 0 { // the rest of the last block is written over
+	const largestBlock = 64 << 10
+	if q.Size%largestBlock != 0 { // the rest of the last block is written over
 		if err := b.syncMark(in, -1, int64(q.Size), &pre); err != nil {
 			return nil, err
 		}

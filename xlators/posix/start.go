@@ -40,7 +40,7 @@ func (b *brick) open(dir, volumeID, brickID string) error {
 		unix.Close(fd)
 		return fmt.Errorf("stat brick directory %s: %w", b.dir, err)
 	}
-	b.root, b.syncs.order = b.newInode(fop.RootGFID, &st, fd), durable.NewOrder(b.dir, fd)
+	b.root, b.syncs.order = b.newInode(fop.RootGFID, &st, fd), durable.NewOrder(b.dir, fd, b.syncAll)
 	b.table.add(b.root)
 	if err := b.checkVolume(fd, volumeID); err != nil {
 		return err

@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -27,6 +29,9 @@ const (
 	mostRegions = 2 * writeOutFrom
 	// longestRun is how many regions of a file are handed over in one call, so that writers get room in small steps.
 	longestRun = 32
+	// longestWait for a region lets a write through during a long sync. Its client may have a delegation to return, and
+	// one of 0.10 would eject the brick.
+	longestWait = timeouts.Frame / 4
 )
 
 type region struct {
@@ -64,6 +69,8 @@ func (d *dirtyRegions) add(ctx context.Context, done <-chan struct{}, file fop.G
 		select {
 		case d.places <- struct{}{}:
 			d.insert(region{file, i})
+		case <-time.After(longestWait):
+			return
 		case <-ctx.Done():
 			return
 		case <-done:

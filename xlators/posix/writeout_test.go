@@ -85,13 +85,18 @@ func TestRewritesStayInMemory(t *testing.T) {
 	})
 }
 
-// A brick has to clean up after a client that has ejected it.
-func TestWaitForAHungDiskEndsWithTheConnection(t *testing.T) {
+// A brick has to clean up after a client that has ejected it, and to answer one that has a delegation to return.
+func TestWaitForAHungDiskEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if newDirtyRegions().add(ctx, nil, fop.GFID{1}, 0, 2*mostRegions*regionSize); ctx.Err() == nil {
-			t.Error("the writer did not wait")
+		for _, connection := range []time.Duration{time.Second, time.Hour} {
+			want := min(connection, longestWait)
+			ctx, cancel := context.WithTimeout(t.Context(), connection)
+			defer cancel()
+			began := time.Now()
+			newDirtyRegions().add(ctx, nil, fop.GFID{1}, 0, 2*mostRegions*regionSize)
+			if time.Since(began) != want {
+				t.Errorf("the writer has waited for %v, not %v", time.Since(began), want)
+			}
 		}
 	})
 }
