@@ -72,7 +72,11 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 			"A brick goes on serving its mounts if only its server's daemon is down."
 	}
 	why, lastResort := whyNotAlone(v, set)
-	e.find(mgmt.Critical, "set-quorum", aboutSet(v, set), fmt.Sprintf(problem, v.Name, set.Number, some(missing))+why,
+	severity := mgmt.Critical
+	if set.QuorumUnknown && slices.ContainsFunc(e.Nodes, func(n mgmt.NodeHealth) bool { return n.Silent }) {
+		severity = mgmt.Warning // until gossip agrees, it may be a moment of overload
+	}
+	e.find(severity, "set-quorum", aboutSet(v, set), fmt.Sprintf(problem, v.Name, set.Number, some(missing))+why,
 		append(remedies, lastResort...)...)
 }
 
