@@ -119,7 +119,7 @@ func (b *brick) connect(id fop.SnapshotID) (xlator.Xlator, error) {
 	seconds := fmt.Sprint(patience.Seconds())
 	x, err := client.New(nil, nil)(env, xlator.Options{"remote-host": "127.0.0.1", "remote-port": strconv.Itoa(b.port),
 		"remote-subvolume": b.path(), "volume": "v", "confirms": "on", "snapshot": fmt.Sprint(id),
-		feature.Option: fmt.Sprint(b.volume.Level), "ping-timeout": seconds, "frame-timeout": seconds}, nil)
+		feature.Option: fmt.Sprint(b.volume.Level), "ping-timeout": seconds}, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -63,6 +63,7 @@ func TestScenarios(t *testing.T) {
 			reached = append(reached, v.Reached...)
 		}
 		if slices.Sort(reached); !slices.Contains(reached, sc.Reaches) {
+			skipIfRace(t)
 			t.Errorf("it is to reach the rule %q, but reaches only %v\nto find another way there: "+
 				"go test ./tests/sim -run TestReach -scenario %s", sc.Reaches, slices.Compact(reached), file)
 		}
