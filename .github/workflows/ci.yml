@@ -10,7 +10,7 @@ permissions:
   contents: read
 
 env:
-  GO_VERSION: 1.26.8 # another version of Go gives other checksums
+  GO_VERSION: 1.27.5 # another version of Go gives other checksums
 
 jobs:
   test:

@@ -1,7 +1,7 @@
 // The chart's sidecars and the cluster's snapshot controller, which dist/rigs.sh builds for the Kubernetes test.
 module github.com/gofs/gofs/dist/sidecars
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/kubernetes-csi/external-provisioner/v6/cmd/csi-provisioner

@@ -1,7 +1,7 @@
 // The S3 gateway of docs/guide/s3.md, which dist/rigs.sh builds for the test of that page.
 module github.com/gofs/gofs/dist/versitygw
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/versity/versitygw/cmd/versitygw
 
