@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"syscall"
@@ -62,9 +63,7 @@ func (bs bricks) client(t *testing.T, id uint64, opts xlator.Options) *client {
 		subs = append(subs, f)
 	}
 	o := xlator.Options{"afr-pending-xattr": "v-client-0,v-client-1,v-client-2"}
-	for k, v := range opts {
-		o[k] = v
-	}
+	maps.Copy(o, opts)
 	if len(bs) == 2 {
 		o["afr-pending-xattr"] = "v-client-0,v-client-1"
 	}

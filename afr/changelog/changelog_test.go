@@ -58,7 +58,7 @@ func parseRow(t *testing.T, line int, m *Matrix, text string) {
 	who, what, _ := strings.Cut(text, ":")
 	i := int(who[0] - 'A')
 	m.Replied |= quorum.Of(i)
-	for _, w := range strings.Fields(what) {
+	for w := range strings.FieldsSeq(what) {
 		if w == "unreadable" {
 			garbage := func(string) ([]byte, bool) { return []byte("x"), true }
 			if err := m.Enter(i, make([]string, m.N), garbage); err == nil {

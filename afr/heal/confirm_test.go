@@ -68,7 +68,7 @@ func TestConfirm(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t, 3, false, nil)
 			dirty, quarantines := r.lostPower(c.lost...)
-			for i := len(r.bricks) - 1; i >= 0; i-- {
+			for i := range slices.Backward(r.bricks) {
 				was, err := r.healer.Confirm(ctx, i)
 				first := i == c.lost[0]
 				if was != slices.Contains(c.lost, i) || (err != nil) != (was && !first) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -69,9 +70,7 @@ func newRigOn(t *testing.T, dirs []string, isArbiter bool, opts xlator.Options) 
 	for i := range dirs {
 		r.start(i)
 	}
-	for k, v := range opts {
-		r.opts[k] = v
-	}
+	maps.Copy(r.opts, opts)
 	r.mount()
 	r.connectHealer(heal.PolicyNone)
 	t.Cleanup(func() {
@@ -149,9 +148,7 @@ func (r *rig) mount() {
 	if r.arbiter {
 		o["arbiter-count"] = "1"
 	}
-	for k, v := range r.opts {
-		o[k] = v
-	}
+	maps.Copy(o, r.opts)
 	var err error
 	if r.client, err = afr.New(xlator.Env{Name: "v-replicate-0"}, o, nopClose(subs)); err != nil {
 		r.t.Fatal(err)
@@ -383,7 +380,7 @@ func (r *rig) wantEqual() string {
 // dataless takes size and content out of a tree's description.
 func dataless(tree string) string {
 	var out []string
-	for _, l := range strings.Split(tree, "\n") {
+	for l := range strings.SplitSeq(tree, "\n") {
 		if a, b, ok := strings.Cut(l, " size "); ok {
 			f := strings.SplitN(b, " ", 4) // size, "sum", sum, the rest
 			l = a

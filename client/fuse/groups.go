@@ -107,7 +107,7 @@ func statusLine(status []byte, key string) string {
 // parseGroups reads the "Groups:" line of /proc/PID/status.
 func parseGroups(status []byte) []uint32 {
 	var out []uint32
-	for _, f := range strings.Fields(statusLine(status, "Groups")) {
+	for f := range strings.FieldsSeq(statusLine(status, "Groups")) {
 		if g, err := strconv.ParseUint(f, 10, 32); err == nil {
 			out = append(out, uint32(g))
 		}

@@ -55,8 +55,7 @@ func tellReady(w io.Writer, err error) {
 		return
 	}
 	code := ExitFailure
-	var exit *Exit
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*Exit](err); ok {
 		code = exit.Code
 	}
 	io.WriteString(w, strconv.Itoa(code)+" "+err.Error())

@@ -157,7 +157,7 @@ func (o *Options) spec(s string) error {
 	o.Volume = volume
 	o.setSubdir(subdir)
 	o.Source = s // as fstab has it, or mount -a would mount it again
-	for _, h := range strings.Split(servers, ",") {
+	for h := range strings.SplitSeq(servers, ",") {
 		if h = strings.TrimSuffix(strings.TrimPrefix(h, "["), "]"); h != "" {
 			o.Servers = append(o.Servers, h)
 		}

@@ -32,7 +32,7 @@ func (o *Options) remount() error {
 func (o *Options) needsNewMount(shown string) string {
 	before := Options{}
 	before.setAtime(fuse.AtimeStrict)
-	for _, opt := range strings.Split(shown, ",") {
+	for opt := range strings.SplitSeq(shown, ",") {
 		if f := flagOptions[opt]; f != nil {
 			f(&before)
 		}

@@ -74,8 +74,7 @@ func runMount(ctx context.Context, args []string) int {
 	if err.Error() != "" {
 		fmt.Fprintln(os.Stderr, err)
 	}
-	var exit *mount.Exit
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*mount.Exit](err); ok {
 		return exit.Code
 	}
 	return 1

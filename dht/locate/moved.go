@@ -95,8 +95,7 @@ func UntilSettled[R any](ctx context.Context, f *Finder, q *fop.Req, dirs []fop.
 		if try == subvols.SettleTries {
 			return r, syscall.ENOTCONN
 		}
-		var m *Migrating
-		if !errors.As(err, &m) {
+		if m, ok := errors.AsType[*Migrating](err); !ok {
 			for _, g := range dirs {
 				f.tree.DoubtLayout(ctx, try, g)
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"sync"
 	"syscall"
@@ -196,9 +197,7 @@ func (c *client) restore(ctx context.Context, s *session) bool {
 	c.sess, c.restoring = s, make(chan struct{})
 	defer close(c.restoring)
 	open := make(map[uint64]handle, len(c.handles))
-	for id, h := range c.handles {
-		open[id] = h
-	}
+	maps.Copy(open, c.handles)
 	c.mu.Unlock()
 	reclaims := min(len(c.locks.Inodes()), 1)
 	c.addLockDoubts(reclaims)

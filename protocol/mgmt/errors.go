@@ -45,8 +45,7 @@ func BadRequest(format string, a ...any) *Error {
 // ErrorCode returns the code of the Error in err's chain. It is 0 if there is none: err then comes from the connection
 // and not from the other side.
 func ErrorCode(err error) int {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Code
 	}
 	return 0

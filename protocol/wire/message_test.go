@@ -177,8 +177,8 @@ func canonical(v reflect.Value) {
 		if v.Type() == reflect.TypeFor[fop.Spans]() {
 			return
 		}
-		for i := range v.NumField() {
-			canonical(v.Field(i))
+		for _, field := range v.Fields() {
+			canonical(field)
 		}
 	case reflect.Pointer:
 		if !v.IsNil() {

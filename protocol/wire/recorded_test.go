@@ -107,7 +107,7 @@ func TestRecordedMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, want := range strings.Split(strings.TrimSpace(string(text)), "\n") {
+		for want := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
 			words := strings.Split(want, " ")
 			message, _ := hex.DecodeString(words[1])
 			if h, ok := byName[words[0]]; !ok {

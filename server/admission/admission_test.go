@@ -71,7 +71,7 @@ func rulesOf(options string) (Rules, error) {
 	for _, o := range volgen.Closed() {
 		v.Options[o[0]] = o[1]
 	}
-	for _, o := range strings.Fields(options) {
+	for o := range strings.FieldsSeq(options) {
 		key, value, _ := strings.Cut(o, "=")
 		v.Options[key] = value
 	}

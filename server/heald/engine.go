@@ -42,7 +42,7 @@ var _ Engine = (*heal.Healer)(nil)
 func NewEngine(n *volfile.Node, children []xlator.Xlator, log *slog.Logger) (Engine, error) {
 	cfg := heal.Config{Name: n.Name, Names: n.Subvolumes, Arbiter: -1, Log: log}
 	pending, _ := n.Get("afr-pending-xattr")
-	for _, name := range strings.Split(pending, ",") {
+	for name := range strings.SplitSeq(pending, ",") {
 		cfg.Keys = append(cfg.Keys, changelog.KeyPrefix+name)
 	}
 	if len(cfg.Keys) != len(children) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -474,9 +475,7 @@ func TestAddedBrickWaitsForGoodCopies(t *testing.T) {
 			n, a := changing(t, net, c.copies, 0)
 			a.set(func() {
 				a.graph, a.blame = 100, true
-				for brick, bs := range c.blames {
-					a.blames[brick] = bs
-				}
+				maps.Copy(a.blames, c.blames)
 			})
 			if err := n.add(3, c.add...); err != nil {
 				t.Fatal(err)

@@ -185,7 +185,7 @@ func imports(t *testing.T) map[string][]string {
 
 // in tells whether pkg is in a list of patterns.
 func in(pkg, list string) bool {
-	for _, p := range strings.Fields(list) {
+	for p := range strings.FieldsSeq(list) {
 		root, below := strings.CutSuffix(p, "/...")
 		if p == "..." || pkg == root || below && strings.HasPrefix(pkg, root+"/") {
 			return true
@@ -220,7 +220,7 @@ func TestLayering(t *testing.T) {
 
 func TestPackageNames(t *testing.T) {
 	for pkg := range imports(t) {
-		for _, part := range strings.Split(pkg, "/") {
+		for part := range strings.SplitSeq(pkg, "/") {
 			for _, v := range vague {
 				if part == v {
 					t.Errorf("package %s: %q names no responsibility", pkg, part)

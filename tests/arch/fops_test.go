@@ -90,8 +90,8 @@ func TestFopIsEverywhere(t *testing.T) {
 }
 
 func methods(of reflect.Type) (names []string) {
-	for i := range of.NumMethod() {
-		names = append(names, of.Method(i).Name)
+	for method := range of.Methods() {
+		names = append(names, method.Name)
 	}
 	return names
 }

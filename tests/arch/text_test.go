@@ -130,7 +130,7 @@ func expand(ref string) []string {
 		return []string{ref}
 	}
 	var out []string
-	for _, part := range strings.Split(m[2], ",") {
+	for part := range strings.SplitSeq(m[2], ",") {
 		out = append(out, expand(m[1]+part+m[3])...)
 	}
 	return out

@@ -196,8 +196,7 @@ func (w *world) run(s *step) (stdout, stderr string, exit int) {
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
-	var status *exec.ExitError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*exec.ExitError](err); ok {
 		exit = status.ExitCode()
 	} else if err != nil {
 		return "", err.Error() + "\n", -1

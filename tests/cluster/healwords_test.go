@@ -14,8 +14,7 @@ import (
 // said is the output of a command and how it ended, in the form of the transcripts of GlusterFS 10.3.
 func (c *cluster) said(args ...string) string {
 	out, err := c.try(args...)
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return fmt.Sprintf("%s[exit %d]\n", out, exit.ExitCode())
 	}
 	return out

@@ -484,7 +484,7 @@ func (p *programs) writeChain() {
 		return
 	}
 	for n := range p.numbers(0) {
-		for i := 0; i < chainLinks; i++ {
+		for i := range chainLinks {
 			if !p.step("chain", chainLink(i), &n, func(path string) error {
 				return withFile(path, os.O_WRONLY, func(f *os.File) error {
 					return inOrder(func() error { return writeAt(f, numberText(n), 0) }, f.Sync)

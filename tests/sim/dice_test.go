@@ -76,8 +76,8 @@ func requestKey(op fop.Fop, q any) uint64 {
 		}
 	}
 	v := reflect.ValueOf(q).Elem()
-	for i := range v.NumField() {
-		if f := v.Field(i); f.Kind() == reflect.String && !f.IsZero() {
+	for _, f := range v.Fields() {
+		if f.Kind() == reflect.String && !f.IsZero() {
 			sum += xxhash.Sum64String(f.String())
 		} else if f.Type() == reflect.TypeFor[fop.GFID]() && !f.IsZero() {
 			sum += xxhash.Sum64(f.Bytes())

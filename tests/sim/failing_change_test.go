@@ -147,7 +147,7 @@ func (s *sim) withoutReplica(m *client, k int, work func()) {
 // isBetween reports whether a failed command may leave the tree got. Each path is as in one of the others. No path and
 // no content is lost that both have.
 func isBetween(got, before, after string) bool {
-	for _, entry := range strings.Fields(got) {
+	for entry := range strings.FieldsSeq(got) {
 		if !slices.Contains(strings.Fields(before+" "+after), entry) {
 			return false
 		}

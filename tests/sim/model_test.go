@@ -244,9 +244,9 @@ func (h *history[S]) since(p point) []S {
 
 // from returns the possibilities of each moment from p until now; mu is held.
 func (h *history[S]) from(p point) (all [][]S) {
-	for i := len(h.log) - 1; i >= 0; i-- {
-		all = append(all, h.log[i].all)
-		if h.log[i].before(p) {
+	for _, v := range slices.Backward(h.log) {
+		all = append(all, v.all)
+		if v.before(p) {
 			break
 		}
 	}
@@ -257,13 +257,13 @@ func (h *history[S]) from(p point) (all [][]S) {
 func (h *history[S]) always(s S, p point) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for i := len(h.log) - 1; i >= 0; i-- {
-		for _, t := range h.log[i].all {
+	for _, v := range slices.Backward(h.log) {
+		for _, t := range v.all {
 			if t != s {
 				return false
 			}
 		}
-		if h.log[i].before(p) {
+		if v.before(p) {
 			break
 		}
 	}

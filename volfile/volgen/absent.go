@@ -76,7 +76,7 @@ func refusal(key string) error {
 // reason returns the why of the first row that matches, or "".
 func reason(key string) string {
 	for _, row := range absent {
-		for _, pattern := range strings.Fields(row.keys) {
+		for pattern := range strings.FieldsSeq(row.keys) {
 			if match(pattern, key) {
 				return row.why
 			}

@@ -2,10 +2,10 @@ package fop
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"uuid"
 )
 
 // GFID is the identity of an inode in a volume: 16 raw bytes in RFC 4122 textual order. Every brick stores it as the
@@ -16,13 +16,7 @@ type GFID [16]byte
 var RootGFID = GFID{15: 1}
 
 // NewGFID returns a random version 4 UUID.
-func NewGFID() GFID {
-	var g GFID
-	rand.Read(g[:])
-	g[6] = g[6]&0x0f | 0x40
-	g[8] = g[8]&0x3f | 0x80
-	return g
-}
+func NewGFID() GFID { return GFID(uuid.NewV4()) }
 
 // IsZero reports whether g is the null GFID, which names nothing.
 func (g GFID) IsZero() bool { return g == GFID{} }

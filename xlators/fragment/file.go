@@ -3,6 +3,7 @@ package fragment
 import (
 	"context"
 	"math"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -88,8 +89,7 @@ search:
 			}
 		}
 	}
-	for k := len(hits) - 1; k >= 0; k-- {
-		e := hits[k]
+	for _, e := range slices.Backward(hits) {
 		from := max(e.Off, off)
 		if part := buf[from-off : min(e.End, end)-off]; e.kind != logged {
 			clear(part)

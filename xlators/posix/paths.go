@@ -1,6 +1,7 @@
 package posix
 
 import (
+	"slices"
 	"strings"
 	"syscall"
 
@@ -59,9 +60,9 @@ func (b *brick) dirPath(g fop.GFID) (string, error) {
 		g = s.parent
 	}
 	var sb strings.Builder
-	for i := len(names) - 1; i >= 0; i-- {
+	for _, name := range slices.Backward(names) {
 		sb.WriteByte('/')
-		sb.WriteString(names[i])
+		sb.WriteString(name)
 	}
 	if sb.Len() == 0 {
 		return "/", nil

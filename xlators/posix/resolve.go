@@ -2,6 +2,7 @@ package posix
 
 import (
 	"fmt"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -163,12 +164,12 @@ func (b *brick) descend(g fop.GFID, s step) (*inode, error) {
 		}
 		steps = append(steps, s)
 	}
-	for i := len(steps) - 1; i >= 0; i-- {
+	for _, step := range slices.Backward(steps) {
 		if in.typ != fop.TypeDir {
 			b.put(in)
 			return nil, syscall.ESTALE
 		}
-		child, err := b.openStep(in, steps[i])
+		child, err := b.openStep(in, step)
 		b.put(in)
 		if err != nil {
 			return nil, err

@@ -87,8 +87,8 @@ func (c chain) before(id fop.SnapshotID) chain {
 
 // newest returns the layers that make up the newest snapshot: its own, and any deleted ones after it.
 func (c chain) newest() chain {
-	for i := len(c) - 1; i >= 0; i-- {
-		if !c[i].deleted {
+	for i, v := range slices.Backward(c) {
+		if !v.deleted {
 			return c[i:]
 		}
 	}

@@ -3,6 +3,7 @@ package trash
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -88,9 +89,7 @@ func newRig(t *testing.T, opts xlator.Options) *rig {
 
 func (r *rig) remount(opts xlator.Options) {
 	all := xlator.Options{"trash": "on"}
-	for key, value := range opts {
-		all[key] = value
-	}
+	maps.Copy(all, opts)
 	r.top = must(New(xlator.Env{}, all, []xlator.Xlator{r.below}))
 }
 

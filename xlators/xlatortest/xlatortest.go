@@ -5,6 +5,7 @@ package xlatortest
 import (
 	"context"
 	"runtime"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -84,12 +85,7 @@ type fs struct {
 }
 
 func (s *fs) has(f Feature) bool {
-	for _, w := range s.without {
-		if w == f {
-			return false
-		}
-	}
-	return true
+	return !slices.Contains(s.without, f)
 }
 
 func (s *fs) ctx() context.Context { return s.Context() }

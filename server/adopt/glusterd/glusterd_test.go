@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,7 +54,7 @@ func TestTruncatedFiles(t *testing.T) {
 	d, _ := sample(t)
 	for _, name := range []string{"glusterd.info", "vols.adopted/v/info", "vols.adopted/v/bricks/s1:-a-b"} {
 		text, err := os.ReadFile(d.Path(name))
-		for n := len(text) - 1; n >= 0; n-- {
+		for n := range slices.Backward(text) {
 			must(t, os.Truncate(d.Path(name), int64(n)))
 			if _, err := d.Read(); err == nil || !strings.Contains(err.Error(), name+" is damaged") {
 				t.Fatalf("%s with %d bytes: %v", name, n, err)

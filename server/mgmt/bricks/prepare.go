@@ -576,8 +576,7 @@ func CheckRoot(v *store.Volume, host, dir string) error {
 
 // reason is an error in the C library's words, as GlusterFS prints it.
 func reason(err error) string {
-	var errno syscall.Errno
-	if errors.As(err, &errno) {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok {
 		return cWords(errno)
 	}
 	return err.Error()

@@ -49,7 +49,7 @@ func TestPlan(t *testing.T) {
 }
 
 func parsePlan(servers, nodes string) (s []raft.Server, n map[string]Node, alive, lost func(string) bool) {
-	for _, w := range strings.Fields(servers) {
+	for w := range strings.FieldsSeq(servers) {
 		v := raft.Server{ID: raft.ServerID(w[:1]), Address: raft.ServerAddress(w[:1] + "/" + w[1:2]),
 			Suffrage: raft.Nonvoter}
 		if strings.HasSuffix(w, "*") {
@@ -58,7 +58,7 @@ func parsePlan(servers, nodes string) (s []raft.Server, n map[string]Node, alive
 		s = append(s, v)
 	}
 	n = map[string]Node{}
-	for _, w := range strings.Fields(nodes) {
+	for w := range strings.FieldsSeq(nodes) {
 		n[w[:1]] = Node{UUID: w[:1], Life: int(w[1] - '0')}
 	}
 	return s, n, func(id string) bool { return !strings.Contains(nodes, id+"0-") && !strings.Contains(nodes, id+"1-") },

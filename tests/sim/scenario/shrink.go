@@ -70,7 +70,7 @@ func (s *shrinker) dropRanges() {
 
 func (s *shrinker) dropOptions() {
 	for i := range s.best.Steps {
-		for k := len(s.best.Steps[i].Options) - 1; k >= 0; k-- {
+		for k := range slices.Backward(s.best.Steps[i].Options) {
 			steps := slices.Clone(s.best.Steps)
 			steps[i].Options = slices.Concat(steps[i].Options[:k], steps[i].Options[k+1:])
 			s.try(steps)
