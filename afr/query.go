@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -243,8 +244,14 @@ var _ xlator.Subvolume = (*replicate)(nil)
 
 func (*replicate) Brick() xlator.Brick { return nil }
 
-func (r *replicate) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
-	return &fop.Answer{Yes: anyYes(members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.Busy, q))}, nil
+func (r *replicate) Busy(ctx context.Context, q *fop.BusyReq) (*fop.BusyReply, error) {
+	var all fop.BusyReply
+	for _, a := range members.AskBricks(ctx, r.group.Group, r.group.View().Up, xlator.Brick.Busy, q).Each {
+		if a.Err == nil {
+			all = throttle.Join(q, all, *a.Reply)
+		}
+	}
+	return &all, nil
 }
 
 func (r *replicate) InUse(ctx context.Context, q *fop.InodeReq) (*fop.Answer, error) {

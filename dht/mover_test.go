@@ -108,11 +108,12 @@ func TestAbandonedCopyIsFreed(t *testing.T) {
 		subs := newSubs(t, 2)
 		d, m := newDHT(t, subs), newMortal(t, subs, 1, math.MaxInt)
 		name, g := misplacedWith(t, d, fop.RootGFID, 1<<20)
-		m.Migrate(ctx, fop.RootGFID, name, func(time.Duration, uint64) {
+		m.Migrate(ctx, fop.RootGFID, name, func(time.Duration, uint64) bool {
 			mustLink(t, d, g, fop.RootGFID, nameOn(d, fop.RootGFID, 0, "link"))
 			if dies {
 				m.die()
 			}
+			return false
 		})
 		if dies {
 			migrateAll(t, d, fop.RootGFID)

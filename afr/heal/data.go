@@ -36,7 +36,7 @@ type transfer struct {
 	files   [quorum.MaxBricks]xlator.File
 	session [quorum.MaxBricks]uint64 // under which it began
 	regions *fop.Spans               // what is to be compared; nil: all. See dirtyRegions
-	took    time.Duration            // by the last stretch, with the wait for its lock
+	waited  time.Duration            // for the lock of the last stretch
 	// keeping are the copies that were outvoted, and have to keep as evidence what is overwritten or cut off.
 	keeping set
 }
@@ -383,9 +383,13 @@ func (t *transfer) pastHoles(ctx context.Context, off int64) int64 {
 	return max(off, data-data%window)
 }
 
+// lockPerWindow is how long a wait for a range lock is worth one more window. Each lock makes a writer sync the file
+// and release its lease, so with single windows a busy machine would spend much of its time locking.
+const lockPerWindow = 40 * time.Millisecond
+
 // next returns the next range to heal under one lock, which is empty at the end.
 func (t *transfer) next(off int64) fop.Span {
-	much := int64(t.j.turn.Much(healing.WindowsAfter(t.took, atOnce)*window, stretch))
+	much := int64(t.j.turn.Much(min(1+int(t.waited/lockPerWindow), atOnce)*window, stretch))
 	if t.regions == nil {
 		return fop.Span{Off: off, End: min(off+much, t.size)}
 	}
@@ -411,16 +415,16 @@ func (t *transfer) next(off int64) fop.Span {
 
 // copyStretch heals a stretch under a range lock, if the source is still good.
 func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) error {
-	t.j.turn.Next(ctx)
-	t.j.turn.Windows((min(n, stretch) + window - 1) / window)
+	if t.nextPiece(ctx); t.to == 0 {
+		return nil
+	}
 	l := t.j.h.newLock(t.j.gfid)
 	l.Start, l.N = off, n
-	began := time.Now()
-	defer func() { t.took = time.Since(began) }()
 	if err := t.j.turn.Wait(ctx, l.Lock); err != nil {
 		return err
 	}
 	defer l.Release(ctx)
+	t.waited = t.j.turn.Waited()
 	now := t.j.h.look(ctx, l, t.j.gfid)
 	if !t.stillRight(l, c, now) {
 		return nil
@@ -430,6 +434,15 @@ func (t *transfer) copyStretch(ctx context.Context, c *copies, off, n int64) err
 	t.dropOtherSizes(now, now.m.PossibleSources(changes.Data))
 	t.copyRange(ctx, l, off, n)
 	return nil
+}
+
+// nextPiece rests before a stretch, without a lock. Beside applications it first syncs the sinks, which would otherwise
+// write the last stretch during the rest, and drops those that fail.
+func (t *transfer) nextPiece(ctx context.Context) {
+	if t.j.turn.Beside() {
+		t.syncFiles(ctx)
+	}
+	t.j.turn.Next(ctx)
 }
 
 // stillRight reports whether the source has missed nothing since c, and a sink is left. It drops sinks that are

@@ -268,8 +268,8 @@ type busyBrickControl struct {
 
 func (b busyBrick) Brick() xlator.Brick { return busyBrickControl{b.Xlator.Brick(), b} }
 
-func (c busyBrickControl) Busy(context.Context, *fop.Req) (*fop.Answer, error) {
-	return &fop.Answer{Yes: true}, nil
+func (c busyBrickControl) Busy(context.Context, *fop.BusyReq) (*fop.BusyReply, error) {
+	return &fop.BusyReply{Yes: true, Booked: true}, nil
 }
 
 // A writer takes long to give up its lease, and the healer needs that for each stretch. So stretches become longer.

@@ -180,7 +180,6 @@ func (d *dirHealing) simple(n *missingFile) bool {
 // makeFiles creates the files where they are missing, and returns the names left for healName.
 func (d *dirHealing) makeFiles(ctx context.Context, ns []*missingFile) (others []string) {
 	defer func() { d.unmarkFiles(ctx, ns) }()
-	d.job.turn.Names(len(ns))
 	d.readFiles(ctx, ns)
 	d.blameSinks(ctx, ns)
 	var sinks set

@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
@@ -120,16 +119,15 @@ func (t *Transfer) Traverse(ctx context.Context, recheck func(context.Context, *
 		return recheck(ctx, l.Lock), nil
 	}
 	for s := t.next(t.pastHoles(ctx, 0)); s.Off < min(s.End, end); s = t.next(t.pastHoles(ctx, s.End)) {
-		j.turn.Next(ctx)
-		j.turn.Windows((min(s.End-s.Off, stretch) + window - 1) / window)
-		part, began := j.h.newLock(j.gfid), time.Now()
+		t.nextPiece(ctx)
+		part := j.h.newLock(j.gfid)
 		part.Start, part.N = s.Off, s.End-s.Off
 		ok, err := relock(part)
 		ok = ok && visit(ctx, part.Lock, s)
 		if part.Release(ctx); !ok {
 			return false, err
 		}
-		t.took = time.Since(began)
+		t.waited = j.turn.Waited()
 	}
 	t.syncFiles(ctx)
 	ok, err := relock(t.whole)

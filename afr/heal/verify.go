@@ -98,7 +98,6 @@ func (v *comparison) compareFile(ctx context.Context, t *transfer, l *lock) erro
 		t.j.turn.Next(ctx)
 		part := t.j.h.newLock(t.j.gfid)
 		part.Start, part.N = off, t.next(off).End-off
-		t.j.turn.Windows((part.N + window - 1) / window)
 		if err := t.j.turn.Wait(ctx, part.Lock); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ package healing
 
 import (
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
@@ -17,7 +18,8 @@ type Bricks struct {
 	children []xlator.Xlator
 	quorum   quorum.Rule
 	urgent   bool
-	throttle throttle
+	// unreported is the time.Duration of the pieces that have ended since the bricks were last told of any.
+	unreported atomic.Int64
 }
 
 // New returns the Bricks for children, which remain the caller's to close. If urgent is set, applications are waiting

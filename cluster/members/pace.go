@@ -80,7 +80,7 @@ func (g *Group) pollPace() {
 func (g *Group) roundTrips() (data, arbiter time.Duration) {
 	for i, a := range Ask(g.All(), func(i int) (time.Duration, error) {
 		began := time.Now()
-		_, err := g.Children[i].Brick().Busy(context.Background(), &fop.Req{Caller: Internal})
+		_, err := g.Children[i].Brick().Busy(context.Background(), &fop.BusyReq{Req: fop.Req{Caller: Internal}})
 		return time.Since(began), err
 	}).Each {
 		if i == g.Arbiter {

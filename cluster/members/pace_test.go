@@ -22,11 +22,11 @@ func (b *timedBrick) Brick() xlator.Brick      { return b }
 func (b *timedBrick) Watch(func(xlator.Event)) {}
 func (b *timedBrick) Eject(string)             {}
 
-func (b *timedBrick) Busy(context.Context, *fop.Req) (*fop.Answer, error) {
+func (b *timedBrick) Busy(context.Context, *fop.BusyReq) (*fop.BusyReply, error) {
 	if time.Sleep(b.trips[0]); len(b.trips) > 1 {
 		b.trips = b.trips[1:]
 	}
-	return &fop.Answer{}, nil
+	return &fop.BusyReply{}, nil
 }
 
 func TestWhenArbiterTrails(t *testing.T) {

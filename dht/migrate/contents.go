@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -168,14 +170,17 @@ func (m *Mover) addUnsized(ctx context.Context, own *fop.Req, in *Contents) {
 	}
 }
 
-// AtWork reports whether applications are using the volume, or were a moment ago.
-func (m *Mover) AtWork(ctx context.Context) bool {
-	for _, a := range xlator.Each(len(m.vol.Subs), func(i int) (*fop.Answer, error) {
-		return m.vol.Subs[i].Busy(ctx, new(subvols.OwnRequest(&fop.Req{})))
+// Busy is xlator.Storage.Busy for some subvolumes, or for all if none is given.
+func (m *Mover) Busy(ctx context.Context, q *fop.BusyReq, subvolumes ...int) (all fop.BusyReply) {
+	for _, a := range xlator.Each(cmp.Or(len(subvolumes), len(m.vol.Subs)), func(i int) (*fop.BusyReply, error) {
+		if len(subvolumes) > 0 {
+			i = subvolumes[i]
+		}
+		return m.vol.Subs[i].Busy(ctx, q)
 	}) {
-		if a.Err == nil && a.Reply.Yes {
-			return true
+		if a.Err == nil {
+			all = throttle.Join(q, all, *a.Reply)
 		}
 	}
-	return false
+	return all
 }

@@ -114,11 +114,10 @@ func (c *stream) restWhileSpace(ctx context.Context) Rest {
 	if c.rest == nil {
 		return nil
 	}
-	return func(took time.Duration, bytes uint64) {
+	return func(took time.Duration, bytes uint64) bool {
 		stats := c.Vol.Space(ctx, &c.own)
-		if c.From >= len(stats) || stats[c.From] == nil || subvols.Available(stats[c.From]) >= littleSpace {
-			c.rest(took, bytes)
-		}
+		full := c.From < len(stats) && stats[c.From] != nil && subvols.Available(stats[c.From]) < littleSpace
+		return !full && c.rest(took, bytes)
 	}
 }
 
@@ -325,18 +324,21 @@ func (c *stream) copy(ctx context.Context, spans []fop.Span, rest Rest) error {
 	todo := &pieces{spans: slices.Clone(spans)}
 	for _, a := range xlator.Each(copiers, func(int) (struct{}, error) {
 		var buf []byte
+		beside := false
 		for s, ok := todo.next(); ok && ctx.Err() == nil; s, ok = todo.next() {
 			if buf == nil {
 				buf = make([]byte, min(copyPiece, longest))
 			}
 			begin := time.Now()
-			if err := c.copyOne(ctx, s, buf); err != nil {
+			err := c.copyOne(ctx, s, buf)
+			if err == nil && beside { // or the target would write the piece during the rest
+				err = c.sync(ctx)
+			}
+			if err != nil {
 				stop()
 				return struct{}{}, err
 			}
-			if rest != nil {
-				rest(time.Since(begin), uint64(s.End-s.Off))
-			}
+			beside = rest != nil && rest(time.Since(begin), uint64(s.End-s.Off))
 		}
 		return struct{}{}, ctx.Err()
 	}) {

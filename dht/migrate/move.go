@@ -20,8 +20,9 @@ type Group struct {
 }
 
 // A Rest is called after each piece of a large file's first copy, with the time and size of that piece. It may sleep to
-// throttle the copy, since applications are not waiting yet. Several goroutines call it at once.
-type Rest func(took time.Duration, bytes uint64)
+// throttle the copy, since applications are not waiting yet. It reports whether they are using the bricks. Several
+// goroutines call it at once.
+type Rest func(took time.Duration, bytes uint64) (beside bool)
 
 // Reasons why a file stays where it is.
 var (

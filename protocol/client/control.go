@@ -13,7 +13,7 @@ type control struct{ to *client }
 
 func (c *client) Brick() xlator.Brick { return control{c} }
 
-func (c control) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
+func (c control) Busy(ctx context.Context, q *fop.BusyReq) (*fop.BusyReply, error) {
 	return call(ctx, c.to, &wire.Busy, q)
 }
 

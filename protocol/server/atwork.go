@@ -1,52 +1,38 @@
 package server
 
 import (
-	"sync/atomic"
-	"time"
-
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// lately is for how long after its call a program counts as being at work.
-const lately = 100 * time.Millisecond
+// Throttle returns the account by which background work yields to the brick's applications.
+func (s *Server) Throttle() *throttle.Account { return &s.throttle }
 
-// programs knows whether programs are at work on the brick, for healers, which give way to
-// them (xlator.Brick.Busy). gofs's own requests do not count.
-type programs struct {
-	calls atomic.Int64   // being performed, without the ones that may wait for locks
-	last  xlator.Instant // when one came or ended
-}
-
-// begin is called when a call begins. counts: end is to be called after it.
-func (p *programs) begin(op wire.Op, caller *fop.Caller) (counts bool) {
+// callBegins enters a call in that account, and reports whether its end has to be entered too. gofs's own requests do
+// not count, and neither does the wait for a lock, which says nothing about the brick.
+func (s *Server) callBegins(op wire.Op, caller *fop.Caller) (counts bool) {
 	if caller.Role != fop.Program {
 		return false
 	}
-	p.last.Set(time.Now())
-	if mayWait(op) {
+	if s.throttle.CallBegins(); mayWait(op) {
+		s.throttle.CallEnds()
 		return false
 	}
-	p.calls.Add(1)
 	return true
 }
 
-func (p *programs) end() {
-	p.calls.Add(-1)
-	p.last.Set(time.Now())
-}
-
-func (p *programs) atWork() bool {
-	return p.calls.Load() > 0 || time.Since(p.last.Get()) < lately
-}
-
-// Busy reports whether applications are using the brick, or were a moment ago.
-func (s *Server) Busy() bool { return s.programs.atWork() }
-
-// busy answers xlator.Brick.Busy, which only the server can know.
+// busy answers xlator.Brick.Busy, which only the server can know. A client must not be able to hold up healing, so only
+// the pool's servers are charged for their work.
 func busy(q *request) {
-	if parse(q, &wire.Busy) != nil {
-		reply(q, &wire.Busy, &fop.Answer{Yes: q.c.s.programs.atWork()}, nil, nil)
+	m := parse(q, &wire.Busy)
+	if m == nil {
+		return
 	}
+	if !q.c.isServer {
+		m.Parts = 0
+	}
+	r := q.c.s.throttle.Book(m)
+	r.Booked = q.c.isServer
+	reply(q, &wire.Busy, &r, nil, nil)
 }

@@ -114,7 +114,7 @@ func TestBatchOfHealer(t *testing.T) {
 			t.Fatal(r.Err)
 		}
 	}
-	r, err := p.Brick().Busy(t.Context(), &own)
+	r, err := p.Brick().Busy(t.Context(), &fop.BusyReq{Req: own})
 	if err != nil || r.Yes {
 		t.Errorf("programs are at work: %+v, %v", r, err)
 	}

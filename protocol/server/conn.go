@@ -291,7 +291,7 @@ func (q *request) run() {
 			q.fail(syscall.EIO)
 		}
 		if q.program {
-			c.s.programs.end()
+			c.s.throttle.CallEnds()
 		}
 		q.finish()
 	}()

@@ -114,7 +114,7 @@ func parse[Q, R any](q *request, f *wire.Fop[Q, R]) *Q {
 	q.c.sign(caller)
 	q.caller.Store(caller)
 	q.noteRequest(m)
-	q.program = q.c.s.programs.begin(f.Op, caller)
+	q.program = q.c.s.callBegins(f.Op, caller)
 	return m
 }
 

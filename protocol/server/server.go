@@ -37,6 +37,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
@@ -116,7 +117,7 @@ type Server struct {
 
 	lastConn  atomic.Uint64
 	pauses    atomic.Uint64 // counts the calls of Pause
-	programs  programs
+	throttle  throttle.Account
 	strangers strangers.Limit
 	offers    offers
 	relayed   relayCounters

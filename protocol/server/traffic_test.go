@@ -44,7 +44,7 @@ func TestTrafficByClient(t *testing.T) {
 	visit(t, l, "/mnt/b", func(p *peer) {
 		p.Lookup(ctx, lookup("missing"))
 		xlator.Compound(ctx, p.Xlator, []any{lookup("file"), lookup("file"), lookup("file")})
-		p.Brick().Busy(ctx, &root) // a poll
+		p.Brick().Busy(ctx, &fop.BusyReq{Req: root}) // a poll
 	})
 	visit(t, l, "/mnt/a", func(p *peer) { p.Lookup(ctx, lookup("file")) })
 

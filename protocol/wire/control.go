@@ -26,6 +26,18 @@ func link(m *message, l *fop.Link) {
 	m.text(2, &l.Name)
 }
 
+func busyReq(m *message, q *fop.BusyReq) {
+	m.req(&q.Req)
+	signed(m, 2, &q.Took)
+	number(m, 3, &q.Parts)
+}
+
+func busyReply(m *message, a *fop.BusyReply) {
+	m.flag(1, &a.Yes)
+	m.flag(2, &a.Booked)
+	signed(m, 3, &a.Rest)
+}
+
 func grantReq(m *message, q *fop.GrantReq) {
 	m.req(&q.Req)
 	m.space(2, &q.Want)

@@ -148,7 +148,7 @@ var (
 	Links       = fopOf(OpLinks, linksReq, linksReply)
 	Fetch       = fopOf(OpFetch, fetchReq, empty)
 
-	Busy         = fopOf(OpBusy, plainReq, answer)
+	Busy         = fopOf(OpBusy, busyReq, busyReply)
 	Quota        = fopOf(OpQuota, quotaReq, quotaReply)
 	Grant        = fopOf(OpGrant, grantReq, grantReply)
 	InUse        = fopOf(OpInUse, inodeReq, answer)

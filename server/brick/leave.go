@@ -94,9 +94,10 @@ func (d *departure) send(ctx context.Context, nc net.Conn) error {
 		return snap.WriteMessage(nc, &snap.Chunk{Error: err.Error(), Later: true})
 	}
 	defer sender.Close()
-	for pace := (pace{busy: d.b.srv.Busy, since: time.Now()}); err == nil; q, err = snap.ReadMessage[snap.Pull](nc) {
-		if q.Throttle != "" {
-			_ = pace.rest(ctx, q.Throttle) // the Sender has the same context
+	var mode string
+	for job := d.b.throttled(&mode); err == nil; q, err = snap.ReadMessage[snap.Pull](nc) {
+		if mode = q.Throttle; mode != "" {
+			_ = job.Next(ctx) // the Sender has the same context
 		}
 		c, err := d.next(ctx, sender, q)
 		if err != nil {

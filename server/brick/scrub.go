@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/posix"
@@ -26,7 +27,8 @@ type scrub struct {
 	b     *process
 	files posix.Scrubber
 	part  *part
-	pace  pace
+	job   *throttle.Job
+	mode  string // of the throttle
 
 	from    fop.GFID // where this run resumes
 	fromOff int64    // -1 if that file is done
@@ -54,7 +56,7 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 		}
 	}
 	err := s.estimate(ctx)
-	s.began, s.pace = time.Now(), pace{busy: b.srv.Busy, since: time.Now()}
+	s.began, s.job = time.Now(), b.throttled(&s.mode)
 	for first := int(s.from[0]); first < 256 && err == nil; first++ {
 		s.files.Sweep(byte(first))
 		err = s.remaining(byte(first), func(g fop.GFID, off int64, _ uint64) error { return s.file(ctx, g, off) })
@@ -134,47 +136,24 @@ func (s *scrub) advance(ctx context.Context, g fop.GFID, off int64, cost uint64,
 	count func(*mgmt.JobProgress)) error {
 
 	s.done += cost
-	throttle := s.part.update(func(p *mgmt.JobProgress) {
+	s.mode = s.part.update(func(p *mgmt.JobProgress) {
 		count(p)
 		p.Cursor, p.Left = fmt.Sprintf("%v/%d", g, off), mgmt.TimeLeft(time.Since(s.began), s.done, s.total)
-	})
-	return s.pace.rest(ctx, throttle.Mode)
-}
-
-// A pace makes a scrub yield to applications. An idle brick is scrubbed at full speed.
-type pace struct {
-	busy  func() bool
-	since time.Time // the end of the last rest
-}
-
-// rest leaves applications nine tenths of the time (lazy), half of it (normal), or none in particular (aggressive).
-func (p *pace) rest(ctx context.Context, mode string) error {
-	worked := min(time.Since(p.since), time.Second)
-	if worked < 10*time.Millisecond {
-		return ctx.Err()
-	}
-	defer func() { p.since = time.Now() }()
-	switch {
-	case mode == "aggressive" || !p.busy():
-		return ctx.Err()
-	case mode == "normal":
-		return sleep.For(ctx, worked)
-	}
-	return sleep.For(ctx, 9*worked)
+	}).Mode
+	return s.job.Next(ctx)
 }
 
 // scrubUrgent scrubs the files that should not wait for the next job, until ctx ends.
 func (b *process) scrubUrgent(ctx context.Context) {
-	files, pace := posix.ScrubberOf(b.stack.Posix), pace{busy: b.srv.Busy, since: time.Now()}
+	files := posix.ScrubberOf(b.stack.Posix)
 	for {
-		idle := time.Now()
 		select {
 		case <-ctx.Done():
 			return
 		case g := <-files.Urgent():
-			pace.since = pace.since.Add(time.Since(idle))
+			job := b.throttled(new("lazy"))
 			// The next job reports a file that cannot be read.
-			_, _ = files.File(g, 0, func(int64, int) error { return pace.rest(ctx, "lazy") })
+			_, _ = files.File(g, 0, func(int64, int) error { return job.Next(ctx) })
 		}
 	}
 }

@@ -89,8 +89,8 @@ func (s *snapshots) addRoutes(r mgmt.Routes) {
 	snap.Changes.Answer(r, s.changes)
 	snap.Names.Answer(r, s.names)
 	snap.Compare.Answer(r, s.compare)
-	snap.Read.Answer(r, s.read)
-	snap.Import.Answer(r, mgmt.Done(s.importInodes))
+	snap.Read.Answer(r, yielding(s.b, s.read))
+	snap.Import.Answer(r, yielding(s.b, mgmt.Done(s.importInodes)))
 	snap.ListCorrupt.Answer(r, s.listCorrupt)
 	snap.Repair.Answer(r, mgmt.Done(s.repair))
 	snap.Checksums.Answer(r, func(ctx context.Context, q *snap.Query) ([]uint32, error) {

@@ -6,7 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A jobFunc does the brick's part of a job. It returns soon after ctx ends, which is also how a job is paused. It may
@@ -126,5 +128,21 @@ func (p *part) countTime() {
 	if now := time.Now(); p.lease != nil {
 		p.progress.Took += now.Sub(p.counted)
 		p.counted = now
+	}
+}
+
+// throttled begins work in the brick's own process that yields to applications. The goroutine that does it may change
+// mode, which is a value of cluster.rebal-throttle, between pieces.
+func (b *process) throttled(mode *string) *throttle.Job {
+	return throttle.Begin(func(_ context.Context, took time.Duration) fop.BusyReply {
+		return b.srv.Throttle().Book(&fop.BusyReq{Took: took, Parts: throttle.PartsOf(*mode)})
+	})
+}
+
+// yielding makes each call of a handler a piece of background work, and rests before the reply.
+func yielding[Q, R any](b *process, handle func(context.Context, *Q) (R, error)) func(context.Context, *Q) (R, error) {
+	return func(ctx context.Context, q *Q) (R, error) {
+		defer b.throttled(new("normal")).Next(ctx)
+		return handle(ctx, q)
 	}
 }

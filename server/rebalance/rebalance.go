@@ -52,10 +52,10 @@ type Config struct {
 
 // process is a running one.
 type process struct {
-	cfg   Config
-	state *state
-	pace  pace
-	end   context.CancelCauseFunc // makes Run return
+	cfg    Config
+	state  *state
+	orders orders
+	end    context.CancelCauseFunc // makes Run return
 }
 
 // Run works until all is done, and then stays to answer the daemon until ctx ends. It returns a *feature.Error if the
@@ -230,7 +230,7 @@ func (p *process) workOnFiles(ctx context.Context, text string) error {
 }
 
 func (p *process) throttle(how mgmt.Throttle) {
-	p.pace.set(how)
+	p.orders.set(how)
 	p.state.pause(how.Paused)
 }
 
@@ -241,7 +241,7 @@ func (p *process) routes() mgmt.Routes {
 	})
 	mgmt.AskRebalance.Handle(r, func(context.Context, *mgmt.None) (*mgmt.JobProgress, error) {
 		now := p.state.progress()
-		if now.State == mgmt.JobRuns && p.pace.isPaused() {
+		if now.State == mgmt.JobRuns && p.orders.isPaused() {
 			now.State = mgmt.JobPaused
 		}
 		return now, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
@@ -194,17 +195,22 @@ func explain(err error) error {
 // program's, so it keeps still for a moment before it asks them whether programs are at work.
 func (p *process) restsBetweenBatches(ctx context.Context, g *trashGraph, hurries bool) func() {
 	const stillTime, askAfter = 120 * time.Millisecond, time.Second
-	began, asked, atWork := time.Now(), time.Now(), false
+	asked, atWork := time.Now(), false
+	ask := p.orders.asking(func(ctx context.Context, q *fop.BusyReq) fop.BusyReply {
+		if time.Since(asked) > askAfter && sleep.For(ctx, stillTime) == nil {
+			atWork, asked = g.Busy(ctx, &fop.BusyReq{Req: own}).Yes, time.Now()
+		}
+		if !atWork {
+			return fop.BusyReply{}
+		}
+		return g.Busy(ctx, q)
+	})
+	began := time.Now()
 	return func() {
 		if !hurries {
-			p.pace.rest(ctx, time.Since(began), 0, func(ctx context.Context) bool {
-				if time.Since(asked) > askAfter && sleep.For(ctx, stillTime) == nil {
-					atWork, asked = g.AtWork(ctx), time.Now()
-				}
-				return atWork
-			})
+			throttle.Rest(ctx, ask, time.Since(began))
 		}
-		p.pace.awaitResume(ctx)
+		p.orders.awaitResume(ctx)
 		began = time.Now()
 	}
 }

@@ -23,7 +23,7 @@ func (w *walker) checkTree(ctx context.Context, tree *directory.Tree) error {
 		err := w.untilThere(ctx, fop.RootGFID, nil, func() error {
 			found, left = false, nil
 			return tree.Compare(ctx, fop.RootGFID, "/", func(d directory.Difference) {
-				w.pace.awaitResume(ctx)
+				w.orders.awaitResume(ctx)
 				w.cfg.Log.Info("a directory is not in the same place on all sets", "path", d.Path,
 					"repaired", d.Err == nil, "error", d.Err)
 				if found = true; d.Err != nil {

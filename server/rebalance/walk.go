@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -32,7 +34,7 @@ type mover interface {
 	Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*migrate.Contents, bool, error)
 	FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string)
 	NamesTwice(dir fop.GFID) []string
-	AtWork(ctx context.Context) bool
+	Busy(ctx context.Context, q *fop.BusyReq, subvolumes ...int) fop.BusyReply
 	Offline() []string
 	Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64)
 }
@@ -157,7 +159,7 @@ var own = fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
 // directory rebalances the tree at the path names. resume is the relative path of the checkpoint: earlier directories
 // are done, and so are the files in its ancestors.
 func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []string) error {
-	w.pace.awaitResume(ctx)
+	w.orders.awaitResume(ctx)
 	var in *migrate.Contents
 	relayout := false
 	err := w.whileThere(ctx, dir, names, func() (err error) {
@@ -340,16 +342,28 @@ func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in
 	}
 	w.state.beginShare(in, misplaced)
 	var mu sync.Mutex
-	var others []string
-	atOnce := w.pace.mode().atOnce
+	others := map[string]migrate.Group{}
+	atOnce := w.orders.atOnce()
 	each(ctx, max(1, atOnce/4), parts, func(g migrate.Group) {
 		left := w.moveSmall(ctx, dir, g)
 		mu.Lock()
 		defer mu.Unlock()
-		others = append(others, left...)
+		for _, name := range left {
+			others[name] = g
+		}
 	})
-	slices.Sort(others)
-	each(ctx, atOnce, others, func(name string) { w.moveFile(ctx, dir, names, name) })
+	each(ctx, atOnce, slices.Sorted(maps.Keys(others)), func(name string) {
+		w.moveFile(ctx, dir, names, name, others[name])
+	})
+}
+
+// rest follows a piece of work on the files of g, and reports whether applications are using their bricks.
+func (w *walker) rest(ctx context.Context, g migrate.Group, took time.Duration, size uint64) (beside bool) {
+	beside = throttle.Rest(ctx, w.orders.asking(func(ctx context.Context, q *fop.BusyReq) fop.BusyReply {
+		return w.volume.Busy(ctx, q, g.From, g.To)
+	}), took)
+	w.orders.keepToLimit(ctx, size)
+	return beside
 }
 
 // each calls f for all items, atOnce at the same time, until ctx ends.
@@ -382,19 +396,23 @@ func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (
 		p.Bytes += size
 	})
 	w.state.countTried(len(g.Names) - len(others))
-	w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
-	w.pace.awaitResume(ctx)
+	w.rest(ctx, g, time.Since(begin), size)
+	w.orders.awaitResume(ctx)
 	return others
 }
 
-func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, name string) {
-	begin := time.Now()
+// moveFile moves one of the files of g.
+func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, name string, g migrate.Group) {
+	var rested xlator.Instant // the work since then has not been reported to the throttle
+	rested.Set(time.Now())
 	var firstPiece sync.Once
 	var endLarge func() // nil: the file is not copied in pieces
-	rest := func(took time.Duration, bytes uint64) {
+	rest := func(took time.Duration, bytes uint64) bool {
 		firstPiece.Do(func() { endLarge = w.state.beginLarge() })
-		w.pace.rest(ctx, took, bytes, w.volume.AtWork)
+		beside := w.rest(ctx, g, took, bytes)
 		w.state.countCopied(bytes)
+		rested.Set(time.Now())
+		return beside
 	}
 	moved, size, err := w.volume.Migrate(ctx, dir, name, rest)
 	for errors.Is(err, fop.ErrDegraded) && w.awaitBricks(ctx, path.Join(path.Join(names...), name)) {
@@ -426,10 +444,11 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	if err != nil {
 		w.state.problem("/"+path.Join(append(slices.Clone(names), name)...), err)
 	}
-	if endLarge == nil { // else it has rested between the pieces
-		w.pace.rest(ctx, time.Since(begin), size, w.volume.AtWork)
+	if endLarge != nil { // its pieces have kept to the limit
+		size = 0
 	}
-	w.pace.awaitResume(ctx) // not between pieces: the file's locks would be kept
+	w.rest(ctx, g, time.Since(rested.Get()), size)
+	w.orders.awaitResume(ctx) // not between pieces: the file's locks would be kept
 }
 
 // awaitBricks pauses before another attempt to move a file to or from a degraded set, and shows the reason in the
@@ -440,6 +459,6 @@ func (w *walker) awaitBricks(ctx context.Context, file string) bool {
 			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
 	})
 	sleep.For(ctx, patience)
-	w.pace.awaitResume(ctx)
+	w.orders.awaitResume(ctx)
 	return ctx.Err() == nil
 }

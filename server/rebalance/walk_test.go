@@ -88,7 +88,7 @@ func newProcess(t *testing.T, stateFile string, kind mgmt.RebalanceKind, names .
 		t.Fatal(err)
 	}
 	p := &process{cfg: Config{Kind: kind, Subvolumes: names, Log: slog.New(slog.DiscardHandler)}, state: s}
-	p.pace.set(mgmt.Throttle{Mode: "aggressive"})
+	p.orders.set(mgmt.Throttle{Mode: "aggressive"})
 	return p
 }
 

@@ -33,7 +33,7 @@ func connected[Q, R any](ctx context.Context, x *Faults, do func(context.Context
 	return do(ctx, q)
 }
 
-func (c control) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
+func (c control) Busy(ctx context.Context, q *fop.BusyReq) (*fop.BusyReply, error) {
 	return connected(ctx, c.x, c.child.Busy, q)
 }
 

@@ -2,6 +2,7 @@ package fop
 
 import (
 	"cmp"
+	"time"
 )
 
 // InodeReq is a request that only names an inode.
@@ -31,6 +32,20 @@ const (
 type Answer struct {
 	Yes     bool
 	Outcome Outcome // for DecideOutcome
+}
+
+// BusyReq reports a piece of background work (internal/throttle).
+type BusyReq struct {
+	Req
+	Took  time.Duration
+	Parts uint8 // beside applications, the job gets one part of the time in so many; with 0 or 1 it is not charged
+}
+
+// BusyReply tells background work how to go on.
+type BusyReply struct {
+	Yes    bool // applications are using the bricks, or were a moment ago
+	Booked bool // the brick has entered the work in its account; otherwise Rest says nothing
+	Rest   time.Duration
 }
 
 // LinksReq asks for the names of an inode.

@@ -17,8 +17,8 @@ type control struct {
 // Brick implements xlator.Xlator.
 func (v *View) Brick() xlator.Brick { return control{v, v.child.Brick()} }
 
-func (b control) Busy(ctx context.Context, q *fop.Req) (*fop.Answer, error) {
-	c := b.v.check(ctx, q)
+func (b control) Busy(ctx context.Context, q *fop.BusyReq) (*fop.BusyReply, error) {
+	c := b.v.check(ctx, &q.Req)
 	return then(&c, b.child.Busy, q)
 }
 

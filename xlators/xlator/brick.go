@@ -16,8 +16,8 @@ type Quotas interface {
 // Storage is what can be asked of a single brick and of a set of bricks alike.
 type Storage interface {
 	Quotas
-	// Busy reports whether applications are using the bricks, or were a moment ago. Background work yields to them.
-	Busy(context.Context, *fop.Req) (*fop.Answer, error)
+	// Busy reports a piece of background work to the bricks, which say how long it has to yield to applications.
+	Busy(context.Context, *fop.BusyReq) (*fop.BusyReply, error)
 	// Grant replaces the space that is set aside for this client's buffered changes, and returns the new amount.
 	// Several bricks answer with the smallest of theirs.
 	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)
@@ -70,7 +70,7 @@ func OfBrick[Q, R any](do func(Brick, context.Context, Q) (R, error)) func(Xlato
 // translator that keeps this information.
 type BareBrick struct{}
 
-func (BareBrick) Busy(context.Context, *fop.Req) (*fop.Answer, error) {
+func (BareBrick) Busy(context.Context, *fop.BusyReq) (*fop.BusyReply, error) {
 	return nil, syscall.ENODATA
 }
 

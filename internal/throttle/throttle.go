@@ -1,0 +1,92 @@
+// Package throttle makes background work yield to applications: healing, scrubs, moves, rebalancing and the like.
+//
+// A job works in pieces. After each it tells the bricks how long the piece took, and rests for as long as they say. A
+// brick knows how long applications have waited for it, and has one rule:
+//
+//	As much of a piece as applications have spent waiting is charged to the job, which pays with a rest. The rests of
+//	all jobs on the brick follow one another.
+//
+// So applications that keep a brick busy have it to themselves for all but the jobs' share of the time, however many
+// jobs, workers and heal daemons there are, and whether the bottleneck is the disk, the network or a processor. If they
+// wait for less than that share, as on an idle brick or a fast one, jobs run at full speed.
+//
+// A job has to sync what a piece has written while applications are active, or the piece would not include its cost. It
+// must not rest under a lock that applications need.
+package throttle
+
+import (
+	"context"
+	"time"
+
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// A job that competes with applications gets one part of the time in so many (fop.BusyReq.Parts).
+const (
+	Lazy       = 10
+	Normal     = 6
+	Aggressive = 1
+)
+
+// PartsOf returns the parts for a value of cluster.rebal-throttle or features.scrub-throttle.
+func PartsOf(mode string) uint8 {
+	switch mode {
+	case "lazy":
+		return Lazy
+	case "aggressive":
+		return Aggressive
+	}
+	return Normal
+}
+
+const (
+	// shortestRest is worth a sleep. The brick adds a shorter one to the next.
+	shortestRest = 10 * time.Millisecond
+	// askEvery is how often a job that rests asks whether the applications have gone.
+	askEvery = time.Second
+)
+
+// An Ask tells a job's bricks how long a piece took, or 0 during a rest, and returns their answer.
+type Ask func(ctx context.Context, took time.Duration) fop.BusyReply
+
+// Rest reports a piece of work, and waits until the next may begin or ctx ends. It returns whether applications are
+// active.
+func Rest(ctx context.Context, ask Ask, took time.Duration) (beside bool) {
+	r := ask(ctx, took)
+	for end := time.Now().Add(r.Rest); time.Until(end) >= shortestRest; {
+		if sleep.For(ctx, min(time.Until(end), askEvery)) != nil {
+			break
+		}
+		if time.Until(end) >= shortestRest && !ask(ctx, 0).Yes {
+			return false
+		}
+	}
+	return r.Yes
+}
+
+// Join adds a brick's answer to q to those of others, which begin as the zero value.
+//
+// A brick of an earlier release keeps no account, so the job then pays for the whole piece by itself.
+func Join(q *fop.BusyReq, others, r fop.BusyReply) fop.BusyReply {
+	if r.Yes && !r.Booked {
+		r.Rest = min(q.Took, longestPiece) * time.Duration(max(q.Parts, 1)-1)
+	}
+	return fop.BusyReply{Yes: others.Yes || r.Yes, Booked: true, Rest: max(others.Rest, r.Rest)}
+}
+
+// A Job times the pieces of work that one goroutine does one after another.
+type Job struct {
+	ask   Ask
+	began time.Time
+}
+
+// Begin begins a job's first piece.
+func Begin(ask Ask) *Job { return &Job{ask: ask, began: time.Now()} }
+
+// Next ends a piece, rests, and begins another. It returns ctx.Err().
+func (j *Job) Next(ctx context.Context) error {
+	Rest(ctx, j.ask, time.Since(j.began))
+	j.began = time.Now()
+	return ctx.Err()
+}

@@ -1,0 +1,139 @@
+package throttle
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+const ms = time.Millisecond
+
+// A brick has a disk that serves one request at a time, in order.
+type brick struct {
+	Account
+	disk chan struct{}
+	old  bool // it keeps no account
+}
+
+func newBrick() *brick { return &brick{disk: make(chan struct{}, 1)} }
+
+func (b *brick) use(d time.Duration) {
+	b.disk <- struct{}{}
+	time.Sleep(d)
+	<-b.disk
+}
+
+func (b *brick) call(d time.Duration) {
+	b.CallBegins()
+	b.use(d)
+	b.CallEnds()
+}
+
+func (b *brick) asking(parts uint8) Ask {
+	return func(_ context.Context, took time.Duration) fop.BusyReply {
+		q := &fop.BusyReq{Took: took, Parts: parts}
+		r := b.Book(q)
+		if b.old {
+			r = fop.BusyReply{Yes: r.Yes}
+		}
+		return Join(q, fop.BusyReply{}, r)
+	}
+}
+
+// A load is an application and some jobs on one brick.
+type load struct {
+	call, think time.Duration // the application's; without a call there is none
+	piece       time.Duration
+	jobs        int
+	parts       uint8
+	old         bool
+}
+
+// run returns the part of its speed that the application keeps, and the jobs' part of the disk.
+func (l load) run(t *testing.T) (kept, share float64) {
+	const all = 10 * time.Minute
+	ctx, stop := context.WithTimeout(t.Context(), all)
+	defer stop()
+	b := newBrick()
+	b.old = l.old
+	var calls, pieces atomic.Int64
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for ; l.call > 0 && ctx.Err() == nil; calls.Add(1) {
+			b.call(l.call)
+			time.Sleep(l.think)
+		}
+	})
+	for range l.jobs {
+		wg.Go(func() {
+			for j := Begin(b.asking(l.parts)); j.Next(ctx) == nil; pieces.Add(1) {
+				b.use(l.piece)
+			}
+		})
+	}
+	wg.Wait()
+	return float64(calls.Load()) * float64(l.call+l.think) / float64(all),
+		float64(pieces.Load()) * float64(l.piece) / float64(all)
+}
+
+func TestShares(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		load
+		kept, share float64 // at least
+	}{
+		{"long pieces", load{call: 20 * ms, piece: 2 * time.Second, jobs: 1, parts: Normal}, 0.8, 0.15},
+		{"pieces that mostly wait", load{call: 20 * ms, piece: 5 * ms, jobs: 1, parts: Normal}, 0.8, 0.03},
+		{"lazy", load{call: 20 * ms, piece: 130 * ms, jobs: 1, parts: Lazy}, 0.88, 0.09},
+		{"three heal daemons", load{call: 20 * ms, piece: 130 * ms, jobs: 3, parts: Normal}, 0.8, 0.15},
+		{"many workers", load{call: 20 * ms, piece: 130 * ms, jobs: 32, parts: Normal}, 0.8, 0.15},
+		{"pauses between calls", load{call: ms, think: 50 * ms, piece: 130 * ms, jobs: 1, parts: Normal}, 0.8, 0.15},
+		{"an earlier release", load{call: 20 * ms, piece: 130 * ms, jobs: 1, parts: Normal, old: true}, 0.8, 0.15},
+		{"aggressive", load{call: 20 * ms, piece: 130 * ms, jobs: 1, parts: Aggressive}, 0.1, 0.85},
+		{"a fast disk", load{call: ms / 10, think: 50 * ms, piece: ms, jobs: 1, parts: Lazy}, 0.95, 0.99},
+		{"no application", load{piece: 130 * ms, jobs: 1, parts: Lazy}, 0, 0.999},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				kept, share := c.run(t)
+				t.Logf("the application keeps %.2f of its speed, and jobs get %.2f of the disk", kept, share)
+				if kept < c.kept || share < c.share {
+					t.Errorf("want %v and %v", c.kept, c.share)
+				}
+			})
+		})
+	}
+}
+
+func TestRestEndsWithTheApplications(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBrick()
+		b.call(time.Hour)
+		began := time.Now()
+		if beside := Rest(t.Context(), b.asking(Lazy), time.Hour); beside || time.Since(began) != askEvery {
+			t.Errorf("the rest takes %v, and applications are active: %v", time.Since(began), beside)
+		}
+		time.Sleep(2 * memory)
+		if r := b.Book(&fop.BusyReq{Took: ms, Parts: Lazy}); r.Rest != 0 {
+			t.Errorf("the next piece has to rest for %v", r.Rest)
+		}
+	})
+}
+
+func TestRestsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBrick()
+		b.CallBegins()
+		for _, took := range []time.Duration{-time.Hour, 1<<63 - 1, time.Hour, time.Hour} {
+			time.Sleep(10 * time.Second)
+			if r := b.Book(&fop.BusyReq{Took: took, Parts: 255}); r.Rest < 0 || r.Rest > longestRest {
+				t.Errorf("a piece of %v has to rest for %v", took, r.Rest)
+			}
+		}
+	})
+}
