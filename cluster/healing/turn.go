@@ -18,23 +18,29 @@ type Turn struct {
 	waited time.Duration // for the last lock
 }
 
-// Turn waits until the first piece may begin. The caller must hold no lock.
+// Turn waits until the first piece may begin. The caller must hold no lock. For the same reason as in mostPerInode, it
+// does not wait out the rests of longer pieces.
 func (h *Bricks) Turn(ctx context.Context) *Turn {
 	t := &Turn{h: h}
 	t.begin(ctx, func(ctx context.Context, took time.Duration) fop.BusyReply {
 		r, _ := h.ask(ctx, took)
+		r.Rest = min(r.Rest, 2*throttle.Normal*mostPerInode)
 		return r
 	})
 	return t
 }
 
+// mostPerInode limits what is reported for the last piece of an inode, which for most is the only one. Healing has to
+// outrun new damage, and each change in a directory that a brick lacks adds an inode.
+const mostPerInode = 2 * time.Millisecond
+
 // End finishes the last piece. The next turn reports it, and rests for it.
-func (t *Turn) End() { t.h.unreported.Add(int64(time.Since(t.began))) }
+func (t *Turn) End() { t.h.unreported.Add(int64(min(time.Since(t.began), mostPerInode))) }
 
 // Next ends a piece and waits to begin another. The caller must hold no lock that clients need, apart from the healers'
 // lock. Clients need that if the set has no quorum without the stale brick, so then there is no rest.
 func (t *Turn) Next(ctx context.Context) {
-	t.End()
+	t.h.unreported.Add(int64(time.Since(t.began)))
 	t.begin(ctx, func(ctx context.Context, took time.Duration) fop.BusyReply {
 		r, online := t.h.ask(ctx, took)
 		if online.Len() < len(t.h.children) && (online == 0 || !t.h.quorum.Met(online&^quorum.Of(online.Lowest()))) {
