@@ -60,7 +60,10 @@ func (h *Bricks) ask(ctx context.Context, took time.Duration) (r fop.BusyReply, 
 	q := &fop.BusyReq{Req: fop.Req{Caller: Caller()}, Took: took, Parts: throttle.Normal}
 	for i, a := range xlator.Wind(ctx, h.children, xlator.OfBrick(xlator.Brick.Busy), q) {
 		if a.Err == nil {
-			r, online = throttle.Join(q, r, *a.Reply), online|quorum.Of(i)
+			r = throttle.Join(q, r, *a.Reply)
+		}
+		if !fop.IsDown(a.Err) {
+			online |= quorum.Of(i)
 		}
 	}
 	return r, online
