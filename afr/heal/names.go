@@ -41,6 +41,7 @@ type dirHealing struct {
 	haste   haste
 	repeats bool      // clients have overtaken an earlier round
 	closed  time.Time // since when a closing round has kept clients out, without the time for listings
+	inPiece int       // names healed since the last rest
 
 	// The state seen under the entry lock. Clients may get the lock between batches, so lockNames refreshes it.
 	held      *lock
@@ -305,6 +306,7 @@ func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error
 	for len(names) > 0 && ctx.Err() == nil {
 		n := min(len(names), d.job.turn.Much(fewNames, manyNames))
 		later := d.later
+		d.inPiece += n
 		d.healSideBySide(ctx, d.makeMissingFiles(ctx, names[:n]))
 		if d.later == later && len(d.unfinished) == 0 && ctx.Err() == nil {
 			d.strikeOff(ctx, names[:n])
@@ -357,7 +359,8 @@ func (d *dirHealing) whileUnlocked(ctx context.Context, f func()) (bool, error) 
 	}
 	return d.relock(ctx, func() error {
 		if f(); d.haste == yielding {
-			d.job.turn.Next(ctx)
+			d.job.turn.NextNames(ctx, d.inPiece)
+			d.inPiece = 0
 		}
 		return nil
 	})

@@ -2,6 +2,7 @@ package healing
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
@@ -18,34 +19,47 @@ type Turn struct {
 	waited time.Duration // for the last lock
 }
 
-// Turn waits until the first piece may begin. The caller must hold no lock. For the same reason as in mostPerInode, it
-// does not wait out the rests of longer pieces.
+// mostPerInode limits what is reported for the work on one inode, apart from the contents of large files. Healing has
+// to outrun new damage, and each change in a directory that a brick lacks adds an inode.
+const mostPerInode = 2 * time.Millisecond
+
+// longestRest limits the rest after so many inodes, for which healing does not wait out the rests of other jobs.
+func longestRest(inodes int) time.Duration {
+	return 2 * throttle.Normal * mostPerInode * time.Duration(inodes)
+}
+
+// Turn waits until the first piece may begin. The caller must hold no lock.
 func (h *Bricks) Turn(ctx context.Context) *Turn {
 	t := &Turn{h: h}
 	t.begin(ctx, func(ctx context.Context, took time.Duration) fop.BusyReply {
 		r, _ := h.ask(ctx, took)
-		r.Rest = min(r.Rest, 2*throttle.Normal*mostPerInode)
+		r.Rest = min(r.Rest, longestRest(1))
 		return r
 	})
 	return t
 }
 
-// mostPerInode limits what is reported for the last piece of an inode, which for most is the only one. Healing has to
-// outrun new damage, and each change in a directory that a brick lacks adds an inode.
-const mostPerInode = 2 * time.Millisecond
-
-// End finishes the last piece. The next turn reports it, and rests for it.
+// End finishes the last piece, which for most inodes is the only one. The next turn reports it, and rests for it.
 func (t *Turn) End() { t.h.unreported.Add(int64(min(time.Since(t.began), mostPerInode))) }
 
-// Next ends a piece and waits to begin another. The caller must hold no lock that clients need, apart from the healers'
-// lock. Clients need that if the set has no quorum without the stale brick, so then there is no rest.
-func (t *Turn) Next(ctx context.Context) {
-	t.h.unreported.Add(int64(time.Since(t.began)))
+// Next ends a piece of a file's contents and waits to begin another. The caller must hold no lock that clients need,
+// apart from the healers' lock. Clients need that if the set has no quorum without the stale brick, so then there is no
+// rest.
+func (t *Turn) Next(ctx context.Context) { t.next(ctx, time.Since(t.began), math.MaxInt64) }
+
+// NextNames is Next for a piece of a directory, in which so many names were healed.
+func (t *Turn) NextNames(ctx context.Context, names int) {
+	t.next(ctx, min(time.Since(t.began), time.Duration(1+names)*mostPerInode), longestRest(1+names))
+}
+
+func (t *Turn) next(ctx context.Context, took, longest time.Duration) {
+	t.h.unreported.Add(int64(took))
 	t.begin(ctx, func(ctx context.Context, took time.Duration) fop.BusyReply {
 		r, online := t.h.ask(ctx, took)
 		if online.Len() < len(t.h.children) && (online == 0 || !t.h.quorum.Met(online&^quorum.Of(online.Lowest()))) {
 			return fop.BusyReply{}
 		}
+		r.Rest = min(r.Rest, longest)
 		return r
 	})
 }

@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -21,15 +22,28 @@ const (
 	longestPiece, longestRest = 5 * time.Second, 30 * time.Second
 )
 
-// An Account is a brick's side of the throttle. The zero value is ready to use, and safe for concurrent use.
-type Account struct {
-	mu      sync.Mutex    // guards all below
-	calls   int           // of applications, in progress
-	last    time.Time     // when one began or ended
-	waited  time.Duration // the time with a call in progress for which no job has been charged
-	counted time.Time     // up to when waited is known
-	rested  time.Time     // when the rests for all pieces so far are over
+// A disk is what the bricks on one filesystem know together. It has no lock, since a brick can die or be frozen at any
+// moment. If two bricks race, a piece is charged a little too much or too little. All fields are time.Durations, and
+// moments count from Account.epoch.
+type disk struct {
+	active  atomic.Int64 // until when applications count as active
+	counted atomic.Int64 // up to when waited is known
+	waited  atomic.Int64 // the time with a call in progress for which no job has been charged
+	rested  atomic.Int64 // when the rests for all pieces so far are over
 }
+
+// An Account is a brick's side of the throttle. It is safe for concurrent use.
+type Account struct {
+	disk  *disk
+	epoch time.Time
+
+	mu    sync.Mutex
+	calls int           // guarded by mu; those of this brick's applications that are in progress
+	since time.Duration // guarded by mu; when their waiting was last entered in disk
+}
+
+// NewAccount returns the account of a brick that has its disk to itself.
+func NewAccount() *Account { return &Account{disk: new(disk), epoch: time.Now()} }
 
 // CallBegins is called when an application begins to wait for the brick, and CallEnds when it has its answer.
 func (a *Account) CallBegins() { a.noteCalls(1) }
@@ -40,46 +54,55 @@ func (a *Account) CallEnds() { a.noteCalls(-1) }
 func (a *Account) noteCalls(more int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.last = a.count()
-	a.calls += more
+	a.count(time.Since(a.epoch), more)
 }
 
-// count brings waited up to date, and returns the time. mu is held.
-func (a *Account) count() (now time.Time) {
-	now = time.Now()
-	waiting := now.Sub(a.counted)
-	if a.calls == 0 {
-		waiting = min(waiting, a.last.Add(roundTrip).Sub(a.counted))
+// count enters the waiting up to now, at which moment there are more calls. mu is held.
+func (a *Account) count(now time.Duration, more int) {
+	from, to := now, now+roundTrip
+	if a.calls > 0 {
+		from = a.since
 	}
-	if !a.last.IsZero() {
-		a.waited += max(waiting, 0)
+	// Calls that wait at the same time, also on different bricks, count once.
+	from = max(from, time.Duration(a.disk.counted.Swap(int64(to))))
+	a.disk.waited.Add(int64(max(to-from, 0)))
+	a.calls, a.since = a.calls+more, now
+	active := now + lately
+	if a.calls > 0 { // other bricks learn nothing more until a call ends, or ever if this brick dies
+		active = now + longestPiece
 	}
-	a.counted = now
-	return now
+	a.disk.active.Store(int64(active))
 }
 
 // Book charges a job for the piece in q, and tells it how long to rest.
 func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	now, took := a.count(), min(max(q.Took, 0), longestPiece)
-	idle := now.Sub(a.last)
+	now, took := time.Since(a.epoch), min(max(q.Took, 0), longestPiece)
 	if a.calls > 0 {
-		idle = 0
+		a.count(now, 0)
 	}
+	idle := now - time.Duration(a.disk.active.Load())
 	if idle > took+memory {
-		a.waited, a.rested = 0, time.Time{}
+		a.disk.waited.Store(0)
+		a.disk.rested.Store(0)
 	}
-	r := fop.BusyReply{Yes: idle < lately, Booked: true}
+	r := fop.BusyReply{Yes: idle < 0, Booked: true}
 	if q.Parts <= Aggressive {
 		return r
 	}
 	if took > 0 {
-		charge := min(took, a.waited)
-		a.waited = min(a.waited-charge, memory)
-		owed := max(a.rested.Sub(now), -took-credit) + charge*time.Duration(q.Parts)
-		a.rested = now.Add(min(owed, longestRest))
+		a.disk.charge(now, took, q.Parts)
 	}
-	r.Rest = max(a.rested.Sub(now), 0)
+	r.Rest = max(time.Duration(a.disk.rested.Load())-now, 0)
 	return r
+}
+
+// charge queues the rest for a piece that has just ended.
+func (d *disk) charge(now, took time.Duration, parts uint8) {
+	waited := time.Duration(d.waited.Swap(0))
+	charge := min(took, waited)
+	d.waited.Add(int64(min(waited-charge, memory)))
+	owed := max(time.Duration(d.rested.Load())-now, -took-credit) + charge*time.Duration(parts)
+	d.rested.Store(int64(now + min(owed, longestRest)))
 }

@@ -1,14 +1,14 @@
 // Package throttle makes background work yield to applications: healing, scrubs, moves, rebalancing and the like.
 //
-// A job works in pieces. After each it tells the bricks how long the piece took, and rests for as long as they say. A
-// brick knows how long applications have waited for it, and has one rule:
+// A job works in pieces. After each it tells the bricks how long the piece took, and rests for as long as they say. The
+// bricks on a disk know how long applications have waited for it, and have one rule:
 //
 //	As much of a piece as applications have spent waiting is charged to the job, which pays with a rest. The rests of
-//	all jobs on the brick follow one another.
+//	all jobs on the disk follow one another.
 //
-// So applications that keep a brick busy have it to themselves for all but the jobs' share of the time, however many
+// So applications that keep a disk busy have it to themselves for all but the jobs' share of the time, however many
 // jobs, workers and heal daemons there are, and whether the bottleneck is the disk, the network or a processor. If they
-// wait for less than that share, as on an idle brick or a fast one, jobs run at full speed.
+// wait for less than that share, as on an idle disk or a fast one, jobs run at full speed.
 //
 // A job has to sync what a piece has written while applications are active, or the piece would not include its cost. It
 // must not rest under a lock that applications need.

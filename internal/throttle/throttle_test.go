@@ -2,6 +2,7 @@ package throttle
 
 import (
 	"context"
+	"os"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,12 +16,17 @@ const ms = time.Millisecond
 
 // A brick has a disk that serves one request at a time, in order.
 type brick struct {
-	Account
+	*Account
 	disk chan struct{}
 	old  bool // it keeps no account
 }
 
-func newBrick() *brick { return &brick{disk: make(chan struct{}, 1)} }
+func newBrick() *brick { return &brick{Account: NewAccount(), disk: make(chan struct{}, 1)} }
+
+// neighbor returns another brick on b's disk.
+func (b *brick) neighbor() *brick {
+	return &brick{Account: &Account{disk: b.Account.disk, epoch: b.epoch}, disk: b.disk}
+}
 
 func (b *brick) use(d time.Duration) {
 	b.disk <- struct{}{}
@@ -52,6 +58,7 @@ type load struct {
 	jobs        int
 	parts       uint8
 	old         bool
+	apart       bool // each job has a brick of its own on the same disk
 }
 
 // run returns the part of its speed that the application keeps, and the jobs' part of the disk.
@@ -70,6 +77,10 @@ func (l load) run(t *testing.T) (kept, share float64) {
 		}
 	})
 	for range l.jobs {
+		b := b
+		if l.apart {
+			b = b.neighbor()
+		}
 		wg.Go(func() {
 			for j := Begin(b.asking(l.parts)); j.Next(ctx) == nil; pieces.Add(1) {
 				b.use(l.piece)
@@ -92,6 +103,8 @@ func TestShares(t *testing.T) {
 		{"lazy", load{call: 20 * ms, piece: 130 * ms, jobs: 1, parts: Lazy}, 0.88, 0.09},
 		{"three heal daemons", load{call: 20 * ms, piece: 130 * ms, jobs: 3, parts: Normal}, 0.8, 0.15},
 		{"many workers", load{call: 20 * ms, piece: 130 * ms, jobs: 32, parts: Normal}, 0.8, 0.15},
+		{"another volume", load{call: 20 * ms, piece: 2 * time.Second, jobs: 1, parts: Normal, apart: true}, 0.8, 0.15},
+		{"many volumes", load{call: 20 * ms, piece: 130 * ms, jobs: 32, parts: Normal, apart: true}, 0.8, 0.15},
 		{"pauses between calls", load{call: ms, think: 50 * ms, piece: 130 * ms, jobs: 1, parts: Normal}, 0.8, 0.15},
 		{"an earlier release", load{call: 20 * ms, piece: 130 * ms, jobs: 1, parts: Normal, old: true}, 0.8, 0.15},
 		{"aggressive", load{call: 20 * ms, piece: 130 * ms, jobs: 1, parts: Aggressive}, 0.1, 0.85},
@@ -136,4 +149,41 @@ func TestRestsAreBounded(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A brick that dies in the middle of a call holds up the jobs of the others for a limited time.
+func TestDeadNeighbor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBrick()
+		b.neighbor().CallBegins()
+		time.Sleep(longestPiece)
+		if r := b.Book(&fop.BusyReq{Took: time.Second, Parts: Lazy}); r.Yes || r.Rest != 0 {
+			t.Errorf("%+v", r)
+		}
+	})
+}
+
+func TestSharedAccount(t *testing.T) {
+	runDir, err := os.MkdirTemp("/dev/shm", "throttle")
+	if err != nil {
+		t.Skip("needs /dev/shm:", err)
+	}
+	defer os.RemoveAll(runDir)
+	open := func(brick string) *Account {
+		a, err := SharedAccount(runDir, brick)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a
+	}
+	open(t.TempDir()).CallBegins()
+	if open(t.TempDir()).disk.active.Load() == 0 {
+		t.Error("a brick on the same disk does not know of the call")
+	}
+	if open("/proc").disk.active.Load() != 0 {
+		t.Error("a brick on another disk knows of the call")
+	}
+	if _, err := SharedAccount("/proc", runDir); err == nil {
+		t.Error("an account is shared outside a tmpfs")
+	}
 }

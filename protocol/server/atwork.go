@@ -1,22 +1,18 @@
 package server
 
 import (
-	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Throttle returns the account by which background work yields to the brick's applications.
-func (s *Server) Throttle() *throttle.Account { return &s.throttle }
-
-// callBegins enters a call in that account, and reports whether its end has to be entered too. gofs's own requests do
-// not count, and neither does the wait for a lock, which says nothing about the brick.
+// callBegins enters a call in the throttle's account, and reports whether its end has to be entered too. gofs's own
+// requests do not count, and neither does the wait for a lock, which says nothing about the brick.
 func (s *Server) callBegins(op wire.Op, caller *fop.Caller) (counts bool) {
 	if caller.Role != fop.Program {
 		return false
 	}
-	if s.throttle.CallBegins(); mayWait(op) {
-		s.throttle.CallEnds()
+	if s.cfg.Throttle.CallBegins(); mayWait(op) {
+		s.cfg.Throttle.CallEnds()
 		return false
 	}
 	return true
@@ -32,7 +28,7 @@ func busy(q *request) {
 	if !q.c.isServer {
 		m.Parts = 0
 	}
-	r := q.c.s.throttle.Book(m)
+	r := q.c.s.cfg.Throttle.Book(m)
 	r.Booked = q.c.isServer
 	reply(q, &wire.Busy, &r, nil, nil)
 }

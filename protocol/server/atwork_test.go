@@ -12,7 +12,8 @@ import (
 func TestProgramsAtWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Server
-		atWork := func() bool { return s.Throttle().Book(&fop.BusyReq{}).Yes }
+		s.cfg.defaults()
+		atWork := func() bool { return s.cfg.Throttle.Book(&fop.BusyReq{}).Yes }
 		if s.callBegins(wire.OpLookup, &fop.Caller{Role: fop.Healer}) || atWork() {
 			t.Error("a healer counts as a program")
 		}
@@ -22,7 +23,7 @@ func TestProgramsAtWork(t *testing.T) {
 		if time.Sleep(time.Minute); !atWork() {
 			t.Error("a program whose call takes a minute is not at work")
 		}
-		s.Throttle().CallEnds()
+		s.cfg.Throttle.CallEnds()
 		if time.Sleep(time.Millisecond); !atWork() {
 			t.Error("a program that called a moment ago is not at work")
 		}

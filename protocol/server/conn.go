@@ -291,7 +291,7 @@ func (q *request) run() {
 			q.fail(syscall.EIO)
 		}
 		if q.program {
-			c.s.throttle.CallEnds()
+			c.s.cfg.Throttle.CallEnds()
 		}
 		q.finish()
 	}()

@@ -91,6 +91,8 @@ type Config struct {
 	SilentLocks time.Duration
 	// Crash is wire.HelloReply.Crash.
 	Crash uint64
+	// Throttle is the account by which background work yields to the brick's applications; nil: one of its own.
+	Throttle *throttle.Account
 }
 
 func (c *Config) defaults() {
@@ -103,6 +105,9 @@ func (c *Config) defaults() {
 	c.FrameTimeout = cmp.Or(c.FrameTimeout, 60*time.Second)
 	if c.Memory == nil {
 		c.Memory = NewMemory(DefaultMemory)
+	}
+	if c.Throttle == nil {
+		c.Throttle = throttle.NewAccount()
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -117,7 +122,6 @@ type Server struct {
 
 	lastConn  atomic.Uint64
 	pauses    atomic.Uint64 // counts the calls of Pause
-	throttle  throttle.Account
 	strangers strangers.Limit
 	offers    offers
 	relayed   relayCounters

@@ -30,6 +30,7 @@ import (
 
 	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
@@ -106,6 +107,7 @@ func Run(ctx context.Context, cfg Config) error {
 		identity: identity.DaemonSource(cfg.Daemon),
 		suspect:  make(chan struct{}, 1),
 		dead:     make(chan error, 1),
+		throttle: cfg.openThrottle(),
 		visits:   newVisits(cfg.Daemon, cfg.Log),
 		rollback: rollbackCheck{file: cfg.ServedFile, dir: cfg.Path, volume: cfg.VolumeID, id: brickID(inner),
 			shared: cfg.Shared}}
@@ -278,6 +280,7 @@ type process struct {
 	visits      *visits
 	jobs        *jobs
 	srv         *server.Server
+	throttle    *throttle.Account
 	watchdog    *watchdog
 	snapshots   *snapshots
 	departure   departure
@@ -304,7 +307,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 	b.srv = server.New(top, server.Config{Volume: b.cfg.Volume, VolumeID: b.cfg.VolumeID, Brick: b.cfg.Path,
 		Log: b.cfg.Log, Auth: b.admit, Invited: b.invited, Peers: &b.peers,
 		Disk: b.stack.Posix, DiskIsDead: b.diskIsDead, Identity: b.identity.Self, Memory: b.cfg.memory,
-		Crash: b.marker.crash, Snapshot: b.snapshots.forClients})
+		Crash: b.marker.crash, Snapshot: b.snapshots.forClients, Throttle: b.throttle})
 	b.watchdog = b.newWatchdog()
 	top.Watch(b.event)
 	var wg sync.WaitGroup

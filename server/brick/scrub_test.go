@@ -3,7 +3,7 @@ package brick
 import (
 	"testing"
 
-	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
@@ -25,7 +25,7 @@ func TestScrubResumesWithinFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b := &process{stack: &stack.Stack{Posix: x}, srv: &server.Server{}}
+	b := &process{stack: &stack.Stack{Posix: x}, throttle: throttle.NewAccount()}
 	for cursor, bytes := range map[string]uint64{"": 40000, files[1].String() + "/-1": 20000,
 		files[2].String() + "/8192": 20000 - 8192} {
 		p := &part{}

@@ -2,6 +2,7 @@ package brick
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -131,11 +132,24 @@ func (p *part) countTime() {
 	}
 }
 
+// openThrottle returns the brick's account with the throttle.
+func (c *Config) openThrottle() *throttle.Account {
+	if c.Socket == "" {
+		return throttle.NewAccount()
+	}
+	a, err := throttle.SharedAccount(filepath.Dir(c.Socket), c.Path)
+	if err != nil {
+		c.Log.Info("background jobs will not yield to the applications of other bricks on the disk", "reason", err)
+		return throttle.NewAccount()
+	}
+	return a
+}
+
 // throttled begins work in the brick's own process that yields to applications. The goroutine that does it may change
 // mode, which is a value of cluster.rebal-throttle, between pieces.
 func (b *process) throttled(mode *string) *throttle.Job {
 	return throttle.Begin(func(_ context.Context, took time.Duration) fop.BusyReply {
-		return b.srv.Throttle().Book(&fop.BusyReq{Took: took, Parts: throttle.PartsOf(*mode)})
+		return b.throttle.Book(&fop.BusyReq{Took: took, Parts: throttle.PartsOf(*mode)})
 	})
 }
 
