@@ -94,7 +94,7 @@ func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 	if took > 0 {
 		a.disk.charge(now, took, q.Parts)
 	}
-	r.Rest = max(time.Duration(a.disk.rested.Load())-now, 0)
+	r.Rest = min(max(time.Duration(a.disk.rested.Load())-now, 0), longestRest)
 	return r
 }
 

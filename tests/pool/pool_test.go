@@ -114,6 +114,7 @@ func (p *pool) join(number int) *node {
 		"netns %[3]s-sw && ip -n %[3]s-sw link set v%[2]d master sw0 up && ip -n %[1]s addr add %[4]s%[5]s dev eth0 "+
 		"&& ip -n %[1]s link set eth0 up",
 		n.ns, number, p.name, n.addr, p.net.rest)
+	p.sh("mkdir -p %[1]s && mount -t tmpfs -o mode=755 run %[1]s", n.path("run")) // like /run
 	return n
 }
 
@@ -154,6 +155,10 @@ func (p *pool) remove() {
 		if name, _, _ := strings.Cut(strings.TrimSpace(line), " "); strings.HasPrefix(name, p.name+"-") {
 			exec.Command("ip", "netns", "del", name).Run()
 		}
+	}
+	runDirs, _ := filepath.Glob(p.dir + "/*/run")
+	for _, dir := range runDirs {
+		syscall.Unmount(dir, syscall.MNT_DETACH)
 	}
 	for end := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
 		if err := os.RemoveAll(p.dir); err == nil || time.Now().After(end) {

@@ -308,7 +308,6 @@ func (t *trial) startAutoRepair() {
 // createSecondary starts geo-replication to a pool of one server.
 func (t *trial) createSecondary() {
 	far := t.addMachine(4)
-	t.sh("mkdir %s", far.path(""))
 	far.ownDisk("1G")
 	far.start()
 	t.secondary = &site{node: far, nodes: []*node{far}, volume: "copy"}

@@ -78,7 +78,7 @@ func (p *pool) speeds(application *os.File, devices []string, long time.Duration
 // docs/throttle.md come from this test. Its limits leave room for a busy machine.
 func TestJobsOnHardDisks(t *testing.T) {
 	tier.All(t)
-	for _, job := range []string{"heal", "scrub", "rebalance"} {
+	for _, job := range []string{"heal", "scrub", "scrub of another volume", "rebalance"} {
 		t.Run(job, func(t *testing.T) {
 			p := newPool(t, 3)
 			admin, devices := p.nodes[0], []string{p.nodes[0].fragmentedDisk(), p.nodes[1].fragmentedDisk()}
@@ -94,8 +94,8 @@ func TestJobsOnHardDisks(t *testing.T) {
 			start := p.prepareJob(job)
 			p.sh("sync -f %s %s", admin.path("bricks"), p.nodes[1].path("bricks"))
 			for _, n := range p.nodes[:2] {
-				p.sh("find %s -type f -size +1M -exec dd if={} iflag=nocache count=0 status=none ';'",
-					n.path("bricks/vol"))
+				p.sh("find %s/*/ -type f -size +1M -exec dd if={} iflag=nocache count=0 status=none ';'",
+					n.path("bricks"))
 			}
 			p.speeds(application, devices, 3*time.Second)
 			alone, _ := p.speeds(application, devices, 10*time.Second)
@@ -122,9 +122,9 @@ func TestJobsOnHardDisks(t *testing.T) {
 // prepareJob writes the files that a job works on, and returns the command that starts it.
 func (p *pool) prepareJob(job string) (start string) {
 	admin := p.nodes[0]
-	write := func(files, mebibytes int) {
+	write := func(dir string, files, mebibytes int) {
 		p.sh("for n in $(seq %d); do yes | head -c %dM | dd of=%s/f$n bs=1M iflag=fullblock conv=fsync; done", files,
-			mebibytes, p.mnt)
+			mebibytes, dir)
 	}
 	switch job {
 	case "heal":
@@ -132,16 +132,23 @@ func (p *pool) prepareJob(job string) (start string) {
 		brick := p.nodes[1].brickPid()
 		p.nodes[1].kill()
 		syscall.Kill(brick, syscall.SIGTERM)
-		write(1, 300)
+		write(p.mnt, 1, 300)
 		p.nodes[1].start()
 		admin.showsBricks(3)
 		return "volume heal vol enable"
 	case "scrub":
-		write(1, 300)
+		write(p.mnt, 1, 300)
 		return "volume bitrot vol scrub ondemand"
+	case "scrub of another volume":
+		p.create("other")
+		p.sh("cd %s && mkdir other && nsenter --net=/run/netns/%s %s mount -o log-file=$PWD/other.log,"+
+			"run-dir=$PWD/run %s:/other other", admin.path(""), admin.ns, gofs, admin.addr)
+		defer p.sh("umount %s", admin.path("other"))
+		write(admin.path("other"), 1, 300)
+		return "volume bitrot other scrub ondemand"
 	}
 	admin.must("volume", "set", "vol", "cluster.min-free-disk", "1%")
-	write(24, 16)
+	write(p.mnt, 24, 16)
 	args := []string{"volume", "add-brick", "vol"}
 	for _, n := range p.nodes {
 		args = append(args, n.addr+":"+n.path("bricks/more"))
