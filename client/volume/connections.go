@@ -127,8 +127,8 @@ func (c *connections) handOver(old *connections, stranded []string,
 		if xlator.SyncFS(ctx, top, fop.OwnRequest()) == nil || ctx.Err() != nil {
 			return
 		}
-		for brick, name := range old.names {
-			if !old.isUp(brick) && !c.isUp(brick) && !slices.Contains(stranded, name) {
+		for _, name := range c.stranded(old) {
+			if !slices.Contains(stranded, name) {
 				crashes.Assume(name)
 			}
 		}
