@@ -331,6 +331,20 @@ func TestSilentDaemonLeavesQuorumUnknown(t *testing.T) {
 	}
 }
 
+// Until gossip agrees that a node is gone, its silence may be a moment of overload.
+func TestMomentOfSilenceIsNotCritical(t *testing.T) {
+	for _, silent := range []bool{true, false} {
+		s := healthy()
+		s.v.Replica, s.v.Sets[0].Bricks = 1, s.b[2:]
+		s.unreachable(2)
+		s.Nodes[2].Silent = silent
+		Examine(s.Health)
+		if critical := s.Findings[0].Severity == mgmt.Critical; critical == silent {
+			t.Errorf("silent: %v, but the worst finding is %+v", silent, s.Findings[0])
+		}
+	}
+}
+
 // A server that has missed a raise reaches no other. "cluster recover" would split the pool in two.
 func TestWrongReleaseIsNoLoss(t *testing.T) {
 	s := healthy()

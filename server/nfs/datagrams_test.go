@@ -60,3 +60,27 @@ func TestDatagrams(t *testing.T) {
 		t.Error("NFS is served over UDP")
 	}
 }
+
+// Senders can be forged, so there is a limit to them, and reaching it takes nothing from connections.
+func TestUDPPeersAreLimited(t *testing.T) {
+	t.Parallel()
+	s, began := newServer(t), time.Now()
+	null := oncrpc.NewCall(1, oncrpc.Procedure{Program: lockProgram, Version: lockVersion}, &oncrpc.User{}).Datagram()
+	ask := func(n int, patience time.Duration) error {
+		from := &net.UDPAddr{IP: net.IPv4(127, 0, 0, byte(1+n%200))}
+		socket, err := net.DialUDP("udp", from, s.datagrams.LocalAddr().(*net.UDPAddr))
+		check(t, err)
+		t.Cleanup(func() { socket.Close() })
+		socket.SetDeadline(time.Now().Add(patience))
+		socket.Write(null)
+		_, err = socket.Read(make([]byte, 100))
+		return err
+	}
+	for n := range mostPeers {
+		check(t, ask(n, time.Minute))
+	}
+	if ask(mostPeers, time.Second) == nil && time.Since(began) < peerIdleTime {
+		t.Error("one sender too many has got an answer")
+	}
+	s.mounted()
+}
