@@ -161,7 +161,7 @@ func (t *trial) mayFail(e event, history []event) bool {
 	}
 	return !slices.ContainsFunc(succeeded(history, e.Step), func(good event) bool {
 		alike := good.Path == e.Path || e.Step == "save" || e.Step == "prepare" || e.Step == "edit" ||
-			e.Step == "sync" && good.N%2 == e.N%2
+			e.Step == "idle" || e.Step == "sync" && good.N%2 == e.N%2
 		return good.Client == e.Client && alike && good.Began.After(last.ended) && good.Ended.Before(e.Began)
 	})
 }
@@ -283,6 +283,9 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 		}
 		t.failed(p, e.Path, err)
 	}
+	for _, e := range succeeded(history, "idle") {
+		t.failed(p, e.Path, checkContent(mount, e.Path, idleSize))
+	}
 	for _, client := range imageClients {
 		var last [imageBlocks]int
 		for _, e := range succeeded(history, "overwrite") {
@@ -342,7 +345,10 @@ func (t *trial) bricks() (sets [][]brickdiff.Brick) {
 				Arbiter: strings.Contains(line, "(arbiter)")})
 		}
 	}
-	if t.plan.kind == "replica2" {
+	switch t.plan.kind {
+	case "distribute":
+		return slices.Collect(slices.Chunk(all, 1))
+	case "replica2":
 		return slices.Collect(slices.Chunk(all, 2))
 	}
 	return slices.Collect(slices.Chunk(all, len(t.nodes)*volumeKinds[t.plan.kind].perServer))
@@ -365,7 +371,7 @@ func (t *trial) checkCopies() {
 
 // checkRedundancy reads everything once more without each server in turn, so that every copy has to be right.
 func (t *trial) checkRedundancy(history []event) {
-	if t.destroyed || t.t.Failed() {
+	if t.destroyed || t.t.Failed() || redundancy(t.plan.kind) == 0 {
 		return
 	}
 	c := t.clients[0]

@@ -25,24 +25,32 @@ type plan struct {
 	episodes []episode
 }
 
-// volumeKinds has the words for "volume create", and how many bricks of a set each of the three servers has. Every kind
-// survives the loss of one server.
+// volumeKinds has the words for "volume create", and how many bricks of a set each of the three servers has.
 var volumeKinds = map[string]struct {
 	words     string
 	perServer int
 	usable    int // the percentage of its devices that a volume by size gets; 0 if three servers are too few
 }{
-	"arbiter":  {"replica 2 arbiter 1", 1, 45},
-	"replica2": {"replica 2", 1, 0}, // see newSet
-	"replica3": {"replica 3", 1, 32},
-	"2+1":      {"disperse 3 redundancy 1", 1, 61},
-	"4+2":      {"disperse 6 redundancy 2", 2, 0},
+	"distribute": {"", 1, 0}, // each brick is a set
+	"arbiter":    {"replica 2 arbiter 1", 1, 45},
+	"replica2":   {"replica 2", 1, 0}, // see newSet
+	"replica3":   {"replica 3", 1, 32},
+	"2+1":        {"disperse 3 redundancy 1", 1, 61},
+	"4+2":        {"disperse 6 redundancy 2", 2, 0},
+}
+
+// redundancy returns how many servers a kind of volume can do without.
+func redundancy(kind string) int {
+	if kind == "distribute" {
+		return 0
+	}
+	return 1
 }
 
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
 	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone", "btrfs", "hard-disks", "sd-cards", "clocks",
-	"old-kernel"}
+	"old-kernel", "idle-writers"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -85,9 +93,10 @@ func (p plan) sparesNeeded() (n int) {
 
 // An episode is some faults that overlap.
 type episode struct {
-	faults  []fault
-	nested  bool
-	endless fault // which has begun in this episode or an earlier one, if any
+	faults     []fault
+	nested     bool
+	endless    fault // which has begun in this episode or an earlier one, if any
+	redundancy int   // of the volume
 }
 
 // A fault is a kind from hazards, and the server or client that it hits.
@@ -126,10 +135,9 @@ func (e episode) outages() int {
 	return len(e.servers())
 }
 
-// exceeds reports whether the episode has a fault with this effect while another server has a fault too. That is more
-// than the volume's redundancy covers.
+// exceeds reports whether the episode has a fault with this effect, and more outages than the redundancy covers.
 func (e episode) exceeds(with effect) bool {
-	return e.outages() > 1 && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
+	return e.outages() > e.redundancy && slices.ContainsFunc(e.faults, func(f fault) bool { return f.effect >= with })
 }
 
 // keepsLocks reports whether a client is only silent for so short a time that it keeps its locks throughout.
@@ -141,7 +149,7 @@ func (e episode) keepsLocks(client int) bool {
 
 // spares reports whether the episode leaves a client with all that it needs to go on working without an error.
 func (e episode) spares(client int) bool {
-	return e.outages() <= 1 && !e.causes("freeze-set") && !slices.ContainsFunc(e.faults, func(f fault) bool {
+	return e.outages() <= e.redundancy && !e.causes("freeze-set") && !slices.ContainsFunc(e.faults, func(f fault) bool {
 		return f.hits == hitsClient && f.target == client && f.effect > answersLate
 	})
 }
@@ -167,7 +175,7 @@ func parsePlan(text string) (plan, error) {
 	}
 	var endless fault
 	for text := range strings.SplitSeq(episodes, ",") {
-		e := episode{nested: strings.Contains(text, "around"), endless: endless}
+		e := episode{nested: strings.Contains(text, "around"), endless: endless, redundancy: redundancy(p.kind)}
 		for text := range strings.SplitSeq(strings.ReplaceAll(text, "around", "+"), "+") {
 			text, forever := strings.CutSuffix(strings.TrimSpace(text), " forever")
 			f, err := parseFault(text)
@@ -180,7 +188,17 @@ func parsePlan(text string) (plan, error) {
 		}
 		p.episodes = append(p.episodes, e)
 	}
-	return p, errors.Join(p.checkSplit(), p.checkEndless())
+	return p, errors.Join(p.checkSplit(), p.checkEndless(), p.checkWithoutRedundancy())
+}
+
+// checkWithoutRedundancy refuses a plan that needs another copy of a volume which has only one.
+func (p plan) checkWithoutRedundancy() error {
+	endless := p.episodes[len(p.episodes)-1].endless.hazard != nil
+	needsCopy := endless || p.has("auto-repair") || p.causes("lost-disk") || p.causes("rot") || p.causes("upgrade")
+	if needsCopy && redundancy(p.kind) == 0 {
+		return fmt.Errorf("%s excludes forever, auto-repair, lost-disk, rot and upgrade", p.kind)
+	}
+	return nil
 }
 
 // canLast are the faults that can go on forever, and besideEndless the others that can occur from then on, in addition
@@ -237,21 +255,22 @@ func drawPlan(seed uint64) string {
 	}
 }
 
-// drawVolume returns the words before the colon, which checkSplit may refuse.
+// drawVolume returns the words before the colon, which parsePlan may refuse.
 func drawVolume(r *rand.Rand, splits bool) (words []string) {
 	oneOf := func(choices ...string) string {
 		word := choices[r.IntN(len(choices))]
 		words = append(words, strings.Fields(word)...)
 		return word
 	}
-	if oneOf("arbiter", "arbiter", "replica3", "2+1", "4+2", "replica2", "replica2") != "replica2" {
+	if oneOf("arbiter", "arbiter", "replica3", "2+1", "4+2", "replica2", "replica2", "distribute",
+		"distribute") != "replica2" {
 		oneOf("", "sets=2")
 	}
 	oneOf("", "ext4", "btrfs")
 	oneOf("", "write-back", "write-back")
 	oneOf("", "nfs", "gluster")
 	for _, feature := range []string{"hard-disks", "sd-cards", "clocks", "old-kernel", "shard", "quota", "secondary",
-		"slow-link", "sync-page", "relay", "auto-repair"} {
+		"slow-link", "sync-page", "relay", "auto-repair", "idle-writers"} {
 		oneOf("", "", feature)
 	}
 	if !splits {
@@ -269,7 +288,7 @@ func drawVolume(r *rand.Rand, splits bool) (words []string) {
 func drawEpisodes(r *rand.Rand, splits bool) []string {
 	var episodes []string
 	for len(episodes) < 4 {
-		e := episode{faults: []fault{drawFault(r), drawFault(r)}}
+		e := episode{faults: []fault{drawFault(r), drawFault(r)}, redundancy: 1} // or else no data is destroyed
 		a, b := e.faults[0], e.faults[1]
 		if a.hits == b.hits && a.target == b.target { // a machine that is off cannot be frozen as well
 			continue

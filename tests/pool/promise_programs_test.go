@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,6 +42,7 @@ type programs struct {
 	NFS        bool             // this is the nfsHost, and the plan has NFS
 	Gluster    string           // the mount point on the glusterHost, if the plan has one
 	Protection string           // see plan.protection
+	Idle       bool             // the plan has idle-writers
 	Everyday   bool             // the plan has that feature
 	Alone      bool             // and no other programs run
 
@@ -104,6 +106,9 @@ func runPrograms(settings string) int {
 	all.Go(func() { runGroup("counters") })
 	if p.Everyday {
 		all.Go(func() { runGroup("everyday") })
+	}
+	for i := 0; p.Idle && i < idleWriters; i++ {
+		all.Go(func() { p.writeAndIdle(i) })
 	}
 	if p.Library != nil {
 		all.Go(p.useLibrary)
@@ -248,6 +253,34 @@ func (p *programs) writeSynced() {
 				}
 				return dir.Sync()
 			})
+		})
+	}
+}
+
+// Each mount has several idle writers, so that some of their files are on whichever brick fails.
+const idleWriters, idleSize, idlePiece = 4, 64 << 10, 4 << 10
+
+// writeAndIdle is "dd conv=fsync" with an input that stalls during each episode. It makes no call that the faults could
+// fail, so only the later ones can tell it that its earlier writes are lost.
+func (p *programs) writeAndIdle(writer int) {
+	for n := range p.numbers(0) {
+		name := fmt.Sprintf("/synced/%d/idle%d-%d", p.Client, writer, n)
+		p.step("idle", name, &n, func(path string) error {
+			err := withFile(path, os.O_CREATE|os.O_WRONLY, func(f *os.File) error {
+				for piece := range slices.Chunk(content(name, idleSize), idlePiece) {
+					if _, err := f.Write(piece); err != nil {
+						return err
+					}
+					for stalled := true; stalled; stalled = p.isSet("trouble") {
+						time.Sleep(250 * time.Millisecond)
+					}
+				}
+				return f.Sync()
+			})
+			if err != nil {
+				return err
+			}
+			return withFile(filepath.Dir(path), os.O_RDONLY, (*os.File).Sync)
 		})
 	}
 }

@@ -99,6 +99,12 @@ func TestPromisesOfOldMachines(t *testing.T) {
 		"jump-server 0 + cut-client 1, jump-client 0 around snapshot, freeze-server 1 forever, long-cut 0")
 }
 
+// No other copy shows that a disk has come back without its last writes.
+func TestPromisesOfOneCopy(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "distribute old-kernel idle-writers: dead-disk 0, dead-disk 1 + dead-disk 2")
+}
+
 func TestPromisesOfBtrfs(t *testing.T) {
 	tier.All(t)
 	runTrial(t, "replica3 btrfs write-back quota: stop 1 + power 0 + power 2, full 0 + snapshot, dead-disk 1, "+
@@ -214,7 +220,7 @@ func runTrial(test *testing.T, text string) {
 	t.check()
 }
 
-// newSet returns the names of the bricks for one more set. Sets of two come in threes, one on each pair of servers.
+// newSet returns the names of the bricks for one more set. Smaller sets come in threes, one on each server or pair.
 func (t *trial) newSet() (bricks []string) {
 	perServer := volumeKinds[t.plan.kind].perServer
 	if t.plan.kind == "replica2" {
@@ -424,7 +430,7 @@ func (t *trial) startPrograms(i int) {
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
 		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection(),
-		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone")})
+		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone"), Idle: t.plan.has("idle-writers")})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = in(t.t.Context(), c.ns, self)
