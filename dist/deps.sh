@@ -38,6 +38,7 @@ chromedriver     chromium-driver          chromedriver                   test-al
 chromium         chromium                 chromium                       test-all
 dbench           dbench                   dbench                         test
 debootstrap      debootstrap              debootstrap                    test-all
+dmsetup          dmsetup                  device-mapper                  test-all
 dockerd          docker.io                moby-engine                    test-all
 exportfs         nfs-kernel-server        nfs-utils                      test-all
 ganesha.nfsd     nfs-ganesha              nfs-ganesha                    test-all,bench-all

@@ -22,8 +22,22 @@ func TestOldKernel(t *testing.T) {
 	runGuest(t, "testdata/old_kernel.sh")
 }
 
+// TestBricksOnOldKernel runs bricks on Debian's User Mode Linux, which has no unique mount IDs. Under writes with
+// fsync, a brick is killed, and its disk drops out and is mounted again. Its volume has one copy, and then three.
+func TestBricksOnOldKernel(t *testing.T) {
+	t.Parallel()
+	tier.All(t)
+	for _, fs := range []string{"xfs", "ext4", "btrfs"} {
+		t.Run(fs, func(t *testing.T) {
+			tier.Needs(t, "linux.uml", "modprobe", "dmsetup", "mkfs."+fs)
+			runGuest(t, "testdata/old_bricks.sh", "fs="+fs)
+		})
+	}
+}
+
 // runGuest boots User Mode Linux with two empty disks and a script as its only program, which must print "all is well".
-func runGuest(t *testing.T, script string) {
+// Each of variables has the form NAME=VALUE.
+func runGuest(t *testing.T, script string, variables ...string) {
 	dir := t.TempDir()
 	script, err := filepath.Abs(script)
 	if err == nil {
@@ -36,6 +50,7 @@ func runGuest(t *testing.T, script string) {
 	defer cancel()
 	guest := uml.Guest(ctx, t, "mem=512M", "init="+script, "gofs="+gofs, "con0=null,fd:1", "ubda="+dir+"/a",
 		"ubdb="+dir+"/b", "uml_dir="+dir)
+	guest.Args = append(guest.Args, variables...)
 	if out, err := guest.CombinedOutput(); !strings.Contains(string(out), "\nall is well") {
 		t.Errorf("%v\n%s", err, out)
 	} else {
