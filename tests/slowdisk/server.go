@@ -50,6 +50,11 @@ func serve(text string) error {
 	if err != nil {
 		return err
 	}
+	// The last process to leave a mount namespace unmounts everything, and does so before it closes /dev/fuse. If that
+	// were this one, it would wait for its own answers for ever. A descriptor keeps the namespace until all are closed.
+	if _, err := syscall.Open("/proc/self/ns/mnt", syscall.O_RDONLY|syscall.O_CLOEXEC, 0); err != nil {
+		return err
+	}
 	root, served := new(fs.Inode), &file{image: image, queue: queue{Timing: o.Timing}}
 	if o.Log != "" {
 		if served.log.to, err = os.Create(o.Log); err != nil {
