@@ -39,7 +39,7 @@ func (f *file) checkLocks(ctx context.Context) error {
 	if f.lockLost.Load() {
 		return syscall.EBADFD
 	}
-	if v.Up != g.All() && slices.ContainsFunc(f.heldLocks(), func(l fop.HeldLock) bool {
+	if v.Up != g.All() && slices.ContainsFunc(f.lockSummary(), func(l fop.HeldLock) bool {
 		return !f.lockedBy(set(l.Handle) & v.Up)
 	}) {
 		return members.ErrDown
@@ -71,8 +71,11 @@ func (f *file) askHolders(ctx context.Context) (confirmed set) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, l := range f.locks.On(f.in.GFID()) {
-		f.locks.Record(f.in.GFID(), l.Handle&^uint64(lost), &l.LkReq)
+	gfid := f.in.GFID()
+	if slices.ContainsFunc(f.locks.Summary(gfid), func(l fop.HeldLock) bool { return set(l.Handle)&lost != 0 }) {
+		for _, l := range f.locks.On(gfid) {
+			f.locks.Record(gfid, l.Handle&^uint64(lost), &l.LkReq)
+		}
 	}
 	f.countHolders()
 	return confirmed
@@ -98,7 +101,7 @@ func (f *file) countHolders() {
 	if !g.Usable(g.View().Up) {
 		enough = g.Quorum.Met
 	}
-	f.lockLost.Store(slices.ContainsFunc(f.locks.View(f.in.GFID()), func(l fop.HeldLock) bool {
+	f.lockLost.Store(slices.ContainsFunc(f.locks.Summary(f.in.GFID()), func(l fop.HeldLock) bool {
 		return !enough(set(l.Handle))
 	}))
 }
@@ -131,15 +134,23 @@ func (f *file) changeLocks(change func(through *file)) {
 	}
 }
 
-// heldLocks returns the locks that were taken through the file. The Handle of each is the set of its holders.
-func (f *file) heldLocks() []fop.HeldLock {
+// heldLocks returns the locks between two offsets that were taken through the file. The Handle of each is the set of
+// its holders.
+func (f *file) heldLocks(start, end uint64) []fop.HeldLock {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.locks.On(f.in.GFID())
+	return f.locks.Within(f.in.GFID(), start, end)
+}
+
+// lockSummary is like heldLocks, but returns a fop.LockTable.Summary.
+func (f *file) lockSummary() []fop.HeldLock {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.locks.Summary(f.in.GFID())
 }
 
 // hasLock reports whether an application may hold a lock through the file.
-func (f *file) hasLock() bool { return len(f.heldLocks()) > 0 }
+func (f *file) hasLock() bool { return len(f.lockSummary()) > 0 }
 
 // spreadPause is the time between attempts to give a lock to a brick that refuses it. The brick may lack the file until
 // it is healed, or have granted the lock to a waiter for a moment.
@@ -239,8 +250,12 @@ func (f *file) spreadLocks(ctx context.Context) (done bool) {
 	if f.checkLocks(ctx) != nil {
 		return true
 	}
+	up := f.r.group.View().Up
+	if !slices.ContainsFunc(f.lockSummary(), func(l fop.HeldLock) bool { return up&^set(l.Handle) != 0 }) {
+		return true
+	}
 	done = true
-	for _, l := range f.heldLocks() {
+	for _, l := range f.heldLocks(0, math.MaxUint64) {
 		if lacking := f.r.group.View().Up &^ set(l.Handle); lacking != 0 {
 			done = f.spreadLock(ctx, l, lacking) && done
 		}
@@ -260,7 +275,7 @@ func (f *file) spreadLock(ctx context.Context, l fop.HeldLock, to set) bool {
 		return now.Owner == l.Owner && now.Flock == l.Flock && now.Type == l.Type && now.Start == l.Start &&
 			now.End == l.End
 	}
-	if !slices.ContainsFunc(f.heldLocks(), isL) {
+	if !slices.ContainsFunc(f.heldLocks(l.Start, l.Start), isL) {
 		return false
 	}
 	q := l.LkReq
@@ -271,7 +286,7 @@ func (f *file) spreadLock(ctx context.Context, l fop.HeldLock, to set) bool {
 	}
 	confirmed := f.askHolders(ctx)
 	f.mu.Lock()
-	held := f.locks.On(f.in.GFID())
+	held := f.locks.Within(f.in.GFID(), l.Start, l.Start)
 	k := slices.IndexFunc(held, isL)
 	valid := k >= 0 && f.lockedBy(set(held[k].Handle)&confirmed)
 	if valid {

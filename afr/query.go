@@ -3,7 +3,6 @@ package afr
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -282,7 +281,8 @@ func (r *replicate) ProgramLocks(ctx context.Context, q *fop.ProgramLocksReq) (*
 	for i := range answers.OK().Each {
 		all.Any = all.Any || answers.Of(i).Any
 		for _, l := range answers.Of(i).Locks {
-			if has[l] |= quorum.Of(i); r.group.Quorum.Met(has[l]) && !slices.Contains(all.Locks, l) {
+			listed := has[l] != 0 && r.group.Quorum.Met(has[l])
+			if has[l] |= quorum.Of(i); !listed && r.group.Quorum.Met(has[l]) {
 				all.Locks = append(all.Locks, l)
 			}
 		}
@@ -299,11 +299,11 @@ func (r *replicate) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply
 	if !r.group.Usable(answers.OK()) {
 		return nil, answers.Worst()
 	}
-	all := &fop.LinksReply{}
+	all, listed := &fop.LinksReply{}, map[fop.Link]bool{}
 	for i := range answers.OK().Each {
 		for _, l := range answers.Of(i).Links {
-			if !slices.Contains(all.Links, l) {
-				all.Links = append(all.Links, l)
+			if !listed[l] {
+				all.Links, listed[l] = append(all.Links, l), true
 			}
 		}
 	}

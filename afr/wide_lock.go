@@ -1,7 +1,6 @@
 package afr
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -156,12 +155,9 @@ func (w *wideLock) answer(f *file, q *fop.LkReq) *fop.LkReply {
 
 // held returns what the application holds between two offsets, in order.
 func (w *wideLock) held(start, end uint64) (ranges []fop.LkRange) {
-	for _, l := range w.f.locks.On(w.f.in.GFID()) {
-		if l.Start <= end && start <= l.End {
-			ranges = append(ranges, fop.LkRange{Type: l.Type, Start: max(start, l.Start), End: min(end, l.End)})
-		}
+	for _, l := range w.f.locks.Within(w.f.in.GFID(), start, end) {
+		ranges = append(ranges, fop.LkRange{Type: l.Type, Start: max(start, l.Start), End: min(end, l.End)})
 	}
-	slices.SortFunc(ranges, func(a, b fop.LkRange) int { return cmp.Compare(a.Start, b.Start) })
 	return ranges
 }
 

@@ -213,7 +213,7 @@ func (r *replicaSet) prevailAlone(ctx context.Context, l *lease.Lease, class cha
 // lock on one brick would be lost with the right to use that brick alone.
 func (r *replicaSet) locksAreEverywhere() bool {
 	return !slices.ContainsFunc(r.locked.all(), func(f *file) bool {
-		return !f.lockLost.Load() && slices.ContainsFunc(f.heldLocks(), func(l fop.HeldLock) bool {
+		return !f.lockLost.Load() && slices.ContainsFunc(f.lockSummary(), func(l fop.HeldLock) bool {
 			return set(l.Handle)|set(f.lostOn.Load()) != r.group.All()
 		})
 	})

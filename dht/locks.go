@@ -199,7 +199,7 @@ func (f *openFile) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	}
 	// A brick releases a flock while it waits to convert it to another type. We release it explicitly so that our table
 	// agrees, or a migration would restore the old lock on the target.
-	if q.Flock && q.Cmd == fop.LkWait && len(f.d.locks.held.Of(f.gfid, f.number)) > 0 {
+	if q.Flock && q.Cmd == fop.LkWait && f.d.locks.held.CountOf(f.gfid, f.number) > 0 {
 		now := *q
 		now.Cmd = fop.LkSet
 		if r, err := f.setLock(ctx, &now); !fop.CostsFlock(err) {

@@ -295,7 +295,7 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		return gofuse.EBADF
 	}
 	if h.flushed.Store(true); h.Flags&syscall.O_ACCMODE != syscall.O_RDONLY {
-		if err := b.client.BeforeClose(&h.Handle, len(b.locks.View(h.node.gfid)) > 0); err != nil {
+		if err := b.client.BeforeClose(&h.Handle, b.locks.Count(h.node.gfid) > 0); err != nil {
 			return status(err)
 		}
 	} else if b.mayEndLock(h, in) {
@@ -319,8 +319,9 @@ func (b *Bridge) Flush(_ <-chan struct{}, in *gofuse.FlushIn) gofuse.Status {
 		h.node.mu.Lock()
 		delete(h.node.holders, lockHolder{in.LockOwner, false}) // the kernel has written all before
 		h.node.mu.Unlock()
-		b.forgetLocks(h.node, func() { b.locks.Flush(h.node.gfid, fop.LkOwner(in.LockOwner)) })
-		_, err = h.File.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: fop.LkOwner(in.LockOwner)})
+		owner := fop.LkOwner(in.LockOwner)
+		b.forgetLocks(h.node, func() fop.LockChange { return b.locks.Flush(h.node.gfid, owner) })
+		_, err = h.File.Flush(background, &fop.FlushReq{Req: b.req(&in.InHeader), Owner: owner})
 	}
 	return status(cmp.Or(b.client.PeekLoss(&h.Handle), uncommitted, err))
 }
@@ -352,7 +353,7 @@ func (b *Bridge) Release(_ <-chan struct{}, in *gofuse.ReleaseIn) {
 	if !ok {
 		return
 	}
-	b.forgetLocks(h.node, func() { b.locks.Close(h.node.gfid, in.Fh) })
+	b.forgetLocks(h.node, func() fop.LockChange { return b.locks.Close(h.node.gfid, in.Fh) })
 	if in.ReleaseFlags&releaseFlockUnlock != 0 {
 		b.releaseFlock(h, in)
 	}

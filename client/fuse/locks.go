@@ -90,21 +90,21 @@ func (b *Bridge) lock(ctx context.Context, in *gofuse.LkIn, cmd fop.LkCmd) (*fop
 	return r, status(err)
 }
 
-// locksOf returns the locks that one holder has on n.
+// locksOf returns a summary of the locks that one holder has on n.
 func (b *Bridge) locksOf(n *node, holder lockHolder) []fop.HeldLock {
-	return slices.DeleteFunc(b.locks.On(n.gfid), func(l fop.HeldLock) bool {
+	return slices.DeleteFunc(b.locks.Summary(n.gfid), func(l fop.HeldLock) bool {
 		return lockHolder{uint64(l.Owner), l.Flock} != holder
 	})
 }
 
-// locksThrough returns the locks on n that were taken through the file fh.
+// locksThrough returns a summary of the locks on n that were taken through the file fh.
 func (b *Bridge) locksThrough(n *node, fh uint64) []fop.HeldLock {
-	return slices.DeleteFunc(b.locks.On(n.gfid), func(l fop.HeldLock) bool { return l.Handle != fh })
+	return slices.DeleteFunc(b.locks.Summary(n.gfid), func(l fop.HeldLock) bool { return l.Handle != fh })
 }
 
 // mayEndLock reports whether a close may give up a lock: one of its process, or one that ends with the open file.
 func (b *Bridge) mayEndLock(h *fileHandle, in *gofuse.FlushIn) bool {
-	return slices.ContainsFunc(b.locks.View(h.node.gfid), func(l fop.HeldLock) bool {
+	return slices.ContainsFunc(b.locks.Summary(h.node.gfid), func(l fop.HeldLock) bool {
 		return l.Handle == in.Fh || !l.Flock && l.Owner == fop.LkOwner(in.LockOwner)
 	})
 }
@@ -117,7 +117,7 @@ func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
 	}
 	h.borrowed.RLock() // the replay may overlap Release, which forgets the locks before it closes the file
 	defer h.borrowed.RUnlock()
-	if len(b.locks.Of(g, fh)) == 0 {
+	if b.locks.CountOf(g, fh) == 0 {
 		return nil
 	}
 	err := xlator.CheckLocks(background, h.File)
@@ -130,7 +130,7 @@ func (b *Bridge) checkLocks(g fop.GFID, fh uint64) error {
 // checkOtherWriteLocks is checkLocks for each open file of g, other than fh, that has an exclusive lock. The kernel
 // writes pages back through any file that has mapped them, and does not say which program changed them.
 func (b *Bridge) checkOtherWriteLocks(g fop.GFID, fh uint64) error {
-	for _, l := range b.locks.View(g) {
+	for _, l := range b.locks.Summary(g) {
 		if l.Handle != fh && l.Type == fop.LkWrite {
 			if err := b.checkLocks(g, l.Handle); err != nil {
 				return err
@@ -142,8 +142,7 @@ func (b *Bridge) checkOtherWriteLocks(g fop.GFID, fh uint64) error {
 
 // rememberLock keeps what a program did to its locks for the next process.
 func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
-	b.locks.Record(n.gfid, fh, q)
-	b.memory.SetLocks(n.gfid, &b.locks)
+	b.memory.ChangeLocks(n.gfid, func() fop.LockChange { return b.locks.Record(n.gfid, fh, q) })
 	b.client.NoteLocks(n.gfid, &b.locks)
 	if q.Flock && q.Type == fop.LkUnlock {
 		b.programs.unlocked(fh)
@@ -151,12 +150,11 @@ func (b *Bridge) rememberLock(n *node, fh uint64, q *fop.LkReq) {
 }
 
 // forgetLocks is for locks on n that went with a file or a process. drop takes them out of b.locks.
-func (b *Bridge) forgetLocks(n *node, drop func()) {
-	if len(b.locks.View(n.gfid)) == 0 {
+func (b *Bridge) forgetLocks(n *node, drop func() fop.LockChange) {
+	if b.locks.Count(n.gfid) == 0 {
 		return
 	}
-	drop()
-	b.memory.SetLocks(n.gfid, &b.locks)
+	b.memory.ChangeLocks(n.gfid, drop)
 	b.client.NoteLocks(n.gfid, &b.locks)
 }
 

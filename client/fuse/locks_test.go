@@ -107,7 +107,7 @@ func TestLockStaysWithUnsentWrites(t *testing.T) {
 			h := newHolder(t, c.flags, c.flock)
 			h.b.leaveWrite(h.n, 0, "ours")
 			h.offline.Store(true)
-			if st := c.giveUp(h); !fop.IsHeldBack(syscall.Errno(st)) || len(h.b.locks.On(h.n.gfid)) == 0 {
+			if st := c.giveUp(h); !fop.IsHeldBack(syscall.Errno(st)) || h.b.locks.Count(h.n.gfid) == 0 {
 				t.Errorf("during the outage: %v, and the locks are %v", st, h.b.locks.On(h.n.gfid))
 			}
 			if got := h.replayed(); got != "f=ours" {

@@ -49,8 +49,8 @@ func (n *node) isWALIndex() bool {
 
 // usesWALIndex reports whether a program of this machine has the lock on the index n, and has not lost it.
 func (b *Bridge) usesWALIndex(n *node) bool {
-	return slices.ContainsFunc(b.locks.View(n.gfid), func(l fop.HeldLock) bool {
-		return xlator.HasWALByte(l) && b.checkLocks(n.gfid, l.Handle) == nil
+	return slices.ContainsFunc(xlator.WALByteLocks(&b.locks, n.gfid), func(l fop.HeldLock) bool {
+		return b.checkLocks(n.gfid, l.Handle) == nil
 	})
 }
 

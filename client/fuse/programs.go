@@ -159,7 +159,7 @@ func (b *Bridge) holderOf(h *fileHandle, in *gofuse.LkIn) uint32 {
 // endedByClose returns the locks whose holders give them up with a close: the POSIX locks of its process, and a flock
 // if its holder closes the file. The holder's children, which close it when they exit, do not wait for each other.
 func (b *Bridge) endedByClose(h *fileHandle, in *gofuse.FlushIn) []fop.HeldLock {
-	return slices.DeleteFunc(b.locks.On(h.node.gfid), func(l fop.HeldLock) bool {
+	return slices.DeleteFunc(b.locks.Summary(h.node.gfid), func(l fop.HeldLock) bool {
 		if !l.Flock && l.Owner == fop.LkOwner(in.LockOwner) {
 			return false
 		}

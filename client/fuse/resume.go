@@ -75,6 +75,8 @@ func (b *Bridge) takeOver() {
 		for _, l := range held {
 			b.locks.Record(g, l.Handle, &l.LkReq)
 		}
+		// If that process died in the middle of a change, its records overlap.
+		b.memory.ChangeLocks(g, func() fop.LockChange { return fop.LockChange{Added: b.locks.On(g), Removed: held} })
 		b.client.NoteLocks(g, &b.locks)
 	}
 }
@@ -94,7 +96,7 @@ func (b *Bridge) reopenAll() {
 		b.unopened.mu.Lock()
 		var first, then []uint64
 		for number, l := range b.unopened.left {
-			if len(b.locks.Of(l.GFID, number)) > 0 {
+			if b.locks.CountOf(l.GFID, number) > 0 {
 				first = append(first, number)
 			} else {
 				then = append(then, number)
@@ -209,12 +211,12 @@ func (b *Bridge) reopenFile(n *node, l *unopened) (xlator.File, error) {
 		return held
 	})
 	if err != nil && !fop.IsDown(err) {
-		b.memory.AddLockDoubts(len(b.locks.Of(l.GFID, l.Number)))
+		b.memory.AddLockDoubts(b.locks.CountOf(l.GFID, l.Number))
 	}
 	if err != nil && len(held) > 0 && !fop.IsDown(err) {
 		b.log.Warn("a lock on an open file was lost", "gfid", l.GFID.String(), "reason", err)
 		f, err = xlator.Reopen(background, b.top.Open, l.GFID, b.openFlags(l.Flags), nil)
-		f = &lostLocksFile{File: f, isHeld: func() bool { return len(b.locks.Of(l.GFID, l.Number)) > 0 }}
+		f = &lostLocksFile{File: f, isHeld: func() bool { return b.locks.CountOf(l.GFID, l.Number) > 0 }}
 	}
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -328,6 +329,33 @@ func TestLocksRecorded(t *testing.T) {
 		if want := programs * int(1-round%2); len(recorded) != want {
 			t.Fatalf("%d locks are recorded, want %d", len(recorded), want)
 		}
+	}
+}
+
+// A request costs the mount no more memory if the file has many other locks.
+func TestLockAmongMany(t *testing.T) {
+	s := newSurvivor(t)
+	node, fh := s.create("f", syscall.O_RDWR)
+	set := func(typ uint32, at uint64) {
+		if st := s.SetLk(nil, s.lk(node, fh, 1, typ, at)); !st.Ok() {
+			t.Fatal(st)
+		}
+	}
+	allocated := func(among uint64) uint64 {
+		for i := range among {
+			set(syscall.F_WRLCK, 2*i)
+		}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		for i := range uint64(100) {
+			set(syscall.F_UNLCK, 2*i)
+			set(syscall.F_RDLCK, 2*i)
+		}
+		runtime.ReadMemStats(&after)
+		return after.TotalAlloc - before.TotalAlloc
+	}
+	if few, many := allocated(100), allocated(2000); many > 3*few {
+		t.Errorf("the same requests allocate %d bytes among 100 locks, and %d among 2,000", few, many)
 	}
 }
 

@@ -63,7 +63,7 @@ func (c *Client) NoteLocks(g fop.GFID, table *fop.LockTable) {
 	t := &c.holders
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	before, now := t.byInode[g], filesOf(table.View(g))
+	before, now := t.byInode[g], filesOf(table.Summary(g))
 	for _, f := range before {
 		delete(t.byProgram[f.by].inodes, g)
 	}
@@ -87,11 +87,12 @@ func (c *Client) NoteLocks(g fop.GFID, table *fop.LockTable) {
 // filesOf returns the files through which these locks are held, each once for each holder.
 func filesOf(locks []fop.HeldLock) (files []lockedFile) {
 	for _, l := range locks {
-		if f := (lockedFile{l.Handle, Program(l.PID)}); !slices.Contains(files, f) {
-			files = append(files, f)
-		}
+		files = append(files, lockedFile{l.Handle, Program(l.PID)})
 	}
-	return files
+	slices.SortFunc(files, func(a, b lockedFile) int {
+		return cmp.Or(cmp.Compare(a.number, b.number), cmp.Compare(a.by, b.by))
+	})
+	return slices.Compact(files)
 }
 
 // behind returns the holders of the locks that stand behind a caller's changes.

@@ -8,8 +8,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -53,10 +55,10 @@ type Memory struct {
 	gfids  cipher.Block
 	graphs int // guarded by mu: how many this process has had
 
-	opened map[uint64]int     // guarded by mu: records of open files and directories, by number
-	locks  map[fop.GFID][]int // guarded by mu: records of locks
-	losses map[fop.GFID]int   // guarded by mu: records of losses
-	bricks map[fop.GFID]int   // guarded by mu: records of bricks
+	opened map[uint64]int    // guarded by mu: records of open files and directories, by number
+	locks  map[lockKey][]int // guarded by mu: records of locks; several only if a process died in ChangeLocks
+	losses map[fop.GFID]int  // guarded by mu: records of losses
+	bricks map[fop.GFID]int  // guarded by mu: records of bricks
 
 	listings map[uint64]listing // guarded by mu: by the number of the open directory
 	listed   int                // guarded by mu: how many records they have
@@ -155,7 +157,7 @@ func privateMemory() (m *Memory) {
 
 // loadMemory reads a mapping, which then belongs to the Memory.
 func loadMemory(data []byte) (m *Memory, err error) {
-	m = &Memory{data: data, opened: map[uint64]int{}, locks: map[fop.GFID][]int{}, losses: map[fop.GFID]int{},
+	m = &Memory{data: data, opened: map[uint64]int{}, locks: map[lockKey][]int{}, losses: map[fop.GFID]int{},
 		bricks: map[fop.GFID]int{}, listings: map[uint64]listing{}}
 	switch binary.NativeEndian.Uint64(data) {
 	case 0:
@@ -176,7 +178,8 @@ func loadMemory(data []byte) (m *Memory, err error) {
 		case recordFile, recordDir:
 			m.opened[r.number] = m.top
 		case recordLock:
-			m.locks[r.gfid] = append(m.locks[r.gfid], m.top)
+			key := keyOf(r.gfid, &fop.HeldLock{Handle: r.number, LkReq: r.lock})
+			m.locks[key] = append(m.locks[key], m.top)
 		case recordLoss:
 			m.losses[r.gfid] = m.top
 		case recordBrick:
@@ -391,17 +394,30 @@ func (m *Memory) NoteClosed(number uint64) {
 	}
 }
 
-// SetLocks records all locks that programs have on an inode: the new ones first, so that none is missing at any moment.
-// The table is read with mu held: of two calls, the later one knows more.
-func (m *Memory) SetLocks(g fop.GFID, t *fop.LockTable) {
+// A lockKey tells a lock from all others.
+type lockKey struct {
+	gfid       fop.GFID
+	owner      fop.LkOwner
+	start, end uint64
+	flock      bool
+}
+
+func keyOf(g fop.GFID, l *fop.HeldLock) lockKey { return lockKey{g, l.Owner, l.Start, l.End, l.Flock} }
+
+// ChangeLocks records a change of the locks that programs have on an inode: the new ones first, so that none is missing
+// at any moment. It calls change with mu held, so that changes are recorded in the order in which they are made.
+func (m *Memory) ChangeLocks(g fop.GFID, change func() fop.LockChange) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	held := t.View(g)
-	old := m.locks[g]
-	delete(m.locks, g)
-	for _, h := range held {
-		if i := m.add(&record{kind: recordLock, number: h.Handle, gfid: g, lock: h.LkReq}); i >= 0 {
-			m.locks[g] = append(m.locks[g], i)
+	c := change()
+	var old []int
+	for _, l := range c.Removed {
+		old = append(old, m.locks[keyOf(g, &l)]...)
+		delete(m.locks, keyOf(g, &l))
+	}
+	for _, l := range c.Added {
+		if i := m.add(&record{kind: recordLock, number: l.Handle, gfid: g, lock: l.LkReq}); i >= 0 {
+			m.locks[keyOf(g, &l)] = []int{i}
 		}
 	}
 	for _, i := range old {
@@ -543,11 +559,9 @@ func (m *Memory) Left() (open []Opened, locks map[fop.GFID][]fop.HeldLock) {
 		open = append(open, Opened{Number: r.number, GFID: r.gfid, Flags: r.flags, IsDir: r.kind == recordDir})
 	}
 	locks = map[fop.GFID][]fop.HeldLock{}
-	for g, is := range m.locks {
-		for _, i := range is {
-			r := m.read(i)
-			locks[g] = append(locks[g], fop.HeldLock{Handle: r.number, LkReq: r.lock})
-		}
+	for _, i := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(m.locks))...))) {
+		r := m.read(i)
+		locks[r.gfid] = append(locks[r.gfid], fop.HeldLock{Handle: r.number, LkReq: r.lock})
 	}
 	return open, locks
 }

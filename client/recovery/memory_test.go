@@ -37,8 +37,7 @@ func TestMemory(t *testing.T) {
 	lock := fop.LkReq{Cmd: fop.LkSet, Type: fop.LkWrite, Owner: 7, PID: 8, Start: 9, End: 10, Flock: true}
 	var held fop.LockTable
 	for _, handle := range []uint64{3, 6} { // the second takes the first one's place
-		held.Record(gfids[0], handle, &lock)
-		m.SetLocks(gfids[0], &held)
+		m.ChangeLocks(gfids[0], func() fop.LockChange { return held.Record(gfids[0], handle, &lock) })
 	}
 	first, name, made := m.NextGraph(), m.Name(), m.gfid(4711)
 	second := m.NextGraph()

@@ -35,9 +35,10 @@ func (t *translator) newFile(child xlator.File, g fop.GFID, a *fop.Iatt, flags u
 	return f
 }
 
-// locks returns the locks that are held through f.
+// locks returns a summary of the locks that are held through f.
 func (f *openFile) locks() []fop.HeldLock {
-	return slices.DeleteFunc(f.t.table.locks.On(f.n.gfid), func(l fop.HeldLock) bool { return l.Handle != f.number })
+	all := f.t.table.locks.Summary(f.n.gfid)
+	return slices.DeleteFunc(all, func(l fop.HeldLock) bool { return l.Handle != f.number })
 }
 
 // noteLock records a lock that the caller of q has got, or an unlock.

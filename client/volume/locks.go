@@ -54,7 +54,7 @@ func (f *openFile) checkLocks() error {
 	if !f.lostLocks.Load() {
 		return nil
 	}
-	if len(f.s.held.Of(f.gfid, f.number)) > 0 {
+	if f.s.held.CountOf(f.gfid, f.number) > 0 {
 		return syscall.EBADFD
 	}
 	f.lostLocks.Store(false)

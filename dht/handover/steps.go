@@ -209,8 +209,7 @@ func (b *Batch) awaitLocks(ctx context.Context, f *File, deadline time.Time) err
 			return err
 		}
 		target, err := b.Vol.Subs[b.To].ProgramLocks(ctx, &fop.ProgramLocksReq{Req: subvols.Unnoticed(), GFID: f.GFID})
-		missing := func(l fop.ProgramLock) bool { return !covered(l, target.Locks) }
-		if err != nil || !slices.ContainsFunc(source.Locks, missing) {
+		if err != nil || covered(source.Locks, target.Locks) {
 			return err
 		}
 		if time.Now().After(deadline) {
@@ -220,18 +219,19 @@ func (b *Batch) awaitLocks(ctx context.Context, f *File, deadline time.Time) err
 	}
 }
 
-// covered reports whether locks include all of l, possibly in several pieces.
-func covered(l fop.ProgramLock, locks []fop.ProgramLock) bool {
-	for next := l.Start; ; {
-		i := slices.IndexFunc(locks, func(k fop.ProgramLock) bool {
-			return k.Mount == l.Mount && k.Owner == l.Owner && k.Flock == l.Flock && k.Type == l.Type &&
-				k.Start <= next && next <= k.End
-		})
-		if i < 0 || locks[i].End >= l.End {
-			return i >= 0
+// covered reports whether locks include all of each wanted one, possibly in several pieces.
+func covered(wanted, locks []fop.ProgramLock) bool {
+	alike := map[fop.ProgramLock]*fop.RangeTree[struct{}]{}
+	rangesLike := func(l fop.ProgramLock) *fop.RangeTree[struct{}] {
+		if l.Start, l.End = 0, 0; alike[l] == nil {
+			alike[l] = new(fop.RangeTree[struct{}])
 		}
-		next = locks[i].End + 1
+		return alike[l]
 	}
+	for _, l := range locks {
+		rangesLike(l).Add(l.Start, l.End, struct{}{})
+	}
+	return !slices.ContainsFunc(wanted, func(l fop.ProgramLock) bool { return !rangesLike(l).Covers(l.Start, l.End) })
 }
 
 // Conclude aborts the files that are not committed, and takes the others to Done. Every step is idempotent, and

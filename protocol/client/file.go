@@ -238,7 +238,7 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 
 // Flush drops the POSIX locks of an owner.
 func (f *file) Flush(ctx context.Context, q *fop.FlushReq) (*fop.Empty, error) {
-	locked := len(f.c.locks.On(f.gfid)) > 0
+	locked := f.c.locks.Count(f.gfid) > 0
 	f.c.locks.Flush(f.gfid, q.Owner)
 	r, err := on(ctx, &f.opened, &wire.Flush, q, transfer{})
 	if fop.IsDown(err) && locked && f.c.awaitRestore() {
@@ -270,7 +270,7 @@ func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 		f.c.addLockDoubts(1)
 	}
 	if fop.IsDown(err) && f.givesUp(q) {
-		locked := len(f.c.locks.On(f.gfid)) > 0
+		locked := f.c.locks.Count(f.gfid) > 0
 		if f.c.locks.Record(f.gfid, f.id, q); locked && f.c.awaitRestore() {
 			r, err = on(ctx, &f.opened, &wire.Lk, q, transfer{keep: true})
 		}
@@ -301,7 +301,7 @@ func (f *file) givesUp(q *fop.LkReq) bool {
 	case q.Cmd == fop.LkGet:
 		return false
 	case q.Type == fop.LkRead && !q.ByProgram():
-		return slices.ContainsFunc(f.c.locks.On(f.gfid), func(h fop.HeldLock) bool {
+		return slices.ContainsFunc(f.c.locks.Within(f.gfid, q.Start, q.Start), func(h fop.HeldLock) bool {
 			return h.Owner == q.Owner && h.Flock == q.Flock && h.Start <= q.Start && q.End <= h.End
 		})
 	}

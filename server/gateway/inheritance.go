@@ -85,7 +85,7 @@ type inheritedFile struct {
 }
 
 // hasInheritedLocks reports whether the session holds locks on a file that it has taken over.
-func (s *session) hasInheritedLocks(g fop.GFID) bool { return len(s.held.Of(g, inheritedFD)) > 0 }
+func (s *session) hasInheritedLocks(g fop.GFID) bool { return s.held.CountOf(g, inheritedFD) > 0 }
 
 // inherit is step 3 of a takeover.
 func (s *session) inherit(ctx context.Context, before *mgmt.Predecessor) {

@@ -60,7 +60,7 @@ func (q *request) lockWALByte(ctx context.Context, h *handle, lk *fop.LkReq) (er
 	turn, _ := q.indexes.LoadOrStore(h.gfid, new(sync.Mutex))
 	turn.(*sync.Mutex).Lock()
 	defer turn.(*sync.Mutex).Unlock()
-	if !slices.ContainsFunc(q.held.On(h.gfid), xlator.HasWALByte) {
+	if len(xlator.WALByteLocks(&q.held, h.gfid)) == 0 {
 		if _, isIndex, err := xlator.AskWALDatabase(ctx, q.graph, h.gfid); err != nil {
 			return err
 		} else if isIndex {
@@ -82,16 +82,17 @@ func (s *session) useForLocks(h *handle) {
 // addsLock reports whether lk can leave the client with more locks. An unlock in the middle of a lock does.
 func (s *session) addsLock(h *handle, lk *fop.LkReq) bool {
 	splits := func(k fop.HeldLock) bool { return k.Owner == lk.Owner && k.Start < lk.Start && lk.End < k.End }
-	return lk.Cmd != fop.LkGet && (lk.Type != fop.LkUnlock || slices.ContainsFunc(s.held.On(h.gfid), splits))
+	return lk.Cmd != fop.LkGet &&
+		(lk.Type != fop.LkUnlock || slices.ContainsFunc(s.held.Within(h.gfid, lk.Start, lk.Start), splits))
 }
 
 // countLocks makes a change to the held locks of a file, and puts the difference on the machine's account.
 func (s *session) countLocks(g fop.GFID, change func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	before := len(s.held.On(g))
+	before := s.held.Count(g)
 	change()
-	s.account.Locks.Add(len(s.held.On(g)) - before)
+	s.account.Locks.Add(s.held.Count(g) - before)
 }
 
 // lockBoth performs a request through the handle with the descriptor fd, and returns the reply for the client.

@@ -247,7 +247,7 @@ func (s *session) closeUnlocked(ctx context.Context) {
 	for fd, h := range maps.Clone(s.handles) {
 		closing.Go(func() error {
 			r, err := s.graph.Stat(ctx, &fop.StatReq{Req: fop.OwnRequest(), GFID: h.gfid})
-			if err == nil && r.Iatt.Nlink > 0 && len(s.held.On(h.gfid)) == 0 {
+			if err == nil && r.Iatt.Nlink > 0 && s.held.Count(h.gfid) == 0 {
 				s.closeHandle(fd, h)
 				s.mu.Lock()
 				defer s.mu.Unlock()

@@ -108,9 +108,9 @@ func (f *lockedFile) done() {
 	f.users, f.used = f.users-1, time.Now()
 }
 
-func (f *lockedFile) locks() []fop.HeldLock { return f.held.On(f.id.gfid) }
+func (f *lockedFile) count() int { return f.held.Count(f.id.gfid) }
 
-func (f *lockedFile) hasLostLock() bool { return len(f.held.Of(f.id.gfid, lost)) > 0 }
+func (f *lockedFile) hasLostLock() bool { return f.held.CountOf(f.id.gfid, lost) > 0 }
 
 // open opens the file in a volume that the caller is using, unless it is open. changing is held.
 func (f *lockedFile) open(ctx context.Context, v *volume) error {
@@ -152,7 +152,7 @@ func (f *lockedFile) close() {
 func (f *lockedFile) set(ctx context.Context, v *volume, lock *fop.LkReq) error {
 	switch {
 	case lock.Type == fop.LkUnlock:
-	case len(f.locks()) >= maxRangesPerFile, f.hasLostLock() && !lock.Reclaim:
+	case f.count() >= maxRangesPerFile, f.hasLostLock() && !lock.Reclaim:
 		return syscall.ENOLCK
 	}
 	err := f.open(ctx, v)
@@ -162,7 +162,7 @@ func (f *lockedFile) set(ctx context.Context, v *volume, lock *fop.LkReq) error 
 	if err != nil && (lock.Type != fop.LkUnlock || fop.Errno(err) != syscall.EBADFD && !fop.IsGone(err)) {
 		return err
 	}
-	if f.held.Record(f.id.gfid, valid, lock); len(f.locks()) == 0 {
+	if f.held.Record(f.id.gfid, valid, lock); f.count() == 0 {
 		f.outdated.Store(false)
 		f.cached.Store(nil)
 	}
@@ -175,7 +175,7 @@ func (f *lockedFile) lose(lock *fop.LkReq, why error) {
 		f.host.log.Error("a client has lost a lock, so its reads of the file and all its changes fail until it unlocks",
 			"client", f.host.id.Client, "gfid", f.id.gfid, "reason", why)
 	}
-	if len(f.locks()) < 2*maxRangesPerFile {
+	if f.count() < 2*maxRangesPerFile {
 		f.held.Record(f.id.gfid, lost, lock)
 		f.host.losses.Add(1)
 	}
@@ -209,9 +209,9 @@ func (f *lockedFile) send(ctx context.Context, lock *fop.LkReq) error {
 
 // wholeLockOf returns an owner's valid lock on the whole file, or nil.
 func (f *lockedFile) wholeLockOf(owner fop.LkOwner) *fop.LkReq {
-	for _, l := range f.held.Of(f.id.gfid, valid) {
-		if l.Owner == owner && l.IsWhole() {
-			return &l
+	for _, l := range f.held.Within(f.id.gfid, 0, 0) {
+		if l.Handle == valid && l.Owner == owner && l.IsWhole() {
+			return &l.LkReq
 		}
 	}
 	return nil
@@ -360,13 +360,12 @@ func (f *lockedFile) opened() (file xlator.File, writable bool) {
 
 // rangesOf returns what the owner of a lock holds within its range, in order.
 func (f *lockedFile) rangesOf(lock *fop.LkReq) (ranges []fop.LkRange) {
-	for _, l := range f.held.Of(f.id.gfid, valid) {
-		if l.Owner == lock.Owner && l.Start <= lock.End && lock.Start <= l.End {
+	for _, l := range f.held.Within(f.id.gfid, lock.Start, lock.End) {
+		if l.Handle == valid && l.Owner == lock.Owner {
 			ranges = append(ranges,
 				fop.LkRange{Type: l.Type, Start: max(l.Start, lock.Start), End: min(l.End, lock.End)})
 		}
 	}
-	slices.SortFunc(ranges, func(a, b fop.LkRange) int { return cmp.Compare(a.Start, b.Start) })
 	return ranges
 }
 
@@ -392,7 +391,9 @@ func (f *lockedFile) restore(lock *fop.LkReq, ranges []fop.LkRange) {
 }
 
 func (f *lockedFile) lostBy(owner fop.LkOwner) bool {
-	return slices.ContainsFunc(f.held.Of(f.id.gfid, lost), func(l fop.LkReq) bool { return l.Owner == owner })
+	return slices.ContainsFunc(f.held.Summary(f.id.gfid), func(l fop.HeldLock) bool {
+		return l.Handle == lost && l.Owner == owner
+	})
 }
 
 // releaseAll takes the host's locks off the bricks. They are forgotten if it is known to have restarted, and otherwise
@@ -408,7 +409,7 @@ func (f *lockedFile) releaseAll(hasRestarted bool) {
 
 // revoke is releaseAll with changing held.
 func (f *lockedFile) revoke(why error, forget bool) {
-	for _, l := range f.locks() {
+	for _, l := range f.held.On(f.id.gfid) {
 		all := &fop.LkReq{Req: asServer(), Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: l.Owner, End: math.MaxInt64}
 		if forget {
 			f.held.Record(f.id.gfid, valid, all)
@@ -449,7 +450,7 @@ func (f *lockedFile) tidy() {
 		f.revoke(errExcluded, false)
 	}
 	h.mu.Lock()
-	unused := f.users == 0 && len(f.held.Of(f.id.gfid, valid)) == 0 && (e == nil || time.Since(f.used) > fileIdleTime)
+	unused := f.users == 0 && f.held.CountOf(f.id.gfid, valid) == 0 && (e == nil || time.Since(f.used) > fileIdleTime)
 	if unused && !f.hasLostLock() {
 		delete(h.files, f.id)
 	}
@@ -521,7 +522,7 @@ func (q *request) underLocks(ctx context.Context, g fop.GFID, do func(locked xla
 	}
 	vs.mu.Lock()
 	f := h.files[id]
-	if f == nil || len(f.locks()) == 0 {
+	if f == nil || f.count() == 0 {
 		vs.mu.Unlock()
 		return do(nil, false)
 	}

@@ -47,7 +47,7 @@ func (s *Server) Status() *mgmt.NFSStatus {
 	}
 	for _, h := range hosts {
 		for _, f := range h.lockedFiles() {
-			if e, n := (*s.exports.Load())[f.id.export], len(f.held.Of(f.id.gfid, valid)); e != nil && n > 0 {
+			if e, n := (*s.exports.Load())[f.id.export], f.held.CountOf(f.id.gfid, valid); e != nil && n > 0 {
 				entry(h.id, e).Locks += n
 			}
 		}

@@ -35,7 +35,7 @@ func (f *lockedFile) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error)
 		if err := f.keepIndex(ctx, q); err != nil {
 			return nil, err
 		}
-	case xlator.IsForWALByte(q) && !slices.ContainsFunc(f.locks(), xlator.HasWALByte):
+	case xlator.IsForWALByte(q) && len(xlator.WALByteLocks(&f.held, f.id.gfid)) == 0:
 		return f.lockIndex(ctx, q)
 	case q.Cmd == fop.LkSet && q.Type == fop.LkRead && q.Start == sharedFirst && q.End == sharedLast:
 		return f.lockDatabase(ctx, q)
@@ -46,8 +46,8 @@ func (f *lockedFile) lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error)
 // lockDatabase notes what the host is about to cache, unless another of its programs may have done so already.
 func (f *lockedFile) lockDatabase(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
 	r, err := f.file.Lk(ctx, q)
-	isOthers := func(l fop.HeldLock) bool { return l.Owner != q.Owner && l.Start <= q.End && q.Start <= l.End }
-	if err == nil && !slices.ContainsFunc(f.locks(), isOthers) {
+	isOthers := func(l fop.HeldLock) bool { return l.Owner != q.Owner }
+	if err == nil && !slices.ContainsFunc(f.held.Within(f.id.gfid, q.Start, q.End), isOthers) {
 		soon, cancel := context.WithTimeout(ctx, connectTime) // the log's name may be on a set that is offline
 		defer cancel()
 		now, _ := versionOf(soon, f.volume.graph, f.id.gfid) // a database without an index does not need it
@@ -137,7 +137,7 @@ func (f *lockedFile) checkCache(ctx context.Context, granted *fop.LkReq, databas
 // keepIndex precedes an unlock. If that would end the host's turn before it has unlocked the database, the host
 // takes the byte in its own name, until tidyIndex.
 func (f *lockedFile) keepIndex(ctx context.Context, unlock *fop.LkReq) error {
-	users := slices.DeleteFunc(f.locks(), func(l fop.HeldLock) bool { return !xlator.HasWALByte(l) })
+	users := xlator.WALByteLocks(&f.held, f.id.gfid)
 	if len(users) != 1 || !xlator.HasWALByte(fop.HeldLock{LkReq: *unlock}) || f.keptFor != nil {
 		return nil
 	}
@@ -169,7 +169,7 @@ func (h *host) owner() fop.LkOwner { return fop.LkOwner(hashOf(h.id.Client.Strin
 
 // tidyIndex undoes keepIndex once the host has unlocked the database. changing is held.
 func (f *lockedFile) tidyIndex() {
-	if f.keptFor == nil || len(f.keptFor.locks()) > 0 {
+	if f.keptFor == nil || f.keptFor.count() > 0 {
 		return
 	}
 	unlock := f.host.asHost(&fop.LkReq{Cmd: fop.LkSet, Type: fop.LkUnlock, Owner: f.host.owner(), End: math.MaxInt64})
@@ -193,7 +193,7 @@ func (f *lockedFile) lockedAt(ctx context.Context, at fop.Link) (*lockedFile, er
 	}
 	f.host.mu.Lock()
 	defer f.host.mu.Unlock()
-	if other := f.host.files[fileID{f.id.export, r.Iatt.GFID}]; other != nil && len(other.locks()) > 0 {
+	if other := f.host.files[fileID{f.id.export, r.Iatt.GFID}]; other != nil && other.count() > 0 {
 		return other, nil
 	}
 	return nil, nil

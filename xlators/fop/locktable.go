@@ -16,116 +16,200 @@ type HeldLock struct {
 // LockTable remembers which locks programs hold, so that a client can reclaim them after a reconnect. They are kept by
 // inode: an owner may unlock through another file than it locked through. The zero value is ready; safe for concurrent
 // use.
+//
+// A file may have many thousands of locks. So what runs for each request must not use On or Of, which copy them all.
 type LockTable struct {
 	mu     sync.Mutex
-	inodes map[GFID][]HeldLock // guarded by mu; no empty slices, and their elements never change
+	inodes map[GFID]*inodeLocks // guarded by mu; each has a lock
 }
+
+// inodeLocks are the locks of one inode.
+type inodeLocks struct {
+	posix, flocks RangeTree[lockedRange] // apart, since a flock overlaps everything
+	groups        []*lockGroup           // the oldest first
+}
+
+func (in *inodeLocks) tree(flock bool) *RangeTree[lockedRange] {
+	if flock {
+		return &in.flocks
+	}
+	return &in.posix
+}
+
+// A lockGroup is what some locks have in common, which is everything but their ranges.
+type lockGroup struct {
+	handle uint64
+	owner  LkOwner
+	pid    uint32
+	typ    LkType
+	flock  bool
+	count  int
+}
+
+type lockedRange struct {
+	*lockGroup
+	start, end uint64
+}
+
+func (r lockedRange) held() HeldLock {
+	return HeldLock{r.handle,
+		LkReq{Cmd: LkSet, Type: r.typ, Owner: r.owner, PID: r.pid, Start: r.start, End: r.end, Flock: r.flock}}
+}
+
+// A LockChange says how the locks of an inode have changed. A lock that was cut is removed, and its rest is added.
+type LockChange struct{ Added, Removed []HeldLock }
 
 // Record notes that q succeeded on the file handle of gfid: a lock replaces what its
 // owner had in that range, an unlock removes it.
-func (t *LockTable) Record(gfid GFID, handle uint64, q *LkReq) {
+func (t *LockTable) Record(gfid GFID, handle uint64, q *LkReq) (c LockChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	left := t.inodes[gfid]
-	for i := range left {
-		if left[i].isReplacedBy(q) {
-			left = without(left, q)
-			break
+	in := t.inodes[gfid]
+	switch {
+	case q.Start > q.End, in == nil && q.Type == LkUnlock:
+		return c
+	case in == nil:
+		if in = new(inodeLocks); t.inodes == nil {
+			t.inodes = map[GFID]*inodeLocks{}
+		}
+		t.inodes[gfid] = in
+	}
+	isOwn := func(r *lockedRange) bool { return r.owner == q.Owner }
+	for _, r := range c.remove(in.tree(q.Flock).Take(q.Start, q.End, isOwn)) {
+		if r.start < q.Start {
+			in.add(&c, lockedRange{r.lockGroup, r.start, q.Start - 1})
+		}
+		if r.end > q.End && q.End < math.MaxInt64 {
+			in.add(&c, lockedRange{r.lockGroup, q.End + 1, r.end})
 		}
 	}
 	if q.Type != LkUnlock {
-		held := HeldLock{Handle: handle, LkReq: *q}
-		held.Req, held.Reclaim, held.Listing = Req{}, false, 0
-		left = append(left, held)
+		in.add(&c, lockedRange{in.groupOf(handle, q), q.Start, q.End})
 	}
-	t.set(gfid, left)
+	t.tidy(gfid, in)
+	return c
 }
 
-// isReplacedBy reports whether q concerns any part of h.
-func (h *HeldLock) isReplacedBy(q *LkReq) bool {
-	return h.Start <= q.End && h.End >= q.Start && h.Owner == q.Owner && h.Flock == q.Flock
-}
-
-// without returns a copy of held that lacks what q replaces.
-func without(held []HeldLock, q *LkReq) []HeldLock {
-	left := make([]HeldLock, 0, len(held)+2)
-	for _, h := range held {
-		if !h.isReplacedBy(q) {
-			left = append(left, h)
-			continue
-		}
-		if h.Start < q.Start {
-			before := h
-			before.End = q.Start - 1
-			left = append(left, before)
-		}
-		if h.End > q.End && q.End < math.MaxInt64 {
-			after := h
-			after.Start = q.End + 1
-			left = append(left, after)
+// groupOf returns the group for a new lock, and makes it if need be.
+func (in *inodeLocks) groupOf(handle uint64, q *LkReq) *lockGroup {
+	for _, g := range in.groups {
+		if g.handle == handle && g.owner == q.Owner && g.pid == q.PID && g.typ == q.Type && g.flock == q.Flock {
+			return g
 		}
 	}
-	return left
+	g := &lockGroup{handle: handle, owner: q.Owner, pid: q.PID, typ: q.Type, flock: q.Flock}
+	in.groups = append(in.groups, g)
+	return g
+}
+
+func (in *inodeLocks) add(c *LockChange, r lockedRange) {
+	r.count++
+	in.tree(r.flock).Add(r.start, r.end, r)
+	c.Added = append(c.Added, r.held())
+}
+
+// remove accounts for ranges that were taken out of their tree, and returns them.
+func (c *LockChange) remove(taken []lockedRange) []lockedRange {
+	for _, r := range taken {
+		r.count--
+		c.Removed = append(c.Removed, r.held())
+	}
+	return taken
+}
+
+// tidy ends each change. It drops what has no locks left.
+func (t *LockTable) tidy(gfid GFID, in *inodeLocks) {
+	if in.groups = slices.DeleteFunc(in.groups, func(g *lockGroup) bool { return g.count == 0 }); len(in.groups) == 0 {
+		delete(t.inodes, gfid)
+	}
 }
 
 // Flush notes that the POSIX locks of owner are gone.
-func (t *LockTable) Flush(gfid GFID, owner LkOwner) {
-	t.filter(gfid, func(h *HeldLock) bool { return h.Flock || h.Owner != owner })
+func (t *LockTable) Flush(gfid GFID, owner LkOwner) LockChange {
+	return t.drop(gfid, func(g *lockGroup) bool { return !g.flock && g.owner == owner })
 }
 
 // Close notes that the locks taken through handle are gone.
-func (t *LockTable) Close(gfid GFID, handle uint64) {
-	t.filter(gfid, func(h *HeldLock) bool { return h.Handle != handle })
+func (t *LockTable) Close(gfid GFID, handle uint64) LockChange {
+	return t.drop(gfid, func(g *lockGroup) bool { return g.handle == handle })
 }
 
-func (t *LockTable) filter(gfid GFID, keep func(*HeldLock) bool) {
+func (t *LockTable) drop(gfid GFID, pick func(*lockGroup) bool) (c LockChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	held := t.inodes[gfid]
-	if len(held) == 0 {
-		return
+	if in := t.inodes[gfid]; in != nil && slices.ContainsFunc(in.groups, pick) {
+		picked := func(r *lockedRange) bool { return pick(r.lockGroup) }
+		c.remove(in.posix.Take(0, math.MaxUint64, picked))
+		c.remove(in.flocks.Take(0, math.MaxUint64, picked))
+		t.tidy(gfid, in)
 	}
-	var left []HeldLock
-	for i := range held {
-		if keep(&held[i]) {
-			left = append(left, held[i])
-		}
-	}
-	t.set(gfid, left)
+	return c
 }
 
-func (t *LockTable) set(gfid GFID, held []HeldLock) {
-	if len(held) == 0 {
-		delete(t.inodes, gfid)
-		return
-	}
-	if t.inodes == nil {
-		t.inodes = map[GFID][]HeldLock{}
-	}
-	t.inodes[gfid] = held
-}
-
-// Of returns the locks held through handle.
-func (t *LockTable) Of(gfid GFID, handle uint64) []LkReq {
+// Within returns the locks of an inode that have any byte from start to end: POSIX locks by their start, then flocks.
+func (t *LockTable) Within(gfid GFID, start, end uint64) (locks []HeldLock) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var out []LkReq
-	for _, h := range t.inodes[gfid] {
-		if h.Handle == handle {
-			out = append(out, h.LkReq)
+	if in := t.inodes[gfid]; in != nil {
+		for _, flock := range [...]bool{false, true} {
+			for r := range in.tree(flock).Within(start, end) {
+				locks = append(locks, r.held())
+			}
 		}
 	}
-	return out
+	return locks
 }
 
 // On returns all locks of an inode.
-func (t *LockTable) On(gfid GFID) []HeldLock { return slices.Clone(t.View(gfid)) }
+func (t *LockTable) On(gfid GFID) []HeldLock { return t.Within(gfid, 0, math.MaxUint64) }
 
-// View is On without a copy, since a file may have thousands of locks. The caller must not change the result.
-func (t *LockTable) View(gfid GFID) []HeldLock {
+// Of returns the locks held through handle.
+func (t *LockTable) Of(gfid GFID, handle uint64) (locks []LkReq) {
+	if t.CountOf(gfid, handle) == 0 {
+		return nil
+	}
+	for _, l := range t.On(gfid) {
+		if l.Handle == handle {
+			locks = append(locks, l.LkReq)
+		}
+	}
+	return locks
+}
+
+// Summary is On without the ranges: locks that differ in nothing else appear once, with Start and End 0.
+func (t *LockTable) Summary(gfid GFID) (locks []HeldLock) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Clip(t.inodes[gfid])
+	if in := t.inodes[gfid]; in != nil {
+		for _, g := range in.groups {
+			locks = append(locks, lockedRange{lockGroup: g}.held())
+		}
+	}
+	return locks
+}
+
+// Count returns how many locks an inode has.
+func (t *LockTable) Count(gfid GFID) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if in := t.inodes[gfid]; in != nil {
+		return in.posix.Len() + in.flocks.Len()
+	}
+	return 0
+}
+
+// CountOf returns how many locks are held through handle.
+func (t *LockTable) CountOf(gfid GFID, handle uint64) (n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if in := t.inodes[gfid]; in != nil {
+		for _, g := range in.groups {
+			if g.handle == handle {
+				n += g.count
+			}
+		}
+	}
+	return n
 }
 
 // Inodes returns those that have locks, in no order.

@@ -180,16 +180,12 @@ func (t *posixTable) clear(q *ClearReq, c *Cleared) {
 		})
 	}
 	if q.Granted {
-		t.granted = slices.DeleteFunc(t.granted, func(k plock) bool {
-			if !picks(&k) {
-				return false
-			}
+		for _, k := range t.granted.drop(picks) {
 			c.Granted++
 			if !slices.Contains(c.Programs, k.client) {
 				c.Programs = append(c.Programs, k.client)
 			}
 			t.history.noteNew(t.gfid, &k) // so that it cannot be reclaimed
-			return true
-		})
+		}
 	}
 }

@@ -52,8 +52,8 @@ func (in *inode) dump() InodeLocks {
 	for _, w := range in.waiting {
 		r.Locks = append(r.Locks, w.lock.info(w.since))
 	}
-	for i := range in.posix.granted {
-		r.Locks = append(r.Locks, in.posix.granted[i].info(time.Time{}))
+	for k := range in.posix.granted.all() {
+		r.Locks = append(r.Locks, k.info(time.Time{}))
 	}
 	for _, w := range in.posix.waiting {
 		r.Locks = append(r.Locks, w.lock.info(w.since))

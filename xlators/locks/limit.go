@@ -1,7 +1,6 @@
 package locks
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -85,8 +84,8 @@ func (l *locks) recount() {
 			for _, w := range in.waiting {
 				held[holder{w.lock.machine, false}] += w.lock.weight(nil)
 			}
-			for i := range in.posix.granted {
-				held[holder{in.posix.granted[i].machine, true}]++
+			for k := range in.posix.granted.all() {
+				held[holder{k.machine, true}]++
 			}
 			for _, w := range in.posix.waiting {
 				held[holder{w.lock.machine, true}]++
@@ -110,10 +109,12 @@ func (f *file) admitProgram(k *plock) bool {
 	s := f.l.shard(f.gfid)
 	s.mu.Lock()
 	added := 0
-	if in := s.inodes[f.gfid]; in != nil && slices.ContainsFunc(in.posix.granted, func(g plock) bool {
-		return g.owner == k.owner && g.flock == k.flock && g.start < k.start && k.end < g.end
-	}) {
-		added++
+	if in := s.inodes[f.gfid]; in != nil {
+		for g := range in.posix.granted.within(k.flock, k.start, k.start) {
+			if g.owner == k.owner && g.start < k.start && k.end < g.end {
+				added++
+			}
+		}
 	}
 	s.mu.Unlock()
 	if k.typ != fop.LkUnlock {

@@ -195,8 +195,7 @@ func (c control) ProgramLocks(_ context.Context, q *fop.ProgramLocksReq) (*fop.P
 	var clients []uint64
 	if in := s.inodes[q.GFID]; in != nil {
 		r.Any = !in.posix.idle()
-		for i := range in.posix.granted {
-			k := &in.posix.granted[i]
+		for k := range in.posix.granted.all() {
 			r.Locks = append(r.Locks, k.held())
 			if !slices.Contains(clients, k.client) {
 				clients = append(clients, k.client)

@@ -1,7 +1,6 @@
 package locks
 
 import (
-	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -70,21 +69,11 @@ type pwaiter struct {
 type posixTable struct {
 	gfid    fop.GFID
 	history *history // the shard's
-	granted []plock
+	granted plocks
 	waiting []*pwaiter
 }
 
-func (t *posixTable) idle() bool { return len(t.granted) == 0 && len(t.waiting) == 0 }
-
-// conflict returns a granted lock in the way of k, or nil.
-func (t *posixTable) conflict(k *plock) *plock {
-	for i := range t.granted {
-		if t.granted[i].conflicts(k) {
-			return &t.granted[i]
-		}
-	}
-	return nil
-}
+func (t *posixTable) idle() bool { return t.granted.isEmpty() && len(t.waiting) == 0 }
 
 // set replaces what k.owner holds in k's range by k: splitting, and merging with
 // neighbours of the same type, as fcntl(2) says. It returns what was there.
@@ -92,40 +81,34 @@ func (t *posixTable) conflict(k *plock) *plock {
 // A client that undoes k would revive a lock which its program gave up while the connection was lost. So what that
 // client has not reclaimed is not returned.
 func (t *posixTable) set(k plock) (was []fop.LkRange) {
-	var out []plock
 	asked := k
-	for _, g := range t.granted {
-		unclaimed := g.lost && g.client == k.client
-		if g.owner == k.owner && g.flock == k.flock && g.start <= asked.end && asked.start <= g.end && !unclaimed {
+	alike := func(g *plock) bool { return g.typ == asked.typ && g.by == asked.by }
+	overlaps := func(g *plock) bool { return g.start <= asked.end && asked.start <= g.end }
+	for _, g := range t.granted.take(k.flock, max(k.start, 1)-1, k.end+1, func(g *plock) bool {
+		return g.owner == asked.owner && (overlaps(g) || alike(g))
+	}) {
+		if unclaimed := g.lost && g.client == k.client; overlaps(&g) && !unclaimed {
 			was = append(was, fop.LkRange{Type: g.typ, Start: max(g.start, asked.start),
 				End: shownEnd(min(g.end, asked.end))})
 		}
-		alike := g.typ == k.typ && g.by == k.by
-		if g.owner != k.owner || g.flock != k.flock || g.end < k.start && (g.end+1 != k.start || !alike) ||
-			g.start > k.end && (k.end+1 != g.start || !alike) {
-			out = append(out, g)
-			continue
-		}
-		if alike { // touching or overlapping: one lock
+		if alike(&g) { // touching or overlapping: one lock
 			k.start, k.end = min(k.start, g.start), max(k.end, g.end)
 			continue
 		}
-		if g.start < k.start {
+		if g.start < asked.start {
 			left := g
-			left.end = k.start - 1
-			out = append(out, left)
+			left.end = asked.start - 1
+			t.granted.add(left)
 		}
-		if g.end > k.end {
+		if g.end > asked.end {
 			right := g
-			right.start = k.end + 1
-			out = append(out, right)
+			right.start = asked.end + 1
+			t.granted.add(right)
 		}
 	}
 	if k.typ != fop.LkUnlock {
-		out = append(out, k)
+		t.granted.add(k)
 	}
-	t.granted = out
-	slices.SortFunc(was, func(a, b fop.LkRange) int { return cmp.Compare(a.Start, b.Start) })
 	return was
 }
 
@@ -153,7 +136,7 @@ func (t *posixTable) grant() {
 func (t *posixTable) grantOnce() {
 	kept := t.waiting[:0]
 	for _, w := range t.waiting {
-		if t.conflict(&w.lock) == nil {
+		if t.granted.conflict(&w.lock) == nil {
 			w.was = t.setNew(w.lock)
 			close(w.granted)
 		} else {
@@ -171,17 +154,14 @@ func (k *plock) endsWith(client uint64, programs fop.ProgramLocks) bool {
 
 // dropClient takes locks from a client, as programs demands.
 func (t *posixTable) dropClient(client uint64, programs fop.ProgramLocks) {
-	for i := range t.granted {
-		k := &t.granted[i]
+	for k := range t.granted.all() {
 		k.lost = k.lost || programs == fop.KeepProgramLocks && k.client == client
 	}
-	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool {
-		ends := k.endsWith(client, programs)
-		if ends && k.lost {
+	for _, k := range t.granted.drop(func(k *plock) bool { return k.endsWith(client, programs) }) {
+		if k.lost {
 			t.history.lapse(t.gfid, k)
 		}
-		return ends
-	})
+	}
 	if programs == fop.DropLostLocks {
 		return // the client is there
 	}
@@ -190,12 +170,12 @@ func (t *posixTable) dropClient(client uint64, programs fop.ProgramLocks) {
 
 // dropOwner removes the locks of o, of one kind.
 func (t *posixTable) dropOwner(o program, flock bool) {
-	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.owner == o && k.flock == flock })
+	t.granted.take(flock, 0, math.MaxUint64, func(k *plock) bool { return k.owner == o })
 }
 
 // dropFile removes the locks that were taken through f. Those of a lost connection stay until they lapse.
 func (t *posixTable) dropFile(f *file) {
-	t.granted = slices.DeleteFunc(t.granted, func(k plock) bool { return k.by == f && !k.lost })
+	t.granted.drop(func(k *plock) bool { return k.by == f && !k.lost })
 }
 
 // A file is an open file that programs can lock through.
@@ -283,7 +263,7 @@ func (f *file) test(k *plock, byProgram bool) *fop.LkReply {
 	defer s.mu.Unlock()
 	in := s.get(f.gfid)
 	defer s.put(in)
-	c := in.posix.conflict(k)
+	c := in.posix.granted.conflict(k)
 	if c == nil {
 		if byProgram {
 			s.history.noteNew(f.gfid, k)
@@ -303,7 +283,7 @@ func (f *file) tryOrQueue(k plock, wait bool) (w *pwaiter, was []fop.LkRange, er
 	defer s.mu.Unlock()
 	in := s.get(f.gfid)
 	defer s.put(in)
-	if k.typ == fop.LkUnlock || in.posix.conflict(&k) == nil {
+	if k.typ == fop.LkUnlock || in.posix.granted.conflict(&k) == nil {
 		was = in.posix.setNew(k)
 		in.posix.grant() // an unlock or a downgrade lets others in
 		return nil, was, nil

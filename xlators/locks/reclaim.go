@@ -80,7 +80,7 @@ func (f *file) reclaim(k plock, listing uint64) (was []fop.LkRange, ok bool) {
 	in, h := s.get(f.gfid), &s.history
 	defer s.put(in)
 	fromLastRun := f.l.holders.wasListed(k.owner.mount, listing) && h.locked != nil && !h.locked[f.gfid]
-	if in.posix.conflict(&k) != nil || !fromLastRun && !covers(slices.Concat(in.posix.granted, h.lapsed[f.gfid]), k) {
+	if in.posix.granted.conflict(&k) != nil || !fromLastRun && !in.posix.covers(&k) {
 		return nil, false
 	}
 	was = in.posix.set(k)
@@ -88,18 +88,22 @@ func (f *file) reclaim(k plock, listing uint64) (was []fop.LkRange, ok bool) {
 	return was, true
 }
 
-// covers reports whether the locks of k's owner among held include every byte of k, and are as strong.
-func covers(held []plock, k plock) bool {
-	for {
-		i := slices.IndexFunc(held, func(h plock) bool {
-			return h.owner == k.owner && h.flock == k.flock && (h.typ == fop.LkWrite || k.typ == fop.LkRead) &&
-				h.start <= k.start && k.start <= h.end
-		})
-		if i < 0 || held[i].end >= k.end {
-			return i >= 0
+// covers reports whether the granted and lapsed locks of k's owner include every byte of k, and are as strong.
+func (t *posixTable) covers(k *plock) bool {
+	var own fop.RangeTree[struct{}]
+	note := func(h *plock) {
+		if h.owner == k.owner && h.flock == k.flock && (h.typ == fop.LkWrite || k.typ == fop.LkRead) &&
+			h.start <= k.end && k.start <= h.end {
+			own.Add(h.start, h.end, struct{}{})
 		}
-		k.start = held[i].end + 1
 	}
+	for h := range t.granted.within(k.flock, k.start, k.end) {
+		note(h)
+	}
+	for _, h := range t.history.lapsed[t.gfid] {
+		note(&h)
+	}
+	return own.Covers(k.start, k.end)
 }
 
 // A HolderList names the mounts that may reclaim locks from the brick's next process. Mounts are identified by
@@ -159,7 +163,7 @@ func (l *locks) delist(q *fop.DisconnectReq) {
 		s := &l.shards[i]
 		s.mu.Lock()
 		for _, in := range s.inodes {
-			for _, k := range in.posix.granted {
+			for k := range in.posix.granted.all() {
 				ends := k.endsWith(q.Client, q.Programs)
 				lapses, keeps = lapses || ends && k.lost, keeps || !ends && k.owner.mount == mount
 			}

@@ -2,6 +2,7 @@ package xlator
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -37,6 +38,11 @@ func IsForWALByte(q *fop.LkReq) bool {
 
 // HasWALByte reports whether a lock includes that byte.
 func HasWALByte(l fop.HeldLock) bool { return !l.Flock && l.Start <= walByte && walByte <= l.End }
+
+// WALByteLocks returns the locks on g that include that byte.
+func WALByteLocks(t *fop.LockTable, g fop.GFID) []fop.HeldLock {
+	return slices.DeleteFunc(t.Within(g, walByte, walByte), func(l fop.HeldLock) bool { return l.Flock })
+}
 
 // A WALIndex is an open index that no program of its machine is using. The caller keeps it so until it has recorded
 // the result of Lk.
