@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestServerIsLate: an entry of fstab is mounted although the server comes up after the
@@ -100,10 +102,11 @@ func TestStopBricks(t *testing.T) {
 	stop := func() { c.sh("../../dist/stop-bricks %s/run", c.dir) }
 	c.daemon.Process.Signal(syscall.SIGSTOP)
 	stop()
-	for _, pid := range before {
-		if err := alive(pid); err != nil {
-			t.Error(err)
-		}
+	if left := gofsd.Running(c.dir + "/run/vols/*/*.pid"); len(left) > 0 {
+		t.Errorf("the processes %v still serve", left)
+	}
+	for _, pid := range before { // a brick unlocks its pid file just before it exits
+		c.waitFor(10*time.Second, func() error { return alive(pid) })
 	}
 	stop() // the files of dead bricks name no process to end
 	c.daemon.Process.Signal(syscall.SIGCONT)
