@@ -24,6 +24,7 @@ type app struct {
 	ledger  *ledger
 	nemesis *nemesis
 	files   map[string]xlator.File // by path; the logs and images stay open
+	parcels int                    // how often it has relocated its parcel
 }
 
 // The files that all apps use. Each also has a directory of its own, with an "image" and a "state".
@@ -40,7 +41,10 @@ func (a *app) own(name string) string { return fmt.Sprintf("/app%d/%s", a.c.id, 
 // prepareApps is prepare for a scenario with apps.
 func (s *sim) prepareApps(sc scenario.Scenario, n *nemesis) {
 	l := &ledger{s: s}
-	l.mayLose = s.errors || slices.ContainsFunc(sc.Steps, func(st scenario.Step) bool { return st.Has("power-loss") })
+	l.mayLose = s.errors || slices.ContainsFunc(sc.Steps, func(st scenario.Step) bool {
+		st, _ = st.Fault()
+		return st.Has("power-loss")
+	})
 	for id := range sc.Clients() {
 		c, connections := s.connect(id), &recovery.Connections{}
 		for _, l := range c.links {
@@ -48,7 +52,7 @@ func (s *sim) prepareApps(sc scenario.Scenario, n *nemesis) {
 		}
 		c.Xlator = recovery.NewTranslator(c.Xlator, recovery.Options{Connections: connections,
 			OutageTimeout: recovery.DefaultOutageTimeout, Log: s.logger(fmt.Sprint("client ", id))})
-		s.clients, s.apps = append(s.clients, c), append(s.apps, &app{s, c, l, n, map[string]xlator.File{}})
+		s.clients, s.apps = append(s.clients, c), append(s.apps, &app{s, c, l, n, map[string]xlator.File{}, 0})
 		time.Sleep(time.Duration(s.randomFor("mount", id).Int64N(int64(time.Millisecond))))
 	}
 	paths := []string{distinctLog, identicalLog, sharedImage, fcntlCounter, flockCounter}
@@ -68,6 +72,15 @@ func (s *sim) prepareApps(sc scenario.Scenario, n *nemesis) {
 		if err := first.put(p, ""); err != nil {
 			s.t.Fatal(err)
 		}
+	}
+	for _, a := range s.apps {
+		if !slices.ContainsFunc(sc.Steps, func(st scenario.Step) bool { return st.Verb == "relocate" }) {
+			break
+		}
+		if err := first.put(a.parcel(0), parcelText); err != nil {
+			s.t.Fatal(err)
+		}
+		l.carriers = append(l.carriers, a)
 	}
 	if err := first.syncFS(); err != nil {
 		s.t.Fatal(err)
@@ -109,6 +122,11 @@ func (a *app) mayFail(st scenario.Step, errno syscall.Errno) bool {
 }
 
 func (a *app) do(st scenario.Step) error {
+	if fault, is := st.Fault(); is {
+		a.nemesis.start(fault)
+		time.Sleep(time.Nanosecond)
+		return nil
+	}
 	switch st.Verb {
 	case "append":
 		return a.write(either(st.Has("identical"), identicalLog, distinctLog), atEnd, st.Has("fsync"))
@@ -132,10 +150,10 @@ func (a *app) do(st scenario.Step) error {
 			err = a.moveByLink(first, c.path)
 		}
 		return a.ledger.end(c, err)
-	case "cut":
-		st.Actor = scenario.Word(fmt.Sprint("client", a.c.id))
-		a.nemesis.start(st)
-		time.Sleep(time.Nanosecond)
+	case "relocate":
+		return a.relocate()
+	case "pause":
+		time.Sleep(st.Args[0].Duration())
 		return nil
 	case "draw":
 		return a.draw(st)
@@ -275,6 +293,20 @@ func (a *app) moveByLink(from, to string) error {
 		return err
 	}
 	return a.unlink(from)
+}
+
+const parcelText = "parcel"
+
+// parcel returns the path of the app's parcel after n moves.
+func (a *app) parcel(n int) string { return a.own(fmt.Sprint("parcel", n)) }
+
+// relocate moves the app's parcel with "cp && rm".
+func (a *app) relocate() error {
+	if err := a.put(a.parcel(a.parcels+1), parcelText); err != nil {
+		return err
+	}
+	a.parcels++
+	return a.unlink(a.parcel(a.parcels - 1))
 }
 
 // remove is "rm -f".

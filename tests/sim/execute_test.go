@@ -97,10 +97,11 @@ func (s *sim) expectFaults(steps []scenario.Step) {
 	victims, crashes := map[scenario.Word]bool{}, map[int]bool{}
 	clientFails, allCrash := false, false
 	for _, st := range steps {
+		st, _ = st.Fault()
 		actor := st.Actor.Kind()
 		s.conf.moves = s.conf.moves || actor == "mover"
 		s.errors = s.errors || st.Verb == "disk-full" || st.Verb == "disk-error"
-		clientFails = clientFails || actor == "client" || actor == "pool" || st.Verb == "cut"
+		clientFails = clientFails || actor == "client" || actor == "pool"
 		allCrash = allCrash || actor == "pool"
 		if actor == "brick" {
 			victims[st.Actor] = true

@@ -19,12 +19,14 @@ import (
 //  1. A change that was synced is there, unless a later one has replaced it.
 //  2. So is one that was only acknowledged, unless its client has crashed or its loss was reported. None is there
 //     twice. Without a power failure or a disk error, not even a report excuses a loss outside the shared image.
+//     Nor does a client's crash then destroy a file that it was moving with "cp && rm".
 //  3. No number is drawn twice, unless a power loss has undone the first draw as item 2 allows. Each job is taken
 //     by exactly one of the apps that try.
 //  4. Each box is in the tree once, with its content, and all sets agree.
 type ledger struct {
-	s       *sim
-	mayLose bool // the scenario has faults that can destroy an acknowledged change
+	s        *sim
+	mayLose  bool   // the scenario has faults that can destroy an acknowledged change
+	carriers []*app // those that have a parcel
 
 	mu     sync.Mutex
 	clock  int      // guarded by mu; advances when a claim begins or ends
@@ -196,6 +198,7 @@ func (s *sim) finishApps() {
 	}
 	l.checkDraws(found)
 	l.checkJobs(found)
+	l.checkParcels(found)
 	l.checkBoxes(found)
 	if s.conf.distributed() {
 		s.checkParts(c)
@@ -261,6 +264,19 @@ func (l *ledger) checkPlace(c *claim, found map[string]string) {
 		l.s.logf("the files are %q", slices.Sorted(maps.Keys(found)))
 		l.s.fail("promise %d: %s has %q, want app%d's %q or a later change", c.promise(), c.path, text, c.app.c.id,
 			c.text)
+	}
+}
+
+// checkParcels checks that each parcel is whole under one of the names that it has had.
+func (l *ledger) checkParcels(found map[string]string) {
+	for _, a := range l.carriers {
+		whole := false
+		for n := range a.parcels + 1 {
+			whole = whole || found[a.parcel(n)] == parcelText
+		}
+		if !whole && !l.mayLose {
+			l.s.fail("promise 2: app%d has copied its parcel and removed the original, and neither is there", a.c.id)
+		}
 	}
 }
 

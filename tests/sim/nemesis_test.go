@@ -173,8 +173,9 @@ func (n *nemesis) crash(i int, st scenario.Step) {
 	n.restart(i, st, s.randomFor(st.At))
 	own.release()
 	n.confirm(i)
-	s.reconnect()
-	n.awaitHealed(i)
+	if s.reconnect(); !st.Has("no-heal") {
+		n.awaitHealed(i)
+	}
 }
 
 // die is a crash with a loss of power. If that happens silently, requests go unanswered until the clients notice.

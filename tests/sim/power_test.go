@@ -42,6 +42,7 @@ type stored struct {
 	inodes xlator.Xlator
 	missed map[fop.GFID]map[string]bool
 	open   map[fop.GFID]xlator.File // files are kept open while changes are made again, as they were then
+	filled map[*fop.MknodReq]bool   // the creations whose content has reached the disk
 }
 
 func (s stored) close(g fop.GFID) {
@@ -72,7 +73,7 @@ type noted struct {
 // newFSJournal makes an empty disk; opts are those of package mem.
 func newFSJournal(opts xlator.Options) (*fsJournal, error) {
 	j := &fsJournal{stored: stored{missed: map[fop.GFID]map[string]bool{}, open: map[fop.GFID]xlator.File{}}}
-	j.unsynced, j.logs = map[fop.GFID][]int{}, newRedoLogs()
+	j.unsynced, j.filled, j.logs = map[fop.GFID][]int{}, map[*fop.MknodReq]bool{}, newRedoLogs()
 	var err error
 	if j.inodes, err = mem.New(xlator.Env{}, opts, nil); err != nil {
 		return nil, err
@@ -242,17 +243,26 @@ func (j *fsJournal) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply
 	defer j.mu.Unlock()
 	dated(&q.Req)
 	r, err := j.inodes.Mknod(ctx, q)
-	if err == nil {
-		j.note(noted{again: func(s stored) {
-			s.anew(q.GFID)
-			s.inodes.Mknod(ctx, q)
-			if o, err := s.inodes.Open(ctx, &fop.OpenReq{Req: q.Req, GFID: q.GFID}); err == nil {
-				s.close(q.GFID)
-				s.open[q.GFID] = o.File
-			}
-		}, inodes: []fop.GFID{q.Parent, q.GFID}})
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	// The content reaches the disk like any other write. It is noted first, so that its fate is known to the creation.
+	empty := q
+	if q.Copy != nil && len(q.Copy.Content) > 0 {
+		empty = new(*q)
+		empty.Copy = new(*q.Copy)
+		empty.Copy.Content = nil
+		j.note(noted{data: true, inodes: []fop.GFID{q.GFID}, again: func(s stored) { s.filled[q] = true }})
+	}
+	j.note(noted{again: func(s stored) {
+		s.anew(q.GFID)
+		s.inodes.Mknod(ctx, either(s.filled[q], q, empty))
+		if o, err := s.inodes.Open(ctx, &fop.OpenReq{Req: q.Req, GFID: q.GFID}); err == nil {
+			s.close(q.GFID)
+			s.open[q.GFID] = o.File
+		}
+	}, inodes: []fop.GFID{q.Parent, q.GFID}})
+	return r, nil
 }
 
 func (j *fsJournal) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {

@@ -36,7 +36,7 @@ func (g *generator) burst(at time.Duration, client int, outage bool) {
 	app, kind, last := fmt.Sprint("app", client), g.IntN(8), ""
 	d := lasting(g.upTo(time.Second))
 	for range 1 + g.IntN(4) {
-		last = g.appOperation(kind)
+		last = g.appOperation(kind, 6)
 		g.add(at, app, last)
 	}
 	switch {
@@ -49,7 +49,7 @@ func (g *generator) burst(at time.Duration, client int, outage bool) {
 		g.add(at, app, "cut "+d+option(g.oneIn(2), "lossy"))
 	}
 	for range g.IntN(3) {
-		g.add(at, app, pick(g, g.appOperation(kind), g.appOperation(kind), "syncfs"))
+		g.add(at, app, pick(g, g.appOperation(kind, 6), g.appOperation(kind, 6), "syncfs"))
 	}
 	if outage {
 		g.add(at+g.upTo(pick(g, 10*g.sc.Latency, time.Second/2)), fmt.Sprint("app", (client+1)%g.clients), last)
@@ -83,9 +83,9 @@ func (g *generator) death(rebalanced bool) {
 	}
 }
 
-// appOperation returns an operation of one of eight kinds.
-func (g *generator) appOperation(kind int) string {
-	fsync := option(g.oneIn(6), "fsync")
+// appOperation returns an operation of one of eight kinds. One write in syncOdds is synced.
+func (g *generator) appOperation(kind, syncOdds int) string {
+	fsync := option(g.oneIn(syncOdds), "fsync")
 	box := func() string { return fmt.Sprint("box", g.IntN(Boxes)) }
 	return []string{
 		"append" + fsync,

@@ -28,6 +28,8 @@ func (g *generator) concurrent(rebalanced bool) {
 	if g.profile.sharded {
 		g.sc.SmallBrick = false
 		g.writers()
+	} else if g.profile.chains {
+		g.chains()
 	} else if g.profile.apps {
 		g.apps()
 	} else {
@@ -36,7 +38,7 @@ func (g *generator) concurrent(rebalanced bool) {
 	}
 	if g.profile.minority {
 		g.death(rebalanced)
-	} else if !g.profile.calm && !g.profile.outages {
+	} else if !g.profile.calm && !g.profile.outages && !g.profile.chains {
 		if g.faults(); v.Sets == 1 {
 			g.orderlyStops()
 		}

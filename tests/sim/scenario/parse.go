@@ -171,6 +171,7 @@ func (sc *Scenario) checkWord(kind, word string) error {
 
 // checkActor checks that the actor is able to perform the step.
 func (sc *Scenario) checkActor(s Step) error {
+	s, _ = s.Fault()
 	switch kind := s.Actor.Kind(); {
 	case kind == "writer" && (sc.Volume.Sets == 1 || sc.has("owner") || sc.has("sharer")),
 		(kind == "owner" || kind == "sharer") && sc.Sharded():

@@ -25,6 +25,7 @@ type Profile struct {
 	sharded  bool     // writers use sharded files, instead of owners and sharers
 	apps     bool     // apps run above client/recovery, instead of owners and sharers, and there are outages
 	outages  bool     // those are the only faults
+	chains   bool     // instead, faults come between an app's operations, several in a row
 	minority bool     // instead, one brick dies for longer than a program may wait
 	blackout bool     // when all bricks crash, they lose power
 	witness  bool     // sets of two have the pool as their witness, and both bricks of one may fail
@@ -54,6 +55,7 @@ func Profiles() []Profile {
 	dispersed := []kind{{Volume{1, 3, false, 1}, false}, {Volume{1, 6, false, 2}, false},
 		{Volume{2, 3, false, 1}, true}}
 	promising := slices.DeleteFunc(slices.Concat(replicated, dispersed), func(k kind) bool { return k.Replicas == 2 })
+	oneSet := slices.Concat(quorum, dispersed[:1])
 	pairs := []kind{{Volume{1, 2, false, 0}, false}, {Volume{2, 2, false, 0}, true}}
 	writeBack := []string{CacheWriteBack}
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
@@ -78,6 +80,9 @@ func Profiles() []Profile {
 		{Name: "promises", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, crashes: true},
 		{Name: "promises-cuts", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true},
 		{Name: "promises-power", Workload: Concurrent, kinds: promising, caches: writeBack, apps: true, outages: true,
+			blackout: true},
+		{Name: "chains", Workload: Concurrent, kinds: oneSet, caches: mixed, apps: true, chains: true},
+		{Name: "chains-power", Workload: Concurrent, kinds: oneSet, caches: mixed, apps: true, chains: true,
 			blackout: true},
 		{Name: "pairs", Workload: Concurrent, kinds: pairs, caches: mixed, witness: true, crashes: true},
 		{Name: "pairs-rough", Workload: Concurrent, kinds: pairs, caches: mixed, witness: true, rough: true},

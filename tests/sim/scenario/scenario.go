@@ -92,6 +92,27 @@ func (s Step) Option(name string) Word {
 // Has reports whether the step has an option that takes no value.
 func (s Step) Has(option string) bool { return slices.Contains(s.Options, option) }
 
+// Fault returns the step of a client, a brick or the pool that an app's step stands for, if it does.
+func (s Step) Fault() (Step, bool) {
+	if s.Actor.Kind() != "app" {
+		return s, false
+	}
+	client := Word(fmt.Sprint("client", s.Actor.Number()))
+	switch s.Verb {
+	case "cut":
+		s.Actor = client
+	case "die":
+		s.Actor, s.Verb = client, "crash"
+	case "offline", "crash":
+		s.Actor, s.Args = s.Args[0], s.Args[1:]
+	case "blackout":
+		s.Actor, s.Verb, s.Options = "pool", "crash", []string{"power-loss"}
+	default:
+		return s, false
+	}
+	return s, true
+}
+
 func (s Step) String() string {
 	words := []string{s.Verb}
 	for _, a := range s.Args {
