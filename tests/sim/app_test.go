@@ -297,8 +297,8 @@ func (a *app) moveByLink(from, to string) error {
 
 const parcelText = "parcel"
 
-// parcel returns the path of the app's parcel after n moves.
-func (a *app) parcel(n int) string { return a.own(fmt.Sprint("parcel", n)) }
+// parcel returns the path of the app's parcel after n moves, each of which changes its directory.
+func (a *app) parcel(n int) string { return a.own(fmt.Sprint("shelf", n%2, "/parcel", n)) }
 
 // relocate moves the app's parcel with "cp && rm".
 func (a *app) relocate() error {

@@ -98,6 +98,10 @@ func (n *nemesis) loseNextReply(c *client) {
 }
 
 func (n *nemesis) failBrick(i int, st scenario.Step) {
+	if st.Verb == "lose-shards" {
+		n.loseShards(i)
+		return
+	}
 	switch d := st.Args[0].Duration(); st.Verb {
 	case "offline":
 		n.disconnect(d, n.linksTo(i)...)
@@ -113,6 +117,15 @@ func (n *nemesis) failBrick(i int, st scenario.Step) {
 		time.Sleep(d)
 		disk.SetRule(nil)
 	}
+}
+
+// loseShards removes the shards from the disk of brick i, as xfs_repair might. Only a full heal brings them back.
+func (n *nemesis) loseShards(i int) {
+	disk := n.s.bricks[i].fsJournal
+	for _, name := range shardNames(&client{volume: disk}) {
+		disk.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.ShardDir, Name: name})
+	}
+	n.s.lostShards.Store(true)
 }
 
 // linksTo returns the links of the clients and of the heal daemon to brick i.

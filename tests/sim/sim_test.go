@@ -90,8 +90,9 @@ type sim struct {
 	farArbiter      bool         // links to arbiters have farther times the latency, and clients let them trail
 	ejections       atomic.Int64 // of arbiters that could not follow
 	moverDied       atomic.Bool
-	spared          bool // a quorum of bricks of which nothing happens to any
-	minority        bool // a brick dies, and programs have to go on without it
+	lostShards      atomic.Bool // a disk has lost some without a mark
+	spared          bool        // a quorum of bricks of which nothing happens to any
+	minority        bool        // a brick dies, and programs have to go on without it
 	start           time.Time
 	links           []*link       // all that were ever made
 	latency         time.Duration // of links, on average

@@ -252,6 +252,10 @@ func (w *writer) checkImage() error {
 // finishWriters heals the volume, lets a server delete shards, and checks the files through a new client.
 func (s *sim) finishWriters() {
 	for set := 0; set < s.conf.sets && s.conf.replicas() > 1; set++ {
+		if s.lostShards.Load() {
+			o, err := s.healerOf(set, 951).Compare(ctx, fop.ShardDir)
+			s.logf("a full heal of /.shard: %+v, %v", o, err)
+		}
 		s.healSet(set)
 	}
 	time.Sleep(10 * time.Second) // a brick that has just started takes every file for open

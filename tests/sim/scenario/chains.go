@@ -13,30 +13,35 @@ func (g *generator) chains() {
 	for at := g.begin; at < g.end; at += 10 * time.Second { // the clients get delegations again in between
 		g.chain(at, g.IntN(g.clients))
 	}
-	if g.oneIn(2) {
-		g.add(g.end, "app0", g.chainOperation(0))
-		kind := g.IntN(2) * g.IntN(chainKinds)
-		for range 1 + g.IntN(4) {
-			g.add(g.end, "app0", g.chainOperation(kind))
+	for client := range g.IntN(g.clients + 1) { // these crash in the middle of their work
+		app, kind := fmt.Sprint("app", client), g.chainKind()
+		for range 2 + g.IntN(4) {
+			g.add(g.end, app, pick(g, "pause 50ms", g.pause()))
+			g.add(g.end, app, g.chainOperation(kind))
 		}
-		g.add(g.end, "app0", g.pause())
-		g.add(g.end, "app0", "die")
+		g.add(g.end, app, g.pause())
+		g.add(g.end, app, "die")
 	}
 }
 
-// chain lets an app do similar things in a row, with up to three faults among them. The other app joins in once.
+// chain lets an app do similar things in a row, with up to three faults among them. The other app joins in.
 func (g *generator) chain(at time.Duration, client int) {
-	app, kind := fmt.Sprint("app", client), g.IntN(chainKinds)
+	app, kind := fmt.Sprint("app", client), g.chainKind()
 	span := pick(g, 50*g.sc.Latency, 300*time.Millisecond, 2*time.Second) // the faults overlap, or just fail to
 	work := func(n int) {
 		for range n {
 			g.add(at, app, g.chainOperation(kind))
 		}
-		if g.oneIn(3) {
+		if g.oneIn(4) {
 			g.add(at, app, "syncfs")
 		}
 	}
-	work(g.IntN(3))
+	if g.oneIn(5) { // so that the other app can overtake this one
+		for brick := range g.sc.Volume.Bricks() {
+			g.add(at, app, fmt.Sprint("slow-link brick", brick, " ", lasting(3*span)))
+		}
+	}
+	work(g.IntN(5))
 	for range 1 + g.IntN(3) {
 		d := g.upTo(span)
 		g.add(at, app, g.chainFault(lasting(d)))
@@ -48,13 +53,16 @@ func (g *generator) chain(at time.Duration, client int) {
 			g.add(at, app, g.pause())
 		}
 	}
-	g.add(at+g.upTo(span), fmt.Sprint("app", 1-client), g.chainOperation(kind))
+	for range 1 + g.IntN(3) {
+		g.add(at+g.upTo(2*span), fmt.Sprint("app", 1-client), g.chainOperation(kind))
+	}
 }
 
 // pause returns a step that lets some of the requests under way arrive.
 func (g *generator) pause() string { return "pause " + lasting(g.upTo(g.sc.Latency<<g.IntN(6))) }
 
-const chainKinds = 9
+// chainKind returns a kind for chainOperation.
+func (g *generator) chainKind() int { return pick(g, 0, 1+g.IntN(8), 1+g.IntN(8), 1+g.IntN(8)) }
 
 // chainOperation is appOperation with more syncs, and "relocate" as kind 0.
 func (g *generator) chainOperation(kind int) string {

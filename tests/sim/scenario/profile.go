@@ -28,6 +28,7 @@ type Profile struct {
 	chains   bool     // instead, faults come between an app's operations, several in a row
 	minority bool     // instead, one brick dies for longer than a program may wait
 	blackout bool     // when all bricks crash, they lose power
+	forgets  bool     // one disk loses shards, and leaves no mark
 	witness  bool     // sets of two have the pool as their witness, and both bricks of one may fail
 	moreFops bool     // failing disks affect more kinds of requests
 
@@ -75,6 +76,8 @@ func Profiles() []Profile {
 			crashes: true},
 		{Name: "sharded-calm", Workload: Concurrent, caches: mixed, sharded: true, calm: true,
 			kinds: slices.DeleteFunc(slices.Clone(all), func(k kind) bool { return k.Sets == 1 })},
+		{Name: "sharded-lost", Workload: Concurrent, kinds: distributed(2)[:1], caches: mixed, sharded: true, calm: true,
+			forgets: true},
 		{Name: "sharded-dispersed", Workload: Concurrent, caches: mixed, sharded: true, rough: true,
 			kinds: []kind{{Volume{2, 3, false, 1}, false}, {Volume{2, 3, false, 1}, true}}},
 		{Name: "promises", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, crashes: true},

@@ -99,7 +99,7 @@ func (s Step) Fault() (Step, bool) {
 	}
 	client := Word(fmt.Sprint("client", s.Actor.Number()))
 	switch s.Verb {
-	case "cut":
+	case "cut", "slow-link":
 		s.Actor = client
 	case "die":
 		s.Actor, s.Verb = client, "crash"

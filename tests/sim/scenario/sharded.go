@@ -23,6 +23,9 @@ func (g *generator) writers() {
 			}
 		}
 	}
+	if g.profile.forgets {
+		g.add(g.begin+g.upTo(g.end-g.begin), g.victim(), "lose-shards")
+	}
 }
 
 // Sharded reports whether the scenario uses sharded files.
