@@ -25,7 +25,10 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 		where = q.Parent
 	}
 	began := r.group.Clean.Moment()
-	if sound := r.Leases.SoundFor(where, v); sound != 0 && !q.Thorough {
+	// A disk can lose a file without leaving a mark. On one brick's word, a shard would then read as a hole, or survive
+	// its removal.
+	isShard := q.Name != "" && q.Parent == fop.ShardDir
+	if sound := r.Leases.SoundFor(where, v); sound != 0 && !isShard {
 		// Internal requests see more names than applications do.
 		if q.Name != "" && q.Caller != nil && q.Caller.Role == fop.Program && r.Leases.Lacks(q.Parent, q.Name, v) {
 			return nil, syscall.ENOENT

@@ -77,7 +77,6 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
 	reflect.TypeFor[fop.LkReq]():         {"Check"},
 	reflect.TypeFor[fop.MkdirReq]():      {"NameFree"},
-	reflect.TypeFor[fop.LookupReq]():     {"Thorough"},
 	reflect.TypeFor[fop.UnlinkReq]():     {"Was", "IfUnchanged"},
 	reflect.TypeFor[fop.LinkReq]():       {"Was", "From", "NameFree", "Alternative"},
 	reflect.TypeFor[fop.RmdirReq]():      {"Was"},

@@ -372,6 +372,23 @@ func TestShardThatOneBrickLostIsNoHole(t *testing.T) {
 	}
 }
 
+// Nor does such a brick keep a truncation from removing the shard on the others.
+func TestShardThatOneBrickLostIsTruncated(t *testing.T) {
+	for lost := range 6 {
+		shardScript(t, func(s *shardScene) {
+			s.ok(s.put(s.f, 0, tenShards))
+			time.Sleep(5 * time.Second)
+			(&nemesis{s: s.sim}).loseShards(lost)
+			for _, size := range []int{0, len(tenShards)} {
+				s.ok(s.b.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: s.g, Size: uint64(size)}))
+			}
+			if got := s.read(s.open(s.b, syscall.O_RDONLY)); got != string(make([]byte, len(tenShards))) {
+				s.t.Errorf("without the shards of brick %d the file reads %q, want zeros", lost, got)
+			}
+		})
+	}
+}
+
 // Overwrites leave the base file alone, yet another client sees their mtime. An fsync covers only what has changed.
 func TestShardedOverwriteCost(t *testing.T) {
 	shardScript(t, func(s *shardScene) {

@@ -22,9 +22,6 @@ type LookupReq struct {
 	WatchMarks bool
 	// Content asks for all data of a regular file, if it has at most this many bytes.
 	Content uint32
-	// Thorough asks a set not to take one brick's word that the name does not exist, since a disk can lose a file
-	// without leaving a mark. It is not sent to the bricks.
-	Thorough bool
 }
 
 // LookupReply answers Lookup.

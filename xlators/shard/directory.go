@@ -106,8 +106,7 @@ func (s *sharder) forget(g fop.GFID) {
 // offline subvolume is an error, never a hole.
 func (s *sharder) lookupShard(ctx context.Context, q *fop.Req, file fop.GFID, n int64) (*fop.Iatt, error) {
 	for range 2 {
-		r, err := s.Child.Lookup(ctx, &fop.LookupReq{Req: internal(q), Parent: fop.ShardDir, Name: shardName(file, n),
-			Thorough: true})
+		r, err := s.Child.Lookup(ctx, &fop.LookupReq{Req: internal(q), Parent: fop.ShardDir, Name: shardName(file, n)})
 		switch fop.Errno(err) {
 		case 0:
 			return &r.Iatt, nil
