@@ -45,6 +45,7 @@ type setting struct {
 	name        string
 	noChecksums bool
 	snapshot    bool // there is one from before the workload
+	kills       bool // the process is killed after each step
 	mountFlags  uintptr
 	// meanwhile follows each step with something that the kernel may do at any time.
 	meanwhile func(b *brick) error
@@ -57,6 +58,7 @@ func settings() []setting {
 		{name: "unchecked", meanwhile: writeBackData, noChecksums: true},
 		{name: "snapshot", meanwhile: writeBackData, snapshot: true},
 		{name: "metadata-first", meanwhile: commitMetadata, snapshot: true},
+		{name: "killed", meanwhile: writeBackData, noChecksums: true, kills: true},
 		// XFS and ext4 then flush in most system calls, which shows the states in the middle of a fop.
 		{name: "each-call", mountFlags: unix.MS_SYNCHRONOUS | unix.MS_DIRSYNC, snapshot: true},
 	}
@@ -103,7 +105,7 @@ func enumerateAll(t *testing.T, f filesystem) {
 	for _, w := range workloads() {
 		for _, s := range settings() {
 			name := w.name + "/" + s.name
-			if (tier.IsAll() || slices.Contains(few, f.name+"/"+name)) && !(w.rotten && s.noChecksums) {
+			if (tier.IsAll() || slices.Contains(few, f.name+"/"+name)) && !(w.checksums && s.noChecksums) {
 				t.Run(name, func(t *testing.T) { enumerate(t, f, w, s) })
 			}
 		}
@@ -160,7 +162,7 @@ func record(t *testing.T, b *brick, disk *slowdisk.Recording, f filesystem, w wo
 			t.Fatalf("set-up: %v: %v", step, err)
 		}
 	}
-	for i, step := range append([]step{first}, w.steps...) {
+	for i, step := range append([]step{first}, w.stepsIn(s)...) {
 		e := event{step: step, sent: disk.Now()}
 		err := step.do(t.Context(), b)
 		if e.answered = disk.Now(); err == nil {
@@ -173,16 +175,23 @@ func record(t *testing.T, b *brick, disk *slowdisk.Recording, f filesystem, w wo
 		if err != nil {
 			t.Fatalf("step %d: %v: %v", i, step, err)
 		}
+		if e.volume = b.volume; step.kills {
+			for _, fault := range judgeKill(e.state, h[i-1]) {
+				t.Errorf("killed after step %d (%v): %s", i-1, h[i-1], fault)
+			}
+		}
 		h = append(h, e)
 	}
 	end := disk.Now()
-	return append(h, event{step: step{about: "the end"}, sent: end, answered: end, state: h[len(h)-1].state})
+	return append(h, event{step: step{about: "the end"}, sent: end, answered: end, state: h[len(h)-1].state,
+		volume: b.volume})
 }
 
 // examineImage starts the brick on an image, and returns what is wrong with it.
 func examineImage(t *testing.T, b *brick, f filesystem, image slowdisk.Image, o oracle) []string {
 	must(t, run("mount", "-n", "-t", f.name, "-o", "loop", image.Path, b.mountPoint()))
 	defer unmount(t, b)
+	b.volume = o.history[o.begun()].volume
 	if err := b.start(t.Context()); err != nil {
 		return []string{err.Error()}
 	}

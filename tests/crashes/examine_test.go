@@ -56,7 +56,7 @@ func (e *examination) checkCrashIsReported() {
 	if !e.ok(err) {
 		return
 	}
-	during := e.history[e.answered : max(e.answered, e.sent)+1]
+	during := e.history[e.answered : e.begun()+1]
 	served := !slices.ContainsFunc(during, func(e event) bool { return e.stops })
 	if numbered := e.brick.crashes.Any(); numbered != quarantined.Yes || served && !numbered {
 		e.fault("the crash is not reported: crash number %t, quarantine %t", numbered, quarantined.Yes)
@@ -108,10 +108,10 @@ func (e *examination) checkIndex(got state, index fop.GFID, prefix string) {
 	}
 }
 
-// checkSnapshots reads each snapshot that was acknowledged and has not been deleted.
+// checkSnapshots reads each snapshot that was acknowledged and whose deletion has not begun.
 func (e *examination) checkSnapshots() {
 	status, err := snap.GetStatus.Ask(e.ctx, e.brick.admin, snap.Step{})
-	for _, taken := range e.history[:e.answered+1] {
+	for i, taken := range e.history[:e.answered+1] {
 		id := taken.snapshot
 		if !e.brick.keeps(id) || !e.ok(err) {
 			continue
@@ -121,7 +121,7 @@ func (e *examination) checkSnapshots() {
 		} else if got, err := e.readSnapshot(id); err != nil {
 			e.fault("snapshot %d: %v", id, err)
 		} else {
-			for _, fault := range judgeSnapshot(got, taken.state) {
+			for _, fault := range e.judgeSnapshot(got, i) {
 				e.fault("snapshot %d: %s", id, fault)
 			}
 		}

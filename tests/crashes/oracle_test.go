@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/tests/slowdisk"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -15,7 +16,8 @@ import (
 type event struct {
 	step
 	sent, answered slowdisk.Moment
-	state          state // afterwards
+	state          state         // afterwards
+	volume         volgen.Volume // likewise
 }
 
 // A history begins with an event that has made everything durable.
@@ -71,6 +73,9 @@ func (h history) oracleFor(image slowdisk.Image) oracle {
 	return o
 }
 
+// begun returns the last event that may have begun.
+func (o oracle) begun() int { return max(o.answered, o.sent) }
+
 // versions returns what an inode has been like since a part of it was last made durable. Nil stands for a time when it
 // did not exist.
 func (o oracle) versions(l label, what part) (versions []*inode) {
@@ -109,7 +114,7 @@ func (o oracle) judge(got state) (faults []string) {
 	}
 	for l, in := range got {
 		data, facts := o.versions(l, itsData), o.versions(l, itsFacts)
-		found := slices.Concat(judgeData(in, data), judgeFacts(in, facts))
+		found := slices.Concat(judgeData(in, data), judgeFacts(in, facts), judgeMissed(in, facts))
 		// Replicas that differ are never healed unless one of them is dirty. So a change must not reach the disk before
 		// the mark that announces it, nor after its removal.
 		if isDirty := func(in *inode) bool { return in != nil && in.hasMark(fop.DirtyXattr) }; found == nil &&
@@ -137,6 +142,41 @@ func judgeFacts(got *inode, versions []*inode) (faults []string) {
 		if want := mapped(versions, func(v *inode) string { return v.facts[key] }); !slices.Contains(want,
 			got.facts[key]) {
 			faults = append(faults, fmt.Sprintf("%s is %q, want one of %q", key, got.facts[key], slices.Compact(want)))
+		}
+	}
+	return faults
+}
+
+// judgeMissed requires that a directory lists the names for which it blames a brick. A healer visits only those.
+func judgeMissed(got *inode, versions []*inode) []string {
+	blames := only(got, markFact+pendingPrefix)
+	if len(blames) == 0 || slices.ContainsFunc(versions, func(v *inode) bool {
+		if v == nil || !maps.Equal(only(v, markFact+pendingPrefix), blames) {
+			return false
+		}
+		unlisted := only(v, missedFact)
+		maps.DeleteFunc(unlisted, func(key, _ string) bool { return got.facts[key] != "" })
+		return len(unlisted) == 0
+	}) {
+		return nil
+	}
+	return []string{fmt.Sprintf("it has %v, but lists only %v", blames, only(got, missedFact))}
+}
+
+// judgeKill requires that a new process shows what a killed one has acknowledged in the event before. It may only have
+// forgotten an mtime that no program has chosen.
+func judgeKill(got state, before event) (faults []string) {
+	for l, want := range before.state {
+		in := got[l]
+		if in == nil {
+			faults = append(faults, l+" is lost")
+			continue
+		}
+		if before.op != fop.OpSetattr {
+			in, want = without(in, mtimeFact), without(want, mtimeFact)
+		}
+		for _, fault := range slices.Concat(judgeData(in, []*inode{want}), judgeFacts(in, []*inode{want})) {
+			faults = append(faults, l+": "+fault)
 		}
 	}
 	return faults
@@ -175,12 +215,21 @@ func byteAt(data []byte, i int) byte {
 	return 0
 }
 
-// judgeSnapshot requires that a snapshot is exactly as the brick was, except that it has no marks.
-func judgeSnapshot(got, was state) (faults []string) {
-	for l, want := range was {
-		if got[l] == nil {
+// judgeSnapshot requires that a snapshot is exactly as the brick was, except that it has no marks, and refuses the
+// files that a healer has disputed since the event that took it.
+func (o oracle) judgeSnapshot(got state, taken int) (faults []string) {
+	for l, want := range o.history[taken].state {
+		disputedUpTo := func(last int) bool {
+			return slices.ContainsFunc(o.history[taken:last+1], func(e event) bool { return e.disputes == l })
+		}
+		switch {
+		case got[l] == nil:
 			faults = append(faults, l+" is lost")
 			continue
+		case got[l].facts[refusedFact] != "" && disputedUpTo(o.begun()):
+			continue
+		case disputedUpTo(o.answered):
+			faults = append(faults, l+" is served, although its data is disputed")
 		}
 		versions := []*inode{without(withoutIndex(want), markFact)}
 		for _, fault := range slices.Concat(judgeData(got[l], versions), judgeFacts(got[l], versions)) {
@@ -199,6 +248,13 @@ func without(in *inode, prefix string) *inode {
 	rest.facts = maps.Clone(in.facts)
 	maps.DeleteFunc(rest.facts, func(key, _ string) bool { return strings.HasPrefix(key, prefix) })
 	return &rest
+}
+
+// only returns the facts that begin with a prefix.
+func only(in *inode, prefix string) map[string]string {
+	facts := maps.Clone(in.facts)
+	maps.DeleteFunc(facts, func(key, _ string) bool { return !strings.HasPrefix(key, prefix) })
+	return facts
 }
 
 func withoutIndex(in *inode) *inode { return without(in, missedFact) }

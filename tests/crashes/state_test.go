@@ -58,6 +58,9 @@ const (
 	nameFact   = "name "
 	markFact   = "mark "
 	missedFact = "missed "
+
+	mtimeFact   = "mtime"
+	refusedFact = "refused" // the file's data gives EIO
 )
 
 // hasMark reports whether the inode has a mark whose xattr begins with prefix.
@@ -119,12 +122,18 @@ func (o observer) inode(g fop.GFID) (*inode, error) {
 	}
 	a := stat.Iatt
 	in := &inode{Iatt: a, facts: map[string]string{"mode": fmt.Sprintf("%o", a.Type.ModeBits()|a.Mode),
-		"owner": fmt.Sprint(a.UID, ":", a.GID), "mtime": fmt.Sprint(a.Mtime)}}
-	xattrs, err := o.Getxattr(o.ctx, &fop.GetxattrReq{Req: asHealer, GFID: g, Internal: true})
+		"owner": fmt.Sprint(a.UID, ":", a.GID), mtimeFact: fmt.Sprint(a.Mtime)}}
+	xattrs, err := o.Getxattr(o.ctx, &fop.GetxattrReq{Req: asHealer, GFID: g})
 	if err != nil {
 		return nil, err
 	}
-	for _, x := range xattrs.Xattrs {
+	// Asking for all internal xattrs would have the brick write the times that it has in memory, and hide their loss.
+	marks, err := o.Lookup(o.ctx, &fop.LookupReq{Req: asHealer, GFID: g, Want: []string{fop.DirtyXattr,
+		pendingPrefix + "client-0", pendingPrefix + "client-1", pendingPrefix + "client-2"}})
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range slices.Concat(xattrs.Xattrs, marks.Xattrs) {
 		if strings.HasPrefix(x.Name, fop.MarkPrefix) && slices.Max(x.Value) > 0 {
 			in.facts[markFact+x.Name] = fmt.Sprintf("%x", x.Value)
 		} else if !fop.XattrIs(x.Name, fop.XattrInternal) {
@@ -135,6 +144,8 @@ func (o observer) inode(g fop.GFID) (*inode, error) {
 	case fop.TypeReg:
 		if in.data, err = o.read(g, nil); err == nil {
 			err = o.addVersions(in)
+		} else if fop.Errno(err) == syscall.EIO {
+			in.facts[refusedFact], err = err.Error(), nil
 		}
 	case fop.TypeLink:
 		var r *fop.ReadlinkReply

@@ -28,6 +28,8 @@ type step struct {
 	promise  promise
 	snapshot fop.SnapshotID // the one that it takes
 	stops    bool           // it stops the brick in order, and starts it again
+	kills    bool           // the same with SIGKILL
+	disputes label          // the file whose data it durably marks as disputed
 }
 
 func (s step) String() string {
@@ -260,6 +262,25 @@ func repair(l label, off int64, letter byte) step {
 			Data: letters(letter, block), Current: true})
 }
 
+// condemn has the brick call a block corrupt, as a healer does for one that no source can supply.
+func condemn(l label, off int64) step {
+	return send(fop.OpRot, fmt.Sprintf("condemn %s %d", l, off), xlator.OfBrick(xlator.Brick.Rot),
+		&fop.RotReq{Req: asHealer, GFID: gfid(l), Step: fop.RotCondemn, Span: fop.Span{Off: off, End: off + block}})
+}
+
+// addDisputed changes the mark with which a healer says that a copy contradicts the others.
+func addDisputed(l label, n int32) step {
+	return send(fop.OpXattrop, fmt.Sprint("disputed ", l, " ", n), xlator.Xlator.Xattrop, &fop.XattropReq{Req: asHealer,
+		GFID: gfid(l), Op: fop.XattropAdd32, Deltas: []fop.Xattr{counters(fop.DirtyXattr, data, n*fop.Disputed)}})
+}
+
+// dispute sets that mark, and syncs it. No snapshot may have saved the file's data.
+func dispute(l label) step {
+	return step{about: "dispute " + l, disputes: l, do: func(ctx context.Context, b *brick) error {
+		return cmp.Or(addDisputed(l, 1).do(ctx, b), syncOf(l).do(ctx, b))
+	}}.promising(promise{allOfIt, []label{l}, true})
+}
+
 // writeFragment makes a version of a dispersed file with a size, by writing n bytes of it. The brick stores half.
 func writeFragment(l label, version uint64, prevSize, size, off int64, letter byte, n int) step {
 	return sendOn(fop.OpWritev, fmt.Sprintf("%s version %d %d+%d %c", l, version, off, n, letter), l, 0,
@@ -375,7 +396,8 @@ func takeSnapshot(id fop.SnapshotID) step {
 func deleteSnapshot(id fop.SnapshotID) step {
 	return step{about: fmt.Sprint("delete snapshot ", id), do: func(ctx context.Context, b *brick) error {
 		b.volume.LastSnapshot = id
-		b.volume.Snapshots = slices.DeleteFunc(b.volume.Snapshots, func(s volgen.Snapshot) bool { return s.ID == id })
+		b.volume.Snapshots = slices.DeleteFunc(slices.Clone(b.volume.Snapshots),
+			func(s volgen.Snapshot) bool { return s.ID == id })
 		if err := kill().do(ctx, b); err != nil {
 			return err
 		}
@@ -392,7 +414,7 @@ func deleteSnapshot(id fop.SnapshotID) step {
 
 // kill kills the process and starts another one. The kernel keeps what the first one has written.
 func kill() step {
-	return step{about: "kill and start", do: func(ctx context.Context, b *brick) error {
+	return step{about: "kill and start", kills: true, do: func(ctx context.Context, b *brick) error {
 		b.stop(syscall.SIGKILL)
 		return b.start(ctx)
 	}}

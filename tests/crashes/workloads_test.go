@@ -14,6 +14,7 @@ type workload struct {
 	name      string
 	steps     []step
 	dispersed bool
+	checksums bool // it needs them
 	rotten    bool // the second block of f is corrupt from the beginning
 }
 
@@ -35,6 +36,16 @@ func (w workload) setUp() []step {
 		create("sub/deep"), write("deep", 0, 'p', 100), restart())
 	if w.rotten {
 		steps = append(steps, rot("f", block))
+	}
+	return steps
+}
+
+// stepsIn returns the workload's steps in a setting.
+func (w workload) stepsIn(s setting) (steps []step) {
+	for _, step := range w.steps {
+		if steps = append(steps, step); s.kills && !step.kills && step.op != fop.OpJournal { // that would end the epoch
+			steps = append(steps, kill())
+		}
 	}
 	return steps
 }
@@ -102,9 +113,12 @@ func workloads() []workload {
 		{name: "large-batch", steps: []step{
 			lock("f", data), lock("g", data), lock("big", data), write("f", 0, 'A', 100), write("g", far, 'B', 100),
 			write("big", far, 'C', 100), release(data, "f", "g", "big")}},
-		{name: "rot", rotten: true, steps: []step{
+		{name: "rot", checksums: true, rotten: true, steps: []step{
 			lock("f", data), write("f", 0, 'A', 100), write("f", block, 'B', 100), fsync("f"),
 			repair("f", block, 'C'), release(data, "f")}},
+		{name: "verdicts", checksums: true, steps: []step{
+			lock("f", data), condemn("f", block), repair("f", block, 'A'), release(data, "f"),
+			dispute("g"), write("g", 0, 'B', 100), fsync("g"), addDisputed("g", -1), syncOf("g")}},
 		{name: "snapshots", steps: []step{
 			write("f", 0, 'A', 100), takeSnapshot(2), write("g", 0, 'B', 100), unlink("e/big"), takeSnapshot(3),
 			write("f", 0, 'C', 100), rename("d/sub", "e/sub"), unlink("sub/deep"), syncfs(), deleteSnapshot(3)}},
