@@ -52,7 +52,9 @@ create() {
 
 # stall_copy FAULT copies a file with dd, whose input stalls during the fault. It sets $status to that of dd.
 stall_copy() {
-	dd if=/run/pipe of=/run/mnt/$1 bs=64k iflag=fullblock conv=fsync status=none &
+	touch /run/mnt/$1
+	sync /run/mnt/$1 /run/mnt # or the file would be lost as a whole, which is easy to notice
+	dd if=/run/pipe of=/run/mnt/$1 bs=64k iflag=fullblock conv=notrunc,fsync status=none &
 	local dd=$!
 	exec 9>/run/pipe
 	head -c 64k /run/data >&9
@@ -89,7 +91,6 @@ eventually g pool list &>/dev/null
 create one $host:/run/weak/one
 attach one never
 dd if=/run/data of=/run/mnt/synced conv=fsync bs=64k status=none
-sync /run/mnt
 stall_copy drop_disk
 stall_copy kill_brick
 [ $status = 0 ] || [ $fs = btrfs ] || fail "a killed brick counts as a crash" # see mountName in server/brick
