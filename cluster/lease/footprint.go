@@ -12,20 +12,21 @@ type Footprint struct {
 	exclusive    bool
 }
 
-// Nothing is the footprint of an operation that commutes with all others, such as fsync.
-var Nothing = Footprint{start: 0, end: -1}
+// Nothing is the footprint of an operation that commutes with all others, such as fsync. No change has it,
+// not even a write of no bytes, which still sets the file's times.
+var Nothing = Footprint{start: -1, end: -2}
 
 // Range is the footprint of a change of data from byte start to byte end.
 func Range(start, end int64) Footprint { return Footprint{start: start, end: end} }
 
 // Attributes is the footprint of a change of attributes.
-func Attributes() Footprint { f := Nothing; f.attributes = true; return f }
+func Attributes() Footprint { return Footprint{end: -1, attributes: true} }
 
 // Names is the footprint of a namespace operation on up to two names. Empty ones are ignored.
-func Names(a, b string) Footprint { f := Nothing; f.name1, f.name2 = a, b; return f }
+func Names(a, b string) Footprint { return Footprint{end: -1, name1: a, name2: b} }
 
 // AllNames is the footprint of an operation that excludes all namespace operations in a directory.
-func AllNames() Footprint { f := Nothing; f.allNames = true; return f }
+func AllNames() Footprint { return Footprint{end: -1, allNames: true} }
 
 // Exclusive returns f for an operation that cannot be done under a shared lease, for example because it relies on a
 // size or version that was read when the lease was granted.
