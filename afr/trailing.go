@@ -56,7 +56,7 @@ func (t *transaction) planTrailing(ctx context.Context, q *fop.Req) {
 func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
 	return func(ctx context.Context, to set, header func(i int) fop.Req) members.Answers[R] {
 		g := t.r.group
-		if !t.trails || to != g.All() {
+		if t.presumed &^= to; !t.trails || to != g.All() {
 			return send(ctx, to, header)
 		}
 		answers, arbiter := send(ctx, g.Storing(), header), quorum.Of(g.Arbiter)
@@ -69,6 +69,7 @@ func arbiterLast[R any](t *transaction, send sender[R]) sender[R] {
 			}
 			h.Trailing = &fop.Trailing{GID: inherited.gid, Mode: inherited.mode}
 			queued := send(ctx, arbiter, func(int) fop.Req { return h })
+			t.presumed = arbiter
 			if t.lostMember() && !g.Trail.Has(h.Session) {
 				queued.Results[0].Err = members.ErrDown
 			}
@@ -100,8 +101,10 @@ func (r *replicaSet) reviewArbiter(q, reply any, err error) error {
 	case *fop.OpenReq:
 		return nil // the file is opened there when it is needed
 	case *fop.InodelkReq:
+		assert.That(q.IfBlameless, "lease T4")
 		r.reviewDelegation(q.GFID, err == nil && q.WriteDelegation && !reply.(*fop.LockReply).WriteDelegation)
 	case *fop.EntrylkReq:
+		assert.That(q.IfBlameless, "lease T4")
 		r.reviewDelegation(q.GFID, err == nil && q.WriteDelegation && !reply.(*fop.LockReply).WriteDelegation)
 	case *fop.CreateReq:
 		r.reviewDelegation(q.GFID, err == nil && q.Lock.WriteDelegation &&

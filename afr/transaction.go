@@ -61,6 +61,7 @@ type transaction struct {
 	targets  set  // of members: those that get the fop
 	trails   bool // the arbiter is not waited for while the data bricks agree; see trailing.go
 	done     set  // of targets: those that did it
+	presumed set  // of targets: the arbiter, if the fop was only queued for it. It is for assertions
 	replayed set  // of done: those that did it during recovery, and so gave no attributes
 	aborted  bool // recovery has decided that the fop does not take effect
 	// doubtful are the targets that failed but may have applied the fop.
@@ -179,6 +180,7 @@ func (t *transaction) assertAcknowledged() {
 	}
 	g := t.r.group
 	assert.That(t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good), "afr: on a quorum of good copies")
+	assert.That(t.done&t.presumed == 0 || g.Storing()&^t.done == 0, "lease T3")
 	for _, l := range t.leases {
 		assert.That(t.fsync != nil || t.r.leases.Accounts(l, t.stand|t.members&^t.good), "afr: blamed or dirty")
 	}
@@ -320,8 +322,10 @@ func (t *transaction) mark(ctx context.Context, absent set) (stored set, err err
 		case t.fsync != nil:
 			absent &^= t.r.leases.Synced(l, t.fsync.Datasync)
 		case t.syncs: // each brick has the data on its disk when it answers, but not the times
+			l.AssertRunning()
 			l.NoteChange(changes.Metadata)
 		default:
+			l.AssertRunning()
 			l.NoteChange(t.class)
 		}
 		ok, e := t.r.leases.Mark(ctx, l, t.class, t.namesIn(k), t.span, t.members, absent)

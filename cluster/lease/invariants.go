@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"slices"
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/internal/assert"
@@ -33,6 +34,23 @@ func (t *Table) Accounts(l *Lease, have set) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
 	return l.keepDirty || t.group.All()&^have&^l.accused&^l.lost == 0
+}
+
+// AssertRunning is called when a change gets its number. A sync that begins before it is complete has to find it.
+func (l *Lease) AssertRunning() {
+	if !assert.On() {
+		return
+	}
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	assert.That(slices.ContainsFunc(l.slot.running, func(f Footprint) bool { return f != Nothing }), "lease P1")
+}
+
+// assertUnbroken is called before a turn is returned in a way that lets the sharing go on. in.mu is held.
+func (l *Lease) assertUnbroken() {
+	for c, blamed := range l.blamed {
+		assert.That(blamed&l.good[c]&l.granted == 0, "lease S2")
+	}
 }
 
 // assertClear is called before the dirty marks of a lease are cleared. in.mu is held.

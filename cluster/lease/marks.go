@@ -5,6 +5,7 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -60,7 +61,9 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed
 	case len(names) == 2:
 		c[changes.Entry] = 2
 	}
+	trailed := assert.On() && l.Trails()
 	ok, err := t.countBlame(ctx, l, on, &fop.XattropReq{EntryCreate: names, Deltas: t.ledger.Blame(c, missed)})
+	assert.That(!trailed || ok == 0 || ok&t.group.Storing() != 0, "lease T5")
 	l.in.mu.Lock()
 	l.blames++
 	if class == changes.Data {

@@ -15,7 +15,8 @@ import (
 //
 //	P1. A brick counts as durable only after a sync that began when the last change was complete.
 //	P2. A brick that has dropped out is blamed for a class unless it is durable in it.
-//	P3. A change can be rolled back only while too few good copies are durable (unsynced.go).
+//	P3. A change can be rolled back only while too few good copies are durable (unsynced.go). Only a loss of
+//	    power can show that, so it has no assertion: TestLostPower and TestBlackout check it.
 //
 // For example, a program writes to a file and calls fsync, and the administrator stops brick A while the lease is still
 // held. A is not blamed, so the file stays available if A returns and B stops before any healing. Had there been

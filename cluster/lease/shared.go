@@ -26,6 +26,7 @@ import (
 //	    admit it. So all sharers have the same sequencer, and agree on which copies are good.
 //	S2. A turn that may have changed which copies are good breaks the sharing, and so does one whose client loses the
 //	    sequencer. No further turn is granted, and the next lease has to wait for all sharers on all bricks.
+//	    TestTurnLostDuringChange checks the brick's part.
 //	S3. A good copy is blamed only during a turn or under an exclusive lease. Otherwise two sharers could each blame
 //	    the copy that the other relies on.
 //
@@ -220,6 +221,7 @@ func (t *Table) endTurn(l *Lease, f Footprint) {
 	}
 	delete(l.turns, l.turnKey(f))
 	if l.intact(t.group.View()) {
+		l.assertUnbroken()
 		t.group.Tasks.Go(func() { t.returnTurn(l, n.owner, n.names, false) })
 		return
 	}

@@ -127,6 +127,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 	first, last := stamp.Seq+op.span()-op.size(), stamp.Seq+op.span()-1
 	end := w.interrupt(ctx, e)
 	if end != nil && end.Complete && count(end.Commit, first, last, fop.Applied, fop.Prepared) == 0 {
+		assert.That(!op.Final || !prepared || failed == op.Targets, "names N3")
 		res.abort(w.quorum, op.Targets)
 		return
 	}

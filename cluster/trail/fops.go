@@ -9,9 +9,11 @@ import (
 
 // after performs a fop once the queue has drained (Q2).
 func after[Q, R any](ctx context.Context, x *Queue, do func(context.Context, Q) (*R, error), q Q) (*R, error) {
+	earlier := x.queuedSoFar()
 	if err := x.Drain(ctx); err != nil {
 		return nil, err
 	}
+	x.assertDone(earlier)
 	return do(ctx, q)
 }
 

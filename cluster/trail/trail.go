@@ -63,6 +63,9 @@ type Queue struct {
 
 	mu    sync.Mutex
 	steps []*step // guarded by mu
+	added uint64  // how many steps there have been; guarded by mu
+
+	answered uint64 // the number of the last step that the brick has answered; only the sender uses it
 }
 
 // A step is a queued request, or the closing of a file.
@@ -70,6 +73,10 @@ type step struct {
 	q    request // nil for a closing
 	file *file   // that the step opens or closes
 	done chan struct{}
+
+	// These are for assertions.
+	number uint64 // counted from 1
+	failed bool   // on the brick
 }
 
 // request is a pointer to one of package fop's requests.
@@ -166,7 +173,8 @@ func (x *Queue) closeLater(f *file) bool {
 
 // add appends a step. mu is held.
 func (x *Queue) add(s *step) {
-	s.done = make(chan struct{})
+	x.added++
+	s.done, s.number = make(chan struct{}), x.added
 	x.steps = append(x.steps, s)
 	x.last.Store(s)
 }
@@ -180,6 +188,7 @@ func (x *Queue) send() {
 				s.file.closeNow()
 			}
 		}
+		x.assertEjected(done)
 		steps = x.remove(len(done)) // first, so that those who wait for room find it
 		for _, s := range done {
 			close(s.done)
@@ -224,7 +233,9 @@ func (x *Queue) advance(steps []*step) int {
 	for n, r := range results {
 		s := steps[at[n]]
 		r = x.awaitLock(s.q, r)
-		if err := x.answer(s, r); refusal == nil && (err != nil || fop.MayHaveChanged(r.Err)) {
+		x.assertInOrder(s)
+		err := x.answer(s, r)
+		if s.failed = err != nil || fop.MayHaveChanged(r.Err); s.failed && refusal == nil {
 			refusal = fmt.Errorf("it has failed a request that the other bricks performed, and will be healed: %w",
 				cmp.Or(err, r.Err))
 		}
