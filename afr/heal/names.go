@@ -303,6 +303,7 @@ func (d *dirHealing) listed(ctx context.Context, i int, f func(*fop.Dirent)) (ok
 
 // healNames heals names in batches. For the result, see giveWay.
 func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error) {
+	names = slices.Clip(names) // so that appending leaves the caller's array alone
 	for len(names) > 0 && ctx.Err() == nil {
 		n := min(len(names), d.job.turn.Much(fewNames, manyNames))
 		later := d.later
@@ -311,7 +312,7 @@ func (d *dirHealing) healNames(ctx context.Context, names []string) (bool, error
 		if d.later == later && len(d.unfinished) == 0 && ctx.Err() == nil {
 			d.strikeOff(ctx, names[:n])
 		}
-		names = slices.Concat(names[n:], slices.Sorted(maps.Keys(d.unfinished)))
+		names = append(names[n:], slices.Sorted(maps.Keys(d.unfinished))...)
 		clear(d.unfinished)
 		if ok, err := d.giveWay(ctx, len(names) > 0); !ok {
 			return false, err
