@@ -462,7 +462,13 @@ func (f *file) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.Rchecks
 	}
 	c := &digest{f: f, sum: sha256.New(), buf: make([]byte, min(block, 128<<10)), zero: true}
 	r := &fop.RchecksumReply{}
+	a, err := f.attrs()
+	skipsHoles := err == nil && a.HasHoles() && q.Block > 0 && q.Block <= int64(len(c.buf))
 	for r.N < q.Len {
+		if skipsHoles && q.Len-r.N >= block && c.isHole(q.Off+r.N, block, int64(a.Size)) {
+			r.N, r.Blocks = r.N+block, append(r.Blocks, c.ofZeros()...)
+			continue
+		}
 		n, err := c.of(ctx, q.Off+r.N, min(block, q.Len-r.N))
 		if err != nil {
 			return nil, err
@@ -488,6 +494,32 @@ type digest struct {
 	sum  hash.Hash // of the last block
 	buf  []byte
 	zero bool // all blocks so far
+
+	holeEnd int64  // of the last hole that isHole has found
+	zeroSum []byte // what ofZeros has returned
+}
+
+// isHole reports whether n bytes from off on are a hole, in a file of this size. off must not decrease between calls. A
+// block that was lost is no hole (file.seek), so reading it fails.
+func (c *digest) isHole(off, n, size int64) bool {
+	if off >= c.holeEnd {
+		if data, err := c.f.seek(off, unix.SEEK_DATA); err == nil {
+			c.holeEnd = data
+		} else if err == unix.ENXIO {
+			c.holeEnd = size
+		}
+	}
+	return n <= c.holeEnd-off
+}
+
+// ofZeros returns the checksum of as many zeros as buf has room for.
+func (c *digest) ofZeros() []byte {
+	if c.zeroSum == nil {
+		clear(c.buf)
+		sum := sha256.Sum256(c.buf)
+		c.zeroSum = sum[:]
+	}
+	return c.zeroSum
 }
 
 // of computes the checksum of n bytes from off on, and returns how many there are.
