@@ -190,7 +190,11 @@ func record(t *testing.T, b *brick, disk *slowdisk.Recording, f filesystem, w wo
 
 // examineImage starts the brick on an image, and returns what is wrong with it.
 func examineImage(t *testing.T, b *brick, f filesystem, image slowdisk.Image, o oracle) []string {
-	must(t, run("mount", "-n", "-t", f.name, "-o", "loop", image.Path, b.mountPoint()))
+	options := "loop"
+	if f.name == "xfs" {
+		options += ",nouuid" // all images have one UUID, and another mount namespace may still have an earlier one
+	}
+	must(t, run("mount", "-n", "-t", f.name, "-o", options, image.Path, b.mountPoint()))
 	defer unmount(t, b)
 	b.volume = o.history[o.begun()].volume
 	if err := b.start(t.Context()); err != nil {
