@@ -189,7 +189,7 @@ func (m *Matrix) DiscountTrailing(own changes.Counters) changes.Counters {
 // Readable returns the children whose copy may be read for class k:
 //
 //  1. Those that no copy blames.
-//  2. If these are not a quorum, also those of blamedInDoubt. Suppose A loses power and forgets that it stopped blaming
+//  2. If these are not a quorum, also those of BlamedInDoubt. Suppose A loses power and forgets that it stopped blaming
 //     the healed B, and C blames A for what it lost. Without this rule only C would be readable, and the set would be
 //     stuck until A is healed.
 //  3. If none of the unblamed stores the class, the sources (Direct).
@@ -203,7 +203,7 @@ func (m *Matrix) Readable(k changes.Class) quorum.Set {
 	}
 	if good&m.holders(k) != 0 {
 		if !m.Quorum.Met(good) {
-			good |= m.blamedInDoubt(k)
+			good |= m.BlamedInDoubt(k)
 		}
 		return good
 	}

@@ -33,7 +33,7 @@ const (
 //     a quorum blames every copy that missed it, so their blame comes from failed changes.
 //  3. There are no sources if the children that are offline or have unreadable marks are a quorum (unknowing), since
 //     they may have acknowledged changes that all others missed.
-//  4. For entries, the copies of blamedInDoubt are sources too. If different bricks decided the two names of an
+//  4. For entries, the copies of BlamedInDoubt are sources too. If different bricks decided the two names of an
 //     unrecorded, interrupted rename, both could be removed (TestDenseFaults).
 //  5. There are no sources once a full heal has marked the copies as Diverged, or for the data of a Lost file.
 //
@@ -46,7 +46,7 @@ func (m *Matrix) Direct(k changes.Class) Direction {
 	case src == 0:
 		src = m.fewBlame(k, m.Replied&m.holders(k))
 	case k == changes.Entry:
-		src |= m.blamedInDoubt(k)
+		src |= m.BlamedInDoubt(k)
 	}
 	d := Direction{Sources: src, Sinks: m.Replied &^ src}
 	for i := range src.Each {
@@ -150,10 +150,10 @@ func (m *Matrix) LostBlame(k changes.Class) quorum.Set {
 	return rivals
 }
 
-// blamedInDoubt returns the children of fewBlame whose accusers are all blamed by a quorum themselves. Such an accuser
+// BlamedInDoubt returns the children of fewBlame whose accusers are all blamed by a quorum themselves. Such an accuser
 // may have missed the heal, or lost the clearing of its counter in a power failure. Any other accuser is believed,
 // since it may be the only one that knows what a brick lost in a power failure (heal.Confirm).
-func (m *Matrix) blamedInDoubt(k changes.Class) (s quorum.Set) {
+func (m *Matrix) BlamedInDoubt(k changes.Class) (s quorum.Set) {
 	var doubtful quorum.Set
 	for i := range m.Replied.Each {
 		if m.Quorum.Met(m.blamers(i, k) &^ quorum.Of(i)) {

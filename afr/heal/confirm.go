@@ -233,18 +233,26 @@ func (h *Healer) speakers(t *testimony, c *copies, k changes.Class) set {
 
 // hasGoodCopy reports whether an intact child has a good copy for class k. Only their counters count, since a power
 // failure may have revived blame that was cleared. A single one cannot vouch for itself, though.
+//
+// Two intact children blame each other if one was healed while the other was offline. The healer has then made a quorum
+// blame the offline one, durably, so the forgetful children's counters can decide.
 func (h *Healer) hasGoodCopy(c *copies, intact set, k changes.Class) bool {
 	m := c.m
 	if intact &= m.Replied; intact.Len() > 1 {
 		m.Replied = intact
 	}
+	good := intact &^ m.Blamed(k)
+	if healed := intact & c.m.BlamedInDoubt(k) &^ good; healed != 0 && intact.Len() > 1 {
+		assert.Reached("outvoted-blame-does-not-silence-a-witness")
+		good |= healed
+	}
 	if k == changes.Data {
-		intact &= h.stores()
+		good &= h.stores()
 	}
 	if k == changes.Data && c.typ() == fop.TypeReg { // with fewer, the file falls back to an older version
-		return (intact &^ m.Blamed(k)).Len() >= h.Format.Needed()
+		return good.Len() >= h.Format.Needed()
 	}
-	return intact&^m.Blamed(k) != 0
+	return good != 0
 }
 
 // blame has the speakers blame the other children for an inode. Forgetful children do not blame each other, which would
