@@ -182,6 +182,11 @@ func record(t *testing.T, b *brick, disk *slowdisk.Recording, f filesystem, w wo
 			}
 		}
 		h = append(h, e)
+		for l, in := range e.state {
+			if in.facts[refusedFact] != "" && !slices.ContainsFunc(h, func(e event) bool { return e.disputes == l }) {
+				t.Fatalf("step %d: %v: %s cannot be read: %s", i, step, l, in.facts[refusedFact])
+			}
+		}
 	}
 	end := disk.Now()
 	return append(h, event{step: step{about: "the end"}, sent: end, answered: end, state: h[len(h)-1].state,
