@@ -73,7 +73,10 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	}
 	why, lastResort := whyNotAlone(v, set)
 	severity := mgmt.Critical
-	if set.QuorumUnknown && slices.ContainsFunc(e.Nodes, func(n mgmt.NodeHealth) bool { return n.Silent }) {
+	if set.QuorumUnknown && slices.ContainsFunc(e.Nodes, func(n mgmt.NodeHealth) bool {
+		isOn := func(b mgmt.BrickHealth) bool { return b.NodeID == n.UUID }
+		return n.Silent && slices.ContainsFunc(set.Bricks, isOn)
+	}) {
 		severity = mgmt.Warning // until gossip agrees, it may be a moment of overload
 	}
 	e.find(severity, "set-quorum", aboutSet(v, set), fmt.Sprintf(problem, v.Name, set.Number, some(missing))+why,
