@@ -22,7 +22,8 @@ import (
 //
 // An unblamed brick has everything that was synced; see cluster/lease/synced.go.
 
-// elect chooses the source after a blackout. A child is fit if it stores data and is not blamed.
+// elect chooses the source after a blackout. A child is fit if it stores data and is not blamed, except by a child
+// that a quorum blames.
 //
 //  1. If an intact child is fit, there is no election, since it has lost nothing.
 //  2. Otherwise the fit child with the latest ctimes is elected. Intact children still take precedence where their
@@ -40,7 +41,9 @@ func (h *Healer) elect(ctx context.Context, t *testimony, dirty []fop.GFID) erro
 	err = h.eachInode(ctx, t, slices.Concat(dirty, pending), func(_ *lock, c *copies) error {
 		mu.Lock()
 		defer mu.Unlock()
-		fit &^= c.m.Blamed(changes.Data, changes.Metadata, changes.Entry)
+		for k := range changes.Class(changes.Classes) {
+			fit &^= c.m.Blamed(k) &^ c.m.BlamedInDoubt(k)
+		}
 		for i := range c.older().Each {
 			behind[i]++
 		}

@@ -242,7 +242,7 @@ func (h *Healer) hasGoodCopy(c *copies, intact set, k changes.Class) bool {
 		m.Replied = intact
 	}
 	good := intact &^ m.Blamed(k)
-	if healed := intact & c.m.BlamedInDoubt(k) &^ good; healed != 0 && intact.Len() > 1 {
+	if healed := intact & c.m.BlamedInDoubt(k) &^ good; healed != 0 {
 		assert.Reached("outvoted-blame-does-not-silence-a-witness")
 		good |= healed
 	}

@@ -173,3 +173,27 @@ func TestConfirmBesideDeadBrick(t *testing.T) {
 		t.Errorf("brick 1 blames %v, want the one that lost power", got)
 	}
 }
+
+// Brick 0 was healed while brick 2 was offline, which therefore still blames it. Then bricks 1 and 2 lose power.
+func TestOutvotedBlameAfterBlackout(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	dirty, _ := r.lostPower(1, 2)
+	one := changes.One(changes.Data, changes.Metadata)
+	for by, whom := range []int{2, 2, 0} {
+		_, err := r.bricks[by].Xattrop(ctx, &fop.XattropReq{Req: req(), GFID: dirty, Op: fop.XattropAdd32,
+			Deltas: []fop.Xattr{{Name: changelog.KeyPrefix + r.keys()[whom], Value: one.Bytes()}}})
+		must(t, err)
+	}
+	_, err := r.healer.Confirm(ctx, 1)
+	must(t, err)
+	for _, class := range []changes.Class{changes.Data, changes.Metadata} {
+		if got := r.blamedFor(class, 0, dirty); !slices.Equal(got, []int{1, 2}) {
+			t.Errorf("for class %v the intact brick blames %v, want both others", class, got)
+		}
+		if got := r.blamedFor(class, 1, dirty); slices.Contains(got, 0) {
+			t.Errorf("for class %v a brick that has lost power blames the intact one", class)
+		}
+	}
+	r.healAll()
+	r.wantEqual()
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -27,6 +28,8 @@ type repair struct {
 //  3. If a change was in progress, they then blame the children that are offline or could not be healed. The change may
 //     have ended differently there, or those may blame the healed copies, which would be a split-brain. So with one
 //     full disk the other two settle the outcome, and applications need not wait for space.
+//     They also blame an offline child when they stop blaming one another, unless there were several sources. It keeps
+//     that blame, and has to be outvoted even if the source then loses power (hasGoodCopy).
 //  4. The copies in equal inherit the sources' blame of other copies.
 //
 // Steps 2 and 3 have two exceptions:
@@ -62,6 +65,10 @@ func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changes.Cl
 					d[k] = changes.Back(blames)
 				case decided && equal.Has(i) && !c.missing.Has(j) &&
 					(underWay || blames == 0 && c.unfinished(only(j), k)):
+					d[k] = 1
+				case decided && equal.Has(i) && unreachable.Has(j) && blames == 0 && sources.Len() < 2 &&
+					c.m.Blamed(k)&equal != 0:
+					assert.Reached("heal-outvotes-offline-accuser")
 					d[k] = 1
 				case equal.Has(i) && c.blamedBy(j, sources, k) && (blames == 0 || !sources.Has(i)):
 					d[k] = 1

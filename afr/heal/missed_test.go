@@ -2,6 +2,7 @@ package heal_test
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -336,7 +337,7 @@ func TestListedApart(t *testing.T) {
 	r.wantEqual()
 }
 
-// TestQuorumSuffices heals one brick while another is offline, which keeps its blame.
+// TestQuorumSuffices heals one brick while another is offline, which keeps its blame and is outvoted.
 func TestQuorumSuffices(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "old")
@@ -347,12 +348,13 @@ func TestQuorumSuffices(t *testing.T) {
 	if err != nil || o.Kind != healing.Healed || o.BytesWritten != 3 {
 		t.Fatalf("Inode = %+v, %v", o, err)
 	}
-	st, err := r.healer.Inspect(ctx, g)
-	if err != nil || st.Worst() != heal.Clean {
-		t.Errorf("Inspect without brick 1 = %+v, %v", st, err)
+	for _, k := range []int{0, 2} {
+		if got := r.blamedFor(changes.Data, k, g); !slices.Equal(got, []int{1}) {
+			t.Errorf("brick %d blames %v, want only the offline one", k, got)
+		}
 	}
 	r.hlinks[1].SetDown(false)
-	if st, err = r.healer.Inspect(ctx, g); err != nil || st.Data != heal.Needs {
+	if st, err := r.healer.Inspect(ctx, g); err != nil || st.Data != heal.Needs {
 		t.Errorf("Inspect = %+v, %v; brick 1 still blames brick 2", st, err)
 	}
 	r.healAll()
