@@ -65,6 +65,13 @@ func Check(dir string) error {
 	return nil
 }
 
+// InMemory reports whether dir is on a tmpfs. That has all that Check tries, but its syncs keep nothing. It can do for
+// scratch data, so the administrator may insist on it.
+func InMemory(dir string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(dir, &fs) == nil && fs.Type == unix.TMPFS_MAGIC
+}
+
 // tryXattrs is there because every inode has its GFID in an xattr.
 func tryXattrs(dir string) error {
 	const name = "trusted.glusterfs.test"

@@ -13,7 +13,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -34,6 +33,7 @@ import (
 
 func TestScripts(t *testing.T) {
 	tier.Root(t)
+	tier.Needs(t, "mkfs.ext4")
 	bin := t.TempDir()
 	gofs, err := gofsd.Build(bin)
 	if err != nil {
@@ -84,10 +84,13 @@ func (d *daemon) setup(e *testscript.Env, bin string) error {
 	// Short, so that a row of the status table is one line.
 	bricks := fmt.Sprintf("/dev/shm/g%s", strings.TrimPrefix(d.addr, "127."))
 	// What is there is of a run that was killed: the address is this process's.
-	if err := errors.Join(os.RemoveAll(bricks), os.Mkdir(bricks, 0o755)); err != nil {
-		return err
+	syscall.Unmount(bricks, syscall.MNT_DETACH)
+	const disk = `rm -rf $0 $0.img; mkdir $0; mkfs.ext4 -q -b 4096 -I 512 -O ^has_journal $0.img 2G
+		mount -o loop,noinit_itable $0.img $0; rm $0.img; rmdir $0/lost+found`
+	if out, err := exec.Command("sh", "-ec", disk, bricks).CombinedOutput(); err != nil {
+		return fmt.Errorf("making a disk: %w: %s", err, out)
 	}
-	e.Defer(func() { os.RemoveAll(bricks) })
+	e.Defer(func() { syscall.Unmount(bricks, syscall.MNT_DETACH); os.Remove(bricks) })
 	e.Defer(d.end)
 	e.Setenv("PATH", bin+":"+os.Getenv("PATH"))
 	e.Setenv("ADDR", d.addr)

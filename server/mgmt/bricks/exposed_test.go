@@ -3,6 +3,7 @@ package bricks
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -18,14 +19,17 @@ import (
 // A brick there takes force.
 func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 	tier.Root(t)
-	for options, private := range map[string]bool{"mode=755": true, "mode=1777": false} {
+	tier.Needs(t, "mkfs.ext4")
+	for mode, private := range map[string]bool{"755": true, "1777": false} {
 		disk, err := os.MkdirTemp("/var/tmp", "gofs") // the parent of t.TempDir is private already
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer os.Remove(disk)
-		if err := unix.Mount("none", disk, "tmpfs", 0, options); err != nil {
-			t.Skip("cannot mount a small filesystem: ", err)
+		const script = "mkfs.ext4 -q $0 16M; mount -o loop $0 $1; chmod $2 $1"
+		out, err := exec.Command("sh", "-ec", script, t.TempDir()+"/image", disk, mode).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v: %s", err, out)
 		}
 		defer unix.Unmount(disk, unix.MNT_DETACH)
 		p := &prepared{path: disk + "/brick"} // whose directory was made by hand
@@ -36,7 +40,7 @@ func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.protect(); IsPrivate(disk) != private {
-			t.Errorf("a disk with %s: private = %v, want %v", options, !private, private)
+			t.Errorf("a disk with mode %s: private = %v, want %v", mode, !private, private)
 		}
 		for _, force := range []bool{false, true} {
 			b := store.Brick{Path: fmt.Sprint(disk, "/", force)}
@@ -44,7 +48,7 @@ func TestOnlyDedicatedDiskIsClosed(t *testing.T) {
 			err := p.prepare(&mgmt.PrepareReq{Force: force})
 			if private || force {
 				if err != nil {
-					t.Errorf("a disk with %s, force %t: %v", options, force, err)
+					t.Errorf("a disk with mode %s, force %t: %v", mode, force, err)
 				}
 			} else if err == nil || !strings.Contains(err.Error(), "nosuid") {
 				t.Errorf("a brick that is open to local users: %v", err)

@@ -288,6 +288,9 @@ func (p *prepared) directory(b *store.Brick, force bool) error {
 	case parent.Dev == root.Dev:
 		return mgmt.Errorf("The brick %s:%s is being created in the root partition. It is recommended that you don't "+
 			"use the system's root partition for storage backend. "+override, b.Host, b.Path)
+	case brickfs.InMemory(b.Path):
+		return mgmt.Errorf("The brick %s:%s is on a tmpfs, so a reboot would erase it. Use a disk with XFS, ext4 or "+
+			"btrfs. "+override, b.Host, b.Path)
 	}
 	return nil
 }

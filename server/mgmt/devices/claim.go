@@ -138,7 +138,8 @@ func (ds *Devices) checkFit(dir string) error {
 	return nil
 }
 
-// checkAlone refuses a directory whose space others use too: what is promised there might not be there.
+// checkAlone refuses a directory whose space others use too, or that is in memory: what is promised there might not be
+// there.
 func (ds *Devices) checkAlone(dir string) error {
 	const override = "; choose an empty directory on a dedicated disk, or add 'force'"
 	entries, err := os.ReadDir(dir)
@@ -152,6 +153,9 @@ func (ds *Devices) checkAlone(dir string) error {
 	}
 	if sameFilesystem(dir, "/") {
 		return mgmt.BadRequest("%s is on the root filesystem"+override, dir)
+	}
+	if brickfs.InMemory(dir) {
+		return mgmt.BadRequest("%s is on a tmpfs, so a reboot would erase it"+override, dir)
 	}
 	for _, d := range ds.own(ds.pool.State()) {
 		if sameFilesystem(dir, d.Dir) {
