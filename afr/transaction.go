@@ -182,7 +182,7 @@ func (t *transaction) assertAcknowledged() {
 	assert.That(t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good), "afr: on a quorum of good copies")
 	assert.That(t.done&t.presumed == 0 || g.Storing()&^t.done == 0, "lease T3")
 	for _, l := range t.leases {
-		assert.That(t.fsync != nil || t.r.leases.Accounts(l, t.stand|t.members&^t.good), "afr: blamed or dirty")
+		assert.That(t.fsync != nil || t.r.leases.Accounts(l, t.done|t.stand|t.members&^t.good), "afr: blamed or dirty")
 	}
 }
 
