@@ -26,7 +26,7 @@ var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", er
 //  1. The children that kept their power are intact. If they are not a quorum, see blackout.go.
 //  2. They list their dirty inodes. A dirty mark is cleared only once every participant has synced the change or is
 //     blamed, so anything that i lost is either on these lists or already blamed.
-//  3. They blame i for each listed inode of which one of them has a good copy.
+//  3. They blame i for each listed inode of which one of them has a good copy, and i blames whom that copy blames.
 //  4. The blame is synced, and the quarantine ends.
 //
 // All other children must answer, since only one may know of a lost change; but see ConfirmWithoutOffline.
@@ -91,8 +91,9 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 	if err := h.eachInode(ctx, t, dirty, func(l *lock, c *copies) error { return h.blame(ctx, t, l, c) }); err != nil {
 		return true, err
 	}
-	// The intact children must not forget this blame in turn, nor the changes that only they have.
-	if ok, err := h.syncAll(ctx, t.intact|t.elected); ok != t.intact|t.elected {
+	// No child must forget this blame in turn, nor the intact ones the changes that only they have.
+	all := t.intact | t.elected | t.forgetful
+	if ok, err := h.syncAll(ctx, all); ok != all {
 		return true, fmt.Errorf("syncing pending counters: %w", err)
 	}
 	// Release i last, so that this healer stays responsible until all are done.
@@ -292,6 +293,37 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 	})
 	for i := range speaking.Each {
 		if err := got[i].Err; err != nil && !fop.IsGone(err) {
+			return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
+		}
+	}
+	if speaking == 0 || t.elected != 0 {
+		return nil
+	}
+	return h.remind(ctx, t, l, c, lost[speaking.Lowest()])
+}
+
+// remind gives the forgetful children back their blame of other children, in the classes of lost. Otherwise only one
+// child might know that another is stale, and would be outvoted if it lost power in turn.
+func (h *Healer) remind(ctx context.Context, t *testimony, l *lock, c *copies, lost changes.Counters) error {
+	for i := range (t.forgetful & c.m.Replied).Each {
+		q := &fop.XattropReq{Req: l.Req(i), GFID: l.GFID, Op: fop.XattropAdd32}
+		for j := range (h.all() &^ t.forgetful).Each {
+			d := beyond(c.m.BlameBySources(j), c.m.Pending[i][j])
+			if d[changes.Entry] != 0 && c.typ() == fop.TypeDir {
+				d[changes.Data] = 1 // it has no list of the names
+			}
+			for k := range d {
+				d[k] = min(d[k], lost[k])
+			}
+			if !d.IsZero() {
+				q.Deltas = append(q.Deltas, h.blameDeltas(d, only(j))...)
+			}
+		}
+		if q.Deltas == nil {
+			continue
+		}
+		assert.Reached("forgetful-brick-gets-its-blame-back")
+		if _, err := h.children[i].Xattrop(ctx, q); err != nil && !fop.IsGone(err) {
 			return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
 		}
 	}
