@@ -91,9 +91,9 @@ func (h *Healer) confirm(ctx context.Context, i int, withoutOffline bool) (was b
 	if err := h.eachInode(ctx, t, dirty, func(l *lock, c *copies) error { return h.blame(ctx, t, l, c) }); err != nil {
 		return true, err
 	}
-	// No child must forget this blame in turn, nor the intact ones the changes that only they have.
-	all := t.intact | t.elected | t.forgetful
-	if ok, err := h.syncAll(ctx, all); ok != all {
+	// No child should forget this blame in turn, nor the intact ones the changes that only they have. A bad disk under
+	// a forgetful child must not keep the others in quarantine, though.
+	if ok, err := h.syncAll(ctx, present); (t.intact|t.elected)&^ok != 0 {
 		return true, fmt.Errorf("syncing pending counters: %w", err)
 	}
 	// Release i last, so that this healer stays responsible until all are done.
@@ -296,17 +296,58 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 			return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
 		}
 	}
+	if !h.Quorum.Met(t.intact) {
+		if err := h.retract(ctx, l, c, speaking); err != nil {
+			return err
+		}
+	}
 	if speaking == 0 || t.elected != 0 {
 		return nil
 	}
 	return h.remind(ctx, t, l, c, lost[speaking.Lowest()])
 }
 
+// retract removes outvoted blame of the speakers in a blackout. The children that they blame would otherwise be
+// sources as much as they are. No other healer can subtract it too, since the set is not serving.
+func (h *Healer) retract(ctx context.Context, l *lock, c *copies, speakers set) error {
+	for i := range c.m.Replied.Each {
+		var deltas []fop.Xattr
+		for j := range speakers.Each {
+			var d changes.Counters
+			for k := range changes.Class(changes.Classes) {
+				if c.m.BlamedInDoubt(k).Has(j) {
+					d[k] = changes.Back(c.m.Pending[i][j][k])
+				}
+			}
+			if !d.IsZero() {
+				deltas = append(deltas, h.blameDeltas(d, only(j))...)
+			}
+		}
+		if err := h.amend(ctx, l, i, deltas); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// amend adds to the counters of child i, unless its disk is full: that must not keep it from serving.
+func (h *Healer) amend(ctx context.Context, l *lock, i int, deltas []fop.Xattr) error {
+	if deltas == nil {
+		return nil
+	}
+	_, err := h.children[i].Xattrop(ctx, &fop.XattropReq{Req: l.Req(i), GFID: l.GFID, Op: fop.XattropAdd32,
+		Deltas: deltas})
+	if err != nil && !fop.IsGone(err) && !fop.IsFull(err) {
+		return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
+	}
+	return nil
+}
+
 // remind gives the forgetful children back their blame of other children, in the classes of lost. Otherwise only one
 // child might know that another is stale, and would be outvoted if it lost power in turn.
 func (h *Healer) remind(ctx context.Context, t *testimony, l *lock, c *copies, lost changes.Counters) error {
 	for i := range (t.forgetful & c.m.Replied).Each {
-		q := &fop.XattropReq{Req: l.Req(i), GFID: l.GFID, Op: fop.XattropAdd32}
+		var deltas []fop.Xattr
 		for j := range (h.all() &^ t.forgetful).Each {
 			d := beyond(c.m.BlameBySources(j), c.m.Pending[i][j])
 			if d[changes.Entry] != 0 && c.typ() == fop.TypeDir {
@@ -316,15 +357,12 @@ func (h *Healer) remind(ctx context.Context, t *testimony, l *lock, c *copies, l
 				d[k] = min(d[k], lost[k])
 			}
 			if !d.IsZero() {
-				q.Deltas = append(q.Deltas, h.blameDeltas(d, only(j))...)
+				assert.Reached("forgetful-brick-gets-its-blame-back")
+				deltas = append(deltas, h.blameDeltas(d, only(j))...)
 			}
 		}
-		if q.Deltas == nil {
-			continue
-		}
-		assert.Reached("forgetful-brick-gets-its-blame-back")
-		if _, err := h.children[i].Xattrop(ctx, q); err != nil && !fop.IsGone(err) {
-			return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
+		if err := h.amend(ctx, l, i, deltas); err != nil {
+			return err
 		}
 	}
 	return nil

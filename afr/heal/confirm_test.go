@@ -190,8 +190,10 @@ func TestOutvotedBlameAfterBlackout(t *testing.T) {
 		if got := r.blamedFor(class, 0, dirty); !slices.Equal(got, []int{1, 2}) {
 			t.Errorf("for class %v the intact brick blames %v, want both others", class, got)
 		}
-		if got := r.blamedFor(class, 1, dirty); slices.Contains(got, 0) {
-			t.Errorf("for class %v a brick that has lost power blames the intact one", class)
+		for k := 1; k <= 2; k++ {
+			if slices.Contains(r.blamedFor(class, k, dirty), 0) {
+				t.Errorf("for class %v brick %d blames the intact one, which is then not the only source", class, k)
+			}
 		}
 	}
 	r.healAll()
