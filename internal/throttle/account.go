@@ -29,7 +29,17 @@ type disk struct {
 	active  atomic.Int64 // until when applications count as active
 	counted atomic.Int64 // up to when waited is known
 	waited  atomic.Int64 // the time with a call in progress for which no job has been charged
-	rested  atomic.Int64 // when the rests for all pieces so far are over
+	// When the rests for all pieces so far are over. Lazy jobs queue apart, or a scrub would get one turn for every
+	// turn of each of a rebalance's workers.
+	rested, lazyRested atomic.Int64
+}
+
+// queue returns the end of the rests among which those of a job are.
+func (d *disk) queue(parts uint8) *atomic.Int64 {
+	if parts >= Lazy {
+		return &d.lazyRested
+	}
+	return &d.rested
 }
 
 // An Account is a brick's side of the throttle. It is safe for concurrent use.
@@ -86,6 +96,7 @@ func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 	if idle > took+memory {
 		a.disk.waited.Store(0)
 		a.disk.rested.Store(0)
+		a.disk.lazyRested.Store(0)
 	}
 	r := fop.BusyReply{Yes: idle < 0, Booked: true}
 	if q.Parts <= Aggressive {
@@ -94,7 +105,7 @@ func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 	if took > 0 {
 		a.disk.charge(now, took, q.Parts)
 	}
-	r.Rest = min(max(time.Duration(a.disk.rested.Load())-now, 0), longestRest)
+	r.Rest = min(max(time.Duration(a.disk.queue(q.Parts).Load())-now, 0), longestRest)
 	return r
 }
 
@@ -103,6 +114,6 @@ func (d *disk) charge(now, took time.Duration, parts uint8) {
 	waited := time.Duration(d.waited.Swap(0))
 	charge := min(took, waited)
 	d.waited.Add(int64(min(waited-charge, memory)))
-	owed := max(time.Duration(d.rested.Load())-now, -took-credit) + charge*time.Duration(parts)
-	d.rested.Store(int64(now + min(owed, longestRest)))
+	owed := max(time.Duration(d.queue(parts).Load())-now, -took-credit) + charge*time.Duration(parts)
+	d.queue(parts).Store(int64(now + min(owed, longestRest)))
 }

@@ -4,7 +4,7 @@
 // bricks on a disk know how long applications have waited for it, and have one rule:
 //
 //	As much of a piece as applications have spent waiting is charged to the job, which pays with a rest. The rests of
-//	all jobs on the disk follow one another.
+//	all lazy jobs on the disk follow one another, and so do those of all others.
 //
 // So applications that keep a disk busy have it to themselves for all but the jobs' share of the time, however many
 // jobs, workers and heal daemons there are, and whether the bottleneck is the disk, the network or a processor. If they
@@ -43,6 +43,8 @@ func PartsOf(mode string) uint8 {
 const (
 	// shortestRest is worth a sleep. The brick adds a shorter one to the next.
 	shortestRest = 10 * time.Millisecond
+	// shortestPiece is how long a Job works at least, since after each piece it waits for the rests of all others.
+	shortestPiece = 100 * time.Millisecond
 	// askEvery is how often a job that rests asks whether the applications have gone.
 	askEvery = time.Second
 )
@@ -84,9 +86,16 @@ type Job struct {
 // Begin begins a job's first piece.
 func Begin(ask Ask) *Job { return &Job{ask: ask, began: time.Now()} }
 
-// Next ends a piece, rests, and begins another. It returns ctx.Err().
+// Next is called where the job can rest. If the piece is long enough, it ends it. It returns ctx.Err().
 func (j *Job) Next(ctx context.Context) error {
+	if time.Since(j.began) >= shortestPiece {
+		j.EndPiece(ctx)
+	}
+	return ctx.Err()
+}
+
+// EndPiece ends a piece, rests, and begins another.
+func (j *Job) EndPiece(ctx context.Context) {
 	Rest(ctx, j.ask, time.Since(j.began))
 	j.began = time.Now()
-	return ctx.Err()
 }

@@ -151,6 +151,33 @@ func TestRestsAreBounded(t *testing.T) {
 	})
 }
 
+// A scrub of small files is not starved by a job with many workers and long pieces.
+func TestSmallPiecesBesideLargeOnes(t *testing.T) {
+	for parts, least := range map[uint8]float64{Lazy: 0.05, Normal: 0.005} {
+		synctest.Test(t, func(t *testing.T) {
+			const all = 10 * time.Minute
+			ctx, stop := context.WithTimeout(t.Context(), all)
+			defer stop()
+			b := newBrick()
+			b.CallBegins()
+			var wg sync.WaitGroup
+			work := func(piece time.Duration, parts uint8) (worked time.Duration) {
+				for j := Begin(b.asking(parts)); j.Next(ctx) == nil; worked += piece {
+					time.Sleep(piece)
+				}
+				return worked
+			}
+			for range 8 {
+				wg.Go(func() { work(300*ms, Normal) })
+			}
+			if share := float64(work(ms, parts)) / float64(all); share < least {
+				t.Errorf("with one part in %d, it gets %.4f of the time, want %v", parts, share, least)
+			}
+			wg.Wait()
+		})
+	}
+}
+
 // A brick that dies in the middle of a call holds up the jobs of the others for a limited time.
 func TestDeadNeighbor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

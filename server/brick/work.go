@@ -156,7 +156,7 @@ func (b *process) throttled(mode *string) *throttle.Job {
 // yielding makes each call of a handler a piece of background work, and rests before the reply.
 func yielding[Q, R any](b *process, handle func(context.Context, *Q) (R, error)) func(context.Context, *Q) (R, error) {
 	return func(ctx context.Context, q *Q) (R, error) {
-		defer b.throttled(new("normal")).Next(ctx)
+		defer b.throttled(new("normal")).EndPiece(ctx)
 		return handle(ctx, q)
 	}
 }
