@@ -257,15 +257,20 @@ func TestFailureIsSavedAndReplays(t *testing.T) {
 func TestTwoRunsGiveOneTrace(t *testing.T) {
 	skipIfShort(t)
 	skipIfRace(t)
-	used := newWorker(t)
+	used, firstReason := newWorker(t), regexp.MustCompile(`(outcome=\{[^[]*\[.*\] )[^]}]*\}`)
 	for i, p := range scenario.Profiles() {
 		t.Run(p.Name, func(t *testing.T) {
 			eachSeed(t, byTier(1, 1, 2), func(t *testing.T, seed uint64) {
 				sc, d := p.Generate(seed+uint64(i)), detail{Verbose: true} // another kind of volume for each profile
 				a, b := used.run(sc, d), newWorker(t).run(sc, d)
 				// Events of one instant may be logged in either order, for example when two timers expire together.
-				slices.Sort(a.Trace)
-				slices.Sort(b.Trace)
+				// That also decides which of the names that are healed side by side gives the outcome its reason.
+				for _, trace := range [][]string{a.Trace, b.Trace} {
+					for k := range trace {
+						trace[k] = firstReason.ReplaceAllString(trace[k], "$1")
+					}
+					slices.Sort(trace)
+				}
 				for k := range min(len(a.Trace), len(b.Trace)) {
 					if a.Trace[k] != b.Trace[k] {
 						t.Fatalf("the traces differ:\n%s\n%s", a.Trace[k], b.Trace[k])
