@@ -168,6 +168,8 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, syscall.EEXIST
 	case q.Flags == fop.RenameExchange:
 		return m.exchange(ctx, from, to, src, dst)
+	case src.Iatt.GFID == dst.Iatt.GFID && src.Iatt.IsDir() && from.Link != to.Link:
+		return nil, syscall.EAGAIN // a directory has one name, so an earlier rename is not finished
 	case src.Iatt.GFID == dst.Iatt.GFID:
 		return m.sameInode(ctx, dst)
 	case src.Iatt.IsDir() && !dst.Iatt.IsDir():

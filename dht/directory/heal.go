@@ -14,7 +14,7 @@ import (
 
 // AnswerDirectory answers a lookup from the replies of all subvolumes, at least one of which has a directory, and heals
 // that as far as it can. ups is the value that Volume.Ups had before they were asked. It returns EREMCHG if the name
-// turns out not to be the directory's, and has to be looked up again.
+// turns out not to be the directory's, and has to be looked up again. Other errors are those of checkName.
 func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int, ups uint64,
 	got subvols.Lookups) (*fop.LookupReply, error) {
 	m := t.merge(got, hashed)
@@ -45,6 +45,9 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 		return nil, syscall.EIO
 	case why != nil && !forbidden(why) && !fop.IsDown(why) && fop.Errno(why) != syscall.EROFS:
 		t.vol.Log.Warn("a directory could not be healed", "gfid", g, "op_errno", fop.Errno(why))
+	}
+	if err := t.checkName(ctx, q, m, c); err != nil {
+		return nil, err
 	}
 	c.Layout, c.MDS, c.PrimaryOffline = m.Layout, m.primary, m.primaryOffline
 	if old := t.vol.Inodes.Get(g); old != nil {

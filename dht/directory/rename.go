@@ -109,7 +109,7 @@ func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operatio
 
 	places := slices.Repeat([]fop.Link{from}, len(t.vol.Subs))
 	places[newHashed] = to
-	if t.follow(ctx, q.Req, &src.Iatt, places, to, t.vol.WithCopies(newHashed)) != nil {
+	if t.follow(ctx, q.Req, op, &src.Iatt, places, to, t.vol.WithCopies(newHashed)) != nil {
 		t.lookupName(ctx, to, op)
 		for _, a := range t.vol.LookupAll(ctx,
 			&fop.LookupReq{Req: subvols.Unnoticed(), Parent: from.Parent, Name: from.Name}) {
@@ -165,6 +165,23 @@ func (t *Tree) commitRename(ctx context.Context, q *fop.RenameReq, sub int, g fo
 // snapshot that stays so for good.
 var errRenamed = fmt.Errorf("the directory has been renamed: %w", syscall.EROFS)
 
+// checkName refuses a name that only copies left behind by a committed rename have, with the error of unhealed for the
+// lookup behind c. If both names led to the directory, a rename back to the old one would succeed without any effect.
+//
+// Nothing can be renamed on a read-only volume, and a directory in a loop can be reached only by its old name.
+func (t *Tree) checkName(ctx context.Context, q *fop.LookupReq, m *merged, c *subvols.Inode) error {
+	if q.Name == "" || len(m.missing) == 0 || fop.Errno(c.Why) == syscall.EROFS {
+		return nil
+	}
+	g, here := m.Reply.Iatt.GFID, fop.Link{Parent: q.Parent, Name: q.Name}
+	places, home, _ := t.findCopies(ctx, g) // the subvolumes that answer may know enough
+	if home == here || home.Name == "" || !slices.Contains(places, here) || t.isBelow(ctx, home.Parent, g) {
+		return nil
+	}
+	assert.Reached("old-name-of-directory-is-refused")
+	return unhealed(c)
+}
+
 // gather brings all copies of a directory to where it belongs. That is usually the locked name q, but the new name if
 // q is the old name of a committed rename.
 func (t *Tree) gather(ctx context.Context, q *fop.LookupReq, op subvols.Operation, m *merged) error {
@@ -191,7 +208,7 @@ func (t *Tree) gather(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 	case m.clash:
 		return syscall.EIO
 	}
-	if err := t.follow(ctx, subvols.Unnoticed(), &m.Reply.Iatt, places, here, m.missing); err != nil {
+	if err := t.follow(ctx, subvols.Unnoticed(), op, &m.Reply.Iatt, places, here, m.missing); err != nil {
 		return err
 	}
 	// If this undid a rename by GlusterFS over an empty directory, that directory needs its copies back.
@@ -235,7 +252,7 @@ func (t *Tree) findCopies(ctx context.Context, g fop.GFID) (places []fop.Link, h
 		at, r := places[i], layout.ReadRename(got[i].Reply.Xattrs)
 		parent, e := t.vol.Subs[i].Lookup(ctx, &fop.LookupReq{Req: own, GFID: at.Parent, Want: subvols.LookupWant})
 		if e != nil {
-			return nil, home, e
+			return nil, fop.Link{}, e
 		}
 		share, _ := layout.Read(parent.Xattrs)
 		hashed := share.Has(t.vol.Munger.Hash(at.Name))
@@ -249,7 +266,10 @@ func (t *Tree) findCopies(ctx context.Context, g fop.GFID) (places []fop.Link, h
 
 // follow durably moves the copies of dir on subs from their places to the locked name to, and creates those that do
 // not exist. The copies that are already there are synced first, so a power loss cannot undo the decision alone.
-func (t *Tree) follow(ctx context.Context, h fop.Req, dir *fop.Iatt, places []fop.Link, to fop.Link, subs []int) error {
+//
+// No copy is moved once op has lost a lock, since another client may have renamed the directory back by then.
+func (t *Tree) follow(ctx context.Context, h fop.Req, op subvols.Operation, dir *fop.Iatt, places []fop.Link,
+	to fop.Link, subs []int) error {
 	var ahead []int
 	parents := []fop.GFID{to.Parent}
 	for i, at := range places {
@@ -263,7 +283,9 @@ func (t *Tree) follow(ctx context.Context, h fop.Req, dir *fop.Iatt, places []fo
 		return err
 	}
 	return subvols.OnEach(subs, func(i int) error {
-		if err := t.placeCopy(ctx, h, i, dir, places[i], to); err != nil || places[i].Name == "" {
+		bound := op.Locks.On(h, i)
+		bound.Guards = slices.Concat(bound.Guards, h.Guards)
+		if err := t.placeCopy(ctx, bound, i, dir, places[i], to); err != nil || places[i].Name == "" {
 			return err
 		}
 		// Later renames rely on this one, or copies could end up inside each other.
@@ -277,6 +299,9 @@ func (t *Tree) placeCopy(ctx context.Context, h fop.Req, i int, dir *fop.Iatt, f
 	sub, own := t.vol.Subs[i], subvols.Unnoticed()
 	own.Caller.UID, own.Caller.GID = dir.UID, dir.GID
 	move := func(from, to fop.Link) error {
+		if err := h.Guards.Err(); err != nil { // a single brick does not check them
+			return err
+		}
 		_, err := sub.Rename(ctx, &fop.RenameReq{Req: h, OldParent: from.Parent, OldName: from.Name,
 			NewParent: to.Parent, NewName: to.Name, Flags: fop.RenameNoReplace})
 		return err

@@ -58,11 +58,12 @@ func (f *Finder) Find(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 	return UntilSettled(ctx, f, &q.Req, []fop.GFID{q.Parent}, func(try int) (*fop.LookupReply, error) {
 		// If even a fresh layout is refused, a replica of the hashed subvolume has missed a layout change.
 		op.Everywhere = op.Everywhere || try > 1
-		return f.findByName(ctx, &qq, op)
+		return subvols.WhileBusy(func() (*fop.LookupReply, error) { return f.findByName(ctx, &qq, op) })
 	})
 }
 
-// findByName is one attempt of Find. It returns EREMCHG if the file or the name's hash range has moved.
+// findByName is one attempt of Find. It returns EREMCHG if the file or the name's hash range has moved, and EAGAIN
+// if another client keeps a directory's rename from being finished.
 func (f *Finder) findByName(ctx context.Context, q *fop.LookupReq, op subvols.Operation) (*fop.LookupReply, error) {
 	lay, err := f.tree.LayoutOf(ctx, &q.Req, q.Parent)
 	if err != nil {
