@@ -21,7 +21,7 @@
 // Intercepts: fops on inodes and open files, and those that create or look up names.
 //
 // Lock order: inode locks by ascending GFID (locks.go), then Guard.mu or inode.mu. Inode locks are held across calls to
-// the child, but never while a request waits for another client's lock.
+// the child, but never while a request waits for another client's lock, nor exclusively while it waits for a recall.
 //
 // Volfile: none; the brick process adds the guard on top of its graph.
 package guard
@@ -43,6 +43,9 @@ import (
 // Guard is the translator. Its methods are safe for concurrent use.
 type Guard struct {
 	xlator.Pass
+	// Delegations is set before use, unless the brick grants none.
+	Delegations Delegations
+
 	started time.Time
 	locks   inodeLocks
 

@@ -357,18 +357,9 @@ func (x *waits) wait() {
 	}
 }
 
-type waitsControl struct {
-	xlator.Brick
-	x *waits
-}
-
-func (x *waits) Brick() xlator.Brick { return waitsControl{x.Child.Brick(), x} }
-
-func (c waitsControl) Delegated(ctx context.Context, q *fop.DelegatedReq) (*fop.Answer, error) {
-	if q.Recall {
-		c.x.wait()
-	}
-	return c.Brick.Delegated(ctx, q)
+func (x *waits) Prepare(context.Context, *fop.Req, fop.GFID) (end func(), err error) {
+	x.wait()
+	return func() {}, nil
 }
 
 func (x *waits) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
@@ -385,6 +376,7 @@ func (x *waits) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.Getxattr
 func TestBufferedWriteGoesFirst(t *testing.T) {
 	child := &waits{Pass: newGuard(t).Pass, t: t}
 	x := Over(child)
+	x.Delegations = child
 	g, f := put(t, x)
 	child.first = func() { f.Writev(t.Context(), &fop.WritevReq{Req: program, Data: []byte("text")}) }
 	r, err := x.Setattr(t.Context(), &fop.SetattrReq{Req: translator, GFID: g, Valid: fop.SetCtime})

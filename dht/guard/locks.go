@@ -11,7 +11,14 @@ import (
 // A request may block in the child until another client has flushed the changes that it buffered under a delegation
 // (xlators/upcall). Those changes also pass through the guard. If they queued behind a writer that is waiting for the
 // blocked request, nothing would progress until the brick gave up on their client. To avoid this, each inode has its
-// own lock, and delegations are recalled before it is taken exclusively.
+// own lock, and delegations are recalled before it is taken exclusively. That includes read delegations: a client that
+// has buffered a file's removal returns one only after it has sent that.
+
+// Delegations is the brick's record of them, which is somewhere below the guard.
+type Delegations interface {
+	// Prepare recalls other clients' delegations on an inode, and grants them none until end is called.
+	Prepare(context.Context, *fop.Req, fop.GFID) (end func(), err error)
+}
 
 // inodeLocks has a lock for each inode in use. Requests that the guard checks hold it shared, and requests that can
 // change the result of a check hold it exclusively. The zero value is ready to use.
@@ -85,16 +92,20 @@ func (x *Guard) awaitWriteBack(ctx context.Context, h *fop.Req, g fop.GFID) erro
 	return nil
 }
 
-// exclude recalls the write delegations on inode g, and then locks it exclusively for the request with header h. The
-// error is EINTR if ctx ends.
+// exclude recalls other clients' delegations on inode g, and then locks it exclusively for the request with header h.
+// The error is EINTR if ctx ends.
 func (x *Guard) exclude(ctx context.Context, h *fop.Req, g fop.GFID) (unlock func(), err error) {
-	if err := x.awaitWriteBack(ctx, h, g); err != nil {
-		return nil, err
+	end := func() {}
+	if x.Delegations != nil {
+		if end, err = x.Delegations.Prepare(ctx, h, g); err != nil {
+			return nil, err
+		}
 	}
 	l := x.locks.get(g)
 	l.Lock()
 	return func() {
 		l.Unlock()
 		x.locks.put(l)
+		end()
 	}, nil
 }

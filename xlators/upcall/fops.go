@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -91,6 +92,28 @@ func (x *Upcall) announce(ctx context.Context, client uint64, g fop.GFID) error 
 	}
 	x.readers.dismiss(g, callees)
 	return nil
+}
+
+// Prepare recalls other clients' delegations on g, and grants them none until end is called. Meanwhile q's client can
+// change g without waiting for anyone, and so may hold a lock that their buffered changes need. The error is EINTR if
+// ctx ends first.
+func (x *Upcall) Prepare(ctx context.Context, q *fop.Req, g fop.GFID) (end func(), err error) {
+	client := clientOf(q)
+	x.writers.withhold(g, 1)
+	if err = x.recallWriters(ctx, q, g); err == nil {
+		err = x.announce(ctx, client, g)
+	}
+	if err != nil {
+		x.writers.withhold(g, -1)
+		return nil, err
+	}
+	if x.readers.wasRecalled(g) {
+		assert.Reached("recall-precedes-exclusive-lock")
+	}
+	return func() {
+		x.readers.end(g, client)
+		x.writers.withhold(g, -1)
+	}, nil
 }
 
 // changed performs a fop that changes the inodes gs, after recalling their delegations. It skips zero GFIDs.

@@ -29,8 +29,8 @@ type writers struct {
 	mu   sync.Mutex
 	// of lists the holders by inode, each once however many leases it has there. Guarded by mu.
 	of map[fop.GFID][]uint64
-	// calling counts the outstanding recalls of each inode. Guarded by mu.
-	calling map[fop.GFID]int
+	// withheld counts each inode's outstanding recalls and prepared changes (Upcall.Prepare). Guarded by mu.
+	withheld map[fop.GFID]int
 	// searches are those in progress that began while some inode was delegated. Guarded by mu.
 	searches map[*search]bool
 	// revoked says when each client last had a delegation revoked, for timeouts.SilentLocks. Guarded by mu.
@@ -43,7 +43,7 @@ type writers struct {
 
 func (e *writers) init() {
 	e.revoked = map[uint64]time.Time{}
-	e.of, e.calling, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
+	e.of, e.withheld, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
 }
 
 // begin grants client a write delegation on g. It refuses while a recall of g is outstanding, whose acknowledgement
@@ -51,7 +51,7 @@ func (e *writers) init() {
 func (e *writers) begin(g fop.GFID, client uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.calling[g] > 0 {
+	if e.withheld[g] > 0 {
 		return false
 	}
 	if !slices.Contains(e.of[g], client) {
@@ -61,14 +61,12 @@ func (e *writers) begin(g fop.GFID, client uint64) bool {
 	return true
 }
 
-// count adds n to calling for each callback.
-func (e *writers) count(cs []*callback, n int) {
+// withhold adds n to the reasons for which g is not delegated.
+func (e *writers) withhold(g fop.GFID, n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, c := range cs {
-		if e.calling[c.gfid] += n; e.calling[c.gfid] == 0 {
-			delete(e.calling, c.gfid)
-		}
+	if e.withheld[g] += n; e.withheld[g] == 0 {
+		delete(e.withheld, g)
 	}
 }
 
@@ -228,8 +226,10 @@ func (x *Upcall) recallWriters(ctx context.Context, q *fop.Req, gs ...fop.GFID) 
 
 // recall sends callbacks as call does, and then removes their recipients' write delegations.
 func (x *Upcall) recall(ctx context.Context, cs []*callback, writers bool) bool {
-	x.writers.count(cs, 1)
-	defer x.writers.count(cs, -1)
+	for _, c := range cs {
+		x.writers.withhold(c.gfid, 1)
+		defer x.writers.withhold(c.gfid, -1)
+	}
 	if !x.call(ctx, cs, writers) {
 		return false
 	}

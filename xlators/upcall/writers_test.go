@@ -30,3 +30,20 @@ func TestDistrustOutlastsPingTimeout(t *testing.T) {
 		}
 	})
 }
+
+// A prepared change recalls nothing more, so no other client may get a delegation before it has ended.
+func TestNoDelegationDuringPreparedChange(t *testing.T) {
+	w, changer, other := newWorld(t), by(1), keeping(2)
+	end := must(w.x.Prepare(t.Context(), &changer, w.gfid))
+	granted := func() (read, write bool) {
+		r := must(w.x.Stat(t.Context(), &fop.StatReq{Req: other, GFID: w.gfid}))
+		return r.Iatt.Flags&fop.IattReadDelegated != 0, w.x.grantWrite(&other, w.gfid)
+	}
+	if read, write := granted(); read || write {
+		t.Errorf("during the change: read delegation %v, write delegation %v", read, write)
+	}
+	end()
+	if read, write := granted(); !read || !write {
+		t.Errorf("after the change: read delegation %v, write delegation %v", read, write)
+	}
+}

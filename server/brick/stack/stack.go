@@ -166,7 +166,11 @@ func (s *Stack) Finish(r Restart) xlator.Xlator {
 	if r.LostPower {
 		r.Records = nil
 	}
-	s.Journal = journal.Over(guard.Over(s.Base), r.Journal, r.Records)
+	guarded := guard.Over(s.Base)
+	if s.Upcall != nil {
+		guarded.Delegations = s.Upcall
+	}
+	s.Journal = journal.Over(guarded, r.Journal, r.Records)
 	if s.WORM != nil {
 		s.Journal.Vet = s.WORM.Vet
 	}
