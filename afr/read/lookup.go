@@ -10,7 +10,9 @@ import (
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Lookup asks all online bricks and answers from a good copy. If some are sound, those or the directory's lease
@@ -46,8 +48,18 @@ func (r *Reader) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 			return reply, err
 		}
 	}
+	maySpread := q.ByProgram() && !xlator.IsAnswered(ctx) // the healer would wait for that write-back
 	for tries := 0; ; tries++ {
 		s, err := r.Survey(ctx, q, v)
+		if err == nil && s.barelyNamed && maySpread {
+			// The program will rely on the name, which would vanish if one of its bricks went offline. It is reported
+			// even if this heal fails, as on a full disk.
+			assert.Reached("found-name-is-spread")
+			maySpread = false
+			r.heal(ctx, &members.Unhealed{GFID: s.Iatt.GFID})
+			v = r.group.View()
+			s, err = r.Survey(ctx, q, v)
+		}
 		if err != nil && r.Healed(ctx, err, tries) {
 			v = r.group.View()
 			continue
@@ -104,6 +116,7 @@ type Survey struct {
 	Iatt    *fop.Iatt // of some child in Present: GFID and type are right
 
 	partlyRemoved bool // some copies are unlinked, and therefore count as stale
+	barelyNamed   bool // a good copy of the directory lacks the name, and those with it are only just a quorum
 }
 
 // A stage of a lookup tells whether other clients may be changing what is looked up.
@@ -226,6 +239,7 @@ func (r *Reader) surveyInode(ctx context.Context, q *fop.LookupReq, name *Survey
 	for i := range s.Present.Each {
 		s.Replies[i].Parent = found.Parent
 	}
+	s.barelyNamed = name.barelyNamed
 	return s, nil
 }
 

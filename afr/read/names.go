@@ -46,6 +46,8 @@ func (r *Reader) decideName(ctx context.Context, q *fop.LookupReq, s *Survey, mi
 		return false, r.group.Disagreed(q.Parent, q.Name, holders)
 	case syscall.ENOENT:
 		return false, &fop.Undecided{Why: err}
+	case nil:
+		s.barelyNamed = missing != 0 && !r.group.Quorum.Met(s.Present&^quorum.Of(s.Present.Lowest()))
 	}
 	return false, err
 }
