@@ -175,7 +175,7 @@ func TestConfirmBesideDeadBrick(t *testing.T) {
 }
 
 // Brick 0 was healed while brick 2 was offline, which therefore still blames it. Then bricks 1 and 2 lose power.
-func TestOutvotedBlameAfterBlackout(t *testing.T) {
+func TestOutdatedBlameAfterBlackout(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	dirty, _ := r.lostPower(1, 2)
 	one := changes.One(changes.Data, changes.Metadata)

@@ -29,7 +29,7 @@ type repair struct {
 //     have ended differently there, or those may blame the healed copies, which would be a split-brain. So with one
 //     full disk the other two settle the outcome, and applications need not wait for space.
 //     They also blame an offline child when they stop blaming one another, unless there were several sources. It keeps
-//     that blame, and has to be outvoted even if the source then loses power (hasGoodCopy).
+//     that blame, which has to be recognized as outdated even if the source then loses power (hasGoodCopy).
 //  4. The copies in equal inherit the sources' blame of other copies.
 //
 // Steps 2 and 3 have two exceptions:
@@ -68,7 +68,7 @@ func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changes.Cl
 					d[k] = 1
 				case decided && equal.Has(i) && unreachable.Has(j) && blames == 0 && sources.Len() < 2 &&
 					c.m.Blamed(k)&equal != 0:
-					assert.Reached("heal-outvotes-offline-accuser")
+					assert.Reached("heal-exposes-outdated-blame")
 					d[k] = 1
 				case equal.Has(i) && c.blamedBy(j, sources, k) && (blames == 0 || !sources.Has(i)):
 					d[k] = 1
@@ -188,7 +188,7 @@ func (l *lock) unmarkAndUnlock(ctx context.Context, r repair) (failed set) {
 //   - A healed copy may be the only one to know whom its source blamed. Nothing is dirty any more, so Confirm would not
 //     restore that.
 //   - Where one brick is a quorum, the other may continue alone and blame it. Revived blame would then cause a
-//     split-brain, whereas in other sets it is outvoted.
+//     split-brain, whereas in other sets it is recognized as outdated.
 func (h *Healer) mustBeDurable(r repair) (s set) {
 	alone := false
 	for i := range h.children {

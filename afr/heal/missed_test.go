@@ -337,7 +337,7 @@ func TestListedApart(t *testing.T) {
 	r.wantEqual()
 }
 
-// TestQuorumSuffices heals one brick while another is offline, which keeps its blame and is outvoted.
+// TestQuorumSuffices heals one brick while another is offline, which keeps its outdated blame.
 func TestQuorumSuffices(t *testing.T) {
 	r := newRig(t, 3, false, nil)
 	g := create(t, r.client, fop.RootGFID, "f", "old")
