@@ -154,6 +154,7 @@ func (b *process) scrubUrgent(ctx context.Context) {
 			job := b.throttled(new("lazy"))
 			// The next job reports a file that cannot be read.
 			_, _ = files.File(g, 0, func(int64, int) error { return job.Next(ctx) })
+			job.EndPiece(ctx) // or any number of small files would be scrubbed without a rest
 		}
 	}
 }
