@@ -281,3 +281,24 @@ func TestNewNamesBesideChgrp(t *testing.T) {
 		s.healSet(0)
 	})
 }
+
+// A directory is below another by two moves, each of which one brick has missed. So only the third brick would refuse
+// to move the upper one into it, which would cut both off from the root.
+func TestMoveBelowItself(t *testing.T) {
+	for _, command := range []string{"mv top/a top/a/b/c/in/a", "swap top/a/b/c/in/f top/a"} {
+		eachOrder(t, func(s *sim, first, second, _ int) {
+			c := s.connect(0)
+			defer c.Close()
+			s.do(c, "mkdir top", "mkdir top/a", "mkdir p", "mkdir p/b", "mkdir q", "mkdir q/c",
+				"mkdir q/c/in", "touch q/c/in/f")
+			s.rest()
+			s.inTurn(c, []int{first, second}, "mv p/b top/a/b", "mv q/c top/a/b/c")
+			want := s.tree(c)
+			if err := s.resolve(c, command)(); fop.Errno(err) != syscall.EINVAL {
+				s.t.Fatalf("%s: %v, want EINVAL", command, err)
+			}
+			s.rest()
+			s.wantHealedTree(want)
+		})
+	}
+}
