@@ -458,12 +458,15 @@ func TestDispersedBlackoutAfterRemoval(t *testing.T) {
 		name    string
 		do      []string
 		resting bool // the old file's lease has ended
+		revived bool // brick 0 has forgotten that the others' directory was healed
 		want    string
 	}{
-		{"replaced", []string{"mv d/tmp d/f"}, true, "d d/f=new"},
-		{"replaced while still leased", []string{"mv d/tmp d/f"}, false, "d d/f=new"},
-		{"deleted", []string{"rm d/f"}, true, "d d/tmp=new"},
-		{"deleted with its directory", []string{"rm d/f", "rm d/tmp", "rmdir d"}, true, "d"},
+		{"replaced", []string{"mv d/tmp d/f"}, true, false, "d d/f=new"},
+		{"replaced while still leased", []string{"mv d/tmp d/f"}, false, false, "d d/f=new"},
+		{"deleted", []string{"rm d/f"}, true, false, "d d/tmp=new"},
+		{"deleted with its directory", []string{"rm d/f", "rm d/tmp", "rmdir d"}, true, false, "d"},
+		{"replaced after a heal", []string{"mv d/tmp d/f"}, true, true, "d d/f=new"},
+		{"deleted after a heal", []string{"rm d/f"}, true, true, "d d/tmp=new"},
 	} {
 		for _, healed := range []bool{false, true} {
 			t.Run(fmt.Sprint(c.name, "/healed=", healed), func(t *testing.T) {
@@ -476,6 +479,9 @@ func TestDispersedBlackoutAfterRemoval(t *testing.T) {
 					s.fsync(program, s.path(program, "d/f"))
 					s.fsync(program, s.path(program, "d/tmp"))
 					s.blameFromFirst(fop.RootGFID, changes.Metadata)
+					if c.revived {
+						s.blameFromFirst(s.path(program, "d"), changes.Data)
+					}
 					s.do(program, c.do...)
 					s.blackoutKeptBy(program, 3, 4, 5)
 					if healed {
