@@ -138,6 +138,21 @@ func TestConfirmIsDurable(t *testing.T) {
 	}
 }
 
+// A brick that has lost power and cannot sync does not keep another in quarantine.
+func TestConfirmBesideFailingSync(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	_, quarantines := r.lostPower(1, 2)
+	r.hlinks[2].SetRule(func(op fop.Fop, q any) (a faults.Action) {
+		if q, ok := q.(*fop.ReleaseReq); ok && q.Sync {
+			a.Err = syscall.EIO
+		}
+		return a
+	})
+	if _, err := r.healer.Confirm(ctx, 1); err != nil || quarantines[1].Active() {
+		t.Errorf("%v; quarantined %v", err, quarantines[1].Active())
+	}
+}
+
 // After a blackout a brick that is alone goes on waiting. Two are confirmed among themselves, when the third one is not
 // waited for any longer.
 func TestConfirmAfterBlackout(t *testing.T) {

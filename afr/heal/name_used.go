@@ -5,6 +5,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -86,7 +87,8 @@ func (n *nameHealing) wasChangedByVoters(ctx context.Context) bool {
 
 // keepLastName overrules a vote that would delete an inode from a good copy of the directory, although a quorum has
 // the inode and it has no other valid name. Its deletion cannot have been acknowledged, so this is what an unrecorded
-// rename has left behind. If another inode has won the name, the two are reported as a conflict.
+// rename has left behind. If another inode has won the name, and neither displaces the other, they are reported as a
+// conflict.
 func (n *nameHealing) keepLastName(ctx context.Context) {
 	if !n.dir.direction.Differ || n.decision.Conflict || n.h.Quorum.Divides() {
 		return
@@ -102,13 +104,37 @@ func (n *nameHealing) keepLastName(ctx context.Context) {
 		if n.removes = removes; !last {
 			continue
 		}
-		if removes || n.isEmptyDirectory(ctx, n.decision) {
-			n.decision, n.removes = changelog.Decision{Seen: s, From: i}, false
-		} else if !n.isEmptyDirectory(ctx, changelog.Decision{Seen: s, From: i}) {
+		switch rival := (changelog.Decision{Seen: s, From: i}); {
+		case removes, n.isEmptyDirectory(ctx, n.decision):
+			n.decision, n.removes = rival, false
+		case n.isEmptyDirectory(ctx, rival), n.displaces(ctx, n.decision.Seen, s):
+		case n.displaces(ctx, s, n.decision.Seen):
+			n.decision = rival
+		default:
 			n.decision = changelog.Decision{Conflict: true}
+			return
 		}
-		return
 	}
+}
+
+// displaces reports whether file s may take the name from file other. It may if a voter has it there, and lacks other
+// altogether without being blamed for it. That voter has then deleted other, or else other was never synced.
+//
+// After a blackout without an election, any file that was being replaced could otherwise end in split-brain
+// (TestReplacedInBlackoutWithoutElection).
+func (n *nameHealing) displaces(ctx context.Context, s, other changelog.Seen) bool {
+	if s.Adopted || s.Type == fop.TypeDir || other.Type == fop.TypeDir ||
+		(n.copiesOf(ctx, s.GFID).m.Replied&n.h.stores()).Len() < n.h.Format.Needed() {
+		return false
+	}
+	c := n.copiesOf(ctx, other.GFID)
+	for i := range (n.dir.voters & c.missing).Each {
+		if n.seen[i].GFID == s.GFID && c.broken == "" && !c.blamesAny(only(i)) {
+			assert.Reached("file-displaces-one-that-its-brick-lacks")
+			return true
+		}
+	}
+	return false
 }
 
 // isUnexplained reports whether a quorum has a directory under this name, and no voter recalls taking it away.

@@ -106,6 +106,11 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 		if err := h.dropOutdated(ctx, l, c, speaking); err != nil {
 			return err
 		}
+		if c.typ() == fop.TypeDir && h.speakers(t, c, changes.Entry) == 0 {
+			if err := h.blameForAllNames(ctx, l, c); err != nil {
+				return err
+			}
+		}
 	}
 	if speaking == 0 || t.elected != 0 {
 		return nil
@@ -130,6 +135,25 @@ func (h *Healer) dropOutdated(ctx context.Context, l *lock, c *copies, speakers 
 			}
 		}
 		if err := h.amend(ctx, l, i, deltas); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// blameForAllNames has the sources of a directory blame its stale copies for all names, if these are dirty. It is for a
+// blackout in which nobody speaks for the directory. Stale copies take part in creations, and may have kept one that
+// the sources have lost along with their dirty marks. No index lists that name, so it would never be healed.
+func (h *Healer) blameForAllNames(ctx context.Context, l *lock, c *copies) error {
+	d := c.m.Direct(changes.Entry)
+	for i := range d.Sources.Each {
+		var stale set
+		for j := range (d.Sinks &^ c.m.NotDirty(changes.Entry)).Each {
+			if c.m.Pending[i][j][changes.Data] == 0 {
+				stale |= only(j)
+			}
+		}
+		if err := h.amend(ctx, l, i, h.blameDeltas(changes.One(changes.Data), stale)); err != nil {
 			return err
 		}
 	}

@@ -451,6 +451,82 @@ func TestBlackoutWithoutElection(t *testing.T) {
 	}
 }
 
+// Likewise, but a file is replaced twice, and one brick may be stale in its directory. There is no split-brain.
+// If the new files were synced, they are lost only to a later one.
+func TestReplacedInBlackoutWithoutElection(t *testing.T) {
+	make1, make2 := []string{"touch d/t1", "write d/t1 v1"}, []string{"touch d/t2", "write d/t2 v2"}
+	for name, e := range map[string]struct{ synced, first, second []string }{
+		"unsynced": {nil, make1, []string{"mv d/t1 d/f"}},
+		"synced":   {slices.Concat(make1, make2), []string{"mv d/t1 d/f"}, []string{"mv d/t2 d/f"}},
+	} {
+		for k := range 4 * 27 {
+			stale, kept := k/27-1, []int{k % 3, k / 3 % 3, k / 9 % 3} // by brick: how many steps
+			t.Run(fmt.Sprint(name, " ", stale, kept), func(t *testing.T) {
+				script(t, kind("arbiter"), func(s *sim) {
+					c := s.connect(0)
+					s.do(c, "mkdir d", "touch d/f", "write d/f v0", "mkdir 0", "mkdir 1")
+					s.do(c, e.synced...)
+					s.rest()
+					s.inTurn(c, []int{0, 1}, "mkdir 0/n", "mkdir 1/n")
+					if stale >= 0 {
+						s.inTurn(c, []int{stale}, "touch d/other")
+					}
+					s.rest()
+					for step, commands := range [][]string{e.first, e.second} {
+						s.do(c, commands...)
+						for i, b := range s.bricks {
+							if kept[i] > step {
+								b.fsJournal.sync(fop.GFID{}, true)
+							}
+						}
+					}
+					c.crash()
+					c.Close()
+					s.darken(0, 1, 2)
+					s.confirmAndHeal()
+					c = s.connect(1)
+					defer c.Close()
+					tree := s.tree(c)
+					has := func(part string) bool { return strings.Contains(tree, part) }
+					if !has("d/f=v") || e.synced != nil && !(has("=v2") && (has("=v1") || has("d/f=v2"))) {
+						t.Errorf("the tree is %s", tree)
+					}
+				})
+			})
+		}
+	}
+}
+
+// Brick 0 forgets that an editor has saved a file, which is then synced without it. It is blamed for the file but not
+// for the directory, so that its lack of the file says nothing. The next blackout must not cost the synced version.
+func TestSyncedFileIsNotDisplaced(t *testing.T) {
+	script(t, kind("replica 3"), func(s *sim) {
+		c := s.connect(0)
+		s.do(c, "mkdir d", "touch d/f", "write d/f old", "mkdir 1")
+		s.rest()
+		s.inTurn(c, []int{1}, "mkdir 1/n")
+		s.rest()
+		s.do(c, "mv d/f d/backup", "touch d/f", "write d/f new")
+		d, saved := s.path(c, "d"), s.path(c, "d/f")
+		s.darken(0)
+		s.fsync(c, saved)
+		c.crash()
+		c.Close()
+		s.blameFrom(1, d, changes.Entry, 2)
+		s.darken(1, 2)
+		h := s.healer(947)
+		if _, err := h.Confirm(ctx, 0); err != nil {
+			t.Fatal(err)
+		}
+		for range 3 {
+			h.Inode(ctx, d)
+		}
+		if s.copyOf(1, saved) == nil {
+			t.Error("the synced file is gone")
+		}
+	})
+}
+
 // A dispersed set loses power just after a removal, which too many bricks have kept for the file to be read. Brick 0
 // has not, and is elected, since the others have missed something. The removal stands.
 func TestDispersedBlackoutAfterRemoval(t *testing.T) {
@@ -604,14 +680,19 @@ func (s *sim) replaceDisk(i int) {
 
 // blameFromFirst has brick 0 durably blame all others for an inode, so that only it can be elected.
 func (s *sim) blameFromFirst(g fop.GFID, k changes.Class) {
-	q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32}
-	for _, key := range s.healer(947).Keys[1:] {
-		q.Deltas = append(q.Deltas, fop.Xattr{Name: key, Value: changes.One(k).Bytes()})
+	for j := 1; j < len(s.bricks); j++ {
+		s.blameFrom(0, g, k, j)
 	}
-	if _, err := s.clinks[0].Xattrop(ctx, q); err != nil {
+}
+
+// blameFrom has brick i durably blame brick j for an inode.
+func (s *sim) blameFrom(i int, g fop.GFID, k changes.Class, j int) {
+	q := &fop.XattropReq{Req: req(), GFID: g, Op: fop.XattropAdd32,
+		Deltas: []fop.Xattr{{Name: fmt.Sprint("trusted.afr.v-client-", j), Value: changes.One(k).Bytes()}}}
+	if _, err := s.clinks[i].Xattrop(ctx, q); err != nil {
 		s.t.Fatal(err)
 	}
-	s.bricks[0].fsJournal.sync(g, false)
+	s.bricks[i].fsJournal.sync(g, false)
 }
 
 // blackoutKeptBy has a program and all bricks lose power, and confirms the bricks. Those in lucky lose no change.
