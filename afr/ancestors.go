@@ -23,10 +23,14 @@ import (
 // It returns Unhealed if too many replicas would wrongly refuse the rename, which would then fail after taking effect
 // on the others (TestMoveBelowFormerChild).
 func (r *namespace) checkAncestors(ctx context.Context, q *fop.RenameReq, from, to heldPlace) error {
-	if from.dir == to.dir || r.group.Clean.Sound() != 0 || xlator.IsAnswered(ctx) {
+	if from.dir == to.dir || xlator.IsAnswered(ctx) {
 		return nil
 	}
+	// A sound quorum is not enough: if the rename is interrupted, one stale replica that has applied it can commit it.
 	good := r.goodCopies(from) & r.goodCopies(to)
+	if good&^r.group.Clean.Sound() == 0 {
+		return nil
+	}
 	err := r.checkMove(ctx, &q.Req, good, from, to.dir)
 	if err == nil && q.Flags == fop.RenameExchange {
 		err = r.checkMove(ctx, &q.Req, good, to, from.dir)
