@@ -329,14 +329,14 @@ func (t *nameTable) checked(c *cachedName, right bool, delegation uint64) (stale
 // contestedFor is how long a directory stays contested after the last change by another client that the kernel saw.
 const contestedFor = 10 * time.Second
 
-// contest has the kernel keep no further names of the directories that these are in. It reports whether the kernel may
-// still follow one of them.
+// contest has the kernel keep no further names of the directories that these are in. It reports whether a request may
+// still come by one of them.
 func (t *nameTable) contest(stale []*cachedName) (kept bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, c := range stale {
 		c.at.dir.names.contested = t.now() + contestedFor
-		kept = kept || c.expires > t.now()
+		kept = kept || c.inUse(t.now())
 	}
 	return kept
 }

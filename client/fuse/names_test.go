@@ -4,6 +4,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
@@ -64,6 +65,32 @@ func TestNamesAreCheckedAfterRestart(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The kernel has followed a name just before it expired. That another unseen thread is sent back before the request
+// arrives does not make it a second pass.
+func TestUnseenThreadsAreSentBackEach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSurvivor(t)
+		id, _ := s.create("f", syscall.O_RDWR)
+		if _, err := s.top.Rename(t.Context(), &fop.RenameReq{Req: fop.OwnRequest(), OldParent: fop.RootGFID,
+			OldName: "f", NewParent: fop.RootGFID, NewName: "f.bak"}); err != nil {
+			t.Fatal(err)
+		}
+		unseen := func() *gofuse.InHeader {
+			h := s.ask(id)
+			h.Pid = 0
+			return &h
+		}
+		n, _ := s.node(unseen())
+		time.Sleep(s.opts.EntryTimeout + time.Millisecond)
+		s.sentBack(unseen())
+		for pass, want := range []gofuse.Status{estale, gofuse.OK} {
+			if got := s.checkInode(unseen(), n); got != want {
+				t.Errorf("pass %d: %v, want %v", pass+1, got, want)
+			}
+		}
+	})
 }
 
 // The log keeps the names that may be in use, and reuses the space of the others.

@@ -26,7 +26,7 @@ import (
 // The kernel repeats a call once. The stale name may not be on the path at all, as when a working directory has been
 // renamed, so the second pass has to go through. A call on a descriptor, such as fchmod, is not repeated and must not
 // be refused. The bridge tells these apart by the thread's system call (syscall.go). Where it cannot see that, it waits
-// until the stale names have expired, answers ESTALE, and disregards them from then on.
+// until no request can come by the stale names any more, and then answers ESTALE, so the second pass meets none.
 //
 // A program can keep hold of a directory without any request. So the names of directories are also made to expire when
 // their parent is recalled, as far as that is possible without waiting (expireSubdirs).
@@ -35,7 +35,7 @@ import (
 type retries struct {
 	count atomic.Int32 // of threads, so that other requests need not take mu
 	// horizon is when, on nameTable.now, an unseen thread was last sent back. Names that had expired by then do not
-	// send those back again.
+	// send a rename back again (checkRename).
 	horizon atomic.Int64
 
 	mu      sync.Mutex
@@ -179,7 +179,7 @@ func (b *Bridge) check(h *gofuse.InHeader, r retry, doubtful []*cachedName) gofu
 		return status(err)
 	}
 	if callOf(h.Pid) == "" {
-		if stale = b.sinceHorizon(h, stale); len(stale) == 0 {
+		if isKernelThread(h.Pid) {
 			return status(err)
 		}
 		b.outwait(stale)
@@ -198,8 +198,9 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node, a *fop.Iatt)
 		return gofuse.OK
 	}
 	call := callOf(h.Pid)
-	if call == "" {
-		doubtful = b.sinceHorizon(h, doubtful)
+	if call == "" && !isKernelThread(h.Pid) {
+		horizon := time.Duration(b.retries.horizon.Load())
+		doubtful = slices.DeleteFunc(doubtful, func(c *cachedName) bool { return b.names.read(c).expires < horizon })
 	} else if !call.isRename() {
 		return gofuse.OK
 	} else if r := b.retries.walking(h.Pid); r.call == call { // the second pass has looked up its source
@@ -261,23 +262,21 @@ func (b *Bridge) staleOf(h *gofuse.InHeader, names []*cachedName) (stale []*cach
 	return stale, outage
 }
 
-// sinceHorizon returns the names that may still send an unseen thread back. None does so for one of the kernel's
-// own, such as its NFS server, which goes by file handles and would not try again.
-func (b *Bridge) sinceHorizon(h *gofuse.InHeader, names []*cachedName) []*cachedName {
-	if status, err := statusOf(h.Pid); err == nil && statusLine(status, "VmSize") == "" {
-		return nil
-	}
-	horizon := time.Duration(b.retries.horizon.Load())
-	return slices.DeleteFunc(names, func(c *cachedName) bool { return b.names.read(c).expires < horizon })
+// isKernelThread reports whether a thread is one of the kernel's own, such as its NFS server. That goes by file
+// handles, and would not try again after ESTALE.
+func isKernelThread(tid uint32) bool {
+	status, err := statusOf(tid)
+	return err == nil && statusLine(status, "VmSize") == ""
 }
 
 // expiryMargin is how much later than the bridge the kernel may let a name expire, since it counts from the reply.
 const expiryMargin = 50 * time.Millisecond
 
-// outwait waits until the kernel has let go of the names that are stale by now, these and any others. So that this is
-// rare, it then keeps none in their directories while other clients go on changing them.
+// outwait waits until the names that are stale by now, these and any others, are out of use. Waiting only until they
+// expire would leave no way to tell the second pass from another thread's first, which is still on its way. So that
+// this is rare, the kernel then keeps no names in their directories while other clients go on changing them.
 func (b *Bridge) outwait(stale []*cachedName) {
 	if b.names.contest(stale) {
-		sleep.For(b.mounted, min(b.opts.EntryTimeout, time.Second)+expiryMargin)
+		sleep.For(b.mounted, min(b.opts.EntryTimeout, time.Second)+requestDelay+expiryMargin)
 	}
 }
