@@ -9,6 +9,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/brickfs"
 )
 
 // SharedAccount returns the account of the brick in the directory brick. It shares a file in runDir with the other
@@ -17,10 +19,9 @@ import (
 // runDir must be a tmpfs. Every call of an application writes to the mapped file, so elsewhere it would wait for the
 // system disk, and a failure of that disk would kill the brick.
 func SharedAccount(runDir, brick string) (*Account, error) {
-	var fs unix.Statfs_t
 	var st unix.Stat_t
 	var uptime unix.Timespec
-	if err := unix.Statfs(runDir, &fs); err != nil || fs.Type != unix.TMPFS_MAGIC {
+	if !brickfs.InMemory(runDir) {
 		return nil, fmt.Errorf("%s is not a tmpfs", runDir)
 	} else if err := unix.Stat(brick, &st); err != nil {
 		return nil, err

@@ -43,6 +43,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/internal/ballast"
+	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -116,7 +117,7 @@ func (x *Index) open(base string, opts xlator.Options) error {
 // newBallast sets 1 MiB aside, except on tmpfs, where that would cost memory and index entries need no blocks.
 func newBallast(base string) *ballast.Ballast {
 	pieces := 2
-	if fs := new(unix.Statfs_t); unix.Statfs(base, fs) == nil && fs.Type == unix.TMPFS_MAGIC {
+	if brickfs.InMemory(base) {
 		pieces = 0
 	}
 	b := ballast.New(base+"/gofs-ballast", pieces)
