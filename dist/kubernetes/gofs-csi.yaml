@@ -102,7 +102,7 @@ spec:
             - {name: csi, mountPath: /csi}
             - {name: login, mountPath: /login, readOnly: true}
         - name: provisioner
-          image: SIG_STORAGE/csi-provisioner:v6.3.0
+          image: SIG_STORAGE/csi-provisioner:v6.4.1
           args:
             - --csi-address=/csi/csi.sock
             - --leader-election
@@ -110,7 +110,7 @@ spec:
             - --extra-create-metadata
           volumeMounts: [{name: csi, mountPath: /csi}]
         - name: resizer
-          image: SIG_STORAGE/csi-resizer:v2.2.1
+          image: SIG_STORAGE/csi-resizer:v2.3.1
           args:
             - --csi-address=/csi/csi.sock
             - --leader-election
@@ -118,7 +118,7 @@ spec:
             - --handle-volume-inuse-error=false
           volumeMounts: [{name: csi, mountPath: /csi}]
         - name: snapshotter
-          image: SIG_STORAGE/csi-snapshotter:v8.6.0
+          image: SIG_STORAGE/csi-snapshotter:v8.7.1
           args:
             - --csi-address=/csi/csi.sock
             - --leader-election

@@ -3,9 +3,9 @@ servers: []   # two or three hosts of the pool
 image: ""     # the release's image gofs-csi, in your registry
 sidecars:
   repository: ""   # registry of the Kubernetes SIG Storage images, or your mirror: REGISTRY/sig-storage
-  provisioner: v6.3.0
-  resizer: v2.2.1
-  snapshotter: v8.6.0
+  provisioner: v6.4.1
+  resizer: v2.3.1
+  snapshotter: v8.7.1
 
 # Name of the Secret whose "token" key holds a token from "gofs login create".
 secret: gofs-login
