@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/internal/assert"
@@ -111,6 +112,11 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 				return err
 			}
 		}
+		if c.typ() == fop.TypeReg && h.hasWholeCopies() && h.speakers(t, c, changes.Data) == 0 {
+			if err := h.spreadDirty(ctx, l, c); err != nil {
+				return err
+			}
+		}
 	}
 	if speaking == 0 || t.elected != 0 {
 		return nil
@@ -154,6 +160,24 @@ func (h *Healer) blameForAllNames(ctx context.Context, l *lock, c *copies) error
 			}
 		}
 		if err := h.amend(ctx, l, i, h.blameDeltas(changes.One(changes.Data), stale)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// spreadDirty marks the data of all copies as dirty, if that of a good one is. It is for a blackout in which nobody
+// speaks for the file. The others may have lost a write along with their marks. Clients would take a clean quorum for
+// settled and append at different offsets, and a later heal would compare only the regions that have changed since.
+func (h *Healer) spreadDirty(ctx context.Context, l *lock, c *copies) error {
+	clean := c.m.NotDirty(changes.Data)
+	if c.m.PossibleSources(changes.Data)&^clean == 0 {
+		return nil
+	}
+	for i := range clean.Each {
+		assert.Reached("blackout-spreads-dirty-mark")
+		dirty := fop.Xattr{Name: changelog.DirtyKey, Value: changes.One(changes.Data).Bytes()}
+		if err := h.amend(ctx, l, i, []fop.Xattr{dirty}); err != nil {
 			return err
 		}
 	}
