@@ -31,9 +31,8 @@ func longestRest(inodes int) time.Duration {
 // Turn waits until the first piece may begin. The caller must hold no lock.
 func (h *Bricks) Turn(ctx context.Context) *Turn {
 	t := &Turn{h: h}
-	t.begin(ctx, func(ctx context.Context, took time.Duration) fop.BusyReply {
+	t.begin(ctx, longestRest(1), func(ctx context.Context, took time.Duration) fop.BusyReply {
 		r, _ := h.ask(ctx, took)
-		r.Rest = min(r.Rest, longestRest(1))
 		return r
 	})
 	return t
@@ -54,18 +53,17 @@ func (t *Turn) NextNames(ctx context.Context, names int) {
 
 func (t *Turn) next(ctx context.Context, took, longest time.Duration) {
 	t.h.unreported.Add(int64(took))
-	t.begin(ctx, func(ctx context.Context, took time.Duration) fop.BusyReply {
+	t.begin(ctx, longest, func(ctx context.Context, took time.Duration) fop.BusyReply {
 		r, online := t.h.ask(ctx, took)
 		if online.Len() < len(t.h.children) && (online == 0 || !t.h.quorum.Met(online&^quorum.Of(online.Lowest()))) {
 			return fop.BusyReply{}
 		}
-		r.Rest = min(r.Rest, longest)
 		return r
 	})
 }
 
-func (t *Turn) begin(ctx context.Context, ask throttle.Ask) {
-	t.beside = !t.h.urgent && throttle.Rest(ctx, ask, time.Duration(t.h.unreported.Swap(0)))
+func (t *Turn) begin(ctx context.Context, longest time.Duration, ask throttle.Ask) {
+	t.beside = !t.h.urgent && throttle.RestAtMost(ctx, ask, time.Duration(t.h.unreported.Swap(0)), longest)
 	t.began = time.Now()
 }
 

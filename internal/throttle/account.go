@@ -29,17 +29,21 @@ type disk struct {
 	active  atomic.Int64 // until when applications count as active
 	counted atomic.Int64 // up to when waited is known
 	waited  atomic.Int64 // the time with a call in progress for which no job has been charged
-	// When the rests for all pieces so far are over. Lazy jobs queue apart, or a scrub would get one turn for every
-	// turn of each of a rebalance's workers.
-	rested, lazyRested atomic.Int64
+	// Lazy jobs have their own rests, or a scrub would get one short turn for each long one of a rebalance.
+	normal, lazy rests
 }
 
-// queue returns the end of the rests among which those of a job are.
-func (d *disk) queue(parts uint8) *atomic.Int64 {
+// rests are those of all jobs in one mode.
+type rests struct {
+	paid atomic.Int64 // when the last piece ended, up to which moment all work has been charged
+	end  atomic.Int64 // when the rests for all pieces so far are over
+}
+
+func (d *disk) restsOf(parts uint8) *rests {
 	if parts >= Lazy {
-		return &d.lazyRested
+		return &d.lazy
 	}
-	return &d.rested
+	return &d.normal
 }
 
 // An Account is a brick's side of the throttle. It is safe for concurrent use.
@@ -73,15 +77,19 @@ func (a *Account) count(now time.Duration, more int) {
 	if a.calls > 0 {
 		from = a.since
 	}
-	// Calls that wait at the same time, also on different bricks, count once.
-	from = max(from, time.Duration(a.disk.counted.Swap(int64(to))))
-	a.disk.waited.Add(int64(max(to-from, 0)))
+	a.disk.addWaiting(from, to)
 	a.calls, a.since = a.calls+more, now
 	active := now + lately
 	if a.calls > 0 { // other bricks learn nothing more until a call ends, or ever if this brick dies
 		active = now + longestPiece
 	}
 	a.disk.active.Store(int64(active))
+}
+
+// addWaiting enters the time between two moments. Calls that wait together, also on different bricks, count once.
+func (d *disk) addWaiting(from, to time.Duration) {
+	from = max(from, time.Duration(d.counted.Swap(int64(to))))
+	d.waited.Add(int64(max(to-from, 0)))
 }
 
 // Book charges a job for the piece in q, and tells it how long to rest.
@@ -91,12 +99,14 @@ func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 	now, took := time.Since(a.epoch), min(max(q.Took, 0), longestPiece)
 	if a.calls > 0 {
 		a.count(now, 0)
+	} else if time.Duration(a.disk.active.Load()) > now+lately { // another brick is in the middle of a call
+		a.disk.addWaiting(0, now)
 	}
 	idle := now - time.Duration(a.disk.active.Load())
 	if idle > took+memory {
 		a.disk.waited.Store(0)
-		a.disk.rested.Store(0)
-		a.disk.lazyRested.Store(0)
+		a.disk.normal.end.Store(0)
+		a.disk.lazy.end.Store(0)
 	}
 	r := fop.BusyReply{Yes: idle < 0, Booked: true}
 	if q.Parts <= Aggressive {
@@ -105,15 +115,18 @@ func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 	if took > 0 {
 		a.disk.charge(now, took, q.Parts)
 	}
-	r.Rest = min(max(time.Duration(a.disk.queue(q.Parts).Load())-now, 0), longestRest)
+	r.Rest = min(max(time.Duration(a.disk.restsOf(q.Parts).end.Load())-now, 0), longestRest)
 	return r
 }
 
-// charge queues the rest for a piece that has just ended.
+// charge queues the rest for a piece that has just ended. Pieces that have run side by side are charged once, since
+// applications have lost that time only once.
 func (d *disk) charge(now, took time.Duration, parts uint8) {
+	r := d.restsOf(parts)
+	took = max(min(took, now-time.Duration(r.paid.Swap(int64(now)))), 0)
 	waited := time.Duration(d.waited.Swap(0))
 	charge := min(took, waited)
 	d.waited.Add(int64(min(waited-charge, memory)))
-	owed := max(time.Duration(d.queue(parts).Load())-now, -took-credit) + charge*time.Duration(parts)
-	d.queue(parts).Store(int64(now + min(owed, longestRest)))
+	owed := max(time.Duration(r.end.Load())-now, -took-credit) + charge*time.Duration(parts)
+	r.end.Store(int64(now + min(owed, longestRest)))
 }

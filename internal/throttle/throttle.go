@@ -3,8 +3,8 @@
 // A job works in pieces. After each it tells the bricks how long the piece took, and rests for as long as they say. The
 // bricks on a disk know how long applications have waited for it, and have one rule:
 //
-//	As much of a piece as applications have spent waiting is charged to the job, which pays with a rest. The rests of
-//	all lazy jobs on the disk follow one another, and so do those of all others.
+//	As much of a piece as applications have spent waiting is charged to the job, which pays with a rest. All lazy jobs
+//	on the disk rest together, and so do all others. Time in which several have worked is charged once.
 //
 // So applications that keep a disk busy have it to themselves for all but the jobs' share of the time, however many
 // jobs, workers and heal daemons there are, and whether the bottleneck is the disk, the network or a processor. If they
@@ -54,15 +54,26 @@ type Ask func(ctx context.Context, took time.Duration) fop.BusyReply
 
 // Rest reports a piece of work, and waits until the next may begin or ctx ends. It returns whether applications are
 // active.
+//
+// The rest is extended by the pieces that end meanwhile, so that all workers begin again together. One after another,
+// eight workers that mostly wait for the network would get an eighth of their share.
 func Rest(ctx context.Context, ask Ask, took time.Duration) (beside bool) {
+	return RestAtMost(ctx, ask, took, longestRest)
+}
+
+// RestAtMost is Rest for a job that cannot wait longer than that.
+func RestAtMost(ctx context.Context, ask Ask, took, longest time.Duration) (beside bool) {
 	r := ask(ctx, took)
-	for end := time.Now().Add(r.Rest); time.Until(end) >= shortestRest; {
-		if sleep.For(ctx, min(time.Until(end), askEvery)) != nil {
+	last := time.Now().Add(min(longest, longestRest))
+	for left := min(r.Rest, time.Until(last)); left >= shortestRest; {
+		nap := min(left, askEvery)
+		if sleep.For(ctx, nap) != nil || time.Until(last) < shortestRest {
 			break
 		}
-		if time.Until(end) >= shortestRest && !ask(ctx, 0).Yes {
+		if r = ask(ctx, 0); !r.Yes {
 			return false
 		}
+		left = min(max(left-nap, r.Rest), time.Until(last))
 	}
 	return r.Yes
 }

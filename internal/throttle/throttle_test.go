@@ -178,6 +178,31 @@ func TestSmallPiecesBesideLargeOnes(t *testing.T) {
 	}
 }
 
+// Workers that mostly wait, for the network or for locks, get their share of the time each: they work side by side.
+func TestWorkersRestTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const all, workers = 20 * time.Minute, 8
+		ctx, stop := context.WithTimeout(t.Context(), all)
+		defer stop()
+		b := newBrick()
+		b.CallBegins()
+		var worked atomic.Int64
+		var wg sync.WaitGroup
+		for n := range time.Duration(workers) {
+			wg.Go(func() {
+				piece := 700*ms + n*50*ms
+				for j := Begin(b.asking(Normal)); j.Next(ctx) == nil; worked.Add(int64(piece)) {
+					time.Sleep(piece)
+				}
+			})
+		}
+		wg.Wait()
+		if share := float64(worked.Load()) / workers / float64(all); share < 0.12 || share > 1.0/Normal {
+			t.Errorf("a worker gets %.3f of the time", share)
+		}
+	})
+}
+
 // A brick that dies in the middle of a call holds up the jobs of the others for a limited time.
 func TestDeadNeighbor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
