@@ -336,6 +336,8 @@ type BrickHealth struct {
 	Available *Available `json:"available,omitempty"`
 	// Filling is set while the brick is the target of a repair, and may lack files.
 	Filling bool `json:"filling,omitempty"`
+	// Held is set if a command or a move has stopped the brick on purpose. Only doctor needs it.
+	Held bool `json:"-"`
 	// Behind is set if the brick is in a Witnessed set, and may lack changes. It cannot serve without the other.
 	Behind bool `json:"behind,omitempty"`
 	// Quota is set only in a NodeReport.

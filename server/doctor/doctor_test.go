@@ -35,6 +35,12 @@ func (s scene) unreachable(i int) { s.Nodes[i].Answers, s.b[i].State = false, mg
 
 func (s scene) twoDown() { s.b[0].State, s.b[1].State = mgmt.BrickOffline, mgmt.BrickOffline }
 
+// moving has a brick be offline while it is being moved.
+func (s scene) moving() {
+	s.b[0].State = mgmt.BrickOffline
+	s.Plan = []mgmt.PlanItem{{Live: true, State: mgmt.ItemRunning, Brick: s.b[0].Name()}}
+}
+
 func TestExamine(t *testing.T) {
 	const twoDown = "warning brick-down, warning brick-down"
 	tests := []struct {
@@ -44,6 +50,8 @@ func TestExamine(t *testing.T) {
 		{"healthy", "", func(scene) {}},
 		{"stopped", "", func(s scene) { s.twoDown(); s.v.Status = "Stopped" }},
 		{"bricks join", "", func(s scene) { s.b[1].State, s.b[2].State = mgmt.BrickJoining, mgmt.BrickJoining }},
+		{"a move's last step", "notice moves", func(s scene) { s.moving(); s.b[0].Held = true }},
+		{"a crash during a move", "warning brick-down, notice moves", scene.moving},
 		{"reset", "warning brick-down", func(s scene) { s.b[0].State = mgmt.BrickReset }},
 		{"two bricks", "critical set-quorum, " + twoDown, scene.twoDown},
 		{"one is enough", twoDown, func(s scene) { s.twoDown(); s.v.QuorumType = "none" }},

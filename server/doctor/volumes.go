@@ -140,6 +140,11 @@ func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
 	if b.State != mgmt.BrickReset && b.State != mgmt.BrickOffline {
 		return
 	}
+	if b.State == mgmt.BrickOffline && b.Held && slices.ContainsFunc(e.Plan, func(m mgmt.PlanItem) bool {
+		return m.Live && m.State == mgmt.ItemRunning && m.Brick == b.Name()
+	}) {
+		return // it is sending its last changes to its copy, and starting it would make the move begin anew
+	}
 	reason := strings.TrimSuffix(cmp.Or(b.Reason, "it is not running"), ".")
 	if when, waits := strings.CutPrefix(reason, mgmt.Unstarted); waits {
 		e.find(mgmt.Warning, "brick-down", aboutBrick(v, b),

@@ -273,7 +273,7 @@ func describeBrick(v *store.Volume, i int, r *mgmt.NodeReport) mgmt.BrickHealth 
 			h.State = mgmt.BrickJoining // it is newer than the report
 		}
 	}
-	h.Brick, h.Device, h.Filling = bricks.Describe(v, i), b.Device, v.IsFilling(i)
+	h.Brick, h.Device, h.Filling, h.Held = bricks.Describe(v, i), b.Device, v.IsFilling(i), b.Held != ""
 	switch {
 	case v.Status != store.Started:
 		h.State = mgmt.BrickStopped
