@@ -357,6 +357,13 @@ func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in
 	})
 }
 
+// mostWork is how long a slow disk can need to move so many files and bytes. If a piece takes longer, it has waited for
+// locks or behind applications. A rest for that time too would leave a few busy files a minute.
+func mostWork(files int, size uint64) time.Duration {
+	const perPiece, perFile, perKiB = 200 * time.Millisecond, 50 * time.Millisecond, 2 * time.Millisecond
+	return perPiece + time.Duration(files)*perFile + time.Duration(size>>10)*perKiB
+}
+
 // rest follows a piece of work on the files of g, and reports whether applications are using their bricks.
 func (w *walker) rest(ctx context.Context, g migrate.Group, took time.Duration, size uint64) (beside bool) {
 	beside = throttle.Rest(ctx, w.orders.asking(func(ctx context.Context, q *fop.BusyReq) fop.BusyReply {
@@ -396,7 +403,7 @@ func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (
 		p.Bytes += size
 	})
 	w.state.countTried(len(g.Names) - len(others))
-	w.rest(ctx, g, time.Since(begin), size)
+	w.rest(ctx, g, min(time.Since(begin), mostWork(len(g.Names), size)), size)
 	w.orders.awaitResume(ctx)
 	return others
 }
@@ -447,7 +454,7 @@ func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, nam
 	if endLarge != nil { // its pieces have kept to the limit
 		size = 0
 	}
-	w.rest(ctx, g, time.Since(rested.Get()), size)
+	w.rest(ctx, g, min(time.Since(rested.Get()), mostWork(1, size)), size)
 	w.orders.awaitResume(ctx) // not between pieces: the file's locks would be kept
 }
 
