@@ -67,6 +67,7 @@ test: deps-test build $(if $(DIRS),,lint)
 TEST = $(GO) test -count=1 -timeout 25m
 test-all: deps-test-all build $(if $(DIRS),,lint)
 	$(GO) -C dist/package build tool
+	$(GO) -C dist/lint build tool
 	$(GO) -C csi mod download
 	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
@@ -123,7 +124,7 @@ sim:
 model: deps-model
 	GOFS_TIER=all $(TEST) -v ./tests/model
 
-# staticcheck is a module of its own in dist/lint, so that gofs's go.mod stays short.
+# The linters are a module of their own in dist/lint, so that gofs's go.mod stays short.
 bin/staticcheck: dist/lint/go.mod
 	$(GO) -C dist/lint build -o $(abspath $@) honnef.co/go/tools/cmd/staticcheck
 

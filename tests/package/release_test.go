@@ -114,5 +114,5 @@ func TestLaterBuildsUpgrade(t *testing.T) {
 
 func TestWorkflows(t *testing.T) {
 	tier.All(t)
-	sh(t, "../..", "$(go -C dist/package tool -n actionlint) .github/workflows/*.yml")
+	sh(t, "../..", "$(go -C dist/lint tool -n actionlint) .github/workflows/*.yml")
 }
