@@ -37,6 +37,7 @@ func TestLogTellsWhyIOError(t *testing.T) {
 				}
 				time.Sleep(3 * time.Second)
 			}
+			synctest.Wait() // for the goroutines that log
 			line := log.String()
 			if strings.Count(line, "\n") != 1 {
 				t.Errorf("%s: the log has not one line:\n%s", what, line)
@@ -80,6 +81,7 @@ func TestLogTellsWhyIOError(t *testing.T) {
 			"gofs volume heal v info split-brain"}
 		expect("write", write, split...)
 		c.Xlator.(*replicate).group.EndClean()
+		synctest.Wait()
 		log.Reset()
 		if _, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 1)}); fop.Errno(err) != syscall.EIO {
 			t.Errorf("read: %v, want EIO", err)

@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,11 +19,14 @@ import (
 type releases struct {
 	xlator.Xlator
 	t       *testing.T
+	mu      sync.Mutex // a test may use one for several children
 	items   int
 	largest int // message, in bytes
 }
 
 func (b *releases) Release(_ context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.items += len(q.Items)
 	b.largest = max(b.largest, len(wire.Release.Req.Append(nil, q)))
 	return &fop.ReleaseReply{}, nil
