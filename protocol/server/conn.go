@@ -207,7 +207,7 @@ func (c *conn) noteStatus(msg *xlator.Buf) error {
 	case s.Leaving:
 		c.leaving.Store(true)
 	case s.Paused != 0:
-		c.paused.Store(s.Paused)
+		c.paused.Store(max(s.Paused, c.paused.Load())) // the report for an earlier round may come late
 		select {
 		case c.reported <- struct{}{}:
 		default:
