@@ -3,6 +3,7 @@ package brick
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,10 +13,11 @@ import (
 
 func TestPartRunsOnlyWhileAskedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		running, finish := false, make(chan error)
+		var running atomic.Bool
+		finish := make(chan error)
 		js := newJobs(t.Context(), map[string]jobFunc{"count": func(ctx context.Context, p *part) error {
-			running = true
-			defer func() { running = false }()
+			running.Store(true)
+			defer running.Store(false)
 			p.update(func(p *mgmt.JobProgress) { p.Cursor += "+" })
 			select {
 			case <-ctx.Done():
@@ -32,8 +34,8 @@ func TestPartRunsOnlyWhileAskedFor(t *testing.T) {
 				p, _ = js.work(t.Context(), q)
 				synctest.Wait()
 			}
-			if running != runs || p.State != state || p.Cursor != cursor {
-				t.Fatalf("%s: running is %v, with %+v", when, running, p)
+			if running.Load() != runs || p.State != state || p.Cursor != cursor {
+				t.Fatalf("%s: running is %v, with %+v", when, running.Load(), p)
 			}
 		}
 		expect("started", true, mgmt.JobRuns, "recorded+")

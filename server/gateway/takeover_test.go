@@ -64,7 +64,7 @@ type moving struct {
 	pool        *fakePool
 	program     string
 	openTime    time.Duration
-	openError   error
+	openFails   atomic.Bool
 	lookupError error
 	powerFailed bool
 }
@@ -86,8 +86,8 @@ func (g movingGraph) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 }
 
 func (g movingGraph) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	if time.Sleep(g.rig.openTime); g.rig.openError != nil {
-		return nil, g.rig.openError
+	if time.Sleep(g.rig.openTime); g.rig.openFails.Load() {
+		return nil, syscall.EIO
 	}
 	r, err := g.memGraph.Open(ctx, q)
 	if err == nil {
@@ -267,9 +267,9 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			first.open(0)
 			first.lock(0, first.open(0), fop.LkWrite, 0, 1)
 			c := m.session(0, 1)
-			m.openError = syscall.EIO
+			m.openFails.Store(true)
 			c.open(syscall.EIO)
-			m.openError = nil
+			m.openFails.Store(false)
 			c.use()
 			c.release(c.open(0))
 			time.Sleep(time.Hour)
@@ -291,9 +291,10 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 		"a reconnect comes between a failed reopen and the next switch": func(m *moving) {
 			c := m.session(0, 0)
 			c.lock(0, c.open(0), fop.LkWrite, 0, 1)
-			c, m.openError = m.session(1, 0), syscall.EIO
+			c = m.session(1, 0)
+			m.openFails.Store(true)
 			c.open(syscall.EIO)
-			m.openError = nil
+			m.openFails.Store(false)
 			c.use()
 			time.Sleep(time.Minute)
 			m.rivalTries(0)
@@ -306,9 +307,10 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 			m.program = "gfapi"
 			m.pool.list.Incarnation, m.pool.list.Files = 1, []string{m.file.String()}
 			c := m.session(1, 0)
-			c.pid, m.openError = 7, syscall.EIO
+			c.pid = 7
+			m.openFails.Store(true)
 			c.open(syscall.EIO)
-			m.openError = nil
+			m.openFails.Store(false)
 			c.open(0)
 			c.use()
 			c.write(syscall.EBADFD, c.open(0))
@@ -316,9 +318,10 @@ func TestReopenedFileHasItsLocksOrFails(t *testing.T) {
 		"libgfapi repeats a reopen": func(m *moving) {
 			m.program = "gfapi"
 			c := m.afterCrash()
-			c.pid, m.openError = 7, syscall.EIO
+			c.pid = 7
+			m.openFails.Store(true)
 			c.open(syscall.EIO)
-			m.openError = nil
+			m.openFails.Store(false)
 			c.use()
 			c.idle(time.Hour)
 			c.write(syscall.EBADFD, c.open(0))

@@ -63,7 +63,7 @@ func TestTotalOutlivesProcess(t *testing.T) {
 	files := fill(t, volume(t, subs[:1], nil), fop.RootGFID, 2)
 	draining := xlator.Options{"decommissioned-bricks": "v-dht-client-0"}
 	ctx, cancel := context.WithCancel(t.Context())
-	stops := []xlator.Xlator{subs[0], &stopping{Pass: xlator.Pass{Child: subs[1]}, left: files / 2, stop: cancel}}
+	stops := []xlator.Xlator{subs[0], &stopping{Pass: xlator.Pass{Child: subs[1]}, after: files / 2, stop: cancel}}
 	first := newProcess(t, state, mgmt.Drain, "v-dht-client-0")
 	if err := walk(t, ctx, first, volume(t, stops, draining)); !errors.Is(err, context.Canceled) {
 		t.Fatalf("the first process was not stopped: %v", err)

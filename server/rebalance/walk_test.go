@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -109,12 +110,13 @@ func newWalker(t *testing.T, p *process, x xlator.Xlator) *walker {
 // stopping is a subvolume that calls stop after some files have come to it.
 type stopping struct {
 	xlator.Pass
-	left int
-	stop func()
+	after int
+	stop  func()
+	come  atomic.Int32
 }
 
 func (x *stopping) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	if x.left--; x.left == 0 {
+	if int(x.come.Add(1)) == x.after {
 		x.stop()
 	}
 	return x.Child.Mknod(ctx, q)
@@ -130,7 +132,7 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 	first := newProcess(t, state, mgmt.Rebalance, names...)
 	ctx, cancel := context.WithCancel(t.Context())
 	slow := slices.Clone(subs)
-	slow[2] = &stopping{Pass: xlator.Pass{Child: subs[2]}, left: 20, stop: cancel}
+	slow[2] = &stopping{Pass: xlator.Pass{Child: subs[2]}, after: 20, stop: cancel}
 	if err := walk(t, ctx, first, volume(t, slow, nil)); err == nil {
 		t.Fatal("the first process was not stopped")
 	}
