@@ -184,6 +184,8 @@ func (b *blackout) losePower(i int, rng *rand.Rand) {
 		b.s.t.Error(err)
 		return
 	}
+	was.mu.Lock() // the brick is still running
+	defer was.mu.Unlock()
 	b.s.logf("# brick %d ends, and keeps %d of %d changes", i, len(j.log), len(was.log))
 	b.disks[i] = j
 }

@@ -178,7 +178,7 @@ func (s *sim) locate(path scenario.Word) (*owner, place) {
 	if len(owners) == 1 {
 		return x, place{s.sharedDir(parent), name}
 	}
-	if dir := x.target(parent); dir != nil && certain(dir, now()) {
+	if dir := s.inodeAt(parent); dir != nil && certain(dir, now()) {
 		return x, place{dir.gfid, name}
 	}
 	return nil, place{}
@@ -189,7 +189,12 @@ func (o *owner) target(w scenario.Word) *inode {
 	if f := o.files[w]; f != nil {
 		return f.in
 	}
-	if x, p := o.s.locate(w); x != nil {
+	return o.s.inodeAt(w)
+}
+
+// inodeAt returns what a path leads to, or nil.
+func (s *sim) inodeAt(path scenario.Word) *inode {
+	if x, p := s.locate(path); x != nil {
 		return x.at(p)
 	}
 	return nil

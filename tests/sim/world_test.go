@@ -39,8 +39,12 @@ type brick struct {
 	holders       holderList
 	pool          witness.Log // nil unless it is in a pair
 	stack         atomic.Pointer[stack.Stack]
+	control       atomic.Pointer[xlator.Brick]
 	powerLosses   atomic.Uint64 // its crash number (xlator.Crashes)
 }
+
+// Brick is called even on a connection that is down, and so while the brick restarts.
+func (b *brick) Brick() xlator.Brick { return *b.control.Load() }
 
 // A holderList is a locks.HolderList in memory.
 type holderList []uint64
@@ -95,6 +99,7 @@ func (b *brick) start(j *fsJournal, isSuspect bool) error {
 		Confirmed: func() error { return nil }})
 	s.Witness.SetPaired(b.pool != nil)
 	b.stack.Store(s)
+	b.control.Store(new(b.Xlator.Brick()))
 	for _, f := range b.watchers {
 		b.Xlator.Watch(f)
 	}
