@@ -109,7 +109,11 @@ func TestJobsOnHardDisks(t *testing.T) {
 			})
 			_, full := p.speeds(nil, devices, 3*time.Second)
 			p.speeds(application, devices, 3*time.Second)
-			beside, yielding := p.speeds(application, devices, 20*time.Second)
+			long := 20 * time.Second
+			if job == "rebalance" { // its eight workers take seconds together, and then rest for up to 30 s
+				long = 70 * time.Second
+			}
+			beside, yielding := p.speeds(application, devices, long)
 			t.Logf("the application keeps %.0f %% of %.1f writes/s, and the job %.0f %% of %.1f MiB/s",
 				100*beside/alone, alone, 100*yielding/full, full)
 			if beside < alone/2 || yielding < full/20 {
