@@ -93,6 +93,30 @@ func TestUnseenThreadsAreSentBackEach(t *testing.T) {
 	})
 }
 
+// The same for a rename, whose source the kernel has followed. It is claiming a job that another client has just got.
+func TestUnseenClaimIsSentBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSurvivor(t)
+		s.create("job", syscall.O_RDWR)
+		if _, err := s.top.Rename(t.Context(), &fop.RenameReq{Req: fop.OwnRequest(), OldParent: fop.RootGFID,
+			OldName: "job", NewParent: fop.RootGFID, NewName: "claimed"}); err != nil {
+			t.Fatal(err)
+		}
+		unseen := func() *gofuse.InHeader {
+			h := s.ask(1)
+			h.Pid = 0
+			return &h
+		}
+		time.Sleep(s.opts.EntryTimeout + time.Millisecond)
+		s.sentBack(unseen())
+		for pass, want := range []gofuse.Status{estale, gofuse.OK} {
+			if got := s.Lookup(nil, unseen(), "claimed", &gofuse.EntryOut{}); got != want {
+				t.Errorf("pass %d: %v, want %v", pass+1, got, want)
+			}
+		}
+	})
+}
+
 // The log keeps the names that may be in use, and reuses the space of the others.
 func TestNameLogIsBounded(t *testing.T) {
 	var l nameLog

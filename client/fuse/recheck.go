@@ -200,7 +200,10 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node, a *fop.Iatt)
 	call := callOf(h.Pid)
 	if call == "" && !isKernelThread(h.Pid) {
 		horizon := time.Duration(b.retries.horizon.Load())
-		doubtful = slices.DeleteFunc(doubtful, func(c *cachedName) bool { return b.names.read(c).expires < horizon })
+		doubtful = slices.DeleteFunc(doubtful, func(c *cachedName) bool {
+			name := b.names.read(c)
+			return name.expires < horizon && !name.inUse(horizon) // or another thread's first pass may have come by it
+		})
 	} else if !call.isRename() {
 		return gofuse.OK
 	} else if r := b.retries.walking(h.Pid); r.call == call { // the second pass has looked up its source
