@@ -34,8 +34,8 @@ import (
 // retries are the threads that were answered with ESTALE.
 type retries struct {
 	count atomic.Int32 // of threads, so that other requests need not take mu
-	// horizon is when, on nameTable.now, an unseen thread was last sent back. Names that had expired by then do not
-	// send a rename back again (checkRename).
+	// horizon is when, on nameTable.now, an unseen thread was last sent back. Names that were out of use by then do
+	// not send a rename back again (checkRename).
 	horizon atomic.Int64
 
 	mu      sync.Mutex
