@@ -32,7 +32,7 @@ HOST    := $(shell $(GO) env GOARCH)
 build: $(call mod32,$(HOST))
 	$(GO) $(BUILD) $(call modfile,$(HOST)) -ldflags='$(STAMP)' -o $(BIN) ./cmd/gofs
 
-# The driver for Kubernetes, a module of its own: see docs/kubernetes.md.
+# The driver for Kubernetes, a module of its own: see docs/manual/kubernetes.md.
 csi: build
 	$(GO) -C csi $(BUILD) -ldflags='$(STAMP)' -o $(abspath $(BIN))-csi ./cmd/gofs-csi
 
@@ -74,7 +74,7 @@ test-all: deps-test-all build $(if $(DIRS),,lint)
 	$(if $(DIRS),,$(MAKE) --no-print-directory race)
 	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
 
-# The promise test with fresh seeds (docs/promises.md). The logs and histories of failed trials go to bin/soak.
+# The promise test with fresh seeds (docs/reference/promises.md). The logs and histories of failed trials go to bin/soak.
 # Also: make soak SEED=123, or make soak PLAN='arbiter write-back: stop 0 + power 1'
 # A trial keeps one processor busy, or more. With too many at once, healing misses the trials' deadline.
 LANES   = $(shell expr \( $$(nproc) + 1 \) / 2)
@@ -92,7 +92,7 @@ upgrade-test: deps-test
 	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier
 	$(TEST) -v ./tests/pool -run TestPreviousRelease -earlier $(abspath bin/gofs-earlier)
 
-# Notes new fields, constants and methods as part of the next release (docs/compatibility.md).
+# Notes new fields, constants and methods as part of the next release (docs/design/feature-levels.md).
 record:
 	$(TEST) ./protocol/wire ./tests/formats -run 'TestRecordedMessages|TestNames' -record
 
@@ -101,7 +101,7 @@ race: deps-test
 	CGO_ENABLED=1 $(GO) test -race -timeout 30m $(UNIT)
 
 # gofs beside GlusterFS, CephFS and MooseFS, over a link; about 20 minutes on an idle machine. A full run rewrites the
-# chart and the figures in README.md and docs/benchmarks.md; a partial one does not:
+# chart and the figures in README.md and docs/reference/benchmarks.md; a partial one does not:
 # make bench ROUNDS=1 BENCHFLAGS='-only git -systems gofs,gluster'
 ROUNDS  ?= 3
 bench: deps-bench build
@@ -111,7 +111,7 @@ bench: deps-bench build
 bench-all: deps-bench-all build
 	$(GO) run ./tests/bench -rounds $(ROUNDS) -json bench.json $(BENCHFLAGS)
 
-# Runs fresh seeds of the simulation for a time, and saves shrunk failures in bin/sim-failures (see docs/simulation.md).
+# Runs fresh seeds of the simulation for a time, and saves shrunk failures in bin/sim-failures (see docs/design/simulation.md).
 # Also: make sim TIME=5m PROFILE=rough,dense WORKERS=1 MATCH='far-arbiter yes'
 TIME    = 10m
 PROFILE =
@@ -171,7 +171,7 @@ install: man
 	install -D -m 0644 dist/gofs.logrotate $(DESTDIR)$(ETCDIR)/logrotate.d/gofs
 	install -D -m 0644 -t $(SHARE)/man/man8 $(dir $(BIN))man/*.8
 	install -D -m 0644 -t $(SHARE)/doc/gofs README.md CHANGELOG.md LICENSE $(filter-out docs/README.md,$(wildcard docs/*.md))
-	for part in guide reference; do install -D -m 0644 -t $(SHARE)/doc/gofs/$$part docs/$$part/*.md || exit; done
+	for part in guide manual reference design; do install -D -m 0644 -t $(SHARE)/doc/gofs/$$part docs/$$part/*.md || exit; done
 	install -d $(SHARE)/bash-completion/completions $(SHARE)/zsh/site-functions $(SHARE)/fish/vendor_completions.d
 	$(BIN) completion bash > $(SHARE)/bash-completion/completions/gofs
 	$(BIN) completion zsh > $(SHARE)/zsh/site-functions/_gofs

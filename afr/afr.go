@@ -9,7 +9,7 @@
 //     the application gets an error, and the dirty marks stay for the healer.
 //  5. Once the lease has been idle for a second, the client syncs the changes, clears the dirty marks and unlocks.
 //
-// This maintains three invariants (docs/replication.md has the argument):
+// This maintains three invariants (docs/design/replication.md has the argument):
 //
 //   - Every acknowledged change is on a quorum of good copies.
 //   - A brick that lacks such a change is blamed on a quorum, or the inode is still dirty.

@@ -254,7 +254,7 @@ func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	return reply, err
 }
 
-// Readv pieces the range together if no copy has all of it intact (docs/bitrot.md).
+// Readv pieces the range together if no copy has all of it intact (docs/manual/bitrot.md).
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	g := f.r.group
 	online := g.View().Up

@@ -12,7 +12,7 @@ import (
 )
 
 // Two programs have read locks, and both wait for a write lock. Neither gets EDEADLK, and a signal ends the wait, as
-// docs/posix.md says.
+// docs/reference/posix.md says.
 func TestDeadlockIsNotNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, g := newDHT(t, newSubs(t, 2)), fop.NewGFID()

@@ -1,5 +1,6 @@
 // Package dht is the distribute translator, which spreads a volume's files over its subvolumes by the hash of their
-// names. docs/distribution.md explains the algorithm, its invariants, and what happens after a crash at each step.
+// names. docs/design/distribution.md explains the algorithm, its invariants, and what happens after a crash at each
+// step.
 //
 // This package routes fops and merges listings. Its parts import only those listed before them:
 //

@@ -555,7 +555,7 @@ func testNeedlessLinktos(t *testing.T) {
 	}
 }
 
-// TestMigratedAndRemovedElsewhere holds a line of docs/posix.md.
+// TestMigratedAndRemovedElsewhere holds a line of docs/reference/posix.md.
 func TestMigratedAndRemovedElsewhere(t *testing.T) {
 	subs := newSubs(t, 2)
 	user, g := newDHT(t, subs), fop.NewGFID()

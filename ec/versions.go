@@ -7,7 +7,7 @@
 //   - Reading K fragments of one version and decoding them (Reader).
 //   - Turning a write, truncate or fallocate into a change of whole stripes (Writer).
 //
-// Nothing here takes locks or records blame. docs/dispersal.md has the protocol and its invariants.
+// Nothing here takes locks or records blame. docs/design/dispersal.md has the protocol and its invariants.
 package ec
 
 import (

@@ -25,7 +25,7 @@
 //     with real data (tails).
 //   - A brick that reconnects drops out of the heal, since it may have lost power.
 //
-// docs/replication.md lists the known gaps.
+// docs/design/replication.md lists the known gaps.
 //
 // # Files
 //

@@ -9,8 +9,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A copy's receipts say which appends it contains, so they are healed with its data (docs/recovery.md). Both steps are
-// taken with the whole file locked, and c is what the copies had under that lock.
+// A copy's receipts say which appends it contains, so they are healed with its data (docs/design/lost-replies.md). Both
+// steps are taken with the whole file locked, and c is what the copies had under that lock.
 
 // prepareReceipts comes before any data is copied. It concerns the sinks that could become sources if we stop half-way.
 func (t *transfer) prepareReceipts(ctx context.Context, l *lock, c *copies) {

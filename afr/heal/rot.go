@@ -11,7 +11,7 @@ import (
 )
 
 // Bit rot is repaired block by block, and no brick is blamed for it. Blame would take a whole copy out of service, and
-// each copy of a large file may have a corrupt block that only the others can supply (docs/bitrot.md).
+// each copy of a large file may have a corrupt block that only the others can supply (docs/manual/bitrot.md).
 
 // piecesPerLock is how many repairs are made before applications get a turn.
 const piecesPerLock = 32

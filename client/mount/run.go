@@ -261,7 +261,7 @@ type writeBackMode struct {
 }
 
 // changeMode changes those facts and applies the result. "auto" means write-back wherever that is as safe as a local
-// disk. Of the three conditions in docs/durability.md, only the second depends on the machine.
+// disk. Of the three conditions in docs/reference/durability.md, only the second depends on the machine.
 func (p *process) changeMode(log *slog.Logger, change func(*writeBackMode)) {
 	w := &p.mode
 	w.mu.Lock()

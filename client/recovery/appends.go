@@ -13,7 +13,7 @@ import (
 )
 
 // Each append carries a fop.AppendID, for which the bricks keep a receipt with the file. Before an append is sent
-// again, the receipt says how much of it has arrived. docs/recovery.md has the protocol.
+// again, the receipt says how much of it has arrived. docs/design/lost-replies.md has the protocol.
 
 // ErrOutcomeUnknown is the EIO of an interrupted request that can neither be repeated nor be taken as done.
 var ErrOutcomeUnknown = fmt.Errorf("an interrupted request may have taken effect wholly, partly or not at all: %w",

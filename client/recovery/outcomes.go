@@ -14,7 +14,7 @@ import (
 )
 
 // Each link, unlink, rmdir and rename carries a fop.RequestID, under which the bricks keep its outcome. A repeated
-// attempt and the replay ask for that first. docs/recovery.md has the protocol.
+// attempt and the replay ask for that first. docs/design/lost-replies.md has the protocol.
 
 // requestID returns the identity of a request, or nil if it has no number.
 func (c *Client) requestID(request uint64) *fop.RequestID {

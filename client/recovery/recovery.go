@@ -1,6 +1,6 @@
 // Package recovery decides the fate of the changes that a client has acknowledged. It lies between a front end, such as
 // the FUSE bridge, and a volume's graph, whose translators report an outage at once and keep nothing beyond it.
-// docs/durability.md describes what programs see.
+// docs/reference/durability.md describes what programs see.
 //
 //   - A change that write-behind buffers stays in a replay log until a quorum has it (replay_log.go). If write-behind
 //     fails, the change is replayed (replay.go), kept in a conflict file (conflicts.go), or reported as lost

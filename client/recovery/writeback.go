@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// A mount works in one of two modes (Options.CloseWaits, docs/durability.md).
+// A mount works in one of two modes (Options.CloseWaits, docs/reference/durability.md).
 //
 // When close waits, the only changes that are acknowledged from memory are writes to a file that is still open. Close
 // returns once a quorum has them, and reports the error if it never will. So when a program has closed its files and

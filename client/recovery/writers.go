@@ -7,7 +7,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A file's fop.WriterStamp tells the replay whether another client has changed it. docs/recovery.md has the argument.
+// A file's fop.WriterStamp tells the replay whether another client has changed it. docs/design/lost-replies.md has the
+// argument.
 
 // A victim is the file that a buffered unlink or rename deletes, as it was when the program was answered. It is zero
 // for a rename to a free name.

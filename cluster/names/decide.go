@@ -12,8 +12,8 @@
 //     or it has applied an aborted one, it marks its own directories stale for the healer.
 //
 // Steps 1 and 3 are the two phases of Paxos, so an epoch has one verdict however many clients recover it. The whole
-// resembles ledger recovery in Apache BookKeeper. docs/replication.md has the invariants, and tests/model/names.pml
-// checks them.
+// resembles ledger recovery in Apache BookKeeper. docs/design/replication.md has the invariants, and
+// tests/model/names.pml checks them.
 package names
 
 import (

@@ -112,8 +112,8 @@ Change an option with "gofs volume set VOL OPTION VALUE", read it with "gofs vol
 return to the default with "gofs volume reset VOL OPTION". Changes reach running mounts and bricks, except that those
 of "storage.*" wait for a brick's next start. A default of "(null)" means that the option is not set.
 
-This page lists the options that have an effect; [brick multiplexing](../provisioning.md#many-volumes) has two more.
-gofs [recognizes GlusterFS's others](../compat.md#volume-options) too.`)
+This page lists the options that have an effect; [brick multiplexing](../manual/provisioning.md#many-volumes) has two
+more. gofs [recognizes GlusterFS's others](../manual/gluster-scripts.md#volume-options) too.`)
 	helps := volgen.Helps()
 	slices.SortFunc(helps, func(a, b volgen.Help) int { return strings.Compare(a.Key, b.Key) })
 	m.block("## Options")
@@ -146,7 +146,7 @@ gofs [recognizes GlusterFS's others](../compat.md#volume-options) too.`)
 
 func mountOptionsReference() string {
 	m := newMarkdown("Mount options", `
-These go after "mount -t gofs -o", or into "/etc/fstab"; see [mounting](../mounting.md). The generic options
+These go after "mount -t gofs -o", or into "/etc/fstab"; see [mounting](../manual/mounting.md). The generic options
 ("ro", "noatime", "nodev", "noexec", "nosuid" and their opposites) have their usual meaning. Other options of
 mount.glusterfs are accepted and ignored.`)
 	for _, d := range mount.Describe() {

@@ -85,7 +85,7 @@ func (c *class) set(key, value string) (err error) {
 		"gidmax", "snapfactor", "customepnameprefix": // they led to heketi, or were about its LVM and endpoints
 	default:
 		if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
-			return errors.New("unknown parameter; see docs/kubernetes.md in gofs for the list")
+			return errors.New("unknown parameter; see docs/manual/kubernetes.md in gofs for the list")
 		}
 	}
 	return err

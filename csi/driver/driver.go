@@ -1,4 +1,4 @@
-// Package driver answers Kubernetes' storage calls (CSI). docs/kubernetes.md is the manual.
+// Package driver answers Kubernetes' storage calls (CSI). docs/manual/kubernetes.md is the manual.
 //
 // Kubernetes repeats any call, also after a crash halfway through. So the driver remembers nothing. Names follow from
 // requests (handle.go), volumes are in the pool's state, and mounts are in the kernel's table.

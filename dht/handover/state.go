@@ -1,6 +1,6 @@
 // Package handover is the state machine that transfers a file from one subvolume, the source, to another, the target.
 // It moves no data. The mover (dht/migrate) fills the target between Freeze and Commit, and any client that finds an
-// abandoned migration concludes it with the same steps. docs/distribution.md explains the protocol, and
+// abandoned migration concludes it with the same steps. docs/design/distribution.md explains the protocol, and
 // tests/model/migration.pml checks it.
 //
 //	       Claim          Freeze          Commit            retire           release

@@ -1,5 +1,5 @@
 // Package intent renames files across subvolumes, and recovers names that an interrupted operation left without a
-// file. docs/distribution.md explains the protocol, and tests/model/rename.pml checks it.
+// file. docs/design/distribution.md explains the protocol, and tests/model/rename.pml checks it.
 //
 // The commit point of a rename is one ordinary rename on the subvolume that has the data, so both names change at
 // once. Everything before it is reversible preparation:

@@ -1,5 +1,5 @@
 # Made from the chart by: go -C csi test ./cmd/gofs-csi -run Manifests -update
-# docs/kubernetes.md says which three words to replace.
+# docs/manual/kubernetes.md says which three words to replace.
 ---
 # For the controller's sidecars. The driver itself does not talk to Kubernetes.
 apiVersion: v1

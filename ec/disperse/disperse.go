@@ -8,7 +8,7 @@
 //	format.go    the heal.Format: small files, corrupt blocks and lost files
 //	rebuild.go   healing stale fragments
 //
-// docs/dispersal.md has the protocol and its invariants.
+// docs/design/dispersal.md has the protocol and its invariants.
 package disperse
 
 import (

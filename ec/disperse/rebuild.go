@@ -22,7 +22,8 @@ import (
 const atOnce = 4
 
 // A rebuild heals the data of a file in a dispersed set. There it is versions, not counters, that say which fragments
-// are right. The sinks are decoded from the sources, and meanwhile follow the clients' changes (docs/dispersal.md).
+// are right. The sinks are decoded from the sources, and meanwhile follow the clients' changes
+// (docs/design/dispersal.md).
 type rebuild struct {
 	*heal.Transfer
 	format

@@ -28,7 +28,7 @@ func That(holds bool, invariant string) {
 }
 
 // Reached notes that the code is applying a rule for a rare situation. A saved scenario of the simulation names the
-// rule that it is about, and fails if a change of timing keeps it from getting there (docs/simulation.md).
+// rule that it is about, and fails if a change of timing keeps it from getting there (docs/design/simulation.md).
 func Reached(rule string) {
 	if On() {
 		reached.Store(rule, nil)

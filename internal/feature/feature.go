@@ -20,7 +20,7 @@
 // clients in their volfiles. A mount of 0.9 that was switched off meanwhile is refused when it returns, because it
 // would delete files for good.
 //
-// docs/compatibility.md says which changes need a new level, and how to add one.
+// docs/design/feature-levels.md says which changes need a new level, and how to add one.
 package feature
 
 import (

@@ -1,4 +1,4 @@
-// Package healindex looks at a brick's indexes on its disk, without the brick's process (docs/disk-format.md).
+// Package healindex looks at a brick's indexes on its disk, without the brick's process (docs/design/disk-format.md).
 package healindex
 
 import (

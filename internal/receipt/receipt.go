@@ -1,5 +1,5 @@
-// Package receipt says which appends a copy of a file contains. It is pure; docs/recovery.md has the protocol, and
-// tests/model/append.pml the model.
+// Package receipt says which appends a copy of a file contains. It is pure; docs/design/lost-replies.md has the
+// protocol, and tests/model/append.pml the model.
 //
 // A copy has one receipt for each client, which describes that client's latest append. A client makes one append to a
 // file at a time, so the outcome of its earlier ones is not in doubt.

@@ -1,5 +1,5 @@
-// Package retention decides whether WORM protects a file, and until when (docs/worm.md). It is pure, so that bricks
-// and daemons agree, and so do replicas whose clocks do.
+// Package retention decides whether WORM protects a file, and until when (docs/manual/worm.md). It is pure, so that
+// bricks and daemons agree, and so do replicas whose clocks do.
 //
 // A file gets its Terms when it is created. It then goes through these phases, and never back:
 //
@@ -11,7 +11,7 @@
 // once the file is sealed. For example, a file with a commit period of 3 minutes and a retention of a year is last
 // written at noon. It is Retained from 12:03, and Expired a year later, even if nobody ever looks at it.
 //
-// The xattrs are GlusterFS's, apart from TermsXattr (docs/disk-format.md).
+// The xattrs are GlusterFS's, apart from TermsXattr (docs/design/disk-format.md).
 package retention
 
 import (

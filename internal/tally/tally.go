@@ -1,6 +1,6 @@
 // Package tally keeps a brick's books for directory quotas: the usage below each directory, the limits, and what
 // clients have reserved. It does no I/O and refuses nothing. The brick reports every change of an inode's Charge, and
-// clients decide from the replies of all bricks (docs/quota.md).
+// clients decide from the replies of all bricks (docs/manual/quota.md).
 //
 // A scan builds a new tree of totals while the brick serves. The brick reports each inode once with Found, and says
 // with every change whether the scan has passed that inode already. Until the first scan ends, usage is estimated from

@@ -17,7 +17,7 @@
 //	gather      29  42   BenchmarkLookup/many in protocol/server; time, not processor time
 //	device     263 281   BenchmarkStat and BenchmarkSmallFiles in client/fuse, all their processor time
 //
-// docs/benchmarks.md tells of eager: it saves programs time, and may cost the mount more processor time.
+// docs/reference/benchmarks.md tells of eager: it saves programs time, and may cost the mount more processor time.
 // The row of device is from before that.
 //
 // Without all of them, small files take 30 % more processor time of all processes, and 27 MiB less memory. That was

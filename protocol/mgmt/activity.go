@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// What the bricks are doing now, and what they did in the last day (docs/web.md).
+// What the bricks are doing now, and what they did in the last day (docs/manual/monitoring.md).
 var (
 	// PoolActivity watches the bricks for ActivityReq.Interval, and then answers with their rates.
 	PoolActivity = Method[ActivityReq, *Activity]{"activity", Root}

@@ -2,7 +2,7 @@ package mgmt
 
 import "time"
 
-// Bit rot detection (docs/bitrot.md).
+// Bit rot detection (docs/manual/bitrot.md).
 var (
 	// VolumeBitrot controls the checksums and scrubs of a volume, and returns their state afterwards.
 	VolumeBitrot = Method[BitrotReq, *BitrotStatus]{"volume bitrot", Root}

@@ -2,7 +2,7 @@ package mgmt
 
 import "time"
 
-// The pool's history, and the webhooks that receive it (docs/events.md).
+// The pool's history, and the webhooks that receive it (docs/manual/events.md).
 var (
 	// EventList returns events, oldest first, from this node's copy of the history.
 	EventList = Method[EventsReq, *EventsReply]{"events", Root}

@@ -248,7 +248,7 @@ type VolumeHealth struct {
 // MaxConflicts is how many conflict files are listed for a brick or a volume.
 const MaxConflicts = 10
 
-// Conflicts lists conflict files (docs/durability.md).
+// Conflicts lists conflict files (docs/reference/durability.md).
 type Conflicts struct {
 	Files []Conflict `json:"files"`
 	More  bool       `json:"more,omitempty"` // there are more than MaxConflicts

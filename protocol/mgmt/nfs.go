@@ -8,7 +8,7 @@ import (
 // NFSPort is where clients expect NFS. The programs that go with it are served there too.
 const NFSPort = 2049
 
-// What a daemon and its node's NFS server say to each other (docs/nfs.md).
+// What a daemon and its node's NFS server say to each other (docs/manual/nfs.md).
 var (
 	// AskServe tells the NFS server which addresses it has. The daemon repeats it twice a second.
 	AskServe = Method[ServeAsk, *ServeReply]{"serve", Root}

@@ -1,6 +1,6 @@
 package mgmt
 
-// Directory quotas (docs/quota.md).
+// Directory quotas (docs/manual/quota.md).
 var (
 	// VolumeQuota turns quotas on or off, changes a limit, or starts a recount.
 	VolumeQuota = Method[QuotaReq, *QuotaReply]{"volume quota", Root}

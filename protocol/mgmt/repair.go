@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Automatic repair, moves and planned stops (docs/repair.md, docs/moves.md, docs/maintenance.md).
+// Automatic repair, moves and planned stops (docs/manual/automatic-repair.md, docs/manual/moves.md,
+// docs/manual/maintenance.md).
 var (
 	// PoolPlan lists the repairs and moves that the pool is making or wants to make. It needs a leader.
 	PoolPlan = Method[None, []PlanItem]{"pool plan", Root}

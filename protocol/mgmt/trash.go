@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The commands of the trash (docs/trash.md).
+// The commands of the trash (docs/manual/trash.md).
 var (
 	// TrashList reads the trash of a started volume. It takes time in proportion to the entries below the path.
 	TrashList = Method[TrashReq, *TrashListing]{"volume trash list", Root}

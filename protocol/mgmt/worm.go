@@ -6,7 +6,7 @@ import (
 	"github.com/gofs/gofs/internal/retention"
 )
 
-// MemberProtected searches a node's bricks for a file that WORM protects (docs/worm.md).
+// MemberProtected searches a node's bricks for a file that WORM protects (docs/manual/worm.md).
 var MemberProtected = Method[ProtectedReq, *Protected]{"peer protected", Members}
 
 // ProtectedReq is the request of MemberProtected. By default it asks for a file that is retained, or is going to be.

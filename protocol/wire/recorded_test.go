@@ -94,7 +94,7 @@ func (c coverage) add(line string) {
 }
 
 // TestRecordedMessages: what a release has sent still means the same, and is still written in the same way. Each field
-// has a recording. See docs/compatibility.md.
+// has a recording. See docs/design/feature-levels.md.
 func TestRecordedMessages(t *testing.T) {
 	byName := map[string]half{}
 	for _, h := range append(halves(), halfOf("Offer", Offers)) {

@@ -22,8 +22,8 @@ func Piece(payload []byte, i int) []byte {
 // A Token names the payload of one relayed write. The client draws it at random, so others cannot guess it.
 type Token [16]byte
 
-// RelayedWrite is a write whose payload travels along a chain of bricks (docs/write-path.md). The request to the first
-// brick has the payload. Those to the others have a Source instead.
+// RelayedWrite is a write whose payload travels along a chain of bricks (docs/design/write-path.md). The request to the
+// first brick has the payload. Those to the others have a Source instead.
 type RelayedWrite struct {
 	Token Token
 	Offer bool // another brick will fetch the payload from this one

@@ -1,6 +1,6 @@
 // Package admission decides which machines may use a volume, and with which rights. A brick asks it about each
-// connection. A daemon asks it before it tells a machine anything of the volume. docs/security.md has the rules for
-// administrators.
+// connection. A daemon asks it before it tells a machine anything of the volume. docs/manual/security.md has the rules
+// for administrators.
 package admission
 
 import (

@@ -239,7 +239,7 @@ func (c *crew) reportExposed(volume string, clients []string, r *Report) {
 		`and run: printf 'SERVERS=%s\nVOLUMES="%s"\n' >/etc/default/gofs-gateway; systemctl enable --now `+
 		`gofs-gateway. Add FLAGS=--allow-insecure to that file unless they run as root. `+
 		`Once 'qemu-img info gluster://127.0.0.1/VOLUME/FILE' works there, run 'gofs volume set VOLUME `+
-		`local-gateways ADDRESSES' here (docs/gluster-clients.md)`, servers,
+		`local-gateways ADDRESSES' here (docs/manual/gluster-clients.md)`, servers,
 		strings.Join(sortedKeys(c.nodes[0].State.Volumes), " "))
 }
 

@@ -164,8 +164,8 @@ func withCrew(ctx context.Context, cfg Config, done func(*facts) error, work fun
 		cancel()
 	}()
 	if err := c.assemble(shells); err != nil {
-		return fmt.Errorf("%w\nNothing has been changed. Every server has to take part; see docs/migrating.md for "+
-			"one that is lost", err)
+		return fmt.Errorf("%w\nNothing has been changed. Every server has to take part; "+
+			"see docs/manual/migrating.md for one that is lost", err)
 	}
 	return work(c)
 }

@@ -1,4 +1,4 @@
-// Package adopt moves a running GlusterFS pool to gofs, and back. docs/migrating.md is for administrators.
+// Package adopt moves a running GlusterFS pool to gofs, and back. docs/manual/migrating.md is for administrators.
 //
 // glusterd has the port of gofs's daemon, so the daemon cannot do this. Instead a short-lived agent runs on each node
 // (agent.go), and the command's own process takes them all through the same steps (crew.go). Steps can be repeated, and

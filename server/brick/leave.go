@@ -18,9 +18,9 @@ import (
 	"github.com/gofs/gofs/xlators/snapshot"
 )
 
-// A departure sends the brick to its daemon when it moves (docs/moves.md). To the rest of the set a move is a restart
-// of this brick, so the copy has to end with all that the next process would have found. The stream therefore outlasts
-// the clients: the process stops as usual, and sends its last changes before it closes the graph.
+// A departure sends the brick to its daemon when it moves (docs/manual/moves.md). To the rest of the set a move is a
+// restart of this brick, so the copy has to end with all that the next process would have found. The stream therefore
+// outlasts the clients: the process stops as usual, and sends its last changes before it closes the graph.
 type departure struct {
 	b       *process
 	stopped chan struct{} // closed when the brick no longer serves

@@ -3,7 +3,7 @@
 // A client that asks for its volfile gets one with a single translator, which connects to a gateway. For each client
 // the gateway runs the same graph as a mount, so distribution, replication and healing happen here and the bricks see
 // one more gofs client. takeover.go explains how a client moves between gateways, and handover.go how it comes from
-// GlusterFS's bricks and goes back. docs/gluster-clients.md is for administrators.
+// GlusterFS's bricks and goes back. docs/manual/gluster-clients.md is for administrators.
 //
 // # Invariants
 //

@@ -1,4 +1,5 @@
-// Package heketi answers heketi's REST API, for heketi-cli and for provisioners that speak it (docs/provisioning.md).
+// Package heketi answers heketi's REST API, for heketi-cli and for provisioners that speak it
+// (docs/manual/provisioning.md).
 //
 // It has no database. A pool is one cluster, ids are the pool's UUIDs without dashes, and each answer is computed from
 // the pool's state. Changes are the management methods that the command line uses too.

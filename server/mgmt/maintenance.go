@@ -18,7 +18,7 @@ import (
 // Config.Exe in place of this process.
 var ErrRestart = errors.New("the daemon is to be restarted")
 
-// handleMaintenance adds what the daemon answers about planned stops (docs/maintenance.md).
+// handleMaintenance adds what the daemon answers about planned stops (docs/manual/maintenance.md).
 func (d *daemon) handleMaintenance() {
 	mgmt.PeerReadiness.Handle(d.routes, d.readiness)
 	mgmt.PeerMaintenance.Handle(d.routes, d.setMaintenance)

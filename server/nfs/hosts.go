@@ -33,7 +33,7 @@ import (
 //
 // A client never tells its programs that a lock is lost. So to keep promise 3, we give no lock to a machine that we
 // could not notify, and hold a host's reads and writes back until it has reclaimed. If a reclaim fails, so do they
-// (locks.go). NLM does not say when a host has finished reclaiming, so that rests on a pause; see docs/nfs.md.
+// (locks.go). NLM does not say when a host has finished reclaiming, so that rests on a pause; see docs/manual/nfs.md.
 
 const (
 	statusProgram, statusVersion = 100024, 1

@@ -1,5 +1,5 @@
 // Package nfs serves gofs volumes with version 3 of NFS and MOUNT (RFC 1813), with NLM's locks and with ACLs.
-// docs/nfs.md is for administrators.
+// docs/manual/nfs.md is for administrators.
 //
 // The server runs the same graph as a mount, so the bricks see one more gofs client. It finds the inode that a call's
 // handle names, checks the user's rights, makes one fop or a few, and replies. It caches open files (files.go),

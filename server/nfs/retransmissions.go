@@ -18,7 +18,7 @@ import (
 
 // A server that dies takes its reply cache along, and the calls that it had not answered come to the next. That one has
 // to find out from the bricks which of them have taken effect. It does so as a mount does after a lost reply
-// (docs/recovery.md), with identities that any server can work out from the call:
+// (docs/design/lost-replies.md), with identities that any server can work out from the call:
 //
 //   - A link, removal or rename gets a fop.RequestID, under which the bricks keep its outcome.
 //   - A new inode gets the inode number that is the hash of its call. The rest of its GFID is random, so no client can

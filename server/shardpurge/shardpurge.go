@@ -1,5 +1,5 @@
-// Package shardpurge is the process that deletes the shards of removed and truncated files (docs/sharding.md). A daemon
-// starts it when one of its bricks has an entry in the volume's queue, and waits for it.
+// Package shardpurge is the process that deletes the shards of removed and truncated files (docs/manual/sharding.md). A
+// daemon starts it when one of its bricks has an entry in the volume's queue, and waits for it.
 package shardpurge
 
 import (

@@ -1,4 +1,4 @@
-// Package web serves a node's REST API and its web page, over HTTPS only. docs/web.md is the manual.
+// Package web serves a node's REST API and its web page, over HTTPS only. docs/manual/monitoring.md is the manual.
 //
 // The API has no logic of its own: operations.go maps verbs and paths to the methods that the command line calls, and
 // openapi.go describes that table. The page, in the directory page, is static files that use the API. Without a login

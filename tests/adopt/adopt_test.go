@@ -25,7 +25,7 @@ func (r *rig) same(what, before, after string) {
 	}
 }
 
-// info returns volume info with the options in order, and without those that docs/migrating.md says are added.
+// info returns volume info with the options in order, and without those that docs/manual/migrating.md says are added.
 func (r *rig) info(program string, volumes []string) (all string) {
 	added := regexp.MustCompile(`^(auth.allow: \*|client.ssl: on|server.gluster-clients: on|.*write-back: never|)$`)
 	for _, v := range volumes {
@@ -50,7 +50,7 @@ func (r *rig) content() string {
 		find /mnt/*/tree -type f -printf '%p %s %n %T@\n' | sort; find /mnt/*/tree -type f | sort | xargs cksum`)
 }
 
-// TestThereAndBack follows docs/migrating.md with every kind of volume, while programs write to all of them.
+// TestThereAndBack follows docs/manual/migrating.md with every kind of volume, while programs write to all of them.
 func TestThereAndBack(t *testing.T) {
 	r := newRig(t)
 	r.volume("vol", "replica 2 arbiter 1", "s1")

@@ -192,7 +192,7 @@ func TestRenamedFilesAreListedOnce(t *testing.T) {
 	r.same("the number of names", "30\n30\n", r.on("c1", "ls /run/m | wc -l; cat /run/m/* | wc -l"))
 }
 
-// outcome describes what a program has seen since a fault, in the words of docs/gluster-clients.md.
+// outcome describes what a program has seen since a fault, in the words of docs/manual/gluster-clients.md.
 func (p *programs) outcome(name string, since time.Time) (word, detail string) {
 	rounds := p.rounds(name, since)
 	var errors []string
@@ -214,10 +214,10 @@ func (p *programs) outcome(name string, since time.Time) (word, detail string) {
 	return "Errors", detail
 }
 
-// TestPowerLoss observes the table in docs/gluster-clients.md. Each column has a volume, and the server that loses
-// power is the one at which all clients fetch their volfiles.
+// TestPowerLoss observes the table in docs/manual/gluster-clients.md. Each column has a volume, and the server that
+// loses power is the one at which all clients fetch their volfiles.
 func TestPowerLoss(t *testing.T) {
-	text, err := os.ReadFile("../../docs/gluster-clients.md")
+	text, err := os.ReadFile("../../docs/manual/gluster-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -129,15 +129,15 @@ func (r *rig) volume(name, kind, server string, options ...string) {
 	r.on("c1", fmt.Sprintf("mkdir /mnt/%s; mount -t glusterfs %s:/%[1]s /mnt/%[1]s", name, server))
 }
 
-// follow runs the commands below a heading of docs/migrating.md, and answers their questions with yes.
+// follow runs the commands below a heading of docs/manual/migrating.md, and answers their questions with yes.
 func (r *rig) follow(host, heading string) string {
 	r.Helper()
-	text, err := os.ReadFile("../../docs/migrating.md")
+	text, err := os.ReadFile("../../docs/manual/migrating.md")
 	r.must(err)
 	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
 	block := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(section)
 	if block == nil {
-		r.Fatalf("docs/migrating.md has no commands under %q", heading)
+		r.Fatalf("docs/manual/migrating.md has no commands under %q", heading)
 	}
 	return r.on(host, "{\n"+block[1]+"} <<<y")
 }

@@ -113,7 +113,7 @@ func (p fopPlace) check(t *testing.T, text map[string]string, fops []string) {
 }
 
 // Requests are data, so that a translator can see everything that it has to honour. The two exceptions are explained
-// in docs/decisions.md, and must not spread.
+// in docs/design/decisions.md, and must not spread.
 func TestRequestsAreData(t *testing.T) {
 	for field := range reflect.TypeFor[fop.Req]().Fields() {
 		if field.Type.Kind() == reflect.Func && field.Name != "Later" {

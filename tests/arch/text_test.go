@@ -58,7 +58,7 @@ func TestLineLength(t *testing.T) {
 
 var (
 	comment = regexp.MustCompile(`(?m)//.*$`)
-	// reference is a file that a comment or a document names: docs/posix.md, afr/{read,heal}/names.go.
+	// reference is a file that a comment or a document names: docs/reference/posix.md, afr/{read,heal}/names.go.
 	reference = regexp.MustCompile(`[\w./{},-]*[\w}]\.(?:md|go)\b`)
 	braces    = regexp.MustCompile(`^(.*)\{(.*)\}(.*)$`)
 )

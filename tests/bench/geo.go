@@ -17,8 +17,8 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// geoSteps measure the figures in docs/geo-replication.md. Both volumes have one brick and are in the same pool, since
-// GlusterFS would send everything three times from three replicas on one node.
+// geoSteps measure the figures in docs/manual/geo-replication.md. Both volumes have one brick and are in the same pool,
+// since GlusterFS would send everything three times from three replicas on one node.
 func geoSteps(n sizes) []volumeStep {
 	steps := []volumeStep{
 		{"geo: first copy of 10,000 files", onMirror(false, firstCopy(0))},

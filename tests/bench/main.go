@@ -2,13 +2,13 @@
 // says about speed comes from it.
 //
 // Disks are loop devices whose images lie in memory. A run has network, mount and PID namespaces of its own, and uses
-// addresses that exist only there. There are two sets of workloads, which docs/benchmarks.md describes:
+// addresses that exist only there. There are two sets of workloads, which docs/reference/benchmarks.md describes:
 //
 //	go run ./tests/bench -compare    # make bench: a few rows over a link, beside GlusterFS, CephFS and MooseFS
 //	go run ./tests/bench             # make bench-all: all the others, beside GlusterFS and the bare disk
 //
-// A full comparison replaces the chart and the figures in README.md and docs/benchmarks.md. To do only that, from a
-// saved run:
+// A full comparison replaces the chart and the figures in README.md and docs/reference/benchmarks.md. To do only that,
+// from a saved run:
 //
 //	go run ./tests/bench -redraw FILE
 package main
@@ -165,7 +165,8 @@ func run(o options) error {
 		}
 	}
 	if len(turns) == 0 || o.rounds < 1 {
-		return errors.New("nothing to measure with these -only, -systems and -rounds; docs/benchmarks.md has the rows")
+		return errors.New("nothing to measure with these -only, -systems and -rounds; " +
+			"docs/reference/benchmarks.md has the rows")
 	}
 	if err := runRounds(turns, o.rounds); err != nil {
 		return err

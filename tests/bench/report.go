@@ -18,9 +18,9 @@ import (
 
 // The files that publish writes, and the lines of the two documents between which it puts the figures.
 const (
-	reportFile   = "docs/benchmarks.json"
-	chartFile    = "docs/benchmarks.svg"
-	pageFile     = "docs/benchmarks.md"
+	reportFile   = "docs/reference/benchmarks.json"
+	chartFile    = "docs/reference/benchmarks.svg"
+	pageFile     = "docs/reference/benchmarks.md"
 	readmeFile   = "README.md"
 	resultsBegin = "<!-- begin results: written by make bench -->\n"
 	resultsEnd   = "<!-- end results -->\n"
@@ -187,7 +187,7 @@ func (r report) summary() string {
 
 const chartDescription = "The speed of gofs, GlusterFS, CephFS and MooseFS in each workload"
 
-// page returns the results for docs/benchmarks.md.
+// page returns the results for docs/reference/benchmarks.md.
 func (r report) page() string {
 	return fmt.Sprintf("![%s](%s)\n\n%s\n%s\n\n- %s\n\n%s", chartDescription, filepath.Base(chartFile), r.caption(),
 		r.peerVersions(), strings.Join(differences(), "\n- "), r.tables())

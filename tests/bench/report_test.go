@@ -149,7 +149,7 @@ func published(t *testing.T, root string) map[string]string {
 func copyOfDocuments(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
-	if err := os.Mkdir(filepath.Join(root, "docs"), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Join(root, filepath.Dir(pageFile)), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for name, text := range published(t, sourceRoot) {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// scaleSteps measure the figures in docs/scaling.md. They apply only to gofs.
+// scaleSteps measure the figures in docs/reference/scaling.md. They apply only to gofs.
 func scaleSteps(n sizes) (steps []volumeStep) {
 	for _, c := range [][2]int{{1, 1}, {4, 1}, {16, 1}, {4, 8}, {4, 32}, {16, 32}} {
 		steps = append(steps, volumeStep{fmt.Sprintf("scale: %d sets, %d mounts", c[0], c[1]), overhead(c[0], c[1])})

@@ -343,7 +343,8 @@ func (g *gofsSystem) remount() error { return remount(g) }
 // only mounts of the type fuseblk.
 func (g *gofsSystem) checkMode() error {
 	if strings.Contains(g.options, writeBack) && sh("findmnt -t fuseblk.gofs %s", g.dir()) != nil {
-		return errors.New("the mount has no full sync, so buffered changes would not be timed; see docs/durability.md")
+		return errors.New("the mount has no full sync, so buffered changes would not be timed; " +
+			"see docs/reference/durability.md")
 	}
 	return nil
 }

@@ -191,7 +191,7 @@ var fileLinks = regexp.MustCompile(` links \d+`)
 // Two results may differ for a moment, and the call is made again then. It has changed nothing in either case.
 //
 //   - ESTALE: the other mount has moved a directory, and the kernel cannot follow during any rename (__d_unalias).
-//   - A file's link count is old while the other mount's unlink is on its way (docs/durability.md).
+//   - A file's link count is old while the other mount's unlink is on its way (docs/reference/durability.md).
 func (w *turnTaker) call(op operation) {
 	line := fmt.Sprintf("%s on mount %d: %s", time.Now().Format("04:05.000"), w.on, op.what)
 	w.doing.Store(&line)
@@ -475,8 +475,8 @@ func (w *turnTaker) close(slot int) {
 // closeRemoved closes files that have just lost their last name, if they may be open on too few bricks:
 //
 //   - The other mount only reads the file. It is open on one brick, and that is no quorum (afr/single_copy.go).
-//   - The other mount has it open, and files move. It may be open only where it was (docs/posix.md).
-//   - Bricks are killed. One that lacks the file then never gets it (docs/posix.md).
+//   - The other mount has it open, and files move. It may be open only where it was (docs/reference/posix.md).
+//   - Bricks are killed. One that lacks the file then never gets it (docs/reference/posix.md).
 func (w *turnTaker) closeRemoved() {
 	for slot, fd := range w.local.fds {
 		var st unix.Stat_t

@@ -17,8 +17,8 @@ import (
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
-// differences are the ways in which a mount differs from XFS that no other test is about. docs/posix.md has a line for
-// each. A function returns an error if the mount does not behave as that line says.
+// differences are the ways in which a mount differs from XFS that no other test is about. docs/reference/posix.md has a
+// line for each. A function returns an error if the mount does not behave as that line says.
 var differences = map[string]func(m, other *mounted) error{
 	"attributes": func(m, other *mounted) error {
 		other.c.sh("chmod 600 %s/f && stat %s/f", m.dir, other.dir)
@@ -164,10 +164,10 @@ func onFile(m *mounted, f func(fd int) error) error {
 	return f(int(file.Fd()))
 }
 
-// TestDifferences checks that docs/posix.md is true, and that each of its lines names a test.
+// TestDifferences checks that docs/reference/posix.md is true, and that each of its lines names a test.
 func TestDifferences(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/posix.md")
+	text, err := os.ReadFile("../../docs/reference/posix.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestDifferences(t *testing.T) {
 		if row[1] == "TestDifferences" {
 			told[row[2]] = true
 		} else if !strings.Contains(tests, "func "+row[1]+"(t *testing.T)") {
-			t.Errorf("docs/posix.md names %s, which does not exist", row[1])
+			t.Errorf("docs/reference/posix.md names %s, which does not exist", row[1])
 		}
 	}
 	c := start(t, arbiter)
@@ -193,13 +193,13 @@ func TestDifferences(t *testing.T) {
 	c.sh("dd if=/dev/zero of=%s/f bs=4096 count=4 2>&1", m.dir)
 	for name, differs := range differences {
 		if !told[name] {
-			t.Errorf("docs/posix.md does not tell of %s", name)
+			t.Errorf("docs/reference/posix.md does not tell of %s", name)
 		}
 		if err := differs(m, other); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	if len(told) != len(differences) {
-		t.Errorf("docs/posix.md tells of %d differences, there are %d", len(told), len(differences))
+		t.Errorf("docs/reference/posix.md tells of %d differences, there are %d", len(told), len(differences))
 	}
 }

@@ -82,7 +82,7 @@ func (m *mounted) syncer() func() error {
 }
 
 // unmountUndisturbed is umount(2) with all signals blocked. After the outage timeout any signal ends the wait
-// (docs/durability.md), and a test's threads get SIGCHLD and SIGURG at any time.
+// (docs/reference/durability.md), and a test's threads get SIGCHLD and SIGURG at any time.
 func (m *mounted) unmountUndisturbed() error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()

@@ -83,7 +83,7 @@ func TestUnlinkedFileOutlastsRestarts(t *testing.T) {
 }
 
 // TestUnlinkedFileIsNotRestored has a brick lose its copy of a file without a name, as after a loss of power. It does
-// not get another one (docs/posix.md).
+// not get another one (docs/reference/posix.md).
 func TestUnlinkedFileIsNotRestored(t *testing.T) {
 	t.Parallel()
 	lay := arbiter

@@ -10,5 +10,5 @@
 //
 //	GOFS_TIER=all GOFS_TESTED=BINARY go test ./tests/crashes -timeout 0 -run TestBtrfs/WORKLOAD/SETTING
 //
-// docs/promises.md lists what is checked, and what is not.
+// docs/reference/promises.md lists what is checked, and what is not.
 package crashes

@@ -29,7 +29,7 @@ const (
 )
 
 // TestDurabilityTable cuts the links of real GlusterFS and gofs clients, and compares what their calls do with every
-// cell of the table in docs/durability.md.
+// cell of the table in docs/reference/durability.md.
 //
 // For each column, durability.sh sets up one client per row and runs this test again inside its namespaces. That
 // process must not start others: a child would close the inherited files, and so wait for the links.
@@ -68,7 +68,7 @@ func checkColumn(t *testing.T, system string, cells map[string]string) {
 
 // readTable returns the cells of the table by column and row.
 func readTable(t *testing.T) map[string]map[string]string {
-	text, err := os.ReadFile("../../docs/durability.md")
+	text, err := os.ReadFile("../../docs/reference/durability.md")
 	check(t, err)
 	_, section, _ := strings.Cut(string(text), "\n## When a call returns\n")
 	section, _, _ = strings.Cut(section, "\n#")
@@ -148,7 +148,7 @@ func (e experiment) expect(c *client, want string) {
 		got = e.try(c)
 	}
 	if got != want {
-		c.t.Errorf("observed %q, but docs/durability.md says %q", got, want)
+		c.t.Errorf("observed %q, but docs/reference/durability.md says %q", got, want)
 	}
 }
 

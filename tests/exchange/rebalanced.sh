@@ -111,7 +111,7 @@ esac
 BRICKS=$(bricks 0 1); ${WHO}_up; fill; [ $WHO = gofs ] || gluster_again; show >$W/1
 first volume add-brick v $(bricks 2) force
 cut_short 2 first
-# GlusterFS does not mend what is left of a migration, not even of its own (docs/disk-format.md). A client of gofs does.
+# GlusterFS does not mend what is left of a migration, not even of its own (docs/design/disk-format.md). A client of gofs does.
 [ $WHO = gluster ] || { find $M -ls >/dev/null; [ -z "$(moving)" ] || fail "files are on the move after a client has looked"; }
 crash
 [ $WHO = gofs ] || second_phase $(moving_on_all | head -1)

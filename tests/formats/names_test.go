@@ -1,5 +1,6 @@
-// Package formats checks that this build can still read what releases have sent and stored. docs/compatibility.md says
-// what to do when one of its tests fails. The bytes of fops are checked in protocol/wire.
+// Package formats checks that this build can still read what releases have sent and stored.
+// docs/design/feature-levels.md says what to do when one of its tests fails. The bytes of fops are checked in
+// protocol/wire.
 package formats
 
 import (

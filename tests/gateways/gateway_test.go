@@ -27,7 +27,7 @@ stop) kill $(cat ganesha.pid samba/smbd.pid) ;;
 esac
 `
 
-// newGateway makes a machine with the configuration of docs/gateways.md.
+// newGateway makes a machine with the configuration of docs/manual/ganesha-and-samba.md.
 func (s *site) newGateway(name, address string) *gateway {
 	s.t.Helper()
 	g := &gateway{site: s, name: s.lan + name, dir: filepath.Join(s.dir, name), vol: filepath.Join(s.dir, name, "vol")}

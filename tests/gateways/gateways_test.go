@@ -1,4 +1,4 @@
-// Package gateways tries the configurations in docs/gateways.md with the clients of a Linux kernel.
+// Package gateways tries the configurations in docs/manual/ganesha-and-samba.md with the clients of a Linux kernel.
 package gateways
 
 import (

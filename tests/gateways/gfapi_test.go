@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/tests/tier"
 )
 
-// Programs with libgfapi use a gateway on their own machine, as docs/gluster-clients.md describes.
+// Programs with libgfapi use a gateway on their own machine, as docs/manual/gluster-clients.md describes.
 func TestGlusterPrograms(t *testing.T) {
 	s := newSite(t)
 	tier.Needs(t, "qemu-img", "fio", "smbclient", "nfs-cat")
@@ -18,7 +18,7 @@ func TestGlusterPrograms(t *testing.T) {
 			t.Log(log)
 		}
 	})
-	page, err := os.ReadFile("../../docs/gluster-clients.md")
+	page, err := os.ReadFile("../../docs/manual/gluster-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}

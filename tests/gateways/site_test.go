@@ -21,7 +21,7 @@ type site struct {
 	t    *testing.T
 	dir  string
 	lan  string // the network namespace with the bridge
-	page string // docs/gateways.md
+	page string // docs/manual/ganesha-and-samba.md
 	vol  string // a mount that no gateway exports
 }
 
@@ -33,7 +33,7 @@ func newSite(t *testing.T) *site {
 	tier.Root(t)
 	tier.Needs(t, "ganesha.nfsd", "smbd", "keepalived", "ip", "linux.uml", "modprobe", "exportfs",
 		"/usr/libexec/ctdb/ctdb_mutex_fcntl_helper")
-	page, err := os.ReadFile("../../docs/gateways.md")
+	page, err := os.ReadFile("../../docs/manual/ganesha-and-samba.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,17 +120,18 @@ func (s *site) locked(name string) bool {
 	return lock.Type != syscall.F_UNLCK
 }
 
-// block returns a configuration from docs/gateways.md, with the changes that replace asks for: old, new, old, new.
+// block returns a configuration from docs/manual/ganesha-and-samba.md, with the changes that replace asks for: old,
+// new, old, new.
 func (s *site) block(kind string, replace ...string) string {
 	s.t.Helper()
 	_, text, ok := strings.Cut(s.page, "```"+kind+"\n")
 	text, _, end := strings.Cut(text, "```")
 	if !ok || !end {
-		s.t.Fatalf("docs/gateways.md has no block %q", kind)
+		s.t.Fatalf("docs/manual/ganesha-and-samba.md has no block %q", kind)
 	}
 	for i := 0; i < len(replace); i += 2 {
 		if !strings.Contains(text, replace[i]) {
-			s.t.Fatalf("block %q of docs/gateways.md has no %q", kind, replace[i])
+			s.t.Fatalf("block %q of docs/manual/ganesha-and-samba.md has no %q", kind, replace[i])
 		}
 	}
 	return strings.NewReplacer(replace...).Replace(text)

@@ -1,4 +1,4 @@
-// Receipts of appends (docs/recovery.md). Two clients each append one record to a file with two data bricks, whose
+// Receipts of appends (docs/design/lost-replies.md). Two clients each append one record to a file with two data bricks, whose
 // arbiter never fails and holds the lease and the blame. A client that gets no reply asks for the outcome, and appends
 // again if it is "not done". A brick may miss an append, or be killed between the receipt and the data. A request may
 // be applied after its client has given up. A heal may go in either direction, and may stop after any step. Another

@@ -1,4 +1,4 @@
-// Delegations from a quorum (docs/replication.md; cluster/members/clean.go, cluster/lease/delegation.go): a client that
+// Delegations from a quorum (docs/design/replication.md; cluster/members/clean.go, cluster/lease/delegation.go): a client that
 // reads from one sound brick, or from its cache, sees every change that another client has acknowledged or buffered.
 //
 // A set has three bricks and one inode, whose value is a version. The writer takes its lease on any quorum, and the

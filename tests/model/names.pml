@@ -1,4 +1,4 @@
-// The namespace journal of a replica set: docs/replication.md, cluster/names and xlators/journal.
+// The namespace journal of a replica set: docs/design/replication.md, cluster/names and xlators/journal.
 //
 // Three bricks hold two directories with one name each: a/x is file F, and b/y is file G. The writer renames a/x over
 // b/y. Any message may be lost, any connection may end, a disk may refuse the rename, and one brick may lose power. Both
@@ -16,7 +16,7 @@
 // A disk that has refused the rename refuses its replay too. The refusals that follow from the names are left out,
 // since all good copies give them. With SEALED, F is sealed under WORM, which brick 0 has missed.
 //
-// At any time the writer may ask two bricks for the outcome (docs/recovery.md). Its other attempts are not modelled:
+// At any time the writer may ask two bricks for the outcome (docs/design/lost-replies.md). Its other attempts are not modelled:
 // each has an epoch of its own, and follows the answer that the one before was not done.
 //
 // quick: -DDEGRADED -DFAILING -DONE_RECOVERY

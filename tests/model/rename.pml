@@ -1,4 +1,4 @@
-// A file rename across replica sets (dht/intent, docs/distribution.md).
+// A file rename across replica sets (dht/intent, docs/design/distribution.md).
 //
 // One client renames SOURCE from the old name to the new one, which may belong to VICTIM. A second client looks up,
 // unlinks or creates names, and recovers the rename if it finds it interrupted. Either client can crash before any

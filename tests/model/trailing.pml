@@ -1,4 +1,4 @@
-// A trailing arbiter (docs/replication.md; cluster/lease/trailing.go, cluster/trail): whichever quorum a reader asks, each
+// A trailing arbiter (docs/design/replication.md; cluster/lease/trailing.go, cluster/trail): whichever quorum a reader asks, each
 // copy that the marks call good has every acknowledged change.
 //
 // Bricks 0 and 1 store data, and brick 2 is the arbiter. There is one inode, whose value is the number of the change

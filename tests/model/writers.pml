@@ -1,4 +1,4 @@
-// Writer stamps (docs/recovery.md; client/recovery/writers.go): a replayed change never destroys what another client
+// Writer stamps (docs/design/lost-replies.md; client/recovery/writers.go): a replayed change never destroys what another client
 // has written since it was buffered, and goes to a conflict file only if there has been such a write.
 //
 // Clients change one file. One that has made the latest change has the delegation, and may buffer more. It can lose

@@ -20,7 +20,7 @@ import (
 	"github.com/gofs/gofs/protocol/identity"
 )
 
-// These tests hold what docs/security.md says of ordinary mounts.
+// These tests hold what docs/manual/security.md says of ordinary mounts.
 
 // withVolume makes a pool with the volume v, of two replica sets, and has root on a server run a script in it.
 func withVolume(t *testing.T, script string) *pool {

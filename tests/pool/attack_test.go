@@ -31,7 +31,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// These tests hold what docs/security.md says of strangers, and of clients whose code was changed.
+// These tests hold what docs/manual/security.md says of strangers, and of clients whose code was changed.
 
 // dial connects from the client's machine to a port of the first node. With me it begins TLS, which daemons and bricks
 // are asked for in the same way.
@@ -365,7 +365,7 @@ func (a *attacker) can(attack func() bool) string {
 	return "no"
 }
 
-// TestChangedClient fills in the table of docs/security.md by trying, and compares.
+// TestChangedClient fills in the table of docs/manual/security.md by trying, and compares.
 func TestChangedClient(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
@@ -373,7 +373,7 @@ func TestChangedClient(t *testing.T) {
 	p.create("v")
 	p.onServer("mkdir -p part/tmp; chmod 1777 part/tmp; for f in outside part/roots part/annas; do echo x >$f; " +
 		"setfattr -n user.x -v y $f; done; chmod 660 part/roots part/annas; chmod 666 outside; chown 7:7 part/annas")
-	page, err := os.ReadFile("../../docs/security.md")
+	page, err := os.ReadFile("../../docs/manual/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -396,7 +396,7 @@ func TestChangedClient(t *testing.T) {
 		}
 		line += " | " + a.can(a.plants) + " | " + a.can(a.serves) + " |\n"
 		if !strings.Contains(string(page), line) {
-			t.Errorf("docs/security.md does not say\n%s", line)
+			t.Errorf("docs/manual/security.md does not say\n%s", line)
 		}
 	}
 	if _, err := p.connect(p.invited("thief"), "c0"); err == nil {

@@ -556,11 +556,11 @@ func (s *site) checkNeverDiverged() {
 	}
 }
 
-// drill runs the commands in one section of docs/disaster-recovery.md.
+// drill runs the commands in one section of docs/guide/disaster-recovery.md.
 func drill(home, far *site, section string) {
 	t := home.p.t
 	t.Helper()
-	page, err := os.ReadFile("../../docs/disaster-recovery.md")
+	page, err := os.ReadFile("../../docs/guide/disaster-recovery.md")
 	_, text, _ := strings.Cut(string(page), "\n## "+section+"\n")
 	text, _, _ = strings.Cut(text, "\n## ")
 	commands, token := regexp.MustCompile(`(?m)^(\w+)# (.*)`).FindAllStringSubmatch(text, -1), ""

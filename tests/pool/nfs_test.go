@@ -29,7 +29,7 @@ func (p *pool) asNFSClient(succeeds bool, says, format string, a ...any) {
 	})
 }
 
-// TestNFS follows docs/nfs.md with the tools of libnfs, beside a mount.
+// TestNFS follows docs/manual/nfs.md with the tools of libnfs, beside a mount.
 func TestNFS(t *testing.T) {
 	tier.Needs(t, "nfs-cat")
 	p := newPool(t, 3)

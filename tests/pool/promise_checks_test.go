@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
-// A promise is one of docs/promises.md.
+// A promise is one of docs/reference/promises.md.
 type promise string
 
 const (

@@ -88,7 +88,7 @@ func (t *trial) exposeGluster(e episode, since time.Time) (spared bool) {
 }
 
 // freezesGluster reports whether the mount may keep its rival waiting until the episode ends. While its kernel answers,
-// a gateway cannot tell a frozen mount from an idle one (docs/gluster-clients.md).
+// a gateway cannot tell a frozen mount from an idle one (docs/manual/gluster-clients.md).
 func (e episode) freezesGluster() bool {
 	return slices.ContainsFunc(e.faults, func(f fault) bool {
 		return f.name == "freeze-client" && f.target == glusterHost

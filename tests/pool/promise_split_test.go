@@ -78,7 +78,7 @@ func (t *trial) writeBallast(mount string) {
 }
 
 // deleteBallast is for a second split. Its smallest sets have about 17 MiB, so a few files of 4 or 9 MiB that hash to
-// one can keep it from shrinking (docs/provisioning.md).
+// one can keep it from shrinking (docs/manual/provisioning.md).
 func (t *trial) deleteBallast() {
 	t.sh("cd %s && rm ballast* && sync -f .", t.clients[0].mountPoint())
 	if t.lightened = true; t.plan.has("trash") {

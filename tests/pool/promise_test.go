@@ -20,7 +20,8 @@ import (
 	"github.com/gofs/gofs/tests/tier"
 )
 
-// The promise test checks the promises of docs/promises.md with real processes, in the manner of Jepsen. A trial:
+// The promise test checks the promises of docs/reference/promises.md with real processes, in the manner of Jepsen. A
+// trial:
 //
 //  1. builds the volume that a plan describes (promise_plan_test.go), on three servers (promise_machines_test.go);
 //  2. starts programs on two clients, which record what they were told in a history (promise_programs_test.go),

@@ -107,7 +107,8 @@ func (t *trial) finishUpgrade() {
 	t.repair()
 	for _, n := range t.nodes {
 		for _, pid := range append(n.brickPids(), n.daemon.Process.Pid) {
-			if t.plan.has("gluster") && pid == n.gatewayPid() { // pool restart leaves it alone (docs/maintenance.md)
+			// pool restart leaves the gateway alone (docs/manual/maintenance.md).
+			if t.plan.has("gluster") && pid == n.gatewayPid() {
 				continue
 			}
 			if exec.Command("cmp", "-s", fmt.Sprintf("/proc/%d/exe", pid), t.program).Run() != nil {

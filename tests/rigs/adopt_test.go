@@ -53,7 +53,7 @@ func TestGlusterClients(t *testing.T) {
 	s.followReadme(t)
 	s.installGluster(t, s.client)
 	s.servers[0].sh(t, "gofs volume set vol gluster-clients on auth.allow '*'")
-	unit := onHost(t, `grep -A1 '^printf .SERVERS' docs/gluster-clients.md |
+	unit := onHost(t, `grep -A1 '^printf .SERVERS' docs/manual/gluster-clients.md |
 sed 's/server\([123]\)/s\1/g; s/"VOL"/vol/'`)
 	s.client.sh(t, unit+`
 mkdir /srv/own; mount -t glusterfs localhost:/vol /srv/own; mount -t glusterfs s2:/vol /mnt

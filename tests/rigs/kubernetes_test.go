@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestKubernetes follows docs/kubernetes.md on a cluster whose only node is the client. The node does not have the gofs
-// package, and there is no DNS, so the servers' names are only in its /etc/hosts.
+// TestKubernetes follows docs/manual/kubernetes.md on a cluster whose only node is the client. The node does not have
+// the gofs package, and there is no DNS, so the servers' names are only in its /etc/hosts.
 func TestKubernetes(t *testing.T) {
 	s := newSite(t)
 	onHost(t, fmt.Sprintf("make images chart OUT=%[1]s; cp -r dist/kubernetes %[1]s", s.shared))

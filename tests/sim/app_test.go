@@ -325,7 +325,7 @@ func (a *app) unlink(p string) error {
 
 func jobOf(st scenario.Step) string { return "/queue/" + string(st.Args[0]) }
 
-// take competes for a file, in the way that docs/durability.md recommends.
+// take competes for a file, in the way that docs/reference/durability.md recommends.
 func (a *app) take(p string, unlink bool) (err error) {
 	if unlink {
 		err = a.unlink(p)

@@ -58,8 +58,8 @@ func (s *sim) nameOn(dir fop.GFID, set int, prefix string) string {
 	return prefix
 }
 
-// Where close waits, an operation takes one round for each step of docs/distribution.md that comes before its commit,
-// one for the commit, and at most one for its lookups. Files are described as in dht's TestCost.
+// Where close waits, an operation takes one round for each step of docs/design/distribution.md that comes before its
+// commit, one for the commit, and at most one for its lookups. Files are described as in dht's TestCost.
 func TestRoundsInHeldDirectory(t *testing.T) {
 	onSets(t, 3, func(s *sim, p *writeBackProgram, _ *client) {
 		s.do(p.c, "mkdir d")

@@ -67,7 +67,7 @@ func (w *indexTwins) both(what string, send func(x xlator.Xlator) error) {
 func (w *indexTwins) pickDir() fop.GFID { return w.dirs[w.rng.IntN(len(w.dirs))] }
 
 // mkdir has an earlier directory with that GFID purged first. The indexes are known to differ without that: the
-// simulation's counts the previous generation's blame for the new one (docs/simulation.md).
+// simulation's counts the previous generation's blame for the new one (docs/design/simulation.md).
 func (w *indexTwins) mkdir() {
 	g := w.pickDir()
 	w.both(fmt.Sprint("mkdir ", short(g)), func(x xlator.Xlator) error {

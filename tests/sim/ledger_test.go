@@ -14,7 +14,7 @@ import (
 )
 
 // A ledger has what apps were told about their changes. In the end it is compared with what a new client finds, which
-// checks the first four promises of docs/promises.md:
+// checks the first four promises of docs/reference/promises.md:
 //
 //  1. A change that was synced is there, unless a later one has replaced it.
 //  2. So is one that was only acknowledged, unless its client has crashed or its loss was reported. None is there

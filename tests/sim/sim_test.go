@@ -3,7 +3,7 @@
 // answer is compared with a model, and at the end every brick is.
 //
 // There are scripted tests, which are Go code, and scenarios, which are text files of operations and faults. Package
-// scenario generates and shrinks scenarios, and execute runs them. See docs/simulation.md.
+// scenario generates and shrinks scenarios, and execute runs them. See docs/design/simulation.md.
 package sim
 
 import (

@@ -118,7 +118,7 @@ func (b *brick) volfile() string {
 	return volgen.BrickGraph(&v, v.Replica-1).String()
 }
 
-// substitutes replaces the translators that need a real disk. docs/simulation.md lists them.
+// substitutes replaces the translators that need a real disk. docs/design/simulation.md lists them.
 func (b *brick) substitutes() map[string]xlator.New {
 	return map[string]xlator.New{
 		"storage/posix": func(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {

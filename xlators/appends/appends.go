@@ -1,5 +1,5 @@
 // Package appends keeps the receipts of a brick's files (internal/receipt), from which a client learns whether an
-// append has arrived when its reply was lost. docs/recovery.md has the protocol.
+// append has arrived when its reply was lost. docs/design/lost-replies.md has the protocol.
 //
 // Invariants:
 //

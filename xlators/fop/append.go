@@ -1,7 +1,7 @@
 package fop
 
-// An AppendID identifies an append, so that its client can ask for the outcome after a lost reply (docs/recovery.md).
-// It is immutable.
+// An AppendID identifies an append, so that its client can ask for the outcome after a lost reply
+// (docs/design/lost-replies.md). It is immutable.
 type AppendID struct {
 	Client GFID   // a secret, of which bricks store only a hash
 	Number uint64 // rises with each of the client's appends to one file; merged appends have that of the last

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// The names on a brick's disk that several packages use. docs/disk-format.md has the layouts of their values.
+// The names on a brick's disk that several packages use. docs/design/disk-format.md has the layouts of their values.
 // TestDiskNames (tests/arch) keeps other packages from spelling them again.
 const (
 	// HiddenDir is in a brick's root, and has its handles and its index.

@@ -5,8 +5,9 @@ import (
 	"syscall"
 )
 
-// The messages of the namespace journal. docs/replication.md describes the protocol, xlators/journal is the brick's
-// side of it, and cluster/names is the client's. A set of bricks is a bit mask in which bit i stands for brick i.
+// The messages of the namespace journal. docs/design/replication.md describes the protocol, xlators/journal is the
+// brick's side of it, and cluster/names is the client's. A set of bricks is a bit mask in which bit i stands for brick
+// i.
 
 const (
 	// ErrSealed is a brick's answer to an operation whose epoch is not open there. The operation had no effect.

@@ -1,7 +1,7 @@
 package fop
 
 // A RequestID identifies a program's link, unlink, rmdir or rename in all its attempts, so that the client can ask for
-// the outcome after a lost reply (docs/recovery.md). It is immutable.
+// the outcome after a lost reply (docs/design/lost-replies.md). It is immutable.
 type RequestID struct {
 	Client GFID   // random, and not disclosed to clients with restricted rights
 	Number uint64 // higher for later requests, and never 0

@@ -2,8 +2,8 @@ package fop
 
 import "syscall"
 
-// The names and messages of bit rot detection (docs/bitrot.md). Offsets are those of the file on the brick, which in a
-// dispersed set is a fragment.
+// The names and messages of bit rot detection (docs/manual/bitrot.md). Offsets are those of the file on the brick,
+// which in a dispersed set is a fragment.
 
 const (
 	// ChecksumXattr is the record of a file's checksums. It differs between bricks, so it has the form of a

@@ -8,7 +8,7 @@ type Trailing struct {
 
 // ArbiterTrails is added to a dirty count for metadata or entries by a lease whose changes are acknowledged before the
 // arbiter has them. For as long as it is there, the arbiter may lack such changes. The lease subtracts it together with
-// its dirty mark (docs/replication.md, "A slow arbiter").
+// its dirty mark (docs/design/replication.md, "A slow arbiter").
 const ArbiterTrails = 1 << 16
 
 // DirtyMarks returns how many dirty marks one counter of a delta adds, not counting ArbiterTrails. It is negative if

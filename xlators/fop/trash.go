@@ -1,7 +1,7 @@
 package fop
 
-// The trash (docs/trash.md) is made of ordinary directories and files. Those that gofs has created for it can be told
-// by their GFIDs, so that no layer has to ask where an inode is.
+// The trash (docs/manual/trash.md) is made of ordinary directories and files. Those that gofs has created for it can be
+// told by their GFIDs, so that no layer has to ask where an inode is.
 
 // TrashName is the name of a trash can.
 const TrashName = ".trashcan"

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// A WriterStamp says which client last changed a regular file's data or attributes (docs/recovery.md). The upper half
-// is its random name. The lower half is the second of that change by its clock, so that the stamp also shows when the
-// same client has come back. Stamps of different clients have no order.
+// A WriterStamp says which client last changed a regular file's data or attributes (docs/design/lost-replies.md). The
+// upper half is its random name. The lower half is the second of that change by its clock, so that the stamp also shows
+// when the same client has come back. Stamps of different clients have no order.
 //
 // It is 0 if the file has not changed since it was created, or if the last client has not given its name.
 type WriterStamp uint64

@@ -1,5 +1,5 @@
 // Package fragment is the brick's side of a dispersed set. It keeps several versions of a fragment while its file is
-// being changed, so that an interrupted write can never leave too few matching ones (docs/dispersal.md).
+// being changed, so that an interrupted write can never leave too few matching ones (docs/design/dispersal.md).
 //
 // The file on the brick holds the committed version in GlusterFS's format. Each later change is a record in the file's
 // redo log. Data that would overwrite an earlier version goes into the record, and reads overlay it. Data beyond all

@@ -186,7 +186,7 @@ func (x *Index) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropRep
 }
 
 // counterSize is the length of a watched xattr. From entryCounter on it counts namespace operations
-// (docs/disk-format.md).
+// (docs/design/disk-format.md).
 const (
 	counterSize  = 12
 	entryCounter = 8

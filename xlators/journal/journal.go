@@ -1,5 +1,5 @@
 // Package journal records namespace operations on a brick, so that an interrupted link, unlink, rmdir or rename can be
-// decided as a whole. It is the acceptor in the protocol of docs/replication.md; cluster/names is the client.
+// decided as a whole. It is the acceptor in the protocol of docs/design/replication.md; cluster/names is the client.
 //
 // A client opens an epoch and stamps each operation with it. The brick records the request, applies it, and drops the
 // record when a later stamp says that all bricks had the same result. An epoch goes through these phases:

@@ -1,6 +1,6 @@
 // Package quota enforces the limits of directories on a client. It lies above write-behind and refuses a change with
 // EDQUOT before anything has acknowledged or applied it. So the error comes from the call that caused it, and replicas
-// cannot disagree about it. The bricks only count; docs/quota.md explains the whole design.
+// cannot disagree about it. The bricks only count; docs/manual/quota.md explains the whole design.
 //
 // A change that adds bytes or inodes takes two steps, which normally need no request: find the limits that cover its
 // inode (scope.go), and charge it to the client's reservation for each of them (reservations.go).

@@ -1,5 +1,5 @@
 // Package snapshot keeps a brick's earlier states by copy-on-write, on any filesystem that a brick can use.
-// docs/snapshots.md explains how the bricks of a volume take a snapshot together.
+// docs/manual/snapshots.md explains how the bricks of a volume take a snapshot together.
 //
 // Think of a brick as a map with three kinds of keys: an inode's attributes, one name in a directory, and a file's
 // data. A snapshot is a layer of old values, which is empty at first. Before a key changes, the brick saves its value

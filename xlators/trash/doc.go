@@ -1,4 +1,4 @@
-// Package trash keeps deleted files in the volume, and lists, restores and purges them (docs/trash.md).
+// Package trash keeps deleted files in the volume, and lists, restores and purges them (docs/manual/trash.md).
 //
 // Before a file loses a name, the client gives it another one in the trash. The unlink or rename then goes ahead
 // unchanged. So the trash is part of the ordinary tree, and is replicated, healed and rebalanced like the rest.

@@ -1,5 +1,5 @@
-// Package worm is a brick's protection of files that may be written once and read many times (docs/worm.md). Package
-// internal/retention says which files those are.
+// Package worm is a brick's protection of files that may be written once and read many times (docs/manual/worm.md).
+// Package internal/retention says which files those are.
 //
 // What may be done to a sealed file is a list: the methods of harmless, harmlessFile and harmlessBrick, marks for the
 // healer, and a change of its retention. Everything else gets EROFS. An Enforcer embeds only those interfaces, so a new
@@ -147,7 +147,7 @@ func (c *check) require(ok bool, errno syscall.Errno) {
 
 func (c *check) byProgram() bool { return c.policy != nil && c.caller.Role == fop.Program }
 
-// These records are on the source and the target of a migration (docs/disk-format.md).
+// These records are on the source and the target of a migration (docs/design/disk-format.md).
 const migratingXattr, arrivedXattr = fop.LayoutXattr + ".gofs-migrating", fop.LayoutXattr + ".gofs-arrived"
 
 // An inode is what a check has found. It is zero if there is none, or if the check was decided.

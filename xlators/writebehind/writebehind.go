@@ -1,6 +1,6 @@
 // Package writebehind is the client's write-back cache. It acknowledges writes, attribute changes and namespace
 // operations from memory and sends them to the bricks afterwards, so that an application does not wait for a round trip
-// on every call. docs/durability.md says what a crash can lose.
+// on every call. docs/reference/durability.md says what a crash can lose.
 //
 // # The algorithm
 //

@@ -18,7 +18,7 @@ func CheckLocks(ctx context.Context, f File) error {
 }
 
 // Reopen opens a program's file again, and reclaims the locks that it holds through it. A client does that after a
-// reconnect, a migration, a graph switch or its own restart. These rules keep promise 3 (docs/promises.md):
+// reconnect, a migration, a graph switch or its own restart. These rules keep promise 3 (docs/reference/promises.md):
 //
 //  1. The open has no effects and needs no permission. The program's own open, whose flags these are, has already
 //     created or truncated the file, and a chmod since then does not revoke it.

@@ -1,5 +1,5 @@
 // Command gofs-csi is gofs's driver for Kubernetes; "gofs csi" runs it. It is a module of its own, so that gRPC is in
-// no brick and no mount. docs/kubernetes.md says how its three roles are installed.
+// no brick and no mount. docs/manual/kubernetes.md says how its three roles are installed.
 package main
 
 import (

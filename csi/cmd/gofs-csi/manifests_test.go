@@ -35,7 +35,7 @@ func render(t *testing.T) []byte {
 	templates, err := template.New("").Option("missingkey=error").Funcs(functions).ParseFiles(files...)
 	must(t, err)
 	out := bytes.NewBufferString("# Made from the chart by: go -C csi test ./cmd/gofs-csi -run Manifests -update\n" +
-		"# docs/kubernetes.md says which three words to replace.\n")
+		"# docs/manual/kubernetes.md says which three words to replace.\n")
 	for _, file := range files {
 		out.WriteString("---\n")
 		must(t, templates.ExecuteTemplate(out, filepath.Base(file),

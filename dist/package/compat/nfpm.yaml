@@ -1,4 +1,4 @@
-# The package that gives gofs GlusterFS's names; see docs/compat.md.
+# The package that gives gofs GlusterFS's names; see docs/manual/gluster-scripts.md.
 name: gofs-gluster-compat
 version: ${VERSION}
 release: ${REVISION}

@@ -1,4 +1,4 @@
-// Package addresses keeps the pool's floating addresses on healthy nodes. docs/nfs.md is for administrators.
+// Package addresses keeps the pool's floating addresses on healthy nodes. docs/manual/nfs.md is for administrators.
 //
 // The configuration says which node has each address (store.Address). That node has it under a lease: twice a second
 // it asks the leader, which first confirms with a majority that it still leads, and then it renews the address's

@@ -50,7 +50,7 @@ func examine(ctx context.Context, disk string) (*rawDisk, error) {
 		unix.Close(fd)
 	} else if err != unix.EBUSY {
 		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, grant it access to raw disks as "+
-			"described in docs/provisioning.md", disk, err)
+			"described in docs/manual/provisioning.md", disk, err)
 	}
 	inUse := err != nil
 	found, err := tool(ctx, "wipefs", "--noheadings", "--output", "TYPE,UUID,LABEL", disk)

@@ -1,4 +1,4 @@
-// Package events keeps the history of a pool, and posts it to webhooks (docs/events.md).
+// Package events keeps the history of a pool, and posts it to webhooks (docs/manual/events.md).
 //
 // The history is part of the replicated state, so it outlives the server that it is about, and every node can show it.
 // Events have two sources:

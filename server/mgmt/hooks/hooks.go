@@ -1,4 +1,5 @@
-// Package hooks runs an administrator's scripts before and after volume commands, as glusterd does (docs/compat.md).
+// Package hooks runs an administrator's scripts before and after volume commands, as glusterd does
+// (docs/manual/gluster-scripts.md).
 //
 // The node that carries out a command calls Before, which has every connected node run its "pre" scripts. Each also
 // answers whether it has "post" scripts, and only those that do are told when the command has succeeded. A pool without

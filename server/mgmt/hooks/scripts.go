@@ -20,7 +20,8 @@ import (
 )
 
 // skipped has the patterns of names that are never run: the leftovers of package managers, and those of GlusterFS's own
-// scripts that work on parts of GlusterFS which gofs replaces. docs/compat.md gives the reason for each.
+// scripts that work on parts of GlusterFS which gofs replaces. docs/manual/gluster-scripts.md gives the reason for
+// each.
 const skipped = `*.rpmsave *.rpmnew *.dpkg-* S10selinux-label-brick.sh S10selinux-del-fcontext.sh
 	S13create-subdir-mounts.sh S28*Quota-*root-xattr-heal.sh S32gluster_enable_shared_storage.sh
 	S56glusterd-geo-rep-create-post.sh S57glusterfind-delete-post*`

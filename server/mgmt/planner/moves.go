@@ -14,7 +14,7 @@ import (
 )
 
 // Running bricks move for two reasons: their device is being drained, or it is much fuller than another
-// (docs/moves.md). Repairs come first, then drains, then balance.
+// (docs/manual/moves.md). Repairs come first, then drains, then balance.
 //
 // A device's load is the share of its size that is allocated. A move for balance leaves both of its devices less loaded
 // than the fuller one was. So the loads, sorted from the highest, get lower with each move, and the pool comes to rest

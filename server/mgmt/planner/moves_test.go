@@ -140,7 +140,7 @@ func (w *world) fill() float64 {
 	return float64(promised) / float64(size)
 }
 
-// A full pool of three servers grows. docs/moves.md has these figures.
+// A full pool of three servers grows. docs/manual/moves.md has these figures.
 func TestNewCapacityIsUsable(t *testing.T) {
 	for _, c := range []struct{ devices, added int }{{1, 1}, {3, 1}, {3, 2}} {
 		t.Run(fmt.Sprintf("%d more servers, with %d disks each", c.added, c.devices), func(t *testing.T) {

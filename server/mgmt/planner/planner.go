@@ -1,6 +1,6 @@
-// Package planner decides which bricks the pool rebuilds (docs/repair.md) or moves (moves.go), where and when. It does
-// no I/O and reads no clock: the leader shows it the configuration and the pool's health, and carries out the items
-// that are ready.
+// Package planner decides which bricks the pool rebuilds (docs/manual/automatic-repair.md) or moves (moves.go), where
+// and when. It does no I/O and reads no clock: the leader shows it the configuration and the pool's health, and carries
+// out the items that are ready.
 //
 // A brick that has been offline for its delay is replaced by an empty one on the device that package placement chooses.
 // Healing then fills that. For example, a set has bricks on servers a, b and c, and b's disk fails. Five minutes later

@@ -16,7 +16,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// A split enlarges a volume whose sets have to shrink for that (docs/provisioning.md). It repeats these steps:
+// A split enlarges a volume whose sets have to shrink for that (docs/manual/provisioning.md). It repeats these steps:
 //
 //  1. It lowers the limits of the sets that shrink, to what they hold plus a margin.
 //  2. It asks their bricks whether they have the new limits, and are within them.

@@ -1,5 +1,5 @@
 // Package snapshots carries out the commands about snapshots, runs their schedules, and rebuilds them on bricks that
-// lack them. docs/snapshots.md explains the design.
+// lack them. docs/manual/snapshots.md explains the design.
 //
 // The configuration says which snapshots exist and which bricks hold them. Deleting, activating and restoring are one
 // entry in the pool's log each, which the bricks follow, however much later. Only taking a snapshot needs the bricks at

@@ -9,7 +9,7 @@ import (
 )
 
 // JobMove is the kind of job that copies a running brick to another directory, which then takes its place
-// (docs/moves.md). Its Subject is the brick's ID, and its one part belongs to the brick's node.
+// (docs/manual/moves.md). Its Subject is the brick's ID, and its one part belongs to the brick's node.
 //
 // The new directory is no brick of the volume before FinishMove, so nothing else has to know of it. If the job ends in
 // any other way, the directory becomes a Discard. Either way the job goes to the history at once.

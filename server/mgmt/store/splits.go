@@ -6,7 +6,8 @@ import (
 )
 
 // JobSplit is the kind of job that enlarges a volume by giving space of its sets to others, usually new ones
-// (docs/provisioning.md). Its one part belongs to any node. The volume has a Split for as long as the job is active.
+// (docs/manual/provisioning.md). Its one part belongs to any node. The volume has a Split for as long as the job is
+// active.
 const JobSplit = "split"
 
 // UpdateSplit is the ChangeJob.Do that replaces the volume's Split.

@@ -14,8 +14,8 @@ import (
 )
 
 // A running brick is not replaced by an empty one, which would cost its set a copy until healing ends. It moves: a job
-// copies it while it serves, and then restarts it in the new directory (docs/moves.md). This file has the job, and
-// move_outgoing.go the work, which the brick's own daemon does.
+// copies it while it serves, and then restarts it in the new directory (docs/manual/moves.md). This file has the job,
+// and move_outgoing.go the work, which the brick's own daemon does.
 
 // Move begins to move brick i of v to the reserved brick called to (host:path), on the pool's own initiative.
 func (vs *Volumes) Move(ctx context.Context, v *store.Volume, i int, to, reason string) error {

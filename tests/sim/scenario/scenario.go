@@ -2,7 +2,7 @@
 // text form, generates scenarios from a profile and a seed, and shrinks those that fail.
 //
 // It imports nothing else of gofs, so a scenario cannot depend on how replication or distribution work. Package
-// tests/sim executes scenarios, and docs/simulation.md explains the format.
+// tests/sim executes scenarios, and docs/design/simulation.md explains the format.
 package scenario
 
 import (

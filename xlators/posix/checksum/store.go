@@ -1,5 +1,5 @@
 // Package checksum keeps a checksum for every block of a brick's files, and verifies reads against them. It is the part
-// of storage/posix that detects bit rot; docs/bitrot.md has the whole picture.
+// of storage/posix that detects bit rot; docs/manual/bitrot.md has the whole picture.
 //
 // Each file has a record in an xattr, with its length and the checksums of its first blocks. The others are in a table
 // (internal/blocksum). Data and checksum cannot reach the disk in one step, so the record also has a write intent, like
