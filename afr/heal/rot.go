@@ -12,6 +12,12 @@ import (
 
 // Bit rot is repaired block by block, and no brick is blamed for it. Blame would take a whole copy out of service, and
 // each copy of a large file may have a corrupt block that only the others can supply (docs/manual/bitrot.md).
+//
+// The brick puts the blocks on its damage list, and the heal daemon locks the file and offers it the same range from
+// the other bricks. Data that matches the brick's own checksums is accepted even from a stale copy, so no majority is
+// needed. Other data is accepted only from up-to-date copies, and only after the old bytes have been saved durably as
+// evidence. That happens when an application has written to part of a bad block, which succeeds but leaves the block
+// bad.
 
 // piecesPerLock is how many repairs are made before applications get a turn.
 const piecesPerLock = 32

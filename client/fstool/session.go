@@ -1,5 +1,5 @@
 // Package fstool implements "gofs fs": it lists, reads, copies and removes the files of volumes without a mount. It
-// uses only the public API of client/gofs. docs/manual/library.md describes the commands.
+// uses only the public API of client/gofs. docs/manual/library.md is the manual.
 package fstool
 
 import (

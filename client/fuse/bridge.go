@@ -19,6 +19,21 @@
 // size, mtime and ctime stay the same. After a change the kernel forgets the attributes and asks for them. The change's
 // own answer serves for that, as long as the kernel may keep attributes. Invalidate events from below are passed on.
 // An open or a change does not trust the names that the kernel has kept (recheck.go).
+//
+// # Features of the kernel that are not used
+//
+// What this says of the kernel is from its source, and has not been tried.
+//
+//   - Timeouts beyond a second, even under a read delegation. A mount whose process is frozen or dead would serve stale
+//     results for that long, and its successor does not know which names the kernel has. FUSE_NOTIFY_INC_EPOCH (Linux
+//     6.16) invalidates all names at once, but would detach whatever is mounted below them.
+//   - Cached listings (FOPEN_CACHE_DIR). A listing refreshes the attributes of many files in one request.
+//   - The write-back cache, unless a mount asks for it. It applies to a whole mount, not just to delegated files, and
+//     the kernel then trusts only its own sizes and times.
+//   - Passthrough. A file cannot be taken back while it is open, so a program would go on reading a copy that has
+//     become stale or has migrated.
+//   - io_uring. The kernel resends unanswered requests only from the queues of /dev/fuse, so programs would hang or
+//     fail when the mount's process dies. Kernels also have it off by default (fuse.enable_uring).
 package fuse
 
 import (

@@ -27,6 +27,9 @@ import (
 // power to block them. It does tell one of type fuseblk, which needs a block device. So we mount an empty loop device
 // that is never read, and that the kernel frees at the unmount. Older kernels send DESTROY but not SYNCFS even then,
 // and get a sync page instead (syncpage.go). A throwaway filesystem finds out which of the two works.
+//
+// An umount helper would cover neither sync nor umount(2). The sync page is not the only mechanism, because SYNCFS can
+// be interrupted, covers mappings, and comes only when a program asks.
 
 // destroy is the last request of a mount, for which umount(2) waits. Once the bricks have everything, it does not wait
 // for an outage to end merely in order to flush their disks.

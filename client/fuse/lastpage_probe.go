@@ -18,7 +18,8 @@ import (
 )
 
 // A kernel's release does not tell whether it still has the fault of lastpage.go: distributions add corrections to old
-// releases. So the fault is provoked once, on a filesystem of one file that is attached nowhere.
+// releases. So the fault is provoked once, on a filesystem of one file that is attached nowhere. GOFS_PLAIN=probe turns
+// that off.
 
 const (
 	// probeSize is how long that file is before probeText is written at its end.

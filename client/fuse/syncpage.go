@@ -33,6 +33,9 @@ import (
 // Invariant: while the mount lasts, there is a page that is dirty, or whose write has not got past step 1. A sync waits
 // for that page, so it waits for a step 2 that begins after the call (TestFullSyncWaitsThroughOutage).
 //
+// The page is dirty even while nothing is unsynced. That costs one empty sync every 30 s, and keeps it out of the path
+// of every change.
+//
 // Complications:
 //
 //   - The kernel also writes the page by itself, and such a write looks the same. So step 2 does not give up after the

@@ -13,6 +13,9 @@
 //   - All of this is kept in a Memory, from which another process can carry on (memory.go), and
 //     the replay log outlasts a shutdown on the local disk (spool.go).
 //
+// An outage is recovered from like a crash of the mount's process, since the changes are on record anyway. Retrying
+// inside write-behind cannot work, because a lost lease is renewed only after the changes under it have ended.
+//
 // A [Client] has that state, and its methods each make one attempt at a request. For each attempt, the front end calls
 // Admit and AdmitChange, gets a Header, and calls the Client's method for the fop, or the graph's if there is none.
 // After an error that IsTransient, it asks its [Pacer] whether to try again.

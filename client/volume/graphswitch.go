@@ -24,6 +24,9 @@ import (
 // Directories move even while programs list them (opendir.go). A graph is closed when nothing uses it any more;
 // new bricks wait for that before they join.
 //
+// A graph ends write-back before it is replaced. Bricks cannot recall a file whose creation is still buffered, so the
+// new graph would conclude that it had been deleted.
+//
 // Intercepts: everything.
 type graphSwitch struct {
 	watchers xlator.Watchers

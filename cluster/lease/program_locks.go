@@ -6,6 +6,8 @@ package lease
 // That is unnecessary under a write delegation, as for a database file. Bricks recall it before serving another client,
 // and our acknowledgement waits for the request in flight. That request therefore has no competitor, and can go to all
 // bricks at once.
+//
+// The price is that another client's F_SETLK waits for a frozen writer, as its stat does.
 
 // lockRequests tracks this client's application lock requests that are in flight for one inode.
 type lockRequests struct {

@@ -31,6 +31,9 @@ import (
 //	    the copy that the other relies on.
 //
 // Between its turns a sharer knows nothing for certain, so a shared lease carries no delegation and answers no reads.
+//
+// Turns on byte ranges would let writers to different parts of a file work at once. But two of them could then blame
+// different copies at the same moment, which is a split-brain.
 
 const (
 	// shareAtLeast is how long a lease stays shared before it may become exclusive again. The client that asked for the

@@ -29,6 +29,21 @@ import (
 // For example, a client deletes a file and dies at once, together with brick A. The arbiter still has the name. B's
 // mark makes the arbiter's copy of the directory stale, so the name does not come back (TestTrailingClientDies).
 //
+// The mark is void on a brick that the arbiter blames, since the client went on without that brick only after the
+// arbiter had caught up. So a change that was under way when a brick dropped out waits for the queue. And where a
+// healer has the arbiter blame a brick that lost power, an arbiter that may be behind blames itself too.
+//
+// The queues of two clients can reach the arbiter in either order. If one deletes a file just after the other has
+// changed its attributes, the arbiter may refuse that change, and is disconnected and healed. Queued locks that cross
+// stall for 2 s, with the same result. A file needs both data bricks if it was deleted just after another client had
+// opened it, and until it is healed if it was moved to another directory after its creator had died with it still
+// queued.
+//
+// Leaving the arbiter out would be simpler. But it would then be stale for everything in use, the set would never be
+// clean, and healing it over the same slow link would hold locks. The mark is part of the dirty count and not a pending
+// counter: it costs no further write, GlusterFS reads it as an ordinary dirty mark, and a data brick that drops out
+// leaves no blame behind that could cause a split-brain.
+//
 // A trailing lease is never shared, since those who join would take the arbiter for stale. tests/model/trailing.pml
 // checks these rules.
 

@@ -14,6 +14,14 @@
 // Steps 1 and 3 are the two phases of Paxos, so an epoch has one verdict however many clients recover it. The whole
 // resembles ledger recovery in Apache BookKeeper. docs/design/replication.md has the invariants, and
 // tests/model/names.pml checks them.
+//
+// Epochs belong to clients, so one can be decided without any lock, including the operations that the deciding bricks
+// have never heard of. An epoch for each directory lease would have to be stored for every directory, would vanish with
+// it, and would not fit directories that clients share name by name.
+//
+// Deleted inodes are not kept until the outcome is known, which would delay freeing space and add a third kind of
+// unlinked inode. In a healthy set the other bricks have the inode anyway, and in a degraded one the deletion is
+// prepared on a quorum first.
 package names
 
 import (

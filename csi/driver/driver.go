@@ -5,6 +5,10 @@
 //
 //   - controller.go, snapshots.go: claims become volumes through the pool's REST API; class.go reads their parameters.
 //   - node.go: package mounter mounts a volume once on a machine, and each pod gets a bind mount of that.
+//
+// "go -C csi test ./..." runs csi-sanity against the demo pool, without the capabilities that the driver does not
+// advertise: attach, node expansion, group snapshots, snapshot topology and volume health. tests/rigs installs the
+// chart on a real cluster.
 package driver
 
 import (

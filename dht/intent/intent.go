@@ -10,6 +10,9 @@
 //     The hidden name contains the id, so a parked file can only ever be brought back by its own intent.
 //
 // One procedure, settle, ends the operation, whether it succeeded, failed or lost its client.
+//
+// Committing at the new name would let recovery always roll forward, but would leave the old name visible, and
+// removable, until then.
 package intent
 
 import (

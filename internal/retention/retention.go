@@ -11,6 +11,9 @@
 // once the file is sealed. For example, a file with a commit period of 3 minutes and a retention of a year is last
 // written at noon. It is Retained from 12:03, and Expired a year later, even if nobody ever looks at it.
 //
+// GlusterFS seals a file when somebody next tries to change it, so its retention begins at an arbitrary moment, and at
+// another on each replica.
+//
 // The xattrs are GlusterFS's, apart from TermsXattr (docs/design/disk-format.md).
 package retention
 

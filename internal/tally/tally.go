@@ -1,10 +1,15 @@
 // Package tally keeps a brick's books for directory quotas: the usage below each directory, the limits, and what
 // clients have reserved. It does no I/O and refuses nothing. The brick reports every change of an inode's Charge, and
-// clients decide from the replies of all bricks (docs/manual/quota.md).
+// clients decide from the replies of all bricks (xlators/quota).
 //
 // A scan builds a new tree of totals while the brick serves. The brick reports each inode once with Found, and says
 // with every change whether the scan has passed that inode already. Until the first scan ends, usage is estimated from
 // the totals that the previous process saved and the changes since.
+//
+// A brick scans whenever it starts, and on a recount. It goes through the GFID handles in order, so each inode is
+// counted exactly once, however it is renamed. Until its first scan ends, the other bricks of the set answer for it,
+// unless they are scanning too. A sharded file counts with the size in its base file, and a fragment with the size of
+// its whole file. Linkto files and /.shard do not count.
 package tally
 
 import (

@@ -12,6 +12,11 @@
 //
 // A job has to sync what a piece has written while applications are active, or the piece would not include its cost. It
 // must not rest under a lock that applications need.
+//
+// Only a brick sees all its applications and jobs, but the job does the resting. A brick that delayed a job's requests
+// would do so while the job holds locks. I/O priorities have the same flaw, and do not cover the network or the
+// processors. Bricks on one filesystem share their account in a mapped file without a lock, so that it needs no daemon,
+// and a frozen brick holds up no other.
 package throttle
 
 import (

@@ -17,8 +17,8 @@
 //	gather      29  42   BenchmarkLookup/many in protocol/server; time, not processor time
 //	device     263 281   BenchmarkStat and BenchmarkSmallFiles in client/fuse, all their processor time
 //
-// docs/reference/benchmarks.md tells of eager: it saves programs time, and may cost the mount more processor time.
-// The row of device is from before that.
+// The work-around eager saves programs time, and may cost the mount more processor time. The row of device is without
+// it.
 //
 // Without all of them, small files take 30 % more processor time of all processes, and 27 MiB less memory. That was
 // measured with the first line below, in turns with and without GOFS_PLAIN=1. Measure again with a new version of Go. A

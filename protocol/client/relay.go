@@ -34,6 +34,10 @@ import (
 //     towards the frame timeout (TestRelayingBrickFails).
 //
 // Whether relaying is faster depends on the network, so the client measures it (route.go).
+//
+// Requests are never relayed. A primary that replicates for the client, as in Ceph, would need elections and recovery
+// of its own. The bricks form a chain because one that fed two others would get only half of its own link. They pull
+// the data, so a brick never holds bytes that no client of its own has asked it to take.
 
 const (
 	// leastRelayed is the size in bytes from which a write may be relayed. A single piece would gain nothing on a

@@ -17,6 +17,10 @@ import (
 // that brick faster, so the regret is 2 ms, and the first trial comes after 50 writes. If the first brick needs 1 ms of
 // the 44, it comes after three.
 //
+// A trial lasts 0.1 s, or one write to each busy file. Each lost one makes the next pause four times as long, until
+// trials cost less than 1 %. A brick that misses a payload ends relaying at once, and a change of the volume's
+// configuration starts the measuring over.
+//
 // The zero value is ready, and safe for concurrent use.
 type router struct {
 	mu     sync.Mutex

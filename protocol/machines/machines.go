@@ -1,6 +1,9 @@
 // Package machines bounds what one client machine can make a server process hold. A limit per connection bounds
 // nothing, because a client can open more connections. So all connections of a machine share one Account.
 //
+// Large requests and reads wait for memory, of which a part is rationed to one request per machine. Beyond its
+// allowance for decoded lists and unsent replies, a brick process disconnects the machine that holds the most.
+//
 // Package strangers does the same for connections that have not been admitted yet.
 package machines
 

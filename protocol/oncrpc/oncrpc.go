@@ -3,6 +3,9 @@
 // Arguments and results are Go values in the mapping of stellar/go-xdr (RFC 4506): a struct is its fields in order, and
 // a pointer inside one is optional data. Strings may hold any bytes. Decoding never allocates more than a small
 // multiple of the record's size.
+//
+// buildbarn/go-xdr would not do. Its generated code refuses file names that are not ASCII, and its server neither
+// bounds the calls in progress nor passes on the XID, which the reply cache needs.
 package oncrpc
 
 import (

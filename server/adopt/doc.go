@@ -26,4 +26,10 @@
 //
 // A node's gofs configuration lets bricks run only while its glusterd is fenced and has no brick process. Both the
 // stage and the fence are on disk, so this holds after any crash (TestInterrupted in tests/adopt).
+//
+// # Locks
+//
+// Locks cannot be carried over. A client moves one by asking its old bricks, and does that only at its next call,
+// however long it is idle. So the bricks of both systems would have to serve side by side
+// (TestLocksCannotBeCarriedOver). On the way back, GlusterFS's bricks can only move locks that they have already.
 package adopt

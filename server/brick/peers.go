@@ -32,7 +32,8 @@ func (b *process) setPeers(opts peerOptions) {
 }
 
 // dialPeer has the daemon connect to the brick with this brick-id, since the sandbox lets a brick connect nowhere
-// (confine.go). The daemon looks the brick up each time, so it is found after a replacement or on another port.
+// (confine.go). Landlock can allow connections only by port, so a brick that dialed for itself could reach any machine.
+// The daemon looks the brick up each time, so it is found after a replacement or on another port.
 func (b *process) dialPeer(ctx context.Context, id, _ string) (net.Conn, error) {
 	daemon, err := mgmt.Dial(ctx, b.cfg.Daemon)
 	if err != nil {

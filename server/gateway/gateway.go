@@ -14,6 +14,22 @@
 //     volfile has strict-locks, with which it sees to that itself.
 //  4. Whatever a client sends, it can only end its own connection, and hold up its own machine.
 //  5. A client that has used a volume before a snapshot was restored cannot go on using it (contentsID).
+//
+// # Why a crash is not hidden
+//
+// A client moves by a graph switch, the only move during which it fails no call. Its own cluster/replicate over three
+// gateways would hide a crash too, but sends every change to each, and puts no ID on a request by which they could
+// agree on who performs it. features/quiesce fails over and repeats flushes, but drops O_APPEND, which libgfapi does
+// not repeat. As a second parent that gets no calls it works (tried with 10.3), but RPM systems have it in a package of
+// its own, and a volfile that names a missing translator cannot be mounted.
+//
+// The pool lists locked files and not locks, which changes rarely enough for Raft, and is enough to report a loss.
+// strict-locks alone is not: the client forgets a descriptor's locks at a partial unlock, and libgfapi no longer guards
+// one that has moved.
+//
+// After a reconnect or a move, a rollback is reported only for the files that were open. The client does not say what
+// it has changed and closed, and the gateway that knew may be dead. Reporting the rest would make each close wait for
+// the disks.
 package gateway
 
 import (

@@ -10,6 +10,10 @@
 //  2. The trash is deleted.
 //  3. Contents are compared by checksum and sent, and then the attributes are set.
 //
+// Bricks supply only the list of the names, inodes and ranges that may have changed. One node runs a session and sends
+// its names and small files, with hundreds in flight. Large files are divided among up to eight nodes on each side.
+// server/mgmt/sessions runs the rounds.
+//
 // Invariants:
 //
 //   - An inode that the snapshot has keeps some name throughout, so a rename never costs its data.

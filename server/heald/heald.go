@@ -7,6 +7,8 @@
 // is not zero, when a brick of the set comes back, every cluster.heal-timeout, and when
 // asked to. A brick that lost power is confirmed first (confirm.go). What has to outlive a run is on the bricks: the
 // index, and that a heal full is due (full.go).
+//
+// With more than 16 replica sets, it disconnects from those with nothing to heal, and polls their indexes every 5 s.
 package heald
 
 import (

@@ -729,6 +729,7 @@ func hundredNodes(t testing.TB, net int) []*testNode {
 	return n
 }
 
+// TestHundredNodes runs alone, because a hundred nodes in one process miss their TLS timeouts on a busy machine.
 func TestHundredNodes(t *testing.T) {
 	n := hundredNodes(t, 8)
 	for _, m := range n {

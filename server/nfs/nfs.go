@@ -24,6 +24,13 @@
 // which has the verifier replaced by W. The COMMIT then succeeds with W, and the client sends its block once more.
 //
 // A call waits through an outage for as long as that takes, or tells the client to try again later.
+//
+// Cookies are hashes of names, because a brick's offsets hold only for its copy of a directory. The price is a pass
+// through the whole directory before the first page.
+//
+// To the bricks, a floating address is one mount with an incarnation (protocol/server/incarnations.go). The next node
+// reclaims its clients' locks as a mount does after a lost connection. A machine whose statd is out of reach gets no
+// lock, since it would lose it silently at the next restart.
 package nfs
 
 import (

@@ -122,6 +122,8 @@ func TestBusyClients(t *testing.T) {
 }
 
 // TestChanges adopts a pool with pending heals and unusual brick IDs, and gives it back with another configuration.
+//
+// On an overloaded machine, GlusterFS's own add-brick can fail while the test sets up its pool.
 func TestChanges(t *testing.T) {
 	r := newRig(t)
 	r.volume("vol", "replica 3", "s1", "auth.allow 10.97.0.4")

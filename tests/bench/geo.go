@@ -17,7 +17,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// geoSteps measure the figures in docs/manual/geo-replication.md. Both volumes have one brick and are in the same pool,
+// geoSteps measure the figures in docs/reference/benchmarks.md. Both volumes have one brick and are in the same pool,
 // since GlusterFS would send everything three times from three replicas on one node.
 func geoSteps(n sizes) []volumeStep {
 	steps := []volumeStep{

@@ -2,7 +2,8 @@
 // says about speed comes from it.
 //
 // Disks are loop devices whose images lie in memory. A run has network, mount and PID namespaces of its own, and uses
-// addresses that exist only there. There are two sets of workloads, which docs/reference/benchmarks.md describes:
+// addresses that exist only there. docs/reference/benchmarks.md has the results and the method. There are two sets of
+// workloads:
 //
 //	go run ./tests/bench -compare    # make bench: a few rows over a link, beside GlusterFS, CephFS and MooseFS
 //	go run ./tests/bench             # make bench-all: all the others, beside GlusterFS and the bare disk
@@ -11,6 +12,48 @@
 // from a saved run:
 //
 //	go run ./tests/bench -redraw FILE
+//
+// # make bench
+//
+// Every run prints its tables, draws bin/bench.svg, and saves bench.json with each round's figure and the CPU time,
+// packets and wake-ups per operation. One with -only, -systems, -scale, -gofs, -profile or GOFS_PLAIN (internal/tuning)
+// leaves the documents alone. Some values for BENCHFLAGS:
+//
+//	-only git -systems gofs,moosefs    some rows, on some of gofs, never, gluster, ceph and moosefs
+//	-scale 0.1                         a quick check that everything runs
+//	-systems gofs -gofs BINARY         another build; alternate two to tell a change from noise
+//	-systems gofs -profile DIR         a perf recording of each row
+//
+// # make bench-all
+//
+// The volume is replica 2 arbiter 1, and the client is on the server without TLS, unless a row says otherwise. A cold
+// row remounts first, which empties the page cache of local XFS, but not that of the other systems' bricks. The groups
+// of rows, for -only, are:
+//
+//   - small: four threads with 1,000 files of 4 KiB each, 100 to a directory.
+//   - tree: common commands on 3,000 source files and their git repository. "Again" means with warm caches.
+//   - everyday: small writes, appends to logs, replacing a file, sqlite, and two clients taking turns.
+//   - fio: sequential and random I/O on large files.
+//   - 0.5 ms away: tree (with 1,000 files), everyday and a synced write of 64 MiB, with a round trip of about 0.85 ms.
+//   - shared: eight mounts that create files in one directory, deliver to a maildir, or append to one log. In the web
+//     farm, seven read 200 pages while one replaces up to 20 a second.
+//   - mounts: the shared create with 2, 8 and 32 mounts.
+//   - width: one program on 1, 4 and 16 replica sets.
+//   - brick offline: one client after a data brick has been killed.
+//   - real disk: all three bricks on the filesystem of /var/tmp, or of -disk DIR.
+//   - image: fio on one file of 384 MiB on two replica sets, whole and sharded. Random I/O is direct, one request at a
+//     time.
+//   - quota: one client with and without a limit, and how much eight mounts on three sets can write under 100 MiB.
+//
+// These run only if -only names them: nfs (gofs's server beside Ganesha on GlusterFS), trash, upload (gofs fs cp -r
+// beside cp -r), heal, rebalance, scrub, snapshot, geo and scale. Some more values for BENCHFLAGS:
+//
+//	-only ^shared -systems gofs -requests    also count brick requests, by type (for the groups from shared on)
+//	-systems tuned,gofs                      GlusterFS with its metadata-cache and nl-cache groups
+//	-only ^fio -systems plain,tls            what encryption costs
+//	-systems gofs,unchecked                  what checksums cost
+//	-only ^small -systems gateway,gluster    GlusterFS's client through a gateway
+//	-only rebalance -large 1024              needs memory for three times -large MiB
 package main
 
 import (
@@ -166,7 +209,7 @@ func run(o options) error {
 	}
 	if len(turns) == 0 || o.rounds < 1 {
 		return errors.New("nothing to measure with these -only, -systems and -rounds; " +
-			"docs/reference/benchmarks.md has the rows")
+			"go doc ./tests/bench lists the rows")
 	}
 	if err := runRounds(turns, o.rounds); err != nil {
 		return err

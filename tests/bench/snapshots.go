@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// snapshotSteps measure the figures in docs/manual/snapshots.md. They apply only to gofs, since GlusterFS needs thin
-// LVM.
+// snapshotSteps measure the pause, and everyday work with and without 100 snapshots. They apply only to gofs, since
+// GlusterFS needs thin LVM.
 func snapshotSteps(n sizes) (steps []volumeStep) {
 	for _, files := range []int{1000, 5 * n.names} {
 		steps = append(steps, volumeStep{fmt.Sprintf("snapshot of %d files", files), snapshotCosts(files)})

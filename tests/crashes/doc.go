@@ -10,5 +10,24 @@
 //
 //	GOFS_TIER=all GOFS_TESTED=BINARY go test ./tests/crashes -timeout 0 -run TestBtrfs/WORKLOAD/SETTING
 //
-// docs/reference/promises.md lists what is checked, and what is not.
+// The workloads have every fop that changes something, or a test fails. Quotas are always on. Each runs on XFS, ext4
+// and btrfs, in the settings of crashes_test.go. These have the kernel write back data or metadata after each step, add
+// a snapshot, kill the process, or turn off checksums, whose syncs could hide a missing one.
+//
+// # What must hold on each image
+//
+//   - Nothing that was synced is lost, and nothing is made up. A sync counts if it was answered before the next flush.
+//   - A synced inode can be found by its GFID before any lookup, and so can the entries of a synced directory. Link
+//     counts and recorded names match the tree.
+//   - A copy without a dirty mark is as at some time when it had none. Every inode with a mark is in its index, and a
+//     directory lists the names for which it blames a brick.
+//   - No sound block is called corrupt, and no corrupt one is served.
+//   - Each snapshot that was acknowledged, and whose deletion has not begun, is exactly as the brick was. It refuses a
+//     file that a healer has disputed since.
+//   - Once the brick calls a quota's count exact, it matches the tree.
+//   - The brick has a crash number, is in quarantine, and has discarded its journal.
+//
+// The test cannot see a disk that keeps only some of the writes since its last flush, requests that overlap, a second
+// crash while the brick recovers, or whatever clients and healers do with several bricks. On a busy machine, the
+// brick's periodic syncs can hide a missing one.
 package crashes

@@ -48,6 +48,9 @@ func (n *node) addSet(dir string, nodes ...*node) {
 
 // TestDrainWithoutNode: a node dies in the middle of a drain, with its mover and a brick of each replica set. The other
 // nodes end the drain while a program works. The node comes back, is healed, and the drained bricks are removed.
+//
+// It can time out, rarely and for a reason that is not known, with a drain that scans nothing after it has taken over.
+// The node may have died with the only good copy of a directory, since a mover begins with a quorum of bricks.
 func TestDrainWithoutNode(t *testing.T) {
 	t.Parallel()
 	for dead, name := range []string{"first data bricks", "second data bricks", "arbiters"} {

@@ -18,6 +18,39 @@ import (
 // Before the colon come the kind of volume and its features. After it come the episodes, one after another. The faults
 // of an episode begin in order. With "+" they also end in that order, and with "around" in the opposite one. A
 // server's fault with the word "forever" goes on through all later episodes, until the programs have finished.
+//
+// The words are:
+//
+//   - Kinds: arbiter, replica3, 2+1, 4+2, replica2 (three sets of two), distribute (one brick on each server, without
+//     copies); sets=N. Server 2 has the arbiters.
+//   - Machines: ext4 or btrfs (otherwise XFS), hard-disks (for the bricks), sd-cards (for the daemons' state), clocks
+//     (up to 18 minutes apart), old-kernel (without unique mount IDs, as before Linux 6.8).
+//   - Features: write-back, shard, quota, secondary, nfs, gluster, idle-writers, everyday, alone (only the programs of
+//     everyday run), trash (synced files are deleted, and restored at the end), worm (they are sealed, and attacked),
+//     slow-link, sync-page (a full sync as before Linux 6.18), relay (the image has blocks of 200 KiB, which are always
+//     relayed), auto-repair (two spare servers, and delays of 1 s).
+//   - Faults of server 0, 1 or 2: slow-server (its packets arrive 40 ms late, which excuses no error), jump-server (its
+//     clock goes back an hour, and then ahead by two), stop (in order), power (unsynced data is dropped), cut-server,
+//     freeze-server, kill-bricks, hung-disk, full, rot, dead-disk (fails under running bricks, and is mounted again),
+//     lost-disk (an empty one takes its place).
+//   - Faults of client 0 or 1: cut-client (25 s), long-cut (55 s, in which it loses its locks), freeze-client,
+//     kill-mount, crash-client, upgrade-mount, jump-client, scatter (it overwrites and syncs 40,000 blocks all over an
+//     image; for replicas on hard-disks). The last three excuse no error.
+//   - Others: freeze-set (all bricks of one set), stranger, snapshot, grow, move (a brick moves, again and again),
+//     split (a server is added, and the volume is split to use it), upgrade (gofs pool restart), heal-full, set-option.
+//
+// A fault that goes on forever lasts at least two minutes, and no other fault of a server can follow it. With
+// distribute, every fault of a server is beyond the redundancy, so the plan cannot have forever, auto-repair,
+// lost-disk, rot, upgrade or split. No fault hits a server that auto-repair or split has added.
+//
+// A plan with split has a volume by size that fills its servers, and cannot have 4+2, sets, secondary, auto-repair,
+// snapshot, grow, move, rot or lost-disk. Each upgrade installs the other of two releases, which differ only in version
+// and supported levels, and counts as one server that is out of service. Both have to be complete after the repairs, if
+// need be by a second command.
+//
+// For clocks and old-kernel, the trial builds gofs with tests/machine, which takes a few minutes the first time. The
+// library and the NFS client keep the true time. To try another build there, give the test its tree with -source DIR,
+// after go mod download in it.
 type plan struct {
 	kind     string // a key of volumeKinds
 	sets     int

@@ -32,7 +32,40 @@ import (
 //  4. does what gofs doctor says after each episode, until it is content (promise_repair_test.go);
 //  5. compares the history with what a new mount finds (promise_checks_test.go).
 //
-// A plan fixes the faults but not their timing, so a failure may take a few runs to come back.
+// A plan fixes the faults but not their timing, so a failure may take a few runs to come back. A trial that fails
+// prints its plan, what was done when, and each broken promise with the steps that show it. make test runs some fixed
+// plans, and make soak draws new ones from seeds, or takes one from SEED or PLAN.
+//
+// The programs, and the promises that they check:
+//
+//   - A file is written slowly, gets an mtime, and is synced. If all calls succeeded, it is whole (1). With
+//     idle-writers, the writer waits in the middle until the faults have ended.
+//   - Blocks of a sparse image are overwritten, synced and read. None is older than its last sync (1, 5).
+//   - Files are saved by renaming or linking, and a shared log is appended to, without syncing. Each arrives once,
+//     unless the mount's log names it (2).
+//   - Numbers are drawn from counters under flock and fcntl locks. None is drawn twice (3).
+//   - All clients move two directories into each other. There is no loop, and the sets have equal trees (4).
+//   - An archive whose copies rot is read. No byte is wrong (5).
+//   - A number is written into one file after another. Every snapshot and every round at the secondary has them in
+//     order (6).
+//   - With everyday, programs use flock(1) and names as locks (3), and run rsync --delete to a backup, which never
+//     loses a file (5). They also replace a file that the other client has just renamed, claim the same jobs, append to
+//     one file, and run sed -i and cp -a on a file with an ACL (9).
+//   - Doctor's commands end its findings, and the volume can then be read without either data server (7).
+//   - No brick is ejected while all servers are well, and a client that has a quorum makes progress without errors,
+//     whatever happens to the other (8).
+//
+// The library runs the programs of promises 1 to 4, except the image, on the machine of client 0. The NFS client syncs,
+// saves and counts on that of client 1, through a floating address that is moved to the first server that each episode
+// hits. GlusterFS's mount runs those of promises 1 to 3 there, and begins with the gateway of server 0. It may get
+// errors when its gateway is killed, frozen or cut off. A stop and maintenance excuse only ENOLCK for a call that has
+// waited 3 s for a lock.
+//
+// A trial has blind spots. With rot or a lost disk on one server and any fault on another, it accepts errors, and
+// judges only the bytes that are read, and that a lost disk can be replaced. A logged loss excuses all earlier changes
+// of that client to that path. syncfs is tried only where the kernel passes it on. The images in a snapshot are checked
+// for what they lack, not for later writes. A split or a move can exceed the time that a trial allows, since it yields
+// to programs that never pause.
 
 var (
 	soakTime  = flag.Duration("soak", 0, "how long TestSoak begins trials with fresh seeds")

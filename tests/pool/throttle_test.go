@@ -75,7 +75,7 @@ func (p *pool) speeds(application *os.File, devices []string, long time.Duration
 }
 
 // An application makes small synced writes, while a job reads fragmented files from the same hard disks. The figures in
-// docs/manual/throttle.md come from this test. Its limits leave room for a busy machine.
+// docs/reference/benchmarks.md come from this test. Its limits leave room for a busy machine.
 func TestJobsOnHardDisks(t *testing.T) {
 	tier.All(t)
 	for _, job := range []string{"heal", "scrub", "scrub of another volume", "rebalance"} {

@@ -4,6 +4,30 @@
 //
 // There are scripted tests, which are Go code, and scenarios, which are text files of operations and faults. Package
 // scenario generates and shrinks scenarios, and execute runs them. See docs/design/simulation.md.
+//
+// # What is checked
+//
+// In a concurrent workload:
+//
+//   - Reads, lookups and listings show everything that was acknowledged. They may or may not show what was not.
+//   - The scenario's faults must explain every error. If there are none, or they affect only one of three replicas and
+//     no client or mover has crashed, no operation may return ENOTCONN, EIO or ENOSPC.
+//   - Each shared name, content, mode and xattr is a regular register, as judged by porcupine: changes are
+//     linearizable, and a read that overlaps a change sees the old or the new value. The sharers' log contains each
+//     acknowledged append once, in order.
+//   - No operation takes more than 30 seconds, and no lock is left behind.
+//   - Before healing, replicas differ only where a mark says so, no wrong replica looks good, and there is no
+//     split-brain with quorum.
+//   - Healing finishes. The replicas are then equal in names, types, link counts, content, modes, owners, xattrs and
+//     mtimes, and have no marks. A new client sees everything that was acknowledged, both before and after healing.
+//   - In a distributed volume, every directory is on every subvolume with a complete layout, and each file's data is on
+//     exactly one.
+//
+// Apps see only the results of their calls, and are judged by the first four promises (ledger_test.go). An outage
+// excuses no error, except for a lost lock or a conflict. After a power loss, any call may fail.
+//
+// In a sequential workload, healing finishes and leaves equal replicas, no name is lost unless its removal was
+// attempted, and no file has outdated content.
 package sim
 
 import (

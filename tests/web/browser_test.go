@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/tests/tier"
 )
 
+// "go test ./tests/web -screenshots $PWD/docs/images" renews the pictures in the documents.
 var screenshots = flag.String("screenshots", "", "`directory` for pictures of the page")
 
 type object = map[string]any

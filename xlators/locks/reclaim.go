@@ -24,6 +24,9 @@ import (
 // Being told by F_GETLK that a lock is free counts as having had it. QEMU takes only shared locks on a disk image, and
 // tests for those of others. If a host that was cut off got its locks back, two guests would write to one image.
 //
+// A long grace period instead would make others wait for a dead client, and a short one would cost a database its lock
+// in every outage. Unlike in NFS, there is no grace period after a restart, during which all locking would stall.
+//
 // Whatever the brick has to forget makes it refuse more reclaims, never fewer. TestReclaim has each case.
 
 // mostRemembered bounds the lapsed locks of a shard, and its list of inodes that were locked since the start.

@@ -54,6 +54,10 @@
 // and before any Fsync or Release with Sync is answered. A killed brick forgets at most a second of timestamps, as a
 // filesystem does.
 //
+// Each fop calls the checksums and the space accounting itself. An overwrite is admitted on a full disk and an append
+// is not, and checksums are updated around the system call. A common hook would have to tell the fops apart again, and
+// would hide the order of steps on which crash safety rests.
+//
 // # Locks
 //
 //	name stripe(s), ascending | checksums.gate, then a range of a checksum.File

@@ -19,6 +19,9 @@ import (
 //
 // A buffered change uses ordinary free space while there is any, and draws on its grant only when it would otherwise be
 // refused. The client counts every change against its grant, so it never expects more than the brick still holds.
+//
+// Lustre's grants are only counters, because its servers own their disks. Here a counter is enough only for a volume's
+// size limit, which is the brick's own count.
 
 const (
 	// The brick grants nothing of the last spareBytes and spareInodes, so a nearly full disk can be filled exactly.

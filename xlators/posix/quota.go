@@ -15,7 +15,7 @@ import (
 )
 
 // With directory quotas on, the brick counts what lies below each directory, and clients enforce the limits
-// (docs/manual/quota.md).
+// (xlators/quota).
 //
 // An inode's charge follows from its size, mode and xattrs alone, so nothing has to be stored for it, and no crash can
 // leave a wrong count on the disk. A fop calls track or begin before it changes any of these, and relinked or end

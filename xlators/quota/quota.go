@@ -1,9 +1,23 @@
 // Package quota enforces the limits of directories on a client. It lies above write-behind and refuses a change with
 // EDQUOT before anything has acknowledged or applied it. So the error comes from the call that caused it, and replicas
-// cannot disagree about it. The bricks only count; docs/manual/quota.md explains the whole design.
+// cannot disagree about it. The bricks only count (internal/tally). docs/manual/quota.md is for administrators.
 //
 // A change that adds bytes or inodes takes two steps, which normally need no request: find the limits that cover its
 // inode (scope.go), and charge it to the client's reservation for each of them (reservations.go).
+//
+// The usage of a replica set is the largest count of its data bricks, and that of the volume is the sum over the sets.
+// A busy client renews its reservations at least twice a second. It reserves at most a quarter of what is left, and
+// returns that within a second of its last change.
+//
+// The limits are part of the pool's configuration. Bricks get them in their volfiles and pass them on, and clients
+// cache which of them lie above an inode. Each reply carries a scope version, which changes with the limits and when a
+// rename crosses one. A client whose last reply is more than 2 s old asks again before it adds anything, so a command
+// that sets a limit takes that long. A client learns from a daemon that quotas have been enabled, or while it reaches
+// none, by asking the bricks every few seconds.
+//
+// In GlusterFS each brick decides from a cached total, which is too late for fast writers and for write-back. It also
+// counts blocks, which differ between replicas and change when XFS pleases. A size is the same everywhere, and a client
+// knows beforehand what a write will add to it.
 //
 // Intercepts: the fops that create, enlarge, link or rename inodes; Setxattr, Lookup, Forget and Statfs.
 //

@@ -11,6 +11,9 @@
 // Invariant: at most as many counters are covered as are pending that came with regions, and the regions of all of
 // these are known.
 //
+// This shares only fop.Spans with the TrackWrites of dht/guard, which records the writes to this brick since a mover
+// last asked. One tracker would need both sources and both lifetimes.
+//
 // Intercepts: Release, Xattrop, Setxattr and Removexattr for counters that are covered or taken back; Mknod and Create,
 // since a file that is made again begins with other counters; Brick.Regions.
 //

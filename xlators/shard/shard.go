@@ -8,6 +8,13 @@
 // A writer locks the file, writes the shards, and then commits the new size and mtime to the base file in one request.
 // It keeps the lock until it is idle or another client wants it (lock.go). Readers take no lock.
 //
+// Since only the holder commits, it can store the size itself. GlusterFS adds up increments instead, which doubles the
+// size when two clients extend a file at once. The lock is taken on every replica set, so that it stays exclusive when
+// the base file migrates.
+//
+// Truncation, hole punching and SEEK_DATA look up at most 1,024 possible shards by name at a time, and otherwise list
+// /.shard. Their cost depends on the data in the volume, not on the size of the file.
+//
 // # Invariants
 //
 //  1. Only the holder of the lock changes a file's data or size.

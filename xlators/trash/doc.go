@@ -3,6 +3,9 @@
 // Before a file loses a name, the client gives it another one in the trash. The unlink or rename then goes ahead
 // unchanged. So the trash is part of the ordinary tree, and is replicated, healed and rebalanced like the rest.
 //
+// GlusterFS's bricks each rename the file instead, into directories that neither replication nor distribution knows of.
+// A link costs a second request, and a modified client can leave it out.
+//
 // For example, when user 1000 deletes /home/ann/notes, the file stays as
 //
 //	/.trashcan/user-1000/home/ann/notes_2027-01-04_221352.123456
@@ -10,6 +13,10 @@
 // /.trashcan is a can, user-1000 is a bin, and home and ann are mirrors of the directories on the path. What cannot be
 // kept by a hard link is described by a note, a small file in the mirror (format.go): a directory, or a name whose file
 // has others, and would show a wrong link count if we kept it.
+//
+// NFS does not say which process deletes a file, and GlusterFS's protocol names only a thread, so there one deletion of
+// a tree goes by the user. Taking each thread for a process would leave out most of what a program with several threads
+// has deleted.
 //
 // # Invariants
 //

@@ -17,6 +17,12 @@
 // are healed as after any other failure. A brick that has missed a seal is outvoted, since any quorum has one that
 // knows, and that one refuses before the first has done something irreversible (Enforcer.Vet).
 //
+// Vetting costs each link, unlink and rename a round trip. Without it, an operation that one brick has applied could be
+// committed, and healing would delete what the others have refused to. That is also why enterprise mode needs a quorum.
+// In a set of two, both bricks vet if they are online. A brick that has missed a change of attributes gets no write or
+// truncation before it is healed. Sharding is refused because a shard's brick does not have its file, and so could
+// enforce nothing.
+//
 // Intercepts: every fop that changes something. While there is no policy, that costs one atomic load.
 //
 // Lock order: Enforcer.sealing is held across calls to the child.

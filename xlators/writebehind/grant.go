@@ -11,6 +11,9 @@ import (
 
 // A change is buffered only if the bricks have set space aside for it (xlator.Volume.Grant). The client renews its
 // grant in the background while programs are writing, and returns it when they stop, so no operation waits for one.
+//
+// It uses the smallest grant of all bricks, because a directory goes to every set, and a buffered file is placed only
+// when it is sent. Renewing also tells it of a recall, so grants need no callback.
 
 const (
 	// baseBytes and baseInodes are what the client asks for on top of twice its backlog.

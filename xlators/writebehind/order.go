@@ -13,6 +13,9 @@ import (
 // client crash at that moment would leave neither file. So unlinks, renames and truncations wait for all creations and
 // writes that were acknowledged before them. If one of those fails, an operation that would destroy data fails too.
 // A link counts as a creation: after "ln a b; rm a" the file must have one of the names.
+//
+// Other changes to different files are unordered, as on XFS and ext4. Ordering them all would mean sending one request
+// at a time, which slowed two remote log writers to a fortieth.
 
 // contentLost returns the error for such an operation, given that of the lost write. It is ENOTCONN if bricks were
 // offline, since EIO would make people suspect the disks. Anything else becomes EIO, so that it is not mistaken for the

@@ -41,6 +41,10 @@
 //   - To save messages, writes are merged (write.go), a small new file becomes a single request (whole.go), and the
 //     creations or unlinks in a directory are batched (gather.go).
 //
+// A buffered change goes through the whole graph like any other, so healing and blame need not know about it. Holding
+// all changes back and sending them in batches would save more messages, but would need a protocol of its own, with its
+// own handling of lost bricks.
+//
 // Intercepts: all fops that change or read files.
 //
 // Lock order: writeBehind.mu is not held across calls to the child.

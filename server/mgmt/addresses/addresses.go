@@ -16,6 +16,8 @@
 // So two nodes never have one address (TestAddressIsNeverServedTwice), provided that their clocks run. A paused virtual
 // machine wakes up with the address for a few seconds, but the bricks have fenced it (protocol/server/incarnations.go).
 //
+// VRRP, as in keepalived, would let both sides of a partition take the address.
+//
 // For example, a node loses power at 0 s. The leader misses it at 2.5 s and withdraws its address, releases that at
 // 9.7 s, and assigns it. The next node announces it, and resets the clients' connections to the dead one.
 //

@@ -14,6 +14,9 @@
 //   - A set has one repair at a time, and the pool a few.
 //
 // The health may be seconds old. So the bricks are asked again before a repair begins (volumes.Repair).
+//
+// The delays are not stored, so they start over with a new leader. A stored time would expire while the whole pool is
+// switched off, and depend on two leaders' clocks.
 package planner
 
 import (

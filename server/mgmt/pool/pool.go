@@ -16,6 +16,16 @@
 //   - rename.go: servers whose address has changed.
 //   - address.go: which node a host name or address means.
 //
+// # Nodes that come back
+//
+// A node on a state from a backup could vote against what it has acknowledged since. So each daemon counts its starts,
+// and its peers refuse one that shows a lower number than they remember. The leader then gives its node a new life
+// (store.Node.Life, part of its address in Raft): the old life is removed from Raft, and the node begins with an empty
+// log. A node that lost its state comes back the same way, and so do the others after cluster recover.
+//
+// A node that was detached while it was offline learns that from the first member that it contacts, and leaves the
+// pool. A leader hands over before it is detached, since in a pool of two the other node could not elect a successor.
+//
 // # What it changes
 //
 // The nodes in the configuration, Raft's membership, and this node's files gofsd.info and pool.json. Volumes are

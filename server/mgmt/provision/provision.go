@@ -6,6 +6,9 @@
 // made.
 //
 // The leader also takes these steps by itself, for the bricks that package planner names (repair.go).
+//
+// One entry of the log swaps the bricks and records the repair and its event, so a new leader finds either the old
+// brick or a repair to finish.
 package provision
 
 import (

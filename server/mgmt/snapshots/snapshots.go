@@ -1,9 +1,39 @@
 // Package snapshots carries out the commands about snapshots, runs their schedules, and rebuilds them on bricks that
-// lack them. docs/manual/snapshots.md explains the design.
+// lack them. docs/manual/snapshots.md is for administrators, and xlators/snapshot is a brick's part.
 //
 // The configuration says which snapshots exist and which bricks hold them. Deleting, activating and restoring are one
 // entry in the pool's log each, which the bricks follow, however much later. Only taking a snapshot needs the bricks at
 // the same moment (take.go).
+//
+// # Taking a snapshot
+//
+//  1. The daemon enters the snapshot into the pool's log, as unfinished.
+//  2. Mounts send their buffered changes. Then they pause: they finish the operations in flight, and hold back new
+//     ones.
+//  3. All bricks freeze, and report whom they blame and what is in their namespace journals.
+//  4. The bricks that nobody blames create their layers, and everything resumes.
+//  5. They sync, and the log records them as the snapshot's holders.
+//
+// Every brick is frozen before any resumes, so the snapshot is one moment. A quorum knows of all blame, so each holder
+// has every acknowledged change. Any one of them can therefore serve the snapshot, which is never healed and needs no
+// quorum. The state outside the files is handled like this:
+//
+//   - Blame and the heal index are not needed, except for files in split-brain. Dirty marks are kept, and a clone or
+//     restore indexes them again.
+//   - The namespace journal is not needed. If the holders disagree about an operation in step 3, everything resumes and
+//     the daemon tries again.
+//   - Redo logs of dispersed files are saved like data, so readers choose a version as they would after a crash.
+//   - For a migration in progress, the mount derives from its records which copy is the file (dht/handover/settled.go).
+//     A clone or a restored volume recovers it as usual.
+//   - Only a mount that has died leaves a rename's intent, which is read as on any read-only mount.
+//   - Locks, and deleted files that are still open, are left out.
+//
+// # Restoring
+//
+// A restore is one entry in the pool's log, made after the bricks have checked that they can follow it. Each brick then
+// undoes the changes that its layers list. One that lacks the snapshot is emptied and healed, which is why restores and
+// clones need most bricks of each set to be holders. Before all that, each brick adds a layer of its own, with all
+// blame. Cancelling is a restore to that layer, and the brick deletes it when it next starts.
 package snapshots
 
 import (

@@ -43,7 +43,7 @@ type kind struct {
 	rebalanced bool
 }
 
-// Profiles returns all profiles. docs/design/simulation.md describes them.
+// Profiles returns all profiles. The fields of Profile say what is special about each.
 func Profiles() []Profile {
 	distributed := func(sets int) []kind {
 		return []kind{{Volume{sets, 3, false, 0}, false}, {Volume{sets, 2, false, 0}, true},

@@ -2,7 +2,95 @@
 // text form, generates scenarios from a profile and a seed, and shrinks those that fail.
 //
 // It imports nothing else of gofs, so a scenario cannot depend on how replication or distribution work. Package
-// tests/sim executes scenarios, and docs/design/simulation.md explains the format.
+// tests/sim executes scenarios; see docs/design/simulation.md.
+//
+// # The format
+//
+// A file has comments, settings, and then one step on each line. grammar.go lists every verb with its arguments. There
+// are no expected results, because the model derives them. An operation whose file does not exist is skipped, so any
+// step can be deleted.
+//
+//	# A brick that lost power must not serve a file whose acknowledged write it has forgotten.
+//	workload concurrent
+//	volume 1x2+1
+//	seed 109
+//	latency 20us
+//	cache write-back
+//
+//	 4.095006 owner3  create /shared0/o3.f2 as=fd1
+//	 4.095008 owner3  write fd1 13
+//	 5.084328 brick1  crash 1.523s power-loss
+//	 5.084329 client1 crash
+//	 6.123517 owner1  lookup /shared0/o3.f2
+//
+// The settings are:
+//
+//   - reaches: the rule that a saved scenario is about.
+//   - workload: concurrent (the default) or sequential.
+//   - volume: sets times replicas. 2x3 is distributed replica 3, 1x2+1 has an arbiter, 3x1 is only distributed, and
+//     1x6-2 is dispersed over six bricks with redundancy 2.
+//   - seed: decides what the steps leave open, such as GFIDs, latencies, which requests a flaky disk or link hits, and
+//     what a power loss destroys.
+//   - latency: the average latency of a request.
+//   - cache: none, read (read delegations) or write-back.
+//   - far-arbiter: with yes, links to arbiters have 40 times the latency, and arbiters trail.
+//   - witness: with yes, sets of two have the pool's real state machine as their witness.
+//   - small-brick: with yes, brick 0 has space for only a few files, and files that outgrow it migrate.
+//
+// # Concurrent workloads
+//
+// Each step has a time in seconds, an actor and a verb. Times must increase, and the shared directories and files are
+// created at second 1. A program or healer that is still busy starts its next step late; faults start on time and may
+// overlap. The actors are:
+//
+//   - owner0 to owner5: a program with its own files and directories (o3.f2 belongs to owner 3), which it alone changes
+//     and all owners read. Client n runs owners 2n and 2n+1. A write has the step's time as its data.
+//   - sharer0 to sharer2: one program on each client. All change the same names and files, and append to one log.
+//     locked-append takes a POSIX lock, and is skipped if the scenario has client or brick faults.
+//   - writer0 to writer2: instead of owners and sharers, programs on files with shards of 16 bytes. They take turns on
+//     an image, and concurrently append to a log and fill a third file. purge deletes shards as a server would.
+//   - app0 to app2: instead of all these, programs above client/recovery. They append to two logs, write images, save
+//     and remove a file, archive one with mkdir -p, draw numbers under locks, take jobs from each other, move
+//     directories into each other, and relocate a file with cp && rm. An app also causes faults, right after its
+//     previous step: cut, slow-link and die hit its client, offline and crash a brick, and blackout the pool.
+//   - pool: all bricks crash, with or without power-loss.
+//   - client0 to client2: a cut from all bricks (a lossy one waits for a change and loses its replies), a disconnect
+//     from one, a slow-link to it (a lossy one also breaks after requests take effect), or a crash.
+//   - brick0 and up: offline for all clients and the healer, an orderly stop, a crash, die (a power loss, perhaps
+//     unnoticed for 5 s), or disk-full and disk-error, which fail requests before or after they take effect.
+//     lose-shards removes its shards and leaves no mark.
+//   - healer0 and up: heal makes one pass over the pending inodes of that set.
+//   - mover: rebalance starts a pass unless one is running. crash and disconnect hit the running pass.
+//
+// A power loss destroys what was not durable, as on XFS: metadata changes are lost from some point on, in order, and
+// data writes are lost individually, as is the content that a file was created with. While a crashed brick is not yet
+// healed, further brick crashes are skipped, unless the first had no-heal.
+//
+// The generator stays within what gofs promises to survive. Without a witness only one brick of a set of two fails, and
+// a brick loses power only if no other brick fails in that run, except under apps, which accept a loss that is
+// reported. A handwritten scenario can exceed this, and may then fail without a bug.
+//
+// # Sequential workloads
+//
+// One client performs one operation at a time on a set of three bricks, and each step names its own faults. Because
+// several faults meet at the same few inodes, these runs find namespace bugs much sooner.
+//
+//	mkdir /d1
+//	create /f4
+//	rename /f4 d1/r5 offline=brick1 fails-on=brick0
+//	link d1/r5 /l6 offline=brick0
+//
+// d1/r5 is the name r5 in the directory that was created as d1, wherever that is now. offline disconnects a brick
+// during the step, and fails-on keeps the operation, and the client's own recovery of it, from reaching some bricks.
+// With no-blame the client also cannot record the failure, as if it had crashed. "heal d1" heals a single inode.
+//
+// # Profiles
+//
+// profile.go defines each profile by a few traits, and its consecutive seeds cycle through its kinds of volume. The
+// profile default has one to three clients with write-back, and about one fault a second for 12 seconds. The rough ones
+// have faults that are five times as frequent and as short, for 4 seconds. The calm ones excuse no I/O error, and in
+// the minority ones no call may fail or wait for the dead brick. The dense ones are sequential: ten operations, each
+// with a brick offline, one or two of them interrupted.
 package scenario
 
 import (

@@ -1,5 +1,6 @@
 // Package checksum keeps a checksum for every block of a brick's files, and verifies reads against them. It is the part
-// of storage/posix that detects bit rot; docs/manual/bitrot.md has the whole picture.
+// of storage/posix that detects bit rot; afr/heal/rot.go has the repair, and docs/manual/bitrot.md is for
+// administrators.
 //
 // Each file has a record in an xattr, with its length and the checksums of its first blocks. The others are in a table
 // (internal/blocksum). Data and checksum cannot reach the disk in one step, so the record also has a write intent, like
@@ -11,6 +12,10 @@
 //  4. Whoever finds an intent when loading a record forgets the checksums in it, and has them computed again.
 //
 // A new file gets its first record in step 3, so it costs nothing in step 1.
+//
+// A read that includes a bad block is refused. The client then tries another copy or fragment, and splits the read if
+// all of them refuse. The checksums have checksums of their own: damaged or missing ones are logged and computed again,
+// and never condemn the data.
 //
 // # Invariants
 //
