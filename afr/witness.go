@@ -21,6 +21,18 @@ import (
 //
 // It also takes the right while both bricks are online, if one serves alone anyway. Otherwise a file could not be
 // changed until its stale copy was healed.
+//
+// A set of two has no majority to settle differences, so it has further rules:
+//
+//   - A change that was interrupted is decided by the brick that serves alone. The client blames the partner for it,
+//     and that brick's verdict on a namespace operation is complete. The heal daemon asks a brick whether it serves
+//     alone before it accepts its verdict.
+//   - If one brick refuses a change because of a fence that has not reached the other, the fence was never completed,
+//     and the brick is made to follow instead of being blamed (insist).
+//   - After an interrupted change of metadata, the two copies are reconciled before either judges the next request
+//     (TestCommitOnOneBrickOfTwo).
+//   - A copy that has missed its removal blames itself before the healer takes its last name (blameLastCopy in
+//     afr/heal). An application that has the file open on that brick alone then gets ESTALE rather than stale data.
 type tiebreaker struct {
 	r       *replicaSet
 	woken   chan struct{}

@@ -21,6 +21,12 @@ import (
 // after a client crash.
 //
 // An unblamed brick has everything that was synced; see cluster/lease/synced.go.
+//
+// If no brick can be elected, a file that was being renamed keeps one of its names (TestBlackoutWithoutElection), but
+// listings and lookups may disagree until healing has finished. If two files claim one name, one of them goes if a
+// brick that has the other there lacks it and is not blamed for it: it was deleted, or never synced. No brick is
+// elected for single directories, since it may have lost a synced name and be blamed only for the file
+// (TestSyncedFileIsNotDisplaced).
 
 // elect chooses the source after a blackout. A child is fit if it stores data and is not blamed, except by a child
 // that a quorum blames.

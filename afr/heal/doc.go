@@ -44,6 +44,15 @@
 // The journal decides interrupted links, unlinks, rmdirs and renames before the healer gets its lock (cluster/names).
 // So good copies disagree only after an interrupted creation or an operation without a record.
 //
+// The healer merges such copies name by name, and prefers keeping data (changelog.NameVote, name_used.go):
+//
+//   - A name goes if a majority of the bricks have good copies without it. Otherwise it stays, so an unrecorded rename
+//     may leave a file with both its names.
+//   - An inode that a quorum still has is not deleted from a good copy of its directory unless it has another name. If
+//     another inode claims the same name, both are kept, and the directory counts as split-brain.
+//   - An inode that was written to while a good copy of its directory lacked it is not deleted until all bricks can be
+//     asked.
+//
 // # Entry points
 //
 // Inode and Compare serve the heal daemon, and Want an application that is waiting. Inspect reports what needs healing,

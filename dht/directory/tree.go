@@ -1,5 +1,16 @@
 // Package directory keeps the copies of each directory, one on every subvolume, consistent: their names, their
 // attributes and their layout. It knows nothing about the files in them.
+//
+// # Attributes
+//
+// One copy is the primary (the MDS), to which a change goes first. If another copy misses a change, those that got it
+// raise their version, and a later lookup reconciles them all from the primary. While that is offline, lookups serve
+// the highest version they can reach. A client that dies in the middle of a change raises no version. So a lookup also
+// compares the copies' owner, mode and ACLs, and a client that reads another xattr compares that.
+//
+// The root starts with its first subvolume as the primary. For any other directory without one, such as one that
+// predates the volume, the first reconciliation picks the copy that changed last. A new copy supplies no attributes
+// until it has a layout, which it gets last; otherwise a new brick would reset those of the volume's root.
 package directory
 
 import (

@@ -9,6 +9,15 @@
 //     hidden name. An intent is a linkto file with layout.IntentXattr and a fresh GFID, which is the operation's id.
 //     The hidden name contains the id, so a parked file can only ever be brought back by its own intent.
 //
+// There are three variations, where F is the file that is renamed, and V the one that it replaces:
+//
+//   - V is not on the new name's hashed subvolume. The intent replaces V's linkto file, and V is then parked where it
+//     is.
+//   - The new name hashes to F's subvolume. The commit overwrites the intent. If the client then dies, nothing refers
+//     to the parked file, and the next rebalance or the directory's removal deletes it.
+//   - F and V are on one subvolume. The commit replaces V by itself. It has no fence, so the brick refuses it unless V
+//     still has the name.
+//
 // One procedure, settle, ends the operation, whether it succeeded, failed or lost its client.
 //
 // Committing at the new name would let recovery always roll forward, but would leave the old name visible, and

@@ -7,6 +7,20 @@
 // A receipt is stored before its data, and counts only as far as the file's size covers it. So the two need not be
 // written atomically. For example, if the receipt is for bytes 100 to 150 and the file ends at 100, the brick was
 // killed in between. That has to be put on record (Settle) before anything else changes the size.
+//
+// # Complications
+//
+//   - A dispersed file has its receipts on every fragment. A version that is rewound takes its size along, and so its
+//     append.
+//   - A sharded file grows when its size is committed, so that request gets the receipt. Whoever takes the file's lock
+//     gives all replicas the size and the receipts of one, and a client asks under that lock.
+//   - An interrupted heal can leave a sink that becomes the next source. Before it copies any data, the healer
+//     therefore gives such a sink receipts that are true throughout (DuringHeal).
+//   - A power failure can lose an append, which is then sent again. It cannot keep the new size and lose the receipt,
+//     because the filesystem journals the changes of an inode in order. It can keep both and lose the data, so
+//     acknowledged appends are reported like any other unsynced change.
+//   - Other clients see only a hash of a client's secret, so they cannot append in its name. One that may heal the
+//     file, or write to it if it is sharded, can replace its receipts, just as it could replace the data.
 package receipt
 
 import (

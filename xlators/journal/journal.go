@@ -18,6 +18,17 @@
 //     (gate.go). Replaying an operation is therefore the same as receiving its request late.
 //  4. The outcome of an operation with a fop.RequestID outlasts its record, and is kept once it is final (outcomes.go).
 //
+// The journal is never synced. A brick discards it after a power failure, and takes no part in recovery until the
+// others have recovered without it and blamed it for everything that was dirty. If the bricks that are offline or have
+// lost their journals are a quorum themselves, the verdict commits what is known and aborts nothing. If no brick can
+// follow a verdict, each blames itself. Healing then merges these copies, and leaves out those that had missed earlier
+// changes.
+//
+// A restricted client (read-only, squashed or confined to subdirectories, and not on a server) may not read other
+// clients' records. It cannot change a dirty directory until the heal daemon has recovered the sealed epochs, which it
+// does every second. Until then it may read either outcome of an interrupted operation. Its own operations are never
+// replayed; a brick that lacks one blames itself instead.
+//
 // Intercepts: Journal, Decide; Link, Unlink, Rmdir, Rename; Lookup, Open, Opendir, Inodelk, Entrylk; Disconnect.
 //
 // Volfile: none. The brick process puts it above the locks and above every translator that may refuse an operation on

@@ -24,6 +24,10 @@
 // For example, A stops, and B claims the set and takes a write. B stops too, and A returns. Its claim is refused, so
 // programs wait for B instead of reading old data. If the link between two running bricks is cut, the first claim wins.
 //
+// A brick that has lost power takes itself off the list, with two exceptions. If both have lost power, one that was
+// serving alone stays, and is the source for everything that is dirty. If the other is offline, a current brick claims
+// the set, since it has all that was synced.
+//
 // A pair of which nothing is known, as after an upgrade or a restore, has no current brick. Each is readmitted as soon
 // as the other blames it for nothing.
 //
