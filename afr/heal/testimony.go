@@ -104,24 +104,29 @@ func (h *Healer) blame(ctx context.Context, t *testimony, l *lock, c *copies) er
 		}
 	}
 	if !h.Quorum.Met(t.intact) {
-		if err := h.dropOutdated(ctx, l, c, speaking); err != nil {
+		if err := h.amendAfterBlackout(ctx, t, l, c, speaking); err != nil {
 			return err
-		}
-		if c.typ() == fop.TypeDir && h.speakers(t, c, changes.Entry) == 0 {
-			if err := h.blameForAllNames(ctx, l, c); err != nil {
-				return err
-			}
-		}
-		if c.typ() == fop.TypeReg && h.hasWholeCopies() && h.speakers(t, c, changes.Data) == 0 {
-			if err := h.spreadDirty(ctx, l, c); err != nil {
-				return err
-			}
 		}
 	}
 	if speaking == 0 || t.elected != 0 {
 		return nil
 	}
 	return h.remind(ctx, t, l, c, lost[speaking.Lowest()])
+}
+
+// amendAfterBlackout corrects the marks of an inode that the speakers' blame does not settle, because most children
+// have lost some of theirs.
+func (h *Healer) amendAfterBlackout(ctx context.Context, t *testimony, l *lock, c *copies, speakers set) error {
+	if err := h.dropOutdated(ctx, l, c, speakers); err != nil {
+		return err
+	}
+	switch {
+	case c.typ() == fop.TypeDir && h.speakers(t, c, changes.Entry) == 0:
+		return h.blameForAllNames(ctx, l, c)
+	case c.typ() == fop.TypeReg && h.hasWholeCopies() && h.speakers(t, c, changes.Data) == 0:
+		return h.spreadDirty(ctx, l, c)
+	}
+	return nil
 }
 
 // dropOutdated removes outdated blame of the speakers in a blackout. The children that they blame would otherwise be
