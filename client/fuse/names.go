@@ -35,12 +35,16 @@ type cachedName struct {
 
 // inUse reports whether a request that arrives now may have come by this name, without a lookup.
 func (c *cachedName) inUse(now time.Duration) bool {
-	return c.expires > c.told && now < c.expires+requestDelay
+	return c.expires > c.told && c.isRecent(now)
 }
+
+// isRecent is inUse for a later request of a system call that may have looked this name up itself.
+func (c *cachedName) isRecent(now time.Duration) bool { return now < c.expires+requestDelay }
 
 // nodeNames is a node's part of the nameTable, whose mu guards it.
 type nodeNames struct {
 	own      []*cachedName          // the node's last name comes last; others go when they are no longer in use
+	retired  []*cachedName          // the last mostNames that have gone from own, and that the kernel may still have
 	children map[string]*cachedName // of a directory: the names that the kernel has, even if they have expired
 	// contested is until when the kernel may keep none of a directory's names.
 	contested time.Duration
@@ -73,8 +77,10 @@ func (t *nameTable) tell(at entry, n *node, out *gofuse.EntryOut, delegation uin
 	now := t.now()
 	t.displace(at, n)
 	for _, c := range slices.Clone(n.names.own) {
-		if now > c.expires+requestDelay || c.at == at {
+		if c.at == at {
 			t.remove(c)
+		} else if now > c.expires+requestDelay {
+			t.retire(c)
 		}
 	}
 	others := len(n.names.own)
@@ -133,7 +139,27 @@ func (t *nameTable) enter(c *cachedName) {
 // remove is called with mu held.
 func (t *nameTable) remove(c *cachedName) {
 	t.detach(c)
-	c.node.names.own = slices.DeleteFunc(c.node.names.own, func(o *cachedName) bool { return o == c })
+	c.node.names.disown(c)
+}
+
+func (n *nodeNames) disown(c *cachedName) {
+	isIt := func(o *cachedName) bool { return o == c }
+	n.own, n.retired = slices.DeleteFunc(n.own, isIt), slices.DeleteFunc(n.retired, isIt)
+}
+
+// retire stops checking a name that is out of use, as its node gets another. The kernel moves a directory to its new
+// name, but keeps a file's old one. That stays recorded in its directory. Otherwise nameTable.refused would take the
+// kernel's revalidation of it for a lookup whose failure reaches the system call. mu is held.
+func (t *nameTable) retire(c *cachedName) {
+	if c.isDir {
+		t.remove(c)
+		return
+	}
+	n := &c.node.names
+	n.disown(c)
+	if n.retired = append(n.retired, c); len(n.retired) > mostNames {
+		t.remove(n.retired[0])
+	}
 }
 
 // detach records that the kernel no longer has a name. It stays with its node, since requests that have come by it may
@@ -173,7 +199,7 @@ func (t *nameTable) refused(at entry, n *node) (had bool) {
 func (t *nameTable) forget(n *node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, c := range n.names.own {
+	for _, c := range slices.Concat(n.names.own, n.names.retired) {
 		t.detach(c)
 	}
 	for _, c := range n.names.children {
@@ -336,7 +362,7 @@ func (t *nameTable) contest(stale []*cachedName) (kept bool) {
 	defer t.mu.Unlock()
 	for _, c := range stale {
 		c.at.dir.names.contested = t.now() + contestedFor
-		kept = kept || c.inUse(t.now())
+		kept = kept || c.isRecent(t.now())
 	}
 	return kept
 }

@@ -73,48 +73,89 @@ func TestUnseenThreadsAreSentBackEach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSurvivor(t)
 		id, _ := s.create("f", syscall.O_RDWR)
-		if _, err := s.top.Rename(t.Context(), &fop.RenameReq{Req: fop.OwnRequest(), OldParent: fop.RootGFID,
-			OldName: "f", NewParent: fop.RootGFID, NewName: "f.bak"}); err != nil {
-			t.Fatal(err)
-		}
-		unseen := func() *gofuse.InHeader {
-			h := s.ask(id)
-			h.Pid = 0
-			return &h
-		}
-		n, _ := s.node(unseen())
+		n, _ := s.node(s.askUnseen(id))
+		s.renameElsewhere("f", "f.bak")
 		time.Sleep(s.opts.EntryTimeout + time.Millisecond)
-		s.sentBack(unseen())
-		for pass, want := range []gofuse.Status{estale, gofuse.OK} {
-			if got := s.checkInode(unseen(), n); got != want {
-				t.Errorf("pass %d: %v, want %v", pass+1, got, want)
-			}
-		}
+		s.sentBack(s.askUnseen(id))
+		wantSentBackOnce(t, func() gofuse.Status { return s.checkInode(s.askUnseen(id), n) })
 	})
 }
 
 // The same for a rename, whose source the kernel has followed. It is claiming a job that another client has just got.
 func TestUnseenClaimIsSentBack(t *testing.T) {
+	for _, c := range []struct{ timeout, age time.Duration }{
+		{time.Second, time.Second + time.Millisecond}, {2 * time.Second, time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSurvivor(t)
+			s.opts.EntryTimeout = c.timeout
+			s.create("job", syscall.O_RDWR)
+			s.renameElsewhere("job", "claimed")
+			time.Sleep(c.age)
+			s.sentBack(s.askUnseen(1))
+			wantSentBackOnce(t, func() gofuse.Status { return s.lookupUnseen("claimed") })
+		})
+	}
+}
+
+// The same in a contested directory, where the kernel keeps no names and has only just looked the source up.
+func TestUnseenClaimInContestedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSurvivor(t)
+		s.nodes.get(1).names.contested = s.names.now() + contestedFor
 		s.create("job", syscall.O_RDWR)
-		if _, err := s.top.Rename(t.Context(), &fop.RenameReq{Req: fop.OwnRequest(), OldParent: fop.RootGFID,
-			OldName: "job", NewParent: fop.RootGFID, NewName: "claimed"}); err != nil {
-			t.Fatal(err)
-		}
-		unseen := func() *gofuse.InHeader {
-			h := s.ask(1)
-			h.Pid = 0
-			return &h
-		}
-		time.Sleep(s.opts.EntryTimeout + time.Millisecond)
-		s.sentBack(unseen())
-		for pass, want := range []gofuse.Status{estale, gofuse.OK} {
-			if got := s.Lookup(nil, unseen(), "claimed", &gofuse.EntryOut{}); got != want {
-				t.Errorf("pass %d: %v, want %v", pass+1, got, want)
-			}
-		}
+		s.renameElsewhere("job", "claimed")
+		time.Sleep(time.Millisecond)
+		s.sentBack(s.askUnseen(1))
+		wantSentBackOnce(t, func() gofuse.Status { return s.lookupUnseen("claimed") })
 	})
+}
+
+// A job that this mount has had is queued again, and claimed by another client. The kernel still has its old name, and
+// takes the first refusal only for a reason to look that up anew.
+func TestClaimOfRequeuedJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSurvivor(t)
+		s.create("claimed", syscall.O_RDWR)
+		s.renameElsewhere("claimed", "job")
+		time.Sleep(time.Minute)
+		wantSentBackOnce(t, func() gofuse.Status { return s.lookupUnseen("job") })
+		s.renameElsewhere("job", "claimed")
+		if got := s.lookupUnseen("claimed"); got != estale {
+			t.Errorf("revalidating the old name: %v, want %v", got, estale)
+		}
+		wantSentBackOnce(t, func() gofuse.Status { return s.lookupUnseen("claimed") })
+	})
+}
+
+// askUnseen is ask for a thread outside the mount's PID namespace.
+func (s *survivor) askUnseen(id uint64) *gofuse.InHeader {
+	h := s.ask(id)
+	h.Pid = 0
+	return &h
+}
+
+func (s *survivor) lookupUnseen(name string) gofuse.Status {
+	return s.Lookup(nil, s.askUnseen(1), name, &gofuse.EntryOut{})
+}
+
+// renameElsewhere renames a file in the root as another client would, without the bridge.
+func (s *survivor) renameElsewhere(from, to string) {
+	s.t.Helper()
+	if _, err := s.top.Rename(s.t.Context(), &fop.RenameReq{Req: fop.OwnRequest(), OldParent: fop.RootGFID,
+		OldName: from, NewParent: fop.RootGFID, NewName: to}); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// wantSentBackOnce makes both passes of a system call.
+func wantSentBackOnce(t *testing.T, request func() gofuse.Status) {
+	t.Helper()
+	for pass, want := range []gofuse.Status{estale, gofuse.OK} {
+		if got := request(); got != want {
+			t.Errorf("pass %d: %v, want %v", pass+1, got, want)
+		}
+	}
 }
 
 // The log keeps the names that may be in use, and reuses the space of the others.

@@ -34,7 +34,7 @@ import (
 // retries are the threads that were answered with ESTALE.
 type retries struct {
 	count atomic.Int32 // of threads, so that other requests need not take mu
-	// horizon is when, on nameTable.now, an unseen thread was last sent back. Names that were out of use by then do
+	// horizon is when, on nameTable.now, an unseen thread was last sent back. Names that were not recent by then do
 	// not send a rename back again (checkRename).
 	horizon atomic.Int64
 
@@ -202,7 +202,7 @@ func (b *Bridge) checkRename(h *gofuse.InHeader, at entry, n *node, a *fop.Iatt)
 		horizon := time.Duration(b.retries.horizon.Load())
 		doubtful = slices.DeleteFunc(doubtful, func(c *cachedName) bool {
 			name := b.names.read(c)
-			return name.expires < horizon && !name.inUse(horizon) // or another thread's first pass may have come by it
+			return !name.isRecent(horizon) // or another thread's first pass may have come by it
 		})
 	} else if !call.isRename() {
 		return gofuse.OK
@@ -280,6 +280,6 @@ const expiryMargin = 50 * time.Millisecond
 // this is rare, the kernel then keeps no names in their directories while other clients go on changing them.
 func (b *Bridge) outwait(stale []*cachedName) {
 	if b.names.contest(stale) {
-		sleep.For(b.mounted, min(b.opts.EntryTimeout, time.Second)+requestDelay+expiryMargin)
+		sleep.For(b.mounted, min(b.opts.EntryTimeout, 2*time.Second)+requestDelay+expiryMargin)
 	}
 }
