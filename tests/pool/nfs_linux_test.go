@@ -143,11 +143,15 @@ func TestNFSOnOneMachine(t *testing.T) {
 	runGuest(t, "testdata/nfs.sh")
 }
 
-// startDocker starts a daemon whose image busybox has only this machine's sh.
+// startDocker starts a daemon whose image busybox has only this machine's sh. If dockerd started containerd itself, it
+// would give that 15 s, which is too little for User Mode Linux on a busy machine.
 func (c *linuxClient) startDocker() {
 	c.Sh("mount -t sysfs sys /sys; mount -t cgroup2 none /sys/fs/cgroup; mount -t tmpfs etc /etc/docker;" +
-		"DOCKER_RAMDISK=1 setsid dockerd --data-root /run/docker-data --storage-driver vfs" +
-		" --iptables=false --bridge=none >/run/dockerd.log 2>&1 &")
+		`echo 'disabled_plugins = ["cri", "opt"]' >/run/containerd.toml;` +
+		"setsid containerd --config /run/containerd.toml --root /run/containerd-data >/run/containerd.log 2>&1 &")
+	c.Sh("until ctr version; do pgrep -x containerd; sleep 1; done")
+	c.Sh("DOCKER_RAMDISK=1 setsid dockerd --data-root /run/docker-data --storage-driver vfs --iptables=false" +
+		" --bridge=none --containerd /run/containerd/containerd.sock >/run/dockerd.log 2>&1 &")
 	c.Sh("until docker info; do pgrep dockerd; sleep 1; done;" +
 		"tar -ch /bin/sh $(ldd /bin/sh | grep -o '/[^ ]*') | docker import - busybox")
 }
