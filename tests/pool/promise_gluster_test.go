@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // With the feature "gluster", client 4 of the promise test is GlusterFS's own mount. It runs on the machine of client
@@ -93,6 +94,30 @@ func (e episode) freezesGluster() bool {
 	return slices.ContainsFunc(e.faults, func(f fault) bool {
 		return f.name == "freeze-client" && f.target == glusterHost
 	})
+}
+
+// awaitGlusterMove waits until a mount whose server has lost power has one gateway again for its calls and its volfile.
+// If the server is soon back, the calls return to it. The idle connection for the volfile is found dead only by a
+// keepalive, 20 s after its last use. The mount then asks another server, and so moves. That fails its locked and
+// unsynced files a second time, which is still a result of the power failure.
+func (t *trial) awaitGlusterMove() {
+	host := t.clients[glusterHost]
+	if !t.plan.has("gluster") || !t.episode.causes("power") || host.programs == nil {
+		return
+	}
+	hasBoth := func(n *node) bool {
+		sockets, _ := in(t.t.Context(), n.ns, "ss", "-Htp", "state", "established", "dst", host.addr).Output()
+		return slices.ContainsFunc(gofsd.Running(n.path("run/vols/gofs.gateway/*.pid")), func(pid int) bool {
+			return strings.Count(string(sockets), fmt.Sprintf("pid=%d,", pid)) >= 2
+		})
+	}
+	t.eventually(patience, func() string {
+		if !slices.ContainsFunc(t.nodes, hasBoth) {
+			return "GlusterFS's mount has not fetched its volfile again"
+		}
+		return ""
+	})
+	t.note("GlusterFS's mount has its volfile from the gateway that it uses")
 }
 
 // end is called when an episode's repairs are complete.

@@ -529,11 +529,14 @@ func (t *trial) cause(e episode) {
 
 // resume starts the clients that have crashed, and waits until all programs work again.
 func (t *trial) resume() {
-	t.gluster.end()
 	for i, c := range t.clients {
 		if !t.episode.spares(i) {
 			c.hits[len(c.hits)-1].ended = time.Now()
 		}
+	}
+	t.awaitGlusterMove()
+	t.gluster.end()
+	for i, c := range t.clients {
 		if c.programs == nil {
 			t.mountOn(c, "vol", "")
 			t.startPrograms(i)
