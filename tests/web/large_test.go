@@ -97,7 +97,8 @@ func serve(t *testing.T, routes mgmt.Routes) (url, full, readOnly string, stop f
 	t.Cleanup(wg.Wait)
 	wg.Go(func() {
 		web.Serve(ctx, l, web.Config{Routes: routes, State: func() *store.State { return state },
-			Audit: func(mgmt.AuditEntry) {}, Log: slog.New(slog.DiscardHandler)})
+			Hurried: func(ctx context.Context) context.Context { return ctx },
+			Audit:   func(mgmt.AuditEntry) {}, Log: slog.New(slog.DiscardHandler)})
 	})
 	return "https://" + l.Addr().String(), anna.Text(), guest.Text(), stop
 }
