@@ -133,6 +133,38 @@ func TestToldOfTheWholeLease(t *testing.T) {
 	})
 }
 
+// A brick that drops out with everything synced keeps its dirty mark, and is blamed only by the next lease. The client
+// tells that it has found the brick clean, but not if the others may have lost power since.
+func TestToldOfCleanBrick(t *testing.T) {
+	for name, reconnects := range map[string]bool{"connected": false, "reconnected": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newMissing(t)
+				m.write(m.file, 5, 10)
+				if _, err := m.file.Fsync(ctx, &fop.FsyncReq{Req: req()}); err != nil {
+					t.Fatal(err)
+				}
+				m.c.links[1].SetDown(true)
+				m.rest()
+				want := []string{"trusted.afr.v-client-1"}
+				if reconnects {
+					m.c.links[0].SetDown(true)
+					m.c.links[0].SetDown(false)
+					m.rest()
+					want = nil
+				}
+				m.write(m.file, 50, 1)
+				m.rest()
+				m.says(0, fop.Span{Off: 50, End: 51})
+				r, err := m.bricks[0].Brick().Regions(ctx, &fop.InodeReq{Req: req(), GFID: m.gfid})
+				if err != nil || !slices.Equal(r.FoundClean, want) {
+					t.Errorf("brick 0 says %+v, %v; want %q found clean", r, err, want)
+				}
+			})
+		})
+	}
+}
+
 // A file that is in use for hours is made durable now and then: a brick misses only what came
 // since.
 func TestLongLease(t *testing.T) {

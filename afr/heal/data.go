@@ -246,12 +246,14 @@ func (j *job) identical(ctx context.Context, l *lock, c *copies, stored set) boo
 //   - No other change was in progress, since only sinks are dirty. A dirty sink dropped out during a change, so either
 //     it is blamed for all of it or the others are dirty too. A healer that clears such marks blames offline sinks for
 //     the whole file.
+//   - The blaming copies have not lost such marks in a blackout, since a lease has found each dirty sink clean after
+//     they started.
 func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer) *fop.Spans {
 	d := c.m.Direct(changes.Data)
 	if j.full || j.source >= 0 || d.Doubt != changelog.Certain || d.Differ || c.m.Unread != 0 {
 		return nil
 	}
-	all := &fop.Spans{}
+	all, dirtySinks := &fop.Spans{}, t.to&^c.m.NotDirty(changes.Data)
 	for i := range c.m.Replied.Each {
 		blames := false
 		for k := range len(j.h.children) {
@@ -265,7 +267,11 @@ func (j *job) dirtyRegions(ctx context.Context, l *lock, c *copies, t *transfer)
 		}
 		known := j.askRegions(ctx, l, i)
 		for k := range len(j.h.children) {
-			if known.Covered[j.h.Keys[k]] != c.m.Pending[i][k][changes.Data] {
+			key, pending := j.h.Keys[k], c.m.Pending[i][k][changes.Data]
+			if known.Covered[key] != pending {
+				return nil
+			}
+			if pending != 0 && dirtySinks.Has(k) && !slices.Contains(known.FoundClean, key) {
 				return nil
 			}
 		}

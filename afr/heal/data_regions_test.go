@@ -89,6 +89,39 @@ func TestMissedRangesWhileOffline(t *testing.T) {
 	}
 }
 
+// A brick that drops out under a lease keeps that lease's dirty mark, whose regions the others know.
+func TestMissedRangesOfDirtyBrick(t *testing.T) {
+	r := newRig(t, 3, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "")
+	write(t, r.client, g, 0, random(4<<20, 1))
+	r.remount()
+	write(t, r.client, g, 777, random(1000, 2))
+	r.links[1].SetDown(true)
+	write(t, r.client, g, 9000, random(1000, 3))
+	r.without(1, func() { write(t, r.client, g, 20000, random(1000, 4)) })
+	if sum := r.healAll(); sum.BytesCompared > 3000 {
+		t.Errorf("%d bytes were compared", sum.BytesCompared)
+	}
+	r.wantEqual()
+}
+
+// In a blackout only brick 1 has kept a write and its dirty mark. It returns after the others have served another
+// write, whose region is not all that differs.
+func TestLateBrickHasKeptWrite(t *testing.T) {
+	const size = 4 << 20
+	r := newRig(t, 3, false, nil)
+	g := create(t, r.client, fop.RootGFID, "f", "")
+	write(t, r.client, g, 0, random(size, 1))
+	r.remount()
+	r.mark(1, g, changelog.DirtyKey, changes.One(changes.Data))
+	write(t, r.bricks[1], g, size/2, random(3000, 2))
+	r.without(1, func() { write(t, r.client, g, 777, random(3000, 3)) })
+	write(t, r.client, g, 9000, random(3000, 4)) // a lease that finds it dirty cannot vouch for it either
+	r.remount()
+	r.healAll()
+	r.wantEqual()
+}
+
 func appendTo(t *testing.T, x xlator.Xlator, g fop.GFID, data []byte) {
 	t.Helper()
 	o, err := x.Open(ctx, &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_WRONLY | syscall.O_APPEND})

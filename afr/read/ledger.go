@@ -55,7 +55,7 @@ func conditionOf(m *changelog.Matrix, own changes.Counters) lease.Condition {
 				dirty |= quorum.Of(i)
 			}
 		}
-		found.Good[c], found.Quiet = m.Readable(c), found.Quiet && dirty == 0
+		found.Good[c], found.Dirty[c], found.Quiet = m.Readable(c), dirty, found.Quiet && dirty == 0
 		found.Interrupted[c] = dirty != 0 &&
 			(c == changes.Entry || dirty&m.PossibleSources(c) != 0 && !m.Quorum.Met(found.Good[c]&^dirty))
 	}

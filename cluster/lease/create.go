@@ -53,6 +53,7 @@ func (t *Table) Adopt(l *Lease, blamed, wrong set) {
 	l.complete, l.alike = good, good == t.group.All() && wrong == 0
 	l.good = [3]set{good, good, good}
 	l.good[changes.Metadata] &^= wrong
+	l.noteClean(good)
 	l.blamed, l.accused, l.quiet = [3]set{blamed, blamed, 0}, blamed, true
 	if l.askedDelegation { // otherwise the first change that wants a delegation may ask at once
 		t.noteDelegation(l, l.grantedDelegation)

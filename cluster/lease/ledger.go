@@ -34,6 +34,7 @@ type Condition struct {
 	Good          [changes.Classes]quorum.Set // the copies that have missed nothing
 	Stale         quorum.Set                  // the bricks that are blamed for data or metadata
 	Interrupted   [changes.Classes]bool       // good copies may differ, because a change did not finish
+	Dirty         [changes.Classes]quorum.Set // the copies that have a dirty mark, apart from the caller's
 	Blameless     bool                        // no brick is blamed for anything
 	Quiet         bool                        // no copy is dirty, apart from the caller's mark
 	Alike         bool                        // every brick has a copy, and all are the same

@@ -27,6 +27,31 @@ type regions struct {
 	// anywhere is set if a stale copy took part in a change whose offset each brick picks, such as an append. It may
 	// then differ outside the tracked ranges.
 	anywhere bool
+	// foundClean is Inode.clean as of the grant.
+	foundClean set
+}
+
+// foundClean are the children that leases have found without a dirty mark for data, since version. A child that has
+// been connected since then cannot have lost, in a blackout, a write for which one of these is dirty now.
+//
+// It outlasts a lease, since a child that drops out with everything synced is blamed only by the next one.
+type foundClean struct {
+	children set
+	version  uint64 // a View.Version
+}
+
+// noteClean records the children that have granted the lease without an earlier mark.
+func (l *Lease) noteClean(children set) {
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	known := &l.in.clean
+	for i := range l.granted.Each {
+		if l.connections[i] > known.version {
+			*known = foundClean{version: l.connections[i]}
+		}
+	}
+	known.children |= children
+	l.regions.foundClean = known.children
 }
 
 // noteBlame records that the children in by have blamed those in missed for data.
@@ -59,8 +84,13 @@ func (l *Lease) ChangedAnywhere() {
 func (r *regions) tell(i int, ledger Ledger, it *fop.ReleaseItem) {
 	if r.blames != nil {
 		for j, n := range r.blames[i] {
-			if n > 0 {
-				it.Covers = append(it.Covers, ledger.Blame(changes.Counters{changes.Data: n}, quorum.Of(j))...)
+			if n == 0 {
+				continue
+			}
+			for _, blame := range ledger.Blame(changes.Counters{changes.Data: n}, quorum.Of(j)) {
+				if it.Covers = append(it.Covers, blame); r.foundClean.Has(j) {
+					it.FoundClean = append(it.FoundClean, blame.Name)
+				}
 			}
 		}
 	}

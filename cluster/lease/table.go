@@ -41,6 +41,7 @@ type Inode struct {
 	doubts  uint64 // how often Table.Forget was called; guarded by mu
 
 	locking lockRequests // guarded by mu
+	clean   foundClean   // guarded by mu
 
 	contents slot // data and attributes; guarded by mu
 	names    slot // of a directory; guarded by mu

@@ -89,6 +89,7 @@ func releaseReq(m *message, q *fop.ReleaseReq) {
 		m.spans(10, &e.Missed)
 		number(m, 11, &e.MarksLeft)
 		m.flag(12, &e.Break)
+		m.texts(13, &e.FoundClean)
 	})
 	m.flag(4, &q.Alone)
 	m.flag(5, &q.Fsyncdir)

@@ -118,7 +118,8 @@ func (m *message) space(num protowire.Number, s *fop.Space) {
 	})
 }
 
-// regions are the fields num, how many changes are covered by pending key, and num+1, the spans.
+// regions are three fields from num on: how many changes are covered by pending key, the spans, and the keys that were
+// found clean.
 func (m *message) regions(num protowire.Number, a *fop.Regions) {
 	keys := slices.Sorted(maps.Keys(a.Covered))
 	list(m, num, &keys, func(key *string) {
@@ -135,6 +136,7 @@ func (m *message) regions(num protowire.Number, a *fop.Regions) {
 		}
 	})
 	m.spanSet(num+1, &a.Spans)
+	m.texts(num+2, &a.FoundClean)
 }
 
 func (m *message) spanSet(num protowire.Number, set *fop.Spans) {

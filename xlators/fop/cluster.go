@@ -189,6 +189,9 @@ type ReleaseItem struct {
 	// Covers adds to the known regions.
 	Covers []Xattr
 	Missed []Span
+	// FoundClean are the names in Covers whose bricks the client has seen without a dirty mark for data, since it
+	// connected to this one.
+	FoundClean []string
 }
 
 // ReleaseReq ends many locks in one message. First the changes under them are made durable (Sync). Then their marks are

@@ -260,4 +260,8 @@ const MostLinks = 500
 type Regions struct {
 	Covered map[string]uint32
 	Spans   Spans
+	// FoundClean are the pending keys of the bricks that had no dirty mark at some time since the answering brick's
+	// process began. The mark of a brick that is not listed may stand for a change that a blackout has erased
+	// everywhere else.
+	FoundClean []string
 }

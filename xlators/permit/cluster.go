@@ -58,7 +58,7 @@ func (v *View) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRepl
 		c.counters(item.Undo)
 		if c.marks(item.GFID); c.err != nil && !fop.IsGone(c.err) {
 			item.MarksLeft += marksUndone(item.Undo)
-			item.Undo, item.EntryDelete, item.Covers, item.Missed = nil, nil, nil, nil
+			item.Undo, item.EntryDelete, item.Covers, item.Missed, item.FoundClean = nil, nil, nil, nil, nil
 		}
 	}
 	return v.child.Release(ctx, &allowed)

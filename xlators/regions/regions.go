@@ -5,6 +5,9 @@
 // where it has changed data under the lease (fop.ReleaseItem.Covers, Missed). If as many counters are covered as are
 // pending against a brick, the regions are all that it lacks.
 //
+// The client also tells which of those bricks it has found clean (FoundClean). Their dirty marks are then younger than
+// this process, so they cannot stand for a write that this brick has lost in a power failure.
+//
 // Other counters are never covered, and then the whole file is compared. Examples: those of GlusterFS, of a healer, of
 // a client that died before it could tell, and those from before this process of the brick.
 //
@@ -114,6 +117,9 @@ func (x *Tracker) cover(it *fop.ReleaseItem, pending []fop.Xattr) {
 	for _, c := range it.Covers {
 		if n := dataDelta(c.Value); n > 0 {
 			r.Covered[c.Name] += uint32(n)
+		}
+		if slices.Contains(it.FoundClean, c.Name) && !slices.Contains(r.FoundClean, c.Name) {
+			r.FoundClean = append(r.FoundClean, c.Name)
 		}
 	}
 	x.widen(r, it.Missed)
@@ -254,5 +260,6 @@ func (c control) Regions(_ context.Context, q *fop.InodeReq) (*fop.Regions, erro
 	if r == nil {
 		return nil, syscall.ENODATA
 	}
-	return &fop.Regions{Covered: maps.Clone(r.Covered), Spans: r.Spans.Clone()}, nil
+	return &fop.Regions{Covered: maps.Clone(r.Covered), Spans: r.Spans.Clone(),
+		FoundClean: slices.Clone(r.FoundClean)}, nil
 }
