@@ -20,6 +20,9 @@ const (
 	credit = 100 * time.Millisecond
 	// longestPiece and longestRest keep a job going after a piece has hung.
 	longestPiece, longestRest = 5 * time.Second, 30 * time.Second
+	// Charged work is remembered in slots of this length, of which so many cover the longest piece.
+	slot  = 100 * time.Millisecond
+	slots = longestPiece/slot + 1
 )
 
 // A disk is what the bricks on one filesystem know together. It has no lock, since a brick can die or be frozen at any
@@ -35,8 +38,25 @@ type disk struct {
 
 // rests are those of all jobs in one mode.
 type rests struct {
-	paid atomic.Int64 // when the last piece ended, up to which moment all work has been charged
-	end  atomic.Int64 // when the rests for all pieces so far are over
+	end     atomic.Int64        // when the rests for all pieces so far are over
+	last    atomic.Int64        // when the last piece ended
+	charged [slots]atomic.Int64 // a ring: the work that has been charged for the pieces that ended in each slot
+}
+
+// addPiece enters a piece that has just ended, and returns how much of it is not yet charged for other pieces. That is
+// the time since the last one ended, or more if those that ended meanwhile were too short to cover the rest.
+func (r *rests) addPiece(now, took time.Duration) time.Duration {
+	last := time.Duration(r.last.Swap(int64(now)))
+	for n := max(last/slot, now/slot-slots) + 1; n <= now/slot; n++ {
+		r.charged[n%slots].Store(0)
+	}
+	uncovered := took
+	for n := max(now-took, 0) / slot; n <= now/slot; n++ {
+		uncovered -= time.Duration(r.charged[n%slots].Load())
+	}
+	uncovered = max(uncovered, min(took, now-last), 0)
+	r.charged[now/slot%slots].Add(int64(uncovered))
+	return uncovered
 }
 
 func (d *disk) restsOf(parts uint8) *rests {
@@ -123,7 +143,7 @@ func (a *Account) Book(q *fop.BusyReq) fop.BusyReply {
 // applications have lost that time only once.
 func (d *disk) charge(now, took time.Duration, parts uint8) {
 	r := d.restsOf(parts)
-	took = max(min(took, now-time.Duration(r.paid.Swap(int64(now)))), 0)
+	took = r.addPiece(now, took)
 	waited := time.Duration(d.waited.Swap(0))
 	charge := min(took, waited)
 	d.waited.Add(int64(min(waited-charge, memory)))

@@ -203,6 +203,32 @@ func TestWorkersRestTogether(t *testing.T) {
 	})
 }
 
+// A healer reports a short piece every few milliseconds. The time between those is still charged to a long piece.
+func TestLongPiecesBesideShortOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const all = 10 * time.Minute
+		ctx, stop := context.WithTimeout(t.Context(), all)
+		defer stop()
+		b := newBrick()
+		b.CallBegins()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				time.Sleep(30 * ms)
+				RestAtMost(ctx, b.asking(Normal), 2*ms, 24*ms)
+			}
+		})
+		var worked time.Duration
+		for j := Begin(b.asking(Normal)); j.Next(ctx) == nil; worked += time.Second {
+			time.Sleep(time.Second)
+		}
+		if share := float64(worked) / float64(all); share < 0.1 || share > 1.1/Normal {
+			t.Errorf("the long pieces get %.3f of the time", share)
+		}
+	})
+}
+
 // A brick that dies in the middle of a call holds up the jobs of the others for a limited time.
 func TestDeadNeighbor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
