@@ -371,3 +371,16 @@ func TestWrongReleaseIsNoLoss(t *testing.T) {
 		}
 	}
 }
+
+// Starting the brick would make its move begin anew.
+func TestMoveOfTheOnlyCopyIsLeftAlone(t *testing.T) {
+	s := healthy()
+	s.v.Replica, s.v.Sets[0].Bricks = 1, s.b[:1]
+	s.moving()
+	s.b[0].Held = true
+	Examine(s.Health)
+	f := s.Findings[0]
+	if f.Check != "set-quorum" || len(f.Remedies) != 1 || f.Remedies[0].Command != "gofs pool plan" {
+		t.Errorf("the first finding is %+v", f)
+	}
+}

@@ -57,6 +57,8 @@ func (e *exam) setQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 		}
 		if b.Misaddressed {
 			r = renameHost(b.Host)
+		} else if e.isHandingOver(&b) {
+			r = remedy("Wait for the last step of its move; to see the progress", "gofs pool plan")
 		}
 		missing = append(missing, b.Name())
 		if !slices.Contains(remedies, r) {
@@ -135,15 +137,18 @@ func drainDevice(when string, d *mgmt.Device) mgmt.Remedy {
 	return remedy(when, "gofs device drain %s", d.Host+":"+d.Path).With(mgmt.ActionDrainDevice, "", d.ID)
 }
 
+// isHandingOver reports whether a brick has stopped to send its last changes to its copy. Starting it would make its
+// move begin anew.
+func (e *exam) isHandingOver(b *mgmt.BrickHealth) bool {
+	return b.State == mgmt.BrickOffline && b.Held && slices.ContainsFunc(e.Plan, func(m mgmt.PlanItem) bool {
+		return m.Live && m.State == mgmt.ItemRunning && m.Brick == b.Name()
+	})
+}
+
 // brick reports a brick that is offline although its node responds.
 func (e *exam) brick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) {
-	if b.State != mgmt.BrickReset && b.State != mgmt.BrickOffline {
+	if b.State != mgmt.BrickReset && b.State != mgmt.BrickOffline || e.isHandingOver(b) {
 		return
-	}
-	if b.State == mgmt.BrickOffline && b.Held && slices.ContainsFunc(e.Plan, func(m mgmt.PlanItem) bool {
-		return m.Live && m.State == mgmt.ItemRunning && m.Brick == b.Name()
-	}) {
-		return // it is sending its last changes to its copy, and starting it would make the move begin anew
 	}
 	reason := strings.TrimSuffix(cmp.Or(b.Reason, "it is not running"), ".")
 	if when, waits := strings.CutPrefix(reason, mgmt.Unstarted); waits {
