@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // checks orders the findings of one severity by their Check. Those that are not listed come first.
@@ -79,10 +80,6 @@ func sumUp(v *mgmt.VolumeHealth) {
 	for i := range v.Sets {
 		set := &v.Sets[i]
 		judgeQuorum(v, set)
-		set.QuorumUnknown = !set.Quorum && set.Missing > 0 && quorumLostWith(v, *set, isKnownDown) == nil &&
-			slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.State == mgmt.BrickUnknown })
-		set.Unfilled = set.Quorum && set.Missing > 0 && set.Filling() > 0 &&
-			quorumLostWith(v, *set, isIncomplete) != nil
 		var pending, split, stuck int
 		var used uint64
 		for _, b := range set.Bricks {
@@ -104,12 +101,29 @@ func sumUp(v *mgmt.VolumeHealth) {
 	}
 }
 
-// isKnownDown is false for a brick whose daemon is silent, since bricks outlive their daemon.
-func isKnownDown(b mgmt.BrickHealth) bool {
-	return b.State != mgmt.BrickOnline && b.State != mgmt.BrickUnknown
+// judgeQuorum applies the clients' rule to the bricks that clients know.
+func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
+	r := safety.Observed(v, set)
+	set.Quorum, set.Missing = r.Serves(r.Online), (r.Known() &^ r.Online).Len()
+	running := where(set, mayRun)
+	set.QuorumUnknown = !set.Quorum && running != r.Online && r.CouldServe(running)
+	set.Unfilled = set.Quorum && set.Missing > 0 && set.Filling() > 0 && !r.CouldServe(r.Online&^r.Filling)
 }
 
-func isIncomplete(b mgmt.BrickHealth) bool { return b.State != mgmt.BrickOnline || b.Filling }
+// mayRun is true also for a brick whose daemon is silent, since bricks outlive their daemon.
+func mayRun(b mgmt.BrickHealth) bool {
+	return b.State == mgmt.BrickOnline || b.State == mgmt.BrickUnknown
+}
+
+// where returns the bricks of a set for which f is true.
+func where(set *mgmt.SetHealth, f func(mgmt.BrickHealth) bool) (s quorum.Set) {
+	for i, b := range set.Bricks {
+		if f(b) {
+			s |= quorum.Of(i)
+		}
+	}
+	return s
+}
 
 // fullest is the brick that limits what a set can take. It is zero if no disk is known.
 func fullest(set *mgmt.SetHealth) (found mgmt.BrickHealth) {
@@ -128,37 +142,6 @@ type disk struct {
 }
 
 func diskOf(b *mgmt.BrickHealth) disk { return disk{b.NodeID, b.Room.Filesystem} }
-
-// judgeQuorum applies the clients' rule to the bricks that clients know.
-func judgeQuorum(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
-	var up quorum.Set
-	known, data := 0, false
-	for _, b := range set.Bricks {
-		if b.State == mgmt.BrickOnline {
-			up, data = up|quorum.Of(known), data || !b.Arbiter
-		}
-		if b.State != mgmt.BrickJoining {
-			known++
-		}
-	}
-	set.Missing = known - up.Len()
-	set.Quorum = known == 0 || data && quorumOf(v, known).Met(up) && staleSurvivor(set) == nil
-}
-
-// quorumOf is the rule for a set of n bricks.
-func quorumOf(v *mgmt.VolumeHealth, n int) quorum.Rule {
-	if v.Redundancy > 0 {
-		return quorum.Dispersed(v.Replica, v.Redundancy)
-	}
-	q, err := quorum.Parse(v.QuorumType, v.QuorumCount, n)
-	switch {
-	case err == nil:
-		return q
-	case q.Count > n: // further bricks are joining
-		return quorum.Rule{N: n, Type: quorum.Fixed, Count: n}
-	}
-	return quorum.Rule{N: n, Type: quorum.Auto} // fixed, and the count is not set yet
-}
 
 // An exam collects the findings of a Health.
 type exam struct{ *mgmt.Health }

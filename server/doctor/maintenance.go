@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // maintenance reminds of a node whose bricks nobody would repair.
@@ -27,7 +28,7 @@ func Obstacles(h *mgmt.Health, node string) []mgmt.Obstacle {
 	found := []mgmt.Obstacle{s.inPool(h.Nodes)}
 	for i := range h.Volumes {
 		for _, set := range h.Volumes[i].Sets {
-			found = append(found, s.inSet(&h.Volumes[i], set)...)
+			found = append(found, s.inSet(&h.Volumes[i], &set)...)
 		}
 	}
 	return slices.DeleteFunc(found, func(o mgmt.Obstacle) bool { return o.Problem == "" })
@@ -60,73 +61,15 @@ func (s stop) inPool(nodes []mgmt.NodeHealth) mgmt.Obstacle {
 }
 
 // inSet checks that a set keeps its quorum, and that the bricks that stay have all files and all clients.
-func (s stop) inSet(v *mgmt.VolumeHealth, set mgmt.SetHealth) (out []mgmt.Obstacle) {
-	own := func(b mgmt.BrickHealth) bool { return b.NodeID == s.node }
-	i := slices.IndexFunc(set.Bricks, func(b mgmt.BrickHealth) bool { // bricks outlive their daemon
-		return own(b) && (b.State == mgmt.BrickOnline || b.State == mgmt.BrickUnknown)
-	})
-	if i < 0 {
+func (s stop) inSet(v *mgmt.VolumeHealth, set *mgmt.SetHealth) []mgmt.Obstacle {
+	own := where(set, func(b mgmt.BrickHealth) bool { return b.NodeID == s.node })
+	if own&where(set, mayRun) == 0 {
 		return nil
 	}
-	add := func(lasting bool, problem string) {
-		out = append(out, mgmt.Obstacle{Lasting: lasting,
-			Problem: fmt.Sprintf("Set %d of volume %s %s.", set.Number, v.Name, problem)})
-	}
-	gone := func(b mgmt.BrickHealth) bool { return s.going[b.NodeID] || isIncomplete(b) }
-	if names := quorumLostWith(v, set, own); names != nil {
-		add(true, "has no quorum without "+some(names))
-	} else if names := quorumLostWith(v, set, gone); names != nil {
-		add(false, "would have no quorum without "+some(names))
-		return out
-	}
-	if why := lagBehind(v, set, &set.Bricks[i]); why != "" {
-		add(false, why)
+	going := where(set, func(b mgmt.BrickHealth) bool { return s.going[b.NodeID] })
+	out := safety.Observed(v, set).MayStop(own, going, set.OnlyCopy != nil)
+	for i, o := range out {
+		out[i].Problem = fmt.Sprintf("Set %d of volume %s %s.", set.Number, v.Name, o.Problem)
 	}
 	return out
-}
-
-// quorumLostWith returns the names of the bricks that are gone, or nil if the others are a quorum.
-func quorumLostWith(v *mgmt.VolumeHealth, set mgmt.SetHealth, gone func(mgmt.BrickHealth) bool) (names []string) {
-	set.Bricks = slices.Clone(set.Bricks)
-	for i, b := range set.Bricks {
-		set.Bricks[i].Behind = false // it lasts only until the brick has caught up, which lagBehind waits for
-		switch {
-		case b.State == mgmt.BrickJoining:
-		case gone(b):
-			set.Bricks[i].State, names = mgmt.BrickOffline, append(names, b.Name())
-		default:
-			set.Bricks[i].State = mgmt.BrickOnline
-		}
-	}
-	if judgeQuorum(v, &set); set.Quorum {
-		return nil
-	}
-	return names
-}
-
-// lagBehind says in what the rest of a set may depend on the brick that is leaving, or returns "".
-func lagBehind(v *mgmt.VolumeHealth, set mgmt.SetHealth, leaving *mgmt.BrickHealth) string {
-	if set.OnlyCopy != nil {
-		return "depends on an offline brick for the only good copy of something; see gofs doctor"
-	}
-	if v.Replica == 1 || leaving.State != mgmt.BrickOnline { // then the pending heals are its own
-		return ""
-	}
-	for _, b := range set.Bricks {
-		switch {
-		case b.State != mgmt.BrickOnline:
-		case b.Reason != "": // as in quarantine, when nobody has counted yet what it has lost
-			return "waits for " + b.Name() + ": " + b.Reason
-		case b.Heal == nil:
-			return "may need healing: the heal daemon has no count for " + b.Name()
-		case b.Heal.Total > 0:
-			return "has " + count(b.Heal.Total, "entry", "entries") + " to heal"
-		case b.Behind && b.ID != leaving.ID:
-			return "waits for the pool to confirm that " + b.Name() + " has caught up"
-		case b.Mounts < leaving.Mounts:
-			return "has " + count(leaving.Mounts-b.Mounts, "mount that is", "mounts that are") + " not connected to " +
-				b.Name()
-		}
-	}
-	return ""
 }

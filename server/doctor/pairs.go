@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // twoCopies reports what a volume with two copies cannot survive.
@@ -20,7 +21,7 @@ func (e *exam) twoCopies(v *mgmt.VolumeHealth) {
 			fmt.Sprintf("Volume %s has two copies in a pool of two servers: if the one that votes crashes, the volume "+
 				"stops until it is back, or until you run 'gofs cluster recover' on the other.", v.Name),
 			remedy("Add a third server to break ties; it needs no brick", "gofs peer probe NEW-SERVER"))
-	case v.Sets[0].Witnessed || !quorumOf(v, 2).Divides():
+	case v.Sets[0].Witnessed || !safety.Observed(v, &v.Sets[0]).Divides():
 	default:
 		first := remedy("Let the pool break ties", "gofs volume reset %s cluster.quorum-type", v.Name)
 		if v.QuorumType == "" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pkg/xattr"
 
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/healindex"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -21,6 +22,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -83,10 +85,7 @@ func (ds *Devices) keep(ctx context.Context, x *store.Discard) error {
 	return err
 }
 
-// stillNeeded tells whether x was replaced by a brick that is not known to be filled. If the other copies were lost
-// meanwhile, x would be all that is left. The same goes for its snapshots, and for blocks that have rotted elsewhere.
-//
-// All bricks of the set have to vouch for the new one, unless x takes the space in which a silent one could be rebuilt.
+// stillNeeded tells whether x was replaced by a brick that is not known to have all its files and snapshots.
 func (ds *Devices) stillNeeded(ctx context.Context, x *store.Discard) bool {
 	s := ds.pool.State()
 	v := s.VolumeWithID(x.VolumeID)
@@ -99,40 +98,29 @@ func (ds *Devices) stillNeeded(ctx context.Context, x *store.Discard) bool {
 	} else if v.RebuildOf(i) != nil || v.LacksSnapshots(i) {
 		return true
 	}
-	var silent []store.Brick
-	for _, b := range v.SetOf(i) {
-		q := mgmt.AskBlame.Question(v.Name, b.Name(), &mgmt.BlameAsk{Bricks: []string{x.ID}, Any: true})
+	r, blame := safety.Configured(v, i), &mgmt.BlameAsk{Bricks: []string{x.ID}, Any: true}
+	var wanting quorum.Set
+	for k, b := range v.SetOf(i) {
+		q := mgmt.AskBlame.Question(v.Name, b.Name(), blame)
 		answers, _ := pool.Each(ctx, ds.pool, []string{b.Node}, bricks.Limit(q), mgmt.MemberAskBricks, q)
-		if len(answers[b.Node]) != 1 {
-			silent = append(silent, b)
-		} else if r, err := mgmt.AskBlame.Read(&answers[b.Node][0]); err != nil {
-			silent = append(silent, b)
-		} else if r.More || len(r.Inodes) > 0 || len(r.Corrupt) > 0 || r.Lost {
-			return true
+		if len(answers[b.Node]) == 1 {
+			r.Hear(blame, &answers[b.Node][0])
+		}
+		if isInTheWay(s, x, b) {
+			wanting |= quorum.Of(k)
 		}
 	}
-	return len(silent) > 0 && !(canDoWithout(v, i, silent) && isInTheWay(s, x, silent))
+	return !r.MayDelete(i%v.Replica, wanting)
 }
 
-// canDoWithout reports whether brick i and the others of its set that are not silent know of every change.
-func canDoWithout(v *store.Volume, i int, silent []store.Brick) bool {
-	rest := v.Replica - len(silent)
-	if _, paired := v.Partner(i); slices.Contains(silent, v.Bricks[i]) {
-		return false
-	} else if paired {
-		return !v.IsBehind(i)
-	}
-	return 2*rest > v.Replica && rest >= v.DataBricks()
-}
-
-// isInTheWay reports whether the device of x has room for one of some bricks only without x.
-func isInTheWay(s *store.State, x *store.Discard, others []store.Brick) bool {
+// isInTheWay reports whether the device of x has room for b only without x.
+func isInTheWay(s *store.State, x *store.Discard, b store.Brick) bool {
 	d := s.Devices[x.Device]
 	if d == nil {
 		return false
 	}
 	free := d.Size - min(d.Size, s.Uses()[d.ID].Promised)
-	return slices.ContainsFunc(others, func(b store.Brick) bool { return free < b.Size && b.Size <= free+x.Size })
+	return free < b.Size && b.Size <= free+x.Size
 }
 
 // remove removes the directory of x if it has the volume's mark, which goes last.

@@ -154,6 +154,7 @@ func TestPlan(t *testing.T) {
 		},
 		"an arbiter never serves alone": func(w *world, v *store.Volume) {
 			v.Arbiter, w.tweak = 1, func(h *mgmt.Health) { h.Volumes[0].QuorumType = "none" }
+			v.SetOptions([]store.Option{{Key: "cluster.quorum-type", Value: "none"}})
 			w.fail("s2/0")
 			w.after(0)
 			w.expect(diskDelay, "ready")

@@ -9,6 +9,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
@@ -208,12 +209,7 @@ func (b brick) whyNoHealing() string {
 
 // mayServeAlone reports whether a brick can have changes of which no other has a record.
 func (b brick) mayServeAlone() bool {
-	v := b.health
-	if partner, paired := b.volume.Partner(b.index); paired {
-		return b.volume.IsBehind(partner)
-	}
-	return v.Redundancy == 0 && !b.Arbiter &&
-		(v.Replica == 2 || v.QuorumType == "none" || v.QuorumType == "fixed" && v.QuorumCount == "1")
+	return safety.Configured(b.volume, b.index).MayServeAlone(b.index % b.volume.Replica)
 }
 
 // isLevel reports whether the others have all that a brick has. Of an offline one we only know whether that was so.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // A client that does not know a new brick changes files on the others alone, without blaming the new one. If the new
@@ -91,7 +92,7 @@ func (vs *Volumes) stalledSet(ctx context.Context, v *store.Volume, paths []stri
 		if b.Node != vs.pool.Self() || !slices.Contains(paths, b.Path) {
 			continue
 		}
-		if !survivorIsBehind(v, i) && !hidesBlame(v, len(vs.offline(ctx, v, i))) {
+		if r := safety.Configured(v, i); !r.MayBeAhead(r.Named(vs.offline(ctx, v, i)...)) {
 			return nil
 		}
 		bricks = append(bricks, v.SetOf(i)...)

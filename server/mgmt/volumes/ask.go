@@ -10,6 +10,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // An answer is what one brick answered.
@@ -49,6 +50,18 @@ func ask[Q, R any](
 		out = append(out, a)
 	}
 	return out
+}
+
+// hear puts q to the bricks of some sets of v, on all nodes at once, and enters their answers.
+func (vs *Volumes) hear(ctx context.Context, v *store.Volume, q *mgmt.BlameAsk, sets ...*safety.Report) {
+	asked := slices.DeleteFunc(slices.Clone(v.Bricks), func(b store.Brick) bool {
+		return !slices.ContainsFunc(sets, func(r *safety.Report) bool { return r.WithIDs(b.ID) != 0 })
+	})
+	for _, a := range ask(ctx, vs, only(v, asked...), "", mgmt.AskBlame, q) {
+		for _, r := range sets {
+			r.Hear(q, &a.BrickAnswer)
+		}
+	}
 }
 
 // started returns a volume that can be asked about. format is the sentence if it is not started, with its name.

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // A new copy is empty, and no file may be changed without a quorum of good copies. If clients knew all new copies of a
@@ -22,7 +24,7 @@ func (c *brickChange) hideSome(ctx context.Context, after []store.Brick, replica
 	for first := 0; first < len(after); first += replica {
 		set := after[first : first+replica]
 		old := slices.DeleteFunc(slices.Clone(set), func(b store.Brick) bool { return b.Joins })
-		good, down, err := c.vs.goodCopies(ctx, c.v, old)
+		good, down, err := c.vs.goodCopies(ctx, c.v, first/replica*c.v.Replica, old)
 		if err != nil {
 			return err
 		}
@@ -50,13 +52,16 @@ func mostCopies(good int) int {
 	return 2*good - 1
 }
 
-// goodCopies returns how many bricks of a set, at least, have a good copy of each inode. Inodes without any good copy
-// are left out: waiting does not help them. down is a brick that does not run.
+// goodCopies asks the set of brick i how many of some of its bricks have a good copy of each inode. down is one of them
+// that does not run.
 func (vs *Volumes) goodCopies(
-	ctx context.Context, v *store.Volume, set []store.Brick) (good int, down string, err error) {
+	ctx context.Context, v *store.Volume, i int, some []store.Brick) (good int, down string, err error) {
 
-	ids := idsOf(set)
-	return countGoodCopies(v, ask(ctx, vs, v, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: ids}), ids)
+	r, q := safety.Configured(v, i), &mgmt.BlameAsk{Bricks: idsOf(some)}
+	vs.hear(ctx, v, q, r)
+	s := r.WithIDs(q.Bricks...)
+	good, err = r.GoodCopies(s)
+	return good, cmp.Or(r.Names(s &^ r.Online)...), err
 }
 
 func idsOf(bricks []store.Brick) (ids []string) {
@@ -64,36 +69,6 @@ func idsOf(bricks []store.Brick) (ids []string) {
 		ids = append(ids, b.ID)
 	}
 	return ids
-}
-
-// countGoodCopies is goodCopies for the answers of bricks that were asked about ids.
-func countGoodCopies(v *store.Volume, answers []blameAnswer, ids []string) (good int, down string, err error) {
-	missed, asked := blames{}, 0
-	for _, a := range answers {
-		if !slices.Contains(ids, a.ID) {
-			continue
-		}
-		asked++
-		switch {
-		case !a.Online:
-			return 0, a.Name(), nil
-		case a.Err != nil:
-			return 0, "", mgmt.Errorf("Cannot get the pending heals of brick %s: %v", a.Name(), a.Err)
-		case a.Reply.More:
-			return 1, "", nil
-		}
-		missed.add(a.Reply)
-	}
-	if asked < len(ids) {
-		return 0, "", mgmt.Errorf("Not all bricks of volume %s have reported their pending heals", v.Name)
-	}
-	good = len(ids)
-	for _, by := range missed {
-		if n := len(ids) - len(by); n > 0 {
-			good = min(good, n)
-		}
-	}
-	return good, "", nil
 }
 
 // looks says when to look again whether hidden bricks of a volume may be shown. Bricks read the marks of all their
@@ -151,7 +126,7 @@ func (vs *Volumes) showIn(ctx context.Context, v *store.Volume, set []store.Bric
 	if !slices.ContainsFunc(set, own) || slices.ContainsFunc(present, func(b store.Brick) bool { return !b.Runs() }) {
 		return false, nil
 	}
-	good, down, err := vs.goodCopies(ctx, v, present)
+	good, down, err := vs.goodCopies(ctx, v, v.BrickCalled(set[0].Name()), present)
 	if err != nil || down != "" {
 		return false, err
 	}

@@ -91,12 +91,6 @@ func (c *brickChange) checkReplaceable(ctx context.Context, i int) error {
 	return c.checkCopies(ctx, []int{i})
 }
 
-// howToConsent ends a refusal to give up one of the offline bricks of a set.
-func (c *brickChange) howToConsent(offline []string) string {
-	return "Bring back " + strings.Join(offline, " or ") + " if you can. Otherwise accept the loss, and " +
-		"try again: gofs volume set " + c.v.Name + " " + mgmt.LoseChanges + " " + strings.Join(offline, ",")
-}
-
 // markLost has the heal daemons mark the files whose data is lost with brick i, if that was accepted. Otherwise healing
 // would pass off the stale copies as good, since the new brick does not blame them.
 func (c *brickChange) markLost(ctx context.Context, i int) error {

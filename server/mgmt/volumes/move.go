@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -193,51 +195,33 @@ func (vs *Volumes) whyNotNow(ctx context.Context, v *store.Volume, m *store.Move
 	} else if len(others) == 0 {
 		return ""
 	}
-	set := only(v, v.SetOf(i)...)
-	silent := vs.silentDisk(ctx, set, others) // first, since it takes time, and the marks have to be recent
-	if why := vs.whyIndispensable(ctx, set, i%v.Replica); why != "" || silent == "" {
-		return why
+	r := safety.Configured(v, i)
+	// The probe comes first, since it takes time, and the marks have to be recent.
+	r.Hung = r.Named(vs.silentDisk(ctx, v, others))
+	vs.hear(ctx, v, &mgmt.BlameAsk{Bricks: idsOf(others)}, r)
+	err := r.MayRestart(i % v.Replica)
+	if err == nil {
+		return ""
+	} else if errors.Is(err, safety.ErrUnhealed) {
+		if held, _ := vs.deletedButOpen(ctx, only(v, v.SetOf(i)...), []string{v.Bricks[i].ID}); held != "" {
+			return err.Error() + ". That may wait for these deleted files to be closed: " + held
+		}
 	}
-	return "brick " + silent + " of its set is online, but its disk does not answer"
+	return err.Error()
 }
 
 // silentDisk returns one of some bricks whose disk does not pass a health check now, or "". A brick takes up to a
 // minute to notice that by itself. Clients are waiting for it meanwhile, and could not reclaim their locks from a
 // brick that restarts (TestMoveWaitsForHungDisk).
-func (vs *Volumes) silentDisk(ctx context.Context, set *store.Volume, some []store.Brick) string {
+func (vs *Volumes) silentDisk(ctx context.Context, v *store.Volume, some []store.Brick) string {
 	ctx, cancel := context.WithTimeout(ctx, timeouts.Ping)
 	defer cancel()
 	for _, b := range some { // by name, since a node answers for all its bricks together
-		for _, a := range ask(ctx, vs, set, b.Name(), mgmt.AskBlame, &mgmt.BlameAsk{OnlyProbe: true}) {
+		for _, a := range ask(ctx, vs, v, b.Name(), mgmt.AskBlame, &mgmt.BlameAsk{OnlyProbe: true}) {
 			if !a.Online || a.Err != nil {
 				return b.Name()
 			}
 		}
-	}
-	return ""
-}
-
-// whyIndispensable says why the other bricks of a set cannot serve without brick i, or returns "".
-func (vs *Volumes) whyIndispensable(ctx context.Context, set *store.Volume, i int) string {
-	others := idsOf(mates(set, i))
-	answers := ask(ctx, vs, set, "", mgmt.AskBlame, &mgmt.BlameAsk{Bricks: others})
-	switch good, down, err := countGoodCopies(set, answers, others); {
-	case err != nil:
-		return err.Error()
-	case down != "":
-		return "brick " + down + " of its set is offline"
-	case good < len(others):
-		why := "the other bricks of its set have to be healed first: gofs volume heal " + set.Name + " info"
-		if held, _ := vs.deletedButOpen(ctx, set, []string{set.Bricks[i].ID}); held != "" {
-			why += ". That may wait for these deleted files to be closed: " + held
-		}
-		return why
-	}
-	if survivorIsBehind(set, i) {
-		return "the other brick of its set may not serve alone yet"
-	}
-	if err := (&brickChange{vs: vs, v: set}).judgeCopies(answers, []int{i}); err != nil {
-		return err.Error()
 	}
 	return ""
 }

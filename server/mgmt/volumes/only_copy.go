@@ -6,8 +6,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -17,33 +19,34 @@ const sampled = 2000
 // OnlyCopy tells doctor what a set would lose if its offline bricks never came back, or returns nil if that is nothing
 // or everything.
 func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetHealth) *mgmt.OnlyCopy {
-	cost := &mgmt.OnlyCopy{}
+	r := safety.Configured(v, v.BrickCalled(set.Bricks[0].Name()))
 	var online []store.Brick
-	var stay []string // IDs of the online data bricks
-	for _, h := range set.Bricks {
-		b := v.Bricks[v.BrickCalled(h.Name())]
+	var offline, filling quorum.Set
+	for k, h := range set.Bricks {
 		switch h.State {
 		case mgmt.BrickJoining, mgmt.BrickStopped:
 		case mgmt.BrickOnline:
-			if online = append(online, b); !h.Arbiter {
-				stay = append(stay, b.ID)
+			if online = append(online, v.Bricks[v.BrickCalled(h.Name())]); h.Filling {
+				filling |= quorum.Of(k)
 			}
 		default:
-			cost.Bricks = append(cost.Bricks, b.Name())
+			offline |= quorum.Of(k)
 		}
 	}
-	if cost.Bricks == nil || len(stay) < v.DataBricks() {
+	stay := r.Data(r.WithIDs(idsOf(online)...))
+	if offline == 0 || stay.Len() < v.DataBricks() {
 		return nil
 	}
+	cost := &mgmt.OnlyCopy{Bricks: r.Names(offline)}
 	if slices.ContainsFunc(set.Bricks, mayBlame) {
-		vs.addEntries(ctx, v, online, stay, cost)
+		vs.addEntries(ctx, v, r, online, cost)
 	}
 	lost := v.SnapshotsLostWith(func(b store.Brick) bool { return slices.Contains(cost.Bricks, b.Name()) })
 	cost.Snapshots = slices.DeleteFunc(lost, func(name string) bool { return name == "" })
-	cost.Unknown = (hidesBlame(v, len(cost.Bricks)) || survivorIsBehind(v, v.BrickCalled(cost.Bricks[0]))) &&
+	cost.Unknown = r.MayBeAhead(offline) &&
 		slices.ContainsFunc(set.Bricks, func(b mgmt.BrickHealth) bool { return b.Directory != "" && !b.Arbiter })
-	if set.Filling() > 0 && hidesBlame(v, len(cost.Bricks)+set.Filling()) { // as in checkBlameKnown
-		cost.Unknown = cost.Unknown || len(stay) < v.Replica-v.Arbiter
+	if filling != 0 && stay != r.Data(r.All()) && r.MayBeAhead(offline|filling) { // as in MayLose
+		cost.Unknown = true
 	}
 	for _, b := range online {
 		if m := v.RebuildOf(v.BrickCalled(b.Name())); m != nil {
@@ -61,19 +64,20 @@ func mayBlame(b mgmt.BrickHealth) bool {
 	return b.State == mgmt.BrickOnline && (b.Heal == nil || b.Heal.Total > 0)
 }
 
-// addEntries asks the online bricks of a set for which inodes too few of those in stay are up to date.
-func (vs *Volumes) addEntries(ctx context.Context, v *store.Volume, online []store.Brick, stay []string,
+// addEntries asks the online bricks of a set for which inodes too few of them are up to date.
+func (vs *Volumes) addEntries(ctx context.Context, v *store.Volume, r *safety.Report, online []store.Brick,
 	cost *mgmt.OnlyCopy) {
 
-	var reports []*mgmt.BlameReport
+	stay := r.Data(r.WithIDs(idsOf(online)...))
+	q := &mgmt.BlameAsk{Bricks: r.IDs(stay), Sample: sampled}
 	for _, b := range online {
-		for _, a := range ask(ctx, vs, v, b.Name(), mgmt.AskBlame, &mgmt.BlameAsk{Bricks: stay, Sample: sampled}) {
-			reports = append(reports, a.Reply)
+		for _, a := range ask(ctx, vs, v, b.Name(), mgmt.AskBlame, q) {
+			r.Hear(q, &a.BrickAnswer)
+			cost.More = cost.More || a.Err != nil
 		}
 	}
-	gfids, more := onlyCopies(reports, stay, v.DataBricks())
-	cost.More = more || slices.Contains(reports, nil)
-	slices.Sort(gfids)
+	gfids, more := r.OnlyCopies(stay)
+	cost.More = cost.More || more
 	cost.Entries, gfids = len(gfids), gfids[:min(len(gfids), mgmt.MaxProblems)]
 	paths := vs.Paths(ctx, only(v, online...), gfids)
 	for _, g := range gfids {

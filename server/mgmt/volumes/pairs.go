@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pairs"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 )
 
 // A witness connects this node's bricks in sets of two with the pool's log (xlators/witness).
@@ -25,6 +26,22 @@ const (
 
 // readmission is how long a brick that has just been healed may take to be readmitted.
 const readmission = 10 * time.Second
+
+// checkPartners refuses to take a brick from a pair whose other brick could not serve alone. It waits a while for that
+// if the brick is online. One that this change has stopped may have claimed the set just before.
+func (c *brickChange) checkPartners(ctx context.Context, r *safety.Report, leaving []int) error {
+	for _, i := range leaving {
+		b := c.v.Bricks[i]
+		if brick := r.WithIDs(b.ID); b.Held == "" && r.Online&brick != 0 {
+			if err := c.vs.awaitPartner(ctx, c.v, i); err != nil {
+				return err
+			}
+		} else if b.Held != "" && b.Held == c.token && !c.losesAny && r.MayBeAhead(brick) {
+			return errOnlyCurrent(c.v, i)
+		}
+	}
+	return nil
+}
 
 // awaitPartner returns nil once the other brick in the pair of brick i, if there is one, could serve alone.
 func (vs *Volumes) awaitPartner(ctx context.Context, v *store.Volume, i int) error {

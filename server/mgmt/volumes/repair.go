@@ -8,11 +8,11 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/server/safety"
 )
 
-// A repair is a replace-brick that no person has asked for, so it is more careful. The brick must be offline, nobody's
-// consent to a loss counts, and every other online brick must be up to date. With one good survivor and a stale one,
-// a second dead disk would take the last record of what the stale one lacks.
+// A repair is a replace-brick that no person has asked for, so it is more careful (safety.Report.MayRepair), and
+// nobody's consent to a loss counts.
 
 // CheckRepair returns why the pool may not replace brick i of v by itself, or nil.
 func (vs *Volumes) CheckRepair(ctx context.Context, v *store.Volume, i int) error {
@@ -21,20 +21,12 @@ func (vs *Volumes) CheckRepair(ctx context.Context, v *store.Volume, i int) erro
 }
 
 func (c *brickChange) checkRepairable(ctx context.Context, i int) error {
-	v := c.v
-	if c.dead = c.vs.offline(ctx, v, i); !slices.Contains(c.dead, v.Bricks[i].Name()) {
-		return mgmt.Errorf("its process is still running")
-	}
-	if hidesBlame(v, len(c.dead)) {
-		return mgmt.Errorf("too much of its set is offline to tell whether the rest is up to date")
-	}
-	survivors := slices.DeleteFunc(mates(v, i), func(b store.Brick) bool { return slices.Contains(c.dead, b.Name()) })
-	good, _, err := c.vs.goodCopies(ctx, only(v, survivors...), survivors)
-	if err != nil {
+	r := safety.Configured(c.v, i)
+	c.dead = c.vs.offline(ctx, c.v, i)
+	dead := r.Named(c.dead...)
+	c.vs.hear(ctx, c.v, &mgmt.BlameAsk{Bricks: r.IDs(r.All() &^ dead)}, r)
+	if err := r.MayRepair(i%c.v.Replica, dead); err != nil {
 		return err
-	}
-	if good < len(survivors) {
-		return mgmt.Errorf("the other bricks of its set have to be healed first: gofs volume heal %s info", v.Name)
 	}
 	return c.checkCopies(ctx, []int{i})
 }
@@ -84,19 +76,9 @@ func (vs *Volumes) FinishRepair(ctx context.Context, v *store.Volume, i int) err
 	return err
 }
 
-// isFilled reports whether brick i runs, and no online brick blames it. It does not wait for an offline one, whose own
-// repair comes next.
+// isFilled asks the set of the new brick i whether that has all files.
 func (vs *Volumes) isFilled(ctx context.Context, v *store.Volume, i int) bool {
-	id, sources := v.Bricks[i].ID, 0
-	q := &mgmt.BlameAsk{Bricks: []string{id}, Any: true}
-	for k, a := range ask(ctx, vs, only(v, v.SetOf(i)...), "", mgmt.AskBlame, q) {
-		switch {
-		case !a.Online && a.ID != id:
-		case a.Err != nil || len(a.Reply.Inodes) > 0:
-			return false
-		case a.ID != id && !v.IsArbiter(k):
-			sources++
-		}
-	}
-	return sources >= v.DataBricks()
+	r := safety.Configured(v, i)
+	vs.hear(ctx, v, &mgmt.BlameAsk{Bricks: []string{v.Bricks[i].ID}, Any: true}, r)
+	return r.IsFilled(i % v.Replica)
 }

@@ -70,29 +70,3 @@ func TestCheckSpread(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyCopies(t *testing.T) {
-	report := func(more bool, blames ...mgmt.Blame) *mgmt.BlameReport {
-		return &mgmt.BlameReport{Inodes: blames, More: more}
-	}
-	x := mgmt.Blame{GFID: "1", Bricks: []string{"x"}}
-	y := mgmt.Blame{GFID: "1", Bricks: []string{"y"}}
-	other := mgmt.Blame{GFID: "2", Bricks: []string{"y"}}
-	for _, c := range []struct {
-		name    string
-		reports []*mgmt.BlameReport
-		n       int
-		more    bool
-	}{
-		{"nobody blames", []*mgmt.BlameReport{report(false), nil, report(false)}, 0, false},
-		{"one of two is blamed", []*mgmt.BlameReport{report(false, x), nil}, 0, false},
-		{"different inodes", []*mgmt.BlameReport{report(false, x, other)}, 0, false},
-		{"both are, by different bricks", []*mgmt.BlameReport{report(false, x), report(false, y)}, 1, false},
-		{"too many", []*mgmt.BlameReport{report(true, x)}, 0, true},
-	} {
-		gfids, more := onlyCopies(c.reports, []string{"x", "y"}, 1)
-		if n := len(gfids); n != c.n || more != c.more {
-			t.Errorf("%s: %d, %v", c.name, n, more)
-		}
-	}
-}
