@@ -13,8 +13,8 @@ const (
 	roundTrip = 2 * time.Millisecond
 	// lately is for how long after a call its application counts as active.
 	lately = 100 * time.Millisecond
-	// memory is how much waiting is kept for later pieces, and for how long after the last call. It covers applications
-	// that have waited for a job's lock, or for another brick.
+	// memory is for how long after the last call its waiting is kept for later pieces. It covers applications that have
+	// waited for a job's lock, or for another brick.
 	memory = time.Second
 	// credit is how much of a rest a job can earn beforehand, so that a single call does not stop it.
 	credit = 100 * time.Millisecond
@@ -146,7 +146,7 @@ func (d *disk) charge(now, took time.Duration, parts uint8) {
 	took = r.addPiece(now, took)
 	waited := time.Duration(d.waited.Swap(0))
 	charge := min(took, waited)
-	d.waited.Add(int64(min(waited-charge, memory)))
+	d.waited.Add(int64(min(waited-charge, longestPiece))) // a long piece may still be in progress
 	owed := max(time.Duration(r.end.Load())-now, -took-credit) + charge*time.Duration(parts)
 	r.end.Store(int64(now + min(owed, longestRest)))
 }

@@ -205,6 +205,11 @@ func TestWorkersRestTogether(t *testing.T) {
 
 // A healer reports a short piece every few milliseconds. The time between those is still charged to a long piece.
 func TestLongPiecesBesideShortOnes(t *testing.T) {
+	wantShareBesideShortPieces(t, time.Second)
+	wantShareBesideShortPieces(t, 4*time.Second)
+}
+
+func wantShareBesideShortPieces(t *testing.T, piece time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		const all = 10 * time.Minute
 		ctx, stop := context.WithTimeout(t.Context(), all)
@@ -220,11 +225,11 @@ func TestLongPiecesBesideShortOnes(t *testing.T) {
 			}
 		})
 		var worked time.Duration
-		for j := Begin(b.asking(Normal)); j.Next(ctx) == nil; worked += time.Second {
-			time.Sleep(time.Second)
+		for j := Begin(b.asking(Normal)); j.Next(ctx) == nil; worked += piece {
+			time.Sleep(piece)
 		}
 		if share := float64(worked) / float64(all); share < 0.1 || share > 1.1/Normal {
-			t.Errorf("the long pieces get %.3f of the time", share)
+			t.Errorf("pieces of %v get %.3f of the time", piece, share)
 		}
 	})
 }
