@@ -66,11 +66,8 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	d.moves = &handover.Volume{Volume: d.vol, Tree: d.tree}
 	d.finder = locate.New(d.vol, d.tree, d.moves)
 	d.moves.Finder = d.finder
-	var ok bool
-	if d.moves.CopiedAhead, ok = xlator.ParseSize(opts.Str("copied-ahead-size", "1MB")); !ok {
-		return fmt.Errorf("option copied-ahead-size: not a valid size")
-	}
-	return nil
+	d.moves.CopiedAhead, err = opts.Size("copied-ahead-size", 1<<20)
+	return err
 }
 
 func (d *distribute) subEvent(e xlator.Event) {

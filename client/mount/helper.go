@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/utab"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -157,7 +158,7 @@ func (o *Options) spec(s string) error {
 	o.Volume = volume
 	o.setSubdir(subdir)
 	o.Source = s // as fstab has it, or mount -a would mount it again
-	for h := range strings.SplitSeq(servers, ",") {
+	for _, h := range parse.List(servers) {
 		if h = strings.TrimSuffix(strings.TrimPrefix(h, "["), "]"); h != "" {
 			o.Servers = append(o.Servers, h)
 		}

@@ -10,7 +10,6 @@ import (
 	"math"
 	"os"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,7 +21,7 @@ import (
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/internal/logfile"
-	"github.com/gofs/gofs/xlators/xlator"
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // Exit codes, as mount.glusterfs has them.
@@ -176,9 +175,10 @@ var valueOptions = map[string]valueOption{
 	"server-port":          number(1, math.MaxUint16, func(o *Options) *int { return &o.ServerPort }),
 	"oom-score-adj":        number(-1000, 1000, func(o *Options) *int { return &o.OOMScore }),
 
-	"direct-io-mode": {"yes, no or auto", func(o *Options, v string) (ok bool) {
-		o.Fuse.DirectIO, ok = xlator.ParseBool(v)
-		return ok || strings.EqualFold(v, "auto")
+	"direct-io-mode": {"yes, no or auto", func(o *Options, v string) bool {
+		on, err := parse.Bool(v)
+		o.Fuse.DirectIO = on
+		return err == nil || strings.EqualFold(v, "auto")
 	}},
 	"fopen-keep-cache":       boolean(func(o *Options, on bool) { o.Fuse.KeepCache = on }),
 	"enable-ino32":           boolean(func(o *Options, on bool) { o.Fuse.Ino32 = on }),
@@ -220,9 +220,10 @@ func (o *Options) setAtime(a fuse.Atime) {
 }
 
 func seconds(field func(*Options) *time.Duration) valueOption {
-	return valueOption{"a number of seconds", func(o *Options, v string) (ok bool) {
-		*field(o), ok = xlator.ParseSeconds(strings.ReplaceAll(strings.ToLower(v), " ", ""))
-		return ok && !strings.EqualFold(v, "NaN")
+	return valueOption{"a number of seconds", func(o *Options, v string) bool {
+		d, err := parse.Period(v)
+		*field(o) = d
+		return err == nil
 	}}
 }
 
@@ -240,17 +241,17 @@ func number(least, most int, field func(*Options) *int) valueOption {
 
 func boolean(set func(*Options, bool)) valueOption {
 	return valueOption{"yes or no", func(o *Options, v string) bool {
-		on, ok := xlator.ParseBool(v)
+		on, err := parse.Bool(v)
 		set(o, on)
-		return ok
+		return err == nil
 	}}
 }
 
 func word(set func(*Options, string), words ...string) valueOption {
-	last := len(words) - 1
-	return valueOption{strings.Join(words[:last], ", ") + " or " + words[last], func(o *Options, v string) bool {
-		set(o, strings.ToLower(v))
-		return slices.Contains(words, strings.ToLower(v))
+	return valueOption{parse.Choices(words), func(o *Options, v string) bool {
+		word, err := parse.Word(v, words...)
+		set(o, word)
+		return err == nil
 	}}
 }
 

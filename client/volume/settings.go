@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Settings are what a volfile says to the front end, as opposed to the translators.
@@ -33,7 +33,7 @@ func (v *Volume) takeSettings(text string) {
 	s.LogLevel, _ = g.Top().Get("log-level")
 	s.WriteBack, _ = g.Top().Get("write-back")
 	strict, _ := g.Top().Get("strict-write-ordering")
-	s.StrictWriteOrdering, _ = xlator.ParseBool(strict) // volume set has validated it
+	s.StrictWriteOrdering = parse.IsOn(strict)
 	v.settings.Store(&s)
 	v.snapdir.Store(snapdirSettings(g.Top()))
 	if tell := v.cfg.FrontEnd.OnSettings; tell != nil {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/fop"
@@ -50,7 +51,7 @@ func checkSameHistory(text, next string) error {
 func snapdirSettings(top *volfile.Node) *snapdir.Settings {
 	on := func(key string) bool {
 		text, _ := top.Get(key)
-		value, _ := xlator.ParseBool(text)
+		value, _ := parse.Bool(text)
 		return value
 	}
 	if name, _ := top.Get("snapshot-directory"); on("uss") {

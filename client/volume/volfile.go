@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // How long a daemon may take to say where a brick is: the first time, and when its answer is probably known. The
@@ -157,10 +157,10 @@ func (x XlatorOption) outlastsBricks(g *volfile.Graph) (option string) {
 	default:
 		return ""
 	}
-	wanted, _ := xlator.ParseSeconds(x.Value) // the translator refuses a malformed value
+	wanted, _ := parse.Period(x.Value) // the translator refuses a malformed value
 	for _, n := range g.Nodes {
 		value, _ := n.Get(x.Key)
-		if has, _ := xlator.ParseSeconds(value); n.Type == typ && x.matches(n) && wanted > max(has, standard) {
+		if has, _ := parse.Period(value); n.Type == typ && x.matches(n) && wanted > max(has, standard) {
 			return option
 		}
 	}

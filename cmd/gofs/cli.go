@@ -17,6 +17,7 @@ import (
 
 	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/installed"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -195,17 +196,18 @@ func (c *cli) options(args []string) (words []string, status int) {
 			}
 			c.script = true
 		case "--mode":
-			if value != "script" && value != "interactive" {
+			mode, err := parse.Word(value, "script", "interactive")
+			if err != nil {
 				return nil, c.badOption(a)
 			}
-			c.script = value == "script"
+			c.script = mode == "script"
 		case "--remote-host":
 			c.remote = value
 		case "--glusterd-sock", "--gofsd-sock":
 			c.socket = value
 		case "--timeout":
-			n, err := strconv.Atoi(value)
-			if err != nil || n <= 0 {
+			n, err := parse.Seconds(value)
+			if err != nil || n == 0 {
 				fmt.Fprintln(c.stderr, "timeout value should be a positive integer")
 				return nil, 254
 			}
@@ -220,15 +222,15 @@ func (c *cli) options(args []string) (words []string, status int) {
 			fmt.Fprintln(c.stdout, defaultRunDir)
 			return nil, 0
 		case "--log-level":
-			if !slices.Contains(volgen.LogLevels(), value) {
+			if _, err := parse.Word(value, volgen.LogLevels()...); err != nil {
 				return nil, c.badOption(a)
 			}
 		case "--secure-mgmt":
-			if on, ok := volgen.Bool(value); on {
+			if on, err := parse.Bool(value); on {
 				fmt.Fprintln(c.stderr,
 					"secure-mgmt: not supported; gofs manages encryption itself, so omit this option")
 				return nil, 255
-			} else if !ok {
+			} else if err != nil {
 				fmt.Fprintln(c.stderr, "invalid secure-mgmt value (ignored)")
 			}
 		case "--nolog", "--wignore", "--wignore-partition", "--log-file", "--inet6":

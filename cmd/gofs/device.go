@@ -9,8 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 func deviceCommands() []command {
@@ -91,9 +91,14 @@ func (c clauses) tags() mgmt.TagChange {
 
 // size reads a word's value as bytes, 0 if it has none. 10G, 10GB, 10Gi and 10GiB are the same.
 func (c clauses) size(word string) (uint64, error) {
-	n, ok := xlator.ParseSize(strings.TrimSuffix(strings.TrimSuffix(strings.ToUpper(c.value(word)), "B"), "I"))
-	if c.has(word) && (!ok || n == 0) {
-		return 0, usage{fmt.Sprintf("%q is not a valid size; use a value such as 500M, 10G or 1.5T", c.value(word))}
+	if !c.has(word) {
+		return 0, nil
+	}
+	n, err := parse.Size(c.value(word))
+	if err != nil {
+		return 0, usage{err.Error()}
+	} else if n == 0 {
+		return 0, usage{word + " must be at least one byte"}
 	}
 	return n, nil
 }

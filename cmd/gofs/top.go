@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -61,8 +62,7 @@ func parseTopOptions(args []string) (*topOptions, error) {
 		return nil, usage{fmt.Sprintf("there is no list by %q; use volume, client, brick or file", with.value("by"))}
 	}
 	if with.has("interval") {
-		if o.request.Interval, err = time.ParseDuration(with.value("interval") + "s"); err != nil ||
-			o.request.Interval <= 0 {
+		if o.request.Interval, err = parse.Period(with.value("interval")); err != nil || o.request.Interval <= 0 {
 			return nil, usage{fmt.Sprintf("%q is not a number of seconds", with.value("interval"))}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 )
@@ -48,7 +49,8 @@ func (c *cli) volumeSet(ctx context.Context, args []string) error {
 }
 
 func isEnterpriseMode(o mgmt.Option) bool {
-	return strings.HasSuffix(volgen.WORMMode, o.Key) && strings.EqualFold(o.Value, volgen.WORMCompliance)
+	_, err := parse.Word(o.Value, volgen.WORMCompliance)
+	return strings.HasSuffix(volgen.WORMMode, o.Key) && err == nil
 }
 
 // addGroup adds the options of a group to q, and tells which of them it leaves out.

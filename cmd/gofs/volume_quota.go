@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const quotaFailed = "quota command failed : "
@@ -99,7 +99,7 @@ func parseQuota(q *mgmt.QuotaReq, words []string) error {
 	if len(words) > 1 {
 		if n, err := strconv.ParseInt(words[1], 10, 64); err == nil {
 			q.Hard = n
-		} else if n, ok := volgen.Size(strings.ToUpper(words[1])); ok && q.Op == mgmt.QuotaLimitUsage {
+		} else if n, err := parse.Size(words[1]); err == nil && q.Op == mgmt.QuotaLimitUsage {
 			q.Hard = int64(n)
 		}
 		if q.Hard <= 0 {
@@ -107,8 +107,8 @@ func parseQuota(q *mgmt.QuotaReq, words []string) error {
 		}
 	}
 	if len(words) > 2 {
-		percent, err := strconv.ParseFloat(strings.TrimSuffix(words[2], "%"), 64)
-		if err != nil || !(percent >= 0 && percent <= 100) {
+		percent, err := parse.Percent(words[2])
+		if err != nil || percent > 100 {
 			return usage{"Please enter a correct value in the range of 0 to 100"}
 		}
 		q.Soft = int64(percent)
@@ -120,7 +120,7 @@ func parseQuota(q *mgmt.QuotaReq, words []string) error {
 func (c *cli) quotaOption(ctx context.Context, q *mgmt.QuotaReq, words []string) error {
 	if len(words) != 1 {
 		return usage{}
-	} else if q.Op != "default-soft-limit" && !volgen.IsTime(words[0]) {
+	} else if _, err := parse.Seconds(words[0]); err != nil && q.Op != "default-soft-limit" {
 		return usage{"Invalid argument " + words[0] + ". Please enter a valid string"}
 	}
 	if err := mgmt.QuotaList.Do(ctx, c.conn, &mgmt.QuotaListReq{Name: q.Name}); err != nil {

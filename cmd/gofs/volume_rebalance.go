@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const rebalancePattern = "volume rebalance <VOLNAME> {{fix-layout start} | {start [force]|stop|status}}"
@@ -51,9 +51,9 @@ func parseRebalance(args []string) (*mgmt.RebalanceReq, error) {
 		}
 		q.What, q.Mode = mgmt.OrderThrottle, args[1]
 		if len(args) == 3 {
-			n, ok := volgen.Size(args[2])
-			if !ok {
-				return nil, usage{fmt.Sprintf("%s is not a valid size; use a value such as 50MB", args[2])}
+			n, err := parse.Size(args[2])
+			if err != nil {
+				return nil, usage{err.Error()}
 			}
 			q.BytesPerSecond = n
 		}

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const rule = "------------------------------------------------------------------------------"
@@ -124,7 +124,7 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 		}
 		feature := map[string]string{"bitd": "features.bitrot", "scrub": "features.bitrot", "quotad": "features.quota",
 			"snapd": "features.uss"}[word]
-		enables := func(o mgmt.Option) bool { on, _ := volgen.Bool(o.Value); return o.Key == feature && on }
+		enables := func(o mgmt.Option) bool { return o.Key == feature && parse.IsOn(o.Value) }
 		if len(vols) > 0 && slices.ContainsFunc(vols[0].Options, enables) {
 			return r, nil // the bricks do the work of these daemons
 		}

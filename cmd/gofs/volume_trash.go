@@ -9,10 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 func trashCommands() []command {
@@ -33,7 +34,7 @@ func trashCommands() []command {
 // parseMoment reads a time in the zone of now, or a duration before now. It also returns the time of the last instant
 // that the text stands for, which for a date is the end of that day.
 func parseMoment(text string, now time.Time) (first, last time.Time, _ error) {
-	if ago, ok := xlator.ParseSeconds(text); ok && strings.Trim(text, "0123456789.") != "" {
+	if ago, err := parse.Period(text); err == nil && strings.ContainsFunc(text, unicode.IsLetter) {
 		return now.Add(-ago), now.Add(-ago), nil
 	}
 	full := strings.Replace(text, "T", " ", 1)

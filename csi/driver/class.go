@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -47,9 +48,9 @@ func parseClass(parameters map[string]string) (*class, error) {
 func (c *class) set(key, value string) (err error) {
 	switch key {
 	case "volumetype":
-		return c.setType(value)
+		return c.setType(strings.ToLower(value))
 	case "volumeoptions":
-		for _, option := range items(value) {
+		for _, option := range parse.List(value) {
 			key, value, _ := strings.Cut(option, " ")
 			err = errors.Join(err, c.setOption(key, strings.TrimSpace(value)))
 		}
@@ -61,11 +62,11 @@ func (c *class) set(key, value string) (err error) {
 			return errors.New("it must be a numeric group ID")
 		}
 	case "tags":
-		c.Tags = append(c.Tags, items(value)...)
+		c.Tags = append(c.Tags, parse.List(value)...)
 	case "zones":
-		c.Zones = items(value)
+		c.Zones = parse.List(value)
 	case "strictzones":
-		if c.StrictZones, err = strconv.ParseBool(value); err != nil {
+		if c.StrictZones, err = parse.Bool(value); err != nil {
 			return errors.New("it must be true or false")
 		}
 	case "volume":
@@ -73,7 +74,7 @@ func (c *class) set(key, value string) (err error) {
 			return errors.New("it must be the name of a volume")
 		}
 	case "ondelete":
-		if !slices.Contains([]string{"delete", "archive", "retain"}, value) {
+		if value, err = parse.Word(value, "delete", "archive", "retain"); err != nil {
 			return errors.New("it must be delete, archive or retain")
 		}
 		c.onDelete = strings.TrimPrefix(value, "retain")
@@ -119,7 +120,7 @@ func (c *class) setOption(key, value string) error {
 		return errors.New("option " + key + " has no value; the format is KEY VALUE, KEY VALUE")
 	case strings.HasPrefix(key, labels):
 		return errors.New("option " + key + " is reserved for the driver")
-	case key == "user.heketi.arbiter" && value == "true":
+	case key == "user.heketi.arbiter" && parse.IsOn(value):
 		c.Replica, c.Arbiter = 3, 1
 	case key == "user.heketi.zone-checking":
 		c.StrictZones = value == "strict"
@@ -152,14 +153,4 @@ func (c *class) name(requested string) string {
 		requested = strings.Join([]string{c.prefix, c.namespace, c.claim, strings.TrimPrefix(requested, "pvc-")}, "_")
 	}
 	return nameFor(requested)
-}
-
-// items splits a list with commas.
-func items(list string) (out []string) {
-	for item := range strings.SplitSeq(list, ",") {
-		if item = strings.TrimSpace(item); item != "" {
-			out = append(out, item)
-		}
-	}
-	return out
 }

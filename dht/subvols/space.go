@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -67,12 +67,11 @@ func (v *Volume) NoteStored(sub int, n uint64) {
 
 // parseMinFree reads option min-free-disk: "10%" or "20GB".
 func parseMinFree(s string) (share float64, size uint64, err error) {
-	if p, ok := strings.CutSuffix(s, "%"); ok {
-		share, err = parsePercent("min-free-disk", p)
+	if strings.HasSuffix(s, "%") {
+		share, err = parsePercent("min-free-disk", s)
 		return share, 0, err
 	}
-	size, ok := xlator.ParseSize(s)
-	if !ok {
+	if size, err = parse.Size(s); err != nil {
 		return 0, 0, fmt.Errorf("option min-free-disk: %q is neither a percentage nor a size", s)
 	}
 	return 0, size, nil
@@ -80,8 +79,8 @@ func parseMinFree(s string) (share float64, size uint64, err error) {
 
 // parsePercent reads a percentage, with or without %, as a share of 1.
 func parsePercent(option, s string) (float64, error) {
-	f, err := strconv.ParseFloat(strings.TrimSpace(strings.TrimSuffix(s, "%")), 64)
-	if err != nil || !(f >= 0 && f <= 100) {
+	f, err := parse.Percent(s)
+	if err != nil || f > 100 {
 		return 0, fmt.Errorf("option %s: %q is not a percentage", option, s)
 	}
 	return f / 100, nil

@@ -6,6 +6,8 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // A Lookup is net.Resolver.LookupNetIP.
@@ -29,10 +31,7 @@ type remoteHost struct {
 // in tells whether the client is in a list. If it was not found, unknown is a host name in the list that DNS does not
 // know: it may be the client's.
 func (w *remoteHost) in(list string) (found bool, unknown string) {
-	for part := range strings.SplitSeq(list, ",") {
-		if part == "" {
-			continue
-		}
+	for _, part := range parse.List(list) {
 		if ok, err := path.Match(part, w.addr.String()); ok && err == nil {
 			return true, ""
 		}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
@@ -201,23 +202,23 @@ func (c *crew) checkClients(volume string, old *usage, r *Report) {
 	}
 	options := c.nodes[0].State.Volumes[volume].Options
 	trickling := options["performance.write-behind-trickling-writes"]
-	tls := volgen.IsOn(options["server.ssl"]) || slices.ContainsFunc(c.nodes, func(n *node) bool { return n.TLS })
+	tls := parse.IsOn(options["server.ssl"]) || slices.ContainsFunc(c.nodes, func(n *node) bool { return n.TLS })
 	switch {
 	case tls && names != nil:
 		r.add(Blocks, "The gateway does not speak TLS, so these clients of volume %s have to unmount, and to come "+
 			"back with 'mount -t gofs': %s", volume, list(names))
-	case tls && !volgen.IsOn(options["server.ssl"]):
+	case tls && !parse.IsOn(options["server.ssl"]):
 		r.add(Risk, "Volume %s is protected by TLS on glusterd's port alone, so afterwards only auth.allow would keep "+
 			"machines out. Turn server.ssl and client.ssl on", volume)
 	case tls:
 		r.add(Differs, "Volume %s needs 'mount -t gofs', because the gateway does not speak TLS", volume)
 	case names == nil:
-	case trickling != "" && !volgen.IsOn(trickling):
+	case trickling != "" && !parse.IsOn(trickling):
 		r.add(Blocks, "Idle clients of volume %s may keep writes buffered, and would lose them. Reset its "+
 			"performance.write-behind-trickling-writes, and remount them", volume)
 	default:
 		r.add(Carries, "The clients of volume %s, after a pause: %s", volume, list(names))
-		if !volgen.IsOn(options[volgen.AllowInsecure]) {
+		if !parse.IsOn(options[volgen.AllowInsecure]) {
 			r.add(Differs, "Volume %s will admit only clients that run as root. If one of these does not, as qemu "+
 				"seldom does, first run 'gluster volume set %[1]s %s on': %s", volume, volgen.AllowInsecure,
 				list(names))

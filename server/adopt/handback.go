@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -151,7 +152,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 			key == "client.ssl", key == volgen.TrashMaxAge, key == volgen.TrashMaxSize,
 			volgen.IsNFSSetting(key) && before[key] == "": // a GlusterFS without its NFS server does not know them
 		case key == "server.ssl":
-			if volgen.IsOn(value) != volgen.IsOn(before[key]) {
+			if parse.IsOn(value) != parse.IsOn(before[key]) {
 				r.add(Blocks, "Volume %s: server.ssl has changed since the adoption, and GlusterFS cannot use gofs's "+
 					"certificates. Check auth.allow, and change it back", v.Name)
 			}
@@ -161,7 +162,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 			delete(options, key)
 		}
 	}
-	if v.Sharded && !volgen.IsOn(options["features.shard"]) {
+	if v.Sharded && !parse.IsOn(options["features.shard"]) {
 		options["features.shard"] = "on"
 		r.add(Differs, "Volume %s gets features.shard on, without which GlusterFS would corrupt sharded files", v.Name)
 	}
@@ -179,12 +180,12 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 		r.add(Differs, "Volume %s: GlusterFS protects WORM files only while its options are on, and by their present "+
 			"values. It lets root punch holes in them", v.Name)
 	}
-	if key := "performance.parallel-readdir"; volgen.IsOn(options[key]) {
+	if key := "performance.parallel-readdir"; parse.IsOn(options[key]) {
 		options[key] = "off"
 		r.add(Differs, "Volume %s gets %s off. GlusterFS would otherwise list files twice that gofs has renamed",
 			v.Name, key)
 	}
-	if volgen.IsOn(options[volgen.Bitrot]) || volgen.IsOn(before[volgen.Bitrot]) {
+	if parse.IsOn(options[volgen.Bitrot]) || parse.IsOn(before[volgen.Bitrot]) {
 		options[volgen.Bitrot], options[volgen.Scrub] = "off", "Inactive"
 		r.add(Differs, "Volume %s: bitrot detection is turned off. Remove the trusted.bit-rot xattrs from the bricks "+
 			"before you enable it, or GlusterFS takes the files that have changed for corrupt", v.Name)
@@ -214,7 +215,7 @@ func (h *handback) returnQuota(next *glusterd.Volume, v *store.Volume, r *Report
 		}
 	}
 	const deem = "features.quota-deem-statfs"
-	if value, _ := v.Option(deem); !volgen.IsOn(value) {
+	if value, _ := v.Option(deem); !parse.IsOn(value) {
 		h.Commands = append(h.Commands, []string{"volume", "set", v.Name, deem, "off"})
 	}
 	next.Options["features.quota"], next.Options["features.inode-quota"] = "off", "off"

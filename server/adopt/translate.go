@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/adopt/glusterd"
@@ -50,7 +51,7 @@ func translate(nodes []*node, r *Report) *store.State {
 	}
 	r.add(Carries, "The servers %s, with their UUIDs", list(names))
 	old := nodes[0].State
-	if volgen.IsOn(old.Options["cluster.brick-multiplex"]) {
+	if parse.IsOn(old.Options["cluster.brick-multiplex"]) {
 		r.add(Differs, "Each brick gets a process of its own: cluster.brick-multiplex applies only to volumes by size")
 	}
 	for _, key := range sortedKeys(old.Options) {
@@ -231,10 +232,10 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 		r.add(Differs, "Volume %s: the servers are added to auth.allow, since GlusterFS admits them anyway", v.Name)
 	} else if rejected := options["auth.reject"]; rejected != "" {
 		r.add(Carries, "Volume %s goes on refusing %s (auth.reject), and no other address", v.Name, rejected)
-	} else if !volgen.IsOn(options["server.ssl"]) {
+	} else if !parse.IsOn(options["server.ssl"]) {
 		r.add(Carries, "Volume %s stays open to every machine (auth.allow *)", v.Name)
 	}
-	if volgen.IsOn(options["features.quota"]) {
+	if parse.IsOn(options["features.quota"]) {
 		v.EnableQuota()
 		v.Quota.Inherit = strconv.Itoa(old.Header.Int("quota-version"))
 		delete(options, "features.quota")
@@ -242,24 +243,24 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 		r.add(Differs, "Volume %s: its quota limits apply again once gofs has counted the files, in the background. "+
 			"Sparse files then count with their full size", v.Name)
 	}
-	if volgen.IsOn(options[volgen.Bitrot]) {
+	if parse.IsOn(options[volgen.Bitrot]) {
 		r.add(Differs, "Volume %s: gofs ignores GlusterFS's bitrot signatures, and computes its own checksums", v.Name)
 	} else {
 		delete(options, volgen.Bitrot) // GlusterFS's signatures cost far more, so declining them says nothing of ours
 		r.add(Differs, "Volume %s gets checksums, for which a scrub reads all files in the background", v.Name)
 	}
-	if volgen.IsOn(options["server.root-squash"]) || volgen.IsOn(options["server.all-squash"]) {
+	if parse.IsOn(options["server.root-squash"]) || parse.IsOn(options["server.all-squash"]) {
 		r.add(Differs, "Volume %s: squashing also applies to mounts on the servers", v.Name)
 	}
 	if options[volgen.Trash] != "" { // GlusterFS has let nothing expire, and turning it off has left the files there
 		options[volgen.TrashMaxAge] = "0"
 	}
-	if volgen.IsOn(options[volgen.Trash]) {
+	if parse.IsOn(options[volgen.Trash]) {
 		r.add(Differs, "Volume %s keeps its trash. It takes files of any size unless trash-max-filesize is set, but "+
 			"no truncated contents. Files expire only if you set %s, or if the volume is nearly full", v.Name,
 			volgen.TrashMaxAge)
 	}
-	if volgen.IsOn(options[volgen.WORM]) || volgen.IsOn(options[volgen.WORMFiles]) {
+	if parse.IsOn(options[volgen.WORM]) || parse.IsOn(options[volgen.WORMFiles]) {
 		r.add(Differs, "Volume %s keeps WORM. A file that GlusterFS has yet to find sealed is retained from the end "+
 			"of its auto-commit period, not from the first attempt to change it", v.Name)
 	}
@@ -302,13 +303,13 @@ func translateOptions(v *store.Volume, old *glusterd.Volume, servers []string, r
 
 // asksForNothing reports whether an option that gofs lacks only turns something off, or makes no difference to it.
 func asksForNothing(key, value string) bool {
-	return key == "features.selinux" && !volgen.IsOn(value) || key == "storage.max-hardlinks" && value == "0" ||
+	return key == "features.selinux" && !parse.IsOn(value) || key == "storage.max-hardlinks" && value == "0" ||
 		key == "client.bind-insecure"
 }
 
 // confinesNFS reports whether an option keeps NFS clients out in a way that gofs would not.
 func confinesNFS(key, value string) bool {
-	return key == "nfs.export-volumes" && !volgen.IsOn(value) || key == "nfs.exports-auth-enable" && volgen.IsOn(value)
+	return key == "nfs.export-volumes" && !parse.IsOn(value) || key == "nfs.exports-auth-enable" && parse.IsOn(value)
 }
 
 // admitsServers checks auth.reject, from which GlusterFS exempts its servers and gofs does not.

@@ -30,6 +30,7 @@ import (
 
 	"github.com/gofs/gofs/internal/brickfs"
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
@@ -244,7 +245,7 @@ func split(text string) (inner string, opts options, err error) {
 // loading their graph, and need not stop the brick too.
 func clientTimeout(n *volfile.Node, key string, def time.Duration) time.Duration {
 	text, _ := n.Get(key)
-	if d, ok := xlator.ParseSeconds(text); ok {
+	if d, err := parse.Period(text); err == nil {
 		return d
 	}
 	return def

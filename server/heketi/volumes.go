@@ -8,9 +8,9 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
@@ -172,8 +172,8 @@ func (q *volumeRequest) translate(c *Config) (*mgmt.ProvisionReq, error) {
 	uuid, name, label := identify(q.Name)
 	p := &mgmt.ProvisionReq{Name: name, ID: uuid, Size: uint64(q.Size) * gib, GID: uint32(q.GID)}
 	set := map[string]string{}
-	for _, text := range slices.Concat(strings.Split(c.GlusterFS.OptionsBefore, ","), q.Options,
-		strings.Split(c.GlusterFS.OptionsAfter, ",")) {
+	for _, text := range slices.Concat(parse.List(c.GlusterFS.OptionsBefore), q.Options,
+		parse.List(c.GlusterFS.OptionsAfter)) {
 		if key, value, _ := strings.Cut(strings.TrimSpace(text), " "); key != "" {
 			set[key] = strings.TrimSpace(value)
 			p.Options = append(p.Options, mgmt.Option{Key: key, Value: set[key]})
@@ -183,7 +183,7 @@ func (q *volumeRequest) translate(c *Config) (*mgmt.ProvisionReq, error) {
 	p.Placement = mgmt.Placement{Replica: replica, Redundancy: q.redundancy(),
 		Tags:        strings.Fields(set["user.heketi.device-tag-match"]),
 		StrictZones: cmp.Or(set["user.heketi.zone-checking"], c.GlusterFS.ZoneChecking) == "strict"}
-	if on, _ := strconv.ParseBool(set["user.heketi.arbiter"]); on {
+	if parse.IsOn(set["user.heketi.arbiter"]) {
 		p.Arbiter = 1
 	}
 	return p, nil

@@ -10,10 +10,10 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
 	"github.com/gofs/gofs/server/mgmt/audit"
@@ -199,8 +199,13 @@ func (o *operation) read(r *http.Request) (any, error) {
 			return nil, fmt.Errorf("%s cannot be %q", name, texts[0])
 		}
 	}
-	if o.choice != "" && !slices.Contains(o.choices, field(q.Elem(), o.choice).String()) {
-		return nil, fmt.Errorf("%s must be one of %s", o.choice, strings.Join(o.choices, ", "))
+	if o.choice != "" {
+		choice := field(q.Elem(), o.choice)
+		word, err := parse.Word(choice.String(), o.choices...)
+		if err != nil {
+			return nil, fmt.Errorf("%s must be one of %s", o.choice, strings.Join(o.choices, ", "))
+		}
+		choice.SetString(word)
 	}
 	return q.Interface(), nil
 }
@@ -225,7 +230,7 @@ func set(f reflect.Value, texts []string) error {
 	case reflect.Slice:
 		f.Set(reflect.ValueOf(texts))
 	case reflect.Bool:
-		on, err := strconv.ParseBool(texts[0])
+		on, err := parse.Bool(texts[0])
 		f.SetBool(on)
 		return err
 	default:

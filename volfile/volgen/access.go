@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -33,7 +34,7 @@ func IsAccess(key string) bool {
 }
 
 func (v *Volume) squashes() bool {
-	return IsOn(v.Options["server.root-squash"]) || IsOn(v.Options["server.all-squash"])
+	return parse.IsOn(v.Options["server.root-squash"]) || parse.IsOn(v.Options["server.all-squash"])
 }
 
 // An Allowance is one part of auth.allow: "ADDRESS", which is for the whole volume, or "/DIR(ADDRESS|ADDRESS)".
@@ -109,10 +110,10 @@ func Access(v *Volume) *volfile.Node {
 	if v.InPool {
 		n.Set("proofs", "on")
 	}
-	if v.InPool && v.Level >= feature.PrivilegedPorts && !IsOn(v.Options[AllowInsecure]) {
+	if v.InPool && v.Level >= feature.PrivilegedPorts && !parse.IsOn(v.Options[AllowInsecure]) {
 		n.Set(PrivilegedPorts, "on")
 	}
-	if IsOn(v.Options["features.read-only"]) {
+	if parse.IsOn(v.Options["features.read-only"]) {
 		n.Set("read-only", "on")
 	}
 	var invited []string
@@ -133,7 +134,7 @@ func Access(v *Volume) *volfile.Node {
 
 // checkAccess is CheckTogether for these options.
 func checkAccess(v *Volume) error {
-	if IsOn(v.Options["server.ssl"]) && !IsOn(v.Options["client.ssl"]) {
+	if parse.IsOn(v.Options["server.ssl"]) && !parse.IsOn(v.Options["client.ssl"]) {
 		return errors.New(
 			"with server.ssl on and client.ssl off, no client could mount the volume; set client.ssl first")
 	}
@@ -145,11 +146,11 @@ func OpenNote(v *Volume) string {
 	switch allow := v.Options["auth.allow"]; {
 	case allow == AllowNone:
 		return ""
-	case IsOn(v.Options["server.ssl"]):
+	case parse.IsOn(v.Options["server.ssl"]):
 		return "server.ssl is on: machines in auth.allow need an invitation or a certificate, too"
 	}
 	who := "root"
-	if v.Level < feature.PrivilegedPorts || IsOn(v.Options[AllowInsecure]) {
+	if v.Level < feature.PrivilegedPorts || parse.IsOn(v.Options[AllowInsecure]) {
 		who = "any user"
 	}
 	return "warning: " + who + " on a machine that has, or spoofs, an address in auth.allow can access the volume as " +

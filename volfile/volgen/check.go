@@ -3,13 +3,14 @@ package volgen
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"net/netip"
 	"path"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // kind is what values an option takes.
@@ -31,18 +32,14 @@ const (
 	text
 )
 
-// check validates value and returns the form to store. The words are those of
-// GlusterFS's xlator options.
+// check validates a value that plain has respelled, and returns the form to store. The messages are GlusterFS's.
 func (a *spec) check(v *Volume, value string) (string, error) {
-	if a.kind == byteSize || a.kind == percentOrSize {
-		value = plainUnit(value)
-	}
 	switch a.kind {
 	case boolean:
 		if !isBool(value) {
 			return "", fmt.Errorf("option %s %s: '%s' is not a valid boolean value", a.opt, value, value)
 		}
-		if (a.key == "features.shard" || a.key == Trash || a.key == WORMFiles) && IsOn(value) {
+		if (a.key == "features.shard" || a.key == Trash || a.key == WORMFiles) && parse.IsOn(value) {
 			return "on", nil // the configuration looks for this spelling, to remember that the option was ever on
 		}
 	case number, count:
@@ -59,29 +56,29 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		}
 		return value, a.inRange(value, float64(n), "%.0f")
 	case duration:
-		d, ok := seconds(value)
-		if !ok {
-			return "", fmt.Errorf("invalid time format %q in \"option %s\"", value, a.opt)
+		d, err := parse.Seconds(value)
+		if err != nil {
+			return "", advised(value, err, "invalid time format %q in \"option %s\"", value, a.opt)
 		} else if a.key == TrashMaxAge && d != 0 && strings.Trim(value, "0123456789.") == "" {
 			return "", fmt.Errorf("option %s: write %sd for days or %[2]ss for seconds; older files are deleted "+
 				"at once", a.opt, value)
 		}
-		return value, a.inRange(value, d, "%.0f")
+		return value, a.inRange(value, float64(d), "%.0f")
 	case percent:
 		return a.checkPercent(value)
 	case percentOrSize:
 		if strings.HasSuffix(value, "%") {
 			return a.checkPercent(value)
 		}
-		if _, ok := size(value); !ok {
-			return "", fmt.Errorf("invalid number format %q in option %q", value, a.opt)
+		if _, err := parse.Size(value); err != nil {
+			return "", advised(value, err, "invalid number format %q in option %q", value, a.opt)
 		}
 	case byteSize:
-		n, ok := size(value)
-		if !ok {
-			return "", fmt.Errorf("invalid number format %q in option %q", value, a.opt)
+		n, err := parse.Size(value)
+		if err != nil {
+			return "", advised(value, err, "invalid number format %q in option %q", value, a.opt)
 		}
-		return value, a.inRange(value, n, "%.0f")
+		return value, a.inRange(value, float64(n), "%.0f")
 	case enum:
 		if !slices.Contains(a.list, value) {
 			return "", fmt.Errorf("option %s %s: '%s' is not valid (possible options are %s.)", a.opt, value, value,
@@ -118,17 +115,15 @@ func (a *spec) inRange(value string, n float64, format string) error {
 }
 
 func (a *spec) checkPercent(value string) (string, error) {
-	f, err := strconv.ParseFloat(strings.TrimSuffix(value, "%"), 64)
-	if err != nil || math.IsNaN(f) || math.Signbit(f) {
+	f, err := parse.Percent(value)
+	if err != nil {
 		return "", fmt.Errorf("invalid percent format %q in \"option %s\"", value, a.opt)
 	}
 	return value, a.inRange(value, f, "%f")
 }
 
-// checkAddresses drops blanks, as GlusterFS does, and checks every part: an address, a
-// network, a pattern of digits and *, or a host name.
+// checkAddresses checks every part: an address, a network, a pattern of digits and *, or a host name.
 func (a *spec) checkAddresses(value string) (string, error) {
-	value = strings.ReplaceAll(value, " ", "")
 	parts := []Allowance{{Addresses: strings.Split(value, ",")}}
 	if a.key == "auth.allow" || a.key == NFSAllow {
 		parts = ParseAllow(value)
@@ -158,70 +153,32 @@ func validAddress(s string) bool {
 	})
 }
 
-func isBool(s string) bool { return IsOn(s) || slices.Contains(alwaysOff, strings.ToLower(s)) }
+func isBool(s string) bool {
+	_, err := parse.Bool(s)
+	return err == nil
+}
 
-// IsOn reports whether the value of an option means on.
-func IsOn(s string) bool { return slices.Contains(alwaysOn, strings.ToLower(s)) }
+func isSize(s string) bool {
+	_, err := parse.Size(s)
+	return err == nil
+}
 
-// Bool reads a boolean as options have them; ok is false for anything else.
-func Bool(s string) (value, ok bool) { return IsOn(s), isBool(s) }
+func isPeriod(s string) bool {
+	_, err := parse.Seconds(s)
+	return err == nil
+}
+
+// advised adds the parser's advice to GlusterFS's sentence if the value begins with a number. Its unit is then the
+// mistake, of which GlusterFS says nothing.
+func advised(value string, advice error, format string, args ...any) error {
+	if value != "" && '0' <= value[0] && value[0] <= '9' {
+		return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), advice)
+	}
+	return fmt.Errorf(format, args...)
+}
 
 // LogLevels are the names of levels of logs.
 func LogLevels() []string { return slices.Clone(logLevels) }
-
-// seconds reads a number of seconds with GlusterFS's units.
-func seconds(s string) (float64, bool) {
-	unit := 1.0
-	for _, u := range []struct {
-		suffix string
-		value  float64
-	}{{"sec", 1}, {"min", 60}, {"hr", 3600}, {"days", 86400}, {"wk", 7 * 86400}, {"s", 1}, {"m", 60}, {"h", 3600},
-		{"d", 86400}} {
-		if n, ok := strings.CutSuffix(s, u.suffix); ok {
-			s, unit = n, u.value
-			break
-		}
-	}
-	n, err := strconv.ParseUint(s, 10, 32)
-	return float64(n) * unit, err == nil
-}
-
-// plainUnit turns a size such as 1GiB into 1GB, which means the same to GlusterFS and the translators. Anything else is
-// returned unchanged.
-func plainUnit(s string) string {
-	for _, end := range []string{"iB", "IB", "i", "I"} {
-		if p, ok := strings.CutSuffix(s, end); ok && strings.ContainsAny(p[max(len(p)-1, 0):], "KMGTP") {
-			if _, ok := size(p); ok {
-				return p + "B"
-			}
-		}
-	}
-	return s
-}
-
-// size reads a number of bytes with GlusterFS's units, exactly as the translators do.
-func size(s string) (float64, bool) {
-	unit := 1.0
-	if p, ok := strings.CutSuffix(s, "B"); ok {
-		s = p
-	} else if p, ok := strings.CutSuffix(s, "b"); ok {
-		s = p
-	}
-	for i, suffix := range []string{"K", "M", "G", "T", "P"} {
-		if n, ok := strings.CutSuffix(s, suffix); ok {
-			s, unit = n, math.Pow(1024, float64(i+1))
-			break
-		}
-	}
-	n, err := strconv.ParseFloat(s, 64)
-	return n * unit, err == nil && n >= 0 && n*unit < 1<<63
-}
-
-// Size reads a number of bytes as options have them, such as 50MB or 1.5TiB.
-func Size(s string) (n uint64, ok bool) {
-	f, ok := size(plainUnit(s))
-	return uint64(f), ok
-}
 
 // CheckTogether refuses options of a volume that are good one by one but not together.
 func CheckTogether(v *Volume) error {
@@ -244,10 +201,10 @@ func CheckTogether(v *Volume) error {
 
 // HostNames lists what only DNS can tell in a list of addresses, networks, patterns and names.
 func HostNames(list string) (names []string) {
-	for part := range strings.SplitSeq(list, ",") {
+	for _, part := range parse.List(list) {
 		_, notAddress := netip.ParseAddr(part)
 		_, notNetwork := netip.ParsePrefix(part)
-		if part != "" && notAddress != nil && notNetwork != nil && !strings.ContainsAny(part, "*?[") {
+		if notAddress != nil && notNetwork != nil && !strings.ContainsAny(part, "*?[") {
 			names = append(names, part)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // OpVersion is the GlusterFS version whose behaviour gofs has, as GlusterFS counts.
@@ -59,13 +61,14 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 	if i < 0 {
 		return "", "", ErrNotGlobal
 	}
+	value = plain(full, value)
 	switch g := &globals[i]; full {
 	case "cluster.op-version":
 		return "", "", checkOpVersion(value)
 	case "cluster.max-op-version":
 		return "", "", errors.New("Not a valid option to set")
 	case "cluster.max-bricks-per-process":
-		if !IsOn(set["cluster.brick-multiplex"]) {
+		if !parse.IsOn(set["cluster.brick-multiplex"]) {
 			return "", "", errors.New("Brick-multiplexing is not enabled. Please enable brick multiplexing before " +
 				"trying to set this option.")
 		}
@@ -90,7 +93,7 @@ func (g *global) checkPlain(value string) error {
 	switch {
 	case g.def == "disable" && !isBool(value):
 		return fmt.Errorf("%s is not a valid boolean value. %s expects a valid boolean value.", value, g.key)
-	case g.off && IsOn(value):
+	case g.off && parse.IsOn(value):
 		return fmt.Errorf("option %s does not apply to gofs: %s", g.key, g.why)
 	case g.def == "disable":
 		return nil

@@ -3,6 +3,7 @@ package volgen
 import (
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -67,7 +68,7 @@ func HealGraph(vols []HealVolume) *volfile.Graph {
 }
 
 // off tells whether a switch is set to off.
-func off(value string) bool { return value != "" && !IsOn(value) }
+func off(value string) bool { return value != "" && !parse.IsOn(value) }
 
 // HealSwitch returns the option that turns the heal daemon on or off for a volume with this Redundancy.
 func HealSwitch(redundancy int) string {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // moot are options that may have any value that GlusterFS takes, and change nothing in gofs. Scripts set them by habit,
@@ -72,7 +74,7 @@ func NoEffect(key string) bool {
 // asks for nothing special.
 func usual(key, value string) bool {
 	def := defaultOf(key)
-	return def != unset && (value == def || isSwitch(def) && isBool(value) && IsOn(value) == IsOn(def))
+	return def != unset && (value == def || isSwitch(def) && isBool(value) && parse.IsOn(value) == parse.IsOn(def))
 }
 
 // defaultOf returns the default of an option of the table.
@@ -98,17 +100,14 @@ func checkMoot(key, value string) error {
 	if slices.Contains(words[key], value) {
 		return nil
 	}
-	_, isSize := size(def)
 	switch {
 	case isSwitch(def) && !isBool(value):
 		return fmt.Errorf("option %s %s: '%s' is not a valid boolean value", bare, value, value)
 	case words[key] != nil && !isSwitch(def):
 		return fmt.Errorf("option %s %s: '%s' is not valid (possible options are %s.)", bare, value, value,
 			strings.Join(words[key], ", "))
-	case isSize:
-		_, okSize := size(value)
-		_, okTime := seconds(value)
-		if _, err := strconv.Atoi(value); err != nil && !okSize && !okTime {
+	case isSize(def):
+		if _, err := strconv.Atoi(value); err != nil && !isSize(value) && !isPeriod(value) {
 			return fmt.Errorf("invalid number format %q in option %q", value, bare)
 		}
 	}

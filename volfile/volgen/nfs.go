@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 // ServesNFS reports whether a value of NFSDisable, which may be unset, exports the volume.
-func ServesNFS(disable string) bool { return isBool(disable) && !IsOn(disable) }
+func ServesNFS(disable string) bool { return isBool(disable) && !parse.IsOn(disable) }
 
 // IsNFSSetting reports whether key is an option that only the NFS server acts on, other than NFSDisable.
 func IsNFSSetting(key string) bool {
@@ -56,7 +57,7 @@ func nfsAccess(v *Volume) *volfile.Node {
 		n.Set("read-only", "on")
 	}
 	for _, key := range []string{NFSAnyPort, NFSOwnGroups} {
-		if IsOn(o[key]) {
+		if parse.IsOn(o[key]) {
 			n.Set(key, "on")
 		}
 	}
@@ -69,7 +70,7 @@ func NFSNote(v *Volume) string {
 	switch {
 	case !ServesNFS(v.Options[NFSDisable]):
 		return ""
-	case allow == AllowNone, v.Options[NFSAllow] == "" && IsOn(v.Options["server.ssl"]):
+	case allow == AllowNone, v.Options[NFSAllow] == "" && parse.IsOn(v.Options["server.ssl"]):
 		return "NFS admits nobody yet; list the clients in " + NFSAllow
 	case v.Options[NFSAllow] == "":
 		return "NFS admits the addresses in auth.allow (" + allow + "), without encryption"

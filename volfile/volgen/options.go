@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // row is an option of the table: its volume key and its default.
@@ -111,6 +112,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if !ok {
 		return "", "", fmt.Errorf("option : %s does not exist\n%s", key, Hint(key))
 	}
+	value = plain(full, value)
 	if strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 		return "", "", fmt.Errorf("option %s: the value has a control character", full)
 	}
@@ -120,7 +122,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if isGlobal(full) {
 		return "", "", errors.New("Not a valid option for single volume")
 	}
-	if full == "features.quota-deem-statfs" && IsOn(value) && v.Quota.Version == 0 {
+	if full == "features.quota-deem-statfs" && parse.IsOn(value) && v.Quota.Version == 0 {
 		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)
 	}
 	if full == "cluster.self-heal-daemon" && (!v.replicated() || v.Redundancy > 0) {
@@ -135,9 +137,6 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 			stored, err := a.check(v, value)
 			return full, stored, err
 		}
-	}
-	if _, isSize := size(defaultOf(full)); isSize {
-		value = plainUnit(value)
 	}
 	if isMoot(full) {
 		return full, value, checkMoot(full, value)
@@ -158,13 +157,13 @@ func levelOf(key, value string) feature.Level {
 	switch {
 	case key == NFSDisable && ServesNFS(value), IsNFSSetting(key):
 		return feature.NFS
-	case key == Trash && IsOn(value), key == TrashMaxAge, key == TrashMaxSize:
+	case key == Trash && parse.IsOn(value), key == TrashMaxAge, key == TrashMaxSize:
 		return feature.Trash
-	case (key == WORM || key == WORMFiles) && IsOn(value):
+	case (key == WORM || key == WORMFiles) && parse.IsOn(value):
 		return feature.WORM
-	case key == AllowInsecure && !IsOn(value):
+	case key == AllowInsecure && !parse.IsOn(value):
 		return feature.PrivilegedPorts
-	case key == "cluster.quorum-type" && strings.EqualFold(value, Witness):
+	case key == "cluster.quorum-type" && value == Witness:
 		return feature.Witness
 	case key == LocalGateways:
 		return feature.Takeover

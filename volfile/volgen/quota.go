@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -63,10 +64,10 @@ func isQuotaSwitch(key string) bool { return key == "features.quota" || key == "
 func checkQuota(v *Volume) error {
 	switch paths, set := v.Options["storage.gfid2path"]; {
 	case v.Quota.Version == 0:
-	case !IsOn(v.Options["features.quota"]) || !IsOn(v.Options["features.inode-quota"]):
+	case !parse.IsOn(v.Options["features.quota"]) || !parse.IsOn(v.Options["features.inode-quota"]):
 		return fmt.Errorf("quota is enabled; to turn it off and delete all limits, run gofs volume quota %s disable",
 			v.Name)
-	case set && !IsOn(paths):
+	case set && !parse.IsOn(paths):
 		return errors.New("quota needs storage.gfid2path to be on, to know which directory a file is in")
 	}
 	return nil
@@ -75,12 +76,6 @@ func checkQuota(v *Volume) error {
 // SoftPercent returns the value of features.default-soft-limit.
 func SoftPercent(v *Volume) float64 {
 	o, _ := Get(v, "features.default-soft-limit")
-	percent, _ := strconv.ParseFloat(strings.TrimSuffix(o.Value, "%"), 64)
+	percent, _ := parse.Percent(o.Value)
 	return percent
-}
-
-// IsTime reports whether s is a duration as options have them, such as 60 or 1d.
-func IsTime(s string) bool {
-	_, ok := seconds(s)
-	return ok
 }

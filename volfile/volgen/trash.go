@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -20,15 +21,15 @@ const (
 
 // HasTrash reports whether a volume's trash is guarded and purged. That goes on while Trash is set to off, and ends
 // when it is reset by force. A secondary gets its primary's trash like any other directory.
-func HasTrash(v *Volume) bool { return (v.Trashes || IsOn(v.Options[Trash])) && !v.Secondary }
+func HasTrash(v *Volume) bool { return (v.Trashes || parse.IsOn(v.Options[Trash])) && !v.Secondary }
 
 // TrashLimits returns after how long a deleted file expires, and how many bytes the trash may have. 0 is no limit.
 func TrashLimits(v *Volume) (age time.Duration, bytes uint64) {
 	maxAge, _ := Get(v, TrashMaxAge)
 	maxSize, _ := Get(v, TrashMaxSize)
-	s, _ := seconds(maxAge.Value) // Check has validated both
-	n, _ := size(maxSize.Value)
-	return time.Duration(s) * time.Second, uint64(n)
+	s, _ := parse.Seconds(maxAge.Value) // Check has validated both
+	bytes, _ = parse.Size(maxSize.Value)
+	return time.Duration(s) * time.Second, bytes
 }
 
 // addTrash adds the translator that keeps deleted files if there is a trash, and returns the new top of the graph.
@@ -47,7 +48,7 @@ func addTrash(g *volfile.Graph, v *Volume, below *volfile.Node) *volfile.Node {
 }
 
 func (a *spec) checkPatterns(value string) error {
-	for pattern := range strings.SplitSeq(value, ",") {
+	for _, pattern := range parse.List(value) {
 		for part := range strings.SplitSeq(pattern, "/") {
 			if _, err := path.Match(part, ""); err != nil {
 				return fmt.Errorf("option %s: '%s' is not a pattern; write paths and wildcards as in /tmp,*.o", a.opt,

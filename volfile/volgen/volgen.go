@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -227,7 +228,7 @@ func setRelayPeers(v *Volume, i int, server *volfile.Node) {
 		return
 	}
 	server.Set("relay-peers", strings.Join(peers, ","))
-	if IsOn(v.Options["client.ssl"]) {
+	if parse.IsOn(v.Options["client.ssl"]) {
 		server.Set("relay-ssl", "on")
 	}
 }
@@ -283,7 +284,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		}
 	}
 	last = addQuota(g, v, last)
-	if IsOn(v.Options["features.read-only"]) {
+	if parse.IsOn(v.Options["features.read-only"]) {
 		last = g.Add(&volfile.Node{Name: v.Name + "-read-only", Type: "features/read-only",
 			Subvolumes: []string{last.Name}})
 		apply(v, last, side{})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/retention"
 	"github.com/gofs/gofs/volfile"
 )
@@ -27,9 +28,9 @@ const FavoriteChild = "cluster.favorite-child-policy"
 // WORMPolicy returns a volume's policy, or nil if nothing in it is protected.
 func WORMPolicy(v *Volume) *retention.Policy {
 	option := func(key string) string { o, _ := Get(v, key); return o.Value }
-	period := func(key string) int64 { s, _ := seconds(option(key)); return int64(s) } // Check has validated it
-	p := &retention.Policy{Volume: IsOn(option(WORM)), NewFiles: IsOn(option(WORMFiles)),
-		Deletable: IsOn(option(WORMDeletable)), Terms: retention.Terms{Retention: period(WORMRetention),
+	period := func(key string) int64 { s, _ := parse.Seconds(option(key)); return s } // Check has validated it
+	p := &retention.Policy{Volume: parse.IsOn(option(WORM)), NewFiles: parse.IsOn(option(WORMFiles)),
+		Deletable: parse.IsOn(option(WORMDeletable)), Terms: retention.Terms{Retention: period(WORMRetention),
 			Commit: period(WORMCommit), Compliance: option(WORMMode) == WORMCompliance}}
 	if !p.Volume && !p.NewFiles && !v.Retains {
 		return nil
@@ -64,10 +65,10 @@ func checkWORM(v *Volume) error {
 	case p.Compliance && cmp.Or(v.Options[FavoriteChild], "none") != "none":
 		return errors.New("WORM's enterprise mode does not go with cluster.favorite-child-policy, which could " +
 			"overwrite a retained file; reset that")
-	case v.Sharded || IsOn(v.Options["features.shard"]):
+	case v.Sharded || parse.IsOn(v.Options["features.shard"]):
 		return errors.New("WORM does not go with sharding, even if features.shard is off again, since a brick cannot " +
 			"tell whether a shard's file is sealed; use a volume that has never had sharding")
-	case v.Trashes || IsOn(v.Options[Trash]):
+	case v.Trashes || parse.IsOn(v.Options[Trash]):
 		return errors.New("WORM does not go with a trash, in which files would be sealed and could be neither " +
 			"restored nor purged; reset features.trash with force, or use another volume")
 	}

@@ -10,7 +10,6 @@ package mem
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -51,10 +50,10 @@ type dirent struct {
 // New creates an empty brick; it takes no subvolumes.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	b := &brick{inodes: map[fop.GFID]*inode{}, blocks: 1 << 20}
-	if s := opts.Str("size", ""); s != "" {
-		size, ok := xlator.ParseSize(s)
-		if !ok {
-			return nil, fmt.Errorf("option size: %q is not a valid size", s)
+	if opts.Str("size", "") != "" {
+		size, err := opts.Size("size", 0)
+		if err != nil {
+			return nil, err
 		}
 		b.blocks, b.full = size/chunkSize, true
 	}

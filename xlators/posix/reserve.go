@@ -4,16 +4,14 @@ import (
 	"bytes"
 	"fmt"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // fullAgain is how long the disk must have had space before the log says again that it has none, in seconds.
@@ -36,12 +34,10 @@ type reserve struct {
 // parseReserve reads option reserve: a percentage, with or without %, or a size with its
 // unit; a number above 100 is bytes.
 func parseReserve(s string) (reserve, error) {
-	num, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
-	f, err := strconv.ParseFloat(num, 64)
-	if err == nil && f >= 0 && f <= 100 {
+	if f, err := parse.Percent(s); err == nil && f <= 100 {
 		return reserve{share: f / 100}, nil
 	}
-	if size, ok := xlator.ParseSize(num); ok && !percent {
+	if size, err := parse.Size(s); err == nil {
 		return reserve{bytes: size}, nil
 	}
 	return reserve{}, fmt.Errorf("option reserve: %q is neither a percentage nor a size", s)

@@ -105,8 +105,8 @@ func newSharder(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*
 	if err != nil {
 		return nil, err
 	}
-	size, ok := xlator.ParseSize(opts.Str("shard-block-size", "64MB"))
-	if !ok || size == 0 || size > maxBlockSize {
+	size, err := opts.Size("shard-block-size", 64<<20)
+	if err != nil || size == 0 || size > maxBlockSize {
 		return nil, fmt.Errorf("option shard-block-size: %q is not a size of up to 4TB", opts["shard-block-size"])
 	}
 	losses, err := opts.Int("losses", 0)

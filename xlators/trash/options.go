@@ -1,11 +1,11 @@
 package trash
 
 import (
-	"fmt"
 	"path"
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -33,16 +33,9 @@ func parseOptions(opts xlator.Options) (o options, err error) {
 			return o, err
 		}
 	}
-	var ok bool
-	if o.maxSize, ok = xlator.ParseSize(opts.Str("trash-max-filesize", "0")); !ok {
-		return o, fmt.Errorf("option trash-max-filesize: %q is not a size", opts["trash-max-filesize"])
-	}
-	for pattern := range strings.SplitSeq(opts.Str("trash-eliminate-path", ""), ",") {
-		if pattern = strings.TrimSpace(pattern); pattern != "" {
-			o.patterns = append(o.patterns, pattern)
-		}
-	}
-	return o, nil
+	o.patterns = parse.List(opts.Str("trash-eliminate-path", ""))
+	o.maxSize, err = opts.Size("trash-max-filesize", 0)
+	return o, err
 }
 
 // excludes reports whether a pattern covers the path with these names. One with a wildcard and no slash matches any

@@ -2,10 +2,11 @@ package xlator
 
 import (
 	"fmt"
-	"math"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/gofs/gofs/internal/parse"
 )
 
 // Options are the options of one volfile stanza.
@@ -39,22 +40,11 @@ func (o Options) Bool(key string, def bool) (bool, error) {
 	if !ok {
 		return def, nil
 	}
-	b, ok := ParseBool(v)
-	if !ok {
-		return def, fmt.Errorf("option %s: %q is not a valid boolean value", key, v)
+	b, err := parse.Bool(v)
+	if err != nil {
+		return def, fmt.Errorf("option %s: %w", key, err)
 	}
 	return b, nil
-}
-
-// ParseBool reads a boolean as GlusterFS writes them.
-func ParseBool(v string) (val, ok bool) {
-	switch strings.ToLower(v) {
-	case "on", "yes", "true", "enable", "enabled", "1":
-		return true, true
-	case "off", "no", "false", "disable", "disabled", "0":
-		return false, true
-	}
-	return false, false
 }
 
 // Int reads a decimal integer.
@@ -76,53 +66,22 @@ func (o Options) Seconds(key string, def time.Duration) (time.Duration, error) {
 	if !ok {
 		return def, nil
 	}
-	d, ok := ParseSeconds(v)
-	if !ok {
-		return def, fmt.Errorf("invalid time format %q in option %q", v, key)
+	d, err := parse.Period(v)
+	if err != nil {
+		return def, fmt.Errorf("option %s: %w", key, err)
 	}
 	return d, nil
 }
 
-// ParseSeconds reads a time as GlusterFS's options do.
-func ParseSeconds(v string) (time.Duration, bool) {
-	unit := time.Second
-	s := strings.TrimSpace(v)
-	for _, u := range []struct {
-		suffix string
-		d      time.Duration
-	}{{"sec", time.Second}, {"min", time.Minute}, {"hr", time.Hour}, {"days", 24 * time.Hour}, {"wk",
-		7 * 24 * time.Hour}, {"ms", time.Millisecond}, {"s", time.Second}, {"m", time.Minute}, {"h", time.Hour},
-		{"d", 24 * time.Hour}} {
-		if n, ok := strings.CutSuffix(s, u.suffix); ok {
-			s, unit = n, u.d
-			break
-		}
+// Size reads a number of bytes, with an optional unit (64MB).
+func (o Options) Size(key string, def uint64) (uint64, error) {
+	v, ok := o[key]
+	if !ok {
+		return def, nil
 	}
-	f, err := strconv.ParseFloat(s, 64)
-	if err != nil || f < 0 || f > 1e9 {
-		return 0, false
+	n, err := parse.Size(v)
+	if err != nil {
+		return def, fmt.Errorf("option %s: %w", key, err)
 	}
-	return time.Duration(f * float64(unit)), true
-}
-
-// ParseSize reads a number of bytes, perhaps with a unit: KB or K is 1024, and so on to
-// PB; B is one.
-func ParseSize(v string) (uint64, bool) {
-	s, unit := strings.TrimSpace(v), 1.0
-	if p, ok := strings.CutSuffix(s, "B"); ok {
-		s = p
-	} else if p, ok := strings.CutSuffix(s, "b"); ok {
-		s = p
-	}
-	for i, u := range []string{"K", "M", "G", "T", "P"} {
-		if p, ok := strings.CutSuffix(s, u); ok {
-			s, unit = p, math.Pow(1024, float64(i+1))
-			break
-		}
-	}
-	f, err := strconv.ParseFloat(s, 64)
-	if n := f * unit; err == nil && n >= 0 && n < 1<<63 {
-		return uint64(n), true
-	}
-	return 0, false
+	return n, nil
 }

@@ -11,11 +11,11 @@ import (
 	"net"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/csi/driver"
 	"github.com/gofs/gofs/csi/mounter"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
 )
@@ -35,7 +35,7 @@ type settings struct {
 }
 
 func main() {
-	s, err := parse(os.Args[1:])
+	s, err := parseArgs(os.Args[1:])
 	status := 2
 	if err == nil {
 		err, status = s.run(), 1
@@ -74,7 +74,7 @@ func (s *settings) flags() *flag.FlagSet {
 	return f
 }
 
-func parse(args []string) (s *settings, err error) {
+func parseArgs(args []string) (s *settings, err error) {
 	if len(args) == 0 || args[0] != "controller" && args[0] != "node" && args[0] != "mounter" {
 		return nil, errors.New(usage)
 	}
@@ -120,7 +120,7 @@ func (s *settings) run() (err error) {
 		s.driver.Version, s.driver.Log = version, log
 		return driver.Serve(ctx, l, &s.driver)
 	}
-	for server := range strings.SplitSeq(s.servers, ",") {
+	for _, server := range parse.List(s.servers) {
 		if host, _, err := net.SplitHostPort(server); err == nil {
 			server = host
 		}
@@ -140,7 +140,7 @@ func (s *settings) pool() (*rest.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := rest.NewClient(strings.Split(s.servers, ","), string(token))
+	c, err := rest.NewClient(parse.List(s.servers), string(token))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.tokenFile, err)
 	}

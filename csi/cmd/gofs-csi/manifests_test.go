@@ -102,7 +102,7 @@ func TestManifests(t *testing.T) {
 
 // check returns where on the machine the pod has the mounter's socket.
 func (p *pod) check(t *testing.T) string {
-	s, err := parse(p.Containers[0].Args)
+	s, err := parseArgs(p.Containers[0].Args)
 	must(t, err)
 	if s.role == "mounter" {
 		return p.onHost(t, s.socket)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -53,7 +54,7 @@ func (b *Bricks) InsecureClients(ctx context.Context) []mgmt.GlusterClient {
 	return slices.DeleteFunc(r.Clients, func(c mgmt.GlusterClient) bool {
 		v := volfiles.Mounted(s, c.Volume)
 		return v == nil || c.Moved || !c.Unprivileged ||
-			volgen.IsOn(volfiles.WithAccess(s, v).Options[volgen.AllowInsecure])
+			parse.IsOn(volfiles.WithAccess(s, v).Options[volgen.AllowInsecure])
 	})
 }
 

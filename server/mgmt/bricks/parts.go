@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -36,7 +37,7 @@ func Bitrot(v *store.Volume) (is mgmt.BitrotSettings) {
 		}
 		return strings.ToLower(value)
 	}
-	if is.Enabled = volgen.IsOn(option(volgen.Bitrot)); is.Enabled {
+	if is.Enabled = parse.IsOn(option(volgen.Bitrot)); is.Enabled {
 		is.Paused = option(volgen.Scrub) == volgen.ScrubPaused
 		is.Throttle, is.Frequency = option(volgen.ScrubThrottle), option(volgen.ScrubFrequency)
 	}

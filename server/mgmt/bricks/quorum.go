@@ -1,11 +1,10 @@
 package bricks
 
 import (
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -25,7 +24,7 @@ type serverQuorum struct {
 // enough tells whether the nodes that are alive are a server quorum: at least ratio percent of all, or more than half
 // if ratio is not set.
 func enough(ratio string, alive, all int) bool {
-	share, err := strconv.ParseFloat(strings.TrimSuffix(ratio, "%"), 64)
+	share, err := parse.Percent(ratio)
 	if err != nil {
 		return 2*alive > all
 	}

@@ -3,8 +3,8 @@ package bricks
 import (
 	"strconv"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const (
@@ -19,8 +19,8 @@ const (
 // perProcess tells how many bricks may be in the process that a brick starts in; 0: it gets its own. running is how
 // many its node is to run. A brick named by hand has no device that a shared process could be confined to.
 func perProcess(s *store.State, b *store.Brick, running int) int {
-	share, chosen := volgen.Bool(s.Option("cluster.brick-multiplex"))
-	if !chosen {
+	share, err := parse.Bool(s.Option("cluster.brick-multiplex"))
+	if err != nil { // it is not set
 		share = running > ownProcesses && b.Size <= smallBrick
 	}
 	if !share || b.Device == "" {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -294,7 +295,7 @@ func (s *balancer) next() (_ brick, from, to *mgmt.Device) {
 
 // better returns the device among emptier to which a brick should move, or nil.
 func (s *balancer) better(b brick, from *mgmt.Device, emptier []*mgmt.Device) *mgmt.Device {
-	if s.planned[b.set] || !volgen.IsOn(option(b.volume, volgen.AutoBalance)) ||
+	if s.planned[b.set] || !parse.IsOn(option(b.volume, volgen.AutoBalance)) ||
 		s.pool.whyImmovable(b, s.refused[b.Name()]) != "" {
 		return nil
 	}

@@ -27,6 +27,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -240,7 +241,7 @@ func RuleOf(v *store.Volume) mgmt.Placement {
 }
 
 // repairs reports whether the pool replaces a volume's failed bricks.
-func repairs(v *store.Volume) bool { return v.Replica > 1 && volgen.IsOn(option(v, volgen.AutoRepair)) }
+func repairs(v *store.Volume) bool { return v.Replica > 1 && parse.IsOn(option(v, volgen.AutoRepair)) }
 
 func delay(v *store.Volume, key string) time.Duration {
 	seconds, _ := strconv.Atoi(option(v, key)) // volume set has checked it

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // An option is one of config. Each end has its own values.
@@ -34,7 +34,7 @@ func options() map[string]option {
 }
 
 func number(s *store.Session, name string) uint64 {
-	n, _ := volgen.Size(cmp.Or(s.Options[name], options()[name].unset)) // config has checked it
+	n, _ := parse.Size(cmp.Or(s.Options[name], options()[name].unset)) // config has checked it
 	return n
 }
 
@@ -62,11 +62,22 @@ func (e end) config(ctx context.Context, q *mgmt.GeoReq, _ *mgmt.GeoReply) error
 	return err
 }
 
+// plain respells a value for storing. Every release reads a period as a number of seconds.
+func (o option) plain(value string) string {
+	if n, err := parse.Seconds(value); err == nil && o.unit == "seconds" {
+		return strconv.FormatInt(n, 10)
+	} else if items := parse.List(value); items != nil && o.most == 0 {
+		return strings.Join(items, ",")
+	}
+	return parse.PlainSize(value)
+}
+
 func (e end) setOption(s *store.Session, name, value string) error {
 	o, known := options()[name]
-	n, isNumber := volgen.Size(value)
-	if _, err := strconv.Atoi(value); err != nil && name != "bandwidth_limit" { // or 5m would mean five million
-		isNumber = false
+	value = o.plain(value)
+	n, notNumber := parse.Size(value)
+	if _, err := strconv.Atoi(value); name != "bandwidth_limit" { // or 5m would mean five million
+		notNumber = cmp.Or(notNumber, err)
 	}
 	switch {
 	case name == "checkpoint" && value == "":
@@ -84,7 +95,7 @@ func (e end) setOption(s *store.Session, name, value string) error {
 		delete(s.Options, name)
 	case o.most == 0 && !validHosts(strings.Split(value, ",")):
 		return mgmt.BadRequest("%s must be a list of HOST or HOST:PORT, separated by commas", name)
-	case o.most != 0 && (!isNumber || n < o.least || n > o.most):
+	case o.most != 0 && (notNumber != nil || n < o.least || n > o.most):
 		return mgmt.BadRequest("%s must be from %d to %d %s", name, o.least, o.most, o.unit)
 	default:
 		s.Options[name] = value

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/geo"
@@ -18,7 +19,6 @@ import (
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -298,7 +298,7 @@ func (e end) promote(ctx context.Context, q *mgmt.GeoReq, r *mgmt.GeoReply) erro
 	if e, _ = e.latest(); checkStarted(e.v) != nil {
 		r.Note += fmt.Sprintf("But %v\n", checkStarted(e.v))
 	}
-	if value, _ := e.v.Option("features.read-only"); volgen.IsOn(value) {
+	if value, _ := e.v.Option("features.read-only"); parse.IsOn(value) {
 		r.Note += fmt.Sprintf("It stays read-only until you run: gofs volume set %s features.read-only off\n", e.v.Name)
 	}
 	return err

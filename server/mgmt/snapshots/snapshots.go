@@ -42,6 +42,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -50,12 +51,12 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -385,15 +386,16 @@ func (ss *Snapshots) setConfig(ctx context.Context, q *mgmt.SetReq) error {
 	var c store.SnapshotSettings
 	for _, o := range q.Options {
 		n, _ := strconv.Atoi(o.Value)
-		on, isBool := volgen.Bool(o.Value)
+		percent, _ := parse.Percent(o.Value)
+		on, notBool := parse.Bool(o.Value)
 		switch {
 		case o.Key == "snap-max-hard-limit" && 1 <= n && n <= store.MostSnapshots:
 			c.HardLimit = &n
-		case o.Key == "snap-max-soft-limit" && 1 <= n && n <= 100:
-			c.SoftPercent = &n
-		case o.Key == "auto-delete" && isBool:
+		case o.Key == "snap-max-soft-limit" && 1 <= percent && percent <= 100 && percent == math.Trunc(percent):
+			c.SoftPercent = new(int(percent))
+		case o.Key == "auto-delete" && notBool == nil:
 			c.AutoDelete = &on
-		case o.Key == "activate-on-create" && isBool:
+		case o.Key == "activate-on-create" && notBool == nil:
 			c.ActivateOnCreate = &on
 		default:
 			return mgmt.BadRequest("%.40s cannot be %.40q: snap-max-hard-limit is 1 to %d, snap-max-soft-limit is 1 "+

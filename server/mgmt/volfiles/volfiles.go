@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile"
@@ -54,7 +55,7 @@ func Definition(v *store.Volume) *volgen.Volume {
 func WithAccess(s *store.State, v *store.Volume) *volgen.Volume {
 	d := Definition(v)
 	d.Detached, d.Rekeyed = slices.Sorted(maps.Keys(s.Removed)), len(s.Secrets.Later)
-	certificates, _ := volgen.Bool(d.Options["server.ssl"])
+	certificates := parse.IsOn(d.Options["server.ssl"])
 	for _, c := range s.Clients {
 		g, granted := c.GrantFor(v)
 		if granted && (c.Certified == "" || certificates) && d.AllowsName(cmp.Or(c.Certified, c.Name)) {
@@ -177,16 +178,14 @@ func Heal(s *store.State, node string) *volfile.Graph {
 // Healed tells whether heal daemons work for a volume.
 func Healed(v *store.Volume) bool {
 	value, set := v.Option(volgen.HealSwitch(v.Redundancy))
-	on, _ := volgen.Bool(value)
-	return v.Replica > 1 && (!set || on)
+	return v.Replica > 1 && (!set || parse.IsOn(value))
 }
 
 // Exported returns the names of the volumes that gateways serve to GlusterFS's clients.
 func Exported(s *store.State) []string {
 	return slices.DeleteFunc(slices.Clone(s.Names()), func(name string) bool {
 		value, _ := s.Volumes[name].Option(volgen.GlusterClients)
-		on, _ := volgen.Bool(value)
-		return !on || s.Volumes[name].Status != store.Started
+		return !parse.IsOn(value) || s.Volumes[name].Status != store.Started
 	})
 }
 

@@ -6,15 +6,14 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -299,14 +298,11 @@ func keptFree(v *store.Volume, total uint64) uint64 {
 	if !set {
 		text = "10%"
 	}
-	if part, percent := strings.CutSuffix(text, "%"); percent {
-		f, err := strconv.ParseFloat(part, 64)
-		if err != nil {
-			return 0
-		}
-		return uint64(f / 100 * float64(total))
+	if strings.HasSuffix(text, "%") {
+		percent, _ := parse.Percent(text)
+		return uint64(percent / 100 * float64(total))
 	}
-	size, _ := volgen.Size(text)
+	size, _ := parse.Size(text)
 	return size
 }
 

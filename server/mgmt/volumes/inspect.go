@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // Options that are set while a volume is profiled, as in GlusterFS. The bricks count always;
@@ -26,7 +26,7 @@ const (
 func Profiled(v *store.Volume) bool {
 	for _, key := range []string{measure, countHits} {
 		value, _ := v.Option(key)
-		if on, _ := volgen.Bool(value); !on {
+		if !parse.IsOn(value) {
 			return false
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -119,8 +120,7 @@ func checkWORM(dir string, g *volgen.Volume) error {
 		}
 		for line := range strings.Lines(string(info)) {
 			key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-			if (key == "features.worm" || key == "features.worm-file-level") &&
-				slices.Contains([]string{"on", "yes", "true", "enable", "1"}, strings.ToLower(value)) {
+			if (key == "features.worm" || key == "features.worm-file-level") && parse.IsOn(value) {
 				return mgmt.Errorf("According to %s, these bricks belong to a WORM volume. Take its pool over with "+
 					"gofs adopt, which keeps its options. If you no longer need WORM, turn %s off in GlusterFS first",
 					file, key)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -51,7 +52,7 @@ func (vs *Volumes) listTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Trash
 	}
 	r, err := vs.bricks.ListTrash(ctx, v, task, cmp.Or(q.Limit, mgmt.DefaultTrashLimit))
 	if err == nil {
-		r.Off = !volgen.IsOn(volfiles.Definition(v).Options[volgen.Trash])
+		r.Off = !parse.IsOn(volfiles.Definition(v).Options[volgen.Trash])
 	}
 	return r, err
 }
@@ -85,7 +86,7 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 }
 
 func isReadOnly(v *store.Volume) bool {
-	return volgen.IsOn(volfiles.Definition(v).Options["features.read-only"])
+	return parse.IsOn(volfiles.Definition(v).Options["features.read-only"])
 }
 
 // lastPurge returns the latest purge of a volume that has counted its trash, or nil.
@@ -106,7 +107,7 @@ func TrashHealth(s *store.State, v *store.Volume) *mgmt.TrashHealth {
 	if !volgen.HasTrash(g) {
 		return nil
 	}
-	h := &mgmt.TrashHealth{Keeps: volgen.IsOn(g.Options[volgen.Trash])}
+	h := &mgmt.TrashHealth{Keeps: parse.IsOn(g.Options[volgen.Trash])}
 	h.MaxAge, h.MaxBytes = volgen.TrashLimits(g)
 	if j, count := lastPurge(s, v.Name); j != nil {
 		h.Purged, h.Resume, h.TrashCount = j.Ended, j.Trash.Resume, count
