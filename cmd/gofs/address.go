@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -27,14 +28,8 @@ func addressCommands() []command {
 	}
 }
 
-func (c *cli) addressAdd(ctx context.Context, args []string) error {
-	if len(args) != 1 && (len(args) != 3 || args[1] != "interface") {
-		return usage{}
-	}
-	q := &mgmt.AddressReq{Address: args[0]}
-	if len(args) == 3 {
-		q.Interface = args[2]
-	}
+func (c *cli) addressAdd(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.AddressReq{Address: args.Get("<ADDRESS/LENGTH>"), Interface: args.Get("interface")}
 	a, err := mgmt.AddressAdd.Call(ctx, c.conn, q)
 	if done, err := c.report(a, err, func() error { return c.addressesXML([]mgmt.Address{*a}) }); done {
 		return err
@@ -51,18 +46,12 @@ func (c *cli) addressAdd(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) addressRemove(ctx context.Context, args []string) error {
-	if len(args) != 1 {
-		return usage{}
-	}
-	err := mgmt.AddressRemove.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+func (c *cli) addressRemove(ctx context.Context, args grammar.Args) error {
+	err := mgmt.AddressRemove.Do(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<ADDRESS>")})
 	return c.plainly(nil, "address remove: success", "address remove: failed: ", err)
 }
 
-func (c *cli) addressList(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) addressList(ctx context.Context, _ grammar.Args) error {
 	list, err := mgmt.AddressList.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	if done, err := c.report(list, err, func() error { return c.addressesXML(list) }); done {
 		return err

@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // auditList prints the audit trail of the pool.
-func (c *cli) auditList(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) auditList(ctx context.Context, _ grammar.Args) error {
 	r, err := mgmt.AuditList.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	if done, err := c.report(r, err, func() error {
 		x := newXML(nil)

@@ -14,8 +14,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/installed"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/identity"
@@ -50,11 +52,12 @@ func newLines(r io.Reader) *bufio.Reader { return bufio.NewReader(r) }
 
 // command is an entry of the command table, which drives parsing, help, completion and the manual pages.
 type command struct {
-	pattern  string   // its usage
+	pattern  string   // its usage, against which the arguments are matched (package grammar)
 	words    []string // its name: the keywords that pattern begins with
 	help     string   // what it does, in listings such as "volume help"
 	about    string   // replaces help in --help, where help has to keep GlusterFS's wording
 	more     []form   // other forms, which appear in help
+	also     []string // patterns that help leaves out, such as those with words that only GlusterFS needs
 	group    group    // where gofs --help lists it
 	examples []string // command lines, without the leading "gofs"
 	featured bool     // lists of commands show its first example
@@ -63,9 +66,11 @@ type command struct {
 	flag     string   // an option that only this command takes, and that exempts it from --timeout
 	yields   bool     // it leaves an abbreviation that both would have to a command of GlusterFS's
 	noXML    bool     // it refuses --xml, which is for GlusterFS's commands
-	run      func(c *cli, ctx context.Context, args []string) error
+	run      handler
 
-	moreInUsage bool // usage errors show the other forms too
+	moreInUsage bool // usage errors show all forms, not only the closest
+	// refuse words the error for arguments that match no pattern. If it is nil, the matcher's reason is shown.
+	refuse func(*cli, *grammar.Mismatch) error
 
 	// A command that starts a process, such as the daemon, has these instead of run.
 	process func(ctx context.Context, args []string) (status int)
@@ -124,7 +129,7 @@ func allCommands() []command { return slices.Concat(processCommands(), commands(
 func named(all []command) []command {
 	for i := range all {
 		for w := range strings.FieldsSeq(all[i].pattern) {
-			if len(all[i].words) > 0 && !isKeyword(w) { // "daemon" and "brick" are placeholders only in arguments
+			if !unicode.IsLower(rune(w[0])) {
 				break
 			}
 			all[i].words = append(all[i].words, w)
@@ -146,12 +151,8 @@ func (c *cli) main(ctx context.Context, args []string) int {
 }
 
 const globalUsage = `
- Usage: gofs [options] <help> <peer> <pool> <volume>
- Options:
- --help  Shows the help information
- --version  Shows the version
- --print-logdir  Shows the log directory
- --print-statedumpdir Shows the state dump directory
+ Usage: gofs COMMAND [ARGUMENTS] [OPTIONS]
+ 'gofs --help' lists the commands and the options.
 
 `
 
@@ -291,12 +292,7 @@ func (c *cli) command(ctx context.Context, words []string) int {
 		}
 		defer func() { c.conn.Close() }() // the command may have reconnected
 	}
-	err := cmd.run(c, ctx, words[n:])
-	status := c.finish(cmd, err)
-	if errors.As(err, new(usage)) {
-		suggest(c.stderr, cmd.intendedKeywords(words[n:]))
-	}
-	return status
+	return c.finish(cmd, words[n:], c.run(ctx, cmd, words[n:]))
 }
 
 // lookup finds the command that words begin with, and how many words that took. Each word may be cut to a prefix that
@@ -348,8 +344,8 @@ func (c *cli) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// finish turns a command's error into output and exit status.
-func (c *cli) finish(cmd *command, err error) int {
+// finish turns the error of a command with these arguments into output and exit status.
+func (c *cli) finish(cmd *command, words []string, err error) int {
 	var u usage
 	var f failure
 	switch {
@@ -361,11 +357,8 @@ func (c *cli) finish(cmd *command, err error) int {
 		if u.reason != "" {
 			fmt.Fprintln(c.stderr, u.reason)
 		}
-		fmt.Fprintf(c.stderr, "\nUsage:\n%s\n", cmd.pattern)
-		for i := 0; cmd.moreInUsage && i < len(cmd.more); i++ {
-			fmt.Fprintln(c.stderr, cmd.more[i].pattern)
-		}
-		fmt.Fprintln(c.stderr)
+		fmt.Fprintf(c.stderr, "\nUsage:\n%s\n\n", strings.Join(cmd.usageFor(words), "\n"))
+		suggest(c.stderr, cmd.intendedKeywords(words))
 		return 1
 	case errors.Is(err, context.DeadlineExceeded):
 		fmt.Fprintln(c.stdout, "Error : Request timed out")

@@ -3,8 +3,10 @@ package main
 import (
 	"errors"
 	"reflect"
+	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -37,15 +39,18 @@ func TestLookup(t *testing.T) {
 }
 
 func TestParseCreate(t *testing.T) {
-	got, _, err := parseCreate([]string{"v", "replica", "2", "arbiter", "1", "transport", "tcp", "h:/a", "h:/b", "h:/c",
-		"force"})
+	build := func(args grammar.Args) (*mgmt.CreateReq, error) {
+		q, _, err := createRequest(args)
+		return q, err
+	}
+	got, err := requestOf("volume create v replica 2 arbiter 1 transport tcp h:/a h:/b h:/c force", build)
 	want := &mgmt.CreateReq{Name: "v", Replica: 3, Arbiter: 1, Transport: "tcp",
 		Bricks: []string{"h:/a", "h:/b", "h:/c"}, Force: true}
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("parseCreate = %+v, %v, want %+v", got, err, want)
+		t.Errorf("createRequest = %+v, %v, want %+v", got, err, want)
 	}
 	var u usage
-	if _, _, err := parseCreate([]string{"v", "replica", "3", "replica", "3", "h:/a"}); !errors.As(err, &u) ||
+	if _, err := requestOf("volume create v replica 3 replica 3 h:/a", build); !errors.As(err, &u) ||
 		u.reason != "replica option given twice" {
 		t.Errorf("two replica options: %v", err)
 	}
@@ -73,9 +78,13 @@ func TestParseStatus(t *testing.T) {
 		{[]string{"all", "detail", "foo"}, nil},
 		{[]string{"v", "b", "detail", "x"}, nil},
 	} {
-		got, _, err := parseStatus(c.args)
+		got, err := requestOf("volume status "+strings.Join(c.args, " "),
+			func(args grammar.Args) (*mgmt.StatusReq, error) {
+				q, _, err := statusRequest(args)
+				return q, err
+			})
 		if c.want == nil && err == nil || c.want != nil && !reflect.DeepEqual(got, c.want) {
-			t.Errorf("parseStatus(%q) = %+v, %v, want %+v", c.args, got, err, c.want)
+			t.Errorf("statusRequest(%q) = %+v, %v, want %+v", c.args, got, err, c.want)
 		}
 	}
 }

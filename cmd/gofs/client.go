@@ -8,12 +8,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 func clientCommands() []command {
 	return []command{
-		{pattern: "client invite <NAME> [<VOLNAME> [ro]]",
+		{pattern: "client invite <NAME> [{all|<VOLNAME>} [ro]]",
 			help:  "allow a machine to mount all volumes, one volume, or only VOLNAME:/DIR",
 			group: groupAccess, run: (*cli).clientInvite,
 			examples: []string{"client invite web1", "client invite backup1 data ro"}},
@@ -32,14 +33,11 @@ func clientCommands() []command {
 	}
 }
 
-func (c *cli) clientInvite(ctx context.Context, args []string) error {
-	if len(args) < 1 || len(args) > 3 || len(args) == 3 && args[2] != "ro" {
-		return usage{}
-	}
-	q := &mgmt.InviteReq{Name: args[0], Grant: mgmt.Grant{ReadOnly: len(args) == 3}}
-	if len(args) > 1 && args[1] != "all" {
-		if q.Volume, q.Dir, _ = strings.Cut(args[1], ":"); q.Volume == "" {
-			return usage{}
+func (c *cli) clientInvite(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.InviteReq{Name: args.Get("<NAME>"), Grant: mgmt.Grant{ReadOnly: args.Has("ro")}}
+	if args.Has("<VOLNAME>") {
+		if q.Volume, q.Dir, _ = strings.Cut(args.Get("<VOLNAME>"), ":"); q.Volume == "" {
+			return usage{"the name of the volume is empty; write VOLNAME, VOLNAME:/DIR or all"}
 		}
 	}
 	r, err := mgmt.ClientInvite.Call(ctx, c.conn, q)
@@ -61,10 +59,7 @@ func (c *cli) clientInvite(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) clientList(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) clientList(ctx context.Context, _ grammar.Args) error {
 	list, err := mgmt.ClientList.Call(ctx, c.conn, nil)
 	switch {
 	case err != nil:
@@ -90,11 +85,8 @@ func (c *cli) clientList(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) clientRevoke(ctx context.Context, args []string) error {
-	if len(args) != 1 {
-		return usage{}
-	}
-	err := mgmt.ClientRevoke.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+func (c *cli) clientRevoke(ctx context.Context, args grammar.Args) error {
+	err := mgmt.ClientRevoke.Do(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<NAME>")})
 	return c.plainly(nil, "client revoke: success", "client revoke: failed: ", err)
 }
 

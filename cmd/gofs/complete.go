@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
@@ -115,69 +116,58 @@ func nextWords(words []string) (out []string) {
 	return out
 }
 
+// next returns the keywords and placeholders that may follow args. It has no keywords that help leaves out.
+func (cmd *command) next(args []string) (keywords, placeholders []string) {
+	if cmd.flags != nil { // a process reads its own arguments
+		return nil, nil
+	}
+	keywords = slices.DeleteFunc(cmd.grammarOf(cmd.listed()...).Next(args), isPlaceholder)
+	return keywords, slices.DeleteFunc(cmd.accepted().Next(args), func(t string) bool { return !isPlaceholder(t) })
+}
+
+func isPlaceholder(token string) bool { return strings.HasPrefix(token, "<") }
+
 // arguments are the candidates for the argument after args of cmd.
 func arguments(cmd *command, args []string, ask func() *cluster) []string {
-	if cmd.name() == "volume set" && len(args) > 0 {
-		return optionArguments(args)
-	}
-	var out []string
-	var known *cluster
-	for _, f := range cmd.forms() {
-		for _, t := range tokens(strings.TrimPrefix(f.pattern, cmd.name()), len(args)) {
-			if isKeyword(t) {
-				if !slices.Contains(args, t) {
-					out = append(out, t)
-				}
-				continue
-			}
-			if known == nil && !isOption(t) {
-				known = ask()
-			}
-			out = append(out, names(t, args, known)...)
-		}
+	out, placeholders := cmd.next(args)
+	known := sync.OnceValue(ask)
+	for _, p := range placeholders {
+		out = append(out, names(p, args, known)...)
 	}
 	return out
 }
 
 // names are the candidates for a placeholder of a pattern.
-func names(placeholder string, args []string, known *cluster) (out []string) {
+func names(placeholder string, args []string, known func() *cluster) (out []string) {
 	switch placeholder {
-	case "VOLNAME":
-		for _, v := range known.volumes {
+	case "<VOLNAME>":
+		for _, v := range known().volumes {
 			out = append(out, v.Name)
 		}
-	case "SNAPNAME":
-		for _, s := range known.snapshots {
+	case "<SNAPNAME>", "<LATER-SNAPNAME>":
+		for _, s := range known().snapshots {
 			out = append(out, s.Name)
 		}
-	case "HOSTNAME", "IP-address":
-		out = known.peers
-	case "BRICK", "SOURCE-BRICK", "brick", "HOSTNAME:BRICKNAME":
-		for _, v := range known.volumes {
+	case "<HOSTNAME>":
+		out = known().peers
+	case "<BRICK>", "<SOURCE-BRICK>", "<brick>", "<HOSTNAME:BRICKNAME>":
+		for _, v := range known().volumes {
 			for _, b := range v.Bricks {
 				if slices.Contains(args, v.Name) {
 					out = append(out, b.Host+":"+b.Path)
 				}
 			}
 		}
-	case "key", "option":
+	case "<key>", "<option>":
 		out = volgen.Keys()
+	case "<KEY>":
+		out = volgen.Settable()
+	case "<VALUE>":
+		out = volgen.Values(args[len(args)-1])
+	case "<tcp>":
+		out = []string{"tcp"}
+	case "<GROUP>":
+		out = volgen.Groups()
 	}
 	return out
-}
-
-// isOption tells whether a placeholder is for an option of a volume.
-func isOption(placeholder string) bool { return placeholder == "key" || placeholder == "option" }
-
-// optionArguments are the candidates after args of volume set.
-func optionArguments(args []string) []string {
-	switch {
-	case len(args) == 2 && args[1] == "group":
-		return volgen.Groups()
-	case len(args)%2 == 0:
-		return volgen.Values(args[len(args)-1])
-	case len(args) == 1:
-		return append(volgen.Settable(), "group")
-	}
-	return volgen.Settable()
 }

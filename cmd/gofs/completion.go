@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+
+	"github.com/gofs/gofs/internal/grammar"
 )
 
 // completions are the scripts by shell. Each passes the words up to the cursor to gofs
@@ -51,10 +53,11 @@ complete -c gofs -f -a '(__gofs_complete)'
 }
 
 // completion prints a shell's script.
-func (c *cli) completion(_ context.Context, args []string) error {
-	if len(args) != 1 || completions[args[0]] == "" {
+func (c *cli) completion(_ context.Context, args grammar.Args) error {
+	script := completions[args.Get("<bash|zsh|fish>")]
+	if script == "" {
 		return usage{}
 	}
-	fmt.Fprint(c.stdout, completions[args[0]])
+	fmt.Fprint(c.stdout, script)
 	return nil
 }

@@ -178,7 +178,7 @@ func TestGuideCommandsParse(t *testing.T) {
 			}
 			c := &cli{stdout: io.Discard, stderr: io.Discard, conn: conn}
 			words, status := c.options(append(words, "--mode=script"))
-			if status > 0 || status < 0 && errors.As(cmd.run(c, t.Context(), words[n:]), new(usage)) {
+			if status > 0 || status < 0 && errors.As(c.run(t.Context(), cmd, words[n:]), new(usage)) {
 				t.Errorf("%s: %q does not fit %s", path, found[1], cmd.pattern)
 			}
 		}

@@ -5,14 +5,16 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
+func refuseDoctor(_ *cli, m *grammar.Mismatch) error {
+	return usage{fmt.Sprintf("Unexpected argument %q: doctor always checks the whole pool.", m.Words[0])}
+}
+
 // doctor prints what is wrong with the pool. It exits as a plugin of Nagios does: 1 for a warning, 2 if critical.
-func (c *cli) doctor(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{fmt.Sprintf("Unexpected argument %q: doctor always checks the whole pool.", args[0])}
-	}
+func (c *cli) doctor(ctx context.Context, _ grammar.Args) error {
 	h, refusal := mgmt.PoolHealth.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.HealthReq{Fresh: true})
 	done, err := c.report(h, refusal, func() error { return c.findingsXML(h.Findings) })
 	switch {

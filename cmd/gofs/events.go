@@ -6,11 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"text/tabwriter"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -24,7 +23,7 @@ func eventCommands() []command {
 			help:  "show what has failed and recovered, and what the pool has done about it",
 			group: groupMonitor, flag: follow, noXML: true, run: (*cli).events,
 			examples: []string{"events", "events volume vol last 20", "events --follow"}},
-		{pattern: "webhook add <NAME> <URL> [token <TOKEN>] [severity {notice|warning|critical}]",
+		{pattern: "webhook add <NAME> <URL> [token <TOKEN>] [severity <notice|warning|critical>]",
 			help:  "post new events to a URL",
 			group: groupMonitor, run: (*cli).webhookAdd,
 			examples: []string{"webhook add chat https://chat.example.com/hooks/KEY severity warning"}},
@@ -44,26 +43,19 @@ func eventCommands() []command {
 }
 
 // byName makes a command that passes its one argument to m.
-func byName(m mgmt.Method[mgmt.NameReq, mgmt.None]) func(*cli, context.Context, []string) error {
-	return func(c *cli, ctx context.Context, args []string) error {
-		if len(args) != 1 {
-			return usage{}
-		}
-		return c.outcome(m.Name, nil, m.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]}))
+func byName(m mgmt.Method[mgmt.NameReq, mgmt.None]) handler {
+	return func(c *cli, ctx context.Context, args grammar.Args) error {
+		return c.outcome(m.Name, nil, m.Do(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<NAME>")}))
 	}
 }
 
-func (c *cli) events(ctx context.Context, args []string) error {
-	_, with, err := parseClauses(append([]string{""}, args...), "volume last", follow)
+func (c *cli) events(ctx context.Context, args grammar.Args) error {
+	last, err := countAfter(args, "last", "events")
 	if err != nil {
 		return err
 	}
-	last, err := strconv.ParseUint(with.value("last"), 10, 32)
-	if with.has("last") && (err != nil || last == 0) {
-		return usage{fmt.Sprintf("%q is not a number of events; use 1 or more", with.value("last"))}
-	}
-	q := &mgmt.EventsReq{Volume: with.value("volume"), Last: uint(last)}
-	if with.has(follow) {
+	q := &mgmt.EventsReq{Volume: args.Get("volume"), Last: uint(last)}
+	if args.Has(follow) {
 		q.Last = cmp.Or(q.Last, 10)
 		return c.followEvents(ctx, q)
 	}
@@ -128,23 +120,13 @@ func (c *cli) printEvents(events []mgmt.Event) (err error) {
 	return err
 }
 
-func (c *cli) webhookAdd(ctx context.Context, args []string) error {
-	if len(args) < 2 || slices.Contains([]string{"token", "severity"}, args[1]) {
-		return usage{}
-	}
-	url, with, err := parseClauses(args[1:], "token severity", "")
-	if err != nil {
-		return err
-	}
-	q := &mgmt.WebhookReq{Name: args[0], URL: url, Token: with.value("token"),
-		Severity: mgmt.Severity(with.value("severity"))}
+func (c *cli) webhookAdd(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.WebhookReq{Name: args.Get("<NAME>"), URL: args.Get("<URL>"), Token: args.Get("token"),
+		Severity: mgmt.Severity(args.Get("severity"))}
 	return c.outcome("webhook add", nil, mgmt.WebhookAdd.Do(ctx, c.conn, q))
 }
 
-func (c *cli) webhookList(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) webhookList(ctx context.Context, _ grammar.Args) error {
 	list, err := mgmt.WebhookList.Call(ctx, c.conn, nil)
 	return c.show(list, err, func() error {
 		table := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -55,20 +56,35 @@ func TestEveryCommandHasHelp(t *testing.T) {
 }
 
 // stubDaemon returns a connection to a daemon that reports its host name and rejects every other request as unknown.
-func stubDaemon(t *testing.T) *mgmt.Client {
+func stubDaemon(t *testing.T) *mgmt.Client { return serveRoutes(t, stubRoutes()) }
+
+func stubRoutes() mgmt.Routes {
 	routes := mgmt.Routes{}
 	mgmt.NodeInfo.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.Node, error) {
 		return &mgmt.Node{Host: "s1"}, nil
 	})
-	return serveRoutes(t, routes)
+	return routes
 }
 
 // serveRoutes returns a connection to a daemon that answers routes.
 func serveRoutes(t *testing.T, routes mgmt.Routes) *mgmt.Client {
+	return serveRecording(t, routes, io.Discard)
+}
+
+// A recordingConn copies what is written to it.
+type recordingConn struct {
+	net.Conn
+	record io.Writer
+}
+
+func (c recordingConn) Write(p []byte) (int, error) { return io.MultiWriter(c.record, c.Conn).Write(p) }
+
+// serveRecording is serveRoutes, and copies the requests to record.
+func serveRecording(t *testing.T, routes mgmt.Routes, record io.Writer) *mgmt.Client {
 	near, far := net.Pipe()
 	var serving sync.WaitGroup
 	serving.Go(func() { mgmt.Serve(t.Context(), far, routes, mgmt.Root, nil) })
-	conn := mgmt.NewMember(near)
+	conn := mgmt.NewMember(recordingConn{near, record})
 	t.Cleanup(func() {
 		conn.Close()
 		serving.Wait()
@@ -91,7 +107,7 @@ func TestExamplesParse(t *testing.T) {
 				t.Errorf("%q is not an example of %s", example, want.name())
 				continue
 			}
-			err := cmd.run(c, t.Context(), words[n:])
+			err := c.run(t.Context(), cmd, words[n:])
 			sent := strings.Contains(fmt.Sprint(err, out.String()), "unknown request")
 			succeeds := cmd.local || cmd.name() == "peer fingerprint" // which only needs NodeInfo
 			if succeeds != (err == nil) || !succeeds && !sent {

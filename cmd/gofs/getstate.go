@@ -5,41 +5,21 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// parseState reads [<daemon>] [[odir DIR] [file FILE]] [detail|volumeoptions].
-func parseState(args []string) (*mgmt.StateReq, error) {
-	q := &mgmt.StateReq{}
-	if len(args) > 0 {
-		switch args[0] {
-		case "odir", "file", mgmt.StateDetail, mgmt.StateOptions:
-		case "gofs", "glusterd":
-			args = args[1:]
-		default:
-			return nil, usage{"glusterd is the only supported daemon."}
-		}
+func stateRequest(args grammar.Args) (*mgmt.StateReq, error) {
+	if daemon := args.Get("<daemon>"); args.Has("<daemon>") && daemon != "gofs" && daemon != "glusterd" {
+		return nil, usage{"glusterd is the only supported daemon."}
 	}
-	for len(args) > 0 {
-		switch word := args[0]; {
-		case (word == mgmt.StateDetail || word == mgmt.StateOptions) && len(args) == 1:
-			q.Kind = word
-			return q, nil
-		case word == "odir" && len(args) > 1 && q.Dir == "":
-			q.Dir = args[1]
-		case word == "file" && len(args) > 1 && q.File == "":
-			q.File = args[1]
-		default:
-			return nil, usage{}
-		}
-		args = args[2:]
-	}
-	return q, nil
+	return &mgmt.StateReq{Dir: args.Get("odir"), File: args.Get("file"),
+		Kind: args.Which(mgmt.StateDetail, mgmt.StateOptions)}, nil
 }
 
 // getState makes the daemon write its state to a file. GlusterFS ignores --xml here.
-func (c *cli) getState(ctx context.Context, args []string) error {
-	q, err := parseState(args)
+func (c *cli) getState(ctx context.Context, args grammar.Args) error {
+	q, err := stateRequest(args)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
@@ -21,9 +22,9 @@ func globalCommands() []command {
 			examples: []string{"completion bash"}},
 		{pattern: "doctor",
 			help:  "list the pool's problems, worst first, with the commands that fix them",
-			group: groupMonitor, featured: true, run: (*cli).doctor,
+			group: groupMonitor, featured: true, run: (*cli).doctor, refuse: refuseDoctor,
 			examples: []string{"doctor", "doctor --json"}},
-		{pattern: "get-state [<daemon>] [[odir </path/to/output/dir/>] [file <filename>]] [detail|volumeoptions]",
+		{pattern: "get-state [<daemon>] [[odir <DIRECTORY>] [file <filename>]] [detail|volumeoptions]",
 			help:  "write the daemon's state to a file on its server",
 			group: groupMonitor, run: (*cli).getState,
 			examples: []string{"get-state glusterd odir /var/tmp file state.txt"}},
@@ -63,9 +64,10 @@ func globalCommands() []command {
 		{pattern: "status",
 			help:  "show the pool on one screen",
 			group: groupMonitor, noXML: true, run: (*cli).poolStatus,
+			refuse:   advising("For one volume, use 'gofs volume status VOLNAME'."),
 			examples: []string{"status"}},
-		{pattern: "top [volume <VOLNAME>] [by {volume|client|brick|file}] " +
-			"[sort {load|operations|read|written|latency}] [interval <SECONDS>] [count <COUNT>]",
+		{pattern: "top [volume <VOLNAME>] [by <volume|client|brick|file>] " +
+			"[sort <load|operations|read|written|latency>] [interval <SECONDS>] [count <COUNT>]",
 			help:  "show live rates and latency by volume, client, brick and file",
 			group: groupMonitor, noXML: true, long: true, run: (*cli).top,
 			examples: []string{"top", "top volume vol by client", "top by brick sort latency", "top count 5 --json"}},
@@ -73,12 +75,9 @@ func globalCommands() []command {
 }
 
 // help explains a command. Without arguments it prints the same short index as GlusterFS.
-func (c *cli) help(_ context.Context, args []string) error {
+func (c *cli) help(_ context.Context, args grammar.Args) error {
 	if len(args) > 0 {
-		if status := c.explain(args); status != 0 {
-			return failure{status}
-		}
-		return nil
+		return c.helpFor(args.All("<COMMAND>")...)
 	}
 	for _, l := range [][2]string{
 		{"peer help", "display help for peer commands"},
@@ -93,13 +92,20 @@ func (c *cli) help(_ context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) volumeHelp(context.Context, []string) error {
+func (c *cli) helpFor(words ...string) error {
+	if status := c.explain(words); status != 0 {
+		return failure{status}
+	}
+	return nil
+}
+
+func (c *cli) volumeHelp(context.Context, grammar.Args) error {
 	c.helpOf("gofs volume commands", slices.Concat(volumeCommands(), quotaCommands(), geoCommands(), brickCommands()))
 	return nil
 }
 
 // globalHelp lists the commands that no other list has.
-func (c *cli) globalHelp(context.Context, []string) error {
+func (c *cli) globalHelp(context.Context, grammar.Args) error {
 	var rest []command
 	for _, cmd := range commands() {
 		switch cmd.words[0] {
@@ -124,7 +130,7 @@ func (c *cli) helpOf(title string, cmds []command) {
 	fmt.Fprintf(c.stdout, "\n%s\n%s\n\n%s\n\n\n", title, strings.Repeat("=", len(title)), strings.Join(lines, "\n"))
 }
 
-// forms are all forms of a command; the last is the one that usage errors show.
+// forms are all forms of a command; the last is the main one.
 func (cmd *command) forms() []form {
 	return append(slices.Clone(cmd.more), form{cmd.pattern, cmd.help})
 }

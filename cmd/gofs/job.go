@@ -9,18 +9,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // fetchJobs lists the jobs of the volume in args, or of all. If done is true, nothing is left to print.
-func (c *cli) fetchJobs(
-	ctx context.Context, m mgmt.Method[mgmt.NameReq, []mgmt.Job], args []string) (_ []mgmt.Job, done bool, _ error) {
-
-	if len(args) > 1 {
-		return nil, true, usage{}
-	}
-	jobs, err := m.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.NameReq{Name: strings.Join(args, "")})
+func (c *cli) fetchJobs(ctx context.Context, m mgmt.Method[mgmt.NameReq, []mgmt.Job],
+	args grammar.Args) (_ []mgmt.Job, done bool, _ error) {
+	jobs, err := m.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.NameReq{Name: args.Get("<VOLNAME>")})
 	if done, err := c.report(jobs, err, func() error { return jobsXML(jobs...).print(c.stdout) }); done {
 		return nil, true, err
 	}
@@ -51,7 +48,7 @@ func jobsXML(jobs ...mgmt.Job) *xmlText {
 }
 
 // jobList prints the latest job of each kind.
-func (c *cli) jobList(ctx context.Context, args []string) error {
+func (c *cli) jobList(ctx context.Context, args grammar.Args) error {
 	jobs, done, err := c.fetchJobs(ctx, mgmt.JobList, args)
 	if done {
 		return err
@@ -88,7 +85,7 @@ func (c *cli) printJobReasons(jobs []mgmt.Job) {
 }
 
 // jobHistory prints the jobs that have ended.
-func (c *cli) jobHistory(ctx context.Context, args []string) error {
+func (c *cli) jobHistory(ctx context.Context, args grammar.Args) error {
 	jobs, done, err := c.fetchJobs(ctx, mgmt.JobHistory, args)
 	if done {
 		return err
@@ -106,12 +103,10 @@ func (c *cli) jobHistory(ctx context.Context, args []string) error {
 }
 
 // jobControl returns the command that gives a job this order.
-func jobControl(order string) func(*cli, context.Context, []string) error {
-	return func(c *cli, ctx context.Context, args []string) error {
-		if len(args) != 2 {
-			return usage{}
-		}
-		j, err := mgmt.JobControl.Call(ctx, c.conn, &mgmt.JobReq{Name: args[0], Job: args[1], What: order})
+func jobControl(order string) handler {
+	return func(c *cli, ctx context.Context, args grammar.Args) error {
+		q := &mgmt.JobReq{Name: args.Get("<VOLNAME>"), Job: args.Get("<JOB>"), What: order}
+		j, err := mgmt.JobControl.Call(ctx, c.conn, q)
 		if done, err := c.report(j, err, func() error { return jobsXML(*j).print(c.stdout) }); done {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -30,12 +31,9 @@ func loginCommands() []command {
 }
 
 // loginCreate prints nothing but the token on standard output, for scripts.
-func (c *cli) loginCreate(ctx context.Context, args []string) error {
-	readOnly := len(args) == 2 && args[1] == "read-only"
-	if len(args) != 1 && !readOnly {
-		return usage{}
-	}
-	r, err := mgmt.LoginCreate.Call(ctx, c.conn, &mgmt.LoginReq{Name: args[0], ReadOnly: readOnly})
+func (c *cli) loginCreate(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.LoginReq{Name: args.Get("<NAME>"), ReadOnly: args.Has("read-only")}
+	r, err := mgmt.LoginCreate.Call(ctx, c.conn, q)
 	if done, err := c.report(r, err, func() error {
 		x := newXML(nil)
 		x.leaf("token", r.Token)
@@ -57,10 +55,7 @@ func (c *cli) loginCreate(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) loginList(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) loginList(ctx context.Context, _ grammar.Args) error {
 	list, err := mgmt.LoginList.Call(ctx, c.conn, nil)
 	if done, err := c.report(list, err, func() error {
 		x := newXML(nil)
@@ -92,18 +87,12 @@ func (c *cli) loginList(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) loginRevoke(ctx context.Context, args []string) error {
-	if len(args) != 1 {
-		return usage{}
-	}
-	err := mgmt.LoginRevoke.Do(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+func (c *cli) loginRevoke(ctx context.Context, args grammar.Args) error {
+	err := mgmt.LoginRevoke.Do(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<NAME>")})
 	return c.plainly(nil, "login revoke: success", "login revoke: failed: ", err)
 }
 
-func (c *cli) loginAuthority(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) loginAuthority(ctx context.Context, _ grammar.Args) error {
 	r, err := mgmt.LoginAuthority.Call(ctx, c.conn, nil)
 	if done, err := c.report(r, err, func() error {
 		x := newXML(nil)

@@ -8,24 +8,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/doctor"
 )
 
-func (c *cli) peerMaintenance(ctx context.Context, args []string) error {
-	if len(args) < 2 {
-		return usage{}
-	}
-	host, what := args[0], strings.Join(args[1:], " ")
+func (c *cli) peerMaintenance(ctx context.Context, args grammar.Args) error {
+	host, what := args.Get("<HOSTNAME>"), args.Verb()
 	if what == "check" {
 		return c.checkMaintenance(ctx, host)
 	}
-	if !slices.Contains([]string{"on", "on force", "off"}, what) {
-		return usage{}
-	}
-	r, err := mgmt.PeerMaintenance.Call(ctx, c.conn,
-		&mgmt.MaintenanceReq{Name: host, What: args[1], Force: what == "on force"})
+	q := &mgmt.MaintenanceReq{Name: host, What: what, Force: args.Has("force")}
+	r, err := mgmt.PeerMaintenance.Call(ctx, c.conn, q)
 	good := "peer maintenance: success"
 	if err == nil && what != "off" {
 		good += ": " + verdict(host, r)
@@ -33,7 +28,7 @@ func (c *cli) peerMaintenance(ctx context.Context, args []string) error {
 	if mgmt.ErrorCode(err) == mgmt.CodeInUse {
 		err = fmt.Errorf("%w\nTry again when that has changed, or add 'force'.", err)
 	}
-	if err == nil && what == "on" && len(r.Obstacles) > 0 { // GlusterFS's clients begin to move only now
+	if err == nil && what == "on" && !q.Force && len(r.Obstacles) > 0 { // GlusterFS's clients begin to move only now
 		err = fmt.Errorf("%s is in maintenance, but %s\nRun the command again when that has changed, or turn it off.",
 			host, verdict(host, r))
 	}
@@ -60,11 +55,8 @@ func verdict(host string, r *mgmt.Readiness) string {
 }
 
 // poolRestart restarts the servers in turn. It runs here and not in a daemon, because all of those are restarted.
-func (c *cli) poolRestart(ctx context.Context, args []string) error {
-	force := slices.Equal(args, []string{"force"})
-	if len(args) > 0 && !force {
-		return usage{}
-	}
+func (c *cli) poolRestart(ctx context.Context, args grammar.Args) error {
+	force := args.Has("force")
 	nodes, err := c.restartOrder(ctx, force)
 	began := time.Now()
 	for i := 0; err == nil && i < len(nodes); i++ {

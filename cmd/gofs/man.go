@@ -8,20 +8,18 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/client/mount"
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // man writes the manual pages: what commands and options there are comes from the same
 // tables as the programs themselves.
-func (c *cli) man(_ context.Context, args []string) error {
-	if len(args) != 1 {
-		return usage{}
-	}
-	if err := os.MkdirAll(args[0], 0o755); err != nil {
+func (c *cli) man(_ context.Context, args grammar.Args) error {
+	if err := os.MkdirAll(args.Get("<DIRECTORY>"), 0o755); err != nil {
 		return fmt.Errorf("cannot create the directory: %w", err)
 	}
 	for name, text := range pages() {
-		path := filepath.Join(args[0], name)
+		path := filepath.Join(args.Get("<DIRECTORY>"), name)
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			return fmt.Errorf("cannot write the page: %w", err)
 		}

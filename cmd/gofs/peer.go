@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -54,7 +55,7 @@ func peerCommands() []command {
 			help:  "check that a server can be stopped, and hold back its repairs",
 			group: groupPool, noXML: true, run: (*cli).peerMaintenance,
 			examples: []string{"peer maintenance s2 on", "peer maintenance s2 off"}},
-		{pattern: "peer rename <HOSTNAME> <NEW-HOSTNAME> ...",
+		{pattern: "peer rename {<HOSTNAME> <NEW-HOSTNAME>}...",
 			help:  "change the address or host name of one or more servers and their bricks",
 			group: groupPool, run: (*cli).peerRename,
 			examples: []string{"peer rename 10.0.0.3 s3", "peer rename 10.0.0.1 10.1.0.1 10.0.0.2 10.1.0.2"}},
@@ -92,7 +93,7 @@ func peerCommands() []command {
 	}
 }
 
-func (c *cli) peerHelp(context.Context, []string) error {
+func (c *cli) peerHelp(context.Context, grammar.Args) error {
 	c.helpOf("gofs peer commands", peerCommands())
 	return nil
 }
@@ -115,14 +116,12 @@ func (c *cli) badHost(host string) error {
 	return usage{}
 }
 
-func (c *cli) peerProbe(ctx context.Context, args []string) error {
-	if len(args) != 1 {
-		return usage{}
+func (c *cli) peerProbe(ctx context.Context, args grammar.Args) error {
+	host := args.Get("<HOSTNAME>")
+	if !validHost(host) {
+		return c.badHost(host)
 	}
-	if !validHost(args[0]) {
-		return c.badHost(args[0])
-	}
-	r, err := mgmt.PeerProbe.Call(ctx, c.conn, &mgmt.NameReq{Name: args[0]})
+	r, err := mgmt.PeerProbe.Call(ctx, c.conn, &mgmt.NameReq{Name: host})
 	if done, err := c.report(r, err, func() error {
 		x := newXMLCode(0, r.Code, "")
 		x.leaf("output", r.Message)
@@ -138,29 +137,20 @@ func (c *cli) peerProbe(ctx context.Context, args []string) error {
 		return nil
 	}
 	fmt.Fprintln(c.stdout, "peer probe: success")
-	fmt.Fprintf(c.stderr, "%s has the key %s ('gofs peer fingerprint' there must show the same)\n", args[0], r.Key)
+	fmt.Fprintf(c.stderr, "%s has the key %s ('gofs peer fingerprint' there must show the same)\n", host, r.Key)
 	return nil
 }
 
-func (c *cli) peerAccept(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) peerAccept(ctx context.Context, _ grammar.Args) error {
 	return c.plainly(nil, "peer accept: success: run 'gofs peer probe' on a server of the pool within an hour",
 		"peer accept: failed: ", mgmt.PeerAccept.Do(ctx, c.conn, nil))
 }
 
-func (c *cli) peerConfirm(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) peerConfirm(ctx context.Context, _ grammar.Args) error {
 	return c.plainly(nil, "peer confirm: success", "peer confirm: failed: ", mgmt.PeerConfirm.Do(ctx, c.conn, nil))
 }
 
-func (c *cli) peerInvite(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) peerInvite(ctx context.Context, _ grammar.Args) error {
 	r, err := mgmt.PeerInvite.Call(ctx, c.conn, nil)
 	switch {
 	case err != nil:
@@ -174,35 +164,27 @@ func (c *cli) peerInvite(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) peerJoin(ctx context.Context, args []string) error {
-	if len(args) != 2 {
-		return usage{}
+func (c *cli) peerJoin(ctx context.Context, args grammar.Args) error {
+	host := args.Get("<HOSTNAME>")
+	if !validHost(host) {
+		return c.badHost(host)
 	}
-	if !validHost(args[0]) {
-		return c.badHost(args[0])
-	}
-	err := mgmt.PeerUseInvitation.Do(ctx, c.conn, &mgmt.UseInvitationReq{Host: args[0], Token: args[1]})
+	err := mgmt.PeerUseInvitation.Do(ctx, c.conn, &mgmt.UseInvitationReq{Host: host, Token: args.Get("<TOKEN>")})
 	return c.plainly(nil, "peer join: success", "peer join: failed: ", err)
 }
 
-func (c *cli) peerRename(ctx context.Context, args []string) error {
-	if len(args) == 0 || len(args)%2 != 0 {
-		return usage{}
-	}
+func (c *cli) peerRename(ctx context.Context, args grammar.Args) error {
 	q := &mgmt.RenameReq{}
 	for pair := range slices.Chunk(args, 2) {
-		if !validHost(pair[1]) {
-			return c.badHost(pair[1])
+		if !validHost(pair[1].Value) {
+			return c.badHost(pair[1].Value)
 		}
-		q.Renames = append(q.Renames, mgmt.Rename{Old: pair[0], New: pair[1]})
+		q.Renames = append(q.Renames, mgmt.Rename{Old: pair[0].Value, New: pair[1].Value})
 	}
 	return c.plainly(nil, "peer rename: success", "peer rename: failed: ", mgmt.PeerRename.Do(ctx, c.conn, q))
 }
 
-func (c *cli) peerFingerprint(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) peerFingerprint(ctx context.Context, _ grammar.Args) error {
 	n, err := mgmt.NodeInfo.Call(ctx, c.conn, nil)
 	switch {
 	case err != nil:
@@ -218,17 +200,15 @@ const detachQuestion = "All clients mounted through the peer which is getting de
 	"one of the other active peers in the trusted storage pool to ensure client gets notification on any changes " +
 	"done on the gluster configuration and if the same has been done do you want to proceed?"
 
-func (c *cli) peerDetach(ctx context.Context, args []string) error {
-	if len(args) < 1 || len(args) > 2 || len(args) == 2 && args[1] != "force" {
-		return usage{}
-	}
-	if !validHost(args[0]) {
-		return c.badHost(args[0])
+func (c *cli) peerDetach(ctx context.Context, args grammar.Args) error {
+	host := args.Get("<HOSTNAME>")
+	if !validHost(host) {
+		return c.badHost(host)
 	}
 	if !c.ask(detachQuestion) {
 		return errDeclined
 	}
-	r, err := mgmt.PeerDetach.Call(ctx, c.conn, &mgmt.DetachReq{Host: args[0], Force: len(args) == 2})
+	r, err := mgmt.PeerDetach.Call(ctx, c.conn, &mgmt.DetachReq{Host: host, Force: args.Has("force")})
 	if err == nil && r.Warning != "" {
 		fmt.Fprintln(c.stderr, "peer detach: warning:", r.Warning)
 	}
@@ -255,10 +235,7 @@ func (c *cli) peerDetach(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) peerStatus(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) peerStatus(ctx context.Context, _ grammar.Args) error {
 	all, err := mgmt.PoolList.Call(ctx, c.conn, nil)
 	if err != nil {
 		return err
@@ -293,10 +270,7 @@ func connectedWord(up bool) string {
 	return "Disconnected"
 }
 
-func (c *cli) poolList(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) poolList(ctx context.Context, _ grammar.Args) error {
 	peers, err := mgmt.PoolList.Call(ctx, c.conn, nil)
 	switch {
 	case err != nil:
@@ -370,10 +344,7 @@ const recoverQuestion = "Disconnected nodes will lose their vote, and changes th
 	"this node's configuration. Volumes with two copies may then be served from this node's copy, without what the " +
 	"other has taken since the two lost contact. Do you want to proceed?"
 
-func (c *cli) clusterRecover(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) clusterRecover(ctx context.Context, _ grammar.Args) error {
 	if !c.ask(recoverQuestion) {
 		return errDeclined
 	}
@@ -392,9 +363,6 @@ func (c *cli) clusterRecover(ctx context.Context, args []string) error {
 	return nil
 }
 
-func (c *cli) clusterRekey(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) clusterRekey(ctx context.Context, _ grammar.Args) error {
 	return c.plainly(nil, "cluster rekey: success", "cluster rekey: failed: ", mgmt.ClusterRekey.Do(ctx, c.conn, nil))
 }

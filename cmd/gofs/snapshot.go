@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -33,7 +33,7 @@ func snapshotCommands() []command {
 		{pattern: "snapshot delete {all | <SNAPNAME> | volume <VOLNAME>}",
 			help: "delete snapshots", run: (*cli).snapshotDelete,
 			examples: []string{"snapshot delete before-upgrade"}},
-		{pattern: "snapshot diff <SNAPNAME> <SNAPNAME>",
+		{pattern: "snapshot diff <SNAPNAME> <LATER-SNAPNAME>",
 			help: "list the files that differ between a snapshot and a later one", long: true, run: (*cli).snapshotDiff,
 			examples: []string{"snapshot diff before-upgrade after-upgrade"}},
 		{pattern: "snapshot help",
@@ -54,7 +54,7 @@ func snapshotCommands() []command {
 		{pattern: "snapshot schedule list [<VOLNAME>]",
 			help: "list the schedules", run: (*cli).scheduleList,
 			examples: []string{"snapshot schedule list"}},
-		{pattern: "snapshot schedule set <VOLNAME> <NAME> <CRON-EXPRESSION> keep <count>",
+		{pattern: "snapshot schedule set <VOLNAME> <NAME> <CRON-EXPRESSION>... keep <count>",
 			help: "take snapshots regularly, and keep the newest ones", run: (*cli).scheduleSet,
 			examples: []string{"snapshot schedule set vol hourly @hourly keep 24"}},
 		{pattern: "snapshot status [<SNAPNAME> | volume <VOLNAME>]",
@@ -67,7 +67,7 @@ func snapshotCommands() []command {
 	return all
 }
 
-func (c *cli) snapshotHelp(context.Context, []string) error {
+func (c *cli) snapshotHelp(context.Context, grammar.Args) error {
 	c.helpOf("gofs snapshot commands", snapshotCommands())
 	return nil
 }
@@ -104,55 +104,36 @@ func (c *cli) snapshotChanged(verb, element, format string, r *mgmt.SnapshotRepl
 	})
 }
 
-func (c *cli) snapshotCreate(ctx context.Context, args []string) error {
-	if len(args) < 2 {
-		return usage{}
-	}
-	q := &mgmt.SnapshotCreateReq{Name: args[0], Volume: args[1]}
-	for rest := args[2:]; len(rest) > 0; rest = rest[1:] {
-		switch {
-		case rest[0] == "no-timestamp":
-			q.NoTimestamp = true
-		case rest[0] == "description" && len(rest) > 1:
-			q.Description, rest = rest[1], rest[1:]
-		case rest[0] != "force": // a quorum is always enough
-			return usage{}
-		}
-	}
+func (c *cli) snapshotCreate(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.SnapshotCreateReq{Name: args.Get("<NAME>"), Volume: args.Get("<VOLNAME>"),
+		NoTimestamp: args.Has("no-timestamp"), Description: args.Get("description")} // a quorum needs no force
 	r, err := mgmt.SnapshotCreate.Call(ctx, c.conn, q)
 	return c.snapshotChanged("create", "snapCreate", "snapshot create: success: Snap %s created successfully", r, err)
 }
 
-func (c *cli) snapshotActivate(ctx context.Context, args []string) error {
-	force := len(args) == 2 && args[1] == "force"
-	if len(args) != 1 && !force {
-		return usage{}
-	}
-	r, err := mgmt.SnapshotActivate.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0], Force: force})
+func (c *cli) snapshotActivate(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.VolumeReq{Name: args.Get("<SNAPNAME>"), Force: args.Has("force")}
+	r, err := mgmt.SnapshotActivate.Call(ctx, c.conn, q)
 	return c.snapshotChanged("activate", "snapActivate", "Snapshot activate: %s: Snap activated successfully", r, err)
 }
 
-func (c *cli) snapshotDeactivate(ctx context.Context, args []string) error {
-	if len(args) != 1 {
-		return usage{}
-	} else if !c.ask("Deactivating snap will make its data inaccessible. Do you want to continue?") {
+func (c *cli) snapshotDeactivate(ctx context.Context, args grammar.Args) error {
+	if !c.ask("Deactivating snap will make its data inaccessible. Do you want to continue?") {
 		return errDeclined
 	}
-	r, err := mgmt.SnapshotDeactivate.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0]})
+	r, err := mgmt.SnapshotDeactivate.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args.Get("<SNAPNAME>")})
 	return c.snapshotChanged("deactivate", "snapDeactivate", "Snapshot deactivate: %s: Snap deactivated successfully",
 		r, err)
 }
 
-func (c *cli) snapshotRestore(ctx context.Context, args []string) error {
-	force := len(args) == 2 && args[1] == "force"
-	if len(args) == 3 && args[0] == "volume" && args[2] == "cancel" {
-		return c.snapshotCancelRestore(ctx, args[1])
-	} else if len(args) != 1 && !force {
-		return usage{}
+func (c *cli) snapshotRestore(ctx context.Context, args grammar.Args) error {
+	if args.Has("cancel") {
+		return c.snapshotCancelRestore(ctx, args.Get("<VOLNAME>"))
 	} else if !c.ask("This discards all changes to the volume that are not in a snapshot. Do you want to continue?") {
 		return errDeclined
 	}
-	r, err := mgmt.SnapshotRestore.Call(ctx, c.conn, &mgmt.VolumeReq{Name: args[0], Force: force})
+	q := &mgmt.VolumeReq{Name: args.Get("<SNAPNAME>"), Force: args.Has("force")}
+	r, err := mgmt.SnapshotRestore.Call(ctx, c.conn, q)
 	return c.snapshotChanged("restore", "snapRestore", "Snapshot restore: %s: Snap restored successfully", r, err)
 }
 
@@ -166,37 +147,31 @@ func (c *cli) snapshotCancelRestore(ctx context.Context, volume string) error {
 	})
 }
 
-func (c *cli) snapshotClone(ctx context.Context, args []string) error {
-	if len(args) != 2 {
-		return usage{}
-	}
-	v, err := c.clone(ctx, mgmt.SnapshotClone, &mgmt.CloneReq{Name: args[0], Source: args[1], Unstarted: true})
+func (c *cli) snapshotClone(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.CloneReq{Name: args.Get("<NEW-VOLNAME>"), Source: args.Get("<SNAPNAME>"), Unstarted: true}
+	v, err := c.clone(ctx, mgmt.SnapshotClone, q)
 	return c.snapshotResult("snapshot clone", v, err,
 		func(x *xmlText) { x.record("CloneCreate/volume", "name", v.Name, "uuid", v.ID) },
 		func() { fmt.Fprintf(c.stdout, "snapshot clone: success: Clone %s created successfully\n", v.Name) })
 }
 
-// selectSnapshots parses "", "SNAPNAME" or "volume VOLNAME".
-func selectSnapshots(args []string) (*mgmt.SnapshotsReq, error) {
-	switch {
-	case slices.Contains(args, ""): // an unset variable in a script must not select everything
-	case len(args) == 0:
-		return &mgmt.SnapshotsReq{}, nil
-	case len(args) == 1 && args[0] != "volume":
-		return &mgmt.SnapshotsReq{Name: args[0]}, nil
-	case len(args) == 2 && args[0] == "volume":
-		return &mgmt.SnapshotsReq{Volume: args[1]}, nil
+// selectSnapshots selects one snapshot, those of a volume, or all. An unset variable in a script must not select
+// everything, nor a snapshot that is called volume.
+func selectSnapshots(args grammar.Args) (*mgmt.SnapshotsReq, error) {
+	q := &mgmt.SnapshotsReq{Name: args.Get("<SNAPNAME>"), Volume: args.Get("<VOLNAME>")}
+	if q.Name == "volume" || q.Name+q.Volume == "" && args.Which("<SNAPNAME>", "<VOLNAME>") != "" {
+		return nil, usage{"the name of the snapshot or volume is missing"}
 	}
-	return nil, usage{}
+	return q, nil
 }
 
-func (c *cli) snapshotDelete(ctx context.Context, args []string) error {
+func (c *cli) snapshotDelete(ctx context.Context, args grammar.Args) error {
 	q, err := selectSnapshots(args)
-	if err != nil || len(args) == 0 {
-		return usage{}
+	if err != nil {
+		return err
 	}
 	list := []mgmt.Snapshot{{Name: q.Name}}
-	if q.Name == "all" || q.Name == "" {
+	if q.Name == "" {
 		list, err = mgmt.SnapshotList.Call(ctx, c.conn, &mgmt.SnapshotsReq{Volume: q.Volume})
 	}
 	if len(list) > 0 && !c.ask(fmt.Sprintf("This deletes %d snapshot(s). Do you want to continue?", len(list))) {
@@ -228,19 +203,15 @@ func (c *cli) sayIfNone(list []mgmt.Snapshot) {
 	}
 }
 
-func (c *cli) snapshotConfig(ctx context.Context, args []string) error {
-	q := &mgmt.SetReq{}
-	if len(args)%2 == 1 {
-		q.Name, args = args[0], args[1:]
-	}
-	if len(args) == 0 {
+func (c *cli) snapshotConfig(ctx context.Context, args grammar.Args) error {
+	q, keys := &mgmt.SetReq{Name: args.Get("<VOLNAME>")}, args.Keywords()
+	if keys == nil {
 		return c.snapshotShowConfig(ctx, q.Name)
 	}
-	var keys []string
-	for pair := range slices.Chunk(args, 2) {
-		q.Options, keys = append(q.Options, mgmt.Option{Key: pair[0], Value: pair[1]}), append(keys, pair[0])
+	for _, key := range keys {
+		q.Options = append(q.Options, mgmt.Option{Key: key, Value: args.Get(key)})
 	}
-	if slices.Contains(keys, "snap-max-hard-limit") && !c.ask("Changing snapshot-max-hard-limit will limit the "+
+	if args.Has("snap-max-hard-limit") && !c.ask("Changing snapshot-max-hard-limit will limit the "+
 		"creation of new snapshots if they exceed the new limit.\nDo you want to continue?") {
 		return errDeclined
 	}
@@ -264,24 +235,18 @@ func (c *cli) snapshotConfig(ctx context.Context, args []string) error {
 	})
 }
 
-func (c *cli) scheduleSet(ctx context.Context, args []string) error {
-	n := len(args)
-	if n < 5 || args[n-2] != "keep" {
-		return usage{}
-	}
-	keep, err := strconv.Atoi(args[n-1])
+func (c *cli) scheduleSet(ctx context.Context, args grammar.Args) error {
+	keep, err := strconv.Atoi(args.Get("keep"))
 	if err != nil {
 		return usage{"keep takes the number of snapshots"}
 	}
-	err = mgmt.ScheduleSet.Do(ctx, c.conn,
-		&mgmt.Schedule{Volume: args[0], Name: args[1], When: strings.Join(args[2:n-2], " "), Keep: keep})
+	err = mgmt.ScheduleSet.Do(ctx, c.conn, &mgmt.Schedule{Volume: args.Get("<VOLNAME>"), Name: args.Get("<NAME>"),
+		When: strings.Join(args.All("<CRON-EXPRESSION>"), " "), Keep: keep})
 	return c.plainly(nil, "snapshot schedule: success", "snapshot schedule: failed: ", err)
 }
 
-func (c *cli) scheduleDelete(ctx context.Context, args []string) error {
-	if len(args) != 2 {
-		return usage{}
-	}
-	err := mgmt.ScheduleDelete.Do(ctx, c.conn, &mgmt.SnapshotsReq{Volume: args[0], Name: args[1]})
+func (c *cli) scheduleDelete(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.SnapshotsReq{Volume: args.Get("<VOLNAME>"), Name: args.Get("<NAME>")}
+	err := mgmt.ScheduleDelete.Do(ctx, c.conn, q)
 	return c.plainly(nil, "snapshot schedule: success", "snapshot schedule: failed: ", err)
 }

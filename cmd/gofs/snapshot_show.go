@@ -10,14 +10,12 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-func (c *cli) snapshotList(ctx context.Context, args []string) error {
-	if len(args) > 1 {
-		return usage{}
-	}
-	list, err := mgmt.SnapshotList.Call(ctx, c.conn, &mgmt.SnapshotsReq{Volume: strings.Join(args, "")})
+func (c *cli) snapshotList(ctx context.Context, args grammar.Args) error {
+	list, err := mgmt.SnapshotList.Call(ctx, c.conn, &mgmt.SnapshotsReq{Volume: args.Get("<VOLNAME>")})
 	return c.snapshotResult("Snapshot list ", list, err, func(x *xmlText) {
 		x.within("snapList", func() {
 			x.leaf("count", len(list))
@@ -47,7 +45,7 @@ func snapVolume(s *mgmt.Snapshot) (name, status string) {
 	return strings.ReplaceAll(s.UUID, "-", ""), map[bool]string{true: "Started", false: "Stopped"}[s.Active]
 }
 
-func (c *cli) snapshotInfo(ctx context.Context, args []string) error {
+func (c *cli) snapshotInfo(ctx context.Context, args grammar.Args) error {
 	q, err := selectSnapshots(args)
 	if err != nil {
 		return err
@@ -110,7 +108,7 @@ func snapshotInfoXML(x *xmlText, list []mgmt.Snapshot, volume string, origin fun
 	}
 }
 
-func (c *cli) snapshotStatus(ctx context.Context, args []string) error {
+func (c *cli) snapshotStatus(ctx context.Context, args grammar.Args) error {
 	q, err := selectSnapshots(args)
 	if err != nil {
 		return err
@@ -183,11 +181,8 @@ func (c *cli) snapshotShowConfig(ctx context.Context, volume string) error {
 	})
 }
 
-func (c *cli) scheduleList(ctx context.Context, args []string) error {
-	if len(args) > 1 {
-		return usage{}
-	}
-	list, err := mgmt.ScheduleList.Call(ctx, c.conn, &mgmt.NameReq{Name: strings.Join(args, "")})
+func (c *cli) scheduleList(ctx context.Context, args grammar.Args) error {
+	list, err := mgmt.ScheduleList.Call(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<VOLNAME>")})
 	return c.snapshotResult("snapshot schedule", list, err, func(x *xmlText) {
 		x.within("snapSchedules", func() {
 			for _, s := range list {
@@ -257,17 +252,14 @@ func diffLines(changes []mgmt.Change) (lines []diffLine) {
 	return lines
 }
 
-func (c *cli) snapshotDiff(ctx context.Context, args []string) error {
-	if len(args) != 2 {
-		return usage{}
-	}
+func (c *cli) snapshotDiff(ctx context.Context, args grammar.Args) error {
 	printable := func(path string) string { // users choose these names, and root reads them on a terminal
 		if strings.ContainsFunc(path, unicode.IsControl) {
 			return strconv.Quote(path)
 		}
 		return path
 	}
-	changes, err := c.fetchDiff(ctx, &mgmt.DiffReq{From: args[0], To: args[1]})
+	changes, err := c.fetchDiff(ctx, &mgmt.DiffReq{From: args.Get("<SNAPNAME>"), To: args.Get("<LATER-SNAPNAME>")})
 	return c.snapshotResult("snapshot diff", changes, err, func(x *xmlText) {
 		x.within("snapDiff", func() {
 			for _, l := range diffLines(changes) {

@@ -10,14 +10,12 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // poolStatus prints the pool on one screen, however large it is.
-func (c *cli) poolStatus(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{"For one volume, use 'gofs volume status VOLNAME'."}
-	}
+func (c *cli) poolStatus(ctx context.Context, _ grammar.Args) error {
 	h, err := mgmt.PoolHealth.Call(mgmt.InAHurry(ctx), c.conn, &mgmt.HealthReq{Fresh: true})
 	return c.show(h, err, func() error {
 		table := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
@@ -173,10 +171,7 @@ func itemProgress(m *mgmt.PlanItem) string {
 }
 
 // poolPlan prints a paragraph for each move. Two paths and two sentences would not fit into a table.
-func (c *cli) poolPlan(ctx context.Context, args []string) error {
-	if len(args) > 0 {
-		return usage{}
-	}
+func (c *cli) poolPlan(ctx context.Context, _ grammar.Args) error {
 	moves, err := mgmt.PoolPlan.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	return c.show(moves, err, func() error {
 		var paragraphs []string

@@ -65,11 +65,7 @@ func intendedCommands(words []string) (guesses []string) {
 // intendedKeywords corrects the first argument that resembles a keyword of the command, such as "inof" for "info".
 func (cmd *command) intendedKeywords(args []string) []string {
 	for i, arg := range args {
-		var keywords []string
-		for _, f := range cmd.forms() {
-			keywords = append(keywords, tokens(strings.TrimPrefix(f.pattern, cmd.name()), i)...)
-		}
-		keywords = slices.DeleteFunc(keywords, func(token string) bool { return !isKeyword(token) })
+		keywords, _ := cmd.next(args[:i])
 		if guesses := closest(arg, keywords); len(guesses) > 0 && len(arg) > 2 {
 			return guesses
 		}

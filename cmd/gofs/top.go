@@ -10,13 +10,13 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"golang.org/x/term"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -48,42 +48,34 @@ func topLists() []topList {
 type topOptions struct {
 	request mgmt.ActivityReq
 	lists   []topList
-	count   uint64 // of intervals; 0 if it was not given
+	count   int // of intervals; 0 if it was not given
 }
 
-func parseTopOptions(args []string) (*topOptions, error) {
-	_, with, err := parseClauses(append([]string{""}, args...), "volume by sort interval count", "")
-	if err != nil {
-		return nil, err
-	}
-	o := &topOptions{request: mgmt.ActivityReq{Volume: with.value("volume"), Sort: with.value("sort")}}
-	o.lists = slices.DeleteFunc(topLists(), func(l topList) bool { return with.has("by") && l.by != with.value("by") })
+func newTopOptions(args grammar.Args) (o *topOptions, err error) {
+	o = &topOptions{request: mgmt.ActivityReq{Volume: args.Get("volume"), Sort: args.Get("sort")}}
+	o.lists = slices.DeleteFunc(topLists(), func(l topList) bool { return args.Has("by") && l.by != args.Get("by") })
 	if len(o.lists) == 0 {
-		return nil, usage{fmt.Sprintf("there is no list by %q; use volume, client, brick or file", with.value("by"))}
+		return nil, usage{fmt.Sprintf("there is no list by %q; use volume, client, brick or file", args.Get("by"))}
 	}
-	if with.has("interval") {
-		if o.request.Interval, err = parse.Period(with.value("interval")); err != nil || o.request.Interval <= 0 {
-			return nil, usage{fmt.Sprintf("%q is not a number of seconds", with.value("interval"))}
+	if args.Has("interval") {
+		if o.request.Interval, err = parse.Period(args.Get("interval")); err != nil || o.request.Interval == 0 {
+			return nil, usage{fmt.Sprintf("%q is not a number of seconds", args.Get("interval"))}
 		}
 	}
-	if with.has("count") {
-		if o.count, err = strconv.ParseUint(with.value("count"), 10, 32); err != nil || o.count == 0 {
-			return nil, usage{fmt.Sprintf("%q is not a number of intervals; use 1 or more", with.value("count"))}
-		}
-	}
-	return o, nil
+	o.count, err = countAfter(args, "count", "intervals")
+	return o, err
 }
 
 // top shows who keeps the bricks busy. On a terminal it redraws the screen until it is interrupted. Elsewhere it prints
 // one interval, or as many as it is told.
-func (c *cli) top(ctx context.Context, args []string) error {
-	o, err := parseTopOptions(args)
+func (c *cli) top(ctx context.Context, args grammar.Args) error {
+	o, err := newTopOptions(args)
 	if err != nil {
 		return err
 	}
 	screen, _ := c.stdout.(*os.File)
 	live := screen != nil && term.IsTerminal(int(screen.Fd())) && !c.json && o.count == 0
-	for shown := uint64(0); live || shown < max(o.count, 1); shown++ {
+	for shown := 0; live || shown < max(o.count, 1); shown++ {
 		a, err := mgmt.PoolActivity.Call(mgmt.InAHurry(ctx), c.conn, &o.request)
 		switch {
 		case ctx.Err() != nil:

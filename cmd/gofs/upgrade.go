@@ -10,15 +10,14 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-func (c *cli) poolLevel(ctx context.Context, args []string) error {
-	if len(args) > 0 && args[0] == "raise" {
-		return c.poolRaiseLevel(ctx, args[1:])
-	} else if len(args) > 0 {
-		return usage{}
+func (c *cli) poolLevel(ctx context.Context, args grammar.Args) error {
+	if args.Has("raise") {
+		return c.poolRaiseLevel(ctx, args.Has("force"))
 	}
 	r, err := mgmt.PoolLevel.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	return c.show(r, err, func() error {
@@ -38,12 +37,8 @@ func (c *cli) poolLevel(ctx context.Context, args []string) error {
 	})
 }
 
-func (c *cli) poolRaiseLevel(ctx context.Context, args []string) error {
+func (c *cli) poolRaiseLevel(ctx context.Context, force bool) error {
 	const command = "pool level raise"
-	force := slices.Equal(args, []string{"force"})
-	if len(args) > 0 && !force {
-		return usage{}
-	}
 	r, err := mgmt.PoolLevel.Call(ctx, c.conn, nil)
 	if err == nil {
 		err = r.Refusal(force)
@@ -66,15 +61,12 @@ const successorTime = time.Minute
 
 // clientUpgrade has the mounts hand over, one after another. It finds them beside the daemon's socket, but needs no
 // daemon.
-func (c *cli) clientUpgrade(ctx context.Context, args []string) error {
+func (c *cli) clientUpgrade(ctx context.Context, args grammar.Args) error {
 	const command = "client upgrade"
-	if len(args) > 1 {
-		return usage{}
-	}
 	runDir := filepath.Dir(c.socket)
 	mounts, err := mountsIn(ctx, runDir)
-	if len(args) == 1 {
-		dir, _ := filepath.Abs(args[0])
+	if args.Has("<MOUNTPOINT>") {
+		dir, _ := filepath.Abs(args.Get("<MOUNTPOINT>"))
 		if mounts = slices.DeleteFunc(mounts, func(m localMount) bool { return m.dir != dir }); len(mounts) > 0 {
 			err = nil
 		} else if err == nil {

@@ -25,7 +25,7 @@ func TestNoRaiseWithoutQuestion(t *testing.T) {
 		})
 		c := &cli{stdout: io.Discard, stderr: io.Discard, conn: serveRoutes(t, routes),
 			answer: func(string) (string, error) { return "n", nil }}
-		if err := c.poolRaiseLevel(t.Context(), nil); (err == nil) != (seen.Newest == seen.Level) {
+		if err := c.poolRaiseLevel(t.Context(), false); (err == nil) != (seen.Newest == seen.Level) {
 			t.Errorf("after the report %+v: %v", seen, err)
 		}
 	}

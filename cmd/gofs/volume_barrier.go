@@ -3,13 +3,12 @@ package main
 import (
 	"context"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-func (c *cli) volumeBarrier(ctx context.Context, args []string) error {
-	if len(args) != 2 {
-		return usage{}
-	}
-	err := mgmt.VolumeBarrier.Do(ctx, c.conn, &mgmt.BarrierReq{Name: args[0], Op: args[1]})
+func (c *cli) volumeBarrier(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.BarrierReq{Name: args.Get("<VOLNAME>"), Op: args.Get("<enable|disable>")}
+	err := mgmt.VolumeBarrier.Do(ctx, c.conn, q)
 	return c.plainly(nil, "volume barrier: command successful", "volume barrier: command unsuccessful : ", err)
 }

@@ -8,51 +8,44 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
 const bitrotPattern = "volume bitrot <VOLNAME> {enable|disable|scrub {pause|resume|status|ondemand}|" +
-	"scrub-throttle {lazy|normal|aggressive}|scrub-frequency {hourly|daily|weekly|biweekly|monthly}}"
+	"scrub-throttle <lazy|normal|aggressive>|scrub-frequency <hourly|daily|weekly|biweekly|monthly>}"
 
-func parseBitrot(args []string) (*mgmt.BitrotReq, error) {
-	if len(args) < 2 || len(args) > 3 {
-		return nil, usage{}
-	}
-	q := &mgmt.BitrotReq{Name: args[0], What: args[1], Value: strings.Join(args[2:], "")}
-	name, values := q.What, []string{q.Value}
-	switch q.What {
-	case mgmt.BitrotEnable, mgmt.BitrotDisable:
-		if q.Value != "" {
-			return nil, usage{}
-		}
-		return q, nil
-	case "scrub":
-		values = []string{mgmt.OrderPause, mgmt.OrderResume, mgmt.OrderStatus, mgmt.BitrotScrub}
-	case mgmt.BitrotThrottle:
-		values = volgen.Values(volgen.ScrubThrottle)
-	case mgmt.BitrotFrequency:
-		name, values = "frequency", volgen.Values(volgen.ScrubFrequency)
-	case mgmt.BitrotSigningTime, mgmt.BitrotSigners:
-	default:
-		return nil, usage{"Invalid option " + q.What + " for bitrot"}
-	}
+// refuseBitrot has GlusterFS's words for a wrong or incomplete operation.
+func refuseBitrot(_ *cli, m *grammar.Mismatch) error {
 	switch {
-	case q.Value == "":
-		return nil, usage{"Missing " + q.What + " value for bitrot option"}
-	case !slices.Contains(values, q.Value):
-		return nil, usage{"Invalid " + name + " option for bitrot"}
-	case q.What == "scrub":
-		q.What, q.Value = q.Value, ""
+	case m.At == 1 && len(m.Words) > 1:
+		return usage{"Invalid option " + m.Words[1] + " for bitrot"}
+	case m.At == 2 && len(m.Words) == 2:
+		return usage{"Missing " + m.Words[1] + " value for bitrot option"}
+	case m.At == 2 && m.Words[1] == "scrub":
+		return usage{"Invalid scrub option for bitrot"}
+	}
+	return usage{}
+}
+
+func bitrotRequest(args grammar.Args) (*mgmt.BitrotReq, error) {
+	keywords := args.Keywords() // the order is the last one, as in "scrub pause"
+	q := &mgmt.BitrotReq{Name: args.Get("<VOLNAME>"), What: keywords[len(keywords)-1], Value: args.Get(args.Verb())}
+	switch {
+	case q.What == mgmt.BitrotThrottle && !slices.Contains(volgen.Values(volgen.ScrubThrottle), q.Value):
+		return nil, usage{"Invalid scrub-throttle option for bitrot"}
+	case q.What == mgmt.BitrotFrequency && !slices.Contains(volgen.Values(volgen.ScrubFrequency), q.Value):
+		return nil, usage{"Invalid frequency option for bitrot"}
 	}
 	return q, nil
 }
 
-func (c *cli) volumeBitrot(ctx context.Context, args []string) error {
-	if slices.Equal(args, []string{"help"}) {
-		return c.help(ctx, []string{"volume", "bitrot"})
+func (c *cli) volumeBitrot(ctx context.Context, args grammar.Args) error {
+	if args.Has("help") {
+		return c.helpFor("volume", "bitrot")
 	}
-	q, err := parseBitrot(args)
+	q, err := bitrotRequest(args)
 	if err != nil {
 		return err
 	}

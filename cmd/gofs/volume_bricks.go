@@ -3,21 +3,25 @@ package main
 import (
 	"errors"
 	"fmt"
+	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // brickCommands are the commands that ask bricks something.
 func brickCommands() []command {
+	const topClauses = "[nfs] [brick <brick>] [list-cnt <value>]"
 	return []command{
-		{pattern: "volume barrier <VOLNAME> {enable|disable}",
+		{pattern: "volume barrier <VOLNAME> <enable|disable>",
 			help:  "hold back or release the replies to changes on all bricks of a volume",
 			group: groupVolumes, run: (*cli).volumeBarrier,
 			examples: []string{"volume barrier data enable", "volume barrier data disable"}},
-		{pattern: "volume clear-locks <VOLNAME> <path> kind {blocked|granted|all}{inode [range]|entry " +
-			"[basename]|posix [range]}",
+		{pattern: "volume clear-locks <VOLNAME> <path> kind {blocked|granted|all} " +
+			"{inode [<range>]|entry [<basename>]|posix [<range>]}",
 			help:  "clear the locks on a path",
-			group: groupMonitor, run: (*cli).volumeClearLocks,
+			group: groupMonitor, run: (*cli).volumeClearLocks, refuse: refuseParsing,
 			examples: []string{"volume clear-locks data /db/lockfile kind granted posix"}},
 		{pattern: "volume log <VOLNAME> rotate [BRICK]",
 			help:  "rotate the logs of a volume's bricks, or of one brick",
@@ -27,19 +31,21 @@ func brickCommands() []command {
 			help:  "show the count and latency of file operations on each brick",
 			group: groupMonitor, run: (*cli).volumeProfile,
 			examples: []string{"volume profile data start", "volume profile data info"}},
-		{pattern: "volume statedump <VOLNAME> [[nfs|quotad] [all|mem|iobuf|callpool|priv|fd|inode|history]... | " +
-			"[client <hostname:process-id>]]",
+		{pattern: "volume statedump <VOLNAME> [[nfs|quotad] [all|" + strings.Join(inspect.Parts, "|") + "]... | " +
+			"client <hostname:process-id>]",
 			help:  "dump the internal state of bricks, or of a client, to files",
-			group: groupMonitor, run: (*cli).volumeStatedump,
+			group: groupMonitor, run: (*cli).volumeStatedump, refuse: refuseParsing,
 			examples: []string{"volume statedump data"}},
 		{pattern: "volume sync <HOSTNAME> [all|<VOLNAME>]",
 			help:  "accepted for compatibility: peers always share their volume definitions",
 			group: groupPool, run: (*cli).volumeSync,
 			examples: []string{"volume sync s2 all"}},
-		{pattern: "volume top <VOLNAME> {open|read|write|opendir|readdir|clear} [nfs|brick <brick>] [list-cnt " +
-			"<value>] | {read-perf|write-perf} [bs <size> count <count>] [brick <brick>] [list-cnt <value>]",
+		{pattern: "volume top <VOLNAME> {open|read|write|opendir|readdir|clear|{read-perf|write-perf} " +
+			"[bs <size> count <count>]} [brick <brick>] [list-cnt <value>]",
 			help:  "show the busiest files on each brick",
-			group: groupMonitor, run: (*cli).volumeTop,
+			group: groupMonitor, run: (*cli).volumeTop, refuse: tersely,
+			also: []string{"volume top <VOLNAME> {open|read|write|opendir|readdir|clear} " + topClauses,
+				"volume top <VOLNAME> {read-perf|write-perf} [bs <size>] [count <count>] " + topClauses},
 			examples: []string{"volume top data write list-cnt 10"}},
 	}
 }
@@ -63,11 +69,15 @@ func (c *cli) plainly(result any, good, bad string, err error) error {
 	return nil
 }
 
-// parsing is usage with the line that GlusterFS prints before it on standard output.
-func (c *cli) parsing() error {
-	fmt.Fprintln(c.stdout, "Error parsing options")
-	return usage{}
+// refuseParsing adds the line that some of GlusterFS's commands print on standard output for a wrong word.
+func refuseParsing(c *cli, m *grammar.Mismatch) error {
+	if m.At < len(m.Words) {
+		fmt.Fprintln(c.stdout, errorParsing)
+	}
+	return usage{m.Error()}
 }
+
+const errorParsing = "Error parsing options"
 
 // offline tells on standard error that a brick did not answer.
 func (c *cli) offline(b *mgmt.Brick, reason string) {

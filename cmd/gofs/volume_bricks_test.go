@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -43,9 +44,13 @@ func TestParseProfile(t *testing.T) {
 		{"v", profileView{}, mgmt.ProfileAsk{}, false},
 		{"v info nfs", profileView{}, mgmt.ProfileAsk{}, false},
 	} {
-		q, view, err := parseProfile(strings.Fields(c.args))
+		var view profileView
+		q, err := requestOf("volume profile "+c.args, func(args grammar.Args) (q *mgmt.ProfileReq, err error) {
+			q, view, err = profileRequest(args)
+			return q, err
+		})
 		if (err == nil) != c.good || c.good && (view != c.view || q.ProfileAsk != c.ask) {
-			t.Errorf("parseProfile(%s) = %+v, %+v, %v", c.args, q, view, err)
+			t.Errorf("profileRequest(%s) = %+v, %+v, %v", c.args, q, view, err)
 		}
 	}
 }
@@ -68,14 +73,14 @@ func TestParseTop(t *testing.T) {
 		{"v open list-cnt", "usage"},
 		{"v foo", "usage"},
 	} {
-		_, err := parseTop(strings.Fields(c.args))
+		_, err := requestOf("volume top "+c.args, topRequest)
 		var u usage
 		switch {
 		case c.want == "" && err != nil:
-			t.Errorf("parseTop(%s): %v", c.args, err)
+			t.Errorf("topRequest(%s): %v", c.args, err)
 		case c.want != "" && (!errors.As(err, &u) || c.want != "usage" && u.reason != c.want || c.want == "usage" &&
 			u.reason != ""):
-			t.Errorf("parseTop(%s): %v, want %s", c.args, err, c.want)
+			t.Errorf("topRequest(%s): %v, want %s", c.args, err, c.want)
 		}
 	}
 }
@@ -97,9 +102,10 @@ func TestParseClear(t *testing.T) {
 		{"v /a kind all posix 1,8-1", nil},
 		{"v /a kind all posix 0,8--1", nil},
 	} {
-		q, ok := parseClear(strings.Fields(c.args))
-		if ok != (c.want != nil) || ok && q.ClearAsk != *c.want {
-			t.Errorf("parseClear(%s) = %+v, %v", c.args, q, ok)
+		args, err := matchLine("volume clear-locks " + c.args)
+		q, ok := clearRequest(args)
+		if ok = ok && err == nil; ok != (c.want != nil) || ok && q.ClearAsk != *c.want {
+			t.Errorf("clearRequest(%s) = %+v, %v", c.args, q, ok)
 		}
 	}
 }
@@ -125,9 +131,9 @@ func TestParseState(t *testing.T) {
 		"file a file b":                nil,
 		"detail file a":                nil,
 	} {
-		q, err := parseState(strings.Fields(args))
+		q, err := requestOf("get-state "+args, stateRequest)
 		if (err == nil) != (want != nil) || want != nil && *q != *want {
-			t.Errorf("parseState(%s) = %+v, %v", args, q, err)
+			t.Errorf("stateRequest(%s) = %+v, %v", args, q, err)
 		}
 	}
 }

@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -27,36 +27,23 @@ func (c *cli) changed(good, bad string, result func() *xmlText, r *mgmt.VolumeRe
 	return nil
 }
 
-func (c *cli) volumeReplaceBrick(ctx context.Context, args []string) error {
-	if len(args) != 5 || args[3] != "commit" || args[4] != "force" {
-		return usage{}
-	}
-	q := &mgmt.ReplaceReq{Name: args[0], What: "replace", Brick: args[1], New: args[2], Force: true}
+func (c *cli) volumeReplaceBrick(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.ReplaceReq{Name: args.Get("<VOLNAME>"), What: "replace", Brick: args.Get("<SOURCE-BRICK>"),
+		New: args.Get("<NEW-BRICK>"), Force: true}
 	return c.replaceBrick(ctx, q, "replace-brick", "replace-brick commit force operation successful")
 }
 
-func (c *cli) volumeResetBrick(ctx context.Context, args []string) error {
-	q := &mgmt.ReplaceReq{What: "start"}
-	switch {
-	case len(args) == 3 && args[2] == "start":
-	case len(args) == 3:
-		return usage{fmt.Sprintf("Invalid option '%s' for reset-brick. Please enter valid reset-brick command",
-			args[2])}
-	case len(args) == 4 && args[3] == "commit":
-		q.What = "commit"
-	case len(args) == 5 && args[3] == "commit" && args[4] == "force":
-		q.What, q.Force = "commit", true
-	default:
+func refuseResetBrick(_ *cli, m *grammar.Mismatch) error {
+	if len(m.Words) != 3 {
 		return usage{}
 	}
-	q.Name, q.Brick = args[0], args[1]
-	if q.What == "commit" {
-		q.New = args[2]
-	}
-	what := "reset-brick " + q.What
-	if q.Force {
-		what += " force"
-	}
+	return usage{fmt.Sprintf("Invalid option '%s' for reset-brick. Please enter valid reset-brick command", m.Words[2])}
+}
+
+func (c *cli) volumeResetBrick(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.ReplaceReq{Name: args.Get("<VOLNAME>"), What: args.Verb(), Brick: args.Get("<SOURCE-BRICK>"),
+		New: args.Get("<NEW-BRICK>"), Force: args.Has("force")}
+	what := "reset-brick " + strings.Join(args.Keywords(), " ")
 	return c.replaceBrick(ctx, q, "reset-brick", what+" operation successful")
 }
 
@@ -84,8 +71,8 @@ func (c *cli) checkNew(ctx context.Context, bricks []string) error {
 	return checkBricks(bricks, node.Host)
 }
 
-func (c *cli) volumeAddBrick(ctx context.Context, args []string) error {
-	q, err := parseAdd(args)
+func (c *cli) volumeAddBrick(ctx context.Context, args grammar.Args) error {
+	q, err := addRequest(args)
 	if err != nil {
 		return err
 	}
@@ -105,43 +92,27 @@ func (c *cli) volumeAddBrick(ctx context.Context, args []string) error {
 	return c.changed("volume add-brick: success", "volume add-brick", result, r, err)
 }
 
-// parseAdd reads the arguments of volume add-brick.
-func parseAdd(args []string) (*mgmt.AddReq, error) {
-	if len(args) < 2 {
-		return nil, usage{}
+func addRequest(args grammar.Args) (*mgmt.AddReq, error) {
+	q := &mgmt.AddReq{Name: args.Get("<VOLNAME>"), Bricks: args.All("<NEW-BRICK>"), Force: args.Has("force")}
+	if q.Replica, _ = strconv.Atoi(args.Get("replica")); args.Has("replica") && q.Replica < 2 {
+		return nil, usage{"replica count should be greater than 1"}
 	}
-	q := &mgmt.AddReq{Name: args[0]}
-	args = args[1:]
-	if args[len(args)-1] == "force" {
-		q.Force, args = true, args[:len(args)-1]
-	}
-	if len(args) > 1 && args[0] == "replica" {
-		n, err := strconv.Atoi(args[1])
-		if err != nil || n < 2 {
-			return nil, usage{"replica count should be greater than 1"}
+	if args.Has("arbiter") {
+		if args.Get("arbiter") != "1" || q.Replica > 3 {
+			return nil, usage{"For arbiter configuration, replica count must be 3 and arbiter count must be 1. " +
+				"The 3rd brick of the replica will be the arbiter\n" +
+				"Use 'replica 2 arbiter 1' or 'replica 3 arbiter 1'; both mean two copies and an arbiter."}
 		}
-		q.Replica, args = n, args[2:]
-		if len(args) > 1 && args[0] == "arbiter" {
-			if args[1] != "1" || n > 3 {
-				return nil, usage{"For arbiter configuration, replica count must be 3 and arbiter count must be 1. " +
-					"The 3rd brick of the replica will be the arbiter\n" +
-					"Use 'replica 2 arbiter 1' or 'replica 3 arbiter 1'; both mean two copies and an arbiter."}
-			}
-			q.Arbiter, args = 1, args[2:]
-		}
+		q.Arbiter = 1
 	}
-	if len(args) == 0 {
-		return nil, usage{}
-	}
-	q.Bricks = slices.Clone(args)
 	return q, nil
 }
 
 const removeWarning = "Remove-brick force will not migrate files from the removed bricks, so they will no longer be " +
 	"available on the volume.\nDo you want to continue?"
 
-func (c *cli) volumeRemoveBrick(ctx context.Context, args []string) error {
-	q, err := parseRemove(args)
+func (c *cli) volumeRemoveBrick(ctx context.Context, args grammar.Args) error {
+	q, err := removeRequest(args)
 	if err != nil {
 		return err
 	}
@@ -197,31 +168,16 @@ func removalXML(what string, j *mgmt.Job) *xmlText {
 	return x
 }
 
-// parseRemove reads the arguments of volume remove-brick.
-func parseRemove(args []string) (*mgmt.RemoveReq, error) {
-	if len(args) < 3 {
-		return nil, usage{}
+func removeRequest(args grammar.Args) (*mgmt.RemoveReq, error) {
+	q := &mgmt.RemoveReq{Name: args.Get("<VOLNAME>"), Bricks: args.All("<BRICK>"),
+		What: args.Which("start", "stop", "status", "commit", "force")}
+	if q.Replica, _ = strconv.Atoi(args.Get("replica")); args.Has("replica") && q.Replica < 1 {
+		return nil, usage{"replica count should be greater than 0 in case of remove-brick"}
 	}
-	q := &mgmt.RemoveReq{Name: args[0], What: args[len(args)-1]}
-	args = args[1 : len(args)-1]
-	if !slices.Contains([]string{"start", "stop", "status", "commit", "force"}, q.What) {
-		return nil, usage{}
-	}
-	if args[0] == "replica" && len(args) > 1 {
-		n, err := strconv.Atoi(args[1])
-		if err != nil || n < 1 {
-			return nil, usage{"replica count should be greater than 0 in case of remove-brick"}
-		}
-		q.Replica, args = n, args[2:]
-	}
-	if len(args) == 0 {
-		return nil, usage{}
-	}
-	for _, b := range args {
+	for _, b := range q.Bricks {
 		if strings.LastIndex(b, ":/") <= 0 {
 			return nil, usage{fmt.Sprintf("wrong brick type: %s, use <HOSTNAME>:<export-dir-abs-path>", b)}
 		}
 	}
-	q.Bricks = slices.Clone(args)
 	return q, nil
 }

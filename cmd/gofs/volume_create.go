@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -17,11 +18,11 @@ const replica2Warning = "A volume with two copies goes on without one of them on
 	"servers agrees. In a pool of two servers, a crash can stop it until you run 'gofs cluster recover'.\n" +
 	"Do you still want to continue?\n"
 
-func (c *cli) volumeCreate(ctx context.Context, args []string) error {
-	if len(args) > 1 && slices.Contains(args[1:], "size") {
+func (c *cli) volumeCreate(ctx context.Context, args grammar.Args) error {
+	if args.Has("size") {
 		return c.volumeProvision(ctx, args)
 	}
-	q, d, err := parseCreate(args)
+	q, d, err := createRequest(args)
 	if err != nil {
 		return err
 	}
@@ -59,58 +60,34 @@ func (c *cli) volumeCreate(ctx context.Context, args []string) error {
 	return c.acted("create", "volCreate", q.Name, ": please start the volume to access data", r, err)
 }
 
-// parseCreate reads the arguments of volume create.
-func parseCreate(args []string) (q *mgmt.CreateReq, d dispersal, err error) {
-	if len(args) < 2 {
-		return nil, d, usage{}
+// anyCreatePattern also takes what gofs replaces or refuses, so that it can say so.
+const anyCreatePattern = "volume create <NEW-VOLNAME> [stripe <COUNT>] [replica <COUNT>] [arbiter <COUNT>] " +
+	"[thin-arbiter <COUNT>] [disperse [<COUNT>]] [disperse-data <COUNT>] [redundancy <COUNT>] [transport <tcp>] " +
+	"<NEW-BRICK>... [force]"
+
+// refuseCreate is as terse as GlusterFS, except for the form with a size.
+func refuseCreate(_ *cli, m *grammar.Mismatch) error {
+	if slices.Contains(m.Words, "size") {
+		return usage{m.Error()}
 	}
-	q = &mgmt.CreateReq{Name: args[0], Transport: "tcp"}
-	if err := checkName(q.Name); err != nil {
-		return nil, d, err
-	}
-	args = args[1:]
-	if args[len(args)-1] == "force" {
-		q.Force, args = true, args[:len(args)-1]
-	}
-	seen := map[string]bool{}
-	for len(args) > 0 && isCreateWord(args[0]) {
-		word := args[0]
-		if seen[word] {
-			return nil, d, usage{word + " option given twice"}
+	return usage{}
+}
+
+// createRequest checks the name and the layout of a new volume, with bricks or with a size.
+func createRequest(args grammar.Args) (q *mgmt.CreateReq, d dispersal, err error) {
+	q = &mgmt.CreateReq{Name: args.Get("<NEW-VOLNAME>"), Transport: "tcp", Bricks: args.All("<NEW-BRICK>"),
+		Force: args.Has("force")}
+	err = checkName(q.Name)
+	for _, word := range []string{"stripe", "replica", "arbiter", "thin-arbiter", "transport"} {
+		if args.Has(word) {
+			err = cmp.Or(err, createOption(q, word, args.Get(word)))
 		}
-		seen[word] = true
-		if len(args) < 2 {
-			return nil, d, usage{}
-		}
-		if _, err := strconv.Atoi(args[1]); word == "disperse" && err != nil { // its count is optional
-			d.wanted, args = true, args[1:]
-			continue
-		}
-		known, err := d.set(word, args[1])
-		if !known {
-			err = createOption(q, word, args[1])
-		}
-		if err != nil {
-			return nil, d, err
-		}
-		args = args[2:]
 	}
 	if q.Arbiter > 0 {
 		q.Replica = 3
 	}
-	if len(args) == 0 {
-		return nil, d, usage{}
-	}
-	q.Bricks = args
-	return q, d, nil
-}
-
-func isCreateWord(w string) bool {
-	switch w {
-	case "stripe", "replica", "arbiter", "thin-arbiter", "transport", "disperse", "disperse-data", "redundancy":
-		return true
-	}
-	return false
+	d, bad := newDispersal(args)
+	return q, d, cmp.Or(err, bad)
 }
 
 // createOption reads one option and its value.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/bits"
 	"strconv"
+
+	"github.com/gofs/gofs/internal/grammar"
 )
 
 // dispersal holds the words of volume create that describe a dispersed set. A count that was not given is 0.
@@ -13,24 +15,29 @@ type dispersal struct {
 	bricks, data, redundancy int
 }
 
-// set reads the value of disperse, disperse-data or redundancy, and reports whether word is one of these.
-func (d *dispersal) set(word, value string) (known bool, err error) {
-	n, _ := strconv.Atoi(value)
-	least := 1
-	switch word {
-	case "disperse":
-		d.bricks, word, least = n, "disperse count", 3
-	case "disperse-data":
-		d.data, least = n, 2
-	case "redundancy":
-		d.redundancy = n
-	default:
-		return false, nil
+func newDispersal(args grammar.Args) (d dispersal, err error) {
+	for i, a := range args {
+		if i == 0 || a.Name != "<COUNT>" { // disperse may come without one
+			continue
+		}
+		n, _ := strconv.Atoi(a.Value)
+		name, least := args[i-1].Name, 1
+		switch name {
+		case "disperse":
+			d.bricks, name, least = n, "disperse count", 3
+		case "disperse-data":
+			d.data, least = n, 2
+		case "redundancy":
+			d.redundancy = n
+		default:
+			continue
+		}
+		if n < least {
+			return d, usage{fmt.Sprintf("%s must be greater than %d", name, least-1)}
+		}
 	}
-	if d.wanted = true; n < least {
-		return true, usage{fmt.Sprintf("%s must be greater than %d", word, least-1)}
-	}
-	return true, nil
+	d.wanted = args.Which("disperse", "disperse-data", "redundancy") != ""
+	return d, nil
 }
 
 // complete works out the missing counts as GlusterFS does, for a volume of total bricks, or 0 if that is not known. If

@@ -8,17 +8,22 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 func geoCommands() []command {
+	const session = "volume geo-replication <VOLNAME> [<HOST::VOLUME>] "
 	return []command{{
-		pattern: "volume geo-replication [<VOLNAME>] [<HOST::VOLUME>] {invite [force] | " +
-			"create [token <TOKEN>] [force] | start [force] | stop [force] | pause [force] | resume [force] | " +
-			"config [<OPTION> [<VALUE>]] | status [detail] | verify | resync | promote [<SNAPNAME>] | " +
-			"reverse [force] | revoke | delete [force]}",
-		help:  "keep a copy of a volume at another site, and fail over to it",
-		group: groupSnapshots, long: true, run: (*cli).volumeGeo,
+		pattern: session + "{invite [force] | create [token <TOKEN>] [force] | start [force] | stop [force] | " +
+			"pause [force] | resume [force] | config [<OPTION> [<SETTING>...]] | verify | resync | " +
+			"promote [<SNAPNAME>] | reverse [force] | revoke | delete [force]}",
+		help: "keep a copy of a volume at another site, and fail over to it",
+		more: []form{{"volume geo-replication [<VOLNAME> [<HOST::VOLUME>]] status [detail]",
+			"show the state of the sessions, and how far their copies are behind"}},
+		also: []string{session + "{create [token <TOKEN>] [push-pem] [no-verify] [ssh-port <PORT>] [force] | " +
+			"delete [reset-sync-time] [force] | {verify | resync | revoke | promote [<SNAPNAME>]} force}"},
+		group: groupSnapshots, long: true, run: (*cli).volumeGeo, moreInUsage: true,
 		examples: []string{
 			"volume geo-replication backup invite",
 			"volume geo-replication data far1::backup create token TOKEN",
@@ -31,71 +36,29 @@ func geoCommands() []command {
 		}}}
 }
 
-// geoVerbs has the subcommands, with the word by which GlusterFS reports their success.
+// geoVerbs has the words by which GlusterFS reports the success of its subcommands.
 func geoVerbs() map[string]string {
 	return map[string]string{"create": "Creating", "start": "Starting", "pause": "Pausing", "resume": "Resuming",
-		"stop": "Stopping", "delete": "Deleting", "status": "", "config": "", "invite": "", "verify": "", "resync": "",
-		"promote": "", "reverse": "", "revoke": ""}
+		"stop": "Stopping", "delete": "Deleting"}
 }
 
-// parseGeo reads the words up to the subcommand, and returns the rest.
-func parseGeo(args []string) (q *mgmt.GeoReq, rest []string, ok bool) {
-	q = &mgmt.GeoReq{}
-	if len(args) > 1 && !slices.Equal(args, []string{"status", "detail"}) {
-		q.Name, args = args[0], args[1:]
-	}
-	if len(args) > 1 && strings.Contains(args[0], "::") {
-		q.Peer, args = args[0], args[1:]
-	}
-	if len(args) == 0 {
-		return nil, nil, false
-	}
-	q.What = args[0]
-	_, ok = geoVerbs()[q.What]
-	return q, args[1:], ok && (q.Name != "" || q.What == "status")
-}
-
-func parseGeoWords(q *mgmt.GeoReq, words []string) error {
-	for ; len(words) > 0; words = words[1:] {
-		switch phrase := q.What + " " + words[0]; {
-		case words[0] == "force":
-			q.Force = true
-		case phrase == "create token" && len(words) > 1:
-			q.Token, words = words[1], words[1:]
-		case q.What == "promote" && q.Snapshot == "":
-			q.Snapshot = words[0]
-		case phrase == "create ssh-port" && len(words) > 1: // this and the next are GlusterFS's, and have no effect
-			words = words[1:]
-		case phrase != "create push-pem" && phrase != "create no-verify" && phrase != "delete reset-sync-time":
-			return usage{}
-		}
-	}
-	return nil
-}
-
-func (c *cli) volumeGeo(ctx context.Context, args []string) error {
-	q, rest, ok := parseGeo(args)
-	if !ok {
-		return usage{}
-	}
+func (c *cli) volumeGeo(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.GeoReq{Name: args.Get("<VOLNAME>"), Peer: args.Get("<HOST::VOLUME>"), What: args.Verb(),
+		Token: args.Get("token"), Snapshot: args.Get("<SNAPNAME>"), Force: args.Has("force")}
 	if q.What != "verify" && q.What != "promote" && q.What != "reverse" {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
-	switch config := q.What == "config"; {
+	switch option := args.Get("<OPTION>"); {
 	case q.What == "status":
-		return c.geoStatus(ctx, q, rest)
-	case config && len(rest) == 1 && strings.HasPrefix(rest[0], "!"):
-		q.Options = []mgmt.Option{{Key: rest[0][1:]}}
-	case config && len(rest) < 2:
-		return c.geoConfig(ctx, q, strings.ReplaceAll(cmp.Or(rest...), "-", "_"))
-	case config:
-		q.Options = []mgmt.Option{{Key: rest[0], Value: strings.Join(rest[1:], " ")}}
-	default:
-		if err := parseGeoWords(q, rest); err != nil {
-			return err
-		}
+		return c.geoStatus(ctx, q, args.Has("detail"))
+	case args.Has("<SETTING>"):
+		q.Options = []mgmt.Option{{Key: option, Value: strings.Join(args.All("<SETTING>"), " ")}}
+	case strings.HasPrefix(option, "!"):
+		q.Options = []mgmt.Option{{Key: option[1:]}}
+	case q.What == "config":
+		return c.geoConfig(ctx, q, strings.ReplaceAll(option, "-", "_"))
 	}
 	question := map[string]string{
 		"promote": "Volume %s will become writable, and will accept no more rounds from its primary.",
@@ -183,11 +146,7 @@ func (c *cli) geoConfig(ctx context.Context, q *mgmt.GeoReq, name string) error 
 	})
 }
 
-func (c *cli) geoStatus(ctx context.Context, q *mgmt.GeoReq, rest []string) error {
-	detail := slices.Equal(rest, []string{"detail"})
-	if len(rest) > 0 && !detail {
-		return usage{}
-	}
+func (c *cli) geoStatus(ctx context.Context, q *mgmt.GeoReq, detail bool) error {
 	list, err := mgmt.GeoStatus.Call(mgmt.InAHurry(ctx), c.conn, q)
 	if err == nil && len(list) == 0 && !c.json && !c.xml {
 		fmt.Fprintln(c.stdout, "No active geo-replication sessions\n"+geoFailed)

@@ -8,48 +8,41 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-const healPattern = "volume heal <VOLNAME> [enable | disable | full |statistics [heal-count [replica " +
-	"<HOSTNAME:BRICKNAME>]] |info [summary | split-brain] |split-brain {bigger-file <FILE> | latest-mtime <FILE> " +
-	"|source-brick <HOSTNAME:BRICKNAME> [<FILE>] |keep-both <HOSTNAME:BRICKNAME> <FILE>} [force] " +
-	"|granular-entry-heal {enable | disable} |watch]"
+const healPattern = "volume heal <VOLNAME> [enable | disable | full | statistics [heal-count [replica " +
+	"<HOSTNAME:BRICKNAME>]] | info [summary | split-brain] | split-brain {bigger-file <FILE> | latest-mtime <FILE> " +
+	"| source-brick <HOSTNAME:BRICKNAME> [<FILE>]} [force] | split-brain keep-both <HOSTNAME:BRICKNAME> <FILE> " +
+	"| granular-entry-heal {enable | disable} | watch]"
 
 // volumeHeal runs the forms of volume heal.
-func (c *cli) volumeHeal(ctx context.Context, args []string) error {
-	if len(args) == 0 {
-		return usage{}
-	}
-	vol, args := args[0], args[1:]
-	form := ""
-	if len(args) > 0 {
-		form, args = args[0], args[1:]
-	}
-	switch {
-	case form == "" || form == "full" && len(args) == 0:
-		return c.healNow(ctx, vol, form)
-	case (form == "enable" || form == "disable") && len(args) == 0:
+func (c *cli) volumeHeal(ctx context.Context, args grammar.Args) error {
+	vol := args.Get("<VOLNAME>")
+	switch form := args.Verb(); form {
+	case "enable", "disable":
 		return c.healSwitch(ctx, vol, "heal", "cluster.self-heal-daemon", form)
-	case form == "granular-entry-heal" && len(args) == 1 && (args[0] == "enable" || args[0] == "disable"):
-		return c.healSwitch(ctx, vol, "granular entry heal", "cluster.granular-entry-heal", args[0])
-	case form == "info" && len(args) == 0:
-		return c.healInfo(ctx, vol, "")
-	case form == "info" && len(args) == 1 && (args[0] == "summary" || args[0] == "split-brain"):
-		return c.healInfo(ctx, vol, args[0])
-	case form == "statistics" && len(args) == 0:
+	case "granular-entry-heal":
+		return c.healSwitch(ctx, vol, "granular entry heal", "cluster."+form, args.Which("enable", "disable"))
+	case "info":
+		return c.healInfo(ctx, vol, args.Which("summary", "split-brain"))
+	case "statistics":
+		if args.Has("heal-count") {
+			return c.healCount(ctx, vol, args.Get("replica"))
+		}
 		return c.healStatistics(ctx, vol)
-	case form == "statistics" && args[0] == "heal-count" && (len(args) == 1 || len(args) == 3 && args[1] == "replica"):
-		return c.healCount(ctx, vol, strings.Join(args[min(2, len(args)):], ""))
-	case form == "split-brain" && len(args) == 3 && args[0] == "keep-both":
-		return c.healKeepBoth(ctx, vol, args[1], args[2])
-	case form == "split-brain" && len(args) > 1:
+	case "split-brain":
+		if args.Has("keep-both") {
+			return c.healKeepBoth(ctx, vol, args.Get("keep-both"), args.Get("<FILE>"))
+		}
 		return c.healSplit(ctx, vol, args)
-	case form == "watch" && len(args) == 0:
+	case "watch":
 		return c.healWatch(ctx, vol)
+	default:
+		return c.healNow(ctx, vol, form)
 	}
-	return usage{}
 }
 
 // healNow has the heal daemons look at the index, or at everything.
@@ -302,20 +295,9 @@ func (c *cli) printCrawl(w *mgmt.Crawl) {
 }
 
 // healSplit ends split-brains.
-func (c *cli) healSplit(ctx context.Context, vol string, args []string) error {
-	q := &mgmt.HealReq{Name: vol, What: "resolve", Resolve: mgmt.ResolveAsk{How: args[0]}}
-	if last := len(args) - 1; last > 1 && args[last] == "force" {
-		q.Resolve.Force, args = true, args[:last]
-	}
-	switch {
-	case (args[0] == "bigger-file" || args[0] == "latest-mtime") && len(args) == 2:
-		q.Resolve.File = args[1]
-	case args[0] == "source-brick" && len(args) <= 3:
-		q.Brick = args[1]
-		q.Resolve.File = strings.Join(args[2:], "")
-	default:
-		return usage{}
-	}
+func (c *cli) healSplit(ctx context.Context, vol string, args grammar.Args) error {
+	q := &mgmt.HealReq{Name: vol, What: "resolve", Brick: args.Get("source-brick"), Resolve: mgmt.ResolveAsk{
+		How: args.Keywords()[1], File: args.Get("<FILE>"), Force: args.Has("force")}}
 	r, err := mgmt.VolumeHeal.Call(ctx, c.conn, q)
 	if c.json && (err == nil || refused(err)) {
 		return c.printJSON(r, err)

@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-func (c *cli) volumeList(ctx context.Context, _ []string) error {
+func (c *cli) volumeList(ctx context.Context, _ grammar.Args) error {
 	vols, err := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: "all"})
 	if err != nil {
 		return err
@@ -38,14 +39,8 @@ func (c *cli) volumeList(ctx context.Context, _ []string) error {
 	return nil
 }
 
-func (c *cli) volumeInfo(ctx context.Context, args []string) error {
-	if len(args) > 1 {
-		return usage{}
-	}
-	name := "all"
-	if len(args) == 1 {
-		name = args[0]
-	}
+func (c *cli) volumeInfo(ctx context.Context, args grammar.Args) error {
+	name := args.GetOr("<VOLNAME>", "all")
 	vols, err := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: name})
 	switch {
 	case err != nil && !refused(err):

@@ -4,39 +4,16 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// parseClear reads <VOLNAME> <path> kind {blocked|granted|all} {inode [range]|entry
-// [basename]|posix [range]}; ok is false if the words make no sense.
-func parseClear(args []string) (q *mgmt.ClearReq, ok bool) {
-	q = &mgmt.ClearReq{Name: args[0]}
-	q.Path, q.Kind = args[1], args[4]
-	switch args[3] {
-	case "blocked":
-		q.Blocked = true
-	case "granted":
-		q.Granted = true
-	case "all":
-		q.Blocked, q.Granted = true, true
-	default:
-		return nil, false
-	}
-	switch q.Kind {
-	case "inode", "posix":
-		if len(args) == 6 {
-			q.Ranged = true
-			ok = parseRange(args[5], &q.ClearAsk)
-			return q, ok
-		}
-	case "entry":
-		if len(args) == 6 {
-			q.Named, q.ClearAsk.Name = true, args[5]
-		}
-	default:
-		return nil, false
-	}
-	return q, args[2] == "kind"
+// clearRequest returns false if the range is not valid.
+func clearRequest(args grammar.Args) (q *mgmt.ClearReq, ok bool) {
+	q = &mgmt.ClearReq{Name: args.Get("<VOLNAME>"), ClearAsk: mgmt.ClearAsk{Path: args.Get("<path>"),
+		Kind: args.Which("inode", "entry", "posix"), Blocked: !args.Has("granted"), Granted: !args.Has("blocked"),
+		Ranged: args.Has("<range>"), Named: args.Has("<basename>"), Name: args.Get("<basename>")}}
+	return q, !q.Ranged || parseRange(args.Get("<range>"), &q.ClearAsk)
 }
 
 // parseRange reads WHENCE,START-LENGTH. The whence can only be 0: a range counts from the
@@ -48,13 +25,11 @@ func parseRange(s string, q *mgmt.ClearAsk) bool {
 	return n == 3 && err != nil && whence == 0 && q.Start >= 0 && q.Len >= 0
 }
 
-func (c *cli) volumeClearLocks(ctx context.Context, args []string) error {
-	if len(args) < 5 || len(args) > 6 {
-		return usage{}
-	}
-	q, ok := parseClear(args)
+func (c *cli) volumeClearLocks(ctx context.Context, args grammar.Args) error {
+	q, ok := clearRequest(args)
 	if !ok {
-		return c.parsing()
+		fmt.Fprintln(c.stdout, errorParsing)
+		return usage{"a range has the form 0,START-LENGTH"}
 	}
 	r, err := mgmt.VolumeClearLocks.Call(ctx, c.conn, q)
 	if done, err := c.report(r, err, func() error {

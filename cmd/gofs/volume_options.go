@@ -6,40 +6,34 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-func (c *cli) volumeSet(ctx context.Context, args []string) error {
-	if len(args) == 1 && args[0] == "help" {
+func (c *cli) volumeSet(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.SetReq{Name: args.Get("<VOLNAME>")}
+	switch {
+	case args.Has("help"):
 		c.setHelp()
 		return nil
-	}
-	if len(args) == 1 && args[0] == "help-xml" {
+	case args.Has("help-xml"):
 		c.setHelpXML()
 		return nil
-	}
-	if len(args) < 3 || len(args)%2 != 1 {
-		return usage{}
-	}
-	q := &mgmt.SetReq{Name: args[0]}
-	switch {
-	case args[1] == "group" && len(args) != 3:
-		return usage{}
-	case args[1] == "group" && q.Name == "all":
+	case args.Has("group") && q.Name == "all":
 		return fmt.Errorf("volume set: failed: %w", volgen.ErrNotGlobal)
-	case args[1] == "group":
-		if err := c.addGroup(q, args[2]); err != nil {
+	case args.Has("group"):
+		if err := c.addGroup(q, args.Get("group")); err != nil {
 			return err
 		}
-	default:
-		for i := 1; i < len(args); i += 2 {
-			if args[i] == "" || args[i+1] == "" {
-				return usage{}
-			}
-			q.Options = append(q.Options, mgmt.Option{Key: args[i], Value: args[i+1]})
+	}
+	values := args.All("<VALUE>")
+	for i, key := range args.All("<KEY>") {
+		if key == "" || values[i] == "" || key == "group" {
+			return usage{}
 		}
+		q.Options = append(q.Options, mgmt.Option{Key: key, Value: values[i]})
 	}
 	if slices.ContainsFunc(q.Options, isEnterpriseMode) && !c.ask("In enterprise mode, nobody can shorten a "+
 		"retention, or delete the volume during one. Nothing undoes that. Do you want to continue?") {
@@ -89,18 +83,8 @@ func (c *cli) set(ctx context.Context, q *mgmt.SetReq) error {
 	return nil
 }
 
-func (c *cli) volumeReset(ctx context.Context, args []string) error {
-	if len(args) < 1 || len(args) > 3 || len(args) == 3 && args[2] != "force" {
-		return usage{}
-	}
-	q := &mgmt.ResetReq{Name: args[0]}
-	if len(args) > 1 {
-		q.Key = args[1]
-		if q.Key == "force" {
-			q.Key = ""
-		}
-		q.Force = args[len(args)-1] == "force"
-	}
+func (c *cli) volumeReset(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.ResetReq{Name: args.Get("<VOLNAME>"), Key: args.Get("<option>"), Force: args.Has("force")}
 	err := mgmt.VolumeReset.Do(ctx, c.conn, q)
 	if err != nil && !refused(err) {
 		return err
@@ -128,11 +112,9 @@ func (c *cli) printOpXML(op, good, bad string, err error) error {
 	return x.print(c.stdout)
 }
 
-func (c *cli) volumeGet(ctx context.Context, args []string) error {
-	if len(args) != 2 {
-		return usage{}
-	}
-	values, err := mgmt.VolumeGet.Call(ctx, c.conn, &mgmt.GetReq{Name: args[0], Key: args[1]})
+func (c *cli) volumeGet(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.GetReq{Name: args.GetOr("<VOLNAME>", "all"), Key: args.GetOr("<key>", "all")}
+	values, err := mgmt.VolumeGet.Call(ctx, c.conn, q)
 	if done, err := c.report(values, err, func() error { return c.printGetXML(values) }); done {
 		return err
 	}

@@ -7,49 +7,27 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // profileView says which parts of a report are shown.
 type profileView struct{ cumulative, interval bool }
 
-// parseProfile reads <VOLNAME> {start|info [...]|stop} [nfs].
-func parseProfile(args []string) (q *mgmt.ProfileReq, v profileView, err error) {
-	if len(args) < 2 || len(args) > 5 {
-		return nil, v, usage{}
-	}
-	q = &mgmt.ProfileReq{Name: args[0], Op: args[1]}
-	rest := args[2:]
-	if len(rest) > 0 && rest[len(rest)-1] == "nfs" {
+func profileRequest(args grammar.Args) (q *mgmt.ProfileReq, v profileView, err error) {
+	if args.Has("nfs") {
 		return nil, v, errNoNFS
 	}
-	if q.Op != mgmt.ProfileInfo {
-		if len(rest) > 0 || q.Op != mgmt.ProfileStart && q.Op != mgmt.ProfileStop {
-			return nil, v, usage{}
-		}
-		return q, v, nil
-	}
-	v = profileView{true, true}
-	switch strings.Join(rest, " ") {
-	case "":
-	case "peek":
-		q.Peek = true
-	case "incremental":
-		v.cumulative = false
-	case "incremental peek":
-		v.cumulative, q.Peek = false, true
-	case "cumulative":
-		v.interval, q.Peek = false, true
-	case "clear":
-		q.Clear = true
-	default:
-		return nil, v, usage{}
+	q = &mgmt.ProfileReq{Name: args.Get("<VOLNAME>"), Op: args.Verb()}
+	q.Peek, q.Clear = args.Has("peek") || args.Has("cumulative"), args.Has("clear")
+	if q.Op == mgmt.ProfileInfo {
+		v = profileView{cumulative: !args.Has("incremental"), interval: !args.Has("cumulative")}
 	}
 	return q, v, nil
 }
 
-func (c *cli) volumeProfile(ctx context.Context, args []string) error {
-	q, view, err := parseProfile(args)
+func (c *cli) volumeProfile(ctx context.Context, args grammar.Args) error {
+	q, view, err := profileRequest(args)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -32,37 +33,35 @@ func quotaCommands() []command {
 					"accepted for compatibility: limits are enforced without a delay"},
 				{"volume quota <VOLNAME> recount", "count the usage again while the volume is in use"},
 			},
-			group: groupVolumes, run: (*cli).volumeQuota, moreInUsage: true,
+			group: groupVolumes, run: (*cli).volumeQuota, refuse: refuseQuota, moreInUsage: true,
+			also: []string{"volume quota help"},
 			examples: []string{"volume quota data enable", "volume quota data limit-usage /home/ann 10GB",
 				"volume quota data list"}},
 	}
 }
 
-func (c *cli) volumeInodeQuota(ctx context.Context, args []string) error {
-	if len(args) != 2 || args[1] != mgmt.QuotaEnable {
-		return usage{}
-	}
-	err := mgmt.QuotaList.Do(ctx, c.conn, &mgmt.QuotaListReq{Name: args[0]})
+func (c *cli) volumeInodeQuota(ctx context.Context, args grammar.Args) error {
+	err := mgmt.QuotaList.Do(ctx, c.conn, &mgmt.QuotaListReq{Name: args.Get("<VOLNAME>")})
 	if err == nil {
 		err = mgmt.Errorf("Inode Quota is already enabled")
 	}
 	return c.quotaDone(nil, err)
 }
 
-func (c *cli) volumeQuota(ctx context.Context, args []string) error {
-	if slices.Equal(args, []string{"help"}) {
-		return c.help(ctx, []string{"volume", "quota"})
-	} else if len(args) < 2 {
-		return usage{}
-	}
-	q, rest := &mgmt.QuotaReq{Name: args[0], Op: args[1]}, args[2:]
+func (c *cli) volumeQuota(ctx context.Context, args grammar.Args) error {
+	q := &mgmt.QuotaReq{Name: args.Get("<VOLNAME>"), Op: args.Verb(), Path: args.Get("<path>")}
 	switch q.Op {
+	case "help":
+		return c.helpFor("volume", "quota")
 	case "list", "list-objects":
-		return c.quotaList(ctx, &mgmt.QuotaListReq{Name: q.Name, Paths: rest}, q.Op == "list-objects")
+		return c.quotaList(ctx, &mgmt.QuotaListReq{Name: q.Name, Paths: args.All("<path>")}, q.Op == "list-objects")
 	case "default-soft-limit", "alert-time", "soft-timeout", "hard-timeout":
-		return c.quotaOption(ctx, q, rest)
+		return c.quotaOption(ctx, q, args.Get(q.Op))
 	}
-	if err := parseQuota(q, rest); err != nil {
+	if args.Has("<path>") && !strings.HasPrefix(q.Path, "/") {
+		return usage{"Please enter absolute path"}
+	}
+	if err := setLimits(q, args); err != nil {
 		return err
 	}
 	if q.Op == mgmt.QuotaDisable &&
@@ -76,58 +75,47 @@ func (c *cli) volumeQuota(ctx context.Context, args []string) error {
 	return c.quotaDone(r, err)
 }
 
-// parseQuota completes a request from the words that follow its operation.
-func parseQuota(q *mgmt.QuotaReq, words []string) error {
-	least, most := 0, 0
+func refuseQuota(_ *cli, m *grammar.Mismatch) error {
+	if m.At == 1 && len(m.Words) > 1 {
+		return usage{"Invalid quota option : " + m.Words[1]}
+	}
+	return usage{}
+}
+
+// setLimits adds the limits to a request, if the command has any.
+func setLimits(q *mgmt.QuotaReq, args grammar.Args) error {
 	switch q.Op {
-	case mgmt.QuotaEnable, mgmt.QuotaDisable, mgmt.QuotaRecount:
-	case mgmt.QuotaRemove, mgmt.QuotaRemoveObjects:
-		least, most = 1, 1
-	case mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects:
-		least, most = 2, 3
-	default:
-		return usage{"Invalid quota option : " + q.Op}
-	}
-	if len(words) < least || len(words) > most {
-		return usage{}
-	}
-	if len(words) > 0 {
-		if q.Path = words[0]; !strings.HasPrefix(q.Path, "/") {
-			return usage{"Please enter absolute path"}
-		}
-	}
-	if len(words) > 1 {
-		if n, err := strconv.ParseInt(words[1], 10, 64); err == nil {
+	case mgmt.QuotaLimitUsage:
+		bytes, _ := parse.Size(args.Get("<size>"))
+		q.Hard = int64(bytes)
+	case mgmt.QuotaLimitObjects:
+		if n, err := strconv.ParseInt(args.Get("<number>"), 10, 64); err == nil {
 			q.Hard = n
-		} else if n, err := parse.Size(words[1]); err == nil && q.Op == mgmt.QuotaLimitUsage {
-			q.Hard = int64(n)
 		}
-		if q.Hard <= 0 {
-			return usage{fmt.Sprintf("Please enter an integer value in the range of (1 - %d)", int64(math.MaxInt64))}
-		}
+	default:
+		return nil
 	}
-	if len(words) > 2 {
-		percent, err := parse.Percent(words[2])
-		if err != nil || percent > 100 {
-			return usage{"Please enter a correct value in the range of 0 to 100"}
-		}
-		q.Soft = int64(percent)
+	if q.Hard <= 0 {
+		return usage{fmt.Sprintf("Please enter an integer value in the range of (1 - %d)", int64(math.MaxInt64))}
 	}
+	percent, err := parse.Percent(args.GetOr("<percent>", "0"))
+	if err != nil || percent > 100 {
+		return usage{"Please enter a correct value in the range of 0 to 100"}
+	}
+	q.Soft = int64(percent)
 	return nil
 }
 
 // quotaOption sets the volume option that is named like the operation.
-func (c *cli) quotaOption(ctx context.Context, q *mgmt.QuotaReq, words []string) error {
-	if len(words) != 1 {
-		return usage{}
-	} else if _, err := parse.Seconds(words[0]); err != nil && q.Op != "default-soft-limit" {
-		return usage{"Invalid argument " + words[0] + ". Please enter a valid string"}
+func (c *cli) quotaOption(ctx context.Context, q *mgmt.QuotaReq, value string) error {
+	if _, err := parse.Seconds(value); err != nil && q.Op != "default-soft-limit" {
+		return usage{"Invalid argument " + value + ". Please enter a valid string"}
 	}
 	if err := mgmt.QuotaList.Do(ctx, c.conn, &mgmt.QuotaListReq{Name: q.Name}); err != nil {
 		return c.quotaDone(nil, err)
 	}
 	return c.quotaDone(mgmt.VolumeSet.Call(ctx, c.conn,
-		&mgmt.SetReq{Name: q.Name, Options: []mgmt.Option{{Key: "features." + q.Op, Value: words[0]}}}))
+		&mgmt.SetReq{Name: q.Name, Options: []mgmt.Option{{Key: "features." + q.Op, Value: value}}}))
 }
 
 func (c *cli) quotaDone(reply any, err error) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -20,62 +21,26 @@ const dryRun = "--dry-run"
 
 // rebalanceForms are those that GlusterFS does not have.
 var rebalanceForms = []form{
-	{"volume rebalance <VOLNAME> {fix-layout start|start} [/DIRECTORY] [--dry-run]",
+	{"volume rebalance <VOLNAME> {fix-layout start|start [force]} [</DIRECTORY>] [--dry-run]",
 		"rebalance one directory tree; with --dry-run, only estimate what would move and how long it would take"},
 	{"volume rebalance <VOLNAME> {pause|resume}",
 		"pause or resume a rebalance or a brick drain"},
-	{"volume rebalance <VOLNAME> throttle {lazy|normal|aggressive} [BYTES-PER-SECOND]",
+	{"volume rebalance <VOLNAME> throttle <lazy|normal|aggressive> [<BYTES-PER-SECOND>]",
 		"limit the impact of a rebalance on applications"},
 	{"volume rebalance <VOLNAME> watch", "show the progress until the rebalance finishes"},
 }
 
-// parseRebalance reads the arguments after the volume's name.
-func parseRebalance(args []string) (*mgmt.RebalanceReq, error) {
-	q := &mgmt.RebalanceReq{}
-	if i := slices.Index(args, dryRun); i > 0 {
-		q.DryRun, args = true, slices.Delete(slices.Clone(args), i, i+1)
+func (c *cli) volumeRebalance(ctx context.Context, args grammar.Args) error {
+	if args.Has("watch") {
+		return c.watchJob(ctx, args.Get("<VOLNAME>"))
 	}
-	if last := len(args) - 1; last > 0 && strings.HasPrefix(args[last], "/") {
-		q.Directory, args = args[last], args[:last]
-	}
-	switch text := strings.Join(args, " "); text {
-	case "fix-layout start":
-		q.What = mgmt.OrderFixLayout
-	case "start force": // gofs only checks that files fit, not that the target has more free space
-		q.What = mgmt.OrderStart
-	case mgmt.OrderStart, mgmt.OrderStop, mgmt.OrderStatus, mgmt.OrderPause, mgmt.OrderResume:
-		q.What = text
-	default:
-		if len(args) < 2 || len(args) > 3 || args[0] != mgmt.OrderThrottle {
-			return nil, usage{}
-		}
-		q.What, q.Mode = mgmt.OrderThrottle, args[1]
-		if len(args) == 3 {
-			n, err := parse.Size(args[2])
-			if err != nil {
-				return nil, usage{err.Error()}
-			}
-			q.BytesPerSecond = n
-		}
-	}
-	if (q.DryRun || q.Directory != "") && q.What != mgmt.OrderStart && q.What != mgmt.OrderFixLayout {
-		return nil, usage{}
-	}
-	return q, nil
-}
-
-func (c *cli) volumeRebalance(ctx context.Context, args []string) error {
-	if len(args) == 2 && args[1] == "watch" {
-		return c.watchJob(ctx, args[0])
-	}
-	if len(args) < 2 {
-		return usage{}
-	}
-	q, err := parseRebalance(args[1:])
+	rate, err := parse.Size(args.GetOr("<BYTES-PER-SECOND>", "0"))
 	if err != nil {
-		return err
+		return usage{err.Error()}
 	}
-	q.Name = args[0]
+	// force has no effect: gofs only checks that files fit, not that the target has more free space.
+	q := &mgmt.RebalanceReq{Name: args.Get("<VOLNAME>"), What: args.Verb(), Mode: args.Get("throttle"),
+		BytesPerSecond: rate, Directory: args.Get("</DIRECTORY>"), DryRun: args.Has(dryRun)}
 	j, err := mgmt.VolumeRebalance.Call(hurryIf(ctx, q.What == mgmt.OrderStatus), c.conn, q)
 	if err == nil && q.DryRun {
 		q = &mgmt.RebalanceReq{Name: q.Name, What: mgmt.OrderStatus}

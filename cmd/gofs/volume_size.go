@@ -3,21 +3,29 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-const sizedPattern = "volume create <NEW-VOLNAME> size <SIZE> [replica <COUNT> [arbiter 1] | " +
+const sizedPattern = "volume create <NEW-VOLNAME> size <SIZE> [replica <COUNT> [arbiter <COUNT>] | " +
 	"disperse <COUNT> [redundancy <COUNT>] | none] [tag <TAG>]... [zone <ZONE>]... [strict-zones] [gid <GID>]"
 
+// anySizedPattern takes the parts of sizedPattern in any order.
+const (
+	anySizedPattern = "volume create <NEW-VOLNAME> " + sizedClauses + " size <SIZE> " + sizedClauses
+	sizedClauses    = "[replica <COUNT>] [arbiter <COUNT>] [disperse <COUNT>] [disperse-data <COUNT>] " +
+		"[redundancy <COUNT>] [none] [tag <TAG>]... [zone <ZONE>]... [strict-zones] [gid <GID>]"
+)
+
 // volumeProvision is volume create with a size.
-func (c *cli) volumeProvision(ctx context.Context, args []string) error {
-	q, err := parseProvision(args)
-	if errors.As(err, new(usage)) {
-		return failure{c.finish(&command{pattern: sizedPattern}, err)}
+func (c *cli) volumeProvision(ctx context.Context, args grammar.Args) error {
+	q, err := provisionRequest(args)
+	if err != nil {
+		return err
 	}
 	if q.Replica == 2 && !c.ask(replica2Warning) {
 		return errDeclined
@@ -26,49 +34,31 @@ func (c *cli) volumeProvision(ctx context.Context, args []string) error {
 	return c.sized("create", "volCreate", q.Name, v, err)
 }
 
-// parseProvision reads the arguments of volume create with a size. Its errors are of type usage.
-func parseProvision(args []string) (*mgmt.ProvisionReq, error) {
-	name, with, err := parseClauses(args, "size replica arbiter disperse disperse-data redundancy tag zone gid",
-		"none strict-zones")
-	size, bad := with.size("size")
-	if err := cmp.Or(err, bad, checkName(name)); err != nil {
-		return nil, err
-	}
-	var copies mgmt.CreateReq
-	for _, word := range []string{"replica", "arbiter"} {
-		if with.has(word) {
-			err = cmp.Or(err, createOption(&copies, word, with.value(word)))
-		}
-	}
-	var d dispersal
-	for _, word := range []string{"disperse", "disperse-data", "redundancy"} {
-		if with.has(word) && err == nil {
-			_, err = d.set(word, with.value(word))
-		}
-	}
+func provisionRequest(args grammar.Args) (*mgmt.ProvisionReq, error) {
+	copies, d, err := createRequest(args)
+	size, bad := sizeAfter(args, "size")
+	err = cmp.Or(bad, err)
 	if d.wanted && err == nil {
 		_, err = d.complete(0, copies.Replica)
 		copies.Replica = d.bricks
 	}
-	gid, bad := strconv.ParseUint(cmp.Or(with.value("gid"), "0"), 10, 32)
+	gid, bad := strconv.ParseUint(cmp.Or(args.Get("gid"), "0"), 10, 32)
 	switch {
 	case err != nil:
 		return nil, err
 	case bad != nil:
 		return nil, usage{"gid must be a number"}
-	case with.has("none") && with.has("replica"):
+	case args.Has("none") && args.Has("replica"):
 		return nil, usage{"none means no replication and cannot be combined with replica"}
-	case with.has("none") && d.wanted:
+	case args.Has("none") && d.wanted:
 		return nil, usage{"none means no redundancy and cannot be combined with disperse"}
-	case with.has("none"):
+	case args.Has("none"):
 		copies.Replica = 1
-	case copies.Arbiter > 0:
-		copies.Replica = 3
 	}
-	return &mgmt.ProvisionReq{Name: name, Size: size, GID: uint32(gid), Placement: mgmt.Placement{
+	return &mgmt.ProvisionReq{Name: copies.Name, Size: size, GID: uint32(gid), Placement: mgmt.Placement{
 		Replica: copies.Replica, Arbiter: copies.Arbiter, Redundancy: d.redundancy,
-		Tags: with["tag"], Zones: with["zone"],
-		StrictZones: with.has("strict-zones")}}, nil
+		Tags: args.All("tag"), Zones: args.All("zone"),
+		StrictZones: args.Has("strict-zones")}}, nil
 }
 
 // sized is acted for a command that answers with a provisioned volume.
@@ -80,12 +70,15 @@ func (c *cli) sized(verb, element, name string, v *mgmt.Volume, err error) error
 	return c.acted(verb, element, name, more, &mgmt.VolumeReply{Name: v.Name, ID: v.ID}, nil)
 }
 
-func (c *cli) volumeExpand(ctx context.Context, args []string) error {
-	name, with, err := parseClauses(args, "size by", "")
-	size, badSize := with.size("size")
-	by, badBy := with.size("by")
-	if err := cmp.Or(err, badSize, badBy); err != nil || len(with) != 1 {
-		return cmp.Or(err, error(usage{}))
+func (c *cli) volumeExpand(ctx context.Context, args grammar.Args) error {
+	name := args.Get("<VOLNAME>")
+	size, err := sizeAfter(args, args.Verb())
+	if err != nil {
+		return err
+	}
+	var by uint64
+	if args.Has("by") || strings.HasPrefix(strings.TrimSpace(args.Get("size")), "+") { // as for lvextend
+		size, by = 0, size
 	}
 	stop := c.watchCopying(ctx, name, func(j *mgmt.Job) bool { // there are jobs only if the volume has to be split
 		return j.Ended.IsZero() && (j.MovesFiles() || j.Kind == mgmt.JobSplit && j.State != mgmt.JobRuns)
@@ -100,16 +93,13 @@ func (c *cli) volumeExpand(ctx context.Context, args []string) error {
 	return c.sized("expand", "volExpand", name, v, err)
 }
 
-func (c *cli) volumeClone(ctx context.Context, args []string) error {
-	if len(args) < 2 {
-		return usage{}
-	}
-	name, with, err := parseClauses(args[1:], "size", "unstarted")
-	size, bad := with.size("size")
-	if err := cmp.Or(err, bad, checkName(name)); err != nil {
+func (c *cli) volumeClone(ctx context.Context, args grammar.Args) error {
+	name := args.Get("<NEW-VOLNAME>")
+	size, err := sizeAfter(args, "size")
+	if err := cmp.Or(err, checkName(name)); err != nil {
 		return err
 	}
-	q := &mgmt.CloneReq{Name: name, Source: args[0], Size: size, Unstarted: with.has("unstarted")}
+	q := &mgmt.CloneReq{Name: name, Source: args.Get("<VOLNAME>"), Size: size, Unstarted: args.Has("unstarted")}
 	v, err := c.clone(ctx, mgmt.VolumeClone, q)
 	return c.sized("clone", "volClone", name, v, err)
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -23,63 +24,46 @@ const (
 
 var statusViews = []string{mgmt.ViewMem, mgmt.ViewInode, mgmt.ViewFD, mgmt.ViewCallpool}
 
-// statusKind returns what a word asks status to show; "": it is no such word. Beginnings of
-// detail and clients do.
-func statusKind(word string) string {
-	switch {
-	case word == "":
-		return ""
-	case slices.Contains(statusViews, word), word == showTasks, word == showClientList:
-		return word
-	case strings.HasPrefix("detail", word):
-		return "detail"
-	case len(word) > 1 && strings.HasPrefix(showClients, word):
-		return showClients
+// statusKind returns what a keyword asks status to show, or "" for one that selects something else. The keyword may be
+// an abbreviation.
+func statusKind(keyword string) string {
+	for _, kind := range append([]string{"detail", showClients, showClientList, showTasks}, statusViews...) {
+		if strings.HasPrefix(kind, keyword) {
+			return kind
+		}
 	}
 	return ""
 }
 
-// parseStatus reads [all | <VOLNAME> [<BRICK>]] [detail|clients|...], and what is to be shown.
-func parseStatus(args []string) (q *mgmt.StatusReq, show string, err error) {
-	q = &mgmt.StatusReq{Name: "all"}
-	if len(args) > 3 {
-		return nil, "", usage{}
+// statusRequest also returns what is to be shown.
+func statusRequest(args grammar.Args) (q *mgmt.StatusReq, show string, err error) {
+	q = &mgmt.StatusReq{Name: args.GetOr("<VOLNAME>", "all"),
+		Brick: args.GetOr("<BRICK>", args.Which("nfs", "shd", "quotad"))}
+	for _, keyword := range args.Keywords() {
+		show = statusKind(keyword)
 	}
-	if len(args) > 0 {
-		q.Name = args[0]
-	}
-	if len(args) > 1 {
-		last := args[len(args)-1]
-		show = statusKind(last)
-		switch {
-		case show == "detail":
-			q.Detail = true
-		case slices.Contains(statusViews, show):
-			q.View = show
-		case show != "":
-		case len(args) == 3:
-			return nil, "", statusWord(q.Name, last)
-		default:
-			q.Brick = last
-		}
-	}
-	if len(args) == 3 {
-		q.Brick = args[1]
+	if q.Detail = show == "detail"; slices.Contains(statusViews, show) {
+		q.View = show
 	}
 	if q.Brick != "" && q.Name == "all" {
-		return nil, "", usage{`Cannot specify brick/nfs for "all"`}
-	}
-	if q.Brick != "" && show == showTasks {
-		return nil, "", usage{"Tasks status not available for bricks"}
+		return nil, "", usage{brickOfAll}
 	}
 	return q, show, nil
 }
 
-func statusWord(name, word string) error {
-	if name == "all" {
-		return usage{`Cannot specify brick/nfs for "all"`}
+const brickOfAll = `Cannot specify brick/nfs for "all"`
+
+// refuseStatus has GlusterFS's words for a wrong third argument.
+func refuseStatus(_ *cli, m *grammar.Mismatch) error {
+	switch {
+	case len(m.Words) != 3:
+		return usage{}
+	case m.Words[0] == "all":
+		return usage{brickOfAll}
+	case m.Words[2] == showTasks:
+		return usage{"Tasks status not available for bricks"}
 	}
-	return usage{word + " is not a valid status option"}
+	return usage{m.Words[2] + " is not a valid status option"}
 }
 
 // service is the answer about a process that a volume does not have; nil: word is none.
@@ -143,8 +127,8 @@ func keepDaemons(v *mgmt.VolumeProcesses, nfs bool) bool {
 	return len(kept) > 0
 }
 
-func (c *cli) volumeStatus(ctx context.Context, args []string) error {
-	q, show, err := parseStatus(args)
+func (c *cli) volumeStatus(ctx context.Context, args grammar.Args) error {
+	q, show, err := statusRequest(args)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -14,53 +16,26 @@ import (
 var topOps = []string{mgmt.TopOpen, mgmt.TopRead, mgmt.TopWrite, mgmt.TopOpendir, mgmt.TopReaddir, mgmt.TopReadPerf,
 	mgmt.TopWritePerf}
 
-// parseTop reads the arguments of volume top.
-func parseTop(args []string) (*mgmt.TopReq, error) {
-	if len(args) < 2 {
-		return nil, usage{}
+func topRequest(args grammar.Args) (*mgmt.TopReq, error) {
+	list, badList := strconv.Atoi(args.GetOr("list-cnt", "100"))
+	size, badSize := parse.Size(args.GetOr("bs", "0"))
+	count, badCount := strconv.ParseInt(args.GetOr("count", "0"), 10, 64)
+	switch {
+	case args.Has("nfs"):
+		return nil, errNoNFS
+	case badList != nil || list < 0 || list > 100:
+		return nil, usage{"list-cnt should be between 0 to 100"}
+	case badSize != nil:
+		return nil, usage{"block size is an invalid number"}
+	case args.Has("bs") && size == 0:
+		return nil, usage{"block size should be an integer greater than zero"}
+	case badCount != nil:
+		return nil, usage{"count is an invalid number"}
+	case args.Has("count") && count <= 0:
+		return nil, usage{"count should be an integer greater than zero"}
 	}
-	q := &mgmt.TopReq{Name: args[0], TopAsk: mgmt.TopAsk{Kind: args[1], List: 100}}
-	perf := q.Kind == mgmt.TopReadPerf || q.Kind == mgmt.TopWritePerf
-	if q.Kind != mgmt.TopClear && !slices.Contains(topOps, q.Kind) {
-		return nil, usage{}
-	}
-	for rest := args[2:]; len(rest) > 0; rest = rest[2:] {
-		if rest[0] == "nfs" {
-			return nil, errNoNFS
-		}
-		if len(rest) < 2 {
-			return nil, usage{}
-		}
-		value := rest[1]
-		number, err := strconv.ParseInt(value, 10, 64)
-		switch word := rest[0]; {
-		case word == "brick":
-			q.Brick = value
-		case word == "list-cnt":
-			if err != nil || number < 0 || number > 100 {
-				return nil, usage{"list-cnt should be between 0 to 100"}
-			}
-			q.List = int(number)
-		case word == "bs" && perf:
-			if err != nil {
-				return nil, usage{"block size is an invalid number"}
-			}
-			if number <= 0 {
-				return nil, usage{"block size should be an integer greater than zero"}
-			}
-			q.BlockSize = number
-		case word == "count" && perf:
-			if err != nil {
-				return nil, usage{"count is an invalid number"}
-			}
-			if number <= 0 {
-				return nil, usage{"count should be an integer greater than zero"}
-			}
-			q.Count = number
-		default:
-			return nil, usage{}
-		}
-	}
+	q := &mgmt.TopReq{Name: args.Get("<VOLNAME>"), TopAsk: mgmt.TopAsk{Kind: args.Verb(), List: list}}
+	q.Brick, q.BlockSize, q.Count = args.Get("brick"), int64(size), count
 	const most = 10 << 30
 	if (q.BlockSize > 0) != (q.Count > 0) {
 		return nil, usage{"Need to give both 'bs' and 'count'"}
@@ -72,8 +47,8 @@ func parseTop(args []string) (*mgmt.TopReq, error) {
 	return q, nil
 }
 
-func (c *cli) volumeTop(ctx context.Context, args []string) error {
-	q, err := parseTop(args)
+func (c *cli) volumeTop(ctx context.Context, args grammar.Args) error {
+	q, err := topRequest(args)
 	if err != nil {
 		return err
 	}

@@ -5,28 +5,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
+	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 func trashCommands() []command {
-	const selection = "[<PATH>] [since <TIME>] [until <TIME>]"
+	const selection = "[</PATH>] [since <TIME>] [until <TIME>]"
 	return []command{{pattern: "volume trash <VOLNAME> list " + selection + " [limit <COUNT>]",
 		help: "list, restore or remove deleted files (see the option features.trash)",
 		more: []form{
-			{"volume trash <VOLNAME> restore <PATH> [since <TIME>] [until <TIME>] [to <DIRECTORY>]",
+			{"volume trash <VOLNAME> restore </PATH> [since <TIME>] [until <TIME>] [to </DIRECTORY>]",
 				"put back a file or a tree as it was deleted, or all that was since a time; it replaces nothing"},
 			{"volume trash <VOLNAME> empty " + selection,
 				"delete files for good; a TIME is '2027-01-31 14:05', '14:05' for today, or '2h' for that long ago"},
 		},
 		group: groupVolumes, run: (*cli).volumeTrash, moreInUsage: true, long: true, noXML: true, yields: true,
+		refuse: advising("A path begins with /, at the root of the volume."),
 		examples: []string{"volume trash data list /home/ann since 2h", "volume trash data restore /src since 14:05",
 			"volume trash data restore /etc/hosts until 2027-01-31 to /rescue", "volume trash data empty until 3d"}}}
 }
@@ -53,50 +53,20 @@ func parseMoment(text string, now time.Time) (first, last time.Time, _ error) {
 		"that long ago", text)}
 }
 
-const pathHint = "A path begins with /, at the root of the volume"
-
-func unexpected(rest []string) error {
-	return usage{fmt.Sprintf("%q is incomplete, or does not belong here. %s", strings.Join(rest, " "), pathHint)}
-}
-
-func parseTrash(args []string, now time.Time) (q *mgmt.TrashReq, err error) {
-	if len(args) < 2 || !slices.Contains([]string{"list", "restore", "empty"}, args[1]) {
-		return nil, usage{}
+func trashRequest(args grammar.Args, now time.Time) (q *mgmt.TrashReq, err error) {
+	q = &mgmt.TrashReq{Name: args.Get("<VOLNAME>"), What: args.Verb(), Path: args.Get("</PATH>"), To: args.Get("to")}
+	q.Limit, err = countAfter(args, "limit", "entries")
+	if err == nil && args.Has("since") {
+		q.Since, _, err = parseMoment(args.Get("since"), now)
 	}
-	q, args = &mgmt.TrashReq{Name: args[0], What: args[1]}, args[2:]
-	if len(args) > 0 && strings.HasPrefix(args[0], "/") {
-		q.Path, args = args[0], args[1:]
-	}
-	for ; len(args) >= 2 && err == nil; args = args[2:] {
-		word, value := args[0], args[1]
-		if (word == "since" || word == "until") && len(args) > 2 && strings.Contains(args[2], ":") {
-			value, args = value+" "+args[2], args[1:] // a date and a time without quotes
-		}
-		switch {
-		case word == "since":
-			q.Since, _, err = parseMoment(value, now)
-		case word == "until":
-			_, q.Until, err = parseMoment(value, now)
-		case word == "to" && q.What == "restore" && strings.HasPrefix(value, "/"):
-			q.To = value
-		case word == "limit" && q.What == "list":
-			if q.Limit, err = strconv.Atoi(value); err != nil || q.Limit < 1 {
-				err = usage{fmt.Sprintf("%q is not a number of entries", value)}
-			}
-		default:
-			err = unexpected(args)
-		}
-	}
-	if err == nil && len(args) > 0 {
-		err = unexpected(args)
-	} else if err == nil && q.What == "restore" && q.Path == "" {
-		err = usage{"Name what is to be restored. " + pathHint}
+	if err == nil && args.Has("until") {
+		_, q.Until, err = parseMoment(args.Get("until"), now)
 	}
 	return q, err
 }
 
-func (c *cli) volumeTrash(ctx context.Context, args []string) error {
-	q, err := parseTrash(args, time.Now())
+func (c *cli) volumeTrash(ctx context.Context, args grammar.Args) error {
+	q, err := trashRequest(args, time.Now())
 	switch {
 	case err != nil:
 		return err

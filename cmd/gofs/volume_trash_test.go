@@ -1,9 +1,11 @@
 package main
 
 import (
-	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 func TestMoments(t *testing.T) {
@@ -26,12 +28,13 @@ func TestMoments(t *testing.T) {
 
 func TestTrashWords(t *testing.T) {
 	now := time.Date(2027, 1, 31, 15, 0, 0, 0, time.UTC)
-	q, err := parseTrash(strings.Fields("v restore /d since 2027-01-30 14:05 until 14:05 to /e"), now)
+	build := func(args grammar.Args) (*mgmt.TrashReq, error) { return trashRequest(args, now) }
+	q, err := requestOf("volume trash v restore /d since 2027-01-30 14:05 until 14:05 to /e", build)
 	if err != nil || q.Since != now.Add(-25*time.Hour+5*time.Minute) || q.Until.Day() != 31 || q.To != "/e" {
 		t.Errorf("%+v, %v", q, err)
 	}
 	for _, wrong := range []string{"v empty since", "v empty to /x", "v empty d", "v empty limit 1", "v restore"} {
-		if q, err := parseTrash(strings.Fields(wrong), now); err == nil {
+		if q, err := requestOf("volume trash "+wrong, build); err == nil {
 			t.Errorf("%s: %+v", wrong, q)
 		}
 	}

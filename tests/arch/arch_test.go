@@ -93,6 +93,7 @@ var laws = []law{
 	{of: "internal/timeouts", not: "...", why: "clients and bricks must agree on them"},
 	{of: "internal/assert", not: "...", why: "anything may have invariants"},
 	{of: "internal/parse", not: "...", why: "anything may read what people type"},
+	{of: "internal/grammar", not: "...", unless: "internal/parse", why: "it knows the notation, and no command"},
 	{of: "internal/sleep", not: "...", why: "anything may have to wait"},
 	{of: "internal/logfile", not: "...", why: "a log is a file"},
 	{of: "internal/systemd internal/utab internal/project", not: "...", why: "they speak to the operating system only"},

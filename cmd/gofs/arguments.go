@@ -1,0 +1,108 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/internal/parse"
+)
+
+// A handler runs a command, whose arguments have matched one of its patterns.
+type handler func(c *cli, ctx context.Context, args grammar.Args) error
+
+// grammarOf compiles patterns of the command.
+func (cmd *command) grammarOf(patterns ...string) grammar.Grammar {
+	var arguments []string
+	for _, p := range patterns {
+		arguments = append(arguments, strings.TrimPrefix(p, cmd.name()))
+	}
+	return grammar.New(arguments...)
+}
+
+// listed returns the patterns that help shows, the main one first.
+func (cmd *command) listed() []string {
+	patterns := []string{cmd.pattern}
+	for _, f := range cmd.more {
+		patterns = append(patterns, f.pattern)
+	}
+	return patterns
+}
+
+// accepted returns everything that the command takes.
+func (cmd *command) accepted() grammar.Grammar {
+	return cmd.grammarOf(append(cmd.listed(), cmd.also...)...)
+}
+
+// match reads the words that follow the command's name.
+func (c *cli) match(cmd *command, words []string) (grammar.Args, error) {
+	if i := slices.Index(words, cmd.flag); i >= 0 && cmd.flag != "" { // like any option, it may stand anywhere
+		words = slices.Concat(words[:i], words[i+1:], words[i:i+1])
+	}
+	args, mismatch := cmd.accepted().Match(words)
+	switch {
+	case mismatch == nil:
+		return args, nil
+	case cmd.refuse != nil && !mismatch.Twice:
+		return nil, cmd.refuse(c, mismatch)
+	}
+	return nil, usage{mismatch.Error()}
+}
+
+// run runs a command with the words that follow its name.
+func (c *cli) run(ctx context.Context, cmd *command, words []string) error {
+	args, err := c.match(cmd, words)
+	if err != nil {
+		return err
+	}
+	return cmd.run(c, ctx, args)
+}
+
+// tersely refuses arguments as most of GlusterFS's commands do: with the usage, and no reason.
+func tersely(*cli, *grammar.Mismatch) error { return usage{} }
+
+// advising returns a function that refuses arguments with the usual reason and a line of advice.
+func advising(advice string) func(*cli, *grammar.Mismatch) error {
+	return func(_ *cli, m *grammar.Mismatch) error { return usage{m.Error() + "\n" + advice} }
+}
+
+// usageFor returns the patterns that a usage error shows: all, or the one that has most of the words as keywords.
+func (cmd *command) usageFor(words []string) []string {
+	if cmd.moreInUsage {
+		return cmd.listed()
+	}
+	shared := func(pattern string) int {
+		absent := func(keyword string) bool { return !slices.Contains(words, keyword) }
+		return len(slices.DeleteFunc(cmd.grammarOf(pattern).Keywords(), absent))
+	}
+	return []string{slices.MaxFunc(cmd.listed(), func(a, b string) int { return shared(a) - shared(b) })}
+}
+
+// sizeAfter returns the bytes that follow a keyword, or 0 if it was not given.
+func sizeAfter(args grammar.Args, keyword string) (uint64, error) {
+	if !args.Has(keyword) {
+		return 0, nil
+	}
+	n, err := parse.Size(args.Get(keyword))
+	if err != nil {
+		return 0, usage{err.Error()}
+	} else if n == 0 {
+		return 0, usage{fmt.Sprintf("%q is not a valid size here; use one above 0", args.Get(keyword))}
+	}
+	return n, nil
+}
+
+// countAfter returns the positive number of things that follows a keyword, or 0 if it was not given.
+func countAfter(args grammar.Args, keyword, things string) (int, error) {
+	if !args.Has(keyword) {
+		return 0, nil
+	}
+	n, err := strconv.Atoi(args.Get(keyword))
+	if err != nil || n < 1 {
+		return 0, usage{fmt.Sprintf("%q is not a number of %s; use 1 or more", args.Get(keyword), things)}
+	}
+	return n, nil
+}
