@@ -192,6 +192,7 @@ func (t *trial) check() {
 	}
 	t.checkCounters(history)
 	t.repair()
+	t.awaitRebalance()
 	t.checkCopies()
 	c := t.clients[0]
 	t.mountOn(c, "vol", "")

@@ -45,6 +45,33 @@ func (t *trial) scrub() {
 	}
 }
 
+// awaitRebalance waits for as long as the rebalance after a grow makes progress. Copies cannot be compared while it
+// changes them.
+func (t *trial) awaitRebalance() {
+	if !t.grown || t.destroyed {
+		return
+	}
+	var done [2]uint64
+	for running := true; running; {
+		before := done
+		if !t.await(func() bool {
+			time.Sleep(time.Second)
+			jobs, err := call(t.nodes[0], mgmt.JobList, &mgmt.NameReq{Name: "vol"})
+			i := slices.IndexFunc(jobs, func(j mgmt.Job) bool {
+				return j.Kind == string(mgmt.Rebalance) && (j.State == mgmt.JobRuns || j.State == mgmt.JobWaits)
+			})
+			if i >= 0 {
+				done = [...]uint64{jobs[i].Total.Scanned, jobs[i].Total.Files}
+			}
+			running = err != nil || i >= 0
+			return !running || done != before
+		}) {
+			t.broke(repairable, "", "the rebalance makes no progress:\n%s", t.nodes[0].do("job list"))
+			return
+		}
+	}
+}
+
 // repair is an administrator who knows nothing but which disks are new, and pastes what gofs doctor prints. It returns
 // when doctor is content.
 func (t *trial) repair() {

@@ -64,8 +64,8 @@ import (
 // A trial has blind spots. With rot or a lost disk on one server and any fault on another, it accepts errors, and
 // judges only the bytes that are read, and that a lost disk can be replaced. A logged loss excuses all earlier changes
 // of that client to that path. syncfs is tried only where the kernel passes it on. The images in a snapshot are checked
-// for what they lack, not for later writes. A split or a move can exceed the time that a trial allows, since it yields
-// to programs that never pause.
+// for what they lack, not for later writes. A split or a move can exceed the time that a trial allows, since it
+// competes with programs that never pause, and that go on making directories.
 
 var (
 	soakTime  = flag.Duration("soak", 0, "how long TestSoak begins trials with fresh seeds")
