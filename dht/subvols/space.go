@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -67,14 +66,11 @@ func (v *Volume) NoteStored(sub int, n uint64) {
 
 // parseMinFree reads option min-free-disk: "10%" or "20GB".
 func parseMinFree(s string) (share float64, size uint64, err error) {
-	if strings.HasSuffix(s, "%") {
-		share, err = parsePercent("min-free-disk", s)
-		return share, 0, err
-	}
-	if size, err = parse.Size(s); err != nil {
+	percent, size, err := parse.PercentOrSize(s)
+	if err != nil || percent > 100 {
 		return 0, 0, fmt.Errorf("option min-free-disk: %q is neither a percentage nor a size", s)
 	}
-	return 0, size, nil
+	return percent / 100, size, nil
 }
 
 // parsePercent reads a percentage, with or without %, as a share of 1.

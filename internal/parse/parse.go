@@ -149,6 +149,16 @@ func Percent(text string) (float64, error) {
 	return n, nil
 }
 
+// PercentOrSize reads a part of a disk, such as 10% or 20GB, and returns one of the two. As in GlusterFS, a number
+// below 100 without a unit is a percentage.
+func PercentOrSize(text string) (percent float64, bytes uint64, err error) {
+	if percent, err = Percent(text); strings.Contains(text, "%") || err == nil && percent < 100 {
+		return percent, 0, err
+	}
+	bytes, err = Size(text)
+	return 0, bytes, err
+}
+
 // PlainPercent removes the blanks from a percentage. It returns any other text unchanged.
 func PlainPercent(text string) string {
 	if _, err := Percent(text); err != nil {

@@ -116,3 +116,21 @@ func keeps[T comparable](t *testing.T, text string, read func(string) (T, error)
 		t.Errorf("%q is %v, %v, and is stored as %q, which is %v, %v", text, want, refused, stored, got, err)
 	}
 }
+
+func TestPercentOrSize(t *testing.T) {
+	type part struct {
+		percent float64
+		bytes   uint64
+	}
+	for text, want := range map[string]part{"10%": {10, 0}, "10": {10, 0}, "2.5 ": {2.5, 0}, "100%": {100, 0},
+		"100": {0, 100}, "10B": {0, 10}, "2 kb": {0, 2048}} {
+		if percent, bytes, err := PercentOrSize(text); err != nil || (part{percent, bytes}) != want {
+			t.Errorf("%q: %v %%, %d bytes, %v; want %v", text, percent, bytes, err, want)
+		}
+	}
+	for _, text := range []string{"", "ten", "10GB%", "-1"} {
+		if _, _, err := PercentOrSize(text); err == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}

@@ -60,7 +60,7 @@ var acting = []spec{
 	{"cluster.lookup-optimize", "cluster/distribute", "lookup-optimize", boolean, 0, 0, none, onBoth,
 		"Trust the directory layout: if a name is missing on its hashed subvolume, do not search the others."},
 	{"cluster.min-free-disk", "cluster/distribute", "min-free-disk", percentOrSize, 0, 100, none, onBoth,
-		"New files avoid subvolumes with less free space than this."},
+		"New files avoid subvolumes with less free space than this. A number below 100 is a percentage."},
 	{"cluster.min-free-inodes", "cluster/distribute", "min-free-inodes", percent, 0, 100, none, onBoth,
 		"New files avoid subvolumes with a lower percentage of free inodes than this."},
 	{"cluster.subvols-per-directory", "cluster/distribute", "directory-layout-spread", number, 1, inf, none, onBoth,

@@ -298,12 +298,8 @@ func keptFree(v *store.Volume, total uint64) uint64 {
 	if !set {
 		text = "10%"
 	}
-	if strings.HasSuffix(text, "%") {
-		percent, _ := parse.Percent(text)
-		return uint64(percent / 100 * float64(total))
-	}
-	size, _ := parse.Size(text)
-	return size
+	percent, size, _ := parse.PercentOrSize(text) // volume set has checked it
+	return size + uint64(percent/100*float64(total))
 }
 
 // sizeOf is how much has to be moved: the largest of the bricks of each subvolume that leaves. One that shares its
