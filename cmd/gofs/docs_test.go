@@ -73,7 +73,10 @@ func commandsReference() string {
 Run these as root on any server of the pool. "gofs COMMAND --help" and "man gofs" have the same text.
 Without a command, gofs opens a prompt with completion and history.
 
-**Scripts need "--yes".** A command whose question is not answered with yes does nothing, and exits with status 1.`)
+**Scripts need "--yes".** A command whose question is not answered with yes does nothing, and exits with status 1.
+
+A size is written like "500M", "10gb" or "1.5TiB", where a KB has 1024 bytes, and a period like "90s", "5min", "12h",
+"30d" or "2w". A number without a unit counts bytes or seconds. Options, mounts, REST and CSI read values alike.`)
 	m.block("## Options of all management commands")
 	m.list(globalFlags())
 	for _, g := range groups() {
