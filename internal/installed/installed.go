@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/internal/feature"
 )
 
-// LevelsHeading begins the line of --version that has the feature.Range. A build without it has only level 0.
+// LevelsHeading begins the line of --version that has the feature.Range.
 const LevelsHeading = "Feature levels: "
 
 // answerTime is how long the binary may take, on a busy machine that has to read it from the disk.
@@ -39,11 +39,14 @@ func Check(ctx context.Context, path, what string, level feature.Level) (version
 	return version, levels.Check(what, level, "the installed gofs "+version)
 }
 
-// parse reads the output of --version. The version is "" if that is not gofs's.
+// parse reads the output of --version. The version is "" if that is not the output of a release of gofs.
 func parse(text string) (version string, levels feature.Range) {
 	fmt.Sscanf(text, "gofs %s", &version)
 	_, line, _ := strings.Cut(text, "\n"+LevelsHeading)
-	if n, _ := fmt.Sscanf(line, "%d to %d", &levels.Oldest, &levels.Newest); n == 1 {
+	switch n, _ := fmt.Sscanf(line, "%d to %d", &levels.Oldest, &levels.Newest); n {
+	case 0:
+		return "", levels
+	case 1:
 		levels.Newest = levels.Oldest
 	}
 	return version, levels

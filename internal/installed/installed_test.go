@@ -6,13 +6,13 @@ import (
 	"github.com/gofs/gofs/internal/feature"
 )
 
-// These are the forms that 0.9 reads.
+// These are the forms that 0.10 writes and reads.
 func TestParse(t *testing.T) {
 	for text, want := range map[string]struct {
 		version        string
 		oldest, newest feature.Level
 	}{
-		"gofs 0.3.0\nCompatible with\n":                       {"0.3.0", 0, 0},
+		"gofs 0.3.0\nCompatible with\n":                       {},
 		"gofs 0.10.0\nCommit: a\nFeature levels: 0 to 1\nx\n": {"0.10.0", 0, 1},
 		"gofs 0.11.0\nFeature levels: 1\n2\n":                 {"0.11.0", 1, 1},
 		"":                                                    {},
