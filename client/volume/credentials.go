@@ -20,8 +20,8 @@ import (
 // A mount trusts only one of these pools, which it chooses by the names of its servers. Otherwise any of them could
 // pose as another.
 type keyFile struct {
-	// Credential has the key. Its Trust repeats that of the first pool, so that the file is also a plain
-	// Credential, and a plain one, such as a server's, can serve as a keyFile.
+	// Credential has the key, and an empty Trust. A plain Credential, such as a server's, can serve as a keyFile too:
+	// loadKeyFile makes its Trust the only pool.
 	identity.Credential
 	Pools []knownPool `json:"pools,omitempty"` // oldest first
 }
@@ -44,6 +44,7 @@ func loadKeyFile(file string) (*keyFile, error) {
 	if len(k.Pools) == 0 && k.Authority != nil {
 		k.Pools = []knownPool{{Trust: k.Trust}}
 	}
+	k.Trust = mgmt.Trust{}
 	return k, nil
 }
 
@@ -95,7 +96,6 @@ func (k *keyFile) update(p *knownPool, trust mgmt.Trust, host string) (changed b
 		k.Pools[i].Names = slices.DeleteFunc(k.Pools[i].Names, isHost)
 	}
 	p.Trust, p.Names = trust, append(p.Names, host)
-	k.Trust = k.Pools[0].Trust
 	return true
 }
 

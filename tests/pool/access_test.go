@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/protocol/identity"
+	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // These tests hold what docs/manual/security.md says of ordinary mounts.
@@ -260,12 +260,17 @@ func TestRekey(t *testing.T) {
 	p := withVolume(t, "true")
 	p.mount("v")
 	file := p.dir + "/credential"
-	before, err := identity.Load(file)
-	if err != nil {
-		t.Fatal(err)
+	authority := func() []byte {
+		var known struct{ Pools []mgmt.Trust }
+		if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &known) != nil || len(known.Pools) != 1 {
+			t.Fatalf("%s does not have one pool: %v", file, err)
+		}
+		return known.Pools[0].Authority
 	}
+	before := authority()
+	p.sh("cp %s %[1]s.before", file)
 	learned := func() string {
-		if now, err := identity.Load(file); err != nil || bytes.Equal(now.Authority, before.Authority) {
+		if bytes.Equal(authority(), before) {
 			return "the client believes the old authority"
 		}
 		return ""
@@ -276,7 +281,7 @@ func TestRekey(t *testing.T) {
 	end()
 	p.sh("umount %s", p.mnt)
 	p.nodes[2].must("cluster", "rekey")
-	before.Save(file)
+	p.sh("mv %s.before %[1]s", file)
 	p.mount("v")
 	p.wantSays("0", everyday, "done")
 	p.eventually(0, learned)
