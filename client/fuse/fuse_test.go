@@ -13,6 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/posixtest"
 
 	"github.com/gofs/gofs/client/fuse"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/tests/tier"
@@ -70,7 +71,8 @@ func newVolumeOn(t testing.TB, opts fuse.Options, bottom func(t testing.TB, env 
 	ln := must(net.Listen("tcp", "127.0.0.1:0"))
 	v.addr = ln.Addr().String()
 	go v.srv.Serve(context.Background(), ln) // until srv is closed
-	v.top = must(client.NewDialer(v.dial)(env, xlator.Options{"mount": dir}, nil))
+	v.top = must(client.NewDialer(v.dial)(env,
+		xlator.Options{"mount": dir, feature.Option: feature.Oldest.String()}, nil))
 	v.events = make(chan xlator.EventKind, 100)
 	v.top.Watch(func(e xlator.Event) { v.events <- e.Kind })
 	v.wait(xlator.ChildUp)

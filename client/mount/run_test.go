@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/volume"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
@@ -68,6 +69,7 @@ func (d *daemon) volfile(_ context.Context, q *mgmt.VolfileReq) (*mgmt.VolfileRe
     option remote-host 127.0.0.1
     option remote-subvolume /brick
     option volume demo
+    option feature-level ` + feature.Oldest.String() + `
 end-volume
 
 volume demo

@@ -62,7 +62,7 @@ type Config struct {
 
 // A Tenure is one process's time as a client that several servers of the pool play, one after another. Bricks cut off
 // the earlier tenures, and keep the programs' locks of a lost one for timeouts.MaxGrace, so that the next can reclaim
-// them. The volume has to be at feature.NFS.
+// them.
 type Tenure struct {
 	Name string // the same in all tenures
 	// Incarnation is from 1 to math.MaxInt64. It is higher for a later tenure, unless the earlier one has ended.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/brick/stack"
@@ -31,7 +32,8 @@ import (
 // realVolume starts n bricks, replica 3, and returns what builds a mount's graph for them.
 func realVolume(t *testing.T, n int) func() xlator.Xlator {
 	tier.Root(t)
-	v := volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Replica: 3, Options: map[string]string{}}
+	v := volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(), Replica: 3,
+		Options: map[string]string{}}
 	root := t.TempDir()
 	for i := range n {
 		v.Bricks = append(v.Bricks, volgen.Brick{ID: fmt.Sprint("v-client-", i), Host: "127.0.0.1",

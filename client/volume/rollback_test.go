@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
@@ -76,8 +77,9 @@ func crashingSet(t *testing.T, arbiters int) (bricks []*crashingBrick, text stri
 			option remote-port %d
 			option remote-subvolume /%[1]d
 			option ping-timeout 600
+			option feature-level %[3]v
 		end-volume
-		`, i, bricks[i].listener.Addr().(*net.TCPAddr).Port)
+		`, i, bricks[i].listener.Addr().(*net.TCPAddr).Port, feature.Oldest)
 	}
 	return bricks, text + fmt.Sprintf(`volume v-replicate-0
 		type cluster/replicate

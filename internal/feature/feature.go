@@ -10,15 +10,16 @@
 //
 //  1. No command lowers the level, and it rises only as far as every node has said that it supports
 //     (server/mgmt/store).
-//  2. No process uses a configuration, a volfile or a brick of a level that it does not support.
+//  2. No process uses a configuration, a volfile or a brick of a level that it does not support. The exception is
+//     a daemon that opens a pool of level 0, only to migrate it (server/mgmt/pool/level.go).
 //  3. A brick serves only clients that support its level, since others could misread what it has.
 //  4. A brick serves no client that works at a higher level than its own. So by the time that a brick stores something
 //     new, it has cut off the clients that would not understand it.
 //
-// For example, 0.10 supports levels 0 and 1, and level 1 adds the trash. At level 0, 0.10 refuses to turn
-// the trash on, and is to its peers what 0.9 was. "gofs pool level raise" commits level 1, which reaches bricks and
-// clients in their volfiles. A mount of 0.9 that was switched off meanwhile is refused when it returns, because it
-// would delete files for good.
+// For example, this build supports levels 1 and 2, and level 2 adds the witness. At level 1 it refuses to turn the
+// witness on, and is to its peers what 0.10 is. "gofs pool level raise" commits level 2, which reaches bricks and
+// clients in their volfiles. A mount of 0.10 that was switched off meanwhile is refused when it returns, because it
+// would write to one brick of two without asking the witness.
 //
 // docs/design/feature-levels.md says which changes need a new level, and how to add one.
 package feature
@@ -28,27 +29,19 @@ import (
 	"strconv"
 )
 
-// A Level stands for all formats on the wire and on disk. Level 0 is that of gofs 0.9. It is never written down, so a
-// message, a volfile or a configuration without a level has that one.
+// A Level stands for all formats on the wire and on disk. A message, a volfile or a configuration without a level
+// has level 0, that of gofs 0.9 and of the builds before it.
 type Level uint32
 
 // The levels that this source supports. Oldest may rise to the Newest of the previous release, and no further.
 const (
-	Oldest Level = 0
+	Oldest Level = 1
 	Newest Level = 2
 )
 
-// NFS is the level from which volumes can be exported with NFS.
-const NFS Level = 1
-
-// Takeover is the level from which gateways take GlusterFS's clients over from each other.
-const Takeover Level = 1
-
-// Trash is the level from which volumes can keep deleted files.
-const Trash Level = 1
-
-// WORM is the level from which bricks protect sealed files.
-const WORM Level = 1
+// Takeover is the level from which the pool's log has lists of locks, and Addresses that from which it has floating
+// addresses. The log of a migrated pool begins below them, where such entries are refused.
+const Takeover, Addresses Level = 1, 1
 
 // Witness is the level from which the pool's log records which bricks are behind their sets.
 const Witness Level = 2

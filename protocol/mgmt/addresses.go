@@ -2,7 +2,7 @@ package mgmt
 
 import "net/netip"
 
-// The commands about floating addresses (docs/manual/nfs.md). They need feature.NFS.
+// The commands about floating addresses (docs/manual/nfs.md).
 var (
 	// AddressAdd returns once a node has the address, or has had a few seconds to take it.
 	AddressAdd = Method[AddressReq, *Address]{"address add", Root}

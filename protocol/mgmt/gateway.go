@@ -2,8 +2,8 @@ package mgmt
 
 import "net/netip"
 
-// What daemons and gateways say to each other in order to move GlusterFS's clients between servers. It is used from
-// feature.Takeover on. Package server/gateway explains the protocol.
+// What daemons and gateways say to each other in order to move GlusterFS's clients between servers. Package
+// server/gateway explains the protocol.
 var (
 	// GatewayDirections asks the daemon where its gateway should send clients.
 	GatewayDirections = Method[None, *Directions]{"gateway directions", Root}

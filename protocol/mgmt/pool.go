@@ -49,7 +49,7 @@ var (
 	MemberCommit = Method[json.RawMessage, *CommitReply]{"peer commit", Members}
 	// MemberIndex asks the leader for the newest log entry that its state contains. Other nodes refuse.
 	MemberIndex = Method[None, *CommitReply]{"peer index", Members}
-	// MemberTerm asks a node for its current term of Raft. It is used from feature.NFS on.
+	// MemberTerm asks a node for its current term of Raft.
 	MemberTerm = Method[None, uint64]{"peer term", Members}
 	// MemberHandOver makes the leader give the lead to the node with that UUID. Other nodes refuse.
 	MemberHandOver = Method[NameReq, None]{"peer hand over", Members}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
@@ -93,7 +94,8 @@ func (g *rogue) missed() string {
 // peersOf returns the Peers of a brick whose only peer, "a", is behind l.
 func peersOf(t *testing.T, l *link) *client.Peers {
 	p := &client.Peers{}
-	p.Set(client.PeerConfig{Bricks: []string{"a"}, Dial: l.dial, Log: slog.New(slog.DiscardHandler)})
+	p.Set(client.PeerConfig{Bricks: []string{"a"}, Level: feature.Oldest, Dial: l.dial,
+		Log: slog.New(slog.DiscardHandler)})
 	t.Cleanup(p.Close)
 	return p
 }

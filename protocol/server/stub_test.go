@@ -4,12 +4,14 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/xlators/fop"
@@ -249,8 +251,10 @@ func connect(t testing.TB, l *link, opts xlator.Options) *peer {
 	if opts == nil {
 		opts = xlator.Options{}
 	}
+	all := xlator.Options{feature.Option: feature.Oldest.String()}
+	maps.Copy(all, opts)
 	x, err := client.NewDialer(l.dial)(xlator.Env{Name: "demo-client-0",
-		Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, opts, nil)
+		Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, all, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ type Hello struct {
 	Grace uint32
 	Mount uint64 // see fop.Caller.Mount
 	// Incarnation, if not 0, says that servers of the pool are this Mount one after another, and numbers their tenures.
-	// A brick cuts off the earlier ones (protocol/server/incarnations.go). It is sent from feature.NFS on.
+	// A brick cuts off the earlier ones (protocol/server/incarnations.go).
 	Incarnation uint64
 	// Snapshot, if not 0, asks for that snapshot instead of the live brick.
 	Snapshot uint64

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
@@ -15,7 +16,7 @@ import (
 // admitted.
 func TestAccessOfConnected(t *testing.T) {
 	cfg := newConfig(t, nil)
-	v := &volgen.Volume{Name: "v", ID: volumeID, Replica: 1, Options: map[string]string{},
+	v := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID, Replica: 1, Options: map[string]string{},
 		Bricks: []volgen.Brick{{ID: "v-client-0", Host: "192.0.2.1", Path: cfg.Path}}}
 	text := func() string { return volgen.BrickGraph(v, 0).String() }
 	d := &daemon{text: text(), conns: map[*mgmt.Conn]bool{}}
@@ -44,8 +45,9 @@ func TestAccessOfConnected(t *testing.T) {
 // A stranger cannot keep out of the audit log by claiming to be a brick.
 func TestFalsePeerIsAudited(t *testing.T) {
 	cfg := newConfig(t, nil)
-	v := &volgen.Volume{Name: "v", ID: volumeID, Replica: 1, Options: map[string]string{"auth.allow": "10.*"},
-		Bricks: []volgen.Brick{{ID: "v-client-0", Host: "192.0.2.1", Path: cfg.Path}}}
+	v := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID, Replica: 1,
+		Options: map[string]string{"auth.allow": "10.*"},
+		Bricks:  []volgen.Brick{{ID: "v-client-0", Host: "192.0.2.1", Path: cfg.Path}}}
 	d := &daemon{text: volgen.BrickGraph(v, 0).String(), conns: map[*mgmt.Conn]bool{},
 		visits: make(chan *mgmt.Visit, 1)}
 	cfg.VolfilePath, cfg.VolfileID, cfg.Daemon = "", "v.b", cfg.Socket+"d"

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
@@ -20,7 +21,8 @@ func TestLateStreamLeavesCopyAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v := &volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Bricks: []volgen.Brick{{ID: "v-client-0", Path: dir}}}
+	v := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(),
+		Bricks: []volgen.Brick{{ID: "v-client-0", Path: dir}}}
 	failed := Receive(t.Context(), volgen.BrickGraph(v, 0).String(), strings.NewReader(""), io.Discard)
 	if _, err := os.Stat(dir + "/copied"); err != nil || failed != nil {
 		t.Error(err, failed)

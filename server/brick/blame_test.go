@@ -3,6 +3,7 @@ package brick
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net"
 	"strconv"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -146,10 +148,12 @@ func come(t *testing.T, port int, opts xlator.Options) (xlator.Xlator, chan bool
 	t.Helper()
 	watched := make(chan struct{}) // a refusal is told once
 	defer close(watched)
+	all := xlator.Options{feature.Option: feature.Oldest.String()}
+	maps.Copy(all, opts)
 	x, err := client.NewDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		<-watched
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-	})(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)}, opts, nil)
+	})(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)}, all, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +178,7 @@ func wantEvent(t *testing.T, events chan bool, up bool) {
 // Clients that lack a brick of the volume are listed, and cannot connect again.
 func TestClientsWithOldGraphs(t *testing.T) {
 	cfg := newConfig(t, nil)
-	v := &volgen.Volume{Name: "v", ID: volumeID, Replica: 1, Graph: 1,
+	v := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID, Replica: 1, Graph: 1,
 		Bricks: []volgen.Brick{{ID: "v-client-0", Path: cfg.Path}}}
 	d := &daemon{text: volgen.BrickGraph(v, 0).String(), conns: map[*mgmt.Conn]bool{}}
 	cfg.VolfilePath, cfg.VolfileID, cfg.Daemon = "", "v.b", cfg.Socket+"d"

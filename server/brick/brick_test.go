@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/volfile"
@@ -47,7 +48,7 @@ func newConfig(t *testing.T, options map[string]string) Config {
 	if err := unix.Setxattr(path, "trusted.glusterfs.volume-id", id, 0); err != nil {
 		t.Skipf("no trusted.* attributes in %s: %v", dir, err)
 	}
-	v := &volgen.Volume{Name: "v", ID: volumeID, Replica: 3, Arbiter: 1, Options: options,
+	v := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID, Replica: 3, Arbiter: 1, Options: options,
 		Bricks: []volgen.Brick{{ID: "v-client-0", Path: path}, {ID: "v-client-1", Path: path},
 			{ID: "v-client-2", Path: path}}}
 	cfg := Config{VolfilePath: filepath.Join(dir, "volfile"), Volume: "v", VolumeID: volumeID, Path: path,
@@ -143,7 +144,8 @@ func TestCannotStart(t *testing.T) {
 		}, "expected protocol/server"},
 		{"unknown translator", func(t *testing.T, cfg *Config) {
 			writeVolfile(t, *cfg, &volfile.Graph{Nodes: []*volfile.Node{{Name: "p", Type: "storage/bd"},
-				{Name: "s", Type: "protocol/server", Subvolumes: []string{"p"}}}})
+				{Name: "s", Type: "protocol/server", Subvolumes: []string{"p"},
+					Options: []volfile.Option{{Key: feature.Option, Value: feature.Oldest.String()}}}}})
 		}, "storage/bd"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// levelFile, in .glusterfs, has the highest feature level at which the brick has served, in decimal. At level 0 there
-// is no such file. It protects a disk that is taken to an older pool, or whose server gets an old configuration back.
+// levelFile, in .glusterfs, has the highest feature level at which the brick has served, in decimal. A brick of level 0
+// has no such file. It protects a disk that is taken to an older pool, or whose server gets an old configuration back.
 const levelFile = brickid.File + "-level"
 
 // levelOf returns the level in the top of a brick's volfile, and an error unless this build supports it.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -19,7 +20,7 @@ func connectAt(t *testing.T, at client.Place) (xlator.Xlator, xlator.Event) {
 	watched := make(chan struct{}) // a refusal is told once, and would be missed before Watch
 	resolve := func(context.Context, string, string) (client.Place, error) { <-watched; return at, nil }
 	x, err := client.New(resolve, nil)(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)},
-		xlator.Options{"remote-host": "127.0.0.1"}, nil)
+		xlator.Options{"remote-host": "127.0.0.1", feature.Option: feature.Oldest.String()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

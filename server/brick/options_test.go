@@ -4,13 +4,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // A brick learns the clients' timeouts from its volfile, and assumes the defaults that they have.
 func TestClientTimeouts(t *testing.T) {
-	v := volgen.Volume{Name: "v", ID: volumeID, Bricks: []volgen.Brick{{ID: "v-client-0", Host: "h", Path: "/b"}}}
+	v := volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID,
+		Bricks: []volgen.Brick{{ID: "v-client-0", Host: "h", Path: "/b"}}}
 	expect := func(ping, idle time.Duration) {
 		t.Helper()
 		_, opts, err := split(volgen.BrickGraph(&v, 0).String())

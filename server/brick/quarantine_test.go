@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -219,7 +220,8 @@ func TestBrickInQuarantine(t *testing.T) {
 // A brick that is not replicated is never in quarantine: no other brick could confirm it.
 func TestNoQuarantineWithoutCopies(t *testing.T) {
 	cfg := newConfig(t, nil)
-	v := &volgen.Volume{Name: "v", ID: volumeID, Replica: 1, Bricks: []volgen.Brick{{ID: "v-client-0", Path: cfg.Path}}}
+	v := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID, Replica: 1,
+		Bricks: []volgen.Brick{{ID: "v-client-0", Path: cfg.Path}}}
 	writeVolfile(t, cfg, volgen.BrickGraph(v, 0))
 	record := filepath.Join(cfg.Path, ".glusterfs", servesFile)
 	if err := os.Mkdir(filepath.Dir(record), 0o700); err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -23,7 +24,8 @@ func connect(t *testing.T, cfg Config) (xlator.Xlator, chan xlator.Event) {
 	port := await(t, cfg, func(s *mgmt.BrickStatus) bool { return s.Serving }).Port
 	x, err := client.NewDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
-	})(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)}, xlator.Options{}, nil)
+	})(xlator.Env{Name: "v-client-0", Log: slog.New(slog.DiscardHandler)},
+		xlator.Options{feature.Option: feature.Oldest.String()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,7 +32,7 @@ func TestCloneOfStoppedBrick(t *testing.T) {
 	describe := func(name string) string {
 		id := fop.NewGFID()
 		sh(fmt.Sprintf("mkdir %s; setfattr -n %s -v 0x%x %[1]s", name, fop.VolumeIDXattr, id[:]))
-		v := &volgen.Volume{Name: name, ID: id.String(),
+		v := &volgen.Volume{Name: name, Level: feature.Oldest, ID: id.String(),
 			Bricks: []volgen.Brick{{ID: name + "-client-0", Path: dir + "/" + name}}}
 		return volgen.BrickGraph(v, 0).String()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -18,8 +19,9 @@ import (
 func TestUnlinkedBlamesItself(t *testing.T) {
 	for _, disk := range []uint64{0, 1} {
 		cfg := newConfig(t, nil)
-		writeVolfile(t, cfg, volgen.BrickGraph(&volgen.Volume{Name: "v", ID: volumeID, Replica: 2,
-			Bricks: []volgen.Brick{{ID: "v-client-0", Path: cfg.Path, Disk: disk}, {ID: "v-client-1"}}}, 0))
+		writeVolfile(t, cfg, volgen.BrickGraph(&volgen.Volume{Name: "v", Level: feature.Oldest, ID: volumeID,
+			Replica: 2,
+			Bricks:  []volgen.Brick{{ID: "v-client-0", Path: cfg.Path, Disk: disk}, {ID: "v-client-1"}}}, 0))
 		g := fop.NewGFID()
 		t.Run("first process", func(t *testing.T) { run(t, cfg) })
 		left := filepath.Join(cfg.Path, ".glusterfs", "unlink", g.String())

@@ -132,6 +132,7 @@ func TestExamine(t *testing.T) {
 				s.v.Quotas = &mgmt.Quotas{Failures: []string{"EIO"}, Limits: []mgmt.Quota{{Missing: true},
 					{Bytes: mgmt.QuotaLimit{Reached: true}}, {Inodes: mgmt.QuotaLimit{Hard: 9, Soft: 7, Used: 8}}}}
 			}},
+		{"migration", "critical feature-level", func(s scene) { s.Nodes[2].Levels.Oldest = 1 }},
 		{"versions", "notice versions", func(s scene) { s.Nodes[2].Version = "2" }},
 		{"certificates", "critical certificate, warning certificate", func(s scene) {
 			for i, days := range []int{30, 3, -1} {

@@ -11,6 +11,14 @@ import (
 
 // versions reminds of an upgrade that is not finished.
 func (e *exam) versions() {
+	if awaitsMigration(e.Health) {
+		e.find(mgmt.Critical, "feature-level", about{},
+			"The pool is at feature level 0, so upgraded servers start no bricks and change nothing. Its level rises "+
+				"once all servers are upgraded.",
+			remedy("See which are left", "gofs pool level"),
+			remedy("To go on without them", "gofs pool level raise force"))
+		return
+	}
 	hosts := map[string][]string{}
 	for _, n := range e.Nodes {
 		if n.Version != "" {
@@ -39,9 +47,14 @@ func (e *exam) level() {
 	}
 }
 
+// awaitsMigration reports whether the pool is at level 0, and has a node that cannot serve it at that level.
+func awaitsMigration(h *mgmt.Health) bool {
+	return h.Level == 0 && slices.ContainsFunc(h.Nodes, func(n mgmt.NodeHealth) bool { return n.Levels.Oldest > 0 })
+}
+
 // Upgrade reports what keeps the pool from the highest feature level that one of its nodes supports. It names only
 // what can be done next: first the daemons are upgraded, then the bricks, and then the clients. Outdated daemons and
-// bricks are Lasting obstacles.
+// bricks are Lasting obstacles. A pool that awaits its migration goes no further than that, and may do so by force.
 func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
 	r := &mgmt.LevelReport{Level: h.Level, Newest: h.Level, Obstacles: []mgmt.Obstacle{}}
 	for _, n := range h.Nodes {
@@ -56,6 +69,15 @@ func Upgrade(h *mgmt.Health) *mgmt.LevelReport {
 			seen[problem] = true
 			r.Obstacles = append(r.Obstacles, mgmt.Obstacle{Problem: problem, Lasting: lasting})
 		}
+	}
+	if awaitsMigration(h) {
+		r.Newest = 0
+		for _, n := range h.Nodes {
+			if r.Newest = max(r.Newest, n.Levels.Oldest); n.Levels.Oldest == 0 {
+				add(false, "%s has last run gofs %s. Install the new release there, and start it.", n.Host, n.Version)
+			}
+		}
+		return r
 	}
 	for _, n := range h.Nodes {
 		if n.Levels.Newest < r.Newest {

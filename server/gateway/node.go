@@ -67,15 +67,14 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 		wg.Go(func() { g.followDirections(ctx, pool) })
 	})
 	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) {
-		exports, stage, level, err := parseExports(text)
+		exports, stage, err := parseExports(text)
 		if errors.As(err, new(*feature.Error)) {
 			outdated = err
 			cancel()
 			return
 		} else if err != nil {
 			g.log.Error("the list of exported volumes cannot be read", "error", err)
-		}
-		if level >= feature.Takeover {
+		} else {
 			follow()
 		}
 		g.gate.set(stage)
@@ -158,25 +157,24 @@ func (g *Gateway) askDirections(ctx context.Context, pool daemon) error {
 }
 
 // parseExports reads the text of volgen.GatewayGraph.
-func parseExports(text string) (Exports, mgmt.Handover, feature.Level, error) {
+func parseExports(text string) (Exports, mgmt.Handover, error) {
 	graph, err := volfile.Parse(text)
 	if err != nil {
-		return nil, "", 0, err
+		return nil, "", err
 	}
 	option, _ := graph.Top().Get(feature.Option)
-	level, err := feature.Parse("the pool", option)
-	if err != nil {
-		return nil, "", 0, err
+	if _, err := feature.Parse("the pool", option); err != nil {
+		return nil, "", err
 	}
 	exports := Exports{}
 	for _, n := range graph.Nodes[:len(graph.Nodes)-1] {
 		var e Export
 		if e.Rules, err = admission.Parse(n); err != nil {
-			return nil, "", 0, err
+			return nil, "", err
 		}
 		e.LocalGateways, _ = n.Get(volgen.LocalGateways)
 		exports[n.Name] = e
 	}
 	stage, _ := graph.Top().Get("handover")
-	return exports, mgmt.Handover(stage), level, nil
+	return exports, mgmt.Handover(stage), nil
 }

@@ -2,12 +2,9 @@ package mgmt
 
 import (
 	"context"
-	"fmt"
-	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/doctor"
-	"github.com/gofs/gofs/server/mgmt/store"
 )
 
 // handleLevel adds what the daemon answers about the pool's feature level (internal/feature).
@@ -38,8 +35,6 @@ func (d *daemon) raiseLevel(ctx context.Context, q *mgmt.RaiseReq) (*mgmt.LevelR
 	if err := r.Refusal(q.Force); err != nil {
 		return nil, err
 	}
-	e := store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "feature-level", Resolved: true,
-		Message: fmt.Sprintf("The pool's feature level was raised from %v to %v.", r.Level, r.Newest)}
 	r.Level = r.Newest
-	return r, d.pool.Spread(ctx, &store.Command{RaiseLevel: r.Newest, Events: []store.Event{e}})
+	return r, d.pool.RaiseLevel(ctx, r.Newest)
 }

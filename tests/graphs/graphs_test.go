@@ -20,6 +20,7 @@ import (
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/ec/disperse"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/brick/stack"
@@ -61,7 +62,7 @@ func newDisk(t *testing.T) string {
 // open starts a volume of n bricks and returns a client's view of it.
 func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 	t.Helper()
-	v.Name, v.ID = "v", fop.NewGFID().String()
+	v.Name, v.ID, v.Level = "v", fop.NewGFID().String(), feature.Oldest
 	ports := map[string]int{}
 	root, err := os.MkdirTemp(disk, "volume")
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -79,7 +80,8 @@ func (l *locker) lock(typ fop.LkType) error {
 // lockers returns one file, opened by two clients.
 func lockers(t *testing.T) (a, b *locker) {
 	t.Helper()
-	v := volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Replica: 3, Options: map[string]string{}}
+	v := volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(), Replica: 3,
+		Options: map[string]string{}}
 	root := newDisk(t)
 	for i := range 3 {
 		v.Bricks = append(v.Bricks, volgen.Brick{ID: fmt.Sprintf("v-client-%d", i), Host: "127.0.0.1",

@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -17,6 +18,7 @@ import (
 	"github.com/gofs/gofs/xlators/mdcache"
 	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/shard"
+	"github.com/gofs/gofs/xlators/trash"
 	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -32,12 +34,12 @@ func TestAcceptedOptionsBuildGraphs(t *testing.T) {
 	none := func(context.Context, string, string) (client.Place, error) { return client.Place{}, syscall.ENOTCONN }
 	clients := map[string]xlator.New{"protocol/client": client.New(none, nil), "cluster/replicate": afr.New,
 		"cluster/distribute": dht.New, "performance/md-cache": mdcache.New,
-		"performance/write-behind": writebehind.New, "features/shard": shard.New,
+		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/trash": trash.New,
 		"debug/io-stats": iostats.New, "features/read-only": readonly.New}
 	log := slog.New(slog.DiscardHandler)
 	for _, key := range volgen.Settable() {
 		for _, value := range values {
-			v := volgen.Volume{Name: "v", ID: id, Replica: 3, Sharded: true}
+			v := volgen.Volume{Name: "v", Level: feature.Oldest, ID: id, Replica: 3, Sharded: true}
 			for _, n := range []string{"v-client-0", "v-client-1", "v-client-2"} {
 				v.Bricks = append(v.Bricks, volgen.Brick{ID: n, Host: "127.0.0.1", Path: "/nosuch/" + n})
 			}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
@@ -43,7 +44,7 @@ type Volume struct {
 
 // New starts a Volume.
 func New(t Test) *Volume {
-	v := &Volume{t: t, def: volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Replica: 3}}
+	v := &Volume{t: t, def: volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(), Replica: 3}}
 	for i := range v.def.Replica {
 		v.def.Bricks = append(v.def.Bricks,
 			volgen.Brick{ID: fmt.Sprint("v-client-", i), Host: "127.0.0.1", Path: fmt.Sprint("/", i)})

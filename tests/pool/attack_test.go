@@ -250,7 +250,8 @@ func TestHalfHandshakes(t *testing.T) {
 // connect connects gofs's own protocol/client to the first brick, without anything above it.
 func (p *pool) connect(me *identity.Self, mount string) (xlator.Xlator, error) {
 	x, err := client.NewDialer(func(context.Context, string, string) (net.Conn, error) { return p.dial(49152, me) })(
-		xlator.Env{Log: slog.New(slog.DiscardHandler)}, xlator.Options{"mount": mount}, nil)
+		xlator.Env{Log: slog.New(slog.DiscardHandler)},
+		xlator.Options{"mount": mount, feature.Option: feature.Oldest.String()}, nil)
 	if err != nil {
 		return nil, err
 	}

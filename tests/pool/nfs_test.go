@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -84,20 +82,4 @@ func TestNFSPortInUse(t *testing.T) {
 	p.logSays(n.path("log/gofs.nfs.log"), "stop the other NFS server")
 	l.Close()
 	p.asNFSClient(true, "", "exec 3<>/dev/tcp/%s/111", n.addr)
-}
-
-func TestNFSWaitsForItsLevel(t *testing.T) {
-	u := &upgrading{pool: newPool(t, 0)}
-	n := u.join(1)
-	u.nodes = append(u.nodes, n)
-	if err := gofsd.BuildRelease(u.dir+"/before", "before", fmt.Sprint("0-", feature.NFS-1)); err != nil {
-		t.Fatal(err)
-	}
-	u.install(u.dir+"/before", n)
-	n.do("volume create vol %s:%s force", n.addr, n.path("bricks/vol"))
-	u.install(gofs, n)
-	n.refuses("gofs pool level", "volume set vol nfs.disable off")
-	n.prints("pool level", "Finish the upgrade")
-	n.do("pool level raise")
-	n.do("volume set vol nfs.disable off")
 }

@@ -295,6 +295,105 @@ func TestUpgradeOfIdleGateway(t *testing.T) {
 	gatewayRuns(next)
 }
 
+func TestOptionWaitsForItsLevel(t *testing.T) {
+	u := &upgrading{pool: newPool(t, 0)}
+	n := u.join(1)
+	u.nodes = append(u.nodes, n)
+	u.install(earlierRelease(t, "0-1"), n)
+	n.do("volume create vol %s:%s force", n.addr, n.path("bricks/vol"))
+	u.install(gofs, n)
+	n.refuses("gofs pool level", "volume set vol server.allow-insecure off")
+	n.prints("pool level", "Finish the upgrade")
+	n.do("pool level raise")
+	n.do("volume set vol server.allow-insecure off")
+}
+
+// earlierRelease builds a release with these levels. "0-0" stands in for 0.9, and "0-1" for 0.10.
+func earlierRelease(t *testing.T, levels string) string {
+	path := t.TempDir() + "/gofs"
+	if err := gofsd.BuildRelease(path, "earlier-"+levels, levels); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// A pool of level 0 that has been switched off opens with this build alone.
+func TestMigrationOfStoredPool(t *testing.T) {
+	first := earlierRelease(t, "0-0")
+	for _, name := range []string{"all servers", "one is gone"} {
+		t.Run(name, func(t *testing.T) {
+			u := newUpgrading(t, first)
+			s1, s2, s3 := u.nodes[0], u.nodes[1], u.nodes[2]
+			u.sh("echo kept >%s/file && sync %[1]s/file && umount %[1]s", u.mnt)
+			for _, n := range u.nodes {
+				n.end()
+			}
+			u.install(gofs, s1)
+			s1.prints("pool level", "Feature level: 0", s2.addr+" has last run")
+			u.install(gofs, s2)
+			s2.prints("pool level", "raised to 1:\\s+"+s3.addr+" has last run[^\n]*\\s*$")
+			s1.prints("doctor", "feature level 0", "gofs pool level raise force")
+			s1.refuses("feature level 0", "volume set vol features.trash on")
+			s1.refuses(s3.addr+" has last run", "pool level raise")
+			u.sh("! test -e %s", s1.path("bricks/vol/.glusterfs/gofs-brick-level"))
+			if name == "all servers" {
+				u.install(gofs, s3)
+			} else {
+				s1.do("pool level raise force")
+			}
+			s2.prints("pool level", "Feature level: 1")
+			u.logSays(s1.path("bricks/vol/.glusterfs/gofs-brick-level"), "1")
+			u.logSays(s2.path("bricks/vol/.glusterfs/gofs-brick-level"), "1")
+			u.put(gofs, u.client)
+			if out, err := u.mountAt(u.mnt, ",outage-timeout=600"); err != nil {
+				t.Fatalf("mount: %v\n%s", err, out)
+			}
+			u.sh("grep -x kept %s/file && echo more >>%[1]s/file && sync %[1]s/file", u.mnt)
+			s1.do("volume set vol features.trash on")
+			if name == "one is gone" {
+				u.install(first, s3)
+				s1.prints("doctor", s3.addr+" is running, but .* the peer's gofs is too old")
+				u.install(gofs, s3)
+			}
+			s3.prints("pool level", "Feature level: 1")
+			u.healed("vol")
+			s1.holdsEqualCopies("vol")
+		})
+	}
+}
+
+// A pool that runs 0.10 has never left level 0. It can go back until its last server is upgraded, and a writer notices
+// nothing.
+func TestMigrationOfRunningPool(t *testing.T) {
+	first, previous := earlierRelease(t, "0-0"), earlierRelease(t, "0-1")
+	u := newUpgrading(t, first)
+	s1, s2, s3 := u.nodes[0], u.nodes[1], u.nodes[2]
+	stop := u.keepWriting()
+	u.install(previous, u.nodes...)
+	u.connected()
+	u.succeeds(s1, "pool restart")
+	u.put(previous, u.client)
+	u.succeeds(u.client, "client upgrade")
+
+	u.install(gofs, s2, s3)
+	u.connected()
+	s1.do("volume set vol user.note beside")
+	s3.prints("volume get vol user.note", "beside")
+	s3.refuses("feature level 0", "volume set vol user.note refused")
+	u.put(gofs, u.client)
+	u.fails(u.client, "too new", "client upgrade")
+	u.install(previous, s3)
+	s3.prints("pool level", "Feature level: 0")
+
+	u.install(gofs, s3, s1)
+	s1.prints("pool level", "Feature level: 1")
+	u.connected()
+	u.succeeds(s1, "pool restart")
+	u.succeeds(u.client, "client upgrade")
+	stop()
+	s1.holdsEqualCopies("vol")
+}
+
 // logSays waits until a log has the text.
 func (p *pool) logSays(path, text string) {
 	p.t.Helper()

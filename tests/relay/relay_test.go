@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr"
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
@@ -78,7 +79,8 @@ func run(t *testing.T, s setup, test func(*volume)) {
 	runtime.GC()
 	runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
-		def := &volgen.Volume{Name: "v", ID: fop.NewGFID().String(), Replica: 3, Options: map[string]string{}}
+		def := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(), Replica: 3,
+			Options: map[string]string{}}
 		if s.arbiter {
 			def.Arbiter = 1
 		}
@@ -139,7 +141,7 @@ func (v *volume) startBrick(def *volgen.Volume, i int, s setup) {
 	peers := &client.Peers{}
 	b.peers = peers
 	others, _ := volfile.Top().Get("relay-peers")
-	peers.Set(client.PeerConfig{Bricks: strings.Split(others, ","), Log: log,
+	peers.Set(client.PeerConfig{Bricks: strings.Split(others, ","), Level: feature.Oldest, Log: log,
 		Dial: v.dialer(b.machine, s.firewall)})
 	cfg := server.Config{Volume: def.Name, Brick: "/b", Peers: peers}
 	if i == 1 && s.tamper != nil {

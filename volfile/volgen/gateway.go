@@ -29,9 +29,7 @@ func GatewayGraph(exports []Export, handover string, level feature.Level) *volfi
 	if handover != "" {
 		top.Set("handover", handover)
 	}
-	if level > 0 {
-		top.Set(feature.Option, level.String())
-	}
+	top.Set(feature.Option, level.String())
 	g.Add(top)
 	return g
 }

@@ -152,21 +152,14 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	return "", "", refusal(full)
 }
 
-// levelOf returns the feature level from which all nodes and clients understand a setting.
+// levelOf returns the feature level from which all nodes and clients understand a setting, or 0 if they do at
+// every level that this build supports.
 func levelOf(key, value string) feature.Level {
 	switch {
-	case key == NFSDisable && ServesNFS(value), IsNFSSetting(key):
-		return feature.NFS
-	case key == Trash && parse.IsOn(value), key == TrashMaxAge, key == TrashMaxSize:
-		return feature.Trash
-	case (key == WORM || key == WORMFiles) && parse.IsOn(value):
-		return feature.WORM
 	case key == AllowInsecure && !parse.IsOn(value):
 		return feature.PrivilegedPorts
 	case key == "cluster.quorum-type" && value == Witness:
 		return feature.Witness
-	case key == LocalGateways:
-		return feature.Takeover
 	}
 	return 0
 }

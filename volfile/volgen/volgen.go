@@ -324,12 +324,10 @@ func addClient(g *volfile.Graph, v *Volume, i int) {
 	apply(v, n, side{})
 }
 
-// setGraph sets option graph, unless the bricks are those of the volume's creation, and likewise the timeline and the
-// feature level. Bricks compare all three with those of their clients.
+// setGraph sets the feature level. It sets option graph, unless the bricks are those of the volume's creation, and
+// likewise the timeline. Bricks compare all three with those of their clients.
 func setGraph(v *Volume, n *volfile.Node) {
-	if v.Level > 0 {
-		n.Set(feature.Option, v.Level.String())
-	}
+	n.Set(feature.Option, v.Level.String())
 	if v.Timeline > 0 {
 		n.Set("timeline", strconv.FormatUint(v.Timeline, 10))
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -15,7 +16,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // volume returns a volume "v" of n bricks.
 func volume(n, replica, arbiter int, options map[string]string) *Volume {
 	v := &Volume{Name: "v", ID: "3bc3bed0-d02d-4ad2-a877-13068e2904ac", Replica: replica, Arbiter: arbiter,
-		Options: options}
+		Options: options, Level: feature.Oldest}
 	for i := range n {
 		d := string(rune('0' + i))
 		v.Bricks = append(v.Bricks, Brick{ID: "v-client-" + d, Host: "server" + d, Path: "/bricks/b" + d})
@@ -106,7 +107,7 @@ func TestCheck(t *testing.T) {
 		{"features.read-only", "enabled", "on", ""},
 		{"performance.io-cache", "disabled", "off", ""},
 		{"cluster.quorum-type", " Witness", "",
-			"option cluster.quorum-type needs feature level 2, and the pool is at level 0; see 'gofs pool level'"},
+			"option cluster.quorum-type needs feature level 2, and the pool is at level 1; see 'gofs pool level'"},
 		{"auth.reject", "10.0.0.1 10.0.0.2,\r\n10.0.1.*\r\n", "10.0.0.1,10.0.0.2,10.0.1.*", ""},
 		{"auth.allow", "/dir(10.0.0.1 | 10.0.0.2), h", "/dir(10.0.0.1|10.0.0.2),h", ""},
 		{"auth.allow", ",", "", "option auth.allow ,: ',' is not a valid internet-address-list"},
@@ -114,8 +115,9 @@ func TestCheck(t *testing.T) {
 		{"user.note", "two\nlines", "", "option user.note: the value has a control character"},
 		{"ping-timeoutt", "1", "", "option : ping-timeoutt does not exist\nDid you mean ping-timeout?"},
 		{"nfs.disable", "on", "on", ""},
-		{"nfs.disable", "off", "",
-			"option nfs.disable needs feature level 1, and the pool is at level 0; see 'gofs pool level'"},
+		{"nfs.disable", "off", "off", ""},
+		{"server.allow-insecure", "off", "",
+			"option server.allow-insecure needs feature level 2, and the pool is at level 1; see 'gofs pool level'"},
 		{"nfs.disable", "Enable", "Enable", ""},
 		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume"},
 		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume"},

@@ -107,7 +107,7 @@ type ReadlinkReply struct {
 type FindReq struct {
 	Req
 	Head uint64 // as GFID.Head
-	// Short compares only the first 4 bytes. It needs feature.Trash.
+	// Short compares only the first 4 bytes.
 	Short bool
 }
 

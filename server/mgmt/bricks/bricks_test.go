@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -36,6 +37,7 @@ func newBricks(t *testing.T, procs Processes) *Bricks {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Close() })
+	commit(t, p, &store.Command{RaiseLevel: feature.Oldest})
 	commit(t, p, &store.Command{SetNode: &store.Node{UUID: p.Self()}})
 	commit(t, p, &store.Command{CreateVolume: &store.Volume{Name: "v", ID: "id", Replica: 1, Status: store.Started,
 		Bricks: []store.Brick{{Node: p.Self(), Host: "h", Path: "/b", ID: "v-client-0"}}}})

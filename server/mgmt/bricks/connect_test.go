@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -18,7 +19,7 @@ func TestDaemonConnectsOnlyBricksToBricks(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	for _, c := range []*store.Command{{SetNode: &store.Node{UUID: p.Self()}},
+	for _, c := range []*store.Command{{RaiseLevel: feature.Oldest}, {SetNode: &store.Node{UUID: p.Self()}},
 		{CreateVolume: &store.Volume{Name: "v", ID: "id", Replica: 1,
 			Bricks: []store.Brick{{Node: p.Self(), Host: "h", Path: "/b", ID: "v-client-0"}}}}} {
 		if _, err := p.Commit(t.Context(), c); err != nil {

@@ -191,7 +191,7 @@ func (gs *Gateways) AwaitMoved(ctx context.Context, node string) []mgmt.Obstacle
 	if len(volfiles.Exported(s)) == 0 || s.Handover != "" {
 		return nil
 	}
-	canMove := s.Level >= feature.Takeover && gs.successorsOf(ctx, node) != nil
+	canMove := gs.successorsOf(ctx, node) != nil
 	for end := time.Now().Add(leavingTime); ; {
 		states, _ := pool.Each(ctx, gs.pool, []string{node}, answerTime, mgmt.MemberGateway, &mgmt.None{})
 		if states[node] == nil {

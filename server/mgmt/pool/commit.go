@@ -28,6 +28,9 @@ const (
 // Commit makes a change of the configuration, wherever the pool's leader is. It returns when the change is durable on a
 // majority and visible here, with its place in the log. A command that does not fit is an *mgmt.Error with the reason.
 func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
+	if err := p.checkMigrated(c); err != nil {
+		return 0, err
+	}
 	c.ID = fop.NewGFID().String()
 	trying, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -90,6 +90,9 @@ func (p *Pool) govern(ctx context.Context, lastSeen map[string]time.Time) {
 		if err := p.announce(ctx); err != nil {
 			p.cfg.Log.Warn("cannot report this node's address to the pool", "error", err)
 		}
+		if err := p.migrate(ctx); err != nil {
+			p.cfg.Log.Warn("cannot migrate the pool from feature level 0", "error", err)
+		}
 	}
 }
 

@@ -13,7 +13,13 @@ import (
 // Begin makes this node known: to its own configuration if it is alone, else to its peers.
 func (p *Pool) Begin(ctx context.Context) error {
 	if !p.saved.joined() {
-		return p.announce(ctx)
+		if err := p.announce(ctx); err != nil {
+			return err
+		}
+		return p.migrate(ctx)
+	}
+	if p.State().AwaitsMigration() {
+		p.cfg.Log.Warn(awaitingMigration)
 	}
 	addr, err := p.ownAddr()
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
@@ -71,8 +72,9 @@ func TestNoExpulsionWhileJoining(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	other := store.Node{UUID: fop.NewGFID().String(), Hosts: []string{"other"}}
-	for _, c := range []store.Command{{AddNode: &other}, {RemoveNode: &store.RemoveNode{UUID: other.UUID}}} {
+	other := store.Node{UUID: fop.NewGFID().String(), Hosts: []string{"other"}, Levels: feature.Supported()}
+	for _, c := range []store.Command{{RaiseLevel: feature.Oldest}, {AddNode: &other},
+		{RemoveNode: &store.RemoveNode{UUID: other.UUID}}} {
 		if _, err := p.Commit(t.Context(), &c); err != nil {
 			t.Fatal(err)
 		}

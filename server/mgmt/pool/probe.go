@@ -33,6 +33,9 @@ func (p *Pool) List() []mgmt.Peer {
 		n := s.Nodes[id]
 		peer := mgmt.Peer{UUID: id, Host: n.Name(), Self: id == p.uuid, State: "Peer in Cluster",
 			Voter: raft[id].Voter, Leader: id == leader, Version: n.Version, Levels: n.Levels, Key: n.Key}
+		if peer.Self { // its record is out of date for as long as there is no majority
+			peer.Version, peer.Levels = p.cfg.Version, feature.Supported()
+		}
 		if len(n.Hosts) > 1 {
 			peer.Others = n.Hosts[1:]
 		}

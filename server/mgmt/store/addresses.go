@@ -95,9 +95,9 @@ func (s *State) findAddress(wanted func(Address) bool) *Address {
 
 func (s *State) addAddress(a *Address) (*State, error) {
 	switch {
-	case s.Level < feature.NFS:
+	case s.Level < feature.Addresses:
 		return nil, refuse("floating addresses need feature level %v, and the pool is at level %v; see 'gofs pool "+
-			"level'", feature.NFS, s.Level)
+			"level'", feature.Addresses, s.Level)
 	case s.AddressAt(a.IP()) != nil:
 		return nil, refuse("%s is already a floating address", a.IP())
 	case len(s.Addresses) >= MaxAddresses:

@@ -36,9 +36,15 @@ func (s *State) CheckNode(n *Node) error {
 	return nil
 }
 
-// checkLevel returns an error unless this build may work with s. A state without nodes is not yet that of a pool.
+// AwaitsMigration reports whether s is that of a pool at level 0, which this build opens but cannot serve. A state
+// without nodes is not yet that of a pool.
+func (s *State) AwaitsMigration() bool {
+	return s.Level == 0 && len(s.Nodes) > 0 && feature.Supported().Oldest > 0
+}
+
+// checkLevel returns an error unless this build may open s. Level 0 is that of an empty state, or is migrated.
 func (s *State) checkLevel() error {
-	if len(s.Nodes) == 0 && s.Level == 0 {
+	if s.Level == 0 {
 		return nil
 	}
 	return feature.Supported().Check("the pool", s.Level, "this gofs")

@@ -19,7 +19,7 @@ import (
 // A State is the configuration at one point of the log. It is never changed: commands
 // make a new one.
 type State struct {
-	// Level is the pool's feature level. All its nodes support it.
+	// Level is the pool's feature level. All its nodes support it, unless the pool AwaitsMigration.
 	Level feature.Level `json:"level,omitempty"`
 
 	Nodes   map[string]Node    `json:"nodes"`             // by UUID

@@ -70,7 +70,7 @@ type view struct {
 
 // Open opens the configuration, made at the first start. A node that is alone has its whole state when Open returns. A
 // member of a pool begins with the state that it last had, and follows the pool from then on. A configuration of a
-// feature level that this build does not support is refused, and left as it is.
+// feature level that this build neither supports nor migrates is refused, and left as it is.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, changed: make(chan struct{})}
 	s.saved.dir, s.saved.node, s.saved.newest = cfg.Dir, cfg.Node, s.shown.Load

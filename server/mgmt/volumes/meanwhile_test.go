@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/hooks"
@@ -38,6 +39,7 @@ func newStand(t *testing.T) *stand {
 		v.Bricks = append(v.Bricks,
 			store.Brick{Node: p.Self(), Host: "h", Path: fmt.Sprint("/", i), ID: fmt.Sprint("v-client-", i)})
 	}
+	s.must(&store.Command{RaiseLevel: feature.Oldest})
 	s.must(&store.Command{SetNode: &store.Node{UUID: p.Self()}})
 	s.must(&store.Command{CreateVolume: v})
 	return s

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
@@ -69,10 +68,7 @@ func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning strin
 		warning += "GlusterFS had quota enabled, so it is enabled here too. Its limits will apply once the volume " +
 			"has been started and counted\n"
 	}
-	if options, note := bricks.InheritedWORM(ctx, vs.pool, v); options != nil && vs.pool.State().Level < feature.WORM {
-		return "", mgmt.Errorf("The bricks have WORM files, which need feature level %v; see 'gofs pool level'",
-			feature.WORM)
-	} else if options != nil {
+	if options, note := bricks.InheritedWORM(ctx, vs.pool, v); options != nil {
 		v.SetOptions(options)
 		warning += note
 	}

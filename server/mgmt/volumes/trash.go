@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -18,9 +17,6 @@ import (
 // trashTask checks a request about the trash, and returns what it selects.
 func trashTask(v *store.Volume, q *mgmt.TrashReq) (*store.TrashTask, error) {
 	switch {
-	case v.Level < feature.Trash:
-		return nil, mgmt.Errorf("The trash needs feature level %v, and the pool is at level %v; see 'gofs pool level'",
-			feature.Trash, v.Level)
 	case WORMPolicy(v) != nil:
 		return nil, mgmt.Errorf("Volume %s has WORM, and so no trash", v.Name)
 	case v.Status != store.Started:

@@ -120,6 +120,8 @@ check() {
 		(cd $disk && diff -r --no-dereference -x .glusterfs -x fifo $pair)
 	done
 	g volume quota arbiter list | grep '^/dir  *1.0MB'
+	g pool level | grep -x 'Feature level: 1' # a pool of level 0 is migrated, and none is raised any further
+	grep -x 1 $disk/a1/.glusterfs/gofs-brick-level
 	[ ! -d $disk/trash ] || check_kept # since 0.10
 	! grep -ri corrupt /run/log || false
 }
