@@ -124,7 +124,7 @@ func checkClone(source *store.Volume, devices []mgmt.Device, size uint64) error 
 
 // defineClone makes a volume like source. Its bricks and sets keep their numbers, since marks on the disks name them.
 func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *mgmt.CloneReq) (*store.Volume, error) {
-	v, err := newVolume(q.Name, q.ID,
+	v, err := newVolume(s.Level, q.Name, q.ID,
 		mgmt.Placement{Replica: source.Replica, Arbiter: source.Arbiter, Redundancy: source.Redundancy})
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/hooks"
@@ -62,8 +63,9 @@ func exists(name string) error {
 		Message: fmt.Sprintf("Volume %s already exists and does not match the request; choose another name", name)}
 }
 
-// newVolume is a started volume without bricks. id is "" for a new one.
-func newVolume(name, id string, rule mgmt.Placement) (*store.Volume, error) {
+// newVolume is a started volume without bricks. id is "" for a new one. The pool's level decides which options it may
+// have.
+func newVolume(level feature.Level, name, id string, rule mgmt.Placement) (*store.Volume, error) {
 	if err := volumes.CheckName(name); err != nil {
 		return nil, mgmt.BadRequest("%v", err)
 	}
@@ -71,13 +73,13 @@ func newVolume(name, id string, rule mgmt.Placement) (*store.Volume, error) {
 		return nil, mgmt.BadRequest("%q is not a lowercase UUID", id)
 	}
 	return &store.Volume{Name: name, ID: cmp.Or(id, fop.NewGFID().String()), Status: store.Started, Transport: "tcp",
-		Replica: rule.Replica, Arbiter: rule.Arbiter, Redundancy: rule.Redundancy,
+		Replica: rule.Replica, Arbiter: rule.Arbiter, Redundancy: rule.Redundancy, Level: level,
 		Provision: &store.Provision{Tags: rule.Tags, Zones: rule.Zones, StrictZones: rule.StrictZones,
 			Created: time.Now().UTC().Format(time.RFC3339)}}, nil
 }
 
 // define makes the volume that q asks for, without bricks.
-func define(ctx context.Context, q *mgmt.ProvisionReq) (*store.Volume, error) {
+func define(ctx context.Context, level feature.Level, q *mgmt.ProvisionReq) (*store.Volume, error) {
 	rule, err := checkRule(q.Placement)
 	if err := cmp.Or(err, checkSize(q.Size)); err != nil {
 		return nil, err
@@ -85,7 +87,7 @@ func define(ctx context.Context, q *mgmt.ProvisionReq) (*store.Volume, error) {
 	if q.GID > math.MaxInt32 {
 		return nil, mgmt.BadRequest("the gid must not exceed %d", math.MaxInt32)
 	}
-	v, err := newVolume(q.Name, q.ID, rule)
+	v, err := newVolume(level, q.Name, q.ID, rule)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +108,7 @@ func setOptions(ctx context.Context, v *store.Volume, options []mgmt.Option) err
 
 // create answers mgmt.VolumeProvision.
 func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.Volume, error) {
-	v, err := define(ctx, q)
+	v, err := define(ctx, p.pool.State().Level, q)
 	if err != nil {
 		return nil, err
 	}
