@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // harmless are the findings that are right about a trial's pool at the best of times.
@@ -45,30 +46,23 @@ func (t *trial) scrub() {
 	}
 }
 
-// awaitRebalance waits for as long as the rebalance after a grow makes progress. Copies cannot be compared while it
-// changes them.
+// awaitRebalance waits for the rebalance after a grow, since copies cannot be compared while it changes them. On hard
+// disks it takes minutes.
 func (t *trial) awaitRebalance() {
 	if !t.grown || t.destroyed {
 		return
 	}
-	var done [2]uint64
-	for running := true; running; {
-		before := done
-		if !t.await(func() bool {
-			time.Sleep(time.Second)
-			jobs, err := call(t.nodes[0], mgmt.JobList, &mgmt.NameReq{Name: "vol"})
-			i := slices.IndexFunc(jobs, func(j mgmt.Job) bool {
-				return j.Kind == string(mgmt.Rebalance) && (j.State == mgmt.JobRuns || j.State == mgmt.JobWaits)
-			})
-			if i >= 0 {
-				done = [...]uint64{jobs[i].Total.Scanned, jobs[i].Total.Files}
+	if err := gofsd.Eventually(5*patience, func() error {
+		jobs, err := call(t.nodes[0], mgmt.JobList, &mgmt.NameReq{Name: "vol"})
+		for _, j := range jobs {
+			if j.Kind == string(mgmt.Rebalance) && (j.State == mgmt.JobRuns || j.State == mgmt.JobWaits) {
+				time.Sleep(time.Second)
+				return fmt.Errorf("%+v", j.Total)
 			}
-			running = err != nil || i >= 0
-			return !running || done != before
-		}) {
-			t.broke(repairable, "", "the rebalance makes no progress:\n%s", t.nodes[0].do("job list"))
-			return
 		}
+		return err
+	}); err != nil {
+		t.broke(repairable, "", "the rebalance does not end: %v", err)
 	}
 }
 
