@@ -277,7 +277,8 @@ const expiryMargin = 50 * time.Millisecond
 
 // outwait waits until the names that are stale by now, these and any others, are out of use. Waiting only until they
 // expire would leave no way to tell the second pass from another thread's first, which is still on its way. So that
-// this is rare, the kernel then keeps no names in their directories while other clients go on changing them.
+// this is rare, the kernel then keeps no names in their directories while other clients go on changing them. Only a
+// lookup of a file's new name still waits there, if the old one has just been looked up too (checkRename).
 func (b *Bridge) outwait(stale []*cachedName) {
 	if b.names.contest(stale) {
 		sleep.For(b.mounted, min(b.opts.EntryTimeout, 2*time.Second)+requestDelay+expiryMargin)
