@@ -30,7 +30,7 @@ func plain(key, value string) string {
 	switch { // of the other options, only the default tells what they take
 	case isSwitch(def):
 		return parse.PlainBool(value)
-	case isSize(def) && isPeriod(value):
+	case isSize(def) && isPeriod(def) && isPeriod(value): // a bare number can be either, and 1.5m is both
 		return parse.PlainSeconds(value)
 	case isSize(def):
 		return parse.PlainSize(value)

@@ -96,6 +96,7 @@ func TestCheck(t *testing.T) {
 		{"user.note", "some text", "some text", ""},
 		{"cluster.min-free-disk", "1GiB", "1GB", ""},
 		{"performance.cache-size", "64MiB", "64MB", ""},
+		{"performance.cache-size", "1.5m", "1.5M", ""},
 		{"cluster.min-free-disk", "10 gb", "10GB", ""},
 		{"cluster.min-free-disk", "5 %", "5%", ""},
 		{"cluster.min-free-disk", "10XB", "", `invalid number format "10XB" in option "min-free-disk": "10XB" is not ` +
