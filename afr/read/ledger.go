@@ -47,7 +47,6 @@ func (l ledger) Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 // names of all copies, so for entries every mark counts.
 func conditionOf(m *changelog.Matrix, own changes.Counters) lease.Condition {
 	found := lease.Condition{Present: m.Replied, Stale: m.Blamed(changes.Data, changes.Metadata)}
-	found.Quiet = true
 	for c := range changes.Class(changes.Classes) {
 		var dirty set
 		for i := range m.Replied.Each {
@@ -55,12 +54,12 @@ func conditionOf(m *changelog.Matrix, own changes.Counters) lease.Condition {
 				dirty |= quorum.Of(i)
 			}
 		}
-		found.Good[c], found.Dirty[c], found.Quiet = m.Readable(c), dirty, found.Quiet && dirty == 0
+		found.Good[c], found.Dirty[c] = m.Readable(c), dirty
 		found.Interrupted[c] = dirty != 0 &&
 			(c == changes.Entry || dirty&m.PossibleSources(c) != 0 && !m.Quorum.Met(found.Good[c]&^dirty))
 	}
 	found.Blameless = found.Stale|m.Blamed(changes.Entry) == 0
-	found.Alike = found.Quiet && m.Replied == quorum.All(m.N) && found.Blameless
+	found.Alike = found.Quiet() && m.Replied == quorum.All(m.N) && found.Blameless
 	return found
 }
 

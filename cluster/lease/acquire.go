@@ -103,7 +103,7 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 			continue
 		}
 		found, removal := t.ledger.Assess(ctx, l.in.gfid, t.ownMarks(l), answers)
-		l.good, l.alike, l.quiet, l.undecided = found.Good, found.Alike, found.Quiet, found.Interrupted
+		l.good, l.alike, l.quiet, l.undecided = found.Good, found.Alike, found.Quiet(), found.Interrupted
 		l.stale = found.Stale
 		l.noteClean(found.Present &^ found.Dirty[changes.Data])
 		if l.shared() {

@@ -36,6 +36,8 @@ type Condition struct {
 	Interrupted   [changes.Classes]bool       // good copies may differ, because a change did not finish
 	Dirty         [changes.Classes]quorum.Set // the copies that have a dirty mark, apart from the caller's
 	Blameless     bool                        // no brick is blamed for anything
-	Quiet         bool                        // no copy is dirty, apart from the caller's mark
 	Alike         bool                        // every brick has a copy, and all are the same
 }
+
+// Quiet reports whether no copy is dirty, apart from the caller's mark.
+func (c *Condition) Quiet() bool { return c.Dirty == [changes.Classes]quorum.Set{} }
