@@ -60,7 +60,7 @@ import (
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/names"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )

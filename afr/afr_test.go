@@ -14,11 +14,11 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/journal"
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/journal"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/faults"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

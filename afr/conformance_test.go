@@ -3,8 +3,8 @@ package afr
 import (
 	"testing"
 
+	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
 // without is what bricks in memory lack, and the counters that afr keeps to itself.

@@ -8,8 +8,8 @@ import (
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // TestAnswersOfDifferentMoments: a brick answers, then it is healed, then the others answer. They do not blame it any

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -21,9 +21,9 @@ import (
 //	the holders are a quorum, some are offline  ENOTCONN, until those come back and say whether they still hold it
 //	the holders are no quorum                   EBADFD, until the application unlocks or closes the file
 //
-// A brick stops being a holder when it refuses a reclaim (xlators/locks/reclaim.go). It becomes one again, as does a
-// brick that was offline at the grant, by being given the lock while that is still valid (spreadLock). Otherwise no
-// lock would outlast a reboot of one server after another (TestLockOutlastsRollingOutages).
+// A brick stops being a holder when it refuses a reclaim (xlators/brick/locks/reclaim.go). It becomes one again, as
+// does a brick that was offline at the grant, by being given the lock while that is still valid (spreadLock). Otherwise
+// no lock would outlast a reboot of one server after another (TestLockOutlastsRollingOutages).
 
 // checkLocks returns an error unless all locks that were taken through the file are valid. Only a reconnect loses
 // locks, so we ask the children once after each change of the view.

@@ -11,8 +11,8 @@ import (
 )
 
 // Distribution locks the names that it changes, at two round trips each. But bricks give no other client a lock on a
-// name while we hold the directory's write delegation (xlators/locks/delegation.go). So, like an NFSv4 client, we grant
-// such locks locally, and tell the bricks only if somebody else needs to know:
+// name while we hold the directory's write delegation (xlators/brick/locks/delegation.go). So, like an NFSv4 client, we
+// grant such locks locally, and tell the bricks only if somebody else needs to know:
 //
 //   - Before the delegation is returned, the bricks get every local lock that is still held.
 //   - Before a conflicting request of this client goes to the bricks, they get the local lock, and make it wait.

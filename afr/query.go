@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/internal/throttle"
+	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )

@@ -8,13 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/internal/retention"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/internal/rules/retention"
+	"github.com/gofs/gofs/xlators/brick/journal"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/worm"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/journal"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/mem"
-	"github.com/gofs/gofs/xlators/worm"
+	"github.com/gofs/gofs/xlators/testing/faults"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -12,12 +12,12 @@ import (
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/internal/assert"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // In a set of two that has the pool as its witness, a client needs both bricks unless one has granted it the right to
-// use it alone (xlators/witness). A tiebreaker gets that right and gives it back.
+// use it alone (xlators/brick/witness). A tiebreaker gets that right and gives it back.
 //
 // It also takes the right while both bricks are online, if one serves alone anyway. Otherwise a file could not be
 // changed until its stale copy was healed.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // TestArrangingGivesWay: a mover has died in a large directory, and a client has begun to arrange that. The next mover

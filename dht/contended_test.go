@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // lostRaces is how often in a row another client is faster in these tests. Busy names, such as lock files, see that.

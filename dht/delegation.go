@@ -15,7 +15,7 @@ import (
 // any subvolume ends it.
 //
 // Buffered operations later take the usual locks, which the sets then grant without a message. Meanwhile bricks keep
-// other clients from holding those (xlators/locks/delegation.go), so the layout cannot change and no file in the
+// other clients from holding those (xlators/brick/locks/delegation.go), so the layout cannot change and no file in the
 // directory can migrate.
 
 // Delegate implements xlator.Delegator.

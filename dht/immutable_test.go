@@ -9,8 +9,8 @@ import (
 
 	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/xlators/client/readonly"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/readonly"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

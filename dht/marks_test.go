@@ -6,8 +6,8 @@ import (
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/subvols"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // TestMarksGo: a change of mode that a subvolume missed is noted, and the note goes when that subvolume has the change.

@@ -16,8 +16,8 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // The tests use any client as a mover.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/subvols"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/faults"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

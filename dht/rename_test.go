@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/dht/subvols"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // An exchange that would take steps on two subvolumes is refused: that of directories, or of files that are apart.

@@ -18,7 +18,7 @@ var errNotFirst = errors.New("another brick of the replica set also lost power; 
 // ErrAlone is returned by Confirm if the online children are not a quorum, or none is fit to be elected.
 var ErrAlone = fmt.Errorf("too few bricks of the replica set are online: %w", errDown)
 
-// Confirm releases child i from quarantine (xlators/quarantine) after a power failure, in which it may have lost
+// Confirm releases child i from quarantine (xlators/brick/quarantine) after a power failure, in which it may have lost
 // changes along with its own marks for them.
 //
 //  1. The children that kept their power are intact. If they are not a quorum, see blackout.go.

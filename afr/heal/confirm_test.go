@@ -9,9 +9,9 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/quarantine"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/quarantine"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // lostPower has bricks lose power, so that they are quarantined, and returns a file that was being changed on all.

@@ -242,7 +242,7 @@ func (j *job) identical(ctx context.Context, l *lock, c *copies, stored set) boo
 //
 //   - A client whose change a sink missed or may have lost has blamed it on a quorum of good copies, one of which has
 //     answered.
-//   - Each blaming copy knows the ranges behind all its counters (xlators/regions).
+//   - Each blaming copy knows the ranges behind all its counters (xlators/brick/regions).
 //   - No other change was in progress, since only sinks are dirty. A dirty sink dropped out during a change, so either
 //     it is blamed for all of it or the others are dirty too. A healer that clears such marks blames offline sinks for
 //     the whole file.

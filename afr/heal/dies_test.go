@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // dyingAfter cuts the healer off from all bricks when it has made so many fops; left is what remains of them.

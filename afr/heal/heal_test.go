@@ -28,9 +28,9 @@ import (
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

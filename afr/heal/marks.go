@@ -40,7 +40,7 @@ type repair struct {
 //     failing copy would compare them all.
 //
 // The blame from steps 3 and 4 comes on top of any existing count. It has no recorded regions, so the next heal
-// compares the whole file (xlators/regions).
+// compares the whole file (xlators/brick/regions).
 func (h *Healer) marksAfter(c *copies, equal, sources set, classes ...changes.Class) (r repair) {
 	r.equal = equal
 	unreachable := h.unheard(c)

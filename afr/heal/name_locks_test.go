@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // keepBusy makes g look to the healer as if a slow client were changing it without pause: an attempt to lock it fails,

@@ -5,8 +5,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // A directory that a client renames while the healer asks whether its name is right is not taken

@@ -171,8 +171,8 @@ func (d *dirHealing) mergeVoters() set {
 	return c.m.Replied
 }
 
-// missedVerdict reports whether child i blames its own copy of a directory as xlators/journal does. A new copy blames
-// itself for data too.
+// missedVerdict reports whether child i blames its own copy of a directory as xlators/brick/journal does. A new copy
+// blames itself for data too.
 func (c *copies) missedVerdict(i int) bool {
 	own := c.m.Pending[i][i]
 	return own[changes.Entry] != 0 && own[changes.Data] == 0
@@ -212,8 +212,8 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 // noteChanges stores the names in child i's index, which in a split-brain show who changed a name last. blames is set
 // if i blames another child.
 //
-// A brick that could not follow a verdict lists the names that it is wrong about (xlators/journal). Its index proves
-// nothing, or an aborted unlink would count as the last change (TestEveryBrickIsOverruled).
+// A brick that could not follow a verdict lists the names that it is wrong about (xlators/brick/journal). Its index
+// proves nothing, or an aborted unlink would count as the last change (TestEveryBrickIsOverruled).
 func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool) {
 	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) || d.copies.missedVerdict(i) {
 		return

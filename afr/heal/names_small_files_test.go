@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/healing"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // missFiles makes files in a directory while brick i is offline.

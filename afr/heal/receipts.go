@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/internal/receipt"
+	"github.com/gofs/gofs/internal/rules/receipt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -251,8 +251,9 @@ func (c *copies) mayLag(i int, against set, lost changes.Counters) (own changes.
 	return own
 }
 
-// beyond returns lost without the classes that are already blamed as much. The recorded dirty regions (xlators/regions)
-// stay valid, because the client that dirtied the inode either reports all its ranges in the end or reports none.
+// beyond returns lost without the classes that are already blamed as much. The recorded dirty regions
+// (xlators/brick/regions) stay valid, because the client that dirtied the inode either reports all its ranges in the
+// end or reports none.
 //
 // Ordinary blame does not stand in for overruled. The power failure may have revived it, on a brick that has forgotten
 // both a heal and the removal that followed.

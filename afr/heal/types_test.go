@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // A brick has a linkto file where the others have a FIFO, and comes back when their healing has begun. It is made

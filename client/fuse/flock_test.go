@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/xlator"
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )

@@ -13,13 +13,13 @@ import (
 	"github.com/hanwen/go-fuse/v2/posixtest"
 
 	"github.com/gofs/gofs/client/fuse"
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/mem"
-	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

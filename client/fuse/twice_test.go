@@ -13,7 +13,7 @@ import (
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/gofs/gofs/client/fuse"
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

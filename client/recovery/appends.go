@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/internal/assert"
-	"github.com/gofs/gofs/internal/receipt"
+	"github.com/gofs/gofs/internal/rules/receipt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -48,7 +48,7 @@ func (c *Client) askOutcome(ctx context.Context, g fop.GFID, since fop.Time) (ou
 		name = fop.ShardReceiptsXattr
 	}
 	r, err := c.top.Getxattr(ctx, &fop.GetxattrReq{Req: q, GFID: g, Name: name})
-	if fop.Errno(err) == syscall.ENODATA { // the graph has no xlators/appends
+	if fop.Errno(err) == syscall.ENODATA { // the graph has no xlators/brick/appends
 		return outcome{}, ErrOutcomeUnknown
 	} else if err != nil {
 		return outcome{}, err

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/internal/receipt"
+	"github.com/gofs/gofs/internal/rules/receipt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

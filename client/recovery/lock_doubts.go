@@ -7,8 +7,8 @@ import (
 )
 
 // A Memory has the programs' locks, but not under which listings the bricks have granted them
-// (xlators/locks/reclaim.go). A brick that has restarted takes the next process's word that they were valid until then.
-// So the Memory counts the reasons to doubt that: reclaims that are under way, and any that has been refused.
+// (xlators/brick/locks/reclaim.go). A brick that has restarted takes the next process's word that they were valid until
+// then. So the Memory counts the reasons to doubt that: reclaims that are under way, and any that has been refused.
 
 // AddLockDoubts changes that count. It is an xlator.Env.AddLockDoubts.
 func (m *Memory) AddLockDoubts(delta int) {

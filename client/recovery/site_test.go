@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/xlators/appends"
+	"github.com/gofs/gofs/xlators/brick/appends"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

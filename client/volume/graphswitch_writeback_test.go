@@ -15,17 +15,17 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/client/mdcache"
+	"github.com/gofs/gofs/xlators/client/writebehind"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

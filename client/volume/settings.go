@@ -3,8 +3,8 @@ package volume
 import (
 	"slices"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
 

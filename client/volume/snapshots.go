@@ -13,9 +13,9 @@ import (
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/client/snapdir"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
-	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

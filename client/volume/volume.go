@@ -24,12 +24,12 @@ import (
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/client/mdcache"
+	"github.com/gofs/gofs/xlators/client/snapdir"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/freeze"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/snapdir"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

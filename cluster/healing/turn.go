@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/internal/throttle"
+	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )

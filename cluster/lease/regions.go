@@ -7,14 +7,14 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // regions tracks the ranges written under a lease, so that the healer need not compare the whole file. On release we
-// tell the bricks that the blamed children lack only these (xlators/regions). If the client dies first, its dirty marks
-// force a full comparison.
+// tell the bricks that the blamed children lack only these (xlators/brick/regions). If the client dies first, its dirty
+// marks force a full comparison.
 //
 // Writes from before the blame count too, since the brick may have lost them. A busy lease would eventually cover the
 // whole file, so every minute we sync the ranges and forget them.

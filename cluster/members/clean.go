@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -108,8 +108,8 @@ func (c *Cleanliness) Believe(until time.Time) { c.belief.Store(&belief{c.all, u
 // Term changes whenever a recall may have been missed.
 func (c *Cleanliness) Term() uint64 { return c.ended.Load() }
 
-// Warned records that a brick has stopped waiting for the holder of a write delegation (xlators/upcall). Its answers
-// may now be stale, although no marks say so yet.
+// Warned records that a brick has stopped waiting for the holder of a write delegation (xlators/brick/upcall). Its
+// answers may now be stale, although no marks say so yet.
 func (g *Group) Warned() {
 	g.EndClean() // first, so that retries do not go to a single brick
 	g.Clean.outdated.Add(1)

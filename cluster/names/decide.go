@@ -2,8 +2,8 @@
 // loses its connections halfway. It knows nothing about how the set stores data or which copies are good.
 //
 // A Writer numbers its operations within an epoch, and each brick records an operation as it applies it
-// (xlators/journal). As long as all bricks give the same answer, that is all. Otherwise, or when a brick loses the
-// writer, any client recovers the epoch:
+// (xlators/brick/journal). As long as all bricks give the same answer, that is all. Otherwise, or when a brick loses
+// the writer, any client recovers the epoch:
 //
 //  1. It seals the epoch on a quorum, which then accepts no more of its operations, and collects their records.
 //  2. Decide computes a verdict from these records: which operations are committed, and which are aborted.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/journal"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/journal"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/faults"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

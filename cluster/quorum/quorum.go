@@ -13,7 +13,7 @@ const (
 	None    Type = iota // one child is enough
 	Auto                // a majority, or exactly half including the first child
 	Fixed               // at least Rule.Count children
-	Witness             // None for two children, but the pool lets only one at a time serve alone (xlators/witness)
+	Witness             // None for two children, but the pool lets only one serve alone (xlators/brick/witness)
 )
 
 // A Rule says which sets of children are a quorum.

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/trail"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/faults"
+	"github.com/gofs/gofs/xlators/testing/mem"
+	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
 const roundTrip = 20 * time.Millisecond

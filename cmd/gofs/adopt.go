@@ -14,7 +14,7 @@ import (
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/server/adopt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
-	"github.com/gofs/gofs/server/shardpurge"
+	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
 // adoptConfig has the flags of gofs adopt.

@@ -16,10 +16,10 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/installed"
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/volfile/volgen"

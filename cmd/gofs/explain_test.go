@@ -14,10 +14,10 @@ import (
 	"github.com/gofs/gofs/client/mount"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick"
-	"github.com/gofs/gofs/server/heald"
 	daemon "github.com/gofs/gofs/server/mgmt"
-	"github.com/gofs/gofs/server/rebalance"
-	"github.com/gofs/gofs/server/shardpurge"
+	"github.com/gofs/gofs/server/workers/heald"
+	"github.com/gofs/gofs/server/workers/rebalance"
+	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
 // runOffline runs a command line with no daemon to connect to.

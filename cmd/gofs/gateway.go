@@ -19,7 +19,7 @@ import (
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
-	"github.com/gofs/gofs/server/gateway"
+	"github.com/gofs/gofs/server/frontends/gateway"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/georep"
+	"github.com/gofs/gofs/server/workers/georep"
 )
 
 func georepFlags(task *bool) *flag.FlagSet {

@@ -14,7 +14,7 @@ import (
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/heald"
+	"github.com/gofs/gofs/server/workers/heald"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/doctor"
 )
 
 func (c *cli) peerMaintenance(ctx context.Context, args grammar.Args) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/portmap"
-	"github.com/gofs/gofs/server/nfs"
+	"github.com/gofs/gofs/server/frontends/nfs"
 )
 
 // nfsConfig has the flags of gofs nfs.

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/server/brick"
-	"github.com/gofs/gofs/server/heald"
 	daemon "github.com/gofs/gofs/server/mgmt"
-	"github.com/gofs/gofs/server/rebalance"
-	"github.com/gofs/gofs/server/shardpurge"
+	"github.com/gofs/gofs/server/workers/heald"
+	"github.com/gofs/gofs/server/workers/rebalance"
+	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
 // processCommands returns the commands that start a process. They parse their own flags, must be the first argument

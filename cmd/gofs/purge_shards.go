@@ -9,7 +9,7 @@ import (
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
-	"github.com/gofs/gofs/server/shardpurge"
+	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
 // purgeShardsFlags defines the flags of gofs purge-shards.

@@ -14,7 +14,7 @@ import (
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/rebalance"
+	"github.com/gofs/gofs/server/workers/rebalance"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -35,7 +35,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht/layout"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )

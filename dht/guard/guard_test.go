@@ -8,9 +8,9 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
+	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
 func newGuard(t *testing.T) *Guard {
@@ -335,7 +335,7 @@ func TestMigratesWhileRead(t *testing.T) {
 	}
 }
 
-// waits is a child that waits for something else before it shows or changes an inode, as xlators/upcall does.
+// waits is a child that waits for something else before it shows or changes an inode, as xlators/brick/upcall does.
 type waits struct {
 	xlator.Pass
 	t     *testing.T

@@ -9,10 +9,10 @@ import (
 )
 
 // A request may block in the child until another client has flushed the changes that it buffered under a delegation
-// (xlators/upcall). Those changes also pass through the guard. If they queued behind a writer that is waiting for the
-// blocked request, nothing would progress until the brick gave up on their client. To avoid this, each inode has its
-// own lock, and delegations are recalled before it is taken exclusively. That includes read delegations: a client that
-// has buffered a file's removal returns one only after it has sent that.
+// (xlators/brick/upcall). Those changes also pass through the guard. If they queued behind a writer that is waiting for
+// the blocked request, nothing would progress until the brick gave up on their client. To avoid this, each inode has
+// its own lock, and delegations are recalled before it is taken exclusively. That includes read delegations: a client
+// that has buffered a file's removal returns one only after it has sent that.
 
 // Delegations is the brick's record of them, which is somewhere below the guard.
 type Delegations interface {

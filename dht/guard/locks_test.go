@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/brick/upcall"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/upcall"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
-	"github.com/gofs/gofs/internal/throttle"
+	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )

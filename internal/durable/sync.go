@@ -10,7 +10,7 @@ import (
 // On ext4, a sync that returns 0 has not always worked. It waits for the journal's transaction only if that is still
 // open. If the transaction has been aborted instead, because the disk refused a block of the journal or the filesystem
 // was shut down, nobody tells the caller, and after the next mount the file is empty or gone. So every sync here ends
-// with CheckJournal (TestSyncOfAbortedJournal in xlators/posix).
+// with CheckJournal (TestSyncOfAbortedJournal in xlators/brick/posix).
 
 // absentXattr is a name that no file has. Clients may not set those with its prefix.
 const absentXattr = "trusted.glusterfs.absent"

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // LevelsHeading begins the line of --version that has the feature.Range.

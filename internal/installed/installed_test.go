@@ -3,7 +3,7 @@ package installed
 import (
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // These are the forms that 0.10 writes and reads.

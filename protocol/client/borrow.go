@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/blocksum"
+	"github.com/gofs/gofs/internal/disk/blocksum"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

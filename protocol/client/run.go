@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"

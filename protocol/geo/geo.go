@@ -1,5 +1,5 @@
-// Package geo declares the messages of geo-replication, which server/georep and server/mgmt/sessions explain. The
-// commands that people use are in package mgmt.
+// Package geo declares the messages of geo-replication, which server/workers/georep and server/mgmt/sessions explain.
+// The commands that people use are in package mgmt.
 //
 // A connection between two sites begins with mgmt.KindGeo and the fingerprint of the session key that the caller
 // expects. The daemon answers with one byte, which is 1 if it has that key, and both sides then prove their session

@@ -3,7 +3,7 @@ package mgmt
 import "net/netip"
 
 // What daemons and gateways say to each other in order to move GlusterFS's clients between servers. Package
-// server/gateway explains the protocol.
+// server/frontends/gateway explains the protocol.
 var (
 	// GatewayDirections asks the daemon where its gateway should send clients.
 	GatewayDirections = Method[None, *Directions]{"gateway directions", Root}

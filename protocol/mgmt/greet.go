@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // A Member is what one daemon of a pool shows another before a stream of kind KindPeer or KindRaft is used.

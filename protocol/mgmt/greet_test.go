@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // meeting runs both ends of a greeting and returns what each makes of it.

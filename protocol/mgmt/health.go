@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/internal/retention"
+	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/retention"
 )
 
 // How the pool is doing: what gofs doctor, the web page and the metrics show.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // Commands about the pool and its nodes.

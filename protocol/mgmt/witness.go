@@ -1,6 +1,6 @@
 package mgmt
 
-// The pool's log as the witness of sets of two (xlators/witness). These need feature.Witness.
+// The pool's log as the witness of sets of two (xlators/brick/witness). These need feature.Witness.
 var (
 	// BrickPair is how a brick has its daemon change the record of its pair. A refusal has the code CodeConflict.
 	BrickPair = Method[PairReq, None]{"brick pair", Processes}

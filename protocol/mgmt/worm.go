@@ -3,7 +3,7 @@ package mgmt
 import (
 	"time"
 
-	"github.com/gofs/gofs/internal/retention"
+	"github.com/gofs/gofs/internal/rules/retention"
 )
 
 // MemberProtected searches a node's bricks for a file that WORM protects (docs/manual/worm.md).

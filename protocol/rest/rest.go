@@ -1,5 +1,5 @@
 // Package rest is what both ends of the REST API agree on, and a client for it. Requests and answers are the types of
-// protocol/mgmt. The server is server/web; docs/manual/monitoring.md describes the API.
+// protocol/mgmt. The server is server/mgmt/web; docs/manual/monitoring.md describes the API.
 package rest
 
 import (

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 )
 
 // An absence is a lost connection whose client may come back, with changes that it has acknowledged and not sent.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/mem"
-	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

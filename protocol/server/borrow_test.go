@@ -11,8 +11,8 @@ import (
 
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

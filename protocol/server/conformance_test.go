@@ -6,11 +6,11 @@ import (
 
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/tests/tier"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/mem"
-	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix"
+	"github.com/gofs/gofs/xlators/testing/mem"
+	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
 // across returns a function that makes a brick and connects to it. Its bottom is made by

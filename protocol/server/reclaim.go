@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -18,7 +18,7 @@ import (
 //
 // So a client may ask for a grace period (wire.Hello.Grace): its files and locks stay for that time. The client's next
 // connection gets the id of the lost one, opens the files again and takes the locks again: it reclaims them. When the
-// grace period ends, the other files are closed, and the other locks lapse (xlators/locks/reclaim.go).
+// grace period ends, the other files are closed, and the other locks lapse (xlators/brick/locks/reclaim.go).
 //
 // A client that has only fallen silent pauses its programs, and resumes them when the network is back. So it keeps its
 // locks for timeouts.SilentLocks, whatever it has asked for. A reset connection, "volume clear-locks" and the loss of

@@ -36,9 +36,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/internal/throttle"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/throttle"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/machines"

@@ -9,7 +9,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/disk/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	wire "github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/local"

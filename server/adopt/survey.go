@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gofs/gofs/internal/brickfs"
+	"github.com/gofs/gofs/internal/disk/brickfs"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
 	"github.com/gofs/gofs/server/mgmt/brickproc"

@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/brick/posix"
 )
 
 // listenAdmin listens on the admin socket; nil if there is to be none. The pid file is locked, so no earlier process

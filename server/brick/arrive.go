@@ -14,13 +14,13 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/disk/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/brick/posix"
+	"github.com/gofs/gofs/xlators/brick/snapshot"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -28,11 +28,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/brickfs"
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/disk/brickfs"
 	"github.com/gofs/gofs/internal/parse"
-	"github.com/gofs/gofs/internal/throttle"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/throttle"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
@@ -42,8 +42,8 @@ import (
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/disk/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/xlators/fop"
 )

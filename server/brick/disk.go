@@ -9,8 +9,8 @@ import (
 
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
 )
 
 // A brick whose disk has failed exits, as in GlusterFS. Its open files would keep the disk from being unmounted, and

@@ -9,9 +9,9 @@ import (
 	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/posix"
 )
 
 // maxShown bounds how many inodes, or files of one client, are listed.

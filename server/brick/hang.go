@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/internal/diskstats"
+	"github.com/gofs/gofs/internal/disk/diskstats"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/xlators/posix"
+	"github.com/gofs/gofs/xlators/brick/posix"
 )
 
 // A watchdog decides whether the brick's disk hangs. Clients cannot: a late request may wait for another client, or

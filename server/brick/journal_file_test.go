@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/brick/journal"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/journal"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/xlators/brick/snapshot"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/snapshot"
 )
 
 // A departure sends the brick to its daemon when it moves (docs/manual/moves.md). To the rest of the set a move is a

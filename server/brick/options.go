@@ -9,15 +9,15 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/logfile"
-	"github.com/gofs/gofs/internal/retention"
+	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/retention"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/server/admission"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/permit"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/xlators/witness"
+	"github.com/gofs/gofs/xlators/brick/witness"
 )
 
 // poolLog is the witness.Log of a brick, which it reaches through its daemon.

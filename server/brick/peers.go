@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"

@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick/stack"
-	"github.com/gofs/gofs/xlators/quarantine"
+	"github.com/gofs/gofs/xlators/brick/quarantine"
 )
 
 // restart tells the graph how the brick last stopped. A brick without copies has no other bricks that could blame it,

@@ -5,8 +5,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

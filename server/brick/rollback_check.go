@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/disk/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/gofs/gofs/internal/inspect"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/xlators/barrier"
+	"github.com/gofs/gofs/xlators/brick/barrier"
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/internal/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/brick/posix"
+	"github.com/gofs/gofs/xlators/brick/posix/checksum"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/posix/checksum"
 )
 
 // sampleFiles is how many files are enough to estimate the rest, since GFIDs are random.

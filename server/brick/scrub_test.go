@@ -3,11 +3,11 @@ package brick
 import (
 	"testing"
 
-	"github.com/gofs/gofs/internal/throttle"
+	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

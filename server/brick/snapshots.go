@@ -21,11 +21,11 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/brick/fragment"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix/checksum"
+	"github.com/gofs/gofs/xlators/brick/snapshot"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/fragment"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/posix/checksum"
-	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

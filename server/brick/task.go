@@ -18,9 +18,9 @@ import (
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/brick/posix"
+	"github.com/gofs/gofs/xlators/brick/snapshot"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/snapshot"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/volfile/volgen"

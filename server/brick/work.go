@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/internal/throttle"
+	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )

@@ -35,7 +35,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/internal/ballast"
+	"github.com/gofs/gofs/internal/disk/ballast"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/gofs/gofs/server/heketi"
+	"github.com/gofs/gofs/server/mgmt/heketi"
 )
 
 // listenHeketi opens the port of heketi's API, if that is switched on. serve must be called, and closes it.

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/doctor"
 )
 
-// handleLevel adds what the daemon answers about the pool's feature level (internal/feature).
+// handleLevel adds what the daemon answers about the pool's feature level (internal/rules/feature).
 func (d *daemon) handleLevel() {
 	mgmt.PoolLevel.Handle(d.routes, d.level)
 	mgmt.PoolRaiseLevel.Handle(d.routes, d.raiseLevel)

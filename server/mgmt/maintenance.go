@@ -9,7 +9,7 @@ import (
 
 	"github.com/gofs/gofs/internal/installed"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )

@@ -16,9 +16,9 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/server/admission"
-	"github.com/gofs/gofs/server/metrics"
 	"github.com/gofs/gofs/server/mgmt/activity"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/metrics"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
 )

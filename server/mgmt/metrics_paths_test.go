@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/metrics"
+	"github.com/gofs/gofs/server/mgmt/metrics"
 )
 
 func TestMetricsShowPathsOnlyToNamedAddresses(t *testing.T) {

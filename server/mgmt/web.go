@@ -15,7 +15,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/health"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/web"
+	"github.com/gofs/gofs/server/mgmt/web"
 )
 
 // WebConfig says how the web page and the REST API are served.

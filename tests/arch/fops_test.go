@@ -36,33 +36,33 @@ var (
 		{"protocol/wire/names.go", `\bOpFOP:`, notSent, "logs show a number"},
 		{"protocol/wire/message_test.go", `pair\("FOP",`, notSent, "a field that is not sent goes unnoticed"},
 		{"protocol/server/handlers.go", `\bwire\.OpFOP:`, notSent, "bricks answer ENOSYS"},
-		{"xlators/faults/", `\) FOP\(`, notCounted, "no test can have it fail"},
-		{"xlators/readonly/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
+		{"xlators/testing/faults/", `\) FOP\(`, notCounted, "no test can have it fail"},
+		{"xlators/client/readonly/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
 			"Inodelk Entrylk Release Links Decide Forget Disconnect " + // nor do these
 			"Readv Writev Fsync Flush Fallocate Seek Lk CopyFileRange Rchecksum Readdirp Close", // Open refuses
 			"a read-only volume is changed"},
 		{"xlators/freeze/", `\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " + // they change nothing
 			"Inodelk Entrylk Links Decide Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
 			"a brick changes while a snapshot is taken"},
-		{"xlators/snapshot/", `\((s \*Store|f \*file)\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " +
+		{"xlators/brick/snapshot/", `\((s \*Store|f \*file)\) FOP\(`, "Lookup Stat Readlink Statfs Find Getxattr Opendir " +
 			"Inodelk Entrylk Links Decide Forget Disconnect Readv Fsync Flush Seek Lk Rchecksum Readdirp Close",
 			"a change shows in earlier snapshots"},
-		{"xlators/upcall/", `\) FOP\(`, "Readlink Statfs Find Links Decide Inodelk Entrylk " + // they change nothing
+		{"xlators/brick/upcall/", `\) FOP\(`, "Readlink Statfs Find Links Decide Inodelk Entrylk " + // they change nothing
 			"Forget Close Fsync Flush Lk", // nor do these
 			"other clients go on with what they keep of what it changes"},
-		{"xlators/mdcache/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
+		{"xlators/client/mdcache/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
 			"Forget Disconnect",
 			"a mount goes on with what it keeps of what it changes"},
-		{"xlators/writebehind/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
+		{"xlators/client/writebehind/", `\) FOP\(`, "Readlink Statfs Find Xattrop Inodelk Entrylk Release Links Decide " +
 			"Forget Disconnect", // none is about an inode of which bricks may lack changes
 			"it overtakes changes that programs were told are done"},
 		{"client/recovery/", `\*(translator|openFile|openDir)\) FOP\(`,
 			"Xattrop Inodelk Entrylk Decide Forget Disconnect", // programs do not make these
 			"it fails in an outage, or overtakes changes that are waiting to be replayed"},
-		{"xlators/xlatortest/", `\.FOP\(`, "Links Decide", "translators may do it differently"},
+		{"xlators/testing/xlatortest/", `\.FOP\(`, "Links Decide", "translators may do it differently"},
 	}
 	filePlaces = []fopPlace{
-		{"xlators/arbiter/arbiter.go", `\) FOP\(`, "Fsync Flush Lk Close", // they are not about content
+		{"xlators/brick/arbiter/arbiter.go", `\) FOP\(`, "Fsync Flush Lk Close", // they are not about content
 			"an arbiter stores data, or answers from an empty file"},
 		{"dht/guard/file.go", `\) FOP\(`, "Flush", "a program goes on with the old copy of a file that has migrated"},
 		{"client/volume/openfile.go", `readOnlyFile\) FOP\(`,
@@ -129,7 +129,7 @@ func TestRequestsAreData(t *testing.T) {
 		if strings.Contains(text[name], "context.WithValue") && name != "xlators/xlator/answered.go" {
 			t.Errorf("%s hides a value in a context: put it in the request", name)
 		}
-		if strings.Contains(text[name], "q.Later") && !in(dir, "xlators/fop xlators/writebehind") {
+		if strings.Contains(text[name], "q.Later") && !in(dir, "xlators/fop xlators/client/writebehind") {
 			t.Errorf("%s uses fop.Req.Later, which is for write-behind: call WantsDelegation", name)
 		}
 	}

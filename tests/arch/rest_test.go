@@ -18,7 +18,7 @@ var onlyByRoot = map[string]string{
 
 // TestRESTHasAllCommands: what the command line can do, a program can do by HTTP.
 func TestRESTHasAllCommands(t *testing.T) {
-	const table = "server/web/operations.go"
+	const table = "server/mgmt/web/operations.go"
 	names, text := files(t, ".go")
 	call := regexp.MustCompile(`mgmt\.(\w+)\.(?:Call|Do)\(ctx, c\.conn`)
 	for _, name := range names {

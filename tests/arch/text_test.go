@@ -139,7 +139,7 @@ func expand(ref string) []string {
 // TestNoWaitByTheCalendar: Unix nanoseconds jump when the machine's clock is set, and so would a wait or a promise that
 // is counted in them. xlator.Instant does not. The exceptions show dates to people, or only need a unique number.
 func TestNoWaitByTheCalendar(t *testing.T) {
-	dates := []string{"server/metrics/metrics.go", "xlators/iostats/top.go", "ec/versions.go"}
+	dates := []string{"server/mgmt/metrics/metrics.go", "xlators/iostats/top.go", "ec/versions.go"}
 	names, text := files(t, ".go")
 	for _, name := range names {
 		isTest := strings.HasSuffix(name, "_test.go") || strings.HasPrefix(name, "tests/")
@@ -155,7 +155,7 @@ func TestBricksCheckTheirSyncs(t *testing.T) {
 	names, text := files(t, ".go")
 	for _, name := range names {
 		call := bare.FindString(text[name])
-		exempt := strings.HasSuffix(name, "_test.go") || name == "xlators/posix/sync.go" // which has its own check
+		exempt := strings.HasSuffix(name, "_test.go") || name == "xlators/brick/posix/sync.go" // which has its own check
 		if call != "" && in(filepath.Dir(name), "xlators/... server/...") && !exempt {
 			t.Errorf("%s calls %s; use package durable", name, call)
 		}
@@ -173,7 +173,7 @@ func TestDiskNames(t *testing.T) {
 	}
 	for _, name := range names {
 		if name == home || strings.HasSuffix(name, "_test.go") ||
-			in(filepath.Dir(name), "tests/... xlators/xlatortest volfile/volgen internal/brickid") {
+			in(filepath.Dir(name), "tests/... xlators/testing/xlatortest volfile/volgen internal/disk/brickid") {
 			continue
 		}
 		for _, literal := range literals {

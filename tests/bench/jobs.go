@@ -13,10 +13,10 @@ import (
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix"
+	"github.com/gofs/gofs/xlators/client/trash"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/locks"
-	"github.com/gofs/gofs/xlators/posix"
-	"github.com/gofs/gofs/xlators/trash"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

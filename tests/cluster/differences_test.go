@@ -173,7 +173,7 @@ func TestDifferences(t *testing.T) {
 	}
 	tests := ""
 	for _, where := range []string{"../*/*_test.go", "../../client/*/*_test.go", "../../dht/*_test.go",
-		"../../afr/*/*_test.go", "../../xlators/*/*_test.go"} {
+		"../../afr/*/*_test.go", "../../xlators/*/*_test.go", "../../xlators/*/*/*_test.go"} {
 		files, _ := filepath.Glob(where)
 		for _, name := range files {
 			code, _ := os.ReadFile(name)

@@ -25,7 +25,7 @@ import (
 var record = flag.Bool("record", false, "add what is new to testdata/next.txt")
 
 // shared are the packages whose constants, JSON fields and methods reach other processes or the disk.
-var shared = []string{"dht/layout", "internal/brickid", "internal/installed", "protocol/geo", "protocol/mgmt",
+var shared = []string{"dht/layout", "internal/disk/brickid", "internal/installed", "protocol/geo", "protocol/mgmt",
 	"protocol/snap", "protocol/wire", "server/mgmt/store", "xlators/fop", "xlators/xlator"}
 
 // inJSON are those of them whose exported structs may be sent or stored as JSON, also if they have no tags.
@@ -36,7 +36,7 @@ var inJSON = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "server/
 var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go", "client/recovery/saved.go",
 	"client/recovery/unsent.go", "client/recovery/writers.go", "client/volume/credentials.go", "csi/mounter/mounter.go",
 	"server/adopt/agent.go", "server/brick/level.go", "server/brick/rollback_check.go", "server/mgmt/pool/saved.go",
-	"server/rebalance/state.go"}
+	"server/workers/rebalance/state.go"}
 
 // packed are the structs that are stored field by field, without names.
 var packed = []string{"client/recovery unsentChange", "client/recovery victim"}

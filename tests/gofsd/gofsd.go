@@ -43,7 +43,7 @@ func BuildFrom(dir, path, ldflags string, flags ...string) error {
 // "OLDEST-NEWEST". Only the linker has work to do for that.
 func BuildRelease(path, version, levels string, flags ...string) error {
 	return BuildFrom(".", path,
-		"-s -X main.version="+version+" -X github.com/gofs/gofs/internal/feature.pretended="+levels, flags...)
+		"-s -X main.version="+version+" -X github.com/gofs/gofs/internal/rules/feature.pretended="+levels, flags...)
 }
 
 // Main is for a TestMain whose tests all need root and the binary, whose path it puts into gofs. It returns the exit

@@ -14,15 +14,15 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/client/mdcache"
+	"github.com/gofs/gofs/xlators/client/writebehind"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -9,17 +9,17 @@ import (
 
 	"github.com/gofs/gofs/afr"
 	"github.com/gofs/gofs/dht"
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/client/mdcache"
+	"github.com/gofs/gofs/xlators/client/readonly"
+	"github.com/gofs/gofs/xlators/client/shard"
+	"github.com/gofs/gofs/xlators/client/trash"
+	"github.com/gofs/gofs/xlators/client/writebehind"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/iostats"
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/readonly"
-	"github.com/gofs/gofs/xlators/shard"
-	"github.com/gofs/gofs/xlators/trash"
-	"github.com/gofs/gofs/xlators/writebehind"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

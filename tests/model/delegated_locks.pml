@@ -1,4 +1,4 @@
-// Local locks on names (afr/name_locks.go; xlators/locks/delegation.go): a lock that a client grants itself under a
+// Local locks on names (afr/name_locks.go; xlators/brick/locks/delegation.go): a lock that a client grants itself under a
 // directory's write delegation keeps a rival out, as long as a lock on the same bricks would.
 //
 // The holder begins with the delegation of three bricks, and locks and unlocks one name. The rival asks each brick for

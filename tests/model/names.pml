@@ -1,4 +1,4 @@
-// The namespace journal of a replica set: docs/design/replication.md, cluster/names and xlators/journal.
+// The namespace journal of a replica set: docs/design/replication.md, cluster/names and xlators/brick/journal.
 //
 // Three bricks hold two directories with one name each: a/x is file F, and b/y is file G. The writer renames a/x over
 // b/y. Any message may be lost, any connection may end, a disk may refuse the rename, and one brick may lose power. Both
@@ -201,7 +201,7 @@ inline decide(c) {
 
 #define IN_EFFECT(i) (record[i] == APPLIED || record[i] == APPARENT)
 
-// The brick carries out a verdict, as in xlators/journal/follow.go.
+// The brick carries out a verdict, as in xlators/brick/journal/follow.go.
 inline follow(i, v) {
 	verdict[i] = v;
 	sealed = sealed | BIT(i);
@@ -296,7 +296,7 @@ inline read(i) {
 	:: d_step { ADMITS(i) && ADMITS(j) && !created && !HAS(stale[0], i) && !HAS(stale[0], j) -> \
 		x[i] = N; x[j] = N; stale[0] = BIT(3 - i - j); created = true }
 
-// What a brick's history says: xlators/journal/outcomes.go. One that has lost its journal denies nothing.
+// What a brick's history says: xlators/brick/journal/outcomes.go. One that has lost its journal denies nothing.
 #ifdef WITHOUT_VERDICT_IN_HISTORY
 #define SAYS_DONE(i) (IN_EFFECT(i) || record[i] == OVERRULED)
 #else

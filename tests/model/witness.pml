@@ -1,4 +1,4 @@
-// A set of two with the pool's log as its witness (xlators/witness): a read never returns less than has been
+// A set of two with the pool's log as its witness (xlators/brick/witness): a read never returns less than has been
 // acknowledged, and the bricks never blame each other.
 //
 // There is one inode, whose value is the number of the change that set it. Clients connect to bricks and lose them at

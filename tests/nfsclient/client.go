@@ -2,7 +2,7 @@
 // mount: it retransmits with the same XID for ever, writes again what a server may have lost, and reclaims its locks
 // when it is notified. It caches nothing else.
 //
-// It shares no definition with server/nfs, so that the two can disagree.
+// It shares no definition with server/frontends/nfs, so that the two can disagree.
 package nfsclient
 
 import (

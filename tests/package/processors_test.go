@@ -133,8 +133,8 @@ func mountWith(t *testing.T, here, qemu, program string) {
 // on32 are packages whose tests say whether gofs works where int has 32 bits and 64-bit atomics need alignment: what is
 // on the disk, on the network, in the log, in a brick and in a daemon. They take a minute or two.
 var on32 = []struct{ packages, run string }{
-	{"./internal/brickid ./volfile/... ./protocol/mgmt ./server/mgmt/store ./server/mgmt/portmap ./server/heald " +
-		"./afr/changelog ./dht/layout ./xlators/fop ./xlators/posix", "."},
+	{"./internal/disk/brickid ./volfile/... ./protocol/mgmt ./server/mgmt/store ./server/mgmt/portmap " +
+		"./server/workers/heald ./afr/changelog ./dht/layout ./xlators/fop ./xlators/brick/posix", "."},
 	{"./server/brick ./server/mgmt", "TestServes|TestAccess|TestLost|TestOrdersAtOnce"},
 }
 

@@ -21,7 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"

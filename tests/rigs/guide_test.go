@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/tests/guide"
 )
 
@@ -163,7 +163,7 @@ seq 0 $i | cmp - log; for f in $(seq 0 $i); do cmp /shared/payload $f; done; tou
 func (s *site) upgrading(t *testing.T) {
 	s1, next := s.servers[0], feature.Newest+1
 	onHost(t, fmt.Sprintf("make package VERSION=0.11.0 BIN=%[1]s/next/bin/gofs OUT=%[1]s/next "+
-		"STAMP='-X main.version=0.11.0 -X github.com/gofs/gofs/internal/feature.pretended=0-%v'", s.shared, next))
+		"STAMP='-X main.version=0.11.0 -X github.com/gofs/gofs/internal/rules/feature.pretended=0-%v'", s.shared, next))
 	must(t, os.WriteFile(s.shared+"/writer.sh", []byte(verifyingWriter), 0o644))
 	page := guide.Open(t, "upgrading.md", func(machine, script string) (string, error) {
 		return s.shell(machine, "cd next; "+script)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/quarantine"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/quarantine"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // The scripts in this file are blackouts with something more than TestBlackout has: a program that lives on, a client

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/sim/scenario"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // A dense is one run of a sequential scenario. In the end healing has to finish, no name may be lost whose removal was

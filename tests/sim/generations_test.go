@@ -10,8 +10,8 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // wantOneGeneration heals the set, and checks that its bricks have the same empty linkto file for g, or none has one.

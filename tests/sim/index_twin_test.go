@@ -10,8 +10,8 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/tests/tier"
+	diskindex "github.com/gofs/gofs/xlators/brick/index"
 	"github.com/gofs/gofs/xlators/fop"
-	diskindex "github.com/gofs/gofs/xlators/index"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // A halfRemoval is a case of TestFileInDirectoryWhoseRemovalWasInterrupted.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // dieDuring has a new client run a command, and die when its decisive request has reached only the bricks in the mask

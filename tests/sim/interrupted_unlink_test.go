@@ -9,8 +9,8 @@ import (
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // An unlink has come to brick 2 only, which keeps the file while it is open. Brick 0 is stale, and brick 1 away. If

@@ -9,8 +9,8 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/migrate"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/tests/sim/scenario"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -33,7 +33,7 @@ type fsJournal struct {
 	// steady: the disk never loses power, and its brick never ends. Nothing is noted.
 	steady bool
 	// marksFirst: a write reaches the disk only after the marks that its file got before it, as on real bricks
-	// (xlators/posix: syncMark). Without that more can go wrong, which bricks that keep their power make up for.
+	// (xlators/brick/posix: syncMark). Without that more can go wrong, which bricks that keep their power make up for.
 	marksFirst bool
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/cluster/quorum"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

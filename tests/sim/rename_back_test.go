@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // renameBackAndOn leaves p/x as the acknowledged name of a directory. Brick old still has it as q/x, and votes in q:

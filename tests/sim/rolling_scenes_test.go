@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // A scene is a rolling reboot in which nothing is healed but what programs want. Each field has commands for sim.do,

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/dht"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/client/shard"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/shard"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -4,10 +4,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
+	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
 func TestSubvolumeConformance(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // These tests are about an arbiter that is far away, and trails (cluster/lease/trailing.go).

@@ -7,8 +7,8 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // The scripts in this file are about files that have left a set of two, where one brick still has the old copy.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/dht/layout"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // In a set of two either brick may have to serve alone next. The scripts in this file have one brick refuse what the

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // One brick has reached its limit of links, so the others take the link back. The replay must not hear that it is done.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // onWidths runs f with two clients and an idle directory, on 4 and on 16 replica sets. asked returns how many sets have

@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/server/mgmt/pairs"
 	"github.com/gofs/gofs/server/mgmt/store"
+	"github.com/gofs/gofs/xlators/brick/witness"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/witness"
 )
 
 // A pool is the log and the daemons of a volume whose sets of two have it as their witness. The state machine and the

@@ -15,12 +15,12 @@ import (
 	"github.com/gofs/gofs/ec/disperse"
 	"github.com/gofs/gofs/server/brick/stack"
 	"github.com/gofs/gofs/volfile/volgen"
-	"github.com/gofs/gofs/xlators/faults"
+	"github.com/gofs/gofs/xlators/brick/fragment"
+	"github.com/gofs/gofs/xlators/brick/witness"
+	"github.com/gofs/gofs/xlators/client/mdcache"
+	"github.com/gofs/gofs/xlators/client/writebehind"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/fragment"
-	"github.com/gofs/gofs/xlators/mdcache"
-	"github.com/gofs/gofs/xlators/witness"
-	"github.com/gofs/gofs/xlators/writebehind"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 )
 
 // sameAttributes compares what the writer knows of an inode, when all is sent, with what another client sees.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/recovery"
-	"github.com/gofs/gofs/xlators/faults"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/tests/sim/scenario"
+	"github.com/gofs/gofs/xlators/client/shard"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/shard"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

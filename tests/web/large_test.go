@@ -14,9 +14,9 @@ import (
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
-	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/web"
+	"github.com/gofs/gofs/server/mgmt/web"
 )
 
 // markup is what a hostile client calls itself.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/metrics"
+	"github.com/gofs/gofs/server/mgmt/metrics"
 	"github.com/gofs/gofs/tests/tier"
 )
 

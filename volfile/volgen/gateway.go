@@ -1,7 +1,7 @@
 package volgen
 
 import (
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // Every option of GlusterFS acts, is moot or fixed, is one of the whole cluster or is refused; never more than one of

@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
-// Witness is the value of cluster.quorum-type by which the pool's log breaks the tie in a set of two (xlators/witness).
-// It is the default for those, and means auto for any other.
+// Witness is the value of cluster.quorum-type by which the pool's log breaks the tie in a set of two
+// (xlators/brick/witness). It is the default for those, and means auto for any other.
 const Witness = "witness"
 
 // quorumType returns the rule for a replica set of which clients know so many bricks.

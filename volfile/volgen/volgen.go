@@ -14,8 +14,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/gofs/gofs/internal/feature"
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -195,7 +195,7 @@ func BrickGraph(v *Volume, i int) *volfile.Graph {
 		server.Set("loss-accepted", "on")
 	}
 	setRelayPeers(v, i, server)
-	// The brick's timeouts follow these two of the clients (internal/timeouts).
+	// The brick's timeouts follow these two of the clients (internal/rules/timeouts).
 	if value, ok := v.Options["network.ping-timeout"]; ok {
 		server.Set("ping-timeout", value)
 	}

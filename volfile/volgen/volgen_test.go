@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -180,11 +180,11 @@ func TestActingOptionsAreInTheTable(t *testing.T) {
 func TestActingOptionsAreRead(t *testing.T) {
 	homes := map[string]string{
 		"cluster/distribute": "dht", "cluster/replicate": "afr", "protocol/client": "protocol/client",
-		"storage/posix": "xlators/posix", "features/read-only": "xlators/readonly",
+		"storage/posix": "xlators/brick/posix", "features/read-only": "xlators/client/readonly",
 		"debug/io-stats": "server/brick", "mount": "client/volume",
-		"protocol/server": "server/admission", "performance/md-cache": "xlators/mdcache",
-		"features/quota": "xlators/quota", "features/trash": "xlators/trash",
-		"performance/write-behind": "xlators/writebehind", "features/shard": "xlators/shard",
+		"protocol/server": "server/admission", "performance/md-cache": "xlators/client/mdcache",
+		"features/quota": "xlators/client/quota", "features/trash": "xlators/client/trash",
+		"performance/write-behind": "xlators/client/writebehind", "features/shard": "xlators/client/shard",
 	}
 	sources := map[string]string{}
 	for typ, dir := range homes {

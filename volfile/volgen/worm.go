@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/gofs/gofs/internal/parse"
-	"github.com/gofs/gofs/internal/retention"
+	"github.com/gofs/gofs/internal/rules/retention"
 	"github.com/gofs/gofs/volfile"
 )
 

@@ -16,8 +16,8 @@ func (id *AppendID) Then(next *AppendID) *AppendID {
 	return &AppendID{next.Client, next.Number, id.Length + next.Length}
 }
 
-// The xattrs with a file's receipts, in the format of internal/receipt. A Getxattr that is not Internal returns them as
-// they stand at the file's present size, and an empty list rather than ENODATA.
+// The xattrs with a file's receipts, in the format of internal/rules/receipt. A Getxattr that is not Internal returns
+// them as they stand at the file's present size, and an empty list rather than ENODATA.
 const (
 	// ReceiptsXattr is healed with the data. It has the same suffix as ChecksumXattr, for the same reason.
 	ReceiptsXattr = "trusted.glusterfs.gofs-appends.stime"

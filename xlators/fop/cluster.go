@@ -180,13 +180,13 @@ type ReleaseItem struct {
 	NoUnlock bool
 	Undo     []Xattr // XattropAdd32 deltas, negative ones usually
 	// MarksLeft is how many dirty marks were added under the lock, and are not undone: they stay for the healer. The
-	// changes that they announced are over all the same (xlators/upcall).
+	// changes that they announced are over all the same (xlators/brick/upcall).
 	MarksLeft uint32
 	// EntryDelete as in XattropReq.
 	EntryDelete []string
 	// Covers are the pending counters for data that were raised under the lock, and Missed the ranges that were changed
-	// under it. The bricks that these counters blame lack no more than those ranges (xlators/regions). Missed without
-	// Covers adds to the known regions.
+	// under it. The bricks that these counters blame lack no more than those ranges (xlators/brick/regions). Missed
+	// without Covers adds to the known regions.
 	Covers []Xattr
 	Missed []Span
 	// FoundClean are the names in Covers whose bricks the client has seen without a dirty mark for data, since it

@@ -34,7 +34,7 @@ type Answer struct {
 	Outcome Outcome // for DecideOutcome
 }
 
-// BusyReq reports a piece of background work (internal/throttle).
+// BusyReq reports a piece of background work (internal/rules/throttle).
 type BusyReq struct {
 	Req
 	Took  time.Duration
@@ -192,7 +192,7 @@ type QuarantineReq struct {
 	Do QuarantineAction
 }
 
-// WitnessAction is what a WitnessReq asks of a brick in a set of two (xlators/witness).
+// WitnessAction is what a WitnessReq asks of a brick in a set of two (xlators/brick/witness).
 type WitnessAction uint8
 
 const (

@@ -2,7 +2,7 @@
 // fop.
 //
 // It imports nothing of gofs, and everything above it uses these types. Only protocol/wire knows their form on the
-// network, only xlators/posix their form on a disk.
+// network, only xlators/brick/posix their form on a disk.
 //
 // Conventions:
 //   - An inode is named by its GFID; a directory entry by (Parent, Name). No path ever appears.

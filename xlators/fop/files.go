@@ -217,7 +217,7 @@ type LkReq struct {
 	End   uint64 // inclusive; MaxInt64 and above: to the end of the file, for ever
 	Flock bool   // a flock(2) lock: independent of POSIX locks
 	// Reclaim, with LkSet, takes a lock again that a program believes it holds. It fails with ENOLCK unless the bricks
-	// know that no other program has had a conflicting lock since (xlators/locks/reclaim.go).
+	// know that no other program has had a conflicting lock since (xlators/brick/locks/reclaim.go).
 	Reclaim bool
 	// Listing, with Reclaim, is the LkReply.Listing with which the brick last granted the lock, or NoListing. With 0, a
 	// brick that has restarted relies on the sender to know that the lock was valid until then.

@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// The messages and xattrs of dispersed sets. docs/design/dispersal.md describes the protocol, xlators/fragment is the
-// brick's side of it, and package ec is the client's. Spans and sizes are in bytes of the file, not of a fragment.
+// The messages and xattrs of dispersed sets. docs/design/dispersal.md describes the protocol, xlators/brick/fragment is
+// the brick's side of it, and package ec is the client's. Spans and sizes are in bytes of the file, not of a fragment.
 
 // GlusterFS's xattrs on the bricks of a dispersed set. All numbers are 64 bits wide and big-endian.
 const (

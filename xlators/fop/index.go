@@ -1,7 +1,8 @@
 package fop
 
-// Directories that exist on no disk: the lists of what may need healing. xlators/index answers Opendir and Readdirp for
-// them. Each entry is named as an inode's GFID in canonical form, and of its attributes only Iatt.GFID is known.
+// Directories that exist on no disk: the lists of what may need healing. xlators/brick/index answers Opendir and
+// Readdirp for them. Each entry is named as an inode's GFID in canonical form, and of its attributes only Iatt.GFID is
+// known.
 var (
 	// IndexPending lists inodes that blame some brick for missing changes.
 	IndexPending = GFID{'g', 'o', 'f', 's', 'i', 'n', 0xf1, 'd', 0xe0, 'x', 0, 0, 0, 0, 0, 1}

@@ -159,7 +159,7 @@ type GetxattrReq struct {
 	Req
 	GFID GFID
 	Name string
-	// Internal allows names that are hidden from programs: see xlators/posix/visible.go.
+	// Internal allows names that are hidden from programs: see xlators/brick/posix/visible.go.
 	Internal bool
 }
 

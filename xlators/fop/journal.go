@@ -5,9 +5,9 @@ import (
 	"syscall"
 )
 
-// The messages of the namespace journal. docs/design/replication.md describes the protocol, xlators/journal is the
-// brick's side of it, and cluster/names is the client's. A set of bricks is a bit mask in which bit i stands for brick
-// i.
+// The messages of the namespace journal. docs/design/replication.md describes the protocol, xlators/brick/journal is
+// the brick's side of it, and cluster/names is the client's. A set of bricks is a bit mask in which bit i stands for
+// brick i.
 
 const (
 	// ErrSealed is a brick's answer to an operation whose epoch is not open there. The operation had no effect.
@@ -138,7 +138,7 @@ type Verdict struct {
 	Complete bool
 }
 
-// EpochPhase is the state of an epoch on one brick. Package xlators/journal has the transitions.
+// EpochPhase is the state of an epoch on one brick. Package xlators/brick/journal has the transitions.
 type EpochPhase uint8
 
 const (

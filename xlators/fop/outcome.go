@@ -1,5 +1,7 @@
 package fop
 
+import "bytes"
+
 // A RequestID identifies a program's link, unlink, rmdir or rename in all its attempts, so that the client can ask for
 // the outcome after a lost reply (docs/design/lost-replies.md). It is immutable.
 type RequestID struct {
@@ -10,6 +12,18 @@ type RequestID struct {
 // RemovalOf returns the ID that stands for any program's unlink, rmdir or rename that takes a name from the inode
 // g. Only OutcomeDone means something for it: g has lost a name, and so its creation had taken effect.
 func RemovalOf(g GFID) *RequestID { return &RequestID{Number: g.Ino()} }
+
+// notePrefix tells notes from the IDs of namespace operations, whose header may come with an open too.
+const notePrefix = "gofsnote"
+
+// NoteID returns the ID of the note about a change of a file's data (xlators/brick/journal/notes.go).
+func NoteID(id RequestID) *RequestID {
+	copy(id.Client[:], notePrefix)
+	return &id
+}
+
+// IsNote reports whether the ID is one that NoteID returns.
+func (id *RequestID) IsNote() bool { return bytes.HasPrefix(id.Client[:], []byte(notePrefix)) }
 
 // An Outcome is what a brick, a set or a volume knows about the attempts at a request.
 type Outcome uint8

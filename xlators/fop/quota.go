@@ -57,7 +57,8 @@ func (u Usage) Max(v Usage) Usage {
 // Space returns the usage in the terms of a limit.
 func (u Usage) Space() Space { return Space{Bytes: u.Bytes, Inodes: u.Files + u.Dirs} }
 
-// QuotaReq either asks about one inode, or renews the client's reservations. xlators/quota describes the protocol.
+// QuotaReq either asks about one inode, or renews the client's reservations. xlators/client/quota describes the
+// protocol.
 type QuotaReq struct {
 	Req
 	// Of is the inode to ask about. If it is zero, the request is a renewal.

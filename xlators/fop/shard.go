@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// The on-disk names of sharding. Package xlators/shard gives them their meaning, and docs/design/disk-format.md their
-// layouts.
+// The on-disk names of sharding. Package xlators/client/shard gives them their meaning, and docs/design/disk-format.md
+// their layouts.
 const (
 	// ShardXattr is the size of a file's shards. A file is sharded if and only if it has this xattr.
 	ShardXattr = ShardPrefix + "block-size"

@@ -1,7 +1,7 @@
 package fop
 
-// A Batch is one message of the stream that copies a running brick to another directory (xlators/snapshot/send.go).
-// The receiver applies its fields in their order.
+// A Batch is one message of the stream that copies a running brick to another directory
+// (xlators/brick/snapshot/send.go). The receiver applies its fields in their order.
 type Batch struct {
 	Deleted []SnapshotID // snapshots that the receiver is to delete, if it has them
 	// Take, if not nil, says that the receiver now equals this snapshot, and is to take it.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/mem"
+	"github.com/gofs/gofs/xlators/testing/mem"
+	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
-	"github.com/gofs/gofs/xlators/xlatortest"
 )
 
 // open makes io-stats over memory.

@@ -5,9 +5,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/xlators/brick/journal"
+	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/journal"
-	"github.com/gofs/gofs/xlators/locks"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

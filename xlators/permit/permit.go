@@ -25,7 +25,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/tests/tier"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/posix"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

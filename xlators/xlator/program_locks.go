@@ -23,7 +23,7 @@ func CheckLocks(ctx context.Context, f File) error {
 //  1. The open has no effects and needs no permission. The program's own open, whose flags these are, has already
 //     created or truncated the file, and a chmod since then does not revoke it.
 //  2. A lock is reclaimed, never requested anew or waited for. That it is free proves nothing, since another program
-//     may have taken and released it. Only the bricks can tell (xlators/locks/reclaim.go).
+//     may have taken and released it. Only the bricks can tell (xlators/brick/locks/reclaim.go).
 //  3. The caller gets the file with all of its locks, or no file. EBADFD means that a lock is lost, and the program's
 //     I/O must fail. ENOTCONN decides nothing, and the caller may try again.
 //

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/xlators/brick/witness"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/witness"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/brickfs"
-	"github.com/gofs/gofs/internal/brickid"
+	"github.com/gofs/gofs/internal/disk/brickfs"
+	"github.com/gofs/gofs/internal/disk/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/usagefile"
+	"github.com/gofs/gofs/internal/disk/usagefile"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"

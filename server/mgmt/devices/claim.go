@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/brickfs"
+	"github.com/gofs/gofs/internal/disk/brickfs"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"

@@ -15,14 +15,14 @@ import (
 	"github.com/pkg/xattr"
 
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/disk/healindex"
 	"github.com/gofs/gofs/internal/durable"
-	"github.com/gofs/gofs/internal/healindex"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/disk/usagefile"
 	"github.com/gofs/gofs/internal/durable"
-	"github.com/gofs/gofs/internal/usagefile"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/snapshots"

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/internal/project"
+	"github.com/gofs/gofs/internal/disk/project"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 

@@ -1,6 +1,6 @@
 // Package gateways is the daemon's part in moving GlusterFS's clients from one gateway to another. It tells its node's
 // gateway where to send clients, passes takeovers on to all nodes, and keeps the lists of locked files in the pool's
-// configuration. Package server/gateway explains the protocol.
+// configuration. Package server/frontends/gateway explains the protocol.
 package gateways
 
 import (
@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/mgmt"

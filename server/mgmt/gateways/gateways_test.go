@@ -3,7 +3,7 @@ package gateways
 import (
 	"testing"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile/volgen"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/doctor"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/events"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/pool"

@@ -1,5 +1,5 @@
 // Package pairs readmits the brick of a set of two that has caught up with its partner. It is the daemon's part of the
-// protocol in xlators/witness, and reaches the bricks and the log only through a Pool.
+// protocol in xlators/brick/witness, and reaches the bricks and the log only through a Pool.
 package pairs
 
 import (

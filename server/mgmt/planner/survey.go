@@ -8,8 +8,8 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/doctor"
+	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/store"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// A brick of a set of two serves alone only if the pool's log agrees (xlators/witness). A pool of two servers has one
-// voter, so such a set can go on without that server only if it has passed its vote on, or after a
+// A brick of a set of two serves alone only if the pool's log agrees (xlators/brick/witness). A pool of two servers has
+// one voter, so such a set can go on without that server only if it has passed its vote on, or after a
 // recovery.
 
 // PassVote is called before the daemon stops. If this node is the only voter and there are pairs, it gives its vote to

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"

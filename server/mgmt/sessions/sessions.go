@@ -1,5 +1,5 @@
 // Package sessions is the daemon's part of geo-replication: pairing two volumes, running the rounds, and swapping the
-// roles. The files themselves are read and written by worker processes (server/georep).
+// roles. The files themselves are read and written by worker processes (server/workers/georep).
 //
 // A round goes like this (rounds.go on the primary, secondary.go on the secondary):
 //

@@ -1,5 +1,5 @@
 // Package snapshots carries out the commands about snapshots, runs their schedules, and rebuilds them on bricks that
-// lack them. docs/manual/snapshots.md is for administrators, and xlators/snapshot is a brick's part.
+// lack them. docs/manual/snapshots.md is for administrators, and xlators/brick/snapshot is a brick's part.
 //
 // The configuration says which snapshots exist and which bricks hold them. Deleting, activating and restoring are one
 // entry in the pool's log each, which the bricks follow, however much later. Only taking a snapshot needs the bricks at

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/internal/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/pool"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // An Address is a floating address. It goes round these states, of which package addresses explains the timing:

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // A Command is one change of the state: a log entry. Exactly one field but ID and Events is set.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // raiseLevel gives the pool and its volumes a higher feature level, which every node must support.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
-// A Pair is the log's record of a set of two, whose witness it is. Package xlators/witness has the protocol.
+// A Pair is the log's record of a set of two, whose witness it is. Package xlators/brick/witness has the protocol.
 type Pair struct {
 	// Current are the bricks that have every acknowledged change. None: that is not known, and clients need both.
 	Current []Holder `json:"current,omitempty"`

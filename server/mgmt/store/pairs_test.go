@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // Each case begins with a new, empty volume on bricks a and b. A step that starts with "!" has to be refused.

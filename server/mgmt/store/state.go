@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gofs/gofs/internal/feature"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // A State is the configuration at one point of the log. It is never changed: commands

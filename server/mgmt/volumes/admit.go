@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 )
 
 // A client that does not know a new brick changes files on the others alone, without blaming the new one. If the new

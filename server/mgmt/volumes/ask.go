@@ -9,8 +9,8 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 )
 
 // An answer is what one brick answered.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 )
 
 // checkCopies refuses if the bricks at leaving, which are to leave the volume or to be emptied, may have the only good

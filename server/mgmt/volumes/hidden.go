@@ -9,8 +9,8 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 )
 
 // A new copy is empty, and no file may be changed without a quorum of good copies. If clients knew all new copies of a

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gofs/gofs/internal/timeouts"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 	"github.com/gofs/gofs/xlators/fop"
 )
 

@@ -10,11 +10,11 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pairs"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 )
 
-// A witness connects this node's bricks in sets of two with the pool's log (xlators/witness).
+// A witness connects this node's bricks in sets of two with the pool's log (xlators/brick/witness).
 type witness struct{ vs *Volumes }
 
 const (

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/server/safety"
 )
 
 // A repair is a replace-brick that no person has asked for, so it is more careful (safety.Report.MayRepair), and

@@ -1,0 +1,471 @@
+package rebalance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/rules/throttle"
+	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
+)
+
+// A mover is what a walk needs of a migrate.Mover.
+type mover interface {
+	Migrate(ctx context.Context, parent fop.GFID, name string, rest migrate.Rest) (bool, uint64, error)
+	MigrateSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (int, uint64, []string)
+	BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error)
+	FixLayout(ctx context.Context, dir fop.GFID) error
+	Arrange(ctx context.Context, dir fop.GFID) error
+	Rearrange(ctx context.Context, dir fop.GFID) error
+	Contents(ctx context.Context, dir fop.GFID, subvolumes []string) (*migrate.Contents, error)
+	Plan(ctx context.Context, dir fop.GFID, path string, subvolumes []string) (*migrate.Contents, bool, error)
+	FilesNamed(ctx context.Context, parent fop.GFID, name string) (subvolumes []string)
+	NamesTwice(dir fop.GFID) []string
+	Busy(ctx context.Context, q *fop.BusyReq, subvolumes ...int) fop.BusyReply
+	Offline() []string
+	Used(ctx context.Context, subvolumes []string) (inodes, bytes uint64)
+}
+
+// walker walks through the volume once with one graph.
+type walker struct {
+	*process
+	volume mover
+	top    xlator.Xlator
+}
+
+const (
+	// passes is how often the volume is walked through if files are in use, before they are left where they are. A
+	// drain goes on until a walk finds nothing (state.isDrained).
+	passes = 3
+	// betweenPasses is the pause before files that were in use are tried again.
+	betweenPasses = 5 * time.Second
+	// patience is how long a subvolume that is offline is waited for before each try.
+	patience = 2 * time.Second
+	// connecting is the pause between two looks whether all subvolumes are there, before the work begins.
+	connecting = 50 * time.Millisecond
+)
+
+// walk returns when all is done. An error means that the work cannot go on.
+func (w *walker) walk(ctx context.Context) error {
+	if err := w.awaitAll(ctx); err != nil {
+		return err
+	}
+	for {
+		top, names, err := w.begin(ctx)
+		if fop.IsGone(err) {
+			return nil // a program has removed it
+		} else if err != nil {
+			return err
+		}
+		if !w.state.isMeasured() {
+			w.state.setExtent(w.measure(ctx, top, names))
+		}
+		at, pass := w.state.position()
+		if err := w.directory(ctx, top, names, at[min(len(names), len(at)):]); err != nil {
+			return err
+		}
+		files, last, again := w.state.leftOver()
+		if w.cfg.Kind != mgmt.Drain && (!again || pass+1 >= passes) || w.state.isDrained() {
+			return nil
+		} else if files == 0 {
+			w.state.nextPass()
+			continue
+		}
+		w.state.count(func(p *mgmt.JobProgress) {
+			p.Waiting = fmt.Sprintf("%d files could not be moved yet, such as %s", files, last)
+		})
+		if err := sleep.For(ctx, betweenPasses); err != nil {
+			return err
+		}
+		w.state.nextPass()
+	}
+}
+
+// awaitAll waits until all subvolumes are connected, and says which are not.
+func (w *walker) awaitAll(ctx context.Context) error {
+	begin := time.Now()
+	for {
+		unreachable := w.volume.Offline()
+		w.state.count(func(p *mgmt.JobProgress) {
+			if p.Waiting = ""; len(unreachable) > 0 {
+				p.Waiting = "Its process is connecting to the bricks"
+			}
+			if len(unreachable) > 0 && time.Since(begin) > patience {
+				p.Waiting = w.notConnected(unreachable)
+			}
+		})
+		if len(unreachable) == 0 {
+			return nil
+		}
+		if err := sleep.For(ctx, connecting); err != nil {
+			return err
+		}
+	}
+}
+
+// notConnected advises on offline subvolumes; the daemon substitutes the names of their bricks. It does not suggest
+// removing a replica set, whose remaining bricks still hold files.
+func (w *walker) notConnected(subvolumes []string) string {
+	if strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-replicate-") ||
+		strings.HasPrefix(subvolumes[0], w.cfg.VolfileID+"-disperse-") {
+		return fmt.Sprintf("It will resume when these replica sets have a quorum: %s. For each brick that is "+
+			"permanently lost (which loses any changes that only it has), "+
+			"run: gofs volume replace-brick %s BRICK NEW-BRICK commit force",
+			strings.Join(subvolumes, ", "),
+			w.cfg.VolfileID)
+	}
+	return fmt.Sprintf("It will resume when these bricks are available: %s. If they are permanently lost, accept the "+
+		"loss of their files, stop it and run: gofs volume remove-brick %s %s force",
+		strings.Join(subvolumes, ", "), w.cfg.VolfileID, subvolumes[0])
+}
+
+// begin finds the directory with which the walk begins. names lead there from the root.
+func (w *walker) begin(ctx context.Context) (dir fop.GFID, names []string, err error) {
+	names = strings.FieldsFunc(w.cfg.Directory, func(r rune) bool { return r == '/' })
+	dir = fop.RootGFID
+	for i, name := range names {
+		err := w.untilThere(ctx, dir, names[:i], func() error {
+			r, err := w.top.Lookup(ctx, &fop.LookupReq{Req: own, Parent: dir, Name: name})
+			if err == nil && !r.Iatt.IsDir() {
+				return syscall.ENOENT
+			} else if err == nil {
+				dir = r.Iatt.GFID
+			}
+			return err
+		})
+		if err != nil {
+			return dir, nil, err
+		}
+	}
+	return dir, names, nil
+}
+
+// own is the header of the process's own requests.
+var own = fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
+
+// directory rebalances the tree at the path names. resume is the relative path of the checkpoint: earlier directories
+// are done, and so are the files in its ancestors.
+func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []string) error {
+	w.orders.awaitResume(ctx)
+	var in *migrate.Contents
+	relayout := false
+	err := w.whileThere(ctx, dir, names, func() (err error) {
+		if w.cfg.DryRun {
+			if len(resume) == 0 {
+				err = w.state.arrive(names)
+			}
+			if err == nil {
+				in, relayout, err = w.volume.Plan(ctx, dir, path.Join(names...), w.cfg.Subvolumes)
+			}
+		} else if len(resume) > 0 {
+			in, err = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
+		} else if in, err = w.filesOf(ctx, dir, names); err == nil && in.Needless > 0 {
+			err = w.volume.Rearrange(ctx, dir)
+		} else if err == nil {
+			err = w.volume.Arrange(ctx, dir)
+		}
+		return err
+	})
+	if errors.Is(err, errUnarranged) {
+		w.state.remark("/"+path.Join(names...), err)
+		err = nil
+		if in == nil { // its own files have not moved; those below it still can
+			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ })
+			in, _ = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
+		}
+	}
+	if err != nil || in == nil {
+		return err
+	}
+	if len(resume) == 0 {
+		w.state.countFound(in)
+		w.tellNamesTwice(ctx, dir, names)
+	}
+	if len(resume) == 0 && w.cfg.DryRun {
+		w.note(in, relayout)
+	}
+	for _, d := range in.Dirs {
+		var below []string
+		if len(resume) > 0 {
+			if d.Name < resume[0] {
+				continue
+			}
+			if d.Name == resume[0] {
+				below = resume[1:]
+			}
+		}
+		if !w.cfg.DryRun { // a layout follows from the directory's path, which dht learns so; an error comes again
+			w.top.Lookup(ctx, &fop.LookupReq{Req: own, Parent: dir, Name: d.Name})
+		}
+		if err := w.directory(ctx, d.GFID, append(slices.Clone(names), d.Name), below); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// filesOf gives each subvolume its range of a directory, and moves the files that belong elsewhere.
+func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*migrate.Contents, error) {
+	if err := w.state.arrive(names); err != nil {
+		return nil, fmt.Errorf("the state cannot be saved: %w", err)
+	}
+	end, err := w.volume.BeginMoves(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	if err := w.volume.FixLayout(ctx, dir); errors.Is(err, directory.ErrFixed) {
+		w.state.remark("/"+path.Join(names...), err)
+	} else if err != nil {
+		return nil, err
+	}
+	in, err := w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
+	if err != nil {
+		return nil, err
+	}
+	if w.cfg.Kind != mgmt.FixLayout {
+		for _, err := range in.Stuck {
+			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ }) // else a drain would end without that file
+			w.state.problem("/"+path.Join(names...), err)
+		}
+		w.moveFiles(ctx, dir, names, in)
+	}
+	if ctx.Err() != nil { // the next process begins with this directory
+		return nil, ctx.Err()
+	}
+	return in, nil
+}
+
+// tellNamesTwice reports the names that exist as different files on several subvolumes. After a move, applications may
+// see a different one of them.
+func (w *walker) tellNamesTwice(ctx context.Context, dir fop.GFID, names []string) {
+	for _, name := range w.volume.NamesTwice(dir) {
+		if err := w.checkOnce(ctx, dir, name); err != nil {
+			w.state.remark("/"+path.Join(append(slices.Clone(names), name)...), err)
+		}
+	}
+}
+
+// checkOnce returns locate.ErrTwice, with the subvolumes, if several have a file with a name.
+func (w *walker) checkOnce(ctx context.Context, dir fop.GFID, name string) error {
+	if on := w.volume.FilesNamed(ctx, dir, name); len(on) > 1 {
+		return fmt.Errorf("%w: %s", locate.ErrTwice, strings.Join(on, ", "))
+	}
+	return nil
+}
+
+// note counts what a rebalance of a directory would do.
+func (w *walker) note(in *migrate.Contents, relayout bool) {
+	w.state.count(func(p *mgmt.JobProgress) {
+		if relayout {
+			p.Layouts++
+		}
+		if w.cfg.Kind != mgmt.FixLayout {
+			for _, g := range in.Misplaced {
+				p.Files += uint64(len(g.Names))
+			}
+			p.Bytes += in.Bytes
+		}
+	})
+}
+
+var errUnarranged = errors.New("not all of its entries could be placed on their subvolumes; a brick may be full")
+
+// goneTries is how often a step is tried that misses a name in a directory which is there.
+const goneTries = 3
+
+// whileThere is untilThere, except that it succeeds if the directory has been removed. A step fails with the same errno
+// if only one entry disappears, so it is retried a few times before it ends in errUnarranged.
+func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
+	for try := 1; ; try++ {
+		err := w.untilThere(ctx, dir, names, do)
+		if !fop.IsGone(err) {
+			return err
+		}
+		if _, err := w.top.Stat(ctx, &fop.StatReq{Req: own, GFID: dir}); fop.IsGone(err) {
+			return nil
+		}
+		if try == goneTries {
+			return fmt.Errorf("%w: %v", errUnarranged, err)
+		}
+	}
+}
+
+// untilThere repeats a step for as long as a subvolume is offline or the directory is busy.
+func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
+	for {
+		err := do()
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if e := fop.Errno(err); e != syscall.ENOTCONN && e != syscall.EAGAIN && e != syscall.EIO {
+			w.state.count(func(p *mgmt.JobProgress) { p.Waiting = "" })
+			return err
+		}
+		w.state.count(func(p *mgmt.JobProgress) {
+			p.Waiting = fmt.Sprintf("/%s cannot be rebalanced now: %v", path.Join(names...), err)
+			if unreachable := w.volume.Offline(); len(unreachable) > 0 {
+				p.Waiting = w.notConnected(unreachable)
+			}
+		})
+		if err := sleep.For(ctx, patience); err != nil {
+			return err
+		}
+	}
+}
+
+// together is how many small files are moved at once, at most.
+const together = 64
+
+// moveFiles moves files of a directory to where they belong: small ones many at a time, then the others.
+func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in *migrate.Contents) {
+	var parts []migrate.Group
+	misplaced := 0
+	for _, g := range in.Misplaced {
+		misplaced += len(g.Names)
+		for some := range slices.Chunk(g.Names, together) {
+			parts = append(parts, migrate.Group{From: g.From, To: g.To, Names: some})
+		}
+	}
+	w.state.beginShare(in, misplaced)
+	var mu sync.Mutex
+	others := map[string]migrate.Group{}
+	atOnce := w.orders.atOnce()
+	each(ctx, max(1, atOnce/4), parts, func(g migrate.Group) {
+		left := w.moveSmall(ctx, dir, g)
+		mu.Lock()
+		defer mu.Unlock()
+		for _, name := range left {
+			others[name] = g
+		}
+	})
+	each(ctx, atOnce, slices.Sorted(maps.Keys(others)), func(name string) {
+		w.moveFile(ctx, dir, names, name, others[name])
+	})
+}
+
+// mostWork is how long a slow disk can need to move so many files and bytes. If a piece takes longer, it has waited for
+// locks or behind applications. A rest for that time too would leave a few busy files a minute.
+func mostWork(files int, size uint64) time.Duration {
+	const perPiece, perFile, perKiB = 200 * time.Millisecond, 50 * time.Millisecond, 2 * time.Millisecond
+	return perPiece + time.Duration(files)*perFile + time.Duration(size>>10)*perKiB
+}
+
+// rest follows a piece of work on the files of g, and reports whether applications are using their bricks.
+func (w *walker) rest(ctx context.Context, g migrate.Group, took time.Duration, size uint64) (beside bool) {
+	beside = throttle.Rest(ctx, w.orders.asking(func(ctx context.Context, q *fop.BusyReq) fop.BusyReply {
+		return w.volume.Busy(ctx, q, g.From, g.To)
+	}), took)
+	w.orders.keepToLimit(ctx, size)
+	return beside
+}
+
+// each calls f for all items, atOnce at the same time, until ctx ends.
+func each[T any](ctx context.Context, atOnce int, items []T, f func(T)) {
+	var working sync.WaitGroup
+	todo := make(chan T)
+	for range min(atOnce, len(items)) {
+		working.Go(func() {
+			for item := range todo {
+				f(item)
+			}
+		})
+	}
+	for _, item := range items {
+		if ctx.Err() != nil {
+			break
+		}
+		todo <- item
+	}
+	close(todo)
+	working.Wait()
+}
+
+// moveSmall moves the small ones of some files, and returns the others.
+func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (others []string) {
+	begin := time.Now()
+	moved, size, others := w.volume.MigrateSmall(ctx, dir, g)
+	w.state.count(func(p *mgmt.JobProgress) {
+		p.Files += uint64(moved)
+		p.Bytes += size
+	})
+	w.state.countTried(len(g.Names) - len(others))
+	w.rest(ctx, g, min(time.Since(begin), mostWork(len(g.Names), size)), size)
+	w.orders.awaitResume(ctx)
+	return others
+}
+
+// moveFile moves one of the files of g.
+func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, name string, g migrate.Group) {
+	var rested xlator.Instant // the work since then has not been reported to the throttle
+	rested.Set(time.Now())
+	var firstPiece sync.Once
+	var endLarge func() // nil: the file is not copied in pieces
+	rest := func(took time.Duration, bytes uint64) bool {
+		firstPiece.Do(func() { endLarge = w.state.beginLarge() })
+		beside := w.rest(ctx, g, took, bytes)
+		w.state.countCopied(bytes)
+		rested.Set(time.Now())
+		return beside
+	}
+	moved, size, err := w.volume.Migrate(ctx, dir, name, rest)
+	for errors.Is(err, fop.ErrDegraded) && w.awaitBricks(ctx, path.Join(path.Join(names...), name)) {
+		moved, size, err = w.volume.Migrate(ctx, dir, name, rest)
+	}
+	if endLarge != nil {
+		endLarge()
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	w.state.countTried(1)
+	if !moved && err == nil {
+		err = w.checkOnce(ctx, dir, name)
+	}
+	w.state.count(func(p *mgmt.JobProgress) {
+		switch {
+		case moved:
+			p.Waiting = ""
+			p.Files++
+			p.Bytes += size
+		case errors.Is(err, migrate.ErrInUse), errors.Is(err, migrate.ErrFull), errors.Is(err, migrate.ErrNames),
+			errors.Is(err, migrate.ErrXattrs):
+			p.Skipped++
+		case err != nil:
+			p.Failed++
+		}
+	})
+	if err != nil {
+		w.state.problem("/"+path.Join(append(slices.Clone(names), name)...), err)
+	}
+	if endLarge != nil { // its pieces have kept to the limit
+		size = 0
+	}
+	w.rest(ctx, g, min(time.Since(rested.Get()), mostWork(1, size)), size)
+	w.orders.awaitResume(ctx) // not between pieces: the file's locks would be kept
+}
+
+// awaitBricks pauses before another attempt to move a file to or from a degraded set, and shows the reason in the
+// status. It returns false if ctx ends.
+func (w *walker) awaitBricks(ctx context.Context, file string) bool {
+	w.state.count(func(p *mgmt.JobProgress) {
+		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
+			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
+	})
+	sleep.For(ctx, patience)
+	w.orders.awaitResume(ctx)
+	return ctx.Err() == nil
+}
