@@ -63,11 +63,13 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 	look := g.BeginLook(v)
 	with := *q
 	with.Flags &^= syscall.O_TRUNC
+	// Two shortcuts ask fewer bricks. If one turns out to be outdated, its file stays open until all bricks have been
+	// asked, since the file may lose its last name meanwhile.
 	sound := r.leases.SoundFor(q.GFID, v)
 	if q.Flags&syscall.O_ACCMODE == syscall.O_RDONLY && sound != 0 && g.Format.Needed() == 1 {
 		reply, err := r.openSingle(ctx, with, g.Prefer(q.GFID, sound), v)
 		if err == nil && look.Outdated() {
-			defer reply.File.Close() // afterwards: the file may lose its last name meanwhile
+			defer reply.File.Close()
 		} else if err == nil || !members.TryAnother(err) {
 			return reply, err
 		}
@@ -76,82 +78,99 @@ func (r *replicate) open(ctx context.Context, q *fop.OpenReq, waited bool) (*xla
 		if reply := r.openAhead(ctx, with, v); reply != nil && !look.Outdated() {
 			return reply, nil
 		} else if reply != nil {
-			defer reply.File.Close() // as above
+			defer reply.File.Close()
 		}
 	}
-	with.Want, with.WatchMarks = slices.Concat(q.Want, g.Marks), true
-	if g.Format.Needed() == 1 {
-		with.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
-	}
-	answers := members.Ask(v.Up, func(i int) (*xlator.OpenReply, error) {
-		one := with
-		return g.Children[i].Open(ctx, &one)
-	})
-	s := &read.Survey{Clean: sound == v.Up && !look.Outdated(), Marks: g.Matrix()}
-	f := &file{r: r.replicaSet, flags: with.Flags}
-	var gone, moved set // moved have fenced the file
-	for i, a := range answers.Each {
-		if a.Err != nil {
-			if fop.IsGone(a.Err) {
-				gone |= quorum.Of(i)
-			} else if fop.IsMoved(a.Err) {
-				moved |= quorum.Of(i)
-			}
-			continue
-		}
-		f.files[i] = a.Reply.File
-		s.Replies[i] = &fop.LookupReply{Iatt: a.Reply.Iatt, Xattrs: a.Reply.Xattrs, Content: a.Reply.Content,
-			HasContent: a.Reply.Content != nil}
-		s.Present |= quorum.Of(i)
-		s.Iatt = &s.Replies[i].Iatt
-		g.EnterMarks(&s.Marks, i, a.Reply.Xattrs)
-	}
-	if !g.Quorum.Entitles(g.Quorum.Excusing(s.Present, gone|moved)) {
-		f.closeAll()
-		if !waited && s.Present != 0 && gone != 0 {
-			r.reader.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
+	o := r.openOnline(ctx, with, v)
+	o.Clean = sound == v.Up && !look.Outdated()
+	if !g.Quorum.Entitles(g.Quorum.Excusing(o.Present, o.gone|o.moved)) {
+		o.file.closeAll()
+		if !waited && o.Present != 0 && o.gone != 0 {
+			r.reader.AwaitRemovers(ctx, &q.Req, q.GFID, o.Present)
 			return r.open(ctx, q, true)
 		}
-		errs := answers.Errs()
-		why := g.Explained(g.Verdict(g.All(), errs), q.GFID, "", errs)
-		return nil, members.LackedBy(q.GFID, s.Present, gone, why)
+		errs := o.answers.Errs()
+		return nil, members.LackedBy(q.GFID, o.Present, o.gone, g.Explained(g.Verdict(g.All(), errs), q.GFID, "", errs))
 	}
-	if err := r.reader.CheckNotRemoved(ctx, q.GFID, &s.Marks, gone); err != nil {
-		f.closeAll()
-		return nil, err
-	}
-	if g.Quorum.Met(moved) { // only the copies that refused may know that the others are stale
-		var err error
-		if s, err = r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID, Want: q.Want}, v); err != nil {
-			f.closeAll()
-			return nil, err
-		}
-	}
-	reply, err := r.reader.Answer(ctx, &fop.LookupReq{Req: q.Req, Want: q.Want}, s)
-	if fop.IsDown(err) && moved != 0 {
-		// Most copies have no fence, so this one has missed its removal. It refuses applications until it is healed,
-		// and may be the only one with good data.
-		err = &members.Unhealed{GFID: q.GFID, Whole: true, Why: err}
-	}
-	if err == nil && s.Marks.ChangesLost() && r.reader.Chosen.Of(q.GFID) == 0 {
-		g.LogSplit(q.GFID, changes.Data)
-		err = syscall.EIO // the kernel does not ask before it reports the end of an empty file
-	}
+	found, err := r.judgeOpening(ctx, q, &o, v)
 	if err != nil {
-		f.closeAll()
+		o.file.closeAll()
 		return nil, err
 	}
-	f.in = r.leases.Get(q.GFID)
-	f.in.Opened(look.Version)
-	r.reader.Remember(q.GFID, &s.Marks, look)
-	out := &xlator.OpenReply{File: f}
-	out.Iatt, out.Xattrs = reply.Iatt, reply.Xattrs
-	if with.Content > 0 {
-		if content, ok := g.Format.Join(s.Replies[:], s.Present, s.Present.Lowest()); ok {
+	o.file.in = r.leases.Get(q.GFID)
+	o.file.in.Opened(look.Version)
+	r.reader.Remember(q.GFID, &o.Marks, look)
+	out := &xlator.OpenReply{File: o.file}
+	out.Iatt, out.Xattrs = found.Iatt, found.Xattrs
+	if q.Content > 0 && g.Format.Needed() != 1 {
+		if content, ok := g.Format.Join(o.Replies[:], o.Present, o.Present.Lowest()); ok {
 			out.Content = content
 		}
 	}
 	return out, nil
+}
+
+// An opening is what the online bricks have answered to an Open.
+type opening struct {
+	*read.Survey
+	file        *file // open on the children in Present
+	gone, moved set   // the children that lack the file, and those that have fenced it
+	answers     members.Answers[*xlator.OpenReply]
+}
+
+// openOnline opens the file on all online bricks, and reads its marks.
+func (r *replicate) openOnline(ctx context.Context, q fop.OpenReq, v *members.View) opening {
+	g := r.group
+	q.Want, q.WatchMarks = slices.Concat(q.Want, g.Marks), true
+	if g.Format.Needed() == 1 {
+		q.Content = 0 // a brick may have answered before it was healed: see read/consistent_read.go
+	}
+	answers := members.Ask(v.Up, func(i int) (*xlator.OpenReply, error) {
+		one := q
+		return g.Children[i].Open(ctx, &one)
+	})
+	o := opening{Survey: &read.Survey{Marks: g.Matrix()}, answers: answers}
+	o.file = &file{r: r.replicaSet, flags: q.Flags}
+	for i, a := range answers.Each {
+		switch {
+		case a.Err == nil:
+			o.file.files[i] = a.Reply.File
+			o.Replies[i] = &fop.LookupReply{Iatt: a.Reply.Iatt, Xattrs: a.Reply.Xattrs, Content: a.Reply.Content,
+				HasContent: a.Reply.Content != nil}
+			o.Present |= quorum.Of(i)
+			o.Iatt = &o.Replies[i].Iatt
+			g.EnterMarks(&o.Marks, i, a.Reply.Xattrs)
+		case fop.IsGone(a.Err):
+			o.gone |= quorum.Of(i)
+		case fop.IsMoved(a.Err):
+			o.moved |= quorum.Of(i)
+		}
+	}
+	return o
+}
+
+// judgeOpening returns the attributes of a good copy, or the reason why the file cannot be used. It may replace
+// o.Survey by a more complete one.
+func (r *replicate) judgeOpening(ctx context.Context, q *fop.OpenReq, o *opening, v *members.View) (*fop.LookupReply,
+	error) {
+	err := r.reader.CheckNotRemoved(ctx, q.GFID, &o.Marks, o.gone)
+	if err == nil && r.group.Quorum.Met(o.moved) { // only the copies that refused may know that the others are stale
+		o.Survey, err = r.reader.Survey(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID, Want: q.Want}, v)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply, err := r.reader.Answer(ctx, &fop.LookupReq{Req: q.Req, Want: q.Want}, o.Survey)
+	switch {
+	case fop.IsDown(err) && o.moved != 0:
+		// Most copies have no fence, so this one has missed its removal. It refuses applications until it is healed,
+		// and may be the only one with good data.
+		return nil, &members.Unhealed{GFID: q.GFID, Whole: true, Why: err}
+	case err == nil && o.Marks.ChangesLost() && r.reader.Chosen.Of(q.GFID) == 0:
+		r.group.LogSplit(q.GFID, changes.Data)
+		return nil, syscall.EIO // the kernel does not ask before it reports the end of an empty file
+	}
+	return reply, err
 }
 
 func (f *file) closeAll() {

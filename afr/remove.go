@@ -6,6 +6,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/afr/replicas"
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
@@ -239,67 +240,109 @@ func (r *namespace) lookupWithMarks(at fop.Link) *fop.LookupReq {
 	return &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, Parent: at.Parent, Name: at.Name, Want: r.group.Marks}
 }
 
+// nameFacts is what is known about a name that is to be removed.
+type nameFacts struct {
+	asked            set // the good copies of the directory
+	present, missing set // of asked: those that have the name, and those that lack it
+	right            set // of present: those in which it leads to the inode of the majority
+	linked           set // of right: those in which the file has other names too
+	file             fop.GFID
+	stale, staleData set // the children that are blamed for the file's data or metadata, and for its data
+
+	// These are known only if some of right have other names and some have not.
+	unlisted  set   // of linked: those that have not listed the names
+	lacksName error // an Unhealed for the directory of a valid other name; nil if there is no such name
+}
+
 // planFrom makes the plan for a name from the lookups on the good copies of its directory, which are those in asked.
 func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 	answers members.Answers[*fop.LookupReply]) (removal, error) {
-	g := r.group
-	holders, marks := map[fop.GFID]set{}, g.Matrix()
-	var missing, linked set
+	facts, err := r.factsFrom(at, asked, answers)
+	if err != nil {
+		return removal{}, err
+	}
+	if r.isNewerOnStaleBrick(ctx, &facts) {
+		return removal{}, &members.Unhealed{GFID: at.Parent, Whole: true, Why: members.ErrDown}
+	}
+	if facts.linked != 0 && facts.linked != facts.right {
+		facts.unlisted, facts.lacksName = r.findOtherName(ctx, at, facts.file, facts.linked)
+	}
+	return facts.plan(r.group, at.Parent)
+}
+
+// factsFrom sorts the answers to the lookups. It fails if they name several inodes, none of which has a majority.
+func (r *namespace) factsFrom(at fop.Link, asked set, answers members.Answers[*fop.LookupReply]) (nameFacts, error) {
+	f := nameFacts{asked: asked, present: answers.OK(), right: answers.OK()}
+	holders, marks := map[fop.GFID]set{}, r.group.Matrix()
 	for i, a := range answers.Each {
 		if fop.IsGone(a.Err) {
-			missing |= quorum.Of(i)
+			f.missing |= quorum.Of(i)
 		} else if a.Err == nil {
 			holders[a.Reply.Iatt.GFID] |= quorum.Of(i)
-			g.EnterMarks(&marks, i, a.Reply.Xattrs)
+			r.group.EnterMarks(&marks, i, a.Reply.Xattrs)
 			if a.Reply.Iatt.Nlink > 1 && !a.Reply.Iatt.IsDir() {
-				linked |= quorum.Of(i)
+				f.linked |= quorum.Of(i)
 			}
 		}
 	}
-	right := answers.OK()
 	if len(holders) > 1 { // after interrupted creations, or changes behind the volume's back
 		var err error
-		if right, err = r.reader.Majority(holders, missing); err != nil {
-			return removal{}, g.Disagreed(at.Parent, at.Name, holders)
+		if f.right, err = r.reader.Majority(holders, f.missing); err != nil {
+			return f, r.group.Disagreed(at.Parent, at.Name, holders)
 		}
 	}
-	plan, heard := removal{excluded: answers.OK() &^ right}, answers.OK()|missing
-	plan.irreversible = missing != asked && (right != g.All() || marks.Blamed(changes.Data, changes.Metadata) != 0)
-	plan.soleCopy = (g.Storing()&^marks.Blamed(changes.Data)).Len() == 1 || g.Format.Needed() > 1 && plan.irreversible
+	if f.linked &= f.right; f.right != 0 {
+		f.file = answers.Of(f.right.Lowest()).Iatt.GFID
+	}
+	f.stale, f.staleData = marks.Blamed(changes.Data, changes.Metadata), marks.Blamed(changes.Data)
+	return f, nil
+}
+
+// isNewerOnStaleBrick reports whether the file's latest changes may be on a brick that is left out, because its copy of
+// the directory is stale. The healer would then restore the removed file (heal.keepModified).
+func (r *namespace) isNewerOnStaleBrick(ctx context.Context, f *nameFacts) bool {
+	if r.group.View().Up&^f.asked == 0 || f.right == 0 || !r.group.Quorum.Divides() {
+		return false
+	}
+	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: f.file})
+	return err == nil && s.Marks.Blamed(changes.Data, changes.Metadata)&f.right != 0
+}
+
+// findOtherName asks the children in linked for a valid name of file other than at. See nameFacts for the results.
+func (r *namespace) findOtherName(ctx context.Context, at fop.Link, file fop.GFID, linked set) (unlisted set,
+	lacksName error) {
+	links, listed := r.linksOf(ctx, file, linked)
+	for _, other := range slices.DeleteFunc(links, func(l fop.Link) bool { return l == at }) {
+		lacking, good, err := r.reader.WithoutName(ctx, other, file)
+		if lacking != 0 && (lacking == good || r.group.Quorum.Met(lacking)) {
+			continue // a stale name
+		}
+		if _, unhealed := errors.AsType[*members.Unhealed](err); !unhealed {
+			err = &members.Unhealed{GFID: other.Parent, Whole: true, Why: members.ErrDown}
+		}
+		return linked &^ listed, err
+	}
+	return linked &^ listed, nil
+}
+
+// plan decides how to remove the name from dir. It does no I/O, and uses only g's configuration.
+func (f *nameFacts) plan(g *replicas.Group, dir fop.GFID) (removal, error) {
+	plan := removal{excluded: f.present &^ f.right}
 	if g.WORM {
-		plan.stale = right & marks.Blamed(changes.Data, changes.Metadata)
+		plan.stale = f.right & f.stale
 	}
-	if stale := g.View().Up &^ asked; stale != 0 && right != 0 && g.Quorum.Divides() {
-		// The healer would restore a file whose latest changes are on the brick that is left out (heal.keepModified).
-		s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},
-			GFID: answers.Of(right.Lowest()).Iatt.GFID})
-		if err == nil && s.Marks.Blamed(changes.Data, changes.Metadata)&right != 0 {
-			return plan, &members.Unhealed{GFID: at.Parent, Whole: true, Why: members.ErrDown}
-		}
+	heard := (f.present | f.missing) &^ f.unlisted
+	switch {
+	case f.linked != 0 && f.linked == f.right, f.lacksName != nil && g.Quorum.Met(f.linked): // the file lives on
+		plan.excluded, plan.notLast = f.present&^f.linked, true
+		return plan, nil
+	case f.lacksName != nil: // the bricks without the other name are needed for a quorum, so they have to get it first
+		return removal{}, f.lacksName
+	case f.right != 0 && heard != f.asked && !g.Quorum.Met(heard):
+		// Only a quorum is sure to know of every link (TestEachRequestOfChangeFails).
+		return removal{}, &members.Unhealed{GFID: dir, Whole: true, Why: members.ErrDown}
 	}
-	if linked &= right; linked != 0 && linked == right {
-		return removal{excluded: plan.excluded, stale: plan.stale, notLast: true}, nil
-	}
-	if linked != 0 {
-		file := answers.Of(right.Lowest()).Iatt.GFID
-		links, told := r.linksOf(ctx, file, linked)
-		for _, other := range slices.DeleteFunc(links, func(l fop.Link) bool { return l == at }) {
-			lacking, good, err := r.reader.WithoutName(ctx, other, file)
-			switch _, unhealed := errors.AsType[*members.Unhealed](err); {
-			case lacking != 0 && (lacking == good || g.Quorum.Met(lacking)): // a stale name, which does not count
-			case g.Quorum.Met(linked):
-				return removal{excluded: answers.OK() &^ linked, stale: plan.stale, notLast: true}, nil
-			case unhealed:
-				return plan, err
-			default: // the others are needed for a quorum, so they have to get the name first
-				return plan, &members.Unhealed{GFID: other.Parent, Whole: true, Why: members.ErrDown}
-			}
-		}
-		heard &^= linked &^ told
-	}
-	// Only a quorum is sure to know of every link (TestEachRequestOfChangeFails).
-	if right != 0 && heard != asked && !g.Quorum.Met(heard) {
-		return plan, &members.Unhealed{GFID: at.Parent, Whole: true, Why: members.ErrDown}
-	}
+	plan.irreversible = f.missing != f.asked && (f.right != g.All() || f.stale != 0)
+	plan.soleCopy = (g.Storing()&^f.staleData).Len() == 1 || g.Format.Needed() > 1 && plan.irreversible
 	return plan, nil
 }

@@ -140,86 +140,115 @@ func (r *Reader) SurveyFrozen(ctx context.Context, q *fop.LookupReq) (*Survey, e
 }
 
 func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, at stage) (*Survey, error) {
-	look := r.group.BeginLook(v)
+	if q.Name != "" {
+		return r.surveyName(ctx, q, v, at)
+	}
+	return r.surveyGFID(ctx, q, v, at)
+}
+
+// A poll is the part of the bricks' answers to a lookup that a Survey does not keep.
+type poll struct {
+	answers members.Answers[*fop.LookupReply]
+	// answered are the children that gave a definite answer. Acknowledged changes and their blame are on a quorum, so
+	// fewer copies than that could all be stale without showing it.
+	answered set
+	missing  set   // the children that lack the name or inode
+	moved    error // a brick lacks the name, and cannot say whether another subvolume has it
+}
+
+// askOnline sends a lookup to all online children, and asks for the marks too.
+func (r *Reader) askOnline(ctx context.Context, q *fop.LookupReq, v *members.View) (s *Survey, p poll) {
 	with := *q
 	with.Want, with.WatchMarks = slices.Concat(q.Want, r.group.Marks), true
-	answers := members.Ask(v.Up, func(i int) (*fop.LookupReply, error) { return r.lookupOn(ctx, i, with) })
-	s := &Survey{}
-	var missing, answered set
-	var moved error // a brick lacks the name, and cannot say whether another subvolume has it
-	for i, a := range answers.Each {
+	p.answers = members.Ask(v.Up, func(i int) (*fop.LookupReply, error) { return r.lookupOn(ctx, i, with) })
+	s = &Survey{}
+	for i, a := range p.answers.Each {
 		switch {
 		case a.Err == nil:
 			s.Replies[i] = a.Reply
 			s.Present |= quorum.Of(i)
 		case fop.IsGone(a.Err):
-			missing |= quorum.Of(i)
+			p.missing |= quorum.Of(i)
 		case fop.IsMoved(a.Err) && q.Name != "":
-			missing |= quorum.Of(i)
-			moved = a.Err
+			p.missing |= quorum.Of(i)
+			p.moved = a.Err
 		}
 		if !fop.MayHaveChanged(a.Err) {
-			answered |= quorum.Of(i)
+			p.answered |= quorum.Of(i)
 		}
 	}
-	// Acknowledged changes and their blame are on a quorum, so fewer copies than that could all be stale without
-	// showing it.
-	if !r.group.Quorum.Entitles(answered) || s.Present == 0 || q.Name == "" && !r.group.Quorum.Met(s.Present) {
-		inode, errs := q.GFID, answers.Errs()
-		if q.Name != "" {
-			inode = q.Parent
-		}
-		why := r.group.Explained(r.group.Verdict(r.group.All(), errs), inode, q.Name, errs)
-		switch {
-		case q.Name != "":
-			return nil, why
-		case at == moving && s.Present != 0 && missing != 0:
-			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
-			return r.survey(ctx, q, r.group.View(), frozen)
-		case r.group.Quorum.Entitles(missing|s.Present) && s.unlinked():
-			return nil, syscall.ESTALE
-		}
-		return nil, members.LackedBy(q.GFID, s.Present, missing, why)
-	}
-	if q.Name != "" && (missing != 0 || s.differ()) {
-		disputed, err := r.decideName(ctx, q, s, missing, at)
-		if fop.Errno(err) == syscall.ENOENT && moved != nil {
-			return nil, moved
-		} else if err != nil {
-			return nil, err
-		}
-		if disputed {
-			return r.freezeAndSurvey(ctx, q)
-		}
-		// After a blackout, healing may yet follow the bricks that have renamed the file (heal.followRename).
-		if rule := r.group.Quorum; rule.Dispersed && at == moving && q.ByProgram() && missing != 0 &&
-			s.Replies[s.Present.Lowest()].Iatt.Type == fop.TypeReg && !rule.Met(s.Present) {
-			return nil, &members.Unhealed{GFID: q.Parent, Whole: true, Why: members.ErrDown}
-		}
-	}
-	if q.Name != "" && s.Present != v.Up {
-		return r.surveyInode(ctx, q, s, v, at)
-	}
+	return s, p
+}
+
+// enterMarks decodes the marks in the replies, and leaves out the copies that they show to be superseded.
+func (r *Reader) enterMarks(s *Survey) {
 	s.Marks = r.group.Matrix()
 	for i := range s.Present.Each {
 		r.group.EnterMarks(&s.Marks, i, s.Replies[i].Xattrs)
 	}
 	s.Present &^= s.Marks.Superseded
 	s.Iatt = &s.Replies[s.Present.Lowest()].Iatt
-	if q.Name == "" {
-		if s.partlyRemoved = s.preferNamed(r.group.Quorum); s.partlyRemoved && at == moving {
-			// A client may be in the middle of the last unlink, in which case all copies are equally good.
-			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
-			return r.survey(ctx, q, r.group.View(), frozen)
-		}
+}
+
+// surveyName decides which inode a name leads to, and surveys that.
+func (r *Reader) surveyName(ctx context.Context, q *fop.LookupReq, v *members.View, at stage) (*Survey, error) {
+	look, rule := r.group.BeginLook(v), r.group.Quorum
+	s, p := r.askOnline(ctx, q, v)
+	if !rule.Entitles(p.answered) || s.Present == 0 {
+		errs := p.answers.Errs()
+		return nil, r.group.Explained(r.group.Verdict(r.group.All(), errs), q.Parent, q.Name, errs)
 	}
-	if q.Name == "" {
-		if err := r.CheckNotRemoved(ctx, q.GFID, &s.Marks, missing); err != nil {
+	if p.missing != 0 || s.differ() {
+		switch disputed, err := r.decideName(ctx, q, s, p.missing, at); {
+		case fop.Errno(err) == syscall.ENOENT && p.moved != nil:
+			return nil, p.moved
+		case err != nil:
 			return nil, err
+		case disputed:
+			return r.freezeAndSurvey(ctx, q)
+		case rule.Dispersed && at == moving && q.ByProgram() && p.missing != 0 &&
+			s.Replies[s.Present.Lowest()].Iatt.Type == fop.TypeReg && !rule.Met(s.Present):
+			// After a blackout, healing may yet follow the bricks that have renamed the file (heal.followRename).
+			return nil, &members.Unhealed{GFID: q.Parent, Whole: true, Why: members.ErrDown}
 		}
 	}
+	if s.Present != v.Up {
+		return r.surveyInode(ctx, q, s, v, at)
+	}
+	r.enterMarks(s)
 	r.Remember(s.Iatt.GFID, &s.Marks, look)
 	return s, nil
+}
+
+// surveyGFID surveys an inode. If only some copies have been removed, a client may be in the middle of the last unlink,
+// so it waits for that client and asks again.
+func (r *Reader) surveyGFID(ctx context.Context, q *fop.LookupReq, v *members.View, at stage) (*Survey, error) {
+	for rule := r.group.Quorum; ; v, at = r.group.View(), frozen {
+		look := r.group.BeginLook(v)
+		s, p := r.askOnline(ctx, q, v)
+		if !rule.Entitles(p.answered) || s.Present == 0 || !rule.Met(s.Present) {
+			errs := p.answers.Errs()
+			why := r.group.Explained(r.group.Verdict(r.group.All(), errs), q.GFID, "", errs)
+			switch {
+			case at == moving && s.Present != 0 && p.missing != 0:
+				r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
+				continue
+			case rule.Entitles(p.missing|s.Present) && s.unlinked():
+				return nil, syscall.ESTALE
+			}
+			return nil, members.LackedBy(q.GFID, s.Present, p.missing, why)
+		}
+		r.enterMarks(s)
+		if s.partlyRemoved = s.preferNamed(rule); s.partlyRemoved && at == moving {
+			r.AwaitRemovers(ctx, &q.Req, q.GFID, s.Present)
+			continue
+		}
+		if err := r.CheckNotRemoved(ctx, q.GFID, &s.Marks, p.missing); err != nil {
+			return nil, err
+		}
+		r.Remember(s.Iatt.GFID, &s.Marks, look)
+		return s, nil
+	}
 }
 
 // surveyInode asks all bricks about the inode that a name leads to. Those that lack the name may have the inode all
@@ -227,7 +256,7 @@ func (r *Reader) survey(ctx context.Context, q *fop.LookupReq, v *members.View, 
 func (r *Reader) surveyInode(ctx context.Context, q *fop.LookupReq, name *Survey, v *members.View, at stage) (*Survey,
 	error) {
 	found := name.Replies[name.Present.Lowest()]
-	s, err := r.survey(ctx, &fop.LookupReq{Req: q.Req, GFID: found.Iatt.GFID, Want: q.Want}, v, at)
+	s, err := r.surveyGFID(ctx, &fop.LookupReq{Req: q.Req, GFID: found.Iatt.GFID, Want: q.Want}, v, at)
 	switch {
 	case fop.Errno(err) == syscall.ESTALE && at == moving:
 		return r.freezeAndSurvey(ctx, q) // it was removed since, but another may have its name now

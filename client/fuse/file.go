@@ -113,14 +113,14 @@ const (
 	flagRecords = 1 << 30
 )
 
-// goesPast reports whether writes go past the kernel's cache for a file that is opened with these flags, although its
-// program did not ask for that. Two kinds do:
+// bypassesCache reports whether writes bypass the kernel's cache for a file that is opened with these flags, although
+// its program did not ask for that. Two kinds do:
 //
 //   - Appended records. Through the cache the kernel would cut a write at each page, and other machines' records could
 //     come between the parts.
 //   - What fills a new file that is open for writing only. Through the cache each write would cost a copy, and up to
 //     three requests instead of one.
-func (b *Bridge) goesPast(flags uint32) bool {
+func (b *Bridge) bypassesCache(flags uint32) bool {
 	kind := flags&syscall.O_APPEND != 0 || flags&flagMade != 0 && !b.opts.Sync // with Sync the kernel asks for fsync
 	return b.opts.DirectIO ||
 		kind && (flags&syscall.O_ACCMODE == syscall.O_WRONLY || flags&flagRecords != 0) && !b.writeback
@@ -136,7 +136,7 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	if h.Flags&(syscall.O_ACCMODE|syscall.O_APPEND) == syscall.O_RDWR|syscall.O_APPEND {
 		h.Flags |= flagRecords
 	}
-	h.opener, h.uncached = q.Pid, b.goesPast(h.Flags)
+	h.opener, h.uncached = q.Pid, b.bypassesCache(h.Flags)
 	h.node.mapsWith(h.Flags)
 	b.client.Opened(&h.Handle)
 	switch {
@@ -178,59 +178,48 @@ func (b *Bridge) Read(_ <-chan struct{}, in *gofuse.ReadIn, buf []byte) (gofuse.
 	return inPlace(buf[:r.N]), gofuse.OK
 }
 
+// A writeKind says how a write relates to the kernel's cache.
+type writeKind struct {
+	fromCache bool // the kernel is writing back dirty pages, such as those of a mapping
+	uncached  bool // it bypasses the cache because of fileHandle.uncached
+	direct    bool // it bypasses the cache for that reason, or because of O_DIRECT
+	appends   bool // the brick picks the offset
+}
+
+func kindOfWrite(h *fileHandle, in *gofuse.WriteIn) writeKind {
+	fromCache := in.WriteFlags&gofuse.WRITE_CACHE != 0
+	uncached := h.uncached && !fromCache
+	return writeKind{fromCache: fromCache, uncached: uncached, direct: uncached || in.Flags&syscall.O_DIRECT != 0,
+		appends: in.Flags&syscall.O_APPEND != 0 && !fromCache}
+}
+
 // Write writes one buffer.
 func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint32, gofuse.Status) {
 	h := b.file(in.Fh)
 	if h == nil {
 		return 0, gofuse.EBADF
 	}
-	if err := b.client.TakeLoss(&h.Handle); err != nil {
-		return 0, status(err)
+	kind, through := kindOfWrite(h, in), &h.Handle
+	if st := b.beforeWrite(h, in, kind); !st.Ok() {
+		return 0, st
 	}
-	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
-		if err := b.checkOtherWriteLocks(h.node.gfid, in.Fh); err != nil {
-			h.node.mixed.Store(true) // the kernel keeps the pages that it could not write
-			return 0, status(err)
-		}
-	}
-	known := h.node.Newest()
-	if b.killsPrivileges(in, &known) {
-		if err := b.killCurrentPrivileges(h.node, &in.InHeader); err != nil {
-			return 0, status(err)
-		}
-	}
-	uncached := h.uncached && in.WriteFlags&gofuse.WRITE_CACHE == 0 // its mappings do use the cache
-	if uncached {
-		if st := b.killCapability(h.node, &in.InHeader); !st.Ok() {
-			return 0, st
-		}
-	}
-	through, appends := &h.Handle, in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&gofuse.WRITE_CACHE == 0
-	if appends {
+	if kind.appends {
 		var err error
 		if through, err = b.appenderOf(h, in.Fh); err != nil {
 			return 0, status(err)
 		}
 	}
 	c := b.begin(h.node)
-	q := &fop.WritevReq{Req: b.reqForData(&in.InHeader, h.node), Off: int64(in.Offset), Data: data}
-	if !appends && h.Flags&syscall.O_APPEND != 0 {
-		q.Flags |= fop.WriteInPlace // fcntl(2) may have taken the flag away, and the brick would still append
-	}
-	past := uncached || in.Flags&syscall.O_DIRECT != 0
-	if !past {
+	q := &fop.WritevReq{Req: b.reqForData(&in.InHeader, h.node), Off: int64(in.Offset), Data: data,
+		Flags: b.writeFlags(h, in, kind)}
+	if !kind.direct {
 		h.node.cached.Store(true)
 	}
-	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
-	if past && b.opts.Sync || uncached && in.Flags&^h.Flags&syscall.O_SYNC != 0 {
-		q.Flags |= syscall.O_SYNC
-	}
-	if in.WriteFlags&gofuse.WRITE_CACHE != 0 {
-		q.Flags |= fop.WriteInPlace
+	if kind.fromCache {
 		h.node.mapped.Store(true)
 	}
 	r, err := b.client.Write(background, attemptOf(&in.InHeader), through, q,
-		recovery.WriteMode{Append: appends, Unbuffered: in.Flags&syscall.O_DIRECT != 0 || h.lostLock.Load()})
+		recovery.WriteMode{Append: kind.appends, Unbuffered: in.Flags&syscall.O_DIRECT != 0 || h.lostLock.Load()})
 	if err != nil {
 		b.end(h.node, c, nil)
 		return 0, status(err)
@@ -240,26 +229,66 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 			"gfid", h.node.gfid.String(), "reason", err)
 	}
 	h.node.wrote(&r.Pre, &r.Post)
-	if in.WriteFlags&gofuse.WRITE_CACHE == 0 {
+	if !kind.fromCache {
 		h.node.grew(in.Offset + uint64(r.N))
 	}
 	b.end(h.node, c, &r.Post)
-	if past && h.node.cached.Load() {
+	b.invalidateWritten(h, in, kind, r)
+	return uint32(r.N), gofuse.OK
+}
+
+// beforeWrite reports a lost write or lock, and takes away the privileges that a written file must not keep.
+func (b *Bridge) beforeWrite(h *fileHandle, in *gofuse.WriteIn, kind writeKind) gofuse.Status {
+	if err := b.client.TakeLoss(&h.Handle); err != nil {
+		return status(err)
+	}
+	if kind.fromCache {
+		if err := b.checkOtherWriteLocks(h.node.gfid, in.Fh); err != nil {
+			h.node.mixed.Store(true) // the kernel keeps the pages that it could not write
+			return status(err)
+		}
+	}
+	if known := h.node.Newest(); b.killsPrivileges(in, &known) {
+		if err := b.killCurrentPrivileges(h.node, &in.InHeader); err != nil {
+			return status(err)
+		}
+	}
+	if kind.uncached {
+		return b.killCapability(h.node, &in.InHeader)
+	}
+	return gofuse.OK
+}
+
+// writeFlags returns the flags of a write's request.
+func (b *Bridge) writeFlags(h *fileHandle, in *gofuse.WriteIn, kind writeKind) (flags uint32) {
+	// fcntl(2) may have taken O_APPEND away, and the brick would still append.
+	if kind.fromCache || !kind.appends && h.Flags&syscall.O_APPEND != 0 {
+		flags |= fop.WriteInPlace
+	}
+	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
+	if kind.direct && b.opts.Sync || kind.uncached && in.Flags&^h.Flags&syscall.O_SYNC != 0 {
+		flags |= syscall.O_SYNC
+	}
+	return flags
+}
+
+// invalidateWritten drops the kernel's pages that a write has left out of date.
+func (b *Bridge) invalidateWritten(h *fileHandle, in *gofuse.WriteIn, kind writeKind, r *fop.WritevReply) {
+	if kind.direct && h.node.cached.Load() {
 		// The kernel drops the pages that it had when the write began, but not those read meanwhile.
 		off, length := int64(in.Offset), int64(r.N)
-		if appends { // the brick chose the place
+		if kind.appends {
 			off, length = max(min(off, int64(r.Post.Size)-length), 0), 0
 		}
 		b.dropWritten(h.node, off, length)
 	}
-	if appends && !past {
+	if kind.appends && !kind.direct {
 		b.checkUntorn(h, in, &r.Post)
 	}
-	if appends && (!r.Post.Known() || r.Post.Size != in.Offset+uint64(r.N)) {
+	if kind.appends && (!r.Post.Known() || r.Post.Size != in.Offset+uint64(r.N)) {
 		// Others may append too: then the data is not where the kernel cached it.
 		b.notices.addInvalid(h.node.gfid)
 	}
-	return uint32(r.N), gofuse.OK
 }
 
 // afterWrite takes away set-user-id and set-group-id bits that another client has set just before a write. Else the

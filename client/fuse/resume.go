@@ -193,7 +193,7 @@ func (b *Bridge) reopen(number uint64) error {
 		n.cached.Store(true) // the kernel may have pages from the last process
 		n.mixed.Store(true)  // of any version
 		h := newHandle(n, f, l.Flags)
-		h.uncached = b.goesPast(l.Flags)
+		h.uncached = b.bypassesCache(l.Flags)
 		b.files.put(number, h)
 	}
 	b.unopened.drop(number)

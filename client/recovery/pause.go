@@ -85,19 +85,8 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 		c.opts.OnOutage()
 	}
 	p.mayBeDone = p.mayBeDone || !heldBack && (p.before.connected > 0 || p.before.changes != now.changes)
-	switch {
-	case heldBack && (c.replayLog.isTripped() || c.replayLog.holds.Load() == nil): // this may be no outage
-	case heldBack && (kind == FullSync || kind == UnattendedSync):
-	case now.refused && now.connected == 0:
-		return ErrRefused
-	case c.opts.Hard || kind == UnattendedSync || kind == CacheFlush && c.opts.OutageTimeout > 0:
-	case heldBack && p.wait < longestPause: // the breaker may have stopped it for another file's sake
-	case p.hopeless || time.Now().After(p.deadline):
-		if c.expired.Swap(now.changes+1) != now.changes+1 {
-			c.log.Error("the bricks are still unreachable; calls that need them now fail with ENOTCONN",
-				"outage-timeout", c.opts.OutageTimeout)
-		}
-		return syscall.ENOTCONN
+	if err := p.giveUp(kind, heldBack, now); err != nil {
+		return err
 	}
 	if sleep.For(ctx, p.wait) != nil {
 		return syscall.EINTR
@@ -105,6 +94,29 @@ func (p *Pacer) Pause(ctx context.Context, kind RequestKind, failure error) erro
 	c.opts.Connections.awaitStragglers()
 	p.before, p.resumed, p.wait = c.opts.Connections.now(), time.Now(), p.backoff.NextBackOff()
 	return nil
+}
+
+// giveUp returns the error with which a paused request ends, or nil if it goes on waiting.
+func (p *Pacer) giveUp(kind RequestKind, heldBack bool, now connectivity) error {
+	c := p.c
+	// A request that waits for the replay log need not be in an outage, and a full sync waits for it in any case.
+	isSync := kind == FullSync || kind == UnattendedSync
+	if heldBack && (c.replayLog.isTripped() || c.replayLog.holds.Load() == nil || isSync) {
+		return nil
+	}
+	if now.refused && now.connected == 0 {
+		return ErrRefused
+	}
+	hasNoTimeout := c.opts.Hard || kind == UnattendedSync || kind == CacheFlush && c.opts.OutageTimeout > 0
+	justHeldBack := heldBack && p.wait < longestPause // the breaker may have stopped it for another file's sake
+	if hasNoTimeout || justHeldBack || !p.hopeless && !time.Now().After(p.deadline) {
+		return nil
+	}
+	if c.expired.Swap(now.changes+1) != now.changes+1 {
+		c.log.Error("the bricks are still unreachable; calls that need them now fail with ENOTCONN",
+			"outage-timeout", c.opts.OutageTimeout)
+	}
+	return syscall.ENOTCONN
 }
 
 // MayBeDone reports whether one of the failed attempts may have reached a brick. The next one is then Repeated.

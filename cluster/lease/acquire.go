@@ -66,60 +66,18 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 		return err
 	}
 	for waited, first := false, true; ; first = false {
-		v := t.group.View()
-		if !t.group.Usable(v.Up) {
-			return members.ErrDown
-		}
-		l.connections = v.Connections
-		take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
-			if cmd == fop.LockWait { // one child at a time
-				l.contended = true
-			}
-			return names.Retry(ctx, t.group.Recovery, i, func() (*fop.LockReply, error) {
-				return t.send(ctx, l, i, fop.Req{Caller: q.Caller, Recovers: true}, t.grantRequest(q, l, cmd, join))
-			})
-		}
-		release := func(answers lockAnswers) {
-			l.noteGrants(answers)
-			t.drop(l)
-		}
-		var answers lockAnswers
-		if l.trails = false; first && !l.dirty.IsZero() && t.group.Trail != nil && t.mayTrail(q) {
-			answers = t.lockAhead(ctx, q, l, func(i int) (*fop.LockReply, error) { return take(i, fop.LockTry) })
-		}
-		if answers == nil {
-			var err error
-			if answers, err = xlator.LockOn(len(t.group.Children), v.Up.Each, fop.LockWait, take, release); err != nil {
-				return err
-			}
-		}
-		if l.noteGrants(answers); ctx.Err() != nil && l.granted != v.Up { // or a child is blamed for being slower
-			t.drop(l)
-			return syscall.EINTR
+		answers, err := t.askForLocks(ctx, q, l, join, first)
+		if err != nil {
+			return err
 		}
 		if !l.joined(answers) {
 			t.drop(l)
 			join = false
 			continue
 		}
-		found, removal := t.ledger.Assess(ctx, l.in.gfid, t.ownMarks(l), answers)
-		l.good, l.alike, l.quiet, l.undecided = found.Good, found.Alike, found.Quiet(), found.Interrupted
-		l.stale = found.Stale
-		l.noteClean(found.Present &^ found.Dirty[changes.Data])
-		if l.shared() {
-			l.discountSharers(t.group.All())
-			l.contended = true
-		}
-		gone := found.Gone
-		if removal != nil && !fop.IsGone(removal) {
-			t.drop(l)
-			return removal
-		}
-		if !t.group.Quorum.Entitles(t.group.Quorum.Excusing(l.granted, gone)) || removal != nil {
-			granted, errs := l.granted, errorsOf(answers)
-			t.drop(l)
-			why := t.group.Explained(t.group.Verdict(t.group.All(), errs), l.in.gfid, "", errs)
-			return members.LackedBy(l.in.gfid, granted, gone, why)
+		found, err := t.assessGrants(ctx, l, answers)
+		if err != nil {
+			return err
 		}
 		for i := range l.granted.Each {
 			if answers[i].Reply.WriteDelegation {
@@ -134,12 +92,12 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 		}
 		unlinked, named := t.unlinkedCopies(l, answers)
 		staying := unlinked == 0 || t.group.Enough(l.good[changes.Data]&^unlinked, l.granted) == nil
-		arriving := named != 0 && t.mayBeMadeNow(found) // without a name there is no lock to wait for
+		arriving := named != 0 && t.mayBeInCreation(found) // without a name there is no lock to wait for
 		if waited || staying && !arriving {
 			for c := range l.good {
 				l.good[c] &^= unlinked
 			}
-			t.noteLost(l, answers, gone)
+			t.noteLost(l, answers, found.Gone)
 			return nil
 		}
 		// Another client may be removing or creating the file right now.
@@ -149,9 +107,72 @@ func (t *Table) lock(ctx context.Context, q *fop.Req, l *Lease, join bool) error
 	}
 }
 
-// mayBeMadeNow reports whether the children that lack an inode are a quorum that is not blamed for that. A
-// new generation may be on its way to them, and under this lease the previous one would blame it.
-func (t *Table) mayBeMadeNow(found Condition) bool {
+// askForLocks sends the lease's lock request to the online children, and notes which of them grant it. Only the first
+// attempt may leave the arbiter trailing. On error nothing is held.
+func (t *Table) askForLocks(ctx context.Context, q *fop.Req, l *Lease, join, first bool) (lockAnswers, error) {
+	v := t.group.View()
+	if !t.group.Usable(v.Up) {
+		return nil, members.ErrDown
+	}
+	l.connections, l.trails = v.Connections, false
+	take := func(i int, cmd fop.LockCmd) (*fop.LockReply, error) {
+		if cmd == fop.LockWait { // one child at a time
+			l.contended = true
+		}
+		return names.Retry(ctx, t.group.Recovery, i, func() (*fop.LockReply, error) {
+			return t.send(ctx, l, i, fop.Req{Caller: q.Caller, Recovers: true}, t.grantRequest(q, l, cmd, join))
+		})
+	}
+	release := func(answers lockAnswers) {
+		l.noteGrants(answers)
+		t.drop(l)
+	}
+	var answers lockAnswers
+	if first && !l.dirty.IsZero() && t.group.Trail != nil && t.mayTrail(q) {
+		answers = t.lockAhead(ctx, q, l, func(i int) (*fop.LockReply, error) { return take(i, fop.LockTry) })
+	}
+	if answers == nil {
+		var err error
+		if answers, err = xlator.LockOn(len(t.group.Children), v.Up.Each, fop.LockWait, take, release); err != nil {
+			return nil, err
+		}
+	}
+	if l.noteGrants(answers); ctx.Err() != nil && l.granted != v.Up { // or a child would be blamed for being slower
+		t.drop(l)
+		return nil, syscall.EINTR
+	}
+	return answers, nil
+}
+
+// assessGrants records in l what the marks say about the copies. It drops the lease and fails if the inode has been
+// removed, or if too few children have granted the lock.
+func (t *Table) assessGrants(ctx context.Context, l *Lease, answers lockAnswers) (Condition, error) {
+	found, removal := t.ledger.Assess(ctx, l.in.gfid, t.ownMarks(l), answers)
+	l.good, l.stale, l.undecided = found.Good, found.Stale, found.Interrupted
+	l.alike, l.quiet = found.Alike, found.Quiet()
+	if !l.entry {
+		l.noteClean(found.Present &^ found.Dirty[changes.Data])
+	}
+	if l.shared() {
+		l.discountSharers(t.group.All())
+		l.contended = true
+	}
+	if removal == nil && t.group.Quorum.Entitles(t.group.Quorum.Excusing(l.granted, found.Gone)) {
+		return found, nil
+	}
+	granted := l.granted
+	t.drop(l)
+	if removal != nil && !fop.IsGone(removal) {
+		return found, removal
+	}
+	errs := errorsOf(answers)
+	why := t.group.Explained(t.group.Verdict(t.group.All(), errs), l.in.gfid, "", errs)
+	return found, members.LackedBy(l.in.gfid, granted, found.Gone, why)
+}
+
+// mayBeInCreation reports whether the children that lack an inode are a quorum that is not blamed for that. Another
+// client may be creating a new generation on them, which the previous generation would blame under this lease.
+func (t *Table) mayBeInCreation(found Condition) bool {
 	return t.group.Quorum.Met(found.Gone &^ found.Stale)
 }
 

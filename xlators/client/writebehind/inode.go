@@ -321,77 +321,91 @@ func (b *writeBehind) push(in *inode, c *change) {
 // otherwise do damage: a new file that has lost its data must not be renamed over the old one. Changes marked always,
 // such as unlinks and closes, are sent regardless.
 func (b *writeBehind) sendAll(in *inode) {
-	for {
-		b.mu.Lock()
-		if len(in.queue) == 0 {
-			in.sending = false
-			b.put(in)
-			b.mu.Unlock()
-			return
-		}
-		c := in.queue[0]
-		lastWrite := len(in.queue) == 1 && c.isSmallWrite()
-		b.mu.Unlock()
-		if c.attrs != nil {
-			in.lull(lullTime)
-		} else if c.create != nil {
-			in.lull(gatherTime)
-		} else if lastWrite {
-			b.coalesce(c)
-		}
-		b.mu.Lock()
-		in.begun = 1
-		if q, n := in.whole(); q != nil {
-			c.whole, in.begun = q, n
-		}
-		if c.onlyCtime && len(in.queue) > 1 && in.queue[1].write != nil {
-			c.make = func(context.Context) (*fop.Iatt, error) { return nil, nil }
-		}
-		made := slices.Clone(in.queue[:in.begun])
-		err := in.failed
-		b.mu.Unlock()
-
-		post, err := c.sendInOrder(err)
+	for head := b.awaitHead(in); head != nil; head = b.awaitHead(in) {
+		batch, failed := b.beginSending(in, head)
+		post, err := head.sendInOrder(failed)
 		if err != nil {
-			b.lose(in, made, err)
+			b.lose(in, batch, err)
 		}
-		b.mu.Lock()
-		in.begun = 0
-		lost := in.failed
-		if in.queue = slices.Delete(in.queue, 0, len(made)); len(in.queue) == 0 {
-			in.failed = nil
-		}
-		for _, c := range made {
-			in.bytes -= c.bytes
-			b.contentSent(c)
-			if c.write != nil {
-				c.write.free()
-			}
-			c.before = nil // or a queue that never empties would keep all its past changes alive
-		}
-		if len(in.queue) == 0 || post != nil && post.Flags&fop.IattWriteDelegated != 0 {
-			b.endFresh(in)
-		}
-		guessed := in.guessed && len(in.queue) == 0
-		in.guessed = in.guessed && !guessed
-		switch {
-		case !in.delegated || post != nil && post.Flags&fop.IattWriteDelegated == 0:
-			// Advance touched, or shows would trust a lookup that has overtaken this change.
-			b.clock++
-			in.delegated, in.touched = false, b.clock
-		case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):
-			in.iatt.Blocks = post.Blocks
-		}
-		b.mu.Unlock()
-		if err == nil && (guessed || c.cacheable && post.Flags&fop.IattReadDelegated == 0) { // we predicted wrongly
+		guessed, failed := b.endSending(in, batch, post)
+		if err == nil && (guessed || head.cacheable && post.Flags&fop.IattReadDelegated == 0) { // we predicted wrongly
 			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid})
 		}
-		for _, c := range made {
+		for _, c := range batch {
 			c.tell(nil)
-			c.err = lost
+			c.err = failed
 			close(c.done)
 		}
 	}
+}
+
+// awaitHead returns the oldest change, once others have had time to merge with it. If the queue is empty, it records
+// that sendAll has ended, and returns nil.
+func (b *writeBehind) awaitHead(in *inode) *change {
+	b.mu.Lock()
+	if len(in.queue) == 0 {
+		in.sending = false
+		b.put(in)
+		b.mu.Unlock()
+		return nil
+	}
+	c := in.queue[0]
+	lastWrite := len(in.queue) == 1 && c.isSmallWrite()
+	b.mu.Unlock()
+	switch {
+	case c.attrs != nil:
+		in.lull(lullTime)
+	case c.create != nil:
+		in.lull(gatherTime)
+	case lastWrite:
+		b.coalesce(c)
+	}
+	return c
+}
+
+// beginSending returns the changes that head's request performs, and closes them to merging. failed is in.failed.
+func (b *writeBehind) beginSending(in *inode, head *change) (batch []*change, failed error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	in.begun = 1
+	if q, n := in.whole(); q != nil {
+		head.whole, in.begun = q, n
+	}
+	if head.onlyCtime && len(in.queue) > 1 && in.queue[1].write != nil {
+		head.make = func(context.Context) (*fop.Iatt, error) { return nil, nil }
+	}
+	return slices.Clone(in.queue[:in.begun]), in.failed
+}
+
+// endSending takes batch off the queue, and updates the inode from the attributes in the reply, which may be nil. It
+// returns in.failed, and in.guessed if the queue is now empty. An empty queue resets both.
+func (b *writeBehind) endSending(in *inode, batch []*change, post *fop.Iatt) (guessed bool, failed error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	in.begun, failed = 0, in.failed
+	if in.queue = slices.Delete(in.queue, 0, len(batch)); len(in.queue) == 0 {
+		guessed, in.guessed, in.failed = in.guessed, false, nil
+	}
+	for _, c := range batch {
+		in.bytes -= c.bytes
+		b.contentSent(c)
+		if c.write != nil {
+			c.write.free()
+		}
+		c.before = nil // or a queue that never empties would keep all its past changes alive
+	}
+	if len(in.queue) == 0 || post != nil && post.Flags&fop.IattWriteDelegated != 0 {
+		b.endFresh(in)
+	}
+	switch {
+	case !in.delegated || post != nil && post.Flags&fop.IattWriteDelegated == 0:
+		// Advance touched, or shows would trust a lookup that has overtaken this change.
+		b.clock++
+		in.delegated, in.touched = false, b.clock
+	case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):
+		in.iatt.Blocks = post.Blocks
+	}
+	return guessed, failed
 }
 
 // sendInOrder waits for the change's dependencies and sends it. failed is the error of an earlier change in its queue.
