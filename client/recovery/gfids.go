@@ -4,6 +4,7 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/binary"
+	"math"
 	"sync/atomic"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -35,3 +36,18 @@ func NewGFIDSource() func() fop.GFID {
 	var request atomic.Uint64
 	return func() fop.GFID { return deriveGFID(key, request.Add(requestsPerInode)) }
 }
+
+// gfid returns the GFID of what a request creates. It is the same when another process gets the request again.
+func (m *Memory) gfid(request uint64) fop.GFID { return deriveGFID(m.gfids, request) }
+
+// Name returns a unique name for the mount, which is the same in all its processes.
+func (m *Memory) Name() string {
+	name := m.gfid(math.MaxUint64)
+	return name.String()
+}
+
+// secret is like Name, but no other client learns it.
+func (m *Memory) secret() fop.GFID { return m.gfid(math.MaxUint64 - 1) }
+
+// requester is like secret, but the clients that recover this one's operations learn it.
+func (m *Memory) requester() fop.GFID { return m.gfid(math.MaxUint64 - 2) }

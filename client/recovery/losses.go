@@ -228,3 +228,30 @@ func (o *operation) lostSource(at fop.Link) error {
 	}
 	return o.c.losses.tell(a.GFID)
 }
+
+// setLoss records a loss of g that has not been reported to a program yet. An errno of 0 removes the record.
+func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch i, ok := m.losses[g]; {
+	case m.data == nil:
+	case ok && errno == 0:
+		delete(m.losses, g)
+		m.drop(i)
+	case !ok && errno != 0:
+		if i := m.add(&record{kind: recordLoss, flags: uint32(errno), gfid: g}); i >= 0 {
+			m.losses[g] = i
+		}
+	}
+}
+
+// untold returns the losses of which no program has heard.
+func (m *Memory) untold() map[fop.GFID]syscall.Errno {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := map[fop.GFID]syscall.Errno{}
+	for g, i := range m.losses {
+		all[g] = syscall.Errno(m.read(i).flags)
+	}
+	return all
+}

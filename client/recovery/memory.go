@@ -4,16 +4,11 @@ import (
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
-	"math"
 	"os"
-	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,9 +16,10 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Memory is what a mount's process leaves to the next one if it dies. Programs have files open and locked through a
-// connection, which another process keeps open; the next serving process has to know of them. Memory is a file
-// in memory, mapped: a record costs a few stores, and is there even if the process is killed right after.
+// Memory is the state that a mount's process leaves to its successor if it dies. A supervisor keeps the connection to
+// the kernel open, so programs keep their open files and locks, and the successor has to know of them. Memory is a
+// mapped memfd: a record costs a few stores, and survives even if the process is killed right after. This file has the
+// layout, and each kind of record is handled beside the code that uses it.
 //
 // Only this machine reads it, so numbers are in its byte order. It begins with a head of memoryHead bytes:
 //
@@ -42,8 +38,8 @@ import (
 //	4  flags of open(2), or an errno   32 owner of a lock 56 its process
 //	8  number of the open file         40 start of a lock 60 its fop.LkType; 61: 1 for flock
 //
-// Two filters take the place of the last records (unnamed.go). Behind them is what programs were told is done, and
-// bricks lack (noteUnsent), then the requests that await an answer (SaveRequest), and then the NamesArea.
+// Two filters take the place of the last records (unnamed.go). They are followed by the replay log
+// (noteUnsent), the requests that await an answer (SaveRequest), and the NamesArea.
 //
 // Safe for concurrent use.
 type Memory struct {
@@ -195,7 +191,7 @@ func loadMemory(data []byte) (m *Memory, err error) {
 	return m, nil
 }
 
-// Close unmaps it; what is in the file stays.
+// Close unmaps the file, which keeps its contents.
 func (m *Memory) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -257,18 +253,6 @@ func (m *Memory) drop(i int) {
 	m.free = append(m.free, i)
 }
 
-// Name names the mount: the same in all its processes, and no other's.
-func (m *Memory) Name() string {
-	name := m.gfid(math.MaxUint64)
-	return name.String()
-}
-
-// secret is like Name, but no other client learns it.
-func (m *Memory) secret() fop.GFID { return m.gfid(math.MaxUint64 - 1) }
-
-// requester is like secret, but the clients that recover this one's operations learn it.
-func (m *Memory) requester() fop.GFID { return m.gfid(math.MaxUint64 - 2) }
-
 // created returns when the first process began.
 func (m *Memory) created() fop.Time {
 	return fop.Time{Sec: int64(binary.NativeEndian.Uint64(m.data[memoryCreated:]))}
@@ -326,242 +310,4 @@ func DevOf(memory *os.File) uint64 {
 // SetDev keeps the filesystem's device number.
 func (m *Memory) SetDev(dev uint64) {
 	binary.NativeEndian.PutUint64(m.data[memoryDev:], dev)
-}
-
-// gfid returns the GFID of what a request creates. It is the same when another process gets the request again.
-func (m *Memory) gfid(request uint64) fop.GFID { return deriveGFID(m.gfids, request) }
-
-// exchange returns the GFIDs that two names had before a request exchanged them, or that of a paused rename's source.
-// It returns false if nothing was recorded.
-func (m *Memory) exchange(request uint64) (was [2]fop.GFID, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for i := range exchanges {
-		b := m.data[memoryExchanges+i*exchangeSize:]
-		if binary.NativeEndian.Uint64(b) == request {
-			return [2]fop.GFID{fop.GFID(b[8:24]), fop.GFID(b[24:40])}, true
-		}
-	}
-	return was, false
-}
-
-// setExchange keeps what exchange returns, in place of the oldest one.
-func (m *Memory) setExchange(request uint64, was [2]fop.GFID) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	number := binary.NativeEndian.Uint64
-	oldest := m.data[memoryExchanges:]
-	for i := range exchanges {
-		if b := m.data[memoryExchanges+i*exchangeSize:]; number(b) < number(oldest) {
-			oldest = b
-		}
-	}
-	binary.NativeEndian.PutUint64(oldest, 0)
-	copy(oldest[8:], was[0][:])
-	copy(oldest[24:], was[1][:])
-	binary.NativeEndian.PutUint64(oldest, request)
-}
-
-// Opened describes an open file or directory.
-type Opened struct {
-	Number uint64 // the front end's, and unique among all that are open
-	GFID   fop.GFID
-	Flags  uint32 // of open(2)
-	IsDir  bool
-}
-
-// NoteOpened records that a file or directory is open.
-func (m *Memory) NoteOpened(o Opened) {
-	r := record{kind: recordFile, flags: o.Flags, number: o.Number, gfid: o.GFID}
-	if o.IsDir {
-		r.kind = recordDir
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if i := m.add(&r); i >= 0 {
-		m.opened[r.number] = i
-	}
-}
-
-// NoteClosed drops the record of a file or directory that is closed.
-func (m *Memory) NoteClosed(number uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if i, ok := m.opened[number]; ok && m.data != nil {
-		m.shortenListing(number, 0)
-		delete(m.opened, number)
-		m.drop(i)
-	}
-}
-
-// A lockKey tells a lock from all others.
-type lockKey struct {
-	gfid       fop.GFID
-	owner      fop.LkOwner
-	start, end uint64
-	flock      bool
-}
-
-func keyOf(g fop.GFID, l *fop.HeldLock) lockKey { return lockKey{g, l.Owner, l.Start, l.End, l.Flock} }
-
-// ChangeLocks records a change of the locks that programs have on an inode: the new ones first, so that none is missing
-// at any moment. It calls change with mu held, so that changes are recorded in the order in which they are made.
-func (m *Memory) ChangeLocks(g fop.GFID, change func() fop.LockChange) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	c := change()
-	var old []int
-	for _, l := range c.Removed {
-		old = append(old, m.locks[keyOf(g, &l)]...)
-		delete(m.locks, keyOf(g, &l))
-	}
-	for _, l := range c.Added {
-		if i := m.add(&record{kind: recordLock, number: l.Handle, gfid: g, lock: l.LkReq}); i >= 0 {
-			m.locks[keyOf(g, &l)] = []int{i}
-		}
-	}
-	for _, i := range old {
-		m.drop(i)
-	}
-}
-
-// setLoss records that programs have yet to hear of a loss of g; errno 0: they have heard.
-func (m *Memory) setLoss(g fop.GFID, errno syscall.Errno) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	switch i, ok := m.losses[g]; {
-	case m.data == nil:
-	case ok && errno == 0:
-		delete(m.losses, g)
-		m.drop(i)
-	case !ok && errno != 0:
-		if i := m.add(&record{kind: recordLoss, flags: uint32(errno), gfid: g}); i >= 0 {
-			m.losses[g] = i
-		}
-	}
-}
-
-// brickKey returns the GFID of a brick's record.
-func brickKey(brick string) fop.GFID {
-	hash := sha256.Sum256([]byte(brick))
-	return fop.GFID(hash[:])
-}
-
-// CrashNumber implements xlator.CrashStore.
-func (m *Memory) CrashNumber(brick string) (number uint64, known bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if i, known := m.bricks[brickKey(brick)]; known && m.data != nil {
-		return m.read(i).number, true
-	}
-	return 0, false
-}
-
-// SetCrashNumber implements xlator.CrashStore. By that number, the mount's next process recognizes a power failure that
-// this one did not live to see.
-func (m *Memory) SetCrashNumber(brick string, number uint64, crashed bool) {
-	if crashed {
-		m.setCrashed(1)
-		m.handleCrash()
-	}
-	key := brickKey(brick)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	switch i, known := m.bricks[key]; {
-	case m.data == nil:
-	case known:
-		binary.NativeEndian.PutUint64(m.at(i)[8:], number)
-	default:
-		if i := m.add(&record{kind: recordBrick, number: number, gfid: key}); i >= 0 {
-			m.bricks[key] = i
-		}
-	}
-}
-
-// watchCrashes has f called when a brick turns out to have crashed. If that has happened already, it calls f now: a
-// process connects before it has a Client, and may die in between.
-func (m *Memory) watchCrashes(f func()) {
-	m.mu.Lock()
-	m.onCrash = f
-	m.mu.Unlock()
-	m.handleCrash()
-}
-
-// handleCrash calls the function of watchCrashes, if there is one and a crash is noted.
-func (m *Memory) handleCrash() {
-	m.mu.Lock()
-	f, noted := m.onCrash, m.data != nil && m.data[memoryCrashed] != 0
-	m.mu.Unlock()
-	if f != nil && noted {
-		f()
-		m.setCrashed(0)
-	}
-}
-
-// setCrashed writes the byte at memoryCrashed.
-func (m *Memory) setCrashed(to byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.data != nil {
-		m.data[memoryCrashed] = to
-	}
-}
-
-// addUnsynced records an unsynced inode. It returns the record's place, or -1 if there is none.
-func (m *Memory) addUnsynced(g fop.GFID) int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.data == nil {
-		return -1
-	}
-	return m.add(&record{kind: recordUnsynced, gfid: g})
-}
-
-// dropUnsynced takes a result of addUnsynced, and frees that record.
-func (m *Memory) dropUnsynced(i int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.data != nil && i >= 0 {
-		m.drop(i)
-	}
-}
-
-// unsynced returns the unsynced inodes with the places of their records.
-func (m *Memory) unsynced() map[fop.GFID]int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	all := map[fop.GFID]int{}
-	for i := range m.top {
-		if r := m.read(i); r.kind == recordUnsynced {
-			all[r.gfid] = i
-		}
-	}
-	return all
-}
-
-// untold returns the losses of which no program has heard.
-func (m *Memory) untold() map[fop.GFID]syscall.Errno {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	all := map[fop.GFID]syscall.Errno{}
-	for g, i := range m.losses {
-		all[g] = syscall.Errno(m.read(i).flags)
-	}
-	return all
-}
-
-// Left returns what is open, and the locks of programs. At first, that is what the last process has left.
-func (m *Memory) Left() (open []Opened, locks map[fop.GFID][]fop.HeldLock) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, i := range m.opened {
-		r := m.read(i)
-		open = append(open, Opened{Number: r.number, GFID: r.gfid, Flags: r.flags, IsDir: r.kind == recordDir})
-	}
-	locks = map[fop.GFID][]fop.HeldLock{}
-	for _, i := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(m.locks))...))) {
-		r := m.read(i)
-		locks[r.gfid] = append(locks[r.gfid], fop.HeldLock{Handle: r.number, LkReq: r.lock})
-	}
-	return open, locks
 }

@@ -3,6 +3,7 @@ package recovery
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"syscall"
 
@@ -231,4 +232,35 @@ func (o *operation) setBefore(q *fop.SetxattrReq, err error) error {
 		}
 	}
 	return nil
+}
+
+// exchange returns the GFIDs that two names had before a request exchanged them, or that of a paused rename's source.
+// It returns false if nothing was recorded.
+func (m *Memory) exchange(request uint64) (was [2]fop.GFID, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for i := range exchanges {
+		b := m.data[memoryExchanges+i*exchangeSize:]
+		if binary.NativeEndian.Uint64(b) == request {
+			return [2]fop.GFID{fop.GFID(b[8:24]), fop.GFID(b[24:40])}, true
+		}
+	}
+	return was, false
+}
+
+// setExchange keeps what exchange returns, in place of the oldest one.
+func (m *Memory) setExchange(request uint64, was [2]fop.GFID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	number := binary.NativeEndian.Uint64
+	oldest := m.data[memoryExchanges:]
+	for i := range exchanges {
+		if b := m.data[memoryExchanges+i*exchangeSize:]; number(b) < number(oldest) {
+			oldest = b
+		}
+	}
+	binary.NativeEndian.PutUint64(oldest, 0)
+	copy(oldest[8:], was[0][:])
+	copy(oldest[24:], was[1][:])
+	binary.NativeEndian.PutUint64(oldest, request)
 }

@@ -2,6 +2,8 @@ package recovery
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"path"
 	"slices"
 	"syscall"
@@ -257,4 +259,70 @@ func (c *Client) syncFile(g fop.GFID) error {
 		return nil
 	}
 	return err
+}
+
+// brickKey returns the GFID of a brick's record.
+func brickKey(brick string) fop.GFID {
+	hash := sha256.Sum256([]byte(brick))
+	return fop.GFID(hash[:])
+}
+
+// CrashNumber implements xlator.CrashStore.
+func (m *Memory) CrashNumber(brick string) (number uint64, known bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if i, known := m.bricks[brickKey(brick)]; known && m.data != nil {
+		return m.read(i).number, true
+	}
+	return 0, false
+}
+
+// SetCrashNumber implements xlator.CrashStore. By that number, the mount's next process recognizes a power failure that
+// this one did not live to see.
+func (m *Memory) SetCrashNumber(brick string, number uint64, crashed bool) {
+	if crashed {
+		m.setCrashed(1)
+		m.handleCrash()
+	}
+	key := brickKey(brick)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch i, known := m.bricks[key]; {
+	case m.data == nil:
+	case known:
+		binary.NativeEndian.PutUint64(m.at(i)[8:], number)
+	default:
+		if i := m.add(&record{kind: recordBrick, number: number, gfid: key}); i >= 0 {
+			m.bricks[key] = i
+		}
+	}
+}
+
+// watchCrashes has f called when a brick turns out to have crashed. If that has happened already, it calls f now: a
+// process connects before it has a Client, and may die in between.
+func (m *Memory) watchCrashes(f func()) {
+	m.mu.Lock()
+	m.onCrash = f
+	m.mu.Unlock()
+	m.handleCrash()
+}
+
+// handleCrash calls the function of watchCrashes, if there is one and a crash is noted.
+func (m *Memory) handleCrash() {
+	m.mu.Lock()
+	f, noted := m.onCrash, m.data != nil && m.data[memoryCrashed] != 0
+	m.mu.Unlock()
+	if f != nil && noted {
+		f()
+		m.setCrashed(0)
+	}
+}
+
+// setCrashed writes the byte at memoryCrashed.
+func (m *Memory) setCrashed(to byte) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.data != nil {
+		m.data[memoryCrashed] = to
+	}
 }

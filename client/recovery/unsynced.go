@@ -154,3 +154,35 @@ func (l *unsyncedList) forgotten(n *Inode) {
 		l.inodes[n.gfid] = u
 	}
 }
+
+// addUnsynced records an unsynced inode. It returns the record's place, or -1 if there is none.
+func (m *Memory) addUnsynced(g fop.GFID) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.data == nil {
+		return -1
+	}
+	return m.add(&record{kind: recordUnsynced, gfid: g})
+}
+
+// dropUnsynced takes a result of addUnsynced, and frees that record.
+func (m *Memory) dropUnsynced(i int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.data != nil && i >= 0 {
+		m.drop(i)
+	}
+}
+
+// unsynced returns the unsynced inodes with the places of their records.
+func (m *Memory) unsynced() map[fop.GFID]int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := map[fop.GFID]int{}
+	for i := range m.top {
+		if r := m.read(i); r.kind == recordUnsynced {
+			all[r.gfid] = i
+		}
+	}
+	return all
+}
