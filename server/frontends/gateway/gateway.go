@@ -15,6 +15,12 @@
 //  4. Whatever a client sends, it can only end its own connection, and hold up its own machine.
 //  5. A client that has used a volume before a snapshot was restored cannot go on using it (contentsID).
 //
+// # The takeover is frozen
+//
+// Fix bugs in takeover.go, inheritance.go, lock_list.go and directions.go, but do not extend them. They infer the state
+// of a client that we cannot change, and a gateway on the client's own machine needs none of it
+// (docs/design/decisions.md). Where a session cannot be sure of a lock, it fails the descriptor, as anyLost does.
+//
 // # Why a crash is not hidden
 //
 // A client moves by a graph switch, the only move during which it fails no call. Its own cluster/replicate over three

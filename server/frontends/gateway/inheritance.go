@@ -45,10 +45,10 @@ type phase uint8
 const (
 	// arriving lasts until the first request that is no step of a graph switch. Any open may be a reopen.
 	arriving phase = iota
-	// reopening follows. After a reconnect, a client reopens in no process's name, while its programs already go on
-	// without descriptors.
+	// reopening follows. After a reconnect, the client sends its reopens with process ID 0, while its programs already
+	// do I/O through anonymous descriptors.
 	reopening
-	// settled is the end, and where a client's first session begins. Only what has failed to reopen is tried again.
+	// settled is the last phase, in which a client's first session begins. Only failed reopens are still repeated.
 	settled
 )
 
@@ -66,8 +66,8 @@ type inheritance struct {
 	// lost has the files whose reopened descriptors fail, and anyLost says that all do.
 	lost    map[fop.GFID]struct{}
 	anyLost bool
-	// unopened has the files that the client has failed to reopen in its own name, and goes on using without a
-	// descriptor. retries counts the failures in a program's name, which libgfapi repeats at the program's next call.
+	// unopened has the files whose reopen with process ID 0 has failed. The client goes on using them anonymously.
+	// retries counts the failed reopens with a program's ID, which libgfapi repeats at the program's next call.
 	unopened map[fop.GFID]bool
 	retries  map[fop.GFID]int
 	yielded  bool // the last session has told us what it had
@@ -208,7 +208,7 @@ func (q *request) openOrReopen(ctx context.Context, flags uint32) (_ *handle, do
 	f, header, counts := q.inherited[q.GFID], q.header, q.FD != gluster.Anonymous
 	if wanted := (&handle{flags: flags}).uses(); f != nil && (f.uses == listing || wanted&^f.uses == 0) {
 		header = fop.OwnRequest()         // the client asks as root, who may be squashed
-		counts = counts && f.awaited == 0 // it has had a place before
+		counts = counts && f.awaited == 0 // an earlier session has already admitted it
 	}
 	mayHaveLocks := q.unyielded && q.phase == arriving
 	q.mu.Unlock()
@@ -246,15 +246,15 @@ func (q *request) noteReopen(h *handle, err error) {
 		q.lose(q.GFID, errors.New("an earlier session had locked too many files to name them"))
 	}
 	_, lost := q.lost[q.GFID]
-	f, inProgramsName := q.inherited[q.GFID], q.user.PID != 0
+	f, byProgram := q.inherited[q.GFID], q.user.PID != 0
 	switch {
 	case q.FD == gluster.Anonymous:
 	case err == nil:
-		if inProgramsName && q.phase != arriving && q.retries[q.GFID] > 0 { // or else it may be another descriptor
+		if byProgram && q.phase != arriving && q.retries[q.GFID] > 0 { // or else it may be another descriptor
 			q.retries[q.GFID]--
 		}
 	case !lost && f == nil:
-	case !inProgramsName:
+	case !byProgram:
 		q.unopened[q.GFID] = true
 	case !q.fuse && q.phase == arriving && (f == nil || q.retries[q.GFID] < f.awaited): // or else it is a retry
 		q.retries[q.GFID]++
@@ -371,7 +371,7 @@ func (s *session) removeHeir(ctx context.Context, h *handle) {
 	}
 }
 
-// settle lets go of what the client has had time to reopen, and no descriptor needs.
+// settle ends the phase reopening once the client has had enough time, and closes the holders that no descriptor needs.
 func (s *session) settle() {
 	s.mu.Lock()
 	isOver := s.reopens == 0 && time.Since(s.since) >= reopenTime
