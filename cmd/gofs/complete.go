@@ -106,12 +106,10 @@ func commandsUnder(words []string) []command {
 	})
 }
 
-// nextWords returns the words that can follow an incomplete command name. Nobody types those of the daemon's children.
+// nextWords returns the words that can follow an incomplete command name.
 func nextWords(words []string) (out []string) {
 	for _, cmd := range commandsUnder(words) {
-		if cmd.group != groupInternal {
-			out = append(out, cmd.words[len(words)])
-		}
+		out = append(out, cmd.words[len(words)])
 	}
 	return out
 }

@@ -80,9 +80,6 @@ A size is written like "500M", "10gb" or "1.5TiB", where a KB has 1024 bytes, an
 	m.block("## Options of all management commands")
 	m.list(globalFlags())
 	for _, g := range groups() {
-		if g == groupInternal {
-			continue
-		}
 		m.block("## %s", g)
 		for _, cmd := range g.filter(allCommands()) {
 			m.command(cmd)

@@ -21,13 +21,12 @@ const (
 	groupMonitor   group = "Monitoring and troubleshooting"
 	groupAccess    group = "Access control"
 	groupShell     group = "Help and shell integration"
-	groupInternal  group = "Internal processes, started by the daemon"
 )
 
 // groups returns the groups in the order in which they are listed.
 func groups() []group {
 	return []group{groupRun, groupFiles, groupPool, groupVolumes, groupBricks, groupSnapshots, groupDevices,
-		groupMonitor, groupAccess, groupShell, groupInternal}
+		groupMonitor, groupAccess, groupShell}
 }
 
 // filter returns the commands that belong to the group, sorted by name.

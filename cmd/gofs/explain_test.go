@@ -13,11 +13,7 @@ import (
 
 	"github.com/gofs/gofs/client/mount"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/brick"
 	daemon "github.com/gofs/gofs/server/mgmt"
-	"github.com/gofs/gofs/server/workers/heald"
-	"github.com/gofs/gofs/server/workers/rebalance"
-	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
 // runOffline runs a command line with no daemon to connect to.
@@ -118,15 +114,9 @@ func TestExamplesParse(t *testing.T) {
 }
 
 func TestProcessExamplesParse(t *testing.T) {
-	sets := map[string]*flag.FlagSet{"brick": brickFlags(new(brick.Config))}
-	sets["gateway"] = gatewayFlags(new(gatewayConfig))
-	sets["nfs"] = nfsFlags(new(nfsConfig))
+	sets := map[string]*flag.FlagSet{"gateway": gatewayFlags(new(gatewayConfig))}
 	sets["adopt"] = adoptFlags(new(adoptConfig))
 	sets["daemon"], _ = daemonFlags(new(daemon.Config))
-	sets["georep"] = georepFlags(new(bool))
-	sets["heald"], _, _ = healdFlags(new(heald.Config))
-	sets["purge-shards"], _, _ = purgeShardsFlags(new(shardpurge.Config))
-	sets["rebalance"], _, _, _ = rebalanceFlags(new(rebalance.Config))
 	for _, cmd := range processCommands() {
 		for _, example := range cmd.examples {
 			args := strings.Fields(strings.TrimPrefix(example, cmd.name()))

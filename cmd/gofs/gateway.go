@@ -1,13 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,10 +15,10 @@ import (
 	"github.com/gofs/gofs/client/mount"
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
-	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/frontends/gateway"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -29,14 +29,21 @@ const cachePerClient = 8 << 20
 
 // gatewayConfig has the flags of gofs gateway.
 type gatewayConfig struct {
-	gateway.Supervision
 	reexporter
-	listen, allow string
-	allowInsecure bool
+	listen, allow, logFile string
+	allowInsecure          bool
 }
 
-// A reexporter has the flags of a process that serves volumes with another protocol.
-type reexporter struct{ servers, options, logFile string }
+// A reexporter says how a process that serves volumes with another protocol reaches them.
+type reexporter struct {
+	servers, options string
+	runDir           string // of the daemon that has started it, or ""
+}
+
+// ownNode returns the reexporter of a daemon's child.
+func ownNode(p *child.Process) *reexporter {
+	return &reexporter{cmp.Or(p.Listen, "localhost"), fmt.Sprint("server-port=", p.DaemonPort), p.RunDir()}
+}
 
 func gatewayFlags(c *gatewayConfig) *flag.FlagSet {
 	f := flag.NewFlagSet("gofs gateway", flag.ContinueOnError)
@@ -47,31 +54,38 @@ func gatewayFlags(c *gatewayConfig) *flag.FlagSet {
 	f.BoolVar(&c.allowInsecure, "allow-insecure", false,
 		"serve clients that do not run as root, such as qemu; any of their machine's users can then pose as any other")
 	f.StringVar(&c.logFile, "log-file", "-", "log `file`; - for standard error")
-	f.StringVar(&c.Daemon, "daemon", "", "internal: `socket` of the daemon that supplies volumes and connections")
-	f.StringVar(&c.PidFile, "pid-file", "", "internal: `file` to lock and write the process ID to")
-	f.StringVar(&c.Socket, "socket", "", "internal: admin `socket` for the daemon")
 	return f
 }
 
-// runGateway runs a gateway, for the volumes in args or under a daemon.
+// runGateway runs a gateway without a daemon, for the volumes in args.
 func runGateway(ctx context.Context, args []string) int {
 	var c gatewayConfig
 	f := gatewayFlags(&c)
 	if status := parseFlags("gateway", f, args); status >= 0 {
 		return status
 	}
-	if c.servers == "" || c.allow == "" || (f.NArg() == 0) == (c.Daemon == "") {
+	if c.servers == "" || c.allow == "" || f.NArg() == 0 {
 		return fail("gateway", errors.New("need --servers, and then the volumes to serve; see 'gofs gateway --help'"))
 	}
-	log, file, err := logfile.Logger(c.logFile, new(slog.LevelVar))
-	if err != nil {
+	serve := func(ctx context.Context, p child.Process) error {
+		defer tuning.Mount()()
+		return c.serve(ctx, c.newGateway(p.Log), f.Args())
+	}
+	if err := child.Run(ctx, child.Config{Role: child.Gateway, LogFile: c.logFile}, serve); err != nil {
 		return fail("gateway", err)
 	}
-	defer file.Close()
-	defer file.ReopenOnHangup(log)()
+	return 0
+}
+
+// serveGateway runs a node's gateway.
+func serveGateway(ctx context.Context, p child.Process) error {
 	defer tuning.Mount()()
+	return ownNode(&p).newGateway(p.Log).ServeNode(ctx, p)
+}
+
+func (c *reexporter) newGateway(log *slog.Logger) *gateway.Gateway {
 	connect := func(ctx context.Context, name string, id mgmt.SessionID, opts recovery.Options) (gateway.Graph, error) {
-		cfg, err := c.volumeConfig(name, c.Daemon)
+		cfg, err := c.volumeConfig(name)
 		if err != nil {
 			return nil, err
 		}
@@ -82,19 +96,11 @@ func runGateway(ctx context.Context, args []string) int {
 		}
 		return volume.Connect(ctx, cfg)
 	}
-	if g := gateway.New(connect, log); c.Daemon != "" {
-		err = g.ServeNode(ctx, c.Supervision)
-	} else {
-		err = c.serve(ctx, g, f.Args())
-	}
-	if err != nil {
-		return fail("gateway", err)
-	}
-	return 0
+	return gateway.New(connect, log)
 }
 
-// volumeConfig says how to reach a volume, according to the flags. daemon is the socket of this machine's, or "".
-func (c *reexporter) volumeConfig(name, daemon string) (volume.Config, error) {
+// volumeConfig says how to reach a volume.
+func (c *reexporter) volumeConfig(name string) (volume.Config, error) {
 	o, err := mount.ParseOptions(c.servers+":/"+name, c.options)
 	switch {
 	case err != nil:
@@ -102,13 +108,13 @@ func (c *reexporter) volumeConfig(name, daemon string) (volume.Config, error) {
 	case o.Subdir != "" || o.Invitation != "" || o.Flags&syscall.MS_RDONLY != 0 || strings.HasPrefix(name, "-"):
 		return volume.Config{}, errors.New("name whole volumes, after all flags. To limit a gateway to a directory " +
 			"or to reading, give its machine such an invitation, and accept that with a mount")
-	case daemon != "":
-		o.RunDir = filepath.Dir(daemon)
+	case c.runDir != "":
+		o.RunDir = c.runDir
 	}
 	return o.VolumeConfig()
 }
 
-// serve runs a gateway without a daemon.
+// serve exports the volumes on the address in the flags.
 func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes []string) error {
 	rules, err := admission.Parse(&volfile.Node{Options: []volfile.Option{{Key: "auth.allow", Value: c.allow},
 		{Key: volgen.PrivilegedPorts, Value: strconv.FormatBool(!c.allowInsecure)}}})
@@ -117,7 +123,7 @@ func (c *gatewayConfig) serve(ctx context.Context, g *gateway.Gateway, volumes [
 	}
 	exports := gateway.Exports{}
 	for _, name := range volumes {
-		if _, err := c.volumeConfig(name, c.Daemon); err != nil {
+		if _, err := c.volumeConfig(name); err != nil {
 			return err
 		}
 		exports[name] = gateway.Export{Rules: rules}

@@ -1,8 +1,8 @@
-// Command gofs is every role of gofs in one binary: the command line, and the processes daemon, brick, heald and mount.
+// Command gofs is every role of gofs in one binary: the command line, the daemon and its children, and mounts.
 //
-// The first word decides: daemon, brick, heald and mount are processes with flags of their
-// own; everything else is a command of GlusterFS's command line. Called as mount.gofs
-// it is mount(8)'s helper.
+// The environment says whether a daemon has started it (server/child). Otherwise the first word decides: daemon, mount
+// and a few others are processes with flags of their own, and everything else is a command of GlusterFS's command line.
+// Called as mount.gofs it is mount(8)'s helper.
 package main
 
 import (
@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/gofs/gofs/server/child"
 )
 
 // What --version prints. Only the linker changes these, as the Makefile tells it to. Go's own record of the commit
@@ -30,6 +32,11 @@ func main() { os.Exit(run(os.Args)) }
 func run(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	if c, ok, err := child.Inherited(args); err != nil {
+		return fail("child process", err)
+	} else if ok {
+		return runChild(ctx, c)
+	}
 	if strings.HasPrefix(filepath.Base(args[0]), "mount.") {
 		return runMount(ctx, args[1:])
 	}

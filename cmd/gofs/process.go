@@ -9,11 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gofs/gofs/server/brick"
 	daemon "github.com/gofs/gofs/server/mgmt"
-	"github.com/gofs/gofs/server/workers/heald"
-	"github.com/gofs/gofs/server/workers/rebalance"
-	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
 // processCommands returns the commands that start a process. They parse their own flags, must be the first argument
@@ -46,46 +42,6 @@ func processCommands() []command {
 			help:  "run the Kubernetes CSI driver ('gofs-csi ROLE --help' lists its flags)",
 			group: groupRun, process: runCSI,
 			examples: []string{"csi node --node worker1 --socket /csi/csi.sock --mounter /csi/mounter.sock"}},
-		{pattern: "brick <FLAGS>",
-			help:  "serve a brick",
-			group: groupInternal, process: runBrick,
-			flags:    func() []form { return describeFlags(brickFlags(new(brick.Config))) },
-			examples: []string{"brick --volfile brick.vol --brick-path /bricks/data --port 49152"}},
-		{pattern: "georep <FLAGS>",
-			help:  "send or receive a round (see 'volume geo-replication')",
-			group: groupInternal, process: runGeorep,
-			flags:    func() []form { return describeFlags(georepFlags(new(bool))) },
-			examples: []string{"georep --task"}},
-		{pattern: "heald <FLAGS>",
-			help:  "run a node's self-heal daemon (see 'volume heal')",
-			group: groupInternal, process: runHeald,
-			flags: func() []form {
-				f, _, _ := healdFlags(new(heald.Config))
-				return describeFlags(f)
-			},
-			examples: []string{"heald --daemon gofsd.socket --volfile-id ID --pid-file shd.pid --socket shd.socket"}},
-		{pattern: "nfs <FLAGS>",
-			help:  "run a node's NFS server (see the option nfs.disable)",
-			group: groupInternal, process: runNFS,
-			flags:    func() []form { return describeFlags(nfsFlags(new(nfsConfig))) },
-			examples: []string{"nfs --daemon gofsd.socket --pid-file nfs.pid --socket nfs.socket"}},
-		{pattern: "purge-shards <FLAGS>",
-			help:  "delete the shards of removed files",
-			group: groupInternal, process: runPurgeShards,
-			flags: func() []form {
-				f, _, _ := purgeShardsFlags(new(shardpurge.Config))
-				return describeFlags(f)
-			},
-			examples: []string{"purge-shards --daemon gofsd.socket --volfile-id data"}},
-		{pattern: "rebalance <FLAGS>",
-			help:  "run a node's share of a rebalance (see 'volume rebalance')",
-			group: groupInternal, process: runRebalance,
-			flags: func() []form {
-				f, _, _, _ := rebalanceFlags(new(rebalance.Config))
-				return describeFlags(f)
-			},
-			examples: []string{"rebalance --daemon gofsd.socket --volfile-id data --job UUID " +
-				"--subvolumes data-replicate-0 --pid-file job.pid --socket job.socket --state-file job.json"}},
 	}), fsCommands()...)
 }
 

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"sync"
 	"syscall"
@@ -111,24 +109,4 @@ func (l *File) Close() error {
 		return nil
 	}
 	return l.f.Close()
-}
-
-// ReopenOnHangup reopens the log at every SIGHUP, as logrotate(8) expects, until stop is called. It reports failures to
-// log. It is for processes that have no signal handling of their own.
-func (l *File) ReopenOnHangup(log *slog.Logger) (stop func()) {
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGHUP)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for range signals {
-			if err := l.Reopen(false); err != nil {
-				log.Warn("cannot reopen the log", "error", err)
-			}
-		}
-	})
-	return func() {
-		signal.Stop(signals)
-		close(signals)
-		wg.Wait()
-	}
 }

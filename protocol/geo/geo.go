@@ -117,7 +117,7 @@ type Task struct {
 	Mode Mode
 	Ticket
 	Local   LocalVolume
-	LogFile string
+	LogFile string // only from a daemon of 0.10, which names no log when it starts the worker
 	Session string // UUID
 	Resumed bool   // the volume has seen an interrupted attempt
 	Helpers bool   // other nodes could take a share

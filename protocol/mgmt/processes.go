@@ -79,6 +79,9 @@ type ClientInfo struct {
 // SocketName is the name, in the run directory, of the daemon's socket.
 const SocketName = "gofsd.socket"
 
+// LogLevelID is the id of a volfile that holds only the value of cluster.daemon-log-level. No volume can have it.
+const LogLevelID = "gofs/log-level"
+
 // MountSocket is the name, in the run directory, of the admin socket of a mount.
 func MountSocket(pid int) string { return "mount-" + strconv.Itoa(pid) + ".socket" }
 

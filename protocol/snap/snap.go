@@ -217,7 +217,7 @@ type Block struct {
 	Data  []byte
 }
 
-// A Task is work on a brick that is not running. "gofs brick --task" reads one from standard input, and stops when that
+// A Task is work on a brick that is not running. A child.BrickTask reads one from standard input, and stops when that
 // is closed. It prints a Progress now and then. Both are JSON.
 type Task struct {
 	Kind    TaskKind

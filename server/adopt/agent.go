@@ -21,6 +21,7 @@ import (
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -94,8 +95,8 @@ func newAgent(cfg Config) (a *agent, err error) {
 		return nil, err
 	}
 	lock := filepath.Join(cfg.RunDir, "adopt.pid")
-	if a.lock, err = brickproc.Lock(lock); errors.Is(err, syscall.EWOULDBLOCK) {
-		pid, _ := brickproc.Holder(lock)
+	if a.lock, err = child.Lock(lock); errors.Is(err, syscall.EWOULDBLOCK) {
+		pid, _ := child.Holder(lock)
 		return nil, fmt.Errorf("another 'gofs adopt' is running on this server (process %d); wait for it or end it",
 			pid)
 	}
@@ -244,7 +245,7 @@ func (a *agent) startGofs(ctx context.Context) error {
 	for _, c := range a.inherited {
 		c.SetWriteDeadline(time.Now().Add(time.Second))
 		if _, closed := new(wire.FetchSpec()).WriteTo(c); closed == nil && err == nil {
-			err = local.HandOver(c, brickproc.GatewaySocket(a.RunDir))
+			err = local.HandOver(c, child.GatewaySocket(a.RunDir))
 		}
 	}
 	return err

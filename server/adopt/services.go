@@ -21,7 +21,7 @@ import (
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 )
 
 // This file starts and stops the two systems' processes, through systemd where there is one.
@@ -116,7 +116,7 @@ func exited(pid int) bool {
 func endHolders(ctx context.Context, first syscall.Signal, files ...string) error {
 	var pids []int
 	for _, file := range files {
-		if pid, err := brickproc.Holder(file); err != nil {
+		if pid, err := child.Holder(file); err != nil {
 			return err
 		} else if pid != 0 {
 			pids = append(pids, pid)

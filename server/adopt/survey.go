@@ -12,6 +12,7 @@ import (
 	"github.com/gofs/gofs/internal/disk/brickfs"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -133,12 +134,12 @@ type gateway struct {
 }
 
 func gatewaySpec() *brickproc.Spec {
-	return &brickproc.Spec{Kind: brickproc.Gateway, Path: brickproc.GatewayPath}
+	return &brickproc.Spec{Role: child.Gateway, Path: child.GatewayPath}
 }
 
 // gateway passes mgmt.AskHandover on.
 func (a *agent) gateway(ctx context.Context, q *mgmt.NameReq) (*gateway, error) {
-	pid, err := brickproc.Holder(brickproc.PidFile(a.RunDir, gatewaySpec()))
+	pid, err := child.Holder(brickproc.PidFile(a.RunDir, gatewaySpec()))
 	if err != nil || pid == 0 {
 		return &gateway{}, err
 	}

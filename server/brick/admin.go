@@ -1,9 +1,6 @@
 package brick
 
 import (
-	"context"
-	"fmt"
-	"net"
 	"os"
 	"time"
 
@@ -11,24 +8,6 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/brick/posix"
 )
-
-// listenAdmin listens on the admin socket; nil if there is to be none. The pid file is locked, so no earlier process
-// uses the socket.
-func (b *process) listenAdmin() (net.Listener, error) {
-	if b.cfg.Socket == "" {
-		return nil, nil
-	}
-	l, err := mgmt.ListenAdmin(b.cfg.Socket)
-	if err != nil {
-		return nil, fmt.Errorf("cannot listen for the daemon: %w", err)
-	}
-	return l, nil
-}
-
-// serveAdmin answers the daemon until ctx ends.
-func (b *process) serveAdmin(ctx context.Context, l net.Listener) {
-	mgmt.ServeBrickAdmin(ctx, l, b.routes(), b.departure.accept, b.cfg.Log)
-}
 
 // status is the answer to mgmt.AskStatus.
 func (b *process) status() *mgmt.BrickStatus {

@@ -1,7 +1,7 @@
 // Package brick is the brick process: it fetches its volfile, builds the graph, serves it to clients and answers the
 // daemon on its admin socket.
 //
-// The process keeps its pid file locked while it lives (see brickproc). It outlives the daemon that started it.
+// The process keeps its pid file locked while it lives (see server/child). It outlives the daemon that started it.
 //
 // A brick tells its clients if its disk hangs (hang.go), refuses them if that lasts, and exits if the disk fails
 // (disk.go). After its machine lost power it refuses them until a healer has confirmed it (quarantine.go). It does not
@@ -18,14 +18,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/internal/disk/brickfs"
@@ -40,7 +38,7 @@ import (
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/server/admission"
 	"github.com/gofs/gofs/server/brick/stack"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
@@ -49,25 +47,7 @@ import (
 
 // Config says what to serve and where.
 type Config struct {
-	Daemon    string // unix socket of the daemon; "" with VolfilePath
-	VolfileID string // which volfile to ask the daemon for
-	// VolfilePath is a file to read instead of asking; it is not watched.
-	VolfilePath string
-
-	Volume   string
-	VolumeID string
-	Path     string // the brick's directory, the name clients ask for
-	Listen   string // address, "" for all
-	Port     int
-
-	PidFile    string // "" for none
-	Socket     string // admin socket, "" for none
-	ServedFile string // says until when the brick served (rollback_check.go), "" for none; not on the brick's disk
-	Log        *slog.Logger
-	LogFile    string         // the file of Log, "" for none
-	Level      *slog.LevelVar // set to the value of diagnostics.brick-log-level
-	// Rotate opens the log again, if it is a file. If anew, it first moves the present one away.
-	Rotate func(anew bool) error
+	child.Process
 	// Confine has the process give up, for good, what a brick does not need (confine.go). It serves nothing else then,
 	// and has a daemon.
 	Confine bool
@@ -77,19 +57,12 @@ type Config struct {
 	memory *server.Memory // of a shared process
 }
 
-// fetchTimeout is how long the daemon may take to send the volfile.
-const fetchTimeout = 30 * time.Second
+// daemonTimeout is how long the daemon may take to answer.
+const daemonTimeout = 30 * time.Second
 
 // Run serves the brick until ctx ends, and then returns nil after a clean stop. An error
 // is one sentence for the daemon and the log.
 func Run(ctx context.Context, cfg Config) error {
-	if cfg.PidFile != "" {
-		pid, err := cfg.lock()
-		if err != nil {
-			return err
-		}
-		defer pid.Close()
-	}
 	text, err := fetch(ctx, &cfg)
 	if err != nil {
 		return err
@@ -149,36 +122,13 @@ func Run(ctx context.Context, cfg Config) error {
 	return b.serve(ctx, ln, top)
 }
 
-// lock locks the pid file, until it is closed.
-func (c *Config) lock() (*os.File, error) {
-	pid, err := brickproc.Lock(c.PidFile)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return nil, fmt.Errorf("brick %s is already served by another process", c.Path)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("cannot write or lock the pid file: %w", err)
-	}
-	return pid, nil
-}
-
 // fetch gets the volfile.
 func fetch(ctx context.Context, cfg *Config) (string, error) {
 	if cfg.VolfilePath != "" {
 		text, err := os.ReadFile(cfg.VolfilePath)
 		return string(text), err
 	}
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
-	defer cancel()
-	c, err := mgmt.Dial(ctx, cfg.Daemon)
-	if err != nil {
-		return "", fmt.Errorf("cannot fetch the volfile: %w", err)
-	}
-	defer c.Close()
-	text, err := c.Volfile(ctx, cfg.VolfileID)
-	if err != nil {
-		return "", fmt.Errorf("cannot fetch the volfile: %w", err)
-	}
-	return text, nil
+	return cfg.Volfile(ctx)
 }
 
 // split takes the protocol/server off the top of a brick's volfile: this process does its work.
@@ -320,7 +270,7 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 		}
 		cancel()
 	}
-	admin, err := b.listenAdmin()
+	admin, err := b.cfg.ListenAdmin()
 	if err == nil {
 		near := b.listenLocal()
 		if b.cfg.Confine {
@@ -340,9 +290,8 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 				}
 			})
 		}
-		if admin != nil {
-			wg.Go(func() { b.serveAdmin(ctx, admin) })
-		}
+		wg.Go(func() { b.cfg.DumpOnSignal(ctx, b.dump) })
+		wg.Go(func() { mgmt.ServeBrickAdmin(ctx, admin, b.routes(), b.departure.accept, b.cfg.Log) })
 		if b.cfg.VolfilePath == "" {
 			wg.Go(func() { b.watch(ctx, end) })
 		}
@@ -352,7 +301,6 @@ func (b *process) serve(ctx context.Context, ln net.Listener, top xlator.Xlator)
 			}
 		})
 		wg.Go(func() { b.watchdog.run(ctx) })
-		wg.Go(func() { b.obeySignals(ctx) })
 		wg.Go(func() { b.scrubUrgent(ctx) })
 		wg.Go(func() { b.snapshots.run(ctx) })
 		wg.Go(func() { b.visits.run(ctx) })

@@ -52,9 +52,8 @@ func newConfig(t *testing.T, options map[string]string) Config {
 		Bricks: []volgen.Brick{{ID: "v-client-0", Path: path}, {ID: "v-client-1", Path: path},
 			{ID: "v-client-2", Path: path}}}
 	cfg := Config{VolfilePath: filepath.Join(dir, "volfile"), Volume: "v", VolumeID: volumeID, Path: path,
-		Listen:  "127.0.0.1",
-		PidFile: filepath.Join(dir, "pid"), Socket: filepath.Join(dir,
-			"socket"), Log: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar)}
+		Listen: "127.0.0.1", Socket: filepath.Join(dir, "socket"), Log: slog.New(slog.DiscardHandler),
+		Level: new(slog.LevelVar)}
 	writeVolfile(t, cfg, volgen.BrickGraph(v, 2))
 	return cfg
 }
@@ -111,9 +110,6 @@ func TestServes(t *testing.T) {
 	}
 	if cfg.Level.Level() != slog.LevelWarn {
 		t.Errorf("log level = %v, want WARN", cfg.Level.Level())
-	}
-	if err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "served by another process") {
-		t.Errorf("a second process: %v", err)
 	}
 }
 

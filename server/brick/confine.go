@@ -49,7 +49,7 @@ func (c *Config) confineFiles() error {
 		return errors.New(
 			"the kernel's Landlock support is missing or too old: the brick can open any file on the machine")
 	}
-	own := []string{c.dumpDir(), filepath.Dir(c.Daemon)}
+	own := []string{c.RunDir()}
 	if c.ServedFile != "" {
 		dir := filepath.Dir(c.ServedFile)
 		if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -3,7 +3,6 @@ package brick
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/gofs/gofs/internal/inspect"
@@ -91,37 +90,34 @@ func clientInfo(c *server.ClientInfo) mgmt.ClientInfo {
 		Mode: c.Mode, Newest: c.Newest, Label: c.Label}
 }
 
-// dump writes the brick's state to a file and returns its name.
-func (b *process) dump(parts []string) (string, error) {
-	name := strings.ReplaceAll(strings.TrimPrefix(b.cfg.Path, "/"), "/", "-")
-	return inspect.Write(b.cfg.dumpDir(), name, parts, func(d *inspect.Dump) {
-		if d.Wants("callpool") {
-			b.dumpCalls(d)
-		}
-		if d.Wants("priv") {
-			d.Section("brick")
-			d.Put("volume", b.cfg.Volume)
-			d.Put("volume-id", b.cfg.VolumeID)
-			d.Put("path", b.cfg.Path)
-			d.Put("port", b.port)
-			st := b.status()
-			d.Put("serving", st.Serving)
-			d.Put("reason", st.Reason)
-			relayed := b.srv.Relayed()
-			d.Put("relay.bytes-received", relayed.Received)
-			d.Put("relay.bytes-sent", relayed.Sent)
-			d.Put("relay.writes-missed", relayed.Missed)
-			d.Put("relay.writes-corrupt", relayed.Corrupt)
-			d.Stats(b.cfg.Path, b.stack.Stats)
-			b.dumpLocks(d)
-		}
-		if d.Wants("fd") {
-			b.dumpFDs(d)
-		}
-		if d.Wants("inode") {
-			b.dumpInodes(d)
-		}
-	})
+// dump adds the brick's sections to a state dump.
+func (b *process) dump(d *inspect.Dump) {
+	if d.Wants("callpool") {
+		b.dumpCalls(d)
+	}
+	if d.Wants("priv") {
+		d.Section("brick")
+		d.Put("volume", b.cfg.Volume)
+		d.Put("volume-id", b.cfg.VolumeID)
+		d.Put("path", b.cfg.Path)
+		d.Put("port", b.port)
+		st := b.status()
+		d.Put("serving", st.Serving)
+		d.Put("reason", st.Reason)
+		relayed := b.srv.Relayed()
+		d.Put("relay.bytes-received", relayed.Received)
+		d.Put("relay.bytes-sent", relayed.Sent)
+		d.Put("relay.writes-missed", relayed.Missed)
+		d.Put("relay.writes-corrupt", relayed.Corrupt)
+		d.Stats(b.cfg.Path, b.stack.Stats)
+		b.dumpLocks(d)
+	}
+	if d.Wants("fd") {
+		b.dumpFDs(d)
+	}
+	if d.Wants("inode") {
+		b.dumpInodes(d)
+	}
 }
 
 func (b *process) dumpCalls(d *inspect.Dump) {

@@ -2,7 +2,6 @@ package brick
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/gofs/gofs/internal/logfile"
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/retention"
-	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/server/admission"
@@ -88,18 +86,17 @@ func (b *process) setOptions(opts options) {
 // watch follows the volfile for as long as the brick runs. It calls end if the pool's feature level has risen beyond
 // this process.
 func (b *process) watch(ctx context.Context, end func(error)) {
-	mgmt.Watch(ctx, nil, []string{b.cfg.Daemon}, b.cfg.VolfileID, func(text string) {
+	err := b.cfg.Follow(ctx, b.cfg.VolfileID, func(text string) error {
 		_, opts, err := split(text)
-		if errors.As(err, new(*feature.Error)) {
-			end(err)
+		if err == nil {
+			b.setOptions(opts)
+			b.identity.Self(ctx) // to have it when a client comes while the daemon is down
 		}
-		if err != nil {
-			b.cfg.Log.Error("cannot apply the new volfile", "error", err)
-			return
-		}
-		b.setOptions(opts)
-		b.identity.Self(ctx) // to have it when a client comes while the daemon is down
-	}, nil)
+		return err
+	})
+	if err != nil {
+		end(err)
+	}
 }
 
 // admit refuses clients that the volume does not admit, and those with an older graph: they lack a brick of the volume.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"syscall"
 	"time"
 
@@ -28,13 +27,13 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskActivity.Handle(r, b.activity)
 	mgmt.AskView.Handle(r, b.view)
 	mgmt.AskDump.Handle(r, func(_ context.Context, q *mgmt.DumpAsk) (*mgmt.DumpReport, error) {
-		file, err := b.dump(q.Parts)
+		file, err := b.cfg.Dump(q.Parts, b.dump)
 		return &mgmt.DumpReport{File: file}, err
 	})
 	mgmt.AskClear.Handle(r, b.clear)
 	mgmt.AskBarrier.Handle(r, mgmt.Done(b.setBarrier))
 	b.snapshots.addRoutes(r)
-	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.rotate(true) }))
+	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.cfg.RotateLog() }))
 	mgmt.AskQuota.Handle(r, b.quota)
 	mgmt.AskAvailable.Handle(r, b.available)
 	mgmt.AskDirectory.Handle(r, b.directory)
@@ -61,14 +60,6 @@ func (b *process) available(ctx context.Context, _ *mgmt.None) (*mgmt.Available,
 	}
 	return &mgmt.Available{Bytes: mgmt.Supply{Total: st.Blocks * st.Frsize, Free: st.Bavail * st.Frsize},
 		Inodes: mgmt.Supply{Total: st.Files, Free: st.Ffree}, Disk: st.Disk}, nil
-}
-
-// rotate begins a new log file. If anew is false, it opens the log again, after logrotate has moved it.
-func (b *process) rotate(anew bool) error {
-	if b.cfg.Rotate == nil {
-		return mgmt.Errorf("the log is not a file")
-	}
-	return b.cfg.Rotate(anew)
 }
 
 // barrierTime is how long a barrier stays up at most, as in GlusterFS.
@@ -169,12 +160,4 @@ func (b *process) metrics() *mgmt.ProcessMetrics {
 		}
 	}
 	return m
-}
-
-// dumpDir is where dumps go: the run directory.
-func (c *Config) dumpDir() string {
-	if c.Socket != "" {
-		return filepath.Dir(c.Socket)
-	}
-	return "/run/gofs"
 }

@@ -51,7 +51,7 @@ func (b *process) scrub(ctx context.Context, p *part) error {
 	})
 	// The job can arrive before the volfile that turns the checksums on.
 	for asked := time.Now(); s.files.Report() == nil; {
-		if sleep.For(ctx, 100*time.Millisecond) != nil || time.Since(asked) > fetchTimeout {
+		if sleep.For(ctx, 100*time.Millisecond) != nil || time.Since(asked) > daemonTimeout {
 			return fmt.Errorf("brick %s keeps no checksums; see its log", b.cfg.Path)
 		}
 	}

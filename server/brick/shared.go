@@ -2,15 +2,13 @@ package brick
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/server"
+	"github.com/gofs/gofs/server/child"
 )
 
 // A thousand processes would not fit into a node. So small bricks of one device share a process. Each still has its own
@@ -19,17 +17,13 @@ import (
 // lingering is how often a shared process looks whether it has bricks. Without any it ends.
 const lingering = 5 * time.Second
 
-// Configure makes a brick's Config of the arguments of gofs brick. log is closed when the brick has ended.
-type Configure func(args []string) (cfg Config, log io.Closer, err error)
-
 // shared is a process with several bricks.
 type shared struct {
-	dir       string
-	confined  os.FileInfo // what dir was when the process was confined to it
-	configure Configure
-	memory    *server.Memory
-	ctx       context.Context // of all bricks
-	wg        sync.WaitGroup  // bricks
+	dir      string
+	confined os.FileInfo // what dir was when the process was confined to it
+	memory   *server.Memory
+	ctx      context.Context // of all bricks
+	wg       sync.WaitGroup  // bricks
 
 	mu     sync.Mutex
 	bricks map[string]*attached // guarded by mu; by pid file; nil: the process ends
@@ -41,22 +35,18 @@ type attached struct {
 	ended chan struct{}
 }
 
-// RunShared serves the bricks that the daemon attaches, until ctx ends or it has none. cfg.Path is their device. The
-// files in cfg are the process's own, and lie where those of its bricks do.
-func RunShared(ctx context.Context, cfg Config, configure Configure) error {
-	pid, err := cfg.lock()
-	if err != nil {
-		return err
-	}
-	defer pid.Close()
-	s := &shared{dir: cfg.Path, configure: configure, ctx: ctx, bricks: map[string]*attached{},
+// RunShared serves the bricks that the daemon attaches, until ctx ends or it has none. p.Path is their device. The
+// files in p are the process's own, and lie where those of its bricks do.
+func RunShared(ctx context.Context, p child.Process) (err error) {
+	cfg := Config{Process: p, Shared: true}
+	s := &shared{dir: cfg.Path, ctx: ctx, bricks: map[string]*attached{},
 		memory: server.NewMemory(server.DefaultMemory)}
 	if s.confined, err = os.Stat(s.dir); err != nil {
 		return err
 	}
-	admin, err := mgmt.ListenAdmin(cfg.Socket)
+	admin, err := p.ListenAdmin()
 	if err != nil {
-		return fmt.Errorf("cannot listen for the daemon: %w", err)
+		return err
 	}
 	if err := cfg.confine(); err != nil {
 		cfg.Log.Warn("the process has more privileges than its bricks need", "reason", err)
@@ -90,11 +80,10 @@ func (s *shared) endIfIdle() bool {
 	return s.bricks == nil
 }
 
-// outdated tells whether a new brick would run an old version here, or could not open a disk that was mounted since.
+// outdated tells whether the device was mounted again, so that a new brick could not open its disk.
 func (s *shared) outdated() bool {
-	exe, _ := os.Readlink("/proc/self/exe")
 	now, err := os.Stat(s.dir)
-	return strings.HasSuffix(exe, " (deleted)") || err != nil || !os.SameFile(now, s.confined)
+	return err != nil || !os.SameFile(now, s.confined)
 }
 
 func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
@@ -103,30 +92,31 @@ func (s *shared) attach(_ context.Context, q *mgmt.AttachAsk) error {
 	if s.bricks == nil || s.ctx.Err() != nil || len(s.bricks) >= q.Most || s.outdated() {
 		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: "the process is not accepting more bricks"}
 	}
-	cfg, log, err := s.configure(q.Args)
+	c, err := child.Attached(q)
 	if err != nil {
 		return err
 	}
-	pid, err := cfg.lock()
+	p, err := child.Open(c)
 	if err != nil {
-		log.Close()
 		return err
 	}
 	ctx, stop := context.WithCancel(s.ctx)
-	a, name := &attached{stop, make(chan struct{})}, cfg.PidFile
-	s.bricks[name], cfg.PidFile, cfg.Confine, cfg.Shared = a, "", false, true
-	cfg.memory = s.memory
+	a := &attached{stop, make(chan struct{})}
+	s.bricks[c.PidFile] = a
 	s.wg.Go(func() {
-		if err := Run(ctx, cfg); err != nil {
-			cfg.Log.Error("the brick failed", "vol", cfg.Volume, "brick", cfg.Path, "error", err)
-			os.WriteFile(q.Stderr, []byte(err.Error()), 0o600) // else the log has it
-		}
+		p.Run(ctx, func(ctx context.Context, p child.Process) error {
+			err := Run(ctx, Config{Process: p, Shared: true, memory: s.memory})
+			if err != nil {
+				os.WriteFile(q.Stderr, []byte(err.Error()), 0o600) // else the log has it
+			}
+			return err
+		})
 		stop()
-		log.Close()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		pid.Close()
-		delete(s.bricks, name)
+		if s.bricks[c.PidFile] == a { // else the brick has been attached again
+			delete(s.bricks, c.PidFile)
+		}
 		close(a.ended)
 	})
 	return nil

@@ -74,7 +74,7 @@ func (v *visits) run(ctx context.Context) {
 
 // tell returns an error if the daemon was not reached.
 func (v *visits) tell(ctx context.Context, visit *mgmt.Visit) error {
-	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, daemonTimeout)
 	defer cancel()
 	c, err := mgmt.Dial(ctx, v.daemon)
 	if err != nil {

@@ -66,7 +66,7 @@ type Config struct {
 	WorkDir string // the configuration
 	RunDir  string // sockets and pid files
 	LogDir  string
-	Exe     string // the binary that bricks are started from
+	Exe     string // where gofs is installed; children run the daemon's own binary under this name
 	Version string
 	// GlusterdSocket is where GlusterFS's clients on this machine may ask for volfiles; "": nowhere. They are sent on
 	// to port 24007 of localhost.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/gluster"
 	"github.com/gofs/gofs/protocol/local"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 )
 
 // GlusterFS's clients use the daemon's port for everything. Their connections are handed over to the gateway unread, so
@@ -50,5 +50,5 @@ func (d *daemon) handToGateway(ctx context.Context, nc net.Conn) error {
 	if err := d.bricks.AwaitGateway(ctx); err != nil {
 		return err
 	}
-	return local.HandOver(nc.(syscall.Conn), brickproc.GatewaySocket(d.cfg.RunDir))
+	return local.HandOver(nc.(syscall.Conn), child.GatewaySocket(d.cfg.RunDir))
 }

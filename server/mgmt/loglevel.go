@@ -8,10 +8,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/internal/inspect"
+	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
-
-// levelOption is the option of the whole pool that its daemons' logs obey.
-const levelOption = "cluster.daemon-log-level"
 
 // followLogLevel keeps the log's level at what the pool's option says, until ctx ends.
 func (d *daemon) followLogLevel(ctx context.Context) {
@@ -20,7 +18,7 @@ func (d *daemon) followLogLevel(ctx context.Context) {
 	}
 	for last := ""; ; {
 		changed := d.pool.Changed()
-		if level := d.pool.State().Option(levelOption); level != last {
+		if level := d.pool.State().Option(volfiles.LogLevel); level != last {
 			d.cfg.SetLevel(level)
 			last = level
 		}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -860,13 +861,9 @@ func TestDetachBesideDeadVoter(t *testing.T) {
 	wantPool(t, n[0], "1 voter")
 }
 
-func (b *memBricks) PurgeShards(context.Context, string) error { return nil }
-
-func (b *memBricks) ListTrash(context.Context, string, string, int) ([]byte, error) {
+func (b *memBricks) RunOnce(context.Context, string, child.Config) ([]byte, error) {
 	return []byte("{}"), nil
 }
-
-func (b *memBricks) MoveOutgrown(context.Context, string, string, uint64, []string) error { return nil }
 
 func (b *memBricks) RunTask(context.Context, snap.Task, *brickproc.Spec, func(snap.Progress)) error {
 	b.mu.Lock()

@@ -114,6 +114,10 @@ var laws = []law{
 	{of: "server/mgmt/web", not: "...",
 		unless: "internal/parse protocol/mgmt protocol/rest protocol/strangers server/mgmt/store server/mgmt/audit",
 		why:    "the API reaches the daemon through the methods that the command line uses"},
+	{of: "server/child", not: "...", unless: "internal/inspect internal/logfile internal/rules/feature protocol/mgmt",
+		why: "the daemon and all its children share it"},
+	{of: "server/brick/... server/workers/... server/frontends/...", not: "server/mgmt/...",
+		unless: "server/mgmt/store", why: "a child knows its daemon through server/child and protocol/mgmt"},
 	{of: "server/brick/stack", not: "server/... protocol/...", why: "tests run it without a process or a network"},
 	{of: "server/mgmt/metrics", not: "...", unless: "protocol/mgmt", why: "it shows values; others gather them"},
 

@@ -28,6 +28,6 @@ func gatewayMemory(s replicated, row func(string, float64, string)) error {
 		})
 	}
 	err = clients.Wait()
-	row("", peakMemory(pidWith(g, []string{"gateway", "--daemon"})), "MiB")
+	row("", peakMemory(pidWith(g, []string{"gateway"})), "MiB")
 	return err
 }

@@ -171,7 +171,7 @@ func nfsMemory(s replicated, row func(string, float64, string)) error {
 			})
 		}
 		err := all.Wait()
-		row("", peakMemory(pidWith(s, []string{"nfs", "--daemon"})), "MiB")
+		row("", peakMemory(pidWith(s, []string{"nfs"})), "MiB")
 		return err
 	})
 }

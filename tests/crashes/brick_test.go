@@ -17,6 +17,7 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/client"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/fop"
@@ -90,8 +91,10 @@ func (b *brick) start(ctx context.Context) error {
 	if err := os.WriteFile(volfile, []byte(volgen.BrickGraph(&b.volume, 0).String()), 0o600); err != nil {
 		return err
 	}
-	process := exec.Command(gofs, "brick", "--volfile", volfile, "--volume", "v", "--volume-id", volumeID,
-		"--brick-path", b.path(), "--listen", "127.0.0.1", "--socket", socket)
+	config := child.Config{VolfilePath: volfile, Volume: "v", VolumeID: volumeID, Path: b.path(), Listen: "127.0.0.1",
+		Socket: socket, LogFile: "-"}
+	process := config.Command(context.Background(), gofs)
+	process.Path = gofs
 	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := gofsd.Start(process, log); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/assert"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 )
 
 // Tested is the environment variable with the absolute path of the binary to test. The Makefile sets it so that all
@@ -106,7 +106,7 @@ func Await(gofs, dir string) error {
 func Running(pattern string) (pids []int) {
 	files, _ := filepath.Glob(pattern)
 	for _, file := range files {
-		if pid, err := brickproc.Holder(file); err == nil && pid != 0 {
+		if pid, err := child.Holder(file); err == nil && pid != 0 {
 			pids = append(pids, pid)
 		}
 	}

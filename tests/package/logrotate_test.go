@@ -32,10 +32,14 @@ await gofs pool list
 gofs volume create v replica 2 10.97.0.1:$1/a 10.97.0.1:$1/b force
 gofs volume set v gluster-clients on nfs.disable off
 gofs volume start v
+mkdir device; gofs device add 10.97.0.1:$1/device force
+gofs volume set all cluster.brick-multiplex on
+gofs volume create small size 100M none
 mkdir mnt; gofs mount 10.97.0.1:/v mnt
 await sh -c 'cat /var/log/gofs/heald*.log | grep .'
 await test -S /run/gofs/gofs.nfs.socket -a -S /run/gofs/gofs.gateway.socket
-for log in gateway nfs; do echo "an empty log is not rotated" >>/var/log/gofs/gofs.$log.log; done
+ls /var/log/gofs/bricks/shared-*.log
+for log in /var/log/gofs/*.log /var/log/gofs/bricks/*.log; do echo "an empty log is not rotated" >>$log; done
 before=$(pgrep -f 'gofs (daemon|brick|heald|mount|gateway|nfs)')
 logrotate -f -s state conf
 await sh -c '! ls -l /proc/[0-9]*/fd/* | grep "log[.]1"'

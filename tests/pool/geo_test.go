@@ -539,7 +539,7 @@ func TestGeoInterruptedRenames(t *testing.T) {
 		for range 5 {
 			home.sh("touch %s; gofs volume geo-replication data config checkpoint now", mnt)
 			home.geo("start force")
-			far.shell("timeout 5 sh -c 'until pgrep --ns $$ --nslist net -f georep.--tas[k]; do sleep .1; done'")
+			far.shell("timeout 5 sh -c 'until pgrep --ns $$ --nslist net -f gofs.geore[p]; do sleep .1; done'")
 			time.Sleep(time.Duration(r.IntN(1200)) * time.Millisecond)
 			far.killWorkers()
 		}

@@ -5,8 +5,11 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -275,6 +278,62 @@ func TestRestartWithWrongBinary(t *testing.T) {
 	u.nodes[0].showsBricks(3)
 }
 
+// restartChildren kills the processes that a node's daemon keeps running, and waits until they run this release.
+func (u *upgrading) restartChildren(n *node, release string) {
+	u.t.Helper()
+	files := n.path("run/vols/*/*.pid")
+	before := gofsd.Running(files)
+	for _, pid := range before {
+		syscall.Kill(pid, syscall.SIGKILL)
+	}
+	u.eventually(patience, func() string {
+		now := gofsd.Running(files)
+		for _, pid := range now {
+			same := exec.Command("cmp", fmt.Sprintf("/proc/%d/exe", pid), release)
+			if slices.Contains(before, pid) || same.Run() != nil {
+				return fmt.Sprintf("process %d is not a new one of %s", pid, release)
+			}
+		}
+		if len(now) < len(before) {
+			return fmt.Sprintf("%d of %d processes run", len(now), len(before))
+		}
+		return ""
+	})
+}
+
+// withEveryChild gives the first node a gateway, an NFS server and the volume "small", whose brick shares its process.
+func (u *upgrading) withEveryChild() *node {
+	s1 := u.nodes[0]
+	s1.do("volume set vol gluster-clients on nfs.disable off")
+	s1.addDevice("d1", "size", "1T")
+	s1.do("volume set all cluster.brick-multiplex on")
+	s1.do("volume create small size 1G none")
+	u.eventually(patience, func() string {
+		if n := len(gofsd.Running(s1.path("run/vols/*/*.pid"))); n != 6 { // with the shared one and the heal daemon
+			return fmt.Sprintf("%d pid files are locked", n)
+		}
+		return ""
+	})
+	return s1
+}
+
+// A daemon starts its children from its own binary, whatever has been installed since. Its successor adds no brick to
+// a shared process of that binary.
+func TestChildrenRunTheDaemonsBinary(t *testing.T) {
+	u := newUpgrading(t, gofs)
+	s1 := u.withEveryChild()
+	u.put("/bin/false", s1)
+	u.restartChildren(s1, gofs)
+	s1.prints("volume status small", " Y ")
+	s1.do("volume create second size 1G none")
+	u.install(gofs, s1)
+	u.connected()
+	s1.do("volume create third size 1G none")
+	if u.pidOf("second") != u.pidOf("small") || u.pidOf("third") == u.pidOf("small") {
+		t.Error(s1.must("volume", "status"))
+	}
+}
+
 // A gateway outlives "pool restart". One without clients is no obstacle to a raise, so it has to make way by itself.
 func TestUpgradeOfIdleGateway(t *testing.T) {
 	u := newUpgrading(t, gofs)
@@ -417,6 +476,17 @@ func TestPreviousRelease(t *testing.T) {
 		u.upgradeFromEarlier()
 		stop()
 		u.nodes[0].holdsEqualCopies("vol")
+	})
+	t.Run("before the daemon restarts", func(t *testing.T) { // it starts this build with its flags
+		u := newUpgrading(t, *earlier)
+		s1 := u.withEveryChild()
+		s1.do("volume set vol features.trash on")
+		u.put(gofs, s1)
+		u.restartChildren(s1, gofs)
+		s1.prints("volume status small", " Y ")
+		s1.prints("volume status vol nfs", "NFS Server on localhost +2049 +0 +Y ")
+		s1.do("volume trash vol list")
+		u.healed("vol")
 	})
 	t.Run("replica 2", func(t *testing.T) {
 		u := newUpgradingWith(t, *earlier, func(p *pool, vol string) {

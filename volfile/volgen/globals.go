@@ -36,7 +36,7 @@ var globals = []global{
 	{row: row{"cluster.localtime-logging", "disable", true}, why: "logs always use local time with a UTC offset"},
 	{row: row{"cluster.daemon-log-level", "INFO", true}, spec: spec{opt: "daemon-log-level", kind: enum,
 		list: daemonLevels,
-		doc:  "Log level of the daemons."}},
+		doc:  "Log level of the daemons, and of their child processes other than bricks."}},
 	{row: row{"cluster.brick-graceful-cleanup", "disable", true}, why: "bricks always shut down gracefully"},
 }
 

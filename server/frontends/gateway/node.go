@@ -3,10 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,41 +13,21 @@ import (
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/admission"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-// Supervision has the files through which a daemon controls its gateway.
-type Supervision struct {
-	Daemon  string // the daemon's socket, in its run directory
-	PidFile string
-	Socket  string // on which the gateway answers the daemon
-}
-
 // ServeNode serves the connections that a daemon hands over, with the exports that it announces, until ctx ends or the
 // pool's feature level rises beyond this process.
-func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
-	pid, err := brickproc.Lock(s.PidFile)
-	if err != nil {
-		return fmt.Errorf("cannot lock %s; is another gateway running? %w", s.PidFile, err)
-	}
-	defer pid.Close()
-	clients, err := mgmt.ListenAdmin(brickproc.GatewaySocket(filepath.Dir(s.Daemon)))
+func (g *Gateway) ServeNode(ctx context.Context, p child.Process) error {
+	clients, err := mgmt.ListenAdmin(child.GatewaySocket(p.RunDir()))
 	if err != nil {
 		return err
 	}
 	defer clients.Close()
-	admin, err := mgmt.ListenAdmin(s.Socket)
-	if err != nil {
-		return err
-	}
 	var configured atomic.Bool
-	pool := daemon(s.Daemon)
-	routes := mgmt.Routes{}
-	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
-		return &mgmt.BrickStatus{Path: brickproc.GatewayPath, PID: os.Getpid(), Serving: configured.Load()}, nil
-	})
+	pool, routes := daemon(p.Daemon), p.Routes(configured.Load)
 	mgmt.AskHandover.Handle(routes, g.report)
 	mgmt.AskFind.Handle(routes, g.find)
 	mgmt.AskYield.Handle(routes, g.yield)
@@ -58,30 +35,24 @@ func (g *Gateway) ServeNode(ctx context.Context, s Supervision) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var outdated error
-	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, routes, g.log) })
 	wg.Go(func() { g.Serve(ctx, socketsAsLocalhost{local.HandedOver{Listener: clients}}) })
 	follow := sync.OnceFunc(func() { // no client is served until the first answer, since its locks may be listed
 		for g.askDirections(ctx, pool) != nil && sleep.For(ctx, directionsPause) == nil {
 		}
 		wg.Go(func() { g.followDirections(ctx, pool) })
 	})
-	mgmt.Watch(ctx, nil, []string{s.Daemon}, volgen.GatewayID, func(text string) {
+	return p.Serve(ctx, routes, volgen.GatewayID, func(text string) error {
 		exports, stage, err := parseExports(text)
 		if errors.As(err, new(*feature.Error)) {
-			outdated = err
-			cancel()
-			return
-		} else if err != nil {
-			g.log.Error("the list of exported volumes cannot be read", "error", err)
-		} else {
+			return err
+		} else if err == nil {
 			follow()
 		}
 		g.gate.set(stage)
 		g.Export(exports)
 		configured.Store(true)
-	}, func(err error) { g.log.Debug("cannot watch the daemon for changes", "reason", err) })
-	return outdated
+		return err
+	})
 }
 
 // socketsAsLocalhost makes a client that has come through glusterd's unix socket look as if it had asked localhost.

@@ -2,11 +2,9 @@ package nfs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -18,33 +16,20 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/portmap"
 	"github.com/gofs/gofs/server/admission"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-// A Node says how a daemon runs its NFS server.
-type Node struct {
-	Address string // to listen on, without a port; "" means all
-	Daemon  string // the daemon's socket
-	PidFile string
-	Socket  string // on which the server answers the daemon
-}
-
 // ServeNode serves the exports and the addresses that a daemon announces, until ctx ends. Then it closes the server. It
 // returns a *feature.Error if the pool's level rises beyond this process.
-func (s *Server) ServeNode(ctx context.Context, n Node) error {
-	pid, err := brickproc.Lock(n.PidFile)
-	if err != nil {
-		return fmt.Errorf("cannot lock %s; is another NFS server running? %w", n.PidFile, err)
-	}
-	defer pid.Close()
-	own, err := s.bind(n.Address, mgmt.NFSPort)
+func (s *Server) ServeNode(ctx context.Context, p child.Process) error {
+	own, err := s.bind(p.Listen, mgmt.NFSPort)
 	if err != nil {
 		return fmt.Errorf("%w; stop the other NFS server on this machine, such as nfs-server or nfs-ganesha", err)
 	}
 	defer own.close()
-	admin, err := mgmt.ListenAdmin(n.Socket)
+	admin, err := p.ListenAdmin()
 	if err != nil {
 		return err
 	}
@@ -52,38 +37,40 @@ func (s *Server) ServeNode(ctx context.Context, n Node) error {
 	if !standIn {
 		defer ports().Unregister()
 	}
-	if n.Address != "" {
+	if p.Listen != "" {
 		s.listen = func(ctx context.Context, ip netip.Addr) { s.serveFloating(ctx, ip, standIn) }
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer s.Close() // it ends the calls for which the others wait
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	if !standIn {
 		wg.Go(func() { ports().StayRegistered(ctx) })
 	}
 	exported := make(chan struct{}) // before that, all handles would be stale
 	begin := sync.OnceFunc(func() { wg.Go(func() { own.serve(ctx, standIn) }) })
-	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, s.routes(exported, begin), s.log) })
-	s.followExports(ctx, n.Daemon, sync.OnceFunc(func() { close(exported) }), cancel)
-	if err := context.Cause(ctx); errors.As(err, new(*feature.Error)) {
+	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, s.routes(&p, exported, begin), s.log) })
+	took := sync.OnceFunc(func() { close(exported) })
+	return p.Follow(ctx, volgen.NFSID, func(text string) error {
+		list, err := parseExports(text)
+		if err == nil {
+			s.Export(list)
+			took()
+		}
 		return err
-	}
-	return nil
+	})
 }
 
 // routes returns what the server answers its daemon. It takes no tenure until exported is closed, and calls begin then.
-func (s *Server) routes(exported <-chan struct{}, begin func()) mgmt.Routes {
-	routes := mgmt.Routes{}
-	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
-		r := &mgmt.BrickStatus{Path: brickproc.NFSPath, PID: os.Getpid(), Port: mgmt.NFSPort}
+func (s *Server) routes(p *child.Process, exported <-chan struct{}, begin func()) mgmt.Routes {
+	routes := p.Routes(func() bool {
 		select {
 		case <-exported:
-			r.Serving = true
+			return true
 		default:
+			return false
 		}
-		return r, nil
 	})
 	mgmt.AskServe.Handle(routes, func(ctx context.Context, q *mgmt.ServeAsk) (*mgmt.ServeReply, error) {
 		if await(ctx, exported) != nil {
@@ -96,22 +83,6 @@ func (s *Server) routes(exported <-chan struct{}, begin func()) mgmt.Routes {
 		return s.Status(), nil
 	})
 	return routes
-}
-
-// followExports takes the daemon's list of exports whenever it changes, and calls took, until ctx ends. It calls stop
-// if this process is too old for the list.
-func (s *Server) followExports(ctx context.Context, daemon string, took func(), stop func(error)) {
-	mgmt.Watch(ctx, nil, []string{daemon}, volgen.NFSID, func(text string) {
-		switch list, err := parseExports(text); {
-		case errors.As(err, new(*feature.Error)):
-			stop(err)
-		case err != nil:
-			s.log.Error("the list of exports cannot be read", "error", err)
-		default:
-			s.Export(list)
-			took()
-		}
-	}, func(err error) { s.log.Debug("cannot watch the daemon for changes", "reason", err) })
 }
 
 // ports returns what clients are told by the portmapper.

@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 )
 
 // Config of a Supervisor.
 type Config struct {
-	Exe    string // the gofs binary
+	Exe    string // the name under which ps shows the processes
 	RunDir string // pid files and admin sockets
 	// StateDir keeps, over restarts of the machine, until when bricks served; "": nothing does.
 	StateDir string
@@ -82,7 +83,7 @@ func (s *Supervisor) Want(specs []Spec) {
 		k := s.supervised[spec.Path]
 		if k == nil {
 			// Here, so that the ports of a volume's bricks are in their order.
-			if spec.Kind != Brick {
+			if spec.Role != child.Brick {
 				// It has none.
 			} else if err := s.cfg.Ports.Reserve(spec.Path); err != nil {
 				s.cfg.Log.Error("cannot assign a port to a brick", "brick", spec.Path, "error", err)
@@ -269,7 +270,7 @@ func (s *Supervisor) ask(ctx context.Context, spec *Spec) (*mgmt.BrickStatus, er
 	}
 	defer c.Close()
 	r, err := mgmt.AskStatus.Call(ctx, c, nil)
-	if err == nil && spec.Kind != Rebalance && (r.Path != spec.Path || r.VolumeID != spec.VolumeID) {
+	if err == nil && spec.Role != child.Rebalance && (r.Path != spec.Path || r.VolumeID != spec.VolumeID) {
 		err = fmt.Errorf("it is brick %s of volume %s", r.Path, r.VolumeID)
 	}
 	return r, err

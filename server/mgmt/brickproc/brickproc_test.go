@@ -2,9 +2,7 @@ package brickproc
 
 import (
 	"context"
-	"flag"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -20,14 +18,17 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 )
 
 // The test binary is also the brick that the tests start.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && (os.Args[1] == "brick" || os.Args[1] == "rebalance") {
-		if err := fakeBrick(os.Args[2:]); err != nil {
-			fmt.Fprintln(os.Stderr, "gofs brick:", err)
+	if c, ok, _ := child.Inherited(os.Args); ok {
+		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+		defer stop()
+		if err := child.Run(ctx, c, fakeBrick); err != nil {
+			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
 		return
@@ -37,61 +38,33 @@ func TestMain(m *testing.M) {
 
 // fakeBrick does what a brick does for its supervisor, until SIGTERM. One whose path ends
 // in "bad" cannot start, one whose ends in "taken" finds its first two ports taken.
-func fakeBrick(args []string) error {
-	f := flag.NewFlagSet("brick", flag.ContinueOnError)
-	v := map[string]*string{}
-	for _, name := range []string{"daemon", "volfile-id", "volume", "volume-id", "brick-path", "listen", "pid-file",
-		"socket", "log-file", "job", "kind", "subvolumes", "throttle", "limit", "state-file"} {
-		v[name] = f.String(name, "", "")
-	}
-	port := f.Int("port", 0, "")
-	if err := f.Parse(args); err != nil {
-		return err
-	}
-	pid, err := Lock(*v["pid-file"])
-	if err != nil {
-		return err
-	}
-	defer pid.Close()
-	if strings.HasSuffix(*v["brick-path"], "bad") {
+func fakeBrick(ctx context.Context, p child.Process) error {
+	if strings.HasSuffix(p.Path, "bad") {
 		return fmt.Errorf("there is no disk")
 	}
-	if strings.HasSuffix(*v["brick-path"], "taken") && countStarts(*v["pid-file"]+".starts") < 3 {
+	if strings.HasSuffix(p.Path, "taken") && countStarts(p.PidFile+".starts") < 3 {
 		return fmt.Errorf("cannot listen for clients: %w", syscall.EADDRINUSE)
 	}
-	if file := *v["state-file"]; file != "" {
-		os.WriteFile(file, []byte(strings.Join(args, " ")), 0o600)
-	}
-	if *v["brick-path"] != "" {
-		clients, err := net.Listen("tcp", net.JoinHostPort(*v["listen"], fmt.Sprint(*port)))
+	if p.Role == child.Rebalance {
+		os.WriteFile(p.StateFile, fmt.Append(nil, p.Part), 0o600)
+	} else {
+		clients, err := net.Listen("tcp", net.JoinHostPort(p.Listen, fmt.Sprint(p.Port)))
 		if err != nil {
 			return err
 		}
 		defer clients.Close()
 	}
-	os.Remove(*v["socket"])
-	l, err := net.Listen("unix", *v["socket"])
+	l, err := p.ListenAdmin()
 	if err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
-	context.AfterFunc(ctx, func() { l.Close() })
 	routes := mgmt.Routes{}
 	mgmt.AskStatus.Handle(routes, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
-		return &mgmt.BrickStatus{PID: os.Getpid(), Volume: *v["volume"], VolumeID: *v["volume-id"],
-			Path: *v["brick-path"], Port: *port, Serving: true}, nil
+		return &mgmt.BrickStatus{PID: os.Getpid(), Volume: p.Volume, VolumeID: p.VolumeID, Path: p.Path, Port: p.Port,
+			Serving: true}, nil
 	})
-	for {
-		nc, err := l.Accept()
-		if err != nil {
-			return nil
-		}
-		go func() {
-			io.ReadFull(nc, make([]byte, 5))
-			mgmt.Serve(ctx, nc, routes, mgmt.Root, nil)
-		}()
-	}
+	mgmt.ServeAdmin(ctx, l, routes, p.Log)
+	return nil
 }
 
 // countStarts adds one to the number in a file.
@@ -270,57 +243,22 @@ func TestUnknown(t *testing.T) {
 	}
 }
 
-// Whoever can open a pid file can lock it, and would be taken for the brick.
-func TestPidFileIsPrivate(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "pid")
-	f, err := Lock(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if info, _ := f.Stat(); info.Mode() != 0o600 {
-		t.Errorf("the pid file has mode %v", info.Mode())
-	}
-}
-
-func TestSecondProcessOfABrick(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "pid")
-	f, err := Lock(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Lock(file); err == nil {
-		t.Error("a locked pid file was locked again")
-	}
-	if pid, err := Holder(file); pid != os.Getpid() || err != nil {
-		t.Errorf("holder = %d, %v", pid, err)
-	}
-	f.Close()
-	if pid, err := Holder(file); pid != 0 || err != nil {
-		t.Errorf("holder after the process ended = %d, %v", pid, err)
-	}
-}
-
 // TestRebalance: the process of a part of a rebalance is started again when it dies, and found by the next daemon. If
 // its job ended meanwhile, that daemon stops it and forgets how far it was.
 func TestRebalance(t *testing.T) {
 	s := newSite(t)
 	s.cfg.JobDir = filepath.Join(s.cfg.RunDir, "jobs")
-	part := Part{Job: "job", Number: 1, Kind: "drain", Subvolumes: "v-client-0,v-client-3",
-		Throttle: "lazy", Limit: 4096}
-	spec := Spec{Kind: Rebalance, Volume: "v", VolfileID: "v", Part: part, Path: PartPath(&part)}
+	part := child.Part{Job: "job", Number: 1, Kind: "drain", Subvolumes: []string{"v-client-0", "v-client-3"},
+		Throttle: mgmt.Throttle{Mode: "lazy", BytesPerSecond: 4096}}
+	spec := Spec{Role: child.Rebalance, Volume: "v", VolfileID: "v", Part: part, Path: PartPath(&part)}
 	first := New(s.cfg)
 	first.Want([]Spec{spec})
 	if err := first.Started(t.Context(), spec.Path); err != nil {
 		t.Fatal(err)
 	}
 	pid := first.State(t.Context(), spec.Path).PID
-	args, err := os.ReadFile(filepath.Join(s.cfg.JobDir, "job-1.state"))
-	for _, want := range []string{"--job job", "--kind drain", "--subvolumes v-client-0,v-client-3",
-		"--throttle lazy", "--limit 4096"} {
-		if !strings.Contains(string(args), want) {
-			t.Errorf("the arguments lack %s: %s, %v", want, args, err)
-		}
+	if got, err := os.ReadFile(filepath.Join(s.cfg.JobDir, "job-1.state")); string(got) != fmt.Sprint(part) {
+		t.Errorf("the process got the part %s, %v; want %v", got, err, part)
 	}
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -363,8 +301,8 @@ func TestRebalance(t *testing.T) {
 func TestEndedRebalanceLeavesNoFiles(t *testing.T) {
 	s := newSite(t)
 	s.cfg.JobDir = filepath.Join(s.cfg.RunDir, "jobs")
-	part := Part{Job: "job", Kind: "drain", Subvolumes: "v-client-0", Throttle: "lazy"}
-	spec := Spec{Kind: Rebalance, Volume: "v", VolfileID: "v", Part: part, Path: PartPath(&part)}
+	part := child.Part{Job: "job", Kind: "drain", Subvolumes: []string{"v-client-0"}}
+	spec := Spec{Role: child.Rebalance, Volume: "v", VolfileID: "v", Part: part, Path: PartPath(&part)}
 	procs := New(s.cfg)
 	defer procs.Close()
 	procs.Want([]Spec{spec})

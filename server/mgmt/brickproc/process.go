@@ -1,7 +1,6 @@
 package brickproc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -19,13 +17,14 @@ import (
 
 	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/server/adopt/glusterd"
+	"github.com/gofs/gofs/server/child"
 )
 
 // A process is a running brick, started by this daemon or an earlier one.
 type process struct {
 	pid   int
 	pidfd *os.File  // readable once the process has ended
-	child *exec.Cmd // nil if an earlier daemon started it
+	cmd   *exec.Cmd // nil if an earlier daemon started it
 	port  int       // it was started with; 0 if not known yet
 	// shared is the socket of the process if other bricks share it, and pidFile names the brick there.
 	shared, pidFile string
@@ -47,7 +46,7 @@ func (s *Supervisor) find(spec *Spec) (*process, error) {
 
 // findAt returns the process that has a pid file locked.
 func (s *Supervisor) findAt(file string) (*process, error) {
-	pid, err := Holder(file)
+	pid, err := child.Holder(file)
 	if pid == 0 || err != nil {
 		return nil, err
 	}
@@ -61,7 +60,7 @@ func (s *Supervisor) findAt(file string) (*process, error) {
 		return nil, err
 	}
 	// The number may have been given anew between reading it and attaching.
-	if again, err := Holder(file); again != pid {
+	if again, err := child.Holder(file); again != pid {
 		p.pidfd.Close()
 		return nil, err
 	}
@@ -73,16 +72,12 @@ func (s *Supervisor) start(spec *Spec) (*process, error) {
 	if err := glusterd.CheckUnserved(spec.Path); err != nil {
 		return nil, err
 	}
-	args, port, err := s.arguments(spec)
+	c, err := s.configure(spec)
 	if err != nil {
 		return nil, err
 	}
-	dirs := []string{filepath.Dir(PidFile(s.cfg.RunDir, spec)), filepath.Dir(LogFile(s.cfg.LogDir, spec))}
-	if spec.Kind == Rebalance {
-		dirs = append(dirs, s.cfg.JobDir)
-	}
-	for _, dir := range dirs {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
+	for _, file := range []string{c.PidFile, c.LogFile, cmp.Or(c.StateFile, c.PidFile)} {
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			return nil, err
 		}
 	}
@@ -92,16 +87,15 @@ func (s *Supervisor) start(spec *Spec) (*process, error) {
 	}
 	defer words.Close()
 	if spec.PerProcess > 0 {
-		p, err := s.startShared(spec, args[1:])
+		p, err := s.startShared(spec, &c)
 		if err == nil {
-			p.port = port
+			p.port = c.Port
 		}
 		return p, err
 	}
-	cmd := exec.Command(s.cfg.Exe, args...)
-	cmd.Dir = "/"
-	if spec.Kind != shared {
-		cmd.Env = append(os.Environ(), s.processors()...)
+	cmd := c.Command(context.Background(), s.cfg.Exe) // it outlives the daemon
+	if spec.Role != child.Shared {
+		cmd.Env = append(cmd.Env, s.processors()...)
 	}
 	cmd.Stderr = words
 	// Its own session: what ends the daemon (a terminal's ^C) must not end the brick.
@@ -113,69 +107,30 @@ func (s *Supervisor) start(spec *Spec) (*process, error) {
 	if err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill(), cmd.Wait())
 	}
-	p.child, p.port = cmd, port
+	p.cmd, p.port = cmd, c.Port
 	return p, nil
-}
-
-// arguments are those of the process, with the port it is to listen on, 0 for none.
-func (s *Supervisor) arguments(spec *Spec) (args []string, port int, err error) {
-	files := []string{"--pid-file", PidFile(s.cfg.RunDir, spec), "--socket", Socket(s.cfg.RunDir, spec), "--log-file",
-		LogFile(s.cfg.LogDir, spec)}
-	if spec.Kind == Heald {
-		return append([]string{"heald", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID, "--port",
-			strconv.Itoa(s.cfg.Port)}, files...), 0, nil
-	}
-	asClient := []string{"--daemon", s.cfg.Daemon, "--servers", cmp.Or(s.cfg.Listen, "localhost"), "--options",
-		"server-port=" + strconv.Itoa(s.cfg.Port)}
-	if spec.Kind == Gateway {
-		return slices.Concat([]string{"gateway"}, asClient, files), 0, nil
-	}
-	if spec.Kind == NFS {
-		return slices.Concat([]string{"nfs", "--listen", s.cfg.Listen}, asClient, files), 0, nil
-	}
-	if spec.Kind == Rebalance {
-		return append(s.rebalanceArguments(spec), files...), 0, nil
-	}
-	if s.cfg.StateDir != "" {
-		files = append(files, "--age-file", s.ageFile(spec))
-	}
-	if spec.Kind == shared {
-		args = []string{"brick", "--shared", "--daemon", s.cfg.Daemon, "--brick-path", spec.Device}
-		return append(args, files...), 0, nil
-	}
-	if port, err = s.cfg.Ports.Assign(spec.Path); err != nil {
-		return nil, 0, err
-	}
-	return append([]string{"brick", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID,
-		"--volume", spec.Volume, "--volume-id", spec.VolumeID, "--brick-path", spec.Path,
-		"--listen", s.cfg.Listen, "--port", strconv.Itoa(port)}, files...), port, nil
 }
 
 // stateSuffix ends the names of files in Config.JobDir.
 const stateSuffix = ".state"
 
-// rebalanceArguments are those that only a rebalance has. It goes on from its state file if it was started before.
-func (s *Supervisor) rebalanceArguments(spec *Spec) []string {
-	p := &spec.Part
-	args := []string{"rebalance", "--daemon", s.cfg.Daemon, "--volfile-id", spec.VolfileID, "--port",
-		strconv.Itoa(s.cfg.Port), "--job", p.Job, "--kind", p.Kind, "--subvolumes", p.Subvolumes, "--throttle",
-		p.Throttle, "--state-file", filepath.Join(s.cfg.JobDir, p.String()+stateSuffix)}
-	if p.Limit > 0 {
-		args = append(args, "--limit", strconv.FormatUint(p.Limit, 10))
+// configure returns the configuration of a process. A brick gets its port now.
+func (s *Supervisor) configure(spec *Spec) (c child.Config, err error) {
+	c = child.Config{Role: spec.Role, Daemon: s.cfg.Daemon, DaemonPort: s.cfg.Port, Listen: s.cfg.Listen,
+		PidFile: PidFile(s.cfg.RunDir, spec), Socket: Socket(s.cfg.RunDir, spec), LogFile: LogFile(s.cfg.LogDir, spec),
+		Volume: spec.Volume, VolumeID: spec.VolumeID, VolfileID: spec.VolfileID, Path: spec.Path, Part: spec.Part}
+	if s.cfg.StateDir != "" {
+		c.ServedFile = s.ageFile(spec)
 	}
-	if p.Directory != "" {
-		args = append(args, "--directory", p.Directory)
+	switch spec.Role {
+	case child.Brick:
+		c.Port, err = s.cfg.Ports.Assign(spec.Path)
+	case child.Shared:
+		c.Volume, c.Path = "", spec.Device
+	case child.Rebalance:
+		c.StateFile = filepath.Join(s.cfg.JobDir, fmt.Sprintf("%s-%d%s", c.Job, c.Number, stateSuffix))
 	}
-	if p.Trash != "" {
-		args = append(args, "--trash", p.Trash)
-	}
-	if p.Sized {
-		args = append(args, "--sized")
-	}
-	if p.DryRun {
-		args = append(args, "--dry-run")
-	}
-	return args
+	return c, err
 }
 
 // processors says, in a brick's environment, how many processors it may keep busy: its share of the node's. Otherwise
@@ -214,12 +169,12 @@ func (p *process) wait(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer p.pidfd.Close()
-	if p.child == nil {
+	if p.cmd == nil {
 		// A daemon that has restarted itself is still the parent. Any other gets ECHILD.
 		conn.Control(func(fd uintptr) { unix.Waitid(unix.P_PIDFD, int(fd), nil, unix.WEXITED|unix.WNOHANG, nil) })
 		return "ended", nil
 	}
-	if err := p.child.Wait(); err != nil {
+	if err := p.cmd.Wait(); err != nil {
 		return "ended with " + err.Error(), nil
 	}
 	return "ended", nil
@@ -239,45 +194,4 @@ func (p *process) signal(sig syscall.Signal) error {
 		return err
 	}
 	return sent
-}
-
-// cleanupGrace is how long a process of runOnce that is told to stop may take to clean up.
-const cleanupGrace = 10 * time.Second
-
-// MoveOutgrown runs a mover for one file that has to grow by need bytes, and waits for it. It stops when ctx ends.
-// Unless within is nil, the file has to be below one of those directories.
-func (s *Supervisor) MoveOutgrown(ctx context.Context, volume, gfid string, need uint64, within []string) error {
-	args := []string{"--outgrown=" + gfid, "--need", strconv.FormatUint(need, 10)}
-	for _, dir := range within {
-		args = append(args, "--within="+dir)
-	}
-	_, err := s.runOnce(ctx, "rebalance", volume, "outgrown", args...)
-	return err
-}
-
-// PurgeShards runs a process that deletes the shards of removed files, and waits for it. It stops when ctx ends.
-func (s *Supervisor) PurgeShards(ctx context.Context, volume string) error {
-	_, err := s.runOnce(ctx, "purge-shards", volume, "shards")
-	return err
-}
-
-// ListTrash returns a mgmt.TrashListing for a mgmt.TrashTask, both as JSON.
-func (s *Supervisor) ListTrash(ctx context.Context, volume, task string, limit int) ([]byte, error) {
-	return s.runOnce(ctx, "rebalance", volume, "trash", "--trash", task, "--list", strconv.Itoa(limit))
-}
-
-// runOnce runs a command of gofs for a single task, after which its log is named, and returns its output.
-func (s *Supervisor) runOnce(ctx context.Context, command, volume, task string, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, s.cfg.Exe, command, "--daemon", s.cfg.Daemon, "--volfile-id", volume,
-		"--port", strconv.Itoa(s.cfg.Port), "--log-file", filepath.Join(s.cfg.LogDir, volume+"-"+task+".log"))
-	cmd.Args = append(cmd.Args, args...)
-	cmd.Dir, cmd.WaitDelay = "/", cleanupGrace
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	var complaint bytes.Buffer
-	cmd.Stderr = &complaint
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("%s (%w)", bytes.TrimSpace(complaint.Bytes()), err)
-	}
-	return out, nil
 }

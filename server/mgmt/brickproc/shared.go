@@ -2,6 +2,7 @@ package brickproc
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 )
 
 // A brick in a shared process has its pid file locked like any other, and is found by it. Only its start, its stop and
@@ -23,15 +25,16 @@ const sharedVolume = "shared.bricks"
 func sharedSpec(dir string, n int) *Spec {
 	h := fnv.New64a()
 	fmt.Fprint(h, dir)
-	return &Spec{Kind: shared, Volume: sharedVolume, Path: fmt.Sprintf("shared-%016x-%d", h.Sum64(), n), Device: dir}
+	name := fmt.Sprintf("shared-%016x-%d", h.Sum64(), n)
+	return &Spec{Role: child.Shared, Volume: sharedVolume, Path: name, Device: dir}
 }
 
 // sharedSocket returns the socket of process pid if that is a shared one, else "".
 func (s *Supervisor) sharedSocket(pid int) (string, error) {
-	spec := &Spec{Kind: shared, Volume: sharedVolume, Path: "*"}
+	spec := &Spec{Role: child.Shared, Volume: sharedVolume, Path: "*"}
 	files, err := filepath.Glob(PidFile(s.cfg.RunDir, spec))
 	for _, file := range files {
-		has, unknown := Holder(file)
+		has, unknown := child.Holder(file)
 		if err = errors.Join(err, unknown); has == pid {
 			spec.Path = strings.TrimSuffix(filepath.Base(file), ".pid")
 			return Socket(s.cfg.RunDir, spec), nil
@@ -53,17 +56,23 @@ func (s *Supervisor) superviseAfter(turn <-chan struct{}, k *supervision) {
 }
 
 // startShared starts a brick in the first shared process of its device that takes it.
-func (s *Supervisor) startShared(spec *Spec, args []string) (*process, error) {
+func (s *Supervisor) startShared(spec *Spec, c *child.Config) (*process, error) {
+	text, err := json.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
 	s.sharing.Lock()
 	defer s.sharing.Unlock()
 	ctx, cancel := context.WithTimeout(s.ctx, graceful)
 	defer cancel()
-	q := &mgmt.AttachAsk{Args: args, Stderr: lastWords(s.cfg.RunDir, spec), Most: spec.PerProcess}
+	q := &mgmt.AttachAsk{Config: text, Stderr: lastWords(s.cfg.RunDir, spec), Most: spec.PerProcess}
 	for n := 0; ; n++ {
 		host := sharedSpec(spec.Device, n)
 		pid, fresh, err := s.runShared(ctx, host)
 		if err != nil {
 			return nil, err
+		} else if !fresh && !child.SameBinary(pid) { // the brick would run another release
+			continue
 		}
 		socket := Socket(s.cfg.RunDir, host)
 		if err = tell(ctx, socket, mgmt.AskAttach, q); err == nil {
@@ -81,7 +90,7 @@ func (s *Supervisor) startShared(spec *Spec, args []string) (*process, error) {
 
 // runShared returns the pid of a shared process. If there is none, it starts a fresh one and waits until that listens.
 func (s *Supervisor) runShared(ctx context.Context, host *Spec) (pid int, fresh bool, err error) {
-	if pid, err := Holder(PidFile(s.cfg.RunDir, host)); pid != 0 || err != nil {
+	if pid, err := child.Holder(PidFile(s.cfg.RunDir, host)); pid != 0 || err != nil {
 		return pid, false, err
 	}
 	p, err := s.start(host)
@@ -116,7 +125,7 @@ func tell[Q any](ctx context.Context, socket string, m mgmt.Method[Q, mgmt.None]
 func (p *process) waitShared(ctx context.Context) (string, error) {
 	defer p.pidfd.Close()
 	for tell(ctx, p.shared, mgmt.AskEnded, &mgmt.NameReq{Name: p.pidFile}) != nil && ctx.Err() == nil {
-		if pid, err := Holder(p.pidFile); err == nil && pid != p.pid {
+		if pid, err := child.Holder(p.pidFile); err == nil && pid != p.pid {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)

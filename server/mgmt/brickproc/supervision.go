@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/server/child"
 )
 
 // A supervision keeps one process running: a brick's, or the heal daemon's. One goroutine runs Supervisor.supervise.
@@ -90,7 +91,7 @@ func (s *Supervisor) supervise(k *supervision) {
 		case p != nil:
 			log.Info("found the running brick", "pid", p.pid)
 		case !k.isWanted():
-			if k.spec.Kind == Rebalance { // each job has files of its own, which would pile up
+			if k.spec.Role == child.Rebalance { // each job has files of its own, which would pile up
 				s.removeRunFiles(&k.spec)
 			}
 			s.remove(k)
@@ -238,13 +239,13 @@ func (s *Supervisor) awaitServing(ctx context.Context, k *supervision, p *proces
 			return
 		}
 		if err == nil && r.Serving && r.PID == p.pid {
-			if k.spec.Kind == Brick && p.port == 0 && s.cfg.Listen != "" && s.cfg.Ports.Free(r.Port) {
+			if k.spec.Role == child.Brick && p.port == 0 && s.cfg.Listen != "" && s.cfg.Ports.Free(r.Port) {
 				// An earlier daemon started it with another --address, where clients no longer look for it.
 				err := p.signal(syscall.SIGTERM)
 				s.cfg.Log.Warn("restarting a brick that listens on an old address", "brick", k.spec.Path, "error", err)
 				return
 			}
-			if k.spec.Kind != Brick {
+			if k.spec.Role != child.Brick {
 				// It has none.
 			} else if err := s.cfg.Ports.Keep(k.spec.Path, r.Port); err != nil {
 				s.cfg.Log.Error("cannot record a brick's port", "brick", k.spec.Path, "error", err)

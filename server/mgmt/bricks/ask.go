@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/store"
-	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // AnswerTime is how long bricks may take to answer what they have in memory.
@@ -115,14 +115,14 @@ func (b *Bricks) askOne(
 	if err != nil {
 		return nil, err
 	}
-	return b.procs.Ask(ctx, brickproc.HealdPath, q.Method, body)
+	return b.procs.Ask(ctx, child.HealdPath, q.Method, body)
 }
 
 // healer is the heal daemon as a process that should run.
-var healer = brickproc.Spec{Kind: brickproc.Heald, Path: brickproc.HealdPath, VolfileID: volgen.HealID}
+var healer = brickproc.Spec{Role: child.Heald, Path: child.HealdPath}
 
 // Healer is the state of this node's heal daemon.
 func (b *Bricks) Healer(ctx context.Context) *mgmt.ProcessState {
-	st := b.procs.State(ctx, brickproc.HealdPath)
+	st := b.procs.State(ctx, child.HealdPath)
 	return &mgmt.ProcessState{Name: "Self-heal Daemon", Online: st.Online, PID: st.PID}
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
@@ -41,9 +42,7 @@ type Processes interface {
 	Gone(ctx context.Context, path string) error
 	State(ctx context.Context, path string) brickproc.State
 	Ask(ctx context.Context, path, method string, args json.RawMessage) (json.RawMessage, error)
-	MoveOutgrown(ctx context.Context, volume, gfid string, need uint64, within []string) error
-	PurgeShards(ctx context.Context, volume string) error
-	ListTrash(ctx context.Context, volume, task string, limit int) ([]byte, error)
+	RunOnce(ctx context.Context, log string, c child.Config) ([]byte, error)
 	RunTask(ctx context.Context, t snap.Task, source *brickproc.Spec, report func(snap.Progress)) error
 	OpenMove(ctx context.Context, path string) (net.Conn, error)
 	Receive(ctx context.Context, volfile string, nc net.Conn) error
@@ -255,7 +254,7 @@ func (b *Bricks) AwaitServing(ctx context.Context, v *store.Volume) error {
 		// Programs can work without the heal daemon. Volume status tells if it is missing.
 		soon, done := context.WithTimeout(ctx, pool.Attempt)
 		defer done()
-		if err := b.procs.Started(soon, brickproc.HealdPath); err != nil {
+		if err := b.procs.Started(soon, child.HealdPath); err != nil {
 			b.log.Warn("the heal daemon has not started yet", "error", err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -90,7 +91,7 @@ func TestStrayOfVolumeStoppedAtStart(t *testing.T) {
 	awaitCall(t, "Drive")
 	commit(t, b.pool, &store.Command{StopVolume: &store.VolumeChange{Name: "v"}})
 	b.driving.Unlock()
-	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, brickproc.NFSPath, "/b"}) {
+	if wg.Wait(); !slices.Equal(procs.stopped, []string{gateway.Path, child.NFSPath, "/b"}) {
 		t.Errorf("the strays that were stopped: %v", procs.stopped)
 	}
 }

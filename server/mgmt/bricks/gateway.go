@@ -10,13 +10,14 @@ import (
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
 // gateway runs on every node while some volume is exported to GlusterFS's clients.
-var gateway = brickproc.Spec{Kind: brickproc.Gateway, Path: brickproc.GatewayPath}
+var gateway = brickproc.Spec{Role: child.Gateway, Path: child.GatewayPath}
 
 // AwaitGateway waits until this node's gateway serves.
 func (b *Bricks) AwaitGateway(ctx context.Context) error {

@@ -4,12 +4,13 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
 
 // nfsServer runs on every node while some volume has nfs.disable off.
-var nfsServer = brickproc.Spec{Kind: brickproc.NFS, Path: brickproc.NFSPath}
+var nfsServer = brickproc.Spec{Role: child.NFS, Path: child.NFSPath}
 
 // NFSIsDown reports whether this node should have an NFS server, and has none that serves.
 func (b *Bricks) NFSIsDown(ctx context.Context) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 )
 
@@ -31,5 +32,7 @@ func (b *Bricks) moveOutgrown(ctx context.Context, q *mgmt.OutgrownReq) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return b.procs.MoveOutgrown(ctx, v.Name, q.GFID, q.Need, within)
+	_, err := b.procs.RunOnce(ctx, "outgrown",
+		child.Config{Role: child.Outgrown, Volume: v.Name, GFID: q.GFID, Need: q.Need, Within: within})
+	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile/volgen"
@@ -60,18 +61,11 @@ func soloKinds() []mgmt.RebalanceKind {
 // IsSoloJob reports whether a job has one part, for which any node can run a mover's process.
 func IsSoloJob(j *store.Job) bool { return slices.Contains(soloKinds(), mgmt.RebalanceKind(j.Kind)) }
 
-func taskText(task *store.TrashTask) string {
-	if task == nil {
-		return ""
-	}
-	text, _ := json.Marshal(task) // its times have come from JSON
-	return string(text)
-}
-
 // ListTrash runs a process that lists up to limit entries of a volume's trash.
 func (b *Bricks) ListTrash(ctx context.Context, v *store.Volume, task *store.TrashTask, limit int) (*mgmt.TrashListing,
 	error) {
-	text, err := b.procs.ListTrash(ctx, v.Name, taskText(task), limit)
+	text, err := b.procs.RunOnce(ctx, "trash",
+		child.Config{Role: child.ListTrash, Volume: v.Name, Trash: mgmt.TrashTask(*task), Limit: limit})
 	if err != nil {
 		return nil, mgmt.Errorf("%v", err)
 	}
@@ -100,17 +94,19 @@ func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
 
 // part is part i of a job as a process.
 func part(v *store.Volume, j *store.Job, i int) brickproc.Spec {
-	throttle := Throttle(v, j)
-	p := brickproc.Part{Job: j.ID, Number: i, Kind: j.Kind, Subvolumes: strings.Join(j.Parts[i].Subvolumes, ","),
-		Throttle: throttle.Mode, Limit: throttle.BytesPerSecond, Directory: j.Directory, DryRun: j.DryRun,
-		Sized: v.Provision != nil, Trash: taskText(j.Trash)}
-	return brickproc.Spec{Kind: brickproc.Rebalance, Volume: v.Name, VolfileID: v.Name, Part: p,
+	p := child.Part{Job: j.ID, Number: i, Kind: mgmt.RebalanceKind(j.Kind), Subvolumes: j.Parts[i].Subvolumes,
+		Throttle: Throttle(v, j), Directory: j.Directory, DryRun: j.DryRun, Sized: v.Provision != nil}
+	p.Throttle.Paused = false // a restart would bring back a pause that has ended; the process keeps its own record
+	if j.Trash != nil {
+		p.Trash = mgmt.TrashTask(*j.Trash)
+	}
+	return brickproc.Spec{Role: child.Rebalance, Volume: v.Name, VolfileID: v.Name, Part: p,
 		Path: brickproc.PartPath(&p)}
 }
 
 // PartPath stands for the process of part i of a job where a brick's path does.
 func PartPath(j *store.Job, i int) string {
-	return brickproc.PartPath(&brickproc.Part{Job: j.ID, Number: i})
+	return brickproc.PartPath(&child.Part{Job: j.ID, Number: i})
 }
 
 // AskPart asks the process of part i of a job, which is this node's.

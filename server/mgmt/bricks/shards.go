@@ -11,6 +11,7 @@ import (
 	"github.com/pkg/xattr"
 
 	"github.com/gofs/gofs/internal/sleep"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -69,7 +70,8 @@ func (b *Bricks) purgeIfDue(ctx context.Context, v *store.Volume, last purgeAtte
 	if changed.IsZero() || time.Now().Before(last.retry) {
 		return last
 	}
-	if err := b.procs.PurgeShards(ctx, v.Name); err != nil && ctx.Err() == nil && last.retry.IsZero() {
+	_, err := b.procs.RunOnce(ctx, "shards", child.Config{Role: child.PurgeShards, Volume: v.Name})
+	if err != nil && ctx.Err() == nil && last.retry.IsZero() {
 		b.log.Warn("cannot delete the shards of removed files yet; will retry", "volume", v.Name, "error", err)
 	}
 	last.retry = time.Now().Add(last.backoff.NextBackOff())

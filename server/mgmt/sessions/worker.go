@@ -22,6 +22,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -67,7 +68,7 @@ func (w *worker) prepare() mgmt.Routes {
 		top = w.v.Name + "-shard"
 	}
 	t := w.Task
-	t.Session, t.LogFile = w.ID, filepath.Join(w.cfg.LogDir, w.v.Name+"-geo.log")
+	t.Session = w.ID
 	runDir, _ := filepath.Abs(w.cfg.RunDir) // the worker would take an empty one for the default
 	t.Local = geo.LocalVolume{Server: cmp.Or(w.cfg.Address, "localhost"), Port: w.cfg.Port, RunDir: runDir,
 		Volume: source, Top: top, Epoch: max(w.Epoch, 1)}
@@ -100,7 +101,9 @@ const linger = 5 * time.Second
 // run starts the process and waits for it.
 func (w *worker) run(ctx context.Context, nc *tls.Conn) error {
 	var complaint strings.Builder
-	cmd := exec.CommandContext(ctx, w.cfg.Exe, "georep", "--task")
+	c := child.Config{Role: child.Georep, Volume: w.v.Name, Daemon: filepath.Join(w.cfg.RunDir, mgmt.SocketName),
+		LogFile: filepath.Join(w.cfg.LogDir, w.v.Name+"-geo.log")}
+	cmd := c.Command(ctx, w.cfg.Exe)
 	cmd.Stderr, cmd.WaitDelay = &complaint, linger
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	var sockets [2]*net.UnixConn

@@ -15,6 +15,9 @@ import (
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
+// LogLevel is the pool's option for the logs of the daemons, and of their children other than bricks.
+const LogLevel = "cluster.daemon-log-level"
+
 // BrickID is the name under which a brick asks for its volfile, as in GlusterFS.
 func BrickID(v *store.Volume, b *store.Brick) string {
 	return v.Name + "." + b.ProcessHost() + "." + strings.ReplaceAll(strings.TrimPrefix(b.Path, "/"), "/", "-")
@@ -116,6 +119,9 @@ func Find(s *store.State, node, id string) (string, error) {
 		}
 		return "", nil
 	}
+	if id == mgmt.LogLevelID {
+		return s.Option(LogLevel), nil
+	}
 	if id == volgen.GatewayID {
 		return volgen.GatewayGraph(withSnapshots(s, Exported(s)), s.Handover, s.Level).String(), nil
 	}
@@ -154,6 +160,9 @@ func Changed(before, after *store.State) []string {
 	}
 	if out != nil || len(before.Volumes) != len(after.Volumes) || before.Handover != after.Handover {
 		out = append(out, volgen.HealID, volgen.GatewayID, volgen.NFSID)
+	}
+	if before.Option(LogLevel) != after.Option(LogLevel) {
+		out = append(out, mgmt.LogLevelID)
 	}
 	return out
 }

@@ -111,7 +111,7 @@ func (vs *Volumes) statedump(ctx context.Context, q *mgmt.StatedumpReq) (*mgmt.F
 	case q.Daemon == "quotad":
 		return nil, mgmt.Errorf("Quota is not enabled on volume %s", v.Name)
 	case q.Daemon != "":
-		return nil, mgmt.Errorf("gofs's NFS server has no statedump")
+		return nil, mgmt.Errorf("To dump the NFS server's state, send its process SIGUSR1")
 	}
 	r := &mgmt.FilesReply{Files: []string{}}
 	for _, a := range ask(ctx, vs, v, "", mgmt.AskDump, &mgmt.DumpAsk{Parts: q.Parts}) {

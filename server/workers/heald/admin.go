@@ -5,32 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// serveAdmin answers the daemon until ctx ends.
-func (d *Daemon) serveAdmin(ctx context.Context, l net.Listener) {
-	mgmt.ServeAdmin(ctx, l, d.routes(), d.cfg.Log)
-}
-
-// status is what the process says of itself, in a brick's words.
-func (d *Daemon) status() *mgmt.BrickStatus {
-	return &mgmt.BrickStatus{PID: os.Getpid(), Path: brickproc.HealdPath, Serving: true}
-}
-
-// routes are the daemon's questions. All but the first are about one brick.
+// routes are the daemon's questions. All but its status are about one brick.
 func (d *Daemon) routes() mgmt.Routes {
-	r := mgmt.Routes{}
-	mgmt.AskStatus.Handle(r, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) { return d.status(), nil })
+	r := d.cfg.Routes(nil)
 	mgmt.AskHeal.Handle(r, mgmt.Done(func(ctx context.Context, q *mgmt.HealAsk) error {
 		c, err := d.connected(ctx, &q.HealBrick)
 		if err == nil && q.Full {

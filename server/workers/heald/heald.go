@@ -14,27 +14,20 @@ package heald
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"sync"
-	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/internal/rules/feature"
-	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/volfile/volgen"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Config of a heal daemon.
 type Config struct {
-	Daemon    string // the node's daemon: its socket
-	VolfileID string
-	PidFile   string
-	Socket    string // for the daemon
-	Log       *slog.Logger
+	child.Process
 	// Client makes the translator type protocol/client.
 	Client xlator.New
 	// Engine makes the engine of a set: n is its stanza, children its subvolumes.
@@ -54,47 +47,23 @@ type Daemon struct {
 
 // Run heals until ctx ends, or the pool's feature level rises beyond this process.
 func Run(ctx context.Context, cfg Config) error {
-	pid, err := brickproc.Lock(cfg.PidFile)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return errors.New("another heal daemon is already running on this node")
-	}
-	if err != nil {
-		return fmt.Errorf("cannot write or lock the pid file: %w", err)
-	}
-	defer pid.Close()
-	admin, err := mgmt.ListenAdmin(cfg.Socket)
-	if err != nil {
-		return fmt.Errorf("cannot listen for the daemon: %w", err)
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	d := &Daemon{cfg: cfg, ctx: ctx, sets: map[string]*set{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { d.tend(ctx) })
-	wg.Go(func() { d.serveAdmin(ctx, admin) })
 	cfg.Log.Info("the heal daemon has started")
-	said, outdated := "", error(nil)
-	mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) {
-		said = ""
-		if err := d.use(ctx, text); errors.As(err, new(*feature.Error)) {
-			outdated = err
-			cancel()
-		} else if err != nil {
-			cfg.Log.Error("the volfile cannot be used", "error", err)
-		}
+	err := cfg.Serve(ctx, d.routes(), volgen.HealID, func(text string) error {
+		err := d.use(ctx, text)
 		// A large volfile takes long to make and to read. Changes that come meanwhile are fetched together.
 		time.Sleep(time.Duration(len(d.all())-alwaysAwake) * 2 * time.Millisecond)
-	}, func(err error) {
-		if text := err.Error(); text != said {
-			said = text
-			cfg.Log.Info("cannot watch the daemon for changes", "reason", text)
-		}
+		return err
 	})
 	cancel()
 	wg.Wait()
 	d.closeAll()
 	cfg.Log.Info("the heal daemon has stopped")
-	return outdated
+	return err
 }
 
 // use makes the sets those of a volfile. Sets that did not change go on.

@@ -7,16 +7,18 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// MakeSpace moves a single file that has outgrown its subvolume to one where it can grow by need bytes. It uses only
-// Daemon, VolfileID, Types and Log of cfg, and may run alongside a rebalance. Unless within is nil, a file
-// that is below none of those directories is treated like one that does not exist.
-func MakeSpace(ctx context.Context, cfg Config, g fop.GFID, need uint64, within []string) error {
-	text, err := cfg.volfile(ctx)
+// MakeSpace is the work of child.Outgrown: it moves a single file that has outgrown its subvolume to one where it can
+// grow. It may run alongside a rebalance. A file outside cfg.Within is treated like one that does not exist.
+func MakeSpace(ctx context.Context, cfg Config) error {
+	g, err := fop.ParseGFID(cfg.GFID)
+	if err != nil {
+		return err
+	}
+	text, err := cfg.Volfile(ctx)
 	if err != nil {
 		return err
 	}
@@ -28,12 +30,12 @@ func MakeSpace(ctx context.Context, cfg Config, g fop.GFID, need uint64, within 
 	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: own, GFID: fop.RootGFID}); err != nil { // waits for the bricks
 		return err
 	}
-	if within != nil && !isWithin(ctx, top, g, within) {
+	if cfg.Within != nil && !isWithin(ctx, top, g, cfg.Within) {
 		return syscall.ESTALE
 	}
 	// A set is usable as soon as it has a quorum, but a set of two also needs the brick that is still connecting.
 	for begin := time.Now(); ; {
-		err := m.MakeSpace(ctx, g, need)
+		err := m.MakeSpace(ctx, g, cfg.Need)
 		if !fop.IsDown(err) || time.Since(begin) > patience || sleep.For(ctx, connecting) != nil {
 			return err
 		}
@@ -59,14 +61,4 @@ func isWithin(ctx context.Context, top xlator.Xlator, g fop.GFID, dirs []string)
 		}
 	}
 	return false
-}
-
-// volfile fetches the volume's current volfile from the daemon.
-func (cfg *Config) volfile(ctx context.Context) (string, error) {
-	c, err := mgmt.Dial(ctx, cfg.Daemon)
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	return c.Volfile(ctx, cfg.VolfileID)
 }

@@ -13,11 +13,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
-	"os"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/gofs/gofs/dht"
@@ -25,27 +22,14 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // Config of a process.
 type Config struct {
-	Daemon     string // the node's daemon: its socket
-	VolfileID  string // the volume
-	PidFile    string
-	Socket     string // for the daemon
-	StateFile  string
-	Job        string // its UUID
-	Kind       mgmt.RebalanceKind
-	Subvolumes []string // whose files it moves
-	Throttle   mgmt.Throttle
-	Directory  string         // the only one that is rebalanced, with all below it; "": the whole volume
-	DryRun     bool           // it changes nothing, and counts what would move
-	Sized      bool           // the bricks have size limits
-	Trash      mgmt.TrashTask // of a Kind that IsTrash
-	Log        *slog.Logger
+	child.Process
 	// Types are the translators of a client's graph. The rebalance replaces cluster/distribute and features/shard.
 	Types map[string]xlator.New
 }
@@ -59,50 +43,36 @@ type process struct {
 }
 
 // Run works until all is done, and then stays to answer the daemon until ctx ends. It returns a *feature.Error if the
-// pool's level has risen beyond this process, so that the installed binary continues the job.
+// pool's level has risen beyond this process, so that a newer one continues the job.
 func Run(ctx context.Context, cfg Config) error {
-	pid, err := brickproc.Lock(cfg.PidFile)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return errors.New("another process is already rebalancing this volume on this node")
-	} else if err != nil {
-		return fmt.Errorf("cannot write or lock the pid file: %w", err)
-	}
-	defer pid.Close()
 	s, err := loadState(cfg.StateFile, cfg.Job)
 	if err != nil {
 		return err
-	}
-	admin, err := mgmt.ListenAdmin(cfg.Socket)
-	if err != nil {
-		return fmt.Errorf("cannot listen for the daemon: %w", err)
 	}
 	p := &process{cfg: cfg, state: s}
 	p.throttle(*cmp.Or(s.told(), &cfg.Throttle))
 	ctx, p.end = context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
-	defer func() { p.end(nil); wg.Wait() }()
-	wg.Go(func() { mgmt.ServeAdmin(ctx, admin, p.routes(), cfg.Log) })
-
-	volfiles := make(chan string, 1)
-	wg.Go(func() {
-		mgmt.Watch(ctx, nil, []string{cfg.Daemon}, cfg.VolfileID, func(text string) {
-			select {
-			case <-volfiles: // it has not been used yet
-			default:
-			}
-			volfiles <- text
-		}, nil)
-	})
-	attended := make(chan bool)
+	volfiles, attended := make(chan string, 1), make(chan bool)
 	wg.Go(func() { p.followDaemon(ctx, attended) })
-	p.work(ctx, volfiles, attended)
+	wg.Go(func() { p.work(ctx, volfiles, attended) })
+	err = cfg.Serve(ctx, p.routes(), cfg.VolfileID, func(text string) error {
+		select {
+		case <-volfiles: // it has not been used yet
+		default:
+		}
+		volfiles <- text
+		return nil
+	})
+	p.end(nil)
+	wg.Wait()
 	if err := s.save(); err != nil {
 		cfg.Log.Error("cannot save the progress; a restart will repeat some work", "error", err)
 	}
-	if err := context.Cause(ctx); errors.As(err, new(*feature.Error)) {
-		return err
+	if cause := context.Cause(ctx); errors.As(cause, new(*feature.Error)) {
+		return cause
 	}
-	return nil
+	return err
 }
 
 const (
@@ -138,12 +108,7 @@ func (p *process) followDaemon(ctx context.Context, attended chan<- bool) {
 func (p *process) daemonAttends(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, aloneFor)
 	defer cancel()
-	c, err := mgmt.Dial(ctx, p.cfg.Daemon)
-	if err != nil {
-		return false
-	}
-	defer c.Close()
-	node, err := mgmt.NodeInfo.Call(ctx, c, nil)
+	node, err := mgmt.NodeInfo.CallAt(ctx, p.cfg.Daemon, nil)
 	return err == nil && !node.Leaderless
 }
 
@@ -235,10 +200,7 @@ func (p *process) throttle(how mgmt.Throttle) {
 }
 
 func (p *process) routes() mgmt.Routes {
-	r := mgmt.Routes{}
-	mgmt.AskStatus.Handle(r, func(context.Context, *mgmt.None) (*mgmt.BrickStatus, error) {
-		return &mgmt.BrickStatus{PID: os.Getpid(), Volume: p.cfg.VolfileID, Path: "rebalance", Serving: true}, nil
-	})
+	r := p.cfg.Routes(nil)
 	mgmt.AskRebalance.Handle(r, func(context.Context, *mgmt.None) (*mgmt.JobProgress, error) {
 		now := p.state.progress()
 		if now.State == mgmt.JobRuns && p.orders.isPaused() {

@@ -215,10 +215,9 @@ func (p *process) restsBetweenBatches(ctx context.Context, g *trashGraph, hurrie
 	}
 }
 
-// ListTrash answers mgmt.TrashList for the selection in cfg.Trash. It uses only Daemon, VolfileID, Types and Log
-// otherwise.
-func ListTrash(ctx context.Context, cfg Config, limit int) (*mgmt.TrashListing, error) {
-	text, err := cfg.volfile(ctx)
+// ListTrash answers mgmt.TrashList for the selection in cfg.Trash.
+func ListTrash(ctx context.Context, cfg Config) (*mgmt.TrashListing, error) {
+	text, err := cfg.Volfile(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -242,7 +241,7 @@ func ListTrash(ctx context.Context, cfg Config, limit int) (*mgmt.TrashListing, 
 			r.Problems = append(r.Problems, fmt.Sprintf("%s: %v", path, err))
 		}
 	}}
-	entries, all, err := t.List(ctx, selectionOf(cfg.Trash), limit)
+	entries, all, err := t.List(ctx, selectionOf(cfg.Trash), cfg.Limit)
 	types := map[fop.FileType]string{fop.TypeReg: "file", fop.TypeDir: "directory", fop.TypeLink: "symlink"}
 	for _, e := range entries {
 		typ := cmp.Or(types[e.Type], "special")

@@ -5,13 +5,12 @@ package shardpurge
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"maps"
 	"time"
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/xlators/client/shard"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
@@ -21,12 +20,10 @@ import (
 // stragglers is how long Run waits for the last bricks to connect. Without them it would delete nothing.
 const stragglers = time.Second
 
-// Config says which volume to purge. All fields are required.
+// Config says which volume to purge. Of the Process, it needs Daemon, VolfileID and Log.
 type Config struct {
-	Daemon    string // the socket of the daemon that has the volfile
-	VolfileID string
-	Types     map[string]xlator.New // a client's translators
-	Log       *slog.Logger
+	child.Process
+	Types map[string]xlator.New // a client's translators
 }
 
 // Run makes one pass through the volume's queue. What it cannot delete yet stays there for the next pass.
@@ -47,12 +44,7 @@ func RemoveStrays(ctx context.Context, cfg Config) error {
 
 // withVolume connects to the volume, and calls do with its shard translator.
 func withVolume(ctx context.Context, cfg Config, do func(context.Context, xlator.Xlator) error) error {
-	daemon, err := mgmt.Dial(ctx, cfg.Daemon)
-	if err != nil {
-		return err
-	}
-	text, err := daemon.Volfile(ctx, cfg.VolfileID)
-	daemon.Close()
+	text, err := cfg.Volfile(ctx)
 	if err != nil {
 		return err
 	}
