@@ -3,8 +3,8 @@
 //
 // # Commands
 //
-// A Method declares a command once: its name, request, reply, and who may use it. To add one, declare it (in pool.go,
-// volumes.go, processes.go or heal.go), let the daemon answer it with Handle, and use Call in the command line.
+// A Method declares a command once: its name, request, reply, and who may use it. To add one, declare it in the
+// file of its topic, let the daemon answer it with Handle, and use Call in the command line.
 //
 // # Protocol
 //
