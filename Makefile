@@ -55,24 +55,31 @@ unit:
 
 # The second and third tiers. For a part of one, without the linters: make test DIRS=tests/cluster RUN=TestHeals COUNT=5
 # Their binary asserts its invariants.
-test test-all soak: STAMP += -X github.com/gofs/gofs/internal/assert.build=test
+test test-all upgrade-test soak: STAMP += -X github.com/gofs/gofs/internal/assert.build=test
 RUN     ?= .
 COUNT   ?= 1
 RUNNER   = GOFS_TESTED=$(abspath $(or $(GOFS_TESTED),$(BIN))) $(GO) run ./tests/run -run '$(value RUN)' -count $(COUNT)
 test: deps-test build $(if $(DIRS),,lint)
 	GOFS_TIER=test $(RUNNER) $(DIRS)
 
+# The previous release, 0.10.0, from git's history.
+EARLIER    ?= 24315537
+EARLIER_BIN = $(abspath bin/gofs-$(EARLIER))
+$(EARLIER_BIN):
+	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
+	$(GO) -C bin/_earlier $(BUILD) -o $@ ./cmd/gofs && rm -r bin/_earlier
+
 # Tests have no network, so the packaging tools and the test machines' software are fetched first. A plain "go build" uses
 # cgo, and a brick must be able to confine itself in such a build too.
 TEST = $(GO) test -count=1 -timeout 25m
-test-all: deps-test-all build $(if $(DIRS),,lint)
+test-all: deps-test-all build $(EARLIER_BIN) $(if $(DIRS),,lint)
 	$(GO) -C dist/package build tool
 	$(GO) -C dist/lint build tool
 	$(GO) -C csi mod download
 	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
 	$(if $(DIRS),,$(MAKE) --no-print-directory race)
-	GOFS_TIER=all $(RUNNER) -timeout 90m $(DIRS)
+	GOFS_TIER=all GOFS_EARLIER=$(EARLIER_BIN) $(RUNNER) -timeout 90m $(DIRS)
 
 # The promise test with fresh seeds (docs/reference/promises.md). The logs and histories of failed trials go to bin/soak.
 # Also: make soak SEED=123, or make soak PLAN='arbiter write-back: stop 0 + power 1'
@@ -84,13 +91,10 @@ soak: deps-test build
 	GOFS_TIER=test $(RUNNER) -timeout 0 -arg=-soak=$(TIME) -arg=-seed=$(or $(SEED),0) -arg='-plan=$(PLAN)' \
 		-arg=-lanes=$(LANES) -arg=-test.parallel=$(LANES) -arg=-test.artifacts -arg=-test.outputdir=$(abspath bin/soak) tests/pool
 
-# Upgrades a pool that is in use from the previous release, and goes back. It needs git's history.
-# This is 0.10.0.
-EARLIER ?= 24315537
-upgrade-test: deps-test
-	rm -rf bin/_earlier && mkdir -p bin/_earlier && git archive $(EARLIER) | tar -xC bin/_earlier
-	$(GO) -C bin/_earlier build -o ../gofs-earlier ./cmd/gofs && rm -r bin/_earlier
-	$(TEST) -v ./tests/pool -run TestPreviousRelease -earlier $(abspath bin/gofs-earlier)
+# The part of test-all that upgrades a pool in use from the previous release, and goes back.
+upgrade-test: override RUN = TestPreviousRelease
+upgrade-test: deps-test build $(EARLIER_BIN)
+	GOFS_TIER=test GOFS_EARLIER=$(EARLIER_BIN) $(RUNNER) tests/pool
 
 # Notes new fields, constants and methods as part of the next release (docs/design/feature-levels.md).
 record:

@@ -19,7 +19,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -43,8 +42,7 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata",
 		Setup: func(e *testscript.Env) error {
-			d := &daemon{bin: gofs, addr: fmt.Sprintf("127.%d.%d.1", 20+os.Getpid()%200,
-				last.Add(1))}
+			d := &daemon{Node: gofsd.Node{CLI: gofs, Addr: fmt.Sprintf("127.%d.%d.1", 20+os.Getpid()%200, last.Add(1))}}
 			e.Values[daemonKey{}] = d
 			return d.setup(e, bin)
 		},
@@ -63,26 +61,23 @@ type daemonKey struct{}
 
 // daemon is a script's daemon.
 type daemon struct {
-	bin, addr, dir string
-	peers          []*daemon // server2 and server3, after "pool"
-
-	mu  sync.Mutex
-	cmd *exec.Cmd // guarded by mu; nil if it does not run
+	gofsd.Node
+	peers []*daemon // server2 and server3, after "pool"
 }
 
 // setup makes the directories and what is cleaned up after the script.
 func (d *daemon) setup(e *testscript.Env, bin string) error {
 	var err error
 	// Not the script's own directory: its name is too long for a socket.
-	if d.dir, err = os.MkdirTemp("", "gofs"); err != nil {
+	if d.Home, err = os.MkdirTemp("", "gofs"); err != nil {
 		return err
 	}
-	if err := os.Chmod(d.dir, 0o755); err != nil {
+	if err := os.Chmod(d.Home, 0o755); err != nil {
 		return err
 	}
-	e.Defer(func() { os.RemoveAll(d.dir) })
+	e.Defer(func() { os.RemoveAll(d.Home) })
 	// Short, so that a row of the status table is one line.
-	bricks := fmt.Sprintf("/dev/shm/g%s", strings.TrimPrefix(d.addr, "127."))
+	bricks := fmt.Sprintf("/dev/shm/g%s", strings.TrimPrefix(d.Addr, "127."))
 	// What is there is of a run that was killed: the address is this process's.
 	syscall.Unmount(bricks, syscall.MNT_DETACH)
 	const disk = `rm -rf $0 $0.img; mkdir $0; mkfs.ext4 -q -b 4096 -I 512 -O ^has_journal $0.img 2G
@@ -93,65 +88,29 @@ func (d *daemon) setup(e *testscript.Env, bin string) error {
 	e.Defer(func() { syscall.Unmount(bricks, syscall.MNT_DETACH); os.Remove(bricks) })
 	e.Defer(d.end)
 	e.Setenv("PATH", bin+":"+os.Getenv("PATH"))
-	e.Setenv("ADDR", d.addr)
+	e.Setenv("ADDR", d.Addr)
 	e.Setenv("BRICKS", bricks)
-	e.Setenv("ROOT", d.dir)
-	e.Setenv("SOCK", d.socket())
-	e.Setenv("GOFS_SOCK", d.socket())
+	e.Setenv("ROOT", d.Home)
+	e.Setenv("SOCK", d.Socket())
+	e.Setenv("GOFS_SOCK", d.Socket())
 	return nil
 }
-
-func (d *daemon) socket() string { return gofsd.Socket(d.dir) }
 
 // start starts the daemon and waits until it answers.
-func (d *daemon) start(args ...string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	cmd := gofsd.Command(d.bin, d.dir, d.addr, args...)
-	if err := gofsd.Start(cmd, d.dir+"/out"); err != nil {
+func (d *daemon) start(flags ...string) error {
+	d.Flags = flags
+	if err := d.Launch(); err != nil {
 		return err
 	}
-	if err := gofsd.Await(d.bin, d.dir); err != nil {
-		cmd.Process.Kill()
-		cmd.Wait()
-		return err
-	}
-	d.cmd = cmd
-	return nil
+	return d.Await()
 }
 
-// stop ends the daemon with sig.
-func (d *daemon) stop(sig syscall.Signal) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cmd == nil {
-		return fmt.Errorf("the daemon does not run")
-	}
-	defer func() { d.cmd = nil }()
-	if err := d.cmd.Process.Signal(sig); err != nil {
-		return err
-	}
-	err := d.cmd.Wait()
-	if sig == syscall.SIGKILL {
-		return nil
-	}
-	return err
-}
-
-// end leaves nothing behind: the daemon first, since it would start the bricks again.
+// end leaves no process behind.
 func (d *daemon) end() {
 	for _, p := range d.peers {
-		p.end()
+		p.End()
 	}
-	d.stop(syscall.SIGKILL)
-	for _, pid := range gofsd.Running(d.dir + "/run/vols/*/*.pid") {
-		syscall.Kill(pid, syscall.SIGKILL)
-		// One that has ended and that nobody waits for has no program any more.
-		runs := func() bool { exe, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)); return exe == d.bin }
-		for end := time.Now().Add(10 * time.Second); runs() && time.Now().Before(end); {
-			time.Sleep(time.Millisecond)
-		}
-	}
+	d.End()
 }
 
 // daemon start [FLAG...] | stop | kill
@@ -164,9 +123,9 @@ func daemonCmd(ts *testscript.TestScript, neg bool, args []string) {
 	case "start":
 		ts.Check(d.start(args[1:]...))
 	case "stop":
-		ts.Check(d.stop(syscall.SIGTERM))
+		ts.Check(d.Stop())
 	case "kill":
-		ts.Check(d.stop(syscall.SIGKILL))
+		d.KillDaemon()
 	default:
 		ts.Fatalf("daemon %s?", args[0])
 	}
@@ -216,7 +175,7 @@ func killBrick(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: killbrick PATH")
 	}
 	file := strings.ReplaceAll(strings.TrimPrefix(args[0], "/"), "/", "-")
-	found, err := filepath.Glob(d.dir + "/run/vols/*/*-" + file + ".pid")
+	found, err := filepath.Glob(d.Home + "/run/vols/*/*-" + file + ".pid")
 	ts.Check(err)
 	if len(found) != 1 {
 		ts.Fatalf("brick %s has pid files %v", args[0], found)
@@ -240,7 +199,7 @@ func waitFor(ts *testscript.TestScript, neg bool, args []string) {
 	for ctx.Err() == nil {
 		cmd := exec.CommandContext(ctx, args[1], args[2:]...)
 		if strings.HasPrefix(args[1], "gofs") {
-			cmd = exec.CommandContext(ctx, ts.Value(daemonKey{}).(*daemon).bin, args[2:]...)
+			cmd = exec.CommandContext(ctx, ts.Value(daemonKey{}).(*daemon).CLI, args[2:]...)
 		}
 		cmd.Env = append(os.Environ(), "GOFS_SOCK="+ts.Getenv("SOCK"))
 		out, _ = cmd.CombinedOutput()

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // poolOf is how many daemons "pool" starts: server1 to server3 of the transcripts.
@@ -31,16 +32,16 @@ func poolCmd(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(os.MkdirAll(fmt.Sprintf("%s/%d", ts.Getenv("BRICKS"), n), 0o755))
 		d := first
 		if n > 1 {
-			d = &daemon{bin: first.bin, addr: addressOf(first, n), dir: filepath.Join(first.dir, strconv.Itoa(n))}
-			ts.Check(os.Mkdir(d.dir, 0o755))
+			d = &daemon{Node: gofsd.Node{CLI: first.CLI, Addr: addressOf(first, n), Home: first.Path(strconv.Itoa(n))}}
+			ts.Check(os.Mkdir(d.Home, 0o755))
 			first.peers = append(first.peers, d)
 		}
 		ts.Check(d.start())
 	}
 	for _, d := range first.peers {
-		out, err := exec.Command(first.bin, "--gofsd-sock="+first.socket(), "peer", "probe", d.addr).CombinedOutput()
+		out, err := exec.Command(first.CLI, "--gofsd-sock="+first.Socket(), "peer", "probe", d.Addr).CombinedOutput()
 		if err != nil {
-			ts.Fatalf("probe of %s: %v: %s", d.addr, err, out)
+			ts.Fatalf("probe of %s: %v: %s", d.Addr, err, out)
 		}
 		ts.Check(first.awaitConnected(d))
 	}
@@ -49,19 +50,19 @@ func poolCmd(ts *testscript.TestScript, neg bool, args []string) {
 // awaitConnected waits until the two daemons see each other.
 func (d *daemon) awaitConnected(other *daemon) error {
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		here, _ := exec.Command(d.bin, "--gofsd-sock="+d.socket(), "pool", "list").Output()
-		there, _ := exec.Command(d.bin, "--gofsd-sock="+other.socket(), "pool", "list").Output()
-		if bytes.Contains(here, []byte(other.addr)) && !bytes.Contains(append(here, there...),
-			[]byte("Disconnected")) && bytes.Contains(there, []byte(d.addr)) {
+		here, _ := exec.Command(d.CLI, "--gofsd-sock="+d.Socket(), "pool", "list").Output()
+		there, _ := exec.Command(d.CLI, "--gofsd-sock="+other.Socket(), "pool", "list").Output()
+		if bytes.Contains(here, []byte(other.Addr)) && !bytes.Contains(append(here, there...),
+			[]byte("Disconnected")) && bytes.Contains(there, []byte(d.Addr)) {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s and %s do not become one pool", d.addr, other.addr)
+	return fmt.Errorf("%s and %s do not become one pool", d.Addr, other.Addr)
 }
 
 // addressOf is the address of server n.
 func addressOf(first *daemon, n int) string {
-	return strings.TrimSuffix(first.addr, ".1") + "." + strconv.Itoa(n)
+	return strings.TrimSuffix(first.Addr, ".1") + "." + strconv.Itoa(n)
 }
 
 // step is one command of a transcript with what it is to print.
@@ -191,7 +192,7 @@ func (w *world) run(s *step) (stdout, stderr string, exit int) {
 	}
 	cmd := exec.Command("bash", "-c", text)
 	cmd.Dir = w.dir
-	cmd.Env = append(os.Environ(), "GOFS_SOCK="+d.socket(), "PATH="+w.path, "HOME="+w.dir)
+	cmd.Env = append(os.Environ(), "GOFS_SOCK="+d.Socket(), "PATH="+w.path, "HOME="+w.dir)
 	cmd.Stdin = strings.NewReader(s.stdin)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

@@ -22,7 +22,7 @@ func TestClientCrashLosesNothingClosed(t *testing.T) {
 			c := start(t, lay)
 			c.mountDefaults = "write-back=never,"
 			local := c.disks[0] + "/local"
-			c.sh("mkdir %s", local)
+			c.Sh("mkdir %s", local)
 			for _, op := range []func(path string) error{
 				func(p string) error { return os.WriteFile(p, rubbish(1, 4096), 0o644) },
 				func(p string) error { return os.WriteFile(p, rubbish(2, 500_000), 0o644) },
@@ -57,12 +57,12 @@ func TestSpaceTakenWhileWriting(t *testing.T) {
 	c := start(t, arbiter)
 	c.mountDefaults = ""
 	m, data := c.mount(""), rubbish(1, 60_000)
-	c.sh("mkdir %s/d", m.dir)
+	c.Sh("mkdir %s/d", m.dir)
 	var written []string
 	for i := 0; ; i++ {
 		if i == 300 {
 			for _, disk := range c.disks[:2] {
-				c.sh("fallocate -l $(($(df -B1 --output=avail %s | tail -1) - 1000000)) %[1]s/others", disk)
+				c.Sh("fallocate -l $(($(df -B1 --output=avail %s | tail -1) - 1000000)) %[1]s/others", disk)
 			}
 		}
 		path := m.path(fmt.Sprint("d/", i))
@@ -86,24 +86,24 @@ func TestWriteBackOption(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	c.mountDefaults = ""
-	c.must("volume", "set", "v", "performance.write-back", "never")
+	c.Must("volume", "set", "v", "performance.write-back", "never")
 	c.mount("")
 	c.mount("write-back=never")
 	reports := func(mount int, want string) {
 		t.Helper()
-		c.waitFor(30*time.Second, func() error {
-			got := c.sh("grep -o 'close-waits=.*' %s/log/m%d.log | cut -d= -f2 | xargs", c.dir, mount)
+		c.WaitFor(30*time.Second, func() error {
+			got := c.Sh("grep -o 'close-waits=.*' %s/log/m%d.log | cut -d= -f2 | xargs", c.Dir, mount)
 			if got != want+"\n" {
 				return fmt.Errorf("mount %d has logged close-waits as %q, want %q", mount, got, want)
 			}
 			return nil
 		})
 	}
-	c.must("volume", "set", "v", "performance.write-back", "always")
+	c.Must("volume", "set", "v", "performance.write-back", "always")
 	reports(0, "true false")
 	reports(1, "true true")
-	c.must("volume", "reset", "v", "performance.write-back")
-	promised := strings.Contains(c.sh("cat %s/log/m0.log", c.dir), "barriers=true systemd-scope=true")
+	c.Must("volume", "reset", "v", "performance.write-back")
+	promised := strings.Contains(c.Sh("cat %s/log/m0.log", c.Dir), "barriers=true systemd-scope=true")
 	reports(0, fmt.Sprint("true false ", !promised))
 }
 
@@ -114,7 +114,7 @@ func TestCloseReportsUnsentWrites(t *testing.T) {
 	c := start(t, arbiter)
 	c.mountDefaults = "write-back=never,outage-timeout=0,"
 	m, attempt := c.mount(""), 0
-	c.waitFor(time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
+	c.WaitFor(time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
 		attempt++
 		c.waitOnline()
 		pids := []int{c.pid(0), c.pid(1)}
@@ -155,16 +155,16 @@ func TestKilledInOwnNamespace(t *testing.T) {
 
 func killInOwnNamespace(t *testing.T, options string) {
 	c := start(t, arbiter)
-	m := &mounted{c: c, dir: c.dir + "/private"}
+	m := &mounted{c: c, dir: c.Dir + "/private"}
 	// The namespace must not keep the filesystems of other tests busy.
-	c.sh(`mkdir %s && unshare -m --propagation slave %s mount -o %s,log-file=%[1]s.log %[4]s:/v %[1]s`,
-		m.dir, gofs, options, c.addr)
+	c.Sh(`mkdir %s && unshare -m --propagation slave %s mount -o %s,log-file=%[1]s.log %[4]s:/v %[1]s`,
+		m.dir, gofs, options, c.Addr)
 	if err := m.findPid(); err != nil {
 		t.Fatal(err)
 	}
 	m.kill()
-	c.waitFor(time.Minute, func() error {
-		if out := c.sh("cat /proc/{%d,%d}/task/*/status 2>/dev/null | grep '^State:.[^ZX]'; true", m.pid,
+	c.WaitFor(time.Minute, func() error {
+		if out := c.Sh("cat /proc/{%d,%d}/task/*/status 2>/dev/null | grep '^State:.[^ZX]'; true", m.pid,
 			m.supervisor); out != "" {
 			return fmt.Errorf("threads are left: %s", out)
 		}
@@ -176,17 +176,17 @@ func killInOwnNamespace(t *testing.T, options string) {
 // a new mount has that write.
 func (m *mounted) bufferInOutage() (thaw, verify func()) {
 	c := m.c
-	c.t.Helper()
-	pids := []int{c.daemon.Process.Pid, c.pid(0), c.pid(1)}
+	c.T.Helper()
+	pids := []int{c.DaemonPID(), c.pid(0), c.pid(1)}
 	signal := func(s syscall.Signal) {
 		for _, pid := range pids {
 			syscall.Kill(pid, s)
 		}
 	}
 	thaw = func() { signal(syscall.SIGCONT) }
-	c.t.Cleanup(thaw)
+	c.T.Cleanup(thaw)
 	var name string
-	c.waitFor(2*time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
+	c.WaitFor(2*time.Minute, func() error { // a delegation is never guaranteed, so it may take several files
 		name = rand.Text()
 		f, err := os.OpenFile(m.path(name), os.O_CREATE|os.O_WRONLY, 0o644)
 		if err != nil {
@@ -207,17 +207,17 @@ func (m *mounted) bufferInOutage() (thaw, verify func()) {
 		return nil
 	})
 	return thaw, func() {
-		c.t.Helper()
-		sameContent(c.t, c.mount("").path(name), []byte(strings.Repeat("warming up\n", 20)+"late\n"))
+		c.T.Helper()
+		sameContent(c.T, c.mount("").path(name), []byte(strings.Repeat("warming up\n", 20)+"late\n"))
 	}
 }
 
 // killServing kills the process that serves m, and waits for the next one.
 func (m *mounted) killServing() {
-	m.c.t.Helper()
+	m.c.T.Helper()
 	old := m.pid
 	syscall.Kill(old, syscall.SIGKILL)
-	m.c.waitFor(30*time.Second, func() error {
+	m.c.WaitFor(30*time.Second, func() error {
 		if err := m.findPid(); err != nil || m.pid != old {
 			return err
 		}
@@ -240,7 +240,7 @@ func TestForcedUnmountAndCrash(t *testing.T) {
 		time.Sleep(3 * time.Second) // in which the process notices
 		m.killServing()
 		thaw()
-		c.waitFor(2*time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
+		c.WaitFor(2*time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
 		verify()
 	})
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestDataBeforeTheVolume: bricks have directories and files from before the volume was made, on one brick or on
@@ -32,7 +34,7 @@ func TestDataBeforeTheVolume(t *testing.T) {
 					if lay.set > 0 {
 						own = i / lay.set
 					}
-					cl.sh(`mkdir -p %s/a/b/c && cd %[1]s &&
+					cl.Sh(`mkdir -p %s/a/b/c && cd %[1]s &&
 						for f in x%[2]d a/y%[2]d a/b/z%[2]d a/b/c/w%[2]d; do echo $f >$f; done &&
 						chmod 751 a/b && ln a/y%[2]d a/b/link%[2]d && ln -s x%[2]d s%[2]d &&
 						find . -type f -exec touch -d @1600000000 {} +`, cl.bricks[i], own)
@@ -43,17 +45,17 @@ func TestDataBeforeTheVolume(t *testing.T) {
 				time.Sleep(1100 * time.Millisecond) // what is younger may be in the making
 			}
 			cl := start(t, lay)
-			cl.must("volume", "bitrot", cl.vol, "scrub", "status") // fails without checksums
+			cl.Must("volume", "bitrot", cl.vol, "scrub", "status") // fails without checksums
 			m, n := cl.mount(""), cl.mount("")
 			// what one brick of a set has can be used when the others have it, too
 			if lay.set > len(c.on) || lay.bricks > lay.set && lay.set > 1 {
-				shell(time.Minute, "ls -lR %s %s", m.dir, n.dir)
-				cl.waitFor(60*time.Second, cl.unclean)
+				gofsd.Shell(time.Minute, "ls -lR %s %s", m.dir, n.dir)
+				cl.WaitFor(60*time.Second, cl.unclean)
 			}
 			looked := make(chan string, 2)
 			for _, dir := range []string{m.dir, n.dir} {
 				go func() {
-					out, err := shell(time.Minute, "cd %s && ls -lR . && find . -type f -exec cat {} +", dir)
+					out, err := gofsd.Shell(time.Minute, "cd %s && ls -lR . && find . -type f -exec cat {} +", dir)
 					if err != nil {
 						out += err.Error()
 					} else {
@@ -67,10 +69,10 @@ func TestDataBeforeTheVolume(t *testing.T) {
 					t.Errorf("looking at all: %s", out)
 				}
 			}
-			seen := strings.Fields(cl.sh("cd %s && find . -mindepth 1 ! -type d | sed s,./,,", m.dir))
+			seen := strings.Fields(cl.Sh("cd %s && find . -mindepth 1 ! -type d | sed s,./,,", m.dir))
 			if len(seen) != len(want) {
 				for _, b := range cl.bricks {
-					t.Log(cl.sh("cd %s && find . -path ./.glusterfs -prune -o -print | sort | tr '\n' ' '", b))
+					t.Log(cl.Sh("cd %s && find . -path ./.glusterfs -prune -o -print | sort | tr '\n' ' '", b))
 				}
 				t.Errorf("the mount shows %d files, want %d: %v", len(seen), len(want), seen)
 			}
@@ -79,17 +81,17 @@ func TestDataBeforeTheVolume(t *testing.T) {
 					t.Errorf("%s is new", f)
 				}
 			}
-			cl.sh("cd %s && echo more >>a/b/z0 && mkdir a/b/new && echo f >a/b/new/f && test \"$(cat a/b/z0)\" = "+
+			cl.Sh("cd %s && echo more >>a/b/z0 && mkdir a/b/new && echo f >a/b/new/f && test \"$(cat a/b/z0)\" = "+
 				"\"$(printf 'a/b/z0\\nmore')\" && test $(stat -c %%a a/b) = 751", n.dir)
 			if lay.set > 1 {
-				cl.waitFor(60*time.Second, cl.unclean)
+				cl.WaitFor(60*time.Second, cl.unclean)
 				for f := range want {
 					if lay.bricks == lay.set && !strings.HasPrefix(f, "s") {
 						cl.sameData(f)
 					}
 				}
 			}
-			cl.sh("rm -r %s/*", m.dir)
+			cl.Sh("rm -r %s/*", m.dir)
 		})
 	}
 }
@@ -101,12 +103,12 @@ func TestOutvotedVersionIsKept(t *testing.T) {
 	lay := replica3
 	lay.heals = true
 	c := start(t, lay)
-	c.sh("echo old | tee %s/f >%s/f && echo the newer version >%s/f", c.bricks[0], c.bricks[1], c.bricks[2])
+	c.Sh("echo old | tee %s/f >%s/f && echo the newer version >%s/f", c.bricks[0], c.bricks[1], c.bricks[2])
 	time.Sleep(1100 * time.Millisecond) // what is younger may be in the making
-	c.waitFor(time.Minute, func() error {
-		c.try("volume", "heal", c.vol, "full")
-		_, err := shell(time.Minute, "cmp %s/f %s/f", c.bricks[0], c.bricks[2])
+	c.WaitFor(time.Minute, func() error {
+		c.Try("volume", "heal", c.vol, "full")
+		_, err := gofsd.Shell(time.Minute, "cmp %s/f %s/f", c.bricks[0], c.bricks[2])
 		return err
 	})
-	c.sh("grep -rx 'the newer version' %s/.glusterfs/gofs-evidence", c.bricks[2])
+	c.Sh("grep -rx 'the newer version' %s/.glusterfs/gofs-evidence", c.bricks[2])
 }

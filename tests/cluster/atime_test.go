@@ -28,7 +28,7 @@ func TestAccessTimes(t *testing.T) {
 			}
 		}
 		name := m.path("f" + o.table)
-		c.sh("echo text >%s && ln -sf x %[1]s.link && mkdir -p %[1]s.dir", name)
+		c.Sh("echo text >%s && ln -sf x %[1]s.link && mkdir -p %[1]s.dir", name)
 		atime := func(name string) time.Time {
 			var st unix.Stat_t
 			if err := unix.Lstat(name, &st); err != nil {
@@ -38,13 +38,13 @@ func TestAccessTimes(t *testing.T) {
 		}
 		for _, what := range []string{"", ".link", ".dir"} {
 			what := name + what
-			c.sh("touch -h -a -d @%d %s", old.Unix(), what)
+			c.Sh("touch -h -a -d @%d %s", old.Unix(), what)
 			read := func() {
-				c.sh("if [ -L %s ]; then readlink %[1]s; elif [ -d %[1]s ]; then ls %[1]s; else cat %[1]s; fi", what)
+				c.Sh("if [ -L %s ]; then readlink %[1]s; elif [ -d %[1]s ]; then ls %[1]s; else cat %[1]s; fi", what)
 			}
 			read()
 			if o.first {
-				c.waitFor(5*time.Second, func() error {
+				c.WaitFor(5*time.Second, func() error {
 					if !atime(what).After(old) {
 						return os.ErrNotExist
 					}
@@ -57,7 +57,7 @@ func TestAccessTimes(t *testing.T) {
 			}
 			read()
 			if o.second {
-				c.waitFor(5*time.Second, func() error {
+				c.WaitFor(5*time.Second, func() error {
 					if !atime(what).After(before) {
 						return os.ErrNotExist
 					}

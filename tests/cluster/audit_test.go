@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestAuditTrail: it tells which mounts were let in and refused, and who changed what.
@@ -13,9 +15,9 @@ func TestAuditTrail(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	m := c.mount("")
-	c.must("volume", "set", c.vol, "auth.reject", "127.*")
+	c.Must("volume", "set", c.vol, "auth.reject", "127.*")
 	const weak = "setpriv --bounding-set -net_bind_service %s --mode=script --gofsd-sock=%s "
-	if _, err := shell(30*time.Second, weak+"volume stop v", gofs, c.socket()); err == nil {
+	if _, err := gofsd.Shell(30*time.Second, weak+"volume stop v", gofs, c.Socket()); err == nil {
 		t.Error("a process without root's rights has stopped the volume")
 	}
 	wanted := []string{
@@ -26,8 +28,8 @@ func TestAuditTrail(t *testing.T) {
 		` mount +127\.\S+ +v \(refused: .*it matches auth.reject.*\)\n`,
 		` volume stop +root.* v \(refused: only root .*\)\n`,
 	}
-	c.waitFor(30*time.Second, func() error { // the mount tries again
-		trail := c.must("audit", "list")
+	c.WaitFor(30*time.Second, func() error { // the mount tries again
+		trail := c.Must("audit", "list")
 		for _, want := range wanted {
 			if n := len(regexp.MustCompile(want).FindAllString(trail, -1)); n != 1 {
 				return fmt.Errorf("%q is %d times in\n%s", want, n, trail)
@@ -35,9 +37,9 @@ func TestAuditTrail(t *testing.T) {
 		}
 		return nil
 	})
-	c.must("volume", "reset", c.vol, "auth.reject")
-	c.waitFor(20*time.Second, func() error {
-		if _, err := shell(5*time.Second, "ls %s", m.dir); err != nil {
+	c.Must("volume", "reset", c.vol, "auth.reject")
+	c.WaitFor(20*time.Second, func() error {
+		if _, err := gofsd.Shell(5*time.Second, "ls %s", m.dir); err != nil {
 			return errors.New("the mount has not come back")
 		}
 		return nil

@@ -16,10 +16,10 @@ import (
 
 // gfid returns the GFID of a file of brick i, as text.
 func (c *cluster) gfid(i int, name string) string {
-	c.t.Helper()
+	c.T.Helper()
 	g := fmt.Sprintf("%x", brickdiff.Xattr(filepath.Join(c.bricks[i], name), "trusted.gfid"))
 	if len(g) != 32 {
-		c.t.Fatalf("%s on brick %d has the GFID %q", name, i, g)
+		c.T.Fatalf("%s on brick %d has the GFID %q", name, i, g)
 	}
 	return strings.Join([]string{g[:8], g[8:12], g[12:16], g[16:20], g[20:]}, "-")
 }
@@ -31,7 +31,7 @@ func (c *cluster) handle(i int, g string) string {
 
 // harm damages files on the stopped brick 1, as a bad disk or a helpful person would. Each name tells the damage.
 func (c *cluster) harm() {
-	t, b := c.t, c.bricks[1]
+	t, b := c.T, c.bricks[1]
 	t.Helper()
 	do := func(err error) {
 		t.Helper()
@@ -94,13 +94,13 @@ func TestBadDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.waitFor(30*time.Second, c.unclean)
+	c.WaitFor(30*time.Second, c.unclean)
 	// Once nothing is pending, a mount trusts any one brick, and sees the damage until a full heal has found it.
-	c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
+	c.Must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
 	release := c.hold(1)
 	text := func(n string) string { return "content of " + n }
 	for _, n := range []string{"mark-text", "mark-large", "clock"} { // brick 1 misses this, and is blamed
-		c.waitFor(20*time.Second, func() error { return os.WriteFile(m.path(n), []byte("newer "+text(n)), 0o644) })
+		c.WaitFor(20*time.Second, func() error { return os.WriteFile(m.path(n), []byte("newer "+text(n)), 0o644) })
 	}
 	want := func(n string) string {
 		if n == "mark-text" || n == "mark-large" || n == "clock" {
@@ -126,13 +126,13 @@ func TestBadDisk(t *testing.T) {
 	c.waitOnline()
 	m.remount()
 	check("when the brick is back")
-	c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "on")
+	c.Must("volume", "set", c.vol, "cluster.self-heal-daemon", "on")
 	pids := []int{c.pid(0), c.pid(1), c.pid(2)}
 
 	full := func() { // when the heal daemon has found the brick
 		t.Helper()
-		c.waitFor(20*time.Second, func() error {
-			out, err := c.try("volume", "heal", c.vol, "full")
+		c.WaitFor(20*time.Second, func() error {
+			out, err := c.Try("volume", "heal", c.vol, "full")
 			if err != nil {
 				return fmt.Errorf("%w: %s", err, out)
 			}
@@ -140,8 +140,8 @@ func TestBadDisk(t *testing.T) {
 		})
 	}
 	full()
-	left := func() string { return c.must("volume", "heal", c.vol, "info") }
-	c.waitFor(90*time.Second, func() error {
+	left := func() string { return c.Must("volume", "heal", c.vol, "info") }
+	c.WaitFor(90*time.Second, func() error {
 		for _, n := range names {
 			if got, err := os.ReadFile(filepath.Join(c.bricks[1], n)); n != "gfid-twice" &&
 				(err != nil || string(got) != want(n)) {
@@ -166,7 +166,7 @@ func TestBadDisk(t *testing.T) {
 		}
 	}
 	full()
-	c.waitFor(60*time.Second, c.unclean)
+	c.WaitFor(60*time.Second, c.unclean)
 	check("when the last is mended")
 	c.sameData("gfid-twice")
 	for i, pid := range pids {

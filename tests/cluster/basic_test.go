@@ -23,8 +23,8 @@ func TestPlain(t *testing.T) {
 func TestClassic(t *testing.T) {
 	c := start(t, arbiter)
 	m := c.mount("")
-	c.sh("echo 'GlusterFS ist cool' > %s", m.path("gluster.txt"))
-	if got := c.sh("cat %s", m.path("gluster.txt")); got != "GlusterFS ist cool\n" {
+	c.Sh("echo 'GlusterFS ist cool' > %s", m.path("gluster.txt"))
+	if got := c.Sh("cat %s", m.path("gluster.txt")); got != "GlusterFS ist cool\n" {
 		t.Errorf("the file says %q", got)
 	}
 	var gfids []string
@@ -42,7 +42,7 @@ func TestClassic(t *testing.T) {
 	if gfids[0] != gfids[1] || gfids[0] != gfids[2] || len(gfids[0]) != 32 {
 		t.Errorf("GFIDs are %v", gfids)
 	}
-	if out := c.sh("mount"); !strings.Contains(out, c.addr+":/v on "+m.dir+" type fuse") {
+	if out := c.Sh("mount"); !strings.Contains(out, c.Addr+":/v on "+m.dir+" type fuse") {
 		t.Errorf("mount does not show it:\n%s", out)
 	}
 	var vol, disk syscall.Statfs_t
@@ -66,7 +66,7 @@ func TestClassic(t *testing.T) {
 func TestRelativeMountPoint(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
-	t.Cleanup(func() { syscall.Unmount(c.dir+"/relative", syscall.MNT_DETACH) })
-	c.sh("cd %s && mkdir relative && %s mount -o log-file=log/r.log %s:/%s relative && umount relative && "+
-		"grep msg=mounted log/r.log", c.dir, gofs, c.addr, c.vol)
+	t.Cleanup(func() { syscall.Unmount(c.Dir+"/relative", syscall.MNT_DETACH) })
+	c.Sh("cd %s && mkdir relative && %s mount -o log-file=log/r.log %s:/%s relative && umount relative && "+
+		"grep msg=mounted log/r.log", c.Dir, gofs, c.Addr, c.vol)
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -24,27 +25,27 @@ type rotting struct{ *twinned }
 func startRotting(t *testing.T, lay layout, script string) rotting {
 	c := rotting{startTwinned(t, lay)}
 	c.waitOnline()
-	c.must("volume", "set", "v", "features.bitrot", "off")
-	c.waitFor(time.Minute, func() error { // until the bricks have applied it
-		_, err := shell(time.Minute, "! ls %s/d*/b/.glusterfs/unlink/gofs-checksums", c.dir)
+	c.Must("volume", "set", "v", "features.bitrot", "off")
+	c.WaitFor(time.Minute, func() error { // until the bricks have applied it
+		_, err := gofsd.Shell(time.Minute, "! ls %s/d*/b/.glusterfs/unlink/gofs-checksums", c.Dir)
 		return err
 	})
 	c.both("cp $R older") // it gets its checksums from the first scrub
-	c.must("volume", "bitrot", "v", "enable")
+	c.Must("volume", "bitrot", "v", "enable")
 	c.both(script)
 	c.awaitScrub()
-	c.waitFor(2*time.Minute, c.unclean)
+	c.WaitFor(2*time.Minute, c.unclean)
 	if lay.set > 1 {
-		c.must("volume", "heal", "v", "disable")
+		c.Must("volume", "heal", "v", "disable")
 	}
 	return c
 }
 
 // rot returns the status, and the sum of what the bricks report.
 func (c rotting) rot() (status mgmt.BitrotStatus, sum mgmt.Rot) {
-	text := c.must("volume", "bitrot", "v", "scrub", "status", "--json")
+	text := c.Must("volume", "bitrot", "v", "scrub", "status", "--json")
 	if err := json.Unmarshal([]byte(text), &struct{ Result any }{&status}); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	for _, b := range status.Nodes[0].Bricks {
 		sum.Off = sum.Off || b.Error != ""
@@ -54,8 +55,8 @@ func (c rotting) rot() (status mgmt.BitrotStatus, sum mgmt.Rot) {
 }
 
 func (c rotting) awaitScrub() {
-	c.t.Helper()
-	c.waitFor(3*time.Minute, func() error {
+	c.T.Helper()
+	c.WaitFor(3*time.Minute, func() error {
 		time.Sleep(300 * time.Millisecond)
 		if s, _ := c.rot(); s.Scrub == nil || s.Scrub.State != mgmt.JobCompleted || s.Scrub.Total.Skipped > 0 {
 			return fmt.Errorf("the scrub is %+v", s.Scrub)
@@ -65,15 +66,15 @@ func (c rotting) awaitScrub() {
 }
 
 func (c rotting) scrub() {
-	c.t.Helper()
-	c.must("volume", "bitrot", "v", "scrub", "ondemand")
+	c.T.Helper()
+	c.Must("volume", "bitrot", "v", "scrub", "ondemand")
 	c.awaitScrub()
 }
 
 // awaitRepairs waits until nothing is corrupt but so many copies that are lost.
 func (c rotting) awaitRepairs(lost int) {
-	c.t.Helper()
-	c.waitFor(3*time.Minute, func() error {
+	c.T.Helper()
+	c.WaitFor(3*time.Minute, func() error {
 		time.Sleep(300 * time.Millisecond)
 		if s, sum := c.rot(); sum.Off || sum.Corrupt != lost || sum.Lost != lost {
 			return fmt.Errorf("the bricks report %+v", s.Nodes)
@@ -84,13 +85,13 @@ func (c rotting) awaitRepairs(lost int) {
 
 // flip inverts a byte of a file on a brick.
 func (c rotting) flip(brick int, name string, off int) {
-	c.t.Helper()
+	c.T.Helper()
 	f, err := os.OpenFile(filepath.Join(c.bricks[brick], name), os.O_RDWR, 0)
 	b := []byte{0}
 	_, unread := f.ReadAt(b, int64(off))
 	_, unwritten := f.WriteAt([]byte{^b[0]}, int64(off))
 	if err := errors.Join(err, unread, unwritten, f.Close()); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
@@ -119,21 +120,21 @@ func (c rotting) flipMany(flips, copies, spare int, names ...string) (restored f
 		}
 	}
 	if flips > 0 {
-		c.t.Fatalf("the files are too small for %d more flips", flips)
+		c.T.Fatalf("the files are too small for %d more flips", flips)
 	}
 	return func() {
 		for path, want := range before {
 			if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, want) {
-				c.t.Errorf("%s has not been repaired: %v", path, err)
+				c.T.Errorf("%s has not been repaired: %v", path, err)
 			}
 		}
 	}
 }
 
 func (c rotting) compare() {
-	c.t.Helper()
+	c.T.Helper()
 	c.m.remount()
-	c.sh("diff -r %s/twin %s", c.dir, c.m.dir)
+	c.Sh("diff -r %s/twin %s", c.Dir, c.m.dir)
 }
 
 // No wrong byte reaches a program even though every copy is corrupt in many places, and one scrub repairs them all.
@@ -144,14 +145,14 @@ func TestThousandFlippedBytes(t *testing.T) {
 		restored := c.flipMany(1000, copies, spare, "small", "medium", "large", "older")
 		c.compare()
 		c.both("cp older copied") // by copy_file_range
-		c.must("volume", "heal", "v", "enable")
+		c.Must("volume", "heal", "v", "enable")
 		c.scrub()
 		c.awaitRepairs(0)
 		restored()
 		if _, sum := c.rot(); sum.FoundBlocks != 1000 {
 			t.Errorf("%d blocks were reported as corrupt", sum.FoundBlocks)
 		}
-		c.waitFor(2*time.Minute, c.unclean)
+		c.WaitFor(2*time.Minute, c.unclean)
 		c.compare()
 	}
 	t.Run("arbiter", func(t *testing.T) { test(t, arbiter, 2, 1) })
@@ -172,7 +173,7 @@ func TestRotBeyondRedundancy(t *testing.T) {
 			c.flip(1, "older", 700000)
 			c.both("echo new | dd of=older conv=notrunc")
 			c.compareFile("older", 0)
-			c.must("volume", "heal", "v", "enable")
+			c.Must("volume", "heal", "v", "enable")
 		}
 		c.scrub()
 		c.awaitRepairs(copies)
@@ -181,15 +182,15 @@ func TestRotBeyondRedundancy(t *testing.T) {
 		if _, err := readAll(c.m.path("d/lost")); !errors.Is(err, syscall.EIO) {
 			t.Errorf("reading the lost block: %v", err)
 		}
-		c.waitFor(time.Minute, func() error {
-			if out, _ := c.try("doctor"); !strings.Contains(out, `"/d/lost"`) {
+		c.WaitFor(time.Minute, func() error {
+			if out, _ := c.Try("doctor"); !strings.Contains(out, `"/d/lost"`) {
 				return errors.New(out)
 			}
 			return nil
 		})
 		c.both("cat $R >d/lost")
 		c.awaitRepairs(0)
-		c.waitFor(2*time.Minute, c.unclean)
+		c.WaitFor(2*time.Minute, c.unclean)
 		if c.compare(); copies > 1 {
 			c.compareWithout(1)
 		}
@@ -204,10 +205,10 @@ func (c rotting) replace(brick int) error { return c.rebuild(brick, c.bricks[bri
 
 // awaitDoctor waits until the output of gofs doctor matches a regular expression.
 func (c rotting) awaitDoctor(pattern string) {
-	c.t.Helper()
-	c.waitFor(2*time.Minute, func() error {
+	c.T.Helper()
+	c.WaitFor(2*time.Minute, func() error {
 		time.Sleep(300 * time.Millisecond)
-		if out, _ := c.try("doctor"); !regexp.MustCompile(pattern).MatchString(out) {
+		if out, _ := c.Try("doctor"); !regexp.MustCompile(pattern).MatchString(out) {
 			return errors.New(out)
 		}
 		return nil
@@ -224,13 +225,13 @@ func TestRebuildPassesLostBlock(t *testing.T) {
 		if err := c.replace(1); err != nil {
 			t.Fatal(err)
 		}
-		c.must("volume", "heal", "v", "enable")
-		c.waitFor(time.Minute, c.unclean)
+		c.Must("volume", "heal", "v", "enable")
+		c.WaitFor(time.Minute, c.unclean)
 		c.awaitDoctor(`CRITICAL: .*"/large"`)
 		c.m.remount()
 		release := c.hold(0)
-		c.sh("cmp -i 8192 %s/twin/large %s", c.dir, c.m.path("large"))
-		c.sh("dd if=%s iflag=direct bs=8k count=1 | cmp -n 8192 %s/twin/small", c.m.path("small"), c.dir)
+		c.Sh("cmp -i 8192 %s/twin/large %s", c.Dir, c.m.path("large"))
+		c.Sh("dd if=%s iflag=direct bs=8k count=1 | cmp -n 8192 %s/twin/small", c.m.path("small"), c.Dir)
 		release()
 		c.waitOnline()
 		c.awaitRepairs(4)
@@ -249,8 +250,8 @@ func TestLastIntactCopyIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	c := startRotting(t, arbiter, "cp $R large")
 	c.flip(0, "large", 100)
-	c.must("volume", "bitrot", "v", "scrub", "ondemand")
-	c.waitFor(time.Minute, func() error {
+	c.Must("volume", "bitrot", "v", "scrub", "ondemand")
+	c.WaitFor(time.Minute, func() error {
 		if s, sum := c.rot(); sum.Corrupt != 1 {
 			return fmt.Errorf("the bricks report %+v", s.Nodes)
 		}
@@ -269,7 +270,7 @@ func TestContradictingFragments(t *testing.T) {
 		lay.options = []string{"features.bitrot", "off"}
 		c := rotting{startTwinned(t, lay)}
 		c.both("cp $R large; head -c 3000 $R >small")
-		c.waitFor(time.Minute, c.unclean)
+		c.WaitFor(time.Minute, c.unclean)
 		c.flip(0, "large", 100)
 		c.flip(0, "small", 100)
 		notice(c)
@@ -284,19 +285,19 @@ func TestContradictingFragments(t *testing.T) {
 			t.Errorf("replacing another brick: %v", err)
 		}
 		c.both("cp $R large")
-		c.waitFor(time.Minute, func() error {
-			_, err := c.try("volume", "heal", "v", "split-brain", "latest-mtime", "/small")
+		c.WaitFor(time.Minute, func() error {
+			_, err := c.Try("volume", "heal", "v", "split-brain", "latest-mtime", "/small")
 			return err
 		})
-		c.sh("ls %s/d*/b*/.glusterfs/gofs-evidence/* && cat %s", c.dir, c.m.path("small"))
-		c.must("volume", "heal", "v")
-		c.waitFor(2*time.Minute, c.unclean)
+		c.Sh("ls %s/d*/b*/.glusterfs/gofs-evidence/* && cat %s", c.Dir, c.m.path("small"))
+		c.Must("volume", "heal", "v")
+		c.WaitFor(2*time.Minute, c.unclean)
 		c.compareFile("large", 0)
 	}
 	t.Run("2+1, full heal", func(t *testing.T) {
 		test(t, dispersed3, func(c rotting) {
-			c.must("volume", "heal", "v", "enable")
-			c.must("volume", "heal", "v", "full")
+			c.Must("volume", "heal", "v", "enable")
+			c.Must("volume", "heal", "v", "full")
 		})
 	})
 	t.Run("4+2, rebuild", func(t *testing.T) {
@@ -304,7 +305,7 @@ func TestContradictingFragments(t *testing.T) {
 			if err := c.replace(1); err != nil {
 				t.Fatal(err)
 			}
-			c.must("volume", "heal", "v", "enable")
+			c.Must("volume", "heal", "v", "enable")
 		})
 	})
 }
@@ -317,21 +318,21 @@ func TestSnapshotOfOutvotedCopies(t *testing.T) {
 	h := startHistory(t, lay)
 	c := rotting{h.twinned}
 	c.both("for i in 0 1 2 3 4 5 6 7 8; do echo good >f$i; done; sync -f .")
-	c.waitFor(time.Minute, c.unclean)
+	c.WaitFor(time.Minute, c.unclean)
 	h.run("snapshot create s v no-timestamp")
 	for i := range 9 {
 		c.flip(i%3, fmt.Sprint("f", i), 0)
 	}
 	h.run("volume heal v enable")
-	c.waitFor(2*time.Minute, func() error {
-		_, err := shell(time.Minute, "for f in %s/d*/b/f?; do grep good $f || exit; done", c.dir)
+	c.WaitFor(2*time.Minute, func() error {
+		_, err := gofsd.Shell(time.Minute, "for f in %s/d*/b/f?; do grep good $f || exit; done", c.Dir)
 		if err != nil {
-			c.try("volume", "heal", "v", "full") // refused until the heal daemon has connected
+			c.Try("volume", "heal", "v", "full") // refused until the heal daemon has connected
 			time.Sleep(time.Second)
 		}
 		return err
 	})
-	h.sh("for f in %s/f?; do grep good $f || exit; done", h.mountOther("snaps/s/v").dir)
+	h.Sh("for f in %s/f?; do grep good $f || exit; done", h.mountOther("snaps/s/v").dir)
 }
 
 // A scrub finds rot in versions that only a snapshot has, and they are repaired in place.
@@ -339,20 +340,20 @@ func TestOldVersionsAreScrubbed(t *testing.T) {
 	t.Parallel()
 	test := func(t *testing.T, lay layout, copies int) {
 		c := startRotting(t, lay, "cp $R deleted; head -c 9000 $R >small")
-		c.must("snapshot", "create", "s", "v")
+		c.Must("snapshot", "create", "s", "v")
 		c.both("rm deleted; echo new >small; sync -f .")
-		c.waitFor(time.Minute, c.unclean) // until then, fragments have the change only in their logs
-		saved := strings.Fields(c.sh("cd %s; ls .glusterfs/gofs-snapshots/*/data/*", c.bricks[0]))
+		c.WaitFor(time.Minute, c.unclean) // until then, fragments have the change only in their logs
+		saved := strings.Fields(c.Sh("cd %s; ls .glusterfs/gofs-snapshots/*/data/*", c.bricks[0]))
 		for i, name := range saved {
-			c.sh("cp %s/%s %s/saved%d", c.bricks[i%copies], name, c.dir, i)
+			c.Sh("cp %s/%s %s/saved%d", c.bricks[i%copies], name, c.Dir, i)
 			c.flip(i%copies, name, 4100)
 		}
 		c.scrub()
 		c.awaitDoctor(`(?s)/deleted.*/small|/small.*/deleted`)
-		c.must("volume", "heal", "v", "enable")
+		c.Must("volume", "heal", "v", "enable")
 		for i, name := range saved {
-			c.waitFor(2*time.Minute, func() error {
-				_, err := shell(time.Minute, "cmp %s/%s %s/saved%d", c.bricks[i%copies], name, c.dir, i)
+			c.WaitFor(2*time.Minute, func() error {
+				_, err := gofsd.Shell(time.Minute, "cmp %s/%s %s/saved%d", c.bricks[i%copies], name, c.Dir, i)
 				return err
 			})
 		}
@@ -363,9 +364,9 @@ func TestOldVersionsAreScrubbed(t *testing.T) {
 }
 
 func (c rotting) compareFile(name string, from int) {
-	c.t.Helper()
+	c.T.Helper()
 	c.m.remount()
-	c.sh("cmp -i %d %s/twin/%s %s", from, c.dir, name, c.m.path(name))
+	c.Sh("cmp -i %d %s/twin/%s %s", from, c.Dir, name, c.m.path(name))
 }
 
 // A read waits for the brick that has the block intact, as it would for a quorum.
@@ -376,9 +377,12 @@ func TestIntactCopyIsOffline(t *testing.T) {
 	c.m.remount()
 	release, done := c.hold(1), make(chan error, 1)
 	c.flip(0, "older", 500000)
-	go func() { _, err := shell(3*time.Minute, "cmp %s/twin/older %s", c.dir, c.m.path("older")); done <- err }()
-	c.waitFor(time.Minute, func() error {
-		_, err := shell(time.Minute, "ls %s/.glusterfs/gofs-rotten/*", c.bricks[0])
+	go func() {
+		_, err := gofsd.Shell(3*time.Minute, "cmp %s/twin/older %s", c.Dir, c.m.path("older"))
+		done <- err
+	}()
+	c.WaitFor(time.Minute, func() error {
+		_, err := gofsd.Shell(time.Minute, "ls %s/.glusterfs/gofs-rotten/*", c.bricks[0])
 		return err
 	})
 	release()
@@ -397,9 +401,9 @@ func TestHealingSpreadsNoRot(t *testing.T) {
 	c.flip(0, "f", 500000)
 	release()
 	c.waitOnline()
-	c.must("volume", "heal", "v", "enable")
-	c.waitFor(3*time.Minute, c.unclean)
-	c.sh("cmp %s/twin/f %s/f", c.dir, c.bricks[1])
+	c.Must("volume", "heal", "v", "enable")
+	c.WaitFor(3*time.Minute, c.unclean)
+	c.Sh("cmp %s/twin/f %s/f", c.Dir, c.bricks[1])
 }
 
 // Shards are drained from a set whose copies are both corrupt, while a scrub runs beside the drain.
@@ -411,15 +415,15 @@ func TestRebalanceSpreadsNoRot(t *testing.T) {
 	c := startRotting(t, lay, "for i in $(seq 12); do cat $R $R >f$i; head -c 20000 $R >s$i; done; "+
 		"for i in $(seq 24); do head -c 300000 $R >cut$i; done")
 	for i := range 24 {
-		c.sh("f=%s/cut%d; [ ! -e $f ] || %s $f", c.bricks[i%2], i+1,
+		c.Sh("f=%s/cut%d; [ ! -e $f ] || %s $f", c.bricks[i%2], i+1,
 			[]string{"truncate -s 0", "truncate -s 8K", "fallocate -p -o 64K -l 128K"}[i%3])
 	}
-	c.flipMany(300, 2, 1, strings.Fields(c.sh("cd %s; find [fso]* .shard -type f -size +1", c.bricks[0]))...)
+	c.flipMany(300, 2, 1, strings.Fields(c.Sh("cd %s; find [fso]* .shard -type f -size +1", c.bricks[0]))...)
 	remove := append([]string{"--mode=script", "volume", "remove-brick", "v"}, c.brickNames()[:3]...)
-	c.must(append(remove, "start")...)
+	c.Must(append(remove, "start")...)
 	c.scrub()
-	c.must("volume", "rebalance", "v", "watch")
-	c.waitFor(time.Minute, func() error { _, err := c.try(append(remove, "commit")...); return err })
+	c.Must("volume", "rebalance", "v", "watch")
+	c.WaitFor(time.Minute, func() error { _, err := c.Try(append(remove, "commit")...); return err })
 	c.compare()
 }
 
@@ -428,15 +432,15 @@ func TestOpenImageAndCrashes(t *testing.T) {
 	tier.All(t)
 	t.Parallel()
 	c := startRotting(t, replica3, "cat $R $R $R $R >image")
-	c.must("volume", "heal", "v", "enable")
+	c.Must("volume", "heal", "v", "enable")
 	f, err := os.OpenFile(c.m.path("image"), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	for round, crash := range []func(){func() { c.cutPower(nil, 0)() }, func() { c.kill(1) }} {
-		c.waitFor(time.Minute, func() error {
-			_, err := shell(time.Minute, "getfattr -n trusted.glusterfs.gofs-crc.stime %s/image", c.bricks[round])
+		c.WaitFor(time.Minute, func() error {
+			_, err := gofsd.Shell(time.Minute, "getfattr -n trusted.glusterfs.gofs-crc.stime %s/image", c.bricks[round])
 			return err
 		})
 		for i := range int64(200) {
@@ -450,7 +454,7 @@ func TestOpenImageAndCrashes(t *testing.T) {
 		}
 		c.waitOnline()
 		f.Sync()
-		c.waitFor(3*time.Minute, c.unclean)
+		c.WaitFor(3*time.Minute, c.unclean)
 		c.scrub()
 		if s, sum := c.rot(); sum.FoundBlocks > 0 {
 			t.Fatalf("a crash was taken for rot: %+v", s.Nodes)
@@ -469,15 +473,15 @@ func TestRotInSnapshots(t *testing.T) {
 	test := func(t *testing.T, lay layout, copies int) {
 		lay.options = []string{"features.uss", "on"}
 		c := startRotting(t, lay, "cp $R deleted; cp $R kept")
-		c.must("volume", "heal", "v", "enable")
+		c.Must("volume", "heal", "v", "enable")
 		h := &history{c.twinned, map[string]map[string]string{}}
 		h.run("snapshot activate %s", h.take())
 		h.awaitRebuilt()
-		c.must("volume", "heal", "v", "disable")
+		c.Must("volume", "heal", "v", "disable")
 		restored := c.flipMany(100, copies, 1, "older", "deleted", "kept")
-		c.sh("cd %s && rm deleted && echo new >older && sync older", c.m.dir)
+		c.Sh("cd %s && rm deleted && echo new >older && sync older", c.m.dir)
 		h.expectAll()
-		if out, _ := h.try("doctor"); !strings.Contains(out, "/deleted") {
+		if out, _ := h.Try("doctor"); !strings.Contains(out, "/deleted") {
 			t.Errorf("doctor says:\n%s", out)
 		}
 		h.run("snapshot clone w s0")

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestDistributedWithoutABrick: one of three distributed bricks is offline. Programs make files and directories. A
@@ -15,8 +17,8 @@ import (
 func TestDistributedWithoutABrick(t *testing.T) {
 	c := start(t, plain3)
 	m, patient, partial := c.mount("outage-timeout=1"), c.mount("outage-timeout=42"), c.mount("partial-listings")
-	c.sh("cd %s && mkdir old && for i in $(seq 40); do echo $i >f$i; echo $i >old/f$i; done", m.dir)
-	c.sh("rsync -a %s/ %s/backup/", m.dir, c.dir)
+	c.Sh("cd %s && mkdir old && for i in $(seq 40); do echo $i >f$i; echo $i >old/f$i; done", m.dir)
+	c.Sh("rsync -a %s/ %s/backup/", m.dir, c.Dir)
 	release := c.hold(1)
 	made := map[string]bool{}
 	for _, dir := range []string{"", "old/"} {
@@ -34,7 +36,7 @@ func TestDistributedWithoutABrick(t *testing.T) {
 	if len(made) < 6 || len(made) == 24 {
 		t.Errorf("%d of 24 directories could be made", len(made))
 	}
-	names := strings.Fields(c.sh("ls %s", partial.dir)) // ls succeeds
+	names := strings.Fields(c.Sh("ls %s", partial.dir)) // ls succeeds
 	for name := range made {
 		if !strings.Contains(name, "/") && !slices.Contains(names, name) {
 			t.Errorf("ls does not show %s", name)
@@ -47,16 +49,16 @@ func TestDistributedWithoutABrick(t *testing.T) {
 		es[0].Name() != ".gofs-names-are-missing" {
 		t.Errorf("the listing has %d names, the first %v, %v; ls shows %d", len(es), es[0], err, len(names))
 	}
-	for _, command := range []string{"rsync -a --delete --exclude='.*' ./ " + c.dir + "/backup/", "tar c * >/dev/null",
+	for _, command := range []string{"rsync -a --delete --exclude='.*' ./ " + c.Dir + "/backup/", "tar c * >/dev/null",
 		"find . -name 'f*'", "ls"} {
-		if out, err := shell(time.Minute, "cd %s && %s", m.dir, command); err == nil {
+		if out, err := gofsd.Shell(time.Minute, "cd %s && %s", m.dir, command); err == nil {
 			t.Errorf("%s believes a listing that lacks names:\n%s", command, out)
 		}
 	}
-	c.sh("cd %s/backup && for i in $(seq 40); do test -e f$i -a -e old/f$i || exit 1; done", c.dir)
+	c.Sh("cd %s/backup && for i in $(seq 40); do test -e f$i -a -e old/f$i || exit 1; done", c.Dir)
 	paused := make(chan string, 1)
 	go func() {
-		out, err := shell(time.Minute, "ls %s | grep -c ^f", patient.dir)
+		out, err := gofsd.Shell(time.Minute, "ls %s | grep -c ^f", patient.dir)
 		paused <- fmt.Sprint(strings.TrimSpace(out), " ", err)
 	}()
 	time.Sleep(time.Second)
@@ -65,9 +67,10 @@ func TestDistributedWithoutABrick(t *testing.T) {
 	if got := <-paused; got != "40 <nil>" {
 		t.Errorf("a listing that began during the outage has not all 40 files: %s", got)
 	}
-	c.waitFor(20*time.Second, func() error {
-		out, err := shell(time.Minute, "rsync -a --delete %s/ %s/backup/ 2>&1 && diff -r %[1]s %[2]s/backup", m.dir,
-			c.dir)
+	c.WaitFor(20*time.Second, func() error {
+		out, err := gofsd.Shell(time.Minute, "rsync -a --delete %s/ %s/backup/ 2>&1 && diff -r %[1]s %[2]s/backup",
+			m.dir,
+			c.Dir)
 		if err != nil {
 			return fmt.Errorf("%v: %s", err, out)
 		}
@@ -80,5 +83,5 @@ func TestDistributedWithoutABrick(t *testing.T) {
 			}
 		}
 	}
-	c.sh("rm -r %s/*", m.dir)
+	c.Sh("rm -r %s/*", m.dir)
 }

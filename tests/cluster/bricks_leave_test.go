@@ -30,10 +30,10 @@ func TestBricksLeaveWhileOneIsSilent(t *testing.T) {
 		files = append(files, f)
 	}
 	remove := func(what string) string {
-		return c.must(slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:3], []string{what})...)
+		return c.Must(slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:3], []string{what})...)
 	}
 	remove("start")
-	c.waitFor(2*time.Minute, func() error { return ended(remove("status")) })
+	c.WaitFor(2*time.Minute, func() error { return ended(remove("status")) })
 	pid := c.pid(5)
 	syscall.Kill(pid, syscall.SIGSTOP)
 	defer syscall.Kill(pid, syscall.SIGCONT)
@@ -70,35 +70,35 @@ func TestCommitWaitsForHealing(t *testing.T) {
 	t.Parallel()
 	c := start(t, twoArbiters)
 	m := c.mount("")
-	c.sh("cd %s && for i in $(seq 20); do echo $i > f$i; done && sync .", m.dir)
+	c.Sh("cd %s && for i in $(seq 20); do echo $i > f$i; done && sync .", m.dir)
 	remove := func(what string) []string {
 		return slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:3], []string{what})
 	}
 	// The drain begins when the mount knows of it. By then the brick is dead, and cannot start without its directory.
 	syscall.Kill(m.pid, syscall.SIGSTOP)
 	defer syscall.Kill(m.pid, syscall.SIGCONT)
-	c.must(remove("start")...)
+	c.Must(remove("start")...)
 	release := c.hold(1)
-	c.sh("mv %[1]s %[1]s.away", c.bricks[1])
+	c.Sh("mv %[1]s %[1]s.away", c.bricks[1])
 	release()
 	syscall.Kill(m.pid, syscall.SIGCONT)
-	c.waitFor(2*time.Minute, func() error { return ended(c.must(remove("status")...)) })
-	c.sh("mv %[1]s.away %[1]s", c.bricks[1])
-	c.must("volume", "start", "v", "force")
+	c.WaitFor(2*time.Minute, func() error { return ended(c.Must(remove("status")...)) })
+	c.Sh("mv %[1]s.away %[1]s", c.bricks[1])
+	c.Must("volume", "start", "v", "force")
 	c.waitOnline()
 
-	if _, err := c.try(remove("commit")...); err == nil || !strings.Contains(err.Error(), "not all bricks are healed") {
+	if _, err := c.Try(remove("commit")...); err == nil || !strings.Contains(err.Error(), "not all bricks are healed") {
 		t.Fatalf("commit before healing: %v", err)
 	}
-	c.must("volume", "set", "v", "cluster.self-heal-daemon", "on")
-	c.waitFor(2*time.Minute, func() error {
-		_, err := c.try(remove("commit")...)
+	c.Must("volume", "set", "v", "cluster.self-heal-daemon", "on")
+	c.WaitFor(2*time.Minute, func() error {
+		_, err := c.Try(remove("commit")...)
 		return err
 	})
 	if n := files(t, c.bricks[1]); n > 0 {
 		t.Errorf("the drained brick has %d files", n)
 	}
-	c.sh("cd %s && for i in $(seq 20); do test $(cat f$i) = $i || exit 1; done", m.dir)
+	c.Sh("cd %s && for i in $(seq 20); do test $(cat f$i) = $i || exit 1; done", m.dir)
 }
 
 // A drain waits for deleted files that are still open, and names their holder. Open files that have a name migrate, and
@@ -111,7 +111,7 @@ func TestDrainWaitsForUnlinkedFiles(t *testing.T) {
 		var files []*os.File // on the bricks that will leave
 		for i := 0; len(files) < 2; i++ {
 			name := fmt.Sprint("f", i)
-			c.sh("cd %s && printf before > %s && sync %[2]s", m.dir, name)
+			c.Sh("cd %s && printf before > %s && sync %[2]s", m.dir, name)
 			if _, err := os.Stat(c.bricks[0] + "/" + name); err != nil {
 				continue
 			}
@@ -123,7 +123,7 @@ func TestDrainWaitsForUnlinkedFiles(t *testing.T) {
 			files = append(files, f)
 		}
 		unlinked, named := files[0], files[1]
-		c.sh("rm %s && sync %s", unlinked.Name(), m.dir)
+		c.Sh("rm %s && sync %s", unlinked.Name(), m.dir)
 		remove := func(what string) []string {
 			return slices.Concat([]string{"volume", "remove-brick", "v"}, c.brickNames()[:lay.set], []string{what})
 		}
@@ -136,23 +136,23 @@ func TestDrainWaitsForUnlinkedFiles(t *testing.T) {
 		}
 		holder := regexp.MustCompile(fmt.Sprintf(`moved: /%s \(by \S+-%d\S*\)\. Close`,
 			filepath.Base(unlinked.Name()), m.pid))
-		c.must(remove("start")...)
-		c.waitFor(time.Minute, func() error {
-			if status := c.must(append(remove("status"), "--json")...); !holder.MatchString(status) {
+		c.Must(remove("start")...)
+		c.WaitFor(time.Minute, func() error {
+			if status := c.Must(append(remove("status"), "--json")...); !holder.MatchString(status) {
 				return errors.New(status)
 			}
 			return nil
 		})
-		if status := c.must(remove("status")...); ended(status) == nil {
+		if status := c.Must(remove("status")...); ended(status) == nil {
 			t.Errorf("the drain does not wait:\n%s", status)
 		}
-		if _, err := c.try(remove("commit")...); err == nil || !holder.MatchString(err.Error()) {
+		if _, err := c.Try(remove("commit")...); err == nil || !holder.MatchString(err.Error()) {
 			t.Fatalf("commit while the file is open: %v", err)
 		}
 		works(unlinked)
 		unlinked.Close()
-		c.waitFor(time.Minute, func() error { return ended(c.must(remove("status")...)) })
-		c.must(remove("commit")...)
+		c.WaitFor(time.Minute, func() error { return ended(c.Must(remove("status")...)) })
+		c.Must(remove("commit")...)
 		works(named)
 	}
 }

@@ -20,9 +20,9 @@ import (
 // rebuild replaces brick i by an empty directory, which healing fills. replace-brick alone would move a running brick.
 func (c *cluster) rebuild(i int, dir string) error {
 	old := c.brickNames()[i]
-	_, err := c.try("volume", "reset-brick", "v", old, "start")
+	_, err := c.Try("volume", "reset-brick", "v", old, "start")
 	if err == nil {
-		_, err = c.try("volume", "replace-brick", "v", old, c.addr+":"+dir, "commit", "force")
+		_, err = c.Try("volume", "replace-brick", "v", old, c.Addr+":"+dir, "commit", "force")
 	}
 	if err == nil {
 		c.bricks[i] = dir
@@ -31,9 +31,9 @@ func (c *cluster) rebuild(i int, dir string) error {
 }
 
 func (c *cluster) mustRebuild(i int, dir string) {
-	c.t.Helper()
+	c.T.Helper()
 	if err := c.rebuild(i, dir); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 }
 
@@ -58,7 +58,7 @@ func TestBricksChange(t *testing.T) {
 		before, from := w.done(), time.Now()
 		f()
 		w.await(10)
-		w.readAll(func() { c.waitFor(30*time.Second, c.unclean) })
+		w.readAll(func() { c.WaitFor(30*time.Second, c.unclean) })
 		t.Logf("%s: %d changes meanwhile, %v", what, w.done()-before, time.Since(from).Round(time.Millisecond))
 		if w.done() == before {
 			t.Errorf("%s: no change was made meanwhile", what)
@@ -67,7 +67,7 @@ func TestBricksChange(t *testing.T) {
 			t.FailNow()
 		}
 	}
-	name := func(i int) string { return c.addr + ":" + c.bricks[i] }
+	name := func(i int) string { return c.Addr + ":" + c.bricks[i] }
 	step("replace a brick", func() {
 		gone := c.bricks[1]
 		c.mustRebuild(1, c.disks[1]+"/new")
@@ -79,30 +79,30 @@ func TestBricksChange(t *testing.T) {
 	step("move the arbiter", func() {
 		old := name(2)
 		c.bricks[2] = c.disks[2] + "/moved"
-		c.must("volume", "replace-brick", "v", old, name(2), "commit", "force")
+		c.Must("volume", "replace-brick", "v", old, name(2), "commit", "force")
 	})
 	step("reset a brick with a new disk", func() {
-		c.must("volume", "reset-brick", "v", name(0), "start")
-		c.sh("rm -rf %s", c.bricks[0])
-		c.must("volume", "reset-brick", "v", name(0), name(0), "commit")
+		c.Must("volume", "reset-brick", "v", name(0), "start")
+		c.Sh("rm -rf %s", c.bricks[0])
+		c.Must("volume", "reset-brick", "v", name(0), name(0), "commit")
 	})
 	step("reset a brick as it is", func() {
-		c.must("volume", "reset-brick", "v", name(1), "start")
+		c.Must("volume", "reset-brick", "v", name(1), "start")
 		w.await(20)
-		c.must("volume", "reset-brick", "v", name(1), name(1), "commit", "force")
+		c.Must("volume", "reset-brick", "v", name(1), name(1), "commit", "force")
 	})
 	step("give the arbiter up", func() {
-		c.must("--mode=script", "volume", "remove-brick", "v", "replica", "2", name(2), "force")
+		c.Must("--mode=script", "volume", "remove-brick", "v", "replica", "2", name(2), "force")
 		c.bricks = c.bricks[:2]
 		c.layout = layout{bricks: 2, set: 2}
 	})
 	step("raise to three copies", func() {
 		c.bricks = append(c.bricks, c.disks[2]+"/third")
 		c.layout = layout{bricks: 3, set: 3}
-		c.must("volume", "add-brick", "v", "replica", "3", name(2), "force")
+		c.Must("volume", "add-brick", "v", "replica", "3", name(2), "force")
 	})
 	step("lower to two", func() {
-		c.must("--mode=script", "volume", "remove-brick", "v", "replica", "2", name(0), "force")
+		c.Must("--mode=script", "volume", "remove-brick", "v", "replica", "2", name(0), "force")
 		c.bricks = c.bricks[1:]
 		c.disks = append(c.disks[1:], c.disks[0])
 		c.layout = layout{bricks: 2, set: 2}
@@ -110,17 +110,17 @@ func TestBricksChange(t *testing.T) {
 	step("raise again", func() {
 		c.bricks = append(c.bricks, c.disks[2]+"/again")
 		c.layout = layout{bricks: 3, set: 3}
-		c.must("volume", "add-brick", "v", "replica", "3", name(2), "force")
+		c.Must("volume", "add-brick", "v", "replica", "3", name(2), "force")
 	})
 	w.stop()
-	w.readAll(func() { c.waitFor(30*time.Second, c.unclean) })
+	w.readAll(func() { c.WaitFor(30*time.Second, c.unclean) })
 	for i := range 60 {
 		got, err := os.ReadFile(m.path(fmt.Sprintf("old/%d/sub/%d", i%7, i)))
 		if err != nil || !bytes.Equal(got, rubbish(int64(i), 20<<10)) {
 			t.Errorf("old file %d: %d bytes, %v", i, len(got), err)
 		}
 	}
-	if out := c.must("volume", "heal", "v", "info", "summary"); strings.Count(out, "Total Number of entries: 0") != 3 {
+	if out := c.Must("volume", "heal", "v", "info", "summary"); strings.Count(out, "Total Number of entries: 0") != 3 {
 		t.Errorf("heal info summary:\n%s", out)
 	}
 }
@@ -134,7 +134,7 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 	c := start(t, lay)
 	m := c.mount("")
 	w := newWorkers(t, m.path("."), 1)
-	name := func(i int) string { return c.addr + ":" + c.bricks[i] }
+	name := func(i int) string { return c.Addr + ":" + c.bricks[i] }
 	made := func(fresh string) bool { _, err := os.Stat(fresh); return err == nil }
 	marked := func(string) bool { return !c.pending(0, 1, ".").Zero() }
 	pid := 0
@@ -148,12 +148,12 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 		fresh := fmt.Sprintf("%s/new%d", c.disks[1], i)
 		old := name(1)
 		if pid = c.pid(1); !step.moves {
-			c.must("volume", "reset-brick", "v", old, "start")
+			c.Must("volume", "reset-brick", "v", old, "start")
 		}
 		ended := make(chan struct{})
 		go func() {
 			// whether it is done shows later
-			c.try("volume", "replace-brick", "v", old, c.addr+":"+fresh, "commit", "force")
+			c.Try("volume", "replace-brick", "v", old, c.Addr+":"+fresh, "commit", "force")
 			close(ended)
 		}()
 		for at := false; !at; time.Sleep(time.Millisecond) {
@@ -164,25 +164,25 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 				at = step.reached(fresh)
 			}
 		}
-		c.killDaemon()
+		c.KillDaemon()
 		<-ended
-		c.startDaemon()
-		info := c.must("volume", "info", "v")
+		c.Start()
+		info := c.Must("volume", "info", "v")
 		done := strings.Contains(info, fresh)
 		t.Logf("killed at %q: replaced: %v", step.name, done)
-		if done == strings.Contains(info, old[len(c.addr)+1:]+"\n") {
+		if done == strings.Contains(info, old[len(c.Addr)+1:]+"\n") {
 			t.Fatalf("there is not one of the two bricks:\n%s", info)
 		}
 		if !done {
-			_, err := c.try("volume", "replace-brick", "v", old, c.addr+":"+fresh, "commit", "force")
-			if !strings.Contains(c.must("volume", "info", "v"), fresh) { // a move may also have ended by itself
+			_, err := c.Try("volume", "replace-brick", "v", old, c.Addr+":"+fresh, "commit", "force")
+			if !strings.Contains(c.Must("volume", "info", "v"), fresh) { // a move may also have ended by itself
 				t.Fatal(err)
 			}
 		}
 		c.bricks[1] = fresh
 		c.waitOnline()
 		w.await(5)
-		w.readAll(func() { c.waitFor(30*time.Second, c.unclean) })
+		w.readAll(func() { c.WaitFor(30*time.Second, c.unclean) })
 		if t.Failed() {
 			return
 		}
@@ -193,7 +193,7 @@ func TestDaemonDiesWhileBricksChange(t *testing.T) {
 func TestOnlyGoodCopy(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{words: "replica 2", bricks: 2, set: 2})
-	c.must("volume", "set", "v", "cluster.quorum-type", "none") // hold freezes the daemon, which is the witness
+	c.Must("volume", "set", "v", "cluster.quorum-type", "none") // hold freezes the daemon, which is the witness
 	m := c.mount("")
 	if err := os.WriteFile(m.path("f"), []byte("old"), 0o644); err != nil {
 		t.Fatal(err)
@@ -211,16 +211,16 @@ func TestOnlyGoodCopy(t *testing.T) {
 		{"reset-brick", "v", names[1], "start"},
 		{"remove-brick", "v", "replica", "1", names[1], "force"},
 	} {
-		if _, err := c.try(append([]string{"volume"}, words...)...); err == nil || !strings.Contains(err.Error(),
+		if _, err := c.Try(append([]string{"volume"}, words...)...); err == nil || !strings.Contains(err.Error(),
 			"The only good copy of ") || !strings.Contains(err.Error(), "gofs volume heal v info") {
 			t.Errorf("%s: %v", words[0], err)
 		}
 	}
 	c.waitOnline() // it was not even stopped for long
-	c.must("volume", "set", "v", "cluster.self-heal-daemon", "on")
-	c.waitFor(30*time.Second, c.unclean)
-	c.must("volume", "remove-brick", "v", "replica", "1", names[1], "force")
-	c.waitFor(20*time.Second, func() error { // the mount may not have found the killed brick again before
+	c.Must("volume", "set", "v", "cluster.self-heal-daemon", "on")
+	c.WaitFor(30*time.Second, c.unclean)
+	c.Must("volume", "remove-brick", "v", "replica", "1", names[1], "force")
+	c.WaitFor(20*time.Second, func() error { // the mount may not have found the killed brick again before
 		got, err := os.ReadFile(m.path("f"))
 		if err == nil && string(got) != "only here" {
 			t.Fatalf("the file that was healed has %q", got)
@@ -271,7 +271,7 @@ func TestAddedBrickWaits(t *testing.T) {
 	}
 	write("locked", "unlinked")
 	many := m.path("many") // more than what the mount reads at once
-	c.sh("mkdir %s && cd %s && seq -f %%0200g 800 | xargs touch", many, many)
+	c.Sh("mkdir %s && cd %s && seq -f %%0200g 800 | xargs touch", many, many)
 	dir, err := os.Open(many)
 	if err != nil {
 		t.Fatal(err)
@@ -285,14 +285,14 @@ func TestAddedBrickWaits(t *testing.T) {
 	syscall.Kill(frozen.pid, syscall.SIGSTOP)
 	defer syscall.Kill(frozen.pid, syscall.SIGCONT)
 	const waits = "A new brick will start when all clients use the current brick list"
-	if out := c.must("volume", "add-brick", "v", "replica", "3", c.addr+":"+c.bricks[2],
+	if out := c.Must("volume", "add-brick", "v", "replica", "3", c.Addr+":"+c.bricks[2],
 		"force"); !strings.Contains(out, "success") || !strings.Contains(out, waits) {
 		t.Errorf("add-brick said %q", out)
 	}
 	write("locked", "unlinked")
 	isLocked("while the brick waits,")
-	c.waitFor(20*time.Second, func() error { // a busy machine's bricks may not say at once which clients they have
-		if out := c.must("volume", "status", "v", "--json"); !strings.Contains(out, waits) {
+	c.WaitFor(20*time.Second, func() error { // a busy machine's bricks may not say at once which clients they have
+		if out := c.Must("volume", "status", "v", "--json"); !strings.Contains(out, waits) {
 			return fmt.Errorf("the status is\n%s", out)
 		}
 		return nil
@@ -309,7 +309,7 @@ func TestAddedBrickWaits(t *testing.T) {
 	isLocked("with the new brick,")
 	write("locked", "idle", "unlinked")
 	open["unlinked"].Close() // the new brick cannot get it, and is blamed for that as long as it is open
-	c.waitFor(30*time.Second, c.unclean)
+	c.WaitFor(30*time.Second, c.unclean)
 	for name, want := range map[string]string{"locked": "xxx", "idle": "x"} {
 		if got, err := os.ReadFile(c.bricks[2] + "/" + name); string(got) != want || err != nil {
 			t.Errorf("%s on the new brick: %q, %v", name, got, err)
@@ -333,7 +333,7 @@ func TestOneCopyToThree(t *testing.T) {
 	for i := 2; i < 6; i++ {
 		c.addDisk(i, "2G")
 	}
-	out := c.must(append([]string{"volume", "add-brick", "v", "replica", "3"},
+	out := c.Must(append([]string{"volume", "add-brick", "v", "replica", "3"},
 		append(c.brickNames()[2:], "force")...)...)
 	if !strings.Contains(out, "it will join automatically once the other bricks of its replica set are healed") {
 		t.Errorf("add-brick said %q", out)
@@ -345,7 +345,7 @@ func TestOneCopyToThree(t *testing.T) {
 	c.waitOnline()
 	w.await(20)
 	w.stop()
-	w.readAll(func() { c.waitFor(60*time.Second, c.unclean) })
+	w.readAll(func() { c.WaitFor(60*time.Second, c.unclean) })
 	for i := range 40 {
 		if got, err := os.ReadFile(m.path(fmt.Sprint("old", i))); err != nil ||
 			!bytes.Equal(got, rubbish(int64(i), 10<<10)) {

@@ -37,15 +37,15 @@ func TestDisturbedBursts(t *testing.T) {
 			t.Parallel()
 			d.layout.heals, d.layout.size = true, "2G"
 			e := &endurance{cluster: start(t, d.layout)}
-			e.must("volume", "set", "v", "cluster.rebal-throttle", "aggressive")
+			e.Must("volume", "set", "v", "cluster.rebal-throttle", "aggressive")
 			if d.kills { // else what a brick misses while it is healed waits for ten minutes
-				e.must("volume", "set", "v", "cluster.heal-timeout", "5")
+				e.Must("volume", "set", "v", "cluster.heal-timeout", "5")
 			}
 			takeTurns(e.cluster, *burstsWorkers/2, d, func(r *rand.Rand) { d.round(e, r) })
 			if d.kills {
 				e.whole()
 			}
-			e.waitFor(time.Minute, e.unclean)
+			e.WaitFor(time.Minute, e.unclean)
 		})
 	}
 }
@@ -63,7 +63,7 @@ func (d disturbance) round(e *endurance, r *rand.Rand) {
 		if d.options {
 			option, value := pick(r, "performance.write-behind", "performance.stat-prefetch",
 				"cluster.lookup-optimize", "cluster.choose-local"), pick(r, "on", "on", "off")
-			e.must("volume", "set", "v", option, value)
+			e.Must("volume", "set", "v", option, value)
 		}
 	}
 	if !d.moves {
@@ -72,9 +72,9 @@ func (d disturbance) round(e *endurance, r *rand.Rand) {
 	}
 	await := func(status ...string) {
 		disturb()
-		e.waitFor(5*time.Minute, func() error {
+		e.WaitFor(5*time.Minute, func() error {
 			time.Sleep(200 * time.Millisecond)
-			return ended(e.must(status...))
+			return ended(e.Must(status...))
 		})
 	}
 	e.grow(await)

@@ -77,15 +77,15 @@ func takeTurns(c *cluster, programs int, d disturbance, meanwhile func(*rand.Ran
 	for _, w := range takers {
 		calls += w.calls
 	}
-	c.t.Logf("seed %d, %d calls", s, calls)
+	c.T.Logf("seed %d, %d calls", s, calls)
 	fresh := c.mount("")
 	for _, w := range takers {
 		if how := brickdiff.Differences(treeOf(w.local.root), treeOf(fresh.path(w.name))); how != "" && !w.failed {
 			w.fail("the local tree and that of a new mount: %s", how)
 		}
 	}
-	if lost := c.sh("grep -h 'did not reach the bricks' %s/log/m*.log || true", c.dir); lost != "" {
-		c.t.Errorf("changes were lost, although there always was a quorum:\n%s", lost)
+	if lost := c.Sh("grep -h 'did not reach the bricks' %s/log/m*.log || true", c.Dir); lost != "" {
+		c.T.Errorf("changes were lost, although there always was a quorum:\n%s", lost)
 	}
 }
 
@@ -102,7 +102,7 @@ func runTurns(c *cluster, takers []*turnTaker, meanwhile func()) {
 		watchdog := time.AfterFunc(hangsAfter, func() {
 			for _, w := range takers {
 				if what := w.doing.Load(); what != nil {
-					c.t.Errorf("%s hangs: %s", w.name, *what)
+					c.T.Errorf("%s hangs: %s", w.name, *what)
 				}
 			}
 			for _, m := range c.mounts {
@@ -117,7 +117,7 @@ func runTurns(c *cluster, takers []*turnTaker, meanwhile func()) {
 
 // A turnTaker is one program of TestBursts.
 type turnTaker struct {
-	t           *testing.T
+	*gofsd.Fixture
 	name        string
 	rand        *rand.Rand
 	local       *world
@@ -141,11 +141,11 @@ type turnTaker struct {
 
 func newTurnTaker(c *cluster, seed int64, i int, mounts [2]*mounted, keeps time.Duration, d disturbance) *turnTaker {
 	name := fmt.Sprint("w", i)
-	w := &turnTaker{t: c.t, name: name, rand: rand.New(rand.NewSource(seed*1000 + int64(i))), keeps: keeps,
+	w := &turnTaker{Fixture: c.Fixture, name: name, rand: rand.New(rand.NewSource(seed*1000 + int64(i))), keeps: keeps,
 		distributed: d.moves || c.layout.bricks > c.layout.set, disturbed: d,
 		local:  newWorld(c.disks[0] + "/" + name),
 		mounts: [2]*world{newWorld(mounts[0].path(name)), newWorld(mounts[1].path(name))}, last: "a"}
-	c.sh("mkdir %s %s", w.local.root, w.mounts[0].root)
+	c.Sh("mkdir %s %s", w.local.root, w.mounts[0].root)
 	return w
 }
 
@@ -225,12 +225,9 @@ func (w *turnTaker) again(op operation, good func(got string) bool) (got string)
 
 func (w *turnTaker) fail(format string, args ...any) {
 	w.failed = true
-	w.t.Errorf("%s: %s\nits last calls:\n%s", w.name, fmt.Sprintf(format, args...),
+	w.T.Errorf("%s: %s\nits last calls:\n%s", w.name, fmt.Sprintf(format, args...),
 		strings.Join(w.log[max(0, len(w.log)-12):], "\n"))
-	if *keepLogs != "" {
-		name := strings.ReplaceAll(w.t.Name(), "/", "-") + "-" + w.name
-		os.WriteFile(filepath.Join(*keepLogs, name), []byte(strings.Join(w.log, "\n")), 0o644)
-	}
+	w.Keep(w.name, strings.Join(w.log, "\n"))
 }
 
 // otherLines returns the lines of a that b lacks.

@@ -1,13 +1,11 @@
 // Package cluster tests gofs from outside. Daemons, bricks and mounts are processes of their own, and bricks are on XFS
 // in loop devices. The tests check what programs see when some of these are killed, frozen or full.
 //
-// Each test has a daemon on an address of its own and directories of its own, and ends only processes that it started.
-// Waiting is asking again until a deadline.
+// Each test has one node of tests/gofsd, on an address of its own.
 package cluster
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -28,8 +26,6 @@ import (
 
 var gofs string // the binary under test
 
-var keepLogs = flag.String("logs", "", "copy the logs of tests that fail to this directory")
-
 func TestMain(m *testing.M) {
 	if spec := os.Getenv(coherenceEnv); spec != "" {
 		var w coherenceWorker
@@ -45,14 +41,11 @@ func TestMain(m *testing.M) {
 
 // A cluster is a daemon with one volume.
 type cluster struct {
-	t      *testing.T
-	dir    string
-	addr   string
+	*gofsd.Node
 	vol    string
 	disks  []string // mount points of the bricks' filesystems
 	bricks []string
 	layout layout
-	daemon *exec.Cmd
 	mounts []*mounted
 	// mountDefaults come before the options of each mount, and end with a comma. Unless a test changes them, they turn
 	// write-back on whatever the kernel is, and have calls fail at once without a quorum, so that tests can see that.
@@ -85,15 +78,11 @@ var clusters atomic.Int32
 // start makes disks, a daemon and a started volume "v".
 func start(t *testing.T, lay layout) *cluster {
 	t.Helper()
-	// Not t.TempDir: its name is too long for a socket.
-	dir, err := os.MkdirTemp("", "gc")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &cluster{t: t, dir: dir, vol: "v", layout: lay, addr: fmt.Sprintf("127.%d.%d.1", 30+os.Getpid()%200,
-		clusters.Add(1)), mountDefaults: "write-back=always,outage-timeout=0,"}
+	f := gofsd.NewFixture(t)
+	n := &gofsd.Node{Fixture: f, Home: f.Dir, CLI: gofs,
+		Addr: fmt.Sprintf("127.%d.%d.1", 30+os.Getpid()%200, clusters.Add(1))}
+	c := &cluster{Node: n, vol: "v", layout: lay, mountDefaults: "write-back=always,outage-timeout=0,"}
 	t.Cleanup(c.remove)
-	os.Chmod(dir, 0o755)
 	size := lay.size
 	if size == "" {
 		size = "2G"
@@ -104,28 +93,28 @@ func start(t *testing.T, lay layout) *cluster {
 	if lay.before != nil {
 		lay.before(c)
 	}
-	c.startDaemon()
-	c.must(append(append([]string{"volume", "create", c.vol}, strings.Fields(lay.words)...),
+	c.Start()
+	c.Must(append(append([]string{"volume", "create", c.vol}, strings.Fields(lay.words)...),
 		append(c.brickNames(), "force")...)...)
 	if lay.redundancy > 0 && !lay.heals {
-		c.must("volume", "heal", c.vol, "disable")
+		c.Must("volume", "heal", c.vol, "disable")
 	} else if lay.set > 1 && !lay.heals {
-		c.must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
+		c.Must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
 	}
 	if lay.options != nil {
-		c.must(append([]string{"volume", "set", c.vol}, lay.options...)...)
+		c.Must(append([]string{"volume", "set", c.vol}, lay.options...)...)
 	}
-	c.must("volume", "start", c.vol)
+	c.Must("volume", "start", c.vol)
 	return c
 }
 
 // addDisk makes an XFS filesystem in a file in memory, for brick i. It is formatted elsewhere and copied: tmpfs cannot
 // zero a range, so mkfs.xfs would write all 64 MiB of the log there.
 func (c *cluster) addDisk(i int, size string) {
-	c.t.Helper()
-	img := fmt.Sprintf("/dev/shm/%s-%d.img", filepath.Base(c.dir), i)
-	mnt := fmt.Sprintf("%s/d%d", c.dir, i)
-	c.sh("truncate -s %s %s.new && mkfs.xfs -q %[2]s.new && cp --sparse=always %[2]s.new %s && rm %[2]s.new && "+
+	c.T.Helper()
+	img := fmt.Sprintf("/dev/shm/%s-%d.img", filepath.Base(c.Dir), i)
+	mnt := fmt.Sprintf("%s/d%d", c.Dir, i)
+	c.Sh("truncate -s %s %s.new && mkfs.xfs -q %[2]s.new && cp --sparse=always %[2]s.new %s && rm %[2]s.new && "+
 		"mkdir -p %[2]s && mount -o loop,noatime,discard %[3]s %[2]s", size, mnt, img)
 	c.disks = append(c.disks, mnt)
 	c.bricks = append(c.bricks, mnt+"/b")
@@ -134,63 +123,31 @@ func (c *cluster) addDisk(i int, size string) {
 func (c *cluster) brickNames() []string {
 	var names []string
 	for _, b := range c.bricks {
-		names = append(names, c.addr+":"+b)
+		names = append(names, c.Addr+":"+b)
 	}
 	return names
 }
 
-// remove ends everything: the daemon first, since it would start bricks again.
+// remove ends everything.
 func (c *cluster) remove() {
-	if c.t.Failed() {
-		c.saveLogs()
-	}
+	c.ReportLogs()
 	for _, m := range c.mounts {
 		m.end()
 	}
-	if c.daemon != nil {
-		c.killDaemon()
-	}
-	for _, pid := range gofsd.Running(c.dir + "/run/vols/*/*.pid") {
-		syscall.Kill(pid, syscall.SIGKILL)
-		syscall.Kill(pid, syscall.SIGCONT)
-		gofsd.Eventually(30*time.Second, func() error { return alive(pid) })
-	}
+	c.End()
 	for i, d := range c.disks {
 		err := gofsd.Eventually(10*time.Second, func() error { return syscall.Unmount(d, 0) })
 		if err != nil {
-			c.t.Errorf("%s cannot be unmounted: %v", d, err)
+			c.T.Errorf("%s cannot be unmounted: %v", d, err)
 			syscall.Unmount(d, syscall.MNT_DETACH)
 		}
-		os.Remove(fmt.Sprintf("/dev/shm/%s-%d.img", filepath.Base(c.dir), i))
+		os.Remove(fmt.Sprintf("/dev/shm/%s-%d.img", filepath.Base(c.Dir), i))
 	}
-	if mounts, _ := os.ReadFile("/proc/mounts"); strings.Contains(string(mounts), c.dir+"/") {
-		c.t.Errorf("something is still mounted below %s", c.dir)
+	if mounts, _ := os.ReadFile("/proc/mounts"); strings.Contains(string(mounts), c.Dir+"/") {
+		c.T.Errorf("something is still mounted below %s", c.Dir)
 		return
 	}
-	os.RemoveAll(c.dir)
-}
-
-func (c *cluster) saveLogs() {
-	logs, _ := filepath.Glob(c.dir + "/log/*.log")
-	bricks, _ := filepath.Glob(c.dir + "/log/bricks/*.log")
-	if c.daemon != nil && alive(c.daemon.Process.Pid) == nil {
-		c.t.Logf("the daemon has ended by itself: %v", c.daemon.Wait())
-	}
-	if panics, _ := os.ReadFile(c.dir + "/daemon.out"); len(panics) > 0 {
-		c.t.Logf("the daemon has printed:\n%.8000s", panics)
-	}
-	for _, f := range append(logs, bricks...) {
-		text, _ := os.ReadFile(f)
-		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-		lines = slices.DeleteFunc(lines, func(l string) bool { return strings.Contains(l, "level=INFO") })
-		if len(lines) > 0 {
-			c.t.Logf("%s, without what is normal:\n%s", f, strings.Join(lines[max(0, len(lines)-12):], "\n"))
-		}
-		if *keepLogs != "" {
-			name := strings.ReplaceAll(c.t.Name(), "/", "-") + "-" + filepath.Base(f)
-			os.WriteFile(filepath.Join(*keepLogs, name), text, 0o644)
-		}
-	}
+	c.Remove()
 }
 
 // ours reports whether pid runs the binary under test.
@@ -208,72 +165,6 @@ func alive(pid int) error {
 	return fmt.Errorf("process %d still runs", pid)
 }
 
-func (c *cluster) socket() string { return gofsd.Socket(c.dir) }
-
-func (c *cluster) startDaemon() {
-	c.t.Helper()
-	c.daemon = gofsd.Command(gofs, c.dir, c.addr)
-	err := gofsd.Start(c.daemon, c.dir+"/daemon.out")
-	if err == nil {
-		err = gofsd.Await(gofs, c.dir)
-	}
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-// killDaemon kills the daemon and leaves its bricks alone.
-func (c *cluster) killDaemon() {
-	c.daemon.Process.Kill()
-	c.daemon.Wait()
-	c.daemon = nil
-}
-
-// try runs a command of the command line.
-func (c *cluster) try(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, gofs, append([]string{"--glusterd-sock=" + c.socket(), "--mode=script"},
-		args...)...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("gofs %s: %w: %s", strings.Join(args, " "), err, out)
-	}
-	return string(out), err
-}
-
-func (c *cluster) must(args ...string) string {
-	c.t.Helper()
-	out, err := c.try(args...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return out
-}
-
-// sh runs a line of shell, which must succeed.
-func (c *cluster) sh(format string, args ...any) string {
-	c.t.Helper()
-	out, err := shell(time.Minute, format, args...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	return out
-}
-
-func shell(limit time.Duration, format string, args ...any) (string, error) {
-	line := fmt.Sprintf(format, args...)
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-c", line)
-	cmd.WaitDelay = time.Second
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return string(out), fmt.Errorf("%s: %v\n%s", line, err, out)
-	}
-	return string(out), nil
-}
-
 // brick is a brick's row in the status table.
 type brick struct {
 	Path   string `json:"path"`
@@ -285,7 +176,7 @@ type brick struct {
 
 // status returns what "volume status" says of each brick.
 func (c *cluster) status() []brick {
-	c.t.Helper()
+	c.T.Helper()
 	var answer struct {
 		Result struct {
 			Volumes []struct {
@@ -293,38 +184,27 @@ func (c *cluster) status() []brick {
 			} `json:"volumes"`
 		} `json:"result"`
 	}
-	out := c.must("volume", "status", c.vol, "--json")
+	out := c.Must("volume", "status", c.vol, "--json")
 	if err := json.Unmarshal([]byte(out), &answer); err != nil || len(answer.Result.Volumes) != 1 {
-		c.t.Fatalf("volume status --json: %v\n%s", err, out)
+		c.T.Fatalf("volume status --json: %v\n%s", err, out)
 	}
 	return answer.Result.Volumes[0].Bricks
 }
 
 // kill kills brick i and returns its process.
 func (c *cluster) kill(i int) int {
-	c.t.Helper()
+	c.T.Helper()
 	pid := c.pid(i)
-	c.killAll(pid)
+	gofsd.Kill(pid)
 	return pid
-}
-
-// killAll kills processes and waits until they have ended. On a busy machine that takes long enough for waitOnline to
-// mistake them for their successors. One that is stuck in the kernel is not waited for indefinitely.
-func (c *cluster) killAll(pids ...int) {
-	for _, pid := range pids {
-		syscall.Kill(pid, syscall.SIGKILL)
-	}
-	for began := time.Now(); slices.ContainsFunc(pids, ours) && time.Since(began) < 10*time.Second; {
-		time.Sleep(time.Millisecond)
-	}
 }
 
 // pid returns the process of brick i, which must run.
 func (c *cluster) pid(i int) int {
-	c.t.Helper()
+	c.T.Helper()
 	b := c.status()[i]
 	if !b.Online || !ours(b.Pid) {
-		c.t.Fatalf("brick %d does not run: %+v", i, b)
+		c.T.Fatalf("brick %d does not run: %+v", i, b)
 	}
 	return b.Pid
 }
@@ -332,21 +212,20 @@ func (c *cluster) pid(i int) int {
 // hold kills bricks and keeps them down until release is called. Meanwhile the daemon is frozen, so that it does not
 // start them again.
 func (c *cluster) hold(is ...int) (release func()) {
-	c.t.Helper()
+	c.T.Helper()
 	var pids []int
 	for _, i := range is {
 		pids = append(pids, c.pid(i))
 	}
-	d := c.daemon.Process
-	d.Signal(syscall.SIGSTOP)
-	c.killAll(pids...)
-	return func() { d.Signal(syscall.SIGCONT) }
+	c.Freeze()
+	gofsd.Kill(pids...)
+	return c.Thaw
 }
 
 // waitOnline waits until all bricks run.
 func (c *cluster) waitOnline() {
-	c.t.Helper()
-	c.waitFor(20*time.Second, func() error {
+	c.T.Helper()
+	c.WaitFor(20*time.Second, func() error {
 		for _, b := range c.status() {
 			if !b.Online || !ours(b.Pid) {
 				return fmt.Errorf("brick %s is not online", b.Path)
@@ -354,13 +233,6 @@ func (c *cluster) waitOnline() {
 		}
 		return nil
 	})
-}
-
-func (c *cluster) waitFor(limit time.Duration, f func() error) {
-	c.t.Helper()
-	if err := gofsd.Eventually(limit, f); err != nil {
-		c.t.Fatalf("after %v: %v", limit, err)
-	}
 }
 
 // mounted is one mount.
@@ -374,10 +246,10 @@ type mounted struct {
 
 // mount mounts the volume (or what source says) once more.
 func (c *cluster) mount(opts string) *mounted {
-	c.t.Helper()
-	m := &mounted{c: c, dir: fmt.Sprintf("%s/m%d", c.dir, len(c.mounts)), opts: opts}
+	c.T.Helper()
+	m := &mounted{c: c, dir: fmt.Sprintf("%s/m%d", c.Dir, len(c.mounts)), opts: opts}
 	if err := os.Mkdir(m.dir, 0o755); err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	c.mounts = append(c.mounts, m)
 	m.attach("")
@@ -386,17 +258,17 @@ func (c *cluster) mount(opts string) *mounted {
 
 // attach mounts the volume, or a directory of it, at m.dir.
 func (m *mounted) attach(subdir string) {
-	m.c.t.Helper()
-	opts := m.c.mountDefaults + "log-file=" + m.c.dir + "/log/" + filepath.Base(m.dir) + ".log"
+	m.c.T.Helper()
+	opts := m.c.mountDefaults + "log-file=" + m.c.Dir + "/log/" + filepath.Base(m.dir) + ".log"
 	if m.opts != "" {
 		opts += "," + m.opts
 	}
-	cmd := exec.Command(gofs, "mount", "-o", opts, m.c.addr+":/"+m.c.vol+subdir, m.dir)
+	cmd := exec.Command(gofs, "mount", "-o", opts, m.c.Addr+":/"+m.c.vol+subdir, m.dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		m.c.t.Fatalf("mount: %v: %s", err, out)
+		m.c.T.Fatalf("mount: %v: %s", err, out)
 	}
 	if err := m.findPid(); err != nil {
-		m.c.t.Fatal(err)
+		m.c.T.Fatal(err)
 	}
 }
 
@@ -440,13 +312,13 @@ func (m *mounted) kill() {
 
 // umount unmounts with the command umount and waits until the process is gone.
 func (m *mounted) umount() {
-	m.c.t.Helper()
-	m.c.sh("umount %s", m.dir)
-	m.c.waitFor(60*time.Second, func() error { return alive(m.pid) })
+	m.c.T.Helper()
+	m.c.Sh("umount %s", m.dir)
+	m.c.WaitFor(60*time.Second, func() error { return alive(m.pid) })
 }
 
 func (m *mounted) remount() {
-	m.c.t.Helper()
+	m.c.T.Helper()
 	m.umount()
 	m.attach("")
 }
@@ -479,10 +351,10 @@ func (c *cluster) dirty(i int, name string) brickdiff.Marks {
 // checkClean checks a volume that nothing happened to: the copies are equal, and there
 // are no marks and nothing in the indices.
 func (c *cluster) checkClean() {
-	c.t.Helper()
+	c.T.Helper()
 	err := gofsd.Eventually(8*time.Second, c.unclean)
 	if err != nil {
-		c.t.Errorf("after all that, without faults: %v", err)
+		c.T.Errorf("after all that, without faults: %v", err)
 	}
 }
 
@@ -505,7 +377,7 @@ func (c *cluster) copies() (out []brickdiff.Brick) {
 
 // sameData compares the contents of the copies on the data bricks.
 func (c *cluster) sameData(rel string) {
-	c.t.Helper()
+	c.T.Helper()
 	var first []byte
 	var from int = -1
 	for i, b := range c.bricks {
@@ -514,11 +386,11 @@ func (c *cluster) sameData(rel string) {
 		}
 		data, err := os.ReadFile(filepath.Join(b, rel))
 		if err != nil {
-			c.t.Error(err)
+			c.T.Error(err)
 		} else if from < 0 {
 			first, from = data, i
 		} else if !bytes.Equal(first, data) {
-			c.t.Errorf("%s differs on bricks %d and %d", rel, from, i)
+			c.T.Errorf("%s differs on bricks %d and %d", rel, from, i)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -60,15 +61,15 @@ func testShardedCoherence(t *testing.T, lay layout) {
 	c := start(t, sharded(lay))
 	m := c.mount("")
 	for i := range coherenceFiles {
-		c.sh("cd %s && touch locked%d closed%[2]d appended%[2]d", m.dir, i)
+		c.Sh("cd %s && touch locked%d closed%[2]d appended%[2]d", m.dir, i)
 	}
 	m.umount()
 	c.checkClean()
-	c.must("volume", "stop", "v")
+	c.Must("volume", "stop", "v")
 	for _, b := range c.bricks {
-		c.sh("setfattr -n trusted.glusterfs.shard.block-size -v 0x%016x %s/*", 20000, b)
+		c.Sh("setfattr -n trusted.glusterfs.shard.block-size -v 0x%016x %s/*", 20000, b)
 	}
-	c.must("volume", "start", "v")
+	c.Must("volume", "start", "v")
 	testCoherence(t, c, 2, 4, tier.Size(100, 300))
 }
 
@@ -77,11 +78,11 @@ func testCoherence(t *testing.T, c *cluster, clients, processes, steps int) {
 	for range clients {
 		mounts = append(mounts, c.mount(""))
 	}
-	twins := c.dir + "/twins"
+	twins := c.Dir + "/twins"
 	if err := os.Mkdir(twins, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	c.sh("mount -t tmpfs none %s", twins)
+	c.Sh("mount -t tmpfs none %s", twins)
 	defer syscall.Unmount(twins, syscall.MNT_DETACH)
 	for i := range coherenceFiles {
 		for _, kind := range []string{"locked", "closed", "appended"} {
@@ -154,7 +155,7 @@ func visitLocked(t *testing.T, mounts []*mounted, ended <-chan struct{}) {
 }
 
 func sortedLines(t *testing.T, name string) string {
-	out, err := shell(time.Minute, "sort %s", name)
+	out, err := gofsd.Shell(time.Minute, "sort %s", name)
 	if err != nil {
 		t.Error(err)
 	}

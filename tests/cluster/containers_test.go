@@ -17,23 +17,23 @@ func TestIDMapped(t *testing.T) {
 	c := start(t, arbiter)
 	for _, opts := range []string{"", "acl"} {
 		m := c.mount(opts)
-		c.sh("cd %s && rm -rf d && mkdir d && echo old >d/old && chown 1000:1000 d d/old", m.dir)
-		dir := c.dir + "/mapped"
-		c.sh("mkdir -p %s", dir)
+		c.Sh("cd %s && rm -rf d && mkdir d && echo old >d/old && chown 1000:1000 d d/old", m.dir)
+		dir := c.Dir + "/mapped"
+		c.Sh("mkdir -p %s", dir)
 		if err := mountMapped(m.path("d"), dir, 1000); err != nil {
 			t.Fatalf("%q: %v", opts, err)
 		}
 		defer syscall.Unmount(dir, unix.MNT_DETACH)
-		c.sh("cd %s && echo new >new && mkdir sub && ln -s old link && mkfifo fifo && ln new hard && mv sub sub2 && "+
+		c.Sh("cd %s && echo new >new && mkdir sub && ln -s old link && mkfifo fifo && ln new hard && mv sub sub2 && "+
 			"echo more >>old && setfattr -n user.x -v y old && rm fifo", dir)
-		if got := c.sh("cd %s && stat -c '%%n %%u' * | xargs", dir); got != "hard 0 link 0 new 0 old 0 sub2 0\n" {
+		if got := c.Sh("cd %s && stat -c '%%n %%u' * | xargs", dir); got != "hard 0 link 0 new 0 old 0 sub2 0\n" {
 			t.Errorf("%q: inside the owners are %s", opts, got)
 		}
-		if got := c.sh("cd %s/d && stat -c '%%n %%u:%%g' * | xargs",
+		if got := c.Sh("cd %s/d && stat -c '%%n %%u:%%g' * | xargs",
 			m.dir); got != "hard 1000:1000 link 1000:1000 new 1000:1000 old 1000:1000 sub2 1000:1000\n" {
 			t.Errorf("%q: on the volume the owners are %s", opts, got)
 		}
-		c.sh("umount %s", dir)
+		c.Sh("umount %s", dir)
 	}
 }
 
@@ -71,24 +71,24 @@ func TestOverlay(t *testing.T) {
 	for _, lay := range []layout{arbiter, dispersed3} {
 		c := start(t, lay)
 		m := c.mount("")
-		c.sh("cd %s && mkdir lower merged m0/upper m0/work && mkdir lower/d && for i in 1 2 3; do echo $i >lower/$i; "+
-			"echo $i >lower/d/$i; done", c.dir)
-		merged := c.dir + "/merged"
-		c.sh("mount -t overlay overlay -o lowerdir=%s/lower,upperdir=%s/upper,workdir=%[2]s/work %s", c.dir, m.dir,
+		c.Sh("cd %s && mkdir lower merged m0/upper m0/work && mkdir lower/d && for i in 1 2 3; do echo $i >lower/$i; "+
+			"echo $i >lower/d/$i; done", c.Dir)
+		merged := c.Dir + "/merged"
+		c.Sh("mount -t overlay overlay -o lowerdir=%s/lower,upperdir=%s/upper,workdir=%[2]s/work %s", c.Dir, m.dir,
 			merged)
 		defer syscall.Unmount(merged, unix.MNT_DETACH)
-		c.sh("cd %s && rm 1 && mv 2 two && mv 3 d/three && rm -r d/1 d/2 && echo new >new && mkdir e && mv e f && "+
+		c.Sh("cd %s && rm 1 && mv 2 two && mv 3 d/three && rm -r d/1 d/2 && echo new >new && mkdir e && mv e f && "+
 			"echo x >>d/3 && rm -r f && ln new hard", merged)
-		if got := c.sh("cd %s && find . -type f | sort | xargs",
+		if got := c.Sh("cd %s && find . -type f | sort | xargs",
 			merged); got != "./d/3 ./d/three ./hard ./new ./two\n" {
 			t.Errorf("the overlay has %s", got)
 		}
-		c.sh("umount %s && mount -t overlay overlay -o lowerdir=%s/lower,upperdir=%s/upper,workdir=%[3]s/work %[1]s",
-			merged, c.dir, m.dir)
-		if got := c.sh("cd %s && cat d/3 d/three hard new two | xargs", merged); got != "3 x 3 new new 2\n" {
+		c.Sh("umount %s && mount -t overlay overlay -o lowerdir=%s/lower,upperdir=%s/upper,workdir=%[3]s/work %[1]s",
+			merged, c.Dir, m.dir)
+		if got := c.Sh("cd %s && cat d/3 d/three hard new two | xargs", merged); got != "3 x 3 new new 2\n" {
 			t.Errorf("mounted again, the overlay has %s", got)
 		}
-		c.sh("cd %s && rm -r d && mkdir d && rmdir d && cd / && umount %[1]s", merged)
+		c.Sh("cd %s && rm -r d && mkdir d && rmdir d && cd / && umount %[1]s", merged)
 	}
 }
 
@@ -97,9 +97,9 @@ func TestOverlayRefusesSeveralSets(t *testing.T) {
 	t.Parallel()
 	c := start(t, plain3)
 	c.mount("")
-	defer syscall.Unmount(c.dir+"/merged", unix.MNT_DETACH)
-	c.sh("cd %s && mkdir lower merged m0/upper m0/work && "+
-		"! mount -t overlay overlay -o lowerdir=lower,upperdir=m0/upper,workdir=m0/work merged", c.dir)
+	defer syscall.Unmount(c.Dir+"/merged", unix.MNT_DETACH)
+	c.Sh("cd %s && mkdir lower merged m0/upper m0/work && "+
+		"! mount -t overlay overlay -o lowerdir=lower,upperdir=m0/upper,workdir=m0/work merged", c.Dir)
 }
 
 // TestWhiteout: RENAME_WHITEOUT leaves a character device 0:0 where the file was.
@@ -107,10 +107,10 @@ func TestWhiteout(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	m := c.mount("")
-	c.sh("cd %s && mkdir d e && echo old >e/there && for i in $(seq 10); do echo $i >d/$i; done", m.dir)
+	c.Sh("cd %s && mkdir d e && echo old >e/there && for i in $(seq 10); do echo $i >d/$i; done", m.dir)
 	for _, to := range []string{"d/new", "e/new", "e/there"} {
 		for _, from := range []string{"d/1", "d/2"} {
-			c.sh("cd %s && rm -f %s && echo text >%[2]s", m.dir, from)
+			c.Sh("cd %s && rm -f %s && echo text >%[2]s", m.dir, from)
 			if err := unix.Renameat2(unix.AT_FDCWD, m.path(from), unix.AT_FDCWD, m.path(to),
 				unix.RENAME_WHITEOUT); err != nil {
 				t.Fatalf("%s to %s: %v", from, to, err)
@@ -129,7 +129,7 @@ func TestWhiteout(t *testing.T) {
 	if err != syscall.EEXIST {
 		t.Errorf("a rename that must not replace: %v, want EEXIST", err)
 	}
-	if got := c.sh("ls -A %s/d", m.dir); strings.Contains(got, "whiteout") || len(strings.Fields(got)) != 11 {
+	if got := c.Sh("ls -A %s/d", m.dir); strings.Contains(got, "whiteout") || len(strings.Fields(got)) != 11 {
 		t.Errorf("the directory has %s", got)
 	}
 }

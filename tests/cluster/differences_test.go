@@ -21,9 +21,9 @@ import (
 // line for each. A function returns an error if the mount does not behave as that line says.
 var differences = map[string]func(m, other *mounted) error{
 	"attributes": func(m, other *mounted) error {
-		other.c.sh("chmod 600 %s/f && stat %s/f", m.dir, other.dir)
+		other.c.Sh("chmod 600 %s/f && stat %s/f", m.dir, other.dir)
 		time.Sleep(1100 * time.Millisecond)
-		other.c.sh("stat %s/f", other.dir)
+		other.c.Sh("stat %s/f", other.dir)
 		if err := os.Chmod(m.path("f"), 0o644); err != nil {
 			return err
 		}
@@ -40,31 +40,31 @@ var differences = map[string]func(m, other *mounted) error{
 	"removed": func(m, other *mounted) error {
 		// While a set is not known to be clean, all bricks open the file.
 		return gofsd.Eventually(time.Minute, func() error {
-			m.c.sh("echo text >%s && sync %[1]s", m.path("removed"))
+			m.c.Sh("echo text >%s && sync %[1]s", m.path("removed"))
 			f, err := os.Open(other.path("removed"))
 			if err != nil {
 				return err
 			}
 			defer f.Close()
-			m.c.sh("rm %s && sync %s", m.path("removed"), m.dir)
+			m.c.Sh("rm %s && sync %s", m.path("removed"), m.dir)
 			if text, err := io.ReadAll(f); string(text) != "text\n" {
-				m.c.t.Errorf("a removed file reads %q, %v", text, err)
+				m.c.T.Errorf("a removed file reads %q, %v", text, err)
 			}
 			return wants(unix.Flock(int(f.Fd()), unix.LOCK_EX), unix.ESTALE)
 		})
 	},
 	"moved": func(m, other *mounted) error {
-		m.c.sh("cd %s && mkdir -p here/moved there", m.dir)
+		m.c.Sh("cd %s && mkdir -p here/moved there", m.dir)
 		known, err := os.Open(m.path("here/moved")) // the kernel keeps its old place
 		if err != nil {
 			return err
 		}
 		defer known.Close()
-		m.c.sh("cd %s && mv here/moved there", other.dir)
+		m.c.Sh("cd %s && mv here/moved there", other.dir)
 		if err := wants(unix.Rename(m.path("there/moved"), m.path("moved")), unix.ESTALE); err != nil {
 			return err
 		}
-		m.c.sh("stat %s", m.path("there/moved"))
+		m.c.Sh("stat %s", m.path("there/moved"))
 		return unix.Rename(m.path("there/moved"), m.path("moved"))
 	},
 	"inotify": func(m, other *mounted) error {
@@ -88,7 +88,7 @@ var differences = map[string]func(m, other *mounted) error{
 		return nil
 	},
 	"blocks": func(m, _ *mounted) error {
-		m.c.sh("xfs_io -f -c 'truncate 1g' %s %s", strings.Repeat("-c 'pwrite 4k 4k' ", 200), m.path("holes"))
+		m.c.Sh("xfs_io -f -c 'truncate 1g' %s %s", strings.Repeat("-c 'pwrite 4k 4k' ", 200), m.path("holes"))
 		return gofsd.Eventually(time.Minute, func() error {
 			var st unix.Stat_t
 			if err := unix.Stat(m.path("holes"), &st); err != nil || st.Blocks < 8 || st.Blocks > 16 {
@@ -190,7 +190,7 @@ func TestDifferences(t *testing.T) {
 	}
 	c := start(t, arbiter)
 	m, other := c.mount(""), c.mount("")
-	c.sh("dd if=/dev/zero of=%s/f bs=4096 count=4 2>&1", m.dir)
+	c.Sh("dd if=/dev/zero of=%s/f bs=4096 count=4 2>&1", m.dir)
 	for name, differs := range differences {
 		if !told[name] {
 			t.Errorf("docs/reference/posix.md does not tell of %s", name)

@@ -13,9 +13,9 @@ func TestDirectoryEntries(t *testing.T) {
 	t.Parallel()
 	c := start(t, twoArbiters)
 	first := c.mount("")
-	c.sh("cd %s && mkdir -p a/b/sub z && cd a/b && touch file && ln -s file link && mkfifo fifo", first.dir)
+	c.Sh("cd %s && mkdir -p a/b/sub z && cd a/b && touch file && ln -s file link && mkfifo fifo", first.dir)
 	checkEntries(t, first.path("a/b"))
-	c.sh("cd %s && mv a/b z/b", first.dir)
+	c.Sh("cd %s && mv a/b z/b", first.dir)
 	for _, m := range []*mounted{first, c.mount(""), c.mount("use-readdirp=no"), c.mount("enable-ino32,acl")} {
 		checkEntries(t, m.path("z"))
 		checkEntries(t, m.path("z/b"))

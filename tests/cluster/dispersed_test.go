@@ -25,25 +25,25 @@ type twinned struct {
 func startTwinned(t *testing.T, lay layout) *twinned {
 	lay.heals = true
 	c := start(t, lay)
-	c.must("volume", "set", "v", "cluster.heal-timeout", "5")
-	c.sh("cd %s && mkdir twin && head -c 3000001 /dev/urandom >random", c.dir)
+	c.Must("volume", "set", "v", "cluster.heal-timeout", "5")
+	c.Sh("cd %s && mkdir twin && head -c 3000001 /dev/urandom >random", c.Dir)
 	return &twinned{c, c.mount("outage-timeout=60")}
 }
 
 // both runs a script in the volume and in the twin. $R is a file of random bytes.
 func (c *twinned) both(script string) {
-	c.t.Helper()
-	c.sh("set -e; R=%s/random; for dir in %[1]s/twin %s; do cd $dir; %s; done; sync -f .", c.dir, c.m.dir, script)
+	c.T.Helper()
+	c.Sh("set -e; R=%s/random; for dir in %[1]s/twin %s; do cd $dir; %s; done; sync -f .", c.Dir, c.m.dir, script)
 }
 
 // compareWithout waits for healing, and compares the volume with its twin while some bricks are offline.
 func (c *twinned) compareWithout(offline ...int) {
-	c.t.Helper()
+	c.T.Helper()
 	c.waitOnline()
 	c.m.remount()
-	c.waitFor(2*time.Minute, c.unclean)
+	c.WaitFor(2*time.Minute, c.unclean)
 	release := c.hold(offline...)
-	c.sh("diff -r %s/twin %s", c.dir, c.m.dir)
+	c.Sh("diff -r %s/twin %s", c.Dir, c.m.dir)
 	release()
 	c.waitOnline()
 }
@@ -54,7 +54,7 @@ func TestDispersedHealing(t *testing.T) {
 	test := func(t *testing.T, lay layout, stale, others []int) {
 		c := startTwinned(t, lay)
 		c.both("mkdir d; for f in patched grown cut gone d/moved; do cp $R $f; done; echo small >small")
-		c.waitFor(time.Minute, c.unclean)
+		c.WaitFor(time.Minute, c.unclean)
 		release := c.hold(stale...)
 		c.both(`dd if=$R of=patched bs=777 seek=1001 count=9 conv=notrunc; cat $R >>grown; truncate -s 12345 cut
 			rm gone; mv d/moved .; ln moved d/link; echo new >d/new; dd if=$R of=sparse bs=1k seek=30000 count=1`)
@@ -63,14 +63,14 @@ func TestDispersedHealing(t *testing.T) {
 
 		c.mustRebuild(0, c.bricks[0]+"new")
 		c.compareWithout(others...)
-		c.sh("test $(du -k %s/sparse | cut -f1) -lt 2000", c.bricks[0])
+		c.Sh("test $(du -k %s/sparse | cut -f1) -lt 2000", c.bricks[0])
 
 		release = c.hold(0)
-		c.sh("truncate -s 1000 %s/patched", c.bricks[0])
+		c.Sh("truncate -s 1000 %s/patched", c.bricks[0])
 		release()
 		c.waitOnline()
 		c.m.remount()
-		c.sh("cmp %s/twin/patched %s", c.dir, c.m.path("patched"))
+		c.Sh("cmp %s/twin/patched %s", c.Dir, c.m.path("patched"))
 		c.compareWithout(others...)
 	}
 	t.Run("2+1", func(t *testing.T) { test(t, dispersed3, []int{0}, []int{1}) })
@@ -84,19 +84,19 @@ func TestDispersedBlackout(t *testing.T) {
 	const record, records, synced = 700, 2000, 100
 	c := startTwinned(t, dispersed3)
 	c.both("cp $R f")
-	c.waitFor(time.Minute, c.unclean)
-	old, _ := os.ReadFile(c.dir + "/random")
+	c.WaitFor(time.Minute, c.unclean)
+	old, _ := os.ReadFile(c.Dir + "/random")
 	overwrite := func(n int) string { // every other one of the first n records
 		return fmt.Sprintf("for i in $(seq 0 2 %d); do echo pwrite -S %d $((i*%d)) %[3]d; done | xfs_io -d %s",
 			n-1, 'n', record, c.m.path("f"))
 	}
-	c.sh("%s && sync %s", overwrite(synced), c.m.path("f"))
-	c.sh("(%s) >/dev/null 2>&1 & sleep 0.2", overwrite(records))
-	c.sh("sync -f %s; sleep 0.1; sync -f %s", c.disks[0], c.disks[1]) // each disk keeps another state
+	c.Sh("%s && sync %s", overwrite(synced), c.m.path("f"))
+	c.Sh("(%s) >/dev/null 2>&1 & sleep 0.2", overwrite(records))
+	c.Sh("sync -f %s; sleep 0.1; sync -f %s", c.disks[0], c.disks[1]) // each disk keeps another state
 	c.cutPower([]*mounted{c.m}, 0, 1, 2)()
 	c.waitOnline()
 	c.m = c.mount("outage-timeout=60")
-	c.waitFor(2*time.Minute, c.unclean)
+	c.WaitFor(2*time.Minute, c.unclean)
 	got, err := os.ReadFile(c.m.path("f"))
 	if err != nil || len(got) != len(old) {
 		t.Fatalf("read %d of %d bytes: %v", len(got), len(old), err)
@@ -108,7 +108,7 @@ func TestDispersedBlackout(t *testing.T) {
 			t.Fatalf("byte %d, in record %d, is wrong", off, i)
 		}
 	}
-	c.sh("cp %s %s/twin", c.m.path("f"), c.dir)
+	c.Sh("cp %s %s/twin", c.m.path("f"), c.Dir)
 	for i := range c.bricks {
 		c.compareWithout(i)
 	}
@@ -121,17 +121,17 @@ func TestDispersedLimits(t *testing.T) {
 	c := startTwinned(t, lay)
 	c.both("cp $R kept")
 
-	c.sh(`set -e; cd %s; truncate -s 100T huge; echo end >>huge; test "$(tail -c 4 huge)" = end
+	c.Sh(`set -e; cd %s; truncate -s 100T huge; echo end >>huge; test "$(tail -c 4 huge)" = end
 		truncate -s 50T huge; sync huge; test $(du -k huge | cut -f1) -lt 10000; rm huge`, c.m.dir)
 
 	// Two bricks fill up, at different points of a write.
 	for i, disk := range c.disks[:2] {
-		c.sh("fallocate -l $(($(df -k --output=avail %s | tail -1) - %d))K %[1]s/filler", disk, 15000+333*i)
+		c.Sh("fallocate -l $(($(df -k --output=avail %s | tail -1) - %d))K %[1]s/filler", disk, 15000+333*i)
 	}
-	c.sh(`set -e; cd %s; yes | dd of=full bs=99999 iflag=fullblock conv=fsync 2>&1 | grep 'No space'`, c.m.dir)
+	c.Sh(`set -e; cd %s; yes | dd of=full bs=99999 iflag=fullblock conv=fsync 2>&1 | grep 'No space'`, c.m.dir)
 	c.m.remount()
-	c.sh(`set -e; cd %s; test -s full; yes | cmp -n 1000000 - full; cat full >/dev/null; rm full %s/d?/filler`,
-		c.m.dir, c.dir)
+	c.Sh(`set -e; cd %s; test -s full; yes | cmp -n 1000000 - full; cat full >/dev/null; rm full %s/d?/filler`,
+		c.m.dir, c.Dir)
 	c.compareWithout(2)
 
 	impatient := c.mount("")

@@ -52,8 +52,8 @@ func testEndurance(t *testing.T, lay layout, setPrefix string) {
 	t.Logf("seed %d", seed)
 	c := start(t, lay)
 	// Else little moves in the time, and what clients that were killed have left is only healed after ten minutes.
-	c.must("volume", "set", "v", "cluster.rebal-throttle", "aggressive")
-	c.must("volume", "set", "v", "cluster.heal-timeout", "5")
+	c.Must("volume", "set", "v", "cluster.rebal-throttle", "aggressive")
+	c.Must("volume", "set", "v", "cluster.heal-timeout", "5")
 	w := startWorkload(c, amount, seed)
 	e := &endurance{cluster: c, faults: rand.New(rand.NewPCG(seed, 1))}
 	for from := time.Now(); e.drained == 0 || time.Since(from) < *endureTime; {
@@ -62,7 +62,7 @@ func testEndurance(t *testing.T, lay layout, setPrefix string) {
 	}
 	w.stop()
 	e.whole()
-	c.waitFor(time.Minute, c.unclean)
+	c.WaitFor(time.Minute, c.unclean)
 	var subs []placement.Subvolume
 	for i := 0; i < len(c.bricks); i += lay.set {
 		name := fmt.Sprint(setPrefix, e.drained+i/lay.set)
@@ -83,55 +83,55 @@ type endurance struct {
 
 // grow adds a replica set, and rebalances the volume. await returns when the job has ended of which status tells.
 func (e *endurance) grow(await func(status ...string)) {
-	e.t.Helper()
+	e.T.Helper()
 	from := time.Now()
 	for range e.layout.set {
 		e.addDisk(len(e.disks), e.layout.size)
 	}
 	names := e.brickNames()
-	e.must(slices.Concat([]string{"volume", "add-brick", "v"}, names[len(names)-e.layout.set:], []string{"force"})...)
-	e.must("volume", "rebalance", "v", "start")
+	e.Must(slices.Concat([]string{"volume", "add-brick", "v"}, names[len(names)-e.layout.set:], []string{"force"})...)
+	e.Must("volume", "rebalance", "v", "start")
 	await("volume", "rebalance", "v", "status")
-	e.t.Logf("a set was added: %v", time.Since(from).Round(time.Second))
+	e.T.Logf("a set was added: %v", time.Since(from).Round(time.Second))
 }
 
 // shrink drains the oldest replica set, and removes it.
 func (e *endurance) shrink(await func(status ...string)) {
-	e.t.Helper()
+	e.T.Helper()
 	from := time.Now()
 	set := e.layout.set
 	remove := func(what string) []string {
 		return slices.Concat([]string{"volume", "remove-brick", "v"}, e.brickNames()[:set], []string{what})
 	}
-	e.must(remove("start")...)
+	e.Must(remove("start")...)
 	await(remove("status")...)
-	if _, err := e.try(remove("commit")...); err != nil {
+	if _, err := e.Try(remove("commit")...); err != nil {
 		// A brick that was killed in the drain's last moment still has what the others have given up.
 		if !strings.Contains(err.Error(), "not all bricks are healed") {
-			e.t.Fatal(err)
+			e.T.Fatal(err)
 		}
-		e.t.Log("the commit waits for healing")
+		e.T.Log("the commit waits for healing")
 		e.whole()
-		e.must(remove("commit")...)
+		e.Must(remove("commit")...)
 	}
 	for _, b := range e.bricks[:set] {
-		if n := files(e.t, b); n > 0 {
-			e.t.Fatalf("the drained brick %s has %d files", b, n)
+		if n := files(e.T, b); n > 0 {
+			e.T.Fatalf("the drained brick %s has %d files", b, n)
 		}
 	}
 	e.bricks = e.bricks[set:]
 	e.drained++
-	e.t.Logf("a set was drained: %v", time.Since(from).Round(time.Second))
+	e.T.Logf("a set was drained: %v", time.Since(from).Round(time.Second))
 }
 
 // hurtUntilEnded kills processes until a job has ended, of which status tells. Each kind of process is killed at least
 // once.
 func (e *endurance) hurtUntilEnded(status ...string) {
-	e.t.Helper()
-	over := func() error { return ended(e.must(status...)) }
+	e.T.Helper()
+	over := func() error { return ended(e.Must(status...)) }
 	kinds := []func(){
 		func() {
-			e.waitFor(3*time.Minute, func() error { // it begins when clients have let the old list of bricks go
+			e.WaitFor(3*time.Minute, func() error { // it begins when clients have let the old list of bricks go
 				job := over()
 				if job == nil {
 					return nil
@@ -143,8 +143,8 @@ func (e *endurance) hurtUntilEnded(status ...string) {
 			})
 		},
 		func() {
-			e.killDaemon()
-			e.startDaemon()
+			e.KillDaemon()
+			e.Start()
 		},
 		func() { // bricks change also while this one is offline, or has not been healed
 			e.whole() // a second brick of the set may not be lost before
@@ -158,12 +158,12 @@ func (e *endurance) hurtUntilEnded(status ...string) {
 			continue
 		}
 		err := gofsd.Eventually(time.Duration(e.faults.IntN(10))*time.Second, over)
-		if e.t.Failed() {
-			e.t.FailNow()
+		if e.T.Failed() {
+			e.T.FailNow()
 		} else if err == nil {
 			return
 		} else if time.Now().After(end) {
-			e.t.Fatal(err)
+			e.T.Fatal(err)
 		}
 		kinds[e.faults.IntN(len(kinds))]()
 	}
@@ -171,21 +171,21 @@ func (e *endurance) hurtUntilEnded(status ...string) {
 
 // whole waits until all bricks run, and none has missed anything.
 func (e *endurance) whole() {
-	e.t.Helper()
-	e.waitFor(time.Minute, func() error { return alive(e.killed) }) // its last writes may take seconds
+	e.T.Helper()
+	e.WaitFor(time.Minute, func() error { return alive(e.killed) }) // its last writes may take seconds
 	e.waitOnline()
 	from := time.Now()
 	// Healing is throttled while programs are at work.
 	if err := gofsd.Eventually(10*time.Minute, func() error {
-		out := e.must("volume", "heal", "v", "info", "summary")
+		out := e.Must("volume", "heal", "v", "info", "summary")
 		if strings.Count(out, "Total Number of entries: 0") != len(e.bricks) {
 			return fmt.Errorf("bricks are not healed:\n%s", out)
 		}
 		return nil
 	}); err != nil {
-		e.t.Fatalf("%v\n%s", err, e.must("volume", "heal", "v", "info"))
+		e.T.Fatalf("%v\n%s", err, e.Must("volume", "heal", "v", "info"))
 	}
 	if took := time.Since(from); took > time.Minute {
-		e.t.Logf("healing took %v", took.Round(time.Second))
+		e.T.Logf("healing took %v", took.Round(time.Second))
 	}
 }

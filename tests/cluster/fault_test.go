@@ -77,7 +77,7 @@ func killedBrick(t *testing.T, killed int) {
 	}
 	c.waitOnline()
 	sameContent(t, m.path("big"), data)
-	c.waitFor(8*time.Second, func() error {
+	c.WaitFor(8*time.Second, func() error {
 		for i := range c.bricks {
 			if d := c.dirty(i, "big"); i != killed && !d.Zero() {
 				return fmt.Errorf("brick %d still has dirty=%v", i, d)
@@ -123,7 +123,7 @@ func onlyStaleIsUp(t *testing.T, c *cluster, m *mounted, stale int, data []byte)
 	release := c.hold(1 - stale)
 	defer release()
 	name := m.path("big")
-	c.waitFor(10*time.Second, func() error { // the stop is noticed
+	c.WaitFor(10*time.Second, func() error { // the stop is noticed
 		if _, err := readAll(name); !errors.Is(err, syscall.ENOTCONN) {
 			return fmt.Errorf("reading while only the stale copy is up: %v, want ENOTCONN", err)
 		}
@@ -143,7 +143,7 @@ func onlyStaleIsUp(t *testing.T, c *cluster, m *mounted, stale int, data []byte)
 	}
 	release()
 	c.waitOnline()
-	c.waitFor(10*time.Second, func() error {
+	c.WaitFor(10*time.Second, func() error {
 		got, err := readAll(name)
 		if err == nil && !bytes.Equal(got, data) {
 			t.Fatalf("other content when the good copy is back")
@@ -171,13 +171,13 @@ func TestKilledDaemon(t *testing.T) {
 	c := start(t, arbiter)
 	m := c.mount("")
 	before := c.status()
-	c.killDaemon()
+	c.KillDaemon()
 	data := rubbish(1, 1<<20)
 	if err := os.WriteFile(m.path("f"), data, 0o644); err != nil {
 		t.Error(err)
 	}
 	sameContent(t, m.path("f"), data)
-	c.startDaemon()
+	c.Start()
 	c.waitOnline()
 	for i, b := range c.status() {
 		if b != before[i] {
@@ -213,7 +213,7 @@ func TestAllBricksKilled(t *testing.T) {
 	}
 	release := c.hold(0, 1, 2)
 	defer release()
-	c.waitFor(10*time.Second, func() error {
+	c.WaitFor(10*time.Second, func() error {
 		if _, err := f.WriteAt([]byte("x"), 6); !errors.Is(err, syscall.ENOTCONN) {
 			return fmt.Errorf("writing without bricks: %v, want ENOTCONN", err)
 		}
@@ -225,8 +225,8 @@ func TestAllBricksKilled(t *testing.T) {
 	release()
 	c.waitOnline()
 	back := time.Now()
-	c.waitFor(5*time.Second, func() error { _, err := f.WriteAt([]byte(" and after"), 6); return err })
-	c.waitFor(5*time.Second, func() error { _, err := readAll(m.path("f")); return err })
+	c.WaitFor(5*time.Second, func() error { _, err := f.WriteAt([]byte(" and after"), 6); return err })
+	c.WaitFor(5*time.Second, func() error { _, err := readAll(m.path("f")); return err })
 	t.Logf("the file could be used %v after the bricks were back", time.Since(back))
 	sameContent(t, m.path("f"), []byte("before and after"))
 	if err := os.Mkdir(m.path("dir"), 0o755); err != nil {
@@ -286,7 +286,7 @@ func TestFrozenBrick(t *testing.T) {
 		}
 	}
 	// What came after the brick was back is on it, soon.
-	c.waitFor(5*time.Second, func() error {
+	c.WaitFor(5*time.Second, func() error {
 		if err := os.WriteFile(m.path("last"), data, 0o644); err != nil {
 			return err
 		}

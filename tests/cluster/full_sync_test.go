@@ -27,14 +27,14 @@ func inBothWays(t *testing.T, test func(t *testing.T, options string)) {
 
 // mountWithFullSync is mount for a test that would pass for the wrong reason without a full sync.
 func (c *cluster) mountWithFullSync(options string) *mounted {
-	c.t.Helper()
+	c.T.Helper()
 	m := c.mount(options)
-	if log, _ := os.ReadFile(fmt.Sprintf("%s/log/m%d.log", c.dir, len(c.mounts)-1)); !bytes.Contains(log,
+	if log, _ := os.ReadFile(fmt.Sprintf("%s/log/m%d.log", c.Dir, len(c.mounts)-1)); !bytes.Contains(log,
 		[]byte("barriers=true")) {
-		c.t.Fatalf("the mount has no full sync:\n%s", log)
+		c.T.Fatalf("the mount has no full sync:\n%s", log)
 	}
-	if strings.Contains(options, "sync-page=yes") && c.sh("blockdev --getsz %s", m.loopDevice()) == "0\n" {
-		c.t.Fatal("the mount has no sync page")
+	if strings.Contains(options, "sync-page=yes") && c.Sh("blockdev --getsz %s", m.loopDevice()) == "0\n" {
+		c.T.Fatal("the mount has no sync page")
 	}
 	return m
 }
@@ -46,7 +46,7 @@ type call struct {
 }
 
 func (c *cluster) begin(do func() error) call {
-	k := call{c.t, make(chan error, 1)}
+	k := call{c.T, make(chan error, 1)}
 	go func() { k.result <- do() }()
 	return k
 }
@@ -76,7 +76,7 @@ func (k call) ends() error {
 func (m *mounted) syncer() func() error {
 	top, err := os.Open(m.dir)
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.c.T.Fatal(err)
 	}
 	return func() error { return errors.Join(unix.Syncfs(int(top.Fd())), top.Close()) }
 }
@@ -99,7 +99,7 @@ func (m *mounted) unmountUndisturbed() error {
 
 // loopDevice returns the block device of a mount with full sync.
 func (m *mounted) loopDevice() string {
-	return "/dev/" + strings.TrimSpace(m.c.sh("basename $(realpath /sys/dev/block/$(mountpoint -d %s))", m.dir))
+	return "/dev/" + strings.TrimSpace(m.c.Sh("basename $(realpath /sys/dev/block/$(mountpoint -d %s))", m.dir))
 }
 
 // TestFullSyncWaitsThroughOutage: syncfs and umount return only when the bricks have a buffered write, even if the
@@ -161,10 +161,10 @@ func TestSyncPageStaysInMemory(t *testing.T) {
 	c := start(t, arbiter)
 	m := c.mountWithFullSync("sync-page=yes")
 	loop := m.loopDevice()
-	reads := func() string { return strings.Fields(c.sh("cat /sys/block/$(basename %s)/stat", loop))[0] }
+	reads := func() string { return strings.Fields(c.Sh("cat /sys/block/$(basename %s)/stat", loop))[0] }
 	m.killServing()
 	before := reads()
-	c.sh("sync -f %s && dd if=%s iflag=nocache count=0 && cat %[2]s >/dev/null", m.dir, loop)
+	c.Sh("sync -f %s && dd if=%s iflag=nocache count=0 && cat %[2]s >/dev/null", m.dir, loop)
 	if after := reads(); after != before {
 		t.Errorf("the device has had %s reads, and now %s", before, after)
 	}
@@ -190,7 +190,7 @@ func TestKilledDuringSync(t *testing.T) {
 				t.Error("syncfs has succeeded")
 			}
 			m.kill()
-			c.waitFor(time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
+			c.WaitFor(time.Minute, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
 			thaw()
 		}
 	})

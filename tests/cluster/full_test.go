@@ -21,7 +21,7 @@ func TestFullFrees(t *testing.T) {
 	c := start(t, layout{words: "replica 2 arbiter 1", bricks: 3, set: 3, data: arbiter.data, size: "320M",
 		heals: true})
 	m := c.mount("")
-	c.sh("touch %s/empty", m.dir)
+	c.Sh("touch %s/empty", m.dir)
 	name := strings.Repeat("long", 50) // its xattrs need a block of their own
 	f, err := os.Create(m.path(name))
 	if err != nil {
@@ -53,7 +53,7 @@ func TestFullFrees(t *testing.T) {
 	}
 	fill()
 	for _, disk := range c.disks { // other programs take the space that the bricks keep for marks
-		c.sh("cd %s; dd if=/dev/zero of=others bs=4k; for i in $(seq 3000); do echo x >other$i || break; done; true",
+		c.Sh("cd %s; dd if=/dev/zero of=others bs=4k; for i in $(seq 3000); do echo x >other$i || break; done; true",
 			disk)
 	}
 	again("punching a hole", unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, 30<<20))
@@ -65,7 +65,7 @@ func TestFullFrees(t *testing.T) {
 	if err := os.Rename(m.path("empty"), m.path(name)); err != nil {
 		t.Errorf("a rename over a file on a full volume: %v", err)
 	}
-	c.waitFor(30*time.Second, func() error { // the kernel tells of a close when it likes
+	c.WaitFor(30*time.Second, func() error { // the kernel tells of a close when it likes
 		defer os.Remove(m.path("new"))
 		return os.WriteFile(m.path("new"), make([]byte, 10<<20), 0o644)
 	})
@@ -87,10 +87,10 @@ func TestOutgrowBrick(t *testing.T) {
 		if err := unix.Statfs(c.disks[0], &s); err != nil {
 			t.Fatal(err)
 		}
-		c.sh("fallocate -l %d %s/others", int64(s.Bavail)*s.Frsize-20<<20, c.disks[0])
+		c.Sh("fallocate -l %d %s/others", int64(s.Bavail)*s.Frsize-20<<20, c.disks[0])
 	}
 	c := start(t, lay)
-	c.must("volume", "set", "v", "cluster.min-free-disk", "0") // else it gets no new files
+	c.Must("volume", "set", "v", "cluster.min-free-disk", "0") // else it gets no new files
 	m, other := c.mount(""), c.mount("")
 	on := func(i int, name string) bool {
 		s, err := os.Stat(c.bricks[i] + "/" + name)
@@ -163,6 +163,6 @@ func TestOutgrowBrick(t *testing.T) {
 func TestFreeSpaceCanBeUsed(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{bricks: 1, set: 1, size: "400M"})
-	c.sh("cd %s && fallocate -l $(($(df --output=avail . | tail -1) - 38000))K filler", c.disks[0])
-	c.sh("dd if=/dev/zero of=%s/fits bs=1M count=28 conv=fsync", c.mount("").dir)
+	c.Sh("cd %s && fallocate -l $(($(df --output=avail . | tail -1) - 38000))K filler", c.disks[0])
+	c.Sh("dd if=/dev/zero of=%s/fits bs=1M count=28 conv=fsync", c.mount("").dir)
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -32,14 +33,15 @@ func exported(t *testing.T, lay layout) (c *cluster, ours, theirs string) {
 
 // mountGluster mounts a directory of the volume with GlusterFS's client, and with no caching in its kernel.
 func (c *cluster) mountGluster(subdir string) (string, error) {
-	dir, err := os.MkdirTemp(c.dir, "gluster")
+	dir, err := os.MkdirTemp(c.Dir, "gluster")
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.t.Cleanup(func() { exec.Command("umount", "-flc", dir).Run() })
+	c.T.Cleanup(func() { exec.Command("umount", "-flc", dir).Run() })
 	// A client that is refused unmounts itself, and its mount helper does not always notice.
-	out, err := shell(2*time.Minute, "mount -t glusterfs -o acl,attribute-timeout=0,entry-timeout=0,log-file=%s.log "+
-		"%s:/v%s %[1]s && test $(stat -c %%i %[1]s) = 1", dir, c.addr, subdir)
+	out, err := gofsd.Shell(2*time.Minute,
+		"mount -t glusterfs -o acl,attribute-timeout=0,entry-timeout=0,log-file=%s.log "+
+			"%s:/v%s %[1]s && test $(stat -c %%i %[1]s) = 1", dir, c.Addr, subdir)
 	if err != nil {
 		err = fmt.Errorf("%w: %s", err, out)
 	}
@@ -48,8 +50,8 @@ func (c *cluster) mountGluster(subdir string) (string, error) {
 
 // soon waits until a line of shell succeeds.
 func (c *cluster) soon(format string, args ...any) {
-	c.t.Helper()
-	c.waitFor(2*time.Minute, func() error { _, err := shell(time.Minute, format, args...); return err })
+	c.T.Helper()
+	c.WaitFor(2*time.Minute, func() error { _, err := gofsd.Shell(time.Minute, format, args...); return err })
 }
 
 func TestGlusterClient(t *testing.T) { testGlusterClient(t, twoArbiters) }
@@ -63,8 +65,8 @@ func testGlusterClient(t *testing.T, lay layout) {
 	c, ours, theirs := exported(t, lay)
 	run := func(script string) {
 		t.Helper()
-		c.sh("cd %s && ours=%s theirs=%s nobody='setpriv --reuid 9 --regid 9 --clear-groups' && %s",
-			c.dir, ours, theirs, script)
+		c.Sh("cd %s && ours=%s theirs=%s nobody='setpriv --reuid 9 --regid 9 --clear-groups' && %s",
+			c.Dir, ours, theirs, script)
 	}
 	run(`mkdir -p src/d && cd src && head -c 9000001 /dev/urandom >f && ln f d/link && ln -s f s && mknod c c 5 300 &&
 		truncate -s 20M sparse && setfattr -n user.a -v b f && setfattr -n user.empty f && setfacl -m u:9:- f &&
@@ -85,25 +87,25 @@ func testGlusterClient(t *testing.T, lay layout) {
 	run(`! flock $theirs/f flock -n $ours/f true && { flock $ours/f timeout 1 flock $theirs/f true; test $? = 124; } &&
 		flock $theirs/f true && flock $ours/f true`)
 
-	if conn, err := net.Dial("tcp", c.addr+":24007"); err == nil {
+	if conn, err := net.Dial("tcp", c.Addr+":24007"); err == nil {
 		conn.Write([]byte("\x80\xff\xff\xff oversized"))
 		io.Copy(io.Discard, conn)
 		conn.Close()
 	}
-	c.killDaemon()
+	c.KillDaemon()
 	run(`echo again >$theirs/f`)
 }
 
 func TestThreadsOfLibgfapi(t *testing.T) {
 	tier.Needs(t, "python3")
 	c, ours, _ := exported(t, arbiter)
-	c.sh("python3 testdata/gfapi_threads.py %s %s", c.addr, ours)
+	c.Sh("python3 testdata/gfapi_threads.py %s %s", c.Addr, ours)
 }
 
 func TestGlusterClientAccess(t *testing.T) {
 	c, _, whole := exported(t, layout{bricks: 2, set: 1})
-	c.sh("mkdir -p %s/home/d && echo secret >%[1]s/outside", whole)
-	c.must("volume", "set", "v", "auth.allow", "/home(127.*)")
+	c.Sh("mkdir -p %s/home/d && echo secret >%[1]s/outside", whole)
+	c.Must("volume", "set", "v", "auth.allow", "/home(127.*)")
 	c.soon("! cat %s/outside", whole)
 	if _, err := c.mountGluster(""); err == nil {
 		t.Error("a confined client has mounted the whole volume")
@@ -112,10 +114,10 @@ func TestGlusterClientAccess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.sh("cd %s && test $(ls) = d && echo text >d/f && mv d/f f", home)
-	c.must("volume", "set", "v", "server.root-squash", "on")
+	c.Sh("cd %s && test $(ls) = d && echo text >d/f && mv d/f f", home)
+	c.Must("volume", "set", "v", "server.root-squash", "on")
 	c.soon("! touch %s/f && cat %[1]s/f", home)
-	c.must("volume", "set", "v", "auth.allow", "none")
+	c.Must("volume", "set", "v", "auth.allow", "none")
 	c.soon("! cat %s/f", home)
 	if _, err := c.mountGluster("/home"); err == nil {
 		t.Error("a closed volume was mounted")
@@ -126,27 +128,28 @@ func TestGlusterClientAccess(t *testing.T) {
 func TestAddressAdmitsOnlyRoot(t *testing.T) {
 	tier.Needs(t, "python3")
 	c, _, theirs := exported(t, layout{bricks: 1, set: 1})
-	c.sh("echo public >%s/f && cp %s %s/gofs && install -d -o 9 %[3]s/home", theirs, gofs, c.dir)
-	user := fmt.Sprintf("setpriv --reuid 9 --regid 9 --clear-groups env HOME=%s/home XDG_CONFIG_HOME= ", c.dir)
-	library := fmt.Sprintf("%s/gofs fs cat gofs://%s/v/f", c.dir, c.addr)
+	c.Sh("echo public >%s/f && cp %s %s/gofs && install -d -o 9 %[3]s/home", theirs, gofs, c.Dir)
+	user := fmt.Sprintf("setpriv --reuid 9 --regid 9 --clear-groups env HOME=%s/home XDG_CONFIG_HOME= ", c.Dir)
+	library := fmt.Sprintf("%s/gofs fs cat gofs://%s/v/f", c.Dir, c.Addr)
 	gfapi := fmt.Sprintf(`python3 -c 'import ctypes as c; g = c.CDLL("libgfapi.so.0"); g.glfs_new.restype = c.c_void_p
 v = c.c_void_p(g.glfs_new(b"v")); g.glfs_set_volfile_server(v, b"tcp", b"%s", 24007)
-g.glfs_set_logging(v, b"/dev/null", 0); import os; os._exit(g.glfs_init(v) or g.glfs_access(v, b"f", 4))'`, c.addr)
-	c.sh("%s", gfapi)
-	if out, err := shell(time.Minute, "%s 2>&1", user+library); err == nil || !strings.Contains(out, "privileged") {
+g.glfs_set_logging(v, b"/dev/null", 0); import os; os._exit(g.glfs_init(v) or g.glfs_access(v, b"f", 4))'`, c.Addr)
+	c.Sh("%s", gfapi)
+	if out, err := gofsd.Shell(time.Minute, "%s 2>&1", user+library); err == nil || !strings.Contains(out,
+		"privileged") {
 		t.Errorf("an ordinary user of the library: %v: %s", err, out)
 	}
-	if _, err := shell(time.Minute, "%s", user+gfapi); err == nil {
+	if _, err := gofsd.Shell(time.Minute, "%s", user+gfapi); err == nil {
 		t.Error("an ordinary user of libgfapi was admitted")
 	}
-	c.must("volume", "set", "v", "server.allow-insecure", "on")
+	c.Must("volume", "set", "v", "server.allow-insecure", "on")
 	c.soon("%s && %s", user+library, user+gfapi)
 }
 
 // Changes that GlusterFS's client makes during an outage of 8 s wait for its end, and take effect once.
 func TestGatewayOutlastsOutage(t *testing.T) {
 	c, ours, theirs := exported(t, arbiter)
-	c.sh("cd %s && mkdir a b c d && echo 1 | tee log b/old c/gone && sync log b/old c/gone a b c d .", theirs)
+	c.Sh("cd %s && mkdir a b c d && echo 1 | tee log b/old c/gone && sync log b/old c/gone a b c d .", theirs)
 	log, err := os.OpenFile(theirs+"/log", os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -166,7 +169,7 @@ func TestGatewayOutlastsOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = "a/new b/new d/new 2 1 1 3"
-	if got := strings.TrimSpace(c.sh("cd %s && echo */* $(cat a/new b/new log)", ours)); got != want {
+	if got := strings.TrimSpace(c.Sh("cd %s && echo */* $(cat a/new b/new log)", ours)); got != want {
 		t.Errorf("the volume has %q, want %q", got, want)
 	}
 }
@@ -174,22 +177,22 @@ func TestGatewayOutlastsOutage(t *testing.T) {
 // A program that has a file open must not go on writing to it once a restore has taken its earlier writes away.
 func TestGlusterClientAcrossRestore(t *testing.T) {
 	c, _, theirs := exported(t, arbiter)
-	c.sh("echo old >%s/file && sync %[1]s/file", theirs)
-	c.waitFor(time.Minute, c.unclean)
-	c.must("snapshot", "create", "s", "v", "no-timestamp")
-	c.must("snapshot", "activate", "s")
+	c.Sh("echo old >%s/file && sync %[1]s/file", theirs)
+	c.WaitFor(time.Minute, c.unclean)
+	c.Must("snapshot", "create", "s", "v", "no-timestamp")
+	c.Must("snapshot", "activate", "s")
 	c.soon("mkdir -p %s/s && mount -t glusterfs -o log-file=%[1]s/s.log %s:/snaps/s/v %[1]s/s && mountpoint %[1]s/s",
-		c.dir, c.addr)
-	c.sh("cd %s && grep -x old s/file && ! touch s/new; ok=$?; umount s; exit $ok", c.dir)
+		c.Dir, c.Addr)
+	c.Sh("cd %s && grep -x old s/file && ! touch s/new; ok=$?; umount s; exit $ok", c.Dir)
 	file, err := os.OpenFile(theirs+"/file", os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	c.must("volume", "stop", "v")
-	c.must("snapshot", "restore", "s")
-	c.must("volume", "start", "v")
-	c.soon("grep -r 'restored to a snapshot or created anew' %s/log", c.dir)
+	c.Must("volume", "stop", "v")
+	c.Must("snapshot", "restore", "s")
+	c.Must("volume", "start", "v")
+	c.soon("grep -r 'restored to a snapshot or created anew' %s/log", c.Dir)
 	if _, err := file.WriteString("new\n"); err == nil {
 		t.Error("a client from before the restore can write")
 	}
@@ -197,8 +200,8 @@ func TestGlusterClientAcrossRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.must("volume", "stop", "v") // a client that came afterwards may reconnect
-	c.must("volume", "start", "v")
+	c.Must("volume", "stop", "v") // a client that came afterwards may reconnect
+	c.Must("volume", "start", "v")
 	c.soon(`test "$(cat %s/file)" = old`, again)
 }
 
@@ -220,11 +223,11 @@ func TestGatewayDies(t *testing.T) {
 	if err := syscall.FcntlFlock(locked.Fd(), syscall.F_SETLK, lock); err != nil {
 		t.Fatal(err)
 	}
-	pid, _ := strconv.Atoi(strings.TrimSpace(c.sh("cat %s/run/vols/gofs.gateway/*.pid", c.dir)))
-	c.killAll(pid)
-	c.waitFor(2*time.Minute, func() error { _, err := plain.WriteAt([]byte("second"), 5); return err })
+	pid, _ := strconv.Atoi(strings.TrimSpace(c.Sh("cat %s/run/vols/gofs.gateway/*.pid", c.Dir)))
+	gofsd.Kill(pid)
+	c.WaitFor(2*time.Minute, func() error { _, err := plain.WriteAt([]byte("second"), 5); return err })
 	if _, err := locked.WriteString("unprotected"); err == nil {
 		t.Error("a write succeeded after its lock was lost")
 	}
-	c.sh("cd %s && grep -x firstsecond plain && grep -x first locked", ours)
+	c.Sh("cd %s && grep -x firstsecond plain && grep -x first locked", ours)
 }

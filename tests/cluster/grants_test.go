@@ -34,7 +34,7 @@ func TestBufferedChangesHaveSpace(t *testing.T) {
 	fewInodes := arbiter
 	fewInodes.before = func(c *cluster) {
 		for _, disk := range c.disks[:2] {
-			c.sh("img=$(losetup -nO BACK-FILE $(findmnt -no SOURCE %s)) && umount %[1]s && rm $img && "+
+			c.Sh("img=$(losetup -nO BACK-FILE $(findmnt -no SOURCE %s)) && umount %[1]s && rm $img && "+
 				"truncate -s 1G $img && mkfs.ext4 -q -N 7000 $img && mount -o loop $img %[1]s", disk)
 		}
 	}
@@ -61,7 +61,7 @@ func TestBufferedChangesHaveSpace(t *testing.T) {
 			t.Parallel()
 			c := start(t, k.lay)
 			m, other, data := c.mount(""), c.mount(""), rubbish(1, 60_000)
-			c.sh("mkdir %s/d %s/hog", m.dir, other.dir)
+			c.Sh("mkdir %s/d %s/hog", m.dir, other.dir)
 			var hog sync.WaitGroup
 			var written []string
 			var err error

@@ -81,25 +81,25 @@ func growAndShrink(t *testing.T, lay layout) {
 		c.addDisk(lay.bricks+i, "2G")
 	}
 	names := c.brickNames()
-	c.must(slices.Concat([]string{"volume", "add-brick", "v"}, names[lay.bricks:], []string{"force"})...)
+	c.Must(slices.Concat([]string{"volume", "add-brick", "v"}, names[lay.bricks:], []string{"force"})...)
 	check("add-brick")
-	c.must("volume", "rebalance", "v", "start")
-	c.must("volume", "rebalance", "v", "throttle", "lazy", "200KB")
-	c.waitFor(20*time.Second, c.killMover)
-	c.killDaemon()
-	c.startDaemon()
-	c.must("volume", "rebalance", "v", "throttle", "normal")
-	c.waitFor(2*time.Minute, func() error { return ended(c.must("volume", "rebalance", "v", "status")) })
+	c.Must("volume", "rebalance", "v", "start")
+	c.Must("volume", "rebalance", "v", "throttle", "lazy", "200KB")
+	c.WaitFor(20*time.Second, c.killMover)
+	c.KillDaemon()
+	c.Start()
+	c.Must("volume", "rebalance", "v", "throttle", "normal")
+	c.WaitFor(2*time.Minute, func() error { return ended(c.Must("volume", "rebalance", "v", "status")) })
 	check("rebalance")
 	if n := files(t, c.bricks[lay.bricks]); n < 20 {
 		t.Errorf("the new brick got %d files of more than 200", n)
 	}
 
 	remove := func(what string) string {
-		return c.must(slices.Concat([]string{"volume", "remove-brick", "v"}, names[:lay.set], []string{what})...)
+		return c.Must(slices.Concat([]string{"volume", "remove-brick", "v"}, names[:lay.set], []string{what})...)
 	}
 	remove("start")
-	c.waitFor(2*time.Minute, func() error { return ended(remove("status")) })
+	c.WaitFor(2*time.Minute, func() error { return ended(remove("status")) })
 	remove("commit")
 	check("remove-brick")
 	for _, b := range c.bricks[:lay.set] {
@@ -165,7 +165,7 @@ func (x *images) check(what string) {
 
 // killMover kills the process that moves files. An earlier one may have left its pid file.
 func (c *cluster) killMover() error {
-	if pids := gofsd.Running(c.dir + "/run/vols/v/rebalance-*.pid"); len(pids) > 0 {
+	if pids := gofsd.Running(c.Dir + "/run/vols/v/rebalance-*.pid"); len(pids) > 0 {
 		return syscall.Kill(pids[0], syscall.SIGKILL)
 	}
 	return errors.New("no process moves files")

@@ -22,7 +22,7 @@ func TestHandles(t *testing.T) {
 			ino    uint64
 		}
 		var all []kept
-		c.sh("cd %s && mkdir -p d/e && for i in 1 2 3 4 5; do echo f$i >f$i; echo g$i >d/e/g$i; done && ln -s f1 l",
+		c.Sh("cd %s && mkdir -p d/e && for i in 1 2 3 4 5; do echo f$i >f$i; echo g$i >d/e/g$i; done && ln -s f1 l",
 			m.dir)
 		for _, name := range []string{"f1", "f2", "f3", "f4", "f5", "d/e/g1", "d/e/g5", "d", "d/e"} {
 			h, _, err := unix.NameToHandleAt(unix.AT_FDCWD, m.path(name), 0)
@@ -57,16 +57,16 @@ func TestHandles(t *testing.T) {
 			}
 		}
 		check("at once", m)
-		c.sh("echo 3 >/proc/sys/vm/drop_caches")
+		c.Sh("echo 3 >/proc/sys/vm/drop_caches")
 		check("after the kernel forgot the inodes", m)
 		m.remount()
-		c.sh("cd %s && stat f5 f4 f3 f2 f1 >/dev/null", m.dir)
+		c.Sh("cd %s && stat f5 f4 f3 f2 f1 >/dev/null", m.dir)
 		check("after a new mount", m)
 		check("on another mount", other)
 		if err := os.Remove(m.path("f1")); err != nil {
 			t.Fatal(err)
 		}
-		c.sh("echo 3 >/proc/sys/vm/drop_caches")
+		c.Sh("echo 3 >/proc/sys/vm/drop_caches")
 		root, _ := os.Open(m.dir)
 		if _, err := unix.OpenByHandleAt(int(root.Fd()), all[0].handle, unix.O_RDONLY); err != syscall.ESTALE {
 			t.Errorf("the handle of a removed file: %v, want ESTALE", err)
@@ -102,9 +102,9 @@ func TestUnlinked(t *testing.T) {
 				for kind, flags := range map[string]int{"O_PATH": unix.O_PATH, "O_RDONLY": unix.O_RDONLY} {
 					name := m.path(how)
 					if how == "rmdir" {
-						c.sh("rm -rf %s && mkdir %[1]s", name)
+						c.Sh("rm -rf %s && mkdir %[1]s", name)
 					} else {
-						c.sh("rm -rf %s && echo old >%[1]s", name)
+						c.Sh("rm -rf %s && echo old >%[1]s", name)
 					}
 					fd, err := unix.Open(name, flags, 0)
 					if err != nil {
@@ -115,9 +115,9 @@ func TestUnlinked(t *testing.T) {
 						t.Fatal(err)
 					}
 					if how == "rename" {
-						c.sh("cd %s && echo new >new && mv new rename", by.dir)
+						c.Sh("cd %s && echo new >new && mv new rename", by.dir)
 					} else {
-						c.sh("rm -r %s", by.path(how))
+						c.Sh("rm -r %s", by.path(how))
 					}
 					err = unix.Fstat(fd, &after)
 					if err != nil || after.Ino != before.Ino || after.Size != before.Size ||

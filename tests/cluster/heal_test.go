@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/difftree"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 var healSeed = flag.Uint64("healseed", 0, "seed of TestHeals; 0: another one each time")
@@ -38,17 +39,17 @@ func TestHeals(t *testing.T) {
 				if round%2 == 1 {
 					change(t, twin, 50) // while it is healed
 				}
-				c.waitFor(90*time.Second, c.unclean)
+				c.WaitFor(90*time.Second, c.unclean)
 				if t.Failed() {
-					c.must("volume", "heal", c.vol, "info")
-					t.Logf("round %d, brick %d was killed:\n%s", round, killed, c.must("volume", "heal", c.vol, "info"))
+					c.Must("volume", "heal", c.vol, "info")
+					t.Logf("round %d, brick %d was killed:\n%s", round, killed, c.Must("volume", "heal", c.vol, "info"))
 					return
 				}
 				if err := twin.Compare(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			if out := c.must("volume", "heal", c.vol, "info", "summary"); strings.Count(out,
+			if out := c.Must("volume", "heal", c.vol, "info", "summary"); strings.Count(out,
 				"Total Number of entries: 0") != lay.bricks {
 				t.Errorf("heal info summary after all that:\n%s", out)
 			}
@@ -72,7 +73,7 @@ func TestNothingToHeal(t *testing.T) {
 	m := c.mount("")
 	done := make(chan string)
 	go func() {
-		out, err := shell(time.Minute, "cd %s && for i in 1 2 3 4 5; do (for k in $(seq 40); do dd if=/dev/zero "+
+		out, err := gofsd.Shell(time.Minute, "cd %s && for i in 1 2 3 4 5; do (for k in $(seq 40); do dd if=/dev/zero "+
 			"of=f$i.$k bs=64k count=16 2>&1 || exit; done) & done; wait", m.dir)
 		done <- fmt.Sprint(out, err)
 	}()
@@ -84,7 +85,7 @@ func TestNothingToHeal(t *testing.T) {
 		default:
 		}
 		for _, how := range []string{"", "summary"} {
-			out := c.must(strings.Fields("volume heal v info " + how)...)
+			out := c.Must(strings.Fields("volume heal v info " + how)...)
 			if strings.Count(out, "umber of entries: 0") != 3 {
 				t.Fatalf("heal info %s while files are written:\n%s", how, out)
 			}
@@ -101,27 +102,27 @@ func TestBricksServeInTurn(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{words: "replica 2", bricks: 2, set: 2, options: []string{"cluster.quorum-type", "none"}})
 	m := c.mount("")
-	c.sh("cd %s && mkdir -p dir1/a dir2 gone && touch dir1/a/f gone/f", m.path("."))
+	c.Sh("cd %s && mkdir -p dir1/a dir2 gone && touch dir1/a/f gone/f", m.path("."))
 	without := func(i int, f func()) {
 		t.Helper()
 		pid := c.pid(i)
-		c.daemon.Process.Signal(syscall.SIGSTOP) // or it would start the brick again
+		c.Freeze() // or it would start the brick again
 		syscall.Kill(pid, syscall.SIGTERM)
-		c.waitFor(20*time.Second, func() error { return alive(pid) })
+		c.WaitFor(20*time.Second, func() error { return alive(pid) })
 		f()
-		c.daemon.Process.Signal(syscall.SIGCONT)
+		c.Thaw()
 		c.waitOnline()
 	}
 	without(1, func() {})
 	without(0, func() {
-		c.waitFor(20*time.Second, func() error { // the mount may still be connecting to brick 1
-			_, err := shell(time.Minute, "cd %s && mv dir1/a dir2 && rm -rf gone", m.path("."))
+		c.WaitFor(20*time.Second, func() error { // the mount may still be connecting to brick 1
+			_, err := gofsd.Shell(time.Minute, "cd %s && mv dir1/a dir2 && rm -rf gone", m.path("."))
 			return err
 		})
 	})
-	c.must("volume", "set", "v", "cluster.self-heal-daemon", "on")
-	c.waitFor(60*time.Second, c.unclean)
-	if got := c.sh("cd %s && find . -mindepth 1 | sort | xargs",
+	c.Must("volume", "set", "v", "cluster.self-heal-daemon", "on")
+	c.WaitFor(60*time.Second, c.unclean)
+	if got := c.Sh("cd %s && find . -mindepth 1 | sort | xargs",
 		m.path(".")); got != "./dir1 ./dir2 ./dir2/a ./dir2/a/f\n" {
 		t.Errorf("there are %s", got)
 	}

@@ -13,7 +13,7 @@ import (
 
 // said is the output of a command and how it ended, in the form of the transcripts of GlusterFS 10.3.
 func (c *cluster) said(args ...string) string {
-	out, err := c.try(args...)
+	out, err := c.Try(args...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return fmt.Sprintf("%s[exit %d]\n", out, exit.ExitCode())
 	}
@@ -35,7 +35,7 @@ func TestHealWords(t *testing.T) {
 	expect := func(command, want string) {
 		t.Helper()
 		want = strings.NewReplacer("$A", a, "$B", b).Replace(want)
-		c.waitFor(10*time.Second, func() error { // the heal daemon comes back to the bricks
+		c.WaitFor(10*time.Second, func() error { // the heal daemon comes back to the bricks
 			if got := c.said(append([]string{"volume", "heal"}, strings.Fields(command)...)...); got != want {
 				return fmt.Errorf("volume heal %s:\n%q, want\n%q", command, got, want)
 			}
@@ -80,18 +80,18 @@ func TestHealWords(t *testing.T) {
 		"<bricks>\n" + strings.ReplaceAll(brick, "$N", a) + strings.ReplaceAll(brick, "$N", b) +
 		"    </bricks>\n  </healInfo>\n  <opRet>0</opRet>\n  <opErrno>0</opErrno>\n  <opErrstr/>\n</cliOutput>\n"
 	uuid := regexp.MustCompile(`hostUuid="[0-9a-f-]{36}"`)
-	if got := uuid.ReplaceAllString(c.must("--xml", "volume", "heal", c.vol, "info"), `hostUuid="U"`); got != xml {
+	if got := uuid.ReplaceAllString(c.Must("--xml", "volume", "heal", c.vol, "info"), `hostUuid="U"`); got != xml {
 		t.Errorf("heal info in XML:\n%s, want\n%s", got, xml)
 	}
 
-	c.must("volume", "stop", c.vol)
+	c.Must("volume", "stop", c.vol)
 	expect("v", "Launching heal operation to perform index self heal on volume v has been unsuccessful:\nVolume v is "+
 		"not started.\n[exit 1]\n")
 	expect("v info", "v: the volume is not started\nVolume heal failed.\n[exit 251]\n")
 	c.split("f", [2]string{"first's version", "second's"})
 	c.split("g", [2]string{"one", "two"})
 	c.split("h", [2]string{"three", "four!"})
-	c.must("volume", "start", c.vol)
+	c.Must("volume", "start", c.vol)
 	c.waitOnline()
 	count := "Gathering count of entries to be healed%s on volume v has been successful \n\nBrick $A\nNumber of " +
 		"entries: 3\n\nBrick $B\nNumber of entries: 3\n"
@@ -143,7 +143,7 @@ func TestSourceOfAnotherSet(t *testing.T) {
 	}
 	want := fmt.Sprintf("Healing /f failed: brick %s belongs to another replica set; the copies are on %s and "+
 		"%s.\nVolume heal failed.\n[exit 1]\n", without[0], with[0], with[1])
-	c.waitFor(10*time.Second, func() error {
+	c.WaitFor(10*time.Second, func() error {
 		if got := c.said("volume", "heal", c.vol, "split-brain", "source-brick", without[0], "/f"); got != want {
 			return fmt.Errorf("%q, want\n%q", got, want)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/gofs/gofs/client/recovery"
 	"github.com/gofs/gofs/client/volume"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -29,20 +30,20 @@ func byFastClock() fop.Req {
 }
 
 func (c *cluster) appendWithFastClock(name string) fastClockFile {
-	ctx := c.t.Context()
-	v, err := volume.Connect(ctx, volume.Config{Servers: []string{c.addr}, Volume: c.vol,
+	ctx := c.T.Context()
+	v, err := volume.Connect(ctx, volume.Config{Servers: []string{c.Addr}, Volume: c.vol,
 		Recovery: &recovery.Options{OutageTimeout: 3 * time.Minute}})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.t.Cleanup(func() { v.Close() })
+	c.T.Cleanup(func() { v.Close() })
 	v.AwaitBricks(ctx)
 	r, err := v.Create(ctx, &fop.CreateReq{Req: byFastClock(), Parent: fop.RootGFID, Name: name, GFID: fop.NewGFID(),
 		Mode: 0o644, Flags: syscall.O_WRONLY | syscall.O_APPEND})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	return fastClockFile{r.File, c.t}
+	return fastClockFile{r.File, c.T}
 }
 
 func (f fastClockFile) Write(data []byte) (int, error) {
@@ -96,7 +97,7 @@ func TestIdenticalRecordsThroughOutages(t *testing.T) {
 	for range 3 {
 		for k := range logs {
 			before := written[k].Load()
-			c.waitFor(2*time.Minute, func() error {
+			c.WaitFor(2*time.Minute, func() error {
 				if written[k].Load() < before+20 && !t.Failed() {
 					return fmt.Errorf("client %d makes no progress", k)
 				}
@@ -106,7 +107,7 @@ func TestIdenticalRecordsThroughOutages(t *testing.T) {
 		pids := []int{c.pid(0), c.pid(1), c.pid(2)}
 		syscall.Kill(pids[1], syscall.SIGSTOP) // so that an append reaches only the other data brick
 		time.Sleep(100 * time.Millisecond)
-		c.killAll(pids...)
+		gofsd.Kill(pids...)
 		c.waitOnline()
 	}
 	finish()

@@ -14,7 +14,7 @@ func TestListingFits32Bits(t *testing.T) {
 	t.Parallel()
 	c := start(t, plain3)
 	m := c.mount("enable-ino32")
-	c.sh("cd %s && seq 300 | xargs touch", m.dir)
+	c.Sh("cd %s && seq 300 | xargs touch", m.dir)
 	dir, err := os.Open(m.dir)
 	if err != nil {
 		t.Fatal(err)

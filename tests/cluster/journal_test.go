@@ -14,10 +14,10 @@ import (
 func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
-	c.must("volume", "set", "v", "cluster.post-op-delay-secs", "60") // the rename needs no new locks
-	c.must("volume", "set", "v", "cluster.read-subvolume-index", "0")
+	c.Must("volume", "set", "v", "cluster.post-op-delay-secs", "60") // the rename needs no new locks
+	c.Must("volume", "set", "v", "cluster.read-subvolume-index", "0")
 	m := c.mount("")
-	c.sh("cd %s && mkdir a b && echo text >b/y && mv b/y a/x && sync -f . && ls -l a b", m.dir)
+	c.Sh("cd %s && mkdir a b && echo text >b/y && mv b/y a/x && sync -f . && ls -l a b", m.dir)
 	others, renamed := []int{c.pid(1), c.pid(2)}, make(chan error)
 	signal := func(s syscall.Signal) {
 		for _, pid := range others {
@@ -25,8 +25,8 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 		}
 	}
 	// The rename gets past its lookups only while one brick answers for all, so this may take several attempts.
-	c.waitFor(2*time.Minute, func() error {
-		c.sh("cd %s && for i in 1 2 3 4 5; do ls -l a b; sleep 0.1; done", m.dir)
+	c.WaitFor(2*time.Minute, func() error {
+		c.Sh("cd %s && for i in 1 2 3 4 5; do ls -l a b; sleep 0.1; done", m.dir)
 		signal(syscall.SIGSTOP)
 		go func() { renamed <- syscall.Rename(m.path("a/x"), m.path("b/y")) }()
 		time.Sleep(time.Second)
@@ -34,7 +34,7 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 		if err != nil {
 			signal(syscall.SIGCONT)
 			<-renamed
-			c.sh("cd %s && mv b/y a/x && sync -f .", m.dir)
+			c.Sh("cd %s && mv b/y a/x && sync -f .", m.dir)
 		}
 		return err
 	})
@@ -42,12 +42,12 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 	<-renamed
 	c.hold(0, 1, 2)()
 	c.waitOnline()
-	c.sh("test -e %s/a/x && test -e %s/a/x", c.bricks[1], c.bricks[2])
+	c.Sh("test -e %s/a/x && test -e %s/a/x", c.bricks[1], c.bricks[2])
 
 	// A mount begins with any quorum, and the two bricks that lack the rename would rightly abort it.
 	m = c.mount("")
-	c.waitFor(time.Minute, func() error {
-		log, _ := os.ReadFile(c.dir + "/log/m1.log")
+	c.WaitFor(time.Minute, func() error {
+		log, _ := os.ReadFile(c.Dir + "/log/m1.log")
 		if bytes.Count(log, []byte(`"connected to the brick"`)) < 3 {
 			return errors.New("the mount lacks a brick")
 		}
@@ -57,9 +57,9 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 		t.Errorf("the new name has %q, %v", text, err)
 	}
 	for _, b := range c.bricks {
-		c.waitFor(time.Minute, func() error {
+		c.WaitFor(time.Minute, func() error {
 			return errors.Join(os.Chmod(m.path("b"), 0o755), syscall.Access(b+"/b/y", 0))
 		})
-		c.sh("cd %s && test -e b/y && ! test -e a/x", b)
+		c.Sh("cd %s && test -e b/y && ! test -e a/x", b)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	library "github.com/gofs/gofs/client/gofs"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // A librarySite is a volume with a mount, and a connection of the Go library.
@@ -27,7 +28,7 @@ type librarySite struct {
 // TestLibrary has what the tests of client/gofs and client/fstool cannot show without processes and disks.
 func TestLibrary(t *testing.T) {
 	s := &librarySite{cluster: start(t, arbiter)}
-	s.m, s.url = s.mount("acl,outage-timeout=60"), "gofs://"+s.addr+"/v"
+	s.m, s.url = s.mount("acl,outage-timeout=60"), "gofs://"+s.Addr+"/v"
 	var err error
 	s.v, err = library.Dial(t.Context(), s.url, nil)
 	s.want(nil, err)
@@ -40,19 +41,19 @@ func TestLibrary(t *testing.T) {
 }
 
 func (s *librarySite) want(target error, errs ...error) {
-	s.t.Helper()
+	s.T.Helper()
 	for i, err := range errs {
 		if !errors.Is(err, target) {
-			s.t.Fatalf("call %d: got %v, want %v", i+1, err, target)
+			s.T.Fatalf("call %d: got %v, want %v", i+1, err, target)
 		}
 	}
 }
 
 // fails runs a line of shell, which must fail and print text.
 func (s *librarySite) fails(text, format string, a ...any) {
-	s.t.Helper()
-	if out, err := shell(2*time.Minute, format, a...); err == nil || !strings.Contains(out, text) {
-		s.t.Fatalf("want %q, got %v\n%s", text, err, out)
+	s.T.Helper()
+	if out, err := gofsd.Shell(2*time.Minute, format, a...); err == nil || !strings.Contains(out, text) {
+		s.T.Fatalf("want %q, got %v\n%s", text, err, out)
 	}
 }
 
@@ -92,7 +93,7 @@ func (s *librarySite) takeTurnsWithMount() {
 
 // copyAttributes copies what needs root or a real disk. The local files are on a brick's XFS.
 func (s *librarySite) copyAttributes() {
-	s.sh(`set -e; mkdir -p %s/a/d; cd %[1]s/a; echo text >d/f; ln d/f hard; ln -s d link; mknod null c 1 3
+	s.Sh(`set -e; mkdir -p %s/a/d; cd %[1]s/a; echo text >d/f; ln d/f hard; ln -s d link; mknod null c 1 3
 		truncate -s 20M sparse; echo x >>sparse; truncate -s 40M sparse; chown -hR 7:8 .; chmod 6755 d/f
 		setfattr -n user.a -v 1 d d/f; setfacl -m u:9:r d/f; setfacl -d -m u:9:r d; cd ..
 		%s fs cp -r a %s/b; %[2]s fs cp %[3]s/b c -r
@@ -100,31 +101,31 @@ func (s *librarySite) copyAttributes() {
 		diff <(show a) <(show %s); diff <(show a) <(show c); cmp {a,c}/sparse; test $(stat -c %%b c/sparse) -lt 8192`,
 		s.disks[0], gofs, s.url, s.m.path("b"))
 	var listed []struct{ Name, Mode string }
-	s.want(nil, json.Unmarshal([]byte(s.sh("%s fs ls --json %s/b", gofs, s.url)), &listed))
+	s.want(nil, json.Unmarshal([]byte(s.Sh("%s fs ls --json %s/b", gofs, s.url)), &listed))
 	if len(listed) != 5 || listed[1].Name != "hard" || listed[1].Mode != "6755" {
-		s.t.Errorf("listed: %v", listed)
+		s.T.Errorf("listed: %v", listed)
 	}
 }
 
 // useAsGuest runs "gofs fs" without root, with an invitation to one directory.
 func (s *librarySite) useAsGuest() {
-	home, dir := s.dir+"/home", s.url+"/guest"
-	s.sh("install -d -o 1234 %s && head -c 4M /dev/zero >%[1]s/f && chmod 644 %[1]s/f", home)
+	home, dir := s.Dir+"/home", s.url+"/guest"
+	s.Sh("install -d -o 1234 %s && head -c 4M /dev/zero >%[1]s/f && chmod 644 %[1]s/f", home)
 	s.want(nil, s.v.Mkdir("guest", 0o755), s.v.Chown("guest", 1234, -1), s.v.WriteFile("guest/secret", nil, 0o600))
 	// The binary's directory may be closed to the user.
 	guest := fmt.Sprintf("9<%s env -i HOME=%s setpriv --reuid 1234 --regid 1234 --clear-groups /proc/self/fd/9 fs",
 		gofs, home)
 	s.fails("invit", "%s ls %s", guest, dir)
-	token := regexp.MustCompile(`invite=(\S+)`).FindStringSubmatch(s.must("client", "invite", "guest", "v:/guest"))[1]
-	s.sh("%s ls --invite %s %s && %[1]s ls --invite %[2]s %[3]s", guest, token, dir)
-	s.sh("%s cp %s/f %s && test $(stat -c %%u %s) = 1234", guest, home, dir, s.m.path("guest/f"))
+	token := regexp.MustCompile(`invite=(\S+)`).FindStringSubmatch(s.Must("client", "invite", "guest", "v:/guest"))[1]
+	s.Sh("%s ls --invite %s %s && %[1]s ls --invite %[2]s %[3]s", guest, token, dir)
+	s.Sh("%s cp %s/f %s && test $(stat -c %%u %s) = 1234", guest, home, dir, s.m.path("guest/f"))
 	s.fails("permission denied", "%s cat %s/secret", guest, dir)
 	s.fails("dial", "%s ls %s/b", guest, s.url)
 
 	// The reader is slow, so the revocation finds it at work however long that takes to arrive.
-	s.sh("truncate -s 1T %s", s.m.path("guest/f"))
+	s.Sh("truncate -s 1T %s", s.m.path("guest/f"))
 	s.fails("revoked", `set -o pipefail; %s cat %s/f | { head -c 1; %s --glusterd-sock=%s client revoke guest
-		while test $(head -c 1M | wc -c) != 0; do sleep 0.2; done; }`, guest, dir, gofs, s.socket())
+		while test $(head -c 1M | wc -c) != 0; do sleep 0.2; done; }`, guest, dir, gofs, s.Socket())
 	s.fails("invit", "%s ls %s", guest, dir)
 }
 
@@ -134,7 +135,7 @@ func (s *librarySite) killServer() {
 	brick, want := s.pid(0), ""
 	for i := range 100 {
 		if i == 50 {
-			s.killDaemon()
+			s.KillDaemon()
 			s.want(nil, syscall.Kill(brick, syscall.SIGKILL))
 		}
 		want += fmt.Sprintln(i)
@@ -143,9 +144,9 @@ func (s *librarySite) killServer() {
 	}
 	s.want(nil, f.Sync(), f.Close())
 	if got, err := os.ReadFile(s.m.path("log")); string(got) != want {
-		s.t.Errorf("the log has %q, %v", got, err)
+		s.T.Errorf("the log has %q, %v", got, err)
 	}
-	s.startDaemon()
+	s.Start()
 	s.waitOnline()
 }
 
@@ -155,14 +156,14 @@ func (s *librarySite) fillUp() {
 	for _, write := range []func(name string) error{
 		func(name string) error { return s.v.WriteFile("b/"+name, make([]byte, 4<<20), 0o644) },
 		func(name string) error {
-			_, err := shell(time.Minute, "%s fs cp %s/home/f %s/guest/%s", gofs, s.dir, s.url, name)
+			_, err := gofsd.Shell(time.Minute, "%s fs cp %s/home/f %s/guest/%s", gofs, s.Dir, s.url, name)
 			return err
 		},
 	} {
-		s.waitFor(2*time.Minute, func() error {
+		s.WaitFor(2*time.Minute, func() error {
 			files++
 			for _, disk := range s.disks[:2] {
-				s.sh("fallocate -l $(($(df -k --output=avail %s | tail -1) - 2048))K %[1]s/filler%d; true", disk, files)
+				s.Sh("fallocate -l $(($(df -k --output=avail %s | tail -1) - 2048))K %[1]s/filler%d; true", disk, files)
 			}
 			if err := write(fmt.Sprint(files)); err == nil || !strings.Contains(err.Error(), "no space left") {
 				return fmt.Errorf("writing to a full volume: %v", err)

@@ -170,7 +170,7 @@ func TestMounting(t *testing.T) {
 	if err := os.WriteFile(m.path("sub/dir/f"), []byte("in sub"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s := &mounted{c: c, dir: c.dir + "/sub"}
+	s := &mounted{c: c, dir: c.Dir + "/sub"}
 	if err := os.Mkdir(s.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func TestMounting(t *testing.T) {
 	}
 	refused := func(dir, source string, want ...string) {
 		t.Helper()
-		out, err := exec.Command(gofs, "mount", c.addr+":"+source, dir).CombinedOutput()
+		out, err := exec.Command(gofs, "mount", c.Addr+":"+source, dir).CombinedOutput()
 		if err == nil {
 			t.Errorf("%s can be mounted at %s", source, dir)
 			syscall.Unmount(dir, syscall.MNT_DETACH)
@@ -198,13 +198,13 @@ func TestMounting(t *testing.T) {
 			}
 		}
 	}
-	refused(c.dir+"/nosuch", "/v", "does not exist")
+	refused(c.Dir+"/nosuch", "/v", "does not exist")
 	refused(m.dir, "/v", "mounted")
-	if err := os.Mkdir(c.dir+"/free", 0o755); err != nil {
+	if err := os.Mkdir(c.Dir+"/free", 0o755); err != nil {
 		t.Fatal(err)
 	}
-	refused(c.dir+"/free", "/nosuch", "nosuch")
-	refused(c.dir+"/free", "/v/no/such/dir")
+	refused(c.Dir+"/free", "/nosuch", "nosuch")
+	refused(c.Dir+"/free", "/v/no/such/dir")
 	f, err := os.Open(s.path("f"))
 	if err != nil {
 		t.Fatal(err)

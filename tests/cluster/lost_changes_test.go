@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -24,18 +25,18 @@ func TestLostChanges(t *testing.T) {
 	c.loseDisk("mkdir a b && : >a/empty && for f in a/intact a/f a/g b/intact b/f b/saved; do echo old >$f; done",
 		"mkdir c && for f in a/empty a/f a/g b/f b/created b/tmp c/f; do echo new >>$f; done && mv b/tmp b/saved")
 	c.replaceLostDisk(0, "reset-brick")
-	if out, err := c.try("snapshot", "create", "early", "v"); err == nil || !strings.Contains(out, "up to date") {
+	if out, err := c.Try("snapshot", "create", "early", "v"); err == nil || !strings.Contains(out, "up to date") {
 		t.Errorf("a snapshot while only the arbiter has some names: %v: %s", err, out)
 	}
 	lost := []string{"a/empty", "a/f", "a/g", "b/f", "b/created", "b/saved", "c/f"}
 	m := c.awaitLost(len(lost))
 	m.wantEIO("", lost...)
 	m.wantContent("old\n", "a/intact", "b/intact")
-	c.sh("echo old >%s && sync -f %[1]s", m.path("b/later"))
+	c.Sh("echo old >%s && sync -f %[1]s", m.path("b/later"))
 
-	c.must("snapshot", "create", "s", "v", "no-timestamp")
-	c.try("snapshot", "activate", "s") // it may be active already
-	c.waitFor(time.Minute, func() error { _, err := os.Stat(m.path(".snaps/s/b/intact")); return err })
+	c.Must("snapshot", "create", "s", "v", "no-timestamp")
+	c.Try("snapshot", "activate", "s") // it may be active already
+	c.WaitFor(time.Minute, func() error { _, err := os.Stat(m.path(".snaps/s/b/intact")); return err })
 	m.wantEIO(".snaps/s/", lost...)
 
 	fresh, survivor := c.brickNames()[0], c.brickNames()[1]
@@ -45,7 +46,7 @@ func TestLostChanges(t *testing.T) {
 	c.resolveLost("source-brick", survivor, "/a/f")
 	c.resolveLost("source-brick", survivor, "/b/saved")
 	c.resolveLost("keep-both", survivor, "/b/f")
-	c.sh("! ls %s/b/f.*", c.bricks[1]) // the new disk's empty copy is not another version
+	c.Sh("! ls %s/b/f.*", c.bricks[1]) // the new disk's empty copy is not another version
 	c.resolveLost("source-brick", survivor, "/b/created", "force")
 	m.wantContent("old\n", "a/f", "b/f", "b/saved")
 	m.wantContent("", "b/created")
@@ -57,7 +58,7 @@ func TestLostChanges(t *testing.T) {
 	}
 	c.waitOnline()
 	m.remount()
-	c.sh("cd %s && rm -r a/empty a/g c && sync -f .", m.dir)
+	c.Sh("cd %s && rm -r a/empty a/g c && sync -f .", m.dir)
 	c.awaitLost(0)
 }
 
@@ -74,7 +75,7 @@ func TestLostFragments(t *testing.T) {
 	c.resolveLost("latest-mtime", "/created", "force")
 	c.resolveLost("latest-mtime", "/empty", "force")
 	m.wantContent("", "created", "empty")
-	c.sh("cd %s && rm f g && sync -f .", m.dir)
+	c.Sh("cd %s && rm f g && sync -f .", m.dir)
 	c.awaitLost(0)
 }
 
@@ -83,9 +84,9 @@ func TestLostDuringRebuild(t *testing.T) {
 	t.Parallel()
 	c := start(t, dispersed3)
 	m := c.mount("")
-	c.sh("cd %s && mkdir d && echo old | tee d/f >d/g && sync -f .", m.dir)
+	c.Sh("cd %s && mkdir d && echo old | tee d/f >d/g && sync -f .", m.dir)
 	m.umount()
-	c.waitFor(time.Minute, c.unclean)
+	c.WaitFor(time.Minute, c.unclean)
 	c.mustRebuild(1, c.bricks[1]+"new")
 	c.waitOnline()
 	c.killDisk(0)
@@ -117,19 +118,19 @@ func TestLostShards(t *testing.T) {
 	c.loseDisk(fmt.Sprintf(write+" && "+write, "image", 2, "other", 2)+" && : >empty",
 		fmt.Sprintf(write+" && "+write, "image", 1, "other", 2)+" && echo new | tee empty >created")
 	// Its new size had not yet been recorded.
-	c.sh("setfattr -n %s -v 0x%064d %s/empty", fop.ShardSizeXattr, 0, c.bricks[2])
+	c.Sh("setfattr -n %s -v 0x%064d %s/empty", fop.ShardSizeXattr, 0, c.bricks[2])
 	c.replaceLostDisk(0, "replace-brick")
 	m := c.awaitLost(4)
 	m.wantEIO("", "image", "other", "empty", "created")
-	c.sh("cd %s && rm empty created && sync -f .", m.dir)
+	c.Sh("cd %s && rm empty created && sync -f .", m.dir)
 	c.awaitLost(2)
 	c.awaitDoctor(`.1" (part of "/image")`, "lost with a disk")
-	if out := c.must("volume", "heal", "v", "info", "split-brain"); !strings.Contains(out, `.2 (part of "/other")`) {
+	if out := c.Must("volume", "heal", "v", "info", "split-brain"); !strings.Contains(out, `.2 (part of "/other")`) {
 		t.Errorf("heal info does not name the file:\n%s", out)
 	}
 	survivor := c.brickNames()[1]
 	c.wantUnresolved("part of a sharded file", "source-brick", survivor)
-	c.sh("rm %s && sync -f %s", m.path("other"), m.dir)
+	c.Sh("rm %s && sync -f %s", m.path("other"), m.dir)
 	c.awaitLost(1)
 	c.resolveLost("source-brick", survivor, "force")
 	m.wantContent(strings.Repeat("\x00", 8<<20)+"data\n", "image")
@@ -143,14 +144,14 @@ func TestLostFileDoesNotMigrate(t *testing.T) {
 	c.loseDisk("true", "echo new >f && echo new >g")
 	c.replaceLostDisk(0, "replace-brick")
 	m, b := c.awaitLost(2), c.brickNames()
-	c.must("volume", "add-brick", "v", b[0]+"more", b[1]+"more", b[2]+"more", "force")
-	c.waitFor(time.Minute, func() error { // refused until the new bricks have joined
-		_, err := c.try("volume", "remove-brick", "v", b[0], b[1], b[2], "start")
+	c.Must("volume", "add-brick", "v", b[0]+"more", b[1]+"more", b[2]+"more", "force")
+	c.WaitFor(time.Minute, func() error { // refused until the new bricks have joined
+		_, err := c.Try("volume", "remove-brick", "v", b[0], b[1], b[2], "start")
 		return err
 	})
-	c.waitFor(time.Minute, func() error {
+	c.WaitFor(time.Minute, func() error {
 		time.Sleep(300 * time.Millisecond)
-		out, _ := c.try("volume", "remove-brick", "v", b[0], b[1], b[2], "status", "--xml")
+		out, _ := c.Try("volume", "remove-brick", "v", b[0], b[1], b[2], "status", "--xml")
 		if !strings.Contains(out, "<failures>2<") {
 			return fmt.Errorf("want two failures:\n%s", out)
 		}
@@ -166,39 +167,39 @@ func TestTwoLostDisks(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
 	m := c.mount("")
-	c.sh("echo old >%s && sync %[1]s", m.path("f"))
+	c.Sh("echo old >%s && sync %[1]s", m.path("f"))
 	m.umount()
-	c.waitFor(time.Minute, c.unclean)
+	c.WaitFor(time.Minute, c.unclean)
 	dead := c.brickNames()[:2]
 	c.killDisk(0)
 	c.killDisk(1)
 	both := strings.Join(dead, ",")
 	c.awaitDoctor("all files of the set count as affected", "volume set v user.lose-changes '"+both+"'")
-	c.must("volume", "set", "v", "user.lose-changes", both)
+	c.Must("volume", "set", "v", "user.lose-changes", both)
 	for _, brick := range dead {
-		c.must("volume", "reset-brick", "v", brick, "start")
-		c.must("volume", "reset-brick", "v", brick, brick, "commit", "force")
+		c.Must("volume", "reset-brick", "v", brick, "start")
+		c.Must("volume", "reset-brick", "v", brick, brick, "commit", "force")
 	}
 	c.awaitLost(1).wantEIO("", "f")
-	c.must("volume", "heal", "v", "split-brain", "source-brick", c.brickNames()[2])
+	c.Must("volume", "heal", "v", "split-brain", "source-brick", c.brickNames()[2])
 	c.awaitLost(0).wantContent("old\n", "f")
-	c.sh("grep old %s/f && grep old %s/f", c.bricks[0], c.bricks[1])
+	c.Sh("grep old %s/f && grep old %s/f", c.bricks[0], c.bricks[1])
 }
 
 // loseDisk runs one script on a mount with all bricks, and another without brick 1. Then brick 0 loses its disk.
 func (c *cluster) loseDisk(before, missed string) {
 	m := c.mount("")
-	c.sh("cd %s && %s && sync -f .", m.dir, before)
+	c.Sh("cd %s && %s && sync -f .", m.dir, before)
 	m.remount()
-	c.waitFor(time.Minute, c.unclean)
+	c.WaitFor(time.Minute, c.unclean)
 	pid := c.pid(0)
 	release := c.hold(1)
-	c.sh("cd %s && %s && sync -f .", m.dir, missed)
+	c.Sh("cd %s && %s && sync -f .", m.dir, missed)
 	m.umount()
-	c.killAll(pid)
-	c.sh("rm -rf %s", c.bricks[0])
+	gofsd.Kill(pid)
+	c.Sh("rm -rf %s", c.bricks[0])
 	release()
-	c.waitFor(time.Minute, func() error {
+	c.WaitFor(time.Minute, func() error {
 		if s := c.status(); s[0].Online || !s[1].Online || !ours(s[1].Pid) {
 			return fmt.Errorf("the bricks are %+v", s)
 		}
@@ -209,8 +210,8 @@ func (c *cluster) loseDisk(before, missed string) {
 // killDisk takes a brick's directory away, and ends its process.
 func (c *cluster) killDisk(i int) {
 	pid := c.pid(i)
-	c.sh("mv %s %[1]s.dead", c.bricks[i])
-	c.killAll(pid)
+	c.Sh("mv %s %[1]s.dead", c.bricks[i])
+	gofsd.Kill(pid)
 }
 
 // replaceLostDisk gives brick i an empty directory, with the consent that the refusal asks for.
@@ -222,26 +223,26 @@ func (c *cluster) replaceLostDisk(i int, command string) {
 		words = append(words[:4], c.brickNames()[i], "commit", "force")
 	}
 	consent := "volume set v user.lose-changes " + dead
-	if out, err := c.try(words...); err == nil || !strings.Contains(out, consent) {
-		c.t.Fatalf("without consent: %v: %s", err, out)
+	if out, err := c.Try(words...); err == nil || !strings.Contains(out, consent) {
+		c.T.Fatalf("without consent: %v: %s", err, out)
 	}
 	c.awaitDoctor("do not discard", `including "/`, consent)
-	c.must(strings.Fields(consent)...)
-	c.must(words...)
+	c.Must(strings.Fields(consent)...)
+	c.Must(words...)
 	if command == "reset-brick" {
-		c.must("volume", command, "v", dead, dead, "commit")
+		c.Must("volume", command, "v", dead, dead, "commit")
 	}
 	c.waitOnline()
 }
 
 // awaitLost heals until nothing but n entries in split-brain are left on each brick, and returns a new mount.
 func (c *cluster) awaitLost(n int) *mounted {
-	c.t.Helper()
-	c.must("volume", "heal", "v", "enable")
-	c.waitFor(time.Minute, func() error {
+	c.T.Helper()
+	c.Must("volume", "heal", "v", "enable")
+	c.WaitFor(time.Minute, func() error {
 		time.Sleep(300 * time.Millisecond)
-		c.try("volume", "heal", "v") // refused until the heal daemon runs
-		out, _ := c.try("volume", "heal", "v", "info")
+		c.Try("volume", "heal", "v") // refused until the heal daemon runs
+		out, _ := c.Try("volume", "heal", "v", "info")
 		if strings.Count(out, fmt.Sprintf("Number of entries: %d\n", n)) != len(c.bricks) ||
 			strings.Count(out, "Is in split-brain") != n*len(c.bricks) {
 			return fmt.Errorf("want %d entries in split-brain:\n%s", n, out)
@@ -253,9 +254,9 @@ func (c *cluster) awaitLost(n int) *mounted {
 
 // awaitDoctor waits until doctor's report has all these texts.
 func (c *cluster) awaitDoctor(texts ...string) {
-	c.t.Helper()
-	c.waitFor(time.Minute, func() error {
-		out, _ := c.try("doctor") // it fails if it finds problems
+	c.T.Helper()
+	c.WaitFor(time.Minute, func() error {
+		out, _ := c.Try("doctor") // it fails if it finds problems
 		for _, text := range texts {
 			if !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
 				return fmt.Errorf("doctor does not say %q:\n%s", text, out)
@@ -267,41 +268,41 @@ func (c *cluster) awaitDoctor(texts ...string) {
 
 // resolveLost runs a split-brain command, again if the heal daemon happens to be looking at the file.
 func (c *cluster) resolveLost(words ...string) {
-	c.t.Helper()
-	c.waitFor(time.Minute, func() error {
-		_, err := c.try(append([]string{"volume", "heal", "v", "split-brain"}, words...)...)
+	c.T.Helper()
+	c.WaitFor(time.Minute, func() error {
+		_, err := c.Try(append([]string{"volume", "heal", "v", "split-brain"}, words...)...)
 		return err
 	})
 }
 
 func (c *cluster) wantUnresolved(why string, words ...string) {
-	c.t.Helper()
-	out, err := c.try(append([]string{"volume", "heal", "v", "split-brain"}, words...)...)
+	c.T.Helper()
+	out, err := c.Try(append([]string{"volume", "heal", "v", "split-brain"}, words...)...)
 	if err == nil || !strings.Contains(out, why) {
-		c.t.Errorf("%v: %v: %s", words, err, out)
+		c.T.Errorf("%v: %v: %s", words, err, out)
 	}
 }
 
 func (m *mounted) wantEIO(dir string, names ...string) {
-	m.c.t.Helper()
+	m.c.T.Helper()
 	for _, name := range names {
 		if got, err := os.ReadFile(m.path(dir + name)); !errors.Is(err, syscall.EIO) {
-			m.c.t.Errorf("%s%s has lost changes, but reads as %.20q, %v", dir, name, got, err)
+			m.c.T.Errorf("%s%s has lost changes, but reads as %.20q, %v", dir, name, got, err)
 		}
 		if st, err := os.Stat(m.path(dir + name)); err == nil && st.Size() == 0 {
-			m.c.t.Errorf("%s%s looks empty, so tar would archive it without reading it", dir, name)
+			m.c.T.Errorf("%s%s looks empty, so tar would archive it without reading it", dir, name)
 		}
 	}
 }
 
 // wantContent waits out errors, which the mount may remember for a moment, but no wrong bytes.
 func (m *mounted) wantContent(want string, names ...string) {
-	m.c.t.Helper()
+	m.c.T.Helper()
 	for _, name := range names {
-		m.c.waitFor(time.Minute, func() error {
+		m.c.WaitFor(time.Minute, func() error {
 			got, err := os.ReadFile(m.path(name))
 			if err == nil && string(got) != want {
-				m.c.t.Errorf("%s has %.20q", name, got)
+				m.c.T.Errorf("%s has %.20q", name, got)
 			}
 			return err
 		})

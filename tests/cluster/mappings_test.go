@@ -27,7 +27,7 @@ func TestMappingsOnTwoMounts(t *testing.T) {
 // checkUnlockDeliversPages changes a mapped record under a lock, while another range is locked on the same machine.
 func checkUnlockDeliversPages(t *testing.T, a, b *mounted, grows bool) {
 	name := fmt.Sprint("records-", grows)
-	a.c.sh("truncate -s 8k %s", a.path(name))
+	a.c.Sh("truncate -s 8k %s", a.path(name))
 	open := func(m *mounted) int {
 		fd, err := unix.Open(m.path(name), unix.O_RDWR|unix.O_CLOEXEC, 0)
 		if err != nil {

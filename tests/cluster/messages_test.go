@@ -13,9 +13,9 @@ var calls = regexp.MustCompile(`(?m) ([0-9]+) +([A-Z]+)$`)
 
 // asked returns how often the bricks were asked for what since the last call.
 func (c *cluster) asked() map[string]int {
-	c.t.Helper()
+	c.T.Helper()
 	n := map[string]int{}
-	for _, m := range calls.FindAllStringSubmatch(c.must("volume", "profile", c.vol, "info", "incremental"), -1) {
+	for _, m := range calls.FindAllStringSubmatch(c.Must("volume", "profile", c.vol, "info", "incremental"), -1) {
 		times, _ := strconv.Atoi(m[1])
 		n[m[2]] += times
 	}
@@ -31,10 +31,10 @@ func TestSecondLookIsFree(t *testing.T) {
 	const always = "attribute-timeout=0,entry-timeout=0,negative-timeout=0"
 	c := start(t, arbiter)
 	m, other := c.mount(always), c.mount(always)
-	c.sh(`cd %s && for d in 1 2 3; do mkdir $d && for f in $(seq 50); do echo text $f >$d/$f; done; done`, m.dir)
-	c.must("volume", "profile", c.vol, "start")
+	c.Sh(`cd %s && for d in 1 2 3; do mkdir $d && for f in $(seq 50); do echo text $f >$d/$f; done; done`, m.dir)
+	c.Must("volume", "profile", c.vol, "start")
 	look := func() string {
-		return c.sh(`cd %s && ls -lR && find . -type f -newer 1/1 && grep -r 'text 7$' . && test ! -e 1/missing`, m.dir)
+		return c.Sh(`cd %s && ls -lR && find . -type f -newer 1/1 && grep -r 'text 7$' . && test ! -e 1/missing`, m.dir)
 	}
 	lookIsFree := func() error {
 		look()
@@ -45,12 +45,12 @@ func TestSecondLookIsFree(t *testing.T) {
 		}
 		return nil
 	}
-	c.waitFor(20*time.Second, lookIsFree) // until the locks are given up under which the tree was made
-	c.must("volume", "reset-brick", c.vol, c.brickNames()[1], "start")
-	c.sh(`echo missed >%s/1/9`, other.dir)
-	c.waitFor(20*time.Second, lookIsFree)
-	c.sh(`echo 'other text 7' >%s/2/5 && rm %[1]s/3/9`, other.dir)
-	if out := c.sh(`cd %s && grep -r 'text 7$' . | sort && ls 3 | wc -l`, m.dir); out !=
+	c.WaitFor(20*time.Second, lookIsFree) // until the locks are given up under which the tree was made
+	c.Must("volume", "reset-brick", c.vol, c.brickNames()[1], "start")
+	c.Sh(`echo missed >%s/1/9`, other.dir)
+	c.WaitFor(20*time.Second, lookIsFree)
+	c.Sh(`echo 'other text 7' >%s/2/5 && rm %[1]s/3/9`, other.dir)
+	if out := c.Sh(`cd %s && grep -r 'text 7$' . | sort && ls 3 | wc -l`, m.dir); out !=
 		"./1/7:text 7\n./2/5:other text 7\n./2/7:text 7\n./3/7:text 7\n49\n" {
 		t.Errorf("after another mount's changes: %s", out)
 	}
@@ -60,17 +60,17 @@ func TestSecondLookIsFree(t *testing.T) {
 func TestSyncMounts(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
-	c.must("volume", "profile", c.vol, "start")
+	c.Must("volume", "profile", c.vol, "start")
 	names := []string{"mkdir d", ": >d/f", "ln d/f d/g", "ln -s f d/s", "mkfifo d/p", "mv d/g h", "rm h", "rm -r d"}
 	for _, m := range []struct {
 		option, fop string
 		commands    []string
 	}{{"dirsync", "FSYNCDIR", names}, {"sync", "FSYNCDIR", names}, {"sync", "FSYNC", []string{"echo x >w"}}} {
 		dir := c.mount(m.option).dir
-		c.sh("findmnt -no OPTIONS %s | grep -w %s", dir, m.option)
+		c.Sh("findmnt -no OPTIONS %s | grep -w %s", dir, m.option)
 		for _, command := range m.commands {
 			c.asked()
-			if c.sh("cd %s && %s", dir, command); c.asked()[m.fop] < 2 {
+			if c.Sh("cd %s && %s", dir, command); c.asked()[m.fop] < 2 {
 				t.Errorf("-o %s: no %s on a quorum after %q", m.option, m.fop, command)
 			}
 		}

@@ -71,10 +71,7 @@ func TestModel(t *testing.T) {
 			t.Logf("seed %d, %d operations in %v", s, g.step+1, time.Since(begin).Round(time.Millisecond))
 			g.finish()
 			if t.Failed() {
-				if *keepLogs != "" {
-					os.WriteFile(filepath.Join(*keepLogs, strings.ReplaceAll(t.Name(), "/", "-")),
-						[]byte(strings.Join(g.log, "\n")), 0o644)
-				}
+				c.Keep("operations", strings.Join(g.log, "\n"))
 				t.Fatalf("to do it again: go test ./tests/cluster -run '%s' -seed %d; last operations:\n%s", t.Name(),
 					s, strings.Join(g.log[max(0, len(g.log)-30):], "\n"))
 			}

@@ -12,7 +12,7 @@ func TestNoInodes(t *testing.T) {
 	c := start(t, replica3)
 	m := c.mount("")
 	for _, d := range c.disks {
-		c.sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; n=$(stat -f -c %%d .); seq $((n-200)) | xargs touch", d)
+		c.Sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; n=$(stat -f -c %%d .); seq $((n-200)) | xargs touch", d)
 	}
 	made := 0
 	for ; made < 2000 && os.WriteFile(m.path(fmt.Sprint("f", made)), []byte("data"), 0o644) == nil; made++ {
@@ -28,13 +28,13 @@ func TestOneSetWithoutInodes(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{words: "replica 2", bricks: 4, set: 2})
 	m := c.mount("")
-	c.sh("cd %s && mkdir old && cd old && seq 10 | xargs touch", m.dir)
+	c.Sh("cd %s && mkdir old && cd old && seq 10 | xargs touch", m.dir)
 	m.umount()
 	for _, d := range c.disks[2:] {
-		c.sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; "+
+		c.Sh("xfs_growfs -m 1 %s; mkdir %[1]s/o; cd %[1]s/o; "+
 			"seq $(stat -f -c %%d .) | xargs touch 2>/dev/null; true", d)
 	}
-	c.sh("cd %s && for i in $(seq 20); do touch old/f$i && mkdir old/d$i && touch old/d$i/f || exit; done",
+	c.Sh("cd %s && for i in $(seq 20); do touch old/f$i && mkdir old/d$i && touch old/d$i/f || exit; done",
 		c.mount("").dir)
-	c.sh("test $(find %s/old -type f -size 0 | wc -l) = 50", c.mount("").dir)
+	c.Sh("test $(find %s/old -type f -size 0 | wc -l) = 50", c.mount("").dir)
 }

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // Options act on a running mount, on running bricks, or from the bricks' next start.
@@ -17,12 +19,12 @@ func TestOptionsAct(t *testing.T) {
 	m := c.mount("")
 	t.Run("read-only", func(t *testing.T) { readOnly(t, c, m) })
 	t.Run("client-log-level", func(t *testing.T) {
-		log := c.dir + "/log/m0.log"
-		c.must("volume", "set", c.vol, "diagnostics.client-log-level", "ERROR")
+		log := c.Dir + "/log/m0.log"
+		c.Must("volume", "set", c.vol, "diagnostics.client-log-level", "ERROR")
 		// Told before the level is taken over, or not at all.
 		quiet := func() error {
 			before, _ := os.ReadFile(log)
-			c.must("volume", "set", c.vol, "user.note", fmt.Sprint(len(before)), "cluster.read-hash-mode",
+			c.Must("volume", "set", c.vol, "user.note", fmt.Sprint(len(before)), "cluster.read-hash-mode",
 				fmt.Sprint(len(before)%3))
 			time.Sleep(300 * time.Millisecond)
 			if after, _ := os.ReadFile(log); len(after) != len(before) {
@@ -30,16 +32,16 @@ func TestOptionsAct(t *testing.T) {
 			}
 			return nil
 		}
-		c.waitFor(10*time.Second, quiet)
-		c.must("volume", "reset", c.vol, "diagnostics.client-log-level")
-		c.waitFor(5*time.Second, func() error { return hasLine(log, "the volume has changed") })
+		c.WaitFor(10*time.Second, quiet)
+		c.Must("volume", "reset", c.vol, "diagnostics.client-log-level")
+		c.WaitFor(5*time.Second, func() error { return hasLine(log, "the volume has changed") })
 	})
 	t.Run("owner", func(t *testing.T) {
-		c.must("volume", "set", c.vol, "storage.owner-uid", "107", "storage.owner-gid", "36")
-		c.must("volume", "stop", c.vol)
-		c.must("volume", "start", c.vol)
+		c.Must("volume", "set", c.vol, "storage.owner-uid", "107", "storage.owner-gid", "36")
+		c.Must("volume", "stop", c.vol)
+		c.Must("volume", "start", c.vol)
 		c.waitOnline()
-		c.waitFor(20*time.Second, func() error {
+		c.WaitFor(20*time.Second, func() error {
 			var st syscall.Stat_t
 			if err := syscall.Stat(m.dir, &st); err != nil || st.Uid != 107 || st.Gid != 36 {
 				return fmt.Errorf("the root belongs to %d:%d, %v", st.Uid, st.Gid, err)
@@ -48,22 +50,23 @@ func TestOptionsAct(t *testing.T) {
 		})
 	})
 	t.Run("auth.reject", func(t *testing.T) {
-		c.must("volume", "set", c.vol, "auth.reject", "127.*")
-		out, err := shell(30*time.Second, "mkdir %s/r && %s mount -o log-file=%s/log/r.log %s:/%s %s/r", c.dir, gofs,
-			c.dir, c.addr, c.vol, c.dir)
+		c.Must("volume", "set", c.vol, "auth.reject", "127.*")
+		out, err := gofsd.Shell(30*time.Second, "mkdir %s/r && %s mount -o log-file=%s/log/r.log %s:/%s %s/r", c.Dir,
+			gofs,
+			c.Dir, c.Addr, c.vol, c.Dir)
 		if err == nil {
-			syscall.Unmount(c.dir+"/r", syscall.MNT_DETACH)
+			syscall.Unmount(c.Dir+"/r", syscall.MNT_DETACH)
 			t.Errorf("a client that auth.reject names can mount: %s", out)
 		}
 		// Nor can a client go on that is connected.
-		c.waitFor(10*time.Second, func() error {
+		c.WaitFor(10*time.Second, func() error {
 			if err := os.WriteFile(m.path("refused"), nil, 0o644); err == nil {
 				return errors.New("a client that auth.reject names can write")
 			}
 			return nil
 		})
-		c.must("volume", "reset", c.vol, "auth.reject")
-		c.waitFor(20*time.Second, func() error { return os.WriteFile(m.path("allowed"), nil, 0o644) })
+		c.Must("volume", "reset", c.vol, "auth.reject")
+		c.WaitFor(20*time.Second, func() error { return os.WriteFile(m.path("allowed"), nil, 0o644) })
 	})
 }
 
@@ -78,7 +81,7 @@ func readOnly(t *testing.T, c *cluster, m *mounted) {
 		t.Fatal(err)
 	}
 	is := func(want error, what string, do func() error) {
-		c.waitFor(5*time.Second, func() error {
+		c.WaitFor(5*time.Second, func() error {
 			if err := do(); !errors.Is(err, want) {
 				return fmt.Errorf("%s: %v, want %v", what, err, want)
 			}
@@ -92,14 +95,14 @@ func readOnly(t *testing.T, c *cluster, m *mounted) {
 		return f.Sync()
 	}
 	touch := func() error { return os.WriteFile(m.path("new"), nil, 0o644) }
-	c.must("volume", "set", c.vol, "features.read-only", "on")
+	c.Must("volume", "set", c.vol, "features.read-only", "on")
 	is(syscall.EROFS, "create", touch)
 	is(syscall.EROFS, "write to an open file", write)
 	is(syscall.EROFS, "unlink", func() error { return os.Remove(m.path("open")) })
 	if text, err := os.ReadFile(m.path("open")); err != nil || !strings.HasPrefix(string(text), "before") {
 		t.Errorf("read %q, %v", text, err)
 	}
-	c.must("volume", "reset", c.vol, "features.read-only")
+	c.Must("volume", "reset", c.vol, "features.read-only")
 	is(nil, "create", touch)
 	is(nil, "write to an open file", write)
 }

@@ -29,7 +29,7 @@ func TestPosix(t *testing.T) {
 				if name == "FstatDeleted" && lay.redundancy > 0 {
 					// It wants st_blocks to stay the same, but write-back can only estimate what fragments will occupy.
 					plain := start(t, lay)
-					plain.must("volume", "set", "v", "performance.write-behind", "off")
+					plain.Must("volume", "set", "v", "performance.write-behind", "off")
 					dir = plain.mount("").path(name)
 				}
 				if err := os.Mkdir(dir, 0o755); err != nil {

@@ -17,7 +17,7 @@ import (
 // cutPower takes the power from bricks and mounts at the same moment: all that is not on the disks is lost. Then it
 // mounts the disks again. The daemon would start the bricks, so it is frozen until restore is called.
 func (c *cluster) cutPower(mounts []*mounted, is ...int) (restore func()) {
-	c.t.Helper()
+	c.T.Helper()
 	var pids []int
 	for _, m := range mounts {
 		pids = append(pids, m.supervisor, m.pid)
@@ -25,38 +25,38 @@ func (c *cluster) cutPower(mounts []*mounted, is ...int) (restore func()) {
 	for _, i := range is {
 		pids = append(pids, c.pid(i))
 	}
-	c.daemon.Process.Signal(syscall.SIGSTOP)
+	c.Freeze()
 	for _, pid := range pids {
 		syscall.Kill(pid, syscall.SIGSTOP) // so that it does not see the others end
 	}
 	for _, i := range is {
-		c.sh("xfs_io -x -c shutdown %s", c.disks[i]) // without writing the log
+		c.Sh("xfs_io -x -c shutdown %s", c.disks[i]) // without writing the log
 	}
 	for _, pid := range pids {
 		syscall.Kill(pid, syscall.SIGKILL)
 	}
 	for _, pid := range pids {
-		c.waitFor(10*time.Second, func() error { return alive(pid) })
+		c.WaitFor(10*time.Second, func() error { return alive(pid) })
 	}
 	for _, m := range mounts {
 		m.end()
 	}
 	for _, i := range is {
 		// A process whose first thread has ended may have others that still have files open.
-		c.waitFor(10*time.Second, func() error { return syscall.Unmount(c.disks[i], 0) })
-		c.sh("mount -o loop,noatime,discard /dev/shm/%s-%d.img %s", filepath.Base(c.dir), i, c.disks[i])
+		c.WaitFor(10*time.Second, func() error { return syscall.Unmount(c.disks[i], 0) })
+		c.Sh("mount -o loop,noatime,discard /dev/shm/%s-%d.img %s", filepath.Base(c.Dir), i, c.disks[i])
 	}
-	return func() { c.daemon.Process.Signal(syscall.SIGCONT) }
+	return func() { c.Thaw() }
 }
 
 // logged returns the lines of logs that contain a text.
 func (c *cluster) logged(log, text string) (lines []string) {
-	c.t.Helper()
-	files, _ := filepath.Glob(c.dir + "/log/" + log)
+	c.T.Helper()
+	files, _ := filepath.Glob(c.Dir + "/log/" + log)
 	for _, f := range files {
 		all, err := os.ReadFile(f)
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		for line := range strings.Lines(string(all)) {
 			if strings.Contains(line, text) {
@@ -124,7 +124,7 @@ func TestPowerLoss(t *testing.T) {
 					t.Errorf("%s is there again: %v", name, err)
 				}
 			}
-			c.waitFor(30*time.Second, c.unclean)
+			c.WaitFor(30*time.Second, c.unclean)
 			if got := c.logged("heald.log", "is confirmed"); len(got) != 1 {
 				t.Errorf("confirmed: %q", got)
 			}
@@ -144,9 +144,9 @@ func TestJournalWithoutData(t *testing.T) {
 			lay := replica3
 			lay.heals = true
 			c := start(t, lay)
-			c.must("volume", "set", "v", "cluster.post-op-delay-secs", "5") // no sync before the power fails
+			c.Must("volume", "set", "v", "cluster.post-op-delay-secs", "5") // no sync before the power fails
 			m, data := c.mount(""), rubbish(1, 4096)
-			c.sh("mkdir %s/d", m.dir)
+			c.Sh("mkdir %s/d", m.dir)
 			const files = 100
 			for i := range files {
 				if err := os.WriteFile(m.path(fmt.Sprint("d/", i)), data, 0o644); err != nil {
@@ -154,18 +154,18 @@ func TestJournalWithoutData(t *testing.T) {
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
-			c.sh("ls %s/d && touch %s/x && sync %[2]s/x", m.dir, c.disks[0]) // writes the log, but not their data
+			c.Sh("ls %s/d && touch %s/x && sync %[2]s/x", m.dir, c.disks[0]) // writes the log, but not their data
 			var dying []*mounted
 			if client == "dies" {
 				dying = append(dying, m)
 			}
 			restore := c.cutPower(dying, 0)
-			if c.sh("find %s/d -type f -empty", c.bricks[0]) == "" {
+			if c.Sh("find %s/d -type f -empty", c.bricks[0]) == "" {
 				t.Error("the brick has lost no data, so the test shows nothing")
 			}
 			restore()
 			c.waitOnline()
-			c.waitFor(time.Minute, c.unclean)
+			c.WaitFor(time.Minute, c.unclean)
 			for i := range files {
 				sameContent(t, fmt.Sprint(c.bricks[0], "/d/", i), data)
 			}
@@ -192,7 +192,7 @@ func TestAllLosePower(t *testing.T) {
 	c.cutPower([]*mounted{m}, 0, 1, 2)()
 	c.waitOnline()
 	m = c.mount("")
-	c.waitFor(20*time.Second, func() error {
+	c.WaitFor(20*time.Second, func() error {
 		got, err := readAll(m.path("synced"))
 		if err == nil && string(got) != "synced" {
 			t.Fatalf("what was synced says %q", got)
@@ -202,10 +202,10 @@ func TestAllLosePower(t *testing.T) {
 	if err := os.WriteFile(m.path("after"), []byte("after"), 0o644); err != nil {
 		t.Error(err)
 	}
-	c.waitFor(30*time.Second, func() error {
+	c.WaitFor(30*time.Second, func() error {
 		// No brick is blamed. An inode that is only dirty, and was in use when the healer came by, is looked at again
 		// after cluster.heal-timeout, or now.
-		if _, err := c.try("volume", "heal", c.vol); err != nil {
+		if _, err := c.Try("volume", "heal", c.vol); err != nil {
 			return err
 		}
 		return c.unclean()
@@ -229,11 +229,11 @@ func TestSyncWhereCloseWaits(t *testing.T) {
 		{"subtype=glusterfs", "echo text >tmp && mv tmp f", "grep text f && ! test -e tmp"},
 	} {
 		m := c.mount(test.options)
-		c.sh("mkdir %s/%d && cd %[1]s/%[2]d && sync .. . && %s && sync -f .", m.dir, i, test.work)
+		c.Sh("mkdir %s/%d && cd %[1]s/%[2]d && sync .. . && %s && sync -f .", m.dir, i, test.work)
 		c.cutPower([]*mounted{m}, 0, 1, 2)()
 		c.waitOnline()
 		for _, brick := range c.bricks {
-			c.sh("cd %s/%d && %s", brick, i, test.check)
+			c.Sh("cd %s/%d && %s", brick, i, test.check)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func TestPowerLossWithoutHealing(t *testing.T) {
 	c.cutPower([]*mounted{m}, 1)()
 	c.waitOnline()
 	m = c.mount("")
-	c.waitFor(15*time.Second, func() error {
+	c.WaitFor(15*time.Second, func() error {
 		if why := c.reason(1); why != "" {
 			return fmt.Errorf("%s", why)
 		}
@@ -273,7 +273,7 @@ func TestPowerLossWithoutHealing(t *testing.T) {
 func TestPowerLossWithoutHealer(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
-	pids := gofsd.Running(c.dir + "/run/vols/heald/heald.pid")
+	pids := gofsd.Running(c.Dir + "/run/vols/heald/heald.pid")
 	if len(pids) != 1 || !ours(pids[0]) {
 		t.Fatalf("the heal daemon's processes: %v", pids)
 	}
@@ -285,8 +285,8 @@ func TestPowerLossWithoutHealer(t *testing.T) {
 	if why := c.reason(1); !strings.Contains(why, "lost power") {
 		t.Errorf("volume status says %q", why)
 	}
-	c.must("volume", "set", "v", "user.lose-changes", c.brickNames()[1])
-	c.waitFor(50*time.Second, func() error {
+	c.Must("volume", "set", "v", "user.lose-changes", c.brickNames()[1])
+	c.WaitFor(50*time.Second, func() error {
 		if why := c.reason(1); why != "" {
 			return fmt.Errorf("%s", why)
 		}
@@ -299,15 +299,15 @@ func TestPowerLossWithoutHealer(t *testing.T) {
 
 // reason is why brick i admits no clients, as volume status shows it; "": it does.
 func (c *cluster) reason(i int) string {
-	c.t.Helper()
+	c.T.Helper()
 	return c.status()[i].Reason
 }
 
 // mountForBlackout mounts the volume so that only a program's fsync, or the test, makes changes durable.
 func (c *cluster) mountForBlackout() *mounted {
-	c.t.Helper()
-	c.must("volume", "set", c.vol, "cluster.post-op-delay-secs", "600")
-	c.must("volume", "set", c.vol, "performance.write-behind", "off")
+	c.T.Helper()
+	c.Must("volume", "set", c.vol, "cluster.post-op-delay-secs", "600")
+	c.Must("volume", "set", c.vol, "performance.write-behind", "off")
 	return c.mount("")
 }
 
@@ -320,9 +320,9 @@ func TestBlackoutOfASet(t *testing.T) {
 			lay.heals = true
 			c := start(t, lay)
 			m := c.mountForBlackout()
-			c.sh("cd %s && mkdir d0 d1 d2 d3 && echo synced >d0/f && sync d0/f", m.dir)
+			c.Sh("cd %s && mkdir d0 d1 d2 d3 && echo synced >d0/f && sync d0/f", m.dir)
 			for i, disk := range c.disks {
-				c.sh("cd %s && mv d%d/f d%d/f && sync -f %s", m.dir, i, i+1, disk)
+				c.Sh("cd %s && mv d%d/f d%d/f && sync -f %s", m.dir, i, i+1, disk)
 			}
 			restore := c.cutPower([]*mounted{m}, 0, 1, 2)
 			for i, brick := range c.bricks {
@@ -333,15 +333,15 @@ func TestBlackoutOfASet(t *testing.T) {
 			restore()
 			c.waitOnline()
 			m = c.mount("")
-			c.waitFor(20*time.Second, func() error {
-				got, err := shell(time.Minute, "cat %s/d?/f", m.dir)
+			c.WaitFor(20*time.Second, func() error {
+				got, err := gofsd.Shell(time.Minute, "cat %s/d?/f", m.dir)
 				if err == nil && strings.TrimSpace(got) != "synced" {
 					t.Fatalf("the names of the file have %q", got)
 				}
 				return err
 			})
-			c.waitFor(30*time.Second, func() error {
-				c.try("volume", "heal", c.vol)
+			c.WaitFor(30*time.Second, func() error {
+				c.Try("volume", "heal", c.vol)
 				return c.unclean()
 			})
 		})
@@ -354,20 +354,20 @@ func TestBlackoutWithLateBricks(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
 	m := c.mountForBlackout()
-	c.sh("cd %s && echo synced >f && sync f", m.dir)
+	c.Sh("cd %s && echo synced >f && sync f", m.dir)
 	restore := c.cutPower([]*mounted{m}, 0, 1, 2)
-	c.sh("mv %[1]s %[1]s.late && mv %[2]s %[2]s.late", c.bricks[1], c.bricks[2])
+	c.Sh("mv %[1]s %[1]s.late && mv %[2]s %[2]s.late", c.bricks[1], c.bricks[2])
 	restore()
-	c.waitFor(30*time.Second, func() error {
+	c.WaitFor(30*time.Second, func() error {
 		if len(c.logged("heald.log", "too few bricks")) == 0 {
 			return errors.New("the heal daemon has not found the first brick alone")
 		}
 		return nil
 	})
 	time.Sleep(35 * time.Second)
-	c.sh("mv %[1]s.late %[1]s", c.bricks[1])
-	c.try("volume", "start", c.vol, "force") // it fails for the third brick
-	c.waitFor(2*time.Minute, func() error {
+	c.Sh("mv %[1]s.late %[1]s", c.bricks[1])
+	c.Try("volume", "start", c.vol, "force") // it fails for the third brick
+	c.WaitFor(2*time.Minute, func() error {
 		if len(c.logged("heald.log", "is confirmed")) == 0 {
 			return errors.New("no brick is confirmed")
 		}
@@ -388,9 +388,9 @@ func TestBlackoutOfSubvolumes(t *testing.T) {
 	const files = 12
 	c := start(t, plain3)
 	m := c.mountForBlackout()
-	c.sh("cd %s && for i in $(seq %d); do echo $i >f$i; mkdir d$i; echo $i >d$i/f; done; sync -f %s", m.dir, files,
+	c.Sh("cd %s && for i in $(seq %d); do echo $i >f$i; mkdir d$i; echo $i >d$i/f; done; sync -f %s", m.dir, files,
 		strings.Join(c.disks, " "))
-	c.sh("cd %s && for i in $(seq %d); do mv d$i e$i; mv f$i g$i; done; sync -f %s", m.dir, files, c.disks[0])
+	c.Sh("cd %s && for i in $(seq %d); do mv d$i e$i; mv f$i g$i; done; sync -f %s", m.dir, files, c.disks[0])
 	c.cutPower([]*mounted{m}, 0, 1, 2)()
 	c.waitOnline()
 	m = c.mount("")
@@ -414,10 +414,10 @@ func TestBlackoutAfterOverwrite(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
 	m := c.mountForBlackout()
-	c.sh("dd if=/dev/zero of=%s bs=4k count=1 status=none", m.path("f"))
+	c.Sh("dd if=/dev/zero of=%s bs=4k count=1 status=none", m.path("f"))
 	m.remount() // the lease ends, and its mark goes
-	c.sh("sync -f %s", strings.Join(c.disks, " "))
-	c.sh("dd if=/dev/urandom of=%s bs=4k count=1 oflag=direct conv=notrunc status=none", m.path("f"))
+	c.Sh("sync -f %s", strings.Join(c.disks, " "))
+	c.Sh("dd if=/dev/urandom of=%s bs=4k count=1 oflag=direct conv=notrunc status=none", m.path("f"))
 	defer c.cutPower([]*mounted{m}, 0, 1, 2)()
 	for i := range c.bricks {
 		if marks := c.dirty(i, "f"); marks[0] == 0 {

@@ -21,7 +21,7 @@ func TestSetUserID(t *testing.T) {
 		{"copy_range -s 0 -d 0 -l 100 source"},
 	} {
 		for _, mode := range []os.FileMode{0o777 | os.ModeSetuid | os.ModeSetgid, 0o767 | os.ModeSetgid} {
-			c.sh("cd %s && rm -f f && dd if=/dev/zero of=f bs=4096 count=2 2>&1 && cp f source", m.dir)
+			c.Sh("cd %s && rm -f f && dd if=/dev/zero of=f bs=4096 count=2 2>&1 && cp f source", m.dir)
 			if err := os.Chmod(m.path("f"), mode); err != nil {
 				t.Fatal(err)
 			}
@@ -85,7 +85,7 @@ func TestSetIDAsOnXFS(t *testing.T) {
 			setpriv --reuid 1234 --regid 1234 --groups $groups sh -c "$change" || exit
 			echo "$mode, in group $groups, $change: $(stat -c %%a f)"
 		done; done; done >%s/%s`
-	c.sh(script, c.disks[0], c.dir, "xfs")
-	c.sh(script, c.mount("acl").dir, c.dir, "gofs")
-	c.sh("cd %s && diff xfs gofs", c.dir)
+	c.Sh(script, c.disks[0], c.Dir, "xfs")
+	c.Sh(script, c.mount("acl").dir, c.Dir, "gofs")
+	c.Sh("cd %s && diff xfs gofs", c.Dir)
 }

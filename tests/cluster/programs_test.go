@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -56,7 +57,7 @@ func testPrograms(t *testing.T, lay layout) {
 		t.Fatal(err)
 	}
 	// A copy that is not changed meanwhile. Its history costs git's CPU time, but adds few files.
-	c.sh("git clone -q --no-local %[2]s \"$(git rev-parse --show-toplevel)\" %[1]s && git -C %[1]s config user.email "+
+	c.Sh("git clone -q --no-local %[2]s \"$(git rev-parse --show-toplevel)\" %[1]s && git -C %[1]s config user.email "+
 		"t@example.org && git -C %[1]s config user.name t", src, tier.Size("--depth 1", ""))
 	for _, p := range programs {
 		t.Run(p.name, func(t *testing.T) {
@@ -69,7 +70,7 @@ func testPrograms(t *testing.T, lay layout) {
 				t.Fatal(err)
 			}
 			begin := time.Now()
-			out, err := shell(10*time.Minute,
+			out, err := gofsd.Shell(10*time.Minute,
 				"export SRC=%s LOCAL=%s OUT=%s GIT_AUTHOR_NAME=t GIT_AUTHOR_EMAIL=t@example.org GIT_COMMITTER_NAME=t "+
 					"GIT_COMMITTER_EMAIL=t@example.org; cd $OUT\n%s", src, local, dir, p.script)
 			lines := strings.Split(strings.TrimSpace(out), "\n")

@@ -17,18 +17,19 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
 func (c *cluster) quota(words string) string {
-	c.t.Helper()
-	return c.must(append([]string{"volume", "quota", c.vol}, strings.Fields(words)...)...)
+	c.T.Helper()
+	return c.Must(append([]string{"volume", "quota", c.vol}, strings.Fields(words)...)...)
 }
 
 // awaitQuotaCounts waits until quota list agrees with a walk through the mount, for so many limits.
 func (c *cluster) awaitQuotaCounts(m *mounted, limits int) {
-	c.t.Helper()
-	c.waitFor(3*time.Minute, func() error {
+	c.T.Helper()
+	c.WaitFor(3*time.Minute, func() error {
 		var answer struct{ Result mgmt.Quotas }
 		out := c.quota("list --json")
 		if json.Unmarshal([]byte(out), &answer) != nil || len(answer.Result.Limits) != limits { // or it has warnings
@@ -50,17 +51,17 @@ func TestQuotaOutlastsManyLinks(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{words: "replica 2 arbiter 1", bricks: 3, set: 3, data: arbiter.data, before: func(c *cluster) {
 		for _, disk := range c.disks {
-			c.sh("umount %s && truncate -s 200M %[1]s.img && mkfs.ext4 -q -b 4096 %[1]s.img && "+
+			c.Sh("umount %s && truncate -s 200M %[1]s.img && mkfs.ext4 -q -b 4096 %[1]s.img && "+
 				"mount -o loop %[1]s.img %[1]s", disk)
 		}
 	}})
 	m := c.mount("")
-	c.sh("mkdir %s", m.path("d"))
+	c.Sh("mkdir %s", m.path("d"))
 	c.quota("enable")
 	c.quota("limit-usage /d 1MB")
-	c.sh(`set -e; cd %s; long=$(printf %%0240d 0); touch f; for i in $(seq 30); do ln f $long$i; done
+	c.Sh(`set -e; cd %s; long=$(printf %%0240d 0); touch f; for i in $(seq 30); do ln f $long$i; done
 		mv ${long}30 ${long}last; rm f $long? $long??; sync -f .`, m.path("d"))
-	out, err := shell(time.Minute, "cd %s; head -c 8M /dev/zero 2>&1 >$(echo *last)", c.mount("").path("d"))
+	out, err := gofsd.Shell(time.Minute, "cd %s; head -c 8M /dev/zero 2>&1 >$(echo *last)", c.mount("").path("d"))
 	if err == nil || !strings.Contains(out, "quota exceeded") {
 		t.Errorf("writing 8 MiB under a limit of 1 MiB: %v: %s", err, out)
 	}
@@ -72,15 +73,15 @@ func TestQuotaWithoutDaemon(t *testing.T) {
 	t.Parallel()
 	c := start(t, plain3)
 	m := c.mount("")
-	c.sh("mkdir %s && sync -f %[1]s", m.path("d"))
+	c.Sh("mkdir %s && sync -f %[1]s", m.path("d"))
 	c.pidSignal(m.pid, syscall.SIGSTOP)
 	c.quota("enable")
 	c.quota("limit-usage /d 1MB")
-	c.killDaemon()
+	c.KillDaemon()
 	c.pidSignal(m.pid, syscall.SIGCONT)
-	defer c.startDaemon()
-	c.waitFor(30*time.Second, func() error {
-		out, err := shell(time.Minute, "cd %s; rm -f f; truncate -s 2M f 2>&1", m.path("d"))
+	defer c.Start()
+	c.WaitFor(30*time.Second, func() error {
+		out, err := gofsd.Shell(time.Minute, "cd %s; rm -f f; truncate -s 2M f 2>&1", m.path("d"))
 		if err == nil || !strings.Contains(out, "quota exceeded") {
 			return fmt.Errorf("a file of 2 MiB under a limit of 1 MiB: %v: %s", err, out)
 		}
@@ -149,7 +150,7 @@ func TestQuotaLimits(t *testing.T) {
 		m := c.mount("outage-timeout=120")
 		run := func(script string) {
 			t.Helper()
-			c.sh(`set -e; cd %s; refused() { "$@" 2>&1 | grep -q "quota exceeded"; }; set -x; %s`, m.dir, script)
+			c.Sh(`set -e; cd %s; refused() { "$@" 2>&1 | grep -q "quota exceeded"; }; set -x; %s`, m.dir, script)
 		}
 		fill := func(name string, want int64) {
 			t.Helper()
@@ -162,8 +163,8 @@ func TestQuotaLimits(t *testing.T) {
 		c.quota("limit-usage /d 12MB")
 		c.quota("limit-usage /d/inner 2MB")
 		c.quota("limit-objects /d/inner 4")
-		c.waitFor(time.Minute, func() error { // until the mount has its new graph
-			_, err := shell(time.Minute, `df -m --output=size,used,avail %s/d | grep -E '12 +1 +11'`, m.dir)
+		c.WaitFor(time.Minute, func() error { // until the mount has its new graph
+			_, err := gofsd.Shell(time.Minute, `df -m --output=size,used,avail %s/d | grep -E '12 +1 +11'`, m.dir)
 			return err
 		})
 		fill("d/inner/f", 2<<20)
@@ -174,7 +175,7 @@ func TestQuotaLimits(t *testing.T) {
 			ln d/f d/same; mkdir d/inner/a; touch d/inner/b; refused mkdir d/inner/c; refused ln -s x d/inner/c`)
 		run(`cmp -n 1M d/old /dev/zero
 			refused dd if=/dev/urandom bs=80k count=1 seek=12 conv=notrunc of=d/old; cmp -n 1M d/old /dev/zero`)
-		c.waitFor(time.Minute, c.unclean) // the bricks have seen no refusal, and a stale one would still count d/f
+		c.WaitFor(time.Minute, c.unclean) // the bricks have seen no refusal, and a stale one would still count d/f
 		fill("d/f", 9<<20)
 		run("rm d/f d/same; mv free/tree d")
 		run(`exec 3>d/deleted; rm d/deleted; head -c 3M /dev/zero >&3; sync -f .; refused truncate -s 2M d/tree/g`)
@@ -249,7 +250,7 @@ func TestQuotaCounts(t *testing.T) {
 		c := start(t, lay)
 		c.quota("enable")
 		m := c.mount("outage-timeout=120")
-		c.sh("cd %s && mkdir -p a/inner b free", m.dir)
+		c.Sh("cd %s && mkdir -p a/inner b free", m.dir)
 		for _, limit := range []string{"/ 1TB", "/a 1GB", "/a/inner 1GB", "/b 8MB"} {
 			c.quota("limit-usage " + limit)
 		}
@@ -268,20 +269,20 @@ func TestQuotaCounts(t *testing.T) {
 		during(func() { c.quota("recount") })
 		c.awaitQuotaCounts(m, 4)
 		during(func() { c.kill(0); c.waitOnline() })
-		during(func() { c.killAll(m.pid) })
-		c.waitFor(time.Minute, m.findPid)
+		during(func() { gofsd.Kill(m.pid) })
+		c.WaitFor(time.Minute, m.findPid)
 		c.awaitQuotaCounts(m, 4)
 
 		for i := range lay.set {
 			c.addDisk(lay.bricks+i, "2G")
 		}
-		c.must(slices.Concat([]string{"volume", "add-brick", "v"}, c.brickNames()[lay.bricks:], []string{"force"})...)
-		c.waitFor(time.Minute, func() error {
-			_, err := c.try("volume", "rebalance", "v", "start", "force")
+		c.Must(slices.Concat([]string{"volume", "add-brick", "v"}, c.brickNames()[lay.bricks:], []string{"force"})...)
+		c.WaitFor(time.Minute, func() error {
+			_, err := c.Try("volume", "rebalance", "v", "start", "force")
 			return err
 		})
 		during(func() {})
-		c.waitFor(3*time.Minute, func() error { return ended(c.must("volume", "rebalance", "v", "status")) })
+		c.WaitFor(3*time.Minute, func() error { return ended(c.Must("volume", "rebalance", "v", "status")) })
 		c.awaitQuotaCounts(m, 4)
 		c.quota("recount")
 		c.awaitQuotaCounts(m, 4)

@@ -18,7 +18,7 @@ func TestOpenFileReplacedElsewhere(t *testing.T) {
 			a, b := c.mount("write-back=auto"), c.mount("attribute-timeout=0")
 			for i := range 16 {
 				name := fmt.Sprint("f", i)
-				c.sh("cd %s && printf old >%s && printf newer >new", a.dir, name)
+				c.Sh("cd %s && printf old >%s && printf newer >new", a.dir, name)
 				f, err := os.OpenFile(b.path(name), []int{os.O_RDONLY, os.O_RDWR}[i%2], 0)
 				if err != nil {
 					t.Fatal(err)

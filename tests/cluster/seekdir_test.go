@@ -17,9 +17,9 @@ func TestSeekDir(t *testing.T) {
 		c := start(t, lay)
 		m := c.mount("")
 		const entries = 300
-		c.sh("mkdir %s/d && cd %[1]s/d && seq -f file%%g %d | xargs touch", m.dir, entries)
+		c.Sh("mkdir %s/d && cd %[1]s/d && seq -f file%%g %d | xargs touch", m.dir, entries)
 		// Files that are not where their names say, too.
-		c.sh("cd %s/d && for i in $(seq 1 30); do mv file$i moved$i; done", m.dir)
+		c.Sh("cd %s/d && for i in $(seq 1 30); do mv file$i moved$i; done", m.dir)
 		fd, err := unix.Open(m.path("d"), unix.O_RDONLY|unix.O_DIRECTORY, 0)
 		if err != nil {
 			t.Fatal(err)

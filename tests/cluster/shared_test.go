@@ -30,9 +30,9 @@ func TestLockOutlastsVolumeRestart(t *testing.T) {
 	if err := errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_EX), f.Sync()); err != nil {
 		t.Fatal(err)
 	}
-	c.must("volume", "stop", c.vol)
-	c.must("volume", "start", c.vol)
-	c.waitFor(time.Minute, func() error { // this mount does not pause while it reconnects
+	c.Must("volume", "stop", c.vol)
+	c.Must("volume", "start", c.vol)
+	c.WaitFor(time.Minute, func() error { // this mount does not pause while it reconnects
 		if err = f.Sync(); errors.Is(err, unix.ENOTCONN) {
 			return err
 		}
@@ -72,7 +72,7 @@ func TestTwoMountsLock(t *testing.T) {
 	}
 	open := func(m *mounted) *os.File {
 		var f *os.File
-		c.waitFor(5*time.Second, func() (err error) { f, err = os.OpenFile(m.path("f"), os.O_RDWR, 0); return err })
+		c.WaitFor(5*time.Second, func() (err error) { f, err = os.OpenFile(m.path("f"), os.O_RDWR, 0); return err })
 		return f
 	}
 	for _, k := range kinds {
@@ -143,7 +143,7 @@ func TestTwoMountsAppend(t *testing.T) {
 	f.WriteString("y")
 	syscall.Munmap(page)
 	f.Close()
-	c.sh(`test $(head -c1 %s)$(tail -c1 %[1]s) = xy`, b.path("log"))
+	c.Sh(`test $(head -c1 %s)$(tail -c1 %[1]s) = xy`, b.path("log"))
 	c.checkClean()
 	c.sameData("log")
 }
@@ -201,7 +201,7 @@ func TestTwoMountsCreate(t *testing.T) {
 		if err := os.Mkdir(ms[0].path("d"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		c.waitFor(5*time.Second, func() error { _, err := os.Stat(ms[1].path("d")); return err })
+		c.WaitFor(5*time.Second, func() error { _, err := os.Stat(ms[1].path("d")); return err })
 		const each = 300
 		begin := time.Now()
 		var wg sync.WaitGroup
@@ -224,7 +224,7 @@ func TestTwoMountsCreate(t *testing.T) {
 		wg.Wait()
 		t.Logf("%d bricks: %d files from two mounts in %v", lay.bricks, 2*each, time.Since(begin))
 		for _, m := range ms {
-			c.waitFor(5*time.Second, func() error {
+			c.WaitFor(5*time.Second, func() error {
 				list, err := os.ReadDir(m.path("d"))
 				if err == nil && len(list) != 2*each {
 					err = fmt.Errorf("%d files, want %d", len(list), 2*each)
@@ -281,7 +281,7 @@ func TestFullDisk(t *testing.T) {
 	if err := os.Remove(m.path("big")); err != nil {
 		t.Errorf("removing a file on a full volume: %v", err)
 	}
-	c.waitFor(10*time.Second, func() error { return os.WriteFile(m.path("after"), keep, 0o644) })
+	c.WaitFor(10*time.Second, func() error { return os.WriteFile(m.path("after"), keep, 0o644) })
 	sameContent(t, m.path("after"), keep)
 	sameContent(t, m.path("keep"), keep)
 	c.sameData("after")
@@ -296,11 +296,11 @@ func TestReadOnlyBrick(t *testing.T) {
 	if err := os.WriteFile(m.path("f"), data, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	c.waitFor(8*time.Second, c.unclean)
+	c.WaitFor(8*time.Second, c.unclean)
 	// The disk as it is after an error: nothing can be written any more.
-	c.sh("xfs_io -x -c 'shutdown' %s", c.disks[1])
+	c.Sh("xfs_io -x -c 'shutdown' %s", c.disks[1])
 	fresh := rubbish(12, 1<<20)
-	c.waitFor(15*time.Second, func() error { return os.WriteFile(m.path("g"), fresh, 0o644) })
+	c.WaitFor(15*time.Second, func() error { return os.WriteFile(m.path("g"), fresh, 0o644) })
 	if err := os.WriteFile(m.path("f"), fresh, 0o644); err != nil {
 		t.Errorf("with one disk gone: %v", err)
 	}
@@ -337,7 +337,7 @@ func TestRubbish(t *testing.T) {
 	for k := range 60 {
 		for _, port := range []int{24007, 49152, 49153, 49154} {
 			junk := rubbish(int64(k), 1+k*k*7%5000)
-			cmd := exec.Command("bash", "-c", fmt.Sprintf("exec 3<>/dev/tcp/%s/%d && cat >&3", c.addr, port))
+			cmd := exec.Command("bash", "-c", fmt.Sprintf("exec 3<>/dev/tcp/%s/%d && cat >&3", c.Addr, port))
 			cmd.Stdin = bytes.NewReader(junk)
 			cmd.Run()
 		}

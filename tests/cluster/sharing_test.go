@@ -21,12 +21,12 @@ func TestSharersOutliveFailedMounts(t *testing.T) {
 	for range 8 {
 		mounts = append(mounts, c.mount(""))
 	}
-	c.sh("cd %s && mkdir tmp new && touch log", mounts[0].dir)
+	c.Sh("cd %s && mkdir tmp new && touch log", mounts[0].dir)
 	var programs []*exec.Cmd
 	for k, m := range mounts {
 		cmd := exec.Command("sh", "-ec", `n=0; until test -e $1/stop; do n=$((n+1)); echo $2-$n >>$0/log
 			echo $2-$n >$0/tmp/$2; mv $0/tmp/$2 $0/new/$2-$n; echo $2-$n >>$1/done$2; done`,
-			m.dir, c.dir, fmt.Sprint(k))
+			m.dir, c.Dir, fmt.Sprint(k))
 		if k >= 2 {
 			cmd.Stderr = os.Stderr
 		}
@@ -36,16 +36,16 @@ func TestSharersOutliveFailedMounts(t *testing.T) {
 		programs = append(programs, cmd)
 		defer cmd.Wait()
 	}
-	defer c.sh("touch %s/stop", c.dir)
+	defer c.Sh("touch %s/stop", c.Dir)
 	advance := func(from int) {
 		began := time.Now()
 		for k := from; k < len(mounts); k++ {
 			done := func() int {
-				text, _ := os.ReadFile(fmt.Sprint(c.dir, "/done", k))
+				text, _ := os.ReadFile(fmt.Sprint(c.Dir, "/done", k))
 				return strings.Count(string(text), "\n")
 			}
 			goal := done() + 2
-			c.waitFor(2*time.Minute, func() error {
+			c.WaitFor(2*time.Minute, func() error {
 				if done() < goal {
 					return fmt.Errorf("mount %d makes no progress", k)
 				}
@@ -73,14 +73,14 @@ func TestSharersOutliveFailedMounts(t *testing.T) {
 		syscall.Kill(frozen, syscall.SIGSTOP)
 	}
 	advance(2)
-	c.sh("touch %s/stop", c.dir)
+	c.Sh("touch %s/stop", c.Dir)
 	for k, cmd := range programs[2:] {
 		if err := cmd.Wait(); err != nil {
 			t.Errorf("the program on mount %d: %v", k+2, err)
 		}
 	}
-	c.sh(`cd %s && sort %s/done[2-7] >%[2]s/want && grep '^[2-7]' log | sort | diff - %[2]s/want &&
-		cat new/[2-7]-* | sort | diff - %[2]s/want`, mounts[7].dir, c.dir)
+	c.Sh(`cd %s && sort %s/done[2-7] >%[2]s/want && grep '^[2-7]' log | sort | diff - %[2]s/want &&
+		cat new/[2-7]-* | sort | diff - %[2]s/want`, mounts[7].dir, c.Dir)
 }
 
 // A sqlite commit in its default mode waits for at most ten round trips.
@@ -89,14 +89,14 @@ func TestRoundTripsOfSqlite(t *testing.T) {
 	tier.Needs(t, "sqlite3")
 	c := start(t, arbiter)
 	m := c.mount("")
-	c.must("volume", "profile", c.vol, "start")
+	c.Must("volume", "profile", c.vol, "start")
 	const commits = 200
 	bricksAsked := map[string]float64{"WRITE": 2, "FSYNC": 2, "CREATE": 3, "MKNOD": 3, "UNLINK": 3, "SETATTR": 3,
 		"FSYNCDIR": 3, "LK": 3, "FLUSH": 3, "INODELK": 3, "ENTRYLK": 3, "OPEN": 3}
-	c.waitFor(2*time.Minute, func() error { // a stall of the machine can cost the delegation
-		c.sh("cd %s && rm -f db && sqlite3 db 'create table t(a)'", m.dir)
+	c.WaitFor(2*time.Minute, func() error { // a stall of the machine can cost the delegation
+		c.Sh("cd %s && rm -f db && sqlite3 db 'create table t(a)'", m.dir)
 		c.asked()
-		c.sh("yes 'insert into t values(1);' | head -%d | sqlite3 %s/db", commits, m.dir)
+		c.Sh("yes 'insert into t values(1);' | head -%d | sqlite3 %s/db", commits, m.dir)
 		asked, trips := c.asked(), 0.0
 		// How many writes and releases go out in the background depends on the machine's speed. Nobody waits for them.
 		asked["WRITE"], asked["RELEASE"] = min(asked["WRITE"], asked["FSYNC"]), 0
@@ -116,7 +116,7 @@ func TestOpenAfterReplacement(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	m, other := c.mount("entry-timeout=600"), c.mount("")
-	got := c.sh(`cd %s && echo old >f && exec 3>>f && echo new >%s/t && mv %[2]s/t %[2]s/f && echo more >>f &&
+	got := c.Sh(`cd %s && echo old >f && exec 3>>f && echo new >%s/t && mv %[2]s/t %[2]s/f && echo more >>f &&
 		cat %[2]s/f /proc/self/fd/3`, m.dir, other.dir)
 	if got != "new\nmore\nold\n" {
 		t.Errorf("the new and the old file have %q", got)

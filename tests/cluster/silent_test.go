@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestLostRights: what a mount does when it loses a lock, falls silent, or is killed with changes that it has not sent.
@@ -32,24 +34,24 @@ func evictHolders(t *testing.T, m *mounted) {
 		"shell":   `exec 9>lock; flock 9; eval "$WORK"`,
 		"daemon":  `exec 9>lock; flock 9; setsid sh -c "sleep 1.5; $WORK" & exit`,
 	} {
-		out := c.dir + "/" + way
+		out := c.Dir + "/" + way
 		await := func(suffix string) {
-			c.waitFor(30*time.Second, func() error { _, err := os.Stat(out + suffix); return err })
+			c.WaitFor(30*time.Second, func() error { _, err := os.Stat(out + suffix); return err })
 		}
-		c.sh(`mkdir %s && cd %[1]s && echo old >old && touch lock
+		c.Sh(`mkdir %s && cd %[1]s && echo old >old && touch lock
 			WORK='%s' OUT=%s setsid -f sh -c '%s' >/dev/null 2>&1`, m.path(way), work, out, script)
 		await(".locked")
-		c.must("volume", "clear-locks", c.vol, "/"+way+"/lock", "kind", "granted", "posix")
-		c.sh("cd %s && echo bystander >other && sync other && touch %s.lost", m.path(way), out)
+		c.Must("volume", "clear-locks", c.vol, "/"+way+"/lock", "kind", "granted", "posix")
+		c.Sh("cd %s && echo bystander >other && sync other && touch %s.lost", m.path(way), out)
 		await(".done")
-		if succeeded := c.sh("cat %s.done", out); succeeded != "" {
+		if succeeded := c.Sh("cat %s.done", out); succeeded != "" {
 			t.Errorf("%s: after the loss of the lock, these succeed:\n%s", way, succeeded)
 		}
-		left := strings.Fields(c.sh("cd %s && ls && cat old", m.path(way)))
+		left := strings.Fields(c.Sh("cd %s && ls && cat old", m.path(way)))
 		if fmt.Sprint(left) != "[lock old other old]" {
 			t.Errorf("%s: the directory has %v", way, left)
 		}
-		if log := c.sh("cat %s/log/m0.log", c.dir); !strings.Contains(log, "locked-file=/"+way+"/lock") {
+		if log := c.Sh("cat %s/log/m0.log", c.Dir); !strings.Contains(log, "locked-file=/"+way+"/lock") {
 			t.Errorf("%s: the log does not explain the errors:\n%s", way, log)
 		}
 	}
@@ -58,17 +60,17 @@ func evictHolders(t *testing.T, m *mounted) {
 // snapshotWithSilentMount freezes a mount that has a write delegation.
 func snapshotWithSilentMount(t *testing.T, m *mounted) {
 	c := m.c
-	c.sh("exec >%s; for i in $(seq 50); do sleep 0.01; echo $i; done; exec >&2; kill -STOP %d", m.path("f"), m.pid)
-	out, err := c.try("snapshot", "create", "lacking", c.vol, "no-timestamp")
+	c.Sh("exec >%s; for i in $(seq 50); do sleep 0.01; echo $i; done; exec >&2; kill -STOP %d", m.path("f"), m.pid)
+	out, err := c.Try("snapshot", "create", "lacking", c.vol, "no-timestamp")
 	if syscall.Kill(m.pid, syscall.SIGCONT); err == nil || !strings.Contains(out, "A mount has stopped responding") {
 		t.Errorf("snapshot create with a silent mount: %v: %s", err, out)
 	}
-	c.must("snapshot", "create", "whole", c.vol, "no-timestamp")
-	c.must("snapshot", "activate", "whole")
-	c.sh("mkdir %s/whole && %s mount -o log-file=%[1]s/whole.log %[3]s:/snaps/whole/%s %[1]s/whole",
-		c.dir, gofs, c.addr, c.vol)
-	defer c.sh("umount %s/whole", c.dir)
-	c.sh("seq 50 | cmp - %s/whole/f", c.dir)
+	c.Must("snapshot", "create", "whole", c.vol, "no-timestamp")
+	c.Must("snapshot", "activate", "whole")
+	c.Sh("mkdir %s/whole && %s mount -o log-file=%[1]s/whole.log %[3]s:/snaps/whole/%s %[1]s/whole",
+		c.Dir, gofs, c.Addr, c.vol)
+	defer c.Sh("umount %s/whole", c.Dir)
+	c.Sh("seq 50 | cmp - %s/whole/f", c.Dir)
 
 	// Without buffered changes it may still be in the middle of a call. It is slow at the second attempt too, which
 	// comes after 10 s and is the last.
@@ -79,7 +81,7 @@ func snapshotWithSilentMount(t *testing.T, m *mounted) {
 		9 * time.Second: syscall.SIGSTOP, 13 * time.Second: syscall.SIGCONT} {
 		defer time.AfterFunc(at, func() { syscall.Kill(m.pid, signal) }).Stop()
 	}
-	c.must("snapshot", "create", "patient", c.vol, "no-timestamp")
+	c.Must("snapshot", "create", "patient", c.vol, "no-timestamp")
 	if time.Since(began) < 13*time.Second {
 		t.Error("a snapshot has not waited for a mount to pause")
 	}
@@ -88,22 +90,22 @@ func snapshotWithSilentMount(t *testing.T, m *mounted) {
 // shutDownInOutage ends a mount as systemd does when it has waited long enough.
 func shutDownInOutage(t *testing.T, m *mounted) {
 	c := m.c
-	c.must("snapshot", "delete", "all")
+	c.Must("snapshot", "delete", "all")
 	bricks := []int{c.pid(0), c.pid(1)}
 	thaw, verify := m.bufferInOutage()
 	if err := syscall.Unmount(m.dir, syscall.MNT_FORCE); err != nil {
 		t.Fatal(err)
 	}
 	var saved string
-	c.waitFor(30*time.Second, func() error {
-		_, rest, _ := strings.Cut(c.sh("grep 'unmounted, but' %s/log/m0.log; true", c.dir), " file=")
+	c.WaitFor(30*time.Second, func() error {
+		_, rest, _ := strings.Cut(c.Sh("grep 'unmounted, but' %s/log/m0.log; true", c.Dir), " file=")
 		saved = strings.TrimSpace(rest)
 		_, err := os.Stat(saved)
 		return err
 	})
 	defer os.RemoveAll(filepath.Dir(saved))
 	m.kill()
-	c.killAll(bricks...) // with what the mount has left in their sockets
+	gofsd.Kill(bricks...) // with what the mount has left in their sockets
 	thaw()
 	c.waitOnline()
 	verify()

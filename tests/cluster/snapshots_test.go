@@ -15,6 +15,7 @@ import (
 
 	"github.com/gofs/gofs/tests/brickdiff"
 	"github.com/gofs/gofs/tests/difftree"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -33,17 +34,17 @@ func startHistory(t *testing.T, lay layout) *history {
 
 // run runs a command that must succeed.
 func (h *history) run(format string, a ...any) string {
-	h.t.Helper()
-	return h.must(strings.Fields(fmt.Sprintf(format, a...))...)
+	h.T.Helper()
+	return h.Must(strings.Fields(fmt.Sprintf(format, a...))...)
 }
 
 // insist repeats a command that may be refused while bricks start or heal.
 func (h *history) insist(format string, a ...any) {
-	h.t.Helper()
-	h.waitFor(3*time.Minute, func() error {
-		_, err := h.try(strings.Fields(fmt.Sprintf(format, a...))...)
+	h.T.Helper()
+	h.WaitFor(3*time.Minute, func() error {
+		_, err := h.Try(strings.Fields(fmt.Sprintf(format, a...))...)
 		if err != nil {
-			h.t.Log(err)
+			h.T.Log(err)
 			time.Sleep(time.Second)
 		}
 		return err
@@ -51,31 +52,31 @@ func (h *history) insist(format string, a ...any) {
 }
 
 func (h *history) refuses(want, format string, a ...any) {
-	h.t.Helper()
-	if out, err := h.try(strings.Fields(fmt.Sprintf(format, a...))...); err == nil || !strings.Contains(out, want) {
-		h.t.Fatalf("%s: want a refusal with %q, got %s", format, want, out)
+	h.T.Helper()
+	if out, err := h.Try(strings.Fields(fmt.Sprintf(format, a...))...); err == nil || !strings.Contains(out, want) {
+		h.T.Fatalf("%s: want a refusal with %q, got %s", format, want, out)
 	}
 }
 
 // take takes a snapshot, which should look like the twin.
 func (h *history) take() string {
-	h.t.Helper()
+	h.T.Helper()
 	name := fmt.Sprint("s", len(h.trees))
-	h.trees[name] = snapshot(h.t, h.dir+"/twin")
+	h.trees[name] = snapshot(h.T, h.Dir+"/twin")
 	h.insist("snapshot create %s v no-timestamp", name)
 	return name
 }
 
 func (h *history) expect(name, dir string) {
-	h.t.Helper()
-	if d := brickdiff.Differences(h.trees[name], snapshot(h.t, dir)); d != "" {
-		h.t.Fatalf("%s differs from snapshot %s: %.3000s", dir, name, d)
+	h.T.Helper()
+	if d := brickdiff.Differences(h.trees[name], snapshot(h.T, dir)); d != "" {
+		h.T.Fatalf("%s differs from snapshot %s: %.3000s", dir, name, d)
 	}
 }
 
 // expectAll reads all snapshots through a new mount, which has nothing in its caches.
 func (h *history) expectAll() {
-	h.t.Helper()
+	h.T.Helper()
 	m := h.mount("outage-timeout=60")
 	for name := range strings.FieldsSeq(h.run("snapshot list v")) {
 		h.expect(name, m.path(".snaps/"+name))
@@ -92,8 +93,8 @@ func (h *history) mountOther(source string) *mounted {
 
 // awaitRebuilt waits until all bricks have all snapshots.
 func (h *history) awaitRebuilt() {
-	h.t.Helper()
-	h.waitFor(3*time.Minute, func() error {
+	h.T.Helper()
+	h.WaitFor(3*time.Minute, func() error {
 		if out := h.run("snapshot list --json"); strings.Contains(out, "lacking") {
 			time.Sleep(time.Second / 2)
 			return errors.New(out)
@@ -105,12 +106,12 @@ func (h *history) awaitRebuilt() {
 // without runs f while bricks are offline and the daemon is not.
 func (h *history) without(f func(), bricks ...int) {
 	for _, i := range bricks {
-		h.sh("setfattr -n trusted.gfid -v wrong %s", h.bricks[i]) // so that it cannot start
+		h.Sh("setfattr -n trusted.gfid -v wrong %s", h.bricks[i]) // so that it cannot start
 		h.kill(i)
 	}
 	f()
 	for _, i := range bricks {
-		h.sh("setfattr -n trusted.gfid -v 0x%032x %s", 1, h.bricks[i])
+		h.Sh("setfattr -n trusted.gfid -v 0x%032x %s", 1, h.bricks[i])
 	}
 	h.run("volume start v force")
 	h.waitOnline()
@@ -118,7 +119,7 @@ func (h *history) without(f func(), bricks ...int) {
 
 // awaitHealthy waits until the mount uses all bricks, and these have all files and snapshots.
 func (h *history) awaitHealthy() {
-	h.waitFor(3*time.Minute, func() error {
+	h.WaitFor(3*time.Minute, func() error {
 		if out := h.run("volume status v clients --json"); strings.Count(out, `"mount": true`) < len(h.bricks) {
 			return errors.New(out)
 		}
@@ -167,12 +168,12 @@ func snapshotModel(t *testing.T, h *history) {
 	h.run("volume bitrot v enable")
 	h.quota("enable")
 	h.quota("limit-usage / 1PB")
-	w := difftree.New(uint64(s), h.m.path("t"), h.dir+"/twin/t")
+	w := difftree.New(uint64(s), h.m.path("t"), h.Dir+"/twin/t")
 	work := func() string {
 		change(t, w, tier.Size(10, 30))
 		// Nothing syncs this, so a dispersed volume has it in its redo logs.
-		h.sh("for d in twin m0; do dd if=%s/random of=%[1]s/$d/image bs=7001 count=9 seek=%d conv=notrunc; done",
-			h.dir, len(h.trees)*211%1300)
+		h.Sh("for d in twin m0; do dd if=%s/random of=%[1]s/$d/image bs=7001 count=9 seek=%d conv=notrunc; done",
+			h.Dir, len(h.trees)*211%1300)
 		return h.take()
 	}
 	if err := w.Fill(tier.Size(10, 40)); err != nil {
@@ -214,7 +215,7 @@ func snapshotModel(t *testing.T, h *history) {
 		h.m.attach("")
 		h.expect(name, h.m.dir)
 		h.awaitQuotaCounts(h.m, 1)
-		h.sh("cd %s && rm -r t image && mkdir new && touch new/{1..9} {1..9}", h.m.dir)
+		h.Sh("cd %s && rm -r t image && mkdir new && touch new/{1..9} {1..9}", h.m.dir)
 	}
 	h.expectAll()
 }
@@ -233,10 +234,10 @@ func (h *history) grow() (name string) {
 		h.trees[name] = h.trees[before]
 		h.insist("snapshot create %s v no-timestamp", name)
 	}
-	h.waitFor(3*time.Minute, func() error { return ended(h.run("volume rebalance v status")) })
+	h.WaitFor(3*time.Minute, func() error { return ended(h.run("volume rebalance v status")) })
 	after := h.take()
 	if h.awaitRebuilt(); h.run("snapshot diff %s %s", before, after) != "" {
-		h.t.Errorf("a rebalance shows as a difference:\n%s", h.run("snapshot diff %s %s", before, after))
+		h.T.Errorf("a rebalance shows as a difference:\n%s", h.run("snapshot diff %s %s", before, after))
 	}
 	h.refuses("would destroy snapshots", "volume remove-brick v %s force", added)
 	return name
@@ -247,7 +248,7 @@ func (h *history) grow() (name string) {
 func TestSnapshotIsOneMoment(t *testing.T) {
 	tier.All(t)
 	h := startHistory(t, twoArbiters)
-	h.sh("cd %s && mkdir x y && touch x/0 a b c d", h.m.dir)
+	h.Sh("cd %s && mkdir x y && touch x/0 a b c d", h.m.dir)
 	ctx, stop := context.WithCancel(t.Context())
 	var program errgroup.Group
 	program.Go(func() (err error) {
@@ -268,7 +269,7 @@ func TestSnapshotIsOneMoment(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range h.trees {
-		h.sh(`set -ex; cd %s/.snaps/%s; n=$(find x y -type f -printf '%%f '); stat -c %%s a b c d | sort -crn
+		h.Sh(`set -ex; cd %s/.snaps/%s; n=$(find x y -type f -printf '%%f '); stat -c %%s a b c d | sort -crn
 			[ $n -ge $(stat -c %%s a) ]; [ $n -le $(($(stat -c %%s d) + 1)) ]`, h.m.dir, name)
 		h.trees[name] = snapshot(t, h.m.path(".snaps/"+name))
 	}
@@ -289,7 +290,7 @@ func TestSnapshotsForUsers(t *testing.T) {
 		echo changed | dd of=image bs=1M seek=5 conv=notrunc`)
 	h.take()
 	h.expect("s0", h.mountOther("snaps/s0/v").dir)
-	h.sh(`set -ex; cd %s; user() { setpriv --reuid 7 --regid 7 --clear-groups "$@"; }
+	h.Sh(`set -ex; cd %s; user() { setpriv --reuid 7 --regid 7 --clear-groups "$@"; }
 		fails() { want=$1; shift; "$@" 2>&1 | grep "$want"; }
 		user grep mine d/.snaps/s0/mine; user cat d/.snaps/s1/secret; fails denied user cat d/.snaps/s0/secret
 		[ "$(ls new/.snaps)" = s1 ]; [ -z "$(ls -a | grep snaps)" ]; ls -la .snaps/s0/d d/.snaps/s0
@@ -305,10 +306,10 @@ func TestSnapshotsForUsers(t *testing.T) {
 		t.Errorf("one changed block is reported as %s", got)
 	}
 	h.run("snapshot deactivate s0")
-	h.sh(`cd %s && [ "$(ls .snaps)" = s1 ] && ! dd if=../m1/image of=/dev/null iflag=direct bs=4k`, h.m.dir)
+	h.Sh(`cd %s && [ "$(ls .snaps)" = s1 ] && ! dd if=../m1/image of=/dev/null iflag=direct bs=4k`, h.m.dir)
 	h.run("volume set v features.snapshot-directory .old features.show-snapshot-directory on")
-	h.waitFor(time.Minute, func() error {
-		_, err := shell(time.Minute, "cd %s && ls -a | grep -x .old && ls .old/s1", h.m.dir)
+	h.WaitFor(time.Minute, func() error {
+		_, err := gofsd.Shell(time.Minute, "cd %s && ls -a | grep -x .old && ls .old/s1", h.m.dir)
 		return err
 	})
 }
@@ -332,13 +333,13 @@ func TestDiffOfLinksInRenamedDirectory(t *testing.T) {
 func TestSnapshotsGrantNothing(t *testing.T) {
 	t.Parallel()
 	h := startHistory(t, layout{bricks: 2, set: 1})
-	h.sh(`set -ex; cd %s; mkdir -p home/{proj,stays}/sub opened/d shared; cp /usr/bin/id id; chmod u+s id
+	h.Sh(`set -ex; cd %s; mkdir -p home/{proj,stays}/sub opened/d shared; cp /usr/bin/id id; chmod u+s id
 		cp /bin/cat cat; setfattr -n security.capability -v 0x0100000202000000000000000000000000000000 cat
 		for d in home/proj home/stays opened/d; do echo secret >$d/.env; done; mknod -m 666 zero c 1 5
 		echo secret >private; chown -R 7:7 home; chmod 700 home opened private`, h.m.dir)
 	h.run("snapshot create s v no-timestamp")
 	h.mountOther("snaps/s/v")
-	h.sh(`set -x; cd %s; as() { setpriv --reuid $1 --regid $1 --clear-groups "${@:2}"; }
+	h.Sh(`set -x; cd %s; as() { setpriv --reuid $1 --regid $1 --clear-groups "${@:2}"; }
 		denied() { "$@" 2>&1 | grep -q denied || wrong="$wrong, $*"; }
 		allowed() { "$@" || wrong="$wrong, $*"; }
 		allowed test $(as 8 ./id -u) = 0; allowed as 8 ./cat private
@@ -359,12 +360,12 @@ func TestSnapshotSurvivesBlackout(t *testing.T) {
 	for _, lay := range []layout{replica3, dispersed3} {
 		h := startHistory(t, lay)
 		const overwrite = "dd if=../random of=f bs=5000 skip=%d count=99 conv=notrunc; "
-		h.sh("set -e; for d in twin m0; do cd %s/$d; cp ../random f; cp f g; "+overwrite+"done", h.dir, 1)
+		h.Sh("set -e; for d in twin m0; do cd %s/$d; cp ../random f; cp f g; "+overwrite+"done", h.Dir, 1)
 		h.take()
-		h.sh("set -e; cd %s; "+overwrite+"sync f; rm g", h.m.dir, 2)
+		h.Sh("set -e; cd %s; "+overwrite+"sync f; rm g", h.m.dir, 2)
 		h.cutPower([]*mounted{h.m}, 0, 1, 2)()
 		h.waitOnline()
-		h.waitFor(2*time.Minute, func() error {
+		h.WaitFor(2*time.Minute, func() error {
 			if why := h.reason(0) + h.reason(1) + h.reason(2); why != "" {
 				return errors.New(why)
 			}
@@ -402,17 +403,17 @@ func TestSnapshotsFillTheDisk(t *testing.T) {
 	h.both("for i in $(seq 50); do cat $R; done >big; cp $R other")
 	h.take()
 	const overwrite = "dd if=/dev/zero of=%s/big bs=1M count=143 conv=notrunc,fsync"
-	if out, _ := shell(2*time.Minute, overwrite, h.m.dir); !strings.Contains(out, "error writing") ||
+	if out, _ := gofsd.Shell(2*time.Minute, overwrite, h.m.dir); !strings.Contains(out, "error writing") ||
 		!strings.Contains(out, "No space left") {
 		t.Fatalf("the write that does not fit is not the one to fail: %s", out)
 	}
-	if out, _ := h.try("doctor"); !strings.Contains(out, "gofs snapshot delete") {
+	if out, _ := h.Try("doctor"); !strings.Contains(out, "gofs snapshot delete") {
 		t.Errorf("doctor says:\n%s", out)
 	}
 	h.expectAll()
 	h.run("snapshot delete s0")
-	h.waitFor(2*time.Minute, func() error {
-		_, err := shell(time.Minute, overwrite+" && cmp %[1]s/other %s/random", h.m.dir, h.dir)
+	h.WaitFor(2*time.Minute, func() error {
+		_, err := gofsd.Shell(time.Minute, overwrite+" && cmp %[1]s/other %s/random", h.m.dir, h.Dir)
 		return err
 	})
 }
@@ -424,12 +425,12 @@ func TestSnapshotsOfPostgreSQL(t *testing.T) {
 	t.Parallel()
 	h := startHistory(t, twoArbiters)
 	postgres := func(m *mounted, script string) (string, error) {
-		return shell(10*time.Minute, `set -e; cd /; export PGHOST=%s/sockets PGDATA=%s/pg PGDATABASE=postgres
+		return gofsd.Shell(10*time.Minute, `set -e; cd /; export PGHOST=%s/sockets PGDATA=%s/pg PGDATABASE=postgres
 			PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH; install -d -m 700 -o postgres $PGHOST $PGDATA
 			as() { setpriv --reuid postgres --regid postgres --init-groups "$@"; }
 			start() { as pg_ctl -s -w -t 300 -l $PGHOST/log start \
 				-o "-k $PGHOST -c listen_addresses= -c recovery_init_sync_method=syncfs"; }
-			trap 'as pg_ctl -s -w -m immediate stop' EXIT; %s`, h.dir, m.dir, script)
+			trap 'as pg_ctl -s -w -m immediate stop' EXIT; %s`, h.Dir, m.dir, script)
 	}
 	var bench errgroup.Group
 	bench.Go(func() error {
@@ -437,9 +438,9 @@ func TestSnapshotsOfPostgreSQL(t *testing.T) {
 			while [ -e $PGHOST/busy ]; do as pgbench -n -c 4 -T 3; as psql -c checkpoint; done`)
 		return err
 	})
-	busy := h.dir + "/sockets/busy"
+	busy := h.Dir + "/sockets/busy"
 	defer os.Remove(busy)
-	h.waitFor(5*time.Minute, func() error { return syscall.Access(busy, 0) })
+	h.WaitFor(5*time.Minute, func() error { return syscall.Access(busy, 0) })
 	for range 10 {
 		time.Sleep(time.Second / 2)
 		h.take()
@@ -470,18 +471,18 @@ func TestFailedRestoreIsCancelled(t *testing.T) {
 	h.both("mkdir d; echo old | tee d/changed d/deleted stuck >moved")
 	h.take()
 	h.both("echo new | tee d/changed stuck >added; rm d/deleted; mv moved d/")
-	h.trees["present"] = snapshot(t, h.dir+"/twin")
+	h.trees["present"] = snapshot(t, h.Dir+"/twin")
 	h.m.umount()
 	h.run("volume stop v")
-	h.sh("chattr +i %s/stuck %s/stuck", h.bricks[0], h.bricks[1])
+	h.Sh("chattr +i %s/stuck %s/stuck", h.bricks[0], h.bricks[1])
 	h.refuses("gofs snapshot restore volume v cancel", "snapshot restore s0")
 	h.refuses("has not been restored yet", "volume start v")
-	h.sh("chattr -i %s/stuck", h.bricks[0])
+	h.Sh("chattr -i %s/stuck", h.bricks[0])
 	h.refuses("gofs snapshot restore volume v cancel", "snapshot restore s0")
 	h.refuses("has not been restored yet", "volume start v") // although a quorum is ready
 
-	h.try("snapshot", "restore", "volume", "v", "cancel") // the bricks follow as soon as they can
-	h.sh("chattr -i %s/stuck", h.bricks[1])
+	h.Try("snapshot", "restore", "volume", "v", "cancel") // the bricks follow as soon as they can
+	h.Sh("chattr -i %s/stuck", h.bricks[1])
 	h.insist("volume start v")
 	h.refuses("no restore that can be cancelled", "snapshot restore volume v cancel")
 	h.waitOnline()
@@ -504,13 +505,13 @@ func TestSnapshotWithSplitBrain(t *testing.T) {
 		t.Errorf("the command says: %s", out)
 	}
 	const check = "cd %s && grep good good && cat split 2>&1 | grep 'Input/output error'"
-	h.sh(check, h.mountOther("snaps/s/v").dir)
-	h.sh("rm %s/split", h.mountOther("v").dir)
+	h.Sh(check, h.mountOther("snaps/s/v").dir)
+	h.Sh("rm %s/split", h.mountOther("v").dir)
 	h.run("volume stop v")
 	h.run("snapshot restore s")
 	h.run("volume start v")
-	h.sh(check, h.mountOther("v").dir)
-	h.sh("grep first %s/split && grep second %s/split", h.bricks[0], h.bricks[1])
+	h.Sh(check, h.mountOther("v").dir)
+	h.Sh("grep first %s/split && grep second %s/split", h.bricks[0], h.bricks[1])
 }
 
 // A brick that gets a snapshot later does not serve the one version that it was sent of a file in split-brain.
@@ -523,13 +524,13 @@ func TestRebuiltSnapshotWithSplitBrain(t *testing.T) {
 	h.split("split", [2]string{"first", "second"})
 	h.run("volume start v")
 	h.run("snapshot create s v no-timestamp")
-	h.sh("rm %s/split", h.mountOther("v").dir)
+	h.Sh("rm %s/split", h.mountOther("v").dir)
 	h.run("volume heal v enable")
 	for i := range 2 { // the second is refused until the first has the snapshot
-		h.waitFor(3*time.Minute, func() error {
+		h.WaitFor(3*time.Minute, func() error {
 			time.Sleep(500 * time.Millisecond)
 			return rotting{h.twinned}.replace(i)
 		})
 	}
-	h.sh("cd %s && grep good good && cat split 2>&1 | grep 'Input/output error'", h.mountOther("snaps/s/v").dir)
+	h.Sh("cd %s && grep good good && cat split 2>&1 | grep 'Input/output error'", h.mountOther("snaps/s/v").dir)
 }

@@ -20,8 +20,8 @@ var replica2 = layout{words: "replica 2", bricks: 2, set: 2}
 // split makes, on the bricks themselves, what old data may contain: two copies of a file that blame each other and
 // differ. An arbiter blames both.
 func (c *cluster) split(name string, contents [2]string) {
-	c.t.Helper()
-	c.must("volume", "set", c.vol, "features.bitrot", "off") // or the new contents would count as rot
+	c.T.Helper()
+	c.Must("volume", "set", c.vol, "features.bitrot", "off") // or the new contents would count as rot
 	for i, b := range c.bricks {
 		p := filepath.Join(b, name)
 		if _, err := os.Lstat(p); err != nil {
@@ -30,7 +30,7 @@ func (c *cluster) split(name string, contents [2]string) {
 		first, data := i/c.layout.set*c.layout.set, c.layout.data == nil || c.layout.data(i)
 		if data {
 			if err := os.WriteFile(p, []byte(contents[i-first]), 0o644); err != nil {
-				c.t.Fatal(err)
+				c.T.Fatal(err)
 			}
 		}
 		blame := []byte{0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0}
@@ -39,13 +39,13 @@ func (c *cluster) split(name string, contents [2]string) {
 				continue
 			}
 			if err := unix.Setxattr(p, fmt.Sprintf("trusted.afr.%s-client-%d", c.vol, k), blame, 0); err != nil {
-				c.t.Fatal(err)
+				c.T.Fatal(err)
 			}
 		}
 		g := fmt.Sprintf("%x", brickdiff.Xattr(p, "trusted.gfid"))
 		g = strings.Join([]string{g[:8], g[8:12], g[12:16], g[16:20], g[20:]}, "-")
 		if err := os.WriteFile(filepath.Join(b, ".glusterfs/indices/xattrop", g), nil, 0); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 	}
 }
@@ -62,12 +62,12 @@ func TestSplitBrain(t *testing.T) {
 		}
 	}
 	m.umount()
-	c.must("volume", "stop", c.vol)
+	c.Must("volume", "stop", c.vol)
 	c.split("f", [2]string{"first's version", "second's"})
 	gap := strings.Repeat("\x00", 2<<20-len("the other"))
 	other := "the other" + gap + "continued" + gap
 	c.split("g", [2]string{"one", other})
-	c.must("volume", "start", c.vol)
+	c.Must("volume", "start", c.vol)
 	c.waitOnline()
 	m.attach("")
 
@@ -76,19 +76,19 @@ func TestSplitBrain(t *testing.T) {
 		"split-brain": "Number of entries in split-brain: 2\n",
 		"summary": "Total Number of entries: 2\nNumber of entries in heal pending: 0\nNumber of entries in " +
 			"split-brain: 2\n"} {
-		c.waitFor(20*time.Second, func() error {
-			if out := c.must(append([]string{"volume", "heal", c.vol, "info"},
+		c.WaitFor(20*time.Second, func() error {
+			if out := c.Must(append([]string{"volume", "heal", c.vol, "info"},
 				strings.Fields(what)...)...); strings.Count(out, want) != 2 {
 				return fmt.Errorf("heal info %s: %s", what, out)
 			}
 			return nil
 		})
 	}
-	if out, _ := c.try("--json", "doctor"); strings.Contains(out, "to heal") ||
+	if out, _ := c.Try("--json", "doctor"); strings.Contains(out, "to heal") ||
 		!strings.Contains(strings.Join(strings.Fields(out), ""), `"pending":0,"split":2`) {
 		t.Errorf("doctor should count two split-brains and nothing to heal: %s", out)
 	}
-	if out, err := c.try("volume", "heal", c.vol); err == nil || !strings.Contains(out,
+	if out, err := c.Try("volume", "heal", c.vol); err == nil || !strings.Contains(out,
 		"Self-heal-daemon is disabled") {
 		t.Errorf("heal with the daemon off: %v %s", err, out)
 	}
@@ -139,7 +139,7 @@ func TestSplitBrain(t *testing.T) {
 		t.Errorf("status when it is ended: %s", got)
 	}
 
-	out := c.must("volume", "heal", c.vol, "split-brain", "keep-both", c.brickNames()[0], "/g")
+	out := c.Must("volume", "heal", c.vol, "split-brain", "keep-both", c.brickNames()[0], "/g")
 	if !strings.Contains(out, "g.v-client-1") {
 		t.Errorf("keep-both says %s", out)
 	}
@@ -149,7 +149,7 @@ func TestSplitBrain(t *testing.T) {
 	if err := unix.Stat(filepath.Join(c.bricks[0], "g.v-client-1"), &st); err != nil || st.Blocks*512 > st.Size/2 {
 		t.Errorf("the saved version has no holes: %d blocks, %v", st.Blocks, err)
 	}
-	if out, err := c.try("volume", "heal", c.vol, "split-brain", "keep-both", c.brickNames()[0], "/g"); err == nil ||
+	if out, err := c.Try("volume", "heal", c.vol, "split-brain", "keep-both", c.brickNames()[0], "/g"); err == nil ||
 		!strings.Contains(out, "not in split-brain") {
 		t.Errorf("keep-both again: %v %s", err, out)
 	}
@@ -169,11 +169,11 @@ func TestSplitBrainWithArbiters(t *testing.T) {
 		}
 	}
 	m.umount()
-	c.must("volume", "stop", c.vol)
+	c.Must("volume", "stop", c.vol)
 	for _, name := range names {
 		c.split(name, [2]string{"first's version", "second's"})
 	}
-	c.must("volume", "start", c.vol)
+	c.Must("volume", "start", c.vol)
 	c.waitOnline()
 	m.attach("")
 
@@ -191,7 +191,7 @@ func TestSplitBrainWithArbiters(t *testing.T) {
 		if err := os.WriteFile(f, []byte("x"), 0o644); !errors.Is(err, syscall.EIO) {
 			t.Errorf("writing: %v, want an I/O error", err)
 		}
-		c.waitFor(10*time.Second, func() error {
+		c.WaitFor(10*time.Second, func() error {
 			if lines := c.logged("m0.log", "path=/"+name+" "); len(lines) != 1 ||
 				!strings.Contains(lines[0], "gofs volume heal v info split-brain") {
 				return fmt.Errorf("the log of the mount does not say once why %s cannot be read: %q", name, lines)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // staleNames are what a client does just after another has changed names that its kernel has cached. Each begins with
@@ -52,10 +54,10 @@ func TestStaleNames(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	a, b, unseen := c.mount(""), c.mount("entry-timeout=600"), c.mountInPIDNamespace()
-	local := c.dir + "/local"
-	c.sh("mkdir %s", local)
+	local := c.Dir + "/local"
+	c.Sh("mkdir %s", local)
 	outcome := func(dir, theirs, ours string, scene struct{ theirs, ours string }) string {
-		out, err := shell(time.Minute, `mkdir %[1]s/%[3]s && cd %[1]s/%[3]s && mkdir d && ln -s d l &&
+		out, err := gofsd.Shell(time.Minute, `mkdir %[1]s/%[3]s && cd %[1]s/%[3]s && mkdir d && ln -s d l &&
 			echo f >f && echo g >g && echo d/f >d/f && sync . && sleep 2.5 &&
 			cd %[2]s/%[3]s && cat f g d/f l/f >/dev/null && (cd %[1]s/%[3]s && %[4]s) && (%[5]s) 2>/dev/null
 			echo $? && cd %[1]s/%[3]s && sleep 1.1 && find . -printf '%%p %%y %%m %%U %%l\n' | sort &&
@@ -82,13 +84,13 @@ func TestStaleNames(t *testing.T) {
 
 // checkDescriptorsFollow: an open file and a working directory stay usable when another client renames them.
 func checkDescriptorsFollow(t *testing.T, a, b *mounted) {
-	b.c.sh("mkdir %s/cwd && echo f >%[1]s/cwd/f", b.dir)
+	b.c.Sh("mkdir %s/cwd && echo f >%[1]s/cwd/f", b.dir)
 	f, err := os.OpenFile(b.path("cwd/f"), os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	b.c.sh("cd %s/cwd && mv %s/cwd %[2]s/moved && mv %[2]s/moved/f %[2]s/moved/g && "+
+	b.c.Sh("cd %s/cwd && mv %s/cwd %[2]s/moved && mv %[2]s/moved/f %[2]s/moved/g && "+
 		"echo a >new && echo b >new && mkdir sub && mv new sub/new && ln g h && chmod 600 h && ls && rm -r sub h",
 		b.dir, a.dir)
 	fd := int(f.Fd())
@@ -102,9 +104,9 @@ func checkDescriptorsFollow(t *testing.T, a, b *mounted) {
 func checkClaims(t *testing.T, mounts ...*mounted) {
 	const jobs, workers = 100, 2
 	first := mounts[0]
-	first.c.sh("cd %s && mkdir new cur && cd new && touch $(seq %d) && sync .", first.dir, jobs)
+	first.c.Sh("cd %s && mkdir new cur && cd new && touch $(seq %d) && sync .", first.dir, jobs)
 	for _, m := range mounts {
-		m.c.sh("ls -l %s/new", m.dir)
+		m.c.Sh("ls -l %s/new", m.dir)
 	}
 	for job := 1; job <= jobs; job++ {
 		results := make(chan error)

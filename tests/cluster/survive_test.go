@@ -31,10 +31,10 @@ const busyPrograms = 40
 func mountSurvives(t *testing.T, lay layout, away ...int) {
 	c := start(t, lay)
 	for _, i := range away {
-		c.must("volume", "reset-brick", c.vol, c.brickNames()[i], "start")
+		c.Must("volume", "reset-brick", c.vol, c.brickNames()[i], "start")
 	}
 	m, other := c.mount(""), c.mount("")
-	c.sh("cd %s && mkdir dir && for i in $(seq 100); do echo $i >dir/$i; done && echo locked >locked && echo text "+
+	c.Sh("cd %s && mkdir dir && for i in $(seq 100); do echo $i >dir/$i; done && echo locked >locked && echo text "+
 		">gone", m.dir)
 	open := func(name string, flags int) *os.File {
 		f, err := os.OpenFile(m.path(name), flags, 0o644)
@@ -74,7 +74,7 @@ func mountSurvives(t *testing.T, lay layout, away ...int) {
 		} else {
 			syscall.Kill(m.pid, how)
 		}
-		c.waitFor(20*time.Second, func() error {
+		c.WaitFor(20*time.Second, func() error {
 			if err := m.findPid(); err != nil || m.pid != old {
 				return err
 			}
@@ -89,7 +89,7 @@ func mountSurvives(t *testing.T, lay layout, away ...int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.waitFor(10*time.Second, func() error { // the locks are taken again
+		c.WaitFor(10*time.Second, func() error { // the locks are taken again
 			if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
 				unix.Flock(int(f.Fd()), unix.LOCK_UN)
 				return fmt.Errorf("flock got in after kill %d", i)
@@ -111,13 +111,13 @@ func mountSurvives(t *testing.T, lay layout, away ...int) {
 		t.Errorf("an open directory has %d names, %v", len(names), err)
 	}
 	locked.Close()
-	c.sh("flock -w 5 %s/locked true", other.dir)
-	c.sh("cd %s && rm -r p* && ls dir | wc -l", other.dir)
+	c.Sh("flock -w 5 %s/locked true", other.dir)
+	c.Sh("cd %s && rm -r p* && ls dir | wc -l", other.dir)
 	// Both processes are gone: the mount point is dead until it is mounted again.
 	m.kill()
-	c.waitFor(5*time.Second, func() error { return alive(m.pid) })
+	c.WaitFor(5*time.Second, func() error { return alive(m.pid) })
 	m.attach("")
-	c.sh("cat %s/dir/1", m.dir)
+	c.Sh("cat %s/dir/1", m.dir)
 }
 
 // TestMountSurvivesTrouble: the process of a mount dies while a brick is offline, and again after the volume's graph
@@ -142,7 +142,7 @@ func TestMountSurvivesTrouble(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		for i, f := range files {
-			c.waitFor(20*time.Second, func() error {
+			c.WaitFor(20*time.Second, func() error {
 				_, err := f.WriteAt([]byte(when), 0)
 				if err == syscall.EBADFD {
 					t.Fatalf("file %d is lost %s", i, when)
@@ -150,7 +150,7 @@ func TestMountSurvivesTrouble(t *testing.T) {
 				return err
 			})
 			var g *os.File
-			c.waitFor(20*time.Second, func() (err error) {
+			c.WaitFor(20*time.Second, func() (err error) {
 				g, err = os.Open(other.path(fmt.Sprint(i)))
 				return err
 			})
@@ -160,14 +160,14 @@ func TestMountSurvivesTrouble(t *testing.T) {
 			g.Close()
 		}
 	}
-	c.must("volume", "set", c.vol, "performance.io-thread-count", "8")
-	c.must("volume", "set", c.vol, "diagnostics.client-log-level", "WARNING")
+	c.Must("volume", "set", c.vol, "performance.io-thread-count", "8")
+	c.Must("volume", "set", c.vol, "diagnostics.client-log-level", "WARNING")
 	time.Sleep(time.Second)
 	m.killServing()
 	check("after a change of the graph")
 	c.kill(0)
 	m.killServing()
-	c.must("volume", "start", c.vol, "force")
+	c.Must("volume", "start", c.vol, "force")
 	c.waitOnline()
 	check("after a brick was away")
 
@@ -176,11 +176,11 @@ func TestMountSurvivesTrouble(t *testing.T) {
 		f.Close()
 	}
 	other.umount()
-	c.killDaemon()
+	c.KillDaemon()
 	m.killServing()
 	// umount(8) asks for attributes first, and waits with the others
 	if err := syscall.Unmount(m.dir, syscall.MNT_DETACH); err != nil {
 		t.Fatal(err)
 	}
-	c.waitFor(10*time.Second, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
+	c.WaitFor(10*time.Second, func() error { return errors.Join(alive(m.pid), alive(m.supervisor)) })
 }

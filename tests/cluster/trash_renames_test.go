@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -25,7 +26,7 @@ func TestTrashKeepsEveryVersion(t *testing.T) {
 			var renaming sync.WaitGroup
 			for k, m := range []*mounted{c.mount(""), c.mount("")} {
 				renaming.Go(func() {
-					if out, err := shell(3*time.Minute, `set -e; cd %s; for i in $(seq %d); do
+					if out, err := gofsd.Shell(3*time.Minute, `set -e; cd %s; for i in $(seq %d); do
 						echo version %[3]d $i >new%[3]d.$i; done; sync -f .
 						perl -e 'rename $_, "f" or die "$_: $!" for @ARGV' new%[3]d.*; sync -f .`,
 						m.dir, each, k); err != nil {
@@ -34,11 +35,11 @@ func TestTrashKeepsEveryVersion(t *testing.T) {
 				})
 			}
 			renaming.Wait()
-			out := c.sh("cd %s && grep -rh ^version f .trashcan | sort -u | wc -l", c.mount("").dir)
+			out := c.Sh("cd %s && grep -rh ^version f .trashcan | sort -u | wc -l", c.mount("").dir)
 			if strings.TrimSpace(out) != fmt.Sprint(2*each) {
 				t.Errorf("of %d versions there are %s", 2*each, out)
 			}
-			c.waitFor(time.Minute, c.unclean)
+			c.WaitFor(time.Minute, c.unclean)
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -17,14 +18,14 @@ func withTrash(lay layout, options ...string) layout {
 }
 
 func (c *cluster) trash(words string) (string, error) {
-	return c.try(append([]string{"--mode=script", "volume", "trash", c.vol}, strings.Fields(words)...)...)
+	return c.Try(append([]string{"--mode=script", "volume", "trash", c.vol}, strings.Fields(words)...)...)
 }
 
 // trashSays runs volume trash, and checks its output and whether it succeeds.
 func (c *cluster) trashSays(words string, succeeds bool, want string) {
-	c.t.Helper()
+	c.T.Helper()
 	if out, err := c.trash(words); (err == nil) != succeeds || !strings.Contains(out, want) {
-		c.t.Fatalf("volume trash %s: %v\n%s", words, err, out)
+		c.T.Fatalf("volume trash %s: %v\n%s", words, err, out)
 	}
 }
 
@@ -46,19 +47,19 @@ func TestTrashRestoresTree(t *testing.T) {
 			lay.heals = true
 			c := start(t, withTrash(lay))
 			m := c.mount("acl,outage-timeout=120")
-			c.sh(`set -e; cd %s; cp -a "$(go env GOROOT)/src/go/doc" src; cd src
+			c.Sh(`set -e; cd %s; cp -a "$(go env GOROOT)/src/go/doc" src; cd src
 				head -c 9M /dev/urandom > large; ln large testdata/large; ln doc.go comment/doc.go2; ln reader.go ../outside
 				ln -s doc.go symlink; mkfifo fifo; mkdir -m 2750 empty; chown -R 1000:1001 comment empty
 				setfacl -m u:7:rx,d:u:7:rwx comment; setfattr -n user.a -v b . large; touch -d 2001-02-03 testdata`, m.dir)
-			want := c.sh("cd %s; %s", m.dir, describeTree)
+			want := c.Sh("cd %s; %s", m.dir, describeTree)
 
 			release := c.hold(0)
-			c.sh(`set -e; cd %s; rm -rf src; sync -f .; test "$(stat -c %%h outside)" = 1`, m.dir)
+			c.Sh(`set -e; cd %s; rm -rf src; sync -f .; test "$(stat -c %%h outside)" = 1`, m.dir)
 			release()
 			c.trashSays("list /src/large", true, "/src/large")
 			c.trashSays("restore /src since 1h", true, "success")
-			c.waitFor(time.Minute, func() error { // the kernel may remember for a second that there was no src
-				if got, _ := shell(time.Minute, "cd %s; %s", m.dir, describeTree); got != want {
+			c.WaitFor(time.Minute, func() error { // the kernel may remember for a second that there was no src
+				if got, _ := gofsd.Shell(time.Minute, "cd %s; %s", m.dir, describeTree); got != want {
 					lines := strings.Split(want, "\n")
 					return fmt.Errorf("it differs in %q", slices.DeleteFunc(strings.Split(got, "\n"),
 						func(line string) bool { return slices.Contains(lines, line) }))
@@ -67,10 +68,10 @@ func TestTrashRestoresTree(t *testing.T) {
 			})
 			c.trashSays("list", true, "Entries: 0")
 
-			c.sh("cd %s; rm -rf src; sync -f .", m.dir)
+			c.Sh("cd %s; rm -rf src; sync -f .", m.dir)
 			c.trashSays("empty", true, "success")
 			c.awaitNoShards()
-			c.waitFor(2*time.Minute, c.unclean)
+			c.WaitFor(2*time.Minute, c.unclean)
 		})
 	}
 }
@@ -81,7 +82,7 @@ func TestTrashAndUsers(t *testing.T) {
 	m := c.mount("outage-timeout=120")
 	run := func(script string) {
 		t.Helper()
-		c.sh(`set -ex; cd %s; as() { u=$1; shift; setpriv --reuid=$u --regid=$u --groups=50 "$@"; }
+		c.Sh(`set -ex; cd %s; as() { u=$1; shift; setpriv --reuid=$u --regid=$u --groups=50 "$@"; }
 			not() { ! "$@"; }; %s`, m.dir, script)
 	}
 	run(`install -d -g 50 -m 770 team; install -d -o 1000 ann`)
@@ -107,18 +108,18 @@ t.start(); t.join(); shutil.rmtree("repo")'; sync -f .`)
 	c.trashSays("restore /repo", true, "stay in the trash")
 	c.soon("cd %s/repo && find . | sort | diff - ../names", m.dir)
 
-	c.must("volume", "reset", c.vol)
-	c.must("volume", "reset", c.vol, "features.trash")
+	c.Must("volume", "reset", c.vol)
+	c.Must("volume", "reset", c.vol, "features.trash")
 	c.trashSays("list", true, "The trash is off")
-	c.sh("! setpriv --reuid=1000 --regid=1000 --clear-groups mkdir %s/.trashcan/x", c.mount("").dir)
-	c.must("volume", "set", c.vol, "features.trash", "on")
+	c.Sh("! setpriv --reuid=1000 --regid=1000 --clear-groups mkdir %s/.trashcan/x", c.mount("").dir)
+	c.Must("volume", "set", c.vol, "features.trash", "on")
 	m = c.mount("outage-timeout=120")
 	run(`echo new > team/n; mv team/n team/g; sync -f .`)
 	c.trashSays("restore /team/g", false, "another file has this name")
 
-	c.refuses("1d for days", "volume", "set", c.vol, "features.trash-max-age", "1")
-	c.must("volume", "set", c.vol, "features.trash-max-age", "1s")
-	c.waitFor(2*time.Minute, func() error {
+	c.Refuses("1d for days", "volume", "set", c.vol, "features.trash-max-age", "1")
+	c.Must("volume", "set", c.vol, "features.trash-max-age", "1s")
+	c.WaitFor(2*time.Minute, func() error {
 		if out, err := c.trash("list"); !strings.Contains(out, "Entries: 0") {
 			return errors.Join(errors.New(out), err)
 		}
@@ -143,27 +144,27 @@ func TestTrashMakesRoom(t *testing.T) {
 		"in a size limit": func(t *testing.T) *cluster { // whose disk has plenty of space
 			c := start(t, layout{bricks: 1, set: 1})
 			c.addDisk(1, "2G")
-			c.must("device", "add", c.addr+":"+c.disks[1])
+			c.Must("device", "add", c.Addr+":"+c.disks[1])
 			c.vol = "limited"
-			c.must("volume", "create", c.vol, "size", "340M", "none")
+			c.Must("volume", "create", c.vol, "size", "340M", "none")
 			return c
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := volume(t)
-			c.must("volume", "set", c.vol, "features.trash", "on")
-			c.waitFor(time.Minute, func() error { // the next purge is then due only for the shortage
-				if jobs, _ := c.try("job", "list"); !strings.Contains(jobs, "completed") {
+			c.Must("volume", "set", c.vol, "features.trash", "on")
+			c.WaitFor(time.Minute, func() error { // the next purge is then due only for the shortage
+				if jobs, _ := c.Try("job", "list"); !strings.Contains(jobs, "completed") {
 					return errors.New(jobs)
 				}
 				return nil
 			})
-			c.sh(`set -e; cd %s; for i in 1 2 3 4 5 6; do fallocate -l 20M $i; rm $i; sync -f .; done
+			c.Sh(`set -e; cd %s; for i in 1 2 3 4 5 6; do fallocate -l 20M $i; rm $i; sync -f .; done
 				fallocate -l $(df -k --output=size,avail . | awk 'NR == 2 { print int($2 - $1 * 0.08) }')K live`,
 				c.mount("").dir)
-			c.waitFor(2*time.Minute, func() error {
-				if events, _ := c.try("events"); !strings.Contains(events, "its trash") {
+			c.WaitFor(2*time.Minute, func() error {
+				if events, _ := c.Try("events"); !strings.Contains(events, "its trash") {
 					return errors.New(events)
 				}
 				return nil

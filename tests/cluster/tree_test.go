@@ -21,7 +21,7 @@ func TestOneOfTwoCrossingRenamesFails(t *testing.T) {
 			a, b := c.mount(""), c.mount("")
 			for round := range 15 {
 				x, y := a.path(fmt.Sprint(round)), b.path(fmt.Sprint(round))
-				c.sh("mkdir -p %s/a/c %[1]s/b/d/e && ls %s/a/c %[2]s/b/d/e", x, y)
+				c.Sh("mkdir -p %s/a/c %[1]s/b/d/e && ls %s/a/c %[2]s/b/d/e", x, y)
 				var first, second error
 				var wg sync.WaitGroup
 				wg.Go(func() { first = syscall.Rename(x+"/a", x+"/b/d/e/a") })
@@ -30,7 +30,7 @@ func TestOneOfTwoCrossingRenamesFails(t *testing.T) {
 					t.Fatalf("round %d: the renames return %v and %v, want one success", round, first, second)
 				}
 			}
-			c.sh("test $(find %s -mindepth 1 | wc -l) = 90", c.mount("").dir)
+			c.Sh("test $(find %s -mindepth 1 | wc -l) = 90", c.mount("").dir)
 			c.checkClean()
 		})
 	}
@@ -41,19 +41,19 @@ func TestFullHealComparesSets(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{words: "replica 2", bricks: 4, set: 2, heals: true})
 	m := c.mount("")
-	c.sh("mkdir -p %s/top/lost %[1]s/top/clash", m.dir)
+	c.Sh("mkdir -p %s/top/lost %[1]s/top/clash", m.dir)
 	m.umount()
-	c.must("volume", "stop", "v")
+	c.Must("volume", "stop", "v")
 	for _, b := range c.bricks[2:] {
-		c.sh("cd %s/top && rmdir lost clash && echo data >clash && find ../.glusterfs -xtype l -delete", b)
+		c.Sh("cd %s/top && rmdir lost clash && echo data >clash && find ../.glusterfs -xtype l -delete", b)
 		if err := unix.Setxattr(b+"/top/clash", "trusted.gfid", []byte("0123456789abcdef"), 0); err != nil {
 			t.Fatal(err)
 		}
 	}
-	c.must("volume", "start", "v")
-	c.waitFor(time.Minute, func() error { _, err := c.try("volume", "heal", "v", "full"); return err })
-	c.waitFor(time.Minute, func() error {
-		if out, _ := c.try("doctor"); !strings.Contains(out, `"/top/clash"`) {
+	c.Must("volume", "start", "v")
+	c.WaitFor(time.Minute, func() error { _, err := c.Try("volume", "heal", "v", "full"); return err })
+	c.WaitFor(time.Minute, func() error {
+		if out, _ := c.Try("doctor"); !strings.Contains(out, `"/top/clash"`) {
 			return fmt.Errorf("doctor does not name the directory:\n%s", out)
 		}
 		return nil
@@ -68,11 +68,11 @@ func TestFullHealWithoutRedundancy(t *testing.T) {
 	t.Parallel()
 	c := start(t, layout{bricks: 2, set: 1})
 	m := c.mount("")
-	c.sh("mkdir -p %s/top/lost", m.dir)
+	c.Sh("mkdir -p %s/top/lost", m.dir)
 	m.umount()
-	c.must("volume", "stop", "v")
-	c.sh("cd %s && rmdir top/lost && find .glusterfs -xtype l -delete", c.bricks[1])
-	c.must("volume", "start", "v")
-	c.must("volume", "heal", "v", "full")
-	c.waitFor(time.Minute, func() error { _, err := os.Stat(c.bricks[1] + "/top/lost"); return err })
+	c.Must("volume", "stop", "v")
+	c.Sh("cd %s && rmdir top/lost && find .glusterfs -xtype l -delete", c.bricks[1])
+	c.Must("volume", "start", "v")
+	c.Must("volume", "heal", "v", "full")
+	c.WaitFor(time.Minute, func() error { _, err := os.Stat(c.bricks[1] + "/top/lost"); return err })
 }

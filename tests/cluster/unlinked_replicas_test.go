@@ -31,7 +31,7 @@ func TestUnlinkedFilesOutlastNewReplicas(t *testing.T) {
 			t.Parallel()
 			c := start(t, layout{bricks: 1, set: 1})
 			do := func(step string) {
-				c.must(strings.Fields("volume " + strings.ReplaceAll(step, "@", c.addr+":"+c.dir+"/w") + " force")...)
+				c.Must(strings.Fields("volume " + strings.ReplaceAll(step, "@", c.Addr+":"+c.Dir+"/w") + " force")...)
 			}
 			do(steps[0])
 			do("start w")
@@ -52,9 +52,9 @@ func TestUnlinkedFilesOutlastNewReplicas(t *testing.T) {
 					files[i] = append(files[i], f)
 				}
 			}
-			c.sh("rm %s/f* && sync %[1]s", mounts[0].dir)
+			c.Sh("rm %s/f* && sync %[1]s", mounts[0].dir)
 			allJoined := func() error {
-				info, _ := c.try("volume", "heal", "w", "info") // refused for single copies
+				info, _ := c.Try("volume", "heal", "w", "info") // refused for single copies
 				if strings.Count(info, "Status: Connected") != strings.Count(info, "Status:") {
 					return errors.New(info)
 				}
@@ -62,11 +62,11 @@ func TestUnlinkedFilesOutlastNewReplicas(t *testing.T) {
 			}
 			for _, step := range steps[1:] {
 				do(step)
-				c.waitFor(time.Minute, func() error {
+				c.WaitFor(time.Minute, func() error {
 					if strings.Contains(steps[0], "replica") || !strings.Contains(step, "replica 3") {
 						return allJoined()
 					}
-					if status := c.must("volume", "status", "w", "--json"); !strings.Contains(status, fmt.Sprint("-",
+					if status := c.Must("volume", "status", "w", "--json"); !strings.Contains(status, fmt.Sprint("-",
 						mounts[0].pid)) {
 						return fmt.Errorf("the holder is not named:\n%s", status)
 					}
@@ -90,7 +90,7 @@ func TestUnlinkedFilesOutlastNewReplicas(t *testing.T) {
 			for _, f := range slices.Concat(files[:]...) {
 				f.Close()
 			}
-			c.waitFor(time.Minute, allJoined)
+			c.WaitFor(time.Minute, allJoined)
 		})
 	}
 }

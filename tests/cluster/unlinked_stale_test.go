@@ -44,10 +44,10 @@ func (c *cluster) othersLack(i int, pattern string) error {
 // wrote "new text" to it, and closed it. So the good copies have gone, and their blame with them.
 func (e *endurance) leaveStaleCopy() *os.File {
 	writer, reader := e.mount(""), e.mount("")
-	e.sh("printf 'old text' >%s && sync %[1]s", writer.path("f"))
+	e.Sh("printf 'old text' >%s && sync %[1]s", writer.path("f"))
 	var f *os.File
 	var on []int
-	e.waitFor(time.Minute, func() (err error) { // while a set is not known to be clean, all bricks open the file
+	e.WaitFor(time.Minute, func() (err error) { // while a set is not known to be clean, all bricks open the file
 		if f, err = os.OpenFile(reader.path("f"), os.O_RDONLY|syscall.O_DIRECT, 0); err != nil {
 			return err
 		}
@@ -57,25 +57,25 @@ func (e *endurance) leaveStaleCopy() *os.File {
 		}
 		return nil
 	})
-	e.t.Cleanup(func() { f.Close() })
+	e.T.Cleanup(func() { f.Close() })
 	w, err := os.OpenFile(writer.path("f"), os.O_WRONLY, 0)
 	if err != nil {
-		e.t.Fatal(err)
+		e.T.Fatal(err)
 	}
 	defer w.Close()
-	e.sh("rm %s && sync %s", w.Name(), writer.dir)
+	e.Sh("rm %s && sync %s", w.Name(), writer.dir)
 	e.killed = e.pid(on[0])
 	release := e.hold(on[0])
-	e.waitFor(time.Minute, func() error { return alive(e.killed) })
+	e.WaitFor(time.Minute, func() error { return alive(e.killed) })
 	if _, err := w.WriteString("new text"); err != nil || w.Sync() != nil || w.Close() != nil {
-		e.t.Fatalf("the file cannot be written: %v", err)
+		e.T.Fatalf("the file cannot be written: %v", err)
 	}
-	e.waitFor(20*time.Second, func() error { return e.othersLack(on[0], "unlink/????????-*") })
+	e.WaitFor(20*time.Second, func() error { return e.othersLack(on[0], "unlink/????????-*") })
 	release()
-	e.must("volume", "start", "v", "force")
+	e.Must("volume", "start", "v", "force")
 	e.waitOnline()
 	gofsd.Eventually(5*time.Second, func() error { // then the set is clean
-		e.try("volume", "heal", "v")
+		e.Try("volume", "heal", "v")
 		return e.othersLack(on[0], "indices/xattrop/????????-*")
 	})
 	return f
@@ -102,7 +102,7 @@ func TestStaleUnlinkedCopyInNewGraph(t *testing.T) {
 	e := &endurance{cluster: start(t, lay)}
 	f := e.leaveStaleCopy()
 	wantNoOldText(t, f)
-	e.must("volume", "set", "v", "performance.write-behind", "off")
+	e.Must("volume", "set", "v", "performance.write-behind", "off")
 	wantNoOldText(t, f)
 	e.whole() // a rolling restart would wait for that
 }

@@ -13,13 +13,13 @@ import (
 
 // unlinked returns a new file whose name the bricks have removed.
 func (m *mounted) unlinked() *os.File {
-	m.c.t.Helper()
+	m.c.T.Helper()
 	f, err := os.CreateTemp(m.dir, "")
 	if err != nil {
-		m.c.t.Fatal(err)
+		m.c.T.Fatal(err)
 	}
-	m.c.t.Cleanup(func() { f.Close() })
-	m.c.sh("rm %s && sync %s", f.Name(), m.dir)
+	m.c.T.Cleanup(func() { f.Close() })
+	m.c.Sh("rm %s && sync %s", f.Name(), m.dir)
 	return f
 }
 
@@ -50,13 +50,13 @@ func TestUnlinkedFileOutlastsRestarts(t *testing.T) {
 		add(kept, fmt.Sprintf("before brick %d ends; ", i))
 		e.killed = e.pid(i)
 		syscall.Kill(e.killed, signal)
-		e.waitFor(time.Minute, func() error { return alive(e.killed) })
+		e.WaitFor(time.Minute, func() error { return alive(e.killed) })
 		closed.Close()
 		add(kept, fmt.Sprintf("brick %d has ended; ", i))
-		e.must("volume", "start", "v", "force")
+		e.Must("volume", "start", "v", "force")
 		// The healer may reach the brick before the mount does. The brick would miss the next write then.
-		e.waitFor(time.Minute, func() error {
-			log, err := os.ReadFile(e.dir + "/log/m0.log")
+		e.WaitFor(time.Minute, func() error {
+			log, err := os.ReadFile(e.Dir + "/log/m0.log")
 			if n := bytes.Count(log, fmt.Appendf(nil, "child=v-client-%d up=true", i)); n < 2 {
 				return fmt.Errorf("the mount has connected to brick %d %d times; %v", i, n, err)
 			}
@@ -69,10 +69,10 @@ func TestUnlinkedFileOutlastsRestarts(t *testing.T) {
 		t.Errorf("the file reads %q, %v; want %q", got, err, want)
 	}
 	for _, b := range e.bricks[:2] { // the kernel's cache may have answered
-		e.sh("grep -qxF %q %s/.glusterfs/unlink/????????-*", want, b)
+		e.Sh("grep -qxF %q %s/.glusterfs/unlink/????????-*", want, b)
 	}
 	kept.Close()
-	e.waitFor(time.Minute, func() error {
+	e.WaitFor(time.Minute, func() error {
 		for _, b := range e.bricks {
 			if left, err := filepath.Glob(b + "/.glusterfs/unlink/????????-*"); err != nil || len(left) > 0 {
 				return fmt.Errorf("%s keeps %v, %v", b, left, err)
@@ -90,15 +90,15 @@ func TestUnlinkedFileIsNotRestored(t *testing.T) {
 	lay.heals = true
 	e := &endurance{cluster: start(t, lay)}
 	f := e.mount("").unlinked()
-	e.sh("rm %s/.glusterfs/unlink/????????-*", e.bricks[0])
+	e.Sh("rm %s/.glusterfs/unlink/????????-*", e.bricks[0])
 	e.killed = e.kill(0)
-	e.waitFor(time.Minute, func() error { return alive(e.killed) })
-	e.must("volume", "start", "v", "force")
+	e.WaitFor(time.Minute, func() error { return alive(e.killed) })
+	e.Must("volume", "start", "v", "force")
 	e.whole()
 	if _, err := f.WriteString("text"); err != nil || f.Sync() != nil {
 		t.Fatalf("two bricks have the file, and it cannot be written: %v", err)
 	}
-	e.must("volume", "heal", "v")
+	e.Must("volume", "heal", "v")
 	e.whole()
 	if has, err := filepath.Glob(e.bricks[0] + "/.glusterfs/unlink/????????-*"); err != nil || len(has) > 0 {
 		t.Errorf("the brick has %v, %v", has, err)

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestVirtualXattrs asks mounts for the virtual xattrs that GlusterFS's users and tools ask for. These tell where files
@@ -33,10 +35,11 @@ func TestVirtualXattrs(t *testing.T) {
 			t.Parallel()
 			cl := start(t, c.lay)
 			m := cl.mount("")
-			cl.sh("mkdir %s/dir && echo x >%[1]s/dir/File && ln -s File %[1]s/dir/soft && echo x >%[1]s/MixedCase",
+			cl.Sh("mkdir %s/dir && echo x >%[1]s/dir/File && ln -s File %[1]s/dir/soft && echo x >%[1]s/MixedCase",
 				m.dir)
 			get := func(xattr, file string) string {
-				out, _ := shell(time.Minute, "getfattr -h --absolute-names -n %s --only-values %s 2>&1 | tr '\\0' '@'",
+				out, _ := gofsd.Shell(time.Minute,
+					"getfattr -h --absolute-names -n %s --only-values %s 2>&1 | tr '\\0' '@'",
 					xattr, m.path(file))
 				return strings.TrimSpace(out)
 			}

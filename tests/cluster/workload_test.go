@@ -100,9 +100,9 @@ image() { fio --name=image --filename="$OUT/image" --rw=randwrite --bs=64k --siz
 
 // startWorkload starts the programs. If the amount says so they have made their files when it returns.
 func startWorkload(c *cluster, a amount, seed uint64) *workload {
-	c.t.Helper()
-	w := &workload{t: c.t, amount: a, seed: seed, mounts: [2]string{c.mount("").dir, c.mount("").dir},
-		local: c.dir + "/local", quit: make(chan struct{})}
+	c.T.Helper()
+	w := &workload{t: c.T, amount: a, seed: seed, mounts: [2]string{c.mount("").dir, c.mount("").dir},
+		local: c.Dir + "/local", quit: make(chan struct{})}
 	if err := os.Mkdir(w.local, 0o755); err != nil {
 		w.t.Fatal(err)
 	}

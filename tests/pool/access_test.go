@@ -26,27 +26,27 @@ import (
 func withVolume(t *testing.T, script string) *pool {
 	t.Helper()
 	p := newPool(t, 3)
-	os.Chmod(p.dir, 0o755)
+	os.Chmod(p.Dir, 0o755)
 	p.probeAll()
 	args := []string{"volume", "create", "v", "replica", "2", "arbiter", "1"}
 	for _, dir := range []string{"bricks/v", "bricks/v2"} {
 		for _, n := range p.nodes {
-			args = append(args, n.addr+":"+n.path(dir))
+			args = append(args, n.Addr+":"+n.Path(dir))
 		}
 	}
-	p.nodes[0].must(append(args, "force")...)
-	p.nodes[0].must("volume", "start", "v")
+	p.nodes[0].Must(append(args, "force")...)
+	p.nodes[0].Must("volume", "start", "v")
 	p.onServer(script)
 	return p
 }
 
 // onServer runs a script as root in a mount of v on the first node.
 func (p *pool) onServer(script string) {
-	p.t.Helper()
+	p.T.Helper()
 	n := p.nodes[0]
-	p.sh("mkdir -p %[1]s && nsenter --net=/run/netns/%s %s mount -o acl,log-file=%[1]s.log %[4]s:/v %[1]s || exit; "+
-		"(set -e; cd %[1]s; %[5]s; sync -f .); status=$?; umount %[1]s; exit $status", n.path("mnt"), n.ns, gofs,
-		n.addr, script)
+	p.Sh("mkdir -p %[1]s && nsenter --net=/run/netns/%s %s mount -o acl,log-file=%[1]s.log %[4]s:/v %[1]s || exit; "+
+		"(set -e; cd %[1]s; %[5]s; sync -f .); status=$?; umount %[1]s; exit $status", n.Path("mnt"), n.Namespace, gofs,
+		n.Addr, script)
 }
 
 // says runs a script in the client's mount as a user, and returns what it prints.
@@ -59,14 +59,14 @@ func (p *pool) says(user, script string) string {
 
 // wantSays checks how what a script prints ends.
 func (p *pool) wantSays(user, script, want string) {
-	p.t.Helper()
+	p.T.Helper()
 	if got := p.says(user, script); !strings.HasSuffix(got, want) {
-		p.t.Fatalf("user %s: %.60s: %q, want %q", user, script, got, want)
+		p.T.Fatalf("user %s: %.60s: %q, want %q", user, script, got, want)
 	}
 }
 
 func (p *pool) awaitSays(user, script, want string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(30*time.Second, func() string {
 		if got := p.says(user, script); !strings.HasSuffix(got, want) {
 			return script + ": " + got
@@ -76,9 +76,9 @@ func (p *pool) awaitSays(user, script, want string) {
 }
 
 func (p *pool) wantRefused(source, options, why string) {
-	p.t.Helper()
+	p.T.Helper()
 	if out, err := p.tryMount(source, options); err == nil || !strings.Contains(out, why) {
-		p.t.Fatalf("mount %s -o %s: %v, %q, want %q", source, options, err, out, why)
+		p.T.Fatalf("mount %s -o %s: %v, %q, want %q", source, options, err, out, why)
 	}
 }
 
@@ -91,44 +91,44 @@ mv w/a w/b/c; chmod 700 w/b; cp -a w w2; diff -r w w2; touch -d 2001-01-01 w/b/n
 func TestInvitedToAPart(t *testing.T) {
 	t.Parallel()
 	p := withVolume(t, "mkdir -p home/anna home/bert; echo b >home/bert/f")
-	first, v := p.nodes[0], p.nodes[0].addr+":/v"
+	first, v := p.nodes[0], p.nodes[0].Addr+":/v"
 	p.create("other")
 	p.mountWith(v+"/home/anna", p.invite("v:/home/anna"))
 	p.wantSays("0", everyday, "done")
-	p.sh("umount %s", p.mnt)
+	p.Sh("umount %s", p.mnt)
 	p.wantRefused(v, "", "may use only /home/anna")
 	p.wantRefused(v+"/home/bert", "", "may use only /home/anna")
-	p.wantRefused(first.addr+":/other", "", "gofs client invite")
+	p.wantRefused(first.Addr+":/other", "", "gofs client invite")
 
 	// Snapshots show the past of the client's directory, but not that of an earlier one with the same path.
-	first.must("snapshot", "create", "s", "v", "no-timestamp")
-	first.must("snapshot", "activate", "s")
-	past := first.addr + ":/snaps/s/v/home/anna"
+	first.Must("snapshot", "create", "s", "v", "no-timestamp")
+	first.Must("snapshot", "activate", "s")
+	past := first.Addr + ":/snaps/s/v/home/anna"
 	p.mountWith(past, "")
-	p.sh("umount %s", p.mnt)
+	p.Sh("umount %s", p.mnt)
 	p.onServer("rm -r home/anna; mkdir home/anna")
 	p.wantRefused(past, "", "ermission denied")
 
-	p.mountWith(first.addr+":/other", p.invite("other"))
-	p.sh("umount %s", p.mnt)
+	p.mountWith(first.Addr+":/other", p.invite("other"))
+	p.Sh("umount %s", p.mnt)
 	p.mountWith(v, p.invite("v", "ro"))
 	p.wantSays("0", "ls -lR >/dev/null; cat home/bert/f", "b")
 	p.wantSays("0", "touch new", "Read-only file system")
-	if out := first.must("client", "list"); !strings.HasSuffix(out, "v ro, other") {
+	if out := first.Must("client", "list"); !strings.HasSuffix(out, "v ro, other") {
 		t.Errorf("client list: %q", out)
 	}
-	if out := first.must("volume", "info", "v"); !strings.Contains(out, "\nInvited: laptop (ro)\n") {
+	if out := first.Must("volume", "info", "v"); !strings.Contains(out, "\nInvited: laptop (ro)\n") {
 		t.Errorf("volume info: %s", out)
 	}
-	p.sh("umount %s", p.mnt)
-	first.must("volume", "set", "v", "auth.ssl-allow", "desk*")
+	p.Sh("umount %s", p.mnt)
+	first.Must("volume", "set", "v", "auth.ssl-allow", "desk*")
 	p.wantRefused(v, "", "gofs client invite")
 
-	line := strings.Fields(first.must("client", "invite", "desk"))
+	line := strings.Fields(first.Must("client", "invite", "desk"))
 	p.wantRefused(v, ","+line[slices.Index(line, "-o")+1], "was invited as laptop")
 
 	unused := p.invite()
-	p.nodes[1].must("client", "revoke", "laptop")
+	p.nodes[1].Must("client", "revoke", "laptop")
 	p.wantRefused(v, unused, "the invitation is invalid or has expired")
 }
 
@@ -137,32 +137,32 @@ func TestInvitedToAPart(t *testing.T) {
 func TestLimitedClientAtWork(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
-	os.Chmod(p.dir, 0o755)
+	os.Chmod(p.Dir, 0o755)
 	p.probeAll()
 	p.create("v")
 	first := p.nodes[0]
-	p.mountWith(first.addr+":/v", p.invite("v", "ro")) // the first mount: the root has no layout yet
+	p.mountWith(first.Addr+":/v", p.invite("v", "ro")) // the first mount: the root has no layout yet
 	p.wantSays("0", "ls && echo listed", "listed")
-	p.sh("umount %s", p.mnt)
+	p.Sh("umount %s", p.mnt)
 	p.onServer("mkdir home; install -d -o 7 -g 7 home/anna")
-	first.must("volume", "set", "v", "server.root-squash", "on")
-	p.mountWith(first.addr+":/v/home/anna", p.invite("v:/home/anna"))
+	first.Must("volume", "set", "v", "server.root-squash", "on")
+	p.mountWith(first.Addr+":/v/home/anna", p.invite("v:/home/anna"))
 	p.wantSays("7", "mkdir old; echo 1 >old/f; chmod 0 old/f; echo done", "done")
-	p.nodes[1].end()
+	p.nodes[1].End()
 	p.wantSays("7", "chmod 600 old/f; mv old new; mkdir new/d; "+everyday, "done")
-	p.nodes[1].start()
+	p.nodes[1].Start()
 	p.connected()
 	p.wantSays("7", "echo 2 >>new/f; cd new/d; "+everyday, "done")
 	args := []string{"volume", "add-brick", "v"}
 	for _, n := range p.nodes {
-		args = append(args, n.addr+":"+n.path("bricks/v2"))
+		args = append(args, n.Addr+":"+n.Path("bricks/v2"))
 	}
-	first.must(append(args, "force")...)
+	first.Must(append(args, "force")...)
 	p.wantSays("7", everyday, "done")
-	first.must("volume", "rebalance", "v", "start")
+	first.Must("volume", "rebalance", "v", "start")
 	p.eventually(time.Minute, func() string {
 		p.wantSays("7", everyday, "done")
-		if out := first.must("volume", "rebalance", "v", "status"); strings.Contains(out, "in progress") {
+		if out := first.Must("volume", "rebalance", "v", "status"); strings.Contains(out, "in progress") {
 			return out
 		}
 		return ""
@@ -173,21 +173,21 @@ func TestLimitedClientAtWork(t *testing.T) {
 func TestOpenByAddress(t *testing.T) {
 	t.Parallel()
 	p := withVolume(t, "mkdir pub")
-	first, v := p.nodes[0], p.nodes[0].addr+":/v"
-	out := first.must("volume", "set", "v", "auth.allow", "/pub(10.99.0.100|10.1.*),10.99.0.99")
+	first, v := p.nodes[0], p.nodes[0].Addr+":/v"
+	out := first.Must("volume", "set", "v", "auth.allow", "/pub(10.99.0.100|10.1.*),10.99.0.99")
 	if !strings.Contains(out, "warning: ") {
 		t.Errorf("volume set: %q", out)
 	}
 	p.wantRefused(v, "", "may use only /pub")
 	p.mountWith(v+"/pub", "")
 	p.wantSays("0", everyday, "done")
-	first.must("volume", "reset", "v") // GlusterFS's default would be *
+	first.Must("volume", "reset", "v") // GlusterFS's default would be *
 	p.wantRefusedLater()
 }
 
 // wantRefusedLater waits until the client's mount does not work any more.
 func (p *pool) wantRefusedLater() {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(30*time.Second, func() string {
 		if os.Mkdir(p.mnt+"/still", 0o755) == nil && os.Remove(p.mnt+"/still") == nil {
 			return "the mount goes on"
@@ -201,8 +201,8 @@ func (p *pool) wantRefusedLater() {
 func TestTrustedNetwork(t *testing.T) {
 	t.Parallel()
 	p := withVolume(t, "true")
-	p.nodes[0].must("volume", "set", "v", "client.ssl", "off")
-	p.wantRefused(p.nodes[0].addr+":/v", "", "gofs client invite")
+	p.nodes[0].Must("volume", "set", "v", "client.ssl", "off")
+	p.wantRefused(p.nodes[0].Addr+":/v", "", "gofs client invite")
 	w := p.listen()
 	p.mount("v")
 	p.wantSays("0", "echo overheard >f; sync f; cat f", "overheard")
@@ -213,7 +213,7 @@ func TestTrustedNetwork(t *testing.T) {
 		return ""
 	})
 	defer p.work()()
-	p.nodes[0].must("volume", "set", "v", "client.ssl", "on")
+	p.nodes[0].Must("volume", "set", "v", "client.ssl", "on")
 	p.eventually(30*time.Second, func() string {
 		w := p.listen()
 		p.wantSays("0", "echo overheard >f; sync f; cat f", "overheard")
@@ -233,10 +233,10 @@ func TestSquash(t *testing.T) {
 	p.mount("v")
 	p.wantSays("0", "cat secret", "s")
 	p.wantSays("7", "umask 77; echo a >anna/own; cat anna/own", "a")
-	p.nodes[0].must("volume", "set", "v", "server.root-squash", "on")
+	p.nodes[0].Must("volume", "set", "v", "server.root-squash", "on")
 	p.awaitSays("0", "cat anna/own", "Permission denied")
 	p.awaitSays("0", "cat secret", "Permission denied")
-	p.sh("umount %s", p.mnt) // its notice ends at another moment on each brick; a new mount has none
+	p.Sh("umount %s", p.mnt) // its notice ends at another moment on each brick; a new mount has none
 	p.mount("v")
 	p.wantSays("0", "touch new", "Permission denied")
 	p.wantSays("0", "mkdir anna/new", "Permission denied")
@@ -248,7 +248,7 @@ func TestSquash(t *testing.T) {
 	p.wantSays("7", "cd staff; "+everyday, "done")
 	p.wantSays("7", "cd anna; mv roots 0; for i in 1 2 3 4 5 6; do mv $((i-1)) $i; done; cat 6; rm -f 6", "r")
 
-	p.nodes[0].must("volume", "set", "v", "server.all-squash", "on", "server.anonuid", "8", "server.anongid", "9")
+	p.nodes[0].Must("volume", "set", "v", "server.all-squash", "on", "server.anonuid", "8", "server.anongid", "9")
 	p.awaitSays("7", "cat anna/own", "Permission denied")
 	p.awaitSays("7", "stat -c %u:%g $(mktemp -p tmp)", "8:9")
 	p.wantSays("8", "cd tmp; "+everyday, "done")
@@ -259,7 +259,7 @@ func TestRekey(t *testing.T) {
 	t.Parallel()
 	p := withVolume(t, "true")
 	p.mount("v")
-	file := p.dir + "/credential"
+	file := p.Dir + "/credential"
 	authority := func() []byte {
 		var known struct{ Pools []mgmt.Trust }
 		if text, err := os.ReadFile(file); err != nil || json.Unmarshal(text, &known) != nil || len(known.Pools) != 1 {
@@ -268,7 +268,7 @@ func TestRekey(t *testing.T) {
 		return known.Pools[0].Authority
 	}
 	before := authority()
-	p.sh("cp %s %[1]s.before", file)
+	p.Sh("cp %s %[1]s.before", file)
 	learned := func() string {
 		if bytes.Equal(authority(), before) {
 			return "the client believes the old authority"
@@ -276,12 +276,12 @@ func TestRekey(t *testing.T) {
 		return ""
 	}
 	end := p.work()
-	p.nodes[1].must("cluster", "rekey")
+	p.nodes[1].Must("cluster", "rekey")
 	p.eventually(30*time.Second, learned)
 	end()
-	p.sh("umount %s", p.mnt)
-	p.nodes[2].must("cluster", "rekey")
-	p.sh("mv %s.before %[1]s", file)
+	p.Sh("umount %s", p.mnt)
+	p.nodes[2].Must("cluster", "rekey")
+	p.Sh("mv %s.before %[1]s", file)
 	p.mount("v")
 	p.wantSays("0", everyday, "done")
 	p.eventually(0, learned)
@@ -291,18 +291,18 @@ func TestRekey(t *testing.T) {
 // certify writes GlusterFS's three files for a machine. The certificate is signed by its own key, as in GlusterFS's
 // guide. All machines share one glusterfs.ca.
 func (p *pool) certify(name string, until time.Time) (dir string) {
-	p.t.Helper()
+	p.T.Helper()
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotAfter: until}
 	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	private, err2 := x509.MarshalPKCS8PrivateKey(key)
-	dir = p.dir + "/" + name
+	dir = p.Dir + "/" + name
 	write := func(file, kind string, der []byte) error {
 		return os.WriteFile(dir+file, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600)
 	}
 	if err := errors.Join(err, err2, os.Mkdir(dir, 0o700), write("/glusterfs.pem", "CERTIFICATE", certificate),
 		write("/glusterfs.key", "PRIVATE KEY", private), os.Symlink("../ca", dir+"/glusterfs.ca")); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return dir
 }
@@ -310,27 +310,27 @@ func (p *pool) certify(name string, until time.Time) (dir string) {
 func TestOwnAuthority(t *testing.T) {
 	t.Parallel()
 	p := withVolume(t, "true")
-	first, v, later := p.nodes[0], p.nodes[0].addr+":/v", time.Now().Add(time.Hour)
-	first.flags = []string{"--ssl-dir", p.certify("server", later)}
+	first, v, later := p.nodes[0], p.nodes[0].Addr+":/v", time.Now().Add(time.Hour)
+	first.Flags = []string{"--ssl-dir", p.certify("server", later)}
 	good, other := ",ssl-dir="+p.certify("web1", later), ",ssl-dir="+p.certify("db", later)
 	expired := ",ssl-dir=" + p.certify("web2", time.Now().Add(-time.Hour))
-	p.sh("cd %s; cat */glusterfs.pem >ca", p.dir)
-	first.kill()
-	first.start()
+	p.Sh("cd %s; cat */glusterfs.pem >ca", p.Dir)
+	first.KillDaemon()
+	first.Start()
 	p.connected()
-	first.must("volume", "set", "v", "server.ssl", "on", "auth.ssl-allow", "web*")
+	first.Must("volume", "set", "v", "server.ssl", "on", "auth.ssl-allow", "web*")
 	p.create("other")
 	p.wantRefused(v, expired, "was not accepted")
 	p.wantRefused(v, ",ssl-dir="+p.certify("web3", later), "was not accepted")
 	p.wantRefused(v, other, "does not admit")
-	p.wantRefused(first.addr+":/other", good, "does not admit")
+	p.wantRefused(first.Addr+":/other", good, "does not admit")
 	p.mountWith(v, good)
 	p.wantSays("0", "echo x >f; cat f", "x")
-	out, _, err := first.try("client", "revoke", strings.Fields(first.must("client", "list"))[0])
+	out, err := first.Try("client", "revoke", strings.Fields(first.Must("client", "list"))[0])
 	if err == nil || !strings.Contains(out, "auth.ssl-allow") {
 		t.Errorf("revoking a certificate: %v, %q", err, out)
 	}
-	first.must("volume", "set", "v", "auth.ssl-allow", "web9")
+	first.Must("volume", "set", "v", "auth.ssl-allow", "web9")
 	p.wantRefusedLater()
 }
 
@@ -339,15 +339,15 @@ func TestInvitedByTwoPools(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 2)
 	for _, n := range p.nodes {
-		n.must("volume", "create", "v", n.addr+":"+n.path("bricks/v"), "force")
-		n.must("volume", "start", "v")
-		line := strings.Fields(n.must("client", "invite", "laptop"))
-		p.mountWith(n.addr+":/v", ","+line[slices.Index(line, "-o")+1])
-		p.sh("echo %s >%s/f && umount %[2]s", n.addr, p.mnt)
+		n.Must("volume", "create", "v", n.Addr+":"+n.Path("bricks/v"), "force")
+		n.Must("volume", "start", "v")
+		line := strings.Fields(n.Must("client", "invite", "laptop"))
+		p.mountWith(n.Addr+":/v", ","+line[slices.Index(line, "-o")+1])
+		p.Sh("echo %s >%s/f && umount %[2]s", n.Addr, p.mnt)
 	}
 	for _, n := range p.nodes {
-		p.mountWith(n.addr+":/v", ",retry=0")
-		p.sh("grep -x %s %s/f && umount %[2]s", n.addr, p.mnt)
+		p.mountWith(n.Addr+":/v", ",retry=0")
+		p.Sh("grep -x %s %s/f && umount %[2]s", n.Addr, p.mnt)
 	}
 }
 
@@ -355,19 +355,19 @@ func TestInvitedOnly(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 2)
 	a, b := p.nodes[0], p.nodes[1]
-	b.must("login", "create", "admin")
-	if out, _, err := a.try("peer", "probe", b.addr); err == nil || !strings.Contains(out, "logins") {
+	b.Must("login", "create", "admin")
+	if out, err := a.Try("peer", "probe", b.Addr); err == nil || !strings.Contains(out, "logins") {
 		t.Fatalf("a probe of a server that is in use: %v, %q", err, out)
 	}
-	b.must("login", "revoke", "admin")
-	b.kill()
-	b.flags = []string{"--invited-only"}
-	b.start()
-	if out, _, err := a.try("peer", "probe", b.addr); err == nil || !strings.Contains(out, "gofs peer invite") {
+	b.Must("login", "revoke", "admin")
+	b.KillDaemon()
+	b.Flags = []string{"--invited-only"}
+	b.Start()
+	if out, err := a.Try("peer", "probe", b.Addr); err == nil || !strings.Contains(out, "gofs peer invite") {
 		t.Errorf("a probe: %v, %q", err, out)
 	}
 	var invitation struct{ Result struct{ Token string } }
-	json.Unmarshal([]byte(a.must("--json", "peer", "invite")), &invitation)
-	b.must("peer", "join", a.addr, invitation.Result.Token)
+	json.Unmarshal([]byte(a.Must("--json", "peer", "invite")), &invitation)
+	b.Must("peer", "join", a.Addr, invitation.Result.Token)
 	p.connected()
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
 	"github.com/gofs/gofs/protocol/wire"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -37,42 +38,42 @@ import (
 // are asked for in the same way.
 func (p *pool) dial(port int, me *identity.Self) (nc net.Conn, err error) {
 	err = inside(p.name+"-100", func() (err error) {
-		nc, err = net.Dial("tcp", fmt.Sprint(p.nodes[0].addr, ":", port))
+		nc, err = net.Dial("tcp", fmt.Sprint(p.nodes[0].Addr, ":", port))
 		return err
 	})
 	if err == nil && me != nil {
-		nc, _, err = me.Begin(p.t.Context(), nc)
+		nc, _, err = me.Begin(p.T.Context(), nc)
 	}
 	return nc, err
 }
 
 // exchange sends something to a port, and returns all that comes back until the other end closes.
 func (p *pool) exchange(port int, me *identity.Self, send func(net.Conn)) string {
-	p.t.Helper()
+	p.T.Helper()
 	nc, err := p.dial(port, me)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	defer nc.Close()
 	nc.SetDeadline(time.Now().Add(30 * time.Second))
 	send(nc)
 	answer, err := io.ReadAll(nc)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		p.t.Errorf("port %d keeps a stranger's connection", port)
+		p.T.Errorf("port %d keeps a stranger's connection", port)
 	}
 	return string(answer)
 }
 
 // invited returns what a machine shows that was invited under a name of its own.
 func (p *pool) invited(name string, grant ...string) *identity.Self {
-	p.t.Helper()
-	line := p.nodes[0].must(append([]string{"client", "invite", name}, grant...)...)
+	p.T.Helper()
+	line := p.nodes[0].Must(append([]string{"client", "invite", name}, grant...)...)
 	c, _ := identity.NewGuest()
 	if err := inside(p.name+"-100", func() error {
 		token := regexp.MustCompile(`invite=(\S+)`).FindStringSubmatch(line)[1]
-		return c.Accept(p.t.Context(), p.nodes[0].addr+":24007", token)
+		return c.Accept(p.T.Context(), p.nodes[0].Addr+":24007", token)
 	}); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	me, _ := c.Self()
 	return me
@@ -95,21 +96,21 @@ func methods(t *testing.T) (names []string) {
 
 // tryMethods calls each method about each name. It returns those that were answered, and all that was said.
 func (p *pool) tryMethods(me *identity.Self, names ...string) (answered, said string) {
-	p.t.Helper()
+	p.T.Helper()
 	nc, err := p.dial(24007, me)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	c, _ := mgmt.NewClient(nc)
 	defer c.Close()
 	var all []string
-	for _, method := range methods(p.t) {
+	for _, method := range methods(p.T) {
 		for _, name := range names {
-			answer, err := c.Ask(p.t.Context(), method, fmt.Appendf(nil, `{"name":%q,"volume":%[1]q}`, name))
+			answer, err := c.Ask(p.T.Context(), method, fmt.Appendf(nil, `{"name":%q,"volume":%[1]q}`, name))
 			if said += fmt.Sprintln(string(answer), err); err == nil {
 				all = append(all, method)
 			} else if mgmt.ErrorCode(err) == 0 {
-				p.t.Fatalf("%s: %v", method, err)
+				p.T.Fatalf("%s: %v", method, err)
 			}
 		}
 	}
@@ -132,10 +133,10 @@ func (p *pool) tryFops(me *identity.Self, hello *wire.Hello) (said string) {
 	})
 	r := wire.NewReader(strings.NewReader(said), &pool)
 	if h, _, err := r.Next(); err != nil || h.Errno != syscall.EACCES {
-		p.t.Errorf("the brick answers a stranger's Hello with %+v, %v", h, err)
+		p.T.Errorf("the brick answers a stranger's Hello with %+v, %v", h, err)
 	}
 	if h, _, err := r.Next(); err == nil {
-		p.t.Errorf("the brick answers a stranger's fop: %+v", h)
+		p.T.Errorf("the brick answers a stranger's fop: %+v", h)
 	}
 	return said
 }
@@ -152,20 +153,20 @@ func TestStrangers(t *testing.T) {
 	p.create("hidden")
 	p.create("other")
 	first := p.nodes[0]
-	brick := first.path("bricks/hidden")
-	info, _ := os.ReadFile(p.nodes[1].path("work/gofsd.info"))
+	brick := first.Path("bricks/hidden")
+	info, _ := os.ReadFile(p.nodes[1].Path("work/gofsd.info"))
 	foreign, _ := identity.Issue(strings.TrimPrefix(strings.Fields(string(info))[0], "UUID="), make([]byte, 32))
 	namesake, _ := foreign.Self()
 	revoked, elsewhere := p.invited("old", "other"), p.invited("guest", "other")
-	first.must("client", "revoke", "old")
-	before := first.must("volume", "info")
+	first.Must("client", "revoke", "old")
+	before := first.Must("volume", "info")
 	for name, me := range map[string]*identity.Self{"in clear": nil, "without a certificate": {},
 		"of another pool, with a node's name": namesake, "revoked": revoked, "of another volume": elsewhere} {
 		want := "greeting, node"
 		if me == elsewhere {
 			want = "client trust, " + want
 		}
-		volfile := "hidden." + first.addr + "." + strings.ReplaceAll(brick[1:], "/", "-")
+		volfile := "hidden." + first.Addr + "." + strings.ReplaceAll(brick[1:], "/", "-")
 		answered, said := p.tryMethods(me, "hidden", brick, volfile, "gofs/heald", "all", "")
 		if answered != want {
 			t.Errorf("%s: answered are %s", name, answered)
@@ -189,7 +190,7 @@ func TestStrangers(t *testing.T) {
 		}
 	}
 	const mounting = "client trust, greeting, node, portmap, subscribe, volfile"
-	if answered, _ := p.tryMethods(elsewhere, "other", first.path("bricks/other")); answered != mounting {
+	if answered, _ := p.tryMethods(elsewhere, "other", first.Path("bricks/other")); answered != mounting {
 		t.Errorf("an invited machine may use %s", answered)
 	}
 	metrics := func(nc net.Conn) { io.WriteString(nc, "GET /metrics HTTP/1.0\r\n\r\n") }
@@ -205,15 +206,15 @@ func TestStrangers(t *testing.T) {
 			t.Errorf("REST tells a stranger %q", said)
 		}
 	})
-	if after := first.must("volume", "info"); after != before {
+	if after := first.Must("volume", "info"); after != before {
 		t.Errorf("strangers have changed the volumes:\n%s", after)
 	}
-	if trail := first.must("audit", "list"); !regexp.MustCompile(`mount +10.99.0.100 .*refused`).MatchString(trail) {
+	if trail := first.Must("audit", "list"); !regexp.MustCompile(`mount +10.99.0.100 .*refused`).MatchString(trail) {
 		t.Errorf("the audit trail lacks the refusals:\n%s", trail)
 	}
-	first.kill()
-	first.flags = []string{"--metrics-allow", "10.99.0.0/24"}
-	first.start()
+	first.KillDaemon()
+	first.Flags = []string{"--metrics-allow", "10.99.0.0/24"}
+	first.Start()
 	if said := p.exchange(24009, nil, metrics); !strings.Contains(said, "hidden") {
 		t.Errorf("with --metrics-allow: %.200q", said)
 	}
@@ -234,8 +235,8 @@ func TestHalfHandshakes(t *testing.T) {
 		held = append(held, nc)
 	}
 	n := p.nodes[1]
-	if out, err := in(t.Context(), n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"),
-		"--remote-host="+p.nodes[0].addr, "volume", "info", "v").CombinedOutput(); err != nil {
+	if out, err := gofsd.In(t.Context(), n.Namespace, gofs, "--gofsd-sock="+n.Socket(),
+		"--remote-host="+p.nodes[0].Addr, "volume", "info", "v").CombinedOutput(); err != nil {
 		t.Errorf("another server is not answered: %v, %s", err, out)
 	}
 	p.onServer(everyday)
@@ -255,9 +256,9 @@ func (p *pool) connect(me *identity.Self, mount string) (xlator.Xlator, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.t.Cleanup(func() { x.Close() })
+	p.T.Cleanup(func() { x.Close() })
 	for end := time.Now().Add(3 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		_, err = x.Statfs(p.t.Context(), &fop.StatfsReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: fop.RootGFID})
+		_, err = x.Statfs(p.T.Context(), &fop.StatfsReq{Req: fop.Req{Caller: &fop.Caller{}}, GFID: fop.RootGFID})
 		if err == nil || time.Now().After(end) {
 			return x, err
 		}
@@ -272,8 +273,8 @@ type attacker struct {
 }
 
 func (a *attacker) gfid(path string) (g fop.GFID) {
-	if _, err := unix.Lgetxattr(a.p.nodes[0].path("bricks/v/"+path), "trusted.gfid", g[:]); err != nil {
-		a.p.t.Fatalf("%s: %v", path, err)
+	if _, err := unix.Lgetxattr(a.p.nodes[0].Path("bricks/v/"+path), "trusted.gfid", g[:]); err != nil {
+		a.p.T.Fatalf("%s: %v", path, err)
 	}
 	return g
 }
@@ -282,7 +283,7 @@ func worked[R any](_ R, err error) bool { return err == nil }
 
 // reads tries each way to a file's content or xattrs.
 func (a *attacker) reads(path string) (got bool) {
-	ctx, g, want := a.p.t.Context(), a.gfid(path), []string{"user.x"}
+	ctx, g, want := a.p.T.Context(), a.gfid(path), []string{"user.x"}
 	for flags := range uint32(4) {
 		if r, err := a.x.Open(ctx, &fop.OpenReq{Req: a.q, GFID: g, Flags: flags, Content: 9, Want: want}); err == nil {
 			got = got || r.Content != nil || len(r.Xattrs) > 0 ||
@@ -301,7 +302,7 @@ func (a *attacker) reads(path string) (got bool) {
 
 // changes tries each way to change a file, or its marks, or to give it a name in a directory that is open to all.
 func (a *attacker) changes(path string) (done bool) {
-	ctx, g, tmp := a.p.t.Context(), a.gfid(path), a.gfid("part/tmp")
+	ctx, g, tmp := a.p.T.Context(), a.gfid(path), a.gfid("part/tmp")
 	for flags := range uint32(4) {
 		if r, err := a.x.Open(ctx, &fop.OpenReq{Req: a.q, GFID: g, Flags: flags}); err == nil {
 			done = done || worked(r.File.Writev(ctx, &fop.WritevReq{Req: a.q, Data: []byte("x")})) ||
@@ -327,7 +328,7 @@ func (a *attacker) changes(path string) (done bool) {
 
 // plants tries to make a device, or a file of root's.
 func (a *attacker) plants() bool {
-	ctx, q := a.p.t.Context(), &fop.MknodReq{Req: a.q, GFID: fop.NewGFID(), Parent: a.gfid("part/tmp"), Mode: 0o6755}
+	ctx, q := a.p.T.Context(), &fop.MknodReq{Req: a.q, GFID: fop.NewGFID(), Parent: a.gfid("part/tmp"), Mode: 0o6755}
 	if q.Name, q.Type, q.Rdev = q.GFID.String(), fop.TypeBlk, 1; worked(a.x.Mknod(ctx, q)) {
 		return true
 	}
@@ -339,7 +340,7 @@ func (a *attacker) plants() bool {
 
 // serves tries what is for servers only.
 func (a *attacker) serves() bool {
-	ctx, g := a.p.t.Context(), a.gfid("part/tmp")
+	ctx, g := a.p.T.Context(), a.gfid("part/tmp")
 	own := []fop.Xattr{{Name: "trusted.gfid2path.0", Value: make([]byte, 16)}}
 	return worked(a.x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: fop.IndexPending})) ||
 		worked(a.x.Opendir(ctx, &fop.OpendirReq{Req: a.q, GFID: fop.IndexDirty})) ||
@@ -383,7 +384,7 @@ func TestChangedClient(t *testing.T) {
 		{"`server.root-squash`", "v", "server.root-squash"}, {"`server.all-squash`", "v", "server.all-squash"},
 	} {
 		if row.option != "" { // the brick knows that when it knows the invitation that follows
-			p.nodes[0].must("volume", "set", "v", row.option, "on")
+			p.nodes[0].Must("volume", "set", "v", row.option, "on")
 		}
 		name := fmt.Sprint("c", i)
 		a := &attacker{p: p}
@@ -412,7 +413,7 @@ func TestNoWayOut(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("v")
-	brick := p.nodes[0].path("bricks/v")
+	brick := p.nodes[0].Path("bricks/v")
 	p.onServer("mkdir part other; echo secret >other/f; setfattr -n user.x -v y other/f; ln -s " + brick +
 		"/other/f part/file; ln -s " + brick + "/other part/dir; mknod part/device c 1 5")
 	x, err := p.connect(p.invited("c", "v:/part"), "c")

@@ -14,9 +14,9 @@ import (
 
 // finding waits until gofs doctor has a finding of this kind whose problem contains says.
 func (p *pool) finding(check, says string) (found mgmt.Finding) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(time.Minute, func() string {
-		out, _, _ := p.nodes[0].try("doctor", "--json")
+		out, _ := p.nodes[0].Try("doctor", "--json")
 		var h mgmt.Health
 		if err := json.Unmarshal([]byte(out), &struct{ Result any }{&h}); err != nil {
 			return err.Error() + out
@@ -34,15 +34,15 @@ func (p *pool) finding(check, says string) (found mgmt.Finding) {
 
 // follow runs commands that doctor has printed, as if they were pasted into a shell.
 func (p *pool) follow(remedies ...mgmt.Remedy) {
-	p.t.Helper()
+	p.T.Helper()
 	for _, r := range remedies {
-		p.sh(`gofs() { %s --gofsd-sock=%s --mode=script "$@"; }; %s`, gofs, p.nodes[0].path("run/gofsd.socket"),
+		p.Sh(`gofs() { %s --gofsd-sock=%s --mode=script "$@"; }; %s`, gofs, p.nodes[0].Path("run/gofsd.socket"),
 			r.Command)
 	}
 }
 
 // killDisk shuts the filesystem of the node's bricks down, as XFS does on a dying disk. Their processes live on.
-func (n *node) killDisk() { n.p.sh("xfs_io -x -c shutdown %s", n.path("bricks")) }
+func (n *node) killDisk() { n.p.Sh("xfs_io -x -c shutdown %s", n.Path("bricks")) }
 
 // Each command meets a disk that has only just died, before the periodic health check has noticed it.
 func TestDeadDisk(t *testing.T) {
@@ -52,10 +52,10 @@ func TestDeadDisk(t *testing.T) {
 	p.probeAll()
 	p.createAs("vol", "replica 3")
 	p.mount("vol")
-	p.sh("cd %s && mkdir d && head -c 1M /dev/urandom >d/f && sync -f .", p.mnt)
-	disk, brick := n.path("bricks"), n.addr+":"+n.path("bricks/vol")
-	unmount := func() { p.sh("timeout 20 sh -c 'until umount %s; do sleep 0.1; done'", disk) }
-	newDisk := func() { p.sh("mkfs.xfs -qf %[1]s.img && mount -o loop %[1]s.img %[1]s", disk) }
+	p.Sh("cd %s && mkdir d && head -c 1M /dev/urandom >d/f && sync -f .", p.mnt)
+	disk, brick := n.Path("bricks"), n.Addr+":"+n.Path("bricks/vol")
+	unmount := func() { p.Sh("timeout 20 sh -c 'until umount %s; do sleep 0.1; done'", disk) }
+	newDisk := func() { p.Sh("mkfs.xfs -qf %[1]s.img && mount -o loop %[1]s.img %[1]s", disk) }
 	rebuilt := func() {
 		p.healed("vol")
 		if err := brickdiff.Differ(p.copies("vol")[:2], false); err != nil {
@@ -64,18 +64,18 @@ func TestDeadDisk(t *testing.T) {
 	}
 
 	n.killDisk()
-	first.must("volume", "reset-brick", "vol", brick, "start")
+	first.Must("volume", "reset-brick", "vol", brick, "start")
 	unmount()
 	newDisk()
-	first.must("volume", "reset-brick", "vol", brick, brick, "commit")
+	first.Must("volume", "reset-brick", "vol", brick, brick, "commit")
 	rebuilt()
 
 	n.killDisk()
-	first.refuses("not all of its bricks", "volume start vol force")
+	first.Refuses("not all of its bricks", "volume start vol force")
 	for _, command := range []string{"volume status vol detail", "volume heal vol info", "volume statedump vol",
 		"volume set vol features.bitrot on", "volume quota vol enable", "snapshot create s vol",
 		"volume log vol rotate"} {
-		first.must(strings.Fields(command)...)
+		first.Must(strings.Fields(command)...)
 	}
 	if got := p.finding("brick-down", "input/output error").Remedies[0].Command; got != "umount "+disk {
 		t.Errorf("for a dead disk, doctor advises %q", got)
@@ -86,10 +86,10 @@ func TestDeadDisk(t *testing.T) {
 	rebuilt()
 
 	n.killDisk()
-	first.must("volume", "replace-brick", "vol", brick, n.addr+":"+n.path("spare"), "commit", "force")
+	first.Must("volume", "replace-brick", "vol", brick, n.Addr+":"+n.Path("spare"), "commit", "force")
 	unmount()
 	p.healed("vol")
-	p.sh("cmp %s/d/f %s/d/f", n.path("spare"), first.path("bricks/vol"))
+	p.Sh("cmp %s/d/f %s/d/f", n.Path("spare"), first.Path("bricks/vol"))
 	newDisk()
 }
 
@@ -102,14 +102,14 @@ func TestDeadDevice(t *testing.T) {
 	for _, n := range p.nodes {
 		n.addDevice("bricks")
 	}
-	n.must("volume", "set", "all", "cluster.brick-multiplex", "on")
+	n.Must("volume", "set", "all", "cluster.brick-multiplex", "on")
 	for _, name := range []string{"a", "b"} {
-		n.must("volume", "create", name, "size", "20M", "replica", "3")
+		n.Must("volume", "create", name, "size", "20M", "replica", "3")
 	}
 	n.addDevice("spare")
 	n.killDisk()
-	n.must("device", "drain", n.addr+":"+n.path("bricks"))
-	p.sh("umount %s", n.path("bricks"))
+	n.Must("device", "drain", n.Addr+":"+n.Path("bricks"))
+	p.Sh("umount %s", n.Path("bricks"))
 	p.healed("a")
 	p.healed("b")
 }
@@ -121,10 +121,10 @@ func TestHungDiskIsReplaced(t *testing.T) {
 	n.ownDisk("300m")
 	p.probeAll()
 	p.createAs("vol", "replica 3")
-	p.sh("fsfreeze -f %s", n.path("bricks"))
-	defer p.sh("fsfreeze -u %s", n.path("bricks"))
+	p.Sh("fsfreeze -f %s", n.Path("bricks"))
+	defer p.Sh("fsfreeze -u %s", n.Path("bricks"))
 	_, err := call(n, mgmt.VolumeReplaceBrick, &mgmt.ReplaceReq{Name: "vol", What: "replace", Force: true,
-		Brick: n.addr + ":" + n.path("bricks/vol"), New: n.addr + ":" + n.path("spare")})
+		Brick: n.Addr + ":" + n.Path("bricks/vol"), New: n.Addr + ":" + n.Path("spare")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,26 +18,26 @@ import (
 
 // ownDisk gives a node a disk for its bricks.
 func (n *node) ownDisk(size string) {
-	n.p.t.Helper()
-	n.p.sh("truncate -s %[1]s %[2]s.img && mkfs.xfs -q %[2]s.img && mkdir -p %[2]s && mount -o loop %[2]s.img %[2]s",
-		size, n.path("bricks"))
-	n.p.t.Cleanup(func() {
-		exec.Command("fsfreeze", "-u", n.path("bricks")).Run() // if the test ended too early
-		exec.Command("umount", "-l", n.path("bricks")).Run()
+	n.p.T.Helper()
+	n.p.Sh("truncate -s %[1]s %[2]s.img && mkfs.xfs -q %[2]s.img && mkdir -p %[2]s && mount -o loop %[2]s.img %[2]s",
+		size, n.Path("bricks"))
+	n.p.T.Cleanup(func() {
+		exec.Command("fsfreeze", "-u", n.Path("bricks")).Run() // if the test ended too early
+		exec.Command("umount", "-l", n.Path("bricks")).Run()
 	})
 }
 
 // copies are the bricks of a volume that create made.
 func (p *pool) copies(vol string) (out []brickdiff.Brick) {
 	for i, n := range p.nodes {
-		out = append(out, brickdiff.Brick{Dir: n.path("bricks/" + vol), Arbiter: i == 2})
+		out = append(out, brickdiff.Brick{Dir: n.Path("bricks/" + vol), Arbiter: i == 2})
 	}
 	return out
 }
 
 // brickPid is the process of the node's brick; 0: there is none.
 func (n *node) brickPid() int {
-	if pids := gofsd.Running(n.path("run/vols/vol/*.pid")); len(pids) == 1 {
+	if pids := gofsd.Running(n.Path("run/vols/vol/*.pid")); len(pids) == 1 {
 		return pids[0]
 	}
 	return 0
@@ -46,29 +46,29 @@ func (n *node) brickPid() int {
 // losePower takes the power from the node's brick and its disk, and mounts the disk again: what
 // was not on it is gone. The daemon sleeps meanwhile, since it would start the brick.
 func (n *node) losePower() {
-	n.p.t.Helper()
-	n.freeze()
-	defer n.thaw()
+	n.p.T.Helper()
+	n.Freeze()
+	defer n.Thaw()
 	if pid := n.brickPid(); pid != 0 {
 		syscall.Kill(pid, syscall.SIGSTOP)
-		n.p.sh("xfs_io -x -c shutdown %s", n.path("bricks")) // without writing the log
+		n.p.Sh("xfs_io -x -c shutdown %s", n.Path("bricks")) // without writing the log
 		syscall.Kill(pid, syscall.SIGKILL)
 	}
-	n.p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
+	n.p.Sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.Path("bricks"))
 }
 
 // fill leaves no space on the disk of the node's brick.
 func (n *node) fill() {
-	n.p.t.Helper()
-	f, err := os.Create(n.path("bricks/filler"))
+	n.p.T.Helper()
+	f, err := os.Create(n.Path("bricks/filler"))
 	if err != nil {
-		n.p.t.Fatal(err)
+		n.p.T.Fatal(err)
 	}
 	defer f.Close()
 	for size := int64(64 << 20); size >= 4096; {
 		st, err := f.Stat()
 		if err != nil {
-			n.p.t.Fatal(err)
+			n.p.T.Fatal(err)
 		}
 		if unix.Fallocate(int(f.Fd()), 0, st.Size(), size) != nil {
 			size /= 2
@@ -84,20 +84,22 @@ func TestStateDiskFull(t *testing.T) {
 	p.create("vol")
 	for _, full := range p.nodes {
 		// A small disk of its own for the state from now on.
-		full.kill()
-		work := full.path("work")
-		p.sh("rm -rf %s/ballast", work) // it does not fit
-		p.sh("mv %[1]s %[1]s.was && mkdir %[1]s && mount -t tmpfs -o size=1m none %[1]s && cp -a %[1]s.was/. %[1]s/",
+		full.KillDaemon()
+		work := full.Path("work")
+		p.Sh("rm -rf %s/ballast", work) // it does not fit
+		p.Sh("mv %[1]s %[1]s.was && mkdir %[1]s && mount -t tmpfs -o size=1m none %[1]s && cp -a %[1]s.was/. %[1]s/",
 			work)
-		t.Cleanup(func() { full.kill(); p.sh("umount -l %s", work) })
-		full.start()
+		t.Cleanup(func() { full.KillDaemon(); p.Sh("umount -l %s", work) })
+		full.Start()
 	}
 	p.connected()
 	for i, full := range p.nodes {
-		p.sh("head -c 2m /dev/zero > %s/filler || true", full.path("work"))
+		p.Sh("head -c 2m /dev/zero > %s/filler || true", full.Path("work"))
 		for j, n := range p.nodes {
 			value := fmt.Sprintf("%d%d", i, j)
-			out, took, err := n.try("volume", "set", "vol", "user.k", value+strings.Repeat("x", 20000))
+			began := time.Now()
+			out, err := n.Try("volume", "set", "vol", "user.k", value+strings.Repeat("x", 20000))
+			took := time.Since(began)
 			if n == full {
 				if err != nil && !strings.Contains(out, "failed: ") {
 					t.Errorf("an order at node %d, whose disk is full: %v %s", n.number, err, out)
@@ -107,14 +109,14 @@ func TestStateDiskFull(t *testing.T) {
 					err, out, took)
 			}
 		}
-		if err := os.Remove(full.path("work/filler")); err != nil {
+		if err := os.Remove(full.Path("work/filler")); err != nil {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("9%d", i)
-		p.nodes[(i+1)%3].must("volume", "set", "vol", "user.k", want)
+		p.nodes[(i+1)%3].Must("volume", "set", "vol", "user.k", want)
 		p.eventually(30*time.Second, func() string {
 			for _, n := range p.nodes {
-				if out, _, err := n.try("volume", "info", "vol"); err != nil ||
+				if out, err := n.Try("volume", "info", "vol"); err != nil ||
 					!strings.Contains(out, "user.k: "+want) {
 					return fmt.Sprintf("node %d after the disk of node %d has room again: %v\n%s", n.number,
 						full.number, err, out)
@@ -132,20 +134,20 @@ func TestStartsOnFullSystemDisk(t *testing.T) {
 			tier.Needs(t, "mkfs."+fs)
 			p := newPool(t, 2)
 			n := p.nodes[0]
-			n.end()
-			p.sh(`cd %s && rm -r work log && truncate -s 300M image && mkfs.%s -q image && mkdir disk &&
-				mount -o loop image disk && mkdir disk/{work,log} && ln -s disk/{work,log} .`, n.path(""), fs)
-			t.Cleanup(func() { n.end(); p.sh("umount -l %s", n.path("disk")) })
-			n.start()
-			n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
-			n.must("volume", "start", "vol")
+			n.End()
+			p.Sh(`cd %s && rm -r work log && truncate -s 300M image && mkfs.%s -q image && mkdir disk &&
+				mount -o loop image disk && mkdir disk/{work,log} && ln -s disk/{work,log} .`, n.Path(""), fs)
+			t.Cleanup(func() { n.End(); p.Sh("umount -l %s", n.Path("disk")) })
+			n.Start()
+			n.Must("volume", "create", "vol", n.Addr+":"+n.Path("bricks/vol"), "force")
+			n.Must("volume", "start", "vol")
 			reboot := func() {
-				n.end()
+				n.End()
 				// Without its "create" directive, logrotate leaves no log file behind.
-				p.sh(`cd %s && find log -name '*.log' -delete && touch filler && for step in 16M 1M 64K 4K 1K; do
+				p.Sh(`cd %s && find log -name '*.log' -delete && touch filler && for step in 16M 1M 64K 4K 1K; do
 					while fallocate -o $(stat -c %%s filler) -l $step filler; do :; done; sync -f .; done`,
-					n.path("disk"))
-				n.start()
+					n.Path("disk"))
+				n.Start()
 				n.showsBricks(1)
 			}
 			reboot()

@@ -14,9 +14,9 @@ func TestQueriesDoNotWaitForAFrozenDaemon(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("vol")
-	p.nodes[0].do("volume quota vol enable")
-	p.nodes[0].do("volume profile vol start")
-	p.nodes[0].do("snapshot create s vol no-timestamp")
+	p.nodes[0].Do("volume quota vol enable")
+	p.nodes[0].Do("volume profile vol start")
+	p.nodes[0].Do("snapshot create s vol no-timestamp")
 	for _, n := range p.nodes {
 		n.addDevice("device")
 	}
@@ -39,15 +39,15 @@ func TestQueriesDoNotWaitForAFrozenDaemon(t *testing.T) {
 		if query == "doctor" {
 			asked, frozen = frozen, asked
 		}
-		frozen.freeze()
+		frozen.Freeze()
 		began, out := time.Now(), ""
 		if query == "/metrics" {
 			out = string(asked.metrics())
 		} else {
-			out, _, _ = asked.try(strings.Fields(query)...)
+			out, _ = asked.Try(strings.Fields(query)...)
 		}
 		took := time.Since(began)
-		frozen.thaw()
+		frozen.Thaw()
 		t.Logf("%s: %v", query, took)
 		if took > 4*time.Second || !strings.Contains(out, marks[query]) || strings.Contains(out, "no majority") {
 			t.Errorf("%s has answered after %v:\n%s", query, took, out)

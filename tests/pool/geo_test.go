@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/brickdiff"
 	"github.com/gofs/gofs/tests/difftree"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -40,7 +41,7 @@ func newSites(t *testing.T, n int, disk string) (home, far *site) {
 	for _, s := range []*site{home, far} {
 		for _, other := range s.nodes {
 			if other.ownDisk(disk); other != s.node {
-				s.insist("peer probe %s", other.addr)
+				s.insist("peer probe %s", other.Addr)
 			}
 		}
 		t.Cleanup(s.switchOff)
@@ -50,8 +51,8 @@ func newSites(t *testing.T, n int, disk string) (home, far *site) {
 
 // switchOff ends all processes of the machine, including workers and mounts.
 func (n *node) switchOff() {
-	n.p.sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -9; umount -lc %s; true", n.ns, n.path("mnt*"))
-	n.kill()
+	n.p.Sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -9; umount -lc %s; true", n.Namespace, n.Path("mnt*"))
+	n.KillDaemon()
 }
 
 func (s *site) switchOff() {
@@ -64,8 +65,8 @@ func (s *site) switchOff() {
 func (s *site) shell(format string, a ...any) (string, error) {
 	script := fmt.Sprintf(`set -e; gofs() { %[1]s --gofsd-sock=%[2]s/run/gofsd.socket --mode=script "$@"; }
 		mount() { mkdir -p $4; %[1]s mount $3 $4 -o acl,run-dir=%[2]s/run,log-file=%[2]s/log/m.log,outage-timeout=200; }
-		`, gofs, s.path("")) + fmt.Sprintf(format, a...)
-	out, err := in(s.p.t.Context(), s.ns, "timeout", "400", "bash", "-c", script).CombinedOutput()
+		`, gofs, s.Path("")) + fmt.Sprintf(format, a...)
+	out, err := gofsd.In(s.p.T.Context(), s.Namespace, "timeout", "400", "bash", "-c", script).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s", fmt.Sprintf(format, a...), err, out)
 	}
@@ -73,17 +74,17 @@ func (s *site) shell(format string, a ...any) (string, error) {
 }
 
 func (s *site) sh(format string, a ...any) string {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	out, err := s.shell(format, a...)
 	if err != nil {
-		s.p.t.Fatal(err)
+		s.p.T.Fatal(err)
 	}
 	return out
 }
 
 // until repeats a script until it succeeds.
 func (s *site) until(format string, a ...any) (out string) {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	s.p.eventually(geoPatience, func() string {
 		var err error
 		if out, err = s.shell(format, a...); err != nil {
@@ -97,19 +98,19 @@ func (s *site) until(format string, a ...any) (out string) {
 
 // insist repeats a command that may be refused while nodes start, heal or elect a leader.
 func (s *site) insist(format string, a ...any) string {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	return s.until("gofs "+format, a...)
 }
 
 func (s *site) geo(words string) string {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	return s.insist("volume geo-replication %s %s", s.volume, words)
 }
 
 func (s *site) nextSet() (bricks string) {
 	s.sets++
 	for _, n := range s.nodes {
-		bricks += fmt.Sprintf(" %s:%s%d", n.addr, n.path("bricks/set"), s.sets)
+		bricks += fmt.Sprintf(" %s:%s%d", n.Addr, n.Path("bricks/set"), s.sets)
 	}
 	return bricks
 }
@@ -125,8 +126,8 @@ func (s *site) create(kind string, sets int, sharded bool) {
 }
 
 func (s *site) mount() string {
-	s.until("mount -t gofs %s:/%s %s", s.addr, s.volume, s.path("mnt"))
-	return s.path("mnt")
+	s.until("mount -t gofs %s:/%s %s", s.Addr, s.volume, s.Path("mnt"))
+	return s.Path("mnt")
 }
 
 var tokenPattern = regexp.MustCompile(`\S+ create token (\S+)`)
@@ -139,17 +140,17 @@ func (s *site) pairWith(far *site, invite string) {
 func (s *site) status() mgmt.GeoSession {
 	var r struct{ Result []mgmt.GeoSession }
 	if err := json.Unmarshal([]byte(s.geo("status --json")), &r); err != nil || len(r.Result) != 1 {
-		s.p.t.Fatal(r, err)
+		s.p.T.Fatal(r, err)
 	}
 	return r.Result[0]
 }
 
 func (s *site) await(what string, ok func(mgmt.GeoSession) bool) (st mgmt.GeoSession) {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	s.p.eventually(geoPatience, func() string {
 		said := st.Problem
 		if st = s.status(); st.Problem != said {
-			s.p.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), s.volume, st.Problem)
+			s.p.T.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), s.volume, st.Problem)
 		}
 		if ok(st) {
 			return ""
@@ -161,14 +162,14 @@ func (s *site) await(what string, ok func(mgmt.GeoSession) bool) (st mgmt.GeoSes
 }
 
 func (s *site) awaitProblem(text string) {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	s.geo("config checkpoint now")
 	s.await(text, func(st mgmt.GeoSession) bool { return strings.Contains(st.Problem, text) })
 }
 
 // checkpoint waits until everything has arrived, and returns how many bytes that took.
 func (s *site) checkpoint() uint64 {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	before := s.status().Sent
 	s.geo("config checkpoint now")
 	s.geo("start force")
@@ -201,11 +202,11 @@ func readTree(root string) (map[string]string, error) {
 
 // tree reads a snapshot through a new mount, or the volume if there is no name.
 func (s *site) tree(snapshot string) (tree map[string]string) {
-	source, dir := s.volume, s.path("mnt-tree")
+	source, dir := s.volume, s.Path("mnt-tree")
 	if snapshot != "" {
 		source = mgmt.SnapshotVolfile(snapshot, s.volume)
 	}
-	s.until("mount -t gofs %s:/%s %s", s.addr, source, dir)
+	s.until("mount -t gofs %s:/%s %s", s.Addr, source, dir)
 	defer s.sh("umount -l %s", dir)
 	s.p.eventually(time.Minute, func() (wrong string) { // a new mount may not have reached all sets yet
 		var err error
@@ -218,9 +219,9 @@ func (s *site) tree(snapshot string) (tree map[string]string) {
 }
 
 func (s *site) expect(snapshot string, want map[string]string) {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	if d := brickdiff.Differences(want, s.tree(snapshot)); d != "" {
-		s.p.t.Fatalf("%s %s differs: %.3000s", s.volume, snapshot, d)
+		s.p.T.Fatalf("%s %s differs: %.3000s", s.volume, snapshot, d)
 	}
 }
 
@@ -281,11 +282,11 @@ func TestGeoBadInput(t *testing.T) {
 	mnt := home.mount()
 	home.sh("cd %s; %s; gofs volume set data server.root-squash on", mnt, oddFiles)
 	far.sh("cp -r %s/a %s; echo mine >%[2]s/mine; umount %[2]s", mnt, far.mount())
-	far.refuses("not empty", "volume geo-replication copy invite")
+	far.Refuses("not empty", "volume geo-replication copy invite")
 	create := "volume geo-replication data " + tokenPattern.FindString(far.geo("invite force"))
-	home.refuses("invalid, used or expired", create+"x")
+	home.Refuses("invalid, used or expired", create+"x")
 	home.insist("%s", create)
-	home.refuses("invalid, used or expired", create)
+	home.Refuses("invalid, used or expired", create)
 	home.geo("config sync-interval 3600")
 	if sent := home.checkpoint(); sent > 1<<20 {
 		t.Errorf("data that was already there took %d bytes", sent)
@@ -293,19 +294,19 @@ func TestGeoBadInput(t *testing.T) {
 	home.sh("gofs volume reset data server.root-squash")
 	first, firstTree := far.status().Snapshot, home.tree("")
 	far.expect("", firstTree)
-	far.refuses("last complete round", "snapshot delete "+first)
+	far.Refuses("last complete round", "snapshot delete "+first)
 
 	t.Log("a brick of the secondary is written to")
 	home.sh("cd %s; seq 9999 >victim; echo 1 >lost; mkdir later", mnt)
 	home.checkpoint()
 	far.sh("gofs volume bitrot copy disable") // or the brick itself would notice
-	far.sh("echo x | dd of=%s/victim conv=notrunc", far.path("bricks/set1"))
-	home.refuses(`"/victim" has other contents`, "volume geo-replication data verify")
-	far.sh("touch %s/later/stray", far.path("bricks/set1")) // in an older directory, it would show in first too
-	home.refuses(`"/later/stray" exists only`, "volume geo-replication data verify")
+	far.sh("echo x | dd of=%s/victim conv=notrunc", far.Path("bricks/set1"))
+	home.Refuses(`"/victim" has other contents`, "volume geo-replication data verify")
+	far.sh("touch %s/later/stray", far.Path("bricks/set1")) // in an older directory, it would show in first too
+	home.Refuses(`"/later/stray" exists only`, "volume geo-replication data verify")
 	home.geo("resync")
 	home.checkpoint()
-	far.sh(`gofs volume stop copy; cd %s; rm $(find . -samefile lost); gofs volume start copy`, far.path("bricks/set1"))
+	far.sh(`gofs volume stop copy; cd %s; rm $(find . -samefile lost); gofs volume start copy`, far.Path("bricks/set1"))
 	home.sh("echo 2 >>%s/lost", mnt)
 	home.checkpoint()
 	home.sh("gofs volume geo-replication data verify")
@@ -325,14 +326,14 @@ func TestGeoBadInput(t *testing.T) {
 
 	t.Log("the secondary is full, and is promoted all the same")
 	want := home.tree("")
-	far.sh("cd %s; fallocate -l $(($(df --output=avail . | tail -1) - 30000))K filler", far.path("bricks"))
+	far.sh("cd %s; fallocate -l $(($(df --output=avail . | tail -1) - 30000))K filler", far.Path("bricks"))
 	home.sh("cd %s; rm victim; head -c 60M /dev/urandom >big", mnt)
 	home.awaitProblem("is full")
 	home.sh("gofs doctor | grep 'is failing'")
 	promoted := far.status().Snapshot
 	far.geo("promote")
 	far.expect("", want)
-	far.sh("rm %s/filler", far.path("bricks"))
+	far.sh("rm %s/filler", far.Path("bricks"))
 	far.geo("reverse")
 	home.checkpoint()
 
@@ -340,9 +341,9 @@ func TestGeoBadInput(t *testing.T) {
 	far.switchOff()
 	home.awaitProblem("cannot reach")
 	home.sh("rm %s/big; cd %s; fallocate -l $(($(df --output=avail . | tail -1) - 9000))K filler", mnt,
-		home.path("bricks"))
+		home.Path("bricks"))
 	home.until("head -c 40M /dev/zero | dd of=%s/fits bs=1M iflag=fullblock conv=fsync", mnt)
-	far.start()
+	far.Start()
 	home.checkpoint()
 	far.expect("", home.tree(""))
 
@@ -355,8 +356,8 @@ func TestGeoBadInput(t *testing.T) {
 	}
 	before := strings.Count(far.sh("gofs snapshot list copy"), ".geo_")
 	flood(1)
-	backup := far.path("backup")
-	far.until("mount -t gofs %s:/snaps/%s/copy %s", far.addr, far.status().Snapshot, backup)
+	backup := far.Path("backup")
+	far.until("mount -t gofs %s:/snaps/%s/copy %s", far.Addr, far.status().Snapshot, backup)
 	flood(4)
 	far.sh("cat %s/ransom; umount %[1]s; gofs snapshot info %s", backup, promoted)
 	flood(1)
@@ -455,10 +456,10 @@ func (s *site) awaitHealed() {
 
 // faults returns what can happen to a site during a round. Each returns what has to follow once that is complete.
 func (s *site) faults(other *site, r *rand.Rand) []func() (undo func()) {
-	note := func(what string) { s.p.t.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), s.volume, what) }
+	note := func(what string) { s.p.T.Logf("%s %s: %s", time.Now().Format(time.TimeOnly), s.volume, what) }
 	onAll := func(script string) {
 		for _, n := range s.nodes {
-			s.p.sh("ns=%s; %s", n.ns, script)
+			s.p.Sh("ns=%s; %s", n.Namespace, script)
 		}
 	}
 	return []func() func(){
@@ -466,7 +467,7 @@ func (s *site) faults(other *site, r *rand.Rand) []func() (undo func()) {
 			note("the link is cut, and the workers die")
 			routes := func(verb string) {
 				for _, n := range other.nodes {
-					onAll("ip -n $ns route " + verb + " blackhole " + n.addr)
+					onAll("ip -n $ns route " + verb + " blackhole " + n.Addr)
 				}
 			}
 			routes("add")
@@ -479,7 +480,7 @@ func (s *site) faults(other *site, r *rand.Rand) []func() (undo func()) {
 			note("a node dies")
 			n := cmp.Or(s.coordinator(), s.nodes[1+r.IntN(2)])
 			n.switchOff()
-			return n.start
+			return n.Start
 		},
 		func() func() {
 			note("a rebalance")
@@ -492,7 +493,7 @@ func (s *site) faults(other *site, r *rand.Rand) []func() (undo func()) {
 
 func (s *site) killWorkers() {
 	for _, n := range s.nodes {
-		s.p.sh(`for p in $(ip netns pids %s); do grep -qzx georep /proc/$p/cmdline && kill -9 $p; done; true`, n.ns)
+		s.p.Sh(`for p in $(ip netns pids %s); do grep -qzx georep /proc/$p/cmdline && kill -9 $p; done; true`, n.Namespace)
 	}
 }
 
@@ -551,14 +552,14 @@ func TestGeoInterruptedRenames(t *testing.T) {
 
 // checkNeverDiverged fails if a round had to compare everything, which would hide a mistake in a difference.
 func (s *site) checkNeverDiverged() {
-	if out, err := s.shell("grep 'secondary lacks' %s/*/log/gofsd.log", s.p.dir); err == nil {
-		s.p.t.Errorf("a difference was incomplete: %s", out)
+	if out, err := s.shell("grep 'secondary lacks' %s/*/log/gofsd.log", s.p.Dir); err == nil {
+		s.p.T.Errorf("a difference was incomplete: %s", out)
 	}
 }
 
 // drill runs the commands in one section of docs/guide/disaster-recovery.md.
 func drill(home, far *site, section string) {
-	t := home.p.t
+	t := home.p.T
 	t.Helper()
 	page, err := os.ReadFile("../../docs/guide/disaster-recovery.md")
 	_, text, _ := strings.Cut(string(page), "\n## "+section+"\n")
@@ -570,8 +571,8 @@ func drill(home, far *site, section string) {
 	for _, c := range commands {
 		s := map[string]*site{"home1": home, "far1": far}[c[1]]
 		t.Log(time.Now().Format(time.TimeOnly), c[0])
-		out := s.sh("%s", strings.NewReplacer("home1", home.addr, "far1", far.addr, "TOKEN", token,
-			"/srv/data", s.path("mnt")).Replace(c[2]))
+		out := s.sh("%s", strings.NewReplacer("home1", home.Addr, "far1", far.Addr, "TOKEN", token,
+			"/srv/data", s.Path("mnt")).Replace(c[2]))
 		if found := tokenPattern.FindStringSubmatch(out); found != nil {
 			token = found[1]
 		}
@@ -579,24 +580,24 @@ func drill(home, far *site, section string) {
 }
 
 func (s *site) postgres(script string) string {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	return s.sh(`cd /; export PGHOST=%[1]s/sockets PGDATA=%[1]s/mnt/pg PGDATABASE=postgres
 		PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH; install -d -m 700 -o postgres $PGHOST $PGDATA
 		as() { setpriv --reuid postgres --regid postgres --init-groups "$@"; }
 		start() { rm -f $PGDATA/postmaster.pid $PGHOST/.s.*; as pg_ctl -s -w -t 300 -l $PGHOST/log start \
 			-o "-k $PGHOST -c listen_addresses= -c recovery_init_sync_method=syncfs"; }
 		stop() { as pg_ctl -s -w -t 300 stop; }
-		%s`, s.path(""), script)
+		%s`, s.Path(""), script)
 }
 
 // transactions counts those of pgbench, and checks that the balances add up.
 func (s *site) transactions() (n int) {
-	s.p.t.Helper()
+	s.p.T.Helper()
 	out := s.postgres(`as psql -Atc 'select sum(delta) = all(array[(select sum(abalance) from pgbench_accounts),
 		(select sum(bbalance) from pgbench_branches), (select sum(tbalance) from pgbench_tellers)]), count(*)
 		from pgbench_history'`)
 	if _, err := fmt.Sscanf(out, "t|%d", &n); err != nil {
-		s.p.t.Fatalf("the database on %s is inconsistent: %s", s.volume, out)
+		s.p.T.Fatalf("the database on %s is inconsistent: %s", s.volume, out)
 	}
 	return n
 }
@@ -608,7 +609,7 @@ func TestDisasterRecovery(t *testing.T) {
 	home.create("", 2, false)
 	far.create("replica 2 arbiter 1", 3, false)
 	home.mount()
-	home.sh("chmod 755 %s", home.p.dir)
+	home.sh("chmod 755 %s", home.p.Dir)
 	home.postgres("as initdb -k -N; start; as pgbench -q -i; as pgbench -n -t 9")
 	drill(home, far, "Set up")
 	home.postgres("as pgbench -n -c 4 -R 50 -T 3600 &>/dev/null &")
@@ -625,7 +626,7 @@ func TestDisasterRecovery(t *testing.T) {
 		t.Fatal("transactions are lost")
 	}
 	far.postgres("as pgbench -n -t 50")
-	home.start()
+	home.Start()
 	home.awaitProblem("are primaries")
 	home.until("[ $(gofs volume status data | grep -c ' Y ') = 2 ]")
 	drill(home, far, "Reverse")
@@ -655,7 +656,7 @@ func TestGeoWithSplitBrain(t *testing.T) {
 			echo version %d >split; blame split 0x000000010000000000000000
 			rm $(find . -samefile d/name); echo name %[3]d >d/name; blame d 0x000000000000000000000001
 			setfattr -n trusted.gfid -v 0xaaaa000000004000800000000000000%[3]d d/name
-			mkdir -p .glusterfs/aa/aa; ln d/name .glusterfs/aa/aa/$(uuid d/name)`, n.path("bricks/set1"), 1-i, i)
+			mkdir -p .glusterfs/aa/aa; ln d/name .glusterfs/aa/aa/$(uuid d/name)`, n.Path("bricks/set1"), 1-i, i)
 	}
 	home.insist("volume start data force")
 	home.sh("echo new >%s/good", home.mount())
@@ -666,7 +667,7 @@ func TestGeoWithSplitBrain(t *testing.T) {
 	far.sh("cd %s; grep new good; grep old split", far.mount())
 
 	for _, path := range []string{"/split", "/d"} {
-		home.insist("volume heal data split-brain source-brick %s:%s %s", home.addr, home.path("bricks/set1"), path)
+		home.insist("volume heal data split-brain source-brick %s:%s %s", home.Addr, home.Path("bricks/set1"), path)
 	}
 	home.until("test $(gofs volume heal data info | grep -c 'entries: 0') = 2")
 	home.checkpoint()

@@ -32,16 +32,16 @@ func newGlusterPool(t *testing.T, options string) *glusterPool {
 	p := &glusterPool{pool: newPool(t, 3)}
 	p.probeAll()
 	p.createAs("vol", "replica 3")
-	p.nodes[0].do("volume set vol gluster-clients on auth.allow 10.99.0.100")
+	p.nodes[0].Do("volume set vol gluster-clients on auth.allow 10.99.0.100")
 	p.mount("vol")
-	p.sh("chmod 777 %s", p.mnt)
+	p.Sh("chmod 777 %s", p.mnt)
 	if options != "" {
-		p.nodes[0].do("volume set vol %s", options)
+		p.nodes[0].Do("volume set vol %s", options)
 	}
 	t.Cleanup(func() {
 		for _, n := range p.nodes {
 			if t.Failed() {
-				t.Logf("log of gateway %d:\n%s", n.number, tail(n.path("log/gofs.gateway.log")))
+				t.Logf("log of gateway %d:\n%s", n.number, tail(n.Path("log/gofs.gateway.log")))
 			}
 		}
 	})
@@ -50,30 +50,30 @@ func newGlusterPool(t *testing.T, options string) *glusterPool {
 
 // mountGluster mounts the volume with GlusterFS's client, in a directory with this name.
 func (p *glusterPool) mountGluster(name string) string {
-	dir := p.dir + "/" + name
-	p.t.Cleanup(func() {
-		if exec.Command("umount", "-flc", dir).Run(); p.t.Failed() {
-			p.t.Logf("log of GlusterFS's mount:\n%s", tail(dir+".log"))
+	dir := p.Dir + "/" + name
+	p.T.Cleanup(func() {
+		if exec.Command("umount", "-flc", dir).Run(); p.T.Failed() {
+			p.T.Logf("log of GlusterFS's mount:\n%s", tail(dir+".log"))
 		}
 	})
-	p.sh("mkdir %s && nsenter --net=/run/netns/%s-100 mount -t glusterfs -o log-file=%[1]s.log %[3]s:/vol %[1]s", dir,
-		p.name, p.nodes[0].addr)
+	p.Sh("mkdir %s && nsenter --net=/run/netns/%s-100 mount -t glusterfs -o log-file=%[1]s.log %[3]s:/vol %[1]s", dir,
+		p.name, p.nodes[0].Addr)
 	return dir
 }
 
 // run starts programs on a new mount and through libgfapi, and waits until they work.
 func (p *glusterPool) run(programs ...string) {
-	cmd := in(context.Background(), p.name+"-100", append([]string{"python3", "testdata/gluster_programs.py",
-		p.nodes[0].addr, "vol", p.mountGluster("busy")}, programs...)...)
-	p.check(gofsd.Start(cmd, p.dir+"/programs.log"))
-	p.t.Cleanup(func() { p.switchOffClient(); cmd.Wait() })
+	cmd := gofsd.In(context.Background(), p.name+"-100", append([]string{"python3", "testdata/gluster_programs.py",
+		p.nodes[0].Addr, "vol", p.mountGluster("busy")}, programs...)...)
+	p.check(gofsd.Start(cmd, p.Dir+"/programs.log"))
+	p.T.Cleanup(func() { p.switchOffClient(); cmd.Wait() })
 	p.programs, p.process = programs, cmd.Process
 	p.await("ok", programs...)
 }
 
 // results returns what a program has printed about each round.
 func (p *glusterPool) results(program string) (results []string) {
-	text, _ := os.ReadFile(p.dir + "/programs.log")
+	text, _ := os.ReadFile(p.Dir + "/programs.log")
 	for _, m := range regexp.MustCompile(`(?m)^[0-9.]+ `+program+` (.*)$`).FindAllSubmatch(text, -1) {
 		results = append(results, string(m[1]))
 	}
@@ -82,12 +82,12 @@ func (p *glusterPool) results(program string) (results []string) {
 
 // await waits until each of the programs has had a few more rounds, of which the last matches a pattern.
 func (p *glusterPool) await(pattern string, programs ...string) {
-	p.t.Helper()
+	p.T.Helper()
 	for _, program := range programs {
 		before := len(p.results(program))
 		p.eventually(patience, func() string {
 			if r := p.results(program); len(r) < before+3 || !regexp.MustCompile(pattern).MatchString(r[len(r)-1]) {
-				return fmt.Sprintf("%s does not report %q:\n%s", program, pattern, tail(p.dir+"/programs.log"))
+				return fmt.Sprintf("%s does not report %q:\n%s", program, pattern, tail(p.Dir+"/programs.log"))
 			}
 			return ""
 		})
@@ -96,19 +96,19 @@ func (p *glusterPool) await(pattern string, programs ...string) {
 
 // flawless checks that the programs go on, and have had no error.
 func (p *glusterPool) flawless(after string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.await("", p.programs...)
 	for _, program := range p.programs {
 		r := p.results(program)
 		if i := slices.IndexFunc(r, func(r string) bool { return !strings.HasPrefix(r, "ok") }); i >= 0 {
-			p.t.Fatalf("%s: %s reports %s", after, program, r[i])
+			p.T.Fatalf("%s: %s reports %s", after, program, r[i])
 		}
 	}
 }
 
 // hasItsLines checks that a program's file has each round at most once, and all that were acknowledged.
 func (p *glusterPool) hasItsLines(program string) {
-	p.t.Helper()
+	p.T.Helper()
 	results := p.results(program)
 	text, err := os.ReadFile(p.mnt + "/" + program)
 	p.check(err)
@@ -117,7 +117,7 @@ func (p *glusterPool) hasItsLines(program string) {
 		if n := strconv.Itoa(i + 1); len(lines) > 0 && lines[0] == n {
 			lines = lines[1:]
 		} else if r == "ok "+n {
-			p.t.Fatalf("%s lacks line %s, and goes on with %.5q", program, n, lines[:min(len(lines), 5)])
+			p.T.Fatalf("%s lacks line %s, and goes on with %.5q", program, n, lines[:min(len(lines), 5)])
 		}
 	}
 }
@@ -133,7 +133,7 @@ func (p *glusterPool) rivalGets(name string) bool {
 }
 
 func (p *glusterPool) rivalWillGet(names ...string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(patience, func() string {
 		return strings.Join(slices.DeleteFunc(slices.Clone(names), p.rivalGets), " is still locked; ")
 	})
@@ -141,35 +141,33 @@ func (p *glusterPool) rivalWillGet(names ...string) {
 
 // rivalNeverGets fails the test if one of the files is unlocked before stop is called.
 func (p *glusterPool) rivalNeverGets(names ...string) (stop func()) {
-	ctx, cancel := context.WithCancel(p.t.Context())
+	ctx, cancel := context.WithCancel(p.T.Context())
 	var trying sync.WaitGroup
 	trying.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 			if i := slices.IndexFunc(names, p.rivalGets); i >= 0 {
-				p.t.Errorf("the lock on %s was free", names[i])
+				p.T.Errorf("the lock on %s was free", names[i])
 				return
 			}
 		}
 	})
 	stop = func() { cancel(); trying.Wait() }
-	p.t.Cleanup(stop)
+	p.T.Cleanup(stop)
 	return stop
 }
 
 // shutDown stops a node in systemd's order.
 func (n *node) shutDown() {
-	n.signal(syscall.SIGTERM)
-	n.daemon.Wait()
-	n.daemon = nil
-	n.p.sh("../../dist/stop-bricks %s", n.path("run"))
+	n.Stop()
+	n.p.Sh("../../dist/stop-bricks %s", n.Path("run"))
 }
 
-func (n *node) gatewayPid() int { return gofsd.Running(n.path("run/vols/gofs.gateway/*.pid"))[0] }
+func (n *node) gatewayPid() int { return gofsd.Running(n.Path("run/vols/gofs.gateway/*.pid"))[0] }
 
 // awaitClients waits until the node's gateway has so many clients that have not moved on.
 func (n *node) awaitClients(want int) {
 	n.p.eventually(patience, func() string {
-		r, err := mgmt.AskHandover.CallAt(n.p.t.Context(), n.path("run/gofs.gateway.socket"), &mgmt.NameReq{})
+		r, err := mgmt.AskHandover.CallAt(n.p.T.Context(), n.Path("run/gofs.gateway.socket"), &mgmt.NameReq{})
 		hasMoved := func(c mgmt.GlusterClient) bool { return c.Moved }
 		if err == nil && len(slices.DeleteFunc(r.Clients, hasMoved)) == want {
 			return ""
@@ -179,12 +177,12 @@ func (n *node) awaitClients(want int) {
 }
 
 // isReady waits until stopping the node would cost no volume its quorum.
-func (n *node) isReady() { n.prints("peer maintenance "+n.addr+" check", "can be stopped now") }
+func (n *node) isReady() { n.prints("peer maintenance "+n.Addr+" check", "can be stopped now") }
 
 // holdFlock locks a file in a process that makes no call until finish. That reports whether it could write to the file.
 // A descriptor of this process would be flushed whenever it runs a command.
 func (p *glusterPool) holdFlock(path string) (finish func() error) {
-	cmd := exec.CommandContext(p.t.Context(), "bash", "-c", `exec 3>"$0" && flock 3 && echo && read && echo >&3`, path)
+	cmd := exec.CommandContext(p.T.Context(), "bash", "-c", `exec 3>"$0" && flock 3 && echo && read && echo >&3`, path)
 	goOn, _ := cmd.StdinPipe()
 	locked, _ := cmd.StdoutPipe()
 	p.check(cmd.Start())
@@ -197,22 +195,22 @@ func (p *glusterPool) holdFlock(path string) (finish func() error) {
 func TestGlusterClientsOutlastReboots(t *testing.T) {
 	p := newGlusterPool(t, "server.root-squash on")
 	p.run("flock", "ranges", "fcntl", "plain", "deleted")
-	p.sh("chmod 400 %s/plain", p.mnt)
+	p.Sh("chmod 400 %s/plain", p.mnt)
 	stop := p.rivalNeverGets("flock", "ranges", "fcntl")
 	first := p.nodes[0]
 	first.isReady()
-	if out := first.do("peer maintenance %s on force", first.addr); strings.Contains(out, "GlusterFS client") {
+	if out := first.Do("peer maintenance %s on force", first.Addr); strings.Contains(out, "GlusterFS client") {
 		t.Error(out)
 	}
 	syscall.Kill(first.gatewayPid(), syscall.SIGKILL)
 	p.flawless("maintenance")
-	first.do("peer maintenance %s off", first.addr)
+	first.Do("peer maintenance %s off", first.Addr)
 	for _, i := range []int{0, 1, 2, 2, 0, 1} {
 		n := p.nodes[i]
 		n.isReady()
 		n.shutDown()
 		p.flawless(fmt.Sprint("node ", n.number, " has stopped"))
-		n.start()
+		n.Start()
 		p.connected()
 	}
 	p.flawless("all have been rebooted")
@@ -230,11 +228,10 @@ func TestGlusterClientsOutlastRestarts(t *testing.T) {
 	p.rivalNeverGets("flock", "ranges", "fcntl")
 	first := p.nodes[0]
 	for _, maintenance := range []string{"off", "on force"} {
-		first.do("peer maintenance %s %s", first.addr, maintenance)
+		first.Do("peer maintenance %s %s", first.Addr, maintenance)
 		for range 4 {
-			first.signal(syscall.SIGTERM)
-			first.daemon.Wait()
-			first.start()
+			first.Stop()
+			first.Start()
 			if p.connected(); maintenance == "off" {
 				first.awaitClients(2)
 			}
@@ -251,11 +248,11 @@ func TestIdleGlusterMountKeepsItsLock(t *testing.T) {
 	early := p.holdFlock(p.mountGluster("early") + "/early-flock")
 	stop, stopEarly := p.rivalNeverGets("late-flock"), p.rivalNeverGets("early-flock")
 	first.isReady()
-	out, _, err := first.try("peer", "maintenance", first.addr, "on")
+	out, err := first.Try("peer", "maintenance", first.Addr, "on")
 	if err == nil || strings.Count(out, "is idle and has locks") != 2 {
 		t.Error(out, err)
 	}
-	first.end()
+	first.End()
 	time.Sleep(35 * time.Second) // the bricks would have dropped locks that nobody has reclaimed
 	stopEarly()
 	if early() == nil {
@@ -263,8 +260,8 @@ func TestIdleGlusterMountKeepsItsLock(t *testing.T) {
 	}
 	p.rivalWillGet("early-flock")
 
-	first.start()
-	p.logSays(p.dir+"/late.log", "last fd open'd")
+	first.Start()
+	p.logSays(p.Dir+"/late.log", "last fd open'd")
 	stop()
 	p.check(late())
 	p.rivalWillGet("late-flock")
@@ -300,19 +297,19 @@ func TestGlusterClientsHearOfLostLocks(t *testing.T) {
 			p := newGlusterPool(t, "")
 			p.run("flock", "ranges", "fcntl", "plain", "api")
 			first := p.nodes[0]
-			first.do("peer maintenance %s on force", first.addr)
-			first.do("peer maintenance %s off", first.addr)
+			first.Do("peer maintenance %s on force", first.Addr)
+			first.Do("peer maintenance %s off", first.Addr)
 			first.awaitClients(3)
 			p.flawless("maintenance")
 			if death == "crash" {
 				syscall.Kill(first.gatewayPid(), syscall.SIGKILL)
 			} else {
 				p.link(first, "down")
-				first.end()
+				first.End()
 				p.await("ENOTCONN", "api")
 				p.await("ok", "plain") // the mount has moved on
 				p.link(first, "up")
-				first.start()
+				first.Start()
 			}
 			p.await("EBADF", "flock", "ranges", "fcntl")
 			p.await("ok", "plain", "api")
@@ -320,8 +317,8 @@ func TestGlusterClientsHearOfLostLocks(t *testing.T) {
 
 			first.isReady()
 			for _, n := range p.nodes { // a switch makes a mount try its failed descriptors again
-				n.do("peer maintenance %s on force", n.addr)
-				n.do("peer maintenance %s off", n.addr)
+				n.Do("peer maintenance %s on force", n.Addr)
+				n.Do("peer maintenance %s off", n.Addr)
 			}
 			p.await("ok", "plain", "api")
 			for _, program := range p.programs {
@@ -344,9 +341,9 @@ func TestGlusterClientsKeepLocksThroughShortCut(t *testing.T) {
 	p.run("fcntl")
 	p.rivalNeverGets("fcntl")
 	const cut = "ip -n %s-100 rule %s ipproto tcp dport 24007 blackhole"
-	p.sh(cut, p.name, "add")
+	p.Sh(cut, p.name, "add")
 	p.await("EBADFD", "fcntl")
-	p.sh(cut, p.name, "del")
+	p.Sh(cut, p.name, "del")
 	p.await("ok", "fcntl")
 	p.hasItsLines("fcntl")
 }

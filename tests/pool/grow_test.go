@@ -20,30 +20,30 @@ var someMoved = regexp.MustCompile(`(?m)^ +\S+ +[1-9]\d* .*in progress`)
 
 // writeTree makes a tree of small files, large files and symbolic links, and copies it to the mount.
 func (p *pool) writeTree() {
-	p.t.Helper()
-	p.sh("mkdir %[1]s/tree && cd %[1]s/tree && for d in $(seq 8); do mkdir $d && ln -s 1 $d/link && "+
+	p.T.Helper()
+	p.Sh("mkdir %[1]s/tree && cd %[1]s/tree && for d in $(seq 8); do mkdir $d && ln -s 1 $d/link && "+
 		"head -c 1500000 /dev/urandom > $d/large && for f in $(seq 25); do seq $f 999 > $d/$f; done; done && "+
-		"cp -a . %[2]s/tree && sync -f %[2]s", p.dir, p.mnt)
+		"cp -a . %[2]s/tree && sync -f %[2]s", p.Dir, p.mnt)
 }
 
 // compareTree checks that the mount still has what writeTree copied.
 func (p *pool) compareTree() {
-	p.t.Helper()
-	p.sh("diff -r --no-dereference %s/tree %s/tree", p.dir, p.mnt)
+	p.T.Helper()
+	p.Sh("diff -r --no-dereference %s/tree %s/tree", p.Dir, p.mnt)
 }
 
 // bricksOn names a brick on each node, in the directory dir of its bricks.
 func bricksOn(dir string, nodes ...*node) (names []string) {
 	for _, n := range nodes {
-		names = append(names, n.addr+":"+n.path("bricks/"+dir))
+		names = append(names, n.Addr+":"+n.Path("bricks/"+dir))
 	}
 	return names
 }
 
 // addSet adds a replica set to the volume "vol".
 func (n *node) addSet(dir string, nodes ...*node) {
-	n.p.t.Helper()
-	n.must(slices.Concat([]string{"volume", "add-brick", "vol"}, bricksOn(dir, nodes...), []string{"force"})...)
+	n.p.T.Helper()
+	n.Must(slices.Concat([]string{"volume", "add-brick", "vol"}, bricksOn(dir, nodes...), []string{"force"})...)
 }
 
 // TestDrainWithoutNode: a node dies in the middle of a drain, with its mover and a brick of each replica set. The other
@@ -74,9 +74,9 @@ func drainWithoutNode(p *pool, dead int) {
 		return slices.Concat([]string{"volume", "remove-brick", "vol"}, bricksOn("vol", p.nodes...), []string{what})
 	}
 	awaitStatus := func(is func(table string) bool) {
-		p.t.Helper()
+		p.T.Helper()
 		p.eventually(2*time.Minute, func() string {
-			if out, _, err := admin.try(remove("status")...); err != nil || !is(out) {
+			if out, err := admin.Try(remove("status")...); err != nil || !is(out) {
 				return fmt.Sprint(err, "\n", out)
 			}
 			return ""
@@ -84,13 +84,13 @@ func drainWithoutNode(p *pool, dead int) {
 	}
 	admin.addSet("new", p.nodes...)
 	end := p.work()
-	admin.must(remove("start")...)
-	admin.must("volume", "rebalance", "vol", "throttle", "aggressive", "1MB")
+	admin.Must(remove("start")...)
+	admin.Must("volume", "rebalance", "vol", "throttle", "aggressive", "1MB")
 	awaitStatus(someMoved.MatchString)
 
-	p.nodes[dead].end()
+	p.nodes[dead].End()
 	p.eventually(time.Minute, func() string { // the pool may have lost its leader
-		if out, _, err := admin.try("volume", "rebalance", "vol", "throttle", "aggressive"); err != nil {
+		if out, err := admin.Try("volume", "rebalance", "vol", "throttle", "aggressive"); err != nil {
 			return out
 		}
 		return ""
@@ -99,17 +99,17 @@ func drainWithoutNode(p *pool, dead int) {
 	end()
 	p.compareTree()
 
-	p.nodes[dead].start()
+	p.nodes[dead].Start()
 	p.connected()
 	p.healed("vol")
-	admin.must(remove("commit")...)
+	admin.Must(remove("commit")...)
 	p.compareTree()
 }
 
 // metrics returns the node's page of metrics, as a program on that node gets it; nil: there is none.
 func (n *node) metrics() []byte {
 	var nc net.Conn
-	if inside(n.ns, func() (err error) { nc, err = net.Dial("tcp", n.addr+":24009"); return err }) != nil {
+	if inside(n.Namespace, func() (err error) { nc, err = net.Dial("tcp", n.Addr+":24009"); return err }) != nil {
 		return nil
 	}
 	defer nc.Close()
@@ -121,7 +121,7 @@ func (n *node) metrics() []byte {
 
 // awaitRebalanceRunning waits until the metrics of the nodes say, in their order, whether each has a part to do.
 func (p *pool) awaitRebalanceRunning(want string) {
-	p.t.Helper()
+	p.T.Helper()
 	gauge := regexp.MustCompile(`(?m)^gofs_rebalance_running\{.*\} (\d)$`)
 	p.eventually(time.Minute, func() string {
 		got := ""
@@ -152,25 +152,25 @@ func TestJobFromOtherNodes(t *testing.T) {
 	p.writeTree()
 	c.addSet("third", a, b, c)
 	defer p.work()()
-	a.must("volume", "rebalance", "vol", "start")
-	a.must("volume", "rebalance", "vol", "throttle", "aggressive", "1KB")
+	a.Must("volume", "rebalance", "vol", "start")
+	a.Must("volume", "rebalance", "vol", "throttle", "aggressive", "1KB")
 	p.awaitRebalanceRunning("110")
 
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		out, _, err := c.try("volume", "rebalance", "vol", "watch")
+		out, err := c.Try("volume", "rebalance", "vol", "watch")
 		if err == nil || !strings.Contains(out, "stopped:") {
 			t.Errorf("watching a job that is stopped: %v\n%s", err, out)
 		}
 	})
-	b.must("volume", "rebalance", "vol", "stop")
+	b.Must("volume", "rebalance", "vol", "stop")
 	watcher.Wait()
 	p.awaitRebalanceRunning("000")
 	p.compareTree()
 
-	c.must("volume", "rebalance", "vol", "start")
+	c.Must("volume", "rebalance", "vol", "start")
 	p.eventually(2*time.Minute, func() string { // a command of the tests ends after 30 s
-		out, _, err := b.try("volume", "rebalance", "vol", "watch")
+		out, err := b.Try("volume", "rebalance", "vol", "watch")
 		if err != nil || !strings.Contains(out, "completed:") {
 			return fmt.Sprint(err, "\n", out)
 		}
@@ -198,27 +198,27 @@ func TestOutgrowWithoutNode(t *testing.T) {
 func outgrowWithoutNode(p *pool, dead int) {
 	for _, n := range p.nodes {
 		n.ownDisk("320M")
-		p.sh("fallocate -l $(($(df -B1 --output=avail %[1]s | tail -1) - 20*1024*1024)) %[1]s/others", n.path("bricks"))
+		p.Sh("fallocate -l $(($(df -B1 --output=avail %[1]s | tail -1) - 20*1024*1024)) %[1]s/others", n.Path("bricks"))
 	}
 	p.probeAll()
 	p.create("vol")
 	admin := p.nodes[(dead+1)%3]
 	p.mount("vol")
-	p.sh("head -c 40M /dev/urandom > %[1]s/want && head -c 1M %[1]s/want > %[2]s/file && sync %[2]s/file", p.dir, p.mnt)
+	p.Sh("head -c 40M /dev/urandom > %[1]s/want && head -c 1M %[1]s/want > %[2]s/file && sync %[2]s/file", p.Dir, p.mnt)
 	admin.addSet("../roomy", p.nodes...)
-	admin.must("volume", "rebalance", "vol", "fix-layout", "start")
-	admin.must("volume", "rebalance", "vol", "watch")
+	admin.Must("volume", "rebalance", "vol", "fix-layout", "start")
+	admin.Must("volume", "rebalance", "vol", "watch")
 
-	p.nodes[dead].end()
-	p.sh("tail -c +1048577 %[1]s/want >> %[2]s/file && sync %[2]s/file && cmp %[1]s/want %[2]s/file", p.dir, p.mnt)
+	p.nodes[dead].End()
+	p.Sh("tail -c +1048577 %[1]s/want >> %[2]s/file && sync %[2]s/file && cmp %[1]s/want %[2]s/file", p.Dir, p.mnt)
 
-	p.nodes[dead].start()
+	p.nodes[dead].Start()
 	p.connected()
 	p.healed("vol")
 	for _, n := range p.nodes[:2] {
-		p.sh("cmp %s/want %s", p.dir, n.path("roomy/file"))
-		if s, err := os.Stat(n.path("bricks/vol/file")); err == nil && s.Size() > 0 {
-			p.t.Errorf("node %d keeps %d bytes of the old copy", n.number, s.Size())
+		p.Sh("cmp %s/want %s", p.Dir, n.Path("roomy/file"))
+		if s, err := os.Stat(n.Path("bricks/vol/file")); err == nil && s.Size() > 0 {
+			p.T.Errorf("node %d keeps %d bytes of the old copy", n.number, s.Size())
 		}
 	}
 }
@@ -227,16 +227,16 @@ func outgrowWithoutNode(p *pool, dead int) {
 func TestOneServerToArbiter(t *testing.T) {
 	p := newPool(t, 3)
 	first := p.nodes[0]
-	brick := func(n *node) string { return n.addr + ":" + n.path("bricks/vol") }
-	first.must("volume", "create", "vol", brick(first), "force")
-	first.must("volume", "start", "vol")
+	brick := func(n *node) string { return n.Addr + ":" + n.Path("bricks/vol") }
+	first.Must("volume", "create", "vol", brick(first), "force")
+	first.Must("volume", "start", "vol")
 	p.probeAll()
 	p.mount("vol")
-	p.sh("cd %s && mkdir d && seq 99999 >d/f && sync -f .", p.mnt)
-	first.must("volume", "add-brick", "vol", "replica", "2", "arbiter", "1", brick(p.nodes[1]), brick(p.nodes[2]),
+	p.Sh("cd %s && mkdir d && seq 99999 >d/f && sync -f .", p.mnt)
+	first.Must("volume", "add-brick", "vol", "replica", "2", "arbiter", "1", brick(p.nodes[1]), brick(p.nodes[2]),
 		"force")
-	p.sh("timeout 60 sh -c 'until [ -e %s/d/f ]; do sleep 0.2; done'", p.nodes[2].path("bricks/vol"))
+	p.Sh("timeout 60 sh -c 'until [ -e %s/d/f ]; do sleep 0.2; done'", p.nodes[2].Path("bricks/vol"))
 	p.healed("vol")
-	first.end()
-	p.sh("cd %s && seq 99999 | cmp d/f && echo more >>d/f && test ! -s %s/d/f", p.mnt, p.nodes[2].path("bricks/vol"))
+	first.End()
+	p.Sh("cd %s && seq 99999 | cmp d/f && echo more >>d/f && test ! -s %s/d/f", p.mnt, p.nodes[2].Path("bricks/vol"))
 }

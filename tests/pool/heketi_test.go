@@ -50,7 +50,7 @@ func (c *heketiClient) dial(_ context.Context, network, address string) (net.Con
 
 // send sends a request and follows the queue. It returns the statuses that came, but for pending ones, and the body.
 func (c *heketiClient) send(method, path, body string) string {
-	q, _ := http.NewRequest(method, "http://"+c.p.nodes[0].addr+":8080"+path, strings.NewReader(body))
+	q, _ := http.NewRequest(method, "http://"+c.p.nodes[0].Addr+":8080"+path, strings.NewReader(body))
 	if now := time.Now().Unix(); c.secret != "" {
 		token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{"iss": "admin", "iat": now,
 			"exp": now + 300, "qsh": fmt.Sprintf("%x", sha256.Sum256([]byte(method+"&"+path)))}).
@@ -87,12 +87,12 @@ type heketiAnswer struct {
 
 // ask sends "METHOD PATH BODY". What send returns must begin with begins, and have all of has.
 func (c *heketiClient) ask(request, begins string, has ...string) (a heketiAnswer) {
-	c.p.t.Helper()
+	c.p.T.Helper()
 	words := strings.SplitN(request+" ", " ", 3)
 	got := c.send(words[0], "/"+words[1], strings.TrimSpace(words[2]))
 	for _, want := range append(has, begins) {
 		if !strings.HasPrefix(got, begins) || !strings.Contains(got, want) {
-			c.p.t.Fatalf("%s: %s\nwant %s with %s", request, got, begins, want)
+			c.p.T.Fatalf("%s: %s\nwant %s with %s", request, got, begins, want)
 		}
 	}
 	json.Unmarshal([]byte(strings.TrimLeft(got, "0123456789 ")), &a)
@@ -109,11 +109,11 @@ const (
 // loadTopology switches the API on, and makes a cluster of three lone daemons with a raw disk each.
 func loadTopology(t *testing.T, secret string, flags ...string) (c *heketiClient, nodes []string) {
 	p := newPool(t, 3)
-	p.sh(`echo '{"port": "8080", "jwt": {"admin": {"key": "My Secret"}}, "glusterfs": {"executor": "ssh"}}' >%s/h`,
-		p.dir)
-	p.nodes[0].kill()
-	p.nodes[0].flags = append(flags, "--heketi-config", p.dir+"/h")
-	p.nodes[0].start()
+	p.Sh(`echo '{"port": "8080", "jwt": {"admin": {"key": "My Secret"}}, "glusterfs": {"executor": "ssh"}}' >%s/h`,
+		p.Dir)
+	p.nodes[0].KillDaemon()
+	p.nodes[0].Flags = append(flags, "--heketi-config", p.Dir+"/h")
+	p.nodes[0].Start()
 	if secret == "" {
 		p.probeAll() // only an authenticated client can add peers
 	}
@@ -124,7 +124,7 @@ func loadTopology(t *testing.T, secret string, flags ...string) (c *heketiClient
 	for _, n := range p.nodes {
 		c.ask(fmt.Sprintf(newVolume, 1), "202 500 Failed to allocate new volume: No space")
 		node := fmt.Sprintf(`{"zone":%d,"hostnames":{"manage":["server%[1]d"],"storage":[%q]},"cluster":%q`, n.number,
-			n.addr, cluster)
+			n.Addr, cluster)
 		id, disk := c.ask("POST /nodes "+node+"}", fetched, node).ID, n.loopDisk("4G")
 		c.ask("POST /nodes "+node+"}", "409 Hostname")
 		c.ask(fmt.Sprintf(`POST /devices {"name":%q,"node":%q}`, disk, id), finished)
@@ -158,10 +158,10 @@ func (c *heketiClient) useVolume() {
 	p.mountWith(how.Device, ","+backups+"="+how.Options[backups]+p.invite())
 	v = c.ask("POST /volumes/"+v.ID+`/expand {"expand_size":1}`, fetched, `"size":2,`)
 	if size, _ := p.df(); size != 2<<30 || len(v.Bricks) != 3 {
-		p.t.Fatalf("%d bytes on %d bricks", size, len(v.Bricks))
+		p.T.Fatalf("%d bytes on %d bricks", size, len(v.Bricks))
 	}
 	p.unmount()
-	p.nodes[0].must("volume", "expand", "vol_"+v.ID, "by", "1G")
+	p.nodes[0].Must("volume", "expand", "vol_"+v.ID, "by", "1G")
 	c.ask("GET /volumes/"+v.ID, "200", `"size":3,`)
 	c.ask("DELETE /volumes/"+v.ID, finished)
 	c.ask("DELETE /volumes/"+v.ID, "404 Id not found")
@@ -201,17 +201,17 @@ func TestHeketiAtStaleDaemon(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	p := withDevices(t, "1G")
 	stale := p.nodes[0]
-	stale.kill()
+	stale.KillDaemon()
 	v, err := call(p.nodes[1], mgmt.VolumeProvision,
 		&mgmt.ProvisionReq{Name: "v", Size: 1 << 20, Placement: mgmt.Placement{Replica: 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.nodes[1].kill()
-	p.nodes[2].kill()
-	p.sh(`echo '{"port": "8080", "jwt": {"admin": {"key": "K"}}}' >%s/h`, p.dir)
-	stale.flags = []string{"--heketi-config", p.dir + "/h"}
-	stale.start()
+	p.nodes[1].KillDaemon()
+	p.nodes[2].KillDaemon()
+	p.Sh(`echo '{"port": "8080", "jwt": {"admin": {"key": "K"}}}' >%s/h`, p.Dir)
+	stale.Flags = []string{"--heketi-config", p.Dir + "/h"}
+	stale.Start()
 	c := &heketiClient{p, "K"}
 	c.ask("DELETE /volumes/"+strings.ReplaceAll(v.ID, "-", ""), "500", "majority")
 }

@@ -21,25 +21,25 @@ func TestHungDiskIsEjectedAndReported(t *testing.T) {
 	hung.ownDisk("300m")
 	p.probeAll()
 	p.create("vol")
-	n.do("volume set vol storage.health-check-interval 3600")
-	n.do("volume stop vol")
-	n.do("volume start vol")
+	n.Do("volume set vol storage.health-check-interval 3600")
+	n.Do("volume stop vol")
+	n.Do("volume start vol")
 	p.mount("vol")
 	p.healed("vol")
-	p.sh("fsfreeze -f %s", hung.path("bricks"))
-	p.sh("echo data | timeout 300 dd of=%s/f conv=fsync", p.mnt)
-	p.finding("disk-hung", hung.path("bricks/vol"))
-	p.sh("fsfreeze -u %s", hung.path("bricks"))
-	n.prints("events", "warning +The disk of brick "+hung.addr)
+	p.Sh("fsfreeze -f %s", hung.Path("bricks"))
+	p.Sh("echo data | timeout 300 dd of=%s/f conv=fsync", p.mnt)
+	p.finding("disk-hung", hung.Path("bricks/vol"))
+	p.Sh("fsfreeze -u %s", hung.Path("bricks"))
+	n.prints("events", "warning +The disk of brick "+hung.Addr)
 	hung.getsCopy("f", "data\n")
 }
 
 // hardDisk gives a node a disk for its bricks that is as slow as a hard disk.
 func (n *node) hardDisk() {
-	bricks := n.path("bricks")
-	n.p.sh("truncate -s 20G %[1]s.img && mkfs.xfs -q %[1]s.img && mkdir -p %[1]s", bricks)
-	n.p.sh("mount %s %s", slowdisk.New(n.p.t, bricks+".img", slowdisk.HardDisk()), bricks)
-	n.p.t.Cleanup(func() { n.end(); n.p.sh("umount -l %s", bricks) })
+	bricks := n.Path("bricks")
+	n.p.Sh("truncate -s 20G %[1]s.img && mkfs.xfs -q %[1]s.img && mkdir -p %[1]s", bricks)
+	n.p.Sh("mount %s %s", slowdisk.New(n.p.T, bricks+".img", slowdisk.HardDisk()), bricks)
+	n.p.T.Cleanup(func() { n.End(); n.p.Sh("umount -l %s", bricks) })
 }
 
 const scatterStride = 320 << 10
@@ -71,7 +71,7 @@ func (p *pool) keepSaving(dir string) (stop func() (int, time.Duration)) {
 			began := time.Now()
 			script := fmt.Sprintf("cd %s && for i in 1 2 3 4 5 6; do echo text >%d.$i; done && sync -f .", dir, saved)
 			if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
-				p.t.Errorf("a save: %v: %s", err, out)
+				p.T.Errorf("a save: %v: %s", err, out)
 			}
 			longest = max(longest, time.Since(began))
 			select {
@@ -90,9 +90,9 @@ func (p *pool) keepSaving(dir string) (stop func() (int, time.Duration)) {
 
 // ejectedNone checks the logs of all mounts, heal daemons and bricks.
 func (p *pool) ejectedNone() {
-	p.t.Helper()
-	p.sh("cd %s; grep -r -e 'treating the brick as offline' -e 'failed its health check' -e 'disk hangs' "+
-		"*.log */log; test $? = 1", p.dir)
+	p.T.Helper()
+	p.Sh("cd %s; grep -r -e 'treating the brick as offline' -e 'failed its health check' -e 'disk hangs' "+
+		"*.log */log; test $? = 1", p.Dir)
 }
 
 // Each data brick needs more than a minute for the writes, and a sync of its filesystem waits for all that it has
@@ -107,7 +107,7 @@ func TestBusyHardDisksAreNotEjected(t *testing.T) {
 	p.create("vol")
 	p.mount("vol")
 	other, image := p.mountOther("vol"), p.mnt+"/image"
-	p.sh("mkdir %s/small && fallocate -l %d %s && sync %[3]s", other, int64(blocks*scatterStride), image)
+	p.Sh("mkdir %s/small && fallocate -l %d %s && sync %[3]s", other, int64(blocks*scatterStride), image)
 	began, stop := time.Now(), p.keepSaving(other+"/small")
 	if err := scatter(image, blocks); err != nil {
 		t.Error(err)
@@ -130,14 +130,14 @@ func TestDiskThatOthersKeepBusyIsNotEjected(t *testing.T) {
 	busy.hardDisk()
 	p.probeAll()
 	p.create("vol")
-	p.nodes[1].do("volume set vol storage.health-check-interval 1 storage.health-check-timeout 5")
-	p.nodes[1].do("volume set vol network.frame-timeout 3")
-	p.nodes[1].do("volume stop vol")
-	p.nodes[1].do("volume start vol")
+	p.nodes[1].Do("volume set vol storage.health-check-interval 1 storage.health-check-timeout 5")
+	p.nodes[1].Do("volume set vol network.frame-timeout 3")
+	p.nodes[1].Do("volume stop vol")
+	p.nodes[1].Do("volume start vol")
 	p.mount("vol")
-	p.sh("fallocate -l %d %s", int64(blocks*scatterStride), busy.path("bricks/foreign"))
+	p.Sh("fallocate -l %d %s", int64(blocks*scatterStride), busy.Path("bricks/foreign"))
 	stop := p.keepSaving(p.mnt)
-	if err := scatter(busy.path("bricks/foreign"), blocks); err != nil {
+	if err := scatter(busy.Path("bricks/foreign"), blocks); err != nil {
 		t.Error(err)
 	}
 	saves, longest := stop()

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // TestIPv6: a pool whose nodes have nothing but IPv6 does what others do, whichever way
@@ -23,16 +25,16 @@ func testIPv6(t *testing.T, net network) {
 	p := newPoolIn(t, net, 3)
 	p.probeAll()
 	a := p.nodes
-	a[0].must("volume", "create", "vol", "replica", "2", "arbiter", "1",
-		"["+a[0].addr+"]:"+a[0].path("bricks/vol"),
-		a[1].addr+":"+a[1].path("bricks/vol"), a[2].addr+":"+a[2].path("bricks/vol"), "force")
-	a[1].must("volume", "start", "vol")
-	a[2].must("volume", "set", "vol", "auth.allow", "10.*,fd00:99::1*")
+	a[0].Must("volume", "create", "vol", "replica", "2", "arbiter", "1",
+		"["+a[0].Addr+"]:"+a[0].Path("bricks/vol"),
+		a[1].Addr+":"+a[1].Path("bricks/vol"), a[2].Addr+":"+a[2].Path("bricks/vol"), "force")
+	a[1].Must("volume", "start", "vol")
+	a[2].Must("volume", "set", "vol", "auth.allow", "10.*,fd00:99::1*")
 	p.open = true
 	for i, source := range []string{
-		"[" + a[0].addr + "]:/vol",
-		a[1].addr + ":/vol",
-		fmt.Sprintf("[%s],%s:/vol", a[2].addr, a[0].addr),
+		"[" + a[0].Addr + "]:/vol",
+		a[1].Addr + ":/vol",
+		fmt.Sprintf("[%s],%s:/vol", a[2].Addr, a[0].Addr),
 	} {
 		p.mountFrom(source)
 		name := fmt.Sprintf("f%d", i)
@@ -50,53 +52,53 @@ func testIPv6(t *testing.T, net network) {
 	}
 	ipv6Answers(p)
 	// A node that dies and comes back is found again, and its brick with it.
-	a[0].kill()
+	a[0].KillDaemon()
 	p.eventually(20*time.Second, func() string {
-		if out, _, err := a[1].try("peer", "status"); err != nil || !strings.Contains(out, "Disconnected") {
+		if out, err := a[1].Try("peer", "status"); err != nil || !strings.Contains(out, "Disconnected") {
 			return fmt.Sprintf("with node 1 killed: %v\n%s", err, out)
 		}
 		return ""
 	})
-	a[1].must("volume", "set", "vol", "features.read-only", "on")
+	a[1].Must("volume", "set", "vol", "features.read-only", "on")
 	p.eventually(10*time.Second, func() string {
 		if err := os.WriteFile(p.mnt+"/ro", nil, 0o644); err == nil {
 			return "the option did not reach the mount"
 		}
 		return ""
 	})
-	a[0].start()
+	a[0].Start()
 	p.connected()
 }
 
 // ipv6Answers checks commands that show or take addresses.
 func ipv6Answers(p *pool) {
-	p.t.Helper()
+	p.T.Helper()
 	a := p.nodes
 	for _, c := range []struct {
 		args []string
 		want string
 	}{
-		{[]string{"pool", "list"}, a[2].addr},
-		{[]string{"peer", "status"}, "Hostname: " + a[2].addr},
-		{[]string{"peer", "probe", a[2].addr}, "already in peer list"},
-		{[]string{"volume", "info", "vol"}, "Brick1: " + a[0].addr + ":" + a[0].path("bricks/vol")},
-		{[]string{"volume", "status", "vol", a[1].addr + ":" + a[1].path("bricks/vol")}, " Y "},
-		{[]string{"volume", "status", "vol", "[" + a[1].addr + "]:" + a[1].path("bricks/vol")}, " Y "},
+		{[]string{"pool", "list"}, a[2].Addr},
+		{[]string{"peer", "status"}, "Hostname: " + a[2].Addr},
+		{[]string{"peer", "probe", a[2].Addr}, "already in peer list"},
+		{[]string{"volume", "info", "vol"}, "Brick1: " + a[0].Addr + ":" + a[0].Path("bricks/vol")},
+		{[]string{"volume", "status", "vol", a[1].Addr + ":" + a[1].Path("bricks/vol")}, " Y "},
+		{[]string{"volume", "status", "vol", "[" + a[1].Addr + "]:" + a[1].Path("bricks/vol")}, " Y "},
 		{[]string{"volume", "status", "vol", "clients"}, "fd00:99::100"},
-		{[]string{"volume", "log", "vol", "rotate", "[" + a[2].addr + "]:" + a[2].path("bricks/vol")}, "success"},
-		{[]string{"volume", "top", "vol", "open", "brick", a[2].addr + ":" + a[2].path("bricks/vol")}, "Brick"},
+		{[]string{"volume", "log", "vol", "rotate", "[" + a[2].Addr + "]:" + a[2].Path("bricks/vol")}, "success"},
+		{[]string{"volume", "top", "vol", "open", "brick", a[2].Addr + ":" + a[2].Path("bricks/vol")}, "Brick"},
 	} {
 		p.eventually(10*time.Second, func() string { // see showsBricks
-			if out, _, err := a[0].try(c.args...); err != nil || !strings.Contains(out, c.want) {
+			if out, err := a[0].Try(c.args...); err != nil || !strings.Contains(out, c.want) {
 				return fmt.Sprintf("gofs %s: %v\n%s", strings.Join(c.args, " "), err, out)
 			}
 			return ""
 		})
 	}
 	a[0].showsBricks(3)
-	remote, err := in(p.t.Context(), a[0].ns, gofs, "--gofsd-sock="+a[0].path("run/gofsd.socket"),
-		"--remote-host="+a[1].addr, "volume", "list").CombinedOutput()
+	remote, err := gofsd.In(p.T.Context(), a[0].Namespace, gofs, "--gofsd-sock="+a[0].Path("run/gofsd.socket"),
+		"--remote-host="+a[1].Addr, "volume", "list").CombinedOutput()
 	if err != nil || strings.TrimSpace(string(remote)) != "vol" {
-		p.t.Errorf("--remote-host=%s: %v\n%s", a[1].addr, err, remote)
+		p.T.Errorf("--remote-host=%s: %v\n%s", a[1].Addr, err, remote)
 	}
 }

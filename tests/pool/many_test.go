@@ -18,7 +18,7 @@ var manyVolumes = flag.Int("volumes", 20, "how many volumes TestManyVolumes make
 
 // pidOf returns the process of the first brick of a volume, when it serves.
 func (p *pool) pidOf(volume string) (pid int) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(time.Minute, func() string {
 		r, err := call(p.nodes[0], mgmt.VolumeStatus, &mgmt.StatusReq{Name: volume})
 		if err != nil || len(r.Volumes[0].Bricks) == 0 || !r.Volumes[0].Bricks[0].Online {
@@ -35,25 +35,25 @@ func TestSharedProcess(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.addDevice("d1", "size", "1T")
-	n.must("volume", "set", "all", "cluster.brick-multiplex", "on")
-	n.must("volume", "set", "all", "cluster.max-bricks-per-process", "3")
+	n.Must("volume", "set", "all", "cluster.brick-multiplex", "on")
+	n.Must("volume", "set", "all", "cluster.max-bricks-per-process", "3")
 	for _, name := range []string{"a", "b", "c", "d"} {
-		n.must("volume", "create", name, "size", "1G", "none")
+		n.Must("volume", "create", name, "size", "1G", "none")
 	}
 	first, second := p.pidOf("a"), p.pidOf("d")
 	if p.pidOf("b") != first || p.pidOf("c") != first || second == first {
-		t.Fatal(n.must("volume", "status"))
+		t.Fatal(n.Must("volume", "status"))
 	}
-	p.sh("grep -q 'NoNewPrivs:.1' /proc/%d/status", first)
-	p.mountFrom(n.addr + ":/a")
+	p.Sh("grep -q 'NoNewPrivs:.1' /proc/%d/status", first)
+	p.mountFrom(n.Addr + ":/a")
 
-	n.kill() // the next daemon has to see that the process is shared
-	n.start()
+	n.KillDaemon() // the next daemon has to see that the process is shared
+	n.Start()
 	for _, name := range []string{"b", "d"} {
-		n.must("volume", "stop", name)
-		n.must("volume", "delete", name)
+		n.Must("volume", "stop", name)
+		n.Must("volume", "delete", name)
 	}
-	p.sh("echo x | dd of=%s/f conv=fsync", p.mnt)
+	p.Sh("echo x | dd of=%s/f conv=fsync", p.mnt)
 	if p.pidOf("a") != first {
 		t.Fatal("the stop of one brick has ended the others")
 	}
@@ -82,7 +82,7 @@ func TestManyVolumes(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	for _, n := range p.nodes {
-		n.must("device", "add", n.addr+":"+n.loopDisk("20G"), "size", "100T")
+		n.Must("device", "add", n.Addr+":"+n.loopDisk("20G"), "size", "100T")
 	}
 	n := p.nodes[0]
 	timed := func(what string, do func()) {
@@ -90,11 +90,11 @@ func TestManyVolumes(t *testing.T) {
 		do()
 		t.Logf("%s: %v", what, time.Since(begin).Round(time.Millisecond))
 	}
-	create := func(name string) { n.must("volume", "create", name, "size", "10G") }
+	create := func(name string) { n.Must("volume", "create", name, "size", "10G") }
 	use := func(name string) {
 		create(name)
 		p.mount(name)
-		p.sh("echo x | dd of=%s/f conv=fsync && umount %[1]s", p.mnt)
+		p.Sh("echo x | dd of=%s/f conv=fsync && umount %[1]s", p.mnt)
 	}
 	timed("the first volume, made, mounted and written", func() { use("first") })
 	for made := 2; made < *manyVolumes; {
@@ -106,18 +106,18 @@ func TestManyVolumes(t *testing.T) {
 	}
 	timed("the last volume, made, mounted and written", func() { use("last") })
 	for _, listing := range [][]string{{"volume", "list"}, {"volume", "info"}, {"volume", "status"}} {
-		timed(fmt.Sprint(listing), func() { n.must(listing...) })
+		timed(fmt.Sprint(listing), func() { n.Must(listing...) })
 	}
 	p.eventually(time.Minute, p.notServing)
 	timed("doctor", func() {
-		out, _, _ := n.try("doctor")
+		out, _ := n.Try("doctor")
 		t.Logf("%.600s", out)
 	})
-	pids := slices.Compact(slices.Sorted(slices.Values(n.brickPids())))
+	pids := slices.Compact(slices.Sorted(slices.Values(n.Children())))
 	if most := 16 + 1 + (*manyVolumes+249)/250; len(pids) > most {
 		t.Errorf("%d processes, want %d at most", len(pids), most)
 	}
-	p.logCosts(append(pids, n.daemon.Process.Pid), time.Duration(*manyVolumes)*30*time.Millisecond)
+	p.logCosts(append(pids, n.DaemonPID()), time.Duration(*manyVolumes)*30*time.Millisecond)
 	p.healsAfterRest("first")
 }
 
@@ -135,9 +135,9 @@ func (p *pool) healsAfterRest(volume string) {
 	})
 	p.healed(volume)
 	p.mount(volume)
-	n.must("volume", "reset-brick", volume, away.Name(), "start")
-	p.sh("echo x | dd of=%s/missed conv=fsync && umount %[1]s", p.mnt)
-	n.must("volume", "start", volume, "force")
+	n.Must("volume", "reset-brick", volume, away.Name(), "start")
+	p.Sh("echo x | dd of=%s/missed conv=fsync && umount %[1]s", p.mnt)
+	n.Must("volume", "start", volume, "force")
 	p.eventually(2*time.Minute, func() string {
 		if text, err := os.ReadFile(away.Path + "/missed"); string(text) != "x\n" {
 			return fmt.Sprintf("not healed: %q %v", text, err)
@@ -164,6 +164,6 @@ func (p *pool) logCosts(pids []int, idle time.Duration) {
 	time.Sleep(idle)
 	look(1)
 	for kind := range memory {
-		p.t.Logf("%s: %d MiB, %.0f %% of a processor", kind, memory[kind]>>20, 100*busy[kind]/idle.Seconds())
+		p.T.Logf("%s: %d MiB, %.0f %% of a processor", kind, memory[kind]>>20, 100*busy[kind]/idle.Seconds())
 	}
 }

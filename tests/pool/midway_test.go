@@ -21,8 +21,8 @@ func TestNodeDiesMidway(t *testing.T) {
 	t.Parallel()
 	p := newPool(t, 3)
 	p.probeAll()
-	asked, disk := p.nodes[0], p.nodes[2].path("d1")
-	p.sh("mkfs.xfs -q %s && mkdir %s && mount %[1]s %[2]s", p.nodes[2].loopDisk("1G"), disk)
+	asked, disk := p.nodes[0], p.nodes[2].Path("d1")
+	p.Sh("mkfs.xfs -q %s && mkdir %s && mount %[1]s %[2]s", p.nodes[2].loopDisk("1G"), disk)
 	t.Cleanup(func() { exec.Command("fsfreeze", "-u", disk).Run() })
 	for _, n := range p.nodes {
 		n.addDevice("d1", "size", "10G")
@@ -30,31 +30,31 @@ func TestNodeDiesMidway(t *testing.T) {
 	for _, dies := range p.nodes[:2] {
 		for _, command := range []string{"create v size 1G", "clone v w unstarted", "delete w"} {
 			args := strings.Fields("volume " + command)
-			p.sh("fsfreeze -f %s", disk)
+			p.Sh("fsfreeze -f %s", disk)
 			var wg sync.WaitGroup
-			wg.Go(func() { asked.try(args...) })
+			wg.Go(func() { asked.Try(args...) })
 			p.eventually(time.Minute, func() string {
 				if p.drift() == "" {
 					return command + " has not begun"
 				}
 				return ""
 			})
-			dies.end()
-			p.sh("fsfreeze -u %s", disk)
+			dies.End()
+			p.Sh("fsfreeze -u %s", disk)
 			wg.Wait()
-			dies.start()
+			dies.Start()
 			p.connected()
 			p.eventually(time.Minute, p.drift)
 			p.eventually(time.Minute, func() string {
-				if out, _, err := asked.try(args...); err != nil && !strings.Contains(out, "w does not exist") {
+				if out, err := asked.Try(args...); err != nil && !strings.Contains(out, "w does not exist") {
 					return fmt.Sprint(command, " again: ", out)
 				}
 				return p.notServing()
 			})
 			p.eventually(time.Minute, p.drift)
 		}
-		asked.must("volume", "stop", "v")
-		asked.must("volume", "delete", "v")
+		asked.Must("volume", "stop", "v")
+		asked.Must("volume", "delete", "v")
 		p.eventually(time.Minute, p.drift)
 	}
 }
@@ -65,11 +65,11 @@ func TestCloneIsAJob(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.addDevice("d1")
-	n.must("volume", "create", "v", "size", "10M", "none")
-	p.mountFrom(n.addr + ":/v")
-	p.sh("head -c 1M /dev/urandom >%s/f && umount %[1]s", p.mnt)
-	n.must("volume", "stop", "v")
-	hidden, _ := filepath.Glob(n.path("d1/v-*/.glusterfs"))
+	n.Must("volume", "create", "v", "size", "10M", "none")
+	p.mountFrom(n.Addr + ":/v")
+	p.Sh("head -c 1M /dev/urandom >%s/f && umount %[1]s", p.mnt)
+	n.Must("volume", "stop", "v")
+	hidden, _ := filepath.Glob(n.Path("d1/v-*/.glusterfs"))
 	brick, err := os.Open(hidden[0])
 	if err = cmp.Or(err, syscall.Flock(int(brick.Fd()), syscall.LOCK_EX)); err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestCloneIsAJob(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer brick.Close()
-	wg.Go(func() { t.Log(n.try("volume", "clone", "v", "w")) })
+	wg.Go(func() { t.Log(n.Try("volume", "clone", "v", "w")) })
 	p.eventually(time.Minute, func() string {
 		jobs, err := call(n, mgmt.JobList, &mgmt.NameReq{Name: "w"})
 		if len(jobs) != 1 || jobs[0].Kind != mgmt.JobClone {

@@ -12,16 +12,17 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // hasBricksOn waits until a volume of one set has its bricks on these servers.
 func (n *node) hasBricksOn(vol string, want ...*node) {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	n.p.eventually(patience, func() string {
 		got := n.bricksOf(vol)
-		if !slices.EqualFunc(got, want, func(b mgmt.Brick, on *node) bool { return b.Host == on.addr }) {
+		if !slices.EqualFunc(got, want, func(b mgmt.Brick, on *node) bool { return b.Host == on.Addr }) {
 			time.Sleep(time.Second)
-			return fmt.Sprintf("volume %s has %v\n%s", vol, got, n.do("pool plan"))
+			return fmt.Sprintf("volume %s has %v\n%s", vol, got, n.Do("pool plan"))
 		}
 		return ""
 	})
@@ -36,40 +37,40 @@ func TestMoveLowersNoRedundancy(t *testing.T) {
 			p.probeAll()
 			p.createAs("vol", kind)
 			p.mount("vol")
-			p.sh("cd %s && mkdir -p a/b && seq 300000 >a/b/f && ln a/b/f link && ln -s a/b/f symlink && sync link",
+			p.Sh("cd %s && mkdir -p a/b && seq 300000 >a/b/f && ln a/b/f link && ln -s a/b/f symlink && sync link",
 				p.mnt)
-			first.do("snapshot create old vol no-timestamp")
-			first.do("snapshot activate old")
-			p.sh("seq 7 300000 | dd of=%s/link conv=fsync", p.mnt)
+			first.Do("snapshot create old vol no-timestamp")
+			first.Do("snapshot activate old")
+			p.Sh("seq 7 300000 | dd of=%s/link conv=fsync", p.mnt)
 			unlinked, err := os.Create(p.mnt + "/temporary")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer unlinked.Close()
-			p.sh("echo precious >%s/temporary && sync %[1]s/temporary && rm %[1]s/temporary", p.mnt)
+			p.Sh("echo precious >%s/temporary && sync %[1]s/temporary && rm %[1]s/temporary", p.mnt)
 			// The mount keeps its marks for a moment, and would blame a brick that is offline when it removes them.
-			p.sh("timeout 60 sh -c 'while getfattr -d -m dirty -e hex %s %[1]s/link | grep =0x.*[1-9]; "+
-				"do sleep 0.2; done'", old.path("bricks/vol"))
+			p.Sh("timeout 60 sh -c 'while getfattr -d -m dirty -e hex %s %[1]s/link | grep =0x.*[1-9]; "+
+				"do sleep 0.2; done'", old.Path("bricks/vol"))
 			p.healed("vol")
-			first.do("volume heal vol disable")
+			first.Do("volume heal vol disable")
 
-			to := fresh.addr + ":" + fresh.path("bricks/vol")
-			first.do("volume replace-brick vol %s:%s %s commit force", old.addr, old.path("bricks/vol"), to)
+			to := fresh.Addr + ":" + fresh.Path("bricks/vol")
+			first.Do("volume replace-brick vol %s:%s %s commit force", old.Addr, old.Path("bricks/vol"), to)
 			first.prints("events", "Moving brick", "has moved to "+to)
 			first.prints("job history", "move:vol-client-1 +completed")
 			if strings.HasPrefix(kind, "replica") { // a dispersed brick drops such files whenever it starts
-				p.sh("ls %s/.glusterfs/unlink | grep -- '-.*-.*-.*-'", fresh.path("bricks/vol"))
+				p.Sh("ls %s/.glusterfs/unlink | grep -- '-.*-.*-.*-'", fresh.Path("bricks/vol"))
 			}
 			if _, err := unlinked.ReadAt(make([]byte, 9), 0); err != nil {
 				t.Errorf("the deleted file: %v", err)
 			}
 			unlinked.Close()
 			p.unmount()
-			first.end()
-			p.mountFrom(fresh.addr + ":/vol")
-			p.sh("seq 7 300000 | cmp - %s/symlink && umount %[1]s", p.mnt)
-			p.mountFrom(fresh.addr + ":/snaps/old/vol")
-			p.sh("seq 300000 | cmp - %s/link", p.mnt)
+			first.End()
+			p.mountFrom(fresh.Addr + ":/vol")
+			p.Sh("seq 7 300000 | cmp - %s/symlink && umount %[1]s", p.mnt)
+			p.mountFrom(fresh.Addr + ":/snaps/old/vol")
+			p.Sh("seq 300000 | cmp - %s/link", p.mnt)
 		})
 	}
 }
@@ -80,13 +81,13 @@ func TestDrainUnderLoad(t *testing.T) {
 	first, drained, fresh := p.nodes[0], p.nodes[1], p.nodes[3]
 	p.probeAll()
 	device := drained.addDevice("d1", "size", "200M")
-	first.do("volume create single size 20M none")
+	first.Do("volume create single size 20M none")
 	first.addDevice("d1", "size", "200M")
 	p.nodes[2].addDevice("d1", "size", "200M")
-	first.do("volume create vol size 20M replica 3")
+	first.Do("volume create vol size 20M replica 3")
 	p.mount("single")
 	other := p.mountOther("vol")
-	p.sh("seq 100000 >%s/f", other)
+	p.Sh("seq 100000 >%s/f", other)
 	locked, err := os.Create(p.mnt + "/locked")
 	if err != nil || syscall.Flock(int(locked.Fd()), syscall.LOCK_EX) != nil {
 		t.Fatal("cannot lock a file: ", err)
@@ -95,7 +96,7 @@ func TestDrainUnderLoad(t *testing.T) {
 	stop, stopUnlinked := p.keepWriting(), p.keepWritingUnlinked()
 
 	// One volume has nowhere to go. The pool goes on by itself once it has.
-	first.refuses("1 brick(s) remain on device "+device+": No space", "device drain "+device)
+	first.Refuses("1 brick(s) remain on device "+device+": No space", "device drain "+device)
 	first.prints("events", "volume single has moved", "cannot move brick .* of volume vol")
 	fresh.addDevice("d1", "size", "200M")
 	first.prints("device list", device+" .* drained ")
@@ -104,7 +105,7 @@ func TestDrainUnderLoad(t *testing.T) {
 	if _, err := locked.WriteString("still locked"); err != nil || locked.Sync() != nil {
 		t.Errorf("the locked file: %v", err)
 	}
-	p.sh("! flock -n %s/locked true && seq 100000 | cmp - %s/f", p.mnt, other)
+	p.Sh("! flock -n %s/locked true && seq 100000 | cmp - %s/f", p.mnt, other)
 	first.holdsEqualCopies("vol")
 	p.eventually(patience, p.drift)
 }
@@ -113,20 +114,20 @@ func TestDrainUnderLoad(t *testing.T) {
 func (p *pool) keepWritingUnlinked() (stop func()) {
 	f, err := os.Create(p.mnt + "/unlinked")
 	if err != nil || f.Sync() != nil || os.Remove(f.Name()) != nil {
-		p.t.Fatal("cannot make a file without a name: ", err)
+		p.T.Fatal("cannot make a file without a name: ", err)
 	}
-	ctx, cancel := context.WithCancel(p.t.Context())
+	ctx, cancel := context.WithCancel(p.T.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer f.Close()
 		for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
 			if _, err := f.WriteAt([]byte("x"), 0); err != nil || f.Sync() != nil {
-				p.t.Error("the deleted file cannot be written: ", err)
+				p.T.Error("the deleted file cannot be written: ", err)
 				return
 			}
 		}
 	})
-	p.t.Cleanup(wg.Wait)
+	p.T.Cleanup(wg.Wait)
 	return func() { cancel(); wg.Wait() }
 }
 
@@ -138,25 +139,25 @@ func TestFourthServerIsUsed(t *testing.T) {
 		n.addDevice("d1", "size", "100M")
 	}
 	for i := range 4 {
-		first.do("volume create v%d size 24M", i)
+		first.Do("volume create v%d size 24M", i)
 	}
 	p.mount("v0")
 	stop := p.keepWriting()
 	p.nodes[3].addDevice("d1", "size", "100M")
 	first.prints("pool plan", "96 % allocated, and the new one 0 %", "State: +delayed")
 	for i := range 4 {
-		first.do("volume set v%d cluster.auto-balance-delay 1", i)
+		first.Do("volume set v%d cluster.auto-balance-delay 1", i)
 	}
 	first.prints("device list", slices.Repeat([]string{"100MiB +72MiB"}, 4)...)
 	first.prints("pool plan", "No moves")
 	stop()
-	first.do("volume create more size 28M")
+	first.Do("volume create more size 28M")
 	p.eventually(patience, p.drift)
 }
 
 // replaceBrick runs that command for volume vol, for as long as it takes.
 func (n *node) replaceBrick(ctx context.Context, old, fresh string) ([]byte, error) {
-	return in(ctx, n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"), "volume", "replace-brick", "vol", old, fresh,
+	return gofsd.In(ctx, n.Namespace, gofs, "--gofsd-sock="+n.Socket(), "volume", "replace-brick", "vol", old, fresh,
 		"commit", "force").CombinedOutput()
 }
 
@@ -174,8 +175,8 @@ func newWaitingMove(t *testing.T) *waitingMove {
 	p.probeAll()
 	p.create("vol")
 	p.mount("vol")
-	p.sh("seq 100000 >%s/f", p.mnt)
-	m.first.do("peer maintenance %s on force", m.first.addr)
+	p.Sh("seq 100000 >%s/f", p.mnt)
+	m.first.Do("peer maintenance %s on force", m.first.Addr)
 	m.begin()
 	return m
 }
@@ -185,17 +186,17 @@ func (m *waitingMove) begin() {
 	var out []byte
 	var err error
 	wg.Go(func() {
-		out, err = m.first.replaceBrick(m.t.Context(), m.old.addr+":"+m.old.path("bricks/vol"),
-			m.fresh.addr+":"+m.fresh.path("bricks/vol"))
-		m.t.Logf("replace-brick has ended (%v): %s", err, out)
+		out, err = m.first.replaceBrick(m.T.Context(), m.old.Addr+":"+m.old.Path("bricks/vol"),
+			m.fresh.Addr+":"+m.fresh.Path("bricks/vol"))
+		m.T.Logf("replace-brick has ended (%v): %s", err, out)
 	})
-	m.t.Cleanup(wg.Wait)
+	m.T.Cleanup(wg.Wait)
 	m.result = func() (string, error) { wg.Wait(); return string(out), err }
 	m.waits()
 }
 
 func (m *waitingMove) waits() {
-	m.t.Helper()
+	m.T.Helper()
 	m.first.prints("pool plan", "replace-brick", "stalled", "is in maintenance")
 }
 
@@ -205,18 +206,18 @@ func TestMoveSurvivesFaults(t *testing.T) {
 	stop := m.keepWriting()
 	for _, n := range []*node{m.fresh, m.old, m.first.leader()} {
 		if n != m.first {
-			n.kill()
-			n.start()
+			n.KillDaemon()
+			n.Start()
 			m.waits()
 		}
 	}
-	m.sh("kill -9 %d", m.old.brickPid())
+	m.Sh("kill -9 %d", m.old.brickPid())
 	m.fresh.killDisk()
-	m.sh("seq 5 100000 | dd of=%s/f conv=fsync", m.mnt)
+	m.Sh("seq 5 100000 | dd of=%s/f conv=fsync", m.mnt)
 	m.first.prints("pool plan", "cannot be filled")
 	m.fresh.remountDisk()
 	m.waits()
-	m.first.do("peer maintenance %s off", m.first.addr)
+	m.first.Do("peer maintenance %s off", m.first.Addr)
 	if out, err := m.result(); err != nil {
 		t.Fatal(out, err)
 	}
@@ -232,21 +233,21 @@ func TestMoveWaitsForHungDisk(t *testing.T) {
 	hung.ownDisk("300m")
 	p.probeAll()
 	p.create("vol")
-	n.do("volume set vol storage.health-check-interval 3600")
-	n.do("peer maintenance %s on force", p.nodes[2].addr)
+	n.Do("volume set vol storage.health-check-interval 3600")
+	n.Do("peer maintenance %s on force", p.nodes[2].Addr)
 	var moving sync.WaitGroup
 	defer moving.Wait()
 	moving.Go(func() {
-		at := n.addr + ":" + n.path("bricks/vol")
+		at := n.Addr + ":" + n.Path("bricks/vol")
 		if out, err := n.replaceBrick(t.Context(), at, at+"2"); err != nil {
 			t.Errorf("%v: %s", err, out)
 		}
 	})
 	n.prints("pool plan", "is in maintenance")
-	p.sh("fsfreeze -f %s", hung.path("bricks"))
-	defer p.sh("fsfreeze -u %s", hung.path("bricks"))
-	n.do("peer maintenance %s off", p.nodes[2].addr)
-	n.prints("pool plan", hung.addr+".* its disk does not answer")
+	p.Sh("fsfreeze -f %s", hung.Path("bricks"))
+	defer p.Sh("fsfreeze -u %s", hung.Path("bricks"))
+	n.Do("peer maintenance %s off", p.nodes[2].Addr)
+	n.prints("pool plan", hung.Addr+".* its disk does not answer")
 }
 
 func TestUnfinishedMoveLeavesNothing(t *testing.T) {
@@ -256,18 +257,18 @@ func TestUnfinishedMoveLeavesNothing(t *testing.T) {
 		if out, err := m.result(); err == nil || !strings.Contains(out, says) {
 			t.Fatalf("replace-brick says %s (%v), want %q", out, err, says)
 		}
-		m.sh("timeout 60 sh -c 'while test -e %s; do sleep 0.2; done'", m.fresh.path("bricks/vol"))
+		m.Sh("timeout 60 sh -c 'while test -e %s; do sleep 0.2; done'", m.fresh.Path("bricks/vol"))
 		m.first.hasBricksOn("vol", m.nodes[:3]...)
 	}
-	m.first.refuses("a set moves one brick at a time",
-		fmt.Sprintf("volume replace-brick vol %s %[1]s2 commit force", m.first.addr+":"+m.first.path("bricks/vol")))
-	m.first.do("job stop vol move:vol-client-1")
+	m.first.Refuses("a set moves one brick at a time",
+		fmt.Sprintf("volume replace-brick vol %s %[1]s2 commit force", m.first.Addr+":"+m.first.Path("bricks/vol")))
+	m.first.Do("job stop vol move:vol-client-1")
 	endsWith("was stopped")
 
 	m.begin()
-	m.sh("fallocate -l $(($(stat -f -c '%%a*%%S' %s) - 8000000)) %[1]s/filler", m.fresh.path("bricks"))
-	m.sh("head -c 16M /dev/urandom >%s/large", m.mnt)
+	m.Sh("fallocate -l $(($(stat -f -c '%%a*%%S' %s) - 8000000)) %[1]s/filler", m.fresh.Path("bricks"))
+	m.Sh("head -c 16M /dev/urandom >%s/large", m.mnt)
 	endsWith(`cannot write "/large": no space left on device`)
 	m.first.prints("events", "warning +Brick .* was not moved")
-	m.sh("seq 100000 | cmp - %s/f", m.mnt)
+	m.Sh("seq 100000 | cmp - %s/f", m.mnt)
 }

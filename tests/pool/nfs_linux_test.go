@@ -30,8 +30,8 @@ func newLinuxClient(t *testing.T, options ...string) *linuxClient {
 	tier.All(t)
 	tier.Needs(t, "linux.uml", "modprobe", "python3", "showmount", "rpc.statd", "setfacl")
 	p := newFloatingPool(t, ipv4, 3)
-	p.nodes[0].do("volume reset vol nfs.ports-insecure")
-	p.nodes[0].do("volume set vol nfs.rpc-auth-allow %s", guestIP)
+	p.nodes[0].Do("volume reset vol nfs.ports-insecure")
+	p.nodes[0].Do("volume set vol nfs.rpc-auth-allow %s", guestIP)
 	p.mount("vol")
 	c := &linuxClient{p, uml.Boot(t, uml.Port{Namespace: p.name + "-sw", Bridge: "sw0"}, "guest", guestIP, options...)}
 	c.Sh("/run/modprobe -a nfsv3 nfsv4; mount -t tmpfs lib /var/lib/nfs; mkdir /var/lib/nfs/sm{,.bak} /run/rpcbind;" +
@@ -47,10 +47,10 @@ func (c *linuxClient) start(name, command string) {
 
 // result waits for a command, which must succeed, and returns its output.
 func (c *linuxClient) result(name string) string {
-	c.t.Helper()
+	c.T.Helper()
 	out := c.Sh("until grep -q 'ended with' /run/%s.log; do sleep 0.2; done; cat /run/%[1]s.log", name)
 	if !strings.HasSuffix(out, "ended with 0\n") {
-		c.t.Fatalf("%s: %s", name, out)
+		c.T.Fatalf("%s: %s", name, out)
 	}
 	return out
 }
@@ -70,25 +70,24 @@ func TestLinuxNFSClient(t *testing.T) {
 	}
 
 	n := c.holder()
-	n.do("peer maintenance %s on force", n.addr)
-	n.do("peer maintenance %s off", n.addr)
+	n.Do("peer maintenance %s on force", n.Addr)
+	n.Do("peer maintenance %s off", n.Addr)
 	after("maintenance")
 
 	n = c.holder(n)
-	n.signal(syscall.SIGTERM)
-	n.daemon.Wait()
-	c.sh("../../dist/stop-bricks %s", n.path("run"))
+	n.Stop()
+	c.Sh("../../dist/stop-bricks %s", n.Path("run"))
 	time.Sleep(5 * time.Second)
-	n.start()
+	n.Start()
 	after("shutdown")
 
 	n = c.holder(n)
-	c.sh("kill -9 $(cat %s)", n.path("run/vols/gofs.nfs/gofs.nfs.pid"))
+	c.Sh("kill -9 $(cat %s)", n.Path("run/vols/gofs.nfs/gofs.nfs.pid"))
 	after("crash")
 
 	n = c.holder()
 	c.link(n, "down")
-	n.end()
+	n.End()
 	after("power loss")
 
 	stop()
@@ -120,7 +119,7 @@ func TestLinuxNFSClientsFeatures(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	c.check(syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_UNLCK}))
 	c.Sh("until [ -e /run/locked ]; do sleep 0.2; done")
-	t.Log(c.holder().do("volume status vol nfs clients"))
+	t.Log(c.holder().Do("volume status vol nfs clients"))
 	if c.isFree() {
 		t.Error("the granted lock is free")
 	}
@@ -161,28 +160,28 @@ func TestNFSGuide(t *testing.T) {
 	tier.Needs(t, "dockerd")
 	s1 := c.nodes[0]
 	c.Sh("umount /mnt/nfs")
-	s1.do("address remove %s", c.ip)
-	s1.do("volume set vol nfs.disable on")
+	s1.Do("address remove %s", c.ip)
+	s1.Do("volume set vol nfs.disable on")
 	page := guide.Open(t, "nfs.md", func(machine, script string) (string, error) {
 		if machine == "client" {
 			return c.Try("echo " + base64.StdEncoding.EncodeToString([]byte(script)) + " | base64 -d | sh -e")
 		}
 		out, err := exec.Command("sh", "-ec", fmt.Sprintf(`gofs() { %s --gofsd-sock=%s "$@" 2>&1; }; %s`, gofs,
-			s1.path("run/gofsd.socket"), script)).Output()
+			s1.Path("run/gofsd.socket"), script)).Output()
 		return string(out), err
 	})
 	page.Fill("10.0.0.100", c.ip)
 	page.Fill("10.0.0.0", "10.99.0.0")
-	page.Fill("maintenance s1", "maintenance "+s1.addr)
+	page.Fill("maintenance s1", "maintenance "+s1.Addr)
 	page.Run("Export a volume")
 	page.Run("Mount it")
 	c.startDocker()
 	page.Run("A Docker volume")
-	c.sh("grep -q 'from a container' %s/app/note", c.mnt)
+	c.Sh("grep -q 'from a container' %s/app/note", c.mnt)
 	page.Run("Work on a server")
 
 	c.start("holder", "flock hello sh -c \"touch /run/locked; sleep 1000\"")
 	c.Sh("until [ -e /run/locked ]; do sleep 0.2; done")
-	s1.do("volume clear-locks vol /hello kind granted posix")
-	c.sh("flock -n %s/hello true", c.mnt)
+	s1.Do("volume clear-locks vol /hello kind granted posix")
+	c.Sh("flock -n %s/hello true", c.mnt)
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -22,38 +23,38 @@ func (p *pool) cutClientFor(seconds int) string {
 	return fmt.Sprintf("ip -n %s-sw link set v100 down && sleep %d && ip -n %[1]s-sw link set v100 up", p.name, seconds)
 }
 
-func (p *pool) plugInClient() { p.sh("ip -n %s-sw link set v100 up", p.name) }
+func (p *pool) plugInClient() { p.Sh("ip -n %s-sw link set v100 up", p.name) }
 
 // mountAsUnderSystemd mounts the volume vol in the mode that a machine with this kernel and systemd has by default. Our
 // namespaces have no systemd, so close would always wait.
 func (p *pool) mountAsUnderSystemd() {
 	p.mount("vol")
-	if log, _ := os.ReadFile(p.dir + "/mnt.log"); bytes.Contains(log, []byte("barriers=true")) {
+	if log, _ := os.ReadFile(p.Dir + "/mnt.log"); bytes.Contains(log, []byte("barriers=true")) {
 		p.unmount()
-		p.nodes[0].must("volume", "set", "vol", "performance.write-back", "always")
+		p.nodes[0].Must("volume", "set", "vol", "performance.write-back", "always")
 		p.mount("vol")
 	}
 }
 
 // mountOther mounts a volume on a second client machine, and returns the mount point.
 func (p *pool) mountOther(vol string) string {
-	p.t.Helper()
-	machine, dir := p.join(101), p.dir+"/other"
-	p.t.Cleanup(func() { p.sh("ip netns pids %s | xargs -r kill -9; umount -lc %s; true", machine.ns, dir) })
-	p.sh("mkdir %s && nsenter --net=/run/netns/%s %s mount -o log-file=%[1]s.log,"+
-		"credential=%[4]s/credential %s:/%s %[1]s", dir, machine.ns, gofs, p.dir, p.nodes[0].addr, vol)
+	p.T.Helper()
+	machine, dir := p.join(101), p.Dir+"/other"
+	p.T.Cleanup(func() { p.Sh("ip netns pids %s | xargs -r kill -9; umount -lc %s; true", machine.Namespace, dir) })
+	p.Sh("mkdir %s && nsenter --net=/run/netns/%s %s mount -o log-file=%[1]s.log,"+
+		"credential=%[4]s/credential %s:/%s %[1]s", dir, machine.Namespace, gofs, p.Dir, p.nodes[0].Addr, vol)
 	return dir
 }
 
 // restartClientAfter runs a script, switches the client off right after it, and mounts the volume vol again. The link
 // goes first, since the kernel would deliver what a killed process has left in its sockets.
 func (p *pool) restartClientAfter(script string) {
-	p.t.Helper()
-	p.sh("%s && ip -n %s-sw link set v100 down", script, p.name)
+	p.T.Helper()
+	p.Sh("%s && ip -n %s-sw link set v100 down", script, p.name)
 	p.switchOffClient()
-	p.sh("nsenter --net=/run/netns/%s-100 ss -Kt state connected; true", p.name)
+	p.Sh("nsenter --net=/run/netns/%s-100 ss -Kt state connected; true", p.name)
 	p.plugInClient()
-	p.mountWith(p.nodes[0].addr+":/vol", ",_netdev")
+	p.mountWith(p.nodes[0].Addr+":/vol", ",_netdev")
 }
 
 // chores does round i of a job that uses every kind of change, many of which must not be carried out twice.
@@ -95,10 +96,10 @@ func TestOutagePauses(t *testing.T) {
 			if c.sets == 2 {
 				p.nodes[0].addSet("second", p.nodes...)
 			}
-			p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back="+c.mode)
-			p.sh("mkdir -p {%s,%s/local}/{0,1}", p.mnt, p.dir)
+			p.mountWith(p.nodes[0].Addr+":/vol", p.invite()+",write-back="+c.mode)
+			p.Sh("mkdir -p {%s,%s/local}/{0,1}", p.mnt, p.Dir)
 			if c.degraded {
-				p.nodes[1].end()
+				p.nodes[1].End()
 			}
 			var programs sync.WaitGroup
 			var stop atomic.Bool
@@ -107,7 +108,7 @@ func TestOutagePauses(t *testing.T) {
 			for _, dir := range []string{"/0", "/1"} {
 				programs.Go(func() {
 					for i := 0; !stop.Load(); i++ {
-						if err := errors.Join(chores(p.mnt+dir, i), chores(p.dir+"/local"+dir, i)); err != nil {
+						if err := errors.Join(chores(p.mnt+dir, i), chores(p.Dir+"/local"+dir, i)); err != nil {
 							t.Error(err)
 							return
 						}
@@ -116,15 +117,15 @@ func TestOutagePauses(t *testing.T) {
 				})
 			}
 			time.Sleep(3 * time.Second) // long enough to be granted delegations
-			p.sh(`exec 3>%s/temp 4<%[1]s/temp && rm %[1]s/temp && echo before >&3 && sleep 0.5 && (exec 3>&-; %s) &&
+			p.Sh(`exec 3>%s/temp 4<%[1]s/temp && rm %[1]s/temp && echo before >&3 && sleep 0.5 && (exec 3>&-; %s) &&
 				echo after >&3 && test "$(xargs <&4)" = "before after"`, p.mnt, p.cutClientFor(18))
 			for range tier.Size(4, 20) {
-				p.sh("sleep 1.5; nsenter --net=/run/netns/%s-100 ss -Kt 'dport >= 49152'", p.name)
+				p.Sh("sleep 1.5; nsenter --net=/run/netns/%s-100 ss -Kt 'dport >= 49152'", p.name)
 			}
 			finish()
 			p.unmount()
 			p.mount("vol")
-			p.sh("diff -rq --no-dereference %s/local %s", p.dir, p.mnt)
+			p.Sh("diff -rq --no-dereference %s/local %s", p.Dir, p.mnt)
 		})
 	}
 }
@@ -135,14 +136,14 @@ func TestFullSyncs(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("vol")
-	p.sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", p.name)
-	p.sh("mkdir %s/local && cd %[1]s/local && head -c 2400000 /dev/urandom | split -b 8000", p.dir)
+	p.Sh("tc -n %s-100 qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", p.name)
+	p.Sh("mkdir %s/local && cd %[1]s/local && head -c 2400000 /dev/urandom | split -b 8000", p.Dir)
 	p.mountAsUnderSystemd()
 	// Plain sync waits for every filesystem of the machine, including those of other tests.
 	syncs := []string{"sync -f " + p.mnt, "umount -c " + p.mnt, "sync"}[:tier.Size(2, 3)]
 	for i, command := range syncs {
-		p.restartClientAfter(fmt.Sprintf("sleep 3 && cp -r %s/local %s/%d && %s", p.dir, p.mnt, i, command))
-		p.sh("diff -rq %s/local %s/%d", p.dir, p.mnt, i)
+		p.restartClientAfter(fmt.Sprintf("sleep 3 && cp -r %s/local %s/%d && %s", p.Dir, p.mnt, i, command))
+		p.Sh("diff -rq %s/local %s/%d", p.Dir, p.mnt, i)
 	}
 }
 
@@ -154,20 +155,20 @@ func TestConflictAfterOutage(t *testing.T) {
 	p := newPool(t, 3)
 	p.probeAll()
 	p.create("vol")
-	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=always,outage-timeout=0")
+	p.mountWith(p.nodes[0].Addr+":/vol", p.invite()+",write-back=always,outage-timeout=0")
 	other, dir := p.mountOther("vol"), ""
 	p.eventually(3*time.Minute, func() string { // a delegation is never guaranteed, so it may take several tries
 		p.plugInClient()
 		if dir += "d"; dir != "d" {
 			time.Sleep(20 * time.Second) // nothing is buffered for 12 s after the bricks have revoked a delegation
 		}
-		p.sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
+		p.Sh("cd / && until mkdir -p %s/%s; do sleep 0.2; done", p.mnt, dir)
 		d, err := os.OpenRoot(p.mnt + "/" + dir) // a path through the volume's root would need the bricks
 		if err != nil {
 			return err.Error()
 		}
 		defer d.Close()
-		if out, err := in(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
+		if out, err := gofsd.In(t.Context(), p.name+"-sw", "bash", "-ec", "cd "+p.mnt+"/"+dir+`
 			for i in $(seq 60); do sleep 0.05; echo >$i; mkdir sub$i; done
 			ip link set v100 down`).CombinedOutput(); err != nil {
 			return string(out)
@@ -180,7 +181,7 @@ func TestConflictAfterOutage(t *testing.T) {
 		}
 		return ""
 	})
-	p.sh("cd %s/%s && echo theirs >report && mkdir day && echo theirs >day/b", other, dir)
+	p.Sh("cd %s/%s && echo theirs >report && mkdir day && echo theirs >day/b", other, dir)
 	p.plugInClient()
 	var kept []string
 	p.eventually(time.Minute, func() string {
@@ -197,7 +198,7 @@ func TestConflictAfterOutage(t *testing.T) {
 	})
 	for _, mnt := range []string{p.mnt, other} {
 		p.eventually(time.Minute, func() string {
-			out, _ := in(t.Context(), p.name+"-sw", "bash", "-c",
+			out, _ := gofsd.In(t.Context(), p.name+"-sw", "bash", "-c",
 				"cd "+mnt+"/"+dir+" && echo day* 59* $(cat day/* 60)").CombinedOutput()
 			if string(out) != "day 59* ours theirs new\n" {
 				return fmt.Sprintf("%s has %q", mnt, out)
@@ -205,9 +206,9 @@ func TestConflictAfterOutage(t *testing.T) {
 			return ""
 		})
 	}
-	p.sh("grep 'path=/%s/report conflict-file=%s' %s/mnt.log", dir, strings.TrimPrefix(kept[1], other), p.dir)
+	p.Sh("grep 'path=/%s/report conflict-file=%s' %s/mnt.log", dir, strings.TrimPrefix(kept[1], other), p.Dir)
 	p.doctorNamesConflict(strings.TrimPrefix(kept[1], other), "/"+dir+"/report")
-	p.sh("rm %s", kept[1])
+	p.Sh("rm %s", kept[1])
 	p.doctorNamesNoConflict()
 }
 
@@ -219,14 +220,14 @@ func TestOneClientTakesTheJob(t *testing.T) {
 	p.probeAll()
 	p.create("vol")
 	// With shorter timeouts, a slow machine would pause in a lookup, and never send the two requests.
-	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=never,entry-timeout=600,attribute-timeout=600")
+	p.mountWith(p.nodes[0].Addr+":/vol", p.invite()+",write-back=never,entry-timeout=600,attribute-timeout=600")
 	other := p.mountOther("vol")
-	p.sh("cd %s && mkdir rm mv && sleep 3 && touch rm/job mv/job mv/taken && stat rm/* mv/* && "+
+	p.Sh("cd %s && mkdir rm mv && sleep 3 && touch rm/job mv/job mv/taken && stat rm/* mv/* && "+
 		"ip -n %s-sw link set v100 down", p.mnt, p.name)
 	results := make(chan error, 2)
 	go func() { results <- syscall.Unlink(p.mnt + "/rm/job") }()
 	go func() { results <- syscall.Rename(p.mnt+"/mv/job", p.mnt+"/mv/taken") }()
-	p.sh("cd %s && sleep 7 && rm rm/job && mv mv/job mv/taken", other)
+	p.Sh("cd %s && sleep 7 && rm rm/job && mv mv/job mv/taken", other)
 	p.plugInClient()
 	if a, b := <-results, <-results; a != syscall.ENOENT || b != syscall.ENOENT {
 		t.Errorf("the calls returned %v and %v, but the other client has taken both jobs", a, b)
@@ -240,34 +241,34 @@ func TestConflictFilesAreTracked(t *testing.T) {
 	const name = "f.gofs-conflict-0123abcd"
 	p := newPool(t, 1)
 	n := p.nodes[0]
-	first, second := n.addr+":"+n.path("bricks/first"), n.addr+":"+n.path("bricks/second")
-	n.must("volume", "create", "vol", first, "force")
-	n.must("volume", "start", "vol")
-	p.mountFrom(n.addr + ":/vol")
-	p.sh("cd %s && mkdir old && echo ours >old/%s && sync old && mv old new", p.mnt, name)
+	first, second := n.Addr+":"+n.Path("bricks/first"), n.Addr+":"+n.Path("bricks/second")
+	n.Must("volume", "create", "vol", first, "force")
+	n.Must("volume", "start", "vol")
+	p.mountFrom(n.Addr + ":/vol")
+	p.Sh("cd %s && mkdir old && echo ours >old/%s && sync old && mv old new", p.mnt, name)
 	p.doctorNamesConflict("/new/"+name, "/new/f")
 
-	n.must("volume", "add-brick", "vol", second, "force")
-	n.must("volume", "remove-brick", "vol", first, "start")
+	n.Must("volume", "add-brick", "vol", second, "force")
+	n.Must("volume", "remove-brick", "vol", first, "start")
 	p.eventually(2*time.Minute, func() string {
-		if out, _, err := n.try("volume", "remove-brick", "vol", first, "commit"); err != nil {
+		if out, err := n.Try("volume", "remove-brick", "vol", first, "commit"); err != nil {
 			return fmt.Sprint(err, out)
 		}
 		return ""
 	})
-	n.end()
-	n.start()
+	n.End()
+	n.Start()
 	p.doctorNamesConflict("/new/"+name, "/new/f")
-	p.sh("cd %s/new && mv %s resolved", p.mnt, name)
+	p.Sh("cd %s/new && mv %s resolved", p.mnt, name)
 	p.doctorNamesNoConflict()
 }
 
 // doctorNamesConflict waits until gofs doctor reports just this conflict file, as text and as JSON.
 func (p *pool) doctorNamesConflict(path, original string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(time.Minute, func() string {
-		text, _, _ := p.nodes[0].try("doctor")
-		data, _, _ := p.nodes[0].try("--json", "doctor")
+		text, _ := p.nodes[0].Try("doctor")
+		data, _ := p.nodes[0].Try("--json", "doctor")
 		data = strings.Join(strings.Fields(data), "")
 		if !strings.Contains(text, fmt.Sprintf(": %q (original: %q).", path, original)) ||
 			!strings.Contains(data, fmt.Sprintf(`[{"path":%q,"original":%q}]`, path, original)) {
@@ -278,9 +279,9 @@ func (p *pool) doctorNamesConflict(path, original string) {
 }
 
 func (p *pool) doctorNamesNoConflict() {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(time.Minute, func() string {
-		if out, _, err := p.nodes[0].try("--json", "doctor"); !strings.Contains(out, `"findings"`) ||
+		if out, err := p.nodes[0].Try("--json", "doctor"); !strings.Contains(out, `"findings"`) ||
 			strings.Contains(out, "conflict") {
 			return fmt.Sprint(err, out)
 		}
@@ -298,22 +299,22 @@ func TestPowerLossIsReported(t *testing.T) {
 	}
 	p.probeAll()
 	p.create("vol")
-	p.mountWith(p.nodes[0].addr+":/vol", p.invite()+",write-back=never,hard")
-	p.sh("cd %s && echo >synced && echo >unsynced && sync -f . && echo more >>unsynced", p.mnt)
+	p.mountWith(p.nodes[0].Addr+":/vol", p.invite()+",write-back=never,hard")
+	p.Sh("cd %s && echo >synced && echo >unsynced && sync -f . && echo more >>unsynced", p.mnt)
 	p.nodes[0].losePower()
-	p.sh(`until [ $(grep -c 'child=vol-client-0 up=true' %s/mnt.log) -gt 1 ]; do sleep 0.2; done`, p.dir)
+	p.Sh(`until [ $(grep -c 'child=vol-client-0 up=true' %s/mnt.log) -gt 1 ]; do sleep 0.2; done`, p.Dir)
 	p.nodes[0].getsCopy("unsynced", "\nmore\n")
-	p.sh("cd %s && sync unsynced && echo more | tee -a synced unsynced && sync synced", p.mnt)
+	p.Sh("cd %s && sync unsynced && echo more | tee -a synced unsynced && sync synced", p.mnt)
 
 	for _, n := range p.nodes {
-		p.sh("xfs_io -x -c shutdown %s", n.path("bricks"))
-		n.end()
-		p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
+		p.Sh("xfs_io -x -c shutdown %s", n.Path("bricks"))
+		n.End()
+		p.Sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.Path("bricks"))
 	}
 	for _, n := range p.nodes {
-		n.start()
+		n.Start()
 	}
-	p.sh("cd %s && sync synced && ! sync unsynced && grep 'lost power.*path=/unsynced' %s/mnt.log", p.mnt, p.dir)
+	p.Sh("cd %s && sync synced && ! sync unsynced && grep 'lost power.*path=/unsynced' %s/mnt.log", p.mnt, p.Dir)
 }
 
 // The mount's next process reports a power failure that the one before it did not live to see.
@@ -322,17 +323,17 @@ func TestPowerLossIsReportedAfterRestart(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.ownDisk("400M")
-	n.must("volume", "create", "vol", n.addr+":"+n.path("bricks/vol"), "force")
-	n.must("volume", "start", "vol")
-	p.mountWith(n.addr+":/vol", p.invite()+",write-back=never,hard")
-	p.sh(`cd %s && exec 3>>f && touch closed && sync . f closed && echo unsynced | tee closed >&3
-		sleep 600 >/dev/null 2>&1 & echo $! >%s/holder`, p.mnt, p.dir)
-	defer p.sh("kill $(cat %s/holder)", p.dir)
-	p.sh("xfs_io -x -c shutdown %s", n.path("bricks"))
-	n.end()
-	p.sh("kill -9 $(pgrep -nf '^%s/mount.gofs ')", p.dir) // the newer of the mount's two processes serves
-	p.sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.path("bricks"))
-	n.start()
-	p.sh("sync %s/f 2>&1 | grep 'Input/output error'", p.mnt)
-	p.sh("sync %s/closed 2>&1 | grep 'Input/output error'", p.mnt)
+	n.Must("volume", "create", "vol", n.Addr+":"+n.Path("bricks/vol"), "force")
+	n.Must("volume", "start", "vol")
+	p.mountWith(n.Addr+":/vol", p.invite()+",write-back=never,hard")
+	p.Sh(`cd %s && exec 3>>f && touch closed && sync . f closed && echo unsynced | tee closed >&3
+		sleep 600 >/dev/null 2>&1 & echo $! >%s/holder`, p.mnt, p.Dir)
+	defer p.Sh("kill $(cat %s/holder)", p.Dir)
+	p.Sh("xfs_io -x -c shutdown %s", n.Path("bricks"))
+	n.End()
+	p.Sh("kill -9 $(pgrep -nf '^%s/mount.gofs ')", p.Dir) // the newer of the mount's two processes serves
+	p.Sh("until umount %[1]s; do sleep 0.1; done && mount -o loop %[1]s.img %[1]s", n.Path("bricks"))
+	n.Start()
+	p.Sh("sync %s/f 2>&1 | grep 'Input/output error'", p.mnt)
+	p.Sh("sync %s/closed 2>&1 | grep 'Input/output error'", p.mnt)
 }

@@ -1,12 +1,10 @@
 // Package pool tests pools of several daemons from outside: processes in network
 // namespaces of their own, one per node and one for a client, on a bridge in another.
 //
-// Each test makes its own namespaces and removes them, and ends only processes that it
-// started. Waiting is asking again until a deadline.
+// Each test makes its own namespaces and removes them. Its servers are nodes of tests/gofsd.
 package pool
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -37,31 +35,22 @@ func TestMain(m *testing.M) {
 
 // A pool is some nodes that can be cut from each other, with a client.
 type pool struct {
-	t     *testing.T
+	*gofsd.Fixture
 	name  string // of the namespaces
 	net   network
-	dir   string
 	nodes []*node
 	mnt   string // mount point of the client, once mounted
 	open  bool   // auth.allow lets the client in
 	// program is the binary of the machines that join from now on.
 	program    string
 	buildFlags []string // with which it was built, as further releases have to be
-	// artifacts is a directory for what is left of a test that fails.
-	artifacts string
 }
 
 // A node is a machine: a namespace with an address, a daemon and its bricks.
 type node struct {
-	p       *pool
-	number  int
-	addr    string
-	ns      string
-	daemon  *exec.Cmd
-	env     []string // of the daemon, besides this process's
-	flags   []string // of the daemon
-	program string   // of the daemon
-	frozen  bool
+	*gofsd.Node
+	p      *pool
+	number int
 }
 
 var pools atomic.Int32
@@ -87,68 +76,53 @@ func newPool(t *testing.T, n int) *pool {
 // newPoolIn is newPool in a certain network.
 func newPoolIn(t *testing.T, in network, n int) *pool {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "gp") // not t.TempDir: its name is too long for a socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &pool{t: t, net: in, dir: dir, program: gofs, artifacts: t.ArtifactDir(),
+	p := &pool{Fixture: gofsd.NewFixture(t), net: in, program: gofs,
 		name: fmt.Sprintf("gofs%d-%d", os.Getpid(), pools.Add(1))}
 	t.Cleanup(p.remove)
-	p.sh("ip netns add %s-sw && ip -n %[1]s-sw link add sw0 type bridge && ip -n %[1]s-sw link set sw0 up", p.name)
+	p.Sh("ip netns add %s-sw && ip -n %[1]s-sw link add sw0 type bridge && ip -n %[1]s-sw link set sw0 up", p.name)
 	for i := range n {
 		p.nodes = append(p.nodes, p.join(i+1))
 	}
 	p.join(100)
 	for _, n := range p.nodes {
-		n.start()
+		n.Start()
 	}
 	return p
 }
 
-// join makes a namespace with an address on the bridge.
-func (p *pool) join(number int) *node {
-	p.t.Helper()
-	n := &node{p: p, number: number, addr: fmt.Sprintf(p.net.addr, number), ns: fmt.Sprintf("%s-%d", p.name, number),
-		program: p.program}
-	p.sh("ip netns add %[1]s && ip -n %[1]s link set lo up && ip -n %[1]s link add eth0 type veth peer name v%[2]d "+
-		"netns %[3]s-sw && ip -n %[3]s-sw link set v%[2]d master sw0 up && ip -n %[1]s addr add %[4]s%[5]s dev eth0 "+
-		"&& ip -n %[1]s link set eth0 up",
-		n.ns, number, p.name, n.addr, p.net.rest)
-	p.sh("mkdir -p %[1]s && mount -t tmpfs -o mode=755 run %[1]s", n.path("run")) // like /run
-	return n
+// newNode describes a machine of the pool.
+func (p *pool) newNode(number int) *node {
+	return &node{p: p, number: number, Node: &gofsd.Node{Fixture: p.Fixture, CLI: gofs, Program: p.program,
+		Home: filepath.Join(p.Dir, strconv.Itoa(number)), Addr: fmt.Sprintf(p.net.addr, number), ListenAll: p.net.all,
+		Namespace: fmt.Sprintf("%s-%d", p.name, number)}}
 }
 
-// sh runs a shell command that must succeed.
-func (p *pool) sh(format string, a ...any) {
-	p.t.Helper()
-	if out, err := exec.Command("bash", "-c", fmt.Sprintf(format, a...)).CombinedOutput(); err != nil {
-		p.t.Fatalf("%s: %v\n%s", fmt.Sprintf(format, a...), err, out)
-	}
+// join makes a namespace with an address on the bridge.
+func (p *pool) join(number int) *node {
+	p.T.Helper()
+	n := p.newNode(number)
+	p.Sh("ip netns add %[1]s && ip -n %[1]s link set lo up && ip -n %[1]s link add eth0 type veth peer name v%[2]d "+
+		"netns %[3]s-sw && ip -n %[3]s-sw link set v%[2]d master sw0 up && ip -n %[1]s addr add %[4]s%[5]s dev eth0 "+
+		"&& ip -n %[1]s link set eth0 up",
+		n.Namespace, number, p.name, n.Addr, p.net.rest)
+	p.Sh("mkdir -p %s %s && mount -t tmpfs -o mode=755 run %[2]s", n.Path("bricks"), n.Path("run")) // like /run
+	return n
 }
 
 // switchOffClient kills the processes of the client machine, and removes its dead mount.
 func (p *pool) switchOffClient() {
 	// A thread of the test itself may have entered the namespace.
-	p.sh("ip netns pids %s-100 | grep -vx $PPID | xargs -r kill -9; umount -lc %s; true", p.name, p.mnt)
+	p.Sh("ip netns pids %s-100 | grep -vx $PPID | xargs -r kill -9; umount -lc %s; true", p.name, p.mnt)
 }
 
 // remove ends everything.
 func (p *pool) remove() {
-	if p.t.Failed() {
-		p.t.Logf("log of the mount:\n%s", tail(p.dir+"/mnt.log"))
-		for _, n := range p.nodes {
-			p.t.Logf("log of node %d:\n%s", n.number, tail(n.path("log/gofsd.log")))
-			if log := tail(n.path("log/vol-rebalance.log")); log != "" {
-				p.t.Logf("log of its rebalance:\n%s", log)
-			}
-		}
-		p.keepLogs()
-	}
+	p.ReportLogs()
 	if p.mnt != "" {
 		p.switchOffClient()
 	}
 	for _, n := range p.nodes {
-		n.end()
+		n.End()
 	}
 	spaces, _ := exec.Command("ip", "netns", "list").Output()
 	for line := range strings.Lines(string(spaces)) {
@@ -156,32 +130,11 @@ func (p *pool) remove() {
 			exec.Command("ip", "netns", "del", name).Run()
 		}
 	}
-	runDirs, _ := filepath.Glob(p.dir + "/*/run")
+	runDirs, _ := filepath.Glob(p.Dir + "/*/run")
 	for _, dir := range runDirs {
 		syscall.Unmount(dir, syscall.MNT_DETACH)
 	}
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
-		if err := os.RemoveAll(p.dir); err == nil || time.Now().After(end) {
-			return
-		}
-	}
-}
-
-// keepLogs copies all logs, whole, where "go test -artifacts -outputdir DIR" wants them.
-func (p *pool) keepLogs() {
-	for _, pattern := range []string{"*.log", "*/log/*.log", "*/log/bricks/*.log"} {
-		files, _ := filepath.Glob(filepath.Join(p.dir, pattern))
-		for _, f := range files {
-			rel, _ := filepath.Rel(p.dir, f)
-			text, err := os.ReadFile(f)
-			if err == nil {
-				err = os.WriteFile(filepath.Join(p.artifacts, strings.ReplaceAll(rel, "/", "-")), text, 0o644)
-			}
-			if err != nil {
-				p.t.Logf("a log is not kept: %v", err)
-			}
-		}
-	}
+	p.Remove()
 }
 
 // tail returns the last lines of a file.
@@ -189,72 +142,6 @@ func tail(path string) string {
 	text, _ := os.ReadFile(path)
 	lines := strings.Split(string(text), "\n")
 	return strings.Join(lines[max(0, len(lines)-25):], "\n")
-}
-
-// path is a file of the node.
-func (n *node) path(name string) string {
-	return filepath.Join(n.p.dir, strconv.Itoa(n.number), name)
-}
-
-// in returns a command in a namespace.
-func in(ctx context.Context, ns string, args ...string) *exec.Cmd {
-	return exec.CommandContext(ctx, "nsenter", append([]string{"--net=/run/netns/" + ns}, args...)...)
-}
-
-// start starts the daemon.
-func (n *node) start() {
-	n.p.t.Helper()
-	n.begin()
-	n.p.eventually(20*time.Second, func() string {
-		if out, _, err := n.try("pool", "list"); err != nil {
-			return fmt.Sprintf("daemon %d does not answer: %v %s", n.number, err, out)
-		}
-		return ""
-	})
-}
-
-// begin starts the daemon and does not wait for it.
-func (n *node) begin() {
-	n.p.t.Helper()
-	os.MkdirAll(n.path("bricks"), 0o755)
-	address := n.addr
-	if n.p.net.all {
-		address = ""
-	}
-	command := gofsd.Command(n.program, n.path(""), address, n.flags...)
-	n.daemon = in(context.Background(), n.ns, command.Args...)
-	n.daemon.Env = append(os.Environ(), n.env...)
-	n.daemon.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := gofsd.Start(n.daemon, n.path("out")); err != nil {
-		n.p.t.Fatal(err)
-	}
-}
-
-// kill ends the daemon at once; bricks go on.
-func (n *node) kill() {
-	if n.daemon == nil {
-		return
-	}
-	n.daemon.Process.Kill()
-	n.daemon.Wait()
-	n.daemon, n.frozen = nil, false
-}
-
-// end ends the daemon and its bricks.
-func (n *node) end() {
-	n.kill()
-	for _, pid := range n.brickPids() {
-		syscall.Kill(pid, syscall.SIGKILL)
-	}
-}
-
-func (n *node) freeze() { n.signal(syscall.SIGSTOP); n.frozen = true }
-func (n *node) thaw()   { n.signal(syscall.SIGCONT); n.frozen = false }
-
-func (n *node) signal(s syscall.Signal) {
-	if n.daemon != nil {
-		n.daemon.Process.Signal(s)
-	}
 }
 
 // cut drops what the daemon of n sends to others, and the answers to what they send;
@@ -265,63 +152,50 @@ func (n *node) cut() { n.rules("add") }
 func (n *node) uncut() { n.rules("del") }
 
 func (n *node) rules(verb string) {
-	n.p.t.Helper()
-	n.p.sh("for p in tcp udp; do for d in sport dport; do ip -n %s rule %s ipproto $p $d 24007 blackhole; done; done",
-		n.ns, verb)
+	n.p.T.Helper()
+	n.p.Sh("for p in tcp udp; do for d in sport dport; do ip -n %s rule %s ipproto $p $d 24007 blackhole; done; done",
+		n.Namespace, verb)
 }
 
-// brickPids are the processes of its bricks and its heal daemon.
-func (n *node) brickPids() []int { return gofsd.Running(n.path("run/vols/*/*.pid")) }
-
-// try gives an order at the node, and returns what was printed and how long it took.
-func (n *node) try(args ...string) (string, time.Duration, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	begin := time.Now()
-	out, err := exec.CommandContext(ctx, gofs, append([]string{"--gofsd-sock=" + n.path("run/gofsd.socket"),
-		"--mode=script"}, args...)...).CombinedOutput()
-	return strings.TrimSpace(string(out)), time.Since(begin), err
+// Try trims the output, which these tests mostly compare as a value.
+func (n *node) Try(args ...string) (string, error) {
+	out, err := n.Node.Try(args...)
+	return strings.TrimSpace(out), err
 }
 
-// must gives an order that must succeed.
-func (n *node) must(args ...string) string {
-	n.p.t.Helper()
-	out, _, err := n.try(args...)
-	if err != nil {
-		n.p.t.Fatalf("node %d: gofs %s: %v\n%s", n.number, strings.Join(args, " "), err, out)
-	}
-	return out
+// Must trims the output too.
+func (n *node) Must(args ...string) string {
+	n.T.Helper()
+	return strings.TrimSpace(n.Node.Must(args...))
 }
 
 // eventually asks ok, which returns what is wrong, until it returns "".
 func (p *pool) eventually(limit time.Duration, ok func() string) {
-	p.t.Helper()
-	if err := gofsd.Eventually(limit, func() error {
+	p.T.Helper()
+	p.WaitFor(limit, func() error {
 		if wrong := ok(); wrong != "" {
 			return errors.New(wrong)
 		}
 		return nil
-	}); err != nil {
-		p.t.Fatal(err)
-	}
+	})
 }
 
 // probeAll makes the nodes one pool.
 func (p *pool) probeAll() {
-	p.t.Helper()
+	p.T.Helper()
 	for _, n := range p.nodes[1:] {
-		p.nodes[0].must("peer", "probe", n.addr)
-		n.try("peer", "confirm") // which an earlier release lacks
+		p.nodes[0].Must("peer", "probe", n.Addr)
+		n.Try("peer", "confirm") // which an earlier release lacks
 	}
 	p.connected()
 }
 
 // connected waits until every node says that all are connected.
 func (p *pool) connected() {
-	p.t.Helper()
+	p.T.Helper()
 	for _, n := range p.nodes {
 		p.eventually(30*time.Second, func() string {
-			out, _, err := n.try("pool", "list")
+			out, err := n.Try("pool", "list")
 			if err != nil || strings.Count(out, "\tConnected") != len(p.nodes) {
 				return fmt.Sprintf("node %d: %v\n%s", n.number, err, out)
 			}
@@ -332,65 +206,65 @@ func (p *pool) connected() {
 
 // create makes and starts replica 2 arbiter 1 on the first three nodes.
 func (p *pool) create(vol string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.createAs(vol, "replica 2 arbiter 1")
 }
 
 // createAs is create for any kind of volume with three bricks.
 func (p *pool) createAs(vol, kind string) {
-	p.t.Helper()
+	p.T.Helper()
 	args := append([]string{"volume", "create", vol}, strings.Fields(kind)...)
 	for _, n := range p.nodes[:3] {
-		args = append(args, n.addr+":"+n.path("bricks/"+vol))
+		args = append(args, n.Addr+":"+n.Path("bricks/"+vol))
 	}
-	p.nodes[0].must(append(args, "force")...)
-	p.nodes[1].must("volume", "start", vol)
+	p.nodes[0].Must(append(args, "force")...)
+	p.nodes[1].Must("volume", "start", vol)
 }
 
 // mount mounts a volume at the client.
 func (p *pool) mount(vol string) {
-	p.t.Helper()
-	p.mountFrom(p.nodes[0].addr + "," + p.nodes[1].addr + "," + p.nodes[2].addr + ":/" + vol)
+	p.T.Helper()
+	p.mountFrom(p.nodes[0].Addr + "," + p.nodes[1].Addr + "," + p.nodes[2].Addr + ":/" + vol)
 }
 
 // invite invites the client at the first node, and returns the option to mount with. grant is what it may use.
 func (p *pool) invite(grant ...string) string {
-	p.t.Helper()
-	line := strings.Fields(p.nodes[0].must(append([]string{"client", "invite", "laptop"}, grant...)...))
+	p.T.Helper()
+	line := strings.Fields(p.nodes[0].Must(append([]string{"client", "invite", "laptop"}, grant...)...))
 	return "," + line[slices.Index(line, "-o")+1]
 }
 
 // mountFrom mounts what source says at the client. That is invited first, unless it was, or comes in by its address.
 func (p *pool) mountFrom(source string) {
-	p.t.Helper()
+	p.T.Helper()
 	options := ""
-	if _, err := os.Stat(p.dir + "/credential"); err != nil && !p.open {
+	if _, err := os.Stat(p.Dir + "/credential"); err != nil && !p.open {
 		options = p.invite()
 	}
 	p.mountWith(source, options)
 }
 
 func (p *pool) mountWith(source, options string) {
-	p.t.Helper()
+	p.T.Helper()
 	if out, err := p.tryMount(source, options); err != nil {
-		p.t.Fatalf("mount: %v\n%s", err, out)
+		p.T.Fatalf("mount: %v\n%s", err, out)
 	}
 }
 
 func (p *pool) tryMount(source, options string) (string, error) {
-	p.t.Helper()
-	p.mnt = filepath.Join(p.dir, "mnt")
+	p.T.Helper()
+	p.mnt = filepath.Join(p.Dir, "mnt")
 	os.Mkdir(p.mnt, 0o755)
-	helper := filepath.Join(p.dir, "mount.gofs")
+	helper := filepath.Join(p.Dir, "mount.gofs")
 	os.Symlink(gofs, helper)
-	out, err := in(p.t.Context(), p.name+"-100", helper, source, p.mnt, "-o",
-		"log-file="+p.dir+"/mnt.log,credential="+p.dir+"/credential"+options).CombinedOutput()
+	out, err := gofsd.In(p.T.Context(), p.name+"-100", helper, source, p.mnt, "-o",
+		"log-file="+p.Dir+"/mnt.log,credential="+p.Dir+"/credential"+options).CombinedOutput()
 	return string(out), err
 }
 
 // leader is the node that leads, as node n sees it; nil if there is none.
 func (n *node) leader() *node {
-	out, _, err := n.try("--json", "pool", "list")
+	out, err := n.Try("--json", "pool", "list")
 	var r struct {
 		Result []struct {
 			Hostname string
@@ -402,7 +276,7 @@ func (n *node) leader() *node {
 	}
 	for _, peer := range r.Result {
 		for _, m := range n.p.nodes {
-			if peer.Leader && peer.Hostname == m.addr {
+			if peer.Leader && peer.Hostname == m.Addr {
 				return m
 			}
 		}
@@ -427,9 +301,9 @@ func TestThreeServersAndAClient(t *testing.T) {
 // getsCopy waits until the node's brick of vol has a file. A write may be buffered, and a new mount begins with a
 // quorum of the bricks.
 func (n *node) getsCopy(name, want string) {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	n.p.eventually(time.Minute, func() string {
-		if text, err := os.ReadFile(n.path("bricks/vol/" + name)); err != nil || string(text) != want {
+		if text, err := os.ReadFile(n.Path("bricks/vol/" + name)); err != nil || string(text) != want {
 			return fmt.Sprintf("%s on node %d: %q, %v; want %q", name, n.number, text, err, want)
 		}
 		return ""
@@ -439,9 +313,9 @@ func (n *node) getsCopy(name, want string) {
 // showsBricks waits until the node's status shows so many bricks as online: a status leaves
 // out nodes that do not answer at once, which on a busy machine may be any.
 func (n *node) showsBricks(want int) {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	n.p.eventually(10*time.Second, func() string {
-		if status := n.must("volume", "status", "vol"); running(status) != want {
+		if status := n.Must("volume", "status", "vol"); running(status) != want {
 			return fmt.Sprintf("status at node %d:\n%s", n.number, status)
 		}
 		return ""
@@ -462,14 +336,14 @@ func TestOptionsReachTheMount(t *testing.T) {
 	for _, how := range []string{"all servers are there", "the first is killed", "the second is frozen"} {
 		switch how[4:9] {
 		case "first":
-			p.nodes[0].kill()
+			p.nodes[0].KillDaemon()
 		case "secon":
-			p.nodes[0].start()
+			p.nodes[0].Start()
 			p.connected()
-			p.nodes[1].freeze()
+			p.nodes[1].Freeze()
 		}
 		for _, value := range []string{"on", "off"} {
-			p.nodes[2].must("volume", "set", "vol", "features.read-only", value)
+			p.nodes[2].Must("volume", "set", "vol", "features.read-only", value)
 			p.eventually(10*time.Second, func() string {
 				if err := write(); (err == nil) != (value == "off") {
 					return fmt.Sprintf("with features.read-only %s a write gives %v; %s", value, err, how)
@@ -490,9 +364,9 @@ func TestLeaderDiesDuringStart(t *testing.T) {
 		vol := fmt.Sprintf("v%d", round)
 		args := []string{"volume", "create", vol, "replica", "3"}
 		for _, n := range p.nodes {
-			args = append(args, n.addr+":"+n.path("bricks/"+vol))
+			args = append(args, n.Addr+":"+n.Path("bricks/"+vol))
 		}
-		p.nodes[0].must(append(args, "force")...)
+		p.nodes[0].Must(append(args, "force")...)
 		var leader *node
 		p.eventually(10*time.Second, func() string {
 			if leader = p.nodes[0].leader(); leader == nil {
@@ -506,18 +380,18 @@ func TestLeaderDiesDuringStart(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			out, _, err = other.try("volume", "start", vol)
+			out, err = other.Try("volume", "start", vol)
 		}()
 		time.Sleep(pause)
-		leader.kill()
+		leader.KillDaemon()
 		<-done
 		if err != nil {
 			t.Errorf("start with the leader killed after %v: %v %s", pause, err, out)
 		}
-		leader.start()
+		leader.Start()
 		p.eventually(20*time.Second, func() string {
 			for _, n := range p.nodes {
-				if status, _, err := n.try("volume", "status", vol); err != nil || running(status) != 3 {
+				if status, err := n.Try("volume", "status", vol); err != nil || running(status) != 3 {
 					return fmt.Sprintf("leader killed after %v; at node %d: %v\n%s", pause, n.number, err, status)
 				}
 			}

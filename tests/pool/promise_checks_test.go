@@ -32,7 +32,7 @@ const (
 
 // broke reports a broken promise, with the events that concern path. Only the first few of each promise are shown.
 func (t *trial) broke(p promise, path, format string, a ...any) {
-	t.t.Helper()
+	t.T.Helper()
 	if t.reported[p]++; t.reported[p] > 4 {
 		return
 	}
@@ -45,12 +45,12 @@ func (t *trial) broke(p promise, path, format string, a ...any) {
 	if len(lines) > 10 { // the caller has named those that matter
 		lines = nil
 	}
-	t.t.Errorf("promise %s is broken: %s%s", p, fmt.Sprintf(format, a...), strings.Join(lines, ""))
+	t.T.Errorf("promise %s is broken: %s%s", p, fmt.Sprintf(format, a...), strings.Join(lines, ""))
 }
 
 // failed is broke for the error of a read. Beyond the redundancy, errors are allowed and wrong answers are not.
 func (t *trial) failed(p promise, path string, err error) {
-	t.t.Helper()
+	t.T.Helper()
 	if err != nil && (!t.destroyed || errors.As(err, &wrongBytes{})) {
 		t.broke(p, path, "%v", err)
 	}
@@ -65,7 +65,7 @@ func succeeded(history []event, step string) []event {
 // counter that it uses. So one that is cut off or frozen must not hold the other up for good.
 func (t *trial) awaitProgress(chosen func(client int) bool) {
 	since := time.Now()
-	_, untroubled := os.Stat(t.dir + "/trouble")
+	_, untroubled := os.Stat(t.Dir + "/trouble")
 	var missing []event
 	for i := range glusterClient + 1 {
 		if !chosen(i) || t.destroyed || !t.plan.hasClient(i) {
@@ -175,7 +175,7 @@ func (t *trial) checkWithoutMinority() {
 	c := t.clients[0]
 	t.mountOn(c, "vol", "")
 	t.checkFiles(c.mountPoint(), t.history())
-	t.sh("umount %s", c.mountPoint())
+	t.Sh("umount %s", c.mountPoint())
 	t.relent()
 }
 
@@ -200,7 +200,7 @@ func (t *trial) check() {
 	t.checkFiles(c.mountPoint(), history)
 	t.checkTree(c.mountPoint(), history)
 	t.checkEveryday(c.mountPoint(), history)
-	t.sh("umount %s", c.mountPoint())
+	t.Sh("umount %s", c.mountPoint())
 	for _, s := range t.snapshots {
 		t.checkSnapshot(s, history)
 	}
@@ -226,7 +226,7 @@ func (t *trial) summarize(history []event) {
 			t.broke(contained, "", "no %s has succeeded", step)
 		}
 	}
-	t.t.Log(strings.TrimSuffix(text, ","))
+	t.T.Log(strings.TrimSuffix(text, ","))
 }
 
 // checkCounters checks that no number was drawn twice.
@@ -340,7 +340,7 @@ func (t *trial) checkTree(mount string, history []event) {
 // bricks returns the volume's sets.
 func (t *trial) bricks() (sets [][]brickdiff.Brick) {
 	var all []brickdiff.Brick
-	for line := range strings.Lines(t.nodes[0].must("volume", "info", "vol")) {
+	for line := range strings.Lines(t.nodes[0].Must("volume", "info", "vol")) {
 		if _, dir, ok := strings.Cut(line, ":/"); ok && strings.HasPrefix(line, "Brick") {
 			all = append(all, brickdiff.Brick{Dir: "/" + strings.Fields(dir)[0],
 				Arbiter: strings.Contains(line, "(arbiter)")})
@@ -372,16 +372,16 @@ func (t *trial) checkCopies() {
 
 // checkRedundancy reads everything once more without each server in turn, so that every copy has to be right.
 func (t *trial) checkRedundancy(history []event) {
-	if t.destroyed || t.t.Failed() || redundancy(t.plan.kind) == 0 {
+	if t.destroyed || t.T.Failed() || redundancy(t.plan.kind) == 0 {
 		return
 	}
 	c := t.clients[0]
 	for _, n := range slices.Concat(t.nodes[:2], t.spares) {
-		t.sh("ip -n %s route add unreachable %s", c.ns, n.addr)
+		t.Sh("ip -n %s route add unreachable %s", c.Namespace, n.Addr)
 		t.mountOn(c, "vol", "")
 		t.note("reading without server %d", n.number-1)
 		t.checkSynced(repairable, c.mountPoint(), history)
-		t.sh("umount %s && ip -n %s route del unreachable %s", c.mountPoint(), c.ns, n.addr)
+		t.Sh("umount %s && ip -n %s route del unreachable %s", c.mountPoint(), c.Namespace, n.Addr)
 	}
 }
 
@@ -391,9 +391,9 @@ func (t *trial) checkSnapshot(s snapshot, history []event) {
 		return
 	}
 	c := t.clients[0]
-	t.nodes[0].must("snapshot", "activate", s.name)
+	t.nodes[0].Must("snapshot", "activate", s.name)
 	t.mountOn(c, "snaps/"+s.name+"/vol", "")
-	defer t.sh("umount %s", c.mountPoint())
+	defer t.Sh("umount %s", c.mountPoint())
 	before := slices.DeleteFunc(slices.Clone(history), func(e event) bool { return e.Ended.After(s.began) })
 	t.checkSynced(oneMoment, c.mountPoint(), before)
 	t.checkChain(c.mountPoint(), "snapshot "+s.name)
@@ -431,12 +431,12 @@ func (t *trial) checkSecondary(history []event) {
 		return
 	}
 	home.geo("stop")
-	far, mount := t.secondary, t.secondary.path("mnt")
-	far.sh("mount -t gofs %s:/copy %s", far.addr, mount)
+	far, mount := t.secondary, t.secondary.Path("mnt")
+	far.sh("mount -t gofs %s:/copy %s", far.Addr, mount)
 	t.checkSynced(oneMoment, mount, history)
 	far.sh("umount %s", mount)
 	for round := range strings.FieldsSeq(far.insist("snapshot list copy")) {
-		far.sh("gofs snapshot activate %s || true; mount -t gofs %s:/snaps/%[1]s/copy %[3]s", round, far.addr, mount)
+		far.sh("gofs snapshot activate %s || true; mount -t gofs %s:/snaps/%[1]s/copy %[3]s", round, far.Addr, mount)
 		if st, err := os.Stat(mount + chainLink(chainLinks-1)); err == nil && st.Size() > 0 { // or it precedes them
 			t.checkChain(mount, "round "+round)
 		}

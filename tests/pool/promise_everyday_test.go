@@ -26,7 +26,7 @@ func (t *trial) createEverydayFiles(mount string) {
 	if !t.plan.has("everyday") {
 		return
 	}
-	t.sh(`cd %s && mkdir -p everyday && cd everyday && mkdir mkdir excl link rename rounds originals private &&
+	t.Sh(`cd %s && mkdir -p everyday && cd everyday && mkdir mkdir excl link rename rounds originals private &&
 		touch LOCK rename/free link/{0,1} records && chmod 600 link/0 && chmod 601 link/1 && echo 0 >guarded &&
 		for i in $(seq %d); do echo $i >originals/$i; done`, mount, originals)
 }
@@ -208,7 +208,7 @@ func (t *trial) checkPrivateFiles(mount string, history []event) {
 		last[e.Client] = e.Path
 	}
 	if len(last) == 0 {
-		t.t.Error("no private file was edited, so none can be checked")
+		t.T.Error("no private file was edited, so none can be checked")
 	}
 	for _, dir := range last {
 		out, err := shell(mount+dir, `for f in f copy; do
@@ -317,7 +317,7 @@ func (p *programs) appendRecords(round int) {
 func (t *trial) checkSharedNames(mount string, history []event) {
 	for _, step := range []string{"keep old", "write new", "claim", "append records"} {
 		if len(succeeded(history, step)) == 0 {
-			t.t.Errorf("the step %q has never succeeded, so its results cannot be checked", step)
+			t.T.Errorf("the step %q has never succeeded, so its results cannot be checked", step)
 		}
 	}
 	moved, claimed := map[string]event{}, map[string]event{}

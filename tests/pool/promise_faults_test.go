@@ -87,29 +87,27 @@ func hazards() []*hazard {
 
 // signalAll sends a signal to every process of a machine.
 func (t *trial) signalAll(n *node, signal string) {
-	t.sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -%s; true", n.ns, signal)
+	t.Sh("ip netns pids %s | grep -vx $PPID | xargs -r kill -%s; true", n.Namespace, signal)
 }
 
 // powerOff ends all processes of a machine. What they have left in their sockets is never delivered.
 func (t *trial) powerOff(n *node) {
 	t.link(n, "down")
 	t.signalAll(n, "KILL")
-	n.kill()
-	t.sh("nsenter --net=/run/netns/%s ss -Kt state connected; true", n.ns)
+	n.KillDaemon()
+	t.Sh("nsenter --net=/run/netns/%s ss -Kt state connected; true", n.Namespace)
 }
 
 func (t *trial) stopServer(i int) func() {
 	n := t.nodes[i]
 	if t.plan.has("gluster") { // in systemd's order, since the daemon has to send the gateway's clients away
-		n.signal(unix.SIGTERM)
-		defer time.AfterFunc(patience, func() { n.signal(unix.SIGKILL) }).Stop()
-		n.daemon.Wait()
+		n.Stop()
 	}
 	t.signalAll(n, "TERM")
 	t.unmountDisk(n)
 	t.signalAll(n, "KILL")
-	n.kill()
-	return func() { t.mountDisk(n); n.start() }
+	n.KillDaemon()
+	return func() { t.mountDisk(n); n.Start() }
 }
 
 func (t *trial) cutServer(i int) func() {
@@ -123,28 +121,28 @@ const lateBy = 40 * time.Millisecond
 // slowServer diverts the packets that arrive at a server through a tunnel, which hands them back late. So its bricks
 // lag behind the others, and may still get the requests of a client that has died.
 func (t *trial) slowServer(i int) func() {
-	ns := t.nodes[i].ns
+	ns := t.nodes[i].Namespace
 	var tunnel *os.File
 	if err := inside(ns, func() (err error) { tunnel, err = delay.NewTunnel("late0"); return err }); err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 	var carrier sync.WaitGroup
 	carrier.Go(func() { delay.Carry(tunnel, tunnel, delay.Always(lateBy)) })
 	stop := func() { tunnel.Close(); carrier.Wait() }
-	t.t.Cleanup(stop)
-	t.sh(`nsenter --net=/run/netns/%s sh -ec 'sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.late0.rp_filter=0
+	t.T.Cleanup(stop)
+	t.Sh(`nsenter --net=/run/netns/%s sh -ec 'sysctl -q net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.late0.rp_filter=0
 		ip link set late0 up
 		tc qdisc add dev eth0 ingress
 		tc filter add dev eth0 ingress protocol ip u32 match u32 0 0 action mirred egress redirect dev late0'`, ns)
 	return func() {
-		t.sh("tc -n %s qdisc del dev eth0 ingress", ns)
+		t.Sh("tc -n %s qdisc del dev eth0 ingress", ns)
 		stop() // TCP sends again what was still on its way
 	}
 }
 
 // killBricks leaves it to the daemon to start them again.
 func (t *trial) killBricks(i int) func() {
-	for _, pid := range t.nodes[i].brickPids() {
+	for _, pid := range t.nodes[i].Children() {
 		unix.Kill(pid, unix.SIGKILL)
 	}
 	return nil
@@ -159,7 +157,7 @@ func (t *trial) freezeServer(i int) func() {
 func (t *trial) freezeSet(int) func() {
 	signal := func(s unix.Signal) {
 		for _, n := range t.nodes {
-			for _, pid := range gofsd.Running(n.path("run/vols/vol/*set0-*.pid")) {
+			for _, pid := range gofsd.Running(n.Path("run/vols/vol/*set0-*.pid")) {
 				unix.Kill(pid, s)
 			}
 		}
@@ -169,13 +167,13 @@ func (t *trial) freezeSet(int) func() {
 }
 
 func (t *trial) hangDisk(i int) func() {
-	t.sh("fsfreeze -f %s", t.nodes[i].path("bricks"))
-	return func() { t.sh("fsfreeze -u %s", t.nodes[i].path("bricks")) }
+	t.Sh("fsfreeze -f %s", t.nodes[i].Path("bricks"))
+	return func() { t.Sh("fsfreeze -u %s", t.nodes[i].Path("bricks")) }
 }
 
 func (t *trial) fillDisk(i int) func() {
 	t.nodes[i].fill()
-	return func() { t.sh("rm %s", t.nodes[i].path("bricks/filler")) }
+	return func() { t.Sh("rm %s", t.nodes[i].Path("bricks/filler")) }
 }
 
 func (t *trial) cutPower(i int) func() {
@@ -184,7 +182,7 @@ func (t *trial) cutPower(i int) func() {
 	t.shutDownDisk(n)
 	t.powerOff(n)
 	t.unmountDisk(n)
-	return func() { t.mountDisk(n); t.link(n, "up"); n.start() }
+	return func() { t.mountDisk(n); t.link(n, "up"); n.Start() }
 }
 
 // unplugDisk has a disk fail under running bricks. It works again when the administrator has mounted it anew.
@@ -210,7 +208,7 @@ const rotten = "rot!"
 // rot changes a few bytes in each file of the archive, on one brick of each set. Each server's rot hits its own part of
 // the files.
 func (t *trial) rot(i int) func() {
-	files, _ := filepath.Glob(t.nodes[i].path("bricks/set*-0/archive/*"))
+	files, _ := filepath.Glob(t.nodes[i].Path("bricks/set*-0/archive/*"))
 	for _, path := range files {
 		st, err := os.Stat(path)
 		if err != nil || st.Size() == 0 { // an arbiter's file, or a linkto file
@@ -219,7 +217,7 @@ func (t *trial) rot(i int) func() {
 		if err := withFile(path, os.O_WRONLY, func(f *os.File) error {
 			return inOrder(func() error { return writeAt(f, []byte(rotten), 100+2*page*i) }, f.Sync)
 		}); err != nil {
-			t.t.Fatal(err)
+			t.T.Fatal(err)
 		}
 	}
 	return nil
@@ -237,10 +235,10 @@ func (t *trial) freezeClient(i int) func() {
 
 // killMount kills the process that serves the mount. It is the one whose parent, the supervisor, is gofs too.
 func (t *trial) killMount(i int) func() {
-	t.sh(`is_gofs() { grep -qsxzF %s /proc/$1/cmdline; }
+	t.Sh(`is_gofs() { grep -qsxzF %s /proc/$1/cmdline; }
 		for pid in $(ip netns pids %s); do
 			is_gofs $pid && is_gofs $(ps -o ppid= -p $pid) && kill -9 $pid && exit
-		done`, t.program, t.clients[i].ns)
+		done`, t.program, t.clients[i].Namespace)
 	return nil
 }
 
@@ -259,11 +257,11 @@ func (t *trial) stranger(int) func() {
 	script := ""
 	for _, n := range t.nodes {
 		script += fmt.Sprintf(`for port in 24007 24010 49152 49153; do for i in $(seq 80); do
-			exec {fd}<>/dev/tcp/%s/$port && printf gofs >&$fd || break; done; done; `, n.addr)
+			exec {fd}<>/dev/tcp/%s/$port && printf gofs >&$fd || break; done; done; `, n.Addr)
 	}
-	cmd := in(t.t.Context(), t.outsider.ns, "bash", "-c", "trap '' PIPE\n"+script+"exec sleep 600")
+	cmd := gofsd.In(t.T.Context(), t.outsider.Namespace, "bash", "-c", "trap '' PIPE\n"+script+"exec sleep 600")
 	if err := cmd.Start(); err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 	return func() { cmd.Process.Kill(); cmd.Wait() }
 }
@@ -271,7 +269,7 @@ func (t *trial) stranger(int) func() {
 // command runs a command on a server that is not in trouble. It may be refused if another one is, for a rebalance,
 // or for a silent client.
 func (t *trial) command(words ...string) (string, bool) {
-	out, _, err := t.healthy().try(words...)
+	out, err := t.healthy().Try(words...)
 	t.note("gofs %s: %v: %s", strings.Join(words, " "), err, out)
 	if err != nil && t.episode.outages() == 0 && !t.grown && !t.waitsForClient(out) {
 		t.broke(contained, "", "a command has failed although all servers are well")
@@ -292,19 +290,19 @@ func (t *trial) healthy() *node {
 // of that. The last move may go on after the end.
 func (t *trial) keepMoving(int) func() {
 	n, alone := t.healthy(), t.episode.outages() == 0
-	ctx, cancel := context.WithCancel(t.t.Context())
+	ctx, cancel := context.WithCancel(t.T.Context())
 	var wg sync.WaitGroup
 	var failure string
 	wg.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(2 * time.Second) {
 			list, _ := call(n, mgmt.VolumeInfo, &mgmt.NameReq{Name: "vol"})
 			k := slices.IndexFunc(slices.Concat(list, []mgmt.Volume{{}})[0].Bricks,
-				func(b mgmt.Brick) bool { return b.Host == n.addr })
+				func(b mgmt.Brick) bool { return b.Host == n.Addr })
 			if k < 0 {
 				continue
 			}
-			old, to := list[0].Bricks[k], n.path(fmt.Sprint("bricks/set", time.Now().UnixMilli(), "-0"))
-			out, err := n.replaceBrick(ctx, old.Name(), n.addr+":"+to)
+			old, to := list[0].Bricks[k], n.Path(fmt.Sprint("bricks/set", time.Now().UnixMilli(), "-0"))
+			out, err := n.replaceBrick(ctx, old.Name(), n.Addr+":"+to)
 			if t.note("the move of %s to %s: %v: %s", old.Path, to, err, out); err == nil {
 				os.RemoveAll(old.Path)
 			} else if alone && bytes.Contains(out, []byte("was not moved")) {
@@ -312,7 +310,7 @@ func (t *trial) keepMoving(int) func() {
 			}
 		}
 	})
-	t.t.Cleanup(wg.Wait)
+	t.T.Cleanup(wg.Wait)
 	return func() {
 		cancel()
 		if wg.Wait(); failure != "" {

@@ -27,19 +27,19 @@ func (t *trial) glusterMountPoint() string {
 	if !t.plan.has("gluster") {
 		return ""
 	}
-	return t.clients[glusterHost].path("gluster")
+	return t.clients[glusterHost].Path("gluster")
 }
 
 // mountGluster mounts without the caches that would hide the other machine's writes.
 func (t *trial) mountGluster() {
 	c := t.clients[glusterHost]
-	t.sh("mkdir -p %s", t.glusterMountPoint())
+	t.Sh("mkdir -p %s", t.glusterMountPoint())
 	t.eventually(patience, func() string {
-		out, err := in(t.t.Context(), c.ns, "mount", "-t", "glusterfs", "-o",
-			"attribute-timeout=0,entry-timeout=0,direct-io-mode=enable,log-file="+c.path("log/gluster.log"),
-			t.nodes[0].addr+":/vol", t.glusterMountPoint()).CombinedOutput()
+		out, err := gofsd.In(t.T.Context(), c.Namespace, "mount", "-t", "glusterfs", "-o",
+			"attribute-timeout=0,entry-timeout=0,direct-io-mode=enable,log-file="+c.Path("log/gluster.log"),
+			t.nodes[0].Addr+":/vol", t.glusterMountPoint()).CombinedOutput()
 		if err != nil {
-			return fmt.Sprintf("mount -t glusterfs: %v\n%s%s", err, out, tail(c.path("log/gluster.log")))
+			return fmt.Sprintf("mount -t glusterfs: %v\n%s%s", err, out, tail(c.Path("log/gluster.log")))
 		}
 		return ""
 	})
@@ -48,7 +48,7 @@ func (t *trial) mountGluster() {
 // servesGluster reports whether the mount is connected to a server's gateway.
 func (t *trial) servesGluster(n *node) (serves bool) {
 	t.eventually(patience, func() string {
-		r, err := mgmt.AskHandover.CallAt(t.t.Context(), n.path("run/gofs.gateway.socket"), &mgmt.NameReq{})
+		r, err := mgmt.AskHandover.CallAt(t.T.Context(), n.Path("run/gofs.gateway.socket"), &mgmt.NameReq{})
 		if err != nil {
 			return fmt.Sprintf("the gateway of server %d does not answer: %v", n.number-1, err)
 		}
@@ -106,8 +106,9 @@ func (t *trial) awaitGlusterMove() {
 		return
 	}
 	hasBoth := func(n *node) bool {
-		sockets, _ := in(t.t.Context(), n.ns, "ss", "-Htp", "state", "established", "dst", host.addr).Output()
-		return slices.ContainsFunc(gofsd.Running(n.path("run/vols/gofs.gateway/*.pid")), func(pid int) bool {
+		sockets, _ := gofsd.In(t.T.Context(), n.Namespace, "ss", "-Htp", "state", "established", "dst",
+			host.Addr).Output()
+		return slices.ContainsFunc(gofsd.Running(n.Path("run/vols/gofs.gateway/*.pid")), func(pid int) bool {
 			return strings.Count(string(sockets), fmt.Sprintf("pid=%d,", pid)) >= 2
 		})
 	}

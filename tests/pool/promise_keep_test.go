@@ -15,10 +15,10 @@ const keptSize = 5000
 // startKeeping sets the plan's options. Only chmod seals a file, so that the other programs can go on changing theirs.
 func (t *trial) startKeeping() {
 	if t.plan.has("trash") {
-		t.nodes[0].do("volume set vol features.trash on")
+		t.nodes[0].Do("volume set vol features.trash on")
 	}
 	if t.plan.has("worm") {
-		t.nodes[0].do("volume set vol features.worm-file-level on features.retention-mode enterprise " +
+		t.nodes[0].Do("volume set vol features.worm-file-level on features.retention-mode enterprise " +
 			"features.auto-commit-period 1d features.default-retention-period 1d")
 	}
 }

@@ -34,11 +34,11 @@ func machineOf(client int) int {
 func (t *trial) logOf(client int) string {
 	switch client {
 	case libraryClient:
-		return t.clients[libraryHost].path("log/library.log")
+		return t.clients[libraryHost].Path("log/library.log")
 	case nfsClient, glusterClient: // they must lose nothing without an error
 		return os.DevNull
 	}
-	return t.clients[client].path("log/mount.log")
+	return t.clients[client].Path("log/mount.log")
 }
 
 type librarySettings struct {
@@ -51,8 +51,8 @@ func (t *trial) libraryOn(machine int) *librarySettings {
 	if machine != libraryHost {
 		return nil
 	}
-	u := library.URL{Servers: []string{t.nodes[0].addr, t.nodes[1].addr, t.nodes[2].addr}, Volume: "vol"}
-	return &librarySettings{u.String(), t.clients[machine].path("credential"), t.logOf(libraryClient),
+	u := library.URL{Servers: []string{t.nodes[0].Addr, t.nodes[1].Addr, t.nodes[2].Addr}, Volume: "vol"}
+	return &librarySettings{u.String(), t.clients[machine].Path("credential"), t.logOf(libraryClient),
 		t.plan.has("write-back")}
 }
 

@@ -31,9 +31,9 @@ func (t *trial) buildForMachines() {
 	if !t.plan.hasTraits() {
 		return
 	}
-	t.program, t.buildFlags = t.dir+"/gofs-with-traits", []string{machine.BuildFlag(t.t)}
+	t.program, t.buildFlags = t.Dir+"/gofs-with-traits", []string{machine.BuildFlag(t.T)}
 	if err := gofsd.BuildFrom(*source, t.program, "", t.buildFlags...); err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 }
 
@@ -50,7 +50,7 @@ func (t *trial) setClock(n *node, ahead time.Duration) {
 		ahead += []time.Duration{0, 4, -7, 11, -3}[(n.number+n.number/100*2)%5] * time.Minute
 	}
 	if t.plan.hasTraits() {
-		machine.Set(t.t, n.ns, machine.Traits{Ahead: ahead, OldKernel: t.plan.has("old-kernel")})
+		machine.Set(t.T, n.Namespace, machine.Traits{Ahead: ahead, OldKernel: t.plan.has("old-kernel")})
 	}
 }
 
@@ -74,11 +74,11 @@ func (t *trial) formatDisk(n *node) {
 	if t.plan.causes("scatter") {
 		size = "40G"
 	}
-	disk := fmt.Sprint(n.path("disk"), len(t.disks[n]))
-	t.sh("truncate -s %s %s && %s %[2]s", size, disk, mkfs)
+	disk := fmt.Sprint(n.Path("disk"), len(t.disks[n]))
+	t.Sh("truncate -s %s %s && %s %[2]s", size, disk, mkfs)
 	if t.plan.has("hard-disks") {
-		disk = slowdisk.New(t.t, disk, slowdisk.HardDisk())
-		t.t.Cleanup(t.tearDown) // before the disk goes
+		disk = slowdisk.New(t.T, disk, slowdisk.HardDisk())
+		t.T.Cleanup(t.tearDown) // before the disk goes
 	}
 	t.disks[n] = append(t.disks[n], disk)
 	t.mountDisk(n)
@@ -90,13 +90,13 @@ func (t *trial) mountDisk(n *node) {
 	if t.plan.has("hard-disks") {
 		t.limitDevice(disk, 0)
 	}
-	t.sh("mount %s %s", disk, n.path("bricks"))
+	t.Sh("mount %s %s", disk, n.Path("bricks"))
 }
 
 func (t *trial) unmountDisk(n *node) {
-	if !t.await(func() bool { return unix.Unmount(n.path("bricks"), 0) == nil }) {
+	if !t.await(func() bool { return unix.Unmount(n.Path("bricks"), 0) == nil }) {
 		t.broke(repairable, "", "the disk of server %d cannot be unmounted", n.number-1)
-		t.t.FailNow()
+		t.T.FailNow()
 	}
 }
 
@@ -105,12 +105,12 @@ func (t *trial) unmountDisk(n *node) {
 func (t *trial) shutDownDisk(n *node) {
 	const shutdown, noLogFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN, which ext4 has too
 	if t.plan.has("btrfs") {
-		device, err := exec.Command("findmnt", "-no", "SOURCE", n.path("bricks")).Output()
+		device, err := exec.Command("findmnt", "-no", "SOURCE", n.Path("bricks")).Output()
 		t.need(err)
 		t.limitDevice(strings.TrimSpace(string(device)), 4096)
 		return
 	}
-	t.need(withFile(n.path("bricks"), os.O_RDONLY, func(f *os.File) error {
+	t.need(withFile(n.Path("bricks"), os.O_RDONLY, func(f *os.File) error {
 		return unix.IoctlSetPointerInt(int(f.Fd()), shutdown, noLogFlush)
 	}))
 }
@@ -129,9 +129,9 @@ func (t *trial) limitDevice(device string, size uint64) {
 
 // need ends the trial if the test itself has failed to do something.
 func (t *trial) need(err error) {
-	t.t.Helper()
+	t.T.Helper()
 	if err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 }
 
@@ -139,7 +139,7 @@ func (t *trial) need(err error) {
 func (t *trial) scatter(i int) func() {
 	const blocks = 40000
 	path, done := t.clients[i].mountPoint()+"/scattered", make(chan error, 1)
-	t.sh("fallocate -l %d %s", int64(blocks*scatterStride), path)
+	t.Sh("fallocate -l %d %s", int64(blocks*scatterStride), path)
 	go func() { done <- errors.Join(scatter(path, blocks), os.Remove(path)) }()
 	return func() {
 		if err := <-done; err != nil && t.episode.spares(i) {
@@ -151,7 +151,7 @@ func (t *trial) scatter(i int) func() {
 // ejections returns the lines in which the clients have logged that they go on without a brick.
 func (t *trial) ejections() (lines []string) {
 	for _, c := range t.clients {
-		lines = append(lines, linesWith(c.path("log/mount.log"), "; continuing without it")...)
+		lines = append(lines, linesWith(c.Path("log/mount.log"), "; continuing without it")...)
 	}
 	return lines
 }
@@ -167,10 +167,10 @@ func (t *trial) checkEjections(before int) {
 // checkInvariants looks for assertions that have failed, since gofs recovers from most panics.
 func (t *trial) checkInvariants() {
 	for _, pattern := range []string{"*/out", "*/log/*.log", "*/log/bricks/*.log"} {
-		logs, _ := filepath.Glob(filepath.Join(t.dir, pattern))
+		logs, _ := filepath.Glob(filepath.Join(t.Dir, pattern))
 		for _, log := range logs {
 			for _, line := range linesWith(log, "broken invariant") {
-				t.t.Errorf("%s: %s", log, line)
+				t.T.Errorf("%s: %s", log, line)
 			}
 		}
 	}

@@ -21,8 +21,8 @@ const nfsClient, nfsHost = 3, 1
 const floatingIP = "10.99.0.50"
 
 func (t *trial) exportVolume() {
-	t.nodes[0].do("volume set vol nfs.disable off nfs.ports-insecure on nfs.rpc-auth-allow 10.99.0.%d", 101+nfsHost)
-	t.nodes[0].do("address add %s/24", floatingIP)
+	t.nodes[0].Do("volume set vol nfs.disable off nfs.ports-insecure on nfs.rpc-auth-allow 10.99.0.%d", 101+nfsHost)
+	t.nodes[0].Do("address add %s/24", floatingIP)
 }
 
 // aimAtNFS moves the floating address to the first server that an episode hits, by way of the others' maintenance.
@@ -33,11 +33,11 @@ func (t *trial) aimAtNFS(e episode) {
 	target := t.nodes[e.servers()[0]]
 	others := slices.DeleteFunc(slices.Concat(t.nodes, t.spares), func(n *node) bool { return n == target })
 	for _, n := range others {
-		target.do("peer maintenance %s on force", n.addr)
+		target.Do("peer maintenance %s on force", n.Addr)
 	}
-	target.prints("address list", "served +"+target.addr)
+	target.prints("address list", "served +"+target.Addr)
 	for _, n := range others {
-		target.do("peer maintenance %s off", n.addr)
+		target.Do("peer maintenance %s off", n.Addr)
 	}
 }
 

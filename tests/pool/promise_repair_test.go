@@ -29,7 +29,7 @@ func (t *trial) scrub() {
 	var asked time.Time
 	if !t.await(func() bool {
 		if time.Since(asked) > 20*time.Second {
-			out, _, err := t.nodes[0].try("volume", "bitrot", "vol", "scrub", "ondemand")
+			out, err := t.nodes[0].Try("volume", "bitrot", "vol", "scrub", "ondemand")
 			asked = time.Now()
 			t.note("scrub: %v: %s", err, out)
 		}
@@ -95,12 +95,12 @@ func (t *trial) repair() {
 		return
 	}
 	t.broke(repairable, "", "doctor's commands have not helped: %+v%s", findings, t.healInfo())
-	t.t.FailNow()
+	t.T.FailNow()
 }
 
 // healInfo describes the first few entries that wait to be healed, with their counters on each brick.
 func (t *trial) healInfo() (text string) {
-	out, _, _ := t.nodes[0].try("volume", "heal", "vol", "info")
+	out, _ := t.nodes[0].Try("volume", "heal", "vol", "info")
 	var paths []string
 	for line := range strings.Lines(out) {
 		if path := strings.Fields(line + " -")[0]; path[0] == '/' && len(paths) < 5 && !slices.Contains(paths, path) {
@@ -109,7 +109,7 @@ func (t *trial) healInfo() (text string) {
 	}
 	for _, path := range paths {
 		for _, b := range slices.Concat(t.bricks()...) {
-			text += "\n" + strings.TrimPrefix(b.Dir, t.dir) + path
+			text += "\n" + strings.TrimPrefix(b.Dir, t.Dir) + path
 			for _, name := range brickdiff.XattrNames(b.Dir + path) {
 				if strings.HasPrefix(name, "trusted.afr.") || name == "trusted.ec.version" {
 					text += fmt.Sprintf(" %s=%x", name, brickdiff.Xattr(b.Dir+path, name))
@@ -123,7 +123,7 @@ func (t *trial) healInfo() (text string) {
 // askDoctor returns the findings that are not harmless. A busy volume always has a few changes under way, but doctor
 // does not count those as pending heals.
 func (t *trial) askDoctor() []mgmt.Finding {
-	out, _, err := t.nodes[0].try("--json", "doctor")
+	out, err := t.nodes[0].Try("--json", "doctor")
 	var reply struct{ Result *mgmt.Health }
 	if json.NewDecoder(strings.NewReader(out)).Decode(&reply) != nil || reply.Result == nil {
 		return []mgmt.Finding{{Problem: fmt.Sprint("doctor does not answer: ", err, out)}}
@@ -139,7 +139,7 @@ func (t *trial) askDoctor() []mgmt.Finding {
 // something cannot help.
 func (t *trial) isApplicable(f mgmt.Finding, command string) bool {
 	namesNewDisk := func(text string) bool {
-		return slices.ContainsFunc(t.emptied, func(n *node) bool { return strings.Contains(text, n.path("bricks")) })
+		return slices.ContainsFunc(t.emptied, func(n *node) bool { return strings.Contains(text, n.Path("bricks")) })
 	}
 	if f.Check == "only-copy" { // within the redundancy, no loss has to be accepted
 		return t.destroyed && namesNewDisk(f.Problem) && !strings.Contains(f.Problem, " or ") &&
@@ -159,10 +159,10 @@ func (t *trial) isApplicable(f mgmt.Finding, command string) bool {
 
 // paste runs a command in root's shell on the named server, or else on the first.
 func (t *trial) paste(server, command string) {
-	n := t.nodes[max(0, slices.IndexFunc(t.nodes, func(n *node) bool { return n.addr == server }))]
-	ctx, cancel := context.WithTimeout(t.t.Context(), patience)
+	n := t.nodes[max(0, slices.IndexFunc(t.nodes, func(n *node) bool { return n.Addr == server }))]
+	ctx, cancel := context.WithTimeout(t.T.Context(), patience)
 	defer cancel()
-	out, err := in(ctx, n.ns, "bash", "-c", fmt.Sprintf(`gofs() { %s --gofsd-sock=%s --mode=script "$@"; }; %s`,
-		gofs, n.path("run/gofsd.socket"), command)).CombinedOutput()
+	out, err := gofsd.In(ctx, n.Namespace, "bash", "-c", fmt.Sprintf(`gofs() { %s --gofsd-sock=%s --mode=script "$@"; }; %s`,
+		gofs, n.Path("run/gofsd.socket"), command)).CombinedOutput()
 	t.note("as doctor says, %s: %v: %s", command, err, strings.TrimSpace(string(out)))
 }

@@ -63,16 +63,16 @@ func (t *trial) createBySize() {
 	for _, n := range t.nodes {
 		n.addDevice("bricks", "size", fmt.Sprint(splitDevice, "M"))
 	}
-	t.nodes[0].do("volume create vol size %dM %s", t.plan.sizeOn(len(t.nodes)), volumeKinds[t.plan.kind].words)
-	t.nodes[0].do("volume set vol cluster.rebal-throttle aggressive") // or it yields to the programs for minutes
+	t.nodes[0].Do("volume create vol size %dM %s", t.plan.sizeOn(len(t.nodes)), volumeKinds[t.plan.kind].words)
+	t.nodes[0].Do("volume set vol cluster.rebal-throttle aggressive") // or it yields to the programs for minutes
 	// Doctor would not be content while a move waits out its delay of five minutes.
-	t.nodes[0].do("volume set vol cluster.auto-balance off")
+	t.nodes[0].Do("volume set vol cluster.auto-balance off")
 }
 
 func (t *trial) writeBallast(mount string) {
 	for _, path := range t.plan.ballast() {
 		if err := os.WriteFile(mount+path, content(path, ballastSize), 0o644); err != nil {
-			t.t.Fatal(err)
+			t.T.Fatal(err)
 		}
 	}
 }
@@ -80,10 +80,10 @@ func (t *trial) writeBallast(mount string) {
 // deleteBallast is for a second split. Its smallest sets have about 17 MiB, so a few files of 4 or 9 MiB that hash to
 // one can keep it from shrinking (docs/manual/provisioning.md).
 func (t *trial) deleteBallast() {
-	t.sh("cd %s && rm ballast* && sync -f .", t.clients[0].mountPoint())
+	t.Sh("cd %s && rm ballast* && sync -f .", t.clients[0].mountPoint())
 	if t.lightened = true; t.plan.has("trash") {
 		for _, path := range t.plan.ballast() {
-			t.nodes[0].do("volume trash vol empty %s", path)
+			t.nodes[0].Do("volume trash vol empty %s", path)
 		}
 	}
 }
@@ -91,20 +91,20 @@ func (t *trial) deleteBallast() {
 // split adds a server and returns when the split has begun. That goes on during the other faults.
 func (t *trial) split(int) func() {
 	t.addSpare(fmt.Sprint(splitDevice, "M"))
-	ctx, interrupt := context.WithCancel(t.t.Context())
+	ctx, interrupt := context.WithCancel(t.T.Context())
 	command := t.nodes[0].expand(ctx, t.splitGoal())
 	var out strings.Builder
 	command.Stdout, command.Stderr = &out, &out
 	if err := command.Start(); err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 	begun := t.await(func() bool {
-		return strings.Contains(t.nodes[0].do("events"), fmt.Sprintf("to %s, for which it is split",
+		return strings.Contains(t.nodes[0].Do("events"), fmt.Sprintf("to %s, for which it is split",
 			mgmt.FormatSize(uint64(t.splitGoal())<<20)))
 	})
 	interrupt()
 	if command.Wait(); !begun {
-		t.t.Fatalf("no split has begun: %s", &out)
+		t.T.Fatalf("no split has begun: %s", &out)
 	}
 	t.grown = true
 	return nil
@@ -125,11 +125,11 @@ func (t *trial) finishSplit() {
 		out, err = t.awaitSplit()
 	}
 	t.note("the split has ended after another %v: %v: %s\n%s", time.Since(began).Round(time.Second), err, out,
-		t.nodes[0].do("job history"))
+		t.nodes[0].Do("job history"))
 	if err != nil {
-		t.broke(repairable, "", "the split cannot be completed:\n%s\n%s\n%s", t.nodes[0].do("job list"),
-			t.nodes[0].do("events"), t.nodes[0].do("volume status vol detail"))
-		t.t.FailNow()
+		t.broke(repairable, "", "the split cannot be completed:\n%s\n%s\n%s", t.nodes[0].Do("job list"),
+			t.nodes[0].Do("events"), t.nodes[0].Do("volume status vol detail"))
+		t.T.FailNow()
 	}
 }
 
@@ -138,7 +138,7 @@ func (t *trial) finishSplit() {
 func (t *trial) awaitSplit() ([]byte, error) {
 	for {
 		before := t.sizeOfVolume()
-		ctx, cancel := context.WithTimeout(t.t.Context(), 2*patience)
+		ctx, cancel := context.WithTimeout(t.T.Context(), 2*patience)
 		out, err := t.nodes[0].expand(ctx, t.splitGoal()).CombinedOutput()
 		timedOut := ctx.Err() != nil
 		if cancel(); !timedOut || t.sizeOfVolume() <= before {
@@ -150,7 +150,7 @@ func (t *trial) awaitSplit() ([]byte, error) {
 func (t *trial) sizeOfVolume() uint64 {
 	list, err := call(t.nodes[0], mgmt.VolumeInfo, &mgmt.NameReq{Name: "vol"})
 	if err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 	return list[0].Size
 }

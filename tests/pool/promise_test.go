@@ -213,7 +213,7 @@ type clientMachine struct {
 
 type period struct{ began, ended time.Time }
 
-func (c *clientMachine) mountPoint() string { return c.path("mnt") }
+func (c *clientMachine) mountPoint() string { return c.Path("mnt") }
 
 // patience is how long a trial waits for something that has to happen.
 const patience = 2 * time.Minute
@@ -277,12 +277,12 @@ func (t *trial) startServers() {
 // startServer starts a machine with an empty disk.
 func (t *trial) startServer(number int) *node {
 	n := t.addMachine(number)
-	t.sh("mkdir -p %s", n.path("bricks"))
+	t.Sh("mkdir -p %s", n.Path("bricks"))
 	t.formatDisk(n)
-	n.start()
+	n.Start()
 	if t.plan.has("sd-cards") {
 		n.slowSystemDisk(slowdisk.SDCard())
-		t.t.Cleanup(t.tearDown) // before the disk goes
+		t.T.Cleanup(t.tearDown) // before the disk goes
 	}
 	return n
 }
@@ -295,14 +295,14 @@ func (t *trial) createVolume() {
 		t.createFromBricks()
 	}
 	if t.plan.has("shard") {
-		first.must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
+		first.Must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
 	}
 	if t.plan.has("quota") {
-		first.must("volume", "quota", "vol", "enable")
-		first.must("volume", "quota", "vol", "limit-usage", "/", "100GB")
+		first.Must("volume", "quota", "vol", "enable")
+		first.Must("volume", "quota", "vol", "limit-usage", "/", "100GB")
 	}
 	if t.plan.has("relay") { // these links are too fast for it to pay
-		first.must("volume", "set", "vol", "network.relay-writes", "always")
+		first.Must("volume", "set", "vol", "network.relay-writes", "always")
 	}
 	t.startKeeping()
 	if t.plan.has("auto-repair") {
@@ -312,7 +312,7 @@ func (t *trial) createVolume() {
 		t.exportVolume()
 	}
 	if t.plan.has("gluster") {
-		first.do("volume set vol gluster-clients on auth.allow 10.99.0.%d", 101+glusterHost)
+		first.Do("volume set vol gluster-clients on auth.allow 10.99.0.%d", 101+glusterHost)
 	}
 	if t.plan.has("secondary") {
 		t.createSecondary()
@@ -324,15 +324,15 @@ func (t *trial) createFromBricks() {
 	for range t.plan.sets {
 		words = append(words, t.newSet()...)
 	}
-	t.nodes[0].must(append(words, "force")...)
-	t.nodes[0].must("volume", "start", "vol")
+	t.nodes[0].Must(append(words, "force")...)
+	t.nodes[0].Must("volume", "start", "vol")
 }
 
 // addSpare adds a server with a device of that size, which no fault hits.
 func (t *trial) addSpare(size string) {
 	n := t.startServer(5 + len(t.spares))
 	t.spares = append(t.spares, n)
-	t.nodes[0].must("peer", "probe", n.addr)
+	t.nodes[0].Must("peer", "probe", n.Addr)
 	n.addDevice("bricks", "size", size)
 }
 
@@ -341,21 +341,21 @@ func (t *trial) addSpare(size string) {
 func (t *trial) startAutoRepair() {
 	t.addSpare("10G")
 	t.addSpare("10G")
-	t.nodes[0].do("volume set vol cluster.auto-repair on")
-	t.nodes[0].do("volume set vol cluster.auto-repair-disk-delay 1 cluster.auto-repair-node-delay 1")
+	t.nodes[0].Do("volume set vol cluster.auto-repair on")
+	t.nodes[0].Do("volume set vol cluster.auto-repair-disk-delay 1 cluster.auto-repair-node-delay 1")
 }
 
 // createSecondary starts geo-replication to a pool of one server.
 func (t *trial) createSecondary() {
 	far := t.addMachine(4)
 	far.ownDisk("1G")
-	far.start()
+	far.Start()
 	t.secondary = &site{node: far, nodes: []*node{far}, volume: "copy"}
-	t.secondary.insist("volume create copy %s:%s force", far.addr, far.path("bricks/copy"))
+	t.secondary.insist("volume create copy %s:%s force", far.Addr, far.Path("bricks/copy"))
 	t.secondary.insist("volume start copy")
 	invitation := strings.Fields(t.secondary.geo("invite"))
 	home := &site{node: t.nodes[0], volume: "vol"}
-	home.geo(far.addr + "::copy create token " + invitation[slices.Index(invitation, "token")+1])
+	home.geo(far.Addr + "::copy create token " + invitation[slices.Index(invitation, "token")+1])
 	home.geo("config sync-interval 20")
 	home.geo("start")
 }
@@ -365,11 +365,11 @@ func (t *trial) startClients() {
 	for i := range hitsClient.count() {
 		c := &clientMachine{node: t.addMachine(101 + i)}
 		t.clients = append(t.clients, c)
-		t.sh("mkdir -p %s %s", c.mountPoint(), c.path("log"))
+		t.Sh("mkdir -p %s %s", c.mountPoint(), c.Path("log"))
 		if t.plan.has("slow-link") {
-			t.sh("tc -n %s qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", c.ns)
+			t.Sh("tc -n %s qdisc add dev eth0 root tbf rate 20mbit burst 64kb latency 200ms", c.Namespace)
 		}
-		line := strings.Fields(t.nodes[0].must("client", "invite", fmt.Sprint("client", i)))
+		line := strings.Fields(t.nodes[0].Must("client", "invite", fmt.Sprint("client", i)))
 		t.mountOn(c, "vol", ","+line[slices.Index(line, "-o")+1])
 	}
 	t.createFiles(t.clients[0].mountPoint())
@@ -382,8 +382,8 @@ func (t *trial) startClients() {
 // endAutoRepair keeps the bricks where they are, since the checks stop servers.
 func (t *trial) endAutoRepair() {
 	if t.plan.has("auto-repair") {
-		t.nodes[0].do("volume set vol cluster.auto-repair off")
-		t.note("the pool's events:\n%s", t.nodes[0].do("events"))
+		t.nodes[0].Do("volume set vol cluster.auto-repair off")
+		t.note("the pool's events:\n%s", t.nodes[0].Do("events"))
 	}
 }
 
@@ -396,7 +396,7 @@ func (t *trial) relays() bool {
 func (t *trial) expectRelaying() {
 	fetches := func(n *node) bool { return n.fetched() > 0 } // the images' sets may leave out a server
 	if t.relays() && !t.await(func() bool { return slices.ContainsFunc(t.nodes, fetches) }) {
-		t.t.Fatal("no write is relayed")
+		t.T.Fatal("no write is relayed")
 	}
 }
 
@@ -419,10 +419,10 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 		options += ",sync-page=yes"
 	}
 	t.eventually(patience, func() string {
-		out, err := in(t.t.Context(), c.ns, c.program, "mount", "-o", fmt.Sprintf(
-			"log-file=%s,credential=%s,run-dir=%s,write-back=%s%s", c.path("log/mount.log"), c.path("credential"),
-			c.path("run"), mode, options),
-			fmt.Sprintf("%s,%s,%s:/%s", t.nodes[0].addr, t.nodes[1].addr, t.nodes[2].addr, source),
+		out, err := gofsd.In(t.T.Context(), c.Namespace, c.Program, "mount", "-o", fmt.Sprintf(
+			"log-file=%s,credential=%s,run-dir=%s,write-back=%s%s", c.Path("log/mount.log"), c.Path("credential"),
+			c.Path("run"), mode, options),
+			fmt.Sprintf("%s,%s,%s:/%s", t.nodes[0].Addr, t.nodes[1].Addr, t.nodes[2].Addr, source),
 			c.mountPoint()).CombinedOutput()
 		if err != nil {
 			return fmt.Sprintf("mount %s: %v\n%s", source, err, out)
@@ -433,7 +433,7 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 
 // createFiles creates and syncs what the programs expect to find.
 func (t *trial) createFiles(mount string) {
-	t.sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive kept && truncate -s %d image{0,1,4}", mount,
+	t.Sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive kept && truncate -s %d image{0,1,4}", mount,
 		imageBlocks*imageStride)
 	files := map[string][]byte{"/log": nil}
 	for _, c := range counters() {
@@ -447,12 +447,12 @@ func (t *trial) createFiles(mount string) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if err := os.WriteFile(mount+name, files[name], 0o644); err != nil {
-			t.t.Fatal(err)
+			t.T.Fatal(err)
 		}
 	}
 	t.writeBallast(mount)
 	t.createEverydayFiles(mount)
-	t.sh("find %s -exec sync {} +", mount)
+	t.Sh("find %s -exec sync {} +", mount)
 }
 
 func (t *trial) startPrograms(i int) {
@@ -460,26 +460,26 @@ func (t *trial) startPrograms(i int) {
 	if i == glusterHost && t.plan.has("gluster") {
 		t.mountGluster()
 	}
-	log, _ := os.ReadFile(c.path("log/mount.log"))
-	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.dir,
+	log, _ := os.ReadFile(c.Path("log/mount.log"))
+	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.Dir,
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
 		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection(),
 		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone"), Idle: t.plan.has("idle-writers")})
 	self, err := os.Executable()
 	if err == nil {
-		c.programs = in(t.t.Context(), c.ns, self)
+		c.programs = gofsd.In(t.T.Context(), c.Namespace, self)
 		c.programs.Env = append(os.Environ(), programsVariable+"="+string(settings))
-		err = gofsd.Start(c.programs, c.path("log/programs.log"))
+		err = gofsd.Start(c.programs, c.Path("log/programs.log"))
 	}
 	if err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 }
 
 // switchOff cuts a client's power.
 func (t *trial) switchOff(c *clientMachine) {
 	t.powerOff(c.node)
-	t.sh("umount -lc %s %s; true", c.mountPoint(), c.path("gluster"))
+	t.Sh("umount -lc %s %s; true", c.mountPoint(), c.Path("gluster"))
 	if c.programs != nil {
 		c.programs.Wait()
 		c.programs = nil
@@ -506,7 +506,7 @@ func (t *trial) cause(e episode) {
 		if e.exceeds(dropsUnsynced) {
 			t.forgot = append(t.forgot, forgetting{time.Now(), -1})
 		}
-		t.sh("touch %s/trouble", t.dir)
+		t.Sh("touch %s/trouble", t.Dir)
 		time.Sleep(gap)
 		finish := func() { time.Sleep(time.Until(until)); end(); t.note("%v has ended", f) }
 		if f == e.endless {
@@ -543,12 +543,12 @@ func (t *trial) resume() {
 		}
 	}
 	t.awaitProgress(func(int) bool { return true })
-	t.sh("rm %s/trouble", t.dir)
+	t.Sh("rm %s/trouble", t.Dir)
 	time.Sleep(5 * time.Second) // until the counters' owners have them to themselves again
 }
 
 func (t *trial) stopPrograms() {
-	t.sh("touch %s/stop", t.dir)
+	t.Sh("touch %s/stop", t.Dir)
 	for i, c := range t.clients {
 		hung := time.AfterFunc(patience, func() { t.signalAll(c.node, "KILL") })
 		err := c.programs.Wait()
@@ -560,8 +560,8 @@ func (t *trial) stopPrograms() {
 		}
 		if !hung.Stop() || err != nil {
 			t.broke(contained, "", "client %d cannot finish and unmount: %v\n%s", i, err,
-				tail(c.path("log/programs.log")))
-			t.t.FailNow()
+				tail(c.Path("log/programs.log")))
+			t.T.FailNow()
 		}
 	}
 }
@@ -573,15 +573,15 @@ func (t *trial) tearDown() {
 	}
 	t.tornDown = true
 	t.checkInvariants()
-	if t.t.Failed() {
+	if t.T.Failed() {
 		var text strings.Builder
 		for _, e := range t.history() {
 			fmt.Fprintln(&text, e)
 		}
-		os.WriteFile(t.artifacts+"/history", []byte(text.String()), 0o644)
-		t.t.Logf("the logs and the whole history are in %s", t.artifacts)
+		os.WriteFile(t.Artifacts+"/history", []byte(text.String()), 0o644)
+		t.T.Logf("the logs and the whole history are in %s", t.Artifacts)
 		for i, c := range t.clients {
-			t.t.Logf("warnings and errors of client %d:\n%s", i, complaintsIn(c.path("log/mount.log")))
+			t.T.Logf("warnings and errors of client %d:\n%s", i, complaintsIn(c.Path("log/mount.log")))
 		}
 	}
 	for _, c := range t.clients {
@@ -592,7 +592,7 @@ func (t *trial) tearDown() {
 	}
 	for _, n := range slices.Concat(t.nodes, t.spares) {
 		t.signalAll(n, "KILL")
-		t.sh("fsfreeze -u %s; umount -l %[1]s; true", n.path("bricks"))
+		t.Sh("fsfreeze -u %s; umount -l %[1]s; true", n.Path("bricks"))
 	}
 }
 
@@ -617,11 +617,11 @@ func (t *trial) await(happened func() bool) bool {
 
 // note enters what the nemesis or the administrator has done into the history.
 func (t *trial) note(format string, a ...any) {
-	t.t.Helper()
+	t.T.Helper()
 	e := event{Ended: time.Now(), Client: -1, Step: fmt.Sprintf(format, a...)}
-	t.t.Log(e)
+	t.T.Log(e)
 	line, _ := json.Marshal(e)
-	t.need(withFile(t.dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
+	t.need(withFile(t.Dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
 		_, err := f.Write(append(line, '\n'))
 		return err
 	}))
@@ -629,7 +629,7 @@ func (t *trial) note(format string, a ...any) {
 
 // history returns the events so far, in the order in which they ended.
 func (t *trial) history() (events []event) {
-	text, _ := os.ReadFile(t.dir + "/history")
+	text, _ := os.ReadFile(t.Dir + "/history")
 	for line := range bytes.Lines(text) {
 		var e event
 		if json.Unmarshal(line, &e) == nil { // the last line may be incomplete

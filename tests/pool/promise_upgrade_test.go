@@ -33,15 +33,15 @@ type poolRestart struct {
 func (t *trial) prepareUpgrades() {
 	if t.plan.causes("upgrade") || t.plan.causes("upgrade-mount") {
 		t.releases = releases{installed: t.program, other: t.release("next", 0, 1)}
-		t.program = t.dir + "/gofs"
-		t.sh("cp %s %s", t.releases.installed, t.program)
+		t.program = t.Dir + "/gofs"
+		t.Sh("cp %s %s", t.releases.installed, t.program)
 	}
 }
 
 func (t *trial) installOtherRelease() {
 	if r := &t.releases; !r.changed {
 		r.installed, r.other, r.changed = r.other, r.installed, true
-		t.sh("cp %s %s.new && mv %[2]s.new %[2]s", r.installed, t.program)
+		t.Sh("cp %s %s.new && mv %[2]s.new %[2]s", r.installed, t.program)
 	}
 }
 
@@ -49,7 +49,7 @@ func (t *trial) installOtherRelease() {
 func (t *trial) upgradeMount(i int) func() {
 	c := t.clients[i]
 	t.installOtherRelease()
-	out, err := in(t.t.Context(), c.ns, t.program, "--gofsd-sock="+gofsd.Socket(c.path("")), "client", "upgrade",
+	out, err := gofsd.In(t.T.Context(), c.Namespace, t.program, "--gofsd-sock="+c.Socket(), "client", "upgrade",
 		c.mountPoint()).CombinedOutput()
 	if t.note("client upgrade: %v: %s", err, out); err != nil && t.episode.spares(i) {
 		t.broke(contained, "", "client %d cannot be upgraded", i)
@@ -67,11 +67,11 @@ func (t *trial) upgrade(int) func() {
 func (t *trial) beginRestart() *poolRestart {
 	n, r := t.healthy(), &poolRestart{}
 	var ctx context.Context
-	ctx, r.interrupt = context.WithCancel(t.t.Context())
-	r.cmd = in(ctx, n.ns, t.program, "--gofsd-sock="+gofsd.Socket(n.path("")), "--mode=script", "pool", "restart")
+	ctx, r.interrupt = context.WithCancel(t.T.Context())
+	r.cmd = gofsd.In(ctx, n.Namespace, t.program, "--gofsd-sock="+n.Socket(), "--mode=script", "pool", "restart")
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.out
 	if err := r.cmd.Start(); err != nil {
-		t.t.Fatal(err)
+		t.T.Fatal(err)
 	}
 	return r
 }
@@ -102,17 +102,17 @@ func (t *trial) finishUpgrade() {
 	}
 	if err != nil {
 		t.broke(repairable, "", "the upgrade cannot be completed: %+v%s", t.askDoctor(), t.healInfo())
-		t.t.FailNow()
+		t.T.FailNow()
 	}
 	t.repair()
 	for _, n := range t.nodes {
-		for _, pid := range append(n.brickPids(), n.daemon.Process.Pid) {
+		for _, pid := range append(n.Children(), n.DaemonPID()) {
 			// pool restart leaves the gateway alone (docs/manual/maintenance.md).
 			if t.plan.has("gluster") && pid == n.gatewayPid() {
 				continue
 			}
 			if exec.Command("cmp", "-s", fmt.Sprintf("/proc/%d/exe", pid), t.program).Run() != nil {
-				t.t.Errorf("process %d of server %d does not run the installed release", pid, n.number-1)
+				t.T.Errorf("process %d of server %d does not run the installed release", pid, n.number-1)
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func (t *trial) finishUpgrade() {
 func (t *trial) endMaintenance() {
 	for _, n := range slices.Concat(t.nodes, t.spares) {
 		t.eventually(patience, func() string {
-			if _, err := call(n, mgmt.PeerMaintenance, &mgmt.MaintenanceReq{Name: n.addr, What: "off"}); err != nil {
+			if _, err := call(n, mgmt.PeerMaintenance, &mgmt.MaintenanceReq{Name: n.Addr, What: "off"}); err != nil {
 				return err.Error()
 			}
 			return ""

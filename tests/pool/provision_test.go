@@ -26,7 +26,7 @@ import (
 func call[Q, R any](n *node, m mgmt.Method[Q, R], q *Q) (r R, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	c, err := mgmt.Dial(ctx, n.path("run/gofsd.socket"))
+	c, err := mgmt.Dial(ctx, n.Path("run/gofsd.socket"))
 	if err != nil {
 		return r, err
 	}
@@ -36,10 +36,10 @@ func call[Q, R any](n *node, m mgmt.Method[Q, R], q *Q) (r R, err error) {
 
 // addDevice adds a directory of the node, and returns the device's name.
 func (n *node) addDevice(name string, more ...string) string {
-	n.p.t.Helper()
-	n.p.sh("mkdir -p %s", n.path(name))
-	n.must(append([]string{"device", "add", n.addr + ":" + n.path(name), "force"}, more...)...)
-	return n.addr + ":" + n.path(name)
+	n.p.T.Helper()
+	n.p.Sh("mkdir -p %s", n.Path(name))
+	n.Must(append([]string{"device", "add", n.Addr + ":" + n.Path(name), "force"}, more...)...)
+	return n.Addr + ":" + n.Path(name)
 }
 
 // withDevices makes a pool of three nodes, each with a device of that size.
@@ -52,45 +52,37 @@ func withDevices(t *testing.T, size string) *pool {
 	return p
 }
 
-// refuses gives a command that must fail, and say so.
-func (n *node) refuses(says, command string) {
-	n.p.t.Helper()
-	if out, _, err := n.try(strings.Fields(command)...); err == nil || !strings.Contains(out, says) {
-		n.p.t.Fatalf("gofs %s: %v: %q, want a failure with %q", command, err, out, says)
-	}
-}
-
-func (p *pool) unmount() { p.t.Helper(); p.sh("umount %s", p.mnt) }
+func (p *pool) unmount() { p.T.Helper(); p.Sh("umount %s", p.mnt) }
 
 // df returns the size of the mounted volume, and what is used, in bytes.
 func (p *pool) df() (size, used uint64) {
-	p.t.Helper()
+	p.T.Helper()
 	var st syscall.Statfs_t
 	if err := syscall.Statfs(p.mnt, &st); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return st.Blocks * uint64(st.Frsize), (st.Blocks - st.Bfree) * uint64(st.Frsize)
 }
 
 // fill writes files of 1 MiB until the volume says EDQUOT, and checks that between least and most fitted.
 func (p *pool) fill(prefix string, least, most int) {
-	p.t.Helper()
+	p.T.Helper()
 	for n := 0; n <= most; n++ {
 		err := os.WriteFile(fmt.Sprintf("%s/%s%d", p.mnt, prefix, n), []byte(strings.Repeat("x", 1<<20)), 0o644)
 		if errors.Is(err, syscall.EDQUOT) && n >= least {
 			return
 		} else if err != nil {
-			p.t.Fatalf("after %d MiB, of %d at least: %v", n, least, err)
+			p.T.Fatalf("after %d MiB, of %d at least: %v", n, least, err)
 		}
 	}
-	p.t.Fatalf("more than %d MiB were taken", most)
+	p.T.Fatalf("more than %d MiB were taken", most)
 }
 
 // healed waits until all bricks of a volume serve, and have nothing to heal.
 func (p *pool) healed(vol string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(time.Minute, func() string {
-		out, _, err := p.nodes[0].try("volume", "heal", vol, "info")
+		out, err := p.nodes[0].Try("volume", "heal", vol, "info")
 		if err != nil || strings.Count(out, "Number of entries: 0") != strings.Count(out, "Brick ") {
 			return fmt.Sprint(err, out)
 		}
@@ -118,7 +110,7 @@ func (p *pool) drift() string {
 			return fmt.Sprintf("more is promised than there is: %+v", d)
 		}
 	}
-	found, _ := filepath.Glob(p.dir + "/*/d[0-9]/[^.]*")
+	found, _ := filepath.Glob(p.Dir + "/*/d[0-9]/[^.]*")
 	slices.Sort(found)
 	if slices.Sort(want); !slices.Equal(found, want) || needed != promised {
 		return fmt.Sprintf("volumes have %d bytes in\n%v\ndevices have %d in\n%v", needed, want, promised, found)
@@ -131,33 +123,33 @@ func TestSizeIsALimit(t *testing.T) {
 		t.Run(copies, func(t *testing.T) {
 			p := withDevices(t, "16M")
 			n := p.nodes[0]
-			n.must(strings.Fields("volume create v size 8M gid 2000 " + copies)...)
+			n.Must(strings.Fields("volume create v size 8M gid 2000 " + copies)...)
 			p.mount("v")
-			p.sh(`[ "$(stat -c %%g:%%a %s)" = 2000:2775 ] && mkdir %[1]s/d`, p.mnt)
+			p.Sh(`[ "$(stat -c %%g:%%a %s)" = 2000:2775 ] && mkdir %[1]s/d`, p.mnt)
 			if size, _ := p.df(); size != 8<<20 {
 				t.Fatalf("df says %d", size)
 			}
 			p.fill("d/a", 7, 7)
-			p.sh("dd if=/dev/urandom of=%s/d/a0 bs=1M count=1 conv=notrunc,fsync", p.mnt)
+			p.Sh("dd if=/dev/urandom of=%s/d/a0 bs=1M count=1 conv=notrunc,fsync", p.mnt)
 
-			n.must("volume", "expand", "v", "by", "8M")
+			n.Must("volume", "expand", "v", "by", "8M")
 			p.fill("d/b", 7, 8)
-			n.refuses("No space", "volume expand v size 48M")
-			n.refuses("cannot shrink", "volume expand v size 4M")
+			n.Refuses("No space", "volume expand v size 48M")
+			n.Refuses("cannot shrink", "volume expand v size 4M")
 			for _, n := range p.nodes {
 				n.addDevice("d2", "size", "64M")
 			}
-			n.must("volume", "expand", "v", "size", "48M")
+			n.Must("volume", "expand", "v", "size", "48M")
 			if size, _ := p.df(); size != 48<<20 {
 				t.Fatalf("with a second set df says %d", size)
 			}
 			p.fill("d/c", 30, 32)
 
-			n.must("device", "drain", n.addr+":"+n.path("d1")) // healing fills a brick to its limit
+			n.Must("device", "drain", n.Addr+":"+n.Path("d1")) // healing fills a brick to its limit
 			p.healed("v")
 			p.eventually(time.Minute, p.drift)
-			n.must("device", "remove", n.addr+":"+n.path("d1"))
-			p.sh("rm -r %s/d", p.mnt)
+			n.Must("device", "remove", n.Addr+":"+n.Path("d1"))
+			p.Sh("rm -r %s/d", p.mnt)
 			p.eventually(time.Minute, func() string {
 				if _, used := p.df(); used > 0 {
 					return fmt.Sprintf("an empty volume uses %d bytes", used)
@@ -171,10 +163,10 @@ func TestSizeIsALimit(t *testing.T) {
 func TestProvisionRefusals(t *testing.T) {
 	p := withDevices(t, "10G")
 	n := p.nodes[0]
-	device := n.addr + ":" + n.path("d1")
-	n.must("peer", "label", n.addr, "zone", "a", "tag", "tier=gold")
-	n.must("volume", "create", "v", "size", "6G")
-	p.sh("touch %s", n.path("bricks/file"))
+	device := n.Addr + ":" + n.Path("d1")
+	n.Must("peer", "label", n.Addr, "zone", "a", "tag", "tier=gold")
+	n.Must("volume", "create", "v", "size", "6G")
+	p.Sh("touch %s", n.Path("bricks/file"))
 	for _, c := range [][2]string{
 		{"free space for 4GiB", "volume create w size 5G"},
 		{"needs 3 zones, the pool has 2", "volume create w size 1G strict-zones"},
@@ -189,13 +181,13 @@ func TestProvisionRefusals(t *testing.T) {
 		{"No space", "volume clone v w"},
 		{"which is managed by the pool", "volume create w " + device + "/mine force"},
 		{"already", "device add " + device},
-		{"has data (file)", "device add " + n.addr + ":" + n.path("bricks")},
-		{"neither a directory nor a disk", "device add " + n.addr + ":" + n.path("bricks/file")},
+		{"has data (file)", "device add " + n.Addr + ":" + n.Path("bricks")},
+		{"neither a directory nor a disk", "device add " + n.Addr + ":" + n.Path("bricks/file")},
 		{"holds 1 brick", "device remove " + device + " force"},
 		{"No space", "device drain " + device},
 		{"the pool has 2", "volume create w size 1G"}, // the drain has disabled one
 	} {
-		n.refuses(c[0], c[1])
+		n.Refuses(c[0], c[1])
 	}
 	p.mount("v")
 	writer, err := os.Create(p.mnt + "/f")
@@ -241,10 +233,10 @@ func TestRequestsAtOnce(t *testing.T) {
 func TestCloneWhileWritten(t *testing.T) {
 	p := withDevices(t, "10G")
 	n := p.nodes[0]
-	n.must("volume", "create", "v", "size", "1G")
+	n.Must("volume", "create", "v", "size", "1G")
 	p.mount("v")
 	const list = "(find t -printf '%p %y %m %U %n %T@ %l\n' | sort; cat t/d/* t/holes | cksum; getfattr -d t/d/1)"
-	p.sh("cd %s && mkdir -p t/d && for i in $(seq 50); do seq $i 999 >t/d/$i; done && ln t/d/1 t/hard && "+
+	p.Sh("cd %s && mkdir -p t/d && for i in $(seq 50); do seq $i 999 >t/d/$i; done && ln t/d/1 t/hard && "+
 		"ln -s d t/soft && mkfifo t/fifo && truncate -s 9M t/holes && echo x >>t/holes && chown 7 t/d/2 && "+
 		"chmod 4755 t/d/2 && setfattr -n user.k -v v t/d/1 && %s >../before && touch a b", p.mnt, list)
 	writer := exec.Command("bash", "-ec", "until [ -e ../enough ]; do echo >>a; sync a; echo >>b; sync b; done")
@@ -252,18 +244,18 @@ func TestCloneWhileWritten(t *testing.T) {
 	if err := writer.Start(); err != nil {
 		t.Fatal(err)
 	}
-	out, _, err := n.try("volume", "clone", "v", "snapshot", "unstarted")
-	p.sh("touch %s/enough", p.dir)
+	out, err := n.Try("volume", "clone", "v", "snapshot", "unstarted")
+	p.Sh("touch %s/enough", p.Dir)
 	if err := errors.Join(err, writer.Wait()); err != nil {
 		t.Fatal(err, out)
 	}
-	p.sh("rm -r %s/t", p.mnt)
+	p.Sh("rm -r %s/t", p.mnt)
 	p.unmount()
 	for range 2 {
-		n.must("volume", "clone", "snapshot", "copy", "size", "2G")
+		n.Must("volume", "clone", "snapshot", "copy", "size", "2G")
 	}
 	p.mount("copy")
-	p.sh("cd %s && %s | diff - ../before && d=$(( $(wc -l <a) - $(wc -l <b) )) && [ $d = 0 -o $d = 1 ]", p.mnt, list)
+	p.Sh("cd %s && %s | diff - ../before && d=$(( $(wc -l <a) - $(wc -l <b) )) && [ $d = 0 -o $d = 1 ]", p.mnt, list)
 	if size, used := p.df(); size != 2<<30 || used == 0 {
 		t.Fatalf("df says %d of %d", used, size)
 	}
@@ -276,10 +268,10 @@ func TestCloneOfEmptiedBrick(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.addDevice("d1", "size", "32M")
-	n.must("volume", "create", "v", "size", "1M", "none")
-	n.must("volume", "stop", "v")
-	p.sh("b=$(echo %s/v-*) && rm -r $b && mkdir $b", n.path("d1"))
-	n.refuses("not a brick of volume v", "volume clone v w")
+	n.Must("volume", "create", "v", "size", "1M", "none")
+	n.Must("volume", "stop", "v")
+	p.Sh("b=$(echo %s/v-*) && rm -r $b && mkdir $b", n.Path("d1"))
+	n.Refuses("not a brick of volume v", "volume clone v w")
 	p.eventually(time.Minute, p.drift)
 }
 
@@ -294,7 +286,7 @@ func TestForgottenFreeze(t *testing.T) {
 	p.mount("v")
 	tell := func(i int, freeze bool) error {
 		spec := &brickproc.Spec{Volume: "v", Host: v.Bricks[i].Host, Path: v.Bricks[i].Path}
-		c, err := mgmt.Dial(t.Context(), brickproc.Socket(p.nodes[i].path("run"), spec))
+		c, err := mgmt.Dial(t.Context(), brickproc.Socket(p.nodes[i].Path("run"), spec))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -309,7 +301,7 @@ func TestForgottenFreeze(t *testing.T) {
 	if err := cmp.Or(tell(0, true), tell(1, true), tell(2, true)); err != nil {
 		t.Fatal(err)
 	}
-	p.sh("echo x | dd of=%s/f conv=fsync", p.mnt)
+	p.Sh("echo x | dd of=%s/f conv=fsync", p.mnt)
 	if tell(0, false) == nil {
 		t.Error("a file was written while the bricks were frozen")
 	}
@@ -321,30 +313,30 @@ func TestLostNodeIsReplaced(t *testing.T) {
 	t.Parallel()
 	p := withDevices(t, "10G")
 	n, lost := p.nodes[0], p.nodes[1]
-	n.must("volume", "create", "v", "size", "1G", "replica", "2")
+	n.Must("volume", "create", "v", "size", "1G", "replica", "2")
 	p.mount("v")
-	p.sh("echo x | dd of=%s/f conv=fsync", p.mnt)
-	lost.end()
-	device := lost.addr + ":" + lost.path("d1")
-	n.must("device", "drain", device)
+	p.Sh("echo x | dd of=%s/f conv=fsync", p.mnt)
+	lost.End()
+	device := lost.Addr + ":" + lost.Path("d1")
+	n.Must("device", "drain", device)
 	p.healed("v")
-	p.sh("grep x %s/v-*/f", p.nodes[2].path("d1"))
-	n.must("device", "remove", device, "force")
-	n.must("peer", "detach", lost.addr, "force")
+	p.Sh("grep x %s/v-*/f", p.nodes[2].Path("d1"))
+	n.Must("device", "remove", device, "force")
+	n.Must("peer", "detach", lost.Addr, "force")
 }
 
 // loopDisk returns a raw disk of the node.
 func (n *node) loopDisk(size string) string {
-	n.p.t.Helper()
-	n.p.sh("truncate -s %s %s", size, n.path("image"))
-	out, err := exec.Command("losetup", "--find", "--show", n.path("image")).CombinedOutput()
+	n.p.T.Helper()
+	n.p.Sh("truncate -s %s %s", size, n.Path("image"))
+	out, err := exec.Command("losetup", "--find", "--show", n.Path("image")).CombinedOutput()
 	if err != nil {
-		n.p.t.Fatal(err, string(out))
+		n.p.T.Fatal(err, string(out))
 	}
 	disk := strings.TrimSpace(string(out))
-	n.p.t.Cleanup(func() {
-		n.end()
-		n.p.sh("umount -l %s; losetup -d %[1]s", disk)
+	n.p.T.Cleanup(func() {
+		n.End()
+		n.p.Sh("umount -l %s; losetup -d %[1]s", disk)
 	})
 	return disk
 }
@@ -353,34 +345,34 @@ func TestRawDisk(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	disk := n.loopDisk("1G")
-	device := n.addr + ":" + disk
-	p.sh("mkfs.xfs -q %s && mount %[1]s %s", disk, n.path("bricks"))
-	n.refuses("mounted elsewhere", "device add "+device+" wipe")
-	p.sh("umount %s", disk)
-	n.refuses("has data (xfs)", "device add "+device+" force")
-	n.must("device", "add", device, "wipe")
-	n.must("volume", "create", "v", "size", "400M", "none")
-	p.mountFrom(n.addr + ":/v")
-	p.sh("seq 100000 >%s/f", p.mnt)
+	device := n.Addr + ":" + disk
+	p.Sh("mkfs.xfs -q %s && mount %[1]s %s", disk, n.Path("bricks"))
+	n.Refuses("mounted elsewhere", "device add "+device+" wipe")
+	p.Sh("umount %s", disk)
+	n.Refuses("has data (xfs)", "device add "+device+" force")
+	n.Must("device", "add", device, "wipe")
+	n.Must("volume", "create", "v", "size", "400M", "none")
+	p.mountFrom(n.Addr + ":/v")
+	p.Sh("seq 100000 >%s/f", p.mnt)
 	p.unmount()
-	n.must("volume", "clone", "v", "w", "unstarted")
-	p.sh("xfs_io -r -c 'fiemap -v' %s/*/w-*/f | grep 0x200", n.path("work-devices")) // its blocks are shared
-	n.refuses("No space", "volume expand w size 1G")
+	n.Must("volume", "clone", "v", "w", "unstarted")
+	p.Sh("xfs_io -r -c 'fiemap -v' %s/*/w-*/f | grep 0x200", n.Path("work-devices")) // its blocks are shared
+	n.Refuses("No space", "volume expand w size 1G")
 
-	n.must("volume", "stop", "v")
-	n.end()
-	p.sh("umount %s && truncate -s 2G %s && losetup -c %[1]s", disk, n.path("image")) // a reboot with a larger disk
-	n.start()
+	n.Must("volume", "stop", "v")
+	n.End()
+	p.Sh("umount %s && truncate -s 2G %s && losetup -c %[1]s", disk, n.Path("image")) // a reboot with a larger disk
+	n.Start()
 	p.eventually(time.Minute, func() string {
 		exec.Command("xfs_growfs", disk).Run()
-		if out, _, err := n.try("volume", "expand", "w", "size", "1G"); err != nil {
+		if out, err := n.Try("volume", "expand", "w", "size", "1G"); err != nil {
 			return out
 		}
 		return ""
 	})
-	n.must("volume", "delete", "v")
-	n.must("volume", "delete", "w")
-	marks, _ := filepath.Glob(n.path("work-devices/*/.gofs-device"))
+	n.Must("volume", "delete", "v")
+	n.Must("volume", "delete", "w")
+	marks, _ := filepath.Glob(n.Path("work-devices/*/.gofs-device"))
 	survey, err := os.Open(marks[0]) // as the daemon's own surveys have it open now and then
 	if err != nil {
 		t.Fatal(err)
@@ -391,9 +383,9 @@ func TestRawDisk(t *testing.T) {
 		gofsd.Eventually(patience, func() error { return exec.Command("test", "!", "-e", marks[0]).Run() })
 		survey.Close()
 	}()
-	n.must("device", "remove", device)
+	n.Must("device", "remove", device)
 	<-removed
-	p.sh("! findmnt %s", disk)
+	p.Sh("! findmnt %s", disk)
 }
 
 // A device that cannot be mounted is added again under another name. Its empty mount point must not pass for the disk.
@@ -401,12 +393,12 @@ func TestAbsentDiskAddedAgain(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	disk := n.loopDisk("1G")
-	n.must("device", "add", n.addr+":"+disk)
-	n.end()
-	p.sh("umount %s && mount -o ro %[1]s %s && ln -s %[1]s %[3]s", disk, n.path("bricks"), n.path("alias"))
-	n.start()
-	n.refuses("already", "device add "+n.addr+":"+n.path("alias"))
-	n.refuses("No space", "volume create v size 1M none")
+	n.Must("device", "add", n.Addr+":"+disk)
+	n.End()
+	p.Sh("umount %s && mount -o ro %[1]s %s && ln -s %[1]s %[3]s", disk, n.Path("bricks"), n.Path("alias"))
+	n.Start()
+	n.Refuses("already", "device add "+n.Addr+":"+n.Path("alias"))
+	n.Refuses("No space", "volume create v size 1M none")
 }
 
 // TestExpandWhileSetLeaves: space that a leaving set got would go with it.
@@ -414,19 +406,19 @@ func TestExpandWhileSetLeaves(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.addDevice("d1", "size", "32M")
-	n.must("volume", "create", "v", "size", "16M", "none")
-	n.must("volume", "create", "filler", "size", "16M", "none")
+	n.Must("volume", "create", "v", "size", "16M", "none")
+	n.Must("volume", "create", "filler", "size", "16M", "none")
 	n.addDevice("d2", "size", "32M")
 	v, err := call(n, mgmt.VolumeExpand, &mgmt.ExpandReq{Name: "v", By: 16 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.must("volume", "stop", "filler")
-	n.must("volume", "delete", "filler")
+	n.Must("volume", "stop", "filler")
+	n.Must("volume", "delete", "filler")
 	p.eventually(time.Minute, p.drift)
 	first := v.Bricks[0].Host + ":" + v.Bricks[0].Path
-	n.must("volume", "remove-brick", "v", first, "start")
-	n.must("volume", "expand", "v", "by", "8M")
+	n.Must("volume", "remove-brick", "v", first, "start")
+	n.Must("volume", "expand", "v", "by", "8M")
 	devices, err := call(n, mgmt.DeviceList, nil)
 	if err != nil || devices[0].Promised != 16<<20 || devices[1].Promised != 24<<20 {
 		t.Errorf("%v: %+v", err, devices)
@@ -438,16 +430,16 @@ func TestLostStateKeepsBricks(t *testing.T) {
 	p := newPool(t, 1)
 	n := p.nodes[0]
 	n.addDevice("d1")
-	n.must("volume", "create", "v", "size", "1M", "none")
-	n.end()
-	p.sh("rm -r %s", n.path("work"))
-	n.start()
+	n.Must("volume", "create", "v", "size", "1M", "none")
+	n.End()
+	p.Sh("rm -r %s", n.Path("work"))
+	n.Start()
 	n.addDevice("d1")
-	n.must("volume", "create", "v", "size", "1M", "none")
+	n.Must("volume", "create", "v", "size", "1M", "none")
 	if _, err := call(n, mgmt.VolumeDestroy, &mgmt.DestroyReq{Name: "v"}); err != nil {
 		t.Fatal(err)
 	}
-	if out := n.must("device", "list"); strings.Count(out, "does not belong to any volume") != 1 {
+	if out := n.Must("device", "list"); strings.Count(out, "does not belong to any volume") != 1 {
 		t.Fatal(out)
 	}
 }
@@ -502,8 +494,8 @@ func TestDisksAgreeAfterFailures(t *testing.T) {
 		}
 		time.Sleep(rand.N(50 * time.Millisecond))
 		n := p.nodes[rand.N(3)]
-		[]func(){n.kill, n.end}[rand.N(2)]()
-		n.start()
+		[]func(){n.KillDaemon, n.End}[rand.N(2)]()
+		n.Start()
 	}
 	stop()
 	wg.Wait()
@@ -539,8 +531,8 @@ func TestDeleteWhileDaemonIsOffline(t *testing.T) {
 	p := newPool(t, 2)
 	p.probeAll()
 	p.nodes[1].addDevice("d1")
-	p.nodes[0].must("volume", "create", "v", "size", "1M", "none")
-	p.nodes[1].kill()
+	p.nodes[0].Must("volume", "create", "v", "size", "1M", "none")
+	p.nodes[1].KillDaemon()
 	_, err := call(p.nodes[0], mgmt.VolumeDestroy, &mgmt.DestroyReq{Name: "v"})
 	if mgmt.ErrorCode(err) != mgmt.CodeInUse {
 		t.Errorf("deleting it: %v", err)

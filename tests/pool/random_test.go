@@ -47,17 +47,17 @@ func TestRandomFaults(t *testing.T) {
 // runFio lets fio write and verify in the mount until the function that it returns is
 // called, which fails the test if fio saw an error.
 func (p *pool) runFio() func() {
-	p.t.Helper()
+	p.T.Helper()
 	cmd := exec.Command("fio", "--name=w", "--directory="+p.mnt, "--rw=randrw", "--bs=4k", "--size=8m", "--numjobs=2",
 		"--time_based", "--runtime=3600", "--verify=crc32c", "--verify_fatal=1", "--rate_iops=200", "--minimal")
-	cmd.Dir = p.dir // fio leaves its state there
-	out, err := os.Create(p.dir + "/fio.out")
+	cmd.Dir = p.Dir // fio leaves its state there
+	out, err := os.Create(p.Dir + "/fio.out")
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait(); out.Close() }()
@@ -65,17 +65,17 @@ func (p *pool) runFio() func() {
 		select {
 		case err := <-ended:
 			text, _ := os.ReadFile(out.Name())
-			p.t.Errorf("fio ended before it was told to: %v\n%s", err, text)
+			p.T.Errorf("fio ended before it was told to: %v\n%s", err, text)
 		default:
 			cmd.Process.Signal(os.Interrupt)
 			<-ended
 		}
 		text, _ := os.ReadFile(out.Name())
 		if strings.Contains(string(text), "error=") || strings.Contains(string(text), "verify: bad") {
-			p.t.Errorf("fio saw errors:\n%s", text)
+			p.T.Errorf("fio saw errors:\n%s", text)
 		}
 	})
-	p.t.Cleanup(stop)
+	p.T.Cleanup(stop)
 	return stop
 }
 
@@ -94,7 +94,7 @@ type model struct {
 
 // step does something at random.
 func (m *model) step() {
-	m.p.t.Helper()
+	m.p.T.Helper()
 	switch k := m.r.IntN(10); {
 	case k < 3:
 		m.fault()
@@ -115,12 +115,12 @@ func (m *model) fault() {
 	}
 	m.hurt = m.p.nodes[m.r.IntN(len(m.p.nodes))]
 	m.how = []string{"killed", "frozen", "cut off"}[m.r.IntN(3)]
-	m.p.t.Logf("node %d is %s", m.hurt.number, m.how)
+	m.p.T.Logf("node %d is %s", m.hurt.number, m.how)
 	switch m.how {
 	case "killed":
-		m.hurt.kill()
+		m.hurt.KillDaemon()
 	case "frozen":
-		m.hurt.freeze()
+		m.hurt.Freeze()
 	default:
 		m.hurt.cut()
 	}
@@ -130,12 +130,12 @@ func (m *model) mend() {
 	if m.hurt == nil {
 		return
 	}
-	m.p.t.Logf("node %d is back", m.hurt.number)
+	m.p.T.Logf("node %d is back", m.hurt.number)
 	switch m.how {
 	case "killed":
-		m.hurt.begin()
+		m.hurt.p.check(m.hurt.Launch())
 	case "frozen":
-		m.hurt.thaw()
+		m.hurt.Thaw()
 	default:
 		m.hurt.uncut()
 	}
@@ -153,13 +153,13 @@ func (m *model) asked() *node {
 }
 
 func (m *model) read() {
-	m.p.t.Helper()
+	m.p.T.Helper()
 	n := m.asked()
 	args := [][]string{{"volume", "info", "vol"}, {"volume", "status", "vol"}, {"peer", "status"},
 		{"volume", "get", "vol", "all"}}[m.r.IntN(4)]
-	out, took, err := n.try(args...)
+	out, err := n.Try(args...)
 	if err != nil && !starting(out) {
-		m.p.t.Errorf("node %d: gofs %s took %v: %v %s", n.number, strings.Join(args, " "), took, err, out)
+		m.p.T.Errorf("node %d: %v", n.number, err)
 	}
 }
 
@@ -168,7 +168,7 @@ func starting(out string) bool { return strings.Contains(out, "Connection failed
 
 // set sets an option at one node, or one at each of two at the same time.
 func (m *model) set(two bool) {
-	m.p.t.Helper()
+	m.p.T.Helper()
 	m.n++
 	orders := []*order{m.order(0)}
 	if two {
@@ -190,7 +190,7 @@ func (m *model) set(two bool) {
 		case cutOff && o.out != "", strings.Contains(o.out, "the outcome of the change is unknown"):
 			m.unsure[o.key] = append(m.unsure[o.key], o.value)
 		default:
-			m.p.t.Errorf("node %d: setting %s: %v %s", o.n.number, o.key, o.err, o.out)
+			m.p.T.Errorf("node %d: setting %s: %v %s", o.n.number, o.key, o.err, o.out)
 		}
 	}
 }
@@ -209,17 +209,21 @@ func (m *model) order(i int) *order {
 	return &order{n: m.asked(), key: fmt.Sprintf("user.k%d", 2*m.r.IntN(4)+i), value: fmt.Sprint(m.n)}
 }
 
-func (o *order) give() { o.out, o.took, o.err = o.n.try("volume", "set", "vol", o.key, o.value) }
+func (o *order) give() {
+	began := time.Now()
+	o.out, o.err = o.n.Try("volume", "set", "vol", o.key, o.value)
+	o.took = time.Since(began)
+}
 
 // check compares the nodes with each other and with the model.
 func (m *model) check() {
-	m.p.t.Helper()
+	m.p.T.Helper()
 	m.p.connected()
 	var first string
 	m.p.eventually(20*time.Second, func() string {
 		first = ""
 		for _, n := range m.p.nodes {
-			out, _, err := n.try("volume", "info")
+			out, err := n.Try("volume", "info")
 			if err != nil {
 				return fmt.Sprintf("node %d: %v %s", n.number, err, out)
 			}
@@ -240,7 +244,7 @@ func (m *model) check() {
 	}
 	for key, want := range m.want {
 		if got[key] != want && !slices.Contains(m.unsure[key], got[key]) {
-			m.p.t.Errorf("%s is %q, but %q was said to be done (%v may have been)", key, got[key], want, m.unsure[key])
+			m.p.T.Errorf("%s is %q, but %q was said to be done (%v may have been)", key, got[key], want, m.unsure[key])
 		}
 	}
 }

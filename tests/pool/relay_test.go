@@ -37,7 +37,7 @@ func TestRelayedWrites(t *testing.T) {
 	p.probeAll()
 	p.createAs("vol", "replica 3")
 	first, second, third := p.nodes[0], p.nodes[1], p.nodes[2]
-	first.must("volume", "set", "vol", "network.relay-writes", "always")
+	first.Must("volume", "set", "vol", "network.relay-writes", "always")
 	p.mount("vol")
 	data, files := content("relayed", 256<<10), 0
 	// writeUntil writes files until one of them raises a counter on each of some nodes.
@@ -62,7 +62,7 @@ func TestRelayedWrites(t *testing.T) {
 			return ""
 		})
 		for _, n := range of {
-			if got, err := os.ReadFile(n.path(fmt.Sprint("bricks/vol/", files))); !bytes.Equal(got, data) {
+			if got, err := os.ReadFile(n.Path(fmt.Sprint("bricks/vol/", files))); !bytes.Equal(got, data) {
 				t.Errorf("%s, node %d has other data (%v)", when, n.number, err)
 			}
 		}
@@ -78,15 +78,15 @@ func TestRelayedWrites(t *testing.T) {
 	}
 	overheard.mu.Unlock()
 
-	for _, pid := range second.brickPids() {
+	for _, pid := range second.Children() {
 		unix.Kill(pid, unix.SIGKILL)
 	}
 	writeUntil("after a restart", (*node).fetched, second, third)
 
-	first.must("volume", "replace-brick", "vol", first.addr+":"+first.path("bricks/vol"),
-		first.addr+":"+first.path("bricks/new"), "commit", "force")
+	first.Must("volume", "replace-brick", "vol", first.Addr+":"+first.Path("bricks/vol"),
+		first.Addr+":"+first.Path("bricks/new"), "commit", "force")
 	writeUntil("after a move", (*node).fetched, second, third)
 
-	p.sh("ip -n %s rule add to %s ipproto tcp dport 49152-65534 blackhole", third.ns, second.addr)
+	p.Sh("ip -n %s rule add to %s ipproto tcp dport 49152-65534 blackhole", third.Namespace, second.Addr)
 	writeUntil("behind a firewall", (*node).missed, third)
 }

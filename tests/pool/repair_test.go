@@ -21,18 +21,12 @@ import (
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
-// do runs a command that must succeed.
-func (n *node) do(format string, a ...any) string {
-	n.p.t.Helper()
-	return n.must(strings.Fields(fmt.Sprintf(format, a...))...)
-}
-
 // prints waits until a command prints these expressions, in this order.
 func (n *node) prints(command string, story ...string) {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	want := regexp.MustCompile(strings.Join(story, "(?s:.*)"))
 	n.p.eventually(patience, func() string {
-		if out, _, _ := n.try(strings.Fields(command)...); !want.MatchString(out) {
+		if out, _ := n.Try(strings.Fields(command)...); !want.MatchString(out) {
 			time.Sleep(time.Second)
 			return fmt.Sprintf("gofs %s does not print %q:\n%s", command, story, out)
 		}
@@ -41,30 +35,30 @@ func (n *node) prints(command string, story ...string) {
 }
 
 func (n *node) bricksOf(vol string) []mgmt.Brick {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	list, err := call(n, mgmt.VolumeInfo, &mgmt.NameReq{Name: vol})
 	if err != nil {
-		n.p.t.Fatal(err)
+		n.p.T.Fatal(err)
 	}
 	return list[0].Bricks
 }
 
 // holdsEqualCopies waits until the bricks of a volume with one replica set are equal.
 func (n *node) holdsEqualCopies(vol string) {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	var set []brickdiff.Brick
 	for _, b := range n.bricksOf(vol) {
 		set = append(set, brickdiff.Brick{Dir: b.Path, Arbiter: b.Arbiter})
 	}
 	if err := gofsd.Eventually(patience, func() error { return brickdiff.Differ(set, true) }); err != nil {
-		n.p.t.Fatal(err)
+		n.p.T.Fatal(err)
 	}
 }
 
 // remountDisk brings back a disk after killDisk.
 func (n *node) remountDisk() {
-	n.p.sh("timeout 60 sh -c 'until umount %[1]s; do sleep 0.2; done' && mount -o loop %[1]s.img %[1]s",
-		n.path("bricks"))
+	n.p.Sh("timeout 60 sh -c 'until umount %[1]s; do sleep 0.2; done' && mount -o loop %[1]s.img %[1]s",
+		n.Path("bricks"))
 }
 
 // keepWriting writes, syncs and verifies files on the mount. No call may fail. stop verifies them all again.
@@ -76,7 +70,7 @@ func (p *pool) keepWriting() (stop func()) {
 		}
 		return nil
 	}
-	ctx, cancel := context.WithCancel(p.t.Context())
+	ctx, cancel := context.WithCancel(p.T.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		var err error
@@ -91,10 +85,10 @@ func (p *pool) keepWriting() (stop func()) {
 			err = verify(i)
 		}
 		if err != nil {
-			p.t.Errorf("the writer: %v", err)
+			p.T.Errorf("the writer: %v", err)
 		}
 	})
-	p.t.Cleanup(wg.Wait)
+	p.T.Cleanup(wg.Wait)
 	return func() { cancel(); wg.Wait() }
 }
 
@@ -102,8 +96,9 @@ func (p *pool) keepWriting() (stop func()) {
 func (p *pool) addWebhook() *sync.Map {
 	machine, received := p.join(150), new(sync.Map)
 	var l net.Listener
-	if err := inside(machine.ns, func() (err error) { l, err = net.Listen("tcp4", ":80"); return err }); err != nil {
-		p.t.Fatal(err)
+	listen := func() (err error) { l, err = net.Listen("tcp4", ":80"); return err }
+	if err := inside(machine.Namespace, listen); err != nil {
+		p.T.Fatal(err)
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -114,8 +109,8 @@ func (p *pool) addWebhook() *sync.Map {
 			}
 		}))
 	})
-	p.t.Cleanup(func() { l.Close(); wg.Wait() })
-	p.nodes[0].do("webhook add ops http://%s/ token sesame", machine.addr)
+	p.T.Cleanup(func() { l.Close(); wg.Wait() })
+	p.nodes[0].Do("webhook add ops http://%s/ token sesame", machine.Addr)
 	return received
 }
 
@@ -131,18 +126,18 @@ func TestRepairOnReturnedDisk(t *testing.T) {
 	for _, n := range p.nodes[:3] {
 		n.addDevice("bricks", "size", "150M")
 	}
-	first.do("volume create vol size 100M replica 3")
-	first.do("volume set vol %s", shortDelays)
+	first.Do("volume create vol size 100M replica 3")
+	first.Do("volume set vol %s", shortDelays)
 	fourth.addDevice("bricks", "size", "150M")
 	p.mount("vol")
-	p.sh("seq 100000 >%s/f && umount %[1]s", p.mnt)
+	p.Sh("seq 100000 >%s/f && umount %[1]s", p.mnt)
 
 	second.killDisk()
-	first.prints("events", fourth.addr+".* is rebuilt")
+	first.prints("events", fourth.Addr+".* is rebuilt")
 	third.killDisk()
-	first.prints("pool plan", "No space", "replaced brick "+second.addr)
+	first.prints("pool plan", "No space", "replaced brick "+second.Addr)
 	second.remountDisk()
-	first.prints("events", fourth.addr+".* is rebuilt", second.addr+".* is rebuilt")
+	first.prints("events", fourth.Addr+".* is rebuilt", second.Addr+".* is rebuilt")
 	first.holdsEqualCopies("vol")
 }
 
@@ -155,58 +150,58 @@ func TestPoolRepairsItself(t *testing.T) {
 	for _, n := range p.nodes[:3] {
 		n.addDevice("bricks", "size", "200M")
 	}
-	first.do("volume create ec size 20M disperse 3 redundancy 1")
-	first.do("volume create vol size 20M replica 3")
+	first.Do("volume create ec size 20M disperse 3 redundancy 1")
+	first.Do("volume create vol size 20M replica 3")
 	for _, vol := range []string{"ec", "vol"} {
-		first.do("volume set %s %s", vol, shortDelays)
+		first.Do("volume set %s %s", vol, shortDelays)
 		p.mount(vol)
-		p.sh("seq 100000 >%s/f && sync %[1]s/f", p.mnt)
-		first.do("snapshot create old-%s %[1]s no-timestamp", vol)
-		p.sh("echo new >%s/f && umount %[1]s", p.mnt)
+		p.Sh("seq 100000 >%s/f && sync %[1]s/f", p.mnt)
+		first.Do("snapshot create old-%s %[1]s no-timestamp", vol)
+		p.Sh("echo new >%s/f && umount %[1]s", p.mnt)
 	}
 	fourth.addDevice("bricks", "size", "200M")
 	received := p.addWebhook()
-	p.mountFrom(third.addr + ":/vol")
+	p.mountFrom(third.Addr + ":/vol")
 	stop := p.keepWriting()
 
 	second.killDisk()
-	story := []string{"warning +Device " + second.addr, "Rebuilding brick " + second.addr + ".*its disk",
-		fourth.addr + ".* is rebuilt", fourth.addr + ".* is rebuilt"}
+	story := []string{"warning +Device " + second.Addr, "Rebuilding brick " + second.Addr + ".*its disk",
+		fourth.Addr + ".* is rebuilt", fourth.Addr + ".* is rebuilt"}
 	third.prints("events", story...)
 
-	first.end()
-	story = append(story, "warning +Node "+first.addr, "cannot rebuild brick "+first.addr+".*No space")
+	first.End()
+	story = append(story, "warning +Node "+first.Addr, "cannot rebuild brick "+first.Addr+".*No space")
 	third.prints("events", story...)
 	second.remountDisk()
-	third.prints("events", append(story, second.addr+".* is rebuilt", second.addr+".* is rebuilt")...)
+	third.prints("events", append(story, second.Addr+".* is rebuilt", second.Addr+".* is rebuilt")...)
 	stop()
 	third.holdsEqualCopies("vol")
 	p.unmount()
 
-	first.start()
-	first.prints("events", append(story, "resolved +Node "+first.addr+" is back")...)
-	first.prints("device list", first.addr+`:\S+ .* 0B `, second.addr+`:\S+ .* 30MiB `)
-	p.sh(`[ -z "$(ls %s)" ]`, first.path("bricks"))
-	t.Logf("%s\n%s", first.do("events"), first.do("status"))
+	first.Start()
+	first.prints("events", append(story, "resolved +Node "+first.Addr+" is back")...)
+	first.prints("device list", first.Addr+`:\S+ .* 0B `, second.Addr+`:\S+ .* 30MiB `)
+	p.Sh(`[ -z "$(ls %s)" ]`, first.Path("bricks"))
+	t.Logf("%s\n%s", first.Do("events"), first.Do("status"))
 	p.eventually(patience, func() string {
 		r, err := call(first, mgmt.EventList, nil)
 		if err != nil || slices.ContainsFunc(r.Events, func(e mgmt.Event) bool {
 			_, arrived := received.Load(e.ID)
 			return !arrived && strings.HasPrefix(e.Kind, "repair")
 		}) {
-			return fmt.Sprint("the webhook lacks events: ", err, first.do("webhook list"))
+			return fmt.Sprint("the webhook lacks events: ", err, first.Do("webhook list"))
 		}
 		return ""
 	})
 
 	// The snapshots must be readable without the last of the original bricks.
-	first.do("snapshot activate old-ec")
-	first.do("snapshot activate old-vol")
-	first.do("peer maintenance %s on", third.addr)
-	third.end()
+	first.Do("snapshot activate old-ec")
+	first.Do("snapshot activate old-vol")
+	first.Do("peer maintenance %s on", third.Addr)
+	third.End()
 	for _, vol := range []string{"ec", "vol"} {
-		p.mountFrom(first.addr + ":/snaps/old-" + vol + "/" + vol)
-		p.sh("seq 100000 | cmp - %s/f && umount %[1]s", p.mnt)
+		p.mountFrom(first.Addr + ":/snaps/old-" + vol + "/" + vol)
+		p.Sh("seq 100000 | cmp - %s/f && umount %[1]s", p.mnt)
 	}
 }
 
@@ -221,37 +216,37 @@ func TestRepairSparesTheOnlyGoodCopy(t *testing.T) {
 	stale.addDevice("bricks")
 	good.addDevice("bricks")
 	first.addDevice("bricks", "tag", "arbiter=required")
-	first.do("volume create pair size 20M replica 2")
-	first.do("volume create vol size 20M replica 2 arbiter 1")
+	first.Do("volume create pair size 20M replica 2")
+	first.Do("volume create vol size 20M replica 2 arbiter 1")
 	good.addDevice("spare")
-	p.sh("sync -f %s", stale.path("bricks"))
+	p.Sh("sync -f %s", stale.Path("bricks"))
 	stale.killDisk()
 	first.prints("pool plan", "delayed", "delayed")
 	for _, vol := range []string{"pair", "vol"} {
 		p.mount(vol)
-		p.sh("echo precious >%s/f && sync %[1]s/f && umount %[1]s", p.mnt)
+		p.Sh("echo precious >%s/f && sync %[1]s/f && umount %[1]s", p.mnt)
 	}
-	p.sh("sync -f %s", good.path("bricks"))
+	p.Sh("sync -f %s", good.Path("bricks"))
 	good.killDisk()
 	stale.remountDisk()
 	first.prints("status", "pair +unavailable", "vol +degraded")
-	first.do("volume set pair " + shortDelays)
-	first.do("volume set vol " + shortDelays)
+	first.Do("volume set pair " + shortDelays)
+	first.Do("volume set vol " + shortDelays)
 	first.prints("pool plan", "Volume: +pair", "blocked", "too few bricks", "Volume: +vol", "blocked", "only good copy")
-	drain := "device drain " + good.addr + ":" + good.path("bricks")
+	drain := "device drain " + good.Addr + ":" + good.Path("bricks")
 	first.prints(drain, `2 brick\(s\) remain`)
 	for _, b := range first.bricksOf("pair") {
-		if b.Host == good.addr {
-			first.do("volume set pair user.lose-changes %s", b.Name())
+		if b.Host == good.Addr {
+			first.Do("volume set pair user.lose-changes %s", b.Name())
 		}
 	}
 	first.prints(drain, `1 brick\(s\) remain.*unknown whether a good copy would remain`) // it is in quarantine
 
 	good.remountDisk()
 	first.prints("events", "may have changes that volume pair lacks")
-	p.sh("grep precious %s/pair-*/f", good.path("bricks"))
+	p.Sh("grep precious %s/pair-*/f", good.Path("bricks"))
 	first.holdsEqualCopies("vol")
-	p.sh("grep precious %s/vol-*/f", stale.path("bricks"))
+	p.Sh("grep precious %s/vol-*/f", stale.Path("bricks"))
 }
 
 // Such a volume has to opt in. It gets no size limit, and the pool deletes none of its files.
@@ -263,24 +258,24 @@ func TestRepairOfNamedBricks(t *testing.T) {
 	p.probeAll()
 	p.create("vol")
 	p.mount("vol")
-	p.sh("echo precious >%s/f && sync %[1]s/f", p.mnt)
+	p.Sh("echo precious >%s/f && sync %[1]s/f", p.mnt)
 	n.addDevice("spare")
-	first.do("volume set vol " + shortDelays)
+	first.Do("volume set vol " + shortDelays)
 	n.killDisk()
-	p.finding("brick-down", n.addr)
+	p.finding("brick-down", n.Addr)
 	first.prints("pool plan", "No moves")
-	first.do("peer maintenance %s on", n.addr)
-	first.do("volume set vol cluster.auto-repair on")
+	first.Do("peer maintenance %s on", n.Addr)
+	first.Do("volume set vol cluster.auto-repair on")
 	first.prints("pool plan", "its server is in maintenance")
-	first.do("peer maintenance %s off", n.addr)
+	first.Do("peer maintenance %s off", n.Addr)
 	first.prints("events", "is rebuilt")
 	n.remountDisk()
-	p.sh("fallocate -l 200M %s/large && rm %[1]s/large && umount %[1]s", p.mnt)
+	p.Sh("fallocate -l 200M %s/large && rm %[1]s/large && umount %[1]s", p.mnt)
 	first.holdsEqualCopies("vol")
-	first.do("volume stop vol")
-	first.do("volume delete vol")
+	first.Do("volume stop vol")
+	first.Do("volume delete vol")
 	first.prints("device list", "does not belong to any volume")
-	p.sh("grep precious %s/vol-*/f && grep precious %s/f", n.path("spare"), n.path("bricks/vol"))
+	p.Sh("grep precious %s/vol-*/f && grep precious %s/f", n.Path("spare"), n.Path("bricks/vol"))
 }
 
 // withSpare makes a volume with short delays, and returns a server that has a disk of its own and a spare device.
@@ -292,8 +287,8 @@ func withSpare(t *testing.T) *node {
 	for _, each := range p.nodes {
 		each.addDevice("bricks", "size", "200M")
 	}
-	n.do("volume create vol size 20M replica 3")
-	n.do("volume set vol " + shortDelays)
+	n.Do("volume create vol size 20M replica 3")
+	n.Do("volume set vol " + shortDelays)
 	n.addDevice("spare")
 	return n
 }
@@ -301,12 +296,12 @@ func withSpare(t *testing.T) *node {
 // The brick is offline, but its process cannot exit and still answers.
 func TestRepairOfHungDisk(t *testing.T) {
 	n := withSpare(t)
-	n.do("volume stop vol")
-	n.do("volume set vol storage.health-check-interval 1 storage.health-check-timeout 5")
-	n.do("volume start vol")
-	n.p.sh("fsfreeze -f %s", n.path("bricks"))
+	n.Do("volume stop vol")
+	n.Do("volume set vol storage.health-check-interval 1 storage.health-check-timeout 5")
+	n.Do("volume start vol")
+	n.p.Sh("fsfreeze -f %s", n.Path("bricks"))
 	n.prints("events", "is rebuilt")
-	n.do("device drain %s:%s", n.addr, n.path("bricks")) // which cannot wait until the old brick is deleted
+	n.Do("device drain %s:%s", n.Addr, n.Path("bricks")) // which cannot wait until the old brick is deleted
 }
 
 // With two of three bricks lost, healing cannot know that the third is up to date. The pool has to say so, and doctor's
@@ -319,17 +314,17 @@ func TestSecondDiskFailsDuringRepair(t *testing.T) {
 		n.ownDisk("300m")
 		n.addDevice("bricks")
 	}
-	first.do("volume create vol size 20M replica 3")
+	first.Do("volume create vol size 20M replica 3")
 	p.mount("vol")
-	p.sh("mkdir %s/d && echo precious >%[1]s/d/f && umount %[1]s", p.mnt)
+	p.Sh("mkdir %s/d && echo precious >%[1]s/d/f && umount %[1]s", p.mnt)
 	first.holdsEqualCopies("vol")
 	bricks := first.bricksOf("vol")
-	survivor := bricks[slices.IndexFunc(bricks, func(b mgmt.Brick) bool { return b.Host == first.addr })].Path
+	survivor := bricks[slices.IndexFunc(bricks, func(b mgmt.Brick) bool { return b.Host == first.Addr })].Path
 	signalHealers := func(signal string) {
-		p.sh("kill -%s $(cat %s/*/run/vols/*/*heald*.pid)", signal, p.dir)
+		p.Sh("kill -%s $(cat %s/*/run/vols/*/*heald*.pid)", signal, p.Dir)
 	}
 	signalHealers("STOP")
-	first.do("volume set vol " + shortDelays)
+	first.Do("volume set vol " + shortDelays)
 	p.nodes[1].addDevice("spare")
 	p.nodes[1].killDisk()
 	first.prints("events", "Rebuilding")
@@ -340,17 +335,17 @@ func TestSecondDiskFailsDuringRepair(t *testing.T) {
 	first.prints("status", "vol +unavailable")
 
 	p.follow(p.finding("only-copy", "Older copies may be left").Remedies...)
-	p.follow(p.finding("brick-down", p.nodes[2].addr).Remedies[1])
+	p.follow(p.finding("brick-down", p.nodes[2].Addr).Remedies[1])
 	p.finding("split-brain", `"/d/f"`) // the administrator has to accept what may be an old version
-	first.prints("volume heal vol split-brain source-brick "+first.addr+":"+survivor+" /d/f", "Healed")
+	first.prints("volume heal vol split-brain source-brick "+first.Addr+":"+survivor+" /d/f", "Healed")
 	first.holdsEqualCopies("vol")
-	p.sh("grep precious %s/vol-*/d/f", p.nodes[2].path("spare"))
+	p.Sh("grep precious %s/vol-*/d/f", p.nodes[2].Path("spare"))
 }
 
 // The brick's process accepts every question, and answers none.
 func TestRepairOfFrozenBrick(t *testing.T) {
 	n := withSpare(t)
-	n.p.sh("kill -STOP %d", gofsd.Running(n.path("run/vols/vol/*.pid"))[0])
+	n.p.Sh("kill -STOP %d", gofsd.Running(n.Path("run/vols/vol/*.pid"))[0])
 	n.prints("pool plan", "State: +(ready|running)")
 	n.prints("events", "Rebuilding brick")
 	n.prints("events", "is rebuilt")
@@ -359,10 +354,10 @@ func TestRepairOfFrozenBrick(t *testing.T) {
 // The restart would wait for that brick, and keep its server in maintenance, where it is never repaired.
 func TestPoolRestartRefusesWithDeadBrick(t *testing.T) {
 	n := withSpare(t)
-	n.do("volume set vol cluster.auto-repair off")
+	n.Do("volume set vol cluster.auto-repair off")
 	n.killDisk()
-	n.p.finding("brick-down", n.addr)
-	n.refuses("is offline; bring it back or replace it", "pool restart force")
+	n.p.finding("brick-down", n.Addr)
+	n.Refuses("is offline; bring it back or replace it", "pool restart force")
 }
 
 // A FIFO in place of the device's mark stands for a disk on which reads never return.
@@ -371,8 +366,8 @@ func TestLeaderReportsItsOwnHungDevice(t *testing.T) {
 	n := p.nodes[0]
 	n.addDevice("hung")
 	n.addDevice("sound")
-	p.sh("cd %s && mkfifo fifo && mv fifo .gofs-device", n.path("hung"))
-	defer p.sh("cd %s && rm .gofs-device 3<>.gofs-device", n.path("hung"))
+	p.Sh("cd %s && mkfifo fifo && mv fifo .gofs-device", n.Path("hung"))
+	defer p.Sh("cd %s && rm .gofs-device 3<>.gofs-device", n.Path("hung"))
 	n.prints("events", "/hung cannot be used: its disk did not respond")
 	n.prints("status", "Devices: +1 of 2 online")
 }
@@ -384,25 +379,25 @@ func TestPoolRestart(t *testing.T) {
 	p.create("vol")
 	p.mount("vol")
 	stop := p.keepWriting()
-	first.prints("peer maintenance "+first.addr+" on", "success: .* can be stopped now")
-	first.refuses("would have no quorum", "peer maintenance "+p.nodes[1].addr+" on")
-	first.refuses("is in maintenance", "pool restart")
-	first.do("peer maintenance %s off", first.addr)
+	first.prints("peer maintenance "+first.Addr+" on", "success: .* can be stopped now")
+	first.Refuses("would have no quorum", "peer maintenance "+p.nodes[1].Addr+" on")
+	first.Refuses("is in maintenance", "pool restart")
+	first.Do("peer maintenance %s off", first.Addr)
 
 	var before []int
 	for _, n := range p.nodes {
-		before = append(before, n.brickPids()...)
+		before = append(before, n.Children()...)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
-	out, err := in(ctx, first.ns, gofs, "--gofsd-sock="+first.path("run/gofsd.socket"), "pool",
+	out, err := gofsd.In(ctx, first.Namespace, gofs, "--gofsd-sock="+first.Path("run/gofsd.socket"), "pool",
 		"restart").CombinedOutput()
 	if t.Logf("%s", out); err != nil {
 		t.Fatal(err)
 	}
 	stop()
 	for _, pid := range before {
-		p.sh("! test -e /proc/%d", pid)
+		p.Sh("! test -e /proc/%d", pid)
 	}
 	first.holdsEqualCopies("vol")
 	first.prints("status", `3 of 3 online, led by \S+\n`, "vol +healthy +3 of 3")

@@ -12,13 +12,13 @@ import (
 
 // slowSystemDisk moves the daemon's state to a disk of its own, and starts the daemon again.
 func (n *node) slowSystemDisk(timing slowdisk.Timing) {
-	n.kill()
-	work := n.path("work")
-	n.p.sh("rm -rf %[1]s/ballast && truncate -s 1G %[1]s.img && mkfs.ext4 -q -E lazy_itable_init=0 -d %[1]s %[1]s.img",
+	n.KillDaemon()
+	work := n.Path("work")
+	n.p.Sh("rm -rf %[1]s/ballast && truncate -s 1G %[1]s.img && mkfs.ext4 -q -E lazy_itable_init=0 -d %[1]s %[1]s.img",
 		work)
-	n.p.sh("mount %s %s", slowdisk.New(n.p.t, work+".img", timing), work)
-	n.p.t.Cleanup(func() { n.end(); n.p.sh("umount -l %s", work) })
-	n.start()
+	n.p.Sh("mount %s %s", slowdisk.New(n.p.T, work+".img", timing), work)
+	n.p.T.Cleanup(func() { n.End(); n.p.Sh("umount -l %s", work) })
+	n.Start()
 }
 
 // On SD cards, a vote takes longer than an election may on other disks.
@@ -40,14 +40,14 @@ func TestSlowSystemDisks(t *testing.T) {
 		}
 		began := time.Now()
 		p.eventually(time.Minute, func() string {
-			if out, _, err := p.nodes[round].try("volume", "set", "vol", "user.round", fmt.Sprint(round)); err != nil {
+			if out, err := p.nodes[round].Try("volume", "set", "vol", "user.round", fmt.Sprint(round)); err != nil {
 				return out
 			}
 			return ""
 		})
 		t.Logf("the pool took a command %v after the cut", time.Since(began))
 	}
-	if out, _, _ := p.nodes[0].try("doctor"); !strings.Contains(out, "is slow") {
+	if out, _ := p.nodes[0].Try("doctor"); !strings.Contains(out, "is slow") {
 		t.Errorf("doctor says:\n%s", out)
 	}
 }

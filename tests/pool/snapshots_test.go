@@ -22,14 +22,14 @@ func TestSnapshotsWithADyingNode(t *testing.T) {
 	insist := func(command, unwanted string) {
 		t.Helper()
 		p.eventually(2*time.Minute, func() string {
-			if out, _, err := n.try(strings.Fields(command)...); err != nil || strings.Contains(out, unwanted) {
+			if out, err := n.Try(strings.Fields(command)...); err != nil || strings.Contains(out, unwanted) {
 				return fmt.Sprint(command, ": ", out, err)
 			}
 			return ""
 		})
 	}
 	take := func(name string) {
-		p.sh("echo %s | dd of=%s/f conv=fsync", name, p.mnt)
+		p.Sh("echo %s | dd of=%s/f conv=fsync", name, p.mnt)
 		insist("snapshot create "+name+" vol no-timestamp", "failed")
 	}
 	take("first")
@@ -37,35 +37,35 @@ func TestSnapshotsWithADyingNode(t *testing.T) {
 	insist("snapshot list --json", "lacking")
 
 	// A mount that does not answer holds the command up at a known step.
-	signalClient := func(s string) { p.sh("ip netns pids %s-100 | grep -vx $PPID | xargs kill -%s", p.name, s) }
+	signalClient := func(s string) { p.Sh("ip netns pids %s-100 | grep -vx $PPID | xargs kill -%s", p.name, s) }
 	signalClient("STOP")
 	var wg sync.WaitGroup
-	wg.Go(func() { t.Log(dying.try("snapshot", "create", "cut-short", "vol", "no-timestamp")) })
+	wg.Go(func() { t.Log(dying.Try("snapshot", "create", "cut-short", "vol", "no-timestamp")) })
 	time.Sleep(time.Second)
-	dying.end()
+	dying.End()
 	wg.Wait()
 	signalClient("CONT")
 	take("missed")
-	n.try("snapshot", "delete", "cut-short") // on a slow machine, we may have been too late
-	n.must("snapshot", "delete", "doomed")
+	n.Try("snapshot", "delete", "cut-short") // on a slow machine, we may have been too late
+	n.Must("snapshot", "delete", "doomed")
 	p.unmount()
-	n.must("volume", "stop", "vol")
-	n.must("snapshot", "restore", "first")
-	n.refuses("has yet to be restored", "snapshot delete first")
-	n.must("volume", "start", "vol")
+	n.Must("volume", "stop", "vol")
+	n.Must("snapshot", "restore", "first")
+	n.Refuses("has yet to be restored", "snapshot delete first")
+	n.Must("volume", "start", "vol")
 
-	dying.start()
+	dying.Start()
 	dying.getsCopy("f", "first\n")
 	insist("snapshot list --json", "lacking")
 	p.eventually(time.Minute, func() string {
-		if layers, _ := filepath.Glob(p.dir + "/*/bricks/vol/.glusterfs/gofs-snapshots/[0-9]*"); len(layers) != 6 {
+		if layers, _ := filepath.Glob(p.Dir + "/*/bricks/vol/.glusterfs/gofs-snapshots/[0-9]*"); len(layers) != 6 {
 			return fmt.Sprint("two snapshots on three bricks have these layers: ", layers)
 		}
 		return ""
 	})
-	n.must("snapshot", "activate", "missed")
-	p.nodes[0].end()
-	p.nodes[1].end()
-	p.mountFrom(dying.addr + ":/snaps/missed/vol")
-	p.sh("grep missed %s/f", p.mnt)
+	n.Must("snapshot", "activate", "missed")
+	p.nodes[0].End()
+	p.nodes[1].End()
+	p.mountFrom(dying.Addr + ":/snaps/missed/vol")
+	p.Sh("grep missed %s/f", p.mnt)
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/tests/gofsd"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -31,10 +32,10 @@ func newFilledPool(t *testing.T, kind string, device, size, used int) *filledPoo
 	for _, n := range p.nodes[:3] {
 		n.addDevice("d1", "size", fmt.Sprint(device, "M"))
 	}
-	p.nodes[0].do("volume create vol size %dM %s", size, kind)
-	p.nodes[0].do("volume set vol cluster.rebal-throttle aggressive")
+	p.nodes[0].Do("volume create vol size %dM %s", size, kind)
+	p.nodes[0].Do("volume set vol cluster.rebal-throttle aggressive")
 	p.mount("vol")
-	p.sh("cd %s && mkdir dir0 dir1 dir2 dir3 dir4", p.mnt)
+	p.Sh("cd %s && mkdir dir0 dir1 dir2 dir3 dir4", p.mnt)
 	for i := range p.files {
 		if err := os.WriteFile(p.file(i), content(p.file(i), splitFileSize), 0o644); err != nil {
 			t.Fatal(err)
@@ -46,7 +47,7 @@ func newFilledPool(t *testing.T, kind string, device, size, used int) *filledPoo
 
 // expand returns the command that gives the volume size MiB.
 func (n *node) expand(ctx context.Context, size int) *exec.Cmd {
-	return in(ctx, n.ns, gofs, "--gofsd-sock="+n.path("run/gofsd.socket"), "volume", "expand", "vol", "size",
+	return gofsd.In(ctx, n.Namespace, gofs, "--gofsd-sock="+n.Socket(), "volume", "expand", "vol", "size",
 		fmt.Sprint(size, "M"))
 }
 
@@ -55,32 +56,32 @@ func (p *filledPool) expand(n *node, size int) (result func() (string, error)) {
 	var wg sync.WaitGroup
 	var out []byte
 	var err error
-	wg.Go(func() { out, err = n.expand(p.t.Context(), size).CombinedOutput() })
-	p.t.Cleanup(wg.Wait)
+	wg.Go(func() { out, err = n.expand(p.T.Context(), size).CombinedOutput() })
+	p.T.Cleanup(wg.Wait)
 	return func() (string, error) { wg.Wait(); return string(out), err }
 }
 
 // isWhole checks the files, and that the bricks neither hold more than their sizes nor overcommit their devices.
 func (p *filledPool) isWhole() {
-	p.t.Helper()
+	p.T.Helper()
 	for i := range p.files {
 		if got, err := os.ReadFile(p.file(i)); !bytes.Equal(got, content(p.file(i), splitFileSize)) {
-			p.t.Fatalf("%s has %d wrong bytes: %v", p.file(i), len(got), err)
+			p.T.Fatalf("%s has %d wrong bytes: %v", p.file(i), len(got), err)
 		}
 	}
 	p.healed("vol")
 	h, err := call(p.nodes[0], mgmt.PoolHealth, &mgmt.HealthReq{Fresh: true})
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	for _, d := range h.Devices {
 		if d.Promised > d.Size || len(d.Strays) > 0 {
-			p.t.Errorf("a device has too many bricks: %+v", d)
+			p.T.Errorf("a device has too many bricks: %+v", d)
 		}
 	}
 	for _, b := range h.Bricks {
 		if !b.Arbiter && b.Used > b.Room.Total {
-			p.t.Errorf("brick %s holds %d of %d bytes", b.Name(), b.Used, b.Room.Total)
+			p.T.Errorf("brick %s holds %d of %d bytes", b.Name(), b.Used, b.Room.Total)
 		}
 	}
 }
@@ -92,9 +93,9 @@ func TestSplitOutlastsLeader(t *testing.T) {
 	other := p.nodes[leader.number%4]
 	interrupted := p.expand(leader, 26)
 	other.prints("job list", "rebalance", "split")
-	leader.kill()
+	leader.KillDaemon()
 	interrupted()
-	leader.start()
+	leader.Start()
 	other.prints("events", "has grown to 26MiB")
 	p.isWhole()
 }
@@ -116,23 +117,23 @@ func TestOneVolumeUsesFourthServer(t *testing.T) {
 			other := p.nodes[leader.number%4]
 			interrupted := p.expand(leader, c.goal)
 			other.prints("pool plan", fmt.Sprintf("is being split to reach %dMiB", c.goal))
-			other.refuses("is being split", "snapshot create now vol")
+			other.Refuses("is being split", "snapshot create now vol")
 			other.prints("job list", "rebalance", "split")
 
 			// The job outlasts its command, the leader, and whichever daemon takes the steps.
-			leader.kill()
+			leader.KillDaemon()
 			interrupted()
 			other.prints("job list", "split of vol: brick .* is offline")
 			for _, n := range p.nodes {
-				n.kill()
-				n.start()
+				n.KillDaemon()
+				n.Start()
 			}
 			p.connected()
 			if out, err := p.expand(other, c.goal)(); err != nil {
 				t.Fatal(out, err)
 			}
 			first.prints("events", "is growing from", fmt.Sprintf("has grown to %dMiB", c.goal))
-			t.Log(first.do("job history"), "\n", first.do("device list"))
+			t.Log(first.Do("job history"), "\n", first.Do("device list"))
 			stop()
 			p.isWhole()
 			_, used := p.df()
@@ -146,20 +147,20 @@ func TestSplitThatCannotWork(t *testing.T) {
 	tier.All(t)
 	p := newFilledPool(t, "replica 3", 100, 100, 1)
 	first := p.nodes[0]
-	first.refuses("only have free space for 33.3MiB", "volume expand vol size 140M")
-	first.do("snapshot create old vol no-timestamp")
-	first.refuses("delete the snapshots first", "volume expand vol size 130M")
-	first.do("snapshot delete old")
-	p.sh("head -c 98M /dev/zero >%s/large", p.mnt)
-	first.refuses("too full", "volume expand vol size 130M")
+	first.Refuses("only have free space for 33.3MiB", "volume expand vol size 140M")
+	first.Do("snapshot create old vol no-timestamp")
+	first.Refuses("delete the snapshots first", "volume expand vol size 130M")
+	first.Do("snapshot delete old")
+	p.Sh("head -c 98M /dev/zero >%s/large", p.mnt)
+	first.Refuses("too full", "volume expand vol size 130M")
 
 	// No set is going to be large enough for this file. It can still grow afterwards.
-	p.sh("truncate -s 60M %s/large", p.mnt)
+	p.Sh("truncate -s 60M %s/large", p.mnt)
 	if out, err := p.expand(first, 130)(); err == nil || !strings.Contains(out, "files too large to move") {
 		t.Fatal(out, err)
 	}
 	first.prints("events", "warning +Volume vol stays at")
-	p.sh("cd %s && head -c 20M /dev/zero >>large && head -c 80M /dev/zero | cmp - large && rm large", p.mnt)
+	p.Sh("cd %s && head -c 20M /dev/zero >>large && head -c 80M /dev/zero | cmp - large && rm large", p.mnt)
 	if out, err := p.expand(first, 130)(); err != nil {
 		t.Fatal(out, err)
 	}

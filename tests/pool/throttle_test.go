@@ -19,14 +19,14 @@ import (
 // device.
 func (n *node) fragmentedDisk() string {
 	const piece, apart = 64 << 10, 512 << 10
-	dir := n.path("bricks")
-	n.p.sh("truncate -s 8G %[1]s.img && mkfs.ext4 -q -m 0 -E lazy_itable_init=0 %[1]s.img && mkdir -p %[1]s", dir)
-	device := slowdisk.New(n.p.t, dir+".img", slowdisk.HardDisk())
-	n.p.sh("mount %s %s", device, dir)
-	n.p.t.Cleanup(func() { n.end(); n.p.sh("umount -l %s", dir) })
+	dir := n.Path("bricks")
+	n.p.Sh("truncate -s 8G %[1]s.img && mkfs.ext4 -q -m 0 -E lazy_itable_init=0 %[1]s.img && mkdir -p %[1]s", dir)
+	device := slowdisk.New(n.p.T, dir+".img", slowdisk.HardDisk())
+	n.p.Sh("mount %s %s", device, dir)
+	n.p.T.Cleanup(func() { n.End(); n.p.Sh("umount -l %s", dir) })
 	f, err := os.Create(dir + "/filler")
 	if err != nil {
-		n.p.t.Fatal(err)
+		n.p.T.Fatal(err)
 	}
 	defer f.Close()
 	var fs unix.Statfs_t
@@ -39,9 +39,9 @@ func (n *node) fragmentedDisk() string {
 		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, piece)
 	}
 	if err != nil {
-		n.p.t.Fatal(err)
+		n.p.T.Fatal(err)
 	}
-	n.p.sh("sync -f %s", dir)
+	n.p.Sh("sync -f %s", dir)
 	return device
 }
 
@@ -53,7 +53,7 @@ func (p *pool) speeds(application *os.File, devices []string, long time.Duration
 			var requests, merged, sectors float64
 			text, _ := os.ReadFile("/sys/block/" + filepath.Base(device) + "/stat")
 			if _, err := fmt.Sscan(string(text), &requests, &merged, &sectors); err != nil {
-				p.t.Fatal(err)
+				p.T.Fatal(err)
 			}
 			sum += sectors / 2048
 		}
@@ -65,10 +65,10 @@ func (p *pool) speeds(application *os.File, devices []string, long time.Duration
 	}
 	for ; time.Since(began) < long; writes++ {
 		if _, err := application.WriteAt(make([]byte, 4096), 0); err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 		if err := application.Sync(); err != nil {
-			p.t.Fatal(err)
+			p.T.Fatal(err)
 		}
 	}
 	return writes / time.Since(began).Seconds(), (read() - before) / time.Since(began).Seconds()
@@ -92,15 +92,15 @@ func TestJobsOnHardDisks(t *testing.T) {
 			defer application.Close()
 
 			start := p.prepareJob(job)
-			p.sh("sync -f %s %s", admin.path("bricks"), p.nodes[1].path("bricks"))
+			p.Sh("sync -f %s %s", admin.Path("bricks"), p.nodes[1].Path("bricks"))
 			for _, n := range p.nodes[:2] {
-				p.sh("find %s/*/ -type f -size +1M -exec dd if={} iflag=nocache count=0 status=none ';'",
-					n.path("bricks"))
+				p.Sh("find %s/*/ -type f -size +1M -exec dd if={} iflag=nocache count=0 status=none ';'",
+					n.Path("bricks"))
 			}
 			p.speeds(application, devices, 3*time.Second)
 			alone, _ := p.speeds(application, devices, 10*time.Second)
 
-			admin.must(strings.Fields(start)...)
+			admin.Must(strings.Fields(start)...)
 			p.eventually(time.Minute, func() string {
 				if _, read := p.speeds(nil, devices, time.Second/2); read < 1 {
 					return "the job does not read"
@@ -127,17 +127,17 @@ func TestJobsOnHardDisks(t *testing.T) {
 func (p *pool) prepareJob(job string) (start string) {
 	admin := p.nodes[0]
 	write := func(dir string, files, mebibytes int) {
-		p.sh("for n in $(seq %d); do yes | head -c %dM | dd of=%s/f$n bs=1M iflag=fullblock conv=fsync; done", files,
+		p.Sh("for n in $(seq %d); do yes | head -c %dM | dd of=%s/f$n bs=1M iflag=fullblock conv=fsync; done", files,
 			mebibytes, dir)
 	}
 	switch job {
 	case "heal":
-		admin.must("volume", "heal", "vol", "disable")
+		admin.Must("volume", "heal", "vol", "disable")
 		brick := p.nodes[1].brickPid()
-		p.nodes[1].kill()
+		p.nodes[1].KillDaemon()
 		syscall.Kill(brick, syscall.SIGTERM)
 		write(p.mnt, 1, 300)
-		p.nodes[1].start()
+		p.nodes[1].Start()
 		admin.showsBricks(3)
 		return "volume heal vol enable"
 	case "scrub":
@@ -145,18 +145,18 @@ func (p *pool) prepareJob(job string) (start string) {
 		return "volume bitrot vol scrub ondemand"
 	case "scrub of another volume":
 		p.create("other")
-		p.sh("cd %s && mkdir other && nsenter --net=/run/netns/%s %s mount -o log-file=$PWD/other.log,"+
-			"run-dir=$PWD/run %s:/other other", admin.path(""), admin.ns, gofs, admin.addr)
-		defer p.sh("umount %s", admin.path("other"))
-		write(admin.path("other"), 1, 300)
+		p.Sh("cd %s && mkdir other && nsenter --net=/run/netns/%s %s mount -o log-file=$PWD/other.log,"+
+			"run-dir=$PWD/run %s:/other other", admin.Path(""), admin.Namespace, gofs, admin.Addr)
+		defer p.Sh("umount %s", admin.Path("other"))
+		write(admin.Path("other"), 1, 300)
 		return "volume bitrot other scrub ondemand"
 	}
-	admin.must("volume", "set", "vol", "cluster.min-free-disk", "1%")
+	admin.Must("volume", "set", "vol", "cluster.min-free-disk", "1%")
 	write(p.mnt, 24, 16)
 	args := []string{"volume", "add-brick", "vol"}
 	for _, n := range p.nodes {
-		args = append(args, n.addr+":"+n.path("bricks/more"))
+		args = append(args, n.Addr+":"+n.Path("bricks/more"))
 	}
-	admin.must(append(args, "force")...)
+	admin.Must(append(args, "force")...)
 	return "volume rebalance vol start force"
 }

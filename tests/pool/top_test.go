@@ -21,21 +21,21 @@ import (
 func (p *pool) keepWritingShard(name string) (stop func()) {
 	f, err := os.OpenFile(p.mnt+"/"+name, os.O_WRONLY|os.O_CREATE|os.O_SYNC, 0o644)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(p.t.Context())
+	ctx, cancel := context.WithCancel(p.T.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		defer f.Close()
 		for sleep.For(ctx, 100*time.Millisecond) == nil {
 			if _, err := f.WriteAt(make([]byte, 4096), 100<<20); err != nil {
-				p.t.Error(err)
+				p.T.Error(err)
 				return
 			}
 		}
 	})
 	stop = func() { cancel(); wg.Wait() }
-	p.t.Cleanup(stop)
+	p.T.Cleanup(stop)
 	return stop
 }
 
@@ -46,19 +46,19 @@ func TestWhoLoadsTheVolume(t *testing.T) {
 	p.probeAll()
 	p.create("vol")
 	p.create("idle")
-	first.do("volume set vol features.shard on")
+	first.Do("volume set vol features.shard on")
 	p.mount("vol")
 	stop := p.keepWritingShard("disk\033[2J.img")
 
 	first.prints("top interval 0.5", `KiB .*ms  vol\n`, `KiB .*ms  laptop `+p.mnt+` \(vol, from 10\.99\.0\.100\)\n`,
-		`KiB .*ms  `+first.addr+":"+first.path("bricks/vol"), `KiB .*ms  `+regexp.QuoteMeta(`vol:/disk\x1b[2J.img`))
-	out := first.do("top volume idle interval 4")
+		`KiB .*ms  `+first.Addr+":"+first.Path("bricks/vol"), `KiB .*ms  `+regexp.QuoteMeta(`vol:/disk\x1b[2J.img`))
+	out := first.Do("top volume idle interval 4")
 	if strings.Contains(out, "laptop") || strings.Contains(out, "idle:") {
 		t.Errorf("a volume that nobody uses has busy mounts or files:\n%s", out)
 	}
-	first.refuses("Volume nosuch does not exist", "top volume nosuch")
-	first.refuses("from 0.1 to 60 seconds", "top interval 3600")
-	first.refuses("use load, operations", "top sort size")
+	first.Refuses("Volume nosuch does not exist", "top volume nosuch")
+	first.Refuses("from 0.1 to 60 seconds", "top interval 3600")
+	first.Refuses("use load, operations", "top sort size")
 
 	written := func(volume string) (missing []string, sum float64) {
 		h, err := call(first, mgmt.PoolHistory, &mgmt.HistoryReq{Volume: volume, Span: time.Hour})
@@ -80,9 +80,9 @@ func TestWhoLoadsTheVolume(t *testing.T) {
 		return ""
 	})
 
-	first.kill()
-	first.flags = []string{"--metrics-allow", "10.99.0.0/24"}
-	first.start()
+	first.KillDaemon()
+	first.Flags = []string{"--metrics-allow", "10.99.0.0/24"}
+	first.Start()
 	p.connected()
 	want := fmt.Sprintf(`client_io_bytes_total{address="10.99.0.100",.*client="laptop",mount=%q,op="write",.*} [1-9]`,
 		p.mnt)
@@ -95,12 +95,12 @@ func TestWhoLoadsTheVolume(t *testing.T) {
 		return fmt.Sprintf("the metrics lack %s: %q", want, regexp.MustCompile(`gofs_client.*`).FindAllString(said, -1))
 	})
 
-	dead.end()
-	first.prints("top by client interval 0.5", "No answer from "+dead.addr, "laptop")
+	dead.End()
+	first.prints("top by client interval 0.5", "No answer from "+dead.Addr, "laptop")
 	stop()
 	for volume, busy := range map[string]bool{"": true, "vol": true, "idle": false} {
 		p.eventually(patience, func() string { // a living node that answers late is missing too
-			if missing, sum := written(volume); sum > 0 != busy || !slices.Equal(missing, []string{dead.addr}) {
+			if missing, sum := written(volume); sum > 0 != busy || !slices.Equal(missing, []string{dead.Addr}) {
 				return fmt.Sprintf("the history of %q has %v bytes per second, and lacks %v", volume, sum, missing)
 			}
 			return ""

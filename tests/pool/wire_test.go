@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/gofsd"
 )
 
 // A tap reads what crosses the pool's network.
@@ -47,14 +49,14 @@ func inside(namespace string, f func() error) error {
 
 // listen begins to read on the pool's bridge.
 func (p *pool) listen() *tap {
-	p.t.Helper()
+	p.T.Helper()
 	w := &tap{flows: map[string][]byte{}}
 	if err := inside(p.name+"-sw", func() (err error) {
 		all := binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, unix.ETH_P_ALL))
 		w.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, int(all))
 		return err
 	}); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	unix.SetsockoptTimeval(w.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Usec: 100_000})
 	unix.SetsockoptInt(w.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20)
@@ -73,7 +75,7 @@ func (p *pool) listen() *tap {
 			}
 		}
 	})
-	p.t.Cleanup(func() {
+	p.T.Cleanup(func() {
 		close(done)
 		w.wg.Wait()
 		unix.Close(w.fd)
@@ -117,9 +119,9 @@ func TestDaemonsAreNotOverheard(t *testing.T) {
 	w := p.listen()
 	p.probeAll()
 	p.create("hidden")
-	p.nodes[0].must("volume", "set", "hidden", "user.note", "overheard")
+	p.nodes[0].Must("volume", "set", "hidden", "user.note", "overheard")
 
-	text, err := os.ReadFile(p.nodes[0].path("work/pool.json"))
+	text, err := os.ReadFile(p.nodes[0].Path("work/pool.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +137,7 @@ func TestDaemonsAreNotOverheard(t *testing.T) {
 			"the secret, as in JSON": []byte(base64.StdEncoding.EncodeToString(saved.Key)),
 			"a volume's name":        []byte("hidden"),
 			"an option":              []byte("overheard"),
-			"a brick's directory":    []byte(filepath.Base(p.dir)),
+			"a brick's directory":    []byte(filepath.Base(p.Dir)),
 			"a request":              []byte(`"method"`),
 		} {
 			if bytes.Contains(data, needle) {
@@ -156,7 +158,7 @@ func TestClosedVolume(t *testing.T) {
 	p.create("closed")
 	first := p.nodes[0]
 	w := p.listen()
-	source := first.addr + ":/closed"
+	source := first.Addr + ":/closed"
 	if out, err := p.tryMount(source, ""); err == nil || !strings.Contains(out, "gofs client invite") {
 		t.Errorf("a machine that was not invited: %v, %q", err, out)
 	}
@@ -170,7 +172,7 @@ func TestClosedVolume(t *testing.T) {
 	if err := os.WriteFile(file, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	p.sh("umount %s", p.mnt)
+	p.Sh("umount %s", p.mnt)
 	if out, err := p.tryMount(source, invite); err == nil {
 		t.Errorf("an invitation was used twice: %s", out)
 	}
@@ -193,10 +195,10 @@ func TestClosedVolume(t *testing.T) {
 		t.Errorf("only %d bytes were heard", heard)
 	}
 
-	if out := first.must("client", "list"); !strings.Contains(out, "laptop") {
+	if out := first.Must("client", "list"); !strings.Contains(out, "laptop") {
 		t.Errorf("client list: %q", out)
 	}
-	first.must("client", "revoke", "laptop")
+	first.Must("client", "revoke", "laptop")
 	defer func(revoked time.Time) { t.Logf("the mount failed after %v", time.Since(revoked)) }(time.Now())
 	p.eventually(10*time.Second, func() string {
 		if _, err := os.ReadDir(p.mnt); err == nil {
@@ -213,22 +215,24 @@ func TestImpostor(t *testing.T) {
 	p.probeAll()
 	p.create("v")
 	first := p.nodes[0]
-	source := first.addr + ":/v"
+	source := first.Addr + ":/v"
 	p.mountFrom(source)
-	p.sh("umount %s", p.mnt)
-	first.kill()
+	p.Sh("umount %s", p.mnt)
+	first.KillDaemon()
 
-	impostor := &node{p: p, number: 9, ns: first.ns, addr: first.addr, program: gofs}
-	impostor.start()
-	t.Cleanup(impostor.end)
-	impostor.must("volume", "create", "v", first.addr+":"+impostor.path("bricks/v"), "force")
-	impostor.must("volume", "set", "v", "auth.allow", "*")
-	impostor.must("volume", "start", "v")
+	impostor := p.newNode(9)
+	impostor.Namespace, impostor.Addr = first.Namespace, first.Addr
+	p.Sh("mkdir -p %s", impostor.Path("bricks"))
+	impostor.Start()
+	t.Cleanup(impostor.End)
+	impostor.Must("volume", "create", "v", first.Addr+":"+impostor.Path("bricks/v"), "force")
+	impostor.Must("volume", "set", "v", "auth.allow", "*")
+	impostor.Must("volume", "start", "v")
 	out, err := p.tryMount(source, ",retry=0")
 	if err == nil || !strings.Contains(out, "cannot prove") {
 		t.Errorf("a mount from an impostor: %v, %q", err, out)
 	}
-	if out, err := p.tryMount(source, ",credential="+p.dir+"/none"); err != nil {
+	if out, err := p.tryMount(source, ",credential="+p.Dir+"/none"); err != nil {
 		t.Errorf("a machine that knows no pool: %v\n%s", err, out)
 	}
 }
@@ -239,16 +243,17 @@ func TestVolumeIsClosedAtWork(t *testing.T) {
 	p.probeAll()
 	p.create("v")
 	n := p.nodes[1]
-	n.must("volume", "set", "v", "client.ssl", "off", "auth.allow", "*")
-	p.mnt = n.path("mnt")
+	n.Must("volume", "set", "v", "client.ssl", "off", "auth.allow", "*")
+	p.mnt = n.Path("mnt")
 	os.Mkdir(p.mnt, 0o755)
-	if out, err := in(t.Context(), n.ns, gofs, "mount", "-o", "log-file="+p.dir+"/mnt.log,run-dir="+n.path("run"),
-		p.nodes[0].addr+":/v", p.mnt).CombinedOutput(); err != nil {
+	if out, err := gofsd.In(t.Context(), n.Namespace, gofs, "mount", "-o",
+		"log-file="+p.Dir+"/mnt.log,run-dir="+n.Path("run"),
+		p.nodes[0].Addr+":/v", p.mnt).CombinedOutput(); err != nil {
 		t.Fatalf("mount: %v\n%s", err, out)
 	}
 	defer p.work()()
 	for _, option := range []string{"client.ssl", "server.ssl"} {
-		p.nodes[0].must("volume", "set", "v", option, "on")
+		p.nodes[0].Must("volume", "set", "v", option, "on")
 		time.Sleep(3 * time.Second)
 	}
 }
@@ -280,7 +285,7 @@ func (p *pool) work() (end func()) {
 	return func() {
 		close(stop)
 		if err := <-done; err != nil {
-			p.t.Errorf("a program at work: %v", err)
+			p.T.Errorf("a program at work: %v", err)
 		}
 	}
 }

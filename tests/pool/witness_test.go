@@ -17,18 +17,18 @@ func newPair(t *testing.T, servers int) (p *pool, s1, s2 *node) {
 	s1.ownDisk("300m")
 	s2.ownDisk("300m")
 	p.probeAll()
-	s1.do("volume create vol replica 2 %s %s force", s1.pairBrick(), s2.pairBrick())
-	s1.do("volume start vol")
-	p.mountWith(s1.addr+","+s2.addr+":/vol", p.invite()+",outage-timeout=3")
+	s1.Do("volume create vol replica 2 %s %s force", s1.pairBrick(), s2.pairBrick())
+	s1.Do("volume start vol")
+	p.mountWith(s1.Addr+","+s2.Addr+":/vol", p.invite()+",outage-timeout=3")
 	p.store("old")
 	return p, s1, s2
 }
 
-func (n *node) pairBrick() string { return n.addr + ":" + n.path("bricks/vol") }
+func (n *node) pairBrick() string { return n.Addr + ":" + n.Path("bricks/vol") }
 
 // store writes text to the file f, and syncs it, as soon as the volume is available.
 func (p *pool) store(text string) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(patience, func() string {
 		script := fmt.Sprintf("cd %s && printf %s >f && sync f .", p.mnt, text)
 		if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
@@ -40,11 +40,11 @@ func (p *pool) store(text string) {
 
 // reads waits until f has this text, or fails with that error. It must never have any other text.
 func (p *pool) reads(want string, errno error) {
-	p.t.Helper()
+	p.T.Helper()
 	p.eventually(patience, func() string {
 		got, err := os.ReadFile(p.mnt + "/f")
 		if err == nil && string(got) != want {
-			p.t.Fatalf("f has %q, want %q or an error", got, want)
+			p.T.Fatalf("f has %q, want %q or an error", got, want)
 		}
 		if errno == nil && err != nil || errno != nil && (err == nil || !strings.Contains(err.Error(), errno.Error())) {
 			return fmt.Sprintf("reading f: %q, %v; want %q, %v", got, err, want, errno)
@@ -55,9 +55,9 @@ func (p *pool) reads(want string, errno error) {
 
 // mayStop waits until the other brick has caught up with that of n.
 func (n *node) mayStop() {
-	n.p.t.Helper()
+	n.p.T.Helper()
 	n.p.eventually(patience, func() string {
-		out, _, _ := n.try("peer", "maintenance", n.addr, "check")
+		out, _ := n.Try("peer", "maintenance", n.Addr, "check")
 		if strings.Contains(out, "can be stopped now") ||
 			strings.Contains(out, "no majority") && !strings.Contains(out, "Set 0") {
 			return ""
@@ -69,30 +69,30 @@ func (n *node) mayStop() {
 // In a pool of three, a set of two goes on without either server, and never with the one that has missed something.
 func TestPairWithWitness(t *testing.T) {
 	p, s1, s2 := newPair(t, 3)
-	s1.end()
+	s1.End()
 	p.store("new")
-	s2.end()
-	s1.start()
+	s2.End()
+	s1.Start()
 	p.finding("set-quorum", s1.pairBrick()+" may lack changes")
 	p.reads("new", syscall.ENOTCONN)
-	s1.refuses("may lack its latest changes", fmt.Sprintf("volume replace-brick vol %s %s:%s commit force",
-		s2.pairBrick(), s1.addr, s1.path("spare")))
-	s1.refuses("may lack changes", "snapshot create stale vol")
+	s1.Refuses("may lack its latest changes", fmt.Sprintf("volume replace-brick vol %s %s:%s commit force",
+		s2.pairBrick(), s1.Addr, s1.Path("spare")))
+	s1.Refuses("may lack changes", "snapshot create stale vol")
 
-	s2.start()
+	s2.Start()
 	p.reads("new", nil)
 	s2.mayStop()
-	s2.end()
+	s2.End()
 	p.store("newer")
-	s2.start()
+	s2.Start()
 	s1.mayStop()
 
 	// Both lose power, and only one returns. It has all that was synced.
-	s1.kill()
-	s2.kill()
+	s1.KillDaemon()
+	s2.KillDaemon()
 	s1.losePower()
 	s2.losePower()
-	s2.start()
+	s2.Start()
 	p.reads("newer", nil)
 }
 
@@ -100,30 +100,30 @@ func TestPairWithWitness(t *testing.T) {
 // set that would stop then.
 func TestPairKeepsItsCurrentBrick(t *testing.T) {
 	p, s1, s2 := newPair(t, 3)
-	p.sh("ip -n %s-100 route add unreachable %s", p.name, s2.addr)
-	p.logSays(s1.path("log/gofsd.log"), "change=claim")
+	p.Sh("ip -n %s-100 route add unreachable %s", p.name, s2.Addr)
+	p.logSays(s1.Path("log/gofsd.log"), "change=claim")
 	p.healed("vol")
-	s1.refuses("could not serve without it", "volume reset-brick vol "+s1.pairBrick()+" start")
+	s1.Refuses("could not serve without it", "volume reset-brick vol "+s1.pairBrick()+" start")
 
-	s1.do("volume set vol cluster.quorum-type none")
-	s2.end()
-	s1.refuses("would stop", "volume reset vol cluster.quorum-type")
+	s1.Do("volume set vol cluster.quorum-type none")
+	s2.End()
+	s1.Refuses("would stop", "volume reset vol cluster.quorum-type")
 	p.store("new")
 }
 
 // The disk with the latest changes dies. The old file is an error until its loss is accepted.
 func TestPairLosesItsCurrentDisk(t *testing.T) {
 	p, s1, s2 := newPair(t, 3)
-	s1.end()
+	s1.End()
 	p.store("new")
 	s2.killDisk()
-	s1.start()
+	s1.Start()
 	p.follow(p.finding("only-copy", "all files of the set count as affected").Remedies[0])
-	s1.do("volume replace-brick vol %s %s:%s commit force", s2.pairBrick(), s2.addr, s2.path("spare"))
+	s1.Do("volume replace-brick vol %s %s:%s commit force", s2.pairBrick(), s2.Addr, s2.Path("spare"))
 	p.finding("split-brain", `"/f"`)
 	p.reads("new", syscall.EIO)
 	p.eventually(patience, func() string { // until the new brick has the file
-		out, _, _ := s1.try("volume", "heal", "vol", "split-brain", "source-brick", s1.pairBrick(), "/f")
+		out, _ := s1.Try("volume", "heal", "vol", "split-brain", "source-brick", s1.pairBrick(), "/f")
 		if !strings.Contains(out, "Healed") {
 			return out
 		}
@@ -137,14 +137,14 @@ func TestPairLosesItsCurrentDisk(t *testing.T) {
 func TestPairLosesItsCurrentServer(t *testing.T) {
 	p, s1, s2 := newPair(t, 3)
 	s3 := p.nodes[2]
-	s1.end()
+	s1.End()
 	p.store("new")
-	s2.end()
-	s1.start()
+	s2.End()
+	s1.Start()
 	p.reads("new", syscall.ENOTCONN)
 	s1.prints("pool list", "Disconnected")
-	s1.do("volume set vol user.lose-changes %s", s2.pairBrick())
-	s1.do("volume replace-brick vol %s %s commit force", s2.pairBrick(), s3.pairBrick())
+	s1.Do("volume set vol user.lose-changes %s", s2.pairBrick())
+	s1.Do("volume replace-brick vol %s %s commit force", s2.pairBrick(), s3.pairBrick())
 	p.reads("new", syscall.EIO)
 }
 
@@ -152,11 +152,11 @@ func TestPairLosesItsCurrentServer(t *testing.T) {
 func TestPairIsCut(t *testing.T) {
 	p, s1, s2 := newPair(t, 3)
 	other := p.mountOther("vol")
-	p.sh("cat %s/f", other)
-	p.sh("ip -n %s-100 route add blackhole %s && ip -n %[1]s-101 route add blackhole %[3]s", p.name, s1.addr, s2.addr)
-	p.sh("ip -n %s route add blackhole %s", s1.ns, s2.addr)
+	p.Sh("cat %s/f", other)
+	p.Sh("ip -n %s-100 route add blackhole %s && ip -n %[1]s-101 route add blackhole %[3]s", p.name, s1.Addr, s2.Addr)
+	p.Sh("ip -n %s route add blackhole %s", s1.Namespace, s2.Addr)
 	// Each is killed at the end of its time, and leaves a file if it has got the lock.
-	p.sh(`for m in %s %s; do timeout -s KILL 25 sh -c "sleep 8; until flock -n $m/f -c 'touch $m.held; exec sleep 20';
+	p.Sh(`for m in %s %s; do timeout -s KILL 25 sh -c "sleep 8; until flock -n $m/f -c 'touch $m.held; exec sleep 20';
 		do sleep 0.5; done" >/dev/null 2>&1 & done; wait; test $(ls %[1]s.held %[2]s.held | wc -l) = 1`, p.mnt, other)
 }
 
@@ -164,27 +164,26 @@ func TestPairIsCut(t *testing.T) {
 // go on, but not if it may have missed changes.
 func TestPairWithoutThirdServer(t *testing.T) {
 	p, s1, s2 := newPair(t, 2)
-	s1.signal(syscall.SIGTERM)
-	s1.daemon.Wait()
-	s1.end()
+	s1.Stop()
+	s1.End()
 	p.store("new")
-	s1.start()
+	s1.Start()
 	s2.mayStop()
 
-	s2.end()
+	s2.End()
 	p.reads("new", syscall.ENOTCONN)
-	s1.do("--yes cluster recover")
+	s1.Do("--yes cluster recover")
 	p.store("newer")
-	s2.start()
+	s2.Start()
 	s1.mayStop()
 
-	s2.end()
+	s2.End()
 	p.store("newest")
-	s1.end()
-	s2.start()
-	s2.do("--yes cluster recover")
+	s1.End()
+	s2.Start()
+	s2.Do("--yes cluster recover")
 	s2.prints("doctor", s2.pairBrick()+" may lack changes")
 	p.reads("newest", syscall.ENOTCONN)
-	s1.start()
+	s1.Start()
 	p.reads("newest", nil)
 }

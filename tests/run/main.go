@@ -30,7 +30,7 @@ func main() {
 	s := suite{out: "bin/tests"}
 	flag.StringVar(&s.run, "run", ".", "run only the top-level tests that match this `regexp`")
 	flag.IntVar(&s.count, "count", 1, "run each job this many times, side by side, to look for a flaky test")
-	flag.IntVar(&s.most, "jobs", 4*runtime.NumCPU(), "the largest number of jobs that run at once")
+	flag.IntVar(&s.most, "jobs", 6*runtime.NumCPU(), "the largest number of jobs that run at once")
 	flag.DurationVar(&s.timeout, "timeout", 20*time.Minute, "how long one job may take")
 	flag.Func("arg", "an `argument` for every test binary; may be repeated", func(arg string) error {
 		s.args = append(s.args, arg)
@@ -88,13 +88,15 @@ func (s suite) schedule(ctx context.Context, jobs []job, r *report) {
 	const interval = 500 * time.Millisecond
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	last, spare, inTrial := readUsage(), false, false
+	last, spare, inTrials := readUsage(), false, 0
 	for running := 0; ; {
-		next := slices.IndexFunc(jobs, func(j job) bool { return !inTrial || !j.isTrial() })
+		next := slices.IndexFunc(jobs, func(j job) bool { return inTrials < runtime.NumCPU() || !j.isTrial() })
 		if next >= 0 && ctx.Err() == nil && running < s.most && (running < runtime.NumCPU() || spare) {
 			j := jobs[next]
 			jobs, running, spare = slices.Delete(jobs, next, next+1), running+1, false
-			inTrial = inTrial || j.isTrial()
+			if j.isTrial() {
+				inTrials++
+			}
 			wg.Go(func() { results <- j.run(ctx, s.timeout) })
 			continue
 		}
@@ -104,7 +106,9 @@ func (s suite) schedule(ctx context.Context, jobs []job, r *report) {
 		select {
 		case done := <-results:
 			running--
-			inTrial = inTrial && !done.isTrial()
+			if done.isTrial() {
+				inTrials--
+			}
 			spare = spare || done.wall < interval/2
 			r.add(done)
 		case <-tick.C:

@@ -23,8 +23,8 @@ const background = "tests/sim"
 // alone is the job that needs the machine to itself: it runs a hundred daemons with their real timeouts.
 const alone = "server/mgmt TestHundredNodes"
 
-// trials begins the names of jobs that run one at a time. Each idles while it builds its pool and then needs most of a
-// processor, so the runner would start them all, and they would starve each other's daemons.
+// trials begins the names of jobs of which only one for each processor runs at a time. Each idles while it builds its
+// pool and then needs half a processor, so the runner would start them all, and they would starve each other's daemons.
 const trials = "tests/pool TestPromises"
 
 func (j job) isTrial() bool { return strings.HasPrefix(j.name, trials) }

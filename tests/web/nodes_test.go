@@ -1,7 +1,6 @@
 package web
 
 import (
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -90,16 +89,11 @@ func inviteAndRevokeClient(b *browser, p *demo.Pool) {
 
 // startDaemon starts that of a server which is in no pool yet, at an address next to the demo's.
 func startDaemon(t *testing.T, p *demo.Pool, last string) (host, socket string) {
-	host, dir := strings.TrimSuffix(p.Hosts[0], "2")+last, p.Dir+"/n"+last
-	must(t, os.Mkdir(dir, 0o755))
-	daemon := gofsd.Command(gofs, dir, host)
-	must(t, gofsd.Start(daemon, dir+"/daemon.out"))
-	t.Cleanup(func() {
-		daemon.Process.Kill()
-		daemon.Wait()
-	})
-	must(t, gofsd.Await(gofs, dir))
-	return host, gofsd.Socket(dir)
+	n := &gofsd.Node{Home: p.Dir + "/n" + last, Addr: strings.TrimSuffix(p.Hosts[0], "2") + last, CLI: gofs}
+	must(t, n.Launch())
+	t.Cleanup(n.KillDaemon)
+	must(t, n.Await())
+	return n.Addr, n.Socket()
 }
 
 func addNodes(b *browser, p *demo.Pool) {
