@@ -234,7 +234,7 @@ func (r *namespace) holdNew(ctx context.Context, q *fop.Req, p place) ([]heldPla
 func (r *namespace) checkNameFree(ctx context.Context, q *fop.Req, h heldPlace) error {
 	oneIsEnough := r.group.Quorum.Met(quorum.Of(0))
 	good := r.goodCopies(h)
-	if !oneIsEnough || good.Len() < 2 || h.lease.Alike(r.group.View()) {
+	if !oneIsEnough || good.Len() < 2 || h.lease.Identical(r.group.View()) {
 		return nil
 	}
 	holders, missing := map[fop.GFID]set{}, set(0)

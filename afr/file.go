@@ -434,7 +434,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 		}
 		defer r.leases.End(h.lease, h.touches)
 	}
-	if !from.lease.Alike(r.group.View()) {
+	if !from.lease.Identical(r.group.View()) {
 		return nil, syscall.EXDEV
 	}
 	var rotten atomic.Bool

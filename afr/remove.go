@@ -133,7 +133,7 @@ func (r *namespace) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 // removes prepares the removal of a directory. Stale copies of it take no part, since they may not be empty.
 func (t *transaction) removes(dir heldPlace) {
 	t.excluded |= t.r.group.All() &^ t.r.goodCopies(dir)
-	t.irreversible = !dir.lease.Alike(t.r.group.View())
+	t.irreversible = !dir.lease.Identical(t.r.group.View())
 }
 
 // checkEmpty checks that the good copies of a directory are empty before it is removed. That is needed if a copy is

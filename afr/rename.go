@@ -118,11 +118,11 @@ func (r *namespace) findReplaced(ctx context.Context, q *fop.RenameReq, to heldP
 	if q.Flags != 0 || slices.Contains(to.lacking, q.NewName) {
 		return fop.GFID{}, nil // nothing is replaced
 	}
-	if q.NotDir && r.single.count.Load() == 0 && to.lease.Alike(r.group.View()) {
+	if q.NotDir && r.single.count.Load() == 0 && to.lease.Identical(r.group.View()) {
 		return fop.GFID{}, nil // a file replaces no directory, and there is nothing to open
 	}
 	var found fop.Iatt
-	if to.lease.Alike(r.group.View()) {
+	if to.lease.Identical(r.group.View()) {
 		found, err = r.lookupLeased(ctx, &q.Req, to.lease, q.NewParent, q.NewName)
 	} else {
 		s, e := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, Parent: q.NewParent,

@@ -66,7 +66,7 @@ type transaction struct {
 	aborted  bool // recovery has decided that the fop does not take effect
 	// doubtful are the targets that failed but may have applied the fop.
 	doubtful set
-	stand    set  // done, plus a silent arbiter
+	counted  set  // those that count towards the quorum: done, plus a silent arbiter
 	vetoed   bool // a good replica holds something else under the reused GFID
 	// inherited is what a new inode has inherited on each child in done; see inheritedOtherwise.
 	inherited [quorum.MaxBricks]heritage
@@ -153,11 +153,11 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		}
 		return none, err
 	}
-	if q.Binding && !t.r.group.Quorum.Binds(t.stand&t.good) {
+	if q.Binding && !t.r.group.Quorum.Binds(t.counted&t.good) {
 		return none, fop.ErrDegraded
 	}
 	if t.syncs {
-		if err := t.r.leases.SyncBlame(ctx, t.leases[0], t.stand); err != nil {
+		if err := t.r.leases.SyncBlame(ctx, t.leases[0], t.counted); err != nil {
 			return none, &fop.HalfDone{Why: err}
 		}
 	}
@@ -179,10 +179,11 @@ func (t *transaction) assertAcknowledged() {
 		return
 	}
 	g := t.r.group
-	assert.That(t.done&t.good != 0 && g.Quorum.Met(t.stand&t.good), "afr: on a quorum of good copies")
+	assert.That(t.done&t.good != 0 && g.Quorum.Met(t.counted&t.good), "afr: on a quorum of good copies")
 	assert.That(t.done&t.presumed == 0 || g.Storing()&^t.done == 0, "lease T3")
 	for _, l := range t.leases {
-		assert.That(t.fsync != nil || t.r.leases.Accounts(l, t.done|t.stand|t.members&^t.good), "afr: blamed or dirty")
+		assert.That(t.fsync != nil || t.r.leases.Accounts(l, t.done|t.counted|t.members&^t.good),
+			"afr: blamed or dirty")
 	}
 }
 
@@ -404,7 +405,7 @@ func (t *transaction) judge(errs []error) error {
 			t.doubtful |= quorum.Of(i)
 		}
 	}
-	t.stand = t.done | t.silentArbiter()&t.good
+	t.counted = t.done | t.silentArbiter()&t.good
 	if t.done&t.good != 0 && t.mayAcknowledge() && !t.onlyStaleAccepted(errs) {
 		return nil
 	}
@@ -424,10 +425,10 @@ func (t *transaction) judge(errs []error) error {
 	return g.Explained(g.Verdict(t.good, errs), t.leases[0].GFID(), name, errs)
 }
 
-// mayAcknowledge reports whether enough good copies stand behind the change.
+// mayAcknowledge reports whether enough good copies count for the change.
 func (t *transaction) mayAcknowledge() bool {
 	rule := t.r.group.Quorum
-	return rule.Entitles(rule.Excusing(t.stand&t.good, t.leases[0].Lost()))
+	return rule.Entitles(rule.Excusing(t.counted&t.good, t.leases[0].Lost()))
 }
 
 // forAnotherTry handles the errors after which the layer above retries, possibly on another subvolume. So that the
@@ -494,8 +495,8 @@ func (t *transaction) record(ctx context.Context) error {
 	t.exclude(failed)
 	errs := []error{members.ErrDown}
 	for k, l := range t.leases {
-		stored, err := t.r.leases.Blame(ctx, l, t.class, failed, t.namesIn(k), t.stand)
-		t.stand, errs = t.stand&stored, append(errs, err)
+		stored, err := t.r.leases.Blame(ctx, l, t.class, failed, t.namesIn(k), t.counted)
+		t.counted, errs = t.counted&stored, append(errs, err)
 	}
 	if !t.mayAcknowledge() {
 		t.leaveToHealer()

@@ -191,10 +191,10 @@ func largest(c *copies, among set) int {
 // spread picks by the GFID among the sources that have the size and mtime of source like. So a brick that is being
 // filled is read from all good copies, and not only from the first.
 func spread(g fop.GFID, c *copies, sources set, like int) int {
-	alike := slices.DeleteFunc(slices.Collect(sources.Each), func(i int) bool {
+	equivalent := slices.DeleteFunc(slices.Collect(sources.Each), func(i int) bool {
 		return c.iatt[i].Size != c.iatt[like].Size || c.iatt[i].Mtime != c.iatt[like].Mtime
 	})
-	return alike[int(g[15])%len(alike)]
+	return equivalent[int(g[15])%len(equivalent)]
 }
 
 // splitSource picks the source in a split-brain: any copy if all are identical, otherwise the choice of the user or the

@@ -43,7 +43,8 @@ func (h *Healer) supersede(ctx context.Context, l *lock, g fop.GFID, c *copies) 
 // currentGeneration returns the copies of the generation that counts, or none if that cannot be told.
 //
 // It is the one that a majority has. Without a majority all bricks have to answer, and it is the only one with a name
-// in a good copy of a directory. If there are several, as after concurrent creations, any will do if they are alike.
+// in a good copy of a directory. If there are several, as after concurrent creations, any will do if they are
+// equivalent.
 func (h *Healer) currentGeneration(ctx context.Context, g fop.GFID, c *copies) set {
 	if c.m.Superseded != 0 {
 		return c.m.Replied &^ c.m.Superseded
@@ -68,11 +69,11 @@ func (h *Healer) currentGeneration(ctx context.Context, g fop.GFID, c *copies) s
 	current := c.m.OfGeneration(c.m.Generation[first])
 	for i := range (c.m.Replied &^ current).Each {
 		a, b := &c.iatt[first], &c.iatt[i]
-		alike := a.Type == b.Type && a.Mode == b.Mode && !holdsSomething(a) && !holdsSomething(b)
+		equivalent := a.Type == b.Type && a.Mode == b.Mode && !holdsSomething(a) && !holdsSomething(b)
 		// A copy that a healer has only begun may lack its generation. It is blamed, and does not blame in return.
 		unfinished := c.blamedBy(first, only(i)|only(first), changes.Metadata) &&
 			!c.blamedBy(i, current|only(i), changes.Metadata)
-		if unfinished || live.Has(i) && !alike {
+		if unfinished || live.Has(i) && !equivalent {
 			return 0
 		}
 	}

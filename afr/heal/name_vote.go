@@ -108,14 +108,14 @@ func (n *nameHealing) chooseType(ctx context.Context) {
 	good := cmp.Or(c.m.Direct(changes.Metadata).Sources&named, c.m.PossibleSources(changes.Metadata)&named)
 	among, most := cmp.Or(good&holders, good, holders), 0
 	for i := range among.Each {
-		alike := 0
+		sameType := 0
 		for j := range among.Each {
 			if c.iatt[j].Type == c.iatt[i].Type {
-				alike++
+				sameType++
 			}
 		}
-		if alike > most {
-			most, n.decision.Type, n.decision.From = alike, c.iatt[i].Type, i
+		if sameType > most {
+			most, n.decision.Type, n.decision.From = sameType, c.iatt[i].Type, i
 		}
 	}
 }

@@ -165,9 +165,9 @@ func (s *Survey) sameData(i, k int) bool {
 // ignored.
 func (r *Reader) sameAttributes(q *fop.LookupReq, s *Survey, i, k int) bool {
 	a, b := &s.Replies[i].Iatt, &s.Replies[k].Iatt
-	alikeStoring := r.group.Storing().Has(i) == r.group.Storing().Has(k)
+	sameRole := r.group.Storing().Has(i) == r.group.Storing().Has(k)
 	if a.Mode != b.Mode || a.UID != b.UID || a.GID != b.GID || (a.Flags^b.Flags)&fop.IattNoXattrs != 0 ||
-		a.Sharding != b.Sharding || a.Ctime != b.Ctime && alikeStoring {
+		a.Sharding != b.Sharding || a.Ctime != b.Ctime && sameRole {
 		return false
 	}
 	for _, name := range q.Want {

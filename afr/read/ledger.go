@@ -59,7 +59,7 @@ func conditionOf(m *changelog.Matrix, own changes.Counters) lease.Condition {
 			(c == changes.Entry || dirty&m.PossibleSources(c) != 0 && !m.Quorum.Met(found.Good[c]&^dirty))
 	}
 	found.Blameless = found.Stale|m.Blamed(changes.Entry) == 0
-	found.Alike = found.Quiet() && m.Replied == quorum.All(m.N) && found.Blameless
+	found.Identical = found.OnlyOwnMarks() && m.Replied == quorum.All(m.N) && found.Blameless
 	return found
 }
 

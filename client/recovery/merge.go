@@ -80,9 +80,9 @@ func (r *replay) mergeEntry(p *pending, left *holds, from, want fop.Link) error 
 			&fop.UnlinkReq{Req: p.req(), Parent: from.Parent, Name: from.Name, GFID: ours.GFID})
 		return err
 	}
-	if alike, err := r.areAlikeDirs(p, &ours, &theirs); err != nil {
+	if mergeable, err := r.areMergeableDirs(p, &ours, &theirs); err != nil {
 		return err
-	} else if alike {
+	} else if mergeable {
 		if err = r.mergeDirectory(p, left, from, ours.GFID, theirs.GFID); err == nil {
 			r.c.log.Warn("another client created the same directory while this one was disconnected; merged the two",
 				"path", r.pathOfLink(want))
@@ -100,8 +100,8 @@ func (r *replay) mergeEntry(p *pending, left *holds, from, want fop.Link) error 
 	return r.move(p, from, aside)
 }
 
-// areAlikeDirs reports whether a and b are directories that admit the same users.
-func (r *replay) areAlikeDirs(p *pending, a, b *fop.Iatt) (bool, error) {
+// areMergeableDirs reports whether a and b are directories that admit the same users.
+func (r *replay) areMergeableDirs(p *pending, a, b *fop.Iatt) (bool, error) {
 	if !a.IsDir() || !b.IsDir() || a.UID != b.UID || a.GID != b.GID || a.Mode != b.Mode {
 		return false, nil
 	}

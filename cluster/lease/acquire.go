@@ -149,7 +149,7 @@ func (t *Table) askForLocks(ctx context.Context, q *fop.Req, l *Lease, join, fir
 func (t *Table) assessGrants(ctx context.Context, l *Lease, answers lockAnswers) (Condition, error) {
 	found, removal := t.ledger.Assess(ctx, l.in.gfid, t.ownMarks(l), answers)
 	l.good, l.stale, l.undecided = found.Good, found.Stale, found.Interrupted
-	l.alike, l.quiet = found.Alike, found.Quiet()
+	l.identical, l.onlyOwnMarks = found.Identical, found.OnlyOwnMarks()
 	if !l.entry {
 		l.noteClean(found.Present &^ found.Dirty[changes.Data])
 	}

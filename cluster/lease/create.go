@@ -50,11 +50,11 @@ func (l *Lease) NoteCreated(i int, r *fop.EntryReply) {
 // blamed for having different attributes.
 func (t *Table) Adopt(l *Lease, blamed, wrong set) {
 	good := l.granted &^ blamed // a brick that fails one file of a batch is blamed for them all
-	l.complete, l.alike = good, good == t.group.All() && wrong == 0
+	l.complete, l.identical = good, good == t.group.All() && wrong == 0
 	l.good = [3]set{good, good, good}
 	l.good[changes.Metadata] &^= wrong
 	l.noteClean(good)
-	l.blamed, l.accused, l.quiet = [3]set{blamed, blamed, 0}, blamed, true
+	l.blamed, l.everBlamed, l.onlyOwnMarks = [3]set{blamed, blamed, 0}, blamed, true
 	if l.askedDelegation { // otherwise the first change that wants a delegation may ask at once
 		t.noteDelegation(l, l.grantedDelegation)
 	}

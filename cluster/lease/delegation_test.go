@@ -27,7 +27,7 @@ func TestBufferedChangesBeforeLock(t *testing.T) {
 		// hold acquires a lease; meanwhile something happens.
 		hold := func(meanwhile func(s *slot)) *Lease {
 			in := table.Get(fop.NewGFID())
-			l := &Lease{in: in, granted: g.All(), complete: g.All(), alike: true, connections: g.View().Connections,
+			l := &Lease{in: in, granted: g.All(), complete: g.All(), identical: true, connections: g.View().Connections,
 				recalls: in.recallsNow()}
 			table.noteDelegation(l, g.All())
 			s := &in.contents

@@ -33,7 +33,7 @@ func (t *Table) AssertSend(ctx context.Context, l *Lease, to set, session func(i
 func (t *Table) Accounts(l *Lease, have set) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	return l.keepDirty || t.group.All()&^have&^l.accused&^l.lost == 0
+	return l.keepDirty || t.group.All()&^have&^l.everBlamed&^l.lost == 0
 }
 
 // AssertRunning is called when a change gets its number. A sync that begins before it is complete has to find it.
@@ -61,7 +61,7 @@ func (l *Lease) assertClear() {
 		}
 		excused := p.durable | l.blamed[c]
 		if changes.Class(c) == changes.Entry { // blame for single names is not recorded by class
-			excused |= l.accused
+			excused |= l.everBlamed
 		}
 		assert.That(l.granted&^excused&^l.syncedAtEnd == 0, "lease 3, P2, T2")
 	}

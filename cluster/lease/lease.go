@@ -76,22 +76,23 @@ type Lease struct {
 	good    [3]set // by class: copies that had missed nothing when the lock was granted
 	stale   set    // children that were blamed then
 	lost    set    // children that lack an unlinked but open file
-	// alike is set if all copies were identical at the grant, with no marks but this lease's.
-	alike bool
-	// quiet is set if no copy had a dirty mark at the grant but this lease's, and the lease has not been shared since.
-	quiet bool
+	// identical is set if all copies were identical at the grant, with no marks but this lease's.
+	identical bool
+	// onlyOwnMarks is set if no copy had a dirty mark at the grant but this lease's, and the lease has not been shared
+	// since.
+	onlyOwnMarks bool
 	// delegation is the write delegation, or nil if none was requested.
 	delegation atomic.Pointer[delegation]
 	// undecided is set for the classes in which the grant found an interrupted change.
 	undecided [3]bool
 
 	// The fields below are guarded by in.mu.
-	complete set // of granted: children that took part in every change since
-	dirty    changes.Counters
-	progress [changes.Classes]progress
-	blamed   [3]set // by class: children that a quorum blames for what they missed under the lease
-	accused  set    // children that a quorum has blamed under the lease for anything, even a single name
-	memo     any    // see SetMemo
+	complete   set // of granted: children that took part in every change since
+	dirty      changes.Counters
+	progress   [changes.Classes]progress
+	blamed     [3]set // by class: children that a quorum blames for what they missed under the lease
+	everBlamed set    // children that a quorum has blamed under the lease for anything, even a single name
+	memo       any    // see SetMemo
 	// syncedAtEnd are the children that have synced for blameLost, without having reconnected. It is for assertions.
 	syncedAtEnd set
 	// blames counts how often blame was stored under the lease, and syncedBlames how many of these are durable.
@@ -186,23 +187,23 @@ func (l *Lease) connected(v *members.View) set {
 	return s
 }
 
-// Alike reports whether all copies are known to be identical: every brick granted the lock, none is stale, and no
+// Identical reports whether all copies are known to be identical: every brick granted the lock, none is stale, and no
 // change was interrupted before or under the lease.
-func (l *Lease) Alike(v *members.View) bool {
+func (l *Lease) Identical(v *members.View) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	return l.alike && !l.keepDirty && l.members(v) == l.granted
+	return l.identical && !l.keepDirty && l.members(v) == l.granted
 }
 
 // Settled reports whether changes under the lease can be made without healing first. The good copies are then
 // identical, and are either all copies or a quorum that meets every other.
 func (t *Table) Settled(l *Lease, v *members.View) bool {
-	if l.Alike(v) {
+	if l.Identical(v) {
 		return true
 	}
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	return l.quiet && !l.keepDirty && !l.misses(v) && !t.group.Quorum.Divides() &&
+	return l.onlyOwnMarks && !l.keepDirty && !l.misses(v) && !t.group.Quorum.Divides() &&
 		t.group.Usable(l.members(v)&l.GoodForAll())
 }
 
@@ -210,7 +211,7 @@ func (t *Table) Settled(l *Lease, v *members.View) bool {
 func (t *Table) Unblamed(l *Lease, v *members.View) set {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	return t.group.All() &^ l.members(v) &^ l.accused
+	return t.group.All() &^ l.members(v) &^ l.everBlamed
 }
 
 // Undecided reports whether a change was interrupted before or under the lease, so that good copies may differ.

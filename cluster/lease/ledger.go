@@ -36,8 +36,8 @@ type Condition struct {
 	Interrupted   [changes.Classes]bool       // good copies may differ, because a change did not finish
 	Dirty         [changes.Classes]quorum.Set // the copies that have a dirty mark, apart from the caller's
 	Blameless     bool                        // no brick is blamed for anything
-	Alike         bool                        // every brick has a copy, and all are the same
+	Identical     bool                        // every brick has a copy, and all are the same
 }
 
-// Quiet reports whether no copy is dirty, apart from the caller's mark.
-func (c *Condition) Quiet() bool { return c.Dirty == [changes.Classes]quorum.Set{} }
+// OnlyOwnMarks reports whether no copy is dirty, apart from the caller's mark.
+func (c *Condition) OnlyOwnMarks() bool { return c.Dirty == [changes.Classes]quorum.Set{} }

@@ -73,7 +73,7 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed
 		l.blamed[class] |= missed
 	}
 	if t.group.Quorum.Met(ok) {
-		l.accused |= missed
+		l.everBlamed |= missed
 	}
 	l.in.mu.Unlock()
 	t.group.NoteBlame(missed)

@@ -48,7 +48,7 @@ func (l *Lease) NoteChange(class changes.Class) {
 func (t *Table) Synced(l *Lease, dataOnly bool) set {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
-	if !l.quiet || l.keepDirty { // the sync also stands for changes that this lease has not numbered
+	if !l.onlyOwnMarks || l.keepDirty { // the sync also stands for changes that this lease has not numbered
 		return 0
 	}
 	synced := t.group.All() &^ l.stale // the blame of an earlier lease may not be on the disks yet

@@ -88,7 +88,7 @@ func (l *Lease) joined(answers lockAnswers) bool {
 // discountSharers corrects the assessment of a shared lease, which took the other sharers' dirty marks for those of
 // interrupted changes.
 func (l *Lease) discountSharers(all set) {
-	l.alike, l.quiet = l.sharing.Alike && l.GoodForAll() == all, false
+	l.identical, l.onlyOwnMarks = l.sharing.Identical && l.GoodForAll() == all, false
 	if !l.sharing.Interrupted {
 		l.undecided = [changes.Classes]bool{}
 	}
@@ -120,9 +120,9 @@ func (t *Table) convert(s *slot) bool {
 	req := lockRequest{cmd: fop.LockUnshare, owner: l.owner}
 	if !l.shared() { // from here on others may join, even if we never see the bricks' answers
 		id := fop.NewGFID()
-		l.sharing = fop.Sharing{ID: binary.BigEndian.Uint64(id[:]) | 1, Members: uint32(l.granted), Alike: l.alike,
-			Interrupted: l.undecided != [changes.Classes]bool{}}
-		l.sharedAt, l.known, l.memo, l.quiet, l.contended = time.Now(), &knownNames{}, nil, false, true
+		l.sharing = fop.Sharing{ID: binary.BigEndian.Uint64(id[:]) | 1, Members: uint32(l.granted),
+			Identical: l.identical, Interrupted: l.undecided != [changes.Classes]bool{}}
+		l.sharedAt, l.known, l.memo, l.onlyOwnMarks, l.contended = time.Now(), &knownNames{}, nil, false, true
 		req.cmd, req.share.Sharing = fop.LockShare, l.sharing
 	}
 	l.in.mu.Unlock()

@@ -221,12 +221,12 @@ func (b *Batch) awaitLocks(ctx context.Context, f *File, deadline time.Time) err
 
 // covered reports whether locks include all of each wanted one, possibly in several pieces.
 func covered(wanted, locks []fop.ProgramLock) bool {
-	alike := map[fop.ProgramLock]*fop.RangeTree[struct{}]{}
+	byHolder := map[fop.ProgramLock]*fop.RangeTree[struct{}]{}
 	rangesLike := func(l fop.ProgramLock) *fop.RangeTree[struct{}] {
-		if l.Start, l.End = 0, 0; alike[l] == nil {
-			alike[l] = new(fop.RangeTree[struct{}])
+		if l.Start, l.End = 0, 0; byHolder[l] == nil {
+			byHolder[l] = new(fop.RangeTree[struct{}])
 		}
-		return alike[l]
+		return byHolder[l]
 	}
 	for _, l := range locks {
 		rangesLike(l).Add(l.Start, l.End, struct{}{})

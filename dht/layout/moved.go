@@ -76,13 +76,13 @@ func (l Layout) Moved(shares []Share, rotation uint32, spread int) Layout {
 	return best
 }
 
-// alike is the tolerance for the size of a range: 5%.
-const alike = 20
+// toleranceDivisor gives the tolerance for the size of a range: 5%.
+const toleranceDivisor = 20
 
 // near reports whether the same subvolumes have ranges in l and in m, and of almost the same sizes.
 func (l Layout) near(m Layout) bool {
 	return slices.EqualFunc(l, m, func(a, b Entry) bool {
 		is, should := overlap(a, a), overlap(b, b)
-		return a.InUse() == b.InUse() && max(is, should)-min(is, should) <= should/alike
+		return a.InUse() == b.InUse() && max(is, should)-min(is, should) <= should/toleranceDivisor
 	})
 }

@@ -68,7 +68,7 @@ func (m *message) sharing(num protowire.Number, s *fop.Sharing) {
 	m.nested(num, *s != fop.Sharing{}, func() {
 		m.fixed64(1, &s.ID)
 		number(m, 2, &s.Members)
-		m.flag(3, &s.Alike)
+		m.flag(3, &s.Identical)
 		m.flag(4, &s.Interrupted)
 	})
 }

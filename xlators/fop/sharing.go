@@ -8,9 +8,9 @@ import "syscall"
 type Sharing struct {
 	ID      uint64 // random; 0 means that there is no sharing
 	Members uint32 // bit i is set if brick i of the set takes part
-	// Alike and Interrupted are what the exclusive holder knew: that all copies were identical, or that they might
+	// Identical and Interrupted are what the exclusive holder knew: that all copies were identical, or that they might
 	// differ after an interrupted change. Those who join cannot tell, because they see each other's dirty marks.
-	Alike, Interrupted bool
+	Identical, Interrupted bool
 }
 
 // Share is the part of a lock request that concerns sharing. The zero value asks for an ordinary lock.

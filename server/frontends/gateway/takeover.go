@@ -49,9 +49,10 @@ type Pool interface {
 }
 
 const (
-	// A session yields once its client has sent nothing for quietTime, or after mostNoise. One call of a program can be
-	// several requests, which all go to the graph at which it began. One that is still waiting for a lock then fails.
-	quietTime, mostNoise = 250 * time.Millisecond, 3 * time.Second
+	// A session yields once its client has sent nothing for idleTime, or after mostBusyTime. One call of a program can
+	// be several requests, which all go to the graph at which it began. One that is still waiting for a lock then
+	// fails.
+	idleTime, mostBusyTime = 250 * time.Millisecond, 3 * time.Second
 	// lingerTime is how long a disconnected client's locks wait for it. It tries to reconnect every 3 s.
 	lingerTime = 8 * time.Second
 	// manyFiles is from how many descriptors on a session spares the bricks by closeUnlocked.
@@ -144,7 +145,7 @@ func (s *session) yield(ctx context.Context, successor uint64) *mgmt.YieldedSess
 	}
 	s.ending.Lock()
 	defer s.ending.Unlock()
-	if s.serving.Err() != nil || s.awaitQuiet(ctx) != nil {
+	if s.serving.Err() != nil || s.awaitIdle(ctx) != nil {
 		return nil
 	}
 	s.successor.Store(successor)
@@ -163,11 +164,11 @@ func (s *session) yield(ctx context.Context, successor uint64) *mgmt.YieldedSess
 	return yielded
 }
 
-// awaitQuiet waits until no request has been in progress for quietTime, or mostNoise has passed.
-func (s *session) awaitQuiet(ctx context.Context) error {
-	for end := time.Now().Add(mostNoise); time.Now().Before(end); {
+// awaitIdle waits until no request has been in progress for idleTime, or mostBusyTime has passed.
+func (s *session) awaitIdle(ctx context.Context) error {
+	for end := time.Now().Add(mostBusyTime); time.Now().Before(end); {
 		before := s.traffic.Load()
-		if err := sleep.For(ctx, quietTime); err != nil || s.traffic.Load() == before && s.busy.Load() == 0 {
+		if err := sleep.For(ctx, idleTime); err != nil || s.traffic.Load() == before && s.busy.Load() == 0 {
 			return err
 		}
 	}
@@ -240,7 +241,7 @@ func (s *session) describe() *mgmt.YieldedSession {
 // closeUnlocked closes the files that have a name and no locks. The bricks would keep them open for the grace period,
 // beside those of the next session. The price is that a file is lost if it is deleted before that has opened it.
 func (s *session) closeUnlocked(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, mostNoise)
+	ctx, cancel := context.WithTimeout(ctx, mostBusyTime)
 	defer cancel()
 	var closing errgroup.Group
 	closing.SetLimit(filesAtOnce)

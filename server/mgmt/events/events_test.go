@@ -226,14 +226,14 @@ func TestProblems(t *testing.T) {
 			s.expect("resolved disk-hung")
 		},
 		"a shelf of disks flaps": func(s *scene) {
-			s.health.Devices = make([]mgmt.Device, 3*mostAlike)
+			s.health.Devices = make([]mgmt.Device, 3*mostPerKind)
 			for i := range 20 {
 				for k := range s.health.Devices {
 					s.health.Devices[k] = mgmt.Device{NodeID: "a", Path: fmt.Sprint(k),
 						Problem: []string{"dead", ""}[i%2]}
 				}
 				if label := []string{"warning", "resolved"}[i%2]; i < 2*flapCount-1 {
-					s.expect(slices.Repeat([]string{label + " device-unusable"}, mostAlike+1)...)
+					s.expect(slices.Repeat([]string{label + " device-unusable"}, mostPerKind+1)...)
 				} else {
 					s.expect()
 				}
@@ -244,7 +244,7 @@ func TestProblems(t *testing.T) {
 				s.health.Devices = append(s.health.Devices,
 					mgmt.Device{NodeID: "a", Path: fmt.Sprint(i), Problem: "dead"})
 			}
-			s.expect(slices.Repeat([]string{"warning device-unusable"}, mostAlike+1)...)
+			s.expect(slices.Repeat([]string{"warning device-unusable"}, mostPerKind+1)...)
 		},
 	} {
 		t.Run(name, func(t *testing.T) { play(t, story) })

@@ -158,25 +158,25 @@ func pastHangs(h *mgmt.Health) (out []mgmt.Finding) {
 	return out
 }
 
-// mostAlike is how many events of one kind a look records singly. A dead disk can have a thousand bricks.
-const mostAlike = 10
+// mostPerKind is how many events of one kind a look records singly. A dead disk can have a thousand bricks.
+const mostPerKind = 10
 
-// summarize replaces the events beyond mostAlike by one for each kind.
+// summarize replaces the events beyond mostPerKind by one for each kind.
 func summarize(events []store.Event) (out []store.Event) {
-	alike := func(e store.Event) store.Event {
+	summaryOf := func(e store.Event) store.Event {
 		return store.Event{Severity: e.Severity, Kind: e.Kind, Resolved: e.Resolved}
 	}
 	total, seen := map[store.Event]int{}, map[store.Event]int{}
 	for _, e := range events {
-		total[alike(e)]++
+		total[summaryOf(e)]++
 	}
 	for _, e := range events {
-		rest := alike(e)
+		rest := summaryOf(e)
 		switch seen[rest]++; {
-		case seen[rest] <= mostAlike:
+		case seen[rest] <= mostPerKind:
 			out = append(out, e)
-		case seen[rest] == mostAlike+1:
-			more := total[rest] - mostAlike
+		case seen[rest] == mostPerKind+1:
+			more := total[rest] - mostPerKind
 			rest.Time, rest.Message = e.Time, fmt.Sprintf("And %d more like that (%s); see gofs doctor.", more, e.Kind)
 			out = append(out, rest)
 		}

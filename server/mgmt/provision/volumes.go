@@ -114,7 +114,8 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 	}
 	plan := func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
 		if old := s.Volumes[v.Name]; old != nil {
-			if !hasSize(old, q.Size) || !alike(old, v) || old.Status != store.Started || q.ID != "" && q.ID != old.ID {
+			if !hasSize(old, q.Size) || !sameRequest(old, v) || old.Status != store.Started ||
+				q.ID != "" && q.ID != old.ID {
 				return nil, exists(v.Name)
 			}
 			return nil, nil
@@ -150,8 +151,8 @@ func (p *Provisioner) commitNew(ctx context.Context, v *store.Volume) (postHooks
 	return postHooks, err
 }
 
-// alike tells whether two provisioned volumes were asked for with the same copies, devices, group and source.
-func alike(a, b *store.Volume) bool {
+// sameRequest tells whether two provisioned volumes were asked for with the same copies, devices, group and source.
+func sameRequest(a, b *store.Volume) bool {
 	same := func(x, y []string) bool {
 		return slices.Equal(slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y)))
 	}

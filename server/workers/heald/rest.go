@@ -45,7 +45,7 @@ func (d *Daemon) tend(ctx context.Context) {
 		var group errgroup.Group
 		group.SetLimit(tendedAtOnce)
 		for name, s := range sets {
-			mayRest := len(sets) > alwaysAwake && s.quiet()
+			mayRest := len(sets) > alwaysAwake && s.isIdle()
 			group.Go(func() error {
 				if mayRest || !s.rests() || d.serves(ctx, s.crawlers...) {
 					d.restOrWake(name, mayRest)
@@ -93,7 +93,7 @@ func (d *Daemon) open(spec string) (*set, error) {
 	return newSet(&d.cfg, g, g.Top(), spec)
 }
 
-// rest closes the set. Without crashes it is not quiet: its bricks have not been looked at.
+// rest closes the set. Without crashes it is not idle: its bricks have not been looked at.
 func (s *set) rest(crashes []string) {
 	s.restingOn.Store(&crashes)
 	s.close()
@@ -124,9 +124,9 @@ func (s *set) crashes() (out []string) {
 	return out
 }
 
-// quiet tells whether the indexes of the set's bricks on this node are empty. A brick that has found a crash
-// during the rest may wait to be confirmed, and is not quiet.
-func (s *set) quiet() bool {
+// isIdle tells whether the indexes of the set's bricks on this node are empty. A brick that has found a crash
+// during the rest may wait to be confirmed, and is not idle.
+func (s *set) isIdle() bool {
 	if was := s.restingOn.Load(); was != nil && !slices.Equal(*was, s.crashes()) {
 		return false
 	}
@@ -140,7 +140,7 @@ func (s *set) quiet() bool {
 // about such a brick wake nothing: monitors ask about all of them.
 func (d *Daemon) resting(ctx context.Context, q *mgmt.HealBrick) *crawler {
 	c := d.crawler(q)
-	if c == nil || !c.s.rests() || !c.s.quiet() || !d.serves(ctx, c) {
+	if c == nil || !c.s.rests() || !c.s.isIdle() || !d.serves(ctx, c) {
 		return nil
 	}
 	return c

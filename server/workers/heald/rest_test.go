@@ -14,10 +14,10 @@ func TestCrashEndsRest(t *testing.T) {
 	s := &set{bricks: []string{"host:" + dir}}
 	s.crawlers = []*crawler{{s: s}}
 	s.restingOn.Store(new(s.crashes()))
-	before := s.quiet()
+	before := s.isIdle()
 	err := errors.Join(os.Mkdir(dir+"/.glusterfs", 0o700),
 		os.WriteFile(dir+"/.glusterfs/"+brickid.CrashFile, []byte("1f\n"), 0o600))
-	if after := s.quiet(); err != nil || !before || after {
-		t.Errorf("the set is quiet before the crash: %v, and after it: %v; %v", before, after, err)
+	if after := s.isIdle(); err != nil || !before || after {
+		t.Errorf("the set is idle before the crash: %v, and after it: %v; %v", before, after, err)
 	}
 }

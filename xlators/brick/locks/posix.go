@@ -82,16 +82,16 @@ func (t *posixTable) idle() bool { return t.granted.isEmpty() && len(t.waiting) 
 // client has not reclaimed is not returned.
 func (t *posixTable) set(k plock) (was []fop.LkRange) {
 	asked := k
-	alike := func(g *plock) bool { return g.typ == asked.typ && g.by == asked.by }
+	mergeable := func(g *plock) bool { return g.typ == asked.typ && g.by == asked.by }
 	overlaps := func(g *plock) bool { return g.start <= asked.end && asked.start <= g.end }
 	for _, g := range t.granted.take(k.flock, max(k.start, 1)-1, k.end+1, func(g *plock) bool {
-		return g.owner == asked.owner && (overlaps(g) || alike(g))
+		return g.owner == asked.owner && (overlaps(g) || mergeable(g))
 	}) {
 		if unclaimed := g.lost && g.client == k.client; overlaps(&g) && !unclaimed {
 			was = append(was, fop.LkRange{Type: g.typ, Start: max(g.start, asked.start),
 				End: shownEnd(min(g.end, asked.end))})
 		}
-		if alike(&g) { // touching or overlapping: one lock
+		if mergeable(&g) { // touching or overlapping: one lock
 			k.start, k.end = min(k.start, g.start), max(k.end, g.end)
 			continue
 		}

@@ -100,12 +100,12 @@ func (r *restore) resolve(ctx context.Context, p string) (*target, error) {
 
 // notesOf returns the notes of a directory above the selection. What else it meets is no Problem of this restore.
 func (r *restore) notesOf(ctx context.Context, dir *target) ([]*Entry, error) {
-	quiet := &restore{Trash: &Trash{Volume: r.Volume}, Selection: r.Selection}
-	mirrors, err := quiet.descend(ctx, r.tops, dir.parent.was)
+	unreported := &restore{Trash: &Trash{Volume: r.Volume}, Selection: r.Selection}
+	mirrors, err := unreported.descend(ctx, r.tops, dir.parent.was)
 	if err != nil {
 		return nil, err
 	}
-	found, err := quiet.gather(ctx, dir.parent, mirrors, func(p string) bool { return p == dir.was })
+	found, err := unreported.gather(ctx, dir.parent, mirrors, func(p string) bool { return p == dir.was })
 	return found.notes[dir.was], err
 }
 
