@@ -15,9 +15,9 @@ import (
 // insist repeats a change, without its guards, on the good copies that refused it because of a fence while a quorum
 // accepted it. It enters the new answers into answers and errs.
 //
-// This matters only where bricks may serve alone. A fence counts there once all of them have it (fop.Req.Binding), so
-// this one is unfinished, and the brick that has it should not be left stale. The exception is a quorum whose metadata
-// is stale; see onlyStaleAccepted.
+// This matters only where bricks may serve alone. A fence counts there once all of them have it (fop.Req.AllQuorums),
+// so this one is unfinished, and the brick that has it should not be left stale. The exception is a quorum whose
+// metadata is stale; see onlyStaleAccepted.
 func insist[R any](ctx context.Context, t *transaction, send sender[R], header func(i int) fop.Req,
 	answers members.Answers[R], errs []error) {
 	if !t.r.group.Quorum.Divides() {

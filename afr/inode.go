@@ -57,8 +57,8 @@ func changeUnderLease[R any](ctx context.Context, t *transaction, q *fop.Req, g 
 		l, err := r.leases.Begin(ctx, q, in, t.class, f)
 		if err == nil {
 			var held []heldPlace
-			if err = r.reader.CheckLease(l, t.class); err == nil && q.Binding {
-				err = r.checkBinding(l, t.class)
+			if err = r.reader.CheckLease(l, t.class); err == nil && q.AllQuorums {
+				err = r.checkAllQuorums(l, t.class)
 			}
 			if err == nil && tries == 0 && r.mustReconcile(ctx, l) {
 				r.leases.End(l, f)
@@ -110,13 +110,13 @@ func (r *replicaSet) mustReconcile(ctx context.Context, l *lease.Lease) bool {
 		!xlator.IsAnswered(ctx) && !l.Compared.Swap(true) && !r.agreeOnAttributes(ctx, l)
 }
 
-// checkBinding returns fop.ErrDegraded if too few good copies take part in l for a change with fop.Req.Binding. If the
-// missing bricks are online, the error asks for a heal.
-func (r *replicaSet) checkBinding(l *lease.Lease, class changes.Class) error {
+// checkAllQuorums returns fop.ErrDegraded if too few good copies take part in l for a change with fop.Req.AllQuorums.
+// If the missing bricks are online, the error asks for a heal.
+func (r *replicaSet) checkAllQuorums(l *lease.Lease, class changes.Class) error {
 	switch v := r.group.View(); {
-	case !r.group.Quorum.Divides() || r.group.Quorum.Binds(l.Good(class)&l.Members(v)):
+	case !r.group.Quorum.Divides() || r.group.Quorum.InAllQuorums(l.Good(class)&l.Members(v)):
 		return nil
-	case r.group.Quorum.Binds(v.Up):
+	case r.group.Quorum.InAllQuorums(v.Up):
 		return &members.Unhealed{GFID: l.GFID(), Whole: true, Why: fop.ErrDegraded}
 	}
 	return fop.ErrDegraded

@@ -191,7 +191,7 @@ func holds(g *replicas.Group, ticket uint64) bool {
 
 func (r *replicaSet) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
 	up := r.group.View().Up
-	if q.Binding && q.Cmd != fop.LockUnlock && r.group.Usable(up) && !r.group.Quorum.Binds(up) {
+	if q.AllQuorums && q.Cmd != fop.LockUnlock && r.group.Usable(up) && !r.group.Quorum.InAllQuorums(up) {
 		return nil, fop.ErrDegraded
 	}
 	return r.lockAll(ctx, q.GFID, q.Cmd, xlator.LockOn, func(ctx context.Context, i int,
@@ -226,7 +226,7 @@ func (r *replicaSet) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	if ok == 0 || q.Sync && !r.hasSynced(answers) {
 		return nil, answers.Worst()
 	}
-	if q.Binding && !r.group.Quorum.Binds(ok) {
+	if q.AllQuorums && !r.group.Quorum.InAllQuorums(ok) {
 		return nil, fop.ErrDegraded
 	}
 	if q.Sync {
@@ -253,7 +253,7 @@ func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 	if haveAll := end(ok); !haveAll || !r.group.Quorum.Entitles(ok) || q.EveryBrick && ok != r.group.All() {
 		return nil, members.Worst([]error{answers.Worst(), members.ErrDown})
 	}
-	if q.Binding && !r.group.Quorum.Binds(ok) {
+	if q.AllQuorums && !r.group.Quorum.InAllQuorums(ok) {
 		return nil, fop.ErrDegraded
 	}
 	if err := r.leases.BlameAllUnsynced(ctx, ok); err != nil {

@@ -60,10 +60,10 @@ func recorded[R any](t *transaction, send sender[R], empty func() R) sender[R] {
 	}
 }
 
-// maxRepeats is how often an operation is repeated because other clients keep sealing this one's epochs.
+// maxRepeats is how often an operation is repeated because other clients keep fencing this one's epochs.
 const maxRepeats = 4
 
-// apply performs op, in a new epoch if the current one has been sealed, and returns the errors by child.
+// apply performs op, in a new epoch if the current one has been fenced, and returns the errors by child.
 func (t *transaction) apply(ctx context.Context, op names.Op) []error {
 	errs := make([]error, quorum.MaxBricks)
 	for tries := 0; ; tries++ {

@@ -49,7 +49,7 @@ func (t *transaction) planTrailing(ctx context.Context, q *fop.Req) {
 		g.Trail.Drain(ctx)
 		return
 	}
-	t.trails = t.targets&t.good == g.All() && !t.needsAll && !t.syncs && !t.reuses && !t.irreversible && !q.Binding
+	t.trails = t.targets&t.good == g.All() && !t.needsAll && !t.syncs && !t.reuses && !t.irreversible && !q.AllQuorums
 }
 
 // arbiterLast is send for a transaction in which the arbiter may trail.

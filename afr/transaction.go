@@ -153,7 +153,7 @@ func run[R any](ctx context.Context, t *transaction, q *fop.Req, send sender[R])
 		}
 		return none, err
 	}
-	if q.Binding && !t.r.group.Quorum.Binds(t.counted&t.good) {
+	if q.AllQuorums && !t.r.group.Quorum.InAllQuorums(t.counted&t.good) {
 		return none, fop.ErrDegraded
 	}
 	if t.syncs {

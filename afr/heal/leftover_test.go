@@ -52,7 +52,7 @@ func (r *rig) interruptUnlink(on int, dir fop.GFID, name string) {
 		l.SetRule(func(_ fop.Fop, q any) (a faults.Action) {
 			u, unlinks := q.(*fop.UnlinkReq)
 			j, journal := q.(*fop.JournalReq)
-			if unlinks && !u.Stamp.Prepare && i != on || journal && j.Step == fop.JournalSeal {
+			if unlinks && !u.Stamp.Prepare && i != on || journal && j.Step == fop.JournalFence {
 				a.Err = syscall.ENOTCONN
 			}
 			return a

@@ -165,7 +165,7 @@ func (d *dirHealing) mergeVoters() set {
 			current |= only(i)
 		}
 	}
-	if d.h.Quorum.Met(current) && d.h.Quorum.Binds(current) && !c.m.HasDiverged(changes.Entry) {
+	if d.h.Quorum.Met(current) && d.h.Quorum.InAllQuorums(current) && !c.m.HasDiverged(changes.Entry) {
 		return current
 	}
 	return c.m.Replied

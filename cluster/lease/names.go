@@ -53,7 +53,7 @@ func (k *knownNames) touch(name string) {
 // missing, the copies must not be dirty, since they could differ for long. in.mu is held.
 func (l *Lease) sure(t *Table, v *members.View) bool {
 	return l != nil && l.slot != nil && l.slot.state == held && l.slot.lease == l && !l.mustRenew(v) && !l.shared() &&
-		(l.members(v) == t.group.All() || l.onlyOwnMarks && t.group.Quorum.Binds(l.members(v)))
+		(l.members(v) == t.group.All() || l.onlyOwnMarks && t.group.Quorum.InAllQuorums(l.members(v)))
 }
 
 // Lacks reports whether a directory is known to lack a name. The set must have sound bricks.

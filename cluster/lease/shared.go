@@ -49,7 +49,7 @@ func mayShare(q *fop.Req, class changes.Class, f Footprint) bool {
 	if class == changes.Entry {
 		return f.name1 != ""
 	}
-	return !f.exclusive && !q.Binding && (q.ByProgram() || q.Caller.Role == fop.Translator)
+	return !f.exclusive && !q.AllQuorums && (q.ByProgram() || q.Caller.Role == fop.Translator)
 }
 
 // Shared reports whether other clients may hold the lease too.

@@ -87,7 +87,7 @@ func (t *Table) ownMarks(l *Lease) changes.Counters {
 
 // mayTrail reports whether a lease that is taken for q should be a trailing one.
 func (t *Table) mayTrail(q *fop.Req) bool {
-	return (q.ByProgram() || q.Caller.Role == fop.Translator) && !q.Binding && t.group.ArbiterMayTrail()
+	return (q.ByProgram() || q.Caller.Role == fop.Translator) && !q.AllQuorums && t.group.ArbiterMayTrail()
 }
 
 // lockAhead has the data bricks grant a trailing lease, and queues the request for the arbiter, whose answer it takes

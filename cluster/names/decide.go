@@ -5,7 +5,7 @@
 // (xlators/brick/journal). As long as all bricks give the same answer, that is all. Otherwise, or when a brick loses
 // the writer, any client recovers the epoch:
 //
-//  1. It seals the epoch on a quorum, which then accepts no more of its operations, and collects their records.
+//  1. It fences the epoch on a quorum, which then accepts no more of its operations, and collects their records.
 //  2. Decide computes a verdict from these records: which operations are committed, and which are aborted.
 //  3. A quorum accepts the verdict.
 //  4. Each brick carries it out, now or when it returns. It replays a committed operation that it lacks. If that fails,
@@ -32,7 +32,7 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// Decide returns the verdict to propose for an epoch. reports has, for each brick, its state after sealing, or nil if
+// Decide returns the verdict to propose for an epoch. reports has, for each brick, its state after fencing, or nil if
 // it did not answer. A quorum must have granted the ballot. The function is pure.
 //
 //  1. If verdicts were proposed before, the one with the highest ballot stands, since it may have been carried out.

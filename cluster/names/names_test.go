@@ -193,7 +193,7 @@ func TestEpochOfLivingWriterIsForgotten(t *testing.T) {
 	}
 }
 
-func TestSlowOperationSealsNothing(t *testing.T) {
+func TestSlowOperationFencesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, release := newRig(t), make(chan struct{})
 		w, _ := r.connect(1, func(_ fop.Fop, q any) (a faults.Action) {

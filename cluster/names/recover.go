@@ -18,7 +18,7 @@ const (
 	// maxBallots is how often a recovery starts over because another client is recovering the same epoch. The pauses in
 	// between double from about a millisecond.
 	maxBallots = 12
-	// maxRetries is how often a request is repeated because further epochs were sealed during a recovery.
+	// maxRetries is how often a request is repeated because further epochs were fenced during a recovery.
 	maxRetries = 64
 )
 
@@ -38,7 +38,7 @@ func NewRecovery(bricks []xlator.Xlator, q quorum.Rule, log *slog.Logger) *Recov
 }
 
 // Retry makes a request to brick i that has fop.Req.Recovers set. If the brick asks for recovery, it recovers the
-// brick's sealed epochs and repeats the request. It returns ENOTCONN if they cannot be recovered now.
+// brick's fenced epochs and repeats the request. It returns ENOTCONN if they cannot be recovered now.
 func Retry[R any](ctx context.Context, r *Recovery, i int, request func() (R, error)) (R, error) {
 	for tries := 0; ; tries++ {
 		reply, err := request()
@@ -51,7 +51,7 @@ func Retry[R any](ctx context.Context, r *Recovery, i int, request func() (R, er
 	}
 }
 
-// Sweep recovers the sealed epochs of brick i, and makes the bricks forget those that none of them needs any more. It
+// Sweep recovers the fenced epochs of brick i, and makes the bricks forget those that none of them needs any more. It
 // returns ENOTCONN without a quorum, and EPERM to a client with restricted rights.
 func (r *Recovery) Sweep(ctx context.Context, i int) error {
 	return r.recoverListed(ctx, i, fop.JournalEnded)
@@ -59,7 +59,7 @@ func (r *Recovery) Sweep(ctx context.Context, i int) error {
 
 // Recover is like Sweep, but skips the epochs whose verdict brick i already knows.
 func (r *Recovery) Recover(ctx context.Context, i int) error {
-	return r.recoverListed(ctx, i, fop.JournalSealed)
+	return r.recoverListed(ctx, i, fop.JournalFenced)
 }
 
 func (r *Recovery) recoverListed(ctx context.Context, i int, listing fop.JournalStep) error {
@@ -136,7 +136,7 @@ func contradicts(a, b *fop.Verdict) bool {
 func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error) {
 	var highest uint64
 	for try := range maxBallots {
-		q := fop.JournalReq{Step: fop.JournalSeal, Epoch: e, Ballot: highest + 1}
+		q := fop.JournalReq{Step: fop.JournalFence, Epoch: e, Ballot: highest + 1}
 		replies, answered := r.broadcast(ctx, quorum.All(len(r.bricks)), q)
 		reports := make([]*fop.EpochState, len(replies))
 		for i := range answered.Each {
@@ -152,9 +152,9 @@ func (r *Recovery) agree(ctx context.Context, e fop.Epoch) (*fop.Verdict, error)
 		}
 		// A quorum of grants is enough for safety, but the records of the other bricks are just as final. Using them
 		// avoids aborting an operation that a reachable brick has applied.
-		if sealed := granted(replies); r.quorum.Met(sealed) && (sealed == answered || !r.quorum.Divides()) {
+		if fenced := granted(replies); r.quorum.Met(fenced) && (fenced == answered || !r.quorum.Divides()) {
 			q.Step, q.Verdict = fop.JournalPropose, Decide(rule, reports)
-			if replies, _ = r.broadcast(ctx, sealed, q); rule.Entitles(granted(replies)) {
+			if replies, _ = r.broadcast(ctx, fenced, q); rule.Entitles(granted(replies)) {
 				return q.Verdict, nil
 			}
 		}

@@ -91,7 +91,7 @@ type Result struct {
 func (w *Writer) Apply(ctx context.Context, op Op) Result {
 	res := Result{Errs: make([]error, len(w.bricks))}
 	w.attempt(context.WithoutCancel(ctx), op, &res)
-	for i := range failing(res.Errs, op.Targets, isSealed).Each {
+	for i := range failing(res.Errs, op.Targets, isFenced).Each {
 		res.Errs[i] = syscall.ENOTCONN
 	}
 	if !w.quorum.Met(res.Repeat) {
@@ -105,7 +105,7 @@ func (w *Writer) attempt(ctx context.Context, op Op, res *Result) {
 	if op.Targets&e.missing != 0 { // such a brick would never ask for the verdict
 		w.finish(ctx, e, stamp.Seq)
 		for i := range op.Targets.Each {
-			res.Errs[i] = fop.ErrSealed
+			res.Errs[i] = fop.ErrEpochFenced
 		}
 		res.Aborted, res.Repeat = true, op.Targets&^e.missing
 		return
@@ -166,7 +166,7 @@ func (w *Writer) sendRounds(op Op, stamp fop.Stamp, errs []error) (prepared bool
 		answers := op.Send(op.Targets, s)
 		for i := range op.Targets.Each {
 			if errs[i] = answers[i]; answers[i] == nil && s.Prepare {
-				errs[i] = fop.ErrSealed // as it is about to be, unless another round follows
+				errs[i] = fop.ErrEpochFenced // as it is about to be, unless another round follows
 			}
 		}
 		return op.Targets &^ failing(answers, op.Targets, isError)
@@ -210,8 +210,8 @@ func (w *Writer) consents(op Op, agreed quorum.Set, errs []error) bool {
 
 // abort turns the answers to an operation that will never take effect into its result.
 func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
-	if sealed := failing(res.Errs, targets, isSealed); sealed != 0 {
-		res.Repeat = sealed | failing(res.Errs, targets, isRefusal)
+	if fenced := failing(res.Errs, targets, isFenced); fenced != 0 {
+		res.Repeat = fenced | failing(res.Errs, targets, isRefusal)
 	}
 	failed := failing(res.Errs, targets, isError)
 	res.Aborted, res.Doubtful = true, targets&^failed
@@ -229,7 +229,7 @@ func (res *Result) abort(q quorum.Rule, targets quorum.Set) {
 }
 
 func isError(err error) bool   { return err != nil }
-func isSealed(err error) bool  { return fop.Errno(err) == fop.ErrSealed }
+func isFenced(err error) bool  { return fop.Errno(err) == fop.ErrEpochFenced }
 func isRefusal(err error) bool { return err != nil && !fop.MayHaveChanged(err) }
 
 // failing returns the bricks in among whose error is of a kind.

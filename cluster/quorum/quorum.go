@@ -42,9 +42,9 @@ func (q Rule) Entitles(s Set) bool {
 }
 
 // Prevails reports whether no quorum can go ahead without a child in s from now on, except one that has been healed
-// from it. That is Binds, or that s has the child of a witnessed pair which the client may use alone.
+// from it. That is InAllQuorums, or that s has the child of a witnessed pair which the client may use alone.
 func (q Rule) Prevails(s Set) bool {
-	return q.Binds(s) || q.Witnessed() && q.Alone != nil && s&q.Alone() != 0
+	return q.InAllQuorums(s) || q.Witnessed() && q.Alone != nil && s&q.Alone() != 0
 }
 
 // Excusing returns what s counts as for an inode that the children in lacking have said that they do not have. In a
@@ -80,8 +80,8 @@ func (q Rule) Divides() bool {
 	return q.N > 1
 }
 
-// Binds reports whether every quorum includes a child in s.
-func (q Rule) Binds(s Set) bool { return !q.Met(All(q.N) &^ s) }
+// InAllQuorums reports whether every quorum includes a child in s.
+func (q Rule) InAllQuorums(s Set) bool { return !q.Met(All(q.N) &^ s) }
 
 // Parse parses the options quorum-type and quorum-count for n children, and fails if they are invalid. The default is
 // auto for three or more children, and otherwise none.

@@ -56,10 +56,10 @@ func (f *File) IsRegular() bool { return f.Type == fop.TypeReg }
 // On returns the header for a change on a subvolume. The change fails if one of the file's locks there has been lost.
 func (f *File) On(sub int) fop.Req { return f.held.Bind(subvols.Unnoticed(), sub) }
 
-// Binding is like On, for a change that every future quorum has to see.
-func (f *File) Binding(sub int) fop.Req {
+// AllQuorums is like On, for a change that every future quorum has to see.
+func (f *File) AllQuorums(sub int) fop.Req {
 	q := f.On(sub)
-	q.Binding = true
+	q.AllQuorums = true
 	return q
 }
 
@@ -188,7 +188,7 @@ func (b *Batch) lockInodes(ctx context.Context, s State, sub int, domain string,
 	b.lock(ctx, s, sub, func(f *File) (any, fop.ReleaseItem) {
 		q := &fop.InodelkReq{Req: subvols.Unnoticed(), GFID: f.GFID, Domain: domain, Owner: b.Vol.NewOwner(), Cmd: cmd,
 			Type: fop.LkWrite}
-		q.Binding = s == Idle // a migration does not start in a degraded set, but recovery has to work there
+		q.AllQuorums = s == Idle // a migration does not start in a degraded set, but recovery has to work there
 		return q, fop.ReleaseItem{GFID: f.GFID, Domain: domain, Owner: q.Owner}
 	})
 }
@@ -229,7 +229,7 @@ func (b *Batch) SyncTarget(ctx context.Context, files []*File) error {
 func (b *Batch) syncSource(ctx context.Context, files []*File) error {
 	q := subvols.Unnoticed()
 	var inodes []fop.GFID
-	if q.Binding = files[0].State == Frozen; !q.Binding {
+	if q.AllQuorums = files[0].State == Frozen; !q.AllQuorums {
 		inodes = Parents(files...)
 	}
 	for _, f := range files {

@@ -77,7 +77,7 @@ func (b *Batch) Freeze(ctx context.Context) {
 		f.intent.mode, f.intent.hasMode = f.Mode&07777, true
 		return b.record(f, nil)
 	}), FirstError)
-	b.Send(ctx, Frozen, b.From, regular(func(f *File) any { return f.chmod(f.Binding(b.From), f.Mode|frozenBits) }),
+	b.Send(ctx, Frozen, b.From, regular(func(f *File) any { return f.chmod(f.AllQuorums(b.From), f.Mode|frozenBits) }),
 		FirstError)
 }
 
@@ -113,7 +113,7 @@ func (b *Batch) lockOutClients(ctx context.Context) {
 
 // record returns the request that writes a file's intent. A replica set holds off changes to the given names meanwhile.
 func (b *Batch) record(f *File, names []fop.Link) *fop.SetxattrReq {
-	return &fop.SetxattrReq{Req: f.Binding(b.From), GFID: f.GFID, Internal: true, Frozen: names,
+	return &fop.SetxattrReq{Req: f.AllQuorums(b.From), GFID: f.GFID, Internal: true, Frozen: names,
 		Xattrs: []fop.Xattr{{Name: layout.MigratingXattr, Value: f.intent.bytes()}, b.Vol.LinktoXattr(b.To)}}
 }
 

@@ -43,7 +43,7 @@ func (j *job) copyAttributes(ctx context.Context, f *handover.File) error {
 			return err
 		}
 	}
-	_, err = target.Setxattr(ctx, &fop.SetxattrReq{Req: f.Binding(j.To), GFID: f.GFID, Internal: true,
+	_, err = target.Setxattr(ctx, &fop.SetxattrReq{Req: f.AllQuorums(j.To), GFID: f.GFID, Internal: true,
 		Xattrs: append(slices.Concat(migratingXattrs(want), f.Receipts), j.Arrival(f))})
 	return err
 }

@@ -400,6 +400,6 @@ func (c *stream) copyOne(ctx context.Context, s fop.Span, buf []byte) error {
 
 // sync makes the copy durable.
 func (c *stream) sync(ctx context.Context) error {
-	_, err := c.dst.Fsync(ctx, &fop.FsyncReq{Req: c.f.Binding(c.To)})
+	_, err := c.dst.Fsync(ctx, &fop.FsyncReq{Req: c.f.AllQuorums(c.To)})
 	return err
 }

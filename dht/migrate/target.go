@@ -184,11 +184,11 @@ func (j *job) createNode(ctx context.Context, f *handover.File) (err error) {
 	if f.Type == fop.TypeLink {
 		var r *fop.ReadlinkReply
 		if r, err = j.Vol.Subs[j.From].Readlink(ctx, &fop.ReadlinkReq{Req: j.own, GFID: f.GFID}); err == nil {
-			_, err = target.Symlink(ctx, &fop.SymlinkReq{Req: f.Binding(j.To), Parent: dir, Name: name, GFID: f.GFID,
+			_, err = target.Symlink(ctx, &fop.SymlinkReq{Req: f.AllQuorums(j.To), Parent: dir, Name: name, GFID: f.GFID,
 				Target: r.Target, Xattrs: xs})
 		}
 	} else {
-		_, err = target.Mknod(ctx, &fop.MknodReq{Req: f.Binding(j.To), Parent: dir, Name: name, GFID: f.GFID,
+		_, err = target.Mknod(ctx, &fop.MknodReq{Req: f.AllQuorums(j.To), Parent: dir, Name: name, GFID: f.GFID,
 			Type: f.Type, Mode: f.Mode & 07777, Rdev: f.Rdev, Xattrs: xs})
 	}
 	if fop.Errno(err) == syscall.EEXIST { // a client has just created another linkto file
@@ -218,7 +218,7 @@ func (j *job) createSmall(ctx context.Context) {
 		return got[0].Err
 	})
 	create := func(f *handover.File) []any {
-		q := &fop.MknodReq{Req: f.Binding(j.To), Parent: f.Links[0].Parent, Name: f.Links[0].Name, GFID: f.GFID,
+		q := &fop.MknodReq{Req: f.AllQuorums(j.To), Parent: f.Links[0].Parent, Name: f.Links[0].Name, GFID: f.GFID,
 			Type: fop.TypeReg, Mode: syscall.S_ISVTX,
 			Xattrs: slices.Concat([]fop.Xattr{j.Vol.LinktoXattr(j.From), j.Arrival(f)}, xattrs[f], f.Receipts),
 			Copy:   &fop.Copy{Content: f.Content, Atime: f.Atime, Mtime: f.Mtime, Ctime: f.Ctime, Writer: f.Writer}}

@@ -20,7 +20,7 @@ func (v *Volume) MakeDurable(ctx context.Context, q *fop.Req, sub int, inodes ..
 	if !v.ensuresDurability || len(inodes) == 0 {
 		return nil
 	}
-	sync := fop.SyncOf(fop.Req{Caller: OwnRequest(q).Caller, Binding: q.Binding}, slices.Compact(inodes)...)
+	sync := fop.SyncOf(fop.Req{Caller: OwnRequest(q).Caller, AllQuorums: q.AllQuorums}, slices.Compact(inodes)...)
 	_, err := v.Subs[sub].Release(context.WithoutCancel(ctx), sync)
 	return err
 }

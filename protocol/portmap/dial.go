@@ -53,7 +53,7 @@ func askPort(mapper net.Conn, at netip.Addr, p Program) (uint16, error) {
 		return uint16(port), err
 	}
 	var address string
-	err := oncrpc.Ask(mapper, procedure(oldest+1, getAddress), binding{Program: p, Network: "tcp6"}, &address)
+	err := oncrpc.Ask(mapper, procedure(oldest+1, getAddress), rpcb{Program: p, Network: "tcp6"}, &address)
 	parts := strings.Split(address, ".")
 	if err != nil || len(parts) < 3 {
 		return 0, err

@@ -59,21 +59,21 @@ func (m Map) entries() (all []entry) {
 	return all
 }
 
-// mapping is an entry in version 2, and binding one in the later versions.
+// mapping is an entry in version 2, and rpcb one in the later versions.
 type (
 	mapping struct {
 		Program        Program
 		Protocol, Port uint32
 	}
-	binding struct {
+	rpcb struct {
 		Program                 Program
 		Network, Address, Owner string
 	}
 )
 
-// binding returns the binding of an entry at an address, which is written as in RFC 5665.
-func (m Map) binding(e entry, at netip.Addr) binding {
-	b := binding{e.program, "tcp", fmt.Sprintf("%v.%d.%d", at, m.Port>>8, m.Port&0xff), "superuser"}
+// rpcb returns the rpcb of an entry at an address, which is written as in RFC 5665.
+func (m Map) rpcb(e entry, at netip.Addr) rpcb {
+	b := rpcb{e.program, "tcp", fmt.Sprintf("%v.%d.%d", at, m.Port>>8, m.Port&0xff), "superuser"}
 	if e.protocol == syscall.IPPROTO_UDP {
 		b.Network = "udp"
 	}
@@ -112,7 +112,7 @@ func (m Map) register(wanted bool) error {
 	conn.SetDeadline(time.Now().Add(patience))
 	for _, e := range m.entries() {
 		for _, at := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-			b, done := m.binding(e, at), false
+			b, done := m.rpcb(e, at), false
 			if wanted && oncrpc.Ask(conn, procedure(newest, set), b, &done) == nil && done { // also if it has this one
 				continue
 			} else if oncrpc.Ask(conn, procedure(newest, unset), b); !wanted { // there may be nothing to remove
@@ -208,14 +208,14 @@ func (m Map) getPort(c *oncrpc.Call) oncrpc.Record {
 
 // getAddress is getPort for the later versions. A call that names no network, as libnfs's do, means its own.
 func (m Map) getAddress(c *oncrpc.Call, over uint32, at netip.Addr) oncrpc.Record {
-	var q binding
+	var q rpcb
 	if c.Decode(&q) != nil {
 		return c.Garbage()
 	} else if q.Network == "" {
-		q.Network = m.binding(entry{protocol: over}, at).Network
+		q.Network = m.rpcb(entry{protocol: over}, at).Network
 	}
 	for _, e := range m.entries() {
-		if b := m.binding(e, at); e.program.Number == q.Program.Number && b.Network == q.Network {
+		if b := m.rpcb(e, at); e.program.Number == q.Program.Number && b.Network == q.Network {
 			return c.Reply(b.Address)
 		}
 	}
@@ -228,7 +228,7 @@ func (m Map) dump(c *oncrpc.Call, at netip.Addr) oncrpc.Record {
 		if c.Version == oldest {
 			list = append(list, true, mapping{e.program, e.protocol, uint32(m.Port)})
 		} else {
-			list = append(list, true, m.binding(e, at))
+			list = append(list, true, m.rpcb(e, at))
 		}
 	}
 	return c.Reply(list, false)

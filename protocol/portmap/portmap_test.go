@@ -27,9 +27,9 @@ func TestAnswers(t *testing.T) {
 		{call(2, getAddress, mapping{nfs, syscall.IPPROTO_TCP, 0}), uint32(2049)},
 		{call(2, getAddress, mapping{nfs, syscall.IPPROTO_UDP, 0}), uint32(0)},
 		{call(2, getAddress, mapping{Program{100021, 4}, syscall.IPPROTO_TCP, 0}), uint32(0)},
-		{call(4, getAddress, binding{Program: nfs, Network: "tcp"}), "10.0.0.1.8.1"},
-		{call(3, getAddress, binding{Program: nfs, Network: "udp"}), ""},
-		{call(3, getAddress, binding{Program: nfs}), "10.0.0.1.8.1"},
+		{call(4, getAddress, rpcb{Program: nfs, Network: "tcp"}), "10.0.0.1.8.1"},
+		{call(3, getAddress, rpcb{Program: nfs, Network: "udp"}), ""},
+		{call(3, getAddress, rpcb{Program: nfs}), "10.0.0.1.8.1"},
 		{call(2, dump), []any{true, mapping{nfs, syscall.IPPROTO_TCP, 2049}, false}},
 	} {
 		parsed, _, err := oncrpc.ParseCall(c.call)
@@ -42,7 +42,7 @@ func TestAnswers(t *testing.T) {
 
 // This also covers the header of a call, with its credential.
 func FuzzAnswer(f *testing.F) {
-	f.Add(call(4, getAddress, binding{Program: nfs, Network: "tcp"}))
+	f.Add(call(4, getAddress, rpcb{Program: nfs, Network: "tcp"}))
 	f.Add(call(2, set, mapping{}))
 	f.Add(oncrpc.NewCall(1, oncrpc.Procedure{}, &oncrpc.User{Machine: "m", Groups: []uint32{1}}).Datagram())
 	f.Fuzz(func(t *testing.T, record []byte) {

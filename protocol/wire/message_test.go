@@ -69,7 +69,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
 	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Trailing", "Delegate", "Later", "Victim", "IfLastWriter",
-		"Breaker", "Binding",
+		"Breaker", "AllQuorums",
 		"Acknowledged"},
 	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine", "Server"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree"},

@@ -89,13 +89,13 @@ func (w *Writer) Bytes() uint64 { return w.bytes.Load() }
 // Send returns. A nil error says that the frame is written or queued, not that it will
 // arrive.
 func (w *Writer) Send(h Header, head *xlator.Buf, payload []byte) error {
-	return w.send(seal(h, head, payload))
+	return w.send(finishFrame(h, head, payload))
 }
 
 // SendNow is Send without a payload, and returns when the frame is written: it is for
 // the last one.
 func (w *Writer) SendNow(h Header, head *xlator.Buf) error {
-	f := seal(h, head, nil)
+	f := finishFrame(h, head, nil)
 	f.wait = true
 	return w.send(f)
 }
@@ -115,7 +115,7 @@ func (w *Writer) SendTogether(h Header, head *xlator.Buf, payload []byte) error 
 	}
 	runtime.Gosched()
 	w.mu.Lock()
-	return w.sendOwned(seal(h, head, payload)) // unlocks
+	return w.sendOwned(finishFrame(h, head, payload)) // unlocks
 }
 
 func (w *Writer) send(f frame) error {
@@ -149,7 +149,7 @@ func (w *Writer) sendOwned(f frame) error {
 // SendLazy queues a frame that is not urgent: it goes out with the next one that is
 // sent, or soon.
 func (w *Writer) SendLazy(h Header, head *xlator.Buf) error {
-	f := seal(h, head, nil)
+	f := finishFrame(h, head, nil)
 	w.mu.Lock()
 	if w.err == nil && !w.busy && !w.armed {
 		w.armed = true
@@ -164,7 +164,7 @@ func (w *Writer) SendLazy(h Header, head *xlator.Buf) error {
 
 // Post queues a frame and returns without waiting for the stream.
 func (w *Writer) Post(h Header, head *xlator.Buf) error {
-	f := seal(h, head, nil)
+	f := finishFrame(h, head, nil)
 	w.mu.Lock()
 	if w.err == nil && !w.busy {
 		w.busy = true
@@ -181,8 +181,8 @@ func (w *Writer) Close() error {
 	return nil
 }
 
-// seal completes a frame's bytes.
-func seal(h Header, head *xlator.Buf, payload []byte) frame {
+// finishFrame completes a frame's bytes.
+func finishFrame(h Header, head *xlator.Buf, payload []byte) frame {
 	h.Message = uint32(len(head.B) - HeaderSize)
 	h.Payload = uint32(len(payload))
 	h.put(head.B)

@@ -45,7 +45,7 @@ func TestJournalSurvivesRestartAndStaysSmall(t *testing.T) {
 		t.Fatalf("the file: %v, %v", info, err)
 	}
 	j := journal.Over(newMem(t), store, store.read())
-	s := step(t, j, fop.JournalReq{Step: fop.JournalSeal})
+	s := step(t, j, fop.JournalReq{Step: fop.JournalFence})
 	if s.Done != n-1 || len(s.Records) != 1 || s.Records[0].Unlink.Name != "f" || s.Records[0].Progress != fop.Refused {
 		t.Errorf("after a restart: %+v", s)
 	}
@@ -95,7 +95,7 @@ func FuzzJournal(f *testing.F) {
 		}
 		j := journal.Over(newMem(t), nil, entries)
 		for _, e := range entries {
-			step(t, j, fop.JournalReq{Step: fop.JournalSeal, Epoch: e.Epoch})
+			step(t, j, fop.JournalReq{Step: fop.JournalFence, Epoch: e.Epoch})
 			step(t, j, fop.JournalReq{Step: fop.JournalDecide, Epoch: e.Epoch, Verdict: &fop.Verdict{Complete: true}})
 		}
 	})

@@ -21,6 +21,7 @@ var standardTerms = []struct{ avoid, use string }{
 	{`even(s|ed)? out`, "reconcile, or balance"},
 	{`after the deed`, "after taking effect"},
 	{`earlier inodes?`, "previous generation"},
+	{`seal(s|ed|ing)? (an? |the |its )?epochs?|epochs? (is|are|was|were) sealed`, "fence"},
 }
 
 // TestStandardTerms keeps those phrases out of comments and documents, also where a line break divides them.

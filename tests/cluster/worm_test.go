@@ -94,7 +94,7 @@ func TestWORMWithAStaleBrick(t *testing.T) {
 			t.Parallel()
 			c := start(t, withWORM(lay, "features.retention-mode", "enterprise"))
 			m := c.mount("outage-timeout=2")
-			// They run at once, so that the refusal of one seals the epoch of others on some bricks only.
+			// They run at once, so that the refusal of one fences the epoch of others on some bricks only.
 			changes := append(slices.Repeat([]string{"rm -f $f", "mv $f $f.new", "mv -f $f.other $f", "ln $f $f.new"},
 				6), "chown 7 $f", "setfattr -n user.a -v b $f", "echo x | dd of=$f conv=notrunc,fsync",
 				`perl -e 'truncate($ARGV[0], 1) or die' $f`)

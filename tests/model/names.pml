@@ -28,7 +28,7 @@
 // check: -DPOWER
 // check: -DDEGRADED -DSEALED
 // refute: -DHEALTHY -DWITHOUT_RECORD
-// refute: -DHEALTHY -DWITHOUT_SEAL
+// refute: -DHEALTHY -DWITHOUT_FENCE
 // refute: -DHEALTHY -DWITHOUT_GATE
 // refute: -DHEALTHY -DWITHOUT_BALLOTS
 // refute: -DHEALTHY -DWITHOUT_EARLIER_VERDICT
@@ -76,7 +76,7 @@ byte promised[3], accepted[3];
 byte locked = ALL;             // the writer is connected, and holds the locks of both names
 byte refusing;                 // these have refused the rename
 byte consenting;               // these have vetted it. Their records have no targets, so they decide nothing
-byte sealed, forgetful, quarantined;
+byte fenced, forgetful, quarantined;
 
 // The clients as proposers. Client c uses ballot c+1.
 byte heard[2], granted[2], acceptors[2], highest[2];
@@ -119,17 +119,17 @@ inline overrule(i) {
 
 // names.Writer.sendRounds.
 #if defined(SEALED) && !defined(WITHOUT_VETTING)
-#define MAY_VET(i) HAS(locked & TARGETS & ALLOWING & ~sealed, i)
+#define MAY_VET(i) HAS(locked & TARGETS & ALLOWING & ~fenced, i)
 #define VETTED QUORUM(consenting)
 #else
 #define MAY_VET(i) false
 #define VETTED true
 #endif
 
-#ifdef WITHOUT_SEAL
+#ifdef WITHOUT_FENCE
 #define OPEN(i) (VETTED && HAS(locked & TARGETS & ALLOWING, i))
 #else
-#define OPEN(i) (VETTED && HAS(locked & TARGETS & ALLOWING & ~sealed, i))
+#define OPEN(i) (VETTED && HAS(locked & TARGETS & ALLOWING & ~fenced, i))
 #endif
 
 #if defined(DEGRADED) && !defined(WITHOUT_PREPARE)
@@ -150,8 +150,8 @@ inline refuse(i) {
 #endif
 }
 
-inline seal(c, i) {
-	sealed = sealed | BIT(i);
+inline fence(c, i) {
+	fenced = fenced | BIT(i);
 	heard[c] = heard[c] | BIT(i);
 	if
 	:: c + 1 > promised[i] -> promised[i] = c + 1; granted[c] = granted[c] | BIT(i)
@@ -204,7 +204,7 @@ inline decide(c) {
 // The brick carries out a verdict, as in xlators/brick/journal/follow.go.
 inline follow(i, v) {
 	verdict[i] = v;
-	sealed = sealed | BIT(i);
+	fenced = fenced | BIT(i);
 	promised[i] = 0; accepted[i] = 0; proposed[i] = 0;
 	if
 	:: v != UNKNOWN -> observe((v == ABORT -> ABORT : COMMIT))
@@ -248,7 +248,7 @@ inline follow(i, v) {
 #define UP(i) !HAS(quarantined, i)
 
 #define RECOVERY(c, i) \
-	:: d_step { UP(i) && !(c && ONE_RECOVERY) && !proposing[c] && !HAS(heard[c], i) -> seal(c, i) } \
+	:: d_step { UP(i) && !(c && ONE_RECOVERY) && !proposing[c] && !HAS(heard[c], i) -> fence(c, i) } \
 	:: d_step { UP(i) && proposing[c] && verdict[i] == 0 && !HAS(acceptors[c], i) && ACCEPTS(c, i) -> \
 		accepted[i] = c + 1; proposed[i] = value[c]; acceptors[c] = acceptors[c] | BIT(i) } \
 	:: d_step { UP(i) && CHOSEN(c) && verdict[i] == 0 -> follow(i, value[c]) }
@@ -258,7 +258,7 @@ inline follow(i, v) {
 	:: d_step { OPEN(i) && MAY_PREPARE(i) -> record[i] = PREPARED } \
 	:: d_step { OPEN(i) && MAY_APPLY(i) -> rename(i); record[i] = APPLIED } \
 	:: d_step { OPEN(i) && MAY_APPLY(i) && REFUSALS -> refuse(i) } \
-	:: d_step { HAS(locked, i) -> locked = locked & ~BIT(i); sealed = sealed | BIT(i) } \
+	:: d_step { HAS(locked, i) -> locked = locked & ~BIT(i); fenced = fenced | BIT(i) } \
 	RECOVERY(0, i) RECOVERY(1, i)
 
 // A failing disk together with a power failure would be two faults in a set of three.
@@ -348,7 +348,7 @@ inline report(i, k) {
 	fi;
 	printf(" ");
 	if
-	:: k != 0 -> seal(0, i)
+	:: k != 0 -> fence(0, i)
 	:: else
 	fi
 }
@@ -376,7 +376,7 @@ end:
 	:: d_step { OPEN(0) && MAY_APPLY(0) -> record[0] = STARTED }
 	:: d_step { OPEN(0) && MAY_APPLY(0) -> rename(0); record[0] = STARTED }
 	// The brick looks at its disk, if that answers.
-	:: d_step { record[0] == STARTED && HAS(sealed, 0) && verdict[0] == 0 ->
+	:: d_step { record[0] == STARTED && HAS(fenced, 0) && verdict[0] == 0 ->
 		record[0] = (x[0] == F -> PREPARED : APPARENT) }
 #endif
 #ifdef POWER

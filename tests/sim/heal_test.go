@@ -485,7 +485,7 @@ func interrupting(rule faults.Rule) faults.Rule {
 	return func(op fop.Fop, q any) (a faults.Action) {
 		stamp := q.(interface{ Header() *fop.Req }).Header().Stamp
 		switch {
-		case op == fop.OpJournal && q.(*fop.JournalReq).Step == fop.JournalSeal && interrupted.Swap(false):
+		case op == fop.OpJournal && q.(*fop.JournalReq).Step == fop.JournalFence && interrupted.Swap(false):
 			a.Err = syscall.EIO
 		case stamp == nil || !stamp.Prepare:
 			if a = rule(op, q); a.Err != 0 && stamp != nil {

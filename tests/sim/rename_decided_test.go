@@ -190,7 +190,7 @@ func (s *sim) interruptedRename(m *client, away, failing int, commands []string)
 	m.links[away].hold()
 	s.do(m, commands...)
 	m.links[failing].misbehave(func(op fop.Fop, q any) (a faults.Action) {
-		if j, is := q.(*fop.JournalReq); op == fop.OpRename || is && j.Step == fop.JournalSeal {
+		if j, is := q.(*fop.JournalReq); op == fop.OpRename || is && j.Step == fop.JournalFence {
 			a.Err = syscall.EIO
 		}
 		return a

@@ -232,8 +232,8 @@ func (l *link) misbehave(bad faults.Rule) {
 		if bad != nil {
 			a = bad(op, q)
 		}
-		if j, is := q.(*fop.JournalReq); is && j.Step == fop.JournalSeal && a.Err != 0 {
-			// A real seal fails only together with its connection, and the end of a connection seals the epoch too.
+		if j, is := q.(*fop.JournalReq); is && j.Step == fop.JournalFence && a.Err != 0 {
+			// A real fence fails only together with its connection, and the end of a connection fences the epoch too.
 			l.brick.Brick().Journal(ctx, &fop.JournalReq{Req: j.Req, Step: j.Step, Epoch: j.Epoch})
 		}
 		if _, rides := l.riding.Load(q); rides {

@@ -29,7 +29,7 @@ func Errno(err error) syscall.Errno {
 // as opposed to an answer from it.
 func IsDown(err error) bool { return Errno(err) == syscall.ENOTCONN }
 
-// ErrDegraded is the ENOTCONN of a request with Req.Binding.
+// ErrDegraded is the ENOTCONN of a request with Req.AllQuorums.
 var ErrDegraded = fmt.Errorf("a replica set without quorum needs all of its bricks online and healed for this: %w",
 	syscall.ENOTCONN)
 

@@ -10,8 +10,8 @@ import (
 // brick i.
 
 const (
-	// ErrSealed is a brick's answer to an operation whose epoch is not open there. The operation had no effect.
-	ErrSealed = syscall.ECANCELED
+	// ErrEpochFenced is a brick's answer to an operation whose epoch is not open there. The operation had no effect.
+	ErrEpochFenced = syscall.ECANCELED
 	// ErrRecover is a brick's answer to a lock or a lookup while it awaits the verdict on an epoch. See Req.Recovers.
 	ErrRecover = syscall.ERESTART
 )
@@ -143,7 +143,7 @@ type EpochPhase uint8
 
 const (
 	EpochOpen      EpochPhase = iota + 1 // operations are accepted
-	EpochSealed                          // no more are, and the verdict is not known
+	EpochFenced                          // no more are, and the verdict is not known
 	EpochDecided                         // the verdict is known, and not yet carried out
 	EpochClosed                          // it is carried out, and kept for the other bricks
 	EpochForgotten                       // nothing is kept
@@ -157,7 +157,7 @@ type EpochState struct {
 	Membership
 	Done    uint64
 	Records []Record // ordered by Seq
-	// Promised and Accepted are Paxos ballots: the highest that has sealed the epoch, and the one that proposed
+	// Promised and Accepted are Paxos ballots: the highest that has fenced the epoch, and the one that proposed
 	// Verdict.
 	Promised, Accepted uint64
 	Verdict            *Verdict
@@ -171,13 +171,13 @@ type JournalStep uint8
 
 const (
 	JournalOpen    JournalStep = iota + 1 // Epoch, Membership: accept operations until this connection ends
-	JournalSeal                           // Epoch, Ballot: accept no more operations, and no lower ballot
-	JournalPropose                        // Epoch, Ballot, Verdict: accept the verdict if this ballot sealed last
+	JournalFence                          // Epoch, Ballot: accept no more operations, and no lower ballot
+	JournalPropose                        // Epoch, Ballot, Verdict: accept the verdict if this ballot fenced last
 	JournalDecide                         // Epoch, Verdict: a quorum has accepted it, so carry it out
 	JournalForget                         // Epoch: no brick needs it any more
-	JournalSealed                         // Epoch: list the sealed epochs, starting after this one and wrapping around
+	JournalFenced                         // Epoch: list the fenced epochs, starting after this one and wrapping around
 	JournalEnded                          // Epoch: likewise for all that are not open
-	// JournalOutcome asks about the request Req.ID, and seals the epochs that have a record of it. It fails with
+	// JournalOutcome asks about the request Req.ID, and fences the epochs that have a record of it. It fails with
 	// ErrRecover if a verdict could change the answer, and with ENOTCONN while the request is being carried out.
 	JournalOutcome
 	// JournalRetract makes the outcome of the request Req.ID unknown, because its client is about to undo it.
@@ -198,8 +198,8 @@ type JournalReq struct {
 
 // JournalReply answers a JournalReq.
 type JournalReply struct {
-	Granted bool       // JournalSeal and JournalPropose: no other ballot was in the way
-	State   EpochState // JournalSeal and JournalDecide: the state afterwards
+	Granted bool       // JournalFence and JournalPropose: no other ballot was in the way
+	State   EpochState // JournalFence and JournalDecide: the state afterwards
 	Epochs  []Epoch    // the listings; a long one is truncated
 	Outcome Outcome    // JournalOutcome
 	// Reach, for JournalOutcome, is how many nanoseconds of the past OutcomeNotDone covers. For a RemovalOf that is

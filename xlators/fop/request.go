@@ -63,10 +63,10 @@ type Req struct {
 	IfLastWriter bool
 	// Breaker, if it is set, stops the request after a buffered change has failed. It is not sent.
 	Breaker *Breaker
-	// Binding asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
+	// AllQuorums asks that every future quorum of a replica set see this change, lock or sync. Any majority guarantees
 	// that. Where bricks may serve alone it takes all of them, and otherwise the request fails with ErrDegraded, after
 	// which a change may still have taken effect. It is not sent.
-	Binding bool
+	AllQuorums bool
 	// Stamp, if set, has the brick record a namespace operation in its journal.
 	Stamp *Stamp
 	// Append, if set, has the brick keep a receipt. It comes with the request that makes an append part of its file: a

@@ -9,8 +9,8 @@ const (
 	// ChecksumXattr is the record of a file's checksums. It differs between bricks, so it has the form of a
 	// geo-replication timestamp, which GlusterFS neither shows nor compares.
 	ChecksumXattr = "trusted.glusterfs.gofs-crc.stime"
-	// ChecksumIncarnationFile, below HiddenDir, exists only while every change of the brick has updated the checksums.
-	ChecksumIncarnationFile = "unlink/gofs-checksums"
+	// ChecksumEraFile, below HiddenDir, exists only while every change of the brick has updated the checksums.
+	ChecksumEraFile = "unlink/gofs-checksums"
 	// RottenDir, below HiddenDir, has an entry for each GFID with blocks that await repair.
 	RottenDir = "gofs-rotten"
 	// EvidenceDir, below HiddenDir, keeps the bytes that repairs have replaced.

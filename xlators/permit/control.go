@@ -159,7 +159,7 @@ func (b control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 	if c.terms.mayRecover() || q.Step == fop.JournalOutcome {
 		return then(&c, b.child.Journal, q)
 	}
-	c.require((q.Step < fop.JournalSealed || q.Step == fop.JournalRetract) && !c.terms.ReadOnly, syscall.EPERM)
+	c.require((q.Step < fop.JournalFenced || q.Step == fop.JournalRetract) && !c.terms.ReadOnly, syscall.EPERM)
 	c.require(q.Ballot <= maxRestrictedBallot && len(q.Membership.Stale) <= 1, syscall.EINVAL)
 	for _, delta := range q.Membership.Stale { // a brick that could never store it would never close the epoch
 		c.require(len(delta.Value) == 12 && len(delta.Name) <= syscall.NAME_MAX, syscall.EINVAL)

@@ -35,16 +35,16 @@ func TestRestrictedClientAndJournal(t *testing.T) {
 	prepare.Stamp = &fop.Stamp{Seq: 2, Targets: 1, Prepare: true}
 	want(0, "preparing")(v.Unlink(ctx, prepare))
 	disk.Mknod(ctx, &fop.MknodReq{Req: h, Parent: own, Name: "later", GFID: fop.NewGFID(), Type: fop.TypeReg})
-	want(0, "sealing")(step(fop.JournalSeal))
-	want(syscall.EPERM, "listing sealed epochs")(step(fop.JournalSealed))
+	want(0, "fencing")(step(fop.JournalFence))
+	want(syscall.EPERM, "listing fenced epochs")(step(fop.JournalFenced))
 	want(syscall.EPERM, "listing ended epochs")(step(fop.JournalEnded))
 	want(syscall.EINVAL, "an unbeatable ballot")(v.Brick().Journal(ctx,
-		&fop.JournalReq{Req: h, Step: fop.JournalSeal, Ballot: math.MaxUint64}))
+		&fop.JournalReq{Req: h, Step: fop.JournalFence, Ballot: math.MaxUint64}))
 
 	h.Recovers = true
 	lock := &fop.EntrylkReq{Req: h, GFID: own, Cmd: fop.LockTry, Want: []string{fop.DirtyXattr},
 		Mark: []fop.Xattr{{Name: fop.DirtyXattr, Value: []byte{0, 0, 0, 1}}}}
-	want(0, "locking a clean directory beside a sealed epoch")(v.Entrylk(ctx, lock))
+	want(0, "locking a clean directory beside a fenced epoch")(v.Entrylk(ctx, lock))
 	want(fop.ErrRecover, "locking a dirty one")(v.Entrylk(ctx, lock))
 
 	if _, err := step(fop.JournalDecide, fop.Record{Seq: 1, Targets: 1,

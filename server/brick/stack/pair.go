@@ -36,7 +36,7 @@ func (s *Stack) Pair(ctx context.Context, q PairAsk) (r PairReport, err error) {
 	}
 	r.Returned = q.Recall && s.Witness.Recall()
 	r.Settled = !slices.ContainsFunc(s.Journal.Epochs(), func(e fop.EpochState) bool {
-		return e.Phase == fop.EpochSealed || e.Phase == fop.EpochDecided
+		return e.Phase == fop.EpochFenced || e.Phase == fop.EpochDecided
 	})
 	r.Ahead, err = s.isAhead(ctx)
 	return r, err

@@ -326,7 +326,7 @@ func (p *prepared) check(q *mgmt.PrepareReq) error {
 // forgetChecksums has the brick compute those of an earlier volume anew. Whatever has changed in the directory since
 // would otherwise be taken for rot.
 func (p *prepared) forgetChecksums() error {
-	err := os.Remove(filepath.Join(p.path, fop.HiddenDir, fop.ChecksumIncarnationFile))
+	err := os.Remove(filepath.Join(p.path, fop.HiddenDir, fop.ChecksumEraFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return mgmt.Errorf("Failed to write to %s, reason: %s", p.path, reason(err))
 	}

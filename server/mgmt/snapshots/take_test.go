@@ -26,7 +26,7 @@ func TestNamesAgree(t *testing.T) {
 		"missed while stale":  {applied, nothing, true, true},
 		"still on its way":    {applied, nothing, false, false},
 		"waiting at the gate": {with(fop.EpochOpen, fop.Started), nothing, false, false},
-		"decided elsewhere":   {with(fop.EpochSealed, fop.Applied), snap.Epoch{Phase: fop.EpochClosed}, true, false},
+		"decided elsewhere":   {with(fop.EpochFenced, fop.Applied), snap.Epoch{Phase: fop.EpochClosed}, true, false},
 	} {
 		c.b.Self = 1
 		a, b := &member{}, &member{stale: c.bStale}

@@ -530,7 +530,7 @@ type degraded struct {
 }
 
 func (x *degraded) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockReply, error) {
-	if q.Binding && time.Now().Before(x.until) {
+	if q.AllQuorums && time.Now().Before(x.until) {
 		return nil, fop.ErrDegraded
 	}
 	return x.Child.Inodelk(ctx, q)

@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// While an epoch is sealed, the brick may lack an operation that will be committed, or have one that will be aborted.
+// While an epoch is fenced, the brick may lack an operation that will be committed, or have one that will be aborted.
 // It cannot know which names that concerns, so it asks the next client that locks or looks up anything to recover the
 // epoch first. That takes a few round trips and no locks.
 //
@@ -19,22 +19,22 @@ import (
 
 // admit returns an error if a request about inode g has to wait for recovery.
 func (j *Journal) admit(ctx context.Context, q *fop.Req, g fop.GFID) error {
-	sealed, err := j.catchUp(ctx, g)
-	if sealed && q.Recovers {
+	fenced, err := j.catchUp(ctx, g)
+	if fenced && q.Recovers {
 		return fop.ErrRecover
 	}
 	return err
 }
 
 // catchUp carries out the known verdicts that concern directory g, and reports whether any verdict is still unknown.
-func (j *Journal) catchUp(ctx context.Context, g fop.GFID) (sealed bool, err error) {
+func (j *Journal) catchUp(ctx context.Context, g fop.GFID) (fenced bool, err error) {
 	if j.unresolved.Load() == 0 {
 		return false, nil
 	}
 	var decided []*epoch
 	j.mu.Lock()
 	for _, e := range j.epochs {
-		sealed = sealed || e.isUnresolved() && e.Phase == fop.EpochSealed
+		fenced = fenced || e.isUnresolved() && e.Phase == fop.EpochFenced
 		if slices.ContainsFunc(e.outstanding(), func(at fop.Link) bool { return at.Parent == g }) {
 			decided = append(decided, e)
 		}
@@ -43,7 +43,7 @@ func (j *Journal) catchUp(ctx context.Context, g fop.GFID) (sealed bool, err err
 	for _, e := range decided {
 		err = cmp.Or(err, j.follow(ctx, e))
 	}
-	return sealed, err
+	return fenced, err
 }
 
 // isBehind reports whether a known verdict on a name has not been carried out.
@@ -87,7 +87,7 @@ func (j *Journal) Inodelk(ctx context.Context, q *fop.InodelkReq) (*fop.LockRepl
 	return j.Child.Inodelk(ctx, q)
 }
 
-// Entrylk implements xlator.Cluster. A request may be waiting for the very client whose death seals an epoch, so the
+// Entrylk implements xlator.Cluster. A request may be waiting for the very client whose death fences an epoch, so the
 // check is repeated after the grant.
 func (j *Journal) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockReply, error) {
 	if !q.Cmd.Acquires() {
@@ -101,9 +101,9 @@ func (j *Journal) Entrylk(ctx context.Context, q *fop.EntrylkReq) (*fop.LockRepl
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := j.catchUp(ctx, q.GFID)
+	fenced, err := j.catchUp(ctx, q.GFID)
 	outdated := len(reply.Xattrs) > 0 && j.overruled.Load() != overruled // the counters in the reply may lack a mark
-	if sealed && (q.Recovers || wasDirty(q, reply)) || outdated {
+	if fenced && (q.Recovers || wasDirty(q, reply)) || outdated {
 		err = fop.ErrRecover
 	}
 	if err == nil {

@@ -5,16 +5,16 @@
 // record when a later stamp says that all bricks had the same result. An epoch goes through these phases:
 //
 //	         the connection ends, the         JournalDecide          each operation is replayed, or
-//	         brick restarts, JournalSeal                             its directories are marked stale
-//	open ───────────────────────────────► sealed ─────────► decided ────────────────────────────────► closed
+//	         brick restarts, JournalFence                            its directories are marked stale
+//	open ───────────────────────────────► fenced ─────────► decided ────────────────────────────────► closed
 //
 // JournalForget removes an epoch in any phase.
 //
 // Invariants:
 //
 //  1. An operation is in the Store before it has any effect.
-//  2. Once the brick has reported an epoch as sealed, only the verdict changes its operations.
-//  3. The names that a sealed epoch may have changed are not locked for anybody else until the epoch is closed
+//  2. Once the brick has reported an epoch as fenced, only the verdict changes its operations.
+//  3. The names that a fenced epoch may have changed are not locked for anybody else until the epoch is closed
 //     (gate.go). Replaying an operation is therefore the same as receiving its request late.
 //  4. The outcome of an operation with a fop.RequestID outlasts its record, and is kept once it is final (outcomes.go).
 //
@@ -25,7 +25,7 @@
 // changes.
 //
 // A restricted client (read-only, squashed or confined to subdirectories, and not on a server) may not read other
-// clients' records. It cannot change a dirty directory until the heal daemon has recovered the sealed epochs, which it
+// clients' records. It cannot change a dirty directory until the heal daemon has recovered the fenced epochs, which it
 // does every second. Until then it may read either outcome of an interrupted operation. Its own operations are never
 // replayed; a brick that lacks one blames itself instead.
 //
@@ -108,7 +108,7 @@ func Over(child xlator.Xlator, store Store, entries []*fop.EpochState) *Journal 
 	j.concludeAlone(entries)
 	j.histories.since = cmp.Or(j.histories.since, fop.TimeOf(time.Now()))
 	for _, e := range j.epochs {
-		e.Connected, e.Phase = false, max(e.Phase, fop.EpochSealed)
+		e.Connected, e.Phase = false, max(e.Phase, fop.EpochFenced)
 		if e.isUnresolved() {
 			j.unresolved.Add(1)
 		}
@@ -157,7 +157,7 @@ func (j *Journal) compact() {
 
 // isUnresolved reports whether the brick's names may still change because of the epoch's verdict.
 func (e *epoch) isUnresolved() bool {
-	return e.Members != 0 && (e.Phase == fop.EpochSealed || e.Phase == fop.EpochDecided)
+	return e.Members != 0 && (e.Phase == fop.EpochFenced || e.Phase == fop.EpochDecided)
 }
 
 // advance moves an epoch forward to a phase, unless it is further already, and saves it. mu is held.
@@ -233,7 +233,7 @@ func (c control) Journal(ctx context.Context, q *fop.JournalReq) (*fop.JournalRe
 		return nil, err
 	case e == nil:
 		reply.State.Phase = fop.EpochForgotten
-	case q.Step == fop.JournalSeal, q.Step == fop.JournalDecide:
+	case q.Step == fop.JournalFence, q.Step == fop.JournalDecide:
 		if j.follow(ctx, e) != nil && ctx.Err() != nil { // any other failure shows in the phase
 			return nil, syscall.EINTR
 		}
@@ -249,7 +249,7 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 	if (q.Step == fop.JournalPropose || q.Step == fop.JournalDecide) && q.Verdict == nil {
 		return nil, syscall.EINVAL
 	}
-	if e = j.epochs[q.Epoch]; e == nil && (q.Step == fop.JournalOpen || q.Step == fop.JournalSeal) {
+	if e = j.epochs[q.Epoch]; e == nil && (q.Step == fop.JournalOpen || q.Step == fop.JournalFence) {
 		if e, err = j.add(q); err != nil {
 			return nil, err
 		}
@@ -257,11 +257,11 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 	switch q.Step {
 	case fop.JournalOpen:
 		j.advance(e, fop.EpochOpen)
-	case fop.JournalSeal:
+	case fop.JournalFence:
 		reply.Granted, e.Promised = q.Ballot > e.Promised, max(e.Promised, q.Ballot)
-		j.advance(e, fop.EpochSealed)
+		j.advance(e, fop.EpochFenced)
 	case fop.JournalPropose:
-		if reply.Granted = e != nil && e.Phase == fop.EpochSealed && q.Ballot == e.Promised; reply.Granted {
+		if reply.Granted = e != nil && e.Phase == fop.EpochFenced && q.Ballot == e.Promised; reply.Granted {
 			e.Accepted, e.Verdict = q.Ballot, q.Verdict
 			j.save(&e.EpochState)
 		}
@@ -282,8 +282,8 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 		if e != nil {
 			j.advance(e, fop.EpochForgotten)
 		}
-	case fop.JournalSealed:
-		reply.Epochs = j.list(q.Epoch, fop.EpochSealed)
+	case fop.JournalFenced:
+		reply.Epochs = j.list(q.Epoch, fop.EpochFenced)
 	case fop.JournalEnded:
 		reply.Epochs = j.list(q.Epoch, fop.EpochClosed)
 	case fop.JournalOutcome:
@@ -296,7 +296,7 @@ func (j *Journal) step(q *fop.JournalReq, reply *fop.JournalReply) (e *epoch, er
 	return e, nil
 }
 
-// add creates the epoch that q opens or seals. mu is held.
+// add creates the epoch that q opens or fences. mu is held.
 func (j *Journal) add(q *fop.JournalReq) (*epoch, error) {
 	e := &epoch{EpochState: fop.EpochState{Epoch: q.Epoch}, client: q.Caller.Client, machine: q.Caller.Machine,
 		exclusive: make(chan struct{}, 1)}
@@ -316,23 +316,23 @@ func (j *Journal) add(q *fop.JournalReq) (*epoch, error) {
 	return e, nil
 }
 
-// list returns the epochs whose phase is between sealed and last, beginning after start. mu is held.
+// list returns the epochs whose phase is between fenced and last, beginning after start. mu is held.
 func (j *Journal) list(start fop.Epoch, last fop.EpochPhase) []fop.Epoch {
 	found := slices.DeleteFunc(slices.Collect(maps.Keys(j.epochs)), func(id fop.Epoch) bool {
-		return j.epochs[id].Phase < fop.EpochSealed || j.epochs[id].Phase > last
+		return j.epochs[id].Phase < fop.EpochFenced || j.epochs[id].Phase > last
 	})
 	slices.SortFunc(found, fop.Epoch.Compare)
 	k, _ := slices.BinarySearchFunc(found, start, fop.Epoch.Compare)
 	return slices.Concat(found[k:], found[:k])[:min(len(found), maxListed)]
 }
 
-// Disconnect seals the client's epochs before the translators below hand its locks to other clients.
+// Disconnect fences the client's epochs before the translators below hand its locks to other clients.
 func (j *Journal) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Empty, error) {
 	j.mu.Lock()
 	for _, e := range j.epochs {
 		if e.Connected && e.client == q.Client && q.Programs != fop.DropLostLocks { // by then it may have reconnected
 			e.Connected = false
-			j.advance(e, fop.EpochSealed)
+			j.advance(e, fop.EpochFenced)
 		}
 	}
 	j.mu.Unlock()

@@ -62,11 +62,11 @@ func (j *Journal) outcome(q *fop.JournalReq, reply *fop.JournalReply) (err error
 	for _, e := range j.epochs {
 		recorded := slices.ContainsFunc(e.Records, isAttempt)
 		if recorded && e.Phase == fop.EpochOpen {
-			j.advance(e, fop.EpochSealed)
+			j.advance(e, fop.EpochFenced)
 		}
 		switch {
 		case !e.isUnresolved():
-		case e.Phase == fop.EpochSealed: // its verdict may commit an attempt that never arrived here
+		case e.Phase == fop.EpochFenced: // its verdict may commit an attempt that never arrived here
 			err = fop.ErrRecover
 		case err == nil && (recorded || slices.ContainsFunc(e.Verdict.Commit, isAttempt)):
 			err = syscall.ENOTCONN

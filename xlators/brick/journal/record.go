@@ -124,12 +124,12 @@ func (j *Journal) begin(s *fop.Stamp, r fop.Record) (e *epoch, prepared bool, er
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if e = j.epochs[s.Epoch]; e == nil || e.Phase != fop.EpochOpen {
-		return nil, false, fop.ErrSealed
+		return nil, false, fop.ErrEpochFenced
 	}
 	j.keepAgreed(e, s.Done)
 	if e.update(s.Done); s.Seq > e.Done+fop.MaxRecords {
-		j.advance(e, fop.EpochSealed)
-		return nil, false, fop.ErrSealed
+		j.advance(e, fop.EpochFenced)
+		return nil, false, fop.ErrEpochFenced
 	}
 	k, known := search(e.Records, r.Seq)
 	prepared = known && e.Records[k].Progress == fop.Prepared

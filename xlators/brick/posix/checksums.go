@@ -34,7 +34,7 @@ func SetChecksums(x xlator.Xlator, on bool) error {
 	return nil
 }
 
-// startChecksums applies the option at the start. A brick that is too full to begin an incarnation must still serve.
+// startChecksums applies the option at the start. A brick that is too full to begin an era must still serve.
 func (b *brick) startChecksums(opts xlator.Options) error {
 	on, err := opts.Bool("bitrot", false)
 	if err != nil {

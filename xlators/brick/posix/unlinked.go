@@ -89,7 +89,7 @@ func ReleaseUnlinked(x xlator.Xlator) (gone []fop.GFID) {
 // were open, or else removes them. One that still has a name gets its handle back.
 func (b *brick) inheritParked() error {
 	return eachName(b.parkDir, func(name string) error {
-		if "unlink/"+name == fop.ChecksumIncarnationFile ||
+		if "unlink/"+name == fop.ChecksumEraFile ||
 			b.restoreParked(name) || b.keepUnlinked && b.holdParked(name) {
 			return nil
 		}

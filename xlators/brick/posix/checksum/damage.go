@@ -29,11 +29,11 @@ func (d *damage) encode() []byte {
 	if d.wrongLength {
 		b[4] = 1
 	}
-	return seal(appendSpans(b, &d.blocks), 0)
+	return putCRC(appendSpans(b, &d.blocks), 0)
 }
 
 func decodeDamage(b []byte) (*damage, bool) {
-	d := unseal(b, 0)
+	d := checkCRC(b, 0)
 	out := &damage{wrongLength: d.number(1) == 1, blocks: d.spans(fop.MostSpans)}
 	return out, d.ok
 }

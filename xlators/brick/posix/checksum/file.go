@@ -156,7 +156,7 @@ func (f *File) load() error {
 	if err != nil {
 		return err
 	}
-	f.record, f.stored = decodeRecord(value, f.store.incarnation)
+	f.record, f.stored = decodeRecord(value, f.store.era)
 	if !f.stored || covers(&f.intent, one(endless-1)) {
 		f.size = size
 	}

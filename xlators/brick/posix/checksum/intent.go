@@ -34,7 +34,7 @@ func (f *File) intend(s fop.Span, overtakes bool) error {
 
 // save writes the record, or removes it if there is no space. f.mu is held.
 func (f *File) save() error {
-	err := f.inode.SetRecord(f.encode(f.store.incarnation))
+	err := f.inode.SetRecord(f.encode(f.store.era))
 	if fop.IsFull(err) {
 		return f.abandon(err)
 	}

@@ -23,7 +23,7 @@ const (
 
 // A record is the value of fop.ChecksumXattr. It is kept short so that a small file's fits into the inode:
 //
-//	4 bytes   the CRC-32C of the rest, with the incarnation as its initial value
+//	4 bytes   the CRC-32C of the rest, with the era as its initial value
 //	uvarints  the format (1), flags (1: hasTable, 2: incomplete), and the file's size in bytes
 //	uvarints  the number of ranges in the intent, and the first block and the end of each
 //	4 bytes   for each of the first blocks: its checksum
@@ -35,7 +35,7 @@ type record struct {
 	head       []uint32
 }
 
-func (r *record) encode(incarnation uint32) []byte {
+func (r *record) encode(era uint32) []byte {
 	b := append(make([]byte, 4, 32+4*len(r.head)), 1, 0)
 	if r.hasTable {
 		b[5] |= 1
@@ -47,12 +47,12 @@ func (r *record) encode(incarnation uint32) []byte {
 	for _, sum := range r.head {
 		b = binary.BigEndian.AppendUint32(b, sum)
 	}
-	return seal(b, incarnation)
+	return putCRC(b, era)
 }
 
-// decodeRecord reports false if b is damaged or belongs to another incarnation.
-func decodeRecord(b []byte, incarnation uint32) (r record, ok bool) {
-	d := unseal(b, incarnation)
+// decodeRecord reports false if b is damaged or belongs to another era.
+func decodeRecord(b []byte, era uint32) (r record, ok bool) {
+	d := checkCRC(b, era)
 	format, flags := d.number(1), d.number(3)
 	r.hasTable, r.incomplete = flags&1 != 0, flags&2 != 0
 	r.size, r.intent = d.number(math.MaxInt64), d.spans(maxIntents)
@@ -65,8 +65,8 @@ func decodeRecord(b []byte, incarnation uint32) (r record, ok bool) {
 	return r, true
 }
 
-// seal puts the CRC of the rest of b into its first four bytes.
-func seal(b []byte, seed uint32) []byte {
+// putCRC puts the CRC of the rest of b into its first four bytes.
+func putCRC(b []byte, seed uint32) []byte {
 	binary.BigEndian.PutUint32(b, blocksum.CRC(seed, b[4:]))
 	return b
 }
@@ -79,13 +79,13 @@ func appendSpans(b []byte, set *fop.Spans) []byte {
 	return b
 }
 
-// A decoder reads sealed bytes. Once ok is false it returns zeros.
+// A decoder reads what putCRC has returned. Once ok is false it returns zeros.
 type decoder struct {
 	rest []byte
 	ok   bool
 }
 
-func unseal(b []byte, seed uint32) decoder {
+func checkCRC(b []byte, seed uint32) decoder {
 	if len(b) < 4 {
 		return decoder{}
 	}

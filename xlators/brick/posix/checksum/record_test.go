@@ -13,7 +13,7 @@ func FuzzRecord(f *testing.F) {
 	f.Add(sample.encode(9)[4:])
 	f.Add((&damage{blocks: sample.intent}).encode()[4:])
 	f.Fuzz(func(t *testing.T, body []byte) {
-		b := seal(append(make([]byte, 4), body...), 0)
+		b := putCRC(append(make([]byte, 4), body...), 0)
 		if d, _ := decodeDamage(b); hull(&d.blocks, fop.From(0)).End > endless {
 			t.Errorf("%v is out of bounds", d.blocks)
 		}
@@ -22,7 +22,7 @@ func FuzzRecord(f *testing.F) {
 			t.Errorf("%+v comes back as %+v", r, again)
 		}
 		if _, ok := decodeRecord(b, 1); ok {
-			t.Error("a record of another incarnation is accepted")
+			t.Error("a record of another era is accepted")
 		}
 	})
 }

@@ -19,9 +19,9 @@
 //
 // # Invariants
 //
-//   - Outside its intent, a record of the present incarnation describes the data that is on the disk
+//   - Outside its intent, a record of the present era describes the data that is on the disk
 //     (TestCrashIsNotRot).
-//   - A process that changes data without updating the checksums ends the incarnation first
+//   - A process that changes data without updating the checksums ends the era first
 //     (TestForeignChangesAreNotRot).
 //   - A block is corrupt if it contradicts its checksum, or if it has none and is on the damage list. So a corrupt
 //     block is listed durably before it loses its checksum (TestRotIsNotLaundered).
@@ -55,7 +55,7 @@ import (
 )
 
 const (
-	// tablesDir has the tables, as INCARNATION/XX/GFID.IDENTITY.
+	// tablesDir has the tables, as ERA/XX/GFID.IDENTITY.
 	tablesDir = "gofs-checksums"
 	// settleEvery is how often changes are synced and their records written.
 	settleEvery = 10 * time.Second
@@ -75,10 +75,10 @@ type Config struct {
 
 // A Store has the checksums of one brick. It is safe for concurrent use.
 type Store struct {
-	cfg         Config
-	incarnation uint32
-	damage      *damageList
-	buffers     xlator.Pool
+	cfg     Config
+	era     uint32
+	damage  *damageList
+	buffers xlator.Pool
 
 	found, repaired atomic.Uint64 // blocks
 
@@ -91,22 +91,22 @@ type Store struct {
 	unsettled []*File    // pinned; their records are out of date or have an intent
 }
 
-// Open continues the incarnation that it finds on the disk, or begins one in which no file has checksums yet.
+// Open continues the era that it finds on the disk, or begins one in which no file has checksums yet.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, hurry: make(chan struct{}, 1)}
-	path := filepath.Join(cfg.Dir, fop.ChecksumIncarnationFile)
+	path := filepath.Join(cfg.Dir, fop.ChecksumEraFile)
 	text, err := readSmall(path, 16)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	incarnation, err := strconv.ParseUint(string(text), 10, 32)
-	if s.incarnation = uint32(incarnation); err != nil {
+	era, err := strconv.ParseUint(string(text), 10, 32)
+	if s.era = uint32(era); err != nil {
 		cfg.Log.Info("starting without checksums; existing files get theirs when they are read or scrubbed")
-		s.incarnation = rand.Uint32()
+		s.era = rand.Uint32()
 		if err := Discard(cfg.Dir); err != nil {
 			return nil, err
 		}
-		if err := durable.WriteFile(path, fmt.Append(nil, s.incarnation), 0o600); err != nil {
+		if err := durable.WriteFile(path, fmt.Append(nil, s.era), 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -119,10 +119,10 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Discard ends the incarnation of the brick with this .glusterfs, which invalidates all its checksums. It must succeed
+// Discard ends the era of the brick with this .glusterfs, which invalidates all its checksums. It must succeed
 // before data is changed without a Store. Evidence is kept.
 func Discard(dir string) error {
-	path := filepath.Join(dir, fop.ChecksumIncarnationFile)
+	path := filepath.Join(dir, fop.ChecksumEraFile)
 	err := os.Remove(path)
 	if err == nil {
 		err = durable.SyncDir(filepath.Dir(path))
@@ -133,11 +133,11 @@ func Discard(dir string) error {
 	return os.RemoveAll(filepath.Join(dir, fop.RottenDir))
 }
 
-// Obsolete lists the directories with tables of past incarnations, which may be deleted at any time. s may be nil.
+// Obsolete lists the directories with tables of past eras, which may be deleted at any time. s may be nil.
 func Obsolete(dir string, s *Store) (paths []string) {
 	entries, _ := os.ReadDir(filepath.Join(dir, tablesDir)) // the next start tries again
 	for _, e := range entries {
-		if s == nil || e.Name() != fmt.Sprint(s.incarnation) {
+		if s == nil || e.Name() != fmt.Sprint(s.era) {
 			paths = append(paths, filepath.Join(dir, tablesDir, e.Name()))
 		}
 	}
@@ -212,7 +212,7 @@ func (s *Store) enqueue(f *File) {
 
 // tableDir returns the directory with the tables of the GFIDs that begin with this byte.
 func (s *Store) tableDir(first byte) string {
-	return fmt.Sprintf("%s/%s/%d/%02x", s.cfg.Dir, tablesDir, s.incarnation, first)
+	return fmt.Sprintf("%s/%s/%d/%02x", s.cfg.Dir, tablesDir, s.era, first)
 }
 
 // Sweep deletes the tables that crashes have orphaned, among the GFIDs that begin with this byte. exists reports
