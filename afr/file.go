@@ -167,7 +167,7 @@ func (r *replicate) judgeOpening(ctx context.Context, q *fop.OpenReq, o *opening
 		// and may be the only one with good data.
 		return nil, &members.Unhealed{GFID: q.GFID, Whole: true, Why: err}
 	case err == nil && o.Marks.ChangesLost() && r.reader.Chosen.Of(q.GFID) == 0:
-		r.group.LogSplit(q.GFID, changes.Data)
+		r.group.LogSplitBrain(q.GFID, changes.Data)
 		return nil, syscall.EIO // the kernel does not ask before it reports the end of an empty file
 	}
 	return reply, err

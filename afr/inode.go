@@ -160,8 +160,8 @@ func (r *replicate) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.Inod
 		if strings.HasPrefix(x.Name, changelog.KeyPrefix) && !q.Internal {
 			return nil, syscall.EPERM
 		}
-		if strings.HasPrefix(x.Name, splitPrefix) {
-			return r.splitSet(ctx, q, x)
+		if strings.HasPrefix(x.Name, splitBrainPrefix) {
+			return r.splitBrainSet(ctx, q, x)
 		}
 	}
 	t := &transaction{r: r.replicaSet, class: changes.Metadata, frozen: placesOf(q.Frozen), needsAll: !q.Internal}

@@ -26,8 +26,8 @@ func (r *replicate) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.Read
 
 // Getxattr hides the marks: they are bookkeeping between bricks.
 func (r *replicate) Getxattr(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	if strings.HasPrefix(q.Name, splitPrefix) {
-		return r.splitGet(ctx, q)
+	if strings.HasPrefix(q.Name, splitBrainPrefix) {
+		return r.splitBrainGet(ctx, q)
 	}
 	if fop.IsPathinfo(q.Name) {
 		return r.pathinfo(ctx, q)

@@ -18,21 +18,21 @@ import (
 
 // GlusterFS's virtual xattrs for inspecting and resolving a split-brain from a mount.
 const (
-	splitPrefix = "replica.split-brain-"
-	// splitStatus reads which classes are in split-brain and what there is to choose from.
-	splitStatus = splitPrefix + "status"
-	// splitChoice sets which brick (the name of its client translator) this client reads the
+	splitBrainPrefix = "replica.split-brain-"
+	// splitBrainStatus reads which classes are in split-brain and what there is to choose from.
+	splitBrainStatus = splitBrainPrefix + "status"
+	// splitBrainChoice sets which brick (the name of its client translator) this client reads the
 	// inode from while it is in split-brain; "none" ends that.
-	splitChoice = splitPrefix + "choice"
-	// splitTimeout sets after how many minutes choices made from now on end.
-	splitTimeout = splitPrefix + "choice-timeout"
-	// splitFinalize names the copy that overwrites the others.
-	splitFinalize = splitPrefix + "heal-finalize"
+	splitBrainChoice = splitBrainPrefix + "choice"
+	// splitBrainTimeout sets after how many minutes choices made from now on end.
+	splitBrainTimeout = splitBrainPrefix + "choice-timeout"
+	// splitBrainFinalize names the copy that overwrites the others.
+	splitBrainFinalize = splitBrainPrefix + "heal-finalize"
 )
 
-// splitGet answers for splitStatus.
-func (r *replicate) splitGet(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
-	if q.Name != splitStatus {
+// splitBrainGet answers for splitBrainStatus.
+func (r *replicate) splitBrainGet(ctx context.Context, q *fop.GetxattrReq) (*fop.GetxattrReply, error) {
+	if q.Name != splitBrainStatus {
 		return nil, syscall.ENODATA
 	}
 	s, err := r.reader.SurveyFrozen(ctx, &fop.LookupReq{Req: q.Req, GFID: q.GFID})
@@ -40,8 +40,8 @@ func (r *replicate) splitGet(ctx context.Context, q *fop.GetxattrReq) (*fop.Getx
 		return nil, err
 	}
 	data := s.Iatt.Type == fop.TypeReg &&
-		s.Marks.Direct(changes.Data).Doubt == changelog.Split
-	meta := s.Marks.Direct(changes.Metadata).Doubt == changelog.Split
+		s.Marks.Direct(changes.Data).Doubt == changelog.SplitBrain
+	meta := s.Marks.Direct(changes.Metadata).Doubt == changelog.SplitBrain
 	text := "The file is not under data or metadata split-brain"
 	if data || meta {
 		var names []string
@@ -63,14 +63,14 @@ func yes(b bool) string {
 	return "no"
 }
 
-// splitSet carries out the command in a virtual xattr, which is not stored.
-func (r *replicate) splitSet(ctx context.Context, q *fop.SetxattrReq, x fop.Xattr) (*fop.InodeReply, error) {
+// splitBrainSet carries out the command in a virtual xattr, which is not stored.
+func (r *replicate) splitBrainSet(ctx context.Context, q *fop.SetxattrReq, x fop.Xattr) (*fop.InodeReply, error) {
 	value := strings.TrimRight(string(x.Value), "\x00")
 	var err error
 	switch x.Name {
-	case splitTimeout:
+	case splitBrainTimeout:
 		err = r.reader.Chosen.SetTimeout(value)
-	case splitChoice:
+	case splitBrainChoice:
 		child := -1
 		if value != "none" {
 			child, err = r.storing(value)
@@ -78,7 +78,7 @@ func (r *replicate) splitSet(ctx context.Context, q *fop.SetxattrReq, x fop.Xatt
 		if err == nil {
 			err = r.reader.Chosen.Choose(q.GFID, child)
 		}
-	case splitFinalize:
+	case splitBrainFinalize:
 		err = r.finalize(ctx, q.GFID, value)
 	default:
 		err = syscall.EOPNOTSUPP
@@ -110,7 +110,7 @@ func (r *replicate) finalize(ctx context.Context, g fop.GFID, name string) error
 		return err
 	}
 	switch err := r.reader.Healer.Resolve(ctx, g, heal.Resolution{How: heal.SourceChild, Child: child}); {
-	case errors.Is(err, heal.ErrNotSplit):
+	case errors.Is(err, heal.ErrNoSplitBrain):
 		return syscall.EINVAL
 	case errors.Is(err, heal.ErrOffline):
 		return members.ErrDown

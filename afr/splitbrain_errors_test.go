@@ -71,7 +71,7 @@ func TestSplitBrainErrors(t *testing.T) {
 					want("lookup", works, err)
 					_, err = c.Stat(ctx, &fop.StatReq{Req: req(), GFID: g})
 					want("stat", works, err)
-					_, err = c.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: splitStatus})
+					_, err = c.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: g, Name: splitBrainStatus})
 					want("getxattr of the split-brain's state", works, err)
 					o, err := c.Open(ctx, &fop.OpenReq{Req: req(), GFID: g})
 					if want("open", works, err); err == nil {
@@ -90,7 +90,7 @@ func TestSplitBrainErrors(t *testing.T) {
 
 					name := c.Xlator.(*replicate).group.Names[1]
 					_, err = c.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: g,
-						Xattrs: []fop.Xattr{{Name: splitChoice, Value: []byte(name)}}})
+						Xattrs: []fop.Xattr{{Name: splitBrainChoice, Value: []byte(name)}}})
 					want("choose a copy", works, err)
 					_, err = f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 4)})
 					want("read the chosen copy", works, err)

@@ -28,7 +28,7 @@ func TestFinalizeUnderALease(t *testing.T) {
 		if _, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: g, Valid: fop.SetMode, Mode: 0o600}); err != nil {
 			t.Fatal(err)
 		}
-		q := &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: []fop.Xattr{{Name: splitFinalize,
+		q := &fop.SetxattrReq{Req: req(), GFID: g, Xattrs: []fop.Xattr{{Name: splitBrainFinalize,
 			Value: []byte(c.Xlator.(*replicate).group.Names[0])}}}
 		if _, err := c.Setxattr(ctx, q); err != nil {
 			t.Error(err)

@@ -306,7 +306,7 @@ func (t *transaction) refused(err error) error {
 			return &members.Unhealed{GFID: l.GFID(), Whole: true, Why: members.ErrDown}
 		}
 		if err == syscall.EIO && good == 0 {
-			g.LogSplit(l.GFID(), t.class)
+			g.LogSplitBrain(l.GFID(), t.class)
 		}
 	}
 	return err

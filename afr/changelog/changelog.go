@@ -209,7 +209,7 @@ func (m *Matrix) Readable(k changes.Class) quorum.Set {
 	}
 	d := m.Direct(k)
 	switch {
-	case d.Doubt == Split && k == changes.Entry:
+	case d.Doubt == SplitBrain && k == changes.Entry:
 		return m.Replied
 	case d.Sources == 0: // an arbiter that is not blamed has no data to read
 		return 0

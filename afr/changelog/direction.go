@@ -21,9 +21,9 @@ type Direction struct {
 type Doubt int
 
 const (
-	Certain Doubt = iota
-	Wait          // a child that did not reply may be one
-	Split         // all copies have missed changes
+	Certain    Doubt = iota
+	Wait             // a child that did not reply may be one
+	SplitBrain       // all copies have missed changes
 )
 
 // Direct finds the sources and sinks for class k.
@@ -57,7 +57,7 @@ func (m *Matrix) Direct(k changes.Class) Direction {
 	case m.Replied != quorum.All(m.N):
 		d.Doubt = Wait
 	default:
-		d.Doubt = Split
+		d.Doubt = SplitBrain
 	}
 	return d
 }

@@ -91,7 +91,7 @@ func TestDirectionKeepsWhatWasAcknowledged(t *testing.T) {
 			t.Fatalf("seed %d: sources %s, but %s missed something; %d children, %s asked", seed, letters(d.Sources),
 				letters(missed), n, letters(up))
 		}
-		if d.Doubt == Split {
+		if d.Doubt == SplitBrain {
 			t.Fatalf("seed %d: split-brain with quorum", seed)
 		}
 	}

@@ -115,8 +115,8 @@ func sameAttributes(a, b *fop.Iatt, ofA, ofB []fop.Xattr) bool {
 func (j *job) attrSource(s *attrSet, known set, d *changelog.Direction) int {
 	among := d.Sources & known
 	switch {
-	case d.Doubt == changelog.Split:
-		if among = j.splitAttrs(s, known); among == 0 {
+	case d.Doubt == changelog.SplitBrain:
+		if among = j.splitBrainAttrs(s, known); among == 0 {
 			j.doubt(*d, changes.Metadata)
 			return -1
 		}
@@ -160,9 +160,9 @@ func (j *job) withoutContent(c *copies) set {
 	return 0
 }
 
-// splitAttrs returns the candidates in a split-brain: all copies if they are equal, and otherwise the choice of the
-// user or the policy, if any.
-func (j *job) splitAttrs(s *attrSet, known set) set {
+// splitBrainAttrs returns the candidates in a split-brain: all copies if they are equal, and otherwise the choice of
+// the user or the policy, if any.
+func (j *job) splitBrainAttrs(s *attrSet, known set) set {
 	same := true
 	for i := range known.Each {
 		same = same && s.same(i, known.Lowest())

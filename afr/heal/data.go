@@ -142,8 +142,8 @@ func (j *job) plan(ctx context.Context, l *lock, c *copies) *transfer {
 		t.trusted |= c.m.Replied &^ j.h.stores() &^ c.m.Blamed(changes.Data)
 	}
 	switch {
-	case d.Doubt == changelog.Split:
-		if t.from = j.splitSource(ctx, l, c, stored); t.from < 0 {
+	case d.Doubt == changelog.SplitBrain:
+		if t.from = j.splitBrainSource(ctx, l, c, stored); t.from < 0 {
 			j.doubt(d, changes.Data)
 			return nil
 		}
@@ -197,9 +197,9 @@ func spread(g fop.GFID, c *copies, sources set, like int) int {
 	return equivalent[int(g[15])%len(equivalent)]
 }
 
-// splitSource picks the source in a split-brain: any copy if all are identical, otherwise the choice of the user or the
-// policy, or -1.
-func (j *job) splitSource(ctx context.Context, l *lock, c *copies, stored set) int {
+// splitBrainSource picks the source in a split-brain: any copy if all are identical, otherwise the choice of the user
+// or the policy, or -1.
+func (j *job) splitBrainSource(ctx context.Context, l *lock, c *copies, stored set) int {
 	if j.source < 0 && c.isLost() { // copies that agree are no less stale
 		return -1
 	}

@@ -170,7 +170,7 @@ func TestSplitBrain(t *testing.T) {
 	} {
 		r := newRig(t, 2, false, nil)
 		g := split(t, r)
-		if st, err := r.healer.Inspect(ctx, g); err != nil || st.Data != heal.Split || st.Type != fop.TypeReg {
+		if st, err := r.healer.Inspect(ctx, g); err != nil || st.Data != heal.SplitBrain || st.Type != fop.TypeReg {
 			t.Fatalf("Inspect = %+v, %v", st, err)
 		}
 		if o, err := r.healer.Inode(ctx, g); err != nil || o.Kind != healing.SplitBrain {
@@ -186,7 +186,7 @@ func TestSplitBrain(t *testing.T) {
 		if b, err := os.ReadFile(filepath.Join(r.dirs[0], "f")); string(b) != c.want || err != nil {
 			t.Errorf("%+v: the file is %q, %v; want %q", c, b, err, c.want)
 		}
-		if err := r.healer.Resolve(ctx, g, c.how); !errors.Is(err, heal.ErrNotSplit) {
+		if err := r.healer.Resolve(ctx, g, c.how); !errors.Is(err, heal.ErrNoSplitBrain) {
 			t.Errorf("Resolve of a healed file = %v", err)
 		}
 	}

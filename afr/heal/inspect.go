@@ -19,7 +19,7 @@ const (
 	Clean    Condition = iota
 	Changing           // a client is modifying it, so no heal is needed
 	Needs              // it needs healing
-	Split              // split-brain
+	SplitBrain
 )
 
 // State is the health of an inode.
@@ -31,7 +31,7 @@ type State struct {
 	// Lost is set if the data is in split-brain because its latest version went with a dead disk.
 	Lost bool
 	// WaitsFor is zero, or the directory in which a child that lacks the inode has another one under its name, or under
-	// that of an ancestor. The inode cannot be healed while that directory's Entry is Split.
+	// that of an ancestor. The inode cannot be healed while that directory's Entry is SplitBrain.
 	WaitsFor fop.GFID
 	// Unheard are the children that were not reached, or have failed. Their marks are not in the conditions.
 	Unheard quorum.Set
@@ -62,14 +62,14 @@ func (h *Healer) Inspect(ctx context.Context, g fop.GFID) (State, error) {
 	s.Metadata = h.condition(c, changes.Metadata, active)
 	if s.Type == fop.TypeDir {
 		s.Entry = max(h.condition(c, changes.Entry, active), h.condition(c, changes.Data, active))
-		if s.Entry == Split && !h.hasConflict(ctx, g, c) { // healing merges the names
+		if s.Entry == SplitBrain && !h.hasConflict(ctx, g, c) { // healing merges the names
 			s.Entry = Needs
 		}
 		return s, nil
 	}
 	s.Data = h.condition(c, changes.Data, active)
 	if !c.oneType() && !c.madeAnew() {
-		s.Metadata = Split
+		s.Metadata = SplitBrain
 	}
 	return s, nil
 }
@@ -95,13 +95,13 @@ func (h *Healer) condition(c *copies, k changes.Class, active bool) Condition {
 	case !c.m.Marked(k):
 		return Clean
 	case k == changes.Data && c.isLost():
-		return Split
+		return SplitBrain
 	case k == changes.Data && !h.hasWholeCopies() && (h.all()&^c.disputed()).Len() < h.Format.Needed():
-		return Split
+		return SplitBrain
 	case active:
 		return Changing
-	case d.Doubt == changelog.Split && !h.allEmpty(c, k) && (k != changes.Data || h.hasWholeCopies()):
-		return Split
+	case d.Doubt == changelog.SplitBrain && !h.allEmpty(c, k) && (k != changes.Data || h.hasWholeCopies()):
+		return SplitBrain
 	}
 	return Needs
 }
@@ -181,7 +181,7 @@ func (h *Healer) isContested(ctx context.Context, dir fop.GFID, name string) boo
 func (h *Healer) Conflicts(ctx context.Context, g fop.GFID) (names []string, err error) {
 	l := h.newLock(g).unlocked()
 	c := h.look(ctx, l, g)
-	if c.typ() != fop.TypeDir || c.m.Direct(changes.Entry).Doubt != changelog.Split {
+	if c.typ() != fop.TypeDir || c.m.Direct(changes.Entry).Doubt != changelog.SplitBrain {
 		return nil, nil
 	}
 	has := map[string][]fop.GFID{}

@@ -57,7 +57,7 @@ func TestInspectNameConflict(t *testing.T) {
 			create(t, r.client, merged, fmt.Sprint(i), "new")
 		})
 	}
-	for g, want := range map[fop.GFID]heal.Condition{split: heal.Split, merged: heal.Needs} {
+	for g, want := range map[fop.GFID]heal.Condition{split: heal.SplitBrain, merged: heal.Needs} {
 		if s, err := r.healer.Inspect(ctx, g); err != nil || s.Entry != want {
 			t.Errorf("Inspect = %+v, %v; want Entry %v", s, err, want)
 		}

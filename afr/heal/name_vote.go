@@ -23,7 +23,7 @@ func (n *nameHealing) vote(ctx context.Context) (mustWait bool) {
 		N:           len(n.h.children),
 		Seen:        n.seen,
 		Voters:      n.dir.voters,
-		Merge:       n.dir.direction.Doubt == changelog.Split,
+		Merge:       n.dir.direction.Doubt == changelog.SplitBrain,
 		Complete:    n.dir.complete,
 		Lives:       func(g fop.GFID) set { return n.livesOn(ctx, g) },
 		ContentLost: func(s changelog.Seen) bool { return n.contentLost(ctx, s) },
@@ -178,7 +178,7 @@ func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 	}
 	c, stores := n.copiesOf(ctx, s.GFID), n.h.stores()
 	has := c.m.Replied & stores
-	if n.dir.direction.Doubt != changelog.Split {
+	if n.dir.direction.Doubt != changelog.SplitBrain {
 		has &^= c.m.Blamed(changes.Data)
 	}
 	return c.m.Replied|c.missing == n.h.all() && c.missing&stores != 0 && has == 0 && !c.m.ChangesLost()
@@ -188,7 +188,7 @@ func (n *nameHealing) contentLost(ctx context.Context, s changelog.Seen) bool {
 // be in permanent split-brain. That happens if a mkdir is undone everywhere except on a failing disk
 // (TestOnlyCopyBlamesItself).
 func (n *nameHealing) hasNoPossibleSource(ctx context.Context, g fop.GFID) bool {
-	if n.dir.direction.Doubt == changelog.Split {
+	if n.dir.direction.Doubt == changelog.SplitBrain {
 		return false
 	}
 	c := n.copiesOf(ctx, g)

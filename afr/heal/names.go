@@ -141,7 +141,7 @@ func (d *dirHealing) readMarks(ctx context.Context) {
 	d.copies = d.h.look(ctx, d.held, d.gfid)
 	d.direction = d.copies.m.Direct(changes.Entry)
 	d.voters, d.since = d.direction.Sources, time.Now()
-	if d.direction.Doubt == changelog.Split {
+	if d.direction.Doubt == changelog.SplitBrain {
 		d.voters = d.mergeVoters()
 	}
 	if !d.h.Quorum.Met(d.copies.m.Replied) || d.copies.broken != "" {
@@ -215,7 +215,8 @@ func (d *dirHealing) recordedNames(ctx context.Context) (names []string, all boo
 // A brick that could not follow a verdict lists the names that it is wrong about (xlators/brick/journal). Its index
 // proves nothing, or an aborted unlink would count as the last change (TestEveryBrickIsOverruled).
 func (d *dirHealing) noteChanges(i int, got xlator.Result[[]string], blames bool) {
-	if d.direction.Doubt != changelog.Split || got.Err != nil || d.copies.m.Unread.Has(i) || d.copies.missedVerdict(i) {
+	if d.direction.Doubt != changelog.SplitBrain || got.Err != nil || d.copies.m.Unread.Has(i) ||
+		d.copies.missedVerdict(i) {
 		return
 	}
 	d.changes[i] = make(map[string]bool, len(got.Reply))
@@ -443,7 +444,7 @@ func (d *dirHealing) conclude(ctx context.Context) error {
 // the latest ctime, and an arbiter only as a last resort. In a split-brain each copy has its own entries, and the
 // latest mtime wins.
 func (d *dirHealing) rightTimes(now *copies, equal set) int {
-	split, among := d.direction.Doubt == changelog.Split, d.voters&equal
+	split, among := d.direction.Doubt == changelog.SplitBrain, d.voters&equal
 	if withData := among &^ only(d.h.Arbiter); withData != 0 && !split {
 		among = withData
 	}

@@ -30,7 +30,7 @@ type Resolution struct {
 
 // Errors of Resolve.
 var (
-	ErrNotSplit     = errors.New("File not in split-brain")
+	ErrNoSplitBrain = errors.New("File not in split-brain")
 	ErrNoBigger     = errors.New("No bigger file")
 	ErrNoLatest     = errors.New("No difference in mtime")
 	ErrUseSource    = errors.New("Use source-brick option to heal metadata split-brain")
@@ -55,9 +55,9 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	} else if c.missing != 0 {
 		return ErrNameConflict
 	}
-	data := c.typ() == fop.TypeReg && c.m.Direct(changes.Data).Doubt == changelog.Split
-	meta := c.m.Direct(changes.Metadata).Doubt == changelog.Split
-	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.Split
+	data := c.typ() == fop.TypeReg && c.m.Direct(changes.Data).Doubt == changelog.SplitBrain
+	meta := c.m.Direct(changes.Metadata).Doubt == changelog.SplitBrain
+	entry := c.typ() == fop.TypeDir && c.m.Direct(changes.Entry).Doubt == changelog.SplitBrain
 	source, err := h.chosen(c, how)
 	switch {
 	case !h.hasWholeCopies() && how.How != LatestMtime:
@@ -65,7 +65,7 @@ func (h *Healer) Resolve(ctx context.Context, g fop.GFID, how Resolution) error 
 	case !h.hasWholeCopies() && c.typ() == fop.TypeReg && c.m.Marked(changes.Data) && !meta:
 		source = c.m.Replied.Lowest() // any will do, since versions decide
 	case !data && !meta && !entry:
-		return ErrNotSplit
+		return ErrNoSplitBrain
 	case !data && how.How != SourceChild:
 		return ErrUseSource
 	case err != nil:

@@ -23,7 +23,7 @@ func (h *Healer) replaceMarks(ctx context.Context, l *lock, g fop.GFID, c *copie
 			switch d := c.m.Direct(changes.Class(k)); d.Doubt {
 			case changelog.Wait:
 				o.Note(healing.Partly, c.broken+", and the good copy may be on an offline brick")
-			case changelog.Split:
+			case changelog.SplitBrain:
 				o.Note(healing.SplitBrain, c.broken+", and the other bricks cannot identify the good copy")
 			}
 		}

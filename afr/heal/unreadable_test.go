@@ -134,7 +134,7 @@ func TestUnreadableMarksNobodyKnows(t *testing.T) {
 					!strings.Contains(o.Why, fmt.Sprint("v-client-", c.spoiled[len(c.spoiled)-1])) {
 					t.Errorf("Inode = %+v, %v", o, err)
 				}
-				if s, err := r.healer.Inspect(ctx, f); err != nil || s.Data != heal.Split {
+				if s, err := r.healer.Inspect(ctx, f); err != nil || s.Data != heal.SplitBrain {
 					t.Errorf("Inspect = %+v, %v", s, err)
 				}
 				for i, want := range []string{"new", "old"} {
@@ -153,7 +153,7 @@ func TestUnreadableMarksNobodyKnows(t *testing.T) {
 					t.Errorf("after resolving: %q", got)
 				}
 				if err := r.healer.Resolve(ctx, f, heal.Resolution{How: heal.SourceChild,
-					Child: source}); !errors.Is(err, heal.ErrNotSplit) {
+					Child: source}); !errors.Is(err, heal.ErrNoSplitBrain) {
 					t.Errorf("resolving again: %v", err)
 				}
 			})

@@ -161,7 +161,7 @@ func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, cla
 		good = r.Chosen.Of(g)
 	}
 	if good == 0 {
-		r.group.LogSplit(g, class)
+		r.group.LogSplitBrain(g, class)
 		return zero, syscall.EIO
 	}
 	if class == changes.Data {

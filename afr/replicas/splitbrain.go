@@ -13,9 +13,9 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// LogSplit logs that an application gets EIO because an inode is in split-brain for class, and who blames whom. It asks
-// the bricks in the background.
-func (g *Group) LogSplit(gfid fop.GFID, class changes.Class) {
+// LogSplitBrain logs that an application gets EIO because an inode is in split-brain for class, and who blames whom. It
+// asks the bricks in the background.
+func (g *Group) LogSplitBrain(gfid fop.GFID, class changes.Class) {
 	g.LogIOError(gfid, "", class.String(), "split-brain: every copy has missed changes", func(
 		ctx context.Context) []any {
 		m := g.Matrix()

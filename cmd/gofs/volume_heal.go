@@ -37,7 +37,7 @@ func (c *cli) volumeHeal(ctx context.Context, args grammar.Args) error {
 		if args.Has("keep-both") {
 			return c.healKeepBoth(ctx, vol, args.Get("keep-both"), args.Get("<FILE>"))
 		}
-		return c.healSplit(ctx, vol, args)
+		return c.healSplitBrain(ctx, vol, args)
 	case "watch":
 		return c.healWatch(ctx, vol)
 	default:
@@ -113,7 +113,7 @@ const notConnected = "Transport endpoint is not connected"
 // healInfo prints what is pending: kind is nothing, summary or split-brain.
 func (c *cli) healInfo(ctx context.Context, vol, kind string) error {
 	q := &mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: kind != "summary",
-		Split: kind == "split-brain"}}
+		SplitBrain: kind == "split-brain"}}
 	r, err := mgmt.VolumeHeal.Call(mgmt.InAHurry(ctx), c.conn, q)
 	switch {
 	case c.json && (err == nil || refused(err)):
@@ -143,8 +143,8 @@ func healRows(b *mgmt.HealedBrick, kind string) [][2]string {
 		return [][2]string{
 			{"Total Number of entries", total},
 			{"Number of entries in heal pending",
-				n(func(i *mgmt.HealInfo) int { return i.Total - i.Split - i.Healing })},
-			{"Number of entries in split-brain", n(func(i *mgmt.HealInfo) int { return i.Split })},
+				n(func(i *mgmt.HealInfo) int { return i.Total - i.SplitBrain - i.Healing })},
+			{"Number of entries in split-brain", n(func(i *mgmt.HealInfo) int { return i.SplitBrain })},
 			{"Number of entries possibly healing", n(func(i *mgmt.HealInfo) int { return i.Healing })}}
 	case "split-brain":
 		return [][2]string{{"Number of entries in split-brain", total}}
@@ -162,7 +162,7 @@ func (c *cli) printHealInfo(b *mgmt.HealedBrick, kind string) {
 			switch {
 			case kind == "split-brain":
 				end = ""
-			case e.Split:
+			case e.SplitBrain:
 				end = " - Is in split-brain"
 			case e.Healing:
 				end = " - Possibly undergoing heal"
@@ -294,8 +294,8 @@ func (c *cli) printCrawl(w *mgmt.Crawl) {
 		w.Start.Format(time.ANSIC), end, w.Type, w.Healed, w.SplitBrain, w.Failed)
 }
 
-// healSplit ends split-brains.
-func (c *cli) healSplit(ctx context.Context, vol string, args grammar.Args) error {
+// healSplitBrain ends split-brains.
+func (c *cli) healSplitBrain(ctx context.Context, vol string, args grammar.Args) error {
 	q := &mgmt.HealReq{Name: vol, What: "resolve", Brick: args.Get("source-brick"), Resolve: mgmt.ResolveAsk{
 		How: args.Keywords()[1], File: args.Get("<FILE>"), Force: args.Has("force")}}
 	r, err := mgmt.VolumeHeal.Call(ctx, c.conn, q)
@@ -386,7 +386,7 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 				joining = b.Name()
 			}
 			if b.Connected {
-				pending, hopeful = max(pending, b.Info.Total), max(hopeful, b.Info.Total-b.Info.Split-b.Info.Stuck)
+				pending, hopeful = max(pending, b.Info.Total), max(hopeful, b.Info.Total-b.Info.SplitBrain-b.Info.Stuck)
 			}
 		}
 		var h, w int64

@@ -58,8 +58,8 @@ func CountMissing(v *Volume) bool {
 	return v.replicated() && v.Options["cluster.quorum-type"] == "fixed" && v.Options["cluster.quorum-count"] == ""
 }
 
-// MaySplit tells whether one half of a replica set can accept a change without the other.
-func MaySplit(v *Volume) bool {
+// RisksSplitBrain tells whether one half of a replica set can accept a change without the other.
+func RisksSplitBrain(v *Volume) bool {
 	if !v.replicated() {
 		return false
 	}

@@ -59,7 +59,7 @@ func setWORM(v *Volume, server *volfile.Node) {
 func checkWORM(v *Volume) error {
 	switch p := WORMPolicy(v); {
 	case p == nil:
-	case p.Compliance && MaySplit(v):
+	case p.Compliance && RisksSplitBrain(v):
 		return errors.New("WORM's enterprise mode needs a quorum, or a brick that has missed a seal could change the " +
 			"file by itself; add an arbiter, or set cluster.quorum-type auto")
 	case p.Compliance && cmp.Or(v.Options[FavoriteChild], "none") != "none":

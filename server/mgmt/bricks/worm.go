@@ -229,7 +229,7 @@ func InheritedWORM(ctx context.Context, p *pool.Pool, v *store.Volume) (options 
 	}
 	note = fmt.Sprintf("The volume has WORM files, so %s has been turned on, with the terms of %q\n",
 		volgen.WORMFiles, found.Path)
-	if found.Terms.Compliance && volgen.MaySplit(volfiles.Definition(v)) {
+	if found.Terms.Compliance && volgen.RisksSplitBrain(volfiles.Definition(v)) {
 		options = append(options, store.Option{Key: "cluster.quorum-type", Value: "auto"})
 		note += "Their enterprise mode needs a quorum, so cluster.quorum-type is now auto\n"
 	}

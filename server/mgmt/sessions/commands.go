@@ -216,7 +216,7 @@ func describe(s *store.State, v *store.Volume, e *store.Session) mgmt.GeoSession
 		Checkpoint: e.Checkpoint.Set, CheckpointCompleted: e.Checkpoint.Completed, NodeID: runner(j),
 		PeerVolumeID: e.PeerVolumeID, LeftOut: e.LeftOut}
 	if n := v.Round(e, e.Last); n != nil {
-		d.Snapshot, d.SplitBrain = n.Name, n.SplitPaths()
+		d.Snapshot, d.SplitBrain = n.Name, n.SplitBrainPaths()
 	}
 	if !e.Synced.IsZero() {
 		d.Lag = max(time.Since(e.Synced), 0)

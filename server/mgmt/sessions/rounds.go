@@ -251,9 +251,9 @@ func (e end) delta(ctx context.Context, v *store.Volume, from, to *store.Snapsho
 func (e end) reader(mode geo.Mode, n *store.Snapshot) *worker {
 	w := &worker{end: e, Task: geo.Task{Mode: mode}, snapshot: n, answers: mgmt.Routes{}}
 	w.Round, _ = fop.ParseGFID(n.Round.ID) // it was checked or made here
-	for text := range n.Split {
+	for text := range n.SplitBrain {
 		g, _ := fop.ParseGFID(text)
-		w.Split = append(w.Split, g)
+		w.SplitBrain = append(w.SplitBrain, g)
 	}
 	return w
 }

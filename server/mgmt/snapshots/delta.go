@@ -51,7 +51,7 @@ func (ss *Snapshots) Delta(ctx context.Context, v *store.Volume, from, to *store
 		data := set[:len(set)-v.Arbiter]
 		for i := range r.sources.Each {
 			partial := r.sources.Len() < len(data)-len(from.Lacking(data))
-			d.witnesses = append(d.witnesses, witness{r, i, partial, from.Split})
+			d.witnesses = append(d.witnesses, witness{r, i, partial, from.SplitBrain})
 		}
 	}
 	return d, nil

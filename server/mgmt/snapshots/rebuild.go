@@ -92,7 +92,7 @@ func (ss *Snapshots) rebuild(ctx context.Context, volume string, b store.Brick, 
 	if err != nil {
 		return err
 	}
-	if err := (&transfer{reader: r, target: slices.Index(set, b), split: n.Split}).run(ctx); err != nil {
+	if err := (&transfer{reader: r, target: slices.Index(set, b), split: n.SplitBrain}).run(ctx); err != nil {
 		return fmt.Errorf("snapshot %s: %w", n.Name, err)
 	}
 	ss.log.Info("rebuilt a snapshot", "volume", v.Name, "brick", b.Path, "snapshot", n.Name)
@@ -151,7 +151,7 @@ func (t *transfer) begin(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		q.Split = append(q.Split, g)
+		q.SplitBrain = append(q.SplitBrain, g)
 	}
 	_, err := ask(ctx, t.ss, t.v, t.set[t.target], snap.Import, q)
 	return err

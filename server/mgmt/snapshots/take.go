@@ -51,7 +51,7 @@ func (ss *Snapshots) take(ctx context.Context, volume string, n store.Snapshot) 
 	}
 	c, err := ss.cut(ctx, v, n.ID)
 	if err == nil {
-		err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Finish: c.holders(), Split: c.splitPaths})
+		err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Finish: c.holders(), SplitBrain: c.splitPaths})
 	}
 	if err == nil {
 		t.Volume, err = ss.pool.Volume(volume)
@@ -160,7 +160,7 @@ func step[R any](ctx context.Context, c *cut, method snap.Method[snap.Step, R], 
 		if !to(m) {
 			return
 		}
-		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, Split: c.split})
+		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, SplitBrain: c.split})
 		if m.err = err; err == nil && answered != nil {
 			answered(m, r)
 		}
@@ -198,7 +198,7 @@ func (c *cut) atOneMoment(ctx context.Context) error {
 		err = c.freeze(ctx)
 	}
 	inParallel(asked, func(_ int, m *member) {
-		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), Split: c.split}
+		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), SplitBrain: c.split}
 		_, failed := ask(context.WithoutCancel(ctx), c.ss, c.v, m.Brick, snap.Resume, q)
 		m.err = cmp.Or(m.err, failed)
 	})
@@ -348,7 +348,7 @@ func epochAgrees(mine, theirs snap.Epoch, theyHold bool) bool {
 }
 
 func (c *cut) warning() (text string) {
-	for _, path := range (&store.Snapshot{Split: c.splitPaths}).SplitPaths() {
+	for _, path := range (&store.Snapshot{SplitBrain: c.splitPaths}).SplitBrainPaths() {
 		text += fmt.Sprintf("\"%s\" is in split-brain, and may be unreadable in the snapshot\n", path)
 	}
 	for _, m := range c.members {

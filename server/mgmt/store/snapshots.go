@@ -26,12 +26,12 @@ type Snapshot struct {
 	// Holders are the bricks that have all of it, durably. There are none while it is being taken. Afterwards, each set
 	// that the volume had at the time always has enough of them to read it.
 	Holders []Holder `json:"holders,omitempty"`
-	// Split maps the GFIDs of the files that were in split-brain to their paths, which are escaped for display.
-	Split map[string]string `json:"split,omitempty"`
+	// SplitBrain maps the GFIDs of the files that were in split-brain to their paths, which are escaped for display.
+	SplitBrain map[string]string `json:"split,omitempty"`
 }
 
-// SplitPaths returns the paths in Split, sorted.
-func (n *Snapshot) SplitPaths() []string { return slices.Sorted(maps.Values(n.Split)) }
+// SplitBrainPaths returns the paths in SplitBrain, sorted.
+func (n *Snapshot) SplitBrainPaths() []string { return slices.Sorted(maps.Values(n.SplitBrain)) }
 
 // A Holder identifies a brick's directory, as opposed to its replacement.
 type Holder struct {
@@ -150,8 +150,8 @@ type ChangeSnapshot struct {
 	Restore  bool      `json:"restore,omitempty"`
 	Restored *Holder   `json:"restored,omitempty"`
 
-	Split map[string]string `json:"split,omitempty"` // goes with Finish
-	Force bool              `json:"force,omitempty"` // goes with Restore, which then cannot be cancelled
+	SplitBrain map[string]string `json:"split,omitempty"` // goes with Finish
+	Force      bool              `json:"force,omitempty"` // goes with Restore, which then cannot be cancelled
 
 	CancelRestore bool `json:"cancelRestore,omitempty"`
 
@@ -218,7 +218,7 @@ func (s *State) checkBegin(v *Volume, n *Snapshot) error {
 func (s *State) updateSnapshot(v *Volume, n *Snapshot, c *ChangeSnapshot) error {
 	switch {
 	case c.Finish != nil:
-		if n.Holders, n.Split = c.Finish, c.Split; n.Name != "" {
+		if n.Holders, n.SplitBrain = c.Finish, c.SplitBrain; n.Name != "" {
 			n.Owner = ""
 		}
 		for set := range v.BrickSets() {

@@ -114,7 +114,8 @@ func TestAccess(t *testing.T) {
 func TestRequests(t *testing.T) {
 	s := newSite(t)
 	mgmt.VolumeHeal.Handle(s.Routes, func(_ context.Context, q *mgmt.HealReq) (*mgmt.HealReply, error) {
-		return &mgmt.HealReply{Bricks: []mgmt.HealedBrick{{Error: q.Name + " " + q.What, Connected: q.Info.Split}}},
+		return &mgmt.HealReply{Bricks: []mgmt.HealedBrick{
+				{Error: q.Name + " " + q.What, Connected: q.Info.SplitBrain}}},
 			map[string]error{"none": store.NoVolume("none"), "cut": mgmt.Errorf(mgmt.NoQuorum),
 				"stopped": mgmt.Errorf("not started")}[q.Name]
 	})

@@ -115,10 +115,10 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	}
 	if q.Passive || !q.Entries && !c.s.passive && total > lookedAt {
 		c.mu.Lock()
-		split, splits := min(len(c.splits), total), slices.Collect(maps.Keys(c.splits))
-		r := &mgmt.HealInfo{Total: total, Split: split, Healing: min(len(c.busy), total-split)}
+		split, splitBrains := min(len(c.splitBrains), total), slices.Collect(maps.Keys(c.splitBrains))
+		r := &mgmt.HealInfo{Total: total, SplitBrain: split, Healing: min(len(c.busy), total-split)}
 		c.mu.Unlock()
-		c.addProblems(ctx, r, splits, func(fop.GFID) bool { return true })
+		c.addProblems(ctx, r, splitBrains, func(fop.GFID) bool { return true })
 		for i, brick := range c.s.bricks {
 			if up, _ := c.s.connected(i); up && q.Passive {
 				r.Connected = append(r.Connected, brick)
@@ -127,21 +127,21 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 		return r, nil
 	}
 	r := &mgmt.HealInfo{}
-	var splits []fop.GFID
+	var splitBrains []fop.GFID
 	seen := map[fop.GFID]bool{} // an inode may be in more than one list
 	splitDirs := map[fop.GFID]bool{}
 	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
 		worst := c.condition(ctx, g, splitDirs)
-		if worst < heal.Needs || q.Split && worst != heal.Split || seen[g] {
+		if worst < heal.Needs || q.SplitBrain && worst != heal.SplitBrain || seen[g] {
 			return nil // healed meanwhile, or of no interest
 		}
 		seen[g] = true
 		r.Total++
 		healing := worst == heal.Needs && c.s.healing(g)
 		switch {
-		case worst == heal.Split:
-			r.Split++
-			splits = append(splits, g)
+		case worst == heal.SplitBrain:
+			r.SplitBrain++
+			splitBrains = append(splitBrains, g)
 		case healing:
 			r.Healing++
 		}
@@ -149,7 +149,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 			return nil
 		}
 		r.Entries = append(r.Entries, mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
-			Split: worst == heal.Split, Healing: healing})
+			SplitBrain: worst == heal.SplitBrain, Healing: healing})
 		if len(r.Entries) >= shown {
 			r.More = true
 			return errEnough
@@ -159,7 +159,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	if err != nil && !errors.Is(err, errEnough) {
 		return nil, err
 	}
-	c.addProblems(ctx, r, splits, func(g fop.GFID) bool { return seen[g] })
+	c.addProblems(ctx, r, splitBrains, func(g fop.GFID) bool { return seen[g] })
 	return r, nil
 }
 
@@ -174,10 +174,10 @@ func (c *crawler) condition(ctx context.Context, g fop.GFID, splitDirs map[fop.G
 	}
 	if _, known := splitDirs[look.WaitsFor]; !known && !look.WaitsFor.IsZero() {
 		dir, _ := c.s.engine.Inspect(ctx, look.WaitsFor) // after an error the inode is still listed as pending
-		splitDirs[look.WaitsFor] = dir.Entry == heal.Split
+		splitDirs[look.WaitsFor] = dir.Entry == heal.SplitBrain
 	}
 	if splitDirs[look.WaitsFor] {
-		return heal.Split
+		return heal.SplitBrain
 	}
 	return look.Worst()
 }
@@ -215,10 +215,10 @@ func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Heale
 		if refused[g] {
 			return nil
 		}
-		if look, err := c.s.engine.Inspect(ctx, g); err == nil && look.Entry == heal.Split {
+		if look, err := c.s.engine.Inspect(ctx, g); err == nil && look.Entry == heal.SplitBrain {
 			refused[g] = true
 			out = append(out, healed(c.s.path(ctx, c.child, g), errNameDirectory))
-		} else if err == nil && look.Worst() == heal.Split {
+		} else if err == nil && look.Worst() == heal.SplitBrain {
 			out = append(out, healed("gfid:"+g.String(), c.s.engine.Resolve(ctx, g, way)))
 		}
 		return ctx.Err()

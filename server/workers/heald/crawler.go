@@ -29,8 +29,8 @@ const (
 	// followed is in how many new directories healing goes on at once. There may be a million more: the index lists
 	// these.
 	followed = 256
-	// keptSplits is how many inodes in split-brain are remembered by name.
-	keptSplits = 10000
+	// keptSplitBrains is how many inodes in split-brain are remembered by name.
+	keptSplitBrains = 10000
 )
 
 // A crawler heals what the index of one brick of this node lists.
@@ -43,17 +43,17 @@ type crawler struct {
 
 	healed, written atomic.Int64 // since the start: inodes, bytes
 
-	mu       sync.Mutex
-	full     bool                 // guarded by mu; the next crawl is of all names; of a closed set: one is still due
-	crawls   []mgmt.Crawl         // guarded by mu; the last ones, oldest first; the last may be running
-	busy     map[fop.GFID]bool    // guarded by mu; being healed now
-	splits   map[fop.GFID]bool    // guarded by mu; found in split-brain by the last crawl
-	setbacks map[fop.GFID]setback // guarded by mu; as of the last crawl
+	mu          sync.Mutex
+	full        bool                 // guarded by mu; the next crawl is of all names; of a closed set: one is still due
+	crawls      []mgmt.Crawl         // guarded by mu; the last ones, oldest first; the last may be running
+	busy        map[fop.GFID]bool    // guarded by mu; being healed now
+	splitBrains map[fop.GFID]bool    // guarded by mu; found in split-brain by the last crawl
+	setbacks    map[fop.GFID]setback // guarded by mu; as of the last crawl
 }
 
 func newCrawler(s *set, child int) *crawler {
 	return &crawler{s: s, child: child, kick: make(chan struct{}, 1), busy: map[fop.GFID]bool{},
-		splits: map[fop.GFID]bool{}}
+		splitBrains: map[fop.GFID]bool{}}
 }
 
 // wake has the crawler look at once; full: at all names.
@@ -167,7 +167,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 		c.crawls = c.crawls[1:]
 	}
 	c.mu.Unlock()
-	t := &tally{splits: map[fop.GFID]bool{}, setbacks: map[fop.GFID]setback{}}
+	t := &tally{splitBrains: map[fop.GFID]bool{}, setbacks: map[fop.GFID]setback{}}
 	var err error
 	if full {
 		err = c.walk(ctx, t)
@@ -187,7 +187,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.crawls[len(c.crawls)-1] = r
-	c.splits = t.splits
+	c.splitBrains = t.splitBrains
 	c.rememberSetbacks(t)
 	c.full = c.full || full && ctx.Err() != nil // for set.takeOver
 	if full && !c.full {
@@ -223,14 +223,14 @@ type tally struct {
 	mu                          sync.Mutex
 	healed, split, failed, left int
 	others                      int // that another crawler was at
-	splits                      map[fop.GFID]bool
+	splitBrains                 map[fop.GFID]bool
 	revisit                     []fop.GFID // inodes on which a full heal has left work that no mark records
 	setbacks                    map[fop.GFID]setback
 	skipped                     []fop.GFID // the first of those that somebody else was working on
 }
 
 func (t *tally) skip(g fop.GFID) {
-	if len(t.skipped) < keptSplits {
+	if len(t.skipped) < keptSplitBrains {
 		t.skipped = append(t.skipped, g)
 	}
 }
@@ -310,7 +310,7 @@ func (c *crawler) heal(ctx context.Context, t *tally, g fop.GFID, full bool) (ma
 	if r.Finding != "" {
 		c.s.log.Warn("a full heal found a problem", "path", c.s.path(ctx, c.child, g), "gfid", g, "problem", r.Finding)
 	}
-	if r.Kind == healing.Partly && c.waitsForSplit(ctx, g) {
+	if r.Kind == healing.Partly && c.waitsForSplitBrain(ctx, g) {
 		r.Note(healing.SplitBrain, "its name, or that of a parent directory, is in split-brain")
 	}
 	c.count(t, g, r, err)
@@ -332,8 +332,8 @@ func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	switch {
 	case r.Kind == healing.SplitBrain:
 		t.split++
-		if len(t.splits) < keptSplits {
-			t.splits[g] = true
+		if len(t.splitBrains) < keptSplitBrains {
+			t.splitBrains[g] = true
 		}
 	case err != nil || r.Kind == healing.Failed:
 		t.failed++
@@ -341,7 +341,7 @@ func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	case r.Kind == healing.Healed:
 		t.healed++
 		c.healed.Add(1)
-	case r.Unrecorded && len(t.revisit) < keptSplits:
+	case r.Unrecorded && len(t.revisit) < keptSplitBrains:
 		t.revisit = append(t.revisit, g)
 	case r.Kind == healing.Partly || r.Kind == healing.Busy:
 		t.left++

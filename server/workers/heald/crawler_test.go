@@ -127,7 +127,7 @@ func (x *index) Inspect(_ context.Context, g fop.GFID) (heal.State, error) {
 	case !ok:
 		return heal.State{}, nil
 	case k == healing.SplitBrain:
-		return heal.State{Data: heal.Split}, nil
+		return heal.State{Data: heal.SplitBrain}, nil
 	case k == healing.Busy:
 		return heal.State{Data: heal.Changing}, nil
 	case k == healing.Nothing: // only its entry in the index is left
@@ -140,7 +140,7 @@ func (x *index) Resolve(_ context.Context, g fop.GFID, _ heal.Resolution) error 
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.pending[g] != healing.SplitBrain {
-		return heal.ErrNotSplit
+		return heal.ErrNoSplitBrain
 	}
 	delete(x.pending, g)
 	return nil
@@ -220,7 +220,7 @@ func TestCrawler(t *testing.T) {
 			t.Errorf("%d entries are left, want the two that cannot be healed", n)
 		}
 		info, err := c.info(t.Context(), &mgmt.HealInfoAsk{})
-		if err != nil || info.Total != 2 || info.Split != 1 {
+		if err != nil || info.Total != 2 || info.SplitBrain != 1 {
 			t.Errorf("counts = %+v, %v", info, err)
 		}
 		if st := c.stats(); st.Healed != 2 || st.Written != 20 || len(st.Crawls) < 2 || st.Crawls[0].SplitBrain != 1 ||
@@ -233,7 +233,7 @@ func TestCrawler(t *testing.T) {
 		if n := x.tries() - before; n > 60 {
 			t.Errorf("two inodes that cannot be healed were tried %d times in ten minutes", n)
 		}
-		list, err := c.info(t.Context(), &mgmt.HealInfoAsk{Entries: true, Split: true})
+		list, err := c.info(t.Context(), &mgmt.HealInfoAsk{Entries: true, SplitBrain: true})
 		if err != nil || len(list.Entries) != 1 || list.Entries[0].GFID != gfid(3).String() {
 			t.Errorf("split-brains = %+v, %v", list, err)
 		}
@@ -243,7 +243,7 @@ func TestCrawler(t *testing.T) {
 		}
 		one := &mgmt.ResolveAsk{How: "bigger-file", File: "gfid:" + gfid(4).String()}
 		if done, _ := c.resolve(t.Context(), one); len(done) != 1 ||
-			done[0].Error != heal.ErrNotSplit.Error() {
+			done[0].Error != heal.ErrNoSplitBrain.Error() {
 			t.Errorf("resolving what is not split = %+v", done)
 		}
 	})

@@ -31,21 +31,21 @@ func (c *crawler) noteSetback(t *tally, g fop.GFID, r healing.Outcome, err error
 	}
 	_, online := c.s.connected(c.child)
 	waits := r.Kind == healing.Partly && r.NamesMade+r.NamesRemoved == 0 && online == len(c.s.children)
-	if (s.failed || waits) && !fop.IsDown(err) && err != syscall.EINTR && len(t.setbacks) < keptSplits {
+	if (s.failed || waits) && !fop.IsDown(err) && err != syscall.EINTR && len(t.setbacks) < keptSplitBrains {
 		t.setbacks[g] = s
 	}
 }
 
-// waitsForSplit reports whether g waits for a directory that the last crawl found in split-brain.
-func (c *crawler) waitsForSplit(ctx context.Context, g fop.GFID) bool {
+// waitsForSplitBrain reports whether g waits for a directory that the last crawl found in split-brain.
+func (c *crawler) waitsForSplitBrain(ctx context.Context, g fop.GFID) bool {
 	c.mu.Lock()
-	splits := c.splits // it is replaced, never changed
+	splitBrains := c.splitBrains // it is replaced, never changed
 	c.mu.Unlock()
-	if len(splits) == 0 {
+	if len(splitBrains) == 0 {
 		return false
 	}
 	state, err := c.s.engine.Inspect(ctx, g)
-	return err == nil && splits[state.WaitsFor]
+	return err == nil && splitBrains[state.WaitsFor]
 }
 
 // rememberSetbacks continues the series with those of a crawl that has ended. Waiting does not count as long as other
@@ -66,8 +66,9 @@ func (c *crawler) rememberSetbacks(t *tally) {
 	c.setbacks = t.setbacks
 }
 
-// addProblems completes r with the inodes that will not heal by themselves. splits are those in split-brain.
-func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splits []fop.GFID, pending func(fop.GFID) bool) {
+// addProblems completes r with the inodes that will not heal by themselves. splitBrains are those in split-brain.
+func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splitBrains []fop.GFID,
+	pending func(fop.GFID) bool) {
 	c.mu.Lock()
 	setbacks := c.setbacks // it is replaced, never changed
 	c.mu.Unlock()
@@ -77,13 +78,13 @@ func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splits []fo
 			stuck = append(stuck, g)
 		}
 	}
-	r.Stuck = min(len(stuck), r.Total-r.Split)
-	for k, list := range [][]fop.GFID{splits, stuck} {
+	r.Stuck = min(len(stuck), r.Total-r.SplitBrain)
+	for k, list := range [][]fop.GFID{splitBrains, stuck} {
 		slices.SortFunc(list, fop.GFID.Compare)
 		for _, g := range list[:min(len(list), mgmt.MaxProblems)] {
 			state, _ := c.s.engine.Inspect(ctx, g) // if this fails, the entry is listed all the same
 			p := mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
-				Split: k == 0, Lost: state.Lost, Why: setbacks[g].why}
+				SplitBrain: k == 0, Lost: state.Lost, Why: setbacks[g].why}
 			if !state.WaitsFor.IsZero() {
 				p.Directory = c.s.path(ctx, c.child, state.WaitsFor)
 			} else if state.Type == fop.TypeDir {

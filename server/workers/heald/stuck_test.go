@@ -27,7 +27,7 @@ type nameConflict struct{ *index }
 
 func (nameConflict) Inspect(_ context.Context, g fop.GFID) (heal.State, error) {
 	if g == gfid(1) {
-		return heal.State{Type: fop.TypeDir, Entry: heal.Split}, nil
+		return heal.State{Type: fop.TypeDir, Entry: heal.SplitBrain}, nil
 	}
 	return heal.State{Data: heal.Needs, WaitsFor: gfid(1)}, nil
 }
@@ -39,12 +39,12 @@ func TestNameConflictIsReported(t *testing.T) {
 	c.s.engine = nameConflict{x}
 	for range 2 {
 		r, err := c.info(t.Context(), &mgmt.HealInfoAsk{})
-		if err != nil || r.Split != 2 || r.Problems[1].Directory != r.Problems[0].Path {
+		if err != nil || r.SplitBrain != 2 || r.Problems[1].Directory != r.Problems[0].Path {
 			t.Errorf("info = %+v, %v", r, err)
 		}
 		c.crawl(t.Context())
 	}
-	if len(c.splits) != 2 {
-		t.Errorf("the crawl has found %d inodes in split-brain, want 2", len(c.splits))
+	if len(c.splitBrains) != 2 {
+		t.Errorf("the crawl has found %d inodes in split-brain, want 2", len(c.splitBrains))
 	}
 }

@@ -40,7 +40,7 @@ func (v *view) inode(ctx context.Context, g fop.GFID) (*fop.InodeState, error) {
 		return nil, syscall.ESTALE
 	}
 	in.Xattrs = slices.DeleteFunc(in.Xattrs, isMark)
-	if in.Type == fop.TypeReg && (in.Size == 0 || in.Blocks == 0) && !in.IsPlaceholder() && v.isSplit(g) {
+	if in.Type == fop.TypeReg && (in.Size == 0 || in.Blocks == 0) && !in.IsPlaceholder() && v.isSplitBrain(g) {
 		in.Size, in.Blocks = max(in.Size, 1), 1 // or tar would archive it as empty, without opening it
 	}
 	return in, nil
@@ -153,16 +153,16 @@ func (v *view) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, err
 		return nil, err
 	}
 	_, corrupt := fop.XattrOf(in.Xattrs, fop.BadFileXattr)
-	if corrupt || v.isSplit(q.GFID) || v.isSuspect(ctx, q.GFID) {
+	if corrupt || v.isSplitBrain(q.GFID) || v.isSuspect(ctx, q.GFID) {
 		return nil, syscall.EIO
 	}
 	return &xlator.OpenReply{OpenAnswer: fop.OpenAnswer{Iatt: in.Iatt, Xattrs: wanted(in, q.Want)},
 		File: &oldFile{v, &fop.InodeState{Iatt: in.Iatt}}}, nil
 }
 
-// isSplit reports whether clients must not read a file, because it was in split-brain. The daemons' view, which has no
-// served, does show it, so that the snapshot can be rebuilt.
-func (v *view) isSplit(g fop.GFID) bool {
+// isSplitBrain reports whether clients must not read a file, because it was in split-brain. The daemons' view, which
+// has no served, does show it, so that the snapshot can be rebuilt.
+func (v *view) isSplitBrain(g fop.GFID) bool {
 	c, _ := v.s.chain.Load().from(v.id)
 	return v.served != nil && len(c) > 0 && c[0].keepsBlame(g)
 }

@@ -14,8 +14,8 @@ import (
 // of its set. Blame for such a file is therefore disregarded. The snapshot keeps that blame, and so has the file as the
 // volume does: unreadable, with all of its versions.
 
-// mostSplit bounds the files in split-brain that a snapshot may have, since the pool's configuration lists them.
-const mostSplit = 100
+// mostSplitBrains bounds the files in split-brain that a snapshot may have, since the pool's configuration lists them.
+const mostSplitBrains = 100
 
 // findHolders marks the stale members, and sets c.split.
 func (c *cut) findHolders(ctx context.Context) {
@@ -54,7 +54,7 @@ func (c *cut) disregardSplit(set []*member) {
 			split = append(split, g)
 		}
 	}
-	if len(split) == 0 || len(c.split)+len(split) > mostSplit {
+	if len(split) == 0 || len(c.split)+len(split) > mostSplitBrains {
 		return
 	}
 	c.split = append(c.split, split...)
