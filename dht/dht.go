@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/gofs/gofs/dht/directory"
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -21,7 +21,7 @@ type distribute struct {
 	finder *locate.Finder
 	w      xlator.Watchers
 
-	moves    *handover.Volume
+	moves    *migration.Volume
 	askMover AskMover      // nil if files that outgrow their subvolume stay there
 	growth   chan struct{} // a semaphore, held while an outgrown file is being moved
 
@@ -52,7 +52,7 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	if immutable, err := opts.Bool("immutable", false); err != nil {
 		return err
 	} else if immutable {
-		handover.Settle(d.vol)
+		migration.Settle(d.vol)
 	}
 	if d.tree, err = directory.New(d.vol, opts); err != nil {
 		return err
@@ -63,7 +63,7 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	if d.partialListings, err = opts.Bool(PartialListingsOption, false); err != nil {
 		return err
 	}
-	d.moves = &handover.Volume{Volume: d.vol, Tree: d.tree}
+	d.moves = &migration.Volume{Volume: d.vol, Tree: d.tree}
 	d.finder = locate.New(d.vol, d.tree, d.moves)
 	d.moves.Finder = d.finder
 	d.moves.CopiedAhead, err = opts.Size("copied-ahead-size", 1<<20)
@@ -112,5 +112,5 @@ func (d *distribute) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, 
 // copies that a mount would ignore (directory.Tree.PassOverDrained).
 const MoverOption = "mover"
 
-// Handover gives a mover access to the volume; see migrate.Over.
-func (d *distribute) Handover() *handover.Volume { return d.moves }
+// Migrations gives a mover access to the volume; see migrate.Over.
+func (d *distribute) Migrations() *migration.Volume { return d.moves }

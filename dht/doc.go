@@ -9,7 +9,7 @@
 //   - directory: the copies of a directory, with their names, attributes and layout;
 //   - intent: file renames across subvolumes, and their recovery;
 //   - locate: lookups, which also start recovery;
-//   - handover and migrate: moving a file to another subvolume.
+//   - migration and migrate: moving a file to another subvolume.
 //
 // Package guard runs in the brick, and refuses requests that rely on outdated knowledge.
 //
@@ -19,7 +19,7 @@
 //
 // The tree lock comes first; then names, ordered by subvolume, directory and name; then fences, ordered by subvolume;
 // then a directory's layout or attributes. A repair that needs a lock out of order waits only briefly
-// (subvols.Patiently), and the operation that depends on it retries. Package handover describes the locks of a
+// (subvols.Patiently), and the operation that depends on it retries. Package migration describes the locks of a
 // migration.
 //
 // Volfile:

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"testing"
 
-	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/client/readonly"
 	"github.com/gofs/gofs/xlators/fop"
@@ -23,7 +23,7 @@ func newImmutable(t *testing.T, subs []xlator.Xlator) *distribute {
 		frozen = append(frozen, x)
 	}
 	d := newDHT(t, frozen)
-	handover.Settle(d.vol)
+	migration.Settle(d.vol)
 	return d
 }
 

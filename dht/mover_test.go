@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/testing/faults"
@@ -66,9 +66,9 @@ func TestDeadMoversMigrationIsRecovered(t *testing.T) {
 			Xattrs: []fop.Xattr{d.vol.ArrivedXattr(0)}})
 		_, changed := subs[1].Setattr(ctx, &fop.SetattrReq{Req: own, GFID: g, Valid: fop.SetMode, Mode: mode})
 		must(t, errors.Join(freezeAsMover(d, g, 0, 1), marked, changed))
-		r, err := d.finder.Find(ctx, handover.ByName(fop.Link{Parent: fop.RootGFID, Name: name}), subvols.Operation{})
+		r, err := d.finder.Find(ctx, migration.ByName(fop.Link{Parent: fop.RootGFID, Name: name}), subvols.Operation{})
 		must(t, err)
-		if at := holder(t, subs, g); !slices.Equal(at, []int{want}) || r.Iatt.Mode != 0o644 || !handover.AtRest(r) {
+		if at := holder(t, subs, g); !slices.Equal(at, []int{want}) || r.Iatt.Mode != 0o644 || !migration.AtRest(r) {
 			t.Errorf("the file is on %v, want %d: %+v", at, want, r)
 		}
 	}
@@ -118,7 +118,7 @@ func TestAbandonedCopyIsFreed(t *testing.T) {
 		if dies {
 			migrateAll(t, d, fop.RootGFID)
 		}
-		if r, err := subs[1].Lookup(ctx, handover.ByGFID(g)); err != nil || r.Iatt.Size != 0 {
+		if r, err := subs[1].Lookup(ctx, migration.ByGFID(g)); err != nil || r.Iatt.Size != 0 {
 			t.Errorf("mover dies %v: the linkto file is %+v, %v", dies, r, err)
 		}
 	}

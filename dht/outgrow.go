@@ -3,7 +3,7 @@ package dht
 import (
 	"context"
 
-	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -48,7 +48,7 @@ func (d *distribute) makeSpace(ctx context.Context, g fop.GFID, need uint64) boo
 	case <-ctx.Done():
 		return false
 	}
-	q := handover.ByGFID(g)
+	q := migration.ByGFID(g)
 	r, err := d.finder.LookupGFID(ctx, q)
 	if err != nil {
 		return false

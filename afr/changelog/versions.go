@@ -7,8 +7,8 @@ import (
 )
 
 // GlusterFS keeps no pending counters in a dispersed set. It raises a version on the bricks that take part in a change,
-// and leaves a dirty mark of its own if some have not. After a takeover, a copy with a lower version therefore counts
-// as blamed, until the healer has turned that into counters.
+// and leaves a dirty mark of its own if some have not. On bricks from GlusterFS, a copy with a lower version therefore
+// counts as blamed, until the healer has turned that into counters.
 
 // Versions is what GlusterFS has recorded about the copies of an inode in a dispersed set.
 type Versions struct {

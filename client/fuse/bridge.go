@@ -139,7 +139,7 @@ type Bridge struct {
 
 	writeback      bool // the kernel collects writes; set by Mount
 	lastPageAtRisk bool // the kernel may have the fault that dropLastPage is for; set by Mount and Resume
-	resumed        bool // the kernel may have pages that an earlier process gave it; set by takeOver
+	resumed        bool // the kernel may have pages that an earlier process gave it; set by restoreState
 
 	places   int64        // MountOptions.MaxBackground; set by Mount
 	dropping atomic.Int64 // writes in dropWritten

@@ -193,7 +193,7 @@ func TestReplayedTempFile(t *testing.T) {
 	g := s.leaveCreate(s.a.gfid, "tmp")
 	s.b.memory.NoteOpened(recovery.Opened{Flags: syscall.O_RDWR, Number: 2, GFID: g})
 	s.b.client.Unlink(buffering(g), recovery.Attempt{}, &fop.UnlinkReq{Req: anyone(), Parent: s.a.gfid, Name: "tmp"})
-	s.b.takeOver()
+	s.b.restoreState()
 	s.b.sendUnsent()
 	_, st := s.b.Write(nil, &gofuse.WriteIn{Fh: 2}, []byte("data"))
 	s.ok(st)

@@ -31,7 +31,7 @@ type dirHandle struct {
 	ahead      *part     // what follows entries, if it was asked for already; nil: it was not
 	asking     sync.WaitGroup
 	offsets    narrowOffsets // only with Options.Ino32
-	trail      listingTrail
+	progress   listingProgress
 }
 
 // A part of a listing is asked for while the kernel still takes the one before it. So bricks and this machine work at
@@ -135,14 +135,14 @@ func (b *Bridge) listFrom(h *dirHandle, in *gofuse.ReadIn, off uint64, plus bool
 	}
 	dot := fop.Dirent{Name: ".", Off: fop.AfterDot, Iatt: fop.Iatt{GFID: h.node.gfid, Type: fop.TypeDir}}
 	if off == 0 {
-		if !h.trail.wasGiven(dot.Name) && !add(&dot) {
+		if !h.progress.wasGiven(dot.Name) && !add(&dot) {
 			return gofuse.OK
 		}
 		off = fop.AfterDot
 	}
 	if off == fop.AfterDot {
 		dot.Name, dot.Off, dot.Iatt.GFID = "..", fop.AfterDotDot, b.dotDot(&in.InHeader, h.node)
-		if !h.trail.wasGiven(dot.Name) && !add(&dot) {
+		if !h.progress.wasGiven(dot.Name) && !add(&dot) {
 			return gofuse.OK
 		}
 		off = fop.AfterDotDot
@@ -170,7 +170,7 @@ func (b *Bridge) listFrom(h *dirHandle, in *gofuse.ReadIn, off uint64, plus bool
 			continue
 		}
 		e := &h.entries[0]
-		if !h.trail.wasGiven(e.Name) {
+		if !h.progress.wasGiven(e.Name) {
 			if !add(e) {
 				return gofuse.OK
 			}

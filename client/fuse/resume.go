@@ -31,7 +31,7 @@ import (
 // The kernel does not send the kinds of fallocate(2) that move data.
 
 // resentBit is FUSE_UNIQUE_RESEND: the kernel had sent this request to an earlier process. We also set it ourselves
-// when we repeat a request after an outage (outage.go) or a handover (handover.go).
+// when we repeat a request after an outage (outage.go) or a live upgrade (upgrade.go).
 const resentBit = 1 << 63
 
 // unopened is a file or directory that an earlier process had open, and that is not open again yet.
@@ -59,8 +59,8 @@ func (l *unopenedTable) drop(number uint64) {
 	delete(l.left, number)
 }
 
-// takeOver reads what the last process left.
-func (b *Bridge) takeOver() {
+// restoreState reads what the last process left.
+func (b *Bridge) restoreState() {
 	b.resumed = true
 	b.nodes.clock.Add(1) // the previous process may have left changes unsynced
 	b.client.BeginReclaims()
@@ -178,7 +178,7 @@ func (b *Bridge) reopen(number uint64) error {
 			return cmp.Or(held, err)
 		}
 		if err == nil {
-			b.dirs.put(number, &dirHandle{node: n, dir: r.Dir, trail: listingTrail{inherited: unknownCount}})
+			b.dirs.put(number, &dirHandle{node: n, dir: r.Dir, progress: listingProgress{inherited: unknownCount}})
 		}
 	} else {
 		f, err := b.reopenFile(n, l)
@@ -251,7 +251,7 @@ func (b *Bridge) dir(number uint64) *dirHandle {
 	if l := b.unopened.get(number); l != nil {
 		if err := b.reopen(number); err != nil {
 			return &dirHandle{node: b.nodes.ensure(l.GFID), dir: lostDir{err},
-				trail: listingTrail{inherited: unknownCount}}
+				progress: listingProgress{inherited: unknownCount}}
 		}
 	}
 	return b.dirs.get(number)
@@ -344,7 +344,7 @@ func (b *Bridge) Resume(dir string, o MountOptions, k Kernel) (*Mount, error) {
 	// set-user-id bits away from writers that this process cannot see.
 	b.lastPageAtRisk = mayLoseLastPage(o)
 	opts, _ := b.protocol(o)
-	b.takeOver()
+	b.restoreState()
 	b.client.Resume()
 	m := &Mount{dir: dir, dev: b.memory.Dev()}
 	var err error

@@ -14,8 +14,8 @@ import (
 // The offsets that an earlier process has given may be another brick's, and say nothing of files that have migrated
 // since. So a listing that it began starts again, and leaves out the names that the Memory has.
 
-// A listingTrail is an open directory's part in that. dirHandle.mu guards it.
-type listingTrail struct {
+// A listingProgress is an open directory's part in that. dirHandle.mu guards it.
+type listingProgress struct {
 	// inherited is how many of the Memory's entries are an earlier process's. It is unknownCount before the first call.
 	inherited int
 	given     map[uint64]bool   // their names
@@ -31,10 +31,12 @@ func hashOfName(name string) uint64 {
 }
 
 // wasGiven reports whether an earlier process has listed a name.
-func (t *listingTrail) wasGiven(name string) bool { return t.given != nil && t.given[hashOfName(name)] }
+func (t *listingProgress) wasGiven(name string) bool {
+	return t.given != nil && t.given[hashOfName(name)]
+}
 
 // recording returns add for entries that are to go into the Memory.
-func (t *listingTrail) recording(add func(*fop.Dirent) bool) func(*fop.Dirent) bool {
+func (t *listingProgress) recording(add func(*fop.Dirent) bool) func(*fop.Dirent) bool {
 	return func(e *fop.Dirent) bool {
 		fits := add(e)
 		if fits {
@@ -52,7 +54,7 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	t, off := &h.trail, in.Offset
+	t, off := &h.progress, in.Offset
 	count, lost := b.memory.ListFrom(in.Fh, off)
 	switch {
 	case lost && t.inherited == unknownCount:
@@ -62,7 +64,7 @@ func (b *Bridge) list(in *gofuse.ReadIn, plus bool, add func(*fop.Dirent) bool) 
 	case lost:
 		return b.listFrom(h, in, off, plus, add)
 	case count < 0: // the offset is from another handle, as with the kernel's NFS server
-		*t = listingTrail{}
+		*t = listingProgress{}
 		return b.listFrom(h, in, off, plus, add)
 	case count == 0:
 		t.inherited, t.given = 0, nil

@@ -104,7 +104,7 @@ func (s *survivor) start() {
 	opts := DefaultOptions()
 	opts.Memory, opts.Log = m, s.logger
 	s.Bridge = New(&testGraph{Pass: xlator.Pass{Child: s.top}}, opts)
-	s.takeOver()
+	s.restoreState()
 }
 
 // next has another process go on after the last one died. What that had open is open on the brick.

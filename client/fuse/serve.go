@@ -188,17 +188,17 @@ func (k Kernel) IsUnmounted() (unmounted bool) {
 	return unmounted
 }
 
-// Wait returns when the filesystem is unmounted and the last request answered; or, after HandOver, with true.
+// Wait returns when the filesystem is unmounted and the last request answered; or, after Leave, with true.
 func (m *Mount) Wait() (left bool) {
 	m.device.wait()
 	return m.device.left.Load()
 }
 
-// HandOver ends this process's part in the mount, when it has answered what it has read. Another process that has its
+// Leave ends this process's part in the mount, when it has answered what it has read. Another process that has its
 // Kernel may go on.
-func (m *Mount) HandOver() { m.device.leave() }
+func (m *Mount) Leave() { m.device.leave() }
 
-// Abandon is HandOver for a process that exits without waiting. It leaves the requests in progress to the next one.
+// Abandon is Leave for a process that exits without waiting. It leaves the requests in progress to the next one.
 func (m *Mount) Abandon() { m.device.abandon() }
 
 // Unmount detaches the filesystem: programs that have files open may go on with them; Wait returns when they are done.

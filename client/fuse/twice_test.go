@@ -139,7 +139,7 @@ func TestNamesChangedOnce(t *testing.T) {
 			done := make(chan error, 1)
 			go func() { done <- c.do(dir) }()
 			<-silent.silent
-			m.HandOver()
+			m.Leave()
 			if c.taken != "" {
 				g := fop.NewGFID()
 				was[g] = "new"

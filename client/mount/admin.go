@@ -75,12 +75,12 @@ func (a *admin) routes() mgmt.Routes {
 		file, err := a.dump(q.Parts)
 		return &mgmt.DumpReport{File: file}, err
 	})
-	mgmt.AskHandOver.Handle(r, mgmt.Done(a.handOver))
+	mgmt.AskUpgrade.Handle(r, mgmt.Done(a.upgrade))
 	return r
 }
 
-// handOver answers mgmt.AskHandOver.
-func (a *admin) handOver(ctx context.Context, q *mgmt.HandOverAsk) error {
+// upgrade answers mgmt.AskUpgrade.
+func (a *admin) upgrade(ctx context.Context, q *mgmt.UpgradeAsk) error {
 	s := a.p.supervised
 	version, err := s.checkSuccessor(ctx, a.volume)
 	if err != nil {
@@ -91,7 +91,7 @@ func (a *admin) handOver(ctx context.Context, q *mgmt.HandOverAsk) error {
 			"again", s.program, version, q.Version)
 	}
 	select {
-	case s.handOver <- struct{}{}:
+	case s.upgrade <- struct{}{}:
 	default: // it is going to
 	}
 	return nil

@@ -184,7 +184,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	keepMounted() // what is mounted there from now on is another mount, even if it has this one's number
 	ended()
 	if left {
-		return &Exit{handOver, ""}
+		return &Exit{exitUpgrade, ""}
 	}
 	b.Drain()
 	log.Info("unmounted", "mountpoint", p.MountPoint)

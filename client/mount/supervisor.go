@@ -41,11 +41,11 @@ const (
 	maxPause = 5 * time.Second
 )
 
-// handOverTime is how long a process may take to end when it leaves the mount to the next one.
-const handOverTime = 3 * time.Second
+// leaveTime is how long a process may take to end when it leaves the mount to the next one.
+const leaveTime = 3 * time.Second
 
-// handOver is the exit code of a process that leaves the mount to the next one. See takeNewVersion.
-const handOver = 75
+// exitUpgrade is the exit code of a process that leaves the mount to the next one. See takeNewVersion.
+const exitUpgrade = 75
 
 // supervise starts processes that serve the mount until it ends. up is where the first one reports.
 func (o *Options) supervise(ctx context.Context, up *os.File) error {
@@ -107,7 +107,7 @@ func (o *Options) supervise(ctx context.Context, up *os.File) error {
 		if code == 0 || kernel == nil || kernel.IsUnmounted() && !hasUnsent(memory) {
 			return nil
 		}
-		if code == handOver {
+		if code == exitUpgrade {
 			continue
 		}
 		pause := backoff.NextBackOff()
@@ -261,9 +261,9 @@ type supervised struct {
 	supervisor *os.File    // for sendKernel
 	kernel     fuse.Kernel // nil: this process makes the mount
 
-	pid      int           // the supervisor's
-	program  string        // the path of the binary that the supervisor starts
-	handOver chan struct{} // has room for one request; see takeNewVersion
+	pid     int           // the supervisor's
+	program string        // the path of the binary that the supervisor starts
+	upgrade chan struct{} // has room for one request; see takeNewVersion
 }
 
 // fromSupervisor returns nil if there is no supervisor.
@@ -300,7 +300,7 @@ func fromSupervisor() (*supervised, error) {
 	}
 	return &supervised{ready: files[0], memory: memory, supervisor: files[2],
 		kernel: append(fuse.Kernel(nil), files[3:]...), pid: os.Getppid(), program: program,
-		handOver: make(chan struct{}, 1)}, nil
+		upgrade: make(chan struct{}, 1)}, nil
 }
 
 // checkSuccessor returns the version of the process that would follow this one, or an error unless that could serve the
@@ -312,7 +312,7 @@ func (s *supervised) checkSuccessor(ctx context.Context, v *volume.Volume) (vers
 	return installed.Check(ctx, s.program, "the volume", v.Level())
 }
 
-// takeNewVersion ends this process when SIGUSR2 or mgmt.AskHandOver comes, and leaves the mount to the next one, which
+// takeNewVersion ends this process when SIGUSR2 or mgmt.AskUpgrade comes, and leaves the mount to the next one, which
 // may be of another version.
 func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volume.Volume, log *slog.Logger) {
 	signals := make(chan os.Signal, 1)
@@ -322,7 +322,7 @@ func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volum
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.handOver:
+		case <-s.upgrade:
 			leave = true
 		case <-signals:
 			_, err := s.checkSuccessor(ctx, v)
@@ -333,11 +333,11 @@ func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volum
 	}
 	log.Info("handing the mount over to a new process")
 	// Something may wait for an answer that only the next process gives.
-	time.AfterFunc(handOverTime, func() {
+	time.AfterFunc(leaveTime, func() {
 		m.Abandon()
-		os.Exit(handOver)
+		os.Exit(exitUpgrade)
 	})
 	v.Disconnect(ctx, &fop.DisconnectReq{Req: fop.OwnRequest(),
 		Programs: fop.KeepProgramLocks})
-	m.HandOver()
+	m.Leave()
 }

@@ -115,10 +115,10 @@ func (c *connections) stranded(old *connections) (names []string) {
 	return names
 }
 
-// handOver returns an instance.leave for old's graph, or nil if c is for the same bricks. It syncs, since the new graph
-// does not know which bricks have the old one's changes. A brick that has gone offline by then counts as crashed, like
-// those that were stranded already. One that has only turned the old graph away does not (TestOneCopyToThree).
-func (c *connections) handOver(old *connections, stranded []string,
+// leaveFunc returns an instance.leave for old's graph, or nil if c is for the same bricks. It syncs, since the new
+// graph does not know which bricks have the old one's changes. A brick that has gone offline by then counts as crashed,
+// like those that were stranded already. One that has only turned the old graph away does not (TestOneCopyToThree).
+func (c *connections) leaveFunc(old *connections, stranded []string,
 	crashes *xlator.Crashes) func(context.Context, xlator.Xlator) {
 	if c.number == old.number {
 		return nil

@@ -102,7 +102,7 @@ func (v *Volume) replace(ctx context.Context, s *graphSwitch, text string) error
 	for _, brick := range stranded {
 		v.crashes.Assume(brick)
 	}
-	s.cur.Load().leave = conns.handOver(v.conns, stranded, &v.crashes)
+	s.cur.Load().leave = conns.leaveFunc(v.conns, stranded, &v.crashes)
 	v.conns = conns
 	s.install(top)
 	return nil

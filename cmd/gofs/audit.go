@@ -9,7 +9,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// auditList prints the audit trail of the pool.
+// auditList prints the audit log of the pool.
 func (c *cli) auditList(ctx context.Context, _ grammar.Args) error {
 	r, err := mgmt.AuditList.Call(mgmt.InAHurry(ctx), c.conn, nil)
 	if done, err := c.report(r, err, func() error {

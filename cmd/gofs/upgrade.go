@@ -59,7 +59,7 @@ func (c *cli) poolRaiseLevel(ctx context.Context, force bool) error {
 // successorTime is how long "client upgrade" waits for a mount's new process, which first has to reach the volume.
 const successorTime = time.Minute
 
-// clientUpgrade has the mounts hand over, one after another. It finds them beside the daemon's socket, but needs no
+// clientUpgrade upgrades the mounts, one after another. It finds them beside the daemon's socket, but needs no
 // daemon.
 func (c *cli) clientUpgrade(ctx context.Context, args grammar.Args) error {
 	const command = "client upgrade"
@@ -121,7 +121,7 @@ func (m localMount) upgrade(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorTime)
 	defer cancel()
 	asked := time.Now()
-	if _, err := mgmt.AskHandOver.CallAt(ctx, m.socket, &mgmt.HandOverAsk{Version: version}); refused(err) {
+	if _, err := mgmt.AskUpgrade.CallAt(ctx, m.socket, &mgmt.UpgradeAsk{Version: version}); refused(err) {
 		return err
 	}
 	isSuccessor := func(next localMount) bool { return next.dir == m.dir && next.started.After(asked) }

@@ -26,7 +26,7 @@ const (
 	// value is the old name, as PARENT-GFID/NAME.
 	IntentXattr = "trusted.glusterfs.dht.gofs-intent"
 	// MigratingXattr is gofs's intent record, on a file that is migrating to the subvolume that LinktoXattr names.
-	// Package handover defines its value.
+	// Package migration defines its value.
 	MigratingXattr = "trusted.glusterfs.dht.gofs-migrating"
 	// ArrivedXattr is gofs's arrival record, which the target of a migration keeps until the source is retired.
 	ArrivedXattr = "trusted.glusterfs.dht.gofs-arrived"

@@ -6,15 +6,15 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/dht/directory"
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // copyAttributes gives the target's inode the file's owner, times and xattrs, and the arrival record. The owner comes
 // first, because a chown clears a file's capabilities.
-func (j *job) copyAttributes(ctx context.Context, f *handover.File) error {
+func (j *job) copyAttributes(ctx context.Context, f *migration.File) error {
 	target := j.Vol.Subs[j.To]
 	if _, err := target.Setattr(ctx, &fop.SetattrReq{Req: f.On(j.To), GFID: f.GFID,
 		Valid: fop.SetUID | fop.SetGID | fop.SetAtime | fop.SetMtime | fop.SetCtime, UID: f.UID, GID: f.GID,
@@ -50,7 +50,7 @@ func (j *job) copyAttributes(ctx context.Context, f *handover.File) error {
 
 // xattrsTooLarge reports whether a file's xattrs explain an ENOSPC from a target that has space. On ext4 all xattrs of
 // an inode have to fit into one block.
-func (j *job) xattrsTooLarge(ctx context.Context, f *handover.File) bool {
+func (j *job) xattrsTooLarge(ctx context.Context, f *migration.File) bool {
 	const halfBlock, entryHeader = 2048, 16
 	xs, _ := j.xattrsOn(ctx, j.From, f)
 	size := 0
@@ -61,7 +61,7 @@ func (j *job) xattrsTooLarge(ctx context.Context, f *handover.File) bool {
 	return size >= halfBlock && space != nil && !j.Vol.FullWith(space, subvols.Occupied(&f.Iatt))
 }
 
-func (j *job) xattrsOn(ctx context.Context, sub int, f *handover.File) ([]fop.Xattr, error) {
+func (j *job) xattrsOn(ctx context.Context, sub int, f *migration.File) ([]fop.Xattr, error) {
 	r, err := j.Vol.Subs[sub].Getxattr(ctx, &fop.GetxattrReq{Req: j.own, GFID: f.GFID, Internal: true})
 	if err != nil {
 		return nil, err

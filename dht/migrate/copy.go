@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -40,14 +40,14 @@ var errUnknown = errors.New("the changed regions are unknown")
 // A stream copies the data of one file.
 type stream struct {
 	*job
-	f        *handover.File
+	f        *migration.File
 	src, dst xlator.File
 	follows  bool   // everything has been copied once, and the bricks have tracked the writes since
 	note     uint64 // the token of that tracking
 	reserved bool   // the file was fully allocated when its size was last read
 }
 
-func (j *job) openStream(ctx context.Context, f *handover.File) (*stream, error) {
+func (j *job) openStream(ctx context.Context, f *migration.File) (*stream, error) {
 	c := &stream{job: j, f: f}
 	src, err := c.openSource(ctx)
 	if err != nil {

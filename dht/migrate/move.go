@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/gofs/gofs/dht/handover"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -44,31 +44,31 @@ const (
 
 // A job is a batch together with the means to fill its target.
 type job struct {
-	handover.Batch
+	migration.Batch
 	own  fop.Req
 	rest Rest // nil for full speed
 	// displaced is set if the target was chosen for its free space, whatever the names hash to.
 	displaced bool
-	streams   map[*handover.File]*stream
+	streams   map[*migration.File]*stream
 	created   []fop.Link // the linkto files that prepare has given the target
 }
 
-func (m *Mover) newJob(from, to int, files ...*handover.File) *job {
-	return &job{Batch: handover.Batch{Vol: m.vol, From: from, To: to, Files: files}, own: subvols.Unnoticed(),
-		streams: map[*handover.File]*stream{}}
+func (m *Mover) newJob(from, to int, files ...*migration.File) *job {
+	return &job{Batch: migration.Batch{Vol: m.vol, From: from, To: to, Files: files}, own: subvols.Unnoticed(),
+		streams: map[*migration.File]*stream{}}
 }
 
 // run migrates the job's files. It leaves the outcome of each in its State and Err.
 func (j *job) run(ctx context.Context, claim fop.LockCmd) {
 	defer j.Unlock(ctx)
 	j.Claim(ctx, claim)
-	j.Each(handover.Claimed, func(f *handover.File) error { return j.prepare(ctx, f) })
+	j.Each(migration.Claimed, func(f *migration.File) error { return j.prepare(ctx, f) })
 	j.Freeze(ctx)
 	ctx = context.WithoutCancel(ctx) // applications are waiting now
 	if j.Small {
 		j.createSmall(ctx)
 	} else {
-		j.Each(handover.Frozen, func(f *handover.File) error { return j.complete(ctx, f) })
+		j.Each(migration.Frozen, func(f *migration.File) error { return j.complete(ctx, f) })
 	}
 	j.Commit(ctx)
 	j.Conclude(ctx)
@@ -76,12 +76,12 @@ func (j *job) run(ctx context.Context, claim fop.LockCmd) {
 		if s := j.streams[f]; s != nil {
 			s.close()
 		}
-		if f.State >= handover.Committed {
+		if f.State >= migration.Committed {
 			j.Vol.NoteStored(j.To, subvols.Occupied(&f.Iatt))
 		}
-		if f.State == handover.Idle {
+		if f.State == migration.Idle {
 			j.removeCreated(ctx, f)
-		} else if f.State != handover.Done {
+		} else if f.State != migration.Done {
 			j.Vol.Log.Warn("a migration was interrupted; the next client to access the file concludes it",
 				"gfid", f.GFID, "op_errno", fop.Errno(f.Err))
 		}
@@ -96,17 +96,17 @@ func (m *Mover) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved 
 		return 0, 0, g.Names
 	}
 	for _, name := range g.Names {
-		j.Files = append(j.Files, &handover.File{Links: []fop.Link{{Parent: dir, Name: name}}})
+		j.Files = append(j.Files, &migration.File{Links: []fop.Link{{Parent: dir, Name: name}}})
 	}
 	left := uint64(batchBytes)
-	j.Send(ctx, handover.Idle, g.From, func(f *handover.File) []any { return []any{handover.ByName(f.Links[0])} },
-		func(f *handover.File, got handover.Replies) error {
+	j.Send(ctx, migration.Idle, g.From, func(f *migration.File) []any { return []any{migration.ByName(f.Links[0])} },
+		func(f *migration.File, got migration.Replies) error {
 			if got[0].Err != nil {
 				return got[0].Err
 			}
 			f.Iatt = got[0].Reply.(*fop.LookupReply).Iatt
 			sparse, sticky := f.Blocks*512 < f.Size, f.Mode&syscall.S_ISVTX != 0
-			if !f.IsRegular() || f.Nlink != 1 || f.Size > min(left, handover.SmallSize) || sparse || sticky {
+			if !f.IsRegular() || f.Nlink != 1 || f.Size > min(left, migration.SmallSize) || sparse || sticky {
 				return errors.ErrUnsupported
 			}
 			left -= f.Size
@@ -115,7 +115,7 @@ func (m *Mover) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved 
 	j.Small = true
 	j.run(ctx, fop.LockTry)
 	for _, f := range j.Files {
-		if f.State >= handover.Committed {
+		if f.State >= migration.Committed {
 			moved, size = moved+1, size+f.Size
 		} else {
 			others = append(others, f.Links[0].Name)
@@ -132,7 +132,7 @@ func (m *Mover) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved 
 func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest Rest) (moved bool, size uint64,
 	err error) {
 	at := fop.Link{Parent: parent, Name: name}
-	f, from, err := m.find(ctx, handover.ByName(at))
+	f, from, err := m.find(ctx, migration.ByName(at))
 	if f == nil {
 		return false, 0, err
 	}
@@ -160,7 +160,7 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 			return false, 0, ErrFull
 		}
 	}
-	if j.run(ctx, fop.LockTry); f.State < handover.Committed {
+	if j.run(ctx, fop.LockTry); f.State < migration.Committed {
 		return false, 0, j.explain(ctx, f)
 	}
 	if f.IsRegular() {
@@ -182,7 +182,7 @@ func (m *Mover) MakeSpace(ctx context.Context, g fop.GFID, need uint64) (err err
 }
 
 func (m *Mover) makeSpace(ctx context.Context, g fop.GFID, need uint64) error {
-	f, from, err := m.find(ctx, handover.ByGFID(g))
+	f, from, err := m.find(ctx, migration.ByGFID(g))
 	if f == nil {
 		return cmp.Or[error](err, syscall.ESTALE)
 	}
@@ -195,28 +195,28 @@ func (m *Mover) makeSpace(ctx context.Context, g fop.GFID, need uint64) error {
 	if f.Links, err = m.allNames(ctx, from, g); len(f.Links) == 0 {
 		return cmp.Or(err, ErrInUse) // it has been moved or unlinked
 	}
-	for _, dir := range handover.Parents(f) {
+	for _, dir := range migration.Parents(f) {
 		m.vol.Tree.Outdate(dir)
 	}
 	j.displaced = true
-	if j.run(ctx, fop.LockWait); f.State < handover.Committed {
+	if j.run(ctx, fop.LockWait); f.State < migration.Committed {
 		return j.explain(ctx, f)
 	}
 	return nil
 }
 
 // find looks a file up, concluding any migration that it is in. The file is nil if there is nothing to move.
-func (m *Mover) find(ctx context.Context, q *fop.LookupReq) (f *handover.File, sub int, err error) {
+func (m *Mover) find(ctx context.Context, q *fop.LookupReq) (f *migration.File, sub int, err error) {
 	if m.vol.Single() {
 		return nil, 0, nil
 	}
 	r, err := m.vol.Finder.Find(ctx, q, subvols.Operation{})
 	if err == nil && !r.Iatt.IsDir() {
-		if !handover.AtRest(r) {
+		if !migration.AtRest(r) {
 			m.vol.ClearMarks(ctx, r.Iatt.GFID)
 		}
 		if sub, err = m.vol.Finder.DataOf(ctx, &q.Req, r.Iatt.GFID); err == nil {
-			return &handover.File{Iatt: r.Iatt}, sub, nil
+			return &migration.File{Iatt: r.Iatt}, sub, nil
 		}
 	}
 	if fop.IsGone(err) {
@@ -233,7 +233,7 @@ func (m *Mover) allNames(ctx context.Context, sub int, g fop.GFID, hints ...fop.
 			hints = append(hints, (*last)[g]...)
 		}
 		links, err := m.vol.NamesOn(ctx, sub, g, hints...)
-		r, lookup := m.vol.Subs[sub].Lookup(ctx, handover.ByGFID(g))
+		r, lookup := m.vol.Subs[sub].Lookup(ctx, migration.ByGFID(g))
 		renaming := slices.ContainsFunc(links, func(l fop.Link) bool { return subvols.Hidden(l.Name) })
 		switch {
 		case fop.IsGone(lookup):
@@ -257,8 +257,8 @@ func (m *Mover) allNames(ctx context.Context, sub int, g fop.GFID, hints ...fop.
 }
 
 // leftover returns how many bytes a mover that died has left on the target.
-func (j *job) leftover(ctx context.Context, f *handover.File) uint64 {
-	r, err := j.Vol.Subs[j.To].Lookup(ctx, handover.ByGFID(f.GFID))
+func (j *job) leftover(ctx context.Context, f *migration.File) uint64 {
+	r, err := j.Vol.Subs[j.To].Lookup(ctx, migration.ByGFID(f.GFID))
 	if err != nil {
 		return 0
 	}
@@ -267,16 +267,16 @@ func (j *job) leftover(ctx context.Context, f *handover.File) uint64 {
 
 // lacksSpace reports whether need bytes, which include the file, would fill the target. A leftover copy does not count,
 // as it will be overwritten.
-func (j *job) lacksSpace(ctx context.Context, f *handover.File, need uint64) bool {
+func (j *job) lacksSpace(ctx context.Context, f *migration.File, need uint64) bool {
 	stats := j.Vol.Space(ctx, &j.own)
 	return j.To < len(stats) && j.Vol.FullWith(stats[j.To], need) &&
 		j.Vol.FullWith(stats[j.To], need-min(need, j.leftover(ctx, f)))
 }
 
 // discardLeftover frees the space of a copy that is not going to be used, by claiming the file and aborting.
-func (j *job) discardLeftover(ctx context.Context, f *handover.File) {
+func (j *job) discardLeftover(ctx context.Context, f *migration.File) {
 	if j.leftover(ctx, f) > 0 {
-		b := &handover.Batch{Vol: j.Vol, From: j.From, To: j.To, Files: []*handover.File{{Iatt: f.Iatt}}}
+		b := &migration.Batch{Vol: j.Vol, From: j.From, To: j.To, Files: []*migration.File{{Iatt: f.Iatt}}}
 		defer b.Unlock(ctx)
 		b.Claim(ctx, fop.LockTry)
 		b.Conclude(ctx)
@@ -284,7 +284,7 @@ func (j *job) discardLeftover(ctx context.Context, f *handover.File) {
 }
 
 // explain turns the error of a file that has not moved into a reason for the administrator.
-func (j *job) explain(ctx context.Context, f *handover.File) error {
+func (j *job) explain(ctx context.Context, f *migration.File) error {
 	switch {
 	case fop.Errno(f.Err) == syscall.EAGAIN:
 		return ErrInUse

@@ -1,5 +1,5 @@
 // Package migrate is the mover. It finds the files that belong elsewhere, copies them, and takes them through the
-// states of package handover. Only servers run it.
+// states of package migration. Only servers run it.
 package migrate
 
 import (
@@ -9,8 +9,8 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/directory"
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/locate"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -21,8 +21,8 @@ type Mover struct {
 	*directory.Tree // for FixLayout
 	*locate.Finder  // for BeginMoves, Arrange and duplicate names
 
-	vol *handover.Volume
-	// scanned holds the latest result of handover.Volume.Scan for each subvolume. The maps are never modified.
+	vol *migration.Volume
+	// scanned holds the latest result of migration.Volume.Scan for each subvolume. The maps are never modified.
 	scanned []atomic.Pointer[map[fop.GFID][]fop.Link]
 	// incoming has the bytes of the files that Migrate is moving to each subvolume. Bricks do not hold movers to their
 	// size limits, so large files that each fit could otherwise fill a disk together.
@@ -31,11 +31,11 @@ type Mover struct {
 
 // Over returns a Mover that works through x, or false if x is not a distribute translator.
 func Over(x xlator.Xlator) (*Mover, bool) {
-	d, ok := x.(interface{ Handover() *handover.Volume })
+	d, ok := x.(interface{ Migrations() *migration.Volume })
 	if !ok {
 		return nil, false
 	}
-	v := d.Handover()
+	v := d.Migrations()
 	return &Mover{v.Tree, v.Finder, v, make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs)),
 		make([]atomic.Int64, len(v.Subs))}, true
 }

@@ -6,18 +6,18 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/intent"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // prepare does what can be done before a file is frozen: it creates the target's inode of a regular file that is not
 // small, and copies a large one.
-func (j *job) prepare(ctx context.Context, f *handover.File) error {
+func (j *job) prepare(ctx context.Context, f *migration.File) error {
 	// A client that arranges a directory would remove the target's linkto files whose names hash elsewhere.
 	if j.displaced || len(f.Links) > 1 {
-		for _, dir := range handover.Parents(f) {
+		for _, dir := range migration.Parents(f) {
 			l, err := j.Vol.Finder.LockArrange(ctx, dir, fop.LockWait, fop.LkRead)
 			if err != nil {
 				return err
@@ -42,7 +42,7 @@ func (j *job) prepare(ctx context.Context, f *handover.File) error {
 
 // linktoAt returns the target's linkto file with a name, or nil. The error is EAGAIN if a real file has that name.
 func (j *job) linktoAt(ctx context.Context, l fop.Link) (*fop.LookupReply, error) {
-	r, err := j.Vol.Subs[j.To].Lookup(ctx, handover.ByName(l))
+	r, err := j.Vol.Subs[j.To].Lookup(ctx, migration.ByName(l))
 	if fop.IsGone(err) {
 		return nil, nil
 	} else if err != nil {
@@ -55,7 +55,7 @@ func (j *job) linktoAt(ctx context.Context, l fop.Link) (*fop.LookupReply, error
 }
 
 // createName gives the target a linkto file with the file's GFID under one of its names.
-func (j *job) createName(ctx context.Context, f *handover.File, l fop.Link) error {
+func (j *job) createName(ctx context.Context, f *migration.File, l fop.Link) error {
 	v := j.Vol
 	for try := range subvols.SettleTries {
 		r, err := j.linktoAt(ctx, l)
@@ -70,11 +70,11 @@ func (j *job) createName(ctx context.Context, f *handover.File, l fop.Link) erro
 		case r.Iatt.GFID == f.GFID:
 			return v.PointLinkto(ctx, &j.own, j.To, f.GFID, []fop.Xattr{v.LinktoXattr(j.From)})
 		case intent.Is(r): // only the rename's recovery may remove it
-			_, err = v.Finder.Find(ctx, handover.ByName(l), subvols.Operation{Changing: true, Everywhere: true})
+			_, err = v.Finder.Find(ctx, migration.ByName(l), subvols.Operation{Changing: true, Everywhere: true})
 		default: // on the name's hashed subvolume lookups must find a linkto file at all times
 			var hashed int
 			if hashed, err = v.Hashed(ctx, l); err == nil && hashed == j.To {
-				return v.Finder.RedirectLinkto(ctx, handover.ByName(l), subvols.Operation{}, j.To, j.From, r,
+				return v.Finder.RedirectLinkto(ctx, migration.ByName(l), subvols.Operation{}, j.To, j.From, r,
 					&fop.LookupReply{Iatt: f.Iatt})
 			} else if err == nil {
 				err = v.DropLinkto(ctx, &j.own, j.To, l.Parent, l.Name, r.Iatt.GFID)
@@ -89,7 +89,7 @@ func (j *job) createName(ctx context.Context, f *handover.File, l fop.Link) erro
 
 // removeCreated removes the linkto files of an aborted migration, unless their names hash to the target. Nothing leads
 // to the others, so they would outlive the file. If this fails, the next rebalance or rmdir does it.
-func (j *job) removeCreated(ctx context.Context, f *handover.File) {
+func (j *job) removeCreated(ctx context.Context, f *migration.File) {
 	for _, l := range j.created {
 		if hashed, err := j.Vol.Hashed(ctx, l); err == nil && hashed != j.To && f.CheckLocks() == nil {
 			j.Vol.DropLinkto(ctx, new(f.On(j.To)), j.To, l.Parent, l.Name, f.GFID)
@@ -98,7 +98,7 @@ func (j *job) removeCreated(ctx context.Context, f *handover.File) {
 }
 
 // complete makes the target's inode ready for the commit of a frozen file.
-func (j *job) complete(ctx context.Context, f *handover.File) error {
+func (j *job) complete(ctx context.Context, f *migration.File) error {
 	if err := j.Vol.DecideParents(ctx, j.To, f); err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (j *job) complete(ctx context.Context, f *handover.File) error {
 		return err
 	}
 	// A client that reaches other replicas may have healed the source meanwhile, and dropped an unacknowledged write.
-	r, err := j.Vol.Subs[j.From].Lookup(ctx, handover.ByGFID(f.GFID))
+	r, err := j.Vol.Subs[j.From].Lookup(ctx, migration.ByGFID(f.GFID))
 	if err != nil || r.Iatt.Size != f.Size || r.Iatt.Mtime != f.Mtime {
 		return cmp.Or[error](err, syscall.EAGAIN)
 	}
@@ -129,7 +129,7 @@ func (j *job) complete(ctx context.Context, f *handover.File) error {
 }
 
 // dropFormerNames removes the names that the target's linkto file has and the file no longer does.
-func (j *job) dropFormerNames(ctx context.Context, f *handover.File) error {
+func (j *job) dropFormerNames(ctx context.Context, f *migration.File) error {
 	links, err := j.Vol.NamesOn(ctx, j.To, f.GFID)
 	if err != nil {
 		return err
@@ -144,9 +144,9 @@ func (j *job) dropFormerNames(ctx context.Context, f *handover.File) error {
 
 // dropFormerName leaves a placeholder if another subvolume may have the name. It may belong to another file by now,
 // which lookups would not find without a linkto file.
-func (j *job) dropFormerName(ctx context.Context, f *handover.File, l fop.Link) error {
+func (j *job) dropFormerName(ctx context.Context, f *migration.File, l fop.Link) error {
 	elsewhere, hidden := false, subvols.Hidden(l.Name)
-	for i, a := range j.Vol.LookupAll(ctx, handover.ByName(l)) {
+	for i, a := range j.Vol.LookupAll(ctx, migration.ByName(l)) {
 		elsewhere = elsewhere || i != j.To && (!fop.IsGone(a.Err) || fop.IsUndecided(a.Err))
 	}
 	if hidden || !elsewhere {
@@ -171,7 +171,7 @@ func (j *job) dropFormerName(ctx context.Context, f *handover.File, l fop.Link) 
 
 // createNode creates a symlink or special file under a hidden name. It cannot share its GFID with a linkto file, which
 // is a regular one, so placeholders hold its names until the commit.
-func (j *job) createNode(ctx context.Context, f *handover.File) (err error) {
+func (j *job) createNode(ctx context.Context, f *migration.File) (err error) {
 	for _, l := range f.Links {
 		if _, err := j.linktoAt(ctx, l); err != nil {
 			return err
@@ -205,19 +205,19 @@ func (j *job) createNode(ctx context.Context, f *handover.File) (err error) {
 
 // createSmall creates each of the frozen small files with a single request, and makes them durable.
 func (j *job) createSmall(ctx context.Context) {
-	xattrs, taken := map[*handover.File][]fop.Xattr{}, map[*handover.File]bool{}
-	j.Send(ctx, handover.Frozen, j.From, func(f *handover.File) []any {
+	xattrs, taken := map[*migration.File][]fop.Xattr{}, map[*migration.File]bool{}
+	j.Send(ctx, migration.Frozen, j.From, func(f *migration.File) []any {
 		if f.Flags&fop.IattNoXattrs != 0 && f.Sharding == "" {
 			return nil
 		}
 		return []any{&fop.GetxattrReq{Req: j.own, GFID: f.GFID, Internal: true}}
-	}, func(f *handover.File, got handover.Replies) error {
+	}, func(f *migration.File, got migration.Replies) error {
 		if got[0].Err == nil {
 			xattrs[f] = migratingXattrs(got[0].Reply.(*fop.GetxattrReply).Xattrs)
 		}
 		return got[0].Err
 	})
-	create := func(f *handover.File) []any {
+	create := func(f *migration.File) []any {
 		q := &fop.MknodReq{Req: f.AllQuorums(j.To), Parent: f.Links[0].Parent, Name: f.Links[0].Name, GFID: f.GFID,
 			Type: fop.TypeReg, Mode: syscall.S_ISVTX,
 			Xattrs: slices.Concat([]fop.Xattr{j.Vol.LinktoXattr(j.From), j.Arrival(f)}, xattrs[f], f.Receipts),
@@ -225,7 +225,7 @@ func (j *job) createSmall(ctx context.Context) {
 		q.Caller.UID, q.Caller.GID = f.UID, f.GID
 		return []any{q}
 	}
-	j.Send(ctx, handover.Frozen, j.To, create, func(f *handover.File, got handover.Replies) error {
+	j.Send(ctx, migration.Frozen, j.To, create, func(f *migration.File, got migration.Replies) error {
 		if fop.Errno(got[0].Err) != syscall.EEXIST {
 			return got[0].Err
 		}
@@ -233,16 +233,16 @@ func (j *job) createSmall(ctx context.Context) {
 		return nil
 	})
 	if len(taken) > 0 { // by linkto files; while these are being replaced, lookups have to search all subvolumes
-		j.All(handover.Frozen, func(fs []*handover.File) error {
+		j.All(migration.Frozen, func(fs []*migration.File) error {
 			return j.Vol.Tree.Distrust(ctx, fs[0].Links[0].Parent)
 		})
-		j.Send(ctx, handover.Frozen, j.To, func(f *handover.File) []any {
+		j.Send(ctx, migration.Frozen, j.To, func(f *migration.File) []any {
 			if !taken[f] {
 				return nil
 			}
 			return append([]any{&fop.UnlinkReq{Req: f.On(j.To), Parent: f.Links[0].Parent, Name: f.Links[0].Name,
 				GFID: f.GFID, OnlyLinkto: true}}, create(f)...)
-		}, handover.FirstError)
+		}, migration.FirstError)
 	}
-	j.All(handover.Frozen, func(files []*handover.File) error { return j.SyncTarget(ctx, files) })
+	j.All(migration.Frozen, func(files []*migration.File) error { return j.SyncTarget(ctx, files) })
 }

@@ -2,7 +2,7 @@ package mgmt
 
 import "time"
 
-// The audit trail: servers that joined, machines that were invited, mounted or were refused, and changes by users.
+// The audit log: servers that joined, machines that were invited, mounted or were refused, and changes by users.
 var (
 	// AuditList shows what all nodes of the pool have noted, oldest first.
 	AuditList = Method[None, *AuditReply]{"audit list", Root}
@@ -15,7 +15,7 @@ var (
 // AuditMount is the event of a mount that connects with a volume. The other events are named like the methods.
 const AuditMount = "mount"
 
-// AuditEntry is one event of the audit trail.
+// AuditEntry is one event of the audit log.
 type AuditEntry struct {
 	Time    time.Time `json:"time"`
 	Node    string    `json:"node,omitempty"` // whose daemon noted it; not in its file
@@ -25,7 +25,7 @@ type AuditEntry struct {
 	Refused string    `json:"refused,omitempty"` // why; "": it was done
 }
 
-// AuditReply is the trail of a pool.
+// AuditReply is the audit log of a pool.
 type AuditReply struct {
 	Entries []AuditEntry `json:"entries"`
 	Missing []string     `json:"missing,omitempty"` // nodes that did not answer

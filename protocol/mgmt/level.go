@@ -14,13 +14,13 @@ var (
 	// PoolRaiseLevel raises the level to LevelReport.Newest. If the pool is there already, it
 	// succeeds and does nothing. Obstacles make it fail with CodeInUse.
 	PoolRaiseLevel = Method[RaiseReq, *LevelReport]{"pool level raise", Root}
-	// AskHandOver asks a mount, on its admin socket, to leave its place to a process of the installed binary. The mount
+	// AskUpgrade asks a mount, on its admin socket, to leave its place to a process of the installed binary. The mount
 	// may end before it has answered.
-	AskHandOver = Method[HandOverAsk, None]{"hand over", Root}
+	AskUpgrade = Method[UpgradeAsk, None]{"hand over", Root}
 )
 
-// HandOverAsk says which release a mount is to run.
-type HandOverAsk struct {
+// UpgradeAsk says which release a mount is to run.
+type UpgradeAsk struct {
 	// Version is what the caller expects at the path that the mount was started from.
 	Version string `json:"version"`
 }

@@ -51,8 +51,8 @@ var (
 	MemberIndex = Method[None, *CommitReply]{"peer index", Members}
 	// MemberTerm asks a node for its current term of Raft.
 	MemberTerm = Method[None, uint64]{"peer term", Members}
-	// MemberHandOver makes the leader give the lead to the node with that UUID. Other nodes refuse.
-	MemberHandOver = Method[NameReq, None]{"peer hand over", Members}
+	// MemberTransferLead makes the leader give the lead to the node with that UUID. Other nodes refuse.
+	MemberTransferLead = Method[NameReq, None]{"peer hand over", Members}
 	// MemberLocate tells a node where to try others (IP:port, by UUID) before the configuration says so.
 	MemberLocate = Method[map[string]string, None]{"peer locate", Members}
 	// MemberDetached tells a node that it is no longer of the pool.

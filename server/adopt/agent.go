@@ -245,7 +245,7 @@ func (a *agent) startGofs(ctx context.Context) error {
 	for _, c := range a.inherited {
 		c.SetWriteDeadline(time.Now().Add(time.Second))
 		if _, closed := new(wire.FetchSpec()).WriteTo(c); closed == nil && err == nil {
-			err = local.HandOver(c, child.GatewaySocket(a.RunDir))
+			err = local.PassConn(c, child.GatewaySocket(a.RunDir))
 		}
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-// visits tells the daemon, which keeps the audit trail, which mounts were let in or refused. Clients do not wait for
+// visits tells the daemon, which keeps the audit log, which mounts were let in or refused. Clients do not wait for
 // that, and the daemon may be down.
 type visits struct {
 	daemon string
@@ -47,7 +47,7 @@ func (v *visits) add(volume string, from net.Addr, invited *volgen.Invited, refu
 	case v.queue <- visit:
 	default:
 		if !v.overflowed.Swap(true) { // once, because a stranger can cause it
-			v.log.Warn("mounts are missing from the audit trail: the daemon is not responding, or there are too many")
+			v.log.Warn("mounts are missing from the audit log: the daemon is not responding, or there are too many")
 		}
 	}
 }

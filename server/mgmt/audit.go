@@ -17,22 +17,22 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 )
 
-// auditTime is how long a node may take to answer with its trail.
+// auditTime is how long a node may take to answer with its audit log.
 const auditTime = 5 * time.Second
 
-// handleAudit adds what the daemon answers about the audit trail.
+// handleAudit adds what the daemon answers about the audit log.
 func (d *daemon) handleAudit() {
 	mgmt.AuditList.Handle(d.routes, d.auditList)
 	mgmt.MemberAudit.Handle(d.routes, func(context.Context, *mgmt.None) ([]mgmt.AuditEntry, error) {
-		return d.trail.List()
+		return d.auditLog.List()
 	})
 	mgmt.BrickVisit.Handle(d.routes, mgmt.Done(func(_ context.Context, q *mgmt.Visit) error {
-		d.trail.Add(mgmt.AuditEntry{Event: mgmt.AuditMount, From: q.From, About: q.Volume, Refused: q.Refused})
+		d.auditLog.Add(mgmt.AuditEntry{Event: mgmt.AuditMount, From: q.From, About: q.Volume, Refused: q.Refused})
 		return nil
 	}))
 }
 
-// note adds a request that came through nc to the audit trail, if it belongs there.
+// note adds a request that came through nc to the audit log, if it belongs there.
 func (d *daemon) note(nc net.Conn, method string, request json.RawMessage, answer any, err error) {
 	about, belongs := audit.About(method, request)
 	if method == mgmt.Volfile.Name && mgmt.ErrorCode(err) == mgmt.CodeNotAdmitted {
@@ -45,15 +45,15 @@ func (d *daemon) note(nc net.Conn, method string, request json.RawMessage, answe
 	if err != nil {
 		e.Refused = err.Error()
 		if _, tcp := nc.(*net.TCPConn); tcp {
-			e.About = "" // with words of his own a stranger could fill the disk; see Trail.Add
+			e.About = "" // with words of his own a stranger could fill the disk; see audit.Log.Add
 		}
 	} else if c, ok := answer.(*mgmt.Admitted); ok {
 		e.About = c.Name
 	}
-	d.trail.Add(e)
+	d.auditLog.Add(e)
 }
 
-// callerName names the other end in the audit trail: its address, or root if it is the Unix socket, with the name under
+// callerName names the other end in the audit log: its address, or root if it is the Unix socket, with the name under
 // which the user has logged in.
 func callerName(nc net.Conn) string {
 	if host, _, err := net.SplitHostPort(nc.RemoteAddr().String()); err == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// audit is the trail as the node shows it: events with what they are about, and the nodes that are missing.
+// audit is the audit log as the node shows it: events with what they are about, and the nodes that are missing.
 func (n *testNode) audit() string {
 	n.t.Helper()
 	var lines []string
@@ -59,22 +59,22 @@ func TestAudit(t *testing.T) {
 		mgmt.VolumeStop.Do(t.Context(), c, &mgmt.VolumeReq{Name: "words of a stranger"})
 		c.Close()
 	}
-	trail := a.audit()
-	if trail != b.audit() {
-		t.Errorf("two nodes show\n%s\nand\n%s", trail, b.audit())
+	audited := a.audit()
+	if audited != b.audit() {
+		t.Errorf("two nodes show\n%s\nand\n%s", audited, b.audit())
 	}
 	for _, want := range []string{a.host + ": peer probe from root: " + b.host + "\n", b.host + ": join from ",
 		b.host + ": client invite from root: laptop\n", ": client admit from 127.0.0.1: laptop\n",
 		": client admit from 127.0.0.1: refused\n", b.host + ": volume stop from 127.0.0.1: refused\n"} {
-		if !strings.Contains(trail, want) {
-			t.Errorf("no %q in\n%s", want, trail)
+		if !strings.Contains(audited, want) {
+			t.Errorf("no %q in\n%s", want, audited)
 		}
 	}
-	if _, secret, _ := mgmt.SplitToken(laptop.Token); strings.Contains(trail, secret) {
-		t.Error("the trail has the secret of an invitation")
+	if _, secret, _ := mgmt.SplitToken(laptop.Token); strings.Contains(audited, secret) {
+		t.Error("the audit log has the secret of an invitation")
 	}
 	b.kill()
-	if trail := a.audit(); !strings.HasSuffix(trail, "missing: "+b.host) {
-		t.Errorf("without the other node there is\n%s", trail)
+	if audited := a.audit(); !strings.HasSuffix(audited, "missing: "+b.host) {
+		t.Errorf("without the other node there is\n%s", audited)
 	}
 }

@@ -118,7 +118,7 @@ type daemon struct {
 	hooks       *hooks.Runner
 	addresses   *addresses.Addresses
 	gateways    *gateways.Gateways
-	trail       *audit.Trail
+	auditLog    *audit.Log
 	ballast     *ballast.Ballast
 
 	mu    sync.Mutex
@@ -160,10 +160,10 @@ func Run(ctx context.Context, cfg Config) error {
 	ports := portmap.Open(filepath.Join(cfg.WorkDir, "ports.json"), cfg.Address, base, cfg.Log)
 	d := &daemon{cfg: cfg, ballast: spare, routes: mgmt.Routes{}, conns: map[*mgmt.Conn]bool{},
 		restarts: make(chan struct{}, 1)}
-	if d.trail, err = audit.Open(filepath.Join(cfg.LogDir, "audit.log"), cfg.Log); err != nil {
+	if d.auditLog, err = audit.Open(filepath.Join(cfg.LogDir, "audit.log"), cfg.Log); err != nil {
 		return err
 	}
-	defer d.trail.Close()
+	defer d.auditLog.Close()
 	d.pool, err = pool.Open(ctx, pool.Config{Address: cfg.Address, Port: cfg.Port, Dir: cfg.WorkDir,
 		Version: cfg.Version, InvitedOnly: cfg.InvitedOnly,
 		Receive: func(ctx context.Context, nc net.Conn) error { return d.devices.Receive(ctx, nc) },
@@ -188,7 +188,7 @@ func Run(ctx context.Context, cfg Config) error {
 	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
 	d.snapshots = snapshots.New(d.pool, d.bricks, d.routes, cfg.Log)
 	d.sessions = sessions.New(d.pool, d.snapshots, d.routes, sessions.Config{Exe: cfg.Exe, Address: cfg.Address,
-		Port: cfg.Port, RunDir: cfg.RunDir, LogDir: cfg.LogDir, Log: cfg.Log, Audit: d.trail.Add})
+		Port: cfg.Port, RunDir: cfg.RunDir, LogDir: cfg.LogDir, Log: cfg.Log, Audit: d.auditLog.Add})
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
 	d.gateways = gateways.New(d.pool, d.bricks, d.routes, cfg.Log)

@@ -50,5 +50,5 @@ func (d *daemon) handToGateway(ctx context.Context, nc net.Conn) error {
 	if err := d.bricks.AwaitGateway(ctx); err != nil {
 		return err
 	}
-	return local.HandOver(nc.(syscall.Conn), child.GatewaySocket(d.cfg.RunDir))
+	return local.PassConn(nc.(syscall.Conn), child.GatewaySocket(d.cfg.RunDir))
 }

@@ -13,7 +13,7 @@ func (d *daemon) listenHeketi() (serve func(context.Context), err error) {
 	if d.cfg.Heketi == "" {
 		return func(context.Context) {}, nil
 	}
-	s := &heketi.Server{Pool: d.pool, Routes: d.routes, Audit: d.trail.Add, Log: d.cfg.Log}
+	s := &heketi.Server{Pool: d.pool, Routes: d.routes, Audit: d.auditLog.Add, Log: d.cfg.Log}
 	text, err := os.ReadFile(d.cfg.Heketi)
 	if err == nil {
 		s.Config, err = heketi.ParseConfig(text, os.Getenv, d.cfg.HeketiOpen)

@@ -45,7 +45,7 @@ func (d *daemon) obeySignals(ctx context.Context) {
 			if sig == syscall.SIGUSR1 {
 				file, err := inspect.Write(d.cfg.RunDir, "gofsd", nil, func(*inspect.Dump) {})
 				d.cfg.Log.Info("received a signal; wrote a state dump", "file", file, "error", err)
-			} else if err := errors.Join(d.cfg.Reopen(), d.trail.Reopen()); err != nil {
+			} else if err := errors.Join(d.cfg.Reopen(), d.auditLog.Reopen()); err != nil {
 				d.cfg.Log.Warn("cannot reopen the log", "error", err)
 			}
 		case <-ctx.Done():

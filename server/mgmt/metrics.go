@@ -92,7 +92,7 @@ func (l *metricsListener) Accept() (net.Conn, error) {
 func (d *daemon) gather(ctx context.Context) *metrics.Node {
 	n := &metrics.Node{Version: d.cfg.Version, UUID: d.pool.Self()}
 	n.Peers, n.Events = d.pool.List(), map[metrics.Event]uint64{}
-	for kind, count := range d.trail.Counts() {
+	for kind, count := range d.auditLog.Counts() {
 		n.Events[metrics.Event(kind)] = count
 	}
 	s := d.pool.State()

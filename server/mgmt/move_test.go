@@ -70,7 +70,7 @@ func TestMoveStopsItsBrickOnlyThreeTimes(t *testing.T) {
 }
 
 // The daemon's files are put back as they were between the hold and the commit, which is what a kill would leave.
-func TestMoveSurvivesKillDuringHandover(t *testing.T) {
+func TestMoveSurvivesKillDuringCutover(t *testing.T) {
 	n, _ := changing(t, 203, 3, 0)
 	sh := func(script string) {
 		if out, err := exec.Command("sh", "-ec", script, "sh", n.dir).CombinedOutput(); err != nil {

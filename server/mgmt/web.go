@@ -39,7 +39,7 @@ type site struct {
 // taken, or a certificate that is missing, is no reason for bricks not to run.
 func (d *daemon) openSite() *site {
 	s := &site{pool: d.pool, cfg: web.Config{Routes: d.routes, State: d.pool.State, Node: d.pool.Self(),
-		CatchUp: d.pool.CatchUp, Hurried: pool.Hurried, Version: d.cfg.Version, Audit: d.trail.Add, Log: d.cfg.Log}}
+		CatchUp: d.pool.CatchUp, Hurried: pool.Hurried, Version: d.cfg.Version, Audit: d.auditLog.Add, Log: d.cfg.Log}}
 	if err := s.listen(d.cfg.Web); err != nil {
 		d.cfg.Log.Warn("cannot serve the web page and the REST API", "error", err)
 	}

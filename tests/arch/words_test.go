@@ -21,6 +21,8 @@ var standardTerms = []struct{ avoid, use string }{
 	{`even(s|ed)? out`, "reconcile, or balance"},
 	{`after the deed`, "after taking effect"},
 	{`earlier inodes?`, "previous generation"},
+	{`audit trails?`, "audit log"},
+	{`hand-overs?|take-overs?`, "migration, live upgrade, cutover, or a term of the glossary"},
 	{`seal(s|ed|ing)? (an? |the |its )?epochs?|epochs? (is|are|was|were) sealed`, "fence"},
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
-// TestAuditTrail: it tells which mounts were let in and refused, and who changed what.
-func TestAuditTrail(t *testing.T) {
+// TestAuditLog: it tells which mounts were let in and refused, and who changed what.
+func TestAuditLog(t *testing.T) {
 	t.Parallel()
 	c := start(t, arbiter)
 	m := c.mount("")
@@ -29,10 +29,10 @@ func TestAuditTrail(t *testing.T) {
 		` volume stop +root.* v \(refused: only root .*\)\n`,
 	}
 	c.WaitFor(30*time.Second, func() error { // the mount tries again
-		trail := c.Must("audit", "list")
+		audited := c.Must("audit", "list")
 		for _, want := range wanted {
-			if n := len(regexp.MustCompile(want).FindAllString(trail, -1)); n != 1 {
-				return fmt.Errorf("%q is %d times in\n%s", want, n, trail)
+			if n := len(regexp.MustCompile(want).FindAllString(audited, -1)); n != 1 {
+				return fmt.Errorf("%q is %d times in\n%s", want, n, audited)
 			}
 		}
 		return nil

@@ -54,9 +54,9 @@ func TestExchange(t *testing.T) {
 	}
 }
 
-func TestTakeover(t *testing.T) {
+func TestUsedBricks(t *testing.T) {
 	tier.All(t)
-	run(t, "checked", "takeover.sh")
+	run(t, "checked", "used_bricks.sh")
 }
 
 // TestUnhealed: what a brick missed under one, the other heals, and the first agrees.

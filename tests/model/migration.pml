@@ -1,4 +1,4 @@
-// The migration of one file (dht/handover, docs/design/distribution.md).
+// The migration of one file (dht/migration, docs/design/distribution.md).
 //
 // Two movers, a client that recovers, and an application run concurrently. Movers and the recovering client can lose
 // their locks on either subvolume at any time and carry on unaware. That includes crashing, which is losing both and

@@ -209,8 +209,8 @@ func TestStrangers(t *testing.T) {
 	if after := first.Must("volume", "info"); after != before {
 		t.Errorf("strangers have changed the volumes:\n%s", after)
 	}
-	if trail := first.Must("audit", "list"); !regexp.MustCompile(`mount +10.99.0.100 .*refused`).MatchString(trail) {
-		t.Errorf("the audit trail lacks the refusals:\n%s", trail)
+	if audited := first.Must("audit", "list"); !regexp.MustCompile(`mount +10.99.0.100 .*refused`).MatchString(audited) {
+		t.Errorf("the audit log lacks the refusals:\n%s", audited)
 	}
 	first.KillDaemon()
 	first.Flags = []string{"--metrics-allow", "10.99.0.0/24"}

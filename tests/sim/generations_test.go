@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/changes"
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/testing/faults"
 )
@@ -172,7 +172,7 @@ func TestCommitOnOneBrickOfTwo(t *testing.T) {
 			if mover.Close(); offline {
 				s.whileOffline(c, has, func() { s.read(c, g) }) // it cannot be decided yet
 			} else {
-				v := c.volume.(interface{ Handover() *handover.Volume }).Handover()
+				v := c.volume.(interface{ Migrations() *migration.Volume }).Migrations()
 				v.PointLinkto(ctx, new(asMover()), 1, g, []fop.Xattr{v.LinktoXattr(0)})
 				if blame := s.copyOf(5-has, g).pending[has]; !blame.IsZero() {
 					t.Errorf("brick %d is blamed for having the commit: %v", has, blame)

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/gofs/gofs/dht/handover"
 	"github.com/gofs/gofs/dht/layout"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/testing/faults"
@@ -314,7 +314,7 @@ func (s *sim) holding(c *client) (fop.GFID, *subvols.Volume) {
 	if held, err := c.volume.(xlator.Volume).Delegate(ctx, q); err != nil || !held.Yes {
 		s.t.Fatalf("no delegation: %v", err)
 	}
-	return q.GFID, c.volume.(interface{ Handover() *handover.Volume }).Handover().Volume
+	return q.GFID, c.volume.(interface{ Migrations() *migration.Volume }).Migrations().Volume
 }
 
 // A local lock is refused on a set that does not have the name's range, even if this client has just taken that away.

@@ -240,7 +240,7 @@ func (s *sim) all() []*inode {
 	return slices.Clone(s.inodes)
 }
 
-// longest is how long one operation may take, whatever goes wrong meanwhile: hand-overs between clients are bounded.
+// longest is how long one operation may take, whatever goes wrong meanwhile: waits for other clients are bounded.
 const longest = 30 * time.Second
 
 // connectConfirmers gives each set the healer that confirms its bricks.

@@ -35,7 +35,7 @@ func (g *Gateway) ServeNode(ctx context.Context, p child.Process) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wg.Go(func() { g.Serve(ctx, socketsAsLocalhost{local.HandedOver{Listener: clients}}) })
+	wg.Go(func() { g.Serve(ctx, socketsAsLocalhost{local.PassedConns{Listener: clients}}) })
 	follow := sync.OnceFunc(func() { // no client is served until the first answer, since its locks may be listed
 		for g.askDirections(ctx, pool) != nil && sleep.For(ctx, directionsPause) == nil {
 		}

@@ -8,8 +8,9 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
-// About tells whether a request belongs in the trail, and what it is about: the volume or machine, and what is to be
-// changed. Requests have secrets too, such as that of an invitation. So it reads only the fields that are named here.
+// About tells whether a request belongs in the audit log, and what it is about: the volume or machine, and what is to
+// be changed. Requests have secrets too, such as that of an invitation. So it reads only the fields that are named
+// here.
 func About(method string, request json.RawMessage) (about string, belongs bool) {
 	var q struct {
 		Name    string        `json:"name"`

@@ -1,8 +1,8 @@
-// Package audit keeps a node's audit trail: servers that joined, machines that were invited, mounted or were refused,
+// Package audit keeps a node's audit log: servers that joined, machines that were invited, mounted or were refused,
 // and changes by users.
 //
 // It is a file with one JSON object on each line, a mgmt.AuditEntry. Lines are only added. Each daemon notes what it
-// was asked itself, so a command is in the trail of one node.
+// was asked itself, so a command is in the audit log of one node.
 package audit
 
 import (
@@ -32,8 +32,8 @@ const (
 	mostRecent = 10000
 )
 
-// Trail is the audit trail of a node. All methods may be called concurrently.
-type Trail struct {
+// Log is the audit log of a node. All methods may be called concurrently.
+type Log struct {
 	path string
 	file *logfile.File
 	log  *slog.Logger
@@ -50,40 +50,40 @@ type Kind struct {
 	Refused bool
 }
 
-// Open opens the trail in the file at path.
-func Open(path string, log *slog.Logger) (*Trail, error) {
+// Open opens the audit log in the file at path.
+func Open(path string, log *slog.Logger) (*Log, error) {
 	file, err := logfile.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("the audit trail: %w", err)
+		return nil, fmt.Errorf("the audit log: %w", err)
 	}
-	return &Trail{path: path, file: file, log: log, counts: map[Kind]uint64{},
+	return &Log{path: path, file: file, log: log, counts: map[Kind]uint64{},
 		recent: map[mgmt.AuditEntry]time.Time{}}, nil
 }
 
 // Reopen goes on in a new file, after logrotate(8) has moved the present one.
-func (t *Trail) Reopen() error { return t.file.Reopen(false) }
+func (l *Log) Reopen() error { return l.file.Reopen(false) }
 
 // Close closes the file.
-func (t *Trail) Close() error { return t.file.Close() }
+func (l *Log) Close() error { return l.file.Close() }
 
 // Add notes an event that has just happened.
-func (t *Trail) Add(e mgmt.AuditEntry) {
+func (l *Log) Add(e mgmt.AuditEntry) {
 	now := time.Now()
-	t.mu.Lock()
-	defer t.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	if !isChange(&e) {
 		e.About, e.Refused = sanitize(e.About), sanitize(e.Refused)
-		if last, known := t.recent[e]; known && now.Sub(last) < pause {
+		if last, known := l.recent[e]; known && now.Sub(last) < pause {
 			return
 		}
-		if len(t.recent) >= mostRecent {
-			clear(t.recent)
+		if len(l.recent) >= mostRecent {
+			clear(l.recent)
 		}
-		t.recent[e] = now
+		l.recent[e] = now
 	}
-	t.counts[Kind{e.Event, e.Refused != ""}]++
-	if !t.limit.allow(&e, now) {
-		if t.limit.dropped > 1 {
+	l.counts[Kind{e.Event, e.Refused != ""}]++
+	if !l.limit.allow(&e, now) {
+		if l.limit.dropped > 1 {
 			return
 		}
 		e.About, e.Refused = "", "too many refusals; some are not recorded for up to a minute"
@@ -91,32 +91,32 @@ func (t *Trail) Add(e mgmt.AuditEntry) {
 	e.Time = now
 	line, err := json.Marshal(&e)
 	if err == nil {
-		_, err = t.file.Write(append(line, '\n'))
+		_, err = l.file.Write(append(line, '\n'))
 	}
 	if err != nil {
-		t.log.Error("cannot write an event to the audit trail", "event", e.Event, "from", e.From, "about", e.About,
+		l.log.Error("cannot write an event to the audit log", "event", e.Event, "from", e.From, "about", e.About,
 			"refused", e.Refused, "error", err)
 	}
 }
 
 // Counts returns how many events there were since the daemon's start.
-func (t *Trail) Counts() map[Kind]uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return maps.Clone(t.counts)
+func (l *Log) Counts() map[Kind]uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return maps.Clone(l.counts)
 }
 
 // List returns the latest events from the current file and the last rotated one, oldest first. Changes are counted
 // separately, so that no number of refusals or mounts can displace them.
-func (t *Trail) List() ([]mgmt.AuditEntry, error) {
+func (l *Log) List() ([]mgmt.AuditEntry, error) {
 	var changes, others []mgmt.AuditEntry
-	for _, path := range []string{t.path + ".1", t.path} {
+	for _, path := range []string{l.path + ".1", l.path} {
 		f, err := os.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the audit trail: %w", err)
+			return nil, fmt.Errorf("the audit log: %w", err)
 		}
 		lines := bufio.NewScanner(f)
 		lines.Buffer(nil, 2*mgmt.MaxFrame) // a request is shorter
@@ -132,7 +132,7 @@ func (t *Trail) List() ([]mgmt.AuditEntry, error) {
 			}
 		}
 		if err := errors.Join(lines.Err(), f.Close()); err != nil {
-			return nil, fmt.Errorf("the audit trail: %w", err)
+			return nil, fmt.Errorf("the audit log: %w", err)
 		}
 	}
 	out := append(changes, others...)

@@ -18,7 +18,7 @@ func TestAbout(t *testing.T) {
 	for _, c := range []struct {
 		method  string
 		request any
-		want    string // "-": it does not belong in the trail
+		want    string // "-": it does not belong in the audit log
 	}{
 		{mgmt.VolumeSet.Name, mgmt.SetReq{Name: "v", Options: []mgmt.Option{{Key: "a", Value: "1"},
 			{Key: "b", Value: "x y"}}}, "v a=1 b=x y"},
@@ -59,32 +59,32 @@ func TestAbout(t *testing.T) {
 	}
 }
 
-// TestTrail: each change is noted, and a client that is refused again and again is noted once. What logrotate has moved
+// TestLog: each change is noted, and a client that is refused again and again is noted once. What logrotate has moved
 // away last is still listed.
-func TestTrail(t *testing.T) {
+func TestLog(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
-	trail, err := Open(path, slog.New(slog.DiscardHandler))
+	auditLog, err := Open(path, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer trail.Close()
+	defer auditLog.Close()
 	set := mgmt.AuditEntry{Event: "volume set", From: "root", About: "v a=1"}
 	refused := mgmt.AuditEntry{Event: mgmt.AuditMount, From: "10.0.0.1", About: "v", Refused: "it matches auth.reject"}
 	for range 3 {
-		trail.Add(set)
-		trail.Add(refused)
+		auditLog.Add(set)
+		auditLog.Add(refused)
 	}
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	if err := trail.Reopen(); err != nil {
+	if err := auditLog.Reopen(); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(path, []byte("{\"event\":\"cut sh\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	trail.Add(mgmt.AuditEntry{Event: mgmt.AuditMount, From: "10.0.0.1", About: "v"})
-	list, err := trail.List()
+	auditLog.Add(mgmt.AuditEntry{Event: mgmt.AuditMount, From: "10.0.0.1", About: "v"})
+	list, err := auditLog.List()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,9 +97,9 @@ func TestTrail(t *testing.T) {
 	}
 	const want = "volume set false, mount true, volume set false, volume set false, mount false"
 	if s := strings.Join(got, ", "); s != want {
-		t.Errorf("the trail is %s", s)
+		t.Errorf("the audit log is %s", s)
 	}
-	counts := trail.Counts()
+	counts := auditLog.Counts()
 	if len(counts) != 3 || counts[Kind{"volume set", false}] != 3 || counts[Kind{mgmt.AuditMount, true}] != 1 {
 		t.Errorf("counts are %v", counts)
 	}
@@ -108,20 +108,20 @@ func TestTrail(t *testing.T) {
 func TestFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "audit.log")
-		trail, err := Open(path, slog.New(slog.DiscardHandler))
+		auditLog, err := Open(path, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer trail.Close()
+		defer auditLog.Close()
 		flood := func(addresses int, text string) {
 			for i := range 200 {
 				from := fmt.Sprint("10.0.0.", i%addresses)
-				trail.Add(mgmt.AuditEntry{Event: "join", From: from, Refused: fmt.Sprint(i, text)})
+				auditLog.Add(mgmt.AuditEntry{Event: "join", From: from, Refused: fmt.Sprint(i, text)})
 			}
 		}
-		trail.Add(mgmt.AuditEntry{Event: "volume delete", From: "root"})
+		auditLog.Add(mgmt.AuditEntry{Event: "volume delete", From: "root"})
 		flood(1, "\x1b"+strings.Repeat("9", 6000))
-		trail.Add(mgmt.AuditEntry{Event: "join", From: "10.1.1.1", Refused: "another address"})
+		auditLog.Add(mgmt.AuditEntry{Event: "join", From: "10.1.1.1", Refused: "another address"})
 		text, _ := os.ReadFile(path)
 		if s := string(text); len(s) > 5000 || !strings.Contains(s, "another address") || strings.Contains(s, "u001b") {
 			t.Errorf("after a flood from one address, the log has %d bytes: %.300s", len(s), s)
@@ -130,12 +130,12 @@ func TestFlood(t *testing.T) {
 			time.Sleep(time.Minute)
 			flood(200, "")
 		}
-		trail.Add(mgmt.AuditEntry{Event: "volume stop", From: "root", Refused: "it is not started"})
+		auditLog.Add(mgmt.AuditEntry{Event: "volume stop", From: "root", Refused: "it is not started"})
 		text, _ = os.ReadFile(path)
 		if lines := strings.Count(string(text), "\n"); lines < 2000 || lines > 2500 {
 			t.Errorf("a flood of 20 minutes from many addresses left %d lines", lines)
 		}
-		list, err := trail.List()
+		list, err := auditLog.List()
 		if err != nil || list[0].Event != "volume delete" || list[len(list)-1].Event != "volume stop" {
 			t.Errorf("the flood displaced root's commands (%v)", err)
 		}

@@ -35,7 +35,7 @@ func (b *Bricks) connectToBrick(ctx context.Context, q *mgmt.ConnectReq) error {
 		return mgmt.Errorf("cannot connect to brick %s: %v; check the firewalls between the servers", to.Name(), err)
 	}
 	defer nc.Close()
-	return local.HandOver(nc.(*net.TCPConn), q.Socket)
+	return local.PassConn(nc.(*net.TCPConn), q.Socket)
 }
 
 // brickBeside returns the brick with this brick-id, in the volume that has a brick at path on this node.

@@ -172,7 +172,7 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 	if err := checkNames(s, v, own); err != nil {
 		return "", err
 	}
-	if err := checkTakeOver(v, q, self); err != nil {
+	if err := checkUsedBricks(v, q, self); err != nil {
 		return "", err
 	}
 	var done []*prepared

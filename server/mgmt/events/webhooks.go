@@ -63,7 +63,7 @@ func pending(s *store.State, w store.Webhook) []store.Event {
 	})
 }
 
-// addWebhook answers mgmt.WebhookAdd. Its errors go to the audit trail, so they quote no secret.
+// addWebhook answers mgmt.WebhookAdd. Its errors go to the audit log, so they quote no secret.
 func (h *History) addWebhook(ctx context.Context, q *mgmt.WebhookReq) error {
 	severity := cmp.Or(q.Severity, mgmt.Notice)
 	switch {

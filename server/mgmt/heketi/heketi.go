@@ -171,7 +171,7 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, h handler) {
 	}
 }
 
-// do carries out a management method, and notes it in the audit trail.
+// do carries out a management method, and notes it in the audit log.
 func do[Q, R any](ctx context.Context, s *Server, m mgmt.Method[Q, R], q *Q) error {
 	_, err := m.Here(ctx, s.Routes, q)
 	request, _ := json.Marshal(q)

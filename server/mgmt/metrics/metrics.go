@@ -27,10 +27,10 @@ type Node struct {
 	Mounts  []mgmt.ProcessMetrics
 	NFS     *mgmt.ProcessState // nil if the node should have no NFS server
 	Health  *mgmt.Health       // of the whole pool; nil: not known in time
-	Events  map[Event]uint64   // how many the audit trail has had since the daemon's start
+	Events  map[Event]uint64   // how many the audit log has had since the daemon's start
 }
 
-// An Event is a kind of event in the audit trail.
+// An Event is a kind of event in the audit log.
 type Event struct {
 	Name    string
 	Refused bool
@@ -121,7 +121,7 @@ var (
 	buildInfo     = desc("build_info", "Version of the daemon.", "version", "goversion")
 	up            = desc("up", "1 if the daemon is running.", "node")
 	nodeUp        = desc("node_up", "Whether another node of the pool is connected.", "node", "hostname")
-	auditEvents   = desc("audit_events_total", "Events in the daemon's audit trail.", "event", "outcome")
+	auditEvents   = desc("audit_events_total", "Events in the daemon's audit log.", "event", "outcome")
 	volumeStarted = desc("volume_started", "Whether a volume is started.", "volume")
 	brickUp       = desc("brick_up", "Whether a brick on this node is online.", "volume", "brick")
 	brickBytes    = desc("brick_bytes", "Size of a brick's filesystem.", "volume", "brick", "state")

@@ -22,7 +22,7 @@ func (p *Pool) PassVote(ctx context.Context) {
 	if len(s.Nodes) != 2 || other < 0 || !s.HasPairs() || !p.Leads() {
 		return
 	}
-	err := p.store.HandOver(s.NodeIDs()[other])
+	err := p.store.TransferLead(s.NodeIDs()[other])
 	if err == nil {
 		err = until(ctx, patience, func() error {
 			if p.store.Needs(p.uuid, alive) {

@@ -157,8 +157,8 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.MemberCommit.Handle(r, p.commitFor)
 	mgmt.MemberIndex.Handle(r, p.indexFor)
 	mgmt.MemberTerm.Handle(r, func(context.Context, *mgmt.None) (uint64, error) { return p.store.Term(), nil })
-	mgmt.MemberHandOver.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.NameReq) error {
-		return p.store.HandOver(q.Name)
+	mgmt.MemberTransferLead.Handle(r, mgmt.Done(func(_ context.Context, q *mgmt.NameReq) error {
+		return p.store.TransferLead(q.Name)
 	}))
 	mgmt.MemberLocate.Handle(r, mgmt.Done(func(_ context.Context, hints *map[string]string) error {
 		p.peers.setHints(*hints)

@@ -382,7 +382,8 @@ func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
 	alive := func(id string) bool { up, _ := p.Alive(id); return up }
 	return until(ctx, patience, func() error {
 		if p.store.Leader() == n.UUID {
-			_, err := callWithin(ctx, p, n.UUID, patience, slack{}, mgmt.MemberHandOver, &mgmt.NameReq{Name: p.uuid})
+			_, err := callWithin(ctx, p, n.UUID, patience, slack{}, mgmt.MemberTransferLead,
+				&mgmt.NameReq{Name: p.uuid})
 			if err != nil {
 				return mgmt.Errorf(
 					"%s is the pool's leader and could not transfer leadership (%v); it was not detached. Try again",

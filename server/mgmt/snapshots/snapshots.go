@@ -23,8 +23,8 @@
 //   - The namespace journal is not needed. If the holders disagree about an operation in step 3, everything resumes and
 //     the daemon tries again.
 //   - Redo logs of dispersed files are saved like data, so readers choose a version as they would after a crash.
-//   - For a migration in progress, the mount derives from its records which copy is the file (dht/handover/settled.go).
-//     A clone or a restored volume recovers it as usual.
+//   - For a migration in progress, the mount derives from its records which copy is the file
+//     (dht/migration/settled.go). A clone or a restored volume recovers it as usual.
 //   - Only a mount that has died leaves a rename's intent, which is read as on any read-only mount.
 //   - Locks, and deleted files that are still open, are left out.
 //

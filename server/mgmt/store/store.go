@@ -55,7 +55,7 @@ type Store struct {
 	log        *logStore
 	transport  raft.Transport
 
-	// governing is held while Raft's membership is changed. Govern would undo the first step of HandOver.
+	// governing is held while Raft's membership is changed. Govern would undo the first step of TransferLead.
 	governing sync.Mutex
 
 	mu      sync.Mutex

@@ -142,9 +142,9 @@ func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error
 	return true, done.Error()
 }
 
-// HandOver gives the lead to another node. A node without a vote could not be elected, so it is made a voter first. As
-// the leader, it brings the number of voters back in order. The error is ErrNotLeader at a node that does not lead.
-func (s *Store) HandOver(node string) error {
+// TransferLead gives the lead to another node. A node without a vote could not be elected, so it is made a voter first.
+// As the leader, it brings the number of voters back in order. The error is ErrNotLeader at a node that does not lead.
+func (s *Store) TransferLead(node string) error {
 	s.governing.Lock()
 	defer s.governing.Unlock()
 	s.restarting.RLock()

@@ -25,7 +25,7 @@ func keepAccess(v *store.Volume) error {
 		return nil // it stays closed
 	}
 	g := volfiles.Definition(v)
-	if err := takeOverAccess(g, string(info)); err != nil {
+	if err := importAccess(g, string(info)); err != nil {
 		return mgmt.Errorf("%s defines which machines may use the volume, but gofs cannot apply it: %v. Fix the "+
 			"file, or move it aside", file, err)
 	}
@@ -35,8 +35,8 @@ func keepAccess(v *store.Volume) error {
 	return nil
 }
 
-// takeOverAccess sets the options about access that GlusterFS's definition of a volume has, if the two share a brick.
-func takeOverAccess(g *volgen.Volume, info string) error {
+// importAccess sets the options about access that GlusterFS's definition of a volume has, if the two share a brick.
+func importAccess(g *volgen.Volume, info string) error {
 	found := map[string]string{"auth.allow": "*"}
 	for line := range strings.Lines(info) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")

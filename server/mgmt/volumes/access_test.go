@@ -10,12 +10,12 @@ import (
 func takenOver(info string) (string, error) {
 	g := &volgen.Volume{Bricks: []volgen.Brick{{Path: "/data/b"}},
 		Options: map[string]string{"auth.allow": volgen.AllowNone, "client.ssl": "on"}}
-	err := takeOverAccess(g, info)
+	err := importAccess(g, info)
 	return fmt.Sprint(g.Options), err
 }
 
 // A volume of GlusterFS keeps its clients. Another one that only has its name is closed.
-func TestTakeOverAccess(t *testing.T) {
+func TestImportAccess(t *testing.T) {
 	for _, c := range []struct{ info, want string }{
 		{"type=2\nbrick-0=s1:-data-b\n", "map[auth.allow:* client.ssl:on]"},
 		{"auth.allow=/a(10.0.0.1)\nserver.root-squash=on\nnfs.disable=on\nbrick-1=s1:-data-b\n",
@@ -28,7 +28,7 @@ func TestTakeOverAccess(t *testing.T) {
 	}
 }
 
-func FuzzTakeOverAccess(f *testing.F) {
+func FuzzImportAccess(f *testing.F) {
 	f.Add("auth.allow=/a(10.0.0.1|h),/(\nbrick-0=s1:-data-b\n")
 	f.Fuzz(func(_ *testing.T, info string) { takenOver(info) })
 }

@@ -33,7 +33,7 @@ func (vs *Volumes) create(ctx context.Context, q *mgmt.CreateReq) (*mgmt.VolumeR
 	if err != nil {
 		return nil, err
 	}
-	warning, err := vs.takeOver(ctx, v)
+	warning, err := vs.acceptUsedBricks(ctx, v)
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,7 @@ import (
 type outgoingMove struct {
 	vs          *Volumes
 	volume, job string // its name, and the job's ID
-	handovers   int    // that have failed after the brick was stopped
+	cutovers    int    // that have failed after the brick was stopped
 
 	mu       sync.Mutex // guards the rest
 	progress mgmt.JobProgress
@@ -46,10 +46,10 @@ const (
 	// A round is short if it takes less than shortRound. That is about how long the brick is going to be offline. If
 	// the rounds do not get there, the limit rises by a tenth each time, up to longestRound.
 	shortRound, longestRound = time.Second, 5 * time.Second
-	// handoverTime bounds step 3 and 4, which include a sync of the new disk.
-	handoverTime = 30 * time.Second
-	// mostHandovers is how often a job stops its brick in vain.
-	mostHandovers = 3
+	// cutoverTime bounds step 3 and 4, which include a sync of the new disk.
+	cutoverTime = 30 * time.Second
+	// mostCutovers is how often a job stops its brick in vain.
+	mostCutovers = 3
 	// askEvery is after how many chunks the sender asks for a receipt at the latest, to hear of a failure.
 	askEvery = 64
 	// unreachableFor is how long a stream waits for a node that is offline. TCP would wait much longer.
@@ -126,11 +126,11 @@ func (m *outgoingMove) attempt(ctx context.Context, v *store.Volume, j *store.Jo
 		err = c.prepare(streaming)
 	}
 	if err == nil {
-		err = c.handOver(ctx, cancel)
+		err = c.cutOver(ctx, cancel)
 	}
 	if err != nil && !errors.As(err, new(lasting)) {
-		if err = cmp.Or(context.Cause(streaming), err); m.handovers >= mostHandovers {
-			return lasting{fmt.Errorf("its last step has failed %d times: %w", m.handovers, err)}
+		if err = cmp.Or(context.Cause(streaming), err); m.cutovers >= mostCutovers {
+			return lasting{fmt.Errorf("its last step has failed %d times: %w", m.cutovers, err)}
 		}
 	}
 	return err
@@ -299,9 +299,9 @@ func (c *copying) relay(sync bool) (*snap.Chunk, error) {
 	return chunk, nil
 }
 
-// handOver is steps 3 and 4. abort closes the streams.
-func (c *copying) handOver(ctx context.Context, abort context.CancelCauseFunc) error {
-	defer time.AfterFunc(handoverTime, func() { abort(errors.New("the last changes took too long to copy")) }).Stop()
+// cutOver is steps 3 and 4. abort closes the streams.
+func (c *copying) cutOver(ctx context.Context, abort context.CancelCauseFunc) error {
+	defer time.AfterFunc(cutoverTime, func() { abort(errors.New("the last changes took too long to copy")) }).Stop()
 	v, j := c.current()
 	if j == nil {
 		return errEnded
@@ -345,7 +345,7 @@ func (c *copying) hold(ctx context.Context, change *brickChange) error {
 			return err
 		}
 	}
-	c.handovers++
+	c.cutovers++
 	if now := c.vs.bricks.Drive().Volumes[c.volume]; now == nil ||
 		!slices.ContainsFunc(now.Bricks, func(b store.Brick) bool { return b.Held == change.token }) {
 		return errors.New("another command has started or reset the brick")

@@ -92,7 +92,7 @@ func (s *server) get(r *http.Request, call func(context.Context) (any, error)) (
 	return call(r.Context())
 }
 
-// note adds a change to the audit trail.
+// note adds a change to the audit log.
 func (s *server) note(from string, o *operation, q any, err error) {
 	if o.verb == http.MethodGet {
 		return

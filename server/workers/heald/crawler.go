@@ -189,7 +189,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	c.crawls[len(c.crawls)-1] = r
 	c.splitBrains = t.splitBrains
 	c.rememberSetbacks(t)
-	c.full = c.full || full && ctx.Err() != nil // for set.takeOver
+	c.full = c.full || full && ctx.Err() != nil // for set.continueFrom
 	if full && !c.full {
 		c.fullHasEnded()
 	}

@@ -110,7 +110,7 @@ func (d *Daemon) use(ctx context.Context, text string) error {
 		if next[name] != s {
 			s.close()
 			if next[name] != nil {
-				next[name].takeOver(s)
+				next[name].continueFrom(s)
 			}
 		}
 	}

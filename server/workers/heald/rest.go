@@ -72,7 +72,7 @@ func (d *Daemon) restOrWake(name string, mayRest bool) {
 			s.log.Error("cannot reactivate an idle replica set", "error", err)
 			return
 		}
-		next.takeOver(s)
+		next.continueFrom(s)
 		next.start(d.ctx)
 		d.mu.Lock()
 		d.sets[name] = next

@@ -228,9 +228,9 @@ func (s *set) close() {
 	})
 }
 
-// takeOver is called with the closed set that s replaces. No mark would lead a healer to what an unfinished heal full
-// has not reached. So each of those begins anew.
-func (s *set) takeOver(old *set) {
+// continueFrom is called with the closed set that s replaces. No mark would lead a healer to what an unfinished heal
+// full has not reached. So each of those begins anew.
+func (s *set) continueFrom(old *set) {
 	for _, was := range old.crawlers {
 		was.mu.Lock()
 		full := was.full

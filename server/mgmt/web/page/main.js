@@ -51,7 +51,7 @@ function draw() {
 	update($("main"), main(state, place()));
 }
 
-// lookCloser fetches the details. The audit trail is collected from all nodes, so they are refreshed less often.
+// lookCloser fetches the details. The audit log is collected from all nodes, so they are refreshed less often.
 async function lookCloser(fresh) {
 	const [kind, name, tab] = place(), {details} = state;
 	if (!fresh && performance.now() - details.time < 5 * pause) return;

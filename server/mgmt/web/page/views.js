@@ -195,7 +195,7 @@ function options(state, v) {
 
 // Pages.
 
-// eventsPage merges the pool's events with the audit trail and the jobs that have ended.
+// eventsPage merges the pool's events with the audit log and the jobs that have ended.
 function eventsPage(state) {
 	const {audit, jobs: ended} = state.details;
 	if (!audit || !ended) return card("Recent events", search(), none("Loading…"));

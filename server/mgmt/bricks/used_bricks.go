@@ -22,9 +22,9 @@ const (
 	fewPending = 1000
 )
 
-// checkTakeOver is checkMarks for the bricks that a new, replicated volume is to have on a node. Only force takes used
-// ones.
-func checkTakeOver(v *store.Volume, q *mgmt.PrepareReq, node string) error {
+// checkUsedBricks is checkMarks for the bricks that a new, replicated volume is to have on a node. Only force takes
+// used ones.
+func checkUsedBricks(v *store.Volume, q *mgmt.PrepareReq, node string) error {
 	if !q.Force || q.Joins || q.Empty || q.Same || v.Replica < 2 || len(v.Bricks)%v.Replica != 0 {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	gofuse "github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// In a handover, a process leaves its mount to the next one, as for an upgrade. That is like a crash (resume.go), with
+// In a live upgrade, a process leaves its mount to the next one. That is like a crash (resume.go), with
 // one difference. Before Linux 6.9 the kernel cannot resend the requests that the process has read, and their programs
 // would wait for ever. So the process saves the requests that it will not answer in the Memory, and the next one takes
 // them from there.

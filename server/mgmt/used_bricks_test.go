@@ -32,7 +32,7 @@ func hasVolumeID(dir string, id fop.GFID) bool {
 }
 
 // The names in this test were observed on bricks of GlusterFS 10.3.
-func TestTakeoverRefusesMissingFeatures(t *testing.T) {
+func TestUsedBricksWithMissingFeatures(t *testing.T) {
 	n := testNodes(t, 171, 2)
 	mustProbe(t, n[0], n[1])
 	const listed = "70ed72b3-d982-404b-a7ba-d7262fff2c92" // in the index of corrupt files, where it may be stale
@@ -67,7 +67,7 @@ func TestTakeoverRefusesMissingFeatures(t *testing.T) {
 	}
 }
 
-func TestTakeoverKeepsVolumeID(t *testing.T) {
+func TestUsedBricksKeepVolumeID(t *testing.T) {
 	n := testNodes(t, 172, 2)
 	mustProbe(t, n[0], n[1])
 	id := fop.NewGFID()

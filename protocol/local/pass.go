@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// HandOver passes a connection to the process that listens on a unix socket. The caller still has to close it.
-func HandOver(c syscall.Conn, socket string) error {
+// PassConn passes a connection to the process that listens on a unix socket. The caller still has to close it.
+func PassConn(c syscall.Conn, socket string) error {
 	raw, err := c.SyscallConn()
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func HandOver(c syscall.Conn, socket string) error {
 // receiverPrefix begins the names of the sockets that Receive makes.
 const receiverPrefix = "@gofs-receiver/"
 
-// Receive gets a connection from another process of root's. ask has that process HandOver one to the socket.
+// Receive gets a connection from another process of root's. ask has that process pass one to the socket.
 func Receive(ctx context.Context, ask func(socket string) error) (net.Conn, error) {
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: receiverPrefix + rand.Text()})
 	if err != nil {
@@ -41,17 +41,17 @@ func Receive(ctx context.Context, ask func(socket string) error) (net.Conn, erro
 	if err := ask(l.Addr().String()); err != nil {
 		return nil, err
 	}
-	return HandedOver{&rootListener{l}}.Accept()
+	return PassedConns{&rootListener{l}}.Accept()
 }
 
 // IsReceiver reports whether socket has a name such as Receive gives.
 func IsReceiver(socket string) bool { return strings.HasPrefix(socket, receiverPrefix) }
 
-// HandedOver turns the listener of a unix socket into one for the connections that HandOver passes to it.
-type HandedOver struct{ net.Listener }
+// PassedConns turns the listener of a unix socket into one for the connections that PassConn passes to it.
+type PassedConns struct{ net.Listener }
 
 // Accept implements net.Listener.
-func (l HandedOver) Accept() (net.Conn, error) {
+func (l PassedConns) Accept() (net.Conn, error) {
 	for {
 		nc, err := l.receive()
 		if err != nil || nc.RemoteAddr() != nil {
@@ -61,7 +61,7 @@ func (l HandedOver) Accept() (net.Conn, error) {
 	}
 }
 
-func (l HandedOver) receive() (net.Conn, error) {
+func (l PassedConns) receive() (net.Conn, error) {
 	from, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err

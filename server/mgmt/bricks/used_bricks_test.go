@@ -35,7 +35,7 @@ func usedBrick(t *testing.T, isDir bool, mark string, counters []byte) string {
 }
 
 // A volume is made of used bricks only if it would follow their marks.
-func TestTakeOverUnhealedBricks(t *testing.T) {
+func TestUnhealedUsedBricks(t *testing.T) {
 	tier.Root(t)
 	log := slog.New(slog.DiscardHandler)
 	p, err := pool.Open(t.Context(), pool.Config{Dir: t.TempDir(), Routes: mgmt.Routes{}, Log: log})

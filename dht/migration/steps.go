@@ -1,4 +1,4 @@
-package handover
+package migration
 
 import (
 	"cmp"
@@ -176,10 +176,10 @@ func (b *Batch) Commit(ctx context.Context) {
 	b.Send(ctx, Frozen, b.To, regular(func(f *File) any { return f.callLocks() }), FirstError)
 	b.Each(Frozen, func(f *File) error { return f.CheckLocks() })
 
-	b.assertAll(Frozen, "handover 1", func(f *File) bool {
+	b.assertAll(Frozen, "migration 1", func(f *File) bool {
 		return f.synced.source == Frozen && (f.synced.target == Frozen || !f.IsRegular())
 	})
-	b.assertAll(Frozen, "handover 2", func(f *File) bool { return len(f.On(b.To).Guards) > 0 })
+	b.assertAll(Frozen, "migration 2", func(f *File) bool { return len(f.On(b.To).Guards) > 0 })
 	b.advance(Frozen, InDoubt)
 	b.Send(ctx, InDoubt, b.To, regular(func(f *File) any {
 		return f.chmod(f.On(b.To), f.Mode&^syscall.S_ISVTX) // see completeTarget
@@ -293,7 +293,7 @@ func (b *Batch) removeNode(ctx context.Context, f *File) error {
 func (b *Batch) retire(ctx context.Context) {
 	b.Each(Committed, func(f *File) error { return b.completeTarget(ctx, f) })
 	b.All(Committed, func(files []*File) error { return b.SyncTarget(ctx, files) })
-	b.assertAll(Committed, "handover 3", func(f *File) bool { return f.synced.target == Committed })
+	b.assertAll(Committed, "migration 3", func(f *File) bool { return f.synced.target == Committed })
 
 	// An inode that is about to be removed becomes a linkto file too, because an application may keep it open.
 	b.Send(ctx, Committed, b.From, regular(func(f *File) any { return f.chmod(f.On(b.From), syscall.S_ISVTX) }),
@@ -332,7 +332,7 @@ func (b *Batch) completeTarget(ctx context.Context, f *File) error {
 // release removes the arrival records, once a power failure can no longer bring the source's copies back.
 func (b *Batch) release(ctx context.Context) {
 	b.All(Retired, func(files []*File) error { return b.syncSource(ctx, files) })
-	b.assertAll(Retired, "handover 4", func(f *File) bool { return f.synced.source == Retired })
+	b.assertAll(Retired, "migration 4", func(f *File) bool { return f.synced.source == Retired })
 	b.Send(ctx, Retired, b.To, func(f *File) []any {
 		if f.detached {
 			return nil

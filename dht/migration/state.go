@@ -1,4 +1,4 @@
-// Package handover is the state machine that transfers a file from one subvolume, the source, to another, the target.
+// Package migration is the state machine that transfers a file from one subvolume, the source, to another, the target.
 // It moves no data. The mover (dht/migrate) fills the target between Freeze and Commit, and any client that finds an
 // abandoned migration concludes it with the same steps. docs/design/distribution.md explains the protocol, and
 // tests/model/migration.pml checks it.
@@ -20,7 +20,7 @@
 // Locks are taken in this order: moverDomain on the source, targetDomain on the target, the directories (by the mover),
 // the names, frozenDomain on the source. Recovery takes frozenDomain and then targetDomain, which is why a mover waits
 // only a limited time for its last two.
-package handover
+package migration
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package handover
+package migration
 
 import (
 	"cmp"
@@ -45,7 +45,7 @@ func (v *Volume) AwaitMigration(ctx context.Context, _ *fop.Req, m *locate.Migra
 func (v *Volume) AwaitCommit(ctx context.Context, target int, g fop.GFID) {
 	b, f := v.inDoubt(-1, g)
 	defer b.Unlock(ctx)
-	b.takeOver(ctx, f, target, targetDomain, fop.LockWait)
+	b.seizeLock(ctx, f, target, targetDomain, fop.LockWait)
 }
 
 // ClearMarks removes the records that no migration accounts for: those that a mover left on a minority of replicas,
@@ -58,7 +58,7 @@ func (v *Volume) ClearMarks(ctx context.Context, g fop.GFID) {
 	}
 	b, f := v.inDoubt(c.Cached, g)
 	defer b.Unlock(ctx)
-	if b.takeOver(ctx, f, b.From, frozenDomain, fop.LockTry) != nil {
+	if b.seizeLock(ctx, f, b.From, frozenDomain, fop.LockTry) != nil {
 		return
 	}
 	if r, err := v.Finder.LookupAt(ctx, b.From, ByGFID(g)); err == nil && v.roleOf(r) == data {
@@ -73,9 +73,9 @@ func (v *Volume) inDoubt(from int, g fop.GFID) (*Batch, *File) {
 	return &Batch{Vol: v, From: from, To: -1, Files: []*File{f}}, f
 }
 
-// takeOver takes one of the mover's locks. A client that is confined to a directory cannot lock a missing inode, and
+// seizeLock takes one of the mover's locks. A client that is confined to a directory cannot lock a missing inode, and
 // does not need to.
-func (b *Batch) takeOver(ctx context.Context, f *File, sub int, domain string, cmd fop.LockCmd) error {
+func (b *Batch) seizeLock(ctx context.Context, f *File, sub int, domain string, cmd fop.LockCmd) error {
 	if b.lockInodes(ctx, InDoubt, sub, domain, cmd); fop.IsGone(f.Err) {
 		f.Err = nil
 	}
@@ -86,7 +86,7 @@ func (b *Batch) takeOver(ctx context.Context, f *File, sub int, domain string, c
 func (v *Volume) recover(ctx context.Context, m *locate.Migrating) error {
 	b, f := v.inDoubt(m.From, m.GFID)
 	defer b.Unlock(ctx)
-	if err := b.takeOver(ctx, f, b.From, frozenDomain, fop.LockWait); err != nil {
+	if err := b.seizeLock(ctx, f, b.From, frozenDomain, fop.LockWait); err != nil {
 		return err
 	}
 	ctx = context.WithoutCancel(ctx)
@@ -140,7 +140,7 @@ func (b *Batch) readIntent(ctx context.Context, f *File, source *fop.LookupReply
 // readOutcome locks the target, and finds out whether the commit took effect there.
 func (b *Batch) readOutcome(ctx context.Context, f *File, source role) (role, error) {
 	v := b.Vol
-	if err := b.takeOver(ctx, f, b.To, targetDomain, fop.LockWait); err != nil {
+	if err := b.seizeLock(ctx, f, b.To, targetDomain, fop.LockWait); err != nil {
 		return noData, err
 	}
 	if !f.IsRegular() {
@@ -184,7 +184,7 @@ func (b *Batch) readArrival(ctx context.Context, f *File) error {
 		return nil
 	}
 	// The linkto xattr that we are about to remove must not become part of the next migration's intent.
-	if err := b.takeOver(ctx, f, to, frozenDomain, fop.LockTry); err != nil {
+	if err := b.seizeLock(ctx, f, to, frozenDomain, fop.LockTry); err != nil {
 		return err
 	}
 	r, is, err := v.observe(ctx, to, f.GFID)

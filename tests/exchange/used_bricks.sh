@@ -1,5 +1,5 @@
 #!/bin/bash
-# takeover.sh GOFS: which bricks of real GlusterFS gofs accepts, and what it leaves of the old volume.
+# used_bricks.sh GOFS: which bricks of real GlusterFS gofs accepts, and what it leaves of the old volume.
 GOFS=$1
 . "$(dirname "$0")/setup.sh"
 

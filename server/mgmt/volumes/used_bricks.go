@@ -34,9 +34,9 @@ func (vs *Volumes) usedBricks(ctx context.Context, v *store.Volume) (used []mgmt
 	return used, vs.pool.FirstRefusal(nodes, errs, pool.Staging)
 }
 
-// takeOver checks that gofs can serve whatever the bricks of the new volume v already hold, and gives v their
+// acceptUsedBricks checks that gofs can serve whatever the bricks of the new volume v already hold, and gives v their
 // volume ID if they come from GlusterFS. It changes no brick.
-func (vs *Volumes) takeOver(ctx context.Context, v *store.Volume) (warning string, err error) {
+func (vs *Volumes) acceptUsedBricks(ctx context.Context, v *store.Volume) (warning string, err error) {
 	used, err := vs.usedBricks(ctx, v)
 	if err != nil || len(used) == 0 {
 		return "", err
