@@ -176,7 +176,7 @@ func resendMessage() []byte {
 }
 
 // resume goes on where the process ended that file had been served by. The kernel resends the requests that were not
-// answered. If it cannot, we know only of an unmount and of those that were handed over.
+// answered. If it cannot, we know only of an unmount and of those that were saved in a live upgrade.
 func resume(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptions) (*device, error) {
 	first := b.memory.Handshake()
 	if first == nil {

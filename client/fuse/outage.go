@@ -93,7 +93,7 @@ func (p *pause) isInterrupted() bool {
 }
 
 // errLeft says that a request has to wait for the next process.
-var errLeft = errors.New("the mount is being handed over")
+var errLeft = errors.New("the mount is being upgraded")
 
 // execute executes the request q, for as long as it takes, and returns the length of the reply in out; 0: there is
 // none. unique is the kernel's number for the request.

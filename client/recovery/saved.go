@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 )
 
-// This part of a Memory has the front end's requests that a process has handed over without answering them. It
+// This part of a Memory has the front end's requests that a process has left unanswered in a live upgrade. It
 // begins with the number of bytes in use, in 8 bytes. Each request follows its own length, also in 8 bytes.
 const (
 	savedAt   = unsentRing + ringSize

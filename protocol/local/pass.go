@@ -75,7 +75,7 @@ func (l PassedConns) receive() (net.Conn, error) {
 		fds, err = syscall.ParseUnixRights(&messages[0])
 	}
 	if len(fds) == 0 {
-		return nil, fmt.Errorf("no connection was handed over: %v", err)
+		return nil, fmt.Errorf("no connection was passed: %v", err)
 	}
 	f := os.NewFile(uintptr(fds[0]), "connection")
 	defer f.Close()

@@ -53,7 +53,7 @@ var (
 	// HostAddresses asks for the addresses of a host: bricks cannot ask DNS themselves.
 	HostAddresses = Method[NameReq, []netip.Addr]{"host addresses", Processes}
 	// ConnectToBrick opens a TCP connection to a brick for a brick of the daemon's node, which cannot do so itself. The
-	// connection has been handed over when it returns.
+	// connection has been passed when it returns.
 	ConnectToBrick = Method[ConnectReq, None]{"connect to brick", Processes}
 )
 

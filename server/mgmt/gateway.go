@@ -10,7 +10,7 @@ import (
 	"github.com/gofs/gofs/server/child"
 )
 
-// GlusterFS's clients use the daemon's port for everything. Their connections are handed over to the gateway unread, so
+// GlusterFS's clients use the daemon's port for everything. Their connections are passed to the gateway unread, so
 // that they outlive a restart of the daemon and their data never passes through it.
 
 // kindGluster stands for such a connection among the kinds of stream.

@@ -33,7 +33,7 @@ type Usage struct {
 	Bytes int64 // the sum of QuotaBytes and QuotaXattrBytes
 	Files int64 // inodes other than directories
 	Dirs  int64
-	// Migrating is how many of the files are being handed over to another subvolume, which may count them as well.
+	// Migrating is how many of the files are migrating to another subvolume, which may count them as well.
 	Migrating int64
 	// Unlinked is how many of the files have been deleted, and count only until they are closed.
 	Unlinked int64

@@ -18,8 +18,8 @@ import (
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-// ServeNode serves the connections that a daemon hands over, with the exports that it announces, until ctx ends or the
-// pool's feature level rises beyond this process.
+// ServeNode serves the connections that a daemon passes to it, with the exports that it announces, until ctx ends or
+// the pool's feature level rises beyond this process.
 func (g *Gateway) ServeNode(ctx context.Context, p child.Process) error {
 	clients, err := mgmt.ListenAdmin(child.GatewaySocket(p.RunDir()))
 	if err != nil {

@@ -24,7 +24,8 @@
 // log. A node that lost its state comes back the same way, and so do the others after cluster recover.
 //
 // A node that was detached while it was offline learns that from the first member that it contacts, and leaves the
-// pool. A leader hands over before it is detached, since in a pool of two the other node could not elect a successor.
+// pool. A leader transfers the lead before it is detached, since in a pool of two the other node could not elect a
+// successor.
 //
 // # What it changes
 //

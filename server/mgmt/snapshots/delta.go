@@ -32,8 +32,8 @@ type witness struct {
 	position int
 	// partial says that another holder of the older snapshot cannot be asked. Whatever was being changed at that time
 	// then counts as wholly different.
-	partial bool
-	split   map[string]string // of the older snapshot
+	partial    bool
+	splitBrain map[string]string // of the older snapshot
 }
 
 // Delta finds the bricks that can compare two snapshots. Without from, everything differs.
@@ -190,7 +190,7 @@ func holdsData(in *snap.Inode) bool {
 // doubts reports whether a mount may have seen something else of an inode than this copy, or nothing at all.
 func (w witness) doubts(old *snap.Inode) bool {
 	_, dirty := fop.DirtyMark(old.Xattrs)
-	return dirty && w.partial || w.split[old.GFID.String()] != ""
+	return dirty && w.partial || w.splitBrain[old.GFID.String()] != ""
 }
 
 // Names answers geo.Names.

@@ -92,7 +92,7 @@ func (ss *Snapshots) rebuild(ctx context.Context, volume string, b store.Brick, 
 	if err != nil {
 		return err
 	}
-	if err := (&transfer{reader: r, target: slices.Index(set, b), split: n.SplitBrain}).run(ctx); err != nil {
+	if err := (&transfer{reader: r, target: slices.Index(set, b), splitBrain: n.SplitBrain}).run(ctx); err != nil {
 		return fmt.Errorf("snapshot %s: %w", n.Name, err)
 	}
 	ss.log.Info("rebuilt a snapshot", "volume", v.Name, "brick", b.Path, "snapshot", n.Name)
@@ -112,11 +112,11 @@ func nextHeld(v *store.Volume, id fop.SnapshotID, b store.Brick) *store.Snapshot
 // A transfer sends the older snapshot of a reader to a brick that has the newer one.
 type transfer struct {
 	*reader
-	target int               // its position in the set
-	code   *code.Code        // nil in a replica set
-	split  map[string]string // as in store.Snapshot
-	queue  []fop.Import
-	queued int // in bytes
+	target     int               // its position in the set
+	code       *code.Code        // nil in a replica set
+	splitBrain map[string]string // as in store.Snapshot
+	queue      []fop.Import
+	queued     int // in bytes
 }
 
 func (t *transfer) run(ctx context.Context) (err error) {
@@ -146,7 +146,7 @@ func (t *transfer) run(ctx context.Context) (err error) {
 // begin has the target create the snapshot, empty but for the marks of the files that were in split-brain.
 func (t *transfer) begin(ctx context.Context) error {
 	q := snap.Imports{ID: t.from, Next: t.to}
-	for text := range t.split {
+	for text := range t.splitBrain {
 		g, err := fop.ParseGFID(text)
 		if err != nil {
 			return err

@@ -17,9 +17,9 @@ import (
 // mostSplitBrains bounds the files in split-brain that a snapshot may have, since the pool's configuration lists them.
 const mostSplitBrains = 100
 
-// findHolders marks the stale members, and sets c.split.
+// findHolders marks the stale members, and sets c.splitBrain.
 func (c *cut) findHolders(ctx context.Context) {
-	c.split = nil
+	c.splitBrain = nil
 	c.findStale()
 	n := &store.Snapshot{Holders: c.holders()}
 	for first := 0; first < len(c.members); first += c.v.Replica {
@@ -29,14 +29,15 @@ func (c *cut) findHolders(ctx context.Context) {
 		if !offline && !c.v.Readable(n, c.v.SetOf(first)) {
 			step(ctx, c, snap.Blames, func(m *member) bool { return m.takesPart() && slices.Contains(set, m) },
 				func(m *member, list snap.BlameList) { m.blames = list })
-			c.disregardSplit(set)
+			c.disregardSplitBrain(set)
 		}
 	}
 	c.findStale()
 }
 
-// disregardSplit adds the inodes without enough good copies to c.split, and takes their blame from the members.
-func (c *cut) disregardSplit(set []*member) {
+// disregardSplitBrain adds the inodes without enough good copies to c.splitBrain, and takes their blame from the
+// members.
+func (c *cut) disregardSplitBrain(set []*member) {
 	if slices.ContainsFunc(set, func(m *member) bool { return m.blames.More }) {
 		return
 	}
@@ -46,25 +47,25 @@ func (c *cut) disregardSplit(set []*member) {
 			blamed[g] = append(blamed[g], ids...)
 		}
 	}
-	var split []fop.GFID
+	var splitBrain []fop.GFID
 	for g, ids := range blamed {
 		good := slices.DeleteFunc(slices.Clone(set[:len(set)-c.v.Arbiter]),
 			func(m *member) bool { return slices.Contains(ids, m.ID) })
 		if len(good) < c.v.DataBricks() && !isHealableDir(set, g, ids) {
-			split = append(split, g)
+			splitBrain = append(splitBrain, g)
 		}
 	}
-	if len(split) == 0 || len(c.split)+len(split) > mostSplitBrains {
+	if len(splitBrain) == 0 || len(c.splitBrain)+len(splitBrain) > mostSplitBrains {
 		return
 	}
-	c.split = append(c.split, split...)
+	c.splitBrain = append(c.splitBrain, splitBrain...)
 	for _, m := range set {
 		if !m.takesPart() { // what it has said before still counts
 			continue
 		}
 		m.Blamed = nil
 		for g, ids := range m.blames.Inodes {
-			if !slices.Contains(split, g) {
+			if !slices.Contains(splitBrain, g) {
 				m.Blamed = append(m.Blamed, ids...)
 			}
 		}
@@ -79,14 +80,14 @@ func isHealableDir(set []*member, g fop.GFID, blamed []string) bool {
 	})
 }
 
-// nameSplit sets c.splitPaths from the members' answers.
-func (c *cut) nameSplit() {
-	c.splitPaths = map[string]string{}
-	for _, g := range c.split {
+// nameSplitBrain sets c.splitBrainPaths from the members' answers.
+func (c *cut) nameSplitBrain() {
+	c.splitBrainPaths = map[string]string{}
+	for _, g := range c.splitBrain {
 		var path string
 		for _, m := range c.members {
 			path = cmp.Or(path, m.paths[g])
 		}
-		c.splitPaths[g.String()] = cmp.Or(path, "<gfid:"+g.String()+">")
+		c.splitBrainPaths[g.String()] = cmp.Or(path, "<gfid:"+g.String()+">")
 	}
 }

@@ -51,7 +51,7 @@ func (ss *Snapshots) take(ctx context.Context, volume string, n store.Snapshot) 
 	}
 	c, err := ss.cut(ctx, v, n.ID)
 	if err == nil {
-		err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Finish: c.holders(), SplitBrain: c.splitPaths})
+		err = ss.commit(ctx, v, store.ChangeSnapshot{ID: n.ID, Finish: c.holders(), SplitBrain: c.splitBrainPaths})
 	}
 	if err == nil {
 		t.Volume, err = ss.pool.Volume(volume)
@@ -97,8 +97,8 @@ type cut struct {
 	slow    bool // a mount has not paused in time
 	insists bool // that has happened in an earlier attempt
 
-	split      []fop.GFID        // as in snap.Step
-	splitPaths map[string]string // as in store.Snapshot
+	splitBrain      []fop.GFID        // as in snap.Step
+	splitBrainPaths map[string]string // as in store.Snapshot
 }
 
 // A member is a brick's part in a cut.
@@ -140,7 +140,7 @@ func (ss *Snapshots) cut(ctx context.Context, v *store.Volume, id fop.SnapshotID
 		if err == nil {
 			step(ctx, c, snap.Sync, (*member).holds,
 				func(m *member, st snap.Status) { m.copies, m.paths = st.Copies, st.Paths })
-			c.nameSplit()
+			c.nameSplitBrain()
 			return c, c.check()
 		}
 		delay := 50*time.Millisecond + time.Since(began)/8
@@ -160,7 +160,7 @@ func step[R any](ctx context.Context, c *cut, method snap.Method[snap.Step, R], 
 		if !to(m) {
 			return
 		}
-		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, SplitBrain: c.split})
+		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, SplitBrain: c.splitBrain})
 		if m.err = err; err == nil && answered != nil {
 			answered(m, r)
 		}
@@ -198,7 +198,7 @@ func (c *cut) atOneMoment(ctx context.Context) error {
 		err = c.freeze(ctx)
 	}
 	inParallel(asked, func(_ int, m *member) {
-		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), SplitBrain: c.split}
+		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), SplitBrain: c.splitBrain}
 		_, failed := ask(context.WithoutCancel(ctx), c.ss, c.v, m.Brick, snap.Resume, q)
 		m.err = cmp.Or(m.err, failed)
 	})
@@ -348,7 +348,7 @@ func epochAgrees(mine, theirs snap.Epoch, theyHold bool) bool {
 }
 
 func (c *cut) warning() (text string) {
-	for _, path := range (&store.Snapshot{SplitBrain: c.splitPaths}).SplitBrainPaths() {
+	for _, path := range (&store.Snapshot{SplitBrain: c.splitBrainPaths}).SplitBrainPaths() {
 		text += fmt.Sprintf("\"%s\" is in split-brain, and may be unreadable in the snapshot\n", path)
 	}
 	for _, m := range c.members {

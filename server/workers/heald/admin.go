@@ -129,9 +129,9 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	r := &mgmt.HealInfo{}
 	var splitBrains []fop.GFID
 	seen := map[fop.GFID]bool{} // an inode may be in more than one list
-	splitDirs := map[fop.GFID]bool{}
+	splitBrainDirs := map[fop.GFID]bool{}
 	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
-		worst := c.condition(ctx, g, splitDirs)
+		worst := c.condition(ctx, g, splitBrainDirs)
 		if worst < heal.Needs || q.SplitBrain && worst != heal.SplitBrain || seen[g] {
 			return nil // healed meanwhile, or of no interest
 		}
@@ -166,17 +166,18 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 // condition returns how it stands with an inode in the brick's index. After an empty heal info the next server may be
 // stopped, with the only good copy. So an inode needs healing if this brick cannot show its marks.
 //
-// An inode that waits for a name in split-brain is in split-brain too. splitDirs caches which directories have any.
-func (c *crawler) condition(ctx context.Context, g fop.GFID, splitDirs map[fop.GFID]bool) heal.Condition {
+// An inode that waits for a name in split-brain is in split-brain too. splitBrainDirs caches which directories have
+// any.
+func (c *crawler) condition(ctx context.Context, g fop.GFID, splitBrainDirs map[fop.GFID]bool) heal.Condition {
 	look, err := c.s.engine.Inspect(ctx, g)
 	if err != nil || look.Unheard.Has(c.child) {
 		return max(look.Worst(), heal.Needs)
 	}
-	if _, known := splitDirs[look.WaitsFor]; !known && !look.WaitsFor.IsZero() {
+	if _, known := splitBrainDirs[look.WaitsFor]; !known && !look.WaitsFor.IsZero() {
 		dir, _ := c.s.engine.Inspect(ctx, look.WaitsFor) // after an error the inode is still listed as pending
-		splitDirs[look.WaitsFor] = dir.Entry == heal.SplitBrain
+		splitBrainDirs[look.WaitsFor] = dir.Entry == heal.SplitBrain
 	}
-	if splitDirs[look.WaitsFor] {
+	if splitBrainDirs[look.WaitsFor] {
 		return heal.SplitBrain
 	}
 	return look.Worst()

@@ -179,7 +179,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	if err != nil && ctx.Err() == nil {
 		c.s.log.Warn("a crawl was interrupted", "brick", c.s.bricks[c.child], "error", err)
 	}
-	r.End, r.Healed, r.SplitBrain, r.Failed = time.Now(), t.healed, t.split, t.failed
+	r.End, r.Healed, r.SplitBrain, r.Failed = time.Now(), t.healed, t.splitBrain, t.failed
 	if r.Healed+r.SplitBrain+r.Failed > 0 {
 		c.s.log.Info("crawled", "brick", c.s.bricks[c.child], "type", r.Type, "healed", r.Healed, "split-brain",
 			r.SplitBrain, "failed", r.Failed, "took", r.End.Sub(r.Start))
@@ -220,13 +220,13 @@ func (c *crawler) notForeign(ctx context.Context) {
 
 // A tally counts what a crawl did. Its mutex guards the rest.
 type tally struct {
-	mu                          sync.Mutex
-	healed, split, failed, left int
-	others                      int // that another crawler was at
-	splitBrains                 map[fop.GFID]bool
-	revisit                     []fop.GFID // inodes on which a full heal has left work that no mark records
-	setbacks                    map[fop.GFID]setback
-	skipped                     []fop.GFID // the first of those that somebody else was working on
+	mu                               sync.Mutex
+	healed, splitBrain, failed, left int
+	others                           int // that another crawler was at
+	splitBrains                      map[fop.GFID]bool
+	revisit                          []fop.GFID // inodes on which a full heal has left work that no mark records
+	setbacks                         map[fop.GFID]setback
+	skipped                          []fop.GFID // the first of those that somebody else was working on
 }
 
 func (t *tally) skip(g fop.GFID) {
@@ -331,7 +331,7 @@ func (c *crawler) count(t *tally, g fop.GFID, r healing.Outcome, err error) {
 	}
 	switch {
 	case r.Kind == healing.SplitBrain:
-		t.split++
+		t.splitBrain++
 		if len(t.splitBrains) < keptSplitBrains {
 			t.splitBrains[g] = true
 		}
