@@ -5,7 +5,12 @@
 set -eEu -o pipefail
 function=$1 gofs=$2 image=$(realpath "$3") dir=$4
 trap 'echo "line $LINENO has failed"; tail -n 8 /run/log/*.log' ERR
-disk=/run/disk host=127.0.0.2 redundant="arbiter dispersed sharded"
+disk=/run/disk host=127.0.0.2 release=$(basename "$image" .img.gz)
+
+# since succeeds if the image's release is that one or a later one.
+since() { printf '%s\n' $1 $release | sort -CV; }
+redundant=arbiter offline="a1 a4"
+! since 0.3 || redundant+=" dispersed sharded" offline+=" d1 s1"
 volumes="$redundant sized"
 
 g() { $gofs --mode=script "$@"; }
@@ -13,6 +18,7 @@ eventually() { for _ in {1..600}; do "$@" &>/dev/null && return; sleep 0.2; done
 attach() { mkdir -p /run/mnt/$1 && eventually $gofs mount -o log-file=/run/log/mnt.log $host:/$1 /run/mnt/$1; }
 brick_pid() { pgrep -f "^$gofs brick.*$disk/$1( |\$)"; }
 healed() { [ "$(g volume heal $1 info | grep '^Number of entries' | sort -u)" = "Number of entries: 0" ]; }
+equal() { (cd $disk && diff -r --no-dereference -x .glusterfs -x fifo "$@"); }
 saved() { [ "$(grep -o '"index":[0-9]*' $disk/work/state.json | head -n 1 | cut -d: -f2)" -ge $1 ]; }
 start() {
 	$gofs daemon --address $host --workdir $disk/work --logdir /run/log &
@@ -59,13 +65,15 @@ record() {
 	truncate -s 128M $dir/image && mkfs.ext4 -q -I 512 -m 0 -O ^has_journal $dir/image && mount -o loop $dir/image $disk
 	start
 	g volume create arbiter replica 2 arbiter 1 $host:$disk/a{1..6} force
-	g volume create dispersed disperse 3 redundancy 1 $host:$disk/d{1..3} force
-	g volume create sharded replica 3 $host:$disk/s{1..3} force
-	g volume set sharded features.shard on features.shard-block-size 4MB
+	if since 0.3; then
+		g volume create dispersed disperse 3 redundancy 1 $host:$disk/d{1..3} force
+		g volume create sharded replica 3 $host:$disk/s{1..3} force
+		g volume set sharded features.shard on features.shard-block-size 4MB
+	fi
 	mkdir $disk/device && g device add $host:$disk/device size 16M zone 1 force
 	g volume create sized size 8M none
 	for v in $redundant; do g volume start $v; done
-	g volume quota arbiter enable
+	! since 0.3 || g volume quota arbiter enable
 	g login create admin >/dev/null
 	g client invite laptop arbiter ro >/dev/null
 	g cluster rekey
@@ -79,22 +87,24 @@ record() {
 			[ $v != sharded ] || { truncate -s 5M large && echo end >>large; }
 			sync -f .
 		)
+		since 0.3 || continue
 		g snapshot create $v-snap $v no-timestamp
 		g snapshot activate $v-snap
 		g volume set $v features.uss on
 		listing /run/mnt/$v >$disk/$v-snap.listing
 	done
-	g volume quota arbiter limit-usage /dir 1MB
-	record_kept
+	! since 0.3 || g volume quota arbiter limit-usage /dir 1MB
+	! since 0.10 || record_kept
 	for v in $redundant; do g volume heal $v disable; done
 	sleep 1            # for state.json
 	kill -STOP $daemon # or it would start the bricks again
-	kill $(brick_pid a1) $(brick_pid a4) $(brick_pid d1) $(brick_pid s1)
+	for brick in $offline; do kill $(brick_pid $brick); done
 	for v in $volumes; do
 		(cd /run/mnt/$v && seq 2000 >dir/numbers && echo later >later && rm dir/sub/new1 && sync -f .)
 		listing /run/mnt/$v >$disk/$v.listing
 		umount /run/mnt/$v
 	done
+	since 0.3 || sleep 10 # its bricks kept new times in memory for a while, even after a sync
 	kill -KILL $(pgrep -f "^$gofs ")
 	eventually umount $disk
 	e2image -ra $dir/image $dir/used # without the contents of free blocks
@@ -112,17 +122,17 @@ check() {
 		attach $v
 		eventually listing /run/mnt/$v # after what looks like a power failure, bricks wait for the healer
 		listing /run/mnt/$v | diff $disk/$v.listing -
-		listing /run/mnt/$v/.snaps/$v-snap | diff $disk/$v-snap.listing -
+		! since 0.3 || listing /run/mnt/$v/.snaps/$v-snap | diff $disk/$v-snap.listing -
 		echo more >>/run/mnt/$v/log && sync /run/mnt/$v/log
 	done
 	for v in $redundant; do eventually healed $v; done
-	for pair in "a1 a2" "a4 a5" "s1 s2"; do
-		(cd $disk && diff -r --no-dereference -x .glusterfs -x fifo $pair)
-	done
-	g volume quota arbiter list | grep '^/dir  *1.0MB'
-	g pool level | grep -x 'Feature level: 1' # a pool of level 0 is migrated, and none is raised any further
+	equal a1 a2
+	equal a4 a5
+	! since 0.3 || equal s1 s2
+	! since 0.3 || g volume quota arbiter list | grep '^/dir  *1.0MB'
+	g pool level | grep -x 'Feature level: 1' # an older pool is migrated, and none is raised any further
 	grep -x 1 $disk/a1/.glusterfs/gofs-brick-level
-	[ ! -d $disk/trash ] || check_kept # since 0.10
+	! since 0.10 || check_kept
 	! grep -ri corrupt /run/log || false
 }
 
