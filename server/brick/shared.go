@@ -38,9 +38,7 @@ type attached struct {
 // RunShared serves the bricks that the daemon attaches, until ctx ends or it has none. p.Path is their device. The
 // files in p are the process's own, and lie where those of its bricks do.
 func RunShared(ctx context.Context, p child.Process) (err error) {
-	cfg := Config{Process: p, Shared: true}
-	s := &shared{dir: cfg.Path, ctx: ctx, bricks: map[string]*attached{},
-		memory: server.NewMemory(server.DefaultMemory)}
+	s := &shared{dir: p.Path, ctx: ctx, bricks: map[string]*attached{}, memory: server.NewMemory(server.DefaultMemory)}
 	if s.confined, err = os.Stat(s.dir); err != nil {
 		return err
 	}
@@ -48,8 +46,8 @@ func RunShared(ctx context.Context, p child.Process) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := cfg.confine(); err != nil {
-		cfg.Log.Warn("the process has more privileges than its bricks need", "reason", err)
+	if err := (&Config{Process: p, Shared: true}).confine(); err != nil {
+		p.Log.Warn("the process has more privileges than its bricks need", "reason", err)
 	}
 	routes := mgmt.Routes{}
 	mgmt.AskAttach.Handle(routes, mgmt.Done(s.attach))
@@ -59,7 +57,7 @@ func RunShared(ctx context.Context, p child.Process) (err error) {
 	defer wg.Wait()
 	answering, stop := context.WithCancel(context.WithoutCancel(ctx)) // until the last brick has ended
 	defer stop()
-	wg.Go(func() { mgmt.ServeAdmin(answering, admin, routes, cfg.Log) })
+	wg.Go(func() { mgmt.ServeAdmin(answering, admin, routes, p.Log) })
 	for ended := false; !ended; ended = s.endIfIdle() {
 		select {
 		case <-ctx.Done():

@@ -264,12 +264,7 @@ func (s *Supervisor) State(ctx context.Context, path string) State {
 func (s *Supervisor) ask(ctx context.Context, spec *Spec) (*mgmt.BrickStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, asking)
 	defer cancel()
-	c, err := mgmt.Dial(ctx, Socket(s.cfg.RunDir, spec))
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	r, err := mgmt.AskStatus.Call(ctx, c, nil)
+	r, err := mgmt.AskStatus.CallAt(ctx, Socket(s.cfg.RunDir, spec), nil)
 	if err == nil && spec.Role != child.Rebalance && (r.Path != spec.Path || r.VolumeID != spec.VolumeID) {
 		err = fmt.Errorf("it is brick %s of volume %s", r.Path, r.VolumeID)
 	}

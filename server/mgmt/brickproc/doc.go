@@ -5,5 +5,6 @@
 // brick. An unlocked one is a dead brick, whatever number is in it. What a brick is doing it says itself on its admin
 // socket.
 //
-// Bricks do not belong to the daemon: Close leaves them running.
+// Bricks do not belong to the daemon: Close leaves them running. The same goes for the heal daemon, rebalances, the
+// gateway and the NFS server. Processes for a single task (task.go) are waited for instead.
 package brickproc

@@ -113,12 +113,8 @@ func (s *Supervisor) runShared(ctx context.Context, host *Spec) (pid int, fresh 
 }
 
 func tell[Q any](ctx context.Context, socket string, m mgmt.Method[Q, mgmt.None], q *Q) error {
-	c, err := mgmt.Dial(ctx, socket)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return m.Do(ctx, c, q)
+	_, err := m.CallAt(ctx, socket, q)
+	return err
 }
 
 // waitShared is wait for a brick in a shared process.
