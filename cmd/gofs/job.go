@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -63,7 +64,7 @@ func (c *cli) jobList(ctx context.Context, args grammar.Args) error {
 			kind = "dry run"
 		}
 		files, size, left := strconv.FormatUint(j.Total.Files, 10), mgmt.FormatSize(j.Total.Bytes), "-"
-		if j.Kind == mgmt.JobHeal {
+		if j.Kind == jobkind.Heal {
 			files, size = strconv.FormatUint(j.Total.Total, 10)+" left", "-"
 		}
 		if j.Total.Left > 0 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -112,7 +113,7 @@ func jobStatus(kind string, s mgmt.JobState) (code int, text string) {
 	case mgmt.JobFailed:
 		code, text = 4, "failed"
 	}
-	if kind == string(mgmt.FixLayout) {
+	if kind == jobkind.FixLayout {
 		return code + 4, "fix-layout " + text
 	}
 	return code, text
@@ -124,7 +125,7 @@ const mostProblems = 3
 // printDryRun prints what a rebalance would do, as far as that is known.
 func (c *cli) printDryRun(j *mgmt.Job) {
 	n, moves := &j.Total, ""
-	if j.Kind != string(mgmt.FixLayout) {
+	if j.Kind != jobkind.FixLayout {
 		moves = fmt.Sprintf("move %d of %d files (%s) and ", n.Files, n.Scanned, human(n.Bytes))
 	}
 	if j.State != mgmt.JobCompleted {
@@ -147,7 +148,7 @@ func (c *cli) printDryRun(j *mgmt.Job) {
 
 // printJob prints the table of a job, and on standard error what it has no column for.
 func (c *cli) printJob(j *mgmt.Job) {
-	if j.Kind == string(mgmt.FixLayout) {
+	if j.Kind == jobkind.FixLayout {
 		const head = "%35s %41s %27s\n"
 		fmt.Fprintf(c.stdout, head, "Node", "status", "run time in h:m:s")
 		fmt.Fprintf(c.stdout, head, "---------", "-----------", "------------")
@@ -219,7 +220,7 @@ func (c *cli) printReasons(j *mgmt.Job) {
 
 // failures are the columns for files that were not moved. When bricks are drained, each of these is a failure.
 func failures(j *mgmt.Job, n *mgmt.JobNode) (failed, skipped uint64) {
-	if j.Kind == string(mgmt.Drain) {
+	if jobkind.Of(j.Kind).RemovesBricks {
 		return n.Failed + n.Skipped, 0
 	}
 	return n.Failed, n.Skipped
@@ -279,14 +280,6 @@ func progressXML(x *xmlText, j *mgmt.Job, n *mgmt.JobNode) {
 	x.leaf("status", code)
 	x.leaf("statusStr", text)
 	x.leaf("runtime", strconv.FormatFloat(n.Took.Seconds(), 'f', 2, 64))
-}
-
-// taskName is what volume status calls a job.
-func taskName(j *mgmt.Job) string {
-	if j.Kind == string(mgmt.Drain) {
-		return "Remove brick"
-	}
-	return "Rebalance"
 }
 
 // watchJob prints the progress of a volume's job until that ends, also of bricks that are drained. XML and JSON have
@@ -353,7 +346,7 @@ func (c *cli) printWatched(j, before *mgmt.Job) {
 	_, status := jobStatus(j.Kind, j.State)
 	n := &j.Total
 	text := status + ":"
-	if j.Kind != string(mgmt.FixLayout) && !j.DryRun {
+	if j.Kind != jobkind.FixLayout && !j.DryRun {
 		text += fmt.Sprintf(" %d files moved, %s,", n.Files, human(n.Bytes))
 		if before != nil && n.Bytes >= before.Total.Bytes && j.State == mgmt.JobRuns {
 			text += fmt.Sprintf(" %s/s,", human((n.Bytes-before.Total.Bytes)/uint64(watching/time.Second)))

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -88,7 +89,7 @@ func (c *cli) volumeExpand(ctx context.Context, args grammar.Args) error {
 		size, by = 0, size
 	}
 	stop := c.watchCopying(ctx, name, func(j *mgmt.Job) bool { // there are jobs only if the volume has to be split
-		return j.Ended.IsZero() && (j.MovesFiles() || j.Kind == mgmt.JobSplit && j.State != mgmt.JobRuns)
+		return j.Ended.IsZero() && (jobkind.MovesFiles(j.Kind) || j.Kind == jobkind.Split && j.State != mgmt.JobRuns)
 	})
 	v, err := mgmt.VolumeExpand.Call(ctx, c.conn, &mgmt.ExpandReq{Name: name, Size: size, By: by})
 	if stop(); err != nil && ctx.Err() != nil {
@@ -114,6 +115,6 @@ func (c *cli) volumeClone(ctx context.Context, args grammar.Args) error {
 // clone calls m, and shows the progress meanwhile.
 func (c *cli) clone(ctx context.Context, m mgmt.Method[mgmt.CloneReq, *mgmt.Volume], q *mgmt.CloneReq) (*mgmt.Volume,
 	error) {
-	defer c.watchCopying(ctx, q.Name, func(j *mgmt.Job) bool { return j.Kind == mgmt.JobClone })()
+	defer c.watchCopying(ctx, q.Name, func(j *mgmt.Job) bool { return j.Kind == jobkind.Clone })()
 	return m.Call(ctx, c.conn, q)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -229,7 +230,7 @@ func (c *cli) printTasks(v *mgmt.VolumeProcesses) {
 	for i := range v.Tasks {
 		j := &v.Tasks[i]
 		_, status := jobStatus("", j.State)
-		fmt.Fprintf(c.stdout, "%-20s : %-20s\n%-20s : %-20s\n", "Task", taskName(j), "ID", j.ID)
+		fmt.Fprintf(c.stdout, "%-20s : %-20s\n%-20s : %-20s\n", "Task", jobkind.Of(j.Kind).Task, "ID", j.ID)
 		if len(j.Bricks) > 0 {
 			fmt.Fprintf(c.stdout, "%-20s\n%s\n", "Removed bricks:", strings.Join(j.Bricks, "\n"))
 		}
@@ -249,7 +250,7 @@ func tasksXML(x *xmlText, v *mgmt.VolumeProcesses) {
 		j := &v.Tasks[i]
 		code, status := jobStatus("", j.State)
 		x.open("task")
-		x.leaf("type", taskName(j))
+		x.leaf("type", jobkind.Of(j.Kind).Task)
 		x.leaf("id", j.ID)
 		x.leaf("status", code)
 		x.leaf("statusStr", status)

@@ -10,10 +10,6 @@ var (
 	AskRot = Method[RotAsk, *Rot]{"rot", Root}
 )
 
-// JobScrub is the kind of job that verifies all data of a volume. Its Failed counts the copies with corrupt blocks,
-// whether or not they have been repaired since.
-const JobScrub = "scrub"
-
 // BitrotReq is the request of VolumeBitrot.
 type BitrotReq struct {
 	Name  string `json:"name"`

@@ -12,9 +12,6 @@ var (
 	MemberGeoProgress = Method[NameReq, GeoProgress]{"member geo-progress", Members}
 )
 
-// JobGeo is the kind of a job that sends rounds.
-const JobGeo = "geo-replication"
-
 // GeoReq is a command about a session.
 type GeoReq struct {
 	Name string `json:"name"`           // of the volume in this pool

@@ -10,7 +10,7 @@ var (
 	JobList = Method[NameReq, []Job]{"job list", Root}
 	// JobHistory lists the jobs that have ended, for one volume or for all, newest first.
 	JobHistory = Method[NameReq, []Job]{"job history", Root}
-	// JobControl pauses, resumes or stops a job of any kind.
+	// JobControl pauses, resumes or stops a job of any kind, or starts one whose kind is OnDemand.
 	JobControl = Method[JobReq, *Job]{"job control", Root}
 	// AskWork has a brick start or continue its part of a job, and returns its progress. The daemon repeats it every
 	// second. A brick that is no longer asked suspends the work, so a stopped job needs no message.
@@ -29,7 +29,7 @@ var (
 type JobReq struct {
 	Name string `json:"name"` // of the volume
 	Job  string `json:"job"`  // its ID or its Title
-	What string `json:"what"` // OrderPause, OrderResume, OrderStop, or OrderStatus with an ID
+	What string `json:"what"` // OrderStart, OrderPause, OrderResume, OrderStop, or OrderStatus with an ID
 }
 
 // Work is a brick's part of a job.
@@ -85,7 +85,7 @@ type JobProgress struct {
 	Problems []string `json:"problems"`
 	// Cursor is where a brick resumes its part of a job. Only the code for that kind of job interprets it.
 	Cursor string `json:"cursor,omitempty"`
-	// Trash is set by a TrashPurge that has gone through the whole trash.
+	// Trash is set by a purge that has gone through the whole trash.
 	Trash *TrashCount `json:"trash,omitempty"`
 }
 
@@ -125,17 +125,11 @@ const (
 	OrderThrottle  = "throttle"
 )
 
-// Kinds of a Job; see also RebalanceKind and Job.MovesBrick.
-const (
-	JobHeal  = "heal"
-	JobClone = "clone"
-)
-
 // Job is long work on a volume.
 type Job struct {
 	Volume string    `json:"volume"`
 	ID     string    `json:"id,omitempty"` // UUID; healing has none
-	Kind   string    `json:"kind"`
+	Kind   string    `json:"kind"`         // see package jobkind
 	Began  time.Time `json:"began,omitzero"`
 	Ended  time.Time `json:"ended,omitzero"`
 	// Subject tells apart jobs of one kind that run side by side.
@@ -166,12 +160,6 @@ func (j *Job) Title() string {
 		return j.Kind
 	}
 	return j.Kind + ":" + j.Subject
-}
-
-// MovesFiles reports whether the job is a fix-layout, a rebalance or a drain.
-func (j *Job) MovesFiles() bool {
-	kind := RebalanceKind(j.Kind)
-	return kind == FixLayout || kind == Rebalance || kind == Drain
 }
 
 // MovesBrick reports whether the job is a move.

@@ -37,9 +37,6 @@ var (
 	VolumeCapacity = Method[Placement, *CapacityReply]{"volume capacity", Root}
 )
 
-// JobSplit is the kind of job that gives space of a volume's sets to new ones, for VolumeExpand.
-const JobSplit = "split"
-
 // Codes of Error for these commands.
 const (
 	CodeInUse    = 16 // the volume is mounted

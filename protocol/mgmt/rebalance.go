@@ -7,21 +7,6 @@ var (
 	AskThrottle = Method[Throttle, None]{"rebalance throttle", Root}
 )
 
-// RebalanceKind says what a rebalance process does.
-type RebalanceKind string
-
-const (
-	// FixLayout gives each subvolume its range of each directory, and moves no file.
-	FixLayout RebalanceKind = "fix-layout"
-	// Rebalance also moves files to where their names belong.
-	Rebalance RebalanceKind = "rebalance"
-	// Drain moves everything away from the subvolumes that the volfile's decommissioned-bricks lists.
-	Drain RebalanceKind = "drain"
-	// TreeCheck finds the directories that are not in the same place on all subvolumes, and repairs them. It is the
-	// part of heal full that spans sets.
-	TreeCheck RebalanceKind = "tree-check"
-)
-
 // OutgrownReq is the request of MoveOutgrown.
 type OutgrownReq struct {
 	Volume string `json:"volume"`

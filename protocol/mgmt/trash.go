@@ -10,21 +10,11 @@ import (
 var (
 	// TrashList reads the trash of a started volume. It takes time in proportion to the entries below the path.
 	TrashList = Method[TrashReq, *TrashListing]{"volume trash list", Root}
-	// TrashChange starts a TrashRestore or a TrashEmpty, and returns the job.
+	// TrashChange starts a job that restores or deletes entries. Its Files and Bytes count those.
 	TrashChange = Method[TrashReq, *Job]{"volume trash", Root}
 	// AskAvailable asks a brick what its clients may still use.
 	AskAvailable = Method[None, *Available]{"available", Root}
 )
-
-// The kinds of job that work on the trash. Their Files and Bytes are what they have restored or deleted.
-const (
-	TrashPurge   RebalanceKind = "trash-purge" // the pool starts it, to keep the trash within its limits
-	TrashRestore RebalanceKind = "trash-restore"
-	TrashEmpty   RebalanceKind = "trash-empty"
-)
-
-// IsTrash reports whether a job of this kind works on the trash.
-func (k RebalanceKind) IsTrash() bool { return k == TrashPurge || k == TrashRestore || k == TrashEmpty }
 
 // The bounds of TrashReq.Limit.
 const DefaultTrashLimit, MaxTrashLimit = 1000, 20000

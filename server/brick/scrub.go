@@ -37,7 +37,7 @@ type scrub struct {
 	done, total uint64 // of this run: bytes, plus mgmt.FileCost for each file
 }
 
-// scrub is the jobFunc of mgmt.JobScrub. Its progress counts the files with corrupt blocks as Failed, and those that
+// scrub is the jobFunc of jobkind.Scrub. Its progress counts the files with corrupt blocks as Failed, and those that
 // could not be checked as Skipped. Its cursor is GFID/OFFSET.
 func (b *process) scrub(ctx context.Context, p *part) error {
 	if b.stack.Arbiter {

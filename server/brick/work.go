@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -19,7 +20,7 @@ type jobFunc func(ctx context.Context, p *part) error
 // jobKinds returns the jobs that a brick does in its own process, by kind.
 func (b *process) jobKinds() map[string]jobFunc {
 	return map[string]jobFunc{
-		mgmt.JobScrub: b.scrub,
+		jobkind.Scrub: b.scrub,
 	}
 }
 

@@ -92,13 +92,13 @@ type Config struct {
 type Part struct {
 	Job        string // its UUID
 	Number     int    // tells the parts of a job apart
-	Kind       mgmt.RebalanceKind
+	Kind       string
 	Subvolumes []string       // whose files it moves
 	Throttle   mgmt.Throttle  // until the daemon sends another
 	Directory  string         // the only one that is rebalanced, with all below it; "": the whole volume
 	DryRun     bool           // it changes nothing, and counts what would move
 	Sized      bool           // the bricks have size limits
-	Trash      mgmt.TrashTask // of a Kind that IsTrash
+	Trash      mgmt.TrashTask // of a Kind that works on the trash
 }
 
 // RunDir returns the directory of the node's sockets and state dumps.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -24,7 +25,7 @@ func TestFlagsOfPreviousRelease(t *testing.T) {
 			Role: NFS, Path: NFSPath, Port: 7},
 		"rebalance --volfile-id v --port 7 --job j --kind drain --subvolumes a,b --throttle lazy --state-file f " +
 			`--limit 9 --directory /x --trash {"path":"/y"} --sized --dry-run` + node: {
-			Role: Rebalance, VolfileID: "v", Port: 7, StateFile: "f", Part: Part{Job: "j", Kind: mgmt.Drain,
+			Role: Rebalance, VolfileID: "v", Port: 7, StateFile: "f", Part: Part{Job: "j", Kind: jobkind.Drain,
 				Subvolumes: []string{"a", "b"}, Throttle: mgmt.Throttle{Mode: "lazy", BytesPerSecond: 9},
 				Directory: "/x", Trash: mgmt.TrashTask{Path: "/y"}, Sized: true, DryRun: true}},
 		"rebalance --outgrown=g --need 9" + node: {Role: Outgrown, GFID: "g", Need: 9},

@@ -81,6 +81,7 @@ var laws = []law{
 		why: "the management protocol is values and frames"},
 
 	{of: "internal/rules/feature", not: "...", why: "every format depends on the level"},
+	{of: "internal/rules/jobkind", not: "...", why: "the state machine, bricks and the command line all read it"},
 	{of: "internal/installed", not: "...", unless: "internal/rules/feature", why: "daemons and mounts both use it"},
 	{of: "internal/durable", not: "...", why: "a file on the disk is below everything"},
 	{of: "internal/disk/brickid", not: "...", unless: "internal/durable",
@@ -107,8 +108,9 @@ var laws = []law{
 	{of: "protocol/rest", not: "...", unless: "protocol/mgmt", why: "programs outside this module use it"},
 	{of: "server/adopt/glusterd", not: "...", unless: "internal/durable protocol/gluster xlators/fop",
 		why: "it knows only GlusterFS"},
-	{of: "server/mgmt/doctor", not: "...", unless: "protocol/mgmt cluster/quorum server/mgmt/safety",
-		why: "findings are pure"},
+	{of: "server/mgmt/doctor", not: "...",
+		unless: "internal/rules/jobkind protocol/mgmt cluster/quorum server/mgmt/safety",
+		why:    "findings are pure"},
 	{of: "server/mgmt/safety", not: "...", unless: "protocol/mgmt cluster/quorum server/mgmt/store",
 		why: "whether a brick may go is pure"},
 	{of: "server/mgmt/web", not: "...",
@@ -121,7 +123,7 @@ var laws = []law{
 	{of: "server/brick/stack", not: "server/... protocol/...", why: "tests run it without a process or a network"},
 	{of: "server/mgmt/metrics", not: "...", unless: "protocol/mgmt", why: "it shows values; others gather them"},
 
-	{of: "server/mgmt/store", not: "...", unless: "internal/durable internal/rules/feature",
+	{of: "server/mgmt/store", not: "...", unless: "internal/durable internal/rules/feature internal/rules/jobkind",
 		why: "the state machine depends on nothing that could differ between nodes"},
 	{of: "server/mgmt/audit", not: "...", unless: "protocol/mgmt internal/logfile",
 		why: "it notes what others tell it"},

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -80,7 +81,7 @@ func TestCloneIsAJob(t *testing.T) {
 	wg.Go(func() { t.Log(n.Try("volume", "clone", "v", "w")) })
 	p.eventually(time.Minute, func() string {
 		jobs, err := call(n, mgmt.JobList, &mgmt.NameReq{Name: "w"})
-		if len(jobs) != 1 || jobs[0].Kind != mgmt.JobClone {
+		if len(jobs) != 1 || jobs[0].Kind != jobkind.Clone {
 			return fmt.Sprintf("%+v, %v", jobs, err)
 		}
 		return ""

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/brickdiff"
 	"github.com/gofs/gofs/tests/gofsd"
@@ -55,7 +56,7 @@ func (t *trial) awaitRebalance() {
 	if err := gofsd.Eventually(5*patience, func() error {
 		jobs, err := call(t.nodes[0], mgmt.JobList, &mgmt.NameReq{Name: "vol"})
 		for _, j := range jobs {
-			if j.Kind == string(mgmt.Rebalance) && (j.State == mgmt.JobRuns || j.State == mgmt.JobWaits) {
+			if j.Kind == jobkind.Rebalance && (j.State == mgmt.JobRuns || j.State == mgmt.JobWaits) {
 				time.Sleep(time.Second)
 				return fmt.Errorf("%+v", j.Total)
 			}

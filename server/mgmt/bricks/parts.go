@@ -1,12 +1,14 @@
 package bricks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
@@ -14,33 +16,27 @@ import (
 	"github.com/gofs/gofs/volfile/volgen"
 )
 
-// throttleOption says how much a rebalance may disturb programs.
-const throttleOption = "cluster.rebal-throttle"
-
 // Throttle is how much the job j of v may disturb programs.
 func Throttle(v *store.Volume, j *store.Job) mgmt.Throttle {
-	t := mgmt.Throttle{Mode: "normal", BytesPerSecond: j.Limit, Paused: j.Paused}
-	if j.Kind == mgmt.JobScrub {
-		t.Mode = Bitrot(v).Throttle
-	} else if mode, ok := v.Option(throttleOption); ok {
-		t.Mode = mode
+	key := cmp.Or(jobkind.Of(j.Kind).Throttle, "cluster.rebal-throttle")
+	return mgmt.Throttle{Mode: inForce(v, key), BytesPerSecond: j.Limit, Paused: j.Paused}
+}
+
+// inForce returns the value of an option, or its default, in lower case.
+func inForce(v *store.Volume, key string) string {
+	value, set := v.Option(key)
+	if !set {
+		unset, _ := volgen.Get(&volgen.Volume{Level: v.Level}, key)
+		value = unset.Value
 	}
-	return t
+	return strings.ToLower(value)
 }
 
 // Bitrot returns a volume's settings for checksums and scrubs.
 func Bitrot(v *store.Volume) (is mgmt.BitrotSettings) {
-	option := func(key string) string {
-		value, set := v.Option(key)
-		if !set {
-			unset, _ := volgen.Get(&volgen.Volume{Level: v.Level}, key)
-			value = unset.Value
-		}
-		return strings.ToLower(value)
-	}
-	if is.Enabled = parse.IsOn(option(volgen.Bitrot)); is.Enabled {
-		is.Paused = option(volgen.Scrub) == volgen.ScrubPaused
-		is.Throttle, is.Frequency = option(volgen.ScrubThrottle), option(volgen.ScrubFrequency)
+	if is.Enabled = parse.IsOn(inForce(v, volgen.Bitrot)); is.Enabled {
+		is.Paused = inForce(v, volgen.Scrub) == volgen.ScrubPaused
+		is.Throttle, is.Frequency = inForce(v, volgen.ScrubThrottle), inForce(v, volgen.ScrubFrequency)
 	}
 	return is
 }
@@ -53,13 +49,6 @@ func jobIDs(s *store.State) (out []string) {
 	slices.Sort(out)
 	return out
 }
-
-func soloKinds() []mgmt.RebalanceKind {
-	return []mgmt.RebalanceKind{mgmt.TreeCheck, mgmt.TrashPurge, mgmt.TrashRestore, mgmt.TrashEmpty}
-}
-
-// IsSoloJob reports whether a job has one part, for which any node can run a mover's process.
-func IsSoloJob(j *store.Job) bool { return slices.Contains(soloKinds(), mgmt.RebalanceKind(j.Kind)) }
 
 // ListTrash runs a process that lists up to limit entries of a volume's trash.
 func (b *Bricks) ListTrash(ctx context.Context, v *store.Volume, task *store.TrashTask, limit int) (*mgmt.TrashListing,
@@ -76,8 +65,8 @@ func (b *Bricks) ListTrash(ctx context.Context, v *store.Volume, task *store.Tra
 // parts are the processes that do this node's parts of the volume's jobs.
 func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
 	jobs := []*store.Job{s.Rebalance(v.Name)}
-	for _, kind := range soloKinds() {
-		jobs = append(jobs, s.Job(v.Name, string(kind), ""))
+	for _, kind := range jobkind.DoneBy(jobkind.OneMover) {
+		jobs = append(jobs, s.Job(v.Name, kind, ""))
 	}
 	for _, j := range jobs {
 		if j == nil || v.Status != store.Started {
@@ -94,7 +83,7 @@ func (b *Bricks) parts(s *store.State, v *store.Volume) (out []brickproc.Spec) {
 
 // part is part i of a job as a process.
 func part(v *store.Volume, j *store.Job, i int) brickproc.Spec {
-	p := child.Part{Job: j.ID, Number: i, Kind: mgmt.RebalanceKind(j.Kind), Subvolumes: j.Parts[i].Subvolumes,
+	p := child.Part{Job: j.ID, Number: i, Kind: j.Kind, Subvolumes: j.Parts[i].Subvolumes,
 		Throttle: Throttle(v, j), Directory: j.Directory, DryRun: j.DryRun, Sized: v.Provision != nil}
 	p.Throttle.Paused = false // a restart would bring back a pause that has ended; the process keeps its own record
 	if j.Trash != nil {

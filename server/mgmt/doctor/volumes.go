@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -360,9 +361,8 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 func (e *exam) otherJob(j *mgmt.Job, called string) {
 	at := about{volume: j.Volume, subject: j.Title()}
 	status := remedy("See the details", "gofs job list %s", j.Volume)
-	switch {
-	case j.Kind == mgmt.JobGeo: // see sessions
-	case j.State == mgmt.JobFailed && j.Kind == string(mgmt.TrashRestore): // whoever asked for it has been told
+	switch kind := jobkind.Of(j.Kind); {
+	case kind.OwnFindings, kind.Awaited && j.State == mgmt.JobFailed:
 	case j.State == mgmt.JobFailed:
 		e.find(mgmt.Warning, "job-failed", at, called+" did not complete: "+j.Total.Error+".", status)
 	case j.State == mgmt.JobWaits && j.Waiting != "":
@@ -377,30 +377,24 @@ func (e *exam) otherJob(j *mgmt.Job, called string) {
 func (e *exam) jobs() {
 	for _, j := range e.Jobs {
 		at, job := about{volume: j.Volume}, fmt.Sprintf("The %s of volume %s", j.Title(), j.Volume)
-		if !j.MovesFiles() {
+		if !jobkind.MovesFiles(j.Kind) {
 			e.otherJob(&j, job)
 			continue
 		}
-		command, words := "gofs volume rebalance %s", []string{j.Volume}
-		if j.Kind == string(mgmt.Drain) {
-			command = "gofs volume remove-brick %s" + strings.Repeat(" %s", len(j.Bricks))
-			words = append(words, j.Bricks...)
-		}
+		kind, words := jobkind.Of(j.Kind), append([]string{j.Volume}, j.Bricks...)
+		command := "gofs volume " + kind.Command + strings.Repeat(" %s", len(words))
 		status := remedy("See the details", command+" status", words...)
-		if j.Kind == string(mgmt.FixLayout) {
-			command += " fix-layout"
-		}
 		switch {
 		case j.State == mgmt.JobFailed, j.State == mgmt.JobCompleted && j.Total.Failed > 0:
 			e.find(mgmt.Warning, "job-failed", at, job+" did not complete.", status,
-				remedy("Restart it", command+" start", words...))
+				remedy("Restart it", command+" "+kind.Start, words...))
 		case j.State == mgmt.JobWaits:
 			e.find(mgmt.Notice, "job-waits", at, job+" is waiting: "+j.Waiting+".", status)
 		case j.State == mgmt.JobPaused:
 			e.find(mgmt.Notice, "job-waits", at, job+" is paused.",
 				remedy("Resume it", "gofs volume rebalance %s resume", j.Volume).
 					With(mgmt.ActionResumeJob, j.Volume, j.ID))
-		case j.State == mgmt.JobCompleted && j.Kind == string(mgmt.Drain):
+		case j.State == mgmt.JobCompleted && kind.RemovesBricks:
 			commit := remedy("Remove the bricks", command+" commit", words...)
 			if unreachable := e.offlineHosts(j.Volume, j.Bricks); unreachable != nil {
 				commit.When = "Then remove the bricks"

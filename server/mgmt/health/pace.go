@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
@@ -38,7 +39,7 @@ func (p *paces) healing(h *mgmt.Health) (out []mgmt.Job) {
 		if left <= 0 {
 			continue
 		}
-		j := mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.JobRuns}
+		j := mgmt.Job{Volume: v.Name, Kind: jobkind.Heal, State: mgmt.JobRuns}
 		if !v.SelfHeal {
 			j.State, j.Waiting = mgmt.JobWaits, "self-heal is disabled"
 		} else if slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.Missing > 0 }) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/placement"
@@ -162,7 +163,7 @@ func (w *world) begin(m mgmt.PlanItem) {
 	b := &v.Bricks[v.BrickCalled(m.Brick)]
 	to := w.newBrick(store.Holder{ID: b.ID, Disk: b.Disk + 1}, m.Device, m.Size)
 	if m.Live {
-		w.Jobs[slot(v, *b)] = &store.Job{ID: to.Path, Kind: store.JobMove, Subject: b.ID, State: store.JobRuns,
+		w.Jobs[slot(v, *b)] = &store.Job{ID: to.Path, Kind: jobkind.Move, Subject: b.ID, State: store.JobRuns,
 			Began: w.now, Move: &store.Move{From: *b, To: to, Planned: true}}
 		return
 	}
@@ -174,7 +175,7 @@ func (w *world) begin(m mgmt.PlanItem) {
 	v.Rebuilds = append(v.Rebuilds, store.Rebuild{To: b.Holder(), From: m.Brick, Began: w.now})
 }
 
-func slot(v *store.Volume, b store.Brick) string { return v.Name + "/" + store.JobMove + "/" + b.ID }
+func slot(v *store.Volume, b store.Brick) string { return v.Name + "/" + jobkind.Move + "/" + b.ID }
 
 // end ends the move of a running brick. The brick stays where it is if the move was cancelled.
 func (w *world) end(m mgmt.PlanItem) {

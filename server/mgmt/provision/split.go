@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/placement"
@@ -47,7 +48,7 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 		split.Target = append(split.Target, store.Brick{Device: b.Device, Size: b.Size})
 	}
 	now := time.Now().UTC().Truncate(time.Second)
-	j := &store.Job{ID: fop.NewGFID().String(), Kind: store.JobSplit, Began: now, State: store.JobWaits}
+	j := &store.Job{ID: fop.NewGFID().String(), Kind: jobkind.Split, Began: now, State: store.JobWaits}
 	return p.changeSplit(ctx, v, j, &store.ChangeJob{Do: store.StartJob, New: j, Split: split},
 		splitEvent(v, mgmt.Notice, "split-started", "Volume %s is growing from %s to %s, for which it is split into "+
 			"%d sets.", v.Name, mgmt.FormatSize(v.Size()), mgmt.FormatSize(size), len(target)/v.Replica))
@@ -85,7 +86,7 @@ func (p *Provisioner) awaitSplit(ctx context.Context, name string, size uint64) 
 		return err
 	}
 	return mgmt.Errorf("Volume %s stays at %s: %s", name, mgmt.FormatSize(v.Size()),
-		cmp.Or(cmp.Or(s.Job(name, store.JobSplit, ""), &store.Job{}).Failure(), "its split was stopped"))
+		cmp.Or(cmp.Or(s.Job(name, jobkind.Split, ""), &store.Job{}).Failure(), "its split was stopped"))
 }
 
 // runSplits advances the splits that belong to this node, until ctx ends.
@@ -103,7 +104,7 @@ func (p *Provisioner) runSplits(ctx context.Context) {
 // advanceSplit does the next round of a volume's split if that is due, and records the outcome.
 func (p *Provisioner) advanceSplit(ctx context.Context, name string) error {
 	s := p.pool.State()
-	v, j := s.Volumes[name], s.Job(name, store.JobSplit, "")
+	v, j := s.Volumes[name], s.Job(name, jobkind.Split, "")
 	if j == nil || j.State != store.JobRuns || j.Paused || j.Parts[len(j.Parts)-1].Node != p.pool.Self() {
 		return nil
 	}
@@ -279,7 +280,7 @@ func splitEvent(v *store.Volume, severity mgmt.Severity, kind, format string, a 
 // plannedSplits describes the splits for the pool's plan, each as a move out of the first brick that is to shrink.
 func plannedSplits(s *store.State) (plan []mgmt.PlanItem) {
 	for v, j := range s.AllJobs() {
-		if j.Kind != store.JobSplit || !j.Active() {
+		if j.Kind != jobkind.Split || !j.Active() {
 			continue
 		}
 		m := mgmt.PlanItem{Volume: v.Name, Live: true, Job: j.ID, State: mgmt.ItemRunning, Waiting: v.Split.Waiting,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/geo"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -96,7 +97,7 @@ func (e end) start(ctx context.Context, q *mgmt.GeoReq, _ *mgmt.GeoReply) error 
 	if err := e.set(ctx, func(c *store.ChangeSession) { c.Problem = "" }); err != nil {
 		return err
 	}
-	j := &store.Job{ID: fop.NewGFID().String(), Kind: store.JobGeo, Subject: e.Peer, State: store.JobWaits}
+	j := &store.Job{ID: fop.NewGFID().String(), Kind: jobkind.Geo, Subject: e.Peer, State: store.JobWaits}
 	return e.changeJob(ctx, j, store.StartJob)
 }
 
@@ -210,7 +211,7 @@ func byNames(a, b mgmt.GeoSession) int {
 }
 
 func describe(s *store.State, v *store.Volume, e *store.Session) mgmt.GeoSession {
-	j := s.Job(v.Name, store.JobGeo, e.Peer)
+	j := s.Job(v.Name, jobkind.Geo, e.Peer)
 	d := mgmt.GeoSession{Volume: v.Name, Peer: e.Peer, Primary: e.Role == store.Primary, Synced: e.Synced,
 		Round: e.Last, Receiving: e.Receiving.Round != "", Differences: e.Differences, Sent: e.Sent,
 		Checkpoint: e.Checkpoint.Set, CheckpointCompleted: e.Checkpoint.Completed, NodeID: runner(j),

@@ -31,8 +31,7 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 		return nil, err
 	}
 	if v.ID != c.ID || !slices.Equal(v.Bricks, c.Before) {
-		return nil, refuse("The bricks of volume %s were changed by another command in the meantime; check volume "+
-			"info and try again", v.Name)
+		return nil, bricksChanged(v)
 	}
 	if c.Replica < 1 || len(c.After) == 0 || len(c.After)%c.Replica != 0 || c.Arbiter < 0 || c.Arbiter > 0 &&
 		c.Arbiter >= c.Replica || c.Graph < v.Graph || v.Redundancy > 0 && (c.Replica != v.Replica || c.Arbiter > 0) {
@@ -101,6 +100,12 @@ func (v *Volume) CheckSettled() error {
 		return stillChanging(v)
 	}
 	return nil
+}
+
+// bricksChanged is the refusal of a command that was planned for other bricks.
+func bricksChanged(v *Volume) error {
+	return refuse("The bricks of volume %s were changed by another command in the meantime; check volume info and "+
+		"try again", v.Name)
 }
 
 // stillChanging is the refusal of a change of subvolumes that come or go.

@@ -1,12 +1,13 @@
 package store
 
 import (
-	"cmp"
 	"iter"
 	"maps"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gofs/gofs/internal/rules/jobkind"
 )
 
 // A Job is long-running work on a volume, which survives restarts of the nodes that do it.
@@ -25,8 +26,8 @@ import (
 //
 // Pause, resume, limit and pass leave the state as it is.
 type Job struct {
-	ID    string    `json:"id"` // UUID
-	Kind  string    `json:"kind"`
+	ID    string    `json:"id"`   // UUID
+	Kind  string    `json:"kind"` // see package jobkind
 	Began time.Time `json:"began"`
 	Ended time.Time `json:"ended,omitzero"`
 	State JobState  `json:"state"`
@@ -45,7 +46,7 @@ type Job struct {
 	DryRun bool `json:"dryRun,omitempty"`
 	// Rate is what an earlier job of the volume did in which time. A dry run says with it how long the work takes.
 	Rate Rate  `json:"rate,omitzero"`
-	Move *Move `json:"move,omitempty"` // of a JobMove
+	Move *Move `json:"move,omitempty"` // of a move
 	// Trash is set for the jobs that work on the trash.
 	Trash *TrashTask `json:"trash,omitempty"`
 }
@@ -68,42 +69,9 @@ type TrashCount struct {
 	ForSpace bool   `json:"forSpace,omitempty"`
 }
 
-// Rate is how fast files were moved.
-type Rate struct {
-	Files uint64        `json:"files"`
-	Bytes uint64        `json:"bytes"`
-	Took  time.Duration `json:"took"`
-}
-
-// Measured is the rate of the last job up to j that moved files.
-func (j *Job) Measured() (r Rate) {
-	if j == nil {
-		return r
-	}
-	for _, p := range j.Parts {
-		r.Files, r.Bytes, r.Took = r.Files+p.Progress.Files, r.Bytes+p.Progress.Bytes, max(r.Took, p.Progress.Took)
-	}
-	if j.DryRun || r.Files == 0 || r.Took < time.Second {
-		return j.Rate
-	}
-	return r
-}
-
-// The kinds of jobs that move files or hash ranges. The store treats all other kinds alike.
-const (
-	JobFixLayout = "fix-layout"
-	JobRebalance = "rebalance"
-	JobDrain     = "drain"
-)
-
-// MovesFiles reports whether the job is a fix-layout, a rebalance or a drain.
-func (j *Job) MovesFiles() bool {
-	return j.Kind == JobFixLayout || j.Kind == JobRebalance || j.Kind == JobDrain
-}
-
 // slot returns the job's key in State.Jobs. Names of volumes contain no slash.
 func (j *Job) slot(volume string) string {
-	if j.MovesFiles() {
+	if jobkind.MovesFiles(j.Kind) {
 		return volume
 	}
 	return volume + "/" + j.Kind + "/" + j.Subject
@@ -113,9 +81,6 @@ func (j *Job) slot(volume string) string {
 func (s *State) Job(volume, kind, subject string) *Job {
 	return s.Jobs[(&Job{Kind: kind, Subject: subject}).slot(volume)]
 }
-
-// Rebalance returns the latest fix-layout, rebalance or drain of a volume, or nil.
-func (s *State) Rebalance(volume string) *Job { return s.Job(volume, JobRebalance, "") }
 
 // AllJobs yields the latest job of every slot together with its volume, in a stable order.
 func (s *State) AllJobs() iter.Seq2[*Volume, *Job] {
@@ -234,7 +199,7 @@ type ChangeJob struct {
 	Force    bool      `json:"force,omitempty"`    // of commit: what is on the bricks is given up
 	Loses    bool      `json:"loses,omitempty"`    // of commit: that raises Volume.Losses
 
-	Split *Split `json:"split,omitempty"` // of UpdateSplit, and of the start of a JobSplit
+	Split *Split `json:"split,omitempty"` // of UpdateSplit, and of the start of a split
 
 	// These two are of FinishMove, as is Progress. Snapshots are those that the new brick has.
 	Held      string   `json:"held,omitempty"`
@@ -254,24 +219,60 @@ const (
 	CommitJob = "commit"
 )
 
+// jobRules say what the jobs of a kind do to the configuration, besides being recorded in it.
+type jobRules struct {
+	start  func(*State, *Volume, *ChangeJob) (*State, error)
+	orders map[string]jobOrder                // by ChangeJob.Do; they come before those that every job takes
+	ended  func(*State, *Volume, *Job) *State // follows each common order that leaves the job inactive; may be nil
+}
+
+// A jobOrder carries out a ChangeJob. It may change j, which is a copy.
+type jobOrder func(s *State, v *Volume, j *Job, c *ChangeJob) (*State, error)
+
+// rulesOf returns the rules of a kind. Only those that change a volume's bricks or their layout have their own.
+func rulesOf(kind string) jobRules {
+	switch kind {
+	case jobkind.FixLayout, jobkind.Rebalance:
+		return jobRules{start: (*State).startRebalance}
+	case jobkind.Drain:
+		return jobRules{start: (*State).startDrain,
+			orders: map[string]jobOrder{StopJob: (*State).stopDrain, CommitJob: (*State).commitDrain}}
+	case jobkind.Move:
+		return jobRules{start: (*State).startMove, ended: (*State).abandoned,
+			orders: map[string]jobOrder{FinishMove: (*State).finishMove}}
+	case jobkind.Split:
+		return jobRules{start: (*State).startSplit, ended: (*State).withoutSplit,
+			orders: map[string]jobOrder{StopJob: (*State).stopSplit, UpdateSplit: (*State).updateSplit}}
+	}
+	return jobRules{start: (*State).startJob}
+}
+
 func (s *State) changeJob(c *ChangeJob) (*State, error) {
 	v, err := s.volume(c.Volume)
 	if err != nil {
 		return nil, err
-	}
-	if c.Do == StartJob && c.New.Move != nil {
-		return s.startMove(v, c.New)
-	} else if c.Do == StartJob && c.Split != nil {
-		return s.startSplit(v, c)
 	} else if c.Do == StartJob {
-		return s.startJob(v, c.New)
+		return rulesOf(c.New.Kind).start(s, v, c)
 	}
 	old := s.JobWithID(v.Name, c.Job)
 	if old == nil {
-		return nil, refuse("Task %s of volume %s is no longer active", c.Job, v.Name)
+		return nil, tooLate(v.Name, c.Job)
 	}
 	j := *old
 	j.Parts = slices.Clone(old.Parts)
+	if own := rulesOf(j.Kind).orders[c.Do]; own != nil {
+		return own(s, v, &j, c)
+	}
+	return s.commonOrder(v, &j, c)
+}
+
+// tooLate is the refusal of an order for a job that is over.
+func tooLate(volume, id string) error {
+	return refuse("Task %s of volume %s is no longer active", id, volume)
+}
+
+// commonOrder is the jobOrder for what every job takes.
+func (s *State) commonOrder(v *Volume, j *Job, c *ChangeJob) (*State, error) {
 	switch c.Do {
 	case BeginJob:
 		if j.State != JobWaits {
@@ -282,17 +283,18 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 		j.Paused = c.Do == PauseJob
 	case LimitJob:
 		j.Limit = c.Limit
-	case PassPart:
+	case PassPart, ReportJob:
 		if c.Part >= len(j.Parts) || !j.Runs(c.Part) {
 			return nil, refuse("This part of task %s is no longer running", j.ID)
+		} else if c.Do == ReportJob {
+			j.Parts[c.Part].Progress = *c.Progress
+		} else {
+			j.Parts[c.Part].Passed = true
+			j.Parts = append(j.Parts, c.Parts...)
 		}
-		j.Parts[c.Part].Passed = true
-		j.Parts = append(j.Parts, c.Parts...)
-	case ReportJob:
-		if c.Part >= len(j.Parts) || !j.Runs(c.Part) {
-			return nil, refuse("This part of task %s is no longer running", j.ID)
+		if !slices.ContainsFunc(j.Parts, func(p Part) bool { return !p.Passed && !p.Progress.Ended }) {
+			j.end(JobEnded, c.At)
 		}
-		j.Parts[c.Part].Progress = *c.Progress
 	case StopJob:
 		if j.State == JobStopped {
 			return nil, refuse("Task %s of volume %s is already stopped", j.ID, v.Name)
@@ -303,39 +305,13 @@ func (s *State) changeJob(c *ChangeJob) (*State, error) {
 			}
 		}
 		j.end(JobStopped, c.At)
-		next := s.withStage(v, j.Leaving, Settled).withJob(v, &j)
-		if j.Kind == JobSplit && old.Active() {
-			next = next.withEvents([]Event{{Time: c.At, Severity: "notice", Kind: "split-failed", Volume: v.Name,
-				Message: "The split of volume " + v.Name + " was stopped; volume expand continues it."}})
-		}
-		return next, nil
-	case FinishMove:
-		return s.finishMove(v, &j, c)
-	case UpdateSplit:
-		if !j.Active() {
-			return nil, refuse("Task %s of volume %s is no longer active", j.ID, v.Name)
-		}
-		return s.withSplit(v, c.Split), nil
-	case CommitJob:
-		if !c.Force && j.State != JobEnded {
-			return nil, refuse(StillMigrating)
-		}
-		if j.Active() {
-			j.end(JobStopped, c.At)
-		}
-		next := s.withStage(v, j.Leaving, Going)
-		if c.Loses { // clients have to learn of that with the graph that lacks the bricks
-			next = next.with(next.Volumes[v.Name], func(v *Volume) { v.Losses++ })
-		}
-		return next.archived(v, &j), nil
 	default:
 		return nil, refuse("unknown task operation %s; it may require a newer version of gofs", c.Do)
 	}
-	unfinished := func(p Part) bool { return !p.Passed && !p.Progress.Ended }
-	if (c.Do == ReportJob || c.Do == PassPart) && !slices.ContainsFunc(j.Parts, unfinished) {
-		j.end(JobEnded, c.At)
+	if ended := rulesOf(j.Kind).ended; ended != nil && !j.Active() {
+		return ended(s.withJob(v, j), v, j), nil
 	}
-	return s.withJob(v, &j), nil
+	return s.withJob(v, j), nil
 }
 
 func (j *Job) end(state JobState, at time.Time) {
@@ -345,122 +321,22 @@ func (j *Job) end(state JobState, at time.Time) {
 	j.State, j.Paused = state, false
 }
 
-// startJob begins a job, if the one before is over.
-func (s *State) startJob(v *Volume, j *Job) (*State, error) {
-	if err := s.mayStart(v, j); err != nil {
-		return nil, err
+// startJob puts a job in its slot, unless the one there is still active.
+func (s *State) startJob(v *Volume, c *ChangeJob) (*State, error) {
+	j := c.New
+	if v.Status != Started {
+		return nil, refuse("Volume %s needs to be started for a %s", v.Name, j.Kind)
 	}
-	for _, id := range j.Leaving {
-		i := slices.IndexFunc(v.Bricks, func(b Brick) bool { return b.ID == id })
-		if i >= 0 && v.Bricks[i].Stage != Settled {
-			return nil, stillChanging(v)
-		}
-		if i < 0 {
-			return nil, refuse("The bricks of volume %s were changed by another command in the meantime; check "+
-				"volume info and try again", v.Name)
-		}
-	}
-	if len(j.Leaving) > 0 {
-		if err := cmp.Or(v.CheckSomeStay(j.Leaving), v.CheckNotSplitting()); err != nil {
-			return nil, err
-		}
-	}
-	if previous := s.Jobs[j.slot(v.Name)]; previous != nil {
+	if previous := s.Jobs[j.slot(v.Name)]; previous != nil && previous.Active() {
+		return nil, refuse("A %s of volume %s is already in progress; see gofs job list", j.Kind, v.Name)
+	} else if previous != nil {
 		s = s.archived(v, previous)
 	}
-	return s.withStage(v, j.Leaving, Leaving).withJob(v, j), nil
+	return s.withJob(v, j), nil
 }
 
-// CheckSomeStay refuses that the bricks with these IDs leave, if clients would have no subvolume to put files on. Those
-// that are still being added, or are going, take none.
-func (v *Volume) CheckSomeStay(leaving []string) error {
-	stays := func(b Brick) bool { return b.Stage == Settled && !slices.Contains(leaving, b.ID) }
-	if slices.ContainsFunc(v.Bricks, stays) {
-		return nil
-	}
-	return refuse("The other bricks of volume %s are still being added or removed, so none of them can receive "+
-		"files; wait for that to finish", v.Name)
-}
-
-// mayStart refuses a job while the one in its slot is active, or is a drain that awaits its commit.
-func (s *State) mayStart(v *Volume, next *Job) error {
-	j, kind := s.Jobs[next.slot(v.Name)], next.Kind
-	drained := j != nil && j.Kind == JobDrain && j.State != JobStopped
-	switch {
-	case !next.MovesFiles() && v.Status != Started:
-		return refuse("Volume %s needs to be started for a %s", v.Name, kind)
-	case !next.MovesFiles() && j != nil && j.Active():
-		return refuse("A %s of volume %s is already in progress; see gofs job list", kind, v.Name)
-	case v.Status != Started:
-		return refuse("Volume %s needs to be started to perform rebalance", v.Name)
-	case drained && kind == JobDrain:
-		return refuse("An earlier remove-brick task exists for volume %s. Either commit it or stop it before starting "+
-			"a new task.", v.Name)
-	case drained:
-		return refuse("A remove-brick task on volume %s is not yet committed. Either commit or stop the remove-brick "+
-			"task.", v.Name)
-	case j != nil && j.Active() && kind == JobDrain:
-		return refuse("Rebalance is in progress. Please retry after completion")
-	case j != nil && j.Active():
-		return refuse("Rebalance on %s is already started", v.Name)
-	}
-	return nil
-}
-
-// keepsSubvolumes refuses another number of subvolumes while a job relies on those that there are. A job does not rely
-// on those that are going.
-func (s *State) keepsSubvolumes(v *Volume, c *ChangeBricks) error {
-	if v.Split != nil && (c.Replica != v.Replica || len(c.After) != len(v.Bricks) &&
-		len(c.After) != len(v.Split.Target)) {
-		return v.CheckNotSplitting()
-	}
-	gone := func(b Brick) bool { return b.Stage == Going }
-	if c.Replica == v.Replica && (len(c.After) == len(v.Bricks) ||
-		slices.Equal(c.After, slices.DeleteFunc(slices.Clone(v.Bricks), gone))) {
-		return nil
-	}
-	return s.CheckNoJob(v)
-}
-
-// CheckNoJob refuses while a job relies on the subvolumes of v as they are.
-func (s *State) CheckNoJob(v *Volume) error {
-	j := s.Rebalance(v.Name)
-	if j == nil {
-		return nil
-	}
-	if j.Kind == JobDrain && j.State != JobStopped {
-		return refuse("An earlier remove-brick task exists for volume %s. Either commit it or stop it before starting "+
-			"a new task.", v.Name)
-	}
-	if j.Active() {
-		return refuse("Volume name %s rebalance is in progress. Please retry after completion", v.Name)
-	}
-	return nil
-}
-
-// withStage returns a copy of s in which the bricks with these IDs are at a stage.
-func (s *State) withStage(v *Volume, ids []string, stage Stage) *State {
-	if len(ids) == 0 {
-		return s
-	}
-	return s.with(v, func(v *Volume) {
-		v.Bricks = slices.Clone(v.Bricks)
-		for i := range v.Bricks {
-			if slices.Contains(ids, v.Bricks[i].ID) {
-				v.Bricks[i].Stage = stage
-			}
-		}
-		v.Graph++
-	})
-}
-
-// withJob returns a copy of s with j in its slot, unless it is a move that has ended.
+// withJob returns a copy of s with j in its slot.
 func (s *State) withJob(v *Volume, j *Job) *State {
-	if j.Move != nil && !j.Active() {
-		return s.abandoned(v, j)
-	} else if j.Kind == JobSplit && !j.Active() {
-		s = s.withSplit(v, nil)
-	}
 	next := s.clone()
 	next.Jobs = put(s.Jobs, j.slot(v.Name), j)
 	return next
@@ -495,7 +371,3 @@ func (s *State) withoutJobs(v *Volume) *State {
 	maps.DeleteFunc(next.Jobs, func(slot string, j *Job) bool { return slot == j.slot(v.Name) })
 	return next
 }
-
-// StillMigrating refuses to commit an unfinished drain. It begins as GlusterFS's message does, which scripts match.
-const StillMigrating = "use 'force' option as migration is in progress" +
-	", but force loses the files that have not moved yet; wait instead"

@@ -6,16 +6,15 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/gofs/gofs/internal/rules/jobkind"
 )
 
-// JobMove is the kind of job that copies a running brick to another directory, which then takes its place
-// (docs/manual/moves.md). Its Subject is the brick's ID, and its one part belongs to the brick's node.
+// A Move is what a job of that kind does (docs/manual/moves.md). The job's Subject is the brick's ID, and its one part
+// belongs to the brick's node.
 //
 // The new directory is no brick of the volume before FinishMove, so nothing else has to know of it. If the job ends in
 // any other way, the directory becomes a Discard. Either way the job goes to the history at once.
-const JobMove = "move"
-
-// A Move is what a JobMove does.
 type Move struct {
 	From   Brick  `json:"from"` // as it was at the start
 	To     Brick  `json:"to"`   // the store sets its Device and Size
@@ -50,7 +49,7 @@ func (m *Move) event(volume string, at time.Time, severity, kind, format string,
 		Subject: m.From.Name(), Message: fmt.Sprintf(format, m.From.Name(), volume, m.To.Name(), detail)}}
 }
 
-// Moves yields the jobs of kind JobMove that are under way, with their volumes.
+// Moves yields the moves that are under way, with their volumes.
 func (s *State) Moves() iter.Seq2[*Volume, *Job] {
 	return func(yield func(*Volume, *Job) bool) {
 		moving := &State{Volumes: s.Volumes, Jobs: map[string]*Job{}} // so that only these have to be sorted
@@ -64,7 +63,7 @@ func (s *State) Moves() iter.Seq2[*Volume, *Job] {
 }
 
 // MoveOf returns the job that is moving a brick of v, or nil.
-func (s *State) MoveOf(v *Volume, b Brick) *Job { return s.Job(v.Name, JobMove, b.ID) }
+func (s *State) MoveOf(v *Volume, b Brick) *Job { return s.Job(v.Name, jobkind.Move, b.ID) }
 
 // LastMove returns the newest move of a brick's place that has ended, or nil.
 func (s *State) LastMove(v *Volume, b Brick) *Job {
@@ -101,8 +100,8 @@ func (v *Volume) Moved(m *Move) (*Volume, int) {
 }
 
 // startMove takes the new directory from the volume's reservation, if that has it.
-func (s *State) startMove(v *Volume, j *Job) (*State, error) {
-	m := *j.Move
+func (s *State) startMove(v *Volume, c *ChangeJob) (*State, error) {
+	j, m := *c.New, *c.New.Move
 	i := v.Index(m.From.Holder())
 	if i < 0 || m.To.Holder() != (Holder{m.From.ID, m.From.Disk + 1}) {
 		return nil, beingChanged(v.Name)
@@ -113,19 +112,18 @@ func (s *State) startMove(v *Volume, j *Job) (*State, error) {
 				b.Name())
 		}
 	}
-	if err := cmp.Or(s.mayStart(v, j), s.checkPlace([]Brick{m.To}, 0)); err != nil {
+	next, err := s.startJob(v, c)
+	if err := cmp.Or(err, s.checkPlace([]Brick{m.To}, 0)); err != nil {
 		return nil, err
 	}
-	next := s.clone()
 	if r := s.Reservations[v.Name]; r != nil && len(r.Bricks) == 1 && m.To.placeIn(r.Bricks) == 0 {
 		m.To.Device, m.To.Size = r.Bricks[0].Device, r.Bricks[0].Size
 		next.Reservations = drop(s.Reservations, v.Name)
 	} else if err := s.checkOutsideDevices(m.To); err != nil {
 		return nil, err
 	}
-	j = new(*j)
 	j.Move = &m
-	return next.withJob(v, j), nil
+	return next.withJob(v, &j), nil
 }
 
 func (s *State) finishMove(v *Volume, j *Job, c *ChangeJob) (*State, error) {

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gofs/gofs/internal/rules/jobkind"
 )
 
 // A moving is a pool in which brick /0 of the pair "v" is on its way to /new.
@@ -42,7 +44,7 @@ func (m *moving) refuses(why string, c *Command) {
 func (m *moving) start(i int, path string) *Command {
 	from := m.Volumes["v"].Bricks[i]
 	to := Brick{Node: from.Node, Host: from.Host, Path: path, ID: from.ID, Disk: from.Disk + 1}
-	return &Command{ChangeJob: &ChangeJob{Volume: "v", Job: path, Do: StartJob, New: &Job{ID: path, Kind: JobMove,
+	return &Command{ChangeJob: &ChangeJob{Volume: "v", Job: path, Do: StartJob, New: &Job{ID: path, Kind: jobkind.Move,
 		Subject: from.ID, State: JobRuns, Move: &Move{From: from, To: to}, Parts: []Part{{Node: from.Node}}}}}
 }
 

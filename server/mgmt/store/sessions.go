@@ -3,10 +3,9 @@ package store
 import (
 	"slices"
 	"time"
-)
 
-// JobGeo is the kind of job that sends the rounds of a session. Its subject is the session's Peer.
-const JobGeo = "geo-replication"
+	"github.com/gofs/gofs/internal/rules/jobkind"
+)
 
 // A Session is this pool's end of a geo-replication session. Both ends have the same form, so that they can swap roles.
 type Session struct {
@@ -142,7 +141,7 @@ func (v *Volume) InUse(n *Snapshot) bool {
 
 // Sending returns the job of a session that is started, or nil.
 func (s *State) Sending(v *Volume, e *Session) *Job {
-	if j := s.Job(v.Name, JobGeo, e.Peer); j != nil && j.Active() {
+	if j := s.Job(v.Name, jobkind.Geo, e.Peer); j != nil && j.Active() {
 		return j
 	}
 	return nil
@@ -208,7 +207,7 @@ func (s *State) changeSession(c *ChangeSession) (next *State, err error) {
 	})
 	if err != nil {
 		return nil, err
-	} else if j := s.Job(v.Name, JobGeo, e.Peer); j != nil && (c.Delete || e.Role != Primary) {
+	} else if j := s.Job(v.Name, jobkind.Geo, e.Peer); j != nil && (c.Delete || e.Role != Primary) {
 		next = next.archived(v, j)
 	}
 	return next, nil

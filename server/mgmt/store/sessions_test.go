@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"github.com/gofs/gofs/internal/rules/jobkind"
 )
 
 func TestRoundStaysWhileBrickRebuildsFromIt(t *testing.T) {
@@ -29,7 +31,7 @@ func TestPeersUsing(t *testing.T) {
 	if got := peers("sent", "own"); got != "[] []" {
 		t.Errorf("while nothing is being sent: %s", got)
 	}
-	j := &Job{Kind: JobGeo, Subject: "far::copy", State: JobRuns}
+	j := &Job{Kind: jobkind.Geo, Subject: "far::copy", State: JobRuns}
 	s.Jobs = map[string]*Job{j.slot("v"): j}
 	if got := peers("sent", "received"); got != "[far::copy] [far::origin]" {
 		t.Errorf("while a round is being sent: %s", got)

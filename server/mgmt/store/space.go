@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/gofs/gofs/internal/rules/jobkind"
 )
 
 // A directory that the state did not know would be left behind by a daemon that dies. So a brick on a device is in the
@@ -154,7 +156,7 @@ func (s *State) reserve(r *Reservation) (*State, error) {
 		if j := s.MoveOf(v, b); j != nil {
 			if d := s.Devices[j.Move.To.Device]; d != nil && uses[d.ID].Promised+b.Size > d.Size {
 				return nil, refuse("No space: brick %s is moving to device %s, where it cannot grow so much; wait, or "+
-					"run gofs job stop %s %s:%s", b.Name(), d.Name(), v.Name, JobMove, b.ID)
+					"run gofs job stop %s %s:%s", b.Name(), d.Name(), v.Name, jobkind.Move, b.ID)
 			}
 		}
 	}

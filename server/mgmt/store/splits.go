@@ -3,17 +3,15 @@ package store
 import (
 	"cmp"
 	"slices"
-)
 
-// JobSplit is the kind of job that enlarges a volume by giving space of its sets to others, usually new ones
-// (docs/manual/provisioning.md). Its one part belongs to any node. The volume has a Split for as long as the job is
-// active.
-const JobSplit = "split"
+	"github.com/gofs/gofs/internal/rules/jobkind"
+)
 
 // UpdateSplit is the ChangeJob.Do that replaces the volume's Split.
 const UpdateSplit = "split"
 
-// A Split is what a JobSplit does, and how far it is.
+// A Split is what a job of that kind does, and how far it is (docs/manual/provisioning.md). A volume has one for as
+// long as the job is active.
 type Split struct {
 	Size uint64 `json:"size"` // that was asked for, in bytes
 	// Before are the bricks of the volume at the start.
@@ -36,7 +34,7 @@ func (v *Volume) EnforcedSize(i int) uint64 {
 	return min(v.Bricks[i].Size, v.Split.Limits[i])
 }
 
-// startSplit begins a JobSplit, if the volume still has the bricks that it was planned for.
+// startSplit begins a split, if the volume still has the bricks that it was planned for.
 func (s *State) startSplit(v *Volume, c *ChangeJob) (*State, error) {
 	if s.Reservations[v.Name] != nil || !slices.Equal(v.Bricks, c.Split.Before) {
 		return nil, beingChanged(v.Name)
@@ -44,12 +42,29 @@ func (s *State) startSplit(v *Volume, c *ChangeJob) (*State, error) {
 	if err := cmp.Or(v.CheckSplittable(), v.CheckSettled()); err != nil {
 		return nil, err
 	}
-	next, err := s.startJob(v, c.New)
+	next, err := s.startJob(v, c)
 	if err != nil {
 		return nil, err
 	}
 	return next.withSplit(v, c.Split), nil
 }
+
+func (s *State) updateSplit(v *Volume, j *Job, c *ChangeJob) (*State, error) {
+	if !j.Active() {
+		return nil, tooLate(v.Name, j.ID)
+	}
+	return s.withSplit(v, c.Split), nil
+}
+
+func (s *State) stopSplit(v *Volume, j *Job, c *ChangeJob) (*State, error) {
+	if j.Active() {
+		s = s.withEvents([]Event{{Time: c.At, Severity: "notice", Kind: "split-failed", Volume: v.Name,
+			Message: "The split of volume " + v.Name + " was stopped; volume expand continues it."}})
+	}
+	return s.commonOrder(v, j, c)
+}
+
+func (s *State) withoutSplit(v *Volume, _ *Job) *State { return s.withSplit(v, nil) }
 
 // CheckSplittable returns why the sets of v cannot shrink, or nil.
 func (v *Volume) CheckSplittable() error {
@@ -96,7 +111,7 @@ func (v *Volume) CheckNotSplitting() error {
 		return nil
 	}
 	return refuse("Volume %s is being split into more sets; wait for that, or run gofs job stop %[1]s %s", v.Name,
-		JobSplit)
+		jobkind.Split)
 }
 
 // IsSplitting reports whether any volume is being split. That needs free space on devices which it has not reserved.

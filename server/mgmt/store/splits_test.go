@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/gofs/gofs/internal/rules/jobkind"
 )
 
 // A brick gives up space only while it enforces the lower size, and has it back if the split ends before that.
@@ -18,7 +20,7 @@ func TestSplitTakesOnlyUnusableSpace(t *testing.T) {
 	target := append(brick("old", 6), brick("new", 6)...)
 	order := func(do string, limits ...uint64) Command {
 		return Command{ChangeJob: &ChangeJob{Volume: "v", Job: "j", Do: do,
-			New:   &Job{ID: "j", Kind: JobSplit, State: JobWaits},
+			New:   &Job{ID: "j", Kind: jobkind.Split, State: JobWaits},
 			Split: &Split{Before: brick("old", 12), Target: target, Limits: limits}}}
 	}
 	reserve := func(id string, lost, size uint64) Command {

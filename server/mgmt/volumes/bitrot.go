@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -43,7 +44,7 @@ func (vs *Volumes) bitrot(ctx context.Context, q *mgmt.BitrotReq) (*mgmt.BitrotS
 func (vs *Volumes) orderBitrot(ctx context.Context, v *store.Volume, q *mgmt.BitrotReq) error {
 	key, is := "", bricks.Bitrot(v)
 	// Scripts for GlusterFS expect the first enable of a new volume to succeed.
-	scrubbed := vs.pool.State().Job(v.Name, mgmt.JobScrub, "") != nil
+	scrubbed := vs.pool.State().Job(v.Name, jobkind.Scrub, "") != nil
 	switch {
 	case q.What == mgmt.BitrotEnable && is.Enabled && scrubbed:
 		return mgmt.Errorf("Bitrot is already enabled")
@@ -63,7 +64,7 @@ func (vs *Volumes) orderBitrot(ctx context.Context, v *store.Volume, q *mgmt.Bit
 		if j := vs.activeScrub(v); j != nil && time.Since(j.Began) < youngScrub {
 			vs.stopScrub(ctx, v)
 		}
-		_, err := vs.startJob(ctx, v, &store.Job{Kind: mgmt.JobScrub})
+		_, err := vs.startJob(ctx, v, &store.Job{Kind: jobkind.Scrub})
 		return err
 	case mgmt.BitrotThrottle:
 		key = volgen.ScrubThrottle
@@ -125,7 +126,7 @@ func (vs *Volumes) pauseScrubs(ctx context.Context, v *store.Volume, order strin
 }
 
 func (vs *Volumes) activeScrub(v *store.Volume) *store.Job {
-	if j := vs.pool.State().Job(v.Name, mgmt.JobScrub, ""); j != nil && j.Active() {
+	if j := vs.pool.State().Job(v.Name, jobkind.Scrub, ""); j != nil && j.Active() {
 		return j
 	}
 	return nil
@@ -133,7 +134,7 @@ func (vs *Volumes) activeScrub(v *store.Volume) *store.Job {
 
 // startScrub and stopScrub only log their errors. Usually a command and the schedule have just had the same idea.
 func (vs *Volumes) startScrub(ctx context.Context, v *store.Volume) {
-	if _, err := vs.startJob(ctx, v, &store.Job{Kind: mgmt.JobScrub}); err != nil {
+	if _, err := vs.startJob(ctx, v, &store.Job{Kind: jobkind.Scrub}); err != nil {
 		vs.log.Info("a scrub was not started", "volume", v.Name, "reason", err)
 	}
 }
@@ -162,7 +163,7 @@ func nextScrub(v *store.Volume, j *store.Job) time.Time {
 // a scheduled scrub waits while another is reading on one of its nodes.
 func (vs *Volumes) scheduleScrubs(ctx context.Context, now time.Time) {
 	s := vs.pool.State()
-	dueAt := func(v *store.Volume) time.Time { return nextScrub(v, s.Job(v.Name, mgmt.JobScrub, "")) }
+	dueAt := func(v *store.Volume) time.Time { return nextScrub(v, s.Job(v.Name, jobkind.Scrub, "")) }
 	var due, active []*store.Volume
 	for _, v := range s.Volumes {
 		switch is, j := bricks.Bitrot(v), vs.activeScrub(v); {
@@ -203,8 +204,8 @@ func (vs *Volumes) scheduleScrubs(ctx context.Context, now time.Time) {
 
 // LastScrub returns the latest scrub of a volume that has completed, or nil.
 func LastScrub(s *store.State, volume string) *store.Job {
-	for _, j := range append([]*store.Job{s.Job(volume, mgmt.JobScrub, "")}, s.History[volume]...) {
-		if j != nil && j.Kind == mgmt.JobScrub && j.State == store.JobEnded && j.Failure() == "" {
+	for _, j := range append([]*store.Job{s.Job(volume, jobkind.Scrub, "")}, s.History[volume]...) {
+		if j != nil && j.Kind == jobkind.Scrub && j.State == store.JobEnded && j.Failure() == "" {
 			return j
 		}
 	}
@@ -216,7 +217,7 @@ func (vs *Volumes) bitrotStatus(ctx context.Context, v *store.Volume) *mgmt.Bitr
 	if !r.Enabled {
 		return r
 	}
-	if j := s.Job(v.Name, mgmt.JobScrub, ""); j != nil {
+	if j := s.Job(v.Name, jobkind.Scrub, ""); j != nil {
 		if r.Scrub = vs.describeJob(ctx, v, j); !j.Active() && !r.Paused {
 			r.Next = nextScrub(v, j)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -28,7 +29,7 @@ func (vs *Volumes) removeSubvolumes(
 		ids = append(ids, v.Bricks[i].ID)
 	}
 	j := vs.pool.State().Rebalance(v.Name)
-	if j != nil && (j.Kind != store.JobDrain || j.State == store.JobStopped || !slices.Equal(j.Leaving, ids)) {
+	if !j.IsDrain() || !slices.Equal(j.Leaving, ids) {
 		j = nil // it is about other bricks
 	}
 	if first := &v.Bricks[leaving[0]]; j == nil && q.What != "start" && q.What != "force" {
@@ -42,7 +43,7 @@ func (vs *Volumes) removeSubvolumes(
 			err = vs.checkSpace(ctx, v, ids)
 		}
 		if err == nil {
-			r.Job, err = vs.startJob(ctx, v, &store.Job{Kind: store.JobDrain, Leaving: ids})
+			r.Job, err = vs.startJob(ctx, v, &store.Job{Kind: jobkind.Drain, Leaving: ids})
 		}
 	case "stop":
 		r.Job, err = vs.stopJob(ctx, v, j)
@@ -75,7 +76,7 @@ func (vs *Volumes) removeSubvolumes(
 		}
 		if j == nil {
 			// The volume's job may be another administrator's by the time startJob returns. So this one is kept.
-			j = &store.Job{Kind: store.JobDrain, Leaving: ids}
+			j = &store.Job{Kind: jobkind.Drain, Leaving: ids}
 			if _, err = vs.startJob(ctx, v, j); err != nil {
 				return nil, err
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -72,11 +73,11 @@ func (vs *Volumes) heal(ctx context.Context, q *mgmt.HealReq) (*mgmt.HealReply, 
 // startTreeCheck has the sets of v compared with each other, unless that is in progress. A heal daemon sees only one
 // set at a time.
 func (vs *Volumes) startTreeCheck(ctx context.Context, v *store.Volume) error {
-	j := vs.pool.State().Job(v.Name, string(mgmt.TreeCheck), "")
+	j := vs.pool.State().Job(v.Name, jobkind.TreeCheck, "")
 	if len(v.Bricks) == v.Replica || j != nil && j.Active() {
 		return nil
 	}
-	_, err := vs.startJob(ctx, v, &store.Job{Kind: string(mgmt.TreeCheck)})
+	_, err := vs.startJob(ctx, v, &store.Job{Kind: jobkind.TreeCheck})
 	return err
 }
 

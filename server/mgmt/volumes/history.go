@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -56,11 +57,15 @@ func (vs *Volumes) jobStatus(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, er
 
 // controlJob answers mgmt.JobControl.
 func (vs *Volumes) controlJob(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, error) {
-	if _, err := vs.current(ctx, q.Name); err != nil {
+	switch v, err := vs.current(ctx, q.Name); {
+	case err != nil:
 		return nil, err
-	}
-	if q.What == mgmt.OrderStatus {
+	case q.What == mgmt.OrderStatus:
 		return vs.jobStatus(ctx, q)
+	case q.What == mgmt.OrderStart && jobkind.Of(q.Job).OnDemand:
+		return vs.startJob(ctx, v, &store.Job{Kind: q.Job})
+	case q.What == mgmt.OrderStart:
+		return nil, mgmt.BadRequest("%q is not a kind of job that can be started by name", q.Job)
 	}
 	for v, j := range vs.pool.State().AllJobs() {
 		title := (&mgmt.Job{Kind: j.Kind, Subject: j.Subject}).Title()
@@ -77,7 +82,7 @@ func (vs *Volumes) controlJob(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, e
 		}
 		return nil, mgmt.BadRequest("unknown job operation %q; use pause, resume or stop", q.What)
 	}
-	if q.Job == mgmt.JobHeal {
+	if q.Job == jobkind.Heal {
 		return nil, mgmt.Errorf("Healing is controlled with gofs volume heal %s enable or disable", q.Name)
 	}
 	return nil, mgmt.Errorf("Volume %s has no job %s in progress; see gofs job list", q.Name, q.Job)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -32,9 +33,9 @@ func (vs *Volumes) rebalance(ctx context.Context, q *mgmt.RebalanceReq) (*mgmt.J
 			return nil, mgmt.Errorf("Volume %s is not a distribute volume or contains only 1 brick.\nNot performing "+
 				"rebalance", v.Name)
 		}
-		j := &store.Job{Kind: store.JobRebalance, DryRun: q.DryRun}
+		j := &store.Job{Kind: jobkind.Rebalance, DryRun: q.DryRun}
 		if q.What == mgmt.OrderFixLayout {
-			j.Kind = store.JobFixLayout
+			j.Kind = jobkind.FixLayout
 		}
 		if j.Directory, err = vs.directory(ctx, v, q.Directory); err != nil {
 			return nil, err
@@ -42,7 +43,7 @@ func (vs *Volumes) rebalance(ctx context.Context, q *mgmt.RebalanceReq) (*mgmt.J
 		return vs.startJob(ctx, v, j)
 	}
 	j := vs.pool.State().Rebalance(v.Name)
-	drain := j != nil && j.Kind == store.JobDrain
+	drain := j != nil && j.Kind == jobkind.Drain
 	if j == nil || drain && (q.What == mgmt.OrderStatus || q.What == mgmt.OrderStop) {
 		return nil, mgmt.Errorf("Rebalance not started for volume %s.", v.Name)
 	}
@@ -92,7 +93,7 @@ func (vs *Volumes) directory(ctx context.Context, v *store.Volume, name string) 
 // startJob gives a job its ID and records it. The pool's leader then divides it among the nodes.
 func (vs *Volumes) startJob(ctx context.Context, v *store.Volume, j *store.Job) (*mgmt.Job, error) {
 	j.ID, j.Began, j.State = fop.NewGFID().String(), time.Now().UTC().Truncate(time.Second), store.JobWaits
-	if j.MovesFiles() {
+	if jobkind.MovesFiles(j.Kind) {
 		j.Rate = vs.pool.State().Rebalance(v.Name).Measured()
 	}
 	return vs.changeJob(ctx, v, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j})
@@ -158,7 +159,7 @@ func (vs *Volumes) describeJob(ctx context.Context, v *store.Volume, j *store.Jo
 	waiting := ""
 	if j.State == store.JobWaits {
 		waiting = vs.workersOf(j).whyNotBegun(ctx, v, j)
-	} else if j.Kind == store.JobDrain && j.State == store.JobEnded && j.Failure() == "" {
+	} else if jobkind.Of(j.Kind).RemovesBricks && j.State == store.JobEnded && j.Failure() == "" {
 		waiting = vs.whyInUse(ctx, v, j.Leaving)
 	}
 	return vs.summary(v, j, vs.liveParts(ctx, v, j), waiting)
@@ -220,7 +221,7 @@ func (vs *Volumes) summary(
 	}
 	nameBricks(v, out)
 	out.State, out.Waiting = out.Total.State, cmp.Or(waiting, out.Total.Waiting)
-	if j.Kind == store.JobDrain && j.State == store.JobStopped { // even a complete one can no longer be committed
+	if jobkind.Of(j.Kind).RemovesBricks && j.State == store.JobStopped {
 		out.State = mgmt.JobStopped
 	}
 	if j.DryRun {
@@ -229,8 +230,8 @@ func (vs *Volumes) summary(
 	return out
 }
 
-// supposed is what a node is supposed to do if no rebalance of the volume was measured yet.
-var supposed = store.Rate{Files: 200, Bytes: 50 << 20, Took: time.Second}
+// assumedRate is the speed of each node that an estimate assumes until a rebalance of the volume has been measured.
+var assumedRate = store.Rate{Files: 200, Bytes: 50 << 20, Took: time.Second}
 
 // estimate is how long it takes to move what a dry run has found.
 func estimate(j *mgmt.Job, r store.Rate) (took time.Duration, measured bool) {
@@ -244,7 +245,7 @@ func estimate(j *mgmt.Job, r store.Rate) (took time.Duration, measured bool) {
 	if measured = r.Files > 0; measured {
 		return each(&j.Total), true // the rate is that of all nodes together
 	}
-	r = supposed
+	r = assumedRate
 	for i := range j.Nodes {
 		took = max(took, each(&j.Nodes[i]))
 	}
@@ -412,7 +413,7 @@ func (vs *Volumes) healing(ctx context.Context, v *store.Volume) *mgmt.Job {
 	if err != nil {
 		return nil
 	}
-	j := &mgmt.Job{Volume: v.Name, Kind: mgmt.JobHeal, State: mgmt.JobRuns}
+	j := &mgmt.Job{Volume: v.Name, Kind: jobkind.Heal, State: mgmt.JobRuns}
 	var unreachable []string
 	for _, b := range r.Bricks {
 		switch {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/hooks"
@@ -65,7 +66,7 @@ func (s *stand) order(c store.ChangeJob) {
 
 // drain starts to drain the first replica set.
 func (s *stand) drain() {
-	s.order(store.ChangeJob{Do: store.StartJob, New: &store.Job{ID: "drain", Kind: store.JobDrain,
+	s.order(store.ChangeJob{Do: store.StartJob, New: &store.Job{ID: "drain", Kind: jobkind.Drain,
 		State: store.JobWaits, Leaving: []string{"v-client-0", "v-client-1"}}})
 }
 
@@ -236,7 +237,7 @@ func TestJobsSideBySide(t *testing.T) {
 		}
 	}
 	past, _ := s.history(ctx, &mgmt.NameReq{})
-	if len(past) != 12 || past[0].Ended.IsZero() || past[11].Kind != store.JobDrain {
+	if len(past) != 12 || past[0].Ended.IsZero() || past[11].Kind != jobkind.Drain {
 		t.Errorf("want eleven sessions and the drain in the history: %+v", past)
 	}
 	if j := s.pool.State().Job("v", "session", "a"); !j.Active() {

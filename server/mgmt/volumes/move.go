@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
@@ -74,7 +75,7 @@ func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to str
 	} else if err := vs.awaitVacant(ctx, m.To); err != nil {
 		return nil, err
 	}
-	j := &store.Job{ID: fop.NewGFID().String(), Kind: store.JobMove, Subject: m.From.ID, Move: &m,
+	j := &store.Job{ID: fop.NewGFID().String(), Kind: jobkind.Move, Subject: m.From.ID, Move: &m,
 		Began: time.Now().UTC().Truncate(time.Second), State: store.JobRuns,
 		Parts: []store.Part{{Node: m.From.Node, Brick: m.From.Path}}}
 	command := &store.Command{ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j},

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -17,7 +18,7 @@ func TestScrubFollowsMovedBrick(t *testing.T) {
 	to := store.Brick{Node: from.Node, Host: from.Host, Path: "/new", ID: from.ID, Disk: 1}
 	change(store.ChangeJob{Job: "scrub", Do: store.StartJob, New: &store.Job{ID: "scrub", Kind: "scrub",
 		State: store.JobRuns, Parts: brickWorkers{}.divide(s.volume(), nil)}})
-	change(store.ChangeJob{Job: "move", Do: store.StartJob, New: &store.Job{ID: "move", Kind: store.JobMove,
+	change(store.ChangeJob{Job: "move", Do: store.StartJob, New: &store.Job{ID: "move", Kind: jobkind.Move,
 		State: store.JobRuns, Subject: from.ID, Move: &store.Move{From: from, To: to}, Parts: []store.Part{{}}}})
 	held := slices.Clone(s.volume().Bricks)
 	held[0].Held = "token"

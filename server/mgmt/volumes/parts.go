@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -29,19 +30,19 @@ type workers interface {
 	drive(ctx context.Context, v *store.Volume, j *store.Job, i int) (*mgmt.JobProgress, bool)
 }
 
-// workersOf returns who does the work of a job. A new kind that runs in the bricks needs no code here, only an entry in
-// the table of server/brick/work.go.
+// workersOf returns who does the work of a job.
 func (vs *Volumes) workersOf(j *store.Job) workers {
-	if j.MovesFiles() {
+	switch jobkind.Of(j.Kind).Worker {
+	case jobkind.Movers:
 		return movers{vs}
-	} else if j.Kind == store.JobMove {
-		return &vs.outgoingMoves
-	} else if j.Kind == store.JobGeo {
-		return coordinators{vs}
-	} else if j.Kind == store.JobSplit {
-		return splitters{coordinators{vs}}
-	} else if bricks.IsSoloJob(j) {
+	case jobkind.OneMover:
 		return soloMovers{coordinators{vs}}
+	case jobkind.Source:
+		return &vs.outgoingMoves
+	case jobkind.Splitter:
+		return splitters{coordinators{vs}}
+	case jobkind.Sender:
+		return coordinators{vs}
 	}
 	return brickWorkers{vs}
 }

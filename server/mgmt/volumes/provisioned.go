@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -83,7 +84,7 @@ func (vs *Volumes) Clones(ctx context.Context) []mgmt.Job {
 		r := reserved[name]
 		nodes := vs.nodesOf(&store.Volume{Bricks: r.Bricks})
 		parts, _ := pool.Each(ctx, vs.pool, nodes, pool.Attempt, mgmt.MemberClone, &mgmt.NameReq{Name: r.Order})
-		j := mgmt.Job{Volume: name, ID: r.Order, Kind: mgmt.JobClone}
+		j := mgmt.Job{Volume: name, ID: r.Order, Kind: jobkind.Clone}
 		for _, node := range nodes {
 			if p := parts[node]; p.State != "" && p.Left >= j.Total.Left {
 				j.State, j.Total.JobProgress = p.State, p

@@ -21,8 +21,7 @@ func (vs *Volumes) removeBricks(ctx context.Context, q *mgmt.RemoveReq) (*mgmt.R
 		return nil, err
 	}
 	j := vs.pool.State().Rebalance(v.Name)
-	if (q.What == "status" || q.What == "stop") &&
-		(j == nil || j.Kind != store.JobDrain || j.State == store.JobStopped) {
+	if (q.What == "status" || q.What == "stop") && !j.IsDrain() {
 		return nil, mgmt.Errorf("remove-brick not started for volume %s.", v.Name)
 	}
 	leaving, err := indexes(v, q.Bricks)

@@ -9,7 +9,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-// splitters are the workers of store.JobSplit. The node that has its one part takes the steps (package provision).
+// splitters are the workers of a split. The node that has its one part takes the steps (package provision).
 type splitters struct{ coordinators }
 
 // drive returns false because there is nothing to record: the sizes of the bricks say how far the job is.

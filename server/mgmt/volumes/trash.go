@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -60,12 +61,12 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 		return nil, err
 	}
 	j := &store.Job{Kind: "trash-" + q.What}
-	switch kind := mgmt.RebalanceKind(j.Kind); {
-	case kind != mgmt.TrashRestore && kind != mgmt.TrashEmpty:
+	switch {
+	case j.Kind != jobkind.TrashRestore && j.Kind != jobkind.TrashEmpty:
 		return nil, mgmt.BadRequest("unknown trash operation %q; use restore or empty", q.What)
 	case q.Limit != 0:
 		return nil, mgmt.BadRequest("only a listing has a limit; choose the entries by their path and time")
-	case kind == mgmt.TrashEmpty && q.To != "":
+	case j.Kind == jobkind.TrashEmpty && q.To != "":
 		return nil, mgmt.BadRequest("only a restore has a directory to put the files into")
 	case isReadOnly(v):
 		return nil, mgmt.Errorf("Volume %s is read-only; copy files out of its trash through a mount", v.Name)
@@ -74,7 +75,7 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 		return nil, err
 	}
 	if j.Trash.Until.IsZero() { // a job that is resumed must not take what has been deleted since
-		if j.Trash.Until = time.Now().UTC(); j.Kind == string(mgmt.TrashRestore) {
+		if j.Trash.Until = time.Now().UTC(); j.Kind == jobkind.TrashRestore {
 			j.Trash.Until = j.Trash.Until.Add(time.Minute) // a client's clock may be ahead
 		}
 	}
@@ -87,8 +88,8 @@ func isReadOnly(v *store.Volume) bool {
 
 // lastPurge returns the latest purge of a volume that has counted its trash, or nil.
 func lastPurge(s *store.State, volume string) (*store.Job, mgmt.TrashCount) {
-	for _, j := range append([]*store.Job{s.Job(volume, string(mgmt.TrashPurge), "")}, s.History[volume]...) {
-		for i := 0; j != nil && j.Kind == string(mgmt.TrashPurge) && !j.Active() && i < len(j.Parts); i++ {
+	for _, j := range append([]*store.Job{s.Job(volume, jobkind.TrashPurge, "")}, s.History[volume]...) {
+		for i := 0; j != nil && j.Kind == jobkind.TrashPurge && !j.Active() && i < len(j.Parts); i++ {
 			if count := j.Parts[i].Progress.Trash; count != nil {
 				return j, mgmt.TrashCount(*count)
 			}
@@ -116,7 +117,7 @@ func (vs *Volumes) SchedulePurges(ctx context.Context, h *mgmt.Health) {
 	for i := 0; h != nil && i < len(h.Volumes); i++ {
 		s, seen := vs.pool.State(), &h.Volumes[i]
 		if v := s.Volumes[seen.Name]; v != nil && seen.Trash != nil && isPurgeDue(seen.Trash,
-			s.Job(v.Name, string(mgmt.TrashPurge), ""), isShortOfSpace(seen), time.Now()) {
+			s.Job(v.Name, jobkind.TrashPurge, ""), isShortOfSpace(seen), time.Now()) {
 			vs.startPurge(ctx, v)
 		}
 	}
@@ -126,11 +127,11 @@ func (vs *Volumes) SchedulePurges(ctx context.Context, h *mgmt.Health) {
 // A split lowers the sets' limits to little more than they hold, which a purge would take for a full volume.
 func (vs *Volumes) startPurge(ctx context.Context, v *store.Volume) {
 	s := vs.pool.State()
-	h, last := TrashHealth(s, v), s.Job(v.Name, string(mgmt.TrashPurge), "")
+	h, last := TrashHealth(s, v), s.Job(v.Name, jobkind.TrashPurge, "")
 	if h == nil || v.Status != store.Started || v.Split != nil || isReadOnly(v) || last != nil && last.Active() {
 		return
 	}
-	j := &store.Job{Kind: string(mgmt.TrashPurge), Trash: purgeTask(h, last, time.Now().UTC())}
+	j := &store.Job{Kind: jobkind.TrashPurge, Trash: purgeTask(h, last, time.Now().UTC())}
 	if _, err := vs.startJob(ctx, v, j); err != nil {
 		vs.log.Info("cannot start a purge of the trash", "volume", v.Name, "reason", err)
 	}

@@ -183,7 +183,7 @@ func (c coordinators) drive(ctx context.Context, v *store.Volume, j *store.Job, 
 	return p, false
 }
 
-// soloMovers are the workers of a job for which bricks.IsSoloJob holds.
+// soloMovers are the workers of a job with one part, for which any node can run a mover's process.
 type soloMovers struct{ coordinators }
 
 func (t soloMovers) divide(v *store.Volume, j *store.Job) []store.Part {

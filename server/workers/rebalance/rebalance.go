@@ -20,6 +20,7 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/child"
@@ -143,7 +144,7 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 	types["cluster/distribute"] = func(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator,
 		error) {
 		moving := xlator.Options{dht.MoverOption: "on"}
-		if cfg.Kind == mgmt.TreeCheck { // unlike a drain, it may outlast remove-brick commit
+		if cfg.Kind == jobkind.TreeCheck { // unlike a drain, it may outlast remove-brick commit
 			clear(moving)
 		}
 		maps.Copy(moving, opts)
@@ -166,7 +167,7 @@ func (cfg *Config) build(text string) (xlator.Xlator, *migrate.Mover, error) {
 // walkWith does the job on the volume that a volfile describes.
 func (p *process) walkWith(ctx context.Context, text string) {
 	work := p.workOnFiles
-	if p.cfg.Kind.IsTrash() {
+	if jobkind.Of(p.cfg.Kind).Trash {
 		work = p.workOnTrash
 	}
 	switch err := work(ctx, text); {
@@ -188,7 +189,7 @@ func (p *process) workOnFiles(ctx context.Context, text string) error {
 	}
 	defer top.Close()
 	w := &walker{process: p, volume: m, top: top}
-	if p.cfg.Kind == mgmt.TreeCheck {
+	if p.cfg.Kind == jobkind.TreeCheck {
 		return w.checkTree(ctx, m.Tree)
 	}
 	return w.walk(ctx)

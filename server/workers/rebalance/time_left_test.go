@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -42,7 +43,7 @@ func TestTimeLeftOfLargeFile(t *testing.T) {
 			}
 		}
 		image.File.Close()
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-0")
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-0")
 		p.throttle(mgmt.Throttle{Mode: "aggressive", BytesPerSecond: 1 << 20})
 		x, ended := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-0"}), make(chan error, 1)
 		go func() { ended <- walk(t, t.Context(), p, x) }()
@@ -64,14 +65,14 @@ func TestTotalOutlivesProcess(t *testing.T) {
 	draining := xlator.Options{"decommissioned-bricks": "v-dht-client-0"}
 	ctx, cancel := context.WithCancel(t.Context())
 	stops := []xlator.Xlator{subs[0], &stopping{Pass: xlator.Pass{Child: subs[1]}, after: files / 2, stop: cancel}}
-	first := newProcess(t, state, mgmt.Drain, "v-dht-client-0")
+	first := newProcess(t, state, jobkind.Drain, "v-dht-client-0")
 	if err := walk(t, ctx, first, volume(t, stops, draining)); !errors.Is(err, context.Canceled) {
 		t.Fatalf("the first process was not stopped: %v", err)
 	}
 	if err := first.state.save(); err != nil {
 		t.Fatal(err)
 	}
-	second := newProcess(t, state, mgmt.Drain, "v-dht-client-0")
+	second := newProcess(t, state, jobkind.Drain, "v-dht-client-0")
 	if err := walk(t, t.Context(), second, volume(t, subs, draining)); err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +86,7 @@ func TestExtentOfManyFiles(t *testing.T) {
 	subs := subvolumes(t, 2)
 	subs[0] = &sharedDisk{xlator.Pass{Child: subs[0]}}
 	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 4)
-	w := newWalker(t, newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-0"),
+	w := newWalker(t, newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-0"),
 		volume(t, subs, nil))
 	if got, want := w.measure(t.Context(), fop.RootGFID, nil), (extent{1 << 20, 1 << 40}); got != want {
 		t.Errorf("the volume has %+v, want %+v", got, want)
@@ -110,7 +111,7 @@ func (x *sizedDisk) Opendir(context.Context, *fop.OpendirReq) (*xlator.OpendirRe
 func TestTimeLeftOfVolumeBySize(t *testing.T) {
 	subs := subvolumes(t, 2)
 	subs[0] = &sizedDisk{xlator.Pass{Child: subs[0]}}
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, "v-dht-client-0")
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, "v-dht-client-0")
 	p.cfg.Sized = true
 	p.state.setExtent(newWalker(t, p, volume(t, subs, nil)).measure(t.Context(), fop.RootGFID, nil))
 	p.state.saved.Took, p.state.saved.SpaceSeen = time.Minute, 500<<20

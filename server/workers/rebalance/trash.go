@@ -12,6 +12,7 @@ import (
 
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -106,7 +107,7 @@ func (g *trashGraph) awaitShardsDeleted(ctx context.Context) {
 	}
 }
 
-// workOnTrash does a job of a kind that IsTrash.
+// workOnTrash does a job that works on the trash.
 func (p *process) workOnTrash(ctx context.Context, text string) error {
 	g, err := p.cfg.buildForTrash(text)
 	if err != nil {
@@ -132,7 +133,7 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 	if err != nil {
 		return err
 	}
-	task, hurries := p.cfg.Trash, p.cfg.Kind == mgmt.TrashRestore || lacking != fop.Space{}
+	task, hurries := p.cfg.Trash, p.cfg.Kind == jobkind.TrashRestore || lacking != fop.Space{}
 	rest := p.restsBetweenBatches(ctx, g, hurries)
 	t := &trash.Trash{Volume: g.top, Problem: func(path string, err error) {
 		p.cfg.Log.Warn("an entry stays in the trash", "job", p.cfg.Kind, "path", path, "reason", err)
@@ -150,12 +151,12 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 	}}
 	chosen := selectionOf(task)
 	switch p.cfg.Kind {
-	case mgmt.TrashRestore:
+	case jobkind.TrashRestore:
 		if err = t.Restore(ctx, chosen, task.To); err == trash.ErrNothing && p.state.progress().Files > 0 {
 			return nil // it was interrupted at its very end
 		}
 		return err
-	case mgmt.TrashEmpty:
+	case jobkind.TrashEmpty:
 		_, err := t.Empty(ctx, chosen)
 		return err
 	}

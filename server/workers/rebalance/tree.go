@@ -12,7 +12,7 @@ import (
 // namedDifferences is how many directories the error of a tree check names. The log has them all.
 const namedDifferences = 3
 
-// checkTree is the job mgmt.TreeCheck. It repeats the comparison while that finds anything, because a repair moves
+// checkTree is the job jobkind.TreeCheck. It repeats the comparison while that finds anything, because a repair moves
 // directories, and fails if the last pass leaves a difference.
 func (w *walker) checkTree(ctx context.Context, tree *directory.Tree) error {
 	if err := w.awaitAll(ctx); err != nil {

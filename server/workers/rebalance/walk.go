@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
@@ -78,7 +79,7 @@ func (w *walker) walk(ctx context.Context) error {
 			return err
 		}
 		files, last, again := w.state.leftOver()
-		if w.cfg.Kind != mgmt.Drain && (!again || pass+1 >= passes) || w.state.isDrained() {
+		if w.cfg.Kind != jobkind.Drain && (!again || pass+1 >= passes) || w.state.isDrained() {
 			return nil
 		} else if files == 0 {
 			w.state.nextPass()
@@ -236,7 +237,7 @@ func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*mi
 	if err != nil {
 		return nil, err
 	}
-	if w.cfg.Kind != mgmt.FixLayout {
+	if w.cfg.Kind != jobkind.FixLayout {
 		for _, err := range in.Stuck {
 			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ }) // else a drain would end without that file
 			w.state.problem("/"+path.Join(names...), err)
@@ -273,7 +274,7 @@ func (w *walker) note(in *migrate.Contents, relayout bool) {
 		if relayout {
 			p.Layouts++
 		}
-		if w.cfg.Kind != mgmt.FixLayout {
+		if w.cfg.Kind != jobkind.FixLayout {
 			for _, g := range in.Misplaced {
 				p.Files += uint64(len(g.Names))
 			}

@@ -20,6 +20,7 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/brick/locks"
 	"github.com/gofs/gofs/xlators/fop"
@@ -82,7 +83,7 @@ func fill(t *testing.T, x xlator.Xlator, dir fop.GFID, depth int) (files int) {
 	return files + 10
 }
 
-func newProcess(t *testing.T, stateFile string, kind mgmt.RebalanceKind, names ...string) *process {
+func newProcess(t *testing.T, stateFile string, kind string, names ...string) *process {
 	t.Helper()
 	s, err := loadState(stateFile, "job")
 	if err != nil {
@@ -129,7 +130,7 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 	x := volume(t, subs, nil)
 	state := filepath.Join(t.TempDir(), "state")
 	names := []string{"v-dht-client-0", "v-dht-client-1", "v-dht-client-2"}
-	first := newProcess(t, state, mgmt.Rebalance, names...)
+	first := newProcess(t, state, jobkind.Rebalance, names...)
 	ctx, cancel := context.WithCancel(t.Context())
 	slow := slices.Clone(subs)
 	slow[2] = &stopping{Pass: xlator.Pass{Child: subs[2]}, after: 20, stop: cancel}
@@ -140,7 +141,7 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := first.state.progress()
-	second := newProcess(t, state, mgmt.Rebalance, names...)
+	second := newProcess(t, state, jobkind.Rebalance, names...)
 	if err := walk(t, t.Context(), second, x); err != nil {
 		t.Fatal(err)
 	}
@@ -159,10 +160,10 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 // TestCountsWithinDirectoryAreSaved: a process that is killed after long work in one directory has saved its counts.
 func TestCountsWithinDirectoryAreSaved(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state")
-	s := newProcess(t, file, mgmt.Drain).state
+	s := newProcess(t, file, jobkind.Drain).state
 	s.count(func(p *mgmt.JobProgress) { p.Files = 64 })
 	s.countTried(64)
-	if got := newProcess(t, file, mgmt.Drain).state.progress().Files; got != 64 {
+	if got := newProcess(t, file, jobkind.Drain).state.progress().Files; got != 64 {
 		t.Errorf("the next process counts on from %d files, want 64", got)
 	}
 }
@@ -187,7 +188,7 @@ func TestDrain(t *testing.T) {
 	subs := subvolumes(t, 3)
 	fill(t, volume(t, subs, nil), fop.RootGFID, 1)
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-1"})
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-1")
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-1")
 	m, _ := migrate.Over(x)
 	in, err := m.Contents(t.Context(), fop.RootGFID, p.cfg.Subvolumes)
 	if err != nil || in.Files == 0 {
@@ -250,7 +251,7 @@ func TestDrainFindsWhatWasRenamed(t *testing.T) {
 			t.Error(err)
 		}
 	})}
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-1")
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-1")
 	if err := walk(t, t.Context(), p, volume(t, watched, leaves)); err != nil {
 		t.Fatal(err)
 	}
@@ -268,7 +269,7 @@ func TestDryRun(t *testing.T) {
 	names := []string{"v-dht-client-0", "v-dht-client-1", "v-dht-client-2"}
 	run := func(dry bool, dir string) *mgmt.JobProgress {
 		t.Helper()
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, names...)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, names...)
 		p.cfg.DryRun, p.cfg.Directory = dry, dir
 		if err := walk(t, t.Context(), p, x); err != nil {
 			t.Fatal(err)
@@ -306,7 +307,7 @@ func TestNameTwice(t *testing.T) {
 		}
 	}
 	names := []string{"v-dht-client-0", "v-dht-client-1"}
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, names...)
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, names...)
 	if err := walk(t, t.Context(), p, x); err != nil {
 		t.Fatal(err)
 	}
@@ -338,7 +339,7 @@ func TestNameTwiceInDrain(t *testing.T) {
 	}
 	const leaves = "v-dht-client-0"
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": leaves})
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, leaves)
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, leaves)
 	m, _ := migrate.Over(x)
 	if err := (&walker{process: p, volume: m, top: x}).directory(t.Context(), fop.RootGFID, nil, nil); err != nil {
 		t.Fatal(err)
@@ -378,7 +379,7 @@ func TestLayoutByHand(t *testing.T) {
 		{[]layout.Entry{fixed, none}, true, []string{"/: " + directory.ErrFixed.Error()}},
 	} {
 		set(c.set...)
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.FixLayout, names...)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.FixLayout, names...)
 		if err := walk(t, t.Context(), p, volume(t, subs, nil)); err != nil {
 			t.Fatal(err)
 		}
@@ -433,7 +434,7 @@ func TestDrainOfLayoutByHand(t *testing.T) {
 		}
 	}
 	files := fill(t, volume(t, subs, nil), fop.RootGFID, 0)
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-1")
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-1")
 	err := walk(t, t.Context(), p, volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-1"}))
 	if moved := p.state.progress().Files; err != nil || moved != uint64(files) {
 		t.Errorf("%d of %d files have moved: %v", moved, files, err)
@@ -445,7 +446,7 @@ func TestPauseWithoutFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		subs := subvolumes(t, 3)
 		fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.FixLayout, "v-dht-client-0", "v-dht-client-1")
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.FixLayout, "v-dht-client-0", "v-dht-client-1")
 		p.throttle(mgmt.Throttle{Paused: true})
 		x, ended := volume(t, subs, nil), make(chan error, 1)
 		go func() { ended <- walk(t, t.Context(), p, x) }()
@@ -472,7 +473,7 @@ func TestLimitWithinFile(t *testing.T) {
 		}
 		made.File.Writev(t.Context(), &fop.WritevReq{Req: program, Data: slices.Repeat([]byte{1}, size)})
 		made.File.Close()
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-0")
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-0")
 		p.throttle(mgmt.Throttle{Mode: "aggressive", BytesPerSecond: 1 << 20})
 		x, ended := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-0"}), make(chan error, 1)
 		go func() { ended <- walk(t, t.Context(), p, x) }()
@@ -506,7 +507,7 @@ func TestHardLinksAreNotSkipped(t *testing.T) {
 		}
 		subs[0] = &slowLocks{xlator.Pass{Child: subs[0]}}
 		for _, opts := range []xlator.Options{{}, {"decommissioned-bricks": "v-dht-client-0"}} {
-			p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, "v-dht-client-0")
+			p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, "v-dht-client-0")
 			err := walk(t, t.Context(), p, volume(t, subs, opts))
 			if _, pass := p.state.position(); err != nil || pass > 0 {
 				t.Errorf("%v: %d extra passes, %v: %+v", opts, pass, err, p.state.progress())
@@ -541,7 +542,7 @@ func TestWaitsForBothBricks(t *testing.T) {
 		subs := subvolumes(t, 2)
 		fill(t, volume(t, subs[:1], xlator.Options{}), fop.RootGFID, 0)
 		subs[1] = &degraded{xlator.Pass{Child: subs[1]}, time.Now().Add(time.Minute)}
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, "v-dht-client-0")
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, "v-dht-client-0")
 		said := make(chan string, 1)
 		time.AfterFunc(31*time.Second, func() { said <- p.state.progress().Waiting })
 		err := walk(t, t.Context(), p, volume(t, subs, xlator.Options{}))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -66,8 +67,8 @@ func (x *noInodes) Statfs(ctx context.Context, q *fop.StatfsReq) (*fop.StatfsRep
 
 // TestInodesUsedUp: a subvolume has no inode for the copy of a directory. The job waits, and says why.
 func TestInodesUsedUp(t *testing.T) {
-	for _, kind := range []mgmt.RebalanceKind{mgmt.Rebalance, mgmt.Drain} {
-		inBubble(t, string(kind), func(t *testing.T) {
+	for _, kind := range []string{jobkind.Rebalance, jobkind.Drain} {
+		inBubble(t, kind, func(t *testing.T) {
 			subs := subvolumes(t, 3)
 			fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
 			subs[0] = &noInodes{Pass: xlator.Pass{Child: subs[0]}}
@@ -79,7 +80,7 @@ func TestInodesUsedUp(t *testing.T) {
 				}
 			}
 			names, opts := three(), xlator.Options(nil)
-			if kind == mgmt.Drain {
+			if kind == jobkind.Drain {
 				names, opts = three()[:1], xlator.Options{"decommissioned-bricks": three()[0]}
 			}
 			p := newProcess(t, filepath.Join(t.TempDir(), "state"), kind, names...)
@@ -105,7 +106,7 @@ func TestDrainBesideFullSubvolume(t *testing.T) {
 		}
 		subs[0] = &noInodes{Pass: xlator.Pass{Child: subs[0]}}
 		x = volume(t, subs, xlator.Options{"decommissioned-bricks": three()[1]})
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[1])
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, three()[1])
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
 		err := walk(t, ctx, p, x)
@@ -148,7 +149,7 @@ func TestUnlinkWhileArranged(t *testing.T) {
 	}
 	mover := volume(t, watched, nil)
 	once.Store(false)
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.FixLayout, three()...)
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.FixLayout, three()...)
 	err := walk(t, t.Context(), p, mover)
 	if got := p.state.progress(); err != nil || int(got.Scanned) < files-1 {
 		t.Errorf("walk: %v; looked at %d of %d files; problems %q", err, got.Scanned, files, got.Problems)
@@ -169,12 +170,12 @@ func TestResumeLatin1(t *testing.T) {
 		files += fill(t, old, g, 1)
 	}
 	file := filepath.Join(t.TempDir(), "state")
-	first := newProcess(t, file, mgmt.Rebalance, three()...)
+	first := newProcess(t, file, jobkind.Rebalance, three()...)
 	first.state.arrive([]string{"B\xe4r"})
 	if err := first.state.save(); err != nil {
 		t.Fatal(err)
 	}
-	p := newProcess(t, file, mgmt.Rebalance, three()...)
+	p := newProcess(t, file, jobkind.Rebalance, three()...)
 	err := walk(t, t.Context(), p, volume(t, subs, nil))
 	if got := p.state.progress(); err != nil || int(got.Scanned) < files {
 		t.Errorf("walk: %v; looked at %d of %d files, moved %d", err, got.Scanned, files, got.Files)
@@ -190,7 +191,7 @@ func TestSpread(t *testing.T) {
 	subs, opts := subvolumes(t, 3), xlator.Options{"directory-layout-spread": "1"}
 	files := fill(t, volume(t, subs, opts), fop.RootGFID, 2)
 	for _, dry := range []bool{true, false} {
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, three()...)
 		p.cfg.DryRun = dry
 		if err := walk(t, t.Context(), p, volume(t, subs, opts)); err != nil || p.state.progress().Files > 0 {
 			t.Errorf("dry run %v: %d of %d files: %v", dry, p.state.progress().Files, files, err)
@@ -215,7 +216,7 @@ func TestDirectoryFails(t *testing.T) {
 		fill(t, volume(t, subs[:2], nil), fop.RootGFID, 2)
 		x := volume(t, subs, nil)
 		m, _ := migrate.Over(x)
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, three()...)
 		err := (&walker{process: p, volume: staleRoot{m}, top: x}).walk(t.Context())
 		if got := p.state.progress(); err != nil || got.Failed != 1 || got.Files == 0 {
 			t.Errorf("%v: %+v", err, got)
@@ -251,7 +252,7 @@ func TestDrainFollowsRenamedFile(t *testing.T) {
 		}
 		names = names[1:]
 	}
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[0])
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, three()[0])
 	err := (&walker{process: p, volume: renaming{m, rename}, top: x}).walk(t.Context())
 	if n := filesOn(t, m, fop.RootGFID, three()[:1]); err != nil || n != 0 {
 		t.Errorf("walk: %v; %d files are left", err, n)
@@ -271,7 +272,7 @@ func TestDrainAfterRenameWhileDown(t *testing.T) {
 	}
 	fill(t, old, data, 1)
 	file := filepath.Join(t.TempDir(), "state")
-	if err := newProcess(t, file, mgmt.Drain).state.arrive([]string{"cache"}); err != nil {
+	if err := newProcess(t, file, jobkind.Drain).state.arrive([]string{"cache"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := old.Rename(t.Context(), &fop.RenameReq{Req: program, OldParent: fop.RootGFID, OldName: "data",
@@ -279,7 +280,7 @@ func TestDrainAfterRenameWhileDown(t *testing.T) {
 		t.Fatal(err)
 	}
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": three()[0]})
-	err := walk(t, t.Context(), newProcess(t, file, mgmt.Drain, three()[0]), x)
+	err := walk(t, t.Context(), newProcess(t, file, jobkind.Drain, three()[0]), x)
 	m, _ := migrate.Over(x)
 	if n := filesOn(t, m, fop.RootGFID, three()[:1]); err != nil || n != 0 {
 		t.Errorf("walk: %v; %d files are left", err, n)
@@ -301,7 +302,7 @@ func TestDrainGivesUp(t *testing.T) {
 	m, _ := migrate.Over(x)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, three()[0])
+	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, three()[0])
 	if err := (&walker{process: p, volume: unmoved{m}, top: x}).walk(ctx); err != nil {
 		t.Error(err)
 	}
@@ -314,7 +315,7 @@ func TestScannedOnce(t *testing.T) {
 		files := fill(t, volume(t, subs[:2], nil), fop.RootGFID, 1)
 		x := volume(t, subs, nil)
 		m, _ := migrate.Over(x)
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, three()...)
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, three()...)
 		err := (&walker{process: p, volume: staleRoot{m}, top: x}).walk(t.Context())
 		if got := p.state.progress().Scanned; err != nil || got != uint64(files) {
 			t.Errorf("walk: %v; looked at %d of %d files", err, got, files)
@@ -337,7 +338,7 @@ func TestProgressWithinDirectory(t *testing.T) {
 			made.File.Writev(t.Context(), &fop.WritevReq{Req: program, Data: []byte{1}})
 			made.File.Close()
 		}
-		p := newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Drain, "v-dht-client-0")
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, "v-dht-client-0")
 		p.throttle(mgmt.Throttle{Mode: "lazy", BytesPerSecond: 1})
 		x, ended := volume(t, subs, xlator.Options{"decommissioned-bricks": "v-dht-client-0"}), make(chan error, 1)
 		go func() { ended <- walk(t, t.Context(), p, x) }()
@@ -373,7 +374,7 @@ func nextRebalanceRemovesLinktoFiles(t *testing.T) {
 	fill(t, volume(t, subs[:1], nil), fop.RootGFID, 0)
 	rebalance := func() (needless int) {
 		x := volume(t, subs, nil)
-		w := newWalker(t, newProcess(t, filepath.Join(t.TempDir(), "state"), mgmt.Rebalance, names...), x)
+		w := newWalker(t, newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, names...), x)
 		if err := w.walk(t.Context()); err != nil {
 			t.Fatal(err)
 		}
