@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"encoding/json"
+	"fmt"
 	"strconv"
 	"strings"
 )
@@ -75,6 +76,14 @@ type MakeReq struct {
 	// Snapshot is its state that is cloned. All nodes must use the same list of holders, so it is sent along.
 	Snapshot json.RawMessage `json:"snapshot,omitempty"`
 	Clone    json.RawMessage `json:"clone,omitempty"` // the definition of the new volume
+}
+
+// FormatCount writes "1 brick" or "2 bricks".
+func FormatCount(n int, one, many string) string {
+	if n == 1 {
+		return "1 " + one
+	}
+	return fmt.Sprintf("%d %s", n, many)
 }
 
 // FormatSize writes bytes for a person: 512B, 10GiB, 1.5TiB.

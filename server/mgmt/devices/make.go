@@ -91,7 +91,7 @@ func (ds *Devices) fill(ctx context.Context, q *mgmt.MakeReq, r *store.Reservati
 	if err := cmp.Or(json.Unmarshal(q.Snapshot, n), checkSameDisk(from.Path, r.Bricks[i].Path)); err != nil {
 		return err
 	}
-	clone.Level = source.Level // the log gives it one only when it is created, and a volfile needs one
+	clone.Level = source.Level // a volfile needs one, and a daemon of 0.10 sends the clone without
 	task := snapshots.TaskFor(snap.Clone, source, n, clone, i)
 	if task.ID == 0 {
 		return nil

@@ -38,7 +38,7 @@ func (e *exam) conflicts(v *mgmt.VolumeHealth) {
 	if files == nil {
 		return
 	}
-	number := count(len(files), "conflict file", "conflict files")
+	number := mgmt.FormatCount(len(files), "conflict file", "conflict files")
 	remedies := []mgmt.Remedy{
 		remedy("On a mount, compare each with its original; it may hold only the parts that were written",
 			"diff -r ORIGINAL CONFLICT-FILE"),

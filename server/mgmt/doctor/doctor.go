@@ -175,14 +175,6 @@ func remedy(when, command string, words ...string) mgmt.Remedy {
 	return mgmt.Remedy{When: when, Command: fmt.Sprintf(command, quoted...)}
 }
 
-// count is "1 brick" or "2 bricks".
-func count(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
-}
-
 // some lists the first of names.
 func some(names []string) string {
 	const shown = 5

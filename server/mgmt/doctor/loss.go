@@ -31,7 +31,7 @@ func (e *exam) onlyCopy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 			"gofs volume set %s %s %s", v.Name, mgmt.LoseChanges, strings.Join(names, ",")))
 	}
 	if len(c.Snapshots) > 0 {
-		costs = append(costs, count(len(c.Snapshots), "snapshot", "snapshots")+" ("+some(c.Snapshots)+")")
+		costs = append(costs, mgmt.FormatCount(len(c.Snapshots), "snapshot", "snapshots")+" ("+some(c.Snapshots)+")")
 	}
 	for _, peer := range c.Secondaries {
 		remedies = append(remedies, remedy("Only if lost for good, and until the bricks are replaced",
@@ -79,7 +79,7 @@ func changesOf(c *mgmt.OnlyCopy) string {
 	for _, p := range c.Examples {
 		paths = append(paths, quoted(p))
 	}
-	return text + count(c.Entries, "entry", "entries") + ", including " + strings.Join(paths, ", ")
+	return text + mgmt.FormatCount(c.Entries, "entry", "entries") + ", including " + strings.Join(paths, ", ")
 }
 
 // quoted is an entry's path, along with that of its file if it is a shard.

@@ -153,7 +153,7 @@ func (e *exam) unreachable(n *mgmt.NodeHealth, bricks int) {
 	const listed = 10
 	gone := "If it is permanently lost"
 	if bricks > 0 {
-		problem += "; it has " + count(bricks, "brick", "bricks")
+		problem += "; it has " + mgmt.FormatCount(bricks, "brick", "bricks")
 		for v, b := range e.Bricks {
 			if b.NodeID != n.UUID || len(remedies) > listed {
 				continue

@@ -35,7 +35,7 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 			shown += " and others"
 		}
 		e.find(severity, check, about{volume: v.Name}, fmt.Sprintf("In volume %s, %s %s: %s.", v.Name,
-			count(len(paths), "directory has", "directories have"), state, shown), remedies...)
+			mgmt.FormatCount(len(paths), "directory has", "directories have"), state, shown), remedies...)
 	}
 	command := "gofs volume quota " + v.Name
 	raise := []mgmt.Remedy{

@@ -32,16 +32,19 @@ func (e *exam) moves() {
 		}
 	}
 	if running > 0 {
-		e.find(mgmt.Notice, "repair-running", about{}, "The pool is rebuilding "+count(running, "brick", "bricks")+".",
+		e.find(mgmt.Notice, "repair-running", about{},
+			"The pool is rebuilding "+mgmt.FormatCount(running, "brick", "bricks")+".",
 			plan)
 	}
 	if live > 0 {
-		e.find(mgmt.Notice, "moves", about{}, "The pool is moving "+count(live, "brick", "bricks")+", or is about to.",
+		e.find(mgmt.Notice, "moves", about{},
+			"The pool is moving "+mgmt.FormatCount(live, "brick", "bricks")+", or is about to.",
 			plan)
 	}
 	if planned > 0 {
 		e.find(mgmt.Notice, "repair-planned", about{},
-			"Automatic repair is waiting to replace "+count(planned, "offline brick", "offline bricks")+".", plan)
+			"Automatic repair is waiting to replace "+mgmt.FormatCount(planned, "offline brick", "offline bricks")+".",
+			plan)
 	}
 }
 

@@ -52,7 +52,8 @@ func (e *exam) rotOfBrick(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, status mgmt
 	}
 	if n := b.Rot.Corrupt - b.Rot.Lost; n > 0 {
 		e.find(mgmt.Warning, "rot-pending", at,
-			brick+" has corrupt blocks in "+count(n, "file", "files")+", which the heal daemon has not repaired yet.",
+			brick+" has corrupt blocks in "+mgmt.FormatCount(n, "file", "files")+
+				", which the heal daemon has not repaired yet.",
 			status,
 			remedy("Repairs need the other bricks and the heal daemon", "gofs volume status %s", v.Name), disk)
 	}

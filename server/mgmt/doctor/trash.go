@@ -13,7 +13,7 @@ func (e *exam) trash(v *mgmt.VolumeHealth) {
 	if t == nil {
 		return
 	}
-	early := count(int(t.Early), "entry", "entries")
+	early := mgmt.FormatCount(int(t.Early), "entry", "entries")
 	switch {
 	case t.Keeps && t.ForSpace:
 		e.find(mgmt.Warning, "trash-no-space", at, fmt.Sprintf("Volume %s, or one of its sets, was nearly full "+

@@ -284,7 +284,7 @@ func (e *exam) splitBrain(v *mgmt.VolumeHealth) {
 	}
 	e.find(mgmt.Critical, "split-brain", about{volume: v.Name},
 		fmt.Sprintf("Volume %s has %s in split-brain%s: applications get I/O errors on access.", v.Name,
-			count(v.SplitBrain, "entry", "entries"), examples(v, true)), remedies...)
+			mgmt.FormatCount(v.SplitBrain, "entry", "entries"), examples(v, true)), remedies...)
 }
 
 // chooseVersion returns the commands that resolve a replicated volume's examples of split-brain. keep-both applies
@@ -333,7 +333,7 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	}
 	if v.Stuck > 0 {
 		e.find(mgmt.Warning, "heal-stuck", at, fmt.Sprintf("Volume %s has %s that cannot be healed%s.", v.Name,
-			count(v.Stuck, "entry", "entries"), examples(v, false)),
+			mgmt.FormatCount(v.Stuck, "entry", "entries"), examples(v, false)),
 			remedy("Remove the cause, or restore the files from a backup. For a file that is deleted but still open, "+
 				"restart its program instead. Then try again",
 				"gofs volume heal %s", v.Name).With(mgmt.ActionHeal, v.Name, ""),
@@ -342,7 +342,7 @@ func (e *exam) healing(v *mgmt.VolumeHealth) {
 	if v.Pending <= v.Stuck {
 		return
 	}
-	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, count(v.Pending-v.Stuck, "entry", "entries"))
+	problem := fmt.Sprintf("Volume %s has %s to heal", v.Name, mgmt.FormatCount(v.Pending-v.Stuck, "entry", "entries"))
 	switch {
 	case !v.SelfHeal:
 		e.find(mgmt.Warning, "heal-off", at, problem+", and self-heal is disabled.",

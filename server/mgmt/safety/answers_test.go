@@ -49,3 +49,24 @@ func TestOnlineOnlyIfItAnswersAll(t *testing.T) {
 		t.Errorf("%v are online", r.Names(r.Online))
 	}
 }
+
+func TestMayAdmit(t *testing.T) {
+	for _, c := range []struct {
+		v                store.Volume
+		marked, unmarked string
+		want             bool
+	}{
+		{store.Volume{Replica: 2}, "A", "", true},
+		{store.Volume{Replica: 2}, "", "A", false},
+		{store.Volume{Replica: 3}, "A", "B", true},
+		{store.Volume{Replica: 3, Arbiter: 1}, "C", "B", false}, // an arbiter is no source
+		{store.Volume{Replica: 4}, "A", "BC", false},
+		{store.Volume{Replica: 5}, "AB", "CD", true},
+		{store.Volume{Replica: 6, Redundancy: 2}, "ABC", "DE", false},
+		{store.Volume{Replica: 6, Redundancy: 2}, "ABCD", "E", true},
+	} {
+		if got := newWorld(&c.v).configured().MayAdmit(letters(c.marked), letters(c.unmarked)); got != c.want {
+			t.Errorf("of %d bricks %q have marked and %q have not: %v", c.v.Replica, c.marked, c.unmarked, got)
+		}
+	}
+}

@@ -27,9 +27,21 @@ func (r *Report) Serves(s quorum.Set) bool {
 // mayActAlone reports whether the bricks in s can have taken a change without the others. The options or the size of
 // the set may have been different at the time, so any half of it counts too, as if that had the first brick.
 func (r *Report) mayActAlone(s quorum.Set) bool {
-	usual := quorum.Rule{N: len(r.names), Type: quorum.Auto}
-	return !r.rule.Dispersed && (r.isQuorum(s) || usual.Met(quorum.All(s.Len())))
+	return !r.rule.Dispersed && (r.isQuorum(s) || r.isHalf(s))
 }
+
+// isHalf reports whether s has half of the set or more.
+func (r *Report) isHalf(s quorum.Set) bool { return 2*s.Len() >= len(r.names) }
+
+// MayAdmit reports whether a new, empty brick may serve, if the bricks in marked have recorded that it lacks everything
+// and those in unmarked have not. It must have a source to be healed from, and must not pass for good in a majority.
+func (r *Report) MayAdmit(marked, unmarked quorum.Set) bool {
+	return r.Data(marked).Len() >= r.need() && !r.isHalf(unmarked)
+}
+
+// NeedsMajority reports whether every change has taken several bricks, of which any other quorum has one. A fixed count
+// does not qualify, since it may have been lower.
+func (r *Report) NeedsMajority() bool { return r.rule.Dispersed || len(r.names) > 2 && !r.lax }
 
 // leavesBehind reports whether s has one brick of a pair, and the other may lack changes.
 func (r *Report) leavesBehind(s quorum.Set) bool { return s&r.pair != 0 && r.behind&^s != 0 }

@@ -39,6 +39,7 @@ type Report struct {
 	volume     string
 	names, ids []string
 	rule       quorum.Rule        // for the bricks that are not hidden
+	lax        bool               // cluster.quorum-type is none or fixed
 	health     []mgmt.BrickHealth // nil unless the report is Observed
 
 	arbiters quorum.Set
@@ -95,7 +96,7 @@ func bit(i int, included bool) quorum.Set {
 
 // setRule works out the clients' rule from the volume's options.
 func (r *Report) setRule(redundancy int, kind, count string) {
-	if kind == "witness" {
+	if r.lax = kind == "none" || kind == "fixed"; kind == "witness" {
 		kind = "" // the default
 	}
 	var err error

@@ -43,24 +43,17 @@ func (r *Report) whyLagging(stopping quorum.Set) string {
 		case b.Heal == nil:
 			return "may need healing: the heal daemon has no count for " + b.Name()
 		case b.Heal.Total > 0:
-			return "has " + count(b.Heal.Total, "entry", "entries") + " to heal"
+			return "has " + mgmt.FormatCount(b.Heal.Total, "entry", "entries") + " to heal"
 		case b.Behind && i != first:
 			return "waits for the pool to confirm that " + b.Name() + " has caught up"
 		case r.Hung.Has(i) && !stopping.Has(i):
 			return "waits for " + b.Name() + ": its disk hangs"
 		case b.Mounts < leaving.Mounts:
-			return "has " + count(leaving.Mounts-b.Mounts, "mount that is", "mounts that are") + " not connected to " +
-				b.Name()
+			return "has " + mgmt.FormatCount(leaving.Mounts-b.Mounts, "mount that is", "mounts that are") +
+				" not connected to " + b.Name()
 		}
 	}
 	return ""
-}
-
-func count(n int, one, many string) string {
-	if n == 1 {
-		many = one
-	}
-	return fmt.Sprint(n, " ", many)
 }
 
 // ErrUnhealed is wrapped by a refusal that healing ends.

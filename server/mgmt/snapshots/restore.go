@@ -52,7 +52,7 @@ func (ss *Snapshots) restore(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snap
 		}
 	}
 	for set := range v.BrickSets() {
-		if n.Covers(set) && (!v.Readable(checked, set) || 2*len(checked.Lacking(set)) >= len(set)) {
+		if n.Covers(set) && (!v.Readable(checked, set) || store.CouldOutvote(checked.Lacking(set), set)) {
 			return nil, mgmt.Errorf("Too few nodes with the snapshot are connected in the set of %s", set[0].Name())
 		}
 	}

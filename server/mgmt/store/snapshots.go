@@ -304,7 +304,7 @@ func (v *Volume) noteRestored(h Holder, id uint64) error {
 func (v *Volume) checkRestored() error {
 	for set := range v.BrickSets() {
 		waiting := slices.DeleteFunc(slices.Clone(set), func(b Brick) bool { return b.Restores == 0 })
-		if 2*len(waiting) >= len(set) {
+		if CouldOutvote(waiting, set) {
 			return waiting[0].CheckRestored()
 		}
 	}
@@ -320,11 +320,15 @@ func (b *Brick) CheckRestored() error {
 		"and the restore can no longer be cancelled", b.Name())
 }
 
+// CouldOutvote reports whether some bricks are half of their set or more. That is not the clients' quorum.Rule: it has
+// to hold under any options that the volume gets later, and an old log has to replay to the same refusals.
+func CouldOutvote(some, set []Brick) bool { return 2*len(some) >= len(set) }
+
 // CheckHeldByQuorum refuses to build a volume from a snapshot if the bricks that lack it, and so would start out empty,
 // could outvote the others.
 func (v *Volume) CheckHeldByQuorum(n *Snapshot) error {
 	for set := range v.BrickSets() {
-		if lacking := n.Lacking(set); 2*len(lacking) >= len(set) {
+		if lacking := n.Lacking(set); CouldOutvote(lacking, set) {
 			return refuse("Too few bricks have the snapshot: %s was offline or being healed; bring it online, and try "+
 				"again when gofs doctor shows that it has caught up", lacking[0].Name())
 		}

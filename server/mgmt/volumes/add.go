@@ -199,7 +199,7 @@ func (c *brickChange) add(ctx context.Context, q *mgmt.AddReq, added, after []st
 		first := i - i%q.Replica
 		set := slices.DeleteFunc(slices.Clone(after[first:first+q.Replica]),
 			func(b store.Brick) bool { return b.Joins })
-		err = vs.markMissed(ctx, c.v, set, after[i].ID, true)
+		err = vs.markMissed(ctx, c.v, i/q.Replica*c.v.Replica, set, after[i].ID, true)
 	}
 	var index uint64
 	if err == nil {

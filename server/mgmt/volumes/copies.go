@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -58,17 +59,16 @@ func (c *brickChange) lossOf(r *safety.Report, leaving []int) safety.Loss {
 	return l
 }
 
-// markMissed has the bricks in set record that brick id, which is new, has nothing. If all is set, each of them must.
-// Else those that run are enough if they are, with the new one, more than half of the set, and one of them has data.
-func (vs *Volumes) markMissed(ctx context.Context, v *store.Volume, set []store.Brick, id string, all bool) error {
-	marked, data := 0, false
-	for _, b := range set {
-		i := slices.IndexFunc(v.Bricks, func(c store.Brick) bool { return c.ID == b.ID })
+// markMissed has some bricks, which are in the set of brick i, record that the new brick id has nothing. If all is set,
+// each of them must.
+func (vs *Volumes) markMissed(ctx context.Context, v *store.Volume, i int, some []store.Brick, id string,
+	all bool) error {
+	r, marked := safety.Configured(v, i), quorum.Set(0)
+	for _, b := range some {
 		for _, a := range ask(ctx, vs, v, b.Name(), mgmt.AskMissed, &mgmt.MissedAsk{Brick: id}) {
 			switch {
 			case a.Error == "":
-				marked++
-				data = data || !v.IsArbiter(i)
+				marked |= r.WithIDs(b.ID)
 			case all && !a.Online:
 				return mgmt.Errorf("Brick %s is down, changing replica count needs all the bricks to be up to avoid "+
 					"data loss", a.Name())
@@ -77,7 +77,7 @@ func (vs *Volumes) markMissed(ctx context.Context, v *store.Volume, set []store.
 			}
 		}
 	}
-	if !data || marked < v.DataBricks() || 2*(marked+1) <= len(set)+1 {
+	if !r.MayAdmit(marked, r.WithIDs(idsOf(some)...)&^marked) {
 		return mgmt.Errorf("Too few of the other bricks of the replica set are running to mark the new brick for "+
 			"healing; start them first: gofs volume start %s force", v.Name)
 	}

@@ -43,8 +43,8 @@ func (c *brickChange) hideSome(ctx context.Context, after []store.Brick, replica
 	return nil
 }
 
-// mostCopies is how many copies a set may have if so many are good of each file: the good ones must be a quorum. Of two
-// copies one is enough.
+// mostCopies returns the largest set in which that many good copies are a quorum, wherever they stand. Of two copies
+// one is enough. It does not ask the volume's quorum.Rule, which is for the set's present size and may be changed.
 func mostCopies(good int) int {
 	if good < 2 {
 		return 2
@@ -126,7 +126,8 @@ func (vs *Volumes) showIn(ctx context.Context, v *store.Volume, set []store.Bric
 	if !slices.ContainsFunc(set, own) || slices.ContainsFunc(present, func(b store.Brick) bool { return !b.Runs() }) {
 		return false, nil
 	}
-	good, down, err := vs.goodCopies(ctx, v, v.BrickCalled(set[0].Name()), present)
+	first := v.BrickCalled(set[0].Name())
+	good, down, err := vs.goodCopies(ctx, v, first, present)
 	if err != nil || down != "" {
 		return false, err
 	}
@@ -138,7 +139,7 @@ func (vs *Volumes) showIn(ctx context.Context, v *store.Volume, set []store.Bric
 		if room--; !own(set[i]) { // its own node shows it
 			continue
 		}
-		if err := vs.markMissed(ctx, v, present, set[i].ID, true); err != nil {
+		if err := vs.markMissed(ctx, v, first, present, set[i].ID, true); err != nil {
 			return shown, err
 		}
 		set[i].Waits, shown = false, true

@@ -8,6 +8,7 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/pool"
+	"github.com/gofs/gofs/server/mgmt/safety"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
@@ -116,7 +117,7 @@ func (c *brickChange) swap(ctx context.Context, i int, b store.Brick) (index uin
 		return 0, err
 	}
 	if !c.v.Bricks[i].Waits { // else that is done when it joins
-		if err := c.vs.markMissed(ctx, c.v, mates(c.v, i), b.ID, false); err != nil {
+		if err := c.vs.markMissed(ctx, c.v, i, mates(c.v, i), b.ID, false); err != nil {
 			return 0, err
 		}
 	}
@@ -150,9 +151,7 @@ func (c *brickChange) mayHaveOwnData(i int) bool {
 	// The unfinished target of a repair always has marks, and checkRepairable has found the others complete. That
 	// proves something only if every change takes a majority.
 	unfinished := c.repairs != "" && v.RebuildOf(i) != nil
-	rule, _ := v.Option("cluster.quorum-type")
-	majority := v.Redundancy > 0 || v.Replica > 2 && rule != "none" && rule != "fixed"
-	return c.dead != nil && !v.IsArbiter(i) && (!unfinished || !majority)
+	return c.dead != nil && !v.IsArbiter(i) && !(unfinished && safety.Configured(v, i).NeedsMajority())
 }
 
 // resetStart stops brick i until resetCommit.
@@ -212,7 +211,7 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Joins: true, Same: true},
 		pool.Prevalidation)
 	if err == nil && !b.Waits { // else that is done when it joins
-		err = vs.markMissed(ctx, c.v, mates(c.v, i), b.ID, false)
+		err = vs.markMissed(ctx, c.v, i, mates(c.v, i), b.ID, false)
 	}
 	var index uint64
 	if err == nil {
