@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -37,12 +36,6 @@ func (c *cli) volumeProvision(ctx context.Context, args grammar.Args) error {
 }
 
 func provisionRequest(args grammar.Args) (*mgmt.ProvisionReq, error) {
-	given := args.Keywords()
-	for i, word := range given { // the matcher sees repetitions only on one side of the size
-		if word != "tag" && word != "zone" && slices.Contains(given[:i], word) {
-			return nil, usage{word + " option given twice"}
-		}
-	}
 	copies, d, err := createRequest(args)
 	size, bad := sizeAfter(args, "size")
 	err = cmp.Or(bad, err)

@@ -42,6 +42,8 @@ func TestMatch(t *testing.T) {
 		{create, "v replica", "something is missing after replica"},
 		{create, "v replica 3", "something is missing after 3"},
 		{create, "v replica 3 replica 3 a", "replica option given twice"},
+		{"[gid <N>] size <N> [gid <N>]", "gid 1 size 2 gid 3", "gid option given twice"},
+		{"[tag <T>]... size <N> [tag <T>]...", "tag a size 2 tag b", "tag <T>a size <N>2 tag <T>b"},
 	} {
 		args, mismatch := New(c.pattern).Match(strings.Fields(c.words))
 		got := args.text()

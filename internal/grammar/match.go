@@ -134,13 +134,13 @@ func (s *search) repeat(n *node, from int, args Args, then continuation) {
 	})
 }
 
-// clauses matches any of all that are not among the given ones, and those that may be repeated.
+// clauses matches those of all that may be repeated, and the others unless they were given here or earlier on the line.
 func (s *search) clauses(all, given []*node, at int, args Args, then continuation) {
 	for _, clause := range all {
 		body := clause.parts[0]
 		if body.kind == repeated {
 			body = body.parts[0]
-		} else if slices.Contains(given, clause) {
+		} else if slices.Contains(given, clause) || args.Has(body.keywords()[0]) {
 			if at < len(s.words) && s.words[at] == body.keywords()[0] {
 				s.reserved[at], s.twice[at] = true, true
 			}

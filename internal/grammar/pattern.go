@@ -11,7 +11,8 @@
 //	x...              x once or more
 //
 // A clause is an optional part that begins with a keyword, such as [zone <ZONE>]. Adjacent clauses may be typed in any
-// order. A placeholder for a size or a time also takes a value that the shell has split, such as 10 GB.
+// order, and each only once, even if the pattern has it in two places. A placeholder for a size or a time also takes a
+// value that the shell has split, such as 10 GB.
 //
 // The matcher decides only which word is what. Whether a value makes sense is for the command to say.
 package grammar
