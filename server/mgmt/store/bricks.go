@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -33,30 +34,11 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	if v.ID != c.ID || !slices.Equal(v.Bricks, c.Before) {
 		return nil, bricksChanged(v)
 	}
-	if c.Replica < 1 || len(c.After) == 0 || len(c.After)%c.Replica != 0 || c.Arbiter < 0 || c.Arbiter > 0 &&
-		c.Arbiter >= c.Replica || c.Graph < v.Graph || v.Redundancy > 0 && (c.Replica != v.Replica || c.Arbiter > 0) {
-		return nil, refuse("number of bricks is not a multiple of replica count")
-	}
-	for _, b := range c.After {
-		if slices.Contains(v.Gone, b.ID) {
-			return nil, refuse("brick-id %s was used by another brick", b.ID)
-		}
-	}
-	if err := s.keepsSubvolumes(v, c); err != nil {
-		return nil, err
-	}
-	if err := v.CheckSnapshotsSurvive(func(b Brick) bool {
+	leaves := func(b Brick) bool {
 		return !slices.ContainsFunc(c.After, func(a Brick) bool { return a.Holder() == b.Holder() && a.Stage != Going })
-	}); err != nil {
+	}
+	if err := cmp.Or(c.check(v), s.keepsSubvolumes(v, c), v.CheckSnapshotsSurvive(leaves)); err != nil {
 		return nil, err
-	}
-	if len(c.Sets) > 0 && c.Replica > 1 && len(c.Sets) != len(c.After)/c.Replica {
-		return nil, refuse("%d numbers for %d replica sets", len(c.Sets), len(c.After)/c.Replica)
-	}
-	for i, b := range c.After {
-		if b.Stage != c.After[i-i%c.Replica].Stage {
-			return nil, stillChanging(v)
-		}
 	}
 	others := s.clone()
 	delete(others.Volumes, v.Name)
@@ -72,26 +54,60 @@ func (s *State) changeBricks(c *ChangeBricks) (*State, error) {
 	next = next.withoutMoves(c.At, "the bricks of its set have changed", func(of *Volume, m *Move) bool {
 		return of.Name == v.Name && m.isOvertaken(v, &Volume{Bricks: after, Replica: c.Replica})
 	})
-	numbers := v.SetNumbers()
-	return next.with(v, func(v *Volume) {
-		v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
-		v.Options, v.Undo, v.Starts = setOptions(v.Options, c.Options), 0, v.Starts+1
-		if v.updateRebuilds(c.Rebuild); c.Loses {
-			v.Losses++
+	return next.with(v, func(v *Volume) { c.applyTo(v, after) }), nil
+}
+
+// checkShape refuses bricks that do not divide into sets of replica bricks, of which arbiter have no data.
+func checkShape(bricks []Brick, replica, arbiter int) error {
+	if replica < 1 || len(bricks) == 0 || len(bricks)%replica != 0 {
+		return refuse("number of bricks is not a multiple of replica count")
+	} else if arbiter < 0 || arbiter >= replica {
+		return refuse("a set of %d bricks cannot have %d arbiters", replica, arbiter)
+	}
+	return nil
+}
+
+// check refuses a list of bricks that v cannot have.
+func (c *ChangeBricks) check(v *Volume) error {
+	switch err := checkShape(c.After, c.Replica, c.Arbiter); {
+	case err != nil:
+		return err
+	case c.Graph < v.Graph:
+		return bricksChanged(v)
+	case v.Redundancy > 0 && (c.Replica != v.Replica || c.Arbiter > 0):
+		return refuse("The sets of the dispersed volume %s cannot change their size or have an arbiter", v.Name)
+	case len(c.Sets) > 0 && c.Replica > 1 && len(c.Sets) != len(c.After)/c.Replica:
+		return refuse("%d numbers for %d replica sets", len(c.Sets), len(c.After)/c.Replica)
+	}
+	for i, b := range c.After {
+		if slices.Contains(v.Gone, b.ID) {
+			return refuse("brick-id %s was used by another brick", b.ID)
+		} else if b.Stage != c.After[i-i%c.Replica].Stage {
+			return stillChanging(v)
 		}
-		if len(c.Sets) > 0 {
-			v.LastSet = max(v.LastSet, slices.Max(slices.Concat(numbers, c.Sets)))
+	}
+	return nil
+}
+
+// applyTo changes v, which is a copy. after is c.After with the devices and sizes that were reserved.
+func (c *ChangeBricks) applyTo(v *Volume, after []Brick) {
+	if len(c.Sets) > 0 {
+		v.LastSet = max(v.LastSet, slices.Max(slices.Concat(v.SetNumbers(), c.Sets)))
+	}
+	v.Bricks, v.Replica, v.Arbiter, v.Graph = after, c.Replica, c.Arbiter, c.Graph
+	v.Options, v.Undo, v.Starts = setOptions(v.Options, c.Options), 0, v.Starts+1
+	if v.updateRebuilds(c.Rebuild); c.Loses {
+		v.Losses++
+	}
+	if v.Sets = c.Sets; c.Replica == 1 {
+		v.Sets = nil // a subvolume has its brick's name then
+	}
+	v.Gone = slices.Clone(v.Gone)
+	for _, b := range c.Before {
+		if !slices.ContainsFunc(c.After, func(a Brick) bool { return a.ID == b.ID }) {
+			v.Gone = append(v.Gone, b.ID)
 		}
-		if v.Sets = c.Sets; c.Replica == 1 {
-			v.Sets = nil // a subvolume has its brick's name then
-		}
-		v.Gone = slices.Clone(v.Gone)
-		for _, b := range c.Before {
-			if !slices.ContainsFunc(c.After, func(a Brick) bool { return a.ID == b.ID }) {
-				v.Gone = append(v.Gone, b.ID)
-			}
-		}
-	}), nil
+	}
 }
 
 // CheckSettled refuses while subvolumes of v come or go. A set cannot get another brick then.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -268,11 +269,7 @@ func (s *State) create(v *Volume) (*State, error) {
 	if s.Volumes[v.Name] != nil {
 		return nil, refuse("Volume %s already exists", v.Name)
 	}
-	if v.Replica < 1 || len(v.Bricks) == 0 || len(v.Bricks)%v.Replica != 0 || v.Arbiter < 0 || v.Arbiter >= v.Replica &&
-		v.Arbiter > 0 {
-		return nil, refuse("number of bricks is not a multiple of replica count")
-	}
-	if err := s.checkReserved(v); err != nil {
+	if err := cmp.Or(checkShape(v.Bricks, v.Replica, v.Arbiter), s.checkReserved(v)); err != nil {
 		return nil, err
 	}
 	for i := range v.Bricks {
