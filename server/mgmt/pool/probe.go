@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/rules/feature"
+	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -74,8 +75,9 @@ func (p *Pool) greeting(ctx context.Context, _ *mgmt.None) (*mgmt.Greeting, erro
 // localhost answers a probe of the node itself.
 var localhost = mgmt.ProbeReply{Code: 1, Message: "Probe on localhost not needed"}
 
-// unreachable explains why a probe has got no answer from a daemon at host.
+// unreachable logs and explains why a probe has got no answer from a daemon at host.
 func (p *Pool) unreachable(host string, err error) error {
+	p.cfg.Log.Info("a probe failed", "host", host, "error", err)
 	text := fmt.Sprintf("%s does not answer on port %d; check that it is up, and that no firewall is in between", host,
 		p.cfg.Port)
 	if errors.As(err, new(*net.DNSError)) {
@@ -105,87 +107,99 @@ func (p *Pool) probeBy(ctx context.Context, host, key string) (*mgmt.ProbeReply,
 	if host == "localhost" || p.IsSelf(ctx, host) {
 		return &localhost, nil
 	}
-
-	// Ask the daemon there what it is.
-	raw, err := p.dialToProbe(ctx, host)
+	c, err := p.dialCandidate(ctx, host, key)
 	if err != nil {
-		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
+		return nil, err
+	}
+	defer c.client.Close()
+	if c.Greeting, err = mgmt.PeerGreeting.Call(ctx, c.client, nil); err != nil {
 		return nil, p.unreachable(host, err)
 	}
-	nc, peer, err := p.beginSecure(ctx, raw)
-	if errors.Is(err, errNotSecure) {
+	n, known := p.State().Nodes[c.UUID]
+	switch {
+	case c.UUID == p.uuid:
+		return &localhost, nil
+	case c.State != mgmt.Version:
+		return nil, mgmt.Errorf("%s runs gofs %s with pool protocol version %d, but this node uses version %d. "+
+			"Install the same version on both", host, c.Version, c.State, mgmt.Version)
+	case known && c.Pool == p.saved.now().Pool:
+		return p.updateMember(ctx, c, &n)
+	}
+	if err := p.checkCandidate(c, known); err != nil {
+		return nil, err
+	}
+	n.UUID, n.Hosts, n.Version, n.Levels, n.Key = c.UUID, names(ctx, host, n.Hosts), c.Version, c.Levels, c.peer.Key
+	n.Addr = net.JoinHostPort(addrOf(c.conn.RemoteAddr()), strconv.Itoa(p.cfg.Port))
+	if err := p.State().CheckNode(&n); err != nil {
+		return nil, mgmt.Errorf("%v", err)
+	} else if err := p.found(ctx, c.conn.LocalAddr()); err != nil {
+		return nil, err
+	}
+	return &mgmt.ProbeReply{Key: n.Key}, p.take(ctx, c.client, &n, known)
+}
+
+// A candidate is the daemon that a probe has reached.
+type candidate struct {
+	host           string
+	conn           net.Conn
+	client         *mgmt.Client   // on conn
+	peer           *identity.Peer // what the daemon has proved
+	*mgmt.Greeting                // what it says
+}
+
+// dialCandidate opens an encrypted connection to the daemon at a host, and checks its key unless that is "".
+func (p *Pool) dialCandidate(ctx context.Context, host, key string) (*candidate, error) {
+	raw, err := p.dialToProbe(ctx, host)
+	if err != nil {
+		return nil, p.unreachable(host, err)
+	}
+	c := &candidate{host: host}
+	switch c.conn, c.peer, err = p.beginSecure(ctx, raw); {
+	case errors.Is(err, errNotSecure):
 		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
 		return nil, mgmt.Errorf("what listens on port %d of %s does not answer as a gofs daemon; if it is glusterd, "+
 			"stop that and start gofsd", p.cfg.Port, host)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if key != "" && key != peer.Key {
-		nc.Close()
-		return nil, mgmt.Errorf("the daemon at %s has key %s, expected %s", host, peer.Key, key)
-	}
-	target, err := mgmt.NewClient(nc)
-	if err != nil {
-		return nil, p.unreachable(host, err)
-	}
-	defer target.Close()
-	g, err := mgmt.PeerGreeting.Call(ctx, target, nil)
-	switch {
 	case err != nil:
-		p.cfg.Log.Info("a probe failed", "host", host, "error", err)
-		return nil, p.unreachable(host, err)
-	case g.UUID == p.uuid:
-		return &localhost, nil
-	case g.State != mgmt.Version:
-		return nil, mgmt.Errorf("%s runs gofs %s with pool protocol version %d, but this node uses version %d. "+
-			"Install the same version on both",
-			host, g.Version, g.State, mgmt.Version)
-	}
-
-	// It may be a node of this pool already, or one that has lost its log.
-	n, known := p.State().Nodes[g.UUID]
-	if known && g.Pool == p.saved.now().Pool {
-		if (peer.Member || peer.Former) && peer.Name == g.UUID && n.Key != peer.Key {
-			p.cfg.Log.Warn("a node's key has changed", "node", n.Name(), "was", n.Key, "is", peer.Key)
-			n.Key = peer.Key
-			if _, err := p.Commit(ctx, &store.Command{SetNode: &n}); err != nil {
-				return nil, err
-			}
-		}
-		r, err := p.addName(ctx, &n, host)
-		if err == nil {
-			r.Key = peer.Key
-		}
-		return r, err
-	}
-	if !g.Fresh() {
-		return nil, mgmt.Errorf("%s is either already part of another cluster or has volumes configured", host)
-	}
-	if g.InUse {
-		return nil, errInUse(host)
-	}
-	if g.Refusal != "" { // before it is sent the pool's secret
-		return nil, mgmt.Errorf("%s", g.Refusal)
-	}
-	if !known {
-		if other, ok := p.State().NodeCalled(host); ok {
-			return nil, mgmt.Errorf("%s is the name of node %s of this pool, but the daemon there is now %s: it has "+
-				"lost its state. "+
-				"Write UUID=%s into its gofsd.info, restart it, and probe it again", host,
-				other.UUID, g.UUID, other.UUID)
-		}
-		n = store.Node{UUID: g.UUID}
-	}
-	n.Hosts, n.Version, n.Levels, n.Key = names(ctx, host, n.Hosts), g.Version, g.Levels, peer.Key
-	if err := p.State().CheckNode(&n); err != nil {
-		return nil, mgmt.Errorf("%v", err)
-	}
-	n.Addr = net.JoinHostPort(addrOf(nc.RemoteAddr()), strconv.Itoa(p.cfg.Port))
-	if err := p.found(ctx, nc.LocalAddr()); err != nil {
 		return nil, err
+	case key != "" && key != c.peer.Key:
+		c.conn.Close()
+		return nil, mgmt.Errorf("the daemon at %s has key %s, expected %s", host, c.peer.Key, key)
 	}
-	return &mgmt.ProbeReply{Key: peer.Key}, p.take(ctx, target, &n, known)
+	if c.client, err = mgmt.NewClient(c.conn); err != nil {
+		return nil, p.unreachable(host, err)
+	}
+	return c, nil
+}
+
+// updateMember answers the probe of a daemon that is node n of this pool already. It may have a new key or name.
+func (p *Pool) updateMember(ctx context.Context, c *candidate, n *store.Node) (*mgmt.ProbeReply, error) {
+	if (c.peer.Member || c.peer.Former) && c.peer.Name == c.UUID && n.Key != c.peer.Key {
+		p.cfg.Log.Warn("a node's key has changed", "node", n.Name(), "was", n.Key, "is", c.peer.Key)
+		n.Key = c.peer.Key
+		if _, err := p.Commit(ctx, &store.Command{SetNode: n}); err != nil {
+			return nil, err
+		}
+	}
+	r, err := p.addName(ctx, n, c.host)
+	r.Key = c.peer.Key
+	return r, err
+}
+
+// checkCandidate refuses a daemon that must not be sent the pool's secret. known says that it has the UUID of a node,
+// which must then have lost its log.
+func (p *Pool) checkCandidate(c *candidate, known bool) error {
+	switch other, taken := p.State().NodeCalled(c.host); {
+	case !c.Fresh():
+		return mgmt.Errorf("%s is either already part of another cluster or has volumes configured", c.host)
+	case c.InUse:
+		return errInUse(c.host)
+	case c.Refusal != "":
+		return mgmt.Errorf("%s", c.Refusal)
+	case taken && !known:
+		return mgmt.Errorf("%s is the name of node %s of this pool, but the daemon there is now %s: it has lost its "+
+			"state. Write UUID=%[2]s into its gofsd.info, restart it, and probe it again", c.host, other.UUID, c.UUID)
+	}
+	return nil
 }
 
 // take takes a daemon that is alone into the pool. known: its node is in the configuration already, and has lost its
@@ -224,7 +238,7 @@ func (p *Pool) take(ctx context.Context, target *mgmt.Client, n *store.Node, kno
 		return err
 	}
 
-	// The node is of use when it has the pool's configuration.
+	// The next command may involve the node, so it has to have the pool's configuration.
 	return until(ctx, 2*patience, func() error {
 		p.wake()
 		if _, err := call(ctx, p, n.UUID, mgmt.MemberAwait, &mgmt.AwaitReq{Index: index}); err != nil {
@@ -309,104 +323,4 @@ func (p *Pool) self() store.Node {
 	n := p.State().Nodes[p.uuid]
 	n.UUID, n.Version, n.Levels, n.Key = p.uuid, p.cfg.Version, feature.Supported(), p.key.Fingerprint()
 	return n
-}
-
-// detach answers mgmt.PeerDetach. Force is meant for a pool with offline nodes, so it turns missing confirmations into
-// a warning.
-func (p *Pool) detach(ctx context.Context, q *mgmt.DetachReq) (*mgmt.DetachReply, error) {
-	if err := p.remove(ctx, q); err != nil {
-		return nil, err
-	}
-	err := p.confirmShutOut(ctx)
-	if err != nil && q.Force {
-		return &mgmt.DetachReply{Warning: err.Error()}, nil
-	}
-	return &mgmt.DetachReply{}, err
-}
-
-// remove takes a node that has no bricks out of the pool.
-func (p *Pool) remove(ctx context.Context, q *mgmt.DetachReq) error {
-	if err := p.CatchUp(ctx); err != nil {
-		return err
-	}
-	s := p.State()
-	n, ok := s.NodeCalled(q.Host)
-	if !ok && p.IsSelf(ctx, q.Host) || ok && n.UUID == p.uuid || q.Host == "localhost" {
-		return mgmt.Errorf("%s is localhost", q.Host)
-	}
-	if n, ok = p.Find(ctx, q.Host); !ok {
-		return mgmt.Errorf("%s is not part of cluster", q.Host)
-	}
-	if len(s.BricksOn(n.UUID)) > 0 {
-		return &mgmt.Error{Code: mgmt.CodeHasBricks, Message: store.HostsBricks(q.Host).Error()}
-	}
-	holds := func(a store.Address) bool { return a.Node == n.UUID && a.State == store.AddressHeld }
-	if !q.Force && slices.ContainsFunc(s.Addresses, holds) {
-		return mgmt.Errorf("%s has a floating address, whose clients would have to wait. Move it first: gofs peer "+
-			"maintenance %[1]s on", q.Host)
-	}
-	if !q.Force {
-		for id := range s.Nodes {
-			if up, _ := p.Alive(id); !up && id != n.UUID {
-				return mgmt.Errorf("One of the peers is probably down. Check with 'peer status'")
-			}
-		}
-	}
-	if err := p.takeLeadFrom(ctx, &n); err != nil {
-		return err
-	}
-	// Once the node is removed, it is not recognized any more. If it is not reached now, it finds out from the first
-	// member of the pool that it meets.
-	leaving := p.reachLeaving(ctx, &n)
-	if leaving != nil {
-		defer leaving.Close()
-	}
-	remove := &store.RemoveNode{UUID: n.UUID, Name: q.Host, At: time.Now().UTC()}
-	if _, err := p.Commit(ctx, &store.Command{RemoveNode: remove}); err != nil {
-		return err
-	}
-	p.peers.conns.drop(n.UUID)
-	if leaving != nil {
-		ctx, cancel := context.WithTimeout(ctx, Attempt)
-		defer cancel()
-		if err := mgmt.MemberDetached.Do(ctx, leaving, nil); err != nil {
-			p.cfg.Log.Info("a detached node did not respond", "node", n.Name(), "error", err)
-		}
-	}
-	return nil
-}
-
-// takeLeadFrom makes this node the leader, if n is. A pool of two has one voter, and could elect no leader after that
-// one has left. So it returns when n does not lead, and the other voters that are alive are a majority without it.
-func (p *Pool) takeLeadFrom(ctx context.Context, n *store.Node) error {
-	alive := func(id string) bool { up, _ := p.Alive(id); return up }
-	return until(ctx, patience, func() error {
-		if p.store.Leader() == n.UUID {
-			_, err := callWithin(ctx, p, n.UUID, patience, slack{}, mgmt.MemberTransferLead,
-				&mgmt.NameReq{Name: p.uuid})
-			if err != nil {
-				return mgmt.Errorf(
-					"%s is the pool's leader and could not transfer leadership (%v); it was not detached. Try again",
-					n.Name(), err)
-			}
-		}
-		if leader := p.store.Leader(); leader == "" || leader == n.UUID || p.store.Needs(n.UUID, alive) {
-			p.wake() // the next round takes the second vote away
-			return mgmt.Errorf("the pool still needs %s for quorum; it was not detached. Try again. If peers are "+
-				"down, start or detach those first", n.Name())
-		}
-		return nil
-	})
-}
-
-// reachLeaving connects to a node that is about to be detached; nil: it does not answer.
-func (p *Pool) reachLeaving(ctx context.Context, n *store.Node) *mgmt.Client {
-	ctx, cancel := context.WithTimeout(ctx, Attempt)
-	defer cancel()
-	nc, err := p.peers.openAt(ctx, mgmt.KindPeer, n.UUID, n.Addr, admitAll)
-	if err != nil {
-		p.cfg.Log.Info("cannot reach a detached node", "node", n.Name(), "error", err)
-		return nil
-	}
-	return mgmt.NewMember(nc)
 }
