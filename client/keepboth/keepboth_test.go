@@ -1,4 +1,4 @@
-package main
+package keepboth
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/gofs"
-	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/tests/memvolume"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -111,8 +110,8 @@ func TestKeepBothRefusesShards(t *testing.T) {
 	binary.BigEndian.PutUint64(g[8:], info.Sys().(*syscall.Stat_t).Ino)
 	shard := shardDir + g.String() + ".1"
 	for name, want := range map[string]string{"f": shardAdvice, shard: shardAdvice, "other": "not in split-brain"} {
-		s := &splitFile{name: name, listed: []mgmt.HealEntry{{Path: shard}}}
-		if err := s.begin(v, "v-client-0"); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := Resolve(v, name, "v-client-0", []string{shard})
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}
