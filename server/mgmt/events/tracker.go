@@ -158,7 +158,7 @@ func pastHangs(h *mgmt.Health) (out []mgmt.Finding) {
 	return out
 }
 
-// mostPerKind is how many events of one kind a look records singly. A dead disk can have a thousand bricks.
+// mostPerKind is how many events of one kind are recorded separately at a time. A dead disk can have a thousand bricks.
 const mostPerKind = 10
 
 // summarize replaces the events beyond mostPerKind by one for each kind.

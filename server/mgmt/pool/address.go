@@ -131,8 +131,7 @@ func isAddress(host string) bool {
 	return err == nil
 }
 
-// names is what a node is called that is reached as host: what it was called before, the name that its address has, and
-// host.
+// names returns the names of a node that is reached as host: the known ones, the name of its address, and host.
 func names(ctx context.Context, host string, known []string) []string {
 	out := slices.Clone(known)
 	ip, err := netip.ParseAddr(host)

@@ -113,8 +113,8 @@ func (ps *peers) openAt(ctx context.Context, kind byte, node, addr string, admit
 	return nc, nil
 }
 
-// standing is what this daemon says in a greeting. One that is waiting for the pool's log does not know the level, and
-// names the lowest that it could work at.
+// standing returns the feature levels for this daemon's greeting. While it waits for the pool's log it does not know
+// the pool's level, and names the lowest that it supports.
 func (p *Pool) standing() mgmt.Standing {
 	levels := feature.Supported()
 	return mgmt.Standing{Boot: p.saved.me().Boot, Level: max(p.State().Level, levels.Oldest), Levels: levels}

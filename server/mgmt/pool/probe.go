@@ -265,7 +265,7 @@ func until(ctx context.Context, limit time.Duration, ok func() error) error {
 	}
 }
 
-// joinReq is what node n is sent to join with.
+// joinReq returns the request that makes node n join the pool.
 func (p *Pool) joinReq(n *store.Node) *mgmt.JoinReq {
 	f := p.saved.now()
 	q := &mgmt.JoinReq{Pool: f.Pool, Key: f.Key, Later: f.Later, Life: n.Life, Hosts: n.Hosts, Addr: n.Addr}

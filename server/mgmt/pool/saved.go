@@ -154,14 +154,14 @@ func (p *saved) now() savedFile {
 	return f
 }
 
-// me is what this node shows to other members.
+// me returns this node's credentials as a member of the pool.
 func (p *saved) me() mgmt.Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return mgmt.Member{UUID: p.uuid, Boot: bootNumber(p.f.Life, p.f.Boot), Key: p.f.newest()}
 }
 
-// bootNumber is what mgmt.Member.Boot is made of.
+// bootNumber combines a node's life and its count of starts into a mgmt.Member.Boot.
 func bootNumber(life int, boot uint32) uint64 { return uint64(life)<<32 | uint64(boot) }
 
 // found makes this node the first of a pool.

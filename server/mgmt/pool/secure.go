@@ -22,7 +22,7 @@ var ErrRefused = errors.New("refused a daemon")
 
 var errOtherPool = errors.New("the remote daemon does not belong to this pool")
 
-// me is what this node shows at its end of an encrypted stream.
+// me returns this node's identity for encrypted streams.
 func (p *Pool) me() (*identity.Self, error) {
 	secrets, err := p.secrets()
 	if err != nil {
@@ -39,7 +39,7 @@ func (p *Pool) me() (*identity.Self, error) {
 	return self, err
 }
 
-// shown is what me made for a secret. Each stranger's connection would cost signatures otherwise.
+// shown caches the identity for a secret. Otherwise each stranger's connection would cost signatures.
 type shown struct {
 	secret []byte
 	self   *identity.Self

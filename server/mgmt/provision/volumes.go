@@ -285,7 +285,7 @@ func (p *Provisioner) addSets(ctx context.Context, v *store.Volume, r *store.Res
 // leaves tells whether the set of b is being removed. Space that it gained would go with it.
 func leaves(b store.Brick) bool { return b.Stage == store.Leaving || b.Stage == store.Going }
 
-// spaceOf is what bricks take.
+// spaceOf returns the devices and sizes of bricks.
 func spaceOf(bricks []store.Brick) (out []placement.Brick) {
 	for _, b := range bricks {
 		out = append(out, placement.Brick{Device: b.Device, Size: b.Size})

@@ -37,7 +37,7 @@ var (
 	varsBucket = []byte("vars") // names that Raft chooses
 )
 
-// errDamaged is of a log that cannot be read.
+// errDamaged says that the log cannot be read.
 var errDamaged = errors.New("the configuration log cannot be used")
 
 // damaged says why a log cannot be read, and what to do. A member that kept pool.json would vote with an empty log.

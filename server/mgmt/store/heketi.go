@@ -1,6 +1,6 @@
 package store
 
-// heketi's clients recognise a cluster and its nodes by what they have told of them. That is all that is kept for them.
+// heketi's clients identify a cluster and its nodes by the values that they have registered, so the pool keeps those.
 
 // HeketiCluster is the pool as heketi's clients have registered it. The zero value: they have not.
 type HeketiCluster struct {

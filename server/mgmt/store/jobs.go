@@ -44,14 +44,14 @@ type Job struct {
 	Directory string `json:"directory,omitempty"`
 	// DryRun: it only counts what would be done.
 	DryRun bool `json:"dryRun,omitempty"`
-	// Rate is what an earlier job of the volume did in which time. A dry run says with it how long the work takes.
+	// Rate is the speed of an earlier job of the volume, from which a dry run estimates how long the work takes.
 	Rate Rate  `json:"rate,omitzero"`
 	Move *Move `json:"move,omitempty"` // of a move
 	// Trash is set for the jobs that work on the trash.
 	Trash *TrashTask `json:"trash,omitempty"`
 }
 
-// A TrashTask is as in package mgmt.
+// A TrashTask selects entries of the trash. It is the stored form of mgmt.TrashTask.
 type TrashTask struct {
 	Path     string    `json:"path,omitempty"`
 	To       string    `json:"to,omitempty"`
@@ -61,7 +61,7 @@ type TrashTask struct {
 	Resume   time.Time `json:"resume,omitzero"`
 }
 
-// A TrashCount is as in package mgmt.
+// A TrashCount is the stored form of mgmt.TrashCount.
 type TrashCount struct {
 	Entries  uint64 `json:"entries"`
 	Bytes    uint64 `json:"bytes"`
@@ -185,7 +185,7 @@ func (j *Job) Runs(i int) bool {
 // ChangeJob begins or changes a job of a volume.
 type ChangeJob struct {
 	Volume string `json:"volume"`
-	// Job is the ID of the job that is meant. So an order that comes late does not meet the next one.
+	// Job is the ID of the job, so that a delayed order is not applied to the next one in its slot.
 	Job string `json:"job"`
 	Do  string `json:"do"`
 	// At is when the order was given. It becomes Job.Ended if the order ends the job.
@@ -201,7 +201,7 @@ type ChangeJob struct {
 
 	Split *Split `json:"split,omitempty"` // of UpdateSplit, and of the start of a split
 
-	// These two are of FinishMove, as is Progress. Snapshots are those that the new brick has.
+	// FinishMove takes these two, and Progress. Snapshots are those that the new brick has.
 	Held      string   `json:"held,omitempty"`
 	Snapshots []uint64 `json:"snapshots,omitempty"`
 }

@@ -56,7 +56,7 @@ func (n *Snapshot) Lacking(set []Brick) []Brick {
 	return slices.DeleteFunc(slices.Clone(set), n.Holds)
 }
 
-// A Schedule is as in package mgmt.
+// A Schedule takes snapshots regularly. It is the stored form of mgmt.Schedule.
 type Schedule struct {
 	Name  string    `json:"name"`
 	When  string    `json:"when"`

@@ -14,7 +14,7 @@ import (
 //	Reserve → Reservation → CreateVolume, ChangeBricks → Volume → DeleteVolume → Discard → Cleared
 //	               └──────────────────── Cancel ────────────────────────────────────┘
 
-// Provision is what a volume has whose bricks the pool has chosen.
+// Provision has the settings of a volume that was created by size, whose bricks the pool chooses.
 type Provision struct {
 	// Tags, Zones and StrictZones hold for later bricks too; see mgmt.Placement.
 	Tags        []string `json:"tags,omitempty"`

@@ -61,7 +61,7 @@ type State struct {
 	DroppedLockLists []string `json:"droppedLockLists,omitempty"`
 }
 
-// recent is how many commands' IDs are remembered. A command comes again within seconds.
+// recent is how many commands' IDs are remembered, to recognize retries. Those come within seconds.
 const recent = 128
 
 // A Node is a machine (or one of several daemons on a machine). Its identity is the

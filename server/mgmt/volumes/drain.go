@@ -266,7 +266,7 @@ func filesystemOf(b *store.Brick, disks map[string]*mgmt.Disk) filesystem {
 	return filesystem{b.Node, b.Path}
 }
 
-// spaceFor is how much the subvolumes can take that stay. Bricks on one filesystem share its space.
+// spaceFor returns the free bytes of the subvolumes that stay. Bricks on one filesystem share its space.
 func spaceFor(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string) (room uint64) {
 	counted := map[filesystem]bool{}
 	for first := 0; first < len(v.Bricks); first += v.Replica {
@@ -293,7 +293,7 @@ func spaceFor(v *store.Volume, disks map[string]*mgmt.Disk, leaving []string) (r
 	return room
 }
 
-// keptFree is how much of a disk stays free: what would go beyond is not moved there.
+// keptFree returns the bytes of a disk that a drain must leave free.
 func keptFree(v *store.Volume, total uint64) uint64 {
 	text, set := v.Option("cluster.min-free-disk")
 	if !set {

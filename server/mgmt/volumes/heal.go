@@ -104,8 +104,7 @@ func askHealers[Q, R any](ctx context.Context, vs *Volumes, v *store.Volume, onl
 	return r
 }
 
-// explainMissing says which bricks have a file if the brick that was to be its source lacks it: that one is of another
-// replica set.
+// explainMissing names the bricks that have a file, if the chosen source lacks it because it is in another replica set.
 func (vs *Volumes) explainMissing(ctx context.Context, v *store.Volume, q *mgmt.HealReq, r *mgmt.HealReply) {
 	for i := range r.Bricks {
 		for j := range r.Bricks[i].Healed {

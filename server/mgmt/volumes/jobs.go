@@ -122,7 +122,7 @@ func (vs *Volumes) changeJob(ctx context.Context, v *store.Volume, c *store.Chan
 	return vs.describeJob(ctx, now, j), nil
 }
 
-// stopJob ends a job early. The answer is from before: then the processes still told how far they were.
+// stopJob ends a job early. It returns the progress from just before, since the processes are gone afterwards.
 func (vs *Volumes) stopJob(ctx context.Context, v *store.Volume, j *store.Job) (*mgmt.Job, error) {
 	live := vs.liveParts(ctx, v, j)
 	last := vs.summary(v, j, live, "")
@@ -143,7 +143,7 @@ func (vs *Volumes) stopJob(ctx context.Context, v *store.Volume, j *store.Job) (
 	return last, nil
 }
 
-// stopped is the state after a stop of what had this state.
+// stopped returns what a stop makes of a state.
 func stopped(s mgmt.JobState) mgmt.JobState {
 	if s == mgmt.JobCompleted || s == mgmt.JobFailed {
 		return s
@@ -294,8 +294,8 @@ func (vs *Volumes) nodeOf(j *mgmt.Job, id string) *mgmt.JobNode {
 	return &j.Nodes[i]
 }
 
-// lastKnown is what was reported of part i. Another node meets all files again that a passed part has not moved, so
-// they do not count here.
+// lastKnown returns the recorded progress of part i. The failures of a reassigned part are left out, because the node
+// that has taken over tries those files again.
 func lastKnown(j *store.Job, i int) *mgmt.JobProgress {
 	p := j.Parts[i].Progress
 	if j.Parts[i].Passed {
@@ -316,7 +316,7 @@ func lastKnown(j *store.Job, i int) *mgmt.JobProgress {
 	return r
 }
 
-// worse orders states: what has several parts is in the highest of their states.
+// worse orders states: a job or a node is in the highest state of its parts.
 var worse = []mgmt.JobState{mgmt.JobCompleted, mgmt.JobFailed, mgmt.JobStopped,
 	mgmt.JobPaused, mgmt.JobWaits, mgmt.JobRuns}
 
@@ -358,7 +358,7 @@ func (vs *Volumes) liveParts(ctx context.Context, v *store.Volume, j *store.Job)
 	// A node may know of a part that was passed to it since j.
 	maps.DeleteFunc(out, func(i int, _ *mgmt.JobProgress) bool { return i >= len(j.Parts) })
 	for _, p := range out {
-		if hasEnded(p) { // this is not recorded yet: who took it for the end would be refused the next job
+		if hasEnded(p) { // until the end is recorded, the next job would be refused
 			p.State = mgmt.JobRuns
 		}
 	}

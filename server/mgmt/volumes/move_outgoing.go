@@ -48,7 +48,7 @@ const (
 	shortRound, longestRound = time.Second, 5 * time.Second
 	// cutoverTime bounds step 3 and 4, which include a sync of the new disk.
 	cutoverTime = 30 * time.Second
-	// mostCutovers is how often a job stops its brick in vain.
+	// mostCutovers is how often a move may stop its brick for the last step, and fail to finish.
 	mostCutovers = 3
 	// askEvery is after how many chunks the sender asks for a receipt at the latest, to hear of a failure.
 	askEvery = 64

@@ -51,11 +51,11 @@ const (
 	// lostFor is how long a node may be offline before other copies' nodes get its part. A daemon that is restarted is
 	// back by then, and its processes have gone on.
 	lostFor = 10 * time.Second
-	// reportEvery is how often progress is recorded. That is for the day when the node does not answer any more.
+	// reportEvery is how often progress is recorded, so that it is still known if the node stops answering.
 	reportEvery = 10 * time.Second
 )
 
-// driveJobs is one look at all jobs.
+// driveJobs makes one pass over all jobs.
 func (vs *Volumes) driveJobs(ctx context.Context) {
 	maps.DeleteFunc(vs.missed, func(node string, _ time.Time) bool { return vs.here(node) })
 	maps.DeleteFunc(vs.reported, func(_ string, at time.Time) bool { return time.Since(at) >= reportEvery })
@@ -148,7 +148,7 @@ func (vs *Volumes) report(ctx context.Context, v *store.Volume, j *store.Job, i 
 	vs.commitJob(ctx, &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.ReportJob, Part: i, Progress: recorded(p)})
 }
 
-// fewProblems is how many files are kept in the configuration, for each part, that were not moved.
+// fewProblems is how many of a part's failed files the configuration names.
 const fewProblems = 3
 
 // recorded is what the configuration keeps of the progress of a part.

@@ -16,7 +16,7 @@ import (
 // Subvolumes come into a volume, and go, in the stages of store.Stage. The command that begins it takes the steps; if
 // it cannot, or its daemon dies, the pool's leader does.
 
-// goingFor is how long clients that hold on to an older list of bricks keep subvolumes from being removed.
+// goingFor is how long the removal of subvolumes waits for clients that still use the old list of bricks.
 const goingFor = 5 * time.Minute
 
 // goings says since when subvolumes of volumes are going, as this daemon knows.
@@ -157,7 +157,7 @@ func (vs *Volumes) settle(ctx context.Context, v *store.Volume) (why string) {
 	return ""
 }
 
-// without is what stays of the bricks when whole subvolumes go, with the numbers of their replica sets.
+// without returns the bricks that remain when whole subvolumes are removed, and the numbers of their replica sets.
 func without(v *store.Volume, goes func(*store.Brick) bool) (after []store.Brick, numbers []int) {
 	for i, b := range v.Bricks {
 		if goes(&b) {

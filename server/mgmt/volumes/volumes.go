@@ -197,7 +197,7 @@ func (vs *Volumes) info(_ context.Context, q *mgmt.NameReq) ([]mgmt.Volume, erro
 	return out, nil
 }
 
-// describe is v as volume info shows it: the options of the whole pool stand behind its own.
+// describe returns v as volume info shows it, with the pool's options after the volume's.
 func describe(s *store.State, v *store.Volume) mgmt.Volume {
 	r := mgmt.Volume{Name: v.Name, ID: v.ID, Status: string(v.Status), Replica: v.Replica, Arbiter: v.Arbiter,
 		Redundancy: v.Redundancy,
