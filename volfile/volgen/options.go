@@ -161,6 +161,9 @@ func levelOf(key, value string) feature.Level {
 	case key == "cluster.quorum-type" && value == Witness:
 		return feature.Witness
 	}
+	if i := slices.IndexFunc(acting, func(a spec) bool { return a.key == key }); i >= 0 {
+		return acting[i].level
+	}
 	return 0
 }
 

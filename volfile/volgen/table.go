@@ -1,8 +1,8 @@
 package volgen
 
 // table holds every option of GlusterFS 10 in the order of "volume get VOL all", so that
-// their names are known. Those that gofs acts on are in acting.
-var table = []row{
+// their names are known, and then those of gofs alone. Those that gofs acts on are in acting.
+var table = append([]row{
 	{"cluster.lookup-unhashed", "on", true},
 	{"cluster.lookup-optimize", "on", true},
 	{"cluster.min-free-disk", "10%", true},
@@ -345,25 +345,16 @@ var table = []row{
 	{"features.acl", "enable", false},
 	{"cluster.use-anonymous-inode", "yes", false},
 	{"rebalance.ensure-durability", "on", true},
+}, ownRows()...)
 
-	// Options that GlusterFS does not have.
-	{"performance.write-back", "auto", true},
-	{"network.relay-writes", "auto", true},
-	{"cluster.trailing-arbiter", "auto", true},
-	{AutoRepair, "off", true},
-	{AutoRepairDiskDelay, "300", true},
-	{AutoRepairNodeDelay, "1800", true},
-	{AutoBalance, "off", true},
-	{AutoBalanceDelay, "300", true},
-	{GlusterClients, "off", true},
-	{LocalGateways, "(null)", true},
-	{NFSAnyPort, "off", true},
-	{NFSAllow, "(null)", true},
-	{NFSReject, "(null)", true},
-	{NFSAccess, "read-write", true},
-	{NFSOwnGroups, "off", true},
-	{TrashMaxAge, "7d", true},
-	{TrashMaxSize, "0", true},
+// ownRows returns the rows of the options that GlusterFS does not have.
+func ownRows() (rows []row) {
+	for _, a := range acting {
+		if a.def != "" {
+			rows = append(rows, row{a.key, a.def, true})
+		}
+	}
+	return rows
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.

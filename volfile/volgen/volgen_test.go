@@ -213,7 +213,7 @@ func TestActingOptionsAreRead(t *testing.T) {
 		if a.key == "network.frame-timeout" { // the brick's process reads it; of the clients, only those of 0.10 do
 			a.typ = "debug/io-stats"
 		}
-		if a.typ != daemon && !strings.Contains(sources[a.typ], `"`+a.opt+`"`) {
+		if a.typ != "" && !strings.Contains(sources[a.typ], `"`+a.opt+`"`) {
 			t.Errorf("%s is accepted but %s does not read %q", a.key, a.typ, a.opt)
 		}
 	}
