@@ -189,6 +189,7 @@ func TestValuesAsTyped(t *testing.T) {
 		"volume reset v force":                    `"force":true`,
 		"volume trash v empty until 3M":           "is not a time",
 		"snapshot delete volume":                  "is missing",
+		"volume create v size much":               "is not a valid size",
 		"volume create v gid 1 size 1G gid 2":     "gid option given twice",
 		"device add s1:/d size 1G size 2G":        "size option given twice",
 		"device add s1:/d zone":                   "something is missing after zone",

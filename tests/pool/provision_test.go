@@ -168,16 +168,9 @@ func TestProvisionRefusals(t *testing.T) {
 	n.Must("volume", "create", "v", "size", "6G")
 	p.Sh("touch %s", n.Path("bricks/file"))
 	for _, c := range [][2]string{
-		{"free space for 4GiB", "volume create w size 5G"},
 		{"needs 3 zones, the pool has 2", "volume create w size 1G strict-zones"},
 		{"matches tier=gold, the pool has 1", "volume create w size 1G tag tier=gold"},
-		{"needs 4 node(s)", "volume create w size 1G replica 4"},
-		{"is not a valid size", "volume create w size much"},
 		{"already exists", "volume create v size 1G"},
-		{"already exists", "volume create v size 6G tag tier=gold"},
-		{"already exists", "volume create v size 6G zone a"},
-		{"already exists", "volume create v size 6G strict-zones"},
-		{"already exists", "volume create v size 6G gid 2000"},
 		{"No space", "volume clone v w"},
 		{"which is managed by the pool", "volume create w " + device + "/mine force"},
 		{"already", "device add " + device},

@@ -57,8 +57,6 @@ func TestWhoLoadsTheVolume(t *testing.T) {
 		t.Errorf("a volume that nobody uses has busy mounts or files:\n%s", out)
 	}
 	first.Refuses("Volume nosuch does not exist", "top volume nosuch")
-	first.Refuses("from 0.1 to 60 seconds", "top interval 3600")
-	first.Refuses("use load, operations", "top sort size")
 
 	written := func(volume string) (missing []string, sum float64) {
 		h, err := call(first, mgmt.PoolHistory, &mgmt.HistoryReq{Volume: volume, Span: time.Hour})

@@ -5,10 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/store"
 )
 
 func TestRank(t *testing.T) {
@@ -91,5 +93,18 @@ func TestRing(t *testing.T) {
 	}
 	if got := operations(t, r, noon, 2*time.Minute); !slices.Equal(got, []float64{-1, -1}) {
 		t.Errorf("a damaged file: %v", got)
+	}
+}
+
+func TestRefusedRequests(t *testing.T) {
+	for refusal, q := range map[string]mgmt.ActivityReq{
+		"Volume nosuch does not exist": {Volume: "nosuch"},
+		"from 0.1 to 60 seconds":       {Interval: time.Hour},
+		"use load, operations":         {Sort: "size"},
+		"rows, not -1":                 {Rows: -1},
+	} {
+		if _, err := complete(&store.State{}, q); err == nil || !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%+v: %v, want %q", q, err, refusal)
+		}
 	}
 }

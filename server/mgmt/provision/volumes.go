@@ -112,20 +112,8 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 	if err != nil {
 		return nil, err
 	}
-	plan := func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
-		if old := s.Volumes[v.Name]; old != nil {
-			if !hasSize(old, q.Size) || !sameRequest(old, v) || old.Status != store.Started ||
-				q.ID != "" && q.ID != old.ID {
-				return nil, exists(v.Name)
-			}
-			return nil, nil
-		}
-		placed, err := placement.Place(devices, planner.RuleOf(v), q.Size)
-		v.Bricks = newBricks(s, v.Name, placed...)
-		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
-	}
 	var postHooks func()
-	err = p.withSpace(ctx, v.Name, plan, func(r *store.Reservation) (err error) {
+	err = p.withSpace(ctx, v.Name, creating(v, q), func(r *store.Reservation) (err error) {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: q.GID}); err != nil {
 			return err
 		}
@@ -139,6 +127,22 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 		return nil, err
 	}
 	return p.serving(ctx, v.Name)
+}
+
+// creating returns the demand that gives v, which q has defined, its bricks. A repeated request needs none.
+func creating(v *store.Volume, q *mgmt.ProvisionReq) demand {
+	return func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
+		if old := s.Volumes[v.Name]; old != nil {
+			if !hasSize(old, q.Size) || !sameRequest(old, v) || old.Status != store.Started ||
+				q.ID != "" && q.ID != old.ID {
+				return nil, exists(v.Name)
+			}
+			return nil, nil
+		}
+		placed, err := placement.Place(devices, planner.RuleOf(v), q.Size)
+		v.Bricks = newBricks(s, v.Name, placed...)
+		return &store.Reservation{VolumeID: v.ID, Bricks: v.Bricks}, err
+	}
 }
 
 // commitNew adds a volume to the configuration. If it succeeds, call postHooks once the bricks have had time to start.
