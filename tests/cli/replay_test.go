@@ -192,7 +192,7 @@ func (w *world) run(s *step) (stdout, stderr string, exit int) {
 	}
 	cmd := exec.Command("bash", "-c", text)
 	cmd.Dir = w.dir
-	cmd.Env = append(os.Environ(), "GOFS_SOCK="+d.Socket(), "PATH="+w.path, "HOME="+w.dir)
+	cmd.Env = append(os.Environ(), "GOFS_SOCK="+d.Socket(), "PATH="+w.path, "HOME="+w.dir, "ROOT="+w.root)
 	cmd.Stdin = strings.NewReader(s.stdin)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
