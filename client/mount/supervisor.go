@@ -327,7 +327,7 @@ func (s *supervised) takeNewVersion(ctx context.Context, m *fuse.Mount, v *volum
 		case <-signals:
 			_, err := s.checkSuccessor(ctx, v)
 			if leave = err == nil; !leave {
-				log.Warn("not handing over the mount", "reason", err)
+				log.Warn("not upgrading the mount", "reason", err)
 			}
 		}
 	}

@@ -97,7 +97,7 @@ func volumeRows(h *mgmt.Health) (rows []string) {
 			details := "-\t-\t-\t-\t-"
 			if state != "stopped" {
 				details = fmt.Sprintf("%d of %d\t%s\t%s\t%d\t%d", online[v.Name], len(v.Sets)*v.Replica,
-					mgmt.FormatSize(v.Used), mgmt.FormatSize(v.Total), v.Pending+v.SplitBrain, len(v.Mounts))
+					mgmt.FormatSize(v.Used), mgmt.FormatSize(v.Total), v.Pending+v.Split, len(v.Mounts))
 			}
 			rows = append(rows, v.Name+"\t"+state+"\t"+details)
 		}
@@ -114,7 +114,7 @@ func volumeState(v *mgmt.VolumeHealth) string {
 		return "unavailable"
 	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.QuorumUnknown }):
 		return "unknown"
-	case v.SplitBrain > 0:
+	case v.Split > 0:
 		return "split-brain"
 	case slices.ContainsFunc(v.Sets, func(s mgmt.SetHealth) bool { return s.Missing > 0 }):
 		return "degraded"

@@ -113,7 +113,7 @@ const notConnected = "Transport endpoint is not connected"
 // healInfo prints what is pending: kind is nothing, summary or split-brain.
 func (c *cli) healInfo(ctx context.Context, vol, kind string) error {
 	q := &mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: kind != "summary",
-		SplitBrain: kind == "split-brain"}}
+		Split: kind == "split-brain"}}
 	r, err := mgmt.VolumeHeal.Call(mgmt.InAHurry(ctx), c.conn, q)
 	switch {
 	case c.json && (err == nil || refused(err)):
@@ -143,8 +143,8 @@ func healRows(b *mgmt.HealedBrick, kind string) [][2]string {
 		return [][2]string{
 			{"Total Number of entries", total},
 			{"Number of entries in heal pending",
-				n(func(i *mgmt.HealInfo) int { return i.Total - i.SplitBrain - i.Healing })},
-			{"Number of entries in split-brain", n(func(i *mgmt.HealInfo) int { return i.SplitBrain })},
+				n(func(i *mgmt.HealInfo) int { return i.Total - i.Split - i.Healing })},
+			{"Number of entries in split-brain", n(func(i *mgmt.HealInfo) int { return i.Split })},
 			{"Number of entries possibly healing", n(func(i *mgmt.HealInfo) int { return i.Healing })}}
 	case "split-brain":
 		return [][2]string{{"Number of entries in split-brain", total}}
@@ -162,7 +162,7 @@ func (c *cli) printHealInfo(b *mgmt.HealedBrick, kind string) {
 			switch {
 			case kind == "split-brain":
 				end = ""
-			case e.SplitBrain:
+			case e.Split:
 				end = " - Is in split-brain"
 			case e.Healing:
 				end = " - Possibly undergoing heal"
@@ -386,7 +386,7 @@ func (c *cli) healWatch(ctx context.Context, vol string) error {
 				joining = b.Name()
 			}
 			if b.Connected {
-				pending, hopeful = max(pending, b.Info.Total), max(hopeful, b.Info.Total-b.Info.SplitBrain-b.Info.Stuck)
+				pending, hopeful = max(pending, b.Info.Total), max(hopeful, b.Info.Total-b.Info.Split-b.Info.Stuck)
 			}
 		}
 		var h, w int64

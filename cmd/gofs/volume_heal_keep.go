@@ -34,7 +34,7 @@ func (c *cli) healKeepBoth(ctx context.Context, vol, brick, file string) error {
 	// The copies are synced already. If this fails, a power failure can at worst bring the split-brain back.
 	defer v.Close()
 	listed, err := mgmt.VolumeHeal.Call(ctx, c.conn,
-		&mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: true, SplitBrain: true}})
+		&mgmt.HealReq{Name: vol, What: "info", Info: mgmt.HealInfoAsk{Entries: true, Split: true}})
 	if err != nil {
 		return c.healFailed(err)
 	}

@@ -116,13 +116,13 @@ type LocalVolume struct {
 type Task struct {
 	Mode Mode
 	Ticket
-	Local      LocalVolume
-	LogFile    string // only from a daemon of 0.10, which names no log when it starts the worker
-	Session    string // UUID
-	Resumed    bool   // the volume has seen an interrupted attempt
-	Helpers    bool   // other nodes could take a share
-	Files      []Copy
-	SplitBrain []fop.GFID `json:"Split"` // in split-brain in the snapshot
+	Local   LocalVolume
+	LogFile string // only from a daemon of 0.10, which names no log when it starts the worker
+	Session string // UUID
+	Resumed bool   // the volume has seen an interrupted attempt
+	Helpers bool   // other nodes could take a share
+	Files   []Copy
+	Split   []fop.GFID // in split-brain in the snapshot
 }
 
 // A Page is a part of a list, in the order of the bricks' GFIDs. Next is zero on the last one.
@@ -161,7 +161,7 @@ type Progress struct {
 	Files, Bytes uint64 // examined
 	Differences  uint64
 	Examples     []string // of the differences
-	LeftOut      []string // up to MostLeftOut paths with what the secondary lacks of them, other than Task.SplitBrain
+	LeftOut      []string // up to MostLeftOut paths with what the secondary lacks of them, other than Task.Split
 	Error        string
 	// Diverged says that the secondary is not in the state of the base, so that only SendAll can succeed.
 	Diverged bool

@@ -29,8 +29,8 @@ type HealAsk struct {
 // HealInfoAsk asks what is pending in a brick's index.
 type HealInfoAsk struct {
 	HealBrick
-	Entries    bool `json:"entries"` // list them, else count only
-	SplitBrain bool `json:"split"`   // only those in split-brain
+	Entries bool `json:"entries"` // list them, else count only
+	Split   bool `json:"split"`   // only those in split-brain
 	// Passive takes the counts from the brick's counter and the last crawl. Looking at the inodes is more exact, but
 	// recalls the delegations of the clients that are changing them.
 	Passive bool `json:"passive,omitempty"`
@@ -38,10 +38,10 @@ type HealInfoAsk struct {
 
 // HealInfo is what is pending in a brick's index.
 type HealInfo struct {
-	Entries    []HealEntry `json:"entries,omitempty"`
-	Total      int         `json:"total"`
-	SplitBrain int         `json:"split"`   // of Total: in split-brain
-	Healing    int         `json:"healing"` // of Total: being healed, or perhaps only being changed
+	Entries []HealEntry `json:"entries,omitempty"`
+	Total   int         `json:"total"`
+	Split   int         `json:"split"`   // of Total: in split-brain
+	Healing int         `json:"healing"` // of Total: being healed, or perhaps only being changed
 	// More tells that Entries does not hold all.
 	More bool `json:"more,omitempty"`
 	// Stuck counts the entries, other than those in split-brain, that the heal daemon keeps failing to heal.
@@ -57,11 +57,11 @@ const MaxProblems = 5
 
 // HealEntry is one inode that is pending.
 type HealEntry struct {
-	GFID       string `json:"gfid"`
-	Path       string `json:"path"` // in the volume, or <gfid:UUID>
-	SplitBrain bool   `json:"split,omitempty"`
-	Healing    bool   `json:"healing,omitempty"`
-	Why        string `json:"why,omitempty"` // it is stuck; only in HealInfo.Problems
+	GFID    string `json:"gfid"`
+	Path    string `json:"path"` // in the volume, or <gfid:UUID>
+	Split   bool   `json:"split,omitempty"`
+	Healing bool   `json:"healing,omitempty"`
+	Why     string `json:"why,omitempty"` // it is stuck; only in HealInfo.Problems
 	// Lost is set if its latest data went with a dead disk (in HealInfo.Problems), or would (in OnlyCopy).
 	Lost bool `json:"lost,omitempty"`
 	// Directory is set in HealInfo.Problems if a split-brain has to be resolved on a directory: the entry itself, or

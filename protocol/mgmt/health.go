@@ -213,7 +213,7 @@ type VolumeHealth struct {
 	Used       uint64      `json:"used"`           // bytes of Total
 	SelfHeal   bool        `json:"selfHeal"`       // heal daemons work for it
 	Pending    int         `json:"pending"`        // entries to heal, not counting SplitBrain
-	SplitBrain int         `json:"split"`          // entries in split-brain
+	Split      int         `json:"split"`          // entries in split-brain
 	Stuck      int         `json:"stuck"`          // of Pending: those that the heal daemons keep failing to heal
 	Sets       []SetHealth `json:"sets"`
 	Mounts     []Mount     `json:"mounts,omitempty"`

@@ -94,8 +94,8 @@ var (
 type Step struct {
 	ID   fop.SnapshotID
 	Keep bool
-	// SplitBrain are the inodes of which too few bricks have a good copy. The snapshot keeps their blame.
-	SplitBrain []fop.GFID `json:"Split"`
+	// Split are the inodes of which too few bricks have a good copy. The snapshot keeps their blame.
+	Split []fop.GFID
 }
 
 // MostBlames bounds a BlameList.
@@ -166,7 +166,7 @@ type Status struct {
 	Inodes, Bytes uint64           // see snapshot.Store.Usage
 	DiskSize      uint64           // in bytes
 	DiskFree      uint64
-	Paths         map[fop.GFID]string // from Sync: of those in Step.SplitBrain that the brick has, escaped for display
+	Paths         map[fop.GFID]string // from Sync: of those in Step.Split that the brick has, escaped for display
 }
 
 // A Query has the parameters of the questions.
@@ -197,9 +197,9 @@ type Difference struct {
 
 // Imports are inodes of snapshot ID, relative to the brick's next newer snapshot.
 type Imports struct {
-	ID, Next   fop.SnapshotID
-	Inodes     []fop.Import
-	SplitBrain []fop.GFID `json:"Split"` // as in Step, in the request without Inodes that begins the import
+	ID, Next fop.SnapshotID
+	Inodes   []fop.Import
+	Split    []fop.GFID // as in Step, in the request without Inodes that begins the import
 }
 
 // Corrupt has the byte ranges of a file or fragment in snapshot ID that fail their checksums.

@@ -95,7 +95,7 @@ func (s *snapshots) resume(ctx context.Context, q *snap.Step) (err error) {
 	if !x.Gate.Pin(q.ID) {
 		err = errors.New("it did not stay frozen until all other bricks were")
 	} else if q.Keep {
-		err = s.begun(q.ID, s.store.Take(q.ID, q.SplitBrain...))
+		err = s.begun(q.ID, s.store.Take(q.ID, q.Split...))
 	}
 	x.Gate.Thaw(q.ID)
 	x.Upcall.SuspendWriteBack(ctx, max(time.Until(s.b.barrierEnds.Get()), 0))
@@ -114,7 +114,7 @@ func (s *snapshots) sync(ctx context.Context, q *snap.Step) (snap.Status, error)
 	}
 	st := s.status()
 	st.Paths = map[fop.GFID]string{}
-	for _, g := range q.SplitBrain {
+	for _, g := range q.Split {
 		if path := pathOf(s.b.cfg.Path, g); strings.HasPrefix(path, "/") {
 			st.Paths[g] = shownPath(path, "")
 		}

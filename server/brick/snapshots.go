@@ -312,7 +312,7 @@ func (s *snapshots) importInodes(ctx context.Context, q *snap.Imports) error {
 	} else if slices.Contains(s.status().Serves, q.ID) {
 		return errors.New("the brick still counts its copy of the snapshot as complete")
 	}
-	return s.begun(q.ID, m.Begin(ctx, q.SplitBrain...))
+	return s.begun(q.ID, m.Begin(ctx, q.Split...))
 }
 
 func (s *snapshots) listCorrupt(context.Context, *snap.Step) (list []snap.Corrupt, _ error) {

@@ -123,7 +123,7 @@ func daemonCmd(ts *testscript.TestScript, neg bool, args []string) {
 	case "start":
 		ts.Check(d.start(args[1:]...))
 	case "stop":
-		ts.Check(d.Stop())
+		ts.Check(d.Terminate())
 	case "kill":
 		d.KillDaemon()
 	default:

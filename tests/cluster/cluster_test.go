@@ -79,7 +79,7 @@ var clusters atomic.Int32
 func start(t *testing.T, lay layout) *cluster {
 	t.Helper()
 	f := gofsd.NewFixture(t)
-	n := &gofsd.Node{Fixture: f, Home: f.Dir, CLI: gofs,
+	n := &gofsd.Node{Fixture: f, Home: f.Dir, CLI: gofs, Patience: time.Minute,
 		Addr: fmt.Sprintf("127.%d.%d.1", 30+os.Getpid()%200, clusters.Add(1))}
 	c := &cluster{Node: n, vol: "v", layout: lay, mountDefaults: "write-back=always,outage-timeout=0,"}
 	t.Cleanup(c.remove)

@@ -31,6 +31,10 @@ var shared = []string{"dht/layout", "internal/disk/brickid", "internal/installed
 // inJSON are those of them whose exported structs may be sent or stored as JSON, also if they have no tags.
 var inJSON = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "server/mgmt/store"}
 
+// inGob are those of them whose structs are sent by gob (snap.Binary). That ignores tags, and drops a field whose name
+// it does not know.
+var inGob = []string{"protocol/geo", "protocol/snap"}
+
 // layouts are the files in other packages of which the same is true. Those of client/recovery describe the memory that
 // a mount's process leaves to its successor.
 var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go", "client/recovery/saved.go",
@@ -94,6 +98,13 @@ func (s *source) names(f *ast.File, all bool) (out []string) {
 		case *ast.TypeSpec:
 			for _, field := range jsonFields(n.Type, slices.Contains(inJSON, s.dir) && n.Name.IsExported()) {
 				add("field %s.%s", n.Name.Name, field)
+			}
+			if st, ok := n.Type.(*ast.StructType); ok && slices.Contains(inGob, s.dir) {
+				for _, f := range st.Fields.List {
+					if f.Tag != nil && f.Tag.Value != "`json:\"-\"`" {
+						add("field %s.%s has a tag, which does not keep its name in gob", n.Name.Name, f.Names[0])
+					}
+				}
 			}
 			if slices.Contains(packed, s.dir+" "+n.Name.Name) {
 				for i, field := range jsonFields(n.Type, true) {

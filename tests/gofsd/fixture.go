@@ -97,8 +97,9 @@ func (f *Fixture) ReportLogs() {
 	if !f.T.Failed() {
 		return
 	}
-	for _, pattern := range []string{"out", "*/out", "*.log", "log/*.log", "log/bricks/*.log", "*/log/*.log",
-		"*/log/bricks/*.log"} {
+	// Nodes have numbers. Another directory may be a mount that hangs.
+	for _, pattern := range []string{"out", "[0-9]*/out", "*.log", "log/*.log", "log/bricks/*.log", "[0-9]*/log/*.log",
+		"[0-9]*/log/bricks/*.log"} {
 		paths, _ := filepath.Glob(filepath.Join(f.Dir, pattern))
 		for _, path := range paths {
 			text, _ := os.ReadFile(path)

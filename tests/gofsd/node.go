@@ -17,7 +17,7 @@ import (
 )
 
 // A Node is a server: a daemon, and the bricks and workers that it starts. One goroutine at a time may start or stop
-// it; any may give it commands. Only Start, Must, Do and Refuses need the Fixture.
+// it; any may give it commands. Only Start, Stop, Must, Do and Refuses need the Fixture.
 type Node struct {
 	*Fixture
 	Home      string   // the directory of all its files
@@ -28,6 +28,8 @@ type Node struct {
 	Program   string   // the binary of the daemon; "": CLI
 	Env       []string // of the daemon, besides this process's
 	Flags     []string // of the daemon
+	// Patience is how long a command may take; 0: 30 s.
+	Patience time.Duration
 
 	daemon *exec.Cmd // nil if it is not running
 }
@@ -117,9 +119,17 @@ func (n *Node) Freeze() { n.Signal(syscall.SIGSTOP) }
 // Thaw undoes Freeze.
 func (n *Node) Thaw() { n.Signal(syscall.SIGCONT) }
 
-// Stop ends the daemon in order, and returns an error unless it has exited with status 0 within two minutes. Its bricks
-// go on.
-func (n *Node) Stop() error { return n.stop(syscall.SIGTERM) }
+// Terminate ends the daemon in order, and returns an error unless it has exited with status 0 within two minutes. Its
+// bricks go on.
+func (n *Node) Terminate() error { return n.stop(syscall.SIGTERM) }
+
+// Stop is Terminate, which must succeed.
+func (n *Node) Stop() {
+	n.T.Helper()
+	if err := n.Terminate(); err != nil {
+		n.T.Fatalf("stopping the daemon of %s: %v", n.Addr, err)
+	}
+}
 
 // KillDaemon ends the daemon at once. Its bricks go on.
 func (n *Node) KillDaemon() { n.stop(syscall.SIGKILL) }
@@ -168,9 +178,9 @@ func Kill(pids ...int) {
 	}
 }
 
-// Try gives the node a command, and returns what that has printed within a minute. An error includes it.
+// Try gives the node a command, and returns what that has printed. An error includes it.
 func (n *Node) Try(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(n.Patience, 30*time.Second))
 	defer cancel()
 	out, err := exec.CommandContext(ctx, n.CLI, append([]string{"--gofsd-sock=" + n.Socket(), "--mode=script"},
 		args...)...).CombinedOutput()

@@ -218,7 +218,7 @@ func TestForcedUpgrade(t *testing.T) {
 	s1.holdsEqualCopies("vol")
 }
 
-// A mount keeps its files whatever has become of its binary, and is handed over only to one that can serve it.
+// A mount keeps its files whatever has become of its binary, and is upgraded only to one that can serve it.
 func TestMountWithWrongBinary(t *testing.T) {
 	u := newUpgrading(t, gofs)
 	next, afterNext := u.release("next", 0, 1), u.release("after-next", 1, 2)
@@ -230,7 +230,7 @@ func TestMountWithWrongBinary(t *testing.T) {
 	elsewhere.Program = next
 	u.fails(&elsewhere, "started from "+u.client.Program, "client upgrade")
 	u.Sh("rm %s && kill -USR2 $(pgrep -of %s)", u.client.Program, processes)
-	u.logSays(log, "not handing over")
+	u.logSays(log, "not upgrading")
 	u.Sh("kill -KILL $(pgrep -nf %s) && date >%s/file && sync %[2]s/file", processes, u.mnt)
 	stop()
 

@@ -87,11 +87,11 @@ func sumUp(v *mgmt.VolumeHealth) {
 				used = max(used, b.Used)
 			}
 			if b.Heal != nil { // each good copy lists the same entries
-				pending, split = max(pending, b.Heal.Total-b.Heal.SplitBrain), max(split, b.Heal.SplitBrain)
+				pending, split = max(pending, b.Heal.Total-b.Heal.Split), max(split, b.Heal.Split)
 				stuck = max(stuck, b.Heal.Stuck)
 			}
 		}
-		v.Pending, v.SplitBrain, v.Stuck = v.Pending+pending, v.SplitBrain+split, v.Stuck+stuck
+		v.Pending, v.Split, v.Stuck = v.Pending+pending, v.Split+split, v.Stuck+stuck
 		if v.Size > 0 {
 			v.Used += scale * used
 		} else if b := fullest(set); !counted[diskOf(&b)] {

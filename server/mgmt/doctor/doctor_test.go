@@ -62,7 +62,7 @@ func TestExamine(t *testing.T) {
 		{"two nodes", "critical set-quorum, critical pool-quorum, warning node-away, warning node-away",
 			func(s scene) { s.unreachable(1); s.unreachable(2); s.Quorum = false }},
 		{"worst first", "critical split-brain, warning clock, notice heal-pending",
-			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, SplitBrain: 1}, -time.Hour }},
+			func(s scene) { s.b[0].Heal, s.Nodes[0].Skew = &mgmt.HealInfo{Total: 3, Split: 1}, -time.Hour }},
 		{"repairs", "warning repair-blocked, warning repair-stalled, notice repair-running, notice repair-planned",
 			func(s scene) {
 				s.Plan = []mgmt.PlanItem{{State: mgmt.ItemDelayed}, {State: mgmt.ItemQueued}, {State: mgmt.ItemRunning},
@@ -259,17 +259,17 @@ func TestRemediesCanBePasted(t *testing.T) {
 }
 
 func TestSplitBrainRemedies(t *testing.T) {
-	file := mgmt.HealEntry{SplitBrain: true, Path: "/f"}
-	name := mgmt.HealEntry{SplitBrain: true, Path: "/d/x", Directory: "/d"}
+	file := mgmt.HealEntry{Split: true, Path: "/f"}
+	name := mgmt.HealEntry{Split: true, Path: "/d/x", Directory: "/d"}
 	for want, problems := range map[string][]mgmt.HealEntry{
 		"keep-both BRICK FILE": {file},
 		"source-brick BRICK FILE": {file,
-			{SplitBrain: true, Path: "/.shard/g.1", ShardOf: "/f"}},
+			{Split: true, Path: "/.shard/g.1", ShardOf: "/f"}},
 		"source-brick BRICK DIRECTORY":                       {name},
 		"source-brick BRICK DIRECTORY, keep-both BRICK FILE": {name, file},
 	} {
 		s := healthy()
-		s.b[0].Heal = &mgmt.HealInfo{Total: len(problems), SplitBrain: len(problems), Problems: problems}
+		s.b[0].Heal = &mgmt.HealInfo{Total: len(problems), Split: len(problems), Problems: problems}
 		Examine(s.Health)
 		var got []string
 		for _, r := range s.Findings[0].Remedies[1:] {

@@ -252,7 +252,7 @@ func examples(v *mgmt.VolumeHealth, split bool) string {
 	for _, set := range v.Sets {
 		for _, b := range set.Bricks {
 			for _, p := range cmp.Or(b.Heal, &mgmt.HealInfo{}).Problems {
-				if p.SplitBrain != split || slices.Contains(seen, p.GFID) {
+				if p.Split != split || slices.Contains(seen, p.GFID) {
 					continue
 				}
 				text := quoted(p)
@@ -284,7 +284,7 @@ func (e *exam) splitBrain(v *mgmt.VolumeHealth) {
 	}
 	e.find(mgmt.Critical, "split-brain", about{volume: v.Name},
 		fmt.Sprintf("Volume %s has %s in split-brain%s: applications get I/O errors on access.", v.Name,
-			mgmt.FormatCount(v.SplitBrain, "entry", "entries"), examples(v, true)), remedies...)
+			mgmt.FormatCount(v.Split, "entry", "entries"), examples(v, true)), remedies...)
 }
 
 // chooseVersion returns the commands that resolve a replicated volume's examples of split-brain. keep-both applies
@@ -296,7 +296,7 @@ func chooseVersion(v *mgmt.VolumeHealth) (remedies []mgmt.Remedy) {
 		for _, b := range set.Bricks {
 			for _, p := range cmp.Or(b.Heal, &mgmt.HealInfo{}).Problems {
 				switch {
-				case !p.SplitBrain:
+				case !p.Split:
 				case p.Directory != "":
 					dirs = append(dirs, fmt.Sprintf("%.200q", p.Directory))
 				case p.ShardOf != "":
@@ -317,7 +317,7 @@ func chooseVersion(v *mgmt.VolumeHealth) (remedies []mgmt.Remedy) {
 			"the same side; the other is discarded", command+"source-brick BRICK FILE", v.Name))
 	}
 	when := "Choose a version, and keep the other beside it"
-	if remedies != nil || v.SplitBrain > mgmt.MaxProblems { // the examples may not show every kind
+	if remedies != nil || v.Split > mgmt.MaxProblems { // the examples may not show every kind
 		when = "If neither a file's directory nor any of its shards is listed, choose a version and keep the other"
 	}
 	if remedies == nil || slices.ContainsFunc(files, func(f string) bool { return !slices.Contains(sharded, f) }) {
@@ -328,7 +328,7 @@ func chooseVersion(v *mgmt.VolumeHealth) (remedies []mgmt.Remedy) {
 
 func (e *exam) healing(v *mgmt.VolumeHealth) {
 	at := about{volume: v.Name}
-	if v.SplitBrain > 0 {
+	if v.Split > 0 {
 		e.splitBrain(v)
 	}
 	if v.Stuck > 0 {

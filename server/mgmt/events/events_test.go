@@ -189,7 +189,7 @@ func TestProblems(t *testing.T) {
 			s.expect("resolved disk-full", "resolved node-away")
 		},
 		"a split-brain does not end with its witness": func(s *scene) {
-			s.bricks[0].Heal = &mgmt.HealInfo{Total: 1, SplitBrain: 1}
+			s.bricks[0].Heal = &mgmt.HealInfo{Total: 1, Split: 1}
 			s.expect("critical split-brain")
 			s.bricks[0].State, s.bricks[0].Heal = mgmt.BrickOffline, nil
 			s.expect("warning brick-down")

@@ -150,7 +150,7 @@ func (g *gatherer) addLosses(ctx context.Context, s *store.State, h *mgmt.Health
 					set.OnlyCopy = c
 				}
 				for k := range set.Bricks {
-					if b := &set.Bricks[k]; b.Heal != nil && b.Heal.SplitBrain > 0 {
+					if b := &set.Bricks[k]; b.Heal != nil && b.Heal.Split > 0 {
 						b.Heal = new(*b.Heal) // this node's report is shared between callers
 						b.Heal.Problems = slices.Clone(b.Heal.Problems)
 						g.Volumes.NameShards(ctx, v, b.Heal.Problems)

@@ -111,7 +111,7 @@ func (s sink) volumeHealth(v *mgmt.VolumeHealth, self string, showsPaths bool) {
 	}
 	if concerned && counted { // a count that is not known is not 0
 		s.gauge(healPending, float64(v.Pending), v.Name)
-		s.gauge(splitBrain, float64(v.SplitBrain), v.Name)
+		s.gauge(splitBrain, float64(v.Split), v.Name)
 	}
 	if concerned && v.Bitrot.Enabled && !v.Scrubbed.IsZero() {
 		s.gauge(scrubbed, float64(v.Scrubbed.Unix()), v.Name)

@@ -265,7 +265,7 @@ func (b brick) whyStalled(age time.Duration) string {
 	pending, hopeless := 0, 0
 	for other := range b.sources {
 		if h := other.Heal; h != nil {
-			pending, hopeless = pending+h.Total, hopeless+h.SplitBrain+h.Stuck
+			pending, hopeless = pending+h.Total, hopeless+h.Split+h.Stuck
 		}
 	}
 	if pending > 0 && hopeless >= pending {

@@ -253,7 +253,7 @@ func (e end) reader(mode geo.Mode, n *store.Snapshot) *worker {
 	w.Round, _ = fop.ParseGFID(n.Round.ID) // it was checked or made here
 	for text := range n.SplitBrain {
 		g, _ := fop.ParseGFID(text)
-		w.SplitBrain = append(w.SplitBrain, g)
+		w.Split = append(w.Split, g)
 	}
 	return w
 }

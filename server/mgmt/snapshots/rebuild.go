@@ -151,7 +151,7 @@ func (t *transfer) begin(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		q.SplitBrain = append(q.SplitBrain, g)
+		q.Split = append(q.Split, g)
 	}
 	_, err := ask(ctx, t.ss, t.v, t.set[t.target], snap.Import, q)
 	return err

@@ -160,7 +160,7 @@ func step[R any](ctx context.Context, c *cut, method snap.Method[snap.Step, R], 
 		if !to(m) {
 			return
 		}
-		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, SplitBrain: c.splitBrain})
+		r, err := ask(ctx, c.ss, c.v, m.Brick, method, snap.Step{ID: c.id, Split: c.splitBrain})
 		if m.err = err; err == nil && answered != nil {
 			answered(m, r)
 		}
@@ -198,7 +198,7 @@ func (c *cut) atOneMoment(ctx context.Context) error {
 		err = c.freeze(ctx)
 	}
 	inParallel(asked, func(_ int, m *member) {
-		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), SplitBrain: c.splitBrain}
+		q := snap.Step{ID: c.id, Keep: err == nil && m.holds(), Split: c.splitBrain}
 		_, failed := ask(context.WithoutCancel(ctx), c.ss, c.v, m.Brick, snap.Resume, q)
 		m.err = cmp.Or(m.err, failed)
 	})

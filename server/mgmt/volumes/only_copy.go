@@ -92,7 +92,7 @@ func (vs *Volumes) addEntries(ctx context.Context, v *store.Volume, r *safety.Re
 func (vs *Volumes) NameShards(ctx context.Context, v *store.Volume, entries []mgmt.HealEntry) {
 	files := map[int]string{} // GFIDs, by entry
 	for i, e := range entries {
-		if g, isShard := fop.FileOfShard(e.Path); isShard && (e.SplitBrain || e.Lost) {
+		if g, isShard := fop.FileOfShard(e.Path); isShard && (e.Split || e.Lost) {
 			files[i] = g
 		}
 	}

@@ -28,7 +28,7 @@ func operations() []*operation {
 		op("POST /webhooks", mgmt.WebhookAdd, "Add webhook"),
 		op("POST /webhooks/{name}/test", mgmt.WebhookTest, "Test webhook"),
 		op("DELETE /webhooks/{name}", mgmt.WebhookRemove, "Remove webhook"),
-		op("GET /audit", mgmt.AuditList, "List audit log"),
+		op("GET /audit", mgmt.AuditList, "List audit trail"),
 		op("GET /logins", mgmt.LoginList, "List logins"),
 		op("GET /capacity?replica&arbiter&redundancy&tags&zones&strictZones", mgmt.VolumeCapacity,
 			"Show largest possible new volume"),

@@ -115,7 +115,7 @@ func TestRequests(t *testing.T) {
 	s := newSite(t)
 	mgmt.VolumeHeal.Handle(s.Routes, func(_ context.Context, q *mgmt.HealReq) (*mgmt.HealReply, error) {
 		return &mgmt.HealReply{Bricks: []mgmt.HealedBrick{
-				{Error: q.Name + " " + q.What, Connected: q.Info.SplitBrain}}},
+				{Error: q.Name + " " + q.What, Connected: q.Info.Split}}},
 			map[string]error{"none": store.NoVolume("none"), "cut": mgmt.Errorf(mgmt.NoQuorum),
 				"stopped": mgmt.Errorf("not started")}[q.Name]
 	})
@@ -186,8 +186,15 @@ func TestOpenAPI(t *testing.T) {
 	}
 	description, err := openAPI("1")
 	must(t, err)
-	_, err = json.Marshal(description)
+	text, err := json.Marshal(description)
 	must(t, err)
+	released, err := os.ReadFile("testdata/0.10.txt")
+	must(t, err)
+	for id := range strings.FieldsSeq(string(released)) {
+		if !strings.Contains(string(text), `"operationId":"`+id+`"`) {
+			t.Errorf("generated clients would lose %s; an operation's ID comes from its summary", id)
+		}
+	}
 }
 
 func FuzzRead(f *testing.F) {

@@ -391,7 +391,7 @@ func TestOneFileDoesNotStopARound(t *testing.T) {
 		must(from.Setxattr(ctx, &fop.SetxattrReq{Req: asRoot(), GFID: add(fop.RootGFID, "xattr"+n),
 			Xattrs: []fop.Xattr{{Name: "user.large", Value: make([]byte, 5000)}}}))
 		task := geo.Task{Mode: mode, Ticket: geo.Ticket{Epoch: 1},
-			SplitBrain: []fop.GFID{add(fop.RootGFID, "split"+n)}}
+			Split: []fop.GFID{add(fop.RootGFID, "split"+n)}}
 		add(fop.RootGFID, "plain"+n)
 		got, err := attempt(ctx, task, from, smallXattrs{to}, delta(old, from.state(ctx)))
 		slices.Sort(got.LeftOut)

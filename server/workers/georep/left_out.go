@@ -58,7 +58,7 @@ func (s *sender) isBelowReserved(ctx context.Context, g fop.GFID) bool {
 
 // describe is volume.describe for an inode that is about to be sent.
 func (s *sender) describe(ctx context.Context, a *fop.Iatt) (geo.Inode, error) {
-	if !a.IsDir() && slices.Contains(s.task.SplitBrain, a.GFID) {
+	if !a.IsDir() && slices.Contains(s.task.Split, a.GFID) {
 		return geo.Inode{}, errLeftOut
 	}
 	in, err := s.src.describe(ctx, a)

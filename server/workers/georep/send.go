@@ -395,7 +395,7 @@ func (s *sender) update(ctx context.Context, a *fop.Iatt, ranges []fop.Span) err
 		}
 	}
 	c := within(a.GFID, &set, int64(a.Size))
-	if c.Size() >= leastLarge && !slices.Contains(s.task.SplitBrain, a.GFID) && s.leaveForLater(&c) {
+	if c.Size() >= leastLarge && !slices.Contains(s.task.Split, a.GFID) && s.leaveForLater(&c) {
 		return nil
 	}
 	return s.sendInode(ctx, a, &c)

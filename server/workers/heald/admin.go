@@ -116,7 +116,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	if q.Passive || !q.Entries && !c.s.passive && total > lookedAt {
 		c.mu.Lock()
 		split, splitBrains := min(len(c.splitBrains), total), slices.Collect(maps.Keys(c.splitBrains))
-		r := &mgmt.HealInfo{Total: total, SplitBrain: split, Healing: min(len(c.busy), total-split)}
+		r := &mgmt.HealInfo{Total: total, Split: split, Healing: min(len(c.busy), total-split)}
 		c.mu.Unlock()
 		c.addProblems(ctx, r, splitBrains, func(fop.GFID) bool { return true })
 		for i, brick := range c.s.bricks {
@@ -132,7 +132,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	splitBrainDirs := map[fop.GFID]bool{}
 	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
 		worst := c.condition(ctx, g, splitBrainDirs)
-		if worst < heal.Needs || q.SplitBrain && worst != heal.SplitBrain || seen[g] {
+		if worst < heal.Needs || q.Split && worst != heal.SplitBrain || seen[g] {
 			return nil // healed meanwhile, or of no interest
 		}
 		seen[g] = true
@@ -140,7 +140,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 		healing := worst == heal.Needs && c.s.healing(g)
 		switch {
 		case worst == heal.SplitBrain:
-			r.SplitBrain++
+			r.Split++
 			splitBrains = append(splitBrains, g)
 		case healing:
 			r.Healing++
@@ -149,7 +149,7 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 			return nil
 		}
 		r.Entries = append(r.Entries, mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
-			SplitBrain: worst == heal.SplitBrain, Healing: healing})
+			Split: worst == heal.SplitBrain, Healing: healing})
 		if len(r.Entries) >= shown {
 			r.More = true
 			return errEnough

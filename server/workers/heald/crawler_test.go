@@ -220,7 +220,7 @@ func TestCrawler(t *testing.T) {
 			t.Errorf("%d entries are left, want the two that cannot be healed", n)
 		}
 		info, err := c.info(t.Context(), &mgmt.HealInfoAsk{})
-		if err != nil || info.Total != 2 || info.SplitBrain != 1 {
+		if err != nil || info.Total != 2 || info.Split != 1 {
 			t.Errorf("counts = %+v, %v", info, err)
 		}
 		if st := c.stats(); st.Healed != 2 || st.Written != 20 || len(st.Crawls) < 2 || st.Crawls[0].SplitBrain != 1 ||
@@ -233,7 +233,7 @@ func TestCrawler(t *testing.T) {
 		if n := x.tries() - before; n > 60 {
 			t.Errorf("two inodes that cannot be healed were tried %d times in ten minutes", n)
 		}
-		list, err := c.info(t.Context(), &mgmt.HealInfoAsk{Entries: true, SplitBrain: true})
+		list, err := c.info(t.Context(), &mgmt.HealInfoAsk{Entries: true, Split: true})
 		if err != nil || len(list.Entries) != 1 || list.Entries[0].GFID != gfid(3).String() {
 			t.Errorf("split-brains = %+v, %v", list, err)
 		}

@@ -78,13 +78,13 @@ func (c *crawler) addProblems(ctx context.Context, r *mgmt.HealInfo, splitBrains
 			stuck = append(stuck, g)
 		}
 	}
-	r.Stuck = min(len(stuck), r.Total-r.SplitBrain)
+	r.Stuck = min(len(stuck), r.Total-r.Split)
 	for k, list := range [][]fop.GFID{splitBrains, stuck} {
 		slices.SortFunc(list, fop.GFID.Compare)
 		for _, g := range list[:min(len(list), mgmt.MaxProblems)] {
 			state, _ := c.s.engine.Inspect(ctx, g) // if this fails, the entry is listed all the same
 			p := mgmt.HealEntry{GFID: g.String(), Path: c.s.path(ctx, c.child, g),
-				SplitBrain: k == 0, Lost: state.Lost, Why: setbacks[g].why}
+				Split: k == 0, Lost: state.Lost, Why: setbacks[g].why}
 			if !state.WaitsFor.IsZero() {
 				p.Directory = c.s.path(ctx, c.child, state.WaitsFor)
 			} else if state.Type == fop.TypeDir {

@@ -39,7 +39,7 @@ func TestNameConflictIsReported(t *testing.T) {
 	c.s.engine = nameConflict{x}
 	for range 2 {
 		r, err := c.info(t.Context(), &mgmt.HealInfoAsk{})
-		if err != nil || r.SplitBrain != 2 || r.Problems[1].Directory != r.Problems[0].Path {
+		if err != nil || r.Split != 2 || r.Problems[1].Directory != r.Problems[0].Path {
 			t.Errorf("info = %+v, %v", r, err)
 		}
 		c.crawl(t.Context())
