@@ -106,6 +106,14 @@ func (c *Config) RunDir() string {
 	return filepath.Dir(cmp.Or(c.Socket, c.Daemon, "/run/gofs/"+mgmt.SocketName))
 }
 
+// serves names what the process is for, in a message.
+func (c *Config) serves() string {
+	if c.Role == Brick {
+		return c.Path
+	}
+	return fmt.Sprintf("%s (%v)", cmp.Or(c.Volume, "this node"), c.Role)
+}
+
 // variable is the environment variable that holds a child's Config as JSON.
 const variable = "GOFS_CHILD"
 
@@ -136,11 +144,16 @@ func SameBinary(pid int) bool {
 
 // Inherited returns the Config with which a daemon has started this process. ok is false if none has. args is os.Args.
 func Inherited(args []string) (c Config, ok bool, err error) {
-	text, ok := os.LookupEnv(variable)
-	if !ok {
+	text := os.Getenv(variable)
+	if text == "" {
 		return fromFlags(args[1:])
 	}
-	os.WriteFile("/proc/self/comm", []byte(filepath.Base(args[0])), 0) // else top and pgrep would call it "exe"
+	os.Unsetenv(variable)
+	// Else top, pgrep and the kernel's reports would call it "exe". A later thread has the name of its creator.
+	threads, _ := filepath.Glob("/proc/self/task/*/comm")
+	for _, name := range threads {
+		os.WriteFile(name, []byte(filepath.Base(args[0])), 0)
+	}
 	err = json.Unmarshal([]byte(text), &c)
 	return c, true, err
 }

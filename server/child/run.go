@@ -51,7 +51,7 @@ func Open(c Config) (p Process, err error) {
 		return p, err
 	}
 	if p.pidFile, err = Lock(c.PidFile); errors.Is(err, syscall.EWOULDBLOCK) {
-		return p, p.close(fmt.Errorf("%s is already served by another process", c.Path))
+		return p, p.close(fmt.Errorf("%s is already served by another process", c.serves()))
 	} else if err != nil {
 		return p, p.close(fmt.Errorf("cannot write or lock the pid file: %w", err))
 	}
@@ -77,7 +77,7 @@ func (p *Process) Run(ctx context.Context, work Work) error {
 
 // close logs err, if any, releases the files, and returns err.
 func (p *Process) close(err error) error {
-	if err != nil {
+	if err != nil && p.logFile != nil { // the caller prints it to standard error
 		p.Log.Error("the process has failed", "role", p.Role.String(), "error", err)
 	}
 	p.logFile.Close()
@@ -87,7 +87,7 @@ func (p *Process) close(err error) error {
 
 // setLevel applies the value of cluster.daemon-log-level, which is "" unless it has been set.
 func (p *Process) setLevel(name string) {
-	if name == "" && p.Role == Georep {
+	if p.Role == Georep && (name == "" || strings.EqualFold(name, "INFO")) {
 		name = "WARNING" // each round has new workers, which would log each of their connections
 	}
 	level, _ := logfile.Level(strings.ToUpper(name))

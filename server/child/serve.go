@@ -33,14 +33,21 @@ func (p *Process) Volfile(ctx context.Context) (string, error) {
 func (p *Process) Follow(ctx context.Context, id string, use func(text string) error) (outdated error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	said := "" // the last reason for not watching
 	mgmt.Watch(ctx, nil, []string{p.Daemon}, id, func(text string) {
+		said = ""
 		if err := use(text); errors.As(err, new(*feature.Error)) {
 			outdated = err
 			cancel()
 		} else if err != nil {
 			p.Log.Error("cannot apply the new volfile", "error", err)
 		}
-	}, func(err error) { p.Log.Debug("cannot watch the daemon for changes", "reason", err) })
+	}, func(err error) {
+		if reason := fmt.Sprint(err); reason != said {
+			said = reason
+			p.Log.Info("cannot watch the daemon for changes", "reason", reason)
+		}
+	})
 	return outdated
 }
 

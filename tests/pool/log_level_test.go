@@ -11,8 +11,9 @@ func TestLogLevelReachesChildren(t *testing.T) {
 	n.Do("volume start vol")
 	p.logSays(n.Path("log/heald.log"), "has started")
 	const dump = `cd %s; for i in $(seq 100); do
-		: >log/heald.log; kill -USR1 $(cat run/vols/heald/heald.pid); sleep 0.3
-		ls run/heald.*.dump.* && %s grep 'state dump' log/heald.log && exit
+		: >log/heald.log; rm -f run/heald.*.dump.*; kill -USR1 $(cat run/vols/heald/heald.pid)
+		until grep -qs DUMP-END-TIME run/heald.*.dump.*; do sleep 0.1; done; sleep 0.3
+		%s grep 'state dump' log/heald.log && exit
 	done; false`
 	n.Do("volume set all cluster.daemon-log-level ERROR")
 	p.Sh(dump, n.Path(""), "!")

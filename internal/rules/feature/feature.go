@@ -118,7 +118,7 @@ func (r Range) Check(what string, level Level, who string) error {
 }
 
 // An Error is a refusal by Check. A process of a server that gets one for its new volfile exits, so that its daemon
-// starts the installed binary in its place.
+// starts its own release in its place.
 type Error struct{ text string }
 
 func (e *Error) Error() string { return e.text }

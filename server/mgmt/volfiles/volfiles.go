@@ -111,7 +111,7 @@ func Client(v *store.Volume, d *volgen.Volume, id string) (text string, _ error)
 }
 
 // Find returns the volfile with this id, as node gives it out. It may be the client volfile of a volume, a brick's by
-// its BrickID, or that of the node's heal daemon, gateway or NFS server.
+// its BrickID, or that of the node's heal daemon, gateway or NFS server. For mgmt.LogLevelID it is the log level.
 func Find(s *store.State, node, id string) (string, error) {
 	if id == volgen.HealID {
 		if g := Heal(s, node); g != nil {

@@ -139,7 +139,7 @@ func TestNoWorkWithoutDaemon(t *testing.T) {
 	await("built")
 }
 
-// A process that the pool's level has left behind makes way for the installed binary, and does not fail its job.
+// A process that the pool's level has left behind makes way for the daemon's release, and does not fail its job.
 func TestOutdatedProcessExits(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Daemon: filepath.Join(dir, "daemon"), VolfileID: "v", PidFile: filepath.Join(dir, "pid"), Job: "job",
