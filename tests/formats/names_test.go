@@ -31,7 +31,7 @@ var shared = []string{"dht/layout", "internal/disk/brickid", "internal/installed
 // inJSON are those of them whose exported structs may be sent or stored as JSON, also if they have no tags.
 var inJSON = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "server/mgmt/store"}
 
-// inGob are those of them whose structs are sent by gob (snap.Binary). That ignores tags, and drops a field whose name
+// inGob are those of them whose structs may be sent by gob (snap.Binary). That ignores tags, and drops a field whose name
 // it does not know.
 var inGob = []string{"protocol/geo", "protocol/snap"}
 
@@ -102,7 +102,7 @@ func (s *source) names(f *ast.File, all bool) (out []string) {
 			if st, ok := n.Type.(*ast.StructType); ok && slices.Contains(inGob, s.dir) {
 				for _, f := range st.Fields.List {
 					if f.Tag != nil && f.Tag.Value != "`json:\"-\"`" {
-						add("field %s.%s has a tag, which does not keep its name in gob", n.Name.Name, f.Names[0])
+						add("field %s.%s has a tag, so it must never travel by gob", n.Name.Name, f.Names[0])
 					}
 				}
 			}
