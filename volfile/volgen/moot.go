@@ -61,9 +61,7 @@ func isMoot(key string) bool {
 	return !acts(key) && slices.ContainsFunc(moot, func(pattern string) bool { return match(pattern, key) })
 }
 
-func acts(key string) bool {
-	return slices.ContainsFunc(acting, func(a spec) bool { return a.key == key })
-}
+func acts(key string) bool { return specOf(key) != nil }
 
 // NoEffect reports whether gofs behaves the same with every value that a volume's option can have.
 func NoEffect(key string) bool {
@@ -79,12 +77,8 @@ func usual(key, value string) bool {
 
 // defaultOf returns the default of an option of the table.
 func defaultOf(key string) string {
-	for _, r := range table {
-		if r.key == key {
-			return r.def
-		}
-	}
-	return unset
+	r, _ := rowOf(key)
+	return r.def
 }
 
 // isSwitch tells whether an option with this default is on or off: 1 and 0 are numbers then.

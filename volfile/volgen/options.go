@@ -16,6 +16,22 @@ type row struct {
 	marked   bool // "volume get" adds " (DEFAULT)" to the value
 }
 
+// rowOf returns the row of the option with this full key.
+func rowOf(key string) (row, bool) {
+	if i := slices.IndexFunc(table, func(r row) bool { return r.key == key }); i >= 0 {
+		return table[i], true
+	}
+	return row{def: unset}, false
+}
+
+// specOf returns what gofs does with the option that has this full key, or nil if it does not act on it.
+func specOf(key string) *spec {
+	if i := slices.IndexFunc(acting, func(a spec) bool { return a.key == key }); i >= 0 {
+		return &acting[i]
+	}
+	return nil
+}
+
 // Value is an option with the value in force.
 type Value struct {
 	Key, Value string
@@ -44,15 +60,7 @@ func Created(replica int) [][2]string {
 // Resolve returns the full key of an option that may be given without its prefix, and
 // whether there is such an option. user.* keys are their own.
 func Resolve(key string) (string, bool) {
-	if userKey(key) {
-		return key, true
-	}
-	for _, r := range table {
-		if r.key == key {
-			return key, true
-		}
-	}
-	if slices.Contains(unlisted, key) || isGlobal(key) {
+	if _, listed := rowOf(key); listed || userKey(key) || slices.Contains(unlisted, key) || isGlobal(key) {
 		return key, true
 	}
 	if !strings.Contains(key, ".") {
@@ -132,11 +140,9 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 		return "", "", fmt.Errorf("option %s needs feature level %v, and the pool is at level %v; "+
 			"see 'gofs pool level'", full, level, v.Level)
 	}
-	for i := range acting {
-		if a := &acting[i]; a.key == full {
-			stored, err := a.check(v, value)
-			return full, stored, err
-		}
+	if a := specOf(full); a != nil {
+		stored, err := a.check(v, value)
+		return full, stored, err
 	}
 	if isMoot(full) {
 		return full, value, checkMoot(full, value)
@@ -155,14 +161,13 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 // levelOf returns the feature level from which all nodes and clients understand a setting, or 0 if they do at
 // every level that this build supports.
 func levelOf(key, value string) feature.Level {
-	switch {
+	switch a := specOf(key); {
 	case key == AllowInsecure && !parse.IsOn(value):
 		return feature.PrivilegedPorts
 	case key == "cluster.quorum-type" && value == Witness:
 		return feature.Witness
-	}
-	if i := slices.IndexFunc(acting, func(a spec) bool { return a.key == key }); i >= 0 {
-		return acting[i].level
+	case a != nil:
+		return a.level
 	}
 	return 0
 }
@@ -197,10 +202,8 @@ func Get(v *Volume, key string) (Value, bool) {
 		value, ok := v.Options[full]
 		return Value{full, value, false}, ok
 	}
-	for _, r := range table {
-		if r.key == full {
-			return valueOf(v, r), true
-		}
+	if r, listed := rowOf(full); listed {
+		return valueOf(v, r), true
 	}
 	return Value{}, false
 }
@@ -232,11 +235,9 @@ type Help struct{ Key, Default, Text string }
 func Helps() []Help {
 	var out []Help
 	for _, r := range table {
-		i := slices.IndexFunc(acting, func(a spec) bool { return a.key == r.key })
-		if i < 0 || slices.ContainsFunc(out, func(h Help) bool { return h.Key == r.key }) {
-			continue
+		if a := specOf(r.key); a != nil && !slices.ContainsFunc(out, func(h Help) bool { return h.Key == r.key }) {
+			out = append(out, Help{r.key, r.def, a.doc})
 		}
-		out = append(out, Help{r.key, r.def, acting[i].doc})
 	}
 	for i := range globals {
 		if g := &globals[i]; g.spec.doc != "" {
@@ -278,14 +279,10 @@ func Settable() []string {
 // Values returns the values that an option can have, if they are few.
 func Values(key string) []string {
 	full, _ := Resolve(key)
-	for i := range acting {
-		switch a := &acting[i]; {
-		case a.key != full:
-		case a.kind == boolean:
-			return []string{"on", "off"}
-		default:
-			return a.list
-		}
+	if a := specOf(full); a != nil && a.kind == boolean {
+		return []string{"on", "off"}
+	} else if a != nil {
+		return a.list
 	}
 	for i := range globals {
 		if globals[i].key == full {

@@ -11,10 +11,8 @@ import (
 // plain respells the value of an option so that the previous release and GlusterFS understand it. It comes before all
 // checks, which therefore see one spelling. A value that makes no sense is left for them to refuse.
 func plain(key, value string) string {
-	for i := range acting {
-		if acting[i].key == key {
-			return acting[i].plain(value)
-		}
+	if a := specOf(key); a != nil {
+		return a.plain(value)
 	}
 	def := defaultOf(key)
 	for i := range globals {
