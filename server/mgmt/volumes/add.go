@@ -54,14 +54,12 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 		b.Joins = !more
 		added = append(added, b)
 	}
-	if more {
-		return vs.addSubvolumes(ctx, v, q, added)
+	sets := &store.Volume{Replica: v.Replica, Redundancy: v.Redundancy, Bricks: added} // those that are new or change
+	if !more {
+		sets.Replica, sets.Bricks = q.Replica, raised(v, q.Replica, added)
 	}
-	after := raised(v, q.Replica, added)
-	if !q.Force {
-		if err := checkSpread(&store.Volume{Replica: q.Replica, Bricks: after}); err != nil {
-			return nil, err
-		}
+	if err := checkSpread(sets); err != nil && !q.Force {
+		return nil, err
 	}
 	postHooks, err := hooks.Before(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.AddBrick))
 	if err != nil {
@@ -69,12 +67,18 @@ func (vs *Volumes) addBricks(ctx context.Context, q *mgmt.AddReq) (*mgmt.VolumeR
 	}
 	c := vs.beginChange(v)
 	defer c.end(ctx)
-	warning, err := c.add(ctx, q, added, after)
+	r := &mgmt.VolumeReply{Name: v.Name, ID: v.ID}
+	if more {
+		r.Note = "Existing directories use the new bricks only after: gofs volume rebalance " + v.Name + " start"
+		r.Warning, err = c.addSubvolumes(ctx, q, added)
+	} else {
+		r.Warning, err = c.add(ctx, q, added, sets.Bricks)
+	}
 	if err != nil {
 		return nil, err
 	}
 	postHooks()
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning}, nil
+	return r, nil
 }
 
 // checkMore refuses bricks that are no whole subvolumes.
@@ -86,21 +90,9 @@ func checkMore(v *store.Volume, q *mgmt.AddReq) error {
 }
 
 // addSubvolumes adds whole subvolumes. Files come there with a rebalance, and with new directories.
-func (vs *Volumes) addSubvolumes(
-	ctx context.Context, v *store.Volume, q *mgmt.AddReq, added []store.Brick) (*mgmt.VolumeReply, error) {
-
-	if !q.Force {
-		if err := checkSpread(&store.Volume{Replica: v.Replica, Redundancy: v.Redundancy, Bricks: added}); err != nil {
-			return nil, err
-		}
-	}
-	postHooks, err := hooks.Before(ctx, vs.pool, vs.log, hooks.On(v.Name, hooks.AddBrick))
-	if err != nil {
-		return nil, err
-	}
-	c := vs.beginChange(v)
-	defer c.end(ctx)
-	fresh := only(v, added...)
+func (c *brickChange) addSubvolumes(ctx context.Context, q *mgmt.AddReq, added []store.Brick) (warning string,
+	err error) {
+	vs, v, fresh := c.vs, c.v, only(c.v, added...)
 	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Empty: true}, pool.Prevalidation)
 	var index uint64
 	if err == nil {
@@ -115,9 +107,8 @@ func (vs *Volumes) addSubvolumes(
 	}
 	if err != nil {
 		vs.unprepare(fresh, c.token)
-		return nil, err
+		return "", err
 	}
-	warning := ""
 	if v.Status == store.Started {
 		warning = c.awaitRunning(ctx, index, vs.nodesOf(fresh)...)
 	}
@@ -126,9 +117,7 @@ func (vs *Volumes) addSubvolumes(
 	} else {
 		vs.awaitClients(ctx, v.Name)
 	}
-	postHooks()
-	return &mgmt.VolumeReply{Name: v.Name, ID: v.ID, Warning: warning,
-		Note: "Existing directories use the new bricks only after: gofs volume rebalance " + v.Name + " start"}, nil
+	return warning, nil
 }
 
 // nextClient is the number of the next brick that a volume gets: one more than the highest that
