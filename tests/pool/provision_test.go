@@ -110,7 +110,7 @@ func (p *pool) drift() string {
 			return fmt.Sprintf("more is promised than there is: %+v", d)
 		}
 	}
-	found, _ := filepath.Glob(p.Dir + "/*/d[0-9]/[^.]*")
+	found, _ := filepath.Glob(p.Dir + "/[0-9]*/d[0-9]/[^.]*") // not in the mount, which may be paused
 	slices.Sort(found)
 	if slices.Sort(want); !slices.Equal(found, want) || needed != promised {
 		return fmt.Sprintf("volumes have %d bytes in\n%v\ndevices have %d in\n%v", needed, want, promised, found)
