@@ -31,8 +31,8 @@ var shared = []string{"dht/layout", "internal/disk/brickid", "internal/installed
 // inJSON are those of them whose exported structs may be sent or stored as JSON, also if they have no tags.
 var inJSON = []string{"protocol/geo", "protocol/mgmt", "protocol/snap", "server/mgmt/store"}
 
-// inGob are those of them whose structs may be sent by gob (snap.Binary). That ignores tags, and drops a field whose name
-// it does not know.
+// inGob are those of them whose structs may be sent by gob (snap.Binary). That ignores tags, and drops a field whose
+// name it does not know.
 var inGob = []string{"protocol/geo", "protocol/snap"}
 
 // layouts are the files in other packages of which the same is true. Those of client/recovery describe the memory that
