@@ -212,7 +212,7 @@ type VolumeHealth struct {
 	Total      uint64      `json:"total"`          // bytes: Size, or what its disks hold
 	Used       uint64      `json:"used"`           // bytes of Total
 	SelfHeal   bool        `json:"selfHeal"`       // heal daemons work for it
-	Pending    int         `json:"pending"`        // entries to heal, not counting SplitBrain
+	Pending    int         `json:"pending"`        // entries to heal, not counting Split
 	Split      int         `json:"split"`          // entries in split-brain
 	Stuck      int         `json:"stuck"`          // of Pending: those that the heal daemons keep failing to heal
 	Sets       []SetHealth `json:"sets"`

@@ -10,7 +10,7 @@ var (
 	JobList = Method[NameReq, []Job]{"job list", Root}
 	// JobHistory lists the jobs that have ended, for one volume or for all, newest first.
 	JobHistory = Method[NameReq, []Job]{"job history", Root}
-	// JobControl pauses, resumes or stops a job of any kind, or starts one whose kind is OnDemand.
+	// JobControl pauses, resumes or stops a job of any kind.
 	JobControl = Method[JobReq, *Job]{"job control", Root}
 	// AskWork has a brick start or continue its part of a job, and returns its progress. The daemon repeats it every
 	// second. A brick that is no longer asked suspends the work, so a stopped job needs no message.
@@ -29,7 +29,7 @@ var (
 type JobReq struct {
 	Name string `json:"name"` // of the volume
 	Job  string `json:"job"`  // its ID or its Title
-	What string `json:"what"` // OrderStart, OrderPause, OrderResume, OrderStop, or OrderStatus with an ID
+	What string `json:"what"` // OrderPause, OrderResume, OrderStop, or OrderStatus with an ID
 }
 
 // Work is a brick's part of a job.
@@ -129,7 +129,7 @@ const (
 type Job struct {
 	Volume string    `json:"volume"`
 	ID     string    `json:"id,omitempty"` // UUID; healing has none
-	Kind   string    `json:"kind"`         // see package jobkind
+	Kind   string    `json:"kind"`         // such as Rebalance or JobScrub
 	Began  time.Time `json:"began,omitzero"`
 	Ended  time.Time `json:"ended,omitzero"`
 	// Subject tells apart jobs of one kind that run side by side.

@@ -77,8 +77,9 @@ var laws = []law{
 	{of: "protocol/oncrpc", not: "...", why: "it only decodes and encodes"},
 	{of: "protocol/portmap", not: "...", unless: "protocol/oncrpc protocol/strangers", why: "it knows only ports"},
 	{of: "protocol/gluster", not: "...", unless: "xlators/fop", why: "it only decodes and encodes"},
-	{of: "protocol/mgmt", not: "...", unless: "internal/rules/feature internal/rules/retention internal/sleep",
-		why: "the management protocol is values and frames"},
+	{of: "protocol/mgmt", not: "...",
+		unless: "internal/rules/feature internal/rules/jobkind internal/rules/retention internal/sleep",
+		why:    "the management protocol is values and frames"},
 
 	{of: "internal/rules/feature", not: "...", why: "every format depends on the level"},
 	{of: "internal/rules/jobkind", not: "...", why: "the state machine, bricks and the command line all read it"},

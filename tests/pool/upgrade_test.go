@@ -394,6 +394,9 @@ func TestMigrationOfStoredPool(t *testing.T) {
 			s1.prints("doctor", "feature level 0", "gofs pool level raise force")
 			s1.Refuses("feature level 0", "volume set vol features.trash on")
 			s1.Refuses(s3.Addr+" has last run", "pool level raise")
+			if status, _ := s1.Try("volume", "status", "vol"); running(status) > 0 {
+				t.Errorf("bricks serve at level 0:\n%s", status)
+			}
 			u.Sh("! test -e %s", s1.Path("bricks/vol/.glusterfs/gofs-brick-level"))
 			if name == "all servers" {
 				u.install(gofs, s3)
@@ -424,7 +427,10 @@ func TestMigrationOfStoredPool(t *testing.T) {
 // A pool that runs 0.10 has never left level 0. It can go back until its last server is upgraded, and a writer notices
 // nothing.
 func TestMigrationOfRunningPool(t *testing.T) {
-	first, previous := earlierRelease(t, "0-0"), earlierRelease(t, "0-1")
+	first, previous := earlierRelease(t, "0-0"), earlier
+	if previous == "" {
+		previous = earlierRelease(t, "0-1")
+	}
 	u := newUpgrading(t, first)
 	s1, s2, s3 := u.nodes[0], u.nodes[1], u.nodes[2]
 	stop := u.keepWriting()
@@ -443,6 +449,8 @@ func TestMigrationOfRunningPool(t *testing.T) {
 	u.fails(u.client, "too new", "client upgrade")
 	u.install(previous, s3)
 	s3.prints("pool level", "Feature level: 0")
+	u.connected()
+	s3.Do("volume set vol user.note back")
 
 	u.install(gofs, s3, s1)
 	s1.prints("pool level", "Feature level: 1")

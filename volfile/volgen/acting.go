@@ -52,9 +52,8 @@ const (
 	longestDelay        = 365 * 86400 // seconds
 )
 
-// acting holds the options that have a meaning in gofs. Those of clients hold from the
-// next mount, those of a brick's disk from its next start, the other ones of bricks at
-// once.
+// acting holds the options that have a meaning in gofs. Those of clients hold from their next graph, those of a
+// brick's disk from its next start, and the other ones of bricks at once.
 var acting = []spec{
 	{key: "cluster.lookup-optimize", typ: "cluster/distribute", opt: "lookup-optimize", kind: boolean,
 		doc: "Trust the directory layout: if a name is missing on its hashed subvolume, do not search the others."},
@@ -156,7 +155,8 @@ var acting = []spec{
 		on:  onClient,
 		doc: "Close and namespace operations wait for the bricks on every mount, whatever its write-back setting."},
 	{key: "features.quota-deem-statfs", typ: "features/quota", opt: "deem-statfs", kind: boolean,
-		doc: "In a directory with a quota, df shows that instead of the size of the volume."},
+		doc: "In a directory with a quota, df shows that instead of the size of the volume. " +
+			"volume quota enable turns it on."},
 	{key: "features.default-soft-limit", opt: "default-soft-limit", kind: percent, max: 100,
 		doc: "Percentage of a quota from which it is reported as nearly full, unless it has a soft limit of its own."},
 	{key: "features.shard", typ: "features/shard", opt: "shard", kind: boolean,

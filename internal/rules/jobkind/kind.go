@@ -10,8 +10,6 @@ type Kind struct {
 	Worker Worker
 	// Throttle is the volume option that says how much the job may disturb applications; "": cluster.rebal-throttle.
 	Throttle string
-	// OnDemand lets mgmt.JobControl start the job. It must need no arguments, and no checks but that its volume runs.
-	OnDemand bool
 	// Trash says that the job works on the trash instead of walking the volume.
 	Trash bool
 	// RemovesBricks says that the job, once complete, waits for the commit that removes the bricks which it has

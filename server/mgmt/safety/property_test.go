@@ -70,6 +70,7 @@ func TestDecisionsKeepTheData(t *testing.T) {
 		"bricks=3 arbiter=1", "bricks=3 quorum-type=none", "bricks=4", "bricks=5", "bricks=5 quorum-type=none",
 		"bricks=5 quorum-type=fixed quorum-count=2", "bricks=3 redundancy=1", "bricks=6 redundancy=2"} {
 
+		lost, restarted := allowed["lose"], allowed["restart"]
 		for seed := range uint64(500) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			h := randomHistory(rng, shape)
@@ -86,7 +87,7 @@ func TestDecisionsKeepTheData(t *testing.T) {
 				}
 			}
 			// Without a quorum or a witness, nobody knows what a single offline brick has done.
-			unknowable := !h.paired && offline.Len() == 1 && h.configured().MayServeAlone(offline.Lowest())
+			unknowable := !h.paired && offline.Len() == 1 && h.rule.Met(offline)
 			// A brick that stays offline is not lost.
 			staying := all &^ brick
 			if offline.Has(i) {
@@ -107,6 +108,9 @@ func TestDecisionsKeepTheData(t *testing.T) {
 			h.is["given-up"] = offline
 			_, err = h.mayLose(brick, false)
 			check("consent", offline.Has(i) && (rest&h.data).Len() >= h.need, err == nil)
+		}
+		if allowed["lose"] == lost || allowed["restart"] == restarted {
+			t.Errorf("%s: no brick may ever be lost, or none restarted", shape)
 		}
 	}
 	for _, what := range []string{"lose", "repair", "restart", "stop", "delete", "consent"} {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,6 +12,10 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
+
+// states are those that a world knows.
+const states = "behind corrupt filling given-up going held hidden hung offline only-copy quarantined " +
+	"replaced swamped unrepairable wanting"
 
 // TestTranscript replays testdata/decisions.txt, which explains its format.
 func TestTranscript(t *testing.T) {
@@ -27,10 +32,10 @@ func TestTranscript(t *testing.T) {
 			w = newWorld(parseVolume(words[1:]))
 		case asks:
 			got := w.answer(words[0], letters(words[1]))
-			if got != want && (want == "yes" || !strings.Contains(got, want)) {
+			if got != want && (want == "yes" || want == "no" || !strings.Contains(got, want)) {
 				t.Errorf("line %d: %s: %q, want %q", n+1, question, got, want)
 			}
-		case words[1] == "is":
+		case words[1] == "is" && slices.Contains(strings.Fields(states), words[2]):
 			w.is[words[2]] |= letters(words[0])
 		case words[1] == "blames":
 			for i := range letters(words[0]).Each {

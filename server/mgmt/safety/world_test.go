@@ -105,5 +105,5 @@ func (w *world) mayStop(bricks quorum.Set) []mgmt.Obstacle {
 		}
 		set.Bricks = append(set.Bricks, h)
 	}
-	return Observed(v, set).MayStop(bricks, w.is["going"], false)
+	return Observed(v, set).MayStop(bricks, w.is["going"], w.is["only-copy"] != 0)
 }

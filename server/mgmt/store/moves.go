@@ -101,6 +101,9 @@ func (v *Volume) Moved(m *Move) (*Volume, int) {
 
 // startMove takes the new directory from the volume's reservation, if that has it.
 func (s *State) startMove(v *Volume, c *ChangeJob) (*State, error) {
+	if c.New.Move == nil {
+		return nil, refuse("A move of volume %s names no brick", v.Name)
+	}
 	j, m := *c.New, *c.New.Move
 	i := v.Index(m.From.Holder())
 	if i < 0 || m.To.Holder() != (Holder{m.From.ID, m.From.Disk + 1}) {

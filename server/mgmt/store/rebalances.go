@@ -113,6 +113,9 @@ func (s *State) CheckNoJob(v *Volume) error {
 
 // withStage returns a copy of s in which the bricks with these IDs are at a stage.
 func (s *State) withStage(v *Volume, ids []string, stage Stage) *State {
+	if len(ids) == 0 {
+		return s
+	}
 	return s.with(v, func(v *Volume) {
 		v.Bricks = slices.Clone(v.Bricks)
 		for i := range v.Bricks {

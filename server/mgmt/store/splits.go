@@ -36,6 +36,9 @@ func (v *Volume) EnforcedSize(i int) uint64 {
 
 // startSplit begins a split, if the volume still has the bricks that it was planned for.
 func (s *State) startSplit(v *Volume, c *ChangeJob) (*State, error) {
+	if c.Split == nil {
+		return nil, refuse("A split of volume %s has no plan", v.Name)
+	}
 	if s.Reservations[v.Name] != nil || !slices.Equal(v.Bricks, c.Split.Before) {
 		return nil, beingChanged(v.Name)
 	}

@@ -57,15 +57,11 @@ func (vs *Volumes) jobStatus(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, er
 
 // controlJob answers mgmt.JobControl.
 func (vs *Volumes) controlJob(ctx context.Context, q *mgmt.JobReq) (*mgmt.Job, error) {
-	switch v, err := vs.current(ctx, q.Name); {
-	case err != nil:
+	if _, err := vs.current(ctx, q.Name); err != nil {
 		return nil, err
-	case q.What == mgmt.OrderStatus:
+	}
+	if q.What == mgmt.OrderStatus {
 		return vs.jobStatus(ctx, q)
-	case q.What == mgmt.OrderStart && jobkind.Of(q.Job).OnDemand:
-		return vs.startJob(ctx, v, &store.Job{Kind: q.Job})
-	case q.What == mgmt.OrderStart:
-		return nil, mgmt.BadRequest("%q is not a kind of job that can be started by name", q.Job)
 	}
 	for v, j := range vs.pool.State().AllJobs() {
 		title := (&mgmt.Job{Kind: j.Kind, Subject: j.Subject}).Title()
