@@ -28,8 +28,9 @@ const (
 	paceEvery = 2 * time.Second
 	// paceSamples is how many round trips are timed. The shortest counts, since the others may have waited for a CPU.
 	paceSamples = 3
-	// leastLag is the least difference that is worth the trouble.
-	leastLag = 200 * time.Microsecond
+	// leastLag is more than a LAN's round trips differ by. A set that trails has more states, and fewer copies of its
+	// latest marks, so that is kept for an arbiter at another site.
+	leastLag = 5 * time.Millisecond
 )
 
 // queueArbiter puts a queue in front of the arbiter, unless option trailing-arbiter forbids that or the data bricks

@@ -38,9 +38,10 @@ func TestWhenArbiterTrails(t *testing.T) {
 		local, want   bool
 	}{
 		"at another site":         {data: trips{300 * us}, arbiter: trips{20 * ms}, want: true},
-		"on a small board":        {data: trips{200 * us}, arbiter: trips{600 * us}, want: true},
-		"a little slower":         {data: trips{100 * us}, arbiter: trips{250 * us}},
-		"all are far":             {data: trips{20 * ms}, arbiter: trips{22 * ms}},
+		"on a small board":        {data: trips{200 * us}, arbiter: trips{600 * us}},
+		"across the town":         {data: trips{100 * us}, arbiter: trips{5 * ms}},
+		"in the next town":        {data: trips{100 * us}, arbiter: trips{6 * ms}, want: true},
+		"all are far":             {data: trips{20 * ms}, arbiter: trips{28 * ms}},
 		"late once":               {data: trips{300 * us}, arbiter: trips{20 * ms, 20 * ms, 300 * us}},
 		"a data brick, late once": {data: trips{30 * ms, 300 * us}, arbiter: trips{20 * ms}, want: true},
 		"on this machine":         {data: trips{300 * us}, arbiter: trips{20 * ms}, local: true},

@@ -2,16 +2,24 @@ package tuning
 
 import (
 	"cmp"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"runtime"
 	"syscall"
 	"time"
-	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
-// Reader reads from a file that has O_NONBLOCK, such as /dev/fuse. The Go runtime is not told of the system call, which
-// would wake its monitor thread after each rest. The call never blocks, so the runtime need not know.
+// pollerEvery is for how long a Reader may keep the runtime's poller from running.
+const pollerEvery = 200 * time.Microsecond
+
+// Reader reads from a file that has O_NONBLOCK, such as /dev/fuse, without starving the process's connections.
 //
-// A Reader that always found a request would never wait, and the bricks' answers to other programs would lie unread.
-// So it runs the poller if it has not waited for pollerEvery.
+// The Go runtime polls the network only when no goroutine is ready, or after 10 ms; runtime.Gosched is not enough. A
+// mount that always found a request would never wait, and the bricks' answers to other programs would lie unread. So a
+// Reader runs the poller if it has not waited for pollerEvery.
 //
 // One goroutine reads at a time.
 type Reader struct {
@@ -19,8 +27,9 @@ type Reader struct {
 	plain bool
 	ask   func(fd uintptr) bool // r.read, made once: else each Read would allocate
 
-	poller *poller
-	polled time.Time // when a wait in the poller ended last
+	event    *os.File // eventfd(2). Each write wakes the poller anew, so it is never read.
+	rawEvent syscall.RawConn
+	polled   time.Time // when a wait in the poller ended last
 
 	// What the present Read is about:
 
@@ -32,23 +41,23 @@ type Reader struct {
 
 // NewReader reads from the file behind raw, until Close.
 func NewReader(raw syscall.RawConn) (*Reader, error) {
-	p, err := newPoller()
+	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("eventfd: %w", err)
 	}
-	r := &Reader{raw: raw, plain: !Device.On(), poller: p}
+	r := &Reader{raw: raw, plain: !Poller.On(), event: os.NewFile(uintptr(fd), "eventfd")}
 	r.ask = r.read
-	return r, nil
+	r.rawEvent, err = r.event.SyscallConn()
+	return r, err
 }
 
 // Close frees what the Reader has of its own. The file stays open.
-func (r *Reader) Close() error { return r.poller.event.Close() }
+func (r *Reader) Close() error { return r.event.Close() }
 
 // Read is read(2), and waits until there is something to read.
 func (r *Reader) Read(p []byte) (n int, err error) {
 	if !r.plain && time.Since(r.polled) >= pollerEvery {
-		r.poller.run()
-		r.polled = time.Now()
+		r.runPoller()
 	}
 	r.buf, r.waited = p, false
 	err = r.raw.Read(r.ask)
@@ -64,20 +73,23 @@ func (r *Reader) Read(p []byte) (n int, err error) {
 
 // read fills buf. false: there is nothing yet, and the runtime is to wait.
 func (r *Reader) read(fd uintptr) bool {
-	if r.plain {
-		r.n, r.err = syscall.Read(int(fd), r.buf)
-	} else {
-		r.n, r.err = readUntold(fd, r.buf)
-	}
+	r.n, r.err = syscall.Read(int(fd), r.buf)
 	r.waited = r.waited || r.err == syscall.EAGAIN
 	return r.err != syscall.EAGAIN
 }
 
-// readUntold is a read(2) of which the runtime is not told: that would wake its monitor thread. fd has O_NONBLOCK.
-func readUntold(fd uintptr, p []byte) (int, error) {
-	n, _, errno := syscall.RawSyscall(syscall.SYS_READ, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)))
-	if errno != 0 {
-		return 0, errno
-	}
-	return int(n), nil
+// runPoller waits for a file that it has just made readable. It returns when the runtime has polled, and the goroutines
+// that were woken by that have had their turn.
+func (r *Reader) runPoller() {
+	written := false
+	r.rawEvent.Read(func(fd uintptr) (done bool) {
+		if written {
+			return true
+		}
+		written = true
+		_, err := syscall.Write(int(fd), binary.NativeEndian.AppendUint64(nil, 1))
+		return err != nil
+	})
+	runtime.Gosched()
+	r.polled = time.Now()
 }

@@ -15,8 +15,6 @@ const (
 	eagerFor = 50 * time.Microsecond
 	// mostSkipped bounds how many waits are skipped after one that got no request.
 	mostSkipped = 64
-	// pollerEvery is how often a request is left to the runtime's poller.
-	pollerEvery = 200 * time.Microsecond
 )
 
 // EagerReader waits for the next request on /dev/fuse without sleeping. A program mostly makes that right after the
@@ -56,13 +54,14 @@ func (r *EagerReader) Read(p []byte) (n int, err error) {
 	}
 	r.raw.Control(func(fd uintptr) { // the Reader tells if the file is closed
 		if r.await(fd) && time.Since(r.since) < pollerEvery {
-			n, err = readUntold(fd, p)
+			n, err = syscall.Read(int(fd), p)
 		}
 	})
 	if err != nil {
 		r.since = time.Time{}
+		return 0, err
 	}
-	return n, err
+	return n, nil
 }
 
 // await reports whether there is something to read, now or within eagerFor. mu is held.
@@ -82,7 +81,7 @@ func (r *EagerReader) await(fd uintptr) bool {
 	return came
 }
 
-// readable is poll(2) without a wait. The runtime is not told of it, as for a Reader.
+// readable is poll(2) without a wait. The runtime is not told of it, which would wake its monitor thread.
 func readable(fd uintptr) bool {
 	asked, now := unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}, syscall.Timespec{}
 	syscall.RawSyscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&asked)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0)

@@ -56,7 +56,6 @@ import (
 	"github.com/gofs/gofs/internal/resvport"
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
-	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
@@ -136,9 +135,6 @@ func secure(ctx context.Context, nc net.Conn, identify Identifier, encrypted boo
 	me, err := identify(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("this machine cannot authenticate to the brick: %w: %w", err, syscall.EACCES)
-	}
-	if nc, err = tuning.Conn(nc); err != nil {
-		return nil, err
 	}
 	if _, err = nc.Write([]byte(wire.SecurePreamble)); err != nil {
 		return nil, err

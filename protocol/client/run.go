@@ -14,7 +14,6 @@ import (
 
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/sleep"
-	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -82,17 +81,13 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	lender := local.PID(conn)
-	if conn, err = tuning.Conn(conn); err != nil {
-		return nil, err
-	}
 	// The deadline covers the handshake; cancelling closes the connection.
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	deadline, _ := ctx.Deadline()
 	conn.SetDeadline(deadline)
 	s := &session{c: c, conn: conn, r: wire.NewReader(conn, &c.pool), w: wire.NewWriter(conn),
 		dead: make(chan struct{}), pending: map[uint64]*pendingCall{}}
-	s.borrowed.lender, s.borrowed.fds = lender, map[uint64]loan{}
+	s.borrowed.lender, s.borrowed.fds = local.PID(conn), map[uint64]loan{}
 	if err := s.handshake(); err != nil {
 		s.w.Close()
 		return nil, err

@@ -36,13 +36,10 @@ func across(bottom func(t *testing.T, env xlator.Env) (xlator.Xlator, error)) fu
 // TestConformance runs the suite of all translators on a brick across a connection. The
 // suite of locks chooses its clients by Caller.Client, which the server overrides.
 func TestConformance(t *testing.T) {
-	for name, plain := range map[string]string{"mem": "", "mem without work-arounds": "1"} {
-		t.Run(name, func(t *testing.T) {
-			t.Setenv("GOFS_PLAIN", plain)
-			open := across(func(_ *testing.T, env xlator.Env) (xlator.Xlator, error) { return mem.New(env, nil, nil) })
-			xlatortest.Run(t, open, xlatortest.HiddenNames, xlatortest.ACL)
-		})
-	}
+	t.Run("mem", func(t *testing.T) {
+		open := across(func(_ *testing.T, env xlator.Env) (xlator.Xlator, error) { return mem.New(env, nil, nil) })
+		xlatortest.Run(t, open, xlatortest.HiddenNames, xlatortest.ACL)
+	})
 	t.Run("posix", func(t *testing.T) {
 		tier.Root(t)
 		open := across(func(t *testing.T, env xlator.Env) (xlator.Xlator, error) {

@@ -39,7 +39,6 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/internal/rules/timeouts"
-	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/strangers"
@@ -191,11 +190,6 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 }
 
 func (s *Server) start(c net.Conn) {
-	c, err := tuning.Conn(c)
-	if err != nil {
-		s.cfg.Log.Warn("connection dropped", "brick", s.cfg.Brick, "reason", err)
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || len(s.raw) >= s.cfg.MaxConns {

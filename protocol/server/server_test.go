@@ -46,7 +46,7 @@ func openFile(t *testing.T, p *peer) xlator.File {
 
 func TestCalls(t *testing.T) {
 	top := newStub()
-	copy(top.data, "content") // now: the race detector does not see the order that tuning.Conn's system calls give
+	copy(top.data, "content")
 	p := connect(t, serve(t, top, server.Config{}), nil)
 	p.wait(t, xlator.ChildUp)
 	ctx := context.Background()

@@ -55,8 +55,8 @@ type Writer struct {
 	iov   net.Buffers
 }
 
-// buffersWriter is a stream that takes many buffers at once, as package tuning's do. net.Buffers knows only the streams
-// of package net.
+// buffersWriter is a stream that takes many buffers at once, as Secure does. net.Buffers knows only the streams of
+// package net.
 type buffersWriter interface {
 	WriteBuffers(net.Buffers) (int64, error)
 }
