@@ -121,6 +121,12 @@ func TestPromisesOfTwoCopies(t *testing.T) {
 	runTrial(t, "replica2 write-back: power 0 + kill-mount 1, freeze-server 1, dead-disk 2, stop 0 + power 1")
 }
 
+// Two servers come back from a blackout, and the third only when the programs have finished.
+func TestPromisesOfLateBrick(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "replica3 write-back: power 0 + power 1 + power 2 forever")
+}
+
 func TestPromisesOfSplit(t *testing.T) {
 	tier.All(t)
 	runTrial(t, "replica3 write-back: split + power 0 + kill-bricks 1 + cut-client 1")
