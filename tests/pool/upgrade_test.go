@@ -226,9 +226,9 @@ func TestMountWithWrongBinary(t *testing.T) {
 	stop := u.keepWriting()
 
 	// The new release is installed elsewhere, and then the old one is removed.
-	elsewhere := *u.client
+	elsewhere := u.newNode(u.client.number)
 	elsewhere.Program = next
-	u.fails(&elsewhere, "started from "+u.client.Program, "client upgrade")
+	u.fails(elsewhere, "started from "+u.client.Program, "client upgrade")
 	u.Sh("rm %s && kill -USR2 $(pgrep -of %s)", u.client.Program, processes)
 	u.logSays(log, "not upgrading")
 	u.Sh("kill -KILL $(pgrep -nf %s) && date >%s/file && sync %[2]s/file", processes, u.mnt)
