@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -186,4 +187,33 @@ func TestPairWithoutThirdServer(t *testing.T) {
 	p.reads("newest", syscall.ENOTCONN)
 	s1.Start()
 	p.reads("newest", nil)
+}
+
+// One copy becomes three while a client cannot reach the second. A deleted file keeps that client on the list of two
+// bricks, with which it could neither connect to the second nor use the first alone, once the third has joined.
+func TestThirdCopyWaitsForClientOfTheFirst(t *testing.T) {
+	p := newPool(t, 3)
+	p.probeAll()
+	s1, s2, s3 := p.nodes[0], p.nodes[1], p.nodes[2]
+	s1.Do("volume create vol %s force", s1.pairBrick())
+	s1.Do("volume start vol")
+	p.mountWith(s1.Addr+":/vol", p.invite()+",outage-timeout=10")
+	f, err := os.Create(p.mnt + "/f")
+	p.check(err)
+	defer f.Close()
+	p.Sh("rm %s/f && sync %[1]s", p.mnt)
+	write := func() {
+		t.Helper()
+		_, err := f.WriteString("text")
+		p.check(errors.Join(err, f.Sync()))
+	}
+
+	p.Sh("ip -n %s-100 route add blackhole %s", p.name, s2.Addr)
+	s1.Do("volume add-brick vol replica 3 arbiter 1 %s %s force", s2.pairBrick(), s3.pairBrick())
+	p.logSays(s3.Path("log/gofsd.log"), "cannot reach")
+	write()
+	p.Sh("ip -n %s-100 route del blackhole %s", p.name, s2.Addr)
+	write()
+	f.Close()
+	s3.prints("volume heal vol info", "Status: Connected", "Status: Connected", "Status: Connected")
 }

@@ -3,7 +3,9 @@ package volumes
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -132,6 +134,11 @@ func (vs *Volumes) showIn(ctx context.Context, v *store.Volume, set []store.Bric
 		return false, err
 	}
 	room := mostCopies(good) - len(present)
+	if room > 0 {
+		if err := vs.allClientsReach(ctx, only(v, present...)); err != nil {
+			return false, err
+		}
+	}
 	for i := range set {
 		if !set[i].Waits || room <= 0 {
 			continue
@@ -145,6 +152,29 @@ func (vs *Volumes) showIn(ctx context.Context, v *store.Volume, set []store.Bric
 		set[i].Waits, shown = false, true
 	}
 	return shown, nil
+}
+
+// allClientsReach returns an error unless each client of one of v's bricks is connected to all of them. Bricks refuse
+// new connections with an old brick list, and one of two stops serving alone when it gets a third. A client that has to
+// stay on the present list, because it has a deleted file open, would then have no quorum.
+func (vs *Volumes) allClientsReach(ctx context.Context, v *store.Volume) error {
+	answers := ask(ctx, vs, v, "", mgmt.AskGraph, &mgmt.GraphAsk{Graph: v.Graph + 1})
+	for _, a := range answers {
+		if a.Err != nil {
+			return a.Err
+		}
+	}
+	for _, a := range answers {
+		for _, name := range a.Reply.Older {
+			client := strings.TrimSuffix(name, "-"+a.ID)
+			for _, other := range answers {
+				if !slices.Contains(other.Reply.Older, client+"-"+other.ID) {
+					return fmt.Errorf("the client %s (host-process) cannot reach brick %s", client, other.Name())
+				}
+			}
+		}
+	}
+	return nil
 }
 
 // whichHidden is a line for each brick in after that clients do not know yet.
