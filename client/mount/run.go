@@ -207,7 +207,7 @@ func (p *process) mount(b *fuse.Bridge, at fuse.MountOptions, log *slog.Logger) 
 
 // failed is the sentence for a mount that got nowhere: GlusterFS's words, then why.
 func (o *Options) failed(err error) error {
-	return &Exit{ExitFailure, fmt.Sprintf("Mounting glusterfs on %s failed. %s.", o.MountPoint, sentence(err))}
+	return &Exit{ExitFailure, fmt.Sprintf("Mounting gofs on %s failed. %s.", o.MountPoint, sentence(err))}
 }
 
 // sentence makes an error the beginning of a sentence.

@@ -274,8 +274,8 @@ func TestMountFails(t *testing.T) {
 		want       string
 	}{
 		{"unknown volume", "127.0.0.1:/nosuch", stopped,
-			"Mounting glusterfs on " + dir + " failed. Volume nosuch does not exist."},
-		{"server down", "127.0.0.1:/demo", 1, "Mounting glusterfs on " + dir + " failed. 127.0.0.1 is not responding:"},
+			"Mounting gofs on " + dir + " failed. Volume nosuch does not exist."},
+		{"server down", "127.0.0.1:/demo", 1, "Mounting gofs on " + dir + " failed. 127.0.0.1 is not responding:"},
 		{"volume stopped", "127.0.0.1:/demo", stopped,
 			"Mount failed. The volume is not started, or too few of its bricks can be reached. Check the log file " +
 				log + " for more details."},

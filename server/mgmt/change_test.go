@@ -318,7 +318,7 @@ func TestOnlyGoodCopy(t *testing.T) {
 	n, a := changing(t, 22, 3, 1)
 	a.set(func() { a.blames["c"] = []mgmt.Blame{{GFID: "g", Bricks: []string{"v-client-0"}}} })
 	const only = "The only good copy of 1 or more files would be lost, because the remaining bricks are out of date; " +
-		"resolve those in split-brain, and wait until they are healed: gofs volume heal v info"
+		"wait until they are healed, and resolve any that are in split-brain: gofs volume heal v info"
 	wantRefusal(t, n.replace("replace", "b", "new", true), only)
 	wantRefusal(t, n.replace("start", "b", "b", false), only)
 	wantRefusal(t, n.remove(1, "b", "c"), only)

@@ -92,7 +92,7 @@ var acting = []spec{
 	{key: "cluster.trailing-arbiter", typ: "cluster/replicate", opt: "trailing-arbiter", kind: enum,
 		list: []string{"auto", "always", "never"}, def: "auto", doc: "Do not wait for the arbiter while the data " +
 			"bricks agree; auto applies that if it is slower than they are."},
-	{key: "cluster.post-op-delay-secs", typ: "cluster/replicate", opt: "post-op-delay-secs", kind: count, max: inf,
+	{key: "cluster.post-op-delay-secs", typ: "cluster/replicate", opt: "post-op-delay-secs", kind: seconds, max: inf,
 		doc: "Seconds to keep an idle lock and its dirty flags before releasing them."},
 
 	{key: "network.ping-timeout", typ: "protocol/client", opt: "ping-timeout", kind: duration, min: 1, max: 1013,
@@ -106,7 +106,7 @@ var acting = []spec{
 
 	{key: "storage.health-check-interval", typ: "storage/posix", opt: "health-check-interval", kind: duration,
 		max: 86400, doc: "Seconds between health checks of a brick's disk; 0 disables them."},
-	{key: "storage.health-check-timeout", typ: "storage/posix", opt: "health-check-timeout", kind: count, max: inf,
+	{key: "storage.health-check-timeout", typ: "storage/posix", opt: "health-check-timeout", kind: seconds, max: inf,
 		doc: "Seconds that a disk may write nothing during a health check, before its brick goes offline; 0 for no " +
 			"limit."},
 	{key: "storage.owner-uid", typ: "storage/posix", opt: "brick-uid", kind: number, min: -1, max: inf32,
@@ -247,15 +247,15 @@ var acting = []spec{
 		doc: "Whether the heal daemons rebuild stale fragments of a dispersed volume."},
 	{key: AutoRepair, opt: "auto-repair", kind: boolean, def: "off",
 		doc: "Rebuild failed bricks on spare devices. On by default for volumes that were created by size."},
-	{key: AutoRepairDiskDelay, opt: "auto-repair-disk-delay", kind: count, min: 1, max: longestDelay, def: "300",
+	{key: AutoRepairDiskDelay, opt: "auto-repair-disk-delay", kind: seconds, min: 1, max: longestDelay, def: "300",
 		doc: "Seconds after which the bricks of a failed disk are rebuilt."},
-	{key: AutoRepairNodeDelay, opt: "auto-repair-node-delay", kind: count, min: 1, max: longestDelay, def: "1800",
+	{key: AutoRepairNodeDelay, opt: "auto-repair-node-delay", kind: seconds, min: 1, max: longestDelay, def: "1800",
 		doc: "Seconds after which the bricks of an offline server are rebuilt."},
 	{key: AutoBalance, opt: "auto-balance", kind: boolean, def: "off", doc: "Move bricks from full devices to " +
 		"emptier ones. Only for volumes that were created by size, and on for those."},
-	{key: AutoBalanceDelay, opt: "auto-balance-delay", kind: count, min: 1, max: longestDelay, def: "300",
+	{key: AutoBalanceDelay, opt: "auto-balance-delay", kind: seconds, min: 1, max: longestDelay, def: "300",
 		doc: "Seconds after a device was added, or the devices became unevenly used, until bricks are moved."},
-	{key: "cluster.heal-timeout", opt: "heal-timeout", kind: count, min: 5, max: inf,
+	{key: "cluster.heal-timeout", opt: "heal-timeout", kind: seconds, min: 5, max: inf,
 		doc: "Seconds between the heal daemon's periodic checks for pending heals."},
 	{key: "cluster.shd-max-threads", opt: "shd-max-threads", kind: number, min: 1, max: 64,
 		doc: "Number of inodes that the heal daemon heals in parallel per local brick."},

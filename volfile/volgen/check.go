@@ -21,6 +21,7 @@ const (
 	number
 	count         // a number, in decimal only
 	duration      // seconds, or with a unit
+	seconds       // a duration that is stored as a count, since its readers take no unit
 	percent       // 0 to 100, perhaps with %
 	percentOrSize // a percentage with %, or bytes, perhaps with KB, MB, ...
 	byteSize      // bytes, perhaps with KB, MB, ...
@@ -42,10 +43,12 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		if (a.key == "features.shard" || a.key == Trash || a.key == WORMFiles) && parse.IsOn(value) {
 			return "on", nil // the configuration looks for this spelling, to remember that the option was ever on
 		}
-	case number, count:
-		base := 0
-		if a.kind == count {
-			base = 10
+	case number, count, seconds:
+		base := 10
+		if a.kind == number {
+			base = 0
+		} else if n, err := parse.Seconds(value); a.kind == seconds && err == nil {
+			value = strconv.FormatInt(n, 10)
 		}
 		n, err := strconv.ParseInt(value, base, 64)
 		if err != nil {

@@ -40,7 +40,7 @@ func (a *spec) plain(value string) string {
 	switch a.kind {
 	case boolean:
 		return parse.PlainBool(value)
-	case number, count:
+	case number, count, seconds:
 		return strings.TrimSpace(value)
 	case duration:
 		return parse.PlainSeconds(value)

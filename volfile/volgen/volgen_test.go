@@ -122,6 +122,8 @@ func TestCheck(t *testing.T) {
 		{"nfs.disable", "Enable", "Enable", ""},
 		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume"},
 		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume"},
+		{"cluster.heal-timeout", "10m", "600", ""},
+		{"cluster.auto-repair-node-delay", "2 hours", "7200", ""},
 		{"cluster.server-quorum-type", "server", "server", ""},
 		{"cluster.server-quorum-type", "off", "",
 			"option server-quorum-type off: 'off' is not valid (possible options are none, server.)"},

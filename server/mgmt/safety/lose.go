@@ -52,7 +52,18 @@ func (r *Report) MayLose(l Loss) (anyStale bool, err error) {
 			anyStale = anyStale || stale
 		}
 	}
-	return anyStale, nil
+	return anyStale, r.checkQuorum(l)
+}
+
+// checkQuorum refuses to give up a running brick that the set needs for its quorum because another one is offline.
+// That is mostly a slip for the offline one, and the set could then neither serve nor heal.
+func (r *Report) checkQuorum(l Loss) error {
+	offline := r.Known() &^ r.Online &^ l.Bricks
+	if offline == 0 || !r.CouldServe(r.Online) || r.CouldServe(r.Online&^l.Bricks) {
+		return nil
+	}
+	return mgmt.Errorf("Brick %s of the same set is offline, so the set would have no quorum without %s; bring that "+
+		"one back, or replace or remove it first", r.first(offline), r.first(r.Online&l.Bricks))
 }
 
 // checkCopies refuses if the answers show that an inode would have too few good copies left. An offline brick does not
@@ -73,8 +84,8 @@ func (r *Report) checkCopies(l Loss) error {
 			"start them first: gofs volume start %s force", r.volume)
 	case l.Accepted:
 	case (len(stale) > 0 || more) && l.Dead == 0:
-		return mgmt.Errorf(outOfDate+"resolve those in split-brain, and wait until they are healed: gofs volume heal "+
-			"%s info", max(len(stale), 1), r.volume)
+		return mgmt.Errorf(outOfDate+"wait until they are healed, and resolve any that are in split-brain: gofs "+
+			"volume heal %s info", max(len(stale), 1), r.volume)
 	case len(stale) > 0 || more:
 		return mgmt.Errorf(outOfDate+"gofs volume heal %s info lists them. %s", max(len(stale), 1), r.volume,
 			r.howToConsent(l.Dead))
