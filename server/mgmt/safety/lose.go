@@ -12,7 +12,7 @@ import (
 // A Loss is a command's intent to remove or empty some bricks of a set.
 type Loss struct {
 	Bricks quorum.Set
-	Held   quorum.Set // a command has stopped them, and they were judged before that
+	Held   quorum.Set // a command has stopped these bricks of the set, and they were judged before that
 	Lowers bool       // no other bricks take their place
 
 	Dead     quorum.Set // all that were offline when the command began, if the leaving brick was among them
@@ -56,9 +56,10 @@ func (r *Report) MayLose(l Loss) (anyStale bool, err error) {
 }
 
 // checkQuorum refuses to give up a running brick that the set needs for its quorum because another one is offline.
-// That is mostly a slip for the offline one, and the set could then neither serve nor heal.
+// That is mostly a slip for the offline one, and the set could then neither serve nor heal. Two bricks may be
+// reset together, as in GlusterFS, since both come back.
 func (r *Report) checkQuorum(l Loss) error {
-	offline := r.Known() &^ r.Online &^ l.Bricks
+	offline := r.Known() &^ r.Online &^ l.Bricks &^ l.Held
 	if offline == 0 || !r.CouldServe(r.Online) || r.CouldServe(r.Online&^l.Bricks) {
 		return nil
 	}

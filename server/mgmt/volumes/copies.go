@@ -50,9 +50,11 @@ func (c *brickChange) lossOf(r *safety.Report, leaving []int) safety.Loss {
 	if c.repairs == "" {
 		l.GivenUp = r.Named(GivenUp(c.v)...)
 	}
-	for _, i := range leaving {
-		b := c.v.Bricks[i]
-		if l.Bricks |= r.WithIDs(b.ID); b.Held != "" {
+	for i, b := range c.v.Bricks {
+		if slices.Contains(leaving, i) {
+			l.Bricks |= r.WithIDs(b.ID)
+		}
+		if b.Held != "" {
 			l.Held |= r.WithIDs(b.ID)
 		}
 	}
