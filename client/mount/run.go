@@ -205,7 +205,7 @@ func (p *process) mount(b *fuse.Bridge, at fuse.MountOptions, log *slog.Logger) 
 	return m, err
 }
 
-// failed is the sentence for a mount that got nowhere: GlusterFS's words, then why.
+// failed is the sentence for a mount that got nowhere.
 func (o *Options) failed(err error) error {
 	return &Exit{ExitFailure, fmt.Sprintf("Mounting gofs on %s failed. %s.", o.MountPoint, sentence(err))}
 }

@@ -3,8 +3,7 @@
 //
 // GOFS_PLAIN=1 in the environment turns all of them off, GOFS_PLAIN=sysmon,ballast some. That is for finding out
 // whether a fault comes from one of them, and for measuring them again with a new version of Go. TestPlain in
-// tests/cluster runs without them. docs/reference/benchmarks.md says what they gain; one that gains less than 10 % in
-// every row is to be removed.
+// tests/cluster runs without them. docs/reference/benchmarks.md says what they gain, and when one is to be removed.
 package tuning
 
 import (

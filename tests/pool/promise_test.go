@@ -121,10 +121,10 @@ func TestPromisesOfTwoCopies(t *testing.T) {
 	runTrial(t, "replica2 write-back: power 0 + kill-mount 1, freeze-server 1, dead-disk 2, stop 0 + power 1")
 }
 
-// Two servers come back from a blackout, and the third only when the programs have finished.
+// Two servers come back from a blackout, and client 0 works with them for most of a minute until the third does.
 func TestPromisesOfLateBrick(t *testing.T) {
 	tier.All(t)
-	runTrial(t, "replica3 write-back: power 0 + power 1 + power 2 forever")
+	runTrial(t, "replica3 write-back: power 2 around long-cut 1 around power 0 around power 1")
 }
 
 func TestPromisesOfSplit(t *testing.T) {

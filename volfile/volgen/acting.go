@@ -91,7 +91,8 @@ var acting = []spec{
 		doc: "Prefer reading from an up-to-date brick on the client's own machine."},
 	{key: "cluster.trailing-arbiter", typ: "cluster/replicate", opt: "trailing-arbiter", kind: enum,
 		list: []string{"auto", "always", "never"}, def: "auto", doc: "Do not wait for the arbiter while the data " +
-			"bricks agree; auto applies that if it is slower than they are."},
+			"bricks agree; auto applies that if it is " +
+			"at least 5 ms slower than they are."},
 	{key: "cluster.post-op-delay-secs", typ: "cluster/replicate", opt: "post-op-delay-secs", kind: seconds, max: inf,
 		doc: "Seconds to keep an idle lock and its dirty flags before releasing them."},
 

@@ -47,7 +47,11 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		base := 10
 		if a.kind == number {
 			base = 0
-		} else if n, err := parse.Seconds(value); a.kind == seconds && err == nil {
+		} else if a.kind == seconds {
+			n, err := parse.Seconds(value)
+			if err != nil {
+				return "", advised(value, err, "invalid number format %q in option %q", value, a.opt)
+			}
 			value = strconv.FormatInt(n, 10)
 		}
 		n, err := strconv.ParseInt(value, base, 64)

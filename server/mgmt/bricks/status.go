@@ -102,7 +102,7 @@ func (b *Bricks) State(ctx context.Context, path string) brickproc.State {
 // WhyHidden is what is said of a brick that clients do not know yet.
 func WhyHidden(volume string) string {
 	return fmt.Sprintf("it will join automatically once the other bricks of its replica set are healed (gofs volume "+
-		"heal %s info), and all clients reach them", volume)
+		"heal %s info), and all clients reach them (gofs volume status %[1]s clients)", volume)
 }
 
 // whyStopped says why the configuration does not want a brick of this node to run; "": it does.

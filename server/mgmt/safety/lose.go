@@ -59,12 +59,15 @@ func (r *Report) MayLose(l Loss) (anyStale bool, err error) {
 // That is mostly a slip for the offline one, and the set could then neither serve nor heal. Two bricks may be
 // reset together, as in GlusterFS, since both come back.
 func (r *Report) checkQuorum(l Loss) error {
-	offline := r.Known() &^ r.Online &^ l.Bricks &^ l.Held
+	offline := r.Known() &^ r.Online &^ l.Bricks
+	if !l.Lowers {
+		offline &^= l.Held
+	}
 	if offline == 0 || !r.CouldServe(r.Online) || r.CouldServe(r.Online&^l.Bricks) {
 		return nil
 	}
 	return mgmt.Errorf("Brick %s of the same set is offline, so the set would have no quorum without %s; bring that "+
-		"one back, or replace or remove it first", r.first(offline), r.first(r.Online&l.Bricks))
+		"one back, or replace it first", r.first(offline), r.first(r.Online&l.Bricks))
 }
 
 // checkCopies refuses if the answers show that an inode would have too few good copies left. An offline brick does not
