@@ -82,7 +82,7 @@ func (c *cli) volumeExpand(ctx context.Context, args grammar.Args) error {
 		size, by = 0, size
 	}
 	stop := c.watchCopying(ctx, name, func(j *mgmt.Job) bool { // there are jobs only if the volume has to be split
-		return j.Ended.IsZero() && (jobkind.MovesFiles(j.Kind) || j.Kind == jobkind.Split && j.State != mgmt.JobRuns)
+		return j.Ended.IsZero() && (j.MovesFiles() || j.Kind == jobkind.Split && j.State != mgmt.JobRuns)
 	})
 	v, err := mgmt.VolumeExpand.Call(ctx, c.conn, &mgmt.ExpandReq{Name: name, Size: size, By: by})
 	if stop(); err != nil && ctx.Err() != nil {

@@ -39,7 +39,7 @@ func poolCmd(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Check(d.start())
 	}
 	for _, d := range first.peers {
-		out, err := exec.Command(first.CLI, "--gofsd-sock="+first.Socket(), "peer", "probe", d.Addr).CombinedOutput()
+		out, err := first.Try("peer", "probe", d.Addr)
 		if err != nil {
 			ts.Fatalf("probe of %s: %v: %s", d.Addr, err, out)
 		}

@@ -96,7 +96,7 @@ func ipv6Answers(p *pool) {
 		})
 	}
 	a[0].showsBricks(3)
-	remote, err := gofsd.In(p.T.Context(), a[0].Namespace, gofs, "--gofsd-sock="+a[0].Path("run/gofsd.socket"),
+	remote, err := gofsd.In(p.T.Context(), a[0].Namespace, gofs, "--gofsd-sock="+a[0].Socket(),
 		"--remote-host="+a[1].Addr, "volume", "list").CombinedOutput()
 	if err != nil || strings.TrimSpace(string(remote)) != "vol" {
 		p.T.Errorf("--remote-host=%s: %v\n%s", a[1].Addr, err, remote)

@@ -390,7 +390,7 @@ func TestPoolRestart(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
-	out, err := gofsd.In(ctx, first.Namespace, gofs, "--gofsd-sock="+first.Path("run/gofsd.socket"), "pool",
+	out, err := gofsd.In(ctx, first.Namespace, gofs, "--gofsd-sock="+first.Socket(), "pool",
 		"restart").CombinedOutput()
 	if t.Logf("%s", out); err != nil {
 		t.Fatal(err)

@@ -43,16 +43,17 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		if (a.key == "features.shard" || a.key == Trash || a.key == WORMFiles) && parse.IsOn(value) {
 			return "on", nil // the configuration looks for this spelling, to remember that the option was ever on
 		}
-	case number, count, seconds:
-		base := 10
-		if a.kind == number {
-			base = 0
-		} else if a.kind == seconds {
-			n, err := parse.Seconds(value)
-			if err != nil {
-				return "", advised(value, err, "invalid number format %q in option %q", value, a.opt)
-			}
-			value = strconv.FormatInt(n, 10)
+	case seconds:
+		n, err := parse.Seconds(value)
+		if err != nil {
+			return "", advised(value, err, "invalid number format %q in option %q", value, a.opt)
+		}
+		value = strconv.FormatInt(n, 10)
+		return value, a.inRange(value, float64(n), "%.0f")
+	case number, count:
+		base := 0
+		if a.kind == count {
+			base = 10
 		}
 		n, err := strconv.ParseInt(value, base, 64)
 		if err != nil {

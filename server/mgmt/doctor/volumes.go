@@ -377,7 +377,7 @@ func (e *exam) otherJob(j *mgmt.Job, called string) {
 func (e *exam) jobs() {
 	for _, j := range e.Jobs {
 		at, job := about{volume: j.Volume}, fmt.Sprintf("The %s of volume %s", j.Title(), j.Volume)
-		if !jobkind.MovesFiles(j.Kind) {
+		if !j.MovesFiles() {
 			e.otherJob(&j, job)
 			continue
 		}

@@ -163,12 +163,13 @@ func (vs *Volumes) allClientsReach(ctx context.Context, v *store.Volume) error {
 		if a.Err != nil {
 			return a.Err
 		}
+		slices.Sort(a.Reply.Older)
 	}
 	for _, a := range answers {
 		for _, name := range a.Reply.Older {
 			client := strings.TrimSuffix(name, "-"+a.ID)
 			for _, other := range answers {
-				if !slices.Contains(other.Reply.Older, client+"-"+other.ID) {
+				if _, found := slices.BinarySearch(other.Reply.Older, client+"-"+other.ID); !found {
 					return fmt.Errorf("the client %s (host-process) cannot reach brick %s", client, other.Name())
 				}
 			}
