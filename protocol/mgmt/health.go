@@ -334,7 +334,8 @@ type BrickHealth struct {
 	Outdated []OutdatedClient `json:"outdated,omitempty"`
 	// Available is set if the volume has a trash and the brick has answered.
 	Available *Available `json:"available,omitempty"`
-	// Filling is set while the brick is the target of a repair, and may lack files.
+	// Filling is set while the brick is the target of a repair, and may lack files. If a command has replaced the
+	// brick, it is set only while another brick of its set is offline.
 	Filling bool `json:"filling,omitempty"`
 	// Held is set if a command or a move has stopped the brick on purpose. Only doctor needs it.
 	Held bool `json:"-"`

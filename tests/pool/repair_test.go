@@ -342,6 +342,27 @@ func TestSecondDiskFailsDuringRepair(t *testing.T) {
 	p.Sh("grep precious %s/vol-*/d/f", p.nodes[2].Path("spare"))
 }
 
+// Doctor has to say the same if a command has replaced the first brick, although the pool's log then has no rebuild.
+func TestSecondDiskFailsAfterReplaceBrick(t *testing.T) {
+	for _, kind := range []string{"replica 3", "replica 2 arbiter 1"} {
+		t.Run(kind, func(t *testing.T) {
+			p := newPool(t, 3)
+			first, second, last := p.nodes[0], p.nodes[1], p.nodes[2]
+			second.ownDisk("300m")
+			p.probeAll()
+			p.createAs("vol", kind)
+			p.mount("vol")
+			p.Sh("mkdir %s/d && echo precious >%[1]s/d/f && umount %[1]s", p.mnt)
+			first.Do("volume heal vol disable")
+			first.Must("volume", "replace-brick", "vol", last.Addr+":"+last.Path("bricks/vol"),
+				last.Addr+":"+last.Path("bricks/new"), "commit", "force")
+			second.killDisk()
+			p.finding("set-unfilled", "may be unavailable")
+			p.finding("only-copy", "all files of the set count as affected")
+		})
+	}
+}
+
 // The brick's process accepts every question, and answers none.
 func TestRepairOfFrozenBrick(t *testing.T) {
 	n := withSpare(t)

@@ -55,6 +55,10 @@ func (r *Report) Hear(q *mgmt.BlameAsk, a *mgmt.BrickAnswer) {
 // silent returns the bricks that have not said whom they blame.
 func (r *Report) silent() quorum.Set { return r.All()&^r.Online | r.failed }
 
+// Forgetful returns the online bricks that have taken another's place, and are still being filled. They do not know
+// whom that one blamed. A brick that has merely missed a new directory looks unfilled too, but has all its records.
+func (r *Report) Forgetful() quorum.Set { return r.Online & r.unfilled & r.replaced }
+
 // OnlyCopies returns the sorted GFIDs of the inodes for which too few of the bricks in stay are up to date. more says
 // that there may be others.
 func (r *Report) OnlyCopies(stay quorum.Set) (gfids []string, more bool) {

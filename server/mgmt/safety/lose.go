@@ -113,9 +113,7 @@ func (r *Report) whyBlameUnknown(i int) (why string, stale bool) {
 		return "Too much of the replica set is offline to tell whether the rest is up to date, " +
 			"and stale files would pass for good", true
 	case !r.arbiters.Has(i) && r.hidesBlame(offline|rebuilding):
-		// A brick that has merely missed a new directory looks unfilled too, but has all its records.
-		forgetful := rebuilding & r.replaced
-		stale = forgetful != 0 && r.Data(r.Online&^forgetful) != 0
+		stale = r.Forgetful() != 0 && r.Data(r.Online&^r.Forgetful()) != 0
 		return fmt.Sprintf("Brick %s is offline and may have the only good copy of some files, which nobody can tell "+
 			"while %s is being rebuilt", r.names[i], r.first(rebuilding)), stale
 	}

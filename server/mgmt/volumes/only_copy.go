@@ -17,18 +17,17 @@ import (
 const sampled = 2000
 
 // OnlyCopy tells doctor what a set would lose if its offline bricks never came back, or returns nil if that is nothing
-// or everything.
+// or everything. The pool's log has only the rebuilds that the pool has begun by itself, so OnlyCopy also marks a brick
+// as Filling if the answers show that a command has replaced it.
 func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetHealth) *mgmt.OnlyCopy {
 	r := safety.Configured(v, v.BrickCalled(set.Bricks[0].Name()))
 	var online []store.Brick
-	var offline, filling quorum.Set
+	var offline quorum.Set
 	for k, h := range set.Bricks {
 		switch h.State {
 		case mgmt.BrickJoining, mgmt.BrickStopped:
 		case mgmt.BrickOnline:
-			if online = append(online, v.Bricks[v.BrickCalled(h.Name())]); h.Filling {
-				filling |= quorum.Of(k)
-			}
+			online = append(online, v.Bricks[v.BrickCalled(h.Name())])
 		default:
 			offline |= quorum.Of(k)
 		}
@@ -40,6 +39,12 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 	cost := &mgmt.OnlyCopy{Bricks: r.Names(offline)}
 	if slices.ContainsFunc(set.Bricks, mayBlame) {
 		vs.addEntries(ctx, v, r, online, cost)
+	}
+	var filling quorum.Set
+	for k := range r.WithIDs(idsOf(online)...).Each {
+		if b := &set.Bricks[k]; b.Filling || r.Forgetful().Has(k) {
+			b.Filling, filling = true, filling|quorum.Of(k)
+		}
 	}
 	lost := v.SnapshotsLostWith(func(b store.Brick) bool { return slices.Contains(cost.Bricks, b.Name()) })
 	cost.Snapshots = slices.DeleteFunc(lost, func(name string) bool { return name == "" })
@@ -69,7 +74,7 @@ func (vs *Volumes) addEntries(ctx context.Context, v *store.Volume, r *safety.Re
 	cost *mgmt.OnlyCopy) {
 
 	stay := r.Data(r.WithIDs(idsOf(online)...))
-	q := &mgmt.BlameAsk{Bricks: r.IDs(stay), Sample: sampled}
+	q := &mgmt.BlameAsk{Bricks: idsOf(online), Sample: sampled}
 	for _, b := range online {
 		for _, a := range ask(ctx, vs, v, b.Name(), mgmt.AskBlame, q) {
 			r.Hear(q, &a.BrickAnswer)
