@@ -137,7 +137,7 @@ func workRows(h *mgmt.Health) (rows []string) {
 	for _, m := range h.Plan {
 		kind := "repair"
 		if m.Live {
-			kind = "move"
+			kind = mgmt.JobMove
 		}
 		rows = append(rows, fmt.Sprintf("  %s of %s: %s", kind, m.Brick, itemProgress(&m)))
 	}

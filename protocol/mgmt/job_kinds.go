@@ -15,6 +15,7 @@ const (
 	TrashRestore = jobkind.TrashRestore
 	TrashEmpty   = jobkind.TrashEmpty
 	JobScrub     = jobkind.Scrub
+	JobMove      = jobkind.Move
 	JobSplit     = jobkind.Split
 	JobGeo       = jobkind.Geo
 	JobHeal      = jobkind.Heal
