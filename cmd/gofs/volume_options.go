@@ -22,7 +22,7 @@ func (c *cli) volumeSet(ctx context.Context, args grammar.Args) error {
 		c.setHelpXML()
 		return nil
 	case args.Has("group") && q.Name == "all":
-		return fmt.Errorf("volume set: failed: %w", volgen.ErrNotGlobal)
+		return fmt.Errorf("volume set: failed: %w", volgen.NotGlobal("group "+args.Get("group")))
 	case args.Has("group"):
 		if err := c.addGroup(q, args.Get("group")); err != nil {
 			return err

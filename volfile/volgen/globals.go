@@ -50,6 +50,20 @@ func isGlobal(key string) bool {
 // wanted.
 var ErrNotGlobal = errors.New("Not a valid option for all volumes")
 
+// NotGlobal is ErrNotGlobal with what to type instead.
+func NotGlobal(key string) error {
+	return fmt.Errorf("%w\n%s is set for each volume; use a volume's name instead of all", ErrNotGlobal, key)
+}
+
+// RefuseGlobal returns an error if key, which was given for one volume, is an option of the whole cluster.
+func RefuseGlobal(key string) error {
+	if full, _ := Resolve(key); isGlobal(full) {
+		return fmt.Errorf("Not a valid option for single volume\n%s is set for the whole pool; use all instead of "+
+			"the volume's name", full)
+	}
+	return nil
+}
+
 // CheckGlobal validates one option of the whole cluster and returns the key and value to
 // store; set are those that are set. The errors are the sentences that volume set prints.
 func CheckGlobal(set map[string]string, key, value string) (fullKey, stored string, err error) {
@@ -59,7 +73,7 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 	}
 	i := slices.IndexFunc(globals, func(g global) bool { return g.key == full })
 	if i < 0 {
-		return "", "", ErrNotGlobal
+		return "", "", NotGlobal(full)
 	}
 	value = plain(full, value)
 	switch g := &globals[i]; full {
@@ -144,7 +158,7 @@ func Globals(set map[string]string, key string) ([]Value, error) {
 		}
 	}
 	if out == nil {
-		return nil, ErrNotGlobal
+		return nil, NotGlobal(full)
 	}
 	return out, nil
 }
@@ -157,7 +171,7 @@ func ResolveGlobal(key string) (string, error) {
 	case !known || strings.HasPrefix(full, "user."):
 		return "", fmt.Errorf("Option %s does not exist\n%s", key, Hint(key))
 	case !isGlobal(full):
-		return "", ErrNotGlobal
+		return "", NotGlobal(full)
 	}
 	return full, nil
 }

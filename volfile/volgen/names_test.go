@@ -1,6 +1,7 @@
 package volgen
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -160,8 +161,10 @@ func TestCheckGlobal(t *testing.T) {
 		{"cluster.daemon-log-level", "FOO",
 			"Invalid option(FOO). Valid options are 'INFO' or 'WARNING' or 'ERROR' or 'DEBUG' or  'TRACE'"},
 		{"cluster.daemon-log-level", "DEBUG", ""},
-		{"network.ping-timeout", "3", "Not a valid option for all volumes"},
-		{"user.note", "x", "Not a valid option for all volumes"},
+		{"network.ping-timeout", "3", "Not a valid option for all volumes\n" +
+			"network.ping-timeout is set for each volume; use a volume's name instead of all"},
+		{"user.note", "x", "Not a valid option for all volumes\n" +
+			"user.note is set for each volume; use a volume's name instead of all"},
 		{"group", "virt", "option : group does not exist\n" + Hint("group")},
 	} {
 		full, stored, err := CheckGlobal(nil, c.key, c.value)
@@ -170,6 +173,14 @@ func TestCheckGlobal(t *testing.T) {
 			t.Errorf("CheckGlobal(%s, %s) = %s, %s, %v", c.key, c.value, full, stored, err)
 		case c.want != "" && (err == nil || err.Error() != c.want):
 			t.Errorf("CheckGlobal(%s, %s) = %v, want %s", c.key, c.value, err, c.want)
+		}
+	}
+}
+
+func TestEveryGlobalSaysToUseAll(t *testing.T) {
+	for _, g := range globals {
+		if _, _, err := Check(&Volume{}, g.key, g.def); err == nil || !strings.Contains(err.Error(), "; use all ") {
+			t.Errorf("Check(%s) = %v", g.key, err)
 		}
 	}
 }
@@ -184,7 +195,7 @@ func TestGlobals(t *testing.T) {
 	if err != nil || len(one) != 1 || one[0] != (Value{"cluster.server-quorum-ratio", "51", true}) {
 		t.Errorf("Globals(server-quorum-ratio) = %v, %v", one, err)
 	}
-	if _, err := Globals(nil, "network.ping-timeout"); err != ErrNotGlobal {
+	if _, err := Globals(nil, "network.ping-timeout"); !errors.Is(err, ErrNotGlobal) {
 		t.Errorf("Globals(network.ping-timeout) = %v", err)
 	}
 	if _, err := Globals(nil, "no.such"); err == nil || err.Error() != Hint("no.such") {
@@ -197,7 +208,7 @@ func TestGlobals(t *testing.T) {
 		"Option no.such does not exist\nDid you mean ") {
 		t.Errorf("ResolveGlobal(no.such) = %v", err)
 	}
-	if _, err := ResolveGlobal("nfs.disable"); err != ErrNotGlobal {
+	if _, err := ResolveGlobal("nfs.disable"); !errors.Is(err, ErrNotGlobal) {
 		t.Errorf("ResolveGlobal(nfs.disable) = %v", err)
 	}
 }

@@ -1,7 +1,6 @@
 package volgen
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -127,8 +126,8 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 	if userKey(full) {
 		return full, value, nil
 	}
-	if isGlobal(full) {
-		return "", "", errors.New("Not a valid option for single volume")
+	if err := RefuseGlobal(full); err != nil {
+		return "", "", err
 	}
 	if full == "features.quota-deem-statfs" && parse.IsOn(value) && v.Quota.Version == 0 {
 		return "", "", fmt.Errorf("Cannot set %s. Enable quota first.", key)

@@ -120,8 +120,10 @@ func TestCheck(t *testing.T) {
 		{"server.allow-insecure", "off", "",
 			"option server.allow-insecure needs feature level 2, and the pool is at level 1; see 'gofs pool level'"},
 		{"nfs.disable", "Enable", "Enable", ""},
-		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume"},
-		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume"},
+		{"cluster.brick-multiplex", "on", "", "Not a valid option for single volume\n" +
+			"cluster.brick-multiplex is set for the whole pool; use all instead of the volume's name"},
+		{"cluster.server-quorum-ratio", "51%", "", "Not a valid option for single volume\n" +
+			"cluster.server-quorum-ratio is set for the whole pool; use all instead of the volume's name"},
 		{"cluster.heal-timeout", "10m", "600", ""},
 		{"cluster.auto-repair-node-delay", "2 hours", "7200", ""},
 		{"cluster.server-quorum-type", "server", "server", ""},

@@ -131,6 +131,8 @@ func (vs *Volumes) get(_ context.Context, q *mgmt.GetReq) ([]mgmt.OptionValue, e
 			values = volgen.List(volfiles.Definition(v))
 		} else if one, ok := volgen.Get(volfiles.Definition(v), q.Key); ok {
 			values = []volgen.Value{one}
+		} else if err := volgen.RefuseGlobal(q.Key); err != nil {
+			return nil, mgmt.Errorf("%v", err)
 		} else {
 			return nil, mgmt.Errorf("%s", volgen.Hint(q.Key))
 		}
@@ -161,6 +163,9 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 			}
 		}
 		return vs.resetKeys(ctx, v, append(keys, "auth.allow"))
+	}
+	if err := volgen.RefuseGlobal(q.Key); err != nil {
+		return mgmt.Errorf("%v", err)
 	}
 	_, set := v.Option(q.Key)
 	key, known := volgen.Resolve(q.Key)
