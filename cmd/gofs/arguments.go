@@ -81,6 +81,15 @@ func (cmd *command) usageFor(words []string) []string {
 	return []string{slices.MaxFunc(cmd.listed(), func(a, b string) int { return shared(a) - shared(b) })}
 }
 
+// because refuses a value with GlusterFS's sentence. That seldom names the mistake, so the parser's error follows, if
+// there is one.
+func because(sentence string, why error) error {
+	if why != nil {
+		sentence += "\n" + why.Error()
+	}
+	return usage{sentence}
+}
+
 // sizeAfter returns the bytes that follow a keyword, or 0 if it was not given.
 func sizeAfter(args grammar.Args, keyword string) (uint64, error) {
 	if !args.Has(keyword) {

@@ -210,6 +210,9 @@ func (c *cli) options(args []string) (words []string, status int) {
 			n, err := parse.Seconds(value)
 			if err != nil || n == 0 {
 				fmt.Fprintln(c.stderr, "timeout value should be a positive integer")
+				if err != nil {
+					fmt.Fprintln(c.stderr, err)
+				}
 				return nil, 254
 			}
 			c.timeout = time.Duration(n) * time.Second

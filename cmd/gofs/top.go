@@ -59,7 +59,7 @@ func newTopOptions(args grammar.Args) (o *topOptions, err error) {
 	}
 	if args.Has("interval") {
 		if o.request.Interval, err = parse.Period(args.Get("interval")); err != nil || o.request.Interval == 0 {
-			return nil, usage{fmt.Sprintf("%q is not a number of seconds", args.Get("interval"))}
+			return nil, because(fmt.Sprintf("%q is not a number of seconds", args.Get("interval")), err)
 		}
 	}
 	o.count, err = countAfter(args, "count", "intervals")

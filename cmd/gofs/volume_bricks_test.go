@@ -62,7 +62,8 @@ func TestParseTop(t *testing.T) {
 		{"v open list-cnt 1000", "list-cnt should be between 0 to 100"},
 		{"v open list-cnt -1", "list-cnt should be between 0 to 100"},
 		{"v read-perf bs 256", "Need to give both 'bs' and 'count'"},
-		{"v read-perf bs x count 1", "block size is an invalid number"},
+		{"v read-perf bs x count 1", "block size is an invalid number\n" +
+			`"x" is not a valid size; use a value such as 500M, 10G or 1.5T`},
 		{"v read-perf bs 0 count 1", "block size should be an integer greater than zero"},
 		{"v read-perf bs 1 count 0", "count should be an integer greater than zero"},
 		{"v write-perf bs 10737418240 count 2",

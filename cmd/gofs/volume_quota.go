@@ -84,11 +84,13 @@ func refuseQuota(_ *cli, m *grammar.Mismatch) error {
 
 // setLimits adds the limits to a request, if the command has any.
 func setLimits(q *mgmt.QuotaReq, args grammar.Args) error {
+	var why error
 	switch q.Op {
 	case mgmt.QuotaLimitUsage:
-		bytes, _ := parse.Size(args.Get("<size>"))
-		q.Hard = int64(bytes)
+		bytes, err := parse.Size(args.Get("<size>"))
+		q.Hard, why = int64(bytes), err
 	case mgmt.QuotaLimitObjects:
+		why = parse.Comma(args.Get("<number>"))
 		if n, err := strconv.ParseInt(args.Get("<number>"), 10, 64); err == nil {
 			q.Hard = n
 		}
@@ -96,11 +98,11 @@ func setLimits(q *mgmt.QuotaReq, args grammar.Args) error {
 		return nil
 	}
 	if q.Hard <= 0 {
-		return usage{fmt.Sprintf("Please enter an integer value in the range of (1 - %d)", int64(math.MaxInt64))}
+		return because(fmt.Sprintf("Please enter an integer value in the range of (1 - %d)", int64(math.MaxInt64)), why)
 	}
 	percent, err := parse.Percent(args.GetOr("<percent>", "0"))
 	if err != nil || percent > 100 {
-		return usage{"Please enter a correct value in the range of 0 to 100"}
+		return because("Please enter a correct value in the range of 0 to 100", err)
 	}
 	q.Soft = int64(percent)
 	return nil
@@ -109,7 +111,7 @@ func setLimits(q *mgmt.QuotaReq, args grammar.Args) error {
 // quotaOption sets the volume option that is named like the operation.
 func (c *cli) quotaOption(ctx context.Context, q *mgmt.QuotaReq, value string) error {
 	if _, err := parse.Seconds(value); err != nil && q.Op != "default-soft-limit" {
-		return usage{"Invalid argument " + value + ". Please enter a valid string"}
+		return because("Invalid argument "+value+". Please enter a valid string", err)
 	}
 	if err := mgmt.QuotaList.Do(ctx, c.conn, &mgmt.QuotaListReq{Name: q.Name}); err != nil {
 		return c.quotaDone(nil, err)

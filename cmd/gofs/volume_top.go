@@ -26,11 +26,11 @@ func topRequest(args grammar.Args) (*mgmt.TopReq, error) {
 	case badList != nil || list < 0 || list > 100:
 		return nil, usage{"list-cnt should be between 0 to 100"}
 	case badSize != nil:
-		return nil, usage{"block size is an invalid number"}
+		return nil, because("block size is an invalid number", badSize)
 	case args.Has("bs") && size == 0:
 		return nil, usage{"block size should be an integer greater than zero"}
 	case badCount != nil:
-		return nil, usage{"count is an invalid number"}
+		return nil, because("count is an invalid number", parse.Comma(args.Get("count")))
 	case args.Has("count") && count <= 0:
 		return nil, usage{"count should be an integer greater than zero"}
 	}

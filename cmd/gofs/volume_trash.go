@@ -49,8 +49,8 @@ func parseMoment(text string, now time.Time) (first, last time.Time, _ error) {
 			return t, t.Add(span - time.Nanosecond), nil
 		}
 	}
-	return first, last, usage{fmt.Sprintf("%q is not a time; write '2027-01-31 14:05', '14:05' for today, or '2h' for "+
-		"that long ago", text)}
+	return first, last, because(fmt.Sprintf("%q is not a time; write '2027-01-31 14:05', '14:05' for today, or '2h' "+
+		"for that long ago", text), parse.Comma(text))
 }
 
 func trashRequest(args grammar.Args, now time.Time) (q *mgmt.TrashReq, err error) {

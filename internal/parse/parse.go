@@ -9,6 +9,7 @@
 package parse
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -25,6 +26,16 @@ func quantity(text string) (number string, n float64, unit string, ok bool) {
 	number, unit = strings.TrimSpace(number), text[len(number):]
 	n, err := strconv.ParseFloat(number, 64)
 	return number, n, unit, err == nil && n >= 0
+}
+
+// Comma returns an error if text is a number with a comma, and otherwise nil. No parser accepts one, since 1,500 is
+// 1500 in some countries and 1.5 in others.
+func Comma(text string) error {
+	rest := strings.NewReplacer(",", "", "%", "").Replace(text)
+	if _, _, _, ok := quantity(rest); !ok || !strings.Contains(text, ",") {
+		return nil
+	}
+	return fmt.Errorf("%.40q has a comma; use a point for a fraction, as in 1.5, and nothing between thousands", text)
 }
 
 // Size reads a number of bytes below 2^63. 10G, 10gb, 10Gi and "10 GiB" are the same.
@@ -60,7 +71,8 @@ func size(text string) (bytes uint64, plain string, _ error) {
 	}
 	switch n = math.Ldexp(n, shift); {
 	case !ok:
-		return 0, "", fmt.Errorf("%.40q is not a valid size; use a value such as 500M, 10G or 1.5T", text)
+		return 0, "", cmp.Or(Comma(text),
+			fmt.Errorf("%.40q is not a valid size; use a value such as 500M, 10G or 1.5T", text))
 	case n >= 1<<63:
 		return 0, "", fmt.Errorf("%.40q is too large; use a size below 8192P", text)
 	}
@@ -106,7 +118,8 @@ func Period(text string) (time.Duration, error) {
 		}
 		return time.Duration(n).Round(time.Microsecond), nil // or 1.1h is not a whole number of seconds
 	}
-	return 0, fmt.Errorf("%.40q is not a valid period; use a value such as 90s, 5min, 1.5h, 30d or 2w", text)
+	return 0, cmp.Or(Comma(text),
+		fmt.Errorf("%.40q is not a valid period; use a value such as 90s, 5min, 1.5h, 30d or 2w", text))
 }
 
 // Seconds is Period for settings that count whole seconds.
@@ -144,7 +157,7 @@ func PlainSeconds(text string) string {
 func Percent(text string) (float64, error) {
 	_, n, unit, ok := quantity(strings.TrimSuffix(strings.TrimSpace(text), "%"))
 	if !ok || unit != "" || math.Signbit(n) {
-		return 0, fmt.Errorf("%.40q is not a percentage; use a value such as 80%%", text)
+		return 0, cmp.Or(Comma(text), fmt.Errorf("%.40q is not a percentage; use a value such as 80%%", text))
 	}
 	return n, nil
 }

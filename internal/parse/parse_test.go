@@ -46,6 +46,22 @@ func TestPeriod(t *testing.T) {
 	}
 }
 
+func TestComma(t *testing.T) {
+	_, _, part := PercentOrSize("7,5 %")
+	_, bytes := Size("1,5GB")
+	_, period := Seconds("1,000,000")
+	for _, err := range []error{part, bytes, period} {
+		if err == nil || !strings.Contains(err.Error(), " has a comma; use a point ") {
+			t.Errorf("got %v, want the comma named", err)
+		}
+	}
+	for _, text := range []string{"1.5GB", "a,b", ","} {
+		if err := Comma(text); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestPlain(t *testing.T) {
 	for _, c := range []struct {
 		plain      func(string) string

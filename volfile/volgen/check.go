@@ -57,7 +57,7 @@ func (a *spec) check(v *Volume, value string) (string, error) {
 		}
 		n, err := strconv.ParseInt(value, base, 64)
 		if err != nil {
-			return "", fmt.Errorf("invalid number format %q in option %q", value, a.opt)
+			return "", advised(value, parse.Comma(value), "invalid number format %q in option %q", value, a.opt)
 		}
 		if a.opt == "quorum-count" && (n < 1 || n > int64(v.Replica)) {
 			return "", fmt.Errorf("%s in %s %s is out of range [1 - %d]", value, a.key, value, v.Replica)
@@ -125,7 +125,7 @@ func (a *spec) inRange(value string, n float64, format string) error {
 func (a *spec) checkPercent(value string) (string, error) {
 	f, err := parse.Percent(value)
 	if err != nil {
-		return "", fmt.Errorf("invalid percent format %q in \"option %s\"", value, a.opt)
+		return "", advised(value, err, "invalid percent format %q in \"option %s\"", value, a.opt)
 	}
 	return value, a.inRange(value, f, "%f")
 }
@@ -176,10 +176,10 @@ func isPeriod(s string) bool {
 	return err == nil
 }
 
-// advised adds the parser's advice to GlusterFS's sentence if the value begins with a number. Its unit is then the
-// mistake, of which GlusterFS says nothing.
+// advised adds the parser's advice, if any, to GlusterFS's sentence if the value begins with a number. Its unit or a
+// comma is then the mistake, of which GlusterFS says nothing.
 func advised(value string, advice error, format string, args ...any) error {
-	if value != "" && '0' <= value[0] && value[0] <= '9' {
+	if advice != nil && value != "" && '0' <= value[0] && value[0] <= '9' {
 		return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), advice)
 	}
 	return fmt.Errorf(format, args...)

@@ -102,7 +102,7 @@ func checkMoot(key, value string) error {
 			strings.Join(words[key], ", "))
 	case isSize(def):
 		if _, err := strconv.Atoi(value); err != nil && !isSize(value) && !isPeriod(value) {
-			return fmt.Errorf("invalid number format %q in option %q", value, bare)
+			return advised(value, parse.Comma(value), "invalid number format %q in option %q", value, bare)
 		}
 	}
 	return nil

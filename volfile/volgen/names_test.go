@@ -177,6 +177,15 @@ func TestCheckGlobal(t *testing.T) {
 	}
 }
 
+func TestACommaIsNamed(t *testing.T) {
+	for key, value := range map[string]string{"cluster.min-free-disk": "1,5GB", "cluster.min-free-inodes": "7,5%",
+		"network.ping-timeout": "1,5min", "network.inode-lru-limit": "16,384", "performance.cache-size": "1,5GB"} {
+		if _, _, err := Check(&Volume{}, key, value); err == nil || !strings.Contains(err.Error(), " has a comma; ") {
+			t.Errorf("Check(%s, %s) = %v", key, value, err)
+		}
+	}
+}
+
 func TestEveryGlobalSaysToUseAll(t *testing.T) {
 	for _, g := range globals {
 		if _, _, err := Check(&Volume{}, g.key, g.def); err == nil || !strings.Contains(err.Error(), "; use all ") {

@@ -95,6 +95,8 @@ func (e end) setOption(s *store.Session, name, value string) error {
 		delete(s.Options, name)
 	case o.most == 0 && !validHosts(strings.Split(value, ",")):
 		return mgmt.BadRequest("%s must be a list of HOST or HOST:PORT, separated by commas", name)
+	case o.most != 0 && parse.Comma(value) != nil:
+		return mgmt.BadRequest("%s: %v", name, parse.Comma(value))
 	case o.most != 0 && (notNumber != nil || n < o.least || n > o.most):
 		return mgmt.BadRequest("%s must be from %d to %d %s", name, o.least, o.most, o.unit)
 	default:
