@@ -43,10 +43,14 @@ func (c *cli) match(cmd *command, words []string) (grammar.Args, error) {
 		words = slices.Concat(words[:i], words[i+1:], words[i:i+1])
 	}
 	args, mismatch := cmd.accepted().Match(words)
-	switch {
-	case mismatch == nil:
+	if mismatch == nil {
 		return args, nil
-	case cmd.refuse != nil && !mismatch.Twice:
+	}
+	accepted, listed := cmd.accepted().Keywords(), cmd.grammarOf(cmd.listed()...).Keywords()
+	mismatch.Expected = slices.DeleteFunc(mismatch.Expected, func(word string) bool {
+		return slices.Contains(accepted, word) && !slices.Contains(listed, word) // help leaves it out too
+	})
+	if cmd.refuse != nil && !mismatch.Twice {
 		return nil, cmd.refuse(c, mismatch)
 	}
 	return nil, usage{mismatch.Error()}
@@ -60,9 +64,6 @@ func (c *cli) run(ctx context.Context, cmd *command, words []string) error {
 	}
 	return cmd.run(c, ctx, args)
 }
-
-// tersely refuses arguments as most of GlusterFS's commands do: with the usage, and no reason.
-func tersely(*cli, *grammar.Mismatch) error { return usage{} }
 
 // advising returns a function that refuses arguments with the usual reason and a line of advice.
 func advising(advice string) func(*cli, *grammar.Mismatch) error {

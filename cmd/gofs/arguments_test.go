@@ -199,12 +199,30 @@ func TestValuesAsTyped(t *testing.T) {
 		"top interval 0,5":                        `"0,5" has a comma`,
 		"volume create v gid 1 size 1G gid 2":     "gid option given twice",
 		"device add s1:/d size 1G size 2G":        "size option given twice",
+		"volume set v a 1 group virt":             "a group cannot be set together",
+		"completion csh":                          "use bash, zsh or fish",
+		"peer probe s1:24007":                     "without a port",
 		"device add s1:/d zone":                   "something is missing after zone",
 	} {
 		words := strings.Fields(line)
 		cmd, n, _ := lookup(commands(), words)
 		if sent, err := runStubbed(t, cmd, words[n:]); !strings.Contains(fmt.Sprint(sent, err), want) {
 			t.Errorf("gofs %s: %v, sent %q, want %s", line, err, sent, want)
+		}
+	}
+}
+
+// TestEveryUsageErrorHasAReason cuts each example short, and makes it too long.
+func TestEveryUsageErrorHasAReason(t *testing.T) {
+	for _, cmd := range commands() {
+		for _, example := range cmd.examples {
+			words := append(strings.Fields(example), "extra", "words")
+			for n := len(cmd.words); n <= len(words); n++ {
+				_, err := (&cli{stdout: io.Discard}).match(&cmd, words[len(cmd.words):n])
+				if u, ok := errors.AsType[usage](err); ok && u.reason == "" {
+					t.Errorf("gofs %s is refused without a reason", strings.Join(words[:n], " "))
+				}
+			}
 		}
 	}
 }

@@ -92,8 +92,7 @@ func (cmd *command) summary() string { return cmp.Or(cmd.about, cmd.help) }
 // form is the syntax of a command or flag, and its description.
 type form struct{ pattern, help string }
 
-// usage is returned for wrong arguments: an optional reason and the command's pattern
-// are printed on stderr.
+// usage is returned for wrong arguments: the reason and the command's pattern are printed on stderr.
 type usage struct{ reason string }
 
 func (u usage) Error() string { return "usage: " + u.reason }
@@ -193,13 +192,13 @@ func (c *cli) options(args []string) (words []string, status int) {
 			c.json = true
 		case "--yes":
 			if a != key { // --yes=no must not mean yes
-				return nil, c.badOption(a)
+				return nil, c.badValue(a, errors.New("it takes no value"))
 			}
 			c.script = true
 		case "--mode":
 			mode, err := parse.Word(value, "script", "interactive")
 			if err != nil {
-				return nil, c.badOption(a)
+				return nil, c.badValue(a, err)
 			}
 			c.script = mode == "script"
 		case "--remote-host":
@@ -227,7 +226,7 @@ func (c *cli) options(args []string) (words []string, status int) {
 			return nil, 0
 		case "--log-level":
 			if _, err := parse.Word(value, volgen.LogLevels()...); err != nil {
-				return nil, c.badOption(a)
+				return nil, c.badValue(a, err)
 			}
 		case "--secure-mgmt":
 			if on, err := parse.Bool(value); on {
@@ -256,6 +255,13 @@ func (c *cli) options(args []string) (words []string, status int) {
 func (c *cli) badOption(a string) int {
 	fmt.Fprintf(c.stdout, "unrecognized option %s\n%s", a, globalUsage)
 	return 255
+}
+
+// badValue is badOption for an option that exists. It adds the reason on standard error.
+func (c *cli) badValue(a string, why error) int {
+	status := c.badOption(a)
+	fmt.Fprintf(c.stderr, "%s: %v\n", flagName(a), why)
+	return status
 }
 
 // command finds and runs the command that words begin with.
@@ -357,10 +363,7 @@ func (c *cli) finish(cmd *command, words []string, err error) int {
 	case errors.As(err, &f):
 		return f.status
 	case errors.As(err, &u):
-		if u.reason != "" {
-			fmt.Fprintln(c.stderr, u.reason)
-		}
-		fmt.Fprintf(c.stderr, "\nUsage:\n%s\n\n", strings.Join(cmd.usageFor(words), "\n"))
+		fmt.Fprintf(c.stderr, "%s\n\nUsage:\n%s\n\n", u.reason, strings.Join(cmd.usageFor(words), "\n"))
 		suggest(c.stderr, cmd.intendedKeywords(words))
 		return 1
 	case errors.Is(err, context.DeadlineExceeded):

@@ -56,7 +56,7 @@ complete -c gofs -f -a '(__gofs_complete)'
 func (c *cli) completion(_ context.Context, args grammar.Args) error {
 	script := completions[args.Get("<bash|zsh|fish>")]
 	if script == "" {
-		return usage{}
+		return usage{fmt.Sprintf("there is no completion for %q; use bash, zsh or fish", args.Get("<bash|zsh|fish>"))}
 	}
 	fmt.Fprint(c.stdout, script)
 	return nil

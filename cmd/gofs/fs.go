@@ -126,7 +126,11 @@ func (r *fsRun) main(ctx context.Context, args []string) int {
 		operands, dest = operands[:last], operands[last]
 	}
 	if len(operands) == 0 {
-		fmt.Fprintf(r.stderr, "Usage: gofs %s\nA URL has the form gofs://SERVER/VOLUME/PATH.\n",
+		reason := "arguments are missing"
+		if dest != "" {
+			reason = "the destination is missing after " + dest
+		}
+		fmt.Fprintf(r.stderr, "%s\nUsage: gofs %s\nA URL has the form gofs://SERVER/VOLUME/PATH.\n", reason,
 			processCommand(name).pattern)
 		return 2
 	}

@@ -113,7 +113,7 @@ func validHost(host string) bool {
 // badHost is the usage error for a host that cannot be one.
 func (c *cli) badHost(host string) error {
 	fmt.Fprintf(c.stdout, "%s is an invalid address\n", host)
-	return usage{}
+	return usage{"use an IP address without a port, or a host name of letters, digits, '-' and '.'"}
 }
 
 func (c *cli) peerProbe(ctx context.Context, args grammar.Args) error {

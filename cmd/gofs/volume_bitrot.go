@@ -26,7 +26,7 @@ func refuseBitrot(_ *cli, m *grammar.Mismatch) error {
 	case m.At == 2 && m.Words[1] == "scrub":
 		return usage{"Invalid scrub option for bitrot"}
 	}
-	return usage{}
+	return usage{m.Error()}
 }
 
 func bitrotRequest(args grammar.Args) (*mgmt.BitrotReq, error) {

@@ -43,7 +43,7 @@ func brickCommands() []command {
 		{pattern: "volume top <VOLNAME> {open|read|write|opendir|readdir|clear|{read-perf|write-perf} " +
 			"[bs <size> count <count>]} [brick <brick>] [list-cnt <value>]",
 			help:  "show the busiest files on each brick",
-			group: groupMonitor, run: (*cli).volumeTop, refuse: tersely,
+			group: groupMonitor, run: (*cli).volumeTop,
 			also: []string{"volume top <VOLNAME> {open|read|write|opendir|readdir|clear} " + topClauses,
 				"volume top <VOLNAME> {read-perf|write-perf} [bs <size>] [count <count>] " + topClauses},
 			examples: []string{"volume top data write list-cnt 10"}},

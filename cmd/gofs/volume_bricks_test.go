@@ -70,17 +70,17 @@ func TestParseTop(t *testing.T) {
 			"'bs * count' value 21474836480 is greater than maximum allowed value of 10GB"},
 		{"v read-perf bs 9223372036854775807 count 9223372036854775807",
 			"'bs * count' value 1 is greater than maximum allowed value of 10GB"},
-		{"v open bs 1 count 1", "usage"},
-		{"v open list-cnt", "usage"},
-		{"v foo", "usage"},
+		{"v open bs 1 count 1", "unrecognized word: bs; expected brick, list-cnt or nothing more"},
+		{"v open list-cnt", "something is missing after list-cnt; expected <value>"},
+		{"v foo", "unrecognized word: foo; expected open, read, write, opendir, readdir, clear, read-perf or " +
+			"write-perf"},
 	} {
 		_, err := requestOf("volume top "+c.args, topRequest)
 		var u usage
 		switch {
 		case c.want == "" && err != nil:
 			t.Errorf("topRequest(%s): %v", c.args, err)
-		case c.want != "" && (!errors.As(err, &u) || c.want != "usage" && u.reason != c.want || c.want == "usage" &&
-			u.reason != ""):
+		case c.want != "" && (!errors.As(err, &u) || u.reason != c.want):
 			t.Errorf("topRequest(%s): %v, want %s", c.args, err, c.want)
 		}
 	}

@@ -35,7 +35,7 @@ func (c *cli) volumeReplaceBrick(ctx context.Context, args grammar.Args) error {
 
 func refuseResetBrick(_ *cli, m *grammar.Mismatch) error {
 	if len(m.Words) != 3 {
-		return usage{}
+		return usage{m.Error()}
 	}
 	return usage{fmt.Sprintf("Invalid option '%s' for reset-brick. Please enter valid reset-brick command", m.Words[2])}
 }
@@ -80,7 +80,7 @@ func (c *cli) volumeAddBrick(ctx context.Context, args grammar.Args) error {
 		return err
 	}
 	if q.Replica == 2 && q.Arbiter == 0 && !q.Force && !c.ask(replica2Warning) {
-		return usage{}
+		return usage{errDeclined.Error()}
 	}
 	r, err := mgmt.VolumeAddBrick.Call(ctx, c.conn, q)
 	result := func() *xmlText {

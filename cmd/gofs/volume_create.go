@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -36,12 +35,12 @@ func (c *cli) volumeCreate(ctx context.Context, args grammar.Args) error {
 	if d.wanted {
 		question, err := d.complete(len(q.Bricks), q.Replica)
 		if err != nil || question != "" && !c.ask(question) {
-			return cmp.Or(err, error(usage{}))
+			return cmp.Or(err, error(usage{errDeclined.Error()}))
 		}
 		q.Replica, q.Redundancy = d.bricks, d.redundancy
 	}
 	if q.Replica == 2 && !q.Force && !c.ask(replica2Warning) {
-		return usage{}
+		return usage{errDeclined.Error()}
 	}
 	if len(q.Bricks)%max(q.Replica, 1) != 0 {
 		return usage{"number of bricks is not a multiple of replica count"}
@@ -64,14 +63,6 @@ func (c *cli) volumeCreate(ctx context.Context, args grammar.Args) error {
 const anyCreatePattern = "volume create <NEW-VOLNAME> [stripe <COUNT>] [replica <COUNT>] [arbiter <COUNT>] " +
 	"[thin-arbiter <COUNT>] [disperse [<COUNT>]] [disperse-data <COUNT>] [redundancy <COUNT>] [transport <tcp>] " +
 	"<NEW-BRICK>... [force]"
-
-// refuseCreate is as terse as GlusterFS, except for the form with a size.
-func refuseCreate(_ *cli, m *grammar.Mismatch) error {
-	if slices.Contains(m.Words, "size") {
-		return usage{m.Error()}
-	}
-	return usage{}
-}
 
 // createRequest checks the name and the layout of a new volume, with bricks or with a size.
 func createRequest(args grammar.Args) (q *mgmt.CreateReq, d dispersal, err error) {
@@ -119,12 +110,8 @@ func createOption(q *mgmt.CreateReq, word, value string) error {
 		}
 		return usage{"this version of gofs does not support thin arbiters; use replica 2 arbiter 1"}
 	case "transport":
-		switch value {
-		case "tcp":
-		case "rdma", "tcp,rdma":
+		if value != "tcp" {
 			return usage{"transport " + value + " is not supported; use tcp"}
-		default:
-			return usage{}
 		}
 	}
 	return nil
@@ -132,7 +119,7 @@ func createOption(q *mgmt.CreateReq, word, value string) error {
 
 func checkName(name string) error {
 	if name == "" || name[0] == '-' || name[0] == '/' {
-		return usage{}
+		return usage{fmt.Sprintf("%q cannot be the name of a volume; begin it with a letter, a digit or '_'", name)}
 	}
 	if name == "all" || name == "volume" {
 		return usage{fmt.Sprintf("%q cannot be the name of a volume.", name)}

@@ -30,8 +30,13 @@ func (c *cli) volumeSet(ctx context.Context, args grammar.Args) error {
 	}
 	values := args.All("<VALUE>")
 	for i, key := range args.All("<KEY>") {
-		if key == "" || values[i] == "" || key == "group" {
-			return usage{}
+		switch {
+		case key == "":
+			return usage{"the name of an option is empty; 'gofs volume set help' lists them"}
+		case values[i] == "":
+			return usage{"the value of " + key + " is empty; for its default, use 'gofs volume reset'"}
+		case key == "group":
+			return usage{"a group cannot be set together with other options; use a command for each"}
 		}
 		q.Options = append(q.Options, mgmt.Option{Key: key, Value: values[i]})
 	}

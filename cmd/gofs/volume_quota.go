@@ -79,7 +79,7 @@ func refuseQuota(_ *cli, m *grammar.Mismatch) error {
 	if m.At == 1 && len(m.Words) > 1 {
 		return usage{"Invalid quota option : " + m.Words[1]}
 	}
-	return usage{}
+	return usage{m.Error()}
 }
 
 // setLimits adds the limits to a request, if the command has any.

@@ -58,7 +58,7 @@ const brickOfAll = `Cannot specify brick/nfs for "all"`
 func refuseStatus(_ *cli, m *grammar.Mismatch) error {
 	switch {
 	case len(m.Words) != 3:
-		return usage{}
+		return usage{m.Error()}
 	case m.Words[0] == "all":
 		return usage{brickOfAll}
 	case m.Words[2] == showTasks:

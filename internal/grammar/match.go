@@ -11,37 +11,56 @@ type Mismatch struct {
 	Words []string
 	At    int  // the first word that no form takes; len(Words) if words are missing
 	Twice bool // that word begins a clause which has been given already
+	// Expected is what may stand in place of that word. If words are missing, it leaves out what is optional.
+	Expected []string
 }
 
 func (m *Mismatch) Error() string {
+	reason := "arguments are missing"
 	switch {
 	case m.Twice:
 		return m.Words[m.At] + " option given twice"
 	case m.At < len(m.Words):
-		return "unrecognized word: " + m.Words[m.At]
+		reason = "unrecognized word: " + m.Words[m.At]
 	case m.At > 0:
-		return "something is missing after " + m.Words[m.At-1]
+		reason = "something is missing after " + m.Words[m.At-1]
 	}
-	return "arguments are missing"
+	if len(m.Expected) == 0 {
+		return reason
+	}
+	return reason + "; expected " + parse.Choices(m.Expected)
 }
 
 // Match says which word is what. Of several readings it takes the one with the most keywords, so that in "volume reset
 // v force" the last word is no option. Among those it takes the first form's, in which earlier parts take all they can.
 func (g Grammar) Match(words []string) (Args, *Mismatch) {
-	s := g.search(words)
-	if !s.matched {
-		return nil, &Mismatch{Words: words, At: s.furthest, Twice: s.twice[s.furthest]}
+	s := g.search(words, false)
+	if s.matched {
+		return s.best, nil
 	}
-	return s.best, nil
+	m := &Mismatch{Words: words, At: s.furthest, Twice: s.twice[s.furthest]}
+	if m.At < len(words) {
+		s = g.search(words[:m.At], true)
+	}
+	for _, name := range s.next {
+		if !slices.Contains(m.Expected, name) {
+			m.Expected = append(m.Expected, name)
+		}
+	}
+	if s.matched {
+		m.Expected = append(m.Expected, "nothing more")
+	}
+	return nil, m
 }
 
 // Next returns what may follow words: keywords, listed values, and the names of placeholders in angle brackets.
-func (g Grammar) Next(words []string) []string { return g.search(words).next }
+func (g Grammar) Next(words []string) []string { return g.search(words, true).next }
 
 // A search tries every reading of some words, by backtracking.
 type search struct {
 	words    []string
 	reserved map[int]bool // the positions where a keyword fits
+	offering bool         // next also gets the optional parts that may follow the words
 
 	matched  bool
 	best     Args
@@ -51,10 +70,10 @@ type search struct {
 }
 
 // search goes over the words twice, since the first pass only finds out where keywords fit.
-func (g Grammar) search(words []string) (s *search) {
+func (g Grammar) search(words []string, offering bool) (s *search) {
 	reserved := map[int]bool{}
 	for range 2 {
-		s = &search{words: words, reserved: reserved, twice: map[int]bool{}}
+		s = &search{words: words, reserved: reserved, offering: offering, twice: map[int]bool{}}
 		s.match(g.root, 0, nil, s.finish)
 	}
 	return s
@@ -69,6 +88,9 @@ func (s *search) finish(at int, args Args) {
 		s.matched, s.best = true, slices.Clone(args)
 	}
 }
+
+// triesOptional reports whether an optional part is tried at word number at.
+func (s *search) triesOptional(at int) bool { return at < len(s.words) || s.offering }
 
 // match calls then for each way in which n can take words.
 func (s *search) match(n *node, at int, args Args, then continuation) {
@@ -85,7 +107,9 @@ func (s *search) match(n *node, at int, args Args, then continuation) {
 			s.match(p, at, args, then)
 		}
 	case optional:
-		s.match(n.parts[0], at, args, then)
+		if s.triesOptional(at) {
+			s.match(n.parts[0], at, args, then)
+		}
 		then(at, args)
 	case repeated:
 		s.repeat(n.parts[0], at, args, then)
@@ -127,7 +151,7 @@ func (s *search) repeat(n *node, from int, args Args, then continuation) {
 	later := *n
 	later.yields = false // GlusterFS takes the first of "force force" for a brick
 	s.match(n, from, args, func(at int, args Args) {
-		if at > from {
+		if at > from && s.triesOptional(at) {
 			s.repeat(&later, at, args, then)
 		}
 		then(at, args)
@@ -146,7 +170,9 @@ func (s *search) clauses(all, given []*node, at int, args Args, then continuatio
 			}
 			continue
 		}
-		s.match(body, at, args, func(at int, args Args) { s.clauses(all, append(given, clause), at, args, then) })
+		if s.triesOptional(at) {
+			s.match(body, at, args, func(at int, args Args) { s.clauses(all, append(given, clause), at, args, then) })
+		}
 	}
 	then(at, args)
 }

@@ -1,6 +1,7 @@
 // Package cli replays GlusterFS's transcripts against real daemons: the words, tables,
 // streams and exit codes of the command line. They include deliberate differences: new volumes restrict access
-// with auth.allow and client.ssl and have features.bitrot on, and mistyped words get a suggestion on standard error.
+// with auth.allow and client.ssl and have features.bitrot on, and mistakes get a reason or a suggestion on standard
+// error.
 //
 // Every script in testdata has a daemon of its own on a loopback address of its own,
 // which "daemon start" starts. It finds in its environment:
