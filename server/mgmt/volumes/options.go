@@ -115,14 +115,11 @@ func knownHosts(ctx context.Context, list string) error {
 	return nil
 }
 
+// get answers for an option of the whole pool with the pool's value, also if a volume is named.
 func (vs *Volumes) get(_ context.Context, q *mgmt.GetReq) ([]mgmt.OptionValue, error) {
-	var values []volgen.Value
-	if q.Name == all {
-		var err error
-		if values, err = volgen.Globals(globals(vs.pool.State()), q.Key); err != nil {
-			return nil, mgmt.Errorf("%v", err)
-		}
-	} else {
+	ofPool := globals(vs.pool.State())
+	values, notGlobal := volgen.Globals(ofPool, q.Key)
+	if q.Name != all {
 		v, err := vs.pool.Volume(q.Name)
 		if err != nil {
 			return nil, err
@@ -131,14 +128,17 @@ func (vs *Volumes) get(_ context.Context, q *mgmt.GetReq) ([]mgmt.OptionValue, e
 			values = volgen.List(volfiles.Definition(v))
 		} else if one, ok := volgen.Get(volfiles.Definition(v), q.Key); ok {
 			values = []volgen.Value{one}
-		} else if err := volgen.RefuseGlobal(q.Key); err != nil {
-			return nil, mgmt.Errorf("%v", err)
-		} else {
+		} else if notGlobal != nil {
 			return nil, mgmt.Errorf("%s", volgen.Hint(q.Key))
 		}
+	} else if notGlobal != nil {
+		return nil, mgmt.Errorf("%v", notGlobal)
 	}
 	var out []mgmt.OptionValue
 	for _, v := range values {
+		if value, set := ofPool[v.Key]; set {
+			v.Value, v.Default = value, false
+		}
 		out = append(out, mgmt.OptionValue{Key: v.Key, Value: v.Value, Default: v.Default,
 			NoEffect: volgen.NoEffect(v.Key)})
 	}
@@ -164,10 +164,10 @@ func (vs *Volumes) reset(ctx context.Context, q *mgmt.ResetReq) error {
 		}
 		return vs.resetKeys(ctx, v, append(keys, "auth.allow"))
 	}
-	if err := volgen.RefuseGlobal(q.Key); err != nil {
+	_, set := v.Option(q.Key)
+	if err := volgen.RefuseGlobal(q.Key); err != nil && !set {
 		return mgmt.Errorf("%v", err)
 	}
-	_, set := v.Option(q.Key)
 	key, known := volgen.Resolve(q.Key)
 	if !known || key == q.Key && !set && strings.HasPrefix(key, "user.") {
 		return mgmt.Errorf("Option %s does not exist\n%s", q.Key, volgen.Hint(q.Key))
