@@ -354,8 +354,9 @@ func TestSecondDiskFailsAfterReplaceBrick(t *testing.T) {
 			p.mount("vol")
 			p.Sh("mkdir %s/d && echo precious >%[1]s/d/f && umount %[1]s", p.mnt)
 			first.Do("volume heal vol disable")
-			first.Must("volume", "replace-brick", "vol", last.Addr+":"+last.Path("bricks/vol"),
-				last.Addr+":"+last.Path("bricks/new"), "commit", "force")
+			old := last.Addr + ":" + last.Path("bricks/vol")
+			first.Do("volume reset-brick vol %s start", old) // or it would be moved, with all that it has
+			first.Do("volume replace-brick vol %s %[1]s-new commit force", old)
 			second.killDisk()
 			p.finding("set-unfilled", "may be unavailable")
 			p.finding("only-copy", "all files of the set count as affected")

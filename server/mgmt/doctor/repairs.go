@@ -53,9 +53,9 @@ func (e *exam) unfilled(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	if set.Unfilled {
 		e.find(mgmt.Critical, "set-unfilled", aboutSet(v, set),
 			fmt.Sprintf("Files of volume %s may be unavailable: set %d has lost another brick during a rebuild.",
-				v.Name,
-				set.Number),
-			remedy("Bring that brick back, or else replace it as described below; to see which", "gofs pool plan"))
+				v.Name, set.Number),
+			remedy("Bring that brick back, or else replace it as described below; to see which",
+				"gofs volume status %s", v.Name))
 	}
 }
 

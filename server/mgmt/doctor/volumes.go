@@ -94,7 +94,7 @@ func (e *exam) redundancy(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 	case set.Missing < v.Redundancy && set.Missing+set.Filling() >= v.Redundancy:
 		e.find(mgmt.Warning, "no-redundancy", aboutSet(v, set),
 			fmt.Sprintf("Set %d of volume %s has no redundancy until its new brick is rebuilt.", set.Number, v.Name),
-			remedy("Stop none of its bricks before that; to see the progress", "gofs pool plan"))
+			remedy("Stop none of its bricks before that; to see the progress", "gofs volume heal %s watch", v.Name))
 	case set.Missing == v.Redundancy:
 		e.find(mgmt.Warning, "no-redundancy", aboutSet(v, set),
 			fmt.Sprintf("Set %d of volume %s has no redundancy left: files that still need healing on an "+

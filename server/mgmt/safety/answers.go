@@ -56,7 +56,8 @@ func (r *Report) Hear(q *mgmt.BlameAsk, a *mgmt.BrickAnswer) {
 func (r *Report) silent() quorum.Set { return r.All()&^r.Online | r.failed }
 
 // Forgetful returns the online bricks that have taken another's place, and are still being filled. They do not know
-// whom that one blamed. A brick that has merely missed a new directory looks unfilled too, but has all its records.
+// whom that one blamed. A brick that has merely missed a new directory looks unfilled too, but has all its records. If
+// it was ever replaced or moved, nothing tells the two cases apart, and it is included until that directory is healed.
 func (r *Report) Forgetful() quorum.Set { return r.Online & r.unfilled & r.replaced }
 
 // OnlyCopies returns the sorted GFIDs of the inodes for which too few of the bricks in stay are up to date. more says
