@@ -41,6 +41,7 @@ var (
 	askIdentity = mgmt.Method[record, string]{Name: "identity", For: mgmt.Root}
 	askSeed     = mgmt.Method[pool.Founding, mgmt.None]{Name: "seed", For: mgmt.Root}
 	askRemember = mgmt.Method[handback, mgmt.None]{Name: "remember", For: mgmt.Root}
+	askRedefine = mgmt.Method[handback, mgmt.None]{Name: "redefine", For: mgmt.Root}
 
 	freezeGlusterd = step{Name: "freeze glusterd", For: mgmt.Root}
 	fenceGlusterd  = step{Name: "stop glusterd", For: mgmt.Root}
@@ -126,6 +127,7 @@ func (a *agent) routes() mgmt.Routes {
 		a.record.Handback = *h
 		return a.advance(switching)
 	}))
+	askRedefine.Handle(r, mgmt.Done(a.redefine))
 	for s, do := range map[step]func(context.Context) error{freezeGlusterd: a.freezeGlusterd, defineVolumes: a.define,
 		fenceGlusterd: a.fenceGlusterd, startGofs: a.startGofs, stopOldBricks: a.stopOldBricks,
 		retireGofs:    a.retireGofs,
@@ -267,13 +269,34 @@ func (a *agent) stopOldBricks(ctx context.Context) error {
 }
 
 // define brings glusterd's definitions up to date.
-func (a *agent) define(context.Context) error {
-	for name, v := range a.record.Handback.Volumes {
+func (a *agent) define(context.Context) error { return a.defineAll(a.record.Handback.Volumes) }
+
+func (a *agent) defineAll(volumes map[string]*glusterd.Volume) error {
+	for name, v := range volumes {
 		if err := a.Gluster.Define(name, v); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// redefine restarts glusterd with other definitions, unless it has bricks running, which systemd would end with it. If
+// that is interrupted, the next undo starts it with either text, and repairs it again.
+func (a *agent) redefine(ctx context.Context, h *handback) error {
+	if a.record == nil || glusterd.Processes(glusterd.BrickServer) != nil {
+		return nil
+	}
+	ctx = context.WithoutCancel(ctx)
+	if err := overrideGlusterdUnit(ctx, a.Gluster); err != nil {
+		return err
+	}
+	if err := end(ctx, syscall.SIGTERM, glusterd.Processes(glusterd.Daemon)); err != nil {
+		return err
+	}
+	if err := a.Gluster.Fence(); err != nil {
+		return err
+	}
+	return cmp.Or(a.defineAll(h.Volumes), a.startGlusterd(ctx))
 }
 
 // retireGofs ends all of gofs's processes but the gateway, and makes sure that a new daemon would find no volumes.

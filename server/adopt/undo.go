@@ -2,7 +2,6 @@ package adopt
 
 import (
 	"context"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"slices"
@@ -212,17 +211,19 @@ func (c *crew) giveBack(ctx context.Context, rec *record) error {
 	if err := c.do(ctx, retireGofs, startGlusterd); err != nil {
 		return unfinished(err)
 	}
-	volumes := rec.volumes()
-	if err := until(ctx, arrivalTime, func() error { return c.oldBricksOnline(ctx, volumes) }); err != nil {
-		c.say("Warning: %v. See 'gluster volume status'.", err)
+	if err := c.awaitOldBricks(ctx, rec); err != nil {
+		return unfinished(err)
 	}
 	c.say("Sending the clients back.")
-	if err := c.dismiss(ctx, volumes); err != nil {
+	if err := c.dismiss(ctx, rec.volumes()); err != nil {
 		return unfinished(err)
 	}
 	if c.Without != "" {
 		c.say("GlusterFS is serving the pool. Run 'gofs adopt --undo' again when %s is back.", c.Without)
 		return nil
+	}
+	if err := until(ctx, handshakeTime, func() error { return c.checkPeers(ctx) }); err != nil {
+		c.say("Warning: %v.", err)
 	}
 	for _, words := range rec.Handback.Commands {
 		err := until(ctx, drainTime, func() error {
@@ -240,35 +241,6 @@ func (c *crew) giveBack(ctx context.Context, rec *record) error {
 		return unfinished(err)
 	}
 	c.say("GlusterFS is serving the pool.")
-	return nil
-}
-
-// present returns the bricks of a volume that are on the crew's nodes.
-func (c *crew) present(v *glusterd.Volume) []glusterd.Brick {
-	return slices.DeleteFunc(slices.Clone(v.Bricks), func(b glusterd.Brick) bool {
-		return !slices.ContainsFunc(c.nodes, func(n *node) bool { return n.uuid == b.Node })
-	})
-}
-
-func (c *crew) oldBricksOnline(ctx context.Context, volumes map[string]*glusterd.Volume) error {
-	type process struct {
-		Node   string `xml:"peerid"`
-		Path   string `xml:"path"`
-		Online bool   `xml:"status"`
-	}
-	var status struct {
-		Processes []process `xml:"volStatus>volumes>volume>node"`
-	}
-	out, _ := runGluster(ctx, "--xml", "volume", "status")
-	xml.Unmarshal([]byte(out), &status) // after any error, bricks are missing from the list
-	for _, v := range volumes {
-		for _, b := range c.present(v) {
-			if v.Header.Int("status") == glusterd.Started &&
-				!slices.Contains(status.Processes, process{b.Node, b.Path, true}) {
-				return fmt.Errorf("brick %s:%s is offline", b.Host, b.Path)
-			}
-		}
-	}
 	return nil
 }
 

@@ -150,7 +150,13 @@ func TestChanges(t *testing.T) {
 	r.on("s1", "gofs --mode=script snapshot delete volume new")
 	r.await("s1", undo+" --check")
 
+	// The glusterd of s3 starts after the others have met, and have stored the new volume in their own way.
+	late := "#!/bin/bash\n[ $(hostname) != s3 ] || sleep 8\nexec -a glusterd /usr/sbin/glusterd \"$@\"\n"
+	r.must(os.WriteFile(r.dir+"/bin/glusterd", []byte(late), 0o755))
 	r.on("s1", undo)
+	for _, host := range []string{"s1", "s2", "s3"} {
+		r.await(host, "gluster peer status | grep -c 'in Cluster (Connected)' | grep 2")
+	}
 	r.same("the list", "new\nvol\n", r.on("s2", "gluster volume list"))
 	r.on("s3", `gluster volume status vol | grep 'replaced.* Y '; grep fresh /srv/replaced/file; grep fresh /mnt/file
 		grep reject.192.0.2.1 /var/lib/glusterd/vols/vol/*replaced.vol; mkdir /run/m; mount -t glusterfs s3:/new /run/m

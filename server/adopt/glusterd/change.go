@@ -88,8 +88,8 @@ func (d Dir) Define(name string, v *Volume) error {
 	if v == nil {
 		stale = []string{dir}
 	}
-	// Without glusterd.upgrade, glusterd assumes that it has just been upgraded.
-	for _, file := range append(stale, d.Path("glusterd.upgrade")) {
+	// Without glusterd.upgrade, glusterd assumes that it has just been upgraded. So that goes before the volfiles.
+	for _, file := range append([]string{d.Path("glusterd.upgrade")}, stale...) {
 		err = cmp.Or(err, os.RemoveAll(file))
 	}
 	if err == nil && v != nil {
