@@ -123,6 +123,10 @@ func (h *history) awaitHealthy() {
 		if out := h.run("volume status v clients --json"); strings.Count(out, `"mount": true`) < len(h.bricks) {
 			return errors.New(out)
 		}
+		// Of two copies, one may serve alone only once the pool has recorded that it has caught up.
+		if out, _ := h.Try("status", "--json"); strings.Contains(out, `"behind": true`) {
+			return errors.New(out)
+		}
 		return h.unclean()
 	})
 	h.awaitRebuilt()

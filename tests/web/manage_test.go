@@ -77,6 +77,7 @@ func scrubAndRepair(b *browser, p *demo.Pool) {
 	brick := secondBrick(b.t, p) // without it the scrub cannot end by itself
 	p.Run(b.t, "--mode=script", "volume", "reset-brick", "demo", brick.Name(), "start")
 	b.click("[value='demo ondemand']")
+	b.sees("scrub of demo waits") // until then the page may show an earlier scrub, with its button
 	b.click("[data-action=job][value$=pause]")
 	b.sees("scrub of demo paused")
 	b.click("[data-action=job][value$=stop]")
