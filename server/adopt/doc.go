@@ -18,8 +18,8 @@
 //  1. Hold the clients (Paused) until nothing is dirty, and stop the bricks (Leaving).
 //  2. Write what has changed into glusterd's definitions.
 //  3. Stop the daemons and set their configuration aside. The gateways live on.
-//  4. Lift the fence and start glusterd, again on a node that the others reject (readmit). When its bricks are up, send
-//     the clients there, and end the gateways.
+//  4. Lift the fence and start glusterd, again on a node that the others reject (awaitOldBricks). When its bricks are
+//     up, send the clients there, and end the gateways.
 //
 // An adoption that has not stopped the old bricks is rolled back with the last two steps.
 //
