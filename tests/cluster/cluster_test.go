@@ -222,6 +222,18 @@ func (c *cluster) hold(is ...int) (release func()) {
 	return c.Thaw
 }
 
+// freezeHealer suspends the heal daemon until the test ends. Turning self-heal off is not the same: the daemon then
+// still confirms bricks after a power failure, and completes interrupted renames.
+func (c *cluster) freezeHealer() {
+	c.T.Helper()
+	pids := gofsd.Running(c.Dir + "/run/vols/heald/heald.pid")
+	if len(pids) != 1 || !ours(pids[0]) {
+		c.T.Fatalf("the heal daemon's processes: %v", pids)
+	}
+	syscall.Kill(pids[0], syscall.SIGSTOP)
+	c.T.Cleanup(func() { syscall.Kill(pids[0], syscall.SIGCONT) })
+}
+
 // waitOnline waits until all bricks run.
 func (c *cluster) waitOnline() {
 	c.T.Helper()

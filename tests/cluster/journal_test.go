@@ -38,6 +38,7 @@ func TestInterruptedRenameSurvivesRestarts(t *testing.T) {
 		}
 		return err
 	})
+	c.freezeHealer() // or it may complete the rename before any access does
 	m.kill()
 	<-renamed
 	c.hold(0, 1, 2)()

@@ -273,13 +273,7 @@ func TestPowerLossWithoutHealing(t *testing.T) {
 func TestPowerLossWithoutHealer(t *testing.T) {
 	t.Parallel()
 	c := start(t, replica3)
-	pids := gofsd.Running(c.Dir + "/run/vols/heald/heald.pid")
-	if len(pids) != 1 || !ours(pids[0]) {
-		t.Fatalf("the heal daemon's processes: %v", pids)
-	}
-	healer := pids[0]
-	syscall.Kill(healer, syscall.SIGSTOP)
-	t.Cleanup(func() { syscall.Kill(healer, syscall.SIGCONT) })
+	c.freezeHealer()
 	c.cutPower(nil, 1)()
 	c.waitOnline()
 	if why := c.reason(1); !strings.Contains(why, "lost power") {
