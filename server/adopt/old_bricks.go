@@ -62,9 +62,12 @@ func (c *crew) findOutcast(ctx context.Context, h *handback, skip map[*node]bool
 // rewrittenFor returns those volumes of h that an outcast has with the same version as a node in the cluster, but with
 // other content. They have that node's.
 func rewrittenFor(s *glusterd.State, nodes []*facts, h *handback) map[string]*glusterd.Volume {
+	if !isOutcast(s) {
+		return nil
+	}
 	found := map[string]*glusterd.Volume{}
 	for _, other := range nodes {
-		if !isOutcast(s) || isOutcast(other.State) {
+		if isOutcast(other.State) {
 			continue
 		}
 		for name := range h.Volumes {

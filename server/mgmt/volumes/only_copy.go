@@ -32,7 +32,8 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 			offline |= quorum.Of(k)
 		}
 	}
-	stay := r.Data(r.WithIDs(idsOf(online)...))
+	up := r.WithIDs(idsOf(online)...)
+	stay := r.Data(up)
 	if offline == 0 || stay.Len() < v.DataBricks() {
 		return nil
 	}
@@ -41,7 +42,7 @@ func (vs *Volumes) OnlyCopy(ctx context.Context, v *store.Volume, set *mgmt.SetH
 		vs.addEntries(ctx, v, r, online, cost)
 	}
 	var filling quorum.Set
-	for k := range r.WithIDs(idsOf(online)...).Each {
+	for k := range up.Each {
 		if b := &set.Bricks[k]; b.Filling || r.Forgetful().Has(k) {
 			b.Filling, filling = true, filling|quorum.Of(k)
 		}

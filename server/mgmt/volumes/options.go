@@ -118,21 +118,9 @@ func knownHosts(ctx context.Context, list string) error {
 // get answers for an option of the whole pool with the pool's value, also if a volume is named.
 func (vs *Volumes) get(_ context.Context, q *mgmt.GetReq) ([]mgmt.OptionValue, error) {
 	ofPool := globals(vs.pool.State())
-	values, notGlobal := volgen.Globals(ofPool, q.Key)
-	if q.Name != all {
-		v, err := vs.pool.Volume(q.Name)
-		if err != nil {
-			return nil, err
-		}
-		if q.Key == all {
-			values = volgen.List(volfiles.Definition(v))
-		} else if one, ok := volgen.Get(volfiles.Definition(v), q.Key); ok {
-			values = []volgen.Value{one}
-		} else if notGlobal != nil {
-			return nil, mgmt.Errorf("%s", volgen.Hint(q.Key))
-		}
-	} else if notGlobal != nil {
-		return nil, mgmt.Errorf("%v", notGlobal)
+	values, err := vs.optionValues(q, ofPool)
+	if err != nil {
+		return nil, err
 	}
 	var out []mgmt.OptionValue
 	for _, v := range values {
@@ -143,6 +131,31 @@ func (vs *Volumes) get(_ context.Context, q *mgmt.GetReq) ([]mgmt.OptionValue, e
 			NoEffect: volgen.NoEffect(v.Key)})
 	}
 	return out, nil
+}
+
+// optionValues returns the options that q asks for. ofPool are those that are set for the whole pool.
+func (vs *Volumes) optionValues(q *mgmt.GetReq, ofPool map[string]string) ([]volgen.Value, error) {
+	if q.Name == all {
+		values, err := volgen.Globals(ofPool, q.Key)
+		if err != nil {
+			return nil, mgmt.Errorf("%v", err)
+		}
+		return values, nil
+	}
+	v, err := vs.pool.Volume(q.Name)
+	if err != nil {
+		return nil, err
+	}
+	if q.Key == all {
+		return volgen.List(volfiles.Definition(v)), nil
+	}
+	if one, ok := volgen.Get(volfiles.Definition(v), q.Key); ok {
+		return []volgen.Value{one}, nil
+	}
+	if values, err := volgen.Globals(ofPool, q.Key); err == nil { // such as cluster.op-version, which no volume lists
+		return values, nil
+	}
+	return nil, mgmt.Errorf("%s", volgen.Hint(q.Key))
 }
 
 // reset takes an option back to its default, or all that are set.
