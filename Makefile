@@ -104,7 +104,7 @@ record:
 race: deps-test
 	CGO_ENABLED=1 $(GO) test -race -timeout 30m $(UNIT)
 
-# gofs beside GlusterFS, CephFS and MooseFS, over a link; about 20 minutes on an idle machine. A full run rewrites the
+# gofs beside GlusterFS, CephFS and MooseFS, over a link; under 30 minutes on an idle machine. A full run rewrites the
 # chart and the figures in README.md and docs/reference/benchmarks.md; a partial one does not:
 # make bench ROUNDS=1 BENCHFLAGS='-only git -systems gofs,gluster'
 ROUNDS  ?= 3

@@ -24,6 +24,7 @@ type file struct {
 	r     *replicaSet
 	in    *lease.Inode // with a reference
 	flags uint32
+	runs  members.Runs
 
 	mu     sync.Mutex
 	files  [quorum.MaxBricks]xlator.File // guarded by mu once the file is handed out
@@ -257,17 +258,24 @@ func (f *file) drop(i int, c xlator.File) {
 	}
 }
 
-// readFile does a reading fop, a method expression such as xlator.File.Readv, on a good copy.
+// readFile does a reading fop, a method expression such as xlator.File.Seek, on a good copy.
 func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 	do func(xlator.File, context.Context, P) (R, error)) (R, error) {
+	return whileOpen(ctx, f, q.Header(), func() (R, error) {
+		return read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changes.Data, func(i int) (R, error) {
+			return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
+		})
+	})
+}
+
+// whileOpen calls do for the read q, unless the file has lost a lock. It returns EREMCHG if the file has left the set.
+func whileOpen[R any](ctx context.Context, f *file, q *fop.Req, do func() (R, error)) (R, error) {
 	if err := f.checkLocks(ctx); err != nil {
 		var none R
 		return none, err
 	}
-	reply, err := read.From(ctx, f.r.reader, q.Header(), f.in.GFID(), changes.Data, func(i int) (R, error) {
-		return onChild(ctx, f, i, func(c xlator.File) (R, error) { return do(c, ctx, q) })
-	})
-	if fop.IsDown(err) && f.r.isFenced(ctx, q.Header(), f.in.GFID()) {
+	reply, err := do()
+	if fop.IsDown(err) && f.r.isFenced(ctx, q, f.in.GFID()) {
 		err = syscall.EREMCHG
 	}
 	return reply, err
@@ -277,7 +285,11 @@ func readFile[Q, R any, P request[Q]](ctx context.Context, f *file, q P,
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	g := f.r.group
 	online := g.View().Up
-	reply, err := readFile(ctx, f, q, xlator.File.Readv)
+	reply, err := whileOpen(ctx, f, &q.Req, func() (*fop.ReadvReply, error) {
+		return f.r.reader.Data(ctx, q, f.in.GFID(), &f.runs, func(i int) (*fop.ReadvReply, error) {
+			return onChild(ctx, f, i, func(c xlator.File) (*fop.ReadvReply, error) { return c.Readv(ctx, q) })
+		})
+	})
 	if !fop.IsRotten(err) {
 		return reply, err
 	}
@@ -351,7 +363,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		touches = lease.Range(0, math.MaxInt64)
 		t.span, t.brickDecides, t.appends = fop.Span{}, true, true
 	}
-	relay := f.relayPlan(t, len(q.Data))
+	relay := f.relayPlan(t, q)
 	return changeData(ctx, f, t, q, touches, func(c xlator.File, ctx context.Context,
 		q *fop.WritevReq) (*fop.WritevReply, error) {
 		q.Relay = relay()
@@ -437,7 +449,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	if !from.lease.Identical(r.group.View()) {
 		return nil, syscall.EXDEV
 	}
-	var rotten atomic.Bool
+	var rotten, unshared atomic.Bool
 	t := &transaction{
 		r:        r,
 		through:  d,
@@ -455,11 +467,15 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 			}
 			a, err := copyAll(ctx, src, fop.With(q, header(i)), dst)
 			rotten.CompareAndSwap(false, fop.IsRotten(err))
+			unshared.CompareAndSwap(false, err == nil && a.Shared == 0)
 			return a, err
 		})
 	})
 	if err != nil && rotten.Load() { // reads can piece the source together, and the writes replace what was copied
 		return nil, syscall.EXDEV
+	}
+	if err == nil && unshared.Load() { // the bricks' filesystems may differ
+		reply.Shared = 0
 	}
 	return reply, err
 }
@@ -475,7 +491,7 @@ func copyAll(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlat
 		if total == nil {
 			total = r
 		} else {
-			total.N, total.Post = total.N+r.N, r.Post
+			total.N, total.Shared, total.Post = total.N+r.N, total.Shared+r.Shared, r.Post
 		}
 		q.Off, q.DstOff, q.Len = q.Off+r.N, q.DstOff+r.N, q.Len-r.N
 		if r.N == 0 || q.Len <= 0 {

@@ -199,6 +199,12 @@ func TestLongLease(t *testing.T) {
 		t.Run(fmt.Sprint("lost meanwhile ", lost), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newMissing(t)
+				m.c.links[1].SetRule(func(_ fop.Fop, q any) faults.Action { // or the sync may get there before the loss
+					if r, ok := q.(*fop.ReleaseReq); ok && r.Sync {
+						return faults.Action{Delay: time.Millisecond}
+					}
+					return faults.Action{}
+				})
 				for k := range 650 {
 					m.write(m.file, int64(k%2), 1)
 					time.Sleep(100 * time.Millisecond)

@@ -161,9 +161,9 @@ func (r *replicaSet) openAhead(ctx context.Context, q fop.OpenReq, v *members.Vi
 	return reply
 }
 
-// askToSync sends q to the online children. If it only syncs changes under trailing leases, and both data bricks
-// succeed, the arbiter counts as having synced too. Should it lose them in a power failure, the leases' marks outvote
-// it. It really syncs before those go.
+// askToSync sends q to the online children. If sparesArbiter says so, and both data bricks succeed, the arbiter counts
+// as having synced too. Should it lose the changes in a power failure, the leases' marks outvote it. It really syncs
+// before those go.
 func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) (answers members.Answers[*fop.ReleaseReply]) {
 	g := r.group
 	if q.Sync {
@@ -171,9 +171,7 @@ func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) (answers 
 		defer func() { covered.End(answers.OK(), false) }()
 	}
 	release := func(i int) (*fop.ReleaseReply, error) { return g.Children[i].Release(ctx, q) }
-	doesMore := func(it fop.ReleaseItem) bool { return !it.NoUnlock || len(it.Undo) > 0 }
-	if !q.Sync || q.EveryBrick || slices.ContainsFunc(q.Items, doesMore) || !g.ArbiterMayTrail() ||
-		!r.leases.AllTrail(q.Items) {
+	if !r.sparesArbiter(q) {
 		return members.Ask(g.View().Up, release)
 	}
 	answers = members.Ask(g.Storing(), release)
@@ -181,6 +179,21 @@ func (r *replicaSet) askToSync(ctx context.Context, q *fop.ReleaseReq) (answers 
 		return withArbiter(g.Group, answers)
 	}
 	return answers.And(members.Ask(quorum.Of(g.Arbiter), release))
+}
+
+// sparesArbiter reports whether q is a sync that the arbiter need not get if all data bricks succeed.
+//
+// That is so while it trails, and for a program's fsync of a directory in a clean set. The data bricks have often
+// committed the names with the fsync of a file, in which the arbiter has no part either, so the program would wait for
+// its disk alone. See TestArbiterLosesSyncedNames.
+func (r *replicaSet) sparesArbiter(q *fop.ReleaseReq) bool {
+	g := r.group
+	doesMore := func(it fop.ReleaseItem) bool { return !it.NoUnlock || len(it.Undo) > 0 }
+	if !q.Sync || q.EveryBrick || slices.ContainsFunc(q.Items, doesMore) {
+		return false
+	}
+	return g.ArbiterMayTrail() && r.leases.AllTrail(q.Items) ||
+		q.Fsyncdir && len(q.Items) == 1 && g.Trail != nil && g.Clean.Now() && r.leases.AloneInNames(q.Items[0].GFID)
 }
 
 // withArbiter returns the answers of the data bricks, and the first of them once more for the arbiter.

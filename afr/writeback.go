@@ -74,5 +74,19 @@ func (r *replicate) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply
 		reply.Estimated = reply.Estimated || i == r.group.Arbiter // it does not know sizes
 		replies = append(replies, reply)
 	}
-	return fop.QuotaOfReplicas(replies), nil
+	all := fop.QuotaOfReplicas(replies)
+	all.Estimated = all.Estimated || q.Exact && r.mayDiffer(ctx, &q.Req)
+	return all, nil
+}
+
+// mayDiffer reports whether an online brick may have missed changes, and so may count files that have been deleted.
+func (r *replicate) mayDiffer(ctx context.Context, q *fop.Req) bool {
+	up := r.group.View().Up
+	answers := members.AskBricks(ctx, r.group.Group, up, xlator.Brick.Blamed, q)
+	for i := range answers.OK().Each {
+		if r.group.Named(answers.Of(i).Blamed)&up != 0 {
+			return true
+		}
+	}
+	return answers.OK() != up
 }

@@ -49,7 +49,7 @@ func newDHT(t *testing.T, subs []xlator.Xlator) *distribute {
 		t.Fatal(err)
 	}
 	d := x.(*distribute)
-	d.askMover = d.mover().MakeSpace
+	d.askMover = d.mover().Serve
 	return d
 }
 

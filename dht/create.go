@@ -12,7 +12,7 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Create creates a file on its hashed subvolume, or on another one if that is full.
+// Create creates a file on its hashed subvolume, or on another one if that is full or the file is to be a copy.
 func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
 	if fop.IsReserved(q.Name) {
 		return nil, syscall.EPERM
@@ -24,7 +24,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 		}
 		return r, err
 	}
-	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
+	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID, beside: q.Beside}
 	var r *xlator.CreateReply
 	target, err := n.create(ctx, true, func(sub xlator.Xlator, h fop.Req) (err error) {
 		r, err = sub.Create(ctx, fop.With(q, h))
@@ -47,6 +47,8 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 		target := -1
 		if n.full { // this also renews the numbers below, which may be what led to the full subvolume
 			target = vol.MostFree(vol.AskSpace(ctx, q), n.hashed, newFileSpace)
+		} else if !n.beside.IsZero() {
+			target = n.d.placeOfCopy(ctx, q, n.beside)
 		}
 		if target < 0 && regular {
 			target = vol.Place(n.hashed, vol.Space(ctx, q))
@@ -246,6 +248,7 @@ type newName struct {
 	parent fop.GFID
 	name   string
 	gfid   fop.GFID // of the new inode; zero for a hard link
+	beside fop.GFID // fop.CreateReq.Beside
 	// hashed and hash come from the layout under which checkFree found the name free.
 	hashed int
 	hash   fop.NameHash

@@ -25,6 +25,8 @@ type distribute struct {
 	askMover AskMover      // nil if files that outgrow their subvolume stay there
 	growth   chan struct{} // a semaphore, held while an outgrown file is being moved
 
+	placesCopies bool // option copy-on-bricks; see copy.go
+
 	files   atomic.Uint64 // numbers the open files
 	opened  openFiles
 	locks   programLocks
@@ -61,6 +63,9 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 		return err
 	}
 	if d.partialListings, err = opts.Bool(PartialListingsOption, false); err != nil {
+		return err
+	}
+	if d.placesCopies, err = opts.Bool("copy-on-bricks", false); err != nil {
 		return err
 	}
 	d.moves = &migration.Volume{Volume: d.vol, Tree: d.tree}

@@ -3,6 +3,7 @@ package dht
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/gofs/gofs/dht/locate"
@@ -23,6 +24,9 @@ type openFile struct {
 	// following is a semaphore that is held while the file is being reopened. That can take as long as a migration, so
 	// waiters must be able to give up, which a mutex would not allow.
 	following chan struct{}
+
+	// As the destination of copies: a mover has been asked to bring it to a source, and it has been marked as a clone.
+	fetched, marked atomic.Bool
 
 	mu     sync.Mutex
 	at     *openAt     // guarded by mu
@@ -281,26 +285,6 @@ func (f *openFile) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, er
 
 func (f *openFile) Rchecksum(ctx context.Context, q *fop.RchecksumReq) (*fop.RchecksumReply, error) {
 	return onOpen(ctx, f, xlator.File.Rchecksum, q)
-}
-
-// CopyFileRange copies on the bricks if both files are on one subvolume.
-func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply,
-	error) {
-	d, ok := dst.(*openFile)
-	if !ok {
-		return nil, syscall.EXDEV
-	}
-	from, to := f.use(), d.use()
-	defer f.release(from)
-	defer d.release(to)
-	if from.sub != to.sub {
-		return nil, syscall.EXDEV
-	}
-	r, err := from.CopyFileRange(ctx, q, to.File)
-	if fop.IsMoved(err) || isLost(err) || fop.IsFull(err) {
-		err = syscall.EXDEV // the caller falls back to reads and writes, which handle these errors
-	}
-	return r, err
 }
 
 // Close releases the handles on the subvolumes, and forgets the file's locks.

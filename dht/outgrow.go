@@ -8,8 +8,8 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// An AskMover asks a server to move file g to a subvolume where it can grow by need bytes, and waits for the result.
-type AskMover func(ctx context.Context, g fop.GFID, need uint64) error
+// An AskMover asks a server to move a file, and waits for the result.
+type AskMover func(context.Context, migration.Request) error
 
 // WithMover is like New. When a file outgrows its subvolume, the translator has it moved and repeats the operation, so
 // the application sees a delay instead of ENOSPC.
@@ -60,7 +60,7 @@ func (d *distribute) makeSpace(ctx context.Context, g fop.GFID, need uint64) boo
 	if to := d.vol.SpaceToGrow(ctx, from, &r.Iatt, need); to < 0 || to == from || r.Iatt.Nlink == 0 {
 		return to == from
 	}
-	if err := d.askMover(ctx, g, need); err != nil {
+	if err := d.askMover(ctx, migration.Request{GFID: g, Need: need}); err != nil {
 		d.vol.Log.Warn("cannot move a file that has outgrown its subvolume", "gfid", g, "error", err)
 		return false
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/testing/faults"
@@ -184,7 +185,7 @@ func TestFalseNeedMovesAFileOnce(t *testing.T) {
 	}
 	var places []int
 	for _, need := range slices.Repeat(needs, 2) {
-		if err := d.mover().MakeSpace(ctx, g, need); err != nil && err != migrate.ErrFull {
+		if err := d.mover().Serve(ctx, migration.Request{GFID: g, Need: need}); err != nil && err != migrate.ErrFull {
 			t.Fatal(err)
 		}
 		places = append(places, holder(t, subs, g)...)
@@ -590,7 +591,7 @@ func TestAbortedMoveLeavesNoLinkto(t *testing.T) {
 		}
 		return a
 	})
-	if err := c.mover().MakeSpace(ctx, g, 200000); err != migrate.ErrFull || writes == 0 {
+	if err := c.mover().Serve(ctx, migration.Request{GFID: g, Need: 200000}); err != migrate.ErrFull || writes == 0 {
 		t.Fatalf("the move returns %v after %d writes", err, writes)
 	}
 	_, err := c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.RootGFID, Name: name})
@@ -608,10 +609,10 @@ func TestListingRemovesPlaceholderOfDeletedShard(t *testing.T) {
 	_, err := c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: fop.ShardDir, Mode: 0o755})
 	must(t, err)
 	name, g, _ := fileOn(t, c.distribute, fop.ShardDir, 0, "f", 0)
-	must(t, c.mover().MakeSpace(ctx, g, 200000))
+	must(t, c.mover().Serve(ctx, migration.Request{GFID: g, Need: 200000}))
 	_, _, filler := fileOn(t, c.distribute, fop.RootGFID, 1, "g", 0)
 	must(t, write(filler, 0, strings.Repeat("x", 1800000)))
-	must(t, c.mover().MakeSpace(ctx, g, 400000))
+	must(t, c.mover().Serve(ctx, migration.Request{GFID: g, Need: 400000}))
 	_, err = c.Unlink(ctx, &fop.UnlinkReq{Req: req(), Parent: fop.ShardDir, Name: name})
 	must(t, err)
 	list(t, c.distribute, fop.ShardDir)

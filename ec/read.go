@@ -52,6 +52,9 @@ type Reader struct {
 	// Version is the one to read. If it is nil, K bricks must agree on their newest. No later version can have been
 	// acknowledged then, because any two sets of K bricks overlap.
 	Version *fop.Version
+	Ahead   bool // fop.ReadvReq.Ahead
+	// Choose, if it is set, may replace the usual brick by another in among. end gets the result of the read there.
+	Choose func(usual int, among set) (i int, end func(*fop.ReadvReply, error))
 	// Readv adds a header to q and sends it to brick i.
 	Readv func(ctx context.Context, i int, q *fop.ReadvReq) (*fop.ReadvReply, error)
 }
@@ -82,6 +85,7 @@ func (r *Reader) Read(ctx context.Context, buf []byte, off int64) (*fop.ReadvRep
 	reply := &fop.ReadvReply{Iatt: g.replies[agreeing.Lowest()].Iatt}
 	end = min(end, int64(reply.Iatt.Size))
 	for i := range agreeing.Each {
+		reply.Waited = max(reply.Waited, g.replies[i].Waited)
 		if a := &g.replies[i].Iatt; a.Ctime != reply.Iatt.Ctime || a.Nlink != reply.Iatt.Nlink {
 			reply.Iatt = fop.Iatt{} // one of them has stale attributes
 		}
@@ -128,12 +132,14 @@ func (g *gathering) run(ctx context.Context) (agreeing set) {
 	var lag <-chan time.Time
 	done, began := make(chan int, g.Bricks), time.Now()
 	for agreeing.Len() < g.want {
-		for agreeing.Len()+(waiting&^late).Len() < g.want && asked != g.From {
-			i, buf := g.pick(g.From&^asked), g.buffers.Get(int(g.length))
+		for agreeing.Len()+(waiting&^late).Len() < g.want && asked != g.From && ctx.Err() == nil {
+			i, end := g.pick(g.From &^ asked)
+			buf := g.buffers.Get(int(g.length))
 			asked, waiting = asked|quorum.Of(i), waiting|quorum.Of(i)
 			g.held, g.fragments[i] = append(g.held, buf), buf.B
 			wg.Go(func() {
 				g.replies[i], g.errs[i] = g.ask(ctx, i)
+				end(g.replies[i], g.errs[i])
 				done <- i
 			})
 		}
@@ -161,12 +167,16 @@ func (g *gathering) versionOf(i int) fop.Version {
 	return fop.Version{Number: g.replies[i].Version, Size: int64(g.replies[i].Iatt.Size)}
 }
 
-// pick returns the next brick to ask. All clients read a file from the same ones, which spares the others' page caches.
-func (r *Reader) pick(among set) int {
+// pick returns the next brick to ask. All clients usually read a file from the same ones, which spares the others' page
+// caches.
+func (r *Reader) pick(among set) (i int, end func(*fop.ReadvReply, error)) {
 	if better := among &^ set(r.avoid.Load()); better != 0 {
 		among = better
 	}
-	return r.first(r.GFID, among)
+	if r.Choose != nil {
+		return r.Choose(r.first(r.GFID, among), among)
+	}
+	return r.first(r.GFID, among), func(*fop.ReadvReply, error) {}
 }
 
 func (c *Codec) first(g fop.GFID, among set) int {
@@ -182,7 +192,7 @@ func (c *Codec) Enough(g fop.GFID, among set) (chosen set) {
 }
 
 func (g *gathering) ask(ctx context.Context, i int) (*fop.ReadvReply, error) {
-	a, err := g.Readv(ctx, i, &fop.ReadvReq{Off: g.off, Buf: g.fragments[i], Version: g.Version})
+	a, err := g.Readv(ctx, i, &fop.ReadvReq{Off: g.off, Buf: g.fragments[i], Version: g.Version, Ahead: g.Ahead})
 	if err != nil {
 		return nil, err
 	}

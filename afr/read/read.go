@@ -126,10 +126,36 @@ func (r *Reader) unlessOffline(good, asked set) (set, error) {
 // repeated if the bricks have reported such a change meanwhile, or if the copy turns out to be stale afterwards.
 func From[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changes.Class,
 	do func(i int) (R, error)) (R, error) {
+	return from(ctx, r, q, g, class, func(i int, _ set) (R, int, error) {
+		reply, err := do(i)
+		return reply, i, err
+	})
+}
+
+// Data is From for a read of the file with these runs, which may go to any good copy.
+func (r *Reader) Data(ctx context.Context, q *fop.ReadvReq, g fop.GFID, runs *members.Runs,
+	do func(i int) (*fop.ReadvReply, error)) (*fop.ReadvReply, error) {
+	return from(ctx, r, &q.Req, g, changes.Data, func(usual int, good set) (*fop.ReadvReply, int, error) {
+		read := r.group.BeginRead(q, runs, usual, good)
+		reply, err := do(read.Child)
+		read.End(reply, err)
+		return reply, read.Child, err
+	})
+}
+
+// An attempt reads from the usual copy or from another good one, and says which it has asked.
+type attempt[R any] func(usual int, good set) (reply R, asked int, err error)
+
+// from is From for an attempt.
+func from[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changes.Class,
+	do attempt[R]) (R, error) {
 	in := r.Leases.Get(g) // reports are kept only for inodes with a reference
 	defer r.Leases.Put(in)
 	began, doubts, asked := r.group.Clean.Moment(), in.Doubts(), -1
-	reply, err := fromGood(ctx, r, q, g, class, func(i int) (R, error) { asked = i; return do(i) })
+	reply, err := fromGood(ctx, r, q, g, class, func(usual int, good set) (reply R, _ int, err error) {
+		reply, asked, err = do(usual, good)
+		return reply, asked, err
+	})
 	if began.Outdated() || in.Doubts() != doubts || asked >= 0 && !r.stillGood(ctx, g, class, asked) {
 		return fromGood(ctx, r, q, g, class, do)
 	}
@@ -146,9 +172,9 @@ func (r *Reader) stillGood(ctx context.Context, g fop.GFID, class changes.Class,
 	return err == nil && (good.Has(i) || good == 0) // in a split-brain, the user has chosen the copy
 }
 
-// fromGood is one attempt at From.
+// fromGood tries the copies that are good now.
 func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, class changes.Class,
-	do func(i int) (R, error)) (R, error) {
+	do attempt[R]) (R, error) {
 	var zero R
 	good, err := r.goodAfterRemovers(ctx, q, g, class)
 	for tries := 0; err != nil; tries++ {
@@ -174,19 +200,14 @@ func fromGood[R any](ctx context.Context, r *Reader, q *fop.Req, g fop.GFID, cla
 	}
 	errs := make([]error, quorum.MaxBricks)
 	for good != 0 {
-		i, done := r.group.Prefer(g, good), func() {}
+		i := r.group.Prefer(g, good)
 		if i == r.group.Arbiter && members.Worst(errs) != nil {
 			if marked, _ := r.goodWithArbiter(ctx, g, class); !marked.Has(i) {
 				break
 			}
 		}
-		if class == changes.Data {
-			i = r.group.PreferData(g, good)
-			done = r.group.CountRead(i)
-		}
-		reply, err := do(i)
-		done()
-		if err == nil || !members.TryAnother(err) {
+		reply, i, err := do(i, good)
+		if err == nil || !members.TryAnother(err) || ctx.Err() != nil {
 			return reply, err
 		}
 		errs[i] = err

@@ -27,8 +27,12 @@ type CopyOptions struct {
 	Progress func(Progress)
 }
 
-// A copier is one run of Copy.
+// A copier is one run of Copy or Sync.
 type copier struct {
+	SyncOptions
+	excludes excludes // is empty for Copy
+	above    lineage  // of the source of Sync
+
 	ctx   context.Context
 	abort context.CancelCauseFunc
 	files chan func(buf []byte) // to the workers
@@ -54,11 +58,12 @@ type target struct {
 // Copy is "cp -a". The arguments are URLs or local paths. It returns nil only if all copies are complete and durable.
 // It carries on after a file has failed, unless the others would fail too, and it can be repeated (see file.go).
 func (s *Session) Copy(ctx context.Context, sources []string, dest string, opts CopyOptions) error {
-	c := &copier{warn: s.Warn, files: make(chan func([]byte)), dirs: make(chan struct{}, dirsAtOnce)}
-	c.ctx, c.abort = context.WithCancelCause(ctx)
-	defer c.abort(nil)
-	defer c.links.close()
-	defer c.startWorkers()()
+	c, end := s.newCopier(ctx)
+	defer end()
+	return s.copyWith(c, sources, dest, opts)
+}
+
+func (s *Session) copyWith(c *copier, sources []string, dest string, opts CopyOptions) error {
 	to, err := s.destination(c.ctx, sources, dest)
 	if err != nil {
 		return err
@@ -74,10 +79,21 @@ func (s *Session) Copy(ctx context.Context, sources []string, dest string, opts 
 	if err := checkSources(nodes, to, opts.Recursive); err != nil {
 		return err
 	}
-	stop := c.meter.start(c.ctx, nodes, opts.Progress)
+	stop := c.meter.start(c.ctx, nodes, nil, opts.Progress)
 	err = c.copyAll(nodes, to)
 	stop(err == nil)
 	return err
+}
+
+func (s *Session) newCopier(ctx context.Context) (c *copier, end func()) {
+	c = &copier{warn: s.Warn, files: make(chan func([]byte)), dirs: make(chan struct{}, dirsAtOnce)}
+	c.ctx, c.abort = context.WithCancelCause(ctx)
+	stopWorkers := c.startWorkers()
+	return c, func() {
+		stopWorkers()
+		c.links.close()
+		c.abort(nil)
+	}
 }
 
 // partialName returns the name under which something is kept while it is incomplete. It is the same in each run.
@@ -169,13 +185,21 @@ func (c *copier) copyAll(sources []node, to node) (err error) {
 		c.start(&running, from, t)
 	}
 	running.Wait()
+	if err := c.outcome(); err != nil {
+		return err
+	}
+	return finish(to, marker)
+}
+
+// outcome returns nil if all has gone well so far. No copy is running.
+func (c *copier) outcome() error {
 	switch {
 	case c.ctx.Err() != nil:
 		return fmt.Errorf("%w; the copy is incomplete, and the same command continues it", context.Cause(c.ctx))
 	case c.failures > 0:
 		return fmt.Errorf("%d of the files could not be copied; the same command tries them again", c.failures)
 	}
-	return finish(to, marker)
+	return nil
 }
 
 // finish makes the copies durable, and then removes the marker unless that is "". From then on the same command would
@@ -258,12 +282,18 @@ func (c *copier) start(running *sync.WaitGroup, from node, to target) {
 	}
 }
 
-// report takes the outcome of one copy. It ends the run if the other files would fail in the same way.
+// report takes the outcome of one copy.
 func (c *copier) report(from node, to target, err error) {
-	if err == nil || c.ctx.Err() != nil {
+	if err != nil {
+		c.fail(fmt.Errorf("cannot copy %s to %s: %w", from.path, to.path, cause(err)))
+	}
+}
+
+// fail takes the error of one file. It ends the run if the other files would fail in the same way.
+func (c *copier) fail(err error) {
+	if c.ctx.Err() != nil {
 		return
 	}
-	err = fmt.Errorf("cannot copy %s to %s: %w", from.path, to.path, cause(err))
 	switch errno, _ := errors.AsType[syscall.Errno](err); errno {
 	case syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, gofs.ErrUnreachable:
 		c.abort(err)
@@ -290,7 +320,12 @@ func (c *copier) copyDir(from node, to target) error {
 		return err
 	}
 	defer src.close()
-	dst, isMountPoint, err := makeDir(to.node)
+	if c.DryRun || c.Delete || c.Changed != nil {
+		if done, err := c.announceDir(from, to); done || err != nil {
+			return err
+		}
+	}
+	dst, isMountPoint, err := makeDir(to.node, c.DryRun)
 	if err != nil {
 		return err
 	}
@@ -302,34 +337,44 @@ func (c *copier) copyDir(from node, to target) error {
 			c.top = dst.dir
 		}
 	}
-	if mode := dst.info.Mode(); mode&0o700 != 0o700 { // an earlier run has made it read-only
-		dst.file.Chmod(mode | 0o700) // if that was needed and fails, the entries say so
-	}
+	c.makeWritable(dst)
 	var running sync.WaitGroup
 	err = src.each(c.ctx, func(child node, err error) {
 		if t := (target{node: dst.child(child.name), rel: path.Join(to.rel, child.name)}); err != nil {
 			c.report(child, t, err)
-		} else {
+		} else if !c.excludes.cover(t.rel, child.info) {
 			c.start(&running, child, t)
 		}
 	})
-	if running.Wait(); err == nil {
-		err = copyAttrs(src.file, dst.file, src.info, 0)
+	if running.Wait(); err != nil || c.DryRun {
+		return err
 	}
+	err = copyAttrs(src.file, dst.file, src.info, 0)
 	if err == nil && isMountPoint { // the sync at the end covers only one filesystem
 		err = dst.dir.Sync()
 	}
 	return err
 }
 
-// makeDir opens a directory, which it creates if necessary. A new one is private until it gets its attributes.
-func makeDir(n node) (_ openDir, isMountPoint bool, err error) {
-	err = n.dir.Mkdir(n.name, 0o700)
+// makeWritable opens up a directory that an earlier run has made read-only. If that fails, its entries say so.
+func (c *copier) makeWritable(d openDir) {
+	if mode := d.info.Mode(); mode&0o700 != 0o700 && !c.DryRun {
+		d.file.Chmod(mode | 0o700)
+	}
+}
+
+// makeDir opens a directory, which it creates unless it exists. A new one is private until it gets its attributes.
+func makeDir(n node, exists bool) (_ openDir, isMountPoint bool, err error) {
+	if err = fs.ErrExist; !exists {
+		err = n.dir.Mkdir(n.name, 0o700)
+	}
 	existed := errors.Is(err, fs.ErrExist)
 	if err == nil || existed {
 		n.info, err = n.dir.Lstat(n.name)
 	}
-	if err != nil || !n.info.IsDir() {
+	if n.isSnapDir() {
+		return openDir{}, false, errReserved
+	} else if err != nil || !n.info.IsDir() {
 		return openDir{}, false, cmp.Or(err, errOtherType)
 	}
 	if existed {

@@ -32,25 +32,31 @@ func (c *copier) copyEntry(from node, to target, buf []byte) error {
 	case err != nil:
 		return err
 	case to.info == nil:
+	case to.isSnapDir():
+		return errReserved
 	case idOf(to.info) == idOf(from.info):
 		return errors.New("they are the same file")
 	case to.info.Mode().Type() != from.info.Mode().Type() && !to.info.Mode().IsRegular() && !isSymlink(to.info):
-		return errOtherType
+		if err := c.makeWay(&to); err != nil {
+			return err
+		}
 	}
 	count := c.meter.begin(from.info)
 	defer count.end()
 	return c.links.once(from.info, to.rel, func(first string) error { return c.link(first, to) }, func() error {
 		if from.info.Mode().IsRegular() {
-			return c.copyRegular(from, to.node, buf, count)
+			return c.copyRegular(from, to, buf, count)
+		} else if isSameSpecial(from, to.node) {
+			return nil
 		}
-		return copySpecial(from, to.node)
+		return c.change(to, func() error { return copySpecial(from, to.node) })
 	})
 }
 
 // lookSynced is n.look for a file that may be skipped. An earlier run can have left it unsynced, and only that run
 // would hear of a power failure. So each filesystem is synced once before any of its files is judged.
 func (c *copier) lookSynced(n *node) error {
-	if err := n.look(); err != nil || n.info == nil {
+	if err := n.look(); err != nil || n.info == nil || c.DryRun {
 		return err
 	}
 	once, _ := c.syncs.LoadOrStore(idOf(n.info).device, sync.OnceValue(n.dir.Sync))
@@ -84,22 +90,31 @@ func put(n node, aside bool, create func(name string) error) error {
 
 // link makes to another name of the copy that has the path first.
 func (c *copier) link(first string, to target) error {
-	to.dir.Remove(partialName(to.name)) // an interrupted run may have come to this name first
+	if !c.DryRun {
+		to.dir.Remove(partialName(to.name)) // an interrupted run may have come to this name first
+	}
+	copied := node{dir: c.top, name: first}
 	if to.info != nil {
-		copied := node{dir: c.top, name: first}
-		if err := copied.look(); err != nil || copied.info == nil {
-			return cmp.Or(err, errReplaced)
-		} else if idOf(copied.info) == idOf(to.info) {
-			return nil
-		} else if err := syncRegular(copied); err != nil { // it is about to replace a file
+		if err := copied.look(); err != nil || copied.info != nil && idOf(copied.info) == idOf(to.info) {
 			return err
 		}
 	}
-	return put(to.node, false, func(name string) error { return c.top.Link(first, path.Join(path.Dir(to.rel), name)) })
+	return c.change(to, func() error {
+		if to.info != nil { // the copy is about to replace a file
+			if err := syncRegular(copied); err != nil {
+				return err
+			}
+		}
+		return put(to.node, false, func(name string) error {
+			return c.top.Link(first, path.Join(path.Dir(to.rel), name))
+		})
+	})
 }
 
 func syncRegular(n node) error {
-	if !n.info.Mode().IsRegular() {
+	if n.info == nil {
+		return errReplaced
+	} else if !n.info.Mode().IsRegular() {
 		return nil
 	}
 	f, err := n.open()
@@ -107,6 +122,23 @@ func syncRegular(n node) error {
 		return err
 	}
 	return cmp.Or(f.Sync(), f.Close())
+}
+
+// isSameSpecial reports whether to is already what copySpecial would make.
+func isSameSpecial(from, to node) bool {
+	if to.info == nil || !to.info.ModTime().Equal(from.info.ModTime()) {
+		return false
+	}
+	has, wants := statOf(to.info), statOf(from.info)
+	if has.Mode != wants.Mode || has.Rdev != wants.Rdev || has.Nlink > wants.Nlink ||
+		(has.Uid != wants.Uid || has.Gid != wants.Gid) && os.Geteuid() == 0 {
+		return false
+	} else if !isSymlink(from.info) {
+		return true
+	}
+	a, errA := from.dir.Readlink(from.name)
+	b, errB := to.dir.Readlink(to.name)
+	return a == b && errA == nil && errB == nil
 }
 
 // copySpecial copies a symbolic link, pipe, socket or device. Those cannot be opened, so their xattrs are left out.
@@ -137,20 +169,27 @@ func copySpecial(from, to node) (err error) {
 }
 
 // copyRegular copies a regular file, or only its attributes if the data is there already.
-func (c *copier) copyRegular(from, to node, buf []byte, count *fileCount) error {
+func (c *copier) copyRegular(from node, to target, buf []byte, count *fileCount) error {
 	src, err := from.open()
 	if err != nil {
 		return err
 	}
 	defer src.Close()
-	if dst := openIfComplete(src, from.info, to, buf); dst != nil {
-		count.skipped = true
-		return cmp.Or(copyAttrs(src, dst, from.info, 0), dst.Close())
+	if dst := openIfComplete(src, from.info, to.node, buf); dst != nil {
+		if count.skipped = true; !c.DryRun {
+			err = copyAttrs(src, dst, from.info, 0)
+		}
+		return cmp.Or(err, dst.Close())
 	}
+	return c.change(to, func() error { return c.writeRegular(src, from, to.node, buf, count) })
+}
+
+// writeRegular makes to a new file with the data and attributes of src, which is from.
+func (c *copier) writeRegular(src file, from, to node, buf []byte, count *fileCount) (err error) {
 	var attrs error   // the data is worth keeping even without them
 	var unsealed file // a read-only file stays writable and open until it has its name, or WORM would refuse that
 	err = put(to, from.info.Size() > pieceSize, func(name string) error {
-		dst, err := to.dir.open(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
+		dst, err := createCopy(to.dir, name, src, from.info)
 		if err != nil {
 			return err
 		}
@@ -243,7 +282,11 @@ func (c *copier) copyData(src, dst file, info fs.FileInfo, buf []byte, count *fi
 			return errors.New("it has data although its size was 0; it is being written, or is generated as in /proc")
 		}
 	}
-	for off := int64(0); off < info.Size(); {
+	off, err := c.copyOnServers(src, dst, info, count)
+	if err != nil {
+		return err
+	}
+	for off < info.Size() {
 		start, end, err := nextData(src, info, off)
 		if err != nil {
 			return err

@@ -181,7 +181,7 @@ func TestOtherCommands(t *testing.T) {
 	s.ok(s.cp("a @"), s.Mkdir(ctx, s.url+"/x/y", true), s.Move(ctx, s.url+"/a", s.url+"/x"),
 		s.Cat(ctx, s.url+"/x/a/l", &out),
 		s.List(ctx, s.url+"/x/a", func(e Entry) { fmt.Fprint(&out, e.Symbolic, " ", e.Name, e.Target, " ") }))
-	u, err := s.Usage(ctx, s.url)
+	u, err := s.Usage(ctx, s.url, false)
 	fmt.Fprint(&out, u.Files, u.Directories, u.Size)
 	if s.ok(err); out.String() != "text\n-rwSr--r-- f -rwSr--r-- g lrwxrwxrwx lf 2 4 6" {
 		t.Error(out.String())
@@ -196,6 +196,17 @@ func TestOtherCommands(t *testing.T) {
 		}
 		return nil
 	}))
+}
+
+func TestLocalPaths(t *testing.T) {
+	s := newSite(t, "mkdir -p a/b a/.trashcan; echo one >a/x; ln a/x a/b/x")
+	for path, dirs := range map[string]int64{"a": 2, "a/": 2, ".": 3, "a/x": 0} {
+		if u, err := s.Usage(t.Context(), path, false); err != nil || u.Files != 1 || u.Directories != dirs {
+			t.Errorf("%s: %+v, %v", path, u, err)
+		}
+	}
+	s.fails("on a mount use the system's command", s.List(t.Context(), "a", nil))
+	s.fails("on a mount use the system's command", s.Cat(t.Context(), "a/x", nil))
 }
 
 func TestMoveKeepsSourcesOfOneName(t *testing.T) {

@@ -102,29 +102,42 @@ func (s *Session) List(ctx context.Context, url string, show func(Entry)) error 
 	})
 }
 
-// A Usage is the sum of a tree. A file with several names counts once.
+// A Usage is the sum of a tree.
 type Usage struct {
-	URL         string `json:"url"`
-	Files       int64  `json:"files"` // all but directories
-	Directories int64  `json:"directories"`
-	Size        int64  `json:"size"`      // bytes in the files, including their holes
-	Allocated   int64  `json:"allocated"` // bytes that one copy of the files and directories takes
+	URL string `json:"url"` // or the local path
+	gofs.Total
+	Walked bool `json:"walked"` // the bricks had no total, or it was not wanted
 }
 
-// Usage adds up a tree. If it has left anything out, it returns the sum of the rest and an error.
-func (s *Session) Usage(ctx context.Context, url string) (Usage, error) {
-	if _, err := gofs.ParseURL(url); err != nil {
-		return Usage{}, err
-	}
+// Usage returns the bricks' total of a tree at a URL or on a mount. If they have none, or with walk, it adds the tree
+// up. If that has left anything out, it returns the sum of the rest and an error.
+func (s *Session) Usage(ctx context.Context, url string, walk bool) (Usage, error) {
 	top, err := s.source(ctx, url, false)
 	if err != nil {
 		return Usage{}, err
 	}
 	defer top.dir.Close()
+	if !walk && top.info.IsDir() {
+		if total, err := top.dir.Total(top.name); err == nil { // the walk explains any error
+			return Usage{URL: url, Total: total}, nil
+		}
+	}
+	return s.addUp(ctx, top)
+}
+
+func (s *Session) addUp(ctx context.Context, top node) (Usage, error) {
 	var seen linkTable
 	defer seen.close()
-	u, missed := Usage{URL: url}, 0
-	visit(ctx, top, func(info fs.FileInfo) error {
+	u, missed := Usage{URL: top.path, Walked: true}, 0
+	var cans excludes
+	if !isURL(top.path) { // on a mount, only its name tells a trash can
+		cans, _ = parseExcludes(nil)
+	}
+	visit(ctx, top, func(n node) error {
+		info := n.info
+		if n.path != top.path && (gofs.IsTrash(info) || cans.cover(n.relativeTo(top), info)) {
+			return fs.SkipDir
+		}
 		return seen.once(info, "", func(string) error { return nil }, func() error {
 			if u.Allocated += statOf(info).Blocks * 512; info.IsDir() {
 				u.Directories++
@@ -138,7 +151,7 @@ func (s *Session) Usage(ctx context.Context, url string) (Usage, error) {
 		s.Warn(fmt.Errorf("cannot read %s: %w", n.path, cause(err)))
 	})
 	if missed > 0 {
-		return u, fmt.Errorf("the sum of %s is incomplete", url)
+		return u, fmt.Errorf("the sum of %s is incomplete", top.path)
 	}
 	return u, ctx.Err()
 }

@@ -1,6 +1,7 @@
 package fstool
 
 import (
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/pkg/xattr"
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/client/gofs"
 )
 
 // localTree is a tree on this machine. The methods that os.Root lacks take only names without a slash.
@@ -39,6 +42,20 @@ func (t localTree) Close() error                  { return errors.Join(t.self.Cl
 func (t localTree) open(name string, flag int) (file, error) {
 	f, err := t.OpenFile(name, flag, 0o600)
 	return localFile{f}, err
+}
+
+// Total fails unless the directory is on a mount of gofs, and the user may read it.
+func (t localTree) Total(dir string) (total gofs.Total, _ error) {
+	f, err := t.open(dir, os.O_RDONLY|unix.O_DIRECTORY)
+	if err != nil {
+		return total, err
+	}
+	defer f.Close()
+	value, err := askOnce(f, gofs.TotalXattr)
+	if err == nil {
+		err = json.Unmarshal(value, &total)
+	}
+	return total, err
 }
 
 func (t localTree) Mknod(name string, mode fs.FileMode, device uint64) error {

@@ -17,6 +17,7 @@ func (a Amount) Work() uint64 { return a.Files<<17 + a.Bytes }
 type Progress struct {
 	Copied   Amount
 	Skipped  Amount // files that were complete already, and the bytes of those, of holes and of further hard links
+	Shared   uint64 // how many of the copied bytes take no space, since the copy shares their blocks
 	Total    Amount // zero while the sources are being counted
 	Took     time.Duration
 	Finished bool
@@ -36,7 +37,8 @@ func (m *meter) update(change func(*Progress)) Progress {
 }
 
 // start counts the sources and calls show every second, until stop is called. It does nothing if show is nil.
-func (m *meter) start(ctx context.Context, sources []node, show func(Progress)) (stop func(finished bool)) {
+func (m *meter) start(ctx context.Context, sources []node, without excludes,
+	show func(Progress)) (stop func(finished bool)) {
 	if show == nil {
 		return func(bool) {}
 	}
@@ -46,7 +48,7 @@ func (m *meter) start(ctx context.Context, sources []node, show func(Progress)) 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { m.count(ctx, sources) })
+	running.Go(func() { m.count(ctx, sources, without) })
 	running.Go(func() {
 		for tick := time.Tick(time.Second); ; tell(false) {
 			select {
@@ -65,12 +67,14 @@ func (m *meter) start(ctx context.Context, sources []node, show func(Progress)) 
 }
 
 // count finds the total. It ignores errors, since the copy meets them too.
-func (m *meter) count(ctx context.Context, sources []node) {
+func (m *meter) count(ctx context.Context, sources []node, without excludes) {
 	var total Amount
-	for _, n := range sources {
-		visit(ctx, n, func(info fs.FileInfo) error {
-			if !info.IsDir() {
-				total = Amount{total.Files + 1, total.Bytes + uint64(info.Size())}
+	for _, top := range sources {
+		visit(ctx, top, func(n node) error {
+			if without.cover(n.relativeTo(top), n.info) {
+				return fs.SkipDir
+			} else if !n.info.IsDir() {
+				total = Amount{total.Files + 1, total.Bytes + uint64(n.info.Size())}
 			}
 			return nil
 		}, func(node, error) {})
@@ -93,6 +97,8 @@ func (c *fileCount) copied(n int64) {
 	c.left -= n
 	c.m.update(func(p *Progress) { p.Copied.Bytes += uint64(n) })
 }
+
+func (c *fileCount) shared(n int64) { c.m.update(func(p *Progress) { p.Shared += uint64(n) }) }
 
 func (c *fileCount) end() {
 	c.m.update(func(p *Progress) {

@@ -20,7 +20,7 @@ const cacheBytes = 8 << 20
 // A Session runs commands, one at a time, and keeps their connections until Close. Files are named by URLs.
 type Session struct {
 	Options gofs.Options // for each connection; the Session chooses WriteBack and CacheBytes
-	// Warn gets the error of each file that Copy or Usage has to leave out, one at a time. It must be set for those.
+	// Warn gets the error of each file that a command on a tree has to leave out, one at a time. Those need it.
 	Warn func(error)
 
 	volumes map[string]*gofs.Volume // by the URL that was dialled
@@ -39,6 +39,10 @@ func (s *Session) Close(ctx context.Context) (err error) {
 // resolve returns the connection for a URL, and the file's name in it. A client may be admitted to one directory only,
 // and the URL does not say to which. So after a refusal we try each directory on the path.
 func (s *Session) resolve(ctx context.Context, url string) (*gofs.Volume, string, error) {
+	if !isURL(url) {
+		return nil, "", fmt.Errorf("%s is not a URL; write gofs://SERVER/VOLUME/PATH, or on a mount use the system's "+
+			"command of the same name", url)
+	}
 	u, err := gofs.ParseURL(url)
 	if err != nil {
 		return nil, "", err

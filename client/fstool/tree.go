@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -29,6 +30,7 @@ type tree interface {
 	Lchown(name string, uid, gid int) error
 	Lchtimes(name string, atime, mtime time.Time) error
 	Chmod(name string, mode fs.FileMode) error
+	Total(dir string) (gofs.Total, error)
 	Sync() error // the whole filesystem
 	Close() error
 
@@ -139,6 +141,9 @@ func localSource(path string, follow bool) (_ tree, name string, err error) {
 	return t, name, err
 }
 
+// relativeTo returns the path that leads to n from a directory through which it was reached, or "." for that itself.
+func (n node) relativeTo(top node) string { return path.Join(".", n.path[len(top.path):]) }
+
 // look sets n.info.
 func (n *node) look() (err error) {
 	if n.info, err = n.dir.Lstat(n.name); errors.Is(err, fs.ErrNotExist) {
@@ -218,9 +223,9 @@ func (d *openDir) each(ctx context.Context, do func(node, error)) error {
 	return ctx.Err()
 }
 
-// visit calls do for n and all that is below it, until ctx ends.
-func visit(ctx context.Context, n node, do func(fs.FileInfo) error, failed func(node, error)) {
-	err := do(n.info)
+// visit calls do for n and all that is below it, until ctx ends. do may return fs.SkipDir.
+func visit(ctx context.Context, n node, do func(node) error, failed func(node, error)) {
+	err := do(n)
 	if err == nil && n.info.IsDir() {
 		var d openDir
 		if d, err = n.enter(); err == nil {
@@ -234,7 +239,7 @@ func visit(ctx context.Context, n node, do func(fs.FileInfo) error, failed func(
 			})
 		}
 	}
-	if err != nil && ctx.Err() == nil {
+	if err != nil && err != fs.SkipDir && ctx.Err() == nil {
 		failed(n, err)
 	}
 }

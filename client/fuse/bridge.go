@@ -89,6 +89,8 @@ type Options struct {
 
 	// Shown is the value of the root's OptionsXattr.
 	Shown string
+	// Snapshot says that this is a mount of one, for snapshotXattr.
+	Snapshot bool
 
 	Atime Atime // which accesses change access times
 

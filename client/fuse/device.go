@@ -125,9 +125,20 @@ func newDevice(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptio
 	d := &device{file: file, raw: raw, in: in, eager: tuning.NewEagerReader(raw),
 		ps: gofuse.NewProtocolServer(b, opts), bridge: b, page: page, held: heldIn(b.memory)}
 	d.stays, d.stop = context.WithCancel(b.mounted)
-	d.large.New = func() any { b := make([]byte, frame+maxRequest); return &b }
+	d.large.New = func() any { return new(newLarge()) }
 	b.device.Store(d)
 	return d, nil
+}
+
+// newLarge returns a buffer for the largest request, all of whose pages exist. The kernel cannot fault one in for a
+// process that has been killed, and would fail the request that it is delivering with EIO, instead of keeping it for
+// the next process.
+func newLarge() []byte {
+	b := make([]byte, frame+maxRequest)
+	for i := 0; i < len(b); i += os.Getpagesize() {
+		b[i] = 1
+	}
+	return b
 }
 
 // serve begins to answer the kernel's requests with b.
@@ -367,7 +378,18 @@ func (d *device) invalidate(node uint64, off, length int64) error {
 		gofuse.NotifyInvalInodeOut
 	}{gofuse.OutHeader{Status: notifyInvalInode}, gofuse.NotifyInvalInodeOut{Ino: node, Off: off, Length: length}}
 	m.OutHeader.Length = uint32(unsafe.Sizeof(m))
+	if off == 0 && length == 0 { // the kernel may have pages to write
+		return d.writeAndWait(bytesOf(&m))
+	}
 	return d.write(bytesOf(&m))
+}
+
+// writeAndWait is write for a message that is likely to wait for this process's answers.
+func (d *device) writeAndWait(p []byte) (err error) {
+	closed := d.raw.Control(func(fd uintptr) {
+		err = tuning.WaitingSyscall(syscall.SYS_WRITE, fd, uintptr(unsafe.Pointer(&p[0])), uintptr(len(p)))
+	})
+	return cmp.Or(closed, err)
 }
 
 // expiresNames reports whether the kernel has expire. An older one would drop the name, and with it whatever is mounted

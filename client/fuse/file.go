@@ -18,8 +18,6 @@ import (
 const (
 	// contentWanted is up to which size a file comes along when it is opened for reading.
 	contentWanted = 64 << 10
-	// copyAtOnce bounds one CopyFileRange, so that its caller can be interrupted.
-	copyAtOnce = 64 << 20
 )
 
 // fileHandle is an open file. Only its atomic fields and its appender change once the kernel knows it.
@@ -31,11 +29,14 @@ type fileHandle struct {
 	borrowed sync.RWMutex
 	// uncached: writes go past the kernel's cache although the program did not ask for that.
 	uncached bool
+	// syncFlags are O_SYNC and O_DSYNC, as far as the file was opened with them. Flags has neither.
+	syncFlags uint32
 	// lostLock is set while a lock of the file is known to be lost. Its writes then fail at once, and are not buffered.
 	lostLock atomic.Bool
 	// committed is 1 more than node.changes was when the file was opened or last synced; 0 for a new file.
 	committed atomic.Uint64
 	flushed   atomic.Bool // a program has closed it, perhaps for the last time
+	shares    atomic.Bool // a copy into it has shared blocks
 	appender  appender
 
 	// content is the whole file as Open answered with it, nil if it did not. It counts until contentUntil, while
@@ -48,15 +49,17 @@ type fileHandle struct {
 }
 
 // newHandle returns the handle for a file that a program has opened with these flags of open(2).
+// O_SYNC and O_DSYNC are left to each write; see writeFlags.
 func newHandle(n *node, f xlator.File, flags uint32) *fileHandle {
-	return &fileHandle{Handle: recovery.Handle{Inode: &n.Inode, File: f, Flags: flags}, node: n}
+	return &fileHandle{Handle: recovery.Handle{Inode: &n.Inode, File: f, Flags: flags &^ syscall.O_SYNC}, node: n,
+		syncFlags: flags & syscall.O_SYNC}
 }
 
 // openFlags returns the flags that matter to the brick. O_DIRECT does not: it is about this
 // machine's cache, and would force the brick's alignment on programs. With a writeback
 // cache the kernel appends by itself, and reads the pages that a write touches in part.
 func (b *Bridge) openFlags(flags uint32) uint32 {
-	flags &= syscall.O_ACCMODE | syscall.O_APPEND | syscall.O_SYNC | syscall.O_DSYNC
+	flags &= syscall.O_ACCMODE | syscall.O_APPEND
 	if b.writeback {
 		flags &^= syscall.O_APPEND
 		if flags&syscall.O_ACCMODE == syscall.O_WRONLY {
@@ -150,7 +153,7 @@ func (b *Bridge) opened(q *gofuse.InHeader, h *fileHandle, iatt *fop.Iatt, out *
 	}
 	out.Fh = handleOf(q)
 	b.files.put(out.Fh, h)
-	b.memory.NoteOpened(recovery.Opened{Flags: h.Flags, Number: out.Fh, GFID: h.node.gfid})
+	b.memory.NoteOpened(recovery.Opened{Flags: h.Flags | h.syncFlags, Number: out.Fh, GFID: h.node.gfid})
 }
 
 // Read reads. What the file was opened with serves the first reads.
@@ -168,7 +171,8 @@ func (b *Bridge) Read(_ <-chan struct{}, in *gofuse.ReadIn, buf []byte) (gofuse.
 		from := min(in.Offset, uint64(len(h.content)))
 		return gofuse.ReadResultData(h.content[from:min(uint64(len(h.content)), from+uint64(len(buf)))]), gofuse.OK
 	}
-	r, err := h.File.Readv(background, &fop.ReadvReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Buf: buf})
+	r, err := h.File.Readv(background, &fop.ReadvReq{Req: b.req(&in.InHeader), Off: int64(in.Offset), Buf: buf,
+		Direct: in.Flags&syscall.O_DIRECT != 0})
 	if err != nil {
 		return nil, status(err)
 	}
@@ -218,8 +222,9 @@ func (b *Bridge) Write(_ <-chan struct{}, in *gofuse.WriteIn, data []byte) (uint
 	if kind.fromCache {
 		h.node.mapped.Store(true)
 	}
+	unbuffered := in.Flags&(syscall.O_DIRECT|syscall.O_DSYNC) != 0 || h.lostLock.Load()
 	r, err := b.client.Write(background, attemptOf(&in.InHeader), through, q,
-		recovery.WriteMode{Append: kind.appends, Unbuffered: in.Flags&syscall.O_DIRECT != 0 || h.lostLock.Load()})
+		recovery.WriteMode{Append: kind.appends, Unbuffered: unbuffered})
 	if err != nil {
 		b.end(h.node, c, nil)
 		return 0, status(err)
@@ -265,9 +270,12 @@ func (b *Bridge) writeFlags(h *fileHandle, in *gofuse.WriteIn, kind writeKind) (
 	if kind.fromCache || !kind.appends && h.Flags&syscall.O_APPEND != 0 {
 		flags |= fop.WriteInPlace
 	}
-	// After other writes the kernel asks for fsync. One write alone can have O_DSYNC: pwritev2(2).
-	if kind.direct && b.opts.Sync || kind.uncached && in.Flags&^h.Flags&syscall.O_SYNC != 0 {
+	// After other writes the kernel asks for fsync, so a sync of their own would be the second. The flags are those of
+	// the file, and of pwritev2(2).
+	if kind.direct && b.opts.Sync {
 		flags |= syscall.O_SYNC
+	} else if kind.direct {
+		flags |= in.Flags & syscall.O_SYNC
 	}
 	return flags
 }
@@ -417,6 +425,14 @@ func (b *Bridge) fsync(h *fileHandle, q *fop.FsyncReq) error {
 	return err
 }
 
+// syncAsOpened follows a change after which the kernel asks for no fsync, even with O_SYNC or O_DSYNC.
+func (b *Bridge) syncAsOpened(in *gofuse.InHeader, h *fileHandle) error {
+	if h.syncFlags == 0 {
+		return nil
+	}
+	return b.fsync(h, &fop.FsyncReq{Req: b.req(in), Datasync: h.syncFlags != syscall.O_SYNC})
+}
+
 // Fallocate allocates, punches holes and zeroes.
 func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Status {
 	h := b.file(in.Fh)
@@ -431,6 +447,9 @@ func (b *Bridge) Fallocate(_ <-chan struct{}, in *gofuse.FallocateIn) gofuse.Sta
 		Mode: in.Mode, Off: int64(in.Offset), Len: int64(in.Length)})
 	if err == nil && in.Mode&unix.FALLOC_FL_KEEP_SIZE == 0 {
 		h.node.grew(in.Offset + in.Length)
+	}
+	if err == nil {
+		err = b.syncAsOpened(&in.InHeader, h)
 	}
 	return status(err)
 }
@@ -469,10 +488,13 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	defer b.end(dst.node, b.begin(dst.node), nil)
 	r, err := b.client.CopyFileRange(background, usable(src.File),
 		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
-			Len: int64(min(in.Len, copyAtOnce))}, usable(dst.File), dst.node.gfid)
-	if err != nil {
+			Len: int64(min(in.Len, uint64(fop.CopyStep(dst.shares.Load()))))}, usable(dst.File), dst.node.gfid)
+	if fop.IsDown(err) { // reads and writes wait for the outage to end
+		return 0, gofuse.Status(syscall.EXDEV)
+	} else if err != nil {
 		return 0, status(err)
 	}
+	dst.shares.CompareAndSwap(false, r.Shared > 0)
 	dst.node.grew(in.OffOut + uint64(r.N))
-	return uint32(r.N), gofuse.OK
+	return uint32(r.N), status(b.syncAsOpened(&in.InHeader, dst))
 }

@@ -114,9 +114,9 @@ func (b *Bridge) sendUnsent() {
 
 // leaveWrite buffers a write. With O_DSYNC, it is left to the replay to list the file as unsynced.
 func (b *Bridge) leaveWrite(n *node, off int64, data string) {
-	h := newHandle(n, neverSends{nil, n, b.graph()}, syscall.O_WRONLY|syscall.O_DSYNC)
+	h := newHandle(n, neverSends{nil, n, b.graph()}, syscall.O_WRONLY)
 	b.client.Write(background, recovery.Attempt{}, &h.Handle,
-		&fop.WritevReq{Req: anyone(), Off: off, Data: []byte(data)}, recovery.WriteMode{})
+		&fop.WritevReq{Req: anyone(), Off: off, Data: []byte(data), Flags: syscall.O_DSYNC}, recovery.WriteMode{})
 }
 
 // leaveCreate buffers the creation of a file.

@@ -95,5 +95,9 @@ func (b *Bridge) getxattr(h *gofuse.InHeader, n *node, name string) (*fop.Getxat
 	if d := b.removedDir(h, n); d != nil {
 		return &fop.GetxattrReply{Xattrs: d.getxattrs()}, nil
 	}
-	return b.top.Getxattr(background, &fop.GetxattrReq{Req: b.req(h), GFID: n.gfid, Name: name})
+	header, err := b.xattrReq(h, name)
+	if err != nil {
+		return nil, err
+	}
+	return b.top.Getxattr(background, &fop.GetxattrReq{Req: header, GFID: n.gfid, Name: name})
 }

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"bytes"
+	"strings"
 	"syscall"
 	"time"
 
@@ -14,10 +15,28 @@ import (
 // OptionsXattr is an xattr of the mount's root, from which a remount learns the options that the mount was given.
 const OptionsXattr = "trusted.gofs.mount-options"
 
+// snapshotXattr is an xattr of all files on a mount of a snapshot. Without it, "gofs fs sync" could not tell them from
+// the live ones, which have the same inode numbers.
+const snapshotXattr = "glusterfs.gofs.snapshot"
+
 // off reports whether the mount has no xattrs of this name because an option for them is not set. The answer is that
 // the mount does not support them, which spares a request for each file that ls -l shows. GlusterFS answers, for each
 // file, that it has no label.
 func (b *Bridge) off(name string) bool { return !b.opts.SELinux && name == fop.Label }
+
+// xattrReq is req for an xattr. The answer to one about the trash depends on the user, whom the kernel does not always
+// name, and who would then be taken for root.
+func (b *Bridge) xattrReq(h *gofuse.InHeader, name string) (fop.Req, error) {
+	if name != fop.TrashRestoreXattr && !strings.HasPrefix(name, fop.TrashListPrefix) {
+		return b.req(h), nil
+	}
+	user, ok := userOf(h.Pid)
+	if !ok { // in another PID namespace, so it may be anybody
+		return fop.Req{}, syscall.EACCES
+	}
+	user.PID, user.Time = h.Pid, fop.TimeOf(time.Now())
+	return fop.Req{Caller: user}, nil
+}
 
 // GetXAttr reads an xattr.
 func (b *Bridge) GetXAttr(_ <-chan struct{}, h *gofuse.InHeader, name string, dest []byte) (uint32, gofuse.Status) {
@@ -53,6 +72,8 @@ func (b *Bridge) xattrOf(n *node, h *gofuse.InHeader, name string, dest []byte) 
 		return 0, gofuse.Status(syscall.EOPNOTSUPP)
 	case name == OptionsXattr && n.id == gofuse.FUSE_ROOT_ID:
 		return put(dest, []byte(b.opts.Shown))
+	case name == snapshotXattr && b.opts.Snapshot:
+		return put(dest, []byte("yes"))
 	case name == "glusterfs.gfid.string":
 		return put(dest, []byte(n.gfid.String()))
 	case name == "glusterfs.gfid":
@@ -130,6 +151,10 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	if st := b.refusedXattr(&in.InHeader, n, name, fop.ToWrite); !st.Ok() {
 		return st
 	}
+	header, err := b.xattrReq(&in.InHeader, name)
+	if err != nil {
+		return status(err)
+	}
 	defer b.end(n, b.begin(n), nil)
 	if name == fop.ACLAccess {
 		if done, err := b.setAccessACL(&in.InHeader, n, data); err != nil {
@@ -140,7 +165,7 @@ func (b *Bridge) SetXAttr(_ <-chan struct{}, in *gofuse.SetXAttrIn, name string,
 	}
 	n.gotXattr.Store(true)
 	n.forgetXattrs()
-	_, err := b.client.Setxattr(background, attemptOf(&in.InHeader), &fop.SetxattrReq{Req: b.req(&in.InHeader),
+	_, err = b.client.Setxattr(background, attemptOf(&in.InHeader), &fop.SetxattrReq{Req: header,
 		GFID: n.gfid, Flags: in.Flags, Xattrs: []fop.Xattr{{Name: name, Value: bytes.Clone(data)}}})
 	n.forgetXattrs() // an answer from before may have been learnt meanwhile
 	if err != nil {

@@ -41,6 +41,9 @@ type openFile struct {
 	dir   xlator.Dir  // nil for a file
 	owner fop.LkOwner
 
+	beside fop.GFID    // the original of CreateBeside
+	shares atomic.Bool // a copy into it has shared blocks
+
 	calls           gate
 	locked, flocked atomic.Bool // it may hold a lock on a range, or a flock
 

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/xlators/client/snapdir"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -70,3 +71,17 @@ func timespec(t fop.Time) (ts syscall.Timespec) {
 
 // assign sets a field whose type depends on the architecture.
 func assign[F, V int32 | int64 | uint32 | uint64](field *F, value V) { *field = F(value) }
+
+// IsTrash reports whether info, which this package has returned, is that of a trash can: the directory .trashcan.
+func IsTrash(info fs.FileInfo) bool {
+	i, ok := info.(*fileInfo)
+	return ok && i.a.GFID.IsCan()
+}
+
+// IsSnapshotDir reports whether info, from this package or from a mount, is that of the virtual .snaps of a directory,
+// under whatever name. dirID is that directory's xattr glusterfs.gfid.string.
+func IsSnapshotDir(info fs.FileInfo, dirID string) bool {
+	dir, err := fop.ParseGFID(dirID)
+	st, ok := info.Sys().(*syscall.Stat_t)
+	return err == nil && ok && st.Ino == snapdir.HiddenIn(dir).Ino()
+}

@@ -29,8 +29,12 @@ func (v *Volume) Create(name string) (*File, error) {
 // package syscall. A new file has the permissions perm, less the umask; other bits need Chmod. Pipes, sockets and
 // devices cannot be opened (ENXIO).
 func (v *Volume) OpenFile(name string, flag int, perm fs.FileMode) (*File, error) {
-	f := &openFile{name: name, flag: flag}
-	if flag&^knownFlags != 0 || f.has(syscall.O_ACCMODE) || f.has(os.O_CREATE|syscall.O_DIRECTORY) ||
+	return v.open(&openFile{name: name, flag: flag}, perm)
+}
+
+func (v *Volume) open(f *openFile, perm fs.FileMode) (*File, error) {
+	name := f.name
+	if f.flag&^knownFlags != 0 || f.has(syscall.O_ACCMODE) || f.has(os.O_CREATE|syscall.O_DIRECTORY) ||
 		f.has(os.O_TRUNC) && !f.isWritable() {
 		return nil, pathError("open", name, fs.ErrInvalid)
 	}
@@ -83,7 +87,7 @@ func (f *openFile) openAt(c call, top fop.GFID, perm fs.FileMode) error {
 func (f *openFile) create(c call, p *place, perm fs.FileMode) error {
 	f.gfid = c.newGFID()
 	r, err := c.view.Create(c.ctx, &fop.CreateReq{Req: c.req(), Parent: p.dir(), Name: p.name, GFID: f.gfid,
-		Mode: uint32(perm.Perm()), Umask: c.umask, Flags: uint32(f.flag & (graphFlags | os.O_EXCL))})
+		Mode: uint32(perm.Perm()), Umask: c.umask, Flags: uint32(f.flag & (graphFlags | os.O_EXCL)), Beside: f.beside})
 	if c.changed(r, err) == nil {
 		f.file = r.File
 	} else if fop.Errno(err) == syscall.EEXIST && !f.has(os.O_EXCL) {

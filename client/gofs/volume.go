@@ -110,6 +110,7 @@ func (c *conn) config(u URL, opts *Options) volume.Config {
 	c.closeWaits.Store(!writeBack)
 	return volume.Config{Servers: u.Servers, ServerPort: u.Port, Volume: u.Volume,
 		Subdir: strings.TrimRight(u.Path, "/"), Credential: credential, CacheBytes: opts.CacheBytes, Log: opts.Log,
+		OwnTrash: true,
 		Recovery: &recovery.Options{CloseWaits: &c.closeWaits, FinishAttempts: true, SyncGivesUp: true,
 			Lineage: recovery.OneProgram,
 			Hard:    opts.OutageTimeout < 0, BufferBytes: bufferBytes,

@@ -1,7 +1,7 @@
 package mount
 
 // Of a mount's memory-limit a quarter is for the inodes that the kernel knows, and a quarter for md-cache. The rest is
-// for changes on their way, requests and garbage.
+// for changes on their way, read-ahead, requests and garbage.
 
 const (
 	defaultMemory = 256 // MiB

@@ -126,7 +126,7 @@ func (p *process) connect(ctx context.Context, log *slog.Logger) (*volume.Volume
 		return nil, err
 	}
 	p.closeWaits.Store(true) // until we know whether the mount has full sync
-	cfg.Log, cfg.Label = log, p.MountPoint
+	cfg.Log, cfg.Label, cfg.OwnTrash = log, p.MountPoint, true
 	cfg.FrontEnd = volume.FrontEnd{Holds: p.kernelHolds, CloseWaits: &p.closeWaits,
 		OnSettings: func(s volume.Settings) { p.takeSettings(s, log) }}
 	if p.supervised != nil {
@@ -148,7 +148,7 @@ func (p *process) attach(ctx context.Context, v *volume.Volume, log *slog.Logger
 	top, opts, at := v.Xlator, p.Fuse, p.Attach
 	opts.Options, opts.MostNodes = v.RecoveryOptions(opts.Options), p.mostNodes()
 	opts.Squashes, opts.CloseWaits, opts.ManySets, opts.Trash = &p.squashes, &p.closeWaits, &p.manySets, &p.trash
-	opts.StrictOrder, opts.Shown = &p.strictOrder, p.shownOptions()
+	opts.StrictOrder, opts.Shown, opts.Snapshot = &p.strictOrder, p.shownOptions(), v.Settings().Snapshot
 	opts.Delegation, opts.Commits = v.Delegation, &p.commits
 	if at.Source, at.Flags = p.Source, p.Flags; !hasSELinux() {
 		at.Labels = ""

@@ -12,8 +12,9 @@ import (
 // ownKeys are the options of gofs's client translators that are not named like a volume option.
 const ownKeys = dht.PartialListingsOption + " " + dht.MoverOption + `
 	afr-pending-xattr arbiter-count arriving-subvolumes cache-bytes confirms copied-ahead-size decommissioned-bricks
-	deem-statfs directory-layout-spread epoch immutable label lease-before-unlink log-directory log-level prepare-all
-	redundancy remote-host remote-port remote-subvolume squashes transport.socket.ssl-enabled truncate-delay volume-id`
+	deem-statfs deleters directory-layout-spread epoch immutable label lease-before-unlink log-directory log-level
+	prepare-all redundancy remote-host remote-port remote-subvolume squashes totals transport.socket.ssl-enabled
+	truncate-delay volume-id`
 
 // glusterKeys are the same for GlusterFS's. They have no effect, but a line in fstab may have them.
 const glusterKeys = `

@@ -24,6 +24,8 @@ type Handle struct {
 	appendedAt atomic.Int64
 	// rollbacks is what Client.rollbacks was then.
 	rollbacks atomic.Uint64
+	// writtenAt is the Caller.Time of the last write, or nil.
+	writtenAt atomic.Pointer[fop.Time]
 }
 
 // Opened is called when a program has opened a file. It will not hear of losses that were reported before.
@@ -61,6 +63,7 @@ func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 	if (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
 		change.dataChanged(h.Inode.gfid)
 	}
+	h.writtenAt.Store(new(q.Caller.Time))
 	c.times.show(ctx, &q.Req, h.Inode.gfid, &r.Pre, &r.Post, andMtime)
 	return r, nil
 }
@@ -80,7 +83,8 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 		u.Kind, u.Request, u.Off = unsentAppend, a.Request, max(q.Off, int64(known.Size))
 	}
 	if !mode.Unbuffered {
-		q.Later = c.laterWrite(q.Caller, h.Inode, u, q.Data)
+		q.Kept = new([]byte)
+		q.Later = c.laterWrite(q.Caller, h.Inode, u, q.Data, q.Kept)
 	}
 	return h.File.Writev(ctx, q)
 }
@@ -108,11 +112,30 @@ func (c *Client) Fsync(ctx context.Context, h *Handle, q *fop.FsyncReq) (*fop.In
 	unsynced, last := c.unsynced.get(h.Inode.gfid)
 	// The whole inode leaves the list, so the first fdatasync after a change of attributes has to be an fsync.
 	q.Datasync = q.Datasync && unsynced.attrs == 0
+	written := h.writtenAt.Load()
 	r, err := h.File.Fsync(ctx, q)
 	if err == nil {
 		c.unsynced.remove(last, h.Inode.gfid)
 	}
-	return r, cmp.Or(c.TakeLoss(h), err)
+	if err = cmp.Or(c.TakeLoss(h), err); err == nil && !q.Datasync && lacksTime(&r.Post, written) {
+		return c.restoreTime(ctx, h, q, *written)
+	}
+	return r, err
+}
+
+// lacksTime reports whether a file's times are older than a write at t, which may be nil. Bricks move no ctime back,
+// but fdatasync and O_DSYNC leave the times in their memory, where a crash can lose them.
+func lacksTime(a *fop.Iatt, t *fop.Time) bool {
+	return t != nil && *t != fop.Unnoticed && a.Known() && a.Nlink > 0 && a.Ctime.Before(*t)
+}
+
+// restoreTime gives a file the times of a write at t again, and repeats the fsync that stands for them.
+func (c *Client) restoreTime(ctx context.Context, h *Handle, q *fop.FsyncReq, t fop.Time) (*fop.InodeReply, error) {
+	touch := touchAfter(&q.Req, h.Inode.gfid, &fop.Iatt{Ctime: t}, andMtime)
+	if _, err := c.times.Child.Setattr(ctx, touch); err != nil {
+		return nil, err
+	}
+	return h.File.Fsync(ctx, q)
 }
 
 // awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or retained.

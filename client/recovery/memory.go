@@ -48,6 +48,9 @@ type Memory struct {
 	free []int // guarded by mu: records below top that are free
 	top  int   // guarded by mu: records from here on were never used
 
+	users  int    // guarded by mu: how many changes write-behind is using the data of
+	closed []byte // guarded by mu: what data was, between Close and the last of those
+
 	gfids  cipher.Block
 	graphs int // guarded by mu: how many this process has had
 
@@ -195,8 +198,17 @@ func loadMemory(data []byte) (m *Memory, err error) {
 func (m *Memory) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	data := m.data
-	m.data = nil
+	m.closed, m.data = m.data, nil
+	return m.unmapIfUnused()
+}
+
+// unmapIfUnused finishes Close. mu is held.
+func (m *Memory) unmapIfUnused() error {
+	data := m.closed
+	if data == nil || m.users > 0 {
+		return nil
+	}
+	m.closed = nil
 	return unix.Munmap(data)
 }
 

@@ -186,7 +186,8 @@ func (o *operation) makeName(at fop.Link, g fop.GFID,
 
 // Unlink removes a name that is known to have existed, and may be buffered.
 func (c *Client) Unlink(ctx context.Context, a Attempt, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	u := &unsentChange{Kind: unsentUnlink, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent}
+	u := &unsentChange{Kind: unsentUnlink, Request: a.Request, Time: q.Caller.Time, UID: q.Caller.UID,
+		Parent: q.Parent}
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	if mayBuffer, err := c.beforeRemoval(at); err != nil {
 		return &fop.RemoveReply{}, err
@@ -199,7 +200,8 @@ func (c *Client) Unlink(ctx context.Context, a Attempt, q *fop.UnlinkReq) (*fop.
 
 // Rmdir removes a directory that is known to have existed, and may be buffered.
 func (c *Client) Rmdir(ctx context.Context, a Attempt, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	u := &unsentChange{Kind: unsentRmdir, Request: a.Request, Time: q.Caller.Time, Parent: q.Parent}
+	u := &unsentChange{Kind: unsentRmdir, Request: a.Request, Time: q.Caller.Time, UID: q.Caller.UID,
+		Parent: q.Parent}
 	at := fop.Link{Parent: q.Parent, Name: q.Name}
 	if mayBuffer, err := c.beforeRemoval(at); err != nil {
 		return &fop.RemoveReply{}, err
@@ -267,7 +269,8 @@ func (c *Client) Rename(ctx context.Context, a Attempt, q *fop.RenameReq) (_ *fo
 	if err := o.lostSource(from); err != nil {
 		return nil, err
 	}
-	u := &unsentChange{Kind: unsentRename, Time: q.Caller.Time, Parent: from.Parent, NewParent: to.Parent,
+	u := &unsentChange{Kind: unsentRename, Time: q.Caller.Time, UID: q.Caller.UID,
+		Parent: from.Parent, NewParent: to.Parent,
 		Request: a.Request}
 	if c.renameMayBeBuffered(from, to) {
 		c.laterDelete(&q.Req, u, from.Name+"/"+to.Name)

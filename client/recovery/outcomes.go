@@ -162,9 +162,11 @@ func (s *interruptions) began(request uint64) fop.Time {
 	return fop.Time{}
 }
 
-// identified returns the header of the request that carries out the link, unlink, rmdir or rename p.
+// identified returns the header of the request that carries out the link, unlink, rmdir or rename p. It names the
+// program, or the trash would say that root has deleted the file.
 func (r *replay) identified(p *pending) fop.Req {
 	q := p.req()
+	q.Caller.UID, q.Caller.PID, q.Caller.Host = p.UID, p.pid, p.host
 	q.ID = r.c.requestID(p.Request)
 	return q
 }

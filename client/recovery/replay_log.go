@@ -53,6 +53,8 @@ type pending struct {
 	// forgotten them.
 	inode, dir *Inode
 	holders    []Program // of the locks that stand behind it (eviction.go)
+	pid        uint32    // the caller's, unless an earlier process has buffered the change
+	host       string    // likewise
 
 	retained bool
 	removed  bool // it has left the replay log; guarded by replayLog.mu
@@ -93,11 +95,12 @@ func (c *Client) newPending(u *unsentChange, data []byte) *pending {
 
 // later allows write-behind to buffer a change, and enters it into the replay log if it does.
 func (c *Client) later(by *fop.Caller, u *unsentChange, data []byte) fop.Later {
-	return c.laterWrite(by, nil, u, data)
+	return c.laterWrite(by, nil, u, data, new([]byte))
 }
 
-// laterWrite is later for a write to n, which awaitWrites can then wait for. n is nil for other changes.
-func (c *Client) laterWrite(by *fop.Caller, n *Inode, u *unsentChange, data []byte) fop.Later {
+// laterWrite is later for a write to n, which awaitWrites can then wait for. n is nil for other changes. kept is
+// as in fop.WritevReq.
+func (c *Client) laterWrite(by *fop.Caller, n *Inode, u *unsentChange, data []byte, kept *[]byte) fop.Later {
 	if !c.mayBuffer(u) {
 		return nil
 	}
@@ -111,7 +114,9 @@ func (c *Client) laterWrite(by *fop.Caller, n *Inode, u *unsentChange, data []by
 			return nil
 		}
 		l, p := &c.replayLog, c.newPending(u, data)
-		p.holders = holders
+		if p.holders = holders; by != nil {
+			p.pid, p.host = by.PID, by.Host
+		}
 		if p.Kind != unsentSetattr { // a change that began after this one may be ahead of it
 			p.Mtime = p.Mtime.Later(fop.TimeOf(time.Now()))
 			if p.inode != nil { // and so may another client's clock
@@ -130,6 +135,7 @@ func (c *Client) laterWrite(by *fop.Caller, n *Inode, u *unsentChange, data []by
 		if l.add(p); n != nil {
 			n.buffered++
 		}
+		*kept = c.memory.lend(p)
 		return func(err error) { c.sent(p, n, err) }
 	}
 }
@@ -138,6 +144,7 @@ func (c *Client) laterWrite(by *fop.Caller, n *Inode, u *unsentChange, data []by
 func (c *Client) sent(p *pending, n *Inode, err error) {
 	c.replayLog.mu.Lock()
 	defer c.replayLog.mu.Unlock()
+	defer c.memory.takeBack()
 	if err == nil {
 		c.remove(p)
 	} else {

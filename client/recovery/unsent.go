@@ -190,6 +190,23 @@ func (m *Memory) unsentData(at int, length uint32) []byte {
 	return m.data[unsentRing+at+8+unsentSize:][:length]
 }
 
+// lend is unsentData for write-behind, which may still be sending when m is closed. takeBack must follow.
+func (m *Memory) lend(p *pending) []byte {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.users++; m.data == nil {
+		return nil
+	}
+	return m.unsentData(p.at, p.Length)
+}
+
+func (m *Memory) takeBack() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.users--
+	m.unmapIfUnused()
+}
+
 // unsent calls f for each change that the previous process has left, in order, with its place. If it finds something
 // that cannot be an entry, it cuts the ring off there and returns false.
 func (m *Memory) unsent(f func(c *unsentChange, data []byte, at int)) (ok bool) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/client/recovery"
+	"github.com/gofs/gofs/xlators/client/mdcache/readahead"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -48,6 +49,10 @@ type Config struct {
 	// Connect supplies its Root, Connections and Log.
 	Recovery *recovery.Options
 
+	// OwnTrash lets users list and restore their deleted files through xattrs. It is only for a front end that names
+	// its callers truly, and whose users may have all the rights of this client.
+	OwnTrash bool
+
 	// Tenure, if not zero, makes this client the successor of others. It excludes FrontEnd.Memory.
 	Tenure Tenure
 
@@ -55,9 +60,17 @@ type Config struct {
 	// name of the executable.
 	Label string
 
+	// ReadAhead is memory for read-ahead that the volume shares with others. If it is nil, the volume has its own.
+	ReadAhead *readahead.Budget
+
 	CacheBytes int64        // the size of md-cache; 0 means 64 MiB
 	Log        *slog.Logger // nil discards the log
 	FrontEnd   FrontEnd
+	// NoSnapDir leaves .snaps out, for a client that has to read and create every name.
+	NoSnapDir bool
+
+	// trashOptions, if not nil, has the graph built without features/trash, and gets that translator's options.
+	trashOptions *atomic.Pointer[xlator.Options]
 }
 
 // A Tenure is one process's time as a client that several servers of the pool play, one after another. Bricks cut off

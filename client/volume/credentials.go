@@ -74,14 +74,17 @@ func (k *keyFile) credentialFor(servers []string) *identity.Credential {
 	return &c
 }
 
-// admittedBy records a pool that has admitted this machine through host. A known pool is recognized only by its
-// authority, since any other could claim to be it. One that has a new authority therefore gets a second entry.
-func (k *keyFile) admittedBy(trust mgmt.Trust, host string) {
+// admittedBy records a pool that has admitted this machine in a mount of these servers. A known pool is recognized only
+// by its authority, since any other could claim to be it. One that has a new authority therefore gets a second entry,
+// which takes all these names: one that stayed with the first entry would have the mount choose that.
+func (k *keyFile) admittedBy(trust mgmt.Trust, servers ...string) {
 	i := slices.IndexFunc(k.Pools, func(p knownPool) bool { return bytes.Equal(p.Authority, trust.Authority) })
 	if i < 0 {
 		i, k.Pools = len(k.Pools), append(k.Pools, knownPool{})
 	}
-	k.update(&k.Pools[i], trust, host)
+	for _, host := range servers {
+		k.update(&k.Pools[i], trust, host)
+	}
 }
 
 // update replaces the trust of p with what its server at host has said, and reports whether that changed anything.

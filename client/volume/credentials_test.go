@@ -36,6 +36,24 @@ func TestKeyFileKeepsPoolsApart(t *testing.T) {
 	admit("s2", "rekeyed", map[string]string{"s1": "", "s2": "rekeyed"}) // s2 has changed pools
 }
 
+// A pool that was imported has a new authority, and the names of the lost one.
+func TestNewInvitationTakesAllNamesOfItsMount(t *testing.T) {
+	file, servers := filepath.Join(t.TempDir(), "client.json"), []string{"s1", "s2", "s3"}
+	v := newVolume(Config{Credential: file, Servers: servers})
+	for _, c := range []struct{ authority, issuer string }{{"lost", "s2"}, {"imported", "s1"}} {
+		err := v.getAdmitted(c.issuer, func(own *identity.Credential) error {
+			own.Trust = mgmt.Trust{Authority: []byte(c.authority), Servers: servers}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if k, _ := loadKeyFile(file); string(k.credentialFor(servers).Authority) != c.authority {
+			t.Errorf("the mount trusts the %s pool, want the %s one", k.credentialFor(servers).Authority, c.authority)
+		}
+	}
+}
+
 // Any daemon tells a stranger its pool's UUID, so nothing that a pool says about itself may select another's entry.
 func TestPoolCannotTakeAnothersPlace(t *testing.T) {
 	k := &keyFile{}

@@ -131,7 +131,7 @@ func (v *Volume) getAdmitted(server string, present func(*identity.Credential) e
 		if err := present(&c); err != nil {
 			return err
 		}
-		k.admittedBy(c.Trust, server)
+		k.admittedBy(c.Trust, append([]string{server}, v.cfg.Servers...)...)
 		return nil
 	})
 }

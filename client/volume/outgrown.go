@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/protocol/mgmt"
-	"github.com/gofs/gofs/xlators/fop"
 )
 
 const (
@@ -22,9 +22,12 @@ const (
 
 // askMover returns the dht.AskMover of a graph. It tries the volfile servers first, and then the bricks' servers.
 func (v *Volume) askMover(brickHosts *[]string) dht.AskMover {
-	return func(ctx context.Context, g fop.GFID, need uint64) error {
+	return func(ctx context.Context, r migration.Request) error {
 		err := errors.New("the mount has no server to ask")
-		q := &mgmt.OutgrownReq{Volume: strings.TrimPrefix(v.cfg.Volume, "/"), GFID: g.String(), Need: need}
+		q := &mgmt.OutgrownReq{Volume: strings.TrimPrefix(v.cfg.Volume, "/"), GFID: r.GFID.String(), Need: r.Need}
+		if !r.Beside.IsZero() {
+			q.Beside = r.Beside.String()
+		}
 		for _, server := range slices.Concat(v.cfg.Servers, *brickHosts) {
 			err = v.askMoverOn(ctx, v.address(server), q)
 			if _, refused := errors.AsType[*mgmt.Error](err); err == nil || refused || ctx.Err() != nil {

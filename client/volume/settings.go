@@ -6,6 +6,7 @@ import (
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
+	"github.com/gofs/gofs/xlators/client/snapdir"
 )
 
 // Settings are what a volfile says to the front end, as opposed to the translators.
@@ -35,7 +36,11 @@ func (v *Volume) takeSettings(text string) {
 	strict, _ := g.Top().Get("strict-write-ordering")
 	s.StrictWriteOrdering = parse.IsOn(strict)
 	v.settings.Store(&s)
-	v.snapdir.Store(snapdirSettings(g.Top()))
+	if v.cfg.NoSnapDir {
+		v.snapdir.Store(&snapdir.Settings{})
+	} else {
+		v.snapdir.Store(snapdirSettings(g.Top()))
+	}
 	if tell := v.cfg.FrontEnd.OnSettings; tell != nil {
 		tell(s)
 	}

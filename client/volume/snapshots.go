@@ -55,7 +55,8 @@ func snapdirSettings(top *volfile.Node) *snapdir.Settings {
 		return value
 	}
 	if name, _ := top.Get("snapshot-directory"); on("uss") {
-		return &snapdir.Settings{Name: cmp.Or(name, ".snaps"), Listed: on("show-snapshot-directory")}
+		return &snapdir.Settings{Name: cmp.Or(name, ".snaps"), Listed: on("show-snapshot-directory"),
+			Yields: on("uss-yields")}
 	}
 	return &snapdir.Settings{}
 }

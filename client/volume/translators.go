@@ -83,6 +83,12 @@ func (v *Volume) types(conns *connections) map[string]xlator.New {
 	}
 	types["performance/md-cache"] = v.cached.Follow(types["performance/md-cache"])
 	types["cluster/distribute"] = conns.noteQuotas(types["cluster/distribute"])
+	if v.cfg.trashOptions != nil {
+		types["features/trash"] = func(_ xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
+			v.cfg.trashOptions.Store(&opts)
+			return subs[0], nil
+		}
+	}
 	return types
 }
 
@@ -101,9 +107,9 @@ func (v *Volume) typesWith(toBrick xlator.New) map[string]xlator.New {
 	return types
 }
 
-// newCache is mdcache.New with Config.CacheBytes.
+// newCache is mdcache.New with Config.CacheBytes and Config.ReadAhead.
 func (v *Volume) newCache(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	with := xlator.Options{"cache-bytes": fmt.Sprint(cmp.Or(v.cfg.CacheBytes, defaultCacheBytes))}
 	maps.Copy(with, opts)
-	return mdcache.New(env, with, subvols)
+	return mdcache.NewWithin(cmp.Or(v.cfg.ReadAhead, &v.ahead), env, with, subvols)
 }

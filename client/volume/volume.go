@@ -1,7 +1,7 @@
 // Package volume connects a client to a volume. Connect authenticates, fetches the volfile and builds the graph. The
 // resulting Volume is a translator that replaces its graph when the volfile changes, while files stay open:
 //
-//	front end → (recovery) → snapdir (.snaps) → freeze → graphSwitch → the volfile's graph → bricks
+//	front end → (recovery) → (ownTrash) → snapdir (.snaps) → freeze → graphSwitch → the volfile's graph → bricks
 //
 // The front end may be a FUSE mount, the gateway or any other program. To bricks, and in the comments here, each Volume
 // is one "mount". Without Config.Recovery it reports an outage at once.
@@ -25,6 +25,7 @@ import (
 	"github.com/gofs/gofs/protocol/identity"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/xlators/client/mdcache"
+	"github.com/gofs/gofs/xlators/client/mdcache/readahead"
 	"github.com/gofs/gofs/xlators/client/snapdir"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/freeze"
@@ -58,8 +59,9 @@ type Volume struct {
 	unsynced afr.Unsynced
 	stats    iostats.Stats
 	cached   mdcache.Delegations
-	gate     freeze.Gate   // closed while a snapshot is taken
-	level    atomic.Uint32 // see Level
+	ahead    readahead.Budget // unless Config has one
+	gate     freeze.Gate      // closed while a snapshot is taken
+	level    atomic.Uint32    // see Level
 	settings atomic.Pointer[Settings]
 	snapdir  atomic.Pointer[snapdir.Settings]
 
@@ -125,6 +127,9 @@ func Connect(ctx context.Context, cfg Config) (*Volume, error) {
 		v.volumeID, _ = parsed.Nodes[0].Get("volume-id")
 	}
 	v.timeline = timelineIn(text)
+	if cfg.OwnTrash {
+		v.Xlator = newOwnTrash(v)
+	}
 	if cfg.Recovery != nil {
 		v.Xlator = recovery.NewTranslator(v.Xlator, v.RecoveryOptions(*cfg.Recovery))
 	}

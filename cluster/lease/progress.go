@@ -74,6 +74,7 @@ type covered struct {
 
 // BeginSync is called before the bricks are asked to sync the inodes in items, or everything if there are none.
 func (t *Table) BeginSync(items ...fop.ReleaseItem) Sync {
+	t.reaper.busy.Store(true)
 	sync := Sync{t: t}
 	for _, s := range t.slotsOf(items) {
 		s.in.mu.Lock()

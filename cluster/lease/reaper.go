@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/cluster/members"
+	"github.com/gofs/gofs/internal/rules/timeouts"
 )
 
 // The reaper releases, in batches, the leases that have been idle for the post-op delay.
@@ -19,7 +20,8 @@ type reaper struct {
 	done    chan struct{}
 	loop    sync.WaitGroup
 
-	tookTurn atomic.Bool // since the last tick
+	// busy is set if this client has taken a turn or had the bricks sync since the last tick.
+	busy atomic.Bool
 }
 
 func (k *reaper) start(t *Table) {
@@ -127,8 +129,9 @@ func (k *reaper) run(t *Table, every time.Duration) {
 			return
 		case <-k.wake:
 		case <-tick.C:
-			// Each sweep syncs the bricks, which adds up if many clients work on them. So sharers sweep less often.
-			if k.tookTurn.Swap(false) && time.Since(swept) < t.postOpDelay {
+			// Each sweep syncs the bricks, which adds up if many clients work on them, and holds up a program's own
+			// syncs. So such clients sweep less often, but well within timeouts.SyncFailure.
+			if k.busy.Swap(false) && time.Since(swept) < min(t.postOpDelay, timeouts.LeaseIdle) {
 				continue
 			}
 		}

@@ -193,7 +193,7 @@ func (t *Table) takeTurn(ctx context.Context, l *Lease, f Footprint) error {
 		l.turns = map[Footprint]*turn{}
 	}
 	l.turns[l.turnKey(f)] = n
-	t.reaper.tookTurn.Store(true)
+	t.reaper.busy.Store(true)
 	if alone && time.Since(l.sharedAt) > shareAtLeast {
 		l.end(toConvert)
 	}

@@ -35,6 +35,20 @@ func (t *Table) SyncBlame(ctx context.Context, l *Lease, on set) error {
 	return nil
 }
 
+// AloneInNames reports whether this client alone is changing the names in a directory, and all children have the same.
+// None of its changes there has left blame that a sync would have to make durable.
+func (t *Table) AloneInNames(dir fop.GFID) bool {
+	in, v := t.peek(dir), t.group.View()
+	if in == nil {
+		return false
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	l := in.names.lease
+	return in.names.state == held && !l.shared() && !l.undecided[changes.Entry] && !l.keepDirty && l.stale == 0 &&
+		l.blames == 0 && l.members(v)&l.GoodForAll() == t.group.All()
+}
+
 // BlameUnsynced is called after g was synced outside a transaction, as a directory is. It blames the children not in
 // durable for this client's changes now, rather than when the lease ends, with the exception that blameLost describes.
 // It fails like SyncBlame.

@@ -2,10 +2,9 @@ package members
 
 import (
 	"fmt"
-	"math/bits"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
@@ -25,23 +24,19 @@ const (
 	readFastest                   // the lowest recent latency
 	readLeastWait                 // the least product of both
 	readModes
+	readSpread readMode = -1 // the option is not set: readByInode, but see spread.go for data
 )
 
 // reading is how a copy to read from is chosen.
 type reading struct {
 	configured  int // option read-subvolume(-index), or -1
 	preferLocal bool
+	onlyLocal   bool // option choose-local is set, and so holds even if the local disk is the limit
 	mode        readMode
 	salt        uint64 // differs between clients
-	loads       [quorum.MaxBricks]readLoad
-}
 
-// A readLoad holds one child's read statistics. It is kept only for the modes from readLeastBusy on.
-type readLoad struct {
-	underWay atomic.Int64
-	// took is the average latency in nanoseconds, or 0 if unknown. It decays while other children are read, so that one
-	// that was slow gets another try.
-	took atomic.Int64
+	mu    sync.Mutex
+	loads [quorum.MaxBricks]readLoad // guarded by mu
 }
 
 func (c *reading) configure(opts xlator.Options, names []string) error {
@@ -61,6 +56,9 @@ func (c *reading) configure(opts xlator.Options, names []string) error {
 		err = fmt.Errorf("option read-hash-mode %d is out of range [0 - %d]", mode, readModes-1)
 	}
 	c.mode, c.salt = readMode(mode), rand.Uint64()
+	if c.onlyLocal = opts.Str("choose-local", "") != ""; opts.Str("read-hash-mode", "") == "" {
+		c.mode = readSpread
+	}
 	return err
 }
 
@@ -68,12 +66,7 @@ func (c *reading) configure(opts xlator.Options, names []string) error {
 // configured, the read mode picks among the local data bricks, or failing that among all of them.
 func (g *Group) Prefer(gfid fop.GFID, s quorum.Set) int {
 	c := &g.reading
-	if d := s & g.Storing(); d != 0 {
-		s = d
-	}
-	if b := g.Clean.belief.Load(); b != nil && s&b.sound != 0 { // the others grant no read delegations
-		s &= b.sound
-	}
+	s = g.candidates(s)
 	if c.configured >= 0 && s.Has(c.configured) {
 		return c.configured
 	}
@@ -105,62 +98,36 @@ func (g *Group) preferredHere() quorum.Set {
 	return g.View().Here
 }
 
-// PreferData is Prefer for a read of data.
-func (g *Group) PreferData(gfid fop.GFID, s quorum.Set) int {
-	first := g.Prefer(gfid, s)
-	local := g.preferredHere()
-	if g.reading.mode < readLeastBusy || first < 0 || first == g.reading.configured {
-		return first
+// candidates narrows s to the data bricks, and then to the sound ones, as far as it has any.
+func (g *Group) candidates(s quorum.Set) quorum.Set {
+	if d := s & g.Storing(); d != 0 {
+		s = d
 	}
-	if local.Has(first) {
-		s &= local
+	if b := g.Clean.belief.Load(); b != nil && s&b.sound != 0 { // the others grant no read delegations
+		s &= b.sound
 	}
-	best := first // break ties as the other modes do
-	for i := range (s & g.Storing()).Each {
-		if g.reading.cost(i) < g.reading.cost(best) {
-			best = i
-		}
-	}
-	return best
+	return s
 }
 
-// cost is what a read from child i costs, in the mode's measure.
-func (c *reading) cost(i int) uint64 {
+// cost is what a read from child i costs, in the measure of a mode from readLeastBusy on. mu is held.
+func (c *reading) cost(i int) float64 {
 	l := &c.loads[i]
 	switch c.mode {
 	case readLeastBusy:
-		return uint64(l.underWay.Load())
+		return float64(l.underWay)
 	case readFastest:
-		return uint64(l.took.Load())
+		return float64(l.took)
 	}
-	over, product := bits.Mul64(uint64(l.underWay.Load()+1), uint64(l.took.Load()))
-	if over != 0 {
-		return 1<<64 - 1
-	}
-	return product
+	return float64(l.underWay+1) * float64(l.took)
 }
 
-// CountRead counts a read of data from child i; done is to be called at its end.
-func (g *Group) CountRead(i int) (done func()) {
-	c := &g.reading
-	if c.mode < readLeastBusy {
-		return func() {}
+// noteLatency records how long a read from child i took. mu is held.
+func (c *reading) noteLatency(i int, took time.Duration) {
+	if was := c.loads[i].took; was != 0 {
+		took = was + (took-was)/8
 	}
-	begin := time.Now()
-	l := &c.loads[i]
-	l.underWay.Add(1)
-	return func() {
-		l.underWay.Add(-1)
-		now := max(int64(time.Since(begin)), 1)
-		if was := l.took.Load(); was != 0 {
-			now = was + (now-was)/8
-		}
-		l.took.Store(now) // losing a concurrent update is harmless
-		for k := range g.All().Each {
-			if k != i {
-				o := &c.loads[k].took
-				o.Store(o.Load() * 127 / 128)
-			}
-		}
+	for k := range c.loads {
+		c.loads[k].took = c.loads[k].took * 127 / 128
 	}
+	c.loads[i].took = max(took, 1)
 }

@@ -3,6 +3,7 @@ package members
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
@@ -51,7 +52,8 @@ func TestReadMode(t *testing.T) {
 	client := func(mode string) *Group { return group(t, xlator.Options{"read-hash-mode": mode}) }
 	spread := func(g *Group, s quorum.Set) (got quorum.Set, inOrder string) {
 		for i := range 64 {
-			k := g.PreferData(fop.GFID{15: byte(i)}, s)
+			k := g.BeginRead(&fop.ReadvReq{}, new(Runs), g.Prefer(fop.GFID{15: byte(i)}, s), s).Child
+			g.reading.loads[k].underWay--
 			got |= quorum.Of(k)
 			inOrder += fmt.Sprint(k)
 		}
@@ -73,8 +75,8 @@ func TestReadMode(t *testing.T) {
 	for mode, want := range map[string]int{"3": 1, "4": 2, "5": 0} {
 		g := client(mode)
 		for i, l := range [][2]int64{{2, 10}, {1, 50}, {9, 5}} {
-			g.reading.loads[i].underWay.Store(l[0])
-			g.reading.loads[i].took.Store(l[1])
+			g.reading.loads[i].underWay = l[0]
+			g.reading.loads[i].took = time.Duration(l[1])
 		}
 		if got, _ := spread(g, quorum.All(3)); got != quorum.Of(want) {
 			t.Errorf("mode %s reads from %v, want %d", mode, got, want)
@@ -84,13 +86,13 @@ func TestReadMode(t *testing.T) {
 		}
 	}
 	g := client("3")
-	done := g.CountRead(1)
-	if got := g.reading.loads[1].underWay.Load(); got != 1 {
+	read := g.BeginRead(&fop.ReadvReq{}, new(Runs), 1, quorum.Of(1))
+	if got := g.reading.loads[1].underWay; got != 1 {
 		t.Errorf("%d reads are under way, want 1", got)
 	}
-	g.reading.loads[0].took.Store(1280)
-	if done(); g.reading.loads[1].underWay.Load() != 0 || g.reading.loads[1].took.Load() == 0 ||
-		g.reading.loads[0].took.Load() != 1270 {
+	g.reading.loads[0].took = 1280
+	if read.End(&fop.ReadvReply{}, nil); g.reading.loads[1].underWay != 0 || g.reading.loads[1].took == 0 ||
+		g.reading.loads[0].took != 1270 {
 		t.Error("a read that ended is not counted as it should")
 	}
 }

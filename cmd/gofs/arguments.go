@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/internal/grammar"
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/protocol/mgmt"
 )
 
 // A handler runs a command, whose arguments have matched one of its patterns.
@@ -89,6 +90,33 @@ func because(sentence string, why error) error {
 		sentence += "\n" + why.Error()
 	}
 	return usage{sentence}
+}
+
+// forEach does a command for each of several names, and goes on after a failure. It says at once how each has ended,
+// or gives one result for all with --json or --xml.
+func forEach[R any](c *cli, command string, names []string, do func(name string) (R, error)) error {
+	results, failed := []R{}, []string{}
+	for _, name := range names {
+		r, err := do(name)
+		switch {
+		case err != nil && (c.json || c.xml):
+			failed = append(failed, name+": "+err.Error())
+		case err != nil:
+			failed = append(failed, name)
+			fmt.Fprintf(c.stderr, "%s: %s: failed: %v\n", command, name, err)
+		case c.json || c.xml:
+			results = append(results, r)
+		default:
+			fmt.Fprintf(c.stdout, "%s: %s: success\n", command, name)
+		}
+	}
+	var err error
+	if len(failed) > 0 {
+		err = mgmt.Errorf("%d of %d: %s", len(failed), len(names), strings.Join(failed, "; "))
+	} else if !c.json && !c.xml {
+		return nil
+	}
+	return c.outcome(command, results, err)
 }
 
 // sizeAfter returns the bytes that follow a keyword, or 0 if it was not given.

@@ -111,7 +111,7 @@ func sample(placeholder, before string, i int) (value, sent string) {
 		return "0,77-1", "77"
 	case name == "HOST::VOLUME":
 		value = "far::copy"
-	case strings.Contains(name, "BRICK") || name == "DEVICE":
+	case strings.Contains(name, "BRICK") || name == "DEVICE" || name == "HOST:/PATH":
 		value = fmt.Sprint("s1:/word", i)
 	case name[0] == '/' || name == "PATH":
 		value = fmt.Sprint("/word", i)
@@ -126,7 +126,10 @@ func sample(placeholder, before string, i int) (value, sent string) {
 func TestEveryUsageIsTrue(t *testing.T) {
 	t.Chdir(t.TempDir()) // gofs man writes files
 	// These forms use a value on the daemon's answer, which the stub does not give, or have nothing to ask of it.
-	unsent := regexp.MustCompile(`^top.* count|heal-count replica|keep-both|config <OPTION>$|label <HOSTNAME>$`)
+	unsent := regexp.MustCompile(`^top.* count|heal-count replica|keep-both|config <OPTION>$|label <HOSTNAME>$|` +
+		`^email (test|remove)|^device add( all)? tag`)
+	// These name a local file, or end at the first server that the stub refuses.
+	staysHere := regexp.MustCompile(`^apply|^pool (backup|restore|import server)`)
 	for _, cmd := range commands() {
 		for _, pattern := range cmd.listed() {
 			for _, sentence := range sentences(strings.TrimPrefix(pattern, cmd.name())) {
@@ -143,7 +146,7 @@ func TestEveryUsageIsTrue(t *testing.T) {
 				line := strings.Join(slices.Concat(cmd.words, words), " ")
 				if errors.As(err, new(usage)) {
 					t.Errorf("gofs %s: %v", line, err)
-				} else if cmd.local || errors.Is(err, errNoNFS) ||
+				} else if cmd.local || errors.Is(err, errNoNFS) || staysHere.MatchString(line) ||
 					unsent.MatchString(cmd.name()+strings.Join(tokens, " ")) {
 					continue
 				}
@@ -227,11 +230,29 @@ func TestEveryUsageErrorHasAReason(t *testing.T) {
 	}
 }
 
+func TestUsageErrorRepeatsNoSecret(t *testing.T) {
+	const email = "email add x a@example.com "
+	for line, want := range map[string]string{
+		email + "server h user me pasword SEKRIT": "argument 7 is not recognized; expected from, password, severity",
+		email + "server h password my SEKRIT":     "argument 7 is not recognized",
+		email + "password SEKRIT":                 "something is missing at the end; expected server",
+		"webhook add x https://h.test SEKRIT":     "argument 3 is not recognized; expected token",
+		"webhook add https://h.test/SEKRIT":       "something is missing at the end; expected <URL>",
+		"peer join SEKRIT":                        "something is missing at the end; expected <TOKEN>",
+		"volume geo-replication v create SEKRIT":  "argument 3 is not recognized; expected token",
+	} {
+		_, err := matchLine(line)
+		if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "SEKRIT") {
+			t.Errorf("%s: got %v, want %s", line, err, want)
+		}
+	}
+}
+
 // A usage error shows the form that the user has tried.
 func TestUsageShowsTheClosestForm(t *testing.T) {
 	for line, want := range map[string]string{
 		"volume create v replica 3":           "<NEW-BRICK>...",
-		"volume create v replica 3 size much": "size <SIZE>",
+		"volume create v replica 3 size much": "size {<SIZE>|max}",
 		"volume rebalance v throttle":         "throttle <lazy",
 		"volume set v nfs.disable":            "<KEY> <VALUE>",
 	} {

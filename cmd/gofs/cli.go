@@ -110,6 +110,7 @@ func commands() []command {
 		loginCommands(),
 		addressCommands(),
 		peerCommands(),
+		rescueCommands(),
 		clientCommands(),
 		deviceCommands(),
 		volumeCommands(),
@@ -118,6 +119,7 @@ func commands() []command {
 		geoCommands(),
 		brickCommands(),
 		snapshotCommands(),
+		poolFileCommands(),
 	))
 }
 
@@ -381,8 +383,14 @@ func (c *cli) finish(cmd *command, words []string, err error) int {
 // would go on as if the work were done.
 var errDeclined = errors.New("nothing was changed; a script answers yes with --yes")
 
-// ask puts a question and reads the answer. In script mode it is yes, unasked.
-func (c *cli) ask(question string) bool {
+// ask is askOr with GlusterFS's complaint.
+func (c *cli) ask(question string) bool { return c.askOr(question, "gofs cli read error\n"+notYesOrNo) }
+
+const notYesOrNo = "Invalid input, please enter y/n"
+
+// askOr puts a question and reads the answer, or prints the line unanswered if the input has ended. In script mode the
+// answer is yes, unasked.
+func (c *cli) askOr(question, unanswered string) bool {
 	if c.script {
 		return true
 	}
@@ -394,15 +402,13 @@ func (c *cli) ask(question string) bool {
 		}
 	}
 	line, err := answer(question + " (y/n) ")
-	if err != nil && line == "" {
-		fmt.Fprintln(c.stdout, "gofs cli read error")
-	}
-	switch strings.ToLower(strings.TrimSpace(line)) {
-	case "y", "yes":
+	switch word := strings.ToLower(strings.TrimSpace(line)); {
+	case word == "y" || word == "yes":
 		return true
-	case "n", "no":
-	default:
-		fmt.Fprintln(c.stdout, "Invalid input, please enter y/n")
+	case err != nil && line == "":
+		fmt.Fprintln(c.stdout, unanswered)
+	case word != "n" && word != "no":
+		fmt.Fprintln(c.stdout, notYesOrNo)
 	}
 	c.declined = true
 	return false

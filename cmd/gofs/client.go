@@ -22,6 +22,10 @@ func clientCommands() []command {
 			help:  "list the invited machines",
 			group: groupAccess, run: (*cli).clientList,
 			examples: []string{"client list"}},
+		{pattern: "client invitations",
+			help:  "list the invitations that have not been used yet",
+			group: groupAccess, noXML: true, run: (*cli).clientInvitations,
+			examples: []string{"client invitations"}},
 		{pattern: "client revoke <NAME>",
 			help:  "revoke a machine's access and disconnect its mounts",
 			group: groupAccess, run: (*cli).clientRevoke,
@@ -83,6 +87,16 @@ func (c *cli) clientList(ctx context.Context, _ grammar.Args) error {
 		fmt.Fprintf(c.stdout, "%-24s %s  %s\n", m.Name, m.Key, mayUse(&m))
 	}
 	return nil
+}
+
+func (c *cli) clientInvitations(ctx context.Context, _ grammar.Args) error {
+	list, err := mgmt.ClientInvitations.Call(ctx, c.conn, nil)
+	return c.show(list, err, func() error {
+		for _, n := range list {
+			fmt.Fprintf(c.stdout, "%-24s until %s  %s\n", n.Name, n.Expires.Local().Format(time.TimeOnly), n.Grant)
+		}
+		return nil
+	})
 }
 
 func (c *cli) clientRevoke(ctx context.Context, args grammar.Args) error {

@@ -99,9 +99,12 @@ func runDaemon(ctx context.Context, args []string) int {
 	if err != nil {
 		return fail("daemon", err)
 	}
-	cfg.Exe, cfg.Version = exe, version
+	cfg.Exe, cfg.Version, cfg.Ready = exe, version, notifySystemd
 	if cfg.Address == "" && cfg.Port == defaultPort && cfg.RunDir == defaultRunDir { // so no glusterd can run beside it
 		cfg.GlusterdSocket = "/run/glusterd.socket"
+		if hasCompatPackage(exe) {
+			defer takeGlusterdNames(&cfg)()
+		}
 	}
 	cfg.Metrics = httpAddress(&cfg, cfg.Metrics, defaultMetricsPort)
 	cfg.Web.Floats = cfg.Web.Address == ""
@@ -123,7 +126,6 @@ func runDaemon(ctx context.Context, args []string) int {
 	cfg.Log, cfg.Reopen = log, func() error { return file.Reopen(false) }
 	defer runtime.KeepAlive(tuning.Data()) // in a small pool, collecting took an eighth of the daemon's time
 	tuning.Limit(132)                      // with a thousand volumes, half of it would keep the collector running
-	cfg.Ready = notifySystemd
 	if err = daemon.Run(ctx, cfg); errors.Is(err, daemon.ErrRestart) {
 		err = syscall.Exec(exe, os.Args, os.Environ()) // with the same pid, so systemd need not know
 	}

@@ -16,10 +16,12 @@ import (
 
 func deviceCommands() []command {
 	return []command{
-		{pattern: "device add <DEVICE> [zone <ZONE>] [tag <TAG>]... [size <SIZE>] [thin] [wipe] [force]",
-			help:  "add a directory or raw disk (HOST:/PATH) for the pool to create bricks on",
-			group: groupDevices, run: (*cli).deviceAdd,
-			examples: []string{"device add s1:/srv/disk1", "device add s2:/dev/sdb zone rack2 tag media=ssd"}},
+		{pattern: "device add <HOST:/PATH>... [zone <ZONE>] [tag <TAG>]... [size <SIZE>] [thin] [wipe] [force]",
+			help:  "add directories or raw disks for the pool to create bricks on",
+			more:  []form{{"device add [all] [tag <TAG>]... [thin]", "offer to add the servers' empty disks"}},
+			group: groupDevices, long: true, moreInUsage: true, run: (*cli).deviceAdd,
+			examples: []string{"device add", "device add s1:/srv/disk1 s2:/srv/disk1",
+				"device add s2:/dev/sdb zone rack2 tag media=ssd"}},
 		{pattern: "device disable <DEVICE>",
 			help:  "stop creating bricks on a device",
 			group: groupDevices, run: deviceState("disable", mgmt.Disabled),
@@ -32,6 +34,10 @@ func deviceCommands() []command {
 			help:  "allow new bricks on a device again",
 			group: groupDevices, run: deviceState("enable", mgmt.Enabled),
 			examples: []string{"device enable s1:/srv/disk1"}},
+		{pattern: "device find",
+			help:  "list the servers' empty disks",
+			group: groupDevices, noXML: true, run: (*cli).deviceFind,
+			examples: []string{"device find"}},
 		{pattern: "device list",
 			help:  "list the devices and their free space",
 			group: groupDevices, run: (*cli).deviceList,
@@ -59,28 +65,6 @@ func tagChange(args grammar.Args) mgmt.TagChange {
 // outcome prints how a command without a result ended.
 func (c *cli) outcome(command string, result any, err error) error {
 	return c.plainly(result, command+": success", command+": failed: ", err)
-}
-
-func (c *cli) deviceAdd(ctx context.Context, args grammar.Args) error {
-	name := args.Get("<DEVICE>")
-	size, err := sizeAfter(args, "size")
-	if err != nil {
-		return err
-	}
-	node, err := mgmt.NodeInfo.Call(ctx, c.conn, nil)
-	if err != nil {
-		return err
-	}
-	if err := checkBricks([]string{name}, node.Host); err != nil && strings.Contains(name, ":/") {
-		return err
-	}
-	if args.Has("wipe") && !c.ask("All data on "+name+" will be destroyed. Do you want to continue?") {
-		return errDeclined
-	}
-	r, err := mgmt.DeviceAdd.Call(ctx, c.conn, &mgmt.DeviceAddReq{Device: name, Zone: args.Get("zone"),
-		Tags: tagChange(args).Set, Size: size, Force: args.Has("force"), Wipe: args.Has("wipe"),
-		Thin: args.Has("thin")})
-	return c.outcome("device add", r, err)
 }
 
 // deviceState makes the command that gives a device a state.

@@ -6,10 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/gofs/gofs/internal/grammar"
+	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 )
@@ -19,6 +22,27 @@ const follow = "--follow"
 
 func eventCommands() []command {
 	return []command{
+		{pattern: "email add <NAME> <ADDRESS>... server <HOST> [from <SENDER>] [user <USER>] [password <PASSWORD>] " +
+			"[severity <notice|warning|critical>]",
+			help:  "send warnings and critical events by e-mail",
+			group: groupMonitor, run: (*cli).emailAdd,
+			examples: []string{"email add ops admin@example.com server mail.example.com"}},
+		{pattern: "email list",
+			help:  "list who gets events by e-mail, and whether that works",
+			group: groupMonitor, noXML: true, run: (*cli).emailList,
+			examples: []string{"email list"}},
+		{pattern: "email remove <NAME>",
+			help:  "stop sending events by e-mail",
+			group: groupMonitor, run: byEmailName("email remove", mgmt.WebhookRemove),
+			examples: []string{"email remove ops"}},
+		{pattern: "email test <NAME>",
+			help:  "send a test mail from this server",
+			group: groupMonitor, run: byEmailName("email test", mgmt.WebhookTest),
+			examples: []string{"email test ops"}},
+		{pattern: "report [<FILE>]",
+			help:  "collect all servers' state and logs for a bug report, without secrets",
+			group: groupMonitor, local: true, long: true, noXML: true, run: (*cli).writeReport,
+			examples: []string{"report"}},
 		{pattern: "events [volume <VOLNAME>] [last <COUNT>] [--follow]",
 			help:  "show what has failed and recovered, and what the pool has done about it",
 			group: groupMonitor, flag: follow, noXML: true, run: (*cli).events,
@@ -33,19 +57,19 @@ func eventCommands() []command {
 			examples: []string{"webhook list"}},
 		{pattern: "webhook remove <NAME>",
 			help:  "stop posting events to a webhook",
-			group: groupMonitor, run: byName(mgmt.WebhookRemove),
+			group: groupMonitor, run: byName("webhook remove", mgmt.WebhookRemove),
 			examples: []string{"webhook remove chat"}},
 		{pattern: "webhook test <NAME>",
 			help:  "post a test event from this server",
-			group: groupMonitor, run: byName(mgmt.WebhookTest),
+			group: groupMonitor, run: byName("webhook test", mgmt.WebhookTest),
 			examples: []string{"webhook test chat"}},
 	}
 }
 
 // byName makes a command that passes its one argument to m.
-func byName(m mgmt.Method[mgmt.NameReq, mgmt.None]) handler {
+func byName(command string, m mgmt.Method[mgmt.NameReq, mgmt.None]) handler {
 	return func(c *cli, ctx context.Context, args grammar.Args) error {
-		return c.outcome(m.Name, nil, m.Do(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<NAME>")}))
+		return c.outcome(command, nil, m.Do(ctx, c.conn, &mgmt.NameReq{Name: args.Get("<NAME>")}))
 	}
 }
 
@@ -124,6 +148,47 @@ func (c *cli) webhookAdd(ctx context.Context, args grammar.Args) error {
 	q := &mgmt.WebhookReq{Name: args.Get("<NAME>"), URL: args.Get("<URL>"), Token: args.Get("token"),
 		Severity: mgmt.Severity(args.Get("severity"))}
 	return c.outcome("webhook add", nil, mgmt.WebhookAdd.Do(ctx, c.conn, q))
+}
+
+func (c *cli) emailAdd(ctx context.Context, args grammar.Args) error {
+	to := parse.List(strings.Join(args.All("<ADDRESS>"), ","))
+	q := &mgmt.WebhookReq{Name: args.Get("<NAME>"), Token: args.Get("password"),
+		URL:      mgmt.MailURL(strings.TrimSpace(args.Get("server")), args.Get("user"), args.Get("from"), to),
+		Severity: mgmt.Severity(args.GetOr("severity", string(mgmt.Warning)))}
+	return c.outcome("email add", nil, mgmt.WebhookAdd.Do(ctx, c.conn, q))
+}
+
+// emails returns the webhooks that are e-mail alerts.
+func (c *cli) emails(ctx context.Context) ([]mgmt.Webhook, error) {
+	list, err := mgmt.WebhookList.Call(ctx, c.conn, nil)
+	return slices.DeleteFunc(list, func(w mgmt.Webhook) bool { return !w.IsMail() }), err
+}
+
+// byEmailName is byName for an e-mail alert. The daemon would also take the name of a webhook.
+func byEmailName(command string, m mgmt.Method[mgmt.NameReq, mgmt.None]) handler {
+	return func(c *cli, ctx context.Context, args grammar.Args) error {
+		name := args.Get("<NAME>")
+		list, err := c.emails(ctx)
+		if err == nil && !slices.ContainsFunc(list, func(w mgmt.Webhook) bool { return w.Name == name }) {
+			err = mgmt.Errorf("there is no e-mail alert %q; 'gofs email list' shows them", name)
+		} else if err == nil {
+			err = m.Do(ctx, c.conn, &mgmt.NameReq{Name: name})
+		}
+		return c.outcome(command, nil, err)
+	}
+}
+
+func (c *cli) emailList(ctx context.Context, _ grammar.Args) error {
+	list, err := c.emails(ctx)
+	return c.show(list, err, func() error {
+		table := tabwriter.NewWriter(c.stdout, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "Name\tTo\tServer\tSeverity\tPending\tError")
+		for _, w := range list {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%s\n", w.Name, printable(strings.Join(w.To, ",")), w.Server,
+				w.Severity, w.Pending, cmp.Or(w.Error, "-"))
+		}
+		return table.Flush()
+	})
 }
 
 func (c *cli) webhookList(ctx context.Context, _ grammar.Args) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -91,6 +92,8 @@ func serveRecording(t *testing.T, routes mgmt.Routes, record io.Writer) *mgmt.Cl
 // Each example must get past the real parser: a local command succeeds, and any other reports the daemon's error.
 func TestExamplesParse(t *testing.T) {
 	t.Chdir(t.TempDir()) // gofs man writes files
+	os.WriteFile("gofs.backup", nil, 0o600)
+	os.WriteFile("pool.yaml", []byte("servers: [s1]"), 0o600)
 	conn := stubDaemon(t)
 	for _, want := range commands() {
 		for _, example := range want.examples {

@@ -26,22 +26,36 @@ func fsCommands() []command {
 	cmds := named([]command{
 		{pattern: "fs cat [FLAGS] <URL>...", help: "print files",
 			examples: []string{"fs cat " + url + "/notes.txt"}},
+		{pattern: "fs clone [FLAGS] <URL> <DESTINATION>",
+			help:     "copy a file or tree within a volume, sharing blocks on XFS and btrfs",
+			examples: []string{"fs clone " + url + "/debian.qcow2 " + url + "/vm1.qcow2"}},
 		{pattern: "fs cp [FLAGS] <SOURCE>... <DESTINATION>",
-			help: "copy files with their attributes; repeat it to resume",
+			help: "copy like cp -a; repeat it only if it was interrupted, or else use sync",
 			examples: []string{"fs cp -r photos " + url + "/", "fs cp gofs://s1,s2,s3/data/notes.txt .",
 				"fs cp -r --progress " + url + "/photos/. /backup/photos"}},
-		{pattern: "fs du [FLAGS] <URL>...", help: "add up the sizes in a tree",
-			examples: []string{"fs du " + url + "/photos"}},
+		{pattern: "fs du [FLAGS] <PATH>...",
+			help:     "add up a tree, at a URL or on a mount; at once if quotas are enabled",
+			examples: []string{"fs du /mnt/home/ann", "fs du " + url + "/photos"}},
 		{pattern: "fs ls [FLAGS] <URL>...", help: "list directories",
 			examples: []string{"fs ls -l " + url, "fs ls --invite TOKEN " + url, "fs ls " + url + "/photos --json"}},
 		{pattern: "fs mkdir [FLAGS] <URL>...", help: "create directories",
 			examples: []string{"fs mkdir -p " + url + "/photos/2026"}},
 		{pattern: "fs mv [FLAGS] <URL>... <DESTINATION>", help: "rename or move files within a volume",
 			examples: []string{"fs mv " + url + "/notes.txt " + url + "/old/"}},
+		{pattern: "fs restore [FLAGS] <PATH>...",
+			help:     "put back your deleted files and trees, at a URL or on a mount",
+			examples: []string{"fs restore /mnt/home/ann/src", "fs restore --since 2h " + url + "/notes"}},
 		{pattern: "fs rm [FLAGS] <URL>...", help: "remove files and directories",
 			examples: []string{"fs rm -rf " + url + "/old"}},
 		{pattern: "fs stat [FLAGS] <URL>...", help: "show the attributes of files",
 			examples: []string{"fs stat " + url + "/notes.txt"}},
+		{pattern: "fs sync [FLAGS] <SOURCE> <DESTINATION>",
+			help: "make a directory a copy of another; it can be repeated at any time",
+			examples: []string{"fs sync photos " + url + "/photos",
+				"fs sync --delete --dry-run --exclude '*.tmp' " + url + "/photos /backup/photos"}},
+		{pattern: "fs trash [FLAGS] [<PATH>...]",
+			help:     "list what you can restore at or below a path, and who has deleted it",
+			examples: []string{"fs trash .", "fs trash --since 14:05 " + url + "/notes"}},
 	})
 	for i, cmd := range cmds {
 		verb := cmd.words[1]
@@ -65,7 +79,10 @@ type fsRun struct {
 	terminal bool // stderr is one
 	session  fstool.Session
 
-	json, long, recursive, force, parents, progress bool
+	json, long, recursive, force, parents, progress, walk, verbose bool
+
+	since, until string
+	sync         fstool.SyncOptions
 
 	printed int // how many results
 	status  int
@@ -81,14 +98,28 @@ func (r *fsRun) flags() *flag.FlagSet {
 			f.BoolVar(value, name, *value, help)
 		}
 	}
-	r.progress = r.terminal && r.verb == "cp"
-	add("ls stat du", &r.json, "json", "print a JSON array")
+	r.progress = r.terminal && (r.verb == "cp" || r.verb == "sync" || r.verb == "clone")
+	add("ls stat du sync trash restore", &r.json, "json", "print a JSON array")
 	add("ls", &r.long, "l", "also show mode, links, owner, group, size and mtime")
 	add("cp rm", &r.recursive, "r", "include directories and all that is in them")
 	add("cp", &r.recursive, "a", "the same as -r")
-	add("cp", &r.progress, "progress", "show the rate and the time left (default: on a terminal)")
+	add("clone cp sync", &r.progress, "progress", "show the rate and the time left (default: on a terminal)")
+	add("du", &r.walk, "walk", "look at every file, even if the bricks have a total")
 	add("rm", &r.force, "f", "ignore files that do not exist")
 	add("mkdir", &r.parents, "p", "create missing parents, and accept a directory that exists")
+	add("sync", &r.sync.Delete, "delete", "delete what only the destination has, once all else has been copied")
+	add("sync", &r.sync.DryRun, "dry-run", "list the changes, and make none")
+	add("sync", &r.sync.DryRun, "n", "the same as --dry-run")
+	add("sync", &r.verbose, "v", "list the changes")
+	if r.verb == "trash" || r.verb == "restore" {
+		f.StringVar(&r.since, "since", "", "only what was deleted from this `time` on: '2027-01-31 14:05', 14:05 or 2h")
+		f.StringVar(&r.until, "until", "", "only what was deleted up to this `time`")
+	} else if r.verb == "sync" {
+		f.Func("exclude", "neither copy nor delete what matches this `pattern`; may be repeated", func(p string) error {
+			r.sync.Exclude = append(r.sync.Exclude, p)
+			return nil
+		})
+	}
 	return f
 }
 
@@ -122,12 +153,17 @@ func (r *fsRun) main(ctx context.Context, args []string) int {
 		return status
 	}
 	dest := ""
-	if last := len(operands) - 1; last >= 0 && (r.verb == "cp" || r.verb == "mv") {
+	if last := len(operands) - 1; last >= 0 && slices.Contains([]string{"clone", "cp", "mv", "sync"}, r.verb) {
 		operands, dest = operands[:last], operands[last]
 	}
-	if len(operands) == 0 {
+	if len(operands) == 0 && r.verb == "trash" {
+		operands = []string{"."}
+	}
+	if len(operands) == 0 || (r.verb == "sync" || r.verb == "clone") && len(operands) > 1 {
 		reason := "arguments are missing"
-		if dest != "" {
+		if len(operands) > 1 {
+			reason = "there is more than one source; put a pattern in quotes"
+		} else if dest != "" {
 			reason = "the destination is missing after " + dest
 		}
 		fmt.Fprintf(r.stderr, "%s\nUsage: gofs %s\nA URL has the form gofs://SERVER/VOLUME/PATH.\n", reason,
@@ -137,9 +173,14 @@ func (r *fsRun) main(ctx context.Context, args []string) int {
 	r.session.Warn = r.report
 	r.session.Options.Log = slog.New(aboutFiles{slog.NewTextHandler(r.stderr,
 		&slog.HandlerOptions{Level: slog.LevelError})})
-	if r.verb == "cp" {
+	switch r.verb {
+	case "clone":
+		r.report(r.clone(ctx, operands[0], dest))
+	case "cp":
 		r.report(r.copy(ctx, operands, dest))
-	} else {
+	case "sync":
+		r.report(r.syncTree(ctx, operands[0], dest))
+	default:
 		r.each(ctx, operands, dest)
 	}
 	if err := cmp.Or(r.session.Close(ctx), r.stdout.Flush()); r.status == 0 || !errors.Is(err, context.Canceled) {
@@ -179,15 +220,45 @@ func (r *fsRun) copy(ctx context.Context, sources []string, dest string) error {
 	return r.session.Copy(ctx, sources, dest, opts)
 }
 
+func (r *fsRun) clone(ctx context.Context, source, dest string) error {
+	var show func(fstool.Progress)
+	if r.progress {
+		show = r.showProgress
+	}
+	p, err := r.session.Clone(ctx, source, dest, show)
+	if err == nil {
+		r.showCloned(p)
+	}
+	return err
+}
+
+func (r *fsRun) syncTree(ctx context.Context, source, dest string) error {
+	lists, counts := r.verbose || r.json || r.sync.DryRun, map[string]int{}
+	r.sync.Changed = func(c fstool.Change) {
+		if counts[c.Action]++; lists {
+			r.showChange(c)
+		}
+	}
+	if lists && r.terminal { // the list would overwrite it
+		r.progress = false
+	}
+	if r.progress {
+		r.sync.Progress = r.showProgress
+	}
+	defer r.beginArray()()
+	err := r.session.Sync(ctx, source, dest, r.sync)
+	if err == nil && !r.json {
+		r.showSynced(counts)
+	}
+	return err
+}
+
 // each runs the command for one operand after the other, whether or not they fail, until a signal comes.
 func (r *fsRun) each(ctx context.Context, urls []string, dest string) {
 	if len(urls) > 1 {
 		dest += "/." // it has to be a directory
 	}
-	if r.json {
-		r.stdout.WriteString("[")
-		defer r.stdout.WriteString("\n]\n")
-	}
+	defer r.beginArray()()
 	for _, url := range urls {
 		if r.verb == "ls" && len(urls) > 1 && !r.json {
 			fmt.Fprintf(r.stdout, "%s:\n", url)
@@ -213,8 +284,10 @@ func (r *fsRun) one(ctx context.Context, url, dest string) error {
 		return s.Move(ctx, url, dest)
 	case "rm":
 		return s.Remove(ctx, url, r.recursive, r.force)
+	case "trash", "restore":
+		return r.onTrash(ctx, url)
 	case "du":
-		u, err := s.Usage(ctx, url)
+		u, err := s.Usage(ctx, url, r.walk)
 		if u.URL != "" {
 			r.showUsage(u)
 		}

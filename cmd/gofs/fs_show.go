@@ -13,6 +13,15 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 )
 
+// beginArray begins the JSON array of results, if there is to be one.
+func (r *fsRun) beginArray() (end func()) {
+	if !r.json {
+		return func() {}
+	}
+	r.stdout.WriteString("[")
+	return func() { r.stdout.WriteString("\n]\n") }
+}
+
 // show prints one result: as an element of the JSON array, or as text.
 func (r *fsRun) show(result any, format string, a ...any) {
 	if !r.json {
@@ -61,8 +70,33 @@ func (r *fsRun) showStat(e fstool.Entry) {
 }
 
 func (r *fsRun) showUsage(u fstool.Usage) {
-	r.show(u, "%s: %s in %d files and %d directories, %s allocated\n", u.URL, human(uint64(u.Size)), u.Files,
-		u.Directories, human(uint64(u.Allocated)))
+	r.show(u, "%s: %s in %s, %s allocated\n", printable(u.URL), human(uint64(u.Size)),
+		filesAndDirectories(u.Files, u.Directories), human(uint64(u.Allocated)))
+}
+
+func filesAndDirectories(files, dirs int64) string {
+	return mgmt.FormatCount(int(files), "file", "files") + " and " +
+		mgmt.FormatCount(int(dirs), "directory", "directories")
+}
+
+// showSynced sums up the changes, by their actions. It leaves standard output to their list.
+func (r *fsRun) showSynced(counts map[string]int) {
+	format := "Synced: %d created, %d updated, %d deleted\n"
+	if r.sync.DryRun {
+		format = "Dry run: %d to create, %d to update, %d to delete\n"
+	}
+	r.stdout.Flush()
+	fmt.Fprintf(r.stderr, format, counts["create"], counts["update"], counts["delete"])
+}
+
+func (r *fsRun) showChange(c fstool.Change) {
+	shown := printable(c.Path)
+	if c.Directory {
+		shown += "/"
+	}
+	if r.show(c, "%s %s\n", c.Action, shown); r.terminal {
+		r.stdout.Flush()
+	}
 }
 
 // eraseLine returns what takes the line of progress off the terminal, if there is one.
@@ -89,4 +123,8 @@ func (r *fsRun) showProgress(p fstool.Progress) {
 	fmt.Fprintf(r.stderr, "%s%d files, %s, %.0f files/s, %s/s, %s%s", r.eraseLine(), p.Copied.Files+p.Skipped.Files,
 		human(p.Copied.Bytes+p.Skipped.Bytes), float64(p.Copied.Files)/seconds,
 		human(uint64(float64(p.Copied.Bytes)/seconds)), rest, end)
+}
+
+func (r *fsRun) showCloned(p fstool.Progress) {
+	fmt.Fprintf(r.stderr, "Cloned: %s shared, %s copied\n", human(p.Shared), human(p.Copied.Bytes-p.Shared))
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/gofs/gofs/server/frontends/gateway"
 	"github.com/gofs/gofs/volfile"
 	"github.com/gofs/gofs/volfile/volgen"
+	"github.com/gofs/gofs/xlators/client/mdcache/readahead"
 )
 
 // cachePerClient is the size of md-cache, in bytes, for each client of a gateway.
@@ -37,12 +38,14 @@ type gatewayConfig struct {
 // A reexporter says how a process that serves volumes with another protocol reaches them.
 type reexporter struct {
 	servers, options string
-	runDir           string // of the daemon that has started it, or ""
+	runDir           string           // of the daemon that has started it, or ""
+	readAhead        readahead.Budget // for all its clients
 }
 
 // ownNode returns the reexporter of a daemon's child.
 func ownNode(p *child.Process) *reexporter {
-	return &reexporter{cmp.Or(p.Listen, "localhost"), fmt.Sprint("server-port=", p.DaemonPort), p.RunDir()}
+	return &reexporter{servers: cmp.Or(p.Listen, "localhost"), options: fmt.Sprint("server-port=", p.DaemonPort),
+		runDir: p.RunDir()}
 }
 
 func gatewayFlags(c *gatewayConfig) *flag.FlagSet {
@@ -111,7 +114,9 @@ func (c *reexporter) volumeConfig(name string) (volume.Config, error) {
 	case c.runDir != "":
 		o.RunDir = c.runDir
 	}
-	return o.VolumeConfig()
+	cfg, err := o.VolumeConfig()
+	cfg.ReadAhead = &c.readAhead
+	return cfg, err
 }
 
 // serve exports the volumes on the address in the flags.

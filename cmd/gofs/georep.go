@@ -45,7 +45,7 @@ func replicate(ctx context.Context, p child.Process) error {
 	at := t.Local
 	graph, err := volume.Connect(ctx, volume.Config{Servers: []string{at.Server}, ServerPort: at.Port,
 		Volume: at.Volume, RunDir: at.RunDir, Top: at.Top, Log: p.Log, Recovery: new(georep.Recovery()),
-		Label: "geo-replication", XlatorOptions: []volume.XlatorOption{
+		Label: "geo-replication", NoSnapDir: true, XlatorOptions: []volume.XlatorOption{
 			{Pattern: "*-client-*", Key: "epoch", Value: fmt.Sprint(at.Epoch)}}})
 	if err != nil {
 		if err = fmt.Errorf("%s:/%s: %w", at.Server, at.Volume, err); t.Mode == geo.Receive {

@@ -44,9 +44,10 @@ func peerCommands() []command {
 			examples: []string{"peer join s1 TOKEN"}},
 		{pattern: "peer probe { <HOSTNAME> | <IP-address> }",
 			help:  "probe peer specified by <HOSTNAME>",
-			about: "add a server to the pool",
+			about: "add servers to the pool",
+			more:  []form{{"peer probe <HOSTNAME> <HOSTNAME>...", "add several servers"}},
 			group: groupPool, featured: true, run: (*cli).peerProbe,
-			examples: []string{"peer probe s2"}},
+			examples: []string{"peer probe s2", "peer probe s2 s3"}},
 		{pattern: "peer label <HOSTNAME> [zone <ZONE>] [tag <TAG>]... [untag <TAG>]... [enabled|disabled]",
 			help:  "set a node's zone and tags, and whether its devices get new bricks",
 			group: groupDevices, run: (*cli).peerSet,
@@ -117,11 +118,22 @@ func (c *cli) badHost(host string) error {
 }
 
 func (c *cli) peerProbe(ctx context.Context, args grammar.Args) error {
-	host := args.Get("<HOSTNAME>")
-	if !validHost(host) {
-		return c.badHost(host)
+	hosts := args.All("<HOSTNAME>")
+	if i := slices.IndexFunc(hosts, func(host string) bool { return !validHost(host) }); i >= 0 {
+		return c.badHost(hosts[i])
 	}
-	r, err := mgmt.PeerProbe.Call(ctx, c.conn, &mgmt.NameReq{Name: host})
+	probe := func(host string) (*mgmt.ProbeReply, error) {
+		r, err := mgmt.PeerProbe.Call(ctx, c.conn, &mgmt.NameReq{Name: host})
+		if err == nil && r.Message == "" && !c.json && !c.xml {
+			fmt.Fprintf(c.stderr, "%s has the key %s ('gofs peer fingerprint' there must show the same)\n", host, r.Key)
+		}
+		return r, err
+	}
+	if len(hosts) > 1 {
+		defer c.mentionEmptyDisks(ctx)
+		return forEach(c, "peer probe", hosts, probe)
+	}
+	r, err := probe(hosts[0])
 	if done, err := c.report(r, err, func() error {
 		x := newXMLCode(0, r.Code, "")
 		x.leaf("output", r.Message)
@@ -137,7 +149,6 @@ func (c *cli) peerProbe(ctx context.Context, args grammar.Args) error {
 		return nil
 	}
 	fmt.Fprintln(c.stdout, "peer probe: success")
-	fmt.Fprintf(c.stderr, "%s has the key %s ('gofs peer fingerprint' there must show the same)\n", host, r.Key)
 	return nil
 }
 

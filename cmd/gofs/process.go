@@ -38,7 +38,7 @@ func processCommands() []command {
 			group: groupPool, process: runAdopt,
 			flags:    func() []form { return describeFlags(adoptFlags(new(adoptConfig))) },
 			examples: []string{"adopt --check --via ssh", "adopt --via ssh", "adopt --undo --via ssh"}},
-		{pattern: "csi {controller|node|mounter} [FLAGS]",
+		{pattern: "csi {controller|node|mounter|server|applied} [FLAGS]",
 			help:  "run the Kubernetes CSI driver ('gofs-csi ROLE --help' lists its flags)",
 			group: groupRun, process: runCSI,
 			examples: []string{"csi node --node worker1 --socket /csi/csi.sock --mounter /csi/mounter.sock"}},

@@ -15,7 +15,7 @@ import (
 func snapshotCommands() []command {
 	all := []command{
 		{pattern: "snapshot activate <SNAPNAME> [force]",
-			help: "let clients mount a snapshot, and show it in .snaps", run: (*cli).snapshotActivate,
+			help: "show a deactivated snapshot in .snaps again, and let clients mount it", run: (*cli).snapshotActivate,
 			examples: []string{"snapshot activate before-upgrade"}},
 		{pattern: "snapshot clone <NEW-VOLNAME> <SNAPNAME>",
 			help: "create a writable volume from a snapshot", long: true, run: (*cli).snapshotClone,
@@ -23,7 +23,7 @@ func snapshotCommands() []command {
 		{pattern: "snapshot config [<VOLNAME>] [snap-max-hard-limit <count>] [snap-max-soft-limit <PERCENT>] " +
 			"[auto-delete <enable|disable>] [activate-on-create <enable|disable>]",
 			help: "show or change the limits and defaults for snapshots", run: (*cli).snapshotConfig,
-			examples: []string{"snapshot config activate-on-create enable"}},
+			examples: []string{"snapshot config auto-delete enable"}},
 		{pattern: "snapshot create <NAME> <VOLNAME> [no-timestamp] [description <TEXT>] [force]",
 			help: "take a snapshot of a volume", long: true, run: (*cli).snapshotCreate,
 			examples: []string{"snapshot create before-upgrade vol no-timestamp"}},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -46,6 +47,55 @@ func printTotals(w io.Writer, h *mgmt.Health) {
 	if len(h.Devices) > 0 {
 		fmt.Fprintf(w, "Devices:\t%s\n", deviceTotals(h.Devices))
 	}
+	if h.Spare != nil {
+		fmt.Fprintf(w, "Rebuild:\t%s\n", spareTotals(h.Spare))
+	}
+	if text := forecast(h.Volumes); text != "" {
+		fmt.Fprintf(w, "Full:\t%s\n", text)
+	}
+}
+
+// spareTotals says whether the pool could repair itself.
+func spareTotals(s *mgmt.Spare) string {
+	switch {
+	case len(s.Off) > 0:
+		return "cluster.auto-repair is off for " + strings.Replace(firstOf(s.Off), " or ", " and ", 1)
+	case len(s.Disks) > 0:
+		return "no room for the disk of " + firstOf(s.Disks) + "; see gofs device add"
+	case len(s.Servers) > 0:
+		return "room for any one disk, but not for the server " + firstOf(s.Servers)
+	}
+	return "room for any one disk or server"
+}
+
+// firstOf names the first of a list, and counts the others.
+func firstOf(names []string) string {
+	if len(names) == 1 {
+		return names[0]
+	}
+	return fmt.Sprintf("%s or %s", names[0], mgmt.FormatCount(len(names)-1, "other", "others"))
+}
+
+// forecast names the volume that will be full first, or returns "" if none is growing.
+func forecast(volumes []mgmt.VolumeHealth) (text string) {
+	soonest := math.Inf(1)
+	for _, v := range volumes {
+		if days, ok := v.FullIn(); ok && days < soonest {
+			soonest = days
+			text = fmt.Sprintf("%s %s, at %s a day", v.Name, inDays(days), mgmt.FormatSize(uint64(v.Growth)))
+		}
+	}
+	return text
+}
+
+func inDays(days float64) string {
+	switch {
+	case days < 1:
+		return "within a day"
+	case days < 2*365:
+		return "in about " + mgmt.FormatCount(int(math.Round(days)), "day", "days")
+	}
+	return "in over two years"
 }
 
 func serverTotals(nodes []mgmt.NodeHealth) string {

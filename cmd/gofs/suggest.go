@@ -41,6 +41,9 @@ func intendedCommands(words []string) (guesses []string) {
 			continue
 		}
 		near := closest(word, next)
+		if word == "delete" && slices.Contains(next, "remove") {
+			near = []string{"remove"}
+		}
 		if len(near) == 1 && strings.HasPrefix(near[0], word) && len(nextWords(append(known, near[0]))) > 0 {
 			known = append(known, near[0]) // a valid abbreviation, such as "vol"
 			continue

@@ -44,10 +44,11 @@ func volumeCommands() []command {
 			help:  "create a point-in-time copy of a volume",
 			group: groupVolumes, long: true, yields: true, run: (*cli).volumeClone,
 			examples: []string{"volume clone data data-copy"}},
-		{pattern: "volume expand <VOLNAME> {size <SIZE> | by <SIZE>}",
-			help:  "grow a volume that was created by size",
+		{pattern: "volume expand <VOLNAME> {size {<SIZE>|max} | by <SIZE>}",
+			help:  "grow a volume, or give one with named bricks its first size",
 			group: groupVolumes, long: true, run: (*cli).volumeExpand,
-			examples: []string{"volume expand data size 200G", "volume expand data by 50G"}},
+			examples: []string{"volume expand data size 200G", "volume expand data by 50G",
+				"volume expand data size max"}},
 		{pattern: "volume delete <VOLNAME>",
 			help:  "delete volume specified by <VOLNAME>",
 			about: "delete a stopped volume",
@@ -191,7 +192,8 @@ func (c *cli) volumeStop(ctx context.Context, args grammar.Args) error {
 
 func (c *cli) volumeDelete(ctx context.Context, args grammar.Args) error {
 	name, what := args.Get("<VOLNAME>"), "all information about the volume"
-	if vols, _ := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: name}); len(vols) == 1 && vols[0].Size > 0 {
+	if vols, _ := mgmt.VolumeInfo.Call(ctx, c.conn, &mgmt.NameReq{Name: name}); len(vols) == 1 && vols[0].Size > 0 &&
+		!vols[0].Named {
 		what = "ALL ITS FILES and free its space"
 	}
 	if !c.ask("Deleting volume will erase " + what + ". Do you want to continue?") {

@@ -297,7 +297,7 @@ func (c *cli) printCrawl(w *mgmt.Crawl) {
 // healSplitBrain ends split-brains.
 func (c *cli) healSplitBrain(ctx context.Context, vol string, args grammar.Args) error {
 	q := &mgmt.HealReq{Name: vol, What: "resolve", Brick: args.Get("source-brick"), Resolve: mgmt.ResolveAsk{
-		How: args.Keywords()[1], File: args.Get("<FILE>"), Force: args.Has("force")}}
+		How: args.Keywords()[1], File: mgmt.QuotePath(args.Get("<FILE>")), Force: args.Has("force")}}
 	r, err := mgmt.VolumeHeal.Call(ctx, c.conn, q)
 	if c.json && (err == nil || refused(err)) {
 		return c.printJSON(r, err)

@@ -10,7 +10,7 @@ import (
 
 // clearRequest returns false if the range is not valid.
 func clearRequest(args grammar.Args) (q *mgmt.ClearReq, ok bool) {
-	q = &mgmt.ClearReq{Name: args.Get("<VOLNAME>"), ClearAsk: mgmt.ClearAsk{Path: args.Get("<path>"),
+	q = &mgmt.ClearReq{Name: args.Get("<VOLNAME>"), ClearAsk: mgmt.ClearAsk{Path: mgmt.QuotePath(args.Get("<path>")),
 		Kind: args.Which("inode", "entry", "posix"), Blocked: !args.Has("granted"), Granted: !args.Has("blocked"),
 		Ranged: args.Has("<range>"), Named: args.Has("<basename>"), Name: args.Get("<basename>")}}
 	return q, !q.Ranged || parseRange(args.Get("<range>"), &q.ClearAsk)

@@ -29,6 +29,12 @@ func quotaCommands() []command {
 					"limit the bytes below a directory; the percentage is its soft limit"},
 				{"volume quota <VOLNAME> {limit-objects <path> <number> [<percent>]}",
 					"limit the number of files and directories below a directory"},
+				{"volume quota <VOLNAME> {default-usage <path> <size> [<percent>]}",
+					"limit the bytes of each directory in a directory, now or later, that has no limit of its own"},
+				{"volume quota <VOLNAME> {default-objects <path> <number> [<percent>]}",
+					"the same for the number of files and directories"},
+				{"volume quota <VOLNAME> {remove-default <path> | remove-default-objects <path>}",
+					"remove such a default"},
 				{"volume quota <VOLNAME> {alert-time|soft-timeout|hard-timeout} {<time>}",
 					"accepted for compatibility: limits are enforced without a delay"},
 				{"volume quota <VOLNAME> recount", "count the usage again while the volume is in use"},
@@ -36,7 +42,7 @@ func quotaCommands() []command {
 			group: groupVolumes, run: (*cli).volumeQuota, refuse: refuseQuota, moreInUsage: true,
 			also: []string{"volume quota help"},
 			examples: []string{"volume quota data enable", "volume quota data limit-usage /home/ann 10GB",
-				"volume quota data list"}},
+				"volume quota data default-usage /home 5GB", "volume quota data list"}},
 	}
 }
 
@@ -49,16 +55,20 @@ func (c *cli) volumeInodeQuota(ctx context.Context, args grammar.Args) error {
 }
 
 func (c *cli) volumeQuota(ctx context.Context, args grammar.Args) error {
-	q := &mgmt.QuotaReq{Name: args.Get("<VOLNAME>"), Op: args.Verb(), Path: args.Get("<path>")}
+	q := &mgmt.QuotaReq{Name: args.Get("<VOLNAME>"), Op: args.Verb(), Path: mgmt.QuotePath(args.Get("<path>"))}
 	switch q.Op {
 	case "help":
 		return c.helpFor("volume", "quota")
 	case "list", "list-objects":
-		return c.quotaList(ctx, &mgmt.QuotaListReq{Name: q.Name, Paths: args.All("<path>")}, q.Op == "list-objects")
+		list := &mgmt.QuotaListReq{Name: q.Name}
+		for _, path := range args.All("<path>") {
+			list.Paths = append(list.Paths, mgmt.QuotePath(path))
+		}
+		return c.quotaList(ctx, list, q.Op == "list-objects")
 	case "default-soft-limit", "alert-time", "soft-timeout", "hard-timeout":
 		return c.quotaOption(ctx, q, args.Get(q.Op))
 	}
-	if args.Has("<path>") && !strings.HasPrefix(q.Path, "/") {
+	if args.Has("<path>") && !strings.HasPrefix(mgmt.UnquotePath(q.Path), "/") {
 		return usage{"Please enter absolute path"}
 	}
 	if err := setLimits(q, args); err != nil {
@@ -86,10 +96,10 @@ func refuseQuota(_ *cli, m *grammar.Mismatch) error {
 func setLimits(q *mgmt.QuotaReq, args grammar.Args) error {
 	var why error
 	switch q.Op {
-	case mgmt.QuotaLimitUsage:
+	case mgmt.QuotaLimitUsage, mgmt.QuotaDefaultUsage:
 		bytes, err := parse.Size(args.Get("<size>"))
 		q.Hard, why = int64(bytes), err
-	case mgmt.QuotaLimitObjects:
+	case mgmt.QuotaLimitObjects, mgmt.QuotaDefaultObjects:
 		why = parse.Comma(args.Get("<number>"))
 		if n, err := strconv.ParseInt(args.Get("<number>"), 10, 64); err == nil {
 			q.Hard = n
@@ -143,6 +153,7 @@ func (c *cli) quotaList(ctx context.Context, q *mgmt.QuotaListReq, objects bool)
 		r.Limits = slices.DeleteFunc(r.Limits, func(d mgmt.Quota) bool {
 			return len(q.Paths) == 0 && limitOf(&d, objects).Hard == 0
 		})
+		r.Defaults = slices.DeleteFunc(r.Defaults, func(d mgmt.Quota) bool { return limitOf(&d, objects).Hard == 0 })
 	}
 	switch done, e := c.report(r, err, func() error { return quotaXML(r.Limits, objects).print(c.stdout) }); {
 	case done:
@@ -150,7 +161,7 @@ func (c *cli) quotaList(ctx context.Context, q *mgmt.QuotaListReq, objects bool)
 	case err != nil:
 		fmt.Fprintf(c.stderr, "%s%v\n", quotaFailed, err)
 		return failure{2}
-	case len(r.Limits) == 0:
+	case len(r.Limits)+len(r.Defaults) == 0:
 		fmt.Fprintln(c.stdout, "quota: No quota configured on volume", q.Name)
 		return nil
 	}
@@ -160,14 +171,20 @@ func (c *cli) quotaList(ctx context.Context, q *mgmt.QuotaListReq, objects bool)
 	}
 	fmt.Fprintf(c.stdout, "%22s%19s%s  Soft-limit exceeded? Hard-limit exceeded?\n%s\n", "Path", "", columns,
 		strings.Repeat("-", width))
+	for _, d := range r.Defaults {
+		c.printDefaultQuota(&d, objects)
+	}
 	for _, d := range r.Limits {
 		l := limitOf(&d, objects)
 		free, soft, hard := max(l.Hard-l.Used, 0), exceeded(l.OverSoft()), exceeded(l.Reached)
 		switch percent := fmt.Sprint(l.SoftPercent, "%"); {
 		case d.Missing:
 			fmt.Fprintf(c.stderr, "%-40s No such file or directory\n", d.Path)
-		case l.Hard == 0:
+		case l.Hard == 0 && d.Dirs == 0: // a brick of 0.10 does not tell
 			fmt.Fprintf(c.stderr, "%-40s Limit not set\n", d.Path)
+		case l.Hard == 0:
+			fmt.Fprintf(c.stderr, "%-40s Limit not set; it has %s in %s\n", d.Path,
+				human(uint64(d.Bytes.Used)), filesAndDirectories(d.Inodes.Used-d.Dirs, d.Dirs))
 		case objects:
 			fmt.Fprintf(c.stdout, "%-40s %9d %9s(%d) %10d%10d %11d %15s %20s\n", d.Path, l.Hard, percent, l.Soft,
 				l.Used-d.Dirs, d.Dirs, free, soft, hard)
@@ -177,6 +194,21 @@ func (c *cli) quotaList(ctx context.Context, q *mgmt.QuotaListReq, objects bool)
 		}
 	}
 	return nil
+}
+
+// printDefaultQuota prints a default as a row for PATH/*, which has no usage.
+func (c *cli) printDefaultQuota(d *mgmt.Quota, objects bool) {
+	l, each := limitOf(d, objects), strings.TrimSuffix(d.Path, "/")+"/*"
+	switch percent := fmt.Sprint(l.SoftPercent, "%"); {
+	case d.Missing:
+		fmt.Fprintf(c.stderr, "%-40s No such file or directory\n", each)
+	case objects:
+		fmt.Fprintf(c.stdout, "%-40s %9d %9s(%d) %10s%10[5]s %11[5]s %15[5]s %20[5]s\n", each, l.Hard, percent,
+			l.Soft, "N/A")
+	default:
+		fmt.Fprintf(c.stdout, "%-40s %7s %7s(%s) %8s %7[5]s %15[5]s %20[5]s\n", each, human(uint64(l.Hard)), percent,
+			human(uint64(l.Soft)), "N/A")
+	}
 }
 
 func limitOf(d *mgmt.Quota, objects bool) mgmt.QuotaLimit {

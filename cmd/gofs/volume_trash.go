@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 	"unicode"
@@ -54,7 +55,8 @@ func parseMoment(text string, now time.Time) (first, last time.Time, _ error) {
 }
 
 func trashRequest(args grammar.Args, now time.Time) (q *mgmt.TrashReq, err error) {
-	q = &mgmt.TrashReq{Name: args.Get("<VOLNAME>"), What: args.Verb(), Path: args.Get("</PATH>"), To: args.Get("to")}
+	q = &mgmt.TrashReq{Name: args.Get("<VOLNAME>"), What: args.Verb(), Path: mgmt.QuotePath(args.Get("</PATH>")),
+		To: mgmt.QuotePath(args.Get("to"))}
 	q.Limit, err = countAfter(args, "limit", "entries")
 	if err == nil && args.Has("since") {
 		q.Since, _, err = parseMoment(args.Get("since"), now)
@@ -72,7 +74,10 @@ func (c *cli) volumeTrash(ctx context.Context, args grammar.Args) error {
 		return err
 	case q.What == "list":
 		r, err := mgmt.TrashList.Call(ctx, c.conn, q)
-		return c.show(r, failed("volume trash list", err), func() error { c.printTrash(r); return nil })
+		return c.show(r, failed("volume trash list", err), func() error {
+			printTrash(c.stdout, c.stderr, r, "'until TIME' or 'limit COUNT'")
+			return nil
+		})
 	case q.What == "empty" && !c.ask("The chosen files in the trash will be deleted for good. Do you want to "+
 		"continue?"):
 		return errDeclined
@@ -94,29 +99,38 @@ func failed(command string, err error) error {
 	return nil
 }
 
-func (c *cli) printTrash(r *mgmt.TrashListing) {
-	const row = "%-19s %-9s %8v %10s  %s\n"
+// printTrash prints a listing. more says how to get other entries than the newest.
+func printTrash(stdout, stderr io.Writer, r *mgmt.TrashListing, more string) {
+	const row = "%-19s %-9s %8v %10s  %-24s %s\n"
 	if len(r.Entries) > 0 {
-		fmt.Fprintf(c.stdout, row, "Deleted", "Type", "Owner", "Size", "Path")
+		fmt.Fprintf(stdout, row, "Deleted", "Type", "Owner", "Size", "By", "Path")
 	}
 	for _, e := range r.Entries {
 		size := "-"
 		if e.Type == "file" {
 			size = mgmt.FormatSize(e.Size)
 		}
-		fmt.Fprintf(c.stdout, row, e.Deleted.Local().Format(time.DateTime), e.Type, e.UID, size, printable(e.Path))
+		fmt.Fprintf(stdout, row, e.Deleted.Local().Format(time.DateTime), e.Type, e.UID, size,
+			deleterOf(&e), printable(e.Path))
 	}
-	fmt.Fprintf(c.stdout, "Entries: %d, %s\n", r.Count, mgmt.FormatSize(r.Bytes))
+	fmt.Fprintf(stdout, "Entries: %d, %s\n", r.Count, mgmt.FormatSize(r.Bytes))
 	if uint64(len(r.Entries)) < r.Count {
-		fmt.Fprintf(c.stderr, "These are the newest %d. For others, give a path, 'until TIME' or 'limit COUNT'.\n",
-			len(r.Entries))
+		fmt.Fprintf(stderr, "These are the newest %d. For others, give a path, %s.\n", len(r.Entries), more)
 	}
 	if r.Off {
-		fmt.Fprintln(c.stderr, "The trash is off, so deleted files are not kept; see the option features.trash.")
+		fmt.Fprintln(stderr, "The trash is off, so deleted files are not kept; see the option features.trash.")
 	}
 	for _, problem := range r.Problems {
-		fmt.Fprintln(c.stderr, "Not listed:", printable(problem))
+		fmt.Fprintln(stderr, "Not listed:", printable(problem))
 	}
+}
+
+// deleterOf returns UID@HOST, as far as that is known. Names of users may differ between the machines.
+func deleterOf(e *mgmt.TrashEntry) string {
+	if e.DeletedBy == nil {
+		return "-"
+	}
+	return printable(strings.TrimSuffix(fmt.Sprint(e.DeletedBy.UID, "@", e.DeletedBy.Host), "@"))
 }
 
 // awaitTrashJob returns a job once it has ended, and says on standard error how far it is if that takes long. The job

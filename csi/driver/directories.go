@@ -38,7 +38,7 @@ func (c *controller) enableQuota(ctx context.Context, h handle) error {
 	return refusal
 }
 
-// sizeOf returns the limit of a claim's directory in bytes, or 0 if it has none.
+// sizeOf returns the limit of a claim's directory in bytes, or 0 if it has none of its own.
 func (c *controller) sizeOf(ctx context.Context, h handle) (int64, error) {
 	var r mgmt.Quotas
 	query := url.Values{"paths": {"/" + h.directory}}.Encode()
@@ -46,6 +46,8 @@ func (c *controller) sizeOf(ctx context.Context, h handle) (int64, error) {
 		return 0, err
 	} else if len(r.Limits) == 0 || r.Limits[0].Missing {
 		return 0, notFound("volume %s has no directory %s", h.volume, h.directory)
+	} else if r.Limits[0].Bytes.Default {
+		return 0, nil
 	}
 	return r.Limits[0].Bytes.Hard, nil
 }

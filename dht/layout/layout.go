@@ -30,6 +30,8 @@ const (
 	MigratingXattr = "trusted.glusterfs.dht.gofs-migrating"
 	// ArrivedXattr is gofs's arrival record, which the target of a migration keeps until the source is retired.
 	ArrivedXattr = "trusted.glusterfs.dht.gofs-arrived"
+	// OriginalXattr marks a clone, and has the GFID of the file whose blocks it shares. It does not migrate.
+	OriginalXattr = "trusted.glusterfs.dht.gofs-original"
 )
 
 // NoCommit is the commit hash that is never equal to a volume's: names may be anywhere.

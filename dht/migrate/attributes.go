@@ -33,6 +33,9 @@ func (j *job) copyAttributes(ctx context.Context, f *migration.File) error {
 	if _, ok := fop.XattrOf(has, layout.MigratingXattr); ok { // from the last time that the file left this subvolume
 		stale.Names = []string{layout.MigratingXattr}
 	}
+	if _, ok := fop.XattrOf(has, layout.OriginalXattr); ok { // likewise
+		stale.Names = append(stale.Names, layout.OriginalXattr)
+	}
 	for _, x := range migratingXattrs(has) {
 		if _, keep := fop.XattrOf(want, x.Name); !keep {
 			stale.Names = append(stale.Names, x.Name)
@@ -77,7 +80,7 @@ func migratingXattrs(stored []fop.Xattr) (out []fop.Xattr) {
 		}
 		// Applications' SELinux labels are stored under another name. fop.Label itself is from the brick's kernel.
 		if x.Name == fop.StoredLabel || directory.IsProgramXattr(x.Name) && x.Name != fop.Label ||
-			strings.HasPrefix(x.Name, fop.ShardPrefix) {
+			strings.HasPrefix(x.Name, fop.ShardPrefix) || x.Name == fop.DeleterXattr {
 			out = append(out, x)
 		}
 	}

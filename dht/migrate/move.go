@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
@@ -32,6 +33,8 @@ var (
 	ErrXattrs = errors.New("its extended attributes leave no space for the migration markers (ext4 allows about 4 " +
 		"KiB per file); remove or shorten one (getfattr -d -m - FILE lists them)")
 )
+
+var errApart = errors.New("the copy has data already, or its original's subvolume is full or being drained")
 
 const (
 	// batchBytes limits the content of a batch of small files, which travels in one message.
@@ -151,6 +154,10 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 			return false, 0, err
 		}
 	}
+	if j.staysAsClone(ctx, f) {
+		j.discardLeftover(ctx, f)
+		return false, 0, nil
+	}
 	need := int64(subvols.Occupied(&f.Iatt))
 	defer m.incoming[to].Add(-need)
 	if j.lacksSpace(ctx, f, uint64(m.incoming[to].Add(need))) {
@@ -169,11 +176,28 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 	return true, size, nil
 }
 
-// MakeSpace moves file g to a subvolume where it can grow by need bytes, unless it can do so where it is. Linkto files
-// then lead there from its names. The errors are those of Migrate.
-func (m *Mover) MakeSpace(ctx context.Context, g fop.GFID, need uint64) (err error) {
+// staysAsClone reports whether a file shares blocks that a move would copy. That counts for as long as its original
+// exists, and its subvolume is neither full nor being drained.
+func (j *job) staysAsClone(ctx context.Context, f *migration.File) bool {
+	q := migration.ByGFID(f.GFID)
+	q.Want = []string{layout.OriginalXattr}
+	r, err := j.Vol.Subs[j.From].Lookup(ctx, q)
+	if err != nil {
+		return false
+	}
+	original, _ := fop.XattrOf(r.Xattrs, layout.OriginalXattr)
+	if len(original) != len(fop.GFID{}) || !j.Vol.Takes(j.From, j.Vol.Space(ctx, &j.own), 0) {
+		return false
+	}
+	_, err = j.Vol.Finder.LookupGFID(ctx, migration.ByGFID(fop.GFID(original)))
+	return !fop.IsGone(err)
+}
+
+// Serve moves a file as a client has asked, unless it is in such a place already. Linkto files then lead there from its
+// names. The errors are those of Migrate.
+func (m *Mover) Serve(ctx context.Context, q migration.Request) (err error) {
 	for range growTries {
-		if err = m.makeSpace(ctx, g, need); err != ErrInUse && !fop.IsMoved(err) || ctx.Err() != nil {
+		if err = m.serve(ctx, q); err != ErrInUse && !fop.IsMoved(err) || ctx.Err() != nil {
 			break
 		}
 		time.Sleep(growPause)
@@ -181,18 +205,17 @@ func (m *Mover) MakeSpace(ctx context.Context, g fop.GFID, need uint64) (err err
 	return err
 }
 
-func (m *Mover) makeSpace(ctx context.Context, g fop.GFID, need uint64) error {
-	f, from, err := m.find(ctx, migration.ByGFID(g))
+func (m *Mover) serve(ctx context.Context, q migration.Request) error {
+	f, from, err := m.find(ctx, migration.ByGFID(q.GFID))
 	if f == nil {
 		return cmp.Or[error](err, syscall.ESTALE)
 	}
-	j := m.newJob(from, m.vol.SpaceToGrow(ctx, from, &f.Iatt, need), f)
-	if j.To == from {
-		return nil
-	} else if j.To < 0 {
-		return ErrFull
+	to, err := m.placeFor(ctx, q, f, from)
+	if err != nil || to == from {
+		return err
 	}
-	if f.Links, err = m.allNames(ctx, from, g); len(f.Links) == 0 {
+	j := m.newJob(from, to, f)
+	if f.Links, err = m.allNames(ctx, from, q.GFID); len(f.Links) == 0 {
 		return cmp.Or(err, ErrInUse) // it has been moved or unlinked
 	}
 	for _, dir := range migration.Parents(f) {
@@ -203,6 +226,23 @@ func (m *Mover) makeSpace(ctx context.Context, g fop.GFID, need uint64) error {
 		return j.explain(ctx, f)
 	}
 	return nil
+}
+
+// placeFor returns the subvolume that q asks for. The file f is on subvolume from.
+func (m *Mover) placeFor(ctx context.Context, q migration.Request, f *migration.File, from int) (int, error) {
+	if q.Beside.IsZero() {
+		if to := m.vol.SpaceToGrow(ctx, from, &f.Iatt, q.Need); to >= 0 {
+			return to, nil
+		}
+		return 0, ErrFull
+	}
+	original, to, err := m.find(ctx, migration.ByGFID(q.Beside))
+	if original == nil {
+		return 0, cmp.Or[error](err, syscall.ESTALE)
+	} else if to != from && !m.vol.MayJoin(ctx, &f.Iatt, &original.Iatt, to) {
+		return 0, errApart
+	}
+	return to, nil
 }
 
 // find looks a file up, concluding any migration that it is in. The file is nil if there is nothing to move.

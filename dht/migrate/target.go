@@ -207,7 +207,8 @@ func (j *job) createNode(ctx context.Context, f *migration.File) (err error) {
 func (j *job) createSmall(ctx context.Context) {
 	xattrs, taken := map[*migration.File][]fop.Xattr{}, map[*migration.File]bool{}
 	j.Send(ctx, migration.Frozen, j.From, func(f *migration.File) []any {
-		if f.Flags&fop.IattNoXattrs != 0 && f.Sharding == "" {
+		hasInternal := f.Sharding != "" || f.Links[0].Parent.IsTrash() // such as fop.DeleterXattr
+		if f.Flags&fop.IattNoXattrs != 0 && !hasInternal {
 			return nil
 		}
 		return []any{&fop.GetxattrReq{Req: j.own, GFID: f.GFID, Internal: true}}

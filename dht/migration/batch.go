@@ -31,6 +31,22 @@ type Volume struct {
 	CopiedAhead uint64
 }
 
+// A Request is a client's wish to have one file moved.
+type Request struct {
+	GFID fop.GFID
+	// Need is by how many bytes the file is about to grow. It goes where it can, unless Beside is set.
+	Need uint64
+	// Beside is a file that is about to be copied into this one, which is still empty and goes to the same subvolume.
+	Beside fop.GFID
+}
+
+// MayJoin reports whether a file may be moved to subvolume sub, to become a copy of the original there. It must be as
+// good as empty. The subvolume must have space for a full copy, since its bricks may be unable to share blocks.
+func (v *Volume) MayJoin(ctx context.Context, file, original *fop.Iatt, sub int) bool {
+	return file.Type == fop.TypeReg && file.Nlink == 1 && subvols.Occupied(file) <= SmallSize &&
+		v.Takes(sub, v.Space(ctx, new(subvols.Unnoticed())), subvols.Occupied(original))
+}
+
 // A File is one member of a Batch.
 type File struct {
 	// Iatt holds the attributes as applications see them. Freeze brings them up to date.

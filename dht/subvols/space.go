@@ -153,6 +153,11 @@ func (v *Volume) Place(hashed int, stats []*fop.StatfsReply) int {
 	return best
 }
 
+// Takes reports whether a subvolume should get n more bytes that could also go elsewhere.
+func (v *Volume) Takes(sub int, stats []*fop.StatfsReply, n uint64) bool {
+	return v.Stays[sub] && v.IsUp(sub) && (sub >= len(stats) || !v.FullWith(stats[sub], n))
+}
+
 // Available returns a subvolume's free space in bytes.
 func Available(s *fop.StatfsReply) uint64 { return s.Bavail * max(s.Frsize, 1) }
 

@@ -42,7 +42,7 @@ rpm:
 overrides:
   deb:
     depends: [fuse3]
-    recommends: [xfsprogs, attr, logrotate, procps]
+    recommends: [xfsprogs, dbus, attr, logrotate, procps]
   rpm:
     depends: [fuse3]
-    recommends: [xfsprogs, attr, logrotate, procps-ng]
+    recommends: [xfsprogs, dbus, attr, logrotate, procps-ng]

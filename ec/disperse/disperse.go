@@ -65,6 +65,7 @@ type file struct {
 	copies     *read.Reader
 	codec      *ec.Codec
 	preference ec.Preference
+	runs       members.Runs
 }
 
 // wrap gives a file that the Set has opened the dispersed data path.
@@ -162,6 +163,18 @@ func (f *file) reader(h *fop.Req, from set, v *fop.Version) *ec.Reader {
 		}}
 }
 
+// chooser returns the ec.Reader.Choose that sends a scattered read to the least busy bricks. A long run keeps K disks
+// busy as it is, and its pieces would be too short on each to be worth the seeks.
+func (f *file) chooser(q *fop.ReadvReq) func(int, set) (int, func(*fop.ReadvReply, error)) {
+	if q.Ahead {
+		return nil
+	}
+	return func(usual int, among set) (int, func(*fop.ReadvReply, error)) {
+		read := f.group.BeginRead(q, &f.runs, usual, among)
+		return read.Child, read.End
+	}
+}
+
 // Readv takes no lock, and normally needs no pending counters: fragments that agree on their version are current.
 func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error) {
 	switch {
@@ -175,8 +188,12 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	}
 	for done := 0; ; {
 		buf, off := q.Buf[done:min(len(q.Buf), done+ec.MaxIO)], q.Off+int64(done)
-		a, err := f.reader(&q.Req, f.group.View().Up, nil).Read(ctx, buf, off)
-		if err != nil {
+		newest := f.reader(&q.Req, f.group.View().Up, nil)
+		newest.Ahead, newest.Choose = q.Ahead, f.chooser(q)
+		a, err := newest.Read(ctx, buf, off)
+		if err != nil && ctx.Err() != nil {
+			return nil, syscall.EINTR
+		} else if err != nil {
 			err = f.onCurrent(ctx, &q.Req, func(v fop.Version, holders set) (err error) {
 				a, err = f.reader(&q.Req, holders, &v).Read(ctx, buf, off)
 				return err

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // Suffix ends the name of the file that gets the new content. It lies beside the one that it then replaces.
@@ -18,7 +19,8 @@ const Suffix = ".new"
 // WriteFile makes text the content of the file at path, in one step. When it returns without an error, the disk has it.
 // Two calls for one path must not overlap.
 func WriteFile(path string, text []byte, mode fs.FileMode) error {
-	f, err := os.OpenFile(path+Suffix, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, mode)
+	// A disk from elsewhere may have a symlink there, to one of this machine's files.
+	f, err := os.OpenFile(path+Suffix, os.O_CREATE|os.O_WRONLY|os.O_TRUNC|syscall.O_NOFOLLOW, mode)
 	if err != nil {
 		return err
 	}

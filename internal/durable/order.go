@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/tuning"
 )
 
 // An Order makes any filesystem act like one that is InOrder, as far as the changes go that it is told of. Its methods
@@ -70,9 +72,9 @@ func commitBtrfs(fd int) error {
 	const startSync, waitSync = 0x80089418, 0x40089416 // BTRFS_IOC_START_SYNC and BTRFS_IOC_WAIT_SYNC
 	var transaction uint64
 	for _, request := range [...]uintptr{startSync, waitSync} {
-		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(unsafe.Pointer(&transaction)))
-		if errno != 0 {
-			return errno
+		err := tuning.WaitingSyscall(unix.SYS_IOCTL, uintptr(fd), request, uintptr(unsafe.Pointer(&transaction)))
+		if err != nil {
+			return err
 		}
 	}
 	return nil

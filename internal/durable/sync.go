@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/internal/tuning"
 )
 
 // On ext4, a sync that returns 0 has not always worked. It waits for the journal's transaction only if that is still
@@ -39,13 +41,22 @@ func InOrder(path string) bool {
 }
 
 // Fsync is fsync(2) with CheckJournal. Its errors are errnos.
-func Fsync(fd int) error { return checked(unix.Fsync, fd) }
+func Fsync(fd int) error { return checked(unix.SYS_FSYNC, fd) }
 
 // Fdatasync is fdatasync(2) with CheckJournal. Its errors are errnos.
-func Fdatasync(fd int) error { return checked(unix.Fdatasync, fd) }
+func Fdatasync(fd int) error { return checked(unix.SYS_FDATASYNC, fd) }
 
 // Syncfs is syncfs(2) with CheckJournal. Its errors are errnos.
-func Syncfs(fd int) error { return checked(unix.Syncfs, fd) }
+func Syncfs(fd int) error { return checked(unix.SYS_SYNCFS, fd) }
+
+// WriteOut hands a file's data to the disk and waits for that, but makes nothing durable. It is the first step of a
+// sync, whose result its error becomes: the kernel reports a failed write-back only once. Its errors are errnos.
+func WriteOut(fd int) error {
+	if err := unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT); err != unix.ENOSYS {
+		return err
+	}
+	return nil
+}
 
 // Sync is f.Sync with CheckJournal. Its errors are of type *fs.PathError.
 func Sync(f *os.File) error {
@@ -58,8 +69,8 @@ func Sync(f *os.File) error {
 	return nil
 }
 
-func checked(sync func(fd int) error, fd int) error {
-	if err := sync(fd); err != nil {
+func checked(call uintptr, fd int) error {
+	if err := tuning.WaitingSyscall(call, uintptr(fd), 0, 0); err != nil {
 		return err
 	}
 	return CheckJournal(fd)

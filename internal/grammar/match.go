@@ -1,6 +1,7 @@
 package grammar
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/gofs/gofs/internal/parse"
@@ -13,6 +14,8 @@ type Mismatch struct {
 	Twice bool // that word begins a clause which has been given already
 	// Expected is what may stand in place of that word. If words are missing, it leaves out what is optional.
 	Expected []string
+	// secret is set if the command takes one. After a mistake any word may be that, so the error repeats none.
+	secret bool
 }
 
 func (m *Mismatch) Error() string {
@@ -20,6 +23,10 @@ func (m *Mismatch) Error() string {
 	switch {
 	case m.Twice:
 		return m.Words[m.At] + " option given twice"
+	case m.secret && m.At < len(m.Words):
+		reason = fmt.Sprintf("argument %d is not recognized", m.At+1)
+	case m.secret && m.At > 0:
+		reason = "something is missing at the end"
 	case m.At < len(m.Words):
 		reason = "unrecognized word: " + m.Words[m.At]
 	case m.At > 0:
@@ -34,13 +41,14 @@ func (m *Mismatch) Error() string {
 // Match says which word is what. Of several readings it takes the one with the most keywords, so that in "volume reset
 // v force" the last word is no option. Among those it takes the first form's, in which earlier parts take all they can.
 func (g Grammar) Match(words []string) (Args, *Mismatch) {
-	s := g.search(words, false)
+	s := g.search(search{words: words})
 	if s.matched {
 		return s.best, nil
 	}
-	m := &Mismatch{Words: words, At: s.furthest, Twice: s.twice[s.furthest]}
+	s = g.search(search{words: words, strict: true})
+	m := &Mismatch{Words: words, At: s.furthest, Twice: s.twice[s.furthest], secret: g.root.takesSecret()}
 	if m.At < len(words) {
-		s = g.search(words[:m.At], true)
+		s = g.search(search{words: words[:m.At], strict: true, offering: true})
 	}
 	for _, name := range s.next {
 		if !slices.Contains(m.Expected, name) {
@@ -54,13 +62,16 @@ func (g Grammar) Match(words []string) (Args, *Mismatch) {
 }
 
 // Next returns what may follow words: keywords, listed values, and the names of placeholders in angle brackets.
-func (g Grammar) Next(words []string) []string { return g.search(words, true).next }
+func (g Grammar) Next(words []string) []string {
+	return g.search(search{words: words, offering: true}).next
+}
 
 // A search tries every reading of some words, by backtracking.
 type search struct {
 	words    []string
 	reserved map[int]bool // the positions where a keyword fits
 	offering bool         // next also gets the optional parts that may follow the words
+	strict   bool         // a list ends at a keyword, or it would swallow a later mistake and hide it
 
 	matched  bool
 	best     Args
@@ -70,10 +81,11 @@ type search struct {
 }
 
 // search goes over the words twice, since the first pass only finds out where keywords fit.
-func (g Grammar) search(words []string, offering bool) (s *search) {
-	reserved := map[int]bool{}
+func (g Grammar) search(start search) (s *search) {
+	start.reserved = map[int]bool{}
 	for range 2 {
-		s = &search{words: words, reserved: reserved, offering: offering, twice: map[int]bool{}}
+		s = new(start)
+		s.twice = map[int]bool{}
 		s.match(g.root, 0, nil, s.finish)
 	}
 	return s
@@ -149,7 +161,7 @@ func (s *search) sequence(parts []*node, at int, args Args, then continuation) {
 
 func (s *search) repeat(n *node, from int, args Args, then continuation) {
 	later := *n
-	later.yields = false // GlusterFS takes the first of "force force" for a brick
+	later.yields = n.yields && s.strict // GlusterFS takes the first of "force force" for a brick
 	s.match(n, from, args, func(at int, args Args) {
 		if at > from && s.triesOptional(at) {
 			s.repeat(&later, at, args, then)

@@ -3,7 +3,7 @@
 //
 //	force             a keyword
 //	<VOLNAME>         a placeholder for any word; GlusterFS writes BRICK and option without the brackets
-//	</PATH>           a placeholder for a word that begins with a slash; <HOST::VOLUME> is for one with two colons
+//	</PATH>           a placeholder for a word that begins with a slash; likewise <HOST:/PATH> and <HOST::VOLUME>
 //	<lazy|normal>     a placeholder that lists its values, which may be typed in any letter case
 //	<VOLNAME|all>     short for {<VOLNAME> | all}
 //	{a | b}           one of several

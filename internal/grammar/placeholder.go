@@ -1,6 +1,7 @@
 package grammar
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -14,11 +15,18 @@ func (n *node) values() []string {
 	return strings.Split(strings.Trim(n.name, "<>"), "|")
 }
 
+// takesSecret reports whether n has a placeholder for a password or a token.
+func (n *node) takesSecret() bool {
+	return n.name == "<PASSWORD>" || n.name == "<TOKEN>" || slices.ContainsFunc(n.parts, (*node).takesSecret)
+}
+
 // fits reports whether a word has the shape that the placeholder's name shows.
 func (n *node) fits(word string) bool {
 	switch {
 	case strings.HasPrefix(n.name, "</"):
 		return strings.HasPrefix(word, "/")
+	case strings.Contains(n.name, ":/"):
+		return strings.Contains(word, ":/")
 	case strings.Contains(n.name, "::"):
 		return strings.Contains(word, "::")
 	case n.name == "<COUNT>" && n.yields: // in "disperse [<COUNT>] <NEW-BRICK>...", only the shape tells them apart

@@ -22,6 +22,7 @@ const (
 	Poller     Workaround = "poller"     // a mount reads the bricks' answers although requests keep coming
 	Eager      Workaround = "eager"      // a mount waits a moment for the next request without sleeping
 	Gather     Workaround = "gather"     // messages to a brick that come at the same time go out in one write
+	Handover   Workaround = "handover"   // a system call that will wait gives up its processor at once
 	Probe      Workaround = "probe"      // a mount tests its kernel for the fault of client/fuse/lastpage.go
 )
 

@@ -121,7 +121,7 @@ func (b *borrowed) read(handle uint64, q *fop.ReadvReq) *fop.ReadvReply {
 	if err != nil || int64(n) != want || l.offer[1].Ino != 0 && !blocksum.Proves(l.sums, q.Off, q.Buf[:n]) {
 		return nil
 	}
-	return &fop.ReadvReply{N: n, Iatt: q.Cached.Iatt, Past: true}
+	return &fop.ReadvReply{N: n, Iatt: q.Cached.Iatt, Past: true, Local: true}
 }
 
 // drop closes the descriptor of a handle, if it has one.

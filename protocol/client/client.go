@@ -164,7 +164,9 @@ func dialPlace(ctx context.Context, log *slog.Logger, host string, at Place) (ne
 		}
 		log.Debug("cannot use the brick's local socket; falling back to TCP", "addr", addr, "reason", err)
 	}
-	return resvport.Dial(ctx, nil, addr)
+	c, err := resvport.Dial(ctx, nil, addr)
+	wire.LimitUnsent(c)
+	return c, err
 }
 
 // NewDialer is New for connections that are made in another way.
@@ -306,6 +308,7 @@ type client struct {
 
 	cur        atomic.Pointer[session] // where fops go; nil: down
 	lastHandle atomic.Uint64
+	lastBurst  atomic.Uint64
 	lastID     uint64 // of a session; only run uses it
 
 	mu        sync.Mutex

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -171,7 +172,12 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		f.approval.Store(nil)
 		return nil, err
 	}
-	if f.approval.Store(&approval{*q.Cached, asked}); lend {
+	if r.Local = r.Waited == 0; r.Local {
+		f.approval.Store(&approval{*q.Cached, asked})
+	} else { // the next read would miss the page cache too, and start the disk out of turn
+		f.approval.Store(nil)
+	}
+	if lend {
 		s.borrowed.update(f.id, r)
 	}
 	return r, nil
@@ -185,6 +191,9 @@ func (f *file) read(ctx context.Context, s *session, q *fop.ReadvReq, lend bool)
 		var got []byte
 		a := &wire.ReadvArgs{Req: q.Req, Off: q.Off + int64(total), Size: uint32(len(want)), Lend: lend,
 			Version: q.Version}
+		if s.c.hello.Level >= feature.SpreadReads {
+			a.Ahead, a.Timed = q.Ahead, true
+		}
 		r, err := do(ctx, s, &wire.Readv, a, transfer{handle: f.id, into: want, payload: &got})
 		if err != nil {
 			return nil, err
@@ -208,7 +217,11 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 // writeDirectly sends q.Data; a write above the size of a frame becomes several.
 func (f *file) writeDirectly(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if len(q.Data) <= wire.MaxPayload {
-		return on(ctx, &f.opened, &wire.Writev, q, transfer{send: q.Data})
+		parts := f.c.partsOf(q)
+		if len(parts) > 1 {
+			return f.writeBurst(ctx, parts)
+		}
+		return on(ctx, &f.opened, &wire.Writev, parts[0], transfer{send: q.Data})
 	}
 	var all *fop.WritevReply
 	for done := 0; done < len(q.Data); {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/local"
 	"github.com/gofs/gofs/protocol/wire"
 	"github.com/gofs/gofs/xlators/fop"
@@ -32,6 +33,8 @@ import (
 //     no write is applied twice, or after Writev has returned.
 //   - No brick's result depends on another brick. It waits for one for at most timeouts.Relay, which does not count
 //     towards the frame timeout (TestRelayingBrickFails).
+//
+// The parts of a burst (burst.go) follow each other along one chain.
 //
 // Whether relaying is faster depends on the network, so the client measures it (route.go).
 //
@@ -68,13 +71,15 @@ func parseRelayMode(opts xlator.Options) (relayMode, error) {
 // A chain is one large write on its way to several bricks. It is also used to time a write that is sent directly.
 type chain struct {
 	hops    []*hop
-	token   wire.Token
-	router  *router // nil with relayAlways
+	tokens  []wire.Token // one for each part
+	router  *router      // nil with relayAlways
 	relayed bool
 
 	queued  atomic.Bool   // a hop has asked for the turn; see awaitTurn
 	turn    chan struct{} // closed when it has come
 	endTurn func()        // may be called more than once
+	// sent[k] is closed when the payload of part k has left for the first brick.
+	sent []chan struct{}
 
 	mu     sync.Mutex // guards the fields below, and hop.begun
 	began  time.Time
@@ -97,9 +102,12 @@ var _ xlator.Relayer = (*file)(nil)
 
 // PlanRelay implements xlator.Relayer. The chain has the order of files, so that the same connections are used from one
 // write to the next.
-func (f *file) PlanRelay(files []xlator.File, size int) any {
-	mode := f.c.relayMode
-	if mode == relayNever || size < leastRelayed || size > wire.MaxPayload {
+func (f *file) PlanRelay(files []xlator.File, q *fop.WritevReq) any {
+	mode, parts, size := f.c.relayMode, f.c.partsOf(q), 0
+	for _, part := range parts {
+		size += len(part.Data)
+	}
+	if mode == relayNever || size < leastRelayed || len(q.Data) > wire.MaxPayload {
 		return nil
 	}
 	ch, fetching := &chain{relayed: true, turn: make(chan struct{})}, context.Background()
@@ -122,7 +130,11 @@ func (f *file) PlanRelay(files []xlator.File, size int) any {
 		ch.trip.phase, ch.relayed = ch.router.choose()
 	}
 	ch.trip.bytes = size
-	rand.Read(ch.token[:])
+	ch.tokens = make([]wire.Token, len(parts))
+	for k := range parts {
+		rand.Read(ch.tokens[k][:])
+		ch.sent = append(ch.sent, make(chan struct{}))
+	}
 	return ch
 }
 
@@ -132,52 +144,66 @@ func (ch *chain) write(ctx context.Context, f *file, q *fop.WritevReq) (*fop.Wri
 	if !ok {
 		return f.writeDirectly(ctx, q)
 	}
-	var r *fop.WritevReply
-	var err error
-	missed := false
-	if ch.relayed {
-		// The bricks that fetch are always awaited. To abandon only the first would get it blamed.
-		ctx = context.WithoutCancel(ctx)
-		r, missed, err = ch.send(ctx, i, f, q)
-		if (err != nil || missed) && i+1 < len(ch.hops) {
-			ch.hops[i+1].giveUp()
+	if !ch.relayed {
+		r, err := f.writeDirectly(ctx, q)
+		ch.end(i, false, err)
+		return r, err
+	}
+	// The bricks that fetch are always awaited. To abandon only the first would get it blamed.
+	ctx = context.WithoutCancel(ctx)
+	r, missed, err := ch.send(ctx, i, f, q)
+	if (err != nil || missed != "") && i+1 < len(ch.hops) {
+		ch.hops[i+1].giveUp()
+	}
+	if missed != "" {
+		f.c.env.Log.Debug("the brick did not get a relayed write; sending it directly", "reason", missed)
+		if r == nil {
+			r, err = f.writeDirectly(ctx, q)
 		}
 	}
-	if !ch.relayed || missed {
-		r, err = f.writeDirectly(ctx, q)
+	if ch.end(i, missed != "", err); r != nil {
+		return r, nil
 	}
-	ch.end(i, missed, err)
-	return r, err
+	return nil, err
 }
 
-// send sends the request of hop i.
+// send sends the requests of hop i, and returns what burst.await does.
 func (ch *chain) send(ctx context.Context, i int, f *file,
-	q *fop.WritevReq) (reply *fop.WritevReply, missed bool, err error) {
-	m := &wire.RelayedWrite{Token: ch.token, Offer: i+1 < len(ch.hops), WritevReq: *q}
-	t := transfer{handle: f.id, send: q.Data}
-	if i > 0 {
-		m.Source = wire.NewSource(ch.hops[i-1].c.env.Name, q.Data)
-		// Only the brick's answer tells whether it has given up before writing.
-		ctx, t = ch.hops[i].fetching, transfer{handle: f.id, keep: true}
-	}
+	q *fop.WritevReq) (written *fop.WritevReply, missed string, err error) {
 	ch.awaitTurn()
 	defer ch.endTurn() // in case the first hop never comes
-	s, err := f.session(&q.Req)
+	b, err := f.newBurst(f.c.partsOf(q))
 	if err != nil {
-		return nil, false, err
+		return nil, "", err
 	}
-	wait := start(ctx, s, &wire.Relayed, m, t)
+	for k, part := range b.parts {
+		m := &wire.RelayedWrite{Token: ch.tokens[k], Offer: i+1 < len(ch.hops)}
+		if i == 0 {
+			b.sendNext(ctx, m)
+			close(ch.sent[k])
+			continue
+		}
+		m.Source = wire.NewSource(ch.hops[i-1].c.env.Name, part.Data)
+		if k > 0 && !ch.hops[i].awaitSent(ch.sent[k-1]) {
+			break
+		}
+		b.sendNext(ch.hops[i].fetching, m)
+	}
 	if i == 0 {
 		ch.endTurn()
 	}
-	r, err := wait()
-	if err != nil {
-		return nil, false, err
+	return b.await()
+}
+
+// awaitSent is awaitTurn for the next part of a burst. It returns false if that is not worth fetching any more.
+func (h *hop) awaitSent(previous <-chan struct{}) bool {
+	select {
+	case <-previous:
+		return true
+	case <-h.fetching.Done():
+	case <-time.After(timeouts.Relay):
 	}
-	if r.Missed != "" {
-		f.c.env.Log.Debug("the brick did not get a relayed write; sending it directly", "reason", r.Missed)
-	}
-	return &r.WritevReply, r.Missed != "", nil
+	return false
 }
 
 // awaitTurn waits until the payloads of earlier chains have left for the first brick. The short requests to the other

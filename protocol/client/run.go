@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/local"
@@ -88,6 +89,9 @@ func (c *client) connect(ctx context.Context) (*session, error) {
 	s := &session{c: c, conn: conn, r: wire.NewReader(conn, &c.pool), w: wire.NewWriter(conn),
 		dead: make(chan struct{}), pending: map[uint64]*pendingCall{}}
 	s.borrowed.lender, s.borrowed.fds = local.PID(conn), map[uint64]loan{}
+	if c.hello.Level >= feature.Bursts {
+		s.w.Sliced, s.r.Interjected = true, s.receive
+	}
 	if err := s.handshake(); err != nil {
 		s.w.Close()
 		return nil, err

@@ -188,28 +188,31 @@ func (s *session) read() {
 	defer close(s.dead)
 	for {
 		h, msg, err := s.r.Next()
-		if err != nil {
-			s.reason = err
-			return
+		if err == nil {
+			err = s.receive(h, msg)
 		}
-		switch h.Kind {
-		case wire.KindReply:
-			err = s.reply(h, msg)
-			msg = nil
-		case wire.KindEvent:
-			err = s.event(msg)
-		case wire.KindBye:
-			err = errors.New(text(msg))
-		case wire.KindPing:
-		default:
-			err = fmt.Errorf("%w: kind %d from a server", wire.ErrMalformed, h.Kind)
-		}
-		msg.Free()
 		if err != nil {
 			s.reason = err
 			return
 		}
 	}
+}
+
+// receive deals with one frame. It owns msg.
+func (s *session) receive(h wire.Header, msg *xlator.Buf) error {
+	if h.Kind == wire.KindReply {
+		return s.reply(h, msg)
+	}
+	defer msg.Free()
+	switch h.Kind {
+	case wire.KindEvent:
+		return s.event(msg)
+	case wire.KindBye:
+		return errors.New(text(msg))
+	case wire.KindPing:
+		return nil
+	}
+	return fmt.Errorf("%w: kind %d from a server", wire.ErrMalformed, h.Kind)
 }
 
 // reply gives a reply to the call that waits for it. It owns msg.

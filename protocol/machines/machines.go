@@ -30,9 +30,9 @@ type Account struct {
 	// ID is unique within the Table, and not 0.
 	ID uint64
 	// Calls has an element for each request in progress. A server stops reading while it is full.
-	Calls                   chan struct{}
-	Waiters, Handles, Locks Counter
-	Requests, Replies       Ration
+	Calls                    chan struct{}
+	Waiters, Handles, Locks  Counter
+	Requests, Replies, Ahead Ration
 
 	connections Counter
 }
@@ -104,7 +104,7 @@ func (t *Table) Connect(name string, limits Limits) (*Account, error) {
 
 func newAccount(id uint64, l Limits) *Account {
 	a := &Account{ID: id, Calls: make(chan struct{}, cmp.Or(l.Calls, 4096)), Requests: make(Ration, 1),
-		Replies: make(Ration, 1)}
+		Replies: make(Ration, 1), Ahead: make(Ration, 1)}
 	a.connections.most = int64(cmp.Or(l.Connections, 2048))
 	a.Waiters.most = int64(cmp.Or(l.Waiters, 1<<16))
 	a.Handles.most = int64(cmp.Or(l.Handles, 1<<16))

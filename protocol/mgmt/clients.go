@@ -20,6 +20,8 @@ var (
 	ClientTrust = Method[None, *Trust]{"client trust", Anyone}
 	// ClientList lists the machines that were invited.
 	ClientList = Method[None, []InvitedClient]{"client list", Root}
+	// ClientInvitations lists the invitations that can still be used.
+	ClientInvitations = Method[None, []OpenInvitation]{"client invitations", Root}
 	// ClientRevoke ends the invitation of a machine, and its connections.
 	ClientRevoke = Method[NameReq, None]{"client revoke", Root}
 )
@@ -56,6 +58,13 @@ type InvitedClient struct {
 	Grants []Grant `json:"grants"`
 	// Until is the end of the certificate with which it came; zero: it was invited.
 	Until time.Time `json:"until,omitzero"`
+}
+
+// An OpenInvitation is one that no machine has used yet.
+type OpenInvitation struct {
+	Name string `json:"name"`
+	Grant
+	Expires time.Time `json:"expires"`
 }
 
 // CertifyReq has the fingerprint of a machine's key.

@@ -15,11 +15,40 @@ var (
 	MemberReleaseDevice = Method[ReleaseReq, None]{"peer release device", Members}
 	// MemberDevices tells what the disks of a node's devices say, by the devices' IDs.
 	MemberDevices = Method[SurveyReq, map[string]Survey]{"peer devices", Members}
+	// MemberBrickDisks describes the filesystems of a node's bricks that are on no device, by the bricks' paths.
+	MemberBrickDisks = Method[BrickDisksReq, map[string]BrickDisk]{"peer brick disks", Members}
+	// MemberEmptyDisks is DeviceFind for one node. It leaves Host empty.
+	MemberEmptyDisks = Method[None, []EmptyDisk]{"peer empty disks", Members}
 	// MemberMakeBricks does one step for a node's reserved bricks.
 	MemberMakeBricks = Method[MakeReq, None]{"peer make bricks", Members}
 	// MemberClone tells how far a node is with the clone whose reservation has this order. No State: it makes none.
 	MemberClone = Method[NameReq, JobProgress]{"peer clone", Members}
 )
+
+// AskCount has a brick count what it stores, which it otherwise does only if it has a size limit.
+var AskCount = Method[None, *Count]{"count", Root}
+
+// A Count is how many bytes a brick has found so far, as a size limit counts them.
+type Count struct {
+	Used  uint64 `json:"used"`
+	Whole bool   `json:"whole,omitempty"` // it has seen all of its files
+}
+
+// BrickDisksReq names a volume.
+type BrickDisksReq struct {
+	Index  uint64 `json:"index"`
+	Volume string `json:"volume"`
+}
+
+// A BrickDisk is the filesystem of a brick that was named by hand.
+type BrickDisk struct {
+	Filesystem uint64 `json:"filesystem"`       // as in Room
+	Total      uint64 `json:"total"`            // as in Claim
+	Available  uint64 `json:"available"`        // as in Claim
+	Device     string `json:"device,omitempty"` // the ID of one that is on the same filesystem
+	// MayBeDevice is false for the root filesystem, and if the brick is the root of its own.
+	MayBeDevice bool `json:"mayBeDevice,omitempty"`
+}
 
 // ClaimReq is DeviceAddReq for the device's node.
 type ClaimReq struct {
@@ -28,6 +57,8 @@ type ClaimReq struct {
 	Force bool   `json:"force,omitempty"`
 	Wipe  bool   `json:"wipe,omitempty"`
 	Thin  bool   `json:"thin,omitempty"`
+	// Beside says that Path is a brick, and the device a new directory next to it.
+	Beside bool `json:"beside,omitempty"`
 }
 
 // A Claim is a directory that is ready to be a device.
@@ -57,6 +88,8 @@ type Survey struct {
 	Problem   string   `json:"problem,omitempty"`
 	Available uint64   `json:"available"`
 	Strays    []string `json:"strays,omitempty"`
+	// Filesystem is as in Room.
+	Filesystem uint64 `json:"filesystem,omitempty"`
 }
 
 // Steps of MakeReq, in their order. Only clones need more than the first.

@@ -1,6 +1,11 @@
 package mgmt
 
-import "time"
+import (
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+)
 
 // The pool's history, and the webhooks that receive it (docs/manual/events.md).
 var (
@@ -58,9 +63,29 @@ type EventsReply struct {
 // WebhookReq describes a new webhook.
 type WebhookReq struct {
 	Name     string   `json:"name"`
-	URL      string   `json:"url"`                // http or https
-	Token    string   `json:"token,omitempty"`    // sent as a bearer token (RFC 6750)
+	URL      string   `json:"url"`                // http or https, or a MailURL
+	Token    string   `json:"token,omitempty"`    // sent as a bearer token (RFC 6750), or the password for mail
 	Severity Severity `json:"severity,omitempty"` // the lowest that it receives; "" means Notice
+}
+
+// MailURL returns the URL of a webhook that gets its events as e-mail, such as
+// smtp://USER@HOST:PORT?from=ADDRESS&to=ADDRESS. server is HOST or HOST:PORT, and user and from may be "". The scheme
+// is smtps for port 465, which has TLS from the start.
+func MailURL(server, user, from string, to []string) string {
+	u, query := url.URL{Scheme: "smtp", Host: server}, url.Values{"to": to}
+	if address, err := netip.ParseAddr(server); err == nil && address.Is6() {
+		u.Host = "[" + server + "]"
+	} else if u.Port() == "465" {
+		u.Scheme = "smtps"
+	}
+	if user != "" {
+		u.User = url.User(user)
+	}
+	if from != "" {
+		query.Set("from", from)
+	}
+	u.RawQuery = query.Encode()
+	return u.String()
 }
 
 // A Webhook is a receiver of events.
@@ -69,5 +94,9 @@ type Webhook struct {
 	Server   string   `json:"server"` // the scheme and host of its URL; the rest is often a secret
 	Severity Severity `json:"severity"`
 	Pending  int      `json:"pending"`         // events that it has yet to receive
-	Error    string   `json:"error,omitempty"` // why delivery is failing
+	Error    string   `json:"error,omitempty"` // why delivery is failing, or who has not got the last mail
+	To       []string `json:"to,omitempty"`    // the addresses of e-mail; only from WebhookList
 }
+
+// IsMail reports whether it gets its events as e-mail.
+func (w Webhook) IsMail() bool { return strings.HasPrefix(w.Server, "smtp") }

@@ -42,6 +42,17 @@ type Health struct {
 	Plan          []PlanItem    `json:"moves,omitempty"` // the leader's last plan
 	Webhooks      []Webhook     `json:"webhooks,omitempty"`
 	Addresses     []Address     `json:"addresses,omitempty"` // the floating ones
+	// Spare is nil unless some volume has redundancy.
+	Spare *Spare `json:"spare,omitempty"`
+}
+
+// Spare says for whose bricks the devices would have no room, if that disk or server alone failed. A disk is named by
+// its device, or by a brick on it.
+type Spare struct {
+	Disks   []string `json:"disks"`
+	Servers []string `json:"servers"`
+	// Off are the volumes with redundancy that the pool does not repair, whatever room it has.
+	Off []string `json:"off,omitempty"`
 }
 
 // Bricks yields all bricks with their volumes.
@@ -155,6 +166,8 @@ type NodeReport struct {
 	Bricks      map[string]BrickHealth `json:"bricks"` // of started volumes, by path
 	Mounts      map[string][]Mount     `json:"mounts"` // by volume
 
+	Importable []string `json:"importable,omitempty"` // as in NodeHealth
+
 	Started   time.Time `json:"started"` // when its daemon was
 	Index     uint64    `json:"index"`   // the last log entry that it has applied
 	StateDisk StateDisk `json:"stateDisk,omitzero"`
@@ -179,6 +192,9 @@ type NodeHealth struct {
 	Peer
 	// Incompatible says why its daemon and the one that was asked refuse each other, if a release is to blame.
 	Incompatible string `json:"incompatible,omitempty"`
+
+	// Importable are the paths of its disks that hold another pool. Only a pool without volumes looks for them.
+	Importable []string `json:"importable,omitempty"`
 
 	// Silent says that it has not answered a hurried request at once, although it counts as connected.
 	Silent bool `json:"silent,omitempty"`
@@ -218,6 +234,10 @@ type VolumeHealth struct {
 	Sets       []SetHealth `json:"sets"`
 	Mounts     []Mount     `json:"mounts,omitempty"`
 	Claim      string      `json:"claim,omitempty"` // NAMESPACE/NAME of its Kubernetes claim
+	// Named is as in Volume.
+	Named bool `json:"named,omitempty"`
+	// Growth is by how many bytes a day Used has risen, over up to a week. It is 0 in the first hour.
+	Growth int64 `json:"growth,omitempty"`
 	// GivenUp are the bricks that option LoseChanges names.
 	GivenUp []string `json:"givenUp,omitempty"`
 	// LostShards says that the volume is sharded, and has at some time lost files of a set without a trace.
@@ -243,6 +263,15 @@ type VolumeHealth struct {
 
 	QuorumType  string `json:"-"` // the options of these names
 	QuorumCount string `json:"-"`
+}
+
+// FullIn returns after how many days the volume is full if it goes on growing as it has. ok is false if it is not
+// growing.
+func (v *VolumeHealth) FullIn() (days float64, ok bool) {
+	if v.Growth <= 0 {
+		return 0, false
+	}
+	return float64(v.Total-min(v.Used, v.Total)) / float64(v.Growth), true
 }
 
 // MaxConflicts is how many conflict files are listed for a brick or a volume.
@@ -337,6 +366,10 @@ type BrickHealth struct {
 	// Filling is set while the brick is the target of a repair, and may lack files. If a command has replaced the
 	// brick, it is set only while another brick of its set is offline.
 	Filling bool `json:"filling,omitempty"`
+	// Growth is as in VolumeHealth, for Used or else for its filesystem. It is nil if that is not known yet.
+	Growth *int64 `json:"growth,omitempty"`
+	// Named says that a person has chosen its directory, although its volume has a size.
+	Named bool `json:"-"`
 	// Held is set if a command or a move has stopped the brick on purpose. Only doctor needs it.
 	Held bool `json:"-"`
 	// Behind is set if the brick is in a Witnessed set, and may lack changes. It cannot serve without the other.
@@ -402,4 +435,5 @@ type Room struct {
 type Mount struct {
 	Process string `json:"process"` // HOST-PID, as it calls itself
 	Address string `json:"address"`
+	Machine string `json:"machine,omitempty"` // the name under which its machine was invited
 }

@@ -49,6 +49,8 @@ var (
 	MemberCommit = Method[json.RawMessage, *CommitReply]{"peer commit", Members}
 	// MemberIndex asks the leader for the newest log entry that its state contains. Other nodes refuse.
 	MemberIndex = Method[None, *CommitReply]{"peer index", Members}
+	// MemberAnnounce has a node renew its record in the configuration, which it otherwise does once a second.
+	MemberAnnounce = Method[None, None]{"peer announce", Members}
 	// MemberTerm asks a node for its current term of Raft.
 	MemberTerm = Method[None, uint64]{"peer term", Members}
 	// MemberTransferLead makes the leader give the lead to the node with that UUID. Other nodes refuse.
@@ -236,6 +238,8 @@ type PrepareReq struct {
 	Empty bool `json:"empty,omitempty"`
 	// Same: they are the volume's already, and may hold what they held.
 	Same bool `json:"same,omitempty"`
+	// Strict: where they are is checked even so.
+	Strict bool `json:"strict,omitempty"`
 }
 
 // AwaitReq waits for a volume's bricks.

@@ -53,6 +53,7 @@ type ClientInfo struct {
 	Wrote uint64 `json:"wrote"`           // bytes sent to it
 	Mount bool   `json:"mount,omitempty"` // it is a mount, and no healer or rebalance
 	Mode  string `json:"mode,omitempty"`  // of a mount: write-back or close-waits
+	Key   string `json:"key,omitempty"`   // the fingerprint of its machine's key, if it has shown one
 	// Newest is the highest feature level that it supports, and Label its mount point or the name of its program.
 	Newest feature.Level `json:"newest,omitempty"`
 	Label  string        `json:"label,omitempty"`

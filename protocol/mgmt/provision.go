@@ -4,6 +4,8 @@ package mgmt
 var (
 	// DeviceAdd offers a directory or a raw disk. Code CodeExists: it is a device already.
 	DeviceAdd = Method[DeviceAddReq, *Device]{"device add", Root}
+	// DeviceFind lists the empty disks of the servers that are online.
+	DeviceFind = Method[None, *FoundDisks]{"device find", Root}
 	// DeviceList lists the devices by host and path.
 	DeviceList = Method[None, []Device]{"device list", Root}
 	// DeviceSet enables, disables or tags a device. Code CodeNoDevice: there is none.
@@ -24,8 +26,8 @@ var (
 	// that exists is returned. Codes: CodeExists if it differs, CodeNoSpace, CodeBadRequest.
 	VolumeProvision = Method[ProvisionReq, *Volume]{"volume provision", Root}
 	// VolumeExpand raises a volume's size; one that is as large already stays as it is. If the volume has to be split
-	// for that, the call returns when that job has ended, and the job outlasts it. Codes: CodeNoVolume,
-	// CodeNoSpace, CodeBadRequest if it has no size.
+	// for that, the call returns when that job has ended, and the job outlasts it. A volume whose bricks were named by
+	// hand gets its first size. Codes: CodeNoVolume, CodeNoSpace, CodeBadRequest.
 	VolumeExpand = Method[ExpandReq, *Volume]{"volume expand", Root}
 	// VolumeDestroy stops a provisioned volume, forgets it and deletes its files. Codes: CodeNoVolume, CodeInUse,
 	// CodeBadRequest if its bricks were named by hand.
@@ -60,6 +62,21 @@ type DeviceAddReq struct {
 	Thin bool `json:"thin,omitempty"`
 }
 
+// FoundDisks is the answer to DeviceFind.
+type FoundDisks struct {
+	Disks []EmptyDisk `json:"disks"` // by host and path
+	// Unasked says, for each server that could not look, why.
+	Unasked []string `json:"unasked,omitempty"`
+}
+
+// An EmptyDisk has no partition, filesystem or other signature, is not in use, and begins and ends with zeros.
+type EmptyDisk struct {
+	Host  string `json:"host"`
+	Path  string `json:"path"`
+	Size  uint64 `json:"size"` // bytes
+	Model string `json:"model,omitempty"`
+}
+
 // States of a device, and of a node as a place for bricks.
 const (
 	Enabled  = "enabled"
@@ -83,6 +100,8 @@ type Device struct {
 	Promised uint64 `json:"promised"` // to bricks, whether they use it or not
 	Free     uint64 `json:"free"`     // what can still be promised
 	Bricks   int    `json:"bricks"`
+	// Filesystem is as in Room; 0: not known.
+	Filesystem uint64 `json:"filesystem,omitempty"`
 	// Strays are directories of bricks that the pool does not know. They are never removed without a person.
 	Strays []string `json:"strays,omitempty"`
 }
@@ -134,7 +153,10 @@ type Placement struct {
 type ProvisionReq struct {
 	Name string `json:"name"`
 	ID   string `json:"id,omitempty"` // its UUID; "": a new one. With it, only a volume of this UUID counts as the same
-	Size uint64 `json:"size"`         // bytes, 1 MiB at least
+	Size uint64 `json:"size"`         // bytes, 1 MiB at least; 0 with Max
+	// Max asks for the largest size that leaves room to rebuild any one disk. If no size does, or only under a quarter
+	// of what fits, it takes all the space.
+	Max bool `json:"max,omitempty"`
 	Placement
 	Options []Option `json:"options,omitempty"` // as for volume set; keys that begin with "user." are free for labels
 	GID     uint32   `json:"gid,omitempty"`     // the root directory gets this group and mode 2775; 0: root's, 755
@@ -145,6 +167,7 @@ type ExpandReq struct {
 	Name string `json:"name"`
 	Size uint64 `json:"size,omitempty"` // the new size in bytes
 	By   uint64 `json:"by,omitempty"`   // instead of Size: bytes to add. Given twice, it adds twice
+	Max  bool   `json:"max,omitempty"`  // instead of either, as in ProvisionReq
 }
 
 // DestroyReq names a volume to delete with its files.

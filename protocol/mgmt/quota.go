@@ -21,13 +21,21 @@ const (
 	QuotaRemove        = "remove"
 	QuotaRemoveObjects = "remove-objects"
 	QuotaRecount       = "recount"
+
+	// These are about the default for each directory in QuotaReq.Path.
+	QuotaDefaultUsage         = "default-usage"
+	QuotaDefaultObjects       = "default-objects"
+	QuotaRemoveDefault        = "remove-default"
+	QuotaRemoveDefaultObjects = "remove-default-objects"
 )
 
 // QuotaReq is the request of VolumeQuota.
 type QuotaReq struct {
 	Name string `json:"name"` // of the volume
 	Op   string `json:"op"`
-	Path string `json:"path,omitempty"` // of a directory, from the volume's root
+	Path string `json:"path,omitempty"` // of a directory, from the volume's root; see QuotePath
+	// Dir is the GFID of a directory that has a limit, in place of Path. It stays valid if that is renamed or deleted.
+	Dir  string `json:"gfid,omitempty"`
 	Hard int64  `json:"hard,omitempty"` // the limit, in bytes or inodes
 	Soft int64  `json:"soft,omitempty"` // as a percentage of Hard; 0 for features.default-soft-limit
 }
@@ -46,6 +54,10 @@ type QuotaListReq struct {
 // Quotas are the limits of a volume.
 type Quotas struct {
 	Limits []Quota `json:"limits"` // by path, or in the order of the request
+	// Defaults are the limits that directories give to each directory in them. They have no usage.
+	Defaults []Quota `json:"defaults,omitempty"`
+	// Omitted is how many directories with a default are not in Limits, because there are too many.
+	Omitted int `json:"omitted,omitempty"`
 	// Warnings say why the numbers may not be exact or final: a brick is counting, or a whole set is offline.
 	Warnings []string `json:"warnings,omitempty"`
 	// Failures say which bricks cannot count, and why.
@@ -55,7 +67,7 @@ type Quotas struct {
 // A Quota is a directory with its limits and usage.
 type Quota struct {
 	Dir     string     `json:"gfid,omitempty"`
-	Path    string     `json:"path"`
+	Path    string     `json:"path"`              // for display: it may be shortened, and is escaped as by Escape
 	Missing bool       `json:"missing,omitempty"` // the directory does not exist; Path is where it was given its limit
 	Bytes   QuotaLimit `json:"bytes"`
 	Inodes  QuotaLimit `json:"inodes"`
@@ -70,6 +82,8 @@ type QuotaLimit struct {
 	Used        int64   `json:"used"`
 	// Reached says that nothing more fits. Bytes are counted in blocks, so Used can then be a little less than Hard.
 	Reached bool `json:"reached"`
+	// Default says that the limit is the default of the directory's parent.
+	Default bool `json:"default,omitempty"`
 }
 
 // OverSoft reports whether the usage has reached the soft limit.
@@ -78,7 +92,15 @@ func (l QuotaLimit) OverSoft() bool { return l.Reached || l.Hard > 0 && l.Used >
 // QuotaAsk is the request of AskQuota.
 type QuotaAsk struct {
 	Recount bool `json:"recount,omitempty"` // starts a new scan
+	// Dirs are the GFIDs of directories whose usage is wanted even if they have no limit.
+	Dirs []string `json:"dirs,omitempty"`
+	// Fullest, unless it is 0, asks for only so many of the directories that get a default: those nearest to it.
+	Fullest int `json:"fullest,omitempty"`
 }
+
+// FullestQuotas is QuotaAsk.Fullest for all but a full listing. Each directory takes about 150 bytes for each brick,
+// and the answers of a node's bricks have to fit into one message.
+const FullestQuotas = 500
 
 // BrickQuota is the state of one brick's counting.
 type BrickQuota struct {
@@ -90,6 +112,9 @@ type BrickQuota struct {
 	Failure   string  `json:"failure,omitempty"` // of the last scan
 	// Dirs has the directories with limits that exist on the brick, by GFID.
 	Dirs map[string]DirUsage `json:"dirs"`
+	// Children has those of Dirs that get a default, by their parent. Omitted is how many more there are.
+	Children map[string][]string `json:"children,omitempty"`
+	Omitted  int                 `json:"omitted,omitempty"`
 	// Inherited has the limits that GlusterFS left on the brick, once Estimated is false.
 	Inherited []InheritedLimit `json:"inherited,omitempty"`
 }

@@ -12,4 +12,6 @@ type OutgrownReq struct {
 	Volume string `json:"volume"`
 	GFID   string `json:"gfid"`
 	Need   uint64 `json:"need"` // bytes by which the file is about to grow
+	// Beside is the GFID of a file that is about to be copied into this one, which goes to its subvolume instead.
+	Beside string `json:"beside,omitempty"`
 }

@@ -24,7 +24,7 @@ const DefaultTrashLimit, MaxTrashLimit = 1000, 20000
 type TrashReq struct {
 	Name  string    `json:"name"`
 	What  string    `json:"what,omitempty"` // of TrashChange: "restore" or "empty"
-	Path  string    `json:"path,omitempty"` // from the volume's root; "" means "/"
+	Path  string    `json:"path,omitempty"` // from the volume's root; "" means "/"; see QuotePath
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
 	To    string    `json:"to,omitempty"`    // the directory that a restore puts Path into; "": where it was
@@ -43,7 +43,7 @@ type TrashListing struct {
 
 // A TrashEntry is a name that was deleted.
 type TrashEntry struct {
-	Path    string    `json:"path"`
+	Path    string    `json:"path"` // see QuotePath
 	Deleted time.Time `json:"deleted"`
 	// Type is "file", "directory", "symlink", "special", or "link" for a name whose file had others.
 	Type string `json:"type"`
@@ -52,6 +52,14 @@ type TrashEntry struct {
 	Size uint64 `json:"size"` // in bytes; 0 for a directory or a link
 	// Location is the file's path in the trash. A directory or a link has none.
 	Location string `json:"location,omitempty"`
+	// DeletedBy is nil if it is not known, as for most files that gofs 0.10 has kept.
+	DeletedBy *Deleter `json:"deletedBy,omitempty"`
+}
+
+// A Deleter is who has deleted a name, as their client has told it.
+type Deleter struct {
+	UID  uint32 `json:"uid"`
+	Host string `json:"host,omitempty"` // the machine's name, or for NFS its address; "" if it is not known
 }
 
 // A TrashTask tells the process of a job what to do. A purge deletes what is older than Until, if that is set.

@@ -139,6 +139,7 @@ type Volume struct {
 	Size    uint64 `json:"size,omitempty"`    // the limit in bytes
 	Created string `json:"created,omitempty"` // RFC 3339
 	Source  string `json:"source,omitempty"`  // the name of the volume that it is a clone of
+	Named   bool   `json:"named,omitempty"`   // it began with bricks that were named by hand; deleting it keeps its files
 
 	Snapshots int `json:"snapshots,omitempty"` // how many it has
 }
@@ -264,6 +265,9 @@ type ReplaceReq struct {
 	Brick string `json:"brick"`
 	New   string `json:"new,omitempty"`
 	Force bool   `json:"force,omitempty"`
+	// Strict refuses a place for New that volume create takes only with force, such as the root filesystem. The
+	// command line cannot ask for that, because GlusterFS's syntax always has the word force.
+	Strict bool `json:"strict,omitempty"`
 }
 
 // AddReq is volume add-brick.

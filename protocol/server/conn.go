@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/wire"
@@ -65,6 +66,8 @@ type conn struct {
 	idle atomic.Int32  // workers that wait for work, or are about to
 	full atomic.Bool   // the reader waits for calls to end
 
+	wasFull time.Time // when beat last found it so; only beat uses it
+
 	called xlator.Instant // when it was last told that another client waits for it
 
 	mu       sync.Mutex
@@ -86,6 +89,7 @@ type request struct {
 	msg     *xlator.Buf
 	payload *xlator.Buf
 	offer   *offer // of payload to another brick; nil: there is none
+	place   *place // in a burst; nil: it is in none
 	ctx     context.Context
 	waits   bool // it gave up its place among the calls in flight; guarded by conn.mu
 	replied bool
@@ -131,6 +135,9 @@ func (c *conn) handshake() error {
 		c.hello = &wire.Hello{}
 		return err
 	}
+	if c.hello.Level >= feature.Bursts {
+		c.w.Sliced, c.r.Interjected = true, c.receive
+	}
 	answer := wire.HelloReply{Version: wire.Version, Crash: c.s.cfg.Crash}
 	refused := c.s.admit(c)
 	if refused != nil {
@@ -173,27 +180,29 @@ func (c *conn) read() error {
 		if err != nil {
 			return err
 		}
-		switch h.Kind {
-		case wire.KindRequest:
-			if err := c.dispatch(h, msg); err != nil {
-				return err
-			}
-			continue // dispatch took msg
-		case wire.KindCancel:
-			c.cancelCall(h.ID)
-		case wire.KindPing:
-			err = c.noteStatus(msg)
-		case wire.KindBye:
-			c.final.Store(true)
-			err = errors.New("the client closed the session")
-		default:
-			err = fmt.Errorf("%w: kind %d from a client", wire.ErrMalformed, h.Kind)
-		}
-		msg.Free()
-		if err != nil {
+		if err := c.receive(h, msg); err != nil {
 			return err
 		}
 	}
+}
+
+// receive deals with one frame. It owns msg.
+func (c *conn) receive(h wire.Header, msg *xlator.Buf) error {
+	if h.Kind == wire.KindRequest {
+		return c.dispatch(h, msg)
+	}
+	defer msg.Free()
+	switch h.Kind {
+	case wire.KindCancel:
+		c.cancelCall(h.ID)
+		return nil
+	case wire.KindPing:
+		return c.noteStatus(msg)
+	case wire.KindBye:
+		c.final.Store(true)
+		return errors.New("the client closed the session")
+	}
+	return fmt.Errorf("%w: kind %d from a client", wire.ErrMalformed, h.Kind)
 }
 
 // noteStatus records the status in a ping's message, if it has one.
@@ -250,11 +259,9 @@ func (c *conn) dispatch(h wire.Header, msg *xlator.Buf) error {
 	}
 	q.frame, c.frame = c.frame, machines.Grant{}
 	c.enter(q)
-	if h.Payload > 0 {
-		if err := q.readPayload(); err != nil {
-			q.finish()
-			return err
-		}
+	if err := q.readPayload(); err != nil {
+		q.finish()
+		return err
 	}
 	if mayCancel(h.Op) {
 		q.ctx = c.cancellable(h.ID)
@@ -300,8 +307,8 @@ func (q *request) run() {
 
 // finish frees what a call holds.
 func (q *request) finish() {
-	q.c.s.offers.withdraw(q.offer)
-	q.payload.Free()
+	q.place.leave(false)
+	q.c.s.offers.withdraw(q.offer, q.payload)
 	q.msg.Free()
 	q.c.leave(q)
 }
@@ -492,11 +499,15 @@ func (c *conn) beat(now time.Time) {
 	}
 	// A full connection is not read, so its silence says nothing. If its client is frozen, answers keep it full.
 	// Nor may it keep memory for which other clients are waiting.
-	if (c.full.Load() || c.account.Requests.InUse() || c.account.Replies.InUse()) && c.w.Idle(now) > cfg.FrameTimeout {
+	rationed := c.account.Requests.InUse() || c.account.Replies.InUse() || c.account.Ahead.InUse()
+	if (c.full.Load() || rationed) && c.w.Idle(now) > cfg.FrameTimeout {
 		c.abortSilent(fmt.Errorf("the client did not read its replies within %v", cfg.FrameTimeout))
 		return
 	}
-	if c.r.Stuck(now) > cfg.FrameTimeout {
+	if c.full.Load() { // a frame between two slices may have had to wait for room
+		c.wasFull = now
+	}
+	if min(c.r.Stuck(now), now.Sub(c.wasFull)) > cfg.FrameTimeout {
 		c.abortSilent(fmt.Errorf("the client did not finish a frame within %v", cfg.FrameTimeout))
 		return
 	}
@@ -542,7 +553,7 @@ func (c *conn) info() ClientInfo {
 	defer c.mu.Unlock()
 	return ClientInfo{Client: c.id, Name: c.hello.ClientName, Addr: c.from.Addr.String(), Since: c.since,
 		BytesIn: c.r.Bytes(), BytesOut: c.w.Bytes(), Newest: c.hello.Newest, Label: c.hello.Label,
-		Mount: c.hello.Mount != 0,
+		Mount: c.hello.Mount != 0, Key: c.from.Peer.Key,
 		Graph: c.hello.Graph, Snapshot: c.hello.Snapshot, Mode: wire.Mode(c.mode.Load()).String(),
 		Handles: len(c.handles), InFlight: c.inFlight + c.waiting}
 }

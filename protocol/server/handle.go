@@ -20,6 +20,8 @@ type handle struct {
 
 	account *machines.Account // that it counts in until it is closed
 
+	bursts bursts
+
 	refs    int
 	closing bool // close when refs is 0
 	locked  bool // a lock was asked for through it

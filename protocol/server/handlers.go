@@ -356,7 +356,7 @@ func readv(q *request) {
 		return
 	}
 	defer q.c.put(h)
-	release, err := q.c.reserveBuffer(q.c.open, int64(m.Size))
+	release, err := q.c.reserveBuffer(q.c.open, int64(m.Size), m.Ahead)
 	if err != nil {
 		q.fail(syscall.ENOTCONN)
 		return
@@ -365,10 +365,14 @@ func readv(q *request) {
 	buf := q.c.s.pool.Get(int(m.Size))
 	defer buf.Free()
 	lend := m.Lend && local.IsSocket(q.c.nc)
-	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend, Version: m.Version})
+	r, err := h.file.Readv(q.ctx, &fop.ReadvReq{Req: m.Req, Off: m.Off, Buf: buf.B, Lend: lend, Version: m.Version,
+		Ahead: m.Ahead})
 	if err != nil {
 		q.fail(err)
 		return
+	}
+	if !m.Timed {
+		r.Waited = 0
 	}
 	reply(q, &wire.Readv, r, nil, buf.B[:r.N])
 }

@@ -26,11 +26,14 @@ const (
 //
 // The sizes of requests and reads are known in advance, so these wait for memory. They have separate budgets because a
 // read waits while it holds its request. So does a write that fetches its payload, which therefore counts as a read.
+// Read-ahead has a budget of its own: it queues for the disk by the dozen, and would keep other reads from memory.
+//
 // Decoded lists and other replies already exist when their size is known, so waiting would not help; if they exceed
 // their budget, the machine that holds the most loses a connection.
 type Memory struct {
 	machines        machines.Table
 	requests, reads *machines.Budget
+	ahead           *machines.Budget
 	limit           int
 
 	mu    sync.Mutex    // guards total and held
@@ -39,10 +42,11 @@ type Memory struct {
 }
 
 // NewMemory allows that many bytes each for requests, for read buffers, and for decoded lists and other replies.
+// Read-ahead may have five eighths as much on top.
 func NewMemory(bytes int) *Memory {
 	half := bytes / 2
 	return &Memory{requests: machines.NewBudget(half, half), reads: machines.NewBudget(half, half), limit: bytes,
-		held: map[*conn]int{}}
+		ahead: machines.NewBudget(half, half/4), held: map[*conn]int{}}
 }
 
 // acquire waits for that many bytes of a budget, or until ctx ends.
@@ -55,12 +59,17 @@ func acquire(ctx context.Context, budget *machines.Budget, bytes int64,
 }
 
 // reserveBuffer waits until a call may have a buffer of that many bytes to read or fetch into, or until ctx ends.
-func (c *conn) reserveBuffer(ctx context.Context, bytes int64) (release func(), err error) {
+// ahead is fop.ReadvReq.Ahead.
+func (c *conn) reserveBuffer(ctx context.Context, bytes int64, ahead bool) (release func(), err error) {
+	budget, ration := c.s.cfg.Memory.reads, c.account.Replies
+	if ahead {
+		budget, ration = c.s.cfg.Memory.ahead, c.account.Ahead
+	}
 	own := min(bytes, int64(c.s.cfg.MaxBytes))
 	if err := c.reads.Acquire(ctx, own); err != nil {
 		return nil, err
 	}
-	memory, err := acquire(ctx, c.s.cfg.Memory.reads, bytes, c.account.Replies)
+	memory, err := acquire(ctx, budget, bytes, ration)
 	if err != nil {
 		c.reads.Release(own)
 		return nil, err

@@ -10,8 +10,9 @@ import (
 )
 
 // offers is where the write that has a payload meets the fetches of the next brick. Either may come first. An entry
-// exists only while one of those calls is in progress, and the payload stays the write's own memory. So the table holds
-// nothing that is not counted already. The zero value is ready, and safe for concurrent use.
+// exists only while one of those calls is in progress. The payload is the write's own memory, which the last of them
+// frees. So a brick that is slow to read it cannot hold up the write, nor the release of its client's locks. The zero
+// value is ready, and safe for concurrent use.
 type offers struct {
 	mu      sync.Mutex
 	byToken map[wire.Token]*offer
@@ -20,12 +21,13 @@ type offers struct {
 // An offer is a payload that may still be arriving.
 type offer struct {
 	token wire.Token
-	users int  // guarded by offers.mu; the write and the fetches
-	owned bool // guarded by offers.mu; a write has claimed it
+	buf   *xlator.Buf // guarded by offers.mu; the payload's memory, once the write has ended
+	users int         // guarded by offers.mu; the write and the fetches
+	owned bool        // guarded by offers.mu; a write has claimed it
 
 	taken chan struct{} // closed when as many pieces have been fetched as there are
 
-	mu        sync.Mutex // guards the fields below, and keeps payload valid while it is copied
+	mu        sync.Mutex // guards the fields below
 	payload   []byte
 	ready     int // how many pieces have arrived
 	fetched   int
@@ -52,11 +54,12 @@ func (t *offers) leave(o *offer) {
 	defer t.mu.Unlock()
 	if o.users--; o.users == 0 {
 		delete(t.byToken, o.token)
+		o.buf.Free()
 	}
 }
 
-// open offers a payload of which nothing has arrived yet; withdraw must follow before the memory is reused. It returns
-// nil if another write has the token.
+// open offers a payload of which nothing has arrived yet; withdraw must follow. It returns nil if another write has
+// the token.
 func (t *offers) open(token wire.Token, payload []byte) *offer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -71,11 +74,15 @@ func (t *offers) open(token wire.Token, payload []byte) *offer {
 	return o
 }
 
-// withdraw ends an offer, which may be nil. Fetches that wait for it fail.
-func (t *offers) withdraw(o *offer) {
+// withdraw ends an offer, which may be nil, and frees buf when no fetch uses it. Fetches that wait for it fail.
+func (t *offers) withdraw(o *offer, buf *xlator.Buf) {
 	if o == nil {
+		buf.Free()
 		return
 	}
+	t.mu.Lock()
+	o.buf = buf
+	t.mu.Unlock()
 	o.mu.Lock()
 	o.payload, o.withdrawn = nil, true
 	for _, c := range o.awaited {
@@ -105,13 +112,20 @@ func (o *offer) arrived(n int) {
 	}
 }
 
-// copyPiece waits for a piece of a payload, and returns a copy for the caller to free. With a copy, a brick that is
-// slow to read it cannot hold up the write, nor the release of its client's locks.
-func (t *offers) copyPiece(ctx context.Context, m *wire.FetchReq, pool *xlator.Pool) (*xlator.Buf, error) {
+// withPiece waits for a piece of a payload, and calls send with it.
+func (t *offers) withPiece(ctx context.Context, m *wire.FetchReq, send func([]byte)) error {
 	t.mu.Lock()
 	o := t.join(m.Token)
 	t.mu.Unlock()
 	defer t.leave(o)
+	piece, err := o.piece(ctx, m)
+	if err == nil {
+		send(piece)
+	}
+	return err
+}
+
+func (o *offer) piece(ctx context.Context, m *wire.FetchReq) ([]byte, error) {
 	if pending := o.pending(int(m.Piece)); pending != nil {
 		select {
 		case <-pending:
@@ -130,7 +144,7 @@ func (t *offers) copyPiece(ctx context.Context, m *wire.FetchReq, pool *xlator.P
 	if o.fetched++; o.fetched == wire.Pieces(len(o.payload)) {
 		close(o.taken)
 	}
-	return pool.Append(nil, wire.Piece(o.payload, int(m.Piece))), nil
+	return wire.Piece(o.payload, int(m.Piece)), nil
 }
 
 // pending returns what to wait on for piece i, or nil if there is no need.

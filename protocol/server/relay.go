@@ -63,21 +63,27 @@ func checkPeer(hello *wire.Hello, rights permit.Rights) error {
 	return nil
 }
 
-// readPayload reads the payload of a write. If it is to be relayed, the next brick can have each piece as it arrives.
-func (q *request) readPayload() error {
-	c := q.c
-	q.payload = c.s.pool.Get(int(q.h.Payload))
-	if q.h.Op != wire.OpRelayedWrite || q.msg == nil {
-		return c.r.Payload(q.payload.B)
+// readPayload reads the payload, if the request has one. If it is to be relayed, the next brick can have each piece as
+// it arrives. A part of a burst then takes its place.
+func (q *request) readPayload() (err error) {
+	c, m := q.c, wire.RelayedWrite{}
+	if q.h.Op == wire.OpRelayedWrite && q.msg != nil {
+		parsed, err := wire.Offers.Parse(q.msg.B)
+		if err != nil {
+			return err
+		}
+		m = *parsed
 	}
-	m, err := wire.Offers.Parse(q.msg.B)
-	if err != nil {
-		return err
+	if q.h.Payload > 0 {
+		if q.payload = c.s.pool.Get(int(q.h.Payload)); m.Offer {
+			q.offer = c.s.offers.open(m.Token, q.payload.B)
+		}
+		err = c.r.PayloadReporting(q.payload.B, q.offer.arrived)
 	}
-	if m.Offer {
-		q.offer = c.s.offers.open(m.Token, q.payload.B)
+	if err == nil && m.Burst != 0 {
+		q.place = c.joinBurst(q.h.Handle, m.Burst)
 	}
-	return c.r.PayloadReporting(q.payload.B, q.offer.arrived)
+	return err
 }
 
 // relayedWrite performs a write whose payload has come with it, or is fetched first.
@@ -93,7 +99,7 @@ func relayedWrite(q *request) {
 	if m.Source != nil {
 		ctx, cancel := context.WithTimeout(q.ctx, timeouts.Relay)
 		defer cancel()
-		release, err := q.c.reserveBuffer(ctx, int64(m.Source.Size))
+		release, err := q.c.reserveBuffer(ctx, int64(m.Source.Size), false)
 		if err == nil {
 			defer release()
 			err = q.fetchPayload(ctx, m)
@@ -104,7 +110,11 @@ func relayedWrite(q *request) {
 			return
 		}
 	}
-	q.writePayload(&m.WritevReq)
+	if q.place.await() {
+		q.writePayload(&m.WritevReq)
+	} else {
+		reply(q, &wire.Relayed, &wire.RelayedReply{Missed: "an earlier part of the burst was not written"}, nil, nil)
+	}
 	q.awaitNextBrick()
 }
 
@@ -116,8 +126,9 @@ func (q *request) writePayload(m *fop.WritevReq) {
 	}
 	defer q.c.put(h)
 	m.Data = q.payload.B
+	more := len(m.More)
 	r, err := writeEach(q.c.ctx, h.file, m) // the client's cancellation is meant only for the fetch
-	if err != nil {
+	if q.place.leave(err == nil && r.N == len(q.payload.B) && r.More == more); err != nil {
 		q.fail(err)
 		return
 	}
@@ -180,12 +191,10 @@ func fetch(q *request) {
 	ctx, cancel := context.WithTimeout(q.ctx, timeouts.Relay)
 	defer cancel()
 	s := q.c.s
-	piece, err := s.offers.copyPiece(ctx, m, &s.pool)
-	if err != nil {
+	if err := s.offers.withPiece(ctx, m, func(piece []byte) {
+		s.relayed.sent.Add(uint64(len(piece)))
+		reply(q, &wire.Fetch, &fop.Empty{}, nil, piece)
+	}); err != nil {
 		q.fail(err)
-		return
 	}
-	defer piece.Free()
-	s.relayed.sent.Add(uint64(len(piece.B)))
-	reply(q, &wire.Fetch, &fop.Empty{}, nil, piece.B)
 }

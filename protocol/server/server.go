@@ -227,6 +227,7 @@ type ClientInfo struct {
 	Client   uint64 // the id that its locks are kept under
 	Name     string
 	Addr     string
+	Key      string // the fingerprint of its machine's key, or ""
 	Since    time.Time
 	BytesIn  uint64
 	BytesOut uint64
@@ -262,6 +263,7 @@ func (s *Server) run(nc net.Conn, visit *strangers.Visit) {
 		delete(s.raw, nc)
 		s.mu.Unlock()
 	}()
+	wire.LimitUnsent(nc)
 	nc.SetDeadline(time.Now().Add(s.cfg.HandshakeTimeout))
 	stream, from, err := s.open(nc, visit)
 	if err != nil {

@@ -27,6 +27,12 @@
 // answers with are payloads, and so are the pieces that bricks fetch from each other (relay.go).
 // The message of a reply with an errno is empty, or a text.
 //
+// # Slices
+//
+// From feature.Bursts on, a payload travels in slices of SliceSize, so that small frames need not wait for all of
+// it. Each slice but the first follows a header of KindSlice, whose other fields are 0. Before that header may come
+// whole frames of at most MaxInterjected. A longer one, and those behind it, wait for the end of the payload.
+//
 // # Liveness
 //
 // Each side sends an empty Ping frame when it sent nothing else for a second. A peer

@@ -8,6 +8,8 @@ func readvReq(m *message, q *ReadvArgs) {
 	number(m, 3, &q.Size)
 	m.flag(4, &q.Lend)
 	optional(m, 5, &q.Version, m.version)
+	m.flag(6, &q.Ahead)
+	m.flag(7, &q.Timed)
 }
 
 // The payload is what was read.
@@ -20,6 +22,7 @@ func readvReply(m *message, a *fop.ReadvReply) {
 	signed(m, 6, &a.LentSums.Number)
 	number(m, 7, &a.LentSums.Dev)
 	number(m, 8, &a.LentSums.Ino)
+	signed(m, 9, &a.Waited)
 }
 
 // The payload is what to write.
@@ -79,6 +82,7 @@ func copyRangeReply(m *message, a *fop.CopyRangeReply) {
 	signed(m, 1, &a.N)
 	m.iatt(2, &a.Pre)
 	m.iatt(3, &a.Post)
+	signed(m, 4, &a.Shared)
 }
 
 func rchecksumReq(m *message, q *fop.RchecksumReq) {

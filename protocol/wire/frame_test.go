@@ -201,6 +201,9 @@ func FuzzReader(f *testing.F) {
 	var pool xlator.Pool
 	w := NewWriter(s)
 	send(f, w, &pool, Header{Kind: KindRequest, Op: OpWritev, ID: 1}, "message", []byte("payload"))
+	f.Add(bytes.Clone(s.Bytes()))
+	w.Sliced = true
+	send(f, w, &pool, Header{Kind: KindReply, ID: 2}, "", make([]byte, SliceSize+1))
 	f.Add(s.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		src := bytes.NewReader(b)
@@ -208,6 +211,7 @@ func FuzzReader(f *testing.F) {
 			src.Reset(b)
 		}
 		r := NewReader(iotest.HalfReader(src), &pool)
+		r.Interjected = func(_ Header, m *xlator.Buf) error { m.Free(); return nil }
 		for range 1000 {
 			h, m, err := r.Next()
 			if err != nil {

@@ -22,6 +22,12 @@ const (
 	MaxRequest = 4 << 20
 	MaxReply   = 16 << 20
 
+	// SliceSize is how many bytes of a payload travel without interruption. At 1 Gbit/s they take 2 ms.
+	SliceSize = 256 << 10
+	// MaxInterjected bounds the message and payload of a frame between two slices. Its receiver already holds memory
+	// for the payload, and must not have to wait for more.
+	MaxInterjected = 8 << 10
+
 	magic = 0x6f46
 )
 
@@ -50,6 +56,7 @@ const (
 	KindEvent           // server to client
 	KindPing            // alive; a client's may carry a Status
 	KindBye             // the sender closes; the message is a sentence that says why
+	KindSlice           // the next slice of a payload follows; see Writer.Sliced
 	kindEnd
 )
 

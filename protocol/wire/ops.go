@@ -99,6 +99,8 @@ type ReadvArgs struct {
 	Size    uint32
 	Lend    bool
 	Version *fop.Version
+	Ahead   bool
+	Timed   bool // asks for ReadvReply.Waited
 }
 
 // CopyRangeArgs is a CopyRangeReq on the wire: with the destination's handle.

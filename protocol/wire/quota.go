@@ -13,6 +13,7 @@ func quotaReq(m *message, q *fop.QuotaReq) {
 		m.gfid(1, &r.Dir)
 		m.space(2, &r.Space)
 	})
+	m.flag(5, &q.Exact)
 }
 
 func quotaReply(m *message, a *fop.QuotaReply) {
@@ -27,6 +28,8 @@ func quotaReply(m *message, a *fop.QuotaReply) {
 		m.usage(2, &a.Used)
 		m.space(3, &a.Others)
 	})
+	m.space(8, &a.Limit)
+	m.space(9, &a.Default)
 }
 
 func (m *message) usage(num protowire.Number, u *fop.Usage) {
@@ -36,5 +39,7 @@ func (m *message) usage(num protowire.Number, u *fop.Usage) {
 		signed(m, 3, &u.Dirs)
 		signed(m, 4, &u.Migrating)
 		signed(m, 5, &u.Unlinked)
+		signed(m, 6, &u.Size)
+		signed(m, 7, &u.Allocated)
 	})
 }

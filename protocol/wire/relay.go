@@ -23,10 +23,14 @@ func Piece(payload []byte, i int) []byte {
 type Token [16]byte
 
 // RelayedWrite is a write whose payload travels along a chain of bricks (docs/design/write-path.md). The request to the
-// first brick has the payload. Those to the others have a Source instead.
+// first brick has the payload. Those to the others have a Source instead. A chain may have a single brick.
 type RelayedWrite struct {
 	Token Token
 	Offer bool // another brick will fetch the payload from this one
+	// Burst, if not 0, numbers the burst that this write is a part of (protocol/client/burst.go). The brick does the
+	// parts on one handle in their order of arrival. Once one has not been written whole, it reports all further
+	// parts of that burst and of earlier ones as Missed.
+	Burst uint64
 	fop.WritevReq
 	Source *Source
 }
@@ -66,8 +70,8 @@ func (s *Source) gcm() (cipher.AEAD, []byte) {
 
 // RelayedReply answers a RelayedWrite.
 type RelayedReply struct {
-	// Missed, unless empty, says why the brick did not get the payload. It has then done nothing, and the client sends
-	// an ordinary write.
+	// Missed, unless empty, says why the brick has done nothing, such as that it did not get the payload. The client
+	// then sends it again, directly.
 	Missed string
 	fop.WritevReply
 }
@@ -82,8 +86,11 @@ type FetchReq struct {
 	Size uint32
 }
 
-// Offers reads only the Token and Offer of a RelayedWrite, which a brick needs before it reads the payload.
-var Offers = Codec[RelayedWrite]{offer}
+// Offers reads only the Token, Offer and Burst of a RelayedWrite, which a brick needs before it reads the next frame.
+var Offers = Codec[RelayedWrite]{func(m *message, q *RelayedWrite) {
+	offer(m, q)
+	number(m, 5, &q.Burst)
+}}
 
 func offer(m *message, q *RelayedWrite) {
 	m.exactly(1, q.Token[:])
@@ -102,6 +109,7 @@ func relayedReq(m *message, q *RelayedWrite) {
 		m.exactly(3, s.Key[:])
 		m.exactly(4, s.Tag[:])
 	})
+	number(m, 5, &q.Burst)
 }
 
 func relayedReply(m *message, a *RelayedReply) {

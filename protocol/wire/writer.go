@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,11 +30,16 @@ var errNotReading = errors.New("the peer has stopped reading")
 // other goroutines send meanwhile is queued, and goes out in one writev after it. All
 // methods are safe for concurrent use.
 //
+// Frames with a payload above SliceSize are bulk. They go one after another, and all others overtake them. Since Send
+// returns only when a bulk frame is written, the frames of one goroutine still keep their order.
+//
 // The first error closes the stream and is returned ever after.
 type Writer struct {
 	// Backlog, if not 0, is how many bytes may be queued before Send waits until its frame is written. Set it before
 	// the first send.
 	Backlog int
+	// Sliced makes payloads travel in slices, for a Reader with Interjected. Set it before the first bulk frame.
+	Sliced bool
 
 	dst    io.WriteCloser
 	gather bool // SendTogether lets others run first
@@ -45,7 +51,8 @@ type Writer struct {
 	busy   bool  // a goroutine is writing, and writes or hands on what is queued
 	err    error // the first error
 	queue  []frame
-	queued int // bytes in queue
+	queued int     // bytes in queue
+	bulk   []frame // of the first, the head and some slices may be written already
 	lazy   *time.Timer
 	armed  bool // lazy will fire
 	drains sync.WaitGroup
@@ -65,8 +72,18 @@ type buffersWriter interface {
 type frame struct {
 	head    *xlator.Buf
 	payload []byte
+	begun   bool          // head is that of a KindSlice
 	wait    bool          // the sender waits even without a payload
 	done    chan struct{} // closed when it is written; nil: the sender does not wait
+}
+
+func (f *frame) isBulk() bool { return len(f.payload) > SliceSize }
+
+// release ends the Writer's use of f.
+func (f *frame) release() {
+	if f.head.Free(); f.done != nil {
+		close(f.done)
+	}
 }
 
 // NewWriter writes to dst, which it closes at the first error.
@@ -138,12 +155,64 @@ func (w *Writer) sendOwned(f frame) error {
 		f.head.Free()
 		return err
 	}
-	w.batch = append(w.batch[:0], w.queue...)
-	w.batch = append(w.batch, f)
-	w.queue, w.queued = w.queue[:0], 0
-	w.mu.Unlock()
-	w.write()
-	return w.next()
+	w.push(f)
+	ahead := 0 // bulk frames up to f. SendTogether may have let others in, for which a small frame does not wait
+	if f.isBulk() {
+		ahead = len(w.bulk)
+	}
+	for ; ; w.mu.Lock() {
+		if w.takeBatch(); ahead > 0 && w.takeBulk() {
+			ahead--
+		}
+		w.mu.Unlock()
+		if !w.write() || ahead == 0 {
+			return w.next()
+		}
+	}
+}
+
+// push adds f to its queue. mu is held.
+func (w *Writer) push(f frame) {
+	if f.isBulk() {
+		w.bulk = append(w.bulk, f)
+		return
+	}
+	if w.queue = append(w.queue, f); f.done == nil {
+		w.queued += len(f.head.B)
+	}
+}
+
+// takeBatch moves the frames of the queue that may go now to w.batch. mu is held.
+func (w *Writer) takeBatch() {
+	n := len(w.queue)
+	if len(w.bulk) > 0 && w.bulk[0].begun {
+		if long := slices.IndexFunc(w.queue, func(f frame) bool {
+			return len(f.head.B)+len(f.payload) > HeaderSize+MaxInterjected
+		}); long >= 0 {
+			n = long
+		}
+	}
+	w.batch = append(w.batch[:0], w.queue[:n]...)
+	w.queue = slices.Delete(w.queue, 0, n)
+	for _, f := range w.batch {
+		if f.done == nil {
+			w.queued -= len(f.head.B)
+		}
+	}
+}
+
+// takeBulk adds the next part of the first bulk frame to w.batch, and reports whether that is its last. mu is held.
+func (w *Writer) takeBulk() (last bool) {
+	f := &w.bulk[0]
+	if !w.Sliced || len(f.payload) <= SliceSize {
+		w.batch = append(w.batch, *f)
+		w.bulk = slices.Delete(w.bulk, 0, 1)
+		return true
+	}
+	w.batch = append(w.batch, frame{head: f.head, payload: f.payload[:SliceSize]})
+	f.head, f.payload, f.begun = &xlator.Buf{B: make([]byte, HeaderSize)}, f.payload[SliceSize:], true
+	(&Header{Kind: KindSlice}).put(f.head.B)
+	return false
 }
 
 // SendLazy queues a frame that is not urgent: it goes out with the next one that is
@@ -206,10 +275,8 @@ func (w *Writer) enqueue(f frame) error {
 	}
 	if f.payload != nil || f.wait {
 		f.done = make(chan struct{})
-	} else {
-		w.queued += len(f.head.B)
 	}
-	w.queue = append(w.queue, f)
+	w.push(f)
 	w.mu.Unlock()
 	if f.done != nil {
 		<-f.done
@@ -217,8 +284,8 @@ func (w *Writer) enqueue(f frame) error {
 	return nil
 }
 
-// write puts out w.batch. The caller has set busy.
-func (w *Writer) write() {
+// write puts out w.batch, and reports whether that has worked. The caller has set busy.
+func (w *Writer) write() bool {
 	var err error
 	n := 0
 	if len(w.batch) == 1 && w.batch[0].payload == nil {
@@ -246,16 +313,13 @@ func (w *Writer) write() {
 	}
 	w.sent.Set(time.Now())
 	w.bytes.Add(uint64(n))
-	for i, f := range w.batch {
-		f.head.Free()
-		if f.done != nil {
-			close(f.done)
-		}
-		w.batch[i] = frame{}
+	for _, f := range w.batch {
+		f.release()
 	}
-	if err != nil {
+	if clear(w.batch); err != nil {
 		w.fail(err)
 	}
+	return err == nil
 }
 
 // next gives up busy, or hands it to a goroutine if more piled up: the sender wants to
@@ -263,7 +327,7 @@ func (w *Writer) write() {
 func (w *Writer) next() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.err == nil && len(w.queue) > 0 {
+	if w.err == nil && len(w.queue)+len(w.bulk) > 0 {
 		w.drains.Go(w.drain)
 		return nil
 	}
@@ -276,14 +340,15 @@ func (w *Writer) next() error {
 func (w *Writer) drain() {
 	for {
 		w.mu.Lock()
-		if w.err != nil || len(w.queue) == 0 {
+		if w.err != nil || len(w.queue)+len(w.bulk) == 0 {
 			w.busy = false
 			w.dropLocked()
 			w.mu.Unlock()
 			return
 		}
-		w.batch, w.queue = w.queue, w.batch[:0]
-		w.queued = 0
+		if w.takeBatch(); len(w.bulk) > 0 {
+			w.takeBulk()
+		}
 		w.mu.Unlock()
 		w.write()
 	}
@@ -324,11 +389,8 @@ func (w *Writer) dropLocked() {
 	if w.err == nil {
 		return
 	}
-	for _, f := range w.queue {
-		f.head.Free()
-		if f.done != nil {
-			close(f.done)
-		}
+	for _, f := range slices.Concat(w.queue, w.bulk) {
+		f.release()
 	}
-	w.queue, w.queued = nil, 0
+	w.queue, w.queued, w.bulk = nil, 0, nil
 }

@@ -100,8 +100,11 @@ func checkReturnable(s *store.State, v *store.Volume, r *Report) {
 	if len(v.Schedules) > 0 {
 		r.add(Differs, "Volume %s loses its snapshot schedules", v.Name)
 	}
-	if slices.ContainsFunc(v.Bricks, func(b store.Brick) bool { return b.Device != "" }) {
-		r.add(Blocks, "Volume %s is on devices that gofs manages. Copy its data elsewhere, and delete it", v.Name)
+	if slices.ContainsFunc(v.Bricks, func(b store.Brick) bool { return b.IsPools() }) {
+		r.add(Blocks, "Volume %s has bricks on devices that gofs manages. Move them to directories of your own with "+
+			"'gofs volume replace-brick', or copy its data elsewhere and delete it", v.Name)
+	} else if v.Provision != nil {
+		r.add(Differs, "Volume %s loses its size, and can fill its disks", v.Name)
 	}
 	if s.CheckNoJob(v) != nil || v.CheckSettled() != nil ||
 		slices.ContainsFunc(v.Bricks, func(b store.Brick) bool { return !b.Runs() }) {
@@ -206,6 +209,10 @@ func (h *handback) returnQuota(next *glusterd.Volume, v *store.Volume, r *Report
 	quota("enable")
 	for _, gfid := range v.Quota.GFIDs() {
 		d := v.Quota.Dirs[gfid]
+		if d.HasDefault() {
+			r.add(Differs, "Volume %s: GlusterFS has no default limits. The directories in %s keep theirs, but new "+
+				"ones will have none", v.Name, d.Path)
+		}
 		for _, op := range []string{mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects} {
 			if l := d.Limit(op == mgmt.QuotaLimitObjects); l.Hard > 0 && l.Soft > 0 {
 				quota(op, d.Path, fmt.Sprint(l.Hard), fmt.Sprint(l.Soft))

@@ -188,14 +188,20 @@ func checkClean(v *store.Volume, disks map[string]brickFacts, paused bool, r *Re
 	}
 }
 
-// locateLimits replaces the limits of v with those whose directories still exist, under their present paths.
+// locateLimits replaces the limits of v with those whose directories still exist, under their present paths. GlusterFS
+// has no defaults, so a directory that gets one now has it as its own limit.
 func (c *crew) locateLimits(ctx context.Context, v *store.Volume) error {
 	quotas, err := call(ctx, c.daemonSocket(), mgmt.QuotaList, &mgmt.QuotaListReq{Name: v.Name})
 	if err != nil {
 		return err
 	}
+	if quotas.Omitted > 0 {
+		return fmt.Errorf("volume %s has too many directories with a default limit to give GlusterFS a limit for "+
+			"each; remove the defaults with 'gofs volume quota %[1]s remove-default PATH'", v.Name)
+	}
 	for _, q := range quotas.Limits {
 		d := v.Quota.Dirs[q.Dir]
+		d.Bytes, d.Inodes = asOwn(d.Bytes, q.Bytes), asOwn(d.Inodes, q.Inodes)
 		if d.Path = q.Path; q.Missing {
 			delete(v.Quota.Dirs, q.Dir)
 		} else if v.Quota.Dirs != nil {
@@ -203,6 +209,14 @@ func (c *crew) locateLimits(ctx context.Context, v *store.Volume) error {
 		}
 	}
 	return nil
+}
+
+// asOwn returns the limit that a directory has, given its own and what is listed for it.
+func asOwn(own store.Limit, listed mgmt.QuotaLimit) store.Limit {
+	if listed.Default {
+		return store.Limit{Hard: listed.Hard, Soft: int64(listed.SoftPercent)}
+	}
+	return own
 }
 
 // giveBack replaces gofs with GlusterFS, whose definitions are up to date.

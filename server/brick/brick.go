@@ -115,6 +115,7 @@ func Run(ctx context.Context, cfg Config) error {
 	top := b.stack.Finish(restart)
 	b.snapshots, b.timeline = newSnapshots(b), opts.snapshots.timeline
 	b.setOptions(opts)
+	b.recordTimeline()
 	b.inheritUnlinked(ctx, opts.copies, brickID(inner))
 	if err := b.marker.begin(b.stack.Quarantine, cfg.Log); err != nil {
 		return errors.Join(err, top.Close())

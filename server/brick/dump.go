@@ -87,7 +87,7 @@ func connection(brick string, c *server.Connection, fds bool) mgmt.Connection {
 
 func clientInfo(c *server.ClientInfo) mgmt.ClientInfo {
 	return mgmt.ClientInfo{Addr: c.Addr, Name: c.Name, Read: c.BytesIn, Wrote: c.BytesOut, Mount: c.Mount,
-		Mode: c.Mode, Newest: c.Newest, Label: c.Label}
+		Mode: c.Mode, Newest: c.Newest, Label: c.Label, Key: c.Key}
 }
 
 // dump adds the brick's sections to a state dump.

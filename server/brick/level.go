@@ -66,6 +66,17 @@ func (b *process) recordLevel(pool feature.Level) feature.Level {
 	return pool
 }
 
+// recordTimeline notes on the disk after which restore the brick serves. An import whose copy of the configuration is
+// from the middle of that restore would otherwise repeat it, and undo all that was written since.
+func (b *process) recordTimeline() {
+	if b.recorded < feature.Import || brickid.Timeline(b.cfg.Path) == b.timeline {
+		return
+	}
+	if err := brickid.WriteTimeline(b.cfg.Path, b.timeline); err != nil {
+		b.cfg.Log.Warn("cannot record on the brick how often it has been restored", "error", err)
+	}
+}
+
 // checkClientLevel refuses a client that does not support the brick's level. It may still be working at the one before,
 // until it gets its new volfile. The errno is not EACCES, so the client takes this for an outage: its programs wait and
 // its buffered changes are kept, until it is upgraded.

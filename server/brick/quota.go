@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 
+	"github.com/gofs/gofs/internal/rules/tally"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
@@ -12,14 +13,23 @@ import (
 
 // quota answers mgmt.AskQuota.
 func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, error) {
-	s := posix.Quota(b.stack.Posix, q.Recount)
+	chosen := tally.Choice{Fullest: q.Fullest}
+	for _, dir := range q.Dirs {
+		if g, err := fop.ParseGFID(dir); err == nil {
+			chosen.Also = append(chosen.Also, g)
+		}
+	}
+	s := posix.Quota(b.stack.Posix, q.Recount, chosen)
 	r := &mgmt.BrickQuota{Version: s.Version, Obeyed: s.Obeyed, Estimated: s.Estimated, Scanning: s.Scanning,
-		Progress: s.Progress, Dirs: map[string]mgmt.DirUsage{}}
+		Progress: s.Progress, Dirs: map[string]mgmt.DirUsage{}, Children: map[string][]string{}, Omitted: s.Omitted}
 	if s.Failure != nil {
 		r.Failure = s.Failure.Error()
 	}
 	for dir, path := range s.Paths {
-		u := s.Totals[dir]
+		if parent, inherits := s.Parents[dir]; inherits {
+			r.Children[parent.String()] = append(r.Children[parent.String()], dir.String())
+		}
+		u := s.Used[dir]
 		r.Dirs[dir.String()] = mgmt.DirUsage{Path: shownPath(path, ""), Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs}
 	}
 	for _, l := range s.Inherited {
@@ -31,7 +41,7 @@ func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, 
 
 // directory answers mgmt.AskDirectory. It looks through the whole graph, which recalls a mkdir that is still buffered.
 func (b *process) directory(ctx context.Context, q *mgmt.NameReq) (string, error) {
-	a, err := xlator.Resolve(ctx, b.stack.Base, fop.OwnRequest(), q.Name)
+	a, err := xlator.Resolve(ctx, b.stack.Base, fop.OwnRequest(), mgmt.UnquotePath(q.Name))
 	switch {
 	case fop.IsGone(err) || a.GFID == fop.ShardDir || a.GFID.IsTrash():
 		return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}

@@ -104,7 +104,9 @@ func (c *rollbackCheck) check() error {
 	if err != nil {
 		return err
 	}
-	if t := c.onDisk(); t.Before(s.Until) {
+	t, mark := c.onDisk(), filepath.Join(c.dir, fop.HiddenDir, brickid.SetBackFile)
+	if t.Before(s.Until) {
+		os.WriteFile(mark, nil, 0o600) // the refusal matters more than this error, and comes again
 		has := "no time at all"
 		if !t.IsZero() {
 			has = t.UTC().Format(time.DateTime)
@@ -115,6 +117,7 @@ func (c *rollbackCheck) check() error {
 			"if all replicas were restored together, remove %s",
 			c.dir, s.Until.UTC().Format(time.DateTime), has, c.file)
 	}
+	os.Remove(mark) // there is rarely one
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/brick/barrier"
 	"github.com/gofs/gofs/xlators/brick/locks"
+	"github.com/gofs/gofs/xlators/brick/posix"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -36,6 +37,7 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskRotate.Handle(r, mgmt.Done(func(context.Context, *mgmt.None) error { return b.cfg.RotateLog() }))
 	mgmt.AskQuota.Handle(r, b.quota)
 	mgmt.AskAvailable.Handle(r, b.available)
+	mgmt.AskCount.Handle(r, b.count)
 	mgmt.AskDirectory.Handle(r, b.directory)
 	mgmt.AskBlame.Handle(r, b.blame)
 	mgmt.AskPair.Handle(r, b.pair)
@@ -50,6 +52,12 @@ func (b *process) routes() mgmt.Routes {
 	mgmt.AskGraph.Handle(r, b.graph)
 	b.offlineIfDown(r)
 	return r
+}
+
+// count is the answer to mgmt.AskCount.
+func (b *process) count(context.Context, *mgmt.None) (*mgmt.Count, error) {
+	used, whole, err := posix.Count(b.stack.Posix)
+	return &mgmt.Count{Used: used, Whole: whole}, err
 }
 
 // available is the answer to mgmt.AskAvailable.
@@ -107,7 +115,7 @@ func (b *process) clear(ctx context.Context, q *mgmt.ClearAsk) (*mgmt.ClearRepor
 	if kind == 0 || b.stack.Locks == nil {
 		return nil, &mgmt.Error{Code: mgmt.CodeBadRequest, Message: fmt.Sprintf("unknown lock kind %q", q.Kind)}
 	}
-	a, err := xlator.Resolve(ctx, b.stack.Posix, fop.OwnRequest(), q.Path)
+	a, err := xlator.Resolve(ctx, b.stack.Posix, fop.OwnRequest(), mgmt.UnquotePath(q.Path))
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, &mgmt.Error{Code: mgmt.CodeNoFile, Message: "No such file or directory"}
 	}

@@ -81,10 +81,11 @@ type Config struct {
 	StateFile string // the checkpoint of a Rebalance
 	Limit     int    // how many entries ListTrash prints
 
-	// Outgrown moves the file GFID, which is about to grow by Need bytes. If Within lists directories, the file has to
-	// be below one of them.
+	// Outgrown moves the file GFID, which is about to grow by Need bytes, or to become a copy of the file Beside. If
+	// Within lists directories, the files have to be below one of them.
 	GFID   string
 	Need   uint64
+	Beside string   `json:",omitempty"`
 	Within []string `json:",omitempty"`
 }
 
@@ -120,6 +121,9 @@ const variable = "GOFS_CHILD"
 // ownBinary is the file that this process runs, even if that has been replaced or deleted.
 const ownBinary = "/proc/self/exe"
 
+// GlusterBrickName is a program for Command under which monitoring scripts for GlusterFS find a brick.
+const GlusterBrickName = "glusterfsd"
+
 // Command returns a command that runs the process from this process's executable, and kills it when ctx ends. Its
 // arguments only tell people what it serves: ps shows program, the role, and the volume and brick or the run directory.
 func (c *Config) Command(ctx context.Context, program string) *exec.Cmd {
@@ -151,8 +155,9 @@ func Inherited(args []string) (c Config, ok bool, err error) {
 	os.Unsetenv(variable)
 	// Else top, pgrep and the kernel's reports would call it "exe". A later thread has the name of its creator.
 	threads, _ := filepath.Glob("/proc/self/task/*/comm")
+	program := strings.Replace(filepath.Base(args[0]), GlusterBrickName, "gofs", 1)
 	for _, name := range threads {
-		os.WriteFile(name, []byte(filepath.Base(args[0])), 0)
+		os.WriteFile(name, []byte(program), 0)
 	}
 	err = json.Unmarshal([]byte(text), &c)
 	return c, true, err

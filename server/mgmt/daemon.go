@@ -9,6 +9,7 @@
 //   - provision: the commands about devices, and volumes by size (package placement); repairs (package planner).
 //   - events: the history of the pool, and its webhooks.
 //   - devices: the devices of this node.
+//   - rescue: the copies of the configuration on the data disks; import, backup and restore.
 //   - addresses: floating addresses.
 //   - gateways: the moves of GlusterFS's clients between nodes.
 //   - hooks: the administrator's scripts before and after commands.
@@ -52,6 +53,8 @@ import (
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/portmap"
 	"github.com/gofs/gofs/server/mgmt/provision"
+	"github.com/gofs/gofs/server/mgmt/report"
+	"github.com/gofs/gofs/server/mgmt/rescue"
 	"github.com/gofs/gofs/server/mgmt/sessions"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
 	"github.com/gofs/gofs/server/mgmt/volumes"
@@ -68,6 +71,8 @@ type Config struct {
 	LogDir  string
 	Exe     string // where gofs is installed; children run the daemon's own binary under this name
 	Version string
+	// BrickName: see brickproc.Config.
+	BrickName string
 	// GlusterdSocket is where GlusterFS's clients on this machine may ask for volfiles; "": nowhere. They are sent on
 	// to port 24007 of localhost.
 	GlusterdSocket string
@@ -109,6 +114,7 @@ type daemon struct {
 	bricks      *bricks.Bricks
 	volumes     *volumes.Volumes
 	devices     *devices.Devices
+	rescue      *rescue.Rescue
 	snapshots   *snapshots.Snapshots
 	sessions    *sessions.Sessions
 	provisioner *provision.Provisioner
@@ -179,26 +185,30 @@ func Run(ctx context.Context, cfg Config) error {
 	processes := supervise(brickproc.Config{Exe: cfg.Exe, RunDir: cfg.RunDir, LogDir: cfg.LogDir,
 		StateDir: filepath.Join(cfg.WorkDir, "bricks"), JobDir: filepath.Join(cfg.WorkDir, "jobs"),
 		Daemon: filepath.Join(cfg.RunDir, mgmt.SocketName),
-		Listen: cfg.Address, Port: cfg.Port, Ports: ports, Log: cfg.Log})
+		Listen: cfg.Address, Port: cfg.Port, Ports: ports, BrickName: cfg.BrickName, Log: cfg.Log})
 	defer processes.Close()
 	d.bricks = bricks.New(d.pool, processes, ports, d.routes, cfg.Log)
 	d.volumes = volumes.New(d.pool, d.bricks, cfg.RunDir, d.routes, cfg.Log)
 	// Not inside WorkDir: removing that, to reset a node, would empty the disks.
 	mounts := filepath.Clean(cfg.WorkDir) + "-devices"
 	d.devices = devices.New(d.pool, d.bricks, mounts, d.routes, cfg.Log)
+	d.rescue = rescue.New(d.pool, d.devices, d.volumes.AwaitServing, d.routes, cfg.Log)
+	d.bricks.Flush = d.rescue.Flush
 	d.snapshots = snapshots.New(d.pool, d.bricks, d.routes, cfg.Log)
 	d.sessions = sessions.New(d.pool, d.snapshots, d.routes, sessions.Config{Exe: cfg.Exe, Address: cfg.Address,
 		Port: cfg.Port, RunDir: cfg.RunDir, LogDir: cfg.LogDir, Log: cfg.Log, Audit: d.auditLog.Add})
 	d.provisioner = provision.New(d.pool, d.volumes, d.snapshots, d.routes, cfg.Log)
 	d.hooks = hooks.New(d.pool, filepath.Join(cfg.WorkDir, "hooks"), cfg.RunDir, d.routes, cfg.Log)
 	d.gateways = gateways.New(d.pool, d.bricks, d.routes, cfg.Log)
-	d.history = events.New(d.pool, d.routes, cfg.Log)
+	d.history = events.New(d.pool, cfg.WorkDir, d.routes, cfg.Log)
 	d.activity = activity.New(activity.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
 		Dir: filepath.Join(cfg.WorkDir, "activity"), Log: cfg.Log})
 	mgmt.GetState.Handle(d.routes, d.getState)
+	report.Handle(d.pool, cfg.LogDir, d.routes)
 	d.handleAudit()
 	d.handleMaintenance()
 	d.handleLevel()
+	d.handlePoolFile()
 	return d.run(ctx, tcp, local)
 }
 
@@ -236,6 +246,7 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 	wg.Go(func() { d.snapshots.Run(ctx) })
 	wg.Go(func() { d.sessions.Run(ctx) })
 	wg.Go(func() { d.devices.Run(ctx) })
+	wg.Go(func() { d.rescue.Run(ctx) })
 	wg.Go(func() { d.provisioner.Run(ctx) })
 	wg.Go(func() { d.history.Run(ctx) })
 	wg.Go(func() { d.activity.Run(ctx) })

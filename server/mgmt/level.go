@@ -15,6 +15,7 @@ func (d *daemon) handleLevel() {
 
 // level answers mgmt.PoolLevel.
 func (d *daemon) level(ctx context.Context, _ *mgmt.None) (*mgmt.LevelReport, error) {
+	d.pool.RenewRecords(ctx)
 	h, err := mgmt.PoolHealth.Here(ctx, d.routes, &mgmt.HealthReq{Fresh: true, Passive: true})
 	if err != nil {
 		return nil, err

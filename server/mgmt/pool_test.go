@@ -631,7 +631,7 @@ func TestLostState(t *testing.T) {
 		t.Fatal(err)
 	}
 	n[2].start()
-	if _, err := n[0].probe(n[2].host); err == nil || !strings.Contains(err.Error(), "Write UUID=") {
+	if _, err := n[0].probe(n[2].host); err == nil || !strings.Contains(err.Error(), "gofs pool import server") {
 		t.Errorf("probe of a node that has lost its identity = %v", err)
 	}
 	n[2].kill()

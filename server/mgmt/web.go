@@ -48,8 +48,9 @@ func (d *daemon) openSite() *site {
 	mgmt.LoginRevoke.Handle(d.routes, mgmt.Done(s.revokeLogin))
 	mgmt.LoginAuthority.Handle(d.routes, s.showAuthority)
 	health.Handle(health.Config{Pool: d.pool, Bricks: d.bricks, Volumes: d.volumes, Routes: d.routes,
-		NFSCutOff: func() string { return d.addresses.CutOff() }, // which is made next
-		StateDir:  d.cfg.WorkDir, Certificate: s.cfg.Files.Describe})
+		Importable: d.rescue.Importable,
+		NFSCutOff:  func() string { return d.addresses.CutOff() }, // which is made next
+		StateDir:   d.cfg.WorkDir, Certificate: s.cfg.Files.Describe})
 	return s
 }
 

@@ -139,9 +139,9 @@ func TestChanges(t *testing.T) {
 	r.on("s1", adopt+" --force")
 	r.on("s3", "grep fresh /mnt/file")
 	r.await("s2", "grep fresh /srv/vol/file")
-	r.on("c1", "mkdir /mnt/vol/before")
+	r.on("c1", "mkdir -p /mnt/vol/before/child")
 	r.on("s1", `g="gofs --mode=script volume"; $g delete unused; $g set vol auth.reject 192.0.2.1
-		$g quota vol enable; $g quota vol limit-objects /before 77
+		$g quota vol enable; $g quota vol limit-objects /before 77; $g quota vol default-objects /before 55
 		$g replace-brick vol s3:/srv/vol s3:/srv/replaced commit force
 		$g create new disperse 3 s{1,2,3}:/srv/new; $g start new; gofs mount s1:/new /mnt; echo text >/mnt/file; umount /mnt
 		gofs snapshot create snap new no-timestamp`)
@@ -162,6 +162,7 @@ func TestChanges(t *testing.T) {
 		grep reject.192.0.2.1 /var/lib/glusterd/vols/vol/*replaced.vol; mkdir /run/m; mount -t glusterfs s3:/new /run/m
 		grep text /run/m/file`)
 	r.await("s1", "gluster volume quota vol list-objects | grep '^/after  *77 '")
+	r.await("s1", "gluster volume quota vol list-objects | grep '^/after/child  *55 '")
 	r.refuses("c1", "mkdir /mnt/new; mount -t glusterfs s1:/new /mnt/new", "failed") // it stays closed
 
 	r.on("s2", adopt)

@@ -12,8 +12,13 @@ var onlyByRoot = map[string]string{
 	"LoginRevoke":       "a stolen token would lock the operator out",
 	"LoginAuthority":    "the connection has shown it already",
 	"GetState":          "it writes to any path of the server",
+	"PoolCompare":       "it would let a login test guesses of the webhooks' secrets",
 	"PeerConfirm":       "the pool that is to be confirmed can create logins",
 	"PeerUseInvitation": "the node forgets its logins when it joins",
+	"PeerReplace":       "it is a step of an import",
+	"PoolImport":        "the pool that needs it has no logins, and it reads any path of the servers",
+	"PoolBackup":        "a stolen token would get the pool's secret",
+	"PoolRestore":       "a stolen token would make logins, and outlive its revocation",
 }
 
 // TestRESTHasAllCommands: what the command line can do, a program can do by HTTP.

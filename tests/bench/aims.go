@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 )
@@ -10,7 +11,7 @@ import (
 // A contender is a system of the comparison, as the documents show it.
 type contender struct {
 	system, label, color string
-	peer                 bool // it is not gofs
+	peer                 bool // it is another distributed filesystem
 }
 
 func contenders() []contender {
@@ -20,7 +21,12 @@ func contenders() []contender {
 		{"gluster", "GlusterFS", "#57606a", true},
 		{"ceph", "CephFS", "#8c959f", true},
 		{"moosefs", "MooseFS", "#b6bec7", true},
+		{localSystem, localDisk, "#c9a227", false},
 	}
+}
+
+func distributed() []contender {
+	return slices.DeleteFunc(contenders(), func(c contender) bool { return c.system == localSystem })
 }
 
 func peers() []contender {
@@ -28,17 +34,47 @@ func peers() []contender {
 }
 
 // An aim is the share of its speed in another situation that gofs should keep. If of is empty, it is the share of the
-// link's rate. The zero aim is none.
+// link's rate, and if it is localDisk, of that disk's speed. The zero aim is none.
 type aim struct {
 	share float64
 	of    string
+}
+
+// localSystem is one disk of the same kind, used directly. The documents call it localDisk.
+const localSystem, localDisk = "xfs", "local XFS"
+
+// The aims on hard disks and SSDs, as shares of localDisk's speed. The link is faster than either.
+const (
+	syncAim        = 1 / 1.2
+	twoCopiesAim   = 1.8 // for reads
+	threeCopiesAim = 2.5
+	writeAim       = 0.9
+)
+
+const (
+	// cpuAim is the share of the best peer's processor time for each MiB that gofs may take.
+	cpuAim = 0.5
+	// interfaceAim is the share of the mount's speed that other interfaces should reach, and rsync of that of cp.
+	interfaceAim = 1 / 1.5
+)
+
+// baseOfInterface returns the row of make bench-all against which interfaceAim measures another, or "".
+func baseOfInterface(row string) string {
+	_, workload, _ := strings.Cut(row, ": ")
+	if row == treeByRsync {
+		return treeByCp
+	} else if !strings.HasPrefix(row, interfaceRows) || strings.HasPrefix(row, mountRows) {
+		return ""
+	}
+	return mountRows + workload
 }
 
 // A finding is a measured row of the comparison, with what it takes to judge it.
 type finding struct {
 	reportRow
 	situation situation
-	// base is each system's speed of which situation.aim asks for a share; nil if the row has no such aim.
+	aim       aim
+	// base is each system's speed of which aim asks for a share; nil if the row has no such aim.
 	base map[string]float64
 }
 
@@ -59,12 +95,15 @@ func (r report) findings() (all []finding) {
 			if !measured {
 				continue
 			}
-			f := finding{row, c, rows[c.aim.of+": "+w.name].Median}
-			if c.aim.share > 0 && c.aim.of == "" {
-				f.base = map[string]float64{}
-				for system := range row.Median {
-					f.base[system] = float64(c.mbit) * 1e6 / 8 / (1 << 20)
-				}
+			f := finding{reportRow: row, situation: c, aim: cmp.Or(w.aim, c.aim)}
+			switch {
+			case f.aim.of == localDisk:
+				f.base = row.forAll(row.Median[localSystem])
+				delete(f.base, localSystem)
+			case f.aim.of != "":
+				f.base = rows[f.aim.of+": "+w.name].Median
+			case f.aim.share > 0:
+				f.base = row.forAll(float64(c.mbit) * 1e6 / 8 / (1 << 20))
 			}
 			all = append(all, f)
 		}
@@ -72,12 +111,23 @@ func (r report) findings() (all []finding) {
 	return all
 }
 
-// place orders the situations for readers: the usual ones, the narrow link, the faults.
+// forAll returns the same speed for each of the row's systems.
+func (row reportRow) forAll(speed float64) map[string]float64 {
+	all := map[string]float64{}
+	for system := range row.Median {
+		all[system] = speed
+	}
+	return all
+}
+
+// place orders the situations for readers: the usual ones, the fast link and the disks, the narrow link, the faults.
 func (c situation) place() int {
 	switch {
 	case c.needsBricks():
-		return 2
+		return 3
 	case c.mbit == narrowMbit:
+		return 2
+	case c.mbit == fastMbit:
 		return 1
 	}
 	return 0
@@ -98,10 +148,10 @@ func quotient(a, b float64) float64 {
 
 // baseName says what a share is of.
 func (f finding) baseName() string {
-	if f.situation.aim.of == "" {
+	if f.aim.of == "" {
 		return "the link"
 	}
-	return f.situation.aim.of
+	return f.aim.of
 }
 
 // bestPeer returns the fastest of the other systems.
@@ -119,6 +169,22 @@ func (f finding) wantedLead() float64 {
 	return 1
 }
 
+// hasAllPeers reports whether every peer has run the row.
+func (f finding) hasAllPeers() bool {
+	return !slices.ContainsFunc(peers(), func(c contender) bool { return f.Median[c.system] == 0 })
+}
+
+// cpuShare returns the peer that takes the least processor time, and how many times that gofs takes. It is 0 if the row
+// has no such aim, or that is not known.
+func (f finding) cpuShare() (best contender, share float64) {
+	for _, peer := range peers() {
+		if s := quotient(f.Each["gofs"].OwnCPU, f.Each[peer.system].OwnCPU); s > share && f.situation.savesCPU {
+			best, share = peer, s
+		}
+	}
+	return best, share
+}
+
 // misses describes the aims that gofs misses in this row; "" if there are none.
 func (f finding) misses() string {
 	var missed []string
@@ -127,9 +193,13 @@ func (f finding) misses() string {
 		missed = append(missed, fmt.Sprintf("%s times the speed of %s (aim: %g)", formatRatio(lead), best.label,
 			f.wantedLead()))
 	}
-	if share := f.share("gofs"); share > 0 && share < f.situation.aim.share {
+	if share := f.share("gofs"); share > 0 && share < f.aim.share {
 		missed = append(missed, fmt.Sprintf("%s of %s (aim: %s)", formatShare(share), f.baseName(),
-			formatAim(f.situation.aim.share)))
+			formatAim(f.aim.share)))
+	}
+	if best, share := f.cpuShare(); share > cpuAim {
+		missed = append(missed, fmt.Sprintf("%.0f %% of the processor time of %s (aim: at most %s)",
+			math.Ceil(share*100), best.label, formatAim(cpuAim)))
 	}
 	return strings.Join(missed, ", and ")
 }

@@ -9,7 +9,8 @@ import (
 )
 
 // cephConfig has Ceph's defaults, except for what a cluster on one machine without keys needs. The monitor commits new
-// maps at once, which shortens only the start. There is no manager, since no I/O passes through it.
+// maps at once, which shortens only the start. There is no manager, since no I/O passes through it. BlueStore is told
+// the kind of an emulated disk, which a real one would report.
 const cephConfig = `[global]
 fsid = %[1]s
 mon_host = v2:%[2]s:3300
@@ -28,6 +29,7 @@ mon_cluster_log_to_file = false
 osd_data = %[4]s/osd$id
 mds_data = %[4]s
 log_file = %[5]s/ceph.log
+bluestore_debug_enforce_settings = %[6]s
 `
 
 const (
@@ -53,7 +55,8 @@ func (c *ceph) start(d *disks) error {
 	if err := os.MkdirAll(cephDir, 0o755); err != nil {
 		return err
 	}
-	config := fmt.Appendf(nil, cephConfig, cephID, address, d.copies, cephDir, work)
+	kind := cmp.Or(map[medium]string{hardDisks(): "hdd", ssds(): "ssd"}[d.medium], "default")
+	config := fmt.Appendf(nil, cephConfig, cephID, address, d.copies, cephDir, work, kind)
 	if err := os.WriteFile(cephConf, config, 0o644); err != nil {
 		return err
 	}
@@ -99,6 +102,9 @@ func (c *ceph) startOSDs(d *disks) error {
 	}
 	return c.run(`until ceph osd stat | grep " %d up"; do sleep 0.5; done`, osds)
 }
+
+// dropCaches empties the OSDs' own caches, which take the place of the page cache.
+func (c *ceph) dropCaches() error { return c.run(`ceph tell "osd.*" cache drop`) }
 
 // run runs Ceph's commands, which would wait forever for a server that has failed.
 func (c *ceph) run(format string, args ...any) error {

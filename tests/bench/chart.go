@@ -30,14 +30,16 @@ const (
 // differences are what a reader must know beside the figures, because the systems do not do quite the same.
 func differences() []string {
 	return []string{
-		"All systems have the same link, number of copies and kind of disk (in RAM), and their default options. " +
-			"Only gofs encrypts (TLS).",
+		"All systems have the same link, number of copies and kind of disk (in RAM, unless noted), and their default " +
+			"options. Only gofs encrypts (TLS).",
+		"Hard disks and SSDs are emulated, and measured in one round. With them the link has 10 Gbit/s, and adds " +
+			"0.1 ms unless noted.",
 		"gofs is in write-back mode, its default under systemd; \"close waits\" is its other mode. " +
 			"Only gofs's times include a final syncfs.",
 		"CephFS is mounted with ceph-fuse, which is slower than the kernel's client. " +
 			"Its times leave out what it still buffers at the end.",
-		"MooseFS keeps its metadata in one master's memory, without a replica, " +
-			"and its fsync does not flush the servers' disks.",
+		"MooseFS keeps its metadata in one master's memory, without a replica. " +
+			"It is set to flush the servers' disks, but its fsync does not wait for that.",
 	}
 }
 
@@ -45,7 +47,7 @@ func differences() []string {
 func (r report) chart() string {
 	all := r.findings()
 	left, right := splitEvenly(all)
-	notes := append(differences(), r.caption(), r.peerVersions())
+	notes := append(slices.Clone(r.Differences), r.caption(), r.peerVersions())
 	bottom := headHeight + max(heightOf(left), heightOf(right)) + margin
 	width, height := 2*(margin+columnWidth), bottom+noteHeight*len(notes)+margin
 	const title = "gofs, GlusterFS, CephFS and MooseFS"

@@ -7,8 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"time"
+
+	"github.com/gofs/gofs/tests/slowdisk"
 )
 
 // The comparison is what "make bench" measures. For each volume and system it goes through four phases:
@@ -25,6 +28,8 @@ import (
 const (
 	roundTrip        = 2900 * time.Microsecond
 	arbiterRoundTrip = 20 * time.Millisecond
+	rackRoundTrip    = 100 * time.Microsecond
+	fastMbit         = 10000
 	usualMbit        = 1000
 	narrowMbit       = 200
 )
@@ -37,6 +42,7 @@ const (
 	replacements = 60
 	transactions = 20
 	largeMiB     = 64
+	imageMiB     = 256
 	// A tree that GlusterFS copies in ten seconds can take gofs a tenth of one, which is too short to time. So the
 	// quickest workloads are repeated for at least this long.
 	atLeast = time.Second
@@ -48,10 +54,12 @@ const localOriginals originals = work + "/originals"
 type situation struct {
 	name       string
 	mbit       int  // the link's rate
+	near       bool // a round trip takes rackRoundTrip
 	farArbiter bool // the arbiter of the first set is arbiterRoundTrip away
 	offline    bool // a data brick of the first set is killed, for good
 	steps      []step
-	aim        aim
+	aim        aim  // unless a step has its own
+	savesCPU   bool // cpuAim applies
 }
 
 // needsBricks reports whether only GlusterFS and gofs can be in this situation.
@@ -62,6 +70,16 @@ type trial struct {
 	layout
 	situations []situation
 }
+
+// isSteady reports whether a trial's figures depend on a narrow link or on emulated disks, and so hardly vary. Such a
+// trial is run only once.
+func (t trial) isSteady() bool {
+	return t.medium.isEmulated() ||
+		!slices.ContainsFunc(t.situations, func(c situation) bool { return c.mbit != narrowMbit })
+}
+
+func hardDisks() medium { return medium{"hard disks", slowdisk.HardDisk()} }
+func ssds() medium      { return medium{"SSDs", slowdisk.SSD()} }
 
 // comparison returns all rows, with workloads of scale times the usual size.
 func comparison(o originals, scale float64) []trial {
@@ -75,19 +93,39 @@ func comparison(o originals, scale float64) []trial {
 		return situation{name: fmt.Sprintf("%d Mbit/s, %d copies", narrowMbit, copies), mbit: narrowMbit,
 			steps: []step{large}, aim: aim{0.85, ""}}
 	}
+	s := o.storage(throughMount, scaled(imageMiB, scale), 2*period)
+	sqlite := sqliteCommits(scaled(2*transactions, scale))
+	on := func(m medium) trial {
+		return trial{layout{sets: 1, copies: 2, medium: m}, []situation{
+			{name: m.name, mbit: fastMbit, near: true, steps: []step{
+				aiming(syncAim, s.overwrites), aiming(syncAim, sqlite), aiming(syncAim, s.maildir),
+				aiming(twoCopiesAim, s.scattered), aiming(twoCopiesAim, s.read)}},
+			{name: m.name + ", " + formatMillis(roundTrip), mbit: fastMbit, steps: []step{aiming(writeAim, s.write)}}}}
+	}
 	return []trial{
 		{layout{sets: 1, copies: 2}, []situation{
 			{name: oneSet, mbit: usualMbit, steps: []step{cp, diff, git, rm,
 				writeAndRename(scaled(replacements, scale)), sqliteCommits(scaled(transactions, scale)), large}},
 			{name: "arbiter 20 ms away", mbit: usualMbit, farArbiter: true, steps: []step{cp, rm},
 				aim: aim{0.8, oneSet}},
-			narrow(2)}},
+			narrow(2),
+			{name: "10 Gbit/s", mbit: fastMbit, steps: []step{s.write, s.read}, savesCPU: true}}},
 		{layout{sets: 1, copies: 3}, []situation{narrow(3)}},
 		{layout{sets: 3, copies: 2}, []situation{
 			{name: threeSets, mbit: usualMbit, steps: []step{cp, git, rm, du}, aim: aim{1 / 1.5, oneSet}},
 			{name: "1 brick of 9 offline", mbit: usualMbit, offline: true, steps: []step{cp, du},
 				aim: aim{0.8, threeSets}}}},
+		on(hardDisks()),
+		{layout{sets: 1, copies: 3, medium: hardDisks()}, []situation{{name: "hard disks, 3 copies", mbit: fastMbit,
+			near: true, steps: []step{aiming(threeCopiesAim, s.read)}}}},
+		on(ssds()),
 	}
+}
+
+// aiming returns a step in which gofs should reach so many times the speed of one local disk.
+func aiming(share float64, w step) step {
+	w.aim = aim{share, localDisk}
+	return w
 }
 
 func scaled(n int, scale float64) int { return max(1, int(float64(n)*scale)) }
@@ -100,15 +138,26 @@ type job struct {
 
 // jobs returns the wanted rows that a system can run.
 func (t trial) jobs(s system, wanted func(string) bool) (jobs []job) {
-	_, hasBricks := s.(replicated)
 	for _, c := range t.situations {
 		for _, w := range c.steps {
-			if w.name = c.name + ": " + w.name; wanted(w.name) && (hasBricks || !c.needsBricks()) {
+			if w.name = c.name + ": " + w.name; wanted(w.name) && t.includes(s, c) {
 				jobs = append(jobs, job{w, c})
 			}
 		}
 	}
 	return jobs
+}
+
+// includes reports whether a system is measured in one of the trial's situations.
+func (t trial) includes(s system, c situation) bool {
+	_, hasBricks := s.(replicated)
+	switch s.name() {
+	case localSystem:
+		return t.medium.isEmulated()
+	case "never": // the mode matters little where the program syncs or reads
+		return c.mbit != fastMbit
+	}
+	return hasBricks || !c.needsBricks()
 }
 
 // comparisonTurns returns one round of the comparison. The systems take turns on each volume, so that the figures of a
@@ -118,6 +167,7 @@ func comparisonTurns(all []system, wanted func(string) bool, o options, res *res
 		for _, s := range all {
 			if jobs := t.jobs(s, wanted); len(jobs) > 0 {
 				turns = append(turns, turn{name: fmt.Sprintf("%s, %v", s.name(), t.layout), size: len(jobs) + 2,
+					once: t.isSteady(),
 					run: func() error {
 						return forgivingPeers(s, res, func() error {
 							return withSystem(s, t.layout, func(d *disks) error { return runJobs(s, d, jobs, o, res) })
@@ -129,8 +179,8 @@ func comparisonTurns(all []system, wanted func(string) bool, o options, res *res
 	return turns
 }
 
-// forgivingPeers runs a turn, and starts it over once if a peer fails. A new mount of MooseFS can return EIO, which
-// would otherwise cost the whole run. A failure of gofs always ends it.
+// forgivingPeers runs a turn, and starts it over once if a peer fails, which would otherwise cost the whole run.
+// A failure of gofs always ends it.
 func forgivingPeers(s system, res *results, turn func() error) error {
 	rollBack := res.checkpoint(s)
 	err := turn()
@@ -193,8 +243,15 @@ func (j job) measure(s system, d *disks, l *link, dir, profile string, res *resu
 	if err := cmp.Or(shell(s.dir(), "echo >first; sync first; rm first"), j.warm.in(dir)); err != nil {
 		return err
 	}
+	if err := j.quieten(s, d); err != nil {
+		return err
+	}
+	read := d.bytesRead()
 	if err := d.receive(j.stores, func() error {
-		_, err := measure(s, j.step, []string{dir}, profile, res)
+		amount, err := measure(s, j.step, []string{dir}, profile, res)
+		if read = d.bytesRead() - read; err == nil && j.fromDisk && float64(read) < 0.9*amount*j.bytesEach() {
+			return fmt.Errorf("only %d bytes came from the disks, so a cache had the rest", read)
+		}
 		return err
 	}); err != nil {
 		return err
@@ -205,6 +262,24 @@ func (j job) measure(s system, d *disks, l *link, dir, profile string, res *resu
 	return nil
 }
 
+// quieten keeps what came before the job from costing or saving it time at the disks.
+func (j job) quieten(s system, d *disks) error {
+	if c, ok := s.(*ceph); ok && j.fromDisk {
+		return c.dropCaches()
+	} else if j.fromDisk || d.medium.isEmulated() {
+		return d.dropCaches()
+	}
+	return nil
+}
+
+// bytesEach returns how many bytes a job that reads from the disks counts as one.
+func (j job) bytesEach() float64 {
+	if j.unit == "MiB/s" {
+		return 1 << 20
+	}
+	return pageSize
+}
+
 func (c situation) arrange(s system, l *link) (err error) {
 	port := 0
 	if c.farArbiter {
@@ -213,6 +288,9 @@ func (c situation) arrange(s system, l *link) (err error) {
 		}
 	}
 	l.detour(port)
+	if l.oneWay.Store(int64(roundTrip / 2)); c.near {
+		l.oneWay.Store(int64(rackRoundTrip / 2))
+	}
 	if brick := brickOf(staleBrick, 0); c.offline && exists(brick) {
 		if err := loseBrick(s.(replicated), brick); err != nil {
 			return err

@@ -40,7 +40,7 @@ func TestDoingNothingFails(t *testing.T) {
 			}
 			spoil, notice := "rm -rf row; mv before row", func() error { return w.check(dir) }
 			if w.check == nil {
-				spoil, notice = "find row -name file0.go -delete", run
+				spoil, notice = "find row -name file0.go -delete -o -name image -delete", run
 			}
 			if err := shell(top, spoil); err != nil {
 				t.Fatal(err)
@@ -80,6 +80,10 @@ func TestTimeLeft(t *testing.T) {
 	turns[1].took = time.Minute
 	if got, want := timeLeft(turns, 3, 3), (60+10+60)*time.Second; got != want {
 		t.Errorf("in the second round: %v, want %v", got, want)
+	}
+	turns[1].once = true
+	if got, want := timeLeft(turns, 3, 1), (60+10+10)*time.Second; got != want {
+		t.Errorf("with a turn that is not repeated: %v, want %v", got, want)
 	}
 }
 

@@ -26,6 +26,7 @@ func (o originals) sources() tree    { return tree(o + "/sources") }
 func (o originals) repository() tree { return tree(o + "/repository") } // the sources, committed
 func (o originals) project() tree    { return tree(o + "/project") }    // more sources, for git to commit
 func (o originals) large() string    { return string(o) + "/large" }
+func (o originals) image() string    { return string(o) + "/image" } // larger still
 
 // The commands that put the current directory under git.
 const (
@@ -33,15 +34,15 @@ const (
 	gitCommit = "git add -A; git -c user.name=b -c user.email=b@b commit -qm x"
 )
 
-// write creates the originals. The large file is random, because some systems do not store zeros.
+// write creates the originals. The large files are random, because some systems do not store zeros.
 func (o originals) write(scale float64) error {
-	large := make([]byte, scaled(largeMiB, scale)<<20)
-	rand.Read(large)
+	image := make([]byte, scaled(imageMiB, scale)<<20)
+	rand.Read(image)
 	return cmp.Or(
 		writeTree(string(o.sources()), scaled(sourceFiles, scale), sourcePerDir),
 		writeTree(string(o.project()), scaled(projectFiles, scale), sourcePerDir),
 		script("cp -r %s %s; cd %[2]s; %s; %s", o.sources(), o.repository(), gitInit, gitCommit)(string(o)),
-		os.WriteFile(o.large(), large, 0o644))
+		os.WriteFile(o.large(), image[:scaled(largeMiB, scale)<<20], 0o644), os.WriteFile(o.image(), image, 0o644))
 }
 
 // script returns the action that runs a shell command.

@@ -11,15 +11,17 @@ import (
 
 // A cost is what work takes of the machine. Unlike rates it hardly depends on what else the machine does.
 type cost struct {
-	CPU     float64 `json:"cpu_seconds"`      // of the system's processes, this one and its children
-	Packets float64 `json:"packets"`          // over the network
-	Wakeups float64 `json:"wakeups"`          // how often the system's processes have waited and been woken
-	Calls   float64 `json:"reads_and_writes"` // system calls of these that read or write
+	CPU     float64 `json:"cpu_seconds"`               // of the system's processes, this one and its children
+	OwnCPU  float64 `json:"own_cpu_seconds,omitempty"` // of the system's processes alone
+	Packets float64 `json:"packets"`                   // over the network
+	Wakeups float64 `json:"wakeups"`                   // how often the system's processes have waited and been woken
+	Calls   float64 `json:"reads_and_writes"`          // system calls of these that read or write
 }
 
 // costOf returns what has been used so far.
 func costOf(s system) (c cost) {
 	c.CPU = cpuTime(s)
+	c.OwnCPU, _ = usage(s.commands())
 	c.Packets = packets()
 	for _, pid := range pidsOf(s.commands()) {
 		threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
@@ -34,8 +36,8 @@ func costOf(s system) (c cost) {
 
 // since is what each of n operations has cost since before.
 func (c cost) since(before cost, n float64) cost {
-	return cost{(c.CPU - before.CPU) / n, (c.Packets - before.Packets) / n, (c.Wakeups - before.Wakeups) / n,
-		(c.Calls - before.Calls) / n}
+	return cost{(c.CPU - before.CPU) / n, (c.OwnCPU - before.OwnCPU) / n, (c.Packets - before.Packets) / n,
+		(c.Wakeups - before.Wakeups) / n, (c.Calls - before.Calls) / n}
 }
 
 func (c cost) String() string {

@@ -1,22 +1,42 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/gofs/gofs/tests/slowdisk"
 )
 
 // A layout is how a system stores its volume: on so many sets of disks, each with so many copies of the data. Where
 // there are bricks, a set of two copies also has an arbiter.
-type layout struct{ sets, copies int }
+type layout struct {
+	sets, copies int
+	medium       medium
+}
+
+// A medium is a kind of disk. The zero medium is memory.
+type medium struct {
+	name   string
+	timing slowdisk.Timing
+}
+
+func (m medium) isEmulated() bool { return m != medium{} }
 
 const arbiterDisk = 2
 
-func (l layout) String() string { return fmt.Sprintf("%d × %d copies", l.sets, l.copies) }
+func (l layout) String() string {
+	return fmt.Sprintf("%d × %d copies on %s", l.sets, l.copies, cmp.Or(l.medium.name, "RAM"))
+}
 
 // bricks returns the layout as the arguments of "volume create".
 func (l layout) bricks() string {
@@ -40,44 +60,103 @@ func brickOf(disk, set int) string {
 	return fmt.Sprintf("%s/b%d/brick%d", work, disk, set)
 }
 
-// disks are three XFS filesystems in memory, and the layout that a system is to have on them.
+// disks are three XFS filesystems whose images are in memory, and the layout that a system is to have on them.
 type disks struct {
 	layout
-	mounts []string
-	raw    []*os.File // the devices of addRaw
+	mounts  []string
+	devices []*os.File     // those of mounts, and then those of addRaw
+	raw     int            // how many addRaw has added
+	stops   []func() error // of the emulations
 }
 
 func makeDisks(l layout) (*disks, error) {
 	d := &disks{layout: l}
 	for i := range 3 {
-		mnt := fmt.Sprintf("%s/b%d", work, i)
-		if err := sh("truncate -s 8G %[1]s && mkfs.xfs -q -f -i size=512 %[1]s && mkdir -p %[2]s && mount -o "+
-			"loop,noatime %[1]s %[2]s", fmt.Sprintf("%s/disk%d.img", work, i), mnt); err != nil {
+		image, mnt := fmt.Sprintf("%s/disk%d.img", work, i), fmt.Sprintf("%s/b%d", work, i)
+		err := sh("truncate -s 8G %[1]s && mkfs.xfs -q -f -i size=512 %[1]s && mkdir -p %[2]s", image, mnt)
+		if err == nil {
+			_, err = d.attach(image)
+		}
+		if d.mounts = append(d.mounts, mnt); err == nil {
+			err = d.mount(i)
+		}
+		if err != nil {
 			d.remove()
 			return nil, err
 		}
-		d.mounts = append(d.mounts, mnt)
 	}
 	return d, nil
+}
+
+func (d *disks) mount(i int) error {
+	return sh("mount -o noatime %s %s", d.devices[i].Name(), d.mounts[i])
 }
 
 func rawImage(i int) string { return fmt.Sprintf("%s/raw%d.img", work, i) }
 
 // addRaw returns the name of another disk of the same kind, without a filesystem.
 func (d *disks) addRaw() (string, error) {
-	line := fmt.Sprintf("truncate -s 8G %s && losetup --find --show %[1]s", rawImage(len(d.raw)))
-	out, err := exec.Command("sh", "-c", line).CombinedOutput()
+	image := rawImage(d.raw)
+	d.raw++
+	if err := sh("truncate -s 8G %s", image); err != nil {
+		return "", err
+	}
+	return d.attach(image)
+}
+
+// attach returns the name of a new device that has an image, and the timing of the medium.
+func (d *disks) attach(image string) (string, error) {
+	args := []string{"--find", "--show", image}
+	if d.medium.isEmulated() {
+		file, stop, err := slowdisk.Serve(image, d.medium.timing)
+		if err != nil {
+			return "", err
+		}
+		args, d.stops = []string{"--find", "--show", "--direct-io=on", file}, append(d.stops, stop)
+	}
+	out, err := exec.Command("losetup", args...).CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("%s: %v\n%s", line, err, out)
+		return "", fmt.Errorf("losetup %s: %v\n%s", image, err, out)
 	}
 	name := strings.TrimSpace(string(out))
 	device, err := os.Open(name)
 	if err == nil {
-		d.raw = append(d.raw, device)
+		d.devices = append(d.devices, device)
 	}
 	// Loop devices belong to no namespace. One that is detached while it is open disappears with its last user, even if
 	// this program is killed.
 	return name, errors.Join(err, sh("losetup --detach %s", name))
+}
+
+// dropCaches writes the files of the filesystems to their disks, and takes their data out of the page cache.
+func (d *disks) dropCaches() error {
+	for _, m := range d.mounts {
+		if err := syncFS(m); err != nil {
+			return err
+		}
+		filepath.WalkDir(m, func(path string, e fs.DirEntry, err error) error { // files may come and go
+			if err != nil || !e.Type().IsRegular() {
+				return nil
+			}
+			if f, err := os.Open(path); err == nil {
+				unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED)
+				f.Close()
+			}
+			return nil
+		})
+	}
+	return nil
+}
+
+// bytesRead returns how many bytes have been read from all the disks.
+func (d *disks) bytesRead() (n int64) {
+	for _, device := range d.devices {
+		var requests, merged, sectors int64
+		text, _ := os.ReadFile("/sys/block/" + filepath.Base(device.Name()) + "/stat")
+		fmt.Sscan(string(text), &requests, &merged, &sectors)
+		n += sectors * 512
+	}
+	return n
 }
 
 // receive calls write, and checks that the disks have then grown by all copies of size bytes, which may be 0.
@@ -117,14 +196,17 @@ func (d *disks) used() (n int64) {
 func (d *disks) remove() {
 	for _, m := range d.mounts {
 		for range 100 {
-			if syscall.Unmount(m, 0) == nil {
+			if syscall.Unmount(m, 0) != syscall.EBUSY {
 				break
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
-	for _, device := range d.raw {
+	for _, device := range d.devices {
 		device.Close()
 	}
-	sh("rm -f %s/disk?.img %[1]s/raw*.img", work)
+	for _, stop := range d.stops {
+		stop()
+	}
+	sh("rm -rf %s/disk?.img* %[1]s/raw*.img*", work)
 }

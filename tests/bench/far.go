@@ -27,6 +27,7 @@ const (
 type link struct {
 	near, far *os.File // tunnels: what is written to one comes out of the interface
 	wg        sync.WaitGroup
+	oneWay    atomic.Int64 // a time.Duration
 	farPort   atomic.Int32 // see detour
 	detoured  atomic.Int64 // packets to and from farPort
 }
@@ -34,6 +35,7 @@ type link struct {
 // newLink creates farNamespace, and a link to it that takes oneWay in each direction.
 func newLink(oneWay time.Duration) (*link, error) {
 	l := &link{}
+	l.oneWay.Store(int64(oneWay))
 	var err error
 	if l.near, err = delay.NewTunnel("near0"); err != nil {
 		return nil, err
@@ -52,17 +54,22 @@ ip link set near0 mtu 9000 up && ip route add %[2]s dev near0 src %[3]s`, farNam
 		if l.takesDetour(packet) {
 			return arbiterRoundTrip / 2
 		}
-		return oneWay
+		return time.Duration(l.oneWay.Load())
 	}
 	l.wg.Go(func() { delay.Carry(l.near, l.far, takes) })
 	l.wg.Go(func() { delay.Carry(l.far, l.near, takes) })
 	return l, nil
 }
 
-// limit sets the rate of each direction.
+// limit sets the rate of each direction. A fast link has the largest packets, in place of a network card's offloading.
 func (l *link) limit(mbit int) error {
-	const tbf = "tc %s qdisc replace dev %s root tbf rate %dmbit burst 256k latency 50ms"
-	return cmp.Or(sh(tbf, "", "near0", mbit), sh(tbf, "-n "+farNamespace, "far0", mbit))
+	const set = "ip %s link set %s mtu %d && " +
+		"tc %[1]s qdisc replace dev %[2]s root tbf rate %[4]dmbit burst %dk latency 50ms"
+	mtu, burst := 9000, 256
+	if mbit > usualMbit {
+		mtu, burst = 65000, 2048
+	}
+	return cmp.Or(sh(set, "", "near0", mtu, mbit, burst), sh(set, "-n "+farNamespace, "far0", mtu, mbit, burst))
 }
 
 // detour puts whatever listens on a TCP port arbiterRoundTrip away from the client; 0 for nothing.

@@ -19,7 +19,7 @@
 // packets and wake-ups per operation. One with -only, -systems, -scale, -gofs, -profile or GOFS_PLAIN (internal/tuning)
 // leaves the documents alone. Some values for BENCHFLAGS:
 //
-//	-only git -systems gofs,moosefs    some rows, on some of gofs, never, gluster, ceph and moosefs
+//	-only git -systems gofs,moosefs    some rows, on some of gofs, never, gluster, ceph, moosefs and xfs
 //	-scale 0.1                         a quick check that everything runs
 //	-systems gofs -gofs BINARY         another build; alternate two to tell a change from noise
 //	-systems gofs -profile DIR         a perf recording of each row
@@ -44,6 +44,8 @@
 //   - image: fio on one file of 384 MiB on two replica sets, whole and sharded. Random I/O is direct, one request at a
 //     time.
 //   - quota: one client with and without a limit, and how much eight mounts on three sets can write under 100 MiB.
+//   - interfaces: make bench's synced writes, scattered reads and large files, on disks in memory, through a mount,
+//     NFS, the library, gofs fs and the gateway; and rsync -a beside cp -r. -only selects an interface as a whole.
 //
 // These run only if -only names them: nfs (gofs's server beside Ganesha on GlusterFS), trash, upload (gofs fs cp -r
 // beside cp -r), heal, rebalance, scrub, snapshot, geo and scale. Some more values for BENCHFLAGS:
@@ -70,10 +72,12 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/gofs/gofs/tests/slowdisk"
 )
 
 const (
-	comparedSystems = "gofs,never,gluster,ceph,moosefs"
+	comparedSystems = "gofs,never,gluster,ceph,moosefs,xfs"
 	otherSystems    = "xfs,gluster,gofs,never"
 	defaultBinary   = "bin/gofs"
 )
@@ -99,13 +103,14 @@ func (o options) full() bool {
 }
 
 func main() {
+	slowdisk.ServeIfOrdered()
 	o := options{plain: os.Getenv("GOFS_PLAIN") != ""}
 	flag.BoolVar(&o.compare, "compare", false, "run the comparison of make bench, not the workloads of make bench-all")
 	flag.IntVar(&o.rounds, "rounds", 3, "how often each workload is run on each system")
-	flag.Float64Var(&o.scale, "scale", 1, "multiplies the size of the comparison's workloads")
+	flag.Float64Var(&o.scale, "scale", 1, "multiplies the size of the comparison's workloads, and of the interfaces'")
 	flag.StringVar(&o.only, "only", "", "run only workloads whose name matches")
 	flag.StringVar(&o.systems, "systems", "", "which of "+comparedSystems+" (the default with -compare); without it "+
-		"also xfs,tuned,unchecked,gateway,plain,tls (default "+otherSystems+")")
+		"also tuned,unchecked,gateway,plain,tls (default "+otherSystems+")")
 	flag.StringVar(&o.jsonFile, "json", "", "also save the result in this file")
 	flag.StringVar(&o.svgFile, "svg", "", "also draw the comparison's chart in this file, even of a partial run")
 	flag.StringVar(&o.root, "root", ".", "the source tree whose documents a full comparison updates")
@@ -203,7 +208,9 @@ func run(o options) error {
 	} else {
 		for _, s := range all {
 			turns = append(turns, turn{name: s.name(), size: 1, run: func() error {
-				return withSystem(s, layout{sets: 1, copies: 2}, func(*disks) error { return runAll(s, re, o, res) })
+				return withSystem(s, layout{sets: 1, copies: 2}, func(d *disks) error {
+					return runAll(s, d, re, o, res)
+				})
 			}})
 		}
 	}
@@ -265,7 +272,7 @@ func (o options) finish(r report) error {
 }
 
 // runAll runs the workloads of make bench-all on a system.
-func runAll(s system, re *regexp.Regexp, o options, res *results) error {
+func runAll(s system, d *disks, re *regexp.Regexp, o options, res *results) error {
 	all := groups
 	if g, ok := s.(*gofsSystem); ok && re.String() != "" && g.variant != "gateway" { // GlusterFS has nothing like it
 		all = slices.Concat(all, g.copyGroups())
@@ -295,6 +302,11 @@ func runAll(s system, re *regexp.Regexp, o options, res *results) error {
 			if err := u.run(r, o, re.MatchString, res); err != nil {
 				return err
 			}
+		}
+	}
+	if g, ok := s.(*gofsSystem); ok && g.name() == "gofs" {
+		if err := measureInterfaces(g, d, o, re.MatchString, res); err != nil {
+			return err
 		}
 	}
 	res.add(s, "cpu seconds, all processes", cpu, "s")

@@ -38,7 +38,7 @@ echo '* / rw,alldirs,admin,maproot=0:0' >exports`, mooseDir); err != nil {
 			return err
 		}
 		if err := m.serve("mfschunkserver", home, fmt.Sprintf("HDD_CONF_FILENAME = %s/disks\nMASTER_HOST = %s\n"+
-			"CSSERV_LISTEN_PORT = %d", home, address, 9500+i)); err != nil {
+			"CSSERV_LISTEN_PORT = %d\nHDD_FSYNC_BEFORE_CLOSE = 1", home, address, 9500+i)); err != nil {
 			return err
 		}
 	}

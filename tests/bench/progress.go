@@ -9,7 +9,8 @@ import (
 // A turn is a part of a round in which one system is set up, measured and taken down.
 type turn struct {
 	name string
-	size int // roughly how much it does, in any unit
+	size int  // roughly how much it does, in any unit
+	once bool // it is part of the first round only
 	run  func() error
 	took time.Duration // the last time; 0 before the first
 }
@@ -19,6 +20,9 @@ func runRounds(turns []turn, rounds int) error {
 	begin := time.Now()
 	for done := range rounds * len(turns) {
 		t := &turns[done%len(turns)]
+		if t.once && done >= len(turns) {
+			continue
+		}
 		left := ""
 		if done > 0 {
 			left = fmt.Sprintf(", about %.0f min left", timeLeft(turns, rounds, done).Minutes())
@@ -43,9 +47,11 @@ func timeLeft(turns []turn, rounds, done int) (left time.Duration) {
 		took, size = took+t.took, size+time.Duration(t.size)
 	}
 	for i := done; i < rounds*len(turns); i++ {
-		if t := turns[i%len(turns)]; t.took > 0 {
+		switch t := turns[i%len(turns)]; {
+		case t.once && i >= len(turns):
+		case t.took > 0:
 			left += t.took
-		} else {
+		default:
 			left += took * time.Duration(t.size) / size
 		}
 	}

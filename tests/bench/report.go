@@ -35,7 +35,9 @@ type report struct {
 	Cores    int               `json:"cores"`
 	Rounds   int               `json:"rounds"`
 	Full     bool              `json:"full_comparison"` // see options.full
-	Rows     []reportRow       `json:"rows"`
+	// Differences are those between the systems as they were when the run was made.
+	Differences []string    `json:"differences"`
+	Rows        []reportRow `json:"rows"`
 }
 
 // A reportRow is one workload. Its maps are keyed by system.
@@ -59,6 +61,8 @@ func newReport(o options) report {
 		Cores:  runtime.NumCPU(),
 		Rounds: o.rounds,
 		Full:   o.full(),
+
+		Differences: differences(),
 	}
 }
 
@@ -110,7 +114,7 @@ func (r report) publish(root string) error {
 		os.WriteFile(filepath.Join(root, readmeFile), readme, 0o644))
 }
 
-// checkComplete makes sure that no row and no system is left out of the documents.
+// checkComplete makes sure that no system is left out of a row. A saved run may be older than some rows.
 func (r report) checkComplete() error {
 	for _, who := range contenders() {
 		s, err := newSystem(who.system, defaultBinary)
@@ -119,8 +123,8 @@ func (r report) checkComplete() error {
 		}
 		for _, t := range comparison(localOriginals, 1) {
 			for _, j := range t.jobs(s, func(string) bool { return true }) {
-				if !slices.ContainsFunc(r.Rows, func(row reportRow) bool {
-					return row.Workload == j.name && row.Median[who.system] > 0
+				if slices.ContainsFunc(r.Rows, func(row reportRow) bool {
+					return row.Workload == j.name && row.Median[who.system] == 0
 				}) {
 					return fmt.Errorf("the run has no result of %s for %q; run make bench again", who.label, j.name)
 				}
@@ -165,8 +169,8 @@ func (r report) peerVersions() string {
 // summary returns the results for the README.
 func (r report) summary() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "For one client that is %s from the servers, gofs is:\n\n", formatMillis(roundTrip))
-	all := r.findings()
+	fmt.Fprint(&b, "For one client across a network, in the workloads that all four systems run, gofs is:\n\n")
+	all := slices.DeleteFunc(r.findings(), func(f finding) bool { return !f.hasAllPeers() })
 	for _, peer := range peers() {
 		var leads []float64
 		ahead := 0
@@ -190,19 +194,27 @@ const chartDescription = "The speed of gofs, GlusterFS, CephFS and MooseFS in ea
 // page returns the results for docs/reference/benchmarks.md.
 func (r report) page() string {
 	return fmt.Sprintf("![%s](%s)\n\n%s\n%s\n\n- %s\n\n%s", chartDescription, filepath.Base(chartFile), r.caption(),
-		r.peerVersions(), strings.Join(differences(), "\n- "), r.tables())
+		r.peerVersions(), strings.Join(r.Differences, "\n- "), r.tables())
 }
 
 // tables returns the figures of the comparison in Markdown.
 func (r report) tables() string {
 	all := r.findings()
-	return speedTable(all) + "\n### Three sets, a narrow link and faults\n\n" + shareTable(all) +
-		"\n### Where gofs is slower\n\n" + missedAims(all)
+	return speedTable(all) + "\n### Against the disk, the link and one healthy set\n\n" + shareTable(all) +
+		cpuTable(all) + "\n### Where gofs is slower\n\n" + missedAims(all)
+}
+
+// contendersIn returns the systems that have a figure in any row.
+func contendersIn(all []finding) []contender {
+	return slices.DeleteFunc(contenders(), func(c contender) bool {
+		return !slices.ContainsFunc(all, func(f finding) bool { return f.Median[c.system] > 0 })
+	})
 }
 
 func speedTable(all []finding) string {
+	measured := contendersIn(all)
 	head := []string{"Workload", "Unit"}
-	for _, who := range contenders() {
+	for _, who := range measured {
 		head = append(head, who.label)
 	}
 	for _, peer := range peers() {
@@ -211,7 +223,7 @@ func speedTable(all []finding) string {
 	text := tableHead(head)
 	for _, f := range all {
 		cells := []string{f.Workload, f.Unit}
-		for _, who := range contenders() {
+		for _, who := range measured {
 			cells = append(cells, formatSpeed(f.Median[who.system]))
 		}
 		for _, peer := range peers() {
@@ -224,7 +236,7 @@ func speedTable(all []finding) string {
 
 func shareTable(all []finding) string {
 	head := []string{"Workload", "Speed as a share of"}
-	for _, who := range contenders() {
+	for _, who := range distributed() {
 		head = append(head, who.label)
 	}
 	text := tableHead(append(head, "Aim"))
@@ -233,12 +245,36 @@ func shareTable(all []finding) string {
 			continue
 		}
 		cells := []string{f.Workload, f.baseName()}
-		for _, who := range contenders() {
+		for _, who := range distributed() {
 			cells = append(cells, formatShare(f.share(who.system)))
 		}
-		text += tableLine(append(cells, formatAim(f.situation.aim.share)))
+		text += tableLine(append(cells, formatAim(f.aim.share)))
 	}
 	return text
+}
+
+// cpuTable returns a section with the rows that have cpuAim, or "" if there are none.
+func cpuTable(all []finding) (text string) {
+	head := []string{"Workload", "Unit"}
+	shown := append(contenders()[:1], peers()...)
+	for _, who := range shown {
+		head = append(head, who.label)
+	}
+	for _, f := range all {
+		if !f.situation.savesCPU {
+			continue
+		}
+		cells := []string{f.Workload, "ms/MiB"}
+		for _, who := range shown {
+			cells = append(cells, formatSpeed(f.Each[who.system].OwnCPU*1000))
+		}
+		text += tableLine(cells)
+	}
+	if text == "" {
+		return ""
+	}
+	return "\n### Processor time\n\nOf the client and all servers together, in the last round:\n\n" +
+		tableHead(head) + text
 }
 
 func missedAims(all []finding) string {

@@ -15,10 +15,11 @@ import (
 const sourceRoot = "../.."
 
 // sampleReport is a full run in which gofs meets every aim: it reaches 400 in each row, with close waiting 200, and the
-// peers 100, 50 and 25. changes replace gofs's speed in some rows.
+// peers 100, 50 and 25, and the local disk 125.
+// changes replace gofs's speed in some rows.
 func sampleReport(t *testing.T, changes map[string]float64) report {
 	t.Helper()
-	speeds := map[string]float64{"gofs": 400, "never": 200, "gluster": 100, "ceph": 50, "moosefs": 25}
+	speeds := map[string]float64{"gofs": 400, "never": 200, "gluster": 100, "ceph": 50, "moosefs": 25, "xfs": 125}
 	var all []system
 	for name := range strings.SplitSeq(comparedSystems, ",") {
 		s, err := newSystem(name, defaultBinary)
@@ -41,7 +42,7 @@ func sampleReport(t *testing.T, changes map[string]float64) report {
 			}
 		}
 	}
-	return report{Commit: "0123abcd", Rounds: 3, Full: true, Rows: res.reportRows()}
+	return report{Commit: "0123abcd", Rounds: 3, Full: true, Differences: differences(), Rows: res.reportRows()}
 }
 
 func wantAll(t *testing.T, text string, pieces ...string) {
@@ -56,16 +57,17 @@ func wantAll(t *testing.T, text string, pieces ...string) {
 func TestTables(t *testing.T) {
 	r := sampleReport(t, map[string]float64{"3 sets: rm -rf": 1200})
 	wantAll(t, r.page(), "make bench at commit 0123abcd", "ceph-fuse",
-		"| 3 sets: rm -rf | files/s | 1,200 | 200 | 100 | 50.0 | 25.0 | 12.0 | 24.0 | 48.0 |\n",
-		"| arbiter 20 ms away: cp -r | files/s | 400 | 200 | 100 |  |  | 4.0 |  |  |\n",
+		"| 3 sets: rm -rf | files/s | 1,200 | 200 | 100 | 50.0 | 25.0 |  | 12.0 | 24.0 | 48.0 |\n",
+		"| arbiter 20 ms away: cp -r | files/s | 400 | 200 | 100 |  |  |  | 4.0 |  |  |\n",
 		"| 3 sets: rm -rf | 1 set | 300 % | 100 % | 100 % | 100 % | 100 % | 67 % |\n",
+		"| hard disks: large read | local XFS | 320 % |  | 80 % | 40 % | 20 % | 180 % |\n",
 		"| 1 brick of 9 offline: du again | 3 sets | 100 % | 100 % | 100 % |  |  | 80 % |\n")
 }
 
 func TestSummaryCountsLosses(t *testing.T) {
-	wantAll(t, sampleReport(t, map[string]float64{"1 set: sqlite": 40}).summary(),
-		"0.40 to 4.0 times as fast as GlusterFS, and ahead in 16 of 17",
-		"1.6 to 16.0 times as fast as MooseFS, and ahead in 13 of 13")
+	wantAll(t, sampleReport(t, map[string]float64{"1 set: sqlite": 40, "arbiter 20 ms away: cp -r": 9999}).summary(),
+		"0.40 to 4.0 times as fast as GlusterFS, and ahead in 27 of 28",
+		"1.6 to 16.0 times as fast as MooseFS, and ahead in 28 of 28")
 }
 
 func TestMissedAims(t *testing.T) {
@@ -84,6 +86,9 @@ func TestMissedAims(t *testing.T) {
 		{"arbiter 20 ms away: cp -r", 319, "79 % of 1 set (aim: 80 %)"},
 		{"1 brick of 9 offline: du again", 320, ""},
 		{"1 brick of 9 offline: du again", 120, "30 % of 3 sets (aim: 80 %)"},
+		{"hard disks: sqlite", 105, ""},
+		{"hard disks: sqlite", 102, "81 % of local XFS (aim: 83 %)"},
+		{"hard disks, 3 copies: large read", 300, "240 % of local XFS (aim: 250 %)"},
 		{narrow, 20, "0.20 times the speed of GlusterFS (aim: 1), and 83 % of the link (aim: 85 %)"},
 	} {
 		want := "No row shows gofs missing an aim.\n"
@@ -94,6 +99,14 @@ func TestMissedAims(t *testing.T) {
 			t.Errorf("%s at %g: got %q, want %q", c.row, c.speed, got, want)
 		}
 	}
+}
+
+func TestProcessorTime(t *testing.T) {
+	r := sampleReport(t, nil)
+	i := slices.IndexFunc(r.Rows, func(row reportRow) bool { return row.Workload == "10 Gbit/s: large read" })
+	r.Rows[i].Each = map[string]cost{"gofs": {OwnCPU: 0.003}, "ceph": {OwnCPU: 0.009}, "moosefs": {OwnCPU: 0.004}}
+	wantAll(t, r.page(), "| 10 Gbit/s: large read | ms/MiB | 3.0 |  | 9.0 | 4.0 |\n",
+		"large read reaches 75 % of the processor time of MooseFS (aim: at most 50 %)")
 }
 
 func TestChart(t *testing.T) {
@@ -111,7 +124,7 @@ func TestChart(t *testing.T) {
 		t.Fatal(err)
 	}
 	bars := svg.Rects[1:] // after the background
-	if want := 13*5 + 4*3; len(bars) != want {
+	if want := 13*5 + 4*3 + 2*4 + 13*5; len(bars) != want {
 		t.Fatalf("%d bars, want %d", len(bars), want)
 	}
 	for i, part := range []float64{0.25, 1, 0.5, 0.25, 0.125} {

@@ -79,6 +79,12 @@ func (r *results) print(w io.Writer) {
 		fmt.Fprintf(w, "  %-8s %10s %11s %10s\n", r.unit[row], r.ratio(row, "gofs", "gluster"),
 			r.ratio(row, "never", "gluster"), r.ratio(row, "tls", "plain"))
 	}
+	for _, row := range r.rows {
+		base := baseOfInterface(row)
+		if share := quotient(median(r.values[row]["gofs"]), median(r.values[base]["gofs"])); share > 0 {
+			fmt.Fprintf(w, "%s reaches %s of %q (aim: %s)\n", row, formatShare(share), base, formatAim(interfaceAim))
+		}
+	}
 }
 
 // ratio is how many times as much one system does as another; "-": that is not known.

@@ -133,7 +133,7 @@ func withSystem(s system, l layout, use func(*disks) error) error {
 type bare struct{ d *disks }
 
 func (b *bare) name() string         { return "xfs" }
-func (b *bare) start(d *disks) error { b.d = d; return nil }
+func (b *bare) start(d *disks) error { b.d, d.copies = d, 1; return nil }
 func (b *bare) dir() string          { return b.d.mounts[0] }
 func (b *bare) commands() []string   { return nil }
 func (b *bare) stop()                {}
@@ -141,9 +141,7 @@ func (b *bare) mountFrom(string)     {}
 
 func (b *bare) second() (string, error) { return b.dir(), nil }
 
-func (b *bare) remount() error {
-	return sh("umount %[1]s && mount -o loop,noatime %[2]s/disk0.img %[1]s", b.d.mounts[0], work)
-}
+func (b *bare) remount() error { return cmp.Or(sh("umount %s", b.dir()), b.d.mount(0)) }
 
 // server is a process that a system runs in the foreground.
 type server struct{ cmd *exec.Cmd }

@@ -35,6 +35,8 @@ type step struct {
 	// afterwards. stores is how many bytes each copy must have on the servers' disks when the clock stops.
 	warm, check action
 	stores      int64
+	aim         aim
+	fromDisk    bool // it reads, after the servers' caches have been emptied too
 }
 
 // An action does something in a directory.
@@ -346,9 +348,11 @@ func writeTree(root string, files, perDir int) error {
 }
 
 // shell runs a command in a directory.
+//
+// It must not use exec.Cmd.Dir. That changes directory between vfork and exec, when the garbage collector cannot stop
+// this thread. It stops the others meanwhile, and so the link over which the mount would get its answer.
 func shell(dir, command string) error {
-	cmd := exec.Command("bash", "-ec", command)
-	cmd.Dir = dir
+	cmd := exec.Command("bash", "-ec", `cd -- "$1"; `+command, "bash", dir)
 	cmd.Env = append(os.Environ(), "GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=safe.directory", "GIT_CONFIG_VALUE_0=*",
 		"GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1") // no hooks, signing or fsync of the user's
 	var said bytes.Buffer

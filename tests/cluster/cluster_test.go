@@ -22,11 +22,13 @@ import (
 
 	"github.com/gofs/gofs/tests/brickdiff"
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/slowdisk"
 )
 
 var gofs string // the binary under test
 
 func TestMain(m *testing.M) {
+	slowdisk.ServeIfOrdered()
 	if spec := os.Getenv(coherenceEnv); spec != "" {
 		var w coherenceWorker
 		if err := json.Unmarshal([]byte(spec), &w); err != nil {
@@ -252,14 +254,21 @@ type mounted struct {
 	c          *cluster
 	dir        string
 	opts       string
-	pid        int // of the process that serves it
-	supervisor int // of the one that starts another if that dies
+	network    string // the file of its network namespace; "" for the test's
+	pid        int    // of the process that serves it
+	supervisor int    // of the one that starts another if that dies
 }
 
 // mount mounts the volume (or what source says) once more.
 func (c *cluster) mount(opts string) *mounted {
 	c.T.Helper()
-	m := &mounted{c: c, dir: fmt.Sprintf("%s/m%d", c.Dir, len(c.mounts)), opts: opts}
+	return c.mountIn("", opts)
+}
+
+// mountIn is mount for a process in another network namespace.
+func (c *cluster) mountIn(network, opts string) *mounted {
+	c.T.Helper()
+	m := &mounted{c: c, dir: fmt.Sprintf("%s/m%d", c.Dir, len(c.mounts)), opts: opts, network: network}
 	if err := os.Mkdir(m.dir, 0o755); err != nil {
 		c.T.Fatal(err)
 	}
@@ -276,6 +285,9 @@ func (m *mounted) attach(subdir string) {
 		opts += "," + m.opts
 	}
 	cmd := exec.Command(gofs, "mount", "-o", opts, m.c.Addr+":/"+m.c.vol+subdir, m.dir)
+	if m.network != "" {
+		cmd = exec.Command("nsenter", append([]string{"--net=" + m.network}, cmd.Args...)...)
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		m.c.T.Fatalf("mount: %v: %s", err, out)
 	}

@@ -11,8 +11,33 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gofs/gofs/server/mgmt/diskcopy"
+	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/tests/gofsd"
 )
+
+// awaitCopies waits until the disks' copies of the configuration have the last change, which is the start unless
+// option names one that was set since. A copy that came later would commit the journal, with what is to be lost.
+func (c *cluster) awaitCopies(option string) {
+	c.T.Helper()
+	for _, brick := range c.bricks {
+		c.WaitFor(time.Minute, func() error {
+			_, packed, err := diskcopy.InBrick(brick).Read()
+			if err != nil {
+				return err
+			}
+			s, err := diskcopy.Unpack(packed)
+			if err != nil {
+				return err
+			}
+			v := s.Volumes[c.vol]
+			if _, isSet := v.Option(option); v.Status != store.Started || option != "" && !isSet {
+				return fmt.Errorf("%s has an old copy", brick)
+			}
+			return nil
+		})
+	}
+}
 
 // cutPower takes the power from bricks and mounts at the same moment: all that is not on the disks is lost. Then it
 // mounts the disks again. The daemon would start the bricks, so it is frozen until restore is called.
@@ -90,6 +115,7 @@ func TestPowerLoss(t *testing.T) {
 			t.Parallel()
 			k.lay.heals = true
 			c := start(t, k.lay)
+			c.awaitCopies("")
 			m := c.mount("")
 			before := bytes.Repeat([]byte("before"), 20000)
 			after := bytes.Repeat([]byte("after "), 20000)
@@ -302,6 +328,7 @@ func (c *cluster) mountForBlackout() *mounted {
 	c.T.Helper()
 	c.Must("volume", "set", c.vol, "cluster.post-op-delay-secs", "600")
 	c.Must("volume", "set", c.vol, "performance.write-behind", "off")
+	c.awaitCopies("performance.write-behind")
 	return c.mount("")
 }
 

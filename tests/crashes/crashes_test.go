@@ -102,7 +102,7 @@ func enumerateAll(t *testing.T, f filesystem) {
 	// All but the last tier run only these.
 	few := []string{"xfs/save/plain", "ext4/overwrite/data-first", "xfs/truncate/unchecked",
 		"ext4/unlink/each-call", "btrfs/blame/plain", "btrfs/missed-names/plain",
-		"ext4/attributes/killed", "ext4/verdicts/snapshot"}
+		"ext4/attributes/killed", "ext4/verdicts/snapshot", "xfs/database/unchecked"}
 	for _, w := range workloads() {
 		for _, s := range settings() {
 			name := w.name + "/" + s.name

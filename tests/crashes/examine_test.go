@@ -147,7 +147,16 @@ func (e *examination) checkQuota(got state, dir label) {
 		}
 		return err
 	})
-	if want := e.usage(got, dir); e.ok(err) && r.Usage != want {
+	if !e.ok(err) {
+		return
+	}
+	// The filesystem decides which blocks are holes, and a fragment tells its file's size only to a stripe.
+	want := e.usage(got, dir)
+	want.Allocated = min(max(r.Usage.Allocated, 0), want.Bytes)
+	if e.brick.isDispersed() {
+		want.Size = min(max(r.Usage.Size, 0), want.Bytes)
+	}
+	if r.Usage != want {
 		e.fault("the usage of %s is %+v, want %+v", dir, r.Usage, want)
 	}
 }
@@ -163,7 +172,7 @@ func (e *examination) usage(s state, dir label) (u fop.Usage) {
 			u.Bytes += fop.QuotaBytes(e.chargedSize(l, in))
 			fallthrough
 		default:
-			u.Files++
+			u.Files, u.Size = u.Files+1, u.Size+int64(in.Size) // a symlink has one too
 		}
 	}
 	return u

@@ -64,6 +64,16 @@ func workloads() []workload {
 		{name: "overwrite", steps: []step{
 			lock("big", data), write("big", 100, 'A', block), write("big", far, 'B', block), fdatasync("big"),
 			writeSynced("big", far+block, 'C', 10), write("big", far, 'D', block), release(data, "big")}},
+		{name: "database", steps: []step{
+			lock("d", entries), syncOf("d"), create("d/undo", dirty(data)), write("undo", 0, 'A', block),
+			fdatasync("undo"), syncOf("d"), write("undo", 0, 'B', 10), fdatasync("undo"),
+			lock("f", data), fdatasync("f"), write("f", 0, 'C', block), fdatasync("f"), unlink("d/undo"),
+			release(data, "f"), lock("f", data), write("f", block, 'D', block), fdatasync("f"),
+			release(data, "f"), release(entries, "d")}},
+		{name: "together", steps: []step{
+			lock("f", data), lock("g", data), lock("d", entries), write("f", 0, 'A', 100),
+			write("g", 2*block+100, 'B', 100), create("d/new"), write("new", 0, 'C', 100), syncOf("f", "g", "new", "d"),
+			write("f", 0, 'D', 100), release(data, "f", "g"), release(entries, "d")}},
 		{name: "append", steps: []step{
 			lock("g", data), write("g", 2*block+100, 'A', 100), fdatasync("g"), write("g", far, 'B', block),
 			write("g", 4*block, 'C', block), release(data, "g")}},
@@ -129,6 +139,9 @@ func workloads() []workload {
 			lock("f", data), writeFragment("f", 2, 4*block, 4*block, 0, 'A', 2*block), fsync("f"),
 			commitFragment("f", 2, 4*block), writeFragment("f", 3, 4*block, 6*block, 2*block, 'B', 4*block),
 			release(data, "f")}},
+		{name: "synced-fragments", dispersed: true, steps: []step{
+			lock("f", data), writeFragment("f", 2, 4*block, 6*block, 4*block, 'A', 2*block), fdatasync("f"),
+			writeFragment("f", 3, 6*block, 6*block, 0, 'B', 2*block), fdatasync("f"), release(data, "f")}},
 	}
 }
 

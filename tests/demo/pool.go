@@ -20,6 +20,8 @@ type Pool struct {
 	Dir   string
 	Hosts []string
 	Token string // of the login demo
+
+	script func(verb string)
 }
 
 // Start starts a demo that ends with the test. Its addresses begin with 127.network.
@@ -48,7 +50,7 @@ func Start(t *testing.T, gofs string, network int) *Pool {
 		t.Fatal(err)
 	}
 	return &Pool{Gofs: gofs, Dir: dir, Hosts: []string{prefix + ".2", prefix + ".3", prefix + ".4"},
-		Token: strings.TrimSpace(string(token))}
+		Token: strings.TrimSpace(string(token)), script: demo}
 }
 
 // Command is a command of the command line at the first node.
@@ -80,6 +82,9 @@ func (p *Pool) KillDaemon(t *testing.T, node int) {
 		t.Fatal(err)
 	}
 }
+
+// Restart starts the daemons that have been killed.
+func (p *Pool) Restart() { p.script("start") }
 
 // Eventually waits until check has no complaint.
 func Eventually(t *testing.T, check func() error) {

@@ -40,7 +40,8 @@ var inGob = []string{"protocol/geo", "protocol/snap"}
 var layouts = []string{"client/mount/supervisor.go", "client/recovery/memory.go", "client/recovery/saved.go",
 	"client/recovery/unsent.go", "client/recovery/writers.go", "client/volume/credentials.go", "csi/mounter/mounter.go",
 	"internal/rules/jobkind/jobkind.go", "server/adopt/agent.go", "server/brick/level.go",
-	"server/brick/rollback_check.go", "server/mgmt/pool/saved.go", "server/workers/rebalance/state.go"}
+	"server/brick/rollback_check.go", "server/mgmt/diskcopy/diskcopy.go", "server/mgmt/pool/saved.go",
+	"server/mgmt/rescue/backup.go", "server/mgmt/rescue/found.go", "server/workers/rebalance/state.go"}
 
 // packed are the structs that are stored field by field, without names.
 var packed = []string{"client/recovery unsentChange", "client/recovery victim"}

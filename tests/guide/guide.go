@@ -110,6 +110,11 @@ func (p *Page) RunBlock(heading string) (output string) {
 	return output
 }
 
+// Skip leaves the blocks under a heading to another test, which follows the same page in another way.
+func (p *Page) Skip(heading string) {
+	p.left = slices.DeleteFunc(p.left, func(b Block) bool { return b.Section == heading })
+}
+
 // next returns the index in p.left of the first block under a heading, or -1.
 func (p *Page) next(heading string) int {
 	return slices.IndexFunc(p.left, func(b Block) bool { return b.Section == heading })

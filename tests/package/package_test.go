@@ -116,7 +116,7 @@ func TestDeb(t *testing.T) {
 	deb := one(t, packages(t), ".deb")
 	about := output(t, "dpkg-deb", "-I", deb)
 	for _, want := range []string{" Package: gofs\n", " Version: 0.", " Depends: fuse3\n",
-		" Recommends: xfsprogs, attr, logrotate, procps\n"} {
+		" Recommends: xfsprogs, dbus, attr, logrotate, procps\n"} {
 		if !strings.Contains(about, want) {
 			t.Errorf("no %q in\n%s", want, about)
 		}

@@ -95,6 +95,9 @@ func TestInvitedToAPart(t *testing.T) {
 	p.create("other")
 	p.mountWith(v+"/home/anna", p.invite("v:/home/anna"))
 	p.wantSays("0", everyday, "done")
+	if health, _ := first.Try("doctor", "--json"); !strings.Contains(health, `"machine": "laptop"`) {
+		t.Errorf("the mount lacks the name under which its machine was invited:\n%s", health)
+	}
 	p.Sh("umount %s", p.mnt)
 	p.wantRefused(v, "", "may use only /home/anna")
 	p.wantRefused(v+"/home/bert", "", "may use only /home/anna")

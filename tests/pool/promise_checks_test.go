@@ -226,7 +226,7 @@ func (t *trial) summarize(history []event) {
 			t.broke(contained, "", "no %s has succeeded", step)
 		}
 	}
-	t.T.Log(strings.TrimSuffix(text, ","))
+	t.note("%s", strings.TrimSuffix(text, ","))
 }
 
 // checkCounters checks that no number was drawn twice.
@@ -286,6 +286,13 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 	}
 	for _, e := range succeeded(history, "idle") {
 		t.failed(p, e.Path, checkContent(mount, e.Path, idleSize))
+	}
+	lastStream := map[string]int{}
+	for _, e := range succeeded(history, "stream") {
+		lastStream[e.Path] = e.N
+	}
+	for path, n := range lastStream {
+		t.failed(p, "", checkStream(mount+path, n))
 	}
 	for _, client := range imageClients {
 		var last [imageBlocks]int

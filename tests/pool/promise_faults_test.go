@@ -62,6 +62,7 @@ func hazards() []*hazard {
 		{"hung-disk", hitsServer, keepsData, 15 * time.Second, (*trial).hangDisk},
 		{"full", hitsServer, keepsData, 6 * time.Second, (*trial).fillDisk},
 		{"power", hitsServer, dropsUnsynced, short, (*trial).cutPower},
+		{"system-disk", hitsServer, dropsUnsynced, short, (*trial).loseSystemDisk},
 		{"dead-disk", hitsServer, dropsUnsynced, 10 * time.Second, (*trial).unplugDisk},
 		{"lost-disk", hitsServer, destroysData, 10 * time.Second, (*trial).loseDisk},
 		{"rot", hitsServer, destroysData, short, (*trial).rot},
@@ -79,6 +80,7 @@ func hazards() []*hazard {
 		{"grow", hitsPool, keepsData, short, (*trial).grow},
 		{"move", hitsPool, keepsData, 10 * time.Second, (*trial).keepMoving},
 		{"split", hitsPool, keepsData, 0, (*trial).split},
+		{"size", hitsPool, keepsData, 0, (*trial).giveSize},
 		{"heal-full", hitsPool, keepsData, short, (*trial).healFull},
 		{"set-option", hitsPool, keepsData, 0, (*trial).setOption},
 		{"freeze-set", hitsPool, keepsData, 12 * time.Second, (*trial).freezeSet},
@@ -355,6 +357,14 @@ func (t *trial) grow(int) func() {
 	if _, ok := t.command(slices.Concat([]string{"volume", "add-brick", "vol"}, t.newSet(), []string{"force"})...); ok {
 		t.command("volume", "rebalance", "vol", "start")
 		t.grown = true
+	}
+	return nil
+}
+
+// giveSize has the bricks count their files while the programs change them, and makes their disks devices.
+func (t *trial) giveSize(int) func() {
+	if out, ok := t.command("volume", "expand", "vol", "size", "max"); !ok {
+		t.T.Fatalf("the volume gets no size: %s", out)
 	}
 	return nil
 }

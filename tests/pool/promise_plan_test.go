@@ -28,16 +28,17 @@ import (
 //   - Features: write-back, shard, quota, secondary, nfs, gluster, idle-writers, everyday, alone (only the programs of
 //     everyday run), trash (synced files are deleted, and restored at the end), worm (they are sealed, and attacked),
 //     slow-link, sync-page (a full sync as before Linux 6.18), relay (the image has blocks of 200 KiB, which are always
-//     relayed), auto-repair (two spare servers, and delays of 1 s).
+//     relayed), streams, auto-repair (two spare servers, and delays of 1 s).
 //   - Faults of server 0, 1 or 2: slow-server (its packets arrive 40 ms late, which excuses no error), jump-server (its
 //     clock goes back an hour, and then ahead by two), stop (in order), power (unsynced data is dropped), cut-server,
 //     freeze-server, kill-bricks, hung-disk, full, rot, dead-disk (fails under running bricks, and is mounted again),
-//     lost-disk (an empty one takes its place).
+//     lost-disk (an empty one takes its place), system-disk (power, after which it is installed anew and imported).
 //   - Faults of client 0 or 1: cut-client (25 s), long-cut (55 s, in which it loses its locks), freeze-client,
 //     kill-mount, crash-client, upgrade-mount, jump-client, scatter (it overwrites and syncs 40,000 blocks all over an
 //     image; for replicas on hard-disks). The last three excuse no error.
 //   - Others: freeze-set (all bricks of one set), stranger, snapshot, grow, move (a brick moves, again and again),
-//     split (a server is added, and the volume is split to use it), upgrade (gofs pool restart), heal-full, set-option.
+//     split (a server is added, and the volume is split to use it), upgrade (gofs pool restart), heal-full, set-option,
+//     size (the volume gets its first one, which needs a healthy pool and excludes a later grow).
 //
 // A fault that goes on forever lasts at least two minutes, and no other fault of a server can follow it. With
 // distribute, every fault of a server is beyond the redundancy, so the plan cannot have forever, auto-repair,
@@ -83,7 +84,7 @@ func redundancy(kind string) int {
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
 	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone", "btrfs", "hard-disks", "sd-cards", "clocks",
-	"old-kernel", "idle-writers"}
+	"old-kernel", "idle-writers", "streams"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -221,7 +222,7 @@ func parsePlan(text string) (plan, error) {
 		}
 		p.episodes = append(p.episodes, e)
 	}
-	return p, errors.Join(p.checkSplit(), p.checkEndless(), p.checkWithoutRedundancy())
+	return p, errors.Join(p.checkSplit(), p.checkEndless(), p.checkWithoutRedundancy(), p.checkImports())
 }
 
 // checkWithoutRedundancy refuses a plan that needs another copy of a volume which has only one.
@@ -314,6 +315,9 @@ func drawVolume(r *rand.Rand, splits bool) (words []string) {
 	} else {
 		oneOf("", "", "trash", "worm")
 	}
+	if !splits {
+		oneOf("", "", "streams")
+	}
 	return words
 }
 
@@ -355,7 +359,8 @@ func drawEpisodes(r *rand.Rand, splits bool) []string {
 
 func drawFault(r *rand.Rand) fault {
 	kinds := slices.DeleteFunc(hazards(), func(k *hazard) bool {
-		return k.name == "freeze-set" || k.name == "scatter" // see drawPlan and TestPromisesOfSlowDisks
+		// See drawPlan, TestPromisesOfSlowDisks, TestPromisesOfTwoCopies and TestPromisesOfImport.
+		return slices.Contains([]string{"freeze-set", "scatter", "size", "system-disk"}, k.name)
 	})
 	k := kinds[r.IntN(len(kinds))]
 	return fault{k, r.IntN(k.hits.count())}
@@ -371,7 +376,8 @@ func TestDrawnPlansHaveEverything(t *testing.T) {
 		wanted = append(wanted, h.name)
 	}
 	for _, word := range wanted {
-		if !strings.Contains(all, " "+word+" ") && word != "alone" && word != "scatter" {
+		isDrawn := !slices.Contains([]string{"alone", "scatter", "size", "system-disk"}, word)
+		if isDrawn && !strings.Contains(all, " "+word+" ") {
 			t.Errorf("no plan has %s", word)
 		}
 	}

@@ -43,6 +43,7 @@ type programs struct {
 	Gluster    string           // the mount point on the glusterHost, if the plan has one
 	Protection string           // see plan.protection
 	Idle       bool             // the plan has idle-writers
+	Streams    bool             // the plan has streams
 	Everyday   bool             // the plan has that feature
 	Alone      bool             // and no other programs run
 
@@ -109,6 +110,10 @@ func runPrograms(settings string) int {
 	}
 	for i := 0; p.Idle && i < idleWriters; i++ {
 		all.Go(func() { p.writeAndIdle(i) })
+	}
+	if p.Streams {
+		all.Go(p.writeStream)
+		all.Go(p.readStream)
 	}
 	if p.Library != nil {
 		all.Go(p.useLibrary)
@@ -306,17 +311,22 @@ func checkBlock(path string, block, size, synced int) error {
 		if _, err := f.ReadAt(data, int64(block)*imageStride); err != nil {
 			return err
 		}
-		for ; len(data) > 0; data = data[sector:] {
-			n, want := int(binary.BigEndian.Uint32(data[4:])), make([]byte, sector)
-			if n > 0 {
-				want = imageSector(block, n)
-			}
-			if n < synced || !bytes.Equal(data[:sector], want) {
-				return wrongBytes{fmt.Errorf("block %d was synced in step %d, but has %x…", block, synced, data[:8])}
-			}
-		}
-		return nil
+		return checkSectors(data, block, synced)
 	})
+}
+
+// checkSectors is checkBlock for data that has been read.
+func checkSectors(data []byte, block, synced int) error {
+	for ; len(data) > 0; data = data[sector:] {
+		n, want := int(binary.BigEndian.Uint32(data[4:])), make([]byte, sector)
+		if n > 0 {
+			want = imageSector(block, n)
+		}
+		if n < synced || !bytes.Equal(data[:sector], want) {
+			return wrongBytes{fmt.Errorf("block %d was synced in step %d, but has %x…", block, synced, data[:8])}
+		}
+	}
+	return nil
 }
 
 // writeImage is a virtual machine: it overwrites blocks, syncs them, and reads others.

@@ -26,9 +26,8 @@ func (t *trial) scrub() {
 	if t.destroyed || !t.episode.causes("rot") {
 		return
 	}
-	var left []byte
 	var asked time.Time
-	if !t.await(func() bool {
+	if err := gofsd.Eventually(yieldingPatience, func() error {
 		if time.Since(asked) > 20*time.Second {
 			out, err := t.nodes[0].Try("volume", "bitrot", "vol", "scrub", "ondemand")
 			asked = time.Now()
@@ -40,10 +39,12 @@ func (t *trial) scrub() {
 			found, _ := filepath.Glob(b.Dir + "/archive/*")
 			files = append(files, found...)
 		}
-		left, _ = exec.Command("grep", append([]string{"-lsF", rotten}, files...)...).Output()
-		return len(left) == 0
-	}) {
-		t.broke(repairable, "", "a scrub has left rot in\n%s", left)
+		if left, _ := exec.Command("grep", append([]string{"-lsF", rotten}, files...)...).Output(); len(left) > 0 {
+			return fmt.Errorf("a scrub has left rot in\n%s", left)
+		}
+		return nil
+	}); err != nil {
+		t.broke(repairable, "", "%v", err)
 	}
 }
 
@@ -53,7 +54,7 @@ func (t *trial) awaitRebalance() {
 	if !t.grown || t.destroyed {
 		return
 	}
-	if err := gofsd.Eventually(5*patience, func() error {
+	if err := gofsd.Eventually(yieldingPatience, func() error {
 		jobs, err := call(t.nodes[0], mgmt.JobList, &mgmt.NameReq{Name: "vol"})
 		for _, j := range jobs {
 			if j.Kind == jobkind.Rebalance && (j.State == mgmt.JobRuns || j.State == mgmt.JobWaits) {
@@ -72,8 +73,9 @@ func (t *trial) awaitRebalance() {
 func (t *trial) repair() {
 	var findings []mgmt.Finding
 	tried := map[string]time.Time{}
-	t.await(func() bool {
+	for began, limit := time.Now(), patience; time.Since(began) < limit; {
 		findings = t.askDoctor()
+		limit = max(limit, patienceFor(findings))
 		for _, f := range findings {
 			for _, r := range f.Remedies {
 				if t.isApplicable(f, r.Command) && time.Since(tried[r.Command]) > 20*time.Second {
@@ -83,8 +85,10 @@ func (t *trial) repair() {
 			}
 		}
 		time.Sleep(time.Second)
-		return len(findings) == 0 || t.destroyed && len(findings) == 1 && findings[0].Check == "split-brain"
-	})
+		if len(findings) == 0 || t.destroyed && len(findings) == 1 && findings[0].Check == "split-brain" {
+			break
+		}
+	}
 	t.emptied = nil
 	if len(findings) == 0 {
 		t.note("doctor is content")
@@ -95,8 +99,17 @@ func (t *trial) repair() {
 		t.note("doctor still finds %+v", findings)
 		return
 	}
-	t.broke(repairable, "", "doctor's commands have not helped: %+v%s", findings, t.healInfo())
+	jobs, _ := t.nodes[0].Try("job", "list")
+	t.broke(repairable, "", "doctor's commands have not helped: %+v%s\n%s", findings, t.healInfo(), jobs)
 	t.T.FailNow()
+}
+
+// patienceFor returns how long findings may take to end. A move is no fault, and yields to the programs like a scrub.
+func patienceFor(findings []mgmt.Finding) time.Duration {
+	if len(findings) == 1 && findings[0].Check == "moves" {
+		return yieldingPatience
+	}
+	return patience
 }
 
 // healInfo describes the first few entries that wait to be healed, with their counters on each brick.

@@ -41,6 +41,7 @@ import (
 //   - A file is written slowly, gets an mtime, and is synced. If all calls succeeded, it is whole (1). With
 //     idle-writers, the writer waits in the middle until the faults have ended.
 //   - Blocks of a sparse image are overwritten, synced and read. None is older than its last sync (1, 5).
+//   - With streams, the same holds for a large file that one client overwrites as fast as it can, and the other reads.
 //   - Files are saved by renaming or linking, and a shared log is appended to, without syncing. Each arrives once,
 //     unless the mount's log names it (2).
 //   - Numbers are drawn from counters under flock and fcntl locks. None is drawn twice (3).
@@ -64,8 +65,8 @@ import (
 // A trial has blind spots. With rot or a lost disk on one server and any fault on another, it accepts errors, and
 // judges only the bytes that are read, and that a lost disk can be replaced. A logged loss excuses all earlier changes
 // of that client to that path. syncfs is tried only where the kernel passes it on. The images in a snapshot are checked
-// for what they lack, not for later writes. A split or a move can exceed the time that a trial allows, since it
-// competes with programs that never pause, and that go on making directories.
+// for what they lack, not for later writes. A split can exceed the time that a trial allows, since it competes with
+// programs that never pause, and that go on making directories.
 
 var (
 	soakTime  = flag.Duration("soak", 0, "how long TestSoak begins trials with fresh seeds")
@@ -118,7 +119,7 @@ func TestPromisesOfEveryday(t *testing.T) {
 
 // Either brick of a set serves alone, whichever way the other has failed.
 func TestPromisesOfTwoCopies(t *testing.T) {
-	runTrial(t, "replica2 write-back: power 0 + kill-mount 1, freeze-server 1, dead-disk 2, stop 0 + power 1")
+	runTrial(t, "replica2 write-back: size + power 0 + kill-mount 1, freeze-server 1, dead-disk 2, stop 0 + power 1")
 }
 
 // Two servers come back from a blackout, and client 0 works with them for most of a minute until the third does.
@@ -154,6 +155,29 @@ func TestPromisesOfBtrfs(t *testing.T) {
 func TestPromisesOfSlowDisks(t *testing.T) {
 	tier.All(t)
 	runTrial(t, "arbiter write-back hard-disks sd-cards: scatter 0, power 0 + kill-mount 1")
+}
+
+func TestPromisesOfStreams(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "replica3 write-back relay streams: kill-bricks 0 + kill-mount 1, freeze-server 1 + cut-client 0, "+
+		"power 0 + power 1 + power 2")
+}
+
+func TestPromisesOfShardedStreams(t *testing.T) {
+	tier.All(t)
+	runTrial(t, "2+1 write-back shard streams: power 2 + crash-client 1, snapshot around cut-server 0")
+}
+
+// One server loses its system disk, and then all three do.
+func TestPromisesOfImport(t *testing.T) {
+	tier.All(t) // it takes two minutes
+	runTrial(t, "arbiter write-back quota trash: snapshot + system-disk 1 + kill-mount 0, "+
+		"system-disk 0 + system-disk 1 + system-disk 2")
+}
+
+func TestPromisesOfImportOnSlowBtrfs(t *testing.T) {
+	tier.All(t) // likewise
+	runTrial(t, "replica3 btrfs hard-disks: size + system-disk 0, system-disk 0 + system-disk 1 + system-disk 2")
 }
 
 // TestSoak is "make soak".
@@ -198,6 +222,8 @@ type trial struct {
 	emptied   []*node // servers with a new disk, whose bricks have yet to be replaced
 	snapshots []snapshot
 	forgot    []forgetting
+	// reinstalled is how many servers wait for an import.
+	reinstalled int
 	// destroyed says that the faults have exceeded the redundancy, so that some files may be gone for good.
 	destroyed bool
 	reported  map[promise]int // how many violations of each there were
@@ -224,8 +250,12 @@ func (c *clientMachine) mountPoint() string { return c.Path("mnt") }
 // patience is how long a trial waits for something that has to happen.
 const patience = 2 * time.Minute
 
+// yieldingPatience is that for a scrub, a move or a rebalance. Beside programs that never pause they get a sixth of the
+// time or less, which on a busy machine is about ten files a second.
+const yieldingPatience = 5 * patience
+
 func runTrial(test *testing.T, text string) {
-	test.Logf("to repeat this trial: make soak PLAN='%s'", text)
+	test.Cleanup(func() { test.Logf("to repeat this trial: make soak PLAN='%s'", text) })
 	plan, err := parsePlan(text)
 	if err != nil {
 		test.Fatal(err)
@@ -242,6 +272,9 @@ func runTrial(test *testing.T, text string) {
 	t.startClients()
 	t.expectRelaying()
 	for _, e := range plan.episodes {
+		if e.causes("system-disk") { // each time, since the pool's secret changes when a server is replaced
+			t.nodes[0].Do("pool backup %s", t.backup())
+		}
 		ejected := len(t.ejections())
 		t.cause(e)
 		t.checkEjections(ejected)
@@ -285,6 +318,9 @@ func (t *trial) startServer(number int) *node {
 	n := t.addMachine(number)
 	t.Sh("mkdir -p %s", n.Path("bricks"))
 	t.formatDisk(n)
+	if t.plan.causes("system-disk") {
+		n.isolate()
+	}
 	n.Start()
 	if t.plan.has("sd-cards") {
 		n.slowSystemDisk(slowdisk.SDCard())
@@ -347,7 +383,6 @@ func (t *trial) addSpare(size string) {
 func (t *trial) startAutoRepair() {
 	t.addSpare("10G")
 	t.addSpare("10G")
-	t.nodes[0].Do("volume set vol cluster.auto-repair on")
 	t.nodes[0].Do("volume set vol cluster.auto-repair-disk-delay 1 cluster.auto-repair-node-delay 1")
 }
 
@@ -470,7 +505,8 @@ func (t *trial) startPrograms(i int) {
 	settings, _ := json.Marshal(programs{Client: i, Boot: c.boot, Mount: c.mountPoint(), Dir: t.Dir,
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
 		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection(),
-		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone"), Idle: t.plan.has("idle-writers")})
+		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone"), Idle: t.plan.has("idle-writers"),
+		Streams: t.plan.has("streams")})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = gofsd.In(t.T.Context(), c.Namespace, self)
@@ -579,6 +615,11 @@ func (t *trial) tearDown() {
 	}
 	t.tornDown = true
 	t.checkInvariants()
+	for _, e := range t.history() {
+		if e.Client < 0 {
+			t.T.Log(e)
+		}
+	}
 	if t.T.Failed() {
 		var text strings.Builder
 		for _, e := range t.history() {
@@ -621,11 +662,11 @@ func (t *trial) await(happened func() bool) bool {
 	}) == nil
 }
 
-// note enters what the nemesis or the administrator has done into the history.
+// note enters what the nemesis or the administrator has done into the history. Only tearDown logs it, since
+// the summary of a run has just the first message of a test, and that has to be its failure.
 func (t *trial) note(format string, a ...any) {
 	t.T.Helper()
 	e := event{Ended: time.Now(), Client: -1, Step: fmt.Sprintf(format, a...)}
-	t.T.Log(e)
 	line, _ := json.Marshal(e)
 	t.need(withFile(t.Dir+"/history", os.O_CREATE|os.O_WRONLY|os.O_APPEND, func(f *os.File) error {
 		_, err := f.Write(append(line, '\n'))

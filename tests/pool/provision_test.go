@@ -19,6 +19,7 @@ import (
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/snap"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
+	"github.com/gofs/gofs/server/mgmt/diskcopy"
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
@@ -427,6 +428,7 @@ func TestLostStateKeepsBricks(t *testing.T) {
 	n.End()
 	p.Sh("rm -r %s", n.Path("work"))
 	n.Start()
+	p.Sh("rm -f %s", diskcopy.OnDevice(n.Path("d1"))) // as at feature level 1, where nothing can be imported
 	n.addDevice("d1")
 	n.Must("volume", "create", "v", "size", "1M", "none")
 	if _, err := call(n, mgmt.VolumeDestroy, &mgmt.DestroyReq{Name: "v"}); err != nil {

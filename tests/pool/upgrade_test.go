@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/tier"
 )
 
 // earlier is the binary of the previous release, which make test-all builds.
@@ -167,6 +168,12 @@ func TestUpgrade(t *testing.T) {
 	// Nor for a disk that is taken to an older pool.
 	s1.Do("volume stop vol")
 	u.Sh("cp -a %s %s", s1.Path("bricks/vol"), late.Path("bricks/vol"))
+	late.Refuses("gofs pool import", "volume create vol", late.Addr+":"+late.Path("bricks/vol"), "force")
+	for _, n := range []*node{s1, s2, s3} { // or the import would say that their pool is still running
+		n.End()
+	}
+	late.Refuses("upgrade it first", "pool import from", late.Addr+":"+late.Path("bricks"))
+	u.Sh("rm %s", late.Path("bricks/vol/.glusterfs/gofs-brick-pool"))
 	late.Do("volume create vol %s:%s force", late.Addr, late.Path("bricks/vol"))
 	late.Refuses("too old", "volume start vol")
 }
@@ -216,6 +223,19 @@ func TestForcedUpgrade(t *testing.T) {
 	u.install(next, s3) // its old brick and heal daemon have to make way by themselves
 	u.healed("vol")
 	s1.holdsEqualCopies("vol")
+}
+
+// A script raises the level as soon as the last daemon is back, which is before that has told the pool of its release.
+func TestRaiseRightAfterUpgrade(t *testing.T) {
+	tier.All(t)
+	u := newUpgrading(t, gofs)
+	next := u.release("next", 0, 1)
+	for _, n := range u.nodes {
+		u.connected()
+		n.End()
+		u.install(next, n)
+	}
+	u.nodes[2].Do("pool level raise force")
 }
 
 // A mount keeps its files whatever has become of its binary, and is upgraded only to one that can serve it.
@@ -495,6 +515,11 @@ func TestPreviousRelease(t *testing.T) {
 		s1.prints("volume status vol nfs", "NFS Server on localhost +2049 +0 +Y ")
 		s1.Do("volume trash vol list")
 		u.healed("vol")
+	})
+	t.Run("named bricks", func(t *testing.T) {
+		u := newUpgradingWith(t, earlier, onOwnDisks("replica 3"))
+		u.upgradeFromEarlier()
+		u.repairsAndGrows()
 	})
 	t.Run("replica 2", func(t *testing.T) {
 		u := newUpgradingWith(t, earlier, func(p *pool, vol string) {

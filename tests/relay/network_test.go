@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"sync"
@@ -39,6 +40,7 @@ func (l *link) carry(bytes int) {
 type machine struct {
 	ip       net.IP
 	out      *link
+	lag      time.Duration // of each packet to or from it
 	received atomic.Int64
 	frozen   atomic.Bool // for good
 
@@ -83,12 +85,47 @@ type end struct {
 	here, there *machine
 	open        context.Context
 	shut        context.CancelFunc
+	travelling  chan packet
+}
+
+// A packet has left its machine, and arrives when it is due.
+type packet struct {
+	data []byte
+	due  time.Time
 }
 
 func newEnd(c net.Conn, here, there *machine) *end {
 	e := &end{Conn: c, here: here, there: there}
 	e.open, e.shut = context.WithCancel(here.dead)
+	if here.lag+there.lag > 0 {
+		e.travelling = make(chan packet, 256)
+		go e.deliver()
+	}
 	return e
+}
+
+func (e *end) deliver() {
+	for {
+		select {
+		case p := <-e.travelling:
+			time.Sleep(time.Until(p.due))
+			e.Conn.Write(p.data)
+		case <-e.open.Done():
+			return
+		}
+	}
+}
+
+func (e *end) send(p []byte) (int, error) {
+	if e.travelling == nil {
+		return e.Conn.Write(p)
+	}
+	select {
+	case e.travelling <- packet{bytes.Clone(p), time.Now().Add(e.here.lag + e.there.lag)}:
+		return len(p), nil
+	case <-e.open.Done():
+		return 0, net.ErrClosed
+	}
 }
 
 func (e *end) LocalAddr() net.Addr  { return e.here.Addr() }
@@ -105,7 +142,7 @@ func (e *end) Write(p []byte) (n int, err error) {
 		if e.here != e.there {
 			e.here.out.carry(k)
 		}
-		k, err = e.Conn.Write(p[n : n+k])
+		k, err = e.send(p[n : n+k])
 		e.there.received.Add(int64(k))
 		n += k
 	}

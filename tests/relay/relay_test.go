@@ -1,4 +1,4 @@
-// Package relay tests relayed writes with a replica set and the real protocol, on a simulated network in virtual time.
+// Package relay tests large writes with a set of bricks and the real protocol, on a simulated network in virtual time.
 package relay
 
 import (
@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gofs/gofs/afr"
+	clientvolume "github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/protocol/client"
@@ -40,9 +41,14 @@ var program = fop.Req{Caller: &fop.Caller{}}
 // A setup describes a volume of three bricks and its network.
 type setup struct {
 	arbiter        bool
-	mode           string  // network.relay-writes; "": the default
-	client, server float64 // what their links send, in bytes per second; default 200 and 1000 Mbit/s
-	onServer       bool    // the client runs on the machine of the first brick
+	dispersed      bool          // 2+1
+	sharded        bool          // with whole
+	whole          bool          // the client has write-behind, and all below it
+	oldest         bool          // the volume is at feature.Oldest
+	roundTrip      time.Duration // between the client and any brick
+	mode           string        // network.relay-writes; "": the default
+	client, server float64       // what their links send, in bytes per second; default 200 and 1000 Mbit/s
+	onServer       bool          // the client runs on the machine of the first brick
 	// firewall, if not nil, is what a brick gets that tries to connect to another.
 	firewall func(context.Context) error
 	// tamper, if not nil, is given each payload that the second brick has fetched.
@@ -79,19 +85,31 @@ func run(t *testing.T, s setup, test func(*volume)) {
 	runtime.GC()
 	runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
-		def := &volgen.Volume{Name: "v", Level: feature.Oldest, ID: fop.NewGFID().String(), Replica: 3,
+		def := &volgen.Volume{Name: "v", Level: feature.Newest, ID: fop.NewGFID().String(), Replica: 3,
 			Options: map[string]string{}}
 		if s.arbiter {
 			def.Arbiter = 1
+		}
+		if s.dispersed {
+			def.Redundancy = 1
+		}
+		if s.sharded {
+			def.Options["features.shard"], def.Options["features.shard-block-size"] = "on", "8MB"
+		}
+		if s.oldest {
+			def.Level = feature.Oldest
 		}
 		if s.mode != "" {
 			def.Options["network.relay-writes"] = s.mode
 		}
 		v := &volume{T: t, client: newMachine(100, cmp.Or(s.client, 200*mbit))}
-		for i := range def.Replica {
+		v.client.lag = s.roundTrip / 2
+		for i := range 3 {
 			b := &brick{machine: newMachine(1+i, cmp.Or(s.server, 1000*mbit)), id: fmt.Sprint("v-client-", i)}
 			v.bricks = append(v.bricks, b)
-			def.Bricks = append(def.Bricks, volgen.Brick{ID: b.id, Host: b.id, Path: "/b"})
+			path := t.TempDir() // for the log of a fragment
+			v.check(os.Mkdir(path+"/.glusterfs", 0o700))
+			def.Bricks = append(def.Bricks, volgen.Brick{ID: b.id, Host: b.id, Path: path})
 		}
 		if s.onServer {
 			v.client = v.bricks[0].machine
@@ -99,7 +117,7 @@ func run(t *testing.T, s setup, test func(*volume)) {
 		for i := range v.bricks {
 			v.startBrick(def, i, s)
 		}
-		v.connect(def)
+		v.connect(def, s.whole)
 		test(v)
 	})
 }
@@ -141,9 +159,9 @@ func (v *volume) startBrick(def *volgen.Volume, i int, s setup) {
 	peers := &client.Peers{}
 	b.peers = peers
 	others, _ := volfile.Top().Get("relay-peers")
-	peers.Set(client.PeerConfig{Bricks: strings.Split(others, ","), Level: feature.Oldest, Log: log,
+	peers.Set(client.PeerConfig{Bricks: strings.Split(others, ","), Level: def.Level, Log: log,
 		Dial: v.dialer(b.machine, s.firewall)})
-	cfg := server.Config{Volume: def.Name, Brick: "/b", Peers: peers}
+	cfg := server.Config{Volume: def.Name, Brick: def.Bricks[i].Path, Peers: peers}
 	if i == 1 && s.tamper != nil {
 		cfg.Peers = tampering{peers, s.tamper}
 	}
@@ -175,13 +193,16 @@ func (t tampering) Fetch(ctx context.Context, from string, token wire.Token, buf
 	return err
 }
 
-// connect builds a client's graph up to the replica set.
-func (v *volume) connect(def *volgen.Volume) {
-	g := volgen.ClientGraph(def)
-	g.Nodes = g.Nodes[:def.Replica+1]
+// connect builds a client's graph up to the set, or up to write-behind.
+func (v *volume) connect(def *volgen.Volume, whole bool) {
+	g, top := volgen.ClientGraph(def), len(v.bricks)
+	for whole && g.Nodes[top].Type != "performance/write-behind" {
+		top++
+	}
+	g.Nodes = g.Nodes[:top+1]
 	var err error
-	v.set, err = graph.Build(g.String(), map[string]xlator.New{"cluster/replicate": afr.New,
-		"protocol/client": client.NewDialer(v.dialer(v.client, nil))}, slog.New(slog.DiscardHandler))
+	v.set, err = graph.Build(g.String(), clientvolume.Translators(client.NewDialer(v.dialer(v.client, nil))),
+		slog.New(slog.DiscardHandler))
 	v.check(err)
 	v.Cleanup(func() { v.set.Close() })
 	time.Sleep(time.Second)
@@ -209,8 +230,7 @@ func (v *volume) write(f file, data []byte) {
 	}
 }
 
-// stream overwrites some files at once, each with one write of 1 MiB at a time as write-behind does, and returns how
-// long that took.
+// stream overwrites some files at once, each with one write of 1 MiB at a time, and returns how long that took.
 func (v *volume) stream(files, mibs int) time.Duration {
 	var all []file
 	for range files { // first, or they would queue behind the writes

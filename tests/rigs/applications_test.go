@@ -116,7 +116,9 @@ ssh-keygen -q -N '' -t ed25519 -f ~/.ssh/id_ed25519; echo 'StrictHostKeyChecking
 	page.Run("Create and mount a volume")
 	const image = "/var/lib/libvirt/images/vm1.qcow2"
 	s1.sh(t, "gofs volume set vms features.shard-block-size 4MB") // so that the guest soon needs new shards
-	s1.sh(t, "qemu-img convert -f raw -O qcow2 /shared/guest "+image+"; qemu-img resize "+image+" 4G")
+	const template = "/var/lib/libvirt/images/template.qcow2"
+	s1.sh(t, "qemu-img convert -f raw -O qcow2 /shared/guest "+template+"; qemu-img resize "+template+" 4G")
+	page.Run("Clone a template")
 	s1.sh(t, "virsh define /shared/vm1.xml; virsh start vm1")
 
 	const blocks = 80 // on each host

@@ -39,6 +39,7 @@ func TestGuide(t *testing.T) {
 		{"upgrading", s.upgrading},
 		{"removing", s.removing},
 		{"one to three", s.oneToThree},
+		{"lost system disks", s.lostSystemDisks},
 		{"dead server", s.deadServer},
 	} {
 		if !t.Run(page.name, page.follow) {
@@ -63,18 +64,32 @@ func (m *machine) addDisk(t *testing.T, dir string) {
 	m.sh(t, fmt.Sprintf("truncate -s 32G %[1]s.img; mkfs.xfs -q %[1]s.img; mount --mkdir %[1]s.img %[1]s", dir))
 }
 
+// firstPool follows the first page, but names the bricks.
 func (s *site) firstPool(t *testing.T) {
+	page, named := s.install(t), guide.Open(t, "named-bricks.md", s.shell)
+	page.Skip("Create the volume")
+	named.Run("Create the volume")
+	s.servers[1].await(t, isHealthy)
+	named.Run("Let it repair itself")
+	s.mountEverywhere(t, page)
+	for _, m := range s.servers {
+		m.await(t, "grep hello /brick/vol/hello.txt")
+	}
+}
+
+// install begins the first page.
+func (s *site) install(t *testing.T) *guide.Page {
 	for _, m := range append([]*machine{s.client}, s.servers...) { // they have no network to fetch more from
 		m.sh(t, `echo 'APT::Install-Recommends "false";' >/etc/apt/apt.conf.d/offline`)
 	}
 	page := guide.Open(t, "first-pool.md", s.shell)
 	page.Run("Install")
-	page.RunBlock("Create the volume")
-	s.servers[1].await(t, isHealthy)
-	page.Run("Create the volume", "Mount it")
-	for _, m := range s.servers {
-		m.await(t, "grep hello /brick/vol/hello.txt")
-	}
+	return page
+}
+
+// mountEverywhere ends the first page.
+func (s *site) mountEverywhere(t *testing.T, page *guide.Page) {
+	page.Run("Mount it")
 	page.Fill("invite=TOKEN", regexp.MustCompile(`invite=\S+`).FindString(page.RunBlock("Add a client")))
 	page.Run("Add a client", "Mount at boot")
 	s.client.reboot(t)
@@ -134,17 +149,17 @@ func (s *site) growing(t *testing.T) {
 		m.addDisk(t, "/brick2")
 		m.addDisk(t, "/disk1")
 	}
-	page.Run("If you named the bricks")
-	s1.sh(t, "find /brick2/vol -path '*/.glusterfs' -prune -o -type f -size +0 -print | grep .")
-	s.client.sh(t, hasFiles("/mnt")+"; [ $(df -BG --output=size /mnt | tr -dc 0-9) -gt 60 ]")
-
 	s1.addDisk(t, "/disk2")
 	s1.sh(t, `gofs device add s1:/disk1 size 12G; gofs device add s2:/disk1; gofs device add s3:/disk1
 gofs volume create data size 10G
 gofs volume expand data size 20G 2>&1 | grep 'No space:'`)
-	page.Run("If you created it by size")
+	page.Run("By one disk")
 	s1.sh(t, `mount --mkdir -t gofs s1:/data /srv/data; df -BG --output=size /srv/data | grep -w 20G; umount /srv/data
 gofs --mode=script volume stop data; gofs --mode=script volume delete data`)
+
+	page.Run("By naming more bricks")
+	s1.sh(t, "find /brick2/vol -path '*/.glusterfs' -prune -o -type f -size +0 -print | grep .")
+	s.client.sh(t, hasFiles("/mnt")+"; [ $(df -BG --output=size /mnt | tr -dc 0-9) -gt 60 ]")
 
 	page.Run("Shrinking")
 	s1.sh(t, hasFiles("/brick/vol"))
@@ -202,6 +217,9 @@ func (s *site) oneToThree(t *testing.T) {
 	const install = installPackage + "; systemctl enable --now gofsd"
 	s1 := s.servers[0]
 	page := guide.Open(t, "one-to-three.md", s.shell)
+	for _, m := range s.servers { // or an import would find two pools
+		m.sh(t, "rm -rf /disk[12]/.gofs-device* /brick2/vol")
+	}
 	s1.sh(t, "rm -r /brick/vol; "+install)
 	page.Run("Begin with one")
 	s1.sh(t, writeFiles)
@@ -215,6 +233,32 @@ func (s *site) oneToThree(t *testing.T) {
 	}
 	s1.await(t, "gofs status | grep 'healthy  *3 of 3'") // it may show a report that is some seconds old
 	page.Run("Wait for the copies")
+}
+
+func (s *site) lostSystemDisks(t *testing.T) {
+	const settings = "gofs volume get vol all; gofs snapshot info; gofs volume quota vol list | awk '{print $1, $2}'"
+	s1 := s.servers[0]
+	page := guide.Open(t, "lost-system-disks.md", s.shell)
+	s1.sh(t, `gofs volume quota vol enable; gofs volume quota vol limit-usage /files 1GB; gofs login create anna
+gofs snapshot create before vol no-timestamp`)
+	s1.await(t, "gofs volume quota vol list | grep /files")
+	page.Run("Beforehand")
+	before := s1.sh(t, settings)
+	s1.sh(t, "umount /mnt")
+	for _, m := range s.servers {
+		m.sh(t, "systemctl stop gofsd gofs-bricks")
+	}
+	for _, m := range s.servers {
+		m.sh(t, "rm -r /var/lib/gofs /run/gofs; systemctl start gofsd")
+	}
+	page.Run("Form a new pool", "Import the disks", "Let the clients in again")
+	s1.await(t, isHealthy)
+	if after := s1.sh(t, settings); after != before {
+		t.Errorf("before:\n%s\nafter:\n%s", before, after)
+	}
+	s1.sh(t, "gofs login list | grep anna; mount -t gofs s1:/vol /mnt; "+hasFiles("/mnt"))
+	s1.sh(t, "mount --mkdir -t gofs s1:/snaps/before/vol /old; "+
+		hasFiles("/old")+"; umount /old; gofs --yes snapshot delete before")
 }
 
 func (s *site) deadServer(t *testing.T) {

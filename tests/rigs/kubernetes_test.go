@@ -2,6 +2,8 @@ package rigs
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -131,4 +133,92 @@ spec:
     - {name: root, hostPath: {path: /root}}
 END`)
 	s.rebootWhileWriting(t, "/mnt/data/copies")
+}
+
+// poolFile has a raw disk, a directory, a server that is known by its address, and one that also runs the claim's pod.
+const poolFile = `servers:
+  client: {devices: [/brick]}
+  s1: {devices: [/dev/sdb]}
+  10.55.0.2: {devices: [/brick]}
+volumes:
+  shared: {size: 100M}`
+
+// TestKubernetesPool gives a cluster of three nodes its storage with helm alone. No node has the gofs package.
+func TestKubernetesPool(t *testing.T) {
+	s := newFreshSite(t)
+	onHost(t, fmt.Sprintf("make images chart BIN=%[1]s/bin/gofs OUT=%[1]s; cp -r dist/kubernetes %[1]s", s.shared))
+	s.servers[0].addRawDisk(t, "sdb")
+	s.servers[0].reboot(t)
+	s.client.sh(t, "/shared/kubernetes.sh")
+	for _, m := range s.servers[:2] {
+		m.sh(t, fmt.Sprintf(`ip route add 10.96.0.1 via 10.55.0.4; ip route add 10.244.0.0/24 via 10.55.0.4
+mkdir -p /root/.kube; echo '%s' >/root/.kube/config
+. /shared/kubernetes-node.sh; prepare_node; start_kubelet --register-with-taints storage=only:NoSchedule`,
+			s.client.sh(t, "cat /root/.kube/config")))
+	}
+	s.client.sh(t, "echo '"+poolFile+"' >/root/pool.yaml")
+	helm := "helm upgrade --install -n kube-system gofs /shared/gofs-csi-*.tgz --set-file pool=/root/pool.yaml " +
+		"--set image=localhost/gofs-csi:" + s.version(t) + ` --set sidecars.repository=localhost --set-json \
+'server.nodes={"10.55.0.2": "s2"},node.tolerations=[],controller.replicas=1,snapshots=false' `
+	s.client.sh(t, "head -n 3 /root/pool.yaml >/root/less.yaml; "+helm+"--set-file pool=/root/less.yaml")
+	s.client.sh(t, helm+"; "+serversReady) // adds the third server
+	s.startWriter(t)
+	s.checkStored(t)
+
+	t.Run("upgrade the file", func(t *testing.T) {
+		daemon := s.servers[1].sh(t, findDaemon)
+		s.client.sh(t, "sed -i s/100M/200M/ /root/pool.yaml; "+helm)
+		s.client.sh(t, inServer+"pool export | grep 'size: 200MiB'")
+		s.servers[1].sh(t, "kill -0 "+daemon)
+		s.client.sh(t, "sed /s1:/d /root/pool.yaml >/root/less.yaml; "+helm+
+			"--set-file pool=/root/less.yaml 2>&1 | grep 'the file lacks s1'")
+		s.client.sh(t, "sed s/200M/50M/ /root/pool.yaml >/root/less.yaml; ! "+helm+
+			"--set-file pool=/root/less.yaml >/root/out 2>&1; grep 'cannot shrink' /root/out")
+	})
+	t.Run("replace the servers", func(t *testing.T) {
+		daemon := s.servers[1].sh(t, findDaemon)
+		s.client.sh(t, helm+"--set server.resources.requests.cpu=20m; "+serversReady)
+		s.servers[1].sh(t, "! kill -0 "+daemon)
+		s.checkStored(t)
+		times := strings.Fields(s.client.sh(t, `kubectl -n kube-system get pod -l app=gofs-server -o 'jsonpath=`+
+			`{range .items[*]}{.metadata.creationTimestamp} `+
+			`{.status.conditions[?(@.type=="Ready")].lastTransitionTime} {end}' --sort-by .metadata.creationTimestamp`))
+		if len(times) != 6 || !slices.IsSorted(times) {
+			t.Errorf("a pod was replaced before the last one was ready; they were created and ready at %q", times)
+		}
+	})
+	t.Run("install again", func(t *testing.T) {
+		s.client.sh(t, "kubectl delete --now pod/writer; helm uninstall -n kube-system gofs")
+		for _, m := range s.servers[:2] {
+			m.await(t, "! pgrep -f '^/run/gofs-server/gofs'")
+		}
+		log := s.servers[1].sh(t, "head -n 3 /brick/*pvc*/log")
+		s.client.sh(t, helm+"; "+serversReady)
+		s.startWriter(t)
+		s.checkStored(t)
+		if now := s.servers[1].sh(t, "head -n 3 /brick/*pvc*/log"); now != log {
+			t.Errorf("the log began with %q, and now with %q", log, now)
+		}
+	})
+}
+
+const (
+	findDaemon   = "pgrep -f '^/run/gofs-server/gofs daemon --invited-only'"
+	inServer     = "kubectl -n kube-system exec daemonset/gofs-server -- gofs "
+	serversReady = "kubectl -n kube-system rollout status daemonset/gofs-server"
+)
+
+// startWriter applies the example of a claim, in a size that fits.
+func (s *site) startWriter(t *testing.T) {
+	s.client.sh(t, `sed 's|busybox|localhost/busybox:test|; s/10Gi/1Gi/' /shared/kubernetes/examples/claim.yaml |
+kubectl apply -f -`)
+	s.awaitField(t, "pod/writer", ".status.phase", "Running")
+}
+
+// checkStored checks that the example's pod is adding lines to the brick on s2, and has never had an error.
+func (s *site) checkStored(t *testing.T) {
+	t.Helper()
+	const lines = "cat /brick/*pvc*/log | wc -l"
+	s.servers[1].await(t, "[ $("+lines+") -gt $((3 + "+s.servers[1].sh(t, lines)+")) ]")
+	s.awaitField(t, "pod/writer", ".status.containerStatuses[0].restartCount", "0")
 }

@@ -172,8 +172,10 @@ mktemp -d "$PWD/gofs-XXXXXX"`)
 	must(t, err)
 	must(t, cmd.Start())
 	m.init = cmd
-	m.site.ip(t, fmt.Sprintf("link add up master br0 type veth peer name eth0 address 02:00:00:00:00:%02x netns %d",
-		m.number, cmd.Process.Pid))
+	// Unclosed sockets keep the last boot's network alive, and it would refuse connections to this address.
+	m.site.ip(t, fmt.Sprintf("link delete port%d 2>/dev/null || true", m.number))
+	m.site.ip(t, fmt.Sprintf("link add port%d up master br0 type veth peer name eth0 address 02:00:00:00:00:%02[1]x "+
+		"netns %d", m.number, cmd.Process.Pid))
 	plugged.Close()
 	m.await(t, "true")
 	m.sh(t, "systemctl is-system-running --wait || { systemctl --failed; false; }")

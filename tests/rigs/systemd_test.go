@@ -19,23 +19,21 @@ func TestSystemd(t *testing.T) {
 	t.Run("compat", s.compat)
 }
 
-// followReadme runs the commands of the README's "On three servers", which leave the volume mounted on s1. It then
-// invites the client, as the text below them says.
+// followReadme runs the commands of the README's "On three servers" with named bricks, which leave the volume mounted
+// on s1. It then invites the client. TestFirstDayAndWorstDay takes the other way, which needs raw disks.
 func (s *site) followReadme(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")
 	must(t, err)
-	block := regexp.MustCompile("(?s)## On three servers.*?```sh\n(.*?)```").FindSubmatch(readme)
-	if block == nil {
-		t.Fatal("the README has no commands under \"On three servers\"")
+	found := regexp.MustCompile("(?s)## On three servers.*?```sh\n(gofs peer probe .*?\n).*?\n(mount .*?\n)```" +
+		".*?```sh\n(.*?)```").FindStringSubmatch(string(readme))
+	if found == nil {
+		t.Fatal("the README has other commands under \"On three servers\"")
 	}
-	s1 := s.servers[0]
-	for line := range strings.Lines(string(block[1])) {
-		for _, m := range s.servers {
-			if m == s1 || strings.Contains(line, "# on every server") {
-				m.sh(t, line)
-			}
-		}
+	for _, m := range s.servers {
+		m.sh(t, "systemctl enable --now gofsd")
 	}
+	s1, probe, mount, create := s.servers[0], found[1], found[2], found[3]
+	s1.sh(t, probe+create+mount)
 	s1.checkNetworkMounts(t, 1)
 	s1.sh(t, "grep -E 'barriers=false|systemd-scope=true close-waits=false' /var/log/gofs/mnt.log")
 	s1.sh(t, "cp /shared/payload /mnt/first; sync /mnt/first")
@@ -160,6 +158,7 @@ systemctl daemon-reload`)
 	m.checkNetworkMounts(t, 2)
 	m.reboot(t)
 	m.checkNetworkMounts(t, 2)
+	m.await(t, `[ "$(pidof glusterd)" = "$(cat /run/glusterd.pid)" ] && pidof glusterfsd`)
 	m.sh(t, `mount -o remount,ro /mnt; findmnt -O ro /mnt; mount -o remount,rw /mnt
 cp /shared/payload /mnt/compat; cmp /shared/payload /srv/lock/compat; umount /mnt /srv/lock`)
 

@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/dht"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migrate"
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -24,9 +25,9 @@ func (s *sim) distribute(c *client, subs []xlator.Xlator, opts xlator.Options) x
 		}
 		opts["weighted-rebalance"] = "off"
 	}
-	newDHT := dht.WithMover(func(ctx context.Context, g fop.GFID, need uint64) error {
+	newDHT := dht.WithMover(func(ctx context.Context, q migration.Request) error {
 		m, _ := migrate.Over(c.volume) // the server's mover shares the client's connections, and so its faults
-		return m.MakeSpace(ctx, g, need)
+		return m.Serve(ctx, q)
 	})
 	x, err := newDHT(xlator.Env{Name: "v-dht", Log: s.logger(fmt.Sprint("client ", c.id))}, opts, subs)
 	if err == nil {

@@ -58,6 +58,8 @@ func (l *redoLogs) Truncate(g fop.GFID, size int64) error {
 	return nil
 }
 
+func (*redoLogs) WriteOut(fop.GFID) error { return nil }
+
 func (l *redoLogs) Sync(gs []fop.GFID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

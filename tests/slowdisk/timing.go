@@ -22,6 +22,12 @@ func HardDisk() Timing {
 		Rate: 180e6}
 }
 
+// SSD is one with SATA, and without a cache that survives a power failure.
+func SSD() Timing {
+	return Timing{ReadSeek: 20 * time.Microsecond, WriteSeek: 20 * time.Microsecond, Flush: time.Millisecond,
+		Rate: 500e6}
+}
+
 // SDCard is the system disk of a small board.
 func SDCard() Timing {
 	return Timing{ReadSeek: time.Millisecond, WriteSeek: 2 * time.Millisecond, Flush: 120 * time.Millisecond,

@@ -50,7 +50,7 @@ func newBrowser(t *testing.T) *browser {
 	}
 	args := []string{"--headless", "--disable-gpu", "--disable-quic", "--disable-background-networking",
 		"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
-		"--hide-scrollbars", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*"}
+		"--hide-scrollbars", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE ::1"}
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox")
 	}

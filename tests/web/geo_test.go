@@ -15,6 +15,8 @@ func TestManageGeoReplication(t *testing.T) {
 	host := p.Hosts[0]
 	p.Run(t, "volume", "create", "copy", bricksCalled(p, "copy")[0], "force")
 	p.Run(t, "volume", "start", "copy")
+	p.Run(t, "volume", "set", "demo", "features.uss", "off") // so that it can have a name which the secondary reserves
+	demo.Eventually(t, func() error { return os.Mkdir(p.Dir+"/mnt/.snaps", 0o755) })
 	b.open("https://" + host + ":24010/#volumes/copy/geo-replication")
 	b.logIn(p.Token)
 	b.click("[data-action=receiveFromSite]")
@@ -46,4 +48,29 @@ func TestManageGeoReplication(t *testing.T) {
 	if text, err := os.ReadFile(p.Dir + "/b1/copy/gluster.txt"); string(text) != "GlusterFS ist cool\n" {
 		t.Errorf("the promoted volume has %q: %v", text, err)
 	}
+	_, err := os.Stat(p.Dir + "/b1/copy/.snaps")
+	must(t, err)
+}
+
+// The secondary is not told when its primary ends the session, and may have no round that it could be promoted to.
+func TestAbandonedSecondary(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t)
+	p := demo.Start(t, gofs, 71)
+	p.Run(t, "volume", "create", "copy", bricksCalled(p, "copy")[0], "force")
+	p.Run(t, "volume", "start", "copy")
+	p.Run(t, "volume", "geo-replication", "demo", p.Hosts[0]+"::copy", "create")
+	b.open("https://" + p.Hosts[0] + ":24010/#volumes/demo/geo-replication")
+	b.logIn(p.Token)
+	for _, side := range []string{"to", "from"} {
+		b.sees(side + " " + p.Hosts[0] + "::")
+		b.click("[data-action=deleteSession]")
+		b.picture("session-"+side, 1200, 600)
+		b.click("#ask .primary")
+		b.counts("[data-action=deleteSession]", 0)
+		b.value(`location.hash = "volumes/copy/geo-replication"`)
+	}
+	b.dismiss("Volume copy is writable again")
+	p.Run(t, "volume", "stop", "copy")
+	p.Run(t, "volume", "delete", "copy")
 }

@@ -35,7 +35,8 @@ func largePool() *mgmt.Health {
 	}
 	for i := range 1000 {
 		v := mgmt.VolumeHealth{Name: fmt.Sprintf("claim-%03d", i), Status: "Started", Replica: 3, Size: 100 << 30,
-			SelfHeal: true, Sets: make([]mgmt.SetHealth, 1), Mounts: []mgmt.Mount{{Process: markup, Address: "::1"}}}
+			SelfHeal: true, Sets: make([]mgmt.SetHealth, 1),
+			Mounts: []mgmt.Mount{{Machine: "laptop", Process: markup, Address: "::1"}}}
 		for k := range 3 {
 			n := h.Nodes[(3*i+k)%100]
 			b := mgmt.BrickHealth{Rot: &mgmt.Rot{},
@@ -111,6 +112,9 @@ func TestLargePool(t *testing.T) {
 		return largePool(), nil
 	})
 	mgmt.ClientList.Handle(routes, func(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error) { return nil, nil })
+	mgmt.ClientInvitations.Handle(routes, func(context.Context, *mgmt.None) ([]mgmt.OpenInvitation, error) {
+		return nil, nil
+	})
 	mgmt.PoolActivity.Handle(routes, func(ctx context.Context, _ *mgmt.ActivityReq) (*mgmt.Activity, error) {
 		rows := []mgmt.ActivityRow{{Subject: mgmt.Subject{Volume: "claim-013", File: "/" + markup,
 			Client: mgmt.Source{Name: "laptop", Label: "/mnt/" + markup}}}}
@@ -147,7 +151,7 @@ func TestLargePool(t *testing.T) {
 	b.fill("[type=search]", "claim-99")
 	b.counts("tbody tr", 10)
 	b.click("nav [href='#clients']")
-	b.sees(markup)
+	b.sees("laptop " + markup)
 
 	stop()
 	b.sees("Unknown", "This node is not responding")

@@ -54,6 +54,9 @@ func disableAndEnableDevice(b *browser) {
 func moveRunningBrick(b *browser, p *demo.Pool) {
 	b.click("[data-action=replaceBrick]")
 	b.sees("It is copied while it serves")
+	b.fill("#replace [name=path]", p.Dir+"/unmounted")
+	b.click("#replace .primary")
+	b.sees("Or tick Force")
 	b.fill("#replace [name=path]", p.Dir+"/b1/moved")
 	b.click("#replace .primary")
 	b.sees(p.Hosts[0] + ":" + p.Dir + "/b1/moved online")
@@ -73,6 +76,9 @@ func inviteAndRevokeClient(b *browser, p *demo.Pool) {
 	b.sees("Run this as root on laptop")
 	b.picture("invite", 375, 760)
 	words := strings.Fields(b.dismiss("Run this as root on laptop")[0]) // mount -t gofs -o OPTION SOURCE /mnt
+	b.sees("laptop invitation unused")
+	b.picture("invitation", 1200, 600)
+	must(b.t, has(p.Run(b.t, "client", "invitations"), "laptop until", "demo ro"))
 	mnt := b.t.TempDir()
 	options := words[4] + ",credential=" + p.Dir + "/laptop.json,log-file=" + p.Dir + "/log/laptop.log,run-dir=" +
 		p.Dir + "/laptop"
@@ -80,11 +86,19 @@ func inviteAndRevokeClient(b *browser, p *demo.Pool) {
 		b.t.Fatalf("%v: %v: %s", words, err, out)
 	}
 	must(b.t, syscall.Unmount(mnt, 0))
-	b.sees("demo (read-only)")
+	b.sees("laptop", "demo (read-only)")
+	b.counts("td code", 1) // its key
 	b.picture("clients", 375, 900)
+	b.click("[data-action=inviteClient]")
+	b.fill("#invite [name=client]", "laptop")
+	b.click("#invite .primary")
+	b.sees("A machine called laptop has access already")
+	b.picture("invite-again", 1200, 700)
+	b.click("#invite [name=cancel]")
+	b.counts("[data-action=revokeClient]", 1)
 	b.click("[data-action=revokeClient]")
 	b.click("#ask .primary")
-	b.sees("None. A machine is listed")
+	b.sees("Invite client None.")
 }
 
 // startDaemon starts that of a server which is in no pool yet, at an address next to the demo's.

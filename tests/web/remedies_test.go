@@ -31,7 +31,7 @@ func TestRemedyButtons(t *testing.T) {
 		subject, dialog string
 		calls           []string // how each begins; none if the dialog needs input
 	}{
-		{mgmt.ActionStartBricks, "", "", []string{"volume start {name:claim-000,force:true}"}},
+		{mgmt.ActionStartBricks, "", "ask", []string{"volume start {name:claim-000,force:true}"}},
 		{mgmt.ActionHeal, "", "", []string{"volume heal {name:claim-000,what:index"}},
 		{mgmt.ActionEnableHealing, "k", "", []string{"volume set {name:claim-000,options:[{key:k,value:on}]"}},
 		{mgmt.ActionEnableChecksums, "", "", []string{"volume bitrot {name:claim-000,what:enable"}},
@@ -109,30 +109,6 @@ func TestRemedyButtons(t *testing.T) {
 			}
 		}
 	}
-}
-
-// A drain can take hours, so its dialog does not wait for the end. A refusal that comes later is still shown.
-func TestLateRefusal(t *testing.T) {
-	t.Parallel()
-	b := newBrowser(t)
-	h, routes, refuse := largePool(), mgmt.Routes{}, make(chan struct{})
-	h.Volumes = h.Volumes[:1]
-	mgmt.PoolHealth.Handle(routes, func(context.Context, *mgmt.HealthReq) (*mgmt.Health, error) { return h, nil })
-	mgmt.DeviceDrain.Handle(routes, func(ctx context.Context, _ *mgmt.NameReq) (mgmt.None, error) {
-		select {
-		case <-refuse:
-		case <-ctx.Done():
-		}
-		return mgmt.None{}, mgmt.Errorf("no device has room")
-	})
-	url, token, _, _ := serve(t, routes)
-	b.open(url + "/#nodes/store-1")
-	b.logIn(token)
-	b.click("[data-action=drainDevice]")
-	b.click("#ask .primary")
-	b.counts("dialog[open]", 0)
-	close(refuse)
-	b.sees("no device has room")
 }
 
 func TestFloatingAddresses(t *testing.T) {

@@ -3,6 +3,7 @@ package web
 import (
 	"bytes"
 	"os"
+	"os/exec"
 	"testing"
 
 	"github.com/gofs/gofs/tests/demo"
@@ -27,9 +28,14 @@ func TestManageSnapshots(t *testing.T) {
 	b.click("[data-action=snapshot]")
 	b.fill("#snapshot [name=snapshot]", "monday")
 	b.click("#snapshot .primary")
-	b.sees("monday_GMT", "inactive")
+	b.sees("monday_GMT", "Deactivate", "in the hidden .snaps")
 	b.counts("#snapshot[open]", 0)
 	b.value(`document.querySelector("#notice").close() ?? ""`) // a warning, if the bricks have no reflinks
+	mountVolume(t, p, "one", func(mnt string) {
+		must(t, exec.Command("sh", "-c", "cmp $0/file $0/.snaps/monday*/file", mnt).Run())
+	})
+	b.click("[data-action=deactivateSnapshot]")
+	b.click("#ask .primary")
 	b.click("[data-action=activateSnapshot]")
 	b.sees("Deactivate")
 	put()

@@ -167,7 +167,12 @@ func createAndGrowByBricks(b *browser, p *demo.Pool) {
 	b.fill("#grow textarea", strings.Join(bricksCalled(p, "archive2"), "\n"))
 	b.click("#grow [name=force]")
 	b.click("#grow .primary")
-	b.sees("Sets 2 of 3 copies", "rebalance of archive")
+	b.sees("Sets 2 of 3 copies", "rebalance of archive completed")
+	b.click("[data-action=grow]")
+	b.click("#grow [value=size]")
+	b.fill("#grow [name=size]", "1")
+	b.click("#grow .primary")
+	b.sees("Size 1 GiB size limit")
 }
 
 // killAndHeal touches nothing in the browser while it waits: the page has to follow by itself.

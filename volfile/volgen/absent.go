@@ -28,6 +28,14 @@ var absent = []struct{ keys, why string }{
 		"cluster.use-compound-fops dht.force-readdirp", "directory reads and layout storage are not configurable"},
 	{"disperse.quorum-count", "a change always needs as many bricks as there are data fragments"},
 	{"disperse.*", "dispersed volumes tune their locking, caching and healing automatically"},
+	{"nfs.export-* nfs.exports-auth-enable nfs.auth-*-sec nfs.addr-namelookup nfs.rpc-auth-*",
+		"nfs.rpc-auth-allow says who may mount, and /DIR(ADDRESS) in it confines a client to a directory"},
+	{"nfs.acl nfs.nlm nfs.mount-udp nfs.port nfs.register-with-portmap", "its NFS server always offers ACLs, locks " +
+		"and MOUNT over UDP, on port 2049 and in rpcbind; a client can mount with noacl or nolock"},
+	{"nfs.enable-ino32", "inode numbers have 64 bits; boot a Linux client with nfs.enable_ino64=0 instead"},
+	{"nfs.trusted-*", "its NFS server never reports a write as stable before it is"},
+	{"nfs.drc* nfs.*-size nfs.mem-factor nfs.event-threads nfs.outstanding-rpc-limit",
+		"its NFS server tunes this automatically"},
 	{"performance.nfs.* nfs.*", "its NFS server has no such setting"},
 	{"ganesha.* config.gfproxyd", "it does not control NFS servers or proxies"},
 	{"performance.*-threads performance.io-thread-count performance.iot-* performance.enable-least-priority " +

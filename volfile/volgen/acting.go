@@ -80,7 +80,8 @@ var acting = []spec{
 	{key: "cluster.read-subvolume-index", typ: "cluster/replicate", opt: "read-subvolume-index", kind: number, min: -1,
 		max: inf, doc: "Preferred brick for reads, by its index in the replica set; -1 for none."},
 	{key: "cluster.read-hash-mode", typ: "cluster/replicate", opt: "read-hash-mode", kind: number, max: 5,
-		doc: "Policy for choosing which up-to-date brick to read from."},
+		doc: "Policy for choosing which up-to-date brick to read from. Unless it is set, reads that wait for a disk " +
+			"are spread over all of them."},
 	{key: "cluster.quorum-type", typ: "cluster/replicate", opt: "quorum-type", kind: enum,
 		list: []string{"none", "auto", "fixed", Witness}, doc: "How many bricks of a set must be up: more than half " +
 			"(auto), cluster.quorum-count of them (fixed), or any, which risks split-brain (none). For sets of two " +
@@ -88,7 +89,8 @@ var acting = []spec{
 	{key: "cluster.quorum-count", typ: "cluster/replicate", opt: "quorum-count", kind: number, min: 1, max: inf,
 		doc: "Number of bricks that must be up when cluster.quorum-type is fixed."},
 	{key: "cluster.choose-local", typ: "cluster/replicate", opt: "choose-local", kind: boolean,
-		doc: "Prefer reading from an up-to-date brick on the client's own machine."},
+		doc: "Prefer reading from an up-to-date brick on the client's own machine. Unless it is set, the other " +
+			"bricks help when that one's disk is the limit."},
 	{key: "cluster.trailing-arbiter", typ: "cluster/replicate", opt: "trailing-arbiter", kind: enum,
 		list: []string{"auto", "always", "never"}, def: "auto", doc: "Do not wait for the arbiter while the data " +
 			"bricks agree; auto applies that if it is " +
@@ -146,6 +148,8 @@ var acting = []spec{
 
 	{key: "performance.stat-prefetch", typ: "performance/md-cache", opt: "stat-prefetch", kind: boolean,
 		doc: "Mounts cache attributes, lookups and listings under a read delegation, until a brick recalls it."},
+	{key: "performance.read-ahead", typ: "performance/md-cache", opt: "read-ahead", kind: boolean,
+		doc: "Clients fetch data ahead of sequential readers, from all copies. It needs performance.stat-prefetch."},
 	{key: "performance.write-behind", typ: "performance/write-behind", opt: "write-behind", kind: boolean,
 		doc: "Write-back caching: under a delegation, mounts acknowledge writes before they reach the bricks."},
 	{key: "performance.write-back", typ: "debug/io-stats", opt: "write-back", kind: enum,
@@ -186,8 +190,9 @@ var acting = []spec{
 		"enterprise, nobody can shorten the retention of new files, or delete the volume while they are retained."},
 	{key: WORMCommit, opt: "auto-commit-period", kind: duration, max: 100 * longestDelay,
 		doc: "How long after its last change a file is sealed."},
-	{key: "features.uss", typ: "debug/io-stats", opt: "uss", kind: boolean, on: onClient,
-		doc: "Every directory has a hidden subdirectory with its activated snapshots."},
+	{key: SnapDir, typ: "debug/io-stats", opt: "uss", kind: boolean, on: onClient,
+		doc: "Every directory has a hidden subdirectory with its activated snapshots. If you set this to on, that " +
+			"also covers a real entry with its name."},
 	{key: "features.snapshot-directory", typ: "debug/io-stats", opt: "snapshot-directory", kind: dotName, on: onClient,
 		doc: "The name of that subdirectory."},
 	{key: "features.show-snapshot-directory", typ: "debug/io-stats", opt: "show-snapshot-directory", kind: boolean,
@@ -246,14 +251,14 @@ var acting = []spec{
 		doc: "Heal out-of-date copies in the background."},
 	{key: "cluster.disperse-self-heal-daemon", opt: "self-heal-daemon", kind: boolean,
 		doc: "Whether the heal daemons rebuild stale fragments of a dispersed volume."},
-	{key: AutoRepair, opt: "auto-repair", kind: boolean, def: "off",
-		doc: "Rebuild failed bricks on spare devices. On by default for volumes that were created by size."},
+	{key: AutoRepair, opt: "auto-repair", kind: boolean, def: "on",
+		doc: "Rebuild failed bricks on spare devices."},
 	{key: AutoRepairDiskDelay, opt: "auto-repair-disk-delay", kind: seconds, min: 1, max: longestDelay, def: "300",
 		doc: "Seconds after which the bricks of a failed disk are rebuilt."},
 	{key: AutoRepairNodeDelay, opt: "auto-repair-node-delay", kind: seconds, min: 1, max: longestDelay, def: "1800",
 		doc: "Seconds after which the bricks of an offline server are rebuilt."},
 	{key: AutoBalance, opt: "auto-balance", kind: boolean, def: "off", doc: "Move bricks from full devices to " +
-		"emptier ones. Only for volumes that were created by size, and on for those."},
+		"emptier ones. On for volumes that have a size, but bricks that you have named move only if you set it."},
 	{key: AutoBalanceDelay, opt: "auto-balance-delay", kind: seconds, min: 1, max: longestDelay, def: "300",
 		doc: "Seconds after a device was added, or the devices became unevenly used, until bricks are moved."},
 	{key: "cluster.heal-timeout", opt: "heal-timeout", kind: seconds, min: 5, max: inf,

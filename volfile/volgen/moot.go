@@ -40,6 +40,10 @@ var moot = strings.Fields(`
 	client.keepalive-* client.tcp-user-timeout server.keepalive-* server.tcp-user-timeout transport.keepalive
 	client.strict-locks server.gid-timeout
 
+	nfs.addr-namelookup nfs.auth-*-sec nfs.drc nfs.drc-size nfs.dynamic-volumes nfs.event-threads nfs.mem-factor
+	nfs.mount-rmtab nfs.mount-udp nfs.outstanding-rpc-limit nfs.read-size nfs.readdir-size nfs.rpc-statd
+	nfs.trusted-sync nfs.trusted-write nfs.write-size
+
 	features.shard-lru-limit features.shard-deletion-rate features.expiry-time features.signer-threads
 	features.soft-timeout features.hard-timeout features.alert-time
 	features.trash-dir features.trash-internal-op

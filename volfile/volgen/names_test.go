@@ -61,7 +61,7 @@ func TestHabits(t *testing.T) {
 		options string
 		idle    bool // the user is told that they change nothing
 	}{
-		{"performance.quick-read=off performance.read-ahead=on performance.io-cache=on performance.open-behind=off",
+		{"performance.quick-read=off performance.io-cache=on performance.open-behind=off",
 			true},
 		{"performance.flush-behind=off performance.client-io-threads=on performance.io-thread-count=64", true},
 		{"performance.cache-size=1GB performance.md-cache-timeout=600 performance.parallel-readdir=on " +
@@ -79,7 +79,7 @@ func TestHabits(t *testing.T) {
 		{"cluster.eager-lock=enable features.quota=off features.uss=disable features.trash=off server.dynamic-auth=on",
 			false},
 		{"network.ping-timeout=10 cluster.quorum-type=auto cluster.rebal-throttle=aggressive user.note=x " +
-			"performance.stat-prefetch=off", false},
+			"performance.stat-prefetch=off performance.read-ahead=off", false},
 	} {
 		for o := range strings.FieldsSeq(c.options) {
 			key, value, _ := strings.Cut(o, "=")

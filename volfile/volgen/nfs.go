@@ -3,7 +3,6 @@ package volgen
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/gofs/gofs/internal/parse"
@@ -27,10 +26,16 @@ const (
 // ServesNFS reports whether a value of NFSDisable, which may be unset, exports the volume.
 func ServesNFS(disable string) bool { return isBool(disable) && !parse.IsOn(disable) }
 
-// IsNFSSetting reports whether key is an option that only the NFS server acts on, other than NFSDisable.
-func IsNFSSetting(key string) bool {
-	return slices.Contains([]string{NFSAnyPort, NFSAllow, NFSReject, NFSAccess, NFSOwnGroups}, key)
-}
+// idleNFS are the other options of GlusterFS's NFS server. Each is fixed, moot or refused.
+var idleNFS = strings.Fields(`
+	nfs.acl nfs.addr-namelookup nfs.auth-cache-ttl-sec nfs.auth-refresh-interval-sec nfs.drc nfs.drc-size
+	nfs.dynamic-volumes nfs.enable-ino32 nfs.event-threads nfs.export-dir nfs.export-dirs nfs.export-volumes
+	nfs.exports-auth-enable nfs.mem-factor nfs.mount-rmtab nfs.mount-udp nfs.nlm nfs.outstanding-rpc-limit nfs.port
+	nfs.read-size nfs.readdir-size nfs.register-with-portmap nfs.rpc-auth-null nfs.rpc-auth-unix nfs.rpc-statd
+	nfs.trusted-sync nfs.trusted-write nfs.write-size`)
+
+// IsNFSSetting reports whether key is an option that concerns only the NFS server, other than NFSDisable.
+func IsNFSSetting(key string) bool { return strings.HasPrefix(key, "nfs.") && key != NFSDisable }
 
 // An Export is a volume, or one of its snapshots.
 type Export struct {

@@ -165,6 +165,8 @@ func levelOf(key, value string) feature.Level {
 		return feature.PrivilegedPorts
 	case key == "cluster.quorum-type" && value == Witness:
 		return feature.Witness
+	case slices.Contains(idleNFS, key):
+		return feature.IdleNFSOptions
 	case a != nil:
 		return a.level
 	}
@@ -214,13 +216,16 @@ func valueOf(v *Volume, r row) Value {
 	if r.key == "cluster.quorum-type" && v.replicated() {
 		return Value{r.key, v.quorumType(v.Replica), false}
 	}
-	if r.key == Bitrot && v.Level < feature.DefaultChecksums {
+	if r.key == Bitrot && v.Level < feature.DefaultChecksums || r.key == SnapDir && v.Level < feature.DefaultSnapDir {
 		return Value{r.key, "off", r.marked}
 	}
 	if r.key == AllowInsecure && v.Level < feature.PrivilegedPorts {
 		return Value{r.key, "on", r.marked}
 	}
-	if (r.key == AutoRepair || r.key == AutoBalance) && v.Provisioned {
+	if r.key == AutoRepair && !v.Provisioned && v.Level < feature.OneKind {
+		return Value{r.key, "off", r.marked}
+	}
+	if r.key == AutoBalance && v.Provisioned {
 		return Value{r.key, "on", r.marked}
 	}
 	return Value{r.key, r.def, r.marked}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -15,7 +16,9 @@ import (
 type Quota struct {
 	Version uint64 // of the limits; 0 if quotas are off
 	Limits  []Limit
-	Inherit string // GlusterFS's quota version, if bricks are to collect its limits
+	// Defaults are for each directory in theirs, which is in Limits too.
+	Defaults []Limit
+	Inherit  string // GlusterFS's quota version, if bricks are to collect its limits
 }
 
 // A Limit bounds what lies below a directory. An amount of 0 is no bound.
@@ -30,18 +33,23 @@ func setQuota(v *Volume, posix *volfile.Node) {
 		return
 	}
 	posix.Set("quota", strconv.FormatUint(v.Quota.Version, 10))
-	var limits []string
-	for _, l := range v.Quota.Limits {
-		limits = append(limits, fmt.Sprintf("%s:%d:%d", l.Dir, l.Bytes, l.Inodes))
-	}
-	if limits != nil {
-		posix.Set("quota-limits", strings.Join(limits, " "))
-	}
+	setLimits(posix, "quota-limits", v.Quota.Limits)
+	setLimits(posix, "quota-defaults", v.Quota.Defaults)
 	if v.Redundancy > 0 {
 		posix.Set("quota-data-bricks", strconv.Itoa(v.Replica-v.Redundancy))
 	}
 	if v.Quota.Inherit != "" {
 		posix.Set("quota-inherit", v.Quota.Inherit)
+	}
+}
+
+func setLimits(posix *volfile.Node, key string, limits []Limit) {
+	var words []string
+	for _, l := range limits {
+		words = append(words, fmt.Sprintf("%s:%d:%d", l.Dir, l.Bytes, l.Inodes))
+	}
+	if words != nil {
+		posix.Set(key, strings.Join(words, " "))
 	}
 }
 
@@ -53,6 +61,9 @@ func addQuota(g *volfile.Graph, v *Volume, below *volfile.Node) *volfile.Node {
 	n := g.Add(&volfile.Node{Name: v.Name + "-quota", Type: "features/quota", Subvolumes: []string{below.Name}})
 	if apply(v, n, side{}); v.Redundancy > 0 {
 		n.Set("truncate-delay", "4") // fragments keep their length until the file has gone idle and is committed
+	}
+	if v.Level >= feature.Totals {
+		n.Set("totals", "on")
 	}
 	return n
 }

@@ -7,8 +7,21 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
+
+// SnapDir is the option that gives every directory its .snaps.
+const SnapDir = "features.uss"
+
+// setDefaultSnapDir turns .snaps on if nobody has chosen. A real entry with that name then stays visible, or it would
+// vanish when the pool's level is raised, and rsync --delete would remove it from the backup.
+func setDefaultSnapDir(v *Volume, top *volfile.Node) {
+	if _, chosen := v.Options[SnapDir]; !chosen && v.InPool && v.Level >= feature.DefaultSnapDir {
+		top.Set("uss", "on")
+		top.Set("uss-yields", "on")
+	}
+}
 
 // A Snapshot is one of a Volume.
 type Snapshot struct {
@@ -50,11 +63,10 @@ func SnapshotGraph(live *Volume, s Snapshot) *volfile.Graph {
 			b.Hidden, b.Shunned, b.Arriving = b.Hidden || !has || v.IsArbiter(set.First+i), false, false
 		}
 	}
-	for _, key := range []string{"cluster.quorum-count", "cluster.read-subvolume", "cluster.read-subvolume-index",
-		"features.uss"} {
+	for _, key := range []string{"cluster.quorum-count", "cluster.read-subvolume", "cluster.read-subvolume-index"} {
 		delete(v.Options, key)
 	}
-	v.Options["cluster.quorum-type"], v.Options["features.read-only"] = "none", "on"
+	v.Options["cluster.quorum-type"], v.Options["features.read-only"], v.Options[SnapDir] = "none", "on", "off"
 	g := ClientGraph(&v)
 	for _, n := range g.Nodes {
 		switch n.Type {

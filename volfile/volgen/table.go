@@ -166,7 +166,7 @@ var table = append([]row{
 	{"ssl.ec-curve", "(null)", true},
 	{"transport.address-family", "inet", false},
 	{"performance.write-behind", "on", false},
-	{"performance.read-ahead", "off", false},
+	{"performance.read-ahead", "on", false},
 	{"performance.readdir-ahead", "off", false},
 	{"performance.io-cache", "off", false},
 	{"performance.open-behind", "on", false},
@@ -183,7 +183,7 @@ var table = append([]row{
 	{"performance.force-readdirp", "true", true},
 	{"performance.cache-invalidation", "false", true},
 	{"performance.global-cache-invalidation", "true", true},
-	{"features.uss", "off", false},
+	{"features.uss", "on", false},
 	{"features.snapshot-directory", ".snaps", false},
 	{"features.show-snapshot-directory", "off", false},
 	{"features.tag-namespaces", "off", false},
@@ -358,4 +358,4 @@ func ownRows() (rows []row) {
 }
 
 // unlisted are options that are known but that "volume get VOL all" does not print.
-var unlisted = []string{"cluster.localtime-logging", "nfs.rdirplus", "nfs.transport-type"}
+var unlisted = append([]string{"cluster.localtime-logging", "nfs.rdirplus", "nfs.transport-type"}, idleNFS...)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/volfile"
 )
 
@@ -38,7 +39,9 @@ func addTrash(g *volfile.Graph, v *Volume, below *volfile.Node) *volfile.Node {
 		return below
 	}
 	n := g.Add(&volfile.Node{Name: v.Name + "-trash", Type: "features/trash", Subvolumes: []string{below.Name}})
-	apply(v, n, side{})
+	if apply(v, n, side{}); v.Level >= feature.Deleters {
+		n.Set("deleters", "on")
+	}
 	for _, key := range []string{"root-squash", "all-squash", "anonuid", "anongid"} {
 		if value, ok := v.Options["server."+key]; ok {
 			n.Set(key, value)

@@ -21,7 +21,7 @@ import (
 
 // A Volume is what the graphs of a volume are made from.
 type Volume struct {
-	Provisioned bool // it was created by size
+	Provisioned bool // it has a size
 
 	// InPool says that daemons run the volume, and give its processes keys. Clients then prove who they are, even if
 	// client.ssl is off and they go on without encryption.
@@ -266,17 +266,21 @@ func ClientGraph(v *Volume) *volfile.Graph {
 		last.Set("arriving-subvolumes", strings.Join(arriving, " "))
 	}
 	setLosses(v, last)
+	setCopies(v, last)
 	if v.Sharded {
 		last = g.Add(&volfile.Node{Name: v.Name + "-shard", Type: "features/shard", Subvolumes: []string{last.Name}})
 		apply(v, last, side{})
 		setLosses(v, last)
+		setCopies(v, last)
 	}
 	last = addTrash(g, v, last)
 	// Both answer programs without asking a brick, and so would let a squashed user do what bricks refuse.
 	if !v.squashes() {
 		last = g.Add(&volfile.Node{Name: v.Name + "-write-behind", Type: "performance/write-behind",
 			Subvolumes: []string{last.Name}})
-		apply(v, last, side{})
+		if apply(v, last, side{}); v.Level >= feature.Bursts {
+			last.Set("bursts", "on")
+		}
 		last = g.Add(&volfile.Node{Name: v.Name + "-md-cache", Type: "performance/md-cache",
 			Subvolumes: []string{last.Name}})
 		if apply(v, last, side{}); HasTrash(v) {
@@ -291,6 +295,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	}
 	top := g.Add(&volfile.Node{Name: v.Name, Type: "debug/io-stats", Subvolumes: []string{last.Name}})
 	apply(v, top, side{})
+	setDefaultSnapDir(v, top)
 	if WORMPolicy(v) != nil { // so that the call which bricks refuse is the one that fails
 		top.Set("strict-write-ordering", "on")
 	}
@@ -388,5 +393,12 @@ func apply(v *Volume, n *volfile.Node, s side) {
 		if value, ok := v.Options[a.key]; ok {
 			n.Set(a.opt, value)
 		}
+	}
+}
+
+// setCopies tells distribute or shard that the bricks can copy between the files of a set.
+func setCopies(v *Volume, n *volfile.Node) {
+	if v.Level >= feature.SharedBlocks && v.Redundancy == 0 {
+		n.Set("copy-on-bricks", "on")
 	}
 }

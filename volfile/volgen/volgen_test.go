@@ -305,3 +305,43 @@ func TestNoEffect(t *testing.T) {
 		}
 	}
 }
+
+// Scripts for GlusterFS's NFS server set these. None may be called unknown, and none may seem to close a volume.
+func TestOptionsOfGlusterNFS(t *testing.T) {
+	v := &Volume{Level: feature.Newest}
+	for _, key := range idleNFS {
+		if _, _, err := Check(v, key, "off"); err != nil && !strings.Contains(err.Error(), "gofs: ") {
+			t.Errorf("%s is refused without a reason: %v", key, err)
+		}
+	}
+	for setting, accepted := range map[string]bool{"acl on": true, "nlm on": true, "drc off": true, "port 2049": true,
+		"addr-namelookup off": true, "trusted-sync on": true, "acl off": false, "port 38467": false,
+		"export-volumes off": false, "export-dir /home": false, "exports-auth-enable on": false} {
+		key, value, _ := strings.Cut("nfs."+setting, " ")
+		if _, _, err := Check(v, key, value); (err == nil) != accepted {
+			t.Errorf("nfs.%s: %v", setting, err)
+		}
+	}
+}
+
+func TestSnapDirByDefault(t *testing.T) {
+	for _, test := range []struct {
+		level        feature.Level
+		set, volfile string
+	}{{1, "", " "}, {2, "", "on on"}, {2, "on", "on "}, {2, "off", "off "}} {
+		v := &Volume{Name: "v", Replica: 1, InPool: true, Level: test.level, Options: map[string]string{},
+			Bricks: []Brick{{Host: "h", Path: "/b"}}}
+		if test.set != "" {
+			v.Options[SnapDir] = test.set
+		}
+		top := ClientGraph(v).Top()
+		uss, _ := top.Get("uss")
+		yields, _ := top.Get("uss-yields")
+		if shown, _ := Get(v, SnapDir); uss+" "+yields != test.volfile || (shown.Value == "on") != (uss == "on") {
+			t.Errorf("%+v: the volfile has %q and %q, and volume get shows %s", test, uss, yields, shown.Value)
+		}
+		if uss, _ = SnapshotGraph(v, Snapshot{ID: 1}).Top().Get("uss"); uss != "off" {
+			t.Errorf("%+v: a snapshot has snapshots", test)
+		}
+	}
+}

@@ -96,6 +96,14 @@ func (c *Caller) InGroup(group uint32) bool {
 	return c.GID == group || slices.Contains(c.Groups, group)
 }
 
+// EffectiveACL returns the ACL that decides for an inode with this mode and value of ACLAccess, which may be nil.
+func EffectiveACL(value []byte, mode uint32) ACL {
+	if acl, ok := ParseACL(value); ok && mode&0o070 != 0 { // Linux does not read an ACL with an empty mask
+		return acl
+	}
+	return ACL{{Tag: ACLGroupObj, Perm: uint16(mode) >> 3 & 7}, {Tag: ACLOther, Perm: uint16(mode) & 7}}
+}
+
 // Permits applies the access check of acl(5) to a user who does not own the file. group is the file's group.
 func (a ACL) Permits(user *Caller, group uint32, want uint16) bool {
 	mask := uint16(7)

@@ -54,6 +54,9 @@ type CreateReq struct {
 	Mark []Xattr
 	// NameFree: the client knows for sure that there is no such name. It is not sent.
 	NameFree bool
+	// Beside, unless it is zero, is a file whose data is about to be copied into the new one. They should be on the
+	// same set, whose bricks can then do the copying. It is not sent.
+	Beside GFID
 }
 
 // MkdirReq creates a directory. EEXIST if the name exists.

@@ -3,6 +3,7 @@ package fop
 import (
 	"math"
 	"syscall"
+	"time"
 )
 
 // OpenReq opens a regular file. Flags are open(2)'s without O_CREAT and O_EXCL.
@@ -46,7 +47,15 @@ type ReadvReq struct {
 	Lend bool
 	// Version selects a version of a fragment other than the newest.
 	Version *Version
+	// Ahead says that the read is part of a long run, and that nobody may be waiting for it yet.
+	Ahead bool
+	// Direct says that the program has asked for O_DIRECT, so nothing is read ahead for it. It is not sent.
+	Direct bool
 }
+
+// ReadPiece is how many bytes of a long run are read from one copy, from a multiple of it on. A hard disk spends less
+// than a tenth of its time on the seeks between such pieces.
+const ReadPiece = 16 << 20
 
 // Cached is the state of a file under a read delegation. Two values are equal only if there was no change, no recall
 // and no new term (xlator.Delegator) between them.
@@ -71,6 +80,10 @@ type ReadvReply struct {
 	Past     bool // the read bypassed the brick; not sent
 	// Version is the number of the version that was read from a fragment.
 	Version uint64
+	// Waited is how long the read has waited for a brick's disk. It is 0 if the data was in the page cache.
+	Waited time.Duration
+	// Local says that the data was in the page cache of this machine, where the client can read it. It is not sent.
+	Local bool
 }
 
 // WritevReq writes Data at Off (O_APPEND: at the end, whatever Off says).
@@ -89,6 +102,9 @@ type WritevReq struct {
 	More []Piece
 	// Change takes the place of Off and More on a brick of a dispersed set.
 	Change *Change
+	// Kept, if it is set, is where Later puts a copy of Data that stays as it is until Later's done is called. It is
+	// not sent.
+	Kept *[]byte
 	// Relay, if not nil, is what xlator.Relayer has planned for Data; not sent.
 	Relay any
 }
@@ -159,9 +175,20 @@ type CopyRangeReq struct {
 
 // CopyRangeReply answers CopyFileRange; N may be short.
 type CopyRangeReply struct {
-	N    int64
-	Pre  Iatt // of the destination
-	Post Iatt
+	N int64
+	// Shared is how many of these bytes are known to take no space, since both files refer to the same blocks.
+	Shared int64
+	Pre    Iatt // of the destination
+	Post   Iatt
+}
+
+// CopyStep returns how many bytes a front end should copy with one request, which is hard to interrupt. shares says
+// whether an earlier request for the same files has shared blocks, and so has taken next to no time.
+func CopyStep(shares bool) int64 {
+	if shares {
+		return 1 << 30
+	}
+	return 64 << 20
 }
 
 // RchecksumReq asks for checksums of a range.

@@ -1,14 +1,18 @@
 package fop
 
 import (
+	"cmp"
 	"slices"
 )
 
 const (
-	// MaxQuotas is how many directories of a volume can have limits.
+	// MaxQuotas is how many directories of a volume can have limits of their own.
 	MaxQuotas = 10000
 	// QuotaPrefix begins the names of the xattrs in which GlusterFS stores limits and counts.
 	QuotaPrefix = "trusted.glusterfs.quota."
+	// TotalXattr is a virtual xattr of directories, with the JSON of client/gofs.Total. It exists only while the bricks
+	// have an exact count.
+	TotalXattr = "glusterfs.gofs.total"
 )
 
 // QuotaBytes returns what a regular file of this size counts for: whole blocks of 4 KiB, holes included. No file counts
@@ -37,21 +41,25 @@ type Usage struct {
 	Migrating int64
 	// Unlinked is how many of the files have been deleted, and count only until they are closed.
 	Unlinked int64
+	// Size and Allocated are the bytes in the files, with and without their holes. No limit applies to them.
+	Size, Allocated int64
 }
 
 // Plus returns the sum of two usages.
 func (u Usage) Plus(v Usage) Usage {
 	return Usage{u.Bytes + v.Bytes, u.Files + v.Files, u.Dirs + v.Dirs, u.Migrating + v.Migrating,
-		u.Unlinked + v.Unlinked}
+		u.Unlinked + v.Unlinked, u.Size + v.Size, u.Allocated + v.Allocated}
 }
 
 // Negated returns the usage that cancels u.
-func (u Usage) Negated() Usage { return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Migrating, -u.Unlinked} }
+func (u Usage) Negated() Usage {
+	return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Migrating, -u.Unlinked, -u.Size, -u.Allocated}
+}
 
 // Max returns the larger value of each field.
 func (u Usage) Max(v Usage) Usage {
 	return Usage{max(u.Bytes, v.Bytes), max(u.Files, v.Files), max(u.Dirs, v.Dirs), max(u.Migrating, v.Migrating),
-		max(u.Unlinked, v.Unlinked)}
+		max(u.Unlinked, v.Unlinked), max(u.Size, v.Size), max(u.Allocated, v.Allocated)}
 }
 
 // Space returns the usage in the terms of a limit.
@@ -65,10 +73,28 @@ type QuotaReq struct {
 	Of GFID
 	// Measure also asks for the usage of Of.
 	Measure bool
+	// Exact, with Measure, asks for what a walk would find. The reply is Estimated if it may differ from that.
+	Exact bool
 	// Reservations replace all that the connection had before. They end with it. There are at most MaxQuotas.
 	Reservations []Reservation
 	// Flush has write-behind send all buffered changes first. It is not sent.
 	Flush bool
+}
+
+// OverDefault returns the limit of a directory that has s as its own, and whose parent has this default.
+func (s Space) OverDefault(d Space) Space {
+	return Space{Bytes: cmp.Or(s.Bytes, d.Bytes), Inodes: cmp.Or(s.Inodes, d.Inodes)}
+}
+
+// ShareOf returns how much of a limit s takes, by the resource that is nearer to its end.
+func (s Space) ShareOf(limit Space) (share float64) {
+	if limit.Bytes > 0 {
+		share = float64(s.Bytes) / float64(limit.Bytes)
+	}
+	if limit.Inodes > 0 {
+		share = max(share, float64(s.Inodes)/float64(limit.Inodes))
+	}
+	return share
 }
 
 // A Reservation announces how much a client may add to a directory beyond what the bricks have counted.
@@ -94,6 +120,8 @@ type QuotaReply struct {
 	Scope []GFID
 	// Usage is that of the inode, if QuotaReq.Measure was set.
 	Usage Usage
+	// Limit is the one that has been set on that inode, and Default the one that it gives to each directory in it.
+	Limit, Default Space
 
 	// Accounts correspond to QuotaReq.Reservations. Any that are missing at the end are zero.
 	Accounts []QuotaAccount
@@ -137,6 +165,7 @@ func combineQuota(replies, counted []*QuotaReply, combine func(u, v Usage) Usage
 	for _, r := range replies {
 		if r.Version == all.Version {
 			all.Scope = append(all.Scope, r.Scope...)
+			all.Limit, all.Default = all.Limit.Max(r.Limit), all.Default.Max(r.Default)
 		}
 		for i, a := range r.Accounts {
 			sum := &all.Accounts[i]

@@ -24,6 +24,8 @@ type Caller struct {
 	Mount uint64
 	// Machine is the same for all connections whose locks count against one limit; set by protocol/server, 0: no limit.
 	Machine uint64
+	// Host is the name or address of the user's machine, if a front end acts for another than its own. It is not sent.
+	Host string
 	// Server says that the client runs on a server of the pool; set by protocol/server.
 	Server bool
 	// Check: a mount leaves it to the brick whether this user may do this. Without it the mount's kernel has decided,

@@ -6,6 +6,15 @@ package fop
 // TrashName is the name of a trash can.
 const TrashName = ".trashcan"
 
+// DeleterXattr says of a file in the trash who has deleted it.
+const DeleterXattr = "trusted.glusterfs.gofs-deleter"
+
+// These virtual xattrs of directories let users list and restore their own deleted files (client/volume/own_trash.go).
+const (
+	TrashListPrefix   = "glusterfs.gofs.trash:"
+	TrashRestoreXattr = "glusterfs.gofs.restore"
+)
+
 // TrashCan is the can in the volume's root. GlusterFS gives it the same GFID.
 var TrashCan = GFID{15: 5}
 

@@ -33,6 +33,7 @@ var internalXattrs = [...]struct {
 	{LayoutXattr + "*", "", XattrClientState | XattrCached},
 	{GenerationXattr, "", XattrClientState | XattrCached},
 	{AdoptedXattr, "", XattrClientState},
+	{DeleterXattr, "", XattrClientState},
 	{ShardPrefix + "*", "", XattrCached},
 	{ReceiptsXattr, "", XattrCached | XattrPerBrick},                                      // healed as data
 	{FragmentXattr, "", XattrClientState | XattrCached | XattrPerBrick | XattrUnservable}, // outside a dispersed set

@@ -109,10 +109,7 @@ func (c *check) read(g fop.GFID, name string) (*inode, error) {
 		return nil, err
 	}
 	value, _ := fop.XattrOf(r.Xattrs, fop.ACLAccess)
-	acl, ok := fop.ParseACL(value)
-	if mode := uint16(r.Iatt.Mode); !ok || mode&0o070 == 0 { // Linux does not read an ACL with an empty mask
-		acl = fop.ACL{{Tag: fop.ACLGroupObj, Perm: mode >> 3 & 7}, {Tag: fop.ACLOther, Perm: mode & 7}}
-	}
+	acl := fop.EffectiveACL(value, r.Iatt.Mode)
 	_, leads := fop.XattrOf(r.Xattrs, fop.LinktoXattr)
 	return &inode{r.Iatt, acl, leads && r.Iatt.Mode&0o7777 == syscall.S_ISVTX}, nil
 }

@@ -58,6 +58,9 @@ func (c *check) setsXattr(g fop.GFID, name string, internal bool) {
 	if name == fop.ShardSizeXattr || name == fop.ShardReceiptsXattr { // no more than a truncation could do
 		c.writes(g)
 		return
+	} else if name == fop.TrashRestoreXattr && !internal { // the restore checks each name that it creates
+		c.writes(g)
+		return
 	}
 	c.require(name != fop.ShardXattr || c.usesShards(), syscall.EPERM)
 	if internal || !fop.XattrIs(name, fop.XattrServersOnly) {

@@ -212,11 +212,11 @@ type Pauser interface {
 
 // A Relayer is a File on a brick that can get the data of a write from another brick.
 type Relayer interface {
-	// PlanRelay prepares a write of the same size bytes to each of files, of which some may be nil. The result, which
+	// PlanRelay prepares a write of the data in q to each of files, of which some may be nil. The result, which
 	// may be nil, goes into fop.WritevReq.Relay of all these requests, and they should be made concurrently. It affects
 	// only how the data travels: each Writev does and returns what it would otherwise, but may ignore cancellation.
 	// PlanRelay does not block.
-	PlanRelay(files []File, size int) any
+	PlanRelay(files []File, q *fop.WritevReq) any
 }
 
 // Env is what a translator is given besides its options and subvolumes.

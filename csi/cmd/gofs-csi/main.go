@@ -1,5 +1,5 @@
 // Command gofs-csi is gofs's driver for Kubernetes; "gofs csi" runs it. It is a module of its own, so that gRPC is in
-// no brick and no mount. docs/manual/kubernetes.md says how its three roles are installed.
+// no brick and no mount. docs/manual/kubernetes.md says how its roles are installed.
 package main
 
 import (
@@ -11,10 +11,12 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 
 	"github.com/gofs/gofs/csi/driver"
 	"github.com/gofs/gofs/csi/mounter"
+	"github.com/gofs/gofs/csi/server"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/rest"
@@ -23,7 +25,8 @@ import (
 // version is that of gofs; the Makefile sets it.
 var version = "unreleased"
 
-const usage = "usage: gofs csi controller|node|mounter [FLAGS]; 'gofs-csi ROLE --help' lists the flags"
+const usage = "usage: gofs csi controller|node|mounter|server|applied [FLAGS]; " +
+	"'gofs-csi ROLE --help' lists the flags"
 
 // settings are what the arguments say.
 type settings struct {
@@ -32,6 +35,7 @@ type settings struct {
 	servers, tokenFile string
 	driver             driver.Config
 	mounter            mounter.Config
+	server             server.Config
 }
 
 func main() {
@@ -49,6 +53,10 @@ func main() {
 // flags are those of the role. One without a default must be given.
 func (s *settings) flags() *flag.FlagSet {
 	f := flag.NewFlagSet("gofs csi "+s.role, flag.ContinueOnError)
+	if s.isOfPool() {
+		s.addPoolFlags(f)
+		return f
+	}
 	f.StringVar(&s.socket, "socket", "", "`path` of the socket to serve on")
 	if s.role != "node" {
 		f.StringVar(&s.servers, "servers", "",
@@ -75,7 +83,7 @@ func (s *settings) flags() *flag.FlagSet {
 }
 
 func parseArgs(args []string) (s *settings, err error) {
-	if len(args) == 0 || args[0] != "controller" && args[0] != "node" && args[0] != "mounter" {
+	if len(args) == 0 || !slices.Contains([]string{"controller", "node", "mounter", "server", "applied"}, args[0]) {
 		return nil, errors.New(usage)
 	}
 	s = &settings{role: args[0]}
@@ -100,7 +108,9 @@ func (s *settings) run() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	if s.role == "controller" {
+	if s.isOfPool() {
+		return s.runOfPool(ctx, log)
+	} else if s.role == "controller" {
 		if s.driver.Pool, err = s.pool(); err != nil {
 			return err
 		}
@@ -120,11 +130,11 @@ func (s *settings) run() (err error) {
 		s.driver.Version, s.driver.Log = version, log
 		return driver.Serve(ctx, l, &s.driver)
 	}
-	for _, server := range parse.List(s.servers) {
-		if host, _, err := net.SplitHostPort(server); err == nil {
-			server = host
+	for _, name := range parse.List(s.servers) {
+		if host, _, err := net.SplitHostPort(name); err == nil {
+			name = host
 		}
-		s.mounter.Servers = append(s.mounter.Servers, server)
+		s.mounter.Servers = append(s.mounter.Servers, name)
 	}
 	s.mounter.Pool = s.pool
 	routes, err := mounter.Routes(s.mounter)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"io"
 	"os"
@@ -19,7 +20,7 @@ var update = flag.Bool("update", false, "write gofs-csi.yaml anew from the chart
 
 const kubernetes = "dist/kubernetes/"
 
-// render does what helm template does with this chart.
+// render does what helm template does with this chart, for a pool outside the cluster.
 func render(t *testing.T) []byte {
 	type object = map[string]any
 	text, err := os.ReadFile(kubernetes + "chart/values.yaml")
@@ -30,6 +31,9 @@ func render(t *testing.T) []byte {
 	values["sidecars"].(object)["repository"] = "SIG_STORAGE"
 	functions := sprig.TxtFuncMap()
 	functions["required"] = func(_ string, value any) any { return value }
+	for _, name := range []string{"include", "fromYaml", "lookup"} { // only a pool in the cluster calls them
+		functions[name] = func(...any) (any, error) { return nil, errors.ErrUnsupported }
+	}
 	files, err := filepath.Glob(kubernetes + "chart/templates/*")
 	must(t, err)
 	templates, err := template.New("").Option("missingkey=error").Funcs(functions).ParseFiles(files...)
@@ -37,9 +41,12 @@ func render(t *testing.T) []byte {
 	out := bytes.NewBufferString("# Made from the chart by: go -C csi test ./cmd/gofs-csi -run Manifests -update\n" +
 		"# docs/manual/kubernetes.md says which three words to replace.\n")
 	for _, file := range files {
-		out.WriteString("---\n")
-		must(t, templates.ExecuteTemplate(out, filepath.Base(file),
+		var part bytes.Buffer
+		must(t, templates.ExecuteTemplate(&part, filepath.Base(file),
 			object{"Values": values, "Release": object{"Name": "gofs-csi", "Namespace": "kube-system"}}))
+		if len(bytes.TrimSpace(part.Bytes())) > 0 {
+			out.WriteString("---\n" + part.String())
+		}
 	}
 	return out.Bytes()
 }

@@ -1,5 +1,6 @@
-# Required: servers, image and sidecars.repository.
-servers: []   # two or three hosts of the pool
+# Required: pool or servers, image and sidecars.repository.
+pool: ""      # to run the servers in the cluster, the file of "gofs apply": --set-file pool=pool.yaml
+servers: []   # for a pool outside the cluster, two or three of its hosts
 image: ""     # the release's image gofs-csi, in your registry
 sidecars:
   repository: ""   # registry of the Kubernetes SIG Storage images, or your mirror: REGISTRY/sig-storage
@@ -7,7 +8,7 @@ sidecars:
   resizer: v2.3.1
   snapshotter: v8.7.1
 
-# Name of the Secret whose "token" key holds a token from "gofs login create".
+# Name of the Secret whose "token" key holds a token from "gofs login create". With pool, the chart creates it.
 secret: gofs-login
 imagePullSecrets: []
 
@@ -28,6 +29,13 @@ storageClass:
   parameters:
     volumetype: replicate:3
 
+server:
+  # The node of each server in pool that has another name in Kubernetes, such as {10.0.0.1: worker1}.
+  nodes: {}
+  # Name of a Secret with the environment variables that pool refers to.
+  secret: ""
+  # Do not set a memory limit: the node's bricks run in this container, and would all be killed.
+  resources: {requests: {cpu: 100m, memory: 256Mi}}
 controller:
   replicas: 2
   tolerations: []

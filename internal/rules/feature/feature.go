@@ -55,11 +55,47 @@ const PrivilegedPorts Level = 2
 // RenameConditions is the level from which bricks check fop.RenameReq.Replaces and OnlyFile.
 const RenameConditions Level = 2
 
+// SpreadReads is the level from which bricks are told of read-ahead, and say how long a read has waited for the disk.
+const SpreadReads Level = 2
+
 // Losses is the level from which a volume counts how often a set may have lost files without a trace.
 const Losses Level = 2
 
+// SharedBlocks is the level from which a copy is placed on its original's set, and marked so that it stays there.
+const SharedBlocks Level = 2
+
 // DroppedLockLists is the level from which the pool notes whose lists of locked files it has had to drop.
 const DroppedLockLists Level = 2
+
+// DefaultSnapDir is the level from which a new snapshot is activated, and shown in .snaps, unless that is turned off.
+const DefaultSnapDir Level = 2
+
+// QuotedPaths is the level from which a job on the trash may have a path that mgmt.QuotePath has quoted.
+const QuotedPaths Level = 2
+
+// IdleNFSOptions is the level from which a volume may have those of GlusterFS's nfs.* options that change nothing.
+const IdleNFSOptions Level = 2
+
+// OneKind is the level from which a volume with named bricks repairs itself by default, and can be given a size.
+const OneKind Level = 2
+
+// DefaultQuotas is the level from which a directory can have a default limit for each of its children.
+const DefaultQuotas Level = 2
+
+// Totals is the level from which bricks that count for quotas also add up exact sizes.
+const Totals Level = 2
+
+// Deleters is the level from which the trash records who has deleted a file, and on which machine.
+const Deleters Level = 2
+
+// Mail is the level from which a webhook may be an address for e-mail.
+const Mail Level = 2
+
+// Import is the level from which the data disks carry copies of the configuration.
+const Import Level = 2
+
+// Bursts is the level from which a brick keeps overlapping writes in order, and payloads travel in slices.
+const Bursts Level = 2
 
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"

@@ -2,6 +2,9 @@
 // clients have reserved. It does no I/O and refuses nothing. The brick reports every change of an inode's Charge, and
 // clients decide from the replies of all bricks (xlators/client/quota).
 //
+// A directory can have a default, which is the limit of each directory in it. That follows from where a directory is,
+// so it holds from the mkdir or rename on, and nothing is stored for the child.
+//
 // A scan builds a new tree of totals while the brick serves. The brick reports each inode once with Found, and says
 // with every change whether the scan has passed that inode already. Until the first scan ends, usage is estimated from
 // the totals that the previous process saved and the changes since.
@@ -13,6 +16,7 @@
 package tally
 
 import (
+	"cmp"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -40,7 +44,9 @@ type Book struct {
 	next         *tree      // nil unless a scan is running
 	version      uint64
 	scopeVersion uint64
-	limits       map[fop.GFID]fop.Space
+	limits       map[fop.GFID]fop.Space // has an entry for each directory with a default too, if only a zero one
+	defaults     map[fop.GFID]fop.Space
+	children     map[fop.GFID]fop.GFID        // the directories that get a default, with their parents
 	extra        map[fop.GFID]fop.Usage       // by limit, what the nodes of live lack: linked files, or at first all
 	unlinked     map[fop.GFID]fop.Usage       // by directory, the deleted files that are still open; no tree has them
 	clients      map[uint64][]fop.Reservation // by fop.Caller.Client
@@ -54,20 +60,66 @@ type Book struct {
 func New(saved map[fop.GFID]fop.Usage, parentOnDisk func(dir fop.GFID) fop.GFID) *Book {
 	b := &Book{parentOnDisk: parentOnDisk, scopeVersion: rand.Uint64(), extra: map[fop.GFID]fop.Usage{},
 		unlinked: map[fop.GFID]fop.Usage{}, clients: map[uint64][]fop.Reservation{},
-		reserved: map[fop.GFID]fop.Space{}}
+		reserved: map[fop.GFID]fop.Space{}, children: map[fop.GFID]fop.GFID{}}
 	maps.Copy(b.extra, saved)
 	b.renewed = time.Now() // clients need a moment to learn that quotas are on
 	return b
 }
 
-// SetLimits replaces the limits, unless the book has this version already. It keeps the map.
-func (b *Book) SetLimits(version uint64, limits map[fop.GFID]fop.Space) {
+// SetLimits replaces the limits and defaults, unless the book has this version already. It keeps the maps. A directory
+// with a default must be in limits too, so that a rename into or out of it changes scopes like any other.
+func (b *Book) SetLimits(version uint64, limits, defaults map[fop.GFID]fop.Space) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if version != b.version {
-		b.version, b.limits, b.obeyed = version, limits, b.renewed.Add(timeouts.Quota)
+		b.version, b.limits, b.defaults, b.obeyed = version, limits, defaults, b.renewed.Add(timeouts.Quota)
 		b.scopesChanged()
+		b.findChildren()
 	}
+}
+
+// findChildren fills children. Before the first scan has ended, it finds only those that have been seen. mu is held.
+func (b *Book) findChildren() {
+	if clear(b.children); len(b.defaults) == 0 {
+		return
+	}
+	if t := cmp.Or(b.live, b.next); t != nil {
+		for dir, n := range t.nodes {
+			b.noteParent(dir, cmp.Or(n.parent, t.waiting[dir]))
+		}
+	}
+	if b.live == nil {
+		for dir := range b.extra {
+			b.noteParent(dir, b.parentOnDisk(dir))
+		}
+	}
+}
+
+// noteParent keeps children up to date. parent is zero for a directory that has been removed. mu is held.
+func (b *Book) noteParent(dir, parent fop.GFID) {
+	if _, has := b.defaults[parent]; has {
+		b.children[dir] = parent
+	} else {
+		delete(b.children, dir)
+	}
+}
+
+// parentOf returns zero for a directory without a parent. mu is held.
+func (b *Book) parentOf(dir fop.GFID) fop.GFID {
+	if b.live == nil {
+		return b.parentOnDisk(dir)
+	}
+	return b.live.parentOf(dir)
+}
+
+// limitOf returns the limit that applies to a directory, and whether it has any. mu is held.
+func (b *Book) limitOf(dir fop.GFID) (fop.Space, bool) {
+	own, limited := b.limits[dir]
+	if len(b.defaults) == 0 {
+		return own, limited
+	}
+	given, inherits := b.defaults[b.parentOf(dir)]
+	return own.OverDefault(given), limited || inherits
 }
 
 // Obeyed reports whether every client has to have the present limits by now.
@@ -110,22 +162,18 @@ func (b *Book) scope(dirs []fop.GFID) []fop.GFID {
 }
 
 func (b *Book) isLimited(dir fop.GFID) bool {
-	_, limited := b.limits[dir]
+	_, limited := b.limitOf(dir)
 	return limited
 }
 
 // atOrAbove returns those of the directories and their ancestors that are wanted, in ascending order. mu is held.
 func (b *Book) atOrAbove(dirs []fop.GFID, wanted func(fop.GFID) bool) (found []fop.GFID) {
-	parentOf := b.parentOnDisk
-	if b.live != nil {
-		parentOf = b.live.parentOf
-	}
 	for _, dir := range dirs {
 		for depth := 0; !dir.IsZero() && depth < maxDepth; depth++ {
 			if wanted(dir) {
 				found = append(found, dir)
 			}
-			dir = parentOf(dir)
+			dir = b.parentOf(dir)
 		}
 	}
 	return fop.SortedSet(found)
@@ -134,7 +182,7 @@ func (b *Book) atOrAbove(dirs []fop.GFID, wanted func(fop.GFID) bool) (found []f
 // Change replaces the charge of the inode g. scanned says that the running scan, if there is one, has passed it.
 func (b *Book) Change(g fop.GFID, from, to Charge, scanned bool) {
 	moved := !slices.Equal(from.Parents, to.Parents)
-	if !moved && from.Usage == to.Usage {
+	if !moved && from.Usage == to.Usage && from.Unplaced == to.Unplaced {
 		return
 	}
 	b.mu.Lock()
@@ -142,6 +190,9 @@ func (b *Book) Change(g fop.GFID, from, to Charge, scanned bool) {
 	from, to = b.countUnlinked(from, from.Usage.Negated()), b.countUnlinked(to, to.Usage)
 	crossed := moved && len(from.Parents) > 0 && len(to.Parents) > 0 &&
 		!slices.Equal(b.scope(from.Parents), b.scope(to.Parents))
+	if from.Usage.Dirs > 0 || to.Usage.Dirs > 0 {
+		b.noteParent(g, cmp.Or(to.Parents...))
+	}
 	if b.next != nil && scanned {
 		b.next.change(g, from, to)
 	}
@@ -200,6 +251,9 @@ func (b *Book) Found(g fop.GFID, c Charge) {
 	if c.Usage.Unlinked == 0 {
 		b.next.change(g, Charge{}, c)
 	}
+	if c.Usage.Dirs > 0 {
+		b.noteParent(g, cmp.Or(c.Parents...))
+	}
 }
 
 // EndScan puts the new count into use.
@@ -208,6 +262,7 @@ func (b *Book) EndScan() {
 	defer b.mu.Unlock()
 	b.live, b.next = b.next, nil
 	b.scopesChanged()
+	b.findChildren()
 }
 
 // used returns the usage of a directory. It includes linked and unlinked files only if the directory has a limit. mu is
@@ -233,15 +288,50 @@ func bounded(u fop.Usage) fop.Usage {
 	return u
 }
 
-// Totals returns the usage of each directory that has a limit.
-func (b *Book) Totals() map[fop.GFID]fop.Usage {
+// Totals is the usage of some directories.
+type Totals struct {
+	Used    map[fop.GFID]fop.Usage
+	Parents map[fop.GFID]fop.GFID // of those that get a default
+	Omitted int                   // how many directories that get a default are left out
+}
+
+// A Choice says which directories Totals has besides those with limits of their own. Users can make any number that get
+// a default. Unless Fullest is set, it has the fop.MaxQuotas with the lowest GFIDs, so that all bricks choose the same.
+type Choice struct {
+	Fullest int        // so many of those that get a default: the ones that are nearest to it on this brick
+	Also    []fop.GFID // whether or not they have a limit
+}
+
+// chosenChildren returns the directories with a default that a Choice takes. mu is held.
+func (b *Book) chosenChildren(c Choice) []fop.GFID {
+	children, most := slices.Collect(maps.Keys(b.children)), cmp.Or(max(c.Fullest, 0), fop.MaxQuotas)
+	if len(children) <= most {
+		return children
+	}
+	if children = fop.SortedSet(children); c.Fullest > 0 {
+		share := make(map[fop.GFID]float64, len(children))
+		for _, dir := range children {
+			limit, _ := b.limitOf(dir)
+			share[dir] = b.used(dir).Space().ShareOf(limit)
+		}
+		slices.SortStableFunc(children, func(x, y fop.GFID) int { return cmp.Compare(share[y], share[x]) })
+	}
+	return children[:most]
+}
+
+// Totals returns the usage of the directories that have a limit of their own, and of the chosen ones.
+func (b *Book) Totals(c Choice) Totals {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	totals := make(map[fop.GFID]fop.Usage, len(b.limits))
-	for dir := range b.limits {
-		totals[dir] = b.used(dir)
+	t := Totals{map[fop.GFID]fop.Usage{}, map[fop.GFID]fop.GFID{}, len(b.children)}
+	for _, dir := range slices.Concat(b.chosenChildren(c), c.Also, slices.Collect(maps.Keys(b.limits))) {
+		if parent, inherits := b.children[dir]; inherits {
+			t.Parents[dir] = parent
+		}
+		t.Used[dir] = b.measure(dir)
 	}
-	return totals
+	t.Omitted -= len(t.Parents)
+	return t
 }
 
 // State returns the part of a reply that is the same for all requests.
@@ -264,17 +354,30 @@ func (b *Book) Describe(q *fop.QuotaReq, c Charge) *fop.QuotaReply {
 		r.Scope, r.Usage = b.scope(c.Parents), c.Usage
 		return r
 	}
-	if r.Scope = b.scope([]fop.GFID{q.Of}); !q.Measure {
-		return r
+	r.Scope, r.Limit, r.Default = b.scope([]fop.GFID{q.Of}), b.limits[q.Of], b.defaults[q.Of]
+	if q.Measure {
+		r.Usage = b.measure(q.Of)
 	}
-	if r.Usage = b.used(q.Of); b.live != nil && !slices.Contains(r.Scope, q.Of) {
+	if q.Exact && b.live != nil {
+		if b.isLimited(q.Of) {
+			r.Usage = r.Usage.Plus(b.unlinked[q.Of].Negated())
+		}
+		r.Estimated = b.live.unplaced > 0 || len(b.live.waiting) > 0
+	}
+	return r
+}
+
+// measure is used with the linked files, also for a directory without a limit. mu is held.
+func (b *Book) measure(dir fop.GFID) fop.Usage {
+	sum := b.used(dir)
+	if b.live != nil && !b.isLimited(dir) {
 		for parents, u := range b.live.eachLinked {
-			if slices.ContainsFunc(parents, func(p fop.GFID) bool { return b.live.contains(q.Of, p) }) {
-				r.Usage = bounded(r.Usage.Plus(u))
+			if slices.ContainsFunc(parents, func(p fop.GFID) bool { return b.live.contains(dir, p) }) {
+				sum = bounded(sum.Plus(u))
 			}
 		}
 	}
-	return r
+	return sum
 }
 
 // Renew replaces a client's reservations and returns the accounts that they refer to, in one atomic step.
@@ -285,8 +388,9 @@ func (b *Book) Renew(client uint64, reservations []fop.Reservation) *fop.QuotaRe
 	b.release(client)
 	r := b.state()
 	for _, one := range reservations {
+		limit, _ := b.limitOf(one.Dir)
 		r.Accounts = append(r.Accounts,
-			fop.QuotaAccount{Limit: b.limits[one.Dir], Used: b.used(one.Dir), Others: b.reserved[one.Dir]})
+			fop.QuotaAccount{Limit: limit, Used: b.used(one.Dir), Others: b.reserved[one.Dir]})
 		one.Space = one.Max(fop.Space{}).Min(fop.Space{Bytes: maxAmount, Inodes: maxAmount})
 		put(b.reserved, one.Dir, b.reserved[one.Dir].Plus(one.Space))
 		b.clients[client] = append(b.clients[client], one)

@@ -9,6 +9,8 @@ type Charge struct {
 	Parents []fop.GFID
 	// Usage has either Files or Dirs set to 1. For a directory it does not include the contents.
 	Usage fop.Usage
+	// Unplaced says that the file has names of which there is no record, so that some directories do not count it.
+	Unplaced bool
 }
 
 // A tree has the total usage below every directory. Inodes can be added in any order: a directory that is not known
@@ -21,6 +23,8 @@ type tree struct {
 	// waiting has the parents of directories that would be their own ancestors. Two concurrent renames can be reported
 	// in the wrong order, and then the second report resolves the cycle.
 	waiting map[fop.GFID]fop.GFID
+	// unplaced is how many files are Charge.Unplaced.
+	unplaced int
 }
 
 // A node is a directory. It has no pointers, so that millions of them cost the garbage collector nothing.
@@ -42,6 +46,12 @@ func (t *tree) change(g fop.GFID, from, to Charge) {
 	if from.Usage.Dirs == 0 && to.Usage.Dirs == 0 {
 		t.addFile(from.Parents, from.Usage.Negated())
 		t.addFile(to.Parents, to.Usage)
+		if from.Unplaced {
+			t.unplaced--
+		}
+		if to.Unplaced {
+			t.unplaced++
+		}
 		return
 	}
 	n := t.nodes[g]

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -323,7 +324,8 @@ func (q *request) execute(ctx context.Context) syscall.Errno {
 	q.mu.Unlock()
 	// Without a PID, permit would take the request for one in no user's name.
 	q.header.Caller = &fop.Caller{UID: q.user.UID, GID: q.user.GID, Groups: q.user.Groups,
-		PID: max(q.user.PID, fop.AnyProcess), Time: fop.TimeOf(time.Now()), Check: q.graph.Squashes()}
+		PID: max(q.user.PID, fop.AnyProcess), Time: fop.TimeOf(time.Now()), Check: q.graph.Squashes(),
+		Host: cmp.Or(q.client.Host, "unknown")}
 	err := q.handler()(ctx)
 	if err != nil {
 		q.out = gluster.Result{}

@@ -181,7 +181,8 @@ func (q *request) within(ctx context.Context, h handle, do func(context.Context)
 func (q *request) caller(ctx context.Context) (*fop.Caller, error) {
 	user := userOf(q.Call)
 	c := &fop.Caller{UID: user.UID, GID: user.GID, Groups: user.Groups, PID: fop.AnyProcess,
-		Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes(), Machine: machineOf(q.conn.ends.Client)}
+		Time: fop.TimeOf(time.Now()), Check: q.volume.graph.Squashes(), Machine: machineOf(q.conn.ends.Client),
+		Host: q.conn.ends.Client.String()}
 	if !q.export.OwnGroups {
 		return c, nil
 	}

@@ -151,7 +151,7 @@ func (as *Addresses) askUnfit(ctx context.Context) (map[string]map[string]string
 func (as *Addresses) add(ctx context.Context, q *mgmt.AddressReq) (*mgmt.Address, error) {
 	a := &store.Address{ID: fop.NewGFID().String(), Interface: q.Interface}
 	var err error
-	if a.Prefix, err = parsePrefix(q.Address); err != nil {
+	if a.Prefix, err = ParsePrefix(q.Address); err != nil {
 		return nil, err
 	} else if err := as.pool.CatchUp(ctx); err != nil {
 		return nil, err
@@ -178,8 +178,8 @@ func (as *Addresses) add(ctx context.Context, q *mgmt.AddressReq) (*mgmt.Address
 	return nil, mgmt.Errorf("%s has been removed again", a.IP())
 }
 
-// parsePrefix accepts a host's address with the prefix length of its network.
-func parsePrefix(text string) (netip.Prefix, error) {
+// ParsePrefix accepts a host's address with the prefix length of its network.
+func ParsePrefix(text string) (netip.Prefix, error) {
 	p, err := netip.ParsePrefix(text)
 	switch ip := p.Addr(); {
 	case err != nil:

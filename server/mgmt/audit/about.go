@@ -41,6 +41,7 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.DeviceAdd.Name, mgmt.DeviceSet.Name, mgmt.DeviceDrain.Name, mgmt.DeviceRemove.Name, mgmt.PeerSet.Name,
 		mgmt.VolumeProvision.Name, mgmt.VolumeExpand.Name, mgmt.VolumeDestroy.Name, mgmt.VolumeClone.Name,
 		mgmt.PeerConfirm.Name,
+		mgmt.PeerReplace.Name, mgmt.PoolImport.Name, mgmt.PoolBackup.Name, mgmt.PoolRestore.Name,
 		mgmt.PoolHandover.Name, mgmt.PeerAccept.Name, mgmt.PeerMaintenance.Name, mgmt.PeerRestart.Name,
 		mgmt.WebhookAdd.Name, mgmt.WebhookRemove.Name, mgmt.WebhookTest.Name,
 		mgmt.AddressAdd.Name, mgmt.AddressRemove.Name,

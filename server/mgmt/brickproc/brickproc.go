@@ -21,6 +21,8 @@ import (
 type Config struct {
 	Exe    string // the name under which ps shows the processes
 	RunDir string // pid files and admin sockets
+	// BrickName takes the place of Exe for bricks, unless it is empty.
+	BrickName string
 	// StateDir keeps, over restarts of the machine, until when bricks served; "": nothing does.
 	StateDir string
 	// JobDir keeps how far rebalances are.

@@ -93,7 +93,11 @@ func (s *Supervisor) start(spec *Spec) (*process, error) {
 		}
 		return p, err
 	}
-	cmd := c.Command(context.Background(), s.cfg.Exe) // it outlives the daemon
+	name := s.cfg.Exe
+	if s.cfg.BrickName != "" && (spec.Role == child.Brick || spec.Role == child.Shared) {
+		name = s.cfg.BrickName
+	}
+	cmd := c.Command(context.Background(), name) // it outlives the daemon
 	if spec.Role != child.Shared {
 		cmd.Env = append(cmd.Env, s.processors()...)
 	}

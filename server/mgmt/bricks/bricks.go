@@ -53,6 +53,9 @@ var _ Processes = (*brickproc.Supervisor)(nil)
 
 // Bricks are the bricks of this node. All methods may be called concurrently.
 type Bricks struct {
+	// Flush finishes what the daemon itself has to write to the bricks' disks. It is set before Run.
+	Flush func(context.Context)
+
 	pool  *pool.Pool
 	procs Processes
 	ports *portmap.Map
@@ -74,7 +77,7 @@ type Bricks struct {
 // New creates the Bricks of a daemon, and adds to routes what it answers.
 func New(p *pool.Pool, procs Processes, ports *portmap.Map, routes mgmt.Routes, log *slog.Logger) *Bricks {
 	b := &Bricks{pool: p, procs: procs, ports: ports, log: log, waiting: map[string]string{},
-		movers: make(chan struct{}, mostMovers)}
+		movers: make(chan struct{}, mostMovers), Flush: func(context.Context) {}}
 	now := time.Now()
 	b.quorum.met.Store(&now)
 	mgmt.Volfile.Handle(routes, b.volfile)
@@ -292,6 +295,7 @@ func (b *Bricks) AwaitEnded(ctx context.Context, v *store.Volume, paths []string
 			return fmt.Errorf("brick %s:%s has not stopped yet: %w", spec.Host, spec.Path, err)
 		}
 	}
+	b.Flush(ctx) // the user may unmount the disk next, or empty the directory
 	return nil
 }
 

@@ -31,7 +31,7 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 			online, h.Reason, h.Used, h.Traffic = status.Serving, status.Reason, status.Used, status.Traffic
 			h.Newest, h.Outdated, h.Unfit = &status.Newest, outdatedAmong(status.Clients, v.Name), status.Unfit
 			h.Hang = status.Hang
-			connected := mountsAmong(status.Clients, v.Name)
+			connected := mountsAmong(b.pool.State(), status.Clients, v.Name)
 			mounts, h.Mounts = append(mounts, connected...), len(connected)
 			if online && hasTrash {
 				h.Available = b.available(ctx, v, a.Name())
@@ -56,12 +56,13 @@ func (b *Bricks) Health(ctx context.Context, v *store.Volume) (out []mgmt.BrickH
 		if online {
 			h.State = mgmt.BrickOnline
 		} else if !a.Silent && (!a.Online || strings.HasPrefix(h.Reason, mgmt.DiskFailed)) { // a disk may hang
-			h.Directory = examineDirectory(&v.Bricks[v.BrickCalled(a.Name())], h.Reason)
+			h.Directory, h.Reason = examineDirectory(&v.Bricks[v.BrickCalled(a.Name())], h.Reason)
 		}
 		out = append(out, h)
 	}
 	if v.Quota.On && slices.ContainsFunc(out, func(h mgmt.BrickHealth) bool { return h.State == mgmt.BrickOnline }) {
-		for i, a := range b.Ask(ctx, v, mgmt.AskQuota.Question(v.Name, "", &mgmt.QuotaAsk{})) {
+		q := mgmt.AskQuota.Question(v.Name, "", &mgmt.QuotaAsk{Fullest: mgmt.FullestQuotas})
+		for i, a := range b.Ask(ctx, v, q) {
 			out[i].Quota, _ = mgmt.AskQuota.Read(&a)
 		}
 	}
@@ -79,11 +80,16 @@ func (b *Bricks) available(ctx context.Context, v *store.Volume, brick string) *
 }
 
 // mountsAmong leaves heal daemons and rebalances out.
-func mountsAmong(clients []mgmt.ClientInfo, volume string) (out []mgmt.Mount) {
+func mountsAmong(s *store.State, clients []mgmt.ClientInfo, volume string) (out []mgmt.Mount) {
 	for _, c := range clients {
-		if c.Mount {
-			out = append(out, processOf(&c, volume))
+		if !c.Mount {
+			continue
 		}
+		m := processOf(&c, volume)
+		if invited := s.ClientWith(c.Key); invited != nil {
+			m.Machine = invited.Name
+		}
+		out = append(out, m)
 	}
 	return out
 }

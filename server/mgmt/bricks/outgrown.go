@@ -33,6 +33,7 @@ func (b *Bricks) moveOutgrown(ctx context.Context, q *mgmt.OutgrownReq) error {
 		return ctx.Err()
 	}
 	_, err := b.procs.RunOnce(ctx, "outgrown",
-		child.Config{Role: child.Outgrown, Volume: v.Name, GFID: q.GFID, Need: q.Need, Within: within})
+		child.Config{Role: child.Outgrown, Volume: v.Name, GFID: q.GFID, Need: q.Need, Beside: q.Beside,
+			Within: within})
 	return err
 }

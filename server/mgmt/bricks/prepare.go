@@ -23,6 +23,7 @@ import (
 	"github.com/gofs/gofs/internal/disk/brickid"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/diskcopy"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
 	"github.com/gofs/gofs/xlators/fop"
@@ -167,6 +168,8 @@ func (b *Bricks) tryPrepare(v *store.Volume, q *mgmt.PrepareReq) (rival string, 
 	for _, brick := range own {
 		if err := b.pool.GrantBrick(brick.Path); err != nil {
 			return "", err
+		} else if err := diskcopy.CheckBrick(s, brick); err != nil && !q.Same { // checkSame says more
+			return "", err
 		}
 	}
 	if err := checkNames(s, v, own); err != nil {
@@ -216,7 +219,7 @@ func (p *prepared) prepare(q *mgmt.PrepareReq) error {
 	if err := checkMounted(&p.brick); err != nil {
 		return err
 	}
-	if err := p.directory(&p.brick, q.Force || q.Same); err != nil {
+	if err := p.directory(&p.brick, (q.Force || q.Same) && !q.Strict); err != nil {
 		return err
 	}
 	if err := p.check(q); err != nil {

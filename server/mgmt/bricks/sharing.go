@@ -17,13 +17,13 @@ const (
 )
 
 // perProcess tells how many bricks may be in the process that a brick starts in; 0: it gets its own. running is how
-// many its node is to run. A brick named by hand has no device that a shared process could be confined to.
+// many its node is to run. A brick named by hand is in no device that a shared process could be confined to.
 func perProcess(s *store.State, b *store.Brick, running int) int {
 	share, err := parse.Bool(s.Option("cluster.brick-multiplex"))
 	if err != nil { // it is not set
 		share = running > ownProcesses && b.Size <= smallBrick
 	}
-	if !share || b.Device == "" {
+	if !share || !b.IsPools() {
 		return 0
 	}
 	if most, _ := strconv.Atoi(s.Option("cluster.max-bricks-per-process")); most > 0 {

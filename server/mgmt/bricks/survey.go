@@ -109,6 +109,11 @@ func (b *Bricks) scan(ctx context.Context, q *mgmt.NewBricksReq) ([]string, erro
 			case err != nil:
 				return mgmt.Errorf("Brick %s cannot be used, even with force: %v", brick.Name(), err)
 			}
+			layers, _ := filepath.Glob(filepath.Join(brick.Path, fop.HiddenDir, "gofs-snapshots/[0-9]*"))
+			if layers != nil {
+				warnings[i] += brick.Name() + " has snapshots of an earlier volume. This one cannot read them, and " +
+					"deletes them when it takes its own\n"
+			}
 			return nil
 		})
 	}

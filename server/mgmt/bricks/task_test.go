@@ -1,21 +1,25 @@
 package bricks
 
 import (
-	"fmt"
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/gofs/gofs/server/mgmt/store"
 )
 
-func TestCountFilesCountsOnlyHandles(t *testing.T) {
+func TestEstimateCountsOnlyTheBrick(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"00/00/a", "00/ff/b", "ff/00/c", "indices/xattrop/d"} {
-		if err := os.MkdirAll(fmt.Sprint(dir, "/.glusterfs/", name), 0o700); err != nil {
+		file := filepath.Join(dir, ".glusterfs", name)
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("12345"), 0o600))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := CountFiles(store.Brick{Path: dir}); n != 3 {
-		t.Errorf("%d files", n)
+	v := &store.Volume{Replica: 1, Bricks: []store.Brick{{Path: dir}}}
+	if files, bytes := Estimate(v, v.Bricks[0]); files != 3 || bytes != 15 {
+		t.Errorf("%d files with %d bytes", files, bytes)
 	}
 }

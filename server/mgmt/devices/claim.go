@@ -16,11 +16,10 @@ import (
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/diskcopy"
+	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/xlators/fop"
 )
-
-// keptShare is the part of a filesystem that is not promised. Bricks keep 1 % free, and have files of their own.
-const keptShare = 50
 
 // measure returns the size of the filesystem of dir, and how much more volumes could store there, in bytes.
 func measure(dir string) (total, available uint64, err error) {
@@ -29,7 +28,7 @@ func measure(dir string) (total, available uint64, err error) {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
 	}
 	total, available = st.Blocks*uint64(st.Frsize), st.Bavail*uint64(st.Frsize)
-	return total, available - min(available, total/keptShare), nil
+	return total, available - min(available, total/store.KeptShare), nil
 }
 
 // claim answers mgmt.MemberClaimDevice. What has a device's mark keeps its ID, so a claim can be repeated.
@@ -42,29 +41,32 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 	}
 	ds.claiming.Lock()
 	defer ds.claiming.Unlock()
-	path, err := filepath.EvalSymlinks(q.Path)
-	var st unix.Stat_t
-	if err == nil {
-		err = unix.Stat(path, &st)
+	if q.Beside {
+		if q.Path, err = ds.makeBeside(q.Path); err != nil {
+			return nil, err
+		}
 	}
+	path, st, err := locate(q)
 	switch {
 	case err != nil:
-		return nil, mgmt.BadRequest("%s cannot be used (%v); specify an existing directory or disk", q.Path, err)
-	case st.Mode&unix.S_IFMT != unix.S_IFBLK && q.Thin:
-		return nil, mgmt.BadRequest("%s is not a raw disk, so it cannot be used for LVM; omit 'thin'", q.Path)
+		return nil, err
 	case st.Mode&unix.S_IFMT == unix.S_IFBLK:
 		if r, err = ds.claimDisk(ctx, path, q.Thin, q.Wipe); err == nil {
+			err = ds.refuseImportable(ctx, path, r)
+		}
+		if err == nil {
 			err = ds.pool.GrantDevice(r.Dir, true)
 		}
-	case st.Mode&unix.S_IFMT == unix.S_IFDIR:
-		if r, err = ds.claimDirectory(path, q.Force); err == nil {
+	default:
+		if err := diskcopy.CheckDevice(ds.pool.State(), ds.pool.Self(), path); err != nil {
+			return nil, err
+		}
+		if r, err = ds.claimDirectory(path, q.Force || q.Beside); err == nil {
 			err = ds.pool.GrantDevice(r.Dir, false)
 		}
-	default:
-		return nil, mgmt.BadRequest("%s is neither a directory nor a disk", q.Path)
 	}
 	if err == nil && markOf(r.Dir) != r.ID {
-		err = durable.WriteFile(filepath.Join(r.Dir, markFile), []byte(r.ID+"\n"), 0o600)
+		err = writeMark(r.Dir, r.ID)
 	}
 	if err == nil {
 		err = makePrivate(r.Dir)
@@ -73,6 +75,26 @@ func (ds *Devices) claim(ctx context.Context, q *mgmt.ClaimReq) (r *mgmt.Claim, 
 		r.Total, r.Available, err = measure(r.Dir)
 	}
 	return r, err
+}
+
+// locate follows the path of q to a directory or a raw disk.
+func locate(q *mgmt.ClaimReq) (path string, st unix.Stat_t, err error) {
+	if path, err = filepath.EvalSymlinks(q.Path); err == nil {
+		err = unix.Stat(path, &st)
+	}
+	switch kind := st.Mode & unix.S_IFMT; {
+	case err != nil:
+		err = mgmt.BadRequest("%s cannot be used (%v); specify an existing directory or disk", q.Path, err)
+	case kind != unix.S_IFBLK && q.Thin:
+		err = mgmt.BadRequest("%s is not a raw disk, so it cannot be used for LVM; omit 'thin'", q.Path)
+	case kind != unix.S_IFBLK && kind != unix.S_IFDIR:
+		err = mgmt.BadRequest("%s is neither a directory nor a disk", q.Path)
+	}
+	return path, st, err
+}
+
+func writeMark(dir, id string) error {
+	return durable.WriteFile(filepath.Join(dir, markFile), []byte(id+"\n"), 0o600)
 }
 
 // makePrivate closes a device's directory to local users, who could otherwise run a setuid file that a client has
@@ -180,7 +202,8 @@ func (ds *Devices) release(ctx context.Context, q *mgmt.ReleaseReq) error {
 	if ds.pool.State().Devices[q.ID] != nil || markOf(q.Dir) != q.ID {
 		return nil
 	}
-	if err := os.Remove(filepath.Join(q.Dir, markFile)); err != nil || !q.Raw {
+	if err := errors.Join(os.Remove(filepath.Join(q.Dir, markFile)), diskcopy.RemoveFromDevice(q.Dir)); err != nil ||
+		!q.Raw {
 		return err
 	}
 	if err := unmount(ctx, q.Dir); err != nil {
@@ -195,14 +218,11 @@ func (ds *Devices) release(ctx context.Context, q *mgmt.ReleaseReq) error {
 // unmount waits for a busy filesystem for as long as a survey may take. One that began before the device was removed
 // still has files open there.
 func unmount(ctx context.Context, dir string) error {
-	ctx, cancel := context.WithTimeout(ctx, examineTime)
+	patient, cancel := context.WithTimeout(ctx, examineTime)
 	defer cancel()
-	err := unix.Unmount(dir, 0)
-	for err == unix.EBUSY && sleep.For(ctx, 20*time.Millisecond) == nil {
-		err = unix.Unmount(dir, 0)
+	_, err := tool(ctx, "umount", dir)
+	for isBusy(err) && sleep.For(patient, 100*time.Millisecond) == nil {
+		_, err = tool(ctx, "umount", dir)
 	}
-	if err != nil {
-		return &fs.PathError{Op: "umount", Path: dir, Err: err}
-	}
-	return nil
+	return err
 }

@@ -58,8 +58,11 @@ func New(p *pool.Pool, b *bricks.Bricks, mounts string, routes mgmt.Routes, log 
 	ds := &Devices{pool: p, bricks: b, mounts: mounts, log: log, busy: map[string]bool{},
 		arrivals: map[string]context.CancelFunc{}}
 	mgmt.MemberClaimDevice.Handle(routes, ds.claim)
+	mgmt.MemberCheckDevice.Handle(routes, ds.check)
 	mgmt.MemberReleaseDevice.Handle(routes, mgmt.Done(ds.release))
 	mgmt.MemberDevices.Handle(routes, ds.survey)
+	mgmt.MemberBrickDisks.Handle(routes, ds.brickDisks)
+	mgmt.MemberEmptyDisks.Handle(routes, ds.emptyDisks)
 	mgmt.MemberMakeBricks.Handle(routes, mgmt.Done(ds.makeBricks))
 	mgmt.MemberClone.Handle(routes, ds.cloneProgress)
 	return ds
@@ -100,7 +103,7 @@ func (ds *Devices) reconcile(ctx context.Context) error {
 	var errs []error
 	s := ds.pool.State()
 	for _, d := range ds.own(s) {
-		errs = append(errs, ds.keepMounted(ctx, d), ds.followSize(ctx, d))
+		errs = append(errs, ds.keepMounted(ctx, d), keepBeside(s, d), ds.followSize(ctx, d))
 	}
 	for _, x := range s.Discards {
 		if x.Node == ds.pool.Self() && ds.pool.Led() && ctx.Err() == nil {
@@ -203,6 +206,7 @@ func (ds *Devices) examine(d *store.Device, strays bool) (r mgmt.Survey) {
 		err = fmt.Errorf("the filesystem at %s is read-only", d.Dir)
 	}
 	if err == nil {
+		r.Filesystem = bricks.SpaceOf(d.Dir).Filesystem
 		_, r.Available, err = measure(d.Dir)
 	}
 	if err == nil && strays {

@@ -96,7 +96,7 @@ func (qs *quotas) follow(s *store.State, node string) (first error) {
 	set := quotas{}
 	for _, v := range s.Volumes {
 		for i, b := range v.Bricks {
-			if b.Node != node || b.Device == "" || v.Limit(i) == 0 {
+			if b.Node != node || !b.IsPools() || v.Limit(i) == 0 {
 				continue
 			}
 			var err error

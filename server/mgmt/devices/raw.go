@@ -7,9 +7,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-
-	"golang.org/x/sys/unix"
+	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -22,19 +22,30 @@ import (
 // label is that of the filesystems that are made here.
 const label = "gofs-device"
 
-// tool runs a program of util-linux, xfsprogs or LVM and returns what it prints.
+// launcherVariable names the environment variable with a command that runs a program with access to disks. The systemd
+// unit sets it. That unit keeps the daemon from opening or mounting disks, because bricks inherit its rights, and an
+// exploited brick could otherwise read any disk through a device file of its own.
+const launcherVariable = "GOFS_DISK_LAUNCHER"
+
+// tool runs a program of util-linux, xfsprogs or LVM and returns what it prints. Nothing else here touches a raw disk.
 func tool(ctx context.Context, name string, args ...string) (string, error) {
-	out, err := exec.CommandContext(ctx, name, args...).Output()
-	var exit *exec.ExitError
-	switch {
-	case errors.Is(err, exec.ErrNotFound):
+	program, err := exec.LookPath(name)
+	if err != nil {
 		return "", fmt.Errorf("raw disks need the program %s; install util-linux, xfsprogs or lvm2", name)
-	case errors.As(err, &exit):
+	}
+	words := slices.Concat(strings.Fields(os.Getenv(launcherVariable)), []string{"env", "LC_ALL=C", program}, args)
+	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
+	cmd.WaitDelay = time.Second // a program that a launcher has started outlives it, and keeps the pipes open
+	out, err := cmd.Output()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		first, _, _ := strings.Cut(strings.TrimSpace(string(exit.Stderr)), "\n")
 		return "", fmt.Errorf("%s: %w: %s", name, err, first)
 	}
 	return strings.TrimSpace(string(out)), err
 }
+
+// isBusy reports whether a tool has failed because a disk or a filesystem is in use.
+func isBusy(err error) bool { return err != nil && strings.Contains(err.Error(), " busy") }
 
 // A rawDisk is what was found of a disk.
 type rawDisk struct {
@@ -45,14 +56,11 @@ type rawDisk struct {
 
 // examine looks at a disk before anything is written to it: formatting would destroy what another program keeps there.
 func examine(ctx context.Context, disk string) (*rawDisk, error) {
-	fd, err := unix.Open(disk, unix.O_RDWR|unix.O_EXCL|unix.O_CLOEXEC, 0)
-	if err == nil {
-		unix.Close(fd)
-	} else if err != unix.EBUSY {
-		return nil, mgmt.BadRequest("the daemon cannot open %s (%v); under systemd, grant it access to raw disks as "+
-			"described in docs/manual/provisioning.md", disk, err)
+	_, err := tool(ctx, "wipefs", "--no-act", "--all", "--types", "none", disk) // opens it exclusively
+	inUse := isBusy(err)
+	if err != nil && !inUse {
+		return nil, mgmt.BadRequest("the daemon cannot open %s (%v)", disk, err)
 	}
-	inUse := err != nil
 	found, err := tool(ctx, "wipefs", "--noheadings", "--output", "TYPE,UUID,LABEL", disk)
 	return &rawDisk{disk, inUse, strings.Fields(found)}, err
 }
@@ -70,15 +78,21 @@ func (d *rawDisk) device(ctx context.Context) (id fop.GFID, thin bool, err error
 }
 
 // checkFree refuses a disk that is in use, and one with data unless that is allowed.
-func (d *rawDisk) checkFree(mayHaveData bool) error {
-	if d.inUse {
+func (d *rawDisk) checkFree(ctx context.Context, mayHaveData bool) error {
+	const advice = "; choose an empty disk, or destroy the data with 'wipe'"
+	switch {
+	case d.inUse:
 		return mgmt.BadRequest("%s is mounted elsewhere or in use; release it, or specify its mount point", d.path)
+	case mayHaveData:
+		return nil
+	case len(d.signature) > 0:
+		return mgmt.BadRequest("%s has data (%s)"+advice, d.path, d.signature[0])
 	}
-	if len(d.signature) > 0 && !mayHaveData {
-		return mgmt.BadRequest("%s has data (%s); choose an empty disk, or destroy the data with 'wipe'", d.path,
-			d.signature[0])
+	blank, err := isBlank(ctx, d.path)
+	if err == nil && !blank {
+		return mgmt.BadRequest("%s has no filesystem, but does have data of an unknown kind"+advice, d.path)
 	}
-	return nil
+	return err
 }
 
 // claimDisk formats and mounts a disk. One that was formatted here before is taken as it is, unless it is to be wiped.
@@ -103,7 +117,7 @@ func (ds *Devices) claimDisk(ctx context.Context, disk string, thin, wipe bool) 
 		found.inUse = false // only its own group had it open
 	}
 	keep := !id.IsZero() && thin == wasThin && !wipe
-	if err := found.checkFree(keep || wipe); err != nil {
+	if err := found.checkFree(ctx, keep || wipe); err != nil {
 		return nil, err
 	}
 	if !keep {
@@ -118,7 +132,7 @@ func (ds *Devices) claimDisk(ctx context.Context, disk string, thin, wipe bool) 
 		return nil, err
 	}
 	r := ds.rawClaim(id, thin)
-	return r, mount(disk, r.Dir)
+	return r, mount(ctx, disk, r.Dir)
 }
 
 func (ds *Devices) rawClaim(id fop.GFID, thin bool) *mgmt.Claim {
@@ -139,14 +153,14 @@ func isMounted(dir string) bool {
 	return err == nil && !sameFilesystem(dir, filepath.Dir(dir))
 }
 
-func mount(disk, dir string) error {
+func mount(ctx context.Context, disk, dir string, more ...string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	const flags = unix.MS_NOATIME | unix.MS_NOSUID | unix.MS_NODEV
-	err := unix.Mount(disk, dir, "xfs", flags, "prjquota")
-	if err == unix.EINVAL { // the kernel has no quota
-		err = unix.Mount(disk, dir, "xfs", flags, "")
+	options := strings.Join(append(more, "noatime,nosuid,nodev"), ",")
+	_, err := tool(ctx, "mount", "--types", "xfs", "--options", options+",prjquota", disk, dir)
+	if err != nil { // the kernel may have no quota
+		_, err = tool(ctx, "mount", "--types", "xfs", "--options", options, disk, dir)
 	}
 	if err != nil {
 		return fmt.Errorf("mounting %s at %s: %w", disk, dir, err)
@@ -168,14 +182,14 @@ func (ds *Devices) keepMounted(ctx context.Context, d *store.Device) error {
 		if err := activate(ctx, d.ID, "y"); err != nil {
 			return fmt.Errorf("no disk has the volume group of device %s: %w", d.Name(), err)
 		}
-		return mount(thinDisk(d.ID), d.Dir)
+		return mount(ctx, thinDisk(d.ID), d.Dir)
 	}
 	disks, err := tool(ctx, "blkid", "--cache-file", os.DevNull, "--output", "device", "--match-token", "UUID="+d.ID)
 	if err != nil {
 		return fmt.Errorf("no disk has the filesystem of device %s: %w", d.Name(), err)
 	}
 	for disk := range strings.FieldsSeq(disks) { // of a disk with several paths only one can be mounted
-		if err = mount(disk, d.Dir); err == nil {
+		if err = mount(ctx, disk, d.Dir); err == nil {
 			break
 		}
 	}

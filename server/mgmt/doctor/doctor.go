@@ -28,7 +28,7 @@ var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", 
 	"state-disk-slow",
 	"rot-unchecked", "rot-pending", "rot-snapshot", "rot-repaired", "no-checksums",
 	"snapshot-space", "snapshot-restore", "snapshot-degraded", "snapshot-schedule", "snapshot-limit",
-	"quota-reached", "quota-count-failed", "quota-soft-limit", "quota-orphaned",
+	"quota-reached", "quota-count-failed", "quota-default-orphaned", "quota-soft-limit", "quota-orphaned",
 	"repair-blocked", "repair-stalled", "repair-running", "repair-planned", "maintenance", "webhook-failing"}
 
 // Examine completes h, which has what the nodes have reported. It sums bricks up to sets and volumes, and sets the
@@ -93,12 +93,28 @@ func sumUp(v *mgmt.VolumeHealth) {
 		}
 		v.Pending, v.Split, v.Stuck = v.Pending+pending, v.Split+split, v.Stuck+stuck
 		if v.Size > 0 {
-			v.Used += scale * used
+			v.Used, v.Growth = v.Used+scale*used, v.Growth+int64(scale)*growthOf(set)
 		} else if b := fullest(set); !counted[diskOf(&b)] {
 			counted[diskOf(&b)] = true
 			v.Used, v.Total = v.Used+scale*(b.Room.Total-b.Room.Free), v.Total+scale*b.Room.Total
+			v.Growth += int64(scale) * growthOf(set)
 		}
 	}
+}
+
+// growthOf is the lowest rate among the data bricks of a set, since one that is being healed or rebuilt grows faster
+// than the files do.
+func growthOf(set *mgmt.SetHealth) int64 {
+	var rates []int64
+	for _, b := range set.Bricks {
+		if b.Growth != nil && !b.Arbiter {
+			rates = append(rates, *b.Growth)
+		}
+	}
+	if rates == nil {
+		return 0
+	}
+	return slices.Min(rates)
 }
 
 // judgeQuorum applies the clients' rule to the bricks that clients know.

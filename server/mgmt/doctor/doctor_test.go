@@ -75,6 +75,8 @@ func TestExamine(t *testing.T) {
 		{"maintenance", "notice maintenance", func(s scene) { s.Nodes[0].Maintenance = true }},
 		{"webhooks", "warning webhook-failing",
 			func(s scene) { s.Webhooks = []mgmt.Webhook{{Pending: 1}, {Pending: 1, Error: "it hangs"}} }},
+		{"a refused address", "warning webhook-failing",
+			func(s scene) { s.Webhooks = []mgmt.Webhook{{Server: "smtp://mx", Error: "it refused one"}} }},
 		{"only copy", "critical only-copy, warning brick-down", func(s scene) {
 			s.b[0].State = mgmt.BrickOffline
 			s.v.Sets[0].OnlyCopy = &mgmt.OnlyCopy{Bricks: []string{"a:/v"}, Entries: 1, Snapshots: []string{"s"}}
@@ -132,6 +134,9 @@ func TestExamine(t *testing.T) {
 				s.v.Quotas = &mgmt.Quotas{Failures: []string{"EIO"}, Limits: []mgmt.Quota{{Missing: true},
 					{Bytes: mgmt.QuotaLimit{Reached: true}}, {Inodes: mgmt.QuotaLimit{Hard: 9, Soft: 7, Used: 8}}}}
 			}},
+		{"default quotas", "warning quota-default-orphaned", func(s scene) {
+			s.v.Quotas = &mgmt.Quotas{Defaults: []mgmt.Quota{{Path: "/here"}, {Path: "/gone", Missing: true}}}
+		}},
 		{"migration", "critical feature-level", func(s scene) { s.Nodes[2].Levels.Oldest = 1 }},
 		{"versions", "notice versions", func(s scene) { s.Nodes[2].Version = "2" }},
 		{"certificates", "critical certificate, warning certificate", func(s scene) {

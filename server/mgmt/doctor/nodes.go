@@ -84,6 +84,12 @@ func (e *exam) nodes() {
 				"Root on "+n.Host+" has not confirmed this pool, so that server "+n.Withheld+".",
 				remedy("On "+n.Host+", if gofs pool list shows only your servers", "gofs peer confirm"))
 		}
+		if len(n.Importable) > 0 {
+			e.find(mgmt.Warning, "pool-importable", about{node: n.Host},
+				fmt.Sprintf("Node %s has data disks of a pool that has not been imported: %s.", n.Host,
+					some(n.Importable)),
+				remedy("When all servers with such disks have joined, see what they hold", "gofs pool import"))
+		}
 		if n.GatewayDown {
 			e.find(mgmt.Warning, "gateway-down", about{node: n.Host},
 				"The gateway on "+n.Host+" is not running, so GlusterFS clients cannot use that server.",
@@ -286,6 +292,7 @@ func (e *exam) devices() {
 		if len(d.Strays) > 0 {
 			e.find(mgmt.Notice, "device-strays", at,
 				fmt.Sprintf("Device %s holds bricks that are unknown to the pool: %s.", name, some(d.Strays)),
+				remedy("If the disk comes from another server, see whether the pool needs them", "gofs pool import"),
 				remedy("On "+d.Host+", inspect each one before you remove it", "ls -lR %s", d.Strays[0]))
 		}
 	}

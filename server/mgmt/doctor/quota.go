@@ -15,7 +15,7 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 	if v.Quotas == nil {
 		return
 	}
-	var reached, soft, missing []string
+	var reached, soft, missing, missingDefaults []string
 	for _, q := range v.Quotas.Limits {
 		switch {
 		case q.Missing:
@@ -24,6 +24,11 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 			reached = append(reached, q.Path)
 		case q.Bytes.OverSoft() || q.Inodes.OverSoft():
 			soft = append(soft, q.Path)
+		}
+	}
+	for _, q := range v.Quotas.Defaults {
+		if q.Missing {
+			missingDefaults = append(missingDefaults, q.Path)
 		}
 	}
 	report := func(severity mgmt.Severity, check string, paths []string, state string, remedies ...mgmt.Remedy) {
@@ -47,6 +52,10 @@ func (e *exam) quotas(v *mgmt.VolumeHealth) {
 	report(mgmt.Notice, "quota-orphaned", missing, "been deleted or replaced, leaving a limit that no longer applies",
 		remedy("If it has been created again, set the limit again", command+" limit-usage PATH SIZE"),
 		remedy("Otherwise remove the limit, with remove-objects for one on inodes", command+" remove PATH"))
+	report(mgmt.Warning, "quota-default-orphaned", missingDefaults,
+		"been deleted or replaced, leaving a default that limits nobody",
+		remedy("If it has been created again, set the default again", command+" default-usage PATH SIZE"),
+		remedy("Otherwise remove it, with remove-default-objects for one on inodes", command+" remove-default PATH"))
 	for _, failure := range v.Quotas.Failures {
 		e.find(mgmt.Warning, "quota-count-failed", about{volume: v.Name}, failure+".",
 			remedy("Check the brick's disk, and count again", command+" recount").

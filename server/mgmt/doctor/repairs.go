@@ -61,7 +61,12 @@ func (e *exam) unfilled(v *mgmt.VolumeHealth, set *mgmt.SetHealth) {
 
 func (e *exam) webhooks() {
 	for _, w := range e.Webhooks {
-		if w.Error != "" && w.Pending > 0 {
+		if w.Error != "" && w.IsMail() { // with nothing pending, some of the addresses were refused
+			e.find(mgmt.Warning, "webhook-failing", about{subject: w.Name},
+				fmt.Sprintf("E-mail alert %s does not reach everybody: %s.", w.Name, w.Error),
+				remedy("To try it now", "gofs email test %s", w.Name).With(mgmt.ActionTestWebhook, "", w.Name),
+				remedy("To change it, add it again after", "gofs email remove %s", w.Name))
+		} else if w.Error != "" && w.Pending > 0 {
 			e.find(mgmt.Warning, "webhook-failing", about{subject: w.Name},
 				fmt.Sprintf("Webhook %s is not receiving events: %s.", w.Name, w.Error),
 				remedy("Delivery is retried; to try it now", "gofs webhook test %s", w.Name).

@@ -196,7 +196,7 @@ func (e *exam) revive(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) []mgmt.Remedy {
 	case b.Directory == mgmt.DirectoryFailed && ownDisk:
 		return append([]mgmt.Remedy{remedy("On "+b.Host+", unmount its disk. Repair or swap it, mount it again, "+
 			"and run gofs doctor", "umount %s", b.Filesystem.MountPoint)}, e.giveUp(v, b, "If its disk is lost")...)
-	case b.Directory == mgmt.DirectoryEmpty && (v.Replica == 1 || v.Size > 0):
+	case b.Directory == mgmt.DirectoryEmpty && (v.Replica == 1 || v.Size > 0 && !b.Named):
 		return append([]mgmt.Remedy{mount}, e.giveUp(v, b, "If its disk is lost")...)
 	case b.Directory == mgmt.DirectoryEmpty && ownDisk:
 		return []mgmt.Remedy{begin("If "+b.Filesystem.MountPoint+" is its new disk, rebuild it").
@@ -226,7 +226,7 @@ func discardOldCopy(v *mgmt.VolumeHealth, b *mgmt.BrickHealth) mgmt.Remedy {
 // the other bricks go on without it, if any.
 func (e *exam) giveUp(v *mgmt.VolumeHealth, b *mgmt.BrickHealth, when string) []mgmt.Remedy {
 	mayBeLost := b.Directory == mgmt.DirectoryEmpty || b.Directory == mgmt.DirectoryFailed
-	if v.Replica == 1 && len(v.Sets) > 1 && v.Size == 0 && mayBeLost {
+	if v.Replica == 1 && len(v.Sets) > 1 && (v.Size == 0 || v.Named) && mayBeLost {
 		return []mgmt.Remedy{remedy(when+", give up all files on it, and restore them from a backup",
 			"gofs volume remove-brick %s %s force", v.Name, b.Name())}
 	} else if v.Replica == 1 {

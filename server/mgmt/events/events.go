@@ -14,6 +14,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -39,17 +40,19 @@ type History struct {
 	log     *slog.Logger
 	client  *http.Client
 	tracker tracker // only Observe uses it
+	// outageFile has the beginning of a time without a majority, until the pool has recorded that.
+	outageFile string
 }
 
-// New creates the History of a daemon, and adds to routes what it answers.
-func New(p Pool, routes mgmt.Routes, log *slog.Logger) *History {
-	h := &History{pool: p, log: log, client: newClient()}
+// New creates the History of a daemon, and adds to routes what it answers. dir is the daemon's own.
+func New(p Pool, dir string, routes mgmt.Routes, log *slog.Logger) *History {
+	h := &History{pool: p, log: log, client: newClient(), outageFile: filepath.Join(dir, "no-majority")}
 	mgmt.EventList.Handle(routes, h.list)
 	mgmt.WebhookAdd.Handle(routes, mgmt.Done(h.addWebhook))
 	mgmt.WebhookRemove.Handle(routes, mgmt.Done(h.removeWebhook))
 	mgmt.WebhookTest.Handle(routes, mgmt.Done(h.testWebhook))
 	mgmt.WebhookList.Handle(routes, func(context.Context, *mgmt.None) ([]mgmt.Webhook, error) {
-		return Webhooks(p.State()), nil
+		return withAddresses(p.State()), nil
 	})
 	return h
 }

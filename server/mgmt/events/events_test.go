@@ -33,6 +33,7 @@ type scene struct {
 	mu       sync.Mutex // guards the rest
 	state    *store.State
 	changed  chan struct{}
+	stop     func()              // the daemon
 	status   map[string]int      // with which each host answers; 0: it hangs
 	received map[string][]string // by host
 }
@@ -50,11 +51,23 @@ func play(t *testing.T, story func(*scene)) {
 			s.bricks = append(s.bricks, mgmt.BrickHealth{Brick: mgmt.Brick{Host: host, NodeID: host, Path: "/v"},
 				State: mgmt.BrickOnline, Heal: &mgmt.HealInfo{}, Traffic: mgmt.Traffic{Uptime: time.Hour}})
 		}
-		s.History = New(s, mgmt.Routes{}, slog.New(slog.DiscardHandler))
+		s.History = New(s, t.TempDir(), mgmt.Routes{}, slog.New(slog.DiscardHandler))
 		s.client.Transport = s
-		go s.History.Run(t.Context())
+		s.start()
 		story(s)
 	})
+}
+
+func (s *scene) start() {
+	ctx, stop := context.WithCancel(s.Context())
+	s.stop = stop
+	go s.History.Run(ctx)
+}
+
+func (s *scene) restart() {
+	s.stop()
+	synctest.Wait()
+	s.start()
 }
 
 func (s *scene) State() *store.State {
@@ -328,6 +341,18 @@ func TestLostMajorityIsReportedWithoutOne(t *testing.T) {
 		s.cut.Store(false)
 		s.expect("resolved pool-quorum")
 		s.expectPosts("good", "0 critical", "1 resolved")
+	})
+}
+
+func TestLostMajorityOutlastsARestart(t *testing.T) {
+	play(t, func(s *scene) {
+		s.cut.Store(true)
+		time.Sleep(5 * time.Minute)
+		s.restart()
+		s.cut.Store(false)
+		s.expect("resolved pool-quorum")
+		s.restart()
+		s.expect()
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -47,10 +48,21 @@ func Webhooks(s *store.State) []mgmt.Webhook {
 	return out
 }
 
+// withAddresses is Webhooks for those who may see where mail goes.
+func withAddresses(s *store.State) []mgmt.Webhook {
+	list := Webhooks(s)
+	for i, w := range list {
+		if u, err := url.Parse(s.Webhooks[w.Name].URL); err == nil && w.IsMail() {
+			list[i].To = u.Query()["to"]
+		}
+	}
+	return list
+}
+
 // serverOf returns the scheme and host of a URL, or "" if nothing can be posted to it.
 func serverOf(text string) string {
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+	if err != nil || !slices.Contains([]string{"http", "https", "smtp", "smtps"}, u.Scheme) || u.Hostname() == "" {
 		return ""
 	}
 	return u.Scheme + "://" + u.Host
@@ -63,19 +75,36 @@ func pending(s *store.State, w store.Webhook) []store.Event {
 	})
 }
 
-// addWebhook answers mgmt.WebhookAdd. Its errors go to the audit log, so they quote no secret.
-func (h *History) addWebhook(ctx context.Context, q *mgmt.WebhookReq) error {
-	severity := cmp.Or(q.Severity, mgmt.Notice)
+// CheckWebhook refuses one that a pool at this level cannot have. Its errors go to the audit log, so they quote no
+// secret.
+func CheckWebhook(level feature.Level, q *mgmt.WebhookReq) error {
+	severity, byMail := cmp.Or(q.Severity, mgmt.Notice), store.Webhook{URL: q.URL}.IsMail()
+	if byMail {
+		if level < feature.Mail {
+			return mgmt.BadRequest("e-mail needs feature level %v; see gofs pool level", feature.Mail)
+		} else if err := checkMail(q.URL, q.Token); err != nil {
+			return mgmt.BadRequest("%v", err)
+		}
+	}
 	switch {
 	case serverOf(q.URL) == "" || len(q.URL) > longestURL:
 		return mgmt.BadRequest("the URL is not valid; use http://HOST/PATH or https://HOST/PATH, of up to %d bytes",
 			longestURL)
-	case len(q.Token) > longestURL || strings.ContainsFunc(q.Token, func(r rune) bool { return r <= ' ' || r > '~' }):
+	case len(q.Token) > longestURL ||
+		!byMail && strings.ContainsFunc(q.Token, func(r rune) bool { return r <= ' ' || r > '~' }):
 		return mgmt.BadRequest("the token is not valid; use up to %d ASCII characters without spaces", longestURL)
 	case !severity.Exceeds(""):
 		return mgmt.BadRequest("%.20q is not a severity; use notice, warning or critical", severity)
 	}
-	w := &store.Webhook{Name: q.Name, URL: q.URL, Token: q.Token, Severity: string(severity)}
+	return nil
+}
+
+// addWebhook answers mgmt.WebhookAdd.
+func (h *History) addWebhook(ctx context.Context, q *mgmt.WebhookReq) error {
+	if err := CheckWebhook(h.pool.State().Level, q); err != nil {
+		return err
+	}
+	w := &store.Webhook{Name: q.Name, URL: q.URL, Token: q.Token, Severity: string(cmp.Or(q.Severity, mgmt.Notice))}
 	return h.pool.Spread(ctx, &store.Command{AddWebhook: w})
 }
 
@@ -84,12 +113,18 @@ func (h *History) removeWebhook(ctx context.Context, q *mgmt.NameReq) error {
 }
 
 func (h *History) testWebhook(ctx context.Context, q *mgmt.NameReq) error {
-	w, err := h.pool.State().Webhook(q.Name)
+	s := h.pool.State()
+	w, err := s.Webhook(q.Name)
 	if err != nil {
 		return err
 	}
-	return h.post(ctx, w, store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "test",
-		Message: "This is a test of webhook " + w.Name + "."})
+	noun, _ := w.Kind()
+	err = h.send(ctx, w, store.Event{Time: time.Now(), Severity: string(mgmt.Notice), Kind: "test",
+		Message: "This is a test of " + noun + " " + w.Name + "."})
+	if err == nil && w.IsMail() && w.Error != "" && len(pending(s, w)) == 0 { // or doctor warns until the next event
+		_, err = h.pool.Commit(ctx, &store.Command{NoteDelivery: &store.Delivery{Name: w.Name, Sent: w.Sent}})
+	}
+	return err
 }
 
 // deliverAll keeps a goroutine running for each webhook that has events pending, until ctx ends.
@@ -119,7 +154,11 @@ func (h *History) deliver(ctx context.Context, name string) {
 		if !exists || len(events) == 0 || s.Handover != "" { // nothing can be recorded during a handover
 			return
 		}
-		if err := h.deliverOne(ctx, w, events[0]); err != nil {
+		most := 1
+		if w.IsMail() {
+			most = mostPerMail
+		}
+		if err := h.deliverSome(ctx, w, events[:min(len(events), most)]); err != nil {
 			sleep.For(ctx, backoff.NextBackOff())
 		} else {
 			backoff.Reset()
@@ -127,18 +166,28 @@ func (h *History) deliver(ctx context.Context, name string) {
 	}
 }
 
-// deliverOne posts an event and records the outcome. Of a series of failures it records only the first.
-func (h *History) deliverOne(ctx context.Context, w store.Webhook, e store.Event) error {
-	outcome := &store.Delivery{Name: w.Name, Sent: e.ID}
-	failure := h.post(ctx, w, e)
-	if failure != nil {
-		if w.Error != "" || ctx.Err() != nil {
+// deliverSome sends events and records the outcome. Of a series of failures it records only the first.
+func (h *History) deliverSome(ctx context.Context, w store.Webhook, events []store.Event) error {
+	outcome := &store.Delivery{Name: w.Name, Sent: events[len(events)-1].ID}
+	failure := h.send(ctx, w, events...)
+	if errors.Is(failure, errSomeRefused) { // another attempt would repeat the mail to the others
+		outcome.Error, failure = failure.Error(), nil
+	} else if failure != nil {
+		if w.Error != "" && !strings.HasPrefix(w.Error, errSomeRefused.Error()) || ctx.Err() != nil {
 			return failure
 		}
 		outcome.Sent, outcome.Error = w.Sent, failure.Error()
 	}
 	_, err := h.pool.Commit(ctx, &store.Command{NoteDelivery: outcome})
 	return cmp.Or(failure, err)
+}
+
+// send sends events once. Only a mail can have several.
+func (h *History) send(ctx context.Context, w store.Webhook, events ...store.Event) error {
+	if w.IsMail() {
+		return sendMail(ctx, w, events)
+	}
+	return h.post(ctx, w, events[0])
 }
 
 // post sends an event once. Its error shows no more of the URL than the server.

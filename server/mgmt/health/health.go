@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/events"
 	"github.com/gofs/gofs/server/mgmt/placement"
+	"github.com/gofs/gofs/server/mgmt/planner"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/sessions"
 	"github.com/gofs/gofs/server/mgmt/snapshots"
@@ -37,6 +39,8 @@ type Config struct {
 	Certificate func() *mgmt.WebCertificate
 	// NFSCutOff returns mgmt.NodeHealth.NFSCutOff for this node.
 	NFSCutOff func() string
+	// Importable returns mgmt.NodeHealth.Importable for this node.
+	Importable func(context.Context) []string
 }
 
 // A gatherer answers the questions about health.
@@ -45,11 +49,12 @@ type gatherer struct {
 	started time.Time
 	own     map[bool]*recent // by HealthReq.Passive
 	paces   paces
+	growth  growth
 }
 
 // Handle adds the questions about health to cfg.Routes.
 func Handle(cfg Config) {
-	g := &gatherer{Config: cfg, started: time.Now(),
+	g := &gatherer{Config: cfg, started: time.Now(), growth: growth{file: filepath.Join(cfg.StateDir, growthFile)},
 		own: map[bool]*recent{false: {turn: make(chan struct{}, 1)}, true: {turn: make(chan struct{}, 1)}}}
 	mgmt.PoolHealth.Handle(cfg.Routes, g.health)
 	mgmt.MemberHealth.Handle(cfg.Routes, g.report)
@@ -90,8 +95,10 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		h.Volumes = append(h.Volumes, v)
 	}
 	h.Plan, h.Webhooks = current(s, h), events.Webhooks(s)
+	g.addQuotas(ctx, s, h)
 	g.addLosses(ctx, s, h)
 	doctor.Examine(h)
+	h.Spare = planner.Spare(s, h)
 	h.Jobs = append(h.Jobs, g.paces.healing(h)...)
 	return h, nil
 }
@@ -129,6 +136,23 @@ func current(s *store.State, h *mgmt.Health) []mgmt.PlanItem {
 		}
 		return (!exists || state == mgmt.BrickOnline) && !filling[m.Brick]
 	})
+}
+
+// addQuotas replaces the bricks' counts with their sums.
+func (g *gatherer) addQuotas(ctx context.Context, s *store.State, h *mgmt.Health) {
+	ctx, cancel := context.WithTimeout(ctx, reportTime)
+	defer cancel()
+	for i := range h.Volumes {
+		var counts []*mgmt.BrickQuota
+		for _, set := range h.Volumes[i].Sets {
+			for k := range set.Bricks {
+				counts, set.Bricks[k].Quota = append(counts, set.Bricks[k].Quota), nil
+			}
+		}
+		if v := s.Volumes[h.Volumes[i].Name]; v.Quota.On && v.Status == store.Started {
+			h.Volumes[i].Quotas = g.Volumes.FullestQuotas(ctx, v, counts)
+		}
+	}
 }
 
 // addLosses adds what no single node knows: what only offline bricks have, and whose shards are in split-brain. It asks
@@ -181,7 +205,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 		n := mgmt.NodeHealth{Peer: p, Maintenance: g.Pool.State().InMaintenance(p.UUID)}
 		if r := reports[p.UUID]; r != nil {
 			n.Answers, n.Healer, n.GatewayDown, n.Certificate = true, r.Healer, r.GatewayDown, r.Certificate
-			n.Insecure, n.Withheld = r.Insecure, r.Withheld
+			n.Insecure, n.Withheld, n.Importable = r.Insecure, r.Withheld, r.Importable
 			n.NFSDown, n.NFSCutOff = r.NFSDown, r.NFSCutOff
 			n.Behind, n.StateDisk, n.Started = behind[p.UUID] != nil, r.StateDisk, r.Started
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
@@ -226,7 +250,7 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 		Redundancy: v.Redundancy, Bitrot: bricks.Bitrot(v),
 		SelfHeal: volfiles.Healed(v), HealOption: volgen.HealSwitch(v.Redundancy)}
 	if v.Provision != nil {
-		h.Size = v.Size()
+		h.Size, h.Named = v.Size(), v.Provision.Named
 	}
 	_, chosen := v.Option(volgen.Bitrot)
 	h.BitrotUnset = !chosen && !h.Bitrot.Enabled
@@ -236,7 +260,6 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 		h.QuorumType = "" // the default
 	}
 	h.QuorumCount, _ = v.Option("cluster.quorum-count")
-	quotas := make([]*mgmt.BrickQuota, len(v.Bricks))
 	numbers := v.SetNumbers()
 	for i, b := range v.Bricks {
 		if i%v.Replica == 0 {
@@ -250,14 +273,10 @@ func describe(v *store.Volume, reports map[string]*mgmt.NodeReport) mgmt.VolumeH
 		if _, paired := v.Partner(i); paired {
 			set.Witnessed, set.BehindSince, brick.Behind = true, v.PairOf(i).Since, v.IsBehind(i)
 		}
-		quotas[i], brick.Quota = brick.Quota, nil
 		set.Bricks = append(set.Bricks, brick)
 		if r := reports[b.Node]; r != nil {
 			h.Mounts = append(h.Mounts, r.Mounts[v.Name]...)
 		}
-	}
-	if v.Quota.On && v.Status == store.Started {
-		h.Quotas = volumes.SumQuotas(v, quotas)
 	}
 	h.Mounts = distinct(h.Mounts)
 	return h
@@ -274,6 +293,7 @@ func describeBrick(v *store.Volume, i int, r *mgmt.NodeReport) mgmt.BrickHealth 
 		}
 	}
 	h.Brick, h.Device, h.Filling, h.Held = bricks.Describe(v, i), b.Device, v.IsFilling(i), b.Held != ""
+	h.Named = v.Provision != nil && !b.IsPools()
 	switch {
 	case v.Status != store.Started:
 		h.State = mgmt.BrickStopped

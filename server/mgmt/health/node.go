@@ -103,6 +103,9 @@ func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 	wg.Go(func() { r.GatewayDown = g.Bricks.GatewayIsDown(ctx) })
 	r.Withheld = g.Pool.Withheld()
 	wg.Go(func() { r.Insecure = g.Bricks.InsecureClients(ctx) })
+	if !passive {
+		wg.Go(func() { r.Importable = g.Importable(ctx) })
+	}
 	var mu sync.Mutex // guards the maps of r
 	eachStarted(s, func(v *store.Volume) {
 		found, mounts := g.Bricks.Health(ctx, v)
@@ -126,6 +129,7 @@ func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 		}
 		r.Bricks[path] = b
 	}
+	_ = g.growth.note(time.Now(), r.Bricks) // doctor reports a disk of the daemon that is full
 	return r
 }
 

@@ -229,6 +229,9 @@ func (s *Server) expandVolume(r *http.Request, v *store.Volume) (any, error) {
 	if err := read(r, &q); err != nil || q.By < 1 || q.By > mostGiB {
 		return nil, cmp.Or(err, invalid(fmt.Sprint("expand_size: must be between 1 and ", mostGiB)))
 	}
+	if v.Provision == nil { // the pool would give it its first size, which heketi's clients do not expect
+		return nil, mgmt.BadRequest("Volume %s has no size: its bricks were specified manually", v.Name)
+	}
 	expand := &mgmt.ExpandReq{Name: v.Name, By: uint64(q.By) * gib}
 	return change(func(ctx context.Context) (string, error) {
 		return "/volumes/" + idOf(v.ID), do(ctx, s, mgmt.VolumeExpand, expand)

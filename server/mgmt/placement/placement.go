@@ -317,7 +317,7 @@ func (p *plan) noSpace(wanted, found uint64) error {
 		return noSpace(
 			"the 'arbiter' tags leave too few nodes for the data bricks or the arbiter; see 'gofs device list'")
 	}
-	return noSpace("%s requested, but the devices only have free space for %s; add devices or delete volumes",
+	return noSpace("%s are to be added, but the devices only have free space for %s; add devices or delete volumes",
 		mgmt.FormatSize(wanted), mgmt.FormatSize(found))
 }
 

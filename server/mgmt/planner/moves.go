@@ -248,8 +248,12 @@ func (pool *pool) newBalancer(refused map[string]failure) *balancer {
 }
 
 // movesForBalance reports whether balancing may move a brick. An arbiter weighs next to nothing, a brick without copies
-// would make applications pause, and the evidence of rot would be deleted with the old directory.
+// would make applications pause, and the evidence of rot would be deleted with the old directory. A place that a
+// person has chosen is kept until they allow moves.
 func (b brick) movesForBalance() bool {
+	if _, chosen := b.volume.Option(volgen.AutoBalance); b.volume.Bricks[b.index].Named && !chosen {
+		return false
+	}
 	return b.volume.Provision != nil && b.volume.Replica > 1 && !b.Arbiter && (b.Rot == nil || b.Rot.Evidence == 0)
 }
 

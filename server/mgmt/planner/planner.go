@@ -192,6 +192,14 @@ func (pool *pool) adviceOnDiscards(b brick) string {
 func (pool *pool) spare(b brick, size uint64, tried []string) (*mgmt.Device, error) {
 	q := Replacement(pool.State, b.volume, b.index)
 	q.Size, q.Avoid = size, pool.uncleared
+	if b.volume.Provision == nil { // the new brick has no limit, and could take what is promised to others
+		tried = slices.Clone(tried)
+		for _, other := range pool.bricks {
+			if other.volume.Provision != nil {
+				tried = append(tried, other.Device)
+			}
+		}
+	}
 	if tried != nil {
 		q.Avoid = maps.Clone(q.Avoid)
 		for _, id := range tried {
@@ -252,6 +260,6 @@ func option(v *store.Volume, key string) string {
 	if value, set := v.Option(key); set {
 		return value
 	}
-	value, _ := volgen.Get(&volgen.Volume{Provisioned: v.Provision != nil}, key)
+	value, _ := volgen.Get(&volgen.Volume{Provisioned: v.Provision != nil, Level: v.Level}, key)
 	return value.Value
 }

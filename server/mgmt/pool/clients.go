@@ -167,6 +167,18 @@ func (p *Pool) clients(context.Context, *mgmt.None) ([]mgmt.InvitedClient, error
 	return out, nil
 }
 
+// openInvitations answers mgmt.ClientInvitations.
+func (p *Pool) openInvitations(context.Context, *mgmt.None) ([]mgmt.OpenInvitation, error) {
+	out := []mgmt.OpenInvitation{}
+	for _, n := range p.State().Invitations {
+		if g := n.Grant; !n.Expired(time.Now()) {
+			out = append(out, mgmt.OpenInvitation{Name: n.Client, Expires: n.Issued.Add(store.InviteTime),
+				Grant: mgmt.Grant{Volume: g.Volume, Dir: g.Dir, ReadOnly: g.ReadOnly}})
+		}
+	}
+	return out, nil
+}
+
 // revokeClient answers mgmt.ClientRevoke.
 func (p *Pool) revokeClient(ctx context.Context, q *mgmt.NameReq) error {
 	if err := p.CatchUp(ctx); err != nil {

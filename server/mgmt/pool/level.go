@@ -17,6 +17,23 @@ import (
 // and clients refuse the pool's volfiles. So the previous release can still be put back, and those of its processes
 // that are running go on.
 
+// RenewRecords has the configuration say which release each node runs now, as far as a majority and the node allow. A
+// daemon that has just been upgraded answers before its record says so. A Hurried request does not wait for that.
+func (p *Pool) RenewRecords(ctx context.Context) {
+	if ctx.Value(hurryKey{}) == nil && p.CatchUp(ctx) == nil {
+		Each(ctx, p, p.State().NodeIDs(), patience, mgmt.MemberAnnounce, &mgmt.None{})
+		_ = p.CatchUp(ctx)
+	}
+}
+
+// announceNow answers mgmt.MemberAnnounce. A daemon that has just started has not applied its own record yet.
+func (p *Pool) announceNow(ctx context.Context, _ *mgmt.None) error {
+	if err := p.CatchUp(ctx); err != nil {
+		return err
+	}
+	return p.announce(ctx)
+}
+
 // RaiseLevel commits a higher feature level. If that migrates the pool, it does not wait for nodes that have last run a
 // release without the level. Their daemons are refused until they are upgraded, and then correct their records.
 func (p *Pool) RaiseLevel(ctx context.Context, level feature.Level) error {

@@ -14,6 +14,7 @@
 //   - each.go: calls on several nodes at once.
 //   - peers.go, conns.go, streams.go, secure.go: connections with the other daemons.
 //   - rename.go: servers whose address has changed.
+//   - rescue.go: what gofs pool import, backup and restore need.
 //   - address.go: which node a host name or address means.
 //
 // # Nodes that come back
@@ -130,7 +131,9 @@ func (p *Pool) Close() error {
 func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.NodeInfo.Handle(r, p.node)
 	mgmt.PoolList.Handle(r, p.list)
+	mgmt.MemberAnnounce.Handle(r, mgmt.Done(p.announceNow))
 	mgmt.PeerProbe.Handle(r, p.probe)
+	mgmt.PeerReplace.Handle(r, p.probeInPlace)
 	mgmt.PeerAccept.Handle(r, mgmt.Done(p.accept))
 	mgmt.PeerConfirm.Handle(r, mgmt.Done(p.confirm))
 	mgmt.PeerDetach.Handle(r, p.detach)
@@ -145,6 +148,7 @@ func (p *Pool) handle(r mgmt.Routes) {
 	mgmt.ClientTrust.Handle(r, p.trustFor)
 	mgmt.ClusterRekey.Handle(r, mgmt.Done(p.rekey))
 	mgmt.ClientList.Handle(r, p.clients)
+	mgmt.ClientInvitations.Handle(r, p.openInvitations)
 	mgmt.ClientRevoke.Handle(r, mgmt.Done(p.revokeClient))
 	mgmt.PeerUseInvitation.Handle(r, mgmt.Done(p.useInvitation))
 	mgmt.PeerAdmit.Handle(r, mgmt.Done(p.admitInvited))

@@ -195,9 +195,13 @@ func (p *Pool) checkCandidate(c *candidate, known bool) error {
 		return errInUse(c.host)
 	case c.Refusal != "":
 		return mgmt.Errorf("%s", c.Refusal)
-	case taken && !known:
+	case taken && !known && p.State().Level < feature.Import:
 		return mgmt.Errorf("%s is the name of node %s of this pool, but the daemon there is now %s: it has lost its "+
 			"state. Write UUID=%[2]s into its gofsd.info, restart it, and probe it again", c.host, other.UUID, c.UUID)
+	case taken && !known:
+		return nameTaken{mgmt.Errorf("%s is the name of node %s of this pool, but the daemon there is now %s: it has "+
+			"lost its state. To put it in that node's place, with its disks, run 'gofs pool import server %[1]s'",
+			c.host, other.UUID, c.UUID)}
 	}
 	return nil
 }

@@ -135,6 +135,7 @@ func defineClone(ctx context.Context, s *store.State, source *store.Volume, q *m
 	if v.Sets, v.LastSet = source.Sets, source.LastSet; source.Provision != nil {
 		like := *source.Provision
 		like.Created, like.Source, like.CloneSize = v.Provision.Created, source.Name, max(q.Size, source.Size())
+		like.Named = false // the pool makes all of its bricks
 		v.Provision, v.Bricks = &like, newBricks(s, v.Name, spaceOf(source.Bricks)...)
 	} else {
 		v.Provision = nil

@@ -44,7 +44,7 @@ func (p *Provisioner) device(ctx context.Context, name string) (*store.Device, e
 
 // addDevice answers mgmt.DeviceAdd.
 func (p *Provisioner) addDevice(ctx context.Context, q *mgmt.DeviceAddReq) (*mgmt.Device, error) {
-	err := cmp.Or(checkLabels(store.Labels{Zone: q.Zone, Tags: q.Tags}), checkSize(cmp.Or(q.Size, placement.LeastSize)))
+	err := cmp.Or(CheckLabels(store.Labels{Zone: q.Zone, Tags: q.Tags}), CheckSize(cmp.Or(q.Size, placement.LeastSize)))
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +112,24 @@ func (p *Provisioner) survey(ctx context.Context, strays bool) map[string]mgmt.S
 	return out
 }
 
+// findDisks answers mgmt.DeviceFind.
+func (p *Provisioner) findDisks(ctx context.Context, _ *mgmt.None) (*mgmt.FoundDisks, error) {
+	found := &mgmt.FoundDisks{Disks: []mgmt.EmptyDisk{}}
+	peers := p.pool.List()
+	slices.SortFunc(peers, func(a, b mgmt.Peer) int { return strings.Compare(a.Host, b.Host) })
+	answers, errs := pool.Each(ctx, p.pool, p.pool.State().NodeIDs(), searchTime, mgmt.MemberEmptyDisks, &mgmt.None{})
+	for _, peer := range peers {
+		if err := errs[peer.UUID]; err != nil {
+			found.Unasked = append(found.Unasked, fmt.Sprintf("%s: %v", peer.Host, err))
+		}
+		for _, disk := range answers[peer.UUID] {
+			disk.Host = peer.Host
+			found.Disks = append(found.Disks, disk)
+		}
+	}
+	return found, ctx.Err()
+}
+
 // listDevices answers mgmt.DeviceList.
 func (p *Provisioner) listDevices(ctx context.Context, _ *mgmt.None) ([]mgmt.Device, error) {
 	s := p.pool.State()
@@ -134,20 +152,23 @@ func describeDevice(s *store.State, d *store.Device, use store.Use, survey mgmt.
 	node := s.NodeLabels[d.Node]
 	r := mgmt.Device{ID: d.ID, NodeID: d.Node, Host: d.Host, Path: d.Path, Zone: node.Zone, Tags: map[string]string{},
 		State: cmp.Or(d.State, mgmt.Enabled), Problem: survey.Problem, Strays: survey.Strays,
-		Size: d.Size, Promised: use.Promised, Free: d.Size - min(d.Size, use.Promised), Bricks: use.Bricks}
+		Filesystem: survey.Filesystem,
+		Size:       d.Size, Promised: use.Promised, Free: d.Size - min(d.Size, use.Promised), Bricks: use.Bricks}
 	maps.Copy(r.Tags, node.Tags)
 	maps.Copy(r.Tags, d.Tags)
 	if d.Takes() && !node.Takes() {
 		r.State = mgmt.Disabled
 	}
-	if d.Total > 0 && survey.Problem == "" { // other files may have filled the disk
-		r.Free = min(r.Free, survey.Available)
+	// Other files may have filled the disk. The few of the filesystem and the daemon come out of store.KeptShare, or a
+	// spare disk would be just too small for the brick of an equal one.
+	if d.Total > 0 && survey.Problem == "" {
+		r.Free = min(r.Free, survey.Available+min(survey.Available, d.Total/store.KeptShare/4))
 	}
 	return r
 }
 
-// checkLabels refuses what conditions and tables could not hold.
-func checkLabels(l store.Labels) error {
+// CheckLabels refuses what conditions and tables could not hold.
+func CheckLabels(l store.Labels) error {
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-"
 	if len(l.Zone) > 63 || strings.Trim(l.Zone, letters) != "" {
 		return mgmt.BadRequest("%q is not a valid zone; use up to 63 letters, digits and _.-", l.Zone)
@@ -168,7 +189,7 @@ func checkLabels(l store.Labels) error {
 // label changes the labels of a node or a device.
 func (p *Provisioner) label(ctx context.Context, id string, l store.Labels, tags mgmt.TagChange) error {
 	l.Tags = tags.Set
-	if err := checkLabels(l); err != nil {
+	if err := CheckLabels(l); err != nil {
 		return err
 	}
 	c := &store.SetLabels{ID: id, Labels: l, ClearTags: tags.Clear, DeleteTags: tags.Delete}

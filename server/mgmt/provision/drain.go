@@ -88,8 +88,7 @@ func (p *Provisioner) awaitMoved(ctx context.Context, d *store.Device, refusal e
 		s := p.pool.State()
 		why := whyStuck(s, d.ID, plan)
 		if why != "" && fresh {
-			return mgmt.Errorf("%d brick(s) remain on device %s: %v. The pool goes on trying; gofs device disable or "+
-				"enable ends that", s.Uses()[d.ID].Bricks, d.Name(), cmp.Or(refusal, error(mgmt.Errorf("%s", why))))
+			return stuck(d, s.Uses()[d.ID].Bricks, why, refusal)
 		}
 		fresh = why != ""
 		soon, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -99,6 +98,16 @@ func (p *Provisioner) awaitMoved(ctx context.Context, d *store.Device, refusal e
 		}
 	}
 	return nil
+}
+
+// stuck is the error of a drain that cannot go on now. refusal is as for awaitMoved.
+func stuck(d *store.Device, bricks int, why string, refusal error) error {
+	const remain = "%d brick(s) remain on device %s: %v. "
+	if refusal != nil {
+		return mgmt.Errorf(remain+"Then drain the device again, or the pool replaces an offline brick only if and "+
+			"when gofs pool plan says so", bricks, d.Name(), refusal)
+	}
+	return mgmt.Errorf(remain+"The pool goes on trying; gofs device disable or enable ends that", bricks, d.Name(), why)
 }
 
 // whyStuck returns "" unless the plan has a move for each brick of a device, and none of them can begin.

@@ -5,6 +5,8 @@
 // volume. A reservation whose command fails, or whose daemon dies, is cancelled, and the nodes remove what they have
 // made.
 //
+// A volume whose bricks were named by hand joins in when it gets its first size (named.go).
+//
 // The leader also takes these steps by itself, for the bricks that package planner names (repair.go).
 //
 // One entry of the log swaps the bricks and records the repair and its event, so a new leader finds either the old
@@ -33,6 +35,8 @@ import (
 const (
 	// diskTime is how long a node may take for work on a few files.
 	diskTime = 10 * time.Second
+	// searchTime is how long it may take to look at all its disks, which may have to spin up.
+	searchTime = time.Minute
 	// longWork is how long a node that still answers may take to format a disk or to copy a brick.
 	longWork = 24 * time.Hour
 	// sweeping is the pause between two looks for reservations without a command.
@@ -58,6 +62,7 @@ func New(nodes *pool.Pool, vs *volumes.Volumes, ss *snapshots.Snapshots, routes 
 	mgmt.PoolPlan.Handle(routes, p.showPlan)
 	mgmt.MemberPlan.Handle(routes, p.planHere)
 	mgmt.DeviceAdd.Handle(routes, p.addDevice)
+	mgmt.DeviceFind.Handle(routes, p.findDisks)
 	mgmt.DeviceList.Handle(routes, p.listDevices)
 	mgmt.DeviceSet.Handle(routes, mgmt.Done(p.setDevice))
 	mgmt.DeviceDrain.Handle(routes, mgmt.Done(p.drainDevice))

@@ -40,8 +40,7 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 		err = p.checkFirstStep(ctx, v, target)
 	}
 	if err != nil {
-		return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: fmt.Sprintf("No space: volume %s can reach %s only if "+
-			"files move between its sets, but %v", v.Name, mgmt.FormatSize(size), err)}
+		return unsplittable(v, size, err)
 	}
 	split := &store.Split{Size: size, Before: v.Bricks}
 	for _, b := range target {
@@ -52,6 +51,15 @@ func (p *Provisioner) beginSplit(ctx context.Context, v *store.Volume, target []
 	return p.changeSplit(ctx, v, j, &store.ChangeJob{Do: store.StartJob, New: j, Split: split},
 		splitEvent(v, mgmt.Notice, "split-started", "Volume %s is growing from %s to %s, for which it is split into "+
 			"%d sets.", v.Name, mgmt.FormatSize(v.Size()), mgmt.FormatSize(size), len(target)/v.Replica))
+}
+
+// unsplittable is the refusal of a size that takes a split, for a reason. It is nil if that is.
+func unsplittable(v *store.Volume, size uint64, reason error) error {
+	if reason == nil {
+		return nil
+	}
+	return &mgmt.Error{Code: mgmt.CodeNoSpace, Message: fmt.Sprintf("No space: volume %s can reach %s only if "+
+		"files move between its sets, but %v", v.Name, mgmt.FormatSize(size), reason)}
 }
 
 // checkFirstStep refuses a split that could not even begin. With several sets a rebalance may yet help, unless all of

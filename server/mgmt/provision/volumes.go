@@ -22,8 +22,8 @@ import (
 // mostCopies is the highest replica count.
 const mostCopies = 8
 
-// checkRule returns the rule with its defaults.
-func checkRule(rule mgmt.Placement) (mgmt.Placement, error) {
+// CheckRule returns the rule with its defaults.
+func CheckRule(rule mgmt.Placement) (mgmt.Placement, error) {
 	if rule.Replica = cmp.Or(rule.Replica, 3); rule.Replica < 1 || rule.Replica > mostCopies && rule.Redundancy == 0 {
 		return rule, mgmt.BadRequest("a volume must have 1 to %d copies, not %d", mostCopies, rule.Replica)
 	}
@@ -33,7 +33,8 @@ func checkRule(rule mgmt.Placement) (mgmt.Placement, error) {
 	return rule, volumes.CheckDispersal(rule.Replica, rule.Arbiter, rule.Redundancy)
 }
 
-func checkSize(size uint64) error {
+// CheckSize refuses a size that no volume or device can have.
+func CheckSize(size uint64) error {
 	if size < placement.LeastSize || size > placement.MostSize {
 		return mgmt.BadRequest("the size must be between %s and %s, not %s", mgmt.FormatSize(placement.LeastSize),
 			mgmt.FormatSize(placement.MostSize), mgmt.FormatSize(size))
@@ -80,8 +81,12 @@ func newVolume(level feature.Level, name, id string, rule mgmt.Placement) (*stor
 
 // define makes the volume that q asks for, without bricks.
 func define(ctx context.Context, level feature.Level, q *mgmt.ProvisionReq) (*store.Volume, error) {
-	rule, err := checkRule(q.Placement)
-	if err := cmp.Or(err, checkSize(q.Size)); err != nil {
+	rule, err := CheckRule(q.Placement)
+	if err != nil {
+		return nil, err
+	} else if q.Max && q.Size != 0 {
+		return nil, mgmt.BadRequest("specify either a size or max")
+	} else if err := CheckSize(q.Size); err != nil && !q.Max {
 		return nil, err
 	}
 	if q.GID > math.MaxInt32 {
@@ -112,6 +117,12 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 	if err != nil {
 		return nil, err
 	}
+	if q.Max {
+		q = new(*q)
+		if q.Size, err = p.largestFor(ctx, v, nil); err != nil {
+			return nil, err
+		}
+	}
 	var postHooks func()
 	err = p.withSpace(ctx, v.Name, creating(v, q), func(r *store.Reservation) (err error) {
 		if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: q.GID}); err != nil {
@@ -133,8 +144,8 @@ func (p *Provisioner) create(ctx context.Context, q *mgmt.ProvisionReq) (*mgmt.V
 func creating(v *store.Volume, q *mgmt.ProvisionReq) demand {
 	return func(s *store.State, devices []mgmt.Device) (*store.Reservation, error) {
 		if old := s.Volumes[v.Name]; old != nil {
-			if !hasSize(old, q.Size) || !sameRequest(old, v) || old.Status != store.Started ||
-				q.ID != "" && q.ID != old.ID {
+			if !(hasSize(old, q.Size) || q.Max && old.Provision != nil) || !sameRequest(old, v) ||
+				old.Status != store.Started || q.ID != "" && q.ID != old.ID {
 				return nil, exists(v.Name)
 			}
 			return nil, nil
@@ -163,7 +174,7 @@ func sameRequest(a, b *store.Volume) bool {
 	p, q := a.Provision, b.Provision
 	return a.Replica == b.Replica && a.Arbiter == b.Arbiter && a.Redundancy == b.Redundancy &&
 		same(p.Tags, q.Tags) && same(p.Zones, q.Zones) &&
-		p.StrictZones == q.StrictZones && p.GID == q.GID && p.Source == q.Source
+		p.Named == q.Named && p.StrictZones == q.StrictZones && p.GID == q.GID && p.Source == q.Source
 }
 
 // hasSize tells whether v is what a request for size makes. The last of several sets may have been rounded up.
@@ -192,109 +203,12 @@ func (p *Provisioner) describe(ctx context.Context, name string) (*mgmt.Volume, 
 
 // capacity answers mgmt.VolumeCapacity.
 func (p *Provisioner) capacity(ctx context.Context, q *mgmt.Placement) (*mgmt.CapacityReply, error) {
-	rule, err := checkRule(*q)
+	rule, err := CheckRule(*q)
 	if err != nil {
 		return nil, err
 	}
 	surveys := p.survey(ctx, false)
 	return &mgmt.CapacityReply{Size: placement.Capacity(describeDevices(p.pool.State(), surveys), rule)}, nil
-}
-
-// expand answers mgmt.VolumeExpand. Unless the volume has to be split, files stay where they are, and new sets get
-// those that find no space on the old ones.
-func (p *Provisioner) expand(ctx context.Context, q *mgmt.ExpandReq) (*mgmt.Volume, error) {
-	if (q.Size == 0) == (q.By == 0) || max(q.Size, q.By) > placement.MostSize {
-		return nil, mgmt.BadRequest("specify either the new size or the amount to add, up to %s",
-			mgmt.FormatSize(placement.MostSize))
-	}
-	var v *store.Volume
-	var size uint64
-	var target []placement.Brick // set if the volume has to be split
-	plan := func(s *store.State, devices []mgmt.Device) (r *store.Reservation, err error) {
-		target = nil
-		if v, err = provisioned(s, q.Name); err != nil {
-			return nil, err
-		}
-		if size = cmp.Or(q.Size, v.Size()+q.By); size <= v.Size() || v.Split != nil && q.Size == v.Split.Size {
-			return nil, nil
-		} else if v.Split != nil {
-			return nil, v.CheckNotSplitting()
-		}
-		bricks, err := expanded(v, devices, size)
-		if err != nil {
-			return nil, err
-		}
-		if r = resizing(s, v, bricks); len(r.Shrinkage) > 0 {
-			target = bricks
-			return nil, &mgmt.Error{Code: mgmt.CodeNoSpace} // withSpace asks again once deleted volumes are gone
-		}
-		return r, nil
-	}
-	err := p.withSpace(ctx, q.Name, plan, func(r *store.Reservation) error { return p.addSets(ctx, v, r) })
-	if target != nil {
-		err = p.beginSplit(ctx, v, target, size)
-	}
-	if err == nil && size > v.Size() && (target != nil || v.Split != nil) {
-		err = p.awaitSplit(ctx, q.Name, size)
-	}
-	if err != nil {
-		return nil, err
-	}
-	p.volumes.AwaitLimits(ctx, q.Name)
-	return p.describe(ctx, q.Name)
-}
-
-// expanded returns the bricks with which v has size bytes: its own, and then new ones. It shrinks some only if it must.
-func expanded(v *store.Volume, devices []mgmt.Device, size uint64) ([]placement.Brick, error) {
-	rule, bricks := planner.RuleOf(v), spaceOf(v.Bricks)
-	staying := slices.DeleteFunc(slices.Clone(v.Bricks), leaves)
-	gains, added, err := placement.Grow(devices, rule, spaceOf(staying), size-v.Size())
-	if err != nil && len(staying) == len(bricks) {
-		return placement.Reshape(devices, rule, bricks, size)
-	}
-	for i, gain := range gains {
-		bricks[v.Index(staying[i].Holder())].Size += gain
-	}
-	return append(bricks, added...), err
-}
-
-// resizing returns the reservation that gives v these bricks: its own with other sizes, and then new ones.
-func resizing(s *store.State, v *store.Volume, bricks []placement.Brick) *store.Reservation {
-	r := &store.Reservation{VolumeID: v.ID, Before: v.Bricks, Bricks: newBricks(s, v.Name, bricks[len(v.Bricks):]...)}
-	for i, b := range v.Bricks {
-		if was, size := b.Size, bricks[i].Size; size > was {
-			b.Size = size - was
-			r.Growth = append(r.Growth, b)
-		} else if size < was {
-			b.Size = was - size
-			r.Shrinkage = append(r.Shrinkage, b)
-		}
-	}
-	return r
-}
-
-// addSets creates the reserved bricks, and adds them to v.
-func (p *Provisioner) addSets(ctx context.Context, v *store.Volume, r *store.Reservation) error {
-	if err := p.makeBricks(ctx, r, mgmt.MakeReq{Step: mgmt.MakeRoot, GID: v.Provision.GID}); err != nil {
-		return err
-	}
-	add := &mgmt.AddReq{Name: v.Name, Force: true}
-	for _, b := range r.Bricks {
-		add.Bricks = append(add.Bricks, b.Name())
-	}
-	_, err := mgmt.VolumeAddBrick.Here(ctx, p.routes, add)
-	return err
-}
-
-// leaves tells whether the set of b is being removed. Space that it gained would go with it.
-func leaves(b store.Brick) bool { return b.Stage == store.Leaving || b.Stage == store.Going }
-
-// spaceOf returns the devices and sizes of bricks.
-func spaceOf(bricks []store.Brick) (out []placement.Brick) {
-	for _, b := range bricks {
-		out = append(out, placement.Brick{Device: b.Device, Size: b.Size})
-	}
-	return out
 }
 
 // destroy answers mgmt.VolumeDestroy.
@@ -308,6 +222,9 @@ func (p *Provisioner) destroy(ctx context.Context, q *mgmt.DestroyReq) error {
 	}
 	if q.ID != "" && q.ID != v.ID {
 		return noVolume(q.Name)
+	} else if v.KeepsFiles() {
+		return mgmt.BadRequest("Volume %s began with bricks that were specified manually, so the pool does not delete "+
+			"its files; stop it, and use gofs volume delete", v.Name)
 	}
 	if !q.Force {
 		if err := p.volumes.CheckUnmounted(ctx, v); err != nil {

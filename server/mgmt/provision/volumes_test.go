@@ -1,12 +1,14 @@
 package provision
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/placement"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/volfile/volgen"
 )
@@ -113,6 +115,22 @@ func TestCreate(t *testing.T) {
 	}
 }
 
+func TestMaxTakesNoCrumbs(t *testing.T) {
+	for left, refusal := range map[uint64]string{3 << 20: "No space", 63 << 20: "only have free space for 63MiB",
+		64 << 20: ""} {
+		s, q := newSite(t), mgmt.ProvisionReq{Name: "rest", Max: true}
+		v, err := define(t.Context(), feature.Newest, &q)
+		if err := cmp.Or(err, s.create(mgmt.ProvisionReq{Name: "w", Size: 4*gib - left})); err != nil {
+			t.Fatal(err)
+		}
+		sp := newSpace(s.State, v, s.devices(), nil)
+		q.Size = placement.Max(sp.devices, sp.rule, sp.bricks, sp.reachable, nil)
+		if _, err := creating(v, &q)(s.State, s.devices()); !says(err, refusal) {
+			t.Errorf("with %d bytes left: %v, want %q", left, err, refusal)
+		}
+	}
+}
+
 func TestCheckClone(t *testing.T) {
 	s := newSite(t)
 	if err := s.create(mgmt.ProvisionReq{Name: "small", Size: gib}); err != nil {
@@ -141,7 +159,7 @@ func TestCheckClone(t *testing.T) {
 func TestExpandGrowsBricksInPlace(t *testing.T) {
 	s := newSite(t)
 	v := s.Volumes["v"]
-	bricks, err := expanded(v, s.devices(), 8*gib)
+	bricks, err := newSpace(s.State, v, s.devices(), nil).expanded(8 * gib)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +167,7 @@ func TestExpandGrowsBricksInPlace(t *testing.T) {
 		len(r.Bricks)+len(r.Shrinkage) > 0 {
 		t.Errorf("the reservation is %+v", r)
 	}
-	if _, err := expanded(v, s.devices(), 11*gib); mgmt.ErrorCode(err) != mgmt.CodeNoSpace {
+	if _, err := newSpace(s.State, v, s.devices(), nil).expanded(11 * gib); mgmt.ErrorCode(err) != mgmt.CodeNoSpace {
 		t.Errorf("beyond the devices: %v", err)
 	}
 }

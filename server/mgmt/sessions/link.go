@@ -69,6 +69,10 @@ func newKey(s *store.Session) error {
 }
 
 func (e end) identity() (*identity.Self, error) {
+	if e.Key == nil {
+		return nil, mgmt.Errorf("the pool was imported without the session's key; run gofs pool restore, or pair the " +
+			"sites again")
+	}
 	return (&identity.Credential{Key: e.Key, Certificate: e.Certificate}).Self()
 }
 

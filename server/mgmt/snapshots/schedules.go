@@ -37,15 +37,26 @@ func isDue(s store.Schedule) bool {
 
 func (ss *Snapshots) setSchedule(ctx context.Context, q *mgmt.Schedule) error {
 	v, err := ss.current(ctx, q.Volume)
-	if err = cmp.Or(err, checkName("schedule", q.Name, 64)); err != nil {
+	if err != nil {
 		return err
 	}
 	s := store.Schedule{Name: q.Name, When: q.When, Keep: q.Keep, Last: time.Now().UTC()}
-	if _, err := nextRun(s); err != nil || len(q.When) > 256 {
-		return mgmt.BadRequest("%.40q is not a valid schedule (%.100v); use five fields as in a crontab, @hourly, "+
-			"@daily, @weekly, @monthly or '@every 15m'", q.When, cmp.Or[any](err, "too long"))
+	if err := CheckSchedule(ss.pool.State(), v, s); err != nil {
+		return err
 	}
-	free, _ := ss.pool.State().SnapshotLimits(v)
+	return ss.commit(ctx, v, store.ChangeSnapshot{SetSchedule: &s})
+}
+
+// CheckSchedule refuses a schedule that v cannot have beside its others.
+func CheckSchedule(state *store.State, v *store.Volume, s store.Schedule) error {
+	if err := checkName("schedule", s.Name, 64); err != nil {
+		return err
+	}
+	if _, err := nextRun(s); err != nil || len(s.When) > 256 {
+		return mgmt.BadRequest("%.40q is not a valid schedule (%.100v); use five fields as in a crontab, @hourly, "+
+			"@daily, @weekly, @monthly or '@every 15m'", s.When, cmp.Or[any](err, "too long"))
+	}
+	free, _ := state.SnapshotLimits(v)
 	for _, other := range v.Schedules {
 		if other.Name != s.Name {
 			free -= other.Keep
@@ -55,10 +66,16 @@ func (ss *Snapshots) setSchedule(ctx context.Context, q *mgmt.Schedule) error {
 		return mgmt.BadRequest("keep must be at least 1 and less than %d, given snap-max-hard-limit and the other "+
 			"schedules of volume %s", free, v.Name)
 	}
-	if err := checkName("snapshot", scheduledName(v, s), 255); err != nil {
-		return err
+	return checkName("snapshot", scheduledName(v, s), 255)
+}
+
+// Span returns how long a schedule takes to replace all the snapshots that it keeps, from its next run on.
+func Span(s store.Schedule) time.Duration {
+	first, _ := nextRun(s)
+	for s.Last = first; s.Keep > 0; s.Keep-- {
+		s.Last, _ = nextRun(s)
 	}
-	return ss.commit(ctx, v, store.ChangeSnapshot{SetSchedule: &s})
+	return s.Last.Sub(first)
 }
 
 func scheduledName(v *store.Volume, s store.Schedule) string {

@@ -299,7 +299,7 @@ func (ss *Snapshots) create(ctx context.Context, q *mgmt.SnapshotCreateReq) (*mg
 
 // createNamed takes a snapshot for users, and applies the soft limit.
 func (ss *Snapshots) createNamed(ctx context.Context, volume string, n store.Snapshot) (*mgmt.SnapshotReply, error) {
-	settings := ss.pool.State().SnapshotSettings.WithDefaults()
+	settings := ss.pool.State().SnapshotConfig()
 	n.Active = n.Active || *settings.ActivateOnCreate
 	t, err := ss.take(ctx, volume, n)
 	if err != nil {
@@ -328,7 +328,7 @@ func (ss *Snapshots) activation(active bool) func(context.Context, *mgmt.VolumeR
 		switch {
 		case err != nil:
 			return nil, err
-		case n.Active && active && !q.Force:
+		case n.Active && active && !q.Force && !activatesUnasked(ss.pool.State()):
 			return nil, mgmt.Errorf("Snapshot %s is already activated.", n.Name)
 		case !n.Active && !active:
 			return nil, mgmt.Errorf("Snapshot %s is already deactivated.", n.Name)
@@ -343,6 +343,12 @@ func (ss *Snapshots) activation(active bool) func(context.Context, *mgmt.VolumeR
 		}
 		return r, nil
 	}
+}
+
+// activatesUnasked reports whether new snapshots are activated although nobody has chosen that. Scripts that were
+// written for GlusterFS or 0.10 then still activate each one, and must not fail.
+func activatesUnasked(s *store.State) bool {
+	return s.SnapshotSettings.ActivateOnCreate == nil && *s.SnapshotConfig().ActivateOnCreate
 }
 
 // AwaitServed gives the holders that are online some time to hear whether they should serve a snapshot.
@@ -370,7 +376,7 @@ func (ss *Snapshots) delete(ctx context.Context, q *mgmt.VolumeReq) (*mgmt.Snaps
 
 func (ss *Snapshots) showConfig(_ context.Context, q *mgmt.NameReq) (*mgmt.SnapshotConfig, error) {
 	s := ss.pool.State()
-	c := s.SnapshotSettings.WithDefaults()
+	c := s.SnapshotConfig()
 	r := &mgmt.SnapshotConfig{HardLimit: *c.HardLimit, SoftPercent: *c.SoftPercent, AutoDelete: *c.AutoDelete,
 		ActivateOnCreate: *c.ActivateOnCreate, Volumes: []mgmt.SnapshotLimits{}}
 	all, err := volumes(s, q.Name)
@@ -382,9 +388,9 @@ func (ss *Snapshots) showConfig(_ context.Context, q *mgmt.NameReq) (*mgmt.Snaps
 	return r, err
 }
 
-func (ss *Snapshots) setConfig(ctx context.Context, q *mgmt.SetReq) error {
-	var c store.SnapshotSettings
-	for _, o := range q.Options {
+// ReadSettings reads the options of snapshot config.
+func ReadSettings(options []mgmt.Option) (c store.SnapshotSettings, _ error) {
+	for _, o := range options {
 		n, _ := strconv.Atoi(o.Value)
 		percent, _ := parse.Percent(o.Value)
 		on, notBool := parse.Bool(o.Value)
@@ -398,10 +404,18 @@ func (ss *Snapshots) setConfig(ctx context.Context, q *mgmt.SetReq) error {
 		case o.Key == "activate-on-create" && notBool == nil:
 			c.ActivateOnCreate = &on
 		default:
-			return mgmt.BadRequest("%.40s cannot be %.40q: snap-max-hard-limit is 1 to %d, snap-max-soft-limit is 1 "+
-				"to 100, and auto-delete and activate-on-create are enable or disable", o.Key, o.Value,
+			return c, mgmt.BadRequest("%.40s cannot be %.40q: snap-max-hard-limit is 1 to %d, snap-max-soft-limit is "+
+				"1 to 100, and auto-delete and activate-on-create are enable or disable", o.Key, o.Value,
 				store.MostSnapshots)
 		}
+	}
+	return c, nil
+}
+
+func (ss *Snapshots) setConfig(ctx context.Context, q *mgmt.SetReq) error {
+	c, err := ReadSettings(q.Options)
+	if err != nil {
+		return err
 	}
 	if q.Name == "" {
 		_, err := ss.pool.Commit(ctx, &store.Command{SetSnapshotSettings: &c})

@@ -21,6 +21,9 @@ type Command struct {
 	SetHandover *string       `json:"setHandover,omitempty"`
 	RaiseLevel  feature.Level `json:"raiseLevel,omitempty"`
 
+	Import  *Import  `json:"import,omitempty"`
+	Restore *Private `json:"restore,omitempty"`
+
 	AddLogin    *AddLogin `json:"addLogin,omitempty"`
 	RemoveLogin *string   `json:"removeLogin,omitempty"` // its name
 
@@ -52,6 +55,7 @@ type Command struct {
 	ResizeDevice     *ResizeDevice  `json:"resizeDevice,omitempty"`
 	RemoveDevice     string         `json:"removeDevice,omitempty"` // its ID
 	SetLabels        *SetLabels     `json:"setLabels,omitempty"`
+	SetSize          *SetSize       `json:"setSize,omitempty"`
 	Reserve          *Reservation   `json:"reserve,omitempty"`
 	Cancel           string         `json:"cancel,omitempty"`        // a Reservation's Order
 	DestroyVolume    string         `json:"destroyVolume,omitempty"` // its ID; it may be started
@@ -125,7 +129,11 @@ func (s *State) Apply(c *Command) (*State, error) {
 	if err != nil {
 		return next, err
 	}
-	if s.reviewPairs(next); len(c.Events) == 0 {
+	if c.Import == nil { // its volumes are not new, which would make both bricks of each pair current
+		s.chargeLeftovers(next)
+		s.reviewPairs(next)
+	}
+	if len(c.Events) == 0 {
 		return next, nil
 	}
 	return next.withEvents(c.Events), nil
@@ -138,6 +146,10 @@ func (s *State) applyChange(c *Command) (*State, error) {
 		return s.applyDuringHandover(c)
 	case c.RaiseLevel != 0:
 		return s.raiseLevel(c.RaiseLevel)
+	case c.Import != nil:
+		return s.importDisks(c.Import)
+	case c.Restore != nil:
+		return s.restorePrivate(c.Restore)
 	case c.SetNode != nil:
 		return s.setNode(c.SetNode)
 	case c.AddNode != nil:
@@ -215,6 +227,8 @@ func (s *State) applyToDevices(c *Command) (*State, error) {
 		return s.removeDevice(c.RemoveDevice)
 	case c.SetLabels != nil:
 		return s.setLabels(c.SetLabels)
+	case c.SetSize != nil:
+		return s.setSize(c.SetSize)
 	case c.Reserve != nil:
 		return s.reserve(c.Reserve)
 	case c.Cancel != "":

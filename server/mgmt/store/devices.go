@@ -21,6 +21,9 @@ type Device struct {
 	Labels
 }
 
+// KeptShare is the part of a filesystem that is not promised. Bricks keep 1 % free, and have files of their own.
+const KeptShare = 50
+
 // Name is the device as users write it.
 func (d *Device) Name() string { return d.Host + ":" + d.Path }
 

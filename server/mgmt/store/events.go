@@ -95,6 +95,17 @@ type Webhook struct {
 	Error    string `json:"error,omitempty"` // why the next one has not arrived
 }
 
+// IsMail reports whether it gets its events as e-mail.
+func (w Webhook) IsMail() bool { return strings.HasPrefix(strings.ToLower(w.URL), "smtp") }
+
+// Kind returns what users call it, and the first word of the commands for it.
+func (w Webhook) Kind() (noun, command string) {
+	if w.IsMail() {
+		return "e-mail alert", "email"
+	}
+	return "webhook", "webhook"
+}
+
 // A Delivery updates the fields of a Webhook that have these names.
 type Delivery struct {
 	Name  string `json:"name"`
@@ -112,13 +123,14 @@ func (s *State) Webhook(name string) (Webhook, error) {
 }
 
 func (s *State) addWebhook(w Webhook) (*State, error) {
-	switch _, exists := s.Webhooks[w.Name]; {
+	switch old, exists := s.Webhooks[w.Name]; {
 	case !ValidClient(w.Name):
-		return nil, refuse("%q is not a valid name for a webhook; use up to 64 letters, digits and . - _", w.Name)
+		return nil, refuse("%q is not a valid name; use up to 64 letters, digits and . - _", w.Name)
 	case exists:
-		return nil, refuse("webhook %s exists; to replace it, first run 'gofs webhook remove %[1]s'", w.Name)
+		noun, command := old.Kind()
+		return nil, refuse("%s %s exists; to replace it, first run 'gofs %s remove %[2]s'", noun, w.Name, command)
 	case len(s.Webhooks) >= mostWebhooks:
-		return nil, refuse("a pool can have at most %d webhooks; remove one first", mostWebhooks)
+		return nil, refuse("a pool can have at most %d receivers of events; remove one first", mostWebhooks)
 	}
 	next := s.clone()
 	w.Sent = s.NewestEvent()

@@ -3,6 +3,8 @@ package store
 import (
 	"maps"
 	"slices"
+
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // Quota is the configuration of a volume's directory quotas.
@@ -15,11 +17,28 @@ type Quota struct {
 	Inherit string `json:"inherit,omitempty"`
 }
 
-// A LimitedDir is a directory with at least one limit.
+// A LimitedDir is a directory with at least one limit or default.
 type LimitedDir struct {
 	Path   string `json:"path"` // when a limit was last set; the directory may have been renamed since
 	Bytes  Limit  `json:"bytes,omitzero"`
 	Inodes Limit  `json:"inodes,omitzero"`
+	// The defaults are the limits of each directory in this one, as far as that has none of its own.
+	DefaultBytes  Limit `json:"defaultBytes,omitzero"`
+	DefaultInodes Limit `json:"defaultInodes,omitzero"`
+}
+
+// HasDefault reports whether the directory limits its children.
+func (d *LimitedDir) HasDefault() bool { return d.DefaultBytes.Hard > 0 || d.DefaultInodes.Hard > 0 }
+
+// Of returns the limit or default that set changes.
+func (d *LimitedDir) Of(set SetLimit) *Limit {
+	switch {
+	case !set.Default:
+		return d.Limit(set.Objects)
+	case set.Objects:
+		return &d.DefaultInodes
+	}
+	return &d.DefaultBytes
 }
 
 // Limit returns the limit on inodes if objects is set, and otherwise that on bytes.
@@ -51,6 +70,7 @@ type SetLimit struct {
 	Dir     string `json:"dir"` // its GFID
 	Path    string `json:"path"`
 	Objects bool   `json:"objects,omitempty"`
+	Default bool   `json:"default,omitempty"` // it is for each directory in Dir; needs feature.DefaultQuotas
 	Limit
 }
 
@@ -92,11 +112,15 @@ func (s *State) changeQuota(c *ChangeQuota) (*State, error) {
 		q.Inherit = v.Quota.Inherit
 	}
 	for _, set := range c.Set {
+		if set.Default && s.Level < feature.DefaultQuotas {
+			return nil, refuse("a default limit needs feature level %v, and the pool has %v; see 'gofs pool level'",
+				feature.DefaultQuotas, s.Level)
+		}
 		d := q.Dirs[set.Dir]
-		if limit := d.Limit(set.Objects); !c.Inherited || limit.Hard == 0 {
+		if limit := d.Of(set); !c.Inherited || limit.Hard == 0 {
 			d.Path, *limit = set.Path, set.Limit
 		}
-		if q.Dirs[set.Dir] = d; d.Bytes.Hard == 0 && d.Inodes.Hard == 0 {
+		if q.Dirs[set.Dir] = d; d.Bytes.Hard == 0 && d.Inodes.Hard == 0 && !d.HasDefault() {
 			delete(q.Dirs, set.Dir)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // A Snapshot is in the state before any brick takes it, and bricks delete those that the state no longer has. So a
@@ -123,14 +125,15 @@ func (c SnapshotSettings) or(d SnapshotSettings) SnapshotSettings {
 		cmp.Or(c.AutoDelete, d.AutoDelete), cmp.Or(c.ActivateOnCreate, d.ActivateOnCreate)}
 }
 
-// WithDefaults fills in GlusterFS's defaults.
-func (c SnapshotSettings) WithDefaults() SnapshotSettings {
-	return c.or(SnapshotSettings{new(MostSnapshots), new(90), new(false), new(false)})
+// SnapshotConfig returns the settings that are in effect. The defaults are GlusterFS's, except for ActivateOnCreate.
+func (s *State) SnapshotConfig() SnapshotSettings {
+	return s.SnapshotSettings.or(SnapshotSettings{new(MostSnapshots), new(90), new(false),
+		new(s.Level >= feature.DefaultSnapDir)})
 }
 
 // SnapshotLimits returns the numbers of snapshots that are in effect for a volume.
 func (s *State) SnapshotLimits(v *Volume) (hard, soft int) {
-	c := s.SnapshotSettings.WithDefaults()
+	c := s.SnapshotConfig()
 	hard = min(*c.HardLimit, cmp.Or(v.SnapshotLimit, MostSnapshots))
 	return hard, hard * *c.SoftPercent / 100
 }

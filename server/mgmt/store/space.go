@@ -14,8 +14,11 @@ import (
 //	Reserve → Reservation → CreateVolume, ChangeBricks → Volume → DeleteVolume → Discard → Cleared
 //	               └──────────────────── Cancel ────────────────────────────────────┘
 
-// Provision has the settings of a volume that was created by size, whose bricks the pool chooses.
+// Provision has the settings of a volume that has a size, whose further bricks the pool chooses.
 type Provision struct {
+	// Named says that the volume began with bricks that were named by hand (SetSize).
+	Named bool `json:"named,omitempty"`
+
 	// Tags, Zones and StrictZones hold for later bricks too; see mgmt.Placement.
 	Tags        []string `json:"tags,omitempty"`
 	Zones       []string `json:"zones,omitempty"`
@@ -36,8 +39,12 @@ func (v *Volume) Size() (size uint64) {
 	return size
 }
 
-// Limit is how many bytes brick i may hold, or 0 for any number. A volume whose bricks were named by hand has no limit,
-// even where a repair has put one on a device.
+// KeepsFiles reports whether the bricks stay when v is deleted, as in GlusterFS. Only a volume that was created by size
+// takes its files with it.
+func (v *Volume) KeepsFiles() bool { return v.Provision == nil || v.Provision.Named }
+
+// Limit is how many bytes brick i may hold, or 0 for any number. A volume without a size has no limit, even where a
+// repair has put a brick on a device.
 func (v *Volume) Limit(i int) uint64 {
 	if v.Provision == nil || v.IsArbiter(i) {
 		return 0
@@ -224,24 +231,23 @@ func (s *State) cancel(order string) *State {
 	return next
 }
 
-// discard adds bricks to the Discards of s, which is a copy. A brick that is on no device stays if it has been used.
+// discard adds bricks to the Discards of s, which is a copy. A brick that a person named stays if it has been used.
 func (s *State) discard(like Discard, bricks ...Brick) {
 	for _, like.Brick = range bricks {
-		if like.Device != "" || like.Unused {
+		if like.IsPools() || like.Unused {
 			s.Discards = append(slices.Clip(s.Discards), like)
 		}
 	}
 }
 
-// without forgets a volume. If that was created by size, it discards the bricks on devices; the files of any other
-// volume stay, as in GlusterFS. v may be nil: it is forgotten already.
+// without forgets a volume, and discards its bricks unless it KeepsFiles. v may be nil: it is forgotten already.
 func (s *State) without(v *Volume) *State {
 	if v == nil {
 		return s.clone()
 	}
 	next := s.withoutJobs(v)
 	delete(next.Volumes, v.Name)
-	if v.Provision != nil {
+	if !v.KeepsFiles() {
 		next.discard(Discard{Volume: v.Name, VolumeID: v.ID}, v.Bricks...)
 	} else { // a replaced brick may be the better copy
 		next.Discards = slices.DeleteFunc(slices.Clone(next.Discards), func(x Discard) bool {
@@ -300,7 +306,7 @@ func (s *State) withSpace(v *Volume, c *ChangeBricks) (next *State, after []Bric
 	for i := range after {
 		b := &after[i]
 		if k := b.placeIn(v.Bricks); k >= 0 {
-			b.Device, b.Size = v.Bricks[k].Device, v.Bricks[k].Size
+			b.Device, b.Size, b.Named = v.Bricks[k].Device, v.Bricks[k].Size, v.Bricks[k].Named
 		} else if k := b.placeIn(r.Bricks); k >= 0 {
 			b.Device, b.Size = r.Bricks[k].Device, r.Bricks[k].Size
 			used++
@@ -312,7 +318,7 @@ func (s *State) withSpace(v *Volume, c *ChangeBricks) (next *State, after []Bric
 		} else if first := i / c.Replica * v.Replica; first < len(v.Bricks) {
 			b.Size = v.Limit(first)
 		} else if v.Provision != nil {
-			return nil, nil, refuse("Volume %s was created by size; grow it with 'gofs volume expand'", v.Name)
+			return nil, nil, refuse("Volume %s has a size; grow it with 'gofs volume expand'", v.Name)
 		}
 	}
 	if used == 0 {

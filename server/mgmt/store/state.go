@@ -22,6 +22,8 @@ type State struct {
 	// Level is the pool's feature level. All its nodes support it, unless the pool AwaitsMigration.
 	Level feature.Level `json:"level,omitempty"`
 
+	Lineage Lineage `json:"lineage,omitzero"`
+
 	Nodes   map[string]Node    `json:"nodes"`             // by UUID
 	Volumes map[string]*Volume `json:"volumes"`           // by name; each immutable too
 	Jobs    map[string]*Job    `json:"jobs"`              // by slot (see Job); each immutable too
@@ -164,7 +166,7 @@ type Volume struct {
 	Retains bool `json:"retains,omitempty"`
 	// Checksummed is when the volume was created, if it was empty then and had checksums from the start.
 	Checksummed time.Time `json:"checksummed,omitzero"`
-	// Provision is nil if the bricks were named by hand.
+	// Provision is nil unless the volume has a size.
 	Provision *Provision `json:"provision,omitempty"`
 	Rebuilds  []Rebuild  `json:"rebuilds,omitempty"`
 	Split     *Split     `json:"split,omitempty"`
@@ -252,8 +254,10 @@ type Brick struct {
 	// Waits: clients do not know the brick yet. The copies that are complete would be no quorum with it. Joins is set,
 	// too.
 	Waits bool `json:"waits,omitempty"`
-	// Device is the ID of the device on which the pool has made the brick; "": it was named by hand.
+	// Device is the ID of the device whose space the brick takes; "": it was named by hand, and nobody accounts for it.
 	Device string `json:"device,omitempty"`
+	// Named says that the brick was named by hand although it has a Device, which is then beside it on its filesystem.
+	Named bool `json:"named,omitempty"`
 	// Size is how many bytes are promised to it on the device; see also Volume.Limit.
 	Size uint64 `json:"size,omitempty"`
 	// Restores, if not 0, is the snapshot or Volume.Undo to which the brick has to go back before it may run.
@@ -274,6 +278,9 @@ func (v *Volume) BrickCalled(name string) int {
 
 // HeldReset is what Brick.Held is between volume reset-brick start and commit.
 const HeldReset = "reset"
+
+// IsPools reports whether the pool has made the brick's directory. It deletes no other.
+func (b *Brick) IsPools() bool { return b.Device != "" && !b.Named }
 
 // Runs tells whether the brick runs while its volume is started.
 func (b *Brick) Runs() bool { return b.Held == "" && !b.Joins && b.Restores == 0 }

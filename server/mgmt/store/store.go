@@ -274,6 +274,7 @@ func (f *fsm) after(l *raft.Log) (*State, error) {
 		return nil, err
 	}
 	next.remember(c.ID)
+	next.advance(f.now, &c)
 	return next, nil
 }
 

@@ -49,6 +49,10 @@ func Definition(v *store.Volume) *volgen.Volume {
 		for _, dir := range v.Quota.GFIDs() {
 			d := v.Quota.Dirs[dir]
 			g.Quota.Limits = append(g.Quota.Limits, volgen.Limit{Dir: dir, Bytes: d.Bytes.Hard, Inodes: d.Inodes.Hard})
+			if d.HasDefault() {
+				g.Quota.Defaults = append(g.Quota.Defaults,
+					volgen.Limit{Dir: dir, Bytes: d.DefaultBytes.Hard, Inodes: d.DefaultInodes.Hard})
+			}
 		}
 	}
 	return g

@@ -91,7 +91,7 @@ func (vs *Volumes) define(ctx context.Context, q *mgmt.CreateReq) (*store.Volume
 		return nil, mgmt.Errorf("number of bricks is not a multiple of replica count")
 	}
 	for i, spec := range q.Bricks {
-		host, dir, err := splitBrick(spec)
+		host, dir, err := SplitBrick(spec)
 		if err != nil {
 			return nil, err
 		}
@@ -117,8 +117,8 @@ func SetFirstOptions(v *store.Volume) {
 	v.Checksummed = time.Now().UTC().Truncate(time.Second)
 }
 
-// splitBrick reads host:/path.
-func splitBrick(spec string) (host, dir string, err error) {
+// SplitBrick reads host:/path.
+func SplitBrick(spec string) (host, dir string, err error) {
 	i := strings.LastIndex(spec, ":/")
 	if i <= 0 || len(spec) > 4096 {
 		return "", "", mgmt.Errorf("Wrong brick type: %s, use <HOSTNAME>:<export-dir-abs-path>", spec)
@@ -135,7 +135,7 @@ func splitBrick(spec string) (host, dir string, err error) {
 // brickName is how the definition writes a brick that a person wrote as name: an IPv6 address without brackets, and a
 // clean path.
 func brickName(name string) string {
-	if host, dir, err := splitBrick(name); err == nil {
+	if host, dir, err := SplitBrick(name); err == nil {
 		return host + ":" + dir
 	}
 	return name

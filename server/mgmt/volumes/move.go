@@ -22,19 +22,21 @@ import (
 
 // Move begins to move brick i of v to the reserved brick called to (host:path), on the pool's own initiative.
 func (vs *Volumes) Move(ctx context.Context, v *store.Volume, i int, to, reason string) error {
-	_, err := vs.beginMove(ctx, v, i, to, store.Move{Reason: reason, Planned: true})
+	_, err := vs.beginMove(ctx, v, i, to, store.Move{Reason: reason, Planned: true}, true)
 	return err
 }
 
 // moveOnRequest is replace-brick for a brick that runs. It returns when the job has ended, which goes on if the caller
 // gives up. The same command then waits for it again.
-func (vs *Volumes) moveOnRequest(ctx context.Context, v *store.Volume, i int, to string) (warning string, err error) {
+func (vs *Volumes) moveOnRequest(ctx context.Context, v *store.Volume, i int, q *mgmt.ReplaceReq) (warning string,
+	err error) {
 	j := vs.pool.State().MoveOf(v, v.Bricks[i])
-	if j == nil || j.Move.To.Name() != brickName(to) {
+	if j == nil || j.Move.To.Name() != brickName(q.New) {
 		if err := vs.checkMovable(ctx, v, i); err != nil {
 			return "", err
 		}
-		if j, err = vs.beginMove(ctx, v, i, to, store.Move{Reason: "replace-brick has asked for it"}); err != nil {
+		j, err = vs.beginMove(ctx, v, i, q.New, store.Move{Reason: "replace-brick has asked for it"}, !q.Strict)
+		if err != nil {
 			return "", err
 		}
 	}
@@ -67,8 +69,8 @@ func (vs *Volumes) checkMovable(ctx context.Context, v *store.Volume, i int) err
 }
 
 // beginMove prepares the directory called to, and records the job. m says why.
-func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to string, m store.Move) (_ *store.Job,
-	err error) {
+func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to string, m store.Move,
+	force bool) (_ *store.Job, err error) {
 	m.From = v.Bricks[i]
 	if m.To, err = vs.newBrick(ctx, to, m.From.ID, m.From.Disk+1); err != nil {
 		return nil, err
@@ -81,7 +83,7 @@ func (vs *Volumes) beginMove(ctx context.Context, v *store.Volume, i int, to str
 	command := &store.Command{ChangeJob: &store.ChangeJob{Volume: v.Name, Job: j.ID, Do: store.StartJob, New: j},
 		Events: m.StartedEvent(v.Name, time.Now())}
 	fresh := only(v, m.To)
-	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: j.ID, Force: true, Empty: true}, pool.Prevalidation)
+	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: j.ID, Force: force, Empty: true}, pool.Prevalidation)
 	if err != nil {
 		vs.unprepare(fresh, j.ID)
 		return nil, err

@@ -189,7 +189,8 @@ func (m *outgoingMove) connect(ctx context.Context, v *store.Volume, j *store.Jo
 		c.close()
 		return nil, fmt.Errorf("%s cannot be filled: %w", c.target, err)
 	}
-	total := mgmt.JobProgress{Total: bricks.CountFiles(brick), TotalBytes: bricks.Occupied(v, brick)}
+	var total mgmt.JobProgress
+	total.Total, total.TotalBytes = bricks.Estimate(v, brick)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.progress, m.began = total, time.Now()

@@ -42,6 +42,7 @@ func (qs quotas) change(ctx context.Context, q *mgmt.QuotaReq) (*mgmt.QuotaReply
 	if err != nil {
 		return nil, err
 	}
+	q.Path = mgmt.UnquotePath(q.Path)
 	c := &store.ChangeQuota{Name: v.Name}
 	switch q.Op {
 	case mgmt.QuotaEnable:
@@ -54,9 +55,9 @@ func (qs quotas) change(ctx context.Context, q *mgmt.QuotaReq) (*mgmt.QuotaReply
 	case mgmt.QuotaDisable:
 		c.Disable = true
 		return &mgmt.QuotaReply{}, qs.vs.pool.Spread(ctx, &store.Command{ChangeQuota: c})
-	case mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects:
+	case mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects, mgmt.QuotaDefaultUsage, mgmt.QuotaDefaultObjects:
 		c.Set, err = qs.toSet(ctx, v, q)
-	case mgmt.QuotaRemove, mgmt.QuotaRemoveObjects:
+	case mgmt.QuotaRemove, mgmt.QuotaRemoveObjects, mgmt.QuotaRemoveDefault, mgmt.QuotaRemoveDefaultObjects:
 		c.Set, err = qs.toRemove(ctx, v, q)
 	case mgmt.QuotaRecount:
 		qs.ask(ctx, v, true)
@@ -73,13 +74,22 @@ func (qs quotas) change(ctx context.Context, q *mgmt.QuotaReq) (*mgmt.QuotaReply
 	return qs.await(ctx, q.Name, c.Set)
 }
 
+// removal returns the change that removes the kind of limit that a request is about from a directory.
+func removal(q *mgmt.QuotaReq, dir, at string) store.SetLimit {
+	return store.SetLimit{Dir: dir, Path: at, Objects: strings.HasSuffix(q.Op, "objects"),
+		Default: strings.Contains(q.Op, "default")}
+}
+
 // toSet returns the changes that give a directory its limit.
 func (qs quotas) toSet(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq) ([]store.SetLimit, error) {
 	if q.Hard <= 0 || q.Soft < 0 || q.Soft > 100 {
 		return nil, mgmt.BadRequest("the hard limit must be positive, and the soft limit a percentage up to 100")
 	}
-	dir, err := qs.resolve(ctx, v, q.Path)
-	if err != nil {
+	dir, at, err := qs.target(ctx, v, q)
+	if mgmt.ErrorCode(err) == mgmt.CodeNoFile && path.Base(q.Path) == "*" {
+		return nil, &mgmt.Error{Code: mgmt.CodeNoFile, Message: fmt.Sprintf("A path has no wildcards. To limit each "+
+			"directory in %s, give that path to default-usage or default-objects", path.Dir(at))}
+	} else if err != nil {
 		return nil, err
 	}
 	old, known := v.Quota.Dirs[dir]
@@ -87,30 +97,57 @@ func (qs quotas) toSet(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq) (
 		return nil, mgmt.Errorf("Volume %s already has limits on %d directories, which is the maximum; remove some",
 			v.Name, len(v.Quota.Dirs))
 	}
-	set := store.SetLimit{Dir: dir, Path: path.Clean(q.Path), Objects: q.Op == mgmt.QuotaLimitObjects}
-	set.Limit = store.Limit{Hard: q.Hard, Soft: cmp.Or(q.Soft, old.Limit(set.Objects).Soft)}
-	return append(qs.orphans(ctx, v, set.Path, set.Objects), set), nil
+	set := removal(q, dir, at)
+	set.Limit = store.Limit{Hard: q.Hard, Soft: cmp.Or(q.Soft, old.Of(set).Soft)}
+	return append(qs.orphans(ctx, v, q, at), set), nil
 }
 
 // toRemove returns the changes that remove the limit of a path, even if its directory has been deleted.
 func (qs quotas) toRemove(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq) ([]store.SetLimit, error) {
-	objects := q.Op == mgmt.QuotaRemoveObjects
-	set := qs.orphans(ctx, v, path.Clean(q.Path), objects)
-	dir, err := qs.resolve(ctx, v, q.Path)
-	if old := v.Quota.Dirs[dir]; old.Limit(objects).Hard > 0 {
-		set = append(set, store.SetLimit{Dir: dir, Path: path.Clean(q.Path), Objects: objects})
+	dir, at, err := qs.target(ctx, v, q)
+	var set []store.SetLimit
+	if q.Dir == "" {
+		set = qs.orphans(ctx, v, q, at)
+	}
+	if old, r := v.Quota.Dirs[dir], removal(q, dir, at); old.Of(r).Hard > 0 {
+		set = append(set, r)
 	}
 	if len(set) > 0 {
 		return set, nil
+	} else if err != nil {
+		return nil, err
 	}
-	return nil, cmp.Or(err, error(&mgmt.Error{Code: mgmt.CodeNoFile, Message: "Limit not set on " + q.Path}))
+	why := "Limit not set on " + at
+	if d := qs.ask(ctx, v, false, dir).describe(dir); d.Bytes.Default || d.Inodes.Default {
+		why += ". It has the default of " + path.Dir(at) + ", which a limit of its own overrides"
+	}
+	return nil, &mgmt.Error{Code: mgmt.CodeNoFile, Message: why}
+}
+
+// target returns the GFID of the directory that q is about, and its path as the configuration has it.
+func (qs quotas) target(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq) (dir, at string, err error) {
+	if q.Dir == "" {
+		at = mgmt.QuotePath(path.Clean(q.Path))
+		dir, err = qs.resolve(ctx, v, q.Path)
+		if mgmt.ErrorCode(err) == mgmt.CodeNoFile && removal(q, dir, at).Default { // GlusterFS has no such command
+			err = &mgmt.Error{Code: mgmt.CodeNoFile, Message: fmt.Sprintf("Volume %s has no directory %s. Give the "+
+				"path from the top of the volume, or first create the directory on a mount", v.Name, at)}
+		}
+		return dir, at, err
+	}
+	if d, known := v.Quota.Dirs[q.Dir]; known {
+		return q.Dir, d.Path, nil
+	} else if c := qs.ask(ctx, v, false, q.Dir); c.parents[q.Dir] != "" {
+		return q.Dir, mgmt.QuotePath(c.describe(q.Dir).Path), nil
+	}
+	return "", "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: "That directory has no limit any more; name its path"}
 }
 
 // orphans returns the changes that remove the limits of deleted directories which had this path.
-func (qs quotas) orphans(ctx context.Context, v *store.Volume, at string, objects bool) (set []store.SetLimit) {
+func (qs quotas) orphans(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq, at string) (set []store.SetLimit) {
 	for dir, d := range v.Quota.Dirs {
-		if d.Path == at && d.Limit(objects).Hard > 0 && qs.ask(ctx, v, false).describe(dir).Missing {
-			set = append(set, store.SetLimit{Dir: dir, Path: at, Objects: objects})
+		if r := removal(q, dir, at); d.Path == at && d.Of(r).Hard > 0 && qs.ask(ctx, v, false).describe(dir).Missing {
+			set = append(set, r)
 		}
 	}
 	return set
@@ -123,8 +160,8 @@ func (qs quotas) resolve(ctx context.Context, v *store.Volume, at string) (strin
 		return "", mgmt.BadRequest("Please enter absolute path")
 	}
 	found, why := map[string]bool{}, ""
-	for set := range slices.Chunk(ask(ctx, qs.vs, v, "", mgmt.AskDirectory, &mgmt.NameReq{Name: path.Clean(at)}),
-		v.Replica) {
+	at = mgmt.QuotePath(path.Clean(at))
+	for set := range slices.Chunk(ask(ctx, qs.vs, v, "", mgmt.AskDirectory, &mgmt.NameReq{Name: at}), v.Replica) {
 		votes, voters := map[string]int{}, 0
 		for _, a := range set {
 			if a.Err == nil {
@@ -171,17 +208,35 @@ func (qs quotas) await(ctx context.Context, name string, set []store.SetLimit) (
 	notes := c.notes()
 	r := &mgmt.QuotaReply{Warnings: append(notes.Warnings, notes.Failures...)}
 	for _, s := range set {
-		d := c.describe(s.Dir)
-		used, unit := d.Bytes.Used, "bytes"
-		if s.Objects {
-			used, unit = d.Inodes.Used, "inodes"
-		}
-		if s.Hard > 0 && used > s.Hard {
-			r.Warnings = append(r.Warnings, fmt.Sprintf("%s already uses %d %s, which is more than its limit. Nothing "+
-				"is deleted, but no %[3]s can be added until it is below the limit", s.Path, used, unit))
-		}
+		r.Warnings = append(r.Warnings, c.exceeding(s)...)
 	}
 	return r, nil
+}
+
+// exceeding returns a warning for the directories that use more than the limit which a change has left them with.
+func (c counts) exceeding(s store.SetLimit) (warnings []string) {
+	const mostNamed = 10
+	dirs := []string{s.Dir}
+	if s.Default {
+		dirs = slices.Collect(maps.Keys(c.parents))
+		dirs = slices.DeleteFunc(dirs, func(d string) bool { return c.parents[d] != s.Dir })
+	}
+	for _, dir := range dirs {
+		d := c.describe(dir)
+		l, unit := d.Bytes, "bytes"
+		if s.Objects {
+			l, unit = d.Inodes, "inodes"
+		}
+		if l.Hard > 0 && l.Used > l.Hard && (l.Default || !s.Default) {
+			warnings = append(warnings, fmt.Sprintf("%s already uses %d %s, which is more than its limit. Nothing "+
+				"is deleted, but no %[3]s can be added until it is below the limit", d.Path, l.Used, unit))
+		}
+	}
+	if slices.Sort(warnings); len(warnings) > mostNamed {
+		return append(warnings[:mostNamed], fmt.Sprintf("So do %d more; see gofs volume quota %s list",
+			len(warnings)-mostNamed, c.v.Name))
+	}
+	return warnings
 }
 
 // list answers mgmt.QuotaList.
@@ -193,19 +248,23 @@ func (qs quotas) list(ctx context.Context, q *mgmt.QuotaListReq) (*mgmt.Quotas, 
 	if err != nil {
 		return nil, err
 	}
-	c := qs.ask(ctx, v, false)
 	if len(q.Paths) == 0 {
-		return SumQuotas(v, c.bricks), nil
+		return SumQuotas(v, qs.answers(ctx, v, &mgmt.QuotaAsk{})), nil
 	}
-	r := c.notes()
-	for _, at := range q.Paths {
-		dir, err := qs.resolve(ctx, v, at)
+	dirs := make([]string, len(q.Paths))
+	for i, at := range q.Paths {
+		dirs[i], err = qs.resolve(ctx, v, mgmt.UnquotePath(at))
 		if err != nil && mgmt.ErrorCode(err) != mgmt.CodeNoFile {
 			return nil, err
 		}
+	}
+	c := qs.ask(ctx, v, false, dirs...)
+	r := c.notes()
+	for i, dir := range dirs {
 		d := c.describe(dir)
-		d.Path, d.Missing = at, err != nil
+		d.Path, d.Missing = q.Paths[i], dir == ""
 		r.Limits = append(r.Limits, d)
+		r.Defaults = c.appendDefault(r.Defaults, d)
 	}
 	return r, nil
 }
@@ -246,29 +305,80 @@ type counts struct {
 	v           *store.Volume
 	bricks      []*mgmt.BrickQuota // in the volume's order; nil for a brick that has not answered
 	softPercent float64
+	parents     map[string]string // of the directories that get a default
 }
 
 func newCounts(v *store.Volume, bricks []*mgmt.BrickQuota) counts {
-	return counts{v, bricks, volgen.SoftPercent(volfiles.Definition(v))}
+	c := counts{v, bricks, volgen.SoftPercent(volfiles.Definition(v)), map[string]string{}}
+	for _, b := range bricks {
+		if b == nil {
+			continue
+		}
+		for parent, children := range b.Children {
+			if d := v.Quota.Dirs[parent]; d.HasDefault() {
+				for _, child := range children {
+					c.parents[child] = parent
+				}
+			}
+		}
+	}
+	return c
 }
 
-func (qs quotas) ask(ctx context.Context, v *store.Volume, recount bool) counts {
-	var bricks []*mgmt.BrickQuota
-	for _, a := range ask(ctx, qs.vs, v, "", mgmt.AskQuota, &mgmt.QuotaAsk{Recount: recount}) {
+// ask returns the counts of the directories with limits of their own, and of some others. Those of further directories
+// with a default may be too low, since each brick tells only its fullest.
+func (qs quotas) ask(ctx context.Context, v *store.Volume, recount bool, others ...string) counts {
+	return newCounts(v, qs.answers(ctx, v, &mgmt.QuotaAsk{Recount: recount, Dirs: others, Fullest: mgmt.FullestQuotas}))
+}
+
+// answers returns the answer of each brick, or nil.
+func (qs quotas) answers(ctx context.Context, v *store.Volume, q *mgmt.QuotaAsk) (bricks []*mgmt.BrickQuota) {
+	for _, a := range ask(ctx, qs.vs, v, "", mgmt.AskQuota, q) {
 		bricks = append(bricks, a.Reply)
 	}
-	return newCounts(v, bricks)
+	return bricks
 }
 
 // SumQuotas lists all limits of a volume, given the answer of each of its bricks or nil.
 func SumQuotas(v *store.Volume, bricks []*mgmt.BrickQuota) *mgmt.Quotas {
-	c := newCounts(v, bricks)
-	r := c.notes()
-	for _, dir := range v.Quota.GFIDs() {
-		r.Limits = append(r.Limits, c.describe(dir))
+	r := newCounts(v, bricks).list()
+	for _, b := range bricks {
+		if b != nil {
+			r.Omitted = max(r.Omitted, b.Omitted)
+		}
 	}
-	slices.SortStableFunc(r.Limits, func(a, b mgmt.Quota) int { return strings.Compare(a.Path, b.Path) })
+	if r.Omitted > 0 {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("%d more directories have a default limit, and are listed only if "+
+			"you give their paths", r.Omitted))
+	}
 	return r
+}
+
+// list describes the directories that have a limit or a default.
+func (c counts) list() *mgmt.Quotas {
+	r := c.notes()
+	dirs := slices.AppendSeq(c.v.Quota.GFIDs(), maps.Keys(c.parents))
+	slices.Sort(dirs)
+	for _, dir := range slices.Compact(dirs) {
+		d := c.describe(dir)
+		if r.Defaults = c.appendDefault(r.Defaults, d); d.Bytes.Hard > 0 || d.Inodes.Hard > 0 {
+			r.Limits = append(r.Limits, d)
+		}
+	}
+	byPath := func(a, b mgmt.Quota) int { return strings.Compare(a.Path, b.Path) }
+	slices.SortStableFunc(r.Limits, byPath)
+	slices.SortStableFunc(r.Defaults, byPath)
+	return r
+}
+
+// appendDefault adds the default of a directory to a list, if it has one.
+func (c counts) appendDefault(list []mgmt.Quota, of mgmt.Quota) []mgmt.Quota {
+	d := c.v.Quota.Dirs[of.Dir]
+	if !d.HasDefault() {
+		return list
+	}
+	return append(list, mgmt.Quota{Dir: of.Dir, Path: of.Path, Missing: of.Missing,
+		Bytes: c.limit(store.Limit{}, d.DefaultBytes, 0, 0), Inodes: c.limit(store.Limit{}, d.DefaultInodes, 0, 0)})
 }
 
 // notes returns a list without limits, which says what is wrong with the counts.
@@ -304,7 +414,8 @@ func (c counts) notes() *mgmt.Quotas {
 // describe combines the bricks' counts for one directory in the same way as a client.
 func (c counts) describe(dir string) mgmt.Quota {
 	d := c.v.Quota.Dirs[dir]
-	q, paths := mgmt.Quota{Dir: dir, Path: d.Path, Missing: true}, map[string]int{}
+	q := mgmt.Quota{Dir: dir, Path: mgmt.Escape(mgmt.UnquotePath(d.Path)), Missing: true}
+	paths := map[string]int{}
 	var sets []*fop.QuotaReply
 	for first := 0; first < len(c.bricks); first += c.v.Replica {
 		var replicas []*fop.QuotaReply
@@ -327,14 +438,16 @@ func (c counts) describe(dir string) mgmt.Quota {
 		sets = append(sets, fop.QuotaOfReplicas(replicas))
 	}
 	u := fop.QuotaOfSubvolumes(sets).Usage
-	q.Bytes = c.limit(d.Bytes, u.Bytes, fop.QuotaBytes(1))
-	q.Inodes, q.Dirs = c.limit(d.Inodes, u.Files+u.Dirs, 1), u.Dirs
+	parent := c.v.Quota.Dirs[c.parents[dir]]
+	q.Bytes = c.limit(d.Bytes, parent.DefaultBytes, u.Bytes, fop.QuotaBytes(1))
+	q.Inodes, q.Dirs = c.limit(d.Inodes, parent.DefaultInodes, u.Files+u.Dirs, 1), u.Dirs
 	return q
 }
 
 // limit describes the limit on a resource that is used in multiples of unit.
-func (c counts) limit(l store.Limit, used, unit int64) mgmt.QuotaLimit {
+func (c counts) limit(own, byDefault store.Limit, used, unit int64) mgmt.QuotaLimit {
+	l := cmp.Or(own, byDefault)
 	percent := cmp.Or(float64(l.Soft), c.softPercent)
 	return mgmt.QuotaLimit{Hard: l.Hard, Soft: int64(min(uint64(float64(l.Hard)*percent/100), uint64(l.Hard))),
-		SoftPercent: percent, Used: used, Reached: l.Hard > 0 && used+unit > l.Hard}
+		SoftPercent: percent, Used: used, Reached: l.Hard > 0 && used+unit > l.Hard, Default: l != own}
 }

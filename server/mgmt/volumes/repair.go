@@ -47,7 +47,7 @@ func repairEvent(q *store.ChangeBricks) store.Event {
 	i := slices.IndexFunc(q.After, func(b store.Brick) bool { return b.Holder() == m.To })
 	text := fmt.Sprintf("Rebuilding brick %s of volume %s as %s, because %s.", m.From, q.Name, q.After[i].Name(),
 		m.Reason)
-	if q.Before[i].Device == "" {
+	if !q.Before[i].IsPools() {
 		text += " If the old directory comes back, it is yours to delete."
 	}
 	return store.Event{Time: m.Began, Severity: string(mgmt.Notice), Kind: "repair-started", Volume: q.Name,

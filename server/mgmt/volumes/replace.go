@@ -38,7 +38,7 @@ func (vs *Volumes) replaceBrick(ctx context.Context, q *mgmt.ReplaceReq) (*mgmt.
 	var warning string
 	switch {
 	case q.What == "replace" && !vs.IsOffline(ctx, v, v.Bricks[i]):
-		warning, err = vs.moveOnRequest(ctx, v, i, q.New)
+		warning, err = vs.moveOnRequest(ctx, v, i, q)
 	case q.What == "replace":
 		warning, err = c.replace(ctx, i, q)
 	case q.What == "start":
@@ -56,7 +56,7 @@ func (vs *Volumes) replaceBrick(ctx context.Context, q *mgmt.ReplaceReq) (*mgmt.
 
 // newBrick is the brick that a person wrote as spec. id names its place in the volume.
 func (vs *Volumes) newBrick(ctx context.Context, spec, id string, disk uint64) (store.Brick, error) {
-	host, dir, err := splitBrick(spec)
+	host, dir, err := SplitBrick(spec)
 	if err != nil {
 		return store.Brick{}, err
 	}
@@ -95,7 +95,7 @@ func (c *brickChange) replace(ctx context.Context, i int, q *mgmt.ReplaceReq) (w
 		return "", err
 	}
 	fresh := only(c.v, b)
-	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: true, Joins: true}, pool.Prevalidation)
+	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: !q.Strict, Joins: true}, pool.Prevalidation)
 	var index uint64
 	if err == nil {
 		index, err = c.swap(ctx, i, b)
@@ -208,8 +208,8 @@ func (c *brickChange) resetCommit(ctx context.Context, i int, q *mgmt.ReplaceReq
 		return "", mgmt.Errorf("Host %s not connected", n.Name())
 	}
 	fresh := only(c.v, b)
-	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Joins: true, Same: true},
-		pool.Prevalidation)
+	err = vs.prepare(ctx, fresh, &mgmt.PrepareReq{Order: c.token, Force: q.Force, Joins: true, Same: true,
+		Strict: q.Strict}, pool.Prevalidation)
 	if err == nil && !b.Waits { // else that is done when it joins
 		err = vs.markMissed(ctx, c.v, i, mates(c.v, i), b.ID, false)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
 )
@@ -38,4 +39,24 @@ func (vs *Volumes) Usage(ctx context.Context, v *store.Volume) (used []uint64, _
 		}
 	}
 	return used, err
+}
+
+// countPause is the time between two looks at bricks that are counting.
+const countPause = 250 * time.Millisecond
+
+// Count is Usage for a volume without a size. Its bricks have to look at every inode first, which can take long.
+func (vs *Volumes) Count(ctx context.Context, v *store.Volume) (used []uint64, _ error) {
+	for whole := false; !whole; {
+		used, whole = nil, true
+		for _, a := range ask(ctx, vs, v, "", mgmt.AskCount, nil) {
+			if a.Err != nil {
+				return nil, fmt.Errorf("brick %s: %w", a.Name(), a.Err)
+			}
+			used, whole = append(used, a.Reply.Used), whole && a.Reply.Whole
+		}
+		if !whole && sleep.For(ctx, countPause) != nil {
+			return nil, ctx.Err()
+		}
+	}
+	return used, nil
 }

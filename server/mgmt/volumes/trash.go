@@ -6,8 +6,10 @@ import (
 	"path"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -17,6 +19,7 @@ import (
 
 // trashTask checks a request about the trash, and returns what it selects.
 func trashTask(v *store.Volume, q *mgmt.TrashReq) (*store.TrashTask, error) {
+	from, to := mgmt.UnquotePath(q.Path), mgmt.UnquotePath(q.To)
 	switch {
 	case WORMPolicy(v) != nil:
 		return nil, mgmt.Errorf("Volume %s has WORM, and so no trash", v.Name)
@@ -24,12 +27,15 @@ func trashTask(v *store.Volume, q *mgmt.TrashReq) (*store.TrashTask, error) {
 		return nil, mgmt.Errorf("Volume %s needs to be started to use its trash", v.Name)
 	case !q.Until.IsZero() && q.Until.Before(q.Since):
 		return nil, mgmt.BadRequest("the time after 'since' is later than that after 'until'")
-	case len(q.Path)+len(q.To) > 8192 || strings.ContainsRune(q.Path+q.To, 0):
+	case len(from)+len(to) > 8192 || strings.ContainsRune(from+to, 0):
 		return nil, mgmt.BadRequest("that is not a path")
+	case v.Level < feature.QuotedPaths && !utf8.ValidString(from+"/"+to):
+		return nil, mgmt.Errorf("A path that is not UTF-8 needs feature level %v; name a directory above it, or see "+
+			"'gofs pool level'", feature.QuotedPaths)
 	}
-	task := &store.TrashTask{Path: path.Clean("/" + q.Path), Since: q.Since.UTC(), Until: q.Until.UTC()}
-	if q.To != "" {
-		task.To = path.Clean("/" + q.To)
+	task := &store.TrashTask{Path: mgmt.QuotePath(path.Clean("/" + from)), Since: q.Since.UTC(), Until: q.Until.UTC()}
+	if to != "" {
+		task.To = mgmt.QuotePath(path.Clean("/" + to))
 	}
 	return task, nil
 }

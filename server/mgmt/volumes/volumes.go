@@ -203,7 +203,7 @@ func describe(s *store.State, v *store.Volume) mgmt.Volume {
 		Redundancy: v.Redundancy,
 		Transport:  v.Transport}
 	if p := v.Provision; p != nil {
-		r.Size, r.Created, r.Source = v.Size(), p.Created, p.Source
+		r.Size, r.Created, r.Source, r.Named = v.Size(), p.Created, p.Source, p.Named
 	}
 	for i := range v.Bricks {
 		r.Bricks = append(r.Bricks, bricks.Describe(v, i))

@@ -20,13 +20,13 @@ func TestSplitBrick(t *testing.T) {
 		{"server1:/a b", "", "", "or contain spaces"},
 		{"server1:/a\nb", "", "", "or contain spaces"},
 	} {
-		host, dir, err := splitBrick(c.spec)
+		host, dir, err := SplitBrick(c.spec)
 		if c.want != "" {
 			if err == nil || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("splitBrick(%q) = %v, want ...%s...", c.spec, err, c.want)
+				t.Errorf("SplitBrick(%q) = %v, want ...%s...", c.spec, err, c.want)
 			}
 		} else if err != nil || host != c.host || dir != c.dir {
-			t.Errorf("splitBrick(%q) = %q, %q, %v", c.spec, host, dir, err)
+			t.Errorf("SplitBrick(%q) = %q, %q, %v", c.spec, host, dir, err)
 		}
 	}
 	for name, want := range map[string]string{"": "", "s:/b/": "s:/b", "[fe80::1]:/b": "fe80::1:/b",

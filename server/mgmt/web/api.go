@@ -51,7 +51,7 @@ func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
 	from := fmt.Sprintf("%s (login %s)", hostOf(r.RemoteAddr), login.Name)
 	if login.ReadOnly && o.verb != http.MethodGet {
 		err := &mgmt.Error{Code: mgmt.CodeNotAllowed, Message: "login " + login.Name + " is read-only"}
-		s.note(from, o, nil, err)
+		s.note(from, o, nil, s.State(), err)
 		answer(w, nil, err)
 		return
 	}
@@ -62,11 +62,12 @@ func (s *server) operate(w http.ResponseWriter, r *http.Request, o *operation) {
 		return
 	}
 	call := func(ctx context.Context) (any, error) {
+		before := s.State()
 		reply, err := o.call(mgmt.WithLogin(ctx, login.Hash), s.Routes, q)
 		if err != nil && err.Error() == store.NoVolume(volume).Error() { // GlusterFS's commands have no code for it
 			err = &mgmt.Error{Code: mgmt.CodeNoVolume, Message: err.Error()}
 		}
-		s.note(from, o, q, err)
+		s.note(from, o, q, before, err)
 		return reply, err
 	}
 	if o.verb == http.MethodGet {
@@ -92,8 +93,8 @@ func (s *server) get(r *http.Request, call func(context.Context) (any, error)) (
 	return call(r.Context())
 }
 
-// note adds a change to the audit log.
-func (s *server) note(from string, o *operation, q any, err error) {
+// note adds a change to the audit log. before is the state that it met.
+func (s *server) note(from string, o *operation, q any, before *store.State, err error) {
 	if o.verb == http.MethodGet {
 		return
 	}
@@ -105,10 +106,23 @@ func (s *server) note(from string, o *operation, q any, err error) {
 		json.Unmarshal(request, &named)
 		e.About = named.Name
 	}
-	if err != nil {
+	if e.About = withNames(e.About, before); err != nil {
 		e.Refused = err.Error()
 	}
 	s.Audit(e)
+}
+
+// withNames replaces the IDs of devices and jobs in a text. Nobody could tell later what they stood for.
+func withNames(text string, s *store.State) string {
+	words := strings.Fields(text)
+	for i, word := range words {
+		if d := s.Devices[word]; d != nil {
+			words[i] = d.Name()
+		} else if j := s.JobWithID(words[0], word); j != nil {
+			words[i] = j.Kind
+		}
+	}
+	return strings.Join(words, " ")
 }
 
 // outcome answers for a change that was begun earlier.
@@ -149,6 +163,9 @@ func answer(w http.ResponseWriter, reply any, err error) {
 }
 
 func statusOf(err error) int {
+	if err == (unfinished{context.DeadlineExceeded}) { // after 503 a client would ask another node to begin again
+		return http.StatusGatewayTimeout
+	}
 	switch mgmt.ErrorCode(err) {
 	case mgmt.CodeBadRequest:
 		return http.StatusBadRequest

@@ -34,6 +34,18 @@ type change struct {
 	err   error
 }
 
+// unfinished is the outcome of a change that the node has stopped waiting for. That is no refusal.
+type unfinished struct{ cause error }
+
+func (u unfinished) Unwrap() error { return u.cause }
+
+func (u unfinished) Error() string {
+	if u.cause == context.DeadlineExceeded {
+		return "The node has stopped waiting after an hour. A move or a drain goes on; see the jobs and the plan"
+	}
+	return "The node's daemon is stopping; check whether the change took effect, and send it again if not"
+}
+
 func newChanges(ctx context.Context) *changes {
 	ctx, cancel := context.WithCancel(ctx)
 	return &changes{ctx: ctx, cancel: cancel, running: map[string]*change{}}
@@ -59,7 +71,9 @@ func (cs *changes) begin(login string, do func(context.Context) (any, error)) *c
 	cs.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(cs.ctx, changeTime)
 		defer cancel()
-		c.reply, c.err = do(ctx)
+		if c.reply, c.err = do(ctx); c.err != nil && ctx.Err() != nil {
+			c.err = unfinished{ctx.Err()}
+		}
 		cs.end(c)
 	})
 	return c

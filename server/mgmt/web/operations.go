@@ -21,6 +21,7 @@ func operations() []*operation {
 		op("GET /volumes/{name}/jobs/{job}?what=status", mgmt.JobControl, "Show job"),
 		op("POST /volumes/{name}/jobs/{job}", mgmt.JobControl, "Control job").choose("what", "pause", "resume", "stop"),
 		op("GET /plan", mgmt.PoolPlan, "List repairs"),
+		op("GET /export", mgmt.PoolExport, "Export pool as file"),
 		op("GET /level", mgmt.PoolLevel, "Show feature level"),
 		op("POST /level", mgmt.PoolRaiseLevel, "Raise feature level"),
 		op("GET /events?after&volume&last&wait", mgmt.EventList, "List events"),
@@ -52,10 +53,12 @@ func operations() []*operation {
 		op("DELETE /addresses/{name}", mgmt.AddressRemove, "Remove floating address"),
 
 		op("GET /clients", mgmt.ClientList, "List clients"),
+		op("GET /clients/invitations", mgmt.ClientInvitations, "List unused invitations"),
 		op("POST /clients", mgmt.ClientInvite, "Invite client"),
 		op("DELETE /clients/{name}", mgmt.ClientRevoke, "Revoke client"),
 
 		op("GET /devices", mgmt.DeviceList, "List devices"),
+		op("GET /empty-disks", mgmt.DeviceFind, "List empty disks"),
 		op("POST /devices", mgmt.DeviceAdd, "Add device"),
 		op("PATCH /devices/{device}", mgmt.DeviceSet, "Change device"),
 		op("POST /devices/{name}/drain", mgmt.DeviceDrain, "Drain device"),
@@ -103,7 +106,8 @@ func operations() []*operation {
 		op("GET /volumes/{name}/quota?paths", mgmt.QuotaList, "List quotas"),
 		op("POST /volumes/{name}/quota", mgmt.VolumeQuota, "Change quotas").choose("op", mgmt.QuotaEnable,
 			mgmt.QuotaDisable, mgmt.QuotaLimitUsage, mgmt.QuotaLimitObjects, mgmt.QuotaRemove, mgmt.QuotaRemoveObjects,
-			mgmt.QuotaRecount),
+			mgmt.QuotaRecount, mgmt.QuotaDefaultUsage, mgmt.QuotaDefaultObjects, mgmt.QuotaRemoveDefault,
+			mgmt.QuotaRemoveDefaultObjects),
 
 		op("POST /volumes/{name}/trash/list", mgmt.TrashList, "List deleted files"), // not GET: it shows file names
 		op("POST /volumes/{name}/trash", mgmt.TrashChange, "Restore or remove deleted files").choose("what", "restore",

@@ -144,6 +144,21 @@ func TestRequests(t *testing.T) {
 	}
 }
 
+func TestEndlessChangeIsNoLostMajority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		mgmt.DeviceDrain.Handle(s.Routes, mgmt.Done(func(ctx context.Context, _ *mgmt.NameReq) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}))
+		location := s.ask("full", "POST", "/v1/devices/d/drain", "").Header().Get("Location")
+		time.Sleep(changeTime)
+		if w := s.ask("full", "GET", location, ""); w.Code != 504 || !strings.Contains(w.Body.String(), "goes on") {
+			t.Errorf("%d %s", w.Code, w.Body)
+		}
+	})
+}
+
 func TestLongChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, finish := newSite(t), make(chan struct{})

@@ -59,7 +59,7 @@ func (d *Daemon) routes() mgmt.Routes {
 		if err != nil {
 			return nil, err
 		}
-		_, err = c.s.find(ctx, c.child, q.File)
+		_, err = c.s.find(ctx, c.child, mgmt.UnquotePath(q.File))
 		return []mgmt.Healed{healed(q.File, err)}, nil
 	})
 	return r
@@ -199,7 +199,7 @@ func (c *crawler) resolve(ctx context.Context, q *mgmt.ResolveAsk) ([]mgmt.Heale
 		way.How = heal.SourceChild
 	}
 	if file != "" {
-		g, err := c.s.find(ctx, c.child, file)
+		g, err := c.s.find(ctx, c.child, mgmt.UnquotePath(file))
 		if err == nil {
 			err = c.s.engine.Resolve(ctx, g, way)
 		}

@@ -6,15 +6,20 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// MakeSpace is the work of child.Outgrown: it moves a single file that has outgrown its subvolume to one where it can
-// grow. It may run alongside a rebalance. A file outside cfg.Within is treated like one that does not exist.
-func MakeSpace(ctx context.Context, cfg Config) error {
-	g, err := fop.ParseGFID(cfg.GFID)
+// MakeSpace is the work of child.Outgrown: it moves a single file to a subvolume where it can grow, or to that of the
+// file that is about to be copied into it. It may run alongside a rebalance. A file outside cfg.Within is treated like
+// one that does not exist.
+func MakeSpace(ctx context.Context, cfg Config) (err error) {
+	q := migration.Request{Need: cfg.Need}
+	if q.GFID, err = fop.ParseGFID(cfg.GFID); err == nil && cfg.Beside != "" {
+		q.Beside, err = fop.ParseGFID(cfg.Beside)
+	}
 	if err != nil {
 		return err
 	}
@@ -30,12 +35,14 @@ func MakeSpace(ctx context.Context, cfg Config) error {
 	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: own, GFID: fop.RootGFID}); err != nil { // waits for the bricks
 		return err
 	}
-	if cfg.Within != nil && !isWithin(ctx, top, g, cfg.Within) {
-		return syscall.ESTALE
+	for _, g := range []fop.GFID{q.GFID, q.Beside} {
+		if cfg.Within != nil && !g.IsZero() && !isWithin(ctx, top, g, cfg.Within) {
+			return syscall.ESTALE
+		}
 	}
 	// A set is usable as soon as it has a quorum, but a set of two also needs the brick that is still connecting.
 	for begin := time.Now(); ; {
-		err := m.MakeSpace(ctx, g, cfg.Need)
+		err := m.Serve(ctx, q)
 		if !fop.IsDown(err) || time.Since(begin) > patience || sleep.For(ctx, connecting) != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package rebalance
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -152,7 +151,8 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 	chosen := selectionOf(task)
 	switch p.cfg.Kind {
 	case jobkind.TrashRestore:
-		if err = t.Restore(ctx, chosen, task.To); err == trash.ErrNothing && p.state.progress().Files > 0 {
+		err = t.Restore(ctx, chosen, mgmt.UnquotePath(task.To))
+		if err == trash.ErrNothing && p.state.progress().Files > 0 {
 			return nil // it was interrupted at its very end
 		}
 		return err
@@ -182,7 +182,7 @@ func (p *process) passOverTrash(ctx context.Context, g *trashGraph) error {
 }
 
 func selectionOf(task mgmt.TrashTask) trash.Selection {
-	return trash.Selection{Path: task.Path, Since: task.Since, Until: task.Until}
+	return trash.Selection{Path: mgmt.UnquotePath(task.Path), Since: task.Since, Until: task.Until}
 }
 
 func explain(err error) error {
@@ -243,14 +243,10 @@ func ListTrash(ctx context.Context, cfg Config) (*mgmt.TrashListing, error) {
 		}
 	}}
 	entries, all, err := t.List(ctx, selectionOf(cfg.Trash), cfg.Limit)
-	types := map[fop.FileType]string{fop.TypeReg: "file", fop.TypeDir: "directory", fop.TypeLink: "symlink"}
 	for _, e := range entries {
-		typ := cmp.Or(types[e.Type], "special")
-		if e.Location == "" && e.Type != fop.TypeDir {
-			typ = "link"
-		}
-		r.Entries = append(r.Entries, mgmt.TrashEntry{Path: e.Path, Deleted: e.Deleted.UTC(), Type: typ, UID: e.UID,
-			GID: e.GID, Size: e.Size, Location: e.Location})
+		r.Entries = append(r.Entries, mgmt.TrashEntry{Path: mgmt.QuotePath(e.Path), Deleted: e.Deleted.UTC(),
+			Type: e.Kind(), UID: e.UID, GID: e.GID, Size: e.Size, Location: mgmt.QuotePath(e.Location),
+			DeletedBy: (*mgmt.Deleter)(e.By)})
 	}
 	r.Count, r.Bytes = all.Entries, all.Bytes
 	return r, err

@@ -49,7 +49,11 @@ mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs dev
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/fuse /dev/loop-control dev
 cp -a /dev/null dev/kmsg
-for i in $(seq 0 255); do mknod -m 600 dev/loop$i b 7 $i; done # no devtmpfs creates them on demand
+if [ -d ../dev ]; then # its raw disks, which are loop devices that the other machines must not find
+	cp -a ../dev/* dev
+else
+	for i in $(seq 0 255); do mknod -m 600 dev/loop$i b 7 $i; done # no devtmpfs creates them on demand
+fi
 mount --mkdir -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
 ln -s pts/ptmx dev/ptmx
 

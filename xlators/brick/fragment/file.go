@@ -60,7 +60,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		v, top := in.versionAt(n)
 		buf := q.Buf[:max(min(int64(len(q.Buf)), in.x.Length(v.Size)-q.Off), 0)]
 		stored := buf[:max(min(int64(len(buf)), top-q.Off), 0)]
-		a, err := f.Child.Readv(ctx, &fop.ReadvReq{Req: q.Req, Off: q.Off, Buf: stored})
+		a, err := f.Child.Readv(ctx, &fop.ReadvReq{Req: q.Req, Off: q.Off, Buf: stored, Ahead: q.Ahead})
 		if err != nil {
 			return nil, err
 		}
@@ -114,8 +114,14 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	return reply, err
 }
 
+// Fsync syncs the fragment and its log. The log is written first, so that the fragment's flushes serve both.
 func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
 	x := f.in.x
+	if f.in.logged.Load() {
+		if err := x.logs.WriteOut(f.in.gfid); err != nil {
+			return nil, x.synced(err)
+		}
+	}
 	reply, err := f.Child.Fsync(ctx, q)
 	if err == nil && f.in.logged.Load() {
 		err = x.logs.Sync([]fop.GFID{f.in.gfid})

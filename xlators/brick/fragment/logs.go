@@ -23,6 +23,8 @@ type Logs interface {
 	WriteAt(g fop.GFID, b []byte, off int64) error
 	// Truncate shortens a log, and deletes it if the size is 0.
 	Truncate(g fop.GFID, size int64) error
+	// WriteOut hands a log to the disk, without making it durable. Its error is one that Sync may no longer report.
+	WriteOut(g fop.GFID) error
 	// Sync makes the logs durable.
 	Sync(gs []fop.GFID) error
 }
@@ -107,6 +109,10 @@ func (d directory) Truncate(g fop.GFID, size int64) error {
 	return nil
 }
 
+func (d directory) WriteOut(g fop.GFID) error {
+	return withFile(d.path(g), unix.O_RDONLY, nil, durable.WriteOut)
+}
+
 func (d directory) Sync(gs []fop.GFID) error {
 	if len(gs) > 8 {
 		return withFile(string(d), unix.O_RDONLY, unix.EIO, durable.Syncfs)
@@ -115,6 +121,9 @@ func (d directory) Sync(gs []fop.GFID) error {
 		if err := withFile(d.path(g), unix.O_RDONLY, nil, durable.Fsync); err != nil {
 			return err
 		}
+	}
+	if durable.InOrder(string(d)) { // the sync of a new log has included its name
+		return nil
 	}
 	return withFile(string(d), unix.O_RDONLY, unix.EIO, durable.Fsync)
 }

@@ -55,4 +55,5 @@ func (read fixedLogs) ReadAt(g fop.GFID, b []byte, off int64) error { return rea
 func (fixedLogs) List() ([]fop.GFID, error)                         { return nil, nil }
 func (fixedLogs) WriteAt(fop.GFID, []byte, int64) error             { return syscall.EROFS }
 func (fixedLogs) Truncate(fop.GFID, int64) error                    { return syscall.EROFS }
+func (fixedLogs) WriteOut(fop.GFID) error                           { return nil }
 func (fixedLogs) Sync([]fop.GFID) error                             { return nil }

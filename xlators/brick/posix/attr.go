@@ -164,7 +164,7 @@ func (b *brick) touchBy(in *inode, which times, c *fop.Caller) {
 	}
 }
 
-// touch moves times of in forward to t; they reach the disk later.
+// touch moves times of in forward to t; they usually reach the disk later.
 func (b *brick) touch(in *inode, which times, t fop.Time) {
 	if which == 0 {
 		return
@@ -174,8 +174,14 @@ func (b *brick) touch(in *inode, which times, t fop.Time) {
 	began := b.beginMdata(in, which, t)
 	first := (in.md.merge(which, t) || began) && !in.dirty
 	in.dirty = in.dirty || first
+	prompt := in.prompt > 0
+	if prompt {
+		in.prompt--
+	}
 	in.mu.Unlock()
-	if first {
+	if prompt {
+		b.writeMdata(in)
+	} else if first {
 		b.dirty.add(in)
 	}
 }
@@ -248,7 +254,7 @@ func (b *brick) load(in *inode) {
 			in.defACL = append([]byte(nil), v...)
 		default:
 			if in.cache(n, v); fop.XattrIs(n, fop.XattrDirty) && countsData(v) {
-				in.markUnsynced.Store(true) // a process that was killed may just have set it
+				in.marks.set.Add(1) // a process that was killed may just have set it
 			}
 		}
 	}

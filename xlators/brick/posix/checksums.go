@@ -222,33 +222,6 @@ func (f *file) lend() (data, table fop.Descriptor) {
 	return describe(f.fd), table
 }
 
-// copySome is one copy_file_range(2). With checksums the source is read and verified first, but the kernel still does
-// the copying, so that the files can share their blocks.
-func (f *file) copySome(to *file, src, dst, n int64) (int, error) {
-	f.b.sums.gate.RLock()
-	defer f.b.sums.gate.RUnlock()
-	inKernel := func(n int64) (int, error) { return unix.CopyFileRange(f.fd, new(src), to.fd, new(dst), int(n), 0) }
-	sums := f.b.sumsOf(f.in)
-	if sums == nil {
-		return inKernel(min(n, 1<<30))
-	}
-	buf, changes := f.b.pool.Get(int(min(n, 4<<20))), sums.Changes()
-	defer buf.Free()
-	got, err := sums.Read(buf.B, src, f.preadRaw)
-	if err != nil || got == 0 {
-		return 0, err
-	}
-	return got, f.b.sumsOf(to.in).Change(checksum.Write(dst, buf.B[:got]), func() error {
-		copied, err := inKernel(int64(got))
-		if err != nil || copied == got && sums.Changes() == changes {
-			return err
-		}
-		// The kernel may have copied something other than what the new checksums describe.
-		_, err = to.pwrite(buf.B[:got], dst, fop.WriteInPlace)
-		return partly(1, err)
-	})
-}
-
 // partly returns an error that cannot be taken for a refusal if n bytes were written before it.
 func partly(n int, err error) error {
 	if err != nil && n > 0 && !fop.MayHaveChanged(err) {

@@ -68,6 +68,7 @@ func (d *openDirectory) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.Empty, e
 		return nil, syscall.ENOTCONN
 	}
 	if !q.Datasync {
+		d.in.expectSyncs()
 		d.b.writeMdata(d.in)
 	}
 	if err := d.b.fsync(d.fd); err != nil {

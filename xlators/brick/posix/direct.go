@@ -53,10 +53,7 @@ func (f *file) pwriteSome(data []byte, off int64, flags uint32) (int, error) {
 		}
 	}
 	how := 0
-	switch {
-	case flags&unix.O_SYNC == unix.O_SYNC:
-		how = unix.RWF_SYNC
-	case flags&unix.O_DSYNC != 0:
+	if flags&unix.O_SYNC == unix.O_DSYNC { // Writev sees to O_SYNC
 		how = unix.RWF_DSYNC
 	}
 	if f.append && flags&fop.WriteInPlace == 0 {

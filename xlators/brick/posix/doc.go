@@ -51,8 +51,8 @@
 // tests/crashes tries each of these points.
 //
 // Times in trusted.glusterfs.mdata reach the disk with the creation of an object. Later changes do so within a second,
-// and before any Fsync or Release with Sync is answered. A killed brick forgets at most a second of timestamps, as a
-// filesystem does.
+// and before a Release with Sync or an Fsync without Datasync is answered. A killed brick forgets at most a second of
+// timestamps, as a filesystem does.
 //
 // Each fop calls the checksums and the space accounting itself. An overwrite is admitted on a full disk and an append
 // is not, and checksums are updated around the system call. A common hook would have to tell the fops apart again, and

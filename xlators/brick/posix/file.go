@@ -27,6 +27,7 @@ type file struct {
 	direct bool // fd has O_DIRECT
 	append bool // opened with O_APPEND
 	dsync  bool // opened with O_DSYNC or O_SYNC
+	reads  readQueue
 
 	mu    sync.Mutex
 	plain int // a descriptor without O_DIRECT, for I/O that is not aligned; -1: none yet; guarded by mu
@@ -176,7 +177,7 @@ func (f *file) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error
 	if q.Off < 0 {
 		return nil, syscall.EINVAL
 	}
-	n, err := f.pread(q.Buf, q.Off)
+	n, waited, err := f.readInTurn(q)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +185,7 @@ func (f *file) Readv(_ context.Context, q *fop.ReadvReq) (*fop.ReadvReply, error
 	if err != nil {
 		return nil, err
 	}
-	r := &fop.ReadvReply{N: n, Iatt: a}
+	r := &fop.ReadvReply{N: n, Iatt: a, Waited: waited}
 	if q.Lend && !f.direct {
 		r.Lent, r.LentSums = f.lend()
 	}
@@ -243,7 +244,8 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		return nil, err
 	}
 	defer f.written(claimed)
-	synced := f.dsync || q.Flags&unix.O_DSYNC != 0
+	withTimes := q.Flags&unix.O_SYNC == unix.O_SYNC // these are known only after the write, so an fsync follows
+	synced := f.dsync || q.Flags&unix.O_SYNC == unix.O_DSYNC
 	if synced {
 		if err := f.b.beforeSync(); err != nil {
 			return nil, err
@@ -261,7 +263,11 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if err != nil {
 		return nil, err
 	}
-	if !synced && !f.direct {
+	if withTimes {
+		if err := f.sync(false); err != nil {
+			return nil, partly(n, err)
+		}
+	} else if !synced && !f.direct {
 		f.dirtied(ctx, at, int64(n))
 	}
 	return &fop.WritevReply{N: n, Pre: pre, Post: post}, nil
@@ -303,12 +309,7 @@ func (f *file) Fsync(_ context.Context, q *fop.FsyncReq) (*fop.InodeReply, error
 	if f.b.down.Load() {
 		return nil, syscall.ENOTCONN
 	}
-	f.b.writeMdata(f.in)
-	sync := f.b.fsync
-	if q.Datasync {
-		sync = f.b.fdatasync
-	}
-	if err := sync(f.fd); err != nil {
+	if err := f.sync(q.Datasync); err != nil {
 		return nil, err
 	}
 	a, err := f.attrs()
@@ -392,59 +393,6 @@ func (f *file) Seek(_ context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {
 		return nil, err
 	}
 	return &fop.SeekReply{Off: off}, nil
-}
-
-// CopyFileRange implements xlator.File. EXDEV: dst is not a File of this brick.
-func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlator.File) (*fop.CopyRangeReply, error) {
-	to, ok := dst.(*file)
-	if !ok || to.b != f.b {
-		return nil, syscall.EXDEV
-	}
-	if f.b.down.Load() {
-		return nil, syscall.ENOTCONN
-	}
-	if q.Off < 0 || q.DstOff < 0 || q.Len < 0 {
-		return nil, syscall.EINVAL
-	}
-	if err := f.b.checkSpace(q.Caller, fop.Space{Bytes: min(q.Len, 1<<30)}); err != nil {
-		return nil, err
-	}
-	pre, err := to.before()
-	if err != nil {
-		return nil, err
-	}
-	if err := f.b.syncMark(to.in, to.fd, q.DstOff, &pre); err != nil {
-		return nil, err
-	}
-	from, err := f.before()
-	if err != nil {
-		return nil, err
-	}
-	claimed, err := to.claimRange(q.Caller, &pre, q.DstOff, min(q.Len, int64(from.Size)-q.Off))
-	if err != nil {
-		return nil, err
-	}
-	defer to.written(claimed)
-	done := int64(0)
-	for done < q.Len {
-		n, err := f.copySome(to, q.Off+done, q.DstOff+done, q.Len-done)
-		if err == syscall.EINTR {
-			continue
-		}
-		if err != nil && done == 0 {
-			return nil, err
-		}
-		if err != nil || n == 0 {
-			break
-		}
-		to.dirtied(ctx, q.DstOff+done, int64(n))
-		done += int64(n)
-	}
-	post, err := to.after(timeC|timeM, q.Caller)
-	if err != nil {
-		return nil, err
-	}
-	return &fop.CopyRangeReply{N: done, Pre: pre, Post: post}, nil
 }
 
 // Rchecksum implements xlator.File.

@@ -11,6 +11,8 @@ const (
 	flushInterval = time.Second
 	// maxDirty bounds the inodes whose times wait for the flusher.
 	maxDirty = 8192
+	// promptChanges is how many changes of a directory may lie between two syncs that expectSyncs helps.
+	promptChanges = 16
 )
 
 // dirtyList holds, pinned, the inodes whose mdata is newer than the disk's.
@@ -48,6 +50,18 @@ func (d *dirtyList) all() {
 	for in := range m {
 		d.b.writeMdata(in)
 		d.b.table.unpin(in)
+	}
+}
+
+// expectSyncs has the times of a directory that is being synced written together with its next few changes.
+//
+// A program that creates a file often syncs first the file and then the directory, as SQLite does in each commit. The
+// first sync commits the filesystem's journal, so the second has nothing to do, unless the times come only then.
+func (in *inode) expectSyncs() {
+	if in.typ == fop.TypeDir {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.prompt = promptChanges
 	}
 }
 

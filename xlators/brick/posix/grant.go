@@ -132,7 +132,7 @@ func (b *brick) grant(q *fop.GrantReq) fop.Space {
 			"must support O_TMPFILE and fallocate", "brick", b.dir, "error", err)
 	}
 	// A change may have claimed the rest of the size limit since we made the offer.
-	if err != nil || b.usage != nil && b.usage.free() < g.total[limitBytes].Load() {
+	if err != nil || b.usage.isLimited() && b.usage.free() < g.total[limitBytes].Load() {
 		g.set(client, kept)
 		return fop.Space{}
 	}
@@ -148,7 +148,7 @@ func (b *brick) offer(want fop.Space, had amounts) (offer fop.Space, pin bool) {
 		return fop.Space{}, false
 	}
 	bytes := int64(blocks)*int64(s.Frsize) + had[diskBytes]
-	if b.usage != nil {
+	if b.usage.isLimited() {
 		bytes = min(bytes, b.usage.free()-g.total[limitBytes].Load()+had[limitBytes])
 	}
 	if want.Bytes > 0 {

@@ -22,6 +22,7 @@ import (
 // refused.
 //
 // The count is saved once a second, and may be off after a crash. So each start counts again while the brick serves.
+// A brick without a limit counts nothing, until it gets one or is asked to (Count).
 // In a file with holes, blocks that XFS keeps behind the end cannot be told from data. It frees them at a close, or
 // within five minutes. So the parts with such files are counted again for a while.
 
@@ -35,11 +36,13 @@ const (
 
 // usage is the count, in bytes.
 type usage struct {
-	limit   atomic.Int64
-	used    atomic.Int64      // the sum of parts
-	claimed atomic.Int64      // by changes under way
-	parts   [256]atomic.Int64 // by the GFIDs' first byte; changed under the stripe of such a GFID
-	doubts  [256]atomic.Int32 // how many times more a part is to be counted again
+	limit   atomic.Int64          // 0: there is none
+	begun   atomic.Bool           // changes are counted
+	ended   atomic.Pointer[error] // how the count of what was there before has ended; nil: it has not
+	used    atomic.Int64          // the sum of parts
+	claimed atomic.Int64          // by changes under way
+	parts   [256]atomic.Int64     // by the GFIDs' first byte; changed under the stripe of such a GFID
+	doubts  [256]atomic.Int32     // how many times more a part is to be counted again
 	unsaved atomic.Bool
 }
 
@@ -61,34 +64,51 @@ func costOf(st *unix.Statx_t) int64 {
 	return block + wholeBlocks(min(st.Size, st.Blocks*512))
 }
 
-// SetLimit changes the limit, in bytes, of a translator that New made with one.
+// SetLimit gives a translator that New made a limit in bytes, or changes it. A limit is never taken away.
 func SetLimit(x xlator.Xlator, limit int64) {
-	if b, ok := x.(*brick); ok && b.usage != nil && limit > 0 {
+	if b, ok := x.(*brick); ok && limit > 0 {
+		b.beginCounting()
 		b.usage.limit.Store(limit)
 	}
 }
 
 // Usage returns how many bytes a translator that New made stores, and may store. Both are 0 if it has no limit.
 func Usage(x xlator.Xlator) (used, limit uint64) {
-	if b, ok := x.(*brick); ok && b.usage != nil {
+	if b, ok := x.(*brick); ok && b.usage.isLimited() {
 		return uint64(max(b.usage.used.Load(), 0)), uint64(b.usage.limit.Load())
 	}
 	return 0, 0
 }
+
+// Count has a translator that New made count what it stores, also without a limit, and returns the bytes so far.
+// whole says that it has seen every inode. A volume needs that before it can be given a size that its files fit in.
+func Count(x xlator.Xlator) (used uint64, whole bool, err error) {
+	b, ok := x.(*brick)
+	if !ok {
+		return 0, false, syscall.ENOTSUP
+	}
+	b.beginCounting()
+	if ended := b.usage.ended.Load(); ended != nil {
+		whole, err = *ended == nil, *ended
+	}
+	return uint64(max(b.usage.used.Load(), 0)), whole, err
+}
+
+func (u *usage) isLimited() bool { return u.limit.Load() > 0 }
 
 // free returns how many bytes of the limit are neither used nor claimed, including granted ones. It can be negative.
 func (u *usage) free() int64 { return u.limit.Load() - u.claimed.Load() - u.used.Load() }
 
 // claim keeps n bytes for a change, or answers EDQUOT. unclaim must follow, when the change is counted.
 func (b *brick) claim(c *fop.Caller, n int64) error {
-	u := b.usage
-	if u == nil || n == 0 {
+	u := &b.usage
+	if n == 0 {
 		return nil
 	}
 	for {
-		u.claimed.Add(n)
+		u.claimed.Add(n) // also without a limit, which may come before unclaim
 		short := b.grants.total[limitBytes].Load() - u.free()
-		if short <= 0 || exempt(c) || b.grants.draw(c, limitBytes, n) {
+		if !u.isLimited() || short <= 0 || exempt(c) || b.grants.draw(c, limitBytes, n) {
 			return nil
 		}
 		if u.claimed.Add(-n); !b.grants.recall(limitBytes, short) {
@@ -98,14 +118,14 @@ func (b *brick) claim(c *fop.Caller, n int64) error {
 }
 
 func (b *brick) unclaim(n int64) {
-	if b.usage != nil {
+	if n != 0 {
 		b.usage.claimed.Add(-n)
 	}
 }
 
 // claimRange claims what n bytes at off may add to the file. written must follow, with what it returns.
 func (f *file) claimRange(c *fop.Caller, pre *fop.Iatt, off, n int64) (claimed int64, err error) {
-	if f.b.usage == nil || n <= 0 || off < 0 {
+	if !f.b.usage.begun.Load() || n <= 0 || off < 0 {
 		return 0, nil
 	}
 	begin, end := off/block*block, wholeBlocks(uint64(off)+uint64(n))
@@ -128,7 +148,7 @@ func (f *file) claimRange(c *fop.Caller, pre *fop.Iatt, off, n int64) (claimed i
 // claimAllocation is claimRange for Fallocate. Blocks behind a file's end are not counted, so programs get none.
 func (f *file) claimAllocation(q *fop.FallocateReq, pre *fop.Iatt) (claimed int64, err error) {
 	switch {
-	case f.b.usage == nil || q.Mode&unix.FALLOC_FL_PUNCH_HOLE != 0:
+	case !f.b.usage.isLimited() || q.Mode&unix.FALLOC_FL_PUNCH_HOLE != 0:
 		return 0, nil
 	case q.Mode&unix.FALLOC_FL_KEEP_SIZE != 0 && q.Len > int64(pre.Size)-q.Off && !exempt(q.Caller):
 		return 0, syscall.EOPNOTSUPP
@@ -147,7 +167,7 @@ func (f *file) written(claimed int64) {
 
 // recount counts a regular file anew. fd is open on it, or -1.
 func (b *brick) recount(in *inode, fd int) {
-	if b.usage == nil {
+	if !b.usage.begun.Load() {
 		return
 	}
 	defer b.gfids.lock(b.gfids.of(in.gfid))()
@@ -159,7 +179,7 @@ func (b *brick) recount(in *inode, fd int) {
 
 // charge makes cost what an inode counts for; 0: it is gone. in's stripe is held.
 func (b *brick) charge(in *inode, cost int64) {
-	if b.usage != nil {
+	if b.usage.begun.Load() {
 		b.usage.add(in.gfid[0], cost-in.cost)
 		in.cost = cost
 	}
@@ -167,7 +187,7 @@ func (b *brick) charge(in *inode, cost int64) {
 
 // limited returns the disk's numbers as those of a disk with the size of the limit.
 func (u *usage) limited(disk *fop.StatfsReply) *fop.StatfsReply {
-	if u == nil {
+	if !u.isLimited() {
 		return disk
 	}
 	limit := u.limit.Load()
@@ -178,10 +198,11 @@ func (u *usage) limited(disk *fop.StatfsReply) *fop.StatfsReply {
 		Namemax: disk.Namemax}
 }
 
-// beginCounting starts from the saved count, if there is one.
-func (b *brick) beginCounting(limit int64) {
-	b.usage = &usage{}
-	b.usage.limit.Store(limit)
+// beginCounting starts from the saved count, if there is one. It does nothing the second time.
+func (b *brick) beginCounting() {
+	if b.usage.begun.Swap(true) {
+		return
+	}
 	for i, n := range usagefile.Read(b.dir) {
 		b.usage.add(byte(i), n)
 	}
@@ -207,7 +228,7 @@ func (b *brick) keepCounting() {
 
 // saveUsage writes the count. A failure is put right by the next start.
 func (b *brick) saveUsage() {
-	if b.usage == nil || !b.usage.unsaved.Swap(false) {
+	if !b.usage.unsaved.Swap(false) {
 		return
 	}
 	var text []byte
@@ -231,9 +252,11 @@ func (b *brick) countAll() {
 		if err := b.countPart(byte(part)); err != nil {
 			b.log.Warn("cannot measure the brick's usage; its size limit may be inaccurate",
 				"brick", b.dir, "error", err)
+			b.usage.ended.Store(&err)
 			return
 		}
 	}
+	b.usage.ended.Store(new(error))
 }
 
 // countPart counts the inodes whose GFIDs begin with part. Their changes wait meanwhile, so they are read once before.

@@ -37,8 +37,8 @@ type brick struct {
 	quota     quotas
 	full      atomic.Int64   // when the disk last had no space for clients, in Unix seconds
 	removed   xlator.Instant // when a file went with its data
-	usage     *usage         // nil: the brick has no limit
-	disk      uint64         // fop.StatfsReply.Disk
+	usage     usage
+	disk      uint64 // fop.StatfsReply.Disk
 	fileModes modes
 	dirModes  modes
 	root      *inode      // pinned until Close
@@ -57,6 +57,7 @@ type brick struct {
 	gfids stripes // by GFID: what changes a handle, or adds to the table, holds its stripe
 
 	regions *dirtyRegions
+	shares  atomic.Bool // the filesystem has shared blocks between two files
 
 	health func() error // a check of the disk
 	probes probes
@@ -145,9 +146,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("storage/posix %s: %w", env.Name, err)
 	}
 	b.disk = diskOf(b.dir)
-	if limit > 0 {
-		b.beginCounting(limit)
-	}
+	SetLimit(b, limit)
 	b.health = b.checkHealth
 	b.wg.Go(func() { b.flusher(b.done) })
 	b.wg.Go(func() { b.regions.writeOut(b.done, b.syncs.awaitAll, b.submit) })

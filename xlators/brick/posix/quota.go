@@ -262,10 +262,11 @@ func (a *accounting) measureFile(in *inode, st *unix.Statx_t) (tally.Charge, err
 	if len(links) < int(st.Nlink)-1 {
 		parents = append(parents, a.b.overflowParents(in.gfid)...)
 	}
+	c := tally.Charge{Parents: fop.SortedSet(parents), Usage: a.usageOf(in, st)}
 	if parents == nil { // it was created without gfid2path
-		parents = append(parents, fop.RootGFID)
+		c.Parents, c.Unplaced = []fop.GFID{fop.RootGFID}, c.Usage.Files > 0
 	}
-	return tally.Charge{Parents: fop.SortedSet(parents), Usage: a.usageOf(in, st)}, nil
+	return c, nil
 }
 
 // usageOf returns what an inode other than a directory counts for. That goes by the size that applications see, so
@@ -278,6 +279,7 @@ func (a *accounting) usageOf(in *inode, st *unix.Statx_t) fop.Usage {
 		u.Bytes = a.xattrBytes(in)
 	}
 	if in.typ != fop.TypeReg {
+		u.Size = int64(st.Size)
 		return u
 	}
 	if _, points := fop.XattrOf(in.xs, fop.LinktoXattr); points && st.Mode&07777 == unix.S_ISVTX {
@@ -285,9 +287,10 @@ func (a *accounting) usageOf(in *inode, st *unix.Statx_t) fop.Usage {
 	} else if points {
 		u.Migrating = 1
 	}
-	size := st.Size
+	size, blocks := st.Size, st.Blocks
 	if whole, _ := fop.XattrOf(in.xs, fop.ShardSizeXattr); len(whole) == 32 {
 		size = uint64(max(int64(binary.BigEndian.Uint64(whole)), 0))
+		blocks = uint64(max(int64(binary.BigEndian.Uint64(whole[16:])), 0))
 	} else if a.b.fragments && size > 0 {
 		// The stored size is that of the last commit. The fragment's length is current, but only tells the last stripe.
 		const chunk = 512
@@ -297,8 +300,11 @@ func (a *accounting) usageOf(in *inode, st *unix.Statx_t) fop.Usage {
 		}
 		lastStripe := (size - 1) / chunk * chunk * a.dataBricks
 		size = min(max(committed, lastStripe+1), lastStripe+chunk*a.dataBricks)
+		blocks *= a.dataBricks
 	}
 	u.Bytes += fop.QuotaBytes(size)
+	// XFS gives back the blocks behind a file's end without telling us, so they are left out.
+	u.Size, u.Allocated = int64(min(size, 1<<50)), fop.QuotaBytes(min(size, min(blocks, 1<<50)*512))
 	return u
 }
 

@@ -70,6 +70,7 @@ type InheritedLimit struct {
 //
 //	quota              the version of the limits; 0 or absent turns quotas off
 //	quota-limits       GFID:BYTES:INODES, separated by spaces
+//	quota-defaults     likewise, for each directory in those; they must be in quota-limits too
 //	quota-data-bricks  how many fragments make up a dispersed file
 //	quota-inherit      GlusterFS's quota version, if its limits are to be collected
 func SetQuota(x xlator.Xlator, opts xlator.Options) error {
@@ -79,8 +80,9 @@ func SetQuota(x xlator.Xlator, opts xlator.Options) error {
 	}
 	version, err1 := opts.Int("quota", 0)
 	data, err2 := opts.Int("quota-data-bricks", 1)
-	limits, err3 := parseLimits(opts.Str("quota-limits", ""))
-	if err := cmp.Or(err1, err2, err3); err != nil {
+	limits, err3 := parseLimits(opts, "quota-limits")
+	defaults, err4 := parseLimits(opts, "quota-defaults")
+	if err := cmp.Or(err1, err2, err3, err4); err != nil {
 		return err
 	}
 	b.quota.config.Lock()
@@ -92,12 +94,12 @@ func SetQuota(x xlator.Xlator, opts xlator.Options) error {
 		_ = unix.Unlinkat(b.dot, totalsFile, 0)
 	case version == 0:
 	case a != nil:
-		a.book.SetLimits(uint64(version), limits)
+		a.book.SetLimits(uint64(version), limits, defaults)
 	default:
 		a = &accounting{b: b, dataBricks: uint64(data), inherited: opts.Str("quota-inherit", ""), wanted: 1,
 			wake: make(chan struct{}, 1), saved: readTotals(b.dotPath + "/" + totalsFile)}
 		a.book = tally.New(a.saved, a.parentOnDisk)
-		a.book.SetLimits(uint64(version), limits)
+		a.book.SetLimits(uint64(version), limits, defaults)
 		ctx, cancel := context.WithCancel(context.Background())
 		var scanner sync.WaitGroup
 		a.stop = func() { cancel(); scanner.Wait() }
@@ -107,14 +109,14 @@ func SetQuota(x xlator.Xlator, opts xlator.Options) error {
 	return nil
 }
 
-func parseLimits(text string) (map[fop.GFID]fop.Space, error) {
+func parseLimits(opts xlator.Options, key string) (map[fop.GFID]fop.Space, error) {
 	limits := map[fop.GFID]fop.Space{}
-	for word := range strings.FieldsSeq(text) {
+	for word := range strings.FieldsSeq(opts.Str(key, "")) {
 		var limit fop.Space
 		id, amounts, _ := strings.Cut(word, ":")
 		dir, err := fop.ParseGFID(id)
 		if _, e := fmt.Sscanf(amounts, "%d:%d", &limit.Bytes, &limit.Inodes); err != nil || e != nil {
-			return nil, fmt.Errorf("option quota-limits: %q is not GFID:BYTES:INODES", word)
+			return nil, fmt.Errorf("option %s: %q is not GFID:BYTES:INODES", key, word)
 		}
 		limits[dir] = limit
 	}
@@ -129,13 +131,13 @@ type QuotaStatus struct {
 	Scanning  bool
 	Progress  float64 // of that scan, from 0 to 1
 	Failure   error   // why the last scan failed; it will be repeated
-	Totals    map[fop.GFID]fop.Usage
+	tally.Totals
 	Paths     map[fop.GFID]string // of the directories in Totals that exist on this brick
 	Inherited []InheritedLimit    // complete once Estimated is false
 }
 
 // Quota returns the status of a translator that New made. With recount, it first starts a new scan.
-func Quota(x xlator.Xlator, recount bool) QuotaStatus {
+func Quota(x xlator.Xlator, recount bool, chosen tally.Choice) QuotaStatus {
 	var a *accounting
 	if b, ok := x.(*brick); ok {
 		a = b.quota.on.Load()
@@ -155,8 +157,8 @@ func Quota(x xlator.Xlator, recount bool) QuotaStatus {
 	s := QuotaStatus{Version: state.Version, Estimated: state.Estimated, Scanning: a.done < a.wanted,
 		Progress: float64(a.progress.Load()) / 256, Failure: a.failure, Inherited: a.found}
 	a.mu.Unlock()
-	s.Obeyed, s.Totals, s.Paths = a.book.Obeyed(), a.book.Totals(), map[fop.GFID]string{}
-	for dir := range s.Totals {
+	s.Obeyed, s.Totals, s.Paths = a.book.Obeyed(), a.book.Totals(chosen), map[fop.GFID]string{}
+	for dir := range s.Used {
 		if path, err := a.b.dirPath(dir); err == nil {
 			s.Paths[dir] = path
 		}
@@ -303,7 +305,7 @@ func readTotals(path string) map[fop.GFID]fop.Usage {
 	}
 	defer f.Close()
 	totals, r := map[fop.GFID]fop.Usage{}, bufio.NewReader(f)
-	for range fop.MaxQuotas {
+	for range 2 * fop.MaxQuotas { // those with limits of their own, and those with a default
 		var t savedTotal
 		if binary.Read(r, binary.BigEndian, &t) != nil {
 			break
@@ -317,7 +319,7 @@ func readTotals(path string) map[fop.GFID]fop.Usage {
 func (a *accounting) saveTotals() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	totals := a.book.Totals()
+	totals := a.book.Totals(tally.Choice{}).Used
 	if maps.Equal(totals, a.saved) {
 		return
 	}

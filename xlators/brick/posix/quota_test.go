@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/rules/tally"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -20,8 +21,8 @@ import (
 // checkQuotaCounts waits for the scan, and compares the totals with a walk through the brick.
 func checkQuotaCounts(t *testing.T, b *brick) {
 	t.Helper()
-	s := Quota(b, false)
-	for ; s.Scanning && s.Failure == nil; s = Quota(b, false) {
+	s := quotaOf(b, false)
+	for ; s.Scanning && s.Failure == nil; s = quotaOf(b, false) {
 		time.Sleep(time.Millisecond)
 	}
 	if s.Failure != nil || len(s.Paths) == 0 {
@@ -37,12 +38,13 @@ func checkQuotaCounts(t *testing.T, b *brick) {
 			case info.IsDir():
 				want.Dirs++
 			case !seen[ino]:
-				seen[ino], want = true, want.Plus(fop.Usage{Bytes: fop.QuotaBytes(uint64(info.Size())), Files: 1})
+				seen[ino], want = true, want.Plus(fop.Usage{Bytes: fop.QuotaBytes(uint64(info.Size())), Files: 1,
+					Size: info.Size()})
 			}
 			return nil
 		})
-		if s.Totals[dir] != want {
-			t.Errorf("%s: counted %+v, but it has %+v", path, s.Totals[dir], want)
+		if want.Allocated = s.Used[dir].Allocated; want.Allocated > want.Bytes || s.Used[dir] != want {
+			t.Errorf("%s: counted %+v, but it has %+v", path, s.Used[dir], want)
 		}
 	}
 }
@@ -102,7 +104,7 @@ func TestQuotaCountDoesNotDrift(t *testing.T) {
 			SetQuota(b, nil)
 			SetQuota(b, xlator.Options{"quota": "1", "quota-limits": limits})
 		}
-		Quota(b, round%3 == 1)
+		quotaOf(b, round%3 == 1)
 		wg.Wait()
 		checkQuotaCounts(t, b)
 	}
@@ -132,7 +134,7 @@ func TestQuotaAfterCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for b = serve(t, path, options...); Quota(b, false).Estimated; {
+	for b = serve(t, path, options...); quotaOf(b, false).Estimated; {
 		time.Sleep(time.Millisecond)
 	}
 	b.Lookup(ctx, &fop.LookupReq{Req: req, Parent: fop.RootGFID, Name: "no handle"})
@@ -188,10 +190,10 @@ func TestQuotaCountsUnlinkedFiles(t *testing.T) {
 	}
 	check := func(when string, want int64) {
 		t.Helper()
-		for Quota(b, false).Scanning {
+		for quotaOf(b, false).Scanning {
 			time.Sleep(time.Millisecond)
 		}
-		if got := Quota(b, false).Totals[limited].Bytes; got != want {
+		if got := quotaOf(b, false).Used[limited].Bytes; got != want {
 			t.Errorf("%s: counted %d bytes, want %d", when, got, want)
 		}
 	}
@@ -215,7 +217,7 @@ func TestQuotaCountsUnlinkedFiles(t *testing.T) {
 	}
 	ReleaseUnlinked(b)
 	r.File.Writev(ctx, &fop.WritevReq{Req: req, Data: make([]byte, 3*4096)})
-	Quota(b, true)
+	quotaOf(b, true)
 	check("when one has grown, and the other is closed", 3*4096)
 	r.File.Close()
 	check("when both are closed", 0)
@@ -225,9 +227,13 @@ func FuzzQuotaState(f *testing.F) {
 	f.Add(fop.RootGFID.String() + ":10:0")
 	path := f.TempDir() + "/totals"
 	f.Fuzz(func(t *testing.T, text string) {
-		parseLimits(text)
+		parseLimits(xlator.Options{"quota-limits": text}, "quota-limits")
 		if os.WriteFile(path, []byte(text), 0o600); len(readTotals(path)) > len(text)/40 {
 			t.Error("more totals than records")
 		}
 	})
+}
+
+func quotaOf(x xlator.Xlator, recount bool) QuotaStatus {
+	return Quota(x, recount, tally.Choice{})
 }

@@ -10,11 +10,15 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/gofs/gofs/tests/slowdisk"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	slowdisk.ServeIfOrdered()
+	goleak.VerifyTestMain(m)
+}
 
 // What lies beneath directories that are renamed all the time is found by GFID all the
 // time, although nothing stays in the table.

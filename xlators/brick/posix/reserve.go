@@ -62,7 +62,7 @@ func (b *brick) statDisk(r reserve) (s unix.Statfs_t, free uint64, err error) {
 		return s, 0, err
 	}
 	var above unix.Statfs_t
-	if b.usage != nil && unix.Statfs(filepath.Dir(b.dir), &above) == nil && above.Fsid == s.Fsid {
+	if b.usage.isLimited() && unix.Statfs(filepath.Dir(b.dir), &above) == nil && above.Fsid == s.Fsid {
 		return s, min(beyond(r, &above), beyond(reserve{}, &s)), nil
 	}
 	return s, beyond(r, &s), nil

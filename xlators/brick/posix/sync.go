@@ -11,6 +11,7 @@ import (
 
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/rules/timeouts"
+	"github.com/gofs/gofs/internal/tuning"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -36,7 +37,8 @@ type syncs struct {
 	leaseIdle atomic.Int64 // a time.Duration
 	// order is told of each change of a directory or of marks. These involve several inodes: a name comes with a handle
 	// and after its directory's dirty mark, and a mark with a link in the index. btrfs would sync one of them alone.
-	order *durable.Order
+	order  *durable.Order
+	groups syncGroups
 }
 
 type failedSync struct {
@@ -59,16 +61,19 @@ func (s *syncs) awaitAll() {
 }
 
 // fsync syncs one inode, and notes the result.
-func (b *brick) fsync(fd int) error { return b.syncInode(unix.Fsync, fd) }
+func (b *brick) fsync(fd int) error { return b.syncInode(unix.SYS_FSYNC, fd) }
 
 // fdatasync is fsync for the data alone.
-func (b *brick) fdatasync(fd int) error { return b.syncInode(unix.Fdatasync, fd) }
+func (b *brick) fdatasync(fd int) error { return b.syncInode(unix.SYS_FDATASYNC, fd) }
 
-func (b *brick) syncInode(sync func(fd int) error, fd int) error {
-	if err := b.beforeSync(); err != nil {
-		return err
-	}
-	return b.afterSync(sync(fd))
+// syncInode makes a system call that syncs fd, together with other syncs (sync_groups.go).
+func (b *brick) syncInode(call uintptr, fd int) error {
+	return b.afterSync(b.syncs.groups.do(func() error { return durable.WriteOut(fd) }, func() error {
+		if err := b.syncs.order.BeforeSync(); err != nil {
+			return err
+		}
+		return tuning.WaitingSyscall(call, uintptr(fd), 0, 0)
+	}))
 }
 
 // beforeSync keeps the sync of one inode from overtaking earlier namespace operations and marks, and notes the result.
@@ -123,14 +128,30 @@ func countsData(counters []byte) bool { return len(counters) >= 4 && !zero(count
 // differ without a mark, and never be healed. A write at the end needs no sync: the new size is in the journal after
 // the mark.
 func (b *brick) syncMark(in *inode, fd int, at int64, pre *fop.Iatt) error {
-	if at >= int64(pre.Size) || !in.markUnsynced.Load() {
+	if at >= int64(pre.Size) || !in.marks.unsynced() {
 		return nil
 	}
-	if err := b.syncPinned(in, fd); err != nil {
-		return err
+	return b.syncPinned(in, fd)
+}
+
+// dataMarks tells whether the disk has a file's dirty mark for data. It is safe for concurrent use.
+type dataMarks struct {
+	set    atomic.Uint32 // how often the mark has been set
+	synced atomic.Uint32 // that count at the beginning of a sync that has succeeded
+}
+
+func (m *dataMarks) unsynced() bool { return m.synced.Load() != m.set.Load() }
+
+// sync is fsync(2) or fdatasync(2).
+//
+// The second leaves the times in memory. They are an xattr, and XFS would commit its log for that, which is a second
+// flush. It does include a new mark, for which the next overwrite would otherwise need a sync of its own.
+func (f *file) sync(dataOnly bool) error {
+	if dataOnly && !f.in.marks.unsynced() {
+		return f.b.fdatasync(f.fd)
 	}
-	in.markUnsynced.Store(false)
-	return nil
+	f.b.writeMdata(f.in)
+	return f.b.syncPinned(f.in, f.fd)
 }
 
 // afterSyncedWrite takes the result of a write with O_DSYNC, and returns it as far as it can be trusted.
@@ -167,12 +188,7 @@ func (b *brick) syncEach(items []fop.ReleaseItem) error {
 // syncItems makes the items' inodes durable. Without items: everything.
 func (b *brick) syncItems(items []fop.ReleaseItem) error {
 	if n := len(items); n > 0 && n <= smallBatch && !hasEntry(items) {
-		for i := range items {
-			if err := b.syncFile(items[i].GFID); err != nil && !fop.IsGone(err) {
-				return err
-			}
-		}
-		return nil
+		return b.syncEach(items)
 	}
 	b.dirty.all()
 	return b.syncAll()
@@ -188,7 +204,7 @@ func (b *brick) syncAll() error {
 		return b.syncs.recentError()
 	}
 	b.syncs.begun.Add(1)
-	return b.afterSync(unix.Syncfs(b.root.fd))
+	return b.afterSync(tuning.WaitingSyscall(unix.SYS_SYNCFS, uintptr(b.root.fd), 0, 0))
 }
 
 func hasEntry(items []fop.ReleaseItem) bool {
@@ -207,19 +223,26 @@ func (b *brick) syncFile(g fop.GFID) error {
 		return err
 	}
 	defer b.put(in)
+	in.expectSyncs()
 	b.writeMdata(in)
 	return b.syncPinned(in, in.fd)
 }
 
 // syncPinned is syncFile without the times that are only in memory. fd is open on the inode, or -1.
-func (b *brick) syncPinned(in *inode, fd int) error {
-	if fd >= 0 {
-		return b.fsync(fd)
+func (b *brick) syncPinned(in *inode, fd int) (err error) {
+	marks := in.marks.set.Load()
+	switch {
+	case fd >= 0:
+		err = b.fsync(fd)
+	case in.typ != fop.TypeReg: // it cannot be opened
+		err = b.syncAll()
+	default:
+		err = b.withReadFd(in, b.fsync)
 	}
-	if in.typ != fop.TypeReg { // it cannot be opened
-		return b.syncAll()
+	if err == nil {
+		in.marks.synced.Store(marks)
 	}
-	return b.withReadFd(in, b.fsync)
+	return err
 }
 
 // withReadFd calls do with a descriptor of the regular file in.

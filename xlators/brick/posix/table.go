@@ -36,11 +36,10 @@ type inode struct {
 	// parked: the last name is gone, but a File is open; the handle is in unlink/.
 	parked atomic.Bool
 	// gone: it has no name and no handle.
-	gone atomic.Bool
-	gen  atomic.Uint32 // counts changes; see setLast
-	// markUnsynced: its data was marked dirty, and the disk may not have that mark yet; see syncMark.
-	markUnsynced atomic.Bool
-	sums         atomic.Pointer[checksum.File] // see sumsOf
+	gone  atomic.Bool
+	gen   atomic.Uint32                 // counts changes; see setLast
+	marks dataMarks                     // see syncMark
+	sums  atomic.Pointer[checksum.File] // see sumsOf
 
 	cost  int64    // guarded by the GFID's stripe; what it counts for in brick.usage
 	quota *tracked // guarded by the GFID's stripe; nil until quotas need it
@@ -54,6 +53,7 @@ type inode struct {
 	md     mdata
 	hasMd  bool
 	dirty  bool        // md is newer than the disk's; it is, or is about to be, on dirtyList
+	prompt uint8       // how many more changes write md at once; see expectSyncs
 	xs     []fop.Xattr // all xattrs with a cachedName; a nil Value is on disk only
 	bare   bool        // no xattr that a client may see
 	unfit  bool        // see unfitToServe

@@ -85,7 +85,8 @@ func (b *brick) combine(in *inode, op fop.XattropOp, d fop.Xattr) ([]byte, error
 	}
 	in.cacheSet(d.Name, sum)
 	if fop.XattrIs(d.Name, fop.XattrDirty) && !countsData(old) && countsData(sum) {
-		in.markUnsynced.Store(true)
+		b.syncs.order.Changed() // first, or a sync could count the mark without its link in the index
+		in.marks.set.Add(1)
 	}
 	return sum, nil
 }

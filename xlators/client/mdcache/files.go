@@ -3,9 +3,11 @@ package mdcache
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/xlators/client/mdcache/readahead"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -32,6 +34,9 @@ type file struct {
 	closed bool        // guarded by turn
 	// due sends a deferred open after openWithin, and counts in memory.opening until then. It is nil for other opens.
 	due *time.Timer
+
+	ahead  atomic.Pointer[readahead.File] // nil until the first read that it could serve
+	locked atomic.Bool                    // a program has asked for a lock through it
 }
 
 // A turn is a lock that may be held while waiting for the bricks.
@@ -204,22 +209,7 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 		f.c.learnContent(t, &answer.Iatt, answer.Content)
 		return readFrom(answer.Content, &answer.Iatt, q), nil
 	}
-	return f.readCached(ctx, t, child, q)
-}
-
-// readCached reads with fop.ReadvReq.Cached, which may bypass a local brick. Such a read recalls no write delegation
-// and could miss another client's write, so it is repeated normally if the file was recalled or changed meanwhile.
-func (f *file) readCached(ctx context.Context, t question, child xlator.File,
-	q *fop.ReadvReq) (*fop.ReadvReply, error) {
-	if delegated := f.c.delegated(t, f.gfid); delegated.Iatt.Known() {
-		with := *q
-		with.Cached = &delegated
-		r, err := child.Readv(ctx, &with)
-		if err != nil || !r.Past || f.c.delegated(f.c.ask(&q.Req), f.gfid) == delegated {
-			return r, err
-		}
-	}
-	return child.Readv(ctx, q)
+	return f.readData(ctx, child, q)
 }
 
 // delegated returns the cached state of g, or zero if it has none.
@@ -256,6 +246,7 @@ func (f *file) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error)
 }
 
 func (f *file) Lk(ctx context.Context, q *fop.LkReq) (*fop.LkReply, error) {
+	f.locked.Store(true)
 	return onFile(ctx, f, xlator.File.Lk, q)
 }
 
@@ -329,6 +320,9 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 
 // Close closes the file where it is open.
 func (f *file) Close() error {
+	if ahead := f.ahead.Load(); ahead != nil {
+		ahead.Close()
+	}
 	if f.due != nil && f.due.Stop() {
 		f.c.opening.Done()
 	}

@@ -5,8 +5,8 @@
 // bricks recall a delegation before another client changes the inode, so the cache is never older than the bricks. This
 // client's own changes update it as they pass through.
 //
-// The translator also prefetches for applications that walk a tree (ahead.go), and defers read-only opens, since the
-// kernel's page cache may have all that the application wants (files.go).
+// The translator also prefetches for applications that walk a tree (ahead.go) or read a large file (data.go). It defers
+// read-only opens, since the kernel's page cache may have all that the application wants (files.go).
 //
 // Intercepts: every fop on names and inodes, and those that read or change open files and directories.
 //
@@ -38,6 +38,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gofs/gofs/xlators/client/mdcache/readahead"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -49,6 +50,7 @@ type cache struct {
 	// leasesFirst has even the first unlink in a directory buffered, by taking its delegation for that. It pays where
 	// an unlink takes many round trips.
 	leasesFirst bool
+	budget      *readahead.Budget // nil if option read-ahead is off
 
 	memory
 }
@@ -56,6 +58,12 @@ type cache struct {
 // New creates an md-cache translator over one subvolume, or returns that itself if option stat-prefetch is off.
 // Option cache-bytes bounds what it remembers, and lease-before-unlink is cache.leasesFirst.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
+	return NewWithin(new(readahead.Budget), env, opts, subvols)
+}
+
+// NewWithin is New for a translator that shares its memory for read-ahead with others.
+func NewWithin(budget *readahead.Budget, env xlator.Env, opts xlator.Options,
+	subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("performance/md-cache %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
@@ -73,6 +81,11 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	c := &cache{Pass: xlator.Pass{Child: subvols[0]}}
 	if c.leasesFirst, err = opts.Bool("lease-before-unlink", false); err != nil {
 		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
+	}
+	if on, err = opts.Bool("read-ahead", true); err != nil {
+		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)
+	} else if on {
+		c.budget = budget
 	}
 	if c.source, err = xlator.As[xlator.Delegator](c.Child); err != nil {
 		return nil, fmt.Errorf("performance/md-cache %s: %w", env.Name, err)

@@ -25,9 +25,10 @@ import (
 type link struct {
 	*faults.Faults
 	asked atomic.Int64
+	terms atomic.Uint64 // how many have ended
 }
 
-func (l *link) DelegationTerm() (uint64, bool) { return 1, true }
+func (l *link) DelegationTerm() (uint64, bool) { return 1 + l.terms.Load(), true }
 
 func (*link) Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error) {
 	return &fop.QuotaReply{}, nil

@@ -15,11 +15,13 @@
 // that sets a limit takes that long. A client learns from a daemon that quotas have been enabled, or while it reaches
 // none, by asking the bricks every few seconds.
 //
+// A directory that gets its parent's default is a limit like any other from the moment that the bricks have it.
+//
 // In GlusterFS each brick decides from a cached total, which is too late for fast writers and for write-back. It also
 // counts blocks, which differ between replicas and change when XFS pleases. A size is the same everywhere, and a client
 // knows beforehand what a write will add to it.
 //
-// Intercepts: the fops that create, enlarge, link or rename inodes; Setxattr, Lookup, Forget and Statfs.
+// Intercepts: the fops that create, enlarge, link or rename inodes; Setxattr, Getxattr, Lookup, Forget and Statfs.
 //
 // Volfile:
 //
@@ -27,6 +29,7 @@
 //	    type features/quota
 //	    option deem-statfs on
 //	    option truncate-delay 0
+//	    option totals on
 //	    subvolumes v-md-cache
 //	end-volume
 package quota
@@ -47,6 +50,7 @@ import (
 type enforcer struct {
 	xlator.Pass
 	deemStatfs   bool
+	totals       bool
 	scopes       *scopes
 	reservations *reservations
 
@@ -55,7 +59,8 @@ type enforcer struct {
 }
 
 // New creates a quota translator over one subvolume. With option deem-statfs, Statfs shows limits. Option
-// truncate-delay says how many seconds the bricks may take to notice that a file has shrunk.
+// truncate-delay says how many seconds the bricks may take to notice that a file has shrunk. Option totals says
+// that they all count exact sizes, for fop.TotalXattr.
 func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.Xlator, error) {
 	if len(subvols) != 1 {
 		return nil, fmt.Errorf("features/quota %s: needs one subvolume, has %d", env.Name, len(subvols))
@@ -63,10 +68,11 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	bricks, err1 := xlator.As[xlator.Quotas](subvols[0])
 	deem, err2 := opts.Bool("deem-statfs", false)
 	delay, err3 := opts.Seconds("truncate-delay", 0)
-	if err := cmp.Or(err1, err2, err3); err != nil {
+	totals, err4 := opts.Bool("totals", false)
+	if err := cmp.Or(err1, err2, err3, err4); err != nil {
 		return nil, fmt.Errorf("features/quota %s: %w", env.Name, err)
 	}
-	e := &enforcer{Pass: xlator.Pass{Child: subvols[0]}, deemStatfs: deem, scopes: newScopes(bricks),
+	e := &enforcer{Pass: xlator.Pass{Child: subvols[0]}, deemStatfs: deem, totals: totals, scopes: newScopes(bricks),
 		open: map[fop.GFID]*openInode{}}
 	e.reservations = newReservations(bricks, e.scopes, delay)
 	return e, nil
@@ -121,6 +127,11 @@ func create[Q, R any, P request[Q]](ctx context.Context, e *enforcer, q P, dir, 
 		return nil, err
 	}
 	defer c.release()
+	if s.hasDefault() { // only the bricks can tell the scope, so they must have the inode before it is used
+		h := *q.Header()
+		h.Later = nil
+		return do(ctx, fop.With(q, h))
+	}
 	r, err := do(ctx, holding(c, q))
 	if err == nil {
 		e.scopes.inherit(g, s)
@@ -200,20 +211,22 @@ func sizeOf(xattrs []fop.Xattr) (bytes int) {
 }
 
 // crossing returns the limits that cover each of two inodes, and whether they differ.
-func (e *enforcer) crossing(ctx context.Context, a, b fop.GFID) (ofA, ofB []fop.GFID, differ bool, err error) {
-	from, err := e.scopeOf(ctx, a)
-	if err != nil {
-		return nil, nil, false, err
+func (e *enforcer) crossing(ctx context.Context, a, b fop.GFID) (ofA, ofB scope, differ bool, err error) {
+	if ofA, err = e.scopeOf(ctx, a); err == nil {
+		ofB, err = e.scopeOf(ctx, b)
 	}
-	to, err := e.scopeOf(ctx, b)
-	return from.limits, to.limits, !slices.Equal(from.limits, to.limits), err
+	return ofA, ofB, !slices.Equal(ofA.limits, ofB.limits), err
 }
 
 // admit charges a measured inode, with everything below it, to those of the limits that do not cover it yet. freed is
-// what the same change takes out of them.
-func (e *enforcer) admit(ctx context.Context, m *fop.QuotaReply, limits []fop.GFID, freed fop.Space) (*charge, error) {
-	entered := slices.DeleteFunc(slices.Clone(limits), func(dir fop.GFID) bool { return slices.Contains(m.Scope, dir) })
-	return e.reservations.charge(ctx, entered, m.Usage.Space().Minus(freed))
+// what the same change takes out of them. A directory also has to fit into the default that it gets there.
+func (e *enforcer) admit(ctx context.Context, m *fop.QuotaReply, to scope, freed fop.Space) (*charge, error) {
+	used, limit := m.Usage.Space(), m.Limit.OverDefault(to.perChild)
+	if m.Usage.Dirs > 0 && limit != m.Limit && !effective(limit, used).Covers(used) {
+		return nil, syscall.EDQUOT
+	}
+	entered := slices.DeleteFunc(slices.Clone(to.limits), func(g fop.GFID) bool { return slices.Contains(m.Scope, g) })
+	return e.reservations.charge(ctx, entered, used.Minus(freed))
 }
 
 // measure returns the scope and usage of an inode, including this client's buffered changes.

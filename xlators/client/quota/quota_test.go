@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gofs/gofs/internal/rules/tally"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/brick/posix"
@@ -39,7 +40,7 @@ func newRig(t testing.TB) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for posix.Quota(brick, false).Estimated {
+	for quotaOf(brick, false).Estimated {
 		time.Sleep(time.Millisecond)
 	}
 	top, _ := New(xlator.Env{}, nil, []xlator.Xlator{brick})
@@ -178,10 +179,10 @@ func TestXattrsCount(t *testing.T) {
 		n := r.untilRefused(20, func(i int) error { return set(gs[i], 2500) })
 		r.want(0)(nil, set(gs[0], 2600))
 		r.want(0)(nil, set(small, 100))
-		for s := posix.Quota(r.brick, true); s.Scanning; s = posix.Quota(r.brick, false) {
+		for s := quotaOf(r.brick, true); s.Scanning; s = quotaOf(r.brick, false) {
 			time.Sleep(time.Millisecond)
 		}
-		if used := posix.Quota(r.brick, false).Totals[limited].Bytes; n < 9 || n > 11 || used != int64(1+n)*block {
+		if used := quotaOf(r.brick, false).Used[limited].Bytes; n < 9 || n > 11 || used != int64(1+n)*block {
 			t.Errorf("%d xattrs were set on inodes of type %v, and %d bytes are counted", n, typ, used)
 		}
 	}
@@ -197,7 +198,7 @@ func TestDeletedFileCountsUntilClosed(t *testing.T) {
 	r.want(0)(c.File.Writev(ctx, upTo(4)))
 	r.want(0)(r.Unlink(ctx, &fop.UnlinkReq{Req: program, Parent: dir, Name: "f"}))
 	r.want(0)(r.Rmdir(ctx, &fop.RmdirReq{Req: program, Parent: limited, Name: "d"}))
-	posix.Quota(r.brick, true)
+	quotaOf(r.brick, true)
 	r.want(0)(c.File.Writev(ctx, upTo(9)))
 	r.want(syscall.EDQUOT)(c.File.Writev(ctx, upTo(10)))
 	c.File.Close()
@@ -214,4 +215,8 @@ func TestByteLimitBoundsInodes(t *testing.T) {
 	if n := r.untilRefused(2000, symlink); n != 1023 {
 		t.Errorf("%d symlinks were created, want 1023 beside the directory", n)
 	}
+}
+
+func quotaOf(x xlator.Xlator, recount bool) posix.QuotaStatus {
+	return posix.Quota(x, recount, tally.Choice{})
 }

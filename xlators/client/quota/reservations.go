@@ -38,6 +38,9 @@ const (
 	minBytes   = 16 << 20
 	minInodes  = 1024
 	startShare = 64
+	// mostIdle is how many accounts a client renews before it leaves out those that hold nothing. One that goes through
+	// thousands of home directories would otherwise send them all for each.
+	mostIdle = 64
 	// unlimited stands for a limit that is not set.
 	unlimited = 1 << 62
 )
@@ -138,7 +141,7 @@ type reservations struct {
 	close    func()
 
 	mu       sync.Mutex            // guards the maps and all accounts; never held across a call to the child
-	accounts map[fop.GFID]*account // all that were ever used
+	accounts map[fop.GFID]*account // all that have been used, up to about maxCached
 	active   []*account            // those that are renewed
 }
 
@@ -233,9 +236,16 @@ func (r *reservations) renew(ctx context.Context, w *renewal) (reserved bool) {
 
 // activate chooses the accounts for a renewal: those in use, and those of the given limits. mu is held.
 func (r *reservations) activate(limits []fop.GFID) {
+	crowded := len(r.active) > mostIdle
 	r.active = slices.DeleteFunc(r.active, func(a *account) bool {
-		return time.Since(a.lastUse) >= idleTime && a.pending.Plus(a.left) == fop.Space{}
+		return (crowded || time.Since(a.lastUse) >= idleTime) && a.pending.Plus(a.left) == fop.Space{}
 	})
+	if len(r.accounts) > maxCached {
+		clear(r.accounts)
+		for _, a := range r.active {
+			r.accounts[a.dir] = a
+		}
+	}
 	for _, dir := range limits {
 		if a := r.account(dir); !slices.Contains(r.active, a) {
 			r.active = append(r.active, a)

@@ -30,7 +30,7 @@ func newVolume() *volume {
 	v.online.Store(3)
 	for i := range v.books {
 		v.books[i] = tally.New(nil, nil)
-		v.books[i].SetLimits(1, map[fop.GFID]fop.Space{fop.RootGFID: {Bytes: testLimit}})
+		v.books[i].SetLimits(1, map[fop.GFID]fop.Space{fop.RootGFID: {Bytes: testLimit}}, nil)
 		v.books[i].BeginScan()
 		v.books[i].EndScan()
 	}

@@ -16,12 +16,16 @@ const maxCached = 1 << 17
 // A scope is the set of limits that cover an inode.
 type scope struct {
 	limits       []fop.GFID // the directories that have them, in ascending order; never modified
+	perChild     fop.Space  // the default that the inode gives to each directory in it
 	cacheVersion uint64     // of the cache in which this is valid, or 0 if the bricks do not have the inode
 }
 
 // isTrash reports whether the inode is in the trash. It then counts towards none of the limits, which are those of the
 // directory that it was deleted from.
 func (s scope) isTrash() bool { return slices.Contains(s.limits, fop.TrashCan) }
+
+// hasDefault reports whether each directory in the inode has a limit, and so another scope.
+func (s scope) hasDefault() bool { return s.perChild != fop.Space{} }
 
 // scopes caches the scopes of inodes. Everything in it belongs to one fop.QuotaReply.ScopeVersion.
 type scopes struct {
@@ -30,7 +34,7 @@ type scopes struct {
 
 	mu           sync.Mutex // guards the fields below
 	scopeVersion uint64
-	limits       map[fop.GFID][]fop.GFID
+	known        map[fop.GFID]scope
 	like         map[fop.GFID]fop.GFID // for a file, a directory with the same scope
 }
 
@@ -43,11 +47,11 @@ func newScopes(bricks xlator.Quotas) *scopes {
 // of returns the scope of an inode.
 func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
 	s.mu.Lock()
-	limits, cached := s.limits[g]
+	known, cached := s.known[g]
 	dir, cacheVersion := s.like[g], s.cacheVersion.Load()
 	s.mu.Unlock()
 	if cached {
-		return scope{limits, cacheVersion}, nil
+		return known, nil
 	}
 	if !dir.IsZero() {
 		if same, err := s.of(ctx, dir); err != nil || same.cacheVersion == cacheVersion {
@@ -59,7 +63,7 @@ func (s *scopes) of(ctx context.Context, g fop.GFID) (scope, error) {
 		return scope{}, err
 	}
 	s.observe(r.ScopeVersion)
-	found := scope{r.Scope, cacheVersion}
+	found := scope{r.Scope, r.Default, cacheVersion}
 	s.inherit(g, found)
 	return found, nil
 }
@@ -69,7 +73,7 @@ func (s *scopes) inherit(g fop.GFID, from scope) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if from.cacheVersion == s.cacheVersion.Load() {
-		remember(s.limits, g, from.limits)
+		remember(s.known, g, from)
 	}
 }
 
@@ -93,7 +97,7 @@ func (s *scopes) forget(gs []fop.GFID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, g := range gs {
-		delete(s.limits, g)
+		delete(s.known, g)
 		delete(s.like, g)
 	}
 }
@@ -116,5 +120,5 @@ func (s *scopes) reset() {
 
 func (s *scopes) resetLocked() {
 	s.cacheVersion.Add(1)
-	s.limits, s.like = map[fop.GFID][]fop.GFID{}, map[fop.GFID]fop.GFID{}
+	s.known, s.like = map[fop.GFID]scope{}, map[fop.GFID]fop.GFID{}
 }

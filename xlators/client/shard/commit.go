@@ -153,7 +153,7 @@ func (in *inode) store(ctx context.Context, h fop.Req, next record, more ...fop.
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if next.size != in.record.size {
-		in.unsynced.add(0)
+		in.unsynced.size = true
 	}
 	if in.loaded = err == nil; err != nil { // it may have taken effect
 		in.ownStamp, in.commits.delegated = 0, false

@@ -43,11 +43,6 @@ func (f *file) checkLocks(ctx context.Context) error {
 	return xlator.CheckLocks(ctx, f.Child)
 }
 
-// CopyFileRange leaves the copying to the caller, since the shards of two files seldom share a subvolume.
-func (f *file) CopyFileRange(context.Context, *fop.CopyRangeReq, xlator.File) (*fop.CopyRangeReply, error) {
-	return nil, syscall.EXDEV
-}
-
 // Rchecksum is for healers, which work on single shards.
 func (f *file) Rchecksum(context.Context, *fop.RchecksumReq) (*fop.RchecksumReply, error) {
 	return nil, syscall.EOPNOTSUPP
@@ -89,20 +84,22 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 	if q.Cached != nil {
 		if rec, ok := parseRecord(q.Cached.Iatt.Sharding); ok {
 			rec.size = int64(q.Cached.Iatt.Size) // it includes the writes that were buffered
-			n, _, err := f.read(ctx, q, rec, q.Cached)
-			return &fop.ReadvReply{N: n, Iatt: q.Cached.Iatt, Past: true}, err
+			r, _, err := f.read(ctx, q, rec, q.Cached)
+			r.Iatt, r.Past = q.Cached.Iatt, true
+			return &r, err
 		}
 	}
 	rec, a, err := f.current(ctx, &q.Req)
 	for try := 0; err == nil; try++ {
-		n, holes, was := 0, false, rec
-		if n, holes, err = f.read(ctx, q, rec, nil); err == nil && holes {
+		r, holes, was := fop.ReadvReply{}, false, rec
+		if r, holes, err = f.read(ctx, q, rec, nil); err == nil && holes {
 			// A concurrent truncation may have removed the data, and the zeros were then never part of the file.
 			rec, a, err = f.current(ctx, &q.Req)
 		}
 		// Writers that take turns also change the stamp, and must not starve us.
-		if err == nil && (rec.stamp == was.stamp || try >= 2 && rec.size >= q.Off+int64(n)) {
-			return &fop.ReadvReply{N: n, Iatt: a}, nil
+		if err == nil && (rec.stamp == was.stamp || try >= 2 && rec.size >= q.Off+int64(r.N)) {
+			r.Iatt = a
+			return &r, nil
 		}
 	}
 	return nil, err
@@ -110,11 +107,12 @@ func (f *file) Readv(ctx context.Context, q *fop.ReadvReq) (*fop.ReadvReply, err
 
 // read fills q.Buf up to the size in rec, and reports whether any shard was missing or short. kept is the read
 // delegation for the base file, or nil.
-func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.Cached) (n int, holes bool, err error) {
+func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.Cached) (all fop.ReadvReply,
+	holes bool, err error) {
 	f.in.observe(rec.stamp)
 	buf := q.Buf[:max(min(int64(len(q.Buf)), rec.size-q.Off), 0)]
 	for k, p := range rec.split(fop.Piece{Off: q.Off, Data: buf}) {
-		part, r := &fop.ReadvReq{Req: q.Req, Off: p.Off, Buf: p.Data}, &fop.ReadvReply{}
+		part, r := &fop.ReadvReq{Req: q.Req, Off: p.Off, Buf: p.Data, Ahead: q.Ahead}, &fop.ReadvReply{}
 		if k == 0 {
 			part.Cached = kept
 			r, err = f.Child.Readv(ctx, part)
@@ -129,12 +127,13 @@ func (f *file) read(ctx context.Context, q *fop.ReadvReq, rec record, kept *fop.
 			})
 		}
 		if err != nil {
-			return 0, false, err
+			return all, false, err
 		}
 		clear(p.Data[r.N:])
+		all.N, all.Waited, all.Local = all.N+len(p.Data), all.Waited+r.Waited, r.Local
 		holes = holes || r.N < len(p.Data)
 	}
-	return len(buf), holes, nil
+	return all, holes, nil
 }
 
 // readShard reads from a shard. If the base file is kept, the read may bypass a local brick (fop.ReadvReq.Cached). That

@@ -106,16 +106,8 @@ func (in *inode) onShard(ctx context.Context, q *fop.Req, n int64, how access, d
 
 // handle returns shard n with a reference, or nil if it does not exist.
 func (in *inode) handle(ctx context.Context, q *fop.Req, n int64, how access) (*handle, error) {
-	hs := &in.handles
-	cached := func() *handle {
-		if h := hs.open[n]; h != nil && (h.writable || how == reading) {
-			h.refs++
-			return h
-		}
-		return nil
-	}
 	in.mu.Lock()
-	h, drops := cached(), hs.drops
+	h, drops := in.handles.use(n, how != reading), in.handles.drops
 	in.mu.Unlock()
 	if h != nil {
 		return h, nil
@@ -124,10 +116,17 @@ func (in *inode) handle(ctx context.Context, q *fop.Req, n int64, how access) (*
 	if h == nil {
 		return nil, err
 	}
+	return in.adopt(n, h, drops), nil
+}
+
+// adopt caches a newly opened shard, unless the handles have been dropped since they had this count of drops. It
+// returns the handle to use instead, with the reference of h.
+func (in *inode) adopt(n int64, h *handle, drops uint64) *handle {
+	hs := &in.handles
 	full := in.s.openShards.Add(1) > maxOpenShards
 	var spare *handle
 	in.mu.Lock()
-	if other := cached(); other != nil {
+	if other := hs.use(n, h.writable); other != nil {
 		h, spare = other, h
 	} else if hs.drops == drops {
 		spare = hs.insert(n, h, full)
@@ -136,7 +135,17 @@ func (in *inode) handle(ctx context.Context, q *fop.Req, n int64, how access) (*
 	if spare != nil {
 		in.release(spare)
 	}
-	return h, nil
+	return h
+}
+
+// use returns the cached handle of shard n with a reference, or nil if there is no suitable one.
+func (hs *handles) use(n int64, writable bool) *handle {
+	h := hs.open[n]
+	if h == nil || writable && !h.writable {
+		return nil
+	}
+	h.refs++
+	return h
 }
 
 // insert caches a handle, and returns the one that it displaces, if any. When the cache is full that is a random one.
@@ -162,7 +171,7 @@ func (in *inode) openShard(ctx context.Context, q *fop.Req, n int64, how access)
 	case err != nil || a == nil && how != creating:
 		return nil, err
 	case a == nil:
-		return in.createShard(ctx, q, n)
+		return in.createShard(ctx, q, n, fop.GFID{})
 	}
 	open := &fop.OpenReq{Req: internal(q), GFID: a.GFID, Flags: syscall.O_RDWR}
 	if how == reading {
@@ -176,12 +185,13 @@ func (in *inode) openShard(ctx context.Context, q *fop.Req, n int64, how access)
 }
 
 // createShard creates a shard that only root can read. GlusterFS copies the file's mode, but no later chmod.
-func (in *inode) createShard(ctx context.Context, q *fop.Req, n int64) (*handle, error) {
+// beside is as in fop.CreateReq.
+func (in *inode) createShard(ctx context.Context, q *fop.Req, n int64, beside fop.GFID) (*handle, error) {
 	defer in.namesChanged()
 	h := &handle{gfid: fop.NewGFID(), writable: true, refs: 1}
 	err := in.s.withDirectories(ctx, q, func() error {
 		r, err := in.s.Child.Create(ctx, &fop.CreateReq{Req: internal(q), Parent: fop.ShardDir,
-			Name: shardName(in.gfid, n), GFID: h.gfid, Mode: 0o600, Flags: syscall.O_RDWR})
+			Name: shardName(in.gfid, n), GFID: h.gfid, Mode: 0o600, Flags: syscall.O_RDWR, Beside: beside})
 		if err == nil {
 			h.File = r.File
 		}

@@ -46,7 +46,7 @@ func (s *sharder) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateR
 	if !f.in.locked {
 		f.in.ownStamp, f.in.cleanTo = rec.stamp, maxSize
 	}
-	f.in.unsynced.add(0)
+	f.in.unsynced.size = true
 	r.File = f
 	return r, nil
 }

@@ -40,6 +40,7 @@
 //	    option shard on
 //	    option shard-block-size 64MB
 //	    option losses 0
+//	    option copy-on-bricks on
 //	    subvolumes v-dht
 //	end-volume
 //
@@ -66,6 +67,7 @@ type sharder struct {
 	log       *slog.Logger
 	blockSize int64       // of new files
 	losses    uint64      // option losses
+	copies    bool        // option copy-on-bricks
 	enabled   atomic.Bool // new files are sharded
 	watchers  xlator.Watchers
 	closing   chan struct{}
@@ -116,6 +118,9 @@ func newSharder(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (*
 	s := &sharder{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, blockSize: int64(size), losses: uint64(losses),
 		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), closing: make(chan struct{}),
 		inodes: map[fop.GFID]*inode{}}
+	if s.copies, err = opts.Bool("copy-on-bricks", false); err != nil {
+		return nil, err
+	}
 	s.enabled.Store(enabled)
 	s.Child.Watch(s.event)
 	return s, nil

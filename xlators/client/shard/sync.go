@@ -16,7 +16,8 @@ const maxSyncs = 256
 
 // unsynced is what the next fsync of a file has to cover. It is guarded by inode.mu.
 type unsynced struct {
-	shards  map[int64]struct{} // that have changed; 0 also stands for the size
+	shards  map[int64]struct{} // that have changed
+	size    bool               // the base file's xattr with the size has changed
 	names   bool               // shards were created or removed
 	unknown bool               // anything may have changed, for example through another client
 }
@@ -57,7 +58,7 @@ func (f *file) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, err
 	in.unsynced = unsynced{}
 	u.unknown = u.unknown || rec.stamp == 0 || rec.stamp != in.ownStamp
 	in.mu.Unlock()
-	if !q.Datasync || u.unknown {
+	if u.size = u.size || u.unknown || !q.Datasync; u.size {
 		u.add(0)
 	}
 	for n := int64(1); u.unknown && n < rec.shardsUpTo(rec.size) && n <= maxSyncs; n++ {
@@ -84,7 +85,7 @@ func (f *file) sync(ctx context.Context, q *fop.FsyncReq, u unsynced) error {
 	}
 	err := each(slices.Sorted(maps.Keys(u.shards)), func(n int64) error {
 		if n == 0 { // fdatasync would not cover the xattr with the size
-			_, err := f.Child.Fsync(ctx, &fop.FsyncReq{Req: q.Req})
+			_, err := f.Child.Fsync(ctx, &fop.FsyncReq{Req: q.Req, Datasync: !u.size})
 			return err
 		}
 		return f.in.onShard(ctx, &h, n, how, func(shard *handle) error {

@@ -35,7 +35,9 @@ func (c *change) edit(ctx context.Context, base xlator.File, n int64, how access
 		h.Delegate = true
 		return apply(base, c.gfid, h, &c.handles.baseBlocks)
 	}
-	return c.onShardOf(ctx, &c.req, c.was, n, how, func(s *handle) error { return apply(s, s.gfid, h, &s.blocks) })
+	return c.onShardOf(ctx, &c.req, c.was, n, how, func(s *handle) error {
+		return apply(s.File, s.gfid, h, &s.blocks)
+	})
 }
 
 // addBlocks adjusts the block count. A crash can leave it too low, so it never returns to 0 while the file may have
@@ -78,7 +80,8 @@ func (f *file) begin(ctx context.Context, q *fop.Req, end int64) (*change, error
 	return c, nil
 }
 
-// Writev writes all pieces, with one request for each shard. Appends are atomic, even across shards.
+// Writev writes as many pieces as keep their order, with one request for each shard.
+// Appends are atomic, even across shards.
 func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, error) {
 	if f.flags&syscall.O_ACCMODE == syscall.O_RDONLY {
 		return nil, syscall.EBADF
@@ -98,6 +101,7 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if appends {
 		pieces[0].Off = c.was.size
 	}
+	pieces = c.was.inOrder(pieces)
 	post, err := c.write(ctx, f.Child, pieces)
 	if c.finish(); err == nil && (f.flags|q.Flags)&syscall.O_DSYNC != 0 {
 		_, err = f.Fsync(ctx, &fop.FsyncReq{Req: q.Req, Datasync: (f.flags|q.Flags)&syscall.O_SYNC != syscall.O_SYNC})
@@ -105,7 +109,23 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 	if err != nil {
 		return nil, err
 	}
-	return &fop.WritevReply{N: len(q.Data), More: len(q.More), Pre: c.pre, Post: post}, nil
+	return &fop.WritevReply{N: len(q.Data), More: len(pieces) - 1, Pre: c.pre, Post: post}, nil
+}
+
+// inOrder returns the leading pieces of which none can survive a crash without those before it, although shards are
+// written concurrently. Data beyond the end of the file appears only with the commit. So an overwrite may follow
+// nothing but overwrites of its own shard.
+func (r record) inOrder(pieces []fop.Piece) []fop.Piece {
+	shard, alike := pieces[0].Off/r.blockSize, true
+	for k, p := range pieces {
+		end := p.Off + int64(len(p.Data))
+		within := p.Off/r.blockSize == shard && (end-1)/r.blockSize == shard
+		if k > 0 && p.Off < r.size && !(alike && within) {
+			return pieces[:k]
+		}
+		alike = alike && within && end <= r.size
+	}
+	return pieces
 }
 
 // A shardWrite is the part of a write that goes to shard n.
@@ -138,20 +158,22 @@ func (c *change) write(ctx context.Context, base xlator.File, pieces []fop.Piece
 	if err := c.trim(ctx, gapEnd); err != nil {
 		return fop.Iatt{}, err
 	}
-	err := each(writes, func(w shardWrite) error {
-		return c.edit(ctx, base, w.n, creating, func(shard xlator.File, _ fop.GFID, h fop.Req) (*fop.Iatt, error) {
-			r, err := xlator.WriteAll(ctx, shard, &fop.WritevReq{Req: h, Off: w.pieces[0].Off, Data: w.pieces[0].Data,
-				More: w.pieces[1:], Flags: fop.WriteInPlace})
-			if err != nil {
-				return nil, err
-			}
-			return &r.Post, nil
-		})
-	})
+	err := each(writes, func(w shardWrite) error { return c.writeShard(ctx, base, w) })
 	if err != nil {
 		return fop.Iatt{}, c.abort(ctx, err)
 	}
 	return c.commit(ctx, next)
+}
+
+func (c *change) writeShard(ctx context.Context, base xlator.File, w shardWrite) error {
+	return c.edit(ctx, base, w.n, creating, func(shard xlator.File, _ fop.GFID, h fop.Req) (*fop.Iatt, error) {
+		r, err := xlator.WriteAll(ctx, shard, &fop.WritevReq{Req: h, Off: w.pieces[0].Off, Data: w.pieces[0].Data,
+			More: w.pieces[1:], Flags: fop.WriteInPlace})
+		if err != nil {
+			return nil, err
+		}
+		return &r.Post, nil
+	})
 }
 
 // abort ends a change that has failed with err, perhaps after changing some shards. The file keeps its size, but gets a

@@ -8,9 +8,14 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// isReserved reports whether a name is in a virtual directory, or is that of the hidden one.
-func (x *snapdir) isReserved(parent fop.GFID, name string) bool {
-	return x.isVirtual(parent) || x.isHiddenName(name)
+// isReserved reports whether a name is in a virtual directory, or is that of the hidden one. If the volume cannot tell
+// that, the change is passed on, and meets the same error.
+func (x *snapdir) isReserved(ctx context.Context, h fop.Req, parent fop.GFID, name string) bool {
+	if x.isVirtual(parent) {
+		return true
+	}
+	covered, _ := x.covers(ctx, h, parent, name)
+	return covered
 }
 
 // unless passes a change on to the live volume, unless it concerns a snapshot.
@@ -22,38 +27,39 @@ func unless[Q, R any](ctx context.Context, readOnly bool, do func(context.Contex
 }
 
 func (x *snapdir) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Create, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Create, q)
 }
 
 func (x *snapdir) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryReply, error) {
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Mkdir, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Mkdir, q)
 }
 
 func (x *snapdir) Mknod(ctx context.Context, q *fop.MknodReq) (*fop.EntryReply, error) {
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Mknod, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Mknod, q)
 }
 
 func (x *snapdir) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply, error) {
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Symlink, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Symlink, q)
 }
 
 func (x *snapdir) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply, error) {
 	if x.isVirtual(q.GFID) {
 		return nil, syscall.EXDEV
 	}
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Link, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Link, q)
 }
 
 func (x *snapdir) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Unlink, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Unlink, q)
 }
 
 func (x *snapdir) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
-	return unless(ctx, x.isReserved(q.Parent, q.Name), x.Child.Rmdir, q)
+	return unless(ctx, x.isReserved(ctx, q.Req, q.Parent, q.Name), x.Child.Rmdir, q)
 }
 
 func (x *snapdir) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	reserved := x.isReserved(q.OldParent, q.OldName) || x.isReserved(q.NewParent, q.NewName)
+	reserved := x.isReserved(ctx, q.Req, q.OldParent, q.OldName) ||
+		x.isReserved(ctx, q.Req, q.NewParent, q.NewName)
 	return unless(ctx, reserved, x.Child.Rename, q)
 }
 

@@ -74,11 +74,7 @@ func (f *file) Close() error {
 func (x *snapdir) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
 	in, virtual := x.resolve(q.GFID)
 	if !virtual {
-		r, err := x.Child.Opendir(ctx, q)
-		if s := x.settings.Load(); err == nil && s.Name != "" {
-			r.Dir = &liveDir{r.Dir, x, Settings{s.Name, s.Listed && q.GFID == fop.RootGFID}}
-		}
-		return r, err
+		return x.openLive(ctx, q)
 	} else if in.isHiddenDir() {
 		all, err := x.graphs.catalog.List(ctx)
 		return &xlator.OpendirReply{Dir: &snapshotList{x: x, in: in, all: all}, Iatt: x.hiddenDir(in.under)}, err
@@ -99,6 +95,16 @@ func (x *snapdir) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Opend
 		return nil, err
 	}
 	return r, nil
+}
+
+func (x *snapdir) openLive(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	s := *x.settings.Load()
+	s.Listed = s.Listed && q.GFID == fop.RootGFID
+	r, err := x.Child.Opendir(ctx, q)
+	if err == nil && (s.Listed || !s.Yields) && x.isReserved(ctx, q.Req, q.GFID, s.Name) {
+		r.Dir = &liveDir{r.Dir, x, s}
+	}
+	return r, err
 }
 
 // A liveDir leaves out a real entry that the hidden directory covers, and may list that one instead.

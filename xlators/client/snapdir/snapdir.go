@@ -40,6 +40,7 @@ type Catalog interface {
 type Settings struct {
 	Name   string // of the hidden directory; "" turns the feature off
 	Listed bool   // it appears in the listing of the volume's root
+	Yields bool   // a directory that has a real entry with that name shows that one instead
 }
 
 type snapdir struct {
@@ -104,7 +105,19 @@ func (x *snapdir) isVirtual(g fop.GFID) bool {
 	return virtual
 }
 
-func (x *snapdir) isHiddenName(name string) bool { return name != "" && name == x.settings.Load().Name }
+// covers reports whether a name in a live directory stands for the hidden directory.
+func (x *snapdir) covers(ctx context.Context, h fop.Req, parent fop.GFID, name string) (bool, error) {
+	if s := x.settings.Load(); name == "" || name != s.Name {
+		return false, nil
+	} else if !s.Yields {
+		return true, nil
+	}
+	_, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: h, Parent: parent, Name: name})
+	if fop.Errno(err) == syscall.ENOENT {
+		return true, nil
+	}
+	return false, err
+}
 
 // hiddenDir returns the attributes of the hidden directory in a live one. Its times keep NFS and SMB clients from
 // caching its listing.
@@ -139,10 +152,8 @@ func (x *snapdir) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupRepl
 		at = q.Parent
 	}
 	switch in, virtual := x.resolve(at); {
-	case !virtual && !x.isHiddenName(q.Name):
-		return x.Child.Lookup(ctx, q)
 	case !virtual:
-		return &fop.LookupReply{Iatt: x.hiddenDir(at)}, nil
+		return x.lookupLive(ctx, q)
 	case !in.isHiddenDir():
 		return x.lookupIn(ctx, q.Req, in, q.Name)
 	case q.Name == "":
@@ -155,6 +166,16 @@ func (x *snapdir) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupRepl
 		}
 		return x.lookupSnapshot(ctx, q.Req, in, all[i])
 	}
+}
+
+func (x *snapdir) lookupLive(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	switch covered, err := x.covers(ctx, q.Req, q.Parent, q.Name); {
+	case err != nil:
+		return nil, err
+	case covered:
+		return &fop.LookupReply{Iatt: x.hiddenDir(q.Parent)}, nil
+	}
+	return x.Child.Lookup(ctx, q)
 }
 
 // lookupSnapshot looks up an entry of a hidden directory. There is none for a snapshot that predates its parent.

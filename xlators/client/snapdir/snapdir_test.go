@@ -3,6 +3,7 @@ package snapdir
 import (
 	"context"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,5 +92,54 @@ func TestInodeStaysWhileTheKernelHoldsIt(t *testing.T) {
 	x.Forget(t.Context(), &fop.ForgetReq{Req: fop.Req{Caller: &fop.Caller{}}, GFIDs: []fop.GFID{cwd}})
 	if x.isVirtual(cwd) {
 		t.Error("the inode is still known after the kernel has forgotten it")
+	}
+}
+
+// A volume that has never asked for .snaps may have a directory with that name.
+func TestRealEntryStaysVisible(t *testing.T) {
+	var settings atomic.Pointer[Settings]
+	settings.Store(&Settings{})
+	x := Over(newVolume(), &oneSnapshot{}, &settings, func(fop.GFID) bool { return false }).(*snapdir)
+	defer x.Close()
+	ctx, h := t.Context(), fop.Req{Caller: &fop.Caller{}}
+	mkdir := &fop.MkdirReq{Req: h, Parent: fop.RootGFID, Name: ".snaps", GFID: fop.NewGFID(), Mode: 0o755}
+	if _, err := x.Mkdir(ctx, mkdir); err != nil {
+		t.Fatal(err)
+	}
+	expect := func(s Settings, virtual bool, listed int) {
+		t.Helper()
+		settings.Store(&s)
+		r, err := x.Lookup(ctx, &fop.LookupReq{Req: h, Parent: fop.RootGFID, Name: ".snaps"})
+		if err != nil || x.isVirtual(r.Iatt.GFID) != virtual {
+			t.Fatalf("with %+v, the lookup gives %+v, %v", s, r, err)
+		}
+		o, err := x.Opendir(ctx, &fop.OpendirReq{Req: h, GFID: fop.RootGFID})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer o.Dir.Close()
+		found := 0
+		err = xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: h, Size: 4096}, func(entries []fop.Dirent) error {
+			for _, e := range entries {
+				if e.Name == ".snaps" && x.isVirtual(e.Iatt.GFID) == virtual {
+					found++
+				}
+			}
+			return nil
+		})
+		if err != nil || found != listed {
+			t.Errorf("with %+v, it is listed %d times, want %d (%v)", s, found, listed, err)
+		}
+	}
+	expect(Settings{Name: ".snaps"}, true, 0)
+	expect(Settings{Name: ".snaps", Yields: true}, false, 1)
+	expect(Settings{Name: ".snaps", Yields: true, Listed: true}, false, 1)
+	if _, err := x.Rmdir(ctx, &fop.RmdirReq{Req: h, Parent: fop.RootGFID, Name: ".snaps"}); err != nil {
+		t.Fatal(err)
+	}
+	expect(Settings{Name: ".snaps", Yields: true, Listed: true}, true, 1)
+	expect(Settings{Name: ".snaps", Yields: true}, true, 0)
+	if _, err := x.Mkdir(ctx, mkdir); err != syscall.EROFS {
+		t.Errorf("creating it again gives %v", err)
 	}
 }

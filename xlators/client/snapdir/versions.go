@@ -26,6 +26,9 @@ func (v Version) gfid() fop.GFID {
 	return g
 }
 
+// HiddenIn returns the virtual GFID of the hidden directory in a live one.
+func HiddenIn(dir fop.GFID) fop.GFID { return Version{Under: dir, Real: dir}.gfid() }
+
 // Versions lets a front end give out file handles that outlast its process. The methods may be called concurrently.
 type Versions interface {
 	// VersionOf reports whether g is a virtual inode that has been shown recently, and what it stands for.

@@ -26,10 +26,10 @@ const (
 // deletions are those in progress. They are safe for concurrent use.
 type deletions struct {
 	mu    sync.Mutex
-	spans *simplelru.LRU[deleter, span] // guarded by mu
+	spans *simplelru.LRU[process, span] // guarded by mu
 }
 
-type deleter struct {
+type process struct {
 	dir      fop.GFID
 	uid, pid uint32
 }
@@ -37,7 +37,7 @@ type deleter struct {
 type span struct{ first, last time.Time }
 
 func newDeletions() *deletions {
-	spans, _ := simplelru.NewLRU[deleter, span](16*memoSize, nil) // it fails only for a size below 1
+	spans, _ := simplelru.NewLRU[process, span](16*memoSize, nil) // it fails only for a size below 1
 	return &deletions{spans: spans}
 }
 
@@ -52,7 +52,7 @@ func (d *deletions) add(by *fop.Caller, lineage []fop.Link, at time.Time) {
 		} else if at.After(s.last) {
 			s.last = at
 		}
-		d.spans.Add(deleter{l.Parent, by.UID, by.PID}, s)
+		d.spans.Add(process{l.Parent, by.UID, by.PID}, s)
 	}
 }
 
@@ -69,7 +69,7 @@ func (d *deletions) current(by *fop.Caller, dir fop.GFID, at time.Time) span {
 	if by.PID <= fop.AnyProcess {
 		pause = longestAnonymousPause
 	}
-	if s, ok := d.spans.Get(deleter{dir, by.UID, by.PID}); ok && at.Sub(s.last) < pause {
+	if s, ok := d.spans.Get(process{dir, by.UID, by.PID}); ok && at.Sub(s.last) < pause {
 		return s
 	}
 	return span{at, at}
@@ -80,7 +80,7 @@ func (d *deletions) end(by *fop.Caller, dir fop.GFID) {
 	if by != nil {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.spans.Remove(deleter{dir, by.UID, by.PID})
+		d.spans.Remove(process{dir, by.UID, by.PID})
 	}
 }
 
@@ -91,12 +91,13 @@ func (r *restore) checkOneDeletion(ctx context.Context) error {
 		return nil
 	}
 	periods := map[int64]bool{}
-	w := &walk{Trash: &Trash{Volume: r.Volume}, Selection: r.Selection, visit: func(entries []*Entry) error {
+	w := &walk{Trash: &Trash{Volume: r.Volume, User: r.User}, Selection: r.Selection}
+	w.visit = func(entries []*Entry) error {
 		for _, e := range entries {
 			periods[e.Deleted.UnixMilli()/longestAnonymousPause.Milliseconds()] = true
 		}
 		return nil
-	}}
+	}
 	if err := w.run(ctx); err != nil {
 		return err
 	}

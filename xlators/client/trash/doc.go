@@ -14,6 +14,9 @@
 // kept by a hard link is described by a note, a small file in the mirror (format.go): a directory, or a name whose file
 // has others, and would show a wrong link count if we kept it.
 //
+// Who has deleted a file, and where, is in its note or in an xattr (deleter.go). Users can list and restore a part of
+// the trash themselves (user.go).
+//
 // NFS does not say which process deletes a file, and GlusterFS's protocol names only a thread, so there one deletion of
 // a tree goes by the user. Taking each thread for a process would leave out most of what a program with several threads
 // has deleted.
@@ -28,6 +31,7 @@
 //  5. A restore gives no user the files of another's directory (TestRestoreMixesNoUsers).
 //  6. A restored directory has nothing that was deleted before it, unless asked (TestRestoreLeavesOlderEntries).
 //  7. A purge takes from a bin only while no other is larger (TestPurgeIsFair).
+//  8. A User finds nothing that they could not read before, and restores only where they may write (user_test.go).
 //
 // Intercepts: Unlink, Rmdir and Rename, and the fops by which a program could put something into the trash itself.
 //
@@ -36,6 +40,7 @@
 //	volume v-trash
 //	    type features/trash
 //	    option trash on
+//	    option deleters on
 //	    option trash-eliminate-path /tmp,*.o
 //	    option trash-max-filesize 1GB
 //	    subvolumes v-dht

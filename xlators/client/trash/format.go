@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"syscall"
@@ -27,6 +28,15 @@ const (
 )
 
 func binName(uid uint32) string { return binPrefix + strconv.FormatUint(uint64(uid), 10) }
+
+// userOfBin is the inverse of binName. For another name it returns the ID of no user.
+func userOfBin(name string) uint32 {
+	uid, err := strconv.ParseUint(strings.TrimPrefix(name, binPrefix), 10, 32)
+	if err != nil {
+		return math.MaxUint32
+	}
+	return uint32(uid)
+}
 
 func entryName(name string, deleted time.Time) string {
 	return name[:min(len(name), longestName)] + deleted.UTC().Format(stampLayout)
@@ -52,7 +62,8 @@ type note struct {
 	UID  uint32       `json:"uid"`
 	GID  uint32       `json:"gid"`
 	// Shortened says that the file is kept under the entry with the same time, whose name is only a part of Name.
-	Shortened bool `json:"shortened,omitempty"`
+	Shortened bool     `json:"shortened,omitempty"`
+	By        *Deleter `json:"by,omitempty"`
 
 	// The rest is only for a directory. Mtime is from before it was emptied, if one client did that without a pause.
 	Mode   uint32      `json:"mode,omitempty"`

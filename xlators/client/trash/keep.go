@@ -199,6 +199,7 @@ func (r *removal) noteDirectory(ctx context.Context) error {
 
 // writeNote creates a note. It belongs to root, since it may have xattrs that users cannot read.
 func (r *removal) writeNote(ctx context.Context, n *note) error {
+	n.By = r.deleter()
 	content, err := json.Marshal(n)
 	if err != nil {
 		return err
@@ -231,6 +232,8 @@ func (r *removal) finish(ctx context.Context, err error, after *fop.Iatt) {
 		r.replaceLinkByNote(ctx, after)
 	case r.file.IsDir():
 		r.mtimes.forget(r.file.GFID)
+	case r.link != "":
+		r.recordDeleter(ctx)
 	}
 }
 

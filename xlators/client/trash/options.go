@@ -15,6 +15,7 @@ const nobody = 65534
 
 type options struct {
 	keeps    bool
+	deleters bool   // are recorded
 	maxSize  uint64 // in bytes; 0: no limit
 	patterns []string
 
@@ -23,7 +24,8 @@ type options struct {
 }
 
 func parseOptions(opts xlator.Options) (o options, err error) {
-	for key, to := range map[string]*bool{"trash": &o.keeps, "root-squash": &o.rootSquash, "all-squash": &o.allSquash} {
+	for key, to := range map[string]*bool{"trash": &o.keeps, "root-squash": &o.rootSquash, "all-squash": &o.allSquash,
+		"deleters": &o.deleters} {
 		if *to, err = opts.Bool(key, false); err != nil {
 			return o, err
 		}
@@ -62,4 +64,13 @@ func (o *options) squashed(uid uint32) uint32 {
 		return uint32(o.anonUID)
 	}
 	return uid
+}
+
+// squash returns the caller that the bricks take c for.
+func (o *options) squash(c fop.Caller) fop.Caller {
+	isSquashed := func(id uint32) bool { return o.allSquash || o.rootSquash && id == 0 }
+	if c.UID, c.Groups = o.squashed(c.UID), slices.DeleteFunc(slices.Clone(c.Groups), isSquashed); isSquashed(c.GID) {
+		c.GID = uint32(o.anonGID)
+	}
+	return c
 }

@@ -131,6 +131,12 @@ type target struct {
 	err    error     // why it cannot be used; it has been reported
 	// isPublic says that it exists already, and that users who do not trust each other create names in it.
 	isPublic bool
+	access   *access // for a User, who guards it; nil until it is needed
+}
+
+// isRecreated reports whether a restore has made the directory, and has yet to give it the attributes in its note.
+func (dir *target) isRecreated() bool {
+	return dir.entry != nil && dir.gfid == dir.entry.iatt.GFID.OutsideTrash()
 }
 
 func isPublic(a *fop.Iatt) bool { return a.Mode&0o1002 == 0o1002 }
@@ -316,8 +322,12 @@ func (r *restore) open(ctx context.Context, dir *target) error {
 		err = errOwners
 	case !fop.IsGone(err):
 	case e != nil:
-		q.GFID = dir.entry.iatt.GFID.OutsideTrash()
-		a, err = ensureDirectory(ctx, r.Volume, q)
+		if q.GFID = e.iatt.GFID.OutsideTrash(); r.User != nil { // a squashed client could not give it away later
+			q.Caller.UID, q.Caller.GID = e.UID, e.GID
+		}
+		if err = r.User.mayPutBack(ctx, e, dir.parent); err == nil {
+			a, err = ensureDirectory(ctx, r.Volume, q)
+		}
 	case r.elsewhere:
 		q.GFID = fop.NewGFID()
 		a, err = ensureDirectory(ctx, r.Volume, q)
@@ -337,7 +347,7 @@ func (r *restore) open(ctx context.Context, dir *target) error {
 // created again keeps its own.
 func (r *restore) finishDirectory(ctx context.Context, dir *target) error {
 	e := dir.entry
-	if dir.gfid == e.iatt.GFID.OutsideTrash() {
+	if dir.isRecreated() {
 		if err := r.setAttributes(ctx, dir.gfid, e.note); err != nil {
 			return err
 		}
@@ -373,6 +383,8 @@ func (r *restore) putBack(ctx context.Context, e *Entry, dir *target) (err error
 		return errOwners
 	} else if !r.elsewhere && dir.mayBeImpostor(e) {
 		return errImpostor
+	} else if err := r.User.mayPutBack(ctx, e, dir); err != nil {
+		return err
 	}
 	file, name := e.iatt.GFID, path.Base(e.Path)
 	if !e.at.Parent.IsTrash() || e.at.Parent.IsCan() { // without this package's translator, anybody can write there

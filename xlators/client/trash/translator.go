@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -20,6 +21,7 @@ type translator struct {
 	volume xlator.Volume // the child
 	options
 	log        *slog.Logger
+	host       string // this machine
 	watchers   xlator.Watchers
 	complained xlator.Instant
 
@@ -45,7 +47,8 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err := cmp.Or(errVolume, errOptions); err != nil {
 		return nil, fmt.Errorf("features/trash %s: %w", env.Name, err)
 	}
-	return &translator{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, options: o,
+	host, _ := os.Hostname()
+	return &translator{Pass: xlator.Pass{Child: subvols[0]}, volume: volume, options: o, host: host,
 		log: cmp.Or(env.Log, slog.New(slog.DiscardHandler)), tree: treeOf(subvols[0]), deletions: newDeletions(),
 		searchers: newMemo[fop.GFID, searchers](pathLife), mtimes: newMemo[fop.GFID, fop.Time](emptyingTime),
 		cans: newMemo[fop.GFID, fop.Iatt](canLife), mirrors: newMemo[fop.Link, fop.GFID](mirrorLife)}, nil

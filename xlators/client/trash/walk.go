@@ -13,11 +13,13 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A Trash is all cans of a volume, as an administrator sees them. Its methods are not for concurrent use, but clients
+// A Trash is all cans of a volume, as root or a User sees them. Its methods are not for concurrent use, but clients
 // and other Trashes may work on the volume meanwhile. Any of them can be interrupted, and run again.
 type Trash struct {
 	// Volume is a client's graph, without this package's translator.
 	Volume xlator.Xlator
+	// User, which may be nil, limits List and Restore to what one user may see and do.
+	User *User
 	// Problem, which may be nil, is told of each entry that could not be read, restored or removed, by its original
 	// path. It and Did may be called concurrently.
 	Problem func(path string, err error)
@@ -45,18 +47,35 @@ type Entry struct {
 	Deleted  time.Time
 	Type     fop.FileType
 	UID, GID uint32
-	Size     uint64 // in bytes; 0 for a note
+	Size     uint64   // in bytes; 0 for a note
+	By       *Deleter // is set by List; nil if it is not known
 
-	at    fop.Link // in its mirror
-	realm string   // of that
-	bin   fop.GFID // likewise
-	iatt  fop.Iatt
-	note  *note // nil for a file that is kept
+	at     fop.Link // in its mirror
+	realm  string   // of that
+	bin    fop.GFID // likewise
+	binUID uint32   // likewise
+	iatt   fop.Iatt
+	note   *note // nil for a file that is kept
 	// shortened is the name of the note that has the file's full name, or "".
 	shortened string
 	// twins are older entries that a restore has found for the same name and file. Each client that tries to delete it
 	// leaves one.
 	twins []*Entry
+}
+
+// Kind returns "file", "directory", "symlink", "special", or "link" for a name whose file had others.
+func (e *Entry) Kind() string {
+	switch {
+	case e.Type == fop.TypeDir:
+		return "directory"
+	case e.note != nil:
+		return "link"
+	case e.Type == fop.TypeReg:
+		return "file"
+	case e.Type == fop.TypeLink:
+		return "symlink"
+	}
+	return "special"
 }
 
 // A mirror is a directory in the trash that has entries of one directory of the volume.
@@ -67,11 +86,12 @@ type mirror struct {
 	of       string   // the path of the directory that it stands for
 	realm    string   // that of the directory with its can, to which its clients may be confined
 	bin      fop.GFID // that it is in; zero for GlusterFS's
+	binUID   uint32   // the user of that
 }
 
 func (m mirror) child(name string, g fop.GFID) mirror {
 	return mirror{g, fop.Link{Parent: m.gfid, Name: name}, path.Join(m.location, name), path.Join(m.of, name), m.realm,
-		m.bin}
+		m.bin, m.binUID}
 }
 
 // isBin reports whether a directory in m is a bin, rather than one that GlusterFS has made.
@@ -96,9 +116,12 @@ func isFatal(ctx context.Context, err error) bool {
 
 // unlessFatal reports an entry's error, or returns it if the work cannot go on.
 func (t *Trash) unlessFatal(ctx context.Context, path string, err error) error {
-	if isFatal(ctx, err) {
+	switch hidden := err != nil && t.User.hides(path); {
+	case isFatal(ctx, err) && hidden:
+		return err
+	case isFatal(ctx, err):
 		return fmt.Errorf("%s: %w", path, err)
-	} else if err != nil {
+	case err != nil && !hidden:
 		t.problem(path, err)
 	}
 	return nil
@@ -106,6 +129,9 @@ func (t *Trash) unlessFatal(ctx context.Context, path string, err error) error {
 
 // cans returns all cans. Each is also the mirror of its parent, for the entries that GlusterFS has left.
 func (t *Trash) cans(ctx context.Context) (cans []mirror, _ error) {
+	if t.User != nil {
+		return t.User.cans, nil
+	}
 	found, err := t.Volume.Find(ctx, fop.FindCans(asRoot()))
 	if err != nil {
 		return nil, err
@@ -135,7 +161,7 @@ func (t *Trash) tops(ctx context.Context) ([]mirror, error) {
 		err = cmp.Or(err, t.list(ctx, can.gfid, func(names []fop.Dirent) error {
 			for _, e := range names {
 				if bin := can.child(e.Name, e.Iatt.GFID); can.isBin(bin.gfid) {
-					bin.at, bin.of, bin.bin = fop.Link{}, can.of, bin.gfid
+					bin.at, bin.of, bin.bin, bin.binUID = fop.Link{}, can.of, bin.gfid, userOfBin(e.Name)
 					tops = append(tops, bin)
 				}
 			}
@@ -186,7 +212,10 @@ func (t *Trash) read(ctx context.Context, m mirror, s *Selection, withNotes bool
 				}
 				continue
 			}
-			e, err := t.entry(ctx, m, d, s, withNotes)
+			e, err := t.entry(ctx, m, d, s, withNotes || t.User != nil)
+			if e != nil {
+				e, err = t.User.filter(ctx, e)
+			}
 			if e != nil {
 				entries = append(entries, e)
 			} else if !fop.IsGone(err) {
@@ -217,7 +246,8 @@ func (t *Trash) entry(ctx context.Context, m mirror, d fop.Dirent, s *Selection,
 		return nil, nil
 	}
 	a := &d.Iatt
-	e := &Entry{Deleted: deleted, at: fop.Link{Parent: m.gfid, Name: d.Name}, realm: m.realm, bin: m.bin, iatt: *a}
+	e := &Entry{Deleted: deleted, at: fop.Link{Parent: m.gfid, Name: d.Name}, realm: m.realm, bin: m.bin,
+		binUID: m.binUID, iatt: *a}
 	switch {
 	case !isNote(a):
 		e.Location, e.Type, e.UID, e.GID, e.Size = path.Join(m.location, d.Name), a.Type, a.UID, a.GID, a.Size
@@ -357,6 +387,8 @@ func (t *Trash) List(ctx context.Context, s Selection, limit int) (newest []*Ent
 		return nil
 	}}
 	err := w.run(ctx)
-	trim()
+	if trim(); err == nil {
+		err = t.each(ctx, newest, func(e *Entry) error { return t.findDeleter(ctx, e) })
+	}
 	return newest, all, err
 }

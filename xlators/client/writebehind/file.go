@@ -204,7 +204,6 @@ func (f *file) Close() error {
 	closing := func(context.Context) (*fop.Iatt, error) { return nil, f.close() }
 	f.b.push(in, &change{done: make(chan struct{}), closes: f, iatt: in.iatt, make: closing, always: true})
 	f.b.mu.Unlock()
-	in.hurry() // a new file is now complete, and can be sent whole
 	return nil
 }
 

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// window is how many bytes may be buffered for one inode. An application that writes more blocks.
-	window = 4 << 20
+	// leastWindow is how many bytes may be buffered for an inode without bursts. A program that writes more blocks.
+	leastWindow = 4 << 20
 	// longest is the length of a queue at which writes and attribute changes block.
 	longest = 64
 	// lullTime is how long an attribute change waits for others to merge with.
@@ -44,6 +44,7 @@ type inode struct {
 	changing int           // synchronous changes in flight
 	queue    []*change     // buffered changes, oldest first
 	bytes    int           // of data in queue
+	pace     pace          // see burst.go
 	sending  bool          // sendAll is running
 	begun    int           // how many at the head of queue are in flight, and so closed to merging
 	failed   error         // set if a change has failed since the queue was last empty
@@ -61,7 +62,7 @@ type change struct {
 	create    *fop.CreateReq                           // set for the creation of a file
 	file      *file                                    // with create: the new file
 	closes    *file                                    // set for a close
-	iatt      fop.Iatt                                 // with closes: the file's final attributes
+	iatt      fop.Iatt                                 // with closes or attrs: the file's attributes afterwards
 	whole     *fop.MknodReq                            // with create: see inode.whole
 	link      bool                                     // it is a hard link
 	ofName    bool                                     // it is a namespace operation
@@ -182,17 +183,22 @@ func wait(cs []*change) {
 
 // hurry ends any delay in sending the head of the queue.
 func (in *inode) hurry() {
-	select {
-	case in.wanted <- struct{}{}:
-	default:
-	}
+	in.endLull()
 	if g := in.gathered.Load(); g != nil {
 		g.now()
 	}
 }
 
+// endLull is hurry, but lets the head wait for the rest of a batch that it has joined.
+func (in *inode) endLull() {
+	select {
+	case in.wanted <- struct{}{}:
+	default:
+	}
+}
+
 // lull delays a change for d, since others usually follow that can be sent with it (joinAttrs, whole). It returns early
-// with false when someone waits for the change or closes the file.
+// with false when someone waits for the change, or when nothing more can join it.
 func (in *inode) lull(d time.Duration) bool {
 	if in.waiters.Load() > 0 {
 		return false
@@ -207,15 +213,18 @@ func (in *inode) lull(d time.Duration) bool {
 	}
 }
 
-// coalesce delays a small write for as long as further writes keep joining it, up to gatherLongest.
-func (b *writeBehind) coalesce(c *change) {
-	joined := func() int {
+// coalesce delays a small write or a creation for as long as further changes keep coming, up to gatherLongest.
+func (b *writeBehind) coalesce(in *inode) {
+	changes := func() (n int) {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		return len(c.dones)
+		for _, c := range in.queue {
+			n += len(c.dones)
+		}
+		return n
 	}
 	for began := time.Now(); time.Since(began) < gatherLongest; {
-		if before := joined(); !c.in.lull(gatherTime) || joined() == before {
+		if before := changes(); !in.lull(gatherTime) || changes() == before {
 			return
 		}
 	}
@@ -277,7 +286,7 @@ func (b *writeBehind) buffer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			b.mu.Unlock()
 			return pre, post, false
 		}
-		if len(in.queue) >= longest || steps(in.queue) >= mostSteps || in.bytes > 0 && in.bytes+bytes > window {
+		if len(in.queue) >= longest || steps(in.queue) >= mostSteps || !b.hasRoom(in, bytes) {
 			first := in.queue[0]
 			b.mu.Unlock()
 			first.await()
@@ -290,11 +299,11 @@ func (b *writeBehind) buffer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 			b.mu.Unlock()
 			return pre, post, false
 		}
-		in.iatt = post
+		in.iatt, c.iatt = post, post
 		c.onlyCtime = c.attrs != nil && c.attrs.Valid&^(fop.SetUID|fop.SetGID) == 0 && pre.UID == post.UID &&
 			pre.GID == post.GID && pre.Flags&fop.IattNoXattrs != 0 // it would remove a capability
 		in.guessed = in.guessed || c.write != nil && (pre.HasHoles() || post.HasHoles())
-		in.bytes += bytes
+		in.bytes, b.bytes = in.bytes+bytes, b.bytes+bytes
 		if !b.join(in, c) {
 			c.done, c.bytes = make(chan struct{}), bytes
 			b.push(in, c)
@@ -308,8 +317,9 @@ func (b *writeBehind) buffer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 func (b *writeBehind) push(in *inode, c *change) {
 	c.in = in
 	b.noteContent(c)
-	if in.queue = append(in.queue, c); len(in.queue) > 1 && in.queue[0].write != nil {
-		in.hurry() // nothing more can be merged into the first write
+	in.queue = append(in.queue, c)
+	if len(in.queue) > 1 && (in.queue[0].write != nil || c.ofName || in.bytes > mostWhole) {
+		in.endLull() // nothing more can be merged into the first change
 	}
 	if !in.sending {
 		in.sending = true
@@ -355,10 +365,8 @@ func (b *writeBehind) awaitHead(in *inode) *change {
 	switch {
 	case c.attrs != nil:
 		in.lull(lullTime)
-	case c.create != nil:
-		in.lull(gatherTime)
-	case lastWrite:
-		b.coalesce(c)
+	case c.create != nil || lastWrite:
+		b.coalesce(in)
 	}
 	return c
 }
@@ -370,6 +378,9 @@ func (b *writeBehind) beginSending(in *inode, head *change) (batch []*change, fa
 	in.begun = 1
 	if q, n := in.whole(); q != nil {
 		head.whole, in.begun = q, n
+	} else if b.bursts && head.fitsBurst() {
+		burst := in.burst()
+		head.make, in.begun = b.sendingBurst(burst), len(burst)
 	}
 	if head.onlyCtime && len(in.queue) > 1 && in.queue[1].write != nil {
 		head.make = func(context.Context) (*fop.Iatt, error) { return nil, nil }
@@ -387,7 +398,7 @@ func (b *writeBehind) endSending(in *inode, batch []*change, post *fop.Iatt) (gu
 		guessed, in.guessed, in.failed = in.guessed, false, nil
 	}
 	for _, c := range batch {
-		in.bytes -= c.bytes
+		in.bytes, b.bytes = in.bytes-c.bytes, b.bytes-c.bytes
 		b.contentSent(c)
 		if c.write != nil {
 			c.write.free()
@@ -516,7 +527,7 @@ func (last *change) joinAttrs(c *change) bool {
 			return false
 		}
 	}
-	last.onlyCtime = last.onlyCtime && c.onlyCtime
+	last.onlyCtime, last.iatt = last.onlyCtime && c.onlyCtime, c.iatt
 	old, q := last.attrs, c.attrs
 	var both fop.Iatt
 	old.Apply(&both)

@@ -10,8 +10,8 @@ import (
 const mostWhole = 64 << 10
 
 // whole returns a single request that replaces the first n changes in the queue: a small file's creation, writes,
-// attribute changes and close. That saves round trips, and no client can find the file half written. It returns nil if
-// the queue does not have that form. mu is held.
+// attribute changes and close, and the attribute changes that rsync adds after that. It saves round trips, and no
+// client can find the file half written. It returns nil if the queue does not have that form. mu is held.
 func (in *inode) whole() (q *fop.MknodReq, n int) {
 	first := in.queue[0]
 	if first.create == nil {
@@ -23,10 +23,13 @@ func (in *inode) whole() (q *fop.MknodReq, n int) {
 	for i, c := range in.queue[1:] {
 		switch {
 		case c.closes == first.file:
-			if q = asNode(first.create, &c.iatt, content); len(content) > 0 {
+			for n = i + 2; n < len(in.queue) && in.queue[n].attrs != nil; {
+				n++
+			}
+			if q = asNode(first.create, &in.queue[n-1].iatt, content); len(content) > 0 {
 				q.Append = appended
 			}
-			return q, i + 2
+			return q, n
 		case c.write != nil && c.write.file == first.file:
 			appended = appended.Then(c.write.q.Append)
 			for _, p := range c.write.pieces() {

@@ -9,25 +9,37 @@ import (
 )
 
 // write is a buffered write. Its data is in buffers from writeBehind.pool, which spares the garbage collector while an
-// application writes a large file.
+// application writes a large file, or is the caller's own copy (fop.WritevReq.Kept).
 type write struct {
 	file *file
 	q    fop.WritevReq
-	data *xlator.Buf   // holds q.Data
+	data *xlator.Buf   // holds q.Data; nil if that is the caller's
 	more []*xlator.Buf // hold q.More
 }
 
-// newWrite copies a request, whose memory the caller will reuse. q.More must be empty.
+// newWrite copies a request, whose memory the caller will reuse, after its Later. q.More must be empty.
 func newWrite(f *file, q *fop.WritevReq) *write {
 	w := &write{file: f, q: *q}
-	w.q.Caller = withGrant(q.Caller)
-	w.extend(q.Data)
+	w.q.Caller, w.q.Data = withGrant(q.Caller), nil
+	if q.Kept != nil && len(*q.Kept) == len(q.Data) {
+		w.q.Data = *q.Kept
+	} else {
+		w.extend(q.Data)
+	}
 	return w
 }
 
-// extend copies data to the end of the first piece.
+// extend copies data to the end of the first piece. Large writes are likely to go on until that is full.
 func (w *write) extend(data []byte) {
-	w.data = w.file.b.pool.Append(w.data, data)
+	pool, size := &w.file.b.pool, len(w.q.Data)+len(data)
+	if w.data == nil {
+		if len(w.q.Data) >= smallWrite {
+			size = most
+		}
+		w.data = pool.Get(size)
+		w.data.B = append(w.data.B[:0], w.q.Data...)
+	}
+	w.data = pool.Append(w.data, data)
 	w.q.Data = w.data.B
 }
 

@@ -11,6 +11,17 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
+// lend gives a write the caller's own copy of its data, and spoils that as soon as the caller may.
+func lend(q *fop.WritevReq) {
+	later := q.Later
+	q.Kept = new([]byte)
+	q.Later = func(g fop.GFID) func(error) {
+		*q.Kept = bytes.Clone(q.Data)
+		done := later(g)
+		return func(err error) { clear(*q.Kept); done(err) }
+	}
+}
+
 // A buffer that is freed too early, or twice, would bring one file's data into another one. Here writes of all sizes
 // wait for a slow brick, join each other, and come from memory that their caller uses again.
 func TestBuffersStayWithTheirWrites(t *testing.T) {
@@ -34,7 +45,11 @@ func TestBuffersStayWithTheirWrites(t *testing.T) {
 			if rng.IntN(4) == 0 {
 				off = rng.IntN(off + 1)
 			}
-			if _, err := files[k].Writev(ctx, &fop.WritevReq{Req: u.req(), Off: int64(off), Data: data}); err != nil {
+			q := &fop.WritevReq{Req: u.req(), Off: int64(off), Data: data}
+			if rng.IntN(2) == 0 {
+				lend(q)
+			}
+			if _, err := files[k].Writev(ctx, q); err != nil {
 				t.Fatal(err)
 			}
 			want[k] = append(want[k], data[copy(want[k][off:], data):]...)

@@ -40,6 +40,7 @@
 //   - In a distributed volume, a directory needs a delegation from every subvolume (distributed.go).
 //   - To save messages, writes are merged (write.go), a small new file becomes a single request (whole.go), and the
 //     creations or unlinks in a directory are batched (gather.go).
+//   - To fill a link, large writes are sent in bursts (burst.go).
 //
 // A buffered change goes through the whole graph like any other, so healing and blame need not know about it. Holding
 // all changes back and sending them in batches would save more messages, but would need a protocol of its own, with its
@@ -53,6 +54,7 @@
 //
 //	volume v-write-behind
 //	    type performance/write-behind
+//	    option bursts on
 //	    subvolumes v-dht
 //	end-volume
 package writebehind
@@ -71,6 +73,7 @@ import (
 type writeBehind struct {
 	xlator.Pass
 	volume  xlator.Volume // the child
+	bursts  bool          // the bricks take them
 	account account
 	pool    xlator.Pool // for the data of writes
 
@@ -84,6 +87,7 @@ type writeBehind struct {
 	inodes    map[fop.GFID]*inode     // guarded by mu; those that are delegated or being changed
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
 	content   []*change               // guarded by mu: all queued creations and writes, oldest first
+	bytes     int                     // guarded by mu: of data in all queues
 	names     int                     // guarded by mu: the number of queued namespace operations
 	// uncovered holds the changes that may still be queued below a directory whose delegation has ended. Each brick
 	// sends its own recall of the directory, and every one must wait for them. Guarded by mu.
@@ -108,11 +112,16 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if !on {
 		return subvols[0], nil
 	}
+	bursts, err := opts.Bool("bursts", false)
+	if err != nil {
+		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
+	}
 	volume, err := xlator.As[xlator.Volume](subvols[0])
 	if err != nil {
 		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
 	}
-	b := &writeBehind{volume: volume, Pass: xlator.Pass{Child: &breakerCheck{xlator.Pass{Child: subvols[0]}}},
+	b := &writeBehind{volume: volume, bursts: bursts,
+		Pass:   xlator.Pass{Child: &breakerCheck{xlator.Pass{Child: subvols[0]}}},
 		inodes: map[fop.GFID]*inode{}, dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
 	b.Child.Watch(b.followConnections)
@@ -178,8 +187,10 @@ func (b *writeBehind) Watch(f func(xlator.Event)) {
 
 // Create implements xlator.Xlator. The new file may be delegated from the start.
 func (b *writeBehind) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateReply, error) {
-	if r := b.bufferCreate(q); r != nil {
-		return r, nil
+	if q.Beside.IsZero() { // otherwise a copy follows at once, and would wait for the file anyway
+		if r := b.bufferCreate(q); r != nil {
+			return r, nil
+		}
 	}
 	b.awaitName(q.Parent, q.Name)
 	at := b.begin(q.GFID)

@@ -105,7 +105,7 @@ func newBrick(t *testing.T) xlator.Xlator {
 func over(t *testing.T, brick xlator.Xlator) (*writeBehind, *replicas) {
 	t.Helper()
 	r := &replicas{Pass: xlator.Pass{Child: brick}}
-	x, err := New(xlator.Env{}, nil, []xlator.Xlator{r})
+	x, err := New(xlator.Env{}, xlator.Options{"bursts": "on"}, []xlator.Xlator{r})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +278,7 @@ func TestSlowAndBroken(t *testing.T) {
 			u.write(f, int64(i*most), large)
 		}
 		if took := time.Since(before); took < time.Second {
-			t.Errorf("%d bytes were taken in %v, the bricks may lack %d", 20*most, took, window)
+			t.Errorf("%d bytes were taken in %v, the bricks may lack %d", 20*most, took, leastWindow)
 		}
 		b.finish()
 		r.mu.Lock()

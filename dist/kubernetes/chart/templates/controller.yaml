@@ -30,7 +30,7 @@ spec:
             - --name={{ .Values.driverName }}
             - --mounter=/mounter/mounter.sock
             - --topology={{ .Values.topology }}
-            - --servers={{ required "servers are missing" (join "," .Values.servers) }}
+            - --servers={{ template "servers" . }}
             - --token-file=/login/token
           livenessProbe: {httpGet: {path: /healthz, port: 9808}, timeoutSeconds: 5, failureThreshold: 6}
           securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
@@ -74,4 +74,7 @@ spec:
         - name: login
           secret:
             secretName: {{ .Values.secret }}
+            {{- if .Values.pool }}
+            items: [{key: token, path: token}] # the pod waits for it
+            {{- end }}
         - {name: csi, emptyDir: {}}

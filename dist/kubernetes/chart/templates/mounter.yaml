@@ -32,7 +32,7 @@ spec:
             - --socket=/mounter/mounter.sock
             - --dir={{ .Values.kubeletDir }}/plugins/{{ .Values.driverName }}/mounter
             - --client={{ .Values.clusterName }}-$(NODE)
-            - --servers={{ required "servers are missing" (join "," .Values.servers) }}
+            - --servers={{ template "servers" . }}
             - --token-file=/login/token
           env:
             - {name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
@@ -51,4 +51,7 @@ spec:
         - name: login
           secret:
             secretName: {{ .Values.secret }}
+            {{- if .Values.pool }}
+            items: [{key: token, path: token}] # the pod waits for it
+            {{- end }}
         - {name: tmp, emptyDir: {}}

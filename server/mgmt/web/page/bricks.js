@@ -25,9 +25,9 @@ export const brickTool = (state, b) => !b.device && b.volume.replica > 1 && b.vo
 
 export const offlineWarning = "Changes that no other brick has will be lost; the pool refuses if it knows of any.";
 
-export function brickActions({state, change, begin}) {
-	onSubmit($("#replace form"), fields => begin("POST", `/v1/volumes/${fields.volume.value}/replace-brick`,
-		{brick: fields.brick.value, new: `${fields.host.value}:${fields.path.value}`, force: true}));
+export function brickActions({state, change}) {
+	onSubmit($("#replace form"), ({volume, brick, host, path, force}) => change("POST", volume.value, "/replace-brick",
+		{brick: brick.value, new: `${host.value}:${path.value}`, strict: !force.checked}));
 	return {
 		replaceBrick(value) {
 			const [volume, name] = volumeAndKey(value);
@@ -48,10 +48,10 @@ export function brickActions({state, change, begin}) {
 		resetBrick(value) {
 			const [volume, brick] = volumeAndKey(value);
 			ask(`Rebuild ${brick}?`, "Make sure that its disk is mounted. The brick stays at its path, and is healed " +
-				"from the others. " + offlineWarning, async () => {
+				"from the others. " + offlineWarning, async force => {
 				await change("POST", volume, "/reset-brick", {what: "start", brick});
-				await change("POST", volume, "/reset-brick", {what: "commit", brick, new: brick, force: true});
-			});
+				await change("POST", volume, "/reset-brick", {what: "commit", brick, new: brick, force, strict: !force});
+			}, {force: "allow the root filesystem, a mount point, and a directory that still has the brick's files"});
 		},
 	};
 }

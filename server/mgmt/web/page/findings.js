@@ -1,13 +1,12 @@
 // Doctor's findings, with a button for each remedy that has an action (mgmt.Action).
 
-import {tell} from "./dialogs.js";
+import {ask, tell} from "./dialogs.js";
 import {h} from "./dom.js";
 import {card, command, limited, pill, tool, volumeAndKey} from "./parts.js";
 
 // buttons has, for each kind of action, the button's data-action, value and label. A label ends in an ellipsis if the
 // button opens a dialog.
 const buttons = {
-	"start-bricks": a => ["startBricks", a.volume, "Start bricks"],
 	"heal": a => ["heal", a.volume, "Heal now"],
 	"enable-healing": a => ["enableOption", `${a.volume} ${a.subject}`, "Enable self-heal"],
 	"enable-checksums": a => ["bitrot", `${a.volume} enable`, "Enable checksums"],
@@ -17,6 +16,7 @@ const buttons = {
 	"end-maintenance": a => ["endMaintenance", a.subject, "End maintenance"],
 	"test-webhook": a => ["testWebhook", a.subject, "Test"],
 
+	"start-bricks": a => ["startBricks", a.volume, "Start bricks…"],
 	"replace-brick": a => ["replaceBrick", `${a.volume} ${a.subject}`, "Replace brick…"],
 	"reset-brick": a => ["resetBrick", `${a.volume} ${a.subject}`, "Rebuild brick…"],
 	"drain-device": a => ["drainDevice", a.subject, "Drain device…"],
@@ -38,7 +38,8 @@ export function findings(state, list) {
 
 // remedyActions returns the actions that only a finding offers.
 export const remedyActions = ({request, change}) => ({
-	startBricks: volume => change("POST", volume, "/start", {force: true}),
+	startBricks: volume => ask(`Force the bricks of ${volume} to start?`, "Make sure that their disks are mounted.",
+		() => change("POST", volume, "/start", {force: true})),
 	heal: volume => change("POST", volume, "/heal", {what: "index"}),
 	recountQuotas: volume => change("POST", volume, "/quota", {op: "recount"}),
 	enableOption(value) {

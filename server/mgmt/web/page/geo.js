@@ -3,6 +3,7 @@
 import {ask, onSubmit, open, tell} from "./dialogs.js";
 import {$, h} from "./dom.js";
 import {card, duration, none, pill, table, tool, when} from "./parts.js";
+import {after} from "./requests.js";
 
 const sessionTones = {Active: "good", Secondary: "good", Faulty: "warning"};
 const sessionOrders = {Created: ["Start"], Stopped: ["Start"], Paused: ["Resume", "Stop"]};
@@ -11,7 +12,7 @@ function sessionTools(state, v, s) {
 	const id = `${v.name} ${s.peer}`, orders = s.primary ? sessionOrders[s.status] ?? ["Pause", "Stop"] : [];
 	return h("div.tools", orders.map(order => tool(state, "session", `${id} ${order.toLowerCase()}`, order)),
 		!s.primary && s.round && tool(state, "promote", v.name, "Promote"),
-		["Created", "Stopped", "Invited"].includes(s.status) && tool(state, "deleteSession", id, "Delete"));
+		(!s.primary || ["Created", "Stopped", "Faulty"].includes(s.status)) && tool(state, "deleteSession", id, "Delete"));
 }
 
 export function sessions(state, v) {
@@ -38,6 +39,7 @@ const costOfPromotion = s => `It becomes writable, with the files that ${s.peer}
 	"sites have written.\n\nThe volume may be restarted, and then has to be mounted again.";
 
 export function geoActions({state, api, look, change}) {
+	const sessionsOf = volume => state.health.volumes.find(v => v.name === volume).sessions ?? [];
 	const control = (volume, body) => change("POST", volume, "/geo-replication", body);
 	onSubmit($("#secondary form"), async fields => {
 		const {peer, token, note = ""} = await api("POST", `/v1/volumes/${fields.volume.value}/geo-replication`,
@@ -49,7 +51,7 @@ export function geoActions({state, api, look, change}) {
 	onSubmit($("#primary form"), async fields => {
 		const peer = fields.peer.value.trim();
 		await control(fields.volume.value, {what: "create", peer, token: fields.token.value.trim()});
-		await control(fields.volume.value, {what: "start", peer});
+		await control(fields.volume.value, {what: "start", peer}).catch(after("The sites are paired, but nothing is sent"));
 	});
 	return {
 		receiveFromSite(volume) {
@@ -60,17 +62,19 @@ export function geoActions({state, api, look, change}) {
 		},
 		session(value) {
 			const [volume, peer, what] = value.split(" ");
-			return control(volume, {peer, what, force: what === "start"}); // which also resumes a paused one
+			const paused = sessionsOf(volume).some(s => s.peer === peer && s.status === "Paused");
+			return control(volume, {peer, what: what === "start" && paused ? "resume" : what});
 		},
 		promote(volume) {
-			const [session] = state.health.volumes.find(v => v.name === volume).sessions;
-			ask(`Promote ${volume}?`, costOfPromotion(session), () => control(volume, {what: "promote"}), volume);
+			const [session] = sessionsOf(volume);
+			ask(`Promote ${volume}?`, costOfPromotion(session), () => control(volume, {what: "promote"}), {name: volume});
 		},
 		deleteSession(value) {
-			const [volume, peer] = value.split(" ");
-			ask("Delete this session?",
-				"This site forgets the other one. The files stay, and a secondary becomes writable.",
-				() => control(volume, {peer, what: "delete"}));
+			const [volume, peer] = value.split(" "), secondary = sessionsOf(volume).some(s => !s.primary);
+			ask("Delete this session?", "This site forgets the other one. The files stay" +
+				(secondary ? ", become writable, and get no more changes from there." : "."),
+			force => control(volume, {peer, what: "delete", force}),
+			{force: secondary && "even if it has only part of a round, a state that the primary never had"});
 		},
 	};
 }

@@ -1,15 +1,17 @@
 // What the page does: logging in, asking the node again and again, and the forms. views.js says how it looks.
-// bricks.js, clients.js, findings.js, geo.js, nodes.js and trash.js have both the views and actions of a subject.
+// bricks.js, clients.js, findings.js, geo.js, nodes.js, quotas.js and trash.js have a subject's views and actions.
 
 import {fetchHistory, record} from "./activity.js";
 import {brickActions} from "./bricks.js";
 import {clientActions} from "./clients.js";
-import {ask, onSubmit, open, tell} from "./dialogs.js";
+import {ask, onSubmit, open, tell, warn} from "./dialogs.js";
 import {$, update} from "./dom.js";
 import {remedyActions} from "./findings.js";
 import {geoActions} from "./geo.js";
 import {nodeActions} from "./nodes.js";
-import {GiB, sum, volumeAndKey} from "./parts.js";
+import {GiB, inGiB, isOn, sum, volumeAndKey} from "./parts.js";
+import {quotaActions} from "./quotas.js";
+import {after, refused} from "./requests.js";
 import {trashActions} from "./trash.js";
 import {header, main, title} from "./views.js";
 
@@ -23,22 +25,27 @@ const sleep = milliseconds => new Promise(wake => setTimeout(wake, milliseconds)
 const place = () => location.hash.slice(1).split("/");
 const volumeCalled = name => state.health.volumes.find(v => v.name === name);
 
+// send makes one HTTP request. lost is what to say if there is no answer.
+async function send(method, path, body, lost) {
+	try {
+		const response = await fetch(path, {method, body: JSON.stringify(body), signal: AbortSignal.timeout(20000),
+			headers: {Authorization: "Bearer " + encodeURIComponent(sessionStorage.token)}});
+		return [response.status, await response.json()];
+	} catch {
+		throw new Error(`This node is not responding${lost}. Reload the page, or open it on another node.`);
+	}
+}
+
 // api sends a request, waits for its outcome, and throws the sentence of a refusal.
 async function api(method, path, body) {
-	let response;
-	try {
-		response = await fetch(path, {method, body: JSON.stringify(body), signal: AbortSignal.timeout(20000),
-			headers: {Authorization: "Bearer " + encodeURIComponent(sessionStorage.token)}});
-	} catch {
-		throw new Error("This node is not responding. Reload the page, or open it on another node.");
-	}
-	const answer = await response.json();
-	if (response.status === 202) return api("GET", answer.location);
-	if (response.status === 401) {
+	const lost = method === "GET" ? "" : ", so the change may or may not have been made";
+	let [status, answer] = await send(method, path, body, lost);
+	while (status === 202) [status, answer] = await send("GET", answer.location, undefined, lost);
+	if (status === 401) {
 		answer.message = "This token is wrong, or it was revoked.";
 		logOut(answer.message);
 	}
-	if (!response.ok) throw Object.assign(new Error(answer.message), {status: response.status});
+	if (status !== 200) throw Object.assign(new Error(answer.message), {status});
 	return answer;
 }
 
@@ -62,13 +69,15 @@ async function lookCloser(fresh) {
 		[details.events, details.audit, details.jobs] =
 			await Promise.all(["events", "audit", "jobs/history"].map(path => api("GET", "/v1/" + path)));
 	} else if (kind === "clients" || tab === "clients") {
-		details.clients = await api("GET", "/v1/clients") ?? [];
+		[details.clients, details.invitations] =
+			await Promise.all(["", "/invitations"].map(async path => await api("GET", "/v1/clients" + path) ?? []));
 	} else if (tab === "snapshots" && volumeCalled(name)) {
+		details.options = await api("GET", `/v1/volumes/${name}/options`);
 		details.snapshots = await api("GET", "/v1/snapshots?volume=" + name) ?? [];
 		measureSnapshots(details);
 	} else if (tab === "options" && volumeCalled(name)) {
 		const [volume, all] = await Promise.all(["", "/options"].map(path => api("GET", `/v1/volumes/${name}${path}`)));
-		details.options = (volume.options ?? []).map(o => all.find(known => known.key === o.key) ?? o);
+		details.chosen = (volume.options ?? []).map(o => all.find(known => known.key === o.key) ?? o);
 	}
 	details.time = performance.now();
 }
@@ -121,6 +130,7 @@ async function logIn(token) {
 	sessionStorage.token = token;
 	state.login = await api("GET", "/v1/login");
 	state.trouble = "";
+	$("#requests").replaceChildren(); // those of an earlier login
 	$("#login").reset();
 	draw();
 	await look();
@@ -142,47 +152,61 @@ function askForSize(fields, bySize) {
 const sizeIn = fields => ({size: Math.round(fields.size.value * GiB)});
 const bricksIn = fields => ({bricks: fields.bricks.value.trim().split(/\s+/), force: fields.force.checked});
 
+// checkUnused refuses the name of a volume. The API would take a request that matches it for a repetition, and succeed.
+async function checkUnused(name) {
+	try {
+		await api("GET", "/v1/volumes/" + encodeURIComponent(name));
+	} catch (error) {
+		if (error.status === 404) return;
+		throw error;
+	}
+	throw new Error(`Volume ${name} exists. Choose another name.`);
+}
+
 async function create(fields) {
 	const name = fields.volume.value, [replica, arbiter, redundancy] = fields.copies.value.split(" ").map(Number);
+	await checkUnused(name);
 	if (fields.byBricks.disabled) {
-		await api("POST", "/v1/volumes", {name, replica, arbiter, redundancy, ...sizeIn(fields)});
+		await request("POST", "/v1/volumes", {name, replica, arbiter, redundancy, ...sizeIn(fields)});
 	} else {
-		await api("PUT", `/v1/volumes/${name}`, {replica, arbiter, redundancy, ...bricksIn(fields)});
-		await api("POST", `/v1/volumes/${name}/start`);
+		await change("PUT", name, "", {replica, arbiter, redundancy, ...bricksIn(fields)});
+		await change("POST", name, "/start").catch(after("The volume was created, but not started"));
 	}
-	await look(true);
-	location.hash = "volumes/" + name;
+	return "volumes/" + name;
 }
 
 async function grow(fields) {
-	const volume = "/v1/volumes/" + fields.volume.value;
-	if (fields.byBricks.disabled) {
-		return begin("POST", volume + "/expand", sizeIn(fields)); // it lasts if the volume has to be split
-	}
-	await api("POST", volume + "/add-brick", bricksIn(fields));
-	if (fields.rebalance.checked) await api("POST", volume + "/rebalance", {what: "start"});
-	await look(true);
+	const name = fields.volume.value;
+	if (fields.byBricks.disabled) return change("POST", name, "/expand", sizeIn(fields));
+	if (!fields.rebalance.checked) return change("POST", name, "/add-brick", bricksIn(fields));
+	tell((await api("POST", `/v1/volumes/${name}/add-brick`, bricksIn(fields))).warning); // its note asks for a rebalance
+	await change("POST", name, "/rebalance", {what: "start"}).catch(after("The bricks were added, but not filled"));
 }
 
 const change = (method, volume, path, body) => request(method, `/v1/volumes/${volume}${path}`, body);
 
 // request asks for a change, and shows the result.
 async function request(method, path, body) {
-	const answer = await api(method, path, body);
+	const {warning, warnings, note, notes} = await api(method, path, body) ?? {};
 	await look(true);
-	tell(answer?.warning ?? answer?.note ?? (answer?.warnings ?? answer?.notes)?.join("\n"));
-}
-
-// begin is request for a change that lasts until bricks have been copied. It waits only for an early refusal, and
-// tells of a later one. 503 is none: the node has stopped waiting, and the pool goes on.
-async function begin(method, path, body) {
-	const outcome = request(method, path, body);
-	await Promise.race([outcome, sleep(2 * pause)]);
-	outcome.catch(error => error.status !== 503 && tell(error.message));
+	tell([warning, warnings, note, notes].flat().filter(Boolean).join("\n"));
 }
 
 const setOptions = (fields, options) => change("PATCH", fields.volume.value, "/options",
 	{options: Object.entries(options).map(([key, value]) => ({key, value}))});
+
+const losesChecksums = "All checksums will be discarded.";
+
+// setOption asks first about what a reset cannot take back. A key may lack its prefix.
+function setOption(fields) {
+	const key = fields.key.value.trim(), value = fields.setting.value, is = name => key.replace("features.", "") === name;
+	if (is("bitrot") && !isOn(value)) warn(fields, losesChecksums);
+	if (is("retention-mode") && /enterprise/i.test(value)) {
+		warn(fields, "Nobody will be able to shorten a retention, or delete the volume during one. Nothing undoes that.");
+	}
+	if (key.startsWith("user.lose-")) warn(fields, "This allows the pool to give up data for good.");
+	return setOptions(fields, {[key]: value});
+}
 
 // addSchedule does not replace a schedule, as the API would: if that one keeps more snapshots, they would be deleted.
 async function addSchedule(fields) {
@@ -194,17 +218,8 @@ async function addSchedule(fields) {
 		{when: fields.when.value, keep: Number(fields.keep.value)});
 }
 
-const quotaOf = (name, path) => volumeCalled(name).quotas?.limits.find(q => q.path === path);
-
-// setLimits gives a directory these limits. 0 removes one.
-async function setLimits(name, path, bytes, inodes) {
-	const old = quotaOf(name, path), send = (op, hard) => change("POST", name, "/quota", {op, path, hard});
-	if (bytes || old?.bytes.hard) await send(bytes ? "limit-usage" : "remove", bytes);
-	if (inodes || old?.inodes.hard) await send(inodes ? "limit-objects" : "remove-objects", inodes);
-}
-
 // page is what the other modules need for their actions.
-const page = {state, api, look, request, change, begin};
+const page = {state, api, look, request, change};
 
 // What the buttons of the views do, by their data-action. Each gets the button's value.
 const actions = {
@@ -212,6 +227,7 @@ const actions = {
 	...clientActions(page),
 	...geoActions(page),
 	...nodeActions(page),
+	...quotaActions(page),
 	...remedyActions(page),
 	...trashActions(page),
 	logout: () => logOut(""),
@@ -234,22 +250,27 @@ const actions = {
 		fields.by.onchange();
 	},
 	grow(name) {
-		const fields = open($("#grow")), size = volumeCalled(name).size ?? 0;
+		const fields = open($("#grow")), {size = 0, total} = volumeCalled(name);
 		fields.volume.value = name;
-		fields.size.min = size / GiB;
-		fields.size.value = 2 * size / GiB;
-		askForSize(fields, size > 0);
+		fields.size.min = inGiB(size);
+		fields.size.value = Number((2 * (size || total) / GiB).toPrecision(2));
+		fields.choice.disabled = size > 0;
+		fields.by.value = size > 0 ? "size" : "bricks";
+		fields.choice.onchange = () => askForSize(fields, fields.by.value === "size");
+		fields.choice.onchange();
 	},
 	start: name => change("POST", name, "/start"),
 	stop: name => ask(`Stop ${name}?`, "Its files will be inaccessible on every mount until it is started again.",
 		() => change("POST", name, "/stop")),
 	delete: name => ask(`Delete ${name}?`,
-		volumeCalled(name).size ? "All its files will be destroyed." : "Its bricks will keep their files.", async () => {
+		volumeCalled(name).size && !volumeCalled(name).named ? "All its files will be destroyed." :
+			"Its bricks will keep their files.", async () => {
 			await change("DELETE", name, "");
-			location.hash = "volumes";
-		}, name),
+			return "volumes";
+		}, {name}),
 	async option(value) {
 		const [name, key] = volumeAndKey(value), all = await api("GET", `/v1/volumes/${name}/options`);
+		if ($("dialog[open]")) return; // the user has gone on to something else
 		const fields = open($("#option")), present = () => all.find(o => o.key === fields.key.value)?.value ?? "";
 		$("#keys").replaceChildren(...all.filter(o => !o.noEffect).map(o => new Option(o.key)));
 		fields.volume.value = name;
@@ -259,27 +280,9 @@ const actions = {
 	},
 	reset(value) {
 		const [name, key] = volumeAndKey(value);
-		ask(`Reset ${key}?`, "It will go back to its default.",
+		const turnsOff = key === "features.bitrot" && state.health.level < 2;
+		ask(`Reset ${key}?`, "It will go back to its default" + (turnsOff ? ", which is off. " + losesChecksums : "."),
 			() => change("DELETE", name, "/options/" + encodeURIComponent(key)));
-	},
-	enableQuota: name => change("POST", name, "/quota", {op: "enable"}),
-	disableQuota: name => ask("Disable quotas?", "All limits will be deleted.",
-		() => change("POST", name, "/quota", {op: "disable"})),
-	limit(value) {
-		const [name, path] = volumeAndKey(value), fields = open($("#limit"));
-		fields.volume.value = name;
-		fields.path.value = path;
-		fields.path.oninput = () => { // an empty field would remove the directory's present limit
-			const old = quotaOf(name, fields.path.value);
-			if (!old) return;
-			fields.size.value = old.bytes.hard / GiB || "";
-			fields.inodes.value = old.inodes.hard || "";
-		};
-		fields.path.oninput();
-	},
-	unlimit(value) {
-		const [name, path] = volumeAndKey(value);
-		ask(`Remove the limits of ${path}?`, "Its files will stay.", () => setLimits(name, path, 0, 0));
 	},
 	job(value) {
 		const [name, id, what] = value.split(" "), act = () => change("POST", name, "/jobs/" + id, {what});
@@ -302,7 +305,7 @@ const actions = {
 	restoreSnapshot(value) {
 		const [volume, name] = value.split(" ");
 		ask(`Restore ${volume} to ${name}?`, "All changes that are not in a snapshot will be lost.",
-			() => request("POST", `/v1/snapshots/${name}/restore`), volume);
+			() => request("POST", `/v1/snapshots/${name}/restore`), {name: volume});
 	},
 	deleteSchedule(value) {
 		const [volume, name] = value.split(" ");
@@ -310,7 +313,7 @@ const actions = {
 	},
 	bitrot(value) {
 		const [name, what] = value.split(" "), act = () => change("POST", name, "/bitrot", {what});
-		return what === "disable" ? ask("Disable bit rot detection?", "All checksums will be discarded.", act) : act();
+		return what === "disable" ? ask("Disable bit rot detection?", losesChecksums, act) : act();
 	},
 	schedule(name) {
 		const fields = open($("#schedule")), {frequency, throttle} = volumeCalled(name).bitrot;
@@ -323,23 +326,38 @@ const actions = {
 onSubmit($("#login"), fields => logIn(fields.token.value.trim()));
 onSubmit($("#create form"), create);
 onSubmit($("#grow form"), grow);
-onSubmit($("#limit form"), fields =>
-	setLimits(fields.volume.value, fields.path.value, Math.round(fields.size.value * GiB), Number(fields.inodes.value)));
 onSubmit($("#snapshot form"), fields => request("POST", "/v1/snapshots",
 	{volume: fields.volume.value, name: fields.snapshot.value, description: fields.description.value}));
 onSubmit($("#snapshot-schedule form"), addSchedule);
 onSubmit($("#clone form"), async fields => {
+	await checkUnused(fields.volume.value);
 	await request("POST", `/v1/snapshots/${fields.snapshot.value}/clone`, {name: fields.volume.value});
-	location.hash = "volumes/" + fields.volume.value;
+	return "volumes/" + fields.volume.value;
 });
-onSubmit($("#option form"), fields => setOptions(fields, {[fields.key.value.trim()]: fields.setting.value}));
+onSubmit($("#option form"), setOption);
 onSubmit($("#schedule form"), fields => setOptions(fields,
 	{"features.scrub-freq": fields.frequency.value, "features.scrub-throttle": fields.throttle.value}));
+// The second half of a double click would hit whatever has taken the button's place, such as Disable after Enable.
+document.addEventListener("click", event => {
+	if (event.detail < 2 || !event.target.closest("button")) return;
+	event.preventDefault();
+	event.stopPropagation();
+}, {capture: true});
+const pressed = new Set(); // the buttons whose requests are running; drawing the page enables them again
 document.addEventListener("click", async ({target}) => {
-	const pending = actions[target.dataset.action]?.(target.value, target);
-	if (!pending) return;
-	target.disabled = true;
-	await pending.catch(error => tell(error.message));
+	const {action} = target.dataset, id = `${action} ${target.value}`;
+	if (!action || pressed.has(id)) return;
+	const title = [target.closest("section")?.querySelector("h2"), target].filter(Boolean).map(e => e.textContent);
+	try {
+		const outcome = actions[action](target.value, target);
+		if (!outcome) return;
+		pressed.add(id);
+		target.disabled = true;
+		await outcome;
+	} catch (error) {
+		if (state.login) refused(title.join(": "), error);
+	}
+	pressed.delete(id);
 	target.disabled = false;
 });
 $("#pool").addEventListener("input", ({target}) => {

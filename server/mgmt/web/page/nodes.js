@@ -52,7 +52,7 @@ function verdict(host, obstacles) {
 	return [`Stopping ${host} now would interrupt service:`, ...lines].join("\n");
 }
 
-export function nodeActions({state, api, look, request, begin}) {
+export function nodeActions({state, api, look, request}) {
 	const maintenance = host => `/v1/peers/${encodeURIComponent(host)}/maintenance`;
 	const device = id => state.health.devices.find(d => d.id === id);
 
@@ -95,7 +95,9 @@ export function nodeActions({state, api, look, request, begin}) {
 			fields.method.onchange();
 		},
 		async beginMaintenance(host) {
-			const obstacles = (await api("GET", maintenance(host))).obstacles ?? [], fields = open($("#maintenance"));
+			const obstacles = (await api("GET", maintenance(host))).obstacles ?? [];
+			if ($("dialog[open]")) return; // the user has gone on to something else
+			const fields = open($("#maintenance"));
 			fields.host.value = host;
 			fields.despite.disabled = obstacles.length === 0;
 			$("#maintenance .verdict").replaceWith(
@@ -113,7 +115,7 @@ export function nodeActions({state, api, look, request, begin}) {
 			const d = device(id);
 			ask(`Drain ${d.host}:${d.path}?`, `The pool will move its ${count(d.bricks, "brick")} to other devices, ` +
 				"and place no new ones on it.\n\nA running brick is copied while it serves. An offline one is given " +
-				"up, and healed from the others. " + offlineWarning, () => begin("POST", `/v1/devices/${id}/drain`));
+				"up, and healed from the others. " + offlineWarning, () => request("POST", `/v1/devices/${id}/drain`));
 		},
 		removeDevice(id) {
 			const d = device(id), force = Boolean(d.problem);

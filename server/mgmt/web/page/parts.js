@@ -10,6 +10,8 @@ export const count = (n, one, many = one + "s") => `${n.toLocaleString("en")} ${
 export const bricksOf = volume =>
 	volume.sets.flatMap(set => set.bricks.map(b => ({...b, volume, set: set.number})));
 export const brickName = b => `${b.host}:${b.path}`;
+export const isOn = value => /^(on|yes|true|enabled?|1)$/i.test(value.trim());
+export const inBrackets = host => host.includes(":") ? `[${host}]` : host;
 export const copies = v => v.redundancy ? `dispersed ${v.replica - v.redundancy} + ${v.redundancy}`
 	: v.arbiter ? "2 copies + arbiter" : count(v.replica, "copy", "copies");
 
@@ -17,6 +19,18 @@ export function bytes(n) {
 	const power = Math.floor(Math.log2(Math.max(n, 1)) / 10), value = n / 1024 ** power;
 	return `${Number(value.toFixed(value < 100 ? 1 : 0))} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power]}`;
 }
+
+// inGiB is for a form: the shortest number that gives n bytes again.
+export function inGiB(n) {
+	for (let digits = 1; ; digits++) {
+		const value = Number((n / GiB).toPrecision(digits));
+		if (digits === 17 || Math.round(value * GiB) === n) return value;
+	}
+}
+
+// visible spells out the characters of a name that would not show, or would turn its neighbors around.
+export const visible = name => name.replace(/[\p{Cc}\p{Bidi_Control}]/gu,
+	c => ({"\n": "\\n", "\r": "\\r", "\t": "\\t"})[c] ?? "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 
 export function duration(nanoseconds) {
 	const seconds = Math.ceil(nanoseconds / 1e9), minutes = Math.round(seconds / 60);
@@ -29,6 +43,8 @@ export const when = time => new Date(time).toLocaleString([], {dateStyle: "mediu
 // Parts.
 
 export const pill = ([tone, word]) => h("span.pill." + tone, word);
+const tones = ["critical", "warning", "notice", "good", "idle"];
+export const worstFirst = (list, of) => list.toSorted((a, b) => tones.indexOf(of(a)[0]) - tones.indexOf(of(b)[0]));
 export const link = (kind, name, id = name) => h("a", {href: `#${kind}/${id}`}, name);
 export const button = (kind, action, value, text) =>
 	h("button" + kind, {type: "button", "data-action": action, value}, text);

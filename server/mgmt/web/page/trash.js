@@ -1,8 +1,8 @@
 // The trash and WORM. Listing the trash reads the volume and shows users' file names, so that is done only on request.
 
-import {ask, onSubmit, open, tell} from "./dialogs.js";
+import {ask, onSubmit, open} from "./dialogs.js";
 import {$, h} from "./dom.js";
-import {bytes, card, count, duration, none, table, tool, volumeAndKey, when} from "./parts.js";
+import {bytes, card, count, duration, none, table, tool, visible, volumeAndKey, when} from "./parts.js";
 
 const day = 86400e9, period = time => time < 2 * day ? duration(time) : count(Math.round(time / day), "day");
 
@@ -13,12 +13,15 @@ function found(state, v) {
 	const {path, listing} = state.details.trash ?? {};
 	return listing && card(`Deleted in ${path}`, false,
 		listing.count === 0 ? none("The trash has nothing there.") : table(state, listing.entries, {
-			Path: e => [e.path, e.type !== "file" && h("span.dim", " " + e.type)],
+			Path: e => [visible(e.path), e.type !== "file" && h("span.dim", " " + e.type)],
 			Deleted: e => when(e.deleted),
+			By: ({deletedBy: by}) => by ? by.uid + (by.host ? "@" + visible(by.host) : "") : "–",
 			Owner: e => String(e.uid),
 			Size: e => e.type === "file" ? bytes(e.size) : "–",
-			"": e => tool(state, "restoreDeleted", `${v.name} ${e.deleted} ${e.path}`, "Restore"),
+			"": e => h("div.tools",
+				tool(state, "restoreDeleted", `${v.name} ${JSON.stringify({path: e.path, until: e.deleted})}`, "Restore")),
 		}),
+		(listing.problems ?? []).map(problem => none("Not listed: " + visible(problem))),
 		listing.count > listing.entries.length &&
 			none(`These are the newest of ${listing.count}. Search in a subdirectory to see others.`));
 }
@@ -41,25 +44,25 @@ export function trash(state, v) {
 }
 
 export function trashActions({state, api, look, change}) {
-	async function find(volume, path) {
-		state.details.trash = {path, listing: await api("POST", `/v1/volumes/${volume}/trash/list`, {path})};
+	// find is given the details of the page that has asked, which the user may leave meanwhile.
+	async function find(details, volume, path) {
+		details.trash = {path, listing: await api("POST", `/v1/volumes/${volume}/trash/list`, {path})};
 		await look(true);
 	}
-	// run waits a little for a job. A long one shows among the volume's jobs.
+	// run returns when its job has ended.
 	async function run(volume, body) {
+		const {details} = state;
 		let job = await api("POST", `/v1/volumes/${volume}/trash`, body);
-		for (let i = 0; i < 40 && !job.ended; i++) {
+		while (!job.ended) {
 			await new Promise(wake => setTimeout(wake, 500));
 			job = await api("GET", `/v1/volumes/${volume}/jobs/${job.id}`);
 		}
-		if (state.details.trash) await find(volume, state.details.trash.path);
-		if (job.total?.error) throw new Error(job.total.error);
-		if (!job.ended) tell("This takes a while, and goes on in the background. See the volume's jobs.");
+		if (details.trash) await find(details, volume, details.trash.path);
+		if (job.state !== "completed") throw new Error(job.total?.error || "The job was stopped.");
 	}
-	let until; // of the entry that is being restored
-	onSubmit($("#findDeleted form"), fields => find(fields.volume.value, fields.path.value));
+	onSubmit($("#findDeleted form"), fields => find(state.details, fields.volume.value, fields.path.value));
 	onSubmit($("#restoreDeleted form"), fields =>
-		run(fields.volume.value, {what: "restore", path: fields.path.value, until, to: fields.to.value}));
+		run(fields.volume.value, {what: "restore", ...JSON.parse(fields.entry.value), to: fields.to.value}));
 	return {
 		keepDeleted(value) {
 			const [volume, setting] = value.split(" ");
@@ -70,10 +73,11 @@ export function trashActions({state, api, look, change}) {
 		},
 		restoreDeleted(value) {
 			const [volume, entry] = volumeAndKey(value), fields = open($("#restoreDeleted"));
-			[until, fields.path.value] = volumeAndKey(entry);
+			fields.entry.value = entry;
+			fields.shown.value = visible(JSON.parse(entry).path);
 			fields.volume.value = volume;
 		},
 		emptyTrash: volume => ask(`Empty the trash of ${volume}?`, "All users' deleted files will be gone for good.",
-			() => run(volume, {what: "empty"}), volume),
+			() => run(volume, {what: "empty"}), {name: volume}),
 	};
 }

@@ -7,13 +7,13 @@ import {h} from "./dom.js";
 import {findings} from "./findings.js";
 import {sessions} from "./geo.js";
 import {addresses, devices, maintenanceTool} from "./nodes.js";
-import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, link, matching, none, pill,
-	primary, room, search, sum, table, tool, when} from "./parts.js";
+import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, inBrackets, isOn, link,
+	matching, none, pill, primary, room, search, sum, table, tool, when, worstFirst} from "./parts.js";
+import {quotas} from "./quotas.js";
 import {trash} from "./trash.js";
 
 // States are [tone, word]; the tones are the severities, good and idle.
 
-const tones = ["critical", "warning", "notice", "good", "idle"];
 const brickTones = {online: "good", offline: "critical", unknown: "warning", reset: "warning", joining: "notice"};
 
 function volumeState(v) {
@@ -34,7 +34,6 @@ function nodeState(health, node) {
 }
 
 const urgent = health => health.findings.filter(f => f.severity !== "notice");
-const worstFirst = (list, of) => list.toSorted((a, b) => tones.indexOf(of(a)[0]) - tones.indexOf(of(b)[0]));
 
 const jobTones = {runs: "notice", completed: "good", failed: "critical", stopped: "idle"};
 const jobTitle = j => j.subject ? `${j.kind}:${j.subject}` : j.kind;
@@ -84,7 +83,7 @@ function bricks(state, list, more) {
 
 function mounts(state, list, tools) {
 	return card("Connected", tools, list.length === 0 ? none("No mounts.") : table(state, list, {
-		"Machine and process": m => m.process,
+		"Machine and process": m => m.machine ? [m.machine, h("div.dim", m.process)] : m.process,
 		Address: m => /^[\da-f]*[.:]/.test(m.address) ? m.address : "on a server",
 		Volume: m => link("volumes", m.volume),
 	}));
@@ -131,24 +130,11 @@ function bitrot(state, v) {
 		}, 10));
 }
 
-function quotas(state, v) {
-	if (v.status !== "Started") return card("Quotas", false, none("Start the volume to see its quotas."));
-	if (!v.quotas) return card("Quotas", tool(state, "enableQuota", v.name, "Enable"), none("Quotas are disabled."));
-	const {limits, warnings = []} = v.quotas, number = n => n.toLocaleString("en");
-	const stateOf = q => q.missing ? ["idle", "deleted"]
-		: q.bytes.reached || q.inodes.reached ? ["warning", "full"]
-		: [q.bytes, q.inodes].some(l => l.hard && l.used >= l.soft) ? ["notice", "over soft limit"]
-		: ["good", "within limits"];
-	return card("Quotas", [tool(state, "limit", v.name, "Add limit"), tool(state, "disableQuota", v.name, "Disable")],
-		warnings.map(text => none(text + ".")),
-		limits.length === 0 ? none("No directory has a limit.") : table(state, worstFirst(limits, stateOf), {
-			Directory: q => q.path,
-			State: q => pill(stateOf(q)),
-			Used: q => q.bytes.hard ? room(q.bytes.used, q.bytes.hard) : bytes(q.bytes.used),
-			Inodes: q => number(q.inodes.used) + (q.inodes.hard ? " of " + number(q.inodes.hard) : ""),
-			"": q => h("div.tools", tool(state, "limit", `${v.name} ${q.path}`, "Change"),
-				tool(state, "unlimit", `${v.name} ${q.path}`, "Remove")),
-		}, 10));
+function whereSnapshotsAre(options) {
+	const value = key => options.find(o => o.key === key).value;
+	return isOn(value("features.uss"))
+		? `On a mount, every directory has its active snapshots in the hidden ${value("features.snapshot-directory")}.`
+		: "For users to find active snapshots on their mounts, set the option features.uss to on.";
 }
 
 function snapshots(state, v) {
@@ -168,8 +154,8 @@ function snapshots(state, v) {
 				!started && tool(state, "restoreSnapshot", `${v.name} ${s.name}`, "Restore"),
 				tool(state, "deleteSnapshot", s.name, "Delete")),
 		}, 10),
-		list?.length > 0 && none("The size is that of the data that has changed between a snapshot and the next, " +
-			"on all bricks together. Deleting the snapshot frees at most that much."),
+		list?.length > 0 && none(whereSnapshotsAre(state.details.options) + " The size is that of the data that has " +
+			"changed between a snapshot and the next, on all bricks together. Deleting a snapshot frees at most that much."),
 		schedules.length > 0 && table(state, schedules, {
 			Schedule: s => s.name,
 			When: s => h("code", s.when),
@@ -180,7 +166,7 @@ function snapshots(state, v) {
 }
 
 function options(state, v) {
-	const all = state.details.options, hidden = state.opened.has("options") ? [] : all?.filter(o => o.noEffect) ?? [];
+	const all = state.details.chosen, hidden = state.opened.has("options") ? [] : all?.filter(o => o.noEffect) ?? [];
 	const shown = all?.filter(o => !hidden.includes(o));
 	return card("Options", tool(state, "option", v.name, "Set option"),
 		!shown?.length ? none(all ? "All options have their defaults." : "Loading…") : table(state, shown, {
@@ -209,6 +195,7 @@ function eventsPage(state) {
 			why: j.total?.error || j.total?.failed > 0 && count(j.total.failed, "file") + " with problems"})),
 	].sort((a, b) => Date.parse(b.time) - Date.parse(a.time));
 	return card("Recent events", search(),
+		state.details.events.leaderless && none("This node has no majority, so nothing is recorded until it has one."),
 		audit.missing && none(`Without the events of ${audit.missing.join(", ")}, which did not respond.`),
 		table(state, matching(state, events, e => `${e.what} ${e.by} ${e.outcome[1]}`), {
 			Event: e => [e.what, e.why && h("div.dim", e.why)],
@@ -243,10 +230,16 @@ function overview(state) {
 	];
 }
 
+// fullIn continues the share of a volume that is used, if that is rising.
+function fullIn(v) {
+	const days = Math.ceil(Math.max(v.total - v.used, 0) / v.growth);
+	return v.growth > 0 && days < 2 * 365 ? `, full in about ${days} d` : "";
+}
+
 const volumeOverview = (state, v) => [
 	h("div.figures",
 		figure("Size", bytes(v.size ?? v.total), v.size ? "size limit" : "disk capacity"),
-		figure("Used", bytes(v.used), `${Math.round(100 * v.used / (v.total || 1))} %`),
+		figure("Used", bytes(v.used), `${Math.round(100 * v.used / (v.total || 1))} %` + fullIn(v)),
 		figure("Sets", v.sets.length, "of " + copies(v)),
 		figure("To heal", v.pending, `${v.split} in split-brain`)),
 	findings(state, state.health.findings.filter(f => f.volume === v.name)),
@@ -258,7 +251,7 @@ const volumeOverview = (state, v) => [
 const activity = (state, volume) => [graphs(state, volume), busiest(state, volume)];
 
 function volumeClients(state, v) {
-	const hosts = [...new Set(bricksOf(v).map(b => b.host))].slice(0, 3);
+	const hosts = [...new Set(bricksOf(v).map(b => inBrackets(b.host)))].slice(0, 3);
 	return [mounts(state, mountsOf(v), command(`mount -t gofs ${hosts}:/${v.name} /mnt`)),
 		invitedClients(state, v.name)];
 }
@@ -315,7 +308,7 @@ function nodePage(state, uuid) {
 		h("div.title", h("h1", node.hostname), pill(nodeState(health, node)), h("span.dim", `${role(node)} · ${uuid}`),
 			maintenanceTool(state, node)),
 		findings(state, health.findings.filter(f => f.node === node.hostname)),
-		moves(state, m => [m.brick, m.to].some(name => name?.startsWith(node.hostname + ":"))),
+		moves(state, m => [m.brick, m.to].some(name => name?.startsWith(node.hostname + ":/"))),
 		devices(state, node),
 		bricks(state, health.volumes.flatMap(bricksOf).filter(b => b.node === uuid),
 			{Volume: b => link("volumes", b.volume.name)}),
