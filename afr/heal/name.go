@@ -419,7 +419,7 @@ func (n *nameHealing) noteMisplacedAbove(ctx context.Context, i int, dir fop.GFI
 // copies, as some may have missed entries or data. This matters because distribution takes a directory's mtime from its
 // most recently changed copy.
 func (n *nameHealing) noteTimes(ctx context.Context, i int, g fop.GFID) {
-	c := n.copiesOf(ctx, g)
+	c := n.h.look(ctx, n.dir.held, g) // not copiesOf: the move may follow a rename that came after the first look
 	good := c.m.Replied & n.reference(i) &^ c.m.Blamed(changes.Metadata)
 	if good == 0 {
 		return

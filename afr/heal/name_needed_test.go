@@ -10,8 +10,14 @@ import (
 )
 
 // A directory that a client renames while the healer asks whether its name is right is not taken
-// for one that was removed: nothing below it goes.
+// for one that was removed: nothing below it goes. If the client has let go of the new parent by then, the healer moves
+// the directory there at once, with the ctime of that last rename.
 func TestRenamedWhileLookedFor(t *testing.T) {
+	t.Run("the client stays", func(t *testing.T) { renameWhileLookedFor(t, func(*rig) {}) })
+	t.Run("the client leaves", func(t *testing.T) { renameWhileLookedFor(t, (*rig).remount) })
+}
+
+func renameWhileLookedFor(t *testing.T, afterRename func(*rig)) {
 	r := newRig(t, 2, false, nil)
 	a, b := mkdir(t, r.client, fop.RootGFID, "a"), mkdir(t, r.client, fop.RootGFID, "b")
 	d := mkdir(t, r.client, fop.RootGFID, "d")
@@ -23,7 +29,10 @@ func TestRenamedWhileLookedFor(t *testing.T) {
 	var once sync.Once
 	r.hlinks[1].SetRule(func(op fop.Fop, q any) faults.Action {
 		if l, ok := q.(*fop.LookupReq); ok && l.Parent == a && l.Name == "d" {
-			once.Do(func() { rename(t, r.client, a, "d", b, "d") })
+			once.Do(func() {
+				rename(t, r.client, a, "d", b, "d")
+				afterRename(r)
+			})
 		}
 		return faults.Action{}
 	})
