@@ -24,9 +24,9 @@ type file struct {
 	b      *brick
 	in     *inode // pinned, and counted in opens, until Close
 	fd     int
-	direct bool // fd has O_DIRECT
-	append bool // opened with O_APPEND
-	dsync  bool // opened with O_DSYNC or O_SYNC
+	direct bool   // fd has O_DIRECT
+	append bool   // opened with O_APPEND
+	syncs  uint32 // O_SYNC, O_DSYNC or 0, as it was opened
 	reads  readQueue
 
 	mu    sync.Mutex
@@ -36,7 +36,7 @@ type file struct {
 // newFile takes over the pin of in and fd.
 func (b *brick) newFile(in *inode, fd, flags int) *file {
 	return &file{b: b, in: in, fd: fd, direct: flags&unix.O_DIRECT != 0, append: flags&unix.O_APPEND != 0,
-		dsync: flags&unix.O_DSYNC != 0, plain: -1}
+		syncs: uint32(flags & unix.O_SYNC), plain: -1}
 }
 
 // Open implements xlator.Inodes. EISDIR: a directory; ELOOP: a symlink; ENXIO: another
@@ -244,8 +244,8 @@ func (f *file) Writev(ctx context.Context, q *fop.WritevReq) (*fop.WritevReply, 
 		return nil, err
 	}
 	defer f.written(claimed)
-	withTimes := q.Flags&unix.O_SYNC == unix.O_SYNC // these are known only after the write, so an fsync follows
-	synced := f.dsync || q.Flags&unix.O_SYNC == unix.O_DSYNC
+	withTimes := (f.syncs|q.Flags)&unix.O_SYNC == unix.O_SYNC // these are known only afterwards, so an fsync follows
+	synced := f.syncs != 0 || q.Flags&unix.O_SYNC == unix.O_DSYNC
 	if synced {
 		if err := f.b.beforeSync(); err != nil {
 			return nil, err

@@ -56,10 +56,18 @@ func loopDisk(t *testing.T, fs string, mkfsFlags ...string) (img, mnt string) {
 
 // powerLoss stops the filesystem without writing its log, and mounts it again.
 func powerLoss(t *testing.T, b *brick, img, mnt string, opts ...string) *brick {
+	cutPower(t, b)
+	return restorePower(t, b, img, mnt, opts...)
+}
+
+func cutPower(t *testing.T, b *brick) {
 	const shutdown, noLogFlush = 0x8004587d, 2
 	if err := unix.IoctlSetPointerInt(b.dot, shutdown, noLogFlush); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func restorePower(t *testing.T, b *brick, img, mnt string, opts ...string) *brick {
 	b.Close()
 	command(t, "umount", mnt)
 	command(t, "mount", "-o", "loop", img, mnt)
@@ -102,6 +110,29 @@ func TestReleaseSyncsAttributes(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The mtime of a write with O_SYNC survives a loss of power, whether the flag comes with the write or with the open.
+func TestSyncedWriteKeepsItsTime(t *testing.T) {
+	for name, flags := range map[string]struct{ open, write uint32 }{
+		"open": {open: syscall.O_SYNC}, "write": {write: syscall.O_SYNC},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx := t.Context()
+			at := func(sec int64) fop.Req { return fop.Req{Caller: &fop.Caller{Time: fop.Time{Sec: sec}}} }
+			img, mnt := loopDisk(t, "xfs")
+			b, g := serve(t, mnt+"/b"), fop.NewGFID()
+			f := sure(b.Create(ctx, &fop.CreateReq{Req: at(1000), Parent: fop.RootGFID, Name: "f", GFID: g, Mode: 0o644,
+				Flags: syscall.O_RDWR | flags.open})).File
+			sure(f.Writev(ctx, &fop.WritevReq{Req: at(2000), Data: []byte("x"), Flags: flags.write}))
+			cutPower(t, b)
+			f.Close()
+			b = restorePower(t, b, img, mnt)
+			if mtime := sure(b.Lookup(ctx, &fop.LookupReq{Req: asRoot(), GFID: g})).Iatt.Mtime; mtime.Sec != 2000 {
+				t.Errorf("the mtime is %d, want that of the write, 2000", mtime.Sec)
+			}
+		})
 	}
 }
 
