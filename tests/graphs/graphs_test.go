@@ -62,6 +62,12 @@ func newDisk(t *testing.T) string {
 // open starts a volume of n bricks and returns a client's view of it.
 func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 	t.Helper()
+	return openWith(t, disk, n, v, func(connect xlator.New) xlator.New { return connect })
+}
+
+// openWith is open with something put above each connection to a brick.
+func openWith(t *testing.T, disk string, n int, v volgen.Volume, wrap func(xlator.New) xlator.New) xlator.Xlator {
+	t.Helper()
 	v.Name, v.ID, v.Level = "v", fop.NewGFID().String(), feature.Oldest
 	ports := map[string]int{}
 	root, err := os.MkdirTemp(disk, "volume")
@@ -79,7 +85,7 @@ func open(t *testing.T, disk string, n int, v volgen.Volume) xlator.Xlator {
 		return client.Place{Port: ports[brick]}, nil
 	}
 	var bricks, sets []xlator.Xlator
-	types := map[string]xlator.New{"protocol/client": collect(&bricks, client.New(resolve, nil)),
+	types := map[string]xlator.New{"protocol/client": wrap(collect(&bricks, client.New(resolve, nil))),
 		"cluster/replicate": collect(&sets, afr.New), "cluster/disperse": collect(&sets, disperse.New),
 		"cluster/distribute": dht.New, "debug/io-stats": iostats.New, "performance/md-cache": mdcache.New,
 		"performance/write-behind": writebehind.New, "features/shard": shard.New, "features/quota": quota.New,

@@ -158,11 +158,22 @@ func (c *change) write(ctx context.Context, base xlator.File, pieces []fop.Piece
 	if err := c.trim(ctx, gapEnd); err != nil {
 		return fop.Iatt{}, err
 	}
-	err := each(writes, func(w shardWrite) error { return c.writeShard(ctx, base, w) })
-	if err != nil {
+	if err := c.writeShards(ctx, base, writes); err != nil {
 		return fop.Iatt{}, c.abort(ctx, err)
 	}
 	return c.commit(ctx, next)
+}
+
+// writeShards makes writes concurrently, except that one which overwrites waits for those before it. Write-behind
+// merges a program's adjacent writes, so even the parts of one piece have an order.
+func (c *change) writeShards(ctx context.Context, base xlator.File, writes []shardWrite) error {
+	overwrites := func(w shardWrite) bool { return w.n*c.was.blockSize+w.pieces[0].Off < c.was.size }
+	for ; len(writes) > 1 && overwrites(writes[1]); writes = writes[1:] {
+		if err := c.writeShard(ctx, base, writes[0]); err != nil {
+			return err
+		}
+	}
+	return each(writes, func(w shardWrite) error { return c.writeShard(ctx, base, w) })
 }
 
 func (c *change) writeShard(ctx context.Context, base xlator.File, w shardWrite) error {
