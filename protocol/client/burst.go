@@ -16,8 +16,8 @@ import (
 //
 //   - The brick writes the parts in order, and none after one that has failed or was short. What it has of a burst is
 //     a prefix, even if the connection breaks (TestBurstLeavesAPrefix, tests/model/burst.pml).
-//   - Writev returns when every part has been answered, and reports that prefix. The caller sends the rest again, and
-//     then hears why it has failed (xlator.WriteAll).
+//   - Unless it is cancelled, which afr and ec never do, Writev returns when every part has been answered, and reports
+//     that prefix. The caller sends the rest again, and then hears why it has failed (xlator.WriteAll).
 //
 // For example, write-behind sends 8 MiB as eight pieces, and the disk fills up during the sixth. The brick answers the
 // last two as missed. Writev reports five pieces, and the file has no hole.

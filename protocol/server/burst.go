@@ -18,11 +18,18 @@ type bursts struct {
 
 // A place is that of one part. The methods of a nil place, which other writes have, do not wait.
 type place struct {
-	all    *bursts
-	burst  uint64
-	before <-chan struct{} // the left of the previous part; nil if there is none
-	left   chan struct{}
-	once   sync.Once
+	all      *bursts
+	burst    uint64
+	before   progress // of the previous part; zero if there is none
+	progress progress
+	reserved sync.Once
+	once     sync.Once
+}
+
+// progress is how far a part has come. Each channel is closed when it has come that far.
+type progress struct {
+	reserved chan struct{} // it has the buffer for a relayed payload, or needs none any more
+	left     chan struct{}
 }
 
 // joinBurst returns the place behind all parts that have arrived for a handle, or nil if there is no such handle.
@@ -33,12 +40,28 @@ func (c *conn) joinBurst(id, burst uint64) *place {
 	if h == nil {
 		return nil
 	}
-	p := &place{all: &h.bursts, burst: burst, left: make(chan struct{})}
+	p := &place{all: &h.bursts, burst: burst, progress: progress{make(chan struct{}), make(chan struct{})}}
 	if h.bursts.last != nil {
-		p.before = h.bursts.last.left
+		p.before = h.bursts.last.progress
 	}
 	h.bursts.last = p
 	return p
+}
+
+// reserveInTurn calls reserve once the earlier parts have their buffers. A part keeps its buffer while it waits for
+// them, so it must not take the last one first. Only the first call has an effect.
+func (p *place) reserveInTurn(reserve func()) {
+	if p == nil {
+		reserve()
+		return
+	}
+	p.reserved.Do(func() {
+		if p.before.reserved != nil {
+			<-p.before.reserved
+		}
+		reserve()
+		close(p.progress.reserved)
+	})
 }
 
 // await waits for the earlier parts, and reports whether this one may be written.
@@ -46,8 +69,8 @@ func (p *place) await() bool {
 	if p == nil {
 		return true
 	}
-	if p.before != nil {
-		<-p.before
+	if p.before.left != nil {
+		<-p.before.left
 	}
 	return p.burst > p.all.broken
 }
@@ -58,9 +81,10 @@ func (p *place) leave(written bool) {
 		return
 	}
 	p.once.Do(func() {
+		p.reserveInTurn(func() {})
 		if p.await(); !written {
 			p.all.broken = max(p.all.broken, p.burst)
 		}
-		close(p.left)
+		close(p.progress.left)
 	})
 }

@@ -164,9 +164,10 @@ func (c *conn) sign(caller *fop.Caller) {
 
 // admitFrame waits until the process has memory for a frame. A message counts twice, because decoding copies it.
 func (c *conn) admitFrame(h wire.Header) (err error) {
-	c.full.Store(true)
+	size := int64(2*h.Message + h.Payload)
+	c.full.Store(size > uncounted) // a ping never waits, and must not excuse an unfinished frame
 	defer c.full.Store(false)
-	c.frame, err = acquire(c.open, c.s.cfg.Memory.requests, int64(2*h.Message+h.Payload), c.account.Requests)
+	c.frame, err = acquire(c.open, c.s.cfg.Memory.requests, size, c.account.Requests)
 	return err
 }
 

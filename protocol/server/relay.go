@@ -99,7 +99,9 @@ func relayedWrite(q *request) {
 	if m.Source != nil {
 		ctx, cancel := context.WithTimeout(q.ctx, timeouts.Relay)
 		defer cancel()
-		release, err := q.c.reserveBuffer(ctx, int64(m.Source.Size), false)
+		var release func()
+		var err error
+		q.place.reserveInTurn(func() { release, err = q.c.reserveBuffer(ctx, int64(m.Source.Size), false) })
 		if err == nil {
 			defer release()
 			err = q.fetchPayload(ctx, m)

@@ -226,6 +226,29 @@ func TestFetchesCountAgainstMemory(t *testing.T) {
 	}
 }
 
+// zeros is Peers that have only zeros.
+type zeros struct{}
+
+func (zeros) Fetch(_ context.Context, _ string, _ wire.Token, buf []byte, _ func(int)) error {
+	clear(buf)
+	return nil
+}
+
+// There is memory for one relayed part at a time. If a later one got it, that would wait for an earlier one in vain.
+func TestPartsGetMemoryInOrder(t *testing.T) {
+	const size, parts = 64 << 10, 32
+	source := wire.NewSource("a", make([]byte, size))
+	g := intrudeAndOpen(t, serve(t, newStub(), server.Config{MaxBytes: size, Peers: zeros{}}))
+	for range parts {
+		request(g, &wire.Relayed, &wire.RelayedWrite{Source: source, Burst: 1}, nil)
+	}
+	for range parts {
+		if why := g.missed(); why != "" {
+			t.Fatal(why)
+		}
+	}
+}
+
 func TestInvalidRelayRequests(t *testing.T) {
 	l := serve(t, newStub(), server.Config{Peers: &hoard{}})
 	g := intrudeAndOpen(t, l)
