@@ -488,7 +488,7 @@ func (b *Bridge) CopyFileRange(_ <-chan struct{}, in *gofuse.CopyFileRangeIn) (u
 	defer b.end(dst.node, b.begin(dst.node), nil)
 	r, err := b.client.CopyFileRange(background, usable(src.File),
 		&fop.CopyRangeReq{Req: b.reqForData(&in.InHeader, dst.node), Off: int64(in.OffIn), DstOff: int64(in.OffOut),
-			Len: int64(min(in.Len, uint64(fop.CopyStep(dst.shares.Load()))))}, usable(dst.File), dst.node.gfid)
+			Len: int64(min(in.Len, uint64(fop.CopyStep(dst.shares.Load()))))}, usable(dst.File), dst.Inode)
 	if fop.IsDown(err) { // reads and writes wait for the outage to end
 		return 0, gofuse.Status(syscall.EXDEV)
 	} else if err != nil {

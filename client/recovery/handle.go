@@ -24,8 +24,6 @@ type Handle struct {
 	appendedAt atomic.Int64
 	// rollbacks is what Client.rollbacks was then.
 	rollbacks atomic.Uint64
-	// writtenAt is the Caller.Time of the last write, or nil.
-	writtenAt atomic.Pointer[fop.Time]
 }
 
 // Opened is called when a program has opened a file. It will not hear of losses that were reported before.
@@ -63,7 +61,7 @@ func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 	if (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
 		change.dataChanged(h.Inode.gfid)
 	}
-	h.writtenAt.Store(new(q.Caller.Time))
+	h.Inode.writtenAt.Store(new(q.Caller.Time))
 	c.times.show(ctx, &q.Req, h.Inode.gfid, &r.Pre, &r.Post, andMtime)
 	return r, nil
 }
@@ -93,16 +91,20 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 func (c *Client) Fallocate(ctx context.Context, h *Handle, q *fop.FallocateReq) (_ *fop.InodeReply, err error) {
 	defer c.beginChange().endData(h.Inode.gfid, &err)
 	r, err := h.File.Fallocate(ctx, q)
+	if err == nil {
+		h.Inode.writtenAt.Store(new(q.Caller.Time))
+	}
 	return c.times.onInode(ctx, &q.Req, h.Inode.gfid, andMtime, r, err)
 }
 
-// CopyFileRange copies on the bricks, between two files of the graph. g is the inode of dst.
+// CopyFileRange copies on the bricks, between two files of the graph. n is the inode of dst.
 func (c *Client) CopyFileRange(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlator.File,
-	g fop.GFID) (_ *fop.CopyRangeReply, err error) {
-	defer c.beginChange().endData(g, &err)
+	n *Inode) (_ *fop.CopyRangeReply, err error) {
+	defer c.beginChange().endData(n.gfid, &err)
 	r, err := src.CopyFileRange(ctx, q, dst)
 	if err == nil && r.N > 0 {
-		c.times.show(ctx, &q.Req, g, &r.Pre, &r.Post, andMtime)
+		n.writtenAt.Store(new(q.Caller.Time))
+		c.times.show(ctx, &q.Req, n.gfid, &r.Pre, &r.Post, andMtime)
 	}
 	return r, err
 }
@@ -112,7 +114,7 @@ func (c *Client) Fsync(ctx context.Context, h *Handle, q *fop.FsyncReq) (*fop.In
 	unsynced, last := c.unsynced.get(h.Inode.gfid)
 	// The whole inode leaves the list, so the first fdatasync after a change of attributes has to be an fsync.
 	q.Datasync = q.Datasync && unsynced.attrs == 0
-	written := h.writtenAt.Load()
+	written := h.Inode.writtenAt.Load()
 	r, err := h.File.Fsync(ctx, q)
 	if err == nil {
 		c.unsynced.remove(last, h.Inode.gfid)
@@ -123,8 +125,9 @@ func (c *Client) Fsync(ctx context.Context, h *Handle, q *fop.FsyncReq) (*fop.In
 	return r, err
 }
 
-// lacksTime reports whether a file's times are older than a write at t, which may be nil. Bricks move no ctime back,
-// but fdatasync and O_DSYNC leave the times in their memory, where a crash can lose them.
+// lacksTime reports whether a file's ctime is older than a write at t, which may be nil. Bricks move no ctime back,
+// but fdatasync and O_DSYNC leave the times in their memory, where a crash can lose them. An older mtime proves
+// nothing, because any client may have set it since.
 func lacksTime(a *fop.Iatt, t *fop.Time) bool {
 	return t != nil && *t != fop.Unnoticed && a.Known() && a.Nlink > 0 && a.Ctime.Before(*t)
 }

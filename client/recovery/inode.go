@@ -15,6 +15,8 @@ type Inode struct {
 	attrs    AttrCache
 	name     atomic.Pointer[entry] // see lastName
 	unlinked atomic.Bool
+	// writtenAt is the Caller.Time of this client's last change of the data, or nil.
+	writtenAt atomic.Pointer[fop.Time]
 
 	// replayLog.mu guards the rest.
 

@@ -48,8 +48,9 @@ type Memory struct {
 	free []int // guarded by mu: records below top that are free
 	top  int   // guarded by mu: records from here on were never used
 
-	users  int    // guarded by mu: how many changes write-behind is using the data of
-	closed []byte // guarded by mu: what data was, between Close and the last of those
+	// Write-behind sends buffered writes straight from the mapping, which therefore outlasts Close until they are done.
+	users  int    // guarded by mu: how many such writes there are
+	closed []byte // guarded by mu: the mapping, after Close
 
 	gfids  cipher.Block
 	graphs int // guarded by mu: how many this process has had
@@ -198,7 +199,9 @@ func loadMemory(data []byte) (m *Memory, err error) {
 func (m *Memory) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.closed, m.data = m.data, nil
+	if m.data != nil {
+		m.closed, m.data = m.data, nil
+	}
 	return m.unmapIfUnused()
 }
 

@@ -141,7 +141,7 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq,
 			return nil, err
 		}
 		defer to.n.learn(&fop.Iatt{})
-		return f.t.c.CopyFileRange(ctx, f.File, q, to.File, to.n.gfid)
+		return f.t.c.CopyFileRange(ctx, f.File, q, to.File, to.Inode)
 	})
 }
 
