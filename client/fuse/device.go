@@ -88,7 +88,8 @@ type device struct {
 	workers sync.WaitGroup
 	running workerSet
 	idle    atomic.Int32 // workers that wait for a request
-	large   sync.Pool    // of *[]byte, with room for any message
+	large   sync.Pool    // of *[]byte, with room for any request; see newLarge
+	replies sync.Pool    // of *[]byte, with room for any reply
 
 	reading sync.Mutex // held by the idle worker that reads the next request
 }
@@ -126,6 +127,7 @@ func newDevice(file *os.File, page *syncPage, b *Bridge, opts *gofuse.MountOptio
 		ps: gofuse.NewProtocolServer(b, opts), bridge: b, page: page, held: heldIn(b.memory)}
 	d.stays, d.stop = context.WithCancel(b.mounted)
 	d.large.New = func() any { return new(newLarge()) }
+	d.replies.New = func() any { return new(make([]byte, frame+maxRequest)) }
 	b.device.Store(d)
 	return d, nil
 }
@@ -312,8 +314,8 @@ func (w *worker) read(from io.Reader) error {
 func (w *worker) answer() error {
 	d, h, out := w.d, headerOf(w.request), w.out
 	if need := frame + answerSize(h, len(w.request)); need > len(out) {
-		large := d.large.Get().(*[]byte)
-		defer d.large.Put(large)
+		large := d.replies.Get().(*[]byte)
+		defer d.replies.Put(large)
 		out = *large
 	}
 	n, err := d.execute(w.request, out, w.owed.Unique)

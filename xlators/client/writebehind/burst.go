@@ -27,7 +27,7 @@ const (
 	burstTrips       = 4
 	longestBurstTime = time.Second
 	// largestBurst is in bytes. Beyond mostInBursts buffered bytes in all files, each has only leastWindow. The mount's
-	// replay log has room for twice as many.
+	// replay log has room for twice mostInBursts.
 	largestBurst = 16 << 20
 	mostInBursts = 2 * largestBurst
 )

@@ -17,7 +17,8 @@ type write struct {
 	more []*xlator.Buf // hold q.More
 }
 
-// newWrite copies a request, whose memory the caller will reuse, after its Later. q.More must be empty.
+// newWrite takes over a request that its Later has accepted. It copies the data, whose memory the caller will reuse,
+// unless Later has kept a copy. q.More must be empty.
 func newWrite(f *file, q *fop.WritevReq) *write {
 	w := &write{file: f, q: *q}
 	w.q.Caller, w.q.Data = withGrant(q.Caller), nil
@@ -29,11 +30,12 @@ func newWrite(f *file, q *fop.WritevReq) *write {
 	return w
 }
 
-// extend copies data to the end of the first piece. Large writes are likely to go on until that is full.
+// extend copies data to the end of the first piece. Large writes are likely to go on until that is full, so they get
+// all of its room at once. The limits count only data, so that is at most four times what they need.
 func (w *write) extend(data []byte) {
 	pool, size := &w.file.b.pool, len(w.q.Data)+len(data)
 	if w.data == nil {
-		if len(w.q.Data) >= smallWrite {
+		if len(w.q.Data) > 0 && size >= most/4 {
 			size = most
 		}
 		w.data = pool.Get(size)
