@@ -63,6 +63,7 @@ func (f *file) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst xlato
 	c := &copying{from: f, to: to, src: q.Off, dst: q.DstOff}
 	done, err := c.run(ctx, length)
 	if err != nil && done == 0 {
+		to.in.changed() // the step that failed may have copied a part
 		return nil, err
 	}
 	post, err := to.after(timeC|timeM, q.Caller)
