@@ -106,7 +106,7 @@ func TestCopySharesBlocks(t *testing.T) {
 		before := c.used()
 		c.Must("volume", "rebalance", "v", "start")
 		c.WaitFor(2*time.Minute, func() error { return ended(c.Must("volume", "rebalance", "v", "status")) })
-		if more := c.used() - before; more > 2*(imageSize+1<<20) { // only the image itself may move
+		if more := c.used() - before; more > min(lay.set, 2)*(imageSize+1<<20) { // only the image may move
 			t.Errorf("the rebalance has added %d bytes", more)
 		}
 		c.compare("d/c d/e tree/e")
@@ -292,7 +292,7 @@ func TestCopyRangesOfShards(t *testing.T) {
 		}
 	}
 	for step := range 60 {
-		k, within := r.IntN(2), r.Int64N(2)*r.Int64N(shard)>>r.IntN(2)*12%shard
+		k, within := r.IntN(2), []int64{0, r.Int64N(shard) &^ 4095, r.Int64N(shard)}[r.IntN(3)]
 		src, dst, n, kind := r.Int64N(3)*shard+within, r.Int64N(4)*shard+within, r.IntN(3*shard), r.IntN(5)
 		for _, f := range files {
 			var err error

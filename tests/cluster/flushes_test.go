@@ -87,7 +87,7 @@ func (w syncedWork) flushes(t *testing.T, n int, dir string, disks ...string) (c
 }
 
 // TestFlushesPerSync: a sync costs each data brick the flushes that it costs on the bare filesystem, and the arbiter
-// none. The margin of half a flush is for what happens each second, such as the release of leases.
+// none. The margin is for what happens each second, such as the release of leases, and so grows on a busy machine.
 //
 // Locally, an fsync needs its second flush only if the inode's times have changed. Older kernels count those in ticks,
 // which are longer than a sync of these disks. So two are allowed where the times count.
@@ -109,9 +109,12 @@ func TestFlushesPerSync(t *testing.T) {
 				if w.name == "fsync" || w.name == "O_SYNC" {
 					local = max(local, 2*n)
 				}
+				began := time.Now()
 				got := w.flushes(t, n, m.dir, c.disks...)
-				t.Logf("%s: %d times take %d flushes locally, and %d on the bricks", w.name, n, local, got)
-				if max(got[0], got[1]) > local+n/2 || min(got[0], got[1]) < n || got[2] > n/2 {
+				took := time.Since(began)
+				t.Logf("%s: %d times take %d flushes locally, and %d on the bricks, in %v", w.name, n, local, got, took)
+				margin := n/2 + int(5*took.Seconds())
+				if max(got[0], got[1]) > local+margin || min(got[0], got[1]) < n || got[2] > margin {
 					t.Errorf("%s takes too many flushes, or none", w.name)
 				}
 			}
@@ -122,12 +125,19 @@ func TestFlushesPerSync(t *testing.T) {
 // The kernel asks for no fsync after copy_file_range and fallocate, whatever the file was opened with.
 func TestCopyToSyncedFile(t *testing.T) {
 	t.Parallel()
-	c := start(t, arbiter)
-	m := c.mountForBlackout()
-	c.Sh("cd %s && head -c 1M /dev/urandom >from && touch copy allocated && sync -f . && "+
-		"xfs_io -s -c 'copy_range from' copy && xfs_io -s -c 'falloc 0 1m' allocated", m.dir)
-	defer c.cutPower([]*mounted{m}, 0)()
-	c.Sh("cd %s && cmp from copy && test $(stat -c %%s allocated) = 1048576", c.bricks[0])
+	for name, work := range map[string]struct{ command, check string }{
+		"copy":     {"copy_range from", "cmp from to"},
+		"allocate": {"falloc 0 1m", "test $(stat -c %s to) = 1048576"},
+	} {
+		t.Run(name, func(t *testing.T) { // each has its own blackout, since one's sync would commit the other's too
+			c := start(t, arbiter)
+			m := c.mountForBlackout()
+			c.Sh("cd %s && head -c 1M /dev/urandom >from && touch to && sync -f . && xfs_io -s -c '%s' to", m.dir,
+				work.command)
+			defer c.cutPower([]*mounted{m}, 0)()
+			c.Sh("cd %s && %s", c.bricks[0], work.check)
+		})
+	}
 }
 
 // TestArbiterLosesSyncedNames: the arbiter has no part in the fsync of a directory. The names survive a blackout all

@@ -134,7 +134,7 @@ func (h *hardDisks) wantSpread(mib []float64, most float64) {
 	for _, n := range mib {
 		sum += n
 	}
-	if sum > most || slices.Min(mib) < sum/40 || slices.Max(mib) > sum*0.8 {
+	if sum > most || slices.Min(mib) <= sum/40 || slices.Max(mib) > sum*0.8 {
 		h.T.Errorf("the disks have delivered %.1f MiB; want a part each of at most %.1f", mib, most)
 	}
 }

@@ -77,6 +77,9 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 		if t.plan.has("alone") {
 			continue
 		}
+		if t.plan.has("streams") && i < libraryClient {
+			missing = append(missing, event{Client: i, Step: "stream"}, event{Client: i, Step: "follow"})
+		}
 		for _, step := range []string{"sync", "overwrite", "save", "append"} {
 			if (step != "overwrite" || slices.Contains(imageClients, i)) && (step != "append" || i != nfsClient) {
 				missing = append(missing, event{Client: i, Step: step})
@@ -292,7 +295,8 @@ func (t *trial) checkSynced(p promise, mount string, history []event) {
 		lastStream[e.Path] = e.N
 	}
 	for path, n := range lastStream {
-		t.failed(p, "", checkStream(mount+path, n))
+		_, err := checkStream(mount+path, n)
+		t.failed(p, "", err)
 	}
 	for _, client := range imageClients {
 		var last [imageBlocks]int

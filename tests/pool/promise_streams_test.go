@@ -33,14 +33,20 @@ func (p *programs) writeStream() {
 	}
 }
 
+// readStream follows the other client's stream, which must never go back behind a step that it has named.
 func (p *programs) readStream() {
+	seen := 0
 	for n := range p.numbers(3 * time.Second) {
-		p.step("follow", streamOf(1-p.Client), &n, func(path string) error { return checkStream(path, 0) })
+		p.step("follow", streamOf(1-p.Client), &n, func(path string) (err error) {
+			seen, err = checkStream(path, seen)
+			return err
+		})
 	}
 }
 
 // checkStream reads a stream. Each sector must be from a step no earlier than synced, or than the stream itself says.
-func checkStream(path string, synced int) error {
+// It returns the later of the two.
+func checkStream(path string, synced int) (int, error) {
 	err := withFile(path, os.O_RDONLY, func(f *os.File) error {
 		data := make([]byte, streamBlockSize)
 		if _, err := f.ReadAt(data[:sector], streamBlocks*streamBlockSize); err != nil && err != io.EOF {
@@ -58,7 +64,7 @@ func checkStream(path string, synced int) error {
 		return nil
 	})
 	if synced == 0 && errors.Is(err, fs.ErrNotExist) {
-		return nil
+		return 0, nil
 	}
-	return err
+	return synced, err
 }

@@ -64,11 +64,12 @@ func (l *link) Fetch(ctx context.Context, q *fop.ReadvReq) (r *fop.ReadvReply, e
 		if q.Ahead {
 			l.ahead += n
 		}
+		spoil := byte(0)
 		if q.Ahead && l.failAhead {
-			err = syscall.EIO
+			err, spoil = syscall.EIO, 0xff
 		}
 		for k := 0; k < n; k += 4096 {
-			q.Buf[k] = l.at(q.Off + int64(k))
+			q.Buf[k] = l.at(q.Off+int64(k)) ^ spoil
 		}
 		read := after(&l.diskFree, time.Now(), l.disk)
 		r = &fop.ReadvReply{N: n, Waited: time.Until(read), Local: l.local}
