@@ -170,6 +170,32 @@ func (t *Table) assessGrants(ctx context.Context, l *Lease, answers lockAnswers)
 	return found, members.LackedBy(l.in.gfid, granted, found.Gone, why)
 }
 
+// ownMarks returns the marks that a new lease may disregard: its own, and some of this client's other lease on the
+// directory.
+//
+//   - Entries do not depend on a lease for attributes that has gone well. Programs such as rsync set a directory's
+//     attributes and then fill it, and would otherwise get no write delegation.
+//   - To this client the arbiter does not look behind, unless it has dropped out of the other lease.
+func (t *Table) ownMarks(l *Lease) changes.Counters {
+	own, v := l.marks(), t.group.View()
+	l.in.mu.Lock()
+	defer l.in.mu.Unlock()
+	s := &l.in.names
+	if l.entry {
+		s = &l.in.contents
+	}
+	switch other := s.lease; {
+	case other == nil:
+	case l.entry && s.state == held && !other.shared() && other.isIdentical(v):
+		for class, n := range other.marks() {
+			own[class] += n
+		}
+	case other.trails && other.members(v).Has(t.group.Arbiter):
+		own[other.trailingClass()] += fop.ArbiterTrails
+	}
+	return own
+}
+
 // mayBeInCreation reports whether the children that lack an inode are a quorum that is not blamed for that. Another
 // client may be creating a new generation on them, which the previous generation would blame under this lease.
 func (t *Table) mayBeInCreation(found Condition) bool {

@@ -192,6 +192,11 @@ func (l *Lease) connected(v *members.View) set {
 func (l *Lease) Identical(v *members.View) bool {
 	l.in.mu.Lock()
 	defer l.in.mu.Unlock()
+	return l.isIdentical(v)
+}
+
+// isIdentical is Identical with in.mu held.
+func (l *Lease) isIdentical(v *members.View) bool {
 	return l.identical && !l.keepDirty && l.members(v) == l.granted
 }
 

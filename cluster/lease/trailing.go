@@ -71,20 +71,6 @@ func (l *Lease) Trails() bool {
 	return l.trails
 }
 
-// ownMarks returns the marks of a new lease, and the fop.ArbiterTrails of this client's other lease on the directory.
-// To this client the arbiter does not look behind, unless it has dropped out of that lease.
-func (t *Table) ownMarks(l *Lease) changes.Counters {
-	own, v := l.marks(), t.group.View()
-	l.in.mu.Lock()
-	defer l.in.mu.Unlock()
-	for _, other := range []*Lease{l.in.contents.lease, l.in.names.lease} {
-		if other != nil && other.entry != l.entry && other.trails && other.members(v).Has(t.group.Arbiter) {
-			own[other.trailingClass()] += fop.ArbiterTrails
-		}
-	}
-	return own
-}
-
 // mayTrail reports whether a lease that is taken for q should be a trailing one.
 func (t *Table) mayTrail(q *fop.Req) bool {
 	return (q.ByProgram() || q.Caller.Role == fop.Translator) && !q.AllQuorums && t.group.ArbiterMayTrail()

@@ -109,6 +109,35 @@ func TestRenamesAloneAreBuffered(t *testing.T) {
 	})
 }
 
+// rsync sets a directory's attributes before it fills it. The mark of that lease is no reason to wait, and another
+// client that wants the lease still finds every change.
+func TestNamesAreBufferedAfterChmod(t *testing.T) {
+	for _, kind := range []string{"replica 3", "arbiter"} {
+		writeBackScriptOn(t, kind, func(s *sim, writer, reader *client) {
+			plant(t, writer, 1, 50)
+			dir, waited := entriesOf(t, writer, fop.RootGFID)[0].Iatt.GFID, 0
+			chmod := func(c *client, mode uint32) {
+				q := &fop.SetattrReq{Req: reqLater(neverLost(t)), GFID: dir, Valid: fop.SetMode, Mode: mode}
+				if _, err := c.Setattr(ctx, q); err != nil {
+					t.Fatal(err)
+				}
+			}
+			chmod(writer, 0o700)
+			for _, e := range entriesOf(t, writer, dir) {
+				waited += waits(t, func() error {
+					_, err := writer.Rename(ctx, &fop.RenameReq{Req: reqLater(neverLost(t)), OldParent: dir,
+						OldName: e.Name, NewParent: dir, NewName: "new-" + e.Name})
+					return err
+				})
+			}
+			chmod(reader, 0o755)
+			if names, err := listAll(reader, dir, "new-", func() {}); len(names) != 50 || waited > 2 {
+				t.Errorf("%s: %d renames waited; the other client sees %d of 50: %v", kind, waited, len(names), err)
+			}
+		})
+	}
+}
+
 func TestTreeIsLeasedAhead(t *testing.T) {
 	writeBackScriptOn(t, "replica 3", func(s *sim, writer, reader *client) {
 		plant(t, writer, 50, 1)
