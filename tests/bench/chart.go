@@ -30,8 +30,8 @@ const (
 // differences are what a reader must know beside the figures, because the systems do not do quite the same.
 func differences() []string {
 	return []string{
-		"All systems have the same link, number of copies and kind of disk (in RAM, unless noted), and their default " +
-			"options. Only gofs encrypts (TLS).",
+		"All systems have the same link, number of copies and kind of disk. Unless noted, the disks are in RAM and " +
+			"the options are the defaults. Only gofs encrypts (TLS).",
 		"Hard disks and SSDs are emulated, and measured in one round. With them the link has 10 Gbit/s, and adds " +
 			"0.1 ms unless noted.",
 		"gofs is in write-back mode, its default under systemd; \"close waits\" is its other mode. " +

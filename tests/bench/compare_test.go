@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,12 +24,12 @@ func TestDoingNothingFails(t *testing.T) {
 	for _, trial := range comparison(o, scale) {
 		for _, c := range trial.situations {
 			for _, w := range c.steps {
-				steps[w.name] = w
+				steps[fmt.Sprint(w.name, w.stores)] = w // the two large writes differ in size
 			}
 		}
 	}
 	if _, err := exec.LookPath("sqlite3"); err != nil { // make unit installs nothing
-		delete(steps, "sqlite")
+		maps.DeleteFunc(steps, func(_ string, w step) bool { return w.name == "sqlite" })
 	}
 	for name, w := range steps {
 		t.Run(name, func(t *testing.T) {

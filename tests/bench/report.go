@@ -177,17 +177,20 @@ func (r report) summary() string {
 		for _, f := range all {
 			if lead := f.lead(peer.system); lead > 0 {
 				leads = append(leads, lead)
-				if lead > 1 {
+				if lead >= clearLead {
 					ahead++
 				}
 			}
 		}
-		fmt.Fprintf(&b, "- %s to %s times as fast as %s, and ahead in %d of %d workloads\n",
+		fmt.Fprintf(&b, "- %s to %s times as fast as %s, and at least 10 %% ahead in %d of %d workloads\n",
 			formatRatio(slices.Min(leads)), formatRatio(slices.Max(leads)), peer.label, ahead, len(leads))
 	}
 	fmt.Fprintf(&b, "\n![%s](%s)\n\n%s\n", chartDescription, chartFile, r.caption())
 	return b.String()
 }
+
+// clearLead is the ratio of speeds below which the rounds' noise makes it a tie.
+const clearLead = 1.1
 
 const chartDescription = "The speed of gofs, GlusterFS, CephFS and MooseFS in each workload"
 

@@ -66,8 +66,8 @@ func TestTables(t *testing.T) {
 
 func TestSummaryCountsLosses(t *testing.T) {
 	wantAll(t, sampleReport(t, map[string]float64{"1 set: sqlite": 40, "arbiter 20 ms away: cp -r": 9999}).summary(),
-		"0.40 to 4.0 times as fast as GlusterFS, and ahead in 27 of 28",
-		"1.6 to 16.0 times as fast as MooseFS, and ahead in 28 of 28")
+		"0.40 to 4.0 times as fast as GlusterFS, and at least 10 % ahead in 27 of 28",
+		"1.6 to 16.0 times as fast as MooseFS, and at least 10 % ahead in 28 of 28")
 }
 
 func TestMissedAims(t *testing.T) {
