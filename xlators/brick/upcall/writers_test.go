@@ -47,3 +47,18 @@ func TestNoDelegationDuringPreparedChange(t *testing.T) {
 		t.Errorf("after the change: read delegation %v, write delegation %v", read, write)
 	}
 }
+
+// One client has a directory's lease for attributes, and another has got a delegation with that for its entries. Each
+// further change of the first must recall it, or names would be buffered under the old mode.
+func TestChangeUnderLeaseRecallsLaterDelegation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, filler := newWorld(t), by(2)
+		w.x.readers.countMarks(w.gfid, 1, 1)
+		if !w.x.grantWrite(&filler, w.gfid) {
+			t.Fatal("the client got no write delegation")
+		}
+		if w.chmod(1); len(w.x.writers.others(w.gfid, 1)) > 0 {
+			t.Error("the delegation has outlasted another client's chmod")
+		}
+	})
+}
