@@ -53,7 +53,7 @@ type WriteMode struct {
 // at a time may be under way for a file, including its pauses.
 func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevReq,
 	mode WriteMode) (*fop.WritevReply, error) {
-	change := c.beginChange()
+	change, last := c.beginChange(), c.beginWrite(&q.Req)
 	r, err := c.write(ctx, a, h, q, mode)
 	if err != nil {
 		return r, err
@@ -61,7 +61,7 @@ func (c *Client) Write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 	if (h.Flags|q.Flags)&syscall.O_DSYNC == 0 {
 		change.dataChanged(h.Inode.gfid)
 	}
-	h.Inode.writtenAt.Store(new(q.Caller.Time))
+	h.Inode.noteWritten(last)
 	c.times.show(ctx, &q.Req, h.Inode.gfid, &r.Pre, &r.Post, andMtime)
 	return r, nil
 }
@@ -90,9 +90,10 @@ func (c *Client) write(ctx context.Context, a Attempt, h *Handle, q *fop.WritevR
 // Fallocate allocates space, punches a hole or zeroes a range.
 func (c *Client) Fallocate(ctx context.Context, h *Handle, q *fop.FallocateReq) (_ *fop.InodeReply, err error) {
 	defer c.beginChange().endData(h.Inode.gfid, &err)
+	last := c.beginWrite(&q.Req)
 	r, err := h.File.Fallocate(ctx, q)
 	if err == nil {
-		h.Inode.writtenAt.Store(new(q.Caller.Time))
+		h.Inode.noteWritten(last)
 	}
 	return c.times.onInode(ctx, &q.Req, h.Inode.gfid, andMtime, r, err)
 }
@@ -101,9 +102,10 @@ func (c *Client) Fallocate(ctx context.Context, h *Handle, q *fop.FallocateReq) 
 func (c *Client) CopyFileRange(ctx context.Context, src xlator.File, q *fop.CopyRangeReq, dst xlator.File,
 	n *Inode) (_ *fop.CopyRangeReply, err error) {
 	defer c.beginChange().endData(n.gfid, &err)
+	last := c.beginWrite(&q.Req)
 	r, err := src.CopyFileRange(ctx, q, dst)
 	if err == nil && r.N > 0 {
-		n.writtenAt.Store(new(q.Caller.Time))
+		n.noteWritten(last)
 		c.times.show(ctx, &q.Req, n.gfid, &r.Pre, &r.Post, andMtime)
 	}
 	return r, err
@@ -114,31 +116,15 @@ func (c *Client) Fsync(ctx context.Context, h *Handle, q *fop.FsyncReq) (*fop.In
 	unsynced, last := c.unsynced.get(h.Inode.gfid)
 	// The whole inode leaves the list, so the first fdatasync after a change of attributes has to be an fsync.
 	q.Datasync = q.Datasync && unsynced.attrs == 0
-	written := h.Inode.writtenAt.Load()
+	written := h.Inode.written.Load()
 	r, err := h.File.Fsync(ctx, q)
 	if err == nil {
 		c.unsynced.remove(last, h.Inode.gfid)
 	}
-	if err = cmp.Or(c.TakeLoss(h), err); err == nil && !q.Datasync && lacksTime(&r.Post, written) {
-		return c.restoreTime(ctx, h, q, *written)
+	if err = cmp.Or(c.TakeLoss(h), err); err == nil && !q.Datasync && c.shouldRestore(h, written, &r.Post) {
+		return c.restoreTime(ctx, h, q, written.at)
 	}
 	return r, err
-}
-
-// lacksTime reports whether a file's ctime is older than a write at t, which may be nil. Bricks move no ctime back,
-// but fdatasync and O_DSYNC leave the times in their memory, where a crash can lose them. An older mtime proves
-// nothing, because any client may have set it since.
-func lacksTime(a *fop.Iatt, t *fop.Time) bool {
-	return t != nil && *t != fop.Unnoticed && a.Known() && a.Nlink > 0 && a.Ctime.Before(*t)
-}
-
-// restoreTime gives a file the times of a write at t again, and repeats the fsync that stands for them.
-func (c *Client) restoreTime(ctx context.Context, h *Handle, q *fop.FsyncReq, t fop.Time) (*fop.InodeReply, error) {
-	touch := touchAfter(&q.Req, h.Inode.gfid, &fop.Iatt{Ctime: t}, andMtime)
-	if _, err := c.times.Child.Setattr(ctx, touch); err != nil {
-		return nil, err
-	}
-	return h.File.Fsync(ctx, q)
 }
 
 // awaitWrites returns when every write to the file that was acknowledged so far is on the bricks or retained.

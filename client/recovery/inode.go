@@ -15,8 +15,7 @@ type Inode struct {
 	attrs    AttrCache
 	name     atomic.Pointer[entry] // see lastName
 	unlinked atomic.Bool
-	// writtenAt is the Caller.Time of this client's last change of the data, or nil.
-	writtenAt atomic.Pointer[fop.Time]
+	written  atomic.Pointer[lastWrite] // nil if there has been none
 
 	// replayLog.mu guards the rest.
 

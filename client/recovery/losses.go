@@ -72,6 +72,13 @@ func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	t.memory.setLoss(g, errno)
 }
 
+// since reports whether g has had a loss, told or not, since count had that value.
+func (t *losses) since(g fop.GFID, count uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.byGFID[g].number > count
+}
+
 // addDropped is add for the inodes that the unsyncedList has dropped.
 func (t *losses) addDropped() {
 	if t.instead != nil {
