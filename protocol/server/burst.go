@@ -56,11 +56,11 @@ func (p *place) reserveInTurn(reserve func()) {
 		return
 	}
 	p.reserved.Do(func() {
+		defer close(p.progress.reserved)
 		if p.before.reserved != nil {
 			<-p.before.reserved
 		}
 		reserve()
-		close(p.progress.reserved)
 	})
 }
 

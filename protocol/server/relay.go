@@ -111,6 +111,8 @@ func relayedWrite(q *request) {
 			reply(q, &wire.Relayed, &wire.RelayedReply{Missed: err.Error()}, nil, nil)
 			return
 		}
+	} else {
+		q.place.reserveInTurn(func() {})
 	}
 	if q.place.await() {
 		q.writePayload(&m.WritevReq)
