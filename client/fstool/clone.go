@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/gofs/gofs/client/gofs"
@@ -34,7 +35,7 @@ func (s *Session) checkClone(ctx context.Context, source, dest string) error {
 	if !isURL(source) || !isURL(dest) {
 		return errApart
 	}
-	from, _, err := s.resolve(ctx, source)
+	from, original, err := s.resolve(ctx, source)
 	if err != nil {
 		return err
 	}
@@ -43,12 +44,20 @@ func (s *Session) checkClone(ctx context.Context, source, dest string) error {
 		return cmp.Or(err, errApart)
 	}
 	v = v.WithContext(ctx)
+	dir, last := split(name)
+	if info, err := v.Lstat(original); err == nil && lineageOf(dir, v.Stat).has(info) {
+		return errIntoItself
+	} else if err == nil && !info.IsDir() && strings.HasSuffix(dest, "/") {
+		return errors.New("the destination is the clone's own name; add that after the slash")
+	}
+	if _, err := v.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return errors.New("the destination's directory does not exist; create it first")
+	}
 	if _, err := v.Lstat(name); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	dir, last := split(name)
 	if _, err := v.Lstat(below(dir, markerName(source, last))); err != nil {
 		return errors.New("the destination exists; remove it first, or give the clone another name")
 	}
@@ -74,6 +83,7 @@ func createCopy(dir tree, name string, src file, info fs.FileInfo) (file, error)
 func (c *copier) copyOnServers(src, dst file, info fs.FileInfo, count *fileCount) (off int64, _ error) {
 	from, large := isLargeOnVolume(src, info)
 	to, onVolume := dst.(*gofs.File)
+	data := statOf(info).Blocks * 512 // that is left; the servers count holes too
 	for shares := false; large && onVolume && off < info.Size(); {
 		start, end, err := nextData(src, info, off)
 		if err != nil || start >= info.Size() {
@@ -88,8 +98,10 @@ func (c *copier) copyOnServers(src, dst file, info fs.FileInfo, count *fileCount
 			return off, err
 		}
 		off, shares = start+n, shared > 0
+		n = min(n, data)
+		data -= n
 		count.copied(n)
-		count.shared(shared)
+		count.shared(min(shared, n))
 	}
 	return off, nil
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"strings"
 	"sync"
@@ -101,10 +100,6 @@ func partialName(of string) string {
 	sum := sha256.Sum256([]byte(of))
 	return fmt.Sprintf(".%x.gofs-partial", sum[:8])
 }
-
-// markerName returns the name of an empty file that stands beside a new directory until that is a complete copy of
-// source. Without it, the second run of "cp -r a b" would find that b exists, and begin anew in b/a.
-func markerName(source, name string) string { return partialName(lastName(source) + "/" + name) }
 
 // destination returns the node that the only source is copied to, or else one without a name for the directory that the
 // sources are copied into. The caller closes its dir.
@@ -211,13 +206,13 @@ func finish(to node, marker string) error {
 		return nil
 	}
 	if err := cmp.Or(to.dir.Remove(marker), to.dir.Sync()); err != nil {
-		return fmt.Errorf("the copy at %s is complete, so do not repeat the command; only the empty file %s beside it "+
+		return fmt.Errorf("the copy at %s is complete, so do not repeat the command; only the file %s beside it "+
 			"may be left to delete: %w", to.path, marker, cause(err))
 	}
 	return nil
 }
 
-// prepare checks a destination that has a name, and creates its marker unless that is "".
+// prepare checks a destination that has a name, and creates it with its marker unless that is "".
 func prepare(from, to node, marker string) error {
 	if to.name == "" {
 		return nil
@@ -230,13 +225,7 @@ func prepare(from, to node, marker string) error {
 	case marker == "":
 		return nil
 	}
-	f, err := to.dir.open(marker, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	return cmp.Or(f.Sync(), f.Close())
+	return makeMarkedDir(to, marker)
 }
 
 // startWorkers starts the goroutines that copy files. One for each file would spend much time growing its stack.

@@ -100,6 +100,45 @@ func TestRepeatedCopyDoesNotNest(t *testing.T) {
 	s.sh("test -f b/a/f")
 }
 
+// After a run has failed, the user removes its directory and makes another. That is not the copy to be continued.
+func TestRepeatedCopySparesAnotherDirectory(t *testing.T) {
+	s := newSite(t, "mkdir a own; echo 1 >a/f; echo precious >own/f")
+	deep := strings.Repeat(strings.Repeat("x", 250)+"/", 17)
+	s.ok(s.cp("a @"), s.Mkdir(t.Context(), s.url+"/a/"+deep, true))
+	s.fails("too long", s.cp("@/a b"))
+	s.sh("rm -r b; sleep 0.02; cp -r own b") // times of birth go by the kernel's ticks
+	s.fails("not the directory that it made", s.cp("@/a b"))
+
+	clone := func() error {
+		_, err := s.Clone(t.Context(), s.url+"/a", s.url+"/b", nil)
+		return err
+	}
+	s.fails("could not be copied", clone())
+	s.ok(s.Remove(t.Context(), s.url+"/b", true, false), s.cp("own @/b"))
+	s.fails("not the directory that it made", clone())
+	s.ok(s.cp("@/b/f got"))
+	s.sh("cmp own/f b/f; cmp own/f got")
+}
+
+// A run has ended between making its directory and naming that in the marker.
+func TestRepeatedCopyAfterEmptyMarker(t *testing.T) {
+	s := newSite(t, "mkdir a b; echo 1 >a/f; touch "+markerName("a", "b"))
+	s.ok(s.cp("a b"))
+	s.sh(`test -f b/f -a "$(ls -A | xargs)" = "a b"`)
+}
+
+func TestCloneRefusesBeforeItCopies(t *testing.T) {
+	s := newSite(t, "mkdir -p a/d; touch a/f")
+	s.ok(s.cp("a @"))
+	for paths, text := range map[[2]string]string{{"/a", "/a/d/in"}: "into itself", {"/", "/root"}: "into itself",
+		{"/a", "/no/b"}: "directory does not exist", {"/a/f", "/new/"}: "own name"} {
+		_, err := s.Clone(t.Context(), s.url+paths[0], s.url+paths[1], nil)
+		s.fails(text, err)
+	}
+	s.ok(s.cp("@/. all"))
+	s.sh(`test "$(find all | sort | xargs)" = "all all/a all/a/d all/a/f"`)
+}
+
 // stuckMarker is a directory from which nothing can be removed.
 type stuckMarker struct{ tree }
 

@@ -14,7 +14,7 @@ const rootInode = 1
 type lineage []fs.FileInfo
 
 // ancestors returns the lineage of a directory that is an argument, as far as that can be seen.
-func (s *Session) ancestors(ctx context.Context, arg string) (l lineage) {
+func (s *Session) ancestors(ctx context.Context, arg string) lineage {
 	stat, name := os.Stat, arg // a local tree ends at itself
 	if isURL(arg) {
 		n, err := s.source(ctx, arg, true)
@@ -24,6 +24,10 @@ func (s *Session) ancestors(ctx context.Context, arg string) (l lineage) {
 		defer n.dir.Close()
 		stat, name = n.dir.Stat, n.name
 	}
+	return lineageOf(name, stat)
+}
+
+func lineageOf(name string, stat func(string) (fs.FileInfo, error)) (l lineage) {
 	for info, err := stat(name); err == nil; info, err = stat(name) {
 		if len(l) > 0 && idOf(info) == idOf(l[len(l)-1]) {
 			break

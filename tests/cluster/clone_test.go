@@ -125,7 +125,10 @@ func TestCloneOfSparseImage(t *testing.T) {
 		c := startCloning(t, plain3, shardSize)
 		c.sh(`for f in image ../twin; do for at in 200 301 2000; do
 			dd if=../twin of=$f bs=1M count=1 seek=$at conv=notrunc,fsync status=none; done; truncate -s 3G $f; done`)
-		c.free("fs clone $v/image $v/a; fs clone $v/a $v/d") // cp 9.1 reads a sparse file
+		out := c.free("fs clone $v/image $v/a; fs clone $v/a $v/d") // cp 9.1 reads a sparse file
+		if !regexp.MustCompile(`^(Cloned: [78][0-9.]+MB shared, [0-9.]+(Bytes|KB) copied\s*){2}$`).MatchString(out) {
+			t.Errorf("of 75 MiB of data, fs clone says: %s", out)
+		}
 		c.sh(`for f in a d; do cmp -n 302M ../twin $f; cmp -i 1999M -n 3M ../twin $f
 			test $(stat -c %%s $f) = %d; done`, 3<<30)
 	}
