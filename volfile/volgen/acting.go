@@ -80,8 +80,9 @@ var acting = []spec{
 	{key: "cluster.read-subvolume-index", typ: "cluster/replicate", opt: "read-subvolume-index", kind: number, min: -1,
 		max: inf, doc: "Preferred brick for reads, by its index in the replica set; -1 for none."},
 	{key: "cluster.read-hash-mode", typ: "cluster/replicate", opt: "read-hash-mode", kind: number, max: 5,
-		doc: "Policy for choosing which up-to-date brick to read from. Unless it is set, reads that wait for a disk " +
-			"are spread over all of them."},
+		doc: "Which up-to-date brick to read from: the first (0), one for each file (1), one for each file and " +
+			"client (2), the least busy (3), the fastest (4), or the best in both (5). Unless it is set, it is 1, " +
+			"except that reads which wait for a disk are spread over all of them."},
 	{key: "cluster.quorum-type", typ: "cluster/replicate", opt: "quorum-type", kind: enum,
 		list: []string{"none", "auto", "fixed", Witness}, doc: "How many bricks of a set must be up: more than half " +
 			"(auto), cluster.quorum-count of them (fixed), or any, which risks split-brain (none). For sets of two " +
