@@ -120,8 +120,7 @@ func (x *Upcall) Prepare(ctx context.Context, q *fop.Req, g fop.GFID) (end func(
 func changed[R any](ctx context.Context, x *Upcall, q *fop.Req, do func() (R, error), gs ...fop.GFID) (R, error) {
 	client := clientOf(q)
 	for _, g := range gs {
-		// A directory's entries may have been delegated since its attributes were leased, or the reverse.
-		if g.IsZero() || x.readers.prepared(g, client) && len(x.writers.others(g, client)) == 0 {
+		if g.IsZero() || x.readers.prepared(g, client) {
 			continue
 		}
 		if err := x.announce(ctx, client, g); err != nil {

@@ -282,6 +282,13 @@ func (k *readers) announced(g fop.GFID, client uint64) bool {
 	return slices.Contains(k.changing[g], client)
 }
 
+// changedByOther is announced for any client but this one.
+func (k *readers) changedByOther(g fop.GFID, client uint64) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return slices.ContainsFunc(k.changing[g], func(c uint64) bool { return c != client })
+}
+
 // prepared reports whether client may change g at once: it has announced that, and no other holder is left.
 func (k *readers) prepared(g fop.GFID, client uint64) bool {
 	k.mu.Lock()

@@ -167,14 +167,16 @@ func (e *writers) noteRevoked(client uint64) {
 func (x *Upcall) SetPingTimeout(d time.Duration) { x.writers.ping.Store(int64(d)) }
 
 // grantWrite tries to grant a write delegation on g to a client that has just locked it. It refuses if g was recalled a
-// moment ago, since it would probably be recalled again.
+// moment ago, since it would probably be recalled again. It also refuses while another client is changing g, whose
+// further changes would recall nothing. That client has a directory's other lease, for attributes or for entries.
 func (x *Upcall) grantWrite(q *fop.Req, g fop.GFID) bool {
 	client := clientOf(q)
-	if client == 0 || time.Now().Before(x.writers.held.Get()) || x.readers.wasRecalled(g) || x.namesCached(q, g) {
+	inUse := func() bool { return x.readers.changedByOther(g, client) || x.namesCached(q, g) }
+	if client == 0 || time.Now().Before(x.writers.held.Get()) || x.readers.wasRecalled(g) || inUse() {
 		return false
 	}
-	// A lookup calls guaranteeNames and then looks for delegations, so of the two at least one sees the other.
-	return x.writers.begin(g, client) && !x.namesCached(q, g)
+	// A lookup or a change records itself and then looks for delegations, so of the two at least one sees the other.
+	return x.writers.begin(g, client) && !inUse()
 }
 
 // namesCached reports whether g is a directory whose names clients may be caching without a delegation on it.

@@ -48,17 +48,14 @@ func TestNoDelegationDuringPreparedChange(t *testing.T) {
 	}
 }
 
-// One client has a directory's lease for attributes, and another has got a delegation with that for its entries. Each
-// further change of the first must recall it, or names would be buffered under the old mode.
-func TestChangeUnderLeaseRecallsLaterDelegation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w, filler := newWorld(t), by(2)
-		w.x.readers.countMarks(w.gfid, 1, 1)
-		if !w.x.grantWrite(&filler, w.gfid) {
-			t.Fatal("the client got no write delegation")
-		}
-		if w.chmod(1); len(w.x.writers.others(w.gfid, 1)) > 0 {
-			t.Error("the delegation has outlasted another client's chmod")
-		}
-	})
+// While one client has a directory's lease for attributes, its changes recall nothing. Another client must get no
+// delegation with the lease for entries, or it would buffer names under an outdated mode.
+func TestNoDelegationBesideOtherLease(t *testing.T) {
+	w, filler := newWorld(t), by(2)
+	if w.x.readers.countMarks(w.gfid, 1, 1); w.x.grantWrite(&filler, w.gfid) {
+		t.Error("a delegation was granted beside another client's mark")
+	}
+	if w.x.readers.countMarks(w.gfid, 1, -1); !w.x.grantWrite(&filler, w.gfid) {
+		t.Error("none is granted after that mark has gone")
+	}
 }
