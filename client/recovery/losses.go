@@ -30,7 +30,8 @@ type losses struct {
 	count atomic.Uint64 // of all that there were; written with mu held
 	// memory has those that are not told. Else fsync would succeed in the mount's next process.
 	memory  *Memory
-	instead func() // Options.OnLoss
+	instead func()        // Options.OnLoss
+	passed  atomic.Uint64 // how many went to instead
 
 	mu     sync.Mutex
 	byGFID map[fop.GFID]loss // guarded by mu; the last of each inode
@@ -48,6 +49,7 @@ type loss struct {
 // add notes a loss under a new number. So open files that have told an earlier one tell this one, too.
 func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	if t.instead != nil {
+		t.passed.Add(1)
 		t.instead()
 		return
 	}
@@ -72,8 +74,14 @@ func (t *losses) add(g fop.GFID, errno syscall.Errno) {
 	t.memory.setLoss(g, errno)
 }
 
-// since reports whether g has had a loss, told or not, since count had that value.
+// soFar returns the number of all losses, for since.
+func (t *losses) soFar() uint64 { return t.count.Load() + t.passed.Load() }
+
+// since reports whether g may have had a loss, told or not, since soFar returned count.
 func (t *losses) since(g fop.GFID, count uint64) bool {
+	if t.instead != nil {
+		return t.soFar() > count
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.byGFID[g].number > count

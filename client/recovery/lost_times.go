@@ -15,7 +15,7 @@ import (
 // A lastWrite is this client's latest change of a file's data.
 type lastWrite struct {
 	at     fop.Time
-	losses uint64 // losses.count when it began
+	losses uint64 // losses.soFar when it began
 }
 
 // beginWrite describes the change that q is about to make. It returns nil if that leaves the times alone.
@@ -23,7 +23,7 @@ func (c *Client) beginWrite(q *fop.Req) *lastWrite {
 	if q.Caller == nil || q.Caller.Time == fop.Unnoticed {
 		return nil
 	}
-	return &lastWrite{q.Caller.Time, c.losses.count.Load()}
+	return &lastWrite{q.Caller.Time, c.losses.soFar()}
 }
 
 // noteWritten is called with the result of beginWrite once the change has succeeded.
