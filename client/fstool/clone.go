@@ -45,9 +45,12 @@ func (s *Session) checkClone(ctx context.Context, source, dest string) error {
 	}
 	v = v.WithContext(ctx)
 	dir, last := split(name)
-	if info, err := v.Lstat(original); err == nil && lineageOf(dir, v.Stat).has(info) {
+	info, err := v.Lstat(original)
+	if err != nil {
+		return nil // Copy says so
+	} else if lineageOf(dir, v.Stat).has(info) {
 		return errIntoItself
-	} else if err == nil && !info.IsDir() && strings.HasSuffix(dest, "/") {
+	} else if !info.IsDir() && strings.HasSuffix(dest, "/") {
 		return errors.New("the destination is the clone's own name; add that after the slash")
 	}
 	if _, err := v.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -58,7 +61,7 @@ func (s *Session) checkClone(ctx context.Context, source, dest string) error {
 	} else if err != nil {
 		return err
 	}
-	if _, err := v.Lstat(below(dir, markerName(source, last))); err != nil {
+	if _, err := v.Lstat(below(dir, markerName(source, last))); err != nil || !info.IsDir() {
 		return errors.New("the destination exists; remove it first, or give the clone another name")
 	}
 	return nil

@@ -107,7 +107,7 @@ func TestRepeatedCopySparesAnotherDirectory(t *testing.T) {
 	s.ok(s.cp("a @"), s.Mkdir(t.Context(), s.url+"/a/"+deep, true))
 	s.fails("too long", s.cp("@/a b"))
 	s.sh("rm -r b; sleep 0.02; cp -r own b") // times of birth go by the kernel's ticks
-	s.fails("not the directory that it made", s.cp("@/a b"))
+	s.fails("the directory that it made", s.cp("@/a b"))
 
 	clone := func() error {
 		_, err := s.Clone(t.Context(), s.url+"/a", s.url+"/b", nil)
@@ -115,7 +115,7 @@ func TestRepeatedCopySparesAnotherDirectory(t *testing.T) {
 	}
 	s.fails("could not be copied", clone())
 	s.ok(s.Remove(t.Context(), s.url+"/b", true, false), s.cp("own @/b"))
-	s.fails("not the directory that it made", clone())
+	s.fails("the directory that it made", clone())
 	s.ok(s.cp("@/b/f got"))
 	s.sh("cmp own/f b/f; cmp own/f got")
 }

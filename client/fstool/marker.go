@@ -23,26 +23,22 @@ func markerName(source, name string) string { return partialName(lastName(source
 // makeMarkedDir creates the directory to with its marker, unless an earlier run has. to.info is up to date.
 func makeMarkedDir(to node, marker string) error {
 	if to.info != nil {
-		marked, err := readMarker(to.dir, marker)
-		if err != nil {
+		if named, err := checkMarked(to, marker); named || err != nil {
 			return err
-		}
-		if marked != "" || to.dir.Remove(to.name) != nil { // else the earlier run has ended before it could name it
-			return checkMarked(to, marked, marker)
 		}
 	}
 	if err := to.dir.Remove(marker); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return nil // it is under WORM, or another user's; this run does not depend on it
 	}
 	f, err := to.dir.open(marker, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(makeAndName(to, f), f.Close())
+	return cmp.Or(makeAndName(to, marker, f), f.Close())
 }
 
-// makeAndName creates the directory to, and writes its identity into the new marker f.
-func makeAndName(to node, f file) error {
+// makeAndName creates the directory to unless it exists and is empty, and writes its identity into the new marker f.
+func makeAndName(to node, marker string, f file) error {
 	if err := f.Sync(); err != nil {
 		return err
 	}
@@ -51,34 +47,56 @@ func makeAndName(to node, f file) error {
 		return err
 	}
 	defer d.close()
-	if _, err := f.WriteAt([]byte(d.identity()), 0); err != nil {
+	if !d.isEmpty() {
+		return errNotMarked(marker)
+	} else if _, err := f.WriteAt([]byte(d.identity()), 0); err != nil {
 		return err
 	}
 	return f.Sync()
 }
 
-func readMarker(dir tree, name string) (string, error) {
-	f, err := dir.open(name, os.O_RDONLY|unix.O_NONBLOCK)
+// checkMarked reports whether the marker names the directory to. If it does not, that is an error, unless both are
+// empty: the earlier run has then ended before it could name the directory.
+func checkMarked(to node, marker string) (named bool, _ error) {
+	d, err := to.enter()
 	if err != nil {
+		return false, err
+	}
+	defer d.close()
+	isEmpty := d.isEmpty() // first, since a run that is under way names it before it fills it
+	marked, err := readMarker(node{dir: to.dir, name: marker})
+	if err != nil || marked == "" && isEmpty {
+		return false, err
+	} else if marked != d.identity() {
+		return false, errNotMarked(marker)
+	}
+	return true, nil
+}
+
+func errNotMarked(marker string) error {
+	return fmt.Errorf("an earlier copy to that name is incomplete, but this does not seem to be the directory that it "+
+		"made; delete the file %s beside it, and if it is that copy, finish it with 'gofs fs cp -r SOURCE/. "+
+		"DESTINATION'", marker)
+}
+
+func readMarker(n node) (string, error) {
+	if err := n.look(); err != nil {
 		return "", err
+	} else if n.info == nil || !n.info.Mode().IsRegular() {
+		return "", errNotMarked(n.name)
+	}
+	f, err := n.open()
+	if err != nil {
+		return "", fmt.Errorf("cannot read %s, which an earlier copy has left beside it: %w", n.name, cause(err))
 	}
 	defer f.Close()
 	text, err := io.ReadAll(io.LimitReader(f, 64))
 	return string(text), err
 }
 
-// checkMarked returns an error unless the directory to has the identity marked, which is from the file marker.
-func checkMarked(to node, marked, marker string) error {
-	d, err := to.enter()
-	if err != nil {
-		return err
-	}
-	defer d.close()
-	if d.identity() != marked {
-		return fmt.Errorf("an earlier copy to that name is incomplete, but this is not the directory that it made; "+
-			"choose another name, or delete the file %s beside it", marker)
-	}
-	return nil
+func (d *openDir) isEmpty() bool {
+	_, err := d.file.ReadDir(1)
+	return err == io.EOF
 }
 
 // identity tells a directory from those that have had its name. Local filesystems use inode numbers again at once, so
