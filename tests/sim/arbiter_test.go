@@ -149,7 +149,7 @@ func TestSourceFailsBesideArbiter(t *testing.T) {
 		g := s.create(c, "f", "text")
 		time.Sleep(time.Minute) // the leases end
 		s.leaveDirtyFor(g, changes.Data)
-		s.bricks[0].disk.SetRule(refuse(fop.OpReadv, fop.OpRchecksum))
+		s.bricks[0].disk.Load().SetRule(refuse(fop.OpReadv, fop.OpRchecksum))
 		s.confirmer.Inode(ctx, g)
 		if text, err := s.read(c, g); text != "text" {
 			s.t.Errorf("the file has %q, %v", text, err)

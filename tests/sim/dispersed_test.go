@@ -249,7 +249,7 @@ func TestDispersedCrashes(t *testing.T) {
 func (m *image) interruptCommit(disks quorum.Set) {
 	for i := range disks.Each {
 		left := m.rng.IntN(16)
-		m.bricks[i].disk.SetRule(func(fop.Fop, any) (a faults.Action) {
+		m.bricks[i].disk.Load().SetRule(func(fop.Fop, any) (a faults.Action) {
 			if left--; left < 0 {
 				a.Err = syscall.EIO
 			}
@@ -356,7 +356,7 @@ func TestFullBricksInMidStripe(t *testing.T) {
 	for full := 1; full <= 6; full++ {
 		withImage(t, 0, 3000, func(m *image) {
 			for _, b := range m.bricks[:full] {
-				b.disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+				b.disk.Load().SetRule(func(op fop.Fop, _ any) (a faults.Action) {
 					if op == fop.OpWritev {
 						a.Err, a.After = syscall.ENOSPC, true
 					}
@@ -371,7 +371,7 @@ func TestFullBricksInMidStripe(t *testing.T) {
 			}
 			m.check()
 			for _, b := range m.bricks {
-				b.disk.SetRule(nil)
+				b.disk.Load().SetRule(nil)
 			}
 			m.checkHealed()
 		})
@@ -422,7 +422,7 @@ func TestOutvotedFragmentWaitsForEvidence(t *testing.T) {
 	for _, stale := range []bool{false, true} {
 		withImage(t, 0, 9000, func(m *image) {
 			m.corrupt(2)
-			m.bricks[2].disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+			m.bricks[2].disk.Load().SetRule(func(op fop.Fop, _ any) (a faults.Action) {
 				if op == fop.OpRot {
 					a.Err = syscall.ENOSPC
 				}
@@ -442,7 +442,7 @@ func TestOutvotedFragmentWaitsForEvidence(t *testing.T) {
 				m.t.Errorf("a heal without evidence: %+v", o)
 			}
 			m.check()
-			m.bricks[2].disk.SetRule(nil)
+			m.bricks[2].disk.Load().SetRule(nil)
 			m.checkHealed()
 		})
 	}
@@ -499,7 +499,7 @@ func TestRenameOverFragmentsThatHalfRefuse(t *testing.T) {
 		m.create(m.c, "new", "new")
 		m.rest()
 		for _, b := range m.bricks[:3] {
-			b.disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+			b.disk.Load().SetRule(func(op fop.Fop, _ any) (a faults.Action) {
 				if op == fop.OpRename {
 					a.Err = syscall.ENOSPC
 				}
@@ -509,7 +509,7 @@ func TestRenameOverFragmentsThatHalfRefuse(t *testing.T) {
 		m.c.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: fop.RootGFID, OldName: "new", NewParent: fop.RootGFID,
 			NewName: "old"})
 		for _, b := range m.bricks {
-			b.disk.SetRule(nil)
+			b.disk.Load().SetRule(nil)
 		}
 		m.checkHealed()
 		if got, err := m.read(m.c, m.path(m.c, "old")); got != "new" && got != "old" {

@@ -138,10 +138,10 @@ func TestInterruptedRemovalOnFullBrick(t *testing.T) {
 				time.Sleep(time.Minute)
 				c.links[stale].release()
 				halfRemoval{from: "q/x"}.cut(s, c)
-				s.bricks[0].disk.SetRule(noSpace(true))
+				s.bricks[0].disk.Load().SetRule(noSpace(true))
 				g, err := makeFile(c, d, "f")
 				time.Sleep(time.Minute)
-				s.bricks[0].disk.SetRule(nil)
+				s.bricks[0].disk.Load().SetRule(nil)
 				s.confirmer.Inode(ctx, p)
 				s.healAll()
 				if err == nil && s.copyOf(0, g) == nil {

@@ -178,9 +178,9 @@ func TestRefusalDoesNotAbortDeletionOfSoleCopy(t *testing.T) {
 			s.rest()
 			s.whileOffline(m, 1, func() {
 				s.do(m, "write y new")
-				s.bricks[2].disk.SetRule(failWith(errno, fop.OpRename))
+				s.bricks[2].disk.Load().SetRule(failWith(errno, fop.OpRename))
 				s.resolve(m, "mv x y")() // it fails, but may take effect
-				s.bricks[2].disk.SetRule(nil)
+				s.bricks[2].disk.Load().SetRule(nil)
 			})
 			s.wantHealedTree("y=x")
 		})
@@ -196,12 +196,12 @@ func TestVerdictWaitsForSpace(t *testing.T) {
 		s.do(m, "touch x", "touch other")
 		s.dieDuring("mv x y", 1<<2, -1)
 		for _, b := range s.bricks[:2] {
-			b.disk.SetRule(failWith(syscall.ENOSPC, fop.OpRename, fop.OpXattrop))
+			b.disk.Load().SetRule(failWith(syscall.ENOSPC, fop.OpRename, fop.OpXattrop))
 		}
 		s.rest()
 		s.path(m, "other")
 		for _, b := range s.bricks[:2] {
-			b.disk.SetRule(nil)
+			b.disk.Load().SetRule(nil)
 		}
 		s.wantHealedTree("other y")
 	})

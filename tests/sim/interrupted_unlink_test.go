@@ -145,7 +145,7 @@ func TestEveryBrickIsOverruled(t *testing.T) {
 		s.do(c, "touch aborted", "write aborted text", "touch committed")
 		aborted, committed := s.resolve(c, "rm aborted"), s.resolve(c, "rm committed")
 		for i := 1; i < 3; i++ {
-			s.bricks[i].disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+			s.bricks[i].disk.Load().SetRule(func(op fop.Fop, _ any) (a faults.Action) {
 				if op == fop.OpUnlink {
 					a.Err = syscall.EPERM
 				}
@@ -166,7 +166,7 @@ func TestEveryBrickIsOverruled(t *testing.T) {
 		}
 		both.Wait()
 		for _, b := range s.bricks {
-			b.disk.SetRule(nil)
+			b.disk.Load().SetRule(nil)
 		}
 		time.Sleep(time.Minute)
 		s.healAll()

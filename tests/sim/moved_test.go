@@ -339,7 +339,7 @@ func TestOldCopiesBlameEachOther(t *testing.T) {
 		}
 		defer open.File.Close()
 		mover := s.connectWith(910, xlator.Options{"decommissioned-bricks": setName(&s.conf, 0)})
-		s.bricks[2].disk.SetRule(refuse(fop.OpUnlink, fop.OpRename))
+		s.bricks[2].disk.Load().SetRule(refuse(fop.OpUnlink, fop.OpRename))
 		m, _ := migrate.Over(mover.volume)
 		fixed := m.FixLayout(ctx, fop.RootGFID)
 		moved, _, err := m.Migrate(ctx, fop.RootGFID, name, nil)

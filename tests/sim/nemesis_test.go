@@ -112,7 +112,7 @@ func (n *nemesis) failBrick(i int, st scenario.Step) {
 	case "die":
 		n.die(i, st)
 	case "disk-full", "disk-error":
-		disk := n.s.bricks[i].disk
+		disk := n.s.bricks[i].disk.Load()
 		disk.SetRule(n.failingDisk(st))
 		time.Sleep(d)
 		disk.SetRule(nil)

@@ -16,13 +16,13 @@ func (s *sim) refuseReplay(m *client, errno syscall.Errno, refusing ...int) {
 	s.rest()
 	s.dieDuring("mv x y", 0, 2)
 	for _, i := range refusing {
-		s.bricks[i].disk.SetRule(failWith(errno, fop.OpRename))
+		s.bricks[i].disk.Load().SetRule(failWith(errno, fop.OpRename))
 	}
 	for _, away := range []int{1, 2} {
 		s.whileOffline(m, away, func() { m.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: fop.RootGFID, Name: "x"}) })
 	}
 	for _, i := range refusing {
-		s.bricks[i].disk.SetRule(nil)
+		s.bricks[i].disk.Load().SetRule(nil)
 	}
 }
 

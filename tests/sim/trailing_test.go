@@ -259,7 +259,7 @@ func TestTrailingLeaseGivesWayToSharing(t *testing.T) {
 		defer other.Close()
 		s.awaitClean(other)
 		syncs := 0
-		s.bricks[0].disk.SetRule(func(_ fop.Fop, q any) faults.Action {
+		s.bricks[0].disk.Load().SetRule(func(_ fop.Fop, q any) faults.Action {
 			if r, ok := q.(*fop.ReleaseReq); ok && r.Sync {
 				syncs++
 			}
@@ -302,7 +302,9 @@ func TestLeaseBeginsToTrail(t *testing.T) {
 func TestTrailingArbiterKeepsItsLimits(t *testing.T) {
 	trailingScript(t, func(s *sim, c *client) {
 		limits := map[fop.Fop]syscall.Errno{fop.OpSetxattr: syscall.E2BIG, fop.OpSymlink: syscall.ENAMETOOLONG}
-		s.bricks[arbiter].disk.SetRule(func(op fop.Fop, _ any) faults.Action { return faults.Action{Err: limits[op]} })
+		s.bricks[arbiter].disk.Load().SetRule(func(op fop.Fop, _ any) faults.Action {
+			return faults.Action{Err: limits[op]}
+		})
 		_, ofXattr := c.Setxattr(ctx, &fop.SetxattrReq{Req: req(), GFID: s.path(c, "a/f"),
 			Xattrs: []fop.Xattr{{Name: "user.large", Value: make([]byte, 5000)}}})
 		_, ofSymlink := c.Symlink(ctx, &fop.SymlinkReq{Req: req(), Parent: s.path(c, "b"), Name: "long",

@@ -15,7 +15,7 @@ func TestUndoneLinkIsNotDone(t *testing.T) {
 		c := s.connect(0)
 		defer c.Close()
 		g, q := s.create(c, "f", "text"), req()
-		s.bricks[2].disk.SetRule(func(op fop.Fop, _ any) (a faults.Action) {
+		s.bricks[2].disk.Load().SetRule(func(op fop.Fop, _ any) (a faults.Action) {
 			if op == fop.OpLink {
 				a.Err = syscall.EMLINK
 			}

@@ -30,7 +30,7 @@ var ctx = context.Background()
 type brick struct {
 	xlator.Xlator // what connections lead to; replaced only while there are none
 	fsJournal     *fsJournal
-	disk          *faults.Faults // above the fsJournal
+	disk          atomic.Pointer[faults.Faults] // above the fsJournal
 	index         *index
 	records       records
 	arbiter       bool
@@ -123,7 +123,9 @@ func (b *brick) substitutes() map[string]xlator.New {
 	return map[string]xlator.New{
 		"storage/posix": func(env xlator.Env, _ xlator.Options, _ []xlator.Xlator) (xlator.Xlator, error) {
 			disk, err := faults.New(env, nil, []xlator.Xlator{b.fsJournal})
-			b.disk, _ = disk.(*faults.Faults)
+			if err == nil {
+				b.disk.Store(disk.(*faults.Faults))
+			}
 			return disk, err
 		},
 		"features/snapshot": stack.Omit,
