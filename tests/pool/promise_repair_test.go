@@ -74,7 +74,10 @@ func (t *trial) repair() {
 	var findings []mgmt.Finding
 	tried := map[string]time.Time{}
 	for began, limit := time.Now(), patience; time.Since(began) < limit; {
-		findings = t.askDoctor()
+		before := checksOf(findings)
+		if findings = t.askDoctor(); checksOf(findings) != before {
+			t.note("doctor finds: %s", checksOf(findings))
+		}
 		limit = max(limit, patienceFor(findings))
 		for _, f := range findings {
 			for _, r := range f.Remedies {
@@ -102,6 +105,16 @@ func (t *trial) repair() {
 	jobs, _ := t.nodes[0].Try("job", "list")
 	t.broke(repairable, "", "doctor's commands have not helped: %+v%s\n%s", findings, t.healInfo(), jobs)
 	t.T.FailNow()
+}
+
+// checksOf names the kinds of findings, so that the history shows what a repair has spent its time on.
+func checksOf(findings []mgmt.Finding) string {
+	var checks []string
+	for _, f := range findings {
+		checks = append(checks, f.Check)
+	}
+	slices.Sort(checks)
+	return strings.Join(slices.Compact(checks), ", ")
 }
 
 // patienceFor returns how long findings may take to end. A move is no fault, and yields to the programs like a scrub.

@@ -12,6 +12,7 @@ import (
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // routes are the daemon's questions. All but its status are about one brick.
@@ -130,8 +131,8 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	var splitBrains []fop.GFID
 	seen := map[fop.GFID]bool{} // an inode may be in more than one list
 	splitBrainDirs := map[fop.GFID]bool{}
-	err = c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
-		worst := c.condition(ctx, g, splitBrainDirs)
+	err = c.inspectPending(ctx, func(g fop.GFID, look xlator.Result[heal.State]) error {
+		worst := c.condition(ctx, look, splitBrainDirs)
 		if worst < heal.Needs || q.Split && worst != heal.SplitBrain || seen[g] {
 			return nil // healed meanwhile, or of no interest
 		}
@@ -163,14 +164,48 @@ func (c *crawler) info(ctx context.Context, q *mgmt.HealInfoAsk) (*mgmt.HealInfo
 	return r, nil
 }
 
+// inspectedAtOnce is how many inodes inspectPending looks at concurrently. One that a client is changing takes several
+// round trips, and a busy volume has too many of those to count them in turn while the health report waits.
+const inspectedAtOnce = 16
+
+// inspectPending calls each with the state of every inode in the brick's index, in its order, until that fails.
+func (c *crawler) inspectPending(ctx context.Context, each func(fop.GFID, xlator.Result[heal.State]) error) error {
+	var batch []fop.GFID
+	inspect := func() error {
+		gs := batch
+		batch = nil
+		looks := xlator.Each(len(gs), func(i int) (heal.State, error) { return c.s.engine.Inspect(ctx, gs[i]) })
+		for i, look := range looks {
+			if err := each(gs[i], look); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	err := c.s.engine.Pending(ctx, c.child, func(g fop.GFID) error {
+		if !slices.Contains(batch, g) { // two looks would take each other's lock for a client's
+			batch = append(batch, g)
+		}
+		if len(batch) < inspectedAtOnce {
+			return nil
+		}
+		return inspect()
+	})
+	if err != nil || len(batch) == 0 {
+		return err
+	}
+	return inspect()
+}
+
 // condition returns how it stands with an inode in the brick's index. After an empty heal info the next server may be
 // stopped, with the only good copy. So an inode needs healing if this brick cannot show its marks.
 //
 // An inode that waits for a name in split-brain is in split-brain too. splitBrainDirs caches which directories have
 // any.
-func (c *crawler) condition(ctx context.Context, g fop.GFID, splitBrainDirs map[fop.GFID]bool) heal.Condition {
-	look, err := c.s.engine.Inspect(ctx, g)
-	if err != nil || look.Unheard.Has(c.child) {
+func (c *crawler) condition(ctx context.Context, inspected xlator.Result[heal.State],
+	splitBrainDirs map[fop.GFID]bool) heal.Condition {
+	look := inspected.Reply
+	if inspected.Err != nil || look.Unheard.Has(c.child) {
 		return max(look.Worst(), heal.Needs)
 	}
 	if _, known := splitBrainDirs[look.WaitsFor]; !known && !look.WaitsFor.IsZero() {

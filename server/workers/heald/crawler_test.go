@@ -351,6 +351,30 @@ type unreadable struct {
 
 func (x *unreadable) Inspect(context.Context, fop.GFID) (heal.State, error) { return x.state, x.err }
 
+// distant is an index whose inodes take 50 ms each to inspect.
+type distant struct{ *index }
+
+func (x distant) Inspect(ctx context.Context, g fop.GFID) (heal.State, error) {
+	time.Sleep(50 * time.Millisecond)
+	return x.index.Inspect(ctx, g)
+}
+
+// The health report waits three seconds for the count, however many files the clients are changing.
+func TestInfoOfBusyVolumeIsQuick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &index{pending: map[fop.GFID]healing.Kind{}}
+		for i := range lookedAt {
+			x.pending[fop.GFID{1, byte(i)}] = []healing.Kind{healing.Busy, healing.Failed}[i%2]
+		}
+		s, began := newTestSet(t, x), time.Now()
+		s.engine = distant{x}
+		r, err := s.crawlers[0].info(t.Context(), &mgmt.HealInfoAsk{})
+		if took := time.Since(began); err != nil || r.Total != lookedAt/2 || took > time.Second {
+			t.Errorf("after %v: %+v, %v; want %d pending within a second", took, r, err, lookedAt/2)
+		}
+	})
+}
+
 // An inode whose marks the brick cannot read is not taken for healed.
 func TestInfoOfFailingDisk(t *testing.T) {
 	x := &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Failed}}
