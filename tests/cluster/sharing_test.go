@@ -100,7 +100,8 @@ func TestRoundTripsOfSqlite(t *testing.T) {
 		asked, trips := c.asked(), 0.0
 		// How many writes and releases go out in the background depends on the machine's speed. Nobody waits for them.
 		asked["WRITE"], asked["RELEASE"] = min(asked["WRITE"], asked["FSYNC"]), 0
-		asked["STAT"] -= asked["SETATTR"] // a brick does that by itself
+		// A brick makes one by itself for each setattr and each buffered unlink, to see whether the file has migrated.
+		asked["STAT"] = max(0, asked["STAT"]-asked["SETATTR"]-asked["UNLINK"])
 		for op, n := range asked {
 			trips += float64(n) / max(1, bricksAsked[op]) / commits
 		}
