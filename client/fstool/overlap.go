@@ -27,6 +27,7 @@ func (s *Session) ancestors(ctx context.Context, arg string) lineage {
 	return lineageOf(name, stat)
 }
 
+// lineageOf follows ".." from the directory name, until it reaches the top or stat fails.
 func lineageOf(name string, stat func(string) (fs.FileInfo, error)) (l lineage) {
 	for info, err := stat(name); err == nil; info, err = stat(name) {
 		if len(l) > 0 && idOf(info) == idOf(l[len(l)-1]) {

@@ -26,7 +26,8 @@ func (c *Client) beginWrite(q *fop.Req) *lastWrite {
 	return &lastWrite{q.Caller.Time, c.losses.soFar()}
 }
 
-// noteWritten is called with the result of beginWrite once the change has succeeded.
+// noteWritten remembers the result of beginWrite once the change has succeeded, so that an fsync through any
+// descriptor can restore its time.
 func (n *Inode) noteWritten(w *lastWrite) {
 	if w != nil {
 		n.written.Store(w)

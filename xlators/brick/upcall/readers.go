@@ -282,7 +282,7 @@ func (k *readers) announced(g fop.GFID, client uint64) bool {
 	return slices.Contains(k.changing[g], client)
 }
 
-// changedByOther is announced for any client but this one.
+// changedByOther reports whether another client has a dirty mark on g, or a change of it under way.
 func (k *readers) changedByOther(g fop.GFID, client uint64) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
