@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -44,10 +45,11 @@ func TestDoctorFindsExposedBricks(t *testing.T) {
 
 // A device's directory becomes private, unless that would lock users out of their own files.
 func TestDevicesArePrivate(t *testing.T) {
+	disks := t.TempDir() // before the daemon, which writes to its devices until it is stopped
 	a := testNodes(t, 121, 1)[0]
 	for content, want := range map[string]os.FileMode{"lost+found": 0o700, "home": 0o755} {
-		dir := t.TempDir()
-		if err := errors.Join(os.Chmod(dir, 0o755), os.Mkdir(filepath.Join(dir, content), 0o755)); err != nil {
+		dir := filepath.Join(disks, "with-"+strings.TrimSuffix(content, "+found"))
+		if err := errors.Join(os.MkdirAll(filepath.Join(dir, content), 0o755), os.Chmod(dir, 0o755)); err != nil {
 			t.Fatal(err)
 		}
 		mustCall(a, mgmt.DeviceAdd, &mgmt.DeviceAddReq{Device: a.host + ":" + dir, Force: true})
