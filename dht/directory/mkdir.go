@@ -21,7 +21,7 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	space := t.vol.Space(ctx, &q.Req)
 	q = fop.With(q, q.Req)
 	q.SpaceElsewhere = t.vol.HasSpace(space)
-	lay := t.NewLayout(ctx, &q.Req, q.GFID, q.Parent, q.Name, t.NewCommit(), t.vol.WithInodes(space, up))
+	lay := t.place(ctx, q, hashed, t.vol.WithInodes(space, up))
 	ups := t.vol.Ups.Load()
 	lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
 	if err != nil {

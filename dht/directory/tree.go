@@ -44,6 +44,7 @@ type Tree struct {
 	spread   int         // option directory-layout-spread
 	weighted bool        // option weighted-rebalance
 	byGFID   bool        // option randomize-hash-range-by-gfid
+	subtrees bool        // SubtreesOption
 }
 
 // New reads the options that concern directories.
@@ -56,6 +57,9 @@ func New(vol *subvols.Volume, opts xlator.Options) (t *Tree, err error) {
 		return nil, err
 	}
 	if t.byGFID, err = opts.Bool("randomize-hash-range-by-gfid", false); err != nil {
+		return nil, err
+	}
+	if t.subtrees, err = opts.Bool(SubtreesOption, false); err != nil {
 		return nil, err
 	}
 	spread, err := opts.Int("directory-layout-spread", 0)
