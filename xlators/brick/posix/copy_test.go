@@ -45,7 +45,7 @@ func TestCopyTakesChecksumsAlong(t *testing.T) {
 		flip(s.dir+"/f", 200*block)
 		flip(s.dir+"/f", size-1)
 		to := s.beside("copy")
-		if r := sure(s.copyTo(to, 0, 0, 1<<40)); r.N != size || shares && r.Shared != size {
+		if r := sure(s.copyTo(to, 0, 0, 1<<30)); r.N != size || shares && r.Shared != size {
 			t.Errorf("copied %d and shared %d of %d bytes", r.N, r.Shared, size)
 		}
 		s.restart("on")
