@@ -116,6 +116,9 @@ func (d *dir) list(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 				err = d.listWhole(ctx, q)
 			}
 		}
+		if q.Hash.Sole && !sound.Has(d.child) { // it may have missed the end of the mark
+			return nil, syscall.EREMCHG
+		}
 		if err == nil && d.whole != nil {
 			return d.withGoodXattrs(ctx, q, d.fromWhole(q)), nil
 		}

@@ -117,6 +117,9 @@ func (r *namespace) rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveRepl
 		return nil, err
 	}
 	defer r.letGo(held)
+	if err := r.checkKnowsMarks(&q.Req, held[0]); err != nil {
+		return nil, err
+	}
 	if err := r.checkEmpty(ctx, &q.Req, held[1]); err != nil {
 		return nil, err
 	}

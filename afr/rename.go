@@ -52,6 +52,9 @@ func (r *namespace) renameOver(ctx context.Context, q *fop.RenameReq,
 	defer r.letGo(file)
 	defer r.letGo(held)
 	from, to := held[0], held[parents-1]
+	if err := r.checkKnowsMarks(&q.Req, from, to); err != nil {
+		return nil, replaced, err
+	}
 	if err := r.checkStillNamed(ctx, &q.Req, q.IfUnchanged, to); err != nil {
 		return nil, replaced, err
 	}

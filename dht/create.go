@@ -20,7 +20,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Create(ctx, q)
 		if err == nil {
-			d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
+			d.showParent(true, &r.Iatt, &r.PreDir, &r.PostDir)
 		}
 		return r, err
 	}
@@ -34,7 +34,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 		return nil, err
 	}
 	r.File = d.newOpenFile(r.File, target, q.GFID, q.Flags)
-	d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
+	d.showParent(n.hash.Sole, &r.Iatt, &r.PreDir, &r.PostDir)
 	return r, nil
 }
 
@@ -53,6 +53,9 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 		if target < 0 && regular {
 			target = vol.Place(n.hashed, vol.Space(ctx, q))
 		} else if target < 0 {
+			target = n.hashed
+		}
+		if target != n.hashed && !n.d.tree.TryToDistribute(ctx, n.parent) {
 			target = n.hashed
 		}
 		switch err = n.createOn(ctx, target, &fop.Iatt{GFID: n.gfid, UID: q.Caller.UID, GID: q.Caller.GID}, do); {
@@ -87,7 +90,8 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryRe
 		return nil, syscall.EPERM
 	}
 	if d.vol.Single() {
-		return d.entryReply(d.vol.Subs[0].Mknod(ctx, q))
+		r, err = d.vol.Subs[0].Mknod(ctx, q)
+		return d.entryReply(r, true, err)
 	}
 	c := d.vol.Inodes.Get(q.GFID)
 	if c != nil && !c.IsDir() {
@@ -104,7 +108,7 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryRe
 		r, err = sub.Mknod(ctx, fop.With(q, h))
 		return err
 	})
-	return d.entryReply(r, err)
+	return d.entryReply(r, n.hash.Sole, err)
 }
 
 func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.EntryReply, err error) {
@@ -112,14 +116,15 @@ func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.Ent
 		return nil, syscall.EPERM
 	}
 	if d.vol.Single() {
-		return d.entryReply(d.vol.Subs[0].Symlink(ctx, q))
+		r, err = d.vol.Subs[0].Symlink(ctx, q)
+		return d.entryReply(r, true, err)
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
 	_, err = n.create(ctx, false, func(sub xlator.Xlator, h fop.Req) (err error) {
 		r, err = sub.Symlink(ctx, fop.With(q, h))
 		return err
 	})
-	return d.entryReply(r, err)
+	return d.entryReply(r, n.hash.Sole, err)
 }
 
 // Link creates a hard link, on the subvolume with the file's data.
@@ -128,8 +133,9 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 		return nil, syscall.EPERM
 	}
 	if d.vol.Single() {
-		return d.entryReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
-			func(i int) (*fop.EntryReply, error) { return d.vol.Subs[i].Link(ctx, q) }))
+		r, err := onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
+			func(i int) (*fop.EntryReply, error) { return d.vol.Subs[i].Link(ctx, q) })
+		return d.entryReply(r, true, err)
 	}
 	if q.Alternative != nil {
 		q = d.besideData(ctx, q)
@@ -168,7 +174,7 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			}
 		}
 		if err == nil {
-			return d.entryReply(r, nil)
+			return d.entryReply(r, n.hash.Sole, nil)
 		}
 		if cachedOnly && fop.IsGone(err) {
 			continue
@@ -208,7 +214,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 	}
 	switch there, found := n.lookup(ctx); {
 	case found == nil && there.Iatt.GFID == g:
-		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, nil)
+		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, false, nil)
 	case fop.Errno(found) == syscall.ENOENT && n.taken < subvols.RaceTries:
 		n.taken, n.maybeMade = n.taken+1, false
 		return nil, true, nil
@@ -216,18 +222,19 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 	return r, false, err
 }
 
-// entryReply completes a subvolume's reply to a create.
-func (d *distribute) entryReply(r *fop.EntryReply, err error) (*fop.EntryReply, error) {
+// entryReply completes a subvolume's reply to a create. only is as for showParent.
+func (d *distribute) entryReply(r *fop.EntryReply, only bool, err error) (*fop.EntryReply, error) {
 	if err == nil {
-		d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
+		d.showParent(only, &r.Iatt, &r.PreDir, &r.PostDir)
 	}
 	return r, err
 }
 
-// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. One
-// copy of several has only partial attributes, and they are of no use if the link count may have changed.
-func (d *distribute) showParent(named, pre, post *fop.Iatt) {
-	if d.vol.Single() {
+// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. only
+// says that there is no other copy. One of several has only partial attributes, and they are of no use if the link
+// count may have changed.
+func (d *distribute) showParent(only bool, named, pre, post *fop.Iatt) {
+	if only {
 		subvols.ShowDir(pre)
 		subvols.ShowDir(post)
 		return
@@ -334,6 +341,13 @@ func (n *newName) prepareAgain(ctx context.Context, err error) error {
 // and gets its linkto file first. A crash in between leaves a linkto file without a file, which a lookup removes.
 func (n *newName) createOn(ctx context.Context, target int, file *fop.Iatt,
 	do func(sub xlator.Xlator, h fop.Req) error) error {
+	if n.hashed != target && (n.hash.Sole || n.d.tree.MayBeSole(n.parent)) {
+		if err := n.d.tree.Distribute(ctx, n.parent); err != nil {
+			return err
+		} else if err := n.checkFree(ctx); err != nil {
+			return err
+		}
+	}
 	vol, h, hashed := n.d.vol, *n.q, n.hashed
 	if hashed == target {
 		h.Hash = n.hash

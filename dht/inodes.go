@@ -15,9 +15,10 @@ import (
 
 // change runs a modifying fop on a file's subvolume, or on all copies of a directory (directory.Change).
 func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, timesOnly bool,
-	do func(i int) (R, error)) (R, error) {
+	do func(i int, h fop.Req) (R, error)) (R, error) {
+	plain := func(i int) (R, error) { return do(i, *q) }
 	if d.vol.Single() {
-		return onSingle(ctx, d, fop.LookupReq{Req: *q, GFID: g}, do)
+		return onSingle(ctx, d, fop.LookupReq{Req: *q, GFID: g}, plain)
 	}
 	c, err := d.finder.Where(ctx, q, g)
 	if err != nil {
@@ -27,7 +28,7 @@ func change[R any](ctx context.Context, d *distribute, q *fop.Req, g fop.GFID, t
 	if c.IsDir() {
 		return directory.Change(ctx, d.tree, q, g, timesOnly, do)
 	}
-	return locate.OnFile(ctx, d.finder, q, g, do)
+	return locate.OnFile(ctx, d.finder, q, g, plain)
 }
 
 // read runs a fop on a file's subvolume, or on one copy of a directory.
@@ -71,13 +72,14 @@ func (d *distribute) Stat(ctx context.Context, q *fop.StatReq) (*fop.StatReply, 
 		func(i int) (*fop.StatReply, error) { return d.vol.Subs[i].Stat(ctx, q) })
 }
 
-// Setattr reports the latest times and the highest link count of a directory's copies, as Lookup does.
+// Setattr reports the latest times of a directory's copies, and its link count, as Lookup does.
 func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.InodeReply, error) {
 	var mu sync.Mutex
 	var latest fop.Iatt // guarded by mu
+	var links []uint32  // guarded by mu
 	r, err := change(ctx, d, &q.Req, q.GFID, q.Valid&(fop.SetMode|fop.SetUID|fop.SetGID) == 0,
-		func(i int) (*fop.InodeReply, error) {
-			r, err := d.vol.Subs[i].Setattr(ctx, q)
+		func(i int, h fop.Req) (*fop.InodeReply, error) {
+			r, err := d.vol.Subs[i].Setattr(ctx, fop.With(q, h))
 			if err == nil && r.Post.IsDir() {
 				mu.Lock()
 				defer mu.Unlock()
@@ -85,13 +87,13 @@ func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 					latest = r.Post
 				}
 				latest.MergeTimes(&r.Post)
-				latest.Nlink = max(latest.Nlink, r.Post.Nlink)
+				links = append(links, r.Post.Nlink)
 			}
 			return r, err
 		})
 	if err == nil && r.Post.IsDir() {
 		r.Post.Atime, r.Post.Mtime, r.Post.Ctime = latest.Atime, latest.Mtime, latest.Ctime
-		r.Post.Nlink = latest.Nlink
+		r.Post.Nlink = d.tree.LinkCount(d.tree.ArrangedLayout(q.GFID), links)
 		subvols.ShowDir(&r.Pre)
 		subvols.ShowDir(&r.Post)
 	}
@@ -160,6 +162,9 @@ func (d *distribute) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer,
 		return d.outcome(ctx, q)
 	}
 	if q.What == fop.DecideNames {
+		if sub := d.confirmedSole(ctx, &q.Req, q.GFID); sub >= 0 {
+			return &fop.Answer{Yes: true}, d.vol.DecideNamesOn(ctx, &q.Req, sub, q.GFID, q.Again)
+		}
 		return &fop.Answer{Yes: true}, d.vol.DecideNames(ctx, &q.Req, q.GFID, q.Again)
 	}
 	c, err := d.finder.Where(ctx, &q.Req, q.GFID)
@@ -173,16 +178,17 @@ func (d *distribute) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer,
 }
 
 func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
-	return d.inodeReply(change(ctx, d, &q.Req, q.GFID, false, func(i int) (*fop.InodeReply, error) {
-		return d.vol.Subs[i].Setxattr(ctx, q)
-	}))
+	return change(ctx, d, &q.Req, q.GFID, false, func(i int, h fop.Req) (*fop.InodeReply, error) {
+		r, err := d.vol.Subs[i].Setxattr(ctx, fop.With(q, h))
+		return d.inodeReply(r, h, err)
+	})
 }
 
-// inodeReply completes a subvolume's reply to a change of an inode.
-func (d *distribute) inodeReply(r *fop.InodeReply, err error) (*fop.InodeReply, error) {
+// inodeReply completes a subvolume's reply to a change of an inode that had the header h.
+func (d *distribute) inodeReply(r *fop.InodeReply, h fop.Req, err error) (*fop.InodeReply, error) {
 	switch {
 	case err != nil || !r.Post.IsDir():
-	case d.vol.Single():
+	case d.vol.Single() || h.Hash.Sole:
 		subvols.ShowDir(&r.Pre)
 		subvols.ShowDir(&r.Post)
 	default: // one copy does not know the directory's times
@@ -192,14 +198,15 @@ func (d *distribute) inodeReply(r *fop.InodeReply, err error) (*fop.InodeReply, 
 }
 
 func (d *distribute) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
-	return d.inodeReply(change(ctx, d, &q.Req, q.GFID, false, func(i int) (*fop.InodeReply, error) {
-		return d.vol.Subs[i].Removexattr(ctx, q)
-	}))
+	return change(ctx, d, &q.Req, q.GFID, false, func(i int, h fop.Req) (*fop.InodeReply, error) {
+		r, err := d.vol.Subs[i].Removexattr(ctx, fop.With(q, h))
+		return d.inodeReply(r, h, err)
+	})
 }
 
 func (d *distribute) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
-	return change(ctx, d, &q.Req, q.GFID, false, func(i int) (*fop.XattropReply, error) {
-		return d.vol.Subs[i].Xattrop(ctx, q)
+	return change(ctx, d, &q.Req, q.GFID, false, func(i int, h fop.Req) (*fop.XattropReply, error) {
+		return d.vol.Subs[i].Xattrop(ctx, fop.With(q, h))
 	})
 }
 

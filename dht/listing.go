@@ -3,6 +3,7 @@ package dht
 import (
 	"context"
 	"hash/maphash"
+	"iter"
 	"maps"
 	"math"
 	"math/bits"
@@ -22,9 +23,11 @@ import (
 type dir struct {
 	d    *distribute
 	gfid fop.GFID
-	lay  layout.Layout
 
-	mu          sync.Mutex
+	mu  sync.Mutex
+	lay layout.Layout // guarded by mu
+	// unconfirmed is set while the bricks have to confirm that the directory is still sole. Guarded by mu.
+	unconfirmed bool
 	dirs        []xlator.Dir // guarded by mu; nil where the subvolume could not be opened
 	failed      error        // guarded by mu: why the listing ends with an error
 	absent      []bool       // guarded by mu: subvolumes that were offline when their copy was to be opened
@@ -80,10 +83,11 @@ func (d *distribute) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.Op
 		ledTo: make([]bool, len(d.vol.Subs)), copies: map[string]fop.GFID{}}
 	var iatt *fop.Iatt
 	down := false
-	for i, a := range xlator.Each(len(d.vol.Subs), func(i int) (*xlator.OpendirReply, error) {
+	for i, a := range xlator.EachOf(len(d.vol.Subs), x.holders(), func(i int) (*xlator.OpendirReply, error) {
 		return d.vol.Subs[i].Opendir(ctx, q)
 	}) {
 		switch {
+		case a.Err == nil && a.Reply == nil: // it was not asked
 		case a.Err == nil:
 			x.dirs[i] = a.Reply.Dir
 			if iatt == nil {
@@ -139,17 +143,23 @@ func decodeOff(y uint64, n int) (x uint64, id int) {
 }
 
 func (x *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	x.mu.Lock()
+	x.unconfirmed = x.lay.Sole() >= 0 && (q.Off == 0 || !x.begun)
 	r, err := x.next(ctx, q)
+	if x.unconfirmed && fop.IsMoved(err) {
+		if err = x.openIfDistributed(ctx, &q.Req); err == nil {
+			r, err = x.next(ctx, q)
+		}
+	}
+	x.mu.Unlock()
 	if err == nil {
 		x.d.finder.ListAsLookedUp(ctx, &q.Req, x.gfid, r.Entries)
 	}
 	return r, err
 }
 
-// next returns the next entries, as the subvolumes have them.
+// next returns the next entries, as the subvolumes have them. The caller holds mu.
 func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
 	n := len(x.dirs)
 	off, i := uint64(0), 0
 	if q.Off == 0 { // a listing begins anew
@@ -168,6 +178,8 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 	} else {
 		if off, i = decodeOff(q.Off, n); i >= n {
 			return nil, syscall.EINVAL
+		} else if x.unconfirmed && i != x.lay.Sole() { // another handle has listed other copies
+			return nil, syscall.EREMCHG
 		}
 		if !x.begun {
 			x.unseen = i + 1
@@ -229,11 +241,31 @@ func (x *dir) next(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply,
 // openNewCopies opens the copies that were missing when the directory was opened, so that a long-lived handle sees the
 // names created there since. The caller holds mu.
 func (x *dir) openNewCopies(ctx context.Context, q *fop.Req) {
-	for i := range x.dirs {
+	for i := range x.holders() {
 		if !x.absent[i] && x.failed == nil {
 			x.openCopy(ctx, q, i)
 		}
 	}
+}
+
+// holders yields the subvolumes that may have a copy. The caller holds mu.
+func (x *dir) holders() iter.Seq[int] {
+	if sub := x.lay.Sole(); sub >= 0 {
+		return slices.Values([]int{sub})
+	}
+	return x.d.vol.Except()
+}
+
+// openIfDistributed looks up a directory that was sole when it was opened, and opens any copies that it has by now.
+// The caller holds mu.
+func (x *dir) openIfDistributed(ctx context.Context, q *fop.Req) error {
+	x.d.tree.Outdate(x.gfid)
+	lay, err := x.d.tree.LayoutOf(ctx, q, x.gfid)
+	if x.unconfirmed = false; err == nil {
+		x.lay = lay
+		x.openNewCopies(ctx, q)
+	}
+	return subvols.UnlessGone(err) // a directory that was removed has no names
 }
 
 // openCopy opens the copy on subvolume i, unless it is open. The caller holds mu.
@@ -363,7 +395,10 @@ func (x *dir) readAhead(ctx context.Context, q *fop.ReaddirpReq, from, usual int
 func (x *dir) read(ctx context.Context, q fop.ReaddirpReq, i int, off uint64) (*fop.ReaddirpReply, error) {
 	q.Off, q.Plus = off, true // the attributes identify linkto files
 	q.Want = append(slices.Clone(q.Want), layout.RenameXattr, layout.LinktoXattr, layout.MigratingXattr,
-		layout.ArrivedXattr)
+		layout.ArrivedXattr, layout.SoleXattr)
+	if x.unconfirmed {
+		q.Hash = fop.IfSole()
+	}
 	return x.dirs[i].Readdirp(ctx, &q)
 }
 
@@ -408,7 +443,10 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, p
 			if !e.Iatt.IsDir() && x.lay.Search(x.d.vol.Munger.Hash(e.Name)) != i {
 				x.misplaced[e.Name] = struct{}{}
 			}
-			if x.needsLookup(i, &e) {
+			if x.isSole(i, &e) {
+				subvols.ShowDir(&e.Iatt)
+				x.d.tree.NoteListed(e.Iatt.GFID, i, fop.Link{Parent: x.gfid, Name: e.Name})
+			} else if x.needsLookup(i, &e) {
 				e.Iatt = fop.Iatt{GFID: e.Iatt.GFID, Type: e.Iatt.Type}
 			} else if q.Plus && e.Iatt.Nlink != 0 && x.d.vol.Inodes.Get(e.Iatt.GFID) == nil {
 				x.d.finder.Listed.Remember(e.Iatt.GFID, i)
@@ -456,6 +494,12 @@ func (x *dir) noteCopy(e *fop.Dirent) {
 	}
 }
 
+// isSole reports whether an entry of subvolume i has the attributes of a sole directory.
+func (x *dir) isSole(i int, e *fop.Dirent) bool {
+	sole, _ := layout.ReadSoleMark(e.Xattrs)
+	return sole && e.Iatt.Nlink != 0 && x.hashed(e.Name) == i
+}
+
 // needsLookup reports whether an entry must be listed without attributes. Those of a directory's copy or a migrating
 // file are not what applications should see. A file that has just arrived may still have a source, which only a lookup
 // removes.
@@ -489,22 +533,33 @@ func (x *dir) hashed(name string) int {
 func (x *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if sub := x.lay.Sole(); sub >= 0 && x.dirs[sub] != nil {
+		only := x.dirs[sub]
+		err := subvols.OnEach([]func() error{
+			func() error { return syncCopy(ctx, only, q) },
+			func() error { return x.openIfDistributed(ctx, &q.Req) },
+		}, func(step func() error) error { return step() })
+		if err != nil {
+			return nil, err
+		} else if x.lay.Sole() >= 0 {
+			return &fop.Empty{}, nil
+		}
+	}
 	if _ = x.openAbsentCopies(ctx, &q.Req); q.EverySet && slices.Contains(x.absent, true) {
 		return nil, syscall.ENOTCONN
 	}
-	err := subvols.OnEach(x.dirs, func(o xlator.Dir) (err error) {
-		if o != nil {
-			_, err = o.Fsync(ctx, q)
-		}
-		if fop.IsGone(err) { // a new subvolume lacks the directory, and so has no names to sync
-			return nil
-		}
-		return err
-	})
-	if err != nil {
+	if err := subvols.OnEach(x.dirs, func(o xlator.Dir) error { return syncCopy(ctx, o, q) }); err != nil {
 		return nil, err
 	}
 	return &fop.Empty{}, nil
+}
+
+// syncCopy syncs a copy, unless it is nil. A new subvolume may lack the directory, and then has no names to sync.
+func syncCopy(ctx context.Context, o xlator.Dir, q *fop.FsyncReq) (err error) {
+	if o != nil {
+		_, err = o.Fsync(ctx, q)
+	}
+	return subvols.UnlessGone(err)
 }
 
 func (x *dir) Close() error {

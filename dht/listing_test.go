@@ -181,14 +181,14 @@ func (c *counted) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupRepl
 func TestListedIsBounded(t *testing.T) {
 	l := &new(locate.Finder).Listed
 	var last fop.GFID
-	for i := range 5 * locate.ListedAtOnce {
+	for i := range 5 * subvols.ListedAtOnce {
 		last = fop.NewGFID()
 		l.Remember(last, i%3)
 	}
-	if n := l.Len(); n > 2*locate.ListedAtOnce {
+	if n := l.Len(); n > 2*subvols.ListedAtOnce {
 		t.Errorf("%d files are remembered", n)
 	}
-	if sub, ok := l.Take(last); !ok || sub != (5*locate.ListedAtOnce-1)%3 {
+	if sub, ok := l.Take(last); !ok || sub != (5*subvols.ListedAtOnce-1)%3 {
 		t.Errorf("the last one is said to be on %d, %v", sub, ok)
 	}
 	if _, ok := l.Take(last); ok {

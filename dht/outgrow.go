@@ -17,10 +17,16 @@ func WithMover(ask AskMover) xlator.New {
 	return func(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (xlator.Xlator, error) {
 		x, err := New(env, opts, subs)
 		if err == nil {
-			x.(*distribute).askMover = ask
+			x.(*distribute).useMover(ask)
 		}
 		return x, err
 	}
+}
+
+// useMover also has that server distribute the directories that this client may not.
+func (d *distribute) useMover(ask AskMover) {
+	d.askMover = ask
+	d.tree.AskServer = func(ctx context.Context, dir fop.GFID) error { return ask(ctx, migration.Request{GFID: dir}) }
 }
 
 // growTries is how often an operation is repeated after finding its subvolume full.

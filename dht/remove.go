@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
@@ -12,8 +13,9 @@ import (
 // Unlink removes the name next to the data, and then its linkto file. It locks the name only if there is one.
 func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveReply, error) {
 	if d.vol.Single() {
-		return d.removeReply(onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name},
-			func(i int) (*fop.RemoveReply, error) { return d.vol.Subs[i].Unlink(ctx, q) }))
+		r, err := onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name},
+			func(i int) (*fop.RemoveReply, error) { return d.vol.Subs[i].Unlink(ctx, q) })
+		return d.removeReply(r, true, err)
 	}
 	u := &unlinking{d: d, q: *q, begunOn: -1, expected: d.takePlace(q.Was.GFID)}
 	return u.run(ctx)
@@ -110,7 +112,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	case err == nil && hashed != cached:
 		op.Locks[0].DropLinktoOnUnlock(q.Req, g, cached, q.Parent)
 	}
-	return d.removeReply(r, err)
+	return d.removeReply(r, qq.Hash.Sole, err)
 }
 
 // fileToUnlink finds the file that has the name, and the subvolume with its data.
@@ -131,10 +133,10 @@ func (d *distribute) fileToUnlink(ctx context.Context, q *fop.UnlinkReq, op subv
 	return cached, r.Iatt.GFID, err
 }
 
-// removeReply completes a subvolume's reply to an unlink or rmdir.
-func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveReply, error) {
+// removeReply completes a subvolume's reply to an unlink or rmdir. only is as for showParent.
+func (d *distribute) removeReply(r *fop.RemoveReply, only bool, err error) (*fop.RemoveReply, error) {
 	if err == nil {
-		d.showParent(&r.Iatt, &r.PreDir, &r.PostDir)
+		d.showParent(only, &r.Iatt, &r.PreDir, &r.PostDir)
 	}
 	return r, err
 }
@@ -142,7 +144,11 @@ func (d *distribute) removeReply(r *fop.RemoveReply, err error) (*fop.RemoveRepl
 // Rmdir removes a directory that is empty on all subvolumes.
 func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if d.vol.Single() {
-		return d.removeReply(d.vol.Subs[0].Rmdir(ctx, q))
+		r, err := d.vol.Subs[0].Rmdir(ctx, q)
+		return d.removeReply(r, true, err)
+	}
+	if r, done, err := d.rmdirIfSole(ctx, q); done {
+		return d.removeReply(r, true, err)
 	}
 	empty := q.Was.GFID // only the first attempt believes the caches
 	return subvols.WhileBusy(func() (*fop.RemoveReply, error) {
@@ -167,7 +173,7 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq, empty fop.G
 		return nil, err
 	}
 	defer lock.Unlock(ctx)
-	op := subvols.Operation{Changing: true, Everywhere: !empty.IsZero()}.With(lock)
+	op := subvols.Operation{Changing: true, Everywhere: !empty.IsZero() && d.tree.SoleOn(empty) < 0}.With(lock)
 	there, err := d.finder.Find(ctx, &fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name}, op)
 	if err != nil {
 		return nil, err
@@ -179,15 +185,16 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq, empty fop.G
 	if !q.GFID.IsZero() && q.GFID != g {
 		return nil, syscall.ESTALE
 	}
-	if g == empty {
+	sole := directory.IsSole(there) // it has no leftovers, so its bricks can tell whether it is empty
+	if g == empty || sole {
 		d.vol.AwaitFinish(g, subvols.AllNames)
 	} else if err := d.finder.CheckEmpty(ctx, &q.Req, g); err != nil {
 		return nil, err
 	}
 	d.streaks.add(q.Parent, len(d.vol.Subs)-1)
-	r, err := d.tree.Rmdir(context.WithoutCancel(ctx), q, op, hashed, &there.Iatt)
-	if g == empty && fop.Errno(err) == syscall.ENOTEMPTY {
+	r, err := d.tree.Rmdir(context.WithoutCancel(ctx), q, op, hashed, there)
+	if g == empty && !sole && fop.Errno(err) == syscall.ENOTEMPTY {
 		return nil, syscall.EAGAIN
 	}
-	return d.removeReply(r, err)
+	return d.removeReply(r, false, err)
 }

@@ -3,9 +3,11 @@ package dht
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/intent"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
@@ -18,19 +20,20 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.Renam
 	if fop.IsReserved(q.NewName) {
 		return nil, syscall.EPERM
 	}
-	if !d.vol.Single() {
-		r, err = (&renaming{d: d, q: q, isDir: q.Was.IsDir()}).run(ctx)
-	} else {
+	only := d.vol.Single() // neither parent has another copy
+	if only {
 		r, err = onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName},
-			func(int) (*fop.RenameReply, error) { return d.renameSingle(ctx, q) })
+			func(int) (*fop.RenameReply, error) { return d.renameOn(ctx, 0, q) })
 		if err == nil && r.Iatt.IsDir() {
 			d.vol.Inodes.Set(r.Iatt.GFID, &subvols.Inode{Parent: q.NewParent, Name: q.NewName})
 			subvols.ShowDir(&r.Iatt)
 		}
+	} else if r, only, err = d.renameIfSole(ctx, q); !only {
+		r, err = (&renaming{d: d, q: q, isDir: q.Was.IsDir(), soleOn: d.tree.SoleOn(q.Was.GFID)}).run(ctx)
 	}
 	if err == nil {
-		d.showParent(&r.Iatt, &r.PreOldDir, &r.PostOldDir)
-		d.showParent(&r.Iatt, &r.PreNewDir, &r.PostNewDir)
+		d.showParent(only, &r.Iatt, &r.PreOldDir, &r.PostOldDir)
+		d.showParent(only, &r.Iatt, &r.PreNewDir, &r.PostNewDir)
 	}
 	return r, err
 }
@@ -40,26 +43,40 @@ const treeDomain = "dht.tree"
 
 // lockTree takes the tree lock, which lets only one directory of the volume change its parent at a time, as Linux does
 // within one machine. It returns q with guards that fail with EREMCHG once the lock is lost.
-func (d *distribute) lockTree(ctx context.Context, q *fop.RenameReq) (_ *fop.RenameReq, unlock func(), err error) {
+//
+// A directory that is on subvolume only and stays there can close a loop nowhere else, so it is locked only there. For
+// other directories, only is -1.
+func (d *distribute) lockTree(ctx context.Context, only int, q *fop.RenameReq) (_ *fop.RenameReq, unlock func(),
+	err error) {
 	lock := fop.InodelkReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID, Domain: treeDomain,
 		Owner: d.vol.NewOwner(), Cmd: fop.LockWait, Type: fop.LkWrite}
-	r, err := d.lockEverywhere(ctx, &lock)
-	if err != nil {
-		return nil, nil, err
+	var guards fop.Guards
+	if only >= 0 {
+		l, err := d.vol.LockInode(ctx, only, q.Caller, lock.GFID, lock.Domain, lock.Cmd, lock.Type)
+		if err != nil {
+			return nil, nil, err
+		}
+		guards, unlock = l.Guards(), func() { l.Unlock(ctx) }
+	} else {
+		r, err := d.lockEverywhere(ctx, &lock)
+		if err != nil {
+			return nil, nil, err
+		}
+		lock.Cmd = fop.LockUnlock
+		guards, unlock = r.Guards, func() { d.lockEverywhere(ctx, &lock) }
 	}
-	for i := range r.Guards {
-		r.Guards[i].Err = syscall.EREMCHG
+	for i := range guards {
+		guards[i].Err = syscall.EREMCHG
 	}
 	guarded := *q
-	guarded.Guards = slices.Concat(q.Guards, r.Guards)
-	lock.Cmd = fop.LockUnlock
-	return &guarded, func() { d.lockEverywhere(ctx, &lock) }, nil
+	guarded.Guards = slices.Concat(q.Guards, guards)
+	return &guarded, unlock, nil
 }
 
-// renameSingle renames on the only subvolume. That needs the tree lock too: the bricks of a set could receive two
-// conflicting renames in different orders, and each accept another one.
-func (d *distribute) renameSingle(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	sub := d.vol.Subs[0]
+// renameOn renames on subvolume only, which has the only copies of both parents. That needs the tree lock too: the
+// bricks of a set could receive two conflicting renames in different orders, and each accept another one.
+func (d *distribute) renameOn(ctx context.Context, only int, q *fop.RenameReq) (*fop.RenameReply, error) {
+	sub := d.vol.Subs[only]
 	if q.OldParent == q.NewParent {
 		return sub.Rename(ctx, q)
 	}
@@ -79,7 +96,7 @@ func (d *distribute) renameSingle(ctx context.Context, q *fop.RenameReq) (*fop.R
 		}
 	}
 	for range subvols.RaceTries {
-		guarded, unlock, err := d.lockTree(ctx, q)
+		guarded, unlock, err := d.lockTree(ctx, only, q)
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +116,13 @@ type renaming struct {
 	everywhere bool
 	isDir      bool // the old name was a directory when last seen
 	relieved   bool // as in newName
+	// soleOn is the subvolume of that directory if it is expected to be sole and to stay there, and otherwise -1.
+	soleOn int
+	needed []fop.GFID // the directories that an attempt has found it must distribute first
 }
+
+// errSole ends an attempt that needs the directories in renaming.needed distributed.
+var errSole = errors.New("a directory is sole")
 
 func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
 	d, q := m.d, m.q
@@ -114,9 +137,17 @@ func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
 			})
 		})
 		switch {
+		case err == errSole:
+			for _, g := range m.needed { // the next attempt notices if one is gone
+				if err := d.tree.Distribute(ctx, g); subvols.UnlessGone(err) != nil {
+					return nil, err
+				}
+			}
 		case fop.Errno(err) == syscall.ESTALE && try < subvols.CopyTries: // a subvolume lacks one of the parents
 			for _, g := range parents {
-				if err := d.tree.MakeAllCopies(ctx, &q.Req, g); err != nil {
+				if d.tree.SoleOn(g) >= 0 { // no other subvolume has been asked for it
+					d.tree.Outdate(g)
+				} else if err := d.tree.MakeAllCopies(ctx, &q.Req, g); err != nil {
 					return nil, err
 				}
 			}
@@ -135,7 +166,7 @@ func (m *renaming) run(ctx context.Context) (*fop.RenameReply, error) {
 func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	d, q := m.d, m.q
 	if m.isDir && q.OldParent != q.NewParent {
-		guarded, unlock, err := d.lockTree(ctx, q)
+		guarded, unlock, err := d.lockTree(ctx, m.soleOn, q)
 		if err != nil {
 			return nil, err
 		}
@@ -150,6 +181,7 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	op := subvols.Operation{Locks: to.Locks, Changing: true}
+	sole := slices.DeleteFunc([]fop.GFID{q.OldParent, q.NewParent}, func(g fop.GFID) bool { return !d.tree.MayBeSole(g) })
 	src, dst, err := m.findBoth(ctx, from.Link, to.Link, op)
 	if err != nil {
 		return nil, err
@@ -157,7 +189,7 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	op.Everywhere = m.everywhere || src.Iatt.IsDir()
 
 	ctx = context.WithoutCancel(ctx)
-	var replaced *fop.Iatt
+	var replaced *fop.LookupReply
 	switch {
 	case q.IfUnchanged != nil && (dst == nil || dst.Iatt.GFID != q.IfUnchanged.GFID):
 		return nil, fop.ErrOtherWriter
@@ -166,6 +198,9 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	case dst == nil:
 	case q.Flags == fop.RenameNoReplace:
 		return nil, syscall.EEXIST
+	case q.Flags == fop.RenameExchange && len(sole) > 0 && exchangeable(src, dst):
+		m.needed = sole // or other clients could put a directory under one of the names
+		return nil, errSole
 	case q.Flags == fop.RenameExchange:
 		return m.exchange(ctx, from, to, src, dst)
 	case src.Iatt.GFID == dst.Iatt.GFID && src.Iatt.IsDir() && from.Link != to.Link:
@@ -177,8 +212,10 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 	case !src.Iatt.IsDir() && dst.Iatt.IsDir():
 		return nil, syscall.EISDIR
 	case dst.Iatt.IsDir():
-		replaced = &dst.Iatt
-		if err := d.finder.CheckEmpty(ctx, &q.Req, replaced.GFID); err != nil {
+		if replaced = dst.LookupReply; directory.IsSole(replaced) {
+			break
+		}
+		if err := d.finder.CheckEmpty(ctx, &q.Req, dst.Iatt.GFID); err != nil {
 			return nil, err
 		}
 	default:
@@ -187,12 +224,41 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		}
 		d.keepOpen(ctx, dst.Sub, dst.Iatt.GFID)
 	}
+	if err := m.checkCopies(from, to, src, dst, slices.Contains(sole, q.NewParent)); err != nil {
+		return nil, err
+	}
 	if src.Iatt.IsDir() {
 		q := fop.With(q, q.Req)
 		q.Replaces = fop.GFID{} // the locks keep a directory's name
 		return d.tree.Rename(ctx, q, op, from.Hashed, to.Hashed, src.LookupReply, replaced)
 	}
 	return to.Rename(ctx, q, from.Hashed, src, dst)
+}
+
+// checkCopies returns errSole if the rename involves several subvolumes and a directory that is on only one.
+// intoSole says that the new parent may have been sole when the names were looked up.
+func (m *renaming) checkCopies(from, to *intent.Name, src, dst *intent.Entry, intoSole bool) error {
+	soleDir, stays := directory.IsSole(src.LookupReply), false
+	if src.Iatt.IsDir() {
+		stays = soleDir && from.Hashed == to.Hashed
+	} else {
+		stays = src.Sub == to.Hashed && (dst == nil || dst.Sub == src.Sub)
+	}
+	if src.Iatt.IsDir() && m.soleOn >= 0 && (!stays || m.soleOn != to.Hashed) {
+		m.soleOn = -1
+		return intent.ErrRace // it takes the tree lock everywhere, and looks for stray copies at the new name
+	}
+	m.needed = nil
+	if !stays && intoSole {
+		m.needed = append(m.needed, to.Parent)
+	}
+	if !stays && soleDir {
+		m.needed = append(m.needed, src.Iatt.GFID)
+	}
+	if m.needed != nil {
+		return errSole
+	}
+	return nil
 }
 
 // lock sets the hashed subvolumes of both names, and locks them in the order of subvolume, directory and name. It puts
@@ -229,7 +295,7 @@ func (m *renaming) findBoth(ctx context.Context, from, to fop.Link, op subvols.O
 	findOld := func() (*intent.Entry, error) { return m.find(ctx, from, q.Was.GFID, op) }
 	findNew := func() (*intent.Entry, error) {
 		op := op
-		op.Everywhere = m.everywhere || m.isDir
+		op.Everywhere = m.everywhere || m.isDir && m.soleOn < 0
 		dst, err := m.find(ctx, to, q.Over.GFID, op)
 		if fop.Errno(err) == syscall.ENOENT && q.Flags != fop.RenameExchange {
 			return nil, nil
@@ -249,7 +315,7 @@ func (m *renaming) findBoth(ctx context.Context, from, to fop.Link, op subvols.O
 		return nil, nil, err
 	}
 	if unexpected(src) {
-		m.isDir = true
+		m.isDir, m.soleOn = true, m.d.tree.SoleOn(src.Iatt.GFID)
 		if q.OldParent != q.NewParent {
 			return nil, nil, intent.ErrRace
 		}
@@ -287,10 +353,15 @@ func (m *renaming) sameInode(ctx context.Context, dst *intent.Entry) (*fop.Renam
 	return &fop.RenameReply{Iatt: dst.Iatt}, nil
 }
 
-// exchange swaps two files on one subvolume. Anything else would not be atomic, and fails with EINVAL.
+// exchangeable reports whether two entries are files on one subvolume. No other exchange would be atomic.
+func exchangeable(a, b *intent.Entry) bool {
+	return !a.Iatt.IsDir() && !b.Iatt.IsDir() && a.Sub == b.Sub
+}
+
+// exchange swaps two files, or fails with EINVAL.
 func (m *renaming) exchange(ctx context.Context, from, to *intent.Name, src,
 	dst *intent.Entry) (*fop.RenameReply, error) {
-	if src.Iatt.IsDir() || dst.Iatt.IsDir() || src.Sub != dst.Sub {
+	if !exchangeable(src, dst) {
 		return nil, syscall.EINVAL
 	}
 	r, err := m.d.vol.Subs[src.Sub].Rename(ctx, m.q)

@@ -53,14 +53,32 @@ func OnCopy[R any](t *Tree, c *subvols.Inode, do func(i int) (R, error)) (r R, a
 	return r, c.MDS, err
 }
 
-// Change calls do for the primary copy of directory g, and then for the others in parallel. It returns ENOTCONN if the
-// primary is offline. A change of times only needs no primary, because a directory shows the latest times of any copy.
+// Change calls do for each copy of directory g, with the header for it. It returns ENOTCONN if the primary is offline.
+// A change of times only needs no primary, because a directory shows the latest times of any copy.
 func Change[R any](ctx context.Context, t *Tree, q *fop.Req, g fop.GFID, timesOnly bool,
-	do func(i int) (R, error)) (r R, err error) {
-	c, err := t.learn(ctx, q, g) // the primary may have moved
-	if err != nil {
-		return r, err
+	do func(i int, h fop.Req) (R, error)) (r R, err error) {
+	for try := range subvols.SettleTries {
+		if sub := t.SoleOn(g); sub >= 0 {
+			h := *q
+			h.Hash = fop.IfSole()
+			if r, err = do(sub, h); !fop.IsMoved(err) {
+				return r, err
+			}
+			t.DoubtLayout(ctx, try, g)
+		}
+		c, err := t.learn(ctx, q, g) // the primary may have moved
+		if err != nil {
+			return r, err
+		} else if c.Layout.Sole() < 0 {
+			return changeCopies(ctx, t, q, g, c, timesOnly, func(i int) (R, error) { return do(i, *q) })
+		}
 	}
+	return r, syscall.ENOTCONN
+}
+
+// changeCopies is Change for the distributed directory c: first the primary copy, and then the others in parallel.
+func changeCopies[R any](ctx context.Context, t *Tree, q *fop.Req, g fop.GFID, c *subvols.Inode, timesOnly bool,
+	do func(i int) (R, error)) (r R, err error) {
 	first := c.MDS
 	switch {
 	case timesOnly:
@@ -151,7 +169,7 @@ func (t *Tree) lockAttributes(ctx context.Context, q *fop.Req, g fop.GFID) (lock
 // ReconcileReturned looks a directory up if a subvolume has come online since the last time. The copy there may be
 // stale, and a new file would inherit its group and ACLs from it.
 func (t *Tree) ReconcileReturned(ctx context.Context, q *fop.Req, g fop.GFID) {
-	if c := t.vol.Inodes.Get(g); c != nil && c.IsDir() && c.Ups != t.vol.Ups.Load() {
+	if c := t.vol.Inodes.Get(g); c != nil && c.IsDir() && c.Ups != t.vol.Ups.Load() && c.Layout.Sole() < 0 {
 		t.learn(ctx, q, g)
 	}
 }

@@ -23,6 +23,9 @@ type merged struct {
 	// bare are copies without a layout, while others have one. They are new, like the root of a brick that was just
 	// added, and their attributes mean nothing until they are reconciled.
 	bare []int
+	// marked is the copy whose sole mark has to be ended before another is made, or -1. If the directory is sole,
+	// Layout says so, and missing and Down list what distributing it would meet.
+	marked int
 
 	primary        int   // has the right attributes or, if primaryOffline, the best ones available
 	primaries      []int // have layout.MDSXattr
@@ -33,7 +36,7 @@ type merged struct {
 
 // merge combines the answers to a lookup. If they show different directories, the hashed subvolume's counts.
 func (t *Tree) merge(got subvols.Lookups, hashed int) *merged {
-	m := &merged{got: got, Layout: make(layout.Layout, len(got))}
+	m := &merged{got: got, Layout: make(layout.Layout, len(got)), marked: -1}
 	var g fop.GFID
 	for i, a := range got {
 		if a.Err == nil && a.Reply.Iatt.IsDir() && (g.IsZero() || i == hashed) {
@@ -57,6 +60,7 @@ func (t *Tree) merge(got subvols.Lookups, hashed int) *merged {
 	}
 	if len(m.copies) > 0 {
 		t.mergeAttributes(m)
+		m.mergeSole(hashed)
 	}
 	return m
 }
@@ -92,6 +96,7 @@ func (t *Tree) mergeAttributes(m *merged) {
 		m.bare = nil
 	}
 	m.version, m.uneven = layout.ReadVersion(m.Reply.Xattrs, layout.AttrVersionXattr), len(m.bare) > 0
+	links := make([]uint32, len(m.got))
 	for _, i := range m.copies {
 		b, xs := &m.got[i].Reply.Iatt, m.got[i].Reply.Xattrs
 		count, marked := MdsOf(xs)
@@ -101,7 +106,7 @@ func (t *Tree) mergeAttributes(m *merged) {
 		version := layout.ReadVersion(xs, layout.AttrVersionXattr)
 		m.uneven = m.uneven || a.Mode != b.Mode || a.UID != b.UID || a.GID != b.GID || version != m.version ||
 			len(m.Down) == 0 && (count < 0 || len(m.primaries) > 1) || xattrsDiffer(m.Reply.Xattrs, xs)
-		m.version, a.Nlink, a.Flags = max(m.version, version), max(a.Nlink, b.Nlink), a.Flags&b.Flags
+		m.version, links[i], a.Flags = max(m.version, version), b.Nlink, a.Flags&b.Flags
 		if !slices.Contains(m.bare, i) {
 			a.MergeTimes(b)
 		}
@@ -109,6 +114,7 @@ func (t *Tree) mergeAttributes(m *merged) {
 			m.Reply.Xattrs = append([]fop.Xattr{r.Xattr()}, m.Reply.Xattrs...) // the first one counts
 		}
 	}
+	a.Nlink = t.LinkCount(m.Layout, links)
 }
 
 // rank orders copies by how far their attributes can be trusted. The last three elements matter only for differences

@@ -22,7 +22,10 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 	if g == fop.RootGFID {
 		t.readCommit(got)
 	}
-	if q.Name == "" && len(m.missing) > 0 { // creating a copy takes the directory's name
+	if sub := m.Layout.Sole(); sub >= 0 && !op.Distributing && t.AnswerIfSole(q, sub, m.Reply) {
+		return m.Reply, nil
+	}
+	if q.Name == "" && m.lacksCopies() { // creating a copy takes the directory's name
 		if _, home, err := t.findCopies(ctx, g); err == nil && home.Name != "" {
 			r, err := t.lookup(ctx, &fop.LookupReq{Req: q.Req, Parent: home.Parent, Name: home.Name, Want: q.Want}, op)
 			if err == nil && r.Iatt.GFID == g {
@@ -49,7 +52,7 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 	if err := t.checkName(ctx, q, m, c); err != nil {
 		return nil, err
 	}
-	c.Layout, c.MDS, c.PrimaryOffline = m.Layout, m.primary, m.primaryOffline
+	c.Layout, c.Marked, c.MDS, c.PrimaryOffline = m.Layout, m.marked >= 0, m.primary, m.primaryOffline
 	if old := t.vol.Inodes.Get(g); old != nil {
 		if c.Tried = old.Tried; q.Name == "" {
 			c.Parent, c.Name = old.Parent, old.Name
@@ -70,18 +73,34 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 func (t *Tree) heal(ctx context.Context, q *fop.LookupReq, op subvols.Operation, hashed int,
 	m *merged) (err, differ error) {
 	g := m.Reply.Iatt.GFID
-	// With a subvolume offline, only the hashed copy proves that the directory exists: it is the last to be removed.
-	if len(m.missing) > 0 && q.Name != "" && (len(m.Down) == 0 || slices.Contains(m.copies, hashed)) {
-		if !op.HasLocked(q) {
+	if m.canGather(q, hashed) {
+		// In a sole parent no lock keeps other clients from removing the name, so what we have read may be outdated.
+		inSole := len(m.copies) == 1 && (t.makesSole || t.MayBeSole(q.Parent))
+		if inSole {
+			if err := t.distribute(ctx, q.Parent); err != nil {
+				return err, nil
+			}
+		}
+		locked := op.HasLocked(q)
+		if !locked {
 			lock, err := t.vol.LockNameToHeal(ctx, &q.Req, hashed, q.Parent, q.Name)
 			if err != nil {
 				return err, nil
 			}
 			defer lock.Unlock(ctx)
+			op = op.With(lock)
+		}
+		if inSole || !locked {
 			if err := t.refresh(ctx, q, hashed, m); err != nil {
 				return err, nil
 			}
-			return t.heal(ctx, q, op.With(lock), hashed, m)
+		}
+	}
+	if m.canGather(q, hashed) {
+		if m.marked >= 0 {
+			if err := t.endMark(ctx, op, m); err != nil {
+				return err, nil
+			}
 		}
 		err := t.gather(ctx, q, op, m)
 		if err = cmp.Or(t.refresh(ctx, q, hashed, m), err); err != nil {
@@ -105,6 +124,15 @@ func (t *Tree) heal(ctx context.Context, q *fop.LookupReq, op subvols.Operation,
 		err = t.healLayout(ctx, q, m)
 	}
 	return err, differ
+}
+
+// lacksCopies reports whether a directory has to be distributed, or has not been completely.
+func (m *merged) lacksCopies() bool { return len(m.missing) > 0 || m.marked >= 0 && len(m.copies) > 1 }
+
+// canGather reports whether copies are lacking, and the lookup q shows where to put them. With a subvolume offline,
+// only the hashed copy proves that the directory exists: it is the last to be removed.
+func (m *merged) canGather(q *fop.LookupReq, hashed int) bool {
+	return m.lacksCopies() && q.Name != "" && (len(m.Down) == 0 || slices.Contains(m.copies, hashed))
 }
 
 // refresh reads m again. It returns EREMCHG if q no longer leads to the directory.
@@ -173,6 +201,9 @@ func (t *Tree) HealRoot(ctx context.Context, q *fop.Req) error {
 // MakeAllCopies creates the copies of a directory that online subvolumes lack. It returns ESTALE if the directory is
 // gone, and ENOTCONN or EIO if a copy cannot be created now.
 func (t *Tree) MakeAllCopies(ctx context.Context, q *fop.Req, dir fop.GFID) error {
+	if err := t.Distribute(ctx, dir); err != nil {
+		return err
+	}
 	_, err := subvols.WhileBusy(func() (*merged, error) {
 		c, err := t.learn(ctx, q, dir)
 		if err != nil {

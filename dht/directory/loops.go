@@ -141,14 +141,17 @@ type subdir struct {
 	gfid fop.GFID
 }
 
-// listSubdirs returns the subdirectories that any copy of dir has, and the names of those that some copy lacks. Both
-// are sorted by name.
+// listSubdirs returns the subdirectories that any copy of dir has, and the names of those with too few copies, or too
+// many for a sole one. Both are sorted by name.
 func (t *Tree) listSubdirs(ctx context.Context, dir fop.GFID) (all []subdir, differing []string, err error) {
-	own, subs, copies := subvols.Unnoticed(), t.vol.WithCopies(), map[subdir]int{}
+	own, subs, copies, sole := subvols.Unnoticed(), t.vol.WithCopies(), map[subdir]int{}, map[subdir]bool{}
 	for _, i := range subs {
 		err := t.vol.EachEntry(ctx, &own, i, dir, func(e *fop.Dirent) {
 			if e.Iatt.IsDir() {
-				copies[subdir{e.Name, e.Iatt.GFID}]++
+				d := subdir{e.Name, e.Iatt.GFID}
+				if copies[d]++; isMarked(e) {
+					sole[d] = true
+				}
 			}
 		})
 		if subvols.UnlessGone(err) != nil {
@@ -156,7 +159,7 @@ func (t *Tree) listSubdirs(ctx context.Context, dir fop.GFID) (all []subdir, dif
 		}
 	}
 	for d, n := range copies {
-		if all = append(all, d); n < len(subs) {
+		if all = append(all, d); sole[d] && n > 1 || !sole[d] && n < len(subs) {
 			differing = append(differing, d.name)
 		}
 	}

@@ -1,7 +1,9 @@
 package directory
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"slices"
 	"syscall"
 
@@ -11,8 +13,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Mkdir creates the hashed copy of a directory, which decides between competing clients, and then the others.
-func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (*fop.EntryReply, error) {
+// Mkdir creates a directory whose name has this hash. inSole says that the bricks have found its parent to be sole.
+func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (r *fop.EntryReply,
+	inSole bool, err error) {
 	// An offline subvolume gets no range, so that all names can be created.
 	up := make([]bool, len(t.vol.Subs))
 	for i := range up {
@@ -22,6 +25,52 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	q = fop.With(q, q.Req)
 	q.SpaceElsewhere = t.vol.HasSpace(space)
 	lay := t.place(ctx, q, hashed, t.vol.WithInodes(space, up))
+	switch {
+	case t.makesSole && lay.Home() == hashed, !t.TryToDistribute(ctx, q.Parent):
+		r, err = t.mkdirSole(ctx, q, hashed, hash)
+		return r, hash.Sole, err
+	case hash.Sole:
+		if hash, err = t.expectAgain(ctx, q, hashed); err != nil {
+			return nil, false, err
+		}
+	}
+	r, err = t.mkdirDistributed(ctx, q, hashed, hash, lay)
+	return r, false, err
+}
+
+// expectAgain returns the hash for a new name whose parent has just been distributed, or EREMCHG if more has changed.
+func (t *Tree) expectAgain(ctx context.Context, q *fop.MkdirReq, hashed int) (fop.NameHash, error) {
+	sum := t.vol.Munger.Hash(q.Name)
+	lay, err := t.LayoutOf(ctx, &q.Req, q.Parent)
+	if err != nil || lay.Search(sum) != hashed || !t.HashedDecides(lay, hashed) {
+		return fop.NameHash{}, cmp.Or[error](err, syscall.EREMCHG)
+	}
+	return lay[hashed].Expect(sum), nil
+}
+
+// mkdirSole creates a sole directory. In a distributed parent it locks the name, as the renames there expect.
+func (t *Tree) mkdirSole(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (*fop.EntryReply, error) {
+	only := CopyRequest(q, layout.Entry{Commit: t.NewCommit(), Stop: math.MaxUint32}, true)
+	only.Hash, only.Xattrs = hash, append(only.Xattrs, layout.SoleMark(true))
+	if !hash.Sole {
+		lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
+		if err != nil {
+			return nil, err
+		}
+		ctx, only.Guards = context.WithoutCancel(ctx), lock.Guards()
+		defer lock.Unlock(ctx)
+	}
+	r, err := t.vol.Subs[hashed].Mkdir(ctx, only)
+	if err == nil {
+		t.vol.Inodes.Set(q.GFID, t.soleInode(hashed, fop.Link{Parent: q.Parent, Name: q.Name}))
+		subvols.ShowDir(&r.Iatt)
+	}
+	return r, err
+}
+
+// mkdirDistributed creates the hashed copy, which decides between competing clients, and then the others.
+func (t *Tree) mkdirDistributed(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash,
+	lay layout.Layout) (*fop.EntryReply, error) {
 	ups := t.vol.Ups.Load()
 	lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
 	if err != nil {

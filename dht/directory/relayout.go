@@ -115,14 +115,18 @@ func (t *Tree) isFixed(l layout.Layout) bool {
 	return l.Fixed()
 }
 
-// healDirectories heals the subdirectories of dir whose copies differ. Healing trusts a name's hashed subvolume, so it
-// has to happen before that changes. able is as for WantedLayout; the other subvolumes may go without copies.
+// healDirectories distributes dir, and heals those of its subdirectories whose copies differ. Healing trusts a name's
+// hashed subvolume, so it has to happen before that changes. able is as for WantedLayout; the other subvolumes may go
+// without copies.
 func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, able []bool) error {
+	if err := t.Distribute(ctx, dir); err != nil {
+		return err
+	}
 	on := make([]map[string]fop.GFID, len(t.vol.Subs))
 	if err := subvols.OnEach(t.vol.InLockOrder(), func(i int) error {
 		on[i] = map[string]fop.GFID{}
 		return t.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
-			if e.Iatt.IsDir() && !subvols.Hidden(e.Name) {
+			if e.Iatt.IsDir() && !subvols.Hidden(e.Name) && !isMarked(e) { // arranging distributes those that it must
 				on[i][e.Name] = e.Iatt.GFID
 			}
 		})

@@ -17,11 +17,11 @@ import (
 // A directory exists if its hashed subvolume has a copy, so that copy is created first and removed last. Only a rename
 // needs a record, because it has two hashed subvolumes.
 
-// Rmdir removes the empty directory dir, whose name op has locked and looked up.
+// Rmdir removes the empty directory found, whose name op has locked and looked up.
 func (t *Tree) Rmdir(ctx context.Context, q *fop.RmdirReq, op subvols.Operation, hashed int,
-	dir *fop.Iatt) (r *fop.RemoveReply, err error) {
-	at := fop.Link{Parent: q.Parent, Name: q.Name}
-	err = t.remove(ctx, &q.Req, op, hashed, at, dir.GFID, func() (err error) {
+	found *fop.LookupReply) (r *fop.RemoveReply, err error) {
+	at, dir := fop.Link{Parent: q.Parent, Name: q.Name}, &found.Iatt
+	err = t.remove(ctx, &q.Req, op, hashed, at, found, func() (err error) {
 		last := fop.With(q, op.Locks.On(q.Req, hashed))
 		last.GFID = dir.GFID
 		if r, err = t.vol.Subs[hashed].Rmdir(ctx, last); fop.IsGone(err) { // healing has undone an interrupted mkdir
@@ -33,11 +33,19 @@ func (t *Tree) Rmdir(ctx context.Context, q *fop.RmdirReq, op subvols.Operation,
 	return r, err
 }
 
-// remove durably removes all copies of directory g but the hashed one, and then calls commit to remove that. Each
+// remove durably removes all copies of a directory but the hashed one, and then calls commit to remove that. Each
 // subvolume checks atomically that its copy is empty. After an error the directory is healed from what is left, so it
 // must be in good health at the start.
-func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, hashed int, at fop.Link, g fop.GFID,
-	commit func() error) error {
+func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, hashed int, at fop.Link,
+	dir *fop.LookupReply, commit func() error) error {
+	g := dir.Iatt.GFID
+	if IsSole(dir) {
+		err := commit()
+		if err == nil {
+			t.vol.Inodes.Drop(g)
+		}
+		return err
+	}
 	if c := t.vol.Inodes.Get(g); c != nil && !forbidden(c.Why) && cmp.Or(c.Differ, c.Why) != nil {
 		return cmp.Or(c.Differ, c.Why)
 	}
@@ -70,11 +78,19 @@ func (t *Tree) remove(ctx context.Context, q *fop.Req, op subvols.Operation, has
 // both names. The commit point is the rename of the copy on the new name's hashed subvolume. From then on the rename
 // only goes forward: if a copy stays behind, Rename returns ENOTCONN, and a lookup of either name moves it.
 //
-// If the parent changes, the caller holds the tree lock, whose guards are in q.
+// If the parent changes, the caller holds the tree lock, whose guards are in q. A sole directory must stay on its
+// subvolume, and a distributed one needs a distributed parent.
 func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operation, oldHashed, newHashed int,
-	src *fop.LookupReply, dst *fop.Iatt) (r *fop.RenameReply, err error) {
+	src, dst *fop.LookupReply) (r *fop.RenameReply, err error) {
 	g := src.Iatt.GFID
 	from, to := fop.Link{Parent: q.OldParent, Name: q.OldName}, fop.Link{Parent: q.NewParent, Name: q.NewName}
+	if IsSole(src) { // all that is below it is on one subvolume, whose bricks therefore notice a loop
+		if r, err = t.replace(ctx, q, op, newHashed, g, dst); err == nil && r.Iatt.IsDir() {
+			t.NoteRenamed(r.Iatt.GFID, to)
+			subvols.ShowDir(&r.Iatt)
+		}
+		return r, err
+	}
 	if err := t.checkMovable(g, q.NewParent); err != nil {
 		return nil, err
 	}
@@ -88,22 +104,7 @@ func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operatio
 	if err != nil && !fop.IsFull(err) { // without space for it, a crash is repaired like one of GlusterFS
 		return nil, err
 	}
-	commit := func() (err error) {
-		if err := q.Guards.Err(); err != nil { // from here on, the name's lock is lost whenever the tree lock is
-			return err
-		}
-		h := op.Locks.On(q.Req, newHashed)
-		h.Guards = slices.Concat(h.Guards, q.Guards)
-		r, err = t.commitRename(ctx, fop.With(q, h), newHashed, g)
-		return err
-	}
-	if dst == nil {
-		err = commit()
-	} else if err = t.remove(ctx, &q.Req, op, newHashed, to, dst.GFID, commit); err == nil {
-		r.Replaced = *dst
-		r.Replaced.Nlink = 0
-	}
-	if err != nil {
+	if r, err = t.replace(ctx, q, op, newHashed, g, dst); err != nil {
 		return nil, err
 	}
 
@@ -118,11 +119,33 @@ func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operatio
 			}
 		}
 	}
-	t.update(g, func(c *subvols.Inode) { c.Parent, c.Name = to.Parent, to.Name })
+	t.NoteRenamed(g, to)
 	// One copy does not know the directory's times and link count.
 	r.Iatt.Atime, r.Iatt.Mtime, r.Iatt.Nlink = src.Iatt.Atime, src.Iatt.Mtime, src.Iatt.Nlink
 	subvols.ShowDir(&r.Iatt)
 	return r, nil
+}
+
+// replace commits the rename of directory g on the new name's hashed subvolume, and so removes dst if that is not nil.
+func (t *Tree) replace(ctx context.Context, q *fop.RenameReq, op subvols.Operation, hashed int, g fop.GFID,
+	dst *fop.LookupReply) (r *fop.RenameReply, err error) {
+	commit := func() (err error) {
+		if err := q.Guards.Err(); err != nil { // from here on, the name's lock is lost whenever the tree lock is
+			return err
+		}
+		h := op.Locks.On(q.Req, hashed)
+		h.Guards = slices.Concat(h.Guards, q.Guards)
+		r, err = t.commitRename(ctx, fop.With(q, h), hashed, g)
+		return err
+	}
+	if dst == nil {
+		err = commit()
+	} else if err = t.remove(ctx, &q.Req, op, hashed, fop.Link{Parent: q.NewParent, Name: q.NewName}, dst,
+		commit); err == nil {
+		r.Replaced = dst.Iatt
+		r.Replaced.Nlink = 0
+	}
+	return r, err
 }
 
 // checkMovable refuses a rename of directory g that is known to leave a copy behind.

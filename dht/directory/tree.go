@@ -1,5 +1,5 @@
-// Package directory keeps the copies of each directory, one on every subvolume, consistent: their names, their
-// attributes and their layout. It knows nothing about the files in them.
+// Package directory keeps the copies of each directory consistent: their names, their attributes and their layout. It
+// knows nothing about the files in them. A directory has a copy on every subvolume, or else a sole one (sole.go).
 //
 // # Attributes
 //
@@ -36,8 +36,10 @@ type Tree struct {
 	// IsMover is set before use in a rebalance process; see PassOverDrained.
 	IsMover bool
 	// Seen is set before use. It is called when a lookup has found all copies of a directory in order.
-	Seen   func(context.Context, *fop.Iatt)
-	Commit atomic.Uint32 // the volume's commit hash, from the root's xattr
+	Seen func(context.Context, *fop.Iatt)
+	// AskServer may be set before use. It has a server distribute a directory, for a client that is not allowed to.
+	AskServer func(context.Context, fop.GFID) error
+	Commit    atomic.Uint32 // the volume's commit hash, from the root's xattr
 
 	vol      *subvols.Volume
 	rootDone atomic.Bool // the root's layout has been read or written
@@ -45,6 +47,10 @@ type Tree struct {
 	weighted bool        // option weighted-rebalance
 	byGFID   bool        // option randomize-hash-range-by-gfid
 	subtrees bool        // SubtreesOption
+
+	makesSole   bool                            // SoleOption
+	soleLayouts []atomic.Pointer[layout.Layout] // by subvolume; see soleInode
+	listed      subvols.Listed[*subvols.Inode]  // sole directories
 }
 
 // New reads the options that concern directories.
@@ -62,6 +68,11 @@ func New(vol *subvols.Volume, opts xlator.Options) (t *Tree, err error) {
 	if t.subtrees, err = opts.Bool(SubtreesOption, false); err != nil {
 		return nil, err
 	}
+	if t.makesSole, err = opts.Bool(SoleOption, false); err != nil {
+		return nil, err
+	}
+	t.makesSole = t.makesSole && t.Optimize // without that, names may be expected on any subvolume
+	t.soleLayouts = make([]atomic.Pointer[layout.Layout], len(vol.Subs))
 	spread, err := opts.Int("directory-layout-spread", 0)
 	t.spread = int(spread)
 	return t, err
@@ -76,6 +87,8 @@ func (t *Tree) lookup(ctx context.Context, q *fop.LookupReq, op subvols.Operatio
 			return nil, e
 		}
 		hashed, err = lay.Search(t.vol.Munger.Hash(q.Name)), syscall.ENOENT
+	} else if r := t.LookupSole(ctx, q); r != nil {
+		return r, nil
 	} else if q.GFID == fop.RootGFID {
 		q = &fop.LookupReq{Req: q.Req, GFID: q.GFID, Want: append(slices.Clone(q.Want), layout.CommitHashXattr)}
 	}
@@ -116,12 +129,12 @@ func (t *Tree) learn(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.Inod
 // HashedDecides reports whether a name that its hashed subvolume lacks exists nowhere. All known ranges need the commit
 // hash, because GlusterFS stamps a copy as soon as its own files have left, before others have arrived.
 func (t *Tree) HashedDecides(lay layout.Layout, hashed int) bool {
-	return t.Optimize && hashed >= 0 && t.hasCommitHash(lay)
+	return hashed >= 0 && (lay[hashed].Sole || t.Optimize && t.hasCommitHash(lay))
 }
 
 // Arranged reports whether a layout is complete, and every name can be found through its hashed subvolume.
 func (t *Tree) Arranged(lay layout.Layout) bool {
-	return lay.Whole() && t.hasCommitHash(lay)
+	return lay.Sole() >= 0 || lay.Whole() && t.hasCommitHash(lay)
 }
 
 // hasCommitHash reports whether all known ranges of a layout have the volume's commit hash.
@@ -132,7 +145,7 @@ func (t *Tree) hasCommitHash(lay layout.Layout) bool {
 
 // ArrangedLayout returns the cached layout of an arranged directory, or nil.
 func (t *Tree) ArrangedLayout(dir fop.GFID) layout.Layout {
-	c := t.vol.Inodes.Get(dir)
+	c := t.Cached(dir)
 	if c == nil || !c.IsDir() || c.Outdated || !t.Optimize || !t.Arranged(c.Layout) {
 		return nil
 	}
@@ -144,7 +157,7 @@ func (t *Tree) LayoutOf(ctx context.Context, q *fop.Req, dir fop.GFID) (layout.L
 	if err := t.vol.Reports.Wait(ctx); err != nil {
 		return nil, err
 	}
-	if c := t.vol.Inodes.Get(dir); c != nil && c.IsDir() && !c.Outdated &&
+	if c := t.Cached(dir); c != nil && c.IsDir() && !c.Outdated &&
 		(c.Ups == t.vol.Ups.Load() || c.Layout.Whole()) {
 		return c.Layout, nil
 	}
@@ -219,9 +232,14 @@ const decideLayoutAfter = 15
 // Outdate has a directory's layout read again before its next use.
 func (t *Tree) Outdate(dir fop.GFID) { t.update(dir, func(c *subvols.Inode) { c.Outdated = true }) }
 
+// NoteRenamed records a directory's new name.
+func (t *Tree) NoteRenamed(dir fop.GFID, to fop.Link) {
+	t.update(dir, func(c *subvols.Inode) { c.Parent, c.Name = to.Parent, to.Name })
+}
+
 // update changes a directory's cache entry, if it has one.
 func (t *Tree) update(dir fop.GFID, change func(*subvols.Inode)) {
-	if c := t.vol.Inodes.Get(dir); c != nil && c.IsDir() {
+	if c := t.Cached(dir); c != nil && c.IsDir() {
 		c = new(*c)
 		change(c)
 		t.vol.Inodes.Set(dir, c)

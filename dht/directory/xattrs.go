@@ -48,7 +48,8 @@ func xattrsDiffer(a, b []fop.Xattr) bool {
 // Getxattr answers q for the directory c from the copy with the right attributes.
 func (t *Tree) Getxattr(ctx context.Context, q *fop.GetxattrReq, c *subvols.Inode) (*fop.GetxattrReply, error) {
 	ask := func(i int) (*fop.GetxattrReply, error) { return t.vol.Subs[i].Getxattr(ctx, q) }
-	if q.Internal || q.Name == fop.ACLAccess || q.Name == fop.ACLDefault || q.Name != "" && !isCompared(q.Name) {
+	if q.Internal || q.Name == fop.ACLAccess || q.Name == fop.ACLDefault || q.Name != "" && !isCompared(q.Name) ||
+		c.Layout.Sole() >= 0 {
 		r, _, err := OnCopy(t, c, ask)
 		return r, err
 	}

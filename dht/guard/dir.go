@@ -34,6 +34,16 @@ func (x *Guard) count(g fop.GFID, n int) {
 	}
 }
 
+// Readdirp checks a sole mark first. A directory that is distributed just afterwards has had all its names here.
+func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpReply, error) {
+	if q.Hash.Sole {
+		if err := d.x.belongs(ctx, q.Hash, d.g); err != nil && !fop.IsGone(err) {
+			return nil, err
+		}
+	}
+	return d.Dir.Readdirp(ctx, q)
+}
+
 func (d *dir) Close() error {
 	defer d.x.count(d.g, -1)
 	return d.Dir.Close()

@@ -12,11 +12,12 @@
 //   - An application's attempt to set the sticky bit on a newly arrived file that still has layout.LinktoXattr.
 //   - Any request whose name hash (fop.Req.Hash) is outside this brick's range, or is based on another layout version
 //     or commit hash. A lookup of such a name returns EREMCHG instead of ENOENT.
+//   - Any request that asks for a sole directory (fop.NameHash.Sole), once that has been distributed.
 //
 // It also recalls other clients' write delegations before an application locks a file (file.Lk).
 //
-// Invariant: by the time a request that freezes a file or shrinks a range returns, all requests that were admitted
-// before it have finished.
+// Invariant: by the time a request that freezes a file, shrinks a range or ends a sole mark returns, all requests
+// that were admitted before it have finished.
 //
 // Intercepts: fops on inodes and open files, and those that create or look up names.
 //
@@ -164,6 +165,18 @@ func onInode[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 			return none, refusal(err)
 		}
 	}
+	return ifSole(ctx, x, h, g, do, q)
+}
+
+// ifSole runs a fop on inode g, unless it asks for a sole directory and g is not that. The caller has locked g.
+func ifSole[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
+	do func(xlator.Xlator, context.Context, Q) (R, error), q Q) (R, error) {
+	if h.Hash.Sole {
+		if err := x.belongs(ctx, h.Hash, g); err != nil {
+			var none R
+			return none, err
+		}
+	}
 	return do(x.Child, ctx, q)
 }
 
@@ -188,7 +201,7 @@ func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 		return none, err
 	}
 	defer unlock()
-	r, err := do(x.Child, ctx, q)
+	r, err := ifSole(ctx, x, h, g, do, q)
 	x.mu.Lock()
 	in := x.open[g]
 	x.mu.Unlock()
@@ -201,7 +214,7 @@ func change[Q, R any](ctx context.Context, x *Guard, h *fop.Req, g fop.GFID,
 // belongs returns EREMCHG unless this brick's layout entry for dir admits the hash h.
 func (x *Guard) belongs(ctx context.Context, h fop.NameHash, dir fop.GFID) error {
 	r, err := x.Child.Lookup(ctx, &fop.LookupReq{Req: own, GFID: dir,
-		Want: []string{layout.Xattr, layout.VersionXattr}})
+		Want: []string{layout.Xattr, layout.VersionXattr, layout.SoleXattr}})
 	if err != nil {
 		return err
 	}
@@ -315,7 +328,21 @@ func (x *Guard) Symlink(ctx context.Context, q *fop.SymlinkReq) (*fop.EntryReply
 }
 
 func (x *Guard) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply, error) {
-	return makeName(ctx, x, &q.Req, q.NewParent, xlator.Xlator.Rename, q)
+	if !q.Hash.Sole || q.OldParent == q.NewParent {
+		return makeName(ctx, x, &q.Req, q.NewParent, xlator.Xlator.Rename, q)
+	}
+	defer x.share(q.OldParent, q.NewParent)()
+	if err := x.belongs(ctx, q.Hash, q.OldParent); err != nil {
+		return nil, err
+	}
+	return ifSole(ctx, x, &q.Req, q.NewParent, xlator.Xlator.Rename, q)
+}
+
+func (x *Guard) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
+	if q.Hash.Sole {
+		defer x.share(q.Parent, q.Parent)()
+	}
+	return ifSole(ctx, x, &q.Req, q.Parent, xlator.Xlator.Rmdir, q)
 }
 
 // Entrylk refuses to lock a name that hashes to another subvolume, since other clients would lock it there.
@@ -445,6 +472,13 @@ func (x *Guard) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.In
 		}
 		return r, err
 	}, q)
+}
+
+func (x *Guard) Xattrop(ctx context.Context, q *fop.XattropReq) (*fop.XattropReply, error) {
+	if q.Hash.Sole {
+		defer x.share(q.GFID, q.GFID)()
+	}
+	return ifSole(ctx, x, &q.Req, q.GFID, xlator.Xlator.Xattrop, q)
 }
 
 func (x *Guard) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {

@@ -47,7 +47,8 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 		n.AssertAnnounced(src.Sub)
 	}
 	commit := fop.With(q, n.On(q.Req, src.Sub))
-	if commit.NotDir = true; s.parked != nil {
+	commit.NotDir, commit.OnlyFile = true, true // in a sole directory, other clients take no lock on the old name
+	if s.parked != nil {
 		commit.IfUnchanged, commit.Replaces = nil, fop.GFID{} // park has checked those
 	} else if dst != nil && src.Sub != n.Hashed {
 		// There is no fence. If our lock is lost, another client may remove dst, and the linkto file that we rely on.
@@ -59,9 +60,7 @@ func (n *Name) Rename(ctx context.Context, q *fop.RenameReq, oldHashed int, src,
 		commit.Flags = 0 // the hashed subvolume has checked RenameNoReplace, and a stale linkto file may be here
 	}
 	r, err := n.Vol.Subs[src.Sub].Rename(ctx, commit)
-	if fop.IsUnexpected(err) && !fop.IsHalfDone(err) && len(n.fences) == 0 {
-		return nil, ErrRace
-	} else if err != nil {
+	if err != nil {
 		return n.failed(ctx, q, src, subs, err)
 	}
 
@@ -198,6 +197,9 @@ func (n *Name) failed(ctx context.Context, q *fop.RenameReq, src *Entry, subs []
 	if !fop.IsHalfDone(why) {
 		if len(n.fences) > 0 {
 			n.recover(ctx, subs) // if this fails, the next lookup does it
+		}
+		if fop.IsUnexpected(why) {
+			return nil, ErrRace
 		}
 		return nil, why
 	}

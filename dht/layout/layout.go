@@ -50,6 +50,7 @@ type Entry struct {
 	Type        uint32
 	Start, Stop uint32 // inclusive; both 0: no range here
 	Version     uint64 // stored separately, in VersionXattr
+	Sole        bool   // stored separately, in SoleXattr
 }
 
 // InUse reports whether the entry has a range.
@@ -73,7 +74,7 @@ func Parse(b []byte) (Entry, error) {
 		return Entry{}, fmt.Errorf("a layout has %d bytes, want 16", len(b))
 	}
 	e := Entry{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:]), binary.BigEndian.Uint32(b[8:]),
-		binary.BigEndian.Uint32(b[12:]), 0}
+		binary.BigEndian.Uint32(b[12:]), 0, false}
 	if e.Type > TypeDMUser {
 		return Entry{}, fmt.Errorf("a layout has hash type %d, which is unknown", e.Type)
 	}

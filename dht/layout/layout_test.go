@@ -117,7 +117,7 @@ func TestNewAlwaysTiles(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(Entry{1, 0, 5, 9, 0}.Bytes())
+	f.Add(Entry{Commit: 1, Start: 5, Stop: 9}.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if e, err := Parse(b); err == nil && !bytes.Equal(e.Bytes(), b) {
 			t.Errorf("Parse(%x).Bytes() = %x", b, e.Bytes())

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"hash/fnv"
+	"math"
 	"slices"
 
 	"github.com/gofs/gofs/xlators/fop"
@@ -22,22 +23,30 @@ func Version(name string, version uint64) fop.Xattr {
 	return fop.Xattr{Name: name, Value: binary.BigEndian.AppendUint64(nil, version)}
 }
 
-// Read decodes a copy's range and its version from Xattr and VersionXattr. The version is set even after an error.
+// Read decodes a copy's entry from Xattr, VersionXattr and SoleXattr. The version is set even after an error.
 func Read(xs []fop.Xattr) (Entry, error) {
 	v, _ := fop.XattrOf(xs, Xattr)
 	e, err := Parse(v)
 	e.Version = ReadVersion(xs, VersionXattr)
+	marked, _ := ReadSoleMark(xs)
+	e.Sole = marked && e.Start == 0 && e.Stop == math.MaxUint32 // an administrator may have set another range
 	return e, err
 }
 
 // Expect returns the hash for a request that the brick is to refuse unless it still has the entry e.
 func (e Entry) Expect(sum uint32) fop.NameHash {
+	if e.Sole {
+		return fop.IfSole()
+	}
 	return fop.NameHash{Known: true, Sum: sum, Commit: e.Commit, Versioned: true, Version: e.Version}
 }
 
 // Admits reports whether a brick that has the entry e may serve a request with the hash h. GlusterFS changes ranges
 // and commit hashes without raising the version, so those are checked too.
 func (e Entry) Admits(h fop.NameHash) bool {
+	if h.Sole {
+		return e.Sole
+	}
 	return e.Has(h.Sum) && (h.Commit == NoCommit || h.Commit == e.Commit) && (!h.Versioned || h.Version == e.Version)
 }
 

@@ -91,10 +91,14 @@ func (f *Finder) LockArrange(ctx context.Context, g fop.GFID, cmd fop.LockCmd,
 	return f.vol.LockInode(ctx, 0, subvols.Unnoticed().Caller, g, ArrangeDomain, cmd, typ)
 }
 
-// BeginMoves keeps clients from arranging dir until end is called, since its files are about to move anyway.
+// BeginMoves keeps clients from arranging dir until end is called, since its files are about to move anyway. It
+// does nothing for a sole directory, which needs no arranging.
 func (f *Finder) BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error) {
 	if f.vol.Single() {
 		return func() {}, nil
+	}
+	if lay, err := f.tree.LayoutOf(ctx, new(subvols.Unnoticed()), dir); err != nil || lay.Sole() >= 0 {
+		return func() {}, err
 	}
 	l, err := f.LockArrange(ctx, dir, fop.LockWait, fop.LkRead)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 
 // Where returns what is known about an inode, asking all subvolumes if nothing is.
 func (f *Finder) Where(ctx context.Context, q *fop.Req, g fop.GFID) (*subvols.Inode, error) {
-	if c := f.vol.Inodes.Get(g); c != nil {
+	if c := f.tree.Cached(g); c != nil {
 		return c, nil
 	}
 	if sub, ok := f.Listed.Take(g); ok {

@@ -18,7 +18,7 @@ import (
 
 // Finder looks up names and inodes. It is safe for concurrent use.
 type Finder struct {
-	Listed listed
+	Listed subvols.Listed[int] // the subvolumes of files
 	Absent absences
 
 	vol        *subvols.Volume
@@ -79,6 +79,7 @@ func (f *Finder) findByName(ctx context.Context, q *fop.LookupReq, op subvols.Op
 	there.Hash = lay[hashed].Expect(hash)
 	r, follow, err := f.lookAhead(ctx, &there, hashed, op.Expected)
 	switch {
+	case err == nil && r.Iatt.IsDir() && f.tree.AnswerIfSole(q, hashed, r):
 	case err == nil && r.Iatt.IsDir():
 		return f.findEverywhere(ctx, q, op, hashed, nil)
 	case err == nil:
@@ -261,6 +262,9 @@ func (f *Finder) findByGFID(ctx context.Context, q *fop.LookupReq) (*fop.LookupR
 		} else if !fop.IsGone(err) {
 			return nil, err
 		}
+	}
+	if r := f.tree.LookupSole(ctx, q); r != nil {
+		return r, nil
 	}
 	if q = directory.WithACLs(q); q.GFID == fop.RootGFID {
 		q.Want = append(slices.Clip(q.Want), layout.CommitHashXattr)

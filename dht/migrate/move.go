@@ -92,12 +92,17 @@ func (j *job) run(ctx context.Context, claim fop.LockCmd) {
 }
 
 // MigrateSmall moves, as one batch, the files of a group that are small and have a single name. It returns their number
-// and total size, and the names that it leaves to Migrate. The caller has called BeginMoves.
+// and total size, and the names that it leaves to Migrate.
 func (m *Mover) MigrateSmall(ctx context.Context, dir fop.GFID, g Group) (moved int, size uint64, others []string) {
 	j := m.newJob(g.From, g.To)
 	if stats := m.vol.Space(ctx, &j.own); g.To < len(stats) && m.vol.Full(stats[g.To]) {
 		return 0, 0, g.Names
 	}
+	end, err := m.BeginMoves(ctx, dir) // createSmall relies on it
+	if err != nil {
+		return 0, 0, g.Names
+	}
+	defer end()
 	for _, name := range g.Names {
 		j.Files = append(j.Files, &migration.File{Links: []fop.Link{{Parent: dir, Name: name}}})
 	}
@@ -194,7 +199,7 @@ func (j *job) staysAsClone(ctx context.Context, f *migration.File) bool {
 }
 
 // Serve moves a file as a client has asked, unless it is in such a place already. Linkto files then lead there from its
-// names. The errors are those of Migrate.
+// names. A directory is distributed instead. The errors are those of Migrate.
 func (m *Mover) Serve(ctx context.Context, q migration.Request) (err error) {
 	for range growTries {
 		if err = m.serve(ctx, q); err != ErrInUse && !fop.IsMoved(err) || ctx.Err() != nil {
@@ -207,7 +212,9 @@ func (m *Mover) Serve(ctx context.Context, q migration.Request) (err error) {
 
 func (m *Mover) serve(ctx context.Context, q migration.Request) error {
 	f, from, err := m.find(ctx, migration.ByGFID(q.GFID))
-	if f == nil {
+	if c := m.vol.Inodes.Get(q.GFID); err == nil && c != nil && c.IsDir() {
+		return m.Distribute(ctx, q.GFID)
+	} else if f == nil {
 		return cmp.Or[error](err, syscall.ESTALE)
 	}
 	to, err := m.placeFor(ctx, q, f, from)

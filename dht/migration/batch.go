@@ -31,7 +31,7 @@ type Volume struct {
 	CopiedAhead uint64
 }
 
-// A Request is a client's wish to have one file moved.
+// A Request is a client's wish to have one file moved, or a directory distributed.
 type Request struct {
 	GFID fop.GFID
 	// Need is by how many bytes the file is about to grow. It goes where it can, unless Beside is set.

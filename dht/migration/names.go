@@ -121,6 +121,18 @@ func (v *Volume) Scan(ctx context.Context, sub int, g fop.GFID, spare int) (map[
 	return found, ctx.Err()
 }
 
+// distributeParents comes before all else, since a lock does not keep a name in a sole directory from changing.
+func (b *Batch) distributeParents(ctx context.Context, f *File) error {
+	for _, dir := range Parents(f) {
+		if err := b.Vol.Tree.Distribute(ctx, dir); fop.IsGone(err) { // so is the name
+			return syscall.EAGAIN
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // lockNames locks a file's names on their hashed subvolumes, in the same order as a rename does.
 func (b *Batch) lockNames(ctx context.Context, f *File) error {
 	bySub := map[int][]fop.Link{}

@@ -28,6 +28,7 @@ var ErrLocked = fmt.Errorf("an application has locked the file, and its machine 
 // Claim reserves the files for this mover. With fop.LockWait it waits for another mover to finish. A file fails with
 // EAGAIN if it is busy or has moved.
 func (b *Batch) Claim(ctx context.Context, cmd fop.LockCmd) {
+	b.Each(Idle, func(f *File) error { return b.distributeParents(ctx, f) })
 	b.lockInodes(ctx, Idle, b.From, moverDomain, cmd)
 	b.lockInodes(ctx, Idle, b.To, targetDomain, fop.LockTry)
 	// If the source has the file now, the target does not, and nobody else can change that while we hold its lock.

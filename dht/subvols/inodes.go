@@ -17,6 +17,7 @@ type Inode struct {
 	Layout         layout.Layout
 	Ups            uint64 // the value of Volume.Ups when Layout was read
 	Outdated       bool   // a brick has refused a request based on Layout
+	Marked         bool   // it is sole, or its mark has only just ended and no second copy was seen
 	MDS            int    // the subvolume with the primary copy or, if PrimaryOffline, the best other one
 	PrimaryOffline bool
 	Why            error     // why the last lookup could not complete the copies or the layout

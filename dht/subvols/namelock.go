@@ -197,6 +197,8 @@ type Operation struct {
 	Changing bool      // the name is about to change, so a repair that fails is an error
 	// Everywhere has all subvolumes asked at once, without trusting the hashed one to know its range.
 	Everywhere bool
+	// Distributing has a sole directory get its other copies.
+	Distributing bool
 	// Expected, if set, is the subvolume on which the caches place the name's file. It is asked together with the
 	// hashed one, which saves a round trip if the caches are right.
 	Expected *int

@@ -205,7 +205,7 @@ func (v *Volume) List(ctx context.Context, q *fop.Req, i int, g fop.GFID, f func
 	}
 	defer o.Dir.Close()
 	return xlator.ListAll(ctx, o.Dir, fop.ReaddirpReq{Req: *q, Size: 64 << 10, Plus: true,
-		Want: []string{layout.LinktoXattr, layout.MigratingXattr}}, func(es []fop.Dirent) error {
+		Want: []string{layout.LinktoXattr, layout.MigratingXattr, layout.SoleXattr}}, func(es []fop.Dirent) error {
 		for k := range es {
 			if err := f(&es[k]); err != nil {
 				return err
@@ -262,7 +262,7 @@ func (v *Volume) Except(skip ...int) iter.Seq[int] {
 
 // LookupWant lists the xattrs that distribution reads with every lookup.
 var LookupWant = []string{layout.Xattr, layout.VersionXattr, layout.MDSXattr, layout.AttrVersionXattr,
-	layout.RenameXattr, layout.IntentXattr,
+	layout.RenameXattr, layout.IntentXattr, layout.SoleXattr,
 	layout.LinktoXattr, layout.MigratingXattr, layout.ArrivedXattr}
 
 // Lookups are the subvolumes' answers to a lookup, by subvolume.

@@ -442,6 +442,7 @@ func (m *message) req(q *fop.Req) {
 		number(m, 10, &c.Role)
 		m.flag(14, &q.Hash.Versioned)
 		number(m, 15, &q.Hash.Version)
+		m.flag(16, &q.Hash.Sole)
 		optional(m, 20, &q.Stamp, func(s *fop.Stamp) { stamp(m, s) })
 		m.flag(21, &q.Recovers)
 		optional(m, 22, &q.Append, func(id *fop.AppendID) {

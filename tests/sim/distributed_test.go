@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht"
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/dht/migration"
@@ -17,13 +18,14 @@ import (
 )
 
 // distribute makes a client's distribute translator, and has it look at the root as a mount does.
-func (s *sim) distribute(c *client, subs []xlator.Xlator, opts xlator.Options) xlator.Xlator {
+func (s *sim) distribute(c *client, subs []xlator.Xlator, given xlator.Options) xlator.Xlator {
+	opts := xlator.Options{}
+	maps.Copy(opts, given)
 	if s.small { // else hardly a name would belong on the small brick
-		opts = maps.Clone(opts)
-		if opts == nil {
-			opts = xlator.Options{}
-		}
 		opts["weighted-rebalance"] = "off"
+	}
+	if s.subtrees {
+		opts[directory.SubtreesOption], opts[directory.SoleOption] = "on", "on"
 	}
 	newDHT := dht.WithMover(func(ctx context.Context, q migration.Request) error {
 		m, _ := migrate.Over(c.volume) // the server's mover shares the client's connections, and so its faults
@@ -63,8 +65,8 @@ func (s *sim) finishDistributed() {
 }
 
 // checkParts walks through the tree that a client sees. Of each directory every brick must have a copy, with ranges
-// that tile; of each file one brick its content, and the one that the name belongs to a linkto file if that is another.
-// Of a replica set, which is healed, the first brick stands for all.
+// that tile, or else only one; of each file one brick its content, and the one that the name belongs to a linkto file
+// if that is another. Of a replica set, which is healed, the first brick stands for all.
 func (s *sim) checkParts(c *client) {
 	todo := []fop.GFID{fop.RootGFID}
 	for len(todo) > 0 && !s.hasFailed() {
@@ -75,11 +77,17 @@ func (s *sim) checkParts(c *client) {
 			s.fail("at the end, listing %s: %v", short(d), err)
 			return
 		}
-		lay := make(layout.Layout, s.conf.sets)
+		lay, sole := make(layout.Layout, s.conf.sets), s.soleSet(d)
 		for set := range lay {
 			i := set * s.conf.replicas()
 			cp := s.copyOf(i, d)
-			if cp == nil {
+			if sole >= 0 && set != sole {
+				if cp != nil {
+					s.show(d)
+					s.fail("at the end, brick %d has a copy of %s, which is sole on set %d", i, short(d), sole)
+				}
+				continue
+			} else if cp == nil {
 				s.show(d)
 				s.fail("at the end, brick %d lacks the directory %s", i, short(d))
 				return
@@ -103,6 +111,20 @@ func (s *sim) checkParts(c *client) {
 			s.checkPart(g)
 		}
 	}
+}
+
+// soleSet returns the set whose first brick has marked directory d as sole, or -1.
+func (s *sim) soleSet(d fop.GFID) int {
+	for set := range s.conf.sets {
+		r, err := s.bricks[set*s.conf.replicas()].fsJournal.inodes.Getxattr(ctx, &fop.GetxattrReq{Req: req(), GFID: d,
+			Name: layout.SoleXattr, Internal: true})
+		if err != nil {
+			continue
+		} else if sole, _ := layout.ReadSoleMark(r.Xattrs); sole {
+			return set
+		}
+	}
+	return -1
 }
 
 func (s *sim) layoutOn(i int, d fop.GFID) layout.Entry {

@@ -77,7 +77,7 @@ func simFor(t *testing.T, sc scenario.Scenario) *sim {
 	s := newSim(t, config{name: v.String(), bricks: v.Bricks(), sets: v.Sets, arbiter: v.Arbiter,
 		redundancy: v.Redundancy})
 	s.seed, s.latency, s.small = int64(sc.Seed), sc.Latency, sc.SmallBrick
-	s.farArbiter = sc.FarArbiter
+	s.farArbiter, s.subtrees = sc.FarArbiter, sc.Subtrees
 	s.keeps = sc.Cache != scenario.CacheNone
 	s.buffered = sc.Cache == scenario.CacheWriteBack
 	if s.small {

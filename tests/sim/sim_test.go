@@ -111,6 +111,7 @@ type sim struct {
 	buffered        bool         // clients use write-back
 	errors          bool         // disks fail
 	small           bool         // the first brick has space for a few files only: those that outgrow it move
+	subtrees        bool         // see scenario.Scenario
 	farArbiter      bool         // links to arbiters have farther times the latency, and clients let them trail
 	ejections       atomic.Int64 // of arbiters that could not follow
 	moverDied       atomic.Bool

@@ -135,7 +135,13 @@ type NameHash struct {
 	// If Versioned is set, the layout must also have this Version.
 	Versioned bool
 	Version   uint64
+	// Sole asks instead that the request's directories have no copy on another subvolume: the parents of its names, or
+	// the directory that it changes or lists. Bricks check it from feature.SoleDirectories on.
+	Sole bool
 }
+
+// IfSole returns the NameHash that asks only for sole directories.
+func IfSole() NameHash { return NameHash{Known: true, Commit: NoCommit, Sole: true} }
 
 // NoCommit is the commit hash of layouts with which names may be on any subvolume.
 const NoCommit = 1

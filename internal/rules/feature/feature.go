@@ -97,6 +97,9 @@ const Import Level = 2
 // Bursts is the level from which a brick keeps overlapping writes in order, and payloads travel in slices.
 const Bursts Level = 2
 
+// SoleDirectories is the level from which a directory may exist on one set only.
+const SoleDirectories Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

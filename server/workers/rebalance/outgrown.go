@@ -49,13 +49,16 @@ func MakeSpace(ctx context.Context, cfg Config) (err error) {
 	}
 }
 
-// isWithin reports whether g is known to have a name below one of the directories.
+// isWithin reports whether g is one of the directories, or is known to have a name below one.
 func isWithin(ctx context.Context, top xlator.Xlator, g fop.GFID, dirs []string) bool {
 	var tops []fop.GFID
 	for _, dir := range dirs {
 		if found, err := xlator.Resolve(ctx, top, own, dir); err == nil {
 			tops = append(tops, found.GFID)
 		}
+	}
+	if slices.Contains(tops, g) {
+		return true
 	}
 	seen := map[fop.GFID]bool{}
 	for next := []fop.GFID{g}; len(next) > 0; next = next[1:] {

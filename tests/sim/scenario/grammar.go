@@ -8,6 +8,7 @@ var settings = map[string]string{
 	"small-brick": "BOOL",
 	"far-arbiter": "BOOL",
 	"witness":     "BOOL",
+	"subtrees":    "BOOL",
 	"reaches":     "RULE",
 }
 

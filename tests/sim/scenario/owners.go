@@ -68,7 +68,7 @@ func (o *owner) operation(other *owner) string {
 	case k < 14:
 		return o.create()
 	case k < 18:
-		return "mkdir " + o.put(o.dirPath(), directory)
+		return "mkdir " + o.put(o.dirPath(g.profile.subtrees && g.oneIn(2)), directory)
 	case k < 22:
 		return o.remove("unlink", o.existing(regular, fifo))
 	case k < 24:
@@ -76,7 +76,8 @@ func (o *owner) operation(other *owner) string {
 	case k < 29:
 		return o.rename("rename", o.existing(regular, fifo), o.filePath())
 	case k < 32:
-		return o.rename("rename-dir", o.existing(directory), o.dirPath())
+		from := o.existing(directory)
+		return o.rename("rename-dir", from, o.dirPath(isNested(from)))
 	case k < 35:
 		from := o.existing(regular, fifo)
 		return words("link", from, o.put(o.filePath(), o.tree[from]))
@@ -121,7 +122,8 @@ func (o *owner) paths(types ...fileType) (all []string) {
 func (o *owner) existing(types ...fileType) string { return pick(o.g, o.paths(types...)...) }
 
 func (o *owner) children(dir string) []string {
-	return slices.DeleteFunc(o.paths(regular, fifo), func(p string) bool { return !strings.HasPrefix(p, dir+"/") })
+	return slices.DeleteFunc(o.paths(regular, fifo, directory),
+		func(p string) bool { return !strings.HasPrefix(p, dir+"/") })
 }
 
 func (o *owner) target() string {
@@ -134,7 +136,14 @@ func (o *owner) target() string {
 	return o.existing(regular, fifo)
 }
 
-func (o *owner) dirPath() string {
+// isNested reports whether a directory is in another one of its owner. It is renamed only to such a place, and the
+// others never are, so no rename would close a loop.
+func isNested(dir string) bool { return len(Word(dir).Owners()) > 1 }
+
+func (o *owner) dirPath(nested bool) string {
+	if parents := slices.DeleteFunc(o.paths(directory), isNested); nested && len(parents) > 0 {
+		return fmt.Sprintf("%s/o%d.dir%d", pick(o.g, parents...), o.id, o.g.IntN(2))
+	}
 	return fmt.Sprintf("%s/o%d.dir%d", pick(o.g, "", "/shared0", "/shared1"), o.id, o.g.IntN(2))
 }
 

@@ -64,6 +64,8 @@ func (sc *Scenario) parseSetting(name, value string) error {
 		sc.Cache = value
 	case "reaches":
 		sc.Reaches = value
+	case "subtrees":
+		sc.Subtrees = value == "yes"
 	case "witness":
 		sc.Witness = value == "yes"
 	case "far-arbiter":

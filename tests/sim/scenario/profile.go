@@ -30,6 +30,7 @@ type Profile struct {
 	blackout bool     // when all bricks crash, they lose power
 	forgets  bool     // one disk loses shards, and leaves no mark
 	witness  bool     // sets of two have the pool as their witness, and both bricks of one may fail
+	subtrees bool     // directories are sole at first, and owners nest them
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -58,6 +59,7 @@ func Profiles() []Profile {
 	promising := slices.DeleteFunc(slices.Concat(replicated, dispersed), func(k kind) bool { return k.Replicas == 2 })
 	oneSet := slices.Concat(quorum, dispersed[:1])
 	pairs := []kind{{Volume{1, 2, false, 0}, false}, {Volume{2, 2, false, 0}, true}}
+	several := slices.Concat(distributed(2), distributed(3)[2:], all[len(replicated):], dispersed[2:])
 	writeBack := []string{CacheWriteBack}
 	mixed := []string{CacheNone, CacheRead, CacheWriteBack, CacheWriteBack}
 	return []Profile{
@@ -96,6 +98,13 @@ func Profiles() []Profile {
 		{Name: "minority", Workload: Concurrent, kinds: promising, caches: mixed, apps: true, minority: true},
 		{Name: "pairs-minority", Workload: Concurrent, caches: mixed, witness: true, apps: true, minority: true,
 			kinds: []kind{{Volume{1, 2, false, 0}, false}, {Volume{3, 2, false, 0}, false}, pairs[1]}},
+		{Name: "subtrees", Workload: Concurrent, kinds: several, caches: mixed, subtrees: true, crashes: true},
+		{Name: "subtrees-calm", Workload: Concurrent, kinds: several, caches: mixed, subtrees: true, calm: true},
+		{Name: "subtrees-rough", Workload: Concurrent, kinds: several, caches: mixed, subtrees: true, rough: true},
+		{Name: "subtrees-pairs", Workload: Concurrent, kinds: pairs[1:], caches: mixed, subtrees: true, witness: true,
+			rough: true},
+		{Name: "subtrees-power", Workload: Concurrent, caches: writeBack, subtrees: true, apps: true, outages: true,
+			blackout: true, kinds: slices.DeleteFunc(slices.Clone(promising), func(k kind) bool { return k.Sets == 1 })},
 		{Name: "dense", Workload: Sequential, kinds: quorum},
 		{Name: "dense-healer", Workload: Sequential, kinds: quorum, heals: true},
 		{Name: "dense-no-blame", Workload: Sequential, kinds: quorum, heals: true, noBlame: true},
@@ -110,7 +119,7 @@ func (p Profile) Generate(seed uint64) Scenario {
 	k := p.kinds[seed%uint64(len(p.kinds))]
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, xxhash.Sum64String(p.Name))), profile: p,
 		sc: Scenario{Workload: p.Workload, Volume: k.Volume, Seed: seed, Latency: 20 * time.Microsecond,
-			Cache: CacheNone, Witness: p.witness}}
+			Cache: CacheNone, Witness: p.witness, Subtrees: p.subtrees}}
 	g.sc.FarArbiter = k.Arbiter && seed/uint64(len(p.kinds))%2 == 1
 	if p.Workload == Sequential {
 		g.sequential()

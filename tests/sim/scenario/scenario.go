@@ -35,6 +35,7 @@
 //   - cache: none, read (read delegations) or write-back.
 //   - far-arbiter: with yes, links to arbiters have 40 times the latency, and arbiters trail.
 //   - witness: with yes, sets of two have the pool's real state machine as their witness.
+//   - subtrees: with yes, a new directory stays on one set until it is distributed or widens, as at feature level 2.
 //   - small-brick: with yes, brick 0 has space for only a few files, and files that outgrow it migrate.
 //
 // # Concurrent workloads
@@ -132,6 +133,7 @@ type Scenario struct {
 	Cache      string
 	SmallBrick bool // brick 0 has space for only a few files
 	Witness    bool // sets of two have the pool as their witness
+	Subtrees   bool // new directories are narrow, and sole where they can be
 	FarArbiter bool // arbiters are far away, and trail
 	Steps      []Step
 }
@@ -282,6 +284,9 @@ func (sc Scenario) String() string {
 		sc.Workload, sc.Volume, sc.Seed, sc.Latency.Microseconds(), sc.Cache)
 	if sc.Witness {
 		fmt.Fprintln(&b, "witness yes")
+	}
+	if sc.Subtrees {
+		fmt.Fprintln(&b, "subtrees yes")
 	}
 	if sc.FarArbiter {
 		fmt.Fprintln(&b, "far-arbiter yes")

@@ -157,7 +157,9 @@ func (s *fs) testRenameDir() {
 	if got := s.names(sub, 4096); len(got) != 2 {
 		s.Errorf("names %q", got)
 	}
-	if s.stat(b).Nlink != 3 || s.stat(root).Nlink != before-1 {
-		s.Errorf("link counts: new parent %d, old parent %d then %d", s.stat(b).Nlink, before, s.stat(root).Nlink)
+	after := s.stat(root).Nlink
+	unknown := !s.has(RootLinks) && (before == 1 || after == 1)
+	if s.stat(b).Nlink != 3 || after != before-1 && !unknown {
+		s.Errorf("link counts: new parent %d, old parent %d then %d", s.stat(b).Nlink, before, after)
 	}
 }

@@ -30,6 +30,7 @@ const (
 	ACL           Feature = "POSIX ACLs"
 	HiddenNames   Feature = "a brick's hidden names"
 	ParentIatts   Feature = "the parent's attributes in replies"
+	RootLinks     Feature = "a link count of the root that is never 1 for unknown"
 	MdataTimes    Feature = "times from Caller.Time"
 	LongListing   Feature = "listings of thousands of entries in reasonable time"
 )

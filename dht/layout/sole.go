@@ -1,0 +1,43 @@
+package layout
+
+import (
+	"math"
+
+	"github.com/gofs/gofs/xlators/fop"
+)
+
+// SoleXattr is gofs's mark on a directory that was created with a single copy. Its one byte is 1 while no other
+// subvolume may have a copy, and 0 from then on.
+const SoleXattr = "trusted.glusterfs.dht.gofs-sole"
+
+// SoleMark encodes SoleXattr.
+func SoleMark(sole bool) fop.Xattr {
+	x := fop.Xattr{Name: SoleXattr, Value: []byte{0}}
+	if sole {
+		x.Value[0] = 1
+	}
+	return x
+}
+
+// ReadSoleMark decodes SoleXattr. A malformed one counts as 0.
+func ReadSoleMark(xs []fop.Xattr) (sole, present bool) {
+	v, present := fop.XattrOf(xs, SoleXattr)
+	return len(v) == 1 && v[0] == 1, present
+}
+
+// SoleOn returns the layout of any directory whose sole copy is on subvolume on, of n.
+func SoleOn(n, on int) Layout {
+	l := make(Layout, n).WithCommit(NoCommit)
+	l[on].Stop, l[on].Sole = math.MaxUint32, true
+	return l
+}
+
+// Sole returns the subvolume that has the directory's sole copy, or -1 if it is distributed.
+func (l Layout) Sole() int {
+	for i := range l {
+		if l[i].Sole {
+			return i
+		}
+	}
+	return -1
+}
