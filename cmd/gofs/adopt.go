@@ -14,6 +14,7 @@ import (
 	"github.com/gofs/gofs/client/volume"
 	"github.com/gofs/gofs/server/adopt"
 	"github.com/gofs/gofs/server/adopt/glusterd"
+	"github.com/gofs/gofs/server/workers/rebalance"
 	"github.com/gofs/gofs/server/workers/shardpurge"
 )
 
@@ -42,7 +43,7 @@ func adoptFlags(c *adoptConfig) *flag.FlagSet {
 func runAdopt(ctx context.Context, args []string) int {
 	c := &adoptConfig{cli: cli{stdin: newLines(os.Stdin), stdout: os.Stdout, stderr: os.Stderr}}
 	c.Config = adopt.Config{Gluster: glusterd.DefaultDir, WorkDir: defaultWorkDir, RunDir: defaultRunDir,
-		Version: version, Progress: os.Stderr, RemoveStrays: removeStrays}
+		Version: version, Progress: os.Stderr, RemoveStrays: removeStrays, CheckTree: checkTree}
 	f := adoptFlags(c)
 	if status := parseFlags("adopt", f, args); status >= 0 {
 		return status
@@ -91,6 +92,12 @@ func runAdopt(ctx context.Context, args []string) int {
 // removeStrays is adopt.Config.RemoveStrays.
 func removeStrays(ctx context.Context, daemon, name string) error {
 	return shardpurge.RemoveStrays(ctx, shardpurge.Config{Daemon: daemon, VolfileID: name,
+		Types: volume.Translators(serverClient("adopt", daemon, defaultPort)), Log: slog.New(slog.DiscardHandler)})
+}
+
+// checkTree is adopt.Config.CheckTree.
+func checkTree(ctx context.Context, daemon, name string) error {
+	return rebalance.CheckTree(ctx, rebalance.Config{Daemon: daemon, VolfileID: name,
 		Types: volume.Translators(serverClient("adopt", daemon, defaultPort)), Log: slog.New(slog.DiscardHandler)})
 }
 

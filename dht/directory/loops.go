@@ -89,6 +89,7 @@ type Difference struct {
 
 // Compare compares the subdirectories of dir, whose path is given, on all subvolumes, and then those below them. It
 // tries to repair each difference, and calls found. A repair may move a directory to where the walk has already been.
+// If SoleOption is off, a sole directory counts as a difference, and is distributed.
 //
 // Lookups and listings are not enough for this, since they trust a name's hashed subvolume to have it.
 func (t *Tree) Compare(ctx context.Context, dir fop.GFID, dirPath string, found func(Difference)) error {
@@ -122,7 +123,7 @@ func (t *Tree) compareName(ctx context.Context, at fop.Link, atPath string, foun
 		return
 	}
 	_, err := subvols.WhileBusy(func() (struct{}, error) {
-		r, err := t.lookupName(ctx, at, subvols.Operation{})
+		r, err := t.lookupName(ctx, at, subvols.Operation{Distributing: !t.makesSole})
 		if fop.IsGone(err) || fop.IsMoved(err) { // its copies have left this name
 			return struct{}{}, nil
 		} else if err != nil {
@@ -149,7 +150,7 @@ func (t *Tree) listSubdirs(ctx context.Context, dir fop.GFID) (all []subdir, dif
 		err := t.vol.EachEntry(ctx, &own, i, dir, func(e *fop.Dirent) {
 			if e.Iatt.IsDir() {
 				d := subdir{e.Name, e.Iatt.GFID}
-				if copies[d]++; isMarked(e) {
+				if copies[d]++; isMarked(e) && t.makesSole {
 					sole[d] = true
 				}
 			}

@@ -33,7 +33,8 @@ import (
 // client still believes /a/b to be sole, and asks set 1 to rename that name, which is a linkto file there. The bricks
 // refuse, the client looks /a/b up again, and renames the file as well as its linkto file.
 
-// SoleOption lets new directories be sole. Those that are remain so without it.
+// SoleOption lets new directories be sole. If it is off, those that are remain so until Compare distributes them. If it
+// is not set, there are none.
 const SoleOption = "sole-directories"
 
 // WithSoleMark returns the request that creates a directory's first copy, as a sole one if the options allow that.
@@ -231,7 +232,7 @@ func (m *merged) mergeSole(hashed int) {
 // the distributed ones many times. So the count is then 1, which says "unknown" as it does on btrfs.
 func (t *Tree) LinkCount(lay layout.Layout, counts []uint32) uint32 {
 	most := slices.Max(counts)
-	if !t.makesSole || len(counts) == 1 || most <= 2 || lay.Home() >= 0 {
+	if !t.hasSole || len(counts) == 1 || most <= 2 || lay.Home() >= 0 {
 		return most
 	}
 	if !slices.Contains(counts, 2) {

@@ -48,6 +48,7 @@ type Tree struct {
 	byGFID   bool        // option randomize-hash-range-by-gfid
 	subtrees bool        // SubtreesOption
 
+	hasSole     bool                            // SoleOption is set, so sole directories may exist
 	makesSole   bool                            // SoleOption
 	soleLayouts []atomic.Pointer[layout.Layout] // by subvolume; see soleInode
 	listed      subvols.Listed[*subvols.Inode]  // sole directories
@@ -71,6 +72,7 @@ func New(vol *subvols.Volume, opts xlator.Options) (t *Tree, err error) {
 	if t.makesSole, err = opts.Bool(SoleOption, false); err != nil {
 		return nil, err
 	}
+	t.hasSole = opts.Str(SoleOption, "") != ""
 	t.makesSole = t.makesSole && t.Optimize // without that, names may be expected on any subvolume
 	t.soleLayouts = make([]atomic.Pointer[layout.Layout], len(vol.Subs))
 	spread, err := opts.Int("directory-layout-spread", 0)

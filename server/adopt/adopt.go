@@ -37,6 +37,8 @@ type Config struct {
 	Approve func(r Report, blocked bool) bool
 	// RemoveStrays is shardpurge.RemoveStrays, through the daemon behind a socket.
 	RemoveStrays func(ctx context.Context, daemon, volume string) error
+	// CheckTree is rebalance.CheckTree, likewise.
+	CheckTree func(ctx context.Context, daemon, volume string) error
 }
 
 const (

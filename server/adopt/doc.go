@@ -15,7 +15,8 @@
 //
 // # Undo
 //
-//  1. Hold the clients (Paused) until nothing is dirty, and stop the bricks (Leaving).
+//  1. Give every directory a copy on every set. Hold the clients (Paused) until nothing is dirty, and stop the bricks
+//     (Leaving).
 //  2. Write what has changed into glusterd's definitions.
 //  3. Stop the daemons and set their configuration aside. The gateways live on.
 //  4. Lift the fence and start glusterd, again on a node that the others reject (awaitOldBricks). When its bricks are

@@ -152,7 +152,7 @@ func returnOptions(options glusterd.Fields, adopted, v *store.Volume, r *Report)
 	for _, key := range sortedKeys(before, now) {
 		switch value, set := now[key]; {
 		case value == before[key], key == volgen.GlusterClients, key == volgen.LocalGateways, key == writeBack,
-			key == "client.ssl", key == volgen.TrashMaxAge, key == volgen.TrashMaxSize,
+			key == "client.ssl", key == volgen.TrashMaxAge, key == volgen.TrashMaxSize, key == volgen.SoleDirectories,
 			volgen.IsNFSSetting(key) && before[key] == "": // a GlusterFS without its NFS server does not know them
 		case key == "server.ssl":
 			if parse.IsOn(value) != parse.IsOn(before[key]) {

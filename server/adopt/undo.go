@@ -95,8 +95,17 @@ func (c *crew) pause(ctx context.Context, rec *record, s *store.State) (h *handb
 	if err := c.removeStrays(ctx, s); err != nil { // first, since it walks whole volumes
 		return nil, err
 	}
+	unsure, err := c.distributeDirectories(ctx, s)
+	if err != nil {
+		return nil, err
+	}
 	if err := c.setStage(ctx, mgmt.Paused); err != nil {
 		return nil, err
+	}
+	for _, name := range unsure {
+		if err := c.distribute(ctx, name); err != nil {
+			return nil, err
+		}
 	}
 	c.say("Clients are paused. Waiting until the bricks are clean.")
 	err = until(ctx, drainTime, func() error {
@@ -161,6 +170,10 @@ func (c *crew) checkUndo(ctx context.Context, rec *record, stage mgmt.Handover, 
 		if v.Sharded && v.Status == store.Stopped {
 			r.add(Risk, "Volume %s is stopped, so its sharded files cannot be checked for data beyond their ends, "+
 				"which GlusterFS would show. Start it", name)
+		}
+		if hasSeveralSets(v) && v.Status != store.Started {
+			r.add(Risk, "Volume %s is stopped, so its directories cannot be given the copies on every set that "+
+				"GlusterFS expects. Start it", name)
 		}
 		if v.Quota.On && v.Status == store.Started {
 			err = errors.Join(err, c.locateLimits(ctx, v))

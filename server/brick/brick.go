@@ -91,6 +91,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := b.rollback.check(); err != nil {
 		return err
 	}
+	if err := endStaleSoleMarks(cfg.Path, cfg.Log); err != nil {
+		return err
+	}
 	store := newJournalFile(cfg.Path, cfg.Log)
 	defer store.close()
 	records := store.read() // now, because posix deletes the file when it starts

@@ -45,6 +45,7 @@ type options struct {
 
 func (b *process) setOptions(opts options) {
 	opts.level = b.recordLevel(opts.level)
+	b.watchSoleMarks(opts.level)
 	if b.stack.Upcall != nil {
 		b.stack.Upcall.SetPingTimeout(opts.ping)
 	}

@@ -6,30 +6,57 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // namedDifferences is how many directories the error of a tree check names. The log has them all.
 const namedDifferences = 3
 
-// checkTree is the job jobkind.TreeCheck. It repeats the comparison while that finds anything, because a repair moves
-// directories, and fails if the last pass leaves a difference.
+// checkTree is the job jobkind.TreeCheck, which waits for subvolumes that are offline.
 func (w *walker) checkTree(ctx context.Context, tree *directory.Tree) error {
 	if err := w.awaitAll(ctx); err != nil {
 		return err
 	}
+	return w.untilThere(ctx, fop.RootGFID, nil, func() error {
+		return w.cfg.compareTrees(ctx, tree, func() { w.orders.awaitResume(ctx) })
+	})
+}
+
+// CheckTree does the work of that job in the caller's process, and fails if a subvolume is offline.
+func CheckTree(ctx context.Context, cfg Config) error {
+	cfg.Kind = jobkind.TreeCheck
+	text, err := cfg.Volfile(ctx)
+	if err != nil {
+		return err
+	}
+	top, m, err := cfg.build(text)
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	if _, err := top.Lookup(ctx, &fop.LookupReq{Req: own, GFID: fop.RootGFID}); err != nil { // waits for the bricks
+		return err
+	}
+	if offline := m.Offline(); len(offline) > 0 {
+		return fmt.Errorf("these sets are offline: %s", strings.Join(offline, ", "))
+	}
+	return cfg.compareTrees(ctx, m.Tree, func() {})
+}
+
+// compareTrees repeats the comparison while that finds anything, because a repair moves directories, and fails if the
+// last pass leaves a difference. It calls pause after each one.
+func (cfg *Config) compareTrees(ctx context.Context, tree *directory.Tree, pause func()) error {
 	var left []string
 	for pass, found := 0, true; found && pass < passes; pass++ {
-		err := w.untilThere(ctx, fop.RootGFID, nil, func() error {
-			found, left = false, nil
-			return tree.Compare(ctx, fop.RootGFID, "/", func(d directory.Difference) {
-				w.orders.awaitResume(ctx)
-				w.cfg.Log.Info("a directory is not in the same place on all sets", "path", d.Path,
-					"repaired", d.Err == nil, "error", d.Err)
-				if found = true; d.Err != nil {
-					left = append(left, fmt.Sprintf("%q (%v)", d.Path, d.Err))
-				}
-			})
+		found, left = false, nil
+		err := tree.Compare(ctx, fop.RootGFID, "/", func(d directory.Difference) {
+			pause()
+			cfg.Log.Info("a directory is not in the same place on all sets", "path", d.Path,
+				"repaired", d.Err == nil, "error", d.Err)
+			if found = true; d.Err != nil {
+				left = append(left, fmt.Sprintf("%q (%v)", d.Path, d.Err))
+			}
 		})
 		if err != nil {
 			return err
@@ -38,7 +65,7 @@ func (w *walker) checkTree(ctx context.Context, tree *directory.Tree) error {
 	if len(left) > 0 {
 		return fmt.Errorf("the sets disagree about %d directories, such as %s. Compare these paths on the bricks, "+
 			"and then run: gofs volume heal %s full", len(left),
-			strings.Join(left[:min(len(left), namedDifferences)], ", "), w.cfg.VolfileID)
+			strings.Join(left[:min(len(left), namedDifferences)], ", "), cfg.VolfileID)
 	}
 	return nil
 }

@@ -130,8 +130,8 @@ func like(pattern, want string) syntax {
 }
 
 const (
-	dirPattern  = `(/shared[01])?/o[0-5]\.dir\d`
-	filePattern = `(/shared[01])?(/o[0-5]\.dir\d)?/o[0-5]\.f\d`
+	dirPattern  = `(/shared[01])?(/o[0-5]\.dir\d){1,2}`
+	filePattern = `(/shared[01])?(/o[0-5]\.dir\d){0,2}/o[0-5]\.f\d`
 )
 
 var syntaxes = map[string]syntax{
