@@ -49,6 +49,7 @@ type Guard struct {
 
 	started time.Time
 	locks   inodeLocks
+	turns   atomic.Uint64 // see Statfs
 
 	mu   sync.Mutex
 	open map[fop.GFID]*inode // guarded by mu; files that are open

@@ -43,6 +43,8 @@ type conn struct {
 	leaving atomic.Bool   // its process has announced a successor
 	mode    atomic.Uint32 // the wire.Mode that it last reported
 
+	programs atomic.Int32 // its applications' calls that are in progress
+
 	graph    xlator.Xlator // what top is a view of: the live brick, or a snapshot
 	paused   atomic.Uint64 // the last round of Server.Pause that it has obeyed
 	reported chan struct{} // signals a change of paused
@@ -300,6 +302,7 @@ func (q *request) run() {
 		}
 		if q.program {
 			c.s.cfg.Throttle.CallEnds()
+			c.endWaiting()
 		}
 		q.finish()
 	}()

@@ -28,7 +28,7 @@ var handlers = [wire.OpEnd]handler{
 	wire.OpSetattr:     plain(&wire.Setattr, xlator.Xlator.Setattr),
 	wire.OpTruncate:    plain(&wire.Truncate, xlator.Xlator.Truncate),
 	wire.OpReadlink:    plain(&wire.Readlink, xlator.Xlator.Readlink),
-	wire.OpStatfs:      plain(&wire.Statfs, xlator.Xlator.Statfs),
+	wire.OpStatfs:      statfs,
 	wire.OpFind:        plain(&wire.Find, xlator.Xlator.Find),
 	wire.OpLinks:       plain(&wire.Links, xlator.Xlator.Links),
 	wire.OpGetxattr:    plain(&wire.Getxattr, xlator.Xlator.Getxattr),
@@ -114,7 +114,9 @@ func parse[Q, R any](q *request, f *wire.Fop[Q, R]) *Q {
 	q.c.sign(caller)
 	q.caller.Store(caller)
 	q.noteRequest(m)
-	q.program = q.c.s.callBegins(f.Op, caller)
+	if q.program = q.c.s.callBegins(f.Op, caller); q.program {
+		q.c.beginWaiting()
+	}
 	return m
 }
 

@@ -125,6 +125,7 @@ type Server struct {
 	offers    offers
 	relayed   relayCounters
 	traffic   traffic
+	load      loadAverage
 
 	ctx  context.Context // of all calls; ends with Close
 	stop context.CancelFunc

@@ -4,7 +4,6 @@ import "github.com/gofs/gofs/xlators/fop"
 
 func statReq(m *message, q *fop.StatReq)         { m.inode(&q.Req, &q.GFID) }
 func readlinkReq(m *message, q *fop.ReadlinkReq) { m.inode(&q.Req, &q.GFID) }
-func statfsReq(m *message, q *fop.StatfsReq)     { m.inode(&q.Req, &q.GFID) }
 func opendirReq(m *message, q *fop.OpendirReq)   { m.inode(&q.Req, &q.GFID) }
 func statReply(m *message, a *fop.StatReply)     { m.iatts(&a.Iatt) }
 func opendirReply(m *message, a *DirReply)       { m.iatts(&a.Iatt) }
@@ -32,6 +31,11 @@ func readlinkReply(m *message, a *fop.ReadlinkReply) {
 	m.iatt(2, &a.Iatt)
 }
 
+func statfsReq(m *message, q *fop.StatfsReq) {
+	m.inode(&q.Req, &q.GFID)
+	m.flag(3, &q.TakeTurn)
+}
+
 func statfsReply(m *message, a *fop.StatfsReply) {
 	number(m, 1, &a.Bsize)
 	number(m, 2, &a.Frsize)
@@ -43,6 +47,8 @@ func statfsReply(m *message, a *fop.StatfsReply) {
 	number(m, 8, &a.Favail)
 	number(m, 9, &a.Namemax)
 	m.fixed64(10, &a.Disk)
+	number(m, 11, &a.Load)
+	number(m, 12, &a.Turn)
 }
 
 func findReq(m *message, q *fop.FindReq) {

@@ -123,6 +123,8 @@ type FindReply struct{ GFIDs []GFID }
 type StatfsReq struct {
 	Req
 	GFID GFID
+	// TakeTurn asks for StatfsReply.Turn.
+	TakeTurn bool
 }
 
 // StatfsReply is struct statvfs. Blocks are in units of Frsize.
@@ -134,6 +136,11 @@ type StatfsReply struct {
 	// Disk is the same number for all bricks that share their free space. It is 0 if the brick shares none, or that is
 	// unknown.
 	Disk uint64
+	// Load is how many clients have lately been waiting for the brick, on average and in hundredths.
+	Load uint32
+	// Turn counts the requests with TakeTurn since the brick started, including this one. It is 0 for any other, and
+	// from a brick of an earlier release.
+	Turn uint64
 	// Copies are, from a replica set, the replies of its bricks that store data. They are not sent.
 	Copies []*StatfsReply
 }
