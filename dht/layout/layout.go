@@ -32,6 +32,8 @@ const (
 	ArrivedXattr = "trusted.glusterfs.dht.gofs-arrived"
 	// OriginalXattr marks a clone, and has the GFID of the file whose blocks it shares. It does not migrate.
 	OriginalXattr = "trusted.glusterfs.dht.gofs-original"
+	// BalancedXattr, on the first subvolume's root, has the ID of the last job that has given subtrees their homes.
+	BalancedXattr = "trusted.glusterfs.dht.gofs-balanced"
 )
 
 // NoCommit is the commit hash that is never equal to a volume's: names may be anywhere.

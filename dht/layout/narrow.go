@@ -16,3 +16,14 @@ func (l Layout) Home() int {
 	}
 	return -1
 }
+
+// Widened returns a layout like those of New, without a commit hash, in which subvolume home has the hash keep if some
+// rotation gives it that.
+func Widened(shares []Share, home int, keep uint32) Layout {
+	for rotation := range uint32(len(shares)) {
+		if l := New(shares, rotation, 0, NoCommit); l[home].Has(keep) {
+			return l
+		}
+	}
+	return New(shares, 0, 0, NoCommit)
+}

@@ -42,7 +42,8 @@ var laws = []law{
 	{of: "afr/... cluster/...", not: "ec/...", why: "dispersal builds on replication, through afr.Set and heal.Format"},
 	{of: "dht/... xlators/... protocol/... server/mgmt/...", not: "ec/disperse", why: "it is a translator, like afr"},
 	{of: "dht/layout", not: "...", unless: "xlators/fop", why: "where a name belongs is pure"},
-	{of: "dht/directory dht/intent", not: "dht/...", unless: "dht/layout dht/subvols",
+	{of: "dht/placement", not: "...", unless: "xlators/fop", why: "where a directory belongs is pure"},
+	{of: "dht/directory dht/intent", not: "dht/...", unless: "dht/layout dht/placement dht/subvols",
 		why: "lookups start recovery, so recovery must not depend on them"},
 
 	{of: "afr/... dht/... xlators/...", not: "protocol/... server/... client/... cmd/...",
