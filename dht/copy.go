@@ -64,6 +64,8 @@ func (f *openFile) CopyFileRange(ctx context.Context, q *fop.CopyRangeReq, dst x
 		return nil, syscall.EXDEV // the caller falls back to reads and writes, which handle these errors
 	} else if err == nil && r.Shared > 0 && subvols.Occupied(&r.Post) >= worthMarking {
 		d.markAsClone(ctx, to.sub, f.gfid)
+	} else if err == nil {
+		f.d.noteGrowth(&r.Pre, &r.Post)
 	}
 	return r, err
 }

@@ -34,6 +34,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 		return nil, err
 	}
 	r.File = d.newOpenFile(r.File, target, q.GFID, q.Flags)
+	d.noteName(&r.Iatt, &r.PostDir)
 	d.showParent(n.hash.Sole, &r.Iatt, &r.PreDir, &r.PostDir)
 	return r, nil
 }
@@ -51,7 +52,7 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 			target = n.d.placeOfCopy(ctx, q, n.beside)
 		}
 		if target < 0 && regular {
-			target = vol.Place(n.hashed, vol.Space(ctx, q))
+			target = n.d.tree.PlaceFile(ctx, n.parent, n.gfid, n.hashed, vol.Space(ctx, q))
 		} else if target < 0 {
 			target = n.hashed
 		}
@@ -61,6 +62,7 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 		switch err = n.createOn(ctx, target, &fop.Iatt{GFID: n.gfid, UID: q.Caller.UID, GID: q.Caller.GID}, do); {
 		case err == nil:
 			vol.Inodes.Set(n.gfid, &subvols.Inode{Cached: target})
+			n.d.notePlace(n.parent, n.gfid, n.hashed, target)
 			return target, nil
 		case vol.Inodes.Get(n.gfid) == nil && n.findsFull(ctx, err): // an existing file gets its names where it is
 			err = nil
@@ -225,6 +227,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 // entryReply completes a subvolume's reply to a create. only is as for showParent.
 func (d *distribute) entryReply(r *fop.EntryReply, only bool, err error) (*fop.EntryReply, error) {
 	if err == nil {
+		d.noteName(&r.Iatt, &r.PostDir)
 		d.showParent(only, &r.Iatt, &r.PreDir, &r.PostDir)
 	}
 	return r, err

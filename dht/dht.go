@@ -31,6 +31,7 @@ type distribute struct {
 	opened  openFiles
 	locks   programLocks
 	streaks streaks
+	checks  checks
 
 	partialListings bool // PartialListingsOption
 	// saidIncomplete is the value of Volume.Losses when incomplete listings were last logged.

@@ -30,7 +30,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	for _, q := range qs {
 		d.vol.AwaitFinish(q.Parent, q.Name)
 		sub, h := d.atHashed(lay, q.Req, q.Name)
-		if sub >= 0 && d.vol.Place(sub, space) != sub {
+		if sub >= 0 && d.tree.PlaceFile(ctx, q.Parent, q.GFID, sub, space) != sub {
 			sub = -1
 		}
 		b.add(sub, fop.With(q, h))

@@ -101,12 +101,12 @@ func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 }
 
 func (d *distribute) Truncate(ctx context.Context, q *fop.TruncateReq) (*fop.InodeReply, error) {
-	return growing(ctx, d, q.GFID, 0, func() (*fop.InodeReply, error) {
+	return d.resized(growing(ctx, d, q.GFID, 0, func() (*fop.InodeReply, error) {
 		return read(ctx, d, &q.Req, q.GFID, func(i int) (*fop.InodeReply,
 			error) {
 			return d.vol.Subs[i].Truncate(ctx, q)
 		})
-	})
+	}))
 }
 
 func (d *distribute) Readlink(ctx context.Context, q *fop.ReadlinkReq) (*fop.ReadlinkReply, error) {

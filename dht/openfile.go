@@ -264,9 +264,13 @@ func (f *openFile) write(ctx context.Context, q *fop.WritevReq) (*fop.WritevRepl
 	for _, p := range q.More {
 		need += len(p.Data) + 2*4096 // it may begin and end in new blocks
 	}
-	return growing(ctx, f.d, f.gfid, int64(need), func() (*fop.WritevReply, error) {
+	r, err := growing(ctx, f.d, f.gfid, int64(need), func() (*fop.WritevReply, error) {
 		return onOpen(ctx, f, xlator.File.Writev, q)
 	})
+	if err == nil {
+		f.d.noteGrowth(&r.Pre, &r.Post)
+	}
+	return r, err
 }
 
 func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply, error) {
@@ -274,9 +278,9 @@ func (f *openFile) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.InodeReply,
 }
 
 func (f *openFile) Fallocate(ctx context.Context, q *fop.FallocateReq) (*fop.InodeReply, error) {
-	return growing(ctx, f.d, f.gfid, q.Len, func() (*fop.InodeReply, error) {
+	return f.d.resized(growing(ctx, f.d, f.gfid, q.Len, func() (*fop.InodeReply, error) {
 		return onOpen(ctx, f, xlator.File.Fallocate, q)
-	})
+	}))
 }
 
 func (f *openFile) Seek(ctx context.Context, q *fop.SeekReq) (*fop.SeekReply, error) {

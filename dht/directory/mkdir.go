@@ -127,7 +127,7 @@ func (t *Tree) mkdirDistributed(ctx context.Context, q *fop.MkdirReq, hashed int
 		lay[i] = layout.Entry{Commit: layout.NoCommit}
 	}
 	if !mayBeThere { // otherwise a later lookup fills the hole
-		t.fillHoles(ctx, q, lay)
+		t.fillHoles(ctx, q, lay, hashed)
 	}
 	t.vol.Inodes.Set(q.GFID, &subvols.Inode{Layout: lay, Ups: ups, MDS: hashed, Parent: q.Parent, Name: q.Name})
 	subvols.ShowDir(&r.Iatt)
@@ -152,14 +152,15 @@ func CopyRequest(q *fop.MkdirReq, e layout.Entry, mds bool) *fop.MkdirReq {
 	return &c
 }
 
-// fillHoles gives the ranges of copies that could not be created to their neighbours.
-func (t *Tree) fillHoles(ctx context.Context, q *fop.MkdirReq, lay layout.Layout) {
+// fillHoles gives the ranges of copies that could not be created to their neighbours, or to the hashed copy.
+func (t *Tree) fillHoles(ctx context.Context, q *fop.MkdirReq, lay layout.Layout, hashed int) {
 	if lay.Whole() {
 		return
 	}
 	filled, ok := lay.Fill(nil, lay.Commit())
-	if !ok {
-		return
+	if !ok { // the only range was to be on a subvolume that has refused its copy
+		filled = slices.Clone(lay)
+		filled[hashed] = layout.Narrow(len(lay), hashed, t.NewCommit())[hashed]
 	}
 	for i := range filled {
 		if filled[i] == lay[i] {

@@ -30,7 +30,7 @@ var ErrFixed = errors.New("its hash ranges were set manually with setfattr and a
 // LayoutDomain is the lock domain for layout changes, which lock the copy on the first subvolume.
 const LayoutDomain = "dht.layout.heal"
 
-// FixLayout gives each subvolume its share of a directory's hash space (steps 1 to 3).
+// FixLayout gives a directory the layout of WantedLayout (steps 1 to 3).
 func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 	if t.vol.Single() {
 		return nil
@@ -54,11 +54,13 @@ func (t *Tree) FixLayout(ctx context.Context, dir fop.GFID) error {
 	if err == nil && t.isFixed(known.Layout) && !known.Layout.SameRanges(want) {
 		err = ErrFixed
 	}
-	if err != nil || !t.Changes(known.Layout, want) {
+	if err == nil && t.Home(dir, want) >= 0 && !t.Changes(known.Layout, want) {
+		return t.KeepTimes(ctx, own, dir) // its last file may have been made on a leaving subvolume
+	} else if err != nil || !t.Changes(known.Layout, want) {
 		return err
 	}
 	if err = t.healDirectories(ctx, &own, dir, nil); err == nil {
-		err = t.changeLayout(ctx, own, dir, nil)
+		err = t.changeLayout(ctx, own, dir, t.balanced(ctx, &own, dir, nil))
 	}
 	if err != nil {
 		return fmt.Errorf("the layout of directory %v: %w", dir, err)
@@ -79,13 +81,26 @@ func (t *Tree) Relieve(ctx context.Context, dir fop.GFID, name string) bool {
 		return false
 	}
 	defer t.Outdate(dir) // another client may have been first
-	return t.healDirectories(ctx, &own, dir, able) == nil && t.changeLayout(ctx, own, dir, able) == nil
+	return t.healDirectories(ctx, &own, dir, able) == nil &&
+		t.changeLayout(ctx, own, dir, t.balanced(ctx, &own, dir, able)) == nil
 }
 
 // WantedLayout returns the balanced layout for a directory that moves the fewest names. If able is not nil, only those
-// subvolumes get a range.
+// subvolumes get a range. A narrow directory stays as it is if its subvolume may have one; see Rehome and Widen.
 func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, known *subvols.Inode,
 	able []bool) (layout.Layout, error) {
+	if home := t.Home(dir, known.Layout); home >= 0 && t.vol.Stays[home] && (able == nil || able[home]) {
+		return known.Layout, nil
+	}
+	shares, err := t.Shares(ctx, own, able)
+	if err != nil {
+		return nil, err
+	}
+	return known.Layout.Moved(shares, t.rotation(dir, known.Parent, known.Name), t.spread), nil
+}
+
+// Shares describes the subvolumes for a change of layout. able is as for WantedLayout.
+func (t *Tree) Shares(ctx context.Context, own *fop.Req, able []bool) ([]layout.Share, error) {
 	var stats []*fop.StatfsReply
 	if t.weighted {
 		// With one size missing all would count as equal, and files would move back and forth.
@@ -96,7 +111,15 @@ func (t *Tree) WantedLayout(ctx context.Context, own *fop.Req, dir fop.GFID, kno
 			return nil, syscall.ENOTCONN
 		}
 	}
-	return known.Layout.Moved(t.shares(stats, able), t.rotation(dir, known.Parent, known.Name), t.spread), nil
+	return t.shares(stats, able), nil
+}
+
+// A wish returns the layout that a directory is to get. It is called with the layout locked.
+type wish func(now *subvols.Inode) (layout.Layout, error)
+
+// balanced wishes for WantedLayout.
+func (t *Tree) balanced(ctx context.Context, own *fop.Req, dir fop.GFID, able []bool) wish {
+	return func(now *subvols.Inode) (layout.Layout, error) { return t.WantedLayout(ctx, own, dir, now, able) }
 }
 
 // Changes reports whether a layout has to be changed.
@@ -165,8 +188,8 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, 
 	return nil
 }
 
-// changeLayout does steps 1 to 3, unless another client already has. able is as for WantedLayout.
-func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID, able []bool) error {
+// changeLayout does steps 1 to 3, unless another client already has.
+func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID, wanted wish) error {
 	ctx = context.WithoutCancel(ctx)
 	var locks subvols.NameLocks
 	defer func() { locks.Unlock(ctx) }()
@@ -200,7 +223,7 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID, able
 	}
 	now := *known
 	now.Layout = m.Layout
-	want, err := t.WantedLayout(ctx, &own, dir, &now, able)
+	want, err := wanted(&now)
 	if err != nil || !t.Changes(m.Layout, want) {
 		return err
 	}

@@ -40,6 +40,7 @@ type Tree struct {
 	// AskServer may be set before use. It has a server distribute a directory, for a client that is not allowed to.
 	AskServer func(context.Context, fop.GFID) error
 	Commit    atomic.Uint32 // the volume's commit hash, from the root's xattr
+	placing
 
 	vol      *subvols.Volume
 	rootDone atomic.Bool // the root's layout has been read or written
@@ -66,7 +67,7 @@ func New(vol *subvols.Volume, opts xlator.Options) (t *Tree, err error) {
 	if t.byGFID, err = opts.Bool("randomize-hash-range-by-gfid", false); err != nil {
 		return nil, err
 	}
-	if t.subtrees, err = opts.Bool(SubtreesOption, false); err != nil {
+	if err = t.configurePlacement(opts); err != nil {
 		return nil, err
 	}
 	if t.makesSole, err = opts.Bool(SoleOption, false); err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/dht/placement"
 	"github.com/gofs/gofs/internal/parse"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -49,6 +50,39 @@ func (v *Volume) AskSpace(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	defer v.disks.mu.Unlock()
 	v.disks.stats = stats
 	return stats
+}
+
+// Sets describes the subvolumes for package placement. A replica set has the load of its busiest brick.
+func (v *Volume) Sets(stats []*fop.StatfsReply) placement.Sets {
+	sets := make(placement.Sets, len(v.Subs))
+	for i := range sets {
+		sets[i].Open = v.Stays[i] && v.IsUp(i)
+		if i >= len(stats) || stats[i] == nil {
+			continue
+		}
+		s := stats[i]
+		sets[i].Open, sets[i].Size, sets[i].Free = sets[i].Open && !v.Full(s), s.Blocks*max(s.Frsize, 1), Available(s)
+		for _, brick := range s.Bricks() {
+			sets[i].Load = max(sets[i].Load, float64(brick.Load)/100)
+		}
+	}
+	return sets
+}
+
+// TakeTurn returns the next number of a count that all clients share, or 0 if there is none. The first brick that is
+// online keeps it.
+func (v *Volume) TakeTurn(ctx context.Context) uint64 {
+	online, _ := v.Online()
+	if len(online) == 0 {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, HealPatience) // the new directory may not need that subvolume
+	defer cancel()
+	r, err := v.Subs[online[0]].Statfs(ctx, &fop.StatfsReq{Req: Unnoticed(), GFID: fop.RootGFID, TakeTurn: true})
+	if err != nil {
+		return 0
+	}
+	return r.Bricks()[0].Turn
 }
 
 // NoteStored takes n bytes off the free space that is remembered for a subvolume. A mover stores so much within
@@ -94,6 +128,12 @@ func (v *Volume) Full(s *fop.StatfsReply) bool {
 		return true
 	}
 	return v.lacksInodes(s)
+}
+
+// Spare returns how many bytes a subvolume can take before it is full.
+func (v *Volume) Spare(s *fop.StatfsReply) uint64 {
+	kept := max(v.minFreeSize, uint64(v.minFree*float64(s.Blocks*max(s.Frsize, 1))))
+	return Available(s) - min(kept, Available(s))
 }
 
 // HasSpace reports whether some subvolume that stays is known to have free space.
