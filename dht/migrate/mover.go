@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/gofs/gofs/dht/directory"
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/subvols"
@@ -27,6 +28,8 @@ type Mover struct {
 	// incoming has the bytes of the files that Migrate is moving to each subvolume. Bricks do not hold movers to their
 	// size limits, so large files that each fit could otherwise fill a disk together.
 	incoming []atomic.Int64
+	// planned has the layouts that a dry run of BalanceSubtrees would have written. The map is never modified.
+	planned atomic.Pointer[map[fop.GFID]layout.Layout]
 }
 
 // Over returns a Mover that works through x, or false if x is not a distribute translator.
@@ -36,8 +39,8 @@ func Over(x xlator.Xlator) (*Mover, bool) {
 		return nil, false
 	}
 	v := d.Migrations()
-	return &Mover{v.Tree, v.Finder, v, make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs)),
-		make([]atomic.Int64, len(v.Subs))}, true
+	return &Mover{Tree: v.Tree, Finder: v.Finder, vol: v, incoming: make([]atomic.Int64, len(v.Subs)),
+		scanned: make([]atomic.Pointer[map[fop.GFID][]fop.Link], len(v.Subs))}, true
 }
 
 // Offline lists the subvolumes that are offline. No layout is changed without them.
@@ -73,14 +76,9 @@ func (m *Mover) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes 
 	} else if len(now.Down) > 0 {
 		return nil, false, syscall.ENOTCONN
 	}
-	want, err := m.Tree.WantedLayout(ctx, &own, dir,
-		&subvols.Inode{Layout: now.Layout, Parent: fop.RootGFID, Name: path}, nil)
+	want, relayout, err := m.layoutAfter(ctx, dir, path, now.Layout)
 	if err != nil {
 		return nil, false, err
-	}
-	relayout := m.Tree.Changes(now.Layout, want)
-	if !relayout {
-		want = now.Layout
 	}
 	in, err := m.contents(ctx, &own, dir, subvolumes, want)
 	if err != nil {
@@ -88,4 +86,18 @@ func (m *Mover) Plan(ctx context.Context, dir fop.GFID, path string, subvolumes 
 	}
 	m.addUnsized(ctx, &own, in)
 	return in, relayout, ctx.Err()
+}
+
+// layoutAfter returns the layout that a rebalance leaves a directory with, and whether that differs from now.
+func (m *Mover) layoutAfter(ctx context.Context, dir fop.GFID, path string, now layout.Layout) (layout.Layout, bool,
+	error) {
+	if planned := m.planned.Load(); planned != nil && (*planned)[dir] != nil {
+		return (*planned)[dir], true, nil
+	}
+	want, err := m.Tree.WantedLayout(ctx, new(subvols.OwnRequest(&fop.Req{})), dir,
+		&subvols.Inode{Layout: now, Parent: fop.RootGFID, Name: path}, nil)
+	if err != nil || !m.Tree.Changes(now, want) {
+		return now, false, err
+	}
+	return want, true, nil
 }

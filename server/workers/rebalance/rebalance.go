@@ -1,6 +1,7 @@
 // Package rebalance is the mover process. It performs one node's share of a rebalance or drain, or moves a single file
 // that has outgrown its brick. It also compares the sets' trees, and works on the trash.
 //
+// First one process of the job decides which subtrees go to other subvolumes (subtrees.go). Then each walks the volume.
 // In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
 // files up to date (walk.go). The processes of different nodes walk the volume concurrently.
 //
@@ -24,6 +25,7 @@ import (
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/child"
+	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/graph"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -191,6 +193,9 @@ func (p *process) workOnFiles(ctx context.Context, text string) error {
 	w := &walker{process: p, volume: m, top: top}
 	if p.cfg.Kind == jobkind.TreeCheck {
 		return w.checkTree(ctx, m.Tree)
+	}
+	if m.PlacesSubtrees() { // a lookup would give linkto files to all that is about to move; the walk arranges the rest
+		m.Seen = func(context.Context, *fop.Iatt) {}
 	}
 	return w.walk(ctx)
 }

@@ -28,6 +28,7 @@ type mover interface {
 	Migrate(ctx context.Context, parent fop.GFID, name string, rest migrate.Rest) (bool, uint64, error)
 	MigrateSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (int, uint64, []string)
 	BeginMoves(ctx context.Context, dir fop.GFID) (end func(), err error)
+	BalanceSubtrees(ctx context.Context, in migrate.Scope) error
 	FixLayout(ctx context.Context, dir fop.GFID) error
 	Arrange(ctx context.Context, dir fop.GFID) error
 	Rearrange(ctx context.Context, dir fop.GFID) error
@@ -64,8 +65,11 @@ func (w *walker) walk(ctx context.Context) error {
 	if err := w.awaitAll(ctx); err != nil {
 		return err
 	}
-	for {
+	for first := true; ; first = false {
 		top, names, err := w.begin(ctx)
+		if err == nil && first {
+			err = w.balanceSubtrees(ctx, top, names)
+		}
 		if fop.IsGone(err) {
 			return nil // a program has removed it
 		} else if err != nil {
