@@ -162,18 +162,20 @@ func (t *Tree) TryToDistribute(ctx context.Context, dir fop.GFID) bool {
 
 // distribute is Distribute without a server's help. The lookup that it makes does the work; see heal.
 func (t *Tree) distribute(ctx context.Context, dir fop.GFID) error {
-	if t.Cached(dir) == nil {
-		if _, err := t.learn(ctx, new(subvols.Unnoticed()), dir); err != nil {
-			return err
-		}
-	}
-	if !t.MayBeSole(dir) {
+	if c := t.Cached(dir); c != nil && !c.Marked {
 		return nil
 	}
 	_, err := subvols.WhileBusy(func() (*fop.LookupReply, error) {
+		// Only a lookup can tell that the directory is gone. A set without a quorum may know none of its names.
+		if c, err := t.learn(ctx, new(subvols.Unnoticed()), dir); fop.IsDown(err) {
+			assert.Reached("offline-directory-is-not-distributed")
+			return nil, err
+		} else if err != nil || !c.Marked {
+			return nil, err
+		}
 		_, home, err := t.findCopies(ctx, dir)
 		if home.Name == "" {
-			return nil, cmp.Or[error](subvols.UnlessGone(err), syscall.ESTALE)
+			return nil, cmp.Or[error](subvols.UnlessGone(err), syscall.EAGAIN)
 		}
 		r, err := t.lookupName(ctx, home, subvols.Operation{Distributing: true})
 		c := t.vol.Inodes.Get(dir)
