@@ -16,6 +16,7 @@ import (
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/permit"
 	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/testing/xlatortest"
 	"github.com/gofs/gofs/xlators/xlator"
@@ -33,7 +34,8 @@ type placer struct {
 func newPlacer(t *testing.T, subs []xlator.Xlator) placer {
 	t.Helper()
 	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{directory.SubtreesOption: "on",
-		directory.WidenNamesOption: fmt.Sprint(crowdedNames), directory.WidenSizeOption: fmt.Sprint(crowdedBytes)}, subs)
+		directory.WidenNamesOption: fmt.Sprint(crowdedNames), directory.WidenSizeOption: fmt.Sprint(crowdedBytes)},
+		subs)
 	must(t, err)
 	t.Cleanup(func() { x.Close() })
 	_, err = x.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID})
@@ -357,4 +359,26 @@ func TestFailedWideningIsRepeated(t *testing.T) {
 		t.Error("still narrow")
 	}
 	wantNames(t, above, dir, want)
+}
+
+// TestSquashedClientWidens: bricks let a client with few rights place and widen directories.
+func TestSquashedClientWidens(t *testing.T) {
+	subs := newSubs(t, 3)
+	admin := newPlacer(t, subs)
+	top := admin.mkdir(fop.RootGFID, "top")
+	giveToRoot(t, admin.distribute, top, 0o777)
+	var views []xlator.Xlator
+	for _, s := range subs {
+		views = append(views, permit.Over(s, s, rootSquash))
+	}
+	p := newPlacer(t, views)
+	dir := p.mkdir(top, "dir")
+	want := tree{"small": p.put(dir, "small", 1)}
+	if admin.home(dir) < 0 {
+		t.Error("the new directory is wide")
+	}
+	if want["large"] = p.put(dir, "large", crowdedBytes); admin.home(dir) >= 0 {
+		t.Error("the crowded directory is narrow")
+	}
+	wantNames(t, subs, dir, want)
 }

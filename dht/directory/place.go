@@ -125,7 +125,7 @@ func (t *Tree) parentOf(ctx context.Context, g fop.GFID, sub int) (fop.GFID, boo
 
 // PlaceFile returns where the data of the new file g goes, whose name in dir hashes to subvolume hashed.
 //
-// Hashing evens out thousands of files, but not a few dozen disk images. So a file avoids a subvolume that is ahead if
+// Hashing balances thousands of files, but not a few dozen disk images. So a file avoids a subvolume that is ahead if
 // it is likely to be large, since those beside it are.
 func (t *Tree) PlaceFile(ctx context.Context, dir, g fop.GFID, hashed int, stats []*fop.StatfsReply) int {
 	if sub := t.vol.Place(hashed, stats); sub != hashed || !t.subtrees || dir != fop.RootGFID && AlwaysWide(dir) {

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// inodeWeight is what a file or directory weighs besides its data, so that empty files are evened out too.
+	// inodeWeight is what a file or directory weighs besides its data, so that empty files are balanced too.
 	inodeWeight = 4096
-	// foldParts: a subtree that is less than one part in so many of a subvolume's share is not worth cutting. Forgetting
-	// its directories keeps the survey of a large volume in memory.
+	// foldParts: a subtree that is less than one part in so many of a subvolume's share is not worth cutting.
+	// Forgetting its directories keeps the survey of a large volume in memory.
 	foldParts = 256
 )
 

@@ -12,7 +12,7 @@ import (
 type Dir struct {
 	Name string
 	GFID fop.GFID
-	// Was is the home that it has, and Home the one that it is to get. Both are Wide if its layout is not up to Balance.
+	// Was is the home that it has, and Home the one that it is to get. Balance leaves it alone if Home is Wide.
 	Was, Home int
 	Own       uint64 // the weight of a narrow directory's own files
 	Children  []*Dir

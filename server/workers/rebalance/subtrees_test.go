@@ -131,7 +131,9 @@ func (f *forest) wantSettled(subvolumes ...int) {
 }
 
 func TestWholeTreesMove(t *testing.T) {
-	for _, c := range []struct{ sets, before, trees, moves int }{{2, 1, 4, 2}, {3, 2, 6, 2}, {4, 1, 4, 3}, {2, 2, 4, 0}} {
+	for _, c := range []struct{ sets, before, trees, moves int }{
+		{2, 1, 4, 2}, {3, 2, 6, 2}, {4, 1, 4, 3}, {2, 2, 4, 0},
+	} {
 		f, all := newForest(t, c.sets, c.before, c.trees), []int{0, 1, 2, 3}[:c.sets]
 		before := f.homes()
 		planned := f.run(jobkind.Rebalance, true, all...)
