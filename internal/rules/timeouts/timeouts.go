@@ -44,8 +44,8 @@ const (
 	SnapshotHold = Frame - 2*Heartbeat
 )
 
-// Distrust returns for how long a brick that has revoked a write delegation makes clients consult the other bricks too.
-// The holder may go on writing to those, and blames this brick only after ping, the volume's ping timeout.
+// Distrust returns for how long a brick that has revoked a write delegation sends its inode's users to the other
+// bricks. The holder may go on writing to those, and blames this brick only after ping, the volume's ping timeout.
 func Distrust(ping time.Duration) time.Duration { return WriteRecall + max(ping-Ping, 0) }
 
 // Cached marks, read delegations and names.

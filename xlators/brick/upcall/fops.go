@@ -34,13 +34,10 @@ func (x *Upcall) grantRead(q *fop.Req, g fop.GFID) (before uint64) {
 // revokeReads ends all read delegations of the clients. A busy client would notice that from Upcall.breaks when it next
 // calls Pending. An idle one does not call, but may have deferred opens, which the event makes it send.
 func (x *Upcall) revokeReads(clients []uint64) {
-	if len(clients) == 0 {
-		return
-	}
-	x.mu.Lock()
-	x.breaks++
-	x.mu.Unlock()
 	for _, c := range clients {
+		x.mu.Lock()
+		x.breaks[c]++
+		x.mu.Unlock()
 		x.w.Tell(xlator.Event{Kind: xlator.Recall, Client: c})
 	}
 }
@@ -345,7 +342,7 @@ func (d *dir) Readdirp(ctx context.Context, q *fop.ReaddirpReq) (*fop.ReaddirpRe
 	defer s.end()
 	r, err := d.Dir.Readdirp(ctx, q)
 	if err == nil && q.Plus {
-		s.hide(r.Entries)
+		s.hide(r.Entries, &d.x.revoked)
 		for i := range r.Entries {
 			d.x.grantReadOnFound(&q.Req, &r.Entries[i].Iatt, before)
 		}

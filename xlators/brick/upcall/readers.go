@@ -34,6 +34,9 @@ type readers struct {
 	changing map[fop.GFID][]uint64
 	// kept counts each client's delegations. Guarded by mu.
 	kept map[uint64]int
+	// listed has the inodes that were ever delegated to each client, until they exceed mostListed. That spares a search
+	// of the whole table when a client with few delegations disconnects. Guarded by mu.
+	listed map[uint64][]fop.GFID
 	// barred are the clients that get none, because they would not hear of a change that this brick misses
 	// (fop.PendingReq.Stale). Guarded by mu.
 	barred map[uint64]bool
@@ -70,13 +73,15 @@ func find(of []reader, client uint64) int {
 const (
 	// maxDelegated bounds the number of inodes with read delegations.
 	maxDelegated = 1 << 19
+	// mostListed bounds the memory that readers.listed takes for one client.
+	mostListed = 1 << 12
 	// mostCalled is the size of readers.called from which entries older than timeouts.Contended are removed.
 	mostCalled = 1 << 12
 )
 
 func (k *readers) init() {
 	k.of, k.changing = map[fop.GFID][]reader{}, map[fop.GFID][]uint64{}
-	k.kept, k.called = map[uint64]int{}, map[fop.GFID]time.Time{}
+	k.kept, k.listed, k.called = map[uint64]int{}, map[uint64][]fop.GFID{}, map[fop.GFID]time.Time{}
 	k.named, k.most, k.barred = map[fop.GFID]time.Time{}, maxDelegated, map[uint64]bool{}
 }
 
@@ -102,6 +107,7 @@ func (k *readers) evictIfFull() (toTell []uint64) {
 	case !k.emptyAt.IsZero() && time.Now().After(k.emptyAt):
 		k.changes.Add(1)
 		k.of, k.kept, k.emptyAt = map[fop.GFID][]reader{}, map[uint64]int{}, time.Time{}
+		clear(k.listed)
 	}
 	return nil
 }
@@ -127,7 +133,9 @@ func (k *readers) add(g fop.GFID, client uint64) {
 		since = k.alone.from
 	}
 	k.of[g] = append(k.of[g], reader{client, since})
-	k.kept[client]++
+	if k.kept[client]++; len(k.listed[client]) <= mostListed {
+		k.listed[client] = append(k.listed[client], g)
+	}
 }
 
 // has reports whether client has held a delegation on g ever since readers.changes was before.
@@ -172,6 +180,7 @@ func (k *readers) remove(g fop.GFID, client uint64) {
 	}
 	if k.kept[client]--; k.kept[client] == 0 {
 		delete(k.kept, client)
+		delete(k.listed, client)
 	}
 }
 
@@ -302,7 +311,11 @@ func (k *readers) disconnect(client uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.changes.Add(1)
-	for g := range k.of {
+	held := slices.Values(k.listed[client])
+	if len(k.listed[client]) > mostListed {
+		held = maps.Keys(k.of)
+	}
+	for g := range held {
 		k.remove(g, client)
 	}
 	forgetClient(k.changing, client)

@@ -117,7 +117,7 @@ func TestWriteDelegationAgainBeforeAck(t *testing.T) {
 		granted := ask(0)
 		must(w.x.Brick().Ack(ctx, &fop.AckReq{Req: by(1), Callback: e.Callback}))
 		synctest.Wait()
-		if granted && !w.x.writers.has(1) {
+		if granted && !w.x.writers.has(w.gfid, 1) {
 			t.Error("the client answers early, and others do not wait for it")
 		}
 		if !ask(0) {
@@ -155,11 +155,11 @@ func TestWriteDelegationOutlastsOtherLease(t *testing.T) {
 	healer := by(1)
 	healer.Caller.Role = fop.Healer
 	for _, q := range []fop.Req{by(1), healer} {
-		if w.unlock(q, 0, 1, 0); !w.x.writers.has(1) {
+		if w.unlock(q, 0, 1, 0); !w.x.writers.has(w.gfid, 1) {
 			t.Fatalf("after an unlock in role %d other clients do not wait for it", q.Caller.Role)
 		}
 	}
-	if w.unlock(by(1), 0, 0, 1); w.x.writers.has(1) {
+	if w.unlock(by(1), 0, 0, 1); w.x.writers.has(w.gfid, 1) {
 		t.Error("other clients wait for one that has no lease")
 	}
 }
@@ -227,7 +227,7 @@ func TestMarkThatStays(t *testing.T) {
 	w := newWorld(t)
 	w.mark(0, 0, 1)
 	must(w.x.Release(t.Context(), &fop.ReleaseReq{Req: by(1), Items: []fop.ReleaseItem{{GFID: w.gfid, MarksLeft: 1}}}))
-	if w.x.writers.has(1) {
+	if w.x.writers.has(w.gfid, 1) {
 		t.Fatal("other clients wait for one that has no lease")
 	}
 	r := must(w.x.Stat(t.Context(), &fop.StatReq{Req: keeping(2), GFID: w.gfid}))

@@ -60,9 +60,9 @@ func (s *search) mayBeOld(g fop.GFID) bool {
 }
 
 // hide reduces attributes that may be stale to the GFID and type. A client that needs the rest looks them up.
-func (s *search) hide(entries []fop.Dirent) {
+func (s *search) hide(entries []fop.Dirent, revoked *revocations) {
 	for i := range entries {
-		if a := &entries[i].Iatt; s.mayBeOld(a.GFID) {
+		if a := &entries[i].Iatt; s.mayBeOld(a.GFID) || s.client != 0 && revoked.isSuspect(a.GFID) {
 			*a = fop.Iatt{GFID: a.GFID, Type: a.Type}
 		}
 	}

@@ -17,8 +17,8 @@
 // Intercepts: all fops that read or change attributes, names or data; Xattrop; Brick.Pending, Ack and Delegated.
 //
 // Invariants: a watch is registered before the marks are read, and a blame looks for watches after it has been stored.
-// So if the two overlap, either the read sees the blame or the blame sees the watch. The types readers and writers
-// state the invariants of delegations.
+// So if the two overlap, either the read sees the blame or the blame sees the watch. The types readers, writers and
+// revocations state the invariants of delegations.
 //
 // Volfile:
 //
@@ -56,10 +56,12 @@ type Upcall struct {
 	raised  map[string]uint64    // guarded by mu; counts them by pending counter, for mostCounters of those
 	last    uint64               // guarded by mu; number of the last callback
 	unacked map[uint64]*callback // guarded by mu; by number
-	breaks  uint64               // guarded by mu; how often a client may have missed a callback
+	further uint64               // guarded by mu; counts the blames that raised has no room for
+	breaks  map[uint64]uint64    // guarded by mu; how often each client may have missed a callback
 
 	readers readers
 	writers writers
+	revoked revocations
 }
 
 // A callback tells a client that an inode's marks have changed (xlator.Invalidate), or that another client is about to
@@ -73,6 +75,7 @@ type callback struct {
 	acked  chan struct{} // closed when the client has acknowledged it
 
 	excused bool // see xlator.Event.Excused
+	gone    bool // guarded by Upcall.mu; the client has disconnected, so it has no entry in Upcall.breaks
 }
 
 // New creates an upcall translator over one subvolume.
@@ -81,9 +84,10 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 		return nil, fmt.Errorf("features/upcall %s: needs one subvolume, has %d", env.Name, len(subvols))
 	}
 	x := &Upcall{Pass: xlator.Pass{Child: subvols[0]}, watched: opts.Str("xattrop-pending-watchlist", ""),
-		unacked: map[uint64]*callback{}, raised: map[string]uint64{}}
+		unacked: map[uint64]*callback{}, raised: map[string]uint64{}, breaks: map[uint64]uint64{}}
 	x.readers.init()
 	x.writers.init()
+	x.revoked.init()
 	return x, nil
 }
 
@@ -103,9 +107,10 @@ func (x *Upcall) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply
 	before := x.grantRead(&q.Req, q.GFID)
 	r, err := x.lookupSettled(ctx, q)
 	if err == nil {
+		client := clientOf(&q.Req)
+		x.warn(client, r.Iatt.GFID)
 		x.grantReadOnFound(&q.Req, &r.Iatt, before)
 		x.flagDelegatedSince(&q.Req, before, &r.Parent)
-		client := clientOf(&q.Req)
 		r.NameCacheable = q.Name != "" && r.Iatt.Flags&fop.IattReadDelegated != 0 &&
 			x.readers.guaranteeNames(q.Parent, client) && len(x.writers.others(q.Parent, client)) == 0
 	}
@@ -206,8 +211,8 @@ func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingRe
 		}
 		r.Blamed = blamed.Blamed
 	}
-	r.Breaks = c.x.breaksExcept(q.Excused)
-	if time.Now().Before(c.x.writers.warnedUntil.Get()) {
+	r.Breaks = c.x.breaksOf(q.Caller.Client, q.Excused)
+	if c.x.revoked.isWarned(q.Caller.Client) {
 		r.Count, r.Blamed = r.Count+1, []string{fop.AllBlamed}
 	}
 	return r, nil
@@ -216,11 +221,11 @@ func (c control) Pending(ctx context.Context, q *fop.PendingReq) (*fop.PendingRe
 // isTooLong reports whether key cannot be the name of an xattr.
 func isTooLong(key string) bool { return len(key) > syscall.NAME_MAX }
 
-// breaksExcept returns fop.PendingReply.Breaks. It includes blame, of which an idle client is not told.
-func (x *Upcall) breaksExcept(excused []string) uint64 {
+// breaksOf returns fop.PendingReply.Breaks. It includes blame, of which an idle client is not told.
+func (x *Upcall) breaksOf(client uint64, excused []string) uint64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	n := x.breaks
+	n := x.breaks[client] + x.further
 	for key, times := range x.raised {
 		if !slices.Contains(excused, key) {
 			n += times
@@ -317,8 +322,7 @@ func (x *Upcall) invalidate(ctx context.Context, g fop.GFID, by uint64, raised [
 }
 
 // call sends callbacks and waits for their acknowledgements or a timeout. It returns false if ctx ends first. writers
-// says that some recipient has a write delegation to flush: the timeout is then longer, and all clients are warned if
-// it expires.
+// says that some recipient has a write delegation to flush: the timeout is then longer.
 func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) bool {
 	if len(callbacks) == 0 {
 		return true
@@ -333,15 +337,12 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) 
 	}
 	late := time.NewTimer(patience)
 	defer late.Stop()
-	for _, c := range callbacks {
+	for i, c := range callbacks {
 		select {
 		case <-c.acked:
 		case <-late.C:
-			x.mu.Lock()
-			x.breaks++
-			x.mu.Unlock()
-			if writers {
-				x.warn(c.client)
+			for _, c := range callbacks[i:] {
+				x.giveUp(c)
 			}
 			return true
 		case <-ctx.Done(): // the requesting client is gone
@@ -349,6 +350,21 @@ func (x *Upcall) call(ctx context.Context, callbacks []*callback, writers bool) 
 		}
 	}
 	return true
+}
+
+// giveUp stops waiting for a callback. Unless that was acknowledged, its client loses all its read delegations at its
+// next poll, and any write delegation on the inode now. Other clients have missed nothing.
+func (x *Upcall) giveUp(c *callback) {
+	x.mu.Lock()
+	missed := x.unacked[c.number] != nil
+	if missed && !c.gone {
+		x.breaks[c.client]++
+	}
+	x.mu.Unlock()
+	if missed && c.kind != xlator.Invalidate && x.writers.has(c.gfid, c.client) {
+		x.revoked.add(c.client, c.gfid)
+		x.warn(c.client, c.gfid)
+	}
 }
 
 // mostCounters bounds Upcall.raised, since a client can make up any number of pending counters.
@@ -364,7 +380,7 @@ func (x *Upcall) callbacks(g fop.GFID, by uint64, raised []string) (cs []*callba
 		if x.raised[key] > 0 || len(x.raised) < mostCounters {
 			x.raised[key]++
 		} else {
-			x.breaks++
+			x.further++
 		}
 	}
 	for _, client := range x.watches.clients(g, raised) {
@@ -420,14 +436,17 @@ func (x *Upcall) Disconnect(ctx context.Context, q *fop.DisconnectReq) (*fop.Emp
 	if q.Programs == fop.DropLostLocks {
 		return x.Child.Disconnect(ctx, q)
 	}
-	if x.writers.has(q.Client) {
-		x.warn(q.Client)
-	}
+	x.revoked.add(q.Client, x.writers.heldBy(q.Client)...)
+	x.revoked.disconnect(q.Client)
 	x.readers.disconnect(q.Client)
 	x.writers.disconnect(q.Client)
 	x.mu.Lock()
+	delete(x.breaks, q.Client)
 	for number, c := range x.unacked {
-		if c.client == q.Client && c.kind != xlator.Invalidate {
+		if c.client != q.Client {
+			continue
+		}
+		if c.gone = true; c.kind != xlator.Invalidate {
 			delete(x.unacked, number)
 			close(c.acked)
 		}

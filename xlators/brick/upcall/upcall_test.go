@@ -273,7 +273,8 @@ func TestOrderlyEndIsNoWarning(t *testing.T) {
 	_, released := w.x.Release(t.Context(), &fop.ReleaseReq{Req: by(1),
 		Items: []fop.ReleaseItem{{GFID: w.gfid, Undo: dirty(0xff, 0xff, 0xff, 0xff)}}})
 	_, gone := w.x.Disconnect(t.Context(), &fop.DisconnectReq{Client: 1})
-	if err := errors.Join(released, gone); err != nil {
+	_, seen := w.x.Stat(t.Context(), &fop.StatReq{Req: by(2), GFID: w.gfid})
+	if err := errors.Join(released, gone, seen); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -23,7 +23,7 @@ import (
 //
 // For example, a holder has lost contact with this brick only, has not noticed yet, and buffers a write. Another client
 // would read old data here, so it has to wait until the recall times out or the holder is disconnected. For a while
-// after that, this brick does not answer on behalf of its set (see warn).
+// after that, this brick does not answer on behalf of its set for that inode (see revocations).
 type writers struct {
 	some atomic.Int64 // len(of), for reading without mu
 	mu   sync.Mutex
@@ -33,16 +33,10 @@ type writers struct {
 	withheld map[fop.GFID]int
 	// searches are those in progress that began while some inode was delegated. Guarded by mu.
 	searches map[*search]bool
-	// revoked says when each client last had a delegation revoked, for timeouts.SilentLocks. Guarded by mu.
-	revoked map[uint64]time.Time
-	held    xlator.Instant // no delegation is granted before this time
-	// warnedUntil is the time until which a lost holder may have changes that it has not yet blamed this brick for.
-	warnedUntil xlator.Instant
-	ping        atomic.Int64 // a time.Duration; see SetPingTimeout
+	held     xlator.Instant // no delegation is granted before this time
 }
 
 func (e *writers) init() {
-	e.revoked = map[uint64]time.Time{}
 	e.of, e.withheld, e.searches = map[fop.GFID][]uint64{}, map[fop.GFID]int{}, map[*search]bool{}
 }
 
@@ -134,37 +128,24 @@ func (e *writers) disconnect(client uint64) {
 	e.some.Store(int64(len(e.of)))
 }
 
-// has reports whether a client holds any write delegation.
-func (e *writers) has(client uint64) bool {
+// heldBy returns the inodes on which a client holds write delegations.
+func (e *writers) heldBy(client uint64) (gs []fop.GFID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for _, cs := range e.of {
+	for g, cs := range e.of {
 		if slices.Contains(cs, client) {
-			return true
+			gs = append(gs, g)
 		}
 	}
-	return false
+	return gs
 }
 
-// warn is called before this brick revokes a write delegation. The holder may carry on with the other bricks, which
-// would make this one stale without any mark to show it. So all clients are told first. They then consult all bricks,
-// and the others still wait for the holder.
-func (x *Upcall) warn(holder uint64) {
-	x.writers.noteRevoked(holder)
-	x.writers.warnedUntil.Set(time.Now().Add(timeouts.Distrust(time.Duration(x.writers.ping.Load()))))
-	x.w.Tell(xlator.Event{Kind: xlator.Invalidate})
-}
-
-func (e *writers) noteRevoked(client uint64) {
+// has reports whether client holds a write delegation on g.
+func (e *writers) has(g fop.GFID, client uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	maps.DeleteFunc(e.revoked, func(_ uint64, at time.Time) bool { return time.Since(at) > timeouts.SilentLocks })
-	e.revoked[client] = time.Now()
+	return slices.Contains(e.of[g], client)
 }
-
-// SetPingTimeout says how long the volume's clients take to give up a silent brick, if that is not timeouts.Ping. It
-// may be called at any time, and applies to the write delegations that are revoked from then on.
-func (x *Upcall) SetPingTimeout(d time.Duration) { x.writers.ping.Store(int64(d)) }
 
 // grantWrite tries to grant a write delegation on g to a client that has just locked it. It refuses if g was recalled a
 // moment ago, since it would probably be recalled again. It also refuses while another client is changing g, whose
@@ -199,20 +180,15 @@ func (x *Upcall) SuspendWriteBack(ctx context.Context, d time.Duration) (revoked
 	inodes := slices.Collect(maps.Keys(x.writers.of))
 	x.writers.mu.Unlock()
 	x.recallWriters(ctx, &fop.Req{Caller: &fop.Caller{Client: anyClient}}, inodes...)
-	x.writers.mu.Lock()
-	defer x.writers.mu.Unlock()
-	return maps.Clone(x.writers.revoked)
+	return x.revoked.recentHolders()
 }
 
 // anyClient is a number that no client has, so that it conflicts with all of them.
 const anyClient = math.MaxUint64
 
-// recallWriters recalls other clients' write delegations on the inodes gs, so that q can read them. It returns EINTR if
-// ctx ends first.
+// recallWriters recalls other clients' write delegations on the inodes gs, so that q can read them, and warns q's
+// client of any that were revoked. It returns EINTR if ctx ends first.
 func (x *Upcall) recallWriters(ctx context.Context, q *fop.Req, gs ...fop.GFID) error {
-	if x.writers.some.Load() == 0 {
-		return nil
-	}
 	var cs []*callback
 	for _, g := range gs {
 		if clients := x.writers.others(g, clientOf(q)); len(clients) > 0 {
@@ -223,6 +199,7 @@ func (x *Upcall) recallWriters(ctx context.Context, q *fop.Req, gs ...fop.GFID) 
 	if len(cs) > 0 && !x.recall(ctx, cs, true) {
 		return syscall.EINTR
 	}
+	x.warn(clientOf(q), gs...)
 	return nil
 }
 

@@ -21,7 +21,7 @@ func TestDistrustOutlastsPingTimeout(t *testing.T) {
 		if revoked := w.x.SuspendWriteBack(t.Context(), time.Second); revoked[1].IsZero() {
 			t.Error("a snapshot would not hear of the client")
 		}
-		distrusted := func() bool { return time.Now().Before(w.x.writers.warnedUntil.Get()) }
+		distrusted := func() bool { return w.x.revoked.isSuspect(w.gfid) }
 		if time.Sleep(ping); !distrusted() {
 			t.Error("the brick claims to have all changes before the holder has given it up")
 		}
