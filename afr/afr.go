@@ -191,6 +191,9 @@ func (r *replicate) DelegationTerm() (term uint64, now bool) {
 	return term, c.Sound() != 0 && c.Term() == term // otherwise it may belong to the next term
 }
 
+// RecallsSince implements xlator.Delegator.
+func (r *replicate) RecallsSince(fop.Sets) (term uint64, now bool) { return r.DelegationTerm() }
+
 // invalidated handles child i's notice that another client has blamed a brick for an inode. That client's change does
 // not complete until we acknowledge that we have dropped what we cached. A notice without a GFID warns that any answer
 // may be stale.

@@ -28,7 +28,7 @@ func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
 		return &fop.Answer{}, nil
 	}
-	if _, clean := d.DelegationTerm(); !clean || d.tree.ArrangedLayout(q.GFID) == nil {
+	if _, clean := d.RecallsSince(fop.AllSets); !clean || d.tree.ArrangedLayout(q.GFID) == nil {
 		return &fop.Answer{}, nil
 	}
 	got := xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Delegate, q)

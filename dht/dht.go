@@ -32,6 +32,7 @@ type distribute struct {
 	locks   programLocks
 	streaks streaks
 	checks  checks
+	terms   terms
 
 	partialListings bool // PartialListingsOption
 	// saidIncomplete is the value of Volume.Losses when incomplete listings were last logged.
@@ -52,6 +53,7 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	if d.vol, err = subvols.New(env, opts, subs); err != nil {
 		return err
 	}
+	d.labelSets()
 	if immutable, err := opts.Bool("immutable", false); err != nil {
 		return err
 	} else if immutable {
@@ -87,17 +89,6 @@ func (d *distribute) subEvent(e xlator.Event) {
 var _ xlator.Volume = (*distribute)(nil)
 
 func (*distribute) Brick() xlator.Brick { return nil }
-
-// DelegationTerm implements xlator.Delegator: all subvolumes must be delivering recalls.
-func (d *distribute) DelegationTerm() (term uint64, now bool) {
-	now = true
-	for _, s := range d.vol.Subs {
-		e, still := s.DelegationTerm()
-		term += e
-		now = now && still
-	}
-	return term, now
-}
 
 // Watch reports whether any subvolume is online.
 func (d *distribute) Watch(f func(xlator.Event)) {

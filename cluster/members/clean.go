@@ -148,9 +148,9 @@ func (g *Group) NoteBlame(missed quorum.Set) {
 // EndClean forgets which bricks are sound and recalls read delegations, after a change of view or new blame.
 func (g *Group) EndClean() {
 	g.Clean.heard.Add(1)
-	g.Clean.ended.Add(1)
+	term := g.Clean.ended.Add(1)
 	g.Clean.disbelieve()
-	g.Tell(xlator.Event{Kind: xlator.Recall})
+	g.Tell(xlator.Event{Kind: xlator.Recall, Term: term})
 }
 
 // KeepClean polls which bricks are sound, and the arbiter's pace, until done is closed. It needs its own goroutine,

@@ -64,6 +64,7 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 	if slices.ContainsFunc(got, func(a xlator.Result[*fop.LookupReply]) bool { return a.Err != nil }) {
 		m.Reply.Iatt.Flags &^= fop.IattReadDelegated // a copy that appears later would not recall the delegation
 	}
+	noteDelegatedCopies(&m.Reply.Iatt, got)
 	return m.Reply, nil
 }
 

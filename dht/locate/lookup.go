@@ -89,7 +89,7 @@ func (f *Finder) findByName(ctx context.Context, q *fop.LookupReq, op subvols.Op
 		f.RememberFile(hashed, r)
 		return r, nil
 	case fop.Errno(err) == syscall.ENOENT && f.tree.HashedDecides(lay, hashed):
-		return nil, err
+		return nil, &fop.Absent{Why: err, On: fop.OneSet(hashed)}
 	case fop.IsGone(err) || fop.IsDown(err) || fop.Errno(err) == syscall.ENODATA:
 		if r, err = f.findEverywhere(ctx, q, op, hashed, err); err == errNowhere {
 			f.Absent.remember(absence{fop.Link{Parent: q.Parent, Name: q.Name}, hashed, there.Hash})

@@ -93,6 +93,9 @@ const (
 	IattPartial
 	// IattAssembled says that Size and Blocks of a sharded file cover all its shards. Bricks never set it.
 	IattAssembled
+	// IattNamesDelegated stands for IattReadDelegated if only the copies of a directory on Iatt.Sets have granted that.
+	// The client may cache the names that those answer for, but not the attributes. It is never sent.
+	IattNamesDelegated
 )
 
 // Iatt is what is known about an inode: stat(2) plus GFID.
@@ -115,6 +118,8 @@ type Iatt struct {
 	Writer  WriterStamp // healed and migrated with the times
 	// Sharding is empty unless the file is sharded (ShardingOf). Replica sets treat it as metadata, like the mode.
 	Sharding string
+	// Sets are those that have answered for the inode, and so have granted the delegations in Flags. It is not sent.
+	Sets Sets
 }
 
 // HasHoles reports whether a file has fewer blocks than its size requires, so that even an overwrite may need space.

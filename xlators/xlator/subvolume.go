@@ -25,9 +25,13 @@ import (
 type Delegator interface {
 	Xlator
 	Quotas
-	// DelegationTerm reports whether recalls are being delivered now. The term changes whenever one may have been
-	// missed, which voids everything cached before; a Recall without a GFID announces that. It sends no message.
+	// DelegationTerm returns the current term, and whether a request may ask for read delegations now. The term rises
+	// whenever some set may have missed a recall; a Recall without a GFID announces that. It sends no message.
 	DelegationTerm() (term uint64, now bool)
+	// RecallsSince returns the term since which these sets have missed no recall, and whether they are delivering
+	// recalls now. What they have answered to a request of an earlier term is void. It does not block or call the
+	// watchers, but has the sets polled for a while.
+	RecallsSince(fop.Sets) (term uint64, now bool)
 	// Delegate tries to obtain the write delegation for the names in a directory, and reports whether it has.
 	Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error)
 }
@@ -93,6 +97,8 @@ type remote struct {
 }
 
 func (single) DelegationTerm() (term uint64, now bool) { return 0, false }
+
+func (single) RecallsSince(fop.Sets) (term uint64, now bool) { return 0, false }
 
 func (single) Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error) {
 	return &fop.Answer{}, nil

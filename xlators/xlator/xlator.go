@@ -150,7 +150,7 @@ const (
 	Invalidate
 	// Recall ends the read delegation on GFID (fop.Req.ReadDelegation), which another client is about to change. The
 	// brick waits for the acknowledgement of Callback, which in turn waits for Before. Without a GFID it ends the term,
-	// and with it all delegations (Delegator).
+	// and with it all delegations of Sets (Delegator).
 	Recall
 	// RecallWrite ends the write delegation on GFID (fop.IattWriteDelegated), because another client is about to see
 	// the inode or this one is about to unlock it. The receiver stops buffering, and makes Before wait until its
@@ -188,6 +188,9 @@ type Event struct {
 	Expired bool
 	// Excused says that an Invalidate is only about blame for bricks in the client's fop.PendingReq.Excused.
 	Excused bool
+	// Sets is the subvolume that the event comes from, and Term what begins there with a Recall without a GFID.
+	Sets fop.Sets
+	Term uint64
 	// Client is the connection to be told; used between locks or upcall and protocol/server.
 	Client uint64
 	// Callback is a number that the client acknowledges (xlator.Brick.Ack), or 0.

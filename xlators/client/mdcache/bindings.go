@@ -33,16 +33,17 @@ func (m *memory) bound(t question, dir *inode, name string) fop.GFID {
 	if !known {
 		return fop.GFID{}
 	}
-	if in := m.peek(b.gfid); in.holds(t) && b.term == t.term && in.recalled <= b.at && !b.expired(time.Now()) {
+	if in := m.peek(b.gfid); in.holds(t) && !t.hasEnded(basis{in.sets, b.term}) && in.recalled <= b.at &&
+		!b.expired(time.Now()) {
 		return b.gfid
 	}
 	delete(dir.bindings, name)
 	return fop.GFID{}
 }
 
-// bind adds a binding if its inode has been delegated all the time since t. mu is held.
+// bind adds a binding if its inode is delegated, and has not been recalled since t. mu is held.
 func (m *memory) bind(t question, began time.Time, dir *inode, name string, g fop.GFID) {
-	if in := m.peek(g); !in.holds(t) || in.recalled > t.at || dir.busy[name] > 0 {
+	if in := m.peek(g); in == nil || !in.delegated || in.partial || in.recalled > t.at || dir.busy[name] > 0 {
 		return
 	}
 	if dir.bindings == nil || len(dir.bindings) > m.most/4 {
@@ -56,8 +57,10 @@ func (m *memory) bind(t question, began time.Time, dir *inode, name string, g fo
 func (m *memory) keepNames(dir *inode) {
 	now := time.Now()
 	maps.DeleteFunc(dir.bindings, func(_ string, b binding) bool { return b.expired(now) })
-	for name, g := range dir.names {
-		m.bind(question{at: m.clock, term: dir.term, cacheable: dir.delegated}, now, dir, name, g)
+	for name, n := range dir.names {
+		if !m.hasMoved(n) {
+			m.bind(question{at: m.clock, term: n.term}, now, dir, name, n.gfid)
+		}
 	}
 }
 

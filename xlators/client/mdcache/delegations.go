@@ -36,7 +36,7 @@ func (d *Delegations) Of(g fop.GFID) uint64 {
 	if c == nil {
 		return 0
 	}
-	var t question
+	t := question{source: c.source}
 	t.term, t.cacheable = c.source.DelegationTerm()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,6 +1,7 @@
 package mdcache
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ type entry struct {
 	off  uint64 // the offset of the next entry
 	gfid fop.GFID
 	typ  fop.FileType
+	sets fop.Sets
 }
 
 // dir is an open directory. Its listing either comes from the cache, or is collected for it.
@@ -158,9 +160,10 @@ func (d *dir) fromMemory(t question, q *fop.ReaddirpReq) *fop.ReaddirpReply {
 		e := &d.list[d.next]
 		size += len(e.name) + entryCost
 		a := fop.Iatt{GFID: e.gfid, Type: e.typ}
-		still := dir.holds(t) && dir.busy[e.name] == 0 && dir.names[e.name] == e.gfid
-		if in := m.peek(e.gfid); q.Plus && still && in.current(t) {
-			a = in.iatt
+		if in := m.peek(e.gfid); q.Plus && in.current(t) {
+			if g, _ := m.named(t, dir, e.name); g == e.gfid && dir.busy[e.name] == 0 {
+				a = in.iatt
+			}
 		}
 		r.Entries = append(r.Entries, fop.Dirent{Name: e.name, Off: e.off, Iatt: a})
 	}
@@ -192,7 +195,7 @@ func (d *dir) note(t question, q *fop.ReaddirpReq, r *fop.ReaddirpReply) {
 			d.noted = nil
 			return
 		}
-		d.noted = append(d.noted, entry{e.Name, e.Off, e.Iatt.GFID, e.Iatt.Type})
+		d.noted = append(d.noted, entry{e.Name, e.Off, e.Iatt.GFID, e.Iatt.Type, e.Iatt.Sets})
 	}
 	if r.EOF && !r.Resumed {
 		d.c.learnList(d.since, d.gfid, d.noted)
@@ -208,10 +211,10 @@ func (m *memory) learnList(t question, g fop.GFID, list []entry) {
 	if !dir.covers(t) || dir.changed > t.at || len(dir.busy) > 0 {
 		return
 	}
-	dir.list, dir.whole, dir.names, dir.below, dir.fetched = list, true, make(map[string]fop.GFID, len(list)), nil, 0
+	dir.list, dir.whole, dir.names, dir.below, dir.fetched = list, true, make(map[string]name, len(list)), nil, 0
 	for i := range list {
 		e := &list[i]
-		dir.names[e.name] = e.gfid
+		dir.names[e.name] = name{e.gfid, basis{cmp.Or(e.sets, dir.sets), t.term}}
 		if e.typ == fop.TypeDir {
 			dir.below = append(dir.below, e.gfid)
 			m.get(e.gfid).above = g

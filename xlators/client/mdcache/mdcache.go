@@ -14,8 +14,8 @@
 //
 //   - A reply is cached only under a delegation (fop.IattReadDelegated), and only if neither a recall nor another
 //     change by this client has overlapped its request.
-//   - Nothing is served from the cache while recalls may be getting lost (xlator.Delegator), or while this client is
-//     changing it, since another client may already have seen that change.
+//   - Nothing is served from the cache while the sets that it depends on may be losing recalls (terms.go), or while
+//     this client is changing it, since another client may already have seen that change.
 //   - A deferred open is sent before a recall of its file is acknowledged, so that the file survives the removal of its
 //     last name. The wait for that is bounded by openPatience.
 //
@@ -119,8 +119,9 @@ func (c *cache) event(e xlator.Event) {
 type question struct {
 	at        uint64 // on memory.clock
 	gains     uint64 // memory.gains then
-	term      uint64 // see xlator.Delegator
-	cacheable bool   // the request is an application's, and recalls are being delivered
+	term      uint64 // of source
+	cacheable bool   // the request is an application's, and may ask for delegations
+	source    xlator.Delegator
 }
 
 // ask returns the question for a request that begins now. Only applications' requests use the cache.
@@ -130,7 +131,7 @@ func (c *cache) ask(q *fop.Req) question {
 	}
 	term, now := c.source.DelegationTerm()
 	at, gains := c.now()
-	return question{at, gains, term, now}
+	return question{at, gains, term, now, c.source}
 }
 
 // withDelegation returns the header q, asking for read delegations if the reply could be cached.
@@ -168,7 +169,7 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 		if r.Parent.Flags&fop.IattReadDelegated != 0 { // the directory's delegation covers this very reply
 			_, t.gains = c.now()
 		}
-		c.learnName(t, q.Parent, q.Name, r.Iatt.GFID)
+		c.learnName(t, q.Parent, q.Name, &r.Iatt)
 		if r.NameCacheable && r.Iatt.Flags&fop.IattReadDelegated != 0 {
 			c.learnBinding(t, began, fop.Link{Parent: q.Parent, Name: q.Name}, r.Iatt.GFID)
 		}
@@ -176,7 +177,7 @@ func (c *cache) lookup(ctx context.Context, t question, q *fop.LookupReq) (*fop.
 			c.run(fop.Req{Caller: q.Caller, Breaker: q.Breaker}, c.lookedUp(t, q.Parent))
 		}
 	case fop.Errno(err) == syscall.ENOENT && !fop.IsUndecided(err):
-		c.learnName(t, q.Parent, q.Name, fop.GFID{})
+		c.learnName(t, q.Parent, q.Name, &fop.Iatt{Sets: fop.AbsentOn(err)})
 	}
 	return r, err
 }
@@ -266,7 +267,7 @@ func creates[Q any, P request[Q]](ctx context.Context, c *cache, q P, parent fop
 		c.end(ch)
 		return nil, err
 	}
-	c.endNames(ch, r.Iatt.GFID)
+	c.endNames(ch, &r.Iatt)
 	c.end(ch, &r.PostDir, &r.Iatt)
 	if r.Iatt.IsDir() {
 		c.madeDir(ch.question, g)
@@ -331,7 +332,7 @@ func removes[Q any, P request[Q]](ctx context.Context, c *cache, q P, at fop.Lin
 		c.failed(err)
 		return nil, err
 	}
-	c.endNames(ch, fop.GFID{})
+	c.endNames(ch, &fop.Iatt{})
 	c.end(ch, &r.PostDir, &r.Iatt)
 	if !r.Iatt.Known() {
 		c.removed(ch, fop.GFID{})
@@ -406,7 +407,7 @@ func (c *cache) Rename(ctx context.Context, q *fop.RenameReq) (*fop.RenameReply,
 	case q.Flags&fop.RenameExchange != 0 || from == to || !r.Iatt.Known() || !r.Iatt.IsDir() && r.Iatt.Nlink > 1:
 		c.endNames(ch)
 	default:
-		c.endNames(ch, fop.GFID{}, r.Iatt.GFID)
+		c.endNames(ch, &fop.Iatt{}, &r.Iatt)
 	}
 	if q.Flags&fop.RenameExchange != 0 && over.IsZero() {
 		c.recallNamed(ctx, &q.Req, from)

@@ -30,6 +30,8 @@ type link struct {
 
 func (l *link) DelegationTerm() (uint64, bool) { return 1 + l.terms.Load(), true }
 
+func (l *link) RecallsSince(fop.Sets) (uint64, bool) { return l.DelegationTerm() }
+
 func (*link) Quota(context.Context, *fop.QuotaReq) (*fop.QuotaReply, error) {
 	return &fop.QuotaReply{}, nil
 }

@@ -47,17 +47,18 @@ type memory struct {
 // inode is a cache entry. It is guarded by memory.mu.
 type inode struct {
 	gfid fop.GFID
-	// delegated says that we hold a read delegation, which is valid only during term.
+	// delegated says that we hold a read delegation, which is valid as long as its basis.
 	delegated bool
-	term      uint64
-	serial    uint64 // the delegation's number
-	gained    uint64 // memory.gains when the delegation was acquired
-	recalled  uint64 // when, on memory.clock, it was last recalled
-	changed   uint64 // when this client last began or ended a change of it
-	changing  int    // changes of this client that are under way
-	iatt      fop.Iatt
-	files     map[*file]struct{} // deferred opens
-	content   []byte             // all data of a small file, or nil if unknown
+	basis
+	partial  bool   // only some copies of the directory have granted it, so it is good only for names
+	serial   uint64 // the delegation's number
+	gained   uint64 // memory.gains when the delegation was acquired
+	recalled uint64 // when, on memory.clock, it was last recalled
+	changed  uint64 // when this client last began or ended a change of it
+	changing int    // changes of this client that are under way
+	iatt     fop.Iatt
+	files    map[*file]struct{} // deferred opens
+	content  []byte             // all data of a small file, or nil if unknown
 
 	acls        knownACLs
 	aclsChanged uint64 // when, on memory.clock, this client last may have changed them
@@ -69,11 +70,11 @@ type inode struct {
 
 	// Of a directory:
 
-	names    map[string]fop.GFID // a zero GFID is a negative entry
-	bindings map[string]binding  // names that outlast a recall of the directory
-	busy     map[string]int      // names that this client is changing
-	whole    bool                // names is complete, so no other name exists
-	list     []entry             // all entries in order, or nil if unknown
+	names    map[string]name
+	bindings map[string]binding // names that outlast a recall of the directory
+	busy     map[string]int     // names that this client is changing
+	whole    bool               // names is complete, so no other name exists
+	list     []entry            // all entries in order, or nil if unknown
 
 	// See ahead.go:
 
@@ -141,20 +142,6 @@ func (in *inode) forget() {
 	in.acls = nil
 }
 
-// holds reports whether the inode has a delegation that is valid for t. mu is held.
-func (in *inode) holds(t question) bool {
-	return t.cacheable && in != nil && in.delegated && in.term == t.term
-}
-
-// covers reports whether the inode has been delegated without interruption since t. Otherwise another client may have
-// changed it after the reply, without a recall. mu is held.
-func (in *inode) covers(t question) bool {
-	return in.holds(t) && in.gained <= t.gains && in.recalled <= t.at
-}
-
-// current reports whether the inode's cached attributes may be used for t.
-func (in *inode) current(t question) bool { return in.holds(t) && in.changing == 0 && in.iatt.Known() }
-
 // recall invalidates an inode and returns its deferred opens. With a zero g it returns those of all inodes. keepNames
 // is xlator.Event.KeepNames.
 func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
@@ -187,59 +174,54 @@ func (m *memory) recall(g fop.GFID, keepNames bool) (files []*file) {
 
 // learn caches attributes from the reply to t, if they carry a delegation that has not been recalled since.
 func (m *memory) learn(t question, a *fop.Iatt) {
-	if !t.cacheable || a.Flags&fop.IattReadDelegated == 0 || a.Nlink == 0 {
+	if !t.cacheable || a.Flags&(fop.IattReadDelegated|fop.IattNamesDelegated) == 0 || a.Nlink == 0 {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	in := m.get(a.GFID)
-	if in.recalled > t.at {
+	if in.recalled > t.at || t.hasEnded(basis{a.Sets, t.term}) {
 		return
 	}
-	if in.term != t.term {
-		in.forget()
-	}
-	if !in.delegated {
+	if !in.includes(t, a) {
+		m.delegate(t, in, a)
 		m.gains++
-		m.serial++
-		in.gained, in.serial = m.gains, m.serial
+		in.gained = m.gains
 	}
-	in.delegated, in.term = true, t.term
-	if in.changing == 0 && in.changed <= t.at {
+	if in.changing == 0 && in.changed <= t.at && !isPartial(a) {
 		in.iatt = *a
 	}
 }
 
-// learnName caches the result of the lookup t. A zero g means that the name does not exist.
-func (m *memory) learnName(t question, parent fop.GFID, name string, g fop.GFID) {
+// learnName caches the result of the lookup t. found is as for inode.nameFor.
+func (m *memory) learnName(t question, parent fop.GFID, name string, found *fop.Iatt) {
 	if name == "" {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.peek(parent)
-	if !dir.covers(t) || dir.changed > t.at || len(dir.busy) > 0 {
-		return
+	if n, ok := dir.nameFor(t, found); ok && dir.changed <= t.at && len(dir.busy) == 0 {
+		m.setName(dir, name, n)
+		m.limitNames(dir)
 	}
-	m.setName(dir, name, g)
-	m.limitNames(dir)
 }
 
 // setName is called with mu held.
-func (m *memory) setName(dir *inode, name string, g fop.GFID) {
-	if g.IsZero() && dir.whole {
-		delete(dir.names, name)
+func (m *memory) setName(dir *inode, text string, n name) {
+	if n.gfid.IsZero() && dir.whole && n.sets == dir.sets {
+		delete(dir.names, text)
 		return
 	}
 	if dir.names == nil {
-		dir.names = map[string]fop.GFID{}
+		dir.names = map[string]name{}
 	}
-	if _, known := dir.names[name]; !known {
+	if _, known := dir.names[text]; !known {
 		m.grow(1)
 	}
-	dir.names[name] = g
-	if in := m.peek(g); in != nil {
-		in.named = fop.Link{Parent: dir.gfid, Name: name}
+	dir.names[text] = n
+	if in := m.peek(n.gfid); in != nil {
+		in.named = fop.Link{Parent: dir.gfid, Name: text}
 	}
 }
 
@@ -265,7 +247,7 @@ func (m *memory) lookupCached(t question, q *fop.LookupReq) (*fop.LookupReply, e
 			return nil, nil
 		}
 		var known bool
-		if g, known = dir.names[q.Name]; !dir.holds(t) || !known && !dir.whole {
+		if g, known = m.named(t, dir, q.Name); !known {
 			if g = m.bound(t, dir, q.Name); g.IsZero() {
 				return nil, nil
 			}
@@ -300,10 +282,8 @@ func (m *memory) attributes(t question, g fop.GFID) (fop.Iatt, bool) {
 func (m *memory) known(t question, at fop.Link) fop.GFID {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if dir := m.peek(at.Parent); dir.holds(t) {
-		return dir.names[at.Name]
-	}
-	return fop.GFID{}
+	g, _ := m.named(t, m.peek(at.Parent), at.Name)
+	return g
 }
 
 // nameOf returns a name that g is known to have, or the zero Link.
@@ -312,7 +292,7 @@ func (m *memory) nameOf(t question, g fop.GFID) fop.Link {
 	defer m.mu.Unlock()
 	if in := m.peek(g); in != nil {
 		dir := m.peek(in.named.Parent)
-		if dir.holds(t) && dir.names[in.named.Name] == g && dir.busy[in.named.Name] == 0 {
+		if named, _ := m.named(t, dir, in.named.Name); named == g && dir.busy[in.named.Name] == 0 {
 			return in.named
 		}
 	}
@@ -327,8 +307,8 @@ func (m *memory) empty(t question, g fop.GFID) fop.Iatt {
 	if !dir.holds(t) || !dir.whole || len(dir.busy) > 0 {
 		return fop.Iatt{}
 	}
-	for _, g := range dir.names {
-		if !g.IsZero() {
+	for _, n := range dir.names {
+		if !n.gfid.IsZero() {
 			return fop.Iatt{}
 		}
 	}
@@ -340,11 +320,8 @@ func (m *memory) isFree(t question, at fop.Link) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	dir := m.peek(at.Parent)
-	if !dir.holds(t) || dir.busy[at.Name] > 0 {
-		return false
-	}
-	g, known := dir.names[at.Name]
-	return known && g.IsZero() || !known && dir.whole
+	g, known := m.named(t, dir, at.Name)
+	return known && g.IsZero() && dir.busy[at.Name] == 0
 }
 
 // A change is a fop of this client that changes inodes, and perhaps names.
@@ -409,9 +386,7 @@ func (m *memory) end(ch change, posts ...*fop.Iatt) {
 		}
 		alone := in.changing == 0 && in.changed == ch.at && in.recalled <= ch.at
 		if ch.cacheable && alone && a.GFID == ch.made && a.Flags&fop.IattReadDelegated != 0 && !in.holds(ch.question) {
-			in.forget()
-			m.serial++
-			in.delegated, in.term, in.serial = true, ch.term, m.serial
+			m.delegate(ch.question, in, a)
 		}
 		if in.iatt = (fop.Iatt{}); a.Nlink == 0 {
 			in.forget()
@@ -456,7 +431,7 @@ func (m *memory) beginNames(ch *change, names ...fop.Link) {
 }
 
 // endNames records which inodes the names of ch now refer to, in order. Without to, it invalidates the names.
-func (m *memory) endNames(ch change, to ...fop.GFID) {
+func (m *memory) endNames(ch change, to ...*fop.Iatt) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, at := range ch.names {
@@ -466,13 +441,15 @@ func (m *memory) endNames(ch change, to ...fop.GFID) {
 			delete(dir.busy, at.Name)
 		}
 		dir.list = nil
-		if to == nil || overlap || !dir.covers(ch.question) {
-			delete(dir.names, at.Name)
-			dir.whole = false
-			continue
+		if to != nil && !overlap {
+			if n, ok := dir.nameFor(ch.question, to[i]); ok {
+				m.setName(dir, at.Name, n)
+				m.limitNames(dir)
+				continue
+			}
 		}
-		m.setName(dir, at.Name, to[i])
-		m.limitNames(dir)
+		delete(dir.names, at.Name)
+		dir.whole = false
 	}
 }
 
@@ -494,7 +471,7 @@ func (m *memory) madeDir(t question, g fop.GFID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if in := m.peek(g); in.covers(t) && in.names == nil && len(in.busy) == 0 {
-		in.names, in.whole = map[string]fop.GFID{}, true
+		in.names, in.whole = map[string]name{}, true
 	}
 }
 

@@ -192,6 +192,7 @@ type endingTerm struct {
 	xlator.Delegator
 	c    *cache
 	term uint64
+	told uint64 // the term that it has last returned
 }
 
 func (e *endingTerm) DelegationTerm() (uint64, bool) {
@@ -200,15 +201,18 @@ func (e *endingTerm) DelegationTerm() (uint64, bool) {
 		e.term++
 		e.c.event(xlator.Event{Kind: xlator.Recall})
 	}
+	e.told = was
 	return was, true
 }
+
+func (e *endingTerm) RecallsSince(fop.Sets) (uint64, bool) { return e.told, true }
 
 // A program opens a file just when the delegation term ends. No brick would send a recall before the file is removed,
 // so it is opened there at once.
 func TestOpenWhileTermEnds(t *testing.T) {
 	c, _ := connect(t, newBrick(t), 1)
 	g := mknod(t, c, "f")
-	c.source = &endingTerm{c.source, c, 1}
+	c.source = &endingTerm{Delegator: c.source, c: c, term: 1}
 	f := must(c.Open(t.Context(), &fop.OpenReq{Req: req(), GFID: g, Flags: syscall.O_RDONLY})).File
 	defer f.Close()
 	if c.someUnopened() {

@@ -143,10 +143,16 @@ func (in *inode) readShard(ctx context.Context, h *handle, q fop.ReadvReq, base 
 		return h.Readv(ctx, &q)
 	}
 	clock := func() uint64 { return base.Clock + in.s.recalls[h.gfid[15]].Load() }
-	if kept := in.cachedShard(ctx, h, &q.Req, base.Term, clock()); kept.Iatt.Flags&fop.IattReadDelegated != 0 {
+	holds := func(kept *fop.Cached) bool { // the shard may be on another set than the base file
+		since, now := in.s.volume.RecallsSince(kept.Iatt.Sets)
+		return now && since <= kept.Term && clock() == kept.Clock
+	}
+	term, _ := in.s.volume.DelegationTerm()
+	kept := in.cachedShard(ctx, h, &q.Req, term, clock())
+	if kept.Iatt.Flags&fop.IattReadDelegated != 0 && holds(&kept) {
 		with := q
 		with.Cached = &kept
-		if r, err := h.Readv(ctx, &with); err != nil || !r.Past || clock() == kept.Clock {
+		if r, err := h.Readv(ctx, &with); err != nil || !r.Past || holds(&kept) {
 			return r, err
 		}
 	}

@@ -175,6 +175,11 @@ func (s *sharder) Watch(f func(xlator.Event)) {
 // DelegationTerm implements xlator.Delegator.
 func (s *sharder) DelegationTerm() (term uint64, now bool) { return s.volume.DelegationTerm() }
 
+// RecallsSince implements xlator.Delegator.
+func (s *sharder) RecallsSince(sets fop.Sets) (term uint64, now bool) {
+	return s.volume.RecallsSince(sets)
+}
+
 // Delegate implements xlator.Delegator.
 func (s *sharder) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	return s.volume.Delegate(ctx, q)

@@ -98,6 +98,10 @@ func (t *translator) Watch(f func(xlator.Event)) {
 
 func (t *translator) DelegationTerm() (term uint64, now bool) { return t.volume.DelegationTerm() }
 
+func (t *translator) RecallsSince(sets fop.Sets) (term uint64, now bool) {
+	return t.volume.RecallsSince(sets)
+}
+
 func (t *translator) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	return t.volume.Delegate(ctx, q)
 }

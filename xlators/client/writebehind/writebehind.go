@@ -134,6 +134,11 @@ var _ xlator.Delegator = (*writeBehind)(nil)
 // DelegationTerm implements xlator.Delegator.
 func (b *writeBehind) DelegationTerm() (term uint64, now bool) { return b.volume.DelegationTerm() }
 
+// RecallsSince implements xlator.Delegator.
+func (b *writeBehind) RecallsSince(sets fop.Sets) (term uint64, now bool) {
+	return b.volume.RecallsSince(sets)
+}
+
 // event handles the recall of one write delegation, or of all when a brick has connected or disconnected.
 func (b *writeBehind) event(e xlator.Event) {
 	if e.Kind != xlator.RecallWrite && (e.Kind != xlator.Recall || !e.GFID.IsZero()) {
