@@ -39,6 +39,14 @@ func (r *replicaSet) KeepDelegation(dir fop.GFID) {
 	in.KeepEntryLease()
 }
 
+// CountSets implements xlator.Volume.
+func (*replicaSet) CountSets() int { return 1 }
+
+// Place implements xlator.Volume.
+func (*replicaSet) Place(fop.GFID, string) (hashed, data fop.Sets, known bool) {
+	return fop.AllSets, fop.AllSets, true
+}
+
 // Grant returns what every brick that is online has granted, or nothing if there is no quorum.
 func (r *replicate) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	up := r.group.View().Up

@@ -53,6 +53,7 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 		}
 		if target < 0 && regular {
 			target = n.d.tree.PlaceFile(ctx, n.parent, n.gfid, n.hashed, vol.Space(ctx, q))
+			target = subvols.AsGranted(q, n.hashed, target)
 		} else if target < 0 {
 			target = n.hashed
 		}

@@ -43,19 +43,6 @@ func (d *distribute) KeepDelegation(dir fop.GFID) {
 	}
 }
 
-// Grant returns what every subvolume has granted. A directory is created on all of them, and the
-// place of a buffered file is not chosen until it is sent.
-func (d *distribute) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
-	least := q.Want
-	for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Grant, q) {
-		if a.Err != nil {
-			return &fop.Space{}, nil
-		}
-		least = least.Min(*a.Reply)
-	}
-	return &least, nil
-}
-
 // streakPause is the idle time that ends a directory's streak.
 const streakPause = time.Second
 

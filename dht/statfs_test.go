@@ -45,18 +45,15 @@ func TestSumStatfs(t *testing.T) {
 	}
 }
 
-// A volume grants only what each of its subvolumes does.
-func TestGrantNeedsEverySubvolume(t *testing.T) {
+// Each subvolume grants for itself.
+func TestGrantIsBySubvolume(t *testing.T) {
 	small, err := mem.New(xlator.Env{}, xlator.Options{"size": "1MB"}, nil)
 	must(t, err)
-	q := &fop.GrantReq{Req: req(), Want: fop.Space{Bytes: 2 << 20, Inodes: 1}}
-	for want, subs := range map[fop.Space][]xlator.Xlator{
-		q.Want: newSubs(t, 2),
-		{}:     append(newSubs(t, 2), brickOver(t, small)),
-	} {
-		r, err := newDHT(t, subs).Grant(ctx, q)
-		if err != nil || *r != want {
-			t.Errorf("%d subvolumes: %+v, %v, want %+v", len(subs), r, err, want)
+	d, want := newDHT(t, append(newSubs(t, 1), brickOver(t, small))), fop.Space{Bytes: 2 << 20, Inodes: 1}
+	for set, grants := range []bool{true, false} {
+		r, err := d.Grant(ctx, &fop.GrantReq{Req: req(), Want: want, Set: set})
+		if got := err == nil && *r == want; got != grants {
+			t.Errorf("subvolume %d grants %+v, %v", set, r, err)
 		}
 	}
 }

@@ -24,6 +24,7 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	space := t.vol.Space(ctx, &q.Req)
 	q = fop.With(q, q.Req)
 	q.SpaceElsewhere = t.vol.HasSpace(space)
+	up = t.vol.WithRoom(&q.Req, space, up)
 	lay := t.place(ctx, q, hashed, t.vol.WithInodes(space, up))
 	switch {
 	case t.makesSole && lay.Home() == hashed, !t.TryToDistribute(ctx, q.Parent):

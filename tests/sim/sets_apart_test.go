@@ -1,8 +1,10 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -156,4 +158,91 @@ func TestCacheOutlastsOtherSet(t *testing.T) {
 		writer.touch(root, missing[0])
 		late.finds(root, missing[:1], true)
 	})
+}
+
+// isBuffered reports whether a change is answered without waiting for a brick.
+func isBuffered(change func()) bool {
+	began := time.Now()
+	change()
+	return time.Since(began) == 0
+}
+
+// openOn returns a file on a set, to which the program has been appending for a while.
+func (p *observed) openOn(set int) xlator.File {
+	f := p.create(fop.RootGFID, p.namesOn(set, fop.RootGFID, "log", 1)[0], fop.NewGFID())
+	for range 3 {
+		p.append(f)
+		time.Sleep(200 * time.Millisecond)
+	}
+	return f
+}
+
+// grantor counts the requests for space that a brick gets, and grants none if it is full.
+type grantor struct {
+	xlator.Brick
+	full  bool
+	asked atomic.Int64
+}
+
+func (g *grantor) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
+	if g.asked.Add(1); g.full {
+		return &fop.Space{}, nil
+	}
+	return g.Brick.Grant(ctx, q)
+}
+
+func (b *brick) countGrants(full bool) *grantor {
+	g := &grantor{Brick: b.Brick(), full: full}
+	b.control.Store(new(xlator.Brick(g)))
+	return g
+}
+
+// A client that writes to one set reserves space only there, and buffers whatever happens to the others.
+func TestWritesNeedOnlyTheirSet(t *testing.T) {
+	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
+		own, full, idle := s.bricks[0].countGrants(false), s.bricks[3].countGrants(true), s.bricks[6].countGrants(false)
+		p := connect(nil)
+		f := p.openOn(0)
+		defer f.Close()
+		if !isBuffered(func() { p.append(f) }) {
+			s.t.Error("a write waits because another set is full")
+		}
+		if own.asked.Load() == 0 || full.asked.Load()+idle.asked.Load() > 0 {
+			s.t.Errorf("the sets got %d, %d and %d requests for space", own.asked.Load(), full.asked.Load(),
+				idle.asked.Load())
+		}
+		defer p.cut(6, 7, 8)()
+		if !isBuffered(func() { p.append(f) }) {
+			s.t.Error("a write waits because another set has gone")
+		}
+		defer p.cut(2)()
+		if isBuffered(func() { p.append(f) }) {
+			s.t.Error("a write is buffered although its own set has just lost a brick")
+		}
+	})
+}
+
+// In a directory that spans a full set, only the names that hash there wait.
+func TestCreatesBesideFullSet(t *testing.T) {
+	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
+		s.bricks[3].countGrants(true)
+		p, root := connect(nil), fop.RootGFID
+		roomy, full := p.namesOn(0, root, "a", 10), p.namesOn(1, root, "b", 2)
+		p.fill(root, append(roomy[1:], full[1]))
+		for name, want := range map[string]bool{roomy[0]: true, full[0]: false} {
+			p.look(root, name)
+			if got := isBuffered(func() { p.create(root, name, fop.NewGFID()).Close() }); got != want {
+				s.t.Errorf("%s: buffered is %v, want %v", name, got, want)
+			}
+		}
+	})
+}
+
+// fill creates files in a directory at leisure, so that further ones can be buffered.
+func (p *observed) fill(dir fop.GFID, names []string) {
+	for _, name := range names {
+		p.check(p.c.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+		p.create(dir, name, fop.NewGFID()).Close()
+		time.Sleep(50 * time.Millisecond)
+	}
 }

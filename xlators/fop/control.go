@@ -98,6 +98,8 @@ type GrantReq struct {
 	// Committed covers what the client has buffered, and may still buffer before the reply arrives. The brick keeps
 	// that much of the previous grant even if the new one is smaller.
 	Committed Space
+	// Set is the position of the subvolume that is asked, if there are several. It is not sent.
+	Set int
 }
 
 // MigratingLocks is the domain of the contention event that ProgramLocksReq.Migrate causes.

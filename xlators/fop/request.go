@@ -33,6 +33,8 @@ type Caller struct {
 	Check bool
 	// Granted marks a change that the client has buffered against its grant (GrantReq), and that may consume it.
 	Granted bool
+	// GrantedOn are the sets whose grants cover the change, and what is buffered behind it. It is not sent.
+	GrantedOn Sets
 }
 
 // LkOwner is the owner of a lock within one client. For a program's lock it is the kernel's lock_owner. A translator

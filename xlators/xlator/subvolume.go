@@ -43,7 +43,13 @@ type Volume interface {
 	// KeepDelegation says that the caller relies on the delegation for the names in dir, so that it does not expire as
 	// idle. It sends no message.
 	KeepDelegation(dir fop.GFID)
-	// Grant is Storage.Grant.
+	// CountSets returns the number of subvolumes, by whose positions fop.Sets names them.
+	CountSets() int
+	// Place returns the set to which a name in dir hashes, and the one that would now get the data of a new file with
+	// that name. For the name "" both are the sets that any name may hash to. known is false if the directory's layout
+	// is not cached. It does not block or call the watchers.
+	Place(dir fop.GFID, name string) (hashed, data fop.Sets, known bool)
+	// Grant is Storage.Grant, on the subvolume fop.GrantReq.Set.
 	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)
 }
 
@@ -105,6 +111,12 @@ func (single) Delegate(context.Context, *fop.DelegateReq) (*fop.Answer, error) {
 }
 
 func (single) KeepDelegation(fop.GFID) {}
+
+func (single) CountSets() int { return 1 }
+
+func (single) Place(fop.GFID, string) (hashed, data fop.Sets, known bool) {
+	return fop.AllSets, fop.AllSets, true
+}
 
 func (s single) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []Result[*fop.EntryReply] {
 	return EachFile(qs, func(q *fop.MknodReq) (*fop.EntryReply, error) { return s.Mknod(ctx, q) })

@@ -59,9 +59,11 @@ func (in *inode) current(t question) bool {
 	return in != nil && in.changing == 0 && in.iatt.Known() && in.holds(t)
 }
 
-// includes reports whether the inode's delegation lasts, and is at least that in a. mu is held.
+// includes reports whether the inode's delegation lasts, and makes that in a unnecessary. One that write-behind has
+// predicted may name more sets than the inode has come to lie on. mu is held.
 func (in *inode) includes(t question, a *fop.Iatt) bool {
-	return in.delegated && in.sets.Contains(a.Sets) && (!in.partial || isPartial(a)) && !t.hasEnded(in.basis)
+	same := in.sets == a.Sets && !in.partial || isPartial(a) && in.sets.Contains(a.Sets)
+	return in.delegated && same && !t.hasEnded(in.basis)
 }
 
 // isPartial reports whether only some copies of a directory have granted the delegation in a.

@@ -193,7 +193,15 @@ func (s *sharder) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaReply, 
 	return s.volume.Quota(ctx, q)
 }
 
-// Grant implements xlator.Volume. Every subvolume grants the same space, so it covers a write to any shard.
+// CountSets implements xlator.Volume.
+func (s *sharder) CountSets() int { return s.volume.CountSets() }
+
+// Place implements xlator.Volume, for a file's first shard.
+func (s *sharder) Place(dir fop.GFID, name string) (hashed, data fop.Sets, known bool) {
+	return s.volume.Place(dir, name)
+}
+
+// Grant implements xlator.Volume.
 func (s *sharder) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	return s.volume.Grant(ctx, q)
 }

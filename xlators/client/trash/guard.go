@@ -112,6 +112,12 @@ func (t *translator) Quota(ctx context.Context, q *fop.QuotaReq) (*fop.QuotaRepl
 	return t.volume.Quota(ctx, q)
 }
 
+func (t *translator) CountSets() int { return t.volume.CountSets() }
+
+func (t *translator) Place(dir fop.GFID, name string) (hashed, data fop.Sets, known bool) {
+	return t.volume.Place(dir, name)
+}
+
 func (t *translator) Grant(ctx context.Context, q *fop.GrantReq) (*fop.Space, error) {
 	return t.volume.Grant(ctx, q)
 }

@@ -40,8 +40,12 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 		b.endNames(top)
 		return nil
 	}
-	if !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil ||
-		!b.account.take(b, cost) {
+	if !b.likeDir.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || b.dirs[q.GFID] != nil {
+		return nil
+	}
+	hashed, _ := b.place(d, q.Name) // the mkdir succeeds without the other copies
+	ranged, _ := b.place(d, "")
+	if !b.takeIn(d, hashed, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -58,12 +62,15 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 		b.learnNames(at, &r.PostDir)
 		return &r.Iatt, nil
 	}}
-	c.cost, later.Caller = cost, withGrant(q.Caller)
+	c.cost, c.sets, later.Caller = cost, hashed, withGrant(q.Caller, ranged)
 	made := b.dir(q.GFID)
 	made.iatt = newInode(&d.iatt, &b.likeDir.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
-	made.top = top
+	if made.iatt.Sets != fop.AllSets { // the sample has no copies elsewhere
+		made.iatt.Sets = ranged
+	}
+	made.top, made.sets = top, ranged
 	top.under++
-	c.cacheable = made.iatt.Flags&fop.IattReadDelegated != 0
+	c.iatt, c.cacheable = made.iatt, made.iatt.Flags&fop.IattReadDelegated != 0
 	b.delayNames(b.get(q.GFID), c, place{d, q.Name})
 	r := &fop.EntryReply{Iatt: made.iatt}
 	r.PreDir, r.PostDir = d.changed(q.Caller)

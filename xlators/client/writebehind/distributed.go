@@ -36,7 +36,7 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 	b.await(parent)
 	if r, err := b.Child.Stat(ctx, &fop.StatReq{Req: *q, GFID: parent}); err == nil {
 		*post = r.Iatt
-		post.Flags |= fop.IattWriteDelegated
+		post.Flags, post.Sets = post.Flags&^fop.IattNamesDelegated|fop.IattWriteDelegated, fop.AllSets
 		b.learnNames(at, post)
 	}
 }

@@ -9,11 +9,9 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// A change is buffered only if the bricks have set space aside for it (xlator.Volume.Grant). The client renews its
-// grant in the background while programs are writing, and returns it when they stop, so no operation waits for one.
-//
-// It uses the smallest grant of all bricks, because a directory goes to every set, and a buffered file is placed only
-// when it is sent. Renewing also tells it of a recall, so grants need no callback.
+// A change is buffered only if the sets that it will land on have set space aside for it (xlator.Volume.Grant). The
+// client renews each set's grant in the background while programs are writing there, and returns it when they stop, so
+// no operation waits for one. Renewing also tells it of a recall, so grants need no callback.
 
 const (
 	// baseBytes and baseInodes are what the client asks for on top of twice its backlog.
@@ -23,7 +21,7 @@ const (
 	idleTime = 10 * time.Second
 )
 
-// account is the client's account of its grant. It is guarded by writeBehind.mu. The zero value has no grant.
+// account is the client's account of one set's grant. It is guarded by writeBehind.mu. The zero value has no grant.
 type account struct {
 	left     fop.Space     // what may still be buffered
 	low      fop.Space     // the grant is renewed early when left falls below this
@@ -34,29 +32,80 @@ type account struct {
 	closed   bool
 }
 
-// take charges a change to the grant, and reports whether it fits. The caller must record the cost in change.cost
-// before it releases mu, and send the change with withGrant.
-func (r *account) take(b *writeBehind, cost fop.Space) bool {
-	r.used = time.Now()
-	// Even a change that takes no space needs some for its marks, so it is not buffered without a grant.
-	fits := r.left.Covers(cost) && r.left != fop.Space{}
-	if fits {
-		r.left = r.left.Minus(cost)
+// take charges a change to the grants of these sets, and reports whether it fits into all. The caller must record both
+// in the change before it releases mu, and send that with withGrant.
+func (b *writeBehind) take(sets fop.Sets, cost fop.Space) bool {
+	fits := true
+	for i := range sets.Each(len(b.accounts)) {
+		fits = fits && b.accounts[i].fits(cost)
 	}
+	for i := range sets.Each(len(b.accounts)) {
+		r := &b.accounts[i]
+		enough := r.fits(cost)
+		if fits {
+			r.left = r.left.Minus(cost)
+		}
+		b.use(i, enough)
+	}
+	return fits
+}
+
+// fits reports whether the grant covers a change. Even one that takes no space needs some for its marks.
+func (r *account) fits(cost fop.Space) bool { return r.left.Covers(cost) && r.left != fop.Space{} }
+
+// use notes that a change has asked set i for space, and has the grant renewed unless there was plenty. mu is held.
+func (b *writeBehind) use(i int, enough bool) {
+	r := &b.accounts[i]
+	r.used = time.Now()
 	switch {
-	case r.closed || fits && r.left.Covers(r.low):
+	case r.closed || enough && r.left.Covers(r.low):
 	case r.renewNow == nil:
 		ctx, stop := context.WithCancel(context.Background())
 		wake := make(chan struct{}, 1)
 		r.renewNow, r.stop = wake, stop
 		b.senders.Go(func() {
 			defer stop()
-			b.keepGrant(ctx, wake)
+			b.keepGrant(ctx, i, wake)
 		})
 	case r.low != fop.Space{}: // bricks that have just refused are not asked again for every change
 		r.hurry()
 	}
+}
+
+// takeIn is take for a new name in d.
+func (b *writeBehind) takeIn(d *directory, sets fop.Sets, cost fop.Space) bool {
+	fits := b.take(sets, cost)
+	if !fits {
+		b.expectNames(d)
+	}
 	return fits
+}
+
+// expectNames asks for grants from all sets to which the next names in d may hash, or the program would wait once for
+// each of them. mu is held.
+func (b *writeBehind) expectNames(d *directory) {
+	ranged, _ := b.place(d, "")
+	for i := range ranged.Each(len(b.accounts)) {
+		b.use(i, b.accounts[i].fits(fop.Space{Inodes: 1}))
+	}
+}
+
+// place is xlator.Volume.Place. Without a layout, as while the mkdir is buffered, it goes by directory.sets. A new
+// directory gets a range on any other set only if that is far from full. mu is held.
+func (b *writeBehind) place(d *directory, name string) (hashed, data fop.Sets) {
+	hashed, data, known := b.volume.Place(d.gfid, name)
+	if !known {
+		return d.sets, d.sets
+	}
+	return hashed, data
+}
+
+// dataSets returns the sets that a write to a file may change.
+func dataSets(a *fop.Iatt) fop.Sets {
+	if a.Sharding != "" {
+		return fop.AllSets
+	}
+	return a.Sets
 }
 
 // hurry has the grant renewed at once.
@@ -74,37 +123,42 @@ func (r *account) close() {
 	}
 }
 
-// withGrant returns a copy of a caller that may consume the grant.
-func withGrant(c *fop.Caller) *fop.Caller {
+// withGrant returns a copy of a caller that may consume the grants of these sets.
+func withGrant(c *fop.Caller, sets fop.Sets) *fop.Caller {
 	granted := *c
-	granted.Granted = true
+	granted.Granted, granted.GrantedOn = true, sets
 	return &granted
 }
 
-// followConnections forgets the grant when a brick may have connected or disconnected, because a new connection starts
-// without one. A replica set reports that as a recall of everything.
+// followConnections forgets a set's grant when a brick may have connected or disconnected, because a new connection
+// starts without one. A replica set reports that as a recall of everything.
 func (b *writeBehind) followConnections(e xlator.Event) {
 	if e.Kind == xlator.ChildUp || e.Kind == xlator.ChildDown || e.Kind == xlator.Recall && e.GFID.IsZero() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.account.resets++
-		b.account.left, b.account.low = fop.Space{}, fop.Space{Bytes: 1} // the next change asks again
+		for i := range e.Sets.Each(len(b.accounts)) {
+			r := &b.accounts[i]
+			r.resets++
+			r.left, r.low = fop.Space{}, fop.Space{Bytes: 1} // the next change asks again
+		}
 	}
 }
 
-// backlog returns the cost of all buffered changes. mu is held.
-func (b *writeBehind) backlog() (sum fop.Space) {
+// backlog returns the cost of the changes that are buffered for set i. mu is held.
+func (b *writeBehind) backlog(i int) (sum fop.Space) {
 	for _, in := range b.inodes {
 		for _, c := range in.queue {
-			sum = sum.Plus(c.cost)
+			if c.sets.Has(i) {
+				sum = sum.Plus(c.cost)
+			}
 		}
 	}
 	return sum
 }
 
-// keepGrant renews the grant until it has been returned for lack of use, or ctx ends.
-func (b *writeBehind) keepGrant(ctx context.Context, wake <-chan struct{}) {
-	for want := (fop.Space{}); b.renew(ctx, &want); {
+// keepGrant renews set i's grant until it has been returned for lack of use, or ctx ends.
+func (b *writeBehind) keepGrant(ctx context.Context, i int, wake <-chan struct{}) {
+	for want := (fop.Space{}); b.renew(ctx, i, &want); {
 		select {
 		case <-wake:
 		case <-time.After(timeouts.GrantRenewal):
@@ -116,10 +170,10 @@ func (b *writeBehind) keepGrant(ctx context.Context, wake <-chan struct{}) {
 
 // renew renews or returns the grant, and reports whether it is still needed. want is the size to ask for, which only
 // grows while the client is busy, so that the bricks do not allocate and free blocks all the time.
-func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) {
-	r := &b.account
+func (b *writeBehind) renew(ctx context.Context, i int, want *fop.Space) (needed bool) {
+	r := &b.accounts[i]
 	b.mu.Lock()
-	backlog, resets, used := b.backlog(), r.resets, r.used
+	backlog, resets, used := b.backlog(i), r.resets, r.used
 	*want = want.Max(fop.Space{Bytes: baseBytes, Inodes: baseInodes}.Plus(backlog).Plus(backlog))
 	idle := time.Since(used) >= idleTime && backlog == fop.Space{}
 	if idle {
@@ -131,7 +185,7 @@ func (b *writeBehind) renew(ctx context.Context, want *fop.Space) (needed bool) 
 
 	var grant fop.Space
 	if a, err := b.volume.Grant(ctx, &fop.GrantReq{Req: fop.OwnRequest(), Want: *want,
-		Committed: committed}); err == nil {
+		Committed: committed, Set: i}); err == nil {
 		grant = *a
 	}
 

@@ -44,14 +44,14 @@ func TestLifeOfGrant(t *testing.T) {
 		bricks := &granting{Pass: xlator.Pass{Child: m}, most: fop.Space{Bytes: 3 * blockSize}}
 		b, set := over(t, bricks)
 		defer b.Close()
-		b.account, set.delay = account{}, time.Minute
+		b.accounts[0], set.delay = account{}, time.Minute
 		u, off := &user{t: t, b: b}, int64(0)
 		_, f := u.create(0)
 		defer f.Close()
 		fits := func(when string, want bool) {
 			t.Helper()
 			b.mu.Lock()
-			got := b.account.take(b, fop.Space{Bytes: 1})
+			got := b.take(fop.AllSets, fop.Space{Bytes: 1})
 			b.mu.Unlock()
 			if time.Sleep(2 * timeouts.GrantRenewal); got != want {
 				t.Errorf("%s: buffered is %v, want %v", when, got, want)

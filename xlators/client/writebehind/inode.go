@@ -62,7 +62,7 @@ type change struct {
 	create    *fop.CreateReq                           // set for the creation of a file
 	file      *file                                    // with create: the new file
 	closes    *file                                    // set for a close
-	iatt      fop.Iatt                                 // with closes or attrs: the file's attributes afterwards
+	iatt      fop.Iatt                                 // with closes, attrs or cacheable: the attributes afterwards
 	whole     *fop.MknodReq                            // with create: see inode.whole
 	link      bool                                     // it is a hard link
 	ofName    bool                                     // it is a namespace operation
@@ -76,7 +76,8 @@ type change struct {
 	// onlyCtime is set for a chown to the present owner, as sqlite does with each journal. A later write supersedes it.
 	onlyCtime bool
 
-	cost fop.Space // what it has taken from the grant
+	cost fop.Space // what it has taken from the grant of each of sets
+	sets fop.Sets
 }
 
 // await blocks until the change has completed or failed.
@@ -294,8 +295,8 @@ func (b *writeBehind) buffer(g fop.GFID, c *change, bytes int, say func(*fop.Iat
 		}
 		pre, post = in.iatt, in.iatt
 		known := say(&post)
-		c.cost.Bytes = max(int64(bytes), int64(post.Blocks-pre.Blocks)*512)
-		if !known || !b.account.take(b, c.cost) {
+		c.cost.Bytes, c.sets = max(int64(bytes), int64(post.Blocks-pre.Blocks)*512), dataSets(&pre)
+		if !known || !b.take(c.sets, c.cost) {
 			b.mu.Unlock()
 			return pre, post, false
 		}
@@ -338,7 +339,7 @@ func (b *writeBehind) sendAll(in *inode) {
 			b.lose(in, batch, err)
 		}
 		guessed, failed := b.endSending(in, batch, post)
-		if err == nil && (guessed || head.cacheable && post.Flags&fop.IattReadDelegated == 0) { // we predicted wrongly
+		if err == nil && (guessed || head.cacheable && !isDelegatedBy(head.iatt.Sets, post)) { // we predicted wrongly
 			b.watchers.Tell(xlator.Event{Kind: xlator.Recall, GFID: in.gfid})
 		}
 		for _, c := range batch {
@@ -347,6 +348,11 @@ func (b *writeBehind) sendAll(in *inode) {
 			close(c.done)
 		}
 	}
+}
+
+// isDelegatedBy reports whether the attributes carry a read delegation from no other sets than these.
+func isDelegatedBy(sets fop.Sets, a *fop.Iatt) bool {
+	return a.Flags&fop.IattReadDelegated != 0 && sets.Contains(a.Sets)
 }
 
 // awaitHead returns the oldest change, once others have had time to merge with it. If the queue is empty, it records
@@ -409,12 +415,15 @@ func (b *writeBehind) endSending(in *inode, batch []*change, post *fop.Iatt) (gu
 		b.endFresh(in)
 	}
 	switch {
-	case !in.delegated || post != nil && post.Flags&fop.IattWriteDelegated == 0:
+	case !in.delegated || post != nil && (post.Flags&fop.IattWriteDelegated == 0 || !in.iatt.Sets.Contains(post.Sets)):
 		// Advance touched, or shows would trust a lookup that has overtaken this change.
 		b.clock++
 		in.delegated, in.touched = false, b.clock
-	case post != nil && !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }):
-		in.iatt.Blocks = post.Blocks
+	case post != nil:
+		in.iatt.Sets = post.Sets // a new file has found its place
+		if !slices.ContainsFunc(in.queue, func(c *change) bool { return c.write != nil }) {
+			in.iatt.Blocks = post.Blocks
+		}
 	}
 	return guessed, failed
 }

@@ -32,7 +32,12 @@ func (b *writeBehind) bufferLink(q *fop.LinkReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to := b.mayDelay(&q.Req, q.From.Parent, q.From.Name), b.mayDelay(&q.Req, q.Parent, q.Name)
-	if from == nil || to == nil || !b.account.take(b, newNameCost()) {
+	if from == nil || to == nil {
+		return nil
+	}
+	hashed, _ := b.place(to, q.Name)
+	sets := hashed.With(q.Was.Sets)
+	if !b.takeIn(to, sets, newNameCost()) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -49,7 +54,7 @@ func (b *writeBehind) bufferLink(q *fop.LinkReq) *fop.EntryReply {
 		b.learnNames(at, &r.PostDir)
 		return &r.Iatt, nil
 	}}
-	later.Caller = withGrant(q.Caller)
+	c.sets, later.Caller = sets, withGrant(q.Caller, sets)
 	r := &fop.EntryReply{Iatt: b.delayNewName(c, q.Was, q.Caller, place{from, q.From.Name}, place{to, q.Name})}
 	r.Iatt.Nlink++
 	r.PreDir, r.PostDir = to.changed(q.Caller)

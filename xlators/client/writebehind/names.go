@@ -22,6 +22,7 @@ import (
 type directory struct {
 	gfid     fop.GFID
 	own      bool               // it has its own write delegation
+	sets     fop.Sets           // those that have granted it; without one, those on which its names are expected
 	top      *directory         // the ancestor whose delegation covers it, or nil
 	under    int                // how many directories have this one as their top
 	recalled uint64             // when, on writeBehind.clock, it last ceased to be delegated
@@ -117,6 +118,9 @@ func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
 		b.putDir(d)
 		return
 	}
+	if !d.own {
+		d.sets = post.Sets
+	}
 	if d.own = true; len(d.unsent) == 0 {
 		d.iatt = *post
 	}
@@ -144,6 +148,7 @@ func (b *writeBehind) learnCreation(parent fop.GFID, mode uint32, by *fop.Caller
 	if d == nil || !d.delegated() {
 		return
 	}
+	b.expectNames(d)
 	like := &b.like
 	if made.IsDir() {
 		like = &b.likeDir
@@ -243,8 +248,12 @@ func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	cost := fop.Space{Inodes: 1}
-	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil || !b.account.take(b, cost) {
+	if d == nil || !b.like.covers(q.Mode&^q.Umask) || b.inodes[q.GFID] != nil {
+		return nil
+	}
+	hashed, data := b.place(d, q.Name)
+	sets, cost := hashed.With(data), fop.Space{Inodes: 1}
+	if !b.takeIn(d, sets, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -253,7 +262,7 @@ func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	}
 	later, f := *q, &file{b: b, gfid: q.GFID, flags: q.Flags, resent: q.Breaker != nil, failed: syscall.EBADF}
 	c := &change{dones: []func(error){done}, create: &later, file: f}
-	c.cost, later.Caller = cost, withGrant(q.Caller)
+	c.cost, c.sets, later.Caller = cost, sets, withGrant(q.Caller, sets)
 	c.make = func(ctx context.Context) (*fop.Iatt, error) {
 		if c.whole != nil {
 			return b.together(c, &pending{make: c.whole})
@@ -270,7 +279,8 @@ func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	}
 	in := b.get(q.GFID)
 	in.delegated, in.iatt = true, newInode(&d.iatt, &b.like.iatt, q.GFID, q.Mode&^q.Umask, q.Caller)
-	c.cacheable = in.iatt.Flags&fop.IattReadDelegated != 0
+	in.iatt.Sets = sets
+	c.iatt, c.cacheable = in.iatt, in.iatt.Flags&fop.IattReadDelegated != 0
 	b.delayNames(in, c, place{d, q.Name})
 	b.beginFresh(in, d)
 	r := &xlator.CreateReply{EntryReply: fop.EntryReply{Iatt: in.iatt}, File: f}

@@ -205,7 +205,7 @@ func newNamer(t *testing.T, brick xlator.Xlator, seed uint64) (*namer, *replicas
 		t.Fatal(err)
 	}
 	b := x.(*writeBehind)
-	b.account = account{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
+	b.accounts[0] = account{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
 	return &namer{user: user{t: t, b: b}, rng: rand.New(rand.NewPCG(seed, 1)), has: map[string]*named{}}, r
 }
 

@@ -102,7 +102,12 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	if from == nil || to == nil || over != nil && over.changing > 0 || waitsLong(b.content) {
 		return nil
 	}
-	if !b.account.take(b, newNameCost()) {
+	hashed, _ := b.place(to, q.NewName)
+	sets := hashed.With(q.Was.Sets)
+	if !q.NameFree {
+		sets = sets.With(q.Over.Sets)
+	}
+	if !b.takeIn(to, sets, newNameCost()) {
 		return nil
 	}
 	if q.Victim != nil && !q.NameFree {
@@ -113,10 +118,10 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 		return nil
 	}
 	later := *q
-	later.NotDir, later.Caller = true, withGrant(q.Caller)
+	later.NotDir, later.Caller = true, withGrant(q.Caller, sets)
 	// A rename to a free name destroys nothing, so it is sent even after a failure. Otherwise the next file to get the
 	// old name would replace this one.
-	c := &change{dones: []func(error){done}, always: q.NameFree}
+	c := &change{dones: []func(error){done}, always: q.NameFree, sets: sets}
 	c.make = func(ctx context.Context) (*fop.Iatt, error) { return b.renameAfter(ctx, &later, c.before) }
 	c.before = slices.Clone(b.content)
 	if !q.NameFree {

@@ -21,7 +21,7 @@ type write struct {
 // unless Later has kept a copy. q.More must be empty.
 func newWrite(f *file, q *fop.WritevReq) *write {
 	w := &write{file: f, q: *q}
-	w.q.Caller, w.q.Data = withGrant(q.Caller), nil
+	w.q.Caller, w.q.Data = withGrant(q.Caller, fop.AllSets), nil
 	if q.Kept != nil && len(*q.Kept) == len(q.Data) {
 		w.q.Data = *q.Kept
 	} else {

@@ -48,7 +48,7 @@
 //
 // Intercepts: all fops that change or read files.
 //
-// Lock order: writeBehind.mu is not held across calls to the child.
+// Lock order: writeBehind.mu is not held across calls to the child, other than xlator.Volume.Place.
 //
 // Volfile:
 //
@@ -72,10 +72,9 @@ import (
 // writeBehind is the translator.
 type writeBehind struct {
 	xlator.Pass
-	volume  xlator.Volume // the child
-	bursts  bool          // the bricks take them
-	account account
-	pool    xlator.Pool // for the data of writes
+	volume xlator.Volume // the child
+	bursts bool          // the bricks take them
+	pool   xlator.Pool   // for the data of writes
 
 	mu sync.Mutex
 	// clock is a logical clock that ticks whenever a reply in flight may become stale, as with a recall or a
@@ -84,6 +83,7 @@ type writeBehind struct {
 	ended uint64 // guarded by mu: the time on clock at which all inodes count as touched
 	// forgotten holds inode.touched for the inodes and directories that have left the maps below. Guarded by mu.
 	forgotten map[fop.GFID]uint64
+	accounts  []account               // guarded by mu; by set
 	inodes    map[fop.GFID]*inode     // guarded by mu; those that are delegated or being changed
 	dirs      map[fop.GFID]*directory // guarded by mu; as inodes
 	content   []*change               // guarded by mu: all queued creations and writes, oldest first
@@ -120,7 +120,7 @@ func New(env xlator.Env, opts xlator.Options, subvols []xlator.Xlator) (xlator.X
 	if err != nil {
 		return nil, fmt.Errorf("performance/write-behind %s: %w", env.Name, err)
 	}
-	b := &writeBehind{volume: volume, bursts: bursts,
+	b := &writeBehind{volume: volume, bursts: bursts, accounts: make([]account, volume.CountSets()),
 		Pass:   xlator.Pass{Child: &breakerCheck{xlator.Pass{Child: subvols[0]}}},
 		inodes: map[fop.GFID]*inode{}, dirs: map[fop.GFID]*directory{}, forgotten: map[fop.GFID]uint64{},
 		gatherings: map[gatherPlace]*gathering{}, uncovered: map[fop.GFID][]*change{}}
@@ -139,7 +139,7 @@ func (b *writeBehind) RecallsSince(sets fop.Sets) (term uint64, now bool) {
 	return b.volume.RecallsSince(sets)
 }
 
-// event handles the recall of one write delegation, or of all when a brick has connected or disconnected.
+// event handles the recall of one write delegation, or of all that depend on a set whose term has ended.
 func (b *writeBehind) event(e xlator.Event) {
 	if e.Kind != xlator.RecallWrite && (e.Kind != xlator.Recall || !e.GFID.IsZero()) {
 		return
@@ -148,19 +148,7 @@ func (b *writeBehind) event(e xlator.Event) {
 	defer b.mu.Unlock()
 	b.clock++
 	if e.GFID.IsZero() {
-		b.ended = b.clock
-		if e.Kind == xlator.Recall { // a restarted brick may have different creation masks
-			b.like, b.likeDir = sample{}, sample{}
-		}
-		for _, in := range b.inodes {
-			b.endWriteBack(in)
-		}
-		for _, d := range b.dirs {
-			b.noteUncovered(d) // first, because endNames of a subdirectory lowers d.under
-		}
-		for _, d := range b.dirs {
-			b.endNames(d)
-		}
+		b.endTerm(e)
 		return
 	}
 	unsent := b.unsent(e.GFID)
@@ -180,6 +168,28 @@ func (b *writeBehind) event(e xlator.Event) {
 	for _, c := range append(unsent, b.uncovered[e.GFID]...) {
 		if e.Before != nil {
 			e.Before.Go(c.await)
+		}
+	}
+}
+
+// endTerm ends the write-back that depends on the sets of e. Replies in flight may be from those, so whatever is not
+// delegated counts as touched. The caller holds mu, and has advanced clock.
+func (b *writeBehind) endTerm(e xlator.Event) {
+	b.ended = b.clock
+	if e.Kind == xlator.Recall { // a restarted brick may have different creation masks
+		b.like, b.likeDir = sample{}, sample{}
+	}
+	for _, in := range b.inodes {
+		if !in.delegated || e.Sets.Overlaps(dataSets(&in.iatt)) {
+			b.endWriteBack(in)
+		}
+	}
+	for _, d := range b.dirs {
+		b.noteUncovered(d) // first, because endNames of a subdirectory lowers d.under
+	}
+	for _, d := range b.dirs {
+		if !d.own || d.top != nil || e.Sets.Overlaps(d.sets) { // a new directory may be on any set
+			b.endNames(d)
 		}
 	}
 }
@@ -372,7 +382,9 @@ func (d *dir) Fsync(ctx context.Context, q *fop.FsyncReq) (*fop.Empty, error) {
 func (b *writeBehind) Close() error {
 	b.finish()
 	b.mu.Lock()
-	b.account.close()
+	for i := range b.accounts {
+		b.accounts[i].close()
+	}
 	b.mu.Unlock()
 	b.senders.Wait()
 	return b.Child.Close()

@@ -110,7 +110,7 @@ func over(t *testing.T, brick xlator.Xlator) (*writeBehind, *replicas) {
 		t.Fatal(err)
 	}
 	b := x.(*writeBehind)
-	b.account = account{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
+	b.accounts[0] = account{left: fop.Space{Bytes: 1 << 40, Inodes: 1 << 40}}
 	return b, r
 }
 
