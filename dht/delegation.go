@@ -6,34 +6,74 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Other clients may look for a name on any subvolume, so namespace operations can be buffered only under a write
-// delegation from all of them. A single reply cannot show that, so the layer above asks for it separately. A recall by
-// any subvolume ends it.
+// Other clients look for a name on its hashed subvolume, so namespace operations can be buffered under a write
+// delegation from the subvolumes that have a range in the directory. A single reply shows neither that nor the
+// directory's times, so the layer above asks separately. A recall by any subvolume ends it.
 //
-// Buffered operations later take the usual locks, which the sets then grant without a message. Meanwhile bricks keep
-// other clients from holding those (xlators/brick/locks/delegation.go), so the layout cannot change and no file in the
-// directory can migrate.
+//   - A listing, and a lookup of the directory itself, ask those subvolumes too.
+//   - Buffered operations later take the usual locks, which the sets then grant without a message. Meanwhile bricks
+//     keep other clients from holding those (xlators/brick/locks/delegation.go), so the layout cannot change and no
+//     file in the directory can migrate.
+//   - An operation that also changes the directory on another subvolume could be missed there: by a client that has
+//     cached a file's name, that adds up the copies, or that cannot reach the hashed one. It is buffered only if that
+//     subvolume has granted the delegation too. So mkdir and rmdir need all copies (fop.DelegateReq.Copies).
 
 // Delegate implements xlator.Delegator.
 func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	if d.vol.Single() {
 		return d.vol.Subs[0].Delegate(ctx, q)
 	}
-	// A lease on every subvolume costs more than a few changes do, so a guess has to be earned by a streak in
-	// proportion to their number. That keeps the cost per change the same on any volume.
-	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, max(2, len(d.vol.Subs)/2)) {
+	n := len(d.vol.Subs)
+	ranged, arranged := withRanges(d.tree.ArrangedLayout(q.GFID))
+	asked := ranged
+	if q.Copies && d.areSound(fop.AllSets) {
+		asked = fop.AllSets
+	}
+	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, streakFor(len(slices.Collect(asked.Each(n))))) ||
+		!arranged || !d.areSound(ranged) {
 		return &fop.Answer{}, nil
 	}
-	if _, clean := d.RecallsSince(fop.AllSets); !clean || d.tree.ArrangedLayout(q.GFID) == nil {
+	got := xlator.EachOf(n, asked.Each(n), func(i int) (*fop.Answer, error) { return d.vol.Subs[i].Delegate(ctx, q) })
+	granted, some := fop.SetsWhere(n, func(i int) bool { return asked.Has(i) && got[i].Err == nil && got[i].Reply.Yes })
+	switch {
+	case !some || !granted.Contains(ranged):
 		return &fop.Answer{}, nil
+	case granted == fop.AllSets:
+		return &fop.Answer{Yes: true}, nil
 	}
-	got := xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Delegate, q)
-	refuses := func(a xlator.Result[*fop.Answer]) bool { return a.Err != nil || !a.Reply.Yes }
-	return &fop.Answer{Yes: !slices.ContainsFunc(got, refuses)}, nil
+	return &fop.Answer{Yes: d.haveAllRanges(ctx, q, ranged), Sets: ranged}, nil
+}
+
+// areSound reports whether these subvolumes are delivering recalls.
+func (d *distribute) areSound(sets fop.Sets) bool {
+	_, now := d.RecallsSince(sets)
+	return now
+}
+
+// haveAllRanges reports whether a directory that these subvolumes have delegated is arranged on them alone. The cached
+// layout says so, but may have changed before the delegation.
+func (d *distribute) haveAllRanges(ctx context.Context, q *fop.DelegateReq, sets fop.Sets) bool {
+	n := len(d.vol.Subs)
+	look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID, Want: []string{layout.Xattr}}
+	got := xlator.EachOf(n, sets.Each(n), func(i int) (*fop.LookupReply, error) {
+		return d.vol.Subs[i].Lookup(ctx, look)
+	})
+	lay := make(layout.Layout, n)
+	for i := range sets.Each(n) {
+		if got[i].Err == nil {
+			lay[i], _ = layout.Read(got[i].Reply.Xattrs) // an invalid range leaves a hole
+		}
+	}
+	if !d.tree.Arranged(lay) {
+		d.tree.Outdate(q.GFID)
+		return false
+	}
+	return true
 }
 
 // KeepDelegation implements xlator.Volume.
@@ -41,6 +81,16 @@ func (d *distribute) KeepDelegation(dir fop.GFID) {
 	for _, s := range d.vol.Subs {
 		s.KeepDelegation(dir)
 	}
+}
+
+// streakFor returns the streak that earns a guess on n subvolumes. Leases on many cost more than a few changes do, so
+// it is in proportion to their number, which keeps the cost per change the same on any volume. One subvolume has just
+// given its lease for the change that waited.
+func streakFor(n int) int {
+	if n == 1 {
+		return 1
+	}
+	return max(2, n/2)
 }
 
 // streakPause is the idle time that ends a directory's streak.

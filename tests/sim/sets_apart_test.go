@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -245,4 +246,126 @@ func (p *observed) fill(dir fop.GFID, names []string) {
 		p.create(dir, name, fop.NewGFID()).Close()
 		time.Sleep(50 * time.Millisecond)
 	}
+}
+
+// narrow has directories made with their whole range on one set.
+func narrow() xlator.Options { return xlator.Options{"directory-layout-spread": "1"} }
+
+// idleDirectory makes a narrow directory, and returns it with its set and the bricks of another.
+func (p *observed) idleDirectory() (dir fop.GFID, set int, elsewhere []int) {
+	dir = fop.NewGFID()
+	p.check(p.c.Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: "d", GFID: dir, Mode: 0o755}))
+	time.Sleep(15 * time.Second)
+	for range 3 {
+		p.check(p.c.Stat(ctx, &fop.StatReq{Req: req(), GFID: dir}))
+		time.Sleep(100 * time.Millisecond)
+	}
+	p.look(dir, "probe")
+	set = p.setOf["probe"]
+	first := (set + 1) % 3 * 3
+	return dir, set, []int{first, first + 1, first + 2}
+}
+
+// A narrow directory is delegated by its own set, from the first change on, and the others do not matter.
+func TestNarrowDirectoryNeedsOnlyItsSet(t *testing.T) {
+	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
+		p, other := connect(narrow()), connect(nil)
+		dir, set, elsewhere := p.idleDirectory()
+		asked := p.requests(func() { p.fill(dir, []string{"first"}) })
+		if asked[set] = 0; slices.Max(asked[:]) > 1 { // for the directory's times
+			s.t.Errorf("for the first change, the other sets got %v requests", asked)
+		}
+		asked = p.requests(func() {
+			if !isBuffered(func() { p.unlink(dir, "first") }) {
+				s.t.Error("the second change waits")
+			}
+			for _, name := range []string{"a", "b", "c", "d"} {
+				p.create(dir, name, fop.NewGFID()).Close()
+				time.Sleep(50 * time.Millisecond)
+			}
+		})
+		if asked[set] = 0; asked != [3]int{} {
+			s.t.Errorf("the other sets got %v requests", asked)
+		}
+		defer p.cut(elsewhere...)()
+		p.fill(dir, []string{"e", "f"})
+		p.look(dir, "g")
+		if !isBuffered(func() { p.create(dir, "g", fop.NewGFID()).Close() }) {
+			s.t.Error("a create waits because another set is offline")
+		}
+		if names := entriesOf(s.t, other.c, dir); len(names) != 7 {
+			s.t.Errorf("another client lists %d of 7 names", len(names))
+		}
+	})
+}
+
+// A client that cannot reach a narrow directory's set finds a new subdirectory on the others. What is buffered below
+// that must be recalled from there too.
+func TestBufferedMkdirIsRecalledByEveryCopy(t *testing.T) {
+	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
+		p := connect(narrow())
+		dir, _, _ := p.idleDirectory()
+		p.mkdir(dir, "sample", fop.NewGFID())
+		p.mkdir(dir, "second", fop.NewGFID())
+		p.fill(dir, []string{"a", "b", "c"})
+		mkdir := func(name string) bool {
+			p.look(dir, name)
+			return isBuffered(func() { p.mkdir(dir, name, fop.NewGFID()) })
+		}
+		if !mkdir("held") {
+			s.t.Error("a mkdir waits although all copies are delegated")
+		}
+		time.Sleep(15 * time.Second)
+		p.fill(dir, []string{"d", "e", "f"})
+		if mkdir("alone") {
+			s.t.Error("a mkdir is buffered under the delegation of one copy")
+		}
+		time.Sleep(50 * time.Millisecond)
+		if !mkdir("next") {
+			s.t.Error("the other copies are not delegated after a mkdir")
+		}
+	})
+}
+
+// A client does not take the delegation of one set for enough because it has missed that the directory was widened.
+func TestDelegateChecksLayout(t *testing.T) {
+	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
+		p := connect(narrow())
+		dir, _, _ := p.idleDirectory()
+		mover := s.connectWith(910, nil)
+		s.rebalance(mover, after(time.Minute))
+		mover.Close()
+		for range 150 {
+			p.c.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID}) // so that the sets stay known to be sound
+			time.Sleep(100 * time.Millisecond)
+		}
+		q := &fop.DelegateReq{Req: p.req(), GFID: dir}
+		if a, err := p.c.volume.(xlator.Volume).Delegate(ctx, q); err == nil && a.Yes && a.Sets != fop.AllSets {
+			s.t.Errorf("the delegation of set %v counts for a directory that spans all", slices.Collect(a.Sets.Each(3)))
+		}
+	})
+}
+
+// A client that reads a file's name does not ask the set that has the directory's range, if the file is elsewhere. So
+// the unlink of that file is not buffered under that set's delegation alone.
+func TestUnlinkElsewhereIsNotBuffered(t *testing.T) {
+	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
+		wide, p, root := connect(nil), connect(narrow()), fop.RootGFID
+		dir, set, _ := p.idleDirectory()
+		far := wide.namesOn((set+1)%3, root, "far", 1)[0]
+		wide.touch(root, far)
+		wide.check(wide.c.volume.Rename(ctx, &fop.RenameReq{Req: req(), OldParent: root, OldName: far, NewParent: dir,
+			NewName: "far"}))
+		time.Sleep(15 * time.Second)
+		p.fill(dir, []string{"a", "b", "near"})
+		for _, name := range []string{"near", "far"} {
+			for range 2 {
+				p.finds(dir, []string{name}, true)
+				time.Sleep(50 * time.Millisecond)
+			}
+			if got := isBuffered(func() { p.unlink(dir, name) }); got != (name == "near") {
+				s.t.Errorf("unlink of %s: buffered is %v", name, got)
+			}
+		}
+	})
 }

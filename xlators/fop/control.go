@@ -16,6 +16,8 @@ type DelegateReq struct {
 	Req
 	GFID GFID
 	Need DelegationNeed
+	// Copies asks all sets that have a copy of the directory, and not only those to which its names hash.
+	Copies bool
 }
 
 // A DelegationNeed says how much a DelegateReq may cost.
@@ -32,6 +34,7 @@ const (
 type Answer struct {
 	Yes     bool
 	Outcome Outcome // for DecideOutcome
+	Sets    Sets    // for a DelegateReq: those that have granted it. It is not sent
 }
 
 // BusyReq reports a piece of background work (internal/rules/throttle).

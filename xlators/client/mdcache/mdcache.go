@@ -361,11 +361,11 @@ func (c *cache) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, e
 	q = fop.With(q, q.Req)
 	empty := func() fop.Iatt { t := c.ask(&q.Req); return c.empty(t, c.known(t, at)) }
 	if q.Was = empty(); q.Was.Known() && q.WantsDelegation() {
-		// The rmdir needs both leases on every subvolume anyway, and with them it can be buffered. But another client
+		// The rmdir needs both leases anyway, and with them it can be buffered. But another client
 		// may put a name there until we have them (TestRmdirOfDirectoryThatFills).
 		dirs := []fop.GFID{q.Parent, q.Was.GFID}
 		xlator.Each(len(dirs), func(k int) (*fop.Answer, error) {
-			return c.source.Delegate(ctx, &fop.DelegateReq{Req: q.Req, GFID: dirs[k]})
+			return c.source.Delegate(ctx, &fop.DelegateReq{Req: q.Req, GFID: dirs[k], Copies: k == 0})
 		})
 		q.Was = empty()
 	}

@@ -31,7 +31,7 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	if d == nil {
+	if d == nil || !d.isDelegatedOn(copies(&d.iatt)) {
 		return nil
 	}
 	top, cost := cmp.Or(d.top, d), fop.Space{Inodes: 1}
@@ -132,7 +132,7 @@ func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d, goes := b.mayDelay(&q.Req, q.Parent, q.Name), b.dirs[q.Was.GFID]
-	if d == nil || goes == nil || !goes.delegated() {
+	if d == nil || !d.isDelegatedOn(copies(&d.iatt)) || goes == nil || !goes.delegated() {
 		return nil
 	}
 	before := slices.Concat(b.unsentNames(goes.gfid), b.content) // it may be a lock that has protected those files
@@ -225,16 +225,20 @@ func (b *writeBehind) drain(ctx context.Context) error {
 }
 
 // Delegate implements xlator.Delegator, for a layer above that expects changes in the directory. It sends nothing
-// if the directory is delegated already, or has buffered operations.
+// if the directory is delegated already by the sets that q asks for, or has buffered operations and no delegation.
 func (b *writeBehind) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Answer, error) {
 	b.mu.Lock()
 	at, d := b.clock, b.dirs[q.GFID]
 	has := d != nil && d.delegated()
+	tooFew := has && q.Copies && !d.isDelegatedOn(copies(&d.iatt))
 	b.mu.Unlock()
-	if d != nil {
+	if tooFew {
+		return b.extend(ctx, q, at)
+	} else if d != nil {
 		return &fop.Answer{Yes: has}, nil
 	}
-	if delegated, err := b.volume.Delegate(ctx, q); err != nil || !delegated.Yes {
+	delegated, err := b.volume.Delegate(ctx, q)
+	if err != nil || !delegated.Yes {
 		return delegated, err
 	}
 	r, err := b.Child.Stat(ctx, &fop.StatReq{Req: q.Req, GFID: q.GFID})
@@ -247,7 +251,7 @@ func (b *writeBehind) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.An
 	untouched := b.dirs[q.GFID] == nil && b.inodes[q.GFID] == nil && b.lastTouch(q.GFID) <= at
 	if untouched {
 		d := b.dir(q.GFID)
-		d.own, d.iatt = true, r.Iatt
+		d.own, d.sets, d.iatt = true, delegated.Sets, r.Iatt
 	}
 	return &fop.Answer{Yes: untouched}, nil
 }

@@ -8,6 +8,37 @@ import (
 
 // In a distributed volume every subvolume has a copy of each directory, but a namespace operation is answered by only
 // one. That reply gives neither the directory's attributes nor its delegation, so we request both separately.
+//
+// The delegation may come from only some sets. An operation is buffered if those include all on which it changes the
+// directory, which for a mkdir or rmdir is every copy. dht/delegation.go says why.
+
+// isDelegatedOn reports whether an operation that changes a delegated directory on these sets may be buffered. Another
+// client can reach a new directory only through its top, which was delegated on all its copies. mu is held.
+func (d *directory) isDelegatedOn(sets fop.Sets) bool { return d.top != nil || d.sets.Contains(sets) }
+
+// copies returns the sets that have a copy of a directory.
+func copies(a *fop.Iatt) fop.Sets {
+	if a.Flags&fop.IattNamesDelegated != 0 {
+		return fop.AllSets
+	}
+	return a.Sets
+}
+
+// extend asks for the delegation of a directory's other copies, for a request that began at time at.
+func (b *writeBehind) extend(ctx context.Context, q *fop.DelegateReq, at uint64) (*fop.Answer, error) {
+	a, err := b.volume.Delegate(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	d := b.dirs[q.GFID]
+	if !a.Yes || d == nil || !d.own || max(d.recalled, b.ended) > at {
+		return &fop.Answer{}, nil
+	}
+	d.sets = d.sets.With(a.Sets)
+	return &fop.Answer{Yes: true, Sets: d.sets}, nil
+}
 
 // waited describes a namespace operation that was performed synchronously.
 type waited struct {
@@ -29,15 +60,16 @@ func (b *writeBehind) namesChanged(ctx context.Context, q *fop.Req, at uint64, w
 		return
 	}
 	at = b.now()
-	delegated, err := b.volume.Delegate(ctx, &fop.DelegateReq{Req: *q, GFID: parent, Need: fop.Possible})
+	delegated, err := b.volume.Delegate(ctx, &fop.DelegateReq{Req: *q, GFID: parent, Need: fop.Possible,
+		Copies: w.subdirs != 0})
 	if err != nil || !delegated.Yes {
 		return
 	}
 	b.await(parent)
 	if r, err := b.Child.Stat(ctx, &fop.StatReq{Req: *q, GFID: parent}); err == nil {
 		*post = r.Iatt
-		post.Flags, post.Sets = post.Flags&^fop.IattNamesDelegated|fop.IattWriteDelegated, fop.AllSets
-		b.learnNames(at, post)
+		post.Flags |= fop.IattWriteDelegated
+		b.learnNamesOn(at, post, delegated.Sets)
 	}
 }
 

@@ -32,7 +32,7 @@ func (b *writeBehind) bufferLink(q *fop.LinkReq) *fop.EntryReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to := b.mayDelay(&q.Req, q.From.Parent, q.From.Name), b.mayDelay(&q.Req, q.Parent, q.Name)
-	if from == nil || to == nil {
+	if from == nil || to == nil || !from.isDelegatedOn(q.Was.Sets) || !to.isDelegatedOn(q.Was.Sets) {
 		return nil
 	}
 	hashed, _ := b.place(to, q.Name)

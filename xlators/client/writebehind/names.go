@@ -106,7 +106,10 @@ func (b *writeBehind) putDir(d *directory) {
 
 // learnNames takes the write delegation, if any, out of a directory's attributes after a namespace operation that began
 // at time at. It ignores a delegation that has been recalled since.
-func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
+func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) { b.learnNamesOn(at, post, copies(post)) }
+
+// learnNamesOn is learnNames for a delegation from these sets.
+func (b *writeBehind) learnNamesOn(at uint64, post *fop.Iatt, sets fop.Sets) {
 	delegated := post.Flags&fop.IattWriteDelegated != 0
 	if post.Flags &^= fop.IattWriteDelegated; !delegated || !post.Known() {
 		return
@@ -119,7 +122,7 @@ func (b *writeBehind) learnNames(at uint64, post *fop.Iatt) {
 		return
 	}
 	if !d.own {
-		d.sets = post.Sets
+		d.sets = sets
 	}
 	if d.own = true; len(d.unsent) == 0 {
 		d.iatt = *post
@@ -253,7 +256,7 @@ func (b *writeBehind) bufferCreate(q *fop.CreateReq) *xlator.CreateReply {
 	}
 	hashed, data := b.place(d, q.Name)
 	sets, cost := hashed.With(data), fop.Space{Inodes: 1}
-	if !b.takeIn(d, sets, cost) {
+	if !d.isDelegatedOn(sets) || !b.takeIn(d, sets, cost) {
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -322,7 +325,7 @@ func (b *writeBehind) bufferUnlink(q *fop.UnlinkReq) *fop.RemoveReply {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	d := b.mayDelay(&q.Req, q.Parent, q.Name)
-	if d == nil || waitsLong(b.content) {
+	if d == nil || !d.isDelegatedOn(q.Was.Sets) || waitsLong(b.content) {
 		return nil
 	}
 	if q.Victim != nil {

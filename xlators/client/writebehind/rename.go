@@ -107,7 +107,7 @@ func (b *writeBehind) bufferRename(q *fop.RenameReq) *fop.RenameReply {
 	if !q.NameFree {
 		sets = sets.With(q.Over.Sets)
 	}
-	if !b.takeIn(to, sets, newNameCost()) {
+	if !from.isDelegatedOn(q.Was.Sets) || !to.isDelegatedOn(sets) || !b.takeIn(to, sets, newNameCost()) {
 		return nil
 	}
 	if q.Victim != nil && !q.NameFree {

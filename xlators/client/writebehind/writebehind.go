@@ -37,7 +37,8 @@
 //   - A recall must finish before the bricks give up on it, so the backlog is bounded (bounds.go).
 //   - A recall can overtake the reply that grants a delegation, and a buffered change the reply to a lookup. A logical
 //     clock (writeBehind.clock) detects such stale replies.
-//   - In a distributed volume, a directory needs a delegation from every subvolume (distributed.go).
+//   - In a distributed volume, a directory needs a delegation from each set that an operation changes
+//     (distributed.go).
 //   - To save messages, writes are merged (write.go), a small new file becomes a single request (whole.go), and the
 //     creations or unlinks in a directory are batched (gather.go).
 //   - To fill a link, large writes are sent in bursts (burst.go).
