@@ -20,7 +20,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Create(ctx, q)
 		if err == nil {
-			d.showParent(true, &r.Iatt, &r.PreDir, &r.PostDir)
+			d.showParent(0, &r.Iatt, &r.PreDir, &r.PostDir)
 		}
 		return r, err
 	}
@@ -35,7 +35,7 @@ func (d *distribute) Create(ctx context.Context, q *fop.CreateReq) (*xlator.Crea
 	}
 	r.File = d.newOpenFile(r.File, target, q.GFID, q.Flags)
 	d.noteName(&r.Iatt, &r.PostDir)
-	d.showParent(n.hash.Sole, &r.Iatt, &r.PreDir, &r.PostDir)
+	d.showParent(onlyIf(n.hash, n.hashed), &r.Iatt, &r.PreDir, &r.PostDir)
 	return r, nil
 }
 
@@ -94,7 +94,7 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryRe
 	}
 	if d.vol.Single() {
 		r, err = d.vol.Subs[0].Mknod(ctx, q)
-		return d.entryReply(r, true, err)
+		return d.entryReply(r, 0, err)
 	}
 	c := d.vol.Inodes.Get(q.GFID)
 	if c != nil && !c.IsDir() {
@@ -111,7 +111,7 @@ func (d *distribute) Mknod(ctx context.Context, q *fop.MknodReq) (r *fop.EntryRe
 		r, err = sub.Mknod(ctx, fop.With(q, h))
 		return err
 	})
-	return d.entryReply(r, n.hash.Sole, err)
+	return d.entryReply(r, onlyIf(n.hash, n.hashed), err)
 }
 
 func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.EntryReply, err error) {
@@ -120,14 +120,14 @@ func (d *distribute) Symlink(ctx context.Context, q *fop.SymlinkReq) (r *fop.Ent
 	}
 	if d.vol.Single() {
 		r, err = d.vol.Subs[0].Symlink(ctx, q)
-		return d.entryReply(r, true, err)
+		return d.entryReply(r, 0, err)
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
 	_, err = n.create(ctx, false, func(sub xlator.Xlator, h fop.Req) (err error) {
 		r, err = sub.Symlink(ctx, fop.With(q, h))
 		return err
 	})
-	return d.entryReply(r, n.hash.Sole, err)
+	return d.entryReply(r, onlyIf(n.hash, n.hashed), err)
 }
 
 // Link creates a hard link, on the subvolume with the file's data.
@@ -138,7 +138,7 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 	if d.vol.Single() {
 		r, err := onSingle(ctx, d, fop.LookupReq{Req: q.Req, GFID: q.GFID},
 			func(i int) (*fop.EntryReply, error) { return d.vol.Subs[i].Link(ctx, q) })
-		return d.entryReply(r, true, err)
+		return d.entryReply(r, 0, err)
 	}
 	if q.Alternative != nil {
 		q = d.besideData(ctx, q)
@@ -177,7 +177,7 @@ func (d *distribute) Link(ctx context.Context, q *fop.LinkReq) (*fop.EntryReply,
 			}
 		}
 		if err == nil {
-			return d.entryReply(r, n.hash.Sole, nil)
+			return d.entryReply(r, onlyIf(n.hash, n.hashed), nil)
 		}
 		if cachedOnly && fop.IsGone(err) {
 			continue
@@ -217,7 +217,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 	}
 	switch there, found := n.lookup(ctx); {
 	case found == nil && there.Iatt.GFID == g:
-		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, false, nil)
+		r, err = n.d.entryReply(&fop.EntryReply{Iatt: there.Iatt}, several, nil)
 	case fop.Errno(found) == syscall.ENOENT && n.taken < subvols.RaceTries:
 		n.taken, n.maybeMade = n.taken+1, false
 		return nil, true, nil
@@ -226,7 +226,7 @@ func (n *newName) linkedBefore(ctx context.Context, g fop.GFID, err error) (r *f
 }
 
 // entryReply completes a subvolume's reply to a create. only is as for showParent.
-func (d *distribute) entryReply(r *fop.EntryReply, only bool, err error) (*fop.EntryReply, error) {
+func (d *distribute) entryReply(r *fop.EntryReply, only int, err error) (*fop.EntryReply, error) {
 	if err == nil {
 		d.noteName(&r.Iatt, &r.PostDir)
 		d.showParent(only, &r.Iatt, &r.PreDir, &r.PostDir)
@@ -234,13 +234,13 @@ func (d *distribute) entryReply(r *fop.EntryReply, only bool, err error) (*fop.E
 	return r, err
 }
 
-// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. only
-// says that there is no other copy. One of several has only partial attributes, and they are of no use if the link
-// count may have changed.
-func (d *distribute) showParent(only bool, named, pre, post *fop.Iatt) {
-	if only {
-		subvols.ShowDir(pre)
-		subvols.ShowDir(post)
+// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. only is
+// the subvolume with the only copy, or several. One of several has only partial attributes, and they are of no use if
+// the link count may have changed.
+func (d *distribute) showParent(only int, named, pre, post *fop.Iatt) {
+	if only != several {
+		d.vol.ShowOnly(pre, only)
+		d.vol.ShowOnly(post, only)
 		return
 	}
 	if post.Known() {

@@ -29,9 +29,13 @@ func (d *distribute) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.Ans
 		return d.vol.Subs[0].Delegate(ctx, q)
 	}
 	n := len(d.vol.Subs)
-	ranged, arranged := withRanges(d.tree.ArrangedLayout(q.GFID))
+	lay := d.tree.ArrangedLayout(q.GFID)
+	if d.relayouts.has(q.GFID) {
+		lay = nil
+	}
+	ranged, arranged := withRanges(lay)
 	asked := ranged
-	if q.Copies && d.areSound(fop.AllSets) {
+	if q.Copies && lay.Sole() < 0 && d.areSound(fop.AllSets) {
 		asked = fop.AllSets
 	}
 	if q.Need == fop.Possible && !d.streaks.earn(q.GFID, streakFor(len(slices.Collect(asked.Each(n))))) ||
@@ -59,7 +63,7 @@ func (d *distribute) areSound(sets fop.Sets) bool {
 // layout says so, but may have changed before the delegation.
 func (d *distribute) haveAllRanges(ctx context.Context, q *fop.DelegateReq, sets fop.Sets) bool {
 	n := len(d.vol.Subs)
-	look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID, Want: []string{layout.Xattr}}
+	look := &fop.LookupReq{Req: fop.Req{Caller: q.Caller}, GFID: q.GFID, Want: []string{layout.Xattr, layout.SoleXattr}}
 	got := xlator.EachOf(n, sets.Each(n), func(i int) (*fop.LookupReply, error) {
 		return d.vol.Subs[i].Lookup(ctx, look)
 	})
@@ -74,6 +78,47 @@ func (d *distribute) haveAllRanges(ctx context.Context, q *fop.DelegateReq, sets
 		return false
 	}
 	return true
+}
+
+// Distributed implements directory.Owner: the delegations that the layers above have are from one copy only.
+func (d *distribute) Distributed(dir fop.GFID) {
+	d.w.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: dir})
+	d.w.Tell(xlator.Event{Kind: xlator.Recall, GFID: dir})
+}
+
+// BeginRelayout implements directory.Owner. It has the buffered changes sent, and none buffered until end, since their
+// names may then hash to subvolumes that have delegated nothing.
+func (d *distribute) BeginRelayout(ctx context.Context, dir fop.GFID) (end func()) {
+	d.relayouts.add(dir, 1)
+	var sent sync.WaitGroup
+	d.w.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: dir, Before: &sent})
+	if !xlator.IsAnswered(ctx) { // otherwise the caller is one of those changes
+		sent.Wait()
+	}
+	return func() { d.relayouts.add(dir, -1) }
+}
+
+// relayouts counts this client's changes of layout that are under way, by directory. The zero value is ready to use.
+type relayouts struct {
+	mu sync.Mutex
+	of map[fop.GFID]int // guarded by mu
+}
+
+func (rs *relayouts) add(dir fop.GFID, n int) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.of == nil {
+		rs.of = map[fop.GFID]int{}
+	}
+	if rs.of[dir] += n; rs.of[dir] == 0 {
+		delete(rs.of, dir)
+	}
+}
+
+func (rs *relayouts) has(dir fop.GFID) bool {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return rs.of[dir] > 0
 }
 
 // KeepDelegation implements xlator.Volume.

@@ -27,12 +27,13 @@ type distribute struct {
 
 	placesCopies bool // option copy-on-bricks; see copy.go
 
-	files   atomic.Uint64 // numbers the open files
-	opened  openFiles
-	locks   programLocks
-	streaks streaks
-	checks  checks
-	terms   terms
+	files     atomic.Uint64 // numbers the open files
+	opened    openFiles
+	locks     programLocks
+	streaks   streaks
+	relayouts relayouts
+	checks    checks
+	terms     terms
 
 	partialListings bool // PartialListingsOption
 	// saidIncomplete is the value of Volume.Losses when incomplete listings were last logged.
@@ -62,6 +63,7 @@ func (d *distribute) configure(env xlator.Env, opts xlator.Options, subs []xlato
 	if d.tree, err = directory.New(d.vol, opts); err != nil {
 		return err
 	}
+	d.tree.Owner = d
 	if d.tree.IsMover, err = opts.Bool(MoverOption, false); err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	if d.vol.Single() || len(qs) == 0 {
 		made := d.vol.Subs[0].MakeFiles(ctx, qs)
 		for k := range made {
-			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, true, made[k].Err)
+			made[k].Reply, made[k].Err = d.entryReply(made[k].Reply, 0, made[k].Err)
 		}
 		return made
 	}
@@ -39,7 +39,7 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 	for k, sub := range b.subs {
 		if sub >= 0 && made[k].Err == nil {
 			d.vol.Inodes.Set(qs[k].GFID, &subvols.Inode{Cached: sub})
-			d.entryReply(made[k].Reply, b.qs[k].Hash.Sole, nil)
+			d.entryReply(made[k].Reply, onlyIf(b.qs[k].Hash, sub), nil)
 		}
 	}
 	return b.finish(made, func(k int) (*fop.EntryReply, error) { return d.Mknod(ctx, qs[k]) })
@@ -50,7 +50,7 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	if d.vol.Single() || len(qs) == 0 {
 		removed := d.vol.Subs[0].RemoveFiles(ctx, qs)
 		for k := range removed {
-			removed[k].Reply, removed[k].Err = d.removeReply(removed[k].Reply, true, removed[k].Err)
+			removed[k].Reply, removed[k].Err = d.removeReply(removed[k].Reply, 0, removed[k].Err)
 		}
 		return removed
 	}
@@ -69,7 +69,7 @@ func (d *distribute) RemoveFiles(ctx context.Context, qs []*fop.UnlinkReq) []xla
 	removed := b.send(ctx, d, xlator.FileMaker.RemoveFiles)
 	for k, sub := range b.subs {
 		if sub >= 0 && removed[k].Err == nil {
-			d.removeReply(removed[k].Reply, b.qs[k].Hash.Sole, nil)
+			d.removeReply(removed[k].Reply, onlyIf(b.qs[k].Hash, sub), nil)
 		}
 	}
 	return b.finish(removed, func(k int) (*fop.RemoveReply, error) {

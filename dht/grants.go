@@ -23,7 +23,7 @@ func (d *distribute) Place(dir fop.GFID, name string) (hashed, data fop.Sets, kn
 	if d.vol.Single() {
 		return fop.AllSets, fop.AllSets, true
 	}
-	c := d.vol.Inodes.Get(dir)
+	c := d.tree.Cached(dir)
 	if c == nil || !c.IsDir() || c.Outdated {
 		return hashed, data, false
 	}

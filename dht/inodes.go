@@ -80,6 +80,9 @@ func (d *distribute) Setattr(ctx context.Context, q *fop.SetattrReq) (*fop.Inode
 	r, err := change(ctx, d, &q.Req, q.GFID, q.Valid&(fop.SetMode|fop.SetUID|fop.SetGID) == 0,
 		func(i int, h fop.Req) (*fop.InodeReply, error) {
 			r, err := d.vol.Subs[i].Setattr(ctx, fop.With(q, h))
+			if err == nil && h.Hash.Sole {
+				d.vol.ShowOnly(&r.Post, i)
+			}
 			if err == nil && r.Post.IsDir() {
 				mu.Lock()
 				defer mu.Unlock()
@@ -180,17 +183,17 @@ func (d *distribute) Decide(ctx context.Context, q *fop.DecideReq) (*fop.Answer,
 func (d *distribute) Setxattr(ctx context.Context, q *fop.SetxattrReq) (*fop.InodeReply, error) {
 	return change(ctx, d, &q.Req, q.GFID, false, func(i int, h fop.Req) (*fop.InodeReply, error) {
 		r, err := d.vol.Subs[i].Setxattr(ctx, fop.With(q, h))
-		return d.inodeReply(r, h, err)
+		return d.inodeReply(r, i, h, err)
 	})
 }
 
-// inodeReply completes a subvolume's reply to a change of an inode that had the header h.
-func (d *distribute) inodeReply(r *fop.InodeReply, h fop.Req, err error) (*fop.InodeReply, error) {
+// inodeReply completes the reply of subvolume sub to a change of an inode that had the header h.
+func (d *distribute) inodeReply(r *fop.InodeReply, sub int, h fop.Req, err error) (*fop.InodeReply, error) {
 	switch {
 	case err != nil || !r.Post.IsDir():
 	case d.vol.Single() || h.Hash.Sole:
-		subvols.ShowDir(&r.Pre)
-		subvols.ShowDir(&r.Post)
+		d.vol.ShowOnly(&r.Pre, sub)
+		d.vol.ShowOnly(&r.Post, sub)
 	default: // one copy does not know the directory's times
 		r.Pre, r.Post = fop.Iatt{}, fop.Iatt{}
 	}
@@ -200,7 +203,7 @@ func (d *distribute) inodeReply(r *fop.InodeReply, h fop.Req, err error) (*fop.I
 func (d *distribute) Removexattr(ctx context.Context, q *fop.RemovexattrReq) (*fop.InodeReply, error) {
 	return change(ctx, d, &q.Req, q.GFID, false, func(i int, h fop.Req) (*fop.InodeReply, error) {
 		r, err := d.vol.Subs[i].Removexattr(ctx, fop.With(q, h))
-		return d.inodeReply(r, h, err)
+		return d.inodeReply(r, i, h, err)
 	})
 }
 

@@ -444,7 +444,7 @@ func (x *dir) list(ctx context.Context, q *fop.ReaddirpReq, i int, off uint64, p
 				x.misplaced[e.Name] = struct{}{}
 			}
 			if x.isSole(i, &e) {
-				subvols.ShowDir(&e.Iatt)
+				x.d.vol.ShowOnly(&e.Iatt, i)
 				x.d.tree.NoteListed(e.Iatt.GFID, i, fop.Link{Parent: x.gfid, Name: e.Name})
 			} else if x.needsLookup(i, &e) {
 				e.Iatt = fop.Iatt{GFID: e.Iatt.GFID, Type: e.Iatt.Type}

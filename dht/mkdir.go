@@ -21,17 +21,17 @@ func (d *distribute) Mkdir(ctx context.Context, q *fop.MkdirReq) (*fop.EntryRepl
 			d.vol.Inodes.Set(q.GFID, &subvols.Inode{Parent: q.Parent, Name: q.Name})
 			subvols.ShowDir(&r.Iatt)
 		}
-		return d.entryReply(r, true, err)
+		return d.entryReply(r, 0, err)
 	}
 	n := newName{d: d, q: &q.Req, parent: q.Parent, name: q.Name, gfid: q.GFID}
 	if err := n.checkFree(ctx); err != nil {
 		return nil, err
 	}
 	for {
-		r, inSole, err := d.tree.Mkdir(ctx, q, n.hashed, n.hash)
+		r, checked, err := d.tree.Mkdir(ctx, q, n.hashed, n.hash)
 		if err == nil {
 			d.streaks.add(q.Parent, len(d.vol.Subs)-1)
-			return d.entryReply(r, inSole, nil)
+			return d.entryReply(r, onlyIf(checked, n.hashed), nil)
 		}
 		if n.findsFull(ctx, err) { // fresh numbers place it elsewhere
 			d.vol.AskSpace(ctx, &q.Req)

@@ -15,7 +15,7 @@ func (d *distribute) Unlink(ctx context.Context, q *fop.UnlinkReq) (*fop.RemoveR
 	if d.vol.Single() {
 		r, err := onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.Parent, Name: q.Name},
 			func(i int) (*fop.RemoveReply, error) { return d.vol.Subs[i].Unlink(ctx, q) })
-		return d.removeReply(r, true, err)
+		return d.removeReply(r, 0, err)
 	}
 	u := &unlinking{d: d, q: *q, begunOn: -1, expected: d.takePlace(q.Was.GFID)}
 	return u.run(ctx)
@@ -112,7 +112,7 @@ func (u *unlinking) once(ctx context.Context) (*fop.RemoveReply, error) {
 	case err == nil && hashed != cached:
 		op.Locks[0].DropLinktoOnUnlock(q.Req, g, cached, q.Parent)
 	}
-	return d.removeReply(r, qq.Hash.Sole, err)
+	return d.removeReply(r, onlyIf(qq.Hash, cached), err)
 }
 
 // fileToUnlink finds the file that has the name, and the subvolume with its data.
@@ -134,7 +134,7 @@ func (d *distribute) fileToUnlink(ctx context.Context, q *fop.UnlinkReq, op subv
 }
 
 // removeReply completes a subvolume's reply to an unlink or rmdir. only is as for showParent.
-func (d *distribute) removeReply(r *fop.RemoveReply, only bool, err error) (*fop.RemoveReply, error) {
+func (d *distribute) removeReply(r *fop.RemoveReply, only int, err error) (*fop.RemoveReply, error) {
 	if err == nil {
 		d.showParent(only, &r.Iatt, &r.PreDir, &r.PostDir)
 	}
@@ -145,10 +145,10 @@ func (d *distribute) removeReply(r *fop.RemoveReply, only bool, err error) (*fop
 func (d *distribute) Rmdir(ctx context.Context, q *fop.RmdirReq) (*fop.RemoveReply, error) {
 	if d.vol.Single() {
 		r, err := d.vol.Subs[0].Rmdir(ctx, q)
-		return d.removeReply(r, true, err)
+		return d.removeReply(r, 0, err)
 	}
-	if r, done, err := d.rmdirIfSole(ctx, q); done {
-		return d.removeReply(r, true, err)
+	if r, only, err := d.rmdirIfSole(ctx, q); only != several {
+		return d.removeReply(r, only, err)
 	}
 	empty := q.Was.GFID // only the first attempt believes the caches
 	return subvols.WhileBusy(func() (*fop.RemoveReply, error) {
@@ -196,5 +196,5 @@ func (d *distribute) rmdirOnce(ctx context.Context, q *fop.RmdirReq, empty fop.G
 	if g == empty && !sole && fop.Errno(err) == syscall.ENOTEMPTY {
 		return nil, syscall.EAGAIN
 	}
-	return d.removeReply(r, false, err)
+	return d.removeReply(r, several, err)
 }

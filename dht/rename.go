@@ -20,15 +20,15 @@ func (d *distribute) Rename(ctx context.Context, q *fop.RenameReq) (r *fop.Renam
 	if fop.IsReserved(q.NewName) {
 		return nil, syscall.EPERM
 	}
-	only := d.vol.Single() // neither parent has another copy
-	if only {
+	only := 0 // as for showParent
+	if d.vol.Single() {
 		r, err = onSingle(ctx, d, fop.LookupReq{Req: q.Req, Parent: q.OldParent, Name: q.OldName},
 			func(int) (*fop.RenameReply, error) { return d.renameOn(ctx, 0, q) })
 		if err == nil && r.Iatt.IsDir() {
 			d.vol.Inodes.Set(r.Iatt.GFID, &subvols.Inode{Parent: q.NewParent, Name: q.NewName})
 			subvols.ShowDir(&r.Iatt)
 		}
-	} else if r, only, err = d.renameIfSole(ctx, q); !only {
+	} else if r, only, err = d.renameIfSole(ctx, q); only == several {
 		r, err = (&renaming{d: d, q: q, isDir: q.Was.IsDir(), soleOn: d.tree.SoleOn(q.Was.GFID)}).run(ctx)
 	}
 	if err == nil {
@@ -45,7 +45,7 @@ const treeDomain = "dht.tree"
 // within one machine. It returns q with guards that fail with EREMCHG once the lock is lost.
 //
 // A directory that is on subvolume only and stays there can close a loop nowhere else, so it is locked only there. For
-// other directories, only is -1.
+// other directories, only is several.
 func (d *distribute) lockTree(ctx context.Context, only int, q *fop.RenameReq) (_ *fop.RenameReq, unlock func(),
 	err error) {
 	lock := fop.InodelkReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID, Domain: treeDomain,

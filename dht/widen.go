@@ -10,7 +10,6 @@ import (
 	"github.com/gofs/gofs/dht/placement"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
-	"github.com/gofs/gofs/xlators/xlator"
 )
 
 // A client that adds to a narrow directory counts it now and then, and widens it if it has outgrown its subvolume. That
@@ -91,8 +90,6 @@ func (d *distribute) checkDirectory(dir fop.GFID) {
 	d.check(dir, func(ctx context.Context) {
 		widened, err := d.tree.WidenIfDue(ctx, dir)
 		if widened {
-			// What is buffered from now on may go to any subvolume, and needs delegations from all.
-			d.w.Tell(xlator.Event{Kind: xlator.RecallWrite, GFID: dir})
 			err = d.finder.Arrange(d.vol.Life, dir) // or else the next client to come across it does
 		}
 		if err != nil && !fop.IsGone(err) && d.vol.Life.Err() == nil {

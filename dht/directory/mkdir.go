@@ -13,9 +13,10 @@ import (
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
-// Mkdir creates a directory whose name has this hash. inSole says that the bricks have found its parent to be sole.
+// Mkdir creates a directory whose name has this hash. It also returns the hash that the bricks have checked, which
+// is another one if the parent had to be distributed.
 func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (r *fop.EntryReply,
-	inSole bool, err error) {
+	checked fop.NameHash, err error) {
 	// An offline subvolume gets no range, so that all names can be created.
 	up := make([]bool, len(t.vol.Subs))
 	for i := range up {
@@ -29,14 +30,14 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	switch {
 	case t.makesSole && lay.Home() == hashed, !t.TryToDistribute(ctx, q.Parent):
 		r, err = t.mkdirSole(ctx, q, hashed, hash)
-		return r, hash.Sole, err
+		return r, hash, err
 	case hash.Sole:
 		if hash, err = t.expectAgain(ctx, q, hashed); err != nil {
-			return nil, false, err
+			return nil, hash, err
 		}
 	}
 	r, err = t.mkdirDistributed(ctx, q, hashed, hash, lay)
-	return r, false, err
+	return r, hash, err
 }
 
 // expectAgain returns the hash for a new name whose parent has just been distributed, or EREMCHG if more has changed.
@@ -64,7 +65,7 @@ func (t *Tree) mkdirSole(ctx context.Context, q *fop.MkdirReq, hashed int, hash 
 	r, err := t.vol.Subs[hashed].Mkdir(ctx, only)
 	if err == nil {
 		t.vol.Inodes.Set(q.GFID, t.soleInode(hashed, fop.Link{Parent: q.Parent, Name: q.Name}))
-		subvols.ShowDir(&r.Iatt)
+		t.vol.ShowOnly(&r.Iatt, hashed)
 	}
 	return r, err
 }

@@ -190,6 +190,7 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, 
 
 // changeLayout does steps 1 to 3, unless another client already has.
 func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID, wanted wish) error {
+	defer t.Owner.BeginRelayout(ctx, dir)()
 	ctx = context.WithoutCancel(ctx)
 	var locks subvols.NameLocks
 	defer func() { locks.Unlock(ctx) }()

@@ -87,7 +87,7 @@ func (t *Tree) Rename(ctx context.Context, q *fop.RenameReq, op subvols.Operatio
 	if IsSole(src) { // all that is below it is on one subvolume, whose bricks therefore notice a loop
 		if r, err = t.replace(ctx, q, op, newHashed, g, dst); err == nil && r.Iatt.IsDir() {
 			t.NoteRenamed(r.Iatt.GFID, to)
-			subvols.ShowDir(&r.Iatt)
+			t.vol.ShowOnly(&r.Iatt, newHashed)
 		}
 		return r, err
 	}

@@ -37,6 +37,15 @@ import (
 // is not set, there are none.
 const SoleOption = "sole-directories"
 
+// An Owner is the translator that a Tree works for. No brick recalls a client's delegations for its own changes, so
+// the Tree tells it of those that give other subvolumes a part in a directory.
+type Owner interface {
+	// Distributed follows the end of a directory's sole mark.
+	Distributed(dir fop.GFID)
+	// BeginRelayout comes before a directory's ranges change, and end afterwards.
+	BeginRelayout(ctx context.Context, dir fop.GFID) (end func())
+}
+
 // WithSoleMark returns the request that creates a directory's first copy, as a sole one if the options allow that.
 func (t *Tree) WithSoleMark(first *fop.MkdirReq) *fop.MkdirReq {
 	if t.makesSole {
@@ -111,7 +120,7 @@ func (t *Tree) AnswerIfSole(q *fop.LookupReq, sub int, r *fop.LookupReply) bool 
 		c.Parent, c.Name = old.Parent, old.Name
 	}
 	t.vol.Inodes.Set(r.Iatt.GFID, c)
-	subvols.ShowDir(&r.Iatt)
+	t.vol.ShowOnly(&r.Iatt, sub)
 	return true
 }
 
@@ -201,6 +210,7 @@ func (t *Tree) distribute(ctx context.Context, dir fop.GFID) error {
 func (t *Tree) endMark(ctx context.Context, op subvols.Operation, m *merged) error {
 	assert.Reached("sole-directory-is-distributed")
 	g, own := m.Reply.Iatt.GFID, subvols.Unnoticed()
+	defer t.Owner.Distributed(g)
 	// With the names frozen, all replicas check the mark of a request on the same side of this change.
 	_, err := t.vol.Subs[m.marked].Setxattr(ctx, &fop.SetxattrReq{Req: op.Locks.On(own, m.marked), GFID: g,
 		Internal: true, Xattrs: []fop.Xattr{layout.SoleMark(false)}, Frozen: []fop.Link{{Parent: g}}})

@@ -36,7 +36,8 @@ type Tree struct {
 	// IsMover is set before use in a rebalance process; see PassOverDrained.
 	IsMover bool
 	// Seen is set before use. It is called when a lookup has found all copies of a directory in order.
-	Seen func(context.Context, *fop.Iatt)
+	Seen  func(context.Context, *fop.Iatt)
+	Owner Owner // set before use
 	// AskServer may be set before use. It has a server distribute a directory, for a client that is not allowed to.
 	AskServer func(context.Context, fop.GFID) error
 	Commit    atomic.Uint32 // the volume's commit hash, from the root's xattr

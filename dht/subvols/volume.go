@@ -274,6 +274,14 @@ const dirSize = 4096
 // ShowDir gives a directory the size that applications see.
 func ShowDir(a *fop.Iatt) { a.Size, a.Blocks = dirSize, 8 }
 
+// ShowOnly is ShowDir for a directory whose only copy is on subvolume sub, so that what is cached of it depends on
+// no other.
+func (v *Volume) ShowOnly(a *fop.Iatt, sub int) {
+	if ShowDir(a); !v.Single() {
+		a.Sets = fop.OneSet(sub)
+	}
+}
+
 // OwnRequest returns the header for an internal request on behalf of q, with the same time stamp.
 func OwnRequest(q *fop.Req) fop.Req {
 	c := fop.Caller{Role: fop.Translator}

@@ -6,15 +6,18 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// In a distributed volume every subvolume has a copy of each directory, but a namespace operation is answered by only
-// one. That reply gives neither the directory's attributes nor its delegation, so we request both separately.
+// A distributed directory has a copy on every subvolume, but a namespace operation is answered by only one of
+// them. That reply gives neither the directory's attributes nor its delegation, so we request both separately.
 //
 // The delegation may come from only some sets. An operation is buffered if those include all on which it changes the
 // directory, which for a mkdir or rmdir is every copy. dht/delegation.go says why.
 
 // isDelegatedOn reports whether an operation that changes a delegated directory on these sets may be buffered. Another
-// client can reach a new directory only through its top, which was delegated on all its copies. mu is held.
-func (d *directory) isDelegatedOn(sets fop.Sets) bool { return d.top != nil || d.sets.Contains(sets) }
+// client can reach a new directory only through its top, which was delegated on all its copies. A set on which the top
+// has none would have to get one first, and that may take a server or another client's delegation. mu is held.
+func (d *directory) isDelegatedOn(sets fop.Sets) bool {
+	return d.sets.Contains(sets) || d.top != nil && d.top.sets.Contains(sets)
+}
 
 // copies returns the sets that have a copy of a directory.
 func copies(a *fop.Iatt) fop.Sets {
