@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/dht/directory"
-	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/permit"
@@ -52,13 +51,8 @@ func (l *linked) setRule(rule func(sub int, op fop.Fop, q any) faults.Action) {
 // soleTree makes a directory in the root that is sole on subvolume sub, and returns it with its name.
 func soleTree(t *testing.T, d *distribute, sub int, prefix string) (fop.GFID, string) {
 	t.Helper()
-	name, g := nameOn(d, fop.RootGFID, sub, prefix), fop.NewGFID()
-	q := directory.CopyRequest(&fop.MkdirReq{Req: req(), Parent: fop.RootGFID, Name: name, GFID: g, Mode: 0o755},
-		layout.Narrow(1, 0, d.tree.NewCommit())[0], true)
-	_, err := d.vol.Subs[sub].Mkdir(ctx, d.tree.WithSoleMark(q))
-	must(t, err)
-	look(t, d, fop.RootGFID, name)
-	return g, name
+	name := nameOn(d, fop.RootGFID, sub, "."+prefix) // placement leaves such a name on its hashed subvolume
+	return dirs(t, d, fop.RootGFID, name), name
 }
 
 func newFile(t *testing.T, x xlator.Xlator, dir fop.GFID, name string) fop.GFID {
