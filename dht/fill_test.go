@@ -106,6 +106,12 @@ func (f *filling) imagesApart() {
 func (f *filling) run(t *testing.T, share float64, workload func(*filling)) (fills []float64) {
 	f.placer = newPlacer(t, newSmallSubs(t, slices.Repeat([]string{fmt.Sprint(fillSetSize)}, fillSets)...))
 	f.Rand, f.left = rand.New(rand.NewPCG(1, 2)), int(share*fillSets*fillSetSize)
+	gfids := rand.NewChaCha8([32]byte{})
+	f.newGFID = func() (g fop.GFID) {
+		gfids.Read(g[:])
+		g[6] = 0x40 // version 4
+		return g
+	}
 	workload(f)
 	for _, s := range f.vol.AskSpace(ctx, new(req())) {
 		fills = append(fills, 1-float64(s.Bavail)/float64(s.Blocks))
@@ -122,7 +128,7 @@ func TestSetsFillEvenly(t *testing.T) {
 	}{
 		{"source trees", (*filling).sourceTrees, 0.9},
 		{"one deep tree", (*filling).oneDeepTree, 0.9},
-		{"maildirs", (*filling).maildirs, 0.8},
+		{"maildirs", (*filling).maildirs, 0.7},
 		{"photos", (*filling).photos, 0.2},
 		{"images", (*filling).images, 0},
 		{"images in their own directories", (*filling).imagesApart, 0},

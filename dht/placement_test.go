@@ -28,7 +28,8 @@ const crowdedNames, crowdedBytes = 200, 256 << 10
 // A placer is a client that keeps subtrees together.
 type placer struct {
 	*distribute
-	t *testing.T
+	t       *testing.T
+	newGFID func() fop.GFID // which decides the lots
 }
 
 func newPlacer(t *testing.T, subs []xlator.Xlator) placer {
@@ -42,13 +43,15 @@ func newPlacer(t *testing.T, subs []xlator.Xlator) placer {
 	must(t, err)
 	d := x.(*distribute)
 	d.askMover = d.mover().Serve
-	return placer{d, t}
+	return placer{d, t, fop.NewGFID}
 }
 
 func (p placer) mkdir(parent fop.GFID, names ...string) fop.GFID {
 	p.t.Helper()
 	for _, name := range names {
-		parent = dirs(p.t, p.distribute, parent, name)
+		g := p.newGFID()
+		make1(p.t, p, parent, name, g, true)
+		parent = g
 	}
 	return parent
 }
@@ -56,7 +59,7 @@ func (p placer) mkdir(parent fop.GFID, names ...string) fop.GFID {
 // put writes a file of size bytes, and waits for what that has set off.
 func (p placer) put(dir fop.GFID, name string, size int) fop.GFID {
 	p.t.Helper()
-	g := fop.NewGFID()
+	g := p.newGFID()
 	r, err := p.Create(ctx, &fop.CreateReq{Req: req(), Parent: dir, Name: name, GFID: g, Mode: 0o644,
 		Flags: syscall.O_RDWR})
 	must(p.t, err)
@@ -218,7 +221,7 @@ func TestNewDirectoriesLeaveOverloadedSet(t *testing.T) {
 	}
 }
 
-// TestCrowdedDirectoryWidens gives each file a client of its own, as gofs fs put does.
+// TestCrowdedDirectoryWidens gives each file a client of its own, as gofs fs cp does.
 func TestCrowdedDirectoryWidens(t *testing.T) {
 	for _, c := range []struct{ size, atLeast, atMost int }{
 		{0, crowdedNames, 8 * crowdedNames},
