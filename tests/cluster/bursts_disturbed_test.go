@@ -27,6 +27,7 @@ func TestDisturbedBursts(t *testing.T) {
 	if *burstsAll {
 		all["one set grows"] = disturbance{layout: arbiter, moves: true}
 		all["two sets grow"] = disturbance{layout: twoArbiters, moves: true}
+		all["subtrees grow"] = disturbance{layout: together(twoArbiters), moves: true}
 		all["no copies"] = disturbance{layout: plain3, moves: true}
 		all["dispersed"] = disturbance{dispersed3, true, true, true}
 		all["kills"] = disturbance{layout: arbiter, kills: true}

@@ -41,7 +41,8 @@ const (
 // Here a program stays on one mount for bursts of calls, and pauses for about as long as an idle lease lasts.
 func TestBursts(t *testing.T) {
 	t.Parallel()
-	for name, lay := range map[string]layout{"replicated": arbiter, "both": twoArbiters} {
+	for name, lay := range map[string]layout{"replicated": arbiter, "both": twoArbiters,
+		"subtrees": together(twoArbiters)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, lay)

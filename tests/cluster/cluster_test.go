@@ -66,6 +66,15 @@ type layout struct {
 
 	redundancy int      // of dispersed sets
 	options    []string // keys and values for volume set
+	// subtrees leaves a volume that begins with several sets its default placement. Otherwise every directory is spread
+	// over all of them, since a test's few names would never cross sets.
+	subtrees bool
+}
+
+// together returns the layout with subtrees.
+func together(lay layout) layout {
+	lay.subtrees = true
+	return lay
 }
 
 var (
@@ -102,6 +111,9 @@ func start(t *testing.T, lay layout) *cluster {
 		c.Must("volume", "heal", c.vol, "disable")
 	} else if lay.set > 1 && !lay.heals {
 		c.Must("volume", "set", c.vol, "cluster.self-heal-daemon", "off")
+	}
+	if lay.bricks > max(lay.set, 1) && !lay.subtrees {
+		c.Must("volume", "set", c.vol, "cluster.subvols-per-directory", "100")
 	}
 	if lay.options != nil {
 		c.Must(append([]string{"volume", "set", c.vol}, lay.options...)...)

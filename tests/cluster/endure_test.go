@@ -30,6 +30,8 @@ var (
 //	GOFS_TIER=all go test ./tests/cluster -run TestEndurance -v -timeout 60m -enduretime 30m
 func TestEndurance(t *testing.T) { testEndurance(t, twoArbiters, "v-replicate-") }
 
+func TestSubtreesEndurance(t *testing.T) { testEndurance(t, together(twoArbiters), "v-replicate-") }
+
 func TestDispersedEndurance(t *testing.T) { testEndurance(t, dispersed6, "v-disperse-") }
 
 func testEndurance(t *testing.T, lay layout, setPrefix string) {

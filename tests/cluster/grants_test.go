@@ -45,6 +45,7 @@ func TestBufferedChangesHaveSpace(t *testing.T) {
 	}{
 		{"another client", arbiter, byClient},
 		{"two sets", twoArbiters, byClient},
+		{"subtrees", together(twoArbiters), byClient},
 		{"a local process", arbiter, func(c *cluster, _ *mounted) {
 			takeAllSpace(c.disks[0])
 			takeAllSpace(c.disks[1])

@@ -40,6 +40,8 @@ func TestModel(t *testing.T) {
 		{"both, close waits", twoArbiters, []string{"write-back=never"}},
 		{"two mounts, replicated", arbiter, []string{quick, quick}},
 		{"two mounts, both", twoArbiters, []string{quick, quick}},
+		{"subtrees", together(twoArbiters), []string{""}},
+		{"two mounts, subtrees", together(twoArbiters), []string{quick, quick}},
 		{"dispersed", dispersed3, []string{""}},
 		{"two mounts, dispersed", dispersed3, []string{quick, quick}},
 	} {

@@ -131,7 +131,7 @@ func fillQuota(t *testing.T, path string) (written int64) {
 func eachQuotaLayout(t *testing.T, test func(*testing.T, layout), usual ...string) {
 	t.Parallel()
 	for name, lay := range map[string]layout{"arbiter": arbiter, "dispersed": dispersed3, "sharded": sharded(plain3),
-		"sharded-arbiter": sharded(arbiter), "distributed": plain3,
+		"sharded-arbiter": sharded(arbiter), "distributed": plain3, "subtrees": together(plain3),
 		"dispersed-3+2": {words: "disperse 5 redundancy 2", bricks: 5, set: 5, redundancy: 2}} {
 		t.Run(name, func(t *testing.T) {
 			if !slices.Contains(usual, name) {

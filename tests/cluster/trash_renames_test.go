@@ -14,7 +14,8 @@ import (
 // Two clients keep renaming files over one name. The trash gets every version but the last.
 func TestTrashKeepsEveryVersion(t *testing.T) {
 	t.Parallel()
-	for name, lay := range map[string]layout{"two sets": twoArbiters, "dispersed": dispersed3, "plain": plain3} {
+	for name, lay := range map[string]layout{"two sets": twoArbiters, "dispersed": dispersed3, "plain": plain3,
+		"subtrees": together(twoArbiters)} {
 		t.Run(name, func(t *testing.T) {
 			if name != "two sets" {
 				tier.All(t)

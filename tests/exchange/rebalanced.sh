@@ -108,7 +108,10 @@ gluster) first() { gluster --mode=script "$@"; }; other() { $GOFS --mode=script 
 gofs) first() { $GOFS --mode=script "$@"; }; other() { gluster --mode=script "$@"; }; other=gluster ;;
 esac
 
-BRICKS=$(bricks 0 1); ${WHO}_up; fill; [ $WHO = gofs ] || gluster_again; show >$W/1
+BRICKS=$(bricks 0 1)
+# By default gofs would keep each directory on one set, where renames leave no linkto files.
+if [ $WHO = gofs ]; then gofs_up cluster.subvols-per-directory 100; else gluster_up; fi
+fill; [ $WHO = gofs ] || gluster_again; show >$W/1
 first volume add-brick v $(bricks 2) force
 cut_short 2 first
 # GlusterFS does not mend what is left of a migration, not even of its own (docs/design/disk-format.md). A client of gofs does.

@@ -122,6 +122,9 @@ func (s *site) create(kind string, sets int, sharded bool) {
 	if s.insist("volume create %s %s force", s.volume, kind); sharded {
 		s.insist("volume set %s features.shard on features.shard-block-size 4MB", s.volume)
 	}
+	if sets > 1 { // so that names cross sets
+		s.insist("volume set %s cluster.subvols-per-directory 100", s.volume)
+	}
 	s.insist("volume start %s force", s.volume)
 }
 

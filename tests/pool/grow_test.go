@@ -148,6 +148,7 @@ func TestJobFromOtherNodes(t *testing.T) {
 	p.probeAll()
 	p.create("vol")
 	a.addSet("second", b, a, c)
+	a.Must("volume", "set", "vol", "cluster.subvols-per-directory", "100") // so that both sets have files to give
 	p.mount("vol")
 	p.writeTree()
 	c.addSet("third", a, b, c)

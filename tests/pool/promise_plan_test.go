@@ -28,7 +28,8 @@ import (
 //   - Features: write-back, shard, quota, secondary, nfs, gluster, idle-writers, everyday, alone (only the programs of
 //     everyday run), trash (synced files are deleted, and restored at the end), worm (they are sealed, and attacked),
 //     slow-link, sync-page (a full sync as before Linux 6.18), relay (the image has blocks of 200 KiB, which are always
-//     relayed), streams, auto-repair (two spare servers, and delays of 1 s).
+//     relayed), streams, auto-repair (two spare servers, and delays of 1 s), subtrees (the default placement; without
+//     it, a volume that begins with several sets spreads every directory, so that the programs' names cross sets).
 //   - Faults of server 0, 1 or 2: slow-server (its packets arrive 40 ms late, which excuses no error), jump-server (its
 //     clock goes back an hour, and then ahead by two), stop (in order), power (unsynced data is dropped), cut-server,
 //     freeze-server, kill-bricks, hung-disk, full, rot, dead-disk (fails under running bricks, and is mounted again),
@@ -84,7 +85,8 @@ func redundancy(kind string) int {
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
 	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone", "btrfs", "hard-disks", "sd-cards", "clocks",
-	"old-kernel", "idle-writers", "streams"}
+	"old-kernel", "idle-writers", "streams",
+	"subtrees"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -300,6 +302,7 @@ func drawVolume(r *rand.Rand, splits bool) (words []string) {
 		"distribute") != "replica2" {
 		oneOf("", "sets=2")
 	}
+	oneOf("", "subtrees")
 	oneOf("", "ext4", "btrfs")
 	oneOf("", "write-back", "write-back")
 	oneOf("", "nfs", "gluster")

@@ -336,6 +336,9 @@ func (t *trial) createVolume() {
 	} else {
 		t.createFromBricks()
 	}
+	if len(t.bricks()) > 1 && !t.plan.has("subtrees") {
+		first.Must("volume", "set", "vol", "cluster.subvols-per-directory", "100")
+	}
 	if t.plan.has("shard") {
 		first.Must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
 	}

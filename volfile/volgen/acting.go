@@ -62,7 +62,8 @@ var acting = []spec{
 	{key: "cluster.min-free-inodes", typ: "cluster/distribute", opt: "min-free-inodes", kind: percent, max: 100,
 		doc: "New files avoid subvolumes with a lower percentage of free inodes than this."},
 	{key: "cluster.subvols-per-directory", typ: "cluster/distribute", opt: "directory-layout-spread", kind: number,
-		min: 1, max: inf, doc: "Number of subvolumes that the files of a directory are spread over."},
+		min: 1, max: inf, doc: "Number of subvolumes that the files of a directory are spread over. " +
+			"Without it, a subtree stays on one until it outgrows it."},
 	{key: "cluster.rsync-hash-regex", typ: "cluster/distribute", opt: "rsync-hash-regex", kind: regex,
 		doc: "Temporary file names that match this expression are hashed by its first capture group."},
 	{key: "cluster.extra-hash-regex", typ: "cluster/distribute", opt: "extra-hash-regex", kind: regex,

@@ -97,6 +97,9 @@ const Import Level = 2
 // Bursts is the level from which a brick keeps overlapping writes in order, and payloads travel in slices.
 const Bursts Level = 2
 
+// Subtrees is the level from which a subtree stays on one set, and a rebalance leaves it together.
+const Subtrees Level = 2
+
 // SoleDirectories is the level from which a directory may exist on one set only.
 const SoleDirectories Level = 2
 

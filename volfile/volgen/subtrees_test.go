@@ -1,0 +1,25 @@
+package volgen
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/gofs/gofs/internal/rules/feature"
+)
+
+func TestSubtreePlacement(t *testing.T) {
+	for _, c := range []struct {
+		level   feature.Level
+		options map[string]string
+		want    bool
+	}{
+		{feature.Oldest, nil, false},
+		{feature.Subtrees, nil, true},
+		{feature.Subtrees, map[string]string{"cluster.subvols-per-directory": "2"}, false},
+	} {
+		v := &Volume{Name: "v", Level: c.level, Options: c.options, Bricks: []Brick{{ID: "a"}, {ID: "b"}}}
+		if got := strings.Contains(ClientGraph(v).String(), "option subtree-placement on"); got != c.want {
+			t.Errorf("at level %v with %v: subtrees = %v", c.level, c.options, got)
+		}
+	}
+}
