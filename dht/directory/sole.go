@@ -244,7 +244,8 @@ func (m *merged) mergeSole(hashed int) {
 // the distributed ones many times. So the count is then 1, which says "unknown" as it does on btrfs.
 func (t *Tree) LinkCount(lay layout.Layout, counts []uint32) uint32 {
 	most := slices.Max(counts)
-	if !t.hasSole || len(counts) == 1 || most <= 2 || lay.Home() >= 0 {
+	even := !slices.ContainsFunc(counts, func(n uint32) bool { return n != most && n != 0 })
+	if !t.hasSole || !t.makesSole && even || len(counts) == 1 || most <= 2 || lay.Home() >= 0 {
 		return most
 	}
 	if !slices.Contains(counts, 2) {

@@ -86,6 +86,10 @@ func TestPromisesOfSeveralSets(t *testing.T) {
 		"full 0 + dead-disk 2")
 }
 
+func TestPromisesOfSubtrees(t *testing.T) {
+	runTrial(t, "arbiter sets=2 subtrees write-back quota: power 0 + grow, crash-client 1 + stop 1")
+}
+
 func TestPromisesOfDispersal(t *testing.T) {
 	runTrial(t, "2+1 write-back sync-page secondary: rot 0 + crash-client 1, "+
 		"move around cut-client 0 around set-option, stop 2 + power 0")

@@ -64,6 +64,10 @@ var acting = []spec{
 	{key: "cluster.subvols-per-directory", typ: "cluster/distribute", opt: "directory-layout-spread", kind: number,
 		min: 1, max: inf, doc: "Number of subvolumes that the files of a directory are spread over. " +
 			"Without it, a subtree stays on one until it outgrows it."},
+	{key: SoleDirectories, typ: "cluster/distribute", opt: "sole-directories", kind: boolean, def: "on",
+		level: feature.SoleDirectories,
+		doc: "Create a directory only on its own set, until another one needs it. If you turn this off, " +
+			"a full heal gives the existing ones a copy on every set, as GlusterFS expects."},
 	{key: "cluster.rsync-hash-regex", typ: "cluster/distribute", opt: "rsync-hash-regex", kind: regex,
 		doc: "Temporary file names that match this expression are hashed by its first capture group."},
 	{key: "cluster.extra-hash-regex", typ: "cluster/distribute", opt: "extra-hash-regex", kind: regex,

@@ -219,6 +219,9 @@ func valueOf(v *Volume, r row) Value {
 	if r.key == Bitrot && v.Level < feature.DefaultChecksums || r.key == SnapDir && v.Level < feature.DefaultSnapDir {
 		return Value{r.key, "off", r.marked}
 	}
+	if r.key == SoleDirectories && !v.keepsSubtrees() {
+		return Value{r.key, "off", r.marked}
+	}
 	if r.key == AllowInsecure && v.Level < feature.PrivilegedPorts {
 		return Value{r.key, "on", r.marked}
 	}

@@ -18,8 +18,10 @@ func TestSubtreePlacement(t *testing.T) {
 		{feature.Subtrees, map[string]string{"cluster.subvols-per-directory": "2"}, false},
 	} {
 		v := &Volume{Name: "v", Level: c.level, Options: c.options, Bricks: []Brick{{ID: "a"}, {ID: "b"}}}
-		if got := strings.Contains(ClientGraph(v).String(), "option subtree-placement on"); got != c.want {
-			t.Errorf("at level %v with %v: subtrees = %v", c.level, c.options, got)
+		for _, option := range []string{"subtree-placement", "sole-directories"} {
+			if got := strings.Contains(ClientGraph(v).String(), "option "+option+" on"); got != c.want {
+				t.Errorf("at level %v with %v: %s = %v", c.level, c.options, option, got)
+			}
 		}
 	}
 }

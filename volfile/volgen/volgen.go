@@ -265,9 +265,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 	if len(arriving) > 0 {
 		last.Set("arriving-subvolumes", strings.Join(arriving, " "))
 	}
-	if _, spread := v.Options["cluster.subvols-per-directory"]; !spread && v.Level >= feature.Subtrees {
-		last.Set("subtree-placement", "on")
-	}
+	setPlacement(v, last)
 	setLosses(v, last)
 	setCopies(v, last)
 	if v.Sharded {
