@@ -76,7 +76,7 @@ func (t *Tree) heal(ctx context.Context, q *fop.LookupReq, op subvols.Operation,
 	g := m.Reply.Iatt.GFID
 	if m.canGather(q, hashed) {
 		// In a sole parent no lock keeps other clients from removing the name, so what we have read may be outdated.
-		inSole := len(m.copies) == 1 && t.hasSole
+		inSole := len(m.copies) == 1 && (t.hasSole || t.MayBeSole(q.Parent))
 		if inSole {
 			if err := t.distribute(ctx, q.Parent); err != nil {
 				return err, nil

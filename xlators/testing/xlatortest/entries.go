@@ -182,7 +182,7 @@ func (s *fs) testMkdir() {
 	if a := r.Iatt; a.GFID != g || a.Type != fop.TypeDir || a.Mode != 0751 || a.Nlink != 2 {
 		s.Errorf("Mkdir: %+v", a)
 	}
-	if n := s.stat(root).Nlink; n != before+1 {
+	if n := s.stat(root).Nlink; !s.rootLinksWent(before, n, 1) {
 		s.Errorf("the parent's link count went from %d to %d", before, n)
 	}
 	f := s.file(g, "f", "x")
@@ -347,7 +347,7 @@ func (s *fs) testRmdir() {
 	if r.Iatt.GFID != d || r.Iatt.Nlink != 0 {
 		s.Errorf("Rmdir: %+v", r.Iatt)
 	}
-	if n := s.stat(root).Nlink; n != before-1 {
+	if n := s.stat(root).Nlink; !s.rootLinksWent(before, n, -1) {
 		s.Errorf("the parent's link count went from %d to %d", before, n)
 	}
 	s.fails(s.statErr(d), syscall.ESTALE, "Stat after Rmdir")

@@ -157,9 +157,7 @@ func (s *fs) testRenameDir() {
 	if got := s.names(sub, 4096); len(got) != 2 {
 		s.Errorf("names %q", got)
 	}
-	after := s.stat(root).Nlink
-	unknown := !s.has(RootLinks) && (before == 1 || after == 1)
-	if s.stat(b).Nlink != 3 || after != before-1 && !unknown {
+	if after := s.stat(root).Nlink; s.stat(b).Nlink != 3 || !s.rootLinksWent(before, after, -1) {
 		s.Errorf("link counts: new parent %d, old parent %d then %d", s.stat(b).Nlink, before, after)
 	}
 }

@@ -85,6 +85,11 @@ type fs struct {
 	clock   time.Time
 }
 
+// rootLinksWent reports whether the root's link count has changed by so much, or may be unknown and is.
+func (s *fs) rootLinksWent(before, after uint32, by int) bool {
+	return int(after) == int(before)+by || !s.has(RootLinks) && (before == 1 || after == 1)
+}
+
 func (s *fs) has(f Feature) bool {
 	return !slices.Contains(s.without, f)
 }
