@@ -65,13 +65,14 @@ func halves() (out []half) {
 
 // travelsBeside are fields that the payload or the connection carries, or that are not sent.
 var travelsBeside = map[reflect.Type][]string{
-	reflect.TypeFor[fop.Answer]():     {"Outcome"},
+	reflect.TypeFor[fop.Answer]():     {"Outcome", "Sets"},
 	reflect.TypeFor[fop.QuotaReq]():   {"Flush"},
 	reflect.TypeFor[fop.QuotaReply](): {"Partial"},
 	reflect.TypeFor[fop.Req](): {"Session", "Guards", "Trailing", "Delegate", "Later", "Victim", "IfLastWriter",
 		"Breaker", "AllQuorums",
 		"Acknowledged"},
-	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine", "Host", "Server"},
+	reflect.TypeFor[fop.Caller]():        {"Client", "Mount", "Machine", "Host", "Server", "GrantedOn"},
+	reflect.TypeFor[fop.GrantReq]():      {"Set"},
 	reflect.TypeFor[fop.CreateReq]():     {"NameFree", "Beside"},
 	reflect.TypeFor[fop.FsyncReq]():      {"EverySet"},
 	reflect.TypeFor[fop.FlushReq]():      {"NoLocks"},
@@ -90,9 +91,11 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "Buffered", "EveryBrick"},
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
-	reflect.TypeFor[xlator.Event]():      {"Session", "Client", "Local", "Refused", "Before", "KeepNames", "Expired"},
-	reflect.TypeFor[fop.WritevReq]():     {"Data", "Kept", "Relay"},
-	reflect.TypeFor[fop.OpendirReq]():    {"SyncOnly"},
+	reflect.TypeFor[xlator.Event](): {"Session", "Client", "Local", "Refused", "Before", "KeepNames", "Expired",
+		"Sets", "Term"},
+	reflect.TypeFor[fop.Iatt]():       {"Sets"},
+	reflect.TypeFor[fop.WritevReq]():  {"Data", "Kept", "Relay"},
+	reflect.TypeFor[fop.OpendirReq](): {"SyncOnly"},
 }
 
 // fill sets v to random values, by its type.
