@@ -121,6 +121,7 @@ func fill(t *rapid.T, v reflect.Value) {
 			if h.Known = rapid.Bool().Draw(t, "known"); h.Known {
 				h.Sum, h.Commit = rapid.Uint32().Draw(t, "hash"), rapid.Uint32().Draw(t, "commit")
 				h.Versioned, h.Version = rapid.Bool().Draw(t, "versioned"), rapid.Uint64().Draw(t, "version")
+				h.Sole = rapid.Bool().Draw(t, "sole")
 			}
 			return
 		}

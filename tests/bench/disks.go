@@ -72,20 +72,24 @@ type disks struct {
 func makeDisks(l layout) (*disks, error) {
 	d := &disks{layout: l}
 	for i := range 3 {
-		image, mnt := fmt.Sprintf("%s/disk%d.img", work, i), fmt.Sprintf("%s/b%d", work, i)
-		err := sh("truncate -s 8G %[1]s && mkfs.xfs -q -f -i size=512 %[1]s && mkdir -p %[2]s", image, mnt)
-		if err == nil {
-			_, err = d.attach(image)
-		}
-		if d.mounts = append(d.mounts, mnt); err == nil {
-			err = d.mount(i)
-		}
-		if err != nil {
+		if err := d.add(fmt.Sprintf("%s/disk%d.img", work, i), fmt.Sprintf("%s/b%d", work, i)); err != nil {
 			d.remove()
 			return nil, err
 		}
 	}
 	return d, nil
+}
+
+// add makes one more filesystem in a new image, and mounts it at mnt.
+func (d *disks) add(image, mnt string) error {
+	err := sh("truncate -s 8G %[1]s && mkfs.xfs -q -f -i size=512 %[1]s && mkdir -p %[2]s", image, mnt)
+	if err == nil {
+		_, err = d.attach(image)
+	}
+	if d.mounts = append(d.mounts, mnt); err != nil {
+		return err
+	}
+	return d.mount(len(d.mounts) - 1)
 }
 
 func (d *disks) mount(i int) error {

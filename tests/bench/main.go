@@ -39,6 +39,8 @@
 //     farm, seven read 200 pages while one replaces up to 20 a second.
 //   - mounts: the shared create with 2, 8 and 32 mounts.
 //   - width: one program on 1, 4 and 16 replica sets.
+//   - own disks: eight mounts that sync files in separate trees, on one set and on four, with an emulated hard disk for
+//     each brick.
 //   - brick offline: one client after a data brick has been killed.
 //   - real disk: all three bricks on the filesystem of /var/tmp, or of -disk DIR.
 //   - image: fio on one file of 384 MiB on two replica sets, whole and sharded. Random I/O is direct, one request at a

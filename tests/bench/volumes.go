@@ -14,6 +14,7 @@ type setup struct {
 	sets     int
 	quota    string // the limit on its root, if any
 	realDisk bool   // the bricks are in options.disk, not in memory
+	ownDisks bool   // each brick has an emulated hard disk to itself
 	kind     string // copies by default
 	offline  int    // how many data bricks of the first set are offline
 	sharded  bool   // features.shard is on
@@ -36,7 +37,9 @@ func setups() []setup {
 		{sets: 3, runs: sharedRuns("shared, 3 sets: ")},
 		{sets: 1, runs: [][]step{widthSteps("width 1: "), gitSteps("width 1: ")}},
 		{sets: 4, runs: [][]step{widthSteps("width 4: "), gitSteps("width 4: ")}},
-		{sets: 16, runs: [][]step{widthSteps("width 16: ")}},
+		{sets: 16, runs: [][]step{widthSteps("width 16: "), gitSteps("width 16: ")}},
+		{sets: 1, ownDisks: true, runs: separateTrees("own disks, 1 set: ")},
+		{sets: 4, ownDisks: true, runs: separateTrees("own disks, 4 sets: ")},
 		{sets: 1, offline: 1, runs: basicRuns("brick offline: ")},
 		{sets: 1, realDisk: true, runs: append(basicRuns("real disk: "),
 			[]step{deliverMail("real disk: maildir, 8 mounts", sharers)})},
@@ -86,6 +89,13 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 			return err
 		}
 		defer os.RemoveAll(g.disks)
+	}
+	if u.ownDisks {
+		remove, err := g.makeOwnDisks(u.sets)
+		defer remove()
+		if err != nil {
+			return err
+		}
 	}
 	defer g.remove()
 	if err := g.create(u.sets); err != nil {
