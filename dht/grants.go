@@ -29,6 +29,9 @@ func (d *distribute) Place(dir fop.GFID, name string) (hashed, data fop.Sets, kn
 	}
 	if name == "" {
 		hashed, known = withRanges(c.Layout)
+		if home := c.Layout.Sole(); home >= 0 && d.tree.Sheds(dir, home) {
+			return hashed, fop.AllSets, known
+		}
 		return hashed, hashed, known
 	}
 	i := c.Layout.Search(d.vol.Munger.Hash(name))

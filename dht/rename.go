@@ -181,7 +181,7 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		return nil, err
 	}
 	op := subvols.Operation{Locks: to.Locks, Changing: true}
-	sole := slices.DeleteFunc([]fop.GFID{q.OldParent, q.NewParent}, func(g fop.GFID) bool { return !d.tree.MayBeSole(g) })
+	sole := m.soleParents()
 	src, dst, err := m.findBoth(ctx, from.Link, to.Link, op)
 	if err != nil {
 		return nil, err
@@ -233,6 +233,16 @@ func (m *renaming) attempt(ctx context.Context) (*fop.RenameReply, error) {
 		return d.tree.Rename(ctx, q, op, from.Hashed, to.Hashed, src.LookupReply, replaced)
 	}
 	return to.Rename(ctx, q, from.Hashed, src, dst)
+}
+
+// soleParents returns the parents that may be sole. That does not matter while all other subvolumes are arriving, since
+// no directory has a second copy then.
+func (m *renaming) soleParents() []fop.GFID {
+	if m.d.vol.Arriving.Any() && len(m.d.vol.WithCopies()) == 1 {
+		return nil
+	}
+	parents := []fop.GFID{m.q.OldParent, m.q.NewParent}
+	return slices.DeleteFunc(parents, func(g fop.GFID) bool { return !m.d.tree.MayBeSole(g) })
 }
 
 // checkCopies returns errSole if the rename involves several subvolumes and a directory that is on only one.

@@ -462,3 +462,14 @@ func TestLinkCountWithSoleChildren(t *testing.T) {
 		}
 	}
 }
+
+// While the second subvolume is arriving, nothing can be distributed, and nothing has to be.
+func TestRenameIntoSoleDirectoryDuringArrival(t *testing.T) {
+	subs := newSubs(t, 2)
+	old := dirs(t, newDHT(t, subs[:1]), fop.RootGFID, "old")
+	sole := dirs(t, connectSole(t, subs[:1], 1), fop.RootGFID, "new")
+	must(t, move(newArriving(t, subs), fop.RootGFID, "old", sole, "old"))
+	if seen := checkSubvolumes(t, subs); seen["new/old"] != old {
+		t.Errorf("the volume has %v", slices.Sorted(maps.Keys(seen)))
+	}
+}

@@ -93,6 +93,13 @@ func (t *Tree) chooseHome(ctx context.Context, q *fop.MkdirReq, hashed int) int 
 	return sets.Home(d)
 }
 
+// Sheds reports whether new directories in dir may have to leave its home, by the numbers that are at hand.
+func (t *Tree) Sheds(dir fop.GFID, home int) bool {
+	d := placement.NewDir{Hashed: home, Lot: 1} // a lot with which it leaves an overloaded subvolume
+	_, d.Young = t.young.get(dir)
+	return t.subtrees && t.vol.Sets(t.vol.LastSpace()).Home(d) != home
+}
+
 // noteYoung remembers a directory that is being made. The ancestors of a maildir are no longer young, or a script that
 // makes a thousand empty mailboxes would put them all on one subvolume.
 func (t *Tree) noteYoung(q *fop.MkdirReq) {

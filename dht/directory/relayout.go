@@ -246,7 +246,7 @@ func (t *Tree) changeLayout(ctx context.Context, own fop.Req, dir fop.GFID, want
 
 // KeepTimes gives a directory's mtime to a copy that stays, because a leaving copy may be the only one that has it.
 func (t *Tree) KeepTimes(ctx context.Context, own fop.Req, dir fop.GFID) error {
-	if !slices.Contains(t.vol.Stays, false) {
+	if !slices.Contains(t.vol.Stays, false) || t.SoleOn(dir) >= 0 {
 		return nil
 	}
 	got, stays := t.vol.LookupAll(ctx, &fop.LookupReq{Req: own, GFID: dir, Want: subvols.LookupWant}),

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
@@ -88,7 +87,7 @@ func (t *Tree) SoleOn(dir fop.GFID) int {
 // MayBeSole reports whether dir has to be distributed before another subvolume can have a part in it.
 func (t *Tree) MayBeSole(dir fop.GFID) bool {
 	c := t.Cached(dir)
-	return c == nil || c.Marked
+	return c == nil && t.hasSole || c != nil && c.Marked
 }
 
 // soleInode returns the cache entry of a sole directory. All those of a subvolume share one layout, so that their
@@ -151,22 +150,10 @@ func (t *Tree) Distribute(ctx context.Context, dir fop.GFID) error {
 	return err
 }
 
-// TryToDistribute is Distribute for a caller that can do without. A buffered change waits for it only briefly, since
-// the other clients whose delegations it needs may be waiting for that very change.
+// TryToDistribute is Distribute for a caller that can do without, as a buffered change does. The changes behind that
+// rely on a delegation from the sole copy alone, and other clients whose delegations it needs may be waiting for it.
 func (t *Tree) TryToDistribute(ctx context.Context, dir fop.GFID) bool {
-	if !t.MayBeSole(dir) {
-		return true
-	} else if !xlator.IsAnswered(ctx) {
-		return t.Distribute(ctx, dir) == nil
-	}
-	done := make(chan error, 1)
-	t.vol.Work.Go(func() { done <- t.Distribute(t.vol.Life, dir) })
-	select {
-	case err := <-done:
-		return err == nil
-	case <-time.After(subvols.HealPatience):
-		return false
-	}
+	return !t.MayBeSole(dir) || !xlator.IsAnswered(ctx) && t.Distribute(ctx, dir) == nil
 }
 
 // distribute is Distribute without a server's help. The lookup that it makes does the work; see heal.

@@ -6,9 +6,8 @@ import (
 	"github.com/gofs/gofs/xlators/fop"
 )
 
-// SoleXattr is gofs's mark on a directory that was created with a single copy. Its one byte is 1 while no other
-// subvolume may have a copy, and 0 from then on.
-const SoleXattr = "trusted.glusterfs.dht.gofs-sole"
+// SoleXattr marks a directory that was created with a single copy.
+const SoleXattr = fop.SoleXattr
 
 // SoleMark encodes SoleXattr.
 func SoleMark(sole bool) fop.Xattr {

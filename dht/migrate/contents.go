@@ -17,7 +17,7 @@ import (
 
 // Contents are what a directory has on some subvolumes.
 type Contents struct {
-	Dirs  []Dir // by name; a directory is on all subvolumes
+	Dirs  []Dir // by name; those that are sole on other subvolumes are missing
 	Files int
 	// Misplaced are the files that belong on other subvolumes. A file with several names appears once.
 	Misplaced []Group

@@ -125,6 +125,7 @@ type DirUsage struct {
 	Bytes int64  `json:"bytes"`
 	Files int64  `json:"files"`
 	Dirs  int64  `json:"dirs"`
+	Sole  int64  `json:"sole,omitempty"` // as in fop.Usage
 }
 
 // An InheritedLimit is a limit that GlusterFS has stored on a directory.

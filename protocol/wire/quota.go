@@ -41,5 +41,6 @@ func (m *message) usage(num protowire.Number, u *fop.Usage) {
 		signed(m, 5, &u.Unlinked)
 		signed(m, 6, &u.Size)
 		signed(m, 7, &u.Allocated)
+		signed(m, 8, &u.Sole)
 	})
 }

@@ -171,7 +171,7 @@ func (c *crew) checkUndo(ctx context.Context, rec *record, stage mgmt.Handover, 
 			r.add(Risk, "Volume %s is stopped, so its sharded files cannot be checked for data beyond their ends, "+
 				"which GlusterFS would show. Start it", name)
 		}
-		if hasSeveralSets(v) && v.Status != store.Started {
+		if mayLackCopies(s, v) && v.Status != store.Started {
 			r.add(Risk, "Volume %s is stopped, so its directories cannot be given the copies on every set that "+
 				"GlusterFS expects. Start it", name)
 		}

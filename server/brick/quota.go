@@ -30,7 +30,8 @@ func (b *process) quota(_ context.Context, q *mgmt.QuotaAsk) (*mgmt.BrickQuota, 
 			r.Children[parent.String()] = append(r.Children[parent.String()], dir.String())
 		}
 		u := s.Used[dir]
-		r.Dirs[dir.String()] = mgmt.DirUsage{Path: shownPath(path, ""), Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs}
+		r.Dirs[dir.String()] = mgmt.DirUsage{Path: shownPath(path, ""), Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs,
+			Sole: u.Sole}
 	}
 	for _, l := range s.Inherited {
 		r.Inherited = append(r.Inherited, mgmt.InheritedLimit{Dir: l.Dir.String(), Path: shownPath(l.Path, ""),

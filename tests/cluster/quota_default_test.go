@@ -112,7 +112,8 @@ func TestDiskUsageFromTotals(t *testing.T) {
 	t.Parallel()
 	twoSets := arbiter
 	twoSets.bricks = 6
-	for name, lay := range map[string]layout{"two sets": twoSets, "sharded and dispersed": sharded(dispersed3)} {
+	for name, lay := range map[string]layout{"two sets": twoSets, "subtrees": together(twoSets),
+		"sharded and dispersed": sharded(dispersed3)} {
 		t.Run(name, func(t *testing.T) {
 			if lay.redundancy > 0 {
 				tier.All(t) // for the cost of a second volume
@@ -120,7 +121,8 @@ func TestDiskUsageFromTotals(t *testing.T) {
 			t.Parallel()
 			c := start(t, withTrash(lay))
 			m := c.mount("")
-			c.Sh(`set -e; cd %s; mkdir -p d/e; cd d; echo odd >a; head -c 9000001 /dev/urandom >e/b; ln e/b b; ln a ../a
+			c.Sh(`set -e; cd %s; mkdir -p d/e f/g/h i/j/k; cd d; echo odd >a; head -c 9000001 /dev/urandom >e/b
+				ln e/b b; ln a ../a
 				truncate -s 1G sparse; ln -s a link; mkfifo pipe; echo gone | tee gone >later; rm gone; sync -f .`, m.dir)
 			c.du("/d", true)
 			c.quota("enable")

@@ -31,6 +31,9 @@ const (
 	// LinktoXattr is on a linkto file, and names the subvolume with the data. Bricks know such a file by it,
 	// and by its mode.
 	LinktoXattr = LayoutXattr + ".linkto"
+	// SoleXattr is gofs's mark on a directory that was created with a single copy. Its one byte is 1 while no other
+	// subvolume may have a copy, and 0 from then on.
+	SoleXattr = LayoutXattr + ".gofs-sole"
 	// HiddenPrefix begins the names that gofs's distribution keeps on bricks, and that programs do not see.
 	HiddenPrefix = ".gofs-dht-"
 	// HealerPrefix starts the temporary names of the healer.

@@ -37,6 +37,8 @@ type Usage struct {
 	Bytes int64 // the sum of QuotaBytes and QuotaXattrBytes
 	Files int64 // inodes other than directories
 	Dirs  int64
+	// Sole is how many of the directories no other subvolume has (SoleXattr).
+	Sole int64
 	// Migrating is how many of the files are migrating to another subvolume, which may count them as well.
 	Migrating int64
 	// Unlinked is how many of the files have been deleted, and count only until they are closed.
@@ -47,19 +49,19 @@ type Usage struct {
 
 // Plus returns the sum of two usages.
 func (u Usage) Plus(v Usage) Usage {
-	return Usage{u.Bytes + v.Bytes, u.Files + v.Files, u.Dirs + v.Dirs, u.Migrating + v.Migrating,
+	return Usage{u.Bytes + v.Bytes, u.Files + v.Files, u.Dirs + v.Dirs, u.Sole + v.Sole, u.Migrating + v.Migrating,
 		u.Unlinked + v.Unlinked, u.Size + v.Size, u.Allocated + v.Allocated}
 }
 
 // Negated returns the usage that cancels u.
 func (u Usage) Negated() Usage {
-	return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Migrating, -u.Unlinked, -u.Size, -u.Allocated}
+	return Usage{-u.Bytes, -u.Files, -u.Dirs, -u.Sole, -u.Migrating, -u.Unlinked, -u.Size, -u.Allocated}
 }
 
 // Max returns the larger value of each field.
 func (u Usage) Max(v Usage) Usage {
-	return Usage{max(u.Bytes, v.Bytes), max(u.Files, v.Files), max(u.Dirs, v.Dirs), max(u.Migrating, v.Migrating),
-		max(u.Unlinked, v.Unlinked), max(u.Size, v.Size), max(u.Allocated, v.Allocated)}
+	return Usage{max(u.Bytes, v.Bytes), max(u.Files, v.Files), max(u.Dirs, v.Dirs), max(u.Sole, v.Sole),
+		max(u.Migrating, v.Migrating), max(u.Unlinked, v.Unlinked), max(u.Size, v.Size), max(u.Allocated, v.Allocated)}
 }
 
 // Space returns the usage in the terms of a limit.
@@ -144,11 +146,12 @@ func QuotaOfReplicas(replies []*QuotaReply) *QuotaReply {
 	return combineQuota(replies, exact, Usage.Max)
 }
 
-// QuotaOfSubvolumes combines the replies of a volume's subvolumes. Each has its own files, and all the directories.
+// QuotaOfSubvolumes combines the replies of a volume's subvolumes. Each has its own files and sole directories, and all
+// the other directories.
 func QuotaOfSubvolumes(replies []*QuotaReply) *QuotaReply {
 	return combineQuota(replies, replies, func(u, v Usage) Usage {
 		sum := u.Plus(v)
-		sum.Dirs = max(u.Dirs, v.Dirs)
+		sum.Dirs = sum.Sole + max(u.Dirs-u.Sole, v.Dirs-v.Sole)
 		return sum
 	})
 }
@@ -162,15 +165,23 @@ func combineQuota(replies, counted []*QuotaReply, combine func(u, v Usage) Usage
 		all.Found = all.Found || r.Found
 	}
 	all.Accounts = make([]QuotaAccount, accounts)
+	latest := latestVersion(replies, func(r *QuotaReply) bool { return r.Found })
 	for _, r := range replies {
-		if r.Version == all.Version {
+		if r.Version >= latest {
 			all.Scope = append(all.Scope, r.Scope...)
 			all.Limit, all.Default = all.Limit.Max(r.Limit), all.Default.Max(r.Default)
 		}
-		for i, a := range r.Accounts {
-			sum := &all.Accounts[i]
-			if sum.Others = sum.Others.Max(a.Others); r.Version == all.Version {
-				sum.Limit = sum.Limit.Max(a.Limit)
+	}
+	for i := range all.Accounts {
+		sum := &all.Accounts[i]
+		latest := latestVersion(replies,
+			func(r *QuotaReply) bool { return i < len(r.Accounts) && r.Accounts[i].Used.Dirs > 0 })
+		for _, r := range replies {
+			if i >= len(r.Accounts) {
+				continue
+			}
+			if sum.Others = sum.Others.Max(r.Accounts[i].Others); r.Version >= latest {
+				sum.Limit = sum.Limit.Max(r.Accounts[i].Limit)
 			}
 		}
 	}
@@ -182,6 +193,18 @@ func combineQuota(replies, counted []*QuotaReply, combine func(u, v Usage) Usage
 		}
 	}
 	return all
+}
+
+// latestVersion returns the latest version among the replies that have an inode, or among all if none has. Only those
+// know which limits cover it.
+func latestVersion(replies []*QuotaReply, has func(*QuotaReply) bool) uint64 {
+	var ofAll, ofHolders uint64
+	for _, r := range replies {
+		if ofAll = max(ofAll, r.Version); has(r) {
+			ofHolders = max(ofHolders, r.Version)
+		}
+	}
+	return cmp.Or(ofHolders, ofAll)
 }
 
 // SortedSet sorts GFIDs in place and removes duplicates.

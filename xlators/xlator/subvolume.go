@@ -46,8 +46,8 @@ type Volume interface {
 	// CountSets returns the number of subvolumes, by whose positions fop.Sets names them.
 	CountSets() int
 	// Place returns the set to which a name in dir hashes, and the one that would now get the data of a new file with
-	// that name. For the name "" both are the sets that any name may hash to. known is false if the directory's layout
-	// is not cached. It does not block or call the watchers.
+	// that name. For the name "" they are the sets that any name may hash to, and those that a new subdirectory may
+	// need. known is false if the directory's layout is not cached. It does not block or call the watchers.
 	Place(dir fop.GFID, name string) (hashed, data fop.Sets, known bool)
 	// Grant is Storage.Grant, on the subvolume fop.GrantReq.Set.
 	Grant(context.Context, *fop.GrantReq) (*fop.Space, error)

@@ -32,6 +32,7 @@ type node struct {
 	parent  fop.GFID // zero if it has none, or none yet
 	total   fop.Usage
 	bytes   int64 // the part of total that is for the directory's own xattrs
+	sole    int64 // the same for Usage.Sole
 	counted bool  // total includes the directory itself
 }
 
@@ -59,8 +60,10 @@ func (t *tree) change(g fop.GFID, from, to Charge) {
 	if n.counted {
 		n.total.Dirs--
 		n.total.Bytes -= n.bytes
+		n.total.Sole -= n.sole
 	}
-	put(t.nodes, g, node{total: n.total.Plus(to.Usage), bytes: to.Usage.Bytes, counted: to.Usage.Dirs > 0})
+	put(t.nodes, g, node{total: n.total.Plus(to.Usage), bytes: to.Usage.Bytes, sole: to.Usage.Sole,
+		counted: to.Usage.Dirs > 0})
 	if delete(t.waiting, g); len(to.Parents) > 0 {
 		t.waiting[g] = to.Parents[0]
 	}

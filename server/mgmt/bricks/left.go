@@ -83,7 +83,7 @@ func (b *Bricks) size(ctx context.Context, q *mgmt.LeftReq) (map[string]uint64, 
 	return out, err
 }
 
-// directory answers mgmt.MemberDirectory. A directory is on all bricks.
+// directory answers mgmt.MemberDirectory. A sole directory is on the bricks of one set only.
 func (b *Bricks) directory(_ context.Context, q *mgmt.DirectoryReq) (bool, error) {
 	v, err := b.pool.Volume(q.Volume)
 	if err != nil {

@@ -432,7 +432,7 @@ func (c counts) describe(dir string) mgmt.Quota {
 			}
 			q.Missing = q.Missing && !exists
 			replicas = append(replicas, &fop.QuotaReply{Estimated: b.Estimated || c.v.IsArbiter(first+i),
-				Usage: fop.Usage{Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs}})
+				Usage: fop.Usage{Bytes: u.Bytes, Files: u.Files, Dirs: u.Dirs, Sole: u.Sole}})
 		}
 		q.Missing = q.Missing && 2*current >= c.v.Replica
 		sets = append(sets, fop.QuotaOfReplicas(replicas))

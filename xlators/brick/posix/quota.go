@@ -210,12 +210,15 @@ func chargeOfDir(s step) tally.Charge {
 	return tally.Charge{Parents: []fop.GFID{s.parent}, Usage: fop.Usage{Dirs: 1}}
 }
 
-// withXattrs adds the bytes of a directory's xattrs to its charge.
+// withXattrs adds to a directory's charge the bytes of its xattrs, and whether they say that it is sole.
 func (a *accounting) withXattrs(dir *inode, c tally.Charge) tally.Charge {
 	if len(c.Parents) > 0 {
 		dir.mu.Lock()
 		defer dir.mu.Unlock()
-		c.Usage.Bytes = a.xattrBytes(dir)
+		c.Usage.Bytes, c.Usage.Sole = a.xattrBytes(dir), 0
+		if mark, _, _ := a.b.value(dir, fop.SoleXattr); string(mark) == "\x01" {
+			c.Usage.Sole = 1
+		}
 	}
 	return c
 }

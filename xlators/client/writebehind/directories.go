@@ -44,8 +44,8 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 		return nil
 	}
 	hashed, _ := b.place(d, q.Name) // the mkdir succeeds without the other copies
-	ranged, _ := b.place(d, "")
-	if !b.takeIn(d, hashed, cost) {
+	ranged, homes := b.place(d, "")
+	if homes != ranged || !b.takeIn(d, hashed, cost) { // only a mkdir that waits can leave a sole parent's set
 		return nil
 	}
 	done := q.Later(q.GFID)
@@ -74,8 +74,8 @@ func (b *writeBehind) bufferMkdir(q *fop.MkdirReq) *fop.EntryReply {
 	b.delayNames(b.get(q.GFID), c, place{d, q.Name})
 	r := &fop.EntryReply{Iatt: made.iatt}
 	r.PreDir, r.PostDir = d.changed(q.Caller)
-	r.PostDir.Nlink++
-	d.iatt.Nlink++
+	addSubdirs(&r.PostDir, 1)
+	addSubdirs(&d.iatt, 1)
 	return r
 }
 
@@ -159,8 +159,8 @@ func (b *writeBehind) bufferRmdir(q *fop.RmdirReq) *fop.RemoveReply {
 	r := &fop.RemoveReply{Iatt: goes.iatt}
 	r.Iatt.Nlink = 0
 	r.PreDir, r.PostDir = d.changed(q.Caller)
-	r.PostDir.Nlink--
-	d.iatt.Nlink--
+	addSubdirs(&r.PostDir, -1)
+	addSubdirs(&d.iatt, -1)
 	return r
 }
 
@@ -254,4 +254,11 @@ func (b *writeBehind) Delegate(ctx context.Context, q *fop.DelegateReq) (*fop.An
 		d.own, d.sets, d.iatt = true, delegated.Sets, r.Iatt
 	}
 	return &fop.Answer{Yes: untouched}, nil
+}
+
+// addSubdirs changes a directory's link count, unless that is 1 for "unknown".
+func addSubdirs(dir *fop.Iatt, n int) {
+	if dir.Nlink > 1 {
+		dir.Nlink += uint32(n)
+	}
 }

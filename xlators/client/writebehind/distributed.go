@@ -84,7 +84,7 @@ func (b *writeBehind) mergeWaited(by *fop.Caller, at uint64, w waited, post *fop
 	defer b.mu.Unlock()
 	if d := b.dirs[w.parent]; d != nil && (len(d.unsent) > 0 || d.sent > at || d.top != nil) {
 		delegated := post.Flags & fop.IattWriteDelegated
-		d.iatt.Nlink += uint32(w.subdirs)
+		addSubdirs(&d.iatt, w.subdirs)
 		_, *post = d.changed(by)
 		post.Flags |= delegated
 	} else if d == nil && b.lastTouch(w.parent) > at {
