@@ -57,8 +57,7 @@ func TestSubtreesStayAndWiden(t *testing.T) {
 	c.awaitWide("a")
 	c.Sh("cd %s && for f in $(seq 500); do read got <$f && [ $got = $f ] || exit 1; done", c.mount("").path("a"))
 
-	c.Sh("head -c 256M /dev/zero >%s/image", c.Dir)
-	c.Must("fs", "cp", c.Dir+"/image", "gofs://"+c.Addr+"/v/b/image")
+	c.Sh("cd %s && yes | head -c 256M >image && %s fs cp image gofs://%s/v/b/image", c.Dir, gofs, c.Addr)
 	if c.setsWith("b") != 2 || c.setsWith("b/x") != 1 {
 		t.Errorf("b is on %d sets and b/x on %d, want 2 and 1", c.setsWith("b"), c.setsWith("b/x"))
 	}
