@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -472,4 +473,25 @@ func TestRenameIntoSoleDirectoryDuringArrival(t *testing.T) {
 	if seen := checkSubvolumes(t, subs); seen["new/old"] != old {
 		t.Errorf("the volume has %v", slices.Sorted(maps.Keys(seen)))
 	}
+}
+
+// A buffered mkdir stays in a sole parent, whatever placement says. So write-behind is told not to buffer one there.
+func TestBufferedMkdirDistributesNothing(t *testing.T) {
+	subs := newSmallSubs(t, "8MB", "8MB")
+	c := connectSole(t, subs, 1)
+	top, _ := soleTree(t, c.distribute, 0, "top")
+	if ranged, homes, _ := c.Place(top, ""); homes != ranged {
+		t.Errorf("on an empty volume, subdirectories may need the sets %v", homes)
+	}
+	_, _, f := fileOn(t, c.distribute, top, 0, "large", 0)
+	must(t, write(f, 0, strings.Repeat("x", 1<<20)))
+	c.vol.AskSpace(ctx, new(req()))
+	if _, homes, _ := c.Place(top, ""); homes != fop.AllSets {
+		t.Errorf("with its set far ahead, subdirectories need only the sets %v", homes)
+	}
+	buffered := fop.NewGFID()
+	_, err := c.Mkdir(xlator.Answered(), &fop.MkdirReq{Req: req(), Parent: top, Name: "buffered", GFID: buffered})
+	must(t, err)
+	wantSole(t, subs, true, top, buffered)
+	wantSole(t, subs, false, dirs(t, c, top, "waits"), top)
 }

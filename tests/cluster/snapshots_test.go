@@ -154,7 +154,8 @@ func TestSnapshotModel(t *testing.T) {
 	sharded := replica3
 	sharded.options = []string{"features.shard", "on", "features.shard-block-size", "4MB"}
 	for name, lay := range map[string]layout{"arbiter": arbiter, "dispersed": dispersed3, "4+2": dispersed6,
-		"sharded": sharded, "distributed": plain3, "two copies": {words: "replica 2", bricks: 2, set: 2}} {
+		"sharded": sharded, "distributed": plain3, "two copies": {words: "replica 2", bricks: 2, set: 2},
+		"subtrees": together(plain3)} {
 		t.Run(name, func(t *testing.T) {
 			if name != "dispersed" {
 				tier.All(t)
