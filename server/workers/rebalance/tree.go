@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -18,9 +19,12 @@ func (w *walker) checkTree(ctx context.Context, tree *directory.Tree) error {
 	if err := w.awaitAll(ctx); err != nil {
 		return err
 	}
-	return w.untilThere(ctx, fop.RootGFID, nil, func() error {
-		return w.cfg.compareTrees(ctx, tree, func() { w.orders.awaitResume(ctx) })
+	var left []string
+	err := w.untilThere(ctx, fop.RootGFID, nil, func() (err error) {
+		left, err = w.cfg.compareTrees(ctx, tree, func() { w.orders.awaitResume(ctx) })
+		return err
 	})
+	return cmp.Or(err, w.cfg.disagreement(left))
 }
 
 // CheckTree does the work of that job in the caller's process, and fails if a subvolume is offline.
@@ -41,13 +45,13 @@ func CheckTree(ctx context.Context, cfg Config) error {
 	if offline := m.Offline(); len(offline) > 0 {
 		return fmt.Errorf("these sets are offline: %s", strings.Join(offline, ", "))
 	}
-	return cfg.compareTrees(ctx, m.Tree, func() {})
+	left, err := cfg.compareTrees(ctx, m.Tree, func() {})
+	return cmp.Or(err, cfg.disagreement(left))
 }
 
-// compareTrees repeats the comparison while that finds anything, because a repair moves directories, and fails if the
-// last pass leaves a difference. It calls pause after each one.
-func (cfg *Config) compareTrees(ctx context.Context, tree *directory.Tree, pause func()) error {
-	var left []string
+// compareTrees repeats the comparison while that finds anything, because a repair moves directories, and returns the
+// differences that the last pass leaves. It calls pause after each one.
+func (cfg *Config) compareTrees(ctx context.Context, tree *directory.Tree, pause func()) (left []string, _ error) {
 	for pass, found := 0, true; found && pass < passes; pass++ {
 		found, left = false, nil
 		err := tree.Compare(ctx, fop.RootGFID, "/", func(d directory.Difference) {
@@ -59,9 +63,14 @@ func (cfg *Config) compareTrees(ctx context.Context, tree *directory.Tree, pause
 			}
 		})
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
+	return left, nil
+}
+
+// disagreement returns the error for the differences that could not be repaired, or nil if there are none.
+func (cfg *Config) disagreement(left []string) error {
 	if len(left) > 0 {
 		return fmt.Errorf("the sets disagree about %d directories, such as %s. Compare these paths on the bricks, "+
 			"and then run: gofs volume heal %s full", len(left),
