@@ -1,12 +1,14 @@
 // Package placement reads the bricks of a distributed volume, and checks that names are where GlusterFS looks for them:
 //
 //   - A directory is on all subvolumes, with one GFID. Their ranges cover all hashes once.
+//   - A sole directory, which GlusterFS does not have, is only on its name's hashed subvolume, with the whole range.
 //   - A name has data on one subvolume. That is the hashed one, or the hashed one has a linkto file that leads there.
 //     One that leads to a subvolume that has left the volume will do: clients look everywhere then, and put it right.
 //   - Linkto files without data may be left. Clients do not see them.
 package placement
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -48,9 +50,14 @@ func Check(volume []Subvolume) error {
 	return errors.Join(c.errs...)
 }
 
+// IsSole reports whether a directory on a brick is marked as the only copy.
+func IsSole(path string) bool {
+	return bytes.Equal(brickdiff.Xattr(path, layout.SoleXattr), layout.SoleMark(true).Value)
+}
+
 // entry is what a brick has under a name.
 type entry struct {
-	dir            bool
+	dir, sole      bool
 	gfid           string
 	ranges, linkto string // values of xattrs
 }
@@ -61,7 +68,7 @@ func entries(brick string) (map[string]entry, error) {
 		path := filepath.Join(brick, rel)
 		e := entry{dir: d.IsDir(), gfid: string(brickdiff.Xattr(path, "trusted.gfid"))}
 		if e.dir {
-			e.ranges = string(brickdiff.Xattr(path, layout.Xattr))
+			e.ranges, e.sole = string(brickdiff.Xattr(path, layout.Xattr)), IsSole(path)
 		} else if info, err := d.Info(); err == nil && info.Mode() == fs.ModeSticky {
 			e.linkto = strings.TrimRight(string(brickdiff.Xattr(path, layout.LinktoXattr)), "\x00")
 		}
@@ -97,7 +104,9 @@ func (c *check) name(name string) {
 	}
 	if len(data) > 0 && c.on[data[0]][name].dir {
 		c.layout(name)
-		return
+		if !c.isSole(name) {
+			return
+		}
 	}
 	if len(data) == 0 {
 		return
@@ -117,6 +126,11 @@ func (c *check) name(name string) {
 	}
 }
 
+// isSole reports whether some copy of a directory says that it is the only one.
+func (c *check) isSole(dir string) bool {
+	return slices.ContainsFunc(c.on, func(on map[string]entry) bool { return on[dir].sole })
+}
+
 // layout returns a directory's ranges, and checks them the first time.
 func (c *check) layout(dir string) layout.Layout {
 	if l, ok := c.layouts[dir]; ok {
@@ -124,9 +138,10 @@ func (c *check) layout(dir string) layout.Layout {
 	}
 	l := make(layout.Layout, len(c.on))
 	c.layouts[dir] = l
+	sole := c.isSole(dir)
 	for i, on := range c.on {
 		d := on[dir]
-		if !d.dir || d.gfid != c.on[0][dir].gfid {
+		if !sole && (!d.dir || d.gfid != c.on[0][dir].gfid) {
 			c.wrong("directory %s is not the same on %s and %s", dir, c.volume[0].Name, c.volume[i].Name)
 			return l
 		}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/tests/placement"
 	"github.com/gofs/gofs/tests/gofsd"
 )
 
@@ -332,18 +333,36 @@ func (t *trial) checkTree(mount string, history []event) {
 			t.failed(oneTree, e.Path, fmt.Errorf("%s has the files %v, not x and y", e.Path, found[e.Path]))
 		}
 	}
+	t.checkCopies()
+}
+
+// checkCopies checks that each of the moved directories is either sole, or the same on all sets.
+func (t *trial) checkCopies() {
 	var first map[string]string
+	copies, sole := map[string]int{}, map[string]string{} // by GFID
 	for _, set := range t.bricks() {
 		dirs := map[string]string{}
 		t.failed(oneTree, "", brickdiff.Walk(set[0].Dir, func(rel string, d fs.DirEntry) {
-			if d.IsDir() && strings.HasPrefix(rel, "moves/") {
-				dirs[rel] = fmt.Sprintf("%x", brickdiff.Xattr(filepath.Join(set[0].Dir, rel), "trusted.gfid"))
+			if !d.IsDir() || !strings.HasPrefix(rel, "moves/") {
+				return
+			}
+			dir := filepath.Join(set[0].Dir, rel)
+			gfid := fmt.Sprintf("%x", brickdiff.Xattr(dir, "trusted.gfid"))
+			if copies[gfid]++; placement.IsSole(dir) {
+				sole[gfid] = rel
+			} else {
+				dirs[rel] = gfid
 			}
 		}))
 		if first == nil {
 			first = dirs
 		} else if !maps.Equal(first, dirs) {
 			t.failed(oneTree, "", fmt.Errorf("the sets have different trees: %s", brickdiff.Differences(first, dirs)))
+		}
+	}
+	for gfid, rel := range sole {
+		if copies[gfid] != 1 {
+			t.failed(oneTree, "", fmt.Errorf("%s is marked as sole, but has %d copies", rel, copies[gfid]))
 		}
 	}
 }
