@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"syscall"
 
 	"github.com/gofs/gofs/dht/layout"
@@ -16,6 +17,9 @@ import (
 
 // ErrFixed is returned by FixLayout for a layout that is unbalanced but was set by hand.
 var ErrFixed = errors.New("its hash ranges were set manually with setfattr and are left unchanged")
+
+// ErrNoCopy comes with EAGAIN when a layout cannot change until a subvolume has room for a copy of a directory.
+var ErrNoCopy = errors.New("has no free space or inodes for a copy")
 
 // A layout changes in four steps, while applications use the directory:
 //
@@ -148,11 +152,12 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, 
 	on := make([]map[string]fop.GFID, len(t.vol.Subs))
 	if err := subvols.OnEach(t.vol.InLockOrder(), func(i int) error {
 		on[i] = map[string]fop.GFID{}
-		return t.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
+		err := t.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
 			if e.Iatt.IsDir() && !subvols.Hidden(e.Name) && !isMarked(e) { // arranging distributes those that it must
 				on[i][e.Name] = e.Iatt.GFID
 			}
 		})
+		return cmp.Or(t.lacksRoom(i, dir, "it", err), err)
 	}); err != nil {
 		return err
 	}
@@ -176,9 +181,8 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, 
 			if fop.IsGone(a.Err) && able != nil && !able[i] {
 				continue
 			}
-			if c := t.vol.Inodes.Get(r.Iatt.GFID); fop.IsGone(a.Err) && c != nil && fop.IsFull(c.Why) {
-				return fmt.Errorf("%s has no free space or inodes for a copy of %q; delete some of its files: %w",
-					t.vol.Names[i], name, syscall.EAGAIN)
+			if err := t.lacksRoom(i, r.Iatt.GFID, strconv.Quote(name), a.Err); err != nil {
+				return err
 			}
 			if a.Err != nil || a.Reply.Iatt.GFID != r.Iatt.GFID {
 				return fmt.Errorf("%q is not the same directory on all subvolumes: %w", name, syscall.EAGAIN)
@@ -186,6 +190,14 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, 
 		}
 	}
 	return nil
+}
+
+// lacksRoom returns ErrNoCopy if subvolume i has answered err about dir because it is too full for a copy, or else nil.
+func (t *Tree) lacksRoom(i int, dir fop.GFID, called string, err error) error {
+	if c := t.vol.Inodes.Get(dir); !fop.IsGone(err) || c == nil || !fop.IsFull(c.Why) {
+		return nil
+	}
+	return fmt.Errorf("%s %w of %s; delete some of its files: %w", t.vol.Names[i], ErrNoCopy, called, syscall.EAGAIN)
 }
 
 // changeLayout does steps 1 to 3, unless another client already has.

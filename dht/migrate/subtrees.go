@@ -2,9 +2,11 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/migration"
 	"github.com/gofs/gofs/dht/placement"
@@ -64,7 +66,12 @@ func (m *Mover) BalanceSubtrees(ctx context.Context, in Scope) error {
 	if done, err := s.isDone(ctx); done || err != nil {
 		return err
 	}
-	err = s.balance(ctx, func(d *placement.Dir, names []string) error { return s.change(ctx, d, names) })
+	err = s.balance(ctx, func(d *placement.Dir, names []string) error {
+		if err := s.change(ctx, d, names); !errors.Is(err, directory.ErrNoCopy) {
+			return err
+		}
+		return nil // it stays; the moves of the others may be what makes room
+	})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
@@ -17,6 +19,7 @@ import (
 	"github.com/gofs/gofs/internal/rules/jobkind"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
+	"github.com/gofs/gofs/xlators/testing/faults"
 	"github.com/gofs/gofs/xlators/xlator"
 )
 
@@ -31,7 +34,8 @@ type forest struct {
 
 // newForest makes trees of 130 files on the first few of n subvolumes, as if the others were added later.
 func newForest(t *testing.T, n, first, trees int) *forest {
-	f := &forest{t: t, subs: subvolumes(t, n), opts: xlator.Options{directory.SubtreesOption: "on"}}
+	f := &forest{t: t, subs: subvolumes(t, n), opts: xlator.Options{directory.SubtreesOption: "on",
+		directory.SoleOption: "on"}}
 	x := volume(t, f.subs[:first], f.opts)
 	for i := range trees {
 		f.files += fill(t, x, f.mkdir(x, fop.RootGFID, fmt.Sprint("tree", i)), 2)
@@ -50,6 +54,19 @@ func (f *forest) mkdir(x xlator.Xlator, parent fop.GFID, name string) fop.GFID {
 
 func subvolumeName(i int) string { return fmt.Sprint("v-dht-client-", i) }
 
+// connect returns the subvolumes as one client sees them. Without an ID it would share its locks with the others.
+func (f *forest) connect(id uint64) (links []xlator.Xlator) {
+	for _, s := range f.subs {
+		x, err := faults.New(xlator.Env{}, nil, []xlator.Xlator{s})
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		x.(*faults.Faults).SetClient(id)
+		links = append(links, x)
+	}
+	return links
+}
+
 // run does a job with one process for each of some subvolumes, all at once, and adds up what they have done.
 func (f *forest) run(kind string, dryRun bool, subvolumes ...int) (all mgmt.JobProgress) {
 	f.jobs++
@@ -58,7 +75,7 @@ func (f *forest) run(kind string, dryRun bool, subvolumes ...int) (all mgmt.JobP
 	for _, i := range subvolumes {
 		p := newProcess(f.t, filepath.Join(f.t.TempDir(), "state"), kind, subvolumeName(i))
 		p.cfg.Job, p.cfg.DryRun, ps = fmt.Sprint("job", f.jobs), dryRun, append(ps, p)
-		w := newWalker(f.t, p, volume(f.t, f.subs, f.opts))
+		w := newWalker(f.t, p, volume(f.t, f.connect(uint64(i+1)), f.opts))
 		running.Go(func() {
 			if err := w.walk(f.t.Context()); err != nil {
 				f.t.Error(err)
@@ -223,6 +240,34 @@ func TestDrainMovesWholeTrees(t *testing.T) {
 	if f.wantWholeTrees(homes); done.Files != 260 || !slices.Equal(files, []int{390, 0, 390}) {
 		t.Errorf("%d files moved, and the sets have %v", done.Files, files)
 	}
+}
+
+// TestSubtreesBesideFullSubvolume: a subvolume that stays has no inodes for copies of the trees that are to move. A
+// rebalance ends all the same. A drain waits, says why, and goes on when there is room.
+func TestSubtreesBesideFullSubvolume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newForest(t, 3, 3, 6)
+		full := &noInodes{Pass: xlator.Pass{Child: f.subs[0]}}
+		f.subs[0] = full
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, three()...)
+		if err := walk(t, ctx, p, volume(t, f.subs, f.opts)); err != nil {
+			t.Fatalf("rebalance: %v; %+v", err, p.state.progress())
+		}
+		f.opts["decommissioned-bricks"] = subvolumeName(1)
+		p = newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, subvolumeName(1))
+		time.AfterFunc(time.Minute, func() {
+			if why := p.state.progress().Waiting; !strings.Contains(why, "v-dht-client-0 has no free space or inodes") {
+				t.Errorf("the drain waits for: %s", why)
+			}
+			full.free.Store(1e6)
+		})
+		err := walk(t, ctx, p, volume(t, f.subs, f.opts))
+		if _, files := f.look(); err != nil || files[1] != 0 || files[0]+files[2] != f.files {
+			t.Errorf("drain: %v; the sets have %v of %d files", err, files, f.files)
+		}
+	})
 }
 
 func TestFixLayoutThenRebalance(t *testing.T) {
