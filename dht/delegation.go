@@ -95,7 +95,10 @@ func (d *distribute) BeginRelayout(ctx context.Context, dir fop.GFID) (end func(
 	if !xlator.IsAnswered(ctx) { // otherwise the caller is one of those changes
 		sent.Wait()
 	}
-	return func() { d.relayouts.add(dir, -1) }
+	return func() {
+		d.w.Tell(xlator.Event{Kind: xlator.Recall, GFID: dir}) // those would not report a new name, either
+		d.relayouts.add(dir, -1)
+	}
 }
 
 // relayouts counts this client's changes of layout that are under way, by directory. The zero value is ready to use.

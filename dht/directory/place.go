@@ -97,7 +97,19 @@ func (t *Tree) chooseHome(ctx context.Context, q *fop.MkdirReq, hashed int) int 
 func (t *Tree) Sheds(dir fop.GFID, home int) bool {
 	d := placement.NewDir{Hashed: home, Lot: 1} // a lot with which it leaves an overloaded subvolume
 	_, d.Young = t.young.get(dir)
-	return t.subtrees && t.vol.Sets(t.vol.LastSpace()).Home(d) != home
+	if !t.subtrees {
+		return false
+	}
+	sets := t.vol.Sets(t.vol.LastSpace())
+	return sets.Home(d) != home || sets.MayBeginTree(d) && placement.NearRoot(dir, fop.RootGFID, t.cachedParent)
+}
+
+// cachedParent returns the parent of a directory that was found by name.
+func (t *Tree) cachedParent(g fop.GFID) (fop.GFID, bool) {
+	if c := t.vol.Inodes.Get(g); c != nil && c.Name != "" {
+		return c.Parent, true
+	}
+	return fop.GFID{}, false
 }
 
 // noteYoung remembers a directory that is being made. The ancestors of a maildir are no longer young, or a script that
@@ -119,8 +131,8 @@ func (t *Tree) noteYoung(q *fop.MkdirReq) {
 
 // parentOf returns a directory's parent. If the directory was not found by name, it asks subvolume sub, once.
 func (t *Tree) parentOf(ctx context.Context, g fop.GFID, sub int) (fop.GFID, bool) {
-	if c := t.vol.Inodes.Get(g); c != nil && c.Name != "" {
-		return c.Parent, true
+	if parent, known := t.cachedParent(g); known {
+		return parent, true
 	}
 	links, err := xlator.AskLinks(ctx, t.vol.Subs[sub], subvols.Unnoticed().Caller, g)
 	if err != nil || len(links) != 1 {
