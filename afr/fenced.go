@@ -65,8 +65,8 @@ func (t *transaction) onlyStaleAccepted(errs []error) bool {
 	return t.done&current == 0 && t.r.group.Quorum.Met(fenced(errs)&current)
 }
 
-// checkKnowsMarks returns EREMCHG for a rename or rmdir that asks for sole directories, if a replica in their leases has
-// stale metadata. That one might accept what the others refuse, and recovery commits what one replica has applied.
+// checkKnowsMarks returns EREMCHG for a rename or rmdir that asks for sole directories, if a replica in their leases
+// has stale metadata. That one might accept what the others refuse, and recovery commits what one replica has applied.
 func (r *replicaSet) checkKnowsMarks(q *fop.Req, parents ...heldPlace) error {
 	for _, h := range parents {
 		if q.Hash.Sole && r.goodCopies(h)&^h.lease.Good(changes.Metadata) != 0 {

@@ -234,9 +234,9 @@ func (d *distribute) entryReply(r *fop.EntryReply, only int, err error) (*fop.En
 	return r, err
 }
 
-// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. only is
-// the subvolume with the only copy, or several. One of several has only partial attributes, and they are of no use if
-// the link count may have changed.
+// showParent adjusts a subvolume's view of a directory before and after a change to the name of the inode named. only
+// is the subvolume with the only copy, or several. One of several has only partial attributes, and they are of no use
+// if the link count may have changed.
 func (d *distribute) showParent(only int, named, pre, post *fop.Iatt) {
 	if only != several {
 		d.vol.ShowOnly(pre, only)

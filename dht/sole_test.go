@@ -184,8 +184,11 @@ var inSubtree = map[string]func(*testing.T, *linked, subtree) error{
 	"move file":        func(_ *testing.T, c *linked, s subtree) error { return move(c, s.top, "f", s.b, "new") },
 	"rename directory": func(_ *testing.T, c *linked, s subtree) error { return move1(c, s.top, "a", "b") },
 	"move directory":   func(_ *testing.T, c *linked, s subtree) error { return move(c, s.top, "a", s.b, "new") },
-	"look up":          func(t *testing.T, c *linked, s subtree) error { look(t, c, s.top, "a", "missing"); return nil },
-	"stat":             func(t *testing.T, c *linked, s subtree) error { attributesOf(t, c, s.a); return nil },
+	"look up": func(t *testing.T, c *linked, s subtree) error {
+		look(t, c, s.top, "a", "missing")
+		return nil
+	},
+	"stat": func(t *testing.T, c *linked, s subtree) error { attributesOf(t, c, s.a); return nil },
 	"chmod": func(_ *testing.T, c *linked, s subtree) error {
 		_, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: s.a, Valid: fop.SetMode, Mode: 0o700})
 		return err
@@ -259,7 +262,8 @@ func TestCrossingDistributes(t *testing.T) {
 	must(t, err)
 	wantSole(t, subs, false, from.b)
 	seen := checkSubvolumes(t, subs)
-	for path, g := range (tree{to.name + "/a/f": from.f, to.name + "/b/a/empty": from.empty, from.name + "/b/link": to.f}) {
+	for path, g := range (tree{to.name + "/a/f": from.f, to.name + "/b/a/empty": from.empty,
+		from.name + "/b/link": to.f}) {
 		if seen[path] != g {
 			t.Errorf("%s is missing from %v", path, slices.Sorted(maps.Keys(seen)))
 		}
@@ -342,7 +346,8 @@ func TestClientDiesWhileDistributing(t *testing.T) {
 			must(t, move1(stale, to.top, "a", "renamed"))
 			seen := checkSubvolumes(t, subs)
 			_, hasOld := seen[from.name+"/"+moved]
-			if _, hasNew := seen[to.name+"/renamed/empty/new"]; hasOld == hasNew || err == nil && hasOld || len(seen) != 10 {
+			_, hasNew := seen[to.name+"/renamed/empty/new"]
+			if hasOld == hasNew || err == nil && hasOld || len(seen) != 10 {
 				t.Errorf("%s, after %d requests (%v): %v", moved, left, err, slices.Sorted(maps.Keys(seen)))
 			}
 		}
@@ -459,7 +464,8 @@ func TestLinkCountWithSoleChildren(t *testing.T) {
 		r, err := c.Setattr(ctx, &fop.SetattrReq{Req: req(), GFID: fop.RootGFID, Valid: fop.SetMode, Mode: 0o755})
 		must(t, err)
 		if got := attributesOf(t, c, fop.RootGFID).Nlink; got != want || r.Post.Nlink != want {
-			t.Errorf("with %d subdirectories, stat reports %d links and chmod %d, want %d", k+1, got, r.Post.Nlink, want)
+			t.Errorf("with %d subdirectories, stat reports %d links and chmod %d, want %d",
+				k+1, got, r.Post.Nlink, want)
 		}
 	}
 }

@@ -19,7 +19,8 @@ import (
 const (
 	// mostChecks is how many checks run at once. One that is dropped is made up for by a later one.
 	mostChecks = 16
-	// checkPatience bounds a check, for which Close waits: otherwise a short-lived client would never widen anything.
+	// checkPatience bounds a check until its layout change begins, which is not interrupted. Close waits for checks,
+	// or a short-lived client would never widen anything.
 	checkPatience = 30 * time.Second
 )
 

@@ -11,14 +11,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/internal/durable"
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
 // GlusterFS gives every directory a copy on every set, and knows nothing of the mark that says there is only one
-// (layout.SoleXattr). A client that believed such a mark would leave the other copies behind. So a brick that has been
+// (fop.SoleXattr). A client that believed such a mark would leave the other copies behind. So a brick that has been
 // with GlusterFS ends all its marks before it serves, and lookups then complete those directories.
 
 // Two empty directories in .glusterfs tell when that is due: the first says that there may be marks, and GlusterFS
@@ -58,14 +57,14 @@ func endMarksIn(dir *os.File, skip string) error {
 	if err != nil {
 		return err
 	}
-	ended := layout.SoleMark(false)
+	const flags = unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NOFOLLOW | unix.O_CLOEXEC
 	for _, e := range slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !e.IsDir() || e.Name() == skip }) {
-		fd, err := unix.Openat(int(dir.Fd()), e.Name(), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		fd, err := unix.Openat(int(dir.Fd()), e.Name(), flags, 0)
 		if err != nil {
 			return fmt.Errorf("%s: %w", e.Name(), err)
 		}
 		child := os.NewFile(uintptr(fd), e.Name())
-		if err = unix.Fsetxattr(fd, ended.Name, ended.Value, unix.XATTR_REPLACE); err == nil || err == unix.ENODATA {
+		if err = unix.Fsetxattr(fd, fop.SoleXattr, []byte{0}, unix.XATTR_REPLACE); err == nil || err == unix.ENODATA {
 			err = endMarksIn(child, "")
 		}
 		if child.Close(); err != nil {

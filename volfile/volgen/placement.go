@@ -8,7 +8,7 @@ import (
 // SoleDirectories is the option that lets a directory exist on one set only.
 const SoleDirectories = "cluster.sole-directories"
 
-// keepsSubtrees reports whether a subtree stays on one set. GlusterFS's option for spreading directories overrides that.
+// keepsSubtrees reports whether a subtree stays on one set. GlusterFS's option to spread directories overrides that.
 func (v *Volume) keepsSubtrees() bool {
 	_, spread := v.Options["cluster.subvols-per-directory"]
 	return !spread && v.Level >= feature.Subtrees
