@@ -333,11 +333,11 @@ func (t *trial) checkTree(mount string, history []event) {
 			t.failed(oneTree, e.Path, fmt.Errorf("%s has the files %v, not x and y", e.Path, found[e.Path]))
 		}
 	}
-	t.checkCopies()
+	t.checkDirectoryCopies()
 }
 
-// checkCopies checks that each of the moved directories is either sole, or the same on all sets.
-func (t *trial) checkCopies() {
+// checkDirectoryCopies checks that each moved directory is either sole, or the same on all sets.
+func (t *trial) checkDirectoryCopies() {
 	var first map[string]string
 	copies, sole := map[string]int{}, map[string]string{} // by GFID
 	for _, set := range t.bricks() {
