@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/tests/brickdiff"
-	"github.com/gofs/gofs/tests/placement"
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/placement"
 )
 
 // A promise is one of docs/reference/promises.md.
