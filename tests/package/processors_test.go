@@ -138,11 +138,12 @@ var on32 = []struct{ packages, run string }{
 	{"./server/brick ./server/mgmt", "TestServes|TestAccess|TestLost|TestOrdersAtOnce"},
 }
 
-// lacking are tests of what qemu's emulation of Linux has not: pwritev2(2), and the ioctls that stop a filesystem
-// and tell a project.
+// lacking are tests of what qemu's emulation of Linux has not: pwritev2(2), the ioctls that stop a filesystem and
+// tell a project, and execve(2) of an emulated program.
 const lacking = "TestConformance/(append|synchronous_writes|concurrent_appends)|TestReleaseSyncsAttributes|" +
 	"TestChecksumsFollowChanges|TestChecksumsUnderConcurrency|TestCrashIsNotRot|TestRotIsNotLaundered|" +
-	"TestDiskOfProject|TestInPlaceWhenFull|TestFailedFsyncIsRemembered/O_SYNC|TestSyncOfAbortedJournal"
+	"TestDiskOfProject|TestInPlaceWhenFull|TestFailedFsyncIsRemembered/O_SYNC|TestSyncOfAbortedJournal|" +
+	"TestSyncedWriteKeepsItsTime|TestSyncsShareFlushesOfADisk"
 
 // gofs works on ARM boards of 32 bits.
 func TestARM32(t *testing.T) {
