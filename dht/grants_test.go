@@ -55,3 +55,17 @@ func TestBufferedChangesStayWithTheirGrants(t *testing.T) {
 		}
 	}
 }
+
+// A small subvolume may be far from cluster.min-free-disk, and still too full to take changes without a grant.
+func TestBufferedMkdirAvoidsSmallSubvolume(t *testing.T) {
+	d, g := newDHT(t, newSmallSubs(t, "8MB", "8MB")), fop.NewGFID()
+	_, err := d.Lookup(ctx, &fop.LookupReq{Req: req(), GFID: fop.RootGFID})
+	must(t, err)
+	d.vol.AskSpace(ctx, new(req()))
+	granted := fop.Req{Caller: &fop.Caller{Granted: true, GrantedOn: fop.OneSet(1)}}
+	_, err = d.Mkdir(ctx, &fop.MkdirReq{Req: granted, Parent: fop.RootGFID, Name: "d", GFID: g})
+	must(t, err)
+	if ranged, _, _ := d.Place(g, ""); ranged != fop.OneSet(1) {
+		t.Errorf("the directory has ranges on %v", ranged)
+	}
+}

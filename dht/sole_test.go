@@ -501,3 +501,20 @@ func TestBufferedMkdirDistributesNothing(t *testing.T) {
 	wantSole(t, subs, true, top, buffered)
 	wantSole(t, subs, false, dirs(t, c, top, "waits"), top)
 }
+
+// The tops of trees are dealt out in turn, which a buffered mkdir could not do. Deeper ones stay with their parents.
+func TestTopsOfTreesAreNotBuffered(t *testing.T) {
+	subs := newSubs(t, 2)
+	maker, c := connectSole(t, subs, 1), connectSole(t, subs, 2)
+	g, name := soleTree(t, maker.distribute, 0, "top")
+	parent := fop.RootGFID
+	for depth, want := range []fop.Sets{fop.AllSets, fop.AllSets, fop.OneSet(0), fop.OneSet(0)} {
+		_, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: parent, Name: name})
+		must(t, err)
+		if _, homes, _ := c.Place(g, ""); homes != want {
+			t.Errorf("%d levels below the root, subdirectories may need the sets %v, want %v", depth+1, homes, want)
+		}
+		parent, name = g, "sub"
+		g = dirs(t, maker, parent, name)
+	}
+}
