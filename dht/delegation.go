@@ -96,7 +96,8 @@ func (d *distribute) BeginRelayout(ctx context.Context, dir fop.GFID) (end func(
 		sent.Wait()
 	}
 	return func() {
-		d.w.Tell(xlator.Event{Kind: xlator.Recall, GFID: dir}) // those would not report a new name, either
+		// A cached ENOENT rests on the old hashed subvolume, which would not report that name's creation elsewhere.
+		d.w.Tell(xlator.Event{Kind: xlator.Recall, GFID: dir})
 		d.relayouts.add(dir, -1)
 	}
 }

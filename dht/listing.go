@@ -11,6 +11,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/subvols"
@@ -496,8 +497,7 @@ func (x *dir) noteCopy(e *fop.Dirent) {
 
 // isSole reports whether an entry of subvolume i has the attributes of a sole directory.
 func (x *dir) isSole(i int, e *fop.Dirent) bool {
-	sole, _ := layout.ReadSoleMark(e.Xattrs)
-	return sole && e.Iatt.Nlink != 0 && x.hashed(e.Name) == i
+	return directory.IsMarked(e) && e.Iatt.Nlink != 0 && x.hashed(e.Name) == i
 }
 
 // needsLookup reports whether an entry must be listed without attributes. Those of a directory's copy or a migrating

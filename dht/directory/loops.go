@@ -150,7 +150,7 @@ func (t *Tree) listSubdirs(ctx context.Context, dir fop.GFID) (all []subdir, dif
 		err := t.vol.EachEntry(ctx, &own, i, dir, func(e *fop.Dirent) {
 			if e.Iatt.IsDir() {
 				d := subdir{e.Name, e.Iatt.GFID}
-				if copies[d]++; isMarked(e) && t.makesSole {
+				if copies[d]++; IsMarked(e) && t.makesSole {
 					sole[d] = true
 				}
 			}

@@ -153,7 +153,7 @@ func (t *Tree) healDirectories(ctx context.Context, own *fop.Req, dir fop.GFID, 
 	if err := subvols.OnEach(t.vol.InLockOrder(), func(i int) error {
 		on[i] = map[string]fop.GFID{}
 		err := t.vol.EachEntry(ctx, own, i, dir, func(e *fop.Dirent) {
-			if e.Iatt.IsDir() && !subvols.Hidden(e.Name) && !isMarked(e) { // arranging distributes those that it must
+			if e.Iatt.IsDir() && !subvols.Hidden(e.Name) && !IsMarked(e) { // arranging distributes those that it must
 				on[i][e.Name] = e.Iatt.GFID
 			}
 		})

@@ -59,8 +59,8 @@ func IsSole(r *fop.LookupReply) bool {
 	return sole
 }
 
-// isMarked reports whether an entry from subvols.Volume.List is a directory that has not been distributed.
-func isMarked(e *fop.Dirent) bool {
+// IsMarked reports whether an entry, listed with layout.SoleXattr, is a directory that has not been distributed.
+func IsMarked(e *fop.Dirent) bool {
 	sole, _ := layout.ReadSoleMark(e.Xattrs)
 	return sole
 }

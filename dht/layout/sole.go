@@ -1,10 +1,6 @@
 package layout
 
-import (
-	"math"
-
-	"github.com/gofs/gofs/xlators/fop"
-)
+import "github.com/gofs/gofs/xlators/fop"
 
 // SoleXattr marks a directory that was created with a single copy.
 const SoleXattr = fop.SoleXattr
@@ -26,8 +22,8 @@ func ReadSoleMark(xs []fop.Xattr) (sole, present bool) {
 
 // SoleOn returns the layout of any directory whose sole copy is on subvolume on, of n.
 func SoleOn(n, on int) Layout {
-	l := make(Layout, n).WithCommit(NoCommit)
-	l[on].Stop, l[on].Sole = math.MaxUint32, true
+	l := Narrow(n, on, NoCommit)
+	l[on].Sole = true
 	return l
 }
 
