@@ -144,6 +144,13 @@ func (m *Mover) Migrate(ctx context.Context, parent fop.GFID, name string, rest 
 	if f == nil {
 		return false, 0, err
 	}
+	done := make(chan struct{})
+	if other, busy := m.moving.LoadOrStore(f.GFID, done); busy { // under its name in another directory
+		<-other.(chan struct{})
+		return m.Migrate(ctx, parent, name, rest)
+	}
+	defer close(done)
+	defer m.moving.Delete(f.GFID)
 	to, err := m.vol.Hashed(ctx, at)
 	if err != nil || to == from {
 		return false, 0, err

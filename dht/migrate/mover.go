@@ -5,6 +5,7 @@ package migrate
 import (
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -28,6 +29,8 @@ type Mover struct {
 	// incoming has the bytes of the files that Migrate is moving to each subvolume. Bricks do not hold movers to their
 	// size limits, so large files that each fit could otherwise fill a disk together.
 	incoming []atomic.Int64
+	// moving has a channel for each GFID that Migrate is working on, which is closed when it returns.
+	moving sync.Map
 	// planned has the layouts that a dry run of BalanceSubtrees would have written. The map is never modified.
 	planned atomic.Pointer[map[fop.GFID]layout.Layout]
 }

@@ -1,10 +1,13 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
@@ -31,6 +34,7 @@ type Scope struct {
 	Path      []string // leads from the root to Top
 	OnlyDrain bool     // only the subvolumes that are being removed give anything up
 	DryRun    bool     // nothing is changed; the result goes to Plan
+	AtOnce    int      // how many directories may get their layouts at the same time; 0 means one
 	// Step calls do, which works on one directory, until it succeeds or the directory is to be left out.
 	Step func(dir fop.GFID, path []string, do func() error) error
 }
@@ -45,6 +49,7 @@ func (m *Mover) BalanceSubtrees(ctx context.Context, in Scope) error {
 	s := &survey{Mover: m, Scope: in, own: subvols.Unnoticed(), fixed: make([]uint64, n), stored: make([]uint64, n),
 		keep: map[fop.GFID]uint32{}}
 	if in.DryRun {
+		s.AtOnce = 1
 		planned := map[fop.GFID]layout.Layout{}
 		err := s.balance(ctx, func(d *placement.Dir, _ []string) (err error) {
 			if d.Home != placement.Wide {
@@ -117,10 +122,14 @@ func (s *survey) balance(ctx context.Context, do change) error {
 		return err
 	}
 	placement.Balance(top, shares, s.OnlyDrain, func(d *placement.Dir) []uint64 { return s.spread(ctx, d) })
-	return s.apply(ctx, top, s.Path, do)
+	others, ctx := errgroup.WithContext(ctx)
+	others.SetLimit(max(s.AtOnce-1, 0))
+	err = s.apply(ctx, others, top, s.Path, do)
+	return cmp.Or(others.Wait(), err)
 }
 
-func (s *survey) apply(ctx context.Context, d *placement.Dir, names []string, do change) error {
+// apply changes d and all below it. It leaves subtrees to others, as far as that group has room.
+func (s *survey) apply(ctx context.Context, others *errgroup.Group, d *placement.Dir, names []string, do change) error {
 	children := d.Children
 	if d.Home != d.Was {
 		err := s.step(d.GFID, names, func() (err error) {
@@ -134,7 +143,10 @@ func (s *survey) apply(ctx context.Context, d *placement.Dir, names []string, do
 		}
 	}
 	for _, c := range children {
-		if err := s.apply(ctx, c, append(slices.Clip(names), c.Name), do); err != nil {
+		below := func() error { return s.apply(ctx, others, c, append(slices.Clip(names), c.Name), do) }
+		if others.TryGo(below) {
+			continue
+		} else if err := below(); err != nil {
 			return err
 		}
 	}

@@ -53,13 +53,16 @@ func (o *orders) parts() uint8 {
 	return throttle.PartsOf(o.how.Mode)
 }
 
-// atOnce returns how many files are moved at the same time.
+// mostAtOnce is the highest value of atOnce, and a multiple of the others.
+const mostAtOnce = 24
+
+// atOnce returns how many files are moved at the same time, and in how many directories.
 func (o *orders) atOnce() int {
 	switch o.parts() {
 	case throttle.Lazy:
 		return 2
 	case throttle.Aggressive:
-		return 24
+		return mostAtOnce
 	}
 	return 8
 }

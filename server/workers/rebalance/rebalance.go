@@ -3,7 +3,8 @@
 //
 // First one process of the job decides which subtrees go to other subvolumes (subtrees.go). Then each walks the volume.
 // In each directory it rewrites the layout, moves the misplaced files off its own subvolumes, and brings the linkto
-// files up to date (walk.go). The processes of different nodes walk the volume concurrently.
+// files up to date (walk.go, files.go). It works on several directories at once (tour.go), and the processes of
+// different nodes walk the volume concurrently.
 //
 // The node's daemon starts and stops the process, and polls its progress (mgmt.AskRebalance). A checkpoint lets it
 // resume after a restart (state.go). It pauses while the daemon is unreachable or the pool has no leader.

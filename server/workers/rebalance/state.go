@@ -28,9 +28,9 @@ type state struct {
 	since time.Time // guarded by mu; when this process began to count time
 	stale time.Time // guarded by mu; when it was last saved
 	// paused: no time is counted, else the time that is left would be told wrongly.
-	paused bool  // guarded by mu
-	here   share // guarded by mu
-	large  int   // guarded by mu; how many large files are being copied
+	paused bool            // guarded by mu
+	shares map[*share]bool // guarded by mu, as are they; those of the directories that are not counted yet
+	large  int             // guarded by mu; how many large files are being copied
 }
 
 // share is the progress within one directory, whose files are counted only at its end, possibly hours later.
@@ -44,17 +44,32 @@ type share struct {
 }
 
 // beginShare notes that files of a directory are moved from now on.
-func (s *state) beginShare(in *migrate.Contents, misplaced int) {
+func (s *state) beginShare(h *share, in *migrate.Contents, misplaced int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.here = share{files: in.Files, misplaced: misplaced, space: in.Space, spaceToMove: in.SpaceToMove}
+	*h = share{files: in.Files, misplaced: misplaced, space: in.Space, spaceToMove: in.SpaceToMove}
+	if misplaced > 0 {
+		s.shares[h] = true
+	}
+}
+
+// dropShares forgets the directories that will not be counted, since the walk has ended.
+func (s *state) dropShares() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.shares)
+}
+
+// part returns the part of n that corresponds to the files that have been tried.
+func (h *share) part(n uint64) uint64 {
+	return uint64(float64(n) * float64(h.tried) / float64(max(h.misplaced, 1)))
 }
 
 // countTried counts misplaced files of that directory that have moved, or could not.
-func (s *state) countTried(files int) {
+func (s *state) countTried(h *share, files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.here.tried += files
+	h.tried += files
 	// The counts of a large directory would go with a process that dies. A failure costs no more than these.
 	s.saveIfDueLocked()
 }
@@ -62,7 +77,7 @@ func (s *state) countTried(files int) {
 // saved is the state file.
 type saved struct {
 	mgmt.JobProgress
-	// At is the directory in which the walk is, as names from the root on. All before it is done: directories are
+	// At is the first directory that is not done, as names from the root on. All before it is done: directories are
 	// walked in the order of their names. They are bytes, as JSON would spoil a name that is not UTF-8.
 	At [][]byte `json:"atBytes"`
 	// Pass counts the walks through the whole volume. Another one looks at what was in use.
@@ -88,7 +103,7 @@ type saved struct {
 
 // loadState reads the state of a job; a file of another job, or none, is a new beginning.
 func loadState(path, job string) (*state, error) {
-	s := &state{path: path, since: time.Now()}
+	s := &state{path: path, since: time.Now(), shares: map[*share]bool{}}
 	text, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -162,7 +177,7 @@ func (s *state) told() *mgmt.Throttle {
 // saveEvery is how much work a process that dies repeats at most. Repeating it costs a look at each directory.
 const saveEvery = 5 * time.Second
 
-// arrive notes that the walk is at a directory.
+// arrive notes that all before a directory is done.
 func (s *state) arrive(at []string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,11 +215,11 @@ func (s *state) count(f func(p *mgmt.JobProgress)) {
 
 // countFound counts files that were looked at. A sum of all passes would show more files than there are. So Scanned is
 // the number of the pass that has found the most.
-func (s *state) countFound(in *migrate.Contents) {
+func (s *state) countFound(in *migrate.Contents, h *share) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.saved.SpaceSeen += in.Space - min(s.here.spaceSeen, in.Space)
-	s.here = share{}
+	s.saved.SpaceSeen += in.Space - min(h.spaceSeen, in.Space)
+	delete(s.shares, h)
 	s.saved.Found += uint64(in.Files)
 	s.saved.Scanned = max(s.saved.Scanned, s.saved.Found)
 }
@@ -293,9 +308,11 @@ func (s *state) progress() *mgmt.JobProgress {
 	s.countTimeLocked()
 	p := s.saved.JobProgress
 	p.Problems = slices.Clone(p.Problems)
-	if h := s.here; h.misplaced > 0 {
-		p.Scanned = max(p.Scanned, s.saved.Found+uint64(h.files)*uint64(h.tried)/uint64(h.misplaced))
+	found := s.saved.Found
+	for h := range s.shares {
+		found += h.part(uint64(h.files))
 	}
+	p.Scanned = max(p.Scanned, found)
 	if p.State == mgmt.JobRuns {
 		p.Left = s.timeLeftLocked(p.Scanned)
 	}

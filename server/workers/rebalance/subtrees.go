@@ -13,7 +13,7 @@ import (
 // processes has. names lead from the root to top.
 func (w *walker) balanceSubtrees(ctx context.Context, top fop.GFID, names []string) error {
 	in := migrate.Scope{Job: w.cfg.Job, Top: top, Path: names, OnlyDrain: w.cfg.Kind == jobkind.Drain,
-		DryRun: w.cfg.DryRun}
+		DryRun: w.cfg.DryRun, AtOnce: w.orders.atOnce()}
 	in.Step = func(dir fop.GFID, names []string, do func() error) error {
 		w.orders.awaitResume(ctx)
 		if err := w.whileThere(ctx, dir, names, do); !errors.Is(err, errUnarranged) {

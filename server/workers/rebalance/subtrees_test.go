@@ -305,6 +305,7 @@ func TestSubtreesAfterRestart(t *testing.T) {
 	counter.left.Store(5)
 	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Rebalance, subvolumeName(0))
 	p.cfg.Job = "job1"
+	p.throttle(mgmt.Throttle{Mode: "lazy"}) // so that only one more change is under way when it stops
 	if err := walk(t, ctx, p, volume(t, []xlator.Xlator{f.subs[0], counter}, f.opts)); err == nil {
 		t.Fatal("the first process was not stopped")
 	}
@@ -317,7 +318,7 @@ func TestSubtreesAfterRestart(t *testing.T) {
 			t.Errorf("/%s has gone back", path)
 		}
 	}
-	if len(given) != 5 || 10*slices.Min(files) < 9*slices.Max(files) {
+	if len(given) < 5 || len(given) > 6 || 10*slices.Min(files) < 9*slices.Max(files) {
 		t.Errorf("%d directories were given away at first, and the sets have %v", len(given), files)
 	}
 	f.wantSettled(0, 1)

@@ -95,10 +95,10 @@ func (s *state) beginLarge() (end func()) {
 
 // countCopied counts a piece of a large file, or no time left could be told before its directory is done. The piece
 // stands for its part of the directory's files that stay, too.
-func (s *state) countCopied(bytes uint64) {
+func (s *state) countCopied(h *share, bytes uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if h := &s.here; h.spaceToMove > 0 {
+	if h.spaceToMove > 0 {
 		seen := min(uint64(float64(bytes)*float64(h.space)/float64(h.spaceToMove)), h.space-h.spaceSeen)
 		h.spaceSeen += seen
 		s.saved.SpaceSeen += seen
@@ -110,8 +110,8 @@ func (s *state) timeLeftLocked(scanned uint64) time.Duration {
 	v := &s.saved
 	if v.Total == 0 { // only the space is known
 		seen := v.SpaceSeen + scanned*inodeSpace
-		if h := s.here; h.misplaced > 0 {
-			tried := uint64(float64(h.space) * float64(h.tried) / float64(h.misplaced))
+		for h := range s.shares {
+			tried := h.part(h.space)
 			seen += tried - min(tried, h.spaceSeen)
 		}
 		return mgmt.TimeLeft(v.Took, seen, v.Space)

@@ -1,22 +1,22 @@
 package rebalance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/locate"
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/internal/rules/jobkind"
-	"github.com/gofs/gofs/internal/rules/throttle"
 	"github.com/gofs/gofs/internal/sleep"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
@@ -46,6 +46,7 @@ type walker struct {
 	*process
 	volume mover
 	top    xlator.Xlator
+	lanes  *semaphore.Weighted // of the present tour; see inLanes
 }
 
 const (
@@ -79,7 +80,7 @@ func (w *walker) walk(ctx context.Context) error {
 			w.state.setExtent(w.measure(ctx, top, names))
 		}
 		at, pass := w.state.position()
-		if err := w.directory(ctx, top, names, at[min(len(names), len(at)):]); err != nil {
+		if err := w.tour(ctx, &stop{dir: top, names: names, resume: at[min(len(names), len(at)):]}); err != nil {
 			return err
 		}
 		files, last, again := w.state.leftOver()
@@ -161,94 +162,63 @@ func (w *walker) begin(ctx context.Context) (dir fop.GFID, names []string, err e
 // own is the header of the process's own requests.
 var own = fop.Req{Caller: &fop.Caller{Role: fop.Mover}}
 
-// directory rebalances the tree at the path names. resume is the relative path of the checkpoint: earlier directories
-// are done, and so are the files in its ancestors.
-func (w *walker) directory(ctx context.Context, dir fop.GFID, names, resume []string) error {
+// visit rebalances one directory, without those below it.
+func (w *walker) visit(ctx context.Context, s *stop) error {
 	w.orders.awaitResume(ctx)
-	var in *migrate.Contents
-	relayout := false
-	err := w.whileThere(ctx, dir, names, func() (err error) {
+	// A layout follows from the directory's path, which dht learns so. An error comes again.
+	if !w.cfg.DryRun && !s.parent.IsZero() {
+		w.top.Lookup(ctx, &fop.LookupReq{Req: own, Parent: s.parent, Name: s.names[len(s.names)-1]})
+	}
+	err := w.whileThere(ctx, s.dir, s.names, func() (err error) {
 		if w.cfg.DryRun {
-			if len(resume) == 0 {
-				err = w.state.arrive(names)
-			}
-			if err == nil {
-				in, relayout, err = w.volume.Plan(ctx, dir, path.Join(names...), w.cfg.Subvolumes)
-			}
-		} else if len(resume) > 0 {
-			in, err = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
-		} else if in, err = w.filesOf(ctx, dir, names); err == nil && in.Needless > 0 {
-			err = w.volume.Rearrange(ctx, dir)
+			s.found, s.relayout, err = w.volume.Plan(ctx, s.dir, path.Join(s.names...), w.cfg.Subvolumes)
+		} else if len(s.resume) > 0 {
+			s.found, err = w.volume.Contents(ctx, s.dir, w.cfg.Subvolumes)
+		} else if s.found, err = w.filesOf(ctx, s); err == nil && s.found.Needless > 0 {
+			err = w.volume.Rearrange(ctx, s.dir)
 		} else if err == nil {
-			err = w.volume.Arrange(ctx, dir)
+			err = w.volume.Arrange(ctx, s.dir)
 		}
 		return err
 	})
 	if errors.Is(err, errUnarranged) {
-		w.state.remark("/"+path.Join(names...), err)
+		w.state.remark("/"+path.Join(s.names...), err)
 		err = nil
-		if in == nil { // its own files have not moved; those below it still can
+		if s.found == nil { // its own files have not moved; those below it still can
 			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ })
-			in, _ = w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
+			s.found, _ = w.volume.Contents(ctx, s.dir, w.cfg.Subvolumes)
 		}
 	}
-	if err != nil || in == nil {
-		return err
+	if err == nil && s.found != nil && len(s.resume) == 0 {
+		w.tellNamesTwice(ctx, s.dir, s.names)
 	}
-	if len(resume) == 0 {
-		w.state.countFound(in)
-		w.tellNamesTwice(ctx, dir, names)
-	}
-	if len(resume) == 0 && w.cfg.DryRun {
-		w.note(in, relayout)
-	}
-	for _, d := range in.Dirs {
-		var below []string
-		if len(resume) > 0 {
-			if d.Name < resume[0] {
-				continue
-			}
-			if d.Name == resume[0] {
-				below = resume[1:]
-			}
-		}
-		if !w.cfg.DryRun { // a layout follows from the directory's path, which dht learns so; an error comes again
-			w.top.Lookup(ctx, &fop.LookupReq{Req: own, Parent: dir, Name: d.Name})
-		}
-		if err := w.directory(ctx, d.GFID, append(slices.Clone(names), d.Name), below); err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+	return cmp.Or(err, ctx.Err())
 }
 
 // filesOf gives each subvolume its range of a directory, and moves the files that belong elsewhere.
-func (w *walker) filesOf(ctx context.Context, dir fop.GFID, names []string) (*migrate.Contents, error) {
-	if err := w.state.arrive(names); err != nil {
-		return nil, fmt.Errorf("the state cannot be saved: %w", err)
-	}
-	end, err := w.volume.BeginMoves(ctx, dir)
+func (w *walker) filesOf(ctx context.Context, s *stop) (*migrate.Contents, error) {
+	end, err := w.volume.BeginMoves(ctx, s.dir)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
-	if err := w.volume.FixLayout(ctx, dir); errors.Is(err, directory.ErrFixed) {
-		w.state.remark("/"+path.Join(names...), err)
+	if err := w.volume.FixLayout(ctx, s.dir); errors.Is(err, directory.ErrFixed) {
+		w.state.remark("/"+path.Join(s.names...), err)
 	} else if err != nil {
 		return nil, err
 	}
-	in, err := w.volume.Contents(ctx, dir, w.cfg.Subvolumes)
+	in, err := w.volume.Contents(ctx, s.dir, w.cfg.Subvolumes)
 	if err != nil {
 		return nil, err
 	}
 	if w.cfg.Kind != jobkind.FixLayout {
 		for _, err := range in.Stuck {
 			w.state.count(func(p *mgmt.JobProgress) { p.Failed++ }) // else a drain would end without that file
-			w.state.problem("/"+path.Join(names...), err)
+			w.state.problem("/"+path.Join(s.names...), err)
 		}
-		w.moveFiles(ctx, dir, names, in)
+		w.moveFiles(ctx, s, in)
 	}
-	if ctx.Err() != nil { // the next process begins with this directory
+	if ctx.Err() != nil { // the next process comes to this directory again
 		return nil, ctx.Err()
 	}
 	return in, nil
@@ -330,147 +300,4 @@ func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, d
 			return err
 		}
 	}
-}
-
-// together is how many small files are moved at once, at most.
-const together = 64
-
-// moveFiles moves files of a directory to where they belong: small ones many at a time, then the others.
-func (w *walker) moveFiles(ctx context.Context, dir fop.GFID, names []string, in *migrate.Contents) {
-	var parts []migrate.Group
-	misplaced := 0
-	for _, g := range in.Misplaced {
-		misplaced += len(g.Names)
-		for some := range slices.Chunk(g.Names, together) {
-			parts = append(parts, migrate.Group{From: g.From, To: g.To, Names: some})
-		}
-	}
-	w.state.beginShare(in, misplaced)
-	var mu sync.Mutex
-	others := map[string]migrate.Group{}
-	atOnce := w.orders.atOnce()
-	each(ctx, max(1, atOnce/4), parts, func(g migrate.Group) {
-		left := w.moveSmall(ctx, dir, g)
-		mu.Lock()
-		defer mu.Unlock()
-		for _, name := range left {
-			others[name] = g
-		}
-	})
-	each(ctx, atOnce, slices.Sorted(maps.Keys(others)), func(name string) {
-		w.moveFile(ctx, dir, names, name, others[name])
-	})
-}
-
-// mostWork is how long a slow disk can need to move so many files and bytes. If a piece takes longer, it has waited for
-// locks or behind applications. A rest for that time too would leave a few busy files a minute.
-func mostWork(files int, size uint64) time.Duration {
-	const perPiece, perFile, perKiB = 200 * time.Millisecond, 50 * time.Millisecond, 2 * time.Millisecond
-	return perPiece + time.Duration(files)*perFile + time.Duration(size>>10)*perKiB
-}
-
-// rest follows a piece of work on the files of g, and reports whether applications are using their bricks.
-func (w *walker) rest(ctx context.Context, g migrate.Group, took time.Duration, size uint64) (beside bool) {
-	beside = throttle.Rest(ctx, w.orders.asking(func(ctx context.Context, q *fop.BusyReq) fop.BusyReply {
-		return w.volume.Busy(ctx, q, g.From, g.To)
-	}), took)
-	w.orders.keepToLimit(ctx, size)
-	return beside
-}
-
-// each calls f for all items, atOnce at the same time, until ctx ends.
-func each[T any](ctx context.Context, atOnce int, items []T, f func(T)) {
-	var working sync.WaitGroup
-	todo := make(chan T)
-	for range min(atOnce, len(items)) {
-		working.Go(func() {
-			for item := range todo {
-				f(item)
-			}
-		})
-	}
-	for _, item := range items {
-		if ctx.Err() != nil {
-			break
-		}
-		todo <- item
-	}
-	close(todo)
-	working.Wait()
-}
-
-// moveSmall moves the small ones of some files, and returns the others.
-func (w *walker) moveSmall(ctx context.Context, dir fop.GFID, g migrate.Group) (others []string) {
-	begin := time.Now()
-	moved, size, others := w.volume.MigrateSmall(ctx, dir, g)
-	w.state.count(func(p *mgmt.JobProgress) {
-		p.Files += uint64(moved)
-		p.Bytes += size
-	})
-	w.state.countTried(len(g.Names) - len(others))
-	w.rest(ctx, g, min(time.Since(begin), mostWork(len(g.Names), size)), size)
-	w.orders.awaitResume(ctx)
-	return others
-}
-
-// moveFile moves one of the files of g.
-func (w *walker) moveFile(ctx context.Context, dir fop.GFID, names []string, name string, g migrate.Group) {
-	var rested xlator.Instant // the work since then has not been reported to the throttle
-	rested.Set(time.Now())
-	var firstPiece sync.Once
-	var endLarge func() // nil: the file is not copied in pieces
-	rest := func(took time.Duration, bytes uint64) bool {
-		firstPiece.Do(func() { endLarge = w.state.beginLarge() })
-		beside := w.rest(ctx, g, took, bytes)
-		w.state.countCopied(bytes)
-		rested.Set(time.Now())
-		return beside
-	}
-	moved, size, err := w.volume.Migrate(ctx, dir, name, rest)
-	for errors.Is(err, fop.ErrDegraded) && w.awaitBricks(ctx, path.Join(path.Join(names...), name)) {
-		moved, size, err = w.volume.Migrate(ctx, dir, name, rest)
-	}
-	if endLarge != nil {
-		endLarge()
-	}
-	if ctx.Err() != nil {
-		return
-	}
-	w.state.countTried(1)
-	if !moved && err == nil {
-		err = w.checkOnce(ctx, dir, name)
-	}
-	w.state.count(func(p *mgmt.JobProgress) {
-		switch {
-		case moved:
-			p.Waiting = ""
-			p.Files++
-			p.Bytes += size
-		case errors.Is(err, migrate.ErrInUse), errors.Is(err, migrate.ErrFull), errors.Is(err, migrate.ErrNames),
-			errors.Is(err, migrate.ErrXattrs):
-			p.Skipped++
-		case err != nil:
-			p.Failed++
-		}
-	})
-	if err != nil {
-		w.state.problem("/"+path.Join(append(slices.Clone(names), name)...), err)
-	}
-	if endLarge != nil { // its pieces have kept to the limit
-		size = 0
-	}
-	w.rest(ctx, g, min(time.Since(rested.Get()), mostWork(1, size)), size)
-	w.orders.awaitResume(ctx) // not between pieces: the file's locks would be kept
-}
-
-// awaitBricks pauses before another attempt to move a file to or from a degraded set, and shows the reason in the
-// status. It returns false if ctx ends.
-func (w *walker) awaitBricks(ctx context.Context, file string) bool {
-	w.state.count(func(p *mgmt.JobProgress) {
-		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
-			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
-	})
-	sleep.For(ctx, patience)
-	w.orders.awaitResume(ctx)
-	return ctx.Err() == nil
 }

@@ -162,7 +162,7 @@ func TestCountsWithinDirectoryAreSaved(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "state")
 	s := newProcess(t, file, jobkind.Drain).state
 	s.count(func(p *mgmt.JobProgress) { p.Files = 64 })
-	s.countTried(64)
+	s.countTried(&share{}, 64)
 	if got := newProcess(t, file, jobkind.Drain).state.progress().Files; got != 64 {
 		t.Errorf("the next process counts on from %d files, want 64", got)
 	}
@@ -341,7 +341,8 @@ func TestNameTwiceInDrain(t *testing.T) {
 	x := volume(t, subs, xlator.Options{"decommissioned-bricks": leaves})
 	p := newProcess(t, filepath.Join(t.TempDir(), "state"), jobkind.Drain, leaves)
 	m, _ := migrate.Over(x)
-	if err := (&walker{process: p, volume: m, top: x}).directory(t.Context(), fop.RootGFID, nil, nil); err != nil {
+	if err := (&walker{process: p, volume: m, top: x}).tour(t.Context(),
+		&stop{dir: fop.RootGFID}); err != nil {
 		t.Fatal(err)
 	}
 	told := p.state.progress().Problems
