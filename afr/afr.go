@@ -138,6 +138,8 @@ func (r *replicate) childEvent(i int, e xlator.Event) {
 		if r.group.Storing().Has(i) && r.leases.LostPower(i) {
 			r.group.Tell(e)
 		}
+	case xlator.ChildIdle:
+		r.group.Tasks.Go(r.writer.EndEpoch)
 	case xlator.ChildHung:
 		r.childHung(i, e.Reason)
 	case xlator.Contention:
@@ -220,7 +222,7 @@ func (r *replicate) Close() error {
 	r.group.StopWaiting()
 	r.spreader.close()
 	r.reader.Close()
-	r.writer.Close()
+	r.writer.EndEpoch()
 	r.tiebreaker.close()
 	return r.group.Close()
 }

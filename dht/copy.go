@@ -36,7 +36,7 @@ func (d *distribute) placeOfCopy(ctx context.Context, q *fop.Req, original fop.G
 		return -1
 	}
 	sub, err := d.finder.DataOf(ctx, q, original)
-	if err != nil || sub < 0 || !d.vol.Takes(sub, d.vol.Space(ctx, q), 0) {
+	if err != nil || sub < 0 || !d.vol.Takes(sub, d.vol.SpaceFor(ctx, q, sub), 0) {
 		return -1
 	}
 	return sub

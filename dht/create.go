@@ -52,8 +52,8 @@ func (n *newName) create(ctx context.Context, regular bool, do func(sub xlator.X
 			target = n.d.placeOfCopy(ctx, q, n.beside)
 		}
 		if target < 0 && regular {
-			target = n.d.tree.PlaceFile(ctx, n.parent, n.gfid, n.hashed, vol.Space(ctx, q))
-			target = subvols.AsGranted(q, n.hashed, target)
+			space := vol.SpaceFor(ctx, q, n.home)
+			target = subvols.AsGranted(q, n.hashed, n.d.tree.PlaceFile(ctx, n.parent, n.gfid, n.hashed, space))
 		} else if target < 0 {
 			target = n.hashed
 		}
@@ -260,8 +260,9 @@ type newName struct {
 	name   string
 	gfid   fop.GFID // of the new inode; zero for a hard link
 	beside fop.GFID // fop.CreateReq.Beside
-	// hashed and hash come from the layout under which checkFree found the name free.
+	// hashed, home and hash come from the layout under which checkFree found the name free.
 	hashed int
+	home   int // layout.Layout.Home
 	hash   fop.NameHash
 
 	copies    int  // attempts that found a copy of the parent missing
@@ -288,7 +289,7 @@ func (n *newName) checkFree(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	n.hashed = lay.Search(sum)
+	n.hashed, n.home = lay.Search(sum), lay.Home()
 	n.hash = lay[n.hashed].Expect(sum)
 	if tree.HashedDecides(lay, n.hashed) || n.d.finder.Absent.Take(fop.Link{Parent: n.parent, Name: n.name}, n.hashed,
 		n.hash) {

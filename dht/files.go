@@ -25,7 +25,8 @@ func (d *distribute) MakeFiles(ctx context.Context, qs []*fop.MknodReq) []xlator
 		}
 		return made
 	}
-	lay, space := d.tree.ArrangedLayout(qs[0].Parent), d.vol.Space(ctx, &qs[0].Req)
+	lay := d.tree.ArrangedLayout(qs[0].Parent)
+	space := d.vol.SpaceFor(ctx, &qs[0].Req, lay.Home())
 	var b batches[*fop.MknodReq, *fop.EntryReply]
 	for _, q := range qs {
 		d.vol.AwaitFinish(q.Parent, q.Name)

@@ -71,6 +71,8 @@ type View struct {
 	Here    quorum.Set // of Up: those on this machine
 	Alone   quorum.Set // of Up: the one that this client may use alone; see SetAlone
 	Version uint64     // counts connects, disconnects and changes of Alone
+	// Arrivals counts the connects of children that were offline, and so not those that replace an idle connection.
+	Arrivals uint64
 	// Connections has the Version of each child's last connect or disconnect. Locks granted before it are lost.
 	Connections [quorum.MaxBricks]uint64
 }
@@ -169,6 +171,9 @@ func (g *Group) Follow(i int, e xlator.Event) {
 	v.Up &^= quorum.Of(i)
 	v.Here &^= quorum.Of(i)
 	v.Alone &^= quorum.Of(i)
+	if up && !old.Up.Has(i) {
+		v.Arrivals++
+	}
 	if up {
 		v.Up |= quorum.Of(i)
 		if e.Local {

@@ -20,7 +20,7 @@ type pace struct {
 
 	// Only pollPace uses these.
 	measured time.Time
-	version  uint64 // of the View at that time
+	arrivals uint64 // View.Arrivals at that time
 }
 
 const (
@@ -60,11 +60,12 @@ func (g *Group) ArbiterMayTrail() bool {
 // pollPace measures the round trips, if that is due. An arbiter on this machine is never slow.
 func (g *Group) pollPace() {
 	p, v := &g.pace, g.View()
-	due := v.Version != p.version || time.Since(p.measured) > paceEvery && time.Since(g.Clean.wanted.Get()) < ofInterest
+	due := v.Arrivals != p.arrivals ||
+		time.Since(p.measured) > paceEvery && time.Since(g.Clean.wanted.Get()) < ofInterest
 	if g.Trail == nil || p.always || v.Up != g.All() || !due {
 		return
 	}
-	p.measured, p.version = time.Now(), v.Version
+	p.measured, p.arrivals = time.Now(), v.Arrivals
 	var ofData, ofArbiter time.Duration
 	for n := 0; n < paceSamples && !v.Here.Has(g.Arbiter); n++ {
 		data, arbiter := g.roundTrips()

@@ -174,7 +174,7 @@ func TestHealthyOperationIsOneMessage(t *testing.T) {
 	for n := range renames {
 		r.rename(w, r.dirs[0], n, false)
 	}
-	if w.Close(); sent[fop.OpRename] != 3*renames || sent[fop.OpJournal] != 3*2 {
+	if w.EndEpoch(); sent[fop.OpRename] != 3*renames || sent[fop.OpJournal] != 3*2 {
 		t.Errorf("%d renames took %v; want only the epoch's beginning and end in addition", renames, sent)
 	}
 }

@@ -39,7 +39,7 @@ type epoch struct {
 }
 
 // NewWriter returns a Writer for r's bricks. stale has, for each brick, the counters with which it marks its own copy
-// of a directory for healing. Close must follow.
+// of a directory for healing. EndEpoch must follow.
 func NewWriter(r *Recovery, stale [][]fop.Xattr) *Writer { return &Writer{Recovery: r, stale: stale} }
 
 // An Op is a link, unlink, rmdir or rename, or a batch of them.
@@ -346,8 +346,9 @@ func (w *Writer) interrupt(ctx context.Context, e *epoch) *ending {
 	return e.ending
 }
 
-// Close ends the current epoch, so that the bricks need no recovery when the connections close.
-func (w *Writer) Close() {
+// EndEpoch ends the current epoch, so that the bricks need no recovery when the connections close. A later operation
+// opens another.
+func (w *Writer) EndEpoch() {
 	w.mu.Lock()
 	e := w.current
 	w.current = nil

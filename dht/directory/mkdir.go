@@ -22,11 +22,11 @@ func (t *Tree) Mkdir(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.
 	for i := range up {
 		up[i] = t.vol.IsUp(i)
 	}
-	space := t.vol.Space(ctx, &q.Req)
+	space := t.spaceToPlace(ctx, q, hashed)
 	q = fop.With(q, q.Req)
 	q.SpaceElsewhere = t.vol.HasSpace(space)
 	up = t.vol.WithRoom(&q.Req, space, up)
-	lay := t.place(ctx, q, hashed, t.vol.WithInodes(space, up))
+	lay := t.place(ctx, q, hashed, space, t.vol.WithInodes(space, up))
 	switch {
 	case t.makesSole && lay.Home() == hashed, !t.TryToDistribute(ctx, q.Parent):
 		r, err = t.mkdirSole(ctx, q, hashed, hash)
@@ -53,7 +53,7 @@ func (t *Tree) expectAgain(ctx context.Context, q *fop.MkdirReq, hashed int) (fo
 // mkdirSole creates a sole directory. In a distributed parent it locks the name, as the renames there expect.
 func (t *Tree) mkdirSole(ctx context.Context, q *fop.MkdirReq, hashed int, hash fop.NameHash) (*fop.EntryReply, error) {
 	only := CopyRequest(q, layout.Entry{Commit: t.NewCommit(), Stop: math.MaxUint32}, true)
-	only.Hash, only.Xattrs = hash, append(only.Xattrs, layout.SoleMark(true))
+	only.Hash, only.Xattrs = hash, append(only.Xattrs, fop.SoleMark(true))
 	if !hash.Sole {
 		lock, err := t.vol.LockName(ctx, &q.Req, hashed, q.Parent, q.Name)
 		if err != nil {

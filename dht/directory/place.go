@@ -70,10 +70,20 @@ func Lot(g fop.GFID) uint64 {
 	return h.Sum64() ^ h.Sum64()>>32 // the low bits of FNV alone are poor
 }
 
+// spaceToPlace returns the numbers by which a new directory is placed. If it is going to stay with its parent, the
+// other subvolumes are not asked.
+func (t *Tree) spaceToPlace(ctx context.Context, q *fop.MkdirReq, hashed int) []*fop.StatfsReply {
+	if t.subtrees && t.ArrangedLayout(q.Parent).Home() == hashed && !t.Sheds(q.Parent, hashed) {
+		return t.vol.SpaceFor(ctx, &q.Req, hashed)
+	}
+	return t.vol.Space(ctx, &q.Req)
+}
+
 // place returns the layout of a new directory whose name hashes to subvolume hashed. Only able subvolumes get a range.
-func (t *Tree) place(ctx context.Context, q *fop.MkdirReq, hashed int, able []bool) layout.Layout {
+func (t *Tree) place(ctx context.Context, q *fop.MkdirReq, hashed int, space []*fop.StatfsReply,
+	able []bool) layout.Layout {
 	if t.subtrees && !AlwaysWide(q.GFID) {
-		if home := t.chooseHome(ctx, q, hashed); home != placement.Wide && able[home] {
+		if home := t.chooseHome(ctx, q, hashed, t.vol.Sets(space)); home != placement.Wide && able[home] {
 			return layout.Narrow(len(t.vol.Subs), home, t.NewCommit())
 		}
 	}
@@ -81,8 +91,7 @@ func (t *Tree) place(ctx context.Context, q *fop.MkdirReq, hashed int, able []bo
 }
 
 // chooseHome returns the subvolume for a new directory, or placement.Wide.
-func (t *Tree) chooseHome(ctx context.Context, q *fop.MkdirReq, hashed int) int {
-	sets := t.vol.Sets(t.vol.Space(ctx, &q.Req))
+func (t *Tree) chooseHome(ctx context.Context, q *fop.MkdirReq, hashed int, sets placement.Sets) int {
 	d := placement.NewDir{Name: q.Name, Hashed: hashed, Lot: Lot(q.GFID)}
 	_, d.Young = t.young.get(q.Parent)
 	parentOf := func(g fop.GFID) (fop.GFID, bool) { return t.parentOf(ctx, g, hashed) }

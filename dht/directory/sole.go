@@ -48,20 +48,20 @@ type Owner interface {
 // WithSoleMark returns the request that creates a directory's first copy, as a sole one if the options allow that.
 func (t *Tree) WithSoleMark(first *fop.MkdirReq) *fop.MkdirReq {
 	if t.makesSole {
-		first.Xattrs = append(first.Xattrs, layout.SoleMark(true))
+		first.Xattrs = append(first.Xattrs, fop.SoleMark(true))
 	}
 	return first
 }
 
 // IsSole reports whether a lookup that Tree has answered shows a sole directory.
 func IsSole(r *fop.LookupReply) bool {
-	sole, _ := layout.ReadSoleMark(r.Xattrs)
+	sole, _ := fop.ReadSoleMark(r.Xattrs)
 	return sole
 }
 
 // IsMarked reports whether an entry, listed with layout.SoleXattr, is a directory that has not been distributed.
 func IsMarked(e *fop.Dirent) bool {
-	sole, _ := layout.ReadSoleMark(e.Xattrs)
+	sole, _ := fop.ReadSoleMark(e.Xattrs)
 	return sole
 }
 
@@ -200,7 +200,7 @@ func (t *Tree) endMark(ctx context.Context, op subvols.Operation, m *merged) err
 	defer t.Owner.Distributed(g)
 	// With the names frozen, all replicas check the mark of a request on the same side of this change.
 	_, err := t.vol.Subs[m.marked].Setxattr(ctx, &fop.SetxattrReq{Req: op.Locks.On(own, m.marked), GFID: g,
-		Internal: true, Xattrs: []fop.Xattr{layout.SoleMark(false)}, Frozen: []fop.Link{{Parent: g}}})
+		Internal: true, Xattrs: []fop.Xattr{fop.SoleMark(false)}, Frozen: []fop.Link{{Parent: g}}})
 	if err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (t *Tree) endMark(ctx context.Context, op subvols.Operation, m *merged) err
 func (m *merged) mergeSole(hashed int) {
 	alone := len(m.copies) == 1
 	for _, i := range m.copies {
-		if sole, present := layout.ReadSoleMark(m.got[i].Reply.Xattrs); sole || present && alone {
+		if sole, present := fop.ReadSoleMark(m.got[i].Reply.Xattrs); sole || present && alone {
 			m.marked = i
 		}
 	}
@@ -222,7 +222,7 @@ func (m *merged) mergeSole(hashed int) {
 	for _, i := range m.copies {
 		m.Layout[i].Sole = false
 	}
-	m.Reply.Xattrs = slices.Concat([]fop.Xattr{layout.SoleMark(false)}, m.Reply.Xattrs) // the first one counts
+	m.Reply.Xattrs = slices.Concat([]fop.Xattr{fop.SoleMark(false)}, m.Reply.Xattrs) // the first one counts
 }
 
 // LinkCount returns the link count of a directory from those of its copies, where 0 stands for no copy.

@@ -26,8 +26,7 @@ func (t *Tree) WidenIfDue(ctx context.Context, dir fop.GFID) (bool, error) {
 	if err != nil || home < 0 || t.isFixed(lay) || !t.vol.AllUp() || t.vol.Arriving.Any() {
 		return false, err
 	}
-	stats := t.vol.Space(ctx, &own)
-	sets := t.vol.Sets(stats)
+	sets := t.vol.Sets(t.vol.SpaceFor(ctx, &own, home))
 	if _, tooLarge := t.tooLarge.get(dir); tooLarge && sets[home].Open {
 		return false, nil
 	}
@@ -45,6 +44,10 @@ func (t *Tree) WidenIfDue(ctx context.Context, dir fop.GFID) (bool, error) {
 	case err != nil && err != errTooLarge:
 		return false, err
 	case !t.Limits.Widens(sets, home, c.Names, c.Bytes):
+		return false, nil
+	}
+	stats := t.vol.Space(ctx, &own) // the other subvolumes may have caught up
+	if !t.Limits.Widens(t.vol.Sets(stats), home, c.Names, c.Bytes) {
 		return false, nil
 	}
 	err = t.Widen(ctx, dir, c.Largest, t.vol.WithInodes(stats, t.vol.Stays))

@@ -28,7 +28,7 @@ func Read(xs []fop.Xattr) (Entry, error) {
 	v, _ := fop.XattrOf(xs, Xattr)
 	e, err := Parse(v)
 	e.Version = ReadVersion(xs, VersionXattr)
-	marked, _ := ReadSoleMark(xs)
+	marked, _ := fop.ReadSoleMark(xs)
 	e.Sole = marked && e.Start == 0 && e.Stop == math.MaxUint32 // an administrator may have set another range
 	return e, err
 }

@@ -6,6 +6,7 @@
 package placement
 
 import (
+	"math"
 	"slices"
 	"strings"
 )
@@ -25,6 +26,14 @@ type Sets []Set
 
 // A set is ahead, or far ahead, if it is fuller than the emptiest by such a share of its size.
 const ahead, farAhead = 0.02, 0.04
+
+// leastOverload is the load below which no set is overloaded.
+const leastOverload = 2
+
+// IsMuchTheSame reports whether a set has changed too little to become ahead or overloaded by its own doing.
+func IsMuchTheSame(then, now Set) bool {
+	return now.Size == then.Size && math.Abs(now.fill()-then.fill()) < ahead/4 && now.Load < leastOverload
+}
 
 // treeDepth is how far below the root a directory can begin a tree: /mail/example.org/anna still does.
 const treeDepth = 3
@@ -126,7 +135,7 @@ func (ss Sets) calm(sets []int) []int {
 	// One client alone keeps a set busy, and would gain nothing on another. So two more have to be waiting than twice
 	// the mean of the other sets.
 	return slices.DeleteFunc(slices.Clone(sets), func(i int) bool {
-		return open > 1 && ss[i].Load >= 2+2*(sum-ss[i].Load)/float64(open-1)
+		return open > 1 && ss[i].Load >= leastOverload+2*(sum-ss[i].Load)/float64(open-1)
 	})
 }
 

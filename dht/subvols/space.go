@@ -19,6 +19,8 @@ type disks struct {
 	mu    sync.Mutex
 	at    time.Time          // guarded by mu
 	stats []*fop.StatfsReply // guarded by mu; nil: not known
+	// checked is guarded by mu. It says when SpaceFor has last asked a subvolume.
+	checked map[int]time.Time
 }
 
 // statfsEvery is the maximum age of the numbers that new files are placed by.
@@ -36,12 +38,42 @@ func (v *Volume) Space(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	return v.AskSpace(ctx, q)
 }
 
+// othersEvery is the maximum age of the numbers of subvolumes that a client does not use.
+const othersEvery = time.Hour
+
+// SpaceFor is Space for a client that adds to subvolume sub alone, or to any if sub is negative. While the numbers of
+// that one stay much the same, it asks no other and returns the old ones. So they are only good for a decision to stay.
+func (v *Volume) SpaceFor(ctx context.Context, q *fop.Req, sub int) []*fop.StatfsReply {
+	d := &v.disks
+	d.mu.Lock()
+	stats, age := d.stats, time.Since(d.at)
+	usable := sub >= 0 && sub < len(stats) && v.isAtEase(stats[sub]) && age >= statfsEvery && age < othersEvery
+	due := usable && time.Since(d.checked[sub]) >= statfsEvery
+	if due {
+		d.checked[sub] = time.Now()
+	}
+	d.mu.Unlock()
+	if due {
+		now, _ := v.statfs(ctx, q, sub)
+		usable = v.isAtEase(now) && placement.IsMuchTheSame(setOf(stats[sub]), setOf(now))
+	}
+	if !usable {
+		return v.Space(ctx, q)
+	}
+	return stats
+}
+
+// isAtEase reports whether a subvolume is known to be far from full.
+func (v *Volume) isAtEase(s *fop.StatfsReply) bool { return s != nil && v.farFromFull(s) }
+
+func (v *Volume) statfs(ctx context.Context, q *fop.Req, sub int) (*fop.StatfsReply, error) {
+	return v.Subs[sub].Statfs(ctx, &fop.StatfsReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID})
+}
+
 // AskSpace asks all subvolumes for their statfs numbers.
 func (v *Volume) AskSpace(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	stats := make([]*fop.StatfsReply, len(v.Subs))
-	for i, a := range xlator.Each(len(v.Subs), func(i int) (*fop.StatfsReply, error) {
-		return v.Subs[i].Statfs(ctx, &fop.StatfsReq{Req: fop.Req{Caller: q.Caller}, GFID: fop.RootGFID})
-	}) {
+	for i, a := range xlator.Each(len(v.Subs), func(i int) (*fop.StatfsReply, error) { return v.statfs(ctx, q, i) }) {
 		if a.Err == nil {
 			stats[i] = a.Reply
 		}
@@ -52,21 +84,26 @@ func (v *Volume) AskSpace(ctx context.Context, q *fop.Req) []*fop.StatfsReply {
 	return stats
 }
 
-// Sets describes the subvolumes for package placement. A replica set has the load of its busiest brick.
+// Sets describes the subvolumes for package placement.
 func (v *Volume) Sets(stats []*fop.StatfsReply) placement.Sets {
 	sets := make(placement.Sets, len(v.Subs))
 	for i := range sets {
-		sets[i].Open = v.Stays[i] && v.IsUp(i)
-		if i >= len(stats) || stats[i] == nil {
-			continue
+		full := false
+		if i < len(stats) && stats[i] != nil {
+			sets[i], full = setOf(stats[i]), v.Full(stats[i])
 		}
-		s := stats[i]
-		sets[i].Open, sets[i].Size, sets[i].Free = sets[i].Open && !v.Full(s), s.Blocks*max(s.Frsize, 1), Available(s)
-		for _, brick := range s.Bricks() {
-			sets[i].Load = max(sets[i].Load, float64(brick.Load)/100)
-		}
+		sets[i].Open = v.Stays[i] && v.IsUp(i) && !full
 	}
 	return sets
+}
+
+// setOf returns a subvolume's size, free space and load. A replica set has the load of its busiest brick.
+func setOf(s *fop.StatfsReply) placement.Set {
+	set := placement.Set{Size: s.Blocks * max(s.Frsize, 1), Free: Available(s)}
+	for _, brick := range s.Bricks() {
+		set.Load = max(set.Load, float64(brick.Load)/100)
+	}
+	return set
 }
 
 // TakeTurn returns the next number of a count that all clients share, or 0 if there is none. The first brick that is

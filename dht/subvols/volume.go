@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/xlators/fop"
@@ -73,6 +74,7 @@ func New(env xlator.Env, opts xlator.Options, subs []xlator.Xlator) (v *Volume, 
 		v.Subs, v.offline = append(v.Subs, sub), append(v.offline, &fop.Breaker{})
 	}
 	v.Inodes.init()
+	v.disks.checked = map[int]time.Time{}
 	v.finishing.locks = map[fop.Link]*NameLock{}
 	leaving := strings.Fields(opts.Str("decommissioned-bricks", ""))
 	arriving := strings.Fields(opts.Str("arriving-subvolumes", ""))

@@ -72,7 +72,7 @@ func (c *client) batch(ctx context.Context, qs []any, compound bool) ([]xlator.R
 		b.Session = max(b.Session, p.req.Session)
 		b.Caller = p.req.Caller // the brick gives programs the precedence over gofs's own work
 	}
-	s, err := c.session(&b.Req)
+	s, err := c.connected(ctx, &b.Req)
 	if err != nil {
 		return nil, err
 	}

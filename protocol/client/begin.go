@@ -14,6 +14,9 @@ var _ xlator.Beginner = (*client)(nil)
 // Begin sends the request of a fop that changes names or attributes. A replica set sends these to all its bricks at
 // once, from one goroutine.
 func (c *client) Begin(ctx context.Context, q any) func() (any, error) {
+	if c.dormant.Load() != nil { // or the bricks would be connected one after the other
+		return nil
+	}
 	switch q := q.(type) {
 	case *fop.CreateReq:
 		return untyped(c.beginCreate(ctx, q))
@@ -49,7 +52,7 @@ func untyped[R any](wait func() (*R, error)) func() (any, error) {
 
 // begin sends a fop that is not on a handle; wait returns its answer.
 func begin[Q, R any](ctx context.Context, c *client, f *wire.Fop[Q, R], q *Q) (wait func() (*R, error)) {
-	s, err := c.session(f.Base(q))
+	s, err := c.connected(ctx, f.Base(q))
 	if err != nil {
 		return func() (*R, error) { return nil, err }
 	}
@@ -59,7 +62,7 @@ func begin[Q, R any](ctx context.Context, c *client, f *wire.Fop[Q, R], q *Q) (w
 // beginEntry is begin for the fops that make an entry.
 func beginEntry[Q any](ctx context.Context, c *client, f *wire.Fop[Q, fop.EntryReply],
 	q *Q) (wait func() (*fop.EntryReply, error)) {
-	s, err := c.session(f.Base(q))
+	s, err := c.connected(ctx, f.Base(q))
 	if err != nil {
 		return func() (*fop.EntryReply, error) { return nil, err }
 	}
@@ -74,7 +77,7 @@ func beginEntry[Q any](ctx context.Context, c *client, f *wire.Fop[Q, fop.EntryR
 }
 
 func (c *client) beginCreate(ctx context.Context, q *fop.CreateReq) (wait func() (*xlator.CreateReply, error)) {
-	s, err := c.session(&q.Req)
+	s, err := c.connected(ctx, &q.Req)
 	if err != nil {
 		return func() (*xlator.CreateReply, error) { return nil, err }
 	}

@@ -11,6 +11,8 @@
 // On loss ChildDown is told first; only then do the pending calls fail with ENOTCONN;
 // only then is a new connection made.
 //
+// With option idle-timeout, a connection that is not used is closed until the next request (idle.go).
+//
 // # Cancellation
 //
 // When ctx of a call ends, the call is abandoned: its answer will be thrown away. Some calls leave something behind for
@@ -182,6 +184,10 @@ func NewDialer(dial Dialer) xlator.New {
 		if timeout <= 0 {
 			return nil, fmt.Errorf("%s: option ping-timeout must be above 0", env.Name)
 		}
+		idle, err := opts.Seconds("idle-timeout", 0)
+		if err != nil {
+			return nil, err
+		}
 		graph, err := opts.Int("graph", 0)
 		if err != nil {
 			return nil, err
@@ -224,7 +230,7 @@ func NewDialer(dial Dialer) xlator.New {
 		}
 		host, _ := os.Hostname()
 		c := &client{
-			env: env, dial: dial, pingTimeout: timeout, relayMode: relay,
+			env: env, dial: dial, pingTimeout: timeout, idleTimeout: idle, relayMode: relay,
 			host: opts.Str("remote-host", "localhost"),
 			hello: wire.Hello{
 				Version: wire.Version, ClientID: make([]byte, 16),
@@ -289,8 +295,9 @@ type client struct {
 	host        string
 	hello       wire.Hello
 	pingTimeout time.Duration
-	followed    atomic.Bool // another process is expected to go on as this client
-	ejected     atomic.Bool // the brick must write to its disk before it is used again
+	idleTimeout time.Duration // 0 for none
+	followed    atomic.Bool   // another process is expected to go on as this client
+	ejected     atomic.Bool   // the brick must write to its disk before it is used again
 	pool        xlator.Pool
 	watchers    xlator.Watchers
 
@@ -306,7 +313,8 @@ type client struct {
 	eventMu sync.Mutex
 	state   *xlator.Event // the last ChildUp or ChildDown; nil until the first attempt to connect has ended
 
-	cur        atomic.Pointer[session] // where fops go; nil: down
+	cur        atomic.Pointer[session]  // where fops go; nil: down or dormant
+	dormant    atomic.Pointer[dormancy] // usually nil
 	lastHandle atomic.Uint64
 	lastBurst  atomic.Uint64
 	lastID     uint64 // of a session; only run uses it
@@ -353,7 +361,7 @@ func (c *client) Close() error {
 // by the time that there is a new connection.
 func (c *client) session(q *fop.Req) (*session, error) {
 	s := c.cur.Load()
-	if s == nil || q.Session != 0 && q.Session != s.id {
+	if s == nil || q.Session != 0 && q.Session != s.id || !s.markUsed() {
 		return nil, syscall.ENOTCONN
 	}
 	if err := q.Guards.Err(); err != nil && q.Session == 0 {
@@ -364,7 +372,7 @@ func (c *client) session(q *fop.Req) (*session, error) {
 
 // call performs a fop that is not on a handle.
 func call[Q, R any](ctx context.Context, c *client, f *wire.Fop[Q, R], q *Q) (*R, error) {
-	s, err := c.session(f.Base(q))
+	s, err := c.connected(ctx, f.Base(q))
 	if err != nil {
 		return nil, err
 	}
@@ -373,7 +381,7 @@ func call[Q, R any](ctx context.Context, c *client, f *wire.Fop[Q, R], q *Q) (*R
 
 // callLock is call for the fops that may take a lock.
 func callLock[Q any](ctx context.Context, c *client, f *wire.Fop[Q, fop.LockReply], q *Q) (*fop.LockReply, error) {
-	s, err := c.session(f.Base(q))
+	s, err := c.connected(ctx, f.Base(q))
 	if err != nil {
 		return nil, err
 	}
@@ -493,9 +501,9 @@ func (c *client) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 // Forget is a hint: it travels with whatever is sent next, and is lost if the
 // connection is.
 func (c *client) Forget(_ context.Context, q *fop.ForgetReq) (*fop.Empty, error) {
-	s, err := c.session(&q.Req)
-	if err != nil {
-		return nil, err
+	s := c.cur.Load()
+	if s == nil {
+		return nil, syscall.ENOTCONN
 	}
 	head := c.pool.Get(wire.HeaderSize)
 	head.B = wire.Forget.Req.Append(head.B, q)

@@ -54,6 +54,9 @@ func (c control) Quarantine(ctx context.Context, q *fop.QuarantineReq) (*fop.Ans
 }
 
 func (c control) Witness(ctx context.Context, q *fop.WitnessReq) (*fop.Answer, error) {
+	if q.Do == fop.FollowAlone && !q.Holds {
+		return poll(ctx, c.to, &wire.Witness, q)
+	}
 	return call(ctx, c.to, &wire.Witness, q)
 }
 

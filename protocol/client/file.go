@@ -82,7 +82,7 @@ func (c *client) Create(ctx context.Context, q *fop.CreateReq) (*xlator.CreateRe
 
 // Open opens a file.
 func (c *client) Open(ctx context.Context, q *fop.OpenReq) (*xlator.OpenReply, error) {
-	s, err := c.session(&q.Req)
+	s, err := c.connected(ctx, &q.Req)
 	if err != nil {
 		return nil, err
 	}
@@ -355,7 +355,7 @@ var _ xlator.Dir = (*dir)(nil)
 
 // Opendir opens a directory.
 func (c *client) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
-	s, err := c.session(&q.Req)
+	s, err := c.connected(ctx, &q.Req)
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,7 @@ const (
 // run connects, waits for the connection's end and connects again, until ctx ends.
 func (c *client) run(ctx context.Context) {
 	defer close(c.stopped)
+	defer c.endDormancy()
 	backoff := sleep.Doubling(firstBackoff, timeouts.Reconnect)
 	said := ""
 	crashes := cmp.Or(c.env.Crashes, &xlator.Crashes{})
@@ -48,6 +49,9 @@ func (c *client) run(ctx context.Context) {
 		}
 		if ctx.Err() != nil {
 			return
+		} else if err == errRetired {
+			c.awaitNeed(ctx)
+			continue
 		}
 		// A brick that is down is told once, not at each attempt.
 		if err.Error() != said {
@@ -57,6 +61,7 @@ func (c *client) run(ctx context.Context) {
 			refused := errors.Is(err, syscall.EACCES)
 			c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: said, Refused: refused})
 		}
+		c.endDormancy()
 		if errors.Is(err, syscall.EAGAIN) {
 			backoff.Reset()
 			sleep.For(ctx, soon)
@@ -138,30 +143,20 @@ func (s *session) handshake() error {
 	return nil
 }
 
+// errRetired is the end of a session that was not needed any more.
+var errRetired = errors.New("the connection was idle")
+
 // serve runs session s from its handshake to its loss.
 func (c *client) serve(ctx context.Context, s *session) error {
 	var wg sync.WaitGroup
 	wg.Go(s.read)
 	wg.Go(s.watch)
-	stop := context.AfterFunc(ctx, func() {
-		if c.hello.Grace > 0 {
-			last := wire.KindBye // or the brick would keep files and locks for a while
-			if c.followed.Load() {
-				last = wire.KindPing // which only waits until the announcement of the successor has been sent
-			}
-			s.conn.SetWriteDeadline(time.Now().Add(time.Second))
-			s.w.SendNow(wire.Header{Kind: last}, c.pool.Get(wire.HeaderSize))
-		}
-		s.conn.Close()
-	})
-	unfit := c.probe(ctx, s)
-	if unfit != nil {
+	stop := context.AfterFunc(ctx, s.hangUp)
+	err := c.probe(ctx, s)
+	if err != nil {
 		s.conn.Close()
 	} else if c.restore(ctx, s) {
-		c.tell(xlator.Event{Kind: xlator.ChildUp, Session: s.id, Local: local.Is(s.conn)})
-		c.logAboutBrick().Info("connected to the brick")
-		<-s.dead
-		c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: s.reason.Error()})
+		err = c.offer(ctx, s)
 	}
 	<-s.dead
 	stop()
@@ -173,13 +168,43 @@ func (c *client) serve(ctx context.Context, s *session) error {
 	c.cur.Store(nil)
 	s.fail()
 	s.resume()
-	if unfit != nil {
-		return unfit
+	if err != nil {
+		return err
 	}
 	if errors.Is(s.reason, net.ErrClosed) {
 		return errors.New("connection lost")
 	}
 	return s.reason
+}
+
+// offer lets the translators above use s until it is lost, or retired, in which case it returns errRetired.
+func (c *client) offer(ctx context.Context, s *session) error {
+	up := xlator.Event{Kind: xlator.ChildUp, Session: s.id, Local: local.Is(s.conn)}
+	if !c.endDormancy() {
+		c.tell(up)
+		c.logAboutBrick().Info("connected to the brick")
+	}
+	if !s.awaitIdle(ctx) {
+		c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: s.reason.Error()})
+		return nil
+	}
+	up.Session++
+	c.tell(up)
+	s.hangUp()
+	return errRetired
+}
+
+// hangUp ends the connection on purpose.
+func (s *session) hangUp() {
+	if s.c.hello.Grace > 0 {
+		last := wire.KindBye // or the brick would keep files and locks for a while
+		if s.c.followed.Load() {
+			last = wire.KindPing // which only waits until the announcement of the successor has been sent
+		}
+		s.conn.SetWriteDeadline(time.Now().Add(time.Second))
+		s.w.SendNow(wire.Header{Kind: last}, s.c.pool.Get(wire.HeaderSize))
+	}
+	s.conn.Close()
 }
 
 func (c *client) tell(e xlator.Event) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,6 +26,7 @@ type session struct {
 
 	crash    uint64 // wire.HelloReply.Crash
 	borrowed borrowed
+	use      atomic.Int32 // see idle.go
 
 	dead chan struct{} // the reader has stopped; reason is set
 	// reason is why the connection ended.
@@ -44,7 +46,8 @@ type pendingCall struct {
 	payload []byte // what came with the reply: in buf, or new memory
 	err     error
 
-	buf []byte // where a payload goes
+	buf  []byte // where a payload goes
+	poll bool   // transfer.poll
 }
 
 var calls = sync.Pool{New: func() any { return &pendingCall{done: make(chan struct{}, 1)} }}
@@ -57,6 +60,7 @@ type transfer struct {
 	payload *[]byte // set to the payload of the reply
 	keep    bool    // cancelling must not lose the answer
 	posted  bool    // sending must not wait for the socket; there is no payload to send
+	poll    bool    // it does not count as a use of the connection
 }
 
 // do performs one call on s.
@@ -93,7 +97,7 @@ func send[Q, R any](s *session, f *wire.Fop[Q, R], q *Q, t transfer) (p *pending
 		return nil, 0, syscall.E2BIG
 	}
 	p = calls.Get().(*pendingCall)
-	p.buf = t.into
+	p.buf, p.poll = t.into, t.poll
 	id, others, err := s.register(p)
 	if err != nil {
 		head.Free()

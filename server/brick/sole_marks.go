@@ -64,7 +64,8 @@ func endMarksIn(dir *os.File, skip string) error {
 			return fmt.Errorf("%s: %w", e.Name(), err)
 		}
 		child := os.NewFile(uintptr(fd), e.Name())
-		if err = unix.Fsetxattr(fd, fop.SoleXattr, []byte{0}, unix.XATTR_REPLACE); err == nil || err == unix.ENODATA {
+		err = unix.Fsetxattr(fd, fop.SoleXattr, fop.SoleMark(false).Value, unix.XATTR_REPLACE)
+		if err == nil || err == unix.ENODATA {
 			err = endMarksIn(child, "")
 		}
 		if child.Close(); err != nil {

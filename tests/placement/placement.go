@@ -18,6 +18,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/tests/brickdiff"
+	"github.com/gofs/gofs/xlators/fop"
 )
 
 // A Subvolume is what distribution distributes over.
@@ -52,7 +53,7 @@ func Check(volume []Subvolume) error {
 
 // IsSole reports whether a directory on a brick is marked as the only copy.
 func IsSole(path string) bool {
-	return bytes.Equal(brickdiff.Xattr(path, layout.SoleXattr), layout.SoleMark(true).Value)
+	return bytes.Equal(brickdiff.Xattr(path, layout.SoleXattr), fop.SoleMark(true).Value)
 }
 
 // entry is what a brick has under a name.

@@ -120,7 +120,7 @@ func (s *sim) soleSet(d fop.GFID) int {
 			Name: layout.SoleXattr, Internal: true})
 		if err != nil {
 			continue
-		} else if sole, _ := layout.ReadSoleMark(r.Xattrs); sole {
+		} else if sole, _ := fop.ReadSoleMark(r.Xattrs); sole {
 			return set
 		}
 	}

@@ -241,6 +241,7 @@ func ClientGraph(v *Volume) *volfile.Graph {
 			addClient(g, v, i)
 		}
 	}
+	setIdleTimeout(v, g)
 	var below, shunned, arriving []string
 	for _, s := range v.Subvolumes() {
 		if s.Hidden {

@@ -42,6 +42,24 @@ const (
 	MissingNames = ".gofs-names-are-missing"
 )
 
+// SoleMark encodes SoleXattr.
+func SoleMark(sole bool) Xattr {
+	x := Xattr{Name: SoleXattr, Value: []byte{0}}
+	if sole {
+		x.Value[0] = 1
+	}
+	return x
+}
+
+// ReadSoleMark finds SoleXattr among xs. A malformed one counts as 0.
+func ReadSoleMark(xs []Xattr) (sole, present bool) {
+	v, present := XattrOf(xs, SoleXattr)
+	return SaysSole(v), present
+}
+
+// SaysSole decodes the value of SoleXattr.
+func SaysSole(v []byte) bool { return len(v) == 1 && v[0] == 1 }
+
 // HandlePath returns the path of g's handle in the brick whose root is the directory brick.
 func HandlePath(brick string, g GFID) string {
 	s := g.String()

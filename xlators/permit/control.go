@@ -111,7 +111,9 @@ func (b control) Ack(ctx context.Context, q *fop.AckReq) (*fop.Empty, error) {
 
 func (b control) Locked(ctx context.Context, q *fop.LockedReq) (*fop.Answer, error) {
 	c := b.v.check(ctx, &q.Req)
-	c.sees(q.GFID)
+	if !q.GFID.IsZero() {
+		c.sees(q.GFID)
+	}
 	return then(&c, b.child.Locked, q)
 }
 

@@ -47,7 +47,8 @@ type Brick interface {
 	Witness(context.Context, *fop.WitnessReq) (*fop.Answer, error)
 	// Ack acknowledges a callback: the client no longer relies on what it saw before.
 	Ack(context.Context, *fop.AckReq) (*fop.Empty, error)
-	// Locked reports whether any client holds or awaits an inodelk or entrylk on the inode.
+	// Locked reports whether any client holds or awaits an inodelk or entrylk on the inode. Without a GFID it
+	// reports whether the caller's connection holds one on any inode, from feature.IdleConnections on.
 	Locked(context.Context, *fop.LockedReq) (*fop.Answer, error)
 	// Regions returns the ranges of a file that other bricks may lack, or ENODATA if they are not known.
 	Regions(context.Context, *fop.InodeReq) (*fop.Regions, error)

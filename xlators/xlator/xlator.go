@@ -138,7 +138,8 @@ type OpendirReply struct {
 type EventKind uint8
 
 const (
-	// ChildUp: the brick (or set) below can be used. Session is the new connection's.
+	// ChildUp: the brick (or set) below can be used. Session is the new connection's. It comes without a ChildDown
+	// before it if an idle connection is replaced; all that depended on the old one has ended then too.
 	ChildUp EventKind = iota + 1
 	// ChildDown: it cannot. Every lock held through it is lost. It is told before any
 	// fop on the lost connection fails, and before a new connection is made.
@@ -167,6 +168,8 @@ const (
 	// only from protocol/server to protocol/client.
 	Pause
 	Resume
+	// ChildIdle: the connection below will be closed if it stays unused. It goes only from protocol/client to its set.
+	ChildIdle
 )
 
 // Event is what a translator reports to those above it.

@@ -103,6 +103,9 @@ const Subtrees Level = 2
 // SoleDirectories is the level from which a directory may exist on one set only.
 const SoleDirectories Level = 2
 
+// IdleConnections is the level from which a brick says whether a connection holds locks, so that it can be closed.
+const IdleConnections Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

@@ -173,6 +173,9 @@ type control struct {
 func (l *locks) Brick() xlator.Brick { return control{l.Child.Brick(), l} }
 
 func (c control) Locked(_ context.Context, q *fop.LockedReq) (*fop.Answer, error) {
+	if q.GFID.IsZero() {
+		return &fop.Answer{Yes: c.l.holdsAny(ownerOf(&q.Req, 0).client)}, nil
+	}
 	s := c.l.shard(q.GFID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,6 +186,19 @@ func (c control) Locked(_ context.Context, q *fop.LockedReq) (*fop.Answer, error
 	asked := func(k *lock) bool { return q.Domain == "" || k.domain == q.Domain }
 	return &fop.Answer{Yes: slices.ContainsFunc(in.granted, asked) ||
 		slices.ContainsFunc(in.waiting, func(w *waiter) bool { return asked(w.lock) })}, nil
+}
+
+// holdsAny reports whether a client holds an inodelk or entrylk. It costs as much as that client's Disconnect.
+func (l *locks) holdsAny(client uint64) (held bool) {
+	for i := 0; i < len(l.shards) && !held; i++ {
+		s := &l.shards[i]
+		s.mu.Lock()
+		for _, in := range s.inodes {
+			held = held || slices.ContainsFunc(in.granted, func(k *lock) bool { return k.owner.client == client })
+		}
+		s.mu.Unlock()
+	}
+	return held
 }
 
 func (c control) ProgramLocks(_ context.Context, q *fop.ProgramLocksReq) (*fop.ProgramLocksReply, error) {

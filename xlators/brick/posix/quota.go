@@ -216,7 +216,7 @@ func (a *accounting) withXattrs(dir *inode, c tally.Charge) tally.Charge {
 		dir.mu.Lock()
 		defer dir.mu.Unlock()
 		c.Usage.Bytes, c.Usage.Sole = a.xattrBytes(dir), 0
-		if mark, _, _ := a.b.value(dir, fop.SoleXattr); string(mark) == "\x01" {
+		if mark, _, _ := a.b.value(dir, fop.SoleXattr); fop.SaysSole(mark) {
 			c.Usage.Sole = 1
 		}
 	}
