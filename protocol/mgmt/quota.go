@@ -56,7 +56,7 @@ type Quotas struct {
 	Limits []Quota `json:"limits"` // by path, or in the order of the request
 	// Defaults are the limits that directories give to each directory in them. They have no usage.
 	Defaults []Quota `json:"defaults,omitempty"`
-	// Omitted is how many directories with a default are not in Limits, because there are too many.
+	// Omitted is how many directories with a default, at least, are not in Limits, because there are too many.
 	Omitted int `json:"omitted,omitempty"`
 	// Warnings say why the numbers may not be exact or final: a brick is counting, or a whole set is offline.
 	Warnings []string `json:"warnings,omitempty"`

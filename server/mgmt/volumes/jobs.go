@@ -81,11 +81,15 @@ func (vs *Volumes) directory(ctx context.Context, v *store.Volume, name string) 
 		return "", nil
 	}
 	q := &mgmt.DirectoryReq{Volume: v.Name, Path: clean}
-	answers, _ := pool.Each(ctx, vs.pool, vs.nodesOf(v), pool.Attempt, mgmt.MemberDirectory, q)
+	answers, silent := pool.Each(ctx, vs.pool, vs.nodesOf(v), pool.Attempt, mgmt.MemberDirectory, q)
 	for _, there := range answers {
 		if there {
 			return clean, nil
 		}
+	}
+	if len(silent) > 0 {
+		return "", mgmt.Errorf("%s is not a directory in volume %s, unless it is on a node that does not answer; "+
+			"check gofs peer status", clean, v.Name)
 	}
 	return "", mgmt.Errorf("%s is not a directory in volume %s", clean, v.Name)
 }

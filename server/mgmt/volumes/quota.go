@@ -154,12 +154,13 @@ func (qs quotas) orphans(ctx context.Context, v *store.Volume, q *mgmt.QuotaReq,
 }
 
 // resolve returns the GFID of the directory at a path. A brick may have missed a mkdir or rename, and a new set may
-// lack the directory altogether, so it goes by what at least half of the answers from some set say.
+// lack the directory altogether, so it goes by what at least half of the answers from some set say. The directory may
+// exist on one set only, so it counts as missing only if all have answered.
 func (qs quotas) resolve(ctx context.Context, v *store.Volume, at string) (string, error) {
 	if !path.IsAbs(at) {
 		return "", mgmt.BadRequest("Please enter absolute path")
 	}
-	found, why := map[string]bool{}, ""
+	found, why, silent := map[string]bool{}, "", false
 	at = mgmt.QuotePath(path.Clean(at))
 	for set := range slices.Chunk(ask(ctx, qs.vs, v, "", mgmt.AskDirectory, &mgmt.NameReq{Name: at}), v.Replica) {
 		votes, voters := map[string]int{}, 0
@@ -172,6 +173,7 @@ func (qs quotas) resolve(ctx context.Context, v *store.Volume, at string) (strin
 				voters++
 			}
 		}
+		silent = silent || voters == 0
 		for dir, n := range votes {
 			if 2*n >= voters {
 				found[dir] = true
@@ -186,6 +188,9 @@ func (qs quotas) resolve(ctx context.Context, v *store.Volume, at string) (strin
 			"lists nothing", at, v.Name)
 	case why == "":
 		return "", mgmt.Errorf("No brick of volume %s could look up %s; check gofs volume status", v.Name, at)
+	case silent:
+		return "", mgmt.Errorf("%s may be on a set of volume %s that is offline; check gofs volume status, and try "+
+			"again when it is back", at, v.Name)
 	}
 	return "", &mgmt.Error{Code: mgmt.CodeNoFile, Message: fmt.Sprintf("Failed to get trusted.gfid attribute on path "+
 		"%s. Reason: %s\nplease enter the path relative to the volume", at, why)}
@@ -341,17 +346,31 @@ func (qs quotas) answers(ctx context.Context, v *store.Volume, q *mgmt.QuotaAsk)
 
 // SumQuotas lists all limits of a volume, given the answer of each of its bricks or nil.
 func SumQuotas(v *store.Volume, bricks []*mgmt.BrickQuota) *mgmt.Quotas {
-	r := newCounts(v, bricks).list()
-	for _, b := range bricks {
-		if b != nil {
-			r.Omitted = max(r.Omitted, b.Omitted)
-		}
-	}
-	if r.Omitted > 0 {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("%d more directories have a default limit, and are listed only if "+
-			"you give their paths", r.Omitted))
+	c := newCounts(v, bricks)
+	omitted := c.dropIncomplete()
+	r := c.list()
+	if r.Omitted = omitted; omitted > 0 {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("At least %d more directories have a default limit, and are "+
+			"listed only if you give their paths", omitted))
 	}
 	return r
+}
+
+// dropIncomplete forgets the directories with a default that some brick may have left out, since their sums would be
+// too low. A brick that has too many tells those with the lowest GFIDs. It returns how many are missing at least.
+func (c counts) dropIncomplete() (missing int) {
+	hasOwn := func(dir string) bool { _, has := c.v.Quota.Dirs[dir]; return has }
+	known := len(c.parents)
+	for _, b := range c.bricks {
+		if b == nil || b.Omitted == 0 {
+			continue
+		}
+		told := slices.Concat(slices.Collect(maps.Values(b.Children))...)
+		known = max(known, len(told)+b.Omitted)
+		last := slices.Max(append(slices.DeleteFunc(told, hasOwn), ""))
+		maps.DeleteFunc(c.parents, func(dir, _ string) bool { return dir > last && !hasOwn(dir) })
+	}
+	return known - len(c.parents)
 }
 
 // list describes the directories that have a limit or a default.

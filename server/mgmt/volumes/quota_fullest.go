@@ -53,7 +53,7 @@ func fullestQuotas(v *store.Volume, bricks []*mgmt.BrickQuota, most int,
 	r := c.list()
 	if r.Omitted = max(total-len(c.parents), 0); r.Omitted > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Only the fullest directories with a default limit are shown; "+
-			"gofs volume quota %s list has the other %d", v.Name, r.Omitted))
+			"gofs volume quota %s list has at least %d more", v.Name, r.Omitted))
 	}
 	return r
 }
