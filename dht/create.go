@@ -201,10 +201,11 @@ func (d *distribute) besideData(ctx context.Context, q *fop.LinkReq) *fop.LinkRe
 	chosen := *q
 	for range 16 * len(d.vol.Subs) {
 		if hashed, err := d.tree.HashedOf(ctx, &q.Req, q.Parent, chosen.Name); err != nil || hashed == data {
-			break
+			return &chosen
 		}
 		chosen.Name = q.Alternative()
 	}
+	d.widenSoon(q.Parent) // a buffered change cannot make a wide directory in a sole one
 	return &chosen
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/locate"
@@ -102,9 +103,15 @@ func (d *distribute) Watch(f func(xlator.Event)) {
 
 func (d *distribute) Close() error { return d.vol.Close() }
 
-// Find asks all subvolumes.
+// Find asks all subvolumes. An inode that none has may be on one that is offline, so that gives ENOTCONN, unless q is
+// Short and so asks for any number.
 func (d *distribute) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {
-	return xlator.FindAll(ctx, d.vol.Subs, q)
+	allUp, losses := d.vol.AllUp(), d.vol.Losses()
+	r, err := xlator.FindAll(ctx, d.vol.Subs, q)
+	if err == nil && len(r.GFIDs) == 0 && !q.Short && (!allUp || d.vol.Losses() != losses) {
+		return nil, syscall.ENOTCONN
+	}
+	return r, err
 }
 
 // MoverOption is set to "on" by a rebalance process, and appears in no volfile. Such a translator trusts directory

@@ -518,3 +518,30 @@ func TestTopsOfTreesAreNotBuffered(t *testing.T) {
 		g = dirs(t, maker, parent, name)
 	}
 }
+
+// A file handle is not stale because the only copy of its directory is offline.
+func TestFindOfOfflineDirectory(t *testing.T) {
+	c := connectSole(t, newSubs(t, 2), 1)
+	dir, _ := soleTree(t, c.distribute, 1, "d")
+	c.links[1].SetDown(true)
+	if r, err := c.Find(ctx, &fop.FindReq{Req: req(), Head: dir.Head()}); !fop.IsDown(err) {
+		t.Errorf("got %v, %v; want ENOTCONN", r, err)
+	}
+}
+
+// A directory of the trash that a buffered deletion has left narrow is widened once a file on another set needs it.
+func TestNarrowDirectoryOfTrashIsWidened(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connectSole(t, newSubs(t, 2), 1)
+		mirror, _ := soleTree(t, c.distribute, 0, "mirror")
+		tree, _ := soleTree(t, c.distribute, 1, "tree")
+		names := 0
+		_, err := c.Link(ctx, &fop.LinkReq{Req: req(), GFID: newFile(t, c, tree, "f"), Parent: mirror, Name: "f",
+			Alternative: func() string { names++; return fmt.Sprint("f", names) }})
+		must(t, err)
+		c.vol.Work.Wait()
+		if lay, err := c.tree.LayoutOf(ctx, new(req()), mirror); err != nil || lay.Home() >= 0 {
+			t.Errorf("the layout is %v, %v", lay, err)
+		}
+	})
+}

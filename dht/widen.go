@@ -88,8 +88,24 @@ func (d *distribute) checkDirectory(dir fop.GFID) {
 	if c := d.vol.Inodes.Get(dir); directory.AlwaysWide(dir) || c != nil && c.IsDir() && c.Layout.Home() < 0 {
 		return
 	}
+	d.widenIf(dir, d.tree.WidenIfDue)
+}
+
+// widenSoon widens a directory if it is narrow, however little it has.
+func (d *distribute) widenSoon(dir fop.GFID) {
+	if !d.tree.PlacesSubtrees() || d.tree.ArrangedLayout(dir).Home() < 0 {
+		return
+	}
+	d.widenIf(dir, func(ctx context.Context, dir fop.GFID) (bool, error) {
+		err := d.tree.Widen(ctx, dir, 0, nil)
+		return err == nil, err
+	})
+}
+
+// widenIf calls widen in the background, and arranges the directory if that reports a change.
+func (d *distribute) widenIf(dir fop.GFID, widen func(context.Context, fop.GFID) (bool, error)) {
 	d.check(dir, func(ctx context.Context) {
-		widened, err := d.tree.WidenIfDue(ctx, dir)
+		widened, err := widen(ctx, dir)
 		if widened {
 			err = d.finder.Arrange(d.vol.Life, dir) // or else the next client to come across it does
 		}

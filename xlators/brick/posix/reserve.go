@@ -82,11 +82,10 @@ func (b *brick) drawIfFull(c *fop.Caller, need fop.Space) {
 	}
 }
 
-// checkSpaceForDirectory is checkSpace for a Mkdir. A directory of a distributed volume must be on its name's hashed
-// subvolume, and cannot go where there is space. Programs would get ENOSPC while the volume has plenty. So it may take
-// half of the reserve.
+// checkSpaceForDirectory is checkSpace for a Mkdir. A directory whose files go to other subvolumes must still be on its
+// name's hashed one, and programs would get ENOSPC while the volume has plenty. So it may take half of the reserve.
 func (b *brick) checkSpaceForDirectory(q *fop.MkdirReq) error {
-	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends with one subvolume
+	const allHashes = "\x00\x00\x00\x00\xff\xff\xff\xff" // how the layout ends if all files stay here
 	if layout, ok := fop.XattrOf(q.Xattrs, fop.LayoutXattr); !ok || bytes.HasSuffix(layout, []byte(allHashes)) {
 		return b.checkSpace(q.Caller, fop.Space{Inodes: 1})
 	}

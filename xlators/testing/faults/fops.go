@@ -132,6 +132,11 @@ func (x *Faults) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseRe
 	return inject(x, fop.OpRelease, x.Child.Release, ctx, q)
 }
 
+// Find meets no rule, but needs the connection.
+func (x *Faults) Find(ctx context.Context, q *fop.FindReq) (*fop.FindReply, error) {
+	return connected(ctx, x, x.Child.Find, q)
+}
+
 // Links reads xattrs on a disk, so rules see it as fop.OpGetxattr.
 func (x *Faults) Links(ctx context.Context, q *fop.LinksReq) (*fop.LinksReply, error) {
 	return inject(x, fop.OpGetxattr, x.Child.Links, ctx, q)
