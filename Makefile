@@ -82,13 +82,13 @@ test-all: deps-test-all build $(EARLIER_BIN) $(if $(DIRS),,lint)
 	GOFS_TIER=all GOFS_EARLIER=$(EARLIER_BIN) $(RUNNER) -timeout 90m $(DIRS)
 
 # The promise test with fresh seeds (docs/reference/promises.md). The logs and histories of failed trials go to bin/soak.
-# Also: make soak SEED=123, or make soak PLAN='arbiter write-back: stop 0 + power 1'
+# Also: make soak SEED=123, or make soak PLAN='arbiter write-back: stop 0 + power 1', or make soak WITH='widening sets=2'
 # A trial keeps one processor busy, or more. With too many at once, healing misses the trials' deadline.
 LANES   = $(shell expr \( $$(nproc) + 1 \) / 2)
 soak: override RUN = TestSoak
 soak: deps-test build
 	mkdir -p bin/soak
-	GOFS_TIER=test $(RUNNER) -timeout 0 -arg=-soak=$(TIME) -arg=-seed=$(or $(SEED),0) -arg='-plan=$(PLAN)' \
+	GOFS_TIER=test $(RUNNER) -timeout 0 -arg=-soak=$(TIME) -arg=-seed=$(or $(SEED),0) -arg='-plan=$(PLAN)' -arg='-with=$(WITH)' \
 		-arg=-lanes=$(LANES) -arg=-test.parallel=$(LANES) -arg=-test.artifacts -arg=-test.outputdir=$(abspath bin/soak) tests/pool
 
 # The part of test-all that upgrades a pool in use from the previous release, and goes back.

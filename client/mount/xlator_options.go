@@ -14,7 +14,7 @@ const ownKeys = dht.PartialListingsOption + " " + dht.MoverOption + `
 	afr-pending-xattr arbiter-count arriving-subvolumes cache-bytes confirms copied-ahead-size decommissioned-bricks
 	deem-statfs deleters directory-layout-spread epoch immutable label lease-before-unlink log-directory log-level
 	prepare-all redundancy remote-host remote-port remote-subvolume squashes totals transport.socket.ssl-enabled
-	truncate-delay volume-id`
+	truncate-delay volume-id widen-names widen-size`
 
 // glusterKeys are the same for GlusterFS's. They have no effect, but a line in fstab may have them.
 const glusterKeys = `

@@ -165,7 +165,7 @@ func (t *trial) mayFail(e event, history []event) bool {
 	}
 	return !slices.ContainsFunc(succeeded(history, e.Step), func(good event) bool {
 		alike := good.Path == e.Path || e.Step == "save" || e.Step == "prepare" || e.Step == "edit" ||
-			e.Step == "idle" || e.Step == "sync" && good.N%2 == e.N%2
+			e.Step == "idle" || e.Step == "plant" || e.Step == "fill" || e.Step == "sync" && good.N%2 == e.N%2
 		return good.Client == e.Client && alike && good.Began.After(last.ended) && good.Ended.Before(e.Began)
 	})
 }
@@ -203,6 +203,7 @@ func (t *trial) check() {
 	t.checkKept(c.mountPoint(), history)
 	t.checkFiles(c.mountPoint(), history)
 	t.checkTree(c.mountPoint(), history)
+	t.checkWidened(c.mountPoint(), history)
 	t.checkEveryday(c.mountPoint(), history)
 	t.Sh("umount %s", c.mountPoint())
 	for _, s := range t.snapshots {
@@ -343,7 +344,7 @@ func (t *trial) checkDirectoryCopies() {
 	for _, set := range t.bricks() {
 		dirs := map[string]string{}
 		t.failed(oneTree, "", brickdiff.Walk(set[0].Dir, func(rel string, d fs.DirEntry) {
-			if !d.IsDir() || !strings.HasPrefix(rel, "moves/") {
+			if !d.IsDir() || !strings.HasPrefix(rel, "moves/") && !strings.HasPrefix(rel, "widened/") {
 				return
 			}
 			dir := filepath.Join(set[0].Dir, rel)

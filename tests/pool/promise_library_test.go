@@ -1,7 +1,9 @@
 package pool
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -56,21 +58,26 @@ func (t *trial) libraryOn(machine int) *librarySettings {
 		t.plan.has("write-back")}
 }
 
-// useLibrary runs the programs for promises 1 to 4 as the libraryClient.
-func (p programs) useLibrary() {
+// dial connects the library. It returns nil if the test ends first.
+func (p *programs) dial() (v *library.Volume) {
 	log, err := os.OpenFile(p.Library.Log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		panic(err)
 	}
 	opts := &library.Options{Credential: p.Library.Credential, WriteBack: p.Library.WriteBack,
 		Log: slog.New(slog.NewTextHandler(log, nil))}
-	var v *library.Volume
 	for range p.numbers(time.Second) { // as trial.mountOn does
 		if v, err = library.Dial(context.Background(), p.Library.URL, opts); err == nil {
 			break
 		}
 		fmt.Println(err)
 	}
+	return v
+}
+
+// useLibrary runs the programs for promises 1 to 4 as the libraryClient.
+func (p programs) useLibrary() {
+	v := p.dial()
 	p.Client, p.Mount, p.FullSync, p.files = libraryClient, "", true, libraryFiles{v}
 	var all sync.WaitGroup
 	for _, program := range []func(){p.writeSynced, p.writeUnsynced, p.appendToLog, p.moveDirectories} {
@@ -82,6 +89,34 @@ func (p programs) useLibrary() {
 	all.Wait()
 	v.Sync() // the last episode may have left a loss to report
 	p.step("disconnect", "", new(0), func(string) error { return v.Close() })
+}
+
+// napTime is long enough for a client with an idle-timeout of 1 s to close its connections.
+const napTime = 6 * time.Second
+
+// nap has another client of the library read what the mount has written while it was idle. The files are in the root,
+// and so on all sets.
+func (p *programs) nap() {
+	v := p.dial()
+	defer v.Close()
+	for n := range p.numbers(napTime) {
+		p.step("nap", "/nap", &n, func(path string) (err error) {
+			for i := 0; i < 4 && err == nil; i++ {
+				name := fmt.Sprint("/nap", i)
+				err = withFile(p.Mount+name, os.O_CREATE|os.O_WRONLY, func(f *os.File) error {
+					return errors.Join(writeAt(f, numberText(n), 0), f.Sync())
+				})
+				var got []byte
+				if err == nil {
+					got, err = v.ReadFile(name)
+				}
+				if err == nil && !bytes.Equal(got, numberText(n)) {
+					err = wrongBytes{fmt.Errorf("after a nap, %s has %q", name, got)}
+				}
+			}
+			return err
+		})
+	}
 }
 
 // files is how a program reaches the volume.

@@ -29,7 +29,8 @@ import (
 //     everyday run), trash (synced files are deleted, and restored at the end), worm (they are sealed, and attacked),
 //     slow-link, sync-page (a full sync as before Linux 6.18), relay (the image has blocks of 200 KiB, which are always
 //     relayed), streams, auto-repair (two spare servers, and delays of 1 s), subtrees (the default placement; without
-//     it, a volume that begins with several sets spreads every directory, so that the programs' names cross sets).
+//     it, a volume that begins with several sets spreads every directory, so that the programs' names cross sets),
+//     widening (subtrees, with mounts that widen a directory of six names), naps (idle connections are closed).
 //   - Faults of server 0, 1 or 2: slow-server (its packets arrive 40 ms late, which excuses no error), jump-server (its
 //     clock goes back an hour, and then ahead by two), stop (in order), power (unsynced data is dropped), cut-server,
 //     freeze-server, kill-bricks, hung-disk, full, rot, dead-disk (fails under running bricks, and is mounted again),
@@ -85,8 +86,7 @@ func redundancy(kind string) int {
 // volumeFeatures are what a plan can switch on. Without them the bricks are on XFS, and close waits.
 var volumeFeatures = []string{"ext4", "write-back", "shard", "quota", "secondary", "slow-link", "sync-page", "relay",
 	"auto-repair", "nfs", "gluster", "trash", "worm", "everyday", "alone", "btrfs", "hard-disks", "sd-cards", "clocks",
-	"old-kernel", "idle-writers", "streams",
-	"subtrees"}
+	"old-kernel", "idle-writers", "streams", "subtrees", "widening", "naps"}
 
 func (p plan) has(feature string) bool { return slices.Contains(p.features, feature) }
 
@@ -302,12 +302,12 @@ func drawVolume(r *rand.Rand, splits bool) (words []string) {
 		"distribute") != "replica2" {
 		oneOf("", "sets=2")
 	}
-	oneOf("", "subtrees")
+	oneOf("", "subtrees", "widening")
 	oneOf("", "ext4", "btrfs")
 	oneOf("", "write-back", "write-back")
 	oneOf("", "nfs", "gluster")
 	for _, feature := range []string{"hard-disks", "sd-cards", "clocks", "old-kernel", "shard", "quota", "secondary",
-		"slow-link", "sync-page", "relay", "auto-repair", "idle-writers"} {
+		"slow-link", "sync-page", "relay", "auto-repair", "idle-writers", "naps"} {
 		oneOf("", "", feature)
 	}
 	if !splits {
@@ -369,10 +369,16 @@ func drawFault(r *rand.Rand) fault {
 	return fault{k, r.IntN(k.hits.count())}
 }
 
+// hasWords reports whether the text of a plan has all the words.
+func hasWords(plan, words string) bool {
+	has := strings.Fields(strings.NewReplacer(":", " ", ",", " ").Replace(plan))
+	return !slices.ContainsFunc(strings.Fields(words), func(w string) bool { return !slices.Contains(has, w) })
+}
+
 func TestDrawnPlansHaveEverything(t *testing.T) {
 	var all string
 	for seed := range uint64(200) {
-		all += " " + strings.NewReplacer(":", " ", ",", " ").Replace(drawPlan(seed))
+		all += " " + drawPlan(seed)
 	}
 	wanted := slices.Concat(volumeFeatures, slices.Collect(maps.Keys(volumeKinds)), []string{"forever"})
 	for _, h := range hazards() {
@@ -380,7 +386,7 @@ func TestDrawnPlansHaveEverything(t *testing.T) {
 	}
 	for _, word := range wanted {
 		isDrawn := !slices.Contains([]string{"alone", "scatter", "size", "system-disk"}, word)
-		if isDrawn && !strings.Contains(all, " "+word+" ") {
+		if isDrawn && !hasWords(all, word) {
 			t.Errorf("no plan has %s", word)
 		}
 	}

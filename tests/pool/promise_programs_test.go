@@ -44,7 +44,9 @@ type programs struct {
 	Protection string           // see plan.protection
 	Idle       bool             // the plan has idle-writers
 	Streams    bool             // the plan has streams
-	Everyday   bool             // the plan has that feature
+	Widening   bool             // the plan has that feature
+	Naps       bool             // likewise
+	Everyday   bool             // likewise
 	Alone      bool             // and no other programs run
 
 	history *os.File
@@ -117,6 +119,12 @@ func runPrograms(settings string) int {
 	}
 	if p.Library != nil {
 		all.Go(p.useLibrary)
+	}
+	if p.Library != nil && p.Naps {
+		all.Go(p.nap)
+	}
+	if p.Widening {
+		all.Go(p.fillAndMove)
 	}
 	if p.Protection != "" {
 		all.Go(p.keepAndDestroy)

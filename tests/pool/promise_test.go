@@ -46,6 +46,9 @@ import (
 //     unless the mount's log names it (2).
 //   - Numbers are drawn from counters under flock and fcntl locks. None is drawn twice (3).
 //   - All clients move two directories into each other. There is no loop, and the sets have equal trees (4).
+//   - With widening, directories are filled with synced files until they outgrow their set, and renamed meanwhile.
+//     Each has one name, and all its files (1, 4).
+//   - With naps, a client that has closed its idle connections reads what another has written since (5).
 //   - An archive whose copies rot is read. No byte is wrong (5).
 //   - A number is written into one file after another. Every snapshot and every round at the secondary has them in
 //     order (6).
@@ -72,6 +75,7 @@ var (
 	soakTime  = flag.Duration("soak", 0, "how long TestSoak begins trials with fresh seeds")
 	soakLanes = flag.Int("lanes", 1, "how many trials TestSoak runs at a time")
 	soakPlan  = flag.String("plan", "", "the plan of a single trial for TestSoak")
+	soakWith  = flag.String("with", "", "words that each plan of TestSoak has, such as a feature or a fault")
 )
 
 // Each of these is the worst day of some features. They are separate tests so that the runner can spread them out.
@@ -87,7 +91,7 @@ func TestPromisesOfSeveralSets(t *testing.T) {
 }
 
 func TestPromisesOfSubtrees(t *testing.T) {
-	runTrial(t, "arbiter sets=2 subtrees write-back quota: power 0 + grow, crash-client 1 + stop 1")
+	runTrial(t, "arbiter sets=2 widening naps write-back quota: power 0 + grow, crash-client 1 + stop 1")
 }
 
 func TestPromisesOfDispersal(t *testing.T) {
@@ -193,13 +197,20 @@ func TestSoak(t *testing.T) {
 	if *soakTime == 0 {
 		t.Skip("runs in make soak")
 	}
+	for seed := uint64(0); !hasWords(drawPlan(seed), *soakWith); seed++ {
+		if seed == 10000 {
+			t.Fatalf("no plan has %q; see promise_plan_test.go for the words", *soakWith)
+		}
+	}
 	end := time.Now().Add(*soakTime)
 	for range *soakLanes {
 		t.Run("lane", func(t *testing.T) {
 			t.Parallel()
 			for time.Now().Before(end) {
 				seed := uint64(1 + rand.Uint32())
-				t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { runTrial(t, drawPlan(seed)) })
+				if plan := drawPlan(seed); hasWords(plan, *soakWith) {
+					t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { runTrial(t, plan) })
+				}
 			}
 		})
 	}
@@ -275,6 +286,7 @@ func runTrial(test *testing.T, text string) {
 	t.createVolume()
 	t.startClients()
 	t.expectRelaying()
+	t.expectWidening()
 	for _, e := range plan.episodes {
 		if e.causes("system-disk") { // each time, since the pool's secret changes when a server is replaced
 			t.nodes[0].Do("pool backup %s", t.backup())
@@ -340,8 +352,11 @@ func (t *trial) createVolume() {
 	} else {
 		t.createFromBricks()
 	}
-	if len(t.bricks()) > 1 && !t.plan.has("subtrees") {
+	if len(t.bricks()) > 1 && !t.plan.has("subtrees") && !t.plan.has("widening") {
 		first.Must("volume", "set", "vol", "cluster.subvols-per-directory", "100")
+	}
+	if t.plan.has("naps") {
+		first.Must("volume", "set", "vol", "network.idle-timeout", "1")
 	}
 	if t.plan.has("shard") {
 		first.Must("volume", "set", "vol", "features.shard", "on", "features.shard-block-size", "4MB")
@@ -466,6 +481,9 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 	if t.plan.has("sync-page") {
 		options += ",sync-page=yes"
 	}
+	if t.plan.has("widening") {
+		options += fmt.Sprint(",xlator-option=*-dht.widen-names=", widenNames)
+	}
 	t.eventually(patience, func() string {
 		out, err := gofsd.In(t.T.Context(), c.Namespace, c.Program, "mount", "-o", fmt.Sprintf(
 			"log-file=%s,credential=%s,run-dir=%s,write-back=%s%s", c.Path("log/mount.log"), c.Path("credential"),
@@ -481,8 +499,8 @@ func (t *trial) mountOn(c *clientMachine, source, options string) {
 
 // createFiles creates and syncs what the programs expect to find.
 func (t *trial) createFiles(mount string) {
-	t.Sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive kept && truncate -s %d image{0,1,4}", mount,
-		imageBlocks*imageStride)
+	t.Sh("cd %s && mkdir -p {synced,unsynced}/{0..4} moves chain archive kept widened && "+
+		"truncate -s %d image{0,1,4}", mount, imageBlocks*imageStride)
 	files := map[string][]byte{"/log": nil}
 	for _, c := range counters() {
 		files[c.path()] = numberText(0)
@@ -513,7 +531,7 @@ func (t *trial) startPrograms(i int) {
 		FullSync: bytes.Contains(log, []byte("barriers=true")), Library: t.libraryOn(i), BlockSize: t.plan.blockSize(),
 		NFS: i == nfsHost && t.plan.has("nfs"), Gluster: t.glusterMountPoint(), Protection: t.plan.protection(),
 		Everyday: t.plan.has("everyday"), Alone: t.plan.has("alone"), Idle: t.plan.has("idle-writers"),
-		Streams: t.plan.has("streams")})
+		Streams: t.plan.has("streams"), Widening: t.plan.has("widening"), Naps: t.plan.has("naps")})
 	self, err := os.Executable()
 	if err == nil {
 		c.programs = gofsd.In(t.T.Context(), c.Namespace, self)
