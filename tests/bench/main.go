@@ -39,6 +39,7 @@
 //     farm, seven read 200 pages while one replaces up to 20 a second.
 //   - mounts: the shared create with 2, 8 and 32 mounts.
 //   - width: one program on 1, 4 and 16 replica sets.
+//   - growth: cp, rsync, git and rm on 1, 3 and 16 sets that share three disks, in memory and with hard disks' timing.
 //   - own disks: eight mounts that sync files in separate trees, on one set and on four, with an emulated hard disk for
 //     each brick.
 //   - brick offline: one client after a data brick has been killed.

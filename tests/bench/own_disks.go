@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path/filepath"
 )
 
-// makeOwnDisks gives each brick that the volume is going to have an emulated hard disk. The caller calls remove, also
-// after an error.
-func (g *grown) makeOwnDisks(sets int) (remove func(), err error) {
+// makeHardDisks makes n emulated hard disks for the bricks that the volume is going to have: three that all sets share,
+// or one for each brick. The caller calls remove, also after an error.
+func (g *grown) makeHardDisks(n int) (remove func(), err error) {
 	d := &disks{layout: layout{medium: hardDisks()}}
 	g.disks = work + "/own"
 	remove = func() {
@@ -16,8 +17,12 @@ func (g *grown) makeOwnDisks(sets int) (remove func(), err error) {
 		os.RemoveAll(g.disks)
 	}
 	err = os.Mkdir(g.disks, 0o755)
-	for k := 0; err == nil && k < 3*sets; k++ {
-		err = d.add(fmt.Sprintf("%s/disk%d.img", g.disks, k), g.brick(k%3, k/3))
+	for k := 0; err == nil && k < n; k++ {
+		dir := g.brick(k%3, k/3)
+		if n == 3 {
+			dir = filepath.Dir(dir)
+		}
+		err = d.add(fmt.Sprintf("%s/disk%d.img", g.disks, k), dir)
 	}
 	return remove, err
 }

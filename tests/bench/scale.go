@@ -17,6 +17,7 @@ func scaleSteps(n sizes) (steps []volumeStep) {
 	for _, c := range [][2]int{{1, 1}, {4, 1}, {16, 1}, {4, 8}, {4, 32}, {16, 32}} {
 		steps = append(steps, volumeStep{fmt.Sprintf("scale: %d sets, %d mounts", c[0], c[1]), overhead(c[0], c[1])})
 	}
+	steps = append(steps, volumeStep{"scale: 100 sets, 1 mounts", overhead(100, 1)})
 	return append(steps, volumeStep{fmt.Sprintf("scale: %d files", 10*n.names), walkMany(10 * n.names)})
 }
 
@@ -86,9 +87,33 @@ func overhead(sets, mounts int) func(replicated, func(string, float64, string)) 
 		row("connections per mount", connections/float64(mounts), "")
 		row("memory per mount", clients.private/float64(mounts), "MiB")
 		row("memory per brick", bricks.private/float64(3*sets), "MiB")
-		return err
+		if err != nil || sets < 100 {
+			return err
+		}
+		return g.sampleDormant(namespace, row)
 	}
 }
+
+// sampleDormant is sample for a mount that has closed its idle connections, and then times its return. It shortens
+// network.idle-timeout, but waits as long as Go needs to collect the garbage and give the memory back.
+func (g *grown) sampleDormant(namespace string, row func(string, float64, string)) error {
+	if err := sh("%s volume set g network.idle-timeout 10", g.cli()); err != nil {
+		return err
+	}
+	time.Sleep(collected)
+	err := g.sample(namespace, "dormant", nil, row)
+	connections, _, countErr := tcpTraffic(namespace)
+	clients, _ := g.shares()
+	row("dormant: connections", connections, "")
+	row("dormant: memory", clients.private, "MiB")
+	start := time.Now()
+	_, listErr := os.ReadDir(g.dir())
+	row("dormant: the next listing of the root", time.Since(start).Seconds(), "s")
+	return cmp.Or(err, countErr, listErr)
+}
+
+// collected is how long a process that allocates nothing takes to shrink: Go collects every two minutes.
+const collected = 5 * time.Minute
 
 // sample reports the traffic and CPU time of a few seconds in which nothing happens, except that dirs are listed.
 func (g *grown) sample(namespace, state string, dirs []string, row func(string, float64, string)) error {

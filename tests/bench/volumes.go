@@ -14,11 +14,12 @@ type setup struct {
 	sets     int
 	quota    string // the limit on its root, if any
 	realDisk bool   // the bricks are in options.disk, not in memory
-	ownDisks bool   // each brick has an emulated hard disk to itself
-	kind     string // copies by default
-	offline  int    // how many data bricks of the first set are offline
-	sharded  bool   // features.shard is on
-	bitrot   bool   // volume bitrot is enabled, even on the system "unchecked"
+	// hardDisks is how many emulated ones the bricks are on: three, or one for each. Without any they are in memory.
+	hardDisks int
+	kind      string // copies by default
+	offline   int    // how many data bricks of the first set are offline
+	sharded   bool   // features.shard is on
+	bitrot    bool   // volume bitrot is enabled, even on the system "unchecked"
 	// snapshots is how many the volume has at the start. One more then precedes each step, which is the worst case:
 	// everything that the step changes has to be saved first.
 	snapshots int
@@ -31,15 +32,15 @@ const settling = 2 * time.Second
 
 func setups() []setup {
 	create := func(name string, mounts int) []step { return []step{createTogether(name, mounts)} }
-	return []setup{
+	return append(growthSetups(), []setup{
 		{sets: 1, runs: append(sharedRuns("shared, 1 set: "), create("mounts: 2 create", 2),
 			create("mounts: 8 create", 8), create("mounts: 32 create", 32))},
 		{sets: 3, runs: sharedRuns("shared, 3 sets: ")},
-		{sets: 1, runs: [][]step{widthSteps("width 1: "), gitSteps("width 1: ")}},
-		{sets: 4, runs: [][]step{widthSteps("width 4: "), gitSteps("width 4: ")}},
-		{sets: 16, runs: [][]step{widthSteps("width 16: "), gitSteps("width 16: ")}},
-		{sets: 1, ownDisks: true, runs: separateTrees("own disks, 1 set: ")},
-		{sets: 4, ownDisks: true, runs: separateTrees("own disks, 4 sets: ")},
+		{sets: 1, runs: [][]step{widthSteps("width 1: ")}},
+		{sets: 4, runs: [][]step{widthSteps("width 4: ")}},
+		{sets: 16, runs: [][]step{widthSteps("width 16: ")}},
+		{sets: 1, hardDisks: 3, runs: separateTrees("own disks, 1 set: ")},
+		{sets: 4, hardDisks: 12, runs: separateTrees("own disks, 4 sets: ")},
 		{sets: 1, offline: 1, runs: basicRuns("brick offline: ")},
 		{sets: 1, realDisk: true, runs: append(basicRuns("real disk: "),
 			[]step{deliverMail("real disk: maildir, 8 mounts", sharers)})},
@@ -48,7 +49,7 @@ func setups() []setup {
 		{sets: 2, runs: [][]step{imageSteps("image, whole: ")}},
 		{sets: 2, sharded: true, runs: [][]step{imageSteps("image, sharded: ")}},
 		{sets: 2, bitrot: true, runs: [][]step{imageSteps("image, checksums: ")}},
-	}
+	}...)
 }
 
 // basicRuns are a short sample of one client's work.
@@ -90,8 +91,8 @@ func (u setup) run(s replicated, o options, wanted func(string) bool, res *resul
 		}
 		defer os.RemoveAll(g.disks)
 	}
-	if u.ownDisks {
-		remove, err := g.makeOwnDisks(u.sets)
+	if u.hardDisks > 0 {
+		remove, err := g.makeHardDisks(u.hardDisks)
 		defer remove()
 		if err != nil {
 			return err

@@ -47,19 +47,28 @@ func repeated(name, unit string, count int, op func(root string, n int) error) s
 	}}
 }
 
-// gitSteps commit a small source tree, and then remove it with its repository.
-func gitSteps(prefix string) []step {
-	const files = 200
+// growthSetups have the same work done on more and more sets, which share three disks.
+func growthSetups() (all []setup) {
+	for _, sets := range []int{1, 3, 16} {
+		all = append(all, setup{sets: sets, runs: [][]step{treeSteps(fmt.Sprintf("growth %d: ", sets), 4)}},
+			setup{sets: sets, hardDisks: 3, runs: [][]step{treeSteps(fmt.Sprintf("growth %d, hard disks: ", sets), 1)}})
+	}
+	return all
+}
+
+// treeSteps copy a source tree so many times with each of two tools, commit half of the copies, and remove them all.
+func treeSteps(prefix string, copies int) []step {
+	const files = 1200
+	source := fmt.Sprintf("%s/sources%d", work, files)
 	command := func(name, line string) step {
-		return step{name: prefix + name, unit: "files/s", writes: true,
-			run: func(dir string) (float64, error) { return files, shell(dir, line) }}
+		return step{name: prefix + name, unit: "files/s", writes: true, run: func(dir string) (float64, error) {
+			return float64(files * copies), shell(dir, fmt.Sprintf("for i in $(seq %d); do %s; done", copies, line))
+		}}
 	}
-	commit := command("git add, commit", "cd tree; git add -A; git -c user.name=b -c user.email=b@b commit -qm x")
-	commit.prepare = func(dir string) error {
-		if err := makeTar(files)(dir); err != nil {
-			return err
-		}
-		return shell(dir, "git init -q --template= tree; tar -C tree --exclude=.git -xf "+tarOf(files))
-	}
-	return []step{commit, command("rm -rf", "rm -rf tree")}
+	cp := command("cp -r", "cp -r "+source+" copied$i")
+	cp.prepare = func(string) error { return writeTree(source, files, 50) }
+	return []step{cp, command("rsync -a", "rsync -a "+source+"/ synced$i"),
+		command("git add, commit", "(cd copied$i; git init -q --template=; git add -A; "+
+			"git -c user.name=b -c user.email=b@b -c gc.auto=0 commit -qm x)"),
+		command("rm -rf", "rm -rf copied$i synced$i")}
 }
