@@ -25,6 +25,12 @@ type mortal struct {
 }
 
 func newMortal(t *testing.T, subs []xlator.Xlator, id uint64, left int) *mortal {
+	return newMortalOf(t, subs, id, left, func(links []xlator.Xlator) *distribute { return newDHT(t, links) })
+}
+
+// newMortalOf is newMortal for the client that connect makes.
+func newMortalOf(t *testing.T, subs []xlator.Xlator, id uint64, left int,
+	connect func(links []xlator.Xlator) *distribute) *mortal {
 	m := &mortal{calm: true}
 	m.left.Store(int64(left))
 	var above []xlator.Xlator
@@ -47,7 +53,7 @@ func newMortal(t *testing.T, subs []xlator.Xlator, id uint64, left int) *mortal 
 		m.links = append(m.links, f)
 		above = append(above, f)
 	}
-	m.distribute = newDHT(t, above)
+	m.distribute = connect(above)
 	m.calm = false
 	return m
 }

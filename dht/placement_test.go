@@ -34,7 +34,13 @@ type placer struct {
 
 func newPlacer(t *testing.T, subs []xlator.Xlator) placer {
 	t.Helper()
-	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{directory.SubtreesOption: "on",
+	return newPlacerWith(t, subs, "on")
+}
+
+// newPlacerWith is newPlacer with a value for SoleOption.
+func newPlacerWith(t *testing.T, subs []xlator.Xlator, sole string) placer {
+	t.Helper()
+	x, err := New(xlator.Env{Name: "v-dht"}, xlator.Options{directory.SubtreesOption: "on", directory.SoleOption: sole,
 		directory.WidenNamesOption: fmt.Sprint(crowdedNames), directory.WidenSizeOption: fmt.Sprint(crowdedBytes)},
 		subs)
 	must(t, err)
@@ -100,8 +106,9 @@ func wantNames(t *testing.T, subs []xlator.Xlator, dir fop.GFID, want tree) {
 	}
 }
 
+// Without sole directories, the root's link count is always known. TestConformanceOfSubtrees has them.
 func TestConformanceWithSubtrees(t *testing.T) {
-	xlatortest.Run(t, func(t *testing.T) xlator.Xlator { return newPlacer(t, newSubs(t, 3)).distribute },
+	xlatortest.Run(t, func(t *testing.T) xlator.Xlator { return newPlacerWith(t, newSubs(t, 3), "off").distribute },
 		append(without, xlatortest.ParentIatts)...)
 }
 
@@ -333,7 +340,9 @@ func TestNarrowLayoutChangeInterrupted(t *testing.T) {
 			for i := range 6 {
 				want[fmt.Sprint("f", i)] = p.put(dir, fmt.Sprint("f", i), 1)
 			}
-			m := newMortal(t, subs, 7, left)
+			m := newMortalOf(t, subs, 7, left, func(links []xlator.Xlator) *distribute {
+				return newPlacer(t, links).distribute
+			})
 			if widen {
 				m.tree.Widen(ctx, dir, 0, nil)
 			} else {
