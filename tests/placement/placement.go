@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -54,6 +55,22 @@ func Check(volume []Subvolume) error {
 // IsSole reports whether a directory on a brick is marked as the only copy.
 func IsSole(path string) bool {
 	return bytes.Equal(brickdiff.Xattr(path, layout.SoleXattr), fop.SoleMark(true).Value)
+}
+
+// SoleOn returns the index of the subvolume that has a sole directory, or an error if the directory is not sole.
+func SoleOn(volume []Subvolume, dir string) (int, error) {
+	var copies []int
+	for i, s := range volume {
+		if _, err := os.Lstat(filepath.Join(s.Brick, dir)); err == nil {
+			copies = append(copies, i)
+		}
+	}
+	if len(copies) != 1 {
+		return -1, fmt.Errorf("%s is on subvolumes %v, want one", dir, copies)
+	} else if !IsSole(filepath.Join(volume[copies[0]].Brick, dir)) {
+		return -1, fmt.Errorf("the only copy of %s is not marked as sole", dir)
+	}
+	return copies[0], nil
 }
 
 // entry is what a brick has under a name.
