@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/tests/tier"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -106,6 +107,73 @@ func TestThereAndBack(t *testing.T) {
 	for _, v := range []string{"vol", "dispersed", "sharded"} {
 		r.await("s1", "gluster volume heal "+v+" info | grep -c 'entries: 0' | grep 3")
 	}
+}
+
+// TestSubtrees gives adopted volumes of several sets sole directories and another set, and then gives them back.
+func TestSubtrees(t *testing.T) {
+	r := newRig(t)
+	r.volume("spread", "", "s2")
+	r.on("s1", "gluster --mode=script volume create vol replica 2 arbiter 1 s{1,2,3}:/srv/vol s{2,3,1}:/srv/vol2; "+
+		"gluster volume start vol")
+	r.await("s1", "gluster volume status vol | grep -c '^Brick.* Y ' | grep 6")
+	r.on("c1", "mkdir /mnt/vol; mount -t glusterfs s1:/vol /mnt/vol")
+	r.fill("old")
+	// onBricks returns a sorted line for each directory below tree on each brick of a volume.
+	onBricks := func(volume string) []string {
+		return slices.Sorted(strings.Lines(r.on("s1", `for s in s1 s2 s3; do
+			ssh $s 'for b in /srv/`+volume+`*; do [ ! -e $b/tree ] || find $b/tree -type d -printf "/%P\n"; done'
+			done`)))
+	}
+	wantCopies := func(volume string, want int, dirs ...string) {
+		t.Helper()
+		copies := map[string]int{}
+		for _, line := range onBricks(volume) {
+			copies[strings.TrimSpace(line)]++
+		}
+		for _, dir := range dirs {
+			if copies[dir] != want {
+				t.Errorf("%s of volume %s is on %d bricks, want %d", dir, volume, copies[dir], want)
+			}
+		}
+	}
+	remount := func() {
+		r.on("c1", "for v in spread vol; do umount /mnt/$v; mount -t glusterfs s1:/$v /mnt/$v; done")
+	}
+
+	r.on("s1", adopt)
+	r.on("s1", fmt.Sprintf("gofs pool level | grep 'Feature level: %v'", feature.Newest))
+	r.on("c1", `for v in /mnt/*; do cd $v/tree; for t in $(seq 12); do mkdir -p $t/a/{b/c,empty}; chown 7:8 $t/a/b
+		seq $t 99999 >$t/a/b/large; echo $t >$t/a/b/c/f; ln -s f $t/a/b/c/symlink; done; done`)
+	wantCopies("spread", 1, "/1/a/b", "/2/a/b/c", "/3/a/empty")
+	wantCopies("vol", 3, "/1/a/b", "/2/a/b/c", "/3/a/empty")
+	r.on("c1", `for v in /mnt/*; do cd $v/tree; mv old/{4,5} 1/a/b; mv 2/a/b/c old; mv 3/a/b/large 4/a/b/c; done`)
+	content := r.content()
+
+	r.on("s1", `g="gofs --mode=script volume"; $g add-brick spread s1:/srv/spread2 force
+		$g add-brick vol s{3,1,2}:/srv/vol3 force
+		for v in spread vol; do $g rebalance $v start; $g rebalance $v watch | grep completed:; done`)
+	r.on("s1", "for b in spread2 vol3; do find /srv/$b/tree -path '*/a/b/large' -size +1 | grep .; done")
+	r.same("the content", content, r.content())
+	r.on("c1", "for v in /mnt/*; do mkdir -p $v/tree/late/a/{b,empty}; echo late >$v/tree/late/a/b/f; done")
+	wantCopies("spread", 1, "/late/a/b", "/late/a/empty")
+	wantCopies("vol", 3, "/late/a/b", "/late/a/empty")
+	content = r.content()
+	dirs := strings.Fields(r.on("c1", `find /mnt/vol/tree -type d -printf '/%P\n'`))
+
+	r.await("s1", undo+" --check")
+	r.on("s1", undo)
+	wantCopies("spread", 4, dirs...) // before a lookup of GlusterFS makes up for any
+	wantCopies("vol", 9, dirs...)
+	r.same("the content", content, r.content())
+	remount()
+	r.same("the content of new mounts", content, r.content())
+
+	for _, v := range []string{"spread", "vol"} {
+		r.on("s1", "gluster volume rebalance "+v+" start force")
+		r.await("s1", "gluster volume status "+v+" tasks | grep 'Status *: completed'")
+	}
+	remount()
+	r.same("the content after GlusterFS's rebalance", content, r.content())
 }
 
 // TestBusyClients has fio write through a mount and through libgfapi during an adoption, and verify afterwards.
