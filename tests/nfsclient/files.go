@@ -30,8 +30,11 @@ type (
 func withMode(mode uint32) []any { return []any{true, mode, [5]uint32{}} }
 
 // Lookup returns the handle for a path from the top of the mount.
-func (c *Client) Lookup(name string) (handle []byte, err error) {
-	handle = c.root
+func (c *Client) Lookup(name string) (handle []byte, err error) { return c.LookupAt(c.root, name) }
+
+// LookupAt returns the handle for a path from the directory that has the handle dir.
+func (c *Client) LookupAt(dir []byte, name string) (handle []byte, err error) {
+	handle = dir
 	for part := range strings.FieldsFuncSeq(name, func(r rune) bool { return r == '/' }) {
 		results, err := c.do(lookup, handle, part)
 		if handle = nil; err == nil {

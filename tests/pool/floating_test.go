@@ -88,7 +88,7 @@ func (p *floatingPool) neverTwice() {
 }
 
 // nfsMount mounts the volume on the client's machine, from an address.
-func (p *floatingPool) nfsMount(server string) (c *nfsclient.Client) {
+func (p *pool) nfsMount(server string) (c *nfsclient.Client) {
 	dial := func(ctx context.Context) (conn net.Conn, err error) {
 		err = inside(p.name+"-100", func() error {
 			conn, err = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(server, "2049"))

@@ -29,6 +29,8 @@ type site struct {
 	nodes  []*node
 	volume string
 	sets   int
+	// subtrees leaves a volume of several sets its default placement. Otherwise every directory is spread over them.
+	subtrees bool
 }
 
 const geoPatience = 4 * time.Minute
@@ -122,7 +124,7 @@ func (s *site) create(kind string, sets int, sharded bool) {
 	if s.insist("volume create %s %s force", s.volume, kind); sharded {
 		s.insist("volume set %s features.shard on features.shard-block-size 4MB", s.volume)
 	}
-	if sets > 1 { // so that names cross sets
+	if sets > 1 && !s.subtrees { // so that names cross sets
 		s.insist("volume set %s cluster.subvols-per-directory 100", s.volume)
 	}
 	s.insist("volume start %s force", s.volume)
@@ -275,6 +277,54 @@ func TestGeoReplication(t *testing.T) {
 		t.Errorf("the way back took %d bytes", sent)
 	}
 	home.expect(home.status().Snapshot, far.tree(""))
+}
+
+// Both sites keep subtrees on one set. Files and directories are renamed between subtrees of different sets.
+func TestGeoSubtrees(t *testing.T) {
+	tier.All(t)
+	home, far := newSites(t, 1, "1G")
+	home.subtrees, far.subtrees = true, true
+	home.create("", 3, false)
+	far.create("", 2, false)
+	mnt := home.mount()
+	home.sh("cd %s; %s; sync -f .", mnt, makeSubtrees)
+	home.pairWith(far, "invite")
+	home.checkpoint()
+	far.expect("", home.tree(""))
+
+	here, there := home.homesOfSubtrees("data", ""), far.homesOfSubtrees("copy", "")
+	from, to := -1, -1
+	for i := range here {
+		for k := range i {
+			if here[i] != here[k] && there[i] != there[k] {
+				from, to = i, k
+			}
+		}
+	}
+	if from < 0 {
+		t.Fatalf("no two subtrees are apart on both sites: they are on sets %v and %v", here, there)
+	}
+	round := func(what string) {
+		t.Helper()
+		if sent := home.checkpoint(); sent > 64<<10 {
+			t.Errorf("%s took %d bytes", what, sent)
+		}
+		far.expect(far.status().Snapshot, home.tree(""))
+	}
+	home.sh(`cd %s; from=t%d/a to=t%d/a; mv $from/b/large $to/b/moved; ln $to/b/large $from/empty/link
+		mv $from/b/c $to/empty/c; mv $to/b/c $from/b/c; echo new >$from/b/c/new`, mnt, from, to)
+	round("renames between sets")
+	home.insist("volume add-brick data %s force", home.nextSet())
+	home.rebalance("data")
+	home.wantSubtreeOnLastSet("data", "")
+	round("a rebalance")
+	home.sh("cd %s; rm -r t%d; mv t%d/a t%[2]d; mkdir -p t%[2]d/b/c/d/e", mnt, from, to)
+	round("a subtree in place of another")
+	home.checkNeverDiverged()
+	home.geo("verify")
+	far.geo("promote")
+	far.expect("", home.tree(""))
+	far.checkPlacement("copy")
 }
 
 func TestGeoBadInput(t *testing.T) {
@@ -531,7 +581,13 @@ func shuffle(r *rand.Rand, root string, n int) {
 // The receiver is killed again and again while it moves names between replica sets.
 func TestGeoInterruptedRenames(t *testing.T) {
 	tier.All(t)
+	t.Run("spread", func(t *testing.T) { geoInterruptedRenames(t, false) })
+	t.Run("subtrees", func(t *testing.T) { geoInterruptedRenames(t, true) })
+}
+
+func geoInterruptedRenames(t *testing.T, subtrees bool) {
 	home, far := newSites(t, 1, "1G")
+	home.subtrees, far.subtrees = subtrees, subtrees
 	home.create("", 2, false)
 	far.create("replica 3", 6, false)
 	home.pairWith(far, "invite")

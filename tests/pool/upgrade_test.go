@@ -15,6 +15,7 @@ import (
 	"github.com/gofs/gofs/internal/rules/feature"
 	"github.com/gofs/gofs/internal/rules/timeouts"
 	"github.com/gofs/gofs/tests/gofsd"
+	"github.com/gofs/gofs/tests/placement"
 	"github.com/gofs/gofs/tests/tier"
 )
 
@@ -521,6 +522,20 @@ func TestPreviousRelease(t *testing.T) {
 		u.upgradeFromEarlier()
 		u.repairsAndGrows()
 	})
+	t.Run("three sets", func(t *testing.T) {
+		u := newUpgradingWith(t, earlier, func(p *pool, vol string) {
+			bricks := slices.Concat(bricksOn("a", p.nodes...), bricksOn("b", p.nodes...), bricksOn("c", p.nodes...))
+			p.nodes[0].Do("volume create %s replica 2 arbiter 1 %s force", vol, strings.Join(bricks, " "))
+			p.nodes[0].Do("volume start %s", vol)
+		})
+		u.writeTree()
+		stop := u.keepWriting()
+		u.upgradeFromEarlier()
+		u.mixesOldAndNewDirectories()
+		stop()
+		u.healed("vol")
+		u.nodes[0].checkPlacement("vol")
+	})
 	t.Run("replica 2", func(t *testing.T) {
 		u := newUpgradingWith(t, earlier, func(p *pool, vol string) {
 			p.nodes[0].Do("volume create %s replica 2 %s %s force", vol, p.nodes[0].pairBrick(), p.nodes[1].pairBrick())
@@ -559,4 +574,40 @@ func (u *upgrading) upgradeFromEarlier() {
 	u.fails(u.nodes[0], "needs feature level 2", "volume set vol cluster.quorum-type witness")
 	u.succeeds(u.nodes[0], "pool level raise")
 	u.nodes[0].prints("pool level", fmt.Sprint("Feature level: ", feature.Newest))
+}
+
+// mixesOldAndNewDirectories adds subtrees to the wide directories of writeTree, renames between both kinds, and
+// rebalances all of them onto another set.
+func (u *upgrading) mixesOldAndNewDirectories() {
+	s1 := u.nodes[0]
+	both := func(script string) {
+		u.T.Helper()
+		u.Sh("set -e; for top in %s %s; do cd $top/tree; %s; done; sync -f .", u.Dir, u.mnt, script)
+		u.compareTree()
+	}
+	u.eventually(patience, func() string { // the mount gets the volfile of the new level a moment after the raise
+		dir := filepath.Base(strings.TrimSpace(u.Sh("mktemp -d -p %s", u.mnt))) + "/a/b"
+		u.Sh("mkdir -p %s/%s && sync -f %[1]s", u.mnt, dir)
+		if _, err := placement.SoleOn(s1.subvolumes("vol"), dir); err != nil {
+			return err.Error()
+		}
+		return ""
+	})
+	both(makeSubtrees)
+	s1.homesOfSubtrees("vol", "tree")
+	both(`mv 1/? t0/a/b; mv t1/a/b/large 2/moved; ln 3/large t1/a/b/link; mv 4 t2/a/b/c/old; mv t3/a/b/c 5/new
+		mv -T 6 t4/a/empty; mv t5/a/b/c t2/a/b/c/old/new; rm -r 7 t5/a/empty`)
+
+	s1.addSet("d", u.nodes...)
+	s1.rebalance("vol")
+	s1.wantSubtreeOnLastSet("vol", "tree")
+	u.compareTree()
+	both("mv t2/a/b/c/old 4; mv 5/new t3/a/b/c; echo more >>4/new/1; mkdir -p 8/x/y; mv t0/a/b/? 8/x/y")
+
+	fresh := u.Dir + "/fresh"
+	if out, err := u.mountAt(fresh, ""); err != nil {
+		u.T.Fatalf("mount: %v\n%s", err, out)
+	}
+	defer u.Sh("umount -l %s", fresh)
+	u.Sh("diff -r --no-dereference %s/tree %s/tree", u.Dir, fresh)
 }
