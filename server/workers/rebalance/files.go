@@ -129,7 +129,6 @@ func (w *walker) moveFile(ctx context.Context, s *stop, name string, g migrate.G
 	w.state.count(func(p *mgmt.JobProgress) {
 		switch {
 		case moved:
-			p.Waiting = ""
 			p.Files++
 			p.Bytes += size
 		case errors.Is(err, migrate.ErrInUse), errors.Is(err, migrate.ErrFull), errors.Is(err, migrate.ErrNames),
@@ -152,10 +151,10 @@ func (w *walker) moveFile(ctx context.Context, s *stop, name string, g migrate.G
 // awaitBricks pauses before another attempt to move a file to or from a degraded set, and shows the reason in the
 // status. It returns false if ctx ends.
 func (w *walker) awaitBricks(ctx context.Context, file string) bool {
-	w.state.count(func(p *mgmt.JobProgress) {
-		p.Waiting = fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and "+
-			"healed. See: gofs volume heal %s info", file, w.cfg.VolfileID)
-	})
+	why := fmt.Sprintf("/%s will move when both bricks of its old and new replica sets are online and healed. "+
+		"See: gofs volume heal %s info", file, w.cfg.VolfileID)
+	w.state.wait(why)
+	defer w.state.endWait(why)
 	sleep.For(ctx, patience)
 	w.orders.awaitResume(ctx)
 	return ctx.Err() == nil

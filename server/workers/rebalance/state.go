@@ -213,6 +213,18 @@ func (s *state) count(f func(p *mgmt.JobProgress)) {
 	f(&s.saved.JobProgress)
 }
 
+// wait says why the job is waiting, or that it is not.
+func (s *state) wait(why string) { s.count(func(p *mgmt.JobProgress) { p.Waiting = why }) }
+
+// endWait takes a reason back, unless the work in another directory has given one since.
+func (s *state) endWait(why string) {
+	s.count(func(p *mgmt.JobProgress) {
+		if p.Waiting == why {
+			p.Waiting = ""
+		}
+	})
+}
+
 // countFound counts files that were looked at. A sum of all passes would show more files than there are. So Scanned is
 // the number of the pass that has found the most.
 func (s *state) countFound(in *migrate.Contents, h *share) {

@@ -83,7 +83,8 @@ func TestCheckpointWaitsForSlowDirectory(t *testing.T) {
 			t.Fatal("the first process was not stopped")
 		}
 		later, _ := xlator.Resolve(t.Context(), x, program, "/d2")
-		if at, _ := first.state.position(); !slices.Equal(at, []string{"d0"}) || misplaced(t, x, later.GFID, three()) > 0 {
+		at, _ := first.state.position()
+		if !slices.Equal(at, []string{"d0"}) || misplaced(t, x, later.GFID, three()) > 0 {
 			t.Errorf("the checkpoint is %q, want d0; or d2 has waited for that", at)
 		}
 		if err := first.state.save(); err != nil {

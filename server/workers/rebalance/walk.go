@@ -90,12 +90,11 @@ func (w *walker) walk(ctx context.Context) error {
 			w.state.nextPass()
 			continue
 		}
-		w.state.count(func(p *mgmt.JobProgress) {
-			p.Waiting = fmt.Sprintf("%d files could not be moved yet, such as %s", files, last)
-		})
+		w.state.wait(fmt.Sprintf("%d files could not be moved yet, such as %s", files, last))
 		if err := sleep.For(ctx, betweenPasses); err != nil {
 			return err
 		}
+		w.state.wait("")
 		w.state.nextPass()
 	}
 }
@@ -281,21 +280,20 @@ func (w *walker) whileThere(ctx context.Context, dir fop.GFID, names []string, d
 
 // untilThere repeats a step for as long as a subvolume is offline or the directory is busy.
 func (w *walker) untilThere(ctx context.Context, dir fop.GFID, names []string, do func() error) error {
-	for {
+	for why := ""; ; {
 		err := do()
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if e := fop.Errno(err); e != syscall.ENOTCONN && e != syscall.EAGAIN && e != syscall.EIO {
-			w.state.count(func(p *mgmt.JobProgress) { p.Waiting = "" })
+			w.state.endWait(why)
 			return err
 		}
-		w.state.count(func(p *mgmt.JobProgress) {
-			p.Waiting = fmt.Sprintf("/%s cannot be rebalanced now: %v", path.Join(names...), err)
-			if unreachable := w.volume.Offline(); len(unreachable) > 0 {
-				p.Waiting = w.notConnected(unreachable)
-			}
-		})
+		why = fmt.Sprintf("/%s cannot be rebalanced now: %v", path.Join(names...), err)
+		if unreachable := w.volume.Offline(); len(unreachable) > 0 {
+			why = w.notConnected(unreachable)
+		}
+		w.state.wait(why)
 		if err := sleep.For(ctx, patience); err != nil {
 			return err
 		}
