@@ -247,7 +247,10 @@ func (r *replicaSet) hasSynced(answers members.Answers[*fop.ReleaseReply]) bool 
 // syncFS has the online children sync everything. Those that do have to be a quorum, and to have all of this client's
 // changes.
 func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.ReleaseReply, error) {
-	end := r.leases.BeginSyncFS()
+	if q.OnlyChanged && r.leases.UnchangedSinceSyncFS() {
+		return &fop.ReleaseReply{}, nil
+	}
+	quiet, end := r.leases.BeginQuiet(), r.leases.BeginSyncFS()
 	answers := r.askToSync(ctx, q)
 	ok := answers.OK()
 	if haveAll := end(ok); !haveAll || !r.group.Quorum.Entitles(ok) || q.EveryBrick && ok != r.group.All() {
@@ -259,6 +262,7 @@ func (r *replicaSet) syncFS(ctx context.Context, q *fop.ReleaseReq) (*fop.Releas
 	if err := r.leases.BlameAllUnsynced(ctx, ok); err != nil {
 		return nil, err
 	}
+	quiet()
 	return answers.Of(ok.Lowest()), nil
 }
 

@@ -253,7 +253,8 @@ func (d *distribute) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 		return it.Entry
 	})) {
 		for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.ReleaseReply, error) {
-			return d.vol.Subs[i].Release(ctx, &fop.ReleaseReq{Req: q.Req, Sync: true, EveryBrick: q.EveryBrick})
+			return d.vol.Subs[i].Release(ctx, &fop.ReleaseReq{Req: q.Req, Sync: true, EveryBrick: q.EveryBrick,
+				OnlyChanged: q.OnlyChanged})
 		}) {
 			if a.Err != nil {
 				failed = a.Err

@@ -152,9 +152,10 @@ func (c *Client) checkSync(g fop.GFID, err error) error {
 	return err
 }
 
-// syncDisks has the bricks flush their whole disks. everyBrick is that of fop.ReleaseReq.
+// syncDisks has the bricks flush their whole disks: every one, or else those that may have this process's changes.
 func (c *Client) syncDisks(q fop.Req, everyBrick bool) error {
-	_, err := c.top.Release(c.inUse, &fop.ReleaseReq{Req: q, Sync: true, EveryBrick: everyBrick})
+	_, err := c.top.Release(c.inUse, &fop.ReleaseReq{Req: q, Sync: true, EveryBrick: everyBrick,
+		OnlyChanged: !everyBrick})
 	return c.checkSync(fop.GFID{}, err)
 }
 

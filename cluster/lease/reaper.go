@@ -16,9 +16,12 @@ type reaper struct {
 	mu      sync.Mutex
 	held    map[*slot]struct{} // guarded by mu; slots that hold a lease
 	stopped bool               // guarded by mu
-	wake    chan struct{}
-	done    chan struct{}
-	loop    sync.WaitGroup
+	// taken counts the leases that there have been, and quiet is one more than it was at Table.BeginQuiet, or 0. Both
+	// are guarded by mu.
+	taken, quiet uint64
+	wake         chan struct{}
+	done         chan struct{}
+	loop         sync.WaitGroup
 
 	// busy is set if this client has taken a turn or had the bricks sync since the last tick.
 	busy atomic.Bool
@@ -63,6 +66,7 @@ func (k *reaper) add(t *Table, s *slot) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.held[s] = struct{}{}
+	k.taken++
 }
 
 func (k *reaper) remove(t *Table, s *slot) {

@@ -83,6 +83,33 @@ func (t *Table) BeginSyncFS() (end func(durable set) bool) {
 	}
 }
 
+// BeginQuiet is called before a SyncFS, and synced if that succeeds. It prepares UnchangedSinceSyncFS.
+func (t *Table) BeginQuiet() (synced func()) {
+	k := &t.reaper
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.held) > 0 { // further changes can follow under these leases
+		return func() {}
+	}
+	quiet := k.taken + 1
+	return func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.quiet = max(k.quiet, quiet)
+	}
+}
+
+// UnchangedSinceSyncFS reports whether there has been no lease, and so no change, since a SyncFS that succeeded began.
+func (t *Table) UnchangedSinceSyncFS() bool {
+	k, u := &t.reaper, t.unsynced.Load()
+	k.mu.Lock()
+	quiet := k.quiet == k.taken+1
+	k.mu.Unlock()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return quiet && len(u.copies) == 0 // an earlier graph may have added some
+}
+
 // unsyncedCopies yields, for each class whose changes under the lease can still be rolled back (P3), the good copies
 // that have them all. in.mu is held.
 func (t *Table) unsyncedCopies(l *Lease) iter.Seq[set] {

@@ -88,7 +88,7 @@ var travelsBeside = map[reflect.Type][]string{
 	reflect.TypeFor[fop.OpenAnswer]():    {"Content"},
 	reflect.TypeFor[fop.ReadvReply]():    {"N", "Past", "Local"},
 	reflect.TypeFor[fop.ReaddirpReply](): {"Resumed"},
-	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "Buffered", "EveryBrick"},
+	reflect.TypeFor[fop.ReleaseReq]():    {"Delegations", "Buffered", "EveryBrick", "OnlyChanged"},
 	reflect.TypeFor[fop.StatfsReply]():   {"Copies"},
 	reflect.TypeFor[fop.SetxattrReq]():   {"Frozen"},
 	reflect.TypeFor[xlator.Event](): {"Session", "Client", "Local", "Refused", "Before", "KeepNames", "Expired",

@@ -214,6 +214,9 @@ type ReleaseReq struct {
 	Buffered []GFID
 	// EveryBrick makes a request that SyncsAll fail unless all bricks of each set take part. It is not sent.
 	EveryBrick bool
+	// OnlyChanged lets such a request pass over a replica set that this client has not changed since it last synced
+	// it. It is not sent.
+	OnlyChanged bool
 }
 
 // SyncsAll reports whether the request asks for everything to be made durable, as syncfs(2) does.
