@@ -28,15 +28,16 @@ type brickConnections struct {
 type connectivity struct {
 	changes   uint64 // counts connects and disconnects
 	connected int
+	idled     int       // of those, how many have been idle, and so may be lost without anybody noticing
 	most      int       // the highest that connected has been
-	since     time.Time // when connected last rose from 0
+	since     time.Time // when reached last rose from 0
 	joined    time.Time // when the latest brick connected
 	refused   bool      // a brick has refused this client, and none has admitted it since
 }
 
 // Follow adds the client of one brick, whose name is the same in each graph.
 func (c *Connections) Follow(name string, brick xlator.Xlator) {
-	up := false // guarded by c.mu
+	up, idled := false, false // guarded by c.mu
 	brick.Watch(func(e xlator.Event) {
 		if e.Kind != xlator.ChildUp && e.Kind != xlator.ChildDown {
 			return
@@ -50,15 +51,20 @@ func (c *Connections) Follow(name string, brick xlator.Xlator) {
 			c.bricks = map[string]brickConnections{}
 		}
 		b := c.bricks[name]
-		if e.Kind == xlator.ChildUp && !up {
-			if s.connected++; s.connected == 1 {
+		if idled {
+			s.idled--
+		}
+		if idled = e.Kind == xlator.ChildUp && up; idled {
+			s.idled++
+		} else if e.Kind == xlator.ChildUp {
+			if s.connected++; s.reached() == 1 {
 				s.since = time.Now()
 			}
 			s.changes, s.most, s.refused, s.joined = s.changes+1, max(s.most, s.connected), false, time.Now()
 			if b.open++; b.open == 1 {
 				b.back = time.Now()
 			}
-		} else if e.Kind == xlator.ChildDown && up {
+		} else if up {
 			s.changes, s.connected = s.changes+1, s.connected-1
 			b.open, b.lost = b.open-1, s.disconnects()
 		}
@@ -83,6 +89,9 @@ func (c *Connections) disconnects() uint64 {
 	}
 	return 0
 }
+
+// reached counts the bricks that are known to be connected.
+func (s *connectivity) reached() int { return s.connected - s.idled }
 
 func (s *connectivity) disconnects() uint64 { return (s.changes - uint64(s.connected)) / 2 }
 

@@ -104,7 +104,7 @@ func (p *Pacer) giveUp(kind RequestKind, heldBack bool, now connectivity) error 
 	if heldBack && (c.replayLog.isTripped() || c.replayLog.holds.Load() == nil || isSync) {
 		return nil
 	}
-	if now.refused && now.connected == 0 {
+	if now.refused && now.reached() == 0 {
 		return ErrRefused
 	}
 	hasNoTimeout := c.opts.Hard || kind == UnattendedSync || kind == CacheFlush && c.opts.OutageTimeout > 0

@@ -96,7 +96,7 @@ func (t *Tree) chooseHome(ctx context.Context, q *fop.MkdirReq, hashed int, sets
 	_, d.Young = t.young.get(q.Parent)
 	parentOf := func(g fop.GFID) (fop.GFID, bool) { return t.parentOf(ctx, g, hashed) }
 	if sets.MayBeginTree(d) && placement.NearRoot(q.Parent, fop.RootGFID, parentOf) {
-		d.Turn = t.vol.TakeTurn(ctx)
+		d.Turn, sets = t.vol.TakeTurn(ctx), t.vol.Sets(t.vol.Space(ctx, &q.Req))
 	}
 	t.noteYoung(q)
 	return sets.Home(d)

@@ -220,6 +220,9 @@ func NewDialer(dial Dialer) xlator.New {
 		if err != nil {
 			return nil, err
 		}
+		if incarnation != 0 { // a brick that restarts must hear of it, to fence off the earlier ones
+			idle = 0
+		}
 		peer, err := opts.Bool("peer", false)
 		if err != nil {
 			return nil, err

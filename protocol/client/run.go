@@ -31,7 +31,12 @@ const (
 // run connects, waits for the connection's end and connects again, until ctx ends.
 func (c *client) run(ctx context.Context) {
 	defer close(c.stopped)
-	defer c.endDormancy()
+	defer func() {
+		if c.dormant.Load() != nil {
+			c.tell(xlator.Event{Kind: xlator.ChildDown, Reason: "the client is closed"})
+			c.endDormancy()
+		}
+	}()
 	backoff := sleep.Doubling(firstBackoff, timeouts.Reconnect)
 	said := ""
 	crashes := cmp.Or(c.env.Crashes, &xlator.Crashes{})

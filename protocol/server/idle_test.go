@@ -76,6 +76,16 @@ func TestBrickLostWhileDormant(t *testing.T) {
 	p.wantEvents(t, xlator.ChildUp) // without a request
 }
 
+// Those who count connections hear of the end of one that was dormant.
+func TestDormantClientIsClosed(t *testing.T) {
+	_, _, p, _ := connectIdling(t)
+	p.wantEvents(t, xlator.ChildIdle, xlator.ChildUp)
+	if p.Close(); len(p.events) != 1 {
+		t.Fatalf("%d events", len(p.events))
+	}
+	p.wantEvents(t, xlator.ChildDown)
+}
+
 func TestNeededConnectionStays(t *testing.T) {
 	lock := func(p *peer, cmd fop.LockCmd) {
 		if _, err := p.Inodelk(t.Context(), &fop.InodelkReq{Req: root, GFID: fop.RootGFID, Domain: "d", Cmd: cmd,

@@ -97,7 +97,7 @@ func TestBricksFailBesideIdleMount(t *testing.T) {
 	c.Sh("cd %s && grep -q old f && echo new >f && mv f g && sync -f . && grep -q new g", dir)
 }
 
-// A mount of a subtree works with its own set, however long.
+// A mount of a subtree needs only that set, also to sync.
 func TestMountOfSubtreeNeedsOneSet(t *testing.T) {
 	t.Parallel()
 	c := start(t, idling("replica 2", 2))
@@ -106,7 +106,8 @@ func TestMountOfSubtreeNeedsOneSet(t *testing.T) {
 	m.umount()
 	m.attach("/" + tree + "/a/b")
 	work := func() {
-		c.Sh("cd %s && mkdir d && echo x >d/f && sync d/f && mv d/f c/g && ls -l c && rm c/g && rmdir d", m.dir)
+		c.Sh("cd %s && mkdir d && echo x >d/f && sync d/f && mv d/f c/g && ls -l c && rm c/g && rmdir d && "+
+			"sync -f .", m.dir)
 	}
 	c.WaitFor(30*time.Second, func() error {
 		if work(); !slices.Equal(c.connectedSets(), []int{0, 2}) {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -116,6 +117,17 @@ func (p *programs) nap() {
 			}
 			return err
 		})
+	}
+}
+
+// expectNaps makes sure that the napping client closes connections, if there are several sets.
+func (t *trial) expectNaps() {
+	if t.plan.has("naps") && len(t.bricks()) > 1 && !t.await(func() bool {
+		bricks := strings.Split(t.nodes[0].Must("volume", "status", "vol", "clients"), "Brick : ")[1:]
+		from := t.clients[libraryHost].Addr + ":"
+		return strings.Count(bricks[len(bricks)-1], from) < strings.Count(bricks[0], from)
+	}) {
+		t.T.Fatal("no idle connection is closed")
 	}
 }
 

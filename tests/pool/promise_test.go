@@ -287,6 +287,7 @@ func runTrial(test *testing.T, text string) {
 	t.startClients()
 	t.expectRelaying()
 	t.expectWidening()
+	t.expectNaps()
 	for _, e := range plan.episodes {
 		if e.causes("system-disk") { // each time, since the pool's secret changes when a server is replaced
 			t.nodes[0].Do("pool backup %s", t.backup())

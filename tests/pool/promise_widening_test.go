@@ -3,7 +3,6 @@ package pool
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -79,7 +78,11 @@ func (t *trial) checkWidened(mount string, history []event) {
 			t.failed(oneTree, top, fmt.Errorf("the directory in %s has the names %q", top, dirs))
 			continue
 		}
-		listed, err := fs.Glob(os.DirFS(dirs[0]), "*")
+		entries, err := os.ReadDir(dirs[0])
+		var listed []string
+		for _, e := range entries {
+			listed = append(listed, e.Name())
+		}
 		if t.failed(oneTree, top, err); len(slices.Compact(slices.Clone(listed))) != len(listed) {
 			t.broke(oneTree, top, "%s lists %q", dirs[0], listed)
 		}

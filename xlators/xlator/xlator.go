@@ -168,7 +168,7 @@ const (
 	// only from protocol/server to protocol/client.
 	Pause
 	Resume
-	// ChildIdle: the connection below will be closed if it stays unused. It goes only from protocol/client to its set.
+	// ChildIdle: the connection below will be closed if it stays unused. It is not sent.
 	ChildIdle
 )
 

@@ -296,7 +296,7 @@ type Totals struct {
 }
 
 // A Choice says which directories Totals has besides those with limits of their own. Users can make any number that get
-// a default. Unless Fullest is set, it has the fop.MaxQuotas with the lowest GFIDs, so that the bricks' choices overlap.
+// a default. Unless Fullest is set, it has the fop.MaxQuotas with the lowest GFIDs, so that bricks choose alike.
 type Choice struct {
 	Fullest int        // so many of those that get a default: the ones that are nearest to it on this brick
 	Also    []fop.GFID // whether or not they have a limit
