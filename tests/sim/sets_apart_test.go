@@ -331,16 +331,26 @@ func TestBufferedMkdirIsRecalledByEveryCopy(t *testing.T) {
 func TestDelegateChecksLayout(t *testing.T) {
 	onThreeSets(t, func(s *sim, connect func(xlator.Options) *observed) {
 		p := connect(narrow())
-		dir, _, _ := p.idleDirectory()
+		dir, set, _ := p.idleDirectory()
+		delegate := func() *fop.Answer {
+			for range 150 {
+				p.c.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID}) // so that the sets stay known to be sound
+				time.Sleep(100 * time.Millisecond)
+			}
+			a, err := p.c.volume.(xlator.Volume).Delegate(ctx, &fop.DelegateReq{Req: p.req(), GFID: dir})
+			p.check(a, err)
+			return a
+		}
+		if a := delegate(); !a.Yes || a.Sets != fop.OneSet(set) {
+			s.t.Fatalf("while the directory is narrow on set %d, the answer is %+v", set, a)
+		}
 		mover := s.connectWith(910, nil)
 		s.rebalance(mover, after(time.Minute))
 		mover.Close()
-		for range 150 {
-			p.c.Stat(ctx, &fop.StatReq{Req: req(), GFID: fop.RootGFID}) // so that the sets stay known to be sound
-			time.Sleep(100 * time.Millisecond)
+		if !s.layoutOn((set+1)%3*3, dir).InUse() {
+			s.t.Fatal("the rebalance has not widened the directory")
 		}
-		q := &fop.DelegateReq{Req: p.req(), GFID: dir}
-		if a, err := p.c.volume.(xlator.Volume).Delegate(ctx, q); err == nil && a.Yes && a.Sets != fop.AllSets {
+		if a := delegate(); a.Yes && a.Sets != fop.AllSets {
 			s.t.Errorf("the delegation of set %v counts for a directory that spans all", slices.Collect(a.Sets.Each(3)))
 		}
 	})
