@@ -37,7 +37,7 @@ func runProfiles(t *testing.T, workload string, perKind int) {
 		}
 		passed := t.Run(p.Name, func(t *testing.T) {
 			for _, seed := range seeds(max(perKind*p.Kinds(), 1)) {
-				if report := w.try(p, seed); report != "" {
+				if _, report := w.try(p, seed); report != "" {
 					t.Fatal(report)
 				}
 			}
@@ -181,14 +181,14 @@ func replayCommand(file string) string {
 	return "replay: go test ./tests/sim -run 'TestReplay$' -scenario " + file
 }
 
-// try runs one seed of a profile. It returns a report if that fails, and "" otherwise.
-func (w *worker) try(p scenario.Profile, seed uint64) (report string) {
+// try runs one seed of a profile. It returns the rules that the run has reached, and a report if it fails.
+func (w *worker) try(p scenario.Profile, seed uint64) (reached []string, report string) {
 	sc := p.Generate(seed)
 	v := w.run(sc, detail{})
 	if v.Violation == "" {
-		return ""
+		return v.Reached, ""
 	}
-	return w.shrinkAndSave(filepath.Join(*failuresFlag, fmt.Sprint(p.Name, "-", seed)), sc, v)
+	return v.Reached, w.shrinkAndSave(filepath.Join(*failuresFlag, fmt.Sprint(p.Name, "-", seed)), sc, v)
 }
 
 // shrinkAndSave saves a failing scenario as base.full.txt and its shrunk form as base.txt. The report that it returns

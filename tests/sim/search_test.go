@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -48,6 +49,9 @@ func TestSearch(t *testing.T) {
 	for _, p := range s.profiles {
 		fmt.Printf("%-15s %6d runs\n", p.Name, p.started)
 	}
+	for _, rule := range slices.Sorted(maps.Keys(s.reached)) {
+		fmt.Printf("%6d runs reached %s\n", s.reached[rule], rule)
+	}
 	for _, command := range s.replays {
 		fmt.Println(command)
 	}
@@ -59,9 +63,10 @@ type search struct {
 	firstSeed uint64
 
 	mu       sync.Mutex
-	profiles []*searched // guarded by mu
-	finished int         // guarded by mu
-	replays  []string    // guarded by mu; a command for each failure
+	profiles []*searched    // guarded by mu
+	finished int            // guarded by mu
+	reached  map[string]int // guarded by mu; how many runs have reached each rule
+	replays  []string       // guarded by mu; a command for each failure
 }
 
 type searched struct {
@@ -71,7 +76,7 @@ type searched struct {
 }
 
 func newSearch(t *testing.T) *search {
-	s := &search{start: time.Now(), firstSeed: rand.Uint64N(1e12)}
+	s := &search{start: time.Now(), firstSeed: rand.Uint64N(1e12), reached: map[string]int{}}
 	if *seedFlag >= 0 {
 		s.firstSeed = uint64(*seedFlag)
 	}
@@ -107,10 +112,14 @@ func (s *search) work(t *testing.T, w *worker) {
 	for p, seed := s.next(); p != nil; p, seed = s.next() {
 		began, report := time.Now(), ""
 		matches := *matchFlag == "" || strings.Contains(p.Generate(seed).String(), *matchFlag)
+		var reached []string
 		if matches {
-			report = w.try(p.Profile, seed)
+			reached, report = w.try(p.Profile, seed)
 		}
 		s.mu.Lock()
+		for _, rule := range reached {
+			s.reached[rule]++
+		}
 		if matches {
 			s.finished++
 		}
