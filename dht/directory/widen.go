@@ -9,6 +9,7 @@ import (
 
 	"github.com/gofs/gofs/dht/layout"
 	"github.com/gofs/gofs/dht/subvols"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -50,7 +51,17 @@ func (t *Tree) WidenIfDue(ctx context.Context, dir fop.GFID) (bool, error) {
 	if !t.Limits.Widens(t.vol.Sets(stats), home, c.Names, c.Bytes) {
 		return false, nil
 	}
-	err = t.Widen(ctx, dir, c.Largest, t.vol.WithInodes(stats, t.vol.Stays))
+	able, began := t.vol.WithInodes(stats, t.vol.Stays), false
+	err = t.changeNarrow(ctx, dir, able, func(home int) (layout.Layout, error) {
+		lay, err := t.Widened(ctx, home, c.Largest, able)
+		began = err == nil
+		return lay, err
+	})
+	if began && err == nil {
+		assert.Reached("client-widens-directory")
+	} else if began {
+		assert.Reached("widening-is-interrupted")
+	}
 	return err == nil, err
 }
 
@@ -74,6 +85,7 @@ func (t *Tree) Widened(ctx context.Context, home int, keep uint32, able []bool) 
 // Rehome gives the whole range of a narrow directory to another subvolume (steps 1 to 3 of a layout change).
 func (t *Tree) Rehome(ctx context.Context, dir fop.GFID, to int) error {
 	return t.changeNarrow(ctx, dir, nil, func(int) (layout.Layout, error) {
+		assert.Reached("directory-gets-another-home")
 		return layout.Narrow(len(t.vol.Subs), to, layout.NoCommit), nil
 	})
 }

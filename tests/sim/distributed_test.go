@@ -27,6 +27,12 @@ func (s *sim) distribute(c *client, subs []xlator.Xlator, given xlator.Options) 
 	if s.subtrees {
 		opts[directory.SubtreesOption], opts[directory.SoleOption] = "on", "on"
 	}
+	if s.widenNames > 0 {
+		opts[directory.WidenNamesOption] = fmt.Sprint(s.widenNames)
+	}
+	if s.widenSize > 0 {
+		opts[directory.WidenSizeOption] = fmt.Sprint(s.widenSize)
+	}
 	newDHT := dht.WithMover(func(ctx context.Context, q migration.Request) error {
 		m, _ := migrate.Over(c.volume) // the server's mover shares the client's connections, and so its faults
 		return m.Serve(ctx, q)
@@ -178,6 +184,9 @@ func (o *owner) placed(p place, create func() error) func() error {
 			if o.s.copyOf(i, p.dir) != nil {
 				lay[i] = o.s.layoutOn(i, p.dir)
 			}
+		}
+		if o.s.widenNames+o.s.widenSize > 0 && p.dir != fop.RootGFID && lay.Home() < 0 {
+			return err // it has widened, and the client may know only its old home
 		}
 		at := lay.Search(layout.Hash(p.name))
 		if !lay.Whole() || lay.Commit() == layout.NoCommit || o.c.links[at].isHeld() || o.s.named(at, p) {

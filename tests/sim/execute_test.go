@@ -78,6 +78,7 @@ func simFor(t *testing.T, sc scenario.Scenario) *sim {
 		redundancy: v.Redundancy})
 	s.seed, s.latency, s.small = int64(sc.Seed), sc.Latency, sc.SmallBrick
 	s.farArbiter, s.subtrees = sc.FarArbiter, sc.Subtrees
+	s.widenNames, s.widenSize = sc.WidenNames, sc.WidenSize
 	s.keeps = sc.Cache != scenario.CacheNone
 	s.buffered = sc.Cache == scenario.CacheWriteBack
 	if s.small {

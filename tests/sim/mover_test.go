@@ -1,6 +1,9 @@
 package sim
 
 import (
+	"cmp"
+	"fmt"
+
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/xlators/fop"
 )
@@ -60,6 +63,19 @@ func (s *sim) rebalance(c *client, stop <-chan struct{}) (moved int, first error
 		note(m.Arrange(ctx, d))
 	}
 	return moved, first
+}
+
+// balanceSubtrees gives narrow directories other homes, and leaves their files to rebalance. It goes on after a
+// directory that fails, and returns the first error.
+func balanceSubtrees(c *client, onlyDrain bool) (first error) {
+	m, _ := migrate.Over(c.volume)
+	err := m.BalanceSubtrees(ctx, migrate.Scope{Job: fmt.Sprint(c.id), Top: fop.RootGFID, OnlyDrain: onlyDrain,
+		Step: func(_ fop.GFID, _ []string, do func() error) error {
+			err := do()
+			first = cmp.Or(first, err)
+			return c.alive.Err()
+		}})
+	return cmp.Or(first, err)
 }
 
 // subvolumes are the names of all.

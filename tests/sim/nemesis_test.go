@@ -362,6 +362,9 @@ func (n *nemesis) rebalance(st scenario.Step) {
 	}
 	c := n.s.connectWith(id, opts)
 	n.mover.Store(c)
+	if st.Has("subtrees") {
+		n.s.logf("mover %d has balanced the subtrees: %v", id, balanceSubtrees(c, st.Option("drain") != ""))
+	}
 	moved, err := n.s.rebalance(c, nil)
 	n.mover.Store(nil)
 	n.s.logf("mover %d has moved %d files: %v", id, moved, err)

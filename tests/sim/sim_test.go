@@ -112,6 +112,8 @@ type sim struct {
 	errors          bool         // disks fail
 	small           bool         // the first brick has space for a few files only: those that outgrow it move
 	subtrees        bool         // see scenario.Scenario
+	widenNames      int          // likewise
+	widenSize       int          // likewise
 	farArbiter      bool         // links to arbiters have farther times the latency, and clients let them trail
 	ejections       atomic.Int64 // of arbiters that could not follow
 	moverDied       atomic.Bool

@@ -164,7 +164,7 @@ func (g *generator) movers() {
 	for at := g.begin + g.paced(time.Second); at < g.end; {
 		set := g.IntN(g.sc.Volume.Sets + 1)
 		g.add(at, "mover", "rebalance"+option(set < g.sc.Volume.Sets, fmt.Sprint("drain=set", set))+
-			option(g.oneIn(2), "batch"))
+			option(g.oneIn(2), "batch")+option(g.profile.subtrees && !g.oneIn(3), "subtrees"))
 		next := at + pass/4 + g.paced(time.Second)
 		if g.profile.apps { // a mover recalls all delegations
 			next += g.upTo(10 * time.Second)

@@ -9,6 +9,8 @@ var settings = map[string]string{
 	"far-arbiter": "BOOL",
 	"witness":     "BOOL",
 	"subtrees":    "BOOL",
+	"widen-names": "LIMIT",
+	"widen-size":  "LIMIT",
 	"reaches":     "RULE",
 }
 
@@ -113,7 +115,7 @@ var verbs = map[string]map[string]string{
 	},
 	"healer": {"heal": ""},
 	"mover": {
-		"rebalance":  "[drain=SET] [batch]",
+		"rebalance":  "[drain=SET] [batch] [subtrees]",
 		"disconnect": "BRICK DURATION",
 		"crash":      "",
 	},
@@ -142,6 +144,7 @@ var syntaxes = map[string]syntax{
 	"LATENCY": like(`[1-9]\d{0,3}us|[1-9]ms`, "a latency below 10ms, such as 200us"),
 	"CACHE":   like(`none|read|write-back`, "none, read or write-back"),
 	"BOOL":    like(`yes|no`, "yes or no"),
+	"LIMIT":   like(`off|[1-9]\d{0,2}`, "off, or a number from 1 to 999"),
 	"RULE":    like(`[a-z]+(-[a-z]+)*`, "the name of a rule, such as failed-replica-is-blamed"),
 
 	"TIME": like(`\d{1,3}(\.\d{1,6})?`, "a setting, or a time in seconds such as 1.25"),

@@ -66,6 +66,10 @@ func (sc *Scenario) parseSetting(name, value string) error {
 		sc.Reaches = value
 	case "subtrees":
 		sc.Subtrees = value == "yes"
+	case "widen-names":
+		sc.WidenNames = Word(value).Number() // 0 for off
+	case "widen-size":
+		sc.WidenSize = Word(value).Number()
 	case "witness":
 		sc.Witness = value == "yes"
 	case "far-arbiter":

@@ -30,7 +30,7 @@ type Profile struct {
 	blackout bool     // when all bricks crash, they lose power
 	forgets  bool     // one disk loses shards, and leaves no mark
 	witness  bool     // sets of two have the pool as their witness, and both bricks of one may fail
-	subtrees bool     // directories are sole at first, and owners nest them
+	subtrees bool     // directories are sole at first, owners nest them, and they soon widen
 	moreFops bool     // failing disks affect more kinds of requests
 
 	// For sequential workloads.
@@ -127,6 +127,9 @@ func (p Profile) Generate(seed uint64) Scenario {
 		g.sequential()
 	} else {
 		g.concurrent(k.rebalanced)
+	}
+	if p.subtrees && !g.oneIn(4) { // in the others, directories stay sole for long enough to meet many faults
+		g.sc.WidenNames, g.sc.WidenSize = pick(g, 1, 2, 2, 3, 6), pick(g, 0, 16, 48)
 	}
 	return g.sc
 }

@@ -36,6 +36,8 @@
 //   - far-arbiter: with yes, links to arbiters have 40 times the latency, and arbiters trail.
 //   - witness: with yes, sets of two have the pool's real state machine as their witness.
 //   - subtrees: with yes, a new directory stays on one set until it is distributed or widens, as at feature level 2.
+//   - widen-names, widen-size: with subtrees, a directory widens when it has so many names, or so many bytes in its
+//     files. The default is off, which leaves the limits of a mount, and no scenario gets near those.
 //   - small-brick: with yes, brick 0 has space for only a few files, and files that outgrow it migrate.
 //
 // # Concurrent workloads
@@ -61,7 +63,8 @@
 //     unnoticed for 5 s), or disk-full and disk-error, which fail requests before or after they take effect.
 //     lose-shards removes its shards and leaves no mark.
 //   - healer0 and up: heal makes one pass over the pending inodes of that set.
-//   - mover: rebalance starts a pass unless one is running. crash and disconnect hit the running pass.
+//   - mover: rebalance starts a pass unless one is running. With the option subtrees it first gives narrow directories
+//     other homes, as a rebalance process does. crash and disconnect hit the running pass.
 //
 // A power loss destroys what was not durable, as on XFS: metadata changes are lost from some point on, in order, and
 // data writes are lost individually, as is the content that a file was created with. While a crashed brick is not yet
@@ -91,7 +94,8 @@
 // profile default has one to three clients with write-back, and about one fault a second for 12 seconds. The rough ones
 // have faults that are five times as frequent and as short, for 4 seconds. The calm ones excuse no I/O error, and in
 // the minority ones no call may fail or wait for the dead brick. The dense ones are sequential: ten operations, each
-// with a brick offline, one or two of them interrupted.
+// with a brick offline, one or two of them interrupted. In three of four scenarios with subtrees, a few names or bytes
+// widen a directory.
 package scenario
 
 import (
@@ -134,6 +138,8 @@ type Scenario struct {
 	SmallBrick bool // brick 0 has space for only a few files
 	Witness    bool // sets of two have the pool as their witness
 	Subtrees   bool // new directories are narrow, and sole where they can be
+	WidenNames int  // with which a narrow directory widens; 0: as many as on a mount
+	WidenSize  int  // the same for the bytes in its files
 	FarArbiter bool // arbiters are far away, and trail
 	Steps      []Step
 }
@@ -287,6 +293,12 @@ func (sc Scenario) String() string {
 	}
 	if sc.Subtrees {
 		fmt.Fprintln(&b, "subtrees yes")
+	}
+	if sc.WidenNames > 0 {
+		fmt.Fprintln(&b, "widen-names", sc.WidenNames)
+	}
+	if sc.WidenSize > 0 {
+		fmt.Fprintln(&b, "widen-size", sc.WidenSize)
 	}
 	if sc.FarArbiter {
 		fmt.Fprintln(&b, "far-arbiter yes")

@@ -45,6 +45,7 @@ func TestParseErrors(t *testing.T) {
 		{"volume 2x3\nworkload sequential", "needs volume 1x3 or 1x2+1"},
 		{"volume 3x1\n1 healer0 heal", "needs a replicated volume"},
 		{v + "sede 4", `line 2: found "sede", want a setting, or a time`},
+		{v + "widen-names 0", "want off, or a number from 1 to 999"},
 		{v + "1 client0", "needs a time, an actor and a verb"},
 		{v + "1 client0 explode", `unknown verb "explode", want one of [crash cut disconnect slow-link]`},
 		{v + "1 brick0 offline", "DURATION is missing (usage: offline DURATION)"},
