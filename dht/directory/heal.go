@@ -37,6 +37,7 @@ func (t *Tree) AnswerDirectory(ctx context.Context, q *fop.LookupReq, op subvols
 	c.Why, c.Differ = t.heal(context.WithoutCancel(ctx), q, op, hashed, m)
 	switch why := cmp.Or(c.Why, c.Differ); {
 	case fop.IsMoved(why) && q.Name != "":
+		t.Outdate(q.Parent) // the name may hash elsewhere by now, and the next attempt would lock it here again
 		return nil, why
 	case why == errRenamed:
 		return nil, syscall.ENOENT
