@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"reflect"
 	"slices"
@@ -25,6 +26,39 @@ func (s sent) text() string {
 	fmt.Fprint(&b, s.op)
 	describeFields(&b, reflect.ValueOf(s.q).Elem())
 	return b.String()
+}
+
+// withOwnData returns a request that can still be shown when the run is over. The data of a write or a new file is in
+// a buffer of write-back, which is used again, and unmapped in the end.
+func withOwnData(q any) any {
+	if v := reflect.ValueOf(q); v.Kind() == reflect.Pointer {
+		return deepCopy(v).Interface()
+	}
+	return q
+}
+
+// deepCopy copies the slices in a request, and its other parts as far as they lead to those.
+func deepCopy(v reflect.Value) reflect.Value {
+	c := reflect.New(v.Type()).Elem()
+	switch c.Set(v); {
+	case v.IsZero(), v.Type() == reflect.TypeFor[fop.Req]():
+	case v.Type() == reflect.TypeFor[[]byte]():
+		c.SetBytes(bytes.Clone(v.Bytes()))
+	case v.Kind() == reflect.Pointer:
+		c.Set(deepCopy(v.Elem()).Addr())
+	case v.Kind() == reflect.Slice:
+		c.Set(reflect.MakeSlice(v.Type(), v.Len(), v.Len()))
+		for i := range v.Len() {
+			c.Index(i).Set(deepCopy(v.Index(i)))
+		}
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			if c.Field(i).CanSet() {
+				c.Field(i).Set(deepCopy(v.Field(i)))
+			}
+		}
+	}
+	return c
 }
 
 // client and brick are the two ends of the link.
@@ -117,7 +151,11 @@ func TestRequestsInReports(t *testing.T) {
 			Xattrs: []fop.Xattr{{Name: "user.a"}, {Name: "trusted.afr.dirty"}}},
 	} {
 		op := map[string]fop.Fop{"UNL": fop.OpUnlink, "WRI": fop.OpWritev, "SET": fop.OpSetxattr}[want[:3]]
-		if got := (sent{"link c0-b1", op, q}).text(); got != want {
+		kept := withOwnData(q)
+		if w, is := q.(*fop.WritevReq); is {
+			clear(w.Data)
+		}
+		if got := (sent{"link c0-b1", op, kept}).text(); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}

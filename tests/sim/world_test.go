@@ -226,7 +226,7 @@ func (l *link) misbehave(bad faults.Rule) {
 	l.mu.Unlock()
 	l.SetRule(func(op fop.Fop, q any) (a faults.Action) {
 		if l.sim.detail.Requests {
-			l.sim.logf("%v", sent{l.name, op, q})
+			l.sim.logf("%v", sent{l.name, op, withOwnData(q)})
 		}
 		if l.sim.watch != nil {
 			l.sim.watch(sent{l.name, op, q})
