@@ -29,6 +29,9 @@ type Config struct {
 	// NewOwner, if set, allocates lock owners. A client that shares the connections must use different owners, or their
 	// locks would not exclude each other.
 	NewOwner func() fop.LkOwner
+	// Blamed, if set, is called when the healer may have blamed children for g. Bricks tell only other clients of that,
+	// so one that shares the connections would go on trusting a copy that the healer has just made and not yet filled.
+	Blamed func(g fop.GFID, children quorum.Set)
 	// Urgent disables throttling, because applications are waiting for the heal.
 	Urgent bool
 	Log    *slog.Logger

@@ -2,7 +2,9 @@ package heal
 
 import (
 	"context"
+	"slices"
 
+	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/healing"
 	"github.com/gofs/gofs/cluster/quorum"
 	"github.com/gofs/gofs/xlators/fop"
@@ -35,6 +37,7 @@ func (l *lock) unlocked() *lock {
 // addMarks adds deltas to g's marks on the children in s, and indexes names as missed in g. After an error, some of
 // them may have done so.
 func (l *lock) addMarks(ctx context.Context, g fop.GFID, s set, deltas []fop.Xattr, names ...string) error {
+	defer l.h.noteBlame(g, deltas)
 	for _, a := range on(s, func(i int) (*fop.XattropReply, error) {
 		return l.h.children[i].Xattrop(ctx, &fop.XattropReq{Req: l.Req(i), GFID: g, Op: fop.XattropAdd32,
 			Deltas: deltas, EntryCreate: names})
@@ -44,6 +47,21 @@ func (l *lock) addMarks(ctx context.Context, g fop.GFID, s set, deltas []fop.Xat
 		}
 	}
 	return nil
+}
+
+// noteBlame tells Config.Blamed of the children whose counters the deltas raise.
+func (h *Healer) noteBlame(g fop.GFID, deltas []fop.Xattr) {
+	var blamed set
+	for _, d := range deltas {
+		i := slices.Index(h.Keys, d.Name)
+		c, _ := changes.Parse(d.Value)
+		if i >= 0 && slices.ContainsFunc(c[:], func(n uint32) bool { return int32(n) > 0 }) {
+			blamed |= only(i)
+		}
+	}
+	if blamed != 0 && h.Blamed != nil {
+		h.Blamed(g, blamed)
+	}
 }
 
 // blameWithOwn adds deltas, which blame child i, on the blamers and on i itself.

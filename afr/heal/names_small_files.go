@@ -299,7 +299,7 @@ func (d *dirHealing) blameSinks(ctx context.Context, ns []*missingFile) {
 		}
 		return nil
 	}, func(i int, n *missingFile, got []xlator.Result[any]) {
-		if got[0].Err != nil {
+		if d.h.noteBlame(n.gfid, add(i, n)); got[0].Err != nil {
 			n.out = true
 			return
 		}

@@ -196,7 +196,7 @@ func (h *Healer) count(ctx context.Context, l *lock, i int, deltas []fop.Xattr) 
 	}
 	_, err := h.children[i].Xattrop(ctx, &fop.XattropReq{Req: l.Req(i), GFID: l.GFID, Op: fop.XattropAdd32,
 		Deltas: deltas})
-	if err != nil && !fop.IsGone(err) {
+	if h.noteBlame(l.GFID, deltas); err != nil && !fop.IsGone(err) {
 		return fmt.Errorf("storing pending counters for %v on %s: %w", l.GFID, h.Names[i], err)
 	}
 	return nil

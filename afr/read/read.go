@@ -39,9 +39,15 @@ func New(g *replicas.Group, postOpDelay time.Duration) *Reader {
 	r := &Reader{group: g}
 	r.Leases = lease.NewTable(g.Group, ledger{r}, postOpDelay)
 	r.Healer = heal.New(heal.Config{Name: g.Name, Names: g.Names, Keys: g.Keys, Arbiter: g.Arbiter, Quorum: g.Quorum,
-		NewOwner: r.Leases.NewOwner, Urgent: true, Format: g.Format, Log: g.Log}, g.Children)
+		NewOwner: r.Leases.NewOwner, Blamed: r.noteBlame, Urgent: true, Format: g.Format, Log: g.Log}, g.Children)
 	r.wanted.init()
 	return r
+}
+
+// noteBlame drops what this client knows of the copies that its own healer has blamed.
+func (r *Reader) noteBlame(g fop.GFID, blamed set) {
+	r.group.NoteBlame(blamed) // first: see lease.Table.Remember
+	r.Leases.Forget(g)
 }
 
 // Close cancels on-demand heals and releases all leases.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -40,4 +41,36 @@ func TestFoundNameOutlastsBrick(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An interrupted mkdir has reached two bricks of three, and nobody is blamed. The client heals the parent itself, which
+// gives the third brick a copy without xattrs, and blames that. No brick tells a client of its own blame, and yet it
+// must stop taking that brick's word. A directory would otherwise seem to lack its layout and its sole mark.
+func TestOwnHealEndsSoundness(t *testing.T) {
+	eachOrder(t, func(s *sim, first, second, third int) {
+		c, root, g := s.connect(0), fop.RootGFID, fop.NewGFID()
+		defer c.Close()
+		for range 10 { // the client learns that all bricks are sound
+			c.Stat(ctx, &fop.StatReq{Req: req(), GFID: root})
+			time.Sleep(100 * time.Millisecond)
+		}
+		s.leaveDirty(root)
+		for _, i := range []int{first, second} {
+			if _, err := s.clinks[i].Mkdir(ctx, &fop.MkdirReq{Req: req(), Parent: root, Name: "x", GFID: g, Mode: 0o755,
+				Xattrs: []fop.Xattr{{Name: "user.a", Value: []byte("1")}}}); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		_, err := c.Mknod(ctx, &fop.MknodReq{Req: req(), Parent: root, Name: "x", GFID: fop.NewGFID(),
+			Type: fop.TypeReg})
+		if fop.Errno(err) != syscall.EEXIST || s.copyOf(third, g) == nil {
+			s.t.Fatalf("another creation of the name was to heal the parent, and returns %v", err)
+		}
+		r, err := c.Lookup(ctx, &fop.LookupReq{Req: req(), Parent: root, Name: "x", Want: []string{"user.a"}})
+		if err != nil {
+			s.t.Fatal(err)
+		} else if _, has := fop.XattrOf(r.Xattrs, "user.a"); !has {
+			s.t.Errorf("the lookup shows the xattrs %v", r.Xattrs)
+		}
+	})
 }
