@@ -11,6 +11,7 @@ import (
 	"github.com/gofs/gofs/cluster/lease"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -250,6 +251,7 @@ type nameFacts struct {
 	right            set // of present: those in which it leads to the inode of the majority
 	linked           set // of right: those in which the file has other names too
 	file             fop.GFID
+	isRegular        bool
 	stale, staleData set // the children that are blamed for the file's data or metadata, and for its data
 
 	// These are known only if some of right have other names and some have not.
@@ -270,7 +272,26 @@ func (r *namespace) planFrom(ctx context.Context, at fop.Link, asked set,
 	if facts.linked != 0 && facts.linked != facts.right {
 		facts.unlisted, facts.lacksName = r.findOtherName(ctx, at, facts.file, facts.linked)
 	}
-	return facts.plan(r.group, at.Parent)
+	plan, err := facts.plan(r.group, at.Parent)
+	if err == nil && !plan.notLast {
+		plan.excluded |= r.blameLastCopies(ctx, &facts)
+	}
+	return plan, err
+}
+
+// blameLastCopies has the stale copies of a file blame themselves before it loses its last name, where one brick is a
+// quorum. A program may keep it open for longer than the good copy lasts, which has the only other evidence. It returns
+// the children that have failed to, whose names are then left to the healer.
+func (r *namespace) blameLastCopies(ctx context.Context, f *nameFacts) (failed set) {
+	stale := f.right & f.staleData
+	if stale == 0 || stale == r.group.All() || !f.isRegular || !r.group.Quorum.Divides() {
+		return 0
+	}
+	assert.Reached("stale-copy-blames-itself-before-unlink")
+	return stale &^ members.Ask(stale, func(i int) (*fop.XattropReply, error) {
+		return r.group.Children[i].Xattrop(ctx, &fop.XattropReq{Req: fop.Req{Caller: members.Internal}, GFID: f.file,
+			Op: fop.XattropAdd32, Deltas: r.group.Blame(changes.One(changes.Data), quorum.Of(i))})
+	}).OK()
 }
 
 // factsFrom sorts the answers to the lookups. It fails if they name several inodes, none of which has a majority.
@@ -295,7 +316,8 @@ func (r *namespace) factsFrom(at fop.Link, asked set, answers members.Answers[*f
 		}
 	}
 	if f.linked &= f.right; f.right != 0 {
-		f.file = answers.Of(f.right.Lowest()).Iatt.GFID
+		a := &answers.Of(f.right.Lowest()).Iatt
+		f.file, f.isRegular = a.GFID, a.Type == fop.TypeReg
 	}
 	f.stale, f.staleData = marks.Blamed(changes.Data, changes.Metadata), marks.Blamed(changes.Data)
 	return f, nil
