@@ -49,7 +49,7 @@ demo-stop:
 	@dist/demo.sh stop
 
 # The first tier needs no root and installs nothing. Go skips the packages that have not changed since they last passed.
-UNIT = -short -vet=off $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/formats ./tests/sim/...
+UNIT = -short -vet=off $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/formats ./tests/scale ./tests/sim/...
 unit:
 	$(GO) test -p 4 $(UNIT)
 

@@ -68,7 +68,7 @@ func snapshotCosts(files int) func(replicated, func(string, float64, string)) er
 
 // snapshotRuns are everyday work, to be compared on volumes with and without snapshots.
 func snapshotRuns(prefix string) [][]step {
-	return append(basicRuns(prefix), widthSteps(prefix+"one program, "), treeSteps(prefix, 1), imageSteps(prefix))
+	return append(basicRuns(prefix), widthSteps(prefix+"one program, "), sourceSteps(prefix, 1), imageSteps(prefix))
 }
 
 func snapshotSetups() []setup {

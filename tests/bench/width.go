@@ -50,14 +50,14 @@ func repeated(name, unit string, count int, op func(root string, n int) error) s
 // growthSetups have the same work done on more and more sets, which share three disks.
 func growthSetups() (all []setup) {
 	for _, sets := range []int{1, 3, 16} {
-		all = append(all, setup{sets: sets, runs: [][]step{treeSteps(fmt.Sprintf("growth %d: ", sets), 4)}},
-			setup{sets: sets, hardDisks: 3, runs: [][]step{treeSteps(fmt.Sprintf("growth %d, hard disks: ", sets), 1)}})
+		all = append(all, setup{sets: sets, runs: [][]step{sourceSteps(fmt.Sprintf("growth %d: ", sets), 4)}},
+			setup{sets: sets, hardDisks: 3, runs: [][]step{sourceSteps(fmt.Sprintf("growth %d, hard disks: ", sets), 1)}})
 	}
 	return all
 }
 
-// treeSteps copy a source tree so many times with each of two tools, commit half of the copies, and remove them all.
-func treeSteps(prefix string, copies int) []step {
+// sourceSteps copy a source tree so many times with each of two tools, commit half of the copies, and remove them all.
+func sourceSteps(prefix string, copies int) []step {
 	const files = 1200
 	source := fmt.Sprintf("%s/sources%d", work, files)
 	command := func(name, line string) step {
