@@ -112,7 +112,7 @@ func comparison(o originals, scale float64) []trial {
 			{name: "10 Gbit/s", mbit: fastMbit, steps: []step{s.write, s.read}, savesCPU: true}}},
 		{layout{sets: 1, copies: 3}, []situation{narrow(3)}},
 		{layout{sets: 3, copies: 2}, []situation{
-			{name: threeSets, mbit: usualMbit, steps: []step{cp, git, rm, du}, aim: aim{1 / 1.5, oneSet}},
+			{name: threeSets, mbit: usualMbit, steps: []step{cp, git, rm, du}, aim: aim{0.9, oneSet}},
 			{name: "1 brick of 9 offline", mbit: usualMbit, offline: true, steps: []step{cp, du},
 				aim: aim{0.8, threeSets}}}},
 		on(hardDisks()),

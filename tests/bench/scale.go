@@ -14,11 +14,11 @@ import (
 
 // scaleSteps measure the figures in docs/reference/scaling.md. They apply only to gofs.
 func scaleSteps(n sizes) (steps []volumeStep) {
-	for _, c := range [][2]int{{1, 1}, {4, 1}, {16, 1}, {4, 8}, {4, 32}, {16, 32}} {
+	for _, c := range [][2]int{{1, 1}, {4, 1}, {16, 1}, {4, 8}, {4, 32}, {16, 32}, {100, 1}} {
 		steps = append(steps, volumeStep{fmt.Sprintf("scale: %d sets, %d mounts", c[0], c[1]), overhead(c[0], c[1])})
 	}
-	steps = append(steps, volumeStep{"scale: 100 sets, 1 mounts", overhead(100, 1)})
-	return append(steps, volumeStep{fmt.Sprintf("scale: %d files", 10*n.names), walkMany(10 * n.names)})
+	return append(steps, volumeStep{fmt.Sprintf("scale: %d files", 10*n.names), walkMany(10 * n.names)},
+		volumeStep{fmt.Sprintf("scale: one directory of %d files", 10*n.names), fillOneDirectory(10 * n.names)})
 }
 
 // A share is what some of a volume's processes use together.
@@ -180,6 +180,50 @@ func walkMany(files int) func(replicated, func(string, float64, string)) error {
 		row("mount's memory", mount.private, "MiB")
 		row("mount's peak, with the binary", mount.peak, "MiB")
 		row("memory of all six bricks", bricks.private, "MiB")
+		return nil
+	}
+}
+
+// fillOneDirectory creates so many empty files in a new directory of a volume of three sets, and lists them through a
+// new mount.
+func fillOneDirectory(files int) func(replicated, func(string, float64, string)) error {
+	return func(s replicated, row func(string, float64, string)) error {
+		if s.name() != "gofs" {
+			return nil
+		}
+		const sets, parts = 3, 10
+		g, err := newGrown(s, copies, sets)
+		defer g.remove()
+		dir := g.dir() + "/flat"
+		if err = cmp.Or(err, os.Mkdir(dir, 0o755)); err != nil {
+			return err
+		}
+		for part := range parts {
+			start := time.Now()
+			for n := part * files / parts; n < (part+1)*files/parts; n++ {
+				if err := os.WriteFile(fmt.Sprint(dir, "/f", n), nil, 0o644); err != nil {
+					return err
+				}
+			}
+			if part == 0 || part == parts-1 {
+				row(fmt.Sprint("create, tenth ", part+1), float64(files/parts)/time.Since(start).Seconds(), "files/s")
+			}
+		}
+		dirs, err := g.mounts(2)
+		if err != nil {
+			return err
+		}
+		start := time.Now()
+		if err := sh("test $(ls -f %s/flat | sort | uniq -u | wc -l) = %d", dirs[1], files+2); err != nil {
+			return err
+		}
+		row("list", float64(files)/time.Since(start).Seconds(), "files/s")
+		most := 0
+		for set := range sets {
+			names, _ := os.ReadDir(g.brick(0, set) + "/flat")
+			most = max(most, len(names))
+		}
+		row("on the fullest set", 100*float64(most)/float64(files), "%")
 		return nil
 	}
 }
