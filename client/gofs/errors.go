@@ -37,7 +37,7 @@ func explain(err error) error {
 	case errors.Is(err, recovery.ErrRefused):
 		return also{err, fs.ErrPermission}
 	case err == ErrUnreachable:
-		return also{errors.New("too few of the volume's servers can be reached"), err}
+		return also{errors.New("too few of the volume's servers or bricks can be reached"), err}
 	case errno == ErrLockLost:
 		return also{errors.New("the file's lock was lost while the servers were unreachable"), err}
 	case errno == syscall.ENOENT, errno == syscall.EEXIST, errno == syscall.EACCES:

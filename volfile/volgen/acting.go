@@ -109,7 +109,7 @@ var acting = []spec{
 	{key: "network.frame-timeout", typ: "protocol/client", opt: "frame-timeout", kind: duration, max: 86400,
 		doc: "Seconds that a disk may write nothing while requests wait, before its brick is treated as offline, " +
 			"provided that the rest of the replica set can continue without it; 0 for no limit."},
-	{key: IdleTimeout, kind: duration, max: 86400, def: unset, level: feature.IdleConnections,
+	{key: IdleTimeout, opt: "idle-timeout", kind: duration, max: 86400, def: unset, level: feature.IdleConnections,
 		doc: "Seconds after which a client closes a connection that it does not use, except to the first set; 0 for " +
 			"never. Without it, that is 300 in a volume of more than 8 sets, and otherwise never."},
 	{key: "network.relay-writes", typ: "protocol/client", opt: "relay-writes", kind: enum,

@@ -424,7 +424,8 @@ func (c counts) notes() *mgmt.Quotas {
 	for set, ok := range heard {
 		if !ok {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("The usage leaves out the files on %s, because no brick "+
-				"with their data is online", c.v.Bricks[set*c.v.Replica].Name()))
+				"with their data is online. Until one is, calls that add to a directory with a new limit fail",
+				c.v.Bricks[set*c.v.Replica].Name()))
 		}
 	}
 	return r
