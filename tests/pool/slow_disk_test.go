@@ -1,7 +1,9 @@
 package pool
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +21,20 @@ func (n *node) slowSystemDisk(timing slowdisk.Timing) {
 	n.p.Sh("mount %s %s", slowdisk.New(n.p.T, work+".img", timing), work)
 	n.p.T.Cleanup(func() { n.End(); n.p.Sh("umount -l %s", work) })
 	n.Start()
+}
+
+// On SD cards too, a pool that has just been formed takes a command.
+func TestCommandAfterProbesOnSlowDisks(t *testing.T) {
+	tier.All(t)
+	p := newPool(t, 3)
+	for _, n := range p.nodes {
+		n.slowSystemDisk(slowdisk.SDCard())
+	}
+	p.probeAll()
+	p.create("vol")
+	if log, _ := os.ReadFile(p.nodes[0].Path("log/gofsd.log")); bytes.Contains(log, []byte("leadership lost")) {
+		t.Error("the leader has lost its place while it gave the others a vote")
+	}
 }
 
 // On SD cards, a vote takes longer than an election may on other disks.

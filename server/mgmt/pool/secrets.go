@@ -155,7 +155,7 @@ type provenConn struct {
 
 func (c *provenConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	s := c.pool.State()
+	s := c.pool.store.State() // State can wait for the disk on probation, and heartbeats must not
 	_, member := s.Nodes[c.node]
 	if len(s.Secrets.Later) > c.later && !member && (c.stranger == "" || s.ClientWith(c.stranger) != nil) {
 		return 0, io.EOF

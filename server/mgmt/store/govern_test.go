@@ -17,7 +17,7 @@ func TestGovernWhileStateLags(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, err := s.Govern(yes, yes)
+	_, err := s.Govern(yes, yes, nil)
 	if err := errors.Join(err, s.Close(), os.Remove(s.saved.path())); err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func TestGovernWhileStateLags(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	time.AfterFunc(200*time.Millisecond, s.mu.Unlock)
-	if _, err := s.Govern(yes, yes); err != nil {
+	if _, err := s.Govern(yes, yes, nil); err != nil {
 		t.Fatal(err)
 	}
 	if _, in := s.Members()["node-2"]; !in {

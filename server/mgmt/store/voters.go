@@ -99,7 +99,11 @@ func leastMissed(voters []string, self string, alive func(string) bool) string {
 
 // Govern makes the next change that brings Raft's membership towards the nodes of the
 // state, if this node leads and there is one to make. It returns whether there may be more.
-func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error) {
+//
+// A node gets a vote only once it has the log up to an index. The leader would otherwise depend on a node that is still
+// busy storing that, and lose its place.
+func (s *Store) Govern(alive, lost func(node string) bool, has func(node string, index uint64) bool) (more bool,
+	err error) {
 	s.governing.Lock()
 	defer s.governing.Unlock()
 	s.restarting.RLock()
@@ -121,7 +125,7 @@ func (s *Store) Govern(alive, lost func(node string) bool) (more bool, err error
 		return false, s.raft.LeadershipTransfer().Error()
 	}
 	c, ok := plan(f.Configuration().Servers, state.Nodes, self, alive, lost)
-	if !ok {
+	if !ok || c.to == voter && !has(c.node, s.Index()) {
 		return false, nil
 	}
 	n := state.Nodes[c.node]
