@@ -80,10 +80,10 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 	if j.Trash, err = trashTask(v, q); err != nil {
 		return nil, err
 	}
-	if j.Trash.Until.IsZero() { // a job that is resumed must not take what has been deleted since
-		if j.Trash.Until = time.Now().UTC(); j.Kind == jobkind.TrashRestore {
-			j.Trash.Until = j.Trash.Until.Add(time.Minute) // a client's clock may be ahead
-		}
+	// Emptying that is resumed must not take what has been deleted since. A restore has no such bound, by which it would
+	// silently leave out the files of a client whose clock is ahead.
+	if j.Trash.Until.IsZero() && j.Kind == jobkind.TrashEmpty {
+		j.Trash.Until = time.Now().UTC()
 	}
 	return vs.startJob(ctx, v, j)
 }
