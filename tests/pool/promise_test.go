@@ -144,7 +144,7 @@ func TestPromisesOfSplit(t *testing.T) {
 // The disks of servers 0 and 1 come back without their last writes, which an old kernel makes hard to notice.
 func TestPromisesOfOldMachines(t *testing.T) {
 	tier.All(t)
-	runTrial(t, "arbiter write-back old-kernel clocks: dead-disk 0 + dead-disk 1 + dead-disk 2, "+
+	runTrial(t, "arbiter write-back old-kernel clocks trash: dead-disk 0 + dead-disk 1 + dead-disk 2, "+
 		"jump-server 0 + cut-client 1, jump-client 0 around snapshot, freeze-server 1 forever, long-cut 0")
 }
 
