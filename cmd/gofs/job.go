@@ -156,6 +156,8 @@ func copyingProgress(j *mgmt.Job) string {
 		return prefix + "paused"
 	case j.Waiting != "":
 		return prefix + "waiting: " + j.Waiting
+	case n.Planning > 0:
+		return fmt.Sprintf("%splanning: %d directories so far", prefix, n.Planning)
 	case n.Left > 0:
 		left = ", time left " + strings.TrimSpace(clock(n.Left))
 	}

@@ -357,6 +357,9 @@ func (c *cli) printWatched(j, before *mgmt.Job) {
 		text += fmt.Sprintf(" of about %d", max(n.Total, n.Scanned))
 	}
 	text += " scanned"
+	if n.Planning > 0 {
+		text += fmt.Sprintf(", planning (%d directories so far)", n.Planning)
+	}
 	if n.Failed+n.Skipped > 0 {
 		text += fmt.Sprintf(", %d not moved", n.Failed+n.Skipped)
 	}

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
@@ -34,7 +34,7 @@ type Scope struct {
 	Path      []string // leads from the root to Top
 	OnlyDrain bool     // only the subvolumes that are being removed give anything up
 	DryRun    bool     // nothing is changed; the result goes to Plan
-	AtOnce    int      // how many directories may get their layouts at the same time; 0 means one
+	AtOnce    int      // how many directories are worked on at the same time; 0 means one
 	// Step calls do, which works on one directory, until it succeeds or the directory is to be left out.
 	Step func(dir fop.GFID, path []string, do func() error) error
 }
@@ -47,11 +47,12 @@ func (m *Mover) BalanceSubtrees(ctx context.Context, in Scope) error {
 	}
 	n := len(m.vol.Subs)
 	s := &survey{Mover: m, Scope: in, own: subvols.Unnoticed(), fixed: make([]uint64, n), stored: make([]uint64, n),
-		keep: map[fop.GFID]uint32{}}
+		keep: map[fop.GFID]uint32{}, spare: semaphore.NewWeighted(int64(max(in.AtOnce-1, 0)))}
 	if in.DryRun {
-		s.AtOnce = 1
 		planned := map[fop.GFID]layout.Layout{}
 		err := s.balance(ctx, func(d *placement.Dir, _ []string) (err error) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
 			if d.Home != placement.Wide {
 				planned[d.GFID] = layout.Narrow(n, d.Home, layout.NoCommit)
 			} else {
@@ -80,6 +81,7 @@ func (m *Mover) BalanceSubtrees(ctx context.Context, in Scope) error {
 	if err != nil {
 		return err
 	}
+	s.vol.Log.Info("all subtrees have their homes")
 	return s.noteDone(ctx)
 }
 
@@ -109,10 +111,11 @@ type change func(d *placement.Dir, names []string) error
 
 // balance calls do for each directory that is to get another layout, parents first.
 func (s *survey) balance(ctx context.Context, do change) error {
-	top, err := s.tree(ctx, s.Top, s.Path)
+	top, err := s.tree(ctx, subdirectory{s.Top, -1}, s.Path)
 	if err != nil {
 		return err
 	}
+	s.vol.Log.Info("weighed the tree; giving subtrees their homes", "bytes", s.total)
 	var shares []placement.Share
 	err = s.step(s.Top, s.Path, func() (err error) {
 		shares, err = s.shares(ctx)
@@ -122,14 +125,11 @@ func (s *survey) balance(ctx context.Context, do change) error {
 		return err
 	}
 	placement.Balance(top, shares, s.OnlyDrain, func(d *placement.Dir) []uint64 { return s.spread(ctx, d) })
-	others, ctx := errgroup.WithContext(ctx)
-	others.SetLimit(max(s.AtOnce-1, 0))
-	err = s.apply(ctx, others, top, s.Path, do)
-	return cmp.Or(others.Wait(), err)
+	return s.apply(ctx, top, s.Path, do)
 }
 
-// apply changes d and all below it. It leaves subtrees to others, as far as that group has room.
-func (s *survey) apply(ctx context.Context, others *errgroup.Group, d *placement.Dir, names []string, do change) error {
+// apply changes d and all below it.
+func (s *survey) apply(ctx context.Context, d *placement.Dir, names []string, do change) error {
 	children := d.Children
 	if d.Home != d.Was {
 		err := s.step(d.GFID, names, func() (err error) {
@@ -142,29 +142,23 @@ func (s *survey) apply(ctx context.Context, others *errgroup.Group, d *placement
 			return err
 		}
 	}
-	for _, c := range children {
-		below := func() error { return s.apply(ctx, others, c, append(slices.Clip(names), c.Name), do) }
-		if others.TryGo(below) {
-			continue
-		} else if err := below(); err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+	return cmp.Or(s.each(len(children), func(i int) error {
+		return s.apply(ctx, children[i], append(slices.Clip(names), children[i].Name), do)
+	}), ctx.Err())
 }
 
 // unfold returns the subdirectories that go with a folded directory.
 func (s *survey) unfold(ctx context.Context, d *placement.Dir) (children []*placement.Dir, err error) {
-	in, err := s.list(ctx, d.GFID)
+	in, err := s.list(ctx, d.GFID, -1)
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(in.dirs)) {
-		g := in.dirs[name]
-		now, err := s.Tree.ReadCopies(ctx, &s.own, g)
+		g := in.dirs[name].gfid
+		now, err := s.layoutOf(ctx, g, in.dirs[name].soleOn)
 		if subvols.UnlessGone(err) != nil {
 			return nil, err
-		} else if err == nil && s.Tree.Home(g, now.Layout) == d.Was {
+		} else if err == nil && s.Tree.Home(g, now) == d.Was {
 			children = append(children, &placement.Dir{Name: name, GFID: g, Was: d.Was, Home: d.Home, Folded: true})
 		}
 	}

@@ -1,12 +1,16 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"path"
 	"slices"
 	"sync"
 	"syscall"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/gofs/gofs/dht/directory"
 	"github.com/gofs/gofs/dht/layout"
@@ -27,11 +31,13 @@ const (
 type survey struct {
 	*Mover
 	Scope
-	own  fop.Req
-	held subvols.HeldLocks
+	own   fop.Req
+	held  subvols.HeldLocks
+	spare *semaphore.Weighted // the goroutines that each may start
 
-	fixed  []uint64 // by subvolume: placement.Share.Fixed
-	stored []uint64 // by subvolume: the weight that is there now
+	mu     sync.Mutex // guards the rest while the tree is weighed
+	fixed  []uint64   // by subvolume: placement.Share.Fixed
+	stored []uint64   // by subvolume: the weight that is there now
 	total  uint64
 	// keep has the directories that may be widened, each with the hash that is to stay on its subvolume.
 	keep map[fop.GFID]uint32
@@ -41,8 +47,14 @@ type survey struct {
 type listing struct {
 	directory.Census
 	files  []weighed
-	dirs   map[string]fop.GFID
+	dirs   map[string]subdirectory
 	stored []uint64 // by subvolume
+}
+
+// A subdirectory is one that a listing has shown.
+type subdirectory struct {
+	gfid   fop.GFID
+	soleOn int // the subvolume with its only copy, or -1
 }
 
 type weighed struct {
@@ -61,11 +73,14 @@ func (l *listing) under(lay layout.Layout) []uint64 {
 	return on
 }
 
-// list reads a directory on all subvolumes.
-func (s *survey) list(ctx context.Context, dir fop.GFID) (*listing, error) {
-	all := &listing{dirs: map[string]fop.GFID{}, stored: make([]uint64, len(s.vol.Subs))}
+// list reads a directory on all subvolumes, or only on soleOn if that is not negative.
+func (s *survey) list(ctx context.Context, dir fop.GFID, soleOn int) (*listing, error) {
+	all, on := &listing{dirs: map[string]subdirectory{}, stored: make([]uint64, len(s.vol.Subs))}, []int{soleOn}
+	if soleOn < 0 {
+		on = s.vol.InLockOrder()
+	}
 	var mu sync.Mutex
-	err := subvols.OnEach(s.vol.InLockOrder(), func(i int) error {
+	err := subvols.OnEach(on, func(i int) error {
 		return subvols.UnlessGone(s.vol.EachEntry(ctx, &s.own, i, dir, func(e *fop.Dirent) {
 			if subvols.Hidden(e.Name) || s.vol.IsSurelyLinkto(ctx, &s.own, i, dir, e) {
 				return
@@ -78,19 +93,23 @@ func (s *survey) list(ctx context.Context, dir fop.GFID) (*listing, error) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			all.add(i, e.Name, hash, &a)
+			all.add(i, e, hash, &a)
 		}))
 	})
 	return all, err
 }
 
-// add counts an entry on subvolume sub.
-func (l *listing) add(sub int, name string, hash uint32, a *fop.Iatt) {
-	if _, seen := l.dirs[name]; !seen {
+// add counts an entry on subvolume sub, whose attributes are a.
+func (l *listing) add(sub int, e *fop.Dirent, hash uint32, a *fop.Iatt) {
+	_, seen := l.dirs[e.Name]
+	if !seen {
 		l.Add(hash, a)
 	}
 	if a.IsDir() {
-		l.dirs[name] = a.GFID
+		if seen || !directory.IsMarked(e) {
+			sub = -1
+		}
+		l.dirs[e.Name] = subdirectory{a.GFID, sub}
 		return
 	}
 	weight := (inodeWeight + subvols.Occupied(a)) / uint64(max(a.Nlink, 1))
@@ -98,52 +117,87 @@ func (l *listing) add(sub int, name string, hash uint32, a *fop.Iatt) {
 }
 
 // tree weighs the directory at the path names, and all below it.
-func (s *survey) tree(ctx context.Context, g fop.GFID, names []string) (*placement.Dir, error) {
-	d := &placement.Dir{Name: path.Base(path.Join(names...)), GFID: g, Was: placement.Wide, Home: placement.Wide}
-	var dirs map[string]fop.GFID
-	err := s.step(g, names, func() (err error) {
-		dirs, err = s.weigh(ctx, d, names)
+func (s *survey) tree(ctx context.Context, dir subdirectory, names []string) (*placement.Dir, error) {
+	d := &placement.Dir{Name: path.Base(path.Join(names...)), GFID: dir.gfid, Was: placement.Wide, Home: placement.Wide}
+	var dirs map[string]subdirectory
+	err := s.step(d.GFID, names, func() (err error) {
+		dirs, err = s.weigh(ctx, d, dir.soleOn, names)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range slices.Sorted(maps.Keys(dirs)) {
-		c, err := s.tree(ctx, dirs[name], append(slices.Clip(names), name))
-		if err != nil {
-			return nil, err
-		}
-		if c.Was != placement.Wide || len(c.Children) > 0 {
-			d.Children = append(d.Children, c)
-		}
+	sorted, children := slices.Sorted(maps.Keys(dirs)), make([]*placement.Dir, len(dirs))
+	if err := s.each(len(sorted), func(i int) (err error) {
+		children[i], err = s.tree(ctx, dirs[sorted[i]], append(slices.Clip(names), sorted[i]))
+		return err
+	}); err != nil {
+		return nil, err
 	}
+	d.Children = slices.DeleteFunc(children, func(c *placement.Dir) bool {
+		return c.Was == placement.Wide && len(c.Children) == 0
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	d.Fold(s.total / uint64(foldParts*len(s.vol.Subs)))
 	return d, nil
 }
 
-// weigh fills in d, and returns its subdirectories. After an error it has changed nothing.
-func (s *survey) weigh(ctx context.Context, d *placement.Dir, names []string) (map[string]fop.GFID, error) {
-	now, err := s.Tree.ReadCopies(ctx, &s.own, d.GFID)
+// each calls do for the n subtrees of a directory, until one fails. It hands some to other goroutines, as far as
+// Scope.AtOnce allows.
+func (s *survey) each(n int, do func(i int) error) (err error) {
+	var others errgroup.Group
+	for i := 0; i < n && err == nil; i++ {
+		if !s.spare.TryAcquire(1) {
+			err = do(i)
+			continue
+		}
+		others.Go(func() error {
+			defer s.spare.Release(1)
+			return do(i)
+		})
+	}
+	return cmp.Or(others.Wait(), err)
+}
+
+// layoutOf reads a directory's layout. That of a sole one needs no request.
+func (s *survey) layoutOf(ctx context.Context, g fop.GFID, soleOn int) (layout.Layout, error) {
+	if soleOn >= 0 {
+		return layout.SoleOn(len(s.vol.Subs), soleOn), nil
+	}
+	now, err := s.Tree.ReadCopies(ctx, &s.own, g)
 	if err != nil {
 		return nil, err
 	} else if len(now.Down) > 0 {
 		return nil, syscall.ENOTCONN
 	}
-	in, err := s.list(ctx, d.GFID)
+	return now.Layout, nil
+}
+
+// weigh fills in d, and returns its subdirectories. After an error it has changed nothing.
+func (s *survey) weigh(ctx context.Context, d *placement.Dir, soleOn int, names []string) (map[string]subdirectory,
+	error) {
+	now, err := s.layoutOf(ctx, d.GFID, soleOn)
 	if err != nil {
 		return nil, err
 	}
-	home := s.Tree.Home(d.GFID, now.Layout)
+	in, err := s.list(ctx, d.GFID, soleOn)
+	if err != nil {
+		return nil, err
+	}
+	home := s.Tree.Home(d.GFID, now)
 	var wide layout.Layout
 	switch {
 	case home < 0:
-		wide, _, err = s.layoutAfter(ctx, d.GFID, path.Join(names...), now.Layout)
+		wide, _, err = s.layoutAfter(ctx, d.GFID, path.Join(names...), now)
 	case s.isCrowded(d.Name, home, in):
 		wide, err = s.Tree.Widened(ctx, home, in.Largest, nil)
 	}
 	if err != nil {
 		return nil, err
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for i, weight := range in.stored {
 		s.stored[i], s.total, d.Own = s.stored[i]+weight, s.total+weight, d.Own+weight
 	}
@@ -168,7 +222,7 @@ func (s *survey) isCrowded(name string, home int, in *listing) bool {
 
 // spread is for placement.Balance.
 func (s *survey) spread(ctx context.Context, d *placement.Dir) []uint64 {
-	in, err := s.list(ctx, d.GFID)
+	in, err := s.list(ctx, d.GFID, -1)
 	if err != nil {
 		return nil
 	}

@@ -79,6 +79,9 @@ type JobProgress struct {
 	// TotalBytes is about how many bytes a move has to copy; 0: not known.
 	TotalBytes uint64 `json:"totalBytes,omitempty"`
 
+	// Planning counts the visits to directories while the job decides where subtrees go. It is 0 once files can move.
+	Planning uint64 `json:"planning,omitempty"`
+
 	Waiting string `json:"waiting"`
 	Error   string `json:"error"`
 	// Problems are the last files that could not be moved, each with the reason.

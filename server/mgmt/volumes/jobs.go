@@ -336,6 +336,7 @@ func add(sum, p *mgmt.JobProgress) {
 	sum.Failed += p.Failed
 	sum.Skipped += p.Skipped
 	sum.Total += p.Total
+	sum.Planning += p.Planning
 	sum.TotalBytes += p.TotalBytes
 	sum.Layouts = max(sum.Layouts, p.Layouts) // each node counts all directories
 	sum.Took = max(sum.Took, p.Took)

@@ -91,6 +91,8 @@ type saved struct {
 	SpaceSeen uint64 `json:"roomSeen"`
 	// Copying is the part of Took in which large files were copied.
 	Copying time.Duration `json:"copying"`
+	// Planned is the part of Took in which subtrees were given their homes.
+	Planned time.Duration `json:"planned,omitempty"`
 	// Idle is how many passes in a row, before this one, have neither moved a file nor failed to.
 	Idle int `json:"idle"`
 	// Lasting is how many files were not moved for a reason that only a person can take away.

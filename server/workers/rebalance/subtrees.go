@@ -6,6 +6,7 @@ import (
 
 	"github.com/gofs/gofs/dht/migrate"
 	"github.com/gofs/gofs/internal/rules/jobkind"
+	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/xlators/fop"
 )
 
@@ -16,10 +17,12 @@ func (w *walker) balanceSubtrees(ctx context.Context, top fop.GFID, names []stri
 		DryRun: w.cfg.DryRun, AtOnce: w.orders.atOnce()}
 	in.Step = func(dir fop.GFID, names []string, do func() error) error {
 		w.orders.awaitResume(ctx)
+		w.state.count(func(p *mgmt.JobProgress) { p.Planning++ })
 		if err := w.whileThere(ctx, dir, names, do); !errors.Is(err, errUnarranged) {
 			return err
 		}
 		return nil // the walk reports it
 	}
+	defer w.state.beginPlanning()()
 	return w.untilThere(ctx, top, names, func() error { return w.volume.BalanceSubtrees(ctx, in) })
 }

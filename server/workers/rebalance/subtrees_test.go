@@ -323,3 +323,33 @@ func TestSubtreesAfterRestart(t *testing.T) {
 	}
 	f.wantSettled(0, 1)
 }
+
+// A lookupCounter is a subvolume that counts the requests for directories.
+type lookupCounter struct {
+	xlator.Pass
+	n atomic.Int32
+}
+
+func (x *lookupCounter) Lookup(ctx context.Context, q *fop.LookupReq) (*fop.LookupReply, error) {
+	x.n.Add(1)
+	return x.Child.Lookup(ctx, q)
+}
+
+func (x *lookupCounter) Opendir(ctx context.Context, q *fop.OpendirReq) (*xlator.OpendirReply, error) {
+	x.n.Add(1)
+	return x.Child.Opendir(ctx, q)
+}
+
+// To weigh a sole directory takes no request to another subvolume.
+func TestSurveyStaysOnOneSet(t *testing.T) {
+	f := newForest(t, 2, 1, 4)
+	other := &lookupCounter{Pass: xlator.Pass{Child: f.subs[1]}}
+	m, _ := migrate.Over(volume(t, []xlator.Xlator{f.subs[0], other}, f.opts))
+	other.n.Store(0)
+	steps := int32(0)
+	err := m.BalanceSubtrees(t.Context(), migrate.Scope{Top: fop.RootGFID, DryRun: true,
+		Step: func(_ fop.GFID, _ []string, do func() error) error { steps++; return do() }})
+	if err != nil || steps < 4*13 || other.n.Load() > 5 {
+		t.Errorf("%d steps have taken %d requests to the empty subvolume: %v", steps, other.n.Load(), err)
+	}
+}

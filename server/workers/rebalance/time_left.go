@@ -80,6 +80,17 @@ func (s *state) setExtent(all extent) {
 	s.saved.Total, s.saved.Space = all.files, all.space
 }
 
+// beginPlanning keeps the time until end is called out of the pace of the files.
+func (s *state) beginPlanning() (end func()) {
+	began := s.progress().Took
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.countTimeLocked()
+		s.saved.Planned, s.saved.Planning = s.saved.Planned+s.saved.Took-began, 0
+	}
+}
+
 // beginLarge counts the time as that of copying, until end is called. Else one image's hour would be expected again for
 // each small file that is left.
 func (s *state) beginLarge() (end func()) {
@@ -107,14 +118,14 @@ func (s *state) countCopied(h *share, bytes uint64) {
 
 // timeLeftLocked is how long the work will take, when so many files were looked at; 0: not known. mu is held.
 func (s *state) timeLeftLocked(scanned uint64) time.Duration {
-	v := &s.saved
+	v, took := &s.saved, s.saved.Took-s.saved.Planned
 	if v.Total == 0 { // only the space is known
 		seen := v.SpaceSeen + scanned*inodeSpace
 		for h := range s.shares {
 			tried := h.part(h.space)
 			seen += tried - min(tried, h.spaceSeen)
 		}
-		return mgmt.TimeLeft(v.Took, seen, v.Space)
+		return mgmt.TimeLeft(took, seen, v.Space)
 	}
-	return mgmt.TimeLeft(v.Copying, v.SpaceSeen, v.Space) + mgmt.TimeLeft(v.Took-v.Copying, scanned, v.Total)
+	return mgmt.TimeLeft(v.Copying, v.SpaceSeen, v.Space) + mgmt.TimeLeft(took-v.Copying, scanned, v.Total)
 }
