@@ -138,7 +138,7 @@ func (t *trial) finishSplit() {
 func (t *trial) awaitSplit() ([]byte, error) {
 	for {
 		before := t.sizeOfVolume()
-		ctx, cancel := context.WithTimeout(t.T.Context(), 2*patience)
+		ctx, cancel := context.WithTimeout(t.T.Context(), yieldingPatience)
 		out, err := t.nodes[0].expand(ctx, t.splitGoal()).CombinedOutput()
 		timedOut := ctx.Err() != nil
 		if cancel(); !timedOut || t.sizeOfVolume() <= before {
