@@ -75,11 +75,11 @@ func (c *crawler) run(ctx context.Context) {
 	defer always.Stop()
 	backoff := sleep.Doubling(leastRest, mostRest)
 	rest, notBefore := backoff.NextBackOff(), time.Now()
-	owed := false     // what is only dirty is not counted as pending, and may have been in use
+	var owed leftover // what is only dirty is not counted as pending, and may have been in use
 	var ask time.Time // when to ask whether the brick had files before it was one, and some are left to be gone through
 	first := true
 	for {
-		forced := owed
+		forced := false
 		select {
 		case <-ctx.Done():
 			return
@@ -107,13 +107,18 @@ func (c *crawler) run(ctx context.Context) {
 				ask = time.Now().Add(10 * c.every)
 			}
 		}
+		var only []fop.GFID
 		if !forced {
-			if n, err := c.s.count(ctx, c.child); err != nil || n == 0 {
+			n, err := c.s.count(ctx, c.child)
+			if n == 0 && owed.count == 0 {
 				continue
 			}
+			if n == 0 && err == nil {
+				only = owed.inUse
+			}
 		}
-		crawl, left := c.crawl(ctx)
-		owed = left > 0
+		crawl, left := c.crawl(ctx, only)
+		owed = left
 		if crawl.Type == "FULL" {
 			ask = time.Now().Add(leastRest + 10*crawl.End.Sub(crawl.Start))
 		}
@@ -122,7 +127,7 @@ func (c *crawler) run(ctx context.Context) {
 			backoff.Reset()
 			rest = backoff.NextBackOff()
 			c.wake(false)
-		case left+crawl.Failed+crawl.SplitBrain > 0:
+		case left.count+crawl.Failed+crawl.SplitBrain > 0:
 			rest = backoff.NextBackOff()
 		}
 		notBefore = time.Now().Add(rest)
@@ -152,9 +157,17 @@ func (c *crawler) recoverEpochs(ctx context.Context) {
 	}
 }
 
-// crawl heals what the index lists now, or everything if that was asked for. left is how many
-// inodes were in use or could not be healed wholly.
-func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
+// A leftover is what a crawl has to return to.
+type leftover struct {
+	count int // of inodes that were in use or could not be healed wholly
+	// inUse names them and those that another crawler was at, if nothing else was amiss. The next crawl takes only these.
+	// A busy brick always lists new inodes in use, so crawls of its whole index would never end, and slow the writers.
+	inUse []fop.GFID
+}
+
+// crawl heals everything if that was asked for; else the inodes in only or, if there are none, what the index lists
+// now.
+func (c *crawler) crawl(ctx context.Context, only []fop.GFID) (done mgmt.Crawl, left leftover) {
 	c.mu.Lock()
 	full := c.full
 	c.full = false
@@ -173,7 +186,15 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 		err = c.walk(ctx, t)
 	} else {
 		err = c.each(ctx, t, false, func(yield func(fop.GFID) error) error {
-			return c.s.engine.Pending(ctx, c.child, yield)
+			if len(only) == 0 {
+				return c.s.engine.Pending(ctx, c.child, yield)
+			}
+			for _, g := range only {
+				if err := yield(g); err != nil {
+					return err
+				}
+			}
+			return nil
 		})
 	}
 	if err != nil && ctx.Err() == nil {
@@ -196,7 +217,10 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	if full && err == nil && t.failed+t.left+t.others == 0 {
 		c.notForeign(ctx)
 	}
-	return r, t.left
+	if full || err != nil || t.failed+t.splitBrain > 0 || len(t.skipped) != t.left+t.others {
+		return r, leftover{count: t.left}
+	}
+	return r, leftover{count: t.left, inUse: t.skipped}
 }
 
 // foreign reports whether the brick had files before it was one, which the others of its set may lack without a mark
