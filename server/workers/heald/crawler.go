@@ -160,8 +160,8 @@ func (c *crawler) recoverEpochs(ctx context.Context) {
 // A leftover is what a crawl has to return to.
 type leftover struct {
 	count int // of inodes that were in use or could not be healed wholly
-	// inUse names them and those that another crawler was at, if nothing else was amiss. The next crawl takes only these.
-	// A busy brick always lists new inodes in use, so crawls of its whole index would never end, and slow the writers.
+	// inUse names them and those that another crawler was at, if nothing else was amiss. The next crawl takes only
+	// these. A busy brick always lists new inodes in use, so crawls of its whole index would never end.
 	inUse []fop.GFID
 }
 
