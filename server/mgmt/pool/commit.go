@@ -19,6 +19,8 @@ import (
 const (
 	// patience is how long a change waits for a leader with a majority.
 	patience = 5 * time.Second
+	// slowLeader is how long it waits if there is one all the time, but that is slow to answer.
+	slowLeader = 15 * time.Second
 	// Attempt is how long one call to another daemon may take that needs no work there.
 	Attempt = time.Second
 	// retrying is the pause between attempts.
@@ -32,31 +34,60 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 		return 0, err
 	}
 	c.ID = fop.NewGFID().String()
-	trying, cancel := context.WithTimeout(ctx, patience)
+	r, maybe := untilAnswered(ctx, p.followsLeader, func(ctx context.Context) *mgmt.CommitReply {
+		return p.commitOnce(ctx, c)
+	})
+	switch {
+	case r.Refusal != "":
+		return 0, refusal{mgmt.Errorf("%s", r.Refusal)}
+	case r.NotLeader || r.Unknown != "":
+		p.cfg.Log.Debug("a change was not confirmed", "reason", r.Unknown)
+		return 0, p.noMajority(maybe)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	maybe := false // an attempt ended without an answer
+	if err := p.store.Await(ctx, r.Index); err != nil {
+		return 0, mgmt.Errorf("The change was committed, but has not reached this node yet: %v", err)
+	}
+	return r.Index, nil
+}
+
+// untilAnswered repeats an attempt to commit until a leader takes or refuses the change, or patience is over. It
+// returns the last reply. maybe: an attempt ended without an answer.
+//
+// The first attempt is short, since the connection may be dead. But a leader whose log is on a slow disk needs longer,
+// and each attempt gives it one more entry to write. So one that runs out of time is followed by one of twice the
+// length, and for up to slowLeader while this node follows a leader.
+func untilAnswered(ctx context.Context, follows func() bool,
+	attempt func(context.Context) *mgmt.CommitReply) (r *mgmt.CommitReply, maybe bool) {
+	began, limit := time.Now(), Attempt
 	for {
-		r := p.commitOnce(trying, c)
-		switch {
-		case r.Refusal != "":
-			return 0, refusal{mgmt.Errorf("%s", r.Refusal)}
-		case !r.NotLeader && r.Unknown == "":
-			ctx, cancel := context.WithTimeout(ctx, patience)
-			defer cancel()
-			if err := p.store.Await(ctx, r.Index); err != nil {
-				return 0, mgmt.Errorf("The change was committed, but has not reached this node yet: %v", err)
-			}
-			return r.Index, nil
-		case r.Unknown != "":
-			maybe = true
-			p.cfg.Log.Debug("a change was not confirmed; trying again", "reason", r.Unknown)
+		trying, cancel := context.WithTimeout(ctx, limit)
+		r = attempt(trying)
+		slow := r.Unknown != "" && trying.Err() != nil && follows()
+		cancel()
+		if r.Refusal != "" || !r.NotLeader && r.Unknown == "" {
+			return r, maybe
+		}
+		maybe = maybe || r.Unknown != ""
+		if spent := time.Since(began); spent >= slowLeader || spent >= patience && !slow {
+			return r, maybe
+		}
+		if slow {
+			limit *= 2
 		}
 		select {
-		case <-trying.Done():
-			return 0, p.noMajority(maybe)
+		case <-ctx.Done():
+			return r, maybe
 		case <-time.After(retrying):
 		}
 	}
+}
+
+// followsLeader tells whether this node hears from another one that leads.
+func (p *Pool) followsLeader() bool {
+	leader := p.store.Leader()
+	return leader != "" && leader != p.uuid
 }
 
 // Check returns the refusal that Commit would get in this node's present state, or nil. It changes nothing.
@@ -203,8 +234,6 @@ func (p *Pool) commitOnce(ctx context.Context, c *store.Command) *mgmt.CommitRep
 	if err != nil {
 		return &mgmt.CommitReply{Refusal: err.Error()}
 	}
-	ctx, cancel := context.WithTimeout(ctx, Attempt)
-	defer cancel()
 	r := &mgmt.CommitReply{NotLeader: true} // unless it is reached
 	p.peers.conns.use(ctx, leader, func(peer *peerConn) (err error) {
 		if r, err = mgmt.MemberCommit.Call(ctx, peer.Client, (*json.RawMessage)(&body)); err != nil {
