@@ -50,8 +50,9 @@ func repeated(name, unit string, count int, op func(root string, n int) error) s
 // growthSetups have the same work done on more and more sets, which share three disks.
 func growthSetups() (all []setup) {
 	for _, sets := range []int{1, 3, 16} {
-		all = append(all, setup{sets: sets, runs: [][]step{sourceSteps(fmt.Sprintf("growth %d: ", sets), 4)}},
-			setup{sets: sets, hardDisks: 3, runs: [][]step{sourceSteps(fmt.Sprintf("growth %d, hard disks: ", sets), 1)}})
+		name := fmt.Sprint("growth ", sets)
+		all = append(all, setup{sets: sets, runs: [][]step{sourceSteps(name+": ", 4)}},
+			setup{sets: sets, hardDisks: 3, runs: [][]step{sourceSteps(name+", hard disks: ", 1)}})
 	}
 	return all
 }

@@ -80,8 +80,8 @@ func (vs *Volumes) changeTrash(ctx context.Context, q *mgmt.TrashReq) (*mgmt.Job
 	if j.Trash, err = trashTask(v, q); err != nil {
 		return nil, err
 	}
-	// Emptying that is resumed must not take what has been deleted since. A restore has no such bound, by which it would
-	// silently leave out the files of a client whose clock is ahead.
+	// Emptying that is resumed must not take what has been deleted since. A restore has no such bound, by which it
+	// would silently leave out the files of a client whose clock is ahead.
 	if j.Trash.Until.IsZero() && j.Kind == jobkind.TrashEmpty {
 		j.Trash.Until = time.Now().UTC()
 	}
