@@ -59,7 +59,7 @@ func TestTables(t *testing.T) {
 	wantAll(t, r.page(), "make bench at commit 0123abcd", "ceph-fuse",
 		"| 3 sets: rm -rf | files/s | 1,200 | 200 | 100 | 50.0 | 25.0 |  | 12.0 | 24.0 | 48.0 |\n",
 		"| arbiter 20 ms away: cp -r | files/s | 400 | 200 | 100 |  |  |  | 4.0 |  |  |\n",
-		"| 3 sets: rm -rf | 1 set | 300 % | 100 % | 100 % | 100 % | 100 % | 67 % |\n",
+		"| 3 sets: rm -rf | 1 set | 300 % | 100 % | 100 % | 100 % | 100 % | 90 % |\n",
 		"| hard disks: large read | local XFS | 320 % |  | 80 % | 40 % | 20 % | 180 % |\n",
 		"| 1 brick of 9 offline: du again | 3 sets | 100 % | 100 % | 100 % |  |  | 80 % |\n")
 }
@@ -81,8 +81,8 @@ func TestMissedAims(t *testing.T) {
 		{"1 set: diff -r", 199.9, "1.9 times the speed of GlusterFS (aim: 2)"},
 		{"1 set: sqlite", 101, ""},
 		{"1 set: sqlite", 99.9, "0.99 times the speed of GlusterFS (aim: 1)"},
-		{"3 sets: rm -rf", 267, ""},
-		{"3 sets: rm -rf", 266, "66 % of 1 set (aim: 67 %)"},
+		{"3 sets: rm -rf", 361, ""},
+		{"3 sets: rm -rf", 358, "89 % of 1 set (aim: 90 %)"},
 		{"arbiter 20 ms away: cp -r", 319, "79 % of 1 set (aim: 80 %)"},
 		{"1 brick of 9 offline: du again", 320, ""},
 		{"1 brick of 9 offline: du again", 120, "30 % of 3 sets (aim: 80 %)"},
