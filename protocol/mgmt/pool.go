@@ -183,6 +183,9 @@ type CommitReply struct {
 	Unknown   string `json:"unknown,omitempty"`   // why it is not known whether it was done
 }
 
+// Answered reports whether a leader has taken or refused the command.
+func (r *CommitReply) Answered() bool { return !r.NotLeader && r.Unknown == "" }
+
 // NewBricksReq names the prospective bricks of a new volume. Each node looks at its own.
 type NewBricksReq struct {
 	Dispersed bool    `json:"dispersed,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -34,15 +35,14 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 		return 0, err
 	}
 	c.ID = fop.NewGFID().String()
-	r, maybe := untilAnswered(ctx, p.followsLeader, func(ctx context.Context) *mgmt.CommitReply {
+	r, maybe := untilAnswered(ctx, p.cfg.Log, p.followsLeader, func(ctx context.Context) *mgmt.CommitReply {
 		return p.commitOnce(ctx, c)
 	})
 	switch {
+	case !r.Answered():
+		return 0, p.noMajority(maybe)
 	case r.Refusal != "":
 		return 0, refusal{mgmt.Errorf("%s", r.Refusal)}
-	case r.NotLeader || r.Unknown != "":
-		p.cfg.Log.Debug("a change was not confirmed", "reason", r.Unknown)
-		return 0, p.noMajority(maybe)
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -52,29 +52,31 @@ func (p *Pool) Commit(ctx context.Context, c *store.Command) (uint64, error) {
 	return r.Index, nil
 }
 
-// untilAnswered repeats an attempt to commit until a leader takes or refuses the change, or patience is over. It
-// returns the last reply. maybe: an attempt ended without an answer.
+// untilAnswered repeats an attempt to reach the leader until one answers, or patience is over. It returns the last
+// reply. maybe: a leader may have got an attempt that it did not answer.
 //
 // The first attempt is short, since the connection may be dead. But a leader whose log is on a slow disk needs longer,
 // and each attempt gives it one more entry to write. So one that runs out of time is followed by one of twice the
 // length, and for up to slowLeader while this node follows a leader.
-func untilAnswered(ctx context.Context, follows func() bool,
+func untilAnswered(ctx context.Context, log *slog.Logger, follows func() bool,
 	attempt func(context.Context) *mgmt.CommitReply) (r *mgmt.CommitReply, maybe bool) {
+	ctx, cancel := context.WithTimeout(ctx, slowLeader)
+	defer cancel()
 	began, limit := time.Now(), Attempt
 	for {
 		trying, cancel := context.WithTimeout(ctx, limit)
 		r = attempt(trying)
 		slow := r.Unknown != "" && trying.Err() != nil && follows()
 		cancel()
-		if r.Refusal != "" || !r.NotLeader && r.Unknown == "" {
+		if r.Answered() {
 			return r, maybe
 		}
+		log.Debug("no leader has answered", "reason", r.Unknown)
 		maybe = maybe || r.Unknown != ""
-		if spent := time.Since(began); spent >= slowLeader || spent >= patience && !slow {
-			return r, maybe
-		}
 		if slow {
 			limit *= 2
+		} else if time.Since(began) >= patience {
+			return r, maybe
 		}
 		select {
 		case <-ctx.Done():
@@ -151,23 +153,13 @@ func Refused(err error) bool { return errors.As(err, new(refusal)) }
 // CatchUp waits until this node's state has everything that the leader's has. Otherwise a command that is given here
 // would be checked against a state that lacks what was done on another node just before.
 func (p *Pool) CatchUp(ctx context.Context) error {
+	r, _ := untilAnswered(ctx, p.cfg.Log, p.followsLeader, p.leaderIndex)
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for {
-		index, err := p.leaderIndex(ctx)
-		if err == nil {
-			err = p.store.Await(ctx, index)
-		}
-		if err == nil {
-			return nil
-		}
-		p.cfg.Log.Debug("cannot get the current log index from a leader", "error", err)
-		select {
-		case <-ctx.Done():
-			return p.noMajority(false)
-		case <-time.After(retrying):
-		}
+	if !r.Answered() || p.store.Await(ctx, r.Index) != nil {
+		return p.noMajority(false)
 	}
+	return nil
 }
 
 // ConfirmedState returns a state with all changes that were made before the call, at the node that leads. A leader that
@@ -207,18 +199,18 @@ func (p *Pool) ConfirmedState(ctx context.Context) (*store.State, error) {
 }
 
 // leaderIndex asks the present leader how far its state is.
-func (p *Pool) leaderIndex(ctx context.Context) (uint64, error) {
-	leader := p.store.Leader()
-	if leader == p.uuid || leader == "" {
-		return p.store.Sync()
+func (p *Pool) leaderIndex(ctx context.Context) *mgmt.CommitReply {
+	var r *mgmt.CommitReply
+	var err error
+	if leader := p.store.Leader(); leader == p.uuid || leader == "" {
+		r, err = p.indexFor(ctx, nil)
+	} else {
+		r, err = call(ctx, p, leader, mgmt.MemberIndex, nil)
 	}
-	ctx, cancel := context.WithTimeout(ctx, Attempt)
-	defer cancel()
-	r, err := call(ctx, p, leader, mgmt.MemberIndex, nil)
 	if err != nil {
-		return 0, err
+		return &mgmt.CommitReply{Unknown: err.Error()}
 	}
-	return r.Index, nil
+	return r
 }
 
 // commitOnce asks the present leader, if there is one.

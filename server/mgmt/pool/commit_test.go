@@ -2,6 +2,7 @@ package pool
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,7 +36,8 @@ func TestSlowLeader(t *testing.T) {
 					return &mgmt.CommitReply{Unknown: "no answer"}
 				}
 			}
-			r, maybe := untilAnswered(t.Context(), func() bool { return c.follows }, attempt)
+			r, maybe := untilAnswered(t.Context(), slog.New(slog.DiscardHandler), func() bool { return c.follows },
+				attempt)
 			took := time.Since(began).Truncate(time.Second)
 			if r.Index != c.index || attempts != c.attempts || took != c.took || maybe != (attempts > 1) {
 				t.Errorf("%+v: got %+v after %d attempts and %v; maybe: %v", c, r, attempts, took, maybe)
