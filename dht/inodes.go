@@ -252,10 +252,8 @@ func (d *distribute) Release(ctx context.Context, q *fop.ReleaseReq) (*fop.Relea
 	if q.Sync && (len(q.Items) == 0 || slices.ContainsFunc(q.Items, func(it fop.ReleaseItem) bool {
 		return it.Entry
 	})) {
-		for _, a := range xlator.Each(len(d.vol.Subs), func(i int) (*fop.ReleaseReply, error) {
-			return d.vol.Subs[i].Release(ctx, &fop.ReleaseReq{Req: q.Req, Sync: true, EveryBrick: q.EveryBrick,
-				OnlyChanged: q.OnlyChanged})
-		}) {
+		whole := &fop.ReleaseReq{Req: q.Req, Sync: true, EveryBrick: q.EveryBrick, OnlyChanged: q.OnlyChanged}
+		for _, a := range xlator.Wind(ctx, d.vol.Subs, xlator.Subvolume.Release, whole) {
 			if a.Err != nil {
 				failed = a.Err
 			}

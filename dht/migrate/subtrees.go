@@ -111,7 +111,7 @@ type change func(d *placement.Dir, names []string) error
 
 // balance calls do for each directory that is to get another layout, parents first.
 func (s *survey) balance(ctx context.Context, do change) error {
-	top, err := s.tree(ctx, subdirectory{s.Top, -1}, s.Path)
+	top, err := s.tree(ctx, subdirectory{s.Top, notSole}, s.Path)
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (s *survey) apply(ctx context.Context, d *placement.Dir, names []string, do
 
 // unfold returns the subdirectories that go with a folded directory.
 func (s *survey) unfold(ctx context.Context, d *placement.Dir) (children []*placement.Dir, err error) {
-	in, err := s.list(ctx, d.GFID, -1)
+	in, err := s.list(ctx, d.GFID, notSole)
 	if err != nil {
 		return nil, err
 	}

@@ -54,8 +54,11 @@ type listing struct {
 // A subdirectory is one that a listing has shown.
 type subdirectory struct {
 	gfid   fop.GFID
-	soleOn int // the subvolume with its only copy, or -1
+	soleOn int // the subvolume with its only copy, or notSole
 }
+
+// notSole stands for the subvolume of a directory that may have a copy on each.
+const notSole = -1
 
 type weighed struct {
 	hash   uint32
@@ -73,10 +76,10 @@ func (l *listing) under(lay layout.Layout) []uint64 {
 	return on
 }
 
-// list reads a directory on all subvolumes, or only on soleOn if that is not negative.
+// list reads a directory on all subvolumes, or only on soleOn unless that is notSole.
 func (s *survey) list(ctx context.Context, dir fop.GFID, soleOn int) (*listing, error) {
 	all, on := &listing{dirs: map[string]subdirectory{}, stored: make([]uint64, len(s.vol.Subs))}, []int{soleOn}
-	if soleOn < 0 {
+	if soleOn == notSole {
 		on = s.vol.InLockOrder()
 	}
 	var mu sync.Mutex
@@ -107,7 +110,7 @@ func (l *listing) add(sub int, e *fop.Dirent, hash uint32, a *fop.Iatt) {
 	}
 	if a.IsDir() {
 		if seen || !directory.IsMarked(e) {
-			sub = -1
+			sub = notSole
 		}
 		l.dirs[e.Name] = subdirectory{a.GFID, sub}
 		return
@@ -162,7 +165,7 @@ func (s *survey) each(n int, do func(i int) error) (err error) {
 
 // layoutOf reads a directory's layout. That of a sole one needs no request.
 func (s *survey) layoutOf(ctx context.Context, g fop.GFID, soleOn int) (layout.Layout, error) {
-	if soleOn >= 0 {
+	if soleOn != notSole {
 		return layout.SoleOn(len(s.vol.Subs), soleOn), nil
 	}
 	now, err := s.Tree.ReadCopies(ctx, &s.own, g)
@@ -222,7 +225,7 @@ func (s *survey) isCrowded(name string, home int, in *listing) bool {
 
 // spread is for placement.Balance.
 func (s *survey) spread(ctx context.Context, d *placement.Dir) []uint64 {
-	in, err := s.list(ctx, d.GFID, -1)
+	in, err := s.list(ctx, d.GFID, notSole)
 	if err != nil {
 		return nil
 	}
