@@ -69,7 +69,13 @@ func (r *replicaSet) lockOnce(ctx context.Context, inode fop.GFID, cmd fop.LockC
 	moved := slices.ContainsFunc(errs, fop.IsMoved)
 	if g.Quorum.Entitles(have) && !(moved && g.Quorum.Divides()) {
 		out := *answers[have.Lowest()].Reply
-		out.Session, out.Lost = 0, r.grants.breaker(g, ticket(v, have)) // several connections; none to bind to
+		now := g.View()
+		for i := range have.Each {
+			if !now.Keeps(v, i, answers[i].Reply.Session) {
+				have &^= quorum.Of(i)
+			}
+		}
+		out.Session, out.Lost = 0, r.grants.breaker(g, ticket(now, have)) // several connections; none to bind to
 		return &out, nil
 	}
 	release(answers)
@@ -138,8 +144,8 @@ func lockMost(ctx context.Context) locking {
 	}
 }
 
-// ticket packs a set and a view's version into one number. A lock's ticket has the children that granted it and the
-// view from before the request.
+// ticket packs a set and a view's version into one number. A lock's ticket has the children that granted it, and a
+// view in which they still had it.
 func ticket(v *members.View, s set) uint64 { return v.Version<<quorum.MaxBricks | uint64(s) }
 
 // lockGrants has the breakers of the locks that the set has granted (fop.LockReply.Lost). Locks with the same ticket

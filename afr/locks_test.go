@@ -2,6 +2,7 @@ package afr
 
 import (
 	"math"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -267,4 +268,44 @@ func TestReclaimThatOneOfAPairRefuses(t *testing.T) {
 			t.Errorf("got %v, want ENOLCK", err)
 		}
 	})
+}
+
+// While a client waits for a lock on one brick, it may get new connections to the others, as when they were idle. What
+// they grant afterwards is held like any other lock.
+func TestBricksReconnectDuringWait(t *testing.T) {
+	lock := func(x xlator.Xlator, g fop.GFID, domain string, cmd fop.LockCmd) (*fop.LockReply, error) {
+		return x.Inodelk(ctx, &fop.InodelkReq{Req: req(), GFID: g, Domain: domain, Owner: 1, Cmd: cmd,
+			Type: fop.LkWrite})
+	}
+	for domain, opts := range map[string]xlator.Options{"above": nil, "v-replicate-0": {"quorum-type": "none"}} {
+		synctest.Test(t, func(t *testing.T) {
+			bs := newBricks(t, 3)
+			c, holder := bs.client(t, 1, opts), bs.client(t, 2, nil).links[0]
+			f, g := create(t, c, "f")
+			f.Close()
+			time.Sleep(time.Minute) // for the lease to end
+			if _, err := lock(holder, g, domain, fop.LockTry); err != nil {
+				t.Fatal(err)
+			}
+			var waiter sync.WaitGroup
+			waiter.Go(func() {
+				if domain == "above" {
+					if r, err := lock(c, g, domain, fop.LockWait); err != nil || r.Lost.Err() != nil {
+						t.Errorf("the lock is refused or lost: %v", err)
+					}
+				} else if _, err := c.Truncate(ctx, &fop.TruncateReq{Req: req(), GFID: g, Size: 5}); err != nil {
+					t.Errorf("a change under the lease: %v", err)
+				}
+			})
+			synctest.Wait()
+			for _, l := range c.links[1:] {
+				l.SetDown(true)
+				l.SetDown(false)
+			}
+			lock(holder, g, domain, fop.LockUnlock)
+			waiter.Wait()
+			time.Sleep(time.Minute)
+			wantMarks(t, bs, g, "", "", "")
+		})
+	}
 }

@@ -141,6 +141,12 @@ func (t *Table) askForLocks(ctx context.Context, q *fop.Req, l *Lease, join, fir
 		t.drop(l)
 		return nil, syscall.EINTR
 	}
+	now := t.group.View()
+	for i := range l.granted.Each {
+		if now.Keeps(v, i, l.session[i]) {
+			l.connections[i] = now.Connections[i]
+		}
+	}
 	return answers, nil
 }
 

@@ -75,6 +75,14 @@ type View struct {
 	Arrivals uint64
 	// Connections has the Version of each child's last connect or disconnect. Locks granted before it are lost.
 	Connections [quorum.MaxBricks]uint64
+
+	sessions [quorum.MaxBricks]uint64 // of the children in Up; see fop.Req.Session
+}
+
+// Keeps reports whether child i still has a lock that was asked for under the view asked, and granted in session. A
+// client may wait long for one child, and meanwhile get another connection to the next.
+func (v *View) Keeps(asked *View, i int, session uint64) bool {
+	return v.Connections[i] == asked.Connections[i] || v.Up.Has(i) && session != 0 && session == v.sessions[i]
 }
 
 // New creates the group of subvols. It fails if their number or an option is invalid.
@@ -167,7 +175,7 @@ func (g *Group) Follow(i int, e xlator.Event) {
 	old := g.View()
 	v, was := *old, g.Usable(old.Up)
 	v.Version++
-	v.Connections[i] = v.Version
+	v.Connections[i], v.sessions[i] = v.Version, e.Session
 	v.Up &^= quorum.Of(i)
 	v.Here &^= quorum.Of(i)
 	v.Alone &^= quorum.Of(i)
