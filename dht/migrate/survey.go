@@ -1,15 +1,14 @@
 package migrate
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/gofs/gofs/dht/directory"
@@ -31,9 +30,11 @@ const (
 type survey struct {
 	*Mover
 	Scope
-	own   fop.Req
-	held  subvols.HeldLocks
-	spare *semaphore.Weighted // the goroutines that each may start
+	own  fop.Req
+	held subvols.HeldLocks
+
+	turns   *semaphore.Weighted   // Scope.AtOnce of them; a goroutine needs one to work
+	failure atomic.Pointer[error] // the first
 
 	mu     sync.Mutex // guards the rest while the tree is weighed
 	fixed  []uint64   // by subvolume: placement.Share.Fixed
@@ -146,21 +147,32 @@ func (s *survey) tree(ctx context.Context, dir subdirectory, names []string) (*p
 	return d, nil
 }
 
-// each calls do for the n subtrees of a directory, until one fails. It hands some to other goroutines, as far as
-// Scope.AtOnce allows.
-func (s *survey) each(n int, do func(i int) error) (err error) {
-	var others errgroup.Group
-	for i := 0; i < n && err == nil; i++ {
-		if !s.spare.TryAcquire(1) {
-			err = do(i)
+// each calls do for the n subtrees of a directory, until one fails anywhere in the survey. It hands some to other
+// goroutines, as far as there are turns. The caller has one, and lends it while it waits for them.
+func (s *survey) each(n int, do func(i int) error) error {
+	try := func(i int) {
+		if err := do(i); err != nil {
+			s.failure.CompareAndSwap(nil, &err)
+		}
+	}
+	var others sync.WaitGroup
+	for i := 0; i < n && s.failure.Load() == nil; i++ {
+		if i == n-1 || !s.turns.TryAcquire(1) {
+			try(i)
 			continue
 		}
-		others.Go(func() error {
-			defer s.spare.Release(1)
-			return do(i)
+		others.Go(func() {
+			defer s.turns.Release(1)
+			try(i)
 		})
 	}
-	return cmp.Or(others.Wait(), err)
+	s.turns.Release(1)
+	others.Wait()
+	_ = s.turns.Acquire(context.Background(), 1) // it fails only with its context
+	if err := s.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // layoutOf reads a directory's layout. That of a sole one needs no request.
