@@ -35,8 +35,11 @@ const (
 // plan returns the next change that brings Raft's membership towards the pool's nodes; ok is false if nothing is to be
 // done. self leads. There are as many voters as possible, up to five. Their number is odd, because an even number bears
 // no more failures than one less. A voter that is lost (dead for long) gives its place to a node that is alive.
-func plan(
-	servers []raft.Server, nodes map[string]Node, self string, alive, lost func(string) bool) (c change, ok bool) {
+//
+// A node gets a vote only once it has caught up with the log. The leader would otherwise depend on a node that is still
+// busy storing that, and lose its place. caughtUp may be slow, and is asked only when there is a vote to give.
+func plan(servers []raft.Server, nodes map[string]Node, self string,
+	alive, lost, caughtUp func(string) bool) (c change, ok bool) {
 
 	have := map[string]membership{}
 	var voters []string
@@ -53,29 +56,30 @@ func plan(
 			return change{id, gone}, true
 		}
 	}
-	candidate, candidates := "", 0 // followers that are alive and could vote; the first one
+	var candidates []string // followers that are alive and could vote
 	for _, n := range slices.Sorted(maps.Keys(nodes)) {
 		if have[n] == gone {
 			return change{n, follower}, true
 		}
 		if have[n] == follower && alive(n) {
-			if candidates++; candidate == "" {
-				candidate = n
-			}
+			candidates = append(candidates, n)
 		}
 	}
 	slices.Sort(voters)
-	want := min(maxVoters, len(voters)+candidates)
+	want := min(maxVoters, len(voters)+len(candidates))
 	want -= 1 - want%2
 	switch {
 	case len(voters) < want:
-		return change{candidate, voter}, true
+		if i := slices.IndexFunc(candidates, caughtUp); i >= 0 {
+			return change{candidates[i], voter}, true
+		}
+		return change{}, false
 	case len(voters) > want:
 		return change{leastMissed(voters, self, alive), follower}, true
 	}
 	for _, v := range voters {
-		// The next call lets the candidate take its place.
-		if candidate != "" && v != self && lost(v) {
+		// The next call lets a candidate take its place.
+		if v != self && lost(v) && slices.ContainsFunc(candidates, caughtUp) {
 			return change{v, follower}, true
 		}
 	}
@@ -98,10 +102,8 @@ func leastMissed(voters []string, self string, alive func(string) bool) string {
 }
 
 // Govern makes the next change that brings Raft's membership towards the nodes of the
-// state, if this node leads and there is one to make. It returns whether there may be more.
-//
-// A node gets a vote only once it has the log up to an index. The leader would otherwise depend on a node that is still
-// busy storing that, and lose its place.
+// state, if this node leads and there is one to make. It returns whether there may be more. has tells whether a
+// node has the log up to an index.
 func (s *Store) Govern(alive, lost func(node string) bool, has func(node string, index uint64) bool) (more bool,
 	err error) {
 	s.governing.Lock()
@@ -124,8 +126,9 @@ func (s *Store) Govern(alive, lost func(node string) bool, has func(node string,
 		// This node was detached. Another one has to lead, and will then remove it.
 		return false, s.raft.LeadershipTransfer().Error()
 	}
-	c, ok := plan(f.Configuration().Servers, state.Nodes, self, alive, lost)
-	if !ok || c.to == voter && !has(c.node, s.Index()) {
+	c, ok := plan(f.Configuration().Servers, state.Nodes, self, alive, lost,
+		func(node string) bool { return has(node, s.Index()) })
+	if !ok {
 		return false, nil
 	}
 	n := state.Nodes[c.node]

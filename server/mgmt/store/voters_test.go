@@ -33,10 +33,14 @@ func TestPlan(t *testing.T) {
 		{"for a while", "a0* b0* c0* d0", "a0 b0 c0-+ d0", "c follows"},
 		{"then it is another's", "a0* b0* c0 d0", "a0 b0 c0-+ d0", "d votes"},
 		{"not if there is none", "a0* b0* c0*", "a0 b0 c0-+", "-"},
+		{"one that lags behind gets no vote", "a0* b0* c0", "a0 b0 c0<", "-"},
+		{"and keeps no other from it", "a0* b0* c0 d0", "a0 b0 c0< d0", "d votes"},
+		{"nor does it unseat a voter", "a0* b0* c0* d0", "a0 b0 c0-+ d0<", "-"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			servers, nodes, alive, lost := parsePlan(c.servers, c.nodes)
-			got, ok := plan(servers, nodes, "a", alive, lost)
+			got, ok := plan(servers, nodes, "a", alive, lost,
+				func(id string) bool { return !strings.Contains(c.nodes, id+"0<") })
 			text := "-"
 			if ok {
 				text = got.node + map[membership]string{gone: " goes", follower: " follows", voter: " votes"}[got.to]
@@ -94,7 +98,7 @@ func TestPlanSettles(t *testing.T) {
 					voters++
 				}
 			}
-			c, ok := plan(list, nodes, "a", alive, func(id string) bool { return !up[id] })
+			c, ok := plan(list, nodes, "a", alive, func(id string) bool { return !up[id] }, alive)
 			if !ok {
 				if voters%2 == 0 || voters > maxVoters || len(servers) != len(nodes) {
 					t.Fatalf("settled with %d voters of %d servers, %d nodes", voters, len(servers), len(nodes))
