@@ -14,7 +14,15 @@ const Page = 128 << 10
 // come first, since small files are healed along with them, then inodes with pending counters, then dirty ones. An
 // inode may appear twice, or be healed already.
 func (h *Bricks) Pending(ctx context.Context, child int, yield func(fop.GFID) error) error {
-	for _, list := range [...]fop.GFID{fop.IndexEntries, fop.IndexPending, fop.IndexDirty} {
+	if err := h.Blaming(ctx, child, yield); err != nil {
+		return err
+	}
+	return h.Dirty(ctx, child, yield)
+}
+
+// Blaming is like Pending, but lists only the inodes of which the child knows that another has missed a change.
+func (h *Bricks) Blaming(ctx context.Context, child int, yield func(fop.GFID) error) error {
+	for _, list := range [...]fop.GFID{fop.IndexEntries, fop.IndexPending} {
 		if err := h.Indexed(ctx, child, list, func(e *fop.Dirent) error { return yield(e.Iatt.GFID) }); err != nil {
 			return err
 		}

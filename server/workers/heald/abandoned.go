@@ -2,6 +2,7 @@ package heald
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/gofs/gofs/afr/heal"
@@ -20,9 +21,9 @@ const (
 // brick is blamed in that case, so the pending count that the crawler watches stays at zero.
 //
 // Most dirty inodes belong to live clients and are soon clean again, so only those that are listed twice in a row are
-// inspected. Each starts at most one crawl; retrying is up to the crawler.
+// inspected. Each starts one crawl, and another only if that finds it in use. Retrying is up to the crawler.
 func (c *crawler) watchAbandoned(ctx context.Context) {
-	var previous map[fop.GFID]bool // the last listing; true if the inode has started a crawl
+	var previous map[fop.GFID]bool // the last listing
 	for {
 		select {
 		case <-ctx.Done():
@@ -34,19 +35,43 @@ func (c *crawler) watchAbandoned(ctx context.Context) {
 		}
 		current, found := map[fop.GFID]bool{}, false
 		_ = c.s.engine.Dirty(ctx, c.child, func(g fop.GFID) error { // after an error, the next round tries again
-			reported, listed := previous[g]
-			if listed && !reported && c.abandoned(ctx, g) {
-				reported, found = true, true
+			if previous[g] && !c.isReported(g) && c.abandoned(ctx, g) {
+				c.mu.Lock()
+				c.reported[g], found = true, true
+				c.mu.Unlock()
 			}
-			if current[g] = reported; len(current) == dirtySample {
+			if current[g] = true; len(current) == dirtySample {
 				return errEnough
 			}
 			return nil
 		})
+		c.mu.Lock()
+		maps.DeleteFunc(c.reported, func(g fop.GFID, _ bool) bool { return !current[g] })
+		c.mu.Unlock()
 		if previous = current; found {
 			c.wake(false)
 		}
 	}
+}
+
+func (c *crawler) isReported(g fop.GFID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.reported[g]
+}
+
+// dirtyUnlessInUse yields the dirty inodes that no client has locked, and leaves the others to watchAbandoned. A busy
+// brick always has some. Healing would find nothing to do there, and cost their writers the delegations.
+func (c *crawler) dirtyUnlessInUse(ctx context.Context, yield func(fop.GFID) error) error {
+	return c.s.engine.Dirty(ctx, c.child, func(g fop.GFID) error {
+		if !c.s.engine.IsLocked(ctx, g, quorum.Of(c.child)) {
+			return yield(g)
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.reported, g)
+		return nil
+	})
 }
 
 // abandoned reports whether no client is going to remove an inode from the dirty index. That includes an inode that no

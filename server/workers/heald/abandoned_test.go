@@ -2,6 +2,7 @@ package heald
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +19,17 @@ func (x *index) Dirty(ctx context.Context, child int, yield func(fop.GFID) error
 		return nil
 	}
 	return x.Pending(ctx, child, yield)
+}
+
+func (x *index) Blaming(ctx context.Context, child int, yield func(fop.GFID) error) error {
+	if x.dirty {
+		return nil
+	}
+	return x.Pending(ctx, child, yield)
+}
+
+func (d *dark) Blaming(ctx context.Context, child int, yield func(fop.GFID) error) error {
+	return d.Pending(ctx, child, yield)
 }
 
 func (*index) IsLocked(context.Context, fop.GFID, quorum.Set) bool { return false }
@@ -90,4 +102,45 @@ func TestEntryOfRemovedFileIsCrawled(t *testing.T) {
 			t.Error("the healer has not looked at the entry")
 		}
 	})
+}
+
+// sometimesLeased is an engine that answers IsLocked from a list, and then with no.
+type sometimesLeased struct {
+	*index
+	answers chan bool
+}
+
+func (x sometimesLeased) IsLocked(context.Context, fop.GFID, quorum.Set) bool { return <-x.answers }
+
+// A crawl passes over what a client is writing, and does not return for it. If the client leaves it dirty, it is
+// healed, even if it has been abandoned once before and was in use again just when the crawl came.
+func TestCrawlLeavesWritersAlone(t *testing.T) {
+	for _, c := range []struct {
+		locked        []bool // at the first crawl, and at each question after it
+		crawls, tries int
+	}{
+		{slices.Repeat([]bool{true}, 100), 1, 0},
+		{[]bool{true, true, false}, 3, 1}, // a crawl that heals is followed by another
+		{[]bool{true, false, true}, 4, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			x := sometimesLeased{&index{dirty: true, pending: map[fop.GFID]healing.Kind{gfid(1): healing.Healed}},
+				make(chan bool, len(c.locked))}
+			for _, is := range c.locked {
+				x.answers <- is
+			}
+			close(x.answers)
+			s := newTestSet(t, x.index)
+			s.engine = x
+			s.event(0, xlator.Event{Kind: xlator.ChildUp})
+			s.event(1, xlator.Event{Kind: xlator.ChildUp})
+			s.start(t.Context())
+			defer s.close()
+			time.Sleep(time.Minute)
+			if crawls := len(s.crawlers[0].stats().Crawls); crawls != c.crawls || x.tries() != c.tries {
+				t.Errorf("%v: %d crawls and %d attempts, want %d and %d", c.locked[:3], crawls, x.tries(), c.crawls,
+					c.tries)
+			}
+		})
+	}
 }

@@ -49,11 +49,12 @@ type crawler struct {
 	busy        map[fop.GFID]bool    // guarded by mu; being healed now
 	splitBrains map[fop.GFID]bool    // guarded by mu; found in split-brain by the last crawl
 	setbacks    map[fop.GFID]setback // guarded by mu; as of the last crawl
+	reported    map[fop.GFID]bool    // guarded by mu; abandoned inodes that have started a crawl
 }
 
 func newCrawler(s *set, child int) *crawler {
 	return &crawler{s: s, child: child, kick: make(chan struct{}, 1), busy: map[fop.GFID]bool{},
-		splitBrains: map[fop.GFID]bool{}}
+		splitBrains: map[fop.GFID]bool{}, reported: map[fop.GFID]bool{}}
 }
 
 // wake has the crawler look at once; full: at all names.
@@ -75,11 +76,11 @@ func (c *crawler) run(ctx context.Context) {
 	defer always.Stop()
 	backoff := sleep.Doubling(leastRest, mostRest)
 	rest, notBefore := backoff.NextBackOff(), time.Now()
-	var owed leftover // what is only dirty is not counted as pending, and may have been in use
+	owed := false     // what is only dirty is not counted as pending, and may have been in use
 	var ask time.Time // when to ask whether the brick had files before it was one, and some are left to be gone through
 	first := true
 	for {
-		forced := false
+		forced := owed
 		select {
 		case <-ctx.Done():
 			return
@@ -107,18 +108,13 @@ func (c *crawler) run(ctx context.Context) {
 				ask = time.Now().Add(10 * c.every)
 			}
 		}
-		var only []fop.GFID
 		if !forced {
-			n, err := c.s.count(ctx, c.child)
-			if n == 0 && owed.count == 0 {
+			if n, err := c.s.count(ctx, c.child); err != nil || n == 0 {
 				continue
 			}
-			if n == 0 && err == nil {
-				only = owed.inUse
-			}
 		}
-		crawl, left := c.crawl(ctx, only)
-		owed = left
+		crawl, left := c.crawl(ctx)
+		owed = left > 0
 		if crawl.Type == "FULL" {
 			ask = time.Now().Add(leastRest + 10*crawl.End.Sub(crawl.Start))
 		}
@@ -127,7 +123,7 @@ func (c *crawler) run(ctx context.Context) {
 			backoff.Reset()
 			rest = backoff.NextBackOff()
 			c.wake(false)
-		case left.count+crawl.Failed+crawl.SplitBrain > 0:
+		case left+crawl.Failed+crawl.SplitBrain > 0:
 			rest = backoff.NextBackOff()
 		}
 		notBefore = time.Now().Add(rest)
@@ -157,17 +153,9 @@ func (c *crawler) recoverEpochs(ctx context.Context) {
 	}
 }
 
-// A leftover is what a crawl has to return to.
-type leftover struct {
-	count int // of inodes that were in use or could not be healed wholly
-	// inUse names them and those that another crawler was at, if nothing else was amiss. The next crawl takes only
-	// these. A busy brick always lists new inodes in use, so crawls of its whole index would never end.
-	inUse []fop.GFID
-}
-
-// crawl heals everything if that was asked for; else the inodes in only or, if there are none, what the index lists
-// now.
-func (c *crawler) crawl(ctx context.Context, only []fop.GFID) (done mgmt.Crawl, left leftover) {
+// crawl heals what the index lists now, or everything if that was asked for. left is how many
+// inodes were in use or could not be healed wholly.
+func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 	c.mu.Lock()
 	full := c.full
 	c.full = false
@@ -186,15 +174,10 @@ func (c *crawler) crawl(ctx context.Context, only []fop.GFID) (done mgmt.Crawl, 
 		err = c.walk(ctx, t)
 	} else {
 		err = c.each(ctx, t, false, func(yield func(fop.GFID) error) error {
-			if len(only) == 0 {
-				return c.s.engine.Pending(ctx, c.child, yield)
+			if err := c.s.engine.Blaming(ctx, c.child, yield); err != nil {
+				return err
 			}
-			for _, g := range only {
-				if err := yield(g); err != nil {
-					return err
-				}
-			}
-			return nil
+			return c.dirtyUnlessInUse(ctx, yield)
 		})
 	}
 	if err != nil && ctx.Err() == nil {
@@ -217,10 +200,7 @@ func (c *crawler) crawl(ctx context.Context, only []fop.GFID) (done mgmt.Crawl, 
 	if full && err == nil && t.failed+t.left+t.others == 0 {
 		c.notForeign(ctx)
 	}
-	if full || err != nil || t.failed+t.splitBrain > 0 || len(t.skipped) != t.left+t.others {
-		return r, leftover{count: t.left}
-	}
-	return r, leftover{count: t.left, inUse: t.skipped}
+	return r, t.left
 }
 
 // foreign reports whether the brick had files before it was one, which the others of its set may lack without a mark

@@ -271,7 +271,7 @@ func TestWideTree(t *testing.T) {
 	x.left.Store(20000)
 	s := newTestSet(t, x.index)
 	s.engine = x
-	s.crawlers[0].crawl(t.Context(), nil)
+	s.crawlers[0].crawl(t.Context())
 	if n := x.most.Load(); n > followed+100 {
 		t.Errorf("%d goroutines heal a tree", n)
 	}
@@ -448,26 +448,6 @@ func TestMarkLostFollowsTheVolfile(t *testing.T) {
 		time.AfterFunc(time.Second, func() { use(true, false, true) })
 		if err := d.markLost(t.Context(), q); err != nil {
 			t.Error(err)
-		}
-	})
-}
-
-// A crawl returns to the inodes that were in use, and not to those that a client has made dirty since.
-func TestCrawlsEndOnBusyBrick(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		x := &index{dirty: true, pending: map[fop.GFID]healing.Kind{gfid(1): healing.Busy}}
-		s := newTestSet(t, x)
-		s.event(0, xlator.Event{Kind: xlator.ChildUp})
-		s.event(1, xlator.Event{Kind: xlator.ChildUp})
-		s.start(t.Context())
-		defer s.close()
-		time.Sleep(looking / 2)
-		x.mu.Lock()
-		x.pending = map[fop.GFID]healing.Kind{gfid(2): healing.Busy}
-		x.mu.Unlock()
-		time.Sleep(time.Minute)
-		if n := x.tries(); n != 2 {
-			t.Errorf("it tried to heal %d times, want twice the first inode", n)
 		}
 	})
 }

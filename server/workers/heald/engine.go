@@ -31,6 +31,7 @@ type Engine interface {
 	Confirm(ctx context.Context, child int) (was bool, err error)
 	ConfirmWithoutOffline(ctx context.Context, child int) (was bool, err error)
 	Pending(ctx context.Context, child int, yield func(fop.GFID) error) error
+	Blaming(ctx context.Context, child int, yield func(fop.GFID) error) error
 	Dirty(ctx context.Context, child int, yield func(fop.GFID) error) error
 	Recover(ctx context.Context, child int) error
 	Sweep(ctx context.Context, child int) error

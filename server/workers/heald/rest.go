@@ -72,9 +72,6 @@ func (d *Daemon) restOrWake(name string, mayRest bool) {
 			s.log.Error("cannot reactivate an idle replica set", "error", err)
 			return
 		}
-		if s.restsUndisturbed() {
-			next.resume()
-		}
 		next.continueFrom(s)
 		next.start(d.ctx)
 		d.mu.Lock()
@@ -104,27 +101,6 @@ func (s *set) rest(crashes []string) {
 
 func (s *set) rests() bool { return s.restingOn.Load() != nil }
 
-// restsUndisturbed tells whether the set rests, and its bricks on this node have not crashed since it was awake.
-func (s *set) restsUndisturbed() bool {
-	was := s.restingOn.Load()
-	return was != nil && slices.Equal(*was, s.crashes())
-}
-
-// resume has a set that is not started yet go on as if it had been connected all along: its crawlers wait for a pending
-// or abandoned inode. What ends a rest is mostly a client that begins to write, and a crawl would inspect all that this
-// client has made dirty.
-func (s *set) resume() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.resumed = true
-	for _, c := range s.crawlers {
-		select {
-		case <-c.kick: // of a brick that has connected already
-		default:
-		}
-	}
-}
-
 // dir is the directory of the crawler's brick.
 func (c *crawler) dir() string {
 	name := c.s.bricks[c.child]
@@ -151,7 +127,7 @@ func (s *set) crashes() (out []string) {
 // isIdle tells whether the indexes of the set's bricks on this node are empty. A brick that has found a crash
 // during the rest may wait to be confirmed, and is not idle.
 func (s *set) isIdle() bool {
-	if s.rests() && !s.restsUndisturbed() {
+	if was := s.restingOn.Load(); was != nil && !slices.Equal(*was, s.crashes()) {
 		return false
 	}
 	return !slices.ContainsFunc(s.crawlers, func(c *crawler) bool {

@@ -42,7 +42,6 @@ type set struct {
 	mu      sync.Mutex
 	up      []bool    // guarded by mu; by child
 	changed time.Time // guarded by mu; when a child last came or went
-	resumed bool      // guarded by mu; it replaces a set that rested, so its first connections are no news
 	// claimed are inodes that a crawler is healing; guarded by mu.
 	claimed map[fop.GFID]bool
 }
@@ -128,14 +127,14 @@ func (s *set) event(i int, e xlator.Event) {
 		return
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	was := s.up[i]
 	s.up[i] = e.Kind == xlator.ChildUp
 	now := s.up[i]
 	if now != was {
 		s.changed = time.Now()
 	}
-	if now && !was && (!s.resumed || time.Since(s.made) >= connecting) {
+	s.mu.Unlock()
+	if now && !was {
 		for _, c := range s.crawlers {
 			c.wake(false)
 		}

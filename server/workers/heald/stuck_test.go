@@ -14,7 +14,7 @@ import (
 func TestRepeatedFailureIsReported(t *testing.T) {
 	s := newTestSet(t, &index{pending: map[fop.GFID]healing.Kind{gfid(1): healing.Failed}})
 	for _, want := range []int{0, 1} {
-		s.crawlers[0].crawl(t.Context(), nil)
+		s.crawlers[0].crawl(t.Context())
 		r, err := s.crawlers[0].info(t.Context(), &mgmt.HealInfoAsk{})
 		if err != nil || r.Stuck != want || len(r.Problems) != want {
 			t.Errorf("info = %+v, %v; want %d stuck", r, err, want)
@@ -42,7 +42,7 @@ func TestNameConflictIsReported(t *testing.T) {
 		if err != nil || r.Split != 2 || r.Problems[1].Directory != r.Problems[0].Path {
 			t.Errorf("info = %+v, %v", r, err)
 		}
-		c.crawl(t.Context(), nil)
+		c.crawl(t.Context())
 	}
 	if len(c.splitBrains) != 2 {
 		t.Errorf("the crawl has found %d inodes in split-brain, want 2", len(c.splitBrains))

@@ -35,7 +35,7 @@ func newTree(t *testing.T, fails error) (*set, *tree) {
 	return s, x
 }
 
-func (x *tree) Pending(context.Context, int, func(fop.GFID) error) error { return nil }
+func (x *tree) Dirty(context.Context, int, func(fop.GFID) error) error { return nil }
 
 func (x *tree) Removexattr(context.Context, *fop.RemovexattrReq) (*fop.InodeReply, error) {
 	return nil, syscall.ENODATA // fop.ForeignXattr
@@ -72,7 +72,7 @@ func TestFullHealGoesOn(t *testing.T) {
 	for fails, failed := range map[error]int{syscall.ESTALE: 0, syscall.EIO: 1} {
 		s, _ := newTree(t, fails)
 		s.crawlers[0].wake(true)
-		if r, _ := s.crawlers[0].crawl(t.Context(), nil); r.Healed != 1 || r.Failed != failed {
+		if r, _ := s.crawlers[0].crawl(t.Context()); r.Healed != 1 || r.Failed != failed {
 			t.Errorf("after %q: healed %d, failed %d; want 1, %d", fails, r.Healed, r.Failed, failed)
 		}
 	}
@@ -117,7 +117,7 @@ func TestFullHealReturnsToBusyDirectory(t *testing.T) {
 		s, x := newTree(t, nil)
 		s.engine = &busyTree{tree: x}
 		s.crawlers[0].wake(true)
-		if r, left := s.crawlers[0].crawl(t.Context(), nil); r.Healed != 1 || r.Failed+left.count != 0 {
+		if r, left := s.crawlers[0].crawl(t.Context()); r.Healed != 1 || r.Failed+left != 0 {
 			t.Errorf("%+v, with %d left; want the directory healed", r, left)
 		}
 	})
