@@ -113,7 +113,7 @@ func comparison(o originals, scale float64) []trial {
 		{layout{sets: 1, copies: 3}, []situation{narrow(3)}},
 		{layout{sets: 3, copies: 2}, []situation{
 			{name: threeSets, mbit: usualMbit, steps: []step{cp, git, rm, du}, aim: aim{0.9, oneSet}},
-			{name: "1 brick of 9 offline", mbit: usualMbit, offline: true, steps: []step{cp, du},
+			{name: "1 disk of 3 offline", mbit: usualMbit, offline: true, steps: []step{cp, du},
 				aim: aim{0.8, threeSets}}}},
 		on(hardDisks()),
 		{layout{sets: 1, copies: 3, medium: hardDisks()}, []situation{{name: "hard disks, 3 copies", mbit: fastMbit,
@@ -291,9 +291,11 @@ func (c situation) arrange(s system, l *link) (err error) {
 	if l.oneWay.Store(int64(roundTrip / 2)); c.near {
 		l.oneWay.Store(int64(rackRoundTrip / 2))
 	}
-	if brick := brickOf(staleBrick, 0); c.offline && exists(brick) {
-		if err := loseBrick(s.(replicated), brick); err != nil {
-			return err
+	if c.offline && exists(brickOf(staleBrick, 0)) {
+		for set := 0; exists(brickOf(staleBrick, set)); set++ { // a tree may be on any of them
+			if err := loseBrick(s.(replicated), brickOf(staleBrick, set)); err != nil {
+				return err
+			}
 		}
 		time.Sleep(settling)
 	}

@@ -61,7 +61,7 @@ func TestTables(t *testing.T) {
 		"| arbiter 20 ms away: cp -r | files/s | 400 | 200 | 100 |  |  |  | 4.0 |  |  |\n",
 		"| 3 sets: rm -rf | 1 set | 300 % | 100 % | 100 % | 100 % | 100 % | 90 % |\n",
 		"| hard disks: large read | local XFS | 320 % |  | 80 % | 40 % | 20 % | 180 % |\n",
-		"| 1 brick of 9 offline: du again | 3 sets | 100 % | 100 % | 100 % |  |  | 80 % |\n")
+		"| 1 disk of 3 offline: du again | 3 sets | 100 % | 100 % | 100 % |  |  | 80 % |\n")
 }
 
 func TestSummaryCountsLosses(t *testing.T) {
@@ -84,8 +84,8 @@ func TestMissedAims(t *testing.T) {
 		{"3 sets: rm -rf", 361, ""},
 		{"3 sets: rm -rf", 358, "89 % of 1 set (aim: 90 %)"},
 		{"arbiter 20 ms away: cp -r", 319, "79 % of 1 set (aim: 80 %)"},
-		{"1 brick of 9 offline: du again", 320, ""},
-		{"1 brick of 9 offline: du again", 120, "30 % of 3 sets (aim: 80 %)"},
+		{"1 disk of 3 offline: du again", 320, ""},
+		{"1 disk of 3 offline: du again", 120, "30 % of 3 sets (aim: 80 %)"},
 		{"hard disks: sqlite", 105, ""},
 		{"hard disks: sqlite", 102, "81 % of local XFS (aim: 83 %)"},
 		{"hard disks, 3 copies: large read", 300, "240 % of local XFS (aim: 250 %)"},

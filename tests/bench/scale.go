@@ -205,6 +205,9 @@ func fillOneDirectory(files int) func(replicated, func(string, float64, string))
 					return err
 				}
 			}
+			if err := syncFS(dir); err != nil {
+				return err
+			}
 			if part == 0 || part == parts-1 {
 				row(fmt.Sprint("create, tenth ", part+1), float64(files/parts)/time.Since(start).Seconds(), "files/s")
 			}
@@ -214,14 +217,21 @@ func fillOneDirectory(files int) func(replicated, func(string, float64, string))
 			return err
 		}
 		start := time.Now()
-		if err := sh("test $(ls -f %s/flat | sort | uniq -u | wc -l) = %d", dirs[1], files+2); err != nil {
+		if err := sh("ls -f %s/flat >%s/listed", dirs[1], work); err != nil {
 			return err
 		}
 		row("list", float64(files)/time.Since(start).Seconds(), "files/s")
+		if err := sh("test $(sort %s/listed | uniq -u | wc -l) = %d", work, files+2); err != nil {
+			return err
+		}
 		most := 0
 		for set := range sets {
-			names, _ := os.ReadDir(g.brick(0, set) + "/flat")
-			most = max(most, len(names))
+			found, err := exec.Command("find", g.brick(0, set)+"/flat", "-type", "f", "!", "-perm", "1000", // no linkto
+				"-printf", ".").Output()
+			if err != nil {
+				return err
+			}
+			most = max(most, len(found))
 		}
 		row("on the fullest set", 100*float64(most)/float64(files), "%")
 		return nil

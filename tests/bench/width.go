@@ -68,8 +68,9 @@ func sourceSteps(prefix string, copies int) []step {
 	}
 	cp := command("cp -r", "cp -r "+source+" copied$i")
 	cp.prepare = func(string) error { return writeTree(source, files, 50) }
+	rm := command("rm -rf", "rm -rf copied$i synced$i")
+	rm.unit = "sources/s" // each stands for two copies and an object of git
 	return []step{cp, command("rsync -a", "rsync -a "+source+"/ synced$i"),
 		command("git add, commit", "(cd copied$i; git init -q --template=; git add -A; "+
-			"git -c user.name=b -c user.email=b@b -c gc.auto=0 commit -qm x)"),
-		command("rm -rf", "rm -rf copied$i synced$i")}
+			"git -c user.name=b -c user.email=b@b -c gc.auto=0 commit -qm x)"), rm}
 }
