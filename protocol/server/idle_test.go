@@ -130,7 +130,11 @@ func TestRequestsBesideIdling(t *testing.T) {
 	var failed atomic.Int32
 	for round := range 20 {
 		p.wait(t, xlator.ChildIdle)
-		time.Sleep(idleTimeout/2 + time.Duration(round-5)*100*time.Microsecond)
+		if round == 0 { // it is closed for sure, however busy the machine is
+			p.wait(t, xlator.ChildUp)
+		} else {
+			time.Sleep(idleTimeout/2 + time.Duration(round-5)*100*time.Microsecond)
+		}
 		for range 4 {
 			all.Go(func() {
 				if _, err := p.Lookup(t.Context(), lookup("a")); err != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -44,13 +45,15 @@ func (c *cluster) awaitConnected(sets ...int) {
 
 // treeOn makes a directory in the root whose files are on a set, and returns its name.
 func (c *cluster) treeOn(m *mounted, set int) string {
-	for i := 0; ; i++ {
+	for i := range 20 {
 		name := fmt.Sprint("tree", set, "-", i)
 		c.Sh("cd %s && mkdir -p %s/a/b/c && echo old >%[2]s/a/b/c/f && sync -f .", m.dir, name)
 		if _, err := os.Stat(c.bricks[set*c.layout.set] + "/" + name + "/a/b/c/f"); err == nil {
 			return name
 		}
 	}
+	c.T.Fatalf("no tree is placed on set %d", set)
+	return ""
 }
 
 // idling returns a layout of three sets whose connections are closed after a second.
@@ -68,7 +71,7 @@ func TestIdleMountDisconnects(t *testing.T) {
 	one, two := c.treeOn(m, 1)+"/a/b/c", c.treeOn(m, 2)+"/a/b/c"
 	c.Sh("cd %s && mv %s/f %[2]s/g && cat %[2]s/g && ls %[2]s && sync -f .", m.dir, two)
 	locked, err := os.Open(m.path(one + "/f"))
-	if err != nil || syscall.Flock(int(locked.Fd()), syscall.LOCK_EX) != nil {
+	if err := cmp.Or(err, syscall.Flock(int(locked.Fd()), syscall.LOCK_EX)); err != nil {
 		t.Fatal(err)
 	}
 	defer locked.Close()

@@ -81,6 +81,12 @@ func (t *trial) awaitProgress(chosen func(client int) bool) {
 		if t.plan.has("streams") && i < libraryClient {
 			missing = append(missing, event{Client: i, Step: "stream"}, event{Client: i, Step: "follow"})
 		}
+		if t.plan.has("widening") && i < libraryClient {
+			missing = append(missing, event{Client: i, Step: "plant"}, event{Client: i, Step: "fill"})
+		}
+		if t.plan.has("naps") && i == libraryHost && t.plan.hasClient(libraryClient) {
+			missing = append(missing, event{Client: i, Step: "nap"})
+		}
 		for _, step := range []string{"sync", "overwrite", "save", "append"} {
 			if (step != "overwrite" || slices.Contains(imageClients, i)) && (step != "append" || i != nfsClient) {
 				missing = append(missing, event{Client: i, Step: step})

@@ -86,7 +86,7 @@ func TestPromisesOfArbiter(t *testing.T) {
 }
 
 func TestPromisesOfSeveralSets(t *testing.T) {
-	runTrial(t, "replica3 sets=2 ext4 shard trash: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, "+
+	runTrial(t, "replica3 sets=2 subtrees ext4 shard trash: hung-disk 0 + stranger, rot 1 + freeze-client 1 + grow, "+
 		"full 0 + dead-disk 2")
 }
 

@@ -99,10 +99,13 @@ func compare(t *testing.T, small, large, wide site) {
 			}
 		}
 	}
-	for _, figure := range []string{opMkdir, opList, opRmdir, setsAtWork, distributed} {
+	for _, figure := range []string{opMkdir, opList, opRmdir, setsAtWork} {
 		if got := of[wide][figure]; got < float64(wide.sets) {
 			t.Errorf("%v: %s: %.2f, which is too little for directories that are on all sets", wide, figure, got)
 		}
+	}
+	if got := of[wide][distributed]; got != 100 {
+		t.Errorf("%v: %s: %.2f, want 100", wide, distributed, got)
 	}
 }
 
