@@ -30,8 +30,8 @@ func (c *crawler) watchAbandoned(ctx context.Context) {
 			return
 		case <-time.After(dirtyInterval):
 		}
-		if _, up := c.s.connected(c.child); up < len(c.s.children) {
-			continue // writers blame the offline brick, and its return starts a crawl too
+		if !c.watches() {
+			continue
 		}
 		current, found := map[fop.GFID]bool{}, false
 		_ = c.s.engine.Dirty(ctx, c.child, func(g fop.GFID) error { // after an error, the next round tries again
@@ -60,16 +60,31 @@ func (c *crawler) isReported(g fop.GFID) bool {
 	return c.reported[g]
 }
 
-// dirtyUnlessInUse yields the dirty inodes that no client has locked, and leaves the others to watchAbandoned. A busy
-// brick always has some. Healing would find nothing to do there, and cost their writers the delegations.
-func (c *crawler) dirtyUnlessInUse(ctx context.Context, yield func(fop.GFID) error) error {
+// watches reports whether watchAbandoned is at work. While a brick is offline, writers blame it, and its return starts
+// a crawl too.
+func (c *crawler) watches() bool {
+	_, up := c.s.connected(c.child)
+	return up == len(c.s.children)
+}
+
+// dirtyUnlessInUse yields the dirty inodes that no client has locked. A busy brick always has others, where healing
+// would find nothing to do, and cost their writers the delegations. They are left to watchAbandoned, or to another
+// crawl if that would not see them.
+func (c *crawler) dirtyUnlessInUse(ctx context.Context, t *tally, yield func(fop.GFID) error) error {
+	listed := 0
 	return c.s.engine.Dirty(ctx, c.child, func(g fop.GFID) error {
-		if !c.s.engine.IsLocked(ctx, g, quorum.Of(c.child)) {
+		if listed++; !c.s.engine.IsLocked(ctx, g, quorum.Of(c.child)) {
 			return yield(g)
 		}
 		c.mu.Lock()
-		defer c.mu.Unlock()
 		delete(c.reported, g)
+		c.mu.Unlock()
+		watched := listed <= dirtySample && c.watches()
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.skip(g); !watched {
+			t.left++
+		}
 		return nil
 	})
 }

@@ -144,3 +144,23 @@ func TestCrawlLeavesWritersAlone(t *testing.T) {
 		})
 	}
 }
+
+// A crawl returns for the inodes in use that nobody watches, and forgets no earlier failure of one.
+func TestCrawlRemembersInodesInUse(t *testing.T) {
+	for _, c := range []struct{ dirty, online, left int }{{1, 2, 0}, {1, 1, 1}, {dirtySample + 5, 2, 5}} {
+		x := &index{dirty: true, pending: map[fop.GFID]healing.Kind{gfid(1): healing.Failed}}
+		s := newTestSet(t, x)
+		for i := range c.online {
+			s.event(i, xlator.Event{Kind: xlator.ChildUp})
+		}
+		s.changed = time.Time{} // long ago
+		s.crawlers[0].crawl(t.Context())
+		for len(x.pending) < c.dirty {
+			x.pending[fop.NewGFID()] = healing.Busy
+		}
+		s.engine = leased{x, t}
+		if _, left := s.crawlers[0].crawl(t.Context()); left != c.left || len(s.crawlers[0].setbacks) != 1 {
+			t.Errorf("%+v: %d are left, and the setbacks are %v", c, left, s.crawlers[0].setbacks)
+		}
+	}
+}

@@ -177,7 +177,7 @@ func (c *crawler) crawl(ctx context.Context) (done mgmt.Crawl, left int) {
 			if err := c.s.engine.Blaming(ctx, c.child, yield); err != nil {
 				return err
 			}
-			return c.dirtyUnlessInUse(ctx, yield)
+			return c.dirtyUnlessInUse(ctx, t, yield)
 		})
 	}
 	if err != nil && ctx.Err() == nil {
