@@ -154,10 +154,13 @@ func Refused(err error) bool { return errors.As(err, new(refusal)) }
 // would be checked against a state that lacks what was done on another node just before.
 func (p *Pool) CatchUp(ctx context.Context) error {
 	r, _ := untilAnswered(ctx, p.cfg.Log, p.followsLeader, p.leaderIndex)
+	if !r.Answered() {
+		return p.noMajority(false)
+	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if !r.Answered() || p.store.Await(ctx, r.Index) != nil {
-		return p.noMajority(false)
+	if p.store.Await(ctx, r.Index) != nil {
+		return mgmt.Errorf("%s This node has not caught up with the majority yet; nothing was changed", mgmt.NoQuorum)
 	}
 	return nil
 }

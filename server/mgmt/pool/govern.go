@@ -67,10 +67,13 @@ func (p *Pool) govern(ctx context.Context, lastSeen map[string]time.Time) {
 	p.seekPeers(lastSeen)
 	alive := func(id string) bool { up, _ := p.Alive(id); return up }
 	lost := func(id string) bool { return time.Since(lastSeen[id]) > lostAfter }
-	has := func(id string, index uint64) bool { return len(p.Confirm(ctx, []string{id}, index)) == 0 }
+	having := func(among []string, index uint64) []string {
+		lagging := p.Confirm(ctx, among, index)
+		return slices.DeleteFunc(among, func(id string) bool { return lagging[id] != nil })
+	}
 	for more := true; more && ctx.Err() == nil; {
 		var err error
-		if more, err = p.store.Govern(alive, lost, has); err != nil {
+		if more, err = p.store.Govern(alive, lost, having); err != nil {
 			p.cfg.Log.Warn("cannot change the pool's voting nodes", "error", err)
 			return
 		}

@@ -37,9 +37,9 @@ const (
 // no more failures than one less. A voter that is lost (dead for long) gives its place to a node that is alive.
 //
 // A node gets a vote only once it has caught up with the log. The leader would otherwise depend on a node that is still
-// busy storing that, and lose its place. caughtUp may be slow, and is asked only when there is a vote to give.
+// busy storing that, and lose its place. caughtUp returns such nodes. It may be slow, so it is asked at most once.
 func plan(servers []raft.Server, nodes map[string]Node, self string,
-	alive, lost, caughtUp func(string) bool) (c change, ok bool) {
+	alive, lost func(string) bool, caughtUp func(among []string) []string) (c change, ok bool) {
 
 	have := map[string]membership{}
 	var voters []string
@@ -70,8 +70,8 @@ func plan(servers []raft.Server, nodes map[string]Node, self string,
 	want -= 1 - want%2
 	switch {
 	case len(voters) < want:
-		if i := slices.IndexFunc(candidates, caughtUp); i >= 0 {
-			return change{candidates[i], voter}, true
+		if ready := caughtUp(candidates); len(ready) > 0 {
+			return change{ready[0], voter}, true
 		}
 		return change{}, false
 	case len(voters) > want:
@@ -79,8 +79,8 @@ func plan(servers []raft.Server, nodes map[string]Node, self string,
 	}
 	for _, v := range voters {
 		// The next call lets a candidate take its place.
-		if v != self && lost(v) && slices.ContainsFunc(candidates, caughtUp) {
-			return change{v, follower}, true
+		if v != self && lost(v) && len(candidates) > 0 {
+			return change{v, follower}, len(caughtUp(candidates)) > 0
 		}
 	}
 	return change{}, false
@@ -102,10 +102,10 @@ func leastMissed(voters []string, self string, alive func(string) bool) string {
 }
 
 // Govern makes the next change that brings Raft's membership towards the nodes of the
-// state, if this node leads and there is one to make. It returns whether there may be more. has tells whether a
-// node has the log up to an index.
-func (s *Store) Govern(alive, lost func(node string) bool, has func(node string, index uint64) bool) (more bool,
-	err error) {
+// state, if this node leads and there is one to make. It returns whether there may be more. having returns those of
+// some nodes that have the log up to an index.
+func (s *Store) Govern(alive, lost func(node string) bool,
+	having func(among []string, index uint64) []string) (more bool, err error) {
 	s.governing.Lock()
 	defer s.governing.Unlock()
 	s.restarting.RLock()
@@ -127,7 +127,7 @@ func (s *Store) Govern(alive, lost func(node string) bool, has func(node string,
 		return false, s.raft.LeadershipTransfer().Error()
 	}
 	c, ok := plan(f.Configuration().Servers, state.Nodes, self, alive, lost,
-		func(node string) bool { return has(node, s.Index()) })
+		func(among []string) []string { return having(among, s.Index()) })
 	if !ok {
 		return false, nil
 	}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,8 +40,9 @@ func TestPlan(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			servers, nodes, alive, lost := parsePlan(c.servers, c.nodes)
-			got, ok := plan(servers, nodes, "a", alive, lost,
-				func(id string) bool { return !strings.Contains(c.nodes, id+"0<") })
+			got, ok := plan(servers, nodes, "a", alive, lost, func(among []string) []string {
+				return slices.DeleteFunc(among, func(id string) bool { return strings.Contains(c.nodes, id+"0<") })
+			})
 			text := "-"
 			if ok {
 				text = got.node + map[membership]string{gone: " goes", follower: " follows", voter: " votes"}[got.to]
@@ -98,7 +100,7 @@ func TestPlanSettles(t *testing.T) {
 					voters++
 				}
 			}
-			c, ok := plan(list, nodes, "a", alive, func(id string) bool { return !up[id] }, alive)
+			c, ok := plan(list, nodes, "a", alive, func(id string) bool { return !up[id] }, slices.Clone)
 			if !ok {
 				if voters%2 == 0 || voters > maxVoters || len(servers) != len(nodes) {
 					t.Fatalf("settled with %d voters of %d servers, %d nodes", voters, len(servers), len(nodes))
