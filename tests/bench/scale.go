@@ -226,6 +226,9 @@ func fillOneDirectory(files int) func(replicated, func(string, float64, string))
 		}
 		most := 0
 		for set := range sets {
+			if !exists(g.brick(0, set) + "/flat") { // a small one stays on one set
+				continue
+			}
 			found, err := exec.Command("find", g.brick(0, set)+"/flat", "-type", "f", "!", "-perm", "1000", // no linkto
 				"-printf", ".").Output()
 			if err != nil {
