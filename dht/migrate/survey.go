@@ -147,25 +147,26 @@ func (s *survey) tree(ctx context.Context, dir subdirectory, names []string) (*p
 	return d, nil
 }
 
-// each calls do for the n subtrees of a directory, until one fails anywhere in the survey. It hands some to other
-// goroutines, as far as there are turns. The caller has one, and lends it while it waits for them.
+// each calls do for the n subtrees of a directory, until one fails anywhere in the survey. Other goroutines join
+// in, as far as there are turns. The caller has one, and lends it while it waits for them.
 func (s *survey) each(n int, do func(i int) error) error {
-	try := func(i int) {
-		if err := do(i); err != nil {
-			s.failure.CompareAndSwap(nil, &err)
-		}
-	}
+	var next atomic.Int64
 	var others sync.WaitGroup
-	for i := 0; i < n && s.failure.Load() == nil; i++ {
-		if i == n-1 || !s.turns.TryAcquire(1) {
-			try(i)
-			continue
+	var work func()
+	work = func() {
+		for i := int(next.Add(1)) - 1; i < n && s.failure.Load() == nil; i = int(next.Add(1)) - 1 {
+			if i < n-1 && s.turns.TryAcquire(1) {
+				others.Go(func() {
+					defer s.turns.Release(1)
+					work()
+				})
+			}
+			if err := do(i); err != nil {
+				s.failure.CompareAndSwap(nil, &err)
+			}
 		}
-		others.Go(func() {
-			defer s.turns.Release(1)
-			try(i)
-		})
 	}
+	work()
 	s.turns.Release(1)
 	others.Wait()
 	_ = s.turns.Acquire(context.Background(), 1) // it fails only with its context

@@ -32,7 +32,7 @@ func TestSurveyKeepsItsTurnsBusy(t *testing.T) {
 			}
 			err := visit(0, 0)
 			took := int32(time.Since(began).Round(time.Second).Seconds())
-			if err != c.fails || visited.Load() != c.visited || took > c.took+1 {
+			if err != c.fails || visited.Load() != c.visited || took != c.took {
 				t.Errorf("%d directories in %d s, and %v; want %+v", visited.Load(), took, err, c)
 			}
 		})
