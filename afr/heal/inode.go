@@ -34,6 +34,8 @@ type job struct {
 	out    healing.Outcome
 
 	repeated bool // the job is BeforeRepeat
+
+	needsAllNames bool // oneName has found that it cannot decide a name by itself
 }
 
 // inode heals one inode. See job for full and source.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/gofs/gofs/afr/changelog"
 	"github.com/gofs/gofs/cluster/healing"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -37,11 +38,7 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 		}
 		removed, made := o.NamesRemoved, o.NamesMade
 		for _, at := range p.First {
-			err := h.exist(ctx, at.Parent, &o, 0)
-			if err == nil {
-				err = h.oneName(ctx, at, &o)
-			}
-			if err != nil {
+			if err := h.makeWay(ctx, at, &o); err != nil {
 				return o, err
 			}
 		}
@@ -59,6 +56,22 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 			wait = min(2*wait, longestPause)
 		}
 	}
+}
+
+// makeWay heals a name that another heal waits for. If its directory has no source, that takes all of the directory.
+func (h *Healer) makeWay(ctx context.Context, at fop.Link, o *healing.Outcome) error {
+	if err := h.exist(ctx, at.Parent, o, 0); err != nil {
+		return err
+	}
+	j := &job{h: h, gfid: at.Parent, source: -1}
+	err := j.oneName(ctx, at.Name)
+	if o.Add(j.out); err != nil || !j.needsAllNames {
+		return err
+	}
+	assert.Reached("directory-without-source-is-healed-for-another")
+	whole, err := h.Inode(ctx, at.Parent)
+	o.Add(whole)
+	return err
 }
 
 // existSoon is exist, but retries after lock conflicts until end.
@@ -133,8 +146,8 @@ func (j *job) oneName(ctx context.Context, name string) error {
 		return err
 	}
 	defer func() { d.held.Release(ctx) }()
-	if d.direction.Doubt != changelog.Certain {
-		return nil // all names have to be looked at
+	if j.needsAllNames = d.direction.Doubt != changelog.Certain; j.needsAllNames {
+		return nil
 	}
 	d.first = d.copies
 	_, err := d.healNames(ctx, []string{name})
