@@ -40,13 +40,19 @@ func (l ledger) Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 	return found, l.CheckNotRemoved(ctx, g, &m, gone)
 }
 
+func (l ledger) Review(ctx context.Context, g fop.GFID) (named bool, err error) {
+	s, err := l.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: g}, l.group.View())
+	return err == nil && !s.unlinked(), err
+}
+
 // conditionOf interprets the counters of an inode, apart from the caller's own dirty mark.
 //
 // A full or failing disk can keep its copy dirty indefinitely, so for data and metadata a dirty mark does not count as
 // an interruption if that copy can never be a source, or if a quorum of good copies is clean. The healer compares the
 // names of all copies, so for entries every mark counts.
 func conditionOf(m *changelog.Matrix, own changes.Counters) lease.Condition {
-	found := lease.Condition{Present: m.Replied, Stale: m.Blamed(changes.Data, changes.Metadata)}
+	found := lease.Condition{Present: m.Replied, Stale: m.Blamed(changes.Data, changes.Metadata),
+		StaleData: m.Blamed(changes.Data)}
 	for c := range changes.Class(changes.Classes) {
 		var dirty set
 		for i := range m.Replied.Each {

@@ -9,6 +9,7 @@ import (
 	"github.com/gofs/gofs/cluster/changes"
 	"github.com/gofs/gofs/cluster/members"
 	"github.com/gofs/gofs/cluster/quorum"
+	"github.com/gofs/gofs/internal/assert"
 	"github.com/gofs/gofs/xlators/fop"
 	"github.com/gofs/gofs/xlators/xlator"
 )
@@ -101,6 +102,9 @@ func (r *Reader) WithoutName(ctx context.Context, link fop.Link, g fop.GFID) (la
 //
 // A copy that blames the bricks in gone was created while they were offline, and is not deleted.
 func (r *Reader) CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.Matrix, gone set) error {
+	if err := r.checkNotOutlived(ctx, g, m.Replied, gone); err != nil {
+		return err
+	}
 	if gone == 0 || g == fop.RootGFID || 2*m.Replied.Len() > len(r.group.Children) {
 		return nil
 	}
@@ -126,6 +130,25 @@ func (r *Reader) CheckNotRemoved(ctx context.Context, g fop.GFID, m *changelog.M
 		}
 	}
 	return staleIf(named || m.Replied != 0 && m.Unread == 0 && m.Readable(changes.Metadata) == 0)
+}
+
+// checkNotOutlived fails if the copies in present are those of an unlinked file that this client knows to have been
+// stale. The error is ESTALE if the others are gone, and otherwise says to wait for them.
+func (r *Reader) checkNotOutlived(ctx context.Context, g fop.GFID, present, gone set) error {
+	all := r.group.All()
+	if !r.group.Quorum.Divides() || present == 0 || present == all || present&^r.Leases.WasStale(g) != 0 {
+		return nil
+	}
+	a, err := r.group.Children[present.Lowest()].Lookup(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal},
+		GFID: g})
+	if err != nil || !isUnlinked(&a.Iatt) {
+		return err
+	}
+	assert.Reached("stale-copy-outlives-good-one")
+	if present|gone == all {
+		return syscall.ESTALE
+	}
+	return members.ErrDown
 }
 
 func staleIf(removed bool) error {

@@ -157,6 +157,9 @@ func (t *Table) assessGrants(ctx context.Context, l *Lease, answers lockAnswers)
 	l.good, l.stale, l.undecided = found.Good, found.Stale, found.Interrupted
 	l.identical, l.onlyOwnMarks = found.Identical, found.OnlyOwnMarks()
 	if !l.entry {
+		l.in.mu.Lock()
+		t.noteStale(l.in, found.StaleData, found.Present)
+		l.in.mu.Unlock()
 		l.noteClean(found.Present &^ found.Dirty[changes.Data])
 	}
 	if l.shared() {

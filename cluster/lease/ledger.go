@@ -26,6 +26,8 @@ type Ledger interface {
 		answers []xlator.Result[*fop.LockReply]) (Condition, error)
 	// AwaitRemovers waits for clients that may be deleting g right now. present are the bricks that have it.
 	AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present quorum.Set)
+	// Review reads the marks of g, passes them to Table.Remember, and reports whether g still has a name.
+	Review(ctx context.Context, g fop.GFID) (named bool, err error)
 }
 
 // A Condition is what the bricks have recorded about the copies of an inode. Its arrays are indexed by changes.Class.
@@ -33,6 +35,7 @@ type Condition struct {
 	Present, Gone quorum.Set                  // the bricks that have the inode, and those that say that they do not
 	Good          [changes.Classes]quorum.Set // the copies that have missed nothing
 	Stale         quorum.Set                  // the bricks that are blamed for data or metadata
+	StaleData     quorum.Set                  // those of Stale that are blamed for data
 	Interrupted   [changes.Classes]bool       // good copies may differ, because a change did not finish
 	Dirty         [changes.Classes]quorum.Set // the copies that have a dirty mark, apart from the caller's
 	Blameless     bool                        // no brick is blamed for anything

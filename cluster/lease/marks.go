@@ -78,6 +78,11 @@ func (t *Table) Blame(ctx context.Context, l *Lease, class changes.Class, missed
 	l.in.mu.Unlock()
 	t.group.NoteBlame(missed)
 	t.Forget(l.in.gfid)
+	if class == changes.Data && ok != 0 { // after NoteBlame, so that older marks do not undo it
+		l.in.mu.Lock()
+		t.noteStale(l.in, missed, ok)
+		l.in.mu.Unlock()
+	}
 	return ok, err
 }
 

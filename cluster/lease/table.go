@@ -19,6 +19,7 @@ type Table struct {
 	owners      atomic.Uint64 // the last lock owner given out
 	shards      [64]shard
 	reaper      reaper
+	reviews     reviews
 	unsynced    atomic.Pointer[Unsynced]
 }
 
@@ -37,6 +38,7 @@ type Inode struct {
 	// opened is the last View.Version in which a quorum had this open inode, or 0 if no application here has opened it.
 	// See SoundFor. Guarded by mu.
 	opened  uint64
+	stale   set    // the children whose data were blamed when this client last knew; guarded by mu. See stale.go
 	recalls uint64 // how often Table.RecallWrite was called; guarded by mu
 	doubts  uint64 // how often Table.Forget was called; guarded by mu
 
@@ -162,6 +164,7 @@ func (t *Table) Remember(g fop.GFID, found Condition, look members.Look) {
 	defer in.mu.Unlock()
 	if t.group.StillHolds(look) { // NoteBlame precedes Forget, so no invalidation is missed
 		in.seen = s
+		t.noteStale(in, found.StaleData, found.Present)
 	}
 	// Blame vanishes when unlinked copies are closed, and a stale one would then look clean.
 	if in.opened != 0 && found.Stale == 0 {

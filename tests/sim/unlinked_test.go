@@ -135,6 +135,35 @@ func TestRestartOfOnlyGoodUnlinkedCopy(t *testing.T) {
 	})
 }
 
+// Brick 1 has missed a write, and brick 0 then loses its copy and the blame. The program gets an error unless brick 1
+// has been healed in between, which nobody tells its client.
+func TestStaleUnlinkedCopyOutlivesGoodOne(t *testing.T) {
+	for _, healed := range []bool{false, true} {
+		script(t, kind("replica 2"), func(s *sim) {
+			c := s.connect(0)
+			defer c.Close()
+			g, f := s.openEverywhere(c)
+			defer f.Close()
+			kept, err := s.bricks[1].Open(ctx, &fop.OpenReq{Req: req(), GFID: g}) // as in a grace period
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer kept.File.Close()
+			s.do(c, "rm f")
+			c.without(1, func() { s.overwrite(f, "new") })
+			if healed {
+				s.healUnlinked(g)
+			}
+			c.without(0, func() {})
+			if healed {
+				s.wantText(f, "new")
+			} else if _, err := f.Readv(ctx, &fop.ReadvReq{Req: req(), Buf: make([]byte, 9)}); err == nil {
+				t.Error("the program has read the stale copy")
+			}
+		})
+	}
+}
+
 // Brick 0 has no copy, and brick 1 restarts. The arbiter knows that it has missed nothing.
 func TestRestartOfUnlinkedCopyBesideArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
