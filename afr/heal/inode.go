@@ -35,7 +35,7 @@ type job struct {
 
 	repeated bool // the job is BeforeRepeat
 
-	needsAllNames bool // oneName has found that it cannot decide a name by itself
+	undecided changelog.Doubt // why oneName has found no source for the directory
 }
 
 // inode heals one inode. See job for full and source.

@@ -37,10 +37,8 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 			return o, err
 		}
 		removed, made := o.NamesRemoved, o.NamesMade
-		for _, at := range p.First {
-			if err := h.makeWay(ctx, at, &o); err != nil {
-				return o, err
-			}
+		if err := h.makeWay(ctx, p.First, &o); err != nil {
+			return o, err
 		}
 		if err := pause(ctx, wait); err != nil {
 			return o, err
@@ -58,20 +56,29 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 	}
 }
 
-// makeWay heals a name that another heal waits for. If its directory has no source, that takes all of the directory.
-func (h *Healer) makeWay(ctx context.Context, at fop.Link, o *healing.Outcome) error {
-	if err := h.exist(ctx, at.Parent, o, 0); err != nil {
-		return err
+// makeWay heals the names that another heal waits for. In a directory that has no source, it has to heal all.
+func (h *Healer) makeWay(ctx context.Context, names []fop.Link, o *healing.Outcome) error {
+	healedWhole := map[fop.GFID]bool{}
+	for _, at := range names {
+		if healedWhole[at.Parent] {
+			continue
+		} else if err := h.exist(ctx, at.Parent, o, 0); err != nil {
+			return err
+		}
+		j := &job{h: h, gfid: at.Parent, source: -1}
+		err := j.oneName(ctx, at.Name)
+		if o.Add(j.out); err == nil && j.undecided == changelog.SplitBrain {
+			assert.Reached("directory-without-source-is-healed-for-another")
+			var whole healing.Outcome
+			whole, err = h.Inode(ctx, at.Parent)
+			o.Add(whole)
+			healedWhole[at.Parent] = true
+		}
+		if err != nil {
+			return err
+		}
 	}
-	j := &job{h: h, gfid: at.Parent, source: -1}
-	err := j.oneName(ctx, at.Name)
-	if o.Add(j.out); err != nil || !j.needsAllNames {
-		return err
-	}
-	assert.Reached("directory-without-source-is-healed-for-another")
-	whole, err := h.Inode(ctx, at.Parent)
-	o.Add(whole)
-	return err
+	return nil
 }
 
 // existSoon is exist, but retries after lock conflicts until end.
@@ -146,8 +153,8 @@ func (j *job) oneName(ctx context.Context, name string) error {
 		return err
 	}
 	defer func() { d.held.Release(ctx) }()
-	if j.needsAllNames = d.direction.Doubt != changelog.Certain; j.needsAllNames {
-		return nil
+	if j.undecided = d.direction.Doubt; j.undecided != changelog.Certain {
+		return nil // all names have to be looked at
 	}
 	d.first = d.copies
 	_, err := d.healNames(ctx, []string{name})
