@@ -40,9 +40,17 @@ func (l ledger) Assess(ctx context.Context, g fop.GFID, own changes.Counters,
 	return found, l.CheckNotRemoved(ctx, g, &m, gone)
 }
 
-func (l ledger) Review(ctx context.Context, g fop.GFID) (named bool, err error) {
+func (l ledger) Review(ctx context.Context, g fop.GFID) (named, unlinked set, err error) {
 	s, err := l.Survey(ctx, &fop.LookupReq{Req: fop.Req{Caller: members.Internal}, GFID: g}, l.group.View())
-	return err == nil && !s.unlinked(), err
+	if err != nil {
+		return 0, 0, err
+	}
+	for i := range s.Present.Each {
+		if isUnlinked(&s.Replies[i].Iatt) {
+			unlinked |= quorum.Of(i)
+		}
+	}
+	return s.Present &^ unlinked, unlinked, nil
 }
 
 // conditionOf interprets the counters of an inode, apart from the caller's own dirty mark.

@@ -26,8 +26,8 @@ type Ledger interface {
 		answers []xlator.Result[*fop.LockReply]) (Condition, error)
 	// AwaitRemovers waits for clients that may be deleting g right now. present are the bricks that have it.
 	AwaitRemovers(ctx context.Context, q *fop.Req, g fop.GFID, present quorum.Set)
-	// Review reads the marks of g, passes them to Table.Remember, and reports whether g still has a name.
-	Review(ctx context.Context, g fop.GFID) (named bool, err error)
+	// Review reads the marks of g, passes them to Table.Remember, and returns the copies with and without a name.
+	Review(ctx context.Context, g fop.GFID) (named, unlinked quorum.Set, err error)
 }
 
 // A Condition is what the bricks have recorded about the copies of an inode. Its arrays are indexed by changes.Class.

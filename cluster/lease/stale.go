@@ -63,9 +63,18 @@ func (t *Table) reviewLater(g fop.GFID) {
 
 // review has the marks of the inodes that are due read again, until none is left or the table is closed.
 func (t *Table) review() {
-	for {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	t.group.Tasks.Go(func() {
+		defer cancel()
 		select {
 		case <-t.reaper.done:
+		case <-ctx.Done():
+		}
+	})
+	for {
+		select {
+		case <-ctx.Done():
 			return
 		case <-time.After(reviewPause):
 		}
@@ -74,7 +83,9 @@ func (t *Table) review() {
 			return
 		}
 		for _, g := range due {
-			t.reviewOne(g)
+			if ctx.Err() == nil {
+				t.reviewOne(ctx, g)
+			}
 		}
 	}
 }
@@ -89,22 +100,25 @@ func (r *reviews) list() []fop.GFID {
 	return slices.SortedFunc(maps.Keys(r.due), fop.GFID.Compare)
 }
 
-// reviewOne reviews g if all bricks are online. A stale copy that has a name blames itself before it loses that, and so
-// need not be remembered.
-func (t *Table) reviewOne(g fop.GFID) {
-	var named bool
+// reviewOne reviews g if a stale copy is online. One that has a name blames itself before it loses that, and so need
+// not be remembered. The reviews end when no stale copy is left that could be healed.
+func (t *Table) reviewOne(ctx context.Context, g fop.GFID) {
+	v := t.group.View()
+	look, asks := t.group.BeginLook(v), t.WasStale(g)&v.Up != 0
+	var named, unlinked set
 	var err error
-	if t.WasStale(g) != 0 && t.group.View().Up == t.group.All() {
-		named, err = t.ledger.Review(context.Background(), g)
+	if asks {
+		named, unlinked, err = t.ledger.Review(ctx, g)
 	}
 	in := t.Get(g)
 	defer t.Put(in)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if named {
-		in.stale = 0
+	answered := asks && (err == nil || fop.IsGone(err)) && t.group.StillHolds(look)
+	if answered {
+		in.stale &^= named
 	}
-	if in.stale == 0 || fop.IsGone(err) {
+	if in.stale == 0 || answered && v.Up == t.group.All() && in.stale&unlinked == 0 {
 		t.reviews.mu.Lock()
 		defer t.reviews.mu.Unlock()
 		delete(t.reviews.due, g)

@@ -165,6 +165,8 @@ func (t *Table) Remember(g fop.GFID, found Condition, look members.Look) {
 	if t.group.StillHolds(look) { // NoteBlame precedes Forget, so no invalidation is missed
 		in.seen = s
 		t.noteStale(in, found.StaleData, found.Present)
+	} else {
+		t.noteStale(in, found.StaleData, 0) // these marks clear nobody
 	}
 	// Blame vanishes when unlinked copies are closed, and a stale one would then look clean.
 	if in.opened != 0 && found.Stale == 0 {

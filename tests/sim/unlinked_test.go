@@ -164,6 +164,30 @@ func TestStaleUnlinkedCopyOutlivesGoodOne(t *testing.T) {
 	}
 }
 
+// Brick 1 is healed while the file still has its name, and brick 0 goes offline before the client has seen that. Once
+// the file is deleted, brick 1 has the only good copy.
+func TestHealedCopyIsNotTakenForStale(t *testing.T) {
+	script(t, kind("replica 2"), func(s *sim) {
+		c := s.connect(0)
+		defer c.Close()
+		g, f := s.openEverywhere(c)
+		defer f.Close()
+		time.Sleep(time.Minute)
+		c.links[1].hold()
+		s.overwrite(f, "two")
+		time.Sleep(time.Minute)
+		s.healUnlinked(g)
+		c.links[0].hold()
+		defer c.links[0].release()
+		c.links[1].release()
+		time.Sleep(time.Minute)
+		s.overwrite(f, "new")
+		s.do(c, "rm f")
+		time.Sleep(time.Minute)
+		s.wantText(f, "new")
+	})
+}
+
 // Brick 0 has no copy, and brick 1 restarts. The arbiter knows that it has missed nothing.
 func TestRestartOfUnlinkedCopyBesideArbiter(t *testing.T) {
 	script(t, kind("arbiter"), func(s *sim) {
