@@ -34,8 +34,6 @@ type job struct {
 	out    healing.Outcome
 
 	repeated bool // the job is BeforeRepeat
-
-	undecided changelog.Doubt // why oneName has found no source for the directory
 }
 
 // inode heals one inode. See job for full and source.

@@ -56,7 +56,8 @@ func (h *Healer) Want(ctx context.Context, g fop.GFID, whole bool) (o healing.Ou
 	}
 }
 
-// makeWay heals the names that another heal waits for. In a directory that has no source, it has to heal all.
+// makeWay heals the names that another heal waits for. In a directory whose copies blame each other no name can be
+// decided by itself, so it heals the whole directory. Otherwise Want would repeat a useless attempt until it gives up.
 func (h *Healer) makeWay(ctx context.Context, names []fop.Link, o *healing.Outcome) error {
 	healedWhole := map[fop.GFID]bool{}
 	for _, at := range names {
@@ -65,9 +66,8 @@ func (h *Healer) makeWay(ctx context.Context, names []fop.Link, o *healing.Outco
 		} else if err := h.exist(ctx, at.Parent, o, 0); err != nil {
 			return err
 		}
-		j := &job{h: h, gfid: at.Parent, source: -1}
-		err := j.oneName(ctx, at.Name)
-		if o.Add(j.out); err == nil && j.undecided == changelog.SplitBrain {
+		doubt, err := h.oneName(ctx, at, o)
+		if err == nil && doubt == changelog.SplitBrain {
 			assert.Reached("directory-without-source-is-healed-for-another")
 			var whole healing.Outcome
 			whole, err = h.Inode(ctx, at.Parent)
@@ -120,7 +120,7 @@ func (h *Healer) exist(ctx context.Context, g fop.GFID, o *healing.Outcome, dept
 			if err := h.exist(ctx, at.Parent, o, depth+1); err != nil {
 				return err
 			}
-			if err := h.oneName(ctx, at, o); err != nil {
+			if _, err := h.oneName(ctx, at, o); err != nil {
 				return err
 			}
 		}
@@ -129,8 +129,9 @@ func (h *Healer) exist(ctx context.Context, g fop.GFID, o *healing.Outcome, dept
 }
 
 // oneName heals a single name. The directory's marks stay, since others may have been missed. The entry lock serialises
-// it with clients and with any other healer in the directory.
-func (h *Healer) oneName(ctx context.Context, at fop.Link, o *healing.Outcome) error {
+// it with clients and with any other healer in the directory. It does nothing if the directory has no source, and
+// returns the reason.
+func (h *Healer) oneName(ctx context.Context, at fop.Link, o *healing.Outcome) (changelog.Doubt, error) {
 	j := &job{h: h, gfid: at.Parent, source: -1}
 	defer func() { o.Add(j.out) }()
 	return j.oneName(ctx, at.Name)
@@ -140,23 +141,24 @@ func (h *Healer) oneName(ctx context.Context, at fop.Link, o *healing.Outcome) e
 // an offline brick; see giveUpSingleCopy.
 func (h *Healer) BeforeRepeat(ctx context.Context, at fop.Link) error {
 	j := &job{h: h, gfid: at.Parent, source: -1, repeated: true}
-	return j.oneName(ctx, at.Name)
+	_, err := j.oneName(ctx, at.Name)
+	return err
 }
 
 // oneName is Healer.oneName in the job's directory.
-func (j *job) oneName(ctx context.Context, name string) error {
+func (j *job) oneName(ctx context.Context, name string) (changelog.Doubt, error) {
 	j.turn = j.h.Turn(ctx)
 	defer j.turn.End()
 	d := j.directory()
 	d.aside = true
 	if err := d.lockNames(ctx); err != nil {
-		return err
+		return changelog.Certain, err
 	}
 	defer func() { d.held.Release(ctx) }()
-	if j.undecided = d.direction.Doubt; j.undecided != changelog.Certain {
-		return nil // all names have to be looked at
+	if d.direction.Doubt != changelog.Certain {
+		return d.direction.Doubt, nil // all names have to be looked at
 	}
 	d.first = d.copies
 	_, err := d.healNames(ctx, []string{name})
-	return err
+	return changelog.Certain, err
 }
