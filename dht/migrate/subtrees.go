@@ -47,8 +47,8 @@ func (m *Mover) BalanceSubtrees(ctx context.Context, in Scope) error {
 	}
 	n := len(m.vol.Subs)
 	s := &survey{Mover: m, Scope: in, own: subvols.Unnoticed(), fixed: make([]uint64, n), stored: make([]uint64, n),
-		keep: map[fop.GFID]uint32{}, turns: semaphore.NewWeighted(int64(max(in.AtOnce, 1)))}
-	s.turns.TryAcquire(1)
+		keep: map[fop.GFID]uint32{}, slots: semaphore.NewWeighted(int64(max(in.AtOnce, 1)))}
+	s.slots.TryAcquire(1) // this goroutine's own
 	if in.DryRun {
 		planned := map[fop.GFID]layout.Layout{}
 		err := s.balance(ctx, func(d *placement.Dir, _ []string) (err error) {

@@ -33,7 +33,7 @@ type survey struct {
 	own  fop.Req
 	held subvols.HeldLocks
 
-	turns   *semaphore.Weighted   // Scope.AtOnce of them; a goroutine needs one to work
+	slots   *semaphore.Weighted   // Scope.AtOnce of them; a goroutine needs one to work
 	failure atomic.Pointer[error] // the first
 
 	mu     sync.Mutex // guards the rest while the tree is weighed
@@ -148,16 +148,17 @@ func (s *survey) tree(ctx context.Context, dir subdirectory, names []string) (*p
 }
 
 // each calls do for the n subtrees of a directory, until one fails anywhere in the survey. Other goroutines join
-// in, as far as there are turns. The caller has one, and lends it while it waits for them.
+// in, as far as there are slots. The caller has one, and lends it while it waits for them. Otherwise the waiting
+// ancestors of a deep subtree would hold all slots, and it would be worked on by one goroutine.
 func (s *survey) each(n int, do func(i int) error) error {
 	var next atomic.Int64
 	var others sync.WaitGroup
 	var work func()
 	work = func() {
 		for i := int(next.Add(1)) - 1; i < n && s.failure.Load() == nil; i = int(next.Add(1)) - 1 {
-			if i < n-1 && s.turns.TryAcquire(1) {
+			if i < n-1 && s.slots.TryAcquire(1) {
 				others.Go(func() {
-					defer s.turns.Release(1)
+					defer s.slots.Release(1)
 					work()
 				})
 			}
@@ -167,9 +168,9 @@ func (s *survey) each(n int, do func(i int) error) error {
 		}
 	}
 	work()
-	s.turns.Release(1)
+	s.slots.Release(1)
 	others.Wait()
-	_ = s.turns.Acquire(context.Background(), 1) // it fails only with its context
+	_ = s.slots.Acquire(context.Background(), 1) // it fails only with its context
 	if err := s.failure.Load(); err != nil {
 		return *err
 	}

@@ -11,14 +11,14 @@ import (
 )
 
 // A directory takes a second. The tree is a chain of three with 16 directories at its end, and two are done at once.
-func TestSurveyKeepsItsTurnsBusy(t *testing.T) {
+func TestSurveyKeepsItsSlotsBusy(t *testing.T) {
 	for _, c := range []struct {
 		fails         error // the first of the 16
 		visited, took int32
 	}{{nil, 19, 11}, {syscall.EIO, 5, 4}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, began := &survey{turns: semaphore.NewWeighted(2)}, time.Now()
-			s.turns.TryAcquire(1)
+			s, began := &survey{slots: semaphore.NewWeighted(2)}, time.Now()
+			s.slots.TryAcquire(1)
 			var visited atomic.Int32
 			var visit func(depth, i int) error
 			visit = func(depth, i int) error {
