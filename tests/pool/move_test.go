@@ -97,7 +97,9 @@ func TestDrainUnderLoad(t *testing.T) {
 
 	// One volume has nowhere to go. The pool goes on by itself once it has.
 	first.Refuses("1 brick(s) remain on device "+device+": No space", "device drain "+device)
-	first.prints("events", "volume single has moved", "cannot move brick .* of volume vol")
+	// The leader's monitor may notice that before or after the other volume's move ends.
+	first.prints("events", "volume single has moved")
+	first.prints("events", "cannot move brick .* of volume vol")
 	fresh.addDevice("d1", "size", "200M")
 	first.prints("device list", device+" .* drained ")
 	stop()
