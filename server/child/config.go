@@ -4,8 +4,11 @@
 // Inherited and passes it to Run, which provides what every child needs: a log that can be rotated, a locked pid file,
 // and a state dump on request. Those that stay running also answer the daemon and follow their volfile (Process.Serve).
 //
-// The daemon starts its own executable, even if another release has been installed since. So a Config never passes
+// The daemon starts its own executable, even if another release has been installed since. So a Config does not pass
 // between releases, and may change freely. The pid files and admin sockets do, because children outlive their daemon.
+//
+// The S3 server is the exception: it is a program of its own, and is started as it is installed. The number of its role
+// and the fields of a Config from Role to Path therefore keep their names and meanings.
 package child
 
 import (
@@ -38,20 +41,24 @@ const (
 	Georep           // gets a geo.Task on descriptor 3, and reaches the other site on 4
 	Gateway          // serves GlusterFS's clients
 	NFS              // the node's NFS server
+	S3               // the node's S3 server, which is S3Program
 )
 
 // String returns the words that ps shows. dist/gofs.logrotate finds the processes by the first.
 func (r Role) String() string {
 	return [...]string{Brick: "brick", Shared: "brick --shared", BrickTask: "brick --task", Heald: "heald",
 		Rebalance: "rebalance", Outgrown: "rebalance --outgrown", ListTrash: "rebalance --list-trash",
-		PurgeShards: "purge-shards", Georep: "georep", Gateway: "gateway", NFS: "nfs"}[r]
+		PurgeShards: "purge-shards", Georep: "georep", Gateway: "gateway", NFS: "nfs", S3: "s3"}[r]
 }
 
 // OncePerNode reports whether a single process serves all volumes of a node.
-func (r Role) OncePerNode() bool { return r == Heald || r == Gateway || r == NFS }
+func (r Role) OncePerNode() bool { return r == Heald || r == Gateway || r == NFS || r == S3 }
 
 // The Config.Path of the roles that run once per node. Their files are named after it.
-const HealdPath, GatewayPath, NFSPath = "heald", "gofs.gateway", "gofs.nfs"
+const HealdPath, GatewayPath, NFSPath, S3Path = "heald", "gofs.gateway", "gofs.nfs", "gofs.s3"
+
+// S3Program returns where the S3 server is installed, for a gofs that is installed as exe.
+func S3Program(exe string) string { return filepath.Join(filepath.Dir(exe), "gofs-s3") }
 
 // GatewaySocket returns the socket on which the gateway takes over connections.
 func GatewaySocket(runDir string) string { return filepath.Join(runDir, "gateway-clients.socket") }
@@ -126,12 +133,18 @@ const GlusterBrickName = "glusterfsd"
 
 // Command returns a command that runs the process from this process's executable, and kills it when ctx ends. Its
 // arguments only tell people what it serves: ps shows program, the role, and the volume and brick or the run directory.
+// The S3 server is run from the S3Program of program instead.
 func (c *Config) Command(ctx context.Context, program string) *exec.Cmd {
 	serves := []string{c.Volume, c.Path}
 	if c.Role.OncePerNode() {
 		serves = []string{c.RunDir()}
 	}
-	cmd := exec.CommandContext(ctx, ownBinary)
+	binary := ownBinary
+	if c.Role == S3 {
+		program = S3Program(program)
+		binary = program
+	}
+	cmd := exec.CommandContext(ctx, binary)
 	cmd.Args = slices.DeleteFunc(slices.Concat([]string{program}, strings.Fields(c.Role.String()), serves),
 		func(arg string) bool { return arg == "" })
 	text, err := json.Marshal(c)
