@@ -2,6 +2,7 @@
 
 GO      ?= go
 BIN     := bin/gofs
+S3_BIN   = $(dir $(BIN))gofs-s3
 PREFIX  ?= /usr/local
 # The binary, the tests and the linters are all compiled with the same settings, so that they share Go's build cache.
 export CGO_ENABLED ?= 0
@@ -16,7 +17,7 @@ MODIFIED := $(if $(shell git --no-optional-locks status --porcelain 2>/dev/null)
 STAMP     = -X main.version=$(VERSION) -X main.commit=$(COMMIT)$(MODIFIED:%=-%)
 BUILD     = build -buildvcs=false
 
-.PHONY: all build csi demo demo-stop unit test test-all upgrade-test record race bench bench-all soak sim model lint man install uninstall clean
+.PHONY: all build s3 csi demo demo-stop unit test test-all upgrade-test record race bench bench-all soak sim model lint man install uninstall clean
 .PHONY: binary package images chart bom release site
 
 all: build
@@ -29,8 +30,12 @@ mod32    = $(if $(filter arm,$(1)),$(MOD32))
 modfile  = $(if $(filter arm,$(1)),-modfile=$(MOD32))
 HOST    := $(shell $(GO) env GOARCH)
 
-build: $(call mod32,$(HOST))
+build: s3 $(call mod32,$(HOST))
 	$(GO) $(BUILD) $(call modfile,$(HOST)) -ldflags='$(STAMP)' -o $(BIN) ./cmd/gofs
+
+# The S3 server, a module of its own. The daemon runs it from its own directory.
+s3:
+	$(GO) -C s3 $(BUILD) -ldflags='$(STAMP)' -o $(abspath $(S3_BIN)) ./cmd/gofs-s3
 
 # The driver for Kubernetes, a module of its own: see docs/manual/kubernetes.md.
 csi: build
@@ -52,6 +57,7 @@ demo-stop:
 UNIT = -short -vet=off $$($(GO) list ./... | grep -v /tests/) ./tests/arch ./tests/bench ./tests/formats ./tests/scale ./tests/sim/...
 unit:
 	$(GO) test -p 4 $(UNIT)
+	$(GO) -C s3 test -short -vet=off ./...
 
 # The second and third tiers. For a part of one, without the linters: make test DIRS=tests/cluster RUN=TestHeals COUNT=5
 # Their binary asserts its invariants.
@@ -77,6 +83,7 @@ test-all: deps-test-all build $(EARLIER_BIN) $(if $(DIRS),,lint)
 	$(GO) -C dist/lint build tool
 	$(GO) -C csi mod download
 	$(if $(findstring tests/rigs,$(or $(DIRS),tests/rigs)),dist/rigs.sh)
+	$(if $(findstring tests/pool,$(DIRS)),dist/rigs.sh s3clients)
 	$(if $(DIRS),,CGO_ENABLED=1 $(TEST) -run TestConfine ./server/brick)
 	$(if $(DIRS),,$(MAKE) --no-print-directory race)
 	GOFS_TIER=all GOFS_EARLIER=$(EARLIER_BIN) $(RUNNER) -timeout 90m $(DIRS)
@@ -103,6 +110,7 @@ record:
 # The first tier under the race detector, which is part of the third.
 race: deps-test
 	CGO_ENABLED=1 $(GO) test -race -timeout 30m $(UNIT)
+	CGO_ENABLED=1 $(GO) -C s3 test -race -timeout 30m -short -vet=off ./...
 
 # gofs beside GlusterFS, CephFS and MooseFS, over a link; under 30 minutes on an idle machine. A full run rewrites the
 # chart and the figures in README.md and docs/reference/benchmarks.md; a partial one does not:
@@ -139,8 +147,10 @@ lint: bin/staticcheck
 	if [ -n "$$bad" ]; then echo "not formatted by gofmt:"; echo "$$bad"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) -C csi vet ./...
+	$(GO) -C s3 vet ./...
 	bin/staticcheck ./...
 	cd csi && ../bin/staticcheck ./...
+	cd s3 && ../bin/staticcheck ./...
 	$(GO) test -count=1 ./tests/arch
 
 # The manual pages, from the tables of commands and options.
@@ -165,6 +175,7 @@ TO       = $(DESTDIR)$(PREFIX)
 SHARE    = $(TO)/share
 install: man
 	install -D -m 0755 $(BIN) $(TO)/bin/gofs
+	install -m 0755 $(S3_BIN) $(TO)/bin/gofs-s3
 	install -d $(DESTDIR)$(SBINDIR)
 	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs
 	ln -sfn $(PREFIX)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs
@@ -183,7 +194,8 @@ install: man
 
 # With the same variables as install. Logs, the configuration and the bricks stay.
 uninstall:
-	rm -f $(TO)/bin/gofs $(DESTDIR)$(SBINDIR)/mount.gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs $(UNITS:%=$(DESTDIR)$(UNITDIR)/%)
+	rm -f $(TO)/bin/gofs $(TO)/bin/gofs-s3
+	rm -f $(DESTDIR)$(SBINDIR)/mount.gofs $(DESTDIR)$(SBINDIR)/mount.fuse.gofs $(DESTDIR)$(SBINDIR)/mount.fuseblk.gofs $(UNITS:%=$(DESTDIR)$(UNITDIR)/%)
 	rm -f $(DESTDIR)$(ETCDIR)/logrotate.d/gofs $(SHARE)/man/man8/gofs.8 $(SHARE)/man/man8/gofs-daemon.8 $(SHARE)/man/man8/mount.gofs.8
 	rm -f $(SHARE)/bash-completion/completions/gofs $(SHARE)/zsh/site-functions/_gofs $(SHARE)/fish/vendor_completions.d/gofs.fish
 	rm -rf $(TO)/lib/gofs $(SHARE)/doc/gofs
@@ -208,6 +220,7 @@ TAR      = tar --format=ustar --sort=name --mtime=@$(DATE) --owner=0 --group=0 -
 
 binary: $(call mod32,$(TARGET))
 	$(CROSS) $(GO) $(BUILD) $(call modfile,$(TARGET)) -ldflags='-s $(STAMP)' -o $(DEST)/gofs-$(FOR) ./cmd/gofs
+	$(CROSS) $(GO) -C s3 $(BUILD) -ldflags='-s $(STAMP)' -o $(DEST)/gofs-s3-$(FOR) ./cmd/gofs-s3
 
 # The .deb and the .rpm of gofs and of gofs-gluster-compat.
 NFPM = ROOT=$(STAGE) VERSION=$(VERSION) REVISION=$(REVISION) ARCH=$(TARGET:arm=arm7) SOURCE_DATE_EPOCH=$(DATE) \
@@ -216,6 +229,7 @@ package: binary
 	rm -rf $(STAGE)
 	$(MAKE) --no-print-directory install BIN=$(BIN) DESTDIR=$(STAGE) PREFIX=/usr SBINDIR=/usr/sbin
 	cp $(DEST)/gofs-$(FOR) $(STAGE)/usr/bin/gofs
+	cp $(DEST)/gofs-s3-$(FOR) $(STAGE)/usr/bin/gofs-s3
 	gzip -9nf $(STAGE)/usr/share/man/man8/*.8
 	chmod -R go=u,go-w $(STAGE)
 	$(NFPM) -f nfpm.yaml -p deb
@@ -231,6 +245,7 @@ images: binary
 	$(CROSS) $(GO) -C csi $(BUILD) -ldflags='-s $(STAMP)' -o $(DEST)/gofs-csi-$(FOR) ./cmd/gofs-csi
 	rm -rf $(STAGE) && install -d $(STAGE)/bin $(STAGE)/tmp
 	install $(DEST)/gofs-$(FOR) $(STAGE)/bin/gofs
+	install $(DEST)/gofs-s3-$(FOR) $(STAGE)/bin/gofs-s3
 	$(call image,gofs)
 	install $(DEST)/gofs-csi-$(FOR) $(STAGE)/bin/gofs-csi
 	$(call image,gofs-csi)
@@ -244,9 +259,9 @@ chart:
 	cp dist/kubernetes/gofs-csi.yaml $(DEST)/gofs-csi-$(VERSION).yaml
 	rm -r $(STAGE)
 
-# The modules in each of the two programs, as a CycloneDX bill of materials.
+# The modules in each of the three programs, as a CycloneDX bill of materials.
 bom: images
-	for program in $(DEST)/gofs-$(FOR) $(DEST)/gofs-csi-$(FOR); do \
+	for program in $(DEST)/gofs-$(FOR) $(DEST)/gofs-s3-$(FOR) $(DEST)/gofs-csi-$(FOR); do \
 		$(TOOL) cyclonedx-gomod bin -json -std -noserial -notimestamp -version v$(VERSION) \
 			-output $$program.cdx.json $$program || exit; \
 	done

@@ -1,8 +1,8 @@
 #!/bin/sh
-# rigs.sh [debian] [kubernetes] [sidecars] [applications] [versitygw] downloads and builds what tests/rigs needs, by
-# default all of it. The tests cannot do it themselves, because they have no network.
+# rigs.sh [debian] [kubernetes] [sidecars] [applications] [s3clients] downloads and builds what tests/rigs needs, and the
+# S3 clients of tests/pool; by default all of it. The tests cannot do it themselves, because they have no network.
 #
-# The first run takes about ten minutes. The results (1.5 GB) are kept in ~/.cache/gofs, which all working trees share
+# The first run takes about ten minutes. The results (2 GB) are kept in ~/.cache/gofs, which all working trees share
 # and which is safe to delete, and are linked from bin/rigs.
 set -eu
 cd "$(dirname "$0")/.."
@@ -14,6 +14,7 @@ debian_packages=$debian_packages,containerd,runc,containernetworking-plugins,ipt
 conda_packages="kubernetes-server=1.34.3 kubernetes-node=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 kubernetes-helm=4.2.0"
 applications="cryptsetup kmod udev libvirt-daemon-system openssh-server qemu-system-x86 qemu-utils"
 applications="$applications acl attr postgresql restic s3cmd sqlite3"
+s3_clients="awscli=2.36.47 boto3=1.43.107 rclone=1.73.3 restic=0.18.1 s3cmd=2.4.0"
 
 # The root filesystem of the machines. The mount namespace keeps an interrupted run from leaving /proc mounted in it.
 debian() {
@@ -21,12 +22,18 @@ debian() {
 	rm "$1"/var/cache/apt/archives/*.deb
 }
 
-kubernetes() {
+# from_conda_forge DIR PACKAGES
+from_conda_forge() {
 	if ! command -v micromamba; then
-		echo "Kubernetes comes from conda-forge; install micromamba and try again" && exit 1
+		echo "these come from conda-forge: $2; install micromamba and try again" && exit 1
 	fi
-	micromamba create --yes --prefix "$1" --override-channels --channel conda-forge $conda_packages
+	micromamba create --yes --prefix "$1" --override-channels --channel conda-forge $2
 }
+
+kubernetes() { from_conda_forge "$1" "$conda_packages"; }
+
+# Debian's awscli and boto3 are too old to send checksums in trailers, as current ones do by default.
+s3clients() { from_conda_forge "$1" "$s3_clients"; }
 
 # The chart's sidecar programs, compiled without optimization to save time, and the definitions of snapshot resources.
 sidecars() {
@@ -41,10 +48,6 @@ applications() {
 	root=$PWD/bin/rigs/debian
 	apt-get -o Dir="$root" -o Dir::State::status="$root/var/lib/dpkg/status" -o Dir::Cache="$1" -o Debug::NoLocking=1 \
 		install --yes --download-only --no-install-recommends $applications
-}
-
-versitygw() {
-	CGO_ENABLED=0 go -C dist/versitygw build -gcflags='all=-N -l -dwarf=false' -ldflags=-s -o "$1/" tool
 }
 
 # prepare PART INPUTS calls the function PART, unless the cache already has its result for these inputs.
@@ -63,14 +66,14 @@ prepare() (
 )
 
 mkdir -p "$cache" bin/rigs
-[ $# -gt 0 ] || set -- debian kubernetes sidecars applications versitygw
+[ $# -gt 0 ] || set -- debian kubernetes sidecars applications s3clients
 for part; do
 	case $part in
 	debian) prepare debian "$debian_release $debian_packages" ;;
 	kubernetes) prepare kubernetes "$conda_packages" ;;
 	sidecars) prepare sidecars "$(cat dist/sidecars/go.mod)" ;;
 	applications) prepare applications "$applications $(readlink bin/rigs/debian)" ;;
-	versitygw) prepare versitygw "$(cat dist/versitygw/go.mod)" ;;
-	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars] [applications] [versitygw]" >&2 && exit 2 ;;
+	s3clients) prepare s3clients "$s3_clients" ;;
+	*) echo "usage: rigs.sh [debian] [kubernetes] [sidecars] [applications] [s3clients]" >&2 && exit 2 ;;
 	esac
 done

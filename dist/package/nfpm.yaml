@@ -12,10 +12,12 @@ license: Apache-2.0
 description: |
   distributed filesystem in the format of GlusterFS
   Combines directories on ordinary servers into volumes, optionally replicated.
-  One program provides the daemon, the bricks, the client and the command line.
+  One program provides the daemon, the bricks, the client and the command line, and another
+  the S3 server.
 
 contents:
   - {src: "${ROOT}/usr/bin/gofs", dst: /usr/bin/gofs, expand: true}
+  - {src: "${ROOT}/usr/bin/gofs-s3", dst: /usr/bin/gofs-s3, expand: true}
   - {src: ../bin/gofs, dst: /usr/sbin/mount.gofs, type: symlink}
   - {src: ../bin/gofs, dst: /usr/sbin/mount.fuse.gofs, type: symlink}
   - {src: ../bin/gofs, dst: /usr/sbin/mount.fuseblk.gofs, type: symlink}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -161,6 +162,8 @@ var laws = []law{
 	{of: "client/gofs", not: "client/...", unless: "client/volume client/recovery",
 		why: "programs outside this module use it, and need no FUSE"},
 	{of: "client/fstool", not: "...", unless: "client/gofs", why: "it shows that the public API is enough"},
+	{of: "s3/...", not: "...", unless: "client/gofs internal/... protocol/mgmt protocol/strangers server/child",
+		why: "the S3 server reaches volumes through the public library, and its daemon as any child does"},
 	{of: "client/...", not: "server/... cmd/...", why: "a mount does not serve"},
 	{of: "afr/... dht/... xlators/... protocol/... server/... client/... volfile/...", not: "tests/...",
 		why: "tests are above everything"},
@@ -170,17 +173,24 @@ var laws = []law{
 // nouns that name no responsibility.
 var vague = []string{"util", "utils", "common", "helper", "helpers", "manager", "misc", "core", "types"}
 
-// imports returns the packages of the module with what each imports outside of tests.
+// list returns what "go list" prints with these flags for the packages of the main module and of the S3 server's.
+func list(t *testing.T, flags ...string) (text string) {
+	t.Helper()
+	for _, dir := range []string{"../..", "../../s3"} {
+		out, err := exec.Command("go", slices.Concat([]string{"-C", dir, "list"}, flags, []string{"./..."})...).Output()
+		if err != nil {
+			t.Fatalf("go list in %s: %v", dir, err)
+		}
+		text += string(out)
+	}
+	return text
+}
+
+// imports returns those packages with what each imports outside of tests.
 func imports(t *testing.T) map[string][]string {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Imports,Doc", "./...")
-	cmd.Dir = "../.."
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
 	all := map[string][]string{}
-	for d := json.NewDecoder(strings.NewReader(string(out))); ; {
+	for d := json.NewDecoder(strings.NewReader(list(t, "-json=ImportPath,Imports,Doc"))); ; {
 		var p struct {
 			ImportPath string
 			Imports    []string
@@ -225,6 +235,9 @@ func TestLayering(t *testing.T) {
 				if i == "internal/assert" { // it has no effect on the product
 					continue
 				}
+				if in(pkg, "s3/...") && in(i, "s3/...") { // one module
+					continue
+				}
 				// What is below a package's own folder is its own business.
 				if in(i, l.not) && !in(i, l.unless) && (!strings.HasPrefix(i, pkg+"/") || i == l.not) &&
 					!strings.HasPrefix(pkg, i+"/") {
@@ -249,13 +262,7 @@ func TestPackageNames(t *testing.T) {
 
 // Every package says what it is for, in exactly one file.
 func TestPackageDocs(t *testing.T) {
-	cmd := exec.Command("go", "list", "-f", "{{.ImportPath}}\t{{len .Doc}}\t{{len .GoFiles}}", "./...")
-	cmd.Dir = "../.."
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(list(t, "-f", "{{.ImportPath}}\t{{len .Doc}}\t{{len .GoFiles}}")) {
 		f := strings.Split(strings.TrimSpace(line), "\t")
 		if f[1] == "0" && f[2] != "0" {
 			t.Errorf("package %s has no package comment", f[0])

@@ -36,6 +36,7 @@ func runMake(t *testing.T, built string, args ...string) {
 var files = map[string]string{
 	"/etc/logrotate.d/gofs":                                    "-rw-r--r--",
 	"/usr/bin/gofs":                                            "-rwxr-xr-x",
+	"/usr/bin/gofs-s3":                                         "-rwxr-xr-x",
 	"/usr/lib/gofs/stop-bricks":                                "-rwxr-xr-x",
 	"/usr/lib/systemd/system/gofs-gateway.service":             "-rw-r--r--",
 	"/usr/lib/systemd/system/gofs-bricks.service":              "-rw-r--r--",
@@ -211,6 +212,7 @@ func TestInstall(t *testing.T) {
 	if out := output(t, to+"/sbin/mount.gofs", "-V"); !strings.HasPrefix(out, "gofs 0.") {
 		t.Errorf("mount.gofs -V: %s", out)
 	}
+	output(t, "test", "-x", to+"/bin/gofs-s3")
 	t.Run("units", func(t *testing.T) {
 		tier.All(t)
 		units := to + "/lib/systemd/system/"

@@ -16,7 +16,7 @@ import (
 	"github.com/gofs/gofs/tests/tier"
 )
 
-// Packages for other processors hold a program for them.
+// Packages for other processors hold programs for them.
 func TestProcessors(t *testing.T) {
 	tier.All(t)
 	for arch, want := range map[string]struct {
@@ -39,13 +39,15 @@ func TestProcessors(t *testing.T) {
 				t.Errorf("the package is for %s", about)
 			}
 			output(t, "dpkg-deb", "-x", debs[0], out+"/x")
-			f, err := elf.Open(out + "/x/usr/bin/gofs")
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer f.Close()
-			if f.Machine != want.machine {
-				t.Errorf("the program is for %v", f.Machine)
+			for _, program := range []string{"gofs", "gofs-s3"} {
+				f, err := elf.Open(out + "/x/usr/bin/" + program)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer f.Close()
+				if f.Machine != want.machine {
+					t.Errorf("%s is for %v", program, f.Machine)
+				}
 			}
 			if text := output(t, want.qemu, out+"/x/usr/bin/gofs", "--version"); !strings.HasPrefix(text, "gofs 0.") {
 				t.Errorf("--version: %s", text)

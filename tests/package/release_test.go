@@ -54,6 +54,8 @@ gofs-csi-1.2.3.tgz
 gofs-csi-1.2.3.yaml
 gofs-gluster-compat-1.2.3-20270102030405.noarch.rpm
 gofs-gluster-compat_1.2.3-20270102030405_all.deb
+gofs-s3-1.2.3-linux-armhf
+gofs-s3-1.2.3-linux-armhf.cdx.json
 gofs_1.2.3-20270102030405_armhf.deb`
 	built := first + "/bin/release"
 	if got := sh(t, built, "sha256sum --check SHA256SUMS | sed 's/: OK$//'"); got != files {
@@ -64,6 +66,7 @@ gofs_1.2.3-20270102030405_armhf.deb`
 		"qemu-arm-static gofs-1.2.3-linux-armhf --version": "gofs 1.2.3\nCommit: " + head + "\n",
 		"tar -xOf gofs-csi-1.2.3.tgz gofs-csi/Chart.yaml":  "version: 1.2.3\nappVersion: 1.2.3",
 		"cat gofs-1.2.3-linux-armhf.cdx.json":              "pkg:golang/github.com/hashicorp/raft@v",
+		"cat gofs-s3-1.2.3-linux-armhf.cdx.json":           "pkg:golang/github.com/versity/versitygw@v",
 		"grep -ao '.platform.:{[^}]*' gofs-1.2.3.oci.tar":  `"architecture":"arm","os":"linux","variant":"v6"`,
 	} {
 		if got := sh(t, built, script); !strings.Contains(got, want) {
@@ -92,7 +95,7 @@ func TestLaterBuildsUpgrade(t *testing.T) {
 		out := t.TempDir()
 		sh(t, dir, "make package OUT="+out)
 		return sh(t, out, "dpkg-deb -f gofs_*.deb Version"), sh(t, out, "rpm -qp --qf %{evr} gofs-[0-9]*.rpm"),
-			sh(t, out, "./gofs-*-linux-* --version")
+			sh(t, out, "./gofs-[0-9]*-linux-* --version")
 	}
 	deb, rpm, _ := build()
 	for _, c := range []struct {

@@ -41,7 +41,7 @@ const rareCollections = "GOGC=400"
 // plan builds the test binaries and returns the jobs in the order in which they are to start.
 func (s suite) plan(ctx context.Context, dirs []string, r *report) ([]job, error) {
 	if len(dirs) == 0 {
-		// Unlike "go list ./...", this also finds the packages of the module csi.
+		// Unlike "go list ./...", this also finds the packages of the modules csi and s3.
 		files, err := output(ctx, ".", "git", "ls-files", "-co", "--exclude-standard", "*_test.go")
 		if err != nil {
 			return nil, err
