@@ -14,7 +14,7 @@ import (
 func addressCommands() []command {
 	return []command{
 		{pattern: "address add <ADDRESS/LENGTH> [interface <NAME>]",
-			help:  "add an IP address for NFS clients that stays on a healthy node",
+			help:  "add an IP address for NFS and S3 clients that stays on a healthy node",
 			group: groupPool, run: (*cli).addressAdd,
 			examples: []string{"address add 10.0.0.100/24", "address add fd00::100/64 interface bond0"}},
 		{pattern: "address list",

@@ -129,7 +129,7 @@ func TestEveryUsageIsTrue(t *testing.T) {
 	unsent := regexp.MustCompile(`^top.* count|heal-count replica|keep-both|config <OPTION>$|label <HOSTNAME>$|` +
 		`^email (test|remove)|^device add( all)? tag`)
 	// These name a local file, or end at the first server that the stub refuses.
-	staysHere := regexp.MustCompile(`^apply|^pool (backup|restore|import server)`)
+	staysHere := regexp.MustCompile(`^apply|^pool (backup|restore|import server)|secret-file`)
 	for _, cmd := range commands() {
 		for _, pattern := range cmd.listed() {
 			for _, sentence := range sentences(strings.TrimPrefix(pattern, cmd.name())) {

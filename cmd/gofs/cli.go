@@ -109,6 +109,7 @@ func commands() []command {
 		eventCommands(),
 		loginCommands(),
 		addressCommands(),
+		s3Commands(),
 		peerCommands(),
 		rescueCommands(),
 		clientCommands(),

@@ -22,6 +22,8 @@ type cluster struct {
 	volumes   []mgmt.Volume
 	snapshots []mgmt.Snapshot
 	peers     []string // host names, without this node
+	buckets   []mgmt.S3Bucket
+	keys      []mgmt.S3Key
 }
 
 // runComplete prints, one per line, what the last of words can become: gofs __complete
@@ -58,6 +60,8 @@ func (c *cli) cluster(ctx context.Context) func() *cluster {
 		defer asked.conn.Close()
 		k.volumes, _ = mgmt.VolumeInfo.Call(ctx, asked.conn, &mgmt.NameReq{Name: "all"})
 		k.snapshots, _ = mgmt.SnapshotList.Call(ctx, asked.conn, nil)
+		k.buckets, _ = mgmt.BucketList.Call(ctx, asked.conn, nil)
+		k.keys, _ = mgmt.KeyList.Call(ctx, asked.conn, nil)
 		peers, _ := mgmt.PoolList.Call(ctx, asked.conn, nil)
 		for _, p := range peers {
 			if !p.Self {
@@ -138,13 +142,21 @@ func arguments(cmd *command, args []string, ask func() *cluster) []string {
 // names are the candidates for a placeholder of a pattern.
 func names(placeholder string, args []string, known func() *cluster) (out []string) {
 	switch placeholder {
-	case "<VOLNAME>":
+	case "<VOLNAME>", bucketPlace:
 		for _, v := range known().volumes {
 			out = append(out, v.Name)
 		}
 	case "<SNAPNAME>", "<LATER-SNAPNAME>":
 		for _, s := range known().snapshots {
 			out = append(out, s.Name)
+		}
+	case "<BUCKET>", keyBuckets:
+		for _, b := range known().buckets {
+			out = append(out, b.Name)
+		}
+	case "<KEYNAME>":
+		for _, k := range known().keys {
+			out = append(out, k.Name)
 		}
 	case "<HOSTNAME>":
 		out = known().peers

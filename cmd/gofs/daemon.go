@@ -63,7 +63,7 @@ func daemonFlags(cfg *daemon.Config) (f *flag.FlagSet, level *string) {
 	f.StringVar(&cfg.Web.Address, "web-address", "",
 		"`address:port` for the web page and the REST API; none disables both (default: port 24010 of --address)")
 	f.StringVar(&cfg.Web.Certificate, "web-certificate", "",
-		"PEM `file` with the certificate for --web-address (default: one issued by the pool)")
+		"PEM `file` with the certificate for --web-address and for S3 (default: one issued by the pool)")
 	f.StringVar(&cfg.Web.Key, "web-key", "", "PEM `file` with the key of --web-certificate (default: the same file)")
 	f.StringVar(&cfg.Heketi, "heketi-config", "", "heketi.json `file`: serve heketi's API with its port and keys")
 	f.BoolVar(&cfg.HeketiOpen, "heketi-disable-auth", false,

@@ -18,6 +18,7 @@ const (
 	groupBricks    group = "Bricks, healing and rebalancing"
 	groupSnapshots group = "Snapshots"
 	groupDevices   group = "Devices, for volumes created by size"
+	groupS3        group = "S3"
 	groupMonitor   group = "Monitoring and troubleshooting"
 	groupAccess    group = "Access control"
 	groupShell     group = "Help and shell integration"
@@ -26,7 +27,7 @@ const (
 // groups returns the groups in the order in which they are listed.
 func groups() []group {
 	return []group{groupRun, groupFiles, groupPool, groupVolumes, groupBricks, groupSnapshots, groupDevices,
-		groupMonitor, groupAccess, groupShell}
+		groupS3, groupMonitor, groupAccess, groupShell}
 }
 
 // filter returns the commands that belong to the group, sorted by name.

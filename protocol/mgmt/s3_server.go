@@ -1,6 +1,9 @@
 package mgmt
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // What a daemon and its node's S3 server say to each other (docs/design/s3.md). The server is a program of its own,
 // which may have been upgraded before the daemon, so these types only gain fields.
@@ -19,6 +22,9 @@ type S3Config struct {
 	Level     int    `json:"level"`               // the pool's feature level
 	Port      int    `json:"port"`                // for HTTPS
 	PlainPort int    `json:"plainPort,omitempty"` // for HTTP; 0 for none
+	// Floating has all floating addresses of the pool. A server that listens on one address only also listens on these,
+	// whether or not its node has them at the moment (internal/freebind).
+	Floating []netip.Addr `json:"floating,omitempty"`
 	// Certificates has one for each name and address of the node, or only the operator's. A client is shown the first
 	// that fits the name which it asks for, or else the address which it has connected to, or else the first of all.
 	Certificates []S3Certificate `json:"certificates"`

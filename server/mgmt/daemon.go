@@ -10,6 +10,7 @@
 //   - events: the history of the pool, and its webhooks.
 //   - devices: the devices of this node.
 //   - rescue: the copies of the configuration on the data disks; import, backup and restore.
+//   - buckets: the commands about S3, and the configuration of this node's S3 server.
 //   - addresses: floating addresses.
 //   - gateways: the moves of GlusterFS's clients between nodes.
 //   - hooks: the administrator's scripts before and after commands.
@@ -41,11 +42,13 @@ import (
 	"github.com/gofs/gofs/protocol/machines"
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/protocol/strangers"
+	"github.com/gofs/gofs/server/child"
 	"github.com/gofs/gofs/server/mgmt/activity"
 	"github.com/gofs/gofs/server/mgmt/addresses"
 	"github.com/gofs/gofs/server/mgmt/audit"
 	"github.com/gofs/gofs/server/mgmt/brickproc"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/buckets"
 	"github.com/gofs/gofs/server/mgmt/devices"
 	"github.com/gofs/gofs/server/mgmt/events"
 	"github.com/gofs/gofs/server/mgmt/gateways"
@@ -123,6 +126,7 @@ type daemon struct {
 	restarts    chan struct{} // holds a token after mgmt.MemberRestart
 	hooks       *hooks.Runner
 	addresses   *addresses.Addresses
+	s3          *buckets.Service
 	gateways    *gateways.Gateways
 	auditLog    *audit.Log
 	ballast     *ballast.Ballast
@@ -223,6 +227,9 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 		return err
 	}
 	site := d.openSite()
+	d.s3 = buckets.New(buckets.Config{Pool: d.pool, Bricks: d.bricks, Routes: d.routes,
+		Program: child.S3Program(d.cfg.Exe), Address: d.cfg.Address, Files: site.cfg.Files})
+	d.bricks.S3Config = d.s3.ServerConfig
 	d.addresses = addresses.New(addresses.Config{Pool: d.pool, Routes: d.routes, TellNFS: d.bricks.TellNFS,
 		Hook: d.hooks.OnAddress, Serve: site.serveFloating, Log: d.cfg.Log})
 	wg.Go(func() { site.serve(ctx) })
@@ -240,6 +247,7 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 		wg.Go(func() { lost <- d.accept(ctx, l) })
 	}
 	wg.Go(func() { d.bricks.Run(ctx, d.notify) })
+	wg.Go(func() { d.s3.Run(ctx, d.notify) })
 	wg.Go(func() { d.bricks.PurgeShards(ctx) })
 	wg.Go(func() { d.pool.Run(ctx, d.bricks.JudgeQuorum) })
 	wg.Go(func() { d.volumes.Run(ctx) })

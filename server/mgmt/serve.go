@@ -133,6 +133,8 @@ func (d *daemon) serveCalls(ctx context.Context, raw, nc net.Conn, from *pool.Ca
 	} else if d.pool.IsServer(&from.Peer) {
 		as = mgmt.Servers
 	}
+	from.Root = as == mgmt.Root
+	ctx = pool.CalledBy(ctx, *from)
 	var calls chan struct{}
 	if as == mgmt.Anyone {
 		account, err := d.machines.Connect(d.machineOf(from), machines.Limits{Calls: callsPerMachine})

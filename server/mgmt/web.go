@@ -55,15 +55,14 @@ func (d *daemon) openSite() *site {
 }
 
 func (s *site) listen(cfg WebConfig) (err error) {
-	if cfg.Address == "" {
-		return nil
-	}
-	if s.floats = cfg.Floats; cfg.Certificate != "" {
+	if s.floats = cfg.Floats; cfg.Certificate != "" { // which the S3 server shows too
 		if s.cfg.Files, err = web.OpenFiles(cfg.Certificate, cmp.Or(cfg.Key, cfg.Certificate)); err != nil {
 			return err
 		}
 	}
-	s.listener, err = net.Listen("tcp", cfg.Address)
+	if cfg.Address != "" {
+		s.listener, err = net.Listen("tcp", cfg.Address)
+	}
 	return err
 }
 
@@ -140,7 +139,8 @@ func (s *site) revokeLogin(ctx context.Context, q *mgmt.NameReq) error {
 func (s *site) authority() (*web.Authority, error) {
 	key := s.pool.State().Web.Key
 	if key == nil {
-		return nil, mgmt.Errorf("the pool has no login, and therefore no CA yet; 'gofs login create NAME' creates both")
+		return nil, mgmt.Errorf("the pool has no CA yet; it gets one with 'gofs login create', 'gofs s3 bucket " +
+			"create' or 'gofs s3 key create'")
 	}
 	return web.NewAuthority(key)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/internal/parse"
+	"github.com/gofs/gofs/internal/rules/feature"
 )
 
 // OpVersion is the GlusterFS version whose behaviour gofs has, as GlusterFS counts.
@@ -38,6 +39,12 @@ var globals = []global{
 		list: daemonLevels,
 		doc:  "Log level of the daemons, and of their child processes other than bricks."}},
 	{row: row{"cluster.brick-graceful-cleanup", "disable", true}, why: "bricks always shut down gracefully"},
+	{row: row{S3Port, strconv.Itoa(usualS3Port), true}, spec: spec{kind: text, level: feature.S3,
+		doc: "The port on which every node serves S3 over HTTPS."}},
+	{row: row{S3PlainPort, "off", true}, spec: spec{kind: text, level: feature.S3,
+		doc: "A port on which every node also serves S3 over HTTP, without encryption."}},
+	{row: row{S3Names, unset, true}, spec: spec{kind: text, level: feature.S3,
+		doc: "Comma-separated DNS names that lead to the S3 servers, for which all nodes get certificates."}},
 }
 
 var daemonLevels = []string{"INFO", "WARNING", "ERROR", "DEBUG", "TRACE"}
@@ -93,6 +100,12 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 				"'DEBUG' or  'TRACE'", value)
 		}
 		return full, value, nil
+	case S3Port, S3PlainPort:
+		stored, err = checkS3Port(set, full, value)
+		return full, stored, err
+	case S3Names:
+		stored, err = checkS3Names(value)
+		return full, stored, err
 	default:
 		if g.spec.doc != "" {
 			stored, err = g.spec.check(nil, value)
@@ -100,6 +113,16 @@ func CheckGlobal(set map[string]string, key, value string) (fullKey, stored stri
 		}
 		return full, value, g.checkPlain(value)
 	}
+}
+
+// CheckGlobalLevel refuses an option of the whole cluster that needs a higher feature level. key is the full one.
+func CheckGlobalLevel(key string, level feature.Level) error {
+	for _, g := range globals {
+		if g.key == key && level < g.spec.level {
+			return errLevel(key, g.spec.level, level)
+		}
+	}
+	return nil
 }
 
 // checkPlain checks a switch or a number.
@@ -153,7 +176,7 @@ func Globals(set map[string]string, key string) ([]Value, error) {
 		}
 		if value, ok := set[g.key]; ok {
 			out = append(out, Value{g.key, value, false})
-		} else {
+		} else if full != "all" || !IsS3Option(g.key) { // otherwise the list is GlusterFS's
 			out = append(out, Value{g.key, g.def, g.marked})
 		}
 	}

@@ -136,8 +136,7 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 		return "", "", fmt.Errorf("Volume %s is not of replicate type", v.Name)
 	}
 	if level := levelOf(full, value); v.Level < level {
-		return "", "", fmt.Errorf("option %s needs feature level %v, and the pool is at level %v; "+
-			"see 'gofs pool level'", full, level, v.Level)
+		return "", "", errLevel(full, level, v.Level)
 	}
 	if a := specOf(full); a != nil {
 		stored, err := a.check(v, value)
@@ -155,6 +154,11 @@ func Check(v *Volume, key, value string) (fullKey, stored string, err error) {
 		return full, value, nil
 	}
 	return "", "", refusal(full)
+}
+
+func errLevel(key string, needed, present feature.Level) error {
+	return fmt.Errorf("option %s needs feature level %v, and the pool is at level %v; see 'gofs pool level'", key,
+		needed, present)
 }
 
 // levelOf returns the feature level from which all nodes and clients understand a setting, or 0 if they do at

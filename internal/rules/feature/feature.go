@@ -106,6 +106,9 @@ const SoleDirectories Level = 2
 // IdleConnections is the level from which a brick says whether a connection holds locks, so that it can be closed.
 const IdleConnections Level = 2
 
+// S3 is the level from which the pool has buckets, keys and options for S3.
+const S3 Level = 2
+
 // Option is the key under which volfiles have the level.
 const Option = "feature-level"
 

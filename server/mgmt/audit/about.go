@@ -45,6 +45,8 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 		mgmt.PoolHandover.Name, mgmt.PeerAccept.Name, mgmt.PeerMaintenance.Name, mgmt.PeerRestart.Name,
 		mgmt.WebhookAdd.Name, mgmt.WebhookRemove.Name, mgmt.WebhookTest.Name,
 		mgmt.AddressAdd.Name, mgmt.AddressRemove.Name,
+		mgmt.BucketCreate.Name, mgmt.BucketSet.Name, mgmt.BucketDelete.Name,
+		mgmt.KeyCreate.Name, mgmt.KeySet.Name, mgmt.KeyRevoke.Name,
 		mgmt.LoginCreate.Name, mgmt.LoginRevoke.Name, mgmt.PeerRename.Name, mgmt.VolumeQuota.Name,
 		mgmt.VolumeSet.Name, mgmt.VolumeReset.Name, mgmt.VolumeClearLocks.Name, mgmt.VolumeBarrier.Name,
 		mgmt.VolumeHeal.Name, mgmt.VolumeRebalance.Name, mgmt.VolumeProfile.Name, mgmt.VolumeStatedump.Name,
@@ -86,6 +88,12 @@ func About(method string, request json.RawMessage) (about string, belongs bool) 
 	if trash := new(mgmt.TrashReq); method == mgmt.TrashChange.Name && json.Unmarshal(request, trash) == nil {
 		words = append(words, trashWords(trash)...)
 	}
+	if bucket := new(mgmt.BucketReq); method == mgmt.BucketCreate.Name && json.Unmarshal(request, bucket) == nil {
+		words = bucketWords(bucket)
+	}
+	if key := new(mgmt.KeySetReq); strings.HasPrefix(method, "s3 key ") && json.Unmarshal(request, key) == nil {
+		words = keyWords(key)
+	}
 	if method == mgmt.VolumeReset.Name {
 		var reset mgmt.ResetReq
 		if json.Unmarshal(request, &reset) == nil {
@@ -105,6 +113,29 @@ func trashWords(q *mgmt.TrashReq) (words []string) {
 	}
 	if q.To != "" {
 		words = append(words, "to", q.To)
+	}
+	return words
+}
+
+// bucketWords are a request's command line.
+func bucketWords(q *mgmt.BucketReq) []string {
+	words := []string{q.Name, strings.TrimSuffix(q.Volume+":"+q.Path, ":")}
+	if q.Public {
+		words = append(words, mgmt.BucketPublic)
+	}
+	return words
+}
+
+// keyWords are the command line of any request about a key. A KeySetReq has all their fields but the credentials.
+func keyWords(q *mgmt.KeySetReq) []string {
+	words := []string{q.Name, strings.Join(q.Buckets, ",")}
+	if q.ReadOnly != nil && *q.ReadOnly {
+		words = append(words, "read-only")
+	} else if q.ReadOnly != nil {
+		words = append(words, "read-write")
+	}
+	if q.User != "" {
+		words = append(words, "user", q.User)
 	}
 	return words
 }

@@ -66,15 +66,21 @@ func admittedTo(ctx context.Context, s *store.State, v *store.Volume, dir string
 
 // volfile answers mgmt.Volfile.
 func (b *Bricks) volfile(ctx context.Context, q *mgmt.VolfileReq) (*mgmt.VolfileReply, error) {
-	if q.Current {
+	if q.Current || q.Name == mgmt.S3ConfigID {
 		if err := b.MayWatch(ctx, q.Name); err != nil {
 			return nil, err
 		}
+	}
+	if q.Current {
 		if err := b.pool.CatchUp(ctx); err != nil {
 			return nil, err
 		}
 	}
 	s, index := b.pool.StateAndIndex()
+	if q.Name == mgmt.S3ConfigID {
+		text, err := b.S3Config(s)
+		return &mgmt.VolfileReply{Text: text, Index: index}, err
+	}
 	if b.fromServer(ctx) {
 		text, err := volfiles.Find(s, b.pool.Self(), q.Name)
 		return &mgmt.VolfileReply{Text: text, Index: index}, err
@@ -89,6 +95,9 @@ func (b *Bricks) volfile(ctx context.Context, q *mgmt.VolfileReq) (*mgmt.Volfile
 
 // MayWatch is mgmt.Conn.MayWatch.
 func (b *Bricks) MayWatch(ctx context.Context, volfile string) (err error) {
+	if volfile == mgmt.S3ConfigID {
+		return mayConfigureS3(ctx)
+	}
 	if s := b.pool.State(); !b.fromServer(ctx) {
 		_, err = admitted(ctx, s, volfiles.Mounted(s, volfile), "")
 	}

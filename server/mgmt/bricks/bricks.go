@@ -55,6 +55,8 @@ var _ Processes = (*brickproc.Supervisor)(nil)
 type Bricks struct {
 	// Flush finishes what the daemon itself has to write to the bricks' disks. It is set before Run.
 	Flush func(context.Context)
+	// S3Config returns the text under mgmt.S3ConfigID. It is set before the daemon answers.
+	S3Config func(*store.State) (string, error)
 
 	pool  *pool.Pool
 	procs Processes
@@ -159,6 +161,9 @@ func (b *Bricks) Drive() *store.State {
 	if len(volfiles.ServedByNFS(s)) > 0 {
 		wanted = append(wanted, nfsServer)
 	}
+	if len(s.Buckets) > 0 {
+		wanted = append(wanted, s3Server)
+	}
 	if b.stopped || !mgmt.Handover(s.Handover).RunsBricks() {
 		wanted = nil
 	}
@@ -213,6 +218,9 @@ func (b *Bricks) stopStrays(s *store.State) {
 	}
 	if len(volfiles.ServedByNFS(s)) == 0 {
 		b.procs.StopStray(nfsServer)
+	}
+	if len(s.Buckets) == 0 {
+		b.procs.StopStray(s3Server)
 	}
 	for _, v := range s.Volumes {
 		b.procs.StopUnknown(v.Name, append(b.specs(v, every), b.parts(s, v)...))

@@ -136,6 +136,7 @@ type Caller struct {
 	Addr        net.Addr
 	Peer        identity.Peer     // what it has proven
 	Certificate *x509.Certificate // of the administrator's own authority, if it came with one
+	Root        bool              // it is root on this machine, with all of root's rights
 
 	rekeys int // how often the pool had replaced its secret when Peer was verified
 }

@@ -63,12 +63,12 @@ func checkEmpty(s *store.State, who string) error {
 
 // inUse reports whether a node would lose something by joining, though it has no volumes just now.
 func inUse(s *store.State) bool {
-	return len(s.Devices)+len(s.Clients)+len(s.Web.Logins)+len(s.Addresses) > 0
+	return len(s.Devices)+len(s.Clients)+len(s.Web.Logins)+len(s.Addresses)+len(s.S3Keys) > 0
 }
 
 func errInUse(host string) error {
-	return mgmt.Errorf("%s has devices, logins, floating addresses or invited machines of its own; remove them there "+
-		"first", host)
+	return mgmt.Errorf("%s has devices, logins, S3 keys, floating addresses or invited machines of its own; remove "+
+		"them there first", host)
 }
 
 // enter sets this node's log aside and waits for the pool's. staying is held for writing.

@@ -45,6 +45,9 @@ func secretsOf(s *store.State) (secrets []string) {
 	for _, w := range s.Webhooks {
 		secrets = append(secrets, w.URL, w.Token)
 	}
+	for _, k := range s.S3Keys {
+		secrets = append(secrets, k.Secret)
+	}
 	return secrets
 }
 

@@ -26,6 +26,7 @@ type Command struct {
 
 	AddLogin    *AddLogin `json:"addLogin,omitempty"`
 	RemoveLogin *string   `json:"removeLogin,omitempty"` // its name
+	ChangeS3    *ChangeS3 `json:"changeS3,omitempty"`
 
 	SetNode      *Node         `json:"setNode,omitempty"`
 	AddNode      *Node         `json:"addNode,omitempty"`
@@ -133,6 +134,7 @@ func (s *State) Apply(c *Command) (*State, error) {
 		s.chargeLeftovers(next)
 		s.reviewPairs(next)
 	}
+	s.reviseS3(next)
 	if len(c.Events) == 0 {
 		return next, nil
 	}
@@ -164,6 +166,8 @@ func (s *State) applyChange(c *Command) (*State, error) {
 		return s.addLogin(c.AddLogin)
 	case c.RemoveLogin != nil:
 		return s.removeLogin(*c.RemoveLogin)
+	case c.ChangeS3 != nil:
+		return s.changeS3(c.ChangeS3)
 	case c.SetGlobals != nil:
 		next := s.clone()
 		next.Options = setOptions(s.Options, c.SetGlobals)

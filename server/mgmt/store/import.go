@@ -110,6 +110,7 @@ func (s *State) takeOver(old *State) (*State, error) {
 	next.HeketiCluster = cmp.Or(s.HeketiCluster, old.HeketiCluster)
 	next.Devices, next.NodeLabels = union(old.Devices, s.Devices), union(old.NodeLabels, s.NodeLabels)
 	next.HeketiNodes, next.Jobs = union(old.HeketiNodes, s.HeketiNodes), restarted(old.Jobs)
+	next.Buckets = old.Buckets // s has no volumes, and so none of its own
 	for name, v := range old.Volumes {
 		next.Volumes[name] = v.imported(s)
 	}

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Web is what all nodes need to serve the web page and the REST API. It comes with the first login and goes with the
-// last one. So revoking all logins replaces a key that a stolen server had.
+// Web is what all nodes need to serve the web page and the REST API. The S3 servers share its Key, which comes with the
+// first login, bucket or S3 key, and goes with the last one. So removing all of those replaces a key that a stolen
+// server had.
 type Web struct {
 	Key    []byte  `json:"key"`    // the secret from which the nodes make their HTTPS certificates
 	Logins []Login `json:"logins"` // by name
@@ -24,7 +25,7 @@ type Login struct {
 // AddLogin adds a login.
 type AddLogin struct {
 	Login
-	Key []byte `json:"key"` // becomes Web.Key if the login is the first
+	Key []byte `json:"key"` // becomes Web.Key if the pool has none
 }
 
 func (w *Web) find(name string) (int, bool) {
@@ -41,9 +42,7 @@ func (s *State) addLogin(c *AddLogin) (*State, error) {
 	}
 	next := s.clone()
 	next.Web.Logins = slices.Insert(slices.Clone(s.Web.Logins), i, c.Login)
-	if next.Web.Key == nil {
-		next.Web.Key = c.Key
-	}
+	next.keepAuthority(c.Key)
 	return next, nil
 }
 
@@ -54,7 +53,18 @@ func (s *State) removeLogin(name string) (*State, error) {
 	}
 	next := s.clone()
 	if next.Web.Logins = slices.Delete(slices.Clone(s.Web.Logins), i, i+1); len(next.Web.Logins) == 0 {
-		next.Web = Web{}
+		next.Web.Logins = nil
 	}
+	next.keepAuthority(nil)
 	return next, nil
+}
+
+// keepAuthority changes s, which is a copy, so that it has a Web.Key only while something needs one. It takes key if it
+// lacks one.
+func (s *State) keepAuthority(key []byte) {
+	if len(s.Web.Logins)+len(s.Buckets)+len(s.S3Keys) == 0 {
+		s.Web.Key = nil
+	} else if s.Web.Key == nil {
+		s.Web.Key = key
+	}
 }

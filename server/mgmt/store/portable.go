@@ -17,7 +17,8 @@ import (
 func (s *State) Portable() *State {
 	p := &State{Level: s.Level, Lineage: s.Lineage, Nodes: s.Nodes, Volumes: maps.Clone(s.Volumes),
 		Jobs: maps.Clone(s.Jobs), Options: s.Options, Devices: s.Devices, NodeLabels: s.NodeLabels,
-		HeketiCluster: s.HeketiCluster, HeketiNodes: s.HeketiNodes, SnapshotSettings: s.SnapshotSettings}
+		HeketiCluster: s.HeketiCluster, HeketiNodes: s.HeketiNodes, SnapshotSettings: s.SnapshotSettings,
+		Buckets: s.Buckets}
 	maps.DeleteFunc(p.Jobs, func(_ string, j *Job) bool { return j.Move != nil })
 	for _, a := range s.Addresses {
 		p.Addresses = append(p.Addresses, Address{ID: a.ID, Prefix: a.Prefix, Interface: a.Interface,
@@ -51,6 +52,10 @@ type Private struct {
 	Web      Web                   `json:"web,omitzero"`
 	Webhooks map[string]Webhook    `json:"webhooks,omitempty"`
 	Sessions map[string]SessionKey `json:"sessions,omitempty"` // by their Fingerprint
+
+	S3Keys []S3Key `json:"s3Keys,omitempty"`
+	// KeyBuckets says what the names in S3Keys have stood for. The buckets themselves are not restored.
+	KeyBuckets []Bucket `json:"keyBuckets,omitempty"`
 }
 
 // A SessionKey has the fields of a Session that have these names.
@@ -61,7 +66,8 @@ type SessionKey struct {
 
 // Private returns that part of s.
 func (s *State) Private() *Private {
-	p := &Private{Clients: s.Clients, Web: s.Web, Webhooks: s.Webhooks, Sessions: map[string]SessionKey{}}
+	p := &Private{Clients: s.Clients, Web: s.Web, Webhooks: s.Webhooks, Sessions: map[string]SessionKey{},
+		S3Keys: s.S3Keys, KeyBuckets: s.Buckets}
 	for _, v := range s.Volumes {
 		for _, e := range v.Sessions {
 			if e.Key != nil {
@@ -103,6 +109,7 @@ func (s *State) Restored(p *Private) (next *State, added []string) {
 			next, added = with, append(added, "login "+l.Name)
 		}
 	}
+	added = append(added, next.restoreS3(p)...)
 	for _, name := range slices.Sorted(maps.Keys(p.Webhooks)) {
 		if with, err := next.addWebhook(p.Webhooks[name]); err == nil {
 			next, added = with, append(added, "webhook "+name)

@@ -11,9 +11,9 @@ import (
 // A field that nobody has thought about would be lost with the system disks, or a secret would lie on data disks.
 func TestEveryFieldHasItsPlace(t *testing.T) {
 	portable := strings.Fields("Level Lineage Nodes Volumes Jobs Options Devices NodeLabels HeketiCluster " +
-		"HeketiNodes SnapshotSettings Addresses")
+		"HeketiNodes SnapshotSettings Addresses Buckets")
 	neither := strings.Fields("History Removed Recent Invitations Reservations Discards Secrets Handover Maintenance " +
-		"Events Problems LockHosts LockLists DroppedLockLists")
+		"Events Problems LockHosts LockLists DroppedLockLists S3Revision")
 	for f := range reflect.TypeFor[State]().Fields() {
 		_, private := reflect.TypeFor[Private]().FieldByName(f.Name)
 		if !private && !slices.Contains(portable, f.Name) && !slices.Contains(neither, f.Name) {

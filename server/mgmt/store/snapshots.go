@@ -406,6 +406,9 @@ func (s *State) destroy(v *Volume) (*State, error) {
 	} else if v != nil && len(v.Listed()) > 0 {
 		return nil, refuse("Volume %s has %d snapshots; delete them first with gofs snapshot delete volume %[1]s",
 			v.Name, len(v.Listed()))
+	} else if v != nil && s.BucketsIn(v.Name) != nil {
+		return nil, refuse("Volume %s has S3 buckets (%.200s); delete them first with gofs s3 bucket delete", v.Name,
+			strings.Join(s.BucketsIn(v.Name), ", "))
 	}
 	return s.without(v), nil
 }

@@ -48,6 +48,11 @@ type State struct {
 
 	Web Web `json:"web,omitzero"`
 
+	Buckets []Bucket `json:"buckets,omitempty"` // by name
+	S3Keys  []S3Key  `json:"s3Keys,omitempty"`  // by name
+	// S3Revision counts the changes of those two, and of the options for S3.
+	S3Revision uint64 `json:"s3Revision,omitempty"`
+
 	SnapshotSettings SnapshotSettings `json:"snapshotSettings,omitzero"`
 
 	Maintenance []string           `json:"maintenance,omitempty"` // UUIDs of nodes

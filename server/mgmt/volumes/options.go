@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/buckets"
 	"github.com/gofs/gofs/server/mgmt/hooks"
 	"github.com/gofs/gofs/server/mgmt/store"
 	"github.com/gofs/gofs/server/mgmt/volfiles"
@@ -239,17 +241,22 @@ func (vs *Volumes) setGlobals(ctx context.Context, q *mgmt.SetReq) (*mgmt.SetRep
 	c, set := &store.Command{}, globals(vs.pool.State())
 	for _, o := range q.Options {
 		key, value, err := volgen.CheckGlobal(set, o.Key, o.Value)
-		if err != nil {
+		if err = cmp.Or(err, volgen.CheckGlobalLevel(key, vs.pool.State().Level)); err != nil {
 			return nil, mgmt.Errorf("%v", err)
 		}
 		set[key] = value
 		c.SetGlobals = append(c.SetGlobals, store.Option{Key: key, Value: value})
 	}
+	concernsS3 := func(o store.Option) bool { return volgen.IsS3Option(o.Key) }
+	r := &mgmt.SetReply{Notes: notesOfIdle(c.SetGlobals)}
 	err := hooks.Around(ctx, vs.pool, vs.log, hooks.OnSet(q), func() error {
-		_, err := vs.pool.Commit(ctx, c)
+		index, err := vs.pool.Commit(ctx, c)
+		if err == nil && slices.ContainsFunc(c.SetGlobals, concernsS3) {
+			r.Notes = append(r.Notes, buckets.Await(ctx, vs.pool, index)...)
+		}
 		return err
 	})
-	return &mgmt.SetReply{Notes: notesOfIdle(c.SetGlobals)}, err
+	return r, err
 }
 
 // resetGlobals takes one option of the whole pool, or with no key or all every one, back
@@ -270,6 +277,11 @@ func (vs *Volumes) resetGlobals(ctx context.Context, q *mgmt.ResetReq) error {
 	if len(c.ResetGlobals) == 0 {
 		return nil
 	}
-	commit := func() error { return vs.pool.Spread(ctx, c) }
-	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(all, hooks.Reset), commit)
+	return hooks.Around(ctx, vs.pool, vs.log, hooks.On(all, hooks.Reset), func() error {
+		err := vs.pool.Spread(ctx, c)
+		if err == nil && slices.ContainsFunc(c.ResetGlobals, volgen.IsS3Option) {
+			buckets.Await(ctx, vs.pool, vs.pool.Index()) // doctor names a server that cannot listen
+		}
+		return err
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/pem"
 	"fmt"
 	"math/big"
 	"net"
@@ -92,6 +93,25 @@ func (a *Authority) issue(node, name string, now time.Time) (*tls.Certificate, e
 	return &tls.Certificate{Certificate: [][]byte{der, a.Certificate.Raw}, PrivateKey: private}, err
 }
 
+// ForS3 is issue for a node's S3 server.
+func (a *Authority) ForS3(node, name string, now time.Time) (mgmt.S3Certificate, error) {
+	c, err := a.issue(node, name, now)
+	if err != nil {
+		return mgmt.S3Certificate{}, err
+	}
+	return encode(c)
+}
+
+// encode writes a chain and its key in PEM.
+func encode(c *tls.Certificate) (out mgmt.S3Certificate, _ error) {
+	for _, der := range c.Certificate {
+		out.Chain += string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+	}
+	der, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
+	out.Key = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	return out, err
+}
+
 // certificate chooses what a client is shown. The pool's own has only the name or address that the client has used: a
 // stranger learns no other from it.
 func (s *server) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -147,6 +167,9 @@ func (f *Files) current() *tls.Certificate {
 	}
 	return f.loaded
 }
+
+// ForS3 returns the present pair, for the node's S3 server.
+func (f *Files) ForS3() (mgmt.S3Certificate, error) { return encode(f.current()) }
 
 // Describe tells when the certificate ends. It is nil if f is.
 func (f *Files) Describe() *mgmt.WebCertificate {

@@ -52,6 +52,17 @@ func operations() []*operation {
 		op("POST /addresses", mgmt.AddressAdd, "Add floating address"),
 		op("DELETE /addresses/{name}", mgmt.AddressRemove, "Remove floating address"),
 
+		op("GET /s3", mgmt.S3Overview, "Show S3 servers"),
+		op("GET /s3/buckets", mgmt.BucketList, "List S3 buckets"),
+		op("POST /s3/buckets", mgmt.BucketCreate, "Create S3 bucket"),
+		op("PATCH /s3/buckets/{name}", mgmt.BucketSet, "Change S3 bucket").choose("what", mgmt.BucketPublic,
+			mgmt.BucketPrivate),
+		op("DELETE /s3/buckets/{name}", mgmt.BucketDelete, "Delete S3 bucket"),
+		op("GET /s3/keys", mgmt.KeyList, "List S3 keys"),
+		op("POST /s3/keys", mgmt.KeyCreate, "Create S3 key"),
+		op("PATCH /s3/keys/{name}", mgmt.KeySet, "Change S3 key"),
+		op("DELETE /s3/keys/{name}", mgmt.KeyRevoke, "Revoke S3 key"),
+
 		op("GET /clients", mgmt.ClientList, "List clients"),
 		op("GET /clients/invitations", mgmt.ClientInvitations, "List unused invitations"),
 		op("POST /clients", mgmt.ClientInvite, "Invite client"),
