@@ -21,7 +21,7 @@ func (s *settings) addPoolFlags(f *flag.FlagSet) {
 	f.StringVar(&s.server.Login, "login", "", "the driver's `name` in 'gofs login list'")
 	f.StringVar(&s.server.Node, "node", "", "this machine's `name` in Kubernetes")
 	f.StringVar(&s.server.Root, "root", "/host", "`directory` at which the pod has the node's root")
-	f.StringVar(&s.server.Health, "health", "127.0.0.1:24011", "`address` at which to answer readiness probes")
+	f.StringVar(&s.server.Health, "health", "127.0.0.1:24013", "`address` at which to answer readiness probes")
 }
 
 func (s *settings) runOfPool(ctx context.Context, log *slog.Logger) (err error) {

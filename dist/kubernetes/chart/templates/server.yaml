@@ -107,7 +107,7 @@ spec:
           {{- with .Values.server.secret }}
           envFrom: [{secretRef: {name: {{ quote . }}}}]
           {{- end }}
-          readinessProbe: {httpGet: {host: 127.0.0.1, port: 24011}, periodSeconds: 3, timeoutSeconds: 5, failureThreshold: 10}
+          readinessProbe: {httpGet: {host: 127.0.0.1, port: 24013}, periodSeconds: 3, timeoutSeconds: 5, failureThreshold: 10}
           securityContext: {privileged: true}
           volumeMounts:
             - {name: host, mountPath: /host, mountPropagation: HostToContainer}
