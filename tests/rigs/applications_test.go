@@ -2,6 +2,7 @@ package rigs
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,7 +15,7 @@ import (
 // vol is mounted at /mnt on s1 and s2.
 func TestApplications(t *testing.T) {
 	s := newSite(t)
-	onHost(t, fmt.Sprintf("cp -r %[1]s/applications/archives %[1]s/versitygw/versitygw %s", s.prepared, s.shared))
+	onHost(t, fmt.Sprintf("cp -r %s/applications/archives %s", s.prepared, s.shared))
 	for _, m := range s.servers {
 		m.sh(t, "systemctl enable --now gofsd")
 	}
@@ -55,25 +56,39 @@ umount /run/acl; ! gofs snapshot list vol | grep -x restic`)
 }
 
 func (s *site) s3(t *testing.T) {
-	gateways := s.servers[:2]
-	for _, m := range gateways {
-		m.sh(t, "install /shared/versitygw /usr/local/bin")
-	}
+	s1, s2 := s.servers[0], s.servers[1]
 	s.client.sh(t, "apt-get install -y s3cmd; head -c 20M /dev/urandom >~/film.mp4")
 	page := guide.Open(t, "s3.md", s.shell)
-	page.Run("Start the gateways")
-	for _, m := range gateways {
-		m.await(t, "ss -Hltn sport 7070 | grep .")
+	said := page.Run("Create a bucket and a key")
+	key := regexp.MustCompile(`ID: +(\S+)\nSecret access key: +(\S+)`).FindStringSubmatch(said)
+	page.Fill("YOUR-ID", key[1])
+	page.Fill("YOUR-SECRET", key[2])
+	page.RunBlock("Set up a client")
+	s.client.sh(t, "echo '"+s1.sh(t, "cat ~/gofs-ca.pem")+"' >/etc/gofs-ca.pem")
+	page.Run("Set up a client", "Try it")
+	s2.sh(t, "cksum </mnt/photos/2026/film.mp4 | grep -x '"+s.client.sh(t, "cksum <~/film.mp4")+"'")
+	page.Fill("10.0.0.100", "10.55.0.100")
+	page.Run("Survive the loss of a server")
+	s.client.sh(t, "s3cmd get s3://photos/2026/film.mp4 - | cmp ~/film.mp4")
+
+	s1.sh(t, "cd /mnt; mkdir -p s3/.vgwlocks s3/backups/.sgwtmp; cd s3/backups; echo old | tee object .sgwtmp/part")
+	for _, m := range []*machine{s1, s2} {
+		m.sh(t, likeVersitygw)
 	}
-	page.Run("Try it")
-	s2 := "s3cmd --host s2:7070 --host-bucket s2:7070 "
-	s.client.sh(t, s2+"get s3://photos/2026/film.mp4 - | cmp ~/film.mp4")
-	s.client.sh(t, s2+"get s3://photos/2026/note.txt - | grep -x hello")
-	const file = "/mnt/s3/photos/2026/film.mp4"
-	gateways[1].sh(t, "cksum <"+file+" | grep -x '"+s.client.sh(t, "cksum <~/film.mp4")+"'")
-	// The ETag of a multipart upload ends with the number of its parts.
-	gateways[1].sh(t, "apt-get install -y attr; getfattr --only-values -n user.etag "+file+` | grep -- '-2"*$'`)
+	page.Run("If you ran versitygw")
+	const asBefore = "s3cmd --no-ssl --host s2:7070 --host-bucket s2:7070 --access_key admin --secret_key old-secret "
+	s.client.await(t, asBefore+"get s3://backups/object - | grep -x old")
+	if list := s.client.sh(t, asBefore+"ls --recursive s3://backups"); strings.Contains(list, "sgwtmp") {
+		t.Errorf("the gateway's working files have become objects:\n%s", list)
+	}
 }
+
+// likeVersitygw sets up the mount, the key and the unit of a gateway. Its program only waits.
+const likeVersitygw = `echo 's1,s2,s3:/vol/s3 /srv/s3 gofs _netdev,write-back=never 0 0' >>/etc/fstab; mkdir /srv/s3
+printf 'ROOT_ACCESS_KEY=admin\nROOT_SECRET_KEY=old-secret\n' >/etc/versitygw.env
+printf '[Unit]\nRequiresMountsFor=/srv/s3\n[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target\n' \
+	>/etc/systemd/system/s3.service
+systemctl daemon-reload; systemctl enable --now s3`
 
 func (s *site) databases(t *testing.T) {
 	s1, s2 := s.servers[0], s.servers[1]
