@@ -175,8 +175,8 @@ func (c *cli) readSecret(name string) (string, error) {
 }
 
 func describeNewKey(k *mgmt.NewKey) string {
-	lines := []string{"", "Access key ID:      " + k.ID, "Secret access key:  " + cmp.Or(k.Secret, "as given"),
-		"Endpoint:           " + k.Endpoint}
+	lines := []string{"", "Access key ID: " + k.ID, "Secret access key: " + cmp.Or(k.Secret, "as given"),
+		"Endpoint: " + k.Endpoint}
 	if k.Secret != "" {
 		lines = append(lines, "The secret will not be shown again.")
 	}

@@ -121,7 +121,9 @@ func (c *cli) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusReply,
 
 // keepDaemons leaves only a volume's NFS servers, or only its heal daemons, if it has any. It reports whether it has.
 func keepDaemons(v *mgmt.VolumeProcesses, nfs bool) bool {
-	kept := slices.DeleteFunc(slices.Clone(v.Daemons), func(p mgmt.ProcessState) bool { return (p.Port != 0) != nfs })
+	kept := slices.DeleteFunc(slices.Clone(v.Daemons), func(p mgmt.ProcessState) bool {
+		return p.Name == mgmt.S3ServerName || (p.Port != 0) != nfs
+	})
 	if len(kept) > 0 {
 		v.Bricks, v.Daemons = nil, kept
 	}

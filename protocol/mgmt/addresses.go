@@ -51,6 +51,8 @@ type RenewReq struct {
 	Unfit map[string]string `json:"unfit"`
 	// CutOff is a volume that its NFS server has lately been unable to reach, although the volume was available.
 	CutOff string `json:"cutOff,omitempty"`
+	// S3Down: it should have an S3 server, and that does not answer or listen.
+	S3Down bool `json:"s3Down,omitempty"`
 	// Stopping: its daemon is about to end.
 	Stopping bool `json:"stopping,omitempty"`
 }

@@ -42,6 +42,7 @@ type Health struct {
 	Plan          []PlanItem    `json:"moves,omitempty"` // the leader's last plan
 	Webhooks      []Webhook     `json:"webhooks,omitempty"`
 	Addresses     []Address     `json:"addresses,omitempty"` // the floating ones
+	Buckets       []S3Bucket    `json:"buckets,omitempty"`
 	// Spare is nil unless some volume has redundancy.
 	Spare *Spare `json:"spare,omitempty"`
 }
@@ -159,6 +160,7 @@ type NodeReport struct {
 	GatewayDown bool            `json:"gatewayDown,omitempty"`
 	NFSDown     bool            `json:"nfsDown,omitempty"`
 	NFSCutOff   string          `json:"nfsCutOff,omitempty"`
+	S3          *S3Server       `json:"s3,omitempty"`
 	Insecure    []GlusterClient `json:"insecure,omitempty"`
 	// Withheld says what it leaves undone because root there has not confirmed the pool.
 	Withheld    string                 `json:"withheld,omitempty"`
@@ -206,6 +208,8 @@ type NodeHealth struct {
 	GatewayDown bool      `json:"gatewayDown,omitempty"` // it should serve GlusterFS's clients, and does not
 	NFSDown     bool      `json:"nfsDown,omitempty"`     // likewise for NFS
 	NFSCutOff   string    `json:"nfsCutOff,omitempty"`   // an available volume that NFS cannot reach
+	// S3 is nil while the pool has no bucket. It lacks the counters of single buckets.
+	S3 *S3Server `json:"s3,omitempty"`
 	// Insecure are the clients of its gateway that feature.PrivilegedPorts would cut off.
 	Insecure []GlusterClient `json:"insecure,omitempty"`
 	// Withheld says what it leaves undone because root there has not confirmed the pool.

@@ -101,6 +101,9 @@ type S3Service struct {
 	Addresses []Address  `json:"addresses"`          // the floating ones
 }
 
+// S3ServerName is the ProcessState.Name of an S3 server.
+const S3ServerName = "S3 Server"
+
 // An S3Server is a node's S3 server, as its daemon sees it.
 type S3Server struct {
 	Node    string `json:"node"`              // its name

@@ -177,9 +177,8 @@ type ProcessState struct {
 	Online bool   `json:"online"`
 	PID    int    `json:"pid,omitempty"`
 
-	// These are for an NFS server. The second is nil if it does not answer.
-	Port int        `json:"port,omitempty"`
-	NFS  *NFSStatus `json:"nfs,omitempty"`
+	Port int        `json:"port,omitempty"` // of an NFS or S3 server
+	NFS  *NFSStatus `json:"nfs,omitempty"`  // of an NFS server that answers
 }
 
 // Away is a node that did not answer.

@@ -94,6 +94,10 @@ func checkReturnable(s *store.State, v *store.Volume, r *Report) {
 		r.add(Blocks, "GlusterFS cannot serve the NFS clients of volume %s. Unmount them, and run "+
 			"'gofs volume set %[1]s nfs.disable on'", v.Name)
 	}
+	if names := s.BucketsIn(v.Name); names != nil {
+		r.add(Blocks, "GlusterFS cannot serve the S3 buckets of volume %s. Run 'gofs s3 bucket delete %s'", v.Name,
+			names[0])
+	}
 	if len(v.Sessions) > 0 {
 		r.add(Blocks, "GlusterFS cannot continue the geo-replication of volume %s. Delete its sessions", v.Name)
 	}

@@ -231,7 +231,7 @@ func (d *daemon) run(wanted context.Context, tcp, local net.Listener) error {
 		Program: child.S3Program(d.cfg.Exe), Address: d.cfg.Address, Files: site.cfg.Files})
 	d.bricks.S3Config = d.s3.ServerConfig
 	d.addresses = addresses.New(addresses.Config{Pool: d.pool, Routes: d.routes, TellNFS: d.bricks.TellNFS,
-		Hook: d.hooks.OnAddress, Serve: site.serveFloating, Log: d.cfg.Log})
+		S3IsDown: d.s3.IsDown, Hook: d.hooks.OnAddress, Serve: site.serveFloating, Log: d.cfg.Log})
 	wg.Go(func() { site.serve(ctx) })
 	serveHeketi, err := d.listenHeketi()
 	if err != nil {

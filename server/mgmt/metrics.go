@@ -103,6 +103,7 @@ func (d *daemon) gather(ctx context.Context) *metrics.Node {
 	}
 	wg.Go(func() { n.Health, _ = mgmt.PoolHealth.Here(pool.Hurried(ctx), d.routes, &mgmt.HealthReq{}) })
 	wg.Go(func() { n.NFS = d.bricks.NFS(ctx) })
+	wg.Go(func() { n.S3 = d.s3.Server(ctx) })
 	wg.Go(func() { n.Mounts = d.gatherMounts(ctx) })
 	wg.Wait()
 	return n

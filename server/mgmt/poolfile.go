@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gofs/gofs/protocol/mgmt"
+	"github.com/gofs/gofs/server/mgmt/buckets"
 	"github.com/gofs/gofs/server/mgmt/pool"
 	"github.com/gofs/gofs/server/mgmt/poolfile"
 	"github.com/gofs/gofs/server/mgmt/store"
@@ -88,8 +89,12 @@ func (d *daemon) compare(ctx context.Context, q *mgmt.CompareReq) (*mgmt.Compari
 	}
 	s := d.pool.State()
 	facts := &poolfile.Facts{Nodes: d.members(ctx, f.Hosts()), Variables: q.Variables,
-		BadBricks: map[string]string{}, Dirs: map[string]map[string]string{}}
+		BadBricks: map[string]string{}, Dirs: map[string]map[string]string{}, Users: map[string]poolfile.User{}}
 	facts.Disks = d.checkDisks(ctx, s, f, facts.Nodes)
+	for _, k := range f.S3Keys {
+		user, err := buckets.LookUpUser(k.User)
+		facts.Users[k.User] = poolfile.User{User: user, Err: err}
+	}
 	for name, want := range f.Volumes {
 		if v := s.Volumes[name]; v == nil {
 			d.checkBricks(ctx, want.Bricks, facts)

@@ -195,9 +195,11 @@ func TestEveryGlobalSaysToUseAll(t *testing.T) {
 }
 
 func TestGlobals(t *testing.T) {
-	set := map[string]string{"cluster.server-quorum-ratio": "60%"}
+	set := map[string]string{"cluster.server-quorum-ratio": "60%", S3Port: "443"}
 	all, err := Globals(set, "all")
-	if err != nil || len(all) != len(globals) || all[0] != (Value{"cluster.server-quorum-ratio", "60%", false}) {
+	const unsetOfS3 = 2
+	if err != nil || len(all) != len(globals)-unsetOfS3 ||
+		all[0] != (Value{"cluster.server-quorum-ratio", "60%", false}) {
 		t.Errorf("Globals(all) = %v, %v", all, err)
 	}
 	one, err := Globals(nil, "server-quorum-ratio")

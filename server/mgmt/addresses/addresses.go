@@ -21,8 +21,8 @@
 // For example, a node loses power at 0 s. The leader misses it at 2.5 s and withdraws its address, releases that at
 // 9.7 s, and assigns it. The next node announces it, and resets the clients' connections to the dead one.
 //
-// holder.go and outages.go have what each node does, leader.go and plan.go what the leader does, and package nic the
-// system calls.
+// holder.go, outages.go and s3.go have what each node does, leader.go and plan.go what the leader does, and package nic
+// the system calls.
 package addresses
 
 import (
@@ -59,12 +59,14 @@ const (
 	leavingTime = 3 * time.Second
 )
 
-// Config names the other parts of the daemon. The functions are called from one goroutine, except for Serve.
+// Config names the other parts of the daemon. TellNFS and Hook are called from one goroutine.
 type Config struct {
 	Pool   *pool.Pool
 	Routes mgmt.Routes
 	// TellNFS is mgmt.AskServe. Both results are nil if the node is not meant to have an NFS server.
 	TellNFS func(context.Context, *mgmt.ServeAsk) (*mgmt.ServeReply, error)
+	// S3IsDown reports whether the node is meant to have an S3 server, and has none that listens.
+	S3IsDown func(context.Context) bool
 	// Hook is called after the node has taken an address, or given it up. It must not block.
 	Hook func(address netip.Prefix, device string, taken bool)
 	// Serve runs while the node has an address, and returns when ctx ends.
@@ -98,6 +100,7 @@ func (as *Addresses) Run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { as.leader.run(ctx) })
 	wg.Go(func() { as.holder.outages.run(ctx, as.holder.Routes) })
+	wg.Go(func() { as.holder.watchS3(ctx) })
 	as.holder.run(ctx)
 }
 

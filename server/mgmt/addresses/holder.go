@@ -19,7 +19,7 @@ import (
 
 const (
 	// nfsTime is how long the NFS server may take to answer, and nfsPatience for how long it may fail to. That is
-	// enough for the daemon to restart one that has crashed.
+	// enough for the daemon to restart one that has crashed. Both apply to the S3 server too.
 	nfsTime, nfsPatience = time.Second, 3 * time.Second
 	// announceTime is for how long an address that has just come is announced with each renewal.
 	announceTime = 3 * time.Second
@@ -32,10 +32,11 @@ const (
 	stallTime = 400 * time.Millisecond
 )
 
-// A holder makes its node's kernel and NFS server follow the lease. Only run uses its fields, except the first four.
+// A holder makes its node's kernel and NFS server follow the lease. Only run uses its fields, except the first five.
 type holder struct {
 	Config
 	stopping atomic.Bool
+	s3Down   atomic.Bool // as in mgmt.RenewReq
 	woken    chan struct{}
 	work     sync.WaitGroup
 	outages  outages
@@ -132,7 +133,7 @@ func (h *holder) renew(ctx context.Context) {
 		return
 	}
 	q := &mgmt.RenewReq{Node: h.Pool.Self(), Stopping: h.stopping.Load(), Unfit: map[string]string{},
-		CutOff: h.outages.cutOff(failureTime)}
+		CutOff: h.outages.cutOff(failureTime), S3Down: h.s3Down.Load()}
 	for _, a := range s.Addresses {
 		q.Unfit[a.ID] = h.whyUnfit(&a)
 	}

@@ -79,7 +79,7 @@ func (l *leader) note(q *mgmt.RenewReq) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r, now := l.reports[q.Node], time.Now()
-	if now.Sub(r.at) > silenceTime || r.Stopping != q.Stopping || r.CutOff != q.CutOff ||
+	if now.Sub(r.at) > silenceTime || r.Stopping != q.Stopping || r.CutOff != q.CutOff || r.S3Down != q.S3Down ||
 		!maps.Equal(r.Unfit, q.Unfit) {
 		r.changed = now
 		wake(l.woken)
@@ -118,7 +118,7 @@ func (l *leader) nodes(s *store.State) map[string]node {
 		n := node{maintenance: s.InMaintenance(id), silent: l.silent[id] || now.Sub(l.since) > silenceTime}
 		if now.Sub(r.at) <= silenceTime {
 			n.silent, n.unfit, n.stopping, n.settled = false, r.Unfit, r.Stopping, now.Sub(r.changed) > settlingTime
-			n.cutOff = r.CutOff
+			n.cutOff, n.s3Down = r.CutOff, r.S3Down
 		}
 		nodes[id], l.silent[id] = n, n.silent
 	}

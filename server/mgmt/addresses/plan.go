@@ -16,6 +16,7 @@ type node struct {
 	// unfit is as in mgmt.RenewReq. An address of which it has not spoken yet is missing.
 	unfit       map[string]string
 	cutOff      string // as in mgmt.RenewReq
+	s3Down      bool   // likewise
 	stopping    bool
 	maintenance bool
 	settled     bool // it has been like this for settlingTime
@@ -40,6 +41,8 @@ func (n node) shouldNot(a *store.Address) string {
 		return "it is in maintenance"
 	case n.cutOff != "":
 		return "its NFS server could not reach the bricks of volume " + n.cutOff
+	case n.s3Down:
+		return "its S3 server does not answer"
 	}
 	return ""
 }

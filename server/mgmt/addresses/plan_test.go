@@ -25,7 +25,7 @@ func viewOf(nodes, addresses string, withdrawnFor time.Duration) *view {
 	for word := range strings.FieldsSeq(nodes) {
 		name, is, _ := strings.Cut(word, ":")
 		n := node{silent: is == "silent", stopping: is == "stopping", maintenance: is == "maintenance",
-			settled: is != "new", unfit: map[string]string{}}
+			settled: is != "new", s3Down: is == "s3", unfit: map[string]string{}}
 		if is == "cut" {
 			n.cutOff = "vol"
 		}
@@ -64,6 +64,11 @@ func TestPlan(t *testing.T) {
 		{"a:cut b:cut c:maintenance", "a", 0, ""},
 		{"a:maintenance b:cut", "a", 0, "withdraw 0"},
 		{"a:maintenance b:cut", "_", 0, "assign 0 b"},
+		{"a:s3 b", "a", 0, "withdraw 0"},
+		{"a:s3 b", "_", 0, "assign 0 b"},
+		{"a:s3 b:s3", "a", 0, ""},
+		{"a:s3 b:s3", "_", 0, "assign 0 a"},
+		{"a b:s3", "a a", 0, ""},
 		{"a b", "a a", 0, "withdraw 0"},
 		{"a b:new", "a a", 0, ""},
 		{"a b", "a a b", 0, ""},

@@ -45,6 +45,12 @@ func (sv *Service) Server(ctx context.Context) *mgmt.S3Server {
 	return r
 }
 
+// IsDown reports whether this node should have an S3 server, and has none that listens.
+func (sv *Service) IsDown(ctx context.Context) bool {
+	server := sv.Server(ctx)
+	return server != nil && !server.Online
+}
+
 // addUp fills in the sums of a server's counters.
 func addUp(r *mgmt.S3Server) {
 	for _, c := range r.Status.Buckets {

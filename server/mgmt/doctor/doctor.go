@@ -20,7 +20,8 @@ import (
 var checks = []string{"set-quorum", "set-unfilled", "only-copy", "split-brain", "rot-lost", "pool-quorum",
 	"address-unserved", "node-away", "brick-down", "disk-hung", "unused-consent", "disk-full",
 	"volume-full", "brick-unfit",
-	"device-unusable", "healer-down", "gateway-down", "nfs-down", "nfs-cut-off", "heal-off",
+	"device-unusable", "healer-down", "gateway-down", "nfs-down", "nfs-cut-off",
+	"s3-missing", "s3-down", "s3-not-listening", "s3-unreachable", "s3-volume-stopped", "heal-off",
 	"job-failed",
 	"address-alone", "certificate", "clock",
 	"heal-stuck", "heal-pending", "heal-unknown", "state-disk-full", "node-behind", "brick-exposed", "job-waits",
@@ -50,6 +51,7 @@ func Examine(h *mgmt.Health) {
 		}
 		e.snapshots(&h.Volumes[i])
 		e.sessions(&h.Volumes[i])
+		e.stoppedBuckets(&h.Volumes[i])
 	}
 	e.quorum()
 	e.nodes()

@@ -41,14 +41,32 @@ func (s scene) moving() {
 	s.Plan = []mgmt.PlanItem{{Live: true, State: mgmt.ItemRunning, Brick: s.b[0].Name()}}
 }
 
+// withS3 gives the volume a bucket, and the first node this S3 server.
+func withS3(server mgmt.S3Server, more ...func(scene)) func(scene) {
+	return func(s scene) {
+		s.Buckets, s.Nodes[0].S3 = []mgmt.S3Bucket{{Name: "photos", Volume: "v"}}, &server
+		for _, harm := range more {
+			harm(s)
+		}
+	}
+}
+
 func TestExamine(t *testing.T) {
 	const twoDown = "warning brick-down, warning brick-down"
+	cutOff := mgmt.S3Server{Online: true, Status: &mgmt.S3Status{Unreachable: map[string]string{"photos": "EIO"}}}
 	tests := []struct {
 		name, want string
 		harm       func(scene)
 	}{
 		{"healthy", "", func(scene) {}},
 		{"stopped", "", func(s scene) { s.twoDown(); s.v.Status = "Stopped" }},
+		{"S3 serves", "", withS3(mgmt.S3Server{Online: true, Status: &mgmt.S3Status{}})},
+		{"S3 is not installed", "warning s3-missing", withS3(mgmt.S3Server{Missing: "/usr/sbin/gofs-s3"})},
+		{"S3 is down", "warning s3-down", withS3(mgmt.S3Server{Problem: "it does not answer"})},
+		{"S3 has no port", "warning s3-not-listening", withS3(mgmt.S3Server{Problem: "x", Status: &mgmt.S3Status{}})},
+		{"S3 is cut off", "warning s3-unreachable", withS3(cutOff)},
+		{"S3 is not to blame", "critical set-quorum, " + twoDown, withS3(cutOff, scene.twoDown)},
+		{"a bucket is stopped", "warning s3-volume-stopped", withS3(cutOff, func(s scene) { s.v.Status = "Stopped" })},
 		{"bricks join", "", func(s scene) { s.b[1].State, s.b[2].State = mgmt.BrickJoining, mgmt.BrickJoining }},
 		{"a move's last step", "notice moves", func(s scene) { s.moving(); s.b[0].Held = true }},
 		{"a crash during a move", "warning brick-down, notice moves", scene.moving},

@@ -50,7 +50,7 @@ func (e *exam) quorum() {
 	}
 	also := ""
 	if len(e.Addresses) > 0 {
-		also = " No node has the floating addresses, so their NFS clients wait."
+		also = " No node has the floating addresses, so their clients wait."
 	}
 	if slices.ContainsFunc(e.Volumes, func(v mgmt.VolumeHealth) bool {
 		return slices.ContainsFunc(v.Sets, func(set mgmt.SetHealth) bool { return set.Witnessed })
@@ -105,6 +105,7 @@ func (e *exam) nodes() {
 					"online, so its clients wait. A firewall may be closing the ports from 49152.",
 				remedy("On "+n.Host+", see which bricks", "tail /var/log/gofs/gofs.nfs.log"))
 		}
+		e.s3Server(n)
 		e.certificate(n)
 		e.configuration(n)
 		if n.Skew.Abs() > mostSkew {

@@ -127,6 +127,8 @@ func describeOutdated(label string) (what, advice string) {
 		return fmt.Sprintf("The mount %q", label), "Install the new one, and run 'gofs client upgrade'"
 	case label == "nfs":
 		return "The NFS server", "Run 'gofs pool restart'"
+	case label == "s3":
+		return "The S3 server", "Run 'gofs pool restart'"
 	case label == "gateway":
 		return "The gateway", "Run 'systemctl restart gofs-bricks' there, during its maintenance"
 	}

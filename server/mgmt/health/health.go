@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofs/gofs/protocol/mgmt"
 	"github.com/gofs/gofs/server/mgmt/bricks"
+	"github.com/gofs/gofs/server/mgmt/buckets"
 	"github.com/gofs/gofs/server/mgmt/doctor"
 	"github.com/gofs/gofs/server/mgmt/events"
 	"github.com/gofs/gofs/server/mgmt/placement"
@@ -94,7 +95,7 @@ func (g *gatherer) health(ctx context.Context, q *mgmt.HealthReq) (*mgmt.Health,
 		v.Snapshots = snapshots.Health(s, s.Volumes[name])
 		h.Volumes = append(h.Volumes, v)
 	}
-	h.Plan, h.Webhooks = current(s, h), events.Webhooks(s)
+	h.Plan, h.Webhooks, h.Buckets = current(s, h), events.Webhooks(s), buckets.Describe(s)
 	g.addQuotas(ctx, s, h)
 	g.addLosses(ctx, s, h)
 	doctor.Examine(h)
@@ -206,7 +207,7 @@ func (g *gatherer) nodes(ctx context.Context, q *mgmt.HealthReq) ([]mgmt.NodeHea
 		if r := reports[p.UUID]; r != nil {
 			n.Answers, n.Healer, n.GatewayDown, n.Certificate = true, r.Healer, r.GatewayDown, r.Certificate
 			n.Insecure, n.Withheld, n.Importable = r.Insecure, r.Withheld, r.Importable
-			n.NFSDown, n.NFSCutOff = r.NFSDown, r.NFSCutOff
+			n.NFSDown, n.NFSCutOff, n.S3 = r.NFSDown, r.NFSCutOff, r.S3
 			n.Behind, n.StateDisk, n.Started = behind[p.UUID] != nil, r.StateDisk, r.Started
 			n.Skew = max(r.Time.Sub(answered), 0) + min(r.Time.Sub(asked), 0)
 		} else if p.Connected {

@@ -100,6 +100,11 @@ func (g *gatherer) look(ctx context.Context, passive bool) *mgmt.NodeReport {
 			func(v *store.Volume) bool { return bricks.Bitrot(v).Enabled })
 	})
 	wg.Go(func() { r.NFSDown = g.Bricks.NFSIsDown(ctx) })
+	wg.Go(func() {
+		if r.S3, _ = mgmt.MemberS3.Here(ctx, g.Routes, &mgmt.None{}); r.S3 != nil && r.S3.Status != nil {
+			r.S3.Status.Buckets = nil
+		}
+	})
 	wg.Go(func() { r.GatewayDown = g.Bricks.GatewayIsDown(ctx) })
 	r.Withheld = g.Pool.Withheld()
 	wg.Go(func() { r.Insecure = g.Bricks.InsecureClients(ctx) })

@@ -26,6 +26,7 @@ type Node struct {
 	Volumes []Volume
 	Mounts  []mgmt.ProcessMetrics
 	NFS     *mgmt.ProcessState // nil if the node should have no NFS server
+	S3      *mgmt.S3Server     // likewise
 	Health  *mgmt.Health       // of the whole pool; nil: not known in time
 	Events  map[Event]uint64   // how many the audit log has had since the daemon's start
 }
@@ -97,6 +98,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		s.health(n.Health, n.UUID, n.ShowsPaths)
 	}
 	s.nfs(n)
+	s.s3(n.S3)
 	for e, count := range n.Events {
 		outcome := "done"
 		if e.Refused {

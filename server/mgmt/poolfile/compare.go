@@ -27,6 +27,8 @@ type Facts struct {
 	Dirs map[string]map[string]string
 	// Variables has the secrets that the file refers to.
 	Variables map[string]string
+	// Users has those of the file's S3 keys, by their text.
+	Users map[string]User
 }
 
 // A Disk is what a server has said about a disk or directory.
@@ -61,6 +63,7 @@ func Compare(f *File, s *store.State, facts *Facts) *mgmt.Comparison {
 		c.snapshotSettings()
 		c.volumes()
 		c.addresses()
+		c.s3()
 		c.webhooks()
 	}
 	if c.problems != nil {

@@ -41,6 +41,7 @@ func Export(s *store.State, alone string, quotaPaths map[string]map[string]strin
 			f.Addresses[a.Prefix.String()] = &Address{Interface: a.Interface}
 		}
 	}
+	exportS3(s, f)
 	for name, w := range s.Webhooks {
 		if e := exportEmail(w); e != nil {
 			f.Emails[name] = e
@@ -168,15 +169,15 @@ func quotable(at string) string {
 	return at
 }
 
-// variableFor names the environment variable for a secret of a webhook.
-func variableFor(w store.Webhook, secret string) string {
-	return "$GOFS_" + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(w.Name)) + "_" + secret
+// variableFor names the environment variable for a secret of a webhook or an S3 key.
+func variableFor(name, secret string) string {
+	return "$GOFS_" + strings.ToUpper(strings.NewReplacer(".", "_", "-", "_").Replace(name)) + "_" + secret
 }
 
 func exportWebhook(w store.Webhook) *Webhook {
-	out := &Webhook{URL: variableFor(w, "URL"), Severity: w.Severity}
+	out := &Webhook{URL: variableFor(w.Name, "URL"), Severity: w.Severity}
 	if w.Token != "" {
-		out.Token = variableFor(w, "TOKEN")
+		out.Token = variableFor(w.Name, "TOKEN")
 	}
 	return out
 }
@@ -192,7 +193,7 @@ func exportEmail(w store.Webhook) *Email {
 	if mgmt.MailURL(e.Server, e.User, e.From, e.To) != w.URL {
 		return nil
 	} else if w.Token != "" {
-		e.Password = variableFor(w, "PASSWORD")
+		e.Password = variableFor(w.Name, "PASSWORD")
 	}
 	return e
 }

@@ -33,6 +33,8 @@ type File struct {
 	Snapshots map[string]Text     `yaml:"snapshots,omitempty"` // as for snapshot config
 	Volumes   map[string]*Volume  `yaml:"volumes,omitempty"`
 	Addresses map[string]*Address `yaml:"addresses,omitempty"`
+	Buckets   map[string]*Bucket  `yaml:"buckets,omitempty"`
+	S3Keys    map[string]*S3Key   `yaml:"s3-keys,omitempty"`
 	Webhooks  map[string]*Webhook `yaml:"webhooks,omitempty"`
 	Emails    map[string]*Email   `yaml:"emails,omitempty"`
 }

@@ -195,7 +195,8 @@ func (c *comparison) poolOptions() {
 		value := text.Value
 		if value != c.state.Option(key) {
 			var err error
-			if _, value, err = volgen.CheckGlobal(values, key, value); err != nil {
+			_, value, err = volgen.CheckGlobal(values, key, value)
+			if err = cmp.Or(err, volgen.CheckGlobalLevel(key, c.state.Level)); err != nil {
 				c.refuse(text.line, "%v", err)
 			}
 		}

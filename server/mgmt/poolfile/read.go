@@ -35,6 +35,8 @@ func Read(text []byte) (_ *File, refusals []string) {
 			"snapshots": func(n *yaml.Node) { f.Snapshots = r.snapshotSettings(n) },
 			"volumes":   func(n *yaml.Node) { f.Volumes = named(r, n, strings.TrimSpace, r.volume) },
 			"addresses": func(n *yaml.Node) { f.Addresses = named(r, n, plainPrefix, r.address) },
+			"buckets":   func(n *yaml.Node) { f.Buckets = named(r, n, strings.TrimSpace, r.bucket) },
+			"s3-keys":   func(n *yaml.Node) { f.S3Keys = named(r, n, strings.TrimSpace, r.s3Key) },
 			"webhooks":  func(n *yaml.Node) { f.Webhooks = named(r, n, strings.TrimSpace, r.webhook) },
 			"emails":    func(n *yaml.Node) { f.Emails = named(r, n, strings.TrimSpace, r.email) },
 		})
@@ -263,11 +265,16 @@ func variableIn(text string) (name string, ok bool) {
 
 // Variables lists the environment variables that the file refers to.
 func (f *File) Variables() (names []string) {
+	var texts []string
 	for _, w := range f.receivers() {
-		for _, text := range []string{w.URL, w.Token} {
-			if name, ok := variableIn(text); ok {
-				names = append(names, name)
-			}
+		texts = append(texts, w.URL, w.Token)
+	}
+	for _, k := range f.S3Keys {
+		texts = append(texts, k.Secret)
+	}
+	for _, text := range texts {
+		if name, ok := variableIn(text); ok {
+			names = append(names, name)
 		}
 	}
 	return names

@@ -41,10 +41,15 @@ func (vs *Volumes) status(ctx context.Context, q *mgmt.StatusReq) (*mgmt.StatusR
 	if len(volfiles.ServedByNFS(vs.pool.State())) > 0 {
 		exporters, _ = pool.Each(ctx, vs.pool, slices.Collect(maps.Keys(parts)), limit, mgmt.MemberNFS, nil)
 	}
+	var s3 map[string]*mgmt.S3Server
+	if len(vs.pool.State().Buckets) > 0 {
+		s3, _ = pool.Each(ctx, vs.pool, slices.Collect(maps.Keys(parts)), limit, mgmt.MemberS3, nil)
+	}
 	for i := range r.Volumes {
 		if v := vs.pool.State().Volumes[r.Volumes[i].Name]; v != nil {
 			r.Volumes[i].Tasks = vs.tasks(v)
-			r.Volumes[i].Daemons = append(vs.nfsServers(v, exporters), vs.healers(v, healers)...)
+			r.Volumes[i].Daemons = slices.Concat(vs.nfsServers(v, exporters), vs.s3Servers(v, s3),
+				vs.healers(v, healers))
 		}
 	}
 	return r, nil
@@ -64,6 +69,18 @@ func (vs *Volumes) nfsServers(v *store.Volume, states map[string]*mgmt.ProcessSt
 				Clients: slices.DeleteFunc(slices.Clone(st.NFS.Clients), isOthers)}
 		}
 		out = append(out, st)
+	}
+	return out
+}
+
+// s3Servers lists the S3 servers if v has buckets.
+func (vs *Volumes) s3Servers(v *store.Volume, servers map[string]*mgmt.S3Server) (out []mgmt.ProcessState) {
+	s := vs.pool.State()
+	for _, id := range s.NodeIDs() {
+		if server := servers[id]; server != nil && s.BucketsIn(v.Name) != nil {
+			out = append(out, vs.placed(mgmt.ProcessState{Name: mgmt.S3ServerName, Online: server.Online,
+				PID: server.PID, Port: server.Port}, id))
+		}
 	}
 	return out
 }

@@ -1,5 +1,6 @@
 // What the page does: logging in, asking the node again and again, and the forms. views.js says how it looks.
-// bricks.js, clients.js, findings.js, geo.js, nodes.js, quotas.js and trash.js have a subject's views and actions.
+// bricks.js, clients.js, findings.js, geo.js, nodes.js, quotas.js, s3.js and trash.js have a subject's views and
+// actions.
 
 import {fetchHistory, record} from "./activity.js";
 import {brickActions} from "./bricks.js";
@@ -12,6 +13,7 @@ import {nodeActions} from "./nodes.js";
 import {GiB, inGiB, isOn, sum, volumeAndKey} from "./parts.js";
 import {quotaActions} from "./quotas.js";
 import {after, refused} from "./requests.js";
+import {s3Actions} from "./s3.js";
 import {trashActions} from "./trash.js";
 import {header, main, title} from "./views.js";
 
@@ -71,6 +73,8 @@ async function lookCloser(fresh) {
 	} else if (kind === "clients" || tab === "clients") {
 		[details.clients, details.invitations] =
 			await Promise.all(["", "/invitations"].map(async path => await api("GET", "/v1/clients" + path) ?? []));
+	} else if (kind === "s3") {
+		details.s3Keys = await api("GET", "/v1/s3/keys");
 	} else if (tab === "snapshots" && volumeCalled(name)) {
 		details.options = await api("GET", `/v1/volumes/${name}/options`);
 		details.snapshots = await api("GET", "/v1/snapshots?volume=" + name) ?? [];
@@ -229,6 +233,7 @@ const actions = {
 	...nodeActions(page),
 	...quotaActions(page),
 	...remedyActions(page),
+	...s3Actions(page),
 	...trashActions(page),
 	logout: () => logOut(""),
 	more(list) {

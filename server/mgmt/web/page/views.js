@@ -10,6 +10,7 @@ import {addresses, devices, maintenanceTool} from "./nodes.js";
 import {brickName, bricksOf, button, bytes, card, command, copies, count, duration, figure, inBrackets, isOn, link,
 	matching, none, pill, primary, room, search, sum, table, tool, when, worstFirst} from "./parts.js";
 import {quotas} from "./quotas.js";
+import {s3Page} from "./s3.js";
 import {trash} from "./trash.js";
 
 // States are [tone, word]; the tones are the severities, good and idle.
@@ -326,6 +327,8 @@ function page(state, [kind, name, tabName]) {
 		return activity(state, "");
 	case "events":
 		return eventsPage(state);
+	case "s3":
+		return s3Page(state);
 	case "clients":
 		return [invitedClients(state, ""), mounts(state,
 			matching(state, state.health.volumes.flatMap(mountsOf), m => Object.values(m).join(" ")), search())];
@@ -343,8 +346,8 @@ function poolState({health, trouble}) {
 export const title = state => state.login ? `${poolState(state)[1]} · gofs` : "gofs";
 
 export function header(state, [kind]) {
-	const pages = {"": "Overview", volumes: "Volumes", nodes: "Nodes", clients: "Clients", activity: "Activity",
-		events: "Events"};
+	const pages = {"": "Overview", volumes: "Volumes", nodes: "Nodes", clients: "Clients", s3: "S3",
+		activity: "Activity", events: "Events"};
 	return h("header",
 		h("a.brand", {href: "#"}, h("img", {src: "icon.svg", alt: ""}), "gofs"),
 		h("span", {role: "status"}, pill(poolState(state))),
