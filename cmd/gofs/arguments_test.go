@@ -111,6 +111,8 @@ func sample(placeholder, before string, i int) (value, sent string) {
 		return "0,77-1", "77"
 	case name == "HOST::VOLUME":
 		value = "far::copy"
+	case name == "VOLNAME:/PATH":
+		return "vol:/dir", `"volume":"vol","path":"/dir"`
 	case strings.Contains(name, "BRICK") || name == "DEVICE" || name == "HOST:/PATH":
 		value = fmt.Sprint("s1:/word", i)
 	case name[0] == '/' || name == "PATH":

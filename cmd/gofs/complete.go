@@ -142,7 +142,7 @@ func arguments(cmd *command, args []string, ask func() *cluster) []string {
 // names are the candidates for a placeholder of a pattern.
 func names(placeholder string, args []string, known func() *cluster) (out []string) {
 	switch placeholder {
-	case "<VOLNAME>", bucketPlace:
+	case "<VOLNAME>":
 		for _, v := range known().volumes {
 			out = append(out, v.Name)
 		}

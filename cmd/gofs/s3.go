@@ -17,7 +17,7 @@ import (
 )
 
 // Placeholders of the commands about S3.
-const bucketPlace, keyBuckets, keyUser = "<VOLNAME[:/PATH]>", "<BUCKET[,BUCKET...]>", "<USER[:GROUP]>"
+const keyBuckets, keyUser = "<BUCKET[,BUCKET...]>", "<USER[:GROUP]>"
 
 func s3Commands() []command {
 	all := []command{
@@ -25,7 +25,7 @@ func s3Commands() []command {
 			help:     "print the CA certificate that S3 clients need to verify the nodes",
 			run:      (*cli).loginAuthority,
 			examples: []string{"s3 authority"}},
-		{pattern: "s3 bucket create <NAME> " + bucketPlace + " [public]",
+		{pattern: "s3 bucket create <NAME> {<VOLNAME:/PATH> | <VOLNAME>} [public]",
 			help:     "serve a directory of a volume as an S3 bucket, on every node",
 			run:      (*cli).bucketCreate,
 			examples: []string{"s3 bucket create photos myvol:/photos", "s3 bucket create downloads web public"}},
@@ -43,10 +43,10 @@ func s3Commands() []command {
 			examples: []string{"s3 bucket set photos public"}},
 		{pattern: "s3 key create <NAME> " + keyBuckets + " [read-only] [user " + keyUser + "] " +
 			"[id <ID> secret-file <FILE>]",
-			help: "create an access key for an application, or enter one that it already has",
+			help: "create an access key for an application, or enter its own; - reads the secret from standard input",
 			run:  (*cli).keyCreate,
 			examples: []string{"s3 key create app photos", "s3 key create viewer photos,downloads read-only user 33:33",
-				"s3 key create backup photos id minio-backup secret-file -"}},
+				"s3 key create backup photos id minio-backup secret-file secret.txt"}},
 		{pattern: "s3 key list",
 			help:     "list the access keys, without their secrets",
 			run:      (*cli).keyList,
@@ -92,7 +92,7 @@ func (c *cli) s3Done(command string, r *mgmt.S3Reply, err error) error {
 
 func (c *cli) bucketCreate(ctx context.Context, args grammar.Args) error {
 	q := &mgmt.BucketReq{Name: args.Get("<NAME>"), Public: args.Has("public")}
-	q.Volume, q.Path, _ = strings.Cut(args.Get(bucketPlace), ":")
+	q.Volume, q.Path, _ = strings.Cut(args.GetOr("<VOLNAME:/PATH>", args.Get("<VOLNAME>")), ":")
 	r, err := mgmt.BucketCreate.Call(ctx, c.conn, q)
 	return c.s3Changed("bucket create", r, err, func() ([]string, string) {
 		return r.Warnings, fmt.Sprintf(": %s is %s:%s\nEndpoint: %s\nNext, give an application a key: "+
