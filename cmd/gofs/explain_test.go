@@ -93,6 +93,7 @@ func serveRecording(t *testing.T, routes mgmt.Routes, record io.Writer) *mgmt.Cl
 func TestExamplesParse(t *testing.T) {
 	t.Chdir(t.TempDir()) // gofs man writes files
 	os.WriteFile("gofs.backup", nil, 0o600)
+	os.WriteFile("secret.txt", nil, 0o600)
 	os.WriteFile("pool.yaml", []byte("servers: [s1]"), 0o600)
 	conn := stubDaemon(t)
 	for _, want := range commands() {

@@ -28,6 +28,7 @@ func s3Commands() []command {
 		{pattern: "s3 bucket create <NAME> {<VOLNAME:/PATH> | <VOLNAME>} [public]",
 			help:     "serve a directory of a volume as an S3 bucket, on every node",
 			run:      (*cli).bucketCreate,
+			featured: true,
 			examples: []string{"s3 bucket create photos myvol:/photos", "s3 bucket create downloads web public"}},
 		{pattern: "s3 bucket delete <BUCKET>",
 			help:     "stop serving a bucket; its files stay",
@@ -43,8 +44,8 @@ func s3Commands() []command {
 			examples: []string{"s3 bucket set photos public"}},
 		{pattern: "s3 key create <NAME> " + keyBuckets + " [read-only] [user " + keyUser + "] " +
 			"[id <ID> secret-file <FILE>]",
-			help: "create an access key for an application, or enter its own; - reads the secret from standard input",
-			run:  (*cli).keyCreate,
+			help: "create an access key, or enter an existing one (FILE may be -)",
+			run:  (*cli).keyCreate, featured: true,
 			examples: []string{"s3 key create app photos", "s3 key create viewer photos,downloads read-only user 33:33",
 				"s3 key create backup photos id minio-backup secret-file secret.txt"}},
 		{pattern: "s3 key list",

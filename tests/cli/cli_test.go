@@ -54,6 +54,7 @@ func TestScripts(t *testing.T) {
 			"waitfor":   waitFor,
 			"pool":      poolCmd,
 			"replay":    replayCmd,
+			"s3server":  s3ServerCmd,
 		},
 	})
 }

@@ -70,8 +70,8 @@ func (sv *Service) isInstalled() bool {
 }
 
 func notInstalled(program string) string {
-	return "the S3 server is not installed; install the gofs package, which has it, or put gofs-s3 of this release at " +
-		program
+	return "the S3 server is not installed; install the gofs package, which has it, or put gofs-s3 of this release " +
+		"at " + program
 }
 
 // overview answers mgmt.S3Overview.
